@@ -45,7 +45,7 @@ func (s *Store) apply(e *replog.Entry, rec []byte, in *writeBuffer) error {
 	for i := range e.Deltas {
 		// Update the counters before applying the rows. A new row can wake the background deletion of expired keys,
 		// which does nothing if the counters are still zero.
-		s.applyDelta(&e.Deltas[i])
+		s.applyDelta(&e.Deltas[i], e.Index)
 	}
 	buffer := s.buffers.load()[0]
 	if len(e.Payload) > batchHeader {
@@ -86,8 +86,9 @@ func (s *Store) apply(e *replog.Entry, rec []byte, in *writeBuffer) error {
 	return nil
 }
 
-func (s *Store) applyDelta(d *replog.Delta) {
+func (s *Store) applyDelta(d *replog.Delta, index uint64) {
 	ks := s.Namespace(d.Namespace).keyspace(d.Keyspace)
+	ks.indexes.lastWrite.Store(index)
 	ks.keys.Add(d.Keys)
 	ks.bytes.Add(d.Bytes)
 	if d.Bytes < 0 {

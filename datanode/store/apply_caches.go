@@ -38,7 +38,8 @@ func (n *Namespace) cacheID(hash uint64, key []byte) rowcache.ID {
 // caches, the Bloom filter and the mapping of databases to key ranges.
 func (s *Store) observeBatchRows(payload []byte, index uint64) error {
 	rows := s.applier.rows[:0]
-	var ns *Namespace // The namespace of the last cached row. Most entries have only one.
+	var ns *Namespace     // The namespace of the last cached row. Most entries have only one.
+	var indexed *keyspace // The keyspace of the last row of a search index.
 	for r := batchrepr.Read(payload); ; {
 		kind, key, value, ok, err := r.Next()
 		if !ok || len(rows) == cachedAtOnce {
@@ -75,6 +76,11 @@ func (s *Store) observeBatchRows(payload []byte, index uint64) error {
 			if k.kind == kindKey && k.ks == functionsDB {
 				ns.derived.Store(nil)
 			}
+		case k.kind == kindSchema || k.kind == kindIndex:
+			if indexed == nil || !bytes.Equal(indexed.prefix, k.prefix) {
+				indexed = s.Namespace(k.ns).keyspace(k.ks)
+			}
+			s.indexing.observeRow(indexed, k.kind, key, index)
 		default:
 			s.observeUncachedRow(&k, key, set)
 		}
@@ -156,7 +162,9 @@ func (s *Store) observeUncachedRow(k *rowKey, key []byte, set bool) {
 	case k.kind == kindExpiry && set && len(k.rest) >= 8:
 		ks := s.Namespace(k.ns).keyspace(k.ks)
 		ks.expiryCursor.rewindTo(k.rest)
-		ks.scheduleSweep(int64(binary.BigEndian.Uint64(k.rest)))
+		ms := int64(binary.BigEndian.Uint64(k.rest))
+		ks.indexes.expiry.rowAdded(ms)
+		ks.scheduleSweep(ms)
 	}
 }
 

@@ -84,8 +84,8 @@ func (c *entryLocks) collect(s *Store, payload []byte) error {
 		if k.kind == kindGarbage && len(k.rest) == 8 {
 			c.setHiddenFromReaders(valueID{k.ns, binary.BigEndian.Uint64(k.rest)}, kind == pebble.InternalKeyKindSet)
 		}
-		// Transactions read Redis functions without a key lock, so changing a function locks the whole namespace.
-		if k.ks == functionsDB && k.kind == kindKey {
+		// Transactions read Redis functions and the definitions of indexes without a key lock, so changing one locks the whole namespace.
+		if k.ks == functionsDB && k.kind == kindKey || k.kind == kindSchema {
 			in.opts.Exclusive = true
 		}
 		name, version := k.userKey()

@@ -140,7 +140,7 @@ func (tx *Tx) readDependency() uint64 {
 		return 0
 	}
 	n := tx.ns
-	seen := max(n.durabilityRaisedAt.Load(), n.lastExclusiveWrite, n.store.waiter.inherited.Load())
+	seen := max(n.durabilityRaisedAt.Load(), n.lastExclusiveWrite, n.store.waiter.inherited.Load(), tx.indexes.dependsOn)
 	if tx.opts.Exclusive || tx.opts.Walks {
 		return max(seen, n.lastWrite.Load())
 	}

@@ -12,6 +12,7 @@
 //   - namespace*, keyspace_*: tenants, their locks, and the mapping of their databases to key ranges.
 //   - sweep*, disk_*, log_*: background deletion, disk space, and the log's fsyncs and retention.
 //   - preload*, pebble*: reading a command's rows before it takes its locks, and how Pebble is opened and read.
+//   - index_*: the rows of search indexes, and the hook that keeps them up to date.
 //   - move_*, split_*: copying a shard to another group, or dividing it among new shards.
 //   - evict.go, checkpoint.go: deleting a cache's keys, and checkpoints.
 //   - lifecycle.go, role.go: opening and closing the store, and whether it takes writes or a primary's entries.

@@ -22,6 +22,8 @@ import (
 //	kindGroup   owner | name of a row of a stream's consumer groups
 //	kindTime    owner | TimeOf | hash (4) | field
 //	            owner | TimeAt | Unix milliseconds (8) | hash (4) | field
+//	kindSchema  name of a search index's definition
+//	kindIndex   name of another row of a search index
 //
 // The user key is the Redis key, and its kindKey row is called the key row. Rows with an owner are called sub rows, and
 // hold the parts of a value. The owner is
@@ -43,6 +45,8 @@ const (
 	kindEntry   = 0x06
 	kindGroup   = 0x07
 	kindTime    = 0x08
+	kindSchema  = 0x09 // Since format version 4, like kindIndex. The Indexer defines the names and values (index_hook.go).
+	kindIndex   = 0x0a
 
 	sysPosition = 0x01 // The last log entry that is flushed to Pebble.
 	sysMapping  = 0x02 // Maps (namespace, database) to a keyspace number.

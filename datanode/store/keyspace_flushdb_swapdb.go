@@ -42,6 +42,7 @@ func (tx *Tx) detachOrDropKeyspace(db DB) bool {
 		// be completed, so their parts stay marked as garbage and are deleted with the keyspace.
 		tx.spill.versions[i].referenced = tx.spill.versions[i].referenced && tx.spill.versions[i].ks != old
 	}
+	Indexes(tx, db).discardWrites()
 	// Reset the counter changes, because the pending writes were discarded.
 	*tx.counterDelta(old) = replog.Delta{Namespace: tx.ns.id, Keyspace: old.number}
 	if tx.detachKeyspace(db) {

@@ -93,6 +93,7 @@ type keyspace struct {
 	expiryCursor    sweepCursor // Where the background deletion resumes in the expiry index.
 	expiryScan      sync.Mutex  // Held from taking expiryCursor until it is put back. Writers and eviction use it too.
 	garbageCursor   sweepCursor // Where the background deletion resumes in the list of deleted values.
+	indexes         keyspaceIndexes
 	dropped         atomic.Bool
 	detached        atomic.Pointer[detachment] // Set while no database maps to the keyspace but its rows are retained.
 	detachedUntilMS atomic.Int64               // When that retention ends, in Unix milliseconds.

@@ -88,6 +88,8 @@ type Options struct {
 	DropFields func(tx *Tx, db DB, key []byte) bool
 	// CountFields, if not nil, returns the number of fields of the hash that the Row describes.
 	CountFields func(Row) int
+	// Indexer keeps the search indexes up to date. It may be nil only if no transaction writes to a database with an index.
+	Indexer Indexer
 }
 
 // Store holds a node's data: a Pebble database, its replicated log, and the in-memory state that is derived from the
@@ -127,6 +129,7 @@ type Store struct {
 	retention logRetention
 	removed   reclaimQueue
 	sweeper   sweeper
+	indexing  indexing
 
 	disk   diskSpace
 	dirs   dirCheck
@@ -205,6 +208,7 @@ func newStore(opts Options) *Store {
 	s.filter.limit, s.filter.rowsMin, s.filter.full = int64(opts.RowCacheBytes/16), filterRowsMin, newSignal()
 	s.reads.files = diskread.New(opts.FS, opts.Now, opts.Logger)
 	s.reads.pool.init()
+	s.indexing.init(s)
 	s.committer.backpressure.init()
 	s.committer.idle.L = &s.committer.mu
 	s.applied.Store(&Applied{})
@@ -240,6 +244,7 @@ func open(opts Options, what openOptions) (*Store, error) {
 	s.life.workers.Go(func() { s.logRetentionLoop(ctx) })
 	s.life.workers.Go(func() { s.flushLoop(ctx) })
 	s.life.workers.Go(func() { s.sweepLoop(ctx) })
+	s.life.workers.Go(func() { s.indexing.run(ctx) })
 	s.life.workers.Go(func() { s.reclaimLoop(ctx) })
 	s.life.workers.Go(func() { s.filterLoop(ctx) })
 	s.life.workers.Go(func() { s.rowCache.Prefault(ctx, s.opts.Yield) })

@@ -102,10 +102,9 @@ func (s *Store) sweepDue(tx *Tx, ks *keyspace, now int64) (done int, err error) 
 	ks.due.Store(math.MaxInt64)
 	done, next, err = s.sweepKeyspace(tx, ks, now)
 	switch {
-	case errors.Is(err, ErrPurged), errors.Is(err, placement.ErrSealed), errors.Is(err, placement.ErrNotArrived):
+	case isCopyRefusal(err):
 		return done, nil
-	case errors.Is(err, ErrNotPrimary), errors.Is(err, ErrQuiesced), errors.Is(err, ErrClosed), errors.Is(err, ErrDiskFull),
-		errors.Is(err, ErrReadOnly), errors.Is(err, ErrLost), errors.Is(err, ErrPrimaryUnconfirmed):
+	case isStoreRefusal(err):
 		return done, err
 	case errors.Is(err, errScript):
 		next = now + sweepRetryDelay.Milliseconds()
@@ -117,6 +116,17 @@ func (s *Store) sweepDue(tx *Tx, ks *keyspace, now int64) (done int, err error) 
 	}
 	ks.scheduleSweep(next)
 	return done, nil
+}
+
+// isCopyRefusal reports whether a commit has failed because this group's copy of the namespace takes no writes.
+func isCopyRefusal(err error) bool {
+	return errors.Is(err, ErrPurged) || errors.Is(err, placement.ErrSealed) || errors.Is(err, placement.ErrNotArrived)
+}
+
+// isStoreRefusal reports whether a commit has failed because the whole store takes no writes at present.
+func isStoreRefusal(err error) bool {
+	return errors.Is(err, ErrNotPrimary) || errors.Is(err, ErrQuiesced) || errors.Is(err, ErrClosed) || errors.Is(err, ErrDiskFull) ||
+		errors.Is(err, ErrReadOnly) || errors.Is(err, ErrLost) || errors.Is(err, ErrPrimaryUnconfirmed)
 }
 
 func (n *Namespace) keyspaces() []*keyspace {

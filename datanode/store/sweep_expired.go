@@ -105,7 +105,11 @@ func (tx *Tx) updateExpiryThrottle() {
 
 // ThrottleForExpiry slows down a writer whose namespace is behind with expiry. It deletes about two expired keys for each
 // expiry time that the transaction has set. Call it after End and before Leave. waits is as in TxOptions.
+// A writer whose search indexes are behind with their background work likewise does a step of that work.
 func (tx *Tx) ThrottleForExpiry(waits func()) {
+	if tx.indexes.behind != nil {
+		tx.indexes.helpBackgroundWork(waits)
+	}
 	n := tx.expired.paceNamespace
 	if n == nil {
 		return

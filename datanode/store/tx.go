@@ -128,6 +128,7 @@ type Tx struct {
 	changes   txChanges
 	access    txAccess
 	functions txFunctions
+	indexes   txIndexes
 	expired   txExpiry
 	entry     txEntry
 	queue     commitRequest
@@ -218,6 +219,7 @@ func (tx *Tx) releaseReservations() {
 // release releases the locks first, and then the memory.
 func (tx *Tx) release() {
 	tx.reader.close()
+	tx.indexes.reset()
 	if tx.locked {
 		tx.locked = false
 		tx.ns.unlock(&tx.opts)

@@ -51,9 +51,17 @@ func (tx *Tx) UseStoreListeners() (done func()) {
 // changeBytes is the approximate memory that a listener needs for each change, in addition to the key.
 const changeBytes = 32
 
-// notify reports a change to the listener, if there is one. The listener gets a copy of key, because passing key itself
-// would make it escape to the heap in every caller.
+// notify reports a write to the search indexes and to the listener.
 func (tx *Tx) notify(db DB, key []byte, what Change) {
+	if what != Everything && (tx.indexes.schemaChanged || db.ks.indexes.catalog.Load() != &tx.store.indexing.none) {
+		Indexes(tx, db).noteChange(key)
+	}
+	tx.notifyListener(db, key, what)
+}
+
+// notifyListener reports a change to the listener, if there is one. The listener gets a copy of key, because passing key itself
+// would make it escape to the heap in every caller.
+func (tx *Tx) notifyListener(db DB, key []byte, what Change) {
 	if tx.changes.listener != nil && db.i != functionsDB {
 		if string(key) != string(tx.changes.lastKey) { // Listeners record a key only once, however many of its rows change.
 			tx.ChargeUntilEnd(len(key) + changeBytes)
@@ -68,9 +76,9 @@ func (tx *Tx) notifyIfExpired(db DB, key []byte, r *Row) {
 	switch {
 	case tx.changes.listener == nil:
 	case r.expired(tx.now):
-		tx.notify(db, key, Ended)
+		tx.notifyListener(db, key, Ended)
 	case r.NextMS != 0 && r.NextMS <= tx.now:
-		tx.notify(db, key, Written)
+		tx.notifyListener(db, key, Written)
 	}
 }
 

@@ -73,6 +73,12 @@ func (tx *Tx) prepareEntry() error {
 	if tx.ns.importing.Load() && !tx.isImport {
 		return ErrImporting
 	}
+	if len(tx.indexes.changed) > 0 {
+		if err := updateIndexesBeforeCommit(tx); err != nil {
+			return err
+		}
+	}
+	tx.indexes.closeSnapshot()
 	tx.mem.committing = true
 	if err := tx.spillBeforeCommit(); err != nil {
 		return err
@@ -98,7 +104,7 @@ type CommitSet struct{ txs []*Tx }
 // PrepareForSet encodes a transaction's writes, and reports whether it must now be added to a CommitSet. Otherwise its Size exceeds
 // bytesMax, which must be at most SetTxBytesMax, or it has nothing to append, and the caller calls Commit at once.
 func PrepareForSet(tx *Tx, bytesMax int) bool {
-	if m := &tx.mem; m.heavy || m.large || m.huge || tx.opts.Exclusive || tx.SizeExceeds(bytesMax) || !tx.hasWrites() {
+	if m := &tx.mem; m.heavy || m.large || m.huge || tx.opts.Exclusive || tx.SizeExceeds(bytesMax) || len(tx.indexes.changed) > 0 || !tx.hasWrites() {
 		return false
 	}
 	tx.queue.err = tx.prepareEntry()

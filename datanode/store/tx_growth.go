@@ -73,6 +73,7 @@ func (tx *Tx) Counters(db DB) Counters {
 
 // CounterGrowth returns how the namespace's counters would change if the transaction were committed now. The result includes
 // the effect of emptying or replacing whole databases. Only a transaction's first call takes longer with more keys.
+// It includes the rows of search indexes as of the last call of UpdateIndexes.
 func (tx *Tx) CounterGrowth() Counters {
 	var c Counters
 	for _, k := range tx.counterChanges().spaces {
@@ -81,6 +82,7 @@ func (tx *Tx) CounterGrowth() Counters {
 		}
 		c.merge(k.Counters)
 	}
+	c.Bytes += tx.indexes.bytes
 	for _, r := range tx.remap {
 		now, before := r.ks.counters(), tx.ns.database(r.db).counters()
 		c.merge(Counters{now.Keys - before.Keys, now.Bytes - before.Bytes, now.Expires - before.Expires, now.Timed - before.Timed})

@@ -81,6 +81,10 @@ func (m *txMemory) mayAbort() bool { return !m.peeking && !m.committing }
 // transaction first crosses a threshold, charge waits for that semaphore with the transaction's locks held. This can't
 // deadlock, because the only holder of the second semaphore needs nothing more to finish.
 func (tx *Tx) chargeMemory(n int) {
+	if parent := tx.indexes.parent; parent != nil {
+		parent.chargeMemory(tx.keys.Size + tx.others.Size + tx.mem.working + n)
+		return
+	}
 	size := tx.keys.Size + tx.others.Size + tx.mem.working + tx.mem.retained + n
 	all := size + rowOverhead*(len(tx.keys.rows)+len(tx.others.rows)) +
 		writeindex.RowBytes*(tx.keys.order.index.Len()+tx.others.order.index.Len())

@@ -178,7 +178,6 @@ func (tx *Tx) memberSize(hash uint64, key []byte) (int, bool) {
 // for all its point reads.
 func (tx *Tx) readUncached(s *rowSet, key []byte) (value []byte, exists bool) {
 	if tx.snapshot != nil {
-		defer tx.endTimedRead(tx.beginTimedRead())
 		return tx.readSnapshot(s, key)
 	}
 	found := func(v []byte) {

@@ -29,8 +29,9 @@ type txRow struct {
 	quiet  bool // The change doesn't invalidate a WATCH on the key.
 	// accessed is set while the row is listed in txAccess.rows.
 	accessed bool
-	indexed  bool // The set's ordered index reflects the row.
-	reusable bool // The transaction owns the memory of value, up to its capacity, and may overwrite it (tx_edit.go).
+	indexed  bool        // The set's ordered index reflects the row.
+	reusable bool        // The transaction owns the memory of value, up to its capacity, and may overwrite it (tx_edit.go).
+	search   searchState // For the main row of a Redis key, whether the search indexes reflect it.
 	// versionSlot is set if the row is part of a large value that this transaction created, and may therefore be
 	// committed early. It is that value's index in txSpill.versions plus 1, or else 0.
 	versionSlot uint16

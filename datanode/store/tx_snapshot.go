@@ -110,10 +110,7 @@ func (tx *Tx) ReleaseBudget() { tx.mem.release(tx.ns) }
 // clone returns an independent snapshot of the same point in time, for use by another scan.
 func (v *txSnapshot) clone() *snapshot {
 	w := snapshotPool.Get().(*snapshot)
-	it, err := v.pebble.it.Clone(pebble.CloneOptions{})
-	if err != nil {
-		panicOnReadError("open iterator", err)
-	}
+	it := v.cloneIterator()
 	v.buffers.pin() // This can't fail, because v has already pinned the buffers.
 	w.buffers, w.views = v.buffers, append(w.views[:0], v.views...)
 	w.pebble.it = it
@@ -121,23 +118,39 @@ func (v *txSnapshot) clone() *snapshot {
 	return w
 }
 
+// get reads one row for the snapshot transaction tx. The value is valid until the next call.
+func (v *txSnapshot) get(tx *Tx, key []byte) (value []byte, exists bool) {
+	hash := v.buffers[0].Hash(key)
+	for _, view := range v.views {
+		if value, exists, known := view.Get(hash, key); known {
+			return value, exists
+		}
+	}
+	r := &tx.reader.points
+	if r.iter == nil {
+		r.iter, r.counted = v.cloneIterator(), 0
+	}
+	defer tx.endTimedRead(tx.beginTimedRead())
+	r.read(tx.ns, key, true, func(found []byte) { value, exists = found, true })
+	return value, exists
+}
+
+func (v *txSnapshot) cloneIterator() *pebble.Iterator {
+	it, err := v.pebble.it.Clone(pebble.CloneOptions{})
+	if err != nil {
+		panicOnReadError("open iterator", err)
+	}
+	return it
+}
+
 // readSnapshot reads one row from a snapshot transaction's snapshot into the arena of s.
 func (tx *Tx) readSnapshot(s *rowSet, key []byte) ([]byte, bool) {
-	v := tx.reader.snapshot
-	if tx.reader.snapshot = nil; v == nil {
-		v = tx.newSnapshot()
-	}
-	defer func() { tx.keepSnapshotForReuse(v) }()
-	v.seek(key, append(key[:len(key):len(key)], 0), false)
-	r := v.row()
-	if v.pebble.err != nil {
-		panicOnReadError("read row", v.pebble.err)
-	}
-	if r == nil || !r.Here || v.rangeDeleted(r.Key, v.layer) {
+	value, exists := tx.snapshot.get(tx, key)
+	if !exists {
 		return nil, false
 	}
-	tx.reserveRowMemory(len(r.Value))
-	return s.Copy(r.Value), true
+	tx.reserveRowMemory(len(value))
+	return s.Copy(value), true
 }
 
 // rankIndex returns the index that speeds up rank queries over the rows with a prefix. A snapshot transaction gets a

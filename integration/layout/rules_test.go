@@ -67,6 +67,7 @@ var layers = []layer{
 	{"datanode/store/writebuffer", []string{"datanode/store/prefetch"}},
 	{"datanode/store/internal/arena", []string{"datanode/internal/bufferpool"}},
 	{"datanode/store/internal/writeindex", nil},
+	{"datanode/store/internal/listcache", nil},
 	{"datanode/store/internal/diskread", nil},
 	{"datanode/store/internal/rowcache", []string{"datanode/store/internal/arena", "datanode/store/prefetch"}},
 	{"datanode/store/internal/pebblecheck", []string{"datanode/replog", "datanode/diskfile"}},

@@ -38,6 +38,35 @@ func (v View) HasRangeDeletions() bool { return len(v.removed) > 0 }
 // in Pebble.
 func (v View) RangeDeleted(key []byte) bool { return v.removed.has(key) }
 
+// Get is like Buffer.Get, as of the view.
+func (v View) Get(hash uint32, key []byte) (value []byte, exists, known bool) {
+	v.b.mu.RLock()
+	defer v.b.mu.RUnlock()
+	var r *row
+	if _, i := v.b.find(hash, key); i >= 0 {
+		r = v.visibleVersion(&v.b.rows[i])
+	}
+	if r == nil {
+		return nil, false, v.removed.has(key)
+	}
+	if r.older&droppedBit == 0 {
+		_, value, exists = read(v.chunks, r.at)
+	}
+	return value, exists, true
+}
+
+// visibleVersion returns the version of r that the view sees, or nil. The buffer's lock must be held.
+func (v *View) visibleVersion(r *row) *row {
+	for r.entry > v.entries {
+		older := r.older & olderMask
+		if older == 0 {
+			return nil
+		}
+		r = &v.b.old[older-1]
+	}
+	return r
+}
+
 // Cursor iterates over the rows of a View in key order. Call Start to start a scan. A Cursor can be reused for further
 // scans.
 type Cursor struct {
@@ -129,14 +158,9 @@ func (c *Cursor) addVisibleVersion(number uint32) bool {
 	if c.n == c.step {
 		return false
 	}
-	b := c.v.b
-	r := &b.rows[number]
-	for r.entry > c.v.entries {
-		older := r.older & olderMask
-		if older == 0 {
-			return true
-		}
-		r = &b.old[older-1]
+	r := c.v.visibleVersion(&c.v.b.rows[number])
+	if r == nil {
+		return true
 	}
 	c.addrs[c.n] = r.at
 	if r.older&droppedBit != 0 {

@@ -1,0 +1,208 @@
+package store
+
+import (
+	"iter"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Indexer connects the search indexes to the store.
+//
+// The simple way would be to let each node derive its indexes from its keys. They would then need their own recovery, and a rebuild
+// after every full sync, move and restore. Instead an index is rows in its database's keyspace, and the transaction that changes a
+// document also changes these rows. Everything that copies or deletes a keyspace takes them along. The store doesn't know what they mean.
+//
+// Every write to a key ends in Tx.notify, which lists the key if an index covers it. UpdateIndexes passes the listed keys to the
+// database's Catalog, at the latest when the transaction commits.
+//
+// What must hold:
+//
+//   - Definitions change only in exclusive transactions, so every transaction can use the cached Catalog without a lock.
+//   - No two transactions change one row at the same time. A row belongs to a key's lock, or to the keyspace's one IndexJob.
+//   - A row counts in Counters.Bytes with the length of its name and its value.
+type Indexer interface {
+	// Load parses the definitions of a database, of which there is at least one.
+	Load(definitions [][]byte) (Catalog, error)
+	// Maintain does a bounded amount of background work for a database. The primary calls it after the database's index rows have
+	// changed, and again as long as work is left.
+	Maintain(job *IndexJob) (Backlog, error)
+}
+
+// Catalog is the parsed definitions of a database's indexes. It is shared between transactions.
+type Catalog interface {
+	// Covers reports whether any index may contain the key.
+	Covers(key []byte) bool
+	// Update makes the index rows agree with the current value of a key. If isNew is set, no index contains the key yet.
+	Update(rows IndexRows, key []byte, isNew bool)
+}
+
+// keyspaceIndexes is the in-memory state of a keyspace's search indexes.
+type keyspaceIndexes struct {
+	catalog   atomic.Pointer[Catalog] // Nil until it is loaded, and indexing.none if there is no index.
+	lastWrite atomic.Uint64           // The last log entry that has changed the keyspace's counters or an indexed key.
+	expiry    expiryFloor
+
+	job     sync.Mutex   // Held during Indexer.Maintain.
+	retryAt time.Time    // When the job may run again after an error. Guarded by job.
+	queued  atomic.Bool  // The keyspace is in indexing.queue.
+	behind  atomic.Bool  // The last result of Indexer.Maintain was Behind.
+	updates atomic.Int64 // The keys that were indexed while behind was set.
+}
+
+// searchState says whether the search indexes reflect a transaction's changes to a key.
+type searchState uint8
+
+const (
+	searchListed  searchState = 1 << iota // The key is in txIndexes.changed.
+	searchUpdated                         // The transaction has indexed the key before.
+)
+
+// txIndexes is a transaction's part in the search indexes.
+type txIndexes struct {
+	changed []changedKey
+	wrote   bool   // The transaction has written index rows.
+	bytes   int64  // Their effect on Counters.Bytes.
+	key     []byte // Scratch space.
+
+	schemaChanged bool                  // The transaction has changed a definition, so the cached catalogs don't apply.
+	catalogs      map[*keyspace]Catalog // It uses these instead.
+
+	snapshot  *indexSnapshot // Opened by the first query.
+	dependsOn uint64         // The last write that a query may have seen.
+	parent    *Tx            // Set in the transaction of an indexSnapshot. It is charged for the memory.
+
+	behind *keyspace // The keyspace whose background work the writer must help with. It outlasts End.
+}
+
+type changedKey struct {
+	db  DB
+	row int32 // The position of the key's row in Tx.keys.
+}
+
+func (x *txIndexes) reset() {
+	x.closeSnapshot()
+	if cap(x.changed) > smallSet {
+		x.changed = nil
+	}
+	if cap(x.key) > preloadKeyMax {
+		x.key = nil
+	}
+	x.changed, x.wrote, x.bytes, x.schemaChanged, x.catalogs, x.dependsOn = x.changed[:0], false, 0, false, nil, 0
+}
+
+// Catalog returns the database's indexes, or nil if it has none.
+func (r IndexRows) Catalog() Catalog {
+	tx, ks := r.tx, r.db.ks
+	if tx.purged {
+		return nil
+	}
+	if tx.indexes.schemaChanged || tx.snapshot != nil {
+		c, ok := tx.indexes.catalogs[ks]
+		if !ok {
+			c = r.loadCatalog(r.scan(kindSchema, nil, nil))
+			tx.indexes.catalogs = map[*keyspace]Catalog{ks: c}
+		}
+		return c
+	}
+	cached := ks.indexes.catalog.Load()
+	if cached == nil {
+		if cached = &tx.store.indexing.none; ks.bytes.Load() > 0 {
+			if c := r.loadCatalog(tx.store.scanRows(r.bounds(kindSchema, nil, nil))); c != nil {
+				cached = &c
+			}
+		}
+		ks.indexes.catalog.Store(cached)
+	}
+	return *cached
+}
+
+func (r IndexRows) loadCatalog(rows iter.Seq2[[]byte, []byte]) Catalog {
+	indexer := r.tx.store.opts.Indexer
+	if indexer == nil {
+		return nil
+	}
+	var definitions [][]byte
+	for _, value := range rows {
+		definitions = append(definitions, slices.Clone(value))
+	}
+	if len(definitions) == 0 {
+		return nil
+	}
+	c, err := indexer.Load(definitions)
+	if err != nil {
+		panicOnReadError("load index definitions", err)
+	}
+	return c
+}
+
+// SetDefinition stores the definition of an index, or deletes it if value is nil. The transaction must be exclusive.
+func (r IndexRows) SetDefinition(name, value []byte) {
+	r.tx.mustBeExclusive("an index's definition changed")
+	UpdateIndexes(r.tx)
+	oldSize := NoRow
+	if old, ok := r.get(kindSchema, name); ok {
+		oldSize = len(old)
+	}
+	r.write(kindSchema, name, value, value != nil, oldSize)
+	r.tx.indexes.schemaChanged, r.tx.indexes.catalogs = true, nil
+}
+
+// noteChange lists a key that the transaction has written, if an index covers it.
+func (r IndexRows) noteChange(key []byte) {
+	c, x := r.Catalog(), &r.tx.indexes
+	if c == nil {
+		return
+	}
+	// Covers gets a copy, because key would otherwise escape to the heap in every caller.
+	if x.key = appendKeyRow(x.key[:0], r.db.ks.prefix, key); !c.Covers(x.key[len(x.key)-len(key):]) {
+		return
+	}
+	// Without a row, the caller is writing the parts of a new value, and will put the key next.
+	if p := r.tx.keys.findKey(x.key); p != nil && p.search&searchListed == 0 {
+		p.search |= searchListed
+		x.changed = append(x.changed, changedKey{r.db, r.tx.keys.indexOf(p)})
+	}
+}
+
+// discardWrites is called when FLUSHDB discards the transaction's writes to the database.
+func (r IndexRows) discardWrites() {
+	x := &r.tx.indexes
+	x.changed = slices.DeleteFunc(x.changed, func(c changedKey) bool { return c.db.ks == r.db.ks })
+	x.bytes -= r.tx.counterDelta(r.db.ks).Bytes // Before the commit, only index rows are counted there.
+	x.catalogs = nil
+}
+
+// UpdateIndexes brings the search indexes up to date with the keys that tx has changed. Commit and queries call it. A caller that
+// needs the index rows to count in Size or CounterGrowth calls it earlier, but never in the middle of changing a value. It panics
+// like any read or write.
+func UpdateIndexes(tx *Tx) {
+	if len(tx.indexes.changed) > 0 {
+		tx.indexes.update(tx)
+	}
+}
+
+func (x *txIndexes) update(tx *Tx) {
+	listener, working := tx.changes.listener, tx.mem.working
+	tx.changes.listener = nil // Reading a document would report its expired fields again.
+	defer func() { tx.changes.listener = listener }()
+	for _, c := range x.changed {
+		p, ks, rows := &tx.keys.rows[c.row], c.db.ks, Indexes(tx, c.db)
+		isNew := !p.old.Exists && p.search&searchUpdated == 0 && !x.schemaChanged
+		p.search = searchUpdated
+		tx.counterDelta(ks) // Even an empty delta advances keyspaceIndexes.lastWrite.
+		rows.Catalog().Update(rows, p.key[len(ks.prefix)+1:], isNew)
+		tx.mem.working = working
+		if ks.indexes.behind.Load() && ks.indexes.updates.Add(1)%updatesPerStep == 0 {
+			x.behind = ks
+		}
+	}
+	x.changed = x.changed[:0]
+}
+
+func updateIndexesBeforeCommit(tx *Tx) (err error) {
+	defer tx.store.recoverAsError(&err)
+	UpdateIndexes(tx)
+	return nil
+}

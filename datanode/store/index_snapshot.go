@@ -1,0 +1,175 @@
+package store
+
+import (
+	"bytes"
+	"encoding/binary"
+	"iter"
+	"math"
+	"sync"
+
+	"github.com/atolldb/atoll/datanode/store/internal/listcache"
+	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
+)
+
+// indexSnapshot is the point in time that all queries of one transaction read. A query can't lock the keys that it will find.
+type indexSnapshot struct {
+	tx   Tx // A snapshot transaction, which lives within its parent's Enter and Leave.
+	view txSnapshot
+	// The keyspace of the first query has no row in its expiry index before expiryFrom.
+	keyspace   *keyspace
+	expiryFrom int64
+}
+
+var indexSnapshotPool = sync.Pool{New: func() any { return new(indexSnapshot) }}
+
+// Snapshot returns rows whose reads see the store at one point in time, plus the transaction's own writes.
+func (r IndexRows) Snapshot() IndexRows {
+	UpdateIndexes(r.tx)
+	x := &r.tx.indexes
+	if x.snapshot == nil && x.openSnapshot(r.tx, r.db.ks) {
+		x.snapshot.raiseExpiryFloor()
+	}
+	x.dependsOn = max(x.dependsOn, min(r.db.ks.indexes.lastWrite.Load(), x.snapshot.view.index))
+	r.snapshot = true
+	return r
+}
+
+// openSnapshot reports whether the caller must call raiseExpiryFloor.
+func (x *txIndexes) openSnapshot(parent *Tx, ks *keyspace) (raise bool) {
+	s := parent.store
+	s.applier.mu.Lock()
+	defer s.applier.mu.Unlock()
+	v, err := s.openSnapshot()
+	if err != nil {
+		panicOnReadError("open iterator", err)
+	}
+	q := indexSnapshotPool.Get().(*indexSnapshot)
+	q.view.snapshot, q.view.index = v, s.applied.Load().Index
+	q.tx.store, q.tx.ns, q.tx.opts, q.tx.snapshot = s, parent.ns, TxOptions{Waits: parent.opts.Waits}, &q.view
+	q.tx.clock, q.tx.now, q.tx.purged, q.tx.indexes.parent = parent.clock, parent.now, parent.purged, parent
+	x.snapshot = q
+
+	f := &ks.indexes.expiry
+	if ks.expires.Load() == 0 && ks.timed.Load() == 0 {
+		f.ms = math.MaxInt64
+	}
+	q.keyspace, q.expiryFrom = ks, f.ms
+	if raise = f.ms <= parent.now && !f.raising; raise {
+		f.raising, f.earliestAdded = true, math.MaxInt64
+	}
+	return raise
+}
+
+func (x *txIndexes) closeSnapshot() {
+	if q := x.snapshot; q != nil {
+		x.snapshot = nil
+		q.close()
+	}
+}
+
+func (q *indexSnapshot) close() {
+	q.tx.snapshot, q.tx.indexes.parent, q.tx.opts, q.keyspace = nil, nil, TxOptions{}, nil
+	q.tx.End()
+	q.view.close()
+	indexSnapshotPool.Put(q)
+}
+
+// reader returns the transaction that reads the stored rows.
+func (r IndexRows) reader() *Tx {
+	if r.snapshot {
+		return &r.tx.indexes.snapshot.tx
+	}
+	return r.tx
+}
+
+// ReadKey returns the transaction in which to read the value of a key. In a snapshot, that invalidates the previous key's value.
+func (r IndexRows) ReadKey(key []byte) (*Tx, DB) {
+	if !r.snapshot || r.tx.isWritable() && r.tx.keys.findKey(r.rowKey(kindKey, key)) != nil {
+		return r.tx, r.db
+	}
+	r.reader().FreeReadRows()
+	return r.reader(), r.db
+}
+
+// listNameBytes is the length of the part in which the names of a list's rows differ.
+const listNameBytes = 8
+
+// CachedList returns what build makes of a list: the rows whose names consist of prefix and 8 more bytes. In a snapshot, the result
+// is cached until one of these rows changes, and must not be modified. variant names the function build.
+func CachedList[T any](r IndexRows, prefix []byte, variant string, build func() (value T, bytes int)) T {
+	if !r.snapshot || r.wroteRowsWith(prefix) {
+		value, _ := build()
+		return value
+	}
+	v := listcache.Variant{Name: variant, Generation: r.tx.ns.cacheGeneration.Load()}
+	return listcache.Get(r.tx.store.indexing.lists, r.rowKey(kindIndex, prefix), v, r.reader().snapshot.index, build)
+}
+
+func (r IndexRows) wroteRowsWith(prefix []byte) bool {
+	if !r.tx.indexes.wrote {
+		return false
+	}
+	key := r.rowKey(kindIndex, prefix)
+	row := r.tx.orderedWrites(&r.tx.others).Seek(key, writeindex.Search{States: writeindex.Written | writeindex.Deleted})
+	return row != nil && bytes.HasPrefix(row.Key, key)
+}
+
+// expiryFloor is a lower bound for the times in a keyspace's expiry index. It lets queries skip the tombstones at the start of
+// that index. The sweeper's cursor can't do that, because it doesn't move on replicas, and may be ahead of a snapshot.
+// applyState.mu guards the fields.
+type expiryFloor struct {
+	ms            int64
+	raising       bool  // A query is looking for the first row in its snapshot.
+	earliestAdded int64 // The earliest time among the rows that were added after that snapshot.
+}
+
+func (f *expiryFloor) rowAdded(ms int64) {
+	f.ms, f.earliestAdded = min(f.ms, ms), min(f.earliestAdded, ms)
+}
+
+// expiryLookaheadMS bounds the search for the first row, because the tombstones of changed expiry times lie in the future.
+const expiryLookaheadMS = 1000
+
+func (q *indexSnapshot) raiseExpiryFloor() {
+	defer func() {
+		f, mu := &q.keyspace.indexes.expiry, &q.tx.store.applier.mu
+		mu.Lock()
+		defer mu.Unlock()
+		f.ms, f.raising = min(q.expiryFrom, f.earliestAdded), false
+	}()
+	first := q.tx.now + expiryLookaheadMS
+	for ms := range q.expiries(q.keyspace, first) {
+		first = ms
+		break
+	}
+	q.expiryFrom = first
+}
+
+// expiries yields the time and the key of each row of the expiry index before end.
+func (q *indexSnapshot) expiries(ks *keyspace, end int64) iter.Seq2[int64, []byte] {
+	return func(yield func(int64, []byte) bool) {
+		from := int64(0)
+		if ks == q.keyspace {
+			from = q.expiryFrom
+		}
+		if from >= end {
+			return
+		}
+		lower, upper := appendExpiryRow(nil, ks.prefix, from, nil), appendExpiryRow(nil, ks.prefix, end, nil)
+		for k := range q.tx.scan(ownWrites{}, lower, upper, false) {
+			if !yield(int64(binary.BigEndian.Uint64(k[len(ks.prefix)+1:])), k[len(lower):]) {
+				return
+			}
+		}
+	}
+}
+
+// DueKeys yields the keys of a snapshot that have expired, or have expired fields, and that the sweeper hasn't reached yet. They are
+// still in the indexes. The transaction may have replaced some of them.
+func (r IndexRows) DueKeys(yield func(key []byte) bool) {
+	for _, key := range r.tx.indexes.snapshot.expiries(r.db.ks, r.tx.now+1) {
+		if !yield(key) {
+			return
+		}
+	}
+}
