@@ -13,6 +13,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/command/internal/ratelimit"
 	"github.com/atolldb/atoll/datanode/command/internal/route"
+	"github.com/atolldb/atoll/datanode/command/internal/searchcmd"
 	"github.com/atolldb/atoll/datanode/command/internal/sentinel"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/command/internal/tracking"
@@ -41,6 +42,7 @@ type namespaceState struct {
 	forwarded   position.Forwarded
 	long        longscript.List
 	scriptTurns script.Turns
+	search      searchcmd.Namespace
 	hub         pubsub.Hub
 	delivering  sync.RWMutex // Shared by calls of publishAtHome, and locked by a subscriber that leaves this node.
 	masterNames sentinel.Names
@@ -81,6 +83,7 @@ func (e *Executor) namespaceState(id uint64) *namespaceState {
 	}
 	made := &namespaceState{id: id, memory: e.budget.NewAccount(), routedExclusive: make(chan struct{}, 1)}
 	made.execution = exectime.Meter{Counters: &made.counters, Clock: e.elapsed, Processors: e.stats.processors}
+	made.search.Memory = made.memory
 	made.notify.busy = make(chan struct{}, 1)
 	if v := e.view(); v != nil {
 		made.routeVersion.Store(route.MapVersion(v, id))

@@ -97,6 +97,8 @@ type requestState struct {
 	delayed   bool  // The limit on execution time has delayed the request.
 	gaveUp    Error // The reply to the request, once it has waited for too long.
 
+	ratesCharged bool // An earlier attempt has been charged to the rate limits.
+
 	counters *info.Counters // For INFO in a sharded namespace, once the Router has collected them.
 
 	// blockedSince is when a blocking command began to wait. args are its arguments, with XREAD's $ replaced by the ID

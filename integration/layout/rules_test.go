@@ -145,7 +145,7 @@ var layers = []layer{
 		"rpc/atollpb", "datanode/command/internal/tracking", "datanode/command/family", "datanode/internal/multiplex", "datanode/script", "datanode/tenant", "datanode/store",
 	}},
 	{"datanode/command", []string{
-		"datanode/command/internal/...", "datanode/internal/multiplex", "datanode/internal/refusal",
+		"datanode/command/internal/...", "datanode/internal/multiplex", "datanode/internal/refusal", "datanode/internal/search", "datanode/internal/search/index",
 		"rpc/...", "datanode/internal/budget", "datanode/internal/evict", "datanode/rdb", "datanode/command/family", "datanode/command/internal/reference", "datanode/script",
 		"datanode/tenant", "datanode/datatype", "datanode/store", "datanode/replog",
 	}},

@@ -72,6 +72,24 @@ type pattern struct {
 // isPrefix reports whether the pattern matches every name that begins with its literal prefix.
 func (p *pattern) isPrefix() bool { return string(p.text[p.literal:]) == "*" }
 
+// endsWithWildcard reports whether the pattern ends with a star that is neither escaped nor part of a character class.
+func (p *pattern) endsWithWildcard() bool {
+	inClass := false
+	for i := p.literal; i < len(p.text); i++ {
+		switch c := p.text[i]; {
+		case c == '\\':
+			i++
+		case c == '[':
+			inClass = true
+		case c == ']' && inClass && p.text[i-1] != '-': // After a dash, the bracket may be the end of a range.
+			inClass = false
+		case c == '*' && i == len(p.text)-1:
+			return !inClass
+		}
+	}
+	return false
+}
+
 // Two bounds limit the matching of patterns, and a name that exceeds either is denied. An ordinary pattern needs about one
 // step per byte after its literal prefix has matched, and none otherwise.
 const (
@@ -124,6 +142,25 @@ func (r *Rules) AllowsKeyWithin(key []byte, need Access, steps *int) bool {
 // AllowsAllKeys reports whether every key may be accessed, which is necessary to use keys without naming them.
 func (r *Rules) AllowsAllKeys(need Access) bool {
 	return r == nil || r.keys.contains([]byte("*"), need)
+}
+
+// AllowsKeyPrefix reports whether a single pattern grants the access to every key that begins with prefix. That is so if the pattern
+// matches the prefix, and ends with a star that also matches whatever follows.
+func (r *Rules) AllowsKeyPrefix(prefix string, need Access) bool {
+	if r == nil || r.keys.all {
+		return true
+	}
+	name, steps := []byte(prefix), stepsPerByte*(len(prefix)+16)
+	return slices.ContainsFunc(r.keys.list, func(p pattern) bool {
+		if p.access&need != need || !bytes.HasPrefix(name, p.text[:p.literal]) {
+			return false
+		}
+		if p.isPrefix() {
+			return true
+		}
+		match, _ := glob.Match(p.text, name, &steps)
+		return match && p.endsWithWildcard()
+	})
 }
 
 // AllowsChannel reports whether a client may publish or subscribe to a channel, or subscribe to a pattern. As in Redis, a

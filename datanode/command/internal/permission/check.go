@@ -135,3 +135,13 @@ func CheckChannels(r *acl.Rules, names [][]byte, arePatterns bool) Denial {
 	}
 	return Denial{}
 }
+
+// CheckPrefixes returns the denial of the first of an index's prefixes whose keys the rules don't all allow, or the zero Denial.
+func CheckPrefixes(r *acl.Rules, prefixes []string, need acl.Access) Denial {
+	for _, prefix := range prefixes {
+		if !r.AllowsKeyPrefix(prefix, need) {
+			return Denial{Prefix, truncate(prefix, objectBytesMax) + "*"}
+		}
+	}
+	return Denial{}
+}

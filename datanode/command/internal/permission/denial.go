@@ -5,7 +5,7 @@ import "strings"
 // Reason says what a client was not allowed to use.
 type Reason uint8
 
-// The reasons for a denial. All but AllKeys and AllChannels are Redis'.
+// The reasons for a denial. All but AllKeys, AllChannels and Prefix are Redis'.
 const (
 	Allowed Reason = iota
 	Command
@@ -14,6 +14,7 @@ const (
 	AllKeys     // The command needs all keys, and the rules allow only some.
 	AllChannels // The same for channels.
 	Auth        // The secret or the user name was wrong.
+	Prefix      // A search index covers keys that the rules don't allow.
 )
 
 // Denial is the result of a check. The zero value means that the call is allowed.
@@ -37,6 +38,7 @@ var texts = [...]struct{ logged, reply, dryRun string }{
 	Channel:     {"channel", "access one of the channels used as arguments", "access the '%' channel"},
 	AllKeys:     {"key", "access all keys, as the '%' command does", "access all keys, as the '%' command does"},
 	AllChannels: {"channel", "access all channels, as the '%' command does", "access all channels, as the '%' command does"},
+	Prefix:      {logged: "key", reply: "access all keys that the index covers"},
 	Auth:        {logged: "auth"},
 }
 

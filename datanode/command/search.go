@@ -1,0 +1,135 @@
+package command
+
+import (
+	"errors"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/permission"
+	"github.com/atolldb/atoll/datanode/command/internal/searchcmd"
+	"github.com/atolldb/atoll/datanode/internal/search"
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/acl"
+	"github.com/atolldb/atoll/internal/placement"
+)
+
+// The executor's side of the search commands.
+//
+// Package searchcmd has the commands, and they run in a batch like any data command. They differ in three ways:
+//
+//   - They name no keys, so a token's rules are applied to the prefixes of the index, while the command runs.
+//   - Their time isn't bounded by their arguments. Like a script, a search command yields the processor, has a time limit,
+//     and ends early if it holds up a role change or a replica's log.
+//   - A query may find that its index is still being built. It then leaves its batch unanswered, waits, and is tried again.
+//
+// limits_index.go applies the quota to index rows.
+
+const (
+	// searchTimeDefault is the time limit of a query without TIMEOUT, and searchTimeMax that of any search command.
+	searchTimeDefault, searchTimeMax = 10 * time.Second, time.Minute
+	// backfillWait is how long a query waits for its index. The time between its attempts grows from backfillPollMin to backfillPollMax.
+	backfillWait                     = 5 * time.Second
+	backfillPollMin, backfillPollMax = 5 * time.Millisecond, 100 * time.Millisecond
+)
+
+const (
+	errSearchSharded = Error("ERR search indexes are not supported in a namespace that has several shards, or is being resharded")
+	errSearchFormat  = Error("ERR search indexes can't be created until every node of the cluster runs this version of Atoll: atoll status lists the nodes to upgrade")
+	errSearchAwaited = Error("TRYAGAIN the search command was aborted because it was holding up replication, a role change or the shutdown of this node; nothing was written")
+)
+
+// searchSpecs makes the commands of package searchcmd run with a searchHost, and returns specs.
+func searchSpecs(specs []family.Spec) []family.Spec {
+	for i := range specs {
+		if run := specs[i].Run; run != nil {
+			specs[i].Run = onSession(func(c *Ctx) {
+				c.Client = newSearchHost(c)
+				defer func() { c.Client = c }()
+				run(&c.Ctx)
+			})
+		}
+		searchSpecs(specs[i].Subs)
+	}
+	return specs
+}
+
+// searchHost implements searchcmd.Host and family.Client for one call.
+type searchHost struct {
+	*Ctx
+	meter          search.Meter
+	began, timeout time.Duration
+	replyStart     int
+	growth         store.Counters // Of the transaction before a command that writes.
+}
+
+func newSearchHost(c *Ctx) *searchHost {
+	h := &searchHost{Ctx: c, began: c.ex.elapsed(), timeout: searchTimeDefault, replyStart: c.Out.Len()}
+	h.meter = search.Meter{Check: h.check, Memory: c.Tx}
+	if c.Flags&family.FlagWrite != 0 {
+		h.timeout, h.growth = searchTimeMax, c.Tx.CounterGrowth()
+	}
+	c.Session.request.ratesCharged = false // The batch's later commands have yet to be charged.
+	return h
+}
+
+func (h *searchHost) Meter() *search.Meter { return &h.meter }
+
+func (h *searchHost) Namespace() *searchcmd.Namespace { return &h.Session.ns.state.search }
+
+func (h *searchHost) SetTimeout(d time.Duration) {
+	if h.timeout = d; d <= 0 || d > searchTimeMax {
+		h.timeout = searchTimeMax
+	}
+}
+
+// check yields the processor, and returns the command's own error once its time is up. Any other reason to stop ends the whole batch.
+func (h *searchHost) check() error {
+	h.ex.yield()
+	switch now := h.ex.elapsed(); {
+	case h.ClientGone():
+		panic(store.Refusal{Err: errClientGone})
+	case now-h.began > h.timeout:
+		return search.Errorf("Timeout limit was reached: the command has run for longer than %d ms; a query's TIMEOUT may be up to %d",
+			h.timeout.Milliseconds(), searchTimeMax.Milliseconds())
+	case now-h.scratch.timing.began <= scriptGrace:
+	case h.handle.Primary() && h.handle.Store().RoleChangeOrClosePending():
+		panic(store.Refusal{Err: store.ErrQuiesced}) // The batch is retried, like any write during a change of the primary.
+	case h.Tx.ShouldEndSoon():
+		panic(store.Refusal{Err: errSearchAwaited})
+	}
+	return nil
+}
+
+func (h *searchHost) Allows(prefixes []string, need acl.Access) bool {
+	return permission.CheckPrefixes(h.Session.auth.grant.Rules, prefixes, need).Reason == permission.Allowed
+}
+
+func (h *searchHost) Authorize(prefixes []string, need acl.Access) error {
+	d := permission.CheckPrefixes(h.Session.auth.grant.Rules, prefixes, need)
+	if d.Reason == permission.Allowed {
+		return nil
+	}
+	h.scratch.logDenial(h.ex, h.Session, d)
+	return Error(d.Reply())
+}
+
+func (h *searchHost) CheckCreate() error {
+	switch ns := h.handle.View().Namespace(h.Session.ns.state.id); {
+	case h.Format < search.FormatVersion:
+		return errSearchFormat
+	case ns.Sharded() || placement.Resharding(ns.OtherSettings()):
+		return errSearchSharded
+	}
+	return nil
+}
+
+func (h *searchHost) Fail(err error) {
+	h.Out.Truncate(h.replyStart)
+	if text, ok := errors.AsType[search.Error](err); ok {
+		err = Error(text)
+	}
+	if h.Flags&family.FlagWrite != 0 && h.Tx.CounterGrowth() != h.growth {
+		panic(store.Refusal{Err: err})
+	}
+	h.Ctx.Fail(err)
+}
