@@ -61,10 +61,11 @@ const (
 
 // txIndexes is a transaction's part in the search indexes.
 type txIndexes struct {
-	changed []changedKey
-	wrote   bool   // The transaction has written index rows.
-	bytes   int64  // Their effect on Counters.Bytes.
-	key     []byte // Scratch space.
+	changed  []changedKey
+	numbered bool   // The transaction is in Namespace.numbers.
+	wrote    bool   // The transaction has written index rows.
+	bytes    int64  // Their effect on Counters.Bytes.
+	key      []byte // Scratch space.
 
 	schemaChanged bool                  // The transaction has changed a definition, so the cached catalogs don't apply.
 	catalogs      map[*keyspace]Catalog // It uses these instead.
@@ -81,7 +82,10 @@ type changedKey struct {
 	row int32 // The position of the key's row in Tx.keys.
 }
 
-func (x *txIndexes) reset() {
+func (x *txIndexes) reset(tx *Tx) {
+	if x.numbered {
+		tx.ns.numbers.remove(tx)
+	}
 	x.closeSnapshot()
 	if cap(x.changed) > smallSet {
 		x.changed = nil

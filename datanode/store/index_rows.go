@@ -23,10 +23,6 @@ func Indexes(tx *Tx, db DB) IndexRows { return IndexRows{tx: tx, db: db} }
 // Tx returns the transaction and the database.
 func (r IndexRows) Tx() (*Tx, DB) { return r.tx, r.db }
 
-// NewNumber returns a number that is higher than all that the database's rows contain, also after a failover, a move or a restore.
-// Transactions don't commit in the order of their numbers.
-func (r IndexRows) NewNumber() uint64 { return r.tx.store.versions.Add(1) }
-
 // Stripe returns one of 1,024 numbers for a key. The key's lock also locks all other keys with that number.
 func (r IndexRows) Stripe(key []byte) uint64 { return HashKey(r.db.i, key) % manyStripes }
 

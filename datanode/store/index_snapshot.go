@@ -13,8 +13,9 @@ import (
 
 // indexSnapshot is the point in time that all queries of one transaction read. A query can't lock the keys that it will find.
 type indexSnapshot struct {
-	tx   Tx // A snapshot transaction, which lives within its parent's Enter and Leave.
-	view txSnapshot
+	tx      Tx // A snapshot transaction, which lives within its parent's Enter and Leave.
+	view    txSnapshot
+	settled uint64
 	// The keyspace of the first query has no row in its expiry index before expiryFrom.
 	keyspace   *keyspace
 	expiryFrom int64
@@ -36,7 +37,10 @@ func (r IndexRows) Snapshot() IndexRows {
 
 // openSnapshot reports whether the caller must call raiseExpiryFloor.
 func (x *txIndexes) openSnapshot(parent *Tx, ks *keyspace) (raise bool) {
-	s := parent.store
+	s, settled := parent.store, uint64(0)
+	if parent.opts.Write {
+		settled = parent.ns.numbers.lowest(s)
+	}
 	s.applier.mu.Lock()
 	defer s.applier.mu.Unlock()
 	v, err := s.openSnapshot()
@@ -47,7 +51,7 @@ func (x *txIndexes) openSnapshot(parent *Tx, ks *keyspace) (raise bool) {
 	q.view.snapshot, q.view.index = v, s.applied.Load().Index
 	q.tx.store, q.tx.ns, q.tx.opts, q.tx.snapshot = s, parent.ns, TxOptions{Waits: parent.opts.Waits}, &q.view
 	q.tx.clock, q.tx.now, q.tx.purged, q.tx.indexes.parent = parent.clock, parent.now, parent.purged, parent
-	x.snapshot = q
+	x.snapshot, q.settled = q, settled
 
 	f := &ks.indexes.expiry
 	if ks.expires.Load() == 0 && ks.timed.Load() == 0 {

@@ -47,6 +47,7 @@ type Namespace struct {
 	due                 dueTime       // When the namespace next has expired keys or garbage to delete.
 	preloadWaste        preloadWaste
 	expiry              expiryCounts
+	numbers             openNumbers
 	watches             watches
 	tracker             atomic.Pointer[evict.Tracker] // Nil unless the namespace has an eviction policy.
 	// On a replica, this namespace's locks for the log entry that is being applied. Only the applying goroutine

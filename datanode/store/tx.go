@@ -219,7 +219,7 @@ func (tx *Tx) releaseReservations() {
 // release releases the locks first, and then the memory.
 func (tx *Tx) release() {
 	tx.reader.close()
-	tx.indexes.reset()
+	tx.indexes.reset(tx)
 	if tx.locked {
 		tx.locked = false
 		tx.ns.unlock(&tx.opts)

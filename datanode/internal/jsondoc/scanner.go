@@ -58,6 +58,9 @@ func (s *Scanner) GrantStepsForBytes(n int) {
 	s.left, s.allowed = s.left+more, s.allowed+more
 }
 
+// StepsSpent returns the steps that were counted since Reset.
+func (s *Scanner) StepsSpent() int { return s.allowed - s.left }
+
 // SpendSteps counts n steps.
 func (s *Scanner) SpendSteps(n int) {
 	if s.left -= n; s.left < 0 {

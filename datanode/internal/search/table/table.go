@@ -103,6 +103,9 @@ func (t Table) Set(name, value []byte) {
 // NewNumber returns a number that is higher than all earlier ones. Transactions don't commit in the order of their numbers.
 func (t Table) NewNumber() uint64 { return t.rows.NewNumber() }
 
+// Settled returns a bound for a background step: each row with a lower NewNumber is in the step's snapshot, or will never be committed.
+func (t Table) Settled() uint64 { return t.rows.Settled() }
+
 // Cached returns what build makes of a list, which is a table whose names all have 8 bytes. In a snapshot, the node caches the result
 // until a row of the list changes, so it must not be modified. variant names the function build, and bytes is the result's memory.
 func Cached[T any](list Table, variant string, build func() (value T, bytes int)) T {

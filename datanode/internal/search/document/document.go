@@ -1,0 +1,115 @@
+// Package document reads the hashes and JSON values that search indexes cover.
+package document
+
+import (
+	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/jsondoc"
+	"github.com/atolldb/atoll/datanode/internal/jsonpath"
+	"github.com/atolldb/atoll/datanode/internal/search"
+	"github.com/atolldb/atoll/datanode/store"
+)
+
+// The cost of reading a document, in steps of a search.Meter.
+const (
+	readSteps    = 24
+	bytesPerStep = 128
+)
+
+// Document is the value of one key. It and everything that its methods return are valid until the next Open.
+type Document struct {
+	// JSON is the text of a JSON value, or nil for a hash.
+	JSON jsondoc.Value
+	// Evaluator reads parts of JSON. Its methods panic with a jsondoc.Abort if they take too long, which Catch turns into an error.
+	Evaluator jsonpath.Evaluator
+
+	hash    datatype.Hash
+	buffers datatype.Buffers
+	meter   *search.Meter
+	path    jsonpath.Path
+}
+
+// Open reads the JSON value or the hash at key. It returns false if the key is missing, has expired or has another type.
+func (d *Document) Open(rows store.IndexRows, m *search.Meter, key []byte, isJSON bool) bool {
+	d.Close()
+	d.meter = m
+	m.Spend(readSteps)
+	tx, db := rows.ReadKey(key)
+	space := datatype.Space{Tx: tx, DB: db, Buf: &d.buffers}
+	if !isJSON {
+		var err error
+		d.hash, err = space.Hash(key)
+		return err == nil && !d.hash.Empty()
+	}
+	var value datatype.JSON
+	if space.JSON(key, &value) != nil || value.Text == nil {
+		return false
+	}
+	d.JSON = value.Text
+	d.Evaluator.Reset(tx)
+	d.Evaluator.GrantStepsForBytes(len(d.JSON))
+	m.Spend(len(d.JSON) / bytesPerStep)
+	return true
+}
+
+// Close drops the references to the value and its transaction.
+func (d *Document) Close() {
+	d.Evaluator.End()
+	d.buffers.Trim()
+	d.path.TrimBuffers()
+	d.JSON, d.hash, d.meter = nil, datatype.Hash{}, nil
+}
+
+// Field returns the value of a hash's field.
+func (d *Document) Field(name string) ([]byte, bool) {
+	value, ok := d.hash.Get([]byte(name))
+	d.meter.Spend(2 + len(value)/bytesPerStep)
+	return value, ok
+}
+
+// Fields yields the fields of a hash. The slices are valid until the next field.
+func (d *Document) Fields(yield func(name, value []byte) bool) {
+	d.hash.Each(func(name, value []byte) bool {
+		d.meter.Spend(1 + len(value)/bytesPerStep)
+		return yield(name, value)
+	})
+}
+
+// Select returns the parts of a JSON value that a path matches, until the next call. An invalid path matches nothing.
+func (d *Document) Select(path string) []jsondoc.Node {
+	if d.path.Parse(&d.Evaluator.Scanner, []byte(path)) != nil {
+		return nil
+	}
+	before := d.Evaluator.StepsSpent()
+	nodes := d.Evaluator.Select(&d.path, d.JSON)
+	d.meter.Spend(2 + (d.Evaluator.StepsSpent()-before)/bytesPerStep)
+	return nodes
+}
+
+// Text returns the content of a JSON string, and the JSON text of any other value.
+func (d *Document) Text(v jsondoc.Value) []byte {
+	if v.Is(jsondoc.String) {
+		return d.Evaluator.Unquote(v)
+	}
+	return d.Evaluator.TrimTrailingText(v)
+}
+
+// First returns the value of a hash's field, or the Text of a JSON path's first match.
+func (d *Document) First(path string) ([]byte, bool) {
+	if d.JSON == nil {
+		return d.Field(path)
+	}
+	if nodes := d.Select(path); len(nodes) > 0 {
+		return d.Text(nodes[0].Value), true
+	}
+	return nil, false
+}
+
+// CheckPath returns an error unless path is a valid JSON path.
+func CheckPath(path string) error {
+	var s jsondoc.Scanner
+	s.Reset(new(search.Meter))
+	return jsondoc.Catch(func() error { return new(jsonpath.Path).Parse(&s, []byte(path)) })
+}
+
+// Catch is like search.Catch, for a function that reads documents.
+func Catch(f func() error) error { return search.Catch(func() error { return jsondoc.Catch(f) }) }
