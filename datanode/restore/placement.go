@@ -83,6 +83,9 @@ func (o *restoreJob) checkTargetShard(n *tenant.Namespace, s placement.Shard) er
 	if c := rows.Counters(); o.request.GetCopy() && c.Keys > 0 {
 		return status.Errorf(codes.AlreadyExists, "%s already exists, and has %d keys: give a new name, or the name of an empty namespace", name, c.Keys)
 	}
+	if c := rows.Counters(); o.request.GetCopy() && c.Bytes > rows.FunctionBytes() { // Without keys, only indexes take such bytes.
+		return status.Errorf(codes.AlreadyExists, "%s already exists, and has search indexes: give a new name, or the name of an empty namespace", name)
+	}
 	return nil
 }
 

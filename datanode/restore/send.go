@@ -84,7 +84,7 @@ func (o *restoreJob) sendRows(ctx context.Context, rows *store.Store, frames cha
 		return err
 	}
 	pattern := []byte(o.request.GetOnly())
-	_, err = rows.EachRow(ctx, uint64(o.source), func(db int, row, value []byte) error {
+	err = o.eachSourceRow(ctx, rows, func(db int, row, value []byte) error {
 		if !o.selects(pattern, store.KeyOfRow(row)) {
 			return nil
 		}

@@ -116,7 +116,7 @@ func (o *restoreJob) copyRows(ctx context.Context, rows *store.Store) (stagedDat
 		return staged, err
 	}
 	copied, told := uint64(0), uint64(0)
-	_, err = rows.EachRow(ctx, uint64(o.source), func(db int, row, value []byte) error {
+	err = o.eachSourceRow(ctx, rows, func(db int, row, value []byte) error {
 		if copied += uint64(len(row) + len(value)); copied-told >= progressEvery {
 			told = copied
 			o.status.update(func(r *atollpb.RestoreResponse) { r.Done = copied })

@@ -31,7 +31,7 @@ func (n *Namespace) NewEvictor(t *evict.Tracker) *Evictor {
 }
 
 // LikelyNeedsNoDisk reports whether Evict is likely to need no disk: the tracker has the names of the keys, and the row cache had
-// nearly all of the recent victims.
+// nearly all of the recent victims, which were in no search index.
 func (e *Evictor) LikelyNeedsNoDisk() bool {
 	return e.missScore.Load() <= missScoreMax && e.tracker.SelectsInMemory()
 }
@@ -177,19 +177,23 @@ func (e *Evictor) deleteVictims(sc *EvictScratch, victims []evict.Victim, goal C
 		deleted[db] = deleted[db][:0]
 	}
 	var misses int64
-	for i := 0; i < len(victims) && (freed.Keys < goal.Keys || freed.Bytes < goal.Bytes); i++ {
+	for i := 0; i < len(victims) && (freed.Keys < goal.Keys || freed.Bytes < goal.Bytes) && !tx.indexes.fillsBatch(tx); i++ {
 		v := &victims[i]
 		db := tx.DB(v.DB)
 		p, read := tx.peekOrReadKeyRow(db, v.Name)
 		if v.Gone = !p.exists || !e.tracker.Evictable(p.hasExpiry()); v.Gone || !e.tracker.UnusedSinceSelect(v) {
 			continue
 		}
-		if freed.add(p.old, 1); read {
-			misses++
-		}
+		freed.add(p.old, 1)
 		v.Evicted = true
 		// Delete returns false for a key that has expired, which is then reported as that.
 		deleted[v.DB] = append(deleted[v.DB], SweptKey{Key: v.Name, Gone: true, Evicted: tx.Delete(db, v.Name)})
+		if read || len(tx.indexes.changed) > 0 { // The row cache has no index rows.
+			misses++
+		}
+		before := tx.indexes.bytes
+		UpdateIndexes(tx)
+		freed.Bytes += before - tx.indexes.bytes
 	}
 	e.missScore.Store(min(max(e.missScore.Load()+misses*missWeight-freed.Keys, 0), 2*missScoreMax))
 	if err := tx.Commit(Later); err != nil {

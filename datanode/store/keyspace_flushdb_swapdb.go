@@ -48,7 +48,7 @@ func (tx *Tx) detachOrDropKeyspace(db DB) bool {
 	if tx.detachKeyspace(db) {
 		return true
 	}
-	if old.keys.Load() == 0 && old.garbage.Load() == 0 {
+	if old.isEmpty() && old.garbage.Load() == 0 {
 		return false
 	}
 	tx.dropKeyspace(old)
@@ -82,7 +82,7 @@ func (tx *Tx) FlushAll() {
 	tx.flushID = 0
 	tx.notify(DB{}, nil, Everything)
 	for i := range Databases {
-		if db := tx.DB(i); db.ks.keys.Load() != 0 || db.ks.garbage.Load() != 0 || len(tx.keys.rows) > 0 || tx.sharesFlush(db) {
+		if db := tx.DB(i); !db.ks.isEmpty() || db.ks.garbage.Load() != 0 || len(tx.keys.rows) > 0 || tx.indexes.wrote || tx.sharesFlush(db) {
 			tx.emptyDB(db)
 		}
 	}

@@ -192,7 +192,7 @@ func (tx *Tx) detachKeyspace(db DB) bool {
 		if len(tx.remap) == 0 { // Once for all databases.
 			tx.ns.expireOldestFlushes(sharedFlushesMax - 1)
 		}
-	case db.ks.keys.Load() == 0:
+	case db.ks.isEmpty():
 		return false
 	default:
 		if tx.flushID == 0 {

@@ -73,6 +73,8 @@ func (g *Stage) addToCounters(ks *keyspace, k rowKey, value []byte) error {
 		m, _ := metaOf(len(k.rest), value, &r)
 		c.add(m, 1)
 		d.Keys, d.Bytes, d.Expires, d.Timed = d.Keys+c.Keys, d.Bytes+c.Bytes, d.Expires+c.Expires, d.Timed+c.Timed
+	case kindSchema, kindIndex:
+		d.Bytes += int64(len(k.rest) + len(value))
 	case kindGarbage:
 		return fmt.Errorf("copy the data to restore: %w: its rows include a marker for deleted data", ErrDamage)
 	}

@@ -148,6 +148,8 @@ func DescribeRow(row []byte) (namespace uint64, text string) {
 		return 0, fmt.Sprintf("row %x", row[:min(len(row), 32)])
 	case k.ns == 0:
 		return 0, fmt.Sprintf("system row %x", row[:min(len(row), 32)])
+	case isIndexKind(k.kind):
+		return k.ns, fmt.Sprintf("keyspace %d, kind %d, row %x of a search index", k.ks, k.kind, k.rest[:min(len(k.rest), 32)])
 	}
 	key := k.rest
 	if name, _ := k.userKey(); name != nil {

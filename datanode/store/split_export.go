@@ -22,6 +22,8 @@ import (
 //   - Deletions of garbage markers. Only a marker's value names its key.
 //   - Range deletions. The deletion of a keyspace is cut at arbitrary rows, so a piece may look as if it covered one key.
 //
+// The definition of a search index fails the split. Any other index row is then left over from a dropped index, and goes to no child.
+//
 // The log's changes to the counters are sums over many keys, and can't be divided. So a child counts its own rows while it
 // writes them (split_count.go), which takes a read of each row that it replaces. To spare most of these reads, the
 // export leaves out the log's records of rows that its scan has yet to reach. The scan finds such a row in that state or a
@@ -30,6 +32,10 @@ import (
 // ErrSplitDuringImport means that a shard can't be split because it has the progress record of an import, which is
 // committed with the imported data and can't be divided.
 var ErrSplitDuringImport = errors.New("an import into the namespace is in progress: finish or abort it first")
+
+// ErrSplitWithIndexes means that a shard can't be split because a search index can't be divided.
+var ErrSplitWithIndexes = errors.New("a namespace with several shards can't have search indexes: drop them with FT.DROPINDEX first; " +
+	"an index also counts as long as UNFLUSH can bring it back")
 
 // The Note of a split's batch tells the child how to count. A move's batches have no Note.
 const (
@@ -112,6 +118,11 @@ func (x *Export) childrenOf(kind pebble.InternalKeyKind, key, value []byte) (fir
 		return 0, 0, ErrSplitDuringImport
 	case k.ns == 0, k.ks == functionsDB, k.kind == kindGarbage && kind == pebble.InternalKeyKindDelete:
 		return 0, len(x.children), nil
+	case isIndexKind(k.kind):
+		if ks := x.ns.findKeyspace(k.ks); k.kind == kindSchema && kind == pebble.InternalKeyKindSet && ks != nil && !ks.dropped.Load() {
+			return 0, 0, ErrSplitWithIndexes
+		}
+		return 0, 0, nil
 	case k.kind == kindGarbage:
 		_, w := binary.Uvarint(value)
 		name = value[max(w, 0):]

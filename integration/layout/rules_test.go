@@ -158,7 +158,7 @@ var layers = []layer{
 		"datanode/store", "datanode/replog", "datanode/internal/bufferpool",
 	}},
 	{"datanode/internal/move", []string{"rpc/...", "datanode/internal/recipient", "datanode/tenant", "datanode/store", "datanode/replog"}},
-	{"datanode/restore", []string{"rpc/...", "datanode/internal/refusal", "datanode/internal/save", "datanode/internal/job", "datanode/datatype", "datanode/store", "datanode/tenant"}},
+	{"datanode/restore", []string{"rpc/...", "datanode/internal/search", "datanode/internal/refusal", "datanode/internal/save", "datanode/internal/job", "datanode/datatype", "datanode/store", "datanode/tenant"}},
 	{"datanode/internal/backupjob", []string{
 		"rpc/...", "datanode/internal/recipient", "datanode/backup", "datanode/internal/job", "datanode/internal/offline", "datanode/internal/save", "datanode/membership",
 		"datanode/replication", "datanode/tenant", "datanode/store", "datanode/replog",

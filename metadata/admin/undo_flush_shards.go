@@ -89,7 +89,7 @@ func mergeFlushes(shards []placement.Shard, lists [][]*atollpb.Flushed) []*retai
 			continue
 		}
 		f.checkComplete(shards)
-		f.Databases = slices.DeleteFunc(f.Databases, func(d adminapi.FlushedDatabase) bool { return d.Keys == 0 })
+		f.Databases = slices.DeleteFunc(f.Databases, func(d adminapi.FlushedDatabase) bool { return d.Keys == 0 && d.Bytes == 0 })
 		if len(f.Databases) > 0 || f.Incomplete != "" || f.undo != nil {
 			merged = append(merged, f)
 		}

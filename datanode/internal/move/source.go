@@ -127,6 +127,11 @@ func (s *sender) run(ctx context.Context) (err error) {
 	if _, _, err := s.prepareSeal(); err != nil {
 		return err
 	}
+	if s.isSplit() { // The export would find an index only after it has copied the keys.
+		if err := s.primary.store.Shard(s.shard).CheckSplit(); err != nil {
+			return err
+		}
+	}
 	if err := s.onAllLinks(func(l *link) error { return l.connect(ctx) }); err != nil {
 		return err
 	}

@@ -142,7 +142,7 @@ func (r *Reporter) appendNextInRotation(v *tenant.View, data *store.Store, token
 					st.MarkForReport()
 				}
 			}
-		} else if keys, bytes, _ := r.sizes(ns, data); keys > 0 {
+		} else if keys, bytes, _ := r.sizes(ns, data); keys > 0 || bytes > 0 {
 			if ns.Limits != nil {
 				r.node.Open(ns.ID).MarkForReport() // The next report checks its soft limits.
 			}

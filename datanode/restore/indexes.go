@@ -1,0 +1,43 @@
+package restore
+
+import (
+	"context"
+
+	"github.com/atolldb/atoll/datanode/internal/search"
+	"github.com/atolldb/atoll/datanode/store"
+	"google.golang.org/grpc/codes"
+)
+
+// restoresIndexes reports whether the job copies the rows of the source's search indexes. A restore of selected keys doesn't: it
+// writes them as a client would, so the target's own indexes take them in.
+func (o *restoreJob) restoresIndexes() bool {
+	return o.request.GetOnly() == "" && !o.target.Sharded() && o.view.FormatVersion() >= search.FormatVersion
+}
+
+// checkIndexes refuses to restore whole databases with search indexes into a target that can't have any.
+func (o *restoreJob) checkIndexes(rows *store.Store) error {
+	const advice = "or restore only the keys (--only '*')"
+	switch {
+	case o.restoresIndexes(), o.request.GetOnly() != "", !rows.Shard(o.source).HasIndexes():
+		return nil
+	case !o.target.Sharded():
+		return refuseOwner(codes.Aborted, "the data to restore has search indexes, which need the cluster's format version %d: upgrade all nodes, %s", search.FormatVersion, advice)
+	case o.request.GetMissing(): // A lost shard is recovered from its parent, whose indexes were dropped before the split.
+		return nil
+	}
+	return refuseOwner(codes.Aborted, "the data to restore has search indexes, which a namespace with several shards can't have: restore into a namespace with one shard, %s", advice)
+}
+
+// eachSourceRow is like Store.EachRow for the job's source, but leaves out the index rows that the job doesn't restore.
+func (o *restoreJob) eachSourceRow(ctx context.Context, rows *store.Store, yield func(db int, row, value []byte) error) error {
+	if err := o.checkIndexes(rows); err != nil {
+		return err
+	}
+	_, err := rows.EachRow(ctx, uint64(o.source), func(db int, row, value []byte) error {
+		if store.IsIndexRow(row) && !o.restoresIndexes() {
+			return nil
+		}
+		return yield(db, row, value)
+	})
+	return err
+}

@@ -1,0 +1,49 @@
+package store
+
+import "slices"
+
+// indexBatchBytes is the size at which a transaction that deletes expired or evicted keys takes no further keys. A single
+// document may have many thousands of index rows.
+const indexBatchBytes = 1 << 20
+
+func isIndexKind(kind byte) bool { return kind == kindSchema || kind == kindIndex }
+
+// IsIndexRow reports whether a row from EachRow belongs to a search index, and so to no Redis key.
+func IsIndexRow(row []byte) bool { return isIndexKind(row[0]) }
+
+// HasIndexes reports whether one of the namespace's databases has a search index. It panics like any read.
+func (n *Namespace) HasIndexes() bool {
+	return slices.ContainsFunc(n.keyspaces(), func(ks *keyspace) bool { return n.isMapped(ks) && ks.hasIndexes() })
+}
+
+// CheckSplit returns ErrSplitWithIndexes if the namespace has a search index, or could get one back by undoing a flush. The caller must
+// not be between Enter and Leave.
+func (n *Namespace) CheckSplit() (err error) {
+	in := n.store.Enter()
+	if in == nil {
+		return ErrClosed
+	}
+	defer in.Leave()
+	defer n.store.recoverAsError(&err)
+	if slices.ContainsFunc(n.keyspaces(), (*keyspace).hasIndexes) {
+		return ErrSplitWithIndexes
+	}
+	return nil
+}
+
+func (ks *keyspace) hasIndexes() bool {
+	if ks.isEmpty() { // That includes a dropped keyspace whose rows still exist.
+		return false
+	}
+	prefix := append(slices.Clone(ks.prefix), kindSchema)
+	for range ks.ns.store.scanRows(prefix, prefixEnd(prefix)) {
+		return true
+	}
+	return false
+}
+
+// isEmpty reports whether the keyspace has neither keys nor search indexes.
+func (ks *keyspace) isEmpty() bool { return ks.keys.Load() == 0 && ks.bytes.Load() == 0 }
+
+// fillsBatch reports whether a background transaction has written so many index rows that it should end.
+func (x *txIndexes) fillsBatch(tx *Tx) bool { return x.wrote && tx.SizeExceeds(indexBatchBytes) }
