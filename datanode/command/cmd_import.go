@@ -165,6 +165,10 @@ func importBegin(c *Ctx) {
 			c.Out.Error(fmt.Sprintf("BUSYKEY the namespace has %d keys, nothing was written: use REPLACE to delete them before the import", n))
 			return
 		}
+		if !replace && !old.Held && c.NS.HasIndexes() {
+			c.Out.Error("BUSYKEY the namespace has search indexes, nothing was written: use REPLACE to delete them before the import")
+			return
+		}
 		c.Tx.FlushAll()
 		if replace {
 			if err := c.functionsIn(c.Tx).ReplaceAll(); err != nil {
@@ -183,7 +187,7 @@ func importBegin(c *Ctx) {
 
 // checkImportDeletions returns the error reply if the token's rules deny what IMPORT BEGIN would delete, and otherwise "".
 func (c *Ctx) checkImportDeletions(hold, replace bool) (refusal Error) {
-	if hold && c.NS.Counters().Keys > 0 {
+	if hold && (c.NS.Counters().Keys > 0 || c.NS.HasIndexes()) {
 		refusal = c.alsoNeeds("flushall")
 	}
 	if hold && replace && refusal == "" {

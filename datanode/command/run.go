@@ -301,8 +301,8 @@ func (e *Executor) callSessionCommands(sc *scratch, part *batchPart, room int, o
 			}
 			continue
 		}
-		if s.room.measure {
-			if err := sc.checkFinalQuota(s); err != nil {
+		if s.ns.restrictions != nil {
+			if err := sc.checkCommandGrowth(s, p, others); err != nil {
 				return false, err
 			}
 		}
@@ -311,7 +311,7 @@ func (e *Executor) callSessionCommands(sc *scratch, part *batchPart, room int, o
 			return false, nil
 		}
 	}
-	if err := sc.checkFinalQuota(s); err != nil {
+	if err := sc.checkTransactionGrowth(part); err != nil {
 		return false, err
 	}
 	if sc.blocking.HasReadyKeys() {
@@ -385,6 +385,9 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) (refus
 		c.Tx.EndAccessTracking()
 	} else {
 		p.cmd.Run(&c.Ctx)
+	}
+	if c.Tx != nil { // The index rows count towards the command's time, and towards the transaction's size and growth.
+		store.UpdateIndexes(c.Tx)
 	}
 	if p.failed = c.Out.TakeErrorFlag(); p.failed {
 		if refusal = c.Out.TakeRefusal(); s.ns.sharded && refusal == family.ErrLimitBytes {

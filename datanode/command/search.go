@@ -44,7 +44,10 @@ func searchSpecs(specs []family.Spec) []family.Spec {
 		if run := specs[i].Run; run != nil {
 			specs[i].Run = onSession(func(c *Ctx) {
 				c.Client = newSearchHost(c)
-				defer func() { c.Client = c }()
+				defer func() {
+					c.Client = c
+					c.Session.conn.longQuery.Store(false)
+				}()
 				run(&c.Ctx)
 			})
 		}
@@ -82,12 +85,18 @@ func (h *searchHost) SetTimeout(d time.Duration) {
 	}
 }
 
-// check yields the processor, and returns the command's own error once its time is up. Any other reason to stop ends the whole batch.
+// check yields the processor, and decides whether the command must end. Its error ends only the command, and its panic the batch.
 func (h *searchHost) check() error {
 	h.ex.yield()
-	switch now := h.ex.elapsed(); {
-	case h.ClientGone():
+	now := h.ex.elapsed()
+	if now-h.began > briefWait && h.Flags&family.FlagWrite == 0 {
+		h.Session.conn.longQuery.Store(true)
+	}
+	switch {
+	case h.ClientGone() && h.Session.multi.running:
 		panic(store.Refusal{Err: errClientGone})
+	case h.ClientGone(): // The pipeline's earlier writes are still committed.
+		return errClientGone
 	case now-h.began > h.timeout:
 		return search.Errorf("Timeout limit was reached: the command has run for longer than %d ms; a query's TIMEOUT may be up to %d",
 			h.timeout.Milliseconds(), searchTimeMax.Milliseconds())

@@ -17,6 +17,7 @@ type connState struct {
 	wait    atomic.Pointer[activeWait]         // Set during a wait.
 	cancel  atomic.Pointer[context.CancelFunc] // Cancels the context of the current withTimeout.
 
+	longQuery    atomic.Bool // A search command has run for longer than briefWait.
 	awaitsShards atomic.Bool // See Session.AwaitsShards.
 }
 
@@ -58,10 +59,11 @@ func (s *Session) InterruptWaits() {
 }
 
 // Waiting reports whether one of the session's commands is waiting for an event or a timer. A wait that is part of
-// ordinary work only counts after a second. Any goroutine may call it.
+// ordinary work only counts after a second, and so does a search command, which is pointless once its client has gone.
+// Any goroutine may call it.
 func (s *Session) Waiting() bool {
 	w := s.conn.wait.Load()
-	return w != nil && w.long.Load() || s.block.waiter.Load() != nil
+	return w != nil && w.long.Load() || s.block.waiter.Load() != nil || s.conn.longQuery.Load()
 }
 
 const noDeadline = time.Duration(math.MaxInt64)
