@@ -1,0 +1,149 @@
+package vector
+
+import (
+	"encoding/binary"
+	"math"
+
+	"github.com/atolldb/atoll/datanode/internal/search"
+	"github.com/atolldb/atoll/datanode/internal/search/schema"
+	"github.com/atolldb/atoll/datanode/internal/search/vector/kernel"
+	"github.com/atolldb/atoll/datanode/internal/search/vector/rabitq"
+)
+
+const (
+	// candidatesMax is the number of candidates at which they are reranked. That narrows the radius, so that few codes pass afterwards.
+	candidatesMax = 2048
+	// roundingError bounds the error of float32 arithmetic on a point, relative to its norm.
+	roundingError = 2e-6
+	// seenBytes is the memory of an element of scan.seen.
+	seenBytes = 40
+)
+
+// scan collects the k documents that are nearest to the view's target, within a radius.
+type scan struct {
+	*view
+	k      int
+	radius float64 // Once there are k hits, it is the distance of the worst.
+	margin float64
+	filter matcher
+
+	candidates heap                // Documents by a lower bound for their distance.
+	best       heap                // The hits, reversed. It is built when it has k of them.
+	seen       map[uint64]struct{} // The documents that were read.
+	readsLeft  int                 // Only a survey limits the vectors that it reranks.
+}
+
+func (v *view) newScan(k int, margin float64, filter Filter) *scan {
+	if v.options.Dimensions <= fewDimensions {
+		margin = wideMargin
+	}
+	return &scan{view: v, k: k, radius: math.Inf(1), margin: margin, filter: filter.matcher(v.t.Meter), seen: map[uint64]struct{}{}, readsLeft: math.MaxInt}
+}
+
+// bound has the coefficients of a lower bound for the distances in one partition. With a code's norm n and its estimated inner product
+// p with view.quantized, the bound is constant + linear*n + square*n² + product*p.
+type bound struct{ constant, linear, square, product float64 }
+
+// boundFor also sets view.quantized.
+func (s *scan) boundFor(c centroid) bound {
+	q, point := &s.quantized, s.target.point
+	rounding := roundingError * float64(norm(point))
+	if s.options.Metric == schema.InnerProduct {
+		// 1 - q·x = 1 - q·center - q·residual
+		clear(s.scratch)
+		s.addCenter(s.scratch, c, 1)
+		q.Set(point)
+		slack := roundingError + rounding*float64(norm(s.scratch))
+		return bound{1 - float64(kernel.Dot(point, s.scratch)) - slack, -s.margin * q.Error, 0, -1}
+	}
+	// |q - x|² = |q - center|² + |residual|² - 2 (q - center)·residual
+	q.Set(s.residual(point, c))
+	b := bound{q.Norm*q.Norm*(1-roundingError) - 2*rounding*q.Norm, -2 * (s.margin*q.Error + rounding), 1 - roundingError, -2}
+	if s.options.Metric == schema.Cosine { // For unit vectors, 1 - q·x = |q - x|² / 2.
+		return bound{b.constant/2 - roundingError, b.linear / 2, b.square / 2, b.product / 2}
+	}
+	return b
+}
+
+// probe adds the candidates of a partition, and returns the share of its codes that the filter allows.
+func (s *scan) probe(partition int) float64 {
+	c, entries := s.codes(partition)
+	b := s.boundFor(c)
+	if s.partitions == 1 { // The smallest fields are exact.
+		b.constant = math.Inf(-1)
+	}
+	allowed := s.estimate(entries, b)
+	added := s.tail(partition).added
+	allowed += s.estimate(added, b)
+	if len(s.candidates) >= max(candidatesMax, s.k) {
+		s.rerank()
+	}
+	return float64(allowed*s.entryBytes()) / float64(max(len(entries)+len(added), 1))
+}
+
+func (s *scan) estimate(entries []byte, b bound) (allowed int) {
+	size := s.entryBytes()
+	s.candidates = search.Grow(s.t.Meter, s.candidates, len(entries)/size)
+	for ; len(entries) > 0; entries = entries[size:] {
+		doc := binary.BigEndian.Uint64(entries)
+		if !s.filter.allows(doc) {
+			continue
+		}
+		allowed++
+		code := rabitq.Code(entries[idBytes:size])
+		n := code.Norm()
+		if lower := b.constant + (b.linear+b.square*n)*n + b.product*s.quantized.Dot(code); lower <= s.radius {
+			s.candidates = append(s.candidates, item{lower, doc})
+		}
+	}
+	s.t.Meter.Spend(allowed / 16)
+	return allowed
+}
+
+// rerank reads the candidates in the order of their bounds, until the others can't be within the radius.
+func (s *scan) rerank() {
+	for s.candidates.build(); len(s.candidates) > 0 && s.candidates[0].key <= s.radius && s.readsLeft > 0; {
+		s.read(s.candidates.pop().number)
+	}
+	s.candidates = s.candidates[:0]
+}
+
+// read considers a document with its exact distance, if it still has a vector.
+func (s *scan) read(doc uint64) {
+	if _, ok := s.seen[doc]; ok {
+		return
+	}
+	s.t.Meter.ChargeWorking(seenBytes)
+	distance, vectors := s.documentDistance(doc)
+	if s.readsLeft -= max(vectors, 1); vectors > 0 {
+		s.consider(Hit{doc, distance})
+	}
+}
+
+func (s *scan) consider(h Hit) {
+	s.seen[h.Doc] = struct{}{}
+	switch it := (item{h.Distance, h.Doc}).reversed(); {
+	case h.Distance > s.radius:
+	case len(s.best) < s.k:
+		if s.best = append(search.Grow(s.t.Meter, s.best, 1), it); len(s.best) == s.k {
+			s.best.build()
+		}
+	case s.best[0].less(it):
+		s.best[0] = it
+		s.best.siftDown(0)
+	}
+	if len(s.best) == s.k {
+		s.radius = s.best[0].reversed().key
+	}
+}
+
+// hits ends the scan.
+func (s *scan) hits() []Hit {
+	hits := search.Grow[Hit](s.t.Meter, nil, len(s.best))[:len(s.best)]
+	for s.best.build(); len(s.best) > 0; {
+		s.t.Meter.Spend(1)
+		worst := s.best.pop().reversed()
+		hits[len(s.best)] = Hit{worst.number, worst.key}
+	}
+	return hits
+}
