@@ -16,6 +16,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/backupjob"
 	"github.com/atolldb/atoll/datanode/internal/forward"
 	"github.com/atolldb/atoll/datanode/internal/move"
+	"github.com/atolldb/atoll/datanode/internal/search/index"
 	"github.com/atolldb/atoll/datanode/membership"
 	"github.com/atolldb/atoll/datanode/relay"
 	"github.com/atolldb/atoll/datanode/replication"
@@ -178,7 +179,7 @@ func (n *Node) storeOptions(dir string) store.Options {
 			v := n.views.Current()
 			return v != nil && v.FormatVersion() >= 3
 		},
-		DropFields: datatype.DropFields, CountFields: datatype.CountFields,
+		DropFields: datatype.DropFields, CountFields: datatype.CountFields, Indexer: index.Indexer{},
 		Yield: n.yield,
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/search/index"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -130,7 +131,7 @@ func newIn(tb testing.TB, now func() time.Time, specs []family.Spec, limits comm
 	o.Swept = func(swept store.Swept) { b.Executor.NotifyBackgroundDeletes(b.Node.Views.Current(), swept) }
 	o.Paused = func(namespace uint64) bool { return b.Executor != nil && b.Executor.WritesPaused(namespace) }
 	o.Listeners = func() (func(uint64) store.Listener, func()) { return b.Executor.StoreListeners() }
-	o.DropFields, o.CountFields = datatype.DropFields, datatype.CountFields
+	o.DropFields, o.CountFields, o.Indexer = datatype.DropFields, datatype.CountFields, index.Indexer{}
 	b = newOn(tb, storetest.OpenWith(tb, o), specs, limits)
 	return b
 }

@@ -1,0 +1,130 @@
+package index
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/atolldb/atoll/datanode/internal/search"
+	"github.com/atolldb/atoll/datanode/internal/search/analysis"
+	"github.com/atolldb/atoll/datanode/internal/search/document"
+	"github.com/atolldb/atoll/datanode/internal/search/expr"
+	"github.com/atolldb/atoll/datanode/internal/search/schema"
+	"github.com/atolldb/atoll/datanode/internal/search/table"
+	"github.com/atolldb/atoll/datanode/internal/search/vector"
+	"github.com/atolldb/atoll/datanode/store"
+)
+
+// definitionVersion is the first byte of a stored definition. It stands for the format of all the index's rows, which includes the
+// analysis of text.
+const definitionVersion = 1
+
+// Index is a stored definition. It is shared between transactions, and never modified.
+type Index struct {
+	// ID is never given to another index of the database.
+	ID      uint64
+	Def     *schema.Index
+	Aliases []string
+
+	prefix    []byte
+	stopWords analysis.StopWords
+	filter    *expr.Expr
+}
+
+// newIndex checks the parts of a definition that package schema can't.
+func newIndex(id uint64, def *schema.Index, aliases []string) (ix *Index, err error) {
+	if !analysis.IsLanguage(def.Language) {
+		return nil, search.Errorf("Invalid language: Atoll has no stemmer for '%s'", def.Language)
+	}
+	for _, f := range def.Fields {
+		if def.JSON && document.CheckPath(f.Path) != nil {
+			return nil, search.Errorf("Invalid JSONPath '%s' in attribute '%s' in index '%s'", f.Path, f.Name, def.Name)
+		}
+	}
+	ix = &Index{ID: id, Def: def, Aliases: aliases, prefix: idPrefix(id), stopWords: analysis.NewStopWords(def.StopWords)}
+	if def.Filter != "" {
+		ix.filter, err = expr.Parse(def.Filter)
+	}
+	return ix, err
+}
+
+// Check returns the error with which Create would refuse a definition in any database.
+func Check(def *schema.Index) error {
+	_, err := newIndex(0, def, nil)
+	return err
+}
+
+// encode returns the version, the id, the number of aliases, the aliases and the arguments of FT.CREATE.
+func (ix *Index) encode() []byte {
+	b := appendInt(appendFixed([]byte{definitionVersion}, ix.ID), len(ix.Aliases))
+	for _, s := range slices.Concat(ix.Aliases, ix.Def.Args()) {
+		b = appendString(b, s)
+	}
+	return b
+}
+
+func decodeIndex(d decoder) (*Index, error) {
+	if version := d.int(); version != definitionVersion {
+		return nil, fmt.Errorf("%w: an index has version %d, but this program reads version %d", store.ErrFormat, version, definitionVersion)
+	}
+	id := d.fixed()
+	var aliases []string
+	for range d.int() {
+		aliases = append(aliases, string(d.string()))
+	}
+	var args [][]byte
+	for len(d) > 0 {
+		args = append(args, d.string())
+	}
+	def, err := schema.Parse(args)
+	if err != nil {
+		return nil, err
+	}
+	return newIndex(id, def, aliases)
+}
+
+func (ix *Index) table(rows store.IndexRows, m *search.Meter) table.Table {
+	return table.New(rows, m).Sub(ix.prefix...)
+}
+
+// vectors returns a VECTOR field, and its part of the index's table t.
+func (ix *Index) vectors(t table.Table, field int) (vector.Field, table.Table) {
+	return ix.vectorField(field), t.Sub(appendField(nil, rowVector, field)...)
+}
+
+func (ix *Index) vectorField(field int) vector.Field {
+	return vector.NewField(ix.Def.Fields[field].Vector, ix.ID)
+}
+
+// catalog is the indexes of a database, from the oldest to the newest.
+type catalog []*Index
+
+func catalogOf(rows store.IndexRows) catalog {
+	c, _ := rows.Catalog().(catalog)
+	return c
+}
+
+// Load implements store.Indexer.
+func (Indexer) Load(definitions [][]byte) (store.Catalog, error) {
+	c := make(catalog, len(definitions))
+	for i, value := range definitions {
+		var err error
+		if c[i], err = decodeIndex(value); err != nil {
+			return nil, err
+		}
+	}
+	return c, nil
+}
+
+// Covers implements store.Catalog.
+func (c catalog) Covers(key []byte) bool {
+	return slices.ContainsFunc(c, func(ix *Index) bool { return ix.Def.Covers(key) })
+}
+
+// Update implements store.Catalog.
+func (c catalog) Update(rows store.IndexRows, key []byte, isNew bool) {
+	for _, ix := range c {
+		if ix.Def.Covers(key) {
+			ix.update(rows, key, isNew)
+		}
+	}
+}

@@ -1,0 +1,94 @@
+package index
+
+import (
+	"math/rand/v2"
+	"slices"
+
+	"github.com/atolldb/atoll/datanode/internal/search/schema"
+	"github.com/atolldb/atoll/datanode/internal/search/table"
+	"github.com/atolldb/atoll/datanode/store"
+)
+
+// Indexer is the store's hook for search indexes.
+type Indexer struct {
+	// HasRoom, if not nil, reports whether a namespace may grow. A backfill waits until it may.
+	HasRoom func(*store.Namespace) bool
+}
+
+// Maintain implements store.Indexer. It does one step of each kind of background work: deleting a dropped index, arranging vectors,
+// and a backfill.
+func (x Indexer) Maintain(job *store.IndexJob) (backlog store.Backlog, err error) {
+	var indexes catalog
+	err = job.Run(nil, func(rows store.IndexRows) { indexes, backlog = catalogOf(rows), deleteDropped(rows.Snapshot()) })
+	if err != nil || len(indexes) == 0 {
+		return backlog, err
+	}
+	var next *batch
+	err = job.Run(nil, func(rows store.IndexRows) {
+		rows = rows.Snapshot()
+		if backlog = max(backlog, maintainVectors(rows)); backlog == store.Behind {
+			return
+		}
+		switch ix, progress := findBackfill(rows); {
+		case ix == nil:
+		case x.HasRoom == nil || x.HasRoom(job.Namespace()):
+			next = ix.listBatch(rows, progress, laterBatch())
+		default:
+			backlog = max(backlog, store.Waiting)
+		}
+	})
+	if err != nil || next == nil {
+		return backlog, err
+	}
+	return store.Working, job.Run(next.keys, func(rows store.IndexRows) {
+		if slices.Contains(catalogOf(rows), next.index) { // Otherwise a definition has changed in the meantime.
+			next.run(rows.Snapshot())
+		}
+	})
+}
+
+func deleteDropped(rows store.IndexRows) store.Backlog {
+	dropped := droppedIndexes(rows)
+	for name := range dropped.Scan(nil, nil) {
+		if rows.DeleteUnreachable(idPrefix(table.Number(name))) {
+			dropped.Delete(name, 0)
+		}
+		return store.Working
+	}
+	return store.Idle
+}
+
+// maintainVectors does a step for one VECTOR field that has work. It chooses at random, so that a busy field starves no other.
+func maintainVectors(rows store.IndexRows) store.Backlog {
+	indexes, m := catalogOf(rows), writeMeter(rows)
+	tx, _ := rows.Tx()
+	for _, i := range rand.Perm(len(indexes)) {
+		ix := indexes[i]
+		for _, field := range rand.Perm(len(ix.Def.Fields)) {
+			if ix.Def.Fields[field].Type != schema.Vector {
+				continue
+			}
+			t, before := ix.table(rows, m), rows.Growth()
+			f, vectors := ix.vectors(t, field)
+			more, behind := f.Maintain(vectors)
+			addStats(t, jobStripe, Stats{Bytes: int(rows.Growth() - before)})
+			if behind {
+				return store.Behind
+			} else if more || tx.Size() > 0 {
+				return store.Working
+			}
+		}
+	}
+	return store.Idle
+}
+
+// findBackfill returns the newest index that is being built, or nil. A small, new index then doesn't wait for a large one.
+func findBackfill(rows store.IndexRows) (*Index, Progress) {
+	m := writeMeter(rows)
+	for _, ix := range slices.Backward(catalogOf(rows)) {
+		if p := readProgress(ix.table(rows, m)); p.Building {
+			return ix, p
+		}
+	}
+	return nil, Progress{}
+}

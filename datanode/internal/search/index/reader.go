@@ -1,0 +1,195 @@
+package index
+
+import (
+	"bytes"
+	"iter"
+	"slices"
+
+	"github.com/atolldb/atoll/datanode/internal/search"
+	"github.com/atolldb/atoll/datanode/internal/search/analysis"
+	"github.com/atolldb/atoll/datanode/internal/search/document"
+	"github.com/atolldb/atoll/datanode/internal/search/expr"
+	"github.com/atolldb/atoll/datanode/internal/search/schema"
+	"github.com/atolldb/atoll/datanode/internal/search/table"
+	"github.com/atolldb/atoll/datanode/internal/search/vector"
+	"github.com/atolldb/atoll/datanode/store"
+)
+
+// Reader reads one index at one point in time, for one command. Sets of documents are ascending slices of their numbers. They may be
+// shared with other queries, and must not be modified.
+//
+// The methods must be called within document.Catch. Those that find documents leave out expired keys and fields, and abort with a
+// *BuildingError if they would miss some.
+type Reader struct {
+	*Index
+	Meter *search.Meter
+
+	rows     store.IndexRows
+	table    table.Table
+	progress Progress
+	expired  *expired // Nil until it is needed.
+	document document.Document
+}
+
+// Read returns a Reader for one of the database's indexes.
+func (d *Database) Read(ix *Index) *Reader {
+	rows := d.rows.Snapshot()
+	r := &Reader{Index: ix, Meter: d.meter, rows: rows, table: ix.table(rows, d.meter)}
+	r.progress = readProgress(r.table)
+	return r
+}
+
+// Progress returns the state of the index's backfill.
+func (r *Reader) Progress() Progress {
+	p := r.progress
+	if p.Fraction = 1; p.Building {
+		tx, db := r.rows.Tx()
+		p.Fraction = min(0.99, float64(p.visited)/float64(tx.Counters(db).Keys+1))
+	}
+	return p
+}
+
+// Require aborts with a *BuildingError unless all documents are indexed with the field. Field 0 stands for the documents as such.
+func (r *Reader) Require(field int) {
+	if r.progress.Building && field >= r.progress.readyFields {
+		search.Abort(&BuildingError{r.Def.Name, r.Progress().Fraction})
+	}
+}
+
+// Stats returns the index's totals, without expired keys. It works during a backfill.
+func (r *Reader) Stats() Stats {
+	s := readStats(r.table)
+	s.add(r.findExpired().stats, -1)
+	return s
+}
+
+// Failure names a key that can't be indexed.
+type Failure struct{ Key, Reason string }
+
+// LastFailure returns the latest failure whose key still can't be indexed.
+func (r *Reader) LastFailure() (Failure, bool) {
+	for _, value := range r.table.Sub(rowFailure).Scan(nil, nil) {
+		d := decoder(value)
+		return Failure{string(d.string()), string(d.string())}, true
+	}
+	return Failure{}, false
+}
+
+// Number returns the number of the document at key.
+func (r *Reader) Number(key []byte) (uint64, bool) {
+	r.Require(0)
+	found, _ := readReceipt(r.table, key)
+	return found.number, found.state >= indexed && !contains(r.findExpired().docs, found.number)
+}
+
+// Each yields the documents from the given number on, in ascending order.
+func (r *Reader) Each(from uint64) iter.Seq2[uint64, *Record] {
+	r.Require(0)
+	hidden := r.findExpired().docs
+	return func(yield func(uint64, *Record) bool) {
+		var record Record
+		for name, value := range r.table.Sub(rowRecord).Scan(table.Name(from), nil) {
+			doc := table.Number(name)
+			if record = decodeRecord(value); !contains(hidden, doc) && !yield(doc, &record) {
+				return
+			}
+		}
+	}
+}
+
+// Record returns the record of a document, or false if the index no longer has it.
+func (r *Reader) Record(doc uint64) (Record, bool) {
+	hidden := r.findExpired().docs
+	value, ok := r.table.Get(appendFixed(append(make([]byte, 0, 9), rowRecord), doc))
+	if !ok || contains(hidden, doc) {
+		return Record{}, false
+	}
+	return decodeRecord(bytes.Clone(value)), true
+}
+
+// rowsPerSeek is the number of rows that a scan passes in the time of one lookup.
+const rowsPerSeek = 16
+
+// Records yields the record of each of the ascending documents that the index has, with its position in docs.
+func (r *Reader) Records(docs []uint64) iter.Seq2[int, *Record] {
+	return func(yield func(int, *Record) bool) {
+		if len(docs) < rowsPerSeek || len(docs)*rowsPerSeek < r.Stats().Docs {
+			for i, doc := range docs {
+				if record, ok := r.Record(doc); ok && !yield(i, &record) {
+					return
+				}
+			}
+			return
+		}
+		i := 0
+		for doc, record := range r.Each(docs[0]) {
+			for i < len(docs) && docs[i] < doc {
+				i++
+			}
+			if i == len(docs) || docs[i] == doc && !yield(i, record) {
+				return
+			}
+		}
+	}
+}
+
+// Load returns the document at key, or nil. It is valid until the next call of Load or Value.
+func (r *Reader) Load(key []byte) *document.Document {
+	if !r.document.Open(r.rows, r.Meter, key, r.Def.JSON) {
+		return nil
+	}
+	return &r.document
+}
+
+// Value returns the value by which a field sorts a document: its first value, or a missing one. As in Redis, a string is in lower
+// case if the field is SORTABLE without UNF.
+func (r *Reader) Value(doc uint64, record *Record, field int) expr.Value {
+	r.Require(field)
+	f := &r.Def.Fields[field]
+	marker, data := record.value(field)
+	switch {
+	case marker == valueNone || contains(r.findExpired().fields[field], doc):
+		return expr.Value{}
+	case marker == valueNumber:
+		return expr.Number(data.float())
+	case marker == valueInKey:
+		var loaded fieldValues
+		if d := r.Load(record.Key); d != nil {
+			loaded, _ = r.extractField(d, field) // An indexed document has no invalid value.
+		}
+		if len(loaded.values) == 0 {
+			return expr.Value{}
+		}
+		data = loaded.values[0]
+	}
+	if f.Sortable && !f.Unnormalized && f.Type != schema.Geo {
+		data = analysis.Fold(nil, data)
+	}
+	return expr.String(string(data))
+}
+
+// VectorField returns a VECTOR field and its rows.
+func (r *Reader) VectorField(field int) (vector.Field, table.Table) { return r.vectors(r.table, field) }
+
+// Nearest returns the k documents of the filter whose vectors are nearest to blob, which the field's Check must have accepted.
+func (r *Reader) Nearest(field int, blob []byte, k int, filter vector.Filter) []vector.Hit {
+	f, t := r.VectorField(field)
+	return f.Nearest(t, blob, k, r.withoutExpired(field, filter))
+}
+
+// Within is like Nearest, for all documents within a distance.
+func (r *Reader) Within(field int, blob []byte, radius float64, filter vector.Filter) []vector.Hit {
+	f, t := r.VectorField(field)
+	return f.Within(t, blob, radius, r.withoutExpired(field, filter))
+}
+
+func (r *Reader) withoutExpired(field int, filter vector.Filter) vector.Filter {
+	r.Require(field)
+	filter.Except = r.union(filter.Except, r.hidden(field))
+	return filter
+}
+
+func contains(docs []uint64, doc uint64) bool {
+	_, found := slices.BinarySearch(docs, doc)
+	return found
+}
