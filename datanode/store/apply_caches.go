@@ -80,6 +80,9 @@ func (s *Store) observeBatchRows(payload []byte, index uint64) error {
 			if indexed == nil || !bytes.Equal(indexed.prefix, k.prefix) {
 				indexed = s.Namespace(k.ns).keyspace(k.ks)
 			}
+			if k.kind == kindSchema && !set {
+				indexed.droppedIndexes.Add(1)
+			}
 			s.indexing.observeRow(indexed, k.kind, key, index)
 		default:
 			s.observeUncachedRow(&k, key, set)

@@ -53,10 +53,10 @@ func (n *Namespace) earliestExpiry() (oldest *keyspace, ms int64) {
 }
 
 // CountersMayIncludeExpired reports whether the counters may have included expired keys or hash fields at any time since the
-// transaction began.
+// transaction began. Here and in DeleteExpired, the rows of a dropped search index count as expired.
 func (tx *Tx) CountersMayIncludeExpired() bool {
 	_, ms := tx.ns.earliestExpiry()
-	return ms <= tx.now || tx.ns.expiry.batches.Load() != tx.expired.batchesAtBegin
+	return ms <= tx.now || tx.ns.keyspaceWithDroppedIndex() != nil || tx.ns.expiry.batches.Load() != tx.expired.batchesAtBegin
 }
 
 // DeleteExpired deletes one batch of expired keys and hash fields, and returns by how much the counters have fallen. more
@@ -64,6 +64,12 @@ func (tx *Tx) CountersMayIncludeExpired() bool {
 // in TxOptions. The caller must have called Store.Enter, and must hold no locks. The error is ErrLocked or one of Commit.
 func (n *Namespace) DeleteExpired(waits func()) (freed Counters, more bool, err error) {
 	s := n.store
+	if ks := n.keyspaceWithDroppedIndex(); ks != nil {
+		if waits != nil {
+			waits()
+		}
+		return Counters{Bytes: ks.deleteDroppedIndexRows()}, true, nil
+	}
 	ks, ms := n.earliestExpiry()
 	now := s.opts.Now().UnixMilli()
 	if ms > now || n.IsImporting() || s.opts.Paused != nil && s.opts.Paused(n.id) {
