@@ -3,6 +3,7 @@ package command
 import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/tenant"
 )
 
 // Index rows and the limit on bytes.
@@ -66,4 +67,14 @@ func (sc *scratch) checkTransactionGrowth(part *batchPart) error {
 		sc.margin.allow() // None of the commands is meant to add data, or overdrawn would have been set.
 	}
 	return sc.checkFinalQuota(part.session)
+}
+
+// HasRoomForBackfill reports whether a namespace is within its limit on bytes, so that one more batch of its existing keys may be
+// indexed. In a cache, eviction then makes room for the next. v may be nil.
+func HasRoomForBackfill(v *tenant.View, data *store.Namespace) bool {
+	if v == nil {
+		return false
+	}
+	ns := v.Namespace(data.ID())
+	return ns == nil || ns.Limits == nil || ns.Limits.Bytes.Hard == 0 || !exceeds(data.Counters().Bytes, 0, ns.Limits.Bytes.Hard)
 }

@@ -35,6 +35,8 @@ const (
 const (
 	errSearchSharded = Error("ERR search indexes are not supported in a namespace that has several shards, or is being resharded")
 	errSearchFormat  = Error("ERR search indexes can't be created until every node of the cluster runs this version of Atoll: atoll status lists the nodes to upgrade")
+	errBackfillQuota = Error("LIMIT bytes: building the index is paused because the namespace has reached its limit on stored bytes; delete data or have the limit raised")
+	errBackfillDisk  = Error("MISCONF building the index is paused because the disk is full")
 	errSearchAwaited = Error("TRYAGAIN the search command was aborted because it was holding up replication, a role change or the shutdown of this node; nothing was written")
 )
 
@@ -128,6 +130,16 @@ func (h *searchHost) CheckCreate() error {
 		return errSearchFormat
 	case ns.Sharded() || placement.Resharding(ns.OtherSettings()):
 		return errSearchSharded
+	}
+	return nil
+}
+
+func (h *searchHost) BackfillStall() error {
+	switch {
+	case h.handle.Store().DiskFull():
+		return errBackfillDisk
+	case !HasRoomForBackfill(h.handle.View(), h.NS):
+		return errBackfillQuota
 	}
 	return nil
 }

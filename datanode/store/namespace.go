@@ -218,6 +218,9 @@ func (n *Namespace) DBCounters(i int) Counters {
 	return Counters{}
 }
 
+// ID returns the id of the namespace or shard.
+func (n *Namespace) ID() uint64 { return n.id }
+
 // Counters returns the sum of the counters of the namespace's databases. Bytes also includes the size of its functions.
 func (n *Namespace) Counters() Counters {
 	var sum Counters

@@ -21,8 +21,10 @@ type Host interface {
 	Authorize(prefixes []string, need acl.Access) error
 	// CheckCreate returns the error reply if the namespace can't have indexes, because of its shards or the cluster's format version.
 	CheckCreate() error
-	// Fail ends the command with err, and discards the part of the reply that it has written. If the command has changed rows, or
-	// will be tried again after an index.BuildingError, Fail discards the transaction by panicking with a store.Refusal.
+	// BackfillStall returns the reason why the namespace's indexes can't be built at present, or nil.
+	BackfillStall() error
+	// Fail ends the command with err, and discards the part of the reply that it has written. If the command has changed rows, Fail
+	// discards the transaction by panicking with a store.Refusal. After an index.BuildingError, the command may be tried again.
 	Fail(err error)
 	// Namespace returns the state that the namespace's sessions share on this node.
 	Namespace() *Namespace
