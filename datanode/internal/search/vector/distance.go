@@ -7,12 +7,16 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/search/vector/kernel"
 )
 
-// elementMax limits the elements of points, so that sums of their squares fit into a float32.
-const elementMax = 1e15
+const (
+	// elementMax limits the elements of points, so that sums of their squares fit into a float32.
+	elementMax = 1e15
+	// A sum of squares below squareMin may have lost its precision.
+	squareMin = 1e-30
+)
 
 // isModerate reports whether a squared norm is far from the overflow and the underflow of a float32.
 func isModerate(square float32) bool {
-	return square > 1/(elementMax*elementMax) && square < elementMax*elementMax
+	return square > squareMin && square < elementMax*elementMax
 }
 
 // toPoint fills dst with the point of a vector, which is the form that codes and centroids describe: rotated, and normalized for COSINE.

@@ -42,7 +42,7 @@ func (f Field) Maintain(t table.Table) (more, behind bool) {
 	for _, number := range numbers[:applied] {
 		t.Delete(rowName(journalRow, number), idBytes)
 		// A writer that hasn't committed yet may have a lower number than this row.
-		v.journalStart = max(v.journalStart, min(number+1, 0))
+		v.journalStart = max(v.journalStart, min(number+1, t.Settled()))
 	}
 	merged := v.rebalance()
 	if !v.needsSurvey() {

@@ -15,6 +15,8 @@ const (
 	candidatesMax = 2048
 	// roundingError bounds the error of float32 arithmetic on a point, relative to its norm.
 	roundingError = 2e-6
+	// From normMax, a point's elements may have been limited, so its code gives no bound.
+	normMax = elementMax / 4
 	// seenBytes is the memory of an element of scan.seen.
 	seenBytes = 40
 )
@@ -44,6 +46,13 @@ func (v *view) newScan(k int, margin float64, filter Filter) *scan {
 // p with view.quantized, the bound is constant + linear*n + square*n² + product*p.
 type bound struct{ constant, linear, square, product float64 }
 
+func (b bound) at(n, p float64) float64 {
+	if n > normMax {
+		return math.Inf(-1)
+	}
+	return b.constant + (b.linear+b.square*n)*n + b.product*p
+}
+
 // boundFor also sets view.quantized.
 func (s *scan) boundFor(c centroid) bound {
 	q, point := &s.quantized, s.target.point
@@ -53,12 +62,16 @@ func (s *scan) boundFor(c centroid) bound {
 		clear(s.scratch)
 		s.addCenter(s.scratch, c, 1)
 		q.Set(point)
-		slack := roundingError + rounding*float64(norm(s.scratch))
+		center := float64(norm(s.scratch))
+		slack := roundingError + rounding*center
+		if max(q.Norm, center) > normMax {
+			slack = math.Inf(1)
+		}
 		return bound{1 - float64(kernel.Dot(point, s.scratch)) - slack, -s.margin * q.Error, 0, -1}
 	}
 	// |q - x|² = |q - center|² + |residual|² - 2 (q - center)·residual
 	q.Set(s.residual(point, c))
-	b := bound{q.Norm*q.Norm*(1-roundingError) - 2*rounding*q.Norm, -2 * (s.margin*q.Error + rounding), 1 - roundingError, -2}
+	b := bound{q.Norm*q.Norm*(1-roundingError) - 2*rounding*q.Norm - squareMin, -2 * (s.margin*q.Error + rounding), 1 - roundingError, -2}
 	if s.options.Metric == schema.Cosine { // For unit vectors, 1 - q·x = |q - x|² / 2.
 		return bound{b.constant/2 - roundingError, b.linear / 2, b.square / 2, b.product / 2}
 	}
@@ -91,8 +104,7 @@ func (s *scan) estimate(entries []byte, b bound) (allowed int) {
 		}
 		allowed++
 		code := rabitq.Code(entries[idBytes:size])
-		n := code.Norm()
-		if lower := b.constant + (b.linear+b.square*n)*n + b.product*s.quantized.Dot(code); lower <= s.radius {
+		if lower := b.at(code.Norm(), s.quantized.Dot(code)); lower <= s.radius {
 			s.candidates = append(s.candidates, item{lower, doc})
 		}
 	}
