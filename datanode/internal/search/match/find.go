@@ -1,0 +1,100 @@
+package match
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/search"
+	"github.com/atolldb/atoll/datanode/internal/search/docset"
+	"github.com/atolldb/atoll/datanode/internal/search/query"
+)
+
+// candidates are the documents among which a clause looks for matches.
+type candidates struct {
+	all  bool
+	docs []uint64
+}
+
+func everything() candidates { return candidates{all: true} }
+
+// find sets c.docs to the candidates that match c, and returns them.
+func (e *evaluator) find(c *clause, among candidates) []uint64 {
+	if !among.all && len(among.docs) == 0 {
+		return nil
+	}
+	switch n := c.node; c.kind {
+	case query.All:
+		c.docs = e.list(among)
+	case query.And:
+		c.docs = e.findInAll(c, among)
+	case query.Or:
+		sets := make([][]uint64, len(c.children))
+		for i, child := range c.children {
+			sets[i] = e.find(child, among)
+		}
+		c.docs = docset.Union(e.Meter, sets...)
+	case query.Not:
+		c.docs = docset.Subtract(e.Meter, e.list(among), e.find(c.children[0], among))
+	case query.Optional:
+		e.find(c.children[0], among)
+		c.docs = e.list(among)
+	case query.Term, query.Missing, query.Keys:
+		c.docs = e.inScope(c, e.restrict(c.list, among))
+	case query.Range:
+		c.docs = e.findInRange(n, among)
+	case query.Near:
+		c.docs = e.restrict(e.Near(n.Field, datatype.GeoPoint{Lon: n.Circle.Longitude, Lat: n.Circle.Latitude}, n.Circle.Meters()), among)
+	case query.Within, query.Nearest:
+		e.findVectors(c, among)
+	}
+	return c.docs
+}
+
+func (e *evaluator) list(among candidates) []uint64 {
+	if among.all {
+		return e.All()
+	}
+	return among.docs
+}
+
+func (e *evaluator) restrict(docs []uint64, among candidates) []uint64 {
+	if among.all {
+		return docs
+	}
+	return docset.Intersect(e.Meter, docs, among.docs)
+}
+
+func (e *evaluator) findInAll(c *clause, among candidates) []uint64 {
+	operands := slices.Clone(c.children)
+	slices.SortFunc(operands, func(a, b *clause) int { return cmp.Compare(a.cost, b.cost) })
+	for _, operand := range operands {
+		among = candidates{docs: e.find(operand, among)}
+	}
+	if len(operands) > 1 && (c.node.InOrder || c.node.Slop != query.AnySlop) {
+		return e.filterByProximity(c, among.docs)
+	}
+	return among.docs
+}
+
+func (e *evaluator) findInRange(n *query.Node, among candidates) []uint64 {
+	low, high := n.Interval.Min, n.Interval.Max
+	bounds := datatype.ScoreRange{Min: low.Value, MinOpen: low.Exclusive, Max: high.Value, MaxOpen: high.Exclusive}
+	return e.restrict(e.Range(n.Field, bounds), among)
+}
+
+// inScope returns the documents in which the word of c occurs in one of the wanted fields.
+func (e *evaluator) inScope(c *clause, docs []uint64) (found []uint64) {
+	if c.scope == nil {
+		return docs
+	}
+	for i, posting := range docset.Common(e.Meter, docs, c.list) {
+		for field := range c.postings.Occurrences(posting) {
+			if e.Meter.Spend(1); slices.Contains(c.scope, field) {
+				found = append(search.Grow(e.Meter, found, 1), docs[i])
+				break
+			}
+		}
+	}
+	return found
+}

@@ -1,0 +1,157 @@
+package match
+
+import (
+	"math"
+	"unsafe"
+
+	"github.com/atolldb/atoll/datanode/internal/search/docset"
+	"github.com/atolldb/atoll/datanode/internal/search/index"
+	"github.com/atolldb/atoll/datanode/internal/search/query"
+	"github.com/atolldb/atoll/datanode/internal/search/schema"
+)
+
+// clause is a node of a query with the state of its evaluation. A pattern, a stemmed word and a list of tags have become an Or of
+// single terms, and a phrase has become an And.
+type clause struct {
+	node     *query.Node
+	kind     query.Kind
+	weight   float64
+	children []*clause
+	cost     int // An upper bound for the number of its matches, or one of the constants below.
+
+	list     []uint64        // All documents of a Term, Missing or Keys.
+	postings *index.Postings // Set if the Term is a word or a stem.
+	scope    []int           // The fields in which that word counts, or nil for all.
+
+	docs      []uint64  // Its matches among its candidates.
+	distances []float64 // Of these documents, in a vector clause.
+}
+
+// An intersection evaluates the clauses of unknown size last, in this order.
+const (
+	rangeCost = math.MaxInt32 - 3 + iota
+	vectorCost
+	complementCost
+	optionalCost
+)
+
+func (e *evaluator) newClause(n *query.Node, kind query.Kind, weight float64) *clause {
+	e.Meter.Spend(2)
+	e.Meter.ChargeWorking(int(unsafe.Sizeof(clause{})))
+	return &clause{node: n, kind: kind, weight: weight}
+}
+
+func (e *evaluator) plan(n *query.Node) *clause {
+	c := e.newClause(n, n.Kind, n.Weight)
+	switch n.Kind {
+	case query.Term, query.Prefix, query.Suffix, query.Infix, query.Wildcard, query.Fuzzy:
+		e.planWords(c)
+	case query.Tags:
+		e.planTags(c)
+	case query.Missing:
+		c.list = e.Missing(n.Field)
+	case query.Keys:
+		c.list = e.numbersOf(n.Keys)
+	case query.Within, query.Nearest:
+		e.planVector(c)
+	case query.Phrase:
+		c.kind = query.And
+	}
+	if n.Kind != query.Tags {
+		for _, child := range n.Children {
+			c.children = append(c.children, e.plan(child))
+		}
+	}
+	c.cost = c.estimate()
+	return c
+}
+
+func (c *clause) estimate() (cost int) {
+	switch c.kind {
+	case query.And:
+		cost = optionalCost
+		for _, child := range c.children {
+			cost = min(cost, child.cost)
+		}
+	case query.Or:
+		for _, child := range c.children {
+			cost += min(child.cost, complementCost-cost)
+		}
+	case query.Range, query.Near:
+		return rangeCost
+	case query.Within:
+		return vectorCost
+	case query.All, query.Not:
+		return complementCost
+	case query.Optional:
+		return optionalCost
+	}
+	return cost + len(c.list)
+}
+
+func (e *evaluator) planWords(c *clause) {
+	n, scope := c.node, e.requireScope(c.node.Scope)
+	add := func(text string, isStem bool) {
+		if p := e.Term(text, isStem); len(p.Docs) > 0 {
+			term := e.addTerm(c, p.Docs)
+			term.postings, term.scope = p, scope
+		}
+	}
+	c.kind = query.Or
+	for word := range e.expand(n, e.Terms) {
+		add(word, false)
+	}
+	if n.Stem != "" {
+		// A word that is its own stem is indexed only as a word.
+		if add(n.Stem, true); n.Stem != n.Text {
+			add(n.Stem, false)
+		}
+	}
+}
+
+// requireScope checks that the fields of a scope are fully indexed. It returns nil if they are all TEXT fields, and else the scope.
+func (e *evaluator) requireScope(scope []int) []int {
+	if e.textFields == nil {
+		e.textFields = []int{}
+		for i := range e.Def.Fields {
+			if e.Def.Fields[i].Type == schema.Text {
+				e.textFields = append(e.textFields, i)
+			}
+		}
+	}
+	fields := scope
+	if scope == nil || len(scope) == len(e.textFields) {
+		fields, scope = e.textFields, nil
+	}
+	for _, field := range fields {
+		e.Require(field)
+	}
+	return scope
+}
+
+func (e *evaluator) planTags(c *clause) {
+	field := c.node.Field
+	c.kind = query.Or
+	for _, n := range c.node.Children {
+		for tag := range e.expand(n, func(prefix string) terms { return e.Tags(field, prefix) }) {
+			e.addTerm(c, e.Tag(field, tag))
+		}
+	}
+}
+
+func (e *evaluator) addTerm(union *clause, list []uint64) *clause {
+	term := e.newClause(union.node, query.Term, 1)
+	term.list, term.cost = list, len(list)
+	union.children = append(union.children, term)
+	return term
+}
+
+func (e *evaluator) numbersOf(keys [][]byte) []uint64 {
+	docs := allocate[uint64](e.Meter, len(keys))[:0]
+	for _, key := range keys {
+		if doc, ok := e.Number(key); ok {
+			docs = append(docs, doc)
+		}
+	}
+	return docset.Of(e.Meter, docs)
+}

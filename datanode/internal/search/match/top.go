@@ -1,0 +1,153 @@
+package match
+
+import (
+	"bytes"
+	"math"
+	"slices"
+
+	"github.com/atolldb/atoll/datanode/internal/search"
+	"github.com/atolldb/atoll/datanode/internal/search/docset"
+	"github.com/atolldb/atoll/datanode/internal/search/expr"
+	"github.com/atolldb/atoll/datanode/internal/search/index"
+	"github.com/atolldb/atoll/datanode/internal/search/query"
+)
+
+// Page selects a part of the ordered matches.
+type Page struct {
+	Offset, Limit int
+	// SortBy names a field or a distance. Without it, the highest score comes first, then the nearest vector of a KNN query, and
+	// then the document that was indexed first.
+	SortBy     string
+	Descending bool
+}
+
+// Hit is a match on a page.
+type Hit struct {
+	Doc       uint64
+	Key       []byte
+	Score     float64   // Set if Options.Scores is.
+	Distances []float64 // One for each name in Query.Distances. NaN stands for none.
+	SortKey   SortKey   // Set if Page.SortBy is.
+}
+
+// Top returns the number of a query's matches, and one page of them.
+func Top(r *index.Reader, q *query.Query, o Options, p Page) (total int, hits []Hit) {
+	if p.SortBy != "" && r.Def.FieldNumber(p.SortBy) < 0 && !slices.Contains(q.Distances, p.SortBy) {
+		search.Abort(search.Errorf("Property `%.100s` not loaded nor in schema", p.SortBy))
+	}
+	e := newEvaluator(r, q, o)
+	unordered := p.Limit == 0 || p.SortBy == "" && e.root.kind != query.Nearest && !e.root.scoresDiffer() && !e.needsRecords()
+	var docs []uint64
+	if unordered && e.root.kind == query.All && p.Offset == 0 {
+		docs, total = e.firstDocs(p.Limit), e.Stats().Docs
+	} else {
+		docs = e.find(e.root, everything())
+		total = len(docs)
+	}
+	count := min(p.Limit, len(docs)-p.Offset)
+	if count <= 0 {
+		return total, nil
+	}
+	hits = allocate[Hit](e.Meter, count)
+	if unordered {
+		for i := range hits {
+			hits[i].Doc = docs[p.Offset+i]
+		}
+	} else {
+		for i, x := range e.rank(docs, p, p.Offset+count)[p.Offset:] {
+			if hits[i].Doc = x.doc; p.SortBy != "" {
+				hits[i].SortKey = x.SortKey
+			}
+		}
+	}
+	e.describe(hits, docs)
+	return total, hits
+}
+
+func (e *evaluator) firstDocs(n int) (docs []uint64) {
+	for doc := range e.Each(0) {
+		if len(docs) == n {
+			break
+		}
+		docs = append(search.Grow(e.Meter, docs, 1), doc)
+	}
+	return docs
+}
+
+// rank returns the first n documents in the order of a page.
+func (e *evaluator) rank(docs []uint64, p Page, n int) []ranked {
+	r := ranking{meter: e.Meter, size: n, direction: 1}
+	if p.Descending && p.SortBy != "" {
+		r.direction = -1
+	}
+	switch field := e.Def.FieldNumber(p.SortBy); {
+	case p.SortBy == "":
+		for i, score := range e.scores(docs) {
+			if docset.Pace(e.Meter, i); r.excludes(-score) {
+				continue
+			}
+			x := ranked{SortKey: numberKey(-score), doc: docs[i]}
+			if e.root.kind == query.Nearest {
+				x.distance = e.root.distances[i]
+			}
+			r.offer(x)
+		}
+	case field < 0:
+		for i, distance := range e.distances(p.SortBy, docs) {
+			docset.Pace(e.Meter, i)
+			r.offer(ranked{SortKey: numberKey(distance), doc: docs[i]})
+		}
+	default:
+		for i, record := range e.Records(docs) {
+			r.offer(ranked{SortKey: valueKey(e.Value(docs[i], record, field)), doc: docs[i]})
+		}
+	}
+	return r.sorted()
+}
+
+func numberKey(x float64) SortKey {
+	if math.IsNaN(x) {
+		return SortKey{}
+	}
+	return SortKey{Present: true, Numeric: true, Number: x}
+}
+
+func valueKey(v expr.Value) SortKey {
+	if v.Kind() == expr.KindNumber {
+		x, _ := v.Float()
+		return numberKey(x)
+	}
+	return SortKey{Present: !v.IsNull(), Text: v.Text()}
+}
+
+// describe adds the keys, scores and distances to the hits, which are some of the matches.
+func (e *evaluator) describe(hits []Hit, matches []uint64) {
+	docs, byNumber := allocate[uint64](e.Meter, len(hits)), allocate[*Hit](e.Meter, len(hits))
+	for i := range hits {
+		docs[i] = hits[i].Doc
+	}
+	docs = docset.Of(e.Meter, docs)
+	for i := range hits {
+		e.Meter.Spend(1)
+		byNumber[docset.Seek(docs, 0, hits[i].Doc)] = &hits[i]
+	}
+	for i, record := range e.Records(docs) {
+		e.Meter.ChargeWorking(len(record.Key) + 16*len(e.query.Distances))
+		byNumber[i].Key = bytes.Clone(record.Key)
+	}
+	for _, name := range e.query.Distances {
+		for i, distance := range e.distances(name, docs) {
+			byNumber[i].Distances = append(byNumber[i].Distances, distance)
+		}
+	}
+	if e.Scores {
+		scored := docs
+		if e.Scorer == bm25StdNorm {
+			scored = matches
+		}
+		scores := e.scores(scored)
+		for i, j := range docset.Common(e.Meter, docs, scored) {
+			byNumber[i].Score = scores[j]
+		}
+	}
+}
