@@ -2,6 +2,7 @@ package datanode
 
 import (
 	"context"
+	"errors"
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/resp"
@@ -91,6 +92,9 @@ func (s *replicationServer) Unflush(ctx context.Context, r *atollpb.UnflushReque
 		}
 		out.Refused = command.UnflushShard(ctx, s.n.executor, shard, r.GetFlush(), undo)
 		s.n.cfg.Log.Info("a caller of the admin API asked to undo a flush", "namespace_id", r.GetNamespaceId(), "flush", r.GetFlush(), "token", r.GetTokenId(), "refused", out.GetRefused())
+	}
+	if err := st.Shard(shard).CheckSplit(); errors.Is(err, store.ErrSplitWithIndexes) {
+		out.Unsplittable = err.Error()
 	}
 	for _, a := range st.Shard(shard).UndoableFlushDBs() {
 		f := &atollpb.Flushed{Flush: a.Flush, AtMs: a.SinceMS, UntilMs: a.UntilMS, Slots: uint32(a.Slots), Undoes: a.Undoes}

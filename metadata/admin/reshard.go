@@ -59,6 +59,10 @@ func (a *api) reshardNamespace(ctx context.Context, in *requestReshardInput) (*r
 	}
 	var out adminapi.ReshardReply
 	if len(active) == 1 {
+		// Only the primary knows about search indexes. If it doesn't answer now, it refuses when the split begins.
+		if got, err := a.callUnflush(ctx, active[0], new(atollpb.UnflushRequest)); err == nil && got.Unsplittable != "" {
+			return nil, notResharded(n, got.Unsplittable)
+		}
 		if !in.Body.Confirm && !in.DryRun {
 			return nil, notResharded(n, "the first split can't be undone, and restricts commands with keys in several slots: set confirm, after a dry run has counted such commands")
 		}

@@ -117,6 +117,12 @@ func (a *api) undoFlushInShards(ctx context.Context, shards []placement.Shard, i
 // sendUnflushRequest asks a shard's primary for the flushes that can still be undone. If the request names a flush, the
 // primary first undoes that flush.
 func (a *api) sendUnflushRequest(ctx context.Context, s placement.Shard, r *atollpb.UnflushRequest) ([]*atollpb.Flushed, error) {
+	got, err := a.callUnflush(ctx, s, r)
+	return got.GetFlushed(), err
+}
+
+// callUnflush is like sendUnflushRequest, but returns the whole response.
+func (a *api) callUnflush(ctx context.Context, s placement.Shard, r *atollpb.UnflushRequest) (*atollpb.UnflushResponse, error) {
 	state := callerOf(ctx).state
 	primary := state.Node(state.Group(s.Owner()).GetPrimary())
 	if primary == nil {
@@ -141,5 +147,5 @@ func (a *api) sendUnflushRequest(ctx context.Context, s placement.Shard, r *atol
 	case got.Refused != "":
 		return nil, newProblem(adminapi.CodePrecondition, "%s", got.Refused)
 	}
-	return got.Flushed, nil
+	return got, nil
 }

@@ -3734,8 +3734,9 @@ func (x *UnflushRequest) GetUndoSlots() uint32 {
 
 type UnflushResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Flushed       []*Flushed             `protobuf:"bytes,1,rep,name=flushed,proto3" json:"flushed,omitempty"` // the retained flushes, newest first
-	Refused       string                 `protobuf:"bytes,2,opt,name=refused,proto3" json:"refused,omitempty"` // why the flush wasn't undone; empty: it was
+	Flushed       []*Flushed             `protobuf:"bytes,1,rep,name=flushed,proto3" json:"flushed,omitempty"`           // the retained flushes, newest first
+	Refused       string                 `protobuf:"bytes,2,opt,name=refused,proto3" json:"refused,omitempty"`           // why the flush wasn't undone; empty: it was
+	Unsplittable  string                 `protobuf:"bytes,3,opt,name=unsplittable,proto3" json:"unsplittable,omitempty"` // why the shard's present or flushed data can't be split; empty: no reason is known
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3780,6 +3781,13 @@ func (x *UnflushResponse) GetFlushed() []*Flushed {
 func (x *UnflushResponse) GetRefused() string {
 	if x != nil {
 		return x.Refused
+	}
+	return ""
+}
+
+func (x *UnflushResponse) GetUnsplittable() string {
+	if x != nil {
+		return x.Unsplittable
 	}
 	return ""
 }
@@ -6286,10 +6294,11 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\vundo_number\x18\b \x01(\x04R\n" +
 	"undoNumber\x12\x1d\n" +
 	"\n" +
-	"undo_slots\x18\t \x01(\rR\tundoSlots\"X\n" +
+	"undo_slots\x18\t \x01(\rR\tundoSlots\"|\n" +
 	"\x0fUnflushResponse\x12+\n" +
 	"\aflushed\x18\x01 \x03(\v2\x11.atoll.v1.FlushedR\aflushed\x12\x18\n" +
-	"\arefused\x18\x02 \x01(\tR\arefused\"\xb6\x01\n" +
+	"\arefused\x18\x02 \x01(\tR\arefused\x12\"\n" +
+	"\funsplittable\x18\x03 \x01(\tR\funsplittable\"\xb6\x01\n" +
 	"\aFlushed\x12\x14\n" +
 	"\x05flush\x18\x01 \x01(\x04R\x05flush\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\x12\x19\n" +
