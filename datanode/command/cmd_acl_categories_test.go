@@ -22,6 +22,7 @@ func TestACLCategories(t *testing.T) {
 			want = append(want, m.Group)
 		}
 	}
+	want = append(want, "search")
 	if !slices.Equal(got, want) {
 		t.Errorf("ACL CAT lists %q, want %q", got, want)
 	}

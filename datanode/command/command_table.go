@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/permission"
 	"github.com/atolldb/atoll/datanode/command/internal/reference"
 	"github.com/atolldb/atoll/datanode/command/internal/route"
+	"github.com/atolldb/atoll/datanode/command/internal/searchcmd"
 	"github.com/atolldb/atoll/datanode/command/internal/slotspan"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
 )
@@ -35,6 +36,7 @@ func All() []family.Spec {
 		clusterModeSpecs(),
 		importSpecs(),
 		family.Specs(),
+		searchSpecs(searchcmd.Specs()),
 	))
 }
 

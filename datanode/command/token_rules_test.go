@@ -321,6 +321,9 @@ func TestKeySpecificationsSuitRules(t *testing.T) {
 			if len(uses) > 2 && !uses[1].Unknown && !slices.Equal(uses[1].Flags, uses[len(uses)-1].Flags) {
 				t.Errorf("%s: the keys after the first need different access", s.Name)
 			}
+			if slices.Contains([]string{"ft.create", "ft.alter", "ft.aliasadd", "ft.aliasupdate", "ft.aliasdel"}, s.Name) {
+				continue // They are exclusive, but change no keys.
+			}
 			categories := reference.CategoriesOf(reference.Command{Spec: s, FullName: s.Name})
 			if s.Scope == family.ScopeTenant && s.Flags&family.FlagExclusive != 0 && s.Group != "" && !s.Keys.MayHaveKeys() && !slices.Contains(categories, "dangerous") {
 				t.Errorf("%s changes keys that it doesn't name, but isn't in @dangerous", s.Name)

@@ -56,7 +56,7 @@ func Categories() []string {
 	for _, m := range keytype.Modules() {
 		names = append(names, m.Group)
 	}
-	return names
+	return append(names, searchModule)
 }
 
 // ownCategories returns the command's ACL categories that don't follow from its flags, separated by spaces.
@@ -69,6 +69,8 @@ func ownCategories(cmd Command) string {
 		return "set sortedset list dangerous"
 	case "keys", "restore", "flushall", "flushdb", "swapdb", "unflush", "import|apply", "import|begin", "import|end", "import|load":
 		return "keyspace dangerous"
+	case "ft.drop", "ft.dropindex", "ft.tagvals":
+		return "search dangerous"
 	case "dbsize":
 		return "keyspace"
 	case "info":

@@ -8,6 +8,9 @@ import (
 	"github.com/atolldb/atoll/internal/keytype"
 )
 
+// searchModule is the name, command group and ACL category of the only module that has no type of key.
+const searchModule = "search"
+
 // ModuleNames returns the names of the Redis modules whose commands Atoll has built in. Clients look for a module's name
 // before they use its commands.
 func ModuleNames() (names []string) {
@@ -16,7 +19,7 @@ func ModuleNames() (names []string) {
 			names = append(names, m.Name)
 		}
 	}
-	return names
+	return append(names, searchModule)
 }
 
 // ModuleVersion is the version that the modules have in Redis 8.10.0, whose commands Atoll follows.
@@ -38,5 +41,8 @@ func ModuleList(c *family.Ctx) {
 
 // inModule reports whether the command belongs to the built-in module with that name.
 func (c Command) inModule(name string) bool {
+	if c.Group == searchModule {
+		return name == searchModule
+	}
 	return slices.ContainsFunc(keytype.Modules(), func(m *keytype.Module) bool { return m.Name == name && m.Group == c.Group })
 }

@@ -8,16 +8,12 @@ import (
 // Args returns the arguments of the FT.CREATE that creates x, beginning with its name. It is the inverse of Parse. It leaves out
 // default values, which are therefore part of the stored format.
 func (x *Index) Args() []string {
-	keyType := "HASH"
-	if x.JSON {
-		keyType = "JSON"
-	}
-	args := argList{x.Name, "ON", keyType}
+	args := argList{x.Name, "ON", x.KeyType()}
 	if !slices.Equal(x.Prefixes, []string{""}) {
 		args.addList("PREFIX", x.Prefixes)
 	}
 	args.addText("FILTER", x.Filter)
-	args.addIf(x.Language != defaultLanguage, "LANGUAGE", x.Language)
+	args.addIf(x.Language != DefaultLanguage, "LANGUAGE", x.Language)
 	args.addText("LANGUAGE_FIELD", x.LanguageField)
 	args.addIf(x.Score != 1, "SCORE", formatFloat(x.Score))
 	args.addText("SCORE_FIELD", x.ScoreField)

@@ -8,12 +8,13 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/search"
 )
 
-const defaultLanguage = "english"
+// DefaultLanguage is the language of an index that names none.
+const DefaultLanguage = "english"
 
 // Parse reads the arguments of FT.CREATE, beginning with the index's name. Its errors are of type search.Error. It doesn't check
 // the language, the filter or JSON paths, because the packages that understand them depend on this one.
 func Parse(args [][]byte) (*Index, error) {
-	x := &Index{Language: defaultLanguage, Score: 1}
+	x := &Index{Language: DefaultLanguage, Score: 1}
 	err := search.Catch(func() error {
 		a := newArgs(args)
 		x.Name = boundedName("index name", a.Bytes("index name"))

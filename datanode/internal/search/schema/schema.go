@@ -118,6 +118,14 @@ const (
 	Cosine       Metric = "COSINE" // One minus the cosine of the angle.
 )
 
+// KeyType returns the type of the documents, as FT.CREATE spells it.
+func (x *Index) KeyType() string {
+	if x.JSON {
+		return "JSON"
+	}
+	return "HASH"
+}
+
 // FieldNumber returns the position of the field with the given name, or -1.
 func (x *Index) FieldNumber(name string) int {
 	return slices.IndexFunc(x.Fields, func(f Field) bool { return f.Name == name })

@@ -1,0 +1,84 @@
+// Package searchcmd implements the FT commands. It reads their arguments and writes their replies, and leaves the work between to
+// the packages below datanode/internal/search.
+//
+// The commands are data commands like those of package family, and run in their batch's transaction. They name no keys, so the
+// executor can't apply a token's key patterns beforehand. Every command must therefore authorize each index that it uses, which
+// call.nextIndex does. Replies and error texts follow Redis 8.2, because client libraries parse both.
+package searchcmd
+
+import (
+	"strings"
+
+	"github.com/atolldb/atoll/datanode/command/family"
+)
+
+const (
+	flagsRead   = family.FlagReadOnly
+	flagsRemove = family.FlagWrite | family.FlagExclusive
+	flagsDefine = flagsRemove | family.FlagDenyOOM
+
+	since = "8.0.0" // The first Redis that has the commands built in.
+)
+
+// Specs returns the specs of the search commands. The Client of their Ctx must be a Host.
+func Specs() []family.Spec {
+	return family.Group("search", []family.Spec{
+		{Name: "ft.create", Arity: -5, Flags: flagsDefine, Since: since, Run: onIndexes(createCommand),
+			Summary: "Creates an index of hashes or JSON documents."},
+		{Name: "ft.alter", Arity: -5, Flags: flagsDefine, Since: since, Run: onIndexes(alterCommand),
+			Summary: "Adds fields to an index."},
+		{Name: "ft.dropindex", Arity: -2, Flags: flagsRemove, Since: since, Run: onIndexes(dropIndexCommand),
+			Summary: "Deletes an index, and with DD its documents."},
+		{Name: "ft.drop", Arity: -2, Flags: flagsRemove, Since: since, Run: onIndexes(dropCommand),
+			Summary: "Deletes an index, and without KEEPDOCS its documents."},
+		{Name: "ft.aliasadd", Arity: 3, Flags: flagsDefine, Since: since, Run: onIndexes(aliasAddCommand),
+			Summary: "Gives an index another name."},
+		{Name: "ft.aliasupdate", Arity: 3, Flags: flagsDefine, Since: since, Run: onIndexes(aliasUpdateCommand),
+			Summary: "Creates an alias, or moves it to another index."},
+		{Name: "ft.aliasdel", Arity: 2, Flags: flagsRemove, Since: since, Run: onIndexes(aliasDelCommand),
+			Summary: "Deletes an alias."},
+		{Name: "ft.aliaslist", Arity: 2, Flags: flagsRead, Since: "8.10.0", Run: onIndexes(aliasListCommand),
+			Summary: "Lists the aliases of an index."},
+		{Name: "ft._list", Arity: 1, Flags: flagsRead, Since: since, Run: onIndexes(listCommand),
+			Summary: "Lists the indexes."},
+		{Name: "ft.info", Arity: 2, Flags: flagsRead, Since: since, Run: onIndexes(infoCommand),
+			Summary: "Returns the definition, size and progress of an index."},
+		{Name: "ft.tagvals", Arity: 3, Flags: flagsRead, Since: since, Run: onIndexes(tagValsCommand),
+			Summary: "Lists the distinct values of a TAG field."},
+		{Name: "ft.search", Arity: -3, Flags: flagsRead, Since: since, Run: onIndexes(searchCommand),
+			Summary: "Counts the documents that match a query, and returns a page of them."},
+		{Name: "ft.explain", Arity: -3, Flags: flagsRead, Since: since, Run: onIndexes(explainCommand),
+			Summary: "Shows how a query is parsed."},
+		{Name: "ft.explaincli", Arity: -3, Flags: flagsRead, Since: since, Run: onIndexes(explainLinesCommand),
+			Summary: "Shows how a query is parsed, as an array of lines."},
+		{Name: "ft.config", Arity: -2, Since: since, Summary: "Subcommands for the settings of search.", Subs: []family.Spec{
+			{Name: "get", Arity: 3, Flags: flagsRead, Since: since, Run: onIndexes(configGetCommand),
+				Summary: "Returns one setting of search, or with * all of them."},
+			{Name: "set", Arity: 4, Flags: flagsRead, Since: since, Run: onIndexes(configSetCommand),
+				Summary: "Succeeds if a setting already has the value. The settings can't be changed."},
+			family.Help(since),
+		}},
+	})
+}
+
+// MissingFeature returns the feature that a command of Redis' search or vector sets belongs to, if Atoll lacks it, and otherwise "".
+// These commands have no specs, because clients take an entry in COMMAND INFO for support.
+func MissingFeature(command string) string {
+	switch strings.ToLower(command) {
+	case "ft.sugadd", "ft.sugget", "ft.sugdel", "ft.suglen":
+		return "suggestions"
+	case "ft.synadd", "ft.synupdate", "ft.syndump":
+		return "synonyms"
+	case "ft.spellcheck", "ft.dictadd", "ft.dictdel", "ft.dictdump":
+		return "spelling correction"
+	case "ft.hybrid":
+		return "FT.HYBRID; FT.AGGREGATE with ADDSCORES can combine text scores and vector distances"
+	case "ft.profile":
+		return "query profiles"
+	case "ft.add", "ft.safeadd", "ft.del", "ft.get", "ft.mget":
+		return "the document commands of RediSearch 1; use HSET, HGETALL and DEL"
+	case "vadd", "vcard", "vdim", "vemb", "vgetattr", "vinfo", "vismember", "vlinks", "vrandmember", "vrange", "vrem", "vsetattr", "vsim":
+		return "vector sets; use FT.CREATE with a VECTOR field"
+	}
+	return ""
+}
