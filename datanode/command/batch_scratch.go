@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/internal/blocking"
 	"github.com/atolldb/atoll/datanode/command/internal/eviction"
+	"github.com/atolldb/atoll/datanode/command/internal/searchcmd"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/command/internal/tracking"
 	"github.com/atolldb/atoll/datanode/datatype"
@@ -48,6 +49,7 @@ type scratch struct {
 	multiShard      *multiShardBatch // Set while the commands of such a batch are called.
 	waiterCall      *waiterCall
 	denials         []pendingDenial
+	cursors         searchcmd.Journal
 }
 
 // lazyScratch is a session's own scratch. It is allocated on first use, because a session in an event loop needs none, and it would
@@ -125,6 +127,7 @@ func (sc *scratch) endBatch(st *namespaceState, err error) {
 		return
 	}
 	sc.finishWaiters(err)
+	sc.cursors.End(err == nil)
 	sc.diskReads += sc.tx.SlowReads()
 	sc.dependsOn = sc.tx.DependencyIndex()
 	sc.reserved.release() // Before the locks, or the next writer of these keys could be refused for quota that is free.

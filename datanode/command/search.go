@@ -81,6 +81,8 @@ func (h *searchHost) Meter() *search.Meter { return &h.meter }
 
 func (h *searchHost) Namespace() *searchcmd.Namespace { return &h.Session.ns.state.search }
 
+func (h *searchHost) Journal() *searchcmd.Journal { return &h.scratch.cursors }
+
 func (h *searchHost) SetTimeout(d time.Duration) {
 	if h.timeout = d; d <= 0 || d > searchTimeMax {
 		h.timeout = searchTimeMax

@@ -28,6 +28,8 @@ type Host interface {
 	Fail(err error)
 	// Namespace returns the state that the namespace's sessions share on this node.
 	Namespace() *Namespace
+	// Journal returns the journal of the command's batch.
+	Journal() *Journal
 }
 
 // hostOf returns the Host of a command from Specs.

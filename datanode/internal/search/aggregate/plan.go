@@ -1,6 +1,8 @@
 package aggregate
 
 import (
+	"strings"
+
 	"github.com/atolldb/atoll/datanode/internal/search/expr"
 	"github.com/atolldb/atoll/datanode/internal/search/schema"
 )
@@ -12,10 +14,17 @@ type Plan struct {
 	// LoadAll means that the reply continues each row with the fields of its document that aren't columns.
 	LoadAll bool
 
-	stages    []*stage // All but the last have a collector.
-	width     int      // The greatest number of values in a row.
-	countOnly bool     // LIMIT 0 0
+	fields    map[string]field // The columns, by name.
+	stages    []*stage         // All but the last have a collector.
+	width     int              // The greatest number of values in a row.
+	countOnly bool             // LIMIT 0 0
 	bytes     int
+}
+
+// HasColumn reports whether one of the columns has the name.
+func (p *Plan) HasColumn(name string) bool {
+	_, ok := p.fields[name]
+	return ok
 }
 
 // Column names an element of Row.Values.
@@ -49,9 +58,9 @@ type Input struct {
 
 // Plan resolves the names in the request. It may be called once, and calls search.Abort for an unknown field.
 func (r *Request) Plan(in Input) *Plan {
-	p := planner{Plan: &Plan{stages: []*stage{{}}, bytes: r.bytes}, Input: in, fields: map[string]field{}}
+	p := planner{Plan: &Plan{stages: []*stage{{}}, bytes: r.bytes, fields: map[string]field{}}, Input: in}
 	for _, name := range in.Numbers {
-		p.defineOnce(name)
+		p.defineOnce(strings.Clone(name)) // The name may be a part of a long query.
 	}
 	for _, clause := range r.clauses {
 		r.Meter.Spend(FieldsMax)
@@ -64,7 +73,6 @@ func (r *Request) Plan(in Input) *Plan {
 type planner struct {
 	*Plan
 	Input
-	fields  map[string]field
 	slots   int
 	grouped bool // Rows are groups, and no longer documents.
 }

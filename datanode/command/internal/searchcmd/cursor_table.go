@@ -1,0 +1,134 @@
+package searchcmd
+
+import (
+	"crypto/rand"
+	"encoding/binary"
+	"sync"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/internal/budget"
+	"github.com/atolldb/atoll/datanode/internal/search"
+	"github.com/atolldb/atoll/datanode/internal/search/aggregate"
+	"github.com/atolldb/atoll/datanode/internal/search/index"
+)
+
+// Cursors belong to a namespace, because a client's pool may read each page on another connection. They are only in the memory of one
+// node, and hold no snapshot or lock.
+//
+// A command can't simply advance a cursor. The executor may discard its batch, replies included, and execute it again, and the client
+// would then miss a page. So a command claims the cursor for its batch's Journal, and changes only the pending progress. The end of the
+// batch commits that progress or drops it. The same holds for opening and deleting a cursor.
+
+const (
+	cursorsMax  = 1024 // Of a namespace.
+	cursorBytes = 1024 // The memory of a cursor without its result.
+
+	errCursorBusy = search.Error("TRYAGAIN another connection is reading the cursor")
+)
+
+// Namespace is the state that the search commands of one namespace share on a node. Only Memory has to be set.
+type Namespace struct {
+	Memory *budget.Account // Pays for what outlasts a command.
+
+	mu      sync.Mutex
+	cursors map[int64]*cursor
+}
+
+type cursor struct {
+	// These fields don't change once the cursor is open.
+	id        int64
+	namespace *Namespace
+	index     *index.Index
+	result    *aggregate.Result
+	dialect   int
+	idleMax   time.Duration
+	bytes     int
+
+	// These are guarded by namespace.mu. The timer runs while the cursor has no owner.
+	owner  *Journal
+	expiry *time.Timer
+
+	committed, pending progress // Only the owner uses them. Done means that the cursor doesn't exist.
+}
+
+type progress struct {
+	aggregate.Position
+	pageRows int
+}
+
+func (n *Namespace) find(id int64) *cursor {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.cursors[id]
+}
+
+// remove frees the cursor.
+func (cur *cursor) remove() {
+	n := cur.namespace
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	delete(n.cursors, cur.id)
+	cur.owner = nil
+	n.Memory.ReleaseRetained(cur.bytes)
+}
+
+// Journal lists the cursors that a batch owns. The zero value is empty.
+type Journal struct{ cursors []*cursor }
+
+// open gives a new cursor an id, and adds it to a namespace.
+func (j *Journal) open(n *Namespace, cur *cursor) error {
+	cur.namespace, cur.owner, cur.bytes, cur.committed.Done = n, j, cursorBytes+cur.result.Size(), true
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if len(n.cursors) >= cursorsMax {
+		return search.Errorf("INDEX_CURSOR_LIMIT of %d has been reached for the namespace: read cursors to their end, or delete them", cursorsMax)
+	}
+	if err := n.Memory.ChargeRetained(cur.bytes); err != nil {
+		return err
+	}
+	for cur.id == 0 || n.cursors[cur.id] != nil {
+		var random [4]byte
+		rand.Read(random[:])
+		cur.id = int64(binary.LittleEndian.Uint32(random[:]) >> 1) // Redis OM for .NET keeps the id in a signed 32-bit integer.
+	}
+	if n.cursors == nil {
+		n.cursors = make(map[int64]*cursor)
+	}
+	n.cursors[cur.id] = cur
+	j.cursors = append(j.cursors, cur)
+	return nil
+}
+
+// claim makes j the owner of the cursor, and reports whether that still exists. It aborts if another batch owns the cursor.
+func (j *Journal) claim(cur *cursor) bool {
+	cur.namespace.mu.Lock()
+	defer cur.namespace.mu.Unlock()
+	switch {
+	case cur.owner == j:
+		return !cur.pending.Done
+	case cur.owner != nil:
+		search.Abort(errCursorBusy)
+	case cur.expiry == nil || !cur.expiry.Stop():
+		return false
+	}
+	cur.owner, cur.pending = j, cur.committed
+	j.cursors = append(j.cursors, cur)
+	return true
+}
+
+// End must be called at the end of a batch, before its replies are sent. Unless the batch has succeeded, End undoes its changes of cursors.
+func (j *Journal) End(succeeded bool) {
+	for _, cur := range j.cursors {
+		if succeeded {
+			cur.committed = cur.pending
+		}
+		if cur.committed.Done {
+			cur.remove()
+			continue
+		}
+		cur.namespace.mu.Lock()
+		cur.owner, cur.expiry = nil, time.AfterFunc(cur.idleMax, cur.remove)
+		cur.namespace.mu.Unlock()
+	}
+	j.cursors = nil
+}
