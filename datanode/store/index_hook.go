@@ -1,6 +1,7 @@
 package store
 
 import (
+	"context"
 	"iter"
 	"slices"
 	"sync"
@@ -36,6 +37,8 @@ type Catalog interface {
 	Covers(key []byte) bool
 	// Update makes the index rows agree with the current value of a key. If isNew is set, no index contains the key yet.
 	Update(rows IndexRows, key []byte, isNew bool)
+	// Verify returns an error if an index differs from what a rebuild would give. Nothing may write to the database meanwhile.
+	Verify(ctx context.Context, rows IndexRows) error
 }
 
 // keyspaceIndexes is the in-memory state of a keyspace's search indexes.

@@ -149,7 +149,10 @@ func (v *verifier) openAndVerifyRows() (err error) {
 	for _, id := range s.MovedNamespaces() {
 		v.sum.Copies[id] = s.CopyState(id)
 	}
-	return v.verifyAllRows()
+	if err := v.verifyAllRows(); err != nil {
+		return err
+	}
+	return v.verifyIndexes()
 }
 
 // reportRecoveryError records an error that prevents the store from opening, and so affects all namespaces.

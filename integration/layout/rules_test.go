@@ -72,7 +72,7 @@ var layers = []layer{
 	{"datanode/store/internal/rowcache", []string{"datanode/store/internal/arena", "datanode/store/prefetch"}},
 	{"datanode/store/internal/pebblecheck", []string{"datanode/replog", "datanode/diskfile"}},
 	{"datanode/store", []string{"datanode/internal/yield", "datanode/internal/budget", "datanode/internal/evict", "datanode/store/...", "datanode/replog", "datanode/diskfile"}},
-	{"datanode/internal/offline", []string{"datanode/store"}},
+	{"datanode/internal/offline", []string{"datanode/internal/search/index", "datanode/store"}},
 	{"datanode/internal/generation", []string{"datanode/store", "datanode/replog", "datanode/diskfile"}},
 	{"datanode/internal/jsondoc", nil},
 	{"datanode/internal/jsonpath", []string{"datanode/internal/jsondoc"}},

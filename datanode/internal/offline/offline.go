@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/search/index"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -18,7 +19,7 @@ func Options() (options func(dir string) store.Options, release func()) {
 		return store.Options{
 			FS: vfs.Default, Dir: dir, BlockCache: cache, RowCacheBytes: 1 << 20, WriteBufferBytes: 16 << 20,
 			SegmentBytes: 64 << 20, RetainBytes: 1 << 30, RetainAge: 24 * time.Hour,
-			SyncEvery: 200 * time.Millisecond, Now: time.Now, Logger: slog.New(slog.DiscardHandler),
+			SyncEvery: 200 * time.Millisecond, Now: time.Now, Logger: slog.New(slog.DiscardHandler), Indexer: index.Indexer{},
 		}
 	}, cache.Unref
 }

@@ -98,12 +98,17 @@ type written struct {
 	list  []byte
 }
 
+func listPostings(m *search.Meter, postings []posting) written {
+	w := written{count: len(postings)}
+	for _, p := range postings {
+		w.list = appendInt(appendString(search.Grow(m, w.list, len(p.name)+8), p.name), len(p.value))
+	}
+	return w
+}
+
 // replace turns a document's stored postings into the sorted postings. It doesn't write those again that have no value.
 func (w written) replace(t table.Table, doc uint64, postings []posting) written {
-	next := written{count: len(postings)}
-	for _, p := range postings {
-		next.list = appendInt(appendString(search.Grow(t.Meter, next.list, len(p.name)+8), p.name), len(p.value))
-	}
+	next := listPostings(t.Meter, postings)
 	buffer := make([]byte, 0, 96)
 	row := func(name []byte) []byte { return appendFixed(append(buffer, name...), doc) }
 	for old := decoder(w.list); len(old) > 0; {

@@ -15,6 +15,7 @@ type receipt struct {
 	state   state
 	number  uint64
 	digest  uint64 // Of all values that were indexed, or of the failure.
+	fields  int    // The number of fields that the index had.
 	rowSize int    // Of the value of the Record or the Failure.
 
 	textSize
@@ -27,6 +28,10 @@ type vectorReceipt struct {
 	field   int
 	digest  uint64
 	receipt []byte
+}
+
+func (r vectorReceipt) sameVectors(other vectorReceipt) bool {
+	return r.field == other.field && r.digest == other.digest
 }
 
 // state says whether a key is in an index. The values are part of the stored format.
@@ -53,7 +58,7 @@ func receiptName(key []byte) []byte { return append([]byte{rowReceipt}, key...) 
 func (r *receipt) encode() []byte {
 	b := make([]byte, 0, 96+len(r.text.list)+len(r.values.list))
 	b = appendFixed(appendFixed(b, r.digest), r.textDigest)
-	for _, n := range [...]int{int(r.state), int(r.number), r.rowSize, r.Length, r.FrequencyMax, r.text.count, r.values.count} {
+	for _, n := range [...]int{int(r.state), int(r.number), r.fields, r.rowSize, r.Length, r.FrequencyMax, r.text.count, r.values.count} {
 		b = appendInt(b, n)
 	}
 	b = appendString(appendString(b, r.text.list), r.values.list)
@@ -65,7 +70,7 @@ func (r *receipt) encode() []byte {
 
 func decodeReceipt(d decoder) (r receipt) {
 	r.digest, r.textDigest = d.fixed(), d.fixed()
-	r.state, r.number, r.rowSize = state(d.int()), uint64(d.int()), d.int()
+	r.state, r.number, r.fields, r.rowSize = state(d.int()), uint64(d.int()), d.int(), d.int()
 	r.Length, r.FrequencyMax, r.text.count, r.values.count = d.int(), d.int(), d.int(), d.int()
 	r.text.list, r.values.list = d.string(), d.string()
 	for len(d) > 0 {

@@ -137,7 +137,7 @@ func (ix *Index) planRows(m *search.Meter, key []byte, p *plan, old *receipt) (e
 
 // write replaces the rows in old by those of p, and completes p's receipt.
 func (ix *Index) write(t table.Table, old *receipt, p *plan) {
-	p.number, p.rowSize = old.number, len(p.row)
+	p.number, p.fields, p.rowSize = old.number, len(ix.Def.Fields), len(p.row)
 	if old.state >= indexed && p.state >= indexed {
 		t.Replace(p.rowName(), p.row, old.rowSize)
 	} else {
@@ -161,17 +161,14 @@ func (ix *Index) write(t table.Table, old *receipt, p *plan) {
 }
 
 func (ix *Index) writeVectors(t table.Table, doc uint64, old []vectorReceipt, p *plan) {
-	find := func(list []vectorReceipt, v vectorReceipt) int {
-		return slices.IndexFunc(list, func(w vectorReceipt) bool { return w.field == v.field && w.digest == v.digest })
-	}
 	for _, v := range old {
-		if find(p.vectors, v) < 0 {
+		if !slices.ContainsFunc(p.vectors, v.sameVectors) {
 			f, rows := ix.vectors(t, v.field)
 			f.Remove(rows, doc, v.receipt)
 		}
 	}
 	for i, v := range p.vectors {
-		if same := find(old, v); same >= 0 {
+		if same := slices.IndexFunc(old, v.sameVectors); same >= 0 {
 			p.vectors[i] = old[same]
 		} else {
 			f, rows := ix.vectors(t, v.field)

@@ -1,0 +1,122 @@
+package integration
+
+import (
+	"flag"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/searchtest"
+	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/seedtest"
+)
+
+var searchRounds = flag.Int("search.rounds", 1, "how often TestSearchThroughFaults takes each step")
+
+// TestSearchThroughFaults takes two indexes through kills, failovers, moves and restores, in random order. Each step begins during a
+// backfill and under writes. Afterwards every node's queries must agree with a scan, and at the end its rows with a rebuild.
+func TestSearchThroughFaults(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	h := &searchHistory{recoveryCluster: startRecoveryCluster(t, 2, 2)}
+	h.work = searchtest.Workload{TB: t, Rand: rand.New(rand.NewPCG(seedtest.Seed(t), 0)), Keys: 3500}
+	h.connect(h.owner("acme").Primary())
+	h.work.CreateIndexes()
+	for range 2 * h.work.Keys {
+		h.work.Do(h.work.NewDocument()...)
+	}
+	steps := slices.Repeat([]func(){h.killPrimary, h.failOver, h.move, h.move, h.restore}, *searchRounds)
+	for _, i := range h.work.Rand.Perm(len(steps)) {
+		t.Log("step", i%5)
+		h.work.Must("FT.DROPINDEX", []string{searchtest.HashIndex, searchtest.JSONIndex}[h.work.Rand.IntN(2)])
+		h.work.CreateIndexes()
+		h.work.Must("WAIT", "1", "0")
+		h.underWrites(steps[i])
+		h.checkAllNodes()
+	}
+	for _, node := range slices.Concat(h.groups[0].Nodes, h.groups[1].Nodes) {
+		node.Kill()
+		if found := node.VerifyDataDir().Findings; len(found) > 0 {
+			t.Errorf("%+v", found)
+		}
+	}
+}
+
+type searchHistory struct {
+	*recoveryCluster
+	work searchtest.Workload
+}
+
+func (h *searchHistory) dial(node *cluster.Process) *cluster.RawClient {
+	c, err := cluster.DialRaw(node.RESPAddr)
+	cluster.Must(h.T, err)
+	h.Cleanup(c.Close)
+	_, err = c.Do("AUTH", h.tokens["acme"])
+	cluster.Must(h.T, err)
+	return c
+}
+
+func (h *searchHistory) connect(node *cluster.Process) {
+	c := h.dial(node)
+	h.work.Do = func(args ...string) []string {
+		reply, err := c.Do(args...)
+		cluster.Must(h.T, err)
+		return reply
+	}
+}
+
+// underWrites runs a step while a client writes, until it has finished or has lost its connection.
+func (h *searchHistory) underWrites(step func()) {
+	c := h.dial(h.owner("acme").Primary())
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	writer.Go(func() {
+		for i := range 1000 {
+			write := h.work.Write()
+			if i%20 == 0 {
+				write = h.work.ExpiringWrite()
+			}
+			if _, err := c.Do(write...); err != nil {
+				return
+			}
+			time.Sleep(time.Millisecond) // This spreads the writes over the step.
+		}
+	})
+	step()
+}
+
+func (h *searchHistory) killPrimary() {
+	primary := h.owner("acme").Primary()
+	primary.Kill()
+	primary.Restart()
+}
+
+func (h *searchHistory) failOver() {
+	node := h.loseWrites(func(c *redis.Client) { cluster.Must(h.T, c.HSet(h.Context(), "doc:lost", "tags", "red").Err()) })
+	h.succeed("lost", "restore", node, "--overwrite")
+	h.succeed("lost", "remove", node, "--yes")
+}
+
+func (h *searchHistory) restore() {
+	h.succeed("ns", "restore", "acme", "--at", cluster.MomentBetween().Format(time.RFC3339Nano))
+}
+
+// checkAllNodes leaves the workload connected to the last node, which may be a replica.
+func (h *searchHistory) checkAllNodes() {
+	h.client("acme")
+	time.Sleep(2 * searchtest.ShortTTL * time.Millisecond)
+	for _, node := range h.owner("acme").Nodes {
+		h.connect(node)
+		// After a write of its own, a replica's session sees all earlier writes.
+		cluster.WaitFor(h.T, func() bool { return h.work.Do("SET", "other:mark", "x")[0] == "OK" })
+		cluster.WaitFor(h.T, func() bool {
+			return h.work.Info(searchtest.HashIndex, "indexing") == "0" && h.work.Info(searchtest.JSONIndex, "indexing") == "0"
+		})
+		h.work.Check(30)
+	}
+}
