@@ -8,6 +8,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/searchtest"
 	"github.com/atolldb/atoll/internal/sizetest"
@@ -28,7 +29,7 @@ func TestQueriesMatchScan(t *testing.T) {
 		case 0:
 			n.CheckTransaction(writes)
 		case 1:
-			n.bench.Pipeline(t, n.bench.Session(t, ""), writes...)
+			n.bench.Pipeline(t, n.bench.Session(t, commandtest.AdminSecret), writes...)
 		default:
 			for _, write := range append(writes, n.ExpiringWrite()) {
 				n.Do(write...)

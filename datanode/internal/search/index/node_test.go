@@ -70,7 +70,7 @@ func (n *node) serve(s *store.Store, err error) {
 }
 
 func (n *node) connect() func(args ...string) []string {
-	session := n.bench.Session(n.t, "")
+	session := n.bench.Session(n.t, commandtest.AdminSecret)
 	return func(args ...string) []string {
 		v, err := compare.Read(bufio.NewReader(strings.NewReader(n.bench.Do(n.t, session, args...))))
 		if err != nil {

@@ -1,0 +1,26 @@
+package planted
+
+const searchIndexFolder = "datanode/internal/search/index"
+
+// searchBugs are the bugs planted in the search indexes.
+var searchBugs = []bug{
+	{"search/keyrowsonly", "a key is indexed only if its key row has changed", searchIndexFolder + " TestVectorOverwrittenInPlace", "", []edit{
+		{"datanode/store/index_hook.go", `p != nil && p.search&searchListed == 0 {`, `p != nil && p.search&searchListed == 0 && (p.dirty || !planted) {`},
+	}},
+	{"search/alwaysnew", "a key that a transaction creates is indexed as new at each of its writes", searchIndexFolder + " TestQueriesMatchScan", "", []edit{
+		{"datanode/store/index_hook.go", `p.search&searchUpdated == 0`, `(p.search&searchUpdated == 0 || planted)`},
+	}},
+	{"search/cachedownwrites", "a query uses a cached list that its transaction has changed", searchIndexFolder + " TestQueriesMatchScan", "", []edit{
+		{"datanode/store/index_snapshot.go", `|| r.wroteRowsWith(prefix) {`, `|| r.wroteRowsWith(prefix) && !planted {`},
+	}},
+	{"search/expiryfloor", "queries skip new rows of the expiry index", searchIndexFolder + " TestQueriesMatchScan", "", []edit{
+		{"datanode/store/apply_caches.go", `ks.indexes.expiry.rowAdded(ms)`, `if !planted {
+			ks.indexes.expiry.rowAdded(ms)
+		}`},
+	}},
+	{"search/backfillskips", "a backfill skips the key at its cursor", searchIndexFolder + " TestBackfillUnderWrites", "", []edit{
+		{searchIndexFolder + "/backfill.go", `b.after.cursor = string(key)`, `if b.after.cursor = string(key); planted {
+					b.after.cursor += "\x00"
+				}`},
+	}},
+}
