@@ -169,3 +169,31 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+func TestKeyPrefixes(t *testing.T) {
+	for _, c := range []struct {
+		rules, prefix string
+		need          Access
+		want          bool
+	}{
+		{"~*", "", ReadWrite, true},
+		{"%R~*", "", Read, true},
+		{"%R~*", "", ReadWrite, false},
+		{"~doc:*", "doc:", ReadWrite, true},
+		{"~doc:*", "doc:1", Read, true},
+		{"~doc:*", "doc", Read, false},
+		{"~doc:*", "", Read, false},
+		{"~doc:", "doc:", Read, false},
+		{"~doc:?", "doc:*", Read, false},
+		{"~*:", "doc:", Read, false},
+		{"~app:*:doc:*", "app:1:doc:", Read, true},
+		{"~[ab]:*", "a:", Read, true},
+		{`~doc\*`, "doc*", Read, false},
+		{"~doc[*", "doc*", Read, false},
+		{"~doc[a-]*", "doc*", Read, false},
+	} {
+		if got := mustParse(t, c.rules).AllowsKeyPrefix(c.prefix, c.need); got != c.want {
+			t.Errorf("%+v: got %t", c, got)
+		}
+	}
+}

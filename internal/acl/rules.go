@@ -72,24 +72,6 @@ type pattern struct {
 // isPrefix reports whether the pattern matches every name that begins with its literal prefix.
 func (p *pattern) isPrefix() bool { return string(p.text[p.literal:]) == "*" }
 
-// endsWithWildcard reports whether the pattern ends with a star that is neither escaped nor part of a character class.
-func (p *pattern) endsWithWildcard() bool {
-	inClass := false
-	for i := p.literal; i < len(p.text); i++ {
-		switch c := p.text[i]; {
-		case c == '\\':
-			i++
-		case c == '[':
-			inClass = true
-		case c == ']' && inClass && p.text[i-1] != '-': // After a dash, the bracket may be the end of a range.
-			inClass = false
-		case c == '*' && i == len(p.text)-1:
-			return !inClass
-		}
-	}
-	return false
-}
-
 // Two bounds limit the matching of patterns, and a name that exceeds either is denied. An ordinary pattern needs about one
 // step per byte after its literal prefix has matched, and none otherwise.
 const (
@@ -159,7 +141,7 @@ func (r *Rules) AllowsKeyPrefix(prefix string, need Access) bool {
 			return true
 		}
 		match, _ := glob.Match(p.text, name, &steps)
-		return match && p.endsWithWildcard()
+		return match && glob.EndsWithStar(p.text)
 	})
 }
 

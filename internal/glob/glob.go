@@ -42,6 +42,18 @@ func Match(pattern, s []byte, steps *int) (match, whole bool) {
 	return p == len(pattern), true
 }
 
+// EndsWithStar reports whether the pattern ends with a '*' that is neither escaped nor part of a character class.
+func EndsWithStar(pattern []byte) (star bool) {
+	for p := 0; p < len(pattern); {
+		if star = pattern[p] == '*'; star {
+			p++
+		} else {
+			p, _ = matchOne(pattern, p, 0)
+		}
+	}
+	return star
+}
+
 // matchOne matches c against the pattern element at offset p, which must not be '*'. It returns the offset of the next
 // element.
 func matchOne(pattern []byte, p int, c byte) (int, bool) {
