@@ -179,8 +179,9 @@ func (n *Node) storeOptions(dir string) store.Options {
 			v := n.views.Current()
 			return v != nil && v.FormatVersion() >= 3
 		},
-		DropFields: datatype.DropFields, CountFields: datatype.CountFields, Indexer: index.Indexer{},
-		Yield: n.yield,
+		DropFields: datatype.DropFields, CountFields: datatype.CountFields,
+		Indexer: index.Indexer{HasRoom: func(ns *store.Namespace) bool { return command.HasRoomForBackfill(n.views.Current(), ns) }},
+		Yield:   n.yield,
 	}
 }
 

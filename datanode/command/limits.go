@@ -180,7 +180,7 @@ func (r *restrictions) chargeRates(s *Session, cmd *command, c *redcon.Command, 
 	// DISCARD are covered by the commands that they have queued. A command that has waited for eviction was charged on
 	// its first attempt.
 	if !s.kind.countsTowardsUsage() || s.prepaid || cmd.exemptFromRateLimits(len(c.Raw)) || s.block.waiter.Load() != nil || s.room.active || s.multi.running ||
-		s.multi.open && (cmd.Name == "exec" || cmd.Name == "discard") {
+		s.request.ratesCharged || s.multi.open && (cmd.Name == "exec" || cmd.Name == "discard") {
 		return noRefusal
 	}
 	l, st := &r.limits, s.ns.state

@@ -2,8 +2,10 @@ package command
 
 import (
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/eviction"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/hashslot"
 )
 
 // Index rows and the limit on bytes.
@@ -70,11 +72,18 @@ func (sc *scratch) checkTransactionGrowth(part *batchPart) error {
 }
 
 // HasRoomForBackfill reports whether a namespace is within its limit on bytes, so that one more batch of its existing keys may be
-// indexed. In a cache, eviction then makes room for the next. v may be nil.
+// indexed. A cache may exceed its limit by its spare room, which the eviction worker frees every second. v may be nil.
 func HasRoomForBackfill(v *tenant.View, data *store.Namespace) bool {
 	if v == nil {
 		return false
 	}
 	ns := v.Namespace(data.ID())
-	return ns == nil || ns.Limits == nil || ns.Limits.Bytes.Hard == 0 || !exceeds(data.Counters().Bytes, 0, ns.Limits.Bytes.Hard)
+	if ns == nil || ns.Limits == nil {
+		return true
+	}
+	limit := eviction.LimitsOf(ns.Limits, hashslot.All()).Max().Bytes
+	if eviction.Enabled(ns) {
+		limit += limit / eviction.SpareShare
+	}
+	return data.Counters().Bytes <= limit
 }

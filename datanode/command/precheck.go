@@ -6,6 +6,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/arg"
 	"github.com/atolldb/atoll/datanode/command/internal/permission"
+	"github.com/atolldb/atoll/datanode/command/internal/searchcmd"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -229,8 +230,12 @@ func noPermission(cmd *command) string {
 // unknownCommand returns Redis' error for an unknown command. It quotes up to 128 bytes of the name, and about as much
 // of the arguments.
 func unknownCommand(args [][]byte) string {
+	name := printable(args[0], 128)
+	if feature := searchcmd.MissingFeature(name); feature != "" {
+		return "ERR unknown command '" + name + "': Atoll doesn't support " + feature
+	}
 	var b strings.Builder
-	b.WriteString("ERR unknown command '" + printable(args[0], 128) + "', with args beginning with: ")
+	b.WriteString("ERR unknown command '" + name + "', with args beginning with: ")
 	shown := 0
 	for _, a := range args[1:] {
 		if shown >= 128 {

@@ -253,6 +253,7 @@ func (e *Executor) callSessionCommands(sc *scratch, part *batchPart, room int, o
 	if s.cancelAttemptStop(waitRoom) { // A batch that has failed is being executed again, from an earlier command.
 		s.room.releaseRoom()
 	}
+	s.cancelAttemptStop(waitBackfill)
 	if c.changes != nil {
 		s.tracking.WriteInvalidations(s.Out, s.RepliesSuppressed(), true)
 		part.replyStart = s.Out.Len()
@@ -290,7 +291,7 @@ func (e *Executor) callSessionCommands(sc *scratch, part *batchPart, room int, o
 			s.Out.RawReply(s.multi.primaryReplies[i])
 			p.failed = s.Out.TakeErrorFlag()
 		default:
-			if err := e.callCommand(sc, part, i, others); err != nil {
+			if err := e.callCommand(sc, part, i, others); err != nil || s.outcome.reason == waitBackfill {
 				return false, err
 			}
 		}

@@ -1,6 +1,8 @@
 package command
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"time"
 
@@ -8,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/permission"
 	"github.com/atolldb/atoll/datanode/command/internal/searchcmd"
 	"github.com/atolldb/atoll/datanode/internal/search"
+	"github.com/atolldb/atoll/datanode/internal/search/index"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/acl"
 	"github.com/atolldb/atoll/internal/placement"
@@ -25,8 +28,8 @@ import (
 // limits_index.go applies the quota to index rows.
 
 const (
-	// searchTimeDefault is the time limit of a query without TIMEOUT, and searchTimeMax that of any search command.
-	searchTimeDefault, searchTimeMax = 10 * time.Second, time.Minute
+	// searchTimeMax is the time limit of a search command that writes, and the largest TIMEOUT.
+	searchTimeMax = time.Minute
 	// backfillWait is how long a query waits for its index. The time between its attempts grows from backfillPollMin to backfillPollMax.
 	backfillWait                     = 5 * time.Second
 	backfillPollMin, backfillPollMax = 5 * time.Millisecond, 100 * time.Millisecond
@@ -68,7 +71,7 @@ type searchHost struct {
 }
 
 func newSearchHost(c *Ctx) *searchHost {
-	h := &searchHost{Ctx: c, began: c.ex.elapsed(), timeout: searchTimeDefault, replyStart: c.Out.Len()}
+	h := &searchHost{Ctx: c, began: c.ex.elapsed(), timeout: searchcmd.TimeoutDefault, replyStart: c.Out.Len()}
 	h.meter = search.Meter{Check: h.check, Memory: c.Tx}
 	if c.Flags&family.FlagWrite != 0 {
 		h.timeout, h.growth = searchTimeMax, c.Tx.CounterGrowth()
@@ -151,8 +154,41 @@ func (h *searchHost) Fail(err error) {
 	if text, ok := errors.AsType[search.Error](err); ok {
 		err = Error(text)
 	}
-	if h.Flags&family.FlagWrite != 0 && h.Tx.CounterGrowth() != h.growth {
+	if building, ok := errors.AsType[*index.BuildingError](err); ok {
+		if err = h.awaitBackfill(building); err == nil {
+			return
+		}
+	}
+	if errors.Is(err, errSearchFormat) || h.hasWritten() {
 		panic(store.Refusal{Err: err})
 	}
 	h.Ctx.Fail(err)
+}
+
+// hasWritten reports whether the command has changed rows.
+func (h *searchHost) hasWritten() bool {
+	return h.Flags&family.FlagWrite != 0 && h.Tx.CounterGrowth() != h.growth
+}
+
+// awaitBackfill ends the session's attempt, so that the command is tried again a little later. If it may not wait, or that wouldn't
+// help, awaitBackfill returns the error reply instead.
+func (h *searchHost) awaitBackfill(building *index.BuildingError) error {
+	s, stall := h.Session, h.BackfillStall()
+	if r := s.ns.restrictions; stall != nil && (r == nil || !r.evicts) {
+		return stall
+	}
+	refusal := cmp.Or[error](stall, Error(building.Error()))
+	if s.multi.running || h.hasWritten() {
+		return refusal
+	}
+	waited := s.request.waited(h.Env.Clock())
+	if _, givesUp := h.ex.waitLimitReached(s, waitBackfill, waited); givesUp || waited >= h.timeout {
+		return refusal
+	}
+	h.planned.monitored = true // MONITOR shows only the last attempt.
+	s.outcome = outcome{reason: waitBackfill, waited: waited, until: func(ctx context.Context) error {
+		s.request.ratesCharged = true // Only now, because answering the batch's earlier commands resets s.request.
+		return sleep(ctx, min(max(waited/4, backfillPollMin), backfillPollMax), nil, nil)
+	}}
+	return nil
 }

@@ -2,6 +2,7 @@ package command
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/slotspan"
@@ -93,6 +94,8 @@ func (s *Session) checkSpan(span *slotspan.Span, shard *activeShard, cmd *comman
 	case !s.ns.sharded:
 	case whole != nil && whole.Name == "SWAPDB":
 		return "ERR SWAPDB is not allowed in a sharded namespace"
+	case whole != nil && !pinned && strings.HasPrefix(whole.Name, "FT."):
+		return errSearchSharded
 	case whole != nil && !pinned && whole.Name == "UNFLUSH":
 		return "ERR UNFLUSH is not allowed in a sharded namespace: use atoll ns unflush"
 	case whole != nil && !pinned && (s.multi.open || s.multi.running):

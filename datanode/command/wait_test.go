@@ -137,6 +137,10 @@ var waitCases = map[string]struct {
 		},
 		line: "FLUSHALL", timeout: timedReply{10 * time.Second, "-TRYAGAIN "}, shutdown: timedReply{0, "-TRYAGAIN "}, disconnect: checkInterval,
 	},
+	"backfill": {
+		prepare: func(t *testing.T, w *waitScene) { beginPausedBackfill(t, w.b, w.s) },
+		line:    countAll, timeout: timedReply{5 * time.Second, "-TRYAGAIN the index"}, shutdown: timedReply{0, "-TRYAGAIN the index"}, disconnect: checkInterval,
+	},
 	"keys": {
 		prepare: func(*testing.T, *waitScene) {},
 		line:    "BLPOP l 7", timeout: timedReply{7 * time.Second, "*-1"},

@@ -131,7 +131,9 @@ func newIn(tb testing.TB, now func() time.Time, specs []family.Spec, limits comm
 	o.Swept = func(swept store.Swept) { b.Executor.NotifyBackgroundDeletes(b.Node.Views.Current(), swept) }
 	o.Paused = func(namespace uint64) bool { return b.Executor != nil && b.Executor.WritesPaused(namespace) }
 	o.Listeners = func() (func(uint64) store.Listener, func()) { return b.Executor.StoreListeners() }
-	o.DropFields, o.CountFields, o.Indexer = datatype.DropFields, datatype.CountFields, index.Indexer{}
+	o.DropFields, o.CountFields, o.Indexer = datatype.DropFields, datatype.CountFields, index.Indexer{
+		HasRoom: func(ns *store.Namespace) bool { return command.HasRoomForBackfill(b.Node.Views.Current(), ns) },
+	}
 	b = newOn(tb, storetest.OpenWith(tb, o), specs, limits)
 	return b
 }
