@@ -279,7 +279,7 @@ func TestWhereIndexesCanBeCreated(t *testing.T) {
 	settle(t, b, func(a *atollpb.Namespace) { a.Reshard = &atollpb.Reshard{State: atollpb.MoveState_MOVE_STATE_RUNNING} })
 	expect(t, b, s, createDocIndex, sharded)
 	b.InstallShards(t, nil, 1, 1)
-	expect(t, b, s, createDocIndex, sharded, "FT._LIST", sharded, countAll, sharded, "NAMESPACE PIN 30", "+OK", createDocIndex, sharded)
+	expect(t, b, s, createDocIndex, sharded, "FT._LIST", sharded, countAll, sharded, "NAMESPACE PIN 30", "+OK", createDocIndex, "-ERR FT.CREATE is not allowed")
 }
 
 func TestVectorsInMonitorAndSlowLog(t *testing.T) {
