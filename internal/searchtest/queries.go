@@ -83,7 +83,7 @@ func (w *Workload) listKeys(q *query) {
 }
 
 func (w *Workload) within(q *query) {
-	const radius = 250_000.5
+	const radius = 200_000.5
 	to, blob := w.vector()
 	inner := w.filter(0)
 	q.filter = filter{fmt.Sprintf("@v:[VECTOR_RANGE %v $v] (%s)", radius, inner.text), func(d document) bool { return inner.matches(d) && d.distance(to) < radius }}

@@ -22,7 +22,8 @@ const (
 // ShortTTL is the longest time to live, in milliseconds, of what an expiring write lets expire.
 const ShortTTL = 3
 
-const dimensions = 40
+// dimensions is the most for which vector search reranks so widely that it is exact. Above it, tests measure recall instead.
+const dimensions = 32
 
 // Workload sends commands to one namespace.
 type Workload struct {
