@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"strconv"
+	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/internal/search"
@@ -72,8 +73,7 @@ func infoCommand(c *call) error {
 		writeAttribute(c.Out, &ix.Def.Fields[i])
 	}
 	m.int("num_docs", stats.Docs)
-	m.int("num_records", stats.Postings)
-	m.double("total_index_memory_sz_mb", float64(stats.Bytes)/(1<<20))
+	writeSizes(m, stats)
 	m.int("hash_indexing_failures", stats.Failures)
 	m.int("indexing", indexing)
 	m.double("percent_indexed", progress.Fraction)
@@ -84,6 +84,20 @@ func infoCommand(c *call) error {
 	writeVectorStats(m.key("vector_stats"), r)
 	m.end()
 	return nil
+}
+
+func writeSizes(m *mapWriter, stats index.Stats) {
+	m.int("num_records", stats.Postings)
+	m.double("records_per_doc_avg", float64(stats.Postings)/float64(max(1, stats.Docs)))
+	m.double("total_index_memory_sz_mb", float64(stats.Bytes)/(1<<20))
+
+	// These describe Redis' structures in memory, which Atoll doesn't have. Clients expect to find them.
+	m.int("max_doc_id", 0)
+	m.int("num_terms", 0)
+	for name := range strings.FieldsSeq("inverted_sz_mb vector_index_sz_mb offset_vectors_sz_mb doc_table_size_mb key_table_size_mb " +
+		"bytes_per_record_avg offsets_per_term_avg offset_bits_per_record_avg") {
+		m.double(name, 0)
+	}
 }
 
 func writeDefinition(out *family.Reply, def *schema.Index) {

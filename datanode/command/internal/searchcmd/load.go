@@ -40,7 +40,7 @@ func (l loader) matches(d *document.Document) []jsondoc.Node {
 // loaded is a value that may still refer to its document. A string is left in text, so that a reply needs no copy of it.
 type loaded struct {
 	isText bool
-	text   []byte
+	text   []byte // A string, or the digits of an integer, which a float64 may have rounded.
 	other  expr.Value
 }
 
@@ -82,6 +82,9 @@ func (l loader) first(d *document.Document) loaded {
 }
 
 func numberOrText(text []byte) loaded {
+	if n, ok := datatype.ParseInt(text); ok {
+		return loaded{text: text, other: expr.Number(float64(n))}
+	}
 	if x, ok := datatype.ParseFloat(text); ok {
 		return loaded{other: expr.Number(x)}
 	}
@@ -110,7 +113,7 @@ func (l loader) shown(d *document.Document, m *search.Meter, buffer *[]byte) loa
 func (m *mapWriter) field(name string, v loaded) {
 	switch {
 	case v.missing():
-	case v.isText:
+	case v.isText || len(v.text) > 0:
 		m.key(name).Bulk(v.text)
 	case v.other.IsNull():
 		m.key(name).Null()

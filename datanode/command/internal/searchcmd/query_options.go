@@ -12,8 +12,9 @@ import (
 
 // queryOptions are the options that FT.SEARCH and FT.AGGREGATE share.
 type queryOptions struct {
-	query query.Options
-	match match.Options
+	query   query.Options
+	match   match.Options
+	timeout *time.Duration // Nil without TIMEOUT.
 }
 
 // acceptQueryOption reads the next option if it is one of o, and reports whether it was.
@@ -29,7 +30,8 @@ func (c *call) acceptQueryOption(o *queryOptions) bool {
 		}
 		o.match.Scorer = scorer
 	case a.Accept("TIMEOUT"):
-		c.host.SetTimeout(time.Duration(min(a.Int("TIMEOUT", 0, math.MaxInt), math.MaxInt32)) * time.Millisecond)
+		o.timeout = new(time.Duration(min(a.Int("TIMEOUT", 0, math.MaxInt), math.MaxInt32)) * time.Millisecond)
+		c.host.SetTimeout(*o.timeout)
 	case a.Accept("WITHCOUNT"), a.Accept("WITHOUTCOUNT"): // The count is always exact.
 	case a.Accept("FORMAT"):
 		if !a.Accept("STRING") {

@@ -86,6 +86,8 @@ func (c *call) parseSearch() *searchRequest {
 
 func parseLimit(a *search.Args) (offset, limit int) {
 	switch offset, limit = a.Int("LIMIT", 0, math.MaxInt), a.Int("LIMIT", 0, math.MaxInt); {
+	case limit == 0 && offset > 0:
+		search.Abort(search.Error("The `offset` of the LIMIT must be 0 when `num` is 0"))
 	case limit > resultsMax:
 		search.Abort(search.Errorf("LIMIT exceeds maximum of %d", resultsMax))
 	case offset > resultsMax:
