@@ -14,11 +14,12 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// quotaSetup creates one key of each type, named as lookupLines expects, and a flush of database 3 that UNFLUSH can undo.
+// quotaSetup creates one key of each type, named as lookupLines expects, a search index, and a flush of database 3 that UNFLUSH can undo.
 var quotaSetup = []string{
 	"FLUSHALL", "FUNCTION FLUSH", "SELECT 3", "MSET a 1 b 2", "FLUSHDB", "SELECT 0",
 	"SET s 12", "HSET h f v", "ZADD z 1 a 2 b", "RPUSH l a b", "SADD c a b", "PFADD p a", `JSON.SET j $ [[1,2],[3],9,9,"","",true,true]`,
 	"XADD e 1-1 f v", "XADD e 1-2 f v", "XGROUP CREATE e g 0", "XREADGROUP GROUP g first COUNT 1 STREAMS e >",
+	"HSET doc f v g w", "FT.CREATE i PREFIX 1 doc SCHEMA f TAG", "FT.ALIASADD alias i",
 }
 
 // gainLines adds calls that lookupLines lacks: they create a key, or store far more bytes than they send. LONG stands for a long word, and
@@ -35,6 +36,7 @@ var gainLines = []string{
 	"XREADGROUP GROUP g LONG CLAIM 0 STREAMS K >", "XNACK K g FAIL IDS 1 1-2 FORCE",
 	"BITOP NOT new K", "BITOP ONE new K", "HSETEXPIRE K 100 new v", "SDIFFSTORE new K", "SINTERSTORE new K", "ZUNIONSTORE new 1 K", "ZDIFFSTORE new 1 K", "SORT K BY nosort GET # GET # GET s STORE new",
 	"GEORADIUSBYMEMBER K a 100 km STORE new", "GEORADIUS K -180 -85 20000 km STORE new", "FUNCTION LOAD LIBRARY", "FLUSHDB", "FLUSHALL",
+	"FT.CREATE new SCHEMA f TEXT", "FT.ALTER i SCHEMA ADD g TEXT", "FT.ALIASADD LONG i", "FT.ALIASUPDATE LONG i", "FT.ALIASDEL alias", "FT.DROPINDEX i", "FT.DROP i",
 }
 
 // quotaWords replaces the placeholders of a line.

@@ -29,8 +29,9 @@ func amplifyValues() map[string]string {
 		"other": "destination destkey dst newkey",
 		largeArg: "value member member1 member2 field element pivot comparison-value message arg word channel shardchannel consumer prefix name username " +
 			"rule section event parameter option category sha1 library-name version token serialized-value replicationid module-name ip:port host type " +
-			"function-code flush position item bloom/data indent newline space capability",
-		"*":           "pattern library-name-pattern",
+			"function-code flush position item bloom/data indent newline space capability alias",
+		"*":           "pattern library-name-pattern query",
+		"i":           "index-name",
 		"g":           "group",
 		"command":     "command",
 		"amplify":     "function",
@@ -85,6 +86,14 @@ func amplifySyntax() map[string]string {
 		"georadiusbymember":       "key member radius KM STORE destination",
 		"xtrim":                   "key MAXLEN threshold",
 		"xadd":                    "key * field value [field value ...]",
+		"ft.create":               "NEW SCHEMA field TEXT field AS T TAG",
+		"ft.alter":                "index-name SCHEMA ADD field AS U TEXT",
+		"ft.dropindex":            "index-name DD",
+		"ft.search":               "index-name query SORTBY T WITHSORTKEYS WITHSCORES LIMIT 0 1000000 INKEYS numkeys key [key ...]",
+		"ft.aggregate":            "index-name query LOAD * [APPLY @T AS U ...] WITHCURSOR",
+		"ft.tagvals":              "index-name T",
+		"ft.explain":              "index-name word",
+		"ft.explaincli":           "index-name word",
 		"client|kill":             "ID client-id",
 		"client|list":             "ID client-id [client-id ...]",
 		"client|tracking":         "ON BCAST [PREFIX prefix ...]",
@@ -194,6 +203,12 @@ func amplifyFixture(t *testing.T, command, group string) ([][]string, bool) {
 		return [][]string{{"BF.RESERVE", "k", "0.001", "100000000"}, {"BF.ADD", "k", largeArg}}, true
 	case "json":
 		return [][]string{{"JSON.SET", "k", "$", `[["` + a + `"],"` + b + `",{"` + a + `":1},1,true]`}}, true
+	case "search":
+		var words strings.Builder
+		for i := 0; words.Len() < amplifyElement; i++ {
+			fmt.Fprintf(&words, "w%0500d,", i)
+		}
+		return [][]string{{"FT.CREATE", "i", "SCHEMA", largeArg, "TEXT", largeArg, "AS", "T", "TAG"}, {"HSET", "k", largeArg, words.String(), b, "1"}}, true
 	case "hyperloglog":
 		return [][]string{{"PFADD", "k", largeArg}, {"PFDEBUG", "TODENSE", "k"}}, true
 	case "stream":

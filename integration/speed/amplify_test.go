@@ -304,7 +304,8 @@ func (n *cappedNode) amplify(t *testing.T, words []string, spec family.Spec, val
 	for i, c := range cases {
 		errs := n.try(t, c.name, setup, c.request, 1)
 		invalid := func(s string) bool { return strings.Contains(errs, s) }
-		if i == 0 && slices.ContainsFunc([]string{"syntax error", "wrong number", "WRONGTYPE", "ERR value is", "NOGROUP", "not valid", "Invalid stream ID"}, invalid) {
+		if i == 0 && slices.ContainsFunc([]string{"syntax error", "wrong number", "WRONGTYPE", "ERR value is", "NOGROUP", "not valid", "Invalid stream ID",
+			"Syntax error", "Bad arguments", "Unknown argument"}, invalid) {
 			t.Errorf("%q is no valid call, so it tests nothing: %s", call(1), errs)
 		}
 		if refusesMemory(errs) {
