@@ -112,7 +112,7 @@ func (v *view) rebalance() (merged bool) {
 			v.merge(partition)
 			rewrites, merged = rewrites+splitRewrites, true
 		case v.tooLong(t):
-			c, entries := v.load(partition)
+			c, entries := v.take(partition)
 			v.store(partition, c, entries)
 			rewrites++
 		}
@@ -123,7 +123,7 @@ func (v *view) rebalance() (merged bool) {
 // merge returns a partition's vectors to the journal, from where each goes to its nearest other partition. The last partition takes
 // the free number.
 func (v *view) merge(partition int) {
-	_, entries := v.load(partition)
+	_, entries := v.take(partition)
 	for entry := range slices.Chunk(entries, v.entryBytes()) {
 		v.t.Delete(vectorID(entry).name(locationRow), locationBytes)
 		addToJournal(v.t, vectorID(entry))
@@ -131,14 +131,12 @@ func (v *view) merge(partition int) {
 	}
 	last := v.partitions - 1
 	if partition != last {
-		c, entries := v.load(last)
+		c, entries := v.take(last)
 		v.setCentroid(partition, c)
 		v.store(partition, c, entries)
 		v.relocate(entries, partition)
 	}
 	v.setCentroid(last, nil)
-	v.t.Set(rowName(codesRow, last), nil)
-	v.t.Set(rowName(tailRow, last), nil)
 	if v.partitions == 0 {
 		v.t.Set(rowName(originRow, 0), nil)
 	}

@@ -1,6 +1,7 @@
 package vector
 
 import (
+	"encoding/binary"
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/internal/search/vector/rabitq"
@@ -15,16 +16,19 @@ func (v *view) appendEntry(dst []byte, m member, c centroid) []byte {
 }
 
 // codes returns the parts of a partition's large row. They are valid until the next read.
-func (v *view) codes(partition int) (c centroid, entries []byte) {
-	row, _ := v.t.Get(rowName(codesRow, partition))
+func (v *view) codes(t tail) (c centroid, entries []byte) {
+	row, _ := v.t.Get(rowName(codesRow, t.codes))
 	size := v.centroidBytes()
 	mustBeValid(len(row) >= size && (len(row)-size)%v.entryBytes() == 0, "a partition")
 	return row[:size], row[size:]
 }
 
-// tail is the recent changes of a partition. It saves rewriting the large row for each of them. Its row has the size and the length
+// tail is the recent changes of a partition. It saves rewriting the large row for each of them. Its row has codes, size and the length
 // of removed as uvarints, and then the two lists.
 type tail struct {
+	// The number of the large row. Each version gets a new one, because a seek reads the old values of a name in all levels of the LSM tree.
+	codes uint64
+
 	size    int    // The number of vectors in the whole partition.
 	removed []byte // The ids whose entries in the large row no longer count.
 	added   []byte // Entries.
@@ -34,15 +38,17 @@ type tail struct {
 func (v *view) tail(partition int) tail {
 	row, _ := v.t.Get(rowName(tailRow, partition))
 	r := uvarints(row)
-	size, n := r.count(), r.count()
+	codes, size, n := r.next(), r.count(), r.count()
 	mustBeValid(n <= len(r) && n%idBytes == 0 && (len(r)-n)%v.entryBytes() == 0, "a partition's tail")
-	return tail{size, r[:n], r[n:]}
+	return tail{codes, size, r[:n], r[n:]}
 }
 
-func (t tail) clone() tail { return tail{t.size, slices.Clone(t.removed), slices.Clone(t.added)} }
+func (t tail) clone() tail {
+	return tail{t.codes, t.size, slices.Clone(t.removed), slices.Clone(t.added)}
+}
 
 func (t tail) encode() []byte {
-	return slices.Concat(appendCounts(nil, t.size, len(t.removed)), t.removed, t.added)
+	return slices.Concat(appendCounts(binary.AppendUvarint(nil, t.codes), t.size, len(t.removed)), t.removed, t.added)
 }
 
 func (t *tail) remove(id vectorID, entryBytes int) {
@@ -67,7 +73,7 @@ func find(records []byte, recordBytes int, id vectorID) int {
 // load returns a copy of a partition, with its tail applied.
 func (v *view) load(partition int) (c centroid, entries []byte) {
 	t := v.tail(partition).clone()
-	c, stored := v.codes(partition)
+	c, stored := v.codes(t)
 	entries = make([]byte, 0, len(stored)+len(t.added))
 	for entry := range slices.Chunk(stored, v.entryBytes()) {
 		if find(t.removed, idBytes, vectorID(entry)) < 0 {
@@ -79,10 +85,19 @@ func (v *view) load(partition int) (c centroid, entries []byte) {
 	return slices.Clone(c), entries
 }
 
-// store writes a partition with an empty tail. The directory and the locations are left to the caller.
+// take is like load, and deletes the partition's rows.
+func (v *view) take(partition int) (c centroid, entries []byte) {
+	c, entries = v.load(partition)
+	v.t.Set(rowName(codesRow, v.tail(partition).codes), nil)
+	v.t.Set(rowName(tailRow, partition), nil)
+	return c, entries
+}
+
+// store writes a new or taken partition with an empty tail. The directory and the locations are left to the caller.
 func (v *view) store(partition int, c centroid, entries []byte) {
-	v.t.Set(rowName(codesRow, partition), slices.Concat(c, entries))
-	v.storeTail(partition, tail{size: len(entries) / v.entryBytes()})
+	t := tail{codes: v.t.NewNumber(), size: len(entries) / v.entryBytes()}
+	v.t.Insert(rowName(codesRow, t.codes), slices.Concat(c, entries))
+	v.storeTail(partition, t)
 }
 
 // storeTail writes a tail, and notes if the partition needs further work.

@@ -14,7 +14,7 @@ type rowKind byte
 const (
 	stateRow     rowKind = 'a' // Number 0: the state.
 	originRow    rowKind = 'b' // Number 0: the point that centroids are relative to, as float32s. It exists from the first split.
-	codesRow     rowKind = 'c' // By partition: its centroid, and entries.
+	codesRow     rowKind = 'c' // By tail.codes: a partition's centroid, and its entries.
 	directoryRow rowKind = 'd' // By page: the centroids of consecutive partitions.
 	journalRow   rowKind = 'j' // By table.NewNumber: the id of a vector that was added or removed.
 	locationRow  rowKind = 'l' // By id: the partition that has the vector's entry.
@@ -116,11 +116,12 @@ type view struct {
 	t table.Table
 
 	// The other fields are set by prepare.
-	rotation  rabitq.Rotation
-	origin    []float32
-	scratch   []float32 // Any method may overwrite it.
-	target    target
-	quantized rabitq.Query
+	rotation   rabitq.Rotation
+	origin     []float32
+	scratch    []float32 // Any method may overwrite it.
+	target     target
+	quantized  rabitq.Query
+	candidates heap // A scan's documents to rerank, by a lower bound for their distance. The scans of a survey share the memory.
 }
 
 func (f Field) open(t table.Table) *view {

@@ -29,10 +29,10 @@ type scan struct {
 	margin float64
 	filter matcher
 
-	candidates heap                // Documents by a lower bound for their distance.
-	best       heap                // The hits, reversed. It is built when it has k of them.
-	seen       map[uint64]struct{} // The documents that were read.
-	readsLeft  int                 // Only a survey limits the vectors that it reranks.
+	added     []byte              // A copy of the entries in the current partition's tail.
+	best      heap                // The hits, reversed. It is built when it has k of them.
+	seen      map[uint64]struct{} // The documents that were read.
+	readsLeft int                 // Only a survey limits the vectors that it reranks.
 }
 
 func (v *view) newScan(k int, margin float64, filter Filter) *scan {
@@ -80,18 +80,18 @@ func (s *scan) boundFor(c centroid) bound {
 
 // probe adds the candidates of a partition, and returns the share of its codes that the filter allows.
 func (s *scan) probe(partition int) float64 {
-	c, entries := s.codes(partition)
+	t := s.tail(partition)
+	s.added = append(s.added[:0], t.added...)
+	c, entries := s.codes(t)
 	b := s.boundFor(c)
 	if s.partitions == 1 { // The smallest fields are exact.
 		b.constant = math.Inf(-1)
 	}
-	allowed := s.estimate(entries, b)
-	added := s.tail(partition).added
-	allowed += s.estimate(added, b)
+	allowed := s.estimate(entries, b) + s.estimate(s.added, b)
 	if len(s.candidates) >= max(candidatesMax, s.k) {
 		s.rerank()
 	}
-	return float64(allowed*s.entryBytes()) / float64(max(len(entries)+len(added), 1))
+	return float64(allowed*s.entryBytes()) / float64(max(len(entries)+len(s.added), 1))
 }
 
 func (s *scan) estimate(entries []byte, b bound) (allowed int) {

@@ -9,7 +9,7 @@ import (
 
 // split divides a partition in two. Both get a new center, so all codes are made again from the vectors.
 func (v *view) split(partition int) {
-	members := v.members(partition)
+	members := v.members(v.take(partition))
 	if v.partitions == 1 {
 		v.setOrigin(members)
 	}
@@ -19,8 +19,7 @@ func (v *view) split(partition int) {
 	v.relocate(v.build(added, leave), added)
 }
 
-func (v *view) members(partition int) (members []member) {
-	c, entries := v.load(partition)
+func (v *view) members(c centroid, entries []byte) (members []member) {
 	for entry := range slices.Chunk(entries, v.entryBytes()) {
 		m := member{id: vectorID(entry), point: v.newPoint()}
 		if blob, _ := v.vector(m.id); blob != nil {

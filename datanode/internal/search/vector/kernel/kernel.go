@@ -1,4 +1,4 @@
-// Package kernel has the inner loops of vector search. They use AVX2 on amd64 processors that have it, and the hottest use NEON on
+// Package kernel has the inner loops of vector search. They use AVX2 or AVX-512 on amd64 where available, and the hottest use NEON on
 // arm64. The portable versions in this file define their results, apart from the rounding of sums. The build tag purego selects them.
 //
 // The number of elements is that of the first argument, and must be a positive multiple of Width. A function panics if another

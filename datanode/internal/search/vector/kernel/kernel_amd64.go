@@ -73,7 +73,13 @@ func quantize(v []float32, planes []Planes, scale float32) {
 //go:noescape
 func maskedSumAVX2(planes []Planes, mask []byte) int
 
+//go:noescape
+func maskedSumAVX512(planes []Planes, mask []byte) int
+
 func maskedSum(planes []Planes, mask []byte) int {
+	if cpu.X86.HasAVX512VPOPCNTDQ && cpu.X86.HasAVX512VL {
+		return maskedSumAVX512(planes, mask)
+	}
 	if hasAVX2() {
 		return maskedSumAVX2(planes, mask)
 	}

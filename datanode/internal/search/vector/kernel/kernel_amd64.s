@@ -203,6 +203,11 @@ loop:
 	VZEROUPPER
 	RET
 
+// Codes are read one after another, and are rarely in the processor's caches.
+#define PREFETCH_CODES \
+	PREFETCHT0 2048(DI); \
+	PREFETCHT0 2112(DI)
+
 #define COUNT(offset, sum) \
 	MOVQ    offset(SI), DX; \
 	ANDQ    AX, DX;         \
@@ -221,9 +226,7 @@ TEXT ·maskedSumAVX2(SB), NOSPLIT, $0-56
 	XORQ R10, R10
 	XORQ R11, R11
 
-	// Codes are read one after another, and are rarely in the processor's caches.
-	PREFETCHT0 1024(DI)
-	PREFETCHT0 1088(DI)
+	PREFETCH_CODES
 
 loop:
 	MOVQ (DI), AX
@@ -239,4 +242,31 @@ loop:
 	LEAQ (R10)(R11*2), R10
 	LEAQ (R8)(R10*4), R8
 	MOVQ R8, ret+48(FP)
+	RET
+
+// func maskedSumAVX512(planes []Planes, mask []byte) int
+TEXT ·maskedSumAVX512(SB), NOSPLIT, $0-56
+	MOVQ  planes_base+0(FP), SI
+	MOVQ  planes_len+8(FP), CX
+	MOVQ  mask_base+24(FP), DI
+	VPXOR Y0, Y0, Y0
+	PREFETCH_CODES
+
+loop:
+	VPBROADCASTQ (DI), Y1
+	VPAND        (SI), Y1, Y1
+	VPOPCNTQ     Y1, Y1
+	VPADDQ       Y1, Y0, Y0
+	ADDQ         $32, SI
+	ADDQ         $8, DI
+	DECQ         CX
+	JNZ          loop
+	VEXTRACTI128 $1, Y0, X1
+	VPSLLQ       $2, X1, X1
+	VPADDQ       X1, X0, X0
+	VMOVQ        X0, AX
+	VPEXTRQ      $1, X0, BX
+	VZEROUPPER
+	LEAQ         (AX)(BX*2), AX
+	MOVQ         AX, ret+48(FP)
 	RET
