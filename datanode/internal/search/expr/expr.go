@@ -124,11 +124,20 @@ var operators = []operator{
 	{"^", levelPower, arithmetic(math.Pow)},
 }
 
+// zeroIfEmpty makes an empty string count as 0, as in Redis Stack. It is applied only where Redis 8 fails, so that a query that works
+// there has the same result here.
+func zeroIfEmpty(v Value) Value {
+	if v == String("") {
+		return Number(0)
+	}
+	return v
+}
+
 func arithmetic(f func(x, y float64) float64) func(a, b node) node {
 	return func(a, b node) node {
 		return func(e *Env) Value {
-			x, okA := a(e).Float()
-			y, okB := b(e).Float()
+			x, okA := zeroIfEmpty(a(e)).Float()
+			y, okB := zeroIfEmpty(b(e)).Float()
 			if !okA || !okB {
 				fail("Could not convert value to a number")
 			}
@@ -152,6 +161,9 @@ func ordering(low, high int) func(a, b node) node {
 		return func(e *Env) Value {
 			x, y := a(e), b(e)
 			order, ok := e.compare(x, y)
+			if !ok {
+				order, ok = e.compare(zeroIfEmpty(x), zeroIfEmpty(y))
+			}
 			if !ok {
 				fail("Error converting string '%.100s' to number", max(x.text, y.text))
 			}
