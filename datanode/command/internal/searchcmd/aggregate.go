@@ -40,18 +40,19 @@ func aggregateCommand(c *call) error {
 		source.writePage(c.Out, result, start, math.MaxInt)
 		return nil
 	}
-	cur.index, cur.result, cur.dialect, cur.pending.Position = ix, result, dialect, start
+	cur.indexID, cur.def.Name, cur.def.Prefixes = ix.ID, ix.Def.Name, ix.Def.Prefixes
+	cur.result, cur.pending.Position, cur.dialect, cur.timeout = result, start, dialect, options.timeout
 	return c.replyFirstPage(cur, source)
 }
 
 // findMatches runs a query. The matches of a KNN query are ordered by their distance, and others by their number.
 func findMatches(r *index.Reader, q *query.Query, o match.Options) aggregate.Matches {
 	found := match.Run(r, q, o)
-	m := aggregate.Matches{Docs: found.Docs, Numbers: found.Distances}
+	m := aggregate.Matches{Docs: found.Docs, Numbers: found.Distances, Ascending: q.Root.Kind != query.Nearest}
 	if o.Scores {
 		m.Numbers = append(m.Numbers, found.Scores)
 	}
-	if q.Root.Kind != query.Nearest {
+	if m.Ascending {
 		return m
 	}
 	r.Meter.ChargeWorking(8 * len(m.Docs) * (2 + len(m.Numbers)))

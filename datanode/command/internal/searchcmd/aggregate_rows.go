@@ -1,6 +1,8 @@
 package searchcmd
 
 import (
+	"iter"
+
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/internal/search/aggregate"
 	"github.com/atolldb/atoll/datanode/internal/search/document"
@@ -51,6 +53,17 @@ func (s *rowSource) Open(doc uint64) bool {
 		s.record, s.found = s.reader.Record(doc)
 	}
 	return s.found
+}
+
+func (s *rowSource) Scan(docs []uint64) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		for i, record := range s.reader.Records(docs) {
+			if s.doc, s.found, s.record, s.document = docs[i], true, *record, nil; !yield(i) {
+				break
+			}
+		}
+		s.found = false // The record has become invalid.
+	}
 }
 
 func (s *rowSource) Value(load int) expr.Value {
@@ -133,6 +146,7 @@ func (s *rowSource) writeValue(out *family.Reply, v expr.Value) {
 			s.writeValue(out, element)
 		}
 	default:
+		s.reader.Meter.Spend(expr.Size(v) >> 10) // A step copies a kilobyte.
 		out.BulkString(v.Text())
 	}
 }

@@ -57,10 +57,13 @@ func cursorReadCommand(c *call) error {
 	if c.args.More() {
 		return search.Errorf("Unknown argument `%.100s`", c.args.Rest[0])
 	}
-	ix := c.db.Find(cur.index.Def.Name)
-	if ix == nil || ix.ID != cur.index.ID || !slices.Equal(ix.Def.Prefixes, cur.index.Def.Prefixes) { // A restore may reuse an ID.
+	ix := c.db.Find(cur.def.Name)
+	if ix == nil || ix.ID != cur.indexID || !slices.Equal(ix.Def.Prefixes, cur.def.Prefixes) { // A restore may reuse an ID.
 		cur.pending.Done = true
 		return search.Error("The index was dropped while the cursor was idle")
+	}
+	if cur.timeout != nil {
+		c.host.SetTimeout(*cur.timeout)
 	}
 
 	c.Out.Array(2)
@@ -95,7 +98,7 @@ func (c *call) nextCursor() (int64, *cursor) {
 	if cur == nil {
 		return id, nil
 	}
-	if c.authorize(cur.index.Def); !c.host.Journal().claim(cur) {
+	if c.authorize(&cur.def); !c.host.Journal().claim(cur) {
 		return id, nil
 	}
 	return id, cur

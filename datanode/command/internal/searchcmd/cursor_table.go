@@ -5,11 +5,12 @@ import (
 	"encoding/binary"
 	"sync"
 	"time"
+	"unsafe"
 
 	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/internal/search/aggregate"
-	"github.com/atolldb/atoll/datanode/internal/search/index"
+	"github.com/atolldb/atoll/datanode/internal/search/schema"
 )
 
 // Cursors belong to a namespace, because a client's pool may read each page on another connection. They are only in the memory of one
@@ -38,9 +39,11 @@ type cursor struct {
 	// These fields don't change once the cursor is open.
 	id        int64
 	namespace *Namespace
-	index     *index.Index
+	indexID   uint64
+	def       schema.Index // Only the name and the prefixes.
 	result    *aggregate.Result
 	dialect   int
+	timeout   *time.Duration
 	idleMax   time.Duration
 	bytes     int
 
@@ -77,7 +80,11 @@ type Journal struct{ cursors []*cursor }
 
 // open gives a new cursor an id, and adds it to a namespace.
 func (j *Journal) open(n *Namespace, cur *cursor) error {
-	cur.namespace, cur.owner, cur.bytes, cur.committed.Done = n, j, cursorBytes+cur.result.Size(), true
+	cur.namespace, cur.owner, cur.committed.Done = n, j, true
+	cur.bytes = cursorBytes + cur.result.Size() + len(cur.def.Name)
+	for _, prefix := range cur.def.Prefixes {
+		cur.bytes += int(unsafe.Sizeof(prefix)) + len(prefix)
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if len(n.cursors) >= cursorsMax {

@@ -13,6 +13,7 @@
 package aggregate
 
 import (
+	"iter"
 	"math"
 	"unsafe"
 
@@ -29,13 +30,16 @@ const (
 type Source interface {
 	// Open makes doc the current document, and reports whether it still exists. It is often called again for the same document.
 	Open(doc uint64) bool
+	// Scan opens each of the ascending documents that still exists, and yields its index. That is faster than to Open them.
+	Scan(docs []uint64) iter.Seq[int]
 	// Value returns the value of the current document that Plan.Loads[load] describes.
 	Value(load int) expr.Value
 }
 
 // Matches are the documents that a query has found.
 type Matches struct {
-	Docs []uint64
+	Docs      []uint64
+	Ascending bool // Docs is in ascending order.
 	// Numbers has the distances and scores. Each list is parallel to Docs, and has NaN for a missing value.
 	Numbers [][]float64
 }
@@ -52,6 +56,16 @@ type step func(*run, Row) bool
 type stage struct {
 	steps        []step
 	newCollector func(*run) collector
+}
+
+// process reports whether the row has passed all steps.
+func (s *stage) process(r *run, row Row) bool {
+	for _, step := range s.steps {
+		if !step(r, row) {
+			return false
+		}
+	}
+	return true
 }
 
 // A collector turns all rows of a stage into the input of the next.
@@ -90,7 +104,7 @@ func (p *Plan) Run(m *search.Meter, source Source, matches Matches) (*Result, Po
 	return result, r.Position
 }
 
-// Read yields the rows from a position on, and returns the position after the last row that it has yielded. A row's values are
+// Read yields the rows from a position that isn't Done, and returns the position after the last of them. A row's values are
 // valid during yield. With Plan.LoadAll, its document is then open in source. Read may call search.Abort.
 func (x *Result) Read(m *search.Meter, source Source, from Position, yield func(Row) bool) Position {
 	r := newRun(m, source, from)
@@ -107,6 +121,23 @@ func (x *Result) Size() int {
 		n += expr.Size(row.Values...)
 	}
 	return n
+}
+
+func (x *Result) length() int { return len(x.matches.Docs) + len(x.rows) }
+
+// remaining yields the indexes of the input rows, beginning with first.
+func (x *Result) remaining(source Source, first int) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		if x.matches.Ascending && (x.LoadAll || len(x.Loads) > 0) {
+			source.Scan(x.matches.Docs[first:])(func(i int) bool { return yield(first + i) })
+			return
+		}
+		for i := first; i < x.length(); i++ {
+			if !yield(i) {
+				return
+			}
+		}
+	}
 }
 
 // fill overwrites values with input row i, and returns that row.
@@ -143,24 +174,18 @@ func newRun(m *search.Meter, source Source, from Position) *run {
 
 func (r *run) execute(s *stage, input *Result, yield func(Row) bool) {
 	r.hold(input.width * expr.ValueBytes)
-	values, end := make([]expr.Value, input.width), len(input.matches.Docs)+len(input.rows)
-	for more := true; more && !r.Done && r.next < end; r.next++ {
+	values := make([]expr.Value, input.width)
+	for i := range input.remaining(r.source, r.next) {
 		r.meter.Spend(1 + len(values))
-		row, passes := input.fill(values, r.next), true
-		for i := 0; passes && i < len(s.steps); i++ {
-			passes = s.steps[i](r, row)
-		}
-		more = !passes || yield(row)
+		row := input.fill(values, i)
+		more := !s.process(r, row) || yield(row)
 		r.env.Reset()
 		r.held, r.heldForRow = r.held-r.heldForRow, 0
+		if r.next = i + 1; r.Done || !more && r.next < input.length() {
+			return
+		}
 	}
-	r.Done = r.Done || r.next == end
-}
-
-// reject returns the result of a step that removes its row.
-func (r *run) reject() bool {
-	r.Total--
-	return false
+	r.Done = true
 }
 
 // hold counts n more bytes of memory, and the time for filling them.

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"iter"
 	"math"
 	"slices"
 	"strings"
@@ -32,6 +33,16 @@ func (t *table) Open(doc uint64) bool {
 	return doc != t.deleted
 }
 
+func (t *table) Scan(docs []uint64) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		for i, doc := range docs {
+			if t.Open(doc) && !yield(i) {
+				return
+			}
+		}
+	}
+}
+
 func (t *table) Value(load int) expr.Value {
 	switch path := t.plan.Loads[load].Path; {
 	case path == "n", path == "odd" && t.doc%2 == 1:
@@ -54,7 +65,7 @@ func (t *table) run(m *search.Meter, steps string, docs int) (*Result, Position)
 		}
 	}
 	t.plan = r.Plan(Input{Index: &schema.Index{Fields: []schema.Field{{Name: "n", Sortable: true}, {Name: "t"}, {Name: "odd"}, {Name: "given"}}}})
-	matches := Matches{Docs: make([]uint64, docs)}
+	matches := Matches{Docs: make([]uint64, docs), Ascending: true}
 	for i := range docs {
 		matches.Docs[i] = uint64(i + 1)
 	}
@@ -123,6 +134,7 @@ var pipelines = []struct{ steps, want string }{
 	{"GROUPBY 1 @t LOAD *", "LOAD cannot be applied after projectors or reducers"},
 	{"GROUPBY 1 @t REDUCE COUNT 0 AS t", "Property `t` specified more than once"},
 	{"GROUPBY 0 REDUCE MODE 0", "No such reducer: MODE"},
+	{"LOAD 1 " + strings.Repeat(kilobyte, 65), "Bad arguments for LOAD: a name or expression is limited to 65536 bytes"},
 	{"SORTBY 9" + strings.Repeat(" @n", 9), "Cannot sort by more than 8 fields"},
 	{strings.Repeat("FILTER 1 ", StepsMax+1), "The aggregation has more than 1024 steps"},
 	{"GROUPBY 0" + strings.Repeat(" REDUCE COUNT 0", FieldsMax+1), "The aggregation's rows have more than 4096 fields"},
@@ -139,7 +151,7 @@ func TestPipelines(t *testing.T) {
 }
 
 func TestDeletedDocumentIsSkipped(t *testing.T) {
-	if got := (&table{deleted: 2}).answer(new(search.Meter), "LOAD 1 n", 3, 1); got != "2: n=1; n=3" {
+	if got := (&table{deleted: 2}).answer(new(search.Meter), "LOAD 1 n", 3, 1); got != "3: n=1; n=3" {
 		t.Error(got)
 	}
 }

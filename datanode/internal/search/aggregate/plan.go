@@ -58,14 +58,16 @@ type Input struct {
 
 // Plan resolves the names in the request. It may be called once, and calls search.Abort for an unknown field.
 func (r *Request) Plan(in Input) *Plan {
-	p := planner{Plan: &Plan{stages: []*stage{{}}, bytes: r.bytes, fields: map[string]field{}}, Input: in}
+	p := planner{Plan: &Plan{stages: []*stage{{}}, fields: map[string]field{}}, Input: in}
 	for _, name := range in.Numbers {
 		p.defineOnce(strings.Clone(name)) // The name may be a part of a long query.
+		p.bytes += len(name)
 	}
 	for _, clause := range r.clauses {
 		r.Meter.Spend(FieldsMax)
 		clause(&p)
 	}
+	p.bytes += r.bytes
 	return p.Plan
 }
 
@@ -145,7 +147,7 @@ func (p *planner) read(path string, form Form) (slot int) {
 	p.Loads = append(p.Loads, Load{path, form})
 	p.add(func(r *run, row Row) bool {
 		if !r.source.Open(row.Doc) {
-			return r.reject()
+			return false
 		}
 		row.Values[slot] = r.source.Value(load)
 		r.holdForRow(expr.Size(row.Values[slot]))
@@ -202,7 +204,13 @@ func (p *planner) apply(x *expr.Expr, name string) {
 
 func (p *planner) filter(x *expr.Expr) {
 	evaluate := p.bind(x)
-	p.add(func(r *run, row Row) bool { return evaluate(r, row).IsTrue() || r.reject() })
+	p.add(func(r *run, row Row) bool {
+		passes := evaluate(r, row).IsTrue()
+		if !passes {
+			r.Total--
+		}
+		return passes
+	})
 }
 
 func (p *planner) order(o *order) {

@@ -23,10 +23,10 @@ type reduction struct {
 	args           search.Args
 }
 
-func (d *reduction) defaultName() string {
+func (r *Request) defaultName(d reduction) string {
 	var args []string
-	for _, arg := range d.args.Rest {
-		args = append(args, strings.TrimLeft(string(arg), "@"))
+	for d.args.More() {
+		args = append(args, strings.TrimLeft(r.text(&d.args, "REDUCE"), "@"))
 	}
 	return strings.ToLower("__generated_alias" + d.function + strings.Join(args, ","))
 }

@@ -29,31 +29,26 @@ type Request struct {
 
 // Accept reads the next step, if the arguments continue with one. It calls search.Abort if the step is invalid.
 func (r *Request) Accept(a *search.Args) bool {
-	before := a.Rest
 	switch {
 	case a.Accept("ADDSCORES"):
 		r.Scores = true
 	case a.Accept("LOAD"):
 		r.load(a)
 	case a.Accept("APPLY"):
-		text := a.Text("APPLY/FILTER")
-		x, name := r.expression(text), alias(a, text)
+		text := r.text(a, "APPLY/FILTER")
+		x, name := r.expression(text), r.alias(a, text)
 		r.add(func(p *planner) { p.apply(x, name) })
 	case a.Accept("FILTER"):
-		x := r.expression(a.Text("APPLY/FILTER"))
+		x := r.expression(r.text(a, "APPLY/FILTER"))
 		r.add(func(p *planner) { p.filter(x) })
 	case a.Accept("GROUPBY"):
 		r.groupBy(a)
 	case a.Accept("SORTBY"):
-		r.currentOrder().sortBy(a)
+		r.sortBy(a)
 	case a.Accept("LIMIT"):
-		r.currentOrder().limit(a)
+		r.limit(a)
 	default:
 		return false
-	}
-	const bytesPerArgument = 256 // What a plan makes of it.
-	for _, arg := range before[:len(before)-len(a.Rest)] {
-		r.charge(bytesPerArgument + len(arg))
 	}
 	return true
 }
@@ -88,16 +83,16 @@ func (r *Request) load(a *search.Args) {
 	list := search.Args{Rest: a.List("LOAD", FieldsMax)}
 	r.add(func(p *planner) {
 		for list.More() {
-			path := strings.TrimPrefix(list.Text("LOAD"), "@")
-			p.load(path, alias(&list, path))
+			path := strings.TrimPrefix(r.text(&list, "LOAD"), "@")
+			p.load(path, r.alias(&list, path))
 		}
 	})
 }
 
 func (r *Request) groupBy(a *search.Args) {
 	var keys []string
-	for _, arg := range a.List("GROUPBY", FieldsMax) {
-		name, ok := strings.CutPrefix(string(arg), "@")
+	for list := (search.Args{Rest: a.List("GROUPBY", FieldsMax)}); list.More(); {
+		name, ok := strings.CutPrefix(r.text(&list, "GROUPBY"), "@")
 		if !ok {
 			abort("Bad arguments for GROUPBY: Unknown property `%.100s`. Did you mean `@%.100s`?", name, name)
 		}
@@ -106,9 +101,9 @@ func (r *Request) groupBy(a *search.Args) {
 	var reductions []reduction
 	for a.Accept("REDUCE") {
 		checkWidth(len(keys) + len(reductions) + 1)
-		d := reduction{function: a.Text("REDUCE")}
+		d := reduction{function: r.text(a, "REDUCE")}
 		d.args.Rest = a.List("REDUCE", FieldsMax)
-		d.name = alias(a, d.defaultName())
+		d.name = r.alias(a, r.defaultName(d))
 		reductions = append(reductions, d)
 	}
 	r.add(func(p *planner) { p.group(keys, reductions) })
@@ -133,12 +128,13 @@ func (r *Request) currentOrder() *order {
 	return r.order
 }
 
-func (o *order) sortBy(a *search.Args) {
+func (r *Request) sortBy(a *search.Args) {
+	o := r.currentOrder()
 	if o.keys != nil {
 		abort("Multiple SORTBY steps are not allowed. Sort multiple fields in a single step")
 	}
 	for list := (search.Args{Rest: a.List("SORTBY", FieldsMax)}); list.More(); {
-		name, ok := strings.CutPrefix(list.Text("SORTBY"), "@")
+		name, ok := strings.CutPrefix(r.text(&list, "SORTBY"), "@")
 		if !ok {
 			abort("MISSING ASC or DESC after sort field (%.100s)", name)
 		}
@@ -154,12 +150,13 @@ func (o *order) sortBy(a *search.Args) {
 	}
 }
 
-func (o *order) limit(a *search.Args) {
+func (r *Request) limit(a *search.Args) {
+	o := r.currentOrder()
 	if len(a.Rest) < 2 {
 		abort("LIMIT requires two arguments")
 	}
 	for _, field := range []*int{&o.offset, &o.count} {
-		n, err := strconv.ParseUint(a.Text("LIMIT"), 10, 64)
+		n, err := strconv.ParseUint(r.text(a, "LIMIT"), 10, 64)
 		if err != nil {
 			abort("LIMIT needs two numeric arguments")
 		}
@@ -170,11 +167,22 @@ func (o *order) limit(a *search.Args) {
 	}
 }
 
+// text returns a copy of the next argument, and charges it with what a plan makes of it.
+func (r *Request) text(a *search.Args, option string) string {
+	const planBytes = 256
+	arg := a.Bytes(option)
+	if len(arg) > expr.BytesMax {
+		abort("Bad arguments for %s: a name or expression is limited to %d bytes", option, expr.BytesMax)
+	}
+	r.charge(planBytes + 2*len(arg))
+	return string(arg)
+}
+
 func acceptDescending(a *search.Args) bool { return !a.Accept("ASC") && a.Accept("DESC") }
 
-func alias(a *search.Args, otherwise string) string {
+func (r *Request) alias(a *search.Args, otherwise string) string {
 	if a.Accept("AS") {
-		return a.Text("AS")
+		return r.text(a, "AS")
 	}
 	return otherwise
 }
