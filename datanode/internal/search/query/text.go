@@ -103,7 +103,7 @@ func (p *parser) fuzzy() *Node {
 
 // scoped parses the rest of @first|second:operand.
 func (p *parser) scoped(first token) *Node {
-	scope := p.addToScope([]int{}, p.field(first, schema.Text))
+	scope := p.addToScope([]int{}, p.def.FieldNumber(unescape(first.text)))
 	for p.accept('|') {
 		scope = p.addToScope(scope, p.field(p.expect(word), schema.Text))
 	}
@@ -112,6 +112,7 @@ func (p *parser) scoped(first token) *Node {
 	p.scope, p.inField = scope, true
 	n := p.expression(p.power.scope)
 	p.scope, p.inField = outerScope, outerInField
+	p.field(first, schema.Text) // As in Redis, a syntax error in the operand comes before a wrong field.
 	if n != nil {
 		n.closed = true
 	}
