@@ -19,9 +19,10 @@ type clause struct {
 	children []*clause
 	cost     int // An upper bound for the number of its matches, or one of the constants below.
 
-	list     []uint64        // All documents of a Term, Missing or Keys.
-	postings *index.Postings // Set if the Term is a word or a stem.
-	scope    []int           // The fields in which that word counts, or nil for all.
+	list      []uint64        // All documents of a Term, Missing or Keys.
+	postings  *index.Postings // Set if the Term is a word or a stem.
+	scope     []int           // The fields in which that word counts, or nil for all.
+	inflected bool            // The word differs from its stem, whose postings usually count it too.
 
 	docs      []uint64  // Its matches among its candidates.
 	distances []float64 // Of these documents, in a vector clause.
@@ -94,7 +95,7 @@ func (e *evaluator) planWords(c *clause) {
 	add := func(text string, isStem bool) {
 		if p := e.Term(text, isStem); len(p.Docs) > 0 {
 			term := e.addTerm(c, p.Docs)
-			term.postings, term.scope = p, scope
+			term.postings, term.scope, term.inflected = p, scope, n.Stem != "" && text != n.Stem
 		}
 	}
 	c.kind = query.Or

@@ -93,7 +93,11 @@ func (s *scoring) add(c *clause, weight float64, docs []uint64, scores []float64
 			}
 		}
 	case query.Or, query.Optional:
-		s.addAlternatives(c, weight, docs, scores)
+		if c.hasForms() && s.Scorer < bm25Legacy {
+			s.addForms(c, weight, docs, scores)
+		} else {
+			s.addAlternatives(c, weight, docs, scores)
+		}
 	case query.All, query.Range, query.Near:
 		if c.kind == query.All || s.Scorer >= bm25Legacy {
 			for i := range scores {
@@ -130,7 +134,35 @@ func (s *scoring) addAlternatives(c *clause, weight float64, docs []uint64, scor
 
 // selectsItsMatches reports whether add leaves the documents alone that don't match c.
 func (c *clause) selectsItsMatches() bool {
-	return c.kind == query.Or || c.kind == query.Term && c.scope == nil
+	return c.kind == query.Or && !c.hasForms() || c.kind == query.Term && c.scope == nil
+}
+
+// hasForms reports whether c is a stemmed word with several lists of postings.
+func (c *clause) hasForms() bool { return c.node.Stem != "" && len(c.children) > 1 }
+
+// addForms scores all forms of a stemmed word as one term. Redis adds up a score for the word and one for its stem, which gives
+// inflected words twice the weight of others. On the Vaswani collection, that loses most of the gain from stemming.
+func (s *scoring) addForms(c *clause, weight float64, docs []uint64, scores []float64) {
+	combined, n := allocate[struct{ frequency, length int32 }](s.meter, len(docs)), 0
+	for _, form := range slices.Backward(c.children) { // An inflected word is the first child.
+		if form.inflected {
+			n = max(n, len(form.list))
+		} else {
+			n += len(form.list) // Counting the documents with both forms only once would take a pass over the lists.
+		}
+		for i, j := range docset.Common(s.meter, docs, form.list) {
+			sum, entry := &combined[i], form.postings.Entries[j]
+			if sum.length = entry.Length; form.inflected {
+				sum.frequency = max(sum.frequency, entry.Frequency)
+			} else {
+				sum.frequency += entry.Frequency
+			}
+		}
+	}
+	weight *= s.rarity(min(float64(n), s.docs))
+	for i, sum := range combined {
+		scores[i] += weight * s.saturate(float64(sum.frequency), float64(sum.length))
+	}
 }
 
 // addTerm scores a word or a tag. A tag counts like a word that occurs once in a document of average length.
