@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"sync"
 	"time"
@@ -51,8 +52,8 @@ func (x *indexing) init(s *Store) {
 func (x *indexing) observeRow(ks *keyspace, kind byte, key []byte, index uint64) {
 	if kind == kindSchema {
 		ks.indexes.catalog.Store(nil)
-	} else if len(key) > listNameBytes {
-		x.lists.Changed(key[:len(key)-listNameBytes], index)
+	} else if end := len(key) - listNameBytes; end > 0 {
+		x.lists.Changed(key[:end], binary.BigEndian.Uint64(key[end:]), index)
 	}
 	x.enqueue(ks)
 }

@@ -99,14 +99,20 @@ func (r IndexRows) ReadKey(key []byte) (*Tx, DB) {
 const listNameBytes = 8
 
 // CachedList returns what build makes of a list: the rows whose names consist of prefix and 8 more bytes. In a snapshot, the result
-// is cached until one of these rows changes, and must not be modified. variant names the function build.
-func CachedList[T any](r IndexRows, prefix []byte, variant string, build func() (value T, bytes int)) T {
+// is cached until one of these rows changes, and must not be modified. variant names the function build. If patch isn't nil,
+// it may be called instead, with the result for another snapshot and the last 8 bytes of the names of the rows that may differ.
+func CachedList[T any](r IndexRows, prefix []byte, variant string, build func() (value T, bytes int), patch func(T, []uint64) (T, int)) T {
 	if !r.snapshot || r.wroteRowsWith(prefix) {
 		value, _ := build()
 		return value
 	}
 	v := listcache.Variant{Name: variant, Generation: r.tx.ns.cacheGeneration.Load()}
-	return listcache.Get(r.tx.store.indexing.lists, r.rowKey(kindIndex, prefix), v, r.reader().snapshot.index, build)
+	return listcache.Get(r.tx.store.indexing.lists, r.rowKey(kindIndex, prefix), v, r.reader().snapshot.index, build, patch)
+}
+
+// CanCache reports whether CachedList would cache a result of about that size.
+func (r IndexRows) CanCache(prefix []byte, bytes int) bool {
+	return r.snapshot && !r.wroteRowsWith(prefix) && r.tx.store.indexing.lists.HasRoom(bytes)
 }
 
 func (r IndexRows) wroteRowsWith(prefix []byte) bool {

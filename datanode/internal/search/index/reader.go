@@ -1,12 +1,11 @@
 package index
 
 import (
-	"bytes"
-	"iter"
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/internal/search/analysis"
+	"github.com/atolldb/atoll/datanode/internal/search/docset"
 	"github.com/atolldb/atoll/datanode/internal/search/document"
 	"github.com/atolldb/atoll/datanode/internal/search/expr"
 	"github.com/atolldb/atoll/datanode/internal/search/schema"
@@ -28,6 +27,7 @@ type Reader struct {
 	table    table.Table
 	progress Progress
 	expired  *expired // Nil until it is needed.
+	stats    *Stats   // Likewise.
 	document document.Document
 }
 
@@ -58,9 +58,11 @@ func (r *Reader) Require(field int) {
 
 // Stats returns the index's totals, without expired keys. It works during a backfill.
 func (r *Reader) Stats() Stats {
-	s := readStats(r.table)
-	s.add(r.findExpired().stats, -1)
-	return s
+	if r.stats == nil {
+		r.stats = new(readStats(r.table))
+		r.stats.add(r.findExpired().stats, -1)
+	}
+	return *r.stats
 }
 
 // Failure names a key that can't be indexed.
@@ -82,57 +84,6 @@ func (r *Reader) Number(key []byte) (uint64, bool) {
 	return found.number, found.state >= indexed && !contains(r.findExpired().docs, found.number)
 }
 
-// Each yields the documents from the given number on, in ascending order.
-func (r *Reader) Each(from uint64) iter.Seq2[uint64, *Record] {
-	r.Require(0)
-	hidden := r.findExpired().docs
-	return func(yield func(uint64, *Record) bool) {
-		var record Record
-		for name, value := range r.table.Sub(rowRecord).Scan(table.Name(from), nil) {
-			doc := table.Number(name)
-			if record = decodeRecord(value); !contains(hidden, doc) && !yield(doc, &record) {
-				return
-			}
-		}
-	}
-}
-
-// Record returns the record of a document, or false if the index no longer has it.
-func (r *Reader) Record(doc uint64) (Record, bool) {
-	hidden := r.findExpired().docs
-	value, ok := r.table.Get(appendFixed(append(make([]byte, 0, 9), rowRecord), doc))
-	if !ok || contains(hidden, doc) {
-		return Record{}, false
-	}
-	return decodeRecord(bytes.Clone(value)), true
-}
-
-// rowsPerSeek is the number of rows that a scan passes in the time of one lookup.
-const rowsPerSeek = 16
-
-// Records yields the record of each of the ascending documents that the index has, with its position in docs.
-func (r *Reader) Records(docs []uint64) iter.Seq2[int, *Record] {
-	return func(yield func(int, *Record) bool) {
-		if len(docs) < rowsPerSeek || len(docs)*rowsPerSeek < r.Stats().Docs {
-			for i, doc := range docs {
-				if record, ok := r.Record(doc); ok && !yield(i, &record) {
-					return
-				}
-			}
-			return
-		}
-		i := 0
-		for doc, record := range r.Each(docs[0]) {
-			for i < len(docs) && docs[i] < doc {
-				i++
-			}
-			if i == len(docs) || docs[i] == doc && !yield(i, record) {
-				return
-			}
-		}
-	}
-}
-
 // Load returns the document at key, or nil. It is valid until the next call of Load or Value.
 func (r *Reader) Load(key []byte) *document.Document {
 	if !r.document.Open(r.rows, r.Meter, key, r.Def.JSON) {
@@ -150,7 +101,7 @@ func (r *Reader) Value(doc uint64, record *Record, field int) expr.Value {
 	switch {
 	case marker == valueNone || contains(r.findExpired().fields[field], doc):
 		return expr.Value{}
-	case marker == valueNumber:
+	case marker == valueNumber || marker == valueNumbers:
 		return expr.Number(data.float())
 	case marker == valueInKey:
 		var loaded fieldValues
@@ -185,7 +136,7 @@ func (r *Reader) Within(field int, blob []byte, radius float64, filter vector.Fi
 
 func (r *Reader) withoutExpired(field int, filter vector.Filter) vector.Filter {
 	r.Require(field)
-	filter.Except = r.union(filter.Except, r.hidden(field))
+	filter.Except = docset.Union(r.Meter, filter.Except, r.hidden(field))
 	return filter
 }
 

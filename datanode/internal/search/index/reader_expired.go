@@ -1,9 +1,8 @@
 package index
 
 import (
-	"slices"
-
 	"github.com/atolldb/atoll/datanode/internal/search"
+	"github.com/atolldb/atoll/datanode/internal/search/docset"
 	"github.com/atolldb/atoll/datanode/internal/search/document"
 )
 
@@ -24,9 +23,9 @@ func (r *Reader) findExpired() *expired {
 			e.add(r, key)
 		}
 	}
-	slices.Sort(e.docs)
-	for _, docs := range e.fields {
-		slices.Sort(docs)
+	e.docs = docset.Of(r.Meter, e.docs)
+	for field, docs := range e.fields {
+		e.fields[field] = docset.Of(r.Meter, docs)
 	}
 	r.expired = e
 	return e
@@ -61,29 +60,5 @@ func (e *expired) addFields(r *Reader, doc *document.Document, number uint64) {
 // hidden returns the documents whose rows for a field don't count.
 func (r *Reader) hidden(field int) []uint64 {
 	e := r.findExpired()
-	return r.union(e.docs, e.fields[field])
-}
-
-// union returns the documents that are in a set, or among a few others.
-func (r *Reader) union(docs, few []uint64) []uint64 {
-	if len(few) == 0 {
-		return docs
-	}
-	return r.sorted(append(append(search.Grow(r.Meter, []uint64(nil), len(docs)+len(few)), docs...), few...))
-}
-
-// without returns the documents that are in a set, and not among a few others.
-func (r *Reader) without(docs, few []uint64) []uint64 {
-	if len(few) == 0 {
-		return docs
-	}
-	r.Meter.Spend(len(docs) / 8)
-	docs = append(search.Grow(r.Meter, []uint64(nil), len(docs)), docs...)
-	return slices.DeleteFunc(docs, func(doc uint64) bool { return contains(few, doc) })
-}
-
-func (r *Reader) sorted(docs []uint64) []uint64 {
-	r.Meter.Spend(len(docs))
-	slices.Sort(docs)
-	return slices.Compact(docs)
+	return docset.Union(r.Meter, e.docs, e.fields[field])
 }

@@ -3,34 +3,27 @@ package index
 import (
 	"bytes"
 	"iter"
-	"unsafe"
+	"slices"
 
 	"github.com/atolldb/atoll/datanode/internal/search"
+	"github.com/atolldb/atoll/datanode/internal/search/docset"
 	"github.com/atolldb/atoll/datanode/internal/search/table"
 )
 
-// Postings are the documents that contain a term. They may be shared with other queries, and must not be modified.
-type Postings struct {
-	Docs    []uint64
-	Entries []Entry // One for each document.
-
-	occurrences []byte
-}
+// Postings are the documents that contain a term.
+type Postings struct{ *List[Entry] }
 
 // Entry describes a term in one document.
 type Entry struct {
-	Length    int32 // Of the document.
-	Frequency int32 // In all fields.
-	end       int   // Of its part of Postings.occurrences.
+	Length      int32 // Of the document.
+	Frequency   int32 // In all fields.
+	occurrences int   // An offset in the list's data.
 }
 
 // Occurrences yields the field and the position of each occurrence in document i, in ascending order.
 func (p *Postings) Occurrences(i int) iter.Seq2[int, int] {
 	return func(yield func(field, position int) bool) {
-		d := decoder(p.occurrences[:p.Entries[i].end])
-		if i > 0 {
-			d = d[p.Entries[i-1].end:]
-		}
+		d := p.load(p.Entries[i].occurrences)
 		for field, position := 0, 0; len(d) > 0; {
 			if distance := d.int(); distance == 0 {
 				field = d.int()
@@ -41,10 +34,9 @@ func (p *Postings) Occurrences(i int) iter.Seq2[int, int] {
 	}
 }
 
-func (p *Postings) add(m *search.Meter, doc uint64, e Entry, occurrences []byte) {
-	p.occurrences = append(search.Grow(m, p.occurrences, len(occurrences)), occurrences...)
-	e.end = len(p.occurrences)
-	p.Docs, p.Entries = append(search.Grow(m, p.Docs, 1), doc), append(search.Grow(m, p.Entries, 1), e)
+func decodePosting(m *search.Meter, l *List[Entry], d decoder) Entry {
+	length, frequency := d.int(), d.int()
+	return Entry{int32(length), int32(frequency), l.store(m, d)}
 }
 
 // Term returns the postings of a word or a stem, in all TEXT fields. The caller must Require the fields that it searches.
@@ -54,28 +46,22 @@ func (r *Reader) Term(text string, stem bool) *Postings {
 	if stem {
 		kind[0] = rowStem
 	}
-	list := r.table.Sub(appendTerm(kind, []byte(text))...)
-	return r.unexpired(table.Cached(list, "postings", func() (*Postings, int) {
-		p := new(Postings)
-		for name, value := range list.Scan(nil, nil) {
-			d := decoder(value)
-			e := Entry{Length: int32(d.int()), Frequency: int32(d.int())}
-			p.add(r.Meter, table.Number(name), e, d)
-		}
-		return p, cap(p.Docs)*(8+int(unsafe.Sizeof(Entry{}))) + cap(p.occurrences)
-	}))
+	return r.unexpired(&Postings{cachedList(r.table.Sub(appendTerm(kind, []byte(text))...), decodePosting)})
 }
 
 // unexpired returns p without expired documents and fields. Frequencies and lengths still count an expired field.
 func (r *Reader) unexpired(p *Postings) *Postings {
 	e := r.findExpired()
-	if len(e.docs)+len(e.fields) == 0 {
+	affected := docset.Intersect(r.Meter, p.Docs, e.docs)
+	for _, docs := range e.fields {
+		affected = docset.Union(r.Meter, affected, docset.Intersect(r.Meter, p.Docs, docs))
+	}
+	if len(affected) == 0 {
 		return p
 	}
-	live := new(Postings)
 	var kept []byte
-	for i, doc := range p.Docs {
-		last := 0
+	return &Postings{p.replace(r.Meter, affected, func(live *List[Entry], doc uint64, i int) {
+		entry, last := p.Entries[i], 0
 		kept = kept[:0]
 		for field, position := range p.Occurrences(i) {
 			if r.Meter.Spend(1); !contains(e.docs, doc) && !contains(e.fields[field], doc) {
@@ -83,16 +69,43 @@ func (r *Reader) unexpired(p *Postings) *Postings {
 			}
 		}
 		if len(kept) > 0 {
-			live.add(r.Meter, doc, p.Entries[i], kept)
+			entry.occurrences = live.store(r.Meter, kept)
+			live.add(r.Meter, doc, entry)
 		}
-	}
-	return live
+	})}
 }
 
 // Terms yields the words that have a prefix, in order. All documents with such a word may have expired.
 func (r *Reader) Terms(prefix string) iter.Seq[string] {
 	r.Require(0)
-	return distinctTerms(r.table.Sub(rowWord), prefix)
+	return r.terms([]byte{rowWord}, prefix)
+}
+
+// dictionaryBytesMax bounds the cached terms of one kind.
+const dictionaryBytesMax = 4 << 20
+
+// terms yields the terms with a prefix in the postings of one kind. Suffixes and fuzzy terms need all of them, so these are cached
+// with the records, which every change to a document writes.
+func (r *Reader) terms(kind []byte, prefix string) iter.Seq[string] {
+	scan, records := distinctTerms(r.table.Sub(kind...), prefix), r.table.Sub(rowRecord)
+	if prefix != "" || !records.CanCache(dictionaryBytesMax) {
+		return scan
+	}
+	all := table.Cached(records, "terms "+string(kind), func() (all []string, bytes int) {
+		const overheadBytes = 32
+		for term := range scan {
+			if bytes += len(term) + overheadBytes; bytes > dictionaryBytesMax {
+				return nil, 0
+			}
+			r.Meter.ChargeWorking(len(term))
+			all = append(search.Grow(r.Meter, all, 1), term)
+		}
+		return all, bytes
+	})
+	if all == nil {
+		return scan
+	}
+	return slices.Values(all)
 }
 
 // distinctTerms yields the terms of a table of postings. There is no dictionary, because its rows would belong to many documents.

@@ -5,55 +5,45 @@ import (
 
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/internal/search"
+	"github.com/atolldb/atoll/datanode/internal/search/docset"
 	"github.com/atolldb/atoll/datanode/internal/search/table"
 )
 
 // docsIn returns the documents that name the rows of a list.
 func (r *Reader) docsIn(prefix []byte) []uint64 {
-	list := r.table.Sub(prefix...)
-	return table.Cached(list, "docs", func() (docs []uint64, bytes int) {
-		for name := range list.Scan(nil, nil) {
-			docs = append(search.Grow(r.Meter, docs, 1), table.Number(name))
-		}
-		return docs, 8 * cap(docs)
-	})
+	return cachedList(r.table.Sub(prefix...), func(*search.Meter, *List[struct{}], decoder) struct{} { return struct{}{} }).Docs
 }
 
 // All returns all documents.
 func (r *Reader) All() []uint64 {
 	r.Require(0)
-	return r.without(r.docsIn([]byte{rowRecord}), r.findExpired().docs)
+	return docset.Subtract(r.Meter, r.docsIn([]byte{rowRecord}), r.findExpired().docs)
 }
 
 // Tag returns the documents that have a tag, which must be in the form that analysis.Tags yields.
 func (r *Reader) Tag(field int, tag string) []uint64 {
 	r.Require(field)
-	return r.without(r.docsIn(appendTerm(appendField(nil, rowTag, field), []byte(tag))), r.hidden(field))
+	return docset.Subtract(r.Meter, r.docsIn(appendTerm(appendField(nil, rowTag, field), []byte(tag))), r.hidden(field))
 }
 
 // Tags yields the field's tags that have a prefix, in order. All documents with such a tag may have expired.
 func (r *Reader) Tags(field int, prefix string) iter.Seq[string] {
 	r.Require(field)
-	return distinctTerms(r.table.Sub(appendField(nil, rowTag, field)...), prefix)
+	return r.terms(appendField(nil, rowTag, field), prefix)
 }
 
 // Missing returns the documents that lack a field with INDEXMISSING.
 func (r *Reader) Missing(field int) []uint64 {
 	r.Require(field)
 	e := r.findExpired()
-	return r.union(r.without(r.docsIn(appendField(nil, rowMissing, field)), e.docs), e.fields[field])
+	return docset.Union(r.Meter, docset.Subtract(r.Meter, r.docsIn(appendField(nil, rowMissing, field)), e.docs), e.fields[field])
 }
 
 // Numbers yields the field's values within bounds, in ascending order, each with its document. A document may have several.
 func (r *Reader) Numbers(field int, bounds datatype.ScoreRange) iter.Seq2[float64, uint64] {
 	r.Require(field)
-	from, to, hidden := orderedBits(bounds.Min), orderedBits(bounds.Max), r.hidden(field)
-	if bounds.MinOpen {
-		from++
-	}
-	if !bounds.MaxOpen {
-		to++
-	}
+	from, to := orderedRange(bounds)
+	hidden := r.hidden(field)
 	return func(yield func(float64, uint64) bool) {
 		for name := range r.table.Sub(appendField(nil, rowNumber, field)...).Scan(table.Name(from), table.Name(to)) {
 			d := decoder(name)
@@ -69,7 +59,54 @@ func (r *Reader) Range(field int, bounds datatype.ScoreRange) (docs []uint64) {
 	for _, doc := range r.Numbers(field, bounds) {
 		docs = append(search.Grow(r.Meter, docs, 1), doc)
 	}
-	return r.sorted(docs)
+	return docset.Of(r.Meter, docs)
+}
+
+// RangeAmong is like Range for some documents. The size of a range isn't known in advance, so it scans the range for a part of the
+// time that the documents' records would take, and then checks those instead.
+func (r *Reader) RangeAmong(field int, bounds datatype.ScoreRange, among []uint64) (docs []uint64) {
+	rowsMax := len(among) * rowsPerSeek / 4
+	if r.usesCopy(among) {
+		rowsMax = len(among) / 4
+	}
+	for _, doc := range r.Numbers(field, bounds) {
+		if len(docs) == rowsMax {
+			if found, ok := r.filterByRecords(field, bounds, among); ok {
+				return found
+			}
+		}
+		docs = append(search.Grow(r.Meter, docs, 1), doc)
+	}
+	return docset.Intersect(r.Meter, docset.Of(r.Meter, docs), among)
+}
+
+// filterByRecords returns false if a document has several numbers, and its first one isn't within bounds.
+func (r *Reader) filterByRecords(field int, bounds datatype.ScoreRange, among []uint64) (docs []uint64, ok bool) {
+	from, to := orderedRange(bounds)
+	for i, record := range r.Records(among) {
+		marker, data := record.value(field)
+		if marker == valueNone {
+			continue
+		}
+		if x := orderedBits(data.float()); from <= x && x < to {
+			docs = append(search.Grow(r.Meter, docs, 1), among[i])
+		} else if marker == valueNumbers {
+			return nil, false
+		}
+	}
+	return docset.Subtract(r.Meter, docs, r.hidden(field)), true
+}
+
+// orderedRange returns the half-open range of the orderedBits of the numbers within bounds.
+func orderedRange(bounds datatype.ScoreRange) (from, to uint64) {
+	from, to = orderedBits(bounds.Min), orderedBits(bounds.Max)
+	if bounds.MinOpen {
+		from++
+	}
+	if !bounds.MaxOpen {
+		to++
+	}
+	return from, to
 }
 
 // Near returns the documents that have a position within a circle.
@@ -83,5 +120,5 @@ func (r *Reader) Near(field int, center datatype.GeoPoint, radiusMeters float64)
 			}
 		}
 	}
-	return r.sorted(docs)
+	return docset.Of(r.Meter, docs)
 }

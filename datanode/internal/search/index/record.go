@@ -11,10 +11,11 @@ type Record struct {
 }
 
 const (
-	valueNone   = iota
-	valueNumber // 8 bytes follow.
-	valueString // A string follows.
-	valueInKey  // The value must be loaded from the document.
+	valueNone    = iota
+	valueNumber  // 8 bytes follow.
+	valueString  // A string follows.
+	valueInKey   // The value must be loaded from the document.
+	valueNumbers // Like valueNumber, but the field has further values.
 )
 
 // recordValueBytesMax is the length of the longest tag or sortable text that a record holds.
@@ -30,7 +31,11 @@ func (ix *Index) encodeRecord(key []byte, s *source, size textSize) []byte {
 			b = append(b, valueNone)
 		case f.Type == schema.Numeric:
 			x, _ := parseNumber(field.values[0]) // valuePostings has checked it.
-			b = appendFloat(append(b, valueNumber), x)
+			marker := byte(valueNumber)
+			if len(field.values) > 1 {
+				marker = valueNumbers
+			}
+			b = appendFloat(append(b, marker), x)
 		case (f.Sortable || f.Type == schema.Tag) && len(field.values[0]) <= recordValueBytesMax:
 			b = appendString(append(b, valueString), field.values[0])
 		default:
@@ -50,7 +55,7 @@ func decodeRecord(d decoder) (r Record) {
 func (r *Record) value(field int) (marker int, data decoder) {
 	for d := r.values; len(d) > 0; field-- {
 		switch marker, data = d.int(), nil; marker {
-		case valueNumber:
+		case valueNumber, valueNumbers:
 			data = d.take(8)
 		case valueString:
 			data = d.string()

@@ -80,7 +80,10 @@ func (e *evaluator) findInAll(c *clause, among candidates) []uint64 {
 func (e *evaluator) findInRange(n *query.Node, among candidates) []uint64 {
 	low, high := n.Interval.Min, n.Interval.Max
 	bounds := datatype.ScoreRange{Min: low.Value, MinOpen: low.Exclusive, Max: high.Value, MaxOpen: high.Exclusive}
-	return e.restrict(e.Range(n.Field, bounds), among)
+	if among.all {
+		return e.Range(n.Field, bounds)
+	}
+	return e.RangeAmong(n.Field, bounds, among.docs)
 }
 
 // inScope returns the documents in which the word of c occurs in one of the wanted fields.

@@ -36,7 +36,11 @@ func Top(r *index.Reader, q *query.Query, o Options, p Page) (total int, hits []
 		search.Abort(search.Errorf("Property `%.100s` not loaded nor in schema", p.SortBy))
 	}
 	e := newEvaluator(r, q, o)
-	unordered := p.Limit == 0 || p.SortBy == "" && e.root.kind != query.Nearest && !e.root.scoresDiffer() && !e.needsRecords()
+	order := p
+	unordered := p.Limit == 0 || p.SortBy == "" && !e.root.scoresDiffer() && !e.needsRecords()
+	if unordered && e.root.kind == query.Nearest {
+		unordered, order = false, Page{SortBy: q.Root.Vector.Yield}
+	}
 	var docs []uint64
 	if unordered && e.root.kind == query.All && p.Offset == 0 {
 		docs, total = e.firstDocs(p.Limit), e.Stats().Docs
@@ -54,7 +58,7 @@ func Top(r *index.Reader, q *query.Query, o Options, p Page) (total int, hits []
 			hits[i].Doc = docs[p.Offset+i]
 		}
 	} else {
-		for i, x := range e.rank(docs, p, p.Offset+count)[p.Offset:] {
+		for i, x := range e.rank(docs, order, p.Offset+count)[p.Offset:] {
 			if hits[i].Doc = x.doc; p.SortBy != "" {
 				hits[i].SortKey = x.SortKey
 			}
@@ -99,7 +103,9 @@ func (e *evaluator) rank(docs []uint64, p Page, n int) []ranked {
 		}
 	default:
 		for i, record := range e.Records(docs) {
-			r.offer(ranked{SortKey: valueKey(e.Value(docs[i], record, field)), doc: docs[i]})
+			if key := valueKey(e.Value(docs[i], record, field)); !r.excludes(key.Number) {
+				r.offer(ranked{SortKey: key, doc: docs[i]})
+			}
 		}
 	}
 	return r.sorted()

@@ -109,9 +109,18 @@ func (t Table) Settled() uint64 { return t.rows.Settled() }
 // Cached returns what build makes of a list, which is a table whose names all have 8 bytes. In a snapshot, the node caches the result
 // until a row of the list changes, so it must not be modified. variant names the function build, and bytes is the result's memory.
 func Cached[T any](list Table, variant string, build func() (value T, bytes int)) T {
-	list.Meter.Spend(1)
-	return store.CachedList(list.rows, list.prefix, variant, build)
+	return Patched(list, variant, build, nil)
 }
+
+// Patched is like Cached, but after a few changes it calls patch instead of build. patch gets the result for another snapshot, and
+// the ascending numbers of the rows that may differ.
+func Patched[T any](list Table, variant string, build func() (T, int), patch func(old T, changed []uint64) (T, int)) T {
+	list.Meter.Spend(1)
+	return store.CachedList(list.rows, list.prefix, variant, build, patch)
+}
+
+// CanCache reports whether Cached would cache a result of about that size for this list.
+func (t Table) CanCache(bytes int) bool { return t.rows.CanCache(t.prefix, bytes) }
 
 // Name returns the name of a list's row. Names sort like their numbers.
 func Name(number uint64) []byte { return binary.BigEndian.AppendUint64(make([]byte, 0, 8), number) }

@@ -3,16 +3,23 @@
 // A query reads a snapshot, so it may use a value only if the list is the same in its snapshot and in the one from which the value was
 // built. The cache therefore knows, for each of its lists, a log entry since which the list is unchanged. Only snapshots that include
 // that entry read and store values. A change removes the list's values.
+//
+// Nearly every write changes the list of a common word, and building its value again would cost more than the query. So a list whose
+// readers can patch a value keeps its values, and logs the numbers of its changed rows since that entry instead.
 package listcache
 
 import (
 	"container/list"
+	"slices"
+	"sort"
 	"sync"
 )
 
 const (
 	// overheadBytes is the approximate memory for the bookkeeping of a list or a value.
 	overheadBytes = 256
+	// changesMax is the length at which a list's log loses its older half, and changeBytes is the size of a change.
+	changesMax, changeBytes = 2048, 16
 	// reserveStepBytes is the unit in which the cache borrows memory.
 	reserveStepBytes = 256 << 10
 )
@@ -31,12 +38,22 @@ type Cache struct {
 }
 
 type entry struct {
-	name    string
-	changed uint64 // No later log entry has changed the list.
-	values  map[Variant]any
-	bytes   int    // Of the values.
-	period  uint64 // When the list was last asked for.
-	element *list.Element
+	name      string
+	since     uint64 // No later log entry has changed the list, except as in changes.
+	patchable bool
+	changes   []change // In the order of their log entries.
+	values    map[Variant]cached
+	bytes     int    // Of the values.
+	period    uint64 // When the list was last asked for.
+	element   *list.Element
+}
+
+type change struct{ index, row uint64 }
+
+type cached struct {
+	value    any
+	bytes    int
+	snapshot uint64 // From which it was built.
 }
 
 // Variant tells apart the values that are built from one list.
@@ -50,58 +67,100 @@ func New(limit int, reserve func(bytes int) (release func())) *Cache {
 	return &Cache{limit: limit, reserve: reserve, lists: map[string]*entry{}}
 }
 
-// Changed records that the log entry with the given index changes a list. No snapshot may include that entry before the call.
-func (c *Cache) Changed(name []byte, index uint64) {
+// Changed records that the log entry with the given index changes a list's row. No snapshot may include that entry before the call.
+func (c *Cache) Changed(name []byte, row, index uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.lastChange = index
-	if e := c.lists[string(name)]; e != nil {
-		c.bytes -= e.bytes
-		e.changed, e.values, e.bytes = index, nil, 0
+	switch e := c.lists[string(name)]; {
+	case e == nil:
+	case !e.patchable:
+		e.since = index
+		c.dropValues(e)
+	default:
+		if len(e.changes) == changesMax {
+			e.since = e.changes[changesMax/2-1].index
+			e.changes = slices.Delete(e.changes, 0, changesMax/2)
+		}
+		before := cap(e.changes)
+		e.changes = append(e.changes, change{index, row})
+		c.bytes += (cap(e.changes) - before) * changeBytes
+		c.fit()
 	}
 }
 
-// Get returns a value of a list, for the snapshot that ends at the given log entry. If the cache has none, it calls build.
-func Get[T any](c *Cache, name []byte, v Variant, snapshot uint64, build func() (value T, bytes int)) T {
-	e, cached := c.find(name, v, snapshot)
-	if cached != nil {
-		return cached.(T)
+func (c *Cache) dropValues(e *entry) {
+	c.bytes -= e.bytes
+	e.values, e.bytes = nil, 0
+}
+
+// HasRoom reports whether a value of about that size would be stored.
+func (c *Cache) HasRoom(bytes int) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return bytes <= c.limit/3
+}
+
+// Get returns a value of a list, for the snapshot that ends at the given log entry. If the cache has none, it calls build. If it
+// has that of an earlier or later snapshot, and patch isn't nil, it calls patch with the ascending numbers of the rows that may differ.
+func Get[T any](c *Cache, name []byte, v Variant, snapshot uint64, build func() (T, int), patch func(T, []uint64) (T, int)) (value T) {
+	e, old, changed := c.find(name, v, snapshot, patch != nil)
+	var bytes int
+	switch {
+	case old != nil && changed == nil:
+		return old.(T)
+	case old != nil && patch != nil:
+		slices.Sort(changed)
+		value, bytes = patch(old.(T), slices.Compact(changed))
+	default:
+		value, bytes = build()
 	}
-	value, bytes := build()
-	c.store(e, v, snapshot, value, bytes+len(v.Name)+overheadBytes)
+	c.store(e, v, cached{value, bytes + len(v.Name) + overheadBytes, snapshot})
 	return value
 }
 
-// find returns the value if the snapshot may use it. It creates the list's entry, so that changes are noticed from now on.
-func (c *Cache) find(name []byte, v Variant, snapshot uint64) (*entry, any) {
+// find returns the value if it knows in which rows the snapshot differs. It creates the list's entry, so that changes are noticed
+// from now on.
+func (c *Cache) find(name []byte, v Variant, snapshot uint64, patchable bool) (_ *entry, value any, changed []uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	e := c.lists[string(name)]
 	if e == nil {
-		e = &entry{name: string(name), changed: c.lastChange}
+		e = &entry{name: string(name), since: c.lastChange}
 		c.lists[e.name], e.element = e, c.order.PushFront(e)
 		c.bytes += len(name) + overheadBytes
 		c.fit()
 	}
-	e.period = c.period
-	if c.order.MoveToFront(e.element); e.changed > snapshot {
-		return e, nil
+	e.period, e.patchable = c.period, e.patchable || patchable
+	c.order.MoveToFront(e.element)
+	old := e.values[v]
+	from, to := min(old.snapshot, snapshot), max(old.snapshot, snapshot)
+	if from < e.since {
+		return e, nil, nil
 	}
-	return e, e.values[v]
+	first := sort.Search(len(e.changes), func(i int) bool { return e.changes[i].index > from })
+	for _, x := range e.changes[first:] {
+		if x.index <= to {
+			changed = append(changed, x.row)
+		}
+	}
+	return e, old.value, changed
 }
 
-func (c *Cache) store(e *entry, v Variant, snapshot uint64, value any, bytes int) {
+func (c *Cache) store(e *entry, v Variant, x cached) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.lists[e.name] != e || e.changed > snapshot || e.values[v] != nil || e.bytes+bytes > c.limit/2 {
+	if c.lists[e.name] != e || x.snapshot < max(e.since, e.values[v].snapshot) || x.bytes > c.limit/2 {
 		return
 	}
-	if e.values == nil {
-		e.values = map[Variant]any{}
+	if e.values == nil || e.bytes-e.values[v].bytes+x.bytes > c.limit/2 {
+		c.dropValues(e)
+		e.values = map[Variant]cached{}
 	}
-	e.values[v] = value
-	e.bytes += bytes
-	c.bytes += bytes
+	growth := x.bytes - e.values[v].bytes
+	e.values[v] = x
+	e.bytes += growth
+	c.bytes += growth
 	c.fit()
 }
 
@@ -123,7 +182,7 @@ func (c *Cache) fit() {
 func (c *Cache) evictOldest() {
 	e := c.order.Remove(c.order.Back()).(*entry)
 	delete(c.lists, e.name)
-	c.bytes -= e.bytes + len(e.name) + overheadBytes
+	c.bytes -= e.bytes + cap(e.changes)*changeBytes + len(e.name) + overheadBytes
 }
 
 // EvictIdle evicts the lists that nobody has asked for since the last call.
