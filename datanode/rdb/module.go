@@ -28,6 +28,15 @@ const (
 	ModuleBloom = "MBbloom--"
 )
 
+// ModuleSearch is the name under which RediSearch stores the definitions of its indexes.
+const ModuleSearch = "ft_index0"
+
+// The AUX fields that Atoll writes for a search index. Other servers ignore them.
+const (
+	AuxIndex          = "atoll-index"      // The exact definition. It precedes RediSearch's record.
+	AuxAtollOnlyIndex = "atoll-only-index" // The name of an index that RediSearch's record can't hold.
+)
+
 // ModuleID identifies the data type of a module's value. It consists of a name of nine letters of six bits each, and an
 // encoding version of ten bits.
 type ModuleID uint64
@@ -135,11 +144,21 @@ func (r *Reader) readModuleAux(rec *Record) bool {
 	id := r.dec.ModuleID()
 	r.dec.Length() // An opcode, and a number that says whether the record precedes or follows the keys.
 	r.dec.Length()
+	r.raw, r.keeps = r.raw[:0], id.Name() == ModuleSearch
+	defer func() { r.keeps, r.drops = false, false }()
 	if !r.dec.skipModuleData() {
 		return false
 	}
-	rec.Kind, rec.What = Skipped, "data of "+id.String()
+	if rec.Kind, rec.What = Skipped, "data of "+id.String(); r.keeps && !r.drops {
+		rec.Module, rec.Value = id, r.raw
+	}
 	return true
+}
+
+// HasIndexes reports whether the record is RediSearch's list of indexes. Its Kind is then Skipped, Value has the module's items, and
+// Module has their encoding version.
+func (rec *Record) HasIndexes() bool {
+	return rec.Kind == Skipped && rec.Value != nil && rec.Module.Name() == ModuleSearch
 }
 
 // AppendModuleID appends the start of a module's value. name is that of the data type, such as ModuleJSON.

@@ -47,6 +47,7 @@ func (w *Writer) Aux(name, value string) {
 	w.b = append(w.b, opAux)
 	w.writeString([]byte(name))
 	w.writeString([]byte(value))
+	w.flush(writeStep)
 }
 
 // Function writes the code of a library.
@@ -54,6 +55,13 @@ func (w *Writer) Function(code []byte) {
 	w.b = append(w.b, OpFunction)
 	w.writeString(code)
 	w.flush(writeStep)
+}
+
+// ModuleAux writes the data that a module stores before the keys. items includes the end mark.
+func (w *Writer) ModuleAux(name string, version int, items []byte) {
+	const beforeKeys = 1
+	w.b = AppendModuleUint(AppendModuleID(append(w.b, opModuleAux), name, version), beforeKeys)
+	w.Value(items)
 }
 
 // Database starts a database. The loader uses the numbers of keys and of expiring keys to size its tables.

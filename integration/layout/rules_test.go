@@ -77,6 +77,7 @@ var layers = []layer{
 	{"datanode/internal/jsondoc", nil},
 	{"datanode/internal/jsonpath", []string{"datanode/internal/jsondoc"}},
 	{"datanode/datatype", []string{"datanode/internal/jsondoc", "datanode/rdb", "datanode/store", "datanode/replog"}},
+	{"datanode/internal/search/exchange", []string{"datanode/internal/search/schema", "datanode/rdb"}},
 	{"datanode/internal/search/...", []string{"datanode/internal/search/...", "datanode/internal/budget", "datanode/internal/jsondoc", "datanode/internal/jsonpath", "datanode/datatype", "datanode/store"}},
 	{"datanode/script/lua/...", []string{"datanode/script/lua/..."}}, // independent of Atoll
 	{"datanode/script", []string{"datanode/internal/budget", "datanode/script/lua", "datanode/command/family", "datanode/datatype"}},
@@ -88,7 +89,7 @@ var layers = []layer{
 	}},
 	{"datanode/lost", []string{"rpc/...", "datanode/internal/recipient", "datanode/internal/save", "datanode/internal/job", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile"}},
 	{"datanode/importer/internal/commandkeys", []string{"datanode/command/family"}},
-	{"datanode/importer", []string{"datanode/importer/internal/commandkeys", "datanode/internal/jsondoc", "datanode/rdb", "datanode/datatype"}}, // a client of both source and target
+	{"datanode/importer", []string{"datanode/importer/internal/commandkeys", "datanode/internal/jsondoc", "datanode/internal/search/exchange", "datanode/rdb", "datanode/datatype"}}, // a client of both source and target
 	{"datanode/importer/internal/library", []string{"datanode/script"}},
 	{"datanode/importer/scan", []string{"datanode/importer", "datanode/importer/internal/library", "datanode/rdb"}},
 	{"datanode/importer/kvrocks", []string{"datanode/importer", "datanode/importer/scan"}},
@@ -115,7 +116,7 @@ var layers = []layer{
 	{"datanode/command/internal/cursors", []string{"datanode/command/family"}},
 	{"datanode/command/internal/scriptcache", []string{"datanode/internal/budget", "datanode/script"}},
 	{"datanode/command/internal/functions", []string{"datanode/command/internal/arg", "datanode/command/internal/reference", "datanode/command/family", "datanode/datatype", "datanode/script", "datanode/store"}},
-	{"datanode/command/internal/rdbexport", []string{"datanode/command/family", "datanode/rdb", "datanode/datatype", "datanode/store"}},
+	{"datanode/command/internal/rdbexport", []string{"datanode/internal/search/...", "datanode/command/family", "datanode/rdb", "datanode/datatype", "datanode/store"}},
 	{"datanode/command/internal/topology", []string{"rpc/atollpb"}},
 	{"datanode/command/internal/slotspan", []string{"datanode/command/family"}},
 	{"datanode/command/internal/slotmap", []string{"datanode/command/internal/topology", "datanode/command/family", "datanode/datatype"}},

@@ -1,0 +1,88 @@
+// Package exchange converts index definitions to and from the forms in which they travel between servers: RediSearch's record
+// in an RDB file, Atoll's own AUX field there, and the replies to FT.INFO. An index's content never travels, because every server
+// builds it from the keys.
+package exchange
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/atolldb/atoll/datanode/internal/search/schema"
+	"github.com/atolldb/atoll/datanode/rdb"
+)
+
+var errMalformed = errors.New("the definition is malformed")
+
+// Index is the definition of an index, with what else an import must know about it.
+type Index struct {
+	*schema.Index
+	DB      int
+	Aliases []string
+	Err     error    // Why Atoll can't have the index. If it is set, only the name and the database are valid.
+	Lost    []string // The parts of the index that Atoll doesn't have, such as LostSynonyms.
+}
+
+// The values of Index.Lost, as an import's report names them.
+const (
+	LostSynonyms  = "synonyms of a search index"
+	LostPhonetics = "phonetic matching of a search index"
+)
+
+// fail records the first reason why Atoll can't have the index.
+func (x *Index) fail(err error) {
+	if x.Err == nil {
+		x.Err = err
+	}
+}
+
+// validate replaces the definition with what FT.CREATE makes of args, or sets Err.
+func (x *Index) validate(args []string) {
+	words := make([][]byte, len(args))
+	for i, arg := range args {
+		words[i] = []byte(arg)
+	}
+	if parsed, err := schema.Parse(words); err != nil {
+		x.fail(err)
+	} else {
+		x.Index = parsed
+	}
+}
+
+// Equivalent reports whether two definitions are valid, and differ at most in their aliases and their tuning.
+func (x *Index) Equivalent(y *Index) bool {
+	return x.Err == nil && y.Err == nil && slices.Equal(untunedArgs(*x.Index), untunedArgs(*y.Index))
+}
+
+func untunedArgs(x schema.Index) []string {
+	x.Hints, x.IndexAll, x.Fields = nil, false, slices.Clone(x.Fields)
+	for i := range x.Fields {
+		x.Fields[i].Vector.Tuning = schema.Tuning{}
+	}
+	return x.Args()
+}
+
+// EncodeAux returns the value of an rdb.AuxIndex field: the database, the arguments of FT.CREATE, and the aliases. Unlike
+// RediSearch's record, it can hold every definition exactly.
+func EncodeAux(x *Index) []byte {
+	var e encoder
+	e.numbers(uint64(x.DB))
+	e.texts(x.Args())
+	e.texts(x.Aliases)
+	return e.b
+}
+
+// DecodeAux is the inverse of EncodeAux.
+func DecodeAux(value []byte) *Index {
+	d := decoder{Decoder: rdb.NewDecoder(value, errMalformed)}
+	x := &Index{Index: new(schema.Index), DB: d.integer()}
+	args := d.texts()
+	if len(args) > 0 {
+		x.Name = args[0]
+	}
+	if x.Aliases = d.texts(); len(d.Rest) > 0 {
+		d.Fail()
+	}
+	x.fail(d.Err)
+	x.validate(args)
+	return x
+}
