@@ -84,16 +84,18 @@ func TestBrowserAppearance(t *testing.T) {
 	client := p.Redis(p.CreateNamespaceWith(adminapi.CreateNamespace{
 		Name: "acme", Labels: map[string]string{"env": "prod"}, Limits: map[string]adminapi.SetLimit{"keys": {Hard: 3}},
 	}))
-	for _, command := range [][]any{{"SET", "old", 1}, {"FLUSHALL"}, {"HSET", "user:1", "name", "Ada"}, {"XADD", "events", "*", "kind", "login"}, {"JSON.SET", "cart", "$", `{"items":[1,2]}`}} {
+	for _, command := range [][]any{{"SET", "old", 1}, {"FLUSHALL"}, {"HSET", "user:1", "name", "Ada", "face", "AAAABBBBCCCCDDDDEEEE"}, {"XADD", "events", "*", "kind", "login"}, {"JSON.SET", "cart", "$", `{"items":[1,2]}`}} {
 		cluster.Must(t, client.Do(t.Context(), command...).Err())
 	}
+	cluster.Must(t, client.Do(t.Context(), "FT.CREATE", "users", "PREFIX", 1, "user:", "SCHEMA", "name", "TEXT", "SORTABLE",
+		"face", "VECTOR", "HNSW", 6, "TYPE", "FLOAT32", "DIM", 5, "DISTANCE_METRIC", "COSINE").Err())
 	b := newBrowser(t, p)
 	b.signIn("wrong")
 	b.checkAppearance("sign-in")
 	b.signIn(p.AdminToken())
 	paths := strings.Fields("/ /namespaces /new-namespace /backups /backups/schedule /backups/run /audit /reference /reference?operation=create-namespace /missing")
 	for page := range strings.FieldsSeq("connect slowlog slowlog/arguments keys keys/value?key=user:1 keys/value?key=events keys/value?key=cart keys/largest " +
-		"keys/count?prefix=user: prompt tokens tokens/new recovery restore settings limits edit suspend resume move delete") {
+		"keys/count?prefix=user: indexes prompt tokens tokens/new recovery restore settings limits edit suspend resume move delete") {
 		paths = append(paths, "/namespaces/acme/"+page)
 	}
 	for _, path := range append(paths, "/namespaces/acme") {
@@ -101,6 +103,9 @@ func TestBrowserAppearance(t *testing.T) {
 		browserWant(b, path+" is an error page", browserEval[bool](b, `!!document.getElementById("failure")`), path == "/missing")
 		b.checkAppearance("page" + strings.NewReplacer("/", "-", "?", "-", "=", "-", ":", "").Replace(strings.TrimSuffix(path, "/")))
 	}
+	b.open("/namespaces/acme/indexes")
+	b.follow("users", "Search")
+	b.checkAppearance("search-results")
 	b.open("/namespaces/acme/tokens/new")
 	b.follow("Create token")
 	b.checkAppearance("secret")

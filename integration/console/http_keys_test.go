@@ -31,7 +31,7 @@ func TestHTTPKeys(t *testing.T) {
 	for name, test := range map[string]func(*httpKeys){
 		"search": httpSearch, "bytes": httpEditBytes, "conflicts": httpEditConflicts, "concurrent": httpConcurrentEdits, "refusals": httpEditRefusals,
 		"expiry": httpExpireAndDelete, "json": httpFormattedJSON, "cluster": httpEditInClusterMode, "reader": httpReader, "rules": httpKeysWithRules, "reports": httpReports,
-		"links": httpItemLinks,
+		"links": httpItemLinks, "indexes": httpIndexes, "pages": httpIndexPages,
 	} {
 		t.Run(name, func(t *testing.T) {
 			token := p.CreateNamespace(name)

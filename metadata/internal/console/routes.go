@@ -50,6 +50,8 @@ func Routes() []Route {
 		page(one+"/keys/largest", "list-largest-keys", "keys", listLargestKeys),
 		page(one+"/keys/count", "count-keys", "keys", countKeys),
 		change(one+"/keys/delete", "delete-keys", "keys", deleteKeys),
+		page(one+"/indexes", "run-command", "indexes", listIndexes),
+		{Path: one + "/indexes/query", Operation: "run-command", Posts: true, tab: "indexes", accept: showIndex},
 		{Path: one + "/prompt", Operation: "run-command", Posts: true, tab: "prompt", accept: showPrompt},
 
 		page(one+"/tokens", "list-tokens", "tokens", listTokens),
