@@ -87,8 +87,8 @@ func TestKvrocksNamesAndTokens(t *testing.T) {
 func TestKvrocksReport(t *testing.T) {
 	sizetest.LongOnly(t)
 	k, server, source := withKvrocks(t)
-	lines := []string{"BF.ADD x-bloom a", "PFADD x-hll a", "FT.CREATE index ON HASH PREFIX 1 doc: SCHEMA n NUMERIC"}
-	report := []string{"Left out: Bloom filter: 1 ", "Left out: HyperLogLog: 1 ", `Left out: search index: 1 ("index")`, "Converted: sorted integers as set: 25 "}
+	lines := []string{"BF.ADD x-bloom a", "PFADD x-hll a", "FT.CREATE index ON HASH PREFIX 1 doc: SCHEMA n NUMERIC", "HSET doc:1 n 1"}
+	report := []string{"Left out: Bloom filter: 1 ", "Left out: HyperLogLog: 1 ", "Converted: sorted integers as set: 25 "}
 	missing := 2
 	for command, kind := range map[string]string{"TDIGEST.CREATE": "t-digest", "TS.CREATE": "time series"} {
 		if k.HasCommand(t, command) {
@@ -109,12 +109,14 @@ func TestKvrocksReport(t *testing.T) {
 	first.kill()
 	startImport(t, server, source, "--leave-out", "--finish", "--verify").expect(5, report...)
 	answers(server, "ta", "FCALL seven 0", "7")
+	answers(server, "ta", "FT.DROPINDEX index", "OK")
 	answers(server, "ta", "JSON.GET json0", "[7]")
 	startImport(t, server, source, "--verify").expect(1, `"x-bloom" in database 0: its type can't be imported`, fmt.Sprint(missing, " differ"))
 
 	token := server.CreateNamespace("scanned")
 	startImport(t, server, "redis://:ta@"+k.Addr(), "--scan", "--into", "scanned", "--leave-out", "--finish").expect(5, report...)
 	answers(server, token, "FCALL seven 0", "7")
+	answers(server, token, "FT.DROPINDEX index", "OK")
 }
 
 // TestKvrocksAllRefused checks that an import with --leave-out continues if the namespace refuses every value of a

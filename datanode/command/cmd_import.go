@@ -164,6 +164,9 @@ func importBegin(c *Ctx) {
 		if n := c.NS.Counters().Keys; n > 0 && !replace && !old.Held {
 			c.Out.Error(fmt.Sprintf("BUSYKEY the namespace has %d keys, nothing was written: use REPLACE to delete them before the import", n))
 			return
+		} else if c.NS.HasIndexes() && !replace && !old.Held {
+			c.Out.Error("BUSYKEY the namespace has search indexes, nothing was written: use REPLACE to delete them before the import")
+			return
 		}
 		if !replace && !old.Held && c.NS.HasIndexes() {
 			c.Out.Error("BUSYKEY the namespace has search indexes, nothing was written: use REPLACE to delete them before the import")
@@ -238,11 +241,11 @@ func stopImport(at int, text string) {
 	panic(store.Refusal{Err: Error(fmt.Sprintf("IMPORTAT %d %s", at, text))})
 }
 
-// nameAbortedItem is deferred by IMPORT LOAD and APPLY. If the transaction is aborted because it is too large, or a script leaves the shard,
-// nameAbortedItem adds the index of the offending value or command, *at, to the error reply.
+// nameAbortedItem is deferred by IMPORT LOAD and APPLY. If the transaction is aborted because it is too large, a script leaves the shard, or the
+// cluster can't have search indexes yet, it adds the index of the offending value or command, *at, to the error reply.
 func nameAbortedItem(at *int) {
 	r := recover()
-	if refused, ok := r.(store.Refusal); ok && (errors.Is(refused.Err, store.ErrTooLarge) || errors.Is(refused.Err, errScriptSlot)) {
+	if refused, ok := r.(store.Refusal); ok && (errors.Is(refused.Err, store.ErrTooLarge) || errors.Is(refused.Err, errScriptSlot) || errors.Is(refused.Err, errSearchFormat)) {
 		stopImport(*at, ErrorText(refused.Err))
 	}
 	if r != nil {

@@ -50,6 +50,8 @@ func replconf(c *Ctx) {
 				c.Out.Error("ERR Unsupported rdb-filter-only option: " + printable(value, 128))
 				return
 			}
+		case is(name, "rdb-indexes"):
+			options.NoIndexes = is(value, "no")
 		case is(name, "ack"): // REPLCONF ACK has no reply.
 			return
 		case is(name, "listening-port"), is(name, "ip-address"), is(name, "rdb-only"):

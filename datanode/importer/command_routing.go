@@ -72,11 +72,17 @@ func (f *follower) route(name string, db int, words [][]byte) error {
 		}
 		return nil
 	}
+	search := strings.HasPrefix(strings.TrimPrefix(name, "_"), "FT.") && !strings.Contains(name, ".SUG") // Suggestions are keys.
+	if search {                                                                                          // RediSearch's indexes belong to database 0, whichever database the client has selected.
+		db = 0
+	}
 	to, err := f.Routes.forDB(db)
 	switch {
 	case err != nil:
 	case to.Target < 0:
 		f.queueReportNote(Unselected, "command in database "+strconv.Itoa(db), words)
+	case search:
+		f.queueSearchCommand(to, name, words)
 	default:
 		if words = f.adaptStreamCommand(name, words); words != nil {
 			f.queue(to.Target, to.DB, words)

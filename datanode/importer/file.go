@@ -95,7 +95,7 @@ func (i *File) checkFirstRecord(ctx context.Context, in *input) error {
 func (i *File) beginOrResume(ctx context.Context, mark string) error {
 	i.Routes.assignConfigDigests(i.Skip) // The position counts only commands that are not skipped, so it depends on Skip.
 	for _, t := range i.Routes.Targets {
-		mark := mark + " " + t.share
+		mark := mark + " " + t.share + " indexes" // The positions of earlier releases don't count search indexes.
 		if err := t.Open(ctx); err != nil {
 			return err
 		}

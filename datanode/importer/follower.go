@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/search/exchange"
 	"github.com/atolldb/atoll/datanode/rdb"
 )
 
@@ -29,6 +30,8 @@ type follower struct {
 	inMulti bool
 	old     bool // The source is older than Redis 7, so its transactions may include commands that failed.
 	records int  // The number of RDB records and commands read so far.
+
+	atollIndexes bool // The file has Atoll's own definitions of its search indexes.
 }
 
 // fullSync imports the RDB snapshot that the source sends first, and returns the reader of the command stream after it.
@@ -127,8 +130,15 @@ func (f *follower) handleRecord(ctx context.Context, rec *rdb.Record, valkey boo
 	case rdb.Command:
 		return f.handleCommand(ctx, nameOf(rec.Args), rec.DB, rec.Args)
 	case rdb.Aux:
+		if string(rec.Name) == rdb.AuxIndex {
+			f.atollIndexes = true
+			return f.importIndex(ctx, exchange.DecodeAux(rec.Value))
+		}
 		return f.handleAux(string(rec.Name), rec.Value)
 	case rdb.Skipped:
+		if rec.HasIndexes() {
+			return f.importModuleIndexes(ctx, rec)
+		}
 		return f.reportSkipped(rec)
 	}
 	return nil

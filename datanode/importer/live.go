@@ -45,6 +45,8 @@ type Live struct {
 	locate func(context.Context) (Address, error) // finds the shard's current primary
 	all    *sourceShardBarrier
 	fresh  bool // The namespace was just emptied, so the shard may do a full sync.
+	// clusterIndexes is shared by all shards, and replaced for each full sync.
+	clusterIndexes *sharedIndexes
 	// The imports of the individual shards, if the source is a Redis Cluster.
 	sourceShards []*Live
 }

@@ -91,6 +91,9 @@ func ListLibraries(ctx context.Context, c *Conn) (map[string]string, error) {
 // and may have some.
 func ListIndexes(ctx context.Context, c *Conn) (names []string, err error) {
 	v, err := c.Do(ctx, "FT._LIST")
+	if isReply(err, "ERR search indexes are not supported") { // A sharded namespace of Atoll has none.
+		return nil, nil
+	}
 	for _, name := range listOf(v) {
 		names = append(names, fmt.Sprintf("%s", name))
 	}

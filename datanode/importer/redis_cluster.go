@@ -163,6 +163,7 @@ func (l *Live) importCluster(ctx context.Context) error {
 			return err
 		}
 		l.Log.Info("the copy of all shards begins")
+		indexes := new(sharedIndexes)
 		for i, s := range shards {
 			mode := Beside
 			if i == 0 {
@@ -171,7 +172,7 @@ func (l *Live) importCluster(ctx context.Context) error {
 			if err := s.beginFromScratch(ctx, mode); err != nil {
 				return err
 			}
-			s.fresh = true
+			s.fresh, s.clusterIndexes = true, indexes
 		}
 	}
 }

@@ -23,6 +23,8 @@ func (w *shardWriter) handleRefusal(ctx context.Context, i int, text string) err
 	case b.reason != "" && b.reason == text: // The key can't exist, for example because the namespace lacks its database.
 		w.sent = w.sent[1:]
 		return nil
+	case w.skipRefusedIndexCommand(i, r):
+		return nil
 	// Limit and size errors are specific to Atoll, so the command didn't fail this way at the source.
 	case b.kind == applyLenient && !strings.HasPrefix(text, "LIMIT") && !strings.HasPrefix(text, tooLarge):
 		w.handleCommandFailure(i, r)
@@ -69,13 +71,7 @@ func (w *shardWriter) prependKeyDeletion(db int, r *Refusal) {
 	w.sent = slices.Insert(w.sent, 0, b)
 }
 
-func deletion(db int, keys ...string) *Command {
-	c := &Command{db, [][]byte{[]byte("DEL")}}
-	for _, key := range keys {
-		c.Args = append(c.Args, []byte(key))
-	}
-	return c
-}
+func deletion(db int, keys ...string) *Command { return new(newCommand(db, "DEL", keys...)) }
 
 // sharedLimit reports whether a refusal is about a limit of the whole namespace or node, and not about one key. The import
 // then stops, and can resume without loss once the limit is raised.

@@ -30,6 +30,8 @@ type Target struct {
 	modules bool              // See SupportsModuleTypes.
 	// sourceRanges is the number of slot ranges of a Redis Cluster whose primaries have one Target each, and otherwise 0.
 	sourceRanges int
+	// preparingIndexes is set during PrepareIndexes.
+	preparingIndexes bool
 	// Done counts what the node has applied since Open.
 	Done Counts
 }

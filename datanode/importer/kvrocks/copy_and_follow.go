@@ -67,7 +67,7 @@ func (a *attempt) run(ctx context.Context, fromScratch bool) error {
 	if err := a.followChanges(ctx, began); err != nil {
 		return err
 	}
-	if err := each(ctx, a.tenants, (*tenant).importLibraries); err != nil {
+	if err := each(ctx, a.tenants, (*tenant).importExtras); err != nil {
 		return err
 	}
 	return a.endImport(ctx)

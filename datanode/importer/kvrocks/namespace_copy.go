@@ -2,6 +2,7 @@ package kvrocks
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -55,7 +56,20 @@ func (t *tenant) open(ctx context.Context) (err error) {
 func (t *tenant) startFromScratch(ctx context.Context, seen uint64) error {
 	t.position = position{Version: positionVersion, Process: t.attempt.feed.at, Seen: seen, History: t.attempt.feed.history}
 	t.taken = seen
-	return t.beginTargetImport(ctx, importer.Hold)
+	if err := t.beginTargetImport(ctx, importer.Hold); err != nil {
+		return err
+	}
+	return t.prepareIndexes(ctx)
+}
+
+// prepareIndexes creates the namespace's search indexes before its keys are copied. importExtras reports what is left out.
+func (t *tenant) prepareIndexes(ctx context.Context) error {
+	var indexes importer.Indexes
+	err := t.withSource(ctx, func() error { return indexes.AddFrom(ctx, t.reader.Conn, func(_, _ string) {}) })
+	if err != nil && !errors.Is(err, importer.ErrUnknown) {
+		return err
+	}
+	return t.target.PrepareIndexes(ctx, 0, &indexes)
 }
 
 // resume continues from the stored position. Keys that the target received after that position are sent again, possibly
@@ -300,9 +314,8 @@ func (t *tenant) secondPass(ctx context.Context) error {
 	return t.target.Flush(ctx)
 }
 
-// importLibraries imports the function libraries, which all Kvrocks namespaces share. It also reports the namespace's search
-// indexes as left out.
-func (t *tenant) importLibraries(ctx context.Context) error {
+// importExtras imports the function libraries, which all Kvrocks namespaces share, and the namespace's search indexes.
+func (t *tenant) importExtras(ctx context.Context) error {
 	var extras scan.Extras
 	err := t.withSource(ctx, func() (err error) {
 		extras, err = scan.ReadExtras(ctx, t.reader.Conn)

@@ -17,6 +17,9 @@ type Extras struct {
 	functions map[string]bool   // the names of their functions
 	refused   []Left            // libraries that Atoll can't load
 	notes     []Left            // everything else that is left out or converted
+
+	indexes    importer.Indexes
+	indexNotes []Left // The indexes, and parts of them, that are left out.
 }
 
 // ReadExtras asks for the function libraries and search indexes that a connection sees.
@@ -34,10 +37,11 @@ func (e *Extras) addFrom(ctx context.Context, c *importer.Conn) error {
 	for _, name := range slices.Sorted(maps.Keys(libraries)) {
 		e.addLibrary(name, libraries[name])
 	}
-	indexes, err := importer.ListIndexes(ctx, c)
-	for _, name := range indexes {
-		e.addNote(Left{Key: name, Type: "search index"})
-	}
+	err = e.indexes.AddFrom(ctx, c, func(kind, name string) {
+		if l := (Left{Key: name, Type: kind}); !slices.Contains(e.indexNotes, l) {
+			e.indexNotes = append(e.indexNotes, l)
+		}
+	})
 	return e.recordListingRefused("search indexes", "FT._LIST", err)
 }
 
@@ -92,10 +96,27 @@ func (e Extras) CheckLibraries(left func(Left) error) error {
 }
 
 // Notes returns what is left out or converted without stopping an import.
-func (e Extras) Notes() []Left { return e.notes }
+func (e Extras) Notes() []Left { return slices.Concat(e.notes, e.indexNotes) }
 
-// LoadInto loads the function libraries into a target, and adds to its report what can't be imported unchanged.
+// Indexes returns the definitions of the search indexes.
+func (e Extras) Indexes() *importer.Indexes { return &e.indexes }
+
+// LoadInto loads the function libraries and search indexes into a target, and adds to its report what can't be imported unchanged.
 func (e Extras) LoadInto(ctx context.Context, t *importer.Target) error {
+	if err := e.loadIndexes(ctx, t, 0); err != nil {
+		return err
+	}
+	return e.loadLibraries(ctx, t)
+}
+
+func (e Extras) loadIndexes(ctx context.Context, t *importer.Target, db int) error {
+	for _, l := range e.indexNotes {
+		l.report(t)
+	}
+	return t.SetIndexes(ctx, db, &e.indexes)
+}
+
+func (e Extras) loadLibraries(ctx context.Context, t *importer.Target) error {
 	for _, l := range e.notes {
 		l.report(t)
 	}

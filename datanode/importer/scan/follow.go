@@ -135,9 +135,12 @@ func (s *Source) checkLayoutOnce(ctx context.Context) error {
 // over.
 func (s *Source) copyLibrariesAndVerify(ctx context.Context) error {
 	extras, err := s.readExtras(ctx)
+	if err == nil {
+		err = s.finishIndexes(ctx, extras)
+	}
 	for _, t := range s.Targets {
 		if err == nil {
-			err = extras.LoadInto(ctx, t)
+			err = extras.loadLibraries(ctx, t)
 		}
 		extras.notes = nil // Report these only for the first target.
 	}

@@ -83,7 +83,8 @@ func (s *Source) Run(ctx context.Context) error {
 	if err := s.checkLayout(ctx); err != nil {
 		return err
 	}
-	if err := s.checkLibraries(ctx); err != nil {
+	extras, err := s.checkExtras(ctx)
+	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -112,6 +113,9 @@ func (s *Source) Run(ctx context.Context) error {
 			return err
 		}
 		t.Replace = true // from here on the target has only keys of this import
+	}
+	if err := s.prepareIndexes(ctx, extras); err != nil {
+		return err
 	}
 	for _, n := range s.nodes {
 		if err := n.copyAll(ctx, false); err != nil {
@@ -166,17 +170,14 @@ func (s *Source) connect(ctx context.Context) error {
 	return nil
 }
 
-// checkLibraries calls Left for each function library that Atoll can't load. The libraries are imported last, when the
+// checkExtras reads the extras, and calls Left for each function library that Atoll can't load. The libraries are imported last, when the
 // applications are already waiting, so such a library should stop the import at its start.
-func (s *Source) checkLibraries(ctx context.Context) error {
-	if s.Left == nil {
-		return nil
-	}
+func (s *Source) checkExtras(ctx context.Context) (Extras, error) {
 	extras, err := s.readExtras(ctx)
-	if err != nil {
-		return err
+	if err != nil || s.Left == nil {
+		return extras, err
 	}
-	return extras.CheckLibraries(s.Left)
+	return extras, extras.CheckLibraries(s.Left)
 }
 
 func (s *Source) readExtras(ctx context.Context) (Extras, error) {

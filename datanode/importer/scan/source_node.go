@@ -27,6 +27,7 @@ type node struct {
 	silent     string             // The result of eventlessChangeFingerprint before the last full pass.
 	jsonEvents bool               // The events include those of modules.
 	lost       bool               // events were lost since the last full pass began
+	isAtoll    bool
 }
 
 func (s *Source) newNode(dial func(context.Context) (*importer.Conn, error)) *node {
@@ -56,6 +57,7 @@ func (n *node) info(ctx context.Context) (info Info, err error) {
 		if info, err = ReadInfo(ctx, c); err != nil {
 			return err
 		}
+		n.isAtoll = info["atoll_format_version"] != ""
 		return info.CheckReplicaLink()
 	})
 	return info, err

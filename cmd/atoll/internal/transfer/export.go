@@ -31,6 +31,10 @@ type exportResult struct {
 	Bytes int64
 	// modules counts, by type, the keys that Redis can only load with its modules.
 	modules [keytype.End]int
+	indexes int
+	// needsSearch is set if the file has RediSearch's record. atollOnly has the quoted names of the indexes that the record lacks.
+	needsSearch bool
+	atollOnly   string
 }
 
 // MarshalJSON adds a field such as "json_documents" for each module's type that the export has.
@@ -41,6 +45,9 @@ func (r exportResult) MarshalJSON() ([]byte, error) {
 		if r.modules[t] > 0 {
 			b = fmt.Appendf(b, ",%q:%d", strings.NewReplacer(" ", "_", "-", "_").Replace(strings.ToLower(info.Plural)), r.modules[t])
 		}
+	}
+	if r.indexes > 0 {
+		b = fmt.Appendf(b, `,"search_indexes":%d`, r.indexes)
 	}
 	return append(b, '}'), err
 }
@@ -61,11 +68,19 @@ func (r exportResult) warnIfModulesNeeded(out io.Writer) {
 		fmt.Fprintf(out, "The export has %s. Load it into Redis 8, or into an earlier Redis with %s.\n",
 			strings.Join(counts, " and "), strings.Join(products, " and "))
 	}
+	if r.needsSearch {
+		fmt.Fprintf(out, "The export has search indexes (%d). Load it into Redis 8, or into an earlier Redis with RediSearch. "+
+			"For Valkey, or Redis without that module, export with --no-indexes.\n", r.indexes)
+	}
+	if r.atollOnly != "" {
+		fmt.Fprintf(out, "Only Atoll will load these indexes, which are outside database 0 or beyond RediSearch's limits:%s\n", r.atollOnly)
+	}
 }
 
 // ExportCommand builds the "atoll export" command.
 func ExportCommand(p *cli.Program) *cobra.Command {
 	var file string
+	var noIndexes bool
 	keys := config.AdminKeys("resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-socket")
 	c := p.Command("export NAMESPACE", "Export a namespace as an RDB file that redis-server can load", cobra.ExactArgs(1), keys,
 		func(ctx context.Context, c *config.Config, args []string) error {
@@ -76,7 +91,7 @@ func ExportCommand(p *cli.Program) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			e := &export{Program: p, Config: c, namespace: args[0], token: token}
+			e := &export{Program: p, Config: c, namespace: args[0], token: token, noIndexes: noIndexes}
 			defer e.revokeTemporaryToken(ctx)
 			if file == "-" {
 				done, err := e.writeTo(ctx, p.Stdout)
@@ -94,12 +109,14 @@ func ExportCommand(p *cli.Program) *cobra.Command {
 			return p.Print(c, done, t)
 		})
 	c.Flags().StringVar(&file, "rdb", "", "output file, replaced only once the export is complete; - is stdout")
+	c.Flags().BoolVar(&noIndexes, "no-indexes", false, "leave out the search indexes, for a server without RediSearch")
 	c.Long = c.Short + `.
 
 The file is a snapshot of all databases and functions of the namespace at the start of the export. Writes are not
 blocked. Redis 7.0 and later and Valkey can load it; if hash fields have expiry times, only Redis 7.4 and later can. JSON
-documents and Bloom filters need Redis 8, or the modules RedisJSON and RedisBloom. Any node of the group can serve the
-export, including a replica. The shards of a sharded namespace are read from their primaries, one snapshot after the other.
+documents and Bloom filters need Redis 8, or the modules RedisJSON and RedisBloom. Search indexes need Redis 8 or
+RediSearch. Any node of the group can serve the export, including a replica. The shards of a sharded namespace are read
+from their primaries, one snapshot after the other.
 
 The token may be any token of the namespace, including a read-only one. With an admin token, a temporary token is
 created for the duration of the export.`
@@ -113,6 +130,7 @@ type export struct {
 	namespace, token string
 	admin            *adminapi.Client
 	tempToken        *cli.TemporaryToken
+	noIndexes        bool
 	loggedIn         bool // A login has shown that the token belongs to the namespace.
 }
 
@@ -153,7 +171,7 @@ func (e *export) writeFile(ctx context.Context, name string) (done exportResult,
 
 // writeTo writes the export to out. It joins the files of all shards, and ends the result only if it has them all.
 func (e *export) writeTo(ctx context.Context, out io.Writer) (done exportResult, err error) {
-	file, total := &rdbJoiner{out: out}, 0
+	file, total := &rdbJoiner{out: out, noIndexes: e.noIndexes}, 0
 	shards, err := importer.ListShards(ctx, e.dial)
 	if err == nil {
 		err = importer.VisitShards(ctx, shards, func(s importer.Shard, c *importer.Conn) error {
@@ -231,6 +249,12 @@ func (e *export) verifyRDB(ctx context.Context, in io.Reader, step string, total
 			return err
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
+		case rec.HasIndexes():
+			found.needsSearch = true
+		case rec.Kind == rdb.Aux && string(rec.Name) == rdb.AuxIndex:
+			found.indexes++
+		case rec.Kind == rdb.Aux && string(rec.Name) == rdb.AuxAtollOnlyIndex:
+			found.atollOnly += fmt.Sprintf(" %q", rec.Value)
 		case rec.Kind == rdb.Key || rec.Kind == rdb.Skipped:
 			found.Keys++
 		}

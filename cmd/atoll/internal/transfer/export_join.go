@@ -20,8 +20,9 @@ const (
 
 // rdbJoiner writes one RDB file with the records of the files that it gets by SYNC. A file may select a database more than once.
 type rdbJoiner struct {
-	out     io.Writer
-	version int // The first file can raise it.
+	out       io.Writer
+	version   int // The first file can raise it.
+	noIndexes bool
 
 	joined      *rdb.Writer
 	recordBytes int64
@@ -34,6 +35,8 @@ func (j *rdbJoiner) requestFile(ctx context.Context, c *importer.Conn) (io.Reade
 	options := []string{"REPLCONF", "capa", "eof"}
 	if j.joined != nil { // Every shard has all functions, and Redis refuses a file that repeats one.
 		options = append(options, "rdb-filter-only", "keys")
+	} else if j.noIndexes {
+		options = append(options, "rdb-indexes", "no")
 	}
 	if _, err := c.Do(ctx, options...); err != nil {
 		return nil, err

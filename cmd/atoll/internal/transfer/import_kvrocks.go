@@ -217,11 +217,14 @@ func (k *kvrocksRun) newMigration(n kvrocks.Namespace, to string) *migration {
 	return m
 }
 
-// shouldImportDefault reports whether to import the default namespace. That is the case if the namespace has keys in Kvrocks,
+// shouldImportDefault reports whether to import the default namespace. That is the case if the namespace has keys or indexes in Kvrocks,
 // or an unfinished import in Atoll.
 func (k *kvrocksRun) shouldImportDefault(ctx context.Context, m *migration) (bool, error) {
 	if some, err := k.source.HasKeys(ctx, m.from); some || err != nil {
 		return some, err
+	}
+	if extras, err := k.source.ReadExtras(ctx, m.from); err != nil || extras.Indexes().Len() > 0 {
+		return err == nil, err
 	}
 	if m.inspectTarget(ctx) == nil {
 		return m.plan == planContinue, nil

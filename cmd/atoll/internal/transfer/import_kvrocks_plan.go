@@ -171,7 +171,8 @@ func (m *migration) inspectTarget(ctx context.Context) error {
 			return nil
 		}
 		keys, _, err := countKeys(ctx, c)
-		hasKeys = hasKeys || keys > 0
+		indexes, _ := importer.ListIndexes(ctx, c) // IMPORT BEGIN checks them again.
+		hasKeys = hasKeys || keys > 0 || len(indexes) > 0
 		return err
 	})
 	if m.hasKeys = hasKeys && !begun; begun {

@@ -37,7 +37,7 @@ func reportImport(ctx context.Context, p *cli.Program, err error, targets []*imp
 		fmt.Fprintln(p.Stdout, "The import is not finished: repeat the command to resume it, and add --finish to complete it.")
 		return errImportInterrupted
 	case err != nil && strings.HasPrefix(err.Error(), "BUSYKEY "):
-		return fmt.Errorf("a destination namespace already has keys, so nothing was written: use --replace to delete them first (%w)", err)
+		return fmt.Errorf("a destination namespace already has keys or search indexes, so nothing was written: use --replace to delete them first (%w)", err)
 	case err != nil:
 		return err
 	case report.Count(importer.LeftOut) > 0:

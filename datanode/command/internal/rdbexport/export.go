@@ -22,6 +22,7 @@ type Options struct {
 	EndMarker     bool // The client accepts a file that ends with a marker instead of starting with its length.
 	FunctionsOnly bool // The client wants only the functions, and no keys.
 	KeysOnly      bool // Omit AUX fields and functions, which the client got from the first shard.
+	NoIndexes     bool // Omit the search indexes, with which only a server that has RediSearch loads the file.
 }
 
 // Export is one transfer of a namespace. The caller sets all exported fields, and calls Run once.
@@ -80,6 +81,9 @@ func (e *Export) write(out io.Writer) {
 	w := rdb.NewWriter(out, version)
 	if !e.Options.KeysOnly {
 		e.writeAuxAndFunctions(w)
+	}
+	if !e.Options.KeysOnly && !e.Options.FunctionsOnly && !e.Options.NoIndexes {
+		e.writeIndexes(w)
 	}
 	e.keys = 0
 	for db := range store.Databases {

@@ -59,7 +59,7 @@ type namespace struct {
 	name, token string
 	keys        []string // in order
 	rows        map[string]row
-	indexes     []string // names of search indexes
+	indexes     map[string]*searchIndex
 }
 
 type row struct {

@@ -39,12 +39,11 @@ func writeCommands() map[string]command {
 		"fcall": {3, false, 0, func(_ *Server, c *client, _ []string) {
 			c.fail("ERR No such function name found in storage: NotFound: ")
 		}},
-		"function": {2, false, 0, (*Server).function},
-		"ft.create": {2, false, 0, func(_ *Server, c *client, args []string) {
-			c.in.indexes = append(c.in.indexes, args[1])
-			c.simple("OK")
-		}},
-		"ft._list": {1, false, 0, func(_ *Server, c *client, _ []string) { c.bulkArray(c.in.indexes...) }},
+		"function":     {2, false, 0, (*Server).function},
+		"ft.create":    {2, false, 0, (*Server).createIndex},
+		"ft.dropindex": {2, false, 0, (*Server).dropIndex},
+		"ft.info":      {2, false, 0, (*Server).describeIndex},
+		"ft._list":     {1, false, 0, (*Server).listIndexes},
 	}
 }
 

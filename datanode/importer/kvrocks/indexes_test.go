@@ -1,0 +1,37 @@
+package kvrocks_test
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
+)
+
+// Indexes can be queried during the import, and the run that finishes it brings their changes.
+func TestIndexes(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, kvrockstest.Options{})
+	w.source.DoLines("ta", "FT.CREATE hashes PREFIX 1 h: SCHEMA t TAG SEPARATOR ; CASESENSITIVE v VECTOR HNSW 6 TYPE FLOAT64 DIM 1 DISTANCE_METRIC L2",
+		"FT.CREATE dropped PREFIX 1 x: SCHEMA n NUMERIC", "HSET h:1 t A;b v AAAAAAAA", "HSET h:2 t a v BBBBBBBB", `JSON.SET j:1 $ {"t":"x,y","n":3}`)
+	finds := func(namespace, want, index, query string) {
+		t.Helper()
+		got := w.node.Do(t, w.node.Session(t, secrets[namespace]), "FT.SEARCH", index, query, "NOCONTENT", "PARAMS", "2", "v", "BBBBBBBB", "DIALECT", "2")
+		if want == "" && !strings.HasPrefix(got, "-") || want != "" && got != "*2\r\n:1\r\n$3\r\n"+want+"\r\n" {
+			t.Errorf("%s in %s: got %q, want %q", query, index, got, want)
+		}
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	if err := w.run(ctx, false, cancel); ctx.Err() == nil {
+		t.Fatal(err)
+	}
+	finds("a", "h:1", "hashes", "@t:{A}")
+	w.source.DoLines("ta", "FT.DROPINDEX dropped", "FT.CREATE json ON JSON PREFIX 1 j: SCHEMA t TAG n NUMERIC")
+	if err := w.run(t.Context(), true, nil); err != nil {
+		t.Fatal(err)
+	}
+	finds("a", "h:2", "hashes", "*=>[KNN 1 @v $v]")
+	finds("a", "j:1", "json", "@t:{Y} @n:[3 3]")
+	finds("a", "", "dropped", "*")
+	finds("b", "", "hashes", "*")
+}

@@ -1,0 +1,42 @@
+package scan_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/datanode/importer/importertest"
+	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
+)
+
+func TestIndexesOfAtoll(t *testing.T) {
+	from := newRestorer(t)
+	from.expect([][2]string{
+		{"FT.CREATE swapped SCHEMA t TAG", "+OK"}, {"SET k v", "+OK"}, {"SWAPDB 0 1", "+OK"},
+		{"FT.CREATE i ON JSON SCHEMA $.t AS t TAG", "+OK"}, {"FT.ALIASADD a i", "+OK"}, {`JSON.SET k $ {"t":"x,y"}`, "+OK"},
+	})
+	s, to := finishing(t, func(context.Context) (*importer.Conn, error) {
+		return importertest.Dial(t, from.b, commandtest.AWriteSecret, func([]string) bool { return false })
+	})
+	if err := s.Run(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	to.expect([][2]string{{`FT.SEARCH a @t:{x\,y} NOCONTENT`, ":1 k"}})
+	if got := fmt.Sprint(importer.ReportOf(s.Targets)); got != "[{0 search index outside database 0 1 [swapped]}]" {
+		t.Errorf("the report is %s", got)
+	}
+}
+
+// An index is tried at the start and at the end, and counted once.
+func TestIndexIsLeftOutOnce(t *testing.T) {
+	for _, without := range [][]string{nil, {"FT.INFO"}} {
+		k := kvrockstest.Start(t, kvrockstest.Options{Without: without})
+		k.DoLines("", "FT.CREATE i ON JSON SCHEMA $[ TAG")
+		s, _ := finishing(t, func(ctx context.Context) (*importer.Conn, error) { return k.Dial(ctx, "") })
+		if err := s.Run(t.Context()); err != nil || importer.ReportOf(s.Targets).Count(importer.LeftOut) != 1 {
+			t.Errorf("without %v: %v, and the report is %v", without, err, importer.ReportOf(s.Targets))
+		}
+	}
+}
