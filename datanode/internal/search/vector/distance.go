@@ -74,10 +74,10 @@ func (v *view) setTarget(blob []byte) {
 	v.toPoint(t.point, blob)
 }
 
-// documentDistance returns the distance between the target and the nearest vector of a document, and the number of its vectors.
-func (v *view) documentDistance(doc uint64) (distance float64, vectors int) {
+// documentDistance returns the distance between the target and the nearest vector of a document, and how many vectors it has read.
+func (v *view) documentDistance(doc uint64, vectorsMax int) (distance float64, vectors int) {
 	distance = math.Inf(1)
-	for more := true; more; vectors++ {
+	for more := true; more && vectors < vectorsMax; vectors++ {
 		var blob []byte
 		if blob, more = v.vector(newID(doc, vectors)); blob == nil {
 			break

@@ -1,7 +1,6 @@
 package vector
 
 import (
-	"encoding/binary"
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/internal/search/vector/rabitq"
@@ -23,8 +22,7 @@ func (v *view) codes(t tail) (c centroid, entries []byte) {
 	return row[:size], row[size:]
 }
 
-// tail is the recent changes of a partition. It saves rewriting the large row for each of them. Its row has codes, size and the length
-// of removed as uvarints, and then the two lists.
+// tail is the recent changes of a partition. It saves rewriting the large row for each of them.
 type tail struct {
 	// The number of the large row. Each version gets a new one, because a seek reads the old values of a name in all levels of the LSM tree.
 	codes uint64
@@ -37,8 +35,8 @@ type tail struct {
 // tail returns a partition's tail. It is valid until the next read.
 func (v *view) tail(partition int) tail {
 	row, _ := v.t.Get(rowName(tailRow, partition))
-	r := uvarints(row)
-	codes, size, n := r.next(), r.count(), r.count()
+	r := decoder(row)
+	codes, size, n := r.number(), r.count(), r.count()
 	mustBeValid(n <= len(r) && n%idBytes == 0 && (len(r)-n)%v.entryBytes() == 0, "a partition's tail")
 	return tail{codes, size, r[:n], r[n:]}
 }
@@ -48,7 +46,7 @@ func (t tail) clone() tail {
 }
 
 func (t tail) encode() []byte {
-	return slices.Concat(appendCounts(binary.AppendUvarint(nil, t.codes), t.size, len(t.removed)), t.removed, t.added)
+	return slices.Concat(appendCounts(appendNumber(nil, t.codes), t.size, len(t.removed)), t.removed, t.added)
 }
 
 func (t *tail) remove(id vectorID, entryBytes int) {

@@ -53,7 +53,7 @@ func mustBeValid(valid bool, what string) {
 	}
 }
 
-// state is what Maintain knows about a field as a whole. Its row is a sequence of uvarints.
+// state is what Maintain knows about a field as a whole.
 type state struct {
 	journalStart uint64 // The journal has only tombstones before this number.
 	partitions   int    // Partitions are numbered from 0, without gaps.
@@ -68,15 +68,15 @@ func (s *state) counts() []*int {
 }
 
 func (s *state) encode() []byte {
-	b := binary.AppendUvarint(nil, s.journalStart)
+	b := appendNumber(nil, s.journalStart)
 	for _, count := range s.counts() {
 		b = appendCounts(b, *count)
 	}
 	return appendCounts(b, s.due...)
 }
 
-func decodeState(r uvarints) (s state) {
-	s.journalStart = r.next()
+func decodeState(r decoder) (s state) {
+	s.journalStart = r.number()
 	for _, count := range s.counts() {
 		*count = r.count()
 	}
@@ -86,21 +86,25 @@ func decodeState(r uvarints) (s state) {
 	return s
 }
 
-// uvarints is the unread part of a row.
-type uvarints []byte
+// decoder is the unread part of a row of numbers and counts. A count is a uvarint. A number always has 8 bytes: most come from a
+// counter that all tenants share, which must not affect one tenant's size.
+type decoder []byte
 
-func (r *uvarints) next() uint64 {
-	x, n := binary.Uvarint(*r)
-	mustBeValid(n > 0, "a number")
-	*r = (*r)[n:]
+func (r *decoder) number() uint64 {
+	mustBeValid(len(*r) >= 8, "a number")
+	x := binary.BigEndian.Uint64(*r)
+	*r = (*r)[8:]
 	return x
 }
 
-func (r *uvarints) count() int {
-	x := r.next()
-	mustBeValid(x <= math.MaxInt32, "a count")
+func (r *decoder) count() int {
+	x, n := binary.Uvarint(*r)
+	mustBeValid(n > 0 && x <= math.MaxInt32, "a count")
+	*r = (*r)[n:]
 	return int(x)
 }
+
+func appendNumber(dst []byte, x uint64) []byte { return binary.BigEndian.AppendUint64(dst, x) }
 
 func appendCounts(dst []byte, counts ...int) []byte {
 	for _, n := range counts {

@@ -126,7 +126,7 @@ func (s *scan) read(doc uint64) {
 		return
 	}
 	s.t.Meter.ChargeWorking(seenBytes)
-	distance, vectors := s.documentDistance(doc)
+	distance, vectors := s.documentDistance(doc, s.readsLeft)
 	if s.readsLeft -= max(vectors, 1); vectors > 0 {
 		s.consider(Hit{doc, distance})
 	}

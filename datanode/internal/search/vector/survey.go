@@ -1,7 +1,6 @@
 package vector
 
 import (
-	"encoding/binary"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -43,7 +42,7 @@ func (v *view) needsSurvey() bool { return !v.probesAll() && v.changes > v.vecto
 
 // survey measures how many probes a field needs. It takes stored vectors as queries, finds their true neighbors, and looks how far
 // down the order of probes these are. It has three phases of many steps each: it draws samples, scans all partitions once for all
-// samples, and ranks the neighbors. Its row is a sequence of uvarints.
+// samples, and ranks the neighbors.
 type survey struct {
 	changes int // state.changes at the start.
 	drawn   int // The attempts to draw a sample.
@@ -95,7 +94,7 @@ func (v *view) resume(s sample, reads int) *scan {
 
 // draw adds samples with their neighbors in the nearest partitions, so that the next phase has few vectors to read.
 func (s *survey) draw(v *view) {
-	random := rand.New(rand.NewPCG(v.journalStart, uint64(s.drawn)))
+	random := rand.New(rand.NewPCG(uint64(v.changes)<<32|uint64(v.vectors), uint64(s.drawn)))
 	for range stepSamples {
 		s.drawn++
 		_, entries := v.load(random.IntN(max(v.partitions, 1)))
@@ -154,16 +153,17 @@ func (s *survey) rank(v *view) {
 
 // locate returns the partition of the vector that gave a hit its distance. It fails if that vector or the target has changed since.
 func (v *view) locate(h Hit) (partition int, ok bool) {
-	for position := 0; ; position++ {
+	for position := range drawReads {
 		id := newID(h.Doc, position)
 		blob, _ := v.vector(id)
 		if blob == nil {
-			return 0, false
+			break
 		}
 		if v.distance(blob) == h.Distance {
 			return v.location(id)
 		}
 	}
+	return 0, false
 }
 
 func (s *survey) result(partitions int) measurement {
@@ -179,23 +179,23 @@ func (s *survey) result(partitions int) measurement {
 func (s *survey) encode() []byte {
 	b := appendCounts(appendCounts(nil, s.changes, s.drawn, s.scanned, len(s.ranks)), s.ranks...)
 	for _, sample := range s.samples {
-		b = appendCounts(binary.AppendUvarint(b, sample.doc), len(sample.neighbors))
+		b = appendCounts(appendNumber(b, sample.doc), len(sample.neighbors))
 		for _, h := range sample.neighbors {
-			b = binary.AppendUvarint(binary.AppendUvarint(b, h.Doc), math.Float64bits(h.Distance))
+			b = appendNumber(appendNumber(b, h.Doc), math.Float64bits(h.Distance))
 		}
 	}
 	return b
 }
 
-func decodeSurvey(r uvarints) survey {
+func decodeSurvey(r decoder) survey {
 	s := survey{changes: r.count(), drawn: r.count(), scanned: r.count()}
 	for range r.count() {
 		s.ranks = append(s.ranks, r.count())
 	}
 	for len(r) > 0 {
-		sample := sample{doc: r.next()}
+		sample := sample{doc: r.number()}
 		for range r.count() {
-			sample.neighbors = append(sample.neighbors, Hit{r.next(), math.Float64frombits(r.next())})
+			sample.neighbors = append(sample.neighbors, Hit{r.number(), math.Float64frombits(r.number())})
 		}
 		s.samples = append(s.samples, sample)
 	}
