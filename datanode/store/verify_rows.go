@@ -254,10 +254,10 @@ func (a *keyspaceAudit) checkRow(k rowKey, key, value []byte) {
 			a.reportProblem("garbage marker %x, which marks the rows of a removed value for deletion, can't be read", key)
 		}
 		a.garbage++
-	case kindSchema:
-		a.checkIndexDefinition(k, value)
-		fallthrough
-	case kindIndex:
+	case kindSchema, kindIndex:
+		if a.slots != hashslot.All() {
+			a.reportProblem("row %x belongs to a search index, which a shard with the slots %v can't have", key, a.slots)
+		}
 		a.bytes += int64(len(k.rest) + len(value))
 	case kindMember, kindScore, kindEntry, kindGroup, kindTime:
 		n, w := binary.Uvarint(k.rest)
@@ -310,17 +310,6 @@ func (a *keyspaceAudit) checkKeyRow(k rowKey, value []byte) {
 		}
 		if top := a.v.sum.Applied.Versions; a.v.replayed && r.Version > top {
 			a.reportProblem("%s has version %d, but the highest allocated version is %d", quote(k.rest), r.Version, top)
-		}
-	}
-}
-
-func (a *keyspaceAudit) checkIndexDefinition(k rowKey, value []byte) {
-	if a.slots != hashslot.All() {
-		a.reportProblem("shard %d has a search index, but only the slots %v", k.ns, a.slots)
-	}
-	if indexer := a.v.store.opts.Indexer; indexer != nil {
-		if _, err := indexer.Load([][]byte{bytes.Clone(value)}); err != nil {
-			a.reportProblem("definition %x of a search index can't be read: %v", k.rest, err)
 		}
 	}
 }
