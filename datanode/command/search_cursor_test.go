@@ -176,3 +176,23 @@ func TestSearchCursorWithConcurrentReaders(t *testing.T) {
 		t.Errorf("the readers got %v", pages)
 	}
 }
+
+// The documents are twice as large as the memory budget. They can be streamed, but neither sorted nor kept by a cursor.
+func TestAggregationWithinMemoryBudget(t *testing.T) {
+	large := strings.Repeat(`line\n`, 4<<10)
+	for _, c := range []struct{ create, write string }{
+		{"FT.CREATE paged SCHEMA n NUMERIC body TEXT NOINDEX", "HSET row:%[1]d n %[1]d body %s"},
+		{"FT.CREATE paged ON JSON SCHEMA $.n AS n NUMERIC $..body AS body TEXT NOINDEX", `JSON.SET row:%[1]d $ {"n":%[1]d,"body":"%s"}`},
+	} {
+		p := pager{T: t, b: commandtest.NewWith(t, command.All(), command.Limits{BudgetBytes: 4 << 20})}.as(commandtest.AWriteSecret)
+		p.expect(c.create, "+OK")
+		for i := 1; i <= 400; i++ {
+			p.do(fmt.Sprintf(c.write, i, large))
+		}
+		const load = "FT.AGGREGATE paged * LOAD 2 n body "
+		p.page("[400]", load+"SORTBY 2 @n DESC MAX 1")
+		p.page("[400]", p.page("[1]", load+"FILTER @n%399==1 WITHCURSOR COUNT 1"))
+		p.expect(load+"SORTBY 1 @n MAX 400", "-LIMIT memory", load+"SORTBY 1 @n MAX 60", "*61", load+"SORTBY 1 @n MAX 60 WITHCURSOR COUNT 1", "-LIMIT memory")
+		p.expectMemory(false)
+	}
+}

@@ -23,4 +23,7 @@ var searchBugs = []bug{
 					b.after.cursor += "\x00"
 				}`},
 	}},
+	{"search/cursorskips", "a discarded batch advances its cursors", "datanode/command TestSearchCursorInRestartedBatch", "", []edit{
+		{"datanode/command/internal/searchcmd/cursor_table.go", `if succeeded {`, `if succeeded || planted {`},
+	}},
 }
