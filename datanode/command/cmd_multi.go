@@ -339,7 +339,7 @@ func (e *Executor) executeMulti(s *Session, handle StoreHandle) {
 			return
 		}
 		e.runBatchTx(s.scratch.get(), part[:], handle, t.watched.Len() > 0 || usesData(part[0].plan))
-		s.scratch.get().tx.ThrottleWriter(nil)
+		s.scratch.get().tx.ThrottleForExpiry(nil)
 	}
 }
 

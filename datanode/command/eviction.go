@@ -47,7 +47,7 @@ func (sc *scratch) prepareEviction(w *eviction.Worker, s *Session, locks *store.
 // evictAfterSharedBatch is called after each cross-connection batch. It evicts if the batch has left a cache short of room, and
 // deletes expired keys if the sweeper is behind.
 func (sc *scratch) evictAfterSharedBatch(handle StoreHandle) {
-	sc.tx.ThrottleWriter(sc.onWait)
+	sc.tx.ThrottleForExpiry(sc.onWait)
 	if c := sc.refill; c != nil {
 		sc.refill = nil
 		c.RestoreSpareRoom(handle, sc.onWait)

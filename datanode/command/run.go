@@ -192,7 +192,7 @@ func (e *Executor) executeBatch(s *Session, handle StoreHandle, cmds []redcon.Co
 	part := &sc.parts[0]
 	part.session, part.cmds = s, cmds
 	e.runBatchTx(sc, sc.parts[:], handle, data)
-	sc.tx.ThrottleWriter(nil)
+	sc.tx.ThrottleForExpiry(nil)
 	part.session, part.cmds = nil, nil
 	return part.done
 }

@@ -47,11 +47,9 @@ type keyspaceIndexes struct {
 	lastWrite atomic.Uint64           // The last log entry that has changed the keyspace's counters or an indexed key.
 	expiry    expiryFloor
 
-	job     sync.Mutex   // Held during Indexer.Maintain.
-	retryAt time.Time    // When the job may run again after an error. Guarded by job.
-	queued  atomic.Bool  // The keyspace is in indexing.queue.
-	behind  atomic.Bool  // The last result of Indexer.Maintain was Behind.
-	updates atomic.Int64 // The keys that were indexed while behind was set.
+	job     sync.Mutex  // Held during Indexer.Maintain.
+	retryAt time.Time   // When the job may run again after an error. Guarded by job.
+	queued  atomic.Bool // The keyspace is in indexing.queue.
 }
 
 // searchState says whether the search indexes reflect a transaction's changes to a key.
@@ -77,7 +75,6 @@ type txIndexes struct {
 	dependsOn uint64         // The last write that a query may have seen.
 	parent    *Tx            // Set in the transaction of an indexSnapshot. It is charged for the memory.
 
-	behind *keyspace // The keyspace whose background work the writer must help with. It outlasts End.
 }
 
 type changedKey struct {
@@ -201,9 +198,6 @@ func (x *txIndexes) update(tx *Tx) {
 		tx.counterDelta(ks) // Even an empty delta advances keyspaceIndexes.lastWrite.
 		rows.Catalog().Update(rows, p.key[len(ks.prefix)+1:], isNew)
 		tx.mem.working = working
-		if ks.indexes.behind.Load() && ks.indexes.updates.Add(1)%updatesPerStep == 0 {
-			x.behind = ks
-		}
 	}
 	x.changed = x.changed[:0]
 }

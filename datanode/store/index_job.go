@@ -24,8 +24,8 @@ const (
 const (
 	// indexJobEvery is how long the background work rests when no database has a backlog.
 	indexJobEvery = 100 * time.Millisecond
-	// updatesPerStep is the number of indexed keys for which writers do one step of background work that is Behind.
-	updatesPerStep = 32
+	// catchUpTimeMax is how long a write may wait for background work that is Behind.
+	catchUpTimeMax = time.Second
 	// listIdleTime is how long the cache retains a list that nobody reads. It may take twice as long.
 	listIdleTime = time.Minute
 )
@@ -128,12 +128,20 @@ func (x *indexing) round(ctx context.Context, tx *Tx) (largest Backlog) {
 
 // step calls Indexer.Maintain. The caller must have called Store.Enter, and must hold no locks.
 func (x *indexing) step(tx *Tx, ks *keyspace) Backlog {
+	ks.indexes.job.Lock()
+	defer ks.indexes.job.Unlock()
+	return x.stepLocked(tx, ks)
+}
+
+func (x *indexing) stepLocked(tx *Tx, ks *keyspace) Backlog {
 	s, state := x.store, &ks.indexes
-	state.job.Lock()
-	defer state.job.Unlock()
 	db := ks.ns.databaseOf(ks.number)
+	if db < 0 {
+		ks.ns.indexesBehind.CompareAndSwap(ks, nil)
+		return Waiting
+	}
 	paused := s.opts.Paused != nil && s.opts.Paused(ks.ns.id)
-	if db < 0 || paused || ks.ns.CopyState().CheckWritable() != nil || !ks.ns.exclusiveLockFree() || time.Now().Before(state.retryAt) {
+	if paused || ks.ns.CopyState().CheckWritable() != nil || !ks.ns.exclusiveLockFree() || time.Now().Before(state.retryAt) {
 		return Waiting
 	}
 	backlog, err := s.opts.Indexer.Maintain(&IndexJob{tx, DB{ks, db}})
@@ -147,16 +155,28 @@ func (x *indexing) step(tx *Tx, ks *keyspace) Backlog {
 		s.opts.Logger.Error("maintain search indexes", "namespace_id", ks.ns.id, "database", db, "err", err)
 		backlog, state.retryAt = Waiting, time.Now().Add(sweepRetryDelay)
 	}
-	state.behind.Store(backlog == Behind)
+	if backlog == Behind {
+		ks.ns.indexesBehind.Store(ks)
+	} else {
+		ks.ns.indexesBehind.CompareAndSwap(ks, nil)
+	}
 	return backlog
 }
 
-func (x *txIndexes) helpBackgroundWork(waits func()) {
-	ks := x.behind
-	if x.behind = nil; waits != nil {
-		waits()
+// catchUpIndexes is called by a client's write before it takes its locks. It does the background work until that is no longer
+// Behind. All of the namespace's writers wait here, so the backlog can only shrink.
+func (n *Namespace) catchUpIndexes() {
+	ks, deadline := n.indexesBehind.Load(), time.Now().Add(catchUpTimeMax)
+	if ks == nil {
+		return
 	}
-	ks.ns.store.indexing.step(new(Tx), ks)
+	ks.indexes.job.Lock()
+	defer ks.indexes.job.Unlock()
+	for n.indexesBehind.Load() == ks && time.Now().Before(deadline) && !n.store.RoleChangeOrClosePending() {
+		if n.store.indexing.stepLocked(new(Tx), ks) != Behind {
+			return
+		}
+	}
 }
 
 // IndexJob runs the transactions of one call of Indexer.Maintain. A database has one job at a time, during which the node's role

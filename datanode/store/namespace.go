@@ -47,6 +47,7 @@ type Namespace struct {
 	due                 dueTime       // When the namespace next has expired keys or garbage to delete.
 	preloadWaste        preloadWaste
 	expiry              expiryCounts
+	indexesBehind       atomic.Pointer[keyspace] // A keyspace whose search indexes are Behind, or nil.
 	numbers             openNumbers
 	watches             watches
 	tracker             atomic.Pointer[evict.Tracker] // Nil unless the namespace has an eviction policy.

@@ -11,7 +11,7 @@ import (
 
 // Expired keys count towards a namespace's quota, and take disk space, until they are deleted. One background goroutine
 // does that for all namespaces, and writers can add keys faster than it deletes them. So writers delete expired keys too,
-// with the same code: when they are at the limit (DeleteExpired), and while the sweeper is behind (ThrottleWriter).
+// with the same code: when they are at the limit (DeleteExpired), and while the sweeper is behind (ThrottleForExpiry).
 
 const (
 	// expiryLagMax is how long a namespace's oldest expired key may stay before its writers help to delete keys.
@@ -32,7 +32,7 @@ type txExpiry struct {
 	keys, fields   int   // Expired keys and hash fields that the transaction removes or replaces.
 	added          int   // Expiry times that it sets.
 	batchesAtBegin int64 // expiryCounts.batches when it began.
-	// The namespace and the number of batches for ThrottleWriter. They outlast End.
+	// The namespace and the number of batches for ThrottleForExpiry. They outlast End.
 	paceNamespace *Namespace
 	paceBatches   int64
 }
@@ -95,7 +95,7 @@ func (n *Namespace) DeleteExpired(waits func()) (freed Counters, more bool, err 
 	return b.freed, ms <= now, err
 }
 
-// updateExpiryThrottle is called after a commit. It decides how many batches ThrottleWriter deletes.
+// updateExpiryThrottle is called after a commit. It decides how many batches ThrottleForExpiry deletes.
 func (tx *Tx) updateExpiryThrottle() {
 	e := &tx.expired
 	if e.keys+e.fields > 0 && tx.store.opts.Expired != nil {
@@ -109,13 +109,9 @@ func (tx *Tx) updateExpiryThrottle() {
 	}
 }
 
-// ThrottleWriter slows down a writer whose namespace is behind with expiry. It deletes about two expired keys for each
+// ThrottleForExpiry slows down a writer whose namespace is behind with expiry. It deletes about two expired keys for each
 // expiry time that the transaction has set. Call it after End and before Leave. waits is as in TxOptions.
-// A writer whose search indexes are behind with their background work likewise does a step of that work.
-func (tx *Tx) ThrottleWriter(waits func()) {
-	if tx.indexes.behind != nil {
-		tx.indexes.helpBackgroundWork(waits)
-	}
+func (tx *Tx) ThrottleForExpiry(waits func()) {
 	n := tx.expired.paceNamespace
 	if n == nil {
 		return

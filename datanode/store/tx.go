@@ -157,6 +157,14 @@ func (db DB) Index() int { return db.i }
 // Begin returns false, and starts nothing, if it gives up waiting for a lock (see r.Patient and r.NoWait). It also does so
 // if this node must not serve the namespace under r.Admission. Tx.PlacementError tells the two cases apart.
 func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
+	if n.indexesBehind.Load() != nil && r.Write && r.Admission != nil {
+		if r.NoWait {
+			tx.opts = r
+			return false
+		}
+		r.beforeWait()
+		n.catchUpIndexes()
+	}
 	if b := &n.store.committer.backpressure; r.Write && b.mustWait() {
 		if r.NoWait {
 			tx.opts = r

@@ -40,7 +40,7 @@ func newIndex(id uint64, def *schema.Index, aliases []string) (ix *Index, err er
 			return nil, search.Errorf("Invalid JSONPath '%s' in attribute '%s' in index '%s'", f.Path, f.Name, def.Name)
 		}
 	}
-	ix = &Index{ID: id, Def: def, Aliases: aliases, prefix: idPrefix(id), stopWords: analysis.NewStopWords(def.StopWords)}
+	ix = &Index{ID: id, Def: def, Aliases: aliases, prefix: table.Name(id), stopWords: analysis.NewStopWords(def.StopWords)}
 	if def.Filter != "" {
 		ix.filter, err = expr.Parse(def.Filter)
 	}

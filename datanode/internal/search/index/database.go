@@ -11,9 +11,9 @@ import (
 
 // The limits on the definitions of a database, which stay in memory.
 const (
-	IndexesMax      = 256
+	IndexesMax      = 1024
 	AliasesMax      = 64 // Of one index.
-	CatalogBytesMax = 512 << 10
+	CatalogBytesMax = 1 << 20
 )
 
 // ErrExists means that the database has an index or an alias of that name.
@@ -104,5 +104,5 @@ func (d *Database) Drop(ix *Index) {
 }
 
 func droppedIndexes(rows store.IndexRows) table.Table {
-	return table.New(rows, new(search.Meter)).Sub(droppedID)
+	return table.New(rows, new(search.Meter)).Sub(table.Name(droppedID)...)
 }

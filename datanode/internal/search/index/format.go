@@ -10,8 +10,10 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/search/table"
 )
 
-// The name of a row begins with its index's id, as a varint, and one of these kinds. A field is its number as a varint. A document
+// The name of a row begins with its index's id (8 bytes) and one of these kinds. A field is its number as a varint. A document
 // is its number in 8 bytes, and keeps that number until it leaves the index. The kinds are part of the stored format.
+//
+// Ids and documents' numbers come from a counter that all tenants share. With a fixed size, they don't make a tenant's bytes depend on others.
 const (
 	rowBackfill = 'b' // 0 (8) -> Progress, while existing keys are being indexed.
 	rowRecord   = 'd' // document -> Record.
@@ -28,8 +30,6 @@ const (
 
 // droppedID is the id of no index. Its rows are named by the ids (8) of dropped indexes whose rows remain to be deleted.
 const droppedID = 0
-
-func idPrefix(id uint64) []byte { return binary.AppendUvarint(nil, id) }
 
 func appendField(b []byte, kind byte, field int) []byte { return appendInt(append(b, kind), field) }
 

@@ -50,7 +50,7 @@ func (x Indexer) Maintain(job *store.IndexJob) (backlog store.Backlog, err error
 func deleteDropped(rows store.IndexRows) store.Backlog {
 	dropped := droppedIndexes(rows)
 	for name := range dropped.Scan(nil, nil) {
-		if rows.DeleteUnreachable(idPrefix(table.Number(name))) {
+		if rows.DeleteUnreachable(table.Name(table.Number(name))) {
 			dropped.Delete(name, 0)
 		}
 		return store.Working
@@ -58,8 +58,11 @@ func deleteDropped(rows store.IndexRows) store.Backlog {
 	return store.Idle
 }
 
-// maintainVectors does a step for one VECTOR field that has work. It chooses at random, so that a busy field starves no other.
-func maintainVectors(rows store.IndexRows) store.Backlog {
+// vectorStepBytes is the size of a transaction from which it maintains no further field.
+const vectorStepBytes = 512 << 10
+
+// maintainVectors does a step for the VECTOR fields. Their order is random, so that a busy field starves no other.
+func maintainVectors(rows store.IndexRows) (backlog store.Backlog) {
 	indexes, m := catalogOf(rows), writeMeter(rows)
 	tx, _ := rows.Tx()
 	for _, i := range rand.Perm(len(indexes)) {
@@ -72,14 +75,17 @@ func maintainVectors(rows store.IndexRows) store.Backlog {
 			f, vectors := ix.vectors(t, field)
 			more, behind := f.Maintain(vectors)
 			addStats(t, jobStripe, Stats{Bytes: int(rows.Growth() - before)})
-			if behind {
+			switch {
+			case behind:
 				return store.Behind
-			} else if more || tx.Size() > 0 {
+			case tx.SizeExceeds(vectorStepBytes):
 				return store.Working
+			case more:
+				backlog = store.Working
 			}
 		}
 	}
-	return store.Idle
+	return backlog
 }
 
 // findBackfill returns the newest index that is being built, or nil. A small, new index then doesn't wait for a large one.

@@ -57,8 +57,8 @@ func receiptName(key []byte) []byte { return append([]byte{rowReceipt}, key...) 
 
 func (r *receipt) encode() []byte {
 	b := make([]byte, 0, 96+len(r.text.list)+len(r.values.list))
-	b = appendFixed(appendFixed(b, r.digest), r.textDigest)
-	for _, n := range [...]int{int(r.state), int(r.number), r.fields, r.rowSize, r.Length, r.FrequencyMax, r.text.count, r.values.count} {
+	b = appendFixed(appendFixed(appendFixed(b, r.number), r.digest), r.textDigest)
+	for _, n := range [...]int{int(r.state), r.fields, r.rowSize, r.Length, r.FrequencyMax, r.text.count, r.values.count} {
 		b = appendInt(b, n)
 	}
 	b = appendString(appendString(b, r.text.list), r.values.list)
@@ -69,8 +69,8 @@ func (r *receipt) encode() []byte {
 }
 
 func decodeReceipt(d decoder) (r receipt) {
-	r.digest, r.textDigest = d.fixed(), d.fixed()
-	r.state, r.number, r.fields, r.rowSize = state(d.int()), uint64(d.int()), d.int(), d.int()
+	r.number, r.digest, r.textDigest = d.fixed(), d.fixed(), d.fixed()
+	r.state, r.fields, r.rowSize = state(d.int()), d.int(), d.int()
 	r.Length, r.FrequencyMax, r.text.count, r.values.count = d.int(), d.int(), d.int(), d.int()
 	r.text.list, r.values.list = d.string(), d.string()
 	for len(d) > 0 {
