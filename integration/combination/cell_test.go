@@ -46,6 +46,10 @@ func newCell(r *run, f form, via route) *cell {
 		cluster.Must(r.t, c.move(r.site.other, c.shards[0].ID))
 	}
 	cluster.Must(r.t, c.newToken())
+	if f.indexed {
+		_, err := c.operate(createIndex(sharedIndex, "{c}")...)
+		cluster.Must(r.t, err)
+	}
 	for _, args := range [][]string{
 		{"FUNCTION", "LOAD", library},
 		{"EVAL", setupScript, "3", jobs, hash, stable, strconv.Itoa(jobCount), strconv.Itoa(hashFields), strconv.Itoa(stableKeys)},
@@ -110,6 +114,9 @@ func (c *cell) newRequest(by *client, when string, p *pause) *request {
 
 // mayFail reports whether the manual allows the failure in this cell.
 func (c *cell) mayFail(failure string) bool {
+	if c.form.name == "new index" && strings.HasPrefix(failure, "-READONLY You can't write") {
+		failure = "-MOVED " // As in Redis Cluster, a replica refuses a write without keys where it would redirect one with keys.
+	}
 	if strings.HasPrefix(failure, "-MOVED ") && !c.route.clusterMode {
 		return false
 	}
@@ -163,6 +170,22 @@ func (c *cell) persist(args ...string) (reply []string, err error) {
 	}
 }
 
+// lengths is a script that returns the lengths of lists. A document or an index counts as one element, and a document on whose
+// existence the index disagrees as -1.
+const lengths = `local n = {}
+for i, key in ipairs(KEYS) do
+	local id = key:match('doc(%d+)')
+	if id then
+		n[i] = redis.call('exists', key)
+		if redis.call('ft.search', '` + sharedIndex + `', '@id:{' .. id .. '}')[1] ~= n[i] then n[i] = -1 end
+	elseif key:find('index') then
+		n[i] = redis.pcall('ft.info', key).err and 0 or 1
+	else
+		n[i] = redis.call('llen', key)
+	end
+end
+return n`
+
 // check checks the effects of all requests.
 func (c *cell) check() {
 	keys := []string{"{c}"}
@@ -171,7 +194,6 @@ func (c *cell) check() {
 			keys = append(keys, w.keys...)
 		}
 	}
-	const lengths = "local n = {} for i, key in ipairs(KEYS) do n[i] = redis.call('llen', key) end return n"
 	reply, err := c.persist(append([]string{"EVAL_RO", lengths, strconv.Itoa(len(keys))}, keys...)...)
 	cluster.Must(c.run.t, err)
 	length := map[string]string{}

@@ -57,7 +57,7 @@ func cellsOf(index int, all bool) (cells []formAndRoute) {
 	// Conditions with fewer routes don't advance the rotation, which would then skip some pairs.
 	rotation := len(slices.DeleteFunc(conditions()[:index], func(c condition) bool { return c.tokensOnly }))
 	for i, f := range forms() {
-		usable := slices.DeleteFunc(slices.Clone(possible), func(r route) bool { return r.api && f.needsConnection })
+		usable := slices.DeleteFunc(slices.Clone(possible), func(r route) bool { return r.api && f.needsConnection || r.sharded && f.indexed })
 		for k, r := range usable {
 			if all || k == (i+rotation)%len(usable) {
 				cells = append(cells, formAndRoute{f, r})

@@ -61,7 +61,7 @@ func conditions() []condition {
 		{name: "read-only", begin: readOnly, failures: []string{"-NSREADONLY "}, refuses: writes},
 		{name: "token revoked", begin: revoke, failures: []string{"-NOAUTH ", "-WRONGPASS ", closed, "-API " + adminapi.CodeUnauthorized, noRule}, refuses: func(form) bool { return true }},
 		{name: "restored by its owner", startSite: startSite, begin: restoreAsOwner},
-		{name: "rules narrowed", begin: narrowRules, tokensOnly: true, failures: []string{"-NOPERM ", closed}, refuses: func(f form) bool { return f.name != "scan" }},
+		{name: "rules narrowed", begin: narrowRules, tokensOnly: true, failures: []string{"-NOPERM ", closed}, refuses: func(f form) bool { return f.name != "scan" && f.name != "query" }},
 		{name: "client gone", begin: func(*run) func() { return nil }, hangsUp: true, failures: []string{hungUp}},
 		{name: "too few replicas", startSite: startSite, begin: loseReplica, holds: true, failures: []string{"-NOREPLICAS ", "-MAYBE ", "-TRYAGAIN "}, refuses: writes},
 		{name: "low disk", startSite: startSiteInMemory, serial: true, begin: fillDisk, failures: []string{"-MISCONF "}, refuses: writes},
@@ -255,10 +255,16 @@ func move(r *run) func() {
 	return func() { to(r.site.home) }
 }
 
-// split splits the shard with the requests' keys. All children are in the group home.
+// split splits the shard with the requests' keys. All children are in the group home. With a search index, that must be refused.
 func split(r *run) func() {
 	r.eachCell(func(c *cell) error {
 		_, err := cluster.Reshard(r.t.Context(), r.site.admin, c.name, 2*c.shardCount(), r.site.home.ID)
+		switch {
+		case c.form.indexed && err == nil:
+			return errors.New("a namespace with a search index was split")
+		case c.form.indexed && strings.Contains(err.Error(), "search indexes"):
+			return nil
+		}
 		return err
 	})
 	return nil

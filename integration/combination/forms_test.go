@@ -16,6 +16,7 @@ type form struct {
 	send            func(q *request)
 	writes          bool
 	needsConnection bool // The admin API has no such requests.
+	indexed         bool // The namespace has a search index, and so only one shard.
 }
 
 func forms() []form {
@@ -30,6 +31,9 @@ func forms() []form {
 		{name: "blocking command", writes: true, needsConnection: true, send: blockingCommand},
 		{name: "subscription", needsConnection: true, send: subscription},
 		{name: "scan", send: scan},
+		{name: "query", indexed: true, send: query},
+		{name: "indexed write", writes: true, needsConnection: true, indexed: true, send: indexedWrite},
+		{name: "new index", writes: true, needsConnection: true, indexed: true, send: newIndex},
 	}
 }
 
@@ -77,7 +81,22 @@ func transaction(q *request, publishes bool, before ...[]string) {
 	if publishes {
 		between = []string{"PUBLISH", channel, q.id}
 	}
-	replies := q.exchange(append(before, []string{"MULTI"}, push(a), between, push(b), []string{"EXEC"})...)
+	exec := q.transact(before, push(a), between, push(b))
+	if exec[0] == refusedInQueue {
+		q.wrote(exec[0], a, b)
+		return
+	}
+	failure := q.expect(exec, "1", anyNumber, "1")
+	q.publishes = publishes
+	q.wrote(failure, a, b)
+}
+
+// refusedInQueue stands for the reply to EXEC after a queued command has failed, which the request has already recorded.
+const refusedInQueue = "-refused in the queue"
+
+// transact sends the commands in before, and then those in queued as a transaction. It returns EXEC's reply, or the reason for its failure.
+func (q *request) transact(before [][]string, queued ...[]string) []string {
+	replies := q.exchange(slices.Concat(before, [][]string{{"MULTI"}}, queued, [][]string{{"EXEC"}})...)
 	exec, refused := replies[len(replies)-1], false
 	for i, reply := range replies[:len(replies)-1] {
 		if i <= len(before) {
@@ -88,16 +107,13 @@ func transaction(q *request, publishes bool, before ...[]string) {
 	}
 	switch reason, aborted := strings.CutPrefix(exec[0], "-EXECABORT Transaction discarded because of: "); {
 	case aborted:
-		exec = []string{"-" + reason}
+		return []string{"-" + reason}
 	case refused && exec[0] == "-EXECABORT Transaction discarded because of previous errors.":
-		q.wrote(exec[0], a, b)
-		return
+		return []string{refusedInQueue}
 	case len(before) > 0 && exec[0] == "(nil)":
-		exec = []string{watchFailed}
+		return []string{watchFailed}
 	}
-	failure := q.expect(exec, "1", anyNumber, "1")
-	q.publishes = publishes
-	q.wrote(failure, a, b)
+	return exec
 }
 
 func call(q *request, name, script string) {
