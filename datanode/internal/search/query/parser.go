@@ -46,6 +46,7 @@ type parser struct {
 	vectors []*Vector
 
 	bytes, depth, nodes int
+	conditions          int // The operands so far that name a field.
 }
 
 // powers are the binding powers of a dialect. An operator's right operand extends until a token whose power isn't above the
@@ -124,15 +125,38 @@ func (p *parser) acceptStar() bool {
 }
 
 // expression parses the operand of an operator with the given power.
-func (p *parser) expression(power int) *Node {
+func (p *parser) expression(power int) *Node { return p.alternative(power, ordinary) }
+
+// place is the position of an operand in a union. In dialect 2, Redis reads `a|b @f:x` as `a|(b @f:x)`, but `a|b|c @f:x` as
+// `(a|b|c) @f:x`. Reading both alike would let documents pass an application's filter.
+type place uint8
+
+const (
+	ordinary       place = iota
+	afterCondition       // Plain text takes the alternatives that follow it.
+	afterTwoTexts        // Plain text ends before a field.
+)
+
+func (p *parser) alternative(power int, at place) *Node {
 	if p.depth++; p.depth > DepthMax {
 		fail("Query is nested too deeply: the limit is %d levels", DepthMax)
 	}
+	p.Meter.Spend(1)
+	conditions, next := p.conditions, ordinary
 	n := p.operand()
-	for p.Meter.Spend(1); p.tokenPower() > power; {
+	for {
+		plain, s := p.conditions == conditions, p.token.symbol
+		if !plain {
+			at, next = ordinary, afterCondition
+		}
+		if at == afterTwoTexts && s == fieldName || p.tokenPower() <= power && (at != afterCondition || s != '|') {
+			break
+		}
 		switch {
-		case p.accept('|'):
+		case p.dialect1 && p.accept('|'):
 			n = p.join(Or, n, p.expression(p.power.or))
+		case p.accept('|'):
+			n, next = p.join(Or, n, p.alternative(p.power.or, next)), afterTwoTexts
 		case p.accept(arrow):
 			p.attributes(n)
 		default:
@@ -154,8 +178,10 @@ func (p *parser) operand() *Node {
 	case p.accept('~'):
 		return p.wrap(Optional, p.expression(p.power.optional))
 	case p.token.symbol == fieldName && (p.dialect1 || !p.inField):
+		p.conditions++
 		return p.condition()
 	case !p.dialect1 && p.atKeyword("ismissing") && p.peek() == '(':
+		p.conditions++
 		return p.missing()
 	}
 	return p.text()
