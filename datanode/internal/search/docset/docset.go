@@ -142,8 +142,14 @@ func merge(m *search.Meter, a, b []uint64) []uint64 {
 	return append(append(docs, a[i:]...), b[j:]...)
 }
 
-// Of returns the set of the documents in list, which it overwrites.
+// Of returns the set of the documents in list, which it may overwrite.
 func Of(m *search.Meter, list []uint64) []uint64 {
+	if len(list) == 0 {
+		return nil
+	}
+	if low, high := slices.Min(list), slices.Max(list); (high-low)/64 < uint64(len(list)) {
+		return unionByBitmap(m, [][]uint64{list}, low, high)
+	}
 	var sets [][]uint64
 	for chunk := range slices.Chunk(list, chunkDocs) {
 		m.Spend(len(chunk) / 2)

@@ -59,10 +59,20 @@ func (r *Reader) Require(field int) {
 // Stats returns the index's totals, without expired keys. It works during a backfill.
 func (r *Reader) Stats() Stats {
 	if r.stats == nil {
-		r.stats = new(readStats(r.table))
+		r.stats = new(cachedStats(r.table.Sub(rowStats)))
 		r.stats.add(r.findExpired().stats, -1)
 	}
 	return *r.stats
+}
+
+// cachedStats sums up the stripes. After a write, it reads only the stripe that has changed.
+func cachedStats(stripes table.Table) Stats {
+	return table.Cached(stripes, "total", func() (sum Stats, bytes int) {
+		for _, share := range cachedList(stripes, func(_ *search.Meter, _ *List[Stats], d decoder) Stats { return d.stats() }).Entries {
+			sum.add(share, 1)
+		}
+		return sum, 0
+	})
 }
 
 // Failure names a key that can't be indexed.

@@ -3,20 +3,28 @@ package index
 import (
 	"bytes"
 	"iter"
+	"sync/atomic"
 
 	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/internal/search/docset"
 	"github.com/atolldb/atoll/datanode/internal/search/table"
 )
 
-// Sorting and filtering need the records of many scattered documents, and a lookup costs thirty times as much as decoding a record.
-// So the node caches all records of an index, once a query needs enough of them. A write only marks its document as stale in that
-// copy, and queries look up the stale documents.
+// Queries need the records of scattered documents, and a lookup costs thirty times as much as decoding a record. So the node caches
+// a copy of an index's records, once the lookups have taken as long as reading all of them would. A write only marks its document
+// as stale in that copy, and queries look up the stale documents.
 const (
-	copyDocsMin = 64  // A query for fewer records looks them up.
-	copyShare   = 256 // So does a query for less than 1/copyShare of the records.
-	staleShare  = 32  // The copy is read again when 1/staleShare of it is stale.
+	copyLookupsMin = 1024     // Fewer lookups don't justify a copy of even a small index.
+	copyBytesMax   = 32 << 20 // Bounds the delay for the query that makes the copy.
+	staleShare     = 32       // The copy is read again when 1/staleShare of it is stale.
+	batchDocs      = 64
 )
+
+// recordDemand is cached beside the copy, and evicted with it.
+type recordDemand struct {
+	lookups     atomic.Int64
+	docs, bytes atomic.Int64 // The size of the copy. It is 0 until it is needed, and an estimate until the copy is made.
+}
 
 type recordCopy struct {
 	*List[int] // An entry is the offset of the row's value.
@@ -54,7 +62,7 @@ func (r *Reader) Records(docs []uint64) iter.Seq2[int, *Record] {
 		switch {
 		case r.usesCopy(docs):
 			r.yieldFromCopy(docs, yield)
-		case len(docs) >= copyDocsMin && len(docs)*rowsPerSeek >= r.Stats().Docs:
+		case len(docs) >= batchDocs && len(docs)*rowsPerSeek >= r.Stats().Docs:
 			i := 0
 			for doc, record := range r.Each(docs[0]) {
 				if i = docset.Seek(docs, i, doc); i == len(docs) || docs[i] == doc && !yield(i, record) {
@@ -73,30 +81,44 @@ func (r *Reader) Records(docs []uint64) iter.Seq2[int, *Record] {
 	}
 }
 
-// usesCopy reports whether the records of docs are read from the cache. It estimates the copy's size from the first of them.
+func demandFor(records table.Table) *recordDemand {
+	return table.Patched(records, "demand",
+		func() (*recordDemand, int) { return new(recordDemand), 0 },
+		func(d *recordDemand, _ []uint64) (*recordDemand, int) { return d, 0 })
+}
+
+// usesCopy counts the demand for the records of docs, and reports whether they are read from the copy.
 func (r *Reader) usesCopy(docs []uint64) bool {
 	const overheadBytes = 32
-	if len(docs) < copyDocsMin || len(docs)*copyShare < r.Stats().Docs {
+	records := r.table.Sub(rowRecord)
+	d := demandFor(records)
+	lookups := d.lookups.Add(int64(len(docs)))
+	if lookups < copyLookupsMin || len(docs) == 0 {
 		return false
 	}
-	records := r.table.Sub(rowRecord)
-	sample, ok := records.Get(table.Name(docs[0]))
-	return ok && records.CanCache((len(sample)*4/3+overheadBytes)*r.Stats().Docs)
+	if d.bytes.Load() == 0 {
+		sample, _ := records.Get(table.Name(docs[0]))
+		d.docs.Store(int64(r.Stats().Docs))
+		d.bytes.Store(int64(len(sample)+overheadBytes) * d.docs.Load())
+	}
+	return lookups*rowsPerSeek >= d.docs.Load() && d.bytes.Load() <= copyBytesMax && records.CanCache(int(d.bytes.Load()))
 }
 
 func (r *Reader) yieldFromCopy(docs []uint64, yield func(int, *Record) bool) {
 	c := cachedRecords(r.table.Sub(rowRecord))
 	stale := docset.Union(r.Meter, c.stale, r.findExpired().docs)
 	var record Record
+	var values [batchDocs]decoder
 	var inCopy, inStale int
 	for i, doc := range docs {
-		r.Meter.Spend(1)
-		inCopy, inStale = docset.Seek(c.Docs, inCopy, doc), docset.Seek(stale, inStale, doc)
-		found := inCopy < len(c.Docs) && c.Docs[inCopy] == doc
-		if inStale < len(stale) && stale[inStale] == doc {
+		if r.Meter.Spend(1); i%batchDocs == 0 {
+			inCopy = c.loadBatch(&values, docs[i:min(i+batchDocs, len(docs))], inCopy)
+		}
+		found := values[i%batchDocs] != nil
+		if inStale = docset.Seek(stale, inStale, doc); inStale < len(stale) && stale[inStale] == doc {
 			record, found = r.Record(doc)
 		} else if found {
-			record = decodeRecord(c.load(c.Entries[inCopy]))
+			record = decodeRecord(values[i%batchDocs])
 		}
 		if found && !yield(i, &record) {
 			return
@@ -104,9 +126,32 @@ func (r *Reader) yieldFromCopy(docs []uint64, yield func(int, *Record) bool) {
 	}
 }
 
+// loadBatch finds the values of docs from a position on, and returns the last position. Its loops are separate so that their misses
+// of the processor's cache overlap.
+func (c recordCopy) loadBatch(values *[batchDocs]decoder, docs []uint64, at int) int {
+	var offsets [batchDocs]int
+	for i, doc := range docs {
+		offsets[i] = -1
+		if at = docset.Seek(c.Docs, at, doc); at < len(c.Docs) && c.Docs[at] == doc {
+			offsets[i] = c.Entries[at]
+		}
+	}
+	for i := range docs {
+		if values[i] = nil; offsets[i] >= 0 {
+			values[i] = c.load(offsets[i])
+		}
+	}
+	return at
+}
+
 func cachedRecords(t table.Table) recordCopy {
 	build := func() (recordCopy, int) {
+		d := demandFor(t)
+		lookups := d.lookups.Swap(0) // Other queries look up their records meanwhile, and also if this query is aborted.
 		l, bytes := readList(t, func(m *search.Meter, l *List[int], value decoder) int { return l.store(m, value) })
+		d.docs.Store(int64(len(l.Docs)))
+		d.bytes.Store(int64(bytes))
+		d.lookups.Add(lookups)
 		return recordCopy{List: l}, bytes
 	}
 	return table.Patched(t, "records", build, func(c recordCopy, changed []uint64) (recordCopy, int) {

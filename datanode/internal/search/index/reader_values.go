@@ -67,7 +67,7 @@ func (r *Reader) Range(field int, bounds datatype.ScoreRange) (docs []uint64) {
 func (r *Reader) RangeAmong(field int, bounds datatype.ScoreRange, among []uint64) (docs []uint64) {
 	rowsMax := len(among) * rowsPerSeek / 4
 	if r.usesCopy(among) {
-		rowsMax = len(among) / 4
+		rowsMax = len(among) / 8
 	}
 	for _, doc := range r.Numbers(field, bounds) {
 		if len(docs) == rowsMax {

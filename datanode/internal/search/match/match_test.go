@@ -95,6 +95,7 @@ func TestOrder(t *testing.T) {
 		{"*", "LIMIT 3 2", "4 d"},
 		{"*", "LIMIT 9 2", "4"},
 		{"*", "SORTBY n", "4 b a d c"},
+		{"*", "SORTBY n LIMIT 1 1", "4 a"},
 		{"*", "SORTBY n DESC", "4 d a b c"},
 		{"*", "SORTBY tag LIMIT 1 2", "4 c b"},
 		{"*", "SORTBY body", "4 c b a d"},

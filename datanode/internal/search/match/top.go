@@ -5,11 +5,13 @@ import (
 	"math"
 	"slices"
 
+	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/internal/search/docset"
 	"github.com/atolldb/atoll/datanode/internal/search/expr"
 	"github.com/atolldb/atoll/datanode/internal/search/index"
 	"github.com/atolldb/atoll/datanode/internal/search/query"
+	"github.com/atolldb/atoll/datanode/internal/search/schema"
 )
 
 // Page selects a part of the ordered matches.
@@ -42,8 +44,11 @@ func Top(r *index.Reader, q *query.Query, o Options, p Page) (total int, hits []
 		unordered, order = false, Page{SortBy: q.Root.Vector.Yield}
 	}
 	var docs []uint64
-	if unordered && e.root.kind == query.All && p.Offset == 0 {
-		docs, total = e.firstDocs(p.Limit), e.Stats().Docs
+	if e.root.kind == query.All && e.Scorer != bm25StdNorm {
+		docs = e.firstDocs(p, unordered)
+	}
+	if docs != nil {
+		total = e.Stats().Docs
 	} else {
 		docs = e.find(e.root, everything())
 		total = len(docs)
@@ -68,14 +73,31 @@ func Top(r *index.Reader, q *query.Query, o Options, p Page) (total int, hits []
 	return total, hits
 }
 
-func (e *evaluator) firstDocs(n int) (docs []uint64) {
-	for doc := range e.Each(0) {
-		if len(docs) == n {
-			break
-		}
-		docs = append(search.Grow(e.Meter, docs, 1), doc)
+// firstDocsMax is the depth of a page from which the cached list of all documents is faster than their rows.
+const firstDocsMax = 1000
+
+// firstDocs returns the documents up to the end of a page of all documents. It returns nil unless rows in the page's order fill it.
+func (e *evaluator) firstDocs(p Page, unordered bool) []uint64 {
+	if p.Limit == 0 {
+		return []uint64{}
 	}
-	return docs
+	var docs []uint64
+	n, field := p.Offset+p.Limit, e.Def.FieldNumber(p.SortBy)
+	add := func(doc uint64) bool {
+		docs = append(docs, doc)
+		return len(docs) < n
+	}
+	switch {
+	case n > firstDocsMax:
+	case unordered:
+		e.Each(0)(func(doc uint64, _ *index.Record) bool { return add(doc) })
+	case field >= 0 && e.Def.Fields[field].Type == schema.Numeric && !p.Descending && !e.Def.JSON: // A JSON field may have several numbers.
+		e.Numbers(field, datatype.ScoreRange{Min: math.Inf(-1), Max: math.Inf(1)})(func(_ float64, doc uint64) bool { return add(doc) })
+	}
+	if len(docs) < n {
+		return nil
+	}
+	return docset.Of(e.Meter, docs)
 }
 
 // rank returns the first n documents in the order of a page.
