@@ -53,6 +53,7 @@ func TestSpeed(t *testing.T) {
 	t.Run("disk", testSpeedDisk)
 	t.Run("collections", testSpeedCollections)
 	t.Run("bloom", testSpeedBloom)
+	t.Run("queries", testSpeedQueries)
 	t.Run("edits", testSpeedEdits)
 	t.Run("large", testSpeedLarge)
 	t.Run("local", testSpeedLocal)
