@@ -212,7 +212,7 @@ func TestFairClient(t *testing.T) {
 		gauge(t, &stopping)
 		return
 	}
-	s := storms()[*speedStorm]
+	s := append(storms(), queryStorms()...)[*speedStorm]
 	var rounds atomic.Int64
 	began := time.Now()
 	for range s.conns {

@@ -68,6 +68,8 @@ func TestSpeed(t *testing.T) {
 	t.Run("browse", testSpeedBrowse)
 	t.Run("fair", testSpeedFair)
 	t.Run("heavy", testSpeedHeavy)
+	t.Run("unindexed", testSpeedUnindexed)
+	t.Run("queries", testSpeedBesideQueries)
 	t.Run("limit", testSpeedExecutionLimit)
 	t.Run("accounting", testSpeedAccounting)
 	t.Run("group", testSpeedGroup)
