@@ -36,7 +36,10 @@ func (j *rdbJoiner) requestFile(ctx context.Context, c *importer.Conn) (io.Reade
 	if j.joined != nil { // Every shard has all functions, and Redis refuses a file that repeats one.
 		options = append(options, "rdb-filter-only", "keys")
 	} else if j.noIndexes {
-		options = append(options, "rdb-indexes", "no")
+		// An earlier release lacks the option, and has no indexes.
+		if _, err := c.Do(ctx, "REPLCONF", "rdb-indexes", "no"); err != nil && !strings.Contains(err.Error(), "Unrecognized REPLCONF option") {
+			return nil, err
+		}
 	}
 	if _, err := c.Do(ctx, options...); err != nil {
 		return nil, err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // errImportInterrupted is the result of an import that a signal has stopped.
@@ -54,7 +55,7 @@ func reportImport(ctx context.Context, p *cli.Program, err error, targets []*imp
 // noteLine returns a line such as `Left out: module MBbloomCF: 25 ("a", "b", ...)`.
 func noteLine(n importer.Note) string {
 	outcomes := map[importer.Outcome]string{importer.LeftOut: "Left out", importer.Converted: "Converted", importer.Unselected: "Not selected"}
-	line := fmt.Sprintf("%s: %s: %d", outcomes[n.Outcome], n.Kind, n.Count)
+	line := fmt.Sprintf("%s: %s: %d", outcomes[n.Outcome], adminapi.Escape(n.Kind), n.Count)
 	if len(n.Names) == 0 {
 		return line
 	}
