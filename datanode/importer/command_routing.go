@@ -72,8 +72,8 @@ func (f *follower) route(name string, db int, words [][]byte) error {
 		}
 		return nil
 	}
-	search := strings.HasPrefix(strings.TrimPrefix(name, "_"), "FT.") && !strings.Contains(name, ".SUG") // Suggestions are keys.
-	if search {                                                                                          // RediSearch's indexes belong to database 0, whichever database the client has selected.
+	search := isSearchCommand(name)
+	if search { // RediSearch's indexes belong to database 0, whichever database the client has selected.
 		db = 0
 	}
 	to, err := f.Routes.forDB(db)

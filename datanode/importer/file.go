@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/atolldb/atoll/datanode/rdb"
@@ -48,7 +49,7 @@ func (i *File) Run(ctx context.Context) error {
 		return fmt.Errorf("%w. Nothing was changed", err)
 	}
 	defer i.Routes.close()
-	if err := i.beginOrResume(ctx, in.mark); err != nil {
+	if err := i.beginOrResume(ctx, in); err != nil {
 		return err
 	}
 	for _, name := range in.otherAOFParts() {
@@ -92,23 +93,48 @@ func (i *File) checkFirstRecord(ctx context.Context, in *input) error {
 }
 
 // beginOrResume opens the targets. A target that isn't in the middle of importing the same files starts over.
-func (i *File) beginOrResume(ctx context.Context, mark string) error {
+func (i *File) beginOrResume(ctx context.Context, in *input) error {
 	i.Routes.assignConfigDigests(i.Skip) // The position counts only commands that are not skipped, so it depends on Skip.
+	hasIndexes := sync.OnceValue(func() bool { return i.mayHaveIndexes(ctx, in) })
 	for _, t := range i.Routes.Targets {
-		mark := mark + " " + t.share + " indexes" // The positions of earlier releases don't count search indexes.
+		mark := in.mark + " " + t.share
 		if err := t.Open(ctx); err != nil {
 			return err
 		}
 		if t.modules { // The position counts only the values that are sent.
 			mark += " modules"
 		}
-		if !slices.ContainsFunc(t.ResumePoints(), func(has string) bool { return has != mark }) {
+		isAt := func(mark string) bool { return slices.Equal(slices.Compact(t.ResumePoints()), []string{mark}) }
+		if !isAt(mark) || hasIndexes() { // The position of an earlier release doesn't count search indexes.
+			mark += " indexes"
+		}
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if isAt(mark) {
 			i.Log.Info("the import goes on where it was", "file", i.Path)
 		} else if err := t.Begin(ctx, Hold, mark); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// mayHaveIndexes returns false if it has read all records, and none is about a search index.
+func (i *File) mayHaveIndexes(ctx context.Context, in *input) bool {
+	log, err := in.recordReader(i.ValueMax)
+	if err != nil {
+		return true
+	}
+	defer func() { _ = log.Close() }()
+	for err == nil && ctx.Err() == nil {
+		var rec rdb.Record
+		rec, err = log.Next()
+		if err == nil && (rec.HasIndexes() || rec.Kind == rdb.Aux && string(rec.Name) == rdb.AuxIndex || rec.Kind == rdb.Command && isSearchCommand(nameOf(rec.Args))) {
+			return true
+		}
+	}
+	return !errors.Is(err, io.EOF)
 }
 
 // load gives all records to the targets.

@@ -12,12 +12,11 @@ import (
 )
 
 // Search indexes are imported as the commands that define them, and before the keys, so that they are complete when the import
-// ends. The node decides what it can have. An index that it refuses is counted as left out, and doesn't stop the import, because
-// no data is lost with it.
+// ends. An index that the node refuses is counted as left out, and doesn't stop the import, because no data is lost with it.
 
 // importModuleIndexes imports RediSearch's record in an RDB file.
 func (f *follower) importModuleIndexes(ctx context.Context, rec *rdb.Record) error {
-	if f.atollIndexes { // The record repeats them for Redis.
+	if f.atollIndexes { // Atoll's own AUX fields had the same definitions.
 		return nil
 	}
 	indexes, err := exchange.DecodeModule(rec.Module.Version(), rec.Value)
@@ -42,35 +41,41 @@ func (f *follower) importIndex(ctx context.Context, x *exchange.Index) error {
 		return nil
 	}
 	t := f.Routes.Targets[to.Target]
-	losses, isNew := f.clusterIndexes.add(x)
+	losses, isNew := lossesOf(x), true
+	if shared := f.clusterIndexes; shared != nil {
+		shared.mu.Lock()
+		defer shared.mu.Unlock()
+		losses, isNew = shared.seen.add(x)
+	}
 	for _, kind := range losses {
 		t.ReportSkipped(kind, x.Name)
 	}
-	switch {
-	case x.Err != nil, !isNew && len(x.Aliases) == 0:
+	if x.Err != nil || !isNew && len(x.Aliases) == 0 {
 		return nil
+	}
+	commands := createCommands(to.DB, x)
+	switch {
 	case !isNew:
-		return t.Apply(ctx, false, aliasCommands(to.DB, x.Name, x.Aliases)...)
+		commands = aliasCommands(to.DB, x.Name, x.Aliases)
 	case x.DB != 0 && to.DB != 0 && !t.sharded(): // An index gets into another database only by SWAPDB.
 		swap := []Command{newCommand(0, "SWAPDB", "0", strconv.Itoa(to.DB))}
-		return t.Apply(ctx, false, slices.Concat(swap, createCommands(0, x), swap)...)
+		commands = slices.Concat(swap, createCommands(0, x), swap)
 	}
-	return t.Apply(ctx, false, createCommands(to.DB, x)...)
+	if err := t.Apply(ctx, false, commands...); err != nil || f.clusterIndexes == nil {
+		return err
+	}
+	return t.Flush(ctx)
 }
 
-// sharedIndexes holds the indexes in the snapshots of a cluster's primaries. It is nil for other sources.
+// sharedIndexes holds the indexes in the snapshots of a cluster's primaries.
 type sharedIndexes struct {
-	mu   sync.Mutex
+	mu   sync.Mutex // Held until the node has created a new index, so that another primary's aliases and changes find it.
 	seen Indexes
 }
 
-func (s *sharedIndexes) add(x *exchange.Index) (losses []string, isNew bool) {
-	if s == nil {
-		return lossesOf(x), true
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.seen.add(x)
+// isSearchCommand reports whether an upper-case name is one of RediSearch's commands, other than those for suggestions, which are keys.
+func isSearchCommand(name string) bool {
+	return strings.HasPrefix(strings.TrimPrefix(name, "_"), "FT.") && !strings.Contains(name, ".SUG")
 }
 
 // queueSearchCommand queues the commands that have the effect of one that RediSearch has replicated. Most of those are internal
@@ -112,7 +117,7 @@ func (f *follower) reportPhonetics(words [][]byte) {
 	}
 }
 
-// indexCommands maps the commands that change definitions to what the report says is missing if the node refuses one.
+// indexCommands maps each command that changes a definition to its description in the report.
 var indexCommands = map[string]string{
 	"FT.CREATE": "search index", "FT.ALTER": "new fields of a search index", "FT.DROPINDEX": "removal of a search index",
 	"FT.ALIASUPDATE": "alias of a search index", "FT.ALIASDEL": "removal of a search index's alias",

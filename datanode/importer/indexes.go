@@ -12,8 +12,13 @@ import (
 // Indexes holds the definitions of a source's search indexes. The zero value is empty.
 type Indexes struct{ list []*exchange.Index }
 
-// Len returns the number of indexes, including those that can't be imported.
-func (s *Indexes) Len() int { return len(s.list) }
+// Names returns the names of the indexes, including those that can't be imported.
+func (s *Indexes) Names() (names []string) {
+	for _, x := range s.list {
+		names = append(names, x.Name)
+	}
+	return names
+}
 
 func (s *Indexes) find(name string) *exchange.Index {
 	if i := slices.IndexFunc(s.list, func(x *exchange.Index) bool { return x.Name == name }); i >= 0 {
@@ -75,11 +80,11 @@ func readIndex(ctx context.Context, c *Conn, name string) (*exchange.Index, erro
 	} else if err != nil {
 		return nil, err
 	}
-	// list asks for a part that FT.INFO doesn't show. A server that lacks the command adder can't have that part.
-	list := func(part, lister, adder string) ([]any, error) {
-		reply, err := c.Do(ctx, lister, name)
-		if err = unlessAbsent(ctx, c, err, adder); errors.Is(err, ErrUnknown) {
-			x.Lost = append(x.Lost, fmt.Sprintf("any %s of a search index, since the source lacks or refuses %s", part, lister))
+	// list asks for a part that FT.INFO doesn't show. A server that lacks addCommand can't have that part.
+	list := func(part, listCommand, addCommand string) ([]any, error) {
+		reply, err := c.Do(ctx, listCommand, name)
+		if err = unlessAbsent(ctx, c, err, addCommand); errors.Is(err, ErrUnknown) {
+			x.Lost = append(x.Lost, fmt.Sprintf("any %s of a search index, since the source lacks or refuses %s", part, listCommand))
 			return nil, nil
 		}
 		return listOf(reply), err
@@ -104,7 +109,7 @@ func readIndex(ctx context.Context, c *Conn, name string) (*exchange.Index, erro
 // PrepareIndexes is like SetIndexes, but reports nothing. A source that can't follow the changes of definitions calls it before it
 // copies the keys, so that they are indexed as they arrive, and calls SetIndexes at the end.
 func (t *Target) PrepareIndexes(ctx context.Context, db int, want *Indexes) error {
-	if want.Len() == 0 {
+	if len(want.list) == 0 {
 		return nil
 	}
 	t.preparingIndexes = true

@@ -188,9 +188,28 @@ func TestIndexesOfSeveralPrimaries(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := fmt.Sprint(all.Len(), all.find("same").Aliases, leftOut); got != "2 [both a b] [differs]" {
+	if got := fmt.Sprint(len(all.list), all.find("same").Aliases, leftOut); got != "2 [both a b] [differs]" {
 		t.Errorf("got %s", got)
 	}
+}
+
+// An alias that only the second primary has arrives, even if that primary's copy ends first.
+func TestAliasOfFasterPrimary(t *testing.T) {
+	source, m, ctx := newMove(t, Address{}), newMove(t, Address{}), t.Context()
+	shared, targets := new(sharedIndexes), []*Target{m.node.target("slow"), m.node.target("fast")}
+	for i, change := range []string{"FT.CREATE i SCHEMA t TAG", "FT.ALIASADD a i"} {
+		source.ask(change)
+		indexes, _ := indexesAt(t, source.dial())
+		f := follower{Live: &Live{Routes: Routes{Targets: targets[i : i+1]}, clusterIndexes: shared}}
+		defer targets[i].Close()
+		if err := cmp.Or(targets[i].Open(ctx), targets[i].Begin(ctx, Among, "start"), f.importIndex(ctx, indexes.find("i"))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := cmp.Or(targets[1].End(ctx), targets[0].End(ctx)); err != nil {
+		t.Fatal(err)
+	}
+	m.hasIndexes("i 1 [a]")
 }
 
 func TestSetIndexes(t *testing.T) {

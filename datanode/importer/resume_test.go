@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"cmp"
 	"os"
 	"path/filepath"
 	"testing"
@@ -52,5 +53,29 @@ func TestFileWithOtherSkip(t *testing.T) {
 	}
 	if got := m.ask("GET n"); got != "$1\r\n1\r\n" {
 		t.Errorf("n is %q", got)
+	}
+}
+
+// The position of a release without search is valid unless the file has indexes, which that release counted differently.
+func TestResumeFileOfReleaseWithoutSearch(t *testing.T) {
+	for first, resumes := range map[string]bool{"SET a 1": true, "FT.SYNUPDATE i group word": false} {
+		path := filepath.Join(t.TempDir(), "appendonly.aof")
+		if err := os.WriteFile(path, []byte(logOf(first, "INCR n")), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		m, ctx := newMove(t, Address{}), t.Context()
+		l := m.live()
+		f, target := &File{Path: path, Routes: l.Routes, ValueMax: l.ValueMax, Log: l.Log}, l.Routes.Targets[0]
+		in, err := f.openInput(ctx)
+		if err != nil {
+			t.Fatal(err)
+		}
+		in.close()
+		f.Routes.assignConfigDigests(f.Skip)
+		err = cmp.Or(target.Open(ctx), target.Begin(ctx, Hold, in.mark+" "+target.share+" modules"),
+			target.Apply(ctx, false, newCommand(0, "SET", "earlier", "1")), target.Flush(ctx), f.Run(ctx))
+		if kept, n := m.ask("EXISTS earlier") == ":1\r\n", m.ask("GET n"); err != nil || kept != resumes || n != "$1\r\n1\r\n" {
+			t.Errorf("%s: the import ends with %v, has resumed: %v, and n is %q", first, err, kept, n)
+		}
 	}
 }

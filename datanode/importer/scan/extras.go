@@ -102,6 +102,7 @@ func (e Extras) Notes() []Left { return slices.Concat(e.notes, e.indexNotes) }
 func (e Extras) Indexes() *importer.Indexes { return &e.indexes }
 
 // LoadInto loads the function libraries and search indexes into a target, and adds to its report what can't be imported unchanged.
+// It drops the target's other indexes.
 func (e Extras) LoadInto(ctx context.Context, t *importer.Target) error {
 	if err := e.loadIndexes(ctx, t, 0); err != nil {
 		return err

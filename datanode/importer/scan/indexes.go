@@ -21,10 +21,16 @@ func (s *Source) finishIndexes(ctx context.Context, e Extras) error {
 		return err
 	}
 	i, db, err := s.Route(0)
-	if err != nil || i < 0 {
+	if err != nil {
 		return err
 	}
-	return e.loadIndexes(ctx, s.Targets[i], db)
+	if i >= 0 {
+		return e.loadIndexes(ctx, s.Targets[i], db)
+	}
+	for _, name := range e.indexes.Names() {
+		s.Targets[0].ReportUnselected("search index in database 0", name)
+	}
+	return nil
 }
 
 // reportSwappedIndexes reports the indexes that SWAPDB has moved out of database 0, which only happens in Atoll.

@@ -40,3 +40,16 @@ func TestIndexIsLeftOutOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestIndexOfUnselectedDatabase(t *testing.T) {
+	from := newRestorer(t)
+	from.expect([][2]string{{"FT.CREATE i SCHEMA t TAG", "+OK"}})
+	s, _ := finishing(t, func(context.Context) (*importer.Conn, error) {
+		return importertest.Dial(t, from.b, commandtest.AWriteSecret, func([]string) bool { return false })
+	})
+	s.Route = func(db int) (int, int, error) { return min(db-1, 0), 0, nil }
+	err := s.Run(t.Context())
+	if got := fmt.Sprint(importer.ReportOf(s.Targets)); err != nil || got != "[{2 search index in database 0 1 [i]}]" {
+		t.Errorf("the import ends with %v, and the report is %s", err, got)
+	}
+}

@@ -223,7 +223,7 @@ func (k *kvrocksRun) shouldImportDefault(ctx context.Context, m *migration) (boo
 	if some, err := k.source.HasKeys(ctx, m.from); some || err != nil {
 		return some, err
 	}
-	if extras, err := k.source.ReadExtras(ctx, m.from); err != nil || extras.Indexes().Len() > 0 {
+	if extras, err := k.source.ReadExtras(ctx, m.from); err != nil || len(extras.Indexes().Names()) > 0 {
 		return err == nil, err
 	}
 	if m.inspectTarget(ctx) == nil {

@@ -1,6 +1,6 @@
-// Package exchange converts index definitions to and from the forms in which they travel between servers: RediSearch's record
-// in an RDB file, Atoll's own AUX field there, and the replies to FT.INFO. An index's content never travels, because every server
-// builds it from the keys.
+// Package exchange converts index definitions to and from the formats of imports and exports: RediSearch's record in an RDB file,
+// Atoll's own AUX field there, and the replies to FT.INFO. An index's content is never transferred, because every server builds it
+// from the keys.
 package exchange
 
 import (
@@ -13,12 +13,12 @@ import (
 
 var errMalformed = errors.New("the definition is malformed")
 
-// Index is the definition of an index, with what else an import must know about it.
+// Index is the definition of an index, with its database and aliases, and the parts that can't be imported.
 type Index struct {
 	*schema.Index
 	DB      int
 	Aliases []string
-	Err     error    // Why Atoll can't have the index. If it is set, only the name and the database are valid.
+	Err     error    // Why the index can't be imported. If it is set, only the name and the database are valid.
 	Lost    []string // The parts of the index that Atoll doesn't have, such as LostSynonyms.
 }
 
@@ -28,14 +28,14 @@ const (
 	LostPhonetics = "phonetic matching of a search index"
 )
 
-// fail records the first reason why Atoll can't have the index.
+// fail records the first reason why the index can't be imported.
 func (x *Index) fail(err error) {
 	if x.Err == nil {
 		x.Err = err
 	}
 }
 
-// validate replaces the definition with what FT.CREATE makes of args, or sets Err.
+// validate replaces the definition by parsing args as the arguments of FT.CREATE, or sets Err.
 func (x *Index) validate(args []string) {
 	words := make([][]byte, len(args))
 	for i, arg := range args {
