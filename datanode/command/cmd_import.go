@@ -164,9 +164,6 @@ func importBegin(c *Ctx) {
 		if n := c.NS.Counters().Keys; n > 0 && !replace && !old.Held {
 			c.Out.Error(fmt.Sprintf("BUSYKEY the namespace has %d keys, nothing was written: use REPLACE to delete them before the import", n))
 			return
-		} else if c.NS.HasIndexes() && !replace && !old.Held {
-			c.Out.Error("BUSYKEY the namespace has search indexes, nothing was written: use REPLACE to delete them before the import")
-			return
 		}
 		if !replace && !old.Held && c.NS.HasIndexes() {
 			c.Out.Error("BUSYKEY the namespace has search indexes, nothing was written: use REPLACE to delete them before the import")
