@@ -1,12 +1,10 @@
 package searchcmd
 
 import (
-	"cmp"
 	"math"
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/internal/search/aggregate"
-	"github.com/atolldb/atoll/datanode/internal/search/index"
 	"github.com/atolldb/atoll/datanode/internal/search/match"
 	"github.com/atolldb/atoll/datanode/internal/search/query"
 )
@@ -31,10 +29,18 @@ func aggregateCommand(c *call) error {
 	if request.Scores {
 		input.Numbers = append(input.Numbers, "__score")
 	}
+	if q.Root.Kind == query.Nearest {
+		input.SortBy = q.Root.Vector.Yield
+	}
 	plan := request.Plan(input)
 
 	source := newRowSource(c.db.Read(ix), plan, dialect)
-	result, start := plan.Run(c.meter, source, findMatches(source.reader, q, options.match))
+	found := match.Run(source.reader, q, options.match)
+	matches := aggregate.Matches{Docs: found.Docs, Numbers: found.Distances}
+	if request.Scores {
+		matches.Numbers = append(matches.Numbers, found.Scores)
+	}
+	result, start := plan.Run(c.meter, source, matches)
 
 	if cur == nil {
 		source.writePage(c.Out, result, start, math.MaxInt)
@@ -43,35 +49,4 @@ func aggregateCommand(c *call) error {
 	cur.indexID, cur.def.Name, cur.def.Prefixes = ix.ID, ix.Def.Name, ix.Def.Prefixes
 	cur.result, cur.pending.Position, cur.dialect, cur.timeout = result, start, dialect, options.timeout
 	return c.replyFirstPage(cur, source)
-}
-
-// findMatches runs a query. The matches of a KNN query are ordered by their distance, and others by their number.
-func findMatches(r *index.Reader, q *query.Query, o match.Options) aggregate.Matches {
-	found := match.Run(r, q, o)
-	m := aggregate.Matches{Docs: found.Docs, Numbers: found.Distances, Ascending: q.Root.Kind != query.Nearest}
-	if o.Scores {
-		m.Numbers = append(m.Numbers, found.Scores)
-	}
-	if m.Ascending {
-		return m
-	}
-	r.Meter.ChargeWorking(8 * len(m.Docs) * (2 + len(m.Numbers)))
-	order, distances := make([]int, len(m.Docs)), found.Distances[len(q.Distances)-1]
-	for i := range order {
-		order[i] = i
-	}
-	slices.SortFunc(order, func(a, b int) int { r.Meter.Spend(1); return cmp.Or(cmp.Compare(distances[a], distances[b]), a-b) })
-	m.Docs = permuted(m.Docs, order)
-	for i, numbers := range m.Numbers {
-		m.Numbers[i] = permuted(numbers, order)
-	}
-	return m
-}
-
-func permuted[T any](list []T, order []int) []T {
-	result := make([]T, len(order))
-	for to, from := range order {
-		result[to] = list[from]
-	}
-	return result
 }

@@ -35,12 +35,12 @@ func newRowSource(r *index.Reader, plan *aggregate.Plan, dialect int) *rowSource
 	s := &rowSource{reader: r, root: newLoader(r.Def, rootPath, dialect)}
 	for _, load := range plan.Loads {
 		r.Meter.Spend(1 + len(r.Def.Fields)/16)
-		l := rowLoad{newLoader(r.Def, load.Path, dialect), load.Form, r.Def.FieldNumber(load.Path), load.Form == aggregate.Sortable}
+		l := rowLoad{loader: newLoader(r.Def, load.Path, dialect), form: load.Form, field: r.Def.FieldNumber(load.Path)}
 		if l.form == aggregate.Printed {
 			l.numeric = false
-		} else if l.field >= 0 && !r.Def.JSON {
+		} else if l.field >= 0 { // Even a Sortable field may be gone, if a restore has undone FT.ALTER since the cursor was opened.
 			f := &r.Def.Fields[l.field]
-			l.inRecord = l.inRecord || l.numeric || f.Unnormalized || f.Type == schema.Tag && !f.Sortable
+			l.inRecord = l.form == aggregate.Sortable || !r.Def.JSON && (l.numeric || f.Unnormalized || f.Type == schema.Tag && !f.Sortable)
 		}
 		s.loads = append(s.loads, l)
 	}

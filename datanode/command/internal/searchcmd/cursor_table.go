@@ -29,7 +29,7 @@ const (
 
 // Namespace is the state that the search commands of one namespace share on a node. Only Memory has to be set.
 type Namespace struct {
-	Memory *budget.Account // Pays for what outlasts a command.
+	Memory *budget.Account // Is charged for the memory of open cursors.
 
 	mu      sync.Mutex
 	cursors map[int64]*cursor
@@ -106,7 +106,7 @@ func (j *Journal) open(n *Namespace, cur *cursor) error {
 	return nil
 }
 
-// claim makes j the owner of the cursor, and reports whether that still exists. It aborts if another batch owns the cursor.
+// claim makes j the owner of the cursor, and reports whether the cursor still exists. It aborts if another batch owns the cursor.
 func (j *Journal) claim(cur *cursor) bool {
 	cur.namespace.mu.Lock()
 	defer cur.namespace.mu.Unlock()

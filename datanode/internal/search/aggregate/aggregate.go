@@ -30,7 +30,7 @@ const (
 type Source interface {
 	// Open makes doc the current document, and reports whether it still exists. It is often called again for the same document.
 	Open(doc uint64) bool
-	// Scan opens each of the ascending documents that still exists, and yields its index. That is faster than to Open them.
+	// Scan opens each of the ascending documents that still exists, and yields its index. That is faster than calling Open for each.
 	Scan(docs []uint64) iter.Seq[int]
 	// Value returns the value of the current document that Plan.Loads[load] describes.
 	Value(load int) expr.Value
@@ -38,8 +38,7 @@ type Source interface {
 
 // Matches are the documents that a query has found.
 type Matches struct {
-	Docs      []uint64
-	Ascending bool // Docs is in ascending order.
+	Docs []uint64 // In ascending order.
 	// Numbers has the distances and scores. Each list is parallel to Docs, and has NaN for a missing value.
 	Numbers [][]float64
 }
@@ -54,8 +53,9 @@ type Row struct {
 type step func(*run, Row) bool
 
 type stage struct {
-	steps        []step
-	newCollector func(*run) collector
+	steps          []step
+	readsDocuments bool
+	newCollector   func(*run) collector
 }
 
 // process reports whether the row has passed all steps.
@@ -126,9 +126,9 @@ func (x *Result) Size() int {
 func (x *Result) length() int { return len(x.matches.Docs) + len(x.rows) }
 
 // remaining yields the indexes of the input rows, beginning with first.
-func (x *Result) remaining(source Source, first int) iter.Seq[int] {
+func (x *Result) remaining(s *stage, source Source, first int) iter.Seq[int] {
 	return func(yield func(int) bool) {
-		if x.matches.Ascending && (x.LoadAll || len(x.Loads) > 0) {
+		if s.readsDocuments && x.matches.Docs != nil {
 			source.Scan(x.matches.Docs[first:])(func(i int) bool { return yield(first + i) })
 			return
 		}
@@ -175,7 +175,7 @@ func newRun(m *search.Meter, source Source, from Position) *run {
 func (r *run) execute(s *stage, input *Result, yield func(Row) bool) {
 	r.hold(input.width * expr.ValueBytes)
 	values := make([]expr.Value, input.width)
-	for i := range input.remaining(r.source, r.next) {
+	for i := range input.remaining(s, r.source, r.next) {
 		r.meter.Spend(1 + len(values))
 		row := input.fill(values, i)
 		more := !s.process(r, row) || yield(row)

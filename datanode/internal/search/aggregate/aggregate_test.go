@@ -65,7 +65,7 @@ func (t *table) run(m *search.Meter, steps string, docs int) (*Result, Position)
 		}
 	}
 	t.plan = r.Plan(Input{Index: &schema.Index{Fields: []schema.Field{{Name: "n", Sortable: true}, {Name: "t"}, {Name: "odd"}, {Name: "given"}}}})
-	matches := Matches{Docs: make([]uint64, docs), Ascending: true}
+	matches := Matches{Docs: make([]uint64, docs)}
 	for i := range docs {
 		matches.Docs[i] = uint64(i + 1)
 	}

@@ -17,7 +17,7 @@ const (
 
 // grouping is the plan of a GROUPBY.
 type grouping struct {
-	slots    []int // Those of the keys.
+	slots    []int // The keys' positions in Row.Values.
 	reducers []func() accumulator
 }
 
@@ -28,7 +28,7 @@ type grouper struct {
 	numbers      map[string]int // The index in groups, by the identities of the keys.
 	groups       []Row
 	accumulators []accumulator // One for each reducer of each group.
-	keys         []expr.Value  // Those of the current row.
+	keys         []expr.Value  // The keys of the current row.
 }
 
 func (g grouping) newCollector(r *run) collector {

@@ -1,6 +1,7 @@
 package aggregate
 
 import (
+	"math"
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/internal/search/expr"
@@ -53,6 +54,7 @@ const (
 type Input struct {
 	Index   *schema.Index
 	Numbers []string // The names of Matches.Numbers.
+	SortBy  string   // One of Numbers, by which the rows are sorted before the first step, or empty.
 	Arrays  bool     // The reply shows a JSON path as the array of its values, as in dialect 3.
 }
 
@@ -62,6 +64,9 @@ func (r *Request) Plan(in Input) *Plan {
 	for _, name := range in.Numbers {
 		p.defineOnce(strings.Clone(name)) // The name may be a part of a long query.
 		p.bytes += len(name)
+	}
+	if in.SortBy != "" {
+		p.endStage(sorting{[]sortKey{{slot: p.fields[in.SortBy].slot}}, math.MaxInt, p.slots}.newCollector)
 	}
 	for _, clause := range r.clauses {
 		r.Meter.Spend(FieldsMax)
@@ -86,13 +91,12 @@ type field struct {
 	form   Form // Typed, unless the field was used without a LOAD of its own.
 }
 
-func (p *planner) add(s step) {
-	last := p.stages[len(p.stages)-1]
-	last.steps = append(last.steps, s)
-}
+func (p *planner) lastStage() *stage { return p.stages[len(p.stages)-1] }
+
+func (p *planner) add(s step) { p.lastStage().steps = append(p.lastStage().steps, s) }
 
 func (p *planner) endStage(c func(*run) collector) {
-	p.stages[len(p.stages)-1].newCollector = c
+	p.lastStage().newCollector = c
 	p.stages = append(p.stages, &stage{})
 }
 
@@ -122,9 +126,9 @@ func (p *planner) defineOnce(name string) {
 	p.define(name, p.newSlot(), Typed)
 }
 
-// find returns the slot of a field. A field of the schema needs no LOAD if it is SORTABLE, or if mayLoad is true. The error for
-// any other name has the format unknown.
-func (p *planner) find(name string, mayLoad bool, unknown string) int {
+// find returns the slot of a field. A field of the schema needs no LOAD if it is SORTABLE, or if mayLoad is true. For any other
+// name, find aborts with errorFormat.
+func (p *planner) find(name string, mayLoad bool, errorFormat string) int {
 	if f, ok := p.fields[name]; ok {
 		return f.slot
 	}
@@ -137,7 +141,7 @@ func (p *planner) find(name string, mayLoad bool, unknown string) int {
 	case mayLoad:
 		return p.load(name, name)
 	}
-	abort(unknown, name)
+	abort(errorFormat, name)
 	return 0
 }
 
@@ -145,6 +149,7 @@ func (p *planner) find(name string, mayLoad bool, unknown string) int {
 func (p *planner) read(path string, form Form) (slot int) {
 	slot, load := p.newSlot(), len(p.Loads)
 	p.Loads = append(p.Loads, Load{path, form})
+	p.lastStage().readsDocuments = true
 	p.add(func(r *run, row Row) bool {
 		if !r.source.Open(row.Doc) {
 			return false
@@ -169,7 +174,7 @@ func (p *planner) load(path, name string) (slot int) {
 
 func (p *planner) loadAll() {
 	p.checkDocuments()
-	p.LoadAll = true
+	p.LoadAll, p.lastStage().readsDocuments = true, true
 }
 
 func (p *planner) checkDocuments() {
@@ -224,10 +229,8 @@ func (p *planner) order(o *order) {
 			o.keys[i].slot = p.read(key.name, Typed)
 		}
 	}
-	if width := p.slots; o.keys != nil {
-		p.endStage(func(r *run) collector {
-			return &sorter{run: r, keys: o.keys, rowsMax: o.offset + o.count, width: width}
-		})
+	if o.keys != nil {
+		p.endStage(sorting{o.keys, o.offset + o.count, p.slots}.newCollector)
 	}
 	p.add(func(r *run, _ Row) bool {
 		r.counted++

@@ -23,7 +23,7 @@ type Request struct {
 	Scores bool // ADDSCORES: rows begin with the field __score.
 
 	clauses []func(*planner) // Each adds a step to the plan. They run last, because the query names fields too.
-	order   *order           // That of the clauses since the last GROUPBY, or nil.
+	order   *order           // The SORTBY and LIMIT since the last GROUPBY, or nil.
 	bytes   int
 }
 
@@ -167,7 +167,7 @@ func (r *Request) limit(a *search.Args) {
 	}
 }
 
-// text returns a copy of the next argument, and charges it with what a plan makes of it.
+// text returns a copy of the next argument, and charges the memory that it will take in the plan.
 func (r *Request) text(a *search.Args, option string) string {
 	const planBytes = 256
 	arg := a.Bytes(option)

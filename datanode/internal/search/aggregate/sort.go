@@ -24,14 +24,21 @@ func (k sortKey) compare(m *search.Meter, a, b expr.Value) int {
 	return order
 }
 
+// sorting is the plan of a SORTBY.
+type sorting struct {
+	keys    []sortKey
+	rowsMax int
+	width   int // The number of values that the earlier steps have set.
+}
+
 // sorter is the collector of a SORTBY. It keeps the first rowsMax rows of the order.
 type sorter struct {
 	*run
-	keys    []sortKey
-	rowsMax int
-	width   int   // The number of values that the earlier steps have set.
-	rows    []Row // Once it is full, a heap with the last row of the order at its root.
+	sorting
+	rows []Row // Once it is full, a heap with the last row of the order at its root.
 }
+
+func (s sorting) newCollector(r *run) collector { return &sorter{run: r, sorting: s} }
 
 func (s *sorter) add(row Row) {
 	row.Values = row.Values[:s.width]

@@ -99,7 +99,7 @@ func (v Value) Text() string {
 	}
 }
 
-// Size returns the bytes of memory that the values keep alive. What they share is counted each time.
+// Size returns the bytes of memory that the values keep alive. A shared string or list is counted each time.
 func Size(values ...Value) int {
 	n := len(values) * ValueBytes
 	for _, v := range values {
