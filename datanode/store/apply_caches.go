@@ -76,12 +76,12 @@ func (s *Store) observeBatchRows(payload []byte, index uint64) error {
 			if k.kind == kindKey && k.ks == functionsDB {
 				ns.derived.Store(nil)
 			}
-		case k.kind == kindSchema || k.kind == kindIndex:
+		case isIndexKind(k.kind):
 			if indexed == nil || !bytes.Equal(indexed.prefix, k.prefix) {
 				indexed = s.Namespace(k.ns).keyspace(k.ks)
 			}
 			if k.kind == kindSchema && !set {
-				indexed.droppedIndexes.Add(1)
+				indexed.indexes.dropped.Add(1)
 			}
 			s.indexing.observeRow(indexed, k.kind, key, index)
 		default:

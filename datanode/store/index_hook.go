@@ -2,7 +2,9 @@ package store
 
 import (
 	"context"
+	"errors"
 	"iter"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -45,6 +47,7 @@ type Catalog interface {
 type keyspaceIndexes struct {
 	catalog   atomic.Pointer[Catalog] // Nil until it is loaded, and indexing.none if there is no index.
 	lastWrite atomic.Uint64           // The last log entry that has changed the keyspace's counters or an indexed key.
+	dropped   atomic.Int64            // Above 0 if rows of a dropped index may still count (deleteDroppedIndexRows).
 	expiry    expiryFloor
 
 	job     sync.Mutex  // Held during Indexer.Maintain.
@@ -74,8 +77,10 @@ type txIndexes struct {
 	snapshot  *indexSnapshot // Opened by the first query.
 	dependsOn uint64         // The last write that a query may have seen.
 	parent    *Tx            // Set in the transaction of an indexSnapshot. It is charged for the memory.
-
 }
+
+// inUse reports whether the transaction is updating or reading an index.
+func (x *txIndexes) inUse() bool { return len(x.changed) > 0 || x.snapshot != nil }
 
 type changedKey struct {
 	db  DB
@@ -188,6 +193,9 @@ func UpdateIndexes(tx *Tx) {
 }
 
 func (x *txIndexes) update(tx *Tx) {
+	if tx.opts.Admission == nil { // The executor handles the panics of clients' transactions.
+		defer refuseOnPanic(tx.ns)
+	}
 	listener, working := tx.changes.listener, tx.mem.working
 	tx.changes.listener = nil // Reading a document would report its expired fields again.
 	defer func() { tx.changes.listener = listener }()
@@ -200,6 +208,19 @@ func (x *txIndexes) update(tx *Tx) {
 		tx.mem.working = working
 	}
 	x.changed = x.changed[:0]
+}
+
+// refuseOnPanic is deferred, and turns a bug in the Indexer into a Refusal. Background work would meet the same document again
+// after a restart or a failover, so one tenant's data could otherwise stop all nodes of its group.
+func refuseOnPanic(n *Namespace) {
+	switch r := recover(); r.(type) {
+	case nil:
+	case Refusal, Damage:
+		panic(r)
+	default:
+		n.store.opts.Logger.Error("panic while updating a search index", "namespace_id", n.id, "panic", r, "stack", string(debug.Stack()))
+		panic(Refusal{errors.New("internal error while updating a search index")})
+	}
 }
 
 func updateIndexesBeforeCommit(tx *Tx) (err error) {

@@ -115,7 +115,10 @@ func (x *indexing) round(ctx context.Context, tx *Tx) (largest Backlog) {
 			if in == nil {
 				return Idle
 			}
-			backlog = x.step(tx, ks)
+			if ks.indexes.job.TryLock() { // Waiting for this namespace's writers would delay the work of all others.
+				backlog = x.step(tx, ks)
+				ks.indexes.job.Unlock()
+			}
 			in.Leave()
 			x.store.opts.Yield()
 		}
@@ -126,14 +129,8 @@ func (x *indexing) round(ctx context.Context, tx *Tx) (largest Backlog) {
 	return largest
 }
 
-// step calls Indexer.Maintain. The caller must have called Store.Enter, and must hold no locks.
+// step calls Indexer.Maintain. The caller must have called Store.Enter, and must hold ks.indexes.job and no other lock.
 func (x *indexing) step(tx *Tx, ks *keyspace) Backlog {
-	ks.indexes.job.Lock()
-	defer ks.indexes.job.Unlock()
-	return x.stepLocked(tx, ks)
-}
-
-func (x *indexing) stepLocked(tx *Tx, ks *keyspace) Backlog {
 	s, state := x.store, &ks.indexes
 	db := ks.ns.databaseOf(ks.number)
 	if db < 0 {
@@ -173,7 +170,7 @@ func (n *Namespace) catchUpIndexes() {
 	ks.indexes.job.Lock()
 	defer ks.indexes.job.Unlock()
 	for n.indexesBehind.Load() == ks && time.Now().Before(deadline) && !n.store.RoleChangeOrClosePending() {
-		if n.store.indexing.stepLocked(new(Tx), ks) != Behind {
+		if n.store.indexing.step(new(Tx), ks) != Behind {
 			return
 		}
 	}
@@ -192,7 +189,7 @@ func (j *IndexJob) Namespace() *Namespace { return j.db.ks.ns }
 // Run calls f in a transaction that has locked the keys, and commits it.
 func (j *IndexJob) Run(keys [][]byte, f func(IndexRows)) (err error) {
 	tx, ns := j.tx, j.db.ks.ns
-	o := TxOptions{Write: true}
+	o := TxOptions{Write: true, background: true}
 	for _, key := range keys {
 		o.Hashes = append(o.Hashes, HashKey(j.db.i, key))
 	}
@@ -208,7 +205,10 @@ func (j *IndexJob) Run(keys [][]byte, f func(IndexRows)) (err error) {
 		return err
 	}
 	tx.isImport = true // An import forbids changes to keys, but its indexes must be built.
-	f(Indexes(tx, j.db))
+	func() {
+		defer refuseOnPanic(ns)
+		f(Indexes(tx, j.db))
+	}()
 	tx.opts.Frees = tx.indexes.bytes <= 0
 	return tx.Commit(Later)
 }

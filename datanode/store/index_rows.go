@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"iter"
 	"slices"
+	"time"
 )
 
 // NoRow is the old size of an index row that doesn't exist yet.
@@ -30,6 +31,11 @@ func (r IndexRows) Stripe(key []byte) uint64 { return HashKey(r.db.i, key) % man
 func (r IndexRows) Yield() {
 	r.tx.opts.beforeWait()
 	r.tx.store.opts.Yield()
+}
+
+// Elapsed returns the time since the transaction began.
+func (r IndexRows) Elapsed() time.Duration {
+	return r.tx.store.opts.Now().Sub(time.UnixMilli(r.tx.clock))
 }
 
 // rowKey returns the key of a row. It is valid until the next call.

@@ -38,6 +38,9 @@ func (r IndexRows) Snapshot() IndexRows {
 // openSnapshot reports whether the caller must call raiseExpiryFloor.
 func (x *txIndexes) openSnapshot(parent *Tx, ks *keyspace) (raise bool) {
 	s, settled := parent.store, uint64(0)
+	if !parent.opts.background {
+		parent.ns.searched.Store(true)
+	}
 	if parent.opts.Write {
 		settled = parent.ns.numbers.lowest(s)
 	}

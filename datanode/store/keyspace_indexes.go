@@ -51,7 +51,7 @@ func (x *txIndexes) fillsBatch(tx *Tx) bool { return x.wrote && tx.SizeExceeds(i
 // keyspaceWithDroppedIndex returns a database's keyspace that may still have rows of a dropped index, or nil.
 func (n *Namespace) keyspaceWithDroppedIndex() *keyspace {
 	for i := range n.dbs {
-		if ks := n.dbs[i].Load(); ks != nil && ks.droppedIndexes.Load() > 0 {
+		if ks := n.dbs[i].Load(); ks != nil && ks.indexes.dropped.Load() > 0 {
 			return ks
 		}
 	}
@@ -61,12 +61,14 @@ func (n *Namespace) keyspaceWithDroppedIndex() *keyspace {
 // deleteDroppedIndexRows does one step of the indexes' background work for a writer that needs room, and returns the bytes that
 // were freed meanwhile. Like expired keys, the rows of a dropped index must not cause a refusal or an eviction.
 func (ks *keyspace) deleteDroppedIndexRows() int64 {
-	dropped, before := ks.droppedIndexes.Load(), ks.bytes.Load()
+	dropped, before := ks.indexes.dropped.Load(), ks.bytes.Load()
+	ks.indexes.job.Lock()
+	defer ks.indexes.job.Unlock()
 	ks.ns.store.indexing.step(new(Tx), ks)
 	ks.ns.expiry.batches.Add(1) // For CountersMayIncludeExpired.
 	freed := max(before-ks.bytes.Load(), 0)
 	if freed == 0 {
-		ks.droppedIndexes.CompareAndSwap(dropped, 0)
+		ks.indexes.dropped.CompareAndSwap(dropped, 0)
 	}
 	return freed
 }

@@ -48,6 +48,7 @@ type Namespace struct {
 	preloadWaste        preloadWaste
 	expiry              expiryCounts
 	indexesBehind       atomic.Pointer[keyspace] // A keyspace whose search indexes are Behind, or nil.
+	searched            atomic.Bool              // A client has run a search query, so locks may be held for long.
 	numbers             openNumbers
 	watches             watches
 	tracker             atomic.Pointer[evict.Tracker] // Nil unless the namespace has an eviction policy.
@@ -96,7 +97,6 @@ type keyspace struct {
 	expiryScan      sync.Mutex  // Held from taking expiryCursor until it is put back. Writers and eviction use it too.
 	garbageCursor   sweepCursor // Where the background deletion resumes in the list of deleted values.
 	indexes         keyspaceIndexes
-	droppedIndexes  atomic.Int64 // Above 0 if rows of a dropped search index may still count (deleteDroppedIndexRows).
 	dropped         atomic.Bool
 	detached        atomic.Pointer[detachment] // Set while no database maps to the keyspace but its rows are retained.
 	detachedUntilMS atomic.Int64               // When that retention ends, in Unix milliseconds.

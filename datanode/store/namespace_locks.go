@@ -10,6 +10,10 @@ import (
 // time, and the command executor retries its commands later.
 const scriptLockTimeout = 5 * time.Millisecond
 
+// queryLockTimeout is how long background work waits for a lock in a namespace that uses search. A query may run as long as a
+// script, while its batch holds the locks of other commands.
+const queryLockTimeout = 100 * time.Millisecond
+
 // lock takes a transaction's locks: the namespace-wide lock, and the key locks (stripes) that r.Hashes selects. It
 // replaces r.Hashes with the sorted stripe numbers, and locks the stripes in that order to avoid deadlocks. While a
 // script is running, lock gives up after scriptLockTimeout unless r.Patient is set. It then returns false and holds no
@@ -77,7 +81,13 @@ func (n *Namespace) waitForLock(r *TxOptions, lock, unlock func()) bool {
 		return false
 	}
 	r.beforeWait()
-	if r.Patient || n.scripts.Load() == 0 {
+	var timeout time.Duration
+	switch {
+	case !r.Patient && n.scripts.Load() > 0:
+		timeout = scriptLockTimeout
+	case r.background && n.searched.Load():
+		timeout = queryLockTimeout
+	default:
 		lock()
 		return true
 	}
@@ -91,7 +101,7 @@ func (n *Namespace) waitForLock(r *TxOptions, lock, unlock func()) bool {
 			close(freed)
 		}
 	}()
-	t := time.NewTimer(scriptLockTimeout)
+	t := time.NewTimer(timeout)
 	defer t.Stop()
 	select {
 	case <-locked:

@@ -159,7 +159,7 @@ func (s *Store) sweepExpired(tx *Tx, ks *keyspace, now int64) (done int, next in
 		return 0, now + 1, nil
 	}
 	defer ks.expiryScan.Unlock()
-	b := expiryBatch{ks: ks}
+	b := expiryBatch{ks: ks, opts: TxOptions{background: true}}
 	if err = b.run(tx, now); errors.Is(err, ErrLocked) {
 		return 0, now + 1, nil
 	}

@@ -67,9 +67,10 @@ type TxOptions struct {
 	// Flush, if not nil, makes the transaction's FlushDB, FlushAll or AttachKeyspaces part of a flush of several shards.
 	Flush *SharedFlush
 
-	anyCopy bool          // The transaction belongs to a move or a purge, and may write whatever the state of the copy.
-	refused error         // Set if Begin fails because of Admission.
-	freed   chan struct{} // Set if Begin gives up on a lock. It is closed once that lock is free.
+	background bool          // The transaction runs on a goroutine that does the background work of all namespaces.
+	anyCopy    bool          // The transaction belongs to a move or a purge, and may write whatever the state of the copy.
+	refused    error         // Set if Begin fails because of Admission.
+	freed      chan struct{} // Set if Begin gives up on a lock. It is closed once that lock is free.
 }
 
 func (r *TxOptions) beforeWait() {

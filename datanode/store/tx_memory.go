@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"fmt"
 	"runtime"
 	"unsafe"
@@ -90,6 +91,10 @@ func (tx *Tx) chargeMemory(n int) {
 		writeindex.RowBytes*(tx.keys.order.index.Len()+tx.others.order.index.Len())
 	if all < arena.LargeBytes {
 		return
+	}
+	// Background work has no memory account, and only this limits the rows of a key that is in many search indexes.
+	if most := cmp.Or(tx.store.opts.RunsBytes, MaxTxBytes); all > most && tx.opts.Memory == nil && tx.indexes.inUse() && tx.mem.mayAbort() {
+		panic(Refusal{errTxMemory(most)})
 	}
 	huge := all >= tx.store.opts.hugeTxThresholdBytes()
 	if !tx.mem.large && (size >= arena.LargeBytes || huge) {

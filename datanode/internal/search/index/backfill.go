@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/internal/search/table"
 	"github.com/atolldb/atoll/datanode/store"
@@ -17,12 +18,18 @@ import (
 type batchLimits struct {
 	visits    int // Keys of any type.
 	documents int
-	bytes     int // Of the documents, and likewise of the written rows.
+	bytes     int           // Of the documents, and likewise of the written rows.
+	duration  time.Duration // Paths and filters can make even a small document slow.
 }
 
 // firstBatch is indexed by the command that changes the definition, which locks the whole namespace.
-func firstBatch() batchLimits { return batchLimits{visits: 10_000, documents: 1000, bytes: 1 << 20} }
-func laterBatch() batchLimits { return batchLimits{visits: 2000, documents: 64, bytes: 256 << 10} }
+func firstBatch() batchLimits {
+	return batchLimits{visits: 10_000, documents: 1000, bytes: 1 << 20, duration: 5 * time.Second}
+}
+
+func laterBatch() batchLimits {
+	return batchLimits{visits: 2000, documents: 64, bytes: 256 << 10, duration: 100 * time.Millisecond}
+}
 
 // Progress is the state of a backfill.
 type Progress struct {
@@ -111,7 +118,7 @@ func (b *batch) run(rows store.IndexRows) {
 	tx, _ := rows.Tx()
 	sizeMax := tx.Size() + b.limits.bytes
 	for i, key := range b.keys {
-		if tx.SizeExceeds(sizeMax) {
+		if tx.SizeExceeds(sizeMax) || i > 0 && rows.Elapsed() > b.limits.duration {
 			b.after.Building, b.after.cursor, b.after.visited = true, string(key), b.before.visited+i
 			break
 		}

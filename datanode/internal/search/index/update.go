@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/zeebo/xxh3"
 
@@ -43,8 +44,15 @@ func writeMeter(rows store.IndexRows) *search.Meter {
 	}}
 }
 
+// roleChangeGrace is how long a transaction may go on indexing while a role change or the shutdown waits for it. The work for one
+// document in one index is bounded, but a key may be in a thousand indexes.
+const roleChangeGrace = time.Second
+
 func (ix *Index) update(rows store.IndexRows, key []byte, isNew bool) {
 	tx, _ := rows.Tx()
+	if tx.ShouldEndSoon() && rows.Elapsed() > roleChangeGrace {
+		panic(store.Refusal{Err: store.ErrQuiesced})
+	}
 	doc, working := documents.Get().(*document.Document), tx.WorkingBytes()
 	defer func() {
 		doc.Close()
