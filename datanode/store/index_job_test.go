@@ -48,7 +48,7 @@ func TestWritersWaitForIndexesThatAreBehind(t *testing.T) {
 	<-x.blocked
 
 	begins := func(namespace uint64, o store.TxOptions) (began bool) {
-		o.Admission = new(placement.Admission)
+		o.Admission = &placement.Admission{Group: placement.Owner(nil)}
 		if began = s.Namespace(namespace).Begin(&tx, o); began {
 			tx.End()
 		}
