@@ -113,6 +113,13 @@ func fill(t *testing.T, b *commandtest.Bench, s *command.Session, mark string) {
 	}
 }
 
+// fillWithIndexes is like fill, and adds search indexes. They are named like keys, so that random command lines find them.
+func fillWithIndexes(t *testing.T, b *commandtest.Bench, s *command.Session, mark string) {
+	t.Helper()
+	fill(t, b, s, mark)
+	expect(t, b, s, "FT.CREATE k:hash SCHEMA field TAG", "+OK", "FT.ALIASADD k:list k:hash", "+OK", "FT.CREATE "+mark+" SCHEMA 1 TEXT", "+OK")
+}
+
 // dump returns the whole content of the session's namespace, including expiry times.
 func dump(t *testing.T, b *commandtest.Bench, s *command.Session) string {
 	t.Helper()
@@ -142,6 +149,9 @@ func dump(t *testing.T, b *commandtest.Bench, s *command.Session) string {
 		}
 	}
 	b.Do(t, s, "SELECT", "0")
+	for _, name := range bulks(b.Do(t, s, "FT._LIST")) {
+		out.WriteString(name + b.Do(t, s, "FT.ALIASLIST", name))
+	}
 	return out.String()
 }
 
@@ -210,7 +220,7 @@ func TestP6Isolation(t *testing.T) {
 	setRules(t, b, "-@dangerous ~k:*", wide, commandtest.Token("t-owner", commandtest.AID, "owner-secret", atollpb.Role_ROLE_OWNER))
 	everythingIsSlow(t, b) // so that the slow log has the neighbour's commands
 	neighbour := b.Session(t, commandtest.BWriteSecret)
-	fill(t, b, neighbour, marker)
+	fillWithIndexes(t, b, neighbour, marker)
 	b.Do(t, neighbour, "CLIENT", "SETNAME", marker)
 	listener := b.Session(t, commandtest.BWriteSecret)
 	b.Do(t, listener, "SUBSCRIBE", marker, "k:string", "absent")
@@ -232,7 +242,7 @@ func TestP6Isolation(t *testing.T) {
 		t.Run(role.name+role.variant, func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(6, 6))
 			for _, l := range leaves() {
-				fill(t, b, owner, "asecret")
+				fillWithIndexes(t, b, owner, "asecret")
 				own := dump(t, b, owner)
 				for _, line := range l.lines(t, rng) {
 					s := b.Session(t, role.secret)
@@ -293,7 +303,7 @@ func TestP8AnErrorChangesNothing(t *testing.T) {
 		if l.spec.Flags&family.FlagWrite == 0 {
 			continue
 		}
-		fill(t, b, s, "v")
+		fillWithIndexes(t, b, s, "v")
 		before := dump(t, b, s)
 		for range sizetest.Pick(t, 2, 4) {
 			for _, line := range l.lines(t, rng) {

@@ -71,6 +71,23 @@ var unrepeatable = []string{
 	"client id", "hello", "lastsave", "client pause", "wait", "waitaof", "monitor", "unflush",
 }
 
+// Indexes and documents take their numbers from a counter that namespaces share, so the size of an index must not depend on them.
+func TestIndexSizeDoesntDependOnNeighbours(t *testing.T) {
+	var sizes [2]string
+	for world := range sizes {
+		b := commandtest.NewFrozen(t)
+		s, neighbour := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)
+		for range 50 * world {
+			fillWithIndexes(t, b, neighbour, "busy")
+		}
+		fillWithIndexes(t, b, s, "own")
+		sizes[world] = fmt.Sprint(b.Node.Data.Usage(commandtest.AID).Bytes, b.Do(t, s, "FT.INFO", "k:hash"))
+	}
+	if sizes[0] != sizes[1] {
+		t.Errorf("got %q beside an idle tenant, and %q beside a busy one", sizes[0], sizes[1])
+	}
+}
+
 // A flush's number is its timestamp. A later flush has a higher number, even within the same millisecond.
 func TestFlushNumbers(t *testing.T) {
 	now := time.UnixMilli(1_800_000_000_000)
