@@ -110,6 +110,18 @@ func TestOrder(t *testing.T) {
 	})
 }
 
+// TestOrderOfManyDocuments has enough matches for a sample to narrow them down. The sample misses the first of them.
+func TestOrderOfManyDocuments(t *testing.T) {
+	do := newClient(t)
+	for i := range 2096 {
+		do("HSET", fmt.Sprint("k", i), "n", strconv.Itoa(i%1000))
+	}
+	do.expect(t, [][3]string{
+		{"*", "SORTBY n DESC LIMIT 0 2", "2.1e+03 k1999 k999"},
+		{"-absent", "SORTBY n LIMIT 0 2", "2.1e+03 b k0"},
+	})
+}
+
 func TestScores(t *testing.T) {
 	bm25 := func(docs, frequency, length float64) float64 {
 		return math.Log(1+(4-docs+0.5)/(docs+0.5)) * frequency * 2.2 / (frequency + 1.2*(0.25+0.75*length/3))

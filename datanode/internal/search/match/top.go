@@ -124,6 +124,7 @@ func (e *evaluator) rank(docs []uint64, p Page, n int) []ranked {
 			r.offer(ranked{SortKey: numberKey(distance), doc: docs[i]})
 		}
 	default:
+		docs = e.contenders(docs, p, n)
 		for i, record := range e.Records(docs) {
 			if key := valueKey(e.Value(docs[i], record, field)); !r.excludes(key.Number) {
 				r.offer(ranked{SortKey: key, doc: docs[i]})
@@ -131,6 +132,28 @@ func (e *evaluator) rank(docs []uint64, p Page, n int) []ranked {
 		}
 	}
 	return r.sorted()
+}
+
+// contenders returns a subset of docs that includes the first n in the order of a field. If docs are most of the index, the nth
+// number of a sample bounds a short range that has them all.
+func (e *evaluator) contenders(docs []uint64, p Page, n int) []uint64 {
+	const stride = 64
+	field := e.Def.FieldNumber(p.SortBy)
+	if f := &e.Def.Fields[field]; f.Type != schema.Numeric || f.NoIndex || len(docs)/stride < 16*n || 2*len(docs) < e.Stats().Docs {
+		return docs
+	}
+	sample := allocate[uint64](e.Meter, len(docs)/stride)
+	for i := range sample {
+		sample[i] = docs[i*stride]
+	}
+	switch last := e.rank(sample, p, n)[n-1]; {
+	case !last.Present:
+		return docs
+	case p.Descending:
+		return e.RangeAmong(field, datatype.ScoreRange{Min: last.Number, Max: math.Inf(1)}, docs)
+	default:
+		return e.RangeAmong(field, datatype.ScoreRange{Min: math.Inf(-1), Max: last.Number}, docs)
+	}
 }
 
 func numberKey(x float64) SortKey {
