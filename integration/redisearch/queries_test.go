@@ -57,6 +57,9 @@ func TestSearchAsRediSearch(t *testing.T) {
 		found := 0
 		for range *rediSearchQueries {
 			text, options, _ := strings.Cut(g.expand("<request"+dialect+">", 0), "#")
+			if strings.Contains(text, "- ") && strings.Contains(text, "|") && strings.Contains(options, "FILTER") {
+				options = "" // With a filter, RediSearch 2.6 misses some of the matches that it otherwise finds for (-a b)|c.
+			}
 			args := []string{"FT.SEARCH", "i", text, "NOCONTENT", "LIMIT", "0", "1000", "DIALECT", dialect}
 			if len(compare(append(args, strings.Fields(options)...))) > 1 {
 				found++
@@ -120,7 +123,7 @@ var queryRules = map[string][]string{
 	"request1": {
 		"<query>#<options>", "<query>#<options>", "<query>#<options>", "<query>#<options>", "<query>#<options>", "*#<options>",
 		"<near>#SLOP <digit>", "<near>#INORDER", "(<near>)=>{$slop: <digit>; $inorder: true}", `(<query>) "<near>" <term>`, `"<near>"`,
-		"<term>#INKEYS 3 doc:<digit> doc:1<digit> absent", // With INKEYS, RediSearch 2.6 misses some matches of nested operators.
+		"<term>#INKEYS 3 doc:<digit> doc:1<digit> absent",
 	},
 	"request2": {
 		"<request1>", "<request1>", "<request1>", "<request1>", "<request1>", "<request1>", "w'<wildcard>'", "@color:{w'<wildcard>'}",

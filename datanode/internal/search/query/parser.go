@@ -133,7 +133,7 @@ type place uint8
 
 const (
 	ordinary       place = iota
-	afterCondition       // Plain text takes the alternatives that follow it.
+	afterCondition       // From the third alternative on, plain text takes the alternatives that follow it.
 	afterTwoTexts        // Plain text ends before a field.
 )
 
@@ -147,7 +147,7 @@ func (p *parser) alternative(power int, at place) *Node {
 	for {
 		plain, s := p.conditions == conditions, p.token.symbol
 		if !plain {
-			at, next = ordinary, afterCondition
+			at, next = ordinary, min(next, afterCondition)
 		}
 		if at == afterTwoTexts && s == fieldName || p.tokenPower() <= power && (at != afterCondition || s != '|') {
 			break
