@@ -47,7 +47,7 @@ func (f Field) Maintain(t table.Table) (more, behind bool) {
 	merged := v.rebalance()
 	if !v.needsSurvey() {
 		t.Set(rowName(surveyRow, 0), nil) // The field may have become too small during a survey.
-	} else if !behind {
+	} else if !behind || v.surveyOverdue() {
 		v.advanceSurvey()
 	}
 	t.Set(rowName(stateRow, 0), v.encode())

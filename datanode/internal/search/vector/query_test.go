@@ -173,6 +173,22 @@ func TestBacklog(t *testing.T) {
 	})
 }
 
+func TestSurveyWhileBehind(t *testing.T) {
+	m := newModel(t, schema.HNSW, schema.Float32, 4, schema.L2)
+	m.partitionMax, m.surveyMin = 32, 500
+	m.Write(func(rows table.Table) {
+		for doc := range uint64(3 * backlogMax) {
+			m.set(rows, doc, m.normal(0, 1))
+		}
+	})
+	for behind := true; behind; {
+		_, behind = m.step()
+	}
+	if info := m.info(); info.Probes == info.Partitions {
+		t.Errorf("no survey has finished: %+v", info)
+	}
+}
+
 func TestQueriesAbort(t *testing.T) {
 	m := newModel(t, schema.Flat, schema.Float32, 4, schema.L2)
 	m.fill(500, m.randomBlob)

@@ -40,6 +40,9 @@ func (v *view) probes() int {
 
 func (v *view) needsSurvey() bool { return !v.probesAll() && v.changes > v.vectors/4 }
 
+// surveyOverdue reports whether the survey must go on although writers are waiting. A long load would otherwise prevent it.
+func (v *view) surveyOverdue() bool { return v.changes > v.vectors*2/3 }
+
 // survey measures how many probes a field needs. It takes stored vectors as queries, finds their true neighbors, and looks how far
 // down the order of probes these are. It has three phases of many steps each: it draws samples, scans all partitions once for all
 // samples, and ranks the neighbors.
