@@ -2,6 +2,7 @@ package index
 
 import (
 	"iter"
+	"math"
 
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/internal/search"
@@ -111,8 +112,13 @@ func orderedRange(bounds datatype.ScoreRange) (from, to uint64) {
 
 // Near returns the documents that have a position within a circle.
 func (r *Reader) Near(field int, center datatype.GeoPoint, radiusMeters float64) (docs []uint64) {
+	// Longitude 180 and the highest latitude lie just outside the grid of 52-bit geohashes, so they are no cell's neighbours.
+	outsideGrid := datatype.ScoreRange{Min: 1 << 52, Max: math.Inf(1)}
+	if center.Lon == 180 {
+		center.Lon = -180
+	}
 	area := datatype.GeoArea{Center: center, Radius: radiusMeters, Unit: 1}
-	for _, cells := range area.ScoreRanges() {
+	for _, cells := range append(area.ScoreRanges(), outsideGrid) {
 		for geohash, doc := range r.Numbers(field, cells) {
 			r.Meter.Spend(4)
 			if _, inside := area.DistanceIfInside(datatype.GeoPosition(geohash)); inside {

@@ -149,6 +149,21 @@ func TestScores(t *testing.T) {
 	})
 }
 
+func TestEdgesOfTheGeoGrid(t *testing.T) {
+	do := newClient(t)
+	do("FT.ALTER", "i", "SCHEMA", "ADD", "g", "GEO")
+	for key, position := range map[string]string{"a": "179.99,0", "b": "180,0", "c": "-179.99,0", "d": "0,85.05112878"} {
+		do("HSET", key, "g", position)
+	}
+	do.expect(t, [][3]string{
+		{"@g:[179.99 0 10 km]", "", "3 a b c"},
+		{"@g:[180 0 10 km]", "", "3 a b c"},
+		{"@g:[-180 0 10 km]", "", "3 a b c"},
+		{"@g:[0 85 10 km]", "", "1 d"},
+		{"@g:[0 0 inf km]", "", "4 a b c d"},
+	})
+}
+
 func TestTooManyExpansions(t *testing.T) {
 	var words []byte
 	for i := range match.ExpansionsMax {
