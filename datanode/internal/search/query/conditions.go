@@ -79,7 +79,6 @@ func (p *parser) tag() *Node {
 	}
 	text := []byte(unescape(p.value()))
 	for p.atValue() {
-		p.Meter.Spend(1)
 		text = append(append(text, ' '), unescape(p.value())...)
 	}
 	n := p.node(Term)

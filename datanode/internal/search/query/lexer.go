@@ -4,6 +4,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/internal/search/analysis"
 )
 
@@ -34,6 +35,7 @@ type token struct {
 
 // lexer reads a query's tokens. It is a value, so a copy can look ahead.
 type lexer struct {
+	meter    *search.Meter
 	input    string
 	dialect1 bool
 	position int // Where the current token ends.
@@ -45,6 +47,7 @@ func (l *lexer) next() token {
 	current := l.token
 	l.token.symbol = end
 	for ; l.position < len(l.input); l.position++ {
+		l.meter.Spend(1)
 		if t, size := l.scan(l.input[l.position:], current.symbol); size > 0 {
 			if t.offset = l.position; t.text == "" && t.symbol != quoted {
 				t.text = current.text // A syntax error names the last word.

@@ -15,7 +15,7 @@ func Parse(text string, def *schema.Index, o Options) (q *Query, err error) {
 	if o.Meter == nil {
 		o.Meter = new(search.Meter)
 	}
-	p := parser{Options: o, lexer: lexer{input: text, dialect1: o.Dialect < 2}, def: def, power: &dialect2Powers}
+	p := parser{Options: o, lexer: lexer{meter: o.Meter, input: text, dialect1: o.Dialect < 2}, def: def, power: &dialect2Powers}
 	if p.dialect1 {
 		p.power = &dialect1Powers
 	}
@@ -141,7 +141,6 @@ func (p *parser) alternative(power int, at place) *Node {
 	if p.depth++; p.depth > DepthMax {
 		fail("Query is nested too deeply: the limit is %d levels", DepthMax)
 	}
-	p.Meter.Spend(1)
 	conditions, next := p.conditions, ordinary
 	n := p.operand()
 	for {
@@ -272,7 +271,7 @@ func (p *parser) countBytes(n int) {
 }
 
 func (p *parser) expect(s symbol) token {
-	if p.Meter.Spend(1); p.token.symbol != s {
+	if p.token.symbol != s {
 		p.token.fail(syntaxError)
 	}
 	return p.next()

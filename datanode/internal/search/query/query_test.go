@@ -81,6 +81,19 @@ func TestBounds(t *testing.T) {
 	}
 }
 
+func TestInFieldsCountTowardsTheLength(t *testing.T) {
+	if got := explain("x", "INFIELDS 1 "+strings.Repeat("t", BytesMax)); !strings.Contains(got, "Query is too long") {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestSkippedPunctuationIsMetered(t *testing.T) {
+	m := &search.Meter{Check: func() error { return search.Error("out of time") }}
+	if _, err := Parse(strings.Repeat(",", BytesMax), testIndex, Options{Meter: m}); err == nil {
+		t.Error("the parser never checked its meter")
+	}
+}
+
 func FuzzParse(f *testing.F) {
 	cases, err := os.ReadFile("testdata/parse")
 	if err != nil {

@@ -126,6 +126,7 @@ func (p *parser) defaultScope() []int {
 	}
 	scope := []int{}
 	for _, name := range p.InFields {
+		p.countBytes(len(name))
 		scope = p.addToScope(scope, p.def.FieldNumber(string(name)))
 	}
 	return scope
