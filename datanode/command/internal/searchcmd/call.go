@@ -21,7 +21,7 @@ type call struct {
 	host  Host
 	meter *search.Meter
 	db    *index.Database
-	args  search.Args // Those after the command's name that haven't been read yet.
+	args  search.Args // The arguments that haven't been read yet.
 }
 
 // onIndexes adapts a search command to family.Spec.Run. The command fails by returning an error or by calling search.Abort, even

@@ -91,7 +91,7 @@ func numberOrText(text []byte) loaded {
 	return loaded{isText: true, text: text}
 }
 
-// shown returns the value as a reply has it. It may use *buffer, whose growth it charges to m.
+// shown returns the value in the form that replies use. It may use *buffer, whose growth it charges to m.
 func (l loader) shown(d *document.Document, m *search.Meter, buffer *[]byte) loaded {
 	if !l.allMatches {
 		return l.first(d)

@@ -24,11 +24,7 @@ func (c *call) acceptQueryOption(o *queryOptions) bool {
 	switch a := &c.args; {
 	case o.query.Accept(a):
 	case a.Accept("SCORER"):
-		scorer, err := match.ParseScorer(c.nextName("SCORER"))
-		if err != nil {
-			search.Abort(err)
-		}
-		o.match.Scorer = scorer
+		o.match.Scorer = match.ParseScorer(c.nextName("SCORER"))
 	case a.Accept("TIMEOUT"):
 		o.timeout = new(time.Duration(min(a.Int("TIMEOUT", 0, math.MaxInt), math.MaxInt32)) * time.Millisecond)
 		c.host.SetTimeout(*o.timeout)

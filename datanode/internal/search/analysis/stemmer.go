@@ -27,7 +27,7 @@ import (
 
 const (
 	stemBytesMin = 4   // Redis' default MINSTEMLEN.
-	stemBytesMax = 128 // A longer term is no word, and stemming takes quadratic time.
+	stemBytesMax = 128 // A longer term is not a real word, and stemming takes quadratic time.
 )
 
 var algorithms = map[string]func(*snowballstem.Env) bool{
@@ -48,7 +48,7 @@ type Stemmer struct {
 	stem      []byte
 }
 
-// NewStemmer returns the stemmer of a language. That of an unknown language changes no word.
+// NewStemmer returns the stemmer of a language. For an unknown language, it leaves words unchanged.
 func NewStemmer(language string) *Stemmer {
 	return &Stemmer{algorithm: algorithms[strings.ToLower(language)]}
 }

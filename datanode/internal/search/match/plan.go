@@ -110,7 +110,7 @@ func (e *evaluator) planWords(c *clause) {
 	}
 }
 
-// requireScope checks that the fields of a scope are fully indexed. It returns nil if they are all TEXT fields, and else the scope.
+// requireScope checks that the fields of a scope are fully indexed. It returns the scope, or nil if it has every TEXT field.
 func (e *evaluator) requireScope(scope []int) []int {
 	if e.textFields == nil {
 		e.textFields = []int{}

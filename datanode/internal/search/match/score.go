@@ -32,12 +32,13 @@ const (
 	tanhStretch = 4
 )
 
-// ParseScorer returns the scorer that the option SCORER names.
-func ParseScorer(name string) (Scorer, error) {
-	if i := slices.IndexFunc(scorerNames, func(s string) bool { return strings.EqualFold(s, name) }); i >= 0 {
-		return Scorer(i), nil
+// ParseScorer returns the scorer that the option SCORER names, or calls search.Abort.
+func ParseScorer(name string) Scorer {
+	i := slices.Index(scorerNames, strings.ToUpper(name))
+	if i < 0 {
+		search.Abort(search.Errorf("No such scorer %.100s: the supported scorers are %s", name, strings.Join(scorerNames, ", ")))
 	}
-	return 0, search.Errorf("No such scorer %.100s: the supported scorers are %s", name, strings.Join(scorerNames, ", "))
+	return Scorer(i)
 }
 
 // scoring sums up the shares that the clauses have in the documents' scores.
@@ -115,7 +116,7 @@ func (s *scoring) addAlternatives(c *clause, weight float64, docs []uint64, scor
 		before = append(search.Grow(s.meter, before, len(scores)), scores...)
 	}
 	for _, child := range c.children {
-		if s.Scorer != disMax && child.selectsItsMatches() {
+		if s.Scorer != disMax && child.skipsNonMatches() {
 			s.add(child, weight, docs, scores)
 			continue
 		}
@@ -132,8 +133,8 @@ func (s *scoring) addAlternatives(c *clause, weight float64, docs []uint64, scor
 	}
 }
 
-// selectsItsMatches reports whether add leaves the documents alone that don't match c.
-func (c *clause) selectsItsMatches() bool {
+// skipsNonMatches reports whether add may also be given documents that don't match c.
+func (c *clause) skipsNonMatches() bool {
 	return c.kind == query.Or && !c.hasForms() || c.kind == query.Term && c.scope == nil
 }
 
@@ -159,7 +160,7 @@ func (s *scoring) addForms(c *clause, weight float64, docs []uint64, scores []fl
 			}
 		}
 	}
-	weight *= s.rarity(min(float64(n), s.docs))
+	weight *= s.idf(min(float64(n), s.docs))
 	for i, sum := range combined {
 		scores[i] += weight * s.saturate(float64(sum.frequency), float64(sum.length))
 	}
@@ -167,7 +168,7 @@ func (s *scoring) addForms(c *clause, weight float64, docs []uint64, scores []fl
 
 // addTerm scores a word or a tag. A tag counts like a word that occurs once in a document of average length.
 func (s *scoring) addTerm(c *clause, weight float64, docs []uint64, scores []float64) {
-	weight *= s.rarity(float64(len(c.list)))
+	weight *= s.idf(float64(len(c.list)))
 	frequency, length := 1.0, s.averageLength
 	for i, j := range docset.Common(s.meter, docs, c.list) {
 		if c.postings != nil {
@@ -177,8 +178,8 @@ func (s *scoring) addTerm(c *clause, weight float64, docs []uint64, scores []flo
 	}
 }
 
-// rarity returns the inverse document frequency of a term that n documents have.
-func (s *scoring) rarity(n float64) float64 {
+// idf returns the inverse document frequency of a term that n documents have.
+func (s *scoring) idf(n float64) float64 {
 	switch s.Scorer {
 	case disMax:
 		return 1

@@ -73,10 +73,11 @@ func Top(r *index.Reader, q *query.Query, o Options, p Page) (total int, hits []
 	return total, hits
 }
 
-// firstDocsMax is the depth of a page from which the cached list of all documents is faster than their rows.
+// firstDocsMax bounds the rows that firstDocs scans. For later pages, the cached list of all documents is faster.
 const firstDocsMax = 1000
 
-// firstDocs returns the documents up to the end of a page of all documents. It returns nil unless rows in the page's order fill it.
+// firstDocs is a fast path for the query *. If the index has rows in the page's order, it scans them up to the end of the page, and
+// returns their documents. It returns nil if there are no such rows, or too few.
 func (e *evaluator) firstDocs(p Page, unordered bool) []uint64 {
 	if p.Limit == 0 {
 		return []uint64{}

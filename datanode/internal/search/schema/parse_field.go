@@ -105,7 +105,7 @@ func (f *Field) parseSortOptions(a *search.Args, json bool) {
 	}
 }
 
-// atNamedField reports whether the next arguments are "path AS name type". Then the path is no option, even if it is "weight".
+// atNamedField reports whether the next arguments are "path AS name type". Then the path isn't an option, even if it is "weight".
 func atNamedField(a *search.Args) bool {
 	return len(a.Rest) > 3 && strings.EqualFold(string(a.Rest[1]), "AS") &&
 		slices.Contains([]Type{Text, Tag, Numeric, Geo, Vector}, Type(strings.ToUpper(string(a.Rest[3]))))
