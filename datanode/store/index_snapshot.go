@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/atolldb/atoll/datanode/store/internal/listcache"
+	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
 	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
 )
 
@@ -95,7 +96,35 @@ func (r IndexRows) ReadKey(key []byte) (*Tx, DB) {
 		return r.tx, r.db
 	}
 	r.reader().FreeReadRows()
+	r.tx.indexes.snapshot.loadCachedKey(r.db, key)
 	return r.reader(), r.db
+}
+
+// loadCachedKey loads the main row of an indexed key through the row cache, unless such a key was written after the snapshot. An
+// entry advances lastWrite before it changes the cache, so lastWrite must be checked after the lookup.
+func (q *indexSnapshot) loadCachedKey(db DB, key []byte) {
+	tx := &q.tx
+	p, fresh := tx.findOrAddKeyRow(db, key)
+	if !fresh {
+		return
+	}
+	id := tx.ns.cacheID(p.hash, p.key)
+	found := tx.store.rowCache.Get(id, p.key, &tx.keys.Arena)
+	tx.reserveRowMemory(0)
+	current := !tx.purged && db.ks.indexes.lastWrite.Load() <= q.view.index
+	if current && found.Exists {
+		p.loaded, p.value, p.exists = true, found.Value, true
+	} else {
+		tx.readKeyRow(p, len(key))
+	}
+	if current && p.exists {
+		var row Row
+		row.mustDecode(p.value)
+		meta, kind := metaOf(len(key), p.value, &row)
+		if p.old = meta; !found.Hit {
+			tx.store.rowCache.Fill(id, p.key, rowcache.Read{Value: p.value, Meta: meta, Kind: kind, Seq: found.Seq})
+		}
+	}
 }
 
 // listNameBytes is the length of the part in which the names of a list's rows differ.
