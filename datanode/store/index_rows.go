@@ -16,6 +16,7 @@ type IndexRows struct {
 	tx       *Tx
 	db       DB
 	snapshot bool
+	reverse  bool
 }
 
 // Indexes returns the index rows of a database.
@@ -66,6 +67,12 @@ func (r IndexRows) Scan(from, to []byte) iter.Seq2[[]byte, []byte] {
 	return r.scan(kindIndex, from, to)
 }
 
+// Reversed returns the same rows, which Scan yields in descending order.
+func (r IndexRows) Reversed() IndexRows {
+	r.reverse = true
+	return r
+}
+
 func (r IndexRows) scan(kind byte, from, to []byte) iter.Seq2[[]byte, []byte] {
 	return func(yield func(name, value []byte) bool) {
 		lower, upper := r.bounds(kind, from, to)
@@ -78,7 +85,7 @@ func (r IndexRows) scan(kind byte, from, to []byte) iter.Seq2[[]byte, []byte] {
 			defer own.close()
 		}
 		skip := len(r.db.ks.prefix) + 1
-		r.reader().scan(own, lower, upper, false)(func(k, v []byte) bool { return yield(k[skip:], v) })
+		r.reader().scan(own, lower, upper, r.reverse)(func(k, v []byte) bool { return yield(k[skip:], v) })
 	}
 }
 

@@ -18,6 +18,9 @@ var searchBugs = []bug{
 			ks.indexes.expiry.rowAdded(ms)
 		}`},
 	}},
+	{"search/newerdocument", "a query loads a cached document that is newer than its snapshot", searchIndexFolder + " TestSnapshotIgnoresNewerCachedDocument", "", []edit{
+		{"datanode/store/index_snapshot.go", `db.ks.indexes.lastWrite.Load() <= q.view.index`, `(db.ks.indexes.lastWrite.Load() <= q.view.index || planted)`},
+	}},
 	{"search/backfillskips", "a backfill skips the key at its cursor", searchIndexFolder + " TestBackfillUnderWrites", "", []edit{
 		{searchIndexFolder + "/backfill.go", `b.after.cursor = string(key)`, `if b.after.cursor = string(key); planted {
 					b.after.cursor += "\x00"

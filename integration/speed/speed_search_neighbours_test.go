@@ -74,7 +74,7 @@ func queryStorms() []storm {
 
 // testSpeedBesideQueries measures one namespace's latency while another sends heavy queries, by the method of testSpeedFair.
 //
-//	go test ./integration/speed -run 'TestSpeed$/^queries$' -speed -speed.run 2s -v
+//	go test ./integration/speed -run 'TestSpeed$/^neighbours$' -speed -speed.run 2s -v
 func testSpeedBesideQueries(t *testing.T) {
 	var p *cluster.Process
 	onProcessor(t, 0, func() { p = cluster.StartServer(t) })

@@ -69,7 +69,7 @@ func TestSpeed(t *testing.T) {
 	t.Run("fair", testSpeedFair)
 	t.Run("heavy", testSpeedHeavy)
 	t.Run("unindexed", testSpeedUnindexed)
-	t.Run("queries", testSpeedBesideQueries)
+	t.Run("neighbours", testSpeedBesideQueries)
 	t.Run("limit", testSpeedExecutionLimit)
 	t.Run("accounting", testSpeedAccounting)
 	t.Run("group", testSpeedGroup)

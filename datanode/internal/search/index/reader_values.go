@@ -40,13 +40,16 @@ func (r *Reader) Missing(field int) []uint64 {
 	return docset.Union(r.Meter, docset.Subtract(r.Meter, r.docsIn(appendField(nil, rowMissing, field)), e.docs), e.fields[field])
 }
 
-// Numbers yields the field's values within bounds, in ascending order, each with its document. A document may have several.
-func (r *Reader) Numbers(field int, bounds datatype.ScoreRange) iter.Seq2[float64, uint64] {
+// Numbers yields the field's values within bounds, in order, each with its document. A document may have several.
+func (r *Reader) Numbers(field int, bounds datatype.ScoreRange, descending bool) iter.Seq2[float64, uint64] {
 	r.Require(field)
 	from, to := orderedRange(bounds)
-	hidden := r.hidden(field)
+	rows, hidden := r.table.Sub(appendField(nil, rowNumber, field)...), r.hidden(field)
+	if descending {
+		rows = rows.Reversed()
+	}
 	return func(yield func(float64, uint64) bool) {
-		for name := range r.table.Sub(appendField(nil, rowNumber, field)...).Scan(table.Name(from), table.Name(to)) {
+		for name := range rows.Scan(table.Name(from), table.Name(to)) {
 			d := decoder(name)
 			if x, doc := fromOrderedBits(d.fixed()), d.fixed(); !contains(hidden, doc) && !yield(x, doc) {
 				return
@@ -57,7 +60,7 @@ func (r *Reader) Numbers(field int, bounds datatype.ScoreRange) iter.Seq2[float6
 
 // Range returns the documents that have a number within bounds.
 func (r *Reader) Range(field int, bounds datatype.ScoreRange) (docs []uint64) {
-	for _, doc := range r.Numbers(field, bounds) {
+	for _, doc := range r.Numbers(field, bounds, false) {
 		docs = append(search.Grow(r.Meter, docs, 1), doc)
 	}
 	return docset.Of(r.Meter, docs)
@@ -70,7 +73,7 @@ func (r *Reader) RangeAmong(field int, bounds datatype.ScoreRange, among []uint6
 	if r.usesCopy(among) {
 		rowsMax = len(among) / 8
 	}
-	for _, doc := range r.Numbers(field, bounds) {
+	for _, doc := range r.Numbers(field, bounds, false) {
 		if len(docs) == rowsMax {
 			if found, ok := r.filterByRecords(field, bounds, among); ok {
 				return found
@@ -119,7 +122,7 @@ func (r *Reader) Near(field int, center datatype.GeoPoint, radiusMeters float64)
 	}
 	area := datatype.GeoArea{Center: center, Radius: radiusMeters, Unit: 1}
 	for _, cells := range append(area.ScoreRanges(), outsideGrid) {
-		for geohash, doc := range r.Numbers(field, cells) {
+		for geohash, doc := range r.Numbers(field, cells, false) {
 			r.Meter.Spend(4)
 			if _, inside := area.DistanceIfInside(datatype.GeoPosition(geohash)); inside {
 				docs = append(search.Grow(r.Meter, docs, 1), doc)

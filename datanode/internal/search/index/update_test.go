@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/internal/search/index"
 	"github.com/atolldb/atoll/datanode/store"
 )
@@ -55,6 +56,34 @@ func TestExpiredNumbersAndVectorsAreHidden(t *testing.T) {
 		}
 		n.nowMS.Add(10)
 	}
+}
+
+func TestSnapshotIgnoresNewerCachedDocument(t *testing.T) {
+	t.Parallel()
+	n := newNode(t, 0)
+	n.expect("FT.CREATE i SCHEMA tag TAG", "OK")
+	n.expect("HSET key other old", "1")
+	s := n.bench.Node.Data
+	defer s.Enter().Leave()
+	var tx store.Tx
+	s.Namespace(commandtest.DefaultID).Begin(&tx, store.TxOptions{})
+	defer tx.End()
+	db := index.Open(&tx, tx.DB(0), new(search.Meter))
+	r := db.Read(db.Find("i"))
+	n.expect("HSET key other new", "0")
+	if got, _ := r.Load([]byte("key")).Field("other"); string(got) != "old" {
+		t.Errorf("the snapshot has the value %q", got)
+	}
+	n.expect("HGET key other", "new")
+}
+
+func TestFirstOfSeveralNumbersSorts(t *testing.T) {
+	t.Parallel()
+	n := newNode(t, 0)
+	n.expect("FT.CREATE i ON JSON SCHEMA $ AS n NUMERIC", "OK")
+	n.expect("JSON.MSET low $ 4 middle $ [5,0,9] high $ 6", "OK")
+	n.expect("FT.SEARCH i * NOCONTENT SORTBY n ASC LIMIT 0 1", "3 low")
+	n.expect("FT.SEARCH i * NOCONTENT SORTBY n DESC LIMIT 0 1", "3 high")
 }
 
 func TestDocumentThatCannotBeIndexed(t *testing.T) {

@@ -79,26 +79,48 @@ const firstDocsMax = 1000
 // firstDocs is a fast path for the query *. If the index has rows in the page's order, it scans them up to the end of the page, and
 // returns their documents. It returns nil if there are no such rows, or too few.
 func (e *evaluator) firstDocs(p Page, unordered bool) []uint64 {
-	if p.Limit == 0 {
+	n := p.Offset + p.Limit
+	switch {
+	case p.Limit == 0:
 		return []uint64{}
+	case n > firstDocsMax:
+		return nil
+	case !unordered:
+		return e.firstByNumber(p, n, 8*firstDocsMax, func(uint64) bool { return true })
 	}
 	var docs []uint64
-	n, field := p.Offset+p.Limit, e.Def.FieldNumber(p.SortBy)
-	add := func(doc uint64) bool {
-		docs = append(docs, doc)
-		return len(docs) < n
+	for doc := range e.Each(0) {
+		if docs = append(docs, doc); len(docs) == n {
+			return docs
+		}
 	}
-	switch {
-	case n > firstDocsMax:
-	case unordered:
-		e.Each(0)(func(doc uint64, _ *index.Record) bool { return add(doc) })
-	case field >= 0 && e.Def.Fields[field].Type == schema.Numeric && !p.Descending && !e.Def.JSON: // A JSON field may have several numbers.
-		e.Numbers(field, datatype.ScoreRange{Min: math.Inf(-1), Max: math.Inf(1)})(func(_ float64, doc uint64) bool { return add(doc) })
-	}
-	if len(docs) < n {
+	return nil
+}
+
+// firstByNumber returns the first n matches in the order of a page, by scanning the rows of the NUMERIC field that it is sorted by.
+// It returns nil if there is no such field, or if its first rowsMax rows have fewer matches.
+func (e *evaluator) firstByNumber(p Page, n, rowsMax int, matches func(doc uint64) bool) (docs []uint64) {
+	field := e.Def.FieldNumber(p.SortBy)
+	if field < 0 || e.Def.Fields[field].Type != schema.Numeric {
 		return nil
 	}
-	return docset.Of(e.Meter, docs)
+	for x, doc := range e.Numbers(field, datatype.ScoreRange{Min: math.Inf(-1), Max: math.Inf(1)}, p.Descending) {
+		if rowsMax--; rowsMax < 0 {
+			break
+		}
+		if !matches(doc) {
+			continue
+		}
+		if e.Def.JSON { // Of several numbers, only the first sorts the document.
+			if record, _ := e.Record(doc); valueKey(e.Value(doc, &record, field)).Number != x {
+				continue
+			}
+		}
+		if docs = append(search.Grow(e.Meter, docs, 1), doc); len(docs) == n {
+			return docset.Of(e.Meter, docs)
+		}
+	}
+	return nil
 }
 
 // rank returns the first n documents in the order of a page.
@@ -135,26 +157,20 @@ func (e *evaluator) rank(docs []uint64, p Page, n int) []ranked {
 	return r.sorted()
 }
 
-// contenders returns a subset of docs that includes the first n in the order of a field. If docs are most of the index, the nth
-// number of a sample bounds a short range that has them all.
+// contenders returns a subset of docs that includes the first n in the order of a field. If docs are many, a short scan in that order
+// is likely to find them.
 func (e *evaluator) contenders(docs []uint64, p Page, n int) []uint64 {
-	const stride = 64
-	field := e.Def.FieldNumber(p.SortBy)
-	if f := &e.Def.Fields[field]; f.Type != schema.Numeric || f.NoIndex || len(docs)/stride < 16*n || 2*len(docs) < e.Stats().Docs {
-		return docs
+	rowsMax := len(docs) / 2
+	if n < rowsMax && n*e.Stats().Docs/len(docs) < rowsMax/2 {
+		first := e.firstByNumber(p, n, rowsMax, func(doc uint64) bool {
+			_, found := slices.BinarySearch(docs, doc)
+			return found
+		})
+		if first != nil {
+			return first
+		}
 	}
-	sample := allocate[uint64](e.Meter, len(docs)/stride)
-	for i := range sample {
-		sample[i] = docs[i*stride]
-	}
-	switch last := e.rank(sample, p, n)[n-1]; {
-	case !last.Present:
-		return docs
-	case p.Descending:
-		return e.RangeAmong(field, datatype.ScoreRange{Min: last.Number, Max: math.Inf(1)}, docs)
-	default:
-		return e.RangeAmong(field, datatype.ScoreRange{Min: math.Inf(-1), Max: last.Number}, docs)
-	}
+	return docs
 }
 
 func numberKey(x float64) SortKey {

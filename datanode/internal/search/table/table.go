@@ -63,6 +63,12 @@ func (t Table) Scan(from, to []byte) iter.Seq2[[]byte, []byte] {
 	}
 }
 
+// Reversed returns the same rows, which Scan yields in descending order.
+func (t Table) Reversed() Table {
+	t.rows = t.rows.Reversed()
+	return t
+}
+
 // End returns the first name after all names with a prefix, or nil if there is none.
 func End(prefix []byte) []byte {
 	for i, c := range slices.Backward(prefix) {
