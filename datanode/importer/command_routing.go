@@ -74,7 +74,10 @@ func (f *follower) route(name string, db int, words [][]byte) error {
 	}
 	search := isSearchCommand(name)
 	if search { // RediSearch's indexes belong to database 0, whichever database the client has selected.
-		db = 0
+		db, f.sawIndexes = 0, true
+	}
+	if f.sawIndexes && name == "SWAPDB" && len(words) == 3 && named(words[1], "0") != named(words[2], "0") {
+		f.queueReportNote(LeftOut, "search indexes of database 0: SWAPDB has moved them with their keys, which Redis doesn't do", words)
 	}
 	to, err := f.Routes.forDB(db)
 	switch {

@@ -31,6 +31,7 @@ type follower struct {
 	old     bool // The source is older than Redis 7, so its transactions may include commands that failed.
 	records int  // The number of RDB records and commands read so far.
 
+	sawIndexes   bool // The source has sent a search index, or a command for one.
 	atollIndexes bool // The file has Atoll's own definitions of its search indexes.
 }
 

@@ -32,6 +32,7 @@ func (f *follower) importModuleIndexes(ctx context.Context, rec *rdb.Record) err
 }
 
 func (f *follower) importIndex(ctx context.Context, x *exchange.Index) error {
+	f.sawIndexes = true
 	to, err := f.Routes.forDB(x.DB)
 	if err != nil {
 		return err

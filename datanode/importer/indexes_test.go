@@ -160,6 +160,10 @@ func TestReplicatedIndexCommands(t *testing.T) {
 	}
 }
 
+func TestSwapOfIndexedDatabaseIsReported(t *testing.T) {
+	newMove(t, Address{}).mustImport(verbatimLog("SWAPDB 3 0", "FT._CREATEIFNX i SCHEMA t TEXT", "SWAPDB 2 3", "SWAPDB 1 0"), "1 SWAPDB")
+}
+
 // Only the primaries of a cluster repeat each other's commands. From a single server, a repetition means that the definitions differ.
 func TestRepeatedIndexCommands(t *testing.T) {
 	for ranges, report := range map[int][]string{0: {"i already exists", "i Duplicate field"}, 2: nil} {
