@@ -25,8 +25,17 @@ func (a *Args) Accept(keyword string) bool {
 // Bytes returns the next argument, without copying it.
 func (a *Args) Bytes(option string) []byte { return a.take(option, 1)[0] }
 
+// textBytesMax bounds the arguments that are copied without a charge to the memory budget.
+const textBytesMax = 128 << 10
+
 // Text returns a copy of the next argument.
-func (a *Args) Text(option string) string { return string(a.Bytes(option)) }
+func (a *Args) Text(option string) string {
+	text := a.Bytes(option)
+	if len(text) > textBytesMax {
+		abortArgument(option, "an argument is limited to "+strconv.Itoa(textBytesMax)+" bytes")
+	}
+	return string(text)
+}
 
 // Int returns the next argument, which must be an integer from low to high.
 func (a *Args) Int(option string, low, high int) int {
