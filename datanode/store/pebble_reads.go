@@ -46,6 +46,7 @@ type pointReader struct {
 	iter    *pebble.Iterator
 	counted uint64 // The part of fileBytes(iter) that was reported.
 	bound   []byte // The buffer for the upper bound of a seek, which later transactions reuse.
+	large   bool   // The last row that iter found took much of a block.
 }
 
 // read is like readPebble. several means that more reads are likely to follow, which then share one iterator.
@@ -59,14 +60,18 @@ func (r *pointReader) read(ns *Namespace, key []byte, several bool, f func(value
 		r.iter, r.counted = s.newPointIterator(), 0
 	}
 	var upper []byte
-	if isSubRow(key) {
+	if isSubRow(key) || r.large {
 		// Without a bound, the seek of a missing member would step over all tombstones up to the collection's next live row.
+		// A new bound also keeps Pebble from trying the next four rows before it seeks, which reads a block for each large row.
 		if upper = append(append(r.bound[:0], key...), 0); cap(upper) <= preloadKeyMax {
 			r.bound = upper
 		}
 	}
 	r.iter.SetBounds(nil, upper)
-	s.seekRow(r.iter, key, f)
+	s.seekRow(r.iter, key, func(value []byte) {
+		r.large = len(value) >= blockBytes/4
+		f(value)
+	})
 	ns.reportFileBytes(r.iter, &r.counted)
 }
 

@@ -4,7 +4,6 @@ import (
 	"math"
 
 	"github.com/atolldb/atoll/datanode/internal/search"
-	"github.com/atolldb/atoll/datanode/internal/search/schema"
 	"github.com/atolldb/atoll/datanode/internal/search/table"
 )
 
@@ -16,9 +15,8 @@ type Hit struct {
 
 // The margin by which a code's estimate may be too high without its vector being missed, in standard deviations. A wider one reads more vectors.
 const (
-	hnswMargin  = 2
-	flatMargin  = 2.5
-	rangeMargin = 4
+	nearestMargin = 2
+	rangeMargin   = 4
 	// In few dimensions, distances differ so much that this margin costs little.
 	wideMargin, fewDimensions = 8, 32
 )
@@ -26,11 +24,7 @@ const (
 // Nearest returns k documents near blob, or all that the filter allows if they are fewer. They are sorted by distance, and then by
 // number. It calls search.Abort if blob is invalid.
 func (f Field) Nearest(t table.Table, blob []byte, k int, filter Filter) []Hit {
-	margin := float64(hnswMargin)
-	if f.options.Algorithm == schema.Flat {
-		margin = flatMargin
-	}
-	s := f.openQuery(t, blob).newScan(k, margin, filter)
+	s := f.openQuery(t, blob).newScan(k, nearestMargin, filter)
 	if k > 0 && !s.readFiltered(filter, k) {
 		s.probeNearest(s.probes())
 		s.readJournal()

@@ -10,6 +10,8 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/internal/search/schema"
 	"github.com/atolldb/atoll/datanode/internal/search/table"
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/store/storetest"
 )
 
 func TestElements(t *testing.T) {
@@ -186,6 +188,29 @@ func TestSurveyWhileBehind(t *testing.T) {
 	}
 	if info := m.info(); info.Probes == info.Partitions {
 		t.Errorf("no survey has finished: %+v", info)
+	}
+}
+
+// Pebble answers an ascending seek by stepping over the next rows, unless the store prevents it.
+func TestOneDiskReadForEachVector(t *testing.T) {
+	m := newModel(t, schema.Flat, schema.Float32, 1024, schema.L2)
+	var disk *storetest.SlowDisk
+	m.Store, disk = storetest.OpenCold(t, func(s *store.Store) {
+		m.Store = s
+		m.Write(func(rows table.Table) { // A step's tombstones would start a compaction, whose reads would count too.
+			for doc := range uint64(200) {
+				m.set(rows, doc, m.normal(0, 1))
+			}
+		})
+	})
+	filter := Filter{Restricted: true}
+	for doc := range uint64(40) {
+		filter.Only = append(filter.Only, 5*doc)
+	}
+	before := disk.Reads.Load()
+	m.Query(func(rows table.Table) { m.Nearest(rows, m.normal(0, 1), 1, filter) })
+	if reads := disk.Reads.Load() - before; reads < 30 || reads > 50 {
+		t.Errorf("%d reads for 40 vectors", reads)
 	}
 }
 

@@ -87,7 +87,7 @@ func (v *view) resume(s sample, reads int) *scan {
 		return nil
 	}
 	v.setTarget(blob)
-	scan := v.newScan(surveyNeighbors, hnswMargin, Filter{})
+	scan := v.newScan(surveyNeighbors, nearestMargin, Filter{})
 	scan.readsLeft, scan.seen[s.doc] = reads, struct{}{}
 	for _, h := range s.neighbors {
 		scan.consider(h)
