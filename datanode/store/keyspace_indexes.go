@@ -45,8 +45,12 @@ func (ks *keyspace) hasIndexes() bool {
 // isEmpty reports whether the keyspace has neither keys nor search indexes.
 func (ks *keyspace) isEmpty() bool { return ks.keys.Load() == 0 && ks.bytes.Load() == 0 }
 
-// fillsBatch reports whether a background transaction has written so many index rows that it should end.
-func (x *txIndexes) fillsBatch(tx *Tx) bool { return x.wrote && tx.SizeExceeds(indexBatchBytes) }
+// fillsBatch reports whether a background transaction has written so many index rows that it should end. Most of the memory
+// that the node allows must remain for the next key.
+func (x *txIndexes) fillsBatch(tx *Tx) bool {
+	most := tx.store.opts.RunsBytes
+	return x.wrote && (tx.SizeExceeds(indexBatchBytes) || most > 0 && tx.Size()+rowOverhead*len(tx.others.rows) > most/8)
+}
 
 // keyspaceWithDroppedIndex returns a database's keyspace that may still have rows of a dropped index, or nil.
 func (n *Namespace) keyspaceWithDroppedIndex() *keyspace {

@@ -256,7 +256,7 @@ func TestVerifyFindsWrongRows(t *testing.T) {
 		{"nobody's keyspace", func(db *pebble.DB) error {
 			return db.Set(c.Key(ns, 99, []byte("k")), []byte("\x01v"), pebble.NoSync)
 		}, "is not used by any database"},
-		{"an unknown kind", func(db *pebble.DB) error { return db.Set(prefix(9, "x"), nil, pebble.NoSync) }, "unknown kind 9"},
+		{"an unknown kind", func(db *pebble.DB) error { return db.Set(prefix(99, "x"), nil, pebble.NoSync) }, "unknown kind 99"},
 		{"a system row", func(db *pebble.DB) error { return db.Set([]byte{0, 0x42}, nil, pebble.NoSync) }, "system row"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
