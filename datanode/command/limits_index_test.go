@@ -5,12 +5,14 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/internal/search/index"
+	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
@@ -181,5 +183,26 @@ func TestLargeDocumentsExpireInSeveralBatches(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		expect(t, b, s, "DBSIZE", ":0", "FT.TAGVALS docs tags", "*0")
+	})
+}
+
+func TestBackfillPausesOnAFullDisk(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		disk, hasRoom := &smallDisk{FS: vfs.NewMem()}, new(atomic.Bool)
+		disk.available.Store(1 << 30)
+		o := storetest.Options(t, disk, "data")
+		o.ReserveBytes, o.Indexer = 1<<20, index.Indexer{HasRoom: func(*store.Namespace) bool { return hasRoom.Load() }}
+		b := commandtest.NewOver(t, storetest.OpenWith(t, o))
+		s := b.Session(t, commandtest.AWriteSecret)
+		writeDocs(t, b, s, backfilledDocs, 1)
+		expect(t, b, s, createDocIndex, "+OK")
+		disk.available.Store(1 << 19)
+		time.Sleep(10 * time.Second)
+		hasRoom.Store(true)
+		time.Sleep(time.Second)
+		expect(t, b, s, countAll, "-MISCONF building the index is paused", "DEL doc:0", ":1")
+		disk.available.Store(1 << 30)
+		time.Sleep(10 * time.Second)
+		expect(t, b, s, countAll, totalOf(backfilledDocs-1))
 	})
 }
