@@ -164,7 +164,9 @@ func TestHashScanCountsExpiredFields(t *testing.T) {
 		expire = append(expire, padded(8)(i))
 	}
 	ask(t, c, expire...)
+	ask(t, c, "CLIENT", "PAUSE", "3600000", "WRITE") // Otherwise the sweeper may delete the fields during the scan.
 	c.now.Add(2)
+	ask(t, c, "SWEEP")
 	var found []string
 	calls := 0
 	for cursor := "0"; calls == 0 || cursor != "0"; calls++ {
