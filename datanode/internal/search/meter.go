@@ -8,9 +8,6 @@ import (
 // checkSteps is the number of steps between two calls of Meter.Check. They take about 100 microseconds.
 const checkSteps = 1024
 
-// After longChecks calls, a command is checked four times as often. That slows it, but other tenants wait less for the processor.
-const longChecks = 32
-
 // Meter limits the time and memory of one command. The zero value limits nothing.
 type Meter struct {
 	// Check is called regularly. It may yield the CPU, and its error aborts the command.
@@ -18,7 +15,7 @@ type Meter struct {
 	// Memory is told about allocations before they are made. It refuses one by panicking.
 	Memory interface{ ChargeWorking(bytes int) }
 
-	steps, checks int
+	steps int
 }
 
 // Spend counts n steps of work. A step takes about 100 nanoseconds, like scanning one row. Spend may call Abort.
@@ -31,9 +28,6 @@ func (m *Meter) Spend(n int) {
 func (m *Meter) check() {
 	if m.steps = 0; m.Check == nil {
 		return
-	}
-	if m.checks++; m.checks > longChecks {
-		m.steps = checkSteps * 3 / 4
 	}
 	if err := m.Check(); err != nil {
 		Abort(err)
