@@ -179,6 +179,10 @@ func (e *Executor) recoverCommit(parts []batchPart, err *error) {
 // logged and the connection is closed. handle is nil for a command that has no access to the store.
 func (e *Executor) panicToError(s *Session, handle StoreHandle, r any) error {
 	if refused, ok := r.(store.Refusal); ok {
+		if errors.Is(refused.Err, store.ErrLockTaken) {
+			s.request.exclusive = true
+			return errRestartBatch
+		}
 		return refused.Err
 	}
 	if d, ok := r.(store.Damage); ok {

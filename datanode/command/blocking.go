@@ -106,6 +106,9 @@ func (sc *scratch) noteWrite(c *Ctx, cmd *command) {
 				written = append(written, blocking.Key{DB: db, Name: string(c.Args[at])})
 			}
 		}
+		for _, key := range c.AlsoWritten {
+			written = append(written, blocking.Key{DB: c.Database, Name: key})
+		}
 		sc.blocking.MarkWrittenKeysReady(queues, &sc.tx, c.Session.block.waiter.Load(), written)
 	}
 }

@@ -111,6 +111,7 @@ type requestState struct {
 	// be evicted before the next attempt.
 	scriptFlags family.Flags
 	ownBatch    bool // The last batch was abandoned, so the next script must not share its batch.
+	exclusive   bool // A command has met store.ErrLockTaken, so the next batch locks the whole shard.
 	// lockFreed is set when a batch gives up waiting for a lock that a script holds. It is closed once the lock is free.
 	lockFreed <-chan struct{}
 }

@@ -31,7 +31,7 @@ import (
 //
 //   - No reply is sent before its batch is committed. If the commit fails, the error replaces the buffered replies of
 //     the batch's data commands (batch_failure.go).
-//   - A batch takes all its locks before its first command and none later, so no command waits for a lock.
+//   - A batch takes its locks before its first command, and later only free ones (store.LockKey), so no command waits for a lock.
 //   - A batch sees one store and one view, and the view is at least as new as the data. The grant is checked against
 //     that view, so a revoked token fails at the next batch.
 //   - Every path releases the handle exactly once, and before it waits for a client, a pause or a new primary. A change
@@ -368,7 +368,7 @@ func (e *Executor) callCommand(sc *scratch, part *batchPart, i int, others bool)
 // command's transaction or script.
 func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) (refusal Error) {
 	s := c.Session
-	c.Args, c.Spec, c.Flags, c.planned = args, &p.cmd.Spec, p.flags, p
+	c.Args, c.Spec, c.Flags, c.planned, c.AlsoWritten = args, &p.cmd.Spec, p.flags, p, nil
 	if p.kind == kindData {
 		c.Database, c.DB = s.DB, c.Tx.DB(s.DB)
 	}

@@ -1,7 +1,9 @@
 package store
 
 import (
+	"errors"
 	"math/bits"
+	"slices"
 	"time"
 )
 
@@ -55,6 +57,28 @@ func (n *Namespace) acquireLocks(r *TxOptions) bool {
 		}
 	}
 	return true
+}
+
+// ErrLockTaken is the Refusal of LockKey. The caller must discard the transaction, and repeat its work in an exclusive one.
+var ErrLockTaken = errors.New("the lock of a related key is taken")
+
+// LockKey adds the lock of a key that a running transaction has only learned of from another key, such as the destination of a
+// compaction rule. Waiting for it could deadlock, so LockKey panics with ErrLockTaken if the lock isn't free. It also does so in
+// a script, whose list of locks other goroutines read. A snapshot transaction needs no locks.
+func LockKey(tx *Tx, db DB, key []byte) {
+	r := &tx.opts
+	if r.Exclusive || tx.snapshot != nil {
+		return
+	}
+	h := HashKey(db.i, key) & uint64(len(tx.ns.stripes)-1)
+	at, held := slices.BinarySearch(r.Hashes, h)
+	if held {
+		return
+	}
+	if m := &tx.ns.stripes[h]; r.Script || r.Write && !m.TryLock() || !r.Write && !m.TryRLock() {
+		panic(Refusal{ErrLockTaken})
+	}
+	r.Hashes = slices.Insert(r.Hashes, at, h)
 }
 
 // stripesOf converts key hashes in place to the numbers of their locks (stripes), sorted and without duplicates.

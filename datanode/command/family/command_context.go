@@ -43,6 +43,10 @@ type Ctx struct {
 	Served    bool
 	ServedKey string
 
+	// AlsoWritten lists the keys that the call has written although its arguments don't name them (see store.LockKey). The
+	// clients that are blocked on them are served too.
+	AlsoWritten []string
+
 	// Looks counts the keyspace hits and misses of all commands of the batch.
 	Looks datatype.Lookups
 	// Events collects the batch's keyspace events. It is nil if the namespace has notifications off.
