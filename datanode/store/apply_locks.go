@@ -193,11 +193,15 @@ func (k *rowKey) userKey() (key []byte, version uint64) {
 	if k.kind == kindKey {
 		return k.rest, 0
 	}
-	n, w := binary.Uvarint(k.rest)
-	if !isSub(k.kind) || w <= 0 || n > uint64(len(k.rest)-w) {
+	owner := k.rest
+	if k.kind == kindTag {
+		owner = owner[min(tagBytes, len(owner)):]
+	}
+	n, w := binary.Uvarint(owner)
+	if !isSub(k.kind) && k.kind != kindTag || w <= 0 || n > uint64(len(owner)-w) {
 		return nil, 0
 	}
-	key, rest := k.rest[w:][:n], k.rest[w:][n:]
+	key, rest := owner[w:][:n], owner[w:][n:]
 	if len(rest) >= 8 {
 		version = binary.BigEndian.Uint64(rest)
 	}

@@ -18,14 +18,15 @@ import (
 //	kindScore   owner | score (8) | member
 //	kindExpiry  Unix milliseconds (8) | user key
 //	kindGarbage version (8)
-//	kindEntry   owner | stream entry id (16)
-//	kindGroup   owner | name of a row of a stream's consumer groups
+//	kindEntry   owner | stream entry id (16), or name of a time series' chunk
+//	kindGroup   owner | name of a row of a stream's consumer groups, or of a time series' labels and tags
 //	kindTime    owner | TimeOf | hash (4) | field
 //	            owner | TimeAt | Unix milliseconds (8) | hash (4) | field
 //	kindSchema  name of a search index's definition
 //	kindIndex   name of another row of a search index
+//	kindTag     tag (8) | owner
 //
-// The user key is the Redis key, and its kindKey row is called the key row. Rows with an owner are called sub rows, and
+// The user key is the Redis key, and its kindKey row is called the key row. Rows that begin with an owner are called sub rows, and
 // hold the parts of a value. The owner is
 //
 //	length of user key (varint) | user key | version (8)
@@ -47,6 +48,7 @@ const (
 	kindTime    = 0x08
 	kindSchema  = 0x09 // Since format version 4, like kindIndex. The Indexer defines the names and values (index_hook.go).
 	kindIndex   = 0x0a
+	kindTag     = 0x0b // Since format version 4. These rows form the tag index (tags.go).
 
 	sysPosition = 0x01 // The last log entry that is flushed to Pebble.
 	sysMapping  = 0x02 // Maps (namespace, database) to a keyspace number.
@@ -211,7 +213,10 @@ func appendKeyRow(b, prefix, key []byte) []byte {
 }
 
 func appendSubPrefix(b, prefix []byte, kind byte, key []byte, version uint64) []byte {
-	b = append(append(b, prefix...), kind)
+	return appendOwner(append(append(b, prefix...), kind), key, version)
+}
+
+func appendOwner(b, key []byte, version uint64) []byte {
 	b = binary.AppendUvarint(b, uint64(len(key)))
 	b = append(b, key...)
 	return binary.BigEndian.AppendUint64(b, version)

@@ -17,6 +17,7 @@ type indexSnapshot struct {
 	tx      Tx // A snapshot transaction, which lives within its parent's Enter and Leave.
 	view    txSnapshot
 	settled uint64
+	spills  int // The parent's txSpill.count when the snapshot was opened.
 	// The keyspace of the first query has no row in its expiry index before expiryFrom.
 	keyspace   *keyspace
 	expiryFrom int64
@@ -28,6 +29,9 @@ var indexSnapshotPool = sync.Pool{New: func() any { return new(indexSnapshot) }}
 func (r IndexRows) Snapshot() IndexRows {
 	UpdateIndexes(r.tx)
 	x := &r.tx.indexes
+	if x.snapshot != nil && x.snapshot.spills != r.tx.spill.count { // Spilled tags are in neither the snapshot nor the transaction.
+		x.closeSnapshot()
+	}
 	if x.snapshot == nil && x.openSnapshot(r.tx, r.db.ks) {
 		x.snapshot.raiseExpiryFloor()
 	}
@@ -55,7 +59,7 @@ func (x *txIndexes) openSnapshot(parent *Tx, ks *keyspace) (raise bool) {
 	q.view.snapshot, q.view.index = v, s.applied.Load().Index
 	q.tx.store, q.tx.ns, q.tx.opts, q.tx.snapshot = s, parent.ns, TxOptions{Waits: parent.opts.Waits}, &q.view
 	q.tx.clock, q.tx.now, q.tx.purged, q.tx.indexes.parent = parent.clock, parent.now, parent.purged, parent
-	x.snapshot, q.settled = q, settled
+	x.snapshot, q.settled, q.spills = q, settled, parent.spill.count
 
 	f := &ks.indexes.expiry
 	if ks.expires.Load() == 0 && ks.timed.Load() == 0 {

@@ -213,7 +213,7 @@ func (s *Store) eachRowOf(ctx context.Context, ks *keyspace, yield func(row, val
 		if row[0] == kindGarbage {
 			continue
 		}
-		if isSub(row[0]) && len(unreferenced) > 0 {
+		if len(unreferenced) > 0 {
 			if _, version := (&rowKey{kind: row[0], rest: row[1:]}).userKey(); unreferenced[version] {
 				continue
 			}

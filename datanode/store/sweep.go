@@ -305,11 +305,18 @@ func (s *Store) sweepCollection(tx *Tx, ks *keyspace, row, key []byte) {
 			if n, bytes = n+1, bytes+len(v); n > sweepSubRows || bytes > sweepSubBytes {
 				break
 			}
+			if name := k[len(prefix):]; kind == kindGroup && SubGroup.isTag(name) {
+				tx.remove(appendTagIndexRow(nil, ks.prefix, name, key, version))
+			}
 			tx.remove(k)
 			work.countRowAndYield(len(k) + len(v))
 		}
 		if n > sweepSubRows || bytes > sweepSubBytes {
-			tx.ranges = append(tx.ranges, span{prefix, prefixEnd(prefix)})
+			r := span{prefix, prefixEnd(prefix)}
+			if kind == kindGroup { // A range may be deleted ahead of the other rows, but tags must go together with their index rows.
+				r.from = append(prefix, TagPrefix+1)
+			}
+			tx.ranges = append(tx.ranges, r)
 		}
 	}
 	tx.remove(row)

@@ -14,8 +14,8 @@ type Sub uint8
 const (
 	SubMember Sub = 1 // A member or field as package datatype encodes it, or a list index (8, big endian) -> value.
 	SubScore  Sub = 2 // A sorted set's score in an order-preserving encoding, then the member -> empty.
-	SubEntry  Sub = 3 // A stream entry's ID (16, big endian) -> the entry's fields.
-	SubGroup  Sub = 4 // State of a stream's consumer groups. Package datatype defines the names and values.
+	SubEntry  Sub = 3 // A stream entry's ID (16, big endian) -> the entry's fields. Also the chunks of a time series.
+	SubGroup  Sub = 4 // Metadata, such as a stream's consumer groups or a Tag. The value's type defines the names and values.
 	SubTime   Sub = 5 // The expiry time of a hash field. Each such field has two rows: see TimeOf and TimeAt.
 )
 
@@ -146,6 +146,9 @@ func (tx *Tx) PutSubRow(db DB, key []byte, version uint64, s Sub, name, value []
 	if len(tx.spill.versions) > 0 {
 		tx.trackAndMaybeSpill(p, db, key, version)
 	}
+	if s.isTag(name) {
+		updateTagIndex(tx, db, key, version, name, true)
+	}
 }
 
 // PutMemberNoCopy writes the row of a new member of a large value. Unlike PutSubRow, it doesn't copy value, so the caller must
@@ -167,6 +170,9 @@ func (tx *Tx) DeleteSubRow(db DB, key []byte, version uint64, s Sub, name []byte
 		return
 	}
 	tx.remove(k)
+	if s.isTag(name) {
+		updateTagIndex(tx, db, key, version, name, false)
+	}
 }
 
 // toggleRankedRow inserts or deletes a row that the in-memory rank index counts, such as a sorted set's score. An

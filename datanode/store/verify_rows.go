@@ -249,6 +249,8 @@ func (a *keyspaceAudit) checkRow(k rowKey, key, value []byte) {
 		a.checkKeyRow(k, value)
 	case kindExpiry:
 		a.checkExpiryRow(k)
+	case kindTag:
+		a.checkTagIndexRow(k)
 	case kindGarbage:
 		if _, w := binary.Uvarint(value); w <= 0 || len(k.rest) != 8 {
 			a.reportProblem("garbage marker %x, which marks the rows of a removed value for deletion, can't be read", key)
@@ -354,7 +356,9 @@ func (a *keyspaceAudit) checkRowGroup(k rowKey, key []byte, version uint64) {
 	a.groups++
 	switch {
 	case layout == keytype.Entries:
-		a.checkStream(k.kind, key, r)
+		if a.checkStream(k.kind, key, r); k.kind == kindGroup {
+			a.checkTags(key, version)
+		}
 		return
 	case k.kind == kindTime:
 		a.checkFieldExpiries(key, r)

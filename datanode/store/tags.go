@@ -1,0 +1,96 @@
+package store
+
+import (
+	"encoding/binary"
+	"errors"
+	"iter"
+	"slices"
+)
+
+// Tag is a number by which values can be found without a scan of the keys, such as the hash of a time series' label.
+//
+// A value has a tag if it has the SubGroup row TagName(tag). For each such row, the store keeps a row in the tag index, which is ordered
+// by the tag. The simple way would be to update that index wherever a key is deleted, replaced, evicted or expires. Instead an index row
+// names the value's version, and shares the life of its sub row: both are written together, copied together, and deleted together
+// by the sweeper. Until then, readers skip the index rows of versions that no key refers to.
+//
+// Unlike the rows of a search index, each row belongs to one key, so splits and restores divide them like any others. They don't
+// count in Counters.Bytes. Tags must not be deleted by range, so a value may have at most TagsMax of them.
+type Tag uint64
+
+// TagCrossSlot marks a value that refers to a key in another slot. A split fails if it meets such a value.
+const TagCrossSlot Tag = 0
+
+// ErrCrossSlotRule means that keys can't be divided among shards, because one of them has TagCrossSlot.
+var ErrCrossSlotRule = errors.New("in a namespace with several shards, both keys of a compaction rule must be in one slot: " +
+	"RENAME the series with a common {hash tag}, or delete the rule with TS.DELETERULE")
+
+const (
+	// TagPrefix is the first byte of the names of the SubGroup rows that hold tags. They precede a value's other SubGroup rows.
+	TagPrefix = 0x00
+	// TagsMax is the most tags that a value may have. The sweeper deletes that many rows one by one.
+	TagsMax  = sweepSubRows
+	tagBytes = 8
+)
+
+// TagName returns the name of the SubGroup row that gives a value a tag. The row's value is empty.
+func TagName(t Tag) []byte { return binary.BigEndian.AppendUint64([]byte{TagPrefix}, uint64(t)) }
+
+func (s Sub) isTag(name []byte) bool {
+	return s == SubGroup && len(name) == 1+tagBytes && name[0] == TagPrefix
+}
+
+// appendTagIndexRow appends the key of the index row for the sub row with the given name.
+func appendTagIndexRow(b, prefix, name, key []byte, version uint64) []byte {
+	b = append(append(append(b, prefix...), kindTag), name[1:]...)
+	return appendOwner(b, key, version)
+}
+
+// updateTagIndex follows the write or the deletion of a tag's sub row.
+func updateTagIndex(tx *Tx, db DB, key []byte, version uint64, name []byte, exists bool) {
+	tx.key = appendTagIndexRow(tx.key[:0], db.ks.prefix, name, key, version)
+	tx.indexes.wrote = true
+	if !exists {
+		tx.remove(tx.key)
+		return
+	}
+	tx.trackAndMaybeSpill(tx.write(tx.key, nil), db, key, version)
+}
+
+// Tagged yields the key and the version of each value that has a tag, in no useful order. The caller must skip the keys that
+// are missing or have another version. A key is valid until the next one.
+func (r IndexRows) Tagged(t Tag) iter.Seq2[[]byte, uint64] {
+	return func(yield func(key []byte, version uint64) bool) {
+		from := TagName(t)[1:]
+		for name := range r.scan(kindTag, from, prefixEnd(from)) {
+			if !yield((&rowKey{kind: kindTag, rest: name}).userKey()) {
+				return
+			}
+		}
+	}
+}
+
+// checkTagIndexRow checks that a row of the tag index has its sub row.
+func (a *keyspaceAudit) checkTagIndexRow(k rowKey) {
+	key, version := k.userKey()
+	if key == nil {
+		a.reportProblem("row %x of the tag index can't be read", k.rest)
+		return
+	}
+	sub := slices.Concat(appendSubPrefix(nil, a.ks.prefix, kindGroup, key, version), []byte{TagPrefix}, k.rest[:tagBytes])
+	if _, ok := a.get(sub); !ok && a.expectsAllRows() {
+		a.reportProblem("%s is in the tag index under %x, but doesn't have that tag", quote(key), k.rest[:tagBytes])
+	}
+}
+
+// checkTags checks that the tags of a key's current value are in the tag index.
+func (a *keyspaceAudit) checkTags(key []byte, version uint64) {
+	for name := range a.subRows(kindGroup, key, version) {
+		if !SubGroup.isTag(name) {
+			continue
+		}
+		if _, ok := a.get(appendTagIndexRow(nil, a.ks.prefix, name, key, version)); !ok {
+			a.reportProblem("%s has the tag %x, but is missing from the tag index", quote(key), name[1:])
+		}
+	}
+}
