@@ -93,7 +93,7 @@ func (s *replicationServer) Unflush(ctx context.Context, r *atollpb.UnflushReque
 		out.Refused = command.UnflushShard(ctx, s.n.executor, shard, r.GetFlush(), undo)
 		s.n.cfg.Log.Info("a caller of the admin API asked to undo a flush", "namespace_id", r.GetNamespaceId(), "flush", r.GetFlush(), "token", r.GetTokenId(), "refused", out.GetRefused())
 	}
-	if err := st.Shard(shard).CheckSplit(); errors.Is(err, store.ErrSplitWithIndexes) {
+	if err := st.Shard(shard).CheckSplit(); errors.Is(err, store.ErrSplitWithIndexes) || errors.Is(err, store.ErrCrossSlotRule) {
 		out.Unsplittable = err.Error()
 	}
 	for _, a := range st.Shard(shard).UndoableFlushDBs() {

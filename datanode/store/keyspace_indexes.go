@@ -16,8 +16,8 @@ func (n *Namespace) HasIndexes() bool {
 	return slices.ContainsFunc(n.keyspaces(), func(ks *keyspace) bool { return n.isMapped(ks) && ks.hasIndexes() })
 }
 
-// CheckSplit returns ErrSplitWithIndexes if the namespace has a search index, or could get one back by undoing a flush. The caller must
-// not be between Enter and Leave.
+// CheckSplit returns ErrSplitWithIndexes if the namespace has a search index, or could get one back by undoing a flush. It returns
+// ErrCrossSlotRule likewise. The caller must not be between Enter and Leave.
 func (n *Namespace) CheckSplit() (err error) {
 	in := n.store.Enter()
 	if in == nil {
@@ -27,6 +27,11 @@ func (n *Namespace) CheckSplit() (err error) {
 	defer n.store.recoverAsError(&err)
 	if slices.ContainsFunc(n.keyspaces(), (*keyspace).hasIndexes) {
 		return ErrSplitWithIndexes
+	}
+	for _, ks := range n.keyspaces() {
+		if err := ks.checkDivisible(); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -23,6 +23,7 @@ import (
 //   - Range deletions. The deletion of a keyspace is cut at arbitrary rows, so a piece may look as if it covered one key.
 //
 // The definition of a search index fails the split. Any other index row is then left over from a dropped index, and goes to no child.
+// A value with TagCrossSlot fails it too.
 //
 // The log's changes to the counters are sums over many keys, and can't be divided. So a child counts its own rows while it
 // writes them (split_count.go), which takes a read of each row that it replaces. To spare most of these reads, the
@@ -126,6 +127,11 @@ func (x *Export) childrenOf(kind pebble.InternalKeyKind, key, value []byte) (fir
 	case k.kind == kindGarbage:
 		_, w := binary.Uvarint(value)
 		name = value[max(w, 0):]
+	case k.kind == kindTag && kind == pebble.InternalKeyKindSet:
+		if err := x.checkTag(k, key[len(k.prefix):]); err != nil {
+			return 0, 0, err
+		}
+		fallthrough
 	default:
 		name = KeyOfRow(key[len(k.prefix):])
 	}
@@ -135,6 +141,20 @@ func (x *Export) childrenOf(kind pebble.InternalKeyKind, key, value []byte) (fir
 		return 0, 0, fmt.Errorf("%w: %s is in slot %d, which doesn't belong to its shard", ErrDamage, quote(name), slot)
 	}
 	return i, i + 1, nil
+}
+
+// checkTag returns ErrCrossSlotRule if a row of the tag index forbids the split.
+func (x *Export) checkTag(k rowKey, row []byte) (err error) {
+	if CheckRowDivisible(row) == nil {
+		return nil
+	}
+	in := x.ns.store.Enter()
+	if in == nil {
+		return ErrClosed
+	}
+	defer in.Leave()
+	defer x.ns.store.recoverAsError(&err)
+	return x.ns.findKeyspace(k.ks).checkRowDivisible(row)
 }
 
 // add adds one of the parent's records to the child's batch.

@@ -3,6 +3,7 @@ package store
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"iter"
 	"slices"
 )
@@ -68,6 +69,42 @@ func (r IndexRows) Tagged(t Tag) iter.Seq2[[]byte, uint64] {
 			}
 		}
 	}
+}
+
+// CheckRowDivisible returns ErrCrossSlotRule, with the key's name, if a row from EachRow is the index row of a TagCrossSlot.
+func CheckRowDivisible(row []byte) error {
+	if len(row) > tagBytes && row[0] == kindTag && Tag(binary.BigEndian.Uint64(row[1:])) == TagCrossSlot {
+		return fmt.Errorf("%s has a rule for a key in another slot: %w", quote(KeyOfRow(row)), ErrCrossSlotRule)
+	}
+	return nil
+}
+
+// checkDivisible returns ErrCrossSlotRule if one of the keyspace's values has TagCrossSlot.
+func (ks *keyspace) checkDivisible() error {
+	prefix := binary.BigEndian.AppendUint64(append(slices.Clone(ks.prefix), kindTag), uint64(TagCrossSlot))
+	for k := range ks.ns.store.scanRows(prefix, prefixEnd(prefix)) {
+		if err := ks.checkRowDivisible(k[len(ks.prefix):]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkRowDivisible is like CheckRowDivisible, but accepts the rows that only wait for the sweeper.
+func (ks *keyspace) checkRowDivisible(row []byte) error {
+	err := CheckRowDivisible(row)
+	if err == nil || ks == nil || ks.dropped.Load() {
+		return nil
+	}
+	_, version := (&rowKey{kind: kindTag, rest: row[1:]}).userKey()
+	if _, unfinished := ks.ns.store.spilling.Load(version); unfinished {
+		return err
+	}
+	marker := appendGarbageRow(nil, ks.prefix, version)
+	for range ks.ns.store.scanRows(marker, prefixEnd(marker)) {
+		return nil
+	}
+	return err
 }
 
 // checkTagIndexRow checks that a row of the tag index has its sub row.

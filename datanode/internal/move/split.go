@@ -19,7 +19,8 @@ var (
 
 // isPermanent reports whether another attempt would fail for the same reason, until an operator acts.
 func isPermanent(err error) bool {
-	return errors.Is(err, errRestoring) || errors.Is(err, errOverShare) || errors.Is(err, store.ErrSplitDuringImport) || errors.Is(err, store.ErrSplitWithIndexes)
+	return errors.Is(err, errRestoring) || errors.Is(err, errOverShare) || errors.Is(err, store.ErrSplitDuringImport) ||
+		errors.Is(err, store.ErrSplitWithIndexes) || errors.Is(err, store.ErrCrossSlotRule)
 }
 
 // checkNoRestore refuses a split while a restore writes to the namespace, because the restore couldn't finish in a retired shard.
