@@ -91,6 +91,9 @@ var typeTable = [keytype.End]operations{
 		restore: restoreModule(Space.prepareBloomRestore), size: (*Dump).bloomStoredBytes,
 		needsSplit: (*Dump).isBloomLarge, split: (*splitter).splitBloom, preview: (*preview).addBloom,
 	},
+	keytype.TimeSeries: timeSeriesOperations(),
+	keytype.TDigest:    tdigestOperations(),
+	keytype.SortedInt:  sortedIntOperations(),
 }
 
 // checkType returns an error unless this program knows the type of a stored row.

@@ -76,7 +76,9 @@ var layers = []layer{
 	{"datanode/internal/generation", []string{"datanode/store", "datanode/replog", "datanode/diskfile"}},
 	{"datanode/internal/jsondoc", nil},
 	{"datanode/internal/jsonpath", []string{"datanode/internal/jsondoc"}},
-	{"datanode/datatype", []string{"datanode/internal/jsondoc", "datanode/rdb", "datanode/store", "datanode/replog"}},
+	{"datanode/internal/tdigest", nil},
+	{"datanode/internal/timeseries/...", []string{"datanode/internal/timeseries/...", "datanode/rdb", "datanode/store"}},
+	{"datanode/datatype", []string{"datanode/internal/tdigest", "datanode/internal/timeseries/...", "datanode/internal/jsondoc", "datanode/rdb", "datanode/store", "datanode/replog"}},
 	{"datanode/internal/search/exchange", []string{"datanode/internal/search/schema", "datanode/rdb"}},
 	{"datanode/internal/search/...", []string{"datanode/internal/search/...", "datanode/internal/budget", "datanode/internal/jsondoc", "datanode/internal/jsonpath", "datanode/datatype", "datanode/store"}},
 	{"datanode/script/lua/...", []string{"datanode/script/lua/..."}}, // independent of Atoll
@@ -98,7 +100,7 @@ var layers = []layer{
 	}},
 	{"datanode/backup", []string{"rpc/atomicfile", "rpc/place", "datanode/replog"}},
 	// Command families have no access to sessions, store handles or other tenants.
-	{"datanode/command/family", []string{"datanode/internal/budget", "datanode/internal/jsondoc", "datanode/internal/jsonpath", "datanode/datatype", "datanode/store"}},
+	{"datanode/command/family", []string{"datanode/internal/tdigest", "datanode/internal/timeseries/...", "datanode/internal/budget", "datanode/internal/jsondoc", "datanode/internal/jsonpath", "datanode/datatype", "datanode/store"}},
 	{"datanode/command/internal/blocking", []string{"datanode/command/family", "datanode/store"}},
 	{"datanode/command/internal/searchcmd", []string{"datanode/internal/search/...", "datanode/internal/budget", "datanode/internal/jsondoc", "datanode/command/family", "datanode/datatype", "datanode/store"}},
 	{"datanode/command/internal/ratelimit", []string{"datanode/tenant"}},

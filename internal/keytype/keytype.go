@@ -24,6 +24,9 @@ const (
 	Stream
 	JSON
 	Bloom
+	TimeSeries
+	TDigest
+	SortedInt
 
 	End // Not a type: one more than the highest type.
 )
@@ -59,6 +62,21 @@ var table = [End]Info{
 		Name: "MBbloom--", APIName: "bloom", Noun: "Bloom filter", Plural: "Bloom filters", Format: 3, Layout: HeaderAndBytes,
 		Module:  &Module{Name: "bf", Product: "RedisBloom", Group: "bloom", EncodingMax: 4},
 		Columns: []string{"Property", "Value"},
+	},
+	TimeSeries: {
+		Name: "TSDB-TYPE", APIName: "timeseries", Noun: "time series", Plural: "time series", Format: 4, Layout: Entries,
+		Module:  &Module{Name: "timeseries", Product: "RedisTimeSeries", Group: "timeseries", EncodingMax: 9},
+		Columns: []string{"Timestamp", "Value"},
+	},
+	TDigest: {
+		Name: "TDIS-TYPE", APIName: "tdigest", Noun: "t-digest", Plural: "t-digests", Format: 4, Layout: HeaderAndBytes,
+		Module:  &Module{Name: "bf", Product: "RedisBloom", Group: "tdigest"},
+		Columns: []string{"Property", "Value"},
+	},
+	SortedInt: {
+		Name: "sortedint", APIName: "sortedint", Noun: "set of sorted integers", Plural: "sets of sorted integers", Format: 4, Layout: Members,
+		Module:  &Module{},
+		Columns: []string{"Integer"},
 	},
 }
 

@@ -30,6 +30,10 @@ func Specs() []Spec {
 		Group("geo", geoSpecs()),
 		Group("bloom", bloomSpecs()),
 		Group("json", jsonSpecs()),
+		Group("timeseries", timeSeriesSpecs()),
+		Group("timeseries", timeSeriesQuerySpecs()),
+		Group("tdigest", tdigestSpecs()),
+		Group("sortedint", sortedIntSpecs()),
 	)
 }
 

@@ -27,6 +27,7 @@ var ErrNoKey = errors.New("the key was not found: it may have expired or been de
 var readCommands = [keytype.End]string{
 	keytype.String: "get", keytype.Hash: "hgetall", keytype.ZSet: "zrange", keytype.List: "lrange", keytype.Set: "smembers",
 	keytype.Stream: "xrange", keytype.JSON: "json.get", keytype.Bloom: "bf.info",
+	keytype.TimeSeries: "ts.range", keytype.TDigest: "tdigest.info", keytype.SortedInt: "sirange",
 }
 
 // Value returns a page of a key's value. The transaction must have locked the key. The error is ErrNoKey, ErrCursor or ErrRules.

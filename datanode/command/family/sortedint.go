@@ -1,0 +1,3 @@
+package family
+
+func sortedIntSpecs() []Spec { return nil }

@@ -1,0 +1,3 @@
+package family
+
+func tdigestSpecs() []Spec { return nil }

@@ -1,0 +1,3 @@
+package family
+
+func timeSeriesSpecs() []Spec { return nil }

@@ -1,0 +1,3 @@
+package family
+
+func timeSeriesQuerySpecs() []Spec { return nil }

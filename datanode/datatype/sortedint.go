@@ -1,0 +1,3 @@
+package datatype
+
+func sortedIntOperations() operations { return operations{} }

@@ -1,0 +1,3 @@
+package datatype
+
+func tdigestOperations() operations { return operations{} }

@@ -1,0 +1,3 @@
+package datatype
+
+func timeSeriesOperations() operations { return operations{} }
