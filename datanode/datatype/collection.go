@@ -25,6 +25,8 @@ type Space struct {
 	// Format is the cluster's format version. It must be set to create or change a Bloom filter.
 	// Below ListGapsFormat, list edits leave no gaps.
 	Format uint64
+	// AllSlots tells RestoreFrom that the namespace has only one shard.
+	AllSlots bool
 	// Looks counts keyspace hits and misses. If it is nil, they aren't counted.
 	Looks *Lookups
 	// Events collects keyspace notifications. It is nil if there are no subscribers.

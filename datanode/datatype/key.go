@@ -73,22 +73,47 @@ func (s Space) Exists(key []byte) bool {
 // Rename moves a key and its expiry to a new name, replacing any key there. It reports whether the source existed. The
 // rows of a large collection are all copied, so the cost is linear in its size.
 func (s Space) Rename(from, to []byte) bool {
-	ok := s.Copy(from, s.DB, to)
-	if ok {
-		s.Tx.Delete(s.DB, from)
-	}
-	return ok
+	return s.copyKey(from, s.DB, to, forRename) && s.Tx.Delete(s.DB, from)
+}
+
+// Move is like Rename, but moves the key to another database under the same name.
+func (s Space) Move(key []byte, db store.DB) bool {
+	return s.copyKey(key, db, key, forMove) && s.Tx.Delete(s.DB, key)
 }
 
 // Copy copies the key from, with its expiry, to the key to in db, replacing any value there. It reports whether the
 // source existed.
 func (s Space) Copy(from []byte, db store.DB, to []byte) bool {
+	return s.copyKey(from, db, to, forCopy)
+}
+
+// copyReason says why a value's rows are copied, which matters to a value that refers to other keys.
+type copyReason uint8
+
+const (
+	forCopy copyReason = iota
+	forRename
+	forMove
+	forRestore
+)
+
+// relink returns the key row of a copy at the key to in db, after adapting its references to other keys.
+func (s Space) relink(from []byte, row store.Row, db store.DB, to []byte, reason copyReason) store.Row {
+	if relink := operationsOf(row.Type).relink; relink != nil {
+		s.DB = db
+		return relink(s, from, to, row, reason)
+	}
+	return row
+}
+
+func (s Space) copyKey(from []byte, db store.DB, to []byte, reason copyReason) bool {
 	row, ok := s.Tx.Get(s.DB, from)
 	if !ok {
 		return false
 	}
 	if row.Spread {
 		row = operationsOf(row.Type).copy(s, from, row, db, to)
+		row = s.relink(from, row, db, to, reason)
 	}
 	s.notifyBeforeWrite(db, to, true)
 	s.Tx.Put(db, to, row)
@@ -144,7 +169,7 @@ func (s Space) copySubRows(src Space, from []byte, row *store.Row, db store.DB, 
 
 // RestoreFrom is like Restore, but copies the value from src, a database in another store. row is the key's row in src.
 // The copied rows are moved to disk in steps, so a value of up to store.MaxSpillBytes needs little memory. The errors
-// are ErrTooLongHere and ErrSource.
+// are ErrTooLongHere and ErrSource. Unless AllSlots is set, the copy loses its references to keys in other slots.
 func (s Space) RestoreFrom(src Space, key []byte, row store.Row) error {
 	if row.Type.IsByteArray() {
 		if err := s.checkStringGrowth(&store.Row{}, StringLen(&row)); err != nil {
@@ -174,6 +199,7 @@ func (s Space) copySubRowsFromStore(src Space, key []byte, row *store.Row) (err 
 		}
 	}()
 	s.copySubRows(src, key, row, s.DB, key)
+	*row = s.relink(key, *row, s.DB, key, forRestore)
 	return nil
 }
 

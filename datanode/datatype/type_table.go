@@ -8,8 +8,8 @@ import (
 )
 
 // operations is what the code that handles keys of any type needs from one type. No field may be nil, except browse for
-// a type that is shown as text. Package keytype has the rest of a type's row: its names, format version, layout and RDB
-// form.
+// a type that is shown as text, and relink for one that refers to no other keys.
+// Package keytype has the rest of a type's row: its names, format version, layout and RDB form.
 //
 // Rows are passed by value, because a pointer would escape to the heap in every indirect call.
 type operations struct {
@@ -22,6 +22,8 @@ type operations struct {
 	// copy writes the sub rows of a copy of a spread value, and returns the key row to store for it.
 	copy        func(s Space, from []byte, row store.Row, db store.DB, to []byte) store.Row
 	copyPadding func(row store.Row, to []byte) int64 // See CopyPadding. The value is spread.
+	// relink adapts the references between other keys and a value that was just copied to the key to, and returns its key row.
+	relink func(s Space, from, to []byte, row store.Row, reason copyReason) store.Row
 
 	// dump writes the RDB type byte and the value of an existing key, for DUMP. export does so for an RDB file, which
 	// Redis must be able to load.

@@ -11,7 +11,11 @@ import (
 func TestTypeTableIsComplete(t *testing.T) {
 	for kind, info := range keytype.All() {
 		for field, operation := range reflect.ValueOf(typeTable[kind]).Fields() {
-			if needed := field.Name != "browse" || len(info.Columns) > 0; operation.IsNil() == needed {
+			needed := field.Name != "browse" || len(info.Columns) > 0
+			if field.Name == "relink" {
+				needed = kind == keytype.TimeSeries
+			}
+			if operation.IsNil() == needed {
 				t.Errorf("%s: %s is needed: %t, and is set: %t", info.Name, field.Name, needed, !operation.IsNil())
 			}
 		}
