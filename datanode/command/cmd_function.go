@@ -2,7 +2,6 @@ package command
 
 import (
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/aggregate"
 	"github.com/atolldb/atoll/datanode/command/internal/functions"
 	"github.com/atolldb/atoll/datanode/command/internal/permission"
 	"github.com/atolldb/atoll/datanode/internal/budget"
@@ -95,7 +94,7 @@ func (c *Ctx) functions() *functions.Index {
 // functionStats implements FUNCTION STATS. Several functions can run at once, so it reports the one that has run
 // longest.
 func functionStats(c *Ctx) {
-	out, set := c.Out, c.functions()
+	set := c.functions()
 	if set == nil {
 		c.Fail(errBusy)
 		return
@@ -108,24 +107,8 @@ func functionStats(c *Ctx) {
 		c.Fail(err)
 		return
 	}
-	out.Map(2)
-	out.BulkString("running_script")
-	if name != "" {
-		out.Map(3)
-		aggregate.TextField(out, "name", name)
-		if !permission.MaySeeArguments(c.Session.auth.grant.Rules) {
-			args = append(args[:2], "(redacted)")
-		}
-		out.BulkString("command")
-		aggregate.Strings(out, args)
-		aggregate.IntField(out, "duration_ms", on.Milliseconds())
-	} else {
-		out.Null()
+	if name != "" && !permission.MaySeeArguments(c.Session.auth.grant.Rules) {
+		args = append(args[:2], "(redacted)")
 	}
-	out.BulkString("engines")
-	out.Map(1)
-	out.BulkString("LUA")
-	out.Map(2)
-	aggregate.IntField(out, "libraries_count", int64(set.LibraryCount()))
-	aggregate.IntField(out, "functions_count", int64(set.FunctionCount()))
+	set.WriteStats(c.Out, name, args, on)
 }
