@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/keytype"
 )
 
 // A small collection is "packed": all its elements are encoded in the key's row.
@@ -73,7 +74,7 @@ func (l *Limits) forType(t store.Type) Limit {
 		return l.Hash
 	case t == store.TypeList:
 		return l.List
-	case t == store.TypeSet:
+	case t.Layout() == keytype.Members:
 		return l.Set
 	case t == store.TypeZSet:
 		return l.ZSet

@@ -90,7 +90,7 @@ func classOf(event string) Classes {
 		return String
 	case "lpush", "rpush", "lpop", "rpop", "linsert", "lset", "lrem", "ltrim", "sortstore":
 		return List
-	case "sadd", "srem", "spop", "sinterstore", "sunionstore", "sdiffstore":
+	case "sadd", "srem", "spop", "sinterstore", "sunionstore", "sdiffstore", "siadd", "sirem":
 		return Set
 	case "hset", "hincrby", "hincrbyfloat", "hdel", "hexpire", "hpersist", "hexpired":
 		return Hash

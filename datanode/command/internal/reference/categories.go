@@ -85,6 +85,8 @@ func ownCategories(cmd Command) string {
 		return "keyspace"
 	case "sorted-set":
 		return "sortedset"
+	case "sortedint": // Redis has no such category.
+		return "set"
 	case "transactions":
 		return "transaction"
 	case "server", "cluster", "pubsub":
