@@ -75,7 +75,7 @@ func (c *Conn) bindToContext(ctx context.Context) (stop func() bool) {
 // replyLimits bound a reply, because a source's announced lengths can't be trusted.
 var replyLimits = respclient.Limits{BulkBytes: 1 << 30, Items: 1 << 24, Depth: 8}
 
-// ReadReply reads one reply: a string (simple string), []byte (bulk string), int64, []any, or nil. An error reply is returned
+// ReadReply reads one reply: a string (simple string), []byte (bulk string or double), int64, []any, or nil. An error reply is returned
 // as a ReplyError: as the error at the top level, and as an element inside an array.
 func (c *Conn) ReadReply() (any, error) {
 	v, err := respclient.Read(c.R, replyLimits, replyValue)
@@ -103,6 +103,8 @@ func replyValue(kind byte, text []byte, items []any) (any, error) {
 		return nil, nil
 	case '$':
 		return text, nil
+	case ',': // Kvrocks sends the values of time series as doubles, even in RESP2.
+		return append([]byte{}, text...), nil
 	case '*':
 		if items == nil {
 			items = []any{}

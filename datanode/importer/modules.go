@@ -21,10 +21,19 @@ const needsUpgrade = "until every node of the cluster runs this version of Atoll
 // The values of a type with a later format version are sent whenever these are. A node that can't store such a value
 // yet refuses it, and the import then treats it like any other refused key.
 func StoresModules(ctx context.Context, c *Conn) (bool, error) {
-	info, err := infoOf(ctx, c, "server")
-	format, _ := strconv.ParseUint(info["atoll_format_version"], 10, 64)
+	format, err := FormatVersion(ctx, c)
 	return format >= keytype.JSON.MinFormatVersion(), err
 }
+
+// FormatVersion returns the format version of the cluster of the Atoll node at c, or 0 if the node is too old to show it.
+func FormatVersion(ctx context.Context, c *Conn) (uint64, error) {
+	info, err := infoOf(ctx, c, "server")
+	format, _ := strconv.ParseUint(info["atoll_format_version"], 10, 64)
+	return format, err
+}
+
+// Stores reports whether the namespace could store values of a type at the first Open.
+func (t *Target) Stores(kind keytype.Type) bool { return t.format >= kind.MinFormatVersion() }
 
 // SupportsModuleTypes reports whether the namespace can store JSON documents and Bloom filters. The answer is that of the first
 // Open, so that one run treats all values alike.

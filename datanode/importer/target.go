@@ -28,6 +28,7 @@ type Target struct {
 	share   string            // A digest of the settings that determine which source data this target receives.
 	probed  bool              // The shards and modules are known.
 	modules bool              // See SupportsModuleTypes.
+	format  uint64            // The format version of the cluster.
 	// sourceRanges is the number of slot ranges of a Redis Cluster whose primaries have one Target each, and otherwise 0.
 	sourceRanges int
 	// preparingIndexes is set during PrepareIndexes.

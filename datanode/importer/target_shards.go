@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/importer/internal/commandkeys"
 	"github.com/atolldb/atoll/internal/hashslot"
+	"github.com/atolldb/atoll/internal/keytype"
 	"github.com/atolldb/atoll/internal/respclient"
 )
 
@@ -125,7 +126,8 @@ func (t *Target) createWriters(ctx context.Context, c *Conn) error {
 			t.writers = append(t.writers, &shardWriter{Shard: s, target: t})
 		}
 	}
-	t.modules, err = StoresModules(ctx, c)
+	t.format, err = FormatVersion(ctx, c)
+	t.modules = t.Stores(keytype.JSON)
 	return err
 }
 

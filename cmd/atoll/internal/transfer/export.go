@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -29,7 +30,7 @@ type exportResult struct {
 	File  string
 	Keys  int
 	Bytes int64
-	// modules counts, by type, the keys that Redis can only load with its modules.
+	// modules counts, by type, the keys that Redis can only load with its modules, or loads as another type.
 	modules [keytype.End]int
 	indexes int
 	// needsSearch is set if the file has RediSearch's record. atollOnly has the quoted names of the indexes that the record lacks.
@@ -57,6 +58,10 @@ func (r exportResult) warnIfModulesNeeded(out io.Writer) {
 	var counts, products []string
 	for t, info := range keytype.All() {
 		if r.modules[t] == 0 {
+			continue
+		}
+		if info.Module.Product == "" {
+			fmt.Fprintf(out, "The export has %s (%d), which Redis loads as plain sets. An import of this file into Atoll restores their type.\n", info.Plural, r.modules[t])
 			continue
 		}
 		counts = append(counts, fmt.Sprintf("%s (%d)", info.Plural, r.modules[t]))
@@ -114,9 +119,9 @@ func ExportCommand(p *cli.Program) *cobra.Command {
 
 The file is a snapshot of all databases and functions of the namespace at the start of the export. Writes are not
 blocked. Redis 7.0 and later and Valkey can load it; if hash fields have expiry times, only Redis 7.4 and later can. JSON
-documents and Bloom filters need Redis 8, or the modules RedisJSON and RedisBloom. Search indexes need Redis 8 or
-RediSearch. Any node of the group can serve the export, including a replica. The shards of a sharded namespace are read
-from their primaries, one snapshot after the other.
+documents, Bloom filters, t-digests and time series need Redis 8, or the modules RedisJSON, RedisBloom and RedisTimeSeries.
+Search indexes need Redis 8 or RediSearch. Redis loads sorted integers as sets. Any node of the group can serve the export,
+including a replica. The shards of a sharded namespace are read from their primaries, one snapshot after the other.
 
 The token may be any token of the namespace, including a read-only one. With an admin token, a temporary token is
 created for the duration of the export.`
@@ -258,7 +263,7 @@ func (e *export) verifyRDB(ctx context.Context, in io.Reader, step string, total
 		case rec.Kind == rdb.Key || rec.Kind == rdb.Skipped:
 			found.Keys++
 		}
-		if t := rec.Module.DataType().KeyType(); t != keytype.None {
+		if t := cmp.Or(rec.Module.DataType().KeyType(), rec.MarkedType()); t.Info().Module != nil {
 			found.modules[t]++
 		}
 		keysRead.Store(int64(found.Keys))

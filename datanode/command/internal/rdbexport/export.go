@@ -113,6 +113,7 @@ func (e *Export) writeDatabase(w *rdb.Writer, db int) {
 		head := false
 		e.space.EncodeRDBValue(key, func(form byte, part []byte) bool {
 			if !head {
+				w.MarkType(key, row.Type)
 				w.Key(key, row.ExpireMS, form)
 				head = true
 			}
