@@ -28,7 +28,7 @@ func (c *command) allowedInAPI() bool {
 		return true
 	}
 	switch parent {
-	case "ping", "echo", "time", "info", "role", "lastsave", "command", "publish", "spublish", "pubsub", "script", "function",
+	case "ping", "echo", "time", "info", "role", "lastsave", "command", "publish", "mpublish", "spublish", "pubsub", "script", "function",
 		"slowlog", "latency", "memory", "module", "object", "xinfo", "xgroup", "json.debug", "dbsize":
 		return true
 	}

@@ -14,7 +14,7 @@ import (
 
 // usesNonShardChannels reports whether the command subscribes or publishes to channels that are not shard channels.
 func (c *command) usesNonShardChannels() bool {
-	return c.Name == "subscribe" || c.Name == "psubscribe" || c.Name == "publish"
+	return c.Name == "subscribe" || c.Name == "psubscribe" || c.Name == "publish" || c.Name == "mpublish"
 }
 
 // channelsSpanGroups reports whether all nodes relay messages to other groups.

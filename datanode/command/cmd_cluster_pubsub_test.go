@@ -32,10 +32,10 @@ func TestClusterModeChannelsOutsideShard(t *testing.T) {
 	c.bench.Node.OnPublish = func(*command.Message) { relayed++ }
 	s, _ := clusterSubscriber(t, c.bench, "SUBSCRIBE news", "PSUBSCRIBE n*")
 	converse(t, c, otherPrimary, [][2]string{
-		{"PUBLISH news one", "(integer) 2"}, {"PUBSUB CHANNELS", "array of 1\n  \"news\""},
+		{"PUBLISH news one", "(integer) 2"}, {"MPUBLISH news a b", "(integer) 4"}, {"PUBSUB CHANNELS", "array of 1\n  \"news\""},
 		{"MULTI", "OK"}, {"PUBLISH news two", "QUEUED"}, {"EXEC", "array of 1\n  (integer) 2"},
 	})
-	if got := heard(s); strings.Count(got, "one") != 2 || strings.Count(got, "two") != 2 || relayed != 2 {
+	if got := heard(s); strings.Count(got, "one") != 2 || strings.Count(got, "two") != 2 || relayed != 4 {
 		t.Errorf("%d messages were relayed, and the subscriber has heard %q", relayed, got)
 	}
 }

@@ -111,8 +111,8 @@ func TestArguments(t *testing.T) {
 	sameNames := strings.NewReplacer("groupname", "group", "consumername", "consumer", "connection-name", "name", "clientname", "name",
 		"command-name", "command", "categoryname", "category") // Redis uses both names of each pair
 	// These commands have arguments newer than Redis 7.0, or a more precise syntax. All others must match word for word.
-	other := strings.Fields("bitfield bitop client|kill client|list command|getkeys command|getkeysandflags geosearch geosearchstore hscan pfdebug replconf " +
-		"set xadd xreadgroup xtrim zinter zinterstore zrank zrevrank zscan zunion zunionstore")
+	other := strings.Fields("bitfield bitop client|kill client|list command|getkeys command|getkeysandflags geosearch geosearchstore hscan hsetnx pfdebug replconf " +
+		"set xadd xlen xreadgroup xtrim zinter zinterstore zrank zrevrank zscan zunion zunionstore")
 	for name, got := range docs(t, m) {
 		a, b := sameNames.Replace(shownArguments(want[name]["arguments"], " ")), shownArguments(got["arguments"], " ")
 		if want[name] == nil || a == b {

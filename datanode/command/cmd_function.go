@@ -19,6 +19,10 @@ func functionSpecs() []family.Spec {
 	sub := func(name string, arity int, flags family.Flags, summary string, run func(*Ctx)) family.Spec {
 		return family.Spec{Name: name, Arity: arity, Flags: flags | family.FlagNoScript, Scope: family.ScopeTenant, Since: "7.0.0", Summary: summary, Run: onSession(run)}
 	}
+	kvrocksOnly := func(s family.Spec) family.Spec {
+		s.Since = "none"
+		return s
+	}
 	restore := sub("restore", -3, changes|family.FlagDenyOOM, "Loads the libraries that FUNCTION DUMP serialized.", onFunctions((*functions.Call).Restore))
 	restore.Unsent = functions.RestoreUnsent
 	return []family.Spec{
@@ -30,6 +34,8 @@ func functionSpecs() []family.Spec {
 			sub("flush", -2, changes, "Deletes all libraries.", onFunctions((*functions.Call).Flush)),
 			sub("kill", 2, family.FlagSession|family.FlagShared, "Aborts the longest-running function and discards its writes.", killLongest(true)),
 			sub("list", -2, family.FlagReadOnly, "Lists libraries and their functions.", onFunctions((*functions.Call).List)),
+			kvrocksOnly(sub("listfunc", -2, family.FlagReadOnly, "Lists functions with the names of their libraries.", onFunctions((*functions.Call).ListFunctions))),
+			kvrocksOnly(sub("listlib", 3, family.FlagReadOnly, "Lists the functions of one library.", onFunctions((*functions.Call).ListLibrary))),
 			sub("load", -3, changes|family.FlagDenyOOM, "Adds a library of functions.", onFunctions((*functions.Call).Load)),
 			restore,
 			sub("stats", 2, family.FlagSession|family.FlagCounts, "Reports the running function and the number of functions.", functionStats),

@@ -15,7 +15,7 @@ import (
 
 const errShardInMulti = Error("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client")
 
-// publishes is the combination of flags that identifies PUBLISH and SPUBLISH. As in Redis, CLIENT PAUSE WRITE delays
+// publishes is the combination of flags that identifies PUBLISH and its variants. As in Redis, CLIENT PAUSE WRITE delays
 // these commands.
 const publishes = family.FlagPubSub | family.FlagLoading | family.FlagStale | family.FlagFast | family.FlagSession | family.FlagShared
 
@@ -30,6 +30,7 @@ func pubsubSpecs() []family.Spec {
 		{Name: "ssubscribe", Arity: -2, Flags: subscribes, Keys: family.At("1..-1 not_key"), Since: "7.0.0", Summary: "Subscribes the connection to shard channels.", Run: onSession(subscribing(pubsub.Shard))},
 		{Name: "sunsubscribe", Arity: -1, Flags: subscribes, Keys: family.At("1..-1 not_key"), Since: "7.0.0", Summary: "Unsubscribes from the given shard channels, or from all shard channels.", Run: onSession(unsubscribing(pubsub.Shard))},
 		{Name: "publish", Arity: 3, Flags: publishes, Since: "2.0.0", Summary: "Sends a message to a channel's subscribers.", Run: onSession(publish)},
+		{Name: "mpublish", Arity: -3, Flags: publishes, Since: "none", Summary: "Sends several messages to a channel's subscribers.", Run: onSession(publish)},
 		{Name: "spublish", Arity: 3, Flags: publishes, Keys: family.At("1 not_key"), Since: "7.0.0", Summary: "Sends a message to a shard channel's subscribers.", Run: onSession(publish)},
 		{Name: "pubsub", Arity: -2, Since: "2.8.0", Summary: "Subcommands that inspect subscriptions.", Subs: []family.Spec{
 			{Name: "channels", Arity: -2, Flags: inspects, Since: "2.8.0", Summary: "Lists the channels that have subscribers.", Run: onSession(listChannels(pubsub.Channel))},
@@ -142,15 +143,22 @@ func (s *Session) dropMessages() {
 	}
 }
 
-// publish implements PUBLISH and SPUBLISH, and replies with the number of receivers on this node. As in Redis, a client
+// publish implements PUBLISH, SPUBLISH and MPUBLISH, and replies with the number of deliveries on this node. As in Redis, a client
 // that is subscribed to the channel gets its own message before the reply. Inside MULTI or a script, the message is
 // sent after the commit, and so after the reply.
 func publish(c *Ctx) {
-	if len(c.Args[1]) > pubsub.ChannelBytesMax {
-		c.Fail(pubsub.ErrChannelLong)
+	if refusal := pubsub.CheckPublish(c.Args[1], len(c.Args)-2); refusal != "" {
+		c.Fail(refusal)
 		return
 	}
-	m := &Message{Namespace: c.Session.auth.grant.NamespaceID, Channel: c.Args[1], Payload: c.Args[2], Shard: c.Spec.Name == "spublish"}
+	receivers := 0
+	for _, payload := range c.Args[2:] {
+		receivers += publishMessage(c, &Message{Namespace: c.Session.auth.grant.NamespaceID, Channel: c.Args[1], Payload: payload, Shard: c.Spec.Name == "spublish"})
+	}
+	c.Out.Int(int64(receivers))
+}
+
+func publishMessage(c *Ctx, m *Message) (receivers int) {
 	if t := &c.Session.multi; t.running {
 		if c.Session.script.running { // MULTI's arguments outlive the commit, but a script's arguments must be copied.
 			c.Tx.ChargeUntilEnd(m.Size())
@@ -159,14 +167,13 @@ func publish(c *Ctx) {
 		if t.primaryReplies == nil { // If the transaction was forwarded, the primary publishes the message.
 			t.published = append(t.published, pubsub.Pending{Message: m, After: c.eventCount()})
 		}
-		c.Out.Int(int64(c.Session.ns.state.hub.ReceiverCount(m)))
-		return
+		return c.Session.ns.state.hub.ReceiverCount(m)
 	}
 	n := c.ex.Publish(m)
 	if c.Session.Subscribed() {
 		c.Session.drainPushesIfAllowed()
 	}
-	c.Out.Int(int64(n))
+	return n
 }
 
 // SetSubscribeBarrier registers a callback that keeps a PUBLISH from overtaking SUBSCRIBE commands that the namespace's other
@@ -197,7 +204,7 @@ func (s *Session) delayForSubscribeBarrier(p *planned) (waits bool) {
 	return true
 }
 
-// isPublish reports whether a planned command is PUBLISH or SPUBLISH, or the EXEC of a transaction with one of them.
+// isPublish reports whether a planned command publishes, or is the EXEC of a transaction with such a command.
 func (s *Session) isPublish(p *planned) bool {
 	return p.flags&publishes == publishes || s.multi.publishes && s.isExec(p)
 }

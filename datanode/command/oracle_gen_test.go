@@ -366,9 +366,11 @@ func mixedStep(t *rapid.T) []step {
 			// If there are several steps, the last one undoes a difference between the servers.
 			return steps
 		}
+		// Redis 7.2 added an argument to ZRANK and ZREVRANK, and Kvrocks to the others.
+		takesMore := slices.Contains([]string{"HSETNX", "XLEN"}, last.args[0]) || strings.HasSuffix(last.args[0], "RANK")
 		if rapid.Bool().Draw(t, "less") {
 			last.args = slices.Clone(last.args[:len(last.args)-1])
-		} else if !strings.HasSuffix(last.args[0], "RANK") { // Redis 7.2 added an argument to ZRANK and ZREVRANK
+		} else if !takesMore {
 			last.args = append(slices.Clone(last.args), "more")
 		}
 	}

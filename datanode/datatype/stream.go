@@ -251,6 +251,25 @@ func (s *Stream) HasAfter(id StreamID) (found bool) {
 	return found
 }
 
+// CountFrom counts the entries with a higher ID than id, or with a lower one if before is set. It scans them, unless id is
+// outside the stream.
+func (s *Stream) CountFrom(id StreamID, before bool) (count int64) {
+	from, to, all := id, s.Last, id.Less(s.First)
+	if before {
+		from, to, all = s.First, id, s.Last.Less(id)
+	}
+	if all {
+		return s.Len()
+	}
+	s.eachRow(from, to, false, func(entry StreamID, _ []byte) bool {
+		if entry != id {
+			count++
+		}
+		return true
+	})
+	return count
+}
+
 func (s *Stream) eachRow(from, to StreamID, reverse bool, fn func(id StreamID, value []byte) bool) {
 	if from.Less(s.First) {
 		from = s.First // Skip the tombstones of trimmed entries.

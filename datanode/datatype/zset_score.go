@@ -138,6 +138,9 @@ func (r LexRange) Empty() bool {
 	return c > 0 || c == 0 && (r.minEnd == lexOpen || r.maxEnd == lexOpen)
 }
 
+// Contains reports whether member is inside.
+func (r LexRange) Contains(member []byte) bool { return !r.belowMin(member) && !r.aboveMax(member) }
+
 func (r LexRange) belowMin(member []byte) bool {
 	switch r.minEnd {
 	case lexMinus:

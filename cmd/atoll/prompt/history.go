@@ -85,7 +85,7 @@ func secret(line string) bool {
 		return false
 	}
 	switch words[0] {
-	case "auth", "hello", "namespace", "acl", "config", "migrate":
+	case "auth", "hello", "namespace", "acl", "config", "migrate", "movex":
 		return len(words) > 1
 	}
 	return false

@@ -7,6 +7,8 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
+const errMoveX = Error("ERR MOVEX is not supported, because no command may reach another namespace: DUMP the key, RESTORE it on a connection with the other token, and then DEL it")
+
 func databaseSpecs() []Spec {
 	return []Spec{
 		// DBSIZE must run in a batch of its own, because the key count doesn't include a batch's uncommitted writes.
@@ -16,6 +18,7 @@ func databaseSpecs() []Spec {
 		}},
 		{Name: "flushall", Arity: -1, Flags: FlagWrite | FlagExclusive, Since: "1.0.0", Summary: "Deletes every key of the namespace, in all databases.", Run: onData(flushallCommand)},
 		{Name: "flushdb", Arity: -1, Flags: FlagWrite | FlagExclusive, Since: "1.0.0", Summary: "Deletes every key of the selected database.", Run: onData(flushdbCommand)},
+		{Name: "movex", Arity: 3, Flags: FlagSession, Since: "none", Summary: "Always fails. In Kvrocks it moves a key to another namespace.", Run: func(c *Ctx) { c.fail(errMoveX) }},
 		{Name: "unflush", Arity: -1, Flags: FlagWrite | FlagExclusive, Since: "none", Summary: "Recovers the data that FLUSHALL or FLUSHDB deleted.", Run: onData(unflushCommand), Exchange: unflushExchange, CountsKeys: true},
 		{Name: "swapdb", Arity: 3, Flags: FlagWrite | FlagFast | FlagExclusive, Since: "4.0.0", Summary: "Exchanges the contents of two databases, for all clients at once.", Run: onData(swapdbCommand)},
 	}

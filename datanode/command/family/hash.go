@@ -21,9 +21,10 @@ func hashSpecs() []Spec {
 		{Name: "hmget", Arity: -3, Flags: flagsReadFast, Keys: At("1 RO access"), Members: At("2..-1"), Since: "2.0.0", Summary: "Reads several fields, with nil for each missing field.", Run: onData(hmgetCommand)},
 		{Name: "hmset", Arity: -4, Flags: flagsGrowFast | FlagMetaOnly, Keys: At("1 RW update"), Names: At("2..-1%2"), Members: At("2..-1%2"), Since: "2.0.0", Summary: "Old form of HSET that replies OK.", Run: onData(hmsetCommand)},
 		{Name: "hrandfield", Arity: -2, Flags: flagsRead, Keys: At("1 RO access"), Since: "6.2.0", Summary: "Picks fields at random, optionally with their values.", Run: onData(hrandfieldCommand)},
+		{Name: "hrangebylex", Arity: -4, Flags: flagsRead, Keys: At("1 RO access"), Since: "none", Summary: "Lists the fields in a lexicographic range with their values. It reads the whole hash.", Run: onData(hrangebylexCommand)},
 		{Name: "hscan", Arity: -3, Flags: flagsRead, Keys: At("1 RO access"), Since: "2.8.0", Summary: "Lists a hash's fields and values incrementally, with a cursor.", Run: onData(hscanCommand)},
 		{Name: "hset", Arity: -4, Flags: flagsGrowFast | FlagMetaOnly, Keys: At("1 RW update"), Names: At("2..-1%2"), Members: At("2..-1%2"), Since: "2.0.0", Summary: "Writes fields and counts the new ones.", Run: onData(hsetCommand)},
-		{Name: "hsetnx", Arity: 4, Flags: flagsGrowFast, Keys: At("1 RW insert"), Names: At("2"), Members: At("2"), Since: "2.0.0", Summary: "Writes a field unless it already exists.", Run: onData(hsetnxCommand)},
+		{Name: "hsetnx", Arity: -4, Flags: flagsGrowFast, Keys: At("1 RW insert"), Names: At("2..-1%2"), Members: At("2..-1%2"), Since: "2.0.0", Summary: "Writes the fields that don't exist yet, and counts them.", Run: onData(hsetnxCommand)},
 		{Name: "hstrlen", Arity: 3, Flags: flagsReadFast, Keys: At("1 RO"), Since: "3.2.0", Summary: "Returns the length of a field's value in bytes.", Run: onData(hstrlenCommand)},
 		{Name: "hvals", Arity: 2, Flags: flagsRead, Keys: At("1 RO access"), Since: "2.0.0", Summary: "Lists the values without their fields.", Run: onData(hvalsCommand)},
 	}
@@ -67,18 +68,27 @@ func setFields(c *Ctx, w *dataCall, pairs [][]byte) (created int64, ok bool) {
 	return created, true
 }
 
+// hsetnxCommand takes several fields, as in Kvrocks. It goes backwards, so that a repeated field gets its last value.
 func hsetnxCommand(c *Ctx, w *dataCall) {
+	if len(c.Args)%2 != 0 {
+		c.failArity()
+		return
+	}
 	h, ok := openHash(c, w)
 	if !ok {
 		return
 	}
-	if _, there := h.Get(c.Args[2]); there {
-		c.Out.Int(0)
-		return
+	var created int64
+	for i := len(c.Args) - 2; i >= 2; i -= 2 {
+		if _, there := h.Get(c.Args[i]); !there {
+			h.Set(c.Args[i], c.Args[i+1])
+			created++
+		}
 	}
-	h.Set(c.Args[2], c.Args[3])
-	h.SaveAndNotify("hset")
-	c.Out.Int(1)
+	if created > 0 {
+		h.SaveAndNotify("hset")
+	}
+	c.Out.Int(created)
 }
 
 func hgetCommand(c *Ctx, w *dataCall) {

@@ -14,7 +14,7 @@ func streamSpecs() []Spec {
 		{Name: "xdel", Arity: -3, Flags: flagsWriteFast, Keys: At("1 RW delete"), Since: "5.0.0", Summary: "Deletes entries by id.", Run: onData(xdelCommand)},
 		{Name: "xdelex", Arity: -5, Flags: flagsWriteFast, Keys: At("1 RW delete"), Since: "8.2.0", Summary: "Deletes entries by id, with a policy for those that consumer groups refer to.", Run: onData(xdelexCommand)},
 		{Name: "xinfo", Arity: -2, Since: "5.0.0", Summary: "Subcommands that describe streams.", Subs: xinfoSpecs()},
-		{Name: "xlen", Arity: 2, Flags: flagsReadFast, Keys: At("1 RO"), Since: "5.0.0", Summary: "Counts the entries of a stream.", Run: onData(xlenCommand)},
+		{Name: "xlen", Arity: -2, Flags: flagsReadWalk, More: shortWithoutCount, Keys: At("1 RO"), Since: "5.0.0", Summary: "Counts the entries of a stream, or those after or before an ID.", Run: onData(xlenCommand)},
 		{Name: "xrange", Arity: -4, Flags: flagsRead, Keys: At("1 RO access"), Since: "5.0.0", Summary: "Lists the entries between two ids, oldest first.", Run: onData(xrangeCommand)},
 		{Name: "xread", Arity: -4, Flags: flagsRead | FlagBlocking, Keys: At("STREAMS>1..-1/2 RO access").WithFinder(streamKeys), Since: "5.0.0", Summary: "Reads the entries after an id from one or more streams, and optionally blocks until there are some.", Run: onData(xreadCommand), Waits: streamsWait, More: shortStreamRead},
 		{Name: "xrevrange", Arity: -4, Flags: flagsRead, Keys: At("1 RO access"), Since: "5.0.0", Summary: "Lists the entries between two ids, newest first.", Run: onData(xrevrangeCommand)},
@@ -304,8 +304,29 @@ func xdelCommand(c *Ctx, w *dataCall) {
 }
 
 func xlenCommand(c *Ctx, w *dataCall) {
-	if s, ok := openStream(c, w.Space, c.Args[1]); ok {
+	if len(c.Args) > 2 {
+		xlenFromID(c, w)
+	} else if s, ok := openStream(c, w.Space, c.Args[1]); ok {
 		c.Out.Int(s.Len())
+	}
+}
+
+// xlenFromID implements Kvrocks' XLEN key id [+|-].
+func xlenFromID(c *Ctx, w *dataCall) {
+	if len(c.Args) > 4 {
+		c.failArity()
+		return
+	}
+	id, ok := c.parseExactID(2)
+	before := false
+	if ok && len(c.Args) == 4 {
+		before, ok = c.parseEitherWord(3, "-", "+")
+	}
+	if !ok {
+		return
+	}
+	if s, ok := openStream(c, w.Space, c.Args[1]); ok {
+		c.Out.Int(s.CountFrom(id, before))
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/aggregate"
+	"github.com/atolldb/atoll/datanode/command/internal/arg"
 	"github.com/atolldb/atoll/datanode/command/internal/reference"
 	"github.com/atolldb/atoll/datanode/datatype"
 )
@@ -56,5 +58,46 @@ func writeLibrary(out *family.Reply, lib *datatype.Library) {
 		}
 		out.BulkString("flags")
 		reference.WriteSet(out, f.Flags.Names())
+	}
+}
+
+// ListFunctions implements Kvrocks' FUNCTION LISTFUNC [FUNCNAME prefix].
+func (c *Call) ListFunctions() {
+	var prefix []byte
+	if len(c.Args) == 4 && arg.Is(c.Args[2], "FUNCNAME") {
+		prefix = c.Args[3]
+	} else if len(c.Args) != 2 {
+		c.Fail(family.ErrSyntax)
+		return
+	}
+	var list []*Function
+	for f := range c.Store.Index().functions.values() {
+		if len(f.Function) >= len(prefix) && f.Function[:len(prefix)] == string(prefix) {
+			list = append(list, f)
+		}
+	}
+	slices.SortFunc(list, func(a, b *Function) int { return strings.Compare(a.Function, b.Function) }) // The index ignores case.
+	c.Out.Array(len(list))
+	for _, f := range list {
+		c.Out.Map(2)
+		aggregate.TextField(c.Out, "function_name", f.Function)
+		aggregate.TextField(c.Out, "from_library", f.library.Name)
+	}
+}
+
+// ListLibrary implements Kvrocks' FUNCTION LISTLIB name.
+func (c *Call) ListLibrary() {
+	lib := c.Store.Index().libraries.get(string(c.Args[2]))
+	if lib == nil {
+		c.Fail(errLibraryUnknown)
+		return
+	}
+	c.Out.Map(3)
+	aggregate.TextField(c.Out, "library_name", lib.Name)
+	aggregate.TextField(c.Out, "engine", "lua")
+	c.Out.SimpleString("functions")
+	c.Out.Array(len(lib.Functions))
+	for _, f := range lib.Functions {
+		c.Out.BulkString(f.Name)
 	}
 }

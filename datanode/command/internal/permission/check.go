@@ -42,7 +42,7 @@ func NeedsOf(spec *family.Spec, name string) Needs {
 		n.firstKey, n.otherKeys = accessOf(strings.Join(uses[0].Flags, " ")), accessOf(strings.Join(uses[len(uses)-1].Flags, " "))
 	}
 	switch name {
-	case "publish", "spublish":
+	case "publish", "mpublish", "spublish":
 		n.channels = firstChannel
 	case "subscribe", "ssubscribe":
 		n.channels = everyChannel

@@ -82,3 +82,17 @@ func (s *Subscriber) countNew(kind Kind, names [][]byte) int {
 	}
 	return len(found)
 }
+
+// messagesMax bounds one MPUBLISH, which matches each message against all patterns, and can't be interrupted.
+const messagesMax = 10_000
+
+// CheckPublish returns the error for a command that sends that many messages to a channel, or "" if it is within the limits.
+func CheckPublish(channel []byte, messages int) family.Error {
+	switch {
+	case len(channel) > ChannelBytesMax:
+		return ErrChannelLong
+	case messages > messagesMax:
+		return "ERR MPUBLISH takes at most 10000 messages; none was sent"
+	}
+	return ""
+}

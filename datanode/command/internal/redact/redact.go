@@ -18,7 +18,7 @@ const redactedWord = "(redacted)"
 // name that accompanies a token.
 func secretAt(name string, args [][]byte, i int) bool {
 	switch name {
-	case "auth":
+	case "auth", "movex":
 		return i > 0
 	case "hello":
 		return i > 1 && is(args[i-1], "auth") || i > 2 && is(args[i-2], "auth") // Even if the client omitted the version.

@@ -42,7 +42,7 @@ func RuleOf(spec *family.Spec, full string) Rule {
 		r.Kind = Sort
 	case "swapdb", "unflush":
 		r.Kind = Indivisible
-	case "function|list", "function|dump":
+	case "function|list", "function|listfunc", "function|listlib", "function|dump":
 	default:
 		r.Kind = kindOf(spec)
 	}
