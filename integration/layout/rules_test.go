@@ -117,7 +117,7 @@ var layers = []layer{
 	{"datanode/command/internal/position", []string{"rpc/atollpb", "datanode/store"}},
 	{"datanode/command/internal/cursors", []string{"datanode/command/family"}},
 	{"datanode/command/internal/scriptcache", []string{"datanode/internal/budget", "datanode/script"}},
-	{"datanode/command/internal/functions", []string{"datanode/command/internal/arg", "datanode/command/internal/reference", "datanode/command/family", "datanode/datatype", "datanode/script", "datanode/store"}},
+	{"datanode/command/internal/functions", []string{"datanode/command/internal/aggregate", "datanode/command/internal/arg", "datanode/command/internal/reference", "datanode/command/family", "datanode/datatype", "datanode/script", "datanode/store"}},
 	{"datanode/command/internal/rdbexport", []string{"datanode/internal/search/...", "datanode/command/family", "datanode/rdb", "datanode/datatype", "datanode/store"}},
 	{"datanode/command/internal/topology", []string{"rpc/atollpb"}},
 	{"datanode/command/internal/slotspan", []string{"datanode/command/family"}},

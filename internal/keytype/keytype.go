@@ -77,6 +77,7 @@ var table = [End]Info{
 		Name: "sortedint", APIName: "sortedint", Noun: "set of sorted integers", Plural: "sets of sorted integers", Format: 4, Layout: Members,
 		Module:  &Module{},
 		Columns: []string{"Integer"},
+		Verify:  [][]string{{"SIRANGEBYVALUE", "-inf", "+inf"}},
 	},
 }
 
