@@ -91,9 +91,10 @@ var layers = []layer{
 	}},
 	{"datanode/lost", []string{"rpc/...", "datanode/internal/recipient", "datanode/internal/save", "datanode/internal/job", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile"}},
 	{"datanode/importer/internal/commandkeys", []string{"datanode/command/family"}},
-	{"datanode/importer", []string{"datanode/importer/internal/commandkeys", "datanode/internal/jsondoc", "datanode/internal/search/exchange", "datanode/rdb", "datanode/datatype"}}, // a client of both source and target
+	{"datanode/importer/internal/seriesinfo", []string{"datanode/internal/timeseries/..."}},
+	{"datanode/importer", []string{"datanode/importer/internal/seriesinfo", "datanode/internal/timeseries/...", "datanode/importer/internal/commandkeys", "datanode/internal/jsondoc", "datanode/internal/search/exchange", "datanode/rdb", "datanode/datatype"}}, // a client of both source and target
 	{"datanode/importer/internal/library", []string{"datanode/script"}},
-	{"datanode/importer/scan", []string{"datanode/importer", "datanode/importer/internal/library", "datanode/rdb"}},
+	{"datanode/importer/scan", []string{"datanode/importer/internal/seriesinfo", "datanode/internal/timeseries/...", "datanode/importer", "datanode/importer/internal/library", "datanode/rdb"}},
 	{"datanode/importer/kvrocks", []string{"datanode/importer", "datanode/importer/scan"}},
 	{"datanode/replication", []string{
 		"rpc/...", "datanode/internal/recipient", "datanode/lost", "datanode/internal/save", "datanode/internal/generation", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile",
