@@ -84,7 +84,8 @@ func (c Classes) Includes(event string) bool { return c&classOf(event) != 0 }
 // classOf returns the class of an event, or 0 for an unknown event name.
 func classOf(event string) Classes {
 	switch event {
-	case "del", "expire", "persist", "rename_from", "rename_to", "move_from", "move_to", "copy_to", "restore":
+	case "del", "expire", "persist", "rename_from", "rename_to", "move_from", "move_to", "copy_to", "restore",
+		"ts.incrby", "ts.decrby": // Redis doesn't put these two with the other events of time series.
 		return Generic
 	case "set", "append", "setrange", "incrby", "incrbyfloat", "setbit", "pfadd":
 		return String
