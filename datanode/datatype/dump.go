@@ -13,7 +13,7 @@ import (
 // A dump is a DUMP payload (rdb.c, cluster.c): the RDB type byte, the value, two bytes of version, and a CRC64 of the
 // preceding bytes, both in little endian. DUMP writes what Redis 7.0 can read, except that a hash with expiring fields
 // is written as Redis 7.4 does. RESTORE reads the encodings of Redis 2.4 to 8.12 and of Valkey up to 10, for the types
-// that Atoll has. JSON documents and Bloom filters are encoded as the values of the modules RedisJSON and RedisBloom.
+// that Atoll has. The types that Redis has through modules are encoded as these modules' values.
 const dumpFooter = 10
 
 // AppendDumpSum appends the CRC64 of dump, which consists of a type byte, a value and a version.
@@ -36,6 +36,8 @@ type Dump struct {
 	form rdb.Type
 	kind store.Type
 	body []byte
+	// payload is set for a DUMP payload, as opposed to a value of an RDB file.
+	payload bool
 
 	memory *dumpMemory // Nil if buffers aren't charged to a transaction.
 	// split disables the size limits of a transaction. Split sets it, because it writes the value in many transactions.
@@ -100,7 +102,9 @@ func OpenDump(b []byte) (Dump, error) {
 	if len(b) == 0 {
 		return Dump{}, ErrDump
 	}
-	return OpenValue(b[0], b[1:], flavour)
+	d, err := OpenValue(b[0], b[1:], flavour)
+	d.payload = true
+	return d, err
 }
 
 // OpenValue is OpenDump for a value from an RDB file (rdb.Record), which has a type byte and a body but no footer. It

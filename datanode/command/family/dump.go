@@ -67,7 +67,24 @@ func (o *restoreOptions) parse(c *Ctx) bool {
 	return true
 }
 
+// restoreAppend implements RESTORE key 0 payload APPEND, by which an import sends a large time series in pieces.
+func restoreAppend(c *Ctx, w *dataCall) {
+	d, err := datatype.OpenDump(c.Args[3])
+	if err == nil {
+		err = w.AppendSamples(c.Args[1], d)
+	}
+	if err != nil {
+		c.Fail(err)
+		return
+	}
+	c.Out.OK()
+}
+
 func restoreCommand(c *Ctx, w *dataCall) {
+	if len(c.Args) == 5 && is(c.Args[4], "APPEND") && string(c.Args[2]) == "0" {
+		restoreAppend(c, w)
+		return
+	}
 	var o restoreOptions
 	if !o.parse(c) {
 		return
