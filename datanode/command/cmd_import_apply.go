@@ -105,8 +105,8 @@ func (a *applier) apply(args [][]byte) (refusal string) {
 	at := c.Out.Len()
 	a.executed = c.ex.invoke(c.scratch, c, &p, args) == noRefusal
 	switch {
-	case strings.HasPrefix(cmd.full, "bf."):
-		refusal = bloomFailure(string(c.Out.Bytes()[at:]))
+	case strings.HasPrefix(cmd.full, "bf."), cmd.full == "ts.madd":
+		refusal = itemFailure(string(c.Out.Bytes()[at:]))
 	case p.failed:
 		refusal = strings.TrimSpace(strings.TrimPrefix(string(c.Out.Bytes()[at:]), "-"))
 	}
@@ -117,9 +117,9 @@ func (a *applier) apply(args [][]byte) (refusal string) {
 	return refusal
 }
 
-// bloomFailure returns the first error in the reply of a write to a Bloom filter, or "". An item that wasn't added shows as
+// itemFailure returns the first error in the reply of TS.MADD or a write to a Bloom filter, or "". An item that wasn't added shows as
 // an error within an array. A full filter is no failure: Redis replicates the command although it got the same error.
-func bloomFailure(reply string) string {
+func itemFailure(reply string) string {
 	for line := range strings.Lines(reply) {
 		if text, failed := strings.CutPrefix(strings.TrimSpace(line), "-"); failed && text != ErrorText(datatype.ErrBloomFull) {
 			return text

@@ -26,6 +26,11 @@ func (f *follower) handleCommand(ctx context.Context, name string, db int, words
 	case "PING", "PUBLISH", "SPUBLISH", "SCRIPT":
 		return nil
 	}
+	if strings.HasPrefix(name, "TS.") {
+		if err := f.readSeriesDefaults(ctx); err != nil {
+			return err
+		}
+	}
 	words = conditionFirst(name, words)
 	if timed := absolute(name, words, f.lastSentAt); timed != nil {
 		if f.replica == nil && !f.Skip[name] {
@@ -86,6 +91,8 @@ func (f *follower) route(name string, db int, words [][]byte) error {
 		f.queueReportNote(Unselected, "command in database "+strconv.Itoa(db), words)
 	case search:
 		f.queueSearchCommand(to, name, words)
+	case strings.HasPrefix(name, "TS."):
+		f.queueSeriesCommand(to, name, words)
 	default:
 		if words = f.adaptStreamCommand(name, words); words != nil {
 			f.queue(to.Target, to.DB, words)

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/atolldb/atoll/datanode/rdb"
+	"github.com/atolldb/atoll/internal/keytype"
 )
 
 // File imports a server's files: an RDB file, append-only files, or a directory with either. Files may be compressed
@@ -95,7 +96,7 @@ func (i *File) checkFirstRecord(ctx context.Context, in *input) error {
 // beginOrResume opens the targets. A target that isn't in the middle of importing the same files starts over.
 func (i *File) beginOrResume(ctx context.Context, in *input) error {
 	i.Routes.assignConfigDigests(i.Skip) // The position counts only commands that are not skipped, so it depends on Skip.
-	hasIndexes := sync.OnceValue(func() bool { return i.mayHaveIndexes(ctx, in) })
+	hasNewer := sync.OnceValue(func() bool { return i.mayHaveNewerRecords(ctx, in) })
 	for _, t := range i.Routes.Targets {
 		mark := in.mark + " " + t.share
 		if err := t.Open(ctx); err != nil {
@@ -105,7 +106,7 @@ func (i *File) beginOrResume(ctx context.Context, in *input) error {
 			mark += " modules"
 		}
 		isAt := func(mark string) bool { return slices.Equal(slices.Compact(t.ResumePoints()), []string{mark}) }
-		if !isAt(mark) || hasIndexes() { // The position of an earlier release doesn't count search indexes.
+		if !isAt(mark) || hasNewer() { // The position of an earlier release doesn't count search indexes and newer types.
 			mark += " indexes"
 		}
 		if ctx.Err() != nil {
@@ -120,8 +121,9 @@ func (i *File) beginOrResume(ctx context.Context, in *input) error {
 	return nil
 }
 
-// mayHaveIndexes returns false if it has read all records, and none is about a search index.
-func (i *File) mayHaveIndexes(ctx context.Context, in *input) bool {
+// mayHaveNewerRecords returns false if it has read all records, and none is about a search index or has a type that is
+// newer than JSON.
+func (i *File) mayHaveNewerRecords(ctx context.Context, in *input) bool {
 	log, err := in.recordReader(i.ValueMax)
 	if err != nil {
 		return true
@@ -130,7 +132,8 @@ func (i *File) mayHaveIndexes(ctx context.Context, in *input) bool {
 	for err == nil && ctx.Err() == nil {
 		var rec rdb.Record
 		rec, err = log.Next()
-		if err == nil && (rec.HasIndexes() || rec.Kind == rdb.Aux && string(rec.Name) == rdb.AuxIndex || rec.Kind == rdb.Command && isSearchCommand(nameOf(rec.Args))) {
+		newer := rec.Module.DataType().KeyType().MinFormatVersion() > keytype.JSON.MinFormatVersion()
+		if err == nil && (newer || rec.HasIndexes() || rec.Kind == rdb.Aux && string(rec.Name) == rdb.AuxIndex || rec.Kind == rdb.Command && isSearchCommand(nameOf(rec.Args))) {
 			return true
 		}
 	}

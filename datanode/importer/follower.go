@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/importer/internal/seriesinfo"
 	"github.com/atolldb/atoll/datanode/internal/search/exchange"
 	"github.com/atolldb/atoll/datanode/rdb"
 )
@@ -33,6 +34,9 @@ type follower struct {
 
 	sawIndexes   bool // The source has sent a search index, or a command for one.
 	atollIndexes bool // The file has Atoll's own definitions of its search indexes.
+
+	defaults *seriesinfo.Defaults // Nil until the source sends a time series, or a command for one.
+	exported exportedType
 }
 
 // fullSync imports the RDB snapshot that the source sends first, and returns the reader of the command stream after it.
@@ -98,6 +102,7 @@ func (l *Live) beginFromScratch(ctx context.Context, mode Mode) error {
 }
 
 func (f *follower) handleRecord(ctx context.Context, rec *rdb.Record, valkey bool) error {
+	f.exported.restore(rec, f.Routes.Targets[0])
 	switch rec.Kind {
 	case rdb.Key:
 		to, err := f.Routes.forDB(rec.DB)
@@ -118,6 +123,9 @@ func (f *follower) handleRecord(ctx context.Context, rec *rdb.Record, valkey boo
 		}
 		if rec.Changed != "" {
 			t.ReportConverted(rec.Changed, string(rec.Name))
+		}
+		if err := f.adaptSeries(ctx, t, rec); err != nil {
+			return err
 		}
 		return t.Load(ctx, &Value{DB: to.DB, Key: rec.Name, ExpireMS: rec.ExpireMS, Valkey: valkey, Form: rec.Form, Body: rec.Value})
 	case rdb.Function:

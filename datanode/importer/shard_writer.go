@@ -5,6 +5,8 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+
+	"github.com/atolldb/atoll/datanode/rdb"
 )
 
 // shardWriter sends a Target's data for one shard, and tracks the import's position there.
@@ -23,6 +25,8 @@ type shardWriter struct {
 	written   int      // How many batches of sent were written to the current connection.
 	retry     Retry
 	splitting bool // the batches are pieces of one value
+	// droppedRules has the databases and destinations of the compaction rules that the report lists as left out.
+	droppedRules map[string]bool
 }
 
 // attach connects, reads the stored position, and fences off earlier importers, as Target.Open describes.
@@ -81,6 +85,8 @@ func (w *shardWriter) tryBegin(ctx context.Context, mode Mode, mark string) erro
 	to := position{fence: w.given.fence, mark: mark}
 	if mode != Hold { // The existing data is kept, so keep its report too.
 		to.report = parsePosition(w.stored).report
+	} else {
+		clear(w.droppedRules)
 	}
 	position := to.String()
 	args := []string{"IMPORT", "BEGIN", w.target.Name, w.stored, position}
@@ -158,6 +164,9 @@ func (w *shardWriter) setResumePoint(mark string) {
 
 // load imports a value. It doesn't retain v.
 func (w *shardWriter) load(ctx context.Context, v *Value) error {
+	if v.Form == rdb.TypeModule && w.target.sharded() {
+		v = w.dropCrossSlotRules(*v)
+	}
 	if w.skipIfImported() {
 		return nil
 	}

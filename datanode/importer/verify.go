@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/timeseries"
 	"github.com/atolldb/atoll/internal/retry"
 )
 
@@ -144,8 +145,9 @@ func (c *comparison) reportDifference(key, what string, library bool) {
 
 // Texts for Difference.What.
 const (
-	differsExtra = "%s has it, and the source doesn't"
-	differsValue = "it is missing or different in %s"
+	differsExtra   = "%s has it, and the source doesn't"
+	differsValue   = "it is missing or different in %s"
+	differsOptions = "%s has different options, labels or compaction rules"
 )
 
 func (c *comparison) compareLibraries() error {
@@ -336,6 +338,8 @@ func (c *comparison) findDifferences(keys []string) (map[string]string, error) {
 		switch a, b := want[i], got[key]; {
 		case a.kind != b.kind || a.value != b.value:
 			found[key] = differsValue
+		case a.options != b.options || a.policy != timeseries.NoPolicy && a.policy != b.policy:
+			found[key] = differsOptions
 		case a.groups != b.groups:
 			found[key] = "%s has different consumer groups, different pending entries or a different last id"
 		case max(a.expireMS-b.expireMS, b.expireMS-a.expireMS) > slackMS:

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/timeseries"
 	"github.com/atolldb/atoll/internal/keytype"
 	"github.com/atolldb/atoll/internal/respclient"
 )
@@ -22,6 +23,9 @@ type content struct {
 	groups     uint64 // digest of a stream's last id, consumer groups and pending entries
 	fieldTimes uint64 // digest of the expiries of a hash's fields
 	expireMS   int64  // Unix milliseconds; 0: never
+
+	options uint64            // digest of a time series' labels, rules and options other than policy
+	policy  timeseries.Policy // NoPolicy if the series follows the server's default
 }
 
 // inspector reads the contents of keys from one server. It reads values in pages, since a server bounds the size of a reply, and pipelines the pages of many keys.
@@ -79,7 +83,8 @@ func (in *inspector) sendQueued(ctx context.Context) error {
 		for _, r := range sent {
 			v, err := in.conn.ReadReply()
 			// These errors mean that the key changed while it was read. The key then differs, and is compared again.
-			if err != nil && !isReply(err, "WRONGTYPE", "NOGROUP", "ERR no such key", "ERR not found", "Existing key has wrong Redis type") {
+			if err != nil && !isReply(err, "WRONGTYPE", "NOGROUP", "ERR no such key", "ERR not found", "Existing key has wrong Redis type",
+				"ERR WRONGTYPE", "ERR TSDB: the key", "ERR T-Digest: key") {
 				return fmt.Errorf("%.100q: %w", r.args[:min(len(r.args), 3)], err)
 			}
 			r.take(v)
@@ -120,6 +125,9 @@ var contentReaders = [keytype.End]func(in *inspector, c *content, key string){
 	keytype.Stream: (*inspector).readStream,
 	keytype.JSON:   (*inspector).readJSON,
 	keytype.Bloom:  (*inspector).readBloom,
+
+	keytype.TimeSeries: (*inspector).readTimeSeries,
+	keytype.TDigest:    (*inspector).readTDigest,
 }
 
 // readValue reads the value at key. It reads nothing if Atoll doesn't have the type, since the types then differ already.

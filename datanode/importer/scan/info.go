@@ -99,12 +99,17 @@ const moduleReads = " cf.count cf.debug cf.exists cf.info cf.mexists cf.scandump
 	" json.strlen json.type "
 
 // eventlessChangeFingerprint returns a string that changes with the writes that publish no keyspace events: when a database is flushed or
-// swapped, when the server restarts or changes its role, and with the writes to Bloom filters and the other sketches.
+// swapped, when the server restarts or changes its role, and with the writes to time series, Bloom filters and the other sketches.
 // Unless jsonEvents is set, the writes to JSON documents count too.
 func (i Info) eventlessChangeFingerprint(jsonEvents bool) string {
 	prefixes := []string{"flushall", "flushdb", "swapdb", "bf.add", "bf.madd", "bf.insert", "bf.reserve", "bf.loadchunk", "cf.", "cms.", "topk.", "tdigest."}
 	// The events of a migrating slot are useless, because its keys can't be read from the node that publishes them.
 	prefixes = append(prefixes, "restore-asking", "cluster|setslot", "cluster|syncslots")
+	// A write to a time series may change or create other keys of its rules without an event for them, and so may a RENAME.
+	prefixes = append(prefixes, "ts.add", "ts.madd", "ts.incrby", "ts.decrby", "ts.del", "ts.create", "ts.alter")
+	if i.callCount("ts.info")+i.callCount("TS.INFO") > 0 { // The scan has met a series.
+		prefixes = append(prefixes, "rename")
+	}
 	if !jsonEvents {
 		prefixes = append(prefixes, "json.")
 	}

@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/datanode/importer/internal/seriesinfo"
 	"github.com/atolldb/atoll/datanode/rdb"
+	"github.com/atolldb/atoll/internal/keytype"
 )
 
 // Target receives the values and deletions that a Reader produces.
@@ -47,6 +49,10 @@ type Reader struct {
 	// Modules means that the target stores JSON documents and Bloom filters. Otherwise they are left out, except that a
 	// document that is read with JSON.GET becomes a string.
 	Modules bool
+	// Series means that the target stores time series. Otherwise those that are read by commands are left out.
+	Series bool
+	// SortedInts means that Kvrocks' sorted integers keep their type. Otherwise they become sets.
+	SortedInts bool
 	// Left, if set, is called each time a key is left out or converted. Its error ends the read.
 	Left func(Left) error
 	Now  func() time.Time
@@ -57,6 +63,7 @@ type Reader struct {
 	bitfields     bool
 	noPending     bool // the source has no XPENDING
 	fieldExpiries expirySupport
+	defaults      *seriesinfo.Defaults // Nil until the first time series is read.
 	// Encode equal values as equal bytes, for comparisons: elements are sorted, and idle times in streams are dropped.
 	canonical bool
 	large     int // the recent average size of a value, in bytes
@@ -142,6 +149,7 @@ func (r *Reader) copyByDump(ctx context.Context, keys []string) error {
 		commands = append(commands, []string{"DUMP", key}, []string{r.expiryCommand(), key})
 	}
 	var refused []string
+	var series []dumpedSeries
 	var dump any
 	err := r.pipelineKeys(ctx, commands, func(i int, v any) error {
 		if i%2 == 0 {
@@ -158,8 +166,12 @@ func (r *Reader) copyByDump(ctx context.Context, keys []string) error {
 				break
 			}
 			if value.Form == rdb.TypeModule {
-				if id := rdb.ModuleOf(value.Body); id.DataType() == 0 || !r.Modules {
+				switch id := rdb.ModuleOf(value.Body); {
+				case id.DataType() == 0 || !r.Modules:
 					return r.skipKey(ctx, Left{Key: key, Type: id.String()})
+				case id.DataType().KeyType() == keytype.TimeSeries:
+					series = append(series, dumpedSeries{value, v})
+					return nil
 				}
 			}
 			return r.sendToTarget(ctx, typed{key: key}, "", value, v)
@@ -174,7 +186,11 @@ func (r *Reader) copyByDump(ctx context.Context, keys []string) error {
 	if err != nil {
 		return err
 	}
-	return r.copyByType(ctx, refused)
+	failed, err := r.copyDumpedSeries(ctx, series)
+	if err != nil {
+		return err
+	}
+	return r.copyByType(ctx, append(refused, failed...))
 }
 
 // footer is the size of the version and checksum at the end of a DUMP payload.
@@ -280,7 +296,8 @@ func elsewhere(err error) bool {
 // because Kvrocks prefixes these errors with "ERR".
 func wrongType(err error) bool {
 	e, ok := errors.AsType[importer.ReplyError](err)
-	return ok && slices.ContainsFunc([]string{"WRONGTYPE", "no such key", "NOGROUP", "NotFound", "ERR not found", "wrong Redis type"}, func(words string) bool { return strings.Contains(string(e), words) })
+	texts := []string{"WRONGTYPE", "no such key", "NOGROUP", "NotFound", "ERR not found", "wrong Redis type", "key does not exist", "not a TSDB key"}
+	return ok && slices.ContainsFunc(texts, func(words string) bool { return strings.Contains(string(e), words) })
 }
 
 // call sends one command about a key. It returns errChanged if the key is gone or has another type.

@@ -35,6 +35,8 @@ func (t Table) Find(name string, args [][]byte) (keys []int, width int) {
 		width = 1
 	case (name == "MSET" || name == "MSETNX") && len(args)%2 == 1:
 		width = 2
+	case name == "TS.MADD" && len(args)%3 == 1:
+		width = 3
 	case spec == nil:
 		return nil, 0
 	}
