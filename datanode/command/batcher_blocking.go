@@ -64,7 +64,7 @@ func (b *Batcher) offerBlocked(s *Session, cmds []redcon.Command) Verdict {
 	case state == blocking.Served && !call.unconfirmed && b.handle.Primary() && s.ns.store == data && call.entry == position.In(data, call.entry.Index):
 		call.writeReply(b.ex)
 		kind, s.batcher.served = groupServed, true
-	case state == blocking.Ended && refusal == noRefusal:
+	case state == blocking.Ended && refusal == noRefusal && w.ArgsAfterTimeout() == 0:
 		s.Out.NullArray()
 	default:
 		return Refused

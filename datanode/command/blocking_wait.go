@@ -45,6 +45,9 @@ func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 		s.Out.Error(string(refusal))
 	case interrupted:
 		s.conn.drop = true // The client has to reconnect and send the command again.
+	case w.ArgsAfterTimeout() > 0:
+		w.Call.args = w.Call.args[:w.ArgsAfterTimeout()]
+		s.stopAttempt(replan)
 	default:
 		s.Out.NullArray()
 	}

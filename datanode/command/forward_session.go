@@ -191,7 +191,7 @@ func (e *Executor) isSafeToRepeat(s *Session, p *planned, args [][]byte, err err
 	case err == nil || errors.Is(err, ErrNotForwarded):
 		return true
 	// Only the primary knew the ID that $ or + stood for, so a retry would skip the entries added since.
-	case p.cmd.Name == "xread":
+	case p.cmd.Name == "xread", p.cmd.Name == "ts.read":
 		return !slices.ContainsFunc(args, func(a []byte) bool { return string(a) == "$" || string(a) == "+" })
 	}
 	return !e.mayHaveWritten(s, p)

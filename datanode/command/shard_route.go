@@ -235,7 +235,7 @@ func (c *routeClient) request(p *planned, cmd *redcon.Command, queued [][][]byte
 	if p.slot == noSlot {
 		q.Rule = p.cmd.route
 	}
-	if !q.Blocks && len(cmd.Raw) > 0 && cmd.Raw[0] == '*' { // The arguments of a blocked command may have been replaced.
+	if !q.Blocks && !c.s.Blocked() && len(cmd.Raw) > 0 && cmd.Raw[0] == '*' { // The arguments of a blocked command may have been replaced.
 		q.Encoded = cmd.Raw
 	}
 	if p.script != nil && p.cmd.isEvalSHA() {

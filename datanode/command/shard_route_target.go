@@ -93,7 +93,7 @@ func admitRouted(e *Executor, s *Session, handle StoreHandle, args [][]byte) boo
 // refuseRouted tells the Router that the command args and all later ones have not been executed, and ends the session.
 func refuseRouted(e *Executor, s *Session, args [][]byte) {
 	notice := &atollpb.RouteNotice{Refused: true}
-	if e.removeWaiter(s); is(args[0], "xread") {
+	if e.removeWaiter(s); is(args[0], "xread") || is(args[0], "ts.read") {
 		notice.BlockedArgs = s.request.args
 	}
 	s.Out.Raw(route.EncodeNotice(notice))

@@ -81,6 +81,9 @@ type On struct {
 	Timeout time.Duration // Zero means no timeout.
 	None    func(*Reply)  // Writes the reply for "nothing found" inside MULTI, where no command blocks.
 	Args    [][]byte      // The arguments for later attempts, or nil to reuse the command's own.
+	// ArgsAfterTimeout, unless zero, makes a timeout execute the command once more, with only that many of its arguments. It must
+	// not block then. Otherwise the reply to a timeout is a null array.
+	ArgsAfterTimeout int
 	// Gone is true if the command must also be retried when a key is deleted or changes its type, as XREADGROUP must.
 	Gone bool
 	// Retry, unless zero, is the time after which the command is retried although none of its keys was written. Only

@@ -89,6 +89,9 @@ func (w *Waiter[C]) Bytes() int {
 	return w.bytes
 }
 
+// ArgsAfterTimeout returns On.ArgsAfterTimeout.
+func (w *Waiter[C]) ArgsAfterTimeout() int { return w.on.ArgsAfterTimeout }
+
 // State returns the waiter's state, and for Ended the error reply, if there is one.
 func (w *Waiter[C]) State() (State, family.Error) {
 	w.in.mu.Lock()
