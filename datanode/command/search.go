@@ -40,7 +40,7 @@ const (
 	errSearchFormat  = Error("ERR search indexes can't be created until every node of the cluster runs this version of Atoll: atoll status lists the nodes to upgrade")
 	errBackfillQuota = Error("LIMIT bytes: building the index is paused because the namespace has reached its limit on stored bytes; delete data or have the limit raised")
 	errBackfillDisk  = Error("MISCONF building the index is paused because the disk is full")
-	errSearchAwaited = Error("TRYAGAIN the search command was aborted because it was holding up replication, a role change or the shutdown of this node; nothing was written")
+	errSearchAwaited = Error("TRYAGAIN the command was aborted because it was holding up replication, a role change or the shutdown of this node; nothing was written")
 )
 
 // searchSpecs makes the commands of package searchcmd run with a searchHost, and returns specs.
@@ -80,6 +80,24 @@ func newSearchHost(c *Ctx) *searchHost {
 	return h
 }
 
+// BeginLongQuery implements family.QueryClient: a long query of time series is bounded like a search command.
+func (c *Ctx) BeginLongQuery() (check func() error, end func()) {
+	h := &searchHost{Ctx: c, began: c.ex.elapsed(), timeout: searchTimeMax}
+	return h.check, func() { c.Session.conn.longQuery.Store(false) }
+}
+
+// MayUseKey implements family.QueryClient.
+func (c *Ctx) MayUseKey(key []byte, need acl.Access, required bool) bool {
+	d := permission.CheckKey(c.Session.auth.grant.Rules, key, need)
+	if required {
+		c.scratch.logDenial(c.ex, c.Session, d)
+	}
+	return d.Reason == permission.Allowed
+}
+
+// Routed implements family.QueryClient.
+func (c *Ctx) Routed() bool { return c.Session.kind == sessionRouted }
+
 func (h *searchHost) Meter() *search.Meter { return &h.meter }
 
 func (h *searchHost) Namespace() *searchcmd.Namespace { return &h.Session.ns.state.search }
@@ -104,6 +122,8 @@ func (h *searchHost) check() error {
 		panic(store.Refusal{Err: errClientGone})
 	case h.ClientGone(): // The pipeline's earlier writes are still committed.
 		return errClientGone
+	case now-h.began > h.timeout && h.Spec.Group != "search":
+		return Error("LIMIT time: the query has run for longer than " + h.timeout.String() + "; use a shorter range or fewer series")
 	case now-h.began > h.timeout:
 		return search.Errorf("Timeout limit was reached: the command has run for longer than %d ms; a query's TIMEOUT may be up to %d",
 			h.timeout.Milliseconds(), searchTimeMax.Milliseconds())

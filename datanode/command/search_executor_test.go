@@ -131,7 +131,7 @@ func TestQueryEndsWhenItsClientHasGone(t *testing.T) {
 }
 
 func TestQueryMakesWayForARoleChange(t *testing.T) {
-	for replica, want := range map[bool]string{false: "-TRYAGAIN the group's primary", true: "-TRYAGAIN the search command was aborted"} {
+	for replica, want := range map[bool]string{false: "-TRYAGAIN the group's primary", true: "-TRYAGAIN the command was aborted"} {
 		var change sync.WaitGroup
 		b, s := slowSearchNode(t, 1100*time.Millisecond, func(b *commandtest.Bench, _ *command.Session) {
 			change.Go(func() { b.Node.Data.StopWrites(store.Quiesced) })

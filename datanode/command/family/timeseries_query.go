@@ -1,3 +1,145 @@
 package family
 
-func timeSeriesQuerySpecs() []Spec { return nil }
+import (
+	"cmp"
+	"fmt"
+	"iter"
+	"math"
+
+	"github.com/atolldb/atoll/datanode/internal/timeseries"
+	"github.com/atolldb/atoll/datanode/internal/timeseries/aggregate"
+	"github.com/atolldb/atoll/datanode/internal/timeseries/chunk"
+	"github.com/atolldb/atoll/internal/acl"
+)
+
+const (
+	errSeriesMissing   = Error("ERR TSDB: the key does not exist")
+	errSeriesWrongType = Error("ERR WRONGTYPE Operation against a key holding the wrong kind of value")
+)
+
+func timeSeriesQuerySpecs() []Spec {
+	key, keys := At("1 RO access"), At("1# RO access")
+	return []Spec{
+		{Name: "ts.range", Arity: -4, Flags: flagsRead, Keys: key, Since: "8.0.0", Summary: "Lists or aggregates the samples between two times.", Run: onSeriesQuery(tsRangeCommand)},
+		{Name: "ts.revrange", Arity: -4, Flags: flagsRead, Keys: key, Since: "8.0.0", Summary: "Lists or aggregates the samples between two times, newest first.", Run: onSeriesQuery(tsRangeCommand)},
+		{Name: "ts.nrange", Arity: -5, Flags: flagsRead, Keys: keys, Since: "8.10.0", Summary: "Joins the ranges of several series by timestamp.", Run: onSeriesQuery(tsNRangeCommand)},
+		{Name: "ts.nrevrange", Arity: -5, Flags: flagsRead, Keys: keys, Since: "8.10.0", Summary: "Joins the ranges of several series by timestamp, newest first.", Run: onSeriesQuery(tsNRangeCommand)},
+		{Name: "ts.read", Arity: -3, Flags: flagsRead | FlagBlocking, Keys: key, Since: "8.10.0", Summary: "Reads the samples from a time on, and optionally blocks until there are enough.", Run: onSeriesQuery(tsReadCommand), Waits: tsReadWaits},
+		{Name: "ts.mrange", Arity: -4, Flags: flagsRead, Since: "8.0.0", Summary: "Returns a range of each series that matches a filter, or of each group of them.", Run: onSeriesQuery(tsMRangeCommand)},
+		{Name: "ts.mrevrange", Arity: -4, Flags: flagsRead, Since: "8.0.0", Summary: "Returns a range of each series that matches a filter, or of each group of them, newest first.", Run: onSeriesQuery(tsMRangeCommand)},
+		{Name: "ts.mget", Arity: -3, Flags: flagsRead, Since: "8.0.0", Summary: "Returns the last sample of each series that matches a filter.", Run: onSeriesQuery(tsMGetCommand)},
+		{Name: "ts.queryindex", Arity: -2, Flags: flagsRead, Since: "8.0.0", Summary: "Lists the series that match a filter.", Run: onSeriesQuery(tsQueryIndexCommand)},
+		{Name: "ts.querylabels", Arity: -2, Flags: flagsRead, Since: "8.10.0", Summary: "Lists the names of labels, or the values of one label.", Run: onSeriesQuery(tsQueryLabelsCommand)},
+	}
+}
+
+// QueryClient is what the queries of time series need of their Client. It is separate because that interface has been released.
+type QueryClient interface {
+	// MayUseKey reports whether the token's rules allow a key that the arguments don't name. If required is true, a denial is logged.
+	MayUseKey(key []byte, need acl.Access, required bool) bool
+	// Routed reports whether the command is one shard's part of a query, whose reply another session merges.
+	Routed() bool
+	// BeginLongQuery returns a function that yields the processor and says why the command must end, and one to call at its end.
+	BeginLongQuery() (check func() error, end func())
+}
+
+// The work of a query is counted in steps, each of which takes about as long as aggregating a sample.
+const (
+	stepsPerValue = 16  // Writing a value of the reply, or scanning a row of the index.
+	stepsPerSeek  = 512 // Opening a series, or a range of it.
+	stepsPerCheck = 32 << 10
+)
+
+// seriesQuery is one call of a query. Once it has failed or its reply has overflowed, all its iterations end.
+type seriesQuery struct {
+	*Ctx
+	data       *dataCall
+	client     QueryClient
+	series     *timeseries.Series // The series that was opened last.
+	err        error
+	steps      int
+	check      func() error // Nil while the query is short.
+	end        func()
+	emptyBytes int64 // The least that the empty buckets so far take in a reply.
+}
+
+// onSeriesQuery adapts a query to the signature of Spec.Run. An error replaces what the query has written.
+func onSeriesQuery(run func(*seriesQuery) error) func(*Ctx) {
+	return onData(func(c *Ctx, w *dataCall) {
+		q, start := &seriesQuery{Ctx: c, data: w, series: new(timeseries.Series), client: c.Client.(QueryClient), end: func() {}}, c.Out.Len()
+		defer func() { q.end() }()
+		if err := run(q); err != nil || q.err != nil {
+			c.Out.Truncate(start)
+			c.Fail(cmp.Or(q.err, err))
+		}
+	})
+}
+
+// spend counts work, and reports whether the query continues. A blocked command must not abort the batch that serves it.
+func (q *seriesQuery) spend(steps int) bool {
+	if q.steps += steps; q.steps >= stepsPerCheck && q.err == nil && !q.Served {
+		if q.check == nil {
+			q.check, q.end = q.client.BeginLongQuery()
+		}
+		q.steps, q.err = 0, q.check()
+	}
+	return q.err == nil && !q.Out.Overflowed()
+}
+
+// words returns the arguments from a position on.
+func (q *seriesQuery) words(from int) queryWords {
+	return queryWords{q.Spec.Name, q.Args[from:], len(q.Args) - from}
+}
+
+// mayReadSource reports whether the open series is the destination of a rule whose open bucket the client may see.
+func (q *seriesQuery) mayReadSource() bool {
+	source := q.series.Links().Source
+	return source != nil && q.client.MayUseKey(source, acl.Read, false)
+}
+
+// rows runs a range on the open series. latest is the open bucket of the series' rule, or nil.
+func (q *seriesQuery) rows(r *aggregate.Query, latest *chunk.Sample) iter.Seq2[int64, []float64] {
+	if last, ok := q.series.Last(); ok && latest != nil && latest.Time <= last.Time { // A client has written to the rule's destination.
+		latest = nil
+	}
+	return r.Rows(aggregate.Input{
+		Latest:     latest,
+		AllowEmpty: func(n int64) bool { return q.allowEmpty(n, len(r.Funcs)) },
+		Range: func(from, to int64, reverse bool) iter.Seq[[]chunk.Sample] {
+			return func(yield func([]chunk.Sample) bool) {
+				if q.spend(stepsPerSeek) {
+					q.series.Range(from, to, reverse)(func(batch []chunk.Sample) bool { return q.spend(len(batch)*max(1, len(r.Funcs))) && yield(batch) })
+				}
+			}
+		},
+	})
+}
+
+// allowEmpty fails the query if n more empty buckets can't fit into a reply. Finding that out by writing them would take all the
+// memory that a reply may have, and would close the connection.
+func (q *seriesQuery) allowEmpty(n int64, values int) bool {
+	rowBytes := int64(len("*2\r\n:0\r\n") + values*len("+0\r\n"))
+	most := min(cmp.Or(int64(q.Out.limit), math.MaxInt64), cmp.Or(q.Client.ReplyBytes(), math.MaxInt64))
+	if n > (most-q.emptyBytes)/rowBytes {
+		q.err = Error(fmt.Sprintf("LIMIT reply: the EMPTY buckets need more than the %d bytes that output-max and client-memory allow; use COUNT, longer buckets or a shorter range", most))
+	}
+	q.emptyBytes += n * rowBytes
+	return q.err == nil
+}
+
+// writeSampleRows writes an array of rows for as long as spend allows, and returns their number.
+func writeSampleRows(out *Reply, rows iter.Seq2[int64, []float64], spend func(steps int) bool) (n int) {
+	start := out.Len()
+	for t, values := range rows {
+		out.Array(1 + len(values))
+		out.Int(t)
+		for _, v := range values {
+			out.sampleValue(v)
+		}
+		if n++; !spend(stepsPerValue * len(values)) {
+			break
+		}
+	}
+	out.insertArray(start, n)
+	return n
+}
