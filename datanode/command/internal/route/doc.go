@@ -3,7 +3,7 @@
 // A plain client's session runs on the primary of the group that owns slot 0, its home. The home checks each command and
 // charges it to the rates. Its Router divides the command into parts, one for each shard, sends the parts to their
 // primaries, and merges the replies. A cluster client finds its keys by itself, so its Router only gets the commands
-// without keys, and covers the shards of its own node.
+// without keys, and covers the shards of its own node. As in Redis Cluster, queries of time series by label cover all shards.
 //
 // The simple way is one remote call for each part. That costs several times as much as the command, and leaves no place
 // for watched keys and invalidations. So a Router has a link to each group: a stream of the connection that handoffs use,

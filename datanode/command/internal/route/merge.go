@@ -77,7 +77,7 @@ func concatenate(_ *round, c *call) ([]byte, error) {
 // mergeByPosition returns an array with an element for each key, in the order of the arguments.
 func mergeByPosition(_ *round, c *call) ([]byte, error) {
 	pieces := make([][]byte, len(c.Args))
-	pieces[0] = redcon.AppendArray(nil, len(c.Args)-1)
+	pieces[0] = redcon.AppendArray(nil, (len(c.Args)-1)/c.Rule.keyStep)
 	for _, p := range c.done {
 		values := elements(p.reply)
 		if len(values) != len(p.keys) {

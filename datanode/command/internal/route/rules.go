@@ -2,6 +2,7 @@ package route
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/internal/hashslot"
@@ -16,6 +17,8 @@ type Rule struct {
 	merge func(*round, *call) ([]byte, error)
 	// bestEffort sends the other parts at once if a group can't be reached.
 	bestEffort bool
+	// allGroups includes the shards of other groups for a cluster client too.
+	allGroups bool
 }
 
 // target says where the parts of a command go.
@@ -36,6 +39,12 @@ func RuleFor(command string) *Rule {
 		return &Rule{keyStep: 1, merge: mergeByPosition}
 	case "mset":
 		return &Rule{keyStep: 2, merge: takeFirst}
+	case "ts.madd":
+		return &Rule{keyStep: 3, merge: mergeByPosition}
+	case "ts.mget", "ts.queryindex", "ts.querylabels":
+		return &Rule{target: everyShard, merge: mergeByName, allGroups: true}
+	case "ts.mrange", "ts.mrevrange":
+		return &Rule{target: everyShard, merge: mergeRanges, allGroups: true}
 	case "del", "unlink", "exists", "touch":
 		return &Rule{keyStep: 1, merge: sum}
 	case "dbsize":
@@ -84,7 +93,7 @@ func (o *round) begin(c *call) {
 		o.beginWithoutKeys(c)
 		return
 	case (len(c.Args)-1)%c.Rule.keyStep != 0:
-		p.err = family.Error("ERR wrong number of arguments for 'mset' command")
+		p.err = family.Error("ERR wrong number of arguments for '" + strings.ToLower(string(c.Args[0])) + "' command")
 	case !o.charge(c, len(c.Args)*keyBytes):
 		p.err = ErrMemory
 	default:
@@ -100,7 +109,7 @@ func (o *round) beginWithoutKeys(c *call) {
 	for _, s := range o.ns.ActiveShards() {
 		_, written := o.cfg.Written[s.Owner()]
 		switch {
-		case !o.covers(s), c.Rule.target == writtenGroups && !written:
+		case !o.covers(s) && !c.Rule.allGroups, c.Rule.target == writtenGroups && !written:
 		case c.Rule.AsksGroups() && slices.ContainsFunc(o.parts, func(p part) bool { return p.group == s.Owner() }):
 		default:
 			o.divide(part{call: c, slots: s.Slots, group: s.Owner()})
