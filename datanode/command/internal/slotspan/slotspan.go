@@ -36,7 +36,7 @@ type Rule struct {
 func RuleOf(spec *family.Spec, full string) Rule {
 	r := Rule{Name: strings.ToUpper(strings.ReplaceAll(full, "|", " ")), keys: &spec.Keys}
 	switch full {
-	case "mget", "mset", "del", "unlink", "exists", "touch":
+	case "mget", "mset", "del", "unlink", "exists", "touch", "ts.madd":
 		r.Kind = Divisible
 	case "sort", "sort_ro":
 		r.Kind = Sort
