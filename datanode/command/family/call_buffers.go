@@ -7,6 +7,7 @@ import (
 	"unsafe"
 
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/timeseries"
 )
 
 // Env holds the configuration and the memory pool that all data commands share. The zero value is ready to use.
@@ -28,6 +29,7 @@ type dataCall struct {
 	buffers datatype.Buffers
 	found   stringList
 	json    jsonCall
+	series  timeseries.Series
 }
 
 // stringList collects strings for a reply whose length isn't known in advance.

@@ -8,6 +8,7 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/internal/jsondoc"
+	"github.com/atolldb/atoll/datanode/internal/timeseries"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -92,6 +93,9 @@ func ErrorText(err error) string {
 	}
 	if e, ok := errors.AsType[datatype.BloomError](err); ok {
 		return "ERR " + string(e)
+	}
+	if e, ok := errors.AsType[timeseries.Error](err); ok {
+		return "ERR TSDB: " + string(e)
 	}
 	if refused, ok := errors.AsType[*budget.Error](err); ok {
 		return refused.Error()

@@ -273,9 +273,8 @@ func moveCommand(c *Ctx, w *dataCall) {
 		c.Out.Int(0)
 		return
 	}
-	moved := w.Copy(key, db, key)
+	moved := w.Move(key, db)
 	if moved {
-		c.Tx.Delete(w.DB, key)
 		w.Notify("move_from", key)
 		w.NotifyInDB(db, "move_to", key)
 	}

@@ -9,6 +9,9 @@ import (
 	"github.com/atolldb/atoll/internal/hashslot"
 )
 
+// ErrChain means that the destination of a rule would get a rule of its own.
+const ErrChain = Error("the source key already has a source rule")
+
 // RulesMax bounds the rules of one series, because every append rewrites their state.
 const RulesMax = 128
 
@@ -27,7 +30,7 @@ func (l Links) Check() error {
 	for i, r := range l.Rules {
 		switch {
 		case l.Source != nil:
-			return Error("the source key already has a source rule")
+			return ErrChain
 		case !r.valid() || l.Find(r.Destination) != i:
 			return Error("a compaction rule is malformed, or has the destination of another")
 		}
