@@ -88,23 +88,22 @@ func TestKvrocksReport(t *testing.T) {
 	sizetest.LongOnly(t)
 	k, server, source := withKvrocks(t)
 	lines := []string{"BF.ADD x-bloom a", "PFADD x-hll a", "FT.CREATE index ON HASH PREFIX 1 doc: SCHEMA n NUMERIC", "HSET doc:1 n 1"}
-	report := []string{"Left out: Bloom filter: 1 ", "Left out: HyperLogLog: 1 ", "Converted: sorted integers as set: 25 "}
+	report := []string{"Left out: Bloom filter: 1 ", "Left out: HyperLogLog: 1 ", "Converted: JSON document as string: 25 "}
 	missing := 2
-	for command, kind := range map[string]string{"TDIGEST.CREATE": "t-digest", "TS.CREATE": "time series"} {
-		if k.HasCommand(t, command) {
-			lines, report = append(lines, command+" x-created-by-"+command), append(report, "Left out: "+kind+": 1 ")
-			missing++
-		}
+	if k.HasCommand(t, "TDIGEST.CREATE") {
+		lines, report = append(lines, "TDIGEST.CREATE x-digest"), append(report, "Left out: t-digest: 1 ")
+		missing++
 	}
+	tooDeep := strings.Repeat("[", 200) + strings.Repeat("]", 200)
 	for i := range 25 {
-		lines = append(lines, fmt.Sprintf("JSON.SET json%d $ [%d]", i, i), fmt.Sprintf("SIADD ints%d 1", i))
+		lines = append(lines, fmt.Sprintf("JSON.SET json%d $ [%d]", i, i), fmt.Sprintf("SIADD ints%d 1", i), fmt.Sprintf("JSON.SET deep%d $ %s", i, tooDeep))
 	}
 	k.DoLines("ta", lines...)
 	k.Do("admin", []string{"FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('seven', function() return 7 end)"})
 	startImport(t, server, source, "--finish").expect(1, "Bloom filter", "--leave-out")
 	first := startImport(t, server, source, "--leave-out")
 	first.await("all namespaces are copied")
-	k.DoLines("ta", "JSON.SET json0 $ [7]", "SIADD ints0 2", "BF.ADD x-bloom b")
+	k.DoLines("ta", "JSON.SET json0 $ [7]", "SIADD ints0 2", "JSON.SET deep0 $ ["+tooDeep+"]", "BF.ADD x-bloom b")
 	first.await("changed keys to read") // This is the line with progress and lag.
 	first.kill()
 	startImport(t, server, source, "--leave-out", "--finish", "--verify").expect(5, report...)
@@ -116,6 +115,7 @@ func TestKvrocksReport(t *testing.T) {
 	token := server.CreateNamespace("scanned")
 	startImport(t, server, "redis://:ta@"+k.Addr(), "--scan", "--into", "scanned", "--leave-out", "--finish").expect(5, report...)
 	answers(server, token, "FCALL seven 0", "7")
+	answers(server, token, "SICARD ints0", "2")
 	answers(server, token, "FT.DROPINDEX index", "OK")
 }
 

@@ -165,8 +165,7 @@ func (r plainReader) values(keys []string) (values []string) {
 		switch kind {
 		case "bitmap":
 			kind = "string"
-		case "set", "sortedint":
-			kind = "set"
+		case "set":
 			slices.Sort(items)
 		case "hash":
 			items = slices.Concat(slices.SortedFunc(slices.Chunk(items, 2), slices.Compare)...)

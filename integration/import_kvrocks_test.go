@@ -152,7 +152,7 @@ func TestFromKvrocks(t *testing.T) {
 		}
 		gate.Unlock()
 	}
-	out := run.expect(0, " 0 differ", "Converted: sorted integers as set", "Nothing is missing")
+	out := run.expect(0, " 0 differ", "Nothing is missing")
 	t.Logf("%d keys and %d writes took %s:\n%s", each*tenants, writes, time.Since(began).Round(time.Second), cluster.Tail(out))
 	if _, err := server.Do(t.Context(), "t16", "PING"); err == nil {
 		t.Error("the replaced token works")

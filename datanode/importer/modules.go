@@ -44,6 +44,11 @@ func JSONValue(text []byte) Value {
 	return Value{Form: rdb.TypeModule, Body: datatype.EncodeJSON(text)}
 }
 
+// SortedIntsValue returns the value of sorted integers, which must be in strictly ascending order.
+func SortedIntsValue(ints []uint64) Value {
+	return Value{Form: rdb.TypeModule, Body: datatype.EncodeSortedInts(ints)}
+}
+
 // FitsDocument reports whether the JSON text is within Atoll's limits for a document.
 func FitsDocument(text []byte) bool {
 	_, err := jsondoc.Compact(nil, text)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/datanode/importer/scan"
+	"github.com/atolldb/atoll/internal/keytype"
 )
 
 // tenant copies one namespace. One goroutine uses it at a time.
@@ -46,15 +47,17 @@ func (t *tenant) open(ctx context.Context) (err error) {
 	if err := t.target.Open(ctx); err != nil {
 		return err
 	}
-	t.reader.Modules = t.target.SupportsModuleTypes()
 	t.position, err = commonPosition(t.target.ResumePoints())
+	_, begun := t.target.ResumePoint()
+	t.reader.Modules, t.reader.Series = t.target.SupportsModuleTypes(), t.target.Stores(keytype.TimeSeries)
+	t.reader.SortedInts = t.SortedInts || !begun && t.target.Stores(keytype.SortedInt)
 	return err
 }
 
 // startFromScratch empties the target and begins a new copy. seen is a sequence number of the source's log. Later changes are
 // picked up from the log.
 func (t *tenant) startFromScratch(ctx context.Context, seen uint64) error {
-	t.position = position{Version: positionVersion, Process: t.attempt.feed.at, Seen: seen, History: t.attempt.feed.history}
+	t.position = position{Version: positionVersion, Process: t.attempt.feed.at, Seen: seen, History: t.attempt.feed.history, SortedInts: t.reader.SortedInts}
 	t.taken = seen
 	if err := t.beginTargetImport(ctx, importer.Hold); err != nil {
 		return err

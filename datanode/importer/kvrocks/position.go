@@ -25,6 +25,9 @@ type position struct {
 	// Ending means that all data is imported, and the namespaces only have to be made writable for clients. Some may be
 	// writable already.
 	Ending bool `json:"ending,omitempty"`
+	// SortedInts means that sorted integers keep their type. An import that has begun to store them as sets goes on that way
+	// after an upgrade, so that a key's type doesn't depend on when it last changed.
+	SortedInts bool `json:"sorted_ints,omitempty"`
 }
 
 // positionVersion is the Version of a position from which the import may resume. Older releases copied with DUMP and

@@ -12,7 +12,7 @@ import (
 func (s *Source) FindUnsupportedKeys(ctx context.Context, n Namespace, left func(scan.Left) error) error {
 	link, cursor := s.newLink(n.Name), scan.Cursor{}
 	defer link.Close()
-	reader := scan.Reader{Modules: true, Left: left, Now: s.Now}
+	reader := scan.Reader{Modules: true, Series: true, SortedInts: true, Left: left, Now: s.Now}
 	return link.DoWithRetry(ctx, func(c *importer.Conn) error {
 		reader.Conn = c
 		return reader.FindUnsupportedKeys(ctx, &cursor)

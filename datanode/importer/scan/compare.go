@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/internal/keytype"
 )
 
 // Comparison compares a source with a namespace by reading each key on both sides with the commands of its type. Types that the import converts
@@ -41,6 +42,9 @@ type digest struct {
 	sum                uint64
 	expireMS           int64
 	reason             string // why a key is unreadable, unless it is because of its type
+	// sortedInts marks sorted integers, whose form and sum are those of a set. A set in the target equals the source's sorted
+	// integers, because earlier imports have stored them so, but not the other way around.
+	sortedInts bool
 }
 
 // side is either the source or the target of a comparison. It receives the values that its Reader reads, and stores
@@ -51,11 +55,13 @@ type side struct {
 	digests map[string]digest
 }
 
-func newSide(c *importer.Conn, seed maphash.Seed, modules bool) *side {
+func newSide(c *importer.Conn, seed maphash.Seed) *side {
 	s := &side{seed: seed}
-	s.Reader = Reader{Conn: c, Target: s, Modules: modules, Now: time.Now, canonical: true, Left: func(l Left) error {
+	s.Reader = Reader{Conn: c, Target: s, Now: time.Now, canonical: true, Left: func(l Left) error {
 		if l.As == "" && l.Type != pendingEntries && l.Type != fieldExpiriesLeft {
 			s.digests[l.Key] = digest{unreadable: true, reason: l.Reason}
+		} else if l.Type == keytype.SortedInt.Name() { // Load follows.
+			s.digests[l.Key] = digest{sortedInts: true}
 		}
 		return nil
 	}}
@@ -63,7 +69,8 @@ func newSide(c *importer.Conn, seed maphash.Seed, modules bool) *side {
 }
 
 func (s *side) Load(_ context.Context, v *importer.Value) error {
-	s.digests[string(v.Key)] = digest{exists: true, form: v.Form, sum: maphash.Bytes(s.seed, v.Body), expireMS: v.ExpireMS}
+	key := string(v.Key)
+	s.digests[key] = digest{exists: true, sortedInts: s.digests[key].sortedInts, form: v.Form, sum: maphash.Bytes(s.seed, v.Body), expireMS: v.ExpireMS}
 	return nil
 }
 
@@ -94,7 +101,7 @@ func (c *Comparison) CompareDatabase(ctx context.Context, source *importer.Conn,
 		c.garbled = map[dbKey]string{}
 	}
 	result := *c // Work on a copy, so that c is unchanged after an error and the caller can retry.
-	x := &comparer{Comparison: &result, db: db, source: newSide(source, seed, false), shards: shards}
+	x := &comparer{Comparison: &result, db: db, source: newSide(source, seed), shards: shards}
 	x.source.DB, x.source.garbled = db, c.garbled
 	for i, shard := range shards {
 		target, err := shard.Dial(ctx)
@@ -105,10 +112,14 @@ func (c *Comparison) CompareDatabase(ctx context.Context, source *importer.Conn,
 		if err := selectDB(ctx, target, to); err != nil {
 			return err
 		}
-		if x.source.Modules, err = importer.StoresModules(ctx, target); err != nil {
+		format, err := importer.FormatVersion(ctx, target)
+		if err != nil {
 			return err
 		}
-		x.targets = append(x.targets, newSide(target, seed, x.source.Modules))
+		x.targets = append(x.targets, newSide(target, seed))
+		for _, s := range []*side{x.source, x.targets[i]} {
+			s.Modules, s.Series = format >= keytype.JSON.MinFormatVersion(), format >= keytype.TimeSeries.MinFormatVersion()
+		}
 		// The target is known to be Atoll. A shard would refuse the key that detectServerKind asks about.
 		x.targets[i].strict, x.targets[i].probed = true, true
 	}
@@ -160,6 +171,7 @@ func (x *comparer) compare(ctx context.Context, keys []string) error {
 	}
 	for _, key := range keys {
 		want, got := x.source.digests[key], found[key]
+		want.sortedInts = want.sortedInts && got.sortedInts
 		if gap := time.Duration(want.expireMS-got.expireMS) * time.Millisecond; x.source.Relative && gap.Abs() < expirySlack {
 			got.expireMS = want.expireMS
 		}
@@ -186,7 +198,7 @@ func describe(want, got digest) string {
 		return "it is missing in %s"
 	case !want.exists:
 		return "%s has it, and the source doesn't"
-	case want.form == got.form && want.sum == got.sum:
+	case want.form == got.form && want.sum == got.sum && want.sortedInts == got.sortedInts:
 		return "it has a different expiry in %s"
 	}
 	return "it has a different value in %s"

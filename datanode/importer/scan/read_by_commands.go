@@ -12,6 +12,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/datanode/rdb"
+	"github.com/atolldb/atoll/internal/keytype"
 )
 
 // plainType is a type whose whole value one command returns.
@@ -31,6 +32,9 @@ var plainTypes = map[string]plainType{
 	"hash":         {"HGETALL", nil, rdb.TypeHash, ""},
 	"zset":         {"ZRANGE", []string{"0", "-1", "WITHSCORES"}, rdb.TypeZSet, ""},
 }
+
+// kvrocksSeries is the TYPE of a time series in Kvrocks.
+const kvrocksSeries = "timeseries"
 
 // errChanged says that a key was deleted, or got another type, while it was read.
 var errChanged = errors.New("the key was deleted or changed its type at the source during each attempt to read it")
@@ -203,8 +207,18 @@ func (r *Reader) copyComplexValue(ctx context.Context, k typed) error {
 		return err
 	case rdb.ModuleBloom:
 		v, err = r.readBloom(ctx, k.key)
-	case "sortedint":
-		as = "set"
+	case kvrocksSeries, keytype.TimeSeries.Name():
+		if r.Series {
+			v, err = r.readSeries(ctx, k.key)
+		}
+	case keytype.TDigest.Name(): // Only the DUMP of Redis shows the centroids.
+		if r.canonical && !r.kvrocks {
+			v, err = r.summarizeTDigest(ctx, k.key)
+		}
+	case keytype.SortedInt.Name():
+		if !r.SortedInts {
+			as = "set"
+		}
 		v, err = r.readSortedInts(ctx, k.key)
 	case "bitmap":
 		var b []byte
@@ -267,7 +281,7 @@ func texts(v any) ([]string, error) {
 // pageSize is the number of elements that one command reads from a large collection.
 const pageSize = 1000
 
-// readSortedInts reads Kvrocks' sorted integers as a set.
+// readSortedInts reads Kvrocks' sorted integers, as a set unless r.SortedInts is set.
 func (r *Reader) readSortedInts(ctx context.Context, key string) (importer.Value, error) {
 	var items []string
 	for from := "-inf"; ; from = "(" + items[len(items)-1] {
@@ -283,9 +297,20 @@ func (r *Reader) readSortedInts(ctx context.Context, key string) (importer.Value
 			return importer.Value{}, errChanged
 		}
 		if len(page) < pageSize {
-			return r.encode(rdb.TypeSet, items)
+			break
 		}
 	}
+	if !r.SortedInts {
+		return r.encode(rdb.TypeSet, items)
+	}
+	ints := make([]uint64, len(items))
+	for i, item := range items {
+		var err error
+		if ints[i], err = strconv.ParseUint(item, 10, 64); err != nil {
+			return importer.Value{}, unexpected(item)
+		}
+	}
+	return importer.SortedIntsValue(ints), nil
 }
 
 // encode converts the reply for a plainType to the value's RDB encoding. It never uses the integer encoding for

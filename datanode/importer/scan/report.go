@@ -19,18 +19,19 @@ type Left struct {
 	Reason string
 }
 
-// typeNames are the plain names of the sources' types that Atoll doesn't have.
+// typeNames are the names that reports have for the types of Kvrocks, where the table of types has none or another.
 var typeNames = map[string]string{
-	"sortedint": "sorted integers", "hyperloglog": "HyperLogLog", "TDIS-TYPE": "t-digest",
-	"timeseries": "time series", "bitmap": "bitmap above the source's max-bitmap-to-string-mb",
+	"sortedint": "sorted integers", "hyperloglog": "HyperLogLog", kvrocksSeries: "time series",
+	"bitmap": "bitmap above the source's max-bitmap-to-string-mb",
 }
 
 // Kind returns the name under which the key is counted in the import's report.
 func (l Left) Kind() string {
-	kind := cmp.Or(typeNames[l.Type], l.Type)
+	kind := l.Type
 	if info := keytype.Named(l.Type).Info(); info.Module != nil {
 		kind = info.Noun
 	}
+	kind = cmp.Or(typeNames[l.Type], kind)
 	if l.As != "" {
 		kind += " as " + l.As
 	}

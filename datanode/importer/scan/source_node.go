@@ -11,6 +11,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/datanode/rdb"
+	"github.com/atolldb/atoll/internal/keytype"
 )
 
 // node is one server of a source: the only one, or a primary of a cluster.
@@ -148,7 +149,8 @@ func (n *node) reader(db int) (*Reader, error) {
 		n.Targets[0].ReportUnselected("database", strconv.Itoa(db))
 		return nil, nil
 	}
-	n.readers[db] = &Reader{Target: &watcher{n.Targets[i], db, n.streams}, DB: to, Modules: n.Targets[i].SupportsModuleTypes(), Now: n.Now, Left: func(l Left) error {
+	series, ints := n.Targets[i].Stores(keytype.TimeSeries), n.Targets[i].Stores(keytype.SortedInt)
+	n.readers[db] = &Reader{Target: &watcher{n.Targets[i], db, n.streams}, DB: to, Modules: n.Targets[i].SupportsModuleTypes(), Series: series, SortedInts: ints, Now: n.Now, Left: func(l Left) error {
 		if n.Left != nil {
 			if err := n.Left(l); err != nil {
 				return err

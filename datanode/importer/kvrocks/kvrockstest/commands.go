@@ -42,6 +42,8 @@ func commands() map[string]command {
 		"zrange":         {5, false, 0, ofKind("zset", scored)},
 		"json.get":       {2, false, 207, ofKind("ReJSON-RL", func(c *client, v *Value, _ []string) { c.bulk(v.text) })},
 		"sirangebyvalue": {7, false, 0, ofKind("sortedint", sortedInts)},
+		"ts.info":        {2, false, 0, onSeries((*series).writeInfo)},
+		"ts.range":       {6, false, 0, onSeries((*series).writeRange)},
 		"xrange":         {4, false, 0, ofKind("stream", streamRange)},
 		"xpending":       {6, false, 210, ofKind("stream", func(c *client, v *Value, args []string) { v.stream.group(args[2]).writePending(c.writer, args) })},
 		"xinfo":          {3, false, 0, (*Server).streamInfo},

@@ -21,6 +21,7 @@ type Value struct {
 	items  []string // for a collection; a hash alternates fields and values
 	scores []float64
 	stream *Stream
+	series series
 
 	fieldExpiries map[string]int64 // of a hash, in Unix milliseconds
 }
@@ -71,7 +72,8 @@ func SortedInts(ids ...uint64) Value {
 	return v
 }
 
-// Opaque returns a value of a type whose content no command can read: MBbloom--, hyperloglog, TDIS-TYPE or timeseries.
+// Opaque returns a value of a type whose content no command can read: MBbloom--, hyperloglog or TDIS-TYPE. For
+// timeseries, it returns an empty series.
 func Opaque(kind string) Value { return Value{kind: kind} }
 
 func (v *Value) typeCode() byte { return byte(slices.Index(kinds, v.kind)) }
