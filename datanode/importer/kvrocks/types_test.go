@@ -117,7 +117,7 @@ func TestSeriesArriveWithTheirRules(t *testing.T) {
 	t.Parallel()
 	w := newWorldWithSeries(t)
 	lines := []string{
-		"TS.CREATE gauge LABELS room 007", "TS.CREATE count", "TS.CREATE sum", "TS.ADD exact 0 0.30000000000000004", "TS.CREATE labeled", "SIADD ints 1", "SIADD retyped 1",
+		"TS.CREATE gauge LABELS room 007", "TS.CREATE count", "TS.CREATE sum", "TS.ADD exact 0 1.0000000000000002", "TS.CREATE labeled", "SIADD ints 1", "SIADD retyped 1",
 		"TS.CREATERULE gauge count AGGREGATION count 100000 0", "TS.CREATERULE gauge sum AGGREGATION sum 100000 5",
 	}
 	for n := range 2500 {
@@ -128,7 +128,7 @@ func TestSeriesArriveWithTheirRules(t *testing.T) {
 	w.source.DoLines("ta", "TS.ADD gauge 9000 7", "PEXPIREAT sum 7258118400000")
 	w.runToEnd()
 	w.expectDifferences()
-	w.expectReplies("TS.QUERYINDEX room=007", "gauge", "PEXPIRETIME sum", "7258118400000", "TS.RANGE exact - +", "0 0.30000000000000004",
+	w.expectReplies("TS.QUERYINDEX room=007", "gauge", "PEXPIRETIME sum", "7258118400000", "TS.RANGE exact - +", "0 1.0000000000000002",
 		"TS.ADD gauge 200000 1", "200000", "TS.RANGE count - +", "0 2501", "TS.RANGE sum - +", "5 5007")
 
 	w.source.DoLines("ta", "DEL labeled retyped", "TS.CREATE labeled LABELS a b", "SIADD ints 2", "SADD retyped 1")

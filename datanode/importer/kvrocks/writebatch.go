@@ -29,6 +29,10 @@ const (
 // headerBytes is the size of a write batch's header: its first sequence number, and its number of records.
 const headerBytes = 8 + 4
 
+// noteRule is the note in a write batch that precedes the row of a new rule of a time series. Kvrocks doesn't write to a
+// destination that had a source of the same name before, although its TS.INFO changes.
+const noteRule = "13 createDownStreamMetadata"
+
 var errBatch = errors.New("the source's write-ahead log has a record of an unknown type")
 
 // change is the effect of one log record: either a single key changed, or a range of RocksDB keys was deleted.
@@ -51,12 +55,12 @@ func (d *decoder) decodeBatch(text []byte, fn func(change)) error {
 		return errBatch
 	}
 	d.b = d.b[headerBytes:]
-	for len(d.b) > 0 && !d.bad {
+	for isRule := false; len(d.b) > 0 && !d.bad; {
 		tag, family := d.b[0], uint64(familyMembers)
 		d.b = d.b[1:]
 		switch tag {
 		case tagLog:
-			d.readBytes()
+			isRule = string(d.readBytes()) == noteRule
 			continue
 		case tagPut, tagDelete, tagDeleteRange:
 			family = d.readNumber()
@@ -84,11 +88,20 @@ func (d *decoder) decodeBatch(text []byte, fn func(change)) error {
 		if ok {
 			fn(c)
 		}
+		if ok && isRule && family == familyMembers {
+			fn(d.ruleDestination(row, c))
+		}
 	}
 	if d.bad {
 		return errBatch
 	}
 	return nil
+}
+
+// ruleDestination returns the key that the row of a rule names after its source, an 8-byte version and a byte for the row's kind.
+func (d *decoder) ruleDestination(row []byte, source change) change {
+	at := 1 + len(source.namespace) + d.slotBytes + 4 + len(source.key) + 8 + 1
+	return change{namespace: source.namespace, key: string(row[min(at, len(row)):])}
 }
 
 func (d *decoder) readNumber() uint64 {
