@@ -103,7 +103,7 @@ func (q *seriesQuery) writeMatches(filter []labelCondition, latest bool, write f
 }
 
 func tsMGetCommand(q *seriesQuery) error {
-	w := q.words(1)
+	w := q.seriesWords(1)
 	if w.end = w.find("filter"); w.end < 0 {
 		return w.arityError()
 	}
@@ -140,11 +140,13 @@ func (r *multiRange) parse(args [][]byte) error {
 		w.end = filter
 	}
 	r.Reverse, r.excludeEmpty = w.command == "ts.mrevrange", w.find("excludeempty") >= 0
-	switch err := cmp.Or(r.seriesRange.parse(w, 1), r.labels.parse(w)); {
+	switch err, errLabels := r.seriesRange.parse(w, 1), r.labels.parse(w); {
 	case err != nil:
 		return err
 	case filter < 0:
 		return Error("ERR TSDB: missing FILTER argument")
+	case errLabels != nil:
+		return errLabels
 	case group >= 0 && group < filter:
 		return Error("ERR TSDB: GROUPBY should always come after filter")
 	case filter+1 == group || filter+1 == len(w.args):
@@ -169,11 +171,12 @@ func (r *multiRange) parse(args [][]byte) error {
 
 func tsMRangeCommand(q *seriesQuery) error {
 	var r multiRange
-	if err := r.parse(q.Args); err != nil {
+	err := r.parse(q.Args)
+	if r.conditions == nil {
 		return err
 	}
-	filter, err := q.parseFilter(r.conditions)
-	if err != nil {
+	filter, errFilter := q.parseFilter(r.conditions)
+	if err = cmp.Or(errFilter, err); err != nil { // The filter precedes GROUPBY.
 		return err
 	}
 	if r.reducer != 0 {
@@ -207,7 +210,7 @@ func tsQueryLabelsCommand(q *seriesQuery) (err error) {
 	case !values && !is(q.Args[1], "labels"):
 		return Error("ERR TSDB: unknown subtype, must be one of LABELS|VALUES")
 	case at > len(q.Args):
-		return q.words(0).arityError()
+		return q.seriesWords(0).arityError()
 	case at == len(q.Args):
 	case !is(q.Args[at], "filter"):
 		return Error("ERR TSDB: unknown argument, expected FILTER")

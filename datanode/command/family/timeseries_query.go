@@ -65,13 +65,14 @@ type seriesQuery struct {
 
 // onSeriesQuery adapts a query to the signature of Spec.Run. An error replaces what the query has written.
 func onSeriesQuery(run func(*seriesQuery) error) func(*Ctx) {
-	return onData(func(c *Ctx, w *dataCall) {
-		q, start := &seriesQuery{Ctx: c, data: w, series: new(timeseries.Series), client: c.Client.(QueryClient), end: func() {}}, c.Out.Len()
+	return onSeries(func(c *Ctx, w *dataCall) error {
+		q, start := &seriesQuery{Ctx: c, data: w, series: &w.series, client: c.Client.(QueryClient), end: func() {}}, c.Out.Len()
 		defer func() { q.end() }()
 		if err := run(q); err != nil || q.err != nil {
 			c.Out.Truncate(start)
-			c.Fail(cmp.Or(q.err, err))
+			return cmp.Or(q.err, err)
 		}
+		return nil
 	})
 }
 
@@ -84,11 +85,6 @@ func (q *seriesQuery) spend(steps int) bool {
 		q.steps, q.err = 0, q.check()
 	}
 	return q.err == nil && !q.Out.Overflowed()
-}
-
-// words returns the arguments from a position on.
-func (q *seriesQuery) words(from int) queryWords {
-	return queryWords{q.Spec.Name, q.Args[from:], len(q.Args) - from}
 }
 
 // mayReadSource reports whether the open series is the destination of a rule whose open bucket the client may see.

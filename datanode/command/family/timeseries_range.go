@@ -13,24 +13,14 @@ import (
 func tsRangeCommand(q *seriesQuery) error {
 	var r seriesRange
 	r.Reverse = q.Spec.Name == "ts.revrange"
-	err := cmp.Or(q.openNamed(q.Args[1]), r.parse(q.words(2), 1))
+	err := cmp.Or(q.data.openExistingSeries(q.series, q.Args[1]), r.parse(q.seriesWords(2), 1))
 	if err == nil {
 		writeSampleRows(q.Out, q.rowsOfNamed(&r), q.spend)
 	}
 	return err
 }
 
-// openNamed opens a series whose key is among the arguments.
-func (q *seriesQuery) openNamed(key []byte) error {
-	if found, err := q.data.OpenTimeSeries(q.series, key); err != nil {
-		return errSeriesWrongType
-	} else if !found {
-		return errSeriesMissing
-	}
-	return nil
-}
-
-// rowsOfNamed is rows for the series of openNamed.
+// rowsOfNamed is rows for a series whose key is among the arguments.
 func (q *seriesQuery) rowsOfNamed(r *seriesRange) iter.Seq2[int64, []float64] {
 	var latest *chunk.Sample
 	if r.latest && q.mayReadSource() {
@@ -56,16 +46,16 @@ func tsNRangeCommand(q *seriesQuery) error {
 		return Error("ERR TSDB: numkeys must be a positive integer")
 	}
 	if keys > int64(len(q.Args)-4) {
-		return q.words(0).arityError()
+		return q.seriesWords(0).arityError()
 	}
 	var r seriesRange
 	r.Reverse = q.Spec.Name == "ts.nrevrange"
-	if err := r.parse(q.words(2+int(keys)), int(keys)); err != nil {
+	if err := r.parse(q.seriesWords(2+int(keys)), int(keys)); err != nil {
 		return err
 	}
 	table, width := allocate[seriesColumns](q.Ctx, int(keys)), 0
 	for i := range table {
-		if err := q.openNamed(q.Args[2+i]); err != nil {
+		if err := q.data.openExistingSeries(q.series, q.Args[2+i]); err != nil {
 			return err
 		}
 		c := &table[i]

@@ -12,6 +12,7 @@ import (
 
 const (
 	aggregatorsMax     = 16 // For one key, as in Redis.
+	errAggregatorName  = Error("ERR TSDB: Unknown aggregation type")
 	errAggregatorCount = Error("ERR TSDB: the number of AGGREGATION arguments must be equal to numkeys")
 )
 
@@ -70,7 +71,7 @@ func (r *seriesRange) parse(w queryWords, keys int) error {
 func (r *seriesRange) parseLimit(w queryWords) error {
 	r.Limit = math.MaxInt64
 	for i := 0; i < w.end; i++ {
-		if is(w.args[i], "aggregation") { // An aggregator is also called count.
+		if is(w.args[i], "aggregation") || is(w.args[i], "reduce") { // An aggregator is also called count.
 			i += len(r.funcsOfKey)
 		} else if is(w.args[i], "count") {
 			var ok bool
@@ -97,6 +98,8 @@ func (r *seriesRange) parseAggregation(w queryWords) (err error) {
 		at++
 		if _, isNumber := datatype.ParseInt(w.at(at)); keys > 1 && (isNumber || at >= len(w.args)) {
 			return errAggregatorCount
+		} else if keys > 1 && len(w.at(at)) == 0 {
+			return errAggregatorName
 		}
 		if r.funcsOfKey[i], err = parseAggregators(w.at(at)); err != nil && keys > 1 {
 			return err
@@ -127,7 +130,7 @@ func parseAggregators(list []byte) (funcs []aggregate.Func, _ error) {
 		case len(funcs) == aggregatorsMax:
 			return nil, Error("ERR TSDB: Too many aggregation types")
 		case !ok:
-			return nil, Error("ERR TSDB: Unknown aggregation type")
+			return nil, errAggregatorName
 		}
 		funcs = append(funcs, f)
 	}

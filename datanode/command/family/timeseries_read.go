@@ -48,11 +48,11 @@ func (r *seriesRead) parse(w queryWords) error {
 
 func tsReadCommand(q *seriesQuery) error {
 	var r seriesRead
-	if err := r.parse(q.words(3)); err != nil {
+	if err := r.parse(q.seriesWords(3)); err != nil {
 		return err
 	}
 	cursor := q.Args[2]
-	from, isTime := q.words(2).timestampAt(0)
+	from, isTime := q.seriesWords(2).timestampAt(0)
 	if !isTime && !is(cursor, "-") && !is(cursor, "+") && !is(cursor, "$") {
 		return Error("TSDB: invalid timestamp")
 	}

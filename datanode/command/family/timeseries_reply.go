@@ -29,7 +29,7 @@ func (r *Reply) sampleValue(v float64) {
 // appendSampleText appends a value in the notation of RESP2, such as 21.5, 5E-1 or 1E16.
 func appendSampleText(dst []byte, v float64) []byte {
 	switch size := math.Abs(v); {
-	case size >= 1 && size < 1<<53 || v == 0 || math.IsNaN(v):
+	case size >= 1 && size < 1<<52 || v == 0 || math.IsNaN(v):
 		return strconv.AppendFloat(dst, v, 'f', -1, 64)
 	case math.IsInf(v, 0):
 		return append(dst, "-Infinity"[bit(v > 0):]...)
