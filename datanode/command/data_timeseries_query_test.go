@@ -1,0 +1,193 @@
+package command_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/rpc/bubbletest"
+)
+
+// sampleRows returns the RESP2 of pairs of a timestamp and a value.
+func sampleRows(pairs ...any) string {
+	return fmt.Sprintf("*%d\r\n", len(pairs)/2) + fmt.Sprintf(strings.Repeat("*2\r\n:%v\r\n+%v\r\n", len(pairs)/2), pairs...)
+}
+
+// addGauge creates a series with the label kind=gauge, and a sample for each of the first thousands of milliseconds.
+func addGauge(tb testing.TB, b *commandtest.Bench, s *command.Session, key string, thousands int) {
+	b.Do(tb, s, "TS.CREATE", key, "LABELS", "kind", "gauge")
+	for i := range thousands {
+		args := []string{"TS.MADD"}
+		for t := i * 1000; t < (i+1)*1000; t++ {
+			args = append(args, key, fmt.Sprint(t), fmt.Sprint(float64(2000+t%97)/100))
+		}
+		if got := b.Do(tb, s, args...); strings.Contains(got, "-") {
+			tb.Fatalf("got %.100q", got)
+		}
+	}
+}
+
+func TestSeriesQueryDifferencesFromRedis(t *testing.T) {
+	const end = "9223372036854775807"
+	b := commandtest.New(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	expect(t, b, s, "TS.ADD k 1 1 LABELS url a=b count 1", ":1", "TS.MADD k 11 nan k 21 3", "*2",
+		"TS.QUERYINDEX url=a=b", "*1", "TS.QUERYINDEX url=a", "*0", "TS.MRANGE - + FILTER count=1 GROUPBY count REDUCE sum", "*1",
+		"TS.REVRANGE k - + AGGREGATION last 10 EMPTY", sampleRows(20, 3, 10, 1, 0, 1),
+		"TS.REVRANGE k - + ALIGN 5 AGGREGATION countall 8 EMPTY", sampleRows(21, 1, 13, 0, 5, 1, 0, 1),
+		"TS.RANGE k 2 9 AGGREGATION last 5 EMPTY", sampleRows(0, 1, 5, 1),
+		"TS.CREATE sum", "+OK", "TS.ADD raw 0 0", ":0", "TS.CREATERULE raw sum AGGREGATION sum 10", "+OK", "TS.MADD raw 10 5 raw 30 6", "*2",
+		"TS.REVRANGE sum 0 20 LATEST AGGREGATION max 10", sampleRows(10, 5), "TS.REVRANGE sum - + LATEST AGGREGATION max 10", sampleRows(30, 6, 10, 5),
+		"TS.RANGE k 6 5 AGGREGATION sum 10 EMPTY", "*0",
+		"TS.RANGE k - + FILTER_BY_TS "+strings.Repeat("5 ", 128)+"21", sampleRows(21, 3),
+		"TS.ADD k "+end+" 4", ":", "TS.READ k $ BLOCK 0 1", "*0",
+		"TS.REVRANGE k - + COUNT 1 AGGREGATION sum 10 BUCKETTIMESTAMP end", sampleRows(end, 4))
+}
+
+func TestSeriesQueryRefusesTooManyEmptyBuckets(t *testing.T) {
+	const refused = "-LIMIT reply: the EMPTY buckets need more than the "
+	b := commandtest.New(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	expect(t, b, s, "TS.ADD k 0 1 LABELS a b", ":0", "TS.ADD k 9223372036854775807 2", ":9")
+	for _, form := range []string{"TS.RANGE k %s", "TS.REVRANGE k %s", "TS.NRANGE 1 k %s", "TS.MRANGE %s FILTER a=b", "TS.MREVRANGE %s FILTER a=b GROUPBY a REDUCE sum"} {
+		expect(t, b, s, fmt.Sprintf(form, "- + AGGREGATION twa 1 EMPTY"), refused, fmt.Sprintf(form, "5 99999999999 AGGREGATION sum 1 EMPTY"), refused,
+			fmt.Sprintf(form, "- + COUNT 3 AGGREGATION last 1 EMPTY"), "*")
+	}
+}
+
+func TestSeriesQueryIsChargedToTheMemoryBudget(t *testing.T) {
+	b := commandtest.NewWith(t, command.All(), command.Limits{BudgetBytes: 8 << 20})
+	s := b.Session(t, commandtest.AWriteSecret)
+	expect(t, b, s, "TS.ADD k 0 1 LABELS a b", ":0", "TS.ADD k 1000000 2", ":1",
+		"TS.NRANGE 1 k - + AGGREGATION sum 1 EMPTY", "-LIMIT memory",
+		"TS.MRANGE - + AGGREGATION sum 1 EMPTY FILTER a=b GROUPBY a REDUCE sum", "-LIMIT memory",
+		"TS.QUERYINDEX a=("+strings.Repeat("b,", 400_000)+"b)", "-LIMIT memory", "TS.QUERYINDEX a=b", "*1")
+	expectEval(t, b, s, "return #redis.call('TS.RANGE', 'k', '-', '+', 'AGGREGATION', 'sum', 1, 'EMPTY')", "-LIMIT memory", "k")
+}
+
+// TestSeriesQueryWorkIsBounded uses a clock on which every query times out that does enough work to look at it.
+func TestSeriesQueryWorkIsBounded(t *testing.T) {
+	const timeout = "-LIMIT time: the query has run for longer than 1m0s"
+	b := commandtest.New(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	addGauge(t, b, s, "k", 50)
+	var creates []string
+	for i := range 3000 {
+		creates = append(creates, fmt.Sprint("TS.CREATE s", i, " LABELS env prod host ", i, " rack ", i/100, " slot ", i%30))
+	}
+	b.Pipeline(t, s, words(creates...)...)
+	expect(t, b, s, "TS.QUERYINDEX env=prod env=(prod,test) host!=7", "*2999\r\n")
+	var now atomic.Int64
+	b.Env.Elapsed = func() time.Duration { return time.Duration(now.Add(int64(2 * time.Minute))) }
+	for _, line := range []string{
+		"TS.RANGE k - +", "TS.RANGE k - + FILTER_BY_VALUE 0 1", "TS.NRANGE 2 k k - +", "TS.READ k - BLOCK 0 45000", "TS.QUERYLABELS LABELS",
+		"TS.QUERYINDEX env=prod env=prod", "TS.MGET FILTER env=prod", "TS.MRANGE - + FILTER kind=gauge GROUPBY kind REDUCE sum",
+	} {
+		expect(t, b, s, line, timeout)
+	}
+	expect(t, b, s, "TS.RANGE k 45000 45009", "*10\r\n", "TS.REVRANGE k - + COUNT 2 AGGREGATION twa 10 EMPTY", "*2\r\n",
+		"TS.RANGE k - + FILTER_BY_TS 1 49999", "*2\r\n", "TS.REVRANGE k - + FILTER_BY_TS 1 49999", "*2\r\n",
+		"TS.MREVRANGE - + COUNT 1 FILTER kind=gauge GROUPBY kind REDUCE sum", "*1\r\n",
+		"TS.QUERYINDEX env=prod host=7", "*1\r\n$2\r\ns7", "TS.QUERYINDEX env=prod rack=0 slot=1", "*4\r\n")
+}
+
+func TestSeriesQueryFollowsTokenRules(t *testing.T) {
+	const denied = "-NOPERM TSDB: current user doesn't have read permission"
+	b, s, free := withRules(t, "%R~own:* %W~private")
+	expect(t, b, free, "TS.CREATE own:1 LABELS all 1 team a", "+OK", "TS.CREATE private LABELS all 1 team b hidden 1", "+OK",
+		"TS.CREATERULE private own:1 AGGREGATION sum 10", "+OK", "TS.ADD private 1 7", ":1", "TS.RANGE own:1 - + LATEST", sampleRows(0, 7))
+	expect(t, b, s, "TS.MGET FILTER all=1", denied, "TS.MRANGE - + FILTER all=1", denied, "TS.MREVRANGE - + FILTER all=1 GROUPBY all REDUCE sum", denied,
+		"TS.MGET LATEST FILTER all=1 team!=b", "*1\r\n*3\r\n$5\r\nown:1\r\n*0\r\n*0\r\n", "TS.RANGE own:1 - + LATEST", "*0",
+		"TS.QUERYLABELS VALUES team", "*1\r\n$1\r\na", "TS.QUERYLABELS LABELS", "*2", "TS.QUERYINDEX all=1", "*2")
+	if got := aclLogOf(t, &memoryServer{tb: t, bench: b, session: free}, "count", "object"); !slices.Equal(got, []string{"3 private"}) {
+		t.Errorf("ACL LOG has %q", got)
+	}
+	expect(t, b, s, "TS.NRANGE 2 own:1 private - +", deniedKey, "TS.READ private -", deniedKey)
+	expectEval(t, b, s, "return redis.call('TS.MGET', 'FILTER', 'all=1')", denied)
+	expect(t, b, b.Session(t, commandtest.BWriteSecret), "TS.QUERYINDEX all=1", "*0", "TS.QUERYLABELS LABELS", "*0")
+}
+
+func TestSeriesQueryReadsOneSnapshot(t *testing.T) {
+	m := newMemoryServer(t, datatype.DefaultLimits)
+	writer := m.bench.Session(t, commandtest.AWriteSecret)
+	const keys = 20
+	for i := range keys {
+		answer(t, m, "TS.ADD", fmt.Sprint(i), "0", "0", "RETENTION", "300", "LABELS", "a", "b")
+	}
+	var writes sync.WaitGroup
+	var done atomic.Bool
+	defer writes.Wait()
+	writes.Go(func() {
+		defer done.Store(true)
+		for now := 1; now < 1500; now++ {
+			args := []string{"TS.MADD"}
+			for i := range keys {
+				args = append(args, fmt.Sprint(i), fmt.Sprint(now), fmt.Sprint(now*now))
+			}
+			m.bench.Do(t, writer, args...)
+		}
+	})
+	for more := true; more; {
+		more = !done.Load()
+		for _, row := range answer(t, m, strings.Fields("TS.MRANGE - + FILTER a=b GROUPBY a REDUCE count")...).List[0].List[2].List {
+			if row.List[1].Text != fmt.Sprint(keys) {
+				t.Fatalf("the query saw a part of a TS.MADD: %v", row)
+			}
+		}
+	}
+}
+
+func TestSeriesReadBlocks(t *testing.T) {
+	w, s := newWaiters(t)
+	expect(t, w.b, s, "TS.CREATE k", "+OK", "TS.CREATE sum", "+OK", "TS.CREATERULE k sum AGGREGATION sum 10", "+OK", "TS.ADD k 1 1", ":1")
+	for _, args := range []string{"k $ BLOCK 0 1", "k + MAX_COUNT 3 BLOCK 0 3", "sum $ BLOCK 0 1", "new $ BLOCK 0 1", "k 9 BLOCK 0 9", "k - BLOCK 0 9", "sum - BLOCK 0 9"} {
+		w.wait(commandtest.AWriteSecret, "TS.READ "+args)
+	}
+	expect(t, w.b, s, "TS.ADD k 5 2", ":5", "DEL new", ":0", "TS.CREATE new", "+OK", "TS.MADD k 3 3 k 10 4 new 0 5", "*3",
+		fmt.Sprint("CLIENT UNBLOCK ", w.session[4].ID), ":1")
+	for i, want := range []string{sampleRows(5, 2), sampleRows(1, 1, 3, 3, 5, 2), sampleRows(0, 6), sampleRows(0, 5), sampleRows(10, 4)} {
+		w.answered(i, want)
+	}
+	expect(t, w.b, s, "DEL k", ":1", "SET sum v", "+OK")
+	w.answered(5, "*0\r\n")
+	w.answered(6, "-WRONGTYPE Operation against a key holding the wrong kind of value\r\n")
+}
+
+func TestSeriesReadTimesOutWithWhatItHas(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		w, s := newWaiters(t)
+		expect(t, w.b, s, "TS.ADD k 1 1", ":1")
+		began := time.Now()
+		w.wait(commandtest.AWriteSecret, "TS.READ k $ BLOCK 5000 3")
+		expect(t, w.b, s, "TS.ADD k 2 7", ":2")
+		if w.answered(0, sampleRows(2, 7)); time.Since(began).Round(time.Second) != 5*time.Second {
+			t.Errorf("the reply came after %v", time.Since(began))
+		}
+	})
+}
+
+func BenchmarkSeriesQuery(b *testing.B) {
+	bench := commandtest.New(b)
+	s := bench.Session(b, commandtest.AWriteSecret)
+	addGauge(b, bench, s, "k", 1000)
+	for i := range 1000 {
+		bench.Do(b, s, "TS.ADD", fmt.Sprint(i), "1", "1", "LABELS", "kind", "short", "host", fmt.Sprint(i))
+	}
+	for _, line := range []string{
+		"TS.RANGE k - + AGGREGATION avg 1000", "TS.RANGE k - + AGGREGATION max 1000", "TS.REVRANGE k - + AGGREGATION twa 1000",
+		"TS.RANGE k 0 99999", "TS.REVRANGE k - + COUNT 1", "TS.MGET FILTER kind=short",
+	} {
+		b.Run(line, func(b *testing.B) {
+			for b.Loop() {
+				bench.Do(b, s, strings.Fields(line)...)
+			}
+		})
+	}
+}
