@@ -13,6 +13,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/timeseries/rdbformat"
 	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/keytype"
 )
 
 // As in Redis, an RDB file has a series' compaction rules, and a DUMP payload doesn't.
@@ -139,7 +140,9 @@ func (s Space) AppendSamples(key []byte, d Dump) error {
 	if exists, err := s.OpenTimeSeries(&ts, key); !exists {
 		return cmp.Or[error](err, timeseries.Error("the key does not exist"))
 	}
-	d.ChargeTo(s.Tx)
+	if d.ChargeTo(s.Tx); d.kind != keytype.TimeSeries {
+		return ErrDump
+	}
 	v, err := d.validateTimeSeries(key)
 	if last, ok := ts.Last(); err == nil && ok && v.Count > 0 && v.first <= last.Time {
 		err = rdbformat.ErrTimestamps

@@ -108,6 +108,9 @@ func (i *File) beginOrResume(ctx context.Context, in *input) error {
 		isAt := func(mark string) bool { return slices.Equal(slices.Compact(t.ResumePoints()), []string{mark}) }
 		if !isAt(mark) || hasNewer() { // The position of an earlier release doesn't count search indexes and newer types.
 			mark += " indexes"
+			if t.Stores(keytype.TimeSeries) {
+				mark += " series"
+			}
 		}
 		if ctx.Err() != nil {
 			return context.Cause(ctx)

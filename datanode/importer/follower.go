@@ -114,7 +114,7 @@ func (f *follower) handleRecord(ctx context.Context, rec *rdb.Record, valkey boo
 			return nil
 		}
 		t := f.Routes.Targets[to.Target]
-		if rec.Form == rdb.TypeModule && !t.modules {
+		if rec.Form == rdb.TypeModule && !t.Stores(rec.Module.DataType().KeyType()) {
 			rec.What = rec.Module.String()
 			return f.reportSkipped(rec)
 		}

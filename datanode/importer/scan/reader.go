@@ -49,7 +49,7 @@ type Reader struct {
 	// Modules means that the target stores JSON documents and Bloom filters. Otherwise they are left out, except that a
 	// document that is read with JSON.GET becomes a string.
 	Modules bool
-	// Series means that the target stores time series. Otherwise those that are read by commands are left out.
+	// Series means that the target stores time series, and the other types of their format version. Otherwise they are left out.
 	Series bool
 	// SortedInts means that Kvrocks' sorted integers keep their type. Otherwise they become sets.
 	SortedInts bool
@@ -167,7 +167,7 @@ func (r *Reader) copyByDump(ctx context.Context, keys []string) error {
 			}
 			if value.Form == rdb.TypeModule {
 				switch id := rdb.ModuleOf(value.Body); {
-				case id.DataType() == 0 || !r.Modules:
+				case id.DataType() == 0 || !r.Modules, id.DataType().KeyType().MinFormatVersion() > keytype.JSON.MinFormatVersion() && !r.Series:
 					return r.skipKey(ctx, Left{Key: key, Type: id.String()})
 				case id.DataType().KeyType() == keytype.TimeSeries:
 					series = append(series, dumpedSeries{value, v})

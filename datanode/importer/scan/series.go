@@ -54,9 +54,13 @@ func (r *Reader) copyDumpedSeries(ctx context.Context, series []dumpedSeries) (f
 		v.Body = rdbformat.Rewrite(v.Body, func(dump *rdbformat.Reader) bool {
 			if dump.Links = info.Links; len(dump.Rules) > 0 {
 				rdbformat.RebuildBuckets(dump.Rules, dump.Last.Time, dump.Samples)
+				info = dump.Header
 			}
 			return r.defaults.ApplyPolicy(&dump.Header) || len(dump.Rules) > 0 || dump.Source != nil
 		})
+		if err := r.reportExpiredBuckets(key, &info); err != nil {
+			return err
+		}
 		return r.sendToTarget(ctx, typed{key: key}, "", v, series[i].expiry)
 	})
 	return failed, err
@@ -73,24 +77,34 @@ func (r *Reader) readSeries(ctx context.Context, key string) (v importer.Value, 
 	}
 	h, refusal := seriesinfo.Parse(reply, r.canonical)
 	var samples []chunk.Sample
-	last := int64(-1)
+	h.Last.Time = -1
 	for more := true; more && refusal == nil; {
-		page, err := r.callArray(ctx, "TS.RANGE", key, strconv.FormatInt(last+1, 10), "+", "COUNT", strconv.Itoa(samplesPage))
+		page, err := r.callArray(ctx, "TS.RANGE", key, strconv.FormatInt(h.Last.Time+1, 10), "+", "COUNT", strconv.Itoa(samplesPage))
 		if err != nil {
 			return v, err
 		}
 		if samples, refusal = seriesinfo.AppendSamples(samples, page); len(samples) > 0 {
-			last = samples[len(samples)-1].Time
+			h.Last = samples[len(samples)-1]
 		}
-		more = len(page) == samplesPage && last < math.MaxInt64
+		more = len(page) == samplesPage && h.Last.Time < math.MaxInt64
 	}
 	if refusal != nil {
 		return v, importer.ReplyError("ERR " + refusal.Error())
 	}
 	r.defaults.ApplyPolicy(&h)
 	batches := slices.Chunk(samples, samplesPage)
-	rdbformat.RebuildBuckets(h.Rules, last, batches)
-	return importer.Value{Form: rdb.TypeModule, Body: rdbformat.Append(nil, h, batches)}, nil
+	rdbformat.RebuildBuckets(h.Rules, h.Last.Time, batches)
+	return importer.Value{Form: rdb.TypeModule, Body: rdbformat.Append(nil, h, batches)}, r.reportExpiredBuckets(key, &h)
+}
+
+// reportExpiredBuckets reports a series whose retention has passed the start of a bucket that was rebuilt from its samples.
+func (r *Reader) reportExpiredBuckets(key string, h *rdbformat.Header) error {
+	for _, rule := range h.Rules {
+		if h.RetentionMS > 0 && h.Last.Time-h.RetentionMS > rule.Start {
+			return r.reportLeftOut(Left{Key: key, Type: "open bucket of a compaction rule", As: "one without its expired samples"})
+		}
+	}
+	return nil
 }
 
 // summarizeTDigest returns a value that is only fit for comparisons, because no command shows a t-digest's centroids.
