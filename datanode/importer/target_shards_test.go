@@ -29,6 +29,7 @@ func TestCommandsAreDividedByShard(t *testing.T) {
 	for line, want := range map[string]string{
 		"set a b":             "|set a b",
 		"MSET b 1 a 2 c 3":    "MSET b 1 c 3|MSET a 2",
+		"TS.MADD b 1 1 a 2 2": "TS.MADD b 1 1|TS.MADD a 2 2",
 		"unlink a b":          "unlink b|unlink a",
 		"RENAME b c":          "RENAME b c|",
 		"XGROUP CREATE a b 0": "|XGROUP CREATE a b 0",
