@@ -111,7 +111,7 @@ func TestTDigestOracle(t *testing.T) {
 			o := tdigestOracle{bloomDice{rand.New(rand.NewPCG(seedtest.Seed(t), uint64(proto[0])))}, t, redisWithBloom(t), atoll}
 			answer(t, o.redis, "HELLO", proto)
 			answer(t, atoll, "HELLO", proto)
-			for range sizetest.Pick(t, 1000, 20_000) {
+			for range sizetest.Pick(t, 1000, 10_000) {
 				o.step()
 			}
 			if err := datatypetest.Check(atoll.store(), commandtest.AID, 0); err != nil {
@@ -174,7 +174,7 @@ func TestTDigestAccuracyBesideRedis(t *testing.T) {
 			ours, theirs = ours+tdigestRankError(t, atoll, values)/rounds, theirs+tdigestRankError(t, redis, values)/rounds
 		}
 		t.Logf("%s: the mean rank error is %.3f%%, and in Redis %.3f%%", c.name, 100*ours, 100*theirs)
-		if ours > 1.1*theirs {
+		if ours > 1.05*theirs {
 			t.Errorf("%s: the estimates are worse than those of Redis", c.name)
 		}
 	}

@@ -2,7 +2,6 @@ package family
 
 import (
 	"math"
-	"strconv"
 
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/internal/tdigest"
@@ -133,12 +132,5 @@ func tdigestTrimmedMeanCommand(c *Ctx, t *datatype.TDigest) error {
 // estimate writes a double with the fewest digits that identify it, as Redis 8 does.
 func (r *Reply) estimate(f float64) {
 	var b [32]byte
-	switch size := math.Abs(f); {
-	case size >= 1e-6 && size <= 1<<62:
-		r.double(strconv.AppendFloat(b[:0], f, 'f', -1, 64))
-	case size <= math.MaxFloat64:
-		r.double(strconv.AppendFloat(b[:0], f, 'g', -1, 64))
-	default:
-		r.Double(f)
-	}
+	r.double(appendShortestDouble(b[:0], f))
 }

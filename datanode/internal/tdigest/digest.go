@@ -94,9 +94,7 @@ func (d *Digest) Compress() {
 	if d.Unmerged == 0 && d.Room() > 0 {
 		return
 	}
-	slices.SortFunc(d.Centroids, func(a, b Centroid) int {
-		return cmp.Or(cmp.Compare(a.Mean, b.Mean), cmp.Compare(a.Weight, b.Weight))
-	})
+	slices.SortFunc(d.Centroids, func(a, b Centroid) int { return cmp.Compare(a.Mean, b.Mean) })
 	// A centroid may weigh q(1-q)/scale, where q is the quantile at either of its edges.
 	total := float64(d.Observations())
 	scale := float64(d.Compression) / (2 * math.Pi * total * math.Log(total))

@@ -1,0 +1,249 @@
+package command_test
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/datatype/datatypetest"
+	"github.com/atolldb/atoll/datanode/rdb"
+	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// tdigestAdd returns a command that adds the numbers from 1 to n.
+func tdigestAdd(key string, n int) string {
+	words := []string{"TDIGEST.ADD", key}
+	for i := range n {
+		words = append(words, fmt.Sprint(i+1))
+	}
+	return strings.Join(words, " ")
+}
+
+func TestTDigestIsDurable(t *testing.T) {
+	m := checkDurable(t, [][]string{
+		line("TDIGEST.CREATE inline"), line("TDIGEST.ADD inline 1 2"), line("TDIGEST.CREATE spread"),
+		line(tdigestAdd("spread", 100)), // Fills the first piece.
+		line("TDIGEST.RESET spread"),
+		line(tdigestAdd("spread", 609)),
+		line("TDIGEST.ADD spread 0"), // Compresses, which removes pieces.
+		line("TDIGEST.MERGE spread 2 spread inline COMPRESSION 1000"),
+		line("COPY spread copy"),
+	})
+	expect(t, m.bench, m.session, "TDIGEST.RANK copy inf", "*1\r\n:1222\r\n")
+}
+
+const tdigestCompressionRefusal = "-ERR the write is too large, nothing was written: the compression of a t-digest may be at most 100000"
+
+func TestTDigestOwnLimits(t *testing.T) {
+	m := newMemoryServer(t, datatype.DefaultLimits)
+	b, s := m.bench, m.session
+	expect(t, b, s, "TDIGEST.CREATE d COMPRESSION 100001", tdigestCompressionRefusal, "TDIGEST.CREATE d COMPRESSION 100000", "+OK",
+		tdigestAdd("d", 10_000), "+OK", "TDIGEST.MERGE m 1 d COMPRESSION 9223372036854775807", tdigestCompressionRefusal,
+		"TDIGEST.MERGE m 839"+strings.Repeat(" d", 839), "-ERR the write is too large, nothing was written: the sources of a merge may have at most 8388608 nodes",
+		"EXISTS m", ":0", "TDIGEST.CREATE full", "+OK")
+	for i := range 62 {
+		expect(t, b, s, fmt.Sprint("TDIGEST.ADD full ", i), "+OK", "TDIGEST.MERGE full 1 full", "+OK")
+	}
+	const overflow = "-ERR T-Digest: overflow detected"
+	expect(t, b, s, "TDIGEST.MERGE full 1 full", overflow, "TDIGEST.ADD full 1 2", overflow, "TDIGEST.ADD full 1", "+OK", "TDIGEST.ADD full 1", overflow,
+		"TDIGEST.RANK full inf", "*1\r\n:9223372036854775807", "EVAL return(redis.call('restore','copy',0,redis.call('dump','full'))) 0", "+OK")
+}
+
+func TestTDigestNamespaceLimits(t *testing.T) {
+	m := newMemoryServer(t, datatype.DefaultLimits)
+	b, s := m.bench, m.session
+	setUp := func() {
+		bound(t, b, nil)
+		expect(t, b, s, "FLUSHALL", "+OK", "TDIGEST.CREATE a COMPRESSION 1000", "+OK", tdigestAdd("a", 56), "+OK",
+			"TDIGEST.CREATE b COMPRESSION 1000", "+OK", tdigestAdd("b", 3000), "+OK")
+	}
+	for _, write := range []string{"TDIGEST.CREATE c", "TDIGEST.ADD a 1", tdigestAdd("a", 500), "TDIGEST.MERGE a 1 b", "TDIGEST.MERGE c 2 a b"} {
+		setUp()
+		expect(t, b, s, write, "+OK")
+		grown := m.store().Usage(commandtest.AID).Bytes
+		setUp()
+		bound(t, b, &atollpb.Limits{Bytes: hard(uint64(grown - 1))})
+		expect(t, b, s, write, "-LIMIT bytes")
+	}
+	bound(t, b, &atollpb.Limits{Keys: hard(2), Bytes: hard(200_000)}) // The result of a merge counts, and not its sources.
+	expect(t, b, s, "TDIGEST.MERGE c 1 a", "-LIMIT keys", "TDIGEST.MERGE a 50"+strings.Repeat(" b", 50), "+OK")
+	bound(t, b, &atollpb.Limits{Bytes: hard(1000)})
+	expect(t, b, s, "TDIGEST.ADD a 1", "-LIMIT bytes", "TDIGEST.RESET a", "+OK", "TDIGEST.RESET b", "+OK", "TDIGEST.ADD a 1", "+OK")
+	bound(t, b, &atollpb.Limits{ValueBytes: hard(9840)})
+	expect(t, b, s, "TDIGEST.CREATE c COMPRESSION 101", "-LIMIT value bytes", "TDIGEST.MERGE c 1 a", "-LIMIT value bytes", "TDIGEST.CREATE c", "+OK")
+}
+
+func TestTDigestWaitsForTheFormatVersion(t *testing.T) {
+	m := newMemoryServer(t, datatype.DefaultLimits)
+	setFormat(t, m.bench, 3)
+	for _, words := range [][]string{line("TDIGEST.CREATE d"), {"RESTORE", "d", "0", sealed(12, unhex(redisDigest))}} {
+		if got := m.bench.Do(t, m.session, words...); !strings.HasPrefix(got, "-ERR values of the type TDIS-TYPE can't be stored until") {
+			t.Errorf("%s: got %q", words[0], got)
+		}
+	}
+}
+
+// As in Redis, the commands have no events of their own, and a merge makes a new key.
+func TestTDigestEventsAndTracking(t *testing.T) {
+	b := commandtest.New(t)
+	notify(t, b, "EAn")
+	l, s, cache := listener(t, b, commandtest.AReadSecret), b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AReadSecret)
+	expect(t, b, cache, "HELLO 3", "%", "CLIENT TRACKING ON", "+OK")
+	for _, step := range [][2]string{{"TDIGEST.CREATE d", "new d"}, {"TDIGEST.ADD d 1", ""}, {"TDIGEST.MERGE d 1 d", "new d"}, {"TDIGEST.RESET d", ""}} {
+		b.Do(t, cache, "TDIGEST.QUANTILE", "d", "0.5")
+		expect(t, b, s, step[0], "+OK")
+		if got := strings.Join(eventsOf(l), ", "); got != step[1] {
+			t.Errorf("%s: the events are %q, want %q", step[0], got, step[1])
+		}
+		if got := pushed(cache); !strings.HasSuffix(got, frame("*", "d")) {
+			t.Errorf("%s: the caching client got %q", step[0], got)
+		}
+	}
+}
+
+// A compression writes a digest with many rows and a long key under a new version.
+func TestTDigestWithLongKey(t *testing.T) {
+	m, key := newMemoryServer(t, datatype.DefaultLimits), strings.Repeat("k", 20_000)
+	expect(t, m.bench, m.session, "TDIGEST.CREATE "+key+" COMPRESSION 1000", "+OK", tdigestAdd(key, 6000), "+OK", tdigestAdd(key, 6000), "+OK",
+		"TDIGEST.RANK "+key+" inf", "*1\r\n:12000\r\n", tdigestAdd(key, 4000), "+OK", "TDIGEST.RESET "+key, "+OK", "TDIGEST.RANK "+key+" 1", "*1\r\n:-2")
+	if err := datatypetest.Check(m.store(), commandtest.AID, 0); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestTDigestAddLogsFewBytes(t *testing.T) {
+	for _, compression := range []string{"100", "1000"} {
+		const adds = 6500
+		var total atomic.Uint64
+		o := storetest.Options(t, vfs.NewMem(), "data")
+		o.DiskUsed = func(_, _, logged uint64) { total.Add(logged) }
+		b := commandtest.NewOver(t, storetest.OpenWith(t, o))
+		s := b.Session(t, commandtest.AWriteSecret)
+		expect(t, b, s, "TDIGEST.CREATE d COMPRESSION "+compression, "+OK")
+		for i := range adds {
+			expect(t, b, s, fmt.Sprint("TDIGEST.ADD d ", i), "+OK")
+		}
+		perAdd := total.Load() / adds
+		if t.Logf("compression %s: %d bytes for each add", compression, perAdd); perAdd < 9 || perAdd > 500 {
+			t.Fail()
+		}
+	}
+}
+
+func TestTDigestAddAllocatesNothing(t *testing.T) {
+	run := runner(t)
+	run("TDIGEST.CREATE d")()
+	least := func(call func()) float64 {
+		n := math.Inf(1)
+		for range 50 { // Some samples include the store's background allocations.
+			n = min(n, testing.AllocsPerRun(1, call))
+		}
+		return n
+	}
+	if got, want := least(run("TDIGEST.ADD d 1.5")), least(run("SET k v")); got > want {
+		t.Errorf("TDIGEST.ADD allocates %v times, and SET %v", got, want)
+	}
+}
+
+// These values are from Redis 8. It has lost the observation 5 from the last two, but still counts it.
+const (
+	redisDigest         = "07814c3212f9360f100004000000000000594004000000000000f03f04000000000000244002426202030200020104000000000000084004000000000000000004000000000000f03f04000000000000004004000000000000244004000000000000f03f04000000000000f03f04000000000000f03f00" // 1, 2 and 10.
+	redisDigestOfOne    = "07814c3212f9360f100004000000000000594004000000000000144004000000000000144002426202000201020004000000000000000004000000000000f03f00"                                                                                                             // Only 5.
+	redisDigestReloaded = "07814c3212f9360f100004000000000000594004000000000000004004000000000000144002426202030200020104000000000000084004000000000000000004000000000000000004000000000000004004000000000000084004000000000000000004000000000000f03f04000000000000f03f00" // The same after RESTORE, with 2 and 3 added.
+)
+
+func TestTDigestDumpsOfRedis(t *testing.T) {
+	m := newMemoryServer(t, datatype.DefaultLimits)
+	b, s := m.bench, m.session
+	expect(t, b, s, "TDIGEST.CREATE d", "+OK", "TDIGEST.ADD d 10", "+OK", "TDIGEST.QUANTILE d 0.5", frame("*", "10"),
+		"TDIGEST.CDF d 9 10 11", frame("*", "0", "0.5", "1"), "TDIGEST.RANK d 10", "*1\r\n:0", "TDIGEST.ADD d 1 2", "+OK")
+	if got := bulkOf(b.Do(t, s, "DUMP", "d")); got != sealed(rdb.Version, unhex(redisDigest)) {
+		t.Errorf("the dump is %x", got)
+	}
+	for value, want := range map[string][]any{redisDigest: {"1", "2", "10", "inf"}, redisDigestOfOne: {"5", "inf", "inf", "inf"}, redisDigestReloaded: {"2", "3", "5", "inf"}} {
+		b.Do(t, s, "RESTORE", "d", "4102444800000", sealed(12, unhex(value)), "REPLACE", "ABSTTL")
+		expect(t, b, s, "TDIGEST.BYRANK d 0 1 2 3", frame("*", want...), "PEXPIRETIME d", ":4102444800000")
+	}
+}
+
+func TestTDigestDamagedDumps(t *testing.T) {
+	m := newMemoryServer(t, datatype.DefaultLimits)
+	fields := []float64{100, 1, 10, 610, 3, 0, 1, 3, 0, 1, 2, 10, 1, 1, 1} // Those of redisDigest.
+	restore := func(fields []float64) string {
+		var b []byte
+		for i, f := range fields {
+			if i >= 3 && i <= 6 {
+				b = rdb.AppendModuleUint(b, uint64(f))
+			} else {
+				b = rdb.AppendModuleDouble(b, f)
+			}
+		}
+		return m.bench.Do(t, m.session, "RESTORE", "d", "0", sealed(12, moduleValue("TDIS-TYPE", 0, string(b))), "REPLACE")
+	}
+	restore(fields)
+	damaged := [][]float64{fields[:14], append(slices.Clone(fields), 1)}
+	for at, values := range map[int][]float64{
+		0: {0, -1, 100.5, math.NaN()}, 1: {2, math.Inf(-1)}, 2: {9, math.NaN()}, 3: {611}, 4: {2, 4, 1 << 60}, 5: {2},
+		7: {0, 2, 5, 1 << 63}, 9: {3, math.NaN()}, 13: {-1, 1.5, 2, math.Inf(1)},
+	} {
+		for _, v := range values {
+			damaged = append(damaged, slices.Replace(slices.Clone(fields), at, at+1, v))
+		}
+	}
+	for _, fields := range damaged {
+		if got := restore(fields); !strings.HasPrefix(got, "-ERR Bad data format") {
+			t.Errorf("%v: got %q", fields, got)
+		}
+	}
+	fields[0], fields[3] = 1e6, 6e6+10
+	if got := restore(fields); !strings.HasPrefix(got, tdigestCompressionRefusal) {
+		t.Errorf("got %q", got)
+	}
+	expect(t, m.bench, m.session, "TDIGEST.BYRANK d 0 1 2", frame("*", "1", "2", "10"))
+}
+
+// Whatever RESTORE accepts can be queried, merged, and dumped and restored again.
+func FuzzTDigestDump(f *testing.F) {
+	const idBytes = 10 // The type byte and the module's id.
+	for _, value := range []string{redisDigest, redisDigestOfOne, redisDigestReloaded} {
+		f.Add(unhex(value)[idBytes:])
+	}
+	b := commandtest.New(f)
+	s := b.Session(f, commandtest.AWriteSecret)
+	f.Fuzz(func(t *testing.T, fields string) {
+		got := b.Do(t, s, "RESTORE", "d", "0", sealed(12, unhex(redisDigest)[:idBytes]+fields), "REPLACE")
+		if strings.HasPrefix(got, "-ERR Bad data format") || strings.HasPrefix(got, tdigestCompressionRefusal) {
+			return
+		}
+		if got != "+OK\r\n" {
+			t.Fatalf("got %q", got)
+		}
+		expect(t, b, s, "TDIGEST.QUANTILE d 0 0.3 1", "*3", "TDIGEST.RANK d 2", "*1", "TDIGEST.MERGE m 1 d OVERRIDE", "+OK",
+			"EVAL return(redis.call('restore','m',0,redis.call('dump','m'),'replace')) 0", "+OK")
+	})
+}
+
+func BenchmarkTDigest(b *testing.B) {
+	run := runner(b)
+	run("TDIGEST.CREATE d; TDIGEST.CREATE half; TDIGEST.CREATE full")()
+	for i := range 609 {
+		run(fmt.Sprint("TDIGEST.ADD full ", i*i%1009))()
+		if i%2 == 0 {
+			run(fmt.Sprint("TDIGEST.ADD half ", i*i%1009))()
+		}
+	}
+	for _, command := range []string{"SET k v", "TDIGEST.ADD d 1.5", "TDIGEST.QUANTILE half 0.99", "TDIGEST.QUANTILE full 0.99"} {
+		b.Run(command, func(b *testing.B) {
+			for call := run(command); b.Loop(); {
+				call()
+			}
+		})
+	}
+}
