@@ -13,6 +13,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/internal/keytype"
+	"github.com/atolldb/atoll/internal/keytype/keytypetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/seedtest"
@@ -255,13 +256,16 @@ func TestRulesHideKeys(t *testing.T) {
 
 func TestBrowsingNeedsItsCommands(t *testing.T) {
 	b := newKeysBench(t)
-	for _, line := range []string{
-		"SET string v", "HSET hash f v", "RPUSH list v", "SADD set v", "ZADD zset 1 v", "XGROUP CREATE stream g 0 MKSTREAM", "JSON.SET json $ 1", "BF.ADD bloom v",
-	} {
-		b.do(strings.Fields(line)...)
+	for _, sample := range keytypetest.Samples(t) {
+		if !sample.Large {
+			for _, words := range sample.WriteCommands(sample.Type.Info().APIName) {
+				b.do(words...)
+			}
+		}
 	}
 	commands := map[string]string{
 		"string": "get", "hash": "hgetall", "list": "lrange", "set": "smembers", "zset": "zrange", "stream": "xrange", "json": "json.get", "bloom": "bf.info",
+		"timeseries": "ts.range", "tdigest": "tdigest.quantile", "sortedint": "sirange",
 	}
 	for _, info := range keytype.All() {
 		command := commands[info.APIName]

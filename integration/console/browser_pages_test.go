@@ -270,6 +270,7 @@ func TestBrowserData(t *testing.T) {
 	t.Parallel()
 	browserRunAll(t, cluster.StartServer(t), map[string]func(*browserTenant){
 		"types": browserTypes, "prefix": browserPrefix, "prompt": browserPrompt, "tenant": browserOwnToken, "markup": browserMarkup,
+		"series": browserSeries, "digest": browserDigestAndIntegers,
 	})
 }
 

@@ -31,7 +31,7 @@ type Key struct {
 	Type  string `json:"type"`
 	TTLMs int64  `json:"ttl_ms,omitempty" doc:"milliseconds until the key expires; absent if it never does"`
 	Bytes uint64 `json:"bytes" doc:"size of the key and its value, as MEMORY USAGE reports it"`
-	Items uint64 `json:"items,omitempty" doc:"number of fields, elements, members or entries; absent for a string or a JSON document"`
+	Items uint64 `json:"items,omitempty" doc:"number of fields, elements, members, entries, samples or observations; absent for a string or a JSON document"`
 }
 
 // Database is a numbered database that has keys.
@@ -65,6 +65,29 @@ type KeyValue struct {
 	Groups     []ConsumerGroup `json:"groups,omitempty" doc:"a stream's first consumer groups by name; only on the first page"`
 	MoreGroups uint64          `json:"more_groups,omitempty" doc:"number of consumer groups that are left out"`
 	ReadOnly   bool            `json:"read_only,omitempty" doc:"the token's rules don't allow writing this key"`
+
+	Series *Series `json:"series,omitempty" doc:"an overview of a whole time series; only on the first page"`
+}
+
+// Series is a time series, downsampled for a chart.
+type Series struct {
+	FirstMs     int64         `json:"first_ms" doc:"timestamp of the oldest sample, or 0 if the series is empty"`
+	LastMs      int64         `json:"last_ms" doc:"timestamp of the newest sample, or 0 if the series is empty"`
+	StepMs      int64         `json:"step_ms" doc:"length of the intervals, of which the first begins at first_ms"`
+	Points      []SeriesPoint `json:"points,omitempty" doc:"one for each interval that has a finite value; at most 300"`
+	Partial     bool          `json:"partial,omitempty" doc:"the series is so large that only the first samples of each interval were read"`
+	NotFinite   uint64        `json:"not_finite,omitempty" doc:"number of samples that were left out because they are NaN or infinite"`
+	RetentionMs int64         `json:"retention_ms,omitempty" doc:"absent if samples never expire, or if the token's rules don't allow TS.INFO"`
+	Labels      []Entry       `json:"labels,omitempty" doc:"absent if there are none, or if the token's rules don't allow TS.INFO"`
+}
+
+// SeriesPoint summarizes the samples in one interval of a Series.
+type SeriesPoint struct {
+	TimeMs  int64   `json:"time_ms" doc:"timestamp of the first of these samples"`
+	Samples uint64  `json:"samples"`
+	Min     float64 `json:"min"`
+	Mean    float64 `json:"mean"`
+	Max     float64 `json:"max"`
 }
 
 // ConsumerGroup describes a consumer group of a stream, as XINFO GROUPS does.
@@ -78,8 +101,8 @@ type ConsumerGroup struct {
 
 // Entry is one item of a value.
 type Entry struct {
-	Name   Text    `json:"name" doc:"a hash's field, a list's index, a member of a set or a sorted set, a stream entry's id, or a property of a Bloom filter"`
-	Value  *Text   `json:"value,omitempty" doc:"the field's value, the list's element, the member's score or the property's value"`
+	Name   Text    `json:"name" doc:"a hash's field, a list's index, a member of a set or a sorted set, a stream entry's id, a sample's timestamp, a label, a sorted integer, or a property of a Bloom filter or a t-digest"`
+	Value  *Text   `json:"value,omitempty" doc:"the field's value, the list's element, the member's score, or the value of the sample, the label or the property"`
 	Fields []Entry `json:"fields,omitempty" doc:"the fields of a stream entry"`
 	More   uint64  `json:"more,omitempty" doc:"number of a stream entry's fields that are left out"`
 	TTLMs  int64   `json:"ttl_ms,omitempty" doc:"milliseconds until a hash's field expires; absent if it has no expiry of its own"`

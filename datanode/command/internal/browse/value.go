@@ -27,7 +27,7 @@ var ErrNoKey = errors.New("the key was not found: it may have expired or been de
 var readCommands = [keytype.End]string{
 	keytype.String: "get", keytype.Hash: "hgetall", keytype.ZSet: "zrange", keytype.List: "lrange", keytype.Set: "smembers",
 	keytype.Stream: "xrange", keytype.JSON: "json.get", keytype.Bloom: "bf.info",
-	keytype.TimeSeries: "ts.range", keytype.TDigest: "tdigest.info", keytype.SortedInt: "sirange",
+	keytype.TimeSeries: "ts.range", keytype.TDigest: "tdigest.quantile", keytype.SortedInt: "sirange",
 }
 
 // Value returns a page of a key's value. The transaction must have locked the key. The error is ErrNoKey, ErrCursor or ErrRules.
@@ -56,6 +56,9 @@ func (r *Reader) Value(key []byte) (out adminapi.KeyValue, err error) {
 	out.Entries, out.Next = p.entries, r.encodeCursor(row.Type, p.next)
 	if err == nil && row.Type == store.TypeStream && at == nil && r.Rules.AllowsCommand(acl.Lookup("xinfo|groups")) {
 		err = r.readGroups(&out, key)
+	}
+	if row.Type == keytype.TimeSeries && at == nil {
+		out.Series = r.readSeries(key)
 	}
 	return out, err
 }

@@ -96,7 +96,7 @@ function readChart(event) {
   const shown = event.type === "pointermove" && values[i];
   chart.dataset.latest ??= value.textContent;
   value.textContent = shown || chart.dataset.latest;
-  chart.querySelector(".when").textContent = shown ? `${Math.round((last - i) * chart.dataset.step / 60000)} min ago` : "";
+  chart.querySelector(".when").textContent = shown ? chart.dataset.times?.split("|")[i] ?? `${Math.round((last - i) * chart.dataset.step / 60000)} min ago` : "";
   chart.querySelector(".cursor").setAttribute("d", shown ? `M${600 * i / last} 0V100` : "");
 }
 document.addEventListener("pointermove", readChart);
