@@ -36,23 +36,23 @@ var table = [End]Info{
 	String: {Name: "string", APIName: "string", Noun: "string", Plural: "strings", Format: 1, Layout: Bytes},
 	Hash: {
 		Name: "hash", APIName: "hash", Noun: "hash", Plural: "hashes", Format: 1, Layout: TimedMembers,
-		Columns: []string{"Field", "Value"},
+		Columns: []string{"Field", "Value"}, AddCommand: "HSET",
 	},
 	ZSet: {
 		Name: "zset", APIName: "zset", Noun: "sorted set", Plural: "sorted sets", Format: 1, Layout: ScoredMembers,
-		Columns: []string{"Member", "Score"},
+		Columns: []string{"Member", "Score"}, AddCommand: "ZADD",
 	},
 	List: {
 		Name: "list", APIName: "list", Noun: "list", Plural: "lists", Format: 1, Layout: Sequence,
-		Columns: []string{"Index", "Element"},
+		Columns: []string{"Index", "Element"}, AddCommand: "RPUSH",
 	},
 	Set: {
 		Name: "set", APIName: "set", Noun: "set", Plural: "sets", Format: 1, Layout: Members,
-		Columns: []string{"Member"},
+		Columns: []string{"Member"}, AddCommand: "SADD",
 	},
 	Stream: {
 		Name: "stream", APIName: "stream", Noun: "stream", Plural: "streams", Format: 1, Layout: Entries,
-		Columns: []string{"Entry", "Fields"},
+		Columns: []string{"Entry", "Fields"}, AddCommand: "XADD",
 	},
 	JSON: {
 		Name: "ReJSON-RL", APIName: "json", Noun: "JSON document", Plural: "JSON documents", Format: 3, Layout: Bytes,
@@ -61,23 +61,23 @@ var table = [End]Info{
 	Bloom: {
 		Name: "MBbloom--", APIName: "bloom", Noun: "Bloom filter", Plural: "Bloom filters", Format: 3, Layout: HeaderAndBytes,
 		Module:  &Module{Name: "bf", Product: "RedisBloom", Group: "bloom", EncodingMax: 4},
-		Columns: []string{"Property", "Value"},
+		Columns: []string{"Property", "Value"}, AddCommand: "BF.ADD",
 	},
 	TimeSeries: {
 		Name: "TSDB-TYPE", APIName: "timeseries", Noun: "time series", Plural: "time series", Format: 4, Layout: Entries,
 		Module:  &Module{Name: "timeseries", Product: "RedisTimeSeries", Group: "timeseries", EncodingMax: 9},
-		Columns: []string{"Timestamp", "Value"},
+		Columns: []string{"Timestamp", "Value"}, AddCommand: "TS.ADD",
 	},
 	TDigest: {
 		Name: "TDIS-TYPE", APIName: "tdigest", Noun: "t-digest", Plural: "t-digests", Format: 4, Layout: HeaderAndBytes,
 		Module:  &Module{Name: "bf", Product: "RedisBloom", Group: "tdigest"},
-		Columns: []string{"Property", "Value"},
+		Columns: []string{"Property", "Value"}, AddCommand: "TDIGEST.ADD",
 	},
 	SortedInt: {
 		Name: "sortedint", APIName: "sortedint", Noun: "set of sorted integers", Plural: "sets of sorted integers", Format: 4, Layout: Members,
 		Module:  &Module{},
-		Columns: []string{"Integer"},
-		Verify:  [][]string{{"SIRANGEBYVALUE", "-inf", "+inf"}},
+		Columns: []string{"Integer"}, AddCommand: "SIADD",
+		Verify: [][]string{{"SIRANGEBYVALUE", "-inf", "+inf"}},
 	},
 }
 
@@ -95,6 +95,8 @@ type Info struct {
 
 	// Columns are the headings under which the console lists a value's items. Without any, a value is shown as text.
 	Columns []string
+	// AddCommand adds an item. The console offers it on the page of a value that has Columns.
+	AddCommand string
 	// Verify lists commands, without their first argument, the key, whose replies hold the whole content of a value.
 	// The verification of an import compares these replies between the source and Atoll. It is empty for the types
 	// that the importer reads with functions of its own, because their replies are too large or differ between servers.
@@ -163,6 +165,16 @@ func Named(name string) Type {
 		}
 	}
 	return None
+}
+
+// ByAPIName returns the row of the type that the admin API calls name, or that of None.
+func ByAPIName(name string) *Info {
+	for _, info := range All() {
+		if info.APIName == name {
+			return info
+		}
+	}
+	return None.Info()
 }
 
 // APINames returns the names that the admin API has for the types.

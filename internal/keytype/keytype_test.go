@@ -12,6 +12,7 @@ func TestRowsAreComplete(t *testing.T) {
 			"has no format version":                 info.Format == 0,
 			"has no layout":                         info.Layout == 0,
 			"has no columns, and isn't plain bytes": len(info.Columns) == 0 && info.Layout != Bytes,
+			"has items, but no command to add one":  len(info.Columns) > 0 && info.AddCommand == "",
 			"has no RDB form":                       m == nil && kind > Stream,
 			"has an incomplete module":              m != nil && ((m.Name == "") != (m.Product == "") || (m.Name == "") != (m.Group == "")),
 			"needs a name of nine letters for RDB":  m != nil && len(info.Name) != 9,

@@ -35,7 +35,6 @@ type keyEditor struct {
 	read  string // The command that reads it, given the key and the item. It is empty if nothing can be edited.
 	write string // The command that replaces it, and keeps the expiries of the key and of the item.
 	args  string // The arguments of write after the key, in Lua. It is empty if no script is needed.
-	add   string // The command that adds an item, with which the prompt is begun.
 }
 
 // keyEditors returns the editors by the name of their type.
@@ -43,12 +42,9 @@ func keyEditors() map[string]keyEditor {
 	return map[string]keyEditor{
 		adminapi.TypeString:    {label: "Value", read: "GET", write: "SET"},
 		adminapi.TypeJSON:      {label: "Document", read: "JSON.GET", write: "JSON.SET", args: "'$', new"},
-		adminapi.TypeHash:      {item: "field", label: "Value", read: "HGET", write: "HSETEX", args: "'KEEPTTL', 'FIELDS', 1, item, new", add: "HSET"},
-		adminapi.TypeList:      {item: "index", label: "Element", read: "LINDEX", write: "LSET", args: "item, new", add: "RPUSH"},
-		adminapi.TypeSortedSet: {item: "member", label: "Score", read: "ZSCORE", write: "ZADD", args: "new, item", add: "ZADD"},
-		adminapi.TypeSet:       {add: "SADD"},
-		adminapi.TypeStream:    {add: "XADD"},
-		adminapi.TypeBloom:     {add: "BF.ADD"},
+		adminapi.TypeHash:      {item: "field", label: "Value", read: "HGET", write: "HSETEX", args: "'KEEPTTL', 'FIELDS', 1, item, new"},
+		adminapi.TypeList:      {item: "index", label: "Element", read: "LINDEX", write: "LSET", args: "item, new"},
+		adminapi.TypeSortedSet: {item: "member", label: "Score", read: "ZSCORE", write: "ZADD", args: "new, item"},
 	}
 }
 

@@ -65,11 +65,7 @@ func showKey(r *request) error {
 	if page.KeyValue, err = r.api.KeyValue(r.Context(), r.Name, key.db, key.name, after); err != nil {
 		return err
 	}
-	for _, info := range keytype.All() {
-		if info.APIName == page.Key.Type {
-			page.Columns = info.Columns
-		}
-	}
+	page.Columns = keytype.ByAPIName(page.Key.Type).Columns
 	page.FieldsExpire = slices.ContainsFunc(page.Entries, func(e adminapi.Entry) bool { return e.TTLMs != 0 })
 	switch {
 	case r.FormValue("view") == "raw":
@@ -165,6 +161,6 @@ func (p *keyPage) addControls(r *request, key keyRef) (err error) {
 	} else {
 		p.EditURL = edit
 	}
-	p.AddURL, p.ExpireURL, p.DeleteURL = link(r.namespaceURL("prompt"), editor.add), link(value+"/expire", "PEXPIRE"), link(value+"/delete", "UNLINK")
+	p.AddURL, p.ExpireURL, p.DeleteURL = link(r.namespaceURL("prompt"), keytype.ByAPIName(p.Key.Type).AddCommand), link(value+"/expire", "PEXPIRE"), link(value+"/delete", "UNLINK")
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/atolldb/atoll/internal/keytype"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -25,7 +26,7 @@ func showPrompt(r *request, failure error) error {
 	page := promptPage{DB: r.FormValue("db"), NamespaceID: r.formNamespaceID()}
 	if r.Method == http.MethodPost {
 		page.Err = page.runCommand(r, failure)
-	} else if command := keyEditors()[r.FormValue("type")].add; command != "" {
+	} else if command := keytype.ByAPIName(r.FormValue("type")).AddCommand; command != "" {
 		// A link chooses only the key, so that it can't put a harmful command under the user's Enter key.
 		page.Line = command + " " + quoteArgument(adminapi.Unescape(r.FormValue("key"))) + " "
 	}
