@@ -126,7 +126,7 @@ var layers = []layer{
 	{"datanode/command/internal/sentinel", []string{"rpc/atollpb", "datanode/command/internal/topology", "datanode/command/family", "datanode/tenant"}},
 	{"datanode/command/internal/eviction", []string{"rpc/atollpb", "datanode/internal/evict", "datanode/tenant", "datanode/store"}},
 	{"datanode/command/internal/reference", []string{"datanode/command/internal/aggregate", "datanode/command/internal/arg", "datanode/command/family", "datanode/datatype"}},
-	{"datanode/command/internal/browse", []string{"rpc/adminapi", "datanode/internal/jsondoc", "datanode/datatype", "datanode/store"}},
+	{"datanode/command/internal/browse", []string{"rpc/adminapi", "datanode/internal/timeseries", "datanode/internal/jsondoc", "datanode/datatype", "datanode/store"}},
 	{"datanode/command/internal/config", []string{"rpc/keyevent", "datanode/command/family", "datanode/datatype", "datanode/store"}},
 	{"datanode/command/internal/flushaudit", []string{"rpc/atollpb"}},
 	{"datanode/command/internal/permission", []string{"datanode/command/family"}},
