@@ -51,6 +51,21 @@ func TestSeriesQueryDifferencesFromRedis(t *testing.T) {
 		"TS.REVRANGE k - + COUNT 1 AGGREGATION sum 10 BUCKETTIMESTAMP end", sampleRows(end, 4))
 }
 
+func TestSeriesQueryAcceptsSyntaxOfKvrocks(t *testing.T) {
+	b := commandtest.New(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	expect(t, b, s, "TS.ADD k 10 1 LABELS t x", ":10", "TS.ADD k 70 2", ":70")
+	for kvrocks, redis := range map[string]string{
+		"TS.RANGE k - + AGGREGATION min 20 ALIGN 10 BUCKETTIMESTAMP mid EMPTY": "TS.RANGE k - + ALIGN 10 AGGREGATION min 20 BUCKETTIMESTAMP mid EMPTY",
+		"TS.MGET FILTER t=(x,) WITHLABELS":                                     "TS.MGET WITHLABELS FILTER t=x",
+		"TS.MRANGE - + FILTER t=x SELECTED_LABELS t COUNT 1":                   "TS.MRANGE - + COUNT 1 SELECTED_LABELS t FILTER t=x",
+		"TS.MRANGE - + FILTER t=x GROUPBY t REDUCE count COUNT 1":              "TS.MRANGE - + COUNT 1 FILTER t=x GROUPBY t REDUCE count",
+		"TS.MRANGE - + GROUPBY t REDUCE max FILTER t=x":                        "TS.MRANGE - + FILTER t=x GROUPBY t REDUCE max",
+	} {
+		expect(t, b, s, redis, "*", kvrocks, b.Do(t, s, strings.Fields(redis)...))
+	}
+}
+
 func TestSeriesQueryRefusesTooManyEmptyBuckets(t *testing.T) {
 	const refused = "-LIMIT reply: the EMPTY buckets need more than the "
 	b := commandtest.New(t)

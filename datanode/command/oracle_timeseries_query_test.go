@@ -165,9 +165,7 @@ func (d *seriesQueryDice) query() []string {
 	case 0:
 		return args[:at]
 	case 1:
-		if args[at] != "REDUCE" { // Redis would take the reducer count for an option.
-			args[at] = d.one("", "-1", "1.5", "bad", "a=(x", "min,")
-		}
+		args[at] = d.one("", "-1", "1.5", "bad", "a=(x", "min,")
 	}
 	return args
 }

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/atolldb/atoll/datanode/internal/timeseries"
 	"github.com/atolldb/atoll/datanode/internal/timeseries/aggregate"
@@ -12,6 +13,29 @@ import (
 )
 
 const selectedLabelsMax = 50 // As in Redis.
+
+// The words that end a list. Options may follow the filter, as in Kvrocks.
+const (
+	endsLabelNames = "aggregation count excludeempty filter filter_by_ts filter_by_value groupby limit reduce"
+	endsConditions = "aggregation align count excludeempty filter_by_ts filter_by_value groupby latest selected_labels withlabels"
+)
+
+// listAfter returns the arguments after a position, up to the first of some words.
+func (w queryWords) listAfter(at int, ends string) [][]byte {
+	list := w.args[at+1:]
+	for word := range strings.FieldsSeq(ends) {
+		if i := slices.IndexFunc(list, func(arg []byte) bool { return is(arg, word) }); i >= 0 {
+			list = list[:i]
+		}
+	}
+	return list
+}
+
+// strayCondition reports whether a condition is separated from the filter at a position. Ignoring it would select other series.
+func (w queryWords) strayCondition(at int) bool {
+	rest := w.args[at+1+len(w.listAfter(at, endsConditions)):]
+	return slices.ContainsFunc(rest, func(arg []byte) bool { return bytes.Contains(arg, []byte("=")) })
+}
 
 // labelSelection says which labels a reply shows.
 type labelSelection struct {
@@ -24,13 +48,7 @@ func (l *labelSelection) parse(w queryWords) error {
 	if l.all = w.find("withlabels") >= 0; at < 0 {
 		return nil
 	}
-	names := queryWords{args: w.args[at+1:], end: w.end - at - 1}
-	for _, option := range [...]string{"aggregation", "count", "excludeempty", "filter_by_ts", "filter_by_value", "groupby", "limit", "reduce"} {
-		if i := names.find(option); i >= 0 {
-			names.end = i
-		}
-	}
-	switch l.names = names.args[:names.end]; {
+	switch l.names = w.listAfter(at, endsLabelNames); {
 	case l.all:
 		return Error("ERR TSDB: cannot accept WITHLABELS and SELECT_LABELS together")
 	case len(l.names) > selectedLabelsMax:
@@ -104,11 +122,14 @@ func (q *seriesQuery) writeMatches(filter []labelCondition, latest bool, write f
 
 func tsMGetCommand(q *seriesQuery) error {
 	w := q.seriesWords(1)
-	if w.end = w.find("filter"); w.end < 0 {
+	at := w.find("filter")
+	if at < 0 {
 		return w.arityError()
+	} else if w.strayCondition(at) {
+		return errLabelFilter
 	}
 	var labels labelSelection
-	filter, err := q.parseFilter(w.args[w.end+1:])
+	filter, err := q.parseFilter(w.listAfter(at, endsConditions))
 	if err = cmp.Or(labels.parse(w), err); err != nil {
 		return err
 	}
@@ -135,10 +156,12 @@ type multiRange struct {
 
 func (r *multiRange) parse(args [][]byte) error {
 	w := queryWords{string(bytes.ToLower(args[0])), args[1:], len(args) - 1}
-	filter, group := w.find("filter"), w.find("groupby")
-	if filter >= 0 {
-		w.end = filter
+	group := w.find("groupby")
+	if group >= 0 && group+1 < len(w.args) { // The label may be named like an option.
+		r.groupBy, w.args = w.args[group+1], slices.Clone(w.args)
+		w.args[group+1] = nil
 	}
+	filter := w.find("filter")
 	r.Reverse, r.excludeEmpty = w.command == "ts.mrevrange", w.find("excludeempty") >= 0
 	switch err, errLabels := r.seriesRange.parse(w, 1), r.labels.parse(w); {
 	case err != nil:
@@ -147,24 +170,24 @@ func (r *multiRange) parse(args [][]byte) error {
 		return Error("ERR TSDB: missing FILTER argument")
 	case errLabels != nil:
 		return errLabels
-	case group >= 0 && group < filter:
-		return Error("ERR TSDB: GROUPBY should always come after filter")
 	case filter+1 == group || filter+1 == len(w.args):
 		return Error("ERR TSDB: missing labels for filter argument")
-	case group < 0:
-		r.conditions = w.args[filter+1:]
-		return nil
 	}
-	r.conditions, r.groupBy = w.args[filter+1:group], w.at(group+1)
+	r.conditions = w.listAfter(filter, endsConditions)
 	switch r.reducer, _ = aggregate.Parse(w.at(group + 3)); {
-	case r.excludeEmpty || is(w.at(group+4), "excludeempty"):
+	case group < 0:
+		r.reducer = 0
+	case r.excludeEmpty:
 		return Error("ERR TSDB: EXCLUDEEMPTY is not allowed with GROUPBY")
-	case len(w.args) != group+4 || !is(w.at(group+2), "reduce"):
+	case len(w.args) < group+4 || !is(w.at(group+2), "reduce") || len(w.listAfter(group+3, endsConditions+" filter")) > 0:
 		return w.arityError()
 	case !r.reducer.Reduces():
 		return Error("ERR TSDB: Invalid reducer type")
 	case len(r.Funcs) > 1:
 		return Error("ERR TSDB: GROUPBY is not allowed when multiple aggregators are specified")
+	}
+	if w.strayCondition(filter) {
+		return errLabelFilter
 	}
 	return nil
 }

@@ -64,9 +64,9 @@ func (q *seriesQuery) parseFilter(args [][]byte) ([]labelCondition, error) {
 			ok = false
 		case len(value) > len("()"):
 			q.Tx.ChargeWorking(filterValueBytes * bytes.Count(value, []byte(",")))
-			c.values = bytes.Split(value[1:len(value)-1], []byte(","))
+			c.values = slices.DeleteFunc(bytes.Split(value[1:len(value)-1], []byte(",")), func(v []byte) bool { return len(v) == 0 })
 			slices.SortFunc(c.values, bytes.Compare)
-			c.values, ok = slices.CompactFunc(c.values, bytes.Equal), len(c.values[0]) > 0
+			c.values, ok = slices.CompactFunc(c.values, bytes.Equal), len(c.values) > 0
 		}
 		if !ok || len(c.name) == 0 {
 			return nil, errLabelFilter

@@ -137,15 +137,15 @@ func parseAggregators(list []byte) (funcs []aggregate.Func, _ error) {
 	return funcs, nil
 }
 
-// parseBucketOptions parses EMPTY and BUCKETTIMESTAMP, which must follow the duration of the buckets, from position next on.
+// parseBucketOptions parses EMPTY and BUCKETTIMESTAMP, which may be anywhere from position next on, as in Kvrocks.
 func (r *seriesRange) parseBucketOptions(w queryWords, next int) error {
 	empty, at := w.find("empty"), w.find("buckettimestamp")
 	r.Empty = empty >= 0
 	switch word := w.at(at + 1); {
-	case r.Empty && empty != next && empty != next+2:
+	case r.Empty && empty < next:
 		return Error("ERR TSDB: EMPTY flag should be the 3rd or 5th flag after AGGREGATION flag")
 	case at < 0:
-	case at != next && at != next+1:
+	case at < next:
 		return Error("ERR TSDB: BUCKETTIMESTAMP flag should be the 3rd or 4th flag after AGGREGATION flag")
 	case at+1 == len(w.args):
 		return w.arityError()
