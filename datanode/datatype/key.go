@@ -97,6 +97,9 @@ const (
 	forRestore
 )
 
+// MayReferToKeys reports whether values of a type can refer to other keys. RestoreFrom keeps such references, and a dump doesn't.
+func MayReferToKeys(t store.Type) bool { return operationsOf(t).relink != nil }
+
 // relink returns the key row of a copy at the key to in db, after adapting its references to other keys.
 func (s Space) relink(from []byte, row store.Row, db store.DB, to []byte, reason copyReason) store.Row {
 	if relink := operationsOf(row.Type).relink; relink != nil {

@@ -39,7 +39,8 @@ func seriesItems(row store.Row) int64 {
 // seriesCopyPadding counts the new name once for each key that will name a renamed series.
 func seriesCopyPadding(row store.Row, to []byte) int64 {
 	_, links := timeseries.Counts(&row)
-	return links * int64(len(to))
+	const overhead = 16 // The length of the name, a tag, and counters that become longer.
+	return links * int64(len(to)+overhead)
 }
 
 // relinkSeries decides what becomes of a series' rules. As in Redis, a copy has none, and they follow a renamed key. A
@@ -56,6 +57,12 @@ func (s Space) relinkSeries(from, to []byte, row store.Row, reason copyReason) s
 		ts.SetLinks(ts.Links().InSlotOf(to))
 	}
 	return ts.Finish()
+}
+
+// HasCrossSlotRule reports whether key is a series with a rule for an existing key in another slot. It takes no locks.
+func (s Space) HasCrossSlotRule(key []byte) bool {
+	var ts timeseries.Series
+	return ts.Open(s.Tx, s.DB, key) && ts.Links().Filter(s.Exists).CrossesSlots(key)
 }
 
 // browseSeries uses a timestamp in decimal as the position.

@@ -21,6 +21,10 @@ const (
 	dumpMax = 1 << 20
 	// namesMax is the number of keys that one transaction scans.
 	namesMax = 1000
+
+	// ruleDropped is reported like a refused key, so that the restore counts as incomplete.
+	ruleDropped = "the series was restored, but without its compaction rules for keys in other slots, which a namespace with several shards " +
+		"can't have: create them again with destinations that have the series' {hash tag}"
 )
 
 // KeyWriter overwrites single keys, as a client of the namespace would. A refused write returns a *refusal.Error.
@@ -28,7 +32,7 @@ const (
 type KeyWriter interface {
 	// RestoreLostWrite writes a key from its dump. It doesn't call changed if v.Overwrite is set.
 	RestoreLostWrite(ctx context.Context, v *atollpb.LostValue, changed func() (bool, error)) (atollpb.PutBackResult, error)
-	// CopyKeyFromStore writes a large key row by row.
+	// CopyKeyFromStore writes a key row by row.
 	CopyKeyFromStore(ctx context.Context, shard uint64, from datatype.Space, key []byte) error
 }
 
@@ -143,8 +147,12 @@ func (o *restoreJob) overwriteKey(ctx context.Context, from datatype.Space, key 
 	case size > store.MaxSpillBytes:
 		reason := fmt.Sprintf("the write is too large: the value has %d bytes, and the limit for restoring single keys is %d; to get this key back, restore the whole namespace into a new namespace (--into, without --only)", size, store.MaxSpillBytes)
 		return &refusal.Error{Reason: reason, KeyOnly: true}
-	case size > dumpMax:
-		return o.jobs.cfg.Keys.CopyKeyFromStore(ctx, shard, from, key)
+	case size > dumpMax || datatype.MayReferToKeys(row.Type):
+		err := o.jobs.cfg.Keys.CopyKeyFromStore(ctx, shard, from, key)
+		if err == nil && o.target.Sharded() && from.HasCrossSlotRule(key) {
+			return &refusal.Error{Reason: ruleDropped, KeyOnly: true}
+		}
+		return err
 	}
 	dump, _ := from.Dump(nil, key, func(int) bool { return true })
 	v := &atollpb.LostValue{NamespaceId: shard, Db: uint32(from.DB.Index()), Key: key, Dump: dump, ExpireMs: row.ExpireMS, Overwrite: true, Changed: true}

@@ -58,6 +58,9 @@ func (l Links) InSlotOf(key []byte) Links {
 	return l.Filter(func(other []byte) bool { return hashslot.Of(other) == slot })
 }
 
+// CrossesSlots reports whether a rule has its destination outside the slot of key.
+func (l Links) CrossesSlots(key []byte) bool { return len(l.InSlotOf(key).Rules) < len(l.Rules) }
+
 // Links returns the stored links, including stale ones, and reads no other key. The result must not be modified, and is
 // valid as long as the transaction's rows, until the series changes.
 func (s *Series) Links() Links {
@@ -128,7 +131,7 @@ func (s *Series) setLinks(l Links, oldKey []byte) {
 }
 
 func (l Links) tags(key []byte) []store.Tag {
-	if len(l.InSlotOf(key).Rules) < len(l.Rules) {
+	if l.CrossesSlots(key) {
 		return []store.Tag{store.TagCrossSlot}
 	}
 	return nil
