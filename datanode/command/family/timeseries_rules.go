@@ -6,6 +6,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/internal/timeseries"
+	"github.com/atolldb/atoll/internal/acl"
 )
 
 // parseRule parses the arguments of TS.CREATERULE that follow its keys.
@@ -68,6 +69,9 @@ func tsCreateRuleCommand(c *Ctx, w *dataCall) error {
 }
 
 func tsDeleteRuleCommand(c *Ctx, w *dataCall) error {
+	if !c.Client.(QueryClient).MayUseKey(c.Args[2], acl.Write, true) {
+		return Error("NOPERM this user has no permissions to access one of the keys used as arguments")
+	}
 	s := &w.series
 	if err := w.openExistingSeries(s, c.Args[1]); err != nil {
 		return err
