@@ -1,0 +1,215 @@
+package command_test
+
+import (
+	"fmt"
+	"math"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/internal/timeseries"
+	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// maddOf returns a TS.MADD with a sample for each time in [from, to).
+func maddOf(key string, from, to, step int, value func(float64) float64) string {
+	b := []byte("TS.MADD")
+	for at := from; at < to; at += step {
+		b = fmt.Append(b, " ", key, " ", at, " ", value(float64(at)))
+	}
+	return string(b)
+}
+
+func slowGauge(ms float64) float64 {
+	return math.Round(2137+300*math.Sin(ms/1e6)+10*math.Sin(ms*ms)) / 100
+}
+
+func TestSeriesIsDurable(t *testing.T) {
+	var writes [][]string
+	for _, text := range []string{
+		"SET inline v", // A series is always spread.
+		"TS.CREATE spread LABELS a 1",
+		"EVAL redis.call('ts.create','d');redis.call('ts.createrule','spread','d','aggregation','count',100) 2 spread d",
+		"TS.ADD spread 1 1",
+		maddOf("spread", 2, 350, 2, math.Sin), // Fills chunks, and closes buckets.
+		maddOf("spread", 3, 20, 2, math.Sin),  // Splits a chunk.
+		"TS.INCRBY spread 1 TIMESTAMP 349",
+		"TS.DEL spread 250 +",
+		"RENAME d counts",
+		"TS.ALTER spread RETENTION 150 LABELS b 2",
+		"TS.ADD spread 397 1",
+	} {
+		writes = append(writes, line(text))
+	}
+	expectSeries(t, checkDurable(t, writes), "counts", "0=59 100=50 200=25 300=1")
+}
+
+func TestSeriesOnAFullDisk(t *testing.T) {
+	disk := &smallDisk{FS: vfs.NewMem()}
+	disk.available.Store(1 << 30)
+	o := storetest.Options(t, disk, "data")
+	o.ReserveBytes = 1 << 20
+	m := seriesServer(t, commandtest.NewOver(t, storetest.OpenWith(t, o)), sumRule+"; TS.CREATE e; TS.MADD s 2 1 s 11 2")
+	disk.available.Store(1 << 19)
+	for deadline := time.Now().Add(time.Minute); !m.store().DiskFull(); time.Sleep(time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatal("the store doesn't see that the disk is full")
+		}
+	}
+	for _, text := range []string{"TS.ADD s 21 1", "TS.MADD s 3 1", "TS.INCRBY s 1", "TS.CREATE n", "TS.ALTER s LABELS a b", "TS.CREATERULE s e AGGREGATION min 1"} {
+		expect(t, m.bench, m.session, text, "-MISCONF ")
+	}
+	m.mustRun("TS.DEL s 1 1")
+	expectSeries(t, m, "d", "0=1 10=2")
+	m.mustRun("TS.DELETERULE s d; DEL s")
+}
+
+func TestSeriesOwnLimits(t *testing.T) {
+	const tooMany = "-ERR TSDB: too many or too long LABELS: a series may have 256 labels, with 65536 bytes"
+	labels, long := " LABELS"+strings.Repeat(" a b", timeseries.LabelsMax), " LABELS a "+strings.Repeat("v", timeseries.LabelBytesMax-1)
+	m := seriesServer(t, commandtest.New(t), "TS.CREATE s"+long+"; TS.ALTER s"+labels+"; TS.CREATE d")
+	for i := range timeseries.RulesMax {
+		m.mustRun(fmt.Sprintf("TS.CREATE d%d; TS.CREATERULE s d%[1]d AGGREGATION sum 10", i))
+	}
+	before := m.store().Applied().Index
+	expect(t, m.bench, m.session, "TS.ADD n 1 1"+labels+" a b", tooMany, "TS.ALTER s RETENTION 1"+long+"v", tooMany,
+		"TS.CREATERULE s d AGGREGATION sum 10", "-ERR TSDB: too many compaction rules: a series may have 128",
+		"TS.INCRBY n 1 TIMESTAMP", "-ERR TSDB: invalid timestamp", "TS.INCRBY n 1 TIMESTAMP -1", "-ERR TSDB: invalid timestamp")
+	if m.store().Applied().Index != before {
+		t.Error("a refused command has written")
+	}
+	m.mustRun("DEL d0; TS.CREATERULE s d AGGREGATION twa 9223372036854775807 5; TS.MADD s 0 2 s 9223372036854775807 2 s 7 2; TS.DEL s 8 +")
+	expectSeries(t, m, "d", "0=2 5=2")
+}
+
+func TestSeriesMAddWorkIsBounded(t *testing.T) {
+	sizetest.LongOnly(t)
+	m := seriesServer(t, commandtest.New(t), "TS.CREATE s DUPLICATE_POLICY sum; TS.CREATE d; TS.CREATERULE s d AGGREGATION sum 1000000;"+
+		maddOf("s", 0, 100_000, 1, func(float64) float64 { return 0 }))
+	reply := m.bench.Do(t, m.session, line("TS.MADD"+strings.Repeat(" s 1 1", 6000))...)
+	added, refused := strings.Count(reply, ":1\r\n"), strings.Count(reply, "-LIMIT time series work")
+	if added < 5000 || refused == 0 || added+refused != 6000 {
+		t.Errorf("%d samples were added, and %d refused", added, refused)
+	}
+	expectSeries(t, m, "d", fmt.Sprint("0=", added))
+	m.mustRun("TS.MADD s 1 1")
+}
+
+func TestSeriesWaitsForTheFormatVersion(t *testing.T) {
+	b := commandtest.New(t)
+	setFormat(t, b, 3)
+	const want = "-ERR values of the type TSDB-TYPE can't be stored until"
+	expect(t, b, b.Session(t, commandtest.AWriteSecret), "TS.CREATE k", want, "TS.ADD k 1 1", want, "TS.DECRBY k 1", want, "DBSIZE", ":0")
+}
+
+// Whatever a command stores, also in other keys, a limit just below that refuses it.
+func TestSeriesGrowthIsEstimated(t *testing.T) {
+	setup, long := "FLUSHALL; TS.CREATE s; TS.CREATE e", strings.Repeat("k", 500)
+	for i := range 20 {
+		setup += fmt.Sprintf("; TS.CREATE d%d; TS.CREATERULE s d%[1]d AGGREGATION twa 10", i)
+	}
+	setup += "; TS.ADD s 1800000000001 0.1; TS.CREATE " + long
+	m := seriesServer(t, commandtest.New(t), "PING")
+	for _, text := range []string{
+		"TS.CREATE n", "TS.INCRBY n 1e300", "TS.ALTER e LABELS a 1 b 2 c 3", "TS.ADD e * 1e300", "TS.ADD s 1800000000020 1e300",
+		"TS.MADD e 1 1 s 1800000000020 7 s 5 1", "TS.CREATERULE e " + long + " AGGREGATION min 1", "RENAME s x" + long, "RENAME d0 x" + long,
+	} {
+		m.mustRun(setup + ";" + text)
+		grown := m.store().Usage(commandtest.AID).Bytes
+		m.mustRun(setup)
+		bound(t, m.bench, &atollpb.Limits{Bytes: hard(uint64(grown - 1))})
+		expect(t, m.bench, m.session, text, "-LIMIT bytes")
+		bound(t, m.bench, nil)
+	}
+}
+
+func TestSeriesInAFullNamespace(t *testing.T) {
+	m := seriesServer(t, commandtest.New(t), "TS.CREATE s;"+maddOf("s", 0, 2000, 1, math.Sin))
+	bound(t, m.bench, &atollpb.Limits{Keys: hard(1), Bytes: hard(2000)})
+	expect(t, m.bench, m.session, "TS.ADD s 2000 1", "-LIMIT bytes", "TS.DEL s 0 9", ":10", "TS.ALTER s RETENTION 10", "+OK",
+		"TS.ADD s 2000 1", ":2000", "TS.ADD n 1 1", "-LIMIT keys", "TS.MADD s 2001 1 n 1 1", "*2\r\n:2001\r\n-ERR TSDB")
+}
+
+func TestSeriesEvents(t *testing.T) {
+	b := commandtest.New(t)
+	notify(t, b, "Ednm")
+	l, s := listener(t, b, commandtest.AReadSecret), b.Session(t, commandtest.AWriteSecret)
+	check := func(text, want string) {
+		t.Helper()
+		b.Do(t, s, line(text)...)
+		if got := strings.Join(eventsOf(l), ", "); got != want {
+			t.Errorf("%s: the events are %q, want %q", text, got, want)
+		}
+	}
+	check("TS.GET d", "keymiss d")
+	check("TS.CREATE d", "new d, ts.create d")
+	check("TS.ADD s 1 1", "new s, ts.add s")
+	check("TS.ADD s 1 1", "")
+	check("TS.ALTER s", "ts.alter s")
+	check("TS.CREATERULE s d AGGREGATION sum 10", "ts.createrule:src s, ts.createrule:dest d")
+	check("TS.MADD s 2 1 n 1 1 s 11 1", "ts.add:dest d, ts.add s, ts.add s")
+	check("TS.ADD s 3 1", "ts.add s")
+	check("TS.INCRBY s 1", "ts.add:dest d")
+	check("TS.DEL s 1 2", "ts.del s")
+	check("TS.DELETERULE s d", "ts.deleterule:src s, ts.deleterule:dest d")
+	notify(t, b, "Eg")
+	check("TS.INCRBY n 1 TIMESTAMP 1", "ts.incrby n")
+	check("TS.DECRBY n 1 TIMESTAMP 1", "ts.decrby n")
+}
+
+// Neither the chunk size, the labels, the length of the series nor the name of a destination adds to what an append logs.
+func TestSeriesAppendWritesFewBytes(t *testing.T) {
+	long := strings.Repeat("x", 5000)
+	m := seriesServer(t, commandtest.New(t), "TS.CREATE s CHUNK_SIZE 1048576 RETENTION 10000 LABELS a "+long+"; TS.CREATE "+long+
+		"; TS.CREATERULE s "+long+" AGGREGATION avg 1000000;"+maddOf("s", 0, 10_000, 1, math.Sin))
+	for at := 10_000; at < 10_200; at++ {
+		expect(t, m.bench, m.session, fmt.Sprint("TS.ADD s ", at, " ", math.Sin(float64(at))), ":")
+		log, err := m.store().Log().NewReader(m.store().Applied().Index)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if entry, err := log.Next(); err != nil || len(entry) > 512 {
+			t.Fatalf("the append at %d has logged %d bytes (%v)", at, len(entry), err)
+		}
+	}
+}
+
+func TestSeriesGaugeIsSmallOnDisk(t *testing.T) {
+	const series, samples, start, step = 100, 1000, 1_800_000_000_000, 10_000
+	b := commandtest.New(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	for i := range series {
+		key, from := fmt.Sprint("sensor:temperature:", i), start+i*77_777
+		expect(t, b, s, fmt.Sprint("TS.CREATE ", key, " LABELS unit celsius id ", i), "+OK", maddOf(key, from, from+samples*step, step, slowGauge), "*1000\r\n:")
+	}
+	if _, err := b.Node.Data.Flush(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	size := float64(b.Node.Data.Metrics().Total().TablesSize) / (series * samples)
+	if t.Logf("a sample takes %.2f bytes in sstables", size); size < 0.5 || size > 2 {
+		t.Fail()
+	}
+}
+
+func TestSeriesAppendAllocatesNothing(t *testing.T) {
+	run, at := runner(t), 0
+	run("TS.CREATE s LABELS a b; TS.CREATE d; TS.CREATERULE s d AGGREGATION avg 1000000")()
+	least := func(format string) float64 {
+		n := math.Inf(1)
+		for range 50 { // Some samples include the store's background allocations.
+			at += 2
+			calls := []func(){run(fmt.Sprintf(format, at)), run(fmt.Sprintf(format, at+1))} // AllocsPerRun warms up with one call.
+			n = min(n, testing.AllocsPerRun(1, func() { calls[0](); calls = calls[1:] }))
+		}
+		return n
+	}
+	for _, format := range []string{"TS.ADD s %d 21.37", "TS.MADD s %d 21.37", "TS.INCRBY s 1 TIMESTAMP %d"} {
+		if got, want := least(format), least("SET k %d"); got > want {
+			t.Errorf("%s allocates %v times, and SET %v", format, got, want)
+		}
+	}
+}
