@@ -260,6 +260,9 @@ func (s *Session) queueForExec(cmd *command, c *redcon.Command) {
 	if !t.aborted { // An aborted transaction is never executed, so it needs no copy.
 		size := argumentsSize(c.Args, 0)
 		held := size + queuedArgOverhead*len(c.Args) + int(unsafe.Sizeof(redcon.Command{})+unsafe.Sizeof(planned{}))
+		if cmd.Name == "mpublish" { // EXEC keeps each message until the commit.
+			held += len(c.Args) * new(Message).Size()
+		}
 		if !s.reserveBufferMemory(held) {
 			t.aborted = true
 			s.Out.Error(string(ErrClientMemory))

@@ -94,6 +94,15 @@ func TestMPublish(t *testing.T) {
 	}
 }
 
+func TestQueuedMPublishCountsItsMessages(t *testing.T) {
+	b := commandtest.New(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	expect(t, b, s, "MULTI", "+OK", "MPUBLISH c"+strings.Repeat(" m", 10_000), "+QUEUED")
+	if held := s.MemoryBytes(); held < 10_000*new(command.Message).Size() {
+		t.Errorf("the session counts %d bytes", held)
+	}
+}
+
 func TestFunctionListsOfKvrocks(t *testing.T) {
 	m := newMemoryServer(t, datatype.DefaultLimits)
 	loadTwoLibraries(t, m)
