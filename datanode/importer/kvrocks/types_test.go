@@ -117,7 +117,7 @@ func TestSeriesArriveWithTheirRules(t *testing.T) {
 	t.Parallel()
 	w := newWorldWithSeries(t)
 	lines := []string{
-		"TS.CREATE gauge LABELS room 007", "TS.CREATE count", "TS.CREATE sum", "TS.ADD exact 0 1.0000000000000002", "TS.CREATE labeled", "SIADD ints 1", "SIADD retyped 1",
+		"TS.CREATE gauge LABELS note a,(b) room 007", "TS.CREATE count", "TS.CREATE sum", "TS.ADD exact 0 1.0000000000000002", "TS.CREATE labeled", "SIADD ints 1", "SIADD retyped 1",
 		"TS.CREATERULE gauge count AGGREGATION count 100000 0", "TS.CREATERULE gauge sum AGGREGATION sum 100000 5",
 	}
 	for n := range 2500 {
