@@ -6,7 +6,6 @@ import (
 	"strconv"
 
 	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/keytype"
 )
 
@@ -15,7 +14,7 @@ const errMinAboveMax = Error("ERR min > max")
 
 func sortedIntSpecs() []Spec {
 	return []Spec{
-		{Name: "siadd", Arity: -3, Flags: flagsGrowFast, Keys: At("1 RW insert"), Since: "none", Summary: "Adds to a set of sorted integers, and counts the new ones.", Run: onData(siaddCommand), Unsent: siaddUnsent},
+		{Name: "siadd", Arity: -3, Flags: flagsGrowFast, Keys: At("1 RW insert"), Since: "none", Summary: "Adds to a set of sorted integers, and counts the new ones.", Run: onData(siaddCommand)},
 		{Name: "sicard", Arity: 2, Flags: flagsReadFast, Keys: At("1 RO"), Since: "none", Summary: "Counts the integers.", Run: onData(sicardCommand)},
 		{Name: "siexists", Arity: -3, Flags: flagsReadFast, Keys: At("1 RO access"), Since: "none", Summary: "Checks for each integer whether it is a member.", Run: onData(siexistsCommand)},
 		{Name: "sirange", Arity: -4, Flags: flagsRead, Keys: At("1 RO access"), Since: "none", Summary: "Lists a page of integers in ascending order.", Run: onIntRange((*intRange).parsePage, false)},
@@ -57,14 +56,6 @@ func siaddCommand(c *Ctx, w *dataCall) {
 	} else if ints, ok := openSortedInts(c, w, c.Args[2:]); ok {
 		changeSortedInts(c, &ints, ints.Add)
 	}
-}
-
-// siaddUnsent counts the bytes by which short integers are larger in the store than in the arguments.
-func siaddUnsent(_ *store.Tx, _ int, args [][]byte) (keys, size int64) {
-	for _, arg := range args[2:] {
-		size += int64(max(0, datatype.SortedIntBytes-len(arg)))
-	}
-	return 0, size
 }
 
 func siremCommand(c *Ctx, w *dataCall) {
