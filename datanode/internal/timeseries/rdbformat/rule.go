@@ -63,7 +63,7 @@ func (c *codec) state(r *timeseries.Rule) {
 		first := !s.Entered
 		c.fields(&s.Value, &s.Time, &s.Second, &start, new(end+1), &s.Since, new(s.Time), &first, &s.Count, new(false))
 		if s.Entered = !first; s.Entered {
-			s.Since = start
+			s.Since = r.Start
 		}
 	case aggregate.First, aggregate.Last, aggregate.Sum:
 		c.fields(&s.Value)
