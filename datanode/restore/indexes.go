@@ -37,7 +37,7 @@ func (o *restoreJob) eachSourceRow(ctx context.Context, rows *store.Store, yield
 		if store.IsIndexRow(row) && !o.restoresIndexes() {
 			return nil
 		}
-		// A restore of selected keys drops their rules, and the parent of a lost shard has passed this check.
+		// A restore of selected keys drops and reports such rules, and the parent of a lost shard has passed this check.
 		if err := store.CheckRowDivisible(row); err != nil && o.target.Sharded() && o.request.GetOnly() == "" && !o.request.GetMissing() {
 			return refuseOwner(codes.Aborted, "the data to restore has a compaction rule from %q to a key in another slot, which a namespace with "+
 				"several shards can't have: restore into a namespace with one shard, or restore only the keys (--only '*')", store.KeyOfRow(row))
