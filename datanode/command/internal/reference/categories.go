@@ -113,7 +113,7 @@ func CategoriesOf(cmd Command) []string {
 		case "fast":
 			return !has(family.FlagFast)
 		case "slow":
-			return has(family.FlagFast) || cmd.Group == "json" // Redis calls these commands neither fast nor slow.
+			return has(family.FlagFast) || cmd.Group == "json" || cmd.Group == "timeseries" // Redis calls these commands neither fast nor slow.
 		case "blocking":
 			return !has(family.FlagBlocking)
 		case "admin", "dangerous":
