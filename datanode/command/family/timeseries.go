@@ -40,7 +40,7 @@ func onSeries(run func(*Ctx, *dataCall) error) func(*Ctx) {
 // seriesWords returns the arguments from a position on. As in Redis, an option also counts after LABELS, where some
 // clients put it.
 func (c *Ctx) seriesWords(from int) queryWords {
-	return queryWords{c.Spec.Name, c.Args[from:], len(c.Args) - from}
+	return queryWords{c.Spec.Name, c.Args[from:]}
 }
 
 // openExistingSeries opens the series at key, or returns Redis' error.

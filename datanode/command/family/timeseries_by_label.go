@@ -155,7 +155,7 @@ type multiRange struct {
 }
 
 func (r *multiRange) parse(args [][]byte) error {
-	w := queryWords{string(bytes.ToLower(args[0])), args[1:], len(args) - 1}
+	w := queryWords{string(bytes.ToLower(args[0])), args[1:]}
 	group := w.find("groupby")
 	if group >= 0 && group+1 < len(w.args) { // The label may be named like an option.
 		r.groupBy, w.args = w.args[group+1], slices.Clone(w.args)

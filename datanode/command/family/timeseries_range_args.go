@@ -21,12 +21,11 @@ const (
 type queryWords struct {
 	command string
 	args    [][]byte
-	end     int // No option begins here or later.
 }
 
 // find returns the position of an option, or -1.
 func (w queryWords) find(option string) int {
-	return slices.IndexFunc(w.args[:w.end], func(arg []byte) bool { return is(arg, option) })
+	return slices.IndexFunc(w.args, func(arg []byte) bool { return is(arg, option) })
 }
 
 // at returns argument i, or nil if there is none.
@@ -70,7 +69,7 @@ func (r *seriesRange) parse(w queryWords, keys int) error {
 
 func (r *seriesRange) parseLimit(w queryWords) error {
 	r.Limit = math.MaxInt64
-	for i := 0; i < w.end; i++ {
+	for i := 0; i < len(w.args); i++ {
 		if is(w.args[i], "aggregation") || is(w.args[i], "reduce") { // An aggregator is also called count.
 			i += len(r.funcsOfKey)
 		} else if is(w.args[i], "count") {
