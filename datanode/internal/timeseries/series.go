@@ -103,9 +103,15 @@ func (s *Series) Finish() store.Row {
 	return s.row
 }
 
+// rulesRetained bounds what Close clears, so that one series with many rules doesn't slow all later commands.
+const rulesRetained = 16
+
 // Close drops the references to the transaction and the key. Only a Series that outlives them needs it.
 func (s *Series) Close() {
 	for ; s != nil && s.tx != nil; s = s.other {
+		if cap(s.rules) > rulesRetained {
+			s.rules = nil
+		}
 		clear(s.rules[:cap(s.rules)])
 		s.tx, s.db, s.key, s.row.Data, s.links = nil, store.DB{}, nil, nil, nil
 		s.Compactions, s.Decoded, s.yieldedAt = nil, 0, 0
