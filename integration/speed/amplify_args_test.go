@@ -26,10 +26,10 @@ func amplifyValues() map[string]string {
 	values := map[string]string{}
 	for value, names := range map[string]string{
 		"k":     "key key1 key2 source src sourcekey",
-		"other": "destination destkey dst newkey",
+		"other": "destination destkey dst newkey target",
 		largeArg: "value member member1 member2 field element pivot comparison-value message arg word channel shardchannel consumer prefix name username " +
 			"rule section event parameter option category sha1 library-name version token serialized-value replicationid module-name ip:port host type " +
-			"function-code flush position item bloom/data indent newline space capability alias",
+			"function-code flush position item bloom/data indent newline space capability alias label",
 		"*":           "pattern library-name-pattern query",
 		"i":           "index-name",
 		"g":           "group",
@@ -50,16 +50,20 @@ func amplifyValues() map[string]string {
 		"+":             "stream/end hrangebylex/max zrangebylex/max zrevrangebylex/max zlexcount/max zremrangebylex/max",
 		"1-1":           "xack/id xackdel/id xclaim/id xdel/id xdelex/id xnack/id",
 		"9-9":           "last-id max_deleted_entry_id",
-		"3":             "protover integer",
+		"3":             "protover integer tdigest/value timeseries/value amount duration",
+		"0.9":           "quantile high_cut_quantile",
+		"0.1":           "low_cut_quantile",
+		"l=v":           "filter",
+		"avg":           "aggregator",
 		"4096":          "bits",
 		"0.001":         "timeout error_rate",
 		"i64":           "encoding",
-		"100000":        "seconds milliseconds radius width height",
+		"100000":        "seconds milliseconds radius width height compression",
 		"100000000":     "count limit len num-matches capacity",
 		"-100000000":    "srandmember/count hrandfield/count zrandmember/count",
 		"500000000":     "setrange/offset",
 		"4000000000":    "bitmap/offset unix-time-seconds",
-		"4000000000000": "unix-time-milliseconds",
+		"4000000000000": "unix-time-milliseconds timestamp timeseries/to",
 	} {
 		for name := range strings.FieldsSeq(names) {
 			values[name] = value
@@ -94,6 +98,15 @@ func amplifySyntax() map[string]string {
 		"ft.tagvals":              "index-name T",
 		"ft.explain":              "index-name word",
 		"ft.explaincli":           "index-name word",
+		"tdigest.create":          "destination COMPRESSION compression",
+		"ts.create":               "destination LABELS label word [label word ...]",
+		"ts.read":                 "key 0",
+		"ts.range":                "key - + AGGREGATION MIN,MAX,TWA 1 EMPTY",
+		"ts.revrange":             "key - + AGGREGATION LAST 1 EMPTY",
+		"ts.nrange":               "numkeys key [key ...] - +",
+		"ts.nrevrange":            "numkeys key [key ...] - +",
+		"ts.mrange":               "- + AGGREGATION SUM 1 EMPTY FILTER filter [filter ...] GROUPBY label REDUCE SUM",
+		"ts.mrevrange":            "- + SELECTED_LABELS label [label ...] FILTER filter",
 		"client|kill":             "ID client-id",
 		"client|list":             "ID client-id [client-id ...]",
 		"client|tracking":         "ON BCAST [PREFIX prefix ...]",
@@ -209,6 +222,12 @@ func amplifyFixture(t *testing.T, command, group string) ([][]string, bool) {
 			fmt.Fprintf(&words, "w%0500d,", i)
 		}
 		return [][]string{{"FT.CREATE", "i", "SCHEMA", largeArg, "TEXT", largeArg, "AS", "T", "TAG"}, {"HSET", "k", largeArg, words.String(), b, "1"}}, true
+	case "timeseries":
+		add := []string{"TS.MADD"}
+		for i := range 5000 {
+			add = append(add, "k", strconv.Itoa(i*1000), "0.12345")
+		}
+		return [][]string{{"TS.CREATE", "k", "DUPLICATE_POLICY", "LAST", "LABELS", "l", "v", largeArg, a[:60<<10]}, {"TS.CREATE", "other"}, add}, true
 	case "hyperloglog":
 		return [][]string{{"PFADD", "k", largeArg}, {"PFDEBUG", "TODENSE", "k"}}, true
 	case "stream":

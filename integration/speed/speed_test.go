@@ -54,6 +54,7 @@ func TestSpeed(t *testing.T) {
 	t.Run("collections", testSpeedCollections)
 	t.Run("bloom", testSpeedBloom)
 	t.Run("queries", testSpeedQueries)
+	t.Run("timeseries", testSpeedTimeSeries)
 	t.Run("edits", testSpeedEdits)
 	t.Run("large", testSpeedLarge)
 	t.Run("local", testSpeedLocal)
