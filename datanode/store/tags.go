@@ -24,7 +24,7 @@ const TagCrossSlot Tag = 0
 
 // ErrCrossSlotRule means that keys can't be divided among shards, because one of them has TagCrossSlot.
 var ErrCrossSlotRule = errors.New("in a namespace with several shards, both keys of a compaction rule must be in one slot: " +
-	"RENAME the series with a common {hash tag}, or delete the rule with TS.DELETERULE")
+	"RENAME the series with a common {hash tag}, or delete the rule with TS.DELETERULE; a rule also counts as long as UNFLUSH can bring it back")
 
 const (
 	// TagPrefix is the first byte of the names of the SubGroup rows that hold tags. They precede a value's other SubGroup rows.

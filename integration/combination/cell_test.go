@@ -170,7 +170,7 @@ func (c *cell) persist(args ...string) (reply []string, err error) {
 	}
 }
 
-// lengths is a script that returns the lengths of lists. A document or an index counts as one element, and a document on whose
+// lengths is a script that returns the lengths of lists and of the series named sum. Another value or an index counts as one element, and a document on whose
 // existence the index disagrees as -1.
 const lengths = `local n = {}
 for i, key in ipairs(KEYS) do
@@ -180,8 +180,11 @@ for i, key in ipairs(KEYS) do
 		if redis.call('ft.search', '` + sharedIndex + `', '@id:{' .. id .. '}')[1] ~= n[i] then n[i] = -1 end
 	elseif key:find('index') then
 		n[i] = redis.pcall('ft.info', key).err and 0 or 1
-	else
+	elseif redis.call('type', key).ok == 'list' then
 		n[i] = redis.call('llen', key)
+	else
+		n[i] = redis.call('exists', key)
+		if n[i] == 1 and key:find('sum') then n[i] = #redis.call('ts.range', key, '-', '+') end
 	end
 end
 return n`
