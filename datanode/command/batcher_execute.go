@@ -183,8 +183,8 @@ func prepareForSet(b *batch, bytesMax int) (joins bool, err error) {
 func countPartsInBatch(parts []batchPart, bytesMax int) (n int) {
 	for commands, bytes := 0, 0; n < len(parts) && commands < sharedBatchCommandsMax && bytes < min(sharedBatchBytesMax, bytesMax); n++ {
 		part := &parts[n]
-		commands += len(part.cmds)
 		for i := range part.cmds {
+			commands += max(1, len(part.cmds[i].Args)/4) // A command with many keys has as many rows as several others.
 			bytes += len(part.cmds[i].Raw)
 		}
 	}
