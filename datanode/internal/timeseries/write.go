@@ -18,7 +18,7 @@ const (
 
 const (
 	// chunkBytesMax bounds a chunk. On average, an append writes half as much of the tail to the log.
-	chunkBytesMax = 256
+	chunkBytesMax = 128
 	// pointDeletesMax is the number of chunks that are deleted one by one. A range deletion, which slows later reads, takes the rest.
 	pointDeletesMax = 256
 )
