@@ -3,6 +3,8 @@ package importer
 import (
 	"context"
 	"time"
+
+	"github.com/atolldb/atoll/internal/keytype"
 )
 
 // Deprecated: Use SetIdleTimeout.
@@ -19,8 +21,14 @@ func (t *Target) ApplyTo(ctx context.Context, mark string, lenient bool, command
 	return t.ApplyWithResumePoint(ctx, mark, lenient, commands...)
 }
 
-// Deprecated: Use SupportsModuleTypes.
-func (t *Target) StoresModules() bool { return t.SupportsModuleTypes() }
+// Deprecated: Use Stores.
+func (t *Target) StoresModules() bool { return t.Stores(keytype.JSON) }
+
+// Deprecated: Use FormatVersion.
+func StoresModules(ctx context.Context, c *Conn) (bool, error) {
+	format, err := FormatVersion(ctx, c)
+	return format >= keytype.JSON.MinFormatVersion(), err
+}
 
 // Deprecated: Use ReadReply.
 func (c *Conn) Reply() (any, error) { return c.ReadReply() }

@@ -102,7 +102,7 @@ func (i *File) beginOrResume(ctx context.Context, in *input) error {
 		if err := t.Open(ctx); err != nil {
 			return err
 		}
-		if t.modules { // The position counts only the values that are sent.
+		if t.Stores(keytype.JSON) { // The position counts only the values that are sent.
 			mark += " modules"
 		}
 		isAt := func(mark string) bool { return slices.Equal(slices.Compact(t.ResumePoints()), []string{mark}) }

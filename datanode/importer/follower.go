@@ -35,8 +35,9 @@ type follower struct {
 	sawIndexes   bool // The source has sent a search index, or a command for one.
 	atollIndexes bool // The file has Atoll's own definitions of its search indexes.
 
-	defaults *seriesinfo.Defaults // Nil until the source sends a time series, or a command for one.
-	exported exportedType
+	defaults         *seriesinfo.Defaults // Nil until the source sends a time series, or a command for one.
+	reportedDefaults bool                 // The report says that the defaults are unknown, or have a compaction policy.
+	exported         exportedType
 }
 
 // fullSync imports the RDB snapshot that the source sends first, and returns the reader of the command stream after it.

@@ -12,18 +12,8 @@ import (
 	"github.com/atolldb/atoll/internal/keytype"
 )
 
-// needsUpgrade ends a message about a JSON document or a Bloom filter that the target can't store.
+// needsUpgrade ends a message about a value whose type the target can't store yet.
 const needsUpgrade = "until every node of the cluster runs this version of Atoll"
-
-// StoresModules reports whether the Atoll node at c can store JSON documents and Bloom filters. It can't while its cluster
-// has nodes of an older version, or if it is such a node, whose INFO shows no format version.
-//
-// The values of a type with a later format version are sent whenever these are. A node that can't store such a value
-// yet refuses it, and the import then treats it like any other refused key.
-func StoresModules(ctx context.Context, c *Conn) (bool, error) {
-	format, err := FormatVersion(ctx, c)
-	return format >= keytype.JSON.MinFormatVersion(), err
-}
 
 // FormatVersion returns the format version of the cluster of the Atoll node at c, or 0 if the node is too old to show it.
 func FormatVersion(ctx context.Context, c *Conn) (uint64, error) {
@@ -32,12 +22,9 @@ func FormatVersion(ctx context.Context, c *Conn) (uint64, error) {
 	return format, err
 }
 
-// Stores reports whether the namespace could store values of a type at the first Open.
+// Stores reports whether the namespace can store values of a type. The answer is that of the first Open, so that one run
+// treats all values alike.
 func (t *Target) Stores(kind keytype.Type) bool { return t.format >= kind.MinFormatVersion() }
-
-// SupportsModuleTypes reports whether the namespace can store JSON documents and Bloom filters. The answer is that of the first
-// Open, so that one run treats all values alike.
-func (t *Target) SupportsModuleTypes() bool { return t.modules }
 
 // JSONValue returns the value of a JSON document with the given text.
 func JSONValue(text []byte) Value {

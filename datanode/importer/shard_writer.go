@@ -60,6 +60,7 @@ func (w *shardWriter) fenceEarlierImporters(ctx context.Context) error {
 	}
 	w.skip, w.skipNotes, at.units = at.units, at.notes, 0
 	w.given = at
+	clear(w.droppedRules) // The stored report may lack their notes.
 	return nil
 }
 
@@ -85,9 +86,8 @@ func (w *shardWriter) tryBegin(ctx context.Context, mode Mode, mark string) erro
 	to := position{fence: w.given.fence, mark: mark}
 	if mode != Hold { // The existing data is kept, so keep its report too.
 		to.report = parsePosition(w.stored).report
-	} else {
-		clear(w.droppedRules)
 	}
+	clear(w.droppedRules)
 	position := to.String()
 	args := []string{"IMPORT", "BEGIN", w.target.Name, w.stored, position}
 	switch mode {

@@ -26,8 +26,7 @@ type Target struct {
 	slots   []hashslot.Range  // If set, the source has no other slots, and the other shards get no writer.
 	keys    commandkeys.Table // Nil unless the namespace is sharded.
 	share   string            // A digest of the settings that determine which source data this target receives.
-	probed  bool              // The shards and modules are known.
-	modules bool              // See SupportsModuleTypes.
+	probed  bool              // The shards and the format version are known.
 	format  uint64            // The format version of the cluster.
 	// sourceRanges is the number of slot ranges of a Redis Cluster whose primaries have one Target each, and otherwise 0.
 	sourceRanges int

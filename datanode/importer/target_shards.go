@@ -9,7 +9,6 @@ import (
 
 	"github.com/atolldb/atoll/datanode/importer/internal/commandkeys"
 	"github.com/atolldb/atoll/internal/hashslot"
-	"github.com/atolldb/atoll/internal/keytype"
 	"github.com/atolldb/atoll/internal/respclient"
 )
 
@@ -127,7 +126,6 @@ func (t *Target) createWriters(ctx context.Context, c *Conn) error {
 		}
 	}
 	t.format, err = FormatVersion(ctx, c)
-	t.modules = t.Stores(keytype.JSON)
 	return err
 }
 

@@ -16,8 +16,8 @@ const (
 	lostCrossSlotRule = "compaction rule across slots (in a sharded namespace, both keys need one hash tag)"
 	lostOldRule       = "compaction rule of RedisTimeSeries before 1.4"
 	lostPolicyRules   = "rules and series that ts-compaction-policy may have created during the import (--scan copies them)"
-	unknownDefaults   = "commands on time series with the standard defaults, since the source doesn't show its own"
-	estimatedTime     = "sample without a timestamp, stamped when it arrived"
+	unknownDefaults   = "any ts-* settings of the source, which are unknown: commands on time series ran with Redis' defaults"
+	estimatedTime     = "timestamp of a sample that the source sent with *: it has the time of its arrival instead"
 )
 
 // readSeriesDefaults asks the source for its defaults when they are first needed. A file has none.
@@ -93,14 +93,13 @@ func (f *follower) queueSeriesCommand(to Route, name string, words [][]byte) {
 		}
 	case (name == "TS.INCRBY" || name == "TS.DECRBY") && len(words) > 2:
 		// Redis appends the time that it has chosen to the command, where it would count as a label after LABELS.
-		timestamp := [][]byte{[]byte("TIMESTAMP"), []byte("*")}
-		at := 3 + optionIndex(words[3:], "TIMESTAMP")
-		if at == 2 {
-			words, at = slices.Concat(words[:3], timestamp, words[3:]), 3
-		} else if at == len(words)-2 && string(words[at]) == "TIMESTAMP" {
-			words, at = slices.Concat(words[:3], words[at:], words[3:at]), 3
+		head, options := words[:3], words[3:]
+		if at := optionIndex(options, "TIMESTAMP"); at < 0 {
+			words = slices.Concat(head, [][]byte{[]byte("TIMESTAMP"), []byte("*")}, options)
+		} else if at == len(options)-2 && string(options[at]) == "TIMESTAMP" {
+			words = slices.Concat(head, options[at:], options[:at])
 		}
-		f.stamp(words, at+1)
+		f.stamp(words, 3+optionIndex(words[3:], "TIMESTAMP")+1)
 		words = f.withDefaults(words, 3)
 	}
 	f.queue(to.Target, to.DB, words)
@@ -114,19 +113,21 @@ func optionIndex(words [][]byte, name string) int {
 func (f *follower) stamp(words [][]byte, at int) {
 	if at < len(words) && string(words[at]) == "*" {
 		words[at] = strconv.AppendInt(nil, f.lastSentAt().UnixMilli(), 10)
-		f.queueReportNote(Converted, estimatedTime, words)
+		f.queueReportNote(LeftOut, estimatedTime, words)
 	}
 }
 
 // withDefaults adds the source's defaults to a command that may create a series, and whose options begin at the index at.
 func (f *follower) withDefaults(words [][]byte, at int) [][]byte {
 	d := f.defaults
-	if !d.Known {
-		f.queueReportNote(Converted, unknownDefaults, nil)
-	}
-	if d.Known = true; d.Compaction && !named(words[0], "TS.CREATE") {
+	switch {
+	case f.reportedDefaults:
+	case !d.Known:
+		f.queueReportNote(LeftOut, unknownDefaults, nil)
+		f.reportedDefaults = true
+	case d.Compaction && !named(words[0], "TS.CREATE"):
 		f.queueReportNote(LeftOut, lostPolicyRules, nil)
-		d.Compaction = false // Each note is made once.
+		f.reportedDefaults = true
 	}
 	for _, option := range d.Options {
 		if optionIndex(words[at:], string(option[0])) < 0 {

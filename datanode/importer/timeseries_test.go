@@ -146,8 +146,8 @@ func TestSeriesCommandsInLog(t *testing.T) {
 	if got := m.ask("TS.RANGE b 0 1000000") + m.ask("TS.RANGE c 0 1000000"); got != "*0\r\n*0\r\n" {
 		t.Errorf("samples have the time of the stopped clock: %q", got)
 	}
-	if got := counts(m.report); !reflect.DeepEqual(got, map[string]int64{estimatedTime: 3, unknownDefaults: 1}) {
-		t.Errorf("the report is %v", got)
+	if got := counts(m.report); !reflect.DeepEqual(got, map[string]int64{estimatedTime: 3, unknownDefaults: 1}) || m.report.Count(LeftOut) != 4 {
+		t.Errorf("the report is %v", m.report)
 	}
 	if err := newMove(t, Address{}).importFile(logOf("TS.ADD a 1 1", "TS.MADD a 2 2 a 1 3")); !strings.Contains(fmt.Sprint(err), "DUPLICATE_POLICY") {
 		t.Errorf("a refused sample ends the import with %v", err)
@@ -165,6 +165,22 @@ func TestRulesAcrossSlots(t *testing.T) {
 	}
 	if got := ReportOf([]*Target{target}); !reflect.DeepEqual(got, Report{{LeftOut, lostCrossSlotRule, 1, []string{"b"}}}) {
 		t.Errorf("the report is %v", got)
+	}
+}
+
+// Open returns to the stored report, so a rule whose note wasn't stored must be reported again.
+func TestRuleAcrossSlotsAfterReconnect(t *testing.T) {
+	target := newMove(t, Address{}).node.target("s")
+	defer target.Close()
+	record := seriesRecord("a", rdbformat.Header{Links: timeseries.Links{Rules: []timeseries.Rule{countRule("b")}}}, nil)
+	for attempt := range 2 {
+		if err := target.Open(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		target.writers[0].dropCrossSlotRules(Value{Key: []byte("a"), Body: []byte(record[3:])})
+		if report := ReportOf([]*Target{target}); report.Count(LeftOut) != 1 {
+			t.Errorf("in attempt %d, the report is %v", attempt, report)
+		}
 	}
 }
 

@@ -49,7 +49,7 @@ func (t *tenant) open(ctx context.Context) (err error) {
 	}
 	t.position, err = commonPosition(t.target.ResumePoints())
 	_, begun := t.target.ResumePoint()
-	t.reader.Modules, t.reader.Series = t.target.SupportsModuleTypes(), t.target.Stores(keytype.TimeSeries)
+	t.reader.Modules, t.reader.Series = t.target.Stores(keytype.JSON), t.target.Stores(keytype.TimeSeries)
 	t.reader.SortedInts = t.SortedInts || !begun && t.target.Stores(keytype.SortedInt)
 	return err
 }

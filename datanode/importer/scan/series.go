@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/datanode/importer/internal/seriesinfo"
+	"github.com/atolldb/atoll/datanode/internal/timeseries"
 	"github.com/atolldb/atoll/datanode/internal/timeseries/chunk"
 	"github.com/atolldb/atoll/datanode/internal/timeseries/rdbformat"
 	"github.com/atolldb/atoll/datanode/rdb"
@@ -15,6 +16,9 @@ import (
 
 // samplesPage is the number of samples that one TS.RANGE reads.
 const samplesPage = 10_000
+
+// expiredBucketSamples is the text in the import's report for a series whose rule may write one wrong bucket.
+const expiredBucketSamples = "any expired samples in the open bucket of a compaction rule"
 
 // dumpedSeries is the DUMP of a time series, which lacks its rules, and the reply to the expiry command.
 type dumpedSeries struct {
@@ -100,8 +104,8 @@ func (r *Reader) readSeries(ctx context.Context, key string) (v importer.Value, 
 // reportExpiredBuckets reports a series whose retention has passed the start of a bucket that was rebuilt from its samples.
 func (r *Reader) reportExpiredBuckets(key string, h *rdbformat.Header) error {
 	for _, rule := range h.Rules {
-		if h.RetentionMS > 0 && h.Last.Time-h.RetentionMS > rule.Start {
-			return r.reportLeftOut(Left{Key: key, Type: "open bucket of a compaction rule", As: "one without its expired samples"})
+		if h.RetentionMS > 0 && rule.Start != timeseries.NoBucket && h.Last.Time-h.RetentionMS > rule.Start {
+			return r.reportLeftOut(Left{Key: key, Type: expiredBucketSamples})
 		}
 	}
 	return nil

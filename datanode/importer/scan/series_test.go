@@ -19,14 +19,24 @@ func TestSeriesKeepTheirRules(t *testing.T) {
 		{"TS.CREATE k", "+OK"}, {"TS.CREATE twa", "+OK"}, {"TS.CREATERULE k twa AGGREGATION twa 10", "+OK"}, {"TS.MADD k 5 0 k 15 10", ":5 :15"},
 		{"TS.CREATE short RETENTION 5", "+OK"}, {"TS.CREATE sum", "+OK"}, {"TS.CREATERULE short sum AGGREGATION sum 10", "+OK"}, {"TS.ADD short 6 1", ":6"},
 	})
-	s, to := finishing(t, func(context.Context) (*importer.Conn, error) {
+	dial := func(context.Context) (*importer.Conn, error) {
 		return importertest.Dial(t, source.b, commandtest.AWriteSecret, func([]string) bool { return false })
-	})
+	}
+	s, to := finishing(t, dial)
 	if err := s.Run(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+	conn, err := dial(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	var c scan.Comparison
+	if err := c.CompareDatabase(t.Context(), conn, 0, s.Targets[0], 0); err != nil || c.Keys != 4 || c.Different > 0 {
+		t.Errorf("of %d keys, these differ: %v (%v)", c.Keys, c.First, err)
+	}
 	to.expect([][2]string{{"TS.ADD k 25 20", ":25"}, {"TS.RANGE twa - +", ":0 +2.5 :10 +10"}})
-	if report := importer.ReportOf(s.Targets); report.Count(importer.Converted) != 1 || report[0].Names[0] != "short" {
+	if report := importer.ReportOf(s.Targets); report.Count(importer.LeftOut) != 1 || report[0].Names[0] != "short" {
 		t.Errorf("the report is %v", report)
 	}
 }

@@ -150,7 +150,7 @@ func (n *node) reader(db int) (*Reader, error) {
 		return nil, nil
 	}
 	series, ints := n.Targets[i].Stores(keytype.TimeSeries), n.Targets[i].Stores(keytype.SortedInt)
-	n.readers[db] = &Reader{Target: &watcher{n.Targets[i], db, n.streams}, DB: to, Modules: n.Targets[i].SupportsModuleTypes(), Series: series, SortedInts: ints, Now: n.Now, Left: func(l Left) error {
+	n.readers[db] = &Reader{Target: &watcher{n.Targets[i], db, n.streams}, DB: to, Modules: n.Targets[i].Stores(keytype.JSON), Series: series, SortedInts: ints, Now: n.Now, Left: func(l Left) error {
 		if n.Left != nil {
 			if err := n.Left(l); err != nil {
 				return err

@@ -16,8 +16,8 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/timeseries/rdbformat"
 )
 
-// errReply means that a reply has an unknown form, or a duration that only Kvrocks allows.
-var errReply = errors.New("the series has an unknown form, or a duration above 9223372036854775807")
+// errReply means that a reply has an unknown form, or a retention that only Kvrocks allows.
+var errReply = errors.New("the series has a retention above 9223372036854775807, or the reply is malformed")
 
 func list(v any) []any {
 	items, _ := v.([]any)
