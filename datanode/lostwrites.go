@@ -47,7 +47,7 @@ func readLost(s *store.Store, e store.Edit, most int) (t store.Type, value []byt
 		}
 		return t, nil, 0, nil
 	}
-	space := datatype.Space{Tx: &tx, DB: tx.DB(e.DB), Buf: new(datatype.Buffers)}
+	space := datatype.Space{Tx: &tx, DB: tx.DB(e.DB), Buf: new(datatype.Buffers), DumpRules: true}
 	row, ok := space.Row(e.Key)
 	if !ok {
 		return store.TypeNone, nil, 0, nil

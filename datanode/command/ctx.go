@@ -83,6 +83,7 @@ func onSession(run func(*Ctx)) func(*family.Ctx) {
 func (c *Ctx) bindSession(s *Session) {
 	c.Session, c.Out = s, s.Out
 	c.Bounded, c.Longest, c.Format = s.ns.restrictions != nil, s.ns.restrictions.valueBytesMax(), s.ns.format
+	c.Internal, c.AllSlots = s.kind == sessionInternal, !s.ns.sharded
 }
 
 // Fail writes err as the command's only reply. ErrorText determines the text.

@@ -16,6 +16,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/timeseries/chunk"
 	"github.com/atolldb/atoll/datanode/internal/timeseries/rdbformat"
 	"github.com/atolldb/atoll/datanode/rdb"
+	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -64,6 +65,20 @@ func TestRestoreSeries(t *testing.T) {
 	d, _ := datatype.OpenDump([]byte(dump))
 	if got, err := d.Preview(100); got != "{samples: 2000, last timestamp: 1999, last value: 1}" {
 		t.Errorf("the preview is %q, %v", got, err)
+	}
+}
+
+// A namespace that was split after a write was lost must not get that write's rule across slots.
+func TestRestoreRefusesRuleAcrossSlots(t *testing.T) {
+	var tx store.Tx
+	commandtest.New(t).Node.Data.Namespace(commandtest.AID).Begin(&tx, store.TxOptions{Write: true, Exclusive: true})
+	defer tx.End()
+	space := datatype.Space{Tx: &tx, DB: tx.DB(0), Buf: new(datatype.Buffers), DumpRules: true}
+	d, _ := datatype.OpenDump([]byte(sealed(10, seriesValue(0, 5, aggregate.Sum))))
+	for key, want := range map[string]string{"{d}k": "<nil>", "k": "in another slot"} {
+		if err := space.Restore([]byte(key), d, 0); !strings.Contains(fmt.Sprint(err), want) || space.Exists([]byte(key)) != (err == nil) {
+			t.Errorf("%s: %v, want %s", key, err, want)
+		}
 	}
 }
 

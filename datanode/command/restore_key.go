@@ -61,7 +61,7 @@ func (e *Executor) CopyKeyFromStore(ctx context.Context, namespace uint64, from 
 			c.Fail(err)
 			return
 		}
-		to := datatype.Space{Tx: c.Tx, DB: c.DB, Buf: new(datatype.Buffers), Events: c.Events, Longest: c.Longest, AllSlots: !c.Client.(*Ctx).Session.ns.sharded}
+		to := datatype.Space{Tx: c.Tx, DB: c.DB, Buf: new(datatype.Buffers), Events: c.Events, Longest: c.Longest, AllSlots: c.AllSlots}
 		switch err := to.RestoreFrom(from, key, row); {
 		case errors.Is(err, datatype.ErrSource):
 			c.Out.Error("ERR " + err.Error())

@@ -25,8 +25,10 @@ type Space struct {
 	// Format is the cluster's format version. It must be set to create or change a Bloom filter.
 	// Below ListGapsFormat, list edits leave no gaps.
 	Format uint64
-	// AllSlots tells RestoreFrom that the namespace has only one shard.
+	// AllSlots tells Restore and RestoreFrom that the namespace has only one shard.
 	AllSlots bool
+	// DumpRules makes Dump and Restore include the compaction rules of a time series, which a client's DUMP and RESTORE don't.
+	DumpRules bool
 	// Looks counts keyspace hits and misses. If it is nil, they aren't counted.
 	Looks *Lookups
 	// Events collects keyspace notifications. It is nil if there are no subscribers.

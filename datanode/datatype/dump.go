@@ -36,8 +36,8 @@ type Dump struct {
 	form rdb.Type
 	kind store.Type
 	body []byte
-	// payload is set for a DUMP payload, as opposed to a value of an RDB file.
-	payload bool
+	// ignoreRules drops the compaction rules of a time series. It is set for a DUMP payload, but not for a value of an RDB file.
+	ignoreRules bool
 
 	memory *dumpMemory // Nil if buffers aren't charged to a transaction.
 	// split disables the size limits of a transaction. Split sets it, because it writes the value in many transactions.
@@ -103,7 +103,7 @@ func OpenDump(b []byte) (Dump, error) {
 		return Dump{}, ErrDump
 	}
 	d, err := OpenValue(b[0], b[1:], flavour)
-	d.payload = true
+	d.ignoreRules = true
 	return d, err
 }
 

@@ -16,7 +16,8 @@ import (
 	"github.com/atolldb/atoll/internal/keytype"
 )
 
-// As in Redis, an RDB file has a series' compaction rules, and a DUMP payload doesn't.
+// As in Redis, an RDB file has a series' compaction rules, and a DUMP payload doesn't. The payload of a lost write is
+// the exception: see Space.DumpRules.
 
 const (
 	// restoreSamplesMax bounds the time of one RESTORE, since a byte of a payload can stand for 350 samples.
@@ -27,6 +28,8 @@ const (
 	// yieldBatches is the number of batches of samples after which other clients may run.
 	yieldBatches = 128
 )
+
+const errRuleAcrossSlots = timeseries.Error("the series has a compaction rule for a key in another slot, and the namespace now has several shards")
 
 var errDumpSamples = fmt.Errorf("%w: a restored time series may have at most %d samples", store.ErrTooLarge, restoreSamplesMax)
 
@@ -49,8 +52,11 @@ func writeTimeSeries(export bool) func(*dumpWriter, Space, []byte) {
 		var ts timeseries.Series
 		ts.Open(s.Tx, s.DB, key)
 		h := rdbformat.Header{Options: ts.Options, Labels: ts.Labels()}
+		if export || s.DumpRules {
+			h.Key, h.Links = key, ts.Links()
+		}
 		if export {
-			h.Key, h.Links, w.parts = key, ts.Links(), true // Redis' chunks may be 16 times as large as the rows.
+			w.parts = true // Redis' chunks may be 16 times as large as the rows.
 		}
 		s.Tx.ChargeBuffer(2 * int(ts.ChunkBytes))
 		w.b = append(w.b, rdb.TypeModule)
@@ -71,7 +77,7 @@ type seriesDump struct {
 // validateTimeSeries reads a whole dump. The errors are ErrDump, store.ErrTooLarge and a timeseries.Error.
 func (d *Dump) validateTimeSeries(key []byte) (v seriesDump, err error) {
 	if v.Reader, err = rdbformat.Open(d.body, d.newReader().memory.grow); err == nil {
-		if d.payload {
+		if d.ignoreRules {
 			v.Links = timeseries.Links{}
 		}
 		err = v.measure(d, int64(len(key)))
@@ -122,7 +128,11 @@ func (v *seriesDump) appendAndSave(tx *store.Tx, ts *timeseries.Series) {
 }
 
 func (s Space) prepareTimeSeriesRestore(key []byte, d *Dump, expireMS int64) (write func(), err error) {
+	d.ignoreRules = d.ignoreRules && !s.DumpRules
 	v, err := d.validateTimeSeries(key)
+	if err == nil && s.DumpRules && !s.AllSlots && v.CrossesSlots(key) {
+		err = errRuleAcrossSlots
+	}
 	return func() {
 		var ts timeseries.Series
 		s.CreateTimeSeries(&ts, key, v.Options)

@@ -33,7 +33,11 @@ type Ctx struct {
 	Longest int64
 	// Format is the cluster's format version. See CheckTypeSupported.
 	Format uint64
+	// AllSlots is true if the namespace has only one shard.
+	AllSlots bool
 
+	// Internal is true if the node itself calls the command for an operator, for example to restore a lost write.
+	Internal bool
 	// Scripted is true if a script calls the command.
 	Scripted bool
 	// Waited is true if the command has already been blocked. It then skips keys of the wrong type instead of failing.

@@ -15,6 +15,7 @@ func dumpSpecs() []Spec {
 }
 
 func dumpCommand(c *Ctx, w *dataCall) {
+	w.DumpRules = c.Internal
 	dump, ok := w.Dump(nil, c.Args[1], func(n int) bool {
 		w.Tx.ChargeBuffer(n)
 		return c.Out.ensureRoom(n)
@@ -109,6 +110,7 @@ func restoreCommand(c *Ctx, w *dataCall) {
 	if at != 0 && !o.absolute {
 		at += c.Tx.Now() // As in Redis, this may overflow, and the key then counts as expired.
 	}
+	w.DumpRules, w.AllSlots = c.Internal, c.AllSlots
 	if err := w.Restore(key, d, at); err != nil {
 		c.Fail(err)
 		return
