@@ -56,6 +56,16 @@ func TestTDigestOwnLimits(t *testing.T) {
 		"TDIGEST.RANK full inf", "*1\r\n:9223372036854775807", "EVAL return(redis.call('restore','copy',0,redis.call('dump','full'))) 0", "+OK")
 }
 
+// Each source makes a merge sort the whole result, even a source with one observation.
+func TestTDigestMergeOfManySmallSourcesIsBounded(t *testing.T) {
+	m := newMemoryServer(t, datatype.DefaultLimits)
+	merge := "TDIGEST.MERGE d 2000" + strings.Repeat(" one", 2000)
+	expect(t, m.bench, m.session, "TDIGEST.CREATE d COMPRESSION 100000", "+OK", tdigestAdd("d", 30_000), "+OK",
+		"TDIGEST.CREATE one", "+OK", "TDIGEST.ADD one 1", "+OK",
+		merge, "-ERR the write is too large, nothing was written: a merge with this compression may have at most 262 sources",
+		merge+" COMPRESSION 100", "+OK", "TDIGEST.RANK d inf", "*1\r\n:32000\r\n")
+}
+
 func TestTDigestNamespaceLimits(t *testing.T) {
 	m := newMemoryServer(t, datatype.DefaultLimits)
 	b, s := m.bench, m.session

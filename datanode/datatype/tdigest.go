@@ -20,6 +20,8 @@ const (
 	tdigestPiece = 9 // The Row.Piece of a t-digest.
 	// tdigestCentroidMemory bounds the bytes that a command allocates for each centroid that it loads.
 	tdigestCentroidMemory = 80
+	// tdigestYieldCentroids is the number of centroids that take about a millisecond to sort.
+	tdigestYieldCentroids = 8192
 )
 
 var errTDigestCompression = fmt.Errorf("%w: the compression of a t-digest may be at most %d", store.ErrTooLarge, tdigest.CompressionMax)
@@ -70,6 +72,9 @@ func (s *Space) CheckTDigestCompression(compression int64) error {
 func (t *TDigest) Load() *tdigest.Digest {
 	c := &t.rows
 	c.Tx.ChargeBuffer(t.Len() * tdigestCentroidMemory)
+	if t.Len() > tdigestYieldCentroids { // TDIGEST.ADD may be running on an event loop.
+		store.Indexes(c.Tx, c.DB).Yield()
+	}
 	encoded := c.Buf.part[:0]
 	for part := range c.StringParts(c.key, &c.row, 0, int64(c.row.Length)) {
 		encoded = append(encoded, part...)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"math"
-	"slices"
 
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/internal/tdigest"
@@ -34,8 +33,9 @@ func tdigestSpecs() []Spec {
 
 const (
 	tdigestCompressionDefault = 100
-	// tdigestMergeCentroidsMax bounds the work of one TDIGEST.MERGE, which may name a large source many times.
+	// tdigestMergeCentroidsMax bounds the work of one TDIGEST.MERGE, both for reading its sources and for sorting its result.
 	tdigestMergeCentroidsMax = 1 << 23
+	tdigestSourcesPerYield   = 16
 
 	errTDigest         = Error("ERR T-Digest: ")
 	errTDigestKeyword  = errTDigest + "wrong keyword"
@@ -93,10 +93,7 @@ func tdigestCreateCommand(c *Ctx, w *dataCall) {
 	default:
 		err = errTDigestKeyword
 	}
-	if err == nil {
-		err = w.CheckTDigestCompression(compression)
-	}
-	if err == nil {
+	if err = cmp.Or(err, w.CheckTDigestCompression(compression)); err == nil {
 		err = c.CheckTypeSupported(keytype.TDigest)
 	}
 	if err != nil {
@@ -161,16 +158,16 @@ func (m *tdigestMerge) plan(s *datatype.Space, args [][]byte) error {
 	if err == nil {
 		err = m.target.Open(s, args[1])
 	}
-	options, compression := args[3+n:], int64(0)
-	override := slices.ContainsFunc(options, func(o []byte) bool { return is(o, "OVERRIDE") })
+	options, compression := queryWords{args: args[3+n:]}, int64(0)
+	override := options.find("override") >= 0
 	m.sources, m.keepsTarget = args[3:3+n], m.target.Exists() && !override
-	switch at := slices.IndexFunc(options, func(o []byte) bool { return is(o, "COMPRESSION") }); {
+	switch at := options.find("compression"); {
 	case err != nil:
-	case at >= 0 && at+1 == len(options):
+	case at >= 0 && at+1 == len(options.args):
 		err = errArity
 	case at >= 0:
-		compression, err = parseTDigestPositive(options[at+1], "compression parameter")
-	case len(options) > 0 && !override:
+		compression, err = parseTDigestPositive(options.at(at+1), "compression parameter")
+	case len(options.args) > 0 && !override:
 		err = errTDigestKeyword
 	}
 	var kept tdigest.Header
@@ -190,7 +187,14 @@ func (m *tdigestMerge) plan(s *datatype.Space, args [][]byte) error {
 	compression = cmp.Or(compression, int64(kept.Compression), int64(highest))
 	m.result.Header = tdigest.NewHeader(int(compression))
 	m.centroids = min(centroids, m.result.Capacity())
-	return cmp.Or(err, s.CheckTDigestCompression(compression))
+	if err = cmp.Or(err, s.CheckTDigestCompression(compression)); err != nil {
+		return err
+	}
+	// As in Redis, the result is sorted and compressed before each source. Its compression roughly bounds the centroids that remain.
+	if most := tdigestMergeCentroidsMax / max(1, min(centroids, int(compression))); len(m.sources) > most {
+		return fmt.Errorf("%w: a merge with this compression may have at most %d sources; merge them in several calls", store.ErrTooLarge, most)
+	}
+	return nil
 }
 
 // tdigestMergeCommand replaces the target, which therefore loses its expiry, as in Redis.
@@ -205,7 +209,10 @@ func tdigestMergeCommand(c *Ctx, w *dataCall) {
 	if m.result.Centroids = allocate[tdigest.Centroid](c, m.centroids)[:0]; m.keepsTarget {
 		m.result.Merge(m.target.Load())
 	}
-	for _, key := range m.sources {
+	for i, key := range m.sources {
+		if (i+1)%tdigestSourcesPerYield == 0 {
+			store.Indexes(c.Tx, c.DB).Yield()
+		}
 		var t datatype.TDigest
 		_ = t.Open(&w.Space, key) // The plan has checked the type.
 		m.result.Merge(t.Load())
