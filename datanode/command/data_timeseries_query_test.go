@@ -12,7 +12,10 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/rpc/bubbletest"
+	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
 // sampleRows returns the RESP2 of pairs of a timestamp and a value.
@@ -111,6 +114,33 @@ func TestSeriesQueryWorkIsBounded(t *testing.T) {
 		"TS.RANGE k - + FILTER_BY_TS 1 49999", "*2\r\n", "TS.REVRANGE k - + FILTER_BY_TS 1 49999", "*2\r\n",
 		"TS.MREVRANGE - + COUNT 1 FILTER kind=gauge GROUPBY kind REDUCE sum", "*1\r\n",
 		"TS.QUERYINDEX env=prod host=7", "*1\r\n$2\r\ns7", "TS.QUERYINDEX env=prod rack=0 slot=1", "*4\r\n")
+}
+
+// All namespaces share the sweeper.
+func TestSweeperDoesNotWaitForSeriesRange(t *testing.T) {
+	var ahead atomic.Int64
+	o := storetest.Options(t, vfs.NewMem(), "data")
+	o.Now = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
+	var onYield atomic.Pointer[func()]
+	o.Yield = func() {
+		if f := onYield.Swap(nil); f != nil {
+			(*f)()
+		}
+	}
+	b := commandtest.NewOver(t, storetest.OpenWith(t, o))
+	s, swept := b.Session(t, commandtest.AWriteSecret), make(chan int, 1)
+	addGauge(t, b, s, "k", 3)
+	expect(t, b, s, "EXPIRE k 3600", ":1")
+	onYield.Store(new(func() {
+		ahead.Store(int64(2 * time.Hour))
+		go func() { swept <- b.Node.Data.Sweep(t.Context(), new(store.Tx)) }()
+		select {
+		case <-swept:
+		case <-time.After(time.Minute):
+			t.Error("the sweeper has waited for the key that the range reads")
+		}
+	}))
+	expect(t, b, s, "TS.RANGE k - +", "*3000\r\n", "EXISTS k", ":0")
 }
 
 func TestSeriesQueryFollowsTokenRules(t *testing.T) {
