@@ -59,7 +59,7 @@ func (l *labelSelection) parse(w queryWords) error {
 	return nil
 }
 
-// beginEntry writes the name and the labels of a series or a group. Its samples must follow, in RESP3 after that many attributes.
+// beginEntry writes the name and the labels of a series or a group. The caller then writes the given number of attributes, and the samples.
 func (l *labelSelection) beginEntry(out *Reply, name []byte, labels []timeseries.Label, attributes int) {
 	if out.Proto() < 3 {
 		out.Array(3)
@@ -199,7 +199,7 @@ func tsMRangeCommand(q *seriesQuery) error {
 		return err
 	}
 	filter, errFilter := q.parseFilter(r.conditions)
-	if err = cmp.Or(errFilter, err); err != nil { // The filter precedes GROUPBY.
+	if err = cmp.Or(errFilter, err); err != nil { // As in Redis, an error in the filter comes before one in GROUPBY.
 		return err
 	}
 	if r.reducer != 0 {

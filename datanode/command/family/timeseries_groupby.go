@@ -49,7 +49,8 @@ func (q *seriesQuery) writeGroups(r *multiRange, filter []labelCondition) error 
 	return nil
 }
 
-// reduce charges the rows of the group that it returns. COUNT applies to each series too, since no later row can be among the group's first.
+// reduce combines the series at keys into a group, whose working memory the caller must release. COUNT also limits each series,
+// because the group's first n rows depend only on the first n rows of each series.
 func (q *seriesQuery) reduce(r *multiRange, keys [][]byte) *aggregate.Group {
 	g, index := &aggregate.Group{Func: r.reducer}, store.Indexes(q.Tx, q.DB).Snapshot()
 	for i := 0; i < len(keys) && q.spend(stepsPerSeek); i++ {

@@ -20,7 +20,7 @@ func tsRangeCommand(q *seriesQuery) error {
 	return err
 }
 
-// rowsOfNamed is rows for a series whose key is among the arguments.
+// rowsOfNamed runs a range on the open series, whose key is one of the command's arguments and is therefore locked.
 func (q *seriesQuery) rowsOfNamed(r *seriesRange) iter.Seq2[int64, []float64] {
 	var latest *chunk.Sample
 	if r.latest && q.mayReadSource() {

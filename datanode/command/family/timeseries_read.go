@@ -12,8 +12,8 @@ import (
 
 // seriesRead holds the options of TS.READ. Its errors have no code in Redis.
 type seriesRead struct {
-	timeoutMS   int64
-	least, most int64 // least is 0 without BLOCK.
+	timeoutMS          int64
+	countMin, countMax int64 // countMin is 0 without BLOCK.
 }
 
 func tsReadWaits(args [][]byte) bool {
@@ -28,19 +28,19 @@ func (r *seriesRead) parse(w queryWords) error {
 	var ok, isCount bool
 	if block >= 0 {
 		r.timeoutMS, ok = w.timestampAt(block + 1)
-		if r.least, isCount = datatype.ParseInt(w.at(block + 2)); !ok || !isCount {
+		if r.countMin, isCount = datatype.ParseInt(w.at(block + 2)); !ok || !isCount {
 			return Error("TSDB: BLOCK milliseconds must be a non-negative integer")
 		}
-		if r.least < 1 {
+		if r.countMin < 1 {
 			return Error("TSDB: BLOCK min_count must be a positive integer")
 		}
 	}
-	if r.most = math.MaxInt64; limit >= 0 {
-		if r.most, ok = datatype.ParseInt(w.at(limit + 1)); !ok || r.most < 1 {
+	if r.countMax = math.MaxInt64; limit >= 0 {
+		if r.countMax, ok = datatype.ParseInt(w.at(limit + 1)); !ok || r.countMax < 1 {
 			return Error("TSDB: MAX_COUNT must be a positive integer")
 		}
 	}
-	if r.least > r.most {
+	if r.countMin > r.countMax {
 		return Error("TSDB: BLOCK min_count must be <= MAX_COUNT")
 	}
 	return nil
@@ -61,7 +61,7 @@ func tsReadCommand(q *seriesQuery) error {
 		return err
 	}
 	if !found {
-		if r.least == 0 || q.Waited {
+		if r.countMin == 0 || q.Waited {
 			q.Out.Array(0)
 		} else {
 			r.block(q, from, false)
@@ -74,8 +74,8 @@ func tsReadCommand(q *seriesQuery) error {
 	switch {
 	case from < 0: // No sample can follow the largest timestamp.
 		q.Out.Array(0)
-	case r.least == 0 || r.hasEnough(q, from):
-		writeSampleRows(q.Out, q.rows(&aggregate.Query{From: from, To: math.MaxInt64, Limit: r.most}, nil), q.spend)
+	case r.countMin == 0 || r.hasEnough(q, from):
+		writeSampleRows(q.Out, q.rows(&aggregate.Query{From: from, To: math.MaxInt64, Limit: r.countMax}, nil), q.spend)
 	case q.err == nil:
 		r.block(q, from, true)
 	}
@@ -84,13 +84,13 @@ func tsReadCommand(q *seriesQuery) error {
 
 // hasEnough runs in the batch of each write to the series, so it first tries to answer without counting samples.
 func (r *seriesRead) hasEnough(q *seriesQuery, from int64) bool {
-	if last, _ := q.series.Last(); last.Time-from < r.least-1 {
+	if last, _ := q.series.Last(); last.Time-from < r.countMin-1 {
 		return false
 	}
-	if r.least > 1 && q.series.Len() < r.least {
+	if r.countMin > 1 && q.series.Len() < r.countMin {
 		return false
 	}
-	missing := r.least
+	missing := r.countMin
 	for batch := range q.series.Range(from, math.MaxInt64, false) {
 		if missing -= int64(len(batch)); missing <= 0 || !q.spend(len(batch)) {
 			break
@@ -99,13 +99,13 @@ func (r *seriesRead) hasEnough(q *seriesQuery, from int64) bool {
 	return missing <= 0
 }
 
-// block blocks the client. Later attempts get the timestamp that + or $ has stood for, and the one after the timeout gets no BLOCK.
+// block blocks the client. Later attempts get the timestamp from in place of + or $. After a timeout, a last attempt runs without BLOCK.
 func (r *seriesRead) block(q *seriesQuery, from int64, exists bool) {
 	number := func(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
-	read := [][]byte{q.Args[0], q.Args[1], number(from), []byte("MAX_COUNT"), number(r.most)}
+	read := [][]byte{q.Args[0], q.Args[1], number(from), []byte("MAX_COUNT"), number(r.countMax)}
 	q.Client.Block(On{
 		Keys: q.Args[1:2], Type: keytype.TimeSeries, Gone: exists, Timeout: milliseconds(r.timeoutMS),
-		Args: append(read, []byte("BLOCK"), number(r.timeoutMS), number(r.least)), ArgsAfterTimeout: len(read),
+		Args: append(read, []byte("BLOCK"), number(r.timeoutMS), number(r.countMin)), ArgsAfterTimeout: len(read),
 		None: func(out *Reply) {
 			out.Error("TSDB: blocking TS.READ (with BLOCK) is not allowed inside MULTI, EVAL, or a deny-blocking context")
 		},
