@@ -79,6 +79,9 @@ func LockKey(tx *Tx, db DB, key []byte) {
 		panic(Refusal{ErrLockTaken})
 	}
 	r.Hashes = slices.Insert(r.Hashes, at, h)
+	// The open iterators and the pinned write buffers may be older than the key's last write.
+	tx.reader.close()
+	tx.spill.count++
 }
 
 // stripesOf converts key hashes in place to the numbers of their locks (stripes), sorted and without duplicates.

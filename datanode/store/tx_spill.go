@@ -69,7 +69,7 @@ type txSpill struct {
 	pendingRows  int          // Rows written under these versions since the last spill.
 	spilledBytes int
 	step         *Tx // Commits the spilled rows.
-	count        int // Number of spills. A scan reopens its snapshot when this changes.
+	count        int // Number of spills, and of locks that LockKey has added. A scan reopens its snapshot when this changes.
 }
 
 // NewCollectionVersion returns a version number for a new value that is stored in several rows. The number becomes part of these
