@@ -137,7 +137,7 @@ func (c *Ctx) runScript(x *script.Execution) {
 		}
 		sc.margin = marginUndecided
 	}
-	panicked, again := h.panicked, h.restart
+	panicked, again := h.panicked, h.restart || h.panicked == store.Refusal{Err: store.ErrLockTaken}
 	if panicked == nil && err != nil && !again && c.shared {
 		x.Script.ExcludeFromSharedBatches()
 		again = true
