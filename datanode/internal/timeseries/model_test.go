@@ -4,8 +4,12 @@ import (
 	"maps"
 	"math"
 	"math/rand/v2"
+	"runtime"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/internal/timeseries/aggregate"
 	"github.com/atolldb/atoll/datanode/internal/timeseries/chunk"
@@ -13,6 +17,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
+	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
 // update opens or creates a series, changes it, checks its rows and commits.
@@ -218,4 +223,42 @@ func TestLargeSeries(t *testing.T) {
 			t.Errorf("%d bytes of expired chunks are left", s.row.Bytes)
 		}
 	})
+}
+
+// A pending role change blocks the clients of all namespaces, so a write that reads many samples must not delay it for long.
+func TestLongWriteMakesWayForARoleChange(t *testing.T) {
+	var seconds atomic.Int64
+	o := storetest.Options(t, vfs.NewMem(), "data")
+	o.Now = func() time.Time { return time.Unix(1.8e9+seconds.Load(), 0) }
+	st := storetest.OpenWith(t, o)
+	update(t, st, "k", func(s *Series) {
+		s.SetLinks(Links{Rules: []Rule{{Func: aggregate.Sum, Buckets: aggregate.Buckets{Duration: math.MaxInt64}}}})
+		for at := range int64(yieldSamples) {
+			s.Append(chunk.Sample{Time: at})
+		}
+	})
+	var change sync.WaitGroup
+	defer change.Wait()
+	defer st.Enter().Leave()
+	var tx store.Tx
+	st.Namespace(1).Begin(&tx, store.TxOptions{Write: true, Exclusive: true})
+	defer tx.End()
+	change.Go(func() { st.StopWrites(store.Quiesced) })
+	for !st.RoleChangeOrClosePending() {
+		runtime.Gosched()
+	}
+	addLateSample := func() (refusal any) {
+		defer func() { refusal = recover() }()
+		var s Series
+		s.Open(&tx, tx.DB(0), []byte("k"))
+		s.Add(chunk.Sample{Time: 1}, Sum)
+		return nil
+	}
+	if got := addLateSample(); got != nil {
+		t.Errorf("at the transaction's start: %v", got)
+	}
+	seconds.Add(2)
+	if got := addLateSample(); got != (store.Refusal{Err: store.ErrQuiesced}) {
+		t.Errorf("after two seconds: got %v, want ErrQuiesced", got)
+	}
 }

@@ -6,13 +6,18 @@ import (
 	"iter"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/internal/timeseries/chunk"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// yieldSamples is the number of decoded samples after which a write lets other clients run. They take less than a millisecond.
-const yieldSamples = 1 << 17
+const (
+	// yieldSamples is the number of decoded samples after which a write lets other clients run. They take less than a millisecond.
+	yieldSamples = 1 << 17
+	// roleChangeGrace is the age from which a transaction that reads many samples is aborted if a role change or the shutdown waits for it.
+	roleChangeGrace = time.Second
+)
 
 // Last returns the newest sample, or a zero sample and false if the series is empty.
 func (s *Series) Last() (chunk.Sample, bool) { return s.encoder.Last, s.samples > 0 }
@@ -141,12 +146,17 @@ func (s *Series) decodeChunk(buffer []chunk.Sample, b []byte) []chunk.Sample {
 	return samples
 }
 
-// yieldIfDue is called after each decoded chunk of a write that may read many.
+// yieldIfDue is called after each decoded chunk of a write that may read many. It may panic with a store.Refusal.
 func (s *Series) yieldIfDue() {
-	if s.Decoded-s.yieldedAt >= yieldSamples {
-		s.yieldedAt = s.Decoded
-		store.Indexes(s.tx, s.db).Yield()
+	if s.Decoded-s.yieldedAt < yieldSamples {
+		return
 	}
+	s.yieldedAt = s.Decoded
+	rows := store.Indexes(s.tx, s.db)
+	if s.tx.ShouldEndSoon() && rows.Elapsed() > roleChangeGrace {
+		panic(store.Refusal{Err: store.ErrQuiesced})
+	}
+	rows.Yield()
 }
 
 // search returns the index of the first sample at t or later, and whether it is at t.
