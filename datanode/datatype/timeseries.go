@@ -9,6 +9,16 @@ import (
 	"github.com/atolldb/atoll/internal/keytype"
 )
 
+func timeSeriesOperations() operations {
+	return operations{
+		check: checkSeries, encoding: moduleEncoding, items: seriesItems, browse: Space.browseSeries,
+		copy: Space.copyRows, copyPadding: seriesCopyPadding, relink: Space.relinkSeries,
+		dump: writeTimeSeries(false), export: writeTimeSeries(true),
+		restore: restoreModule(Space.prepareTimeSeriesRestore), size: (*Dump).timeSeriesStoredBytes,
+		needsSplit: (*Dump).isTimeSeriesLarge, split: (*splitter).splitTimeSeries, preview: (*preview).addTimeSeries,
+	}
+}
+
 // OpenTimeSeries opens the series at key into ts, and reports whether there is one. The error is ErrWrongType.
 func (s *Space) OpenTimeSeries(ts *timeseries.Series, key []byte) (bool, error) {
 	var row store.Row
@@ -50,9 +60,9 @@ func (s Space) relinkSeries(from, to []byte, row store.Row, reason copyReason) s
 	ts.Load(s.Tx, s.DB, to, &row)
 	switch {
 	case reason == forCopy:
-		ts.Copied(from)
+		ts.UnlinkCopy(from)
 	case reason == forRename:
-		ts.Renamed(from)
+		ts.RelinkRenamed(from)
 	case reason == forRestore && !s.AllSlots:
 		ts.SetLinks(ts.Links().InSlotOf(to))
 	}

@@ -17,7 +17,7 @@ func (n *Namespace) HasIndexes() bool {
 }
 
 // CheckSplit returns ErrSplitWithIndexes if the namespace has a search index, or could get one back by undoing a flush. It returns
-// ErrCrossSlotRule likewise. The caller must not be between Enter and Leave.
+// ErrCrossSlotRule if the same is true of a compaction rule across slots. The caller must not be between Enter and Leave.
 func (n *Namespace) CheckSplit() (err error) {
 	in := n.store.Enter()
 	if in == nil {

@@ -16,7 +16,7 @@ import (
 // by the sweeper. Until then, readers skip the index rows of versions that no key refers to.
 //
 // Unlike the rows of a search index, each row belongs to one key, so splits and restores divide them like any others. They don't
-// count in Counters.Bytes. Tags must not be deleted by range, so a value may have at most TagsMax of them.
+// count in Counters.Bytes. Tags must not be deleted by range, so a value may have at most sweepSubRows of them.
 type Tag uint64
 
 // TagCrossSlot marks a value that refers to a key in another slot. A split fails if it meets such a value.
@@ -29,9 +29,7 @@ var ErrCrossSlotRule = errors.New("in a namespace with several shards, both keys
 const (
 	// TagPrefix is the first byte of the names of the SubGroup rows that hold tags. They precede a value's other SubGroup rows.
 	TagPrefix = 0x00
-	// TagsMax is the most tags that a value may have. The sweeper deletes that many rows one by one.
-	TagsMax  = sweepSubRows
-	tagBytes = 8
+	tagBytes  = 8
 )
 
 // TagName returns the name of the SubGroup row that gives a value a tag. The row's value is empty.
@@ -47,7 +45,7 @@ func appendTagIndexRow(b, prefix, name, key []byte, version uint64) []byte {
 	return appendOwner(b, key, version)
 }
 
-// updateTagIndex follows the write or the deletion of a tag's sub row.
+// updateTagIndex writes or deletes the index row of a tag whose sub row was just written or deleted.
 func updateTagIndex(tx *Tx, db DB, key []byte, version uint64, name []byte, exists bool) {
 	tx.key = appendTagIndexRow(tx.key[:0], db.ks.prefix, name, key, version)
 	tx.indexes.wrote = true

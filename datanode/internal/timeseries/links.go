@@ -137,12 +137,12 @@ func (l Links) tags(key []byte) []store.Tag {
 	return nil
 }
 
-// Copied drops the links of a series whose rows were copied from the key from.
-func (s *Series) Copied(from []byte) { s.setLinks(Links{}, from) }
+// UnlinkCopy drops the links of a series whose rows were copied from the key from.
+func (s *Series) UnlinkCopy(from []byte) { s.setLinks(Links{}, from) }
 
-// Renamed makes the linked keys name this series, whose rows were copied from the key from. It drops stale links, which
+// RelinkRenamed makes the linked keys name this series, whose rows were copied from the key from. It drops stale links, which
 // could otherwise match another stale link under the new name.
-func (s *Series) Renamed(from []byte) {
+func (s *Series) RelinkRenamed(from []byte) {
 	s.setLinks(s.Links().Filter(func(key []byte) bool {
 		other := s.openLinked(key, from)
 		if other == nil {

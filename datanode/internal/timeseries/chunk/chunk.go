@@ -57,7 +57,7 @@ const (
 	opXOR32    = opXOR + 9
 )
 
-// Encoder is the state after the last sample of a chunk. Whoever stores it can append without decoding the chunk.
+// Encoder is the state after the last sample of a chunk. A caller that stores it can append without decoding the chunk.
 type Encoder struct {
 	Last         Sample
 	Step, Digits int64
