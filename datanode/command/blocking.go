@@ -55,7 +55,9 @@ func (c *Ctx) Block(on family.On) {
 	s := c.Session
 	switch {
 	case c.waiter != nil:
-		c.waiterNotServed = true
+		if c.waiterNotServed = true; on.RetryNow {
+			c.waiter.RequestRetry()
+		}
 	case s.multi.running || !s.mayBlock():
 		on.None(c.Out)
 	case !c.handle.Primary():

@@ -205,6 +205,22 @@ func TestSeriesReadBlocks(t *testing.T) {
 	w.answered(6, "-WRONGTYPE Operation against a key holding the wrong kind of value\r\n")
 }
 
+// A writer's batch has no time limit for the clients that it serves, so it must leave long work to them.
+func TestSeriesReadDoesLongWorkInItsOwnBatch(t *testing.T) {
+	w, s := newWaiters(t)
+	var now, step atomic.Int64
+	w.b.Env.Elapsed = func() time.Duration { return time.Duration(now.Add(step.Load())) }
+	addGauge(t, w.b, s, "k", 40)
+	w.wait(commandtest.AWriteSecret, "TS.READ k 1 BLOCK 0 40001")
+	expect(t, w.b, s, "TS.ADD k 40001 1", ":4", "TS.ADD k 40002 2", ":4") // The first sample is not enough.
+	w.answered(0, w.b.Do(t, s, "TS.RANGE", "k", "1", "+"))
+
+	w.wait(commandtest.AWriteSecret, "TS.READ k 1 BLOCK 0 40003")
+	step.Store(int64(2 * time.Minute))
+	expect(t, w.b, s, "TS.MADD k 40003 3 k 40004 4", "*2")
+	w.answered(1, "-LIMIT time: the query has run for longer than 1m0s; use a shorter range or fewer series\r\n")
+}
+
 func TestSeriesReadTimesOutWithWhatItHas(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		w, s := newWaiters(t)

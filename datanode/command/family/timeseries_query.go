@@ -2,6 +2,7 @@ package family
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"iter"
 	"math"
@@ -16,6 +17,9 @@ const (
 	errSeriesMissing   = Error("ERR TSDB: the key does not exist")
 	errSeriesWrongType = Error("ERR WRONGTYPE Operation against a key holding the wrong kind of value")
 )
+
+// errRetryInOwnBatch ends a blocked query that would delay the writer whose batch serves it. No client sees it.
+var errRetryInOwnBatch = errors.New("the query is too long for another client's batch")
 
 func timeSeriesQuerySpecs() []Spec {
 	key, keys := At("1 RO access"), At("1# RO access")
@@ -39,7 +43,7 @@ type QueryClient interface {
 	MayUseKey(key []byte, need acl.Access, required bool) bool
 	// Routed reports whether the command is one shard's part of a query, whose reply another session merges.
 	Routed() bool
-	// BeginLongQuery returns a function that yields the processor and says why the command must end, and one to call at its end.
+	// BeginLongQuery returns check, which yields the processor and returns an error if the query must end. Call end after the query.
 	BeginLongQuery() (check func() error, end func())
 }
 
@@ -60,7 +64,7 @@ type seriesQuery struct {
 	steps      int
 	check      func() error // Nil while the query is short.
 	end        func()
-	emptyBytes int64 // The least that the empty buckets so far take in a reply.
+	emptyBytes int64 // A lower bound for the size of the empty buckets in the reply so far.
 }
 
 // onSeriesQuery adapts a query to the signature of Spec.Run. An error replaces what the query has written.
@@ -68,17 +72,25 @@ func onSeriesQuery(run func(*seriesQuery) error) func(*Ctx) {
 	return onSeries(func(c *Ctx, w *dataCall) error {
 		q, start := &seriesQuery{Ctx: c, data: w, series: &w.series, client: c.Client.(QueryClient), end: func() {}}, c.Out.Len()
 		defer func() { q.end() }()
-		if err := run(q); err != nil || q.err != nil {
+		err := run(q)
+		if err = cmp.Or(q.err, err); err != nil {
 			c.Out.Truncate(start)
-			return cmp.Or(q.err, err)
 		}
-		return nil
+		if errors.Is(err, errRetryInOwnBatch) {
+			c.Client.Block(On{RetryNow: true})
+			return nil
+		}
+		return err
 	})
 }
 
-// spend counts work, and reports whether the query continues. A blocked command must not abort the batch that serves it.
+// spend counts work, and reports whether the query continues.
 func (q *seriesQuery) spend(steps int) bool {
-	if q.steps += steps; q.steps >= stepsPerCheck && q.err == nil && !q.Served {
+	switch q.steps += steps; {
+	case q.steps < stepsPerCheck || q.err != nil:
+	case q.Served:
+		q.err = errRetryInOwnBatch
+	default:
 		if q.check == nil {
 			q.check, q.end = q.client.BeginLongQuery()
 		}
