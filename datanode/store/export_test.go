@@ -490,3 +490,8 @@ func (s *Store) NamespaceState(id uint64) (list []string, err error) {
 	slices.Sort(list)
 	return append(list, fmt.Sprint(n.Imports())), err
 }
+
+// CheckCrossSlotRow checks the index row of a value's TagCrossSlot, as a split does that has read the row earlier.
+func CheckCrossSlotRow(db DB, key []byte, version uint64) error {
+	return db.ks.checkRowDivisible(appendTagIndexRow(nil, nil, TagName(TagCrossSlot), key, version))
+}

@@ -88,7 +88,8 @@ func (ks *keyspace) checkDivisible() error {
 	return nil
 }
 
-// checkRowDivisible is like CheckRowDivisible, but accepts the rows that only wait for the sweeper.
+// checkRowDivisible is like CheckRowDivisible, but accepts a row that only waits for the sweeper, or that was deleted after the
+// caller read it.
 func (ks *keyspace) checkRowDivisible(row []byte) error {
 	err := CheckRowDivisible(row)
 	if err == nil || ks == nil || ks.dropped.Load() {
@@ -98,11 +99,20 @@ func (ks *keyspace) checkRowDivisible(row []byte) error {
 	if _, unfinished := ks.ns.store.spilling.Load(version); unfinished {
 		return err
 	}
-	marker := appendGarbageRow(nil, ks.prefix, version)
-	for range ks.ns.store.scanRows(marker, prefixEnd(marker)) {
+	// The sweeper deletes the garbage marker together with the row, so the marker must be read first.
+	if ks.hasRow(appendGarbageRow(nil, nil, version)) || !ks.hasRow(row) {
 		return nil
 	}
 	return err
+}
+
+// hasRow reports whether a row, given without the keyspace's prefix, exists now. It takes no locks.
+func (ks *keyspace) hasRow(row []byte) bool {
+	key := slices.Concat(ks.prefix, row)
+	for range ks.ns.store.scanRows(key, prefixEnd(key)) {
+		return true
+	}
+	return false
 }
 
 // checkTagIndexRow checks that a row of the tag index has its sub row.

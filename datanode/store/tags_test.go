@@ -97,3 +97,24 @@ func TestOnlyLiveValuesForbidASplit(t *testing.T) {
 		t.Errorf("after its deletion: %v", err)
 	}
 }
+
+// The sweeper may delete an index row and its garbage marker after a split has read the row.
+func TestSweptValueDoesNotForbidASplit(t *testing.T) {
+	s, key := storetest.Open(t), []byte("source")
+	var row store.Row
+	write(t, s, tenant, func(tx *store.Tx) { putTagged(tx, "source", store.TagCrossSlot, 0) })
+	write(t, s, tenant, func(tx *store.Tx) {
+		row, _ = tx.Get(tx.DB(0), key)
+		tx.Delete(tx.DB(0), key)
+	})
+	eventually(t, "the value is swept", func() (swept bool) {
+		s.Sweep(t.Context(), new(store.Tx))
+		read(s, tenant, func(tx *store.Tx) { swept = len(tagged(tx, store.TagCrossSlot)) == 0 })
+		return swept
+	})
+	read(s, tenant, func(tx *store.Tx) {
+		if err := store.CheckCrossSlotRow(tx.DB(0), key, row.Version); err != nil {
+			t.Error(err)
+		}
+	})
+}
