@@ -28,7 +28,7 @@ var (
 	plantedOnly = flag.String("planted.only", "", "run only the bugs whose name has this prefix, such as group/")
 )
 
-var plantedBugs = slices.Concat(balancerBugs, commandBugs, routeBugs, dataBugs, evictionBugs, metaBugs, moveBugs, moveNodeBugs, replicationBugs, searchBugs, splitBugs, storeBugs)
+var plantedBugs = slices.Concat(balancerBugs, commandBugs, routeBugs, dataBugs, evictionBugs, metaBugs, moveBugs, moveNodeBugs, replicationBugs, searchBugs, seriesBugs, splitBugs, storeBugs)
 
 // root is the repository's root, relative to this package.
 const root = "../.."

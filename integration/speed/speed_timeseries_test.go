@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -51,6 +52,16 @@ func createSeries(t *testing.T, addr, prefix string, series, writers int) (list 
 		list = append(list, w)
 	}
 	return list
+}
+
+func createRules(t *testing.T, writers []*sampleWriter) {
+	for _, w := range writers {
+		for _, key := range w.keys {
+			expectReply(t, w.conn, "TS.CREATE", key+":avg")
+			expectReply(t, w.conn, "TS.CREATERULE", key, key+":avg", "AGGREGATION", "avg", strconv.Itoa(6*sampleEveryMS))
+		}
+		cluster.Must(t, w.conn.Conn.SetDeadline(time.Time{}))
+	}
 }
 
 // send sends a pipeline of TS.ADD, or of TS.MADD if a command has several samples.
@@ -141,15 +152,18 @@ func compareRates(servers int, rate func(server int) float64) string {
 	return strings.Join(cells, "\t")
 }
 
-// testSpeedAddSamples appends to 10,000 series over 50 connections.
+// testSpeedAddSamples appends to 10,000 series over 50 connections. For the last line, each gets a rule that averages six samples.
 func testSpeedAddSamples(t *testing.T) {
 	var writers [][]*sampleWriter
 	for _, addr := range startTimeSeriesServers(t) {
 		writers = append(writers, createSeries(t, addr, "gauge", 10_000, 50))
 	}
-	w := table(t, "pipeline\tsamples in a command\tatoll samples/s\tredis\tratio, target 0.8\tkvrocks\tratio, target 1")
-	for _, c := range []struct{ commands, samples int }{{1, 1}, {16, 1}, {1, 10}, {1, 100}} {
-		fmt.Fprintf(w, "%d\t%d\t%s\n", c.commands, c.samples, compareRates(len(writers), func(server int) float64 {
+	w := table(t, "pipeline\tsamples in a command\trules\tatoll samples/s\tredis\tratio, target 0.8\tkvrocks\tratio, target 1")
+	for _, c := range []struct{ commands, samples, rules int }{{1, 1, 0}, {16, 1, 0}, {1, 10, 0}, {1, 100, 0}, {16, 1, 1}} {
+		if c.rules > 0 {
+			createRules(t, slices.Concat(writers...))
+		}
+		fmt.Fprintf(w, "%d\t%d\t%d\t%s\n", c.commands, c.samples, c.rules, compareRates(len(writers), func(server int) float64 {
 			defer time.Sleep(time.Second) // Flushes and compactions must not slow down the next server.
 			end := time.Now().Add(*speedRun)
 			return writeSamples(t, writers[server], c.commands, c.samples, func(*sampleWriter) bool { return time.Now().Before(end) })
