@@ -13,7 +13,7 @@ import (
 // A value has a tag if it has the SubGroup row TagName(tag). For each such row, the store keeps a row in the tag index, which is ordered
 // by the tag. The simple way would be to update that index wherever a key is deleted, replaced, evicted or expires. Instead an index row
 // names the value's version, and shares the life of its sub row: both are written together, copied together, and deleted together
-// by the sweeper. Until then, readers skip the index rows of versions that no key refers to.
+// by the sweeper. Until then, the index also lists values that no key refers to.
 //
 // Unlike the rows of a search index, each row belongs to one key, so splits and restores divide them like any others. They don't
 // count in Counters.Bytes. Tags must not be deleted by range, so a value may have at most sweepSubRows of them.
@@ -56,13 +56,13 @@ func updateTagIndex(tx *Tx, db DB, key []byte, version uint64, name []byte, exis
 	tx.trackAndMaybeSpill(tx.write(tx.key, nil), db, key, version)
 }
 
-// Tagged yields the key and the version of each value that has a tag, in no useful order. The caller must skip the keys that
-// are missing or have another version. A key is valid until the next one.
-func (r IndexRows) Tagged(t Tag) iter.Seq2[[]byte, uint64] {
-	return func(yield func(key []byte, version uint64) bool) {
+// Tagged yields the key of each value that has a tag, in no useful order. That includes values that wait for the sweeper, so
+// keys may repeat, and the caller must check their current values. A key is valid until the next one.
+func (r IndexRows) Tagged(t Tag) iter.Seq[[]byte] {
+	return func(yield func(key []byte) bool) {
 		from := TagName(t)[1:]
 		for name := range r.scan(kindTag, from, prefixEnd(from)) {
-			if !yield((&rowKey{kind: kindTag, rest: name}).userKey()) {
+			if key, _ := (&rowKey{kind: kindTag, rest: name}).userKey(); !yield(key) {
 				return
 			}
 		}

@@ -121,9 +121,6 @@ func (s *Series) Close() {
 // Key returns the key of the series.
 func (s *Series) Key() []byte { return s.key }
 
-// Version returns the version of the sub rows, which store.IndexRows.Tagged yields too.
-func (s *Series) Version() uint64 { return s.row.Version }
-
 func check(err error) {
 	if err != nil {
 		panic(store.Damage{Err: fmt.Errorf("%w: %w", store.ErrDamage, err)})
