@@ -41,7 +41,7 @@ const (
 	// Deleted rows trigger a flush once their size reaches 1/flushShare of a write buffer, or 1/lowSpaceShare if disk
 	// space is low. Pebble then rewrites a few times as many bytes as it frees.
 	flushShare, lowSpaceShare = 8, 64
-	// Rows deleted one by one trigger a compaction only once they take 1/garbageShare of Pebble's disk space.
+	// Rows deleted one by one or in small ranges trigger a compaction only once they take 1/garbageShare of Pebble's disk space.
 	garbageShare = 8
 )
 
@@ -185,14 +185,16 @@ func (s *Store) compactDeletedRange(ctx context.Context, r *removal) error {
 	return nil
 }
 
-// compactEmptiedKeyspaces compacts the keyspaces in which most rows were deleted one by one, for example because the keys of a
-// cache expired. Pebble schedules L0 compactions only by the number of sstables, so an sstable of tombstones would stay
+// compactEmptiedKeyspaces compacts the keyspaces in which most rows were deleted one by one or in small ranges, for example
+// because the keys of a cache expired, or the retention of many time series was lowered.
+// Pebble schedules L0 compactions only by the number of sstables, so an sstable of tombstones would stay
 // in L0 until later writes overlap it, which they never do if keys increase over time. A keyspace qualifies once as
 // many bytes were deleted as are left, so a full cache is compacted at most once per turnover.
 func (s *Store) compactEmptiedKeyspaces(ctx context.Context) error {
 	m := s.db.Metrics()
 	least := int64(s.opts.WriteBufferBytes / flushShare)
-	if garbage := m.Table.Garbage.PointDeletionsBytesEstimate; garbage < uint64(least) || garbage < m.DiskSpaceUsage()/garbageShare {
+	garbage := m.Table.Garbage.PointDeletionsBytesEstimate + m.Table.Garbage.RangeDeletionsBytesEstimate
+	if garbage < uint64(least) || garbage < m.DiskSpaceUsage()/garbageShare {
 		return nil
 	}
 	var list []*keyspace

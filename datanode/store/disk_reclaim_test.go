@@ -64,6 +64,36 @@ func TestRemovedRowsGiveSpaceBack(t *testing.T) {
 	}
 }
 
+// Trimming many streams or time series frees their space, although no single range justifies a compaction.
+func TestManySmallRangesGiveSpaceBack(t *testing.T) {
+	const values, rows, rowBytes = 40, 50, 1000
+	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
+	o := storetest.Options(t, vfs.NewMem(), "data")
+	o.WriteBufferBytes = 256 << 10
+	s := storetest.OpenWith(t, o)
+	setCount := func(tx *store.Tx, i, count uint64) {
+		tx.Put(tx.DB(0), piece(i), store.Row{Type: store.TypeStream, Spread: true, Version: 1 << 40, Count: count, Bytes: count * rowBytes})
+	}
+	for i := range uint64(values) {
+		write(t, s, tenant, func(tx *store.Tx) {
+			for k := range uint64(rows) {
+				tx.PutSubRow(tx.DB(0), piece(i), 1<<40, store.SubEntry, piece(k), []byte(noise(rng, rowBytes)))
+			}
+			setCount(tx, i, rows)
+		})
+	}
+	if _, err := s.Flush(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	write(t, s, tenant, func(tx *store.Tx) {
+		for i := range uint64(values) {
+			tx.DeleteSubRowRange(tx.DB(0), piece(i), 1<<40, store.SubEntry, piece(0), piece(rows-1))
+			setCount(tx, i, 1)
+		}
+	})
+	eventually(t, "the space", func() bool { return s.DiskBytes(tenant) < 256<<10 })
+}
+
 // A cache whose keys increase over time deletes old rows that no later sstable overlaps. Their space is freed although new writes have
 // replaced the deleted bytes.
 func TestCacheOfOrderedKeysGivesSpaceBack(t *testing.T) {
