@@ -24,7 +24,7 @@ func TestRulesAndLabelsThroughRecovery(t *testing.T) {
 	c := startRecoveryCluster(t, 1, 1)
 	s := c.session("acme")
 	s.expect("TS.CREATE raw", "OK", "TS.CREATE sum LABELS kind sum", "OK", "TS.CREATERULE raw sum AGGREGATION sum 100", "OK", "TS.ADD raw 1 1", "1")
-	for _, key := range strings.Fields("a b c d") {
+	for key := range strings.FieldsSeq("a b c d") {
 		s.expect(fmt.Sprint("TS.ADD ", key, " 1 2 LABELS kind gauge"), "1")
 	}
 	c.move()

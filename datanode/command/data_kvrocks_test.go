@@ -85,12 +85,12 @@ func TestMPublish(t *testing.T) {
 		"MULTI", "+OK", "MPUBLISH events.a 3 4", "+QUEUED", "EXEC", "*1\r\n:2", "EVAL return(redis.call('MPUBLISH','events.a',5,6)) 0", ":2")
 	expect(t, b, b.Session(t, commandtest.AReadSecret), "MPUBLISH events.a m", "-NOPERM")
 	expect(t, b, b.Session(t, commandtest.BWriteSecret), "MPUBLISH events.a m", ":0")
-	want := ""
+	var want strings.Builder
 	for i := range 6 {
-		want += frame("*", "message", "events.a", fmt.Sprint(1+i))
+		want.WriteString(frame("*", "message", "events.a", fmt.Sprint(1+i)))
 	}
-	if got := pushed(subscriber); got != want {
-		t.Errorf("the subscriber got %q, want %q", got, want)
+	if got := pushed(subscriber); got != want.String() {
+		t.Errorf("the subscriber got %q, want %q", got, want.String())
 	}
 }
 

@@ -87,11 +87,12 @@ func (d *kvrocksDice) line() string {
 
 func loadTwoLibraries(t *testing.T, c compare.Conn) {
 	for name, functions := range map[string]string{"one": "put Get_b", "two": "get_a"} {
-		code := "#!lua name=" + name
+		var code strings.Builder
+		code.WriteString("#!lua name=" + name)
 		for f := range strings.FieldsSeq(functions) {
-			code += "\nredis.register_function('" + f + "', function() end)"
+			code.WriteString("\nredis.register_function('" + f + "', function() end)")
 		}
-		answer(t, c, "FUNCTION", "LOAD", code)
+		answer(t, c, "FUNCTION", "LOAD", code.String())
 	}
 }
 

@@ -91,11 +91,11 @@ func (d *seriesQueryDice) fill() [][]string {
 func (d *seriesQueryDice) rangeOptions(keys int, grouped bool) string {
 	times := []string{d.time(), d.time()}
 	slices.Sort(times) // They have equal lengths.
-	listed := ""
+	var listed strings.Builder
 	for range 1 + d.IntN(60) {
-		listed += " " + d.time()
+		listed.WriteString(" " + d.time())
 	}
-	options := []string{d.oneIn(3, "COUNT", 1+d.IntN(20)), d.oneIn(6, "FILTER_BY_TS", listed), d.oneIn(5, "FILTER_BY_VALUE", d.IntN(40)-20, d.IntN(80))}
+	options := []string{d.oneIn(3, "COUNT", 1+d.IntN(20)), d.oneIn(6, "FILTER_BY_TS", listed.String()), d.oneIn(5, "FILTER_BY_VALUE", d.IntN(40)-20, d.IntN(80))}
 	if d.IntN(4) > 0 {
 		empty, lists := d.oneIn(2, "EMPTY"), ""
 		for range keys {

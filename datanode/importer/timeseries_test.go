@@ -185,13 +185,14 @@ func TestRuleAcrossSlotsAfterReconnect(t *testing.T) {
 }
 
 func TestVerifySeries(t *testing.T) {
-	long := "TS.MADD"
+	var long strings.Builder
+	long.WriteString("TS.MADD")
 	for i := range 5000 {
-		long += fmt.Sprint(" k ", i, " 1")
+		fmt.Fprint(&long, " k ", i, " 1")
 	}
 	source, m := newMove(t, Address{}), newMove(t, Address{})
 	setup := []string{
-		"FLUSHALL", "TS.CREATE k LABELS a b", long, "TS.CREATE x", "TS.CREATE y", "TS.CREATERULE k x AGGREGATION sum 9", "TS.CREATERULE k y AGGREGATION max 9",
+		"FLUSHALL", "TS.CREATE k LABELS a b", long.String(), "TS.CREATE x", "TS.CREATE y", "TS.CREATERULE k x AGGREGATION sum 9", "TS.CREATERULE k y AGGREGATION max 9",
 		"TDIGEST.CREATE d", "TDIGEST.ADD d 1 3",
 	}
 	source.ask(setup...)

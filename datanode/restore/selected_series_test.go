@@ -53,7 +53,7 @@ func TestSelectedSeriesKeepOrReportTheirRules(t *testing.T) {
 				{Id: 100, LastSlot: 8191}, {Id: 101, FirstSlot: 8192, LastSlot: 16383},
 			}}).Namespace(target)
 		}
-		for _, key := range strings.Fields("far d near {near}d stale") {
+		for key := range strings.FieldsSeq("far d near {near}d stale") {
 			if err := o.writeKey(t.Context(), from.Namespace(source), 0, []byte(key)); err != nil {
 				t.Fatal(err)
 			}

@@ -71,12 +71,13 @@ func everyVersion() (bodies [][]byte) {
 func TestEveryVersion(t *testing.T) {
 	for version, body := range everyVersion() {
 		h, samples, err := readAll(body)
-		got := fmt.Sprintf("%d %d %t %s %v", h.RetentionMS, h.ChunkBytes, h.Uncompressed, h.Labels, samples)
+		var got strings.Builder
+		fmt.Fprintf(&got, "%d %d %t %s %v", h.RetentionMS, h.ChunkBytes, h.Uncompressed, h.Labels, samples)
 		for _, r := range h.Rules {
-			got += fmt.Sprint(" ", r.State.Result(r.Func))
+			fmt.Fprint(&got, " ", r.State.Result(r.Func))
 		}
-		if want := "60 128 true [{name value}] [{7 2}] 3 3 3 3 3"; err != nil || got != want {
-			t.Errorf("version %d: %s, %v; want %s", version, got, err, want)
+		if want := "60 128 true [{name value}] [{7 2}] 3 3 3 3 3"; err != nil || got.String() != want {
+			t.Errorf("version %d: %s, %v; want %s", version, got.String(), err, want)
 		}
 		for n := range body {
 			if _, _, err := readAll(body[:n]); !errors.Is(err, ErrMalformed) {
