@@ -74,14 +74,14 @@ func TestManySmallRangesGiveSpaceBack(t *testing.T) {
 	setCount := func(tx *store.Tx, i, count uint64) {
 		tx.Put(tx.DB(0), piece(i), store.Row{Type: store.TypeStream, Spread: true, Version: 1 << 40, Count: count, Bytes: count * rowBytes})
 	}
-	for i := range uint64(values) {
-		write(t, s, tenant, func(tx *store.Tx) {
+	write(t, s, tenant, func(tx *store.Tx) { // Several flushes would overlap in L0, and cause a compaction by themselves.
+		for i := range uint64(values) {
 			for k := range uint64(rows) {
 				tx.PutSubRow(tx.DB(0), piece(i), 1<<40, store.SubEntry, piece(k), []byte(noise(rng, rowBytes)))
 			}
 			setCount(tx, i, rows)
-		})
-	}
+		}
+	})
 	if _, err := s.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
