@@ -26,8 +26,8 @@ import (
 
 const (
 	// sharedBatchCommandsMax limits the commands in a batch that several connections share, because each command's
-	// reply waits for the whole batch.
-	sharedBatchCommandsMax = 512
+	// reply waits for the whole batch. A long command has many rows, and counts once for every argsPerCommand arguments.
+	sharedBatchCommandsMax, argsPerCommand = 512, 4
 	// sharedBatchBytesMax limits the total size of the commands in a batch that several connections share. The rows of
 	// a larger batch would be evicted from the CPU's caches before the commit.
 	sharedBatchBytesMax = 128 << 10
@@ -184,7 +184,7 @@ func countPartsInBatch(parts []batchPart, bytesMax int) (n int) {
 	for commands, bytes := 0, 0; n < len(parts) && commands < sharedBatchCommandsMax && bytes < min(sharedBatchBytesMax, bytesMax); n++ {
 		part := &parts[n]
 		for i := range part.cmds {
-			commands += max(1, len(part.cmds[i].Args)/4) // A command with many keys has as many rows as several others.
+			commands += max(1, len(part.cmds[i].Args)/argsPerCommand)
 			bytes += len(part.cmds[i].Raw)
 		}
 	}

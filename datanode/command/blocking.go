@@ -55,7 +55,8 @@ func (c *Ctx) Block(on family.On) {
 	s := c.Session
 	switch {
 	case c.waiter != nil:
-		if c.waiterNotServed = true; on.RetryNow {
+		c.waiterNotServed = true
+		if on.RetryNow {
 			c.waiter.RequestRetry()
 		}
 	case s.multi.running || !s.mayBlock():

@@ -2,6 +2,7 @@ package speed
 
 import (
 	"bufio"
+	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -87,7 +88,7 @@ func (w *sampleWriter) send(commands, samples int) error {
 	}
 	for range commands * lines {
 		if line, err := w.in.ReadSlice('\n'); err != nil || line[0] != ':' && line[0] != '*' {
-			return fmt.Errorf("%s: %q, %w", name, line, err)
+			return errors.Join(fmt.Errorf("%s: %q", name, line), err)
 		}
 	}
 	return nil
