@@ -82,7 +82,7 @@ func newSearchHost(c *Ctx) *searchHost {
 
 // BeginLongQuery implements family.QueryClient: a long query of time series is bounded like a search command.
 func (c *Ctx) BeginLongQuery() (check func() error, end func()) {
-	store.Indexes(c.Tx, c.DB).Yield() // The sweeper must not wait for the keys that a range has locked.
+	store.Yield(c.Tx) // The sweeper must not wait for the keys that a range has locked.
 	h := &searchHost{Ctx: c, began: c.ex.elapsed(), timeout: searchTimeMax}
 	return h.check, func() { c.Session.conn.longQuery.Store(false) }
 }

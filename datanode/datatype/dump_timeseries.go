@@ -39,7 +39,7 @@ func yielding(tx *store.Tx, samples iter.Seq[[]chunk.Sample]) iter.Seq[[]chunk.S
 		n := 0
 		samples(func(batch []chunk.Sample) bool {
 			if n++; n%yieldBatches == 0 {
-				store.Indexes(tx, store.DB{}).Yield()
+				store.Yield(tx)
 			}
 			return yield(batch)
 		})

@@ -73,7 +73,7 @@ func (t *TDigest) Load() *tdigest.Digest {
 	c := &t.rows
 	c.Tx.ChargeBuffer(t.Len() * tdigestCentroidMemory)
 	if t.Len() > tdigestYieldCentroids { // TDIGEST.ADD may be running on an event loop.
-		store.Indexes(c.Tx, c.DB).Yield()
+		store.Yield(c.Tx)
 	}
 	encoded := c.Buf.part[:0]
 	for part := range c.StringParts(c.key, &c.row, 0, int64(c.row.Length)) {

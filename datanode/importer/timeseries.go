@@ -16,8 +16,8 @@ const (
 	lostCrossSlotRule = "compaction rule across slots (in a sharded namespace, both keys need one hash tag)"
 	lostOldRule       = "compaction rule of RedisTimeSeries before 1.4"
 	lostPolicyRules   = "rules and series that ts-compaction-policy may have created during the import (--scan copies them)"
-	unknownDefaults   = "any ts-* settings of the source, which are unknown: commands on time series ran with Redis' defaults"
-	estimatedTime     = "timestamp of a sample that the source sent with *: it has the time of its arrival instead"
+	unknownDefaults   = "any ts-* settings of the source, which are unknown: commands on time series ran with Redis' defaults (--verify compares the options)"
+	estimatedTime     = "original timestamp of a sample sent with * (the import used its arrival time)"
 )
 
 // readSeriesDefaults asks the source for its defaults when they are first needed. A file has none.

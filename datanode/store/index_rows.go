@@ -28,15 +28,8 @@ func (r IndexRows) Tx() (*Tx, DB) { return r.tx, r.db }
 // Stripe returns one of 1,024 numbers for a key. The key's lock also locks all other keys with that number.
 func (r IndexRows) Stripe(key []byte) uint64 { return HashKey(r.db.i, key) % manyStripes }
 
-// Yield lets other clients' commands run. Long work calls it regularly. After a client's first call, background work no longer
-// waits long for the namespace's locks.
-func (r IndexRows) Yield() {
-	if !r.tx.opts.background {
-		r.tx.ns.searched.Store(true)
-	}
-	r.tx.opts.beforeWait()
-	r.tx.store.opts.Yield()
-}
+// Yield calls the function Yield with the rows' transaction.
+func (r IndexRows) Yield() { Yield(r.tx) }
 
 // Elapsed returns the time since the transaction began.
 func (r IndexRows) Elapsed() time.Duration {

@@ -44,7 +44,7 @@ func (r IndexRows) Snapshot() IndexRows {
 func (x *txIndexes) openSnapshot(parent *Tx, ks *keyspace) (raise bool) {
 	s, settled := parent.store, uint64(0)
 	if !parent.opts.background {
-		parent.ns.searched.Store(true)
+		parent.ns.hasLongWork.Store(true)
 	}
 	if parent.opts.Write {
 		settled = parent.ns.numbers.lowest(s)

@@ -48,7 +48,7 @@ type Namespace struct {
 	preloadWaste        preloadWaste
 	expiry              expiryCounts
 	indexesBehind       atomic.Pointer[keyspace] // A keyspace whose search indexes are Behind, or nil.
-	searched            atomic.Bool              // A client has run a query or other long work, so locks may be held for long.
+	hasLongWork         atomic.Bool              // A client has run a query or other long work, so locks may be held for long.
 	numbers             openNumbers
 	watches             watches
 	tracker             atomic.Pointer[evict.Tracker] // Nil unless the namespace has an eviction policy.

@@ -112,7 +112,7 @@ func (n *Namespace) waitForLock(r *TxOptions, lock, unlock func()) bool {
 	switch {
 	case !r.Patient && n.scripts.Load() > 0:
 		timeout = scriptLockTimeout
-	case r.background && n.searched.Load():
+	case r.background && n.hasLongWork.Load():
 		timeout = queryLockTimeout
 	default:
 		lock()

@@ -73,7 +73,7 @@ func (tx *Tx) Keys(db DB, b KeyBounds) iter.Seq2[[]byte, Row] {
 
 // keepSnapshotForReuse saves v for the transaction's next scan, or closes v if it can't be reused. Opening a snapshot costs
 // more than a short scan. Reuse is correct because no other transaction can change the locked keys, and for all other
-// keys one point-in-time view is enough.
+// keys one point-in-time view is enough. LockKey discards the snapshot when it adds a lock.
 func (tx *Tx) keepSnapshotForReuse(v *snapshot) {
 	tx.ns.reportFileBytes(v.pebble.it, &v.pebble.counted)
 	if tx.reader.snapshot != nil || v.pebble.err != nil || v.spillCount != tx.spill.count {
@@ -140,9 +140,9 @@ func (tx *Tx) scan(own ownWrites, lower, upper []byte, reverse bool) iter.Seq2[[
 				v.next()
 				continue
 			}
-			// The transaction has committed part of a large value since the snapshot was opened. Continue on a new
-			// snapshot. The old snapshot would keep write buffers and overwritten rows in memory while more parts are
-			// committed.
+			// The transaction has committed part of a large value, or added a lock, since the snapshot was opened.
+			// Continue on a new snapshot. The old snapshot would keep write buffers and overwritten rows in memory while
+			// more parts are committed.
 			if reverse {
 				upper = bytes.Clone(r.Key)
 			} else {

@@ -25,3 +25,13 @@ func (s *yieldBudget) countRowAndYield(size int) (yielded bool) {
 	s.yield()
 	return true
 }
+
+// Yield lets other clients' commands run. Long work calls it regularly. After a client's first call, background work no longer
+// waits long for the namespace's locks.
+func Yield(tx *Tx) {
+	if !tx.opts.background {
+		tx.ns.hasLongWork.Store(true)
+	}
+	tx.opts.beforeWait()
+	tx.store.opts.Yield()
+}

@@ -211,7 +211,7 @@ func tdigestMergeCommand(c *Ctx, w *dataCall) {
 	}
 	for i, key := range m.sources {
 		if (i+1)%tdigestSourcesPerYield == 0 {
-			store.Indexes(c.Tx, c.DB).Yield()
+			store.Yield(c.Tx)
 		}
 		var t datatype.TDigest
 		_ = t.Open(&w.Space, key) // The plan has checked the type.
