@@ -81,7 +81,7 @@ func allTranscripts(t *testing.T, open func(*testing.T) compare.Conn) {
 					t.Skip("it sets the server's clock, which only a server in the test's process allows")
 				}
 				t.Parallel()
-				return open(t)
+				return compare.WithoutSeriesSizes{Conn: open(t)}
 			})
 		})
 	}

@@ -49,6 +49,8 @@ func TestEveryCommandInAScript(t *testing.T) {
 			switch specs[i].Name {
 			case "bitcount", "bitpos", "zrank", "zrevrank":
 				args = args[:1] // Redis 7.2 parses the other arguments differently
+			case "hsetnx", "xlen":
+				args = args[:-specs[i].Arity-1] // Further arguments are those of Kvrocks, which TestKvrocksOracle compares.
 			case "cluster", // refused as in a Redis without cluster support
 				"replicaof", "slaveof", "migrate", "failover", "shutdown", "debug":
 				args = nil // without arguments, so that the others can't disturb the server

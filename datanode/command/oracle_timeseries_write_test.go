@@ -16,35 +16,22 @@ import (
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
-// withoutSeriesSizes hides the fields of TS.INFO that depend on how a server stores samples.
-type withoutSeriesSizes struct{ compare.Conn }
-
-func (c withoutSeriesSizes) Do(commands ...[]string) ([]compare.Value, error) {
-	replies, err := c.Conn.Do(commands...)
-	for _, reply := range replies {
-		for i, v := range reply.List {
-			if v.Text == "memoryUsage" || v.Text == "chunkCount" {
-				reply.List[i+1].Text = "0"
-			}
-		}
-	}
-	return replies, err
-}
-
 // seriesWriteReference starts the redis-server in PATH, and skips the test unless it has the time series of Redis 8.10.
 func seriesWriteReference(t *testing.T) compare.Conn {
 	c := compare.Redis(t)()
 	if reply := answer(t, c, "TS.QUERYLABELS", "LABELS"); reply.Kind == '-' {
 		t.Skipf("redis-server lacks the time series of Redis 8.10: %v", reply)
 	}
-	return withoutSeriesSizes{c}
+	return compare.WithoutSeriesSizes{Conn: c}
 }
 
 func TestSeriesWriteTranscripts(t *testing.T) {
 	const dir = "testdata/transcriptserieswrite"
 	t.Run("redis", func(t *testing.T) { compare.Transcripts(t, dir, seriesWriteReference) })
 	t.Run("memory", func(t *testing.T) {
-		compare.ExactTranscripts(t, dir, func(t *testing.T) compare.Conn { return withoutSeriesSizes{newFrozenServer(t, datatype.DefaultLimits)} })
+		compare.ExactTranscripts(t, dir, func(t *testing.T) compare.Conn {
+			return compare.WithoutSeriesSizes{Conn: newFrozenServer(t, datatype.DefaultLimits)}
+		})
 	})
 }
 
@@ -149,7 +136,7 @@ func TestSeriesWriteOracle(t *testing.T) {
 			d := seriesWriteDice{rand.New(rand.NewPCG(seedtest.Seed(t), 0))}
 			for round := range sizetest.Pick(t, 20, 300) {
 				lines := append([]string{fmt.Sprint("HELLO ", 2+round%2), "DEL a b c d s"}, scenario(d)...)
-				want, got := repliesToLines(t, redis, lines), repliesToLines(t, withoutSeriesSizes{atoll}, lines)
+				want, got := repliesToLines(t, redis, lines), repliesToLines(t, compare.WithoutSeriesSizes{Conn: atoll}, lines)
 				for i := 1; i < len(lines); i++ {
 					if !sameUpToDigits(got[i], want[i]) {
 						writes := slices.DeleteFunc(lines[:i], func(l string) bool { return slices.Contains(line("TS.INFO TS.GET TS.RANGE"), line(l)[0]) })
