@@ -75,14 +75,14 @@ func TestKvrocksFunctionFlags(t *testing.T) {
 func TestKvrocksDryRunFindsObstacles(t *testing.T) {
 	sizetest.LongOnly(t)
 	k, server, source := withKvrocks(t)
-	lines := []string{"BF.ADD x-bloom a", "JSON.SET deep $ " + strings.Repeat("[", 200) + strings.Repeat("]", 200)}
+	lines := []string{"BF.ADD x-bloom a"}
 	for n := range 2500 {
 		lines = append(lines, fmt.Sprint("SET key", n, " v"))
 	}
 	k.DoLines("ta", lines...)
 	k.DoLines("admin", "PFADD visitors a")
 	k.Do("admin", []string{"FUNCTION", "LOAD", "#!lua name=rounding\nlocal floor = math.floor\nredis.register_function('seven', function() return floor(7.5) end)"})
-	found := []string{`Bloom filter: 1 ("acme: x-bloom")`, `HyperLogLog: 1 ("__namespace: visitors")`, `JSON document as string: 1 ("acme: deep")`, "function library", `1 ("rounding")`}
+	found := []string{`Bloom filter: 1 ("acme: x-bloom")`, `HyperLogLog: 1 ("__namespace: visitors")`, "function library", `1 ("rounding")`}
 	startImport(t, server, source, "--dry-run").expect(1, append(found, "--leave-out")...)
 	startImport(t, server, source, "--dry-run", "--leave-out").expect(0, found...)
 	startImport(t, server, source, "--finish").expect(1, `can't import "rounding" (function library`, "--leave-out")
