@@ -95,6 +95,11 @@ func limit(name string, hard uint64) func(*run) func() {
 
 // exhaustExecutionTime puts each namespace into debt on the primary, with scripts of some milliseconds under a limit of one per second.
 func exhaustExecutionTime(r *run) func() {
+	// The scripts of all cells share the processors, so on a slow machine one of them may take seconds.
+	for _, node := range slices.Concat(r.site.home.Nodes, r.site.other.Nodes) {
+		_, err := node.Do(r.t.Context(), r.site.home.Meta.AdminToken(), "CONFIG", "SET", "busy-reply-threshold", "600000")
+		cluster.Must(r.t, err)
+	}
 	lift := limit("execution_ms_per_second", 1)(r)
 	var scripts sync.WaitGroup
 	var lifted atomic.Bool
@@ -123,7 +128,7 @@ func exhaustExecutionTime(r *run) func() {
 
 // evict fills each namespace with keys that may be evicted. The requests' own keys may not.
 func evict(r *run) func() {
-	const keys = 4 * raceRequests
+	const keys = 6 * raceRequests // A request creates up to four keys.
 	r.eachCell(func(c *cell) error {
 		_, err := c.operate("EVAL", "for i = 1, ARGV[1] do redis.call('set', '{c}filler' .. i, '', 'ex', 3600) end", "1", "{c}", strconv.Itoa(keys))
 		return err
