@@ -64,7 +64,8 @@ func checkSurface(t *testing.T, want, got []string) {
 // surfaceLoss returns the differences that would break users of the released program.
 func surfaceLoss(want, got []string) (loss []string) {
 	for _, line := range want {
-		if !slices.Contains(got, line) && !strings.HasPrefix(line, mustNotAppear) {
+		extended := strings.Replace(line, " arity ", " arity -", 1) // A command with new optional arguments accepts every former call.
+		if !slices.Contains(got, line) && !slices.Contains(got, extended) && !strings.HasPrefix(line, mustNotAppear) {
 			loss = append(loss, "gone: "+line)
 		}
 	}
@@ -78,6 +79,14 @@ func surfaceLoss(want, got []string) (loss []string) {
 		}
 	}
 	return loss
+}
+
+func TestOnlyOptionalArgumentsMayBeAdded(t *testing.T) {
+	for _, c := range []struct{ was, is, losses int }{{2, -2, 0}, {2, 3, 1}, {2, -3, 1}, {-2, 2, 1}} {
+		if got := surfaceLoss([]string{fmt.Sprint("resp x arity ", c.was)}, []string{fmt.Sprint("resp x arity ", c.is)}); len(got) != c.losses {
+			t.Errorf("from the arity %d to %d: %q", c.was, c.is, got)
+		}
+	}
 }
 
 func TestSurfaceLoss(t *testing.T) {
