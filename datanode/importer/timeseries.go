@@ -16,7 +16,7 @@ const (
 	lostCrossSlotRule = "compaction rule across slots (in a sharded namespace, both keys need one hash tag)"
 	lostOldRule       = "compaction rule of RedisTimeSeries before 1.4"
 	lostPolicyRules   = "rules and series that ts-compaction-policy may have created during the import (--scan copies them)"
-	unknownDefaults   = "any ts-* settings of the source, which are unknown: commands on time series ran with Redis' defaults (--verify compares the options)"
+	unknownDefaults   = "any ts-* settings of the source, which are unknown: commands on time series ran with Redis' defaults"
 	estimatedTime     = "original timestamp of a sample sent with * (the import used its arrival time)"
 )
 
