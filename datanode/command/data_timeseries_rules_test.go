@@ -143,7 +143,7 @@ func TestSeriesRulesInRestoreOfSelectedKeys(t *testing.T) {
 	}
 }
 
-// Creating a rule needs both keys. Afterwards it runs for whoever writes the source.
+// Creating a rule needs both keys. Afterwards it runs for every client that writes the source.
 func TestSeriesRulesAndTokens(t *testing.T) {
 	b, app, _ := withRules(t, "+@all ~s ~mine %R~e %W~w")
 	m := seriesServer(t, b, sumRule+"; TS.CREATE e; TS.CREATE mine; TS.CREATE secret; TS.CREATERULE secret mine AGGREGATION last 10; TS.ADD secret 1 7")
