@@ -348,10 +348,14 @@ func TestPrometheus(t *testing.T) {
 		}
 		return nil
 	})
-	m.server.RetryUntil("well without an alert", func(ctx context.Context) error {
+	m.server.RetryUntil("free of alerts", func(ctx context.Context) error {
 		for _, a := range alerts {
-			if n, err := p.query(ctx, a.Expr); n > 0 || err != nil {
-				return fmt.Errorf("%s is raised (%v)", a.Alert, err)
+			n, err := p.query(ctx, a.Expr)
+			if err != nil {
+				return err
+			}
+			if n > 0 {
+				return fmt.Errorf("%s is raised", a.Alert)
 			}
 		}
 		return nil

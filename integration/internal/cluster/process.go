@@ -190,12 +190,17 @@ func (p *Process) RetryUntil(what string, f func(context.Context) error) {
 	p.T.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), ReadyWait)
 	defer cancel()
+	var previous error
 	for {
 		began := time.Now()
 		err := f(ctx)
 		if err == nil {
 			return
 		}
+		if ctx.Err() != nil { // The deadline may have interrupted this attempt, whose error then doesn't name the cause.
+			err = errors.Join(previous, err)
+		}
+		previous = err
 		select {
 		case <-p.Exited:
 			p.T.Fatalf("%s ended while it was awaited to be %s: %v\n%s", p.Kind, what, p.ExitErr, Tail(p.Log()))
