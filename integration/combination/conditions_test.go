@@ -207,26 +207,12 @@ func loseReplica(r *run) func() {
 	return extra.Restart
 }
 
-const (
-	memoryDisk = "/dev/shm"
-	// diskRoom is how much the nodes of startSiteInMemory may write before they refuse writes, in bytes.
-	diskRoom = 128 << 20
-)
+// diskRoom is how much the nodes of startSiteInMemory may write before they refuse writes, in bytes.
+const diskRoom = 128 << 20
 
 // startSiteInMemory starts a site on a file system that other tests don't fill or empty meanwhile.
 func startSiteInMemory(t *testing.T) *site {
-	dir, err := os.Open(memoryDisk)
-	cluster.Need(t, memoryDisk, err)
-	t.Cleanup(func() { _ = dir.Close() })
-	cluster.Must(t, syscall.Flock(int(dir.Fd()), syscall.LOCK_EX)) // Against other runs of this test.
-	var disk syscall.Statfs_t
-	err = syscall.Statfs(memoryDisk, &disk)
-	free := disk.Bavail * uint64(disk.Bsize)
-	if err == nil && free < 4*diskRoom {
-		err = fmt.Errorf("it has only %d bytes free", free)
-	}
-	cluster.Need(t, memoryDisk, err)
-	t.Setenv("GOTMPDIR", memoryDisk)
+	free := cluster.UseMemoryDisk(t, 4*diskRoom)
 	return startSiteWith(t, "--disk-reserve", fmt.Sprint((free-diskRoom)>>20, "MiB"), "--log-segment", "1MiB")
 }
 

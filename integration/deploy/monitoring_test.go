@@ -306,9 +306,9 @@ func (p *prometheus) rules(ctx context.Context) (map[string]string, error) {
 // dashboard panel has data, and a dead replica is noticed.
 func TestPrometheus(t *testing.T) {
 	sizetest.LongOnly(t)
-	t.Parallel()
 	cluster.NeedProgram(t, "prometheus")
 	cluster.NeedProgram(t, "promtool")
+	cluster.UseMemoryDisk(t, 1<<30) // Other tests fill and slow down the machine's disk, which rightly raises alerts.
 	if out, err := exec.Command("promtool", "check", "rules", alertsFile).CombinedOutput(); err != nil {
 		t.Fatalf("promtool: %v\n%s", err, out)
 	}
