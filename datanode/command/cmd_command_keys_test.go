@@ -13,12 +13,41 @@ import (
 func TestKeySpecifications(t *testing.T) {
 	redis, m := compare.Redis(t)(), newMemoryServer(t, datatype.DefaultLimits)
 	everyCommand(t, redis, m, func(name string, want, got []compare.Value) {
+		if name == "ts.deleterule" { // It checks the access to its destination itself, which may be in another slot.
+			want[4], want[8].List = want[3], want[8].List[:1]
+		}
+		for i, spec := range want[8].List {
+			useAtollKeyFlags(name, i, &spec.List[slices.IndexFunc(spec.List, func(v compare.Value) bool { return v.Text == "flags" })+1])
+		}
 		for i, what := range map[int]string{3: "first key", 4: "last key", 5: "step", 8: "key specifications"} {
 			if a, b := withoutNotes(want[i]), got[i]; a.String() != b.String() {
 				t.Errorf("%s: %s: redis-server says\n%s\nand Atoll\n%s", name, what, a, b)
 			}
 		}
 	})
+}
+
+// useAtollKeyFlags applies the documented differences to the flags of a command's key specification in Redis 8.
+func useAtollKeyFlags(name string, index int, flags *compare.Value) {
+	text := map[string]string{
+		"sinterstore": "RW update", "delex": "RM delete variable_flags", "bf.scandump": "RO access",
+		"tdigest.merge": "RW access update", "ts.createrule": "RW access update", "ts.deleterule": "RW update",
+	}[name]
+	switch module, _, _ := strings.Cut(name, "."); {
+	case text != "" && index == 0:
+	case len(flags.List) != 1 || !slices.Contains([]string{"bf", "tdigest", "ts"}, module):
+		return
+	case flags.List[0].Text == "RO":
+		text = "RO access"
+	case module == "bf":
+		text = "RW access update"
+	default:
+		text = "RW update"
+	}
+	flags.List = nil
+	for flag := range strings.FieldsSeq(text) {
+		flags.List = append(flags.List, compare.Value{Kind: '+', Text: flag})
+	}
 }
 
 func answer(t *testing.T, c compare.Conn, words ...string) compare.Value {
@@ -58,4 +87,10 @@ func TestKeysOfCalls(t *testing.T) {
 			}
 		}
 	}
+}
+
+// As in Redis, a write-only token can fill a t-digest. Unlike there, it can't read it, and a read-only one can't change it.
+func TestTDigestKeyAccess(t *testing.T) {
+	b, s, _ := withRules(t, "%W~w %R~r")
+	expect(t, b, s, "TDIGEST.CREATE w", "+OK", "TDIGEST.ADD w 1", "+OK", "TDIGEST.RESET w", "+OK", "TDIGEST.MAX w", deniedKey, "TDIGEST.RESET r", deniedKey)
 }

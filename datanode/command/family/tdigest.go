@@ -12,7 +12,7 @@ import (
 )
 
 func tdigestSpecs() []Spec {
-	reads, writes := At("1 RO access"), At("1 RW access update")
+	reads, writes := At("1 RO access"), At("1 RW update")
 	return []Spec{
 		{Name: "tdigest.add", Arity: -3, Flags: flagsGrowShort, Keys: writes, Since: "8.0.0", Summary: "Adds observations to a t-digest.", Run: onData(tdigestAddCommand)},
 		{Name: "tdigest.byrank", Arity: -3, Flags: flagsReadWalk, Keys: reads, Since: "8.0.0", Summary: "Estimates the value at each rank of a t-digest, counted from the smallest.", Run: onTDigest(tdigestByRankCommand(false))},
