@@ -38,6 +38,7 @@ type Dump struct {
 	body []byte
 	// ignoreRules drops the compaction rules of a time series. It is set for a DUMP payload, but not for a value of an RDB file.
 	ignoreRules bool
+	estimated   bool // Set by readTDigest: see HasLostObservation.
 
 	memory *dumpMemory // Nil if buffers aren't charged to a transaction.
 	// split disables the size limits of a transaction. Split sets it, because it writes the value in many transactions.

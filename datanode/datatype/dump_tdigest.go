@@ -86,21 +86,33 @@ func (d *Dump) readTDigest() (*tdigest.Digest, error) {
 		return nil, ErrDump
 	}
 	if missing == 1 {
-		t.Add(tdigest.Centroid{Mean: lostObservation(t), Weight: 1})
+		lost := tdigest.Centroid{Weight: 1}
+		lost.Mean, d.estimated = lostObservation(t)
+		t.Add(lost)
 	}
 	return t, nil
 }
 
-// lostObservation estimates the value that Redis loses when it saves a digest with only one observation. The total
+// lostObservation returns the value that Redis loses when it saves a digest with only one observation. The total
 // weight and the extremes still include it, and after a reload a centroid without weight stands in its place.
-func lostObservation(t *tdigest.Digest) float64 {
+func lostObservation(t *tdigest.Digest) (value float64, estimated bool) {
 	switch {
 	case t.Merged == 0 || t.Centroids[0].Mean > t.Min:
-		return t.Min
+		return t.Min, false
 	case t.Centroids[t.Merged-1].Mean < t.Max:
-		return t.Max
+		return t.Max, false
 	}
-	return t.Centroids[t.Merged/2].Mean
+	return t.Centroids[t.Merged/2].Mean, t.Min < t.Max
+}
+
+// HasLostObservation reports whether the body of an rdb.TypeModule value is a t-digest with an observation that Redis has lost,
+// and that Restore can only estimate.
+func HasLostObservation(body []byte) bool {
+	d, err := OpenValue(rdb.TypeModule, body, rdb.Redis)
+	if err == nil && d.kind == keytype.TDigest {
+		_, err = d.readTDigest()
+	}
+	return err == nil && d.estimated
 }
 
 func (d *Dump) tdigestStoredBytes() int64 {

@@ -80,6 +80,7 @@ func (d *Dump) validateTimeSeries(key []byte) (v seriesDump, err error) {
 		if d.ignoreRules {
 			v.Links = timeseries.Links{}
 		}
+		v.ChunkBytes = rdbformat.ValidChunkBytes(v.ChunkBytes)
 		err = v.measure(d, int64(len(key)))
 	}
 	if errors.Is(err, rdbformat.ErrMalformed) {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/importer/internal/seriesinfo"
 	"github.com/atolldb/atoll/datanode/internal/timeseries/rdbformat"
 	"github.com/atolldb/atoll/datanode/rdb"
@@ -36,16 +37,24 @@ func (f *follower) readSeriesDefaults(ctx context.Context) error {
 	return err
 }
 
-// adaptSeries prepares the record of a time series for a target, and leaves other records as they are.
+// adaptSeries prepares the record of a time series for a target, and reports what a series or a t-digest loses.
 func (f *follower) adaptSeries(ctx context.Context, t *Target, rec *rdb.Record) (err error) {
 	if rec.Form == rdb.TypeModule {
+		if datatype.HasLostObservation(rec.Value) {
+			t.ReportSkipped(seriesinfo.LostObservation, string(rec.Name))
+		}
 		rec.Value = rdbformat.Rewrite(rec.Value, func(r *rdbformat.Reader) bool {
 			oneSided := len(r.Rules) > 0 && !r.NamesSource()
 			if oneSided {
 				t.ReportSkipped(lostOldRule, string(rec.Name))
 				r.Rules = nil
 			}
-			err = f.readSeriesDefaults(ctx)
+			if r.ChunkBytes != rdbformat.ValidChunkBytes(r.ChunkBytes) {
+				t.ReportConverted(seriesinfo.OddChunkSize+" as "+seriesinfo.RoundedChunkSize, string(rec.Name))
+			}
+			if err = f.readSeriesDefaults(ctx); err == nil && f.defaults.PolicyUnknown(&r.Header) {
+				t.ReportSkipped(seriesinfo.UnknownPolicy, string(rec.Name))
+			}
 			return err == nil && f.defaults.ApplyPolicy(&r.Header) || oneSided
 		})
 	}

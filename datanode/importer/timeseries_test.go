@@ -13,7 +13,10 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/datatype/datatypetest"
+	"github.com/atolldb/atoll/datanode/importer/internal/seriesinfo"
+	"github.com/atolldb/atoll/datanode/internal/tdigest"
 	"github.com/atolldb/atoll/datanode/internal/timeseries"
 	"github.com/atolldb/atoll/datanode/internal/timeseries/aggregate"
 	"github.com/atolldb/atoll/datanode/internal/timeseries/chunk"
@@ -210,5 +213,31 @@ func TestVerifySeries(t *testing.T) {
 		if found := differences(t, source, m, "k", "d"); found["k"]+found["d"] != want {
 			t.Errorf("after %s, the differences are %v", change, found)
 		}
+	}
+}
+
+func TestInexactValuesOfFileAreReported(t *testing.T) {
+	series := func(key string, policy timeseries.Policy, source []byte) string {
+		return seriesRecord(key, rdbformat.Header{Options: timeseries.Options{ChunkBytes: 56, Duplicates: policy}, Links: timeseries.Links{Source: source}}, nil)
+	}
+	// The digest counts three observations, and has only 2 and 4.
+	digest := func(key string, largest float64) string {
+		d := tdigest.Digest{Centroids: []tdigest.Centroid{{Mean: 2, Weight: 1}, {Mean: 4, Weight: 1}}}
+		d.Compression, d.Min, d.Max, d.Merged, d.MergedWeight = 100, 2, largest, 2, 3
+		return string(datatype.AppendTDigest(fmt.Appendf(nil, "\x07%c%s", len(key), key), &d))
+	}
+	odd := strings.Replace(series("odd", timeseries.Block, nil), string(rdb.AppendModuleUint(nil, 56)), string(rdb.AppendModuleUint(nil, 59)), 1)
+	m := newMove(t, Address{})
+	err := m.importFile(dumpOf(odd + series("default", timeseries.NoPolicy, nil) + series("destination", timeseries.NoPolicy, []byte("k")) + digest("inner", 4) + digest("extreme", 5)))
+	want := Report{
+		{LeftOut, seriesinfo.UnknownPolicy, 1, []string{"default"}},
+		{LeftOut, seriesinfo.LostObservation, 1, []string{"inner"}},
+		{Converted, seriesinfo.OddChunkSize + " as " + seriesinfo.RoundedChunkSize, 1, []string{"odd"}},
+	}
+	if err != nil || !reflect.DeepEqual(m.report, want) {
+		t.Errorf("the report is %v (%v)", m.report, err)
+	}
+	if info := m.ask("TS.INFO odd"); !strings.Contains(info, "chunkSize\r\n:56\r") {
+		t.Errorf("the series is %q", info)
 	}
 }

@@ -94,7 +94,7 @@ var layers = []layer{
 	{"datanode/importer/internal/seriesinfo", []string{"datanode/internal/timeseries/..."}},
 	{"datanode/importer", []string{"datanode/importer/internal/seriesinfo", "datanode/internal/timeseries/...", "datanode/importer/internal/commandkeys", "datanode/internal/jsondoc", "datanode/internal/search/exchange", "datanode/rdb", "datanode/datatype"}}, // a client of both source and target
 	{"datanode/importer/internal/library", []string{"datanode/script"}},
-	{"datanode/importer/scan", []string{"datanode/importer/internal/seriesinfo", "datanode/internal/timeseries/...", "datanode/importer", "datanode/importer/internal/library", "datanode/rdb"}},
+	{"datanode/importer/scan", []string{"datanode/importer/internal/seriesinfo", "datanode/internal/timeseries/...", "datanode/importer", "datanode/importer/internal/library", "datanode/rdb", "datanode/datatype"}},
 	{"datanode/importer/kvrocks", []string{"datanode/importer", "datanode/importer/scan"}},
 	{"datanode/replication", []string{
 		"rpc/...", "datanode/internal/recipient", "datanode/lost", "datanode/internal/save", "datanode/internal/generation", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile",

@@ -58,7 +58,7 @@ type side struct {
 func newSide(c *importer.Conn, seed maphash.Seed) *side {
 	s := &side{seed: seed}
 	s.Reader = Reader{Conn: c, Target: s, Now: time.Now, canonical: true, Left: func(l Left) error {
-		if l.As == "" && l.Type != pendingEntries && l.Type != fieldExpiriesLeft && l.Type != expiredBucketSamples {
+		if l.As == "" && l.Type != pendingEntries && l.Type != fieldExpiriesLeft && !l.Estimated {
 			s.digests[l.Key] = digest{unreadable: true, reason: l.Reason}
 		} else if l.Type == keytype.SortedInt.Name() { // Load follows.
 			s.digests[l.Key] = digest{sortedInts: true}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/datanode/importer/internal/seriesinfo"
 	"github.com/atolldb/atoll/datanode/rdb"
@@ -170,8 +171,12 @@ func (r *Reader) copyByDump(ctx context.Context, keys []string) error {
 				case id.DataType() == 0 || !r.Modules, id.DataType().KeyType().MinFormatVersion() > keytype.JSON.MinFormatVersion() && !r.Series:
 					return r.skipKey(ctx, Left{Key: key, Type: id.String()})
 				case id.DataType().KeyType() == keytype.TimeSeries:
-					series = append(series, dumpedSeries{value, v})
+					series = append(series, dumpedSeries{value: value, expiry: v})
 					return nil
+				case datatype.HasLostObservation(value.Body):
+					if err := r.reportLeftOut(Left{Key: key, Type: seriesinfo.LostObservation, Estimated: true}); err != nil {
+						return err
+					}
 				}
 			}
 			return r.sendToTarget(ctx, typed{key: key}, "", value, v)

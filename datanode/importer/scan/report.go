@@ -17,6 +17,8 @@ type Left struct {
 	As string
 	// Reason is the error because of which a key was left out, although its type can be imported.
 	Reason string
+	// Estimated means that the key arrives with an estimate for the part that Type describes. This needn't stop an import.
+	Estimated bool
 }
 
 // typeNames are the names that reports have for the types of Kvrocks, where the table of types has none or another.

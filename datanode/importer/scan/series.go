@@ -1,7 +1,9 @@
 package scan
 
 import (
+	"cmp"
 	"context"
+	"iter"
 	"math"
 	"slices"
 	"strconv"
@@ -17,18 +19,16 @@ import (
 // samplesPage is the number of samples that one TS.RANGE reads.
 const samplesPage = 10_000
 
-// expiredBucketSamples is the text in the import's report for a series whose rule may write one wrong bucket.
-const expiredBucketSamples = "any expired samples in the open bucket of a compaction rule"
-
 // dumpedSeries is the DUMP of a time series, which lacks its rules, and the reply to the expiry command.
 type dumpedSeries struct {
 	value  importer.Value
 	expiry any
+	links  *timeseries.Links // From TS.INFO, or nil if that has failed.
 }
 
 func (r *Reader) readSeriesDefaults(ctx context.Context) (err error) {
 	if r.defaults == nil && (r.kvrocks || r.strict) { // Kvrocks and Atoll have no such settings.
-		r.defaults = &seriesinfo.Defaults{}
+		r.defaults = &seriesinfo.Defaults{Known: true}
 	} else if r.defaults == nil {
 		r.defaults, err = seriesinfo.ReadDefaults(ctx, r.Conn.Do, importer.Refused)
 	}
@@ -48,25 +48,32 @@ func (r *Reader) copyDumpedSeries(ctx context.Context, series []dumpedSeries) (f
 	for i, s := range series {
 		commands[i] = []string{"TS.INFO", string(s.value.Key)}
 	}
+	var rules []timeseries.Rule
 	err = r.pipelineKeys(ctx, commands, func(i int, reply any) error {
-		key, v := commands[i][1], series[i].value
-		info, err := seriesinfo.Parse(reply, false)
-		if err != nil {
-			failed = append(failed, key)
-			return nil
+		if info, err := seriesinfo.Parse(reply, false); err == nil {
+			series[i].links, rules = &info.Links, append(rules, info.Rules...)
 		}
-		v.Body = rdbformat.Rewrite(v.Body, func(dump *rdbformat.Reader) bool {
-			if dump.Links = info.Links; len(dump.Rules) > 0 {
-				rdbformat.RebuildBuckets(dump.Rules, dump.Last.Time, dump.Samples)
-				info = dump.Header
-			}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	destinations, err := r.readDestinations(ctx, rules)
+	for i := 0; i < len(series) && err == nil; i++ {
+		s, key := series[i], commands[i][1]
+		if s.links == nil {
+			failed = append(failed, key)
+			continue
+		}
+		s.value.Body = rdbformat.Rewrite(s.value.Body, func(dump *rdbformat.Reader) bool {
+			dump.Links = *s.links
+			err = r.completeSeries(ctx, key, &dump.Header, dump.Samples, destinations)
 			return r.defaults.ApplyPolicy(&dump.Header) || len(dump.Rules) > 0 || dump.Source != nil
 		})
-		if err := r.reportExpiredBuckets(key, &info); err != nil {
-			return err
+		if err == nil {
+			err = r.sendToTarget(ctx, typed{key: key}, "", s.value, s.expiry)
 		}
-		return r.sendToTarget(ctx, typed{key: key}, "", v, series[i].expiry)
-	})
+	}
 	return failed, err
 }
 
@@ -79,36 +86,65 @@ func (r *Reader) readSeries(ctx context.Context, key string) (v importer.Value, 
 	if err != nil {
 		return v, err
 	}
-	h, refusal := seriesinfo.Parse(reply, r.canonical)
-	var samples []chunk.Sample
-	h.Last.Time = -1
-	for more := true; more && refusal == nil; {
-		page, err := r.callArray(ctx, "TS.RANGE", key, strconv.FormatInt(h.Last.Time+1, 10), "+", "COUNT", strconv.Itoa(samplesPage))
-		if err != nil {
-			return v, err
-		}
-		if samples, refusal = seriesinfo.AppendSamples(samples, page); len(samples) > 0 {
-			h.Last = samples[len(samples)-1]
-		}
-		more = len(page) == samplesPage && h.Last.Time < math.MaxInt64
+	h, err := seriesinfo.Parse(reply, r.canonical)
+	if err != nil {
+		return v, importer.ReplyError("ERR " + err.Error())
 	}
-	if refusal != nil {
-		return v, importer.ReplyError("ERR " + refusal.Error())
+	samples, err := r.readSamples(ctx, key, 0)
+	if err != nil {
+		return v, err
+	}
+	if len(samples) > 0 {
+		h.Last = samples[len(samples)-1]
 	}
 	r.defaults.ApplyPolicy(&h)
 	batches := slices.Chunk(samples, samplesPage)
-	rdbformat.RebuildBuckets(h.Rules, h.Last.Time, batches)
-	return importer.Value{Form: rdb.TypeModule, Body: rdbformat.Append(nil, h, batches)}, r.reportExpiredBuckets(key, &h)
+	destinations, err := r.readDestinations(ctx, h.Rules)
+	if err == nil {
+		err = r.completeSeries(ctx, key, &h, batches, destinations)
+	}
+	return importer.Value{Form: rdb.TypeModule, Body: rdbformat.Append(nil, h, batches)}, err
 }
 
-// reportExpiredBuckets reports a series whose retention has passed the start of a bucket that was rebuilt from its samples.
-func (r *Reader) reportExpiredBuckets(key string, h *rdbformat.Header) error {
-	for _, rule := range h.Rules {
-		if h.RetentionMS > 0 && rule.Start != timeseries.NoBucket && h.Last.Time-h.RetentionMS > rule.Start {
-			return r.reportLeftOut(Left{Key: key, Type: expiredBucketSamples})
+// readSamples reads the samples of a series from a time on.
+func (r *Reader) readSamples(ctx context.Context, key string, from int64) (samples []chunk.Sample, err error) {
+	for ; ; from = samples[len(samples)-1].Time + 1 {
+		page, err := r.callArray(ctx, "TS.RANGE", key, strconv.FormatInt(from, 10), "+", "COUNT", strconv.Itoa(samplesPage))
+		if err != nil {
+			return nil, err
+		}
+		if samples, err = seriesinfo.AppendSamples(samples, page); err != nil {
+			return nil, importer.ReplyError("ERR " + err.Error())
+		}
+		if len(page) < samplesPage || samples[len(samples)-1].Time == math.MaxInt64 {
+			return samples, nil
 		}
 	}
-	return nil
+}
+
+// completeSeries gives the rules in h their open buckets, and reports all that doesn't arrive exactly.
+func (r *Reader) completeSeries(ctx context.Context, key string, h *rdbformat.Header, samples iter.Seq[[]chunk.Sample], destinations map[string]*destination) (err error) {
+	if h.ChunkBytes != rdbformat.ValidChunkBytes(h.ChunkBytes) {
+		err = r.reportLeftOut(Left{Key: key, Type: seriesinfo.OddChunkSize, As: seriesinfo.RoundedChunkSize})
+	}
+	if r.defaults.PolicyUnknown(h) {
+		err = cmp.Or(err, r.reportLeftOut(Left{Key: key, Type: seriesinfo.UnknownPolicy, Estimated: true}))
+	}
+	if len(h.Rules) > 0 {
+		rdbformat.RebuildBuckets(h.Rules, h.Last.Time, samples)
+	}
+	for i := 0; i < len(h.Rules) && err == nil; i++ {
+		rule, changed := &h.Rules[i], false
+		d := destinations[string(rule.Destination)]
+		note := r.correctBucket(h, rule, d)
+		if note.Estimated && d != nil { // A write between the reads explains a difference, and makes the import read the key again.
+			changed, err = r.samplesChanged(ctx, key, max(rule.Start, retainedFrom(h)), samples)
+		}
+		if note.Key = key; note.Type != "" && !changed && err == nil {
+			err = r.reportLeftOut(note)
+		}
+	}
+	return err
 }
 
 // summarizeTDigest returns a value that is only fit for comparisons, because no command shows a t-digest's centroids.

@@ -47,7 +47,7 @@ func scanSource(l *importer.Live) *scan.Source {
 
 // checkLeaveOutAllowed stops the import at a key that can't be imported, unless --leave-out is given.
 func (f *importFlags) checkLeaveOutAllowed(k scan.Left) error {
-	if k.As == "" && !f.leaveOut {
+	if k.As == "" && !k.Estimated && !f.leaveOut {
 		return fmt.Errorf("can't import %.200q (%s): repeat the command with --leave-out to skip and count such values", k.Key, k.Kind())
 	}
 	return nil

@@ -63,3 +63,9 @@ func (d *Defaults) ApplyPolicy(h *rdbformat.Header) bool {
 	}
 	return changes
 }
+
+// PolicyUnknown reports whether a series follows a default duplicate policy that couldn't be read. It is false for the
+// destination of a rule, because a rule ignores the policy.
+func (d *Defaults) PolicyUnknown(h *rdbformat.Header) bool {
+	return !d.Known && h.Duplicates == timeseries.NoPolicy && h.Source == nil
+}

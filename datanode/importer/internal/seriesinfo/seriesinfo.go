@@ -16,6 +16,14 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/timeseries/rdbformat"
 )
 
+// The texts in the import's report that all kinds of source share.
+const (
+	OddChunkSize     = "CHUNK_SIZE of a time series"
+	RoundedChunkSize = "a multiple of 8 from 48 to 1048576"
+	UnknownPolicy    = "duplicate policy of a time series that follows the source's unknown default (BLOCK applies)"
+	LostObservation  = "one observation of a t-digest, which Redis has lost (it is counted near the median)"
+)
+
 // errReply means that a reply has an unknown form, or a retention that only Kvrocks allows.
 var errReply = errors.New("the series has a retention above 9223372036854775807, or the reply is malformed")
 

@@ -129,6 +129,21 @@ func (s *State) Result(f Func) float64 {
 	return s.Value
 }
 
+// SetResult makes v the value of a bucket that isn't empty. It returns false if the value isn't the whole state of f.
+func (s *State) SetResult(f Func, v float64) bool {
+	switch f {
+	case Count, CountNaN, CountAll:
+		s.Count = int64(v)
+	case Min:
+		s.Second = v
+	case Max, Sum, First, Last:
+		s.Value = v
+	default:
+		return false
+	}
+	return true
+}
+
 func (s *State) variance(ofSample bool) float64 {
 	if s.Count == 1 {
 		return 0

@@ -46,8 +46,8 @@ const (
 	chunkBytesMax = 1 << 20
 )
 
-// validChunkBytes returns the closest CHUNK_SIZE that Redis 8 accepts. Its earlier versions and Kvrocks allow others.
-func validChunkBytes(n int64) int64 { return min(max(n, chunkBytesMin), chunkBytesMax) &^ 7 }
+// ValidChunkBytes returns the closest CHUNK_SIZE that Redis 8 accepts. Its earlier versions and Kvrocks allow others.
+func ValidChunkBytes(n int64) int64 { return min(max(n, chunkBytesMin), chunkBytesMax) &^ 7 }
 
 func (c *codec) block(b *block) {
 	if !c.reading { // Redis must find room for a sample in an empty chunk.

@@ -27,7 +27,7 @@ const (
 	stringBytesMax = 64 << 20
 )
 
-// Header is all of a series but its samples.
+// Header is all of a series but its samples. ChunkBytes is read as the value has it: see ValidChunkBytes.
 type Header struct {
 	Key []byte // Redis needs it in a file, and replaces it in RESTORE.
 	timeseries.Options
@@ -134,7 +134,7 @@ func (c *codec) header(h *Header) {
 	if c.version < withChunks {
 		h.ChunkBytes *= sampleBytes
 	}
-	h.ChunkBytes, h.Uncompressed, h.Duplicates = validChunkBytes(h.ChunkBytes), options&optionUncompressed != 0, timeseries.Policy(policy)
+	h.Uncompressed, h.Duplicates = options&optionUncompressed != 0, timeseries.Policy(policy)
 
 	list(c, &h.Labels, timeseries.LabelsMax, func(l *timeseries.Label) { c.fields(&l.Name, &l.Value) })
 	c.in.Err = cmp.Or(c.in.Err, timeseries.CheckLabels(h.Labels))

@@ -83,7 +83,7 @@ func (r *Reader) Samples(yield func([]chunk.Sample) bool) {
 // Write passes the body of a value to out in parts, until out returns false. It reads the samples twice, because the
 // header counts them and their chunks.
 func Write(h Header, samples iter.Seq[[]chunk.Sample], out func(part []byte) bool) {
-	h.ChunkBytes, h.Count, h.Last = validChunkBytes(h.ChunkBytes), 0, chunk.Sample{}
+	h.ChunkBytes, h.Count, h.Last = ValidChunkBytes(h.ChunkBytes), 0, chunk.Sample{}
 	var chunks int64
 	for b := range blocks(h.Options, samples) {
 		chunks, h.Count, h.Last = chunks+1, h.Count+b.count, b.last.sample()
