@@ -28,6 +28,15 @@ func (o *restoreJob) checkIndexes(rows *store.Store) error {
 	return refuseOwner(codes.Aborted, "the data to restore has search indexes, which a namespace with several shards can't have: restore into a namespace with one shard, %s", advice)
 }
 
+// checkFormat refuses to copy the rows of a value that some of the cluster's nodes may not read.
+func (o *restoreJob) checkFormat(row *store.Row) error {
+	if format, plural := store.FormatOfValue(row); format > o.view.FormatVersion() {
+		return refuseOwner(codes.Aborted, "the data to restore has %s, which need the cluster's format version %d: upgrade all nodes, "+
+			"or restore only the other keys (--only)", plural, format)
+	}
+	return nil
+}
+
 // eachSourceRow is like Store.EachRow for the job's source, but leaves out the index rows that the job doesn't restore.
 func (o *restoreJob) eachSourceRow(ctx context.Context, rows *store.Store, yield func(db int, row, value []byte) error) error {
 	if err := o.checkIndexes(rows); err != nil {
@@ -37,10 +46,16 @@ func (o *restoreJob) eachSourceRow(ctx context.Context, rows *store.Store, yield
 		if store.IsIndexRow(row) && !o.restoresIndexes() {
 			return nil
 		}
+		// A database's key rows precede its sub rows and tags, so no row of a refused value reaches the log.
+		if r, ok := store.DecodeKeyRow(row, value); ok && o.request.GetOnly() == "" {
+			if err := o.checkFormat(&r); err != nil {
+				return err
+			}
+		}
 		// A restore of selected keys drops and reports such rules, and the parent of a lost shard has passed this check.
 		if err := store.CheckRowDivisible(row); err != nil && o.target.Sharded() && o.request.GetOnly() == "" && !o.request.GetMissing() {
-			return refuseOwner(codes.Aborted, "the data to restore has a compaction rule from %q to a key in another slot, which a namespace with "+
-				"several shards can't have: restore into a namespace with one shard, or restore only the keys (--only '*')", store.KeyOfRow(row))
+			return refuseOwner(codes.Aborted, "the data to restore has a compaction rule from %s to a key in another slot, which a namespace with "+
+				"several shards can't have: restore into a namespace with one shard, or restore only the keys (--only '*')", quoteKey(store.KeyOfRow(row)))
 		}
 		return yield(db, row, value)
 	})

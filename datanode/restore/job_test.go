@@ -12,10 +12,15 @@ import (
 
 func viewOf(t *testing.T, namespaces ...*atollpb.Namespace) *tenant.View {
 	t.Helper()
+	return viewAtFormat(t, 0, namespaces...)
+}
+
+func viewAtFormat(t *testing.T, format uint64, namespaces ...*atollpb.Namespace) *tenant.View {
+	t.Helper()
 	var a tenant.Assembler
 	c, err := a.Add(&atollpb.ViewFrame{
 		Full: true, Last: true, Revision: 1, Namespaces: namespaces,
-		Cluster: &atollpb.ClusterInfo{ClusterId: "c", MetadataHistoryId: "m", TokenKey: make([]byte, 32), DefaultNamespaceId: 1},
+		Cluster: &atollpb.ClusterInfo{ClusterId: "c", MetadataHistoryId: "m", TokenKey: make([]byte, 32), DefaultNamespaceId: 1, FormatVersion: format},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -128,16 +128,25 @@ func (o *restoreJob) writeKey(ctx context.Context, n *store.Namespace, db int, k
 	}
 	err := o.overwriteKey(ctx, from, key, &row)
 	if refused, ok := errors.AsType[*refusal.Error](err); err != nil && (!ok || !refused.KeyOnly) {
-		return fmt.Errorf("write %q: %w", key, err)
+		return fmt.Errorf("write %s: %w", quoteKey(key), err)
 	}
 	o.status.update(func(r *atollpb.RestoreResponse) {
 		if err == nil {
 			r.Keys++
 		} else if r.Refused++; r.GetWhy() == "" {
-			r.Why = fmt.Sprintf("%q: %v", key, err)
+			r.Why = fmt.Sprintf("%s: %v", quoteKey(key), err)
 		}
 	})
 	return nil
+}
+
+// quoteKey returns the start of a key's name for a message. The admin API hides quoted text from viewers.
+func quoteKey(key []byte) string {
+	const bytesMax = 128
+	if len(key) > bytesMax {
+		return fmt.Sprintf("%q...", key[:bytesMax])
+	}
+	return fmt.Sprintf("%q", key)
 }
 
 // overwriteKey replaces the target's key with the source's.
@@ -147,7 +156,10 @@ func (o *restoreJob) overwriteKey(ctx context.Context, from datatype.Space, key 
 	case size > store.MaxSpillBytes:
 		reason := fmt.Sprintf("the write is too large: the value has %d bytes, and the limit for restoring single keys is %d; to get this key back, restore the whole namespace into a new namespace (--into, without --only)", size, store.MaxSpillBytes)
 		return &refusal.Error{Reason: reason, KeyOnly: true}
-	case size > dumpMax || datatype.MayReferToKeys(row.Type):
+	case size > dumpMax || datatype.MayReferToKeys(row.Type) || row.Type.MinFormatVersion() > o.view.FormatVersion():
+		if err := o.checkFormat(row); err != nil {
+			return &refusal.Error{Reason: err.Error(), KeyOnly: true}
+		}
 		err := o.jobs.cfg.Keys.CopyKeyFromStore(ctx, shard, from, key)
 		if err == nil && o.target.Sharded() && from.HasCrossSlotRule(key) {
 			return &refusal.Error{Reason: ruleDropped, KeyOnly: true}

@@ -42,7 +42,7 @@ func keysJob(err error) *restoreJob { return keysJobWith(Config{Keys: &thirdRefu
 func keysJobWith(c Config) *restoreJob {
 	c.Now, c.Logger = time.Now, slog.New(slog.DiscardHandler)
 	jobs, request := New(c), &atollpb.RestoreRequest{Only: "*"}
-	return &restoreJob{jobs: jobs, status: jobs.newStatus(request, atollpb.RestoreState_RESTORE_STATE_RUNNING), request: request, source: source, target: &tenant.Namespace{ID: target}}
+	return &restoreJob{jobs: jobs, view: new(tenant.View), status: jobs.newStatus(request, atollpb.RestoreState_RESTORE_STATE_RUNNING), request: request, source: source, target: &tenant.Namespace{ID: target}}
 }
 
 // A key that a limit refuses is counted, and the restore continues. If the node no longer accepts writes, the restore fails.
@@ -121,5 +121,16 @@ func TestUnreadableSave(t *testing.T) {
 	broken.Store(false)
 	if err := from.Close(); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestKeyNamesInErrorsAreBounded(t *testing.T) {
+	from := storeWithRow(t, strings.Repeat("\xff\n", 5000), store.Row{Type: store.TypeString})
+	for _, err := range []error{errKeyLimit, errors.New("another error")} {
+		o := keysJobWith(Config{Keys: &thirdRefused{err: err, writes: 2}})
+		o.jobs.recordResult(o.status, o.restoreFrom(t.Context(), from))
+		if why := o.status.get().GetWhy(); len(why) > 1000 || !strings.Contains(why, `\xff\n"...`) {
+			t.Errorf("the reason has %d bytes: %.100s", len(why), why)
+		}
 	}
 }

@@ -48,7 +48,7 @@ func TestSelectedSeriesKeepOrReportTheirRules(t *testing.T) {
 	for sharded, refused := range map[bool]uint64{false: 0, true: 1} {
 		w := new(rowCopier)
 		o := keysJobWith(Config{Keys: w})
-		if sharded {
+		if o.view = viewAtFormat(t, 4); sharded {
 			o.target = viewOf(t, &atollpb.Namespace{Id: target, Name: "shop", Placement: &atollpb.Placement{State: placement.Unused}, Shards: []*atollpb.Shard{
 				{Id: 100, LastSlot: 8191}, {Id: 101, FirstSlot: 8192, LastSlot: 16383},
 			}}).Namespace(target)

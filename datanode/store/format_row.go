@@ -284,3 +284,15 @@ const ReservedFormat = 4
 func (r *Row) IsChargedFullSize() bool {
 	return r.Type == TypeBloom && r.Spread && r.Bytes == r.FullSizeBytes()
 }
+
+// FormatOfValue returns the lowest format version of the cluster at which every node reads a value as it is stored, and what
+// messages call such values.
+func FormatOfValue(r *Row) (format uint64, plural string) {
+	switch {
+	case r.Type == TypeList && r.Spread && len(r.Data) > 0:
+		return ListGapsFormat, "lists with gaps between their elements"
+	case r.IsChargedFullSize() && r.Count<<r.Piece < r.Length:
+		return ReservedFormat, "Bloom filters that count with their full size"
+	}
+	return r.Type.MinFormatVersion(), r.Type.Info().Plural
+}

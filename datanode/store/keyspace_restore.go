@@ -197,6 +197,12 @@ func KeyOfRow(row []byte) []byte {
 	return key
 }
 
+// DecodeKeyRow decodes a row from EachRow, and reports whether it is a valid key row.
+func DecodeKeyRow(row, value []byte) (r Row, ok bool) {
+	ok = row[0] == kindKey && r.decode(value) == nil
+	return r, ok
+}
+
 func (s *Store) eachRowOf(ctx context.Context, ks *keyspace, yield func(row, value []byte) error) error {
 	unreferenced, rows := make(map[uint64]bool), 0
 	garbage := append(append([]byte(nil), ks.prefix...), kindGarbage)
