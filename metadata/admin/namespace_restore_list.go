@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -159,10 +160,16 @@ func (a *api) stopRestoreOf(ctx context.Context, g *atollpb.Group, r *atollpb.Re
 	return &reply[adminapi.Restore]{restoreJSON(ctx, c.state, g, got)}, nil
 }
 
+// quotedText matches the form in which a restore's errors name keys, which viewers may not see.
+var quotedText = regexp.MustCompile(`"(\\.|[^"\\])*"`)
+
 func restoreJSON(ctx context.Context, s *raftfsm.State, g *atollpb.Group, r *atollpb.RestoreResponse) adminapi.Restore {
 	out := adminapi.Restore{
 		ID: r.Id, State: strings.ToLower(strings.TrimPrefix(r.State.String(), "RESTORE_STATE_")), Namespace: r.Source, Into: fmt.Sprintf("id:%d", r.TargetId), Only: r.Only,
 		ByOwner: r.ByOwner, Step: r.Step, Done: r.Done, Most: r.Most, Keys: r.Keys, Refused: r.Refused, Why: r.Why, BegunAt: time.UnixMilli(r.BeganMs).UTC(),
+	}
+	if callerOf(ctx).role == atollpb.Role_ROLE_VIEWER {
+		out.Why = quotedText.ReplaceAllString(out.Why, `"..."`)
 	}
 	if !callerOf(ctx).isTenant() {
 		out.Group = g.GetId()

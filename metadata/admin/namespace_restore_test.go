@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"context"
 	"slices"
 	"strings"
 	"testing"
@@ -136,5 +137,17 @@ func TestStopRestore(t *testing.T) {
 	last.TargetId = acme
 	if _, err := operator.StopRestore(t.Context(), "r1"); err != nil || stopped != 2 {
 		t.Errorf("an operator, of a tenant's: %v", err)
+	}
+}
+
+func TestViewersSeeNoKeysInRestores(t *testing.T) {
+	const why = `write "a\"b\\": LIMIT keys`
+	for role, want := range map[atollpb.Role]string{
+		atollpb.Role_ROLE_VIEWER: `write "...": LIMIT keys`, atollpb.Role_ROLE_OWNER: why, atollpb.Role_ROLE_OPERATOR: why,
+	} {
+		ctx := context.WithValue(t.Context(), callerKey{}, caller{principal: principal{role: role}})
+		if got := restoreJSON(ctx, newWorld(t).State(), nil, &atollpb.RestoreResponse{Why: why}).Why; got != want {
+			t.Errorf("%v sees %s", role, got)
+		}
 	}
 }

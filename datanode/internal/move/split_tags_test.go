@@ -1,6 +1,7 @@
 package move
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/store"
@@ -8,7 +9,7 @@ import (
 )
 
 func TestSplitFailsWithARuleCreatedDuringTheCopy(t *testing.T) {
-	runResumable(t, func(_ *testing.T, c *testCluster) {
+	runResumable(t, func(t *testing.T, c *testCluster) {
 		c.atFrame(5, isBatch, func(c *testCluster) error {
 			var tx store.Tx
 			c.nodes[1].store.Namespace(acme).Begin(&tx, store.TxOptions{Write: true, Exclusive: true, Patient: true})
@@ -18,5 +19,8 @@ func TestSplitFailsWithARuleCreatedDuringTheCopy(t *testing.T) {
 		})
 		c.openSplit(2, 100<<10)
 		c.wantNotSplit(atollpb.MoveState_MOVE_STATE_FAILED, "compaction rule")
+		if reason := c.record().Request.Error; strings.Contains(reason, `"source"`) {
+			t.Errorf("viewers can read the key's name: %s", reason)
+		}
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -90,6 +91,9 @@ func whenConfirmed(ctx context.Context, write func() error) error {
 	}
 }
 
+// keyName matches a key in the store's errors. Viewers can read why a move has ended, but may not see keys.
+var keyName = regexp.MustCompile(`key "(\\.|[^"\\])*"( and \d+ bytes more)?`)
+
 // abort asks the metadata service to end the attempt. Unless the cause is permanent, the controller decides whether to try again.
 func (t *transfer) abort(ctx context.Context, cause error) {
 	t.log.Warn("giving up this attempt to move a namespace", "err", cause)
@@ -97,7 +101,8 @@ func (t *transfer) abort(ctx context.Context, cause error) {
 	if isPermanent(cause) {
 		change = atollpb.MoveChange_MOVE_CHANGE_FAIL
 	}
-	err := t.requestWithRetry(ctx, &atollpb.ChangeMoveRequest{Change: change, Reason: strings.ToValidUTF8(cause.Error(), "?")})
+	reason := keyName.ReplaceAllString(cause.Error(), "a key (named in the primary's log)")
+	err := t.requestWithRetry(ctx, &atollpb.ChangeMoveRequest{Change: change, Reason: strings.ToValidUTF8(reason, "?")})
 	if err != nil && ctx.Err() == nil {
 		t.log.Info("the move was not aborted", "err", err)
 	}
