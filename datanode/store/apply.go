@@ -90,8 +90,8 @@ func (s *Store) applyDelta(d *replog.Delta, index uint64) {
 	ks := s.Namespace(d.Namespace).keyspace(d.Keyspace)
 	ks.indexes.lastWrite.Store(index)
 	ks.keys.Add(d.Keys)
-	ks.bytes.Add(d.Bytes)
-	if d.Bytes < 0 {
+	if left := ks.bytes.Add(d.Bytes); d.Bytes < 0 {
+		storeMax(&ks.peakBytes, uint64(max(left-d.Bytes, 0)))
 		s.removed.bytes.Add(-d.Bytes)
 		ks.removed.Add(-d.Bytes)
 		ks.unreplaced -= d.Bytes

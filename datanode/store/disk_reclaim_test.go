@@ -5,11 +5,13 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/internal/evict"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -92,6 +94,48 @@ func TestManySmallRangesGiveSpaceBack(t *testing.T) {
 		}
 	})
 	eventually(t, "the space", func() bool { return s.DiskBytes(tenant) < 256<<10 })
+}
+
+// A small tenant that trims 30% gets the space back, but not while the store is busy. Trimming 4% doesn't justify a compaction.
+func TestIdleStoreGivesSpaceBack(t *testing.T) {
+	const rows, rowBytes = 1000, 1000
+	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
+	bubbletest.Run(t, func(t *testing.T) {
+		o := storetest.Options(t, vfs.NewMem(), "data")
+		o.WriteBufferBytes = 2 << 20
+		s, key := storetest.OpenWith(t, o), []byte("k")
+		keep := func(tx *store.Tx, count uint64) {
+			tx.DeleteSubRowRange(tx.DB(0), key, 1<<40, store.SubEntry, piece(count), piece(1<<20))
+			tx.Put(tx.DB(0), key, store.Row{Type: store.TypeStream, Spread: true, Version: 1 << 40, Count: count, Bytes: count * rowBytes})
+		}
+		for ns, count := range map[uint64]uint64{tenant: rows, otherTenant: 10 * rows} {
+			write(t, s, ns, func(tx *store.Tx) {
+				for i := range count {
+					tx.PutSubRow(tx.DB(0), key, 1<<40, store.SubEntry, piece(i), []byte(noise(rng, rowBytes)))
+				}
+				keep(tx, count)
+			})
+		}
+		if err := s.FlushBuffers(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		expectRows := func(when string, want uint64) {
+			if got := s.DiskBytes(tenant) / rowBytes; got < want || got > want+rows/10 {
+				t.Errorf("%s, the disk has about %d rows, want %d", when, got, want)
+			}
+		}
+		write(t, s, tenant, func(tx *store.Tx) { keep(tx, rows*96/100) })
+		time.Sleep(time.Minute + time.Second)
+		expectRows("after a small deletion", rows)
+		write(t, s, tenant, func(tx *store.Tx) { keep(tx, rows*70/100) })
+		for range 5000 {
+			write(t, s, otherTenant, func(tx *store.Tx) { tx.Put(tx.DB(1), key, str("v")) })
+			time.Sleep(5 * time.Millisecond)
+		}
+		expectRows("while the store is busy", rows)
+		time.Sleep(time.Minute)
+		expectRows("once the store is idle", rows*70/100)
+	})
 }
 
 // A cache whose keys increase over time deletes old rows that no later sstable overlaps. Their space is freed although new writes have

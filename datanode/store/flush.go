@@ -31,6 +31,7 @@ type flusher struct {
 	sealedIndex   uint64                      // The last entry that is flushed or queued for a flush. Guarded by applyState.mu.
 	tablesWritten int                         // Numbers the temporary sstables. Guarded by sem.
 
+	splitSmall    atomic.Bool  // While it is set, even a small write buffer is split into several sstables.
 	lastFsyncWait atomic.Int64 // When a caller last waited for an fsync of the log, in Unix seconds.
 }
 

@@ -35,7 +35,7 @@ const (
 // existing sstable encloses the new sstable.
 func (s *Store) ingest(ctx context.Context, b *writebuffer.Buffer, whole bool) error {
 	t := &tableWriter{s: s, ctx: ctx, writeBackBytes: s.writeBackInterval(b)}
-	if !whole && b.Size() >= s.opts.WriteBufferBytes/singleTableShare {
+	if !whole && (b.Size() >= s.opts.WriteBufferBytes/singleTableShare || s.flusher.splitSmall.Load()) {
 		levels, err := s.db.SSTables()
 		if err != nil {
 			return err

@@ -246,6 +246,7 @@ func open(opts Options, what openOptions) (*Store, error) {
 	s.life.workers.Go(func() { s.sweepLoop(ctx) })
 	s.life.workers.Go(func() { s.indexing.run(ctx) })
 	s.life.workers.Go(func() { s.reclaimLoop(ctx) })
+	s.life.workers.Go(func() { s.idleReclaimLoop(ctx) })
 	s.life.workers.Go(func() { s.filterLoop(ctx) })
 	s.life.workers.Go(func() { s.rowCache.Prefault(ctx, s.opts.Yield) })
 	s.life.workers.Go(func() { s.tuneReadsLoop(ctx) })

@@ -1,0 +1,74 @@
+package store
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/atolldb/atoll/internal/retry"
+	"github.com/cockroachdb/pebble/v2"
+)
+
+const (
+	// A store is idle if it has applied at most idleEntriesPerSecond for idleTime, and hasn't filled a write buffer.
+	idleTime, idleEntriesPerSecond = 10 * time.Second, 100
+	// An idle store compacts a keyspace that has shrunk by 1/shrunkShare of its size, and by 1/lowSpaceShare of a write buffer.
+	shrunkShare = 10
+	// After a compaction, the store pauses for idlePauseFactor times its duration. That bounds the cost of small keyspaces,
+	// whose sstables mostly hold the rows of their neighbours.
+	idlePauseFactor = 10
+	neighbourBytes  = 512 << 20 // The disk space that is allowed for rewriting those rows.
+)
+
+// idleReclaimLoop frees the space of deletions that are too small for reclaimLoop. A busy store leaves them to the compactions
+// that its writes cause. Only a keyspace's net loss counts, so steady expiry or retention causes no work.
+func (s *Store) idleReclaimLoop(ctx context.Context) {
+	for ctx.Err() == nil {
+		since, index, buffer := time.Now(), s.applied.Load().Index, s.buffers.load()[0].number
+		idle := func() bool {
+			return float64(s.applied.Load().Index-index) <= idleEntriesPerSecond*time.Since(since).Seconds() &&
+				ctx.Err() == nil && !s.disk.low.Load() && s.FirstCorruption() == nil
+		}
+		if retry.Sleep(ctx, idleTime); idle() && s.buffers.load()[0].number == buffer {
+			began := time.Now()
+			s.namespaces.Range(func(_, n any) bool {
+				for _, ks := range n.(*Namespace).keyspaces() {
+					s.backOffReclaim(ctx, s.compactWhileIdle(ctx, ks, idle))
+				}
+				return idle() && time.Since(began) < idleTime
+			})
+			retry.Sleep(ctx, idlePauseFactor*time.Since(began))
+		}
+	}
+}
+
+// compactWhileIdle compacts a keyspace if it has shrunk enough. It takes one sstable of the last level at a time, so that it can stop
+// when writes return. The next attempt finds little to do in the part that is done.
+func (s *Store) compactWhileIdle(ctx context.Context, ks *keyspace, idle func() bool) error {
+	peak, left, least := ks.peakBytes.Load(), uint64(ks.bytes.Load()), uint64(s.opts.WriteBufferBytes/lowSpaceShare)
+	if peak < left+max(least, peak/shrunkShare) || left+neighbourBytes > s.disk.free.Load()/2 || ks.garbage.Load() > 0 || ks.dropped.Load() || !idle() {
+		return nil
+	}
+	// A single sstable would begin with the system rows, and its compaction would rewrite all tenants in between.
+	s.flusher.splitSmall.Store(true)
+	err := s.flushAll(ctx)
+	if s.flusher.splitSmall.Store(false); err != nil {
+		return err
+	}
+	from, end := ks.prefix, prefixEnd(ks.prefix)
+	levels, err := s.db.SSTables(pebble.WithKeyRangeFilter(from, end))
+	if err != nil {
+		return err
+	}
+	for _, table := range levels[len(levels)-1] {
+		if to := slices.Clone(table.Largest.UserKey); bytes.Compare(from, to) < 0 && bytes.Compare(to, end) < 0 {
+			if err := s.db.Compact(ctx, from, to, false); err != nil || !idle() {
+				return err
+			}
+			from = to
+		}
+	}
+	ks.peakBytes.Store(left)
+	return s.db.Compact(ctx, from, end, false)
+}
