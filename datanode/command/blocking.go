@@ -165,7 +165,7 @@ func (e *Executor) executeWaiter(sc *scratch, r *restrictions, w *waiter, k bloc
 	*c, *p = sc.ctx, planned{cmd: call.cmd, flags: call.cmd.Flags, kind: kindData}
 	c.Client = c
 	c.bindSession(s)
-	c.Out, c.waiter, c.Waited, c.Served, c.ServedKey = call.out, w, true, true, k.Name
+	c.Out, c.waiter, c.Waited, c.BlockedOn, c.Served, c.ServedKey = call.out, w, true, w.On(), true, k.Name
 	if d := sc.waiterDenial(call); d.Reason != permission.Allowed {
 		sc.logDenial(e, s, d)
 		call.out.Error(d.Reply())

@@ -205,6 +205,20 @@ func TestSeriesReadBlocks(t *testing.T) {
 	w.answered(6, "-WRONGTYPE Operation against a key holding the wrong kind of value\r\n")
 }
 
+func TestSeriesReadWaitsForAMissingKey(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		w, s := newWaiters(t)
+		w.wait(commandtest.AWriteSecret, "TS.READ k $ BLOCK 0 1")
+		w.wait(commandtest.AWriteSecret, "TS.READ brief $ BLOCK 0 2")
+		expect(t, w.b, s, "DEL k", ":0", "FLUSHALL", "+OK")
+		s.Retry()
+		bubbletest.Wait()
+		expect(t, w.b, s, "TS.ADD k 1 1", ":1", "TS.ADD brief 1 1", ":1", "DEL brief", ":1")
+		w.answered(0, sampleRows(1, 1))
+		w.answered(1, "*0\r\n")
+	})
+}
+
 // A writer's batch has no time limit for the clients that it serves, so it must leave long work to them.
 func TestSeriesReadDoesLongWorkInItsOwnBatch(t *testing.T) {
 	w, s := newWaiters(t)

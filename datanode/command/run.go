@@ -335,7 +335,7 @@ func (e *Executor) callCommand(sc *scratch, part *batchPart, i int, others bool)
 		return nil
 	}
 	if w := s.block.waiter.Load(); w != nil { // A blocked command is being retried.
-		args, c.Waited, p.retried = w.Call.args, true, true
+		args, c.Waited, c.BlockedOn, p.retried = w.Call.args, true, w.On(), true
 	}
 	s.tracking.BeginCommand()
 	if refusal := e.invoke(sc, c, p, args); refusal != noRefusal && part.isMulti && !s.multi.committedOnPrimary() {

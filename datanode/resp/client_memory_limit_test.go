@@ -239,3 +239,19 @@ func TestEvictedClientIsNotWaitedFor(t *testing.T) {
 		t.Errorf("%d bytes are still held", held)
 	}
 }
+
+// The lower bound on the size of these replies fits, so only writing them shows that they don't.
+func TestTooManyEmptyBucketsKeepTheConnection(t *testing.T) {
+	for _, limits := range []Limits{{MemoryBytes: 4 << 20}, {OutputBytes: 4 << 20}} {
+		c := start(t, false, limits).as(t, commandtest.AWriteSecret)
+		c.say("TS.ADD k 0 1 LABELS a b\r\nTS.ADD k 250000 1\r\n", 2)
+		for _, query := range []string{"TS.RANGE k %s", "TS.NRANGE 1 k %s", "TS.MREVRANGE %s FILTER a=b"} {
+			if got := c.say(fmt.Sprintf(query, "- + AGGREGATION avg 1 EMPTY")+"\r\n", 1); !strings.HasPrefix(got, "-LIMIT reply: the EMPTY buckets") {
+				t.Fatalf("%s: got %.100q", query, got)
+			}
+		}
+		if got := c.say("TS.RANGE k 1 150000 AGGREGATION avg 1 EMPTY\r\n", 1); got != "*150000\r\n" {
+			t.Errorf("got %q", got)
+		}
+	}
+}

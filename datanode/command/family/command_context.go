@@ -42,6 +42,8 @@ type Ctx struct {
 	Scripted bool
 	// Waited is true if the command has already been blocked. It then skips keys of the wrong type instead of failing.
 	Waited bool
+	// BlockedOn is what the command has passed to Block. It is only valid if Waited is true.
+	BlockedOn *On
 	// Served is true if the command was blocked, and is being retried inside the batch of another client that has
 	// written ServedKey. The command may then read no other source key.
 	Served    bool
@@ -90,6 +92,8 @@ type On struct {
 	ArgsAfterTimeout int
 	// Gone is true if the command must also be retried when a key is deleted or changes its type, as XREADGROUP must.
 	Gone bool
+	// keyExisted is true once an attempt of TS.READ has found its series.
+	keyExisted bool
 	// Retry, unless zero, is the time after which the command is retried although none of its keys was written. Only
 	// the client's own attempts set it, not those inside another client's batch.
 	Retry time.Duration

@@ -71,8 +71,13 @@ type seriesQuery struct {
 func onSeriesQuery(run func(*seriesQuery) error) func(*Ctx) {
 	return onSeries(func(c *Ctx, w *dataCall) error {
 		q, start := &seriesQuery{Ctx: c, data: w, series: &w.series, client: c.Client.(QueryClient), end: func() {}}, c.Out.Len()
-		defer func() { q.end() }()
+		defer func(limit int) { c.Out.limit = limit; q.end() }(c.Out.limit)
 		err := run(q)
+		// RequestMemory fails if the connection has been evicted, because other connections hold the memory.
+		if q.emptyBytes > 0 && c.Out.Overflowed() && c.Out.Err() == nil && c.Out.RequestMemory(0) {
+			c.Out.Rewind(start)
+			q.refuseEmpty()
+		}
 		if err = cmp.Or(q.err, err); err != nil {
 			c.Out.Truncate(start)
 		}
@@ -123,16 +128,20 @@ func (q *seriesQuery) rows(r *aggregate.Query, latest *chunk.Sample) iter.Seq2[i
 	})
 }
 
-// allowEmpty fails the query if n more empty buckets can't fit into a reply. Finding that out by writing them would take all the
-// memory that a reply may have, and would close the connection.
+// allowEmpty fails the query if n more empty buckets can't fit into a reply even in their shortest form. For the rest of the query, it
+// also keeps the reply an eighth below client-memory, at which the connection would be closed.
 func (q *seriesQuery) allowEmpty(n int64, values int) bool {
 	rowBytes := int64(len("*2\r\n:0\r\n") + values*len("+0\r\n"))
-	most := min(cmp.Or(int64(q.Out.limit), math.MaxInt64), cmp.Or(q.Client.ReplyBytes(), math.MaxInt64))
-	if n > (most-q.emptyBytes)/rowBytes {
-		q.err = Error(fmt.Sprintf("LIMIT reply: the EMPTY buckets need more than the %d bytes that output-max and client-memory allow; use COUNT, longer buckets or a shorter range", most))
+	q.Out.limit = min(cmp.Or(q.Out.limit, math.MaxInt), cmp.Or(int(q.Client.ReplyBytes()/8*7), math.MaxInt))
+	if n > (int64(q.Out.limit)-q.emptyBytes)/rowBytes {
+		q.refuseEmpty()
 	}
 	q.emptyBytes += n * rowBytes
 	return q.err == nil
+}
+
+func (q *seriesQuery) refuseEmpty() {
+	q.err = Error(fmt.Sprintf("LIMIT reply: the EMPTY buckets need more than the %d bytes that output-max and client-memory allow; use COUNT, longer buckets or a shorter range", q.Out.limit))
 }
 
 // writeSampleRows writes an array of rows for as long as spend allows, and returns their number.

@@ -57,15 +57,17 @@ func tsReadCommand(q *seriesQuery) error {
 		return Error("TSDB: invalid timestamp")
 	}
 	found, err := q.data.OpenTimeSeries(q.series, q.Args[1])
-	if err != nil {
+	switch {
+	case found && q.Waited:
+		q.BlockedOn.keyExisted = true
+	case found:
+	case r.countMin > 0 && (q.Waited && !q.BlockedOn.keyExisted || !q.Waited && err == nil): // The series is yet to be created.
+		r.block(q, from, false)
+		return nil
+	case err != nil:
 		return err
-	}
-	if !found {
-		if r.countMin == 0 || q.Waited {
-			q.Out.Array(0)
-		} else {
-			r.block(q, from, false)
-		}
+	default:
+		q.Out.Array(0)
 		return nil
 	}
 	if last, ok := q.series.Last(); ok && !isTime && !is(cursor, "-") {
@@ -104,7 +106,7 @@ func (r *seriesRead) block(q *seriesQuery, from int64, exists bool) {
 	number := func(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
 	read := [][]byte{q.Args[0], q.Args[1], number(from), []byte("MAX_COUNT"), number(r.countMax)}
 	q.Client.Block(On{
-		Keys: q.Args[1:2], Type: keytype.TimeSeries, Gone: exists, Timeout: milliseconds(r.timeoutMS),
+		Keys: q.Args[1:2], Type: keytype.TimeSeries, Gone: true, keyExisted: exists, Timeout: milliseconds(r.timeoutMS),
 		Args: append(read, []byte("BLOCK"), number(r.timeoutMS), number(r.countMin)), ArgsAfterTimeout: len(read),
 		None: func(out *Reply) {
 			out.Error("TSDB: blocking TS.READ (with BLOCK) is not allowed inside MULTI, EVAL, or a deny-blocking context")

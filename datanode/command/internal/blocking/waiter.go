@@ -89,6 +89,9 @@ func (w *Waiter[C]) Bytes() int {
 	return w.bytes
 }
 
+// On returns what the command waits for, without its keys and arguments. Only the batch that executes the command may use it.
+func (w *Waiter[C]) On() *family.On { return &w.on }
+
 // ArgsAfterTimeout returns On.ArgsAfterTimeout.
 func (w *Waiter[C]) ArgsAfterTimeout() int { return w.on.ArgsAfterTimeout }
 
