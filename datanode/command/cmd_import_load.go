@@ -43,7 +43,7 @@ func (l *loader) load(key, value []byte, expireMS int64) error {
 	if r := c.Session.ns.restrictions; r != nil && r.counted {
 		d.ChargeTo(c.Tx)
 		c.scratch.positions = append(c.scratch.positions[:0], 0)
-		if refusal := r.reserve(c.scratch, l.DB.Index(), c.planned.cmd, [][]byte{key}, 1, int64(len(key))+d.StoredBytes()); refusal != noRefusal {
+		if refusal := r.reserve(c.scratch, l.DB.Index(), c.planned.cmd, [][]byte{key}, 1, int64(len(key))+d.StoredBytesAt(key)); refusal != noRefusal {
 			return refusal
 		}
 	}

@@ -134,6 +134,36 @@ func TestSeriesInAFullNamespace(t *testing.T) {
 		"TS.ADD s 2000 1", ":2000", "TS.ADD n 1 1", "-LIMIT keys", "TS.MADD s 2001 1 n 1 1", "*2\r\n:2001\r\n-ERR TSDB")
 }
 
+// Each row of the index of labels repeats the key.
+func TestSeriesLabelIndexCountsTowardsBytes(t *testing.T) {
+	long, labels := strings.Repeat("k", 1000), " LABELS"
+	for i := range 100 {
+		labels += fmt.Sprint(" l", i, " v")
+	}
+	for _, text := range []string{"TS.CREATE @" + labels, "TS.ADD @ 1 1" + labels, "TS.INCRBY @ 1" + labels, "TS.ALTER @2" + labels, "COPY s @", "RENAME s @", "RESTORE @ 0"} {
+		m := seriesServer(t, commandtest.New(t), "TS.CREATE s"+labels+";TS.CREATE "+long+"2")
+		used := func() int64 { return m.store().Namespace(commandtest.AID).Counters().Bytes }
+		args := strings.Fields(strings.Replace(text, "@", long, 1))
+		if args[0] == "RESTORE" {
+			args = append(args, answer(t, m, "DUMP", "s").Text)
+		}
+		for _, limit := range []uint64{90_000, 150_000} {
+			bound(t, m.bench, &atollpb.Limits{Bytes: hard(limit)})
+			got, fits := m.bench.Do(t, m.session, args...), limit > 100_000
+			if strings.HasPrefix(got, "-LIMIT bytes") == fits || (used() > 100_000) != fits {
+				t.Errorf("%s with a limit of %d: %q, and %d bytes are used", args[0], limit, got, used())
+			}
+		}
+		if args[0] != "TS.ALTER" { // An existing series ignores the labels of TS.ADD.
+			expect(t, m.bench, m.session, "TS.ADD "+long+" 2 1"+labels, ":2", "RENAME "+long+" s", "+OK")
+		}
+		expect(t, m.bench, m.session, "TS.ALTER s LABELS", "+OK", "TS.ALTER "+long+"2 LABELS", "+OK")
+		if used() < 1000 || used() > 1200 {
+			t.Errorf("after %s, %d bytes are used without labels", args[0], used())
+		}
+	}
+}
+
 func TestSeriesEvents(t *testing.T) {
 	b := commandtest.New(t)
 	notify(t, b, "Ednm")

@@ -166,6 +166,8 @@ func (s Space) copySubRows(src Space, from []byte, row *store.Row, db store.DB, 
 	for _, kind := range subsOf(row.Type) {
 		for name, value := range src.Tx.SubRows(src.DB, from, old, kind, store.Bounds{}) {
 			s.Tx.PutSubRow(db, to, row.Version, kind, name, value)
+			growth := store.SubSizeAt(to, kind, name, nil) - store.SubSizeAt(from, kind, name, nil) // It wraps around for a shorter key.
+			row.Bytes, row.Groups = row.Bytes+growth, row.Groups+growth
 		}
 	}
 }

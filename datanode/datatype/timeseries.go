@@ -53,6 +53,25 @@ func seriesCopyPadding(row store.Row, to []byte) int64 {
 	return links * int64(len(to)+overhead)
 }
 
+// TagGrowth returns an upper bound on the bytes by which the tags of row grow if it is copied to another key.
+func TagGrowth(row *store.Row, from, to []byte) int64 {
+	if row.Type != keytype.TimeSeries {
+		return 0
+	}
+	return min(int64(row.Groups)/store.TagSize(from), timeseries.LabelsMax+2) * int64(max(0, len(to)-len(from)))
+}
+
+// StoredBytesAt is like StoredBytes, but includes the copies of the key in the index of labels.
+func (d *Dump) StoredBytesAt(key []byte) int64 {
+	if d.Type() != keytype.TimeSeries {
+		return d.StoredBytes()
+	}
+	if v, err := d.validateTimeSeries(nil); err == nil {
+		return v.Bytes + v.Tags*int64(len(key))
+	}
+	return 0
+}
+
 // relinkSeries decides what becomes of a series' rules. As in Redis, a copy has none, and they follow a renamed key. A
 // key that is moved or restored keeps its half of each rule, which is in force whenever the other key is there too.
 func (s Space) relinkSeries(from, to []byte, row store.Row, reason copyReason) store.Row {

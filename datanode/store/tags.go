@@ -15,8 +15,8 @@ import (
 // names the value's version, and shares the life of its sub row: both are written together, copied together, and deleted together
 // by the sweeper. Until then, the index also lists values that no key refers to.
 //
-// Unlike the rows of a search index, each row belongs to one key, so splits and restores divide them like any others. They don't
-// count in Counters.Bytes. Tags must not be deleted by range, so a value may have at most sweepSubRows of them.
+// Unlike the rows of a search index, each row belongs to one key, so splits and restores divide them like any others. They
+// count in their value's size. Tags must not be deleted by range, so a value may have at most sweepSubRows of them.
 type Tag uint64
 
 // TagCrossSlot marks a value that refers to a key in another slot. A split fails if it meets such a value.
@@ -37,6 +37,17 @@ func TagName(t Tag) []byte { return binary.BigEndian.AppendUint64([]byte{TagPref
 
 func (s Sub) isTag(name []byte) bool {
 	return s == SubGroup && len(name) == 1+tagBytes && name[0] == TagPrefix
+}
+
+// TagSize returns the bytes that a tag adds to the value at a key: its sub row, and its index row, which repeats the key.
+func TagSize(key []byte) int64 { return int64(1+tagBytes) + int64(tagBytes+1+len(key)+8) }
+
+// SubSizeAt is like SubSize, but also covers tags, whose size depends on their key.
+func SubSizeAt(key []byte, s Sub, name, value []byte) uint64 {
+	if s.isTag(name) {
+		return uint64(TagSize(key))
+	}
+	return SubSize(name, value)
 }
 
 // appendTagIndexRow appends the key of the index row for the sub row with the given name.

@@ -22,7 +22,7 @@ func putTagged(tx *store.Tx, key string, tag store.Tag, metadataBytes int) {
 	r := store.Row{Type: keytype.TimeSeries, Spread: true, Version: tx.NewCollectionVersion()}
 	for _, row := range [][2][]byte{{store.TagName(tag)}, {{1}, make([]byte, metadataBytes)}} {
 		tx.PutSubRow(tx.DB(0), []byte(key), r.Version, store.SubGroup, row[0], row[1])
-		r.Groups += store.SubSize(row[0], row[1])
+		r.Groups += store.SubSizeAt([]byte(key), store.SubGroup, row[0], row[1])
 	}
 	r.Bytes = r.Groups
 	tx.Put(tx.DB(0), []byte(key), r)

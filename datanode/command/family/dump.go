@@ -31,7 +31,7 @@ func restoreUnsent(tx *store.Tx, _ int, args [][]byte) (keys, bytes int64) {
 		return 0, 0
 	}
 	d.ChargeTo(tx)
-	return 0, max(0, d.StoredBytes()-int64(len(args[3])))
+	return 0, max(0, d.StoredBytesAt(args[1])-int64(len(args[3])))
 }
 
 // restoreOptions holds the options of RESTORE.

@@ -147,7 +147,7 @@ func renameGrows(tx *store.Tx, db int, args [][]byte) (bytes int64, names [][]by
 	if !ok {
 		return 0, nil
 	}
-	bytes = datatype.CopyPadding(&row, args[2])
+	bytes = datatype.CopyPadding(&row, args[2]) + datatype.TagGrowth(&row, args[1], args[2])
 	if absent(tx, db, args[2]) == 0 {
 		return bytes, nil
 	}
@@ -218,7 +218,7 @@ func copyUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	if taken && !replace {
 		return 0, 0
 	}
-	return bit(!taken), int64(len(row.Data)) + int64(row.Bytes) + datatype.CopyPadding(&row, args[2])
+	return bit(!taken), int64(len(row.Data)) + int64(row.Bytes) + datatype.CopyPadding(&row, args[2]) + datatype.TagGrowth(&row, args[1], args[2])
 }
 
 // copyTarget returns the database that COPY is to write to, if its arguments name one.

@@ -17,7 +17,7 @@ func recountEntries(tx *store.Tx, db store.DB, key []byte, row store.Row) error 
 		entries++
 	}
 	for name, value := range tx.SubRows(db, key, row.Version, store.SubGroup, store.Bounds{}) {
-		groups += store.SubSize(name, value)
+		groups += store.SubSizeAt(key, store.SubGroup, name, value)
 		rows++
 	}
 	switch {

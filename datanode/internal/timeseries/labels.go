@@ -96,15 +96,15 @@ func (s *Series) replaceTags(old, tags []store.Tag) {
 // putMetadata writes a SubGroup row that doesn't exist.
 func (s *Series) putMetadata(name, value []byte) {
 	s.tx.PutSubRow(s.db, s.key, s.row.Version, store.SubGroup, name, value)
-	s.row.Bytes += store.SubSize(name, value)
-	s.row.Groups += store.SubSize(name, value)
+	s.row.Bytes += store.SubSizeAt(s.key, store.SubGroup, name, value)
+	s.row.Groups += store.SubSizeAt(s.key, store.SubGroup, name, value)
 }
 
 // deleteMetadata deletes a SubGroup row that has the given value.
 func (s *Series) deleteMetadata(name, value []byte) {
 	s.tx.DeleteSubRow(s.db, s.key, s.row.Version, store.SubGroup, name)
-	s.row.Bytes -= store.SubSize(name, value)
-	s.row.Groups -= store.SubSize(name, value)
+	s.row.Bytes -= store.SubSizeAt(s.key, store.SubGroup, name, value)
+	s.row.Groups -= store.SubSizeAt(s.key, store.SubGroup, name, value)
 }
 
 func appendStrings(b []byte, list ...[]byte) []byte {
