@@ -244,8 +244,8 @@ func TestEvictedClientIsNotWaitedFor(t *testing.T) {
 func TestTooManyEmptyBucketsKeepTheConnection(t *testing.T) {
 	for _, limits := range []Limits{{MemoryBytes: 4 << 20}, {OutputBytes: 4 << 20}} {
 		c := start(t, false, limits).as(t, commandtest.AWriteSecret)
-		c.say("TS.ADD k 0 1 LABELS a b\r\nTS.ADD k 250000 1\r\n", 2)
-		for _, query := range []string{"TS.RANGE k %s", "TS.NRANGE 1 k %s", "TS.MREVRANGE %s FILTER a=b"} {
+		c.say("TS.ADD k 0 1 LABELS a b\r\nTS.ADD k 250000 1\r\nTS.ADD without-gaps 0 1 LABELS a b\r\n", 3)
+		for _, query := range []string{"TS.RANGE k %s", "TS.NRANGE 1 k %s", "TS.MREVRANGE %s FILTER a=b", "TS.MRANGE %s FILTER a=b GROUPBY a REDUCE avg"} {
 			if got := c.say(fmt.Sprintf(query, "- + AGGREGATION avg 1 EMPTY")+"\r\n", 1); !strings.HasPrefix(got, "-LIMIT reply: the EMPTY buckets") {
 				t.Fatalf("%s: got %.100q", query, got)
 			}

@@ -64,7 +64,8 @@ type seriesQuery struct {
 	steps      int
 	check      func() error // Nil while the query is short.
 	end        func()
-	emptyBytes int64 // A lower bound for the size of the empty buckets in the reply so far.
+	emptyBytes int64 // A lower bound for the size of the empty buckets in the reply so far. GROUPBY resets it for each series.
+	hasEmpty   bool  // The reply has empty buckets.
 }
 
 // onSeriesQuery adapts a query to the signature of Spec.Run. An error replaces what the query has written.
@@ -74,7 +75,7 @@ func onSeriesQuery(run func(*seriesQuery) error) func(*Ctx) {
 		defer func(limit int) { c.Out.limit = limit; q.end() }(c.Out.limit)
 		err := run(q)
 		// RequestMemory fails if the connection has been evicted, because other connections hold the memory.
-		if q.emptyBytes > 0 && c.Out.Overflowed() && c.Out.Err() == nil && c.Out.RequestMemory(0) {
+		if q.hasEmpty && c.Out.Overflowed() && c.Out.Err() == nil && c.Out.RequestMemory(0) {
 			c.Out.Rewind(start)
 			q.refuseEmpty()
 		}
@@ -137,6 +138,7 @@ func (q *seriesQuery) allowEmpty(n int64, values int) bool {
 		q.refuseEmpty()
 	}
 	q.emptyBytes += n * rowBytes
+	q.hasEmpty = true
 	return q.err == nil
 }
 
