@@ -50,13 +50,19 @@ func (s *Store) compactWhileIdle(ctx context.Context, ks *keyspace, idle func() 
 	if peak < left+max(least, peak/shrunkShare) || left+neighbourBytes > s.disk.free.Load()/2 || ks.garbage.Load() > 0 || ks.dropped.Load() || !idle() {
 		return nil
 	}
-	// A single sstable would begin with the system rows, and its compaction would rewrite all tenants in between.
-	s.flusher.splitSmall.Store(true)
-	err := s.flushAll(ctx)
-	if s.flusher.splitSmall.Store(false); err != nil {
+	from, end := ks.prefix, prefixEnd(ks.prefix)
+	size, err := s.db.EstimateDiskUsage(from, end)
+	if err != nil || size < least { // For example, a queue has filled and drained within one write buffer.
+		ks.peakBytes.Store(left)
 		return err
 	}
-	from, end := ks.prefix, prefixEnd(ks.prefix)
+	// A single sstable would begin with the system rows, and its compaction would rewrite all tenants in between.
+	s.flusher.splitSmall.Store(true)
+	err = s.flushAll(ctx)
+	s.flusher.splitSmall.Store(false)
+	if err != nil {
+		return err
+	}
 	levels, err := s.db.SSTables(pebble.WithKeyRangeFilter(from, end))
 	if err != nil {
 		return err

@@ -138,6 +138,24 @@ func TestIdleStoreGivesSpaceBack(t *testing.T) {
 	})
 }
 
+// A queue that fills and drains within one write buffer has no disk space to free.
+func TestIdleStoreDoesNotCompactADrainedQueue(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		o := storetest.Options(t, vfs.NewMem(), "data")
+		o.WriteBufferBytes = 2 << 20
+		s, key := storetest.OpenWith(t, o), []byte("k")
+		_, before := s.Written()
+		for range 3 {
+			write(t, s, tenant, func(tx *store.Tx) { tx.Put(tx.DB(0), key, str(strings.Repeat("v", 50<<10))) })
+			write(t, s, tenant, func(tx *store.Tx) { tx.Delete(tx.DB(0), key) })
+			time.Sleep(time.Minute)
+		}
+		if _, after := s.Written(); after != before {
+			t.Errorf("the store has written %d bytes to sstables", after-before)
+		}
+	})
+}
+
 // A cache whose keys increase over time deletes old rows that no later sstable overlaps. Their space is freed although new writes have
 // replaced the deleted bytes.
 func TestCacheOfOrderedKeysGivesSpaceBack(t *testing.T) {

@@ -92,7 +92,7 @@ type keyspace struct {
 	timed           atomic.Int64
 	garbage         atomic.Int64
 	removed         atomic.Int64  // Bytes deleted since compactEmptiedKeyspaces last compacted the keyspace.
-	peakBytes       atomic.Uint64 // The largest size before a deletion, since compactWhileIdle last compacted the keyspace.
+	peakBytes       atomic.Uint64 // The largest size before a deletion, since compactWhileIdle last finished with the keyspace.
 	due             dueTime
 	expiryCursor    sweepCursor // Where the background deletion resumes in the expiry index.
 	expiryScan      sync.Mutex  // Held from taking expiryCursor until it is put back. Writers and eviction use it too.

@@ -434,7 +434,8 @@ func (a *keyspaceAudit) checkList(key []byte, r Row) {
 
 func (a *keyspaceAudit) sumSubRows(kind byte, key []byte, version uint64) (rows, size uint64) {
 	for name, value := range a.subRows(kind, key, version) {
-		if rows++; kind == kindGroup {
+		rows++
+		if kind == kindGroup {
 			size += SubSizeAt(key, SubGroup, name, value)
 		} else {
 			size += SubSize(name, value)
