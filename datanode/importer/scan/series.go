@@ -122,7 +122,7 @@ func (r *Reader) readSamples(ctx context.Context, key string, from int64) (sampl
 	}
 }
 
-// completeSeries gives the rules in h their open buckets, and reports all that doesn't arrive exactly.
+// completeSeries gives the rules in h their open buckets, and reports each part of the series that doesn't arrive exactly.
 func (r *Reader) completeSeries(ctx context.Context, key string, h *rdbformat.Header, samples iter.Seq[[]chunk.Sample], destinations map[string]*destination) (err error) {
 	if h.ChunkBytes != rdbformat.ValidChunkBytes(h.ChunkBytes) {
 		err = r.reportLeftOut(Left{Key: key, Type: seriesinfo.OddChunkSize, As: seriesinfo.RoundedChunkSize})

@@ -16,7 +16,8 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/timeseries/rdbformat"
 )
 
-// destination has the last sample of a rule's destination, if any, without and with the rule's open bucket.
+// destination holds the replies of TS.GET and TS.GET LATEST for a rule's destination. Each has at most one sample, and only the
+// second shows the rule's open bucket.
 type destination struct{ stored, latest []chunk.Sample }
 
 // readDestinations returns the destinations of rules by their keys, as far as the source shows them. Kvrocks ignores LATEST,
@@ -83,6 +84,7 @@ func resultDiffers(rule *timeseries.Rule, source float64) bool {
 	return math.Abs(rule.State.Result(rule.Func)-source) > 1e-12*math.Abs(source)
 }
 
+// retainedFrom returns the earliest time that the retention allows.
 func retainedFrom(h *rdbformat.Header) int64 { return h.Last.Time - cmp.Or(h.RetentionMS, h.Last.Time) }
 
 // samplesChanged reports whether the source now has other samples from a time on.

@@ -27,7 +27,7 @@ const (
 	stringBytesMax = 64 << 20
 )
 
-// Header is all of a series but its samples. ChunkBytes is read as the value has it: see ValidChunkBytes.
+// Header is all of a series but its samples. Reading doesn't validate ChunkBytes, so pass it through ValidChunkBytes before use.
 type Header struct {
 	Key []byte // Redis needs it in a file, and replaces it in RESTORE.
 	timeseries.Options
