@@ -123,6 +123,8 @@ func (s *Series) writeDestination(i int, closed bool, change func(*Series)) bool
 		change(d)
 		d.Save()
 		s.Compactions = append(s.Compactions, Compaction{d.key, closed})
+		s.yieldedAt -= destinationSamples
+		s.yieldIfDue()
 	}
 	return d != nil
 }

@@ -225,14 +225,29 @@ func TestLargeSeries(t *testing.T) {
 	})
 }
 
-// A pending role change blocks the clients of all namespaces, so a write that reads many samples must not delay it for long.
+// A pending role change blocks the clients of all namespaces, so a long write must not delay it.
 func TestLongWriteMakesWayForARoleChange(t *testing.T) {
+	t.Run("late sample in a long bucket", func(t *testing.T) {
+		checkMakesWay(t, math.MaxInt64, func(s *Series) { s.Add(chunk.Sample{Time: 1}, Sum) })
+	})
+	t.Run("appends that close many buckets", func(t *testing.T) {
+		checkMakesWay(t, 1, func(s *Series) {
+			for range 2000 {
+				s.Add(chunk.Sample{Time: s.encoder.Last.Time + 1}, Sum)
+			}
+			s.Save()
+		})
+	})
+}
+
+func checkMakesWay(t *testing.T, bucket int64, write func(*Series)) {
 	var seconds atomic.Int64
 	o := storetest.Options(t, vfs.NewMem(), "data")
 	o.Now = func() time.Time { return time.Unix(1.8e9+seconds.Load(), 0) }
 	st := storetest.OpenWith(t, o)
+	update(t, st, "d", func(s *Series) { s.SetLinks(Links{Source: []byte("k")}) })
 	update(t, st, "k", func(s *Series) {
-		s.SetLinks(Links{Rules: []Rule{{Func: aggregate.Sum, Buckets: aggregate.Buckets{Duration: math.MaxInt64}}}})
+		s.SetLinks(Links{Rules: []Rule{{Destination: []byte("d"), Func: aggregate.Sum, Buckets: aggregate.Buckets{Duration: bucket}}}})
 		for at := range int64(yieldSamples) {
 			s.Append(chunk.Sample{Time: at})
 		}
@@ -247,18 +262,35 @@ func TestLongWriteMakesWayForARoleChange(t *testing.T) {
 	for !st.RoleChangeOrClosePending() {
 		runtime.Gosched()
 	}
-	addLateSample := func() (refusal any) {
+	tryWrite := func() (refusal any) {
 		defer func() { refusal = recover() }()
 		var s Series
 		s.Open(&tx, tx.DB(0), []byte("k"))
-		s.Add(chunk.Sample{Time: 1}, Sum)
+		write(&s)
 		return nil
 	}
-	if got := addLateSample(); got != nil {
+	if got := tryWrite(); got != nil {
 		t.Errorf("at the transaction's start: %v", got)
 	}
 	seconds.Add(2)
-	if got := addLateSample(); got != (store.Refusal{Err: store.ErrQuiesced}) {
+	if got := tryWrite(); got != (store.Refusal{Err: store.ErrQuiesced}) {
 		t.Errorf("after two seconds: got %v, want ErrQuiesced", got)
 	}
+}
+
+// After an outage, one TS.MADD makes the chunks of many series expire. If that took much memory for each, it would always be refused.
+func TestLargeExpiryTakesLittleMemory(t *testing.T) {
+	st := storetest.OpenWith(t, storetest.Options(t, vfs.NewMem(), "data"))
+	update(t, st, "k", func(s *Series) {
+		s.RetentionMS = 1e6
+		for at := int64(0); s.row.Count <= pointDeletesMax; at++ {
+			s.Append(chunk.Sample{Time: at})
+		}
+	})
+	update(t, st, "k", func(s *Series) {
+		s.Append(chunk.Sample{Time: 1e7})
+		if s.Save(); s.row.Count > 0 || s.tx.Size() > 1024 {
+			t.Errorf("%d chunks are left, and the transaction holds %d bytes of rows", s.row.Count, s.tx.Size())
+		}
+	})
 }

@@ -15,7 +15,9 @@ import (
 const (
 	// yieldSamples is the number of decoded samples after which a write lets other clients run. They take less than a millisecond.
 	yieldSamples = 1 << 17
-	// roleChangeGrace is the age from which a transaction that reads many samples is aborted if a role change or the shutdown waits for it.
+	// destinationSamples is the number of samples that take as long to decode as a rule takes to write its destination.
+	destinationSamples = 256
+	// roleChangeGrace is the age from which a transaction with a long write is aborted if a role change or the shutdown waits for it.
 	roleChangeGrace = time.Second
 )
 
@@ -146,7 +148,7 @@ func (s *Series) decodeChunk(buffer []chunk.Sample, b []byte) []chunk.Sample {
 	return samples
 }
 
-// yieldIfDue is called after each decoded chunk of a write that may read many. It may panic with a store.Refusal.
+// yieldIfDue is called after each step of a write that may be long. It may panic with a store.Refusal.
 func (s *Series) yieldIfDue() {
 	if s.Decoded-s.yieldedAt < yieldSamples {
 		return

@@ -54,7 +54,7 @@ type Series struct {
 	Compactions []Compaction
 	// Decoded counts the samples that were decoded since the last Close, as a measure of work.
 	Decoded   int64
-	yieldedAt int64
+	yieldedAt int64 // Decoded at the last yield, minus the other work since.
 
 	tx    *store.Tx
 	db    store.DB
@@ -117,9 +117,6 @@ func (s *Series) Close() {
 		s.Compactions, s.Decoded, s.yieldedAt = nil, 0, 0
 	}
 }
-
-// Key returns the key of the series.
-func (s *Series) Key() []byte { return s.key }
 
 func check(err error) {
 	if err != nil {

@@ -19,7 +19,7 @@ const (
 const (
 	// chunkBytesMax bounds a chunk. On average, an append writes half as much of the tail to the log.
 	chunkBytesMax = 128
-	// pointDeletesMax is the number of chunks that are deleted one by one. A range deletion, which slows later reads, takes the rest.
+	// pointDeletesMax is the most chunks that are deleted one by one. More take one range deletion, which slows later reads.
 	pointDeletesMax = 256
 )
 
@@ -181,11 +181,11 @@ func (s *Series) uncountChunk(size int) {
 
 // dropChunks deletes the chunks before the tail that lie wholly in [from, to].
 func (s *Series) dropChunks(from, to int64) {
-	var dropped, rangeFrom, rangeTo int64
-	oldestDropped := false
+	var last int64
+	ends := make([]int64, 0, pointDeletesMax+1) // Of the first chunks that are dropped.
 	for end, b := range s.chunkRows(from, math.MaxInt64, false) {
 		if end > to {
-			if oldestDropped {
+			if len(ends) > 0 && ends[0] == s.oldestEnd {
 				s.oldestEnd = end
 			}
 			break
@@ -195,17 +195,17 @@ func (s *Series) dropChunks(from, to int64) {
 		}
 		s.batch = s.decodeChunk(s.batch, b)
 		s.samples -= int64(len(s.batch))
-		oldestDropped = oldestDropped || end == s.oldestEnd
-		if dropped++; dropped <= pointDeletesMax {
-			s.deleteChunk(end, len(b))
-			rangeFrom = end + 1
-		} else {
-			s.uncountChunk(len(b))
-			rangeTo = end + 1
+		s.uncountChunk(len(b))
+		if last = end; len(ends) <= pointDeletesMax {
+			ends = append(ends, end)
 		}
 		s.yieldIfDue()
 	}
-	if dropped > pointDeletesMax {
-		s.tx.DeleteSubRowRange(s.db, s.key, s.row.Version, store.SubEntry, chunkName(rangeFrom), chunkName(rangeTo))
+	if len(ends) > pointDeletesMax {
+		s.tx.DeleteSubRowRange(s.db, s.key, s.row.Version, store.SubEntry, chunkName(ends[0]), chunkName(last+1))
+		return
+	}
+	for _, end := range ends {
+		s.tx.DeleteSubRow(s.db, s.key, s.row.Version, store.SubEntry, chunkName(end))
 	}
 }
