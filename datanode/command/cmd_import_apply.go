@@ -111,8 +111,8 @@ func (a *applier) apply(args [][]byte) (refusal string) {
 		refusal = strings.TrimSpace(strings.TrimPrefix(string(c.Out.Bytes()[at:]), "-"))
 	}
 	c.Out.Truncate(at)
-	if c.Tx.Size() > store.MaxTxBytes {
-		a.executed, refusal = false, ErrorText(store.ErrTooLarge)
+	if err := store.CheckTxSize(c.Tx); err != nil {
+		a.executed, refusal = false, ErrorText(err)
 	}
 	return refusal
 }

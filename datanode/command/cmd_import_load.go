@@ -30,7 +30,7 @@ func (l *loader) load(key, value []byte, expireMS int64) error {
 		if text, ok := rdbstring.Decode(value[1:], &l.text); ok {
 			l.SetString(key, text, expireMS)
 			l.Notify("restore", key)
-			return l.checkTxSize()
+			return store.CheckTxSize(l.Tx)
 		}
 	}
 	d, err := datatype.OpenValue(value[0], value[1:], l.form)
@@ -50,12 +50,5 @@ func (l *loader) load(key, value []byte, expireMS int64) error {
 	if err := l.Restore(key, d, expireMS); err != nil {
 		return err
 	}
-	return l.checkTxSize()
-}
-
-func (l *loader) checkTxSize() error {
-	if l.Tx.Size() > store.MaxTxBytes {
-		return store.ErrTooLarge
-	}
-	return nil
+	return store.CheckTxSize(l.Tx)
 }

@@ -228,6 +228,9 @@ func TestStreamGroupsInOneTransaction(t *testing.T) {
 		if refused := strings.HasPrefix(got, "-EXECABORT Transaction discarded because of: the write is too large"); refused != pending {
 			t.Errorf("pending %v: %.60q", pending, got)
 		}
+		if pending && !strings.Contains(got, "at most 999 large deletions") {
+			t.Errorf("the error doesn't name the limit: %q", got)
+		}
 		if got := b.Do(t, s, "DEL", "done"); (got == ":0\r\n") != pending {
 			t.Errorf("pending %v: DEL of what the transaction wrote: %q", pending, got)
 		}

@@ -297,8 +297,8 @@ func (e *Executor) callSessionCommands(sc *scratch, part *batchPart, room int, o
 		}
 		part.done, p.end = i+1, s.Out.Len()
 		if part.isMulti {
-			if c.Tx != nil && sc.tx.Size() > store.MaxTxBytes {
-				return false, store.ErrTooLarge
+			if err := store.CheckTxSize(c.Tx); err != nil {
+				return false, err
 			}
 			continue
 		}

@@ -232,13 +232,10 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 		c.scratch.noteMarginUse(s.ns.restrictions, p, out.Bytes()[min(from, out.Len()):])
 		h.cost.add(ScriptCost{1, uint64(argumentsSize(args, 0)), uint64(max(out.Len()-from, 0))})
 	}
-	switch {
-	case refusal != noRefusal:
+	if refusal != noRefusal {
 		return refusal
-	case c.Tx.Size() > store.MaxTxBytes:
-		return store.ErrTooLarge
 	}
-	return nil
+	return store.CheckTxSize(c.Tx)
 }
 
 // runPrechecks runs the prechecks that apply to a script's command, and plans the command in h.call. It returns the

@@ -72,6 +72,17 @@ func errTxMemory(most int) error {
 	return fmt.Errorf("%w: this node's memory limits one batch of commands to %d bytes", ErrTooLarge, most)
 }
 
+// CheckTxSize returns an ErrTooLarge that names the limit if a transaction has too many bytes or range deletions. A nil tx has none.
+func CheckTxSize(tx *Tx) error {
+	switch {
+	case tx == nil || tx.Size() <= MaxTxBytes:
+		return nil
+	case len(tx.ranges) >= MaxRanges:
+		return fmt.Errorf("%w: a transaction may make at most %d large deletions in streams and time series", ErrTooLarge, MaxRanges-1)
+	}
+	return fmt.Errorf("%w: a transaction may read and write at most %d bytes", ErrTooLarge, MaxTxBytes)
+}
+
 // mayAbort reports whether exceeding a memory limit may abort the transaction at this point.
 func (m *txMemory) mayAbort() bool { return !m.peeking && !m.committing }
 
