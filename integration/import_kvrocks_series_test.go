@@ -130,3 +130,30 @@ func TestSeriesFromKvrocks(t *testing.T) {
 	}
 	expectSameSeries(t, source, target, 1e-6) // The servers round a variance differently.
 }
+
+// An open bucket whose samples have expired is reported, doesn't stop the import, and can be corrected as docs/reference/kvrocks.md says.
+func TestKvrocksBucketLongerThanRetention(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	k := kvrockstest.StartReal(t, kvrockstest.Options{Password: "admin"})
+	if !k.HasCommand(t, "TS.CREATERULE") {
+		t.SkipNow()
+	}
+	server, url := cluster.StartServer(t), "kvrocks://:admin@"+k.Addr()
+	k.DoLines("admin", "NAMESPACE ADD acme ta")
+	k.DoLines("ta", "TS.CREATE raw RETENTION 100", "TS.CREATE sums", "TS.CREATERULE raw sums AGGREGATION sum 1000",
+		"TS.ADD raw 1010 1", "TS.ADD raw 1500 2", "PFADD visitors a")
+	const estimate = "Left out: exact open bucket"
+	startImport(t, server, url, "--dry-run").expect(1, estimate, "can't import (HyperLogLog):")
+	k.DoLines("ta", "DEL visitors")
+	startImport(t, server, url, "--dry-run").expect(0, estimate, `1 ("acme: raw")`)
+	startImport(t, server, url, "--finish", "--verify").expect(5, estimate, " 0 differ")
+
+	source, target := openPlain(t, k.Addr(), "ta"), openPlain(t, server.RESPAddr, "ta")
+	defer source.c.Close()
+	defer target.c.Close()
+	next := strings.Fields("TS.ADD raw 2000 4")
+	bucket := source.ask(next, []string{"TS.GET", "sums"})[1]
+	target.ask(next, slices.Concat([]string{"TS.ADD", "sums"}, bucket, []string{"ON_DUPLICATE", "LAST"}))
+	answers(server, "ta", "TS.GET sums", "[1000 3]")
+}

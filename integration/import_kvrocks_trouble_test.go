@@ -83,7 +83,7 @@ func TestKvrocksDryRunFindsObstacles(t *testing.T) {
 	k.DoLines("admin", "PFADD visitors a")
 	k.Do("admin", []string{"FUNCTION", "LOAD", "#!lua name=rounding\nlocal floor = math.floor\nredis.register_function('seven', function() return floor(7.5) end)"})
 	found := []string{`Bloom filter: 1 ("acme: x-bloom")`, `HyperLogLog: 1 ("__namespace: visitors")`, "function library", `1 ("rounding")`}
-	startImport(t, server, source, "--dry-run").expect(1, append(found, "--leave-out")...)
+	startImport(t, server, source, "--dry-run").expect(1, append(found, "can't import (Bloom filter; HyperLogLog; function library):", "--leave-out")...)
 	startImport(t, server, source, "--dry-run", "--leave-out").expect(0, found...)
 	startImport(t, server, source, "--finish").expect(1, `can't import "rounding" (function library`, "--leave-out")
 	if list := server.MustCLI("ns", "list"); strings.Contains(list, "acme") {

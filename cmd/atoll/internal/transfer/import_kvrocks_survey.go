@@ -4,23 +4,28 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 	"sync/atomic"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/datanode/importer/kvrocks"
 	"github.com/atolldb/atoll/datanode/importer/scan"
+	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // surveySource is the part of --dry-run that looks at the source's data. It lists what the import would leave out or convert, and
 // fails if the import would stop.
 func (k *kvrocksRun) surveySource(ctx context.Context) error {
 	var tally scan.Tally
-	var report importer.Target // It is never opened, and only counts.
-	stops := false
+	var report importer.Target     // It is never opened, and only counts.
+	obstacles := map[string]bool{} // The kinds that stop the import. Others that are left out, such as estimates, don't.
 	note := func(l scan.Left) error {
-		stops = stops || k.flags.checkLeaveOutAllowed(l) != nil
+		if k.flags.checkLeaveOutAllowed(l) != nil {
+			obstacles[scan.Left{Type: l.Type}.Kind()] = true
+		}
 		tally.Add(l)
 		tally.FlushToReport(&report)
 		return nil
@@ -55,8 +60,9 @@ func (k *kvrocksRun) surveySource(ctx context.Context) error {
 			fmt.Fprintln(k.Stderr, noteLine(n))
 		}
 	}
-	if stops {
-		failures = append(failures, errors.New("the import would stop at the first key or function library that is listed as left out: remove these at the source, or give --leave-out"))
+	if len(obstacles) > 0 {
+		kinds := strings.Join(slices.Sorted(maps.Keys(obstacles)), "; ")
+		failures = append(failures, fmt.Errorf("the import would stop at the values that it can't import (%s): remove these at the source, or give --leave-out", adminapi.Escape(kinds)))
 	}
 	return errors.Join(failures...)
 }
