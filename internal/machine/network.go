@@ -10,6 +10,7 @@ import (
 type Network interface {
 	Dial(ctx context.Context, network, addr string) (net.Conn, error)
 	Listen(ctx context.Context, network, addr string) (net.Listener, error)
+	Sockets() Sockets
 }
 
 // Dial is [net.Dialer.DialContext].
