@@ -1,0 +1,70 @@
+package simtest
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"runtime"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+func TestClockAdvancesDuringMutexWaits(t *testing.T) {
+	Run(t, func(t *testing.T) {
+		var mutex sync.Mutex
+		var written, read sync.RWMutex
+		for _, c := range []struct{ held, awaited sync.Locker }{{&mutex, &mutex}, {&written, written.RLocker()}, {read.RLocker(), &read}} {
+			began := time.Now()
+			c.held.Lock()
+			time.AfterFunc(time.Minute, c.held.Unlock)
+			c.awaited.Lock()
+			if waited := time.Since(began); waited != time.Minute {
+				t.Errorf("waited %v for a %T", waited, c.awaited)
+			}
+		}
+	})
+}
+
+var runBodies = flag.Bool("bodies", false, "make TestFailuresAreReported run its failing bodies itself")
+
+func TestFailuresAreReported(t *testing.T) {
+	for _, c := range []struct {
+		name, flag, want string
+		body             func(*testing.T)
+	}{
+		{"error", "", "wrong value", func(t *testing.T) { t.Error("wrong value") }},
+		{"parallel subtest", "", "wrong value", func(t *testing.T) {
+			t.Run("sub", func(t *testing.T) {
+				t.Parallel()
+				t.Fatal("wrong value")
+			})
+		}},
+		{"parallel body", "", "must not call Parallel", (*testing.T).Parallel},
+		{"panic", "", "broken invariant", func(*testing.T) { panic("broken invariant") }},
+		{"exit", "", `the result ""`, func(*testing.T) { os.Exit(0) }},
+		{"deadlock", "", "30m0s of simulated time", func(*testing.T) { select {} }},
+		{"spin", "-simulation.freeze=100ms", "has stood still", func(*testing.T) {
+			for {
+				runtime.Gosched()
+			}
+		}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			if *runBodies {
+				Run(t, func(t *testing.T) {
+					fmt.Fprintln(Log(t), "a node's last words")
+					c.body(t)
+				})
+				return
+			}
+			output, err := exec.Command(os.Args[0], "-bodies", "-test.run="+t.Name(), c.flag).CombinedOutput()
+			hasLog := strings.Contains(string(output), "a node's last words") || c.flag != "" // The short limit may end before the body begins.
+			if err == nil || !hasLog || !strings.Contains(string(output), c.want) {
+				t.Errorf("the test ended with %v, and printed:\n%s", err, output)
+			}
+		})
+	}
+}
