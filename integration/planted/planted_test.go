@@ -21,6 +21,8 @@ import (
 	"testing/fstest"
 	"text/tabwriter"
 	"time"
+
+	"github.com/atolldb/atoll/internal/simtest"
 )
 
 var (
@@ -237,7 +239,7 @@ func buildPlanted(t *testing.T, dir string, bugs []bug) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tests := []string{"test", "-c", "-overlay", overlay, "-o", dir + "/"}
+	tests := []string{"test", "-c", "-vet=off", "-tags", simtest.BuildTag, "-ldflags", simtest.LinkerFlag, "-overlay", overlay, "-o", dir + "/"}
 	for _, b := range bugs {
 		if folder, _, _ := b.command(); !slices.Contains(tests, root+"/"+folder) {
 			tests = append(tests, root+"/"+folder)

@@ -72,7 +72,7 @@ func Log(t *testing.T) io.Writer {
 }
 
 func runChild(t *testing.T, dir string) (output []byte, err error) {
-	binary, err := os.Executable()
+	binary, err := childBinary()
 	if err != nil {
 		return nil, err
 	}
@@ -91,9 +91,6 @@ func runChild(t *testing.T, dir string) (output []byte, err error) {
 }
 
 var progressLine = regexp.MustCompile(`(?m)^=== (PAUSE|CONT) .*\n`)
-
-// packageDir is the working directory before any test has changed it.
-var packageDir, _ = os.Getwd()
 
 // registerInputs reads the environment variables that change what a body does, because Go's test cache doesn't see the reads of the
 // child. For the same reason, a test opens its files in testdata before it calls Run.

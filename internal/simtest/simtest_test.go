@@ -60,7 +60,11 @@ func TestFailuresAreReported(t *testing.T) {
 				})
 				return
 			}
-			output, err := exec.Command(os.Args[0], "-bodies", "-test.run="+t.Name(), c.flag).CombinedOutput()
+			binary, err := childBinary()
+			if err != nil {
+				t.Fatal(err)
+			}
+			output, err := exec.Command(binary, "-bodies", "-test.run="+t.Name(), c.flag).CombinedOutput()
 			hasLog := strings.Contains(string(output), "a node's last words") || c.flag != "" // The short limit may end before the body begins.
 			if err == nil || !hasLog || !strings.Contains(string(output), c.want) {
 				t.Errorf("the test ended with %v, and printed:\n%s", err, output)
