@@ -95,7 +95,7 @@ var progressLine = regexp.MustCompile(`(?m)^=== (PAUSE|CONT) .*\n`)
 // registerInputs reads the environment variables that change what a body does, because Go's test cache doesn't see the reads of the
 // child. For the same reason, a test opens its files in testdata before it calls Run.
 func registerInputs() {
-	for _, name := range []string{"ATOLL_LONG", "ATOLL_REQUIRE", "RAPID_SEED", profileVariable} {
+	for _, name := range []string{"ATOLL_MEDIUM", "ATOLL_LONG", "ATOLL_REQUIRE", "RAPID_SEED", profileVariable} {
 		_ = os.Getenv(name)
 	}
 }

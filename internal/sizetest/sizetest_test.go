@@ -1,20 +1,17 @@
 package sizetest
 
-import (
-	"os"
-	"path/filepath"
-	"strings"
-	"testing"
-)
+import "testing"
 
-func TestLogNamesTheTopLevelTest(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "log")
-	t.Setenv(logVariable, path)
-	t.Setenv(variable, "")
-	t.Run("picks", func(t *testing.T) { Pick(t, 1, 2) })
-	t.Run("skips", func(t *testing.T) { LongOnly(t) })
-	got, err := os.ReadFile(path)
-	if want := strings.Repeat(t.Name()+"\n", 2); err != nil || string(got) != want {
-		t.Errorf("the log is %q, %v; want %q", got, err, want)
+func TestTiers(t *testing.T) {
+	for _, c := range []struct {
+		medium, long string
+		quick        bool
+		size         int
+	}{{"", "", true, 1}, {"0", "0", true, 1}, {"1", "", false, 1}, {"", "1", false, 2}} {
+		t.Setenv(mediumVariable, c.medium)
+		t.Setenv(longVariable, c.long)
+		if Quick(t) != c.quick || Pick(t, 1, 2) != c.size {
+			t.Errorf("%+v: Quick is %t, and the size is %d", c, Quick(t), Pick(t, 1, 2))
+		}
 	}
 }
