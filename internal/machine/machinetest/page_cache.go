@@ -1,0 +1,125 @@
+package machinetest
+
+import (
+	"errors"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// pageCache records how to undo the writes that have not been fsynced, so that a power cut can lose them. Truncations and changes of
+// directories are durable at once: the crash tests of the store and of the log cover their loss.
+type pageCache struct {
+	mu    sync.Mutex
+	dirty map[uint64]*dirtyFile // By inode number.
+}
+
+type dirtyFile struct {
+	file   *os.File // A descriptor of its own, which outlives the process and follows renames.
+	writes []unsyncedWrite
+}
+
+type unsyncedWrite struct {
+	offset, length int64
+	oldSize        int64
+	oldBytes       []byte // What was at offset. It is shorter than length if the write extended the file.
+}
+
+func inodeAndSize(f *os.File) (inode uint64, size int64, err error) {
+	info, err := f.Stat()
+	if err != nil {
+		return 0, 0, err
+	}
+	return info.Sys().(*syscall.Stat_t).Ino, info.Size(), nil
+}
+
+func (c *pageCache) write(f *os.File, b []byte, offset int64) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	inode, size, err := inodeAndSize(f)
+	if err != nil || len(b) == 0 {
+		return 0, err
+	}
+	w := unsyncedWrite{offset: offset, length: int64(len(b)), oldSize: size}
+	w.oldBytes = make([]byte, max(0, min(w.length, size-offset)))
+	if _, err := f.ReadAt(w.oldBytes, offset); err != nil {
+		return 0, err
+	}
+	if c.dirty == nil {
+		c.dirty = map[uint64]*dirtyFile{}
+	}
+	if c.dirty[inode] == nil {
+		fd, err := unix.FcntlInt(f.Fd(), unix.F_DUPFD_CLOEXEC, 0)
+		if err != nil {
+			return 0, err
+		}
+		c.dirty[inode] = &dirtyFile{file: os.NewFile(uintptr(fd), f.Name())}
+	}
+	c.dirty[inode].writes = append(c.dirty[inode].writes, w)
+	return f.WriteAt(b, offset)
+}
+
+func (c *pageCache) sync(f *os.File) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	inode, _, err := inodeAndSize(f)
+	dirty := c.dirty[inode]
+	if err != nil || dirty == nil {
+		return err
+	}
+	delete(c.dirty, inode)
+	return dirty.file.Close()
+}
+
+func (c *pageCache) syncAll() error {
+	return c.drain(func(*dirtyFile) error { return nil })
+}
+
+// lose cuts each file's unsynced writes off at a random byte. Half of the files lose all of them.
+func (c *pageCache) lose(random *rand.Rand) error {
+	return c.drain(func(dirty *dirtyFile) error {
+		torn := 0
+		var keptBytes int64
+		if random.IntN(2) == 0 {
+			torn = random.IntN(len(dirty.writes))
+			keptBytes = random.Int64N(dirty.writes[torn].length + 1)
+		}
+		var err error
+		for _, w := range slices.Backward(dirty.writes[torn+1:]) {
+			err = errors.Join(err, w.undo(dirty.file, 0))
+		}
+		return errors.Join(err, dirty.writes[torn].undo(dirty.file, keptBytes))
+	})
+}
+
+// drain calls f for each dirty file in a repeatable order, and then forgets them all.
+func (c *pageCache) drain(f func(*dirtyFile) error) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var err error
+	byName := func(a, b *dirtyFile) int { return strings.Compare(a.file.Name(), b.file.Name()) }
+	for _, dirty := range slices.SortedFunc(maps.Values(c.dirty), byName) {
+		err = errors.Join(err, f(dirty), dirty.file.Close())
+	}
+	clear(c.dirty)
+	return err
+}
+
+// undo takes back all of the write but its first keptBytes.
+func (w unsyncedWrite) undo(f *os.File, keptBytes int64) error {
+	if keptBytes < int64(len(w.oldBytes)) {
+		if _, err := f.WriteAt(w.oldBytes[keptBytes:], w.offset+keptBytes); err != nil {
+			return err
+		}
+	}
+	if keptBytes == 0 {
+		return f.Truncate(w.oldSize)
+	}
+	return f.Truncate(max(w.oldSize, w.offset+keptBytes))
+}

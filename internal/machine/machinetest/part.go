@@ -1,0 +1,76 @@
+package machinetest
+
+import (
+	"sync"
+	"time"
+)
+
+// Manner is the way in which a Part works or doesn't.
+type Manner int
+
+// The manners. Each Part says what failing and refusing mean for it.
+const (
+	Works Manner = iota
+	Fails
+	Refuses
+	Hangs // Operations wait until the manner changes, and then go on.
+	Slow
+)
+
+// Part is something that can be broken: a computer's processor, one function of its disk, or a link.
+// The zero value works.
+type Part struct {
+	onSet func() // If it is not nil, Set calls it without mu.
+
+	mu      sync.Mutex
+	manner  Manner
+	changed chan struct{} // Closed by the next Set. nil while nobody waits for that.
+}
+
+// Set changes how the part works from now on.
+func (p *Part) Set(manner Manner) {
+	p.mu.Lock()
+	p.manner = manner
+	if p.changed != nil {
+		close(p.changed)
+		p.changed = nil
+	}
+	p.mu.Unlock()
+	if p.onSet != nil {
+		p.onSet()
+	}
+}
+
+func (p *Part) current() Manner {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.manner
+}
+
+// state returns the current manner, and a channel that is closed when it changes.
+func (p *Part) state() (Manner, <-chan struct{}) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.changed == nil {
+		p.changed = make(chan struct{})
+	}
+	return p.manner, p.changed
+}
+
+// await blocks while the part hangs, and for slowDelay if it is slow. It returns the manner in which the operation then happens.
+// It gives up when canceled is closed.
+func (p *Part) await(slowDelay time.Duration, canceled <-chan struct{}) Manner {
+	if p.current() == Slow {
+		time.Sleep(slowDelay)
+	}
+	manner, changed := p.state()
+	for manner == Hangs {
+		select {
+		case <-changed:
+		case <-canceled:
+			return manner
+		}
+		manner, changed = p.state()
+	}
+	return manner
+}
