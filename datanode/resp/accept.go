@@ -42,8 +42,8 @@ func (s *Server) accept(ctx context.Context, l Listener) error {
 		backoff.Reset()
 		if l.Handoffs {
 			s.Handoffs.Serve(nc, func(in handoff.Inbound) { s.acceptStream(ctx, in) })
-		} else if proxied := s.fromTrustedProxy(nc); proxied != nil {
-			s.startWithProxyHeader(ctx, l, proxied)
+		} else if s.isFromTrustedProxy(nc) {
+			s.startWithProxyHeader(ctx, l, nc)
 		} else {
 			s.startConn(l, nc, command.NewPeer(nc, l.Addr()))
 		}
@@ -126,8 +126,8 @@ func (s *Server) newConn(socket net.Conn, peer command.Peer, id int64, setUp fun
 	c := &conn{server: s, raw: socket, nc: socket, trusted: peer.Loopback}
 	setUp(c)
 	c.out.progress = make(chan struct{}, 1)
-	c.in.init(c.raw, &c.barrier)
-	c.out.writer.init(c.raw)
+	c.in.init(s.sockets, c.raw, &c.barrier)
+	c.out.writer.init(s.sockets, c.raw)
 	c.reader = NewReader(c, s.Limits.Reader)
 	c.reader.grown, c.reader.yield = c.reportMemory, s.Yield
 	c.newSession(id, peer)

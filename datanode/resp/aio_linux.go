@@ -10,6 +10,7 @@ import (
 	"unsafe"
 
 	"github.com/atolldb/atoll/internal/aio"
+	"github.com/atolldb/atoll/internal/machine"
 	"golang.org/x/sys/unix"
 )
 
@@ -96,8 +97,8 @@ func (b *aioBatcher) close() {
 	}
 }
 
-// transfer performs up to batchMax transfers. call is SYS_READ or SYS_WRITE.
-func (b *aioBatcher) transfer(call uintptr, list []socketIO) {
+// transfer performs up to batchMax transfers. call is SYS_READ or SYS_WRITE. b must be nil unless m is real.
+func (b *aioBatcher) transfer(m machine.Machine, call uintptr, list []socketIO) {
 	if b != nil && len(list) >= batchMin && b.mu.TryLock() {
 		opcode := aio.Read
 		if call == syscall.SYS_WRITE {
@@ -108,7 +109,7 @@ func (b *aioBatcher) transfer(call uintptr, list []socketIO) {
 	}
 	for i := range list {
 		t := &list[i]
-		t.n, t.err = transfer(call, t.fd, t.b)
+		t.n, t.err = transfer(m, call, t.fd, t.b)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/atolldb/atoll/internal/machine"
 	"golang.org/x/sys/unix"
 )
 
@@ -74,7 +75,7 @@ func testBatcher(t *testing.T, b *aioBatcher) {
 			t.Errorf("transfer %d: %d, %v; want %d, %v", i, got.n, got.err, n, err)
 		}
 	}
-	b.transfer(syscall.SYS_READ, list)
+	b.transfer(machine.Machine{}, syscall.SYS_READ, list)
 	want(talks, 6, nil)
 	want(silent, -1, syscall.EAGAIN)
 	want(gone, 0, nil)
@@ -86,7 +87,7 @@ func testBatcher(t *testing.T, b *aioBatcher) {
 			break
 		}
 	}
-	b.transfer(syscall.SYS_WRITE, list)
+	b.transfer(machine.Machine{}, syscall.SYS_WRITE, list)
 	want(talks, 16, nil)
 	want(silent, -1, syscall.EAGAIN)
 	want(gone, -1, syscall.EPIPE)

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io"
 	"os"
-	"syscall"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -121,7 +120,7 @@ func (c *conn) trySendError(text string) {
 	case c.stream != nil:
 		_, _ = c.stream.TryWrite(reply)
 	default:
-		c.withFD(func(fd int) { _, _ = syscall.Write(fd, reply) })
+		c.withFD(func(fd int) { _, _ = c.server.sockets.Write(fd, reply) })
 	}
 }
 

@@ -189,7 +189,7 @@ func (c *conn) copyReplies(link *handoff.Link) error {
 	c.out.blockedSince.Store(0)
 	if c.tls == nil {
 		var direct nonblockingWriter
-		direct.init(c.raw)
+		direct.init(c.server.sockets, c.raw)
 		link.SetDirectReceiver(func(b []byte) int {
 			n, _ := direct.tryWrite(b) // The write below gets the same error.
 			return n
@@ -253,7 +253,7 @@ func (s *Server) replaceProxyConn(c *conn) *conn {
 		next.balanced = c.balanced
 		c.transferReadAhead(next)
 		if next.nc, next.tls = c.nc, c.tls; c.tls != nil {
-			c.tls.in.init(c.raw, &next.barrier)
+			c.tls.in.init(s.sockets, c.raw, &next.barrier)
 		}
 	})
 	s.mu.Unlock()

@@ -21,7 +21,7 @@ func (w *worker) read(conns []*conn) (n int) {
 			s.add(reply{conn: conns[n]}, room)
 		}
 	}
-	w.loop.reads.transfer(syscall.SYS_READ, s.list[:s.n])
+	w.loop.reads.transfer(w.loop.server.Machine, syscall.SYS_READ, s.list[:s.n])
 	for i, t := range s.list[:s.n] {
 		c := s.of[i].conn
 		if c.tls != nil {

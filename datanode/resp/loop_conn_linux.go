@@ -3,13 +3,10 @@ package resp
 import (
 	"errors"
 	"io"
-	"net"
-	"os"
 	"syscall"
 
 	"github.com/atolldb/atoll/datanode/internal/multiplex"
 	"github.com/tidwall/redcon"
-	"golang.org/x/sys/unix"
 )
 
 // moveToEventLoop tries to move the connection from its goroutine to an event loop. The connection must be authenticated or local,
@@ -21,7 +18,7 @@ func (c *conn) moveToEventLoop() bool {
 		return false
 	}
 	c.parkDelay = parkAfter
-	raw := rawConn(c.raw)
+	raw := s.sockets.RawConn(c.raw)
 	if raw == nil && c.stream == nil || !(c.trusted || c.session.Authenticated()) {
 		return false
 	}
@@ -43,15 +40,15 @@ func (c *conn) moveToEventLoop() bool {
 	}
 	var fd int
 	var dupErr error
-	if err := raw.Control(func(own uintptr) { fd, dupErr = unix.FcntlInt(own, unix.F_DUPFD_CLOEXEC, 0) }); err != nil || dupErr != nil {
+	if err := raw.Control(func(own uintptr) { fd, dupErr = s.sockets.Dup(int(own)) }); err != nil || dupErr != nil {
 		return false
 	}
 	l.register(fd, c)
 	c.mu.Lock()
-	if c.ended || s.draining.Load() || l.add(fd) != nil {
+	if c.ended || s.draining.Load() || l.poller.Add(fd, int32(fd)) != nil {
 		c.mu.Unlock()
 		l.unregister(fd, c)
-		_ = syscall.Close(fd)
+		_ = s.sockets.Close(fd)
 		return false
 	}
 	_ = c.raw.Close() // This removes the socket from Go's poller. The duplicate descriptor keeps it open.
@@ -82,7 +79,7 @@ func (c *conn) detachFromLoop() int {
 	fd := c.fd
 	c.state.Store(stateUnparked)
 	if c.loop.unregister(fd, c); fd != streamFD {
-		_ = syscall.EpollCtl(c.loop.ep, syscall.EPOLL_CTL_DEL, fd, nil) // This can't fail, because the descriptor is registered.
+		_ = c.loop.poller.Remove(fd) // This can't fail, because the descriptor is registered.
 	}
 	c.fd = 0
 	return fd
@@ -110,19 +107,18 @@ func (c *conn) toGoPoller() error {
 	if fd == streamFD {
 		return nil
 	}
-	f := os.NewFile(uintptr(fd), "connection")
-	nc, err := net.FileConn(f)
-	_ = f.Close()
+	sockets := c.server.sockets
+	nc, err := sockets.Attach(fd)
 	if err != nil {
 		return err
 	}
 	if c.raw = nc; c.tls != nil {
-		c.tls.attach(nc, &c.barrier)
+		c.tls.attach(sockets, nc, &c.barrier)
 	} else {
 		c.nc = nc
 	}
-	c.in.init(nc, &c.barrier)
-	c.out.writer.init(nc)
+	c.in.init(sockets, nc, &c.barrier)
+	c.out.writer.init(sockets, nc)
 	if c.ended {
 		_ = nc.Close()
 	}
@@ -136,7 +132,7 @@ func (c *conn) closeInLoop() {
 	}
 	c.mu.Lock()
 	if fd := c.detachFromLoop(); fd != streamFD {
-		_ = syscall.Close(fd)
+		_ = c.server.sockets.Close(fd)
 	} else {
 		_ = c.stream.Close()
 	}
@@ -155,7 +151,7 @@ func (c *conn) closeInLoop() {
 
 // shutdownInLoop shuts down the socket of a connection that an event loop serves. The loop then closes the connection.
 // c.mu must be held, or the descriptor might already belong to another connection.
-func (c *conn) shutdownInLoop() { _ = syscall.Shutdown(c.fd, syscall.SHUT_RDWR) }
+func (c *conn) shutdownInLoop() { _ = c.server.sockets.Shutdown(c.fd) }
 
 // errAgain means that a non-blocking read in an event loop found no data.
 var errAgain = errors.New("nothing to read")
@@ -198,7 +194,7 @@ func (c *conn) readPlaintext(b []byte) (int, error) {
 func (c *conn) transferInLoop(call uintptr, b []byte) (int, error) {
 	switch {
 	case c.stream == nil:
-		return transfer(call, c.fd, b)
+		return transfer(c.server.Machine, call, c.fd, b)
 	case call == syscall.SYS_READ:
 		return c.stream.TryRead(b)
 	}

@@ -1,15 +1,13 @@
 package resp
 
 import (
-	"fmt"
 	"runtime"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
-	"golang.org/x/sys/unix"
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 const (
@@ -30,8 +28,6 @@ const (
 	// sparesMax is the number of idle workers that are kept for reuse. Under load, extra workers start and end all the
 	// time, and a new one would have to grow all its buffers again.
 	sparesMax = 4
-
-	edgeTriggered = syscall.EPOLLET & 0xffffffff
 )
 
 // loop is an epoll event loop. The connections that it serves are called parked.
@@ -58,10 +54,7 @@ const (
 // its buffer have been drained (loop.releaseConn).
 type loop struct {
 	server *Server
-	// The epoll descriptor. It isn't registered with Go's poller, which would wake a thread for every event, even while
-	// the loop is busy.
-	ep     int
-	wakeFD int // An eventfd in the epoll set, which wakes the polling worker.
+	poller machine.Poller // The key of a socket is its descriptor.
 
 	// Reads and writes have separate batchers, because another goroutine may send committed replies while a worker
 	// reads.
@@ -78,7 +71,7 @@ type loop struct {
 	requeued      []*conn // Connections that need another iteration. They stay in stateClaimed.
 	polling       bool
 	blocked       bool // The polling worker is blocked in epoll_wait.
-	signaled      bool // wakeFD has been signaled for that wait.
+	signaled      bool // The poller has been woken for that wait.
 	closed        bool
 	spares        []*worker // Idle workers, kept for their buffers.
 	standIn       *worker   // The extra worker that Server.Yield has started, or nil.
@@ -98,10 +91,12 @@ func newLoops(s *Server) []*loop {
 		}
 		loops = append(loops, l)
 	}
-	if err := openBatchers(loops); err != nil {
-		s.Log.Info("socket I/O is not batched, which costs up to a fifth of the throughput", "err", err)
+	if s.Machine.IsReal() {
+		if err := openBatchers(loops); err != nil {
+			s.Log.Info("socket I/O is not batched, which costs up to a fifth of the throughput", "err", err)
+		}
+		s.raised.Store(reserveProcessor(len(loops)))
 	}
-	s.raised.Store(reserveProcessor(len(loops)))
 	for _, l := range loops {
 		l.workers.Add(1)
 		go newWorker(l).run(nil)
@@ -124,34 +119,17 @@ func openBatchers(loops []*loop) (err error) {
 }
 
 func newLoop(s *Server) (*loop, error) {
-	ep, err := syscall.EpollCreate1(syscall.EPOLL_CLOEXEC)
+	poller, err := s.sockets.NewPoller(machine.EdgeTriggered)
 	if err != nil {
-		return nil, fmt.Errorf("create epoll: %w", err)
+		return nil, err
 	}
-	wakeFD, err := unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK)
-	if err != nil {
-		_ = syscall.Close(ep)
-		return nil, fmt.Errorf("create eventfd: %w", err)
-	}
-	l := &loop{server: s, ep: ep, wakeFD: wakeFD, tenants: make(map[uint64]*loopTenant)}
-	if err := l.add(wakeFD); err != nil {
-		l.close()
-		return nil, fmt.Errorf("poll eventfd: %w", err)
-	}
-	return l, nil
-}
-
-func (l *loop) add(fd int) error {
-	return syscall.EpollCtl(l.ep, syscall.EPOLL_CTL_ADD, fd, &syscall.EpollEvent{
-		Events: syscall.EPOLLIN | syscall.EPOLLRDHUP | edgeTriggered, Fd: int32(fd),
-	})
+	return &loop{server: s, poller: poller, tenants: make(map[uint64]*loopTenant)}, nil
 }
 
 func (l *loop) close() {
 	l.reads.close()
 	l.writes.close()
-	_ = syscall.Close(l.ep)
-	_ = syscall.Close(l.wakeFD)
+	l.poller.Close()
 }
 
 // closeLoops stops the loops. All their connections must be closed.
@@ -172,8 +150,7 @@ func closeLoops(loops []*loop) {
 func (l *loop) wakePoller() {
 	if l.blocked && !l.signaled {
 		l.signaled = true
-		one := [8]byte{1}
-		_, _ = syscall.Write(l.wakeFD, one[:]) // This fails only if the counter is full, which also wakes the poller.
+		l.poller.Wake()
 	}
 }
 
@@ -230,20 +207,18 @@ func (l *loop) poll(w *worker) bool {
 }
 
 // epollWait calls epoll_wait and returns the number of events. It blocks only if wait is true.
-func (l *loop) epollWait(events []syscall.EpollEvent, wait bool) int {
-	if wait && l.preloads.Load() > 0 {
-		if n := l.epollWait(events, false); n > 0 {
+func (l *loop) epollWait(events []machine.Event, wait bool) int {
+	if !wait {
+		return l.poller.TryWait(events)
+	}
+	if l.preloads.Load() > 0 {
+		if n := l.poller.TryWait(events); n > 0 {
 			return n
 		}
 		// Run the loaders that this goroutine has woken. It keeps its P while it blocks in epoll_wait.
 		runtime.Gosched()
 	}
-	timeout := 0
-	if wait {
-		timeout = -1
-	}
-	n, _ := syscall.EpollWait(l.ep, events, timeout) // After EINTR the caller polls again.
-	return max(n, 0)
+	return l.poller.Wait(events) // After EINTR the caller polls again.
 }
 
 // claimConns assigns connections to w for one iteration: the queued connections, and the connections that the first n events
@@ -261,16 +236,14 @@ func (l *loop) claimConns(w *worker, n int) {
 	l.posted = l.posted[:0]
 	for i := range n {
 		e := &w.events[i]
-		if int(e.Fd) == l.wakeFD {
-			var b [8]byte
-			_, _ = syscall.Read(l.wakeFD, b[:])
+		if e.Key() == machine.WakeKey {
 			continue
 		}
-		c := l.conns[e.Fd]
+		c := l.conns[e.Key()]
 		if c == nil {
 			continue // The connection has left the loop.
 		}
-		if e.Events&(syscall.EPOLLRDHUP|syscall.EPOLLHUP|syscall.EPOLLERR) != 0 {
+		if e.HungUp() {
 			c.hup.Store(true)
 		}
 		if c.claimForWorker() {

@@ -35,7 +35,7 @@ func (c *conn) receivedCiphertext(n int) {
 func (c *conn) readAndDecrypt(b []byte) (n int, err error) {
 	errIfEmpty := errReadLimit // The result if there is no plaintext.
 	if room := c.tls.inputBuffer(); room != nil {
-		got, err := transfer(syscall.SYS_READ, c.fd, room)
+		got, err := transfer(c.server.Machine, syscall.SYS_READ, c.fd, room)
 		if c.receivedCiphertext(got); got <= 0 {
 			errIfEmpty = err
 		}
@@ -85,6 +85,6 @@ func (c *conn) encrypt(dst, plaintext []byte) ([]byte, error) {
 // sendCloseNotify tells a TLS client that the connection ends, if the socket accepts that at once.
 func (c *conn) sendCloseNotify() {
 	if c.nc.(*tls.Conn).CloseWrite() == nil {
-		_, _ = transfer(syscall.SYS_WRITE, c.fd, c.tls.rest)
+		_, _ = transfer(c.server.Machine, syscall.SYS_WRITE, c.fd, c.tls.rest)
 	}
 }

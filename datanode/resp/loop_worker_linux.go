@@ -4,10 +4,10 @@ import (
 	"runtime"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 // worker is a goroutine that runs iterations of a loop, together with the buffers that it reuses.
@@ -15,7 +15,7 @@ type worker struct {
 	loop       *loop
 	batcher    *command.Batcher
 	scratch    command.BatchScratch
-	events     [loopEvents]syscall.EpollEvent
+	events     [loopEvents]machine.Event
 	claimed    []*conn
 	tenants    []*loopTenant // The namespaces of the connections that this worker serves. Guarded by the loop's mutex.
 	replies    []reply

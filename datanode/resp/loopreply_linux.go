@@ -83,7 +83,7 @@ func (l *loop) writeReplies(replies []reply, s *ioBatch, now time.Time) {
 		if !s.full() && i < len(replies)-1 {
 			continue
 		}
-		l.writes.transfer(syscall.SYS_WRITE, s.list[:s.n])
+		l.writes.transfer(l.server.Machine, syscall.SYS_WRITE, s.list[:s.n])
 		for k, t := range s.list[:s.n] {
 			if c := s.of[k].conn; c.tls != nil { // The transport keeps what the socket has refused.
 				c.tls.rest, t.n = append(c.tls.rest, t.b[max(t.n, 0):]...), c.session.Out.Len()

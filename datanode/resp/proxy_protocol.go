@@ -22,16 +22,13 @@ const errProxyHeader = ProtocolError("a PROXY header is accepted only at the sta
 // displace an anonymous connection, or get the error for too many clients.
 const headerWaitsSpare = 64
 
-// fromTrustedProxy returns nc as a TCP connection if its peer is a trusted proxy, and otherwise nil.
-func (s *Server) fromTrustedProxy(nc net.Conn) *net.TCPConn {
-	tcp, ok := nc.(*net.TCPConn)
-	if !ok || s.TrustedProxies == nil {
-		return nil
+// isFromTrustedProxy reports whether nc is a TCP socket whose peer is a trusted proxy.
+func (s *Server) isFromTrustedProxy(nc net.Conn) bool {
+	if s.TrustedProxies == nil || s.sockets.RawConn(nc) == nil {
+		return false
 	}
-	if remote, ok := nc.RemoteAddr().(*net.TCPAddr); !ok || !s.TrustedProxies.Contains(remote.AddrPort().Addr()) {
-		return nil
-	}
-	return tcp
+	remote, ok := nc.RemoteAddr().(*net.TCPAddr)
+	return ok && s.TrustedProxies.Contains(remote.AddrPort().Addr())
 }
 
 // startWithProxyHeader reads the optional PROXY header of a trusted proxy's connection on a new goroutine, and then serves the
@@ -41,7 +38,7 @@ func (s *Server) fromTrustedProxy(nc net.Conn) *net.TCPConn {
 // loops therefore get the plain socket, with no buffer in front of it. Until then the connection has only a goroutine, for
 // at most the authentication timeout. Waiting connections may use the slots that are free below MaxClients, and always
 // headerWaitsSpare. Beyond that the oldest is closed.
-func (s *Server) startWithProxyHeader(ctx context.Context, l Listener, nc *net.TCPConn) {
+func (s *Server) startWithProxyHeader(ctx context.Context, l Listener, nc net.Conn) {
 	s.mu.Lock()
 	entry := s.headerWaits.PushBack(nc)
 	s.limitHeaderWaits()
@@ -49,7 +46,7 @@ func (s *Server) startWithProxyHeader(ctx context.Context, l Listener, nc *net.T
 	s.wg.Go(func() {
 		stop := context.AfterFunc(ctx, func() { _ = nc.Close() })
 		_ = nc.SetReadDeadline(time.Now().Add(s.Limits.AuthTimeout))
-		header, err := proxyproto.Read(nc)
+		header, err := proxyproto.Read(s.sockets, nc)
 		_ = nc.SetReadDeadline(time.Time{})
 		stop()
 		s.mu.Lock()
@@ -74,7 +71,7 @@ func (s *Server) startWithProxyHeader(ctx context.Context, l Listener, nc *net.T
 // they don't use up the store's file descriptors. s.mu must be held.
 func (s *Server) limitHeaderWaits() {
 	for s.headerWaits.Len() > max(headerWaitsSpare, int(s.Executor.ConnLimits().MaxClients.Load())-len(s.conns)+s.routed) {
-		_ = s.headerWaits.Remove(s.headerWaits.Front()).(*net.TCPConn).Close()
+		_ = s.headerWaits.Remove(s.headerWaits.Front()).(net.Conn).Close()
 		s.Sessions.CountRejected()
 	}
 }

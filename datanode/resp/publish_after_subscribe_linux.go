@@ -2,17 +2,14 @@ package resp
 
 import (
 	"context"
-	"fmt"
 	"math"
 	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
-	"unsafe"
 
-	"golang.org/x/sys/unix"
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 const (
@@ -52,7 +49,7 @@ const (
 // another.
 type subscribeBarrier struct {
 	namespace uint64
-	ep        int // The epoll descriptor.
+	poller    machine.Poller
 	used      atomic.Bool
 	unused    int // Consecutive sweeps without a PUBLISH. Only the sweep goroutine uses it.
 
@@ -62,7 +59,7 @@ type subscribeBarrier struct {
 	free    []int32 // Unused keys.
 	streams int     // The number of connections that have a stream in place of a socket.
 	marks   []*[marksBlock]atomic.Bool
-	events  [loopEvents]syscall.EpollEvent
+	events  [loopEvents]machine.Event
 	peeked  [peekBytes]byte
 }
 
@@ -119,13 +116,13 @@ func (c *conn) namespaceBarrier() *subscribeBarrier {
 
 // openBarrier returns the barrier of a namespace, and creates it if necessary.
 func (s *Server) openBarrier(namespace uint64) (*subscribeBarrier, error) {
-	ep, err := syscall.EpollCreate1(syscall.EPOLL_CLOEXEC)
+	poller, err := s.sockets.NewPoller(machine.LevelTriggered)
 	if err != nil {
-		return nil, fmt.Errorf("create epoll: %w", err)
+		return nil, err
 	}
-	b := &subscribeBarrier{namespace: namespace, ep: ep}
+	b := &subscribeBarrier{namespace: namespace, poller: poller}
 	if found, there := s.barriers.LoadOrStore(namespace, b); there {
-		_ = syscall.Close(ep)
+		poller.Close()
 		return found.(*subscribeBarrier), nil
 	}
 	for _, c := range s.listConns() { // Connections that enter the namespace later call joinBarrier themselves.
@@ -187,7 +184,7 @@ func (b *subscribeBarrier) add(c *conn) {
 	c.withFD(func(fd int) {
 		// An epoll registration belongs to the socket, so it survives the change of descriptor when the connection
 		// moves to an event loop.
-		added = syscall.EpollCtl(b.ep, syscall.EPOLL_CTL_ADD, fd, &syscall.EpollEvent{Events: syscall.EPOLLIN, Fd: key}) == nil
+		added = b.poller.Add(fd, key) == nil
 	})
 	if !added {
 		return
@@ -237,7 +234,7 @@ func (c *conn) leaveBarrierLocked() {
 	// Unregister the socket, or adding it again would fail. If its descriptor has changed since it was added, the old
 	// registration stays. That is harmless, because a scan checks the connection behind each event.
 	c.withFD(func(fd int) {
-		_ = syscall.EpollCtl(b.ep, syscall.EPOLL_CTL_DEL, fd, nil)
+		_ = b.poller.Remove(fd)
 	})
 }
 
@@ -335,20 +332,17 @@ func (b *subscribeBarrier) scan(order uint64, peeksMax int) (list []pendingSubsc
 	}
 	// If more sockets are ready than fit into events, successive epoll calls return them round-robin.
 	for left := len(b.conns); left > 0; left -= len(b.events) {
-		// The call doesn't block, so a raw system call can skip the Go scheduler.
-		n, _, errno := syscall.RawSyscall6(syscall.SYS_EPOLL_PWAIT, uintptr(b.ep), uintptr(unsafe.Pointer(&b.events[0])), uintptr(len(b.events)), 0, 0, 0)
-		if errno != 0 {
-			break
-		}
-		if peeksMax -= int(n); peeksMax < 0 {
+		n := b.poller.TryWait(b.events[:])
+		peeksMax -= n
+		if peeksMax < 0 {
 			return nil, false
 		}
 		for _, e := range b.events[:n] {
-			if c := b.conns[e.Fd]; c != nil && b.mayHaveUnreadSubscribe(c) {
+			if c := b.conns[e.Key()]; c != nil && b.mayHaveUnreadSubscribe(c) {
 				add(c)
 			}
 		}
-		if int(n) < len(b.events) {
+		if n < len(b.events) {
 			break
 		}
 	}
@@ -389,7 +383,7 @@ func (b *subscribeBarrier) mayHaveUnreadSubscribe(c *conn) (yes bool) {
 		return c.stream.BufferBytes() > 0 && mentionsSubscribe(b.peeked[:c.stream.Peek(b.peeked[:])])
 	}
 	c.withFD(func(fd int) {
-		n, _, err := unix.Recvfrom(fd, b.peeked[:], unix.MSG_PEEK|unix.MSG_DONTWAIT)
+		n, err := c.server.sockets.Peek(fd, b.peeked[:])
 		switch {
 		case err != nil || n <= 0:
 		case c.tls != nil: // TLS data is opaque, so assume that any short message may be a SUBSCRIBE.
@@ -420,7 +414,7 @@ func (b *subscribeBarrier) close() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.closed = true
-	_ = syscall.Close(b.ep)
+	b.poller.Close()
 	for _, c := range b.conns {
 		if c != nil {
 			c.barrier.mark.Store(nil)

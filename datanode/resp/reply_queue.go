@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 const (
@@ -67,16 +68,18 @@ type piece struct {
 // nonblockingWriter writes to a socket without waiting. Its fields hold the arguments and results of the callback, so
 // that a write doesn't allocate a closure.
 type nonblockingWriter struct {
-	raw syscall.RawConn // Nil if the connection is not a socket.
-	do  func(fd uintptr) bool
-	b   []byte
-	n   int
-	err error
+	sockets machine.Sockets
+	raw     syscall.RawConn // Nil if the connection is not a socket.
+	do      func(fd uintptr) bool
+	b       []byte
+	n       int
+	err     error
 }
 
 // init points the writer at a connection.
-func (w *nonblockingWriter) init(nc net.Conn) {
-	w.raw = rawConn(nc)
+func (w *nonblockingWriter) init(sockets machine.Sockets, nc net.Conn) {
+	w.sockets = sockets
+	w.raw = sockets.RawConn(nc)
 	if w.do == nil {
 		w.do = w.write
 	}
@@ -84,7 +87,7 @@ func (w *nonblockingWriter) init(nc net.Conn) {
 
 func (w *nonblockingWriter) write(fd uintptr) bool {
 	for {
-		w.n, w.err = syscall.Write(int(fd), w.b)
+		w.n, w.err = w.sockets.Write(int(fd), w.b)
 		if !errors.Is(w.err, syscall.EINTR) {
 			return true
 		}

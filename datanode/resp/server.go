@@ -19,6 +19,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/proxyproto"
 	"github.com/atolldb/atoll/datanode/internal/yield"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
 
@@ -75,6 +76,7 @@ type Config struct {
 	Views     *tenant.Views
 	Limits    Limits
 	Log       *slog.Logger
+	Machine   machine.Machine // The machine that the listeners belong to.
 	// OpenHere treats clients on the same host as loopback clients, on listeners without TLS.
 	OpenHere bool
 	// TrustedProxies are the peers that may send a PROXY header. Their connections are never local. It may be nil.
@@ -86,6 +88,7 @@ type Config struct {
 // Server accepts client connections and has the Executor run their commands.
 type Server struct {
 	Config
+	sockets  machine.Sockets
 	memory   memoryAccount
 	mu       sync.Mutex
 	conns    map[*conn]struct{}
@@ -130,7 +133,11 @@ func NewServer(c Config) *Server {
 	l := c.Limits.WithDefaults()
 	c.Limits = l
 	c.Executor.ConnLimits().SetInitial(l.MaxClients, l.MemoryBytes, l.IdleTimeout, l.ClientsMost)
-	return &Server{Config: c, started: time.Now(), yieldThread: yield.Throttle(schedYield, 0.5), conns: make(map[*conn]struct{})}
+	s := &Server{Config: c, sockets: c.Machine.Sockets(), started: time.Now(), yieldThread: func() {}, conns: make(map[*conn]struct{})}
+	if c.Machine.IsReal() {
+		s.yieldThread = yield.Throttle(schedYield, 0.5)
+	}
+	return s
 }
 
 // Run serves until ctx ends. It then stops accepting, gives each connection up to DrainTimeout to finish and answer its
@@ -143,7 +150,9 @@ func (s *Server) Run(ctx context.Context) error {
 	defer cancel()
 	var own sync.WaitGroup
 	own.Go(func() { s.runPeriodicChecks(ctx) })
-	own.Go(func() { s.trackCPULimit(ctx) })
+	if s.Machine.IsReal() {
+		own.Go(func() { s.trackCPULimit(ctx) })
+	}
 	if s.Handoffs != nil {
 		s.Handoffs.ServeOwn(func(in handoff.Inbound) { s.acceptStream(ctx, in) })
 		own.Go(func() { s.Handoffs.Run(ctx) })

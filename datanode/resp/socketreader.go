@@ -5,6 +5,8 @@ import (
 	"io"
 	"net"
 	"syscall"
+
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 // socketReader reads from a socket. Right before each read system call, it flags the connection as possibly holding a
@@ -12,6 +14,7 @@ import (
 // yet executed.
 type socketReader struct {
 	barrier *barrierMember
+	sockets machine.Sockets
 	raw     syscall.RawConn // Nil if the connection is not a socket.
 	do      func(fd uintptr) bool
 	b       []byte
@@ -19,17 +22,11 @@ type socketReader struct {
 	err     error
 }
 
-// rawConn returns the socket of nc, or nil if nc is not a socket.
-func rawConn(nc net.Conn) (raw syscall.RawConn) {
-	if sc, ok := nc.(syscall.Conn); ok {
-		raw, _ = sc.SyscallConn()
-	}
-	return raw
-}
-
 // init points the reader at a connection.
-func (r *socketReader) init(nc net.Conn, barrier *barrierMember) {
-	r.barrier, r.raw = barrier, rawConn(nc)
+func (r *socketReader) init(sockets machine.Sockets, nc net.Conn, barrier *barrierMember) {
+	r.barrier = barrier
+	r.sockets = sockets
+	r.raw = sockets.RawConn(nc)
 	if r.do == nil {
 		r.do = r.tryRead
 	}
@@ -40,7 +37,8 @@ func (r *socketReader) init(nc net.Conn, barrier *barrierMember) {
 func (r *socketReader) tryRead(fd uintptr) bool {
 	r.barrier.setMayHaveSubscribe(true)
 	for {
-		if r.n, r.err = syscall.Read(int(fd), r.b); !errors.Is(r.err, syscall.EINTR) {
+		r.n, r.err = r.sockets.Read(int(fd), r.b)
+		if !errors.Is(r.err, syscall.EINTR) {
 			break
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
 
@@ -48,10 +49,10 @@ type tlsTransport struct {
 var ciphertextBuffers = sync.Pool{New: func() any { return new([recordBytes]byte) }}
 
 // attach points the transport at a socket, which a goroutine serves.
-func (t *tlsTransport) attach(socket net.Conn, barrier *barrierMember) {
+func (t *tlsTransport) attach(sockets machine.Sockets, socket net.Conn, barrier *barrierMember) {
 	t.Conn, t.parked = socket, false
-	t.writer.init(socket)
-	t.in.init(socket, barrier)
+	t.writer.init(sockets, socket)
+	t.in.init(sockets, socket, barrier)
 }
 
 // setUnread replaces the unread ciphertext, and frees the buffer if there is none.
@@ -160,7 +161,7 @@ func (c *conn) useTLS(certificates *tlsfiles.Certificates) {
 	if config.ClientAuth != tls.NoClientCert {
 		c.tls.left = handshakeChainBytes
 	}
-	c.tls.attach(c.raw, &c.barrier)
+	c.tls.attach(c.server.sockets, c.raw, &c.barrier)
 	c.nc = tls.Server(c.tls, config)
 }
 

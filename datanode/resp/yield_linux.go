@@ -4,7 +4,6 @@ import (
 	"runtime"
 	"syscall"
 	"time"
-	"unsafe"
 )
 
 // activeFor is how long after a loop's last iteration Yield assumes that clients are still active.
@@ -62,11 +61,8 @@ func (l *loop) pollerActive() bool { return l.closed || l.polling && !l.blocked 
 
 // tryPoll is like poll, but doesn't block. It reports whether it has assigned any connections to w. l.mu must be held.
 func (l *loop) tryPoll(w *worker) bool {
-	// An ordinary system call could lose the Go processor, and then wait for a new processor with l.mu held. A raw call
-	// can't.
-	n, _, _ := syscall.RawSyscall6(syscall.SYS_EPOLL_PWAIT, uintptr(l.ep), uintptr(unsafe.Pointer(&w.events[0])), loopEvents, 0, 0, 0)
-	l.claimConns(w, max(int(n), 0)) // n is -1 after EINTR.
-	l.signaled = false              // This call may have consumed the event of wakeFD, so allow another signal.
+	l.claimConns(w, l.poller.TryWait(w.events[:]))
+	l.signaled = false // This call may have consumed the wake event, so allow another signal.
 	l.schedule(w)
 	return len(w.claimed) > 0
 }

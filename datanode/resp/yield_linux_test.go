@@ -98,7 +98,7 @@ func TestLongReadsYield(t *testing.T) {
 	}
 }
 
-// If a stand-in consumes the event of wakeFD, the blocked poller can still be woken afterwards.
+// If a stand-in consumes the wake event, the blocked poller can still be woken afterwards.
 func TestYieldKeepsWakeupWorking(t *testing.T) {
 	r := start(t, true, Limits{})
 	r.dial(t).say("PING\r\n", 1)

@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 // ErrNoInput means that the connection ended or timed out before its first byte, as a TCP health check does.
@@ -45,8 +47,8 @@ type Header struct {
 // Read consumes the header at the start of a connection, and not a byte more, so the caller can go on using the socket
 // itself. If the input begins with anything else, Read consumes nothing and returns a zero Header. It blocks until it
 // can tell, or until the connection's read deadline.
-func Read(nc *net.TCPConn) (Header, error) {
-	found, err := peekSignature(nc)
+func Read(sockets machine.Sockets, nc net.Conn) (Header, error) {
+	found, err := peekSignature(sockets, nc)
 	if !found {
 		return Header{}, err
 	}
@@ -54,17 +56,17 @@ func Read(nc *net.TCPConn) (Header, error) {
 }
 
 // peekSignature waits until the input either begins with a signature or no longer can, and leaves it in the socket.
-func peekSignature(nc *net.TCPConn) (found bool, err error) {
-	raw, err := nc.SyscallConn()
-	if err != nil {
-		return false, err
+func peekSignature(sockets machine.Sockets, nc net.Conn) (found bool, err error) {
+	raw := sockets.RawConn(nc)
+	if raw == nil {
+		return false, syscall.ENOTSOCK
 	}
 	var buf [len(SignatureV2)]byte
 	var start string
 	err = raw.Read(func(fd uintptr) (done bool) {
-		n, _, err := syscall.Recvfrom(int(fd), buf[:], syscall.MSG_PEEK)
+		n, err := sockets.Peek(int(fd), buf[:])
 		for errors.Is(err, syscall.EINTR) {
-			n, _, err = syscall.Recvfrom(int(fd), buf[:], syscall.MSG_PEEK)
+			n, err = sockets.Peek(int(fd), buf[:])
 		}
 		if err != nil || n == 0 {
 			return !errors.Is(err, syscall.EAGAIN)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/internal/machine"
 	"go.uber.org/goleak"
 )
 
@@ -88,7 +89,7 @@ func readFrom(t *testing.T, pieces ...string) (h Header, rest string, err error)
 		}
 		client.CloseWrite()
 	}()
-	h, err = Read(server)
+	h, err = Read(machine.Machine{}.Sockets(), server)
 	b, _ := io.ReadAll(server)
 	<-sent
 	return h, string(b), err
@@ -122,7 +123,7 @@ func TestReadEndsAtTheDeadline(t *testing.T) {
 		io.WriteString(client, start)
 		server.SetDeadline(time.Now().Add(20 * time.Millisecond))
 		// On a slow machine the deadline may pass before the first byte is seen.
-		if _, err := Read(server); !errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, ErrNoInput) {
+		if _, err := Read(machine.Machine{}.Sockets(), server); !errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, ErrNoInput) {
 			t.Errorf("%q: %v", start, err)
 		}
 	}
