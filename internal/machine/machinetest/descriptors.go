@@ -37,7 +37,7 @@ func (t *descriptorTable) await(ready func() bool, wait func()) {
 		for !ready() {
 			wait()
 		}
-		if t.process.computer.Processor.current() == Works {
+		if t.process.runsFreely() {
 			return
 		}
 		t.unlock()

@@ -6,7 +6,6 @@ import (
 	"os"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -35,7 +34,7 @@ type Process struct {
 	exited   chan struct{}
 	onDisk   sync.WaitGroup // Disk operations in progress.
 	sockets  descriptorTable
-	stopped  atomic.Bool // By SIGSTOP.
+	schedule Part // It hangs from SIGSTOP to SIGCONT.
 
 	mu       sync.Mutex
 	ended    bool
@@ -86,20 +85,17 @@ func (p *Process) Ended() bool {
 // Kill ends the process. When it returns, the process's ports and locks are free.
 func (p *Process) Kill() { p.end(Killed) }
 
-// Signal sends a signal. SIGSTOP stops the whole computer, until SIGCONT or the end of the process. Any other signal
-// without a handler kills the process.
+// Signal sends a signal. Without a handler, any signal but SIGSTOP, SIGCONT, SIGTERM and SIGINT kills the process.
 func (p *Process) Signal(s os.Signal) {
 	p.mu.Lock()
 	handler := p.handlers[s]
 	cancel := p.cancel
 	p.mu.Unlock()
 	switch {
-	case p.Ended():
 	case s == syscall.SIGSTOP:
-		p.stopped.Store(true)
-		p.computer.Processor.Set(Hangs)
+		p.schedule.Set(Hangs)
 	case s == syscall.SIGCONT:
-		p.resume()
+		p.schedule.Set(Works)
 	case s == syscall.SIGTERM || s == syscall.SIGINT:
 		cancel()
 	case handler == nil:
@@ -109,12 +105,6 @@ func (p *Process) Signal(s os.Signal) {
 		case handler <- s:
 		default:
 		}
-	}
-}
-
-func (p *Process) resume() {
-	if p.stopped.Swap(false) {
-		p.computer.Processor.Set(Works)
 	}
 }
 
@@ -131,7 +121,6 @@ func (p *Process) end(code int) {
 	p.computer.network.disconnect(p)
 	p.onDisk.Wait()
 	p.closeFiles()
-	p.resume()
 	cancel()
 	p.exitCode = code
 	close(p.exited)
@@ -152,7 +141,15 @@ func (p *Process) closeFiles() {
 }
 
 // awaitProcessor delays the calling goroutine as the state of the processor requires.
-func (p *Process) awaitProcessor() { p.computer.Processor.await(slowProcessorDelay, p.exited) }
+func (p *Process) awaitProcessor() {
+	p.computer.Processor.await(slowProcessorDelay, p.exited)
+	p.schedule.await(0, p.exited)
+}
+
+// runsFreely reports whether awaitProcessor would return at once.
+func (p *Process) runsFreely() bool {
+	return p.computer.Processor.current() == Works && p.schedule.current() == Works
+}
 
 // BootID implements machine.Kernel.
 func (p *Process) BootID() string { return p.bootID }
