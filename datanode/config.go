@@ -13,6 +13,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/proxyproto"
 	"github.com/atolldb/atoll/datanode/resp"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/mtls"
 	"github.com/atolldb/atoll/rpc/tlsfiles"
@@ -27,6 +28,10 @@ const CommandBytes = store.MaxTxBytes
 
 // Config configures a data node.
 type Config struct {
+	// Machine is the computer that the node runs on. The zero value is the real one. Any other needs an Identity
+	// that was opened on it.
+	Machine machine.Machine
+
 	Dir         string // The data directory. It must exist, and no other process may use it.
 	NodeID      string
 	Group       uint32 // The group to join. 0 means the data directory's group, else the invitation's, else group 1.
@@ -132,6 +137,7 @@ func (c *Config) applyDefaults() error {
 	orDefault(&c.AutoSavesKept, Defaults.AutoSavesKept)
 	orDefault(&c.Backup.LogEvery, time.Minute)
 	orDefault(&c.Packed, datatype.DefaultLimits)
+	c.Backup.Machine = c.Machine
 	switch {
 	case c.Dir == "", c.NodeID == "", c.RESPAddr == "", c.ClusterAddr == "", c.RESPListener == nil && c.RESPTLSListener == nil && c.RESPSocket == nil, c.Log == nil, c.Fatal == nil:
 		return errors.New("data node: the configuration is incomplete")

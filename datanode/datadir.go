@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"syscall"
 
 	"github.com/atolldb/atoll/datanode/replication"
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/rpc/atomicfile"
 )
 
@@ -18,28 +18,28 @@ const discardFile = "DISCARDING"
 
 // prepareDir restricts the directory to its owner, because the stored view contains the key for token hashes. It also
 // finishes a discardData that a crash interrupted.
-func prepareDir(dir string) error {
-	if err := os.Chmod(dir, 0o700); err != nil {
+func prepareDir(m machine.Machine, dir string) error {
+	if err := m.Chmod(dir, 0o700); err != nil {
 		return fmt.Errorf("prepare data directory: %w", err)
 	}
-	if _, err := os.Stat(filepath.Join(dir, discardFile)); err == nil {
-		return discardData(dir)
+	if _, err := m.Stat(filepath.Join(dir, discardFile)); err == nil {
+		return discardData(m, dir)
 	}
 	return nil
 }
 
 // discardData removes everything in the node's directory except the saves. If the process crashes in between, the next
 // start finishes the removal.
-func discardData(dir string) error {
+func discardData(m machine.Machine, dir string) error {
 	mark := filepath.Join(dir, discardFile)
-	f, err := os.OpenFile(mark, os.O_CREATE|os.O_WRONLY, 0o600)
+	f, err := m.OpenFile(mark, os.O_CREATE|os.O_WRONLY, 0o600)
 	if err == nil {
-		err = errors.Join(f.Sync(), f.Close(), atomicfile.SyncDir(dir))
+		err = errors.Join(f.Sync(), f.Close(), atomicfile.SyncDirOn(m, dir))
 	}
 	if err != nil {
 		return fmt.Errorf("discard data: %w", err)
 	}
-	entries, err := os.ReadDir(dir)
+	entries, err := m.ReadDir(dir)
 	if err != nil {
 		return fmt.Errorf("discard data: %w", err)
 	}
@@ -48,11 +48,11 @@ func discardData(dir string) error {
 		if e.Name() == discardFile || replication.IsSaves(e.Name()) {
 			continue
 		}
-		if err := os.RemoveAll(filepath.Join(dir, e.Name())); err != nil {
+		if err := m.RemoveAll(filepath.Join(dir, e.Name())); err != nil {
 			return fmt.Errorf("discard data: %w", err)
 		}
 	}
-	if err := errors.Join(atomicfile.SyncDir(dir), os.Remove(mark), atomicfile.SyncDir(dir)); err != nil {
+	if err := errors.Join(atomicfile.SyncDirOn(m, dir), m.Remove(mark), atomicfile.SyncDirOn(m, dir)); err != nil {
 		return fmt.Errorf("discard data: %w", err)
 	}
 	return nil
@@ -60,12 +60,12 @@ func discardData(dir string) error {
 
 // bootID identifies the current boot of the machine together with the directory's inode. A copy of the directory that
 // is started on the same machine therefore gets a different id. The result is empty if the OS provides no boot id.
-func bootID(dir string) string {
-	b, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	if err != nil {
+func bootID(m machine.Machine, dir string) string {
+	boot := m.BootID()
+	if boot == "" {
 		return ""
 	}
-	info, err := os.Stat(dir)
+	info, err := m.Stat(dir)
 	if err != nil {
 		return ""
 	}
@@ -73,5 +73,5 @@ func bootID(dir string) string {
 	if !ok {
 		return ""
 	}
-	return fmt.Sprintf("%s %d:%d", strings.TrimSpace(string(b)), at.Dev, at.Ino)
+	return fmt.Sprintf("%s %d:%d", boot, at.Dev, at.Ino)
 }

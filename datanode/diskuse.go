@@ -5,10 +5,11 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/internal/diskuse"
+	"github.com/atolldb/atoll/datanode/internal/machinefs"
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/metric"
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -30,7 +31,7 @@ type diskReading struct {
 func (n *Node) measureDisk(ctx context.Context) {
 	for failing := false; ; {
 		began := time.Now()
-		use, err := readDiskUse(ctx, n.cfg.Dir)
+		use, err := readDiskUse(ctx, n.cfg.Machine, n.cfg.Dir)
 		if err != nil && !failing && ctx.Err() == nil {
 			n.cfg.Log.Warn("can't measure disk use", "err", err)
 		}
@@ -42,12 +43,12 @@ func (n *Node) measureDisk(ctx context.Context) {
 	}
 }
 
-func readDiskUse(ctx context.Context, dir string) (*atollpb.DiskUse, error) {
-	used, err := diskuse.Measure(ctx, dir)
+func readDiskUse(ctx context.Context, m machine.Machine, dir string) (*atollpb.DiskUse, error) {
+	used, err := diskuse.Measure(ctx, m, dir)
 	if err != nil {
 		return nil, err
 	}
-	volume, err := vfs.Default.GetDiskUsage(dir)
+	volume, err := machinefs.New(m).GetDiskUsage(dir)
 	if err != nil {
 		return nil, err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/internal/backupjob"
 	"github.com/atolldb/atoll/datanode/internal/forward"
+	"github.com/atolldb/atoll/datanode/internal/machinefs"
 	"github.com/atolldb/atoll/datanode/internal/move"
 	"github.com/atolldb/atoll/datanode/internal/search/index"
 	"github.com/atolldb/atoll/datanode/membership"
@@ -28,7 +29,6 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"google.golang.org/grpc"
 )
 
@@ -75,10 +75,10 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	if err := c.applyDefaults(); err != nil {
 		return nil, err
 	}
-	if err := prepareDir(c.Dir); err != nil {
+	if err := prepareDir(c.Machine, c.Dir); err != nil {
 		return nil, err
 	}
-	id, err := membership.OpenIdentity(c.Dir, c.NodeID)
+	id, err := membership.OpenIdentityOn(c.Machine, c.Dir, c.NodeID)
 	if err != nil {
 		return nil, err
 	}
@@ -116,7 +116,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 // openViewAndStore opens the view that is stored on disk, and then the store.
 func (n *Node) openViewAndStore() error {
 	var err error
-	if n.views, err = tenant.OpenViews(vfs.Default, n.cfg.Dir); err != nil {
+	if n.views, err = tenant.OpenViewsOn(n.cfg.Machine, machinefs.New(n.cfg.Machine), n.cfg.Dir); err != nil {
 		return err
 	}
 	n.views.ReserveDiskSpace()
@@ -126,9 +126,9 @@ func (n *Node) openViewAndStore() error {
 	}
 	n.meta = membership.NewClient(n.conns, n.views, n.seeds)
 	n.member = replication.NewMember(replication.Config{
-		FS: vfs.Default, Dir: n.cfg.Dir, JoinedGroup: n.groupID, NodeID: n.cfg.NodeID, Incarnation: n.identity.Incarnation(),
+		FS: machinefs.New(n.cfg.Machine), Dir: n.cfg.Dir, JoinedGroup: n.groupID, NodeID: n.cfg.NodeID, Incarnation: n.identity.Incarnation(),
 		ClusterAddr: n.cfg.ClusterAddr, ClusterID: n.identity.ClusterID, SentinelAddr: n.cfg.sentinelAddr(),
-		BootID: bootID(n.cfg.Dir), HadData: n.identity.HasData(), Views: n.views, Options: n.storeOptions,
+		BootID: bootID(n.cfg.Machine, n.cfg.Dir), HadData: n.identity.HasData(), Views: n.views, Options: n.storeOptions,
 		Peers: n.joinedGroup, NoteData: n.identity.RecordHasData, BeginEpoch: n.beginEpoch, Lease: n.requestLease, TimeoutScale: n.cfg.TimeoutScale,
 		ChangeGroup: n.changeInSyncSet, Conn: n.conns.Get,
 		BytesPerSecond: n.cfg.SyncRateBytes, SnapshotIdle: n.cfg.SnapshotIdle, ComparePerSecond: n.cfg.CompareRateBytes, SavesKept: n.cfg.SavesKept, Now: time.Now, Logger: n.cfg.Log,
@@ -139,7 +139,7 @@ func (n *Node) openViewAndStore() error {
 
 func (n *Node) storeOptions(dir string) store.Options {
 	return store.Options{
-		FS: vfs.Default, Dir: dir, BlockCache: n.cache, FileCache: n.tables, RowCacheBytes: n.cfg.RowCacheBytes, WriteBufferBytes: n.cfg.WriteBufferBytes, RunsBytes: n.cfg.RunsBytes,
+		FS: machinefs.New(n.cfg.Machine), Dir: dir, BlockCache: n.cache, FileCache: n.tables, RowCacheBytes: n.cfg.RowCacheBytes, WriteBufferBytes: n.cfg.WriteBufferBytes, RunsBytes: n.cfg.RunsBytes,
 		DirectReadsAbove: n.cfg.DirectReadsAbove, SegmentBytes: n.cfg.SegmentBytes, RetainBytes: n.cfg.RetainBytes, RetainAge: n.cfg.RetainAge,
 		ReserveBytes: n.cfg.ReserveBytes, SyncEvery: syncEvery, Now: time.Now, Logger: n.cfg.Log, Fatal: n.cfg.Fatal,
 		DiskUsed: func(namespace, read, logged uint64) {
@@ -205,10 +205,10 @@ func (n *Node) discardDataIfRefused(ctx context.Context) error {
 	if err := errors.Join(n.member.Close(), n.views.Close()); err != nil {
 		return err
 	}
-	if err := discardData(n.cfg.Dir); err != nil {
+	if err := discardData(n.cfg.Machine, n.cfg.Dir); err != nil {
 		return err
 	}
-	if n.identity, err = membership.OpenIdentity(n.cfg.Dir, n.cfg.NodeID); err != nil {
+	if n.identity, err = membership.OpenIdentityOn(n.cfg.Machine, n.cfg.Dir, n.cfg.NodeID); err != nil {
 		return err
 	}
 	return n.openViewAndStore()

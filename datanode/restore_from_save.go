@@ -10,17 +10,19 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/machinefs"
 	"github.com/atolldb/atoll/datanode/internal/offline"
 	"github.com/atolldb/atoll/datanode/internal/save"
 	"github.com/atolldb/atoll/datanode/membership"
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/rpc/atollpb"
-	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
 // Save is an on-disk snapshot of a data node that OpenSave has verified. To start a new cluster from a Save, first
 // initialize the metadata from Save.View, with revisions above Save.IDUpperBound. Then create the first data node with
 // Save.Restore.
 type Save struct {
+	machine     machine.Machine
 	saved       *save.Saved
 	incarnation string
 	group       uint32
@@ -28,11 +30,16 @@ type Save struct {
 
 // OpenSave verifies every file, block, log entry and row of a save, without changing it. An error names the bad file.
 func OpenSave(ctx context.Context, dir string) (*Save, error) {
-	saved, err := save.Open(vfs.Default, dir)
+	return OpenSaveOn(ctx, machine.Machine{}, dir)
+}
+
+// OpenSaveOn is OpenSave on the machine m.
+func OpenSaveOn(ctx context.Context, m machine.Machine, dir string) (*Save, error) {
+	saved, err := save.Open(machinefs.New(m), dir)
 	if err != nil {
 		return nil, err
 	}
-	options, release := offline.Options()
+	options, release := offline.Options(m)
 	defer release()
 	if err := saved.Verify(ctx, options, datatype.CheckRow); err != nil {
 		return nil, err
@@ -41,7 +48,7 @@ func OpenSave(ctx context.Context, dir string) (*Save, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Save{saved, membership.NewIncarnation(), group}, nil
+	return &Save{m, saved, membership.NewIncarnation(), group}, nil
 }
 
 // AdoptedPrefix, followed by the namespace id, names a namespace that has rows in a save (a snapshot) but no metadata
@@ -97,7 +104,7 @@ func (s *Save) Incarnation() string { return s.incarnation }
 // Restore fills dir with the data directory of a node that holds the saved data and belongs to the given cluster, or
 // to the cluster that it joins if clusterID is empty. dir must exist and be empty. After an error its content is unusable.
 func (s *Save) Restore(ctx context.Context, dir, nodeID, clusterID string) error {
-	if err := prepareDir(dir); err != nil {
+	if err := prepareDir(s.machine, dir); err != nil {
 		return err
 	}
 	err := s.saved.Install(ctx, dir)
@@ -105,5 +112,5 @@ func (s *Save) Restore(ctx context.Context, dir, nodeID, clusterID string) error
 		return err
 	}
 	// The identity is written last, because it declares that the directory has data.
-	return membership.CreateIdentity(dir, nodeID, s.incarnation, clusterID)
+	return membership.CreateIdentityOn(s.machine, dir, nodeID, s.incarnation, clusterID)
 }

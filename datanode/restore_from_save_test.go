@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/internal/save"
 	"github.com/atolldb/atoll/datanode/membership"
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 // saved starts a primary, makes a save, and returns the save's directory.
@@ -108,7 +109,7 @@ func TestOpenSaveChecksRows(t *testing.T) {
 func TestDiscardKeepsSaves(t *testing.T) {
 	from := saved(t)
 	dir := filepath.Dir(filepath.Dir(from))
-	if err := discardData(dir); err != nil {
+	if err := discardData(machine.Machine{}, dir); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(filepath.Join(dir, membership.IdentityFile)); !errors.Is(err, os.ErrNotExist) {

@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -56,7 +57,7 @@ func Verify(ctx context.Context, dir, nodeID string, say func(Finding)) (Verifie
 	if v.view = view; view != nil {
 		v.sum.Revision = view.Revision()
 	}
-	options, release := offline.Options()
+	options, release := offline.Options(machine.Machine{})
 	defer release()
 	got, err := replication.Verify(ctx, replication.VerifyConfig{
 		FS: vfs.Default, Dir: dir, HadData: hadData,

@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/metadata/admin"
 	"github.com/atolldb/atoll/metadata/consensus"
@@ -43,6 +44,10 @@ type Config struct {
 	DeleteGrace    time.Duration // how long a deleted namespace can be undeleted; 0 disables that
 	SecretBytesMin int           // minimum length of a caller-chosen secret; 0: adminapi.SecretBytesMin
 	Log            *slog.Logger
+	// Machine is the computer that the node runs on. The zero value is the real one. Any other needs an Identity
+	// that was opened on it.
+	Machine machine.Machine
+
 	// Console serves the web console on the HTTP listener. ConsoleURL is the address at which a reverse proxy publishes
 	// it, if one does.
 	Console    bool
@@ -92,13 +97,14 @@ type Node struct {
 // Open opens the directory and starts Raft. It fails with consensus.ErrForeign on a directory of another
 // node.
 func Open(_ context.Context, c Config) (*Node, error) {
+	c.SignIn.Machine = c.Machine
 	provider, err := signin.New(c.SignIn, time.Now)
 	if err != nil {
 		return nil, fmt.Errorf("open metadata node: %w", err)
 	}
 	config := consensus.Config{
 		Dir: c.Dir, NodeID: c.NodeID, ClusterAddr: c.ClusterAddr, HTTPAddr: c.HTTPAddr, Listener: c.RaftListener,
-		Join: c.Join, AdminTokenFile: c.AdminTokenFile, Log: c.Log, TimeoutScale: c.TimeoutScale,
+		Join: c.Join, AdminTokenFile: c.AdminTokenFile, Log: c.Log, TimeoutScale: c.TimeoutScale, Machine: c.Machine,
 	}
 	if c.Identity != nil {
 		config.DialRaft, config.DialOptions = c.Identity.DialRaft, c.Identity.DialOptions()
@@ -119,7 +125,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 	n := &Node{
 		config: c, consensus: raft,
 		control: control.New(control.Config{
-			Node: raft, Log: c.Log, PromotionMax: c.promotion, TimeoutScale: c.TimeoutScale, DialOptions: config.DialOptions,
+			Node: raft, Log: c.Log, PromotionMax: c.promotion, TimeoutScale: c.TimeoutScale, DialOptions: config.DialOptions, Machine: c.Machine,
 		}),
 		watch: watch.New(raft, c.Log), metrics: admin.NewMetrics(), refusals: newRefusals(), proofs: newProofs(),
 	}

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/raftfsm"
@@ -23,6 +24,7 @@ type RestoreConfig struct {
 	Backup         io.Reader
 	Floor          uint64 // at or above every revision that the cluster ever issued
 	Log            *slog.Logger
+	Machine        machine.Machine // The zero value is the real one.
 }
 
 // Restored summarises a restore.
@@ -33,6 +35,7 @@ func Restore(c RestoreConfig) (Restored, error) {
 	return consensus.Restore(consensus.RestoreConfig{
 		Config: consensus.Config{
 			Dir: c.Dir, NodeID: c.NodeID, ClusterAddr: c.ClusterAddr, HTTPAddr: c.HTTPAddr, AdminTokenFile: c.AdminTokenFile, Log: c.Log,
+			Machine: c.Machine,
 		},
 		Backup: c.Backup, Floor: c.Floor,
 	})
@@ -52,6 +55,7 @@ type SaveConfig struct {
 	DataHistoryID  string                       // Identifies the lineage of the saved replication log.
 	At             time.Time                    // The point in time that the operator chose, which the other groups' data nodes restore too.
 	Log            *slog.Logger
+	Machine        machine.Machine // The zero value is the real one.
 }
 
 // RestoreSave builds the metadata directory of a new cluster, with the namespaces and tokens from a data node's saved
@@ -60,6 +64,7 @@ func RestoreSave(c SaveConfig) (Restored, error) {
 	return consensus.RestoreSave(consensus.SaveConfig{
 		Config: consensus.Config{
 			Dir: c.Dir, NodeID: c.NodeID, ClusterAddr: c.ClusterAddr, HTTPAddr: c.HTTPAddr, AdminTokenFile: c.AdminTokenFile, Log: c.Log,
+			Machine: c.Machine,
 		},
 		View: c.View, Floor: c.Floor, DataNodeID: c.DataNodeID, Incarnation: c.Incarnation, DataHistoryID: c.DataHistoryID, At: c.At,
 	})

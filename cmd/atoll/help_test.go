@@ -14,7 +14,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/commands"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 var (
@@ -28,7 +30,7 @@ func stdoutOf(t *testing.T, line string, more ...string) string {
 	t.Helper()
 	var stdout, stderr bytes.Buffer
 	args := append(strings.Fields(line)[1:], more...)
-	code := cli.Execute(t.Context(), commandTree, args, nil, strings.NewReader(""), &stdout, &stderr)
+	code := cli.Execute(t.Context(), machine.Machine{}, commands.Tree, args, nil, strings.NewReader(""), &stdout, &stderr)
 	if code != 0 || stderr.Len() > 0 && !slices.Contains(args, "__complete") { // Completion explains its directive on stderr.
 		t.Fatalf("%q: exit code %d, %s", args, code, &stderr)
 	}
@@ -46,7 +48,7 @@ func matches(re *regexp.Regexp, help string) (found []string) {
 
 // allCommands returns every command of the program, each with its inherited flags.
 func allCommands() []*cobra.Command {
-	root := commandTree(&cli.Program{})
+	root := commands.Tree(&cli.Program{})
 	root.InitDefaultCompletionCmd()
 	all := []*cobra.Command{root}
 	for i := 0; i < len(all); i++ {

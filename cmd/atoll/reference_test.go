@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/commands"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 )
 
@@ -54,7 +55,7 @@ use underscores in place of hyphens.
 | key | variable | type | default | bounds | commands | description |
 |---|---|---|---|---|---|---|
 `)
-	users := usersOf(commandTree(&cli.Program{}))
+	users := usersOf(commands.Tree(&cli.Program{}))
 	for _, k := range config.Keys() {
 		bounds := strings.Join(k.Choices, ", ")
 		if k.Min != "" {
@@ -99,7 +100,7 @@ func usersOf(c *cobra.Command) map[string][]string {
 
 // Every configuration key must be accepted by some command, appear in the table once, and have a valid default.
 func TestEveryKeyIsTaken(t *testing.T) {
-	users := usersOf(commandTree(&cli.Program{}))
+	users := usersOf(commands.Tree(&cli.Program{}))
 	seen := map[string]bool{}
 	for _, k := range config.Keys() {
 		if len(users[k.Name]) == 0 {

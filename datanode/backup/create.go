@@ -24,7 +24,7 @@ func (r *Repo) CreateBackup(ctx context.Context, dir string, of Store, at At, p 
 	if err != nil {
 		return nil, b, err
 	}
-	infos, err := listSave(dir, m)
+	infos, err := r.listSave(dir, m)
 	if err != nil {
 		return nil, b, fmt.Errorf("list the save: %w", err)
 	}
@@ -53,17 +53,25 @@ func (r *Repo) CreateBackup(ctx context.Context, dir string, of Store, at At, p 
 }
 
 // listSave adds the name and size of each file below dir to the manifest m.
-func listSave(dir string, m *Manifest) (map[string]fs.FileInfo, error) {
+func (r *Repo) listSave(dir string, m *Manifest) (map[string]fs.FileInfo, error) {
 	infos := map[string]fs.FileInfo{}
-	return infos, fs.WalkDir(os.DirFS(dir), ".", func(name string, e fs.DirEntry, err error) error {
+	root := dir + string(filepath.Separator) // The separator makes WalkDir follow a symbolic link.
+	return infos, r.Machine.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() {
 			return err
 		}
 		info, err := e.Info()
-		if err == nil {
-			infos[name], m.Files, m.Bytes = info, append(m.Files, File{Name: name, Size: info.Size()}), m.Bytes+info.Size()
+		if err != nil {
+			return err
 		}
-		return err
+		name, err := filepath.Rel(root, path)
+		if err != nil {
+			return err
+		}
+		infos[name] = info
+		m.Files = append(m.Files, File{Name: name, Size: info.Size()})
+		m.Bytes += info.Size()
+		return nil
 	})
 }
 
@@ -125,7 +133,7 @@ func (r *Repo) checksum(ctx context.Context, f *File, path string, info fs.FileI
 	if old, ok := r.sums[f.Name]; ok && isTable(f) && os.SameFile(old.info, info) && old.info.Size() == info.Size() && old.info.ModTime().Equal(info.ModTime()) {
 		return old.sum, nil
 	}
-	sum, err := sumOf(ctx, fileContent(path))
+	sum, err := sumOf(ctx, fileContent(r.Machine, path))
 	if err != nil {
 		return "", fmt.Errorf("read the save: %w", err)
 	}
@@ -190,7 +198,7 @@ const sendsMax = 2
 // is derived from its content. If an sstable stays damaged, uploadAndVerify flags it with a marker object but doesn't delete it:
 // earlier backups may refer to it, and the fault may be in the download.
 func (r *Repo) uploadAndVerify(ctx context.Context, f *File, path string, p *Progress) (err error) {
-	open := p.newMeter().wrapReader(fileContent(path))
+	open := p.newMeter().wrapReader(fileContent(r.Machine, path))
 	for range sendsMax {
 		if _, err = r.write(ctx, f.Object, f.Size, open); err != nil {
 			return err

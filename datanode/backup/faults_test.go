@@ -141,7 +141,7 @@ func TestEntriesOnAFullDisk(t *testing.T) {
 	if _, err := s.UploadNewEntries(t.Context()); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("it is told as %v", err)
 	}
-	r.Storage = &directory{dir}
+	r.Storage = &directory{root: dir}
 	step(t, s, false)
 	if epochs, err := stored(t, r, 0); err != nil || len(epochs) != 10 {
 		t.Errorf("%d entries came back: %v", len(epochs), err)

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/internal/volume"
 	"github.com/atolldb/atoll/rpc/atomicfile"
 )
@@ -31,15 +32,15 @@ func (r *Repo) Fetch(ctx context.Context, b Backup, dir string, p *Progress) (*M
 		return nil, err
 	}
 	mark := filepath.Join(dir, fetchedFile)
-	entries, err := os.ReadDir(dir)
+	entries, err := r.Machine.ReadDir(dir)
 	if err != nil {
 		return nil, err
 	}
 	used := slices.ContainsFunc(entries, func(e os.DirEntry) bool { return !volume.IsSystemEntry(e.Name()) })
-	if data, err := os.ReadFile(mark); used && (err != nil || string(data) != b.Name) {
+	if data, err := r.Machine.ReadFile(mark); used && (err != nil || string(data) != b.Name) {
 		return nil, fmt.Errorf("%s contains other files: give an empty directory", dir)
 	}
-	if err := atomicfile.Write(mark, []byte(b.Name)); err != nil {
+	if err := atomicfile.WriteOn(r.Machine, mark, []byte(b.Name)); err != nil {
 		return nil, err
 	}
 	p.setTotals(m)
@@ -59,10 +60,10 @@ func (r *Repo) Fetch(ctx context.Context, b Backup, dir string, p *Progress) (*M
 	if err := r.fetch(ctx, last, dir, p); err != nil {
 		return nil, err
 	}
-	if err := os.Remove(mark); err != nil {
+	if err := r.Machine.Remove(mark); err != nil {
 		return nil, err
 	}
-	return m, atomicfile.SyncDir(dir)
+	return m, atomicfile.SyncDirOn(r.Machine, dir)
 }
 
 // ReadFile returns one file of a backup, after verifying it against the manifest. Its errors are those of Fetch.
@@ -95,30 +96,30 @@ const saveFile = "save.json"
 func (r *Repo) fetch(ctx context.Context, f *File, dir string, p *Progress) error {
 	path := filepath.Join(dir, filepath.FromSlash(f.Name))
 	defer p.FilesDone.Add(1)
-	if info, err := os.Stat(path); err == nil && info.Size() == f.Size {
-		if sum, err := sumOf(ctx, fileContent(path)); err == nil && sum == f.SHA256 {
+	if info, err := r.Machine.Stat(path); err == nil && info.Size() == f.Size {
+		if sum, err := sumOf(ctx, fileContent(r.Machine, path)); err == nil && sum == f.SHA256 {
 			p.Total.Add(-f.Size)
 			return nil
 		}
 	}
-	if err := makeDirs(dir, 0o700, filepath.Dir(path)); err != nil {
+	if err := makeDirs(r.Machine, dir, 0o700, filepath.Dir(path)); err != nil {
 		return err
 	}
-	if err := r.downloadAndVerify(ctx, f, p.newMeter().wrapWriter(func() (io.WriteCloser, error) { return createSynced(path + ".tmp") })); err != nil {
-		return errors.Join(err, os.RemoveAll(path+".tmp"))
+	if err := r.downloadAndVerify(ctx, f, p.newMeter().wrapWriter(func() (io.WriteCloser, error) { return createSynced(r.Machine, path+".tmp") })); err != nil {
+		return errors.Join(err, r.Machine.RemoveAll(path+".tmp"))
 	}
 	p.Bytes.Add(f.Size)
-	if err := os.Rename(path+".tmp", path); err != nil {
+	if err := r.Machine.Rename(path+".tmp", path); err != nil {
 		return err
 	}
-	return atomicfile.SyncDir(filepath.Dir(path))
+	return atomicfile.SyncDirOn(r.Machine, filepath.Dir(path))
 }
 
 // syncedFile is fsynced when it is closed.
-type syncedFile struct{ *os.File }
+type syncedFile struct{ machine.File }
 
-func createSynced(path string) (io.WriteCloser, error) {
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
+func createSynced(m machine.Machine, path string) (io.WriteCloser, error) {
+	f, err := m.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	return syncedFile{f}, err
 }
 

@@ -8,17 +8,19 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/internal/retry"
 	"golang.org/x/time/rate"
 )
 
 // Repo is a backup repository: a Storage, and the settings and state for making and reading backups in it.
 type Repo struct {
+	// Machine has the directories that CreateBackup reads and Fetch writes. The zero value is the real one.
+	Machine machine.Machine
 	Storage Storage
 	// Cluster is the ID of the cluster that uses Storage. If it is set, listing and writing fail unless that cluster
 	// has reserved the storage with Claim.
@@ -187,8 +189,8 @@ func content(data []byte) func() (io.ReadCloser, error) {
 }
 
 // fileContent returns an open function, as put takes it, for a file.
-func fileContent(path string) func() (io.ReadCloser, error) {
-	return func() (io.ReadCloser, error) { return os.Open(path) }
+func fileContent(m machine.Machine, path string) func() (io.ReadCloser, error) {
+	return func() (io.ReadCloser, error) { return m.Open(path) }
 }
 
 // listObjects lists the objects below a prefix, and returns those that parse accepts.

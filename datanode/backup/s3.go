@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/rpc/place"
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
@@ -27,10 +28,14 @@ type bucket struct {
 	prefix string // empty, or with a slash at the end
 }
 
-func openS3(p place.Place, c Credentials) (Storage, error) {
+func openS3(m machine.Machine, p place.Place, c Credentials) (Storage, error) {
 	transport, err := minio.DefaultTransport(p.TLS)
 	if err != nil {
 		return nil, fmt.Errorf("create the S3 client for %s: %w", p.Host, err)
+	}
+	if !m.IsReal() { // The real machine keeps the timeouts of minio-go's dialer, and the proxy of the environment.
+		transport.DialContext = m.Dial
+		transport.Proxy = nil
 	}
 	client, err := minio.New(p.Host, &minio.Options{
 		// Use only static credentials. A provider chain would query the cloud's instance metadata service.

@@ -6,6 +6,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/rpc/place"
 )
 
@@ -53,12 +54,17 @@ type Credentials struct{ AccessKey, SecretKey string }
 // Open returns the Storage for a backup destination, in the syntax of place.Parse: a directory, which must exist, or an
 // S3 bucket. The error is place.ErrInvalid.
 func Open(text string, c Credentials) (Storage, error) {
+	return OpenOn(machine.Machine{}, text, c)
+}
+
+// OpenOn is Open on the machine m.
+func OpenOn(m machine.Machine, text string, c Credentials) (Storage, error) {
 	p, err := place.Parse(text)
 	if err != nil {
 		return nil, err
 	}
 	if p.Dir != "" {
-		return &directory{p.Dir}, nil
+		return &directory{m, p.Dir}, nil
 	}
-	return openS3(p, c)
+	return openS3(m, p, c)
 }

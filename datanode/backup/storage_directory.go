@@ -14,11 +14,15 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/rpc/atomicfile"
 )
 
 // directory is a Storage in a directory, such as a mounted volume. Objects are files below it.
-type directory struct{ root string }
+type directory struct {
+	machine machine.Machine
+	root    string
+}
 
 const partialDir = "partial" // files that are being written
 
@@ -35,14 +39,14 @@ func (d *directory) Put(ctx context.Context, name string, r io.Reader, size int6
 		return err
 	}
 	temp := d.path(partialDir + "/" + strings.ToLower(rand.Text()))
-	if err := makeDirs(d.root, mode, filepath.Dir(temp), filepath.Dir(d.path(name))); err != nil {
+	if err := makeDirs(d.machine, d.root, mode, filepath.Dir(temp), filepath.Dir(d.path(name))); err != nil {
 		return err
 	}
-	f, err := os.OpenFile(temp, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	f, err := d.machine.OpenFile(temp, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
-	setMode(temp, mode&^0o111)
+	setMode(d.machine, temp, mode&^0o111)
 	n, err := io.Copy(f, contextReader{ctx, r})
 	if err == nil && n != size {
 		err = fmt.Errorf("write %s: got %d bytes, want %d", name, n, size)
@@ -51,19 +55,19 @@ func (d *directory) Put(ctx context.Context, name string, r io.Reader, size int6
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err == nil {
-		err = os.Rename(temp, d.path(name))
+		err = d.machine.Rename(temp, d.path(name))
 	}
 	if err != nil {
-		return errors.Join(err, os.Remove(temp))
+		return errors.Join(err, d.machine.Remove(temp))
 	}
-	return atomicfile.SyncDir(filepath.Dir(d.path(name)))
+	return atomicfile.SyncDirOn(d.machine, filepath.Dir(d.path(name)))
 }
 
 // newDirPermissions returns the permissions for new directories, or an error if the root is missing. The permissions are copied from
 // the root, so that the operator decides whether nodes with different user IDs can share it. The bits for "others" are
 // only copied if the root is world-writable, so a default of 0755 doesn't expose the data.
 func (d *directory) newDirPermissions() (fs.FileMode, error) {
-	info, err := os.Stat(d.root)
+	info, err := d.machine.Stat(d.root)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return 0, permanentError{fmt.Errorf("directory for backups: %w: create the directory, or mount the backup volume there", err)}
@@ -78,9 +82,9 @@ func (d *directory) newDirPermissions() (fs.FileMode, error) {
 }
 
 // setMode overrides the umask, and keeps an inherited setgid bit. It is best effort: some network filesystems have fixed modes.
-func setMode(path string, mode fs.FileMode) {
-	if info, err := os.Stat(path); err == nil && info.Mode().Perm() != mode {
-		_ = os.Chmod(path, mode|info.Mode()&fs.ModeSetgid)
+func setMode(m machine.Machine, path string, mode fs.FileMode) {
+	if info, err := m.Stat(path); err == nil && info.Mode().Perm() != mode {
+		_ = m.Chmod(path, mode|info.Mode()&fs.ModeSetgid)
 	}
 }
 
@@ -96,19 +100,19 @@ func (d *directory) addAdvice(err error) error {
 }
 
 // makeDirs creates directories below root, which must exist, and fsyncs the parent of each new one.
-func makeDirs(root string, mode fs.FileMode, dirs ...string) error {
+func makeDirs(m machine.Machine, root string, mode fs.FileMode, dirs ...string) error {
 	for _, dir := range dirs {
-		if _, err := os.Stat(dir); err == nil || dir == filepath.Clean(root) {
+		if _, err := m.Stat(dir); err == nil || dir == filepath.Clean(root) {
 			continue
 		}
-		if err := makeDirs(root, mode, filepath.Dir(dir)); err != nil {
+		if err := makeDirs(m, root, mode, filepath.Dir(dir)); err != nil {
 			return err
 		}
-		if err := os.Mkdir(dir, mode); err != nil && !errors.Is(err, fs.ErrExist) {
+		if err := m.Mkdir(dir, mode); err != nil && !errors.Is(err, fs.ErrExist) {
 			return err
 		}
-		setMode(dir, mode)
-		if err := atomicfile.SyncDir(filepath.Dir(dir)); err != nil {
+		setMode(m, dir, mode)
+		if err := atomicfile.SyncDirOn(m, filepath.Dir(dir)); err != nil {
 			return err
 		}
 	}
@@ -116,10 +120,10 @@ func makeDirs(root string, mode fs.FileMode, dirs ...string) error {
 }
 
 func (d *directory) Get(_ context.Context, name string) (io.ReadCloser, error) {
-	if parent, err := os.Open(filepath.Dir(d.path(name))); err == nil { // makes an NFS client revalidate a cached "no such file"
+	if parent, err := d.machine.Open(filepath.Dir(d.path(name))); err == nil { // makes an NFS client revalidate a cached "no such file"
 		_ = parent.Close()
 	}
-	f, err := os.Open(d.path(name))
+	f, err := d.machine.Open(d.path(name))
 	if err == nil {
 		return f, nil
 	}
@@ -139,7 +143,7 @@ func (d *directory) List(ctx context.Context, prefix string, each func(Object)) 
 		return err
 	}
 	top := d.path(prefix) + string(filepath.Separator) // follows a symbolic link
-	return d.addAdvice(filepath.WalkDir(top, func(path string, e fs.DirEntry, err error) error {
+	return d.addAdvice(d.machine.WalkDir(top, func(path string, e fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) && path != top {
 			return nil
 		}
@@ -162,7 +166,7 @@ func (d *directory) List(ctx context.Context, prefix string, each func(Object)) 
 }
 
 func (d *directory) Delete(_ context.Context, name string) error {
-	if err := os.Remove(d.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := d.machine.Remove(d.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return d.addAdvice(err)
 	}
 	_, err := d.newDirPermissions()

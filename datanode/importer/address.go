@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 // Address is a server's client address, and the credentials to use there.
@@ -20,9 +22,10 @@ type Address struct {
 	Host     string // host:port, or the path of a socket
 	User     string // empty: the default one
 	Password string
-	TLS      *tls.Config   // nil: none
-	Patience time.Duration // How long the server may be silent or unreachable. 0 means one minute.
-	aliases  []string      // Other host names that the server's certificate may be issued for.
+	TLS      *tls.Config     // nil: none
+	Patience time.Duration   // How long the server may be silent or unreachable. 0 means one minute.
+	Machine  machine.Machine // The computer that connects. The zero value is the real one.
+	aliases  []string        // Other host names that the server's certificate may be issued for.
 }
 
 // dialTimeout bounds how long a server may take to answer a new connection.
@@ -76,7 +79,7 @@ func (a *Address) Dial(ctx context.Context) (*Conn, error) {
 	if a.TLS != nil {
 		raw, err = a.dialTLS(ctx)
 	} else {
-		raw, err = new(net.Dialer).DialContext(ctx, a.Network, a.Host)
+		raw, err = a.Machine.Dial(ctx, a.Network, a.Host)
 	}
 	if err != nil {
 		return nil, err
@@ -95,7 +98,7 @@ func (a *Address) dialTLS(ctx context.Context) (c net.Conn, err error) {
 	for _, name := range append([]string{a.TLS.ServerName}, a.aliases...) {
 		config := a.TLS.Clone()
 		config.ServerName = name
-		c, err = (&tls.Dialer{Config: config}).DialContext(ctx, a.Network, a.Host)
+		c, err = a.Machine.DialTLS(ctx, a.Network, a.Host, config)
 		if _, other := errors.AsType[x509.HostnameError](err); !other {
 			break
 		}

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/atomicfile"
 	"google.golang.org/protobuf/encoding/protojson"
@@ -42,7 +43,8 @@ var (
 // Identity is what a node stores about itself: its ID, its disk's incarnation, and its cluster. It is safe for
 // concurrent use.
 type Identity struct {
-	dir string
+	machine machine.Machine
+	dir     string
 
 	mu      sync.Mutex // Guards the file and record. The node id and the incarnation never change, and need no lock.
 	record  record
@@ -52,13 +54,18 @@ type Identity struct {
 
 // OpenIdentity reads the identity in a data directory, or creates it at the first start.
 func OpenIdentity(dir, nodeID string) (*Identity, error) {
+	return OpenIdentityOn(machine.Machine{}, dir, nodeID)
+}
+
+// OpenIdentityOn is OpenIdentity on the machine m.
+func OpenIdentityOn(m machine.Machine, dir, nodeID string) (*Identity, error) {
 	path := filepath.Join(dir, IdentityFile)
 	var r record
-	b, err := os.ReadFile(path)
+	b, err := m.ReadFile(path)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
 		r = record{Format: identityFormat, NodeID: nodeID, Incarnation: NewIncarnation()}
-		if err := r.save(dir); err != nil {
+		if err := r.save(m, dir); err != nil {
 			return nil, err
 		}
 	case err != nil:
@@ -71,15 +78,20 @@ func OpenIdentity(dir, nodeID string) (*Identity, error) {
 	if r.NodeID != nodeID {
 		return nil, fmt.Errorf("node id: %s belongs to node %s, not %s: set that node id or omit the setting, or use another data directory", path, r.NodeID, nodeID)
 	}
-	i := &Identity{dir: dir, record: r}
+	i := &Identity{machine: m, dir: dir, record: r}
 	i.updateLockFreeCopies()
 	return i, nil
 }
 
 // CreateIdentity writes the identity of a node that already has a cluster's data but hasn't joined the cluster yet.
 func CreateIdentity(dir, nodeID, incarnation, clusterID string) error {
+	return CreateIdentityOn(machine.Machine{}, dir, nodeID, incarnation, clusterID)
+}
+
+// CreateIdentityOn is CreateIdentity on the machine m.
+func CreateIdentityOn(m machine.Machine, dir, nodeID, incarnation, clusterID string) error {
 	r := record{Format: identityFormat, NodeID: nodeID, Incarnation: incarnation, ClusterID: clusterID, HasData: true}
-	return r.save(dir)
+	return r.save(m, dir)
 }
 
 // ReadIdentity returns the node ID in a data directory, and whether the node has recorded that it has data. It modifies
@@ -124,7 +136,7 @@ func (i *Identity) RecordHasData() error {
 		return nil
 	}
 	i.record.HasData = true
-	return i.record.save(i.dir)
+	return i.record.save(i.machine, i.dir)
 }
 
 // RecordJoined durably records the response to a join, so that the node can start while the metadata service is down.
@@ -139,7 +151,7 @@ func (i *Identity) RecordJoined(r *atollpb.JoinResponse) error {
 		return fmt.Errorf("%w: it belongs to cluster %s, not to %s", errCluster, i.record.ClusterID, r.GetClusterId())
 	}
 	i.record.ClusterID, i.record.Joined, i.record.Removed = r.GetClusterId(), raw, false
-	if err := i.record.save(i.dir); err != nil {
+	if err := i.record.save(i.machine, i.dir); err != nil {
 		return err
 	}
 	i.updateLockFreeCopies()
@@ -158,7 +170,7 @@ func (i *Identity) RecordRemoved() error {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.record.Removed = true
-	return i.record.save(i.dir)
+	return i.record.save(i.machine, i.dir)
 }
 
 // updateLockFreeCopies updates the copies of the record that are read without the mutex.
@@ -185,8 +197,8 @@ func parseRecord(b []byte) (record, error) {
 	return r, nil
 }
 
-func (r *record) save(dir string) error {
-	if err := atomicfile.WriteSealed(filepath.Join(dir, IdentityFile), r, &r.Checksum); err != nil {
+func (r *record) save(m machine.Machine, dir string) error {
+	if err := atomicfile.WriteSealedOn(m, filepath.Join(dir, IdentityFile), r, &r.Checksum); err != nil {
 		return fmt.Errorf("write the node's identity: %w", err)
 	}
 	return nil

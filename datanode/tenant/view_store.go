@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -50,11 +51,17 @@ type viewState struct {
 
 // OpenViews reads the stored view in dir, which must exist. The errors are ErrDamage, ErrFormat and filesystem errors.
 func OpenViews(fsys vfs.FS, dir string) (*Views, error) {
+	return OpenViewsOn(machine.Machine{}, fsys, dir)
+}
+
+// OpenViewsOn is OpenViews on the machine m. A view's age is measured by the machine's uptime, because a token may be revoked
+// while the machine is suspended.
+func OpenViewsOn(m machine.Machine, fsys vfs.FS, dir string) (*Views, error) {
 	v, dirty, err := load(fsys, dir)
 	if err != nil {
 		return nil, err
 	}
-	s := &Views{fs: fsys, dir: dir, clock: uptime}
+	s := &Views{fs: fsys, dir: dir, clock: m.Uptime}
 	s.RecordContact()
 	s.state.Store(&viewState{view: v, changed: make(chan struct{})})
 	if v == nil {

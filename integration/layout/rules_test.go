@@ -54,6 +54,7 @@ var layers = []layer{
 	{"metadata", []string{"raftfsm", "rpc/...", "metadata/..."}},
 
 	{"datanode/diskfile", []string{"rpc/atomicfile"}},
+	{"datanode/internal/machinefs", nil},
 	{"datanode/internal/yield", nil},
 	{"datanode/internal/refusal", nil},
 	{"datanode/internal/budget", nil},
@@ -75,7 +76,7 @@ var layers = []layer{
 	{"datanode/store/internal/rowcache", []string{"datanode/store/internal/arena", "datanode/store/prefetch"}},
 	{"datanode/store/internal/pebblecheck", []string{"datanode/replog", "datanode/diskfile"}},
 	{"datanode/store", []string{"datanode/internal/yield", "datanode/internal/budget", "datanode/internal/evict", "datanode/store/...", "datanode/replog", "datanode/diskfile"}},
-	{"datanode/internal/offline", []string{"datanode/internal/search/index", "datanode/store"}},
+	{"datanode/internal/offline", []string{"datanode/internal/machinefs", "datanode/internal/search/index", "datanode/store"}},
 	{"datanode/internal/generation", []string{"datanode/store", "datanode/replog", "datanode/diskfile"}},
 	{"datanode/internal/jsondoc", nil},
 	{"datanode/internal/jsonpath", []string{"datanode/internal/jsondoc"}},
@@ -173,13 +174,13 @@ var layers = []layer{
 	{"datanode/internal/move", []string{"rpc/...", "datanode/internal/recipient", "datanode/tenant", "datanode/store", "datanode/replog"}},
 	{"datanode/restore", []string{"rpc/...", "datanode/internal/search", "datanode/internal/refusal", "datanode/internal/save", "datanode/internal/job", "datanode/datatype", "datanode/store", "datanode/tenant"}},
 	{"datanode/internal/backupjob", []string{
-		"rpc/...", "datanode/internal/recipient", "datanode/backup", "datanode/internal/job", "datanode/internal/offline", "datanode/internal/save", "datanode/membership",
+		"rpc/...", "datanode/internal/recipient", "datanode/backup", "datanode/internal/job", "datanode/internal/machinefs", "datanode/internal/offline", "datanode/internal/save", "datanode/membership",
 		"datanode/replication", "datanode/tenant", "datanode/store", "datanode/replog",
 	}},
 	{"datanode", []string{"rpc/...", "datanode/..."}},
 
 	{"cmd/...", []string{"cmd/...", "metadata", "datanode", "datanode/importer/...", "datanode/rdb", "rpc/..."}},
-	{"integration/...", []string{"integration/...", "raftfsm", "rpc/...", "metadata/...", "datanode/..."}},
+	{"integration/...", []string{"integration/...", "cmd/atoll/atolltest", "raftfsm", "rpc/...", "metadata/...", "datanode/..."}},
 }
 
 // isSupport reports whether a package exists only for tests: it is named like net/http/httptest, compares replies with

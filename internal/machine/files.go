@@ -1,9 +1,12 @@
 package machine
 
 import (
+	"cmp"
+	"errors"
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"syscall"
 )
 
@@ -121,6 +124,28 @@ func (m Machine) RemoveAll(name string) error {
 // Chmod is [os.Chmod].
 func (m Machine) Chmod(name string, mode fs.FileMode) error {
 	return m.Access(Writes, name, func() error { return os.Chmod(name, mode) })
+}
+
+// Truncate is [os.Truncate].
+func (m Machine) Truncate(name string, size int64) error {
+	f, err := m.OpenFile(name, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Truncate(size), f.Close())
+}
+
+// WalkDir is [filepath.WalkDir]. Each directory counts as one read, and visit may call the methods of m.
+func (m Machine) WalkDir(root string, visit fs.WalkDirFunc) error {
+	return filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || !entry.IsDir() {
+			return visit(path, entry, err)
+		}
+		if err := m.Access(Reads, path, func() error { return nil }); err != nil {
+			return cmp.Or(visit(path, entry, err), fs.SkipDir)
+		}
+		return visit(path, entry, nil)
+	})
 }
 
 func (realHost) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {

@@ -44,7 +44,7 @@ func AskAdminToken(path string) error {
 // still valid.
 func (n *Node) recoverAdminToken(ctx context.Context, cluster *atollpb.ClusterInfo) error {
 	path := n.config.AdminTokenFile
-	if _, err := os.Lstat(path + AskedSuffix); cluster == nil || errors.Is(err, fs.ErrNotExist) {
+	if _, err := n.config.Machine.Lstat(path + AskedSuffix); cluster == nil || errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	state, err := n.Read(ctx) // linearizable, so that a recent revocation is seen
@@ -55,13 +55,13 @@ func (n *Node) recoverAdminToken(ctx context.Context, cluster *atollpb.ClusterIn
 		t := state.TokenByHash(HashSecret(cluster.TokenKey, secret))
 		return t.GetRole() == atollpb.Role_ROLE_ADMIN && (t.ExpiresMs == 0 || t.ExpiresMs > time.Now().UnixMilli())
 	}
-	if data, err := os.ReadFile(path); err == nil && good(strings.TrimSpace(string(data))) {
+	if data, err := n.config.Machine.ReadFile(path); err == nil && good(strings.TrimSpace(string(data))) {
 		n.log.Info("an admin token was asked for, and the one that is there is good", "admin_token_file", path)
-		return os.Remove(path + AskedSuffix)
+		return n.config.Machine.Remove(path + AskedSuffix)
 	}
-	secret, err := adminSecret(path + AskedSuffix)
+	secret, err := adminSecret(n.config.Machine, path+AskedSuffix)
 	if err != nil { // The request file has no secret yet, or it is unreadable because the requesting user owns it.
-		secret, err = writeAdminSecret(path + AskedSuffix)
+		secret, err = writeAdminSecret(n.config.Machine, path+AskedSuffix)
 	}
 	if err != nil {
 		return err
@@ -72,7 +72,7 @@ func (n *Node) recoverAdminToken(ctx context.Context, cluster *atollpb.ClusterIn
 		}}, ProposeOptions{Actor: n.config.NodeID})
 	}
 	if err == nil {
-		err = os.Rename(path+AskedSuffix, path)
+		err = n.config.Machine.Rename(path+AskedSuffix, path)
 	}
 	if err != nil {
 		return fmt.Errorf("create the requested admin token: %w", err)

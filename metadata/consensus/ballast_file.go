@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/raftfsm"
 )
 
@@ -21,29 +22,30 @@ const (
 // diskReserve is a file whose only purpose is to reserve disk space. Without it, a full disk would keep a leader from
 // starting its term or recording a failover, and the metadata could not even be read.
 type diskReserve struct {
-	path string
-	held int64       // Size of the file in bytes.
-	full atomic.Bool // The disk is too full for the whole reserve.
+	machine machine.Machine
+	path    string
+	held    int64       // Size of the file in bytes.
+	full    atomic.Bool // The disk is too full for the whole reserve.
 }
 
 // release shrinks the file by one piece, but not below leave bytes. It reports whether it freed any space.
 func (s *diskReserve) release(leave int64) bool {
 	s.full.Store(true)
 	s.held = 0 // In case the file was removed.
-	if info, err := os.Stat(s.path); err == nil {
+	if info, err := s.machine.Stat(s.path); err == nil {
 		s.held = info.Size()
 	}
 	if s.held <= leave {
 		return false
 	}
 	s.held = max(s.held-reservePiece, leave)
-	return os.Truncate(s.path, s.held) == nil
+	return s.machine.Truncate(s.path, s.held) == nil
 }
 
 // refill grows the file to its full size, or as far as the disk allows. The content doesn't matter, so it is not
 // fsynced, and an error only means a smaller reserve. The bytes are random so that the filesystem can't compress them.
 func (s *diskReserve) refill() {
-	f, err := os.OpenFile(s.path, os.O_RDWR|os.O_CREATE, 0o600)
+	f, err := s.machine.OpenFile(s.path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		s.full.Store(isDiskFull(err))
 		return

@@ -186,7 +186,7 @@ func (n *Node) requestJoin(ctx context.Context, addr string) (*atollpb.AddVoterR
 
 // initialiseCluster proposes InitCluster. The admin secret is written to disk first, so that a crash can't lose it.
 func (n *Node) initialiseCluster(ctx context.Context) error {
-	secret, err := adminSecret(n.config.AdminTokenFile)
+	secret, err := adminSecret(n.config.Machine, n.config.AdminTokenFile)
 	if err != nil {
 		n.fail(err)
 		return err

@@ -15,6 +15,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -196,7 +197,7 @@ func TestReplacementWithAnOldSnapshotJoins(t *testing.T) {
 		t.Fatal(err)
 	}
 	id.Incarnation = newID() // turns the old directory into a replacement that holds an old snapshot
-	if err := id.save(c.Dir); err != nil {
+	if err := id.save(machine.Machine{}, c.Dir); err != nil {
 		t.Fatal(err)
 	}
 	c.ClusterAddr = porttest.Addr(t)

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/grpc"
 
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/rpc"
 )
 
@@ -70,6 +71,9 @@ type Config struct {
 	TrailingLogs uint64
 	// SnapshotInterval is how often SnapshotThreshold is checked; 0 means 15 s.
 	SnapshotInterval time.Duration
+
+	// Machine has the node's files. The zero value is the real one.
+	Machine machine.Machine
 }
 
 // Timing holds Raft's timeouts.

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/rpc/atomicfile"
 	"github.com/atolldb/atoll/rpc/ident"
 )
@@ -49,7 +50,7 @@ func Begun(dir string) bool {
 // openIdentity reads the directory's identity file, or creates it in a new directory.
 func openIdentity(c *Config) (identity, error) {
 	path := filepath.Join(c.Dir, identityFile)
-	data, err := os.ReadFile(path)
+	data, err := c.Machine.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		if err := ident.Check(c.NodeID); err != nil {
 			return identity{}, fmt.Errorf("node id %q %w", c.NodeID, err)
@@ -58,7 +59,7 @@ func openIdentity(c *Config) (identity, error) {
 		if !id.Joined {
 			id.ClusterID = newID()
 		}
-		return id, id.save(c.Dir)
+		return id, id.save(c.Machine, c.Dir)
 	}
 	if err != nil {
 		return identity{}, fmt.Errorf("read metadata identity: %w", err)
@@ -90,8 +91,8 @@ func parseIdentity(data []byte) (identity, error) {
 	return id, nil
 }
 
-func (id identity) save(dir string) error {
-	if err := atomicfile.WriteSealed(filepath.Join(dir, identityFile), &id, &id.Checksum); err != nil {
+func (id identity) save(m machine.Machine, dir string) error {
+	if err := atomicfile.WriteSealedOn(m, filepath.Join(dir, identityFile), &id, &id.Checksum); err != nil {
 		return fmt.Errorf("write metadata identity: %w", err)
 	}
 	return nil

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 // A flipped bit or a truncation in the identity file is either detected or harmless.
@@ -14,7 +16,7 @@ func TestDamagedIdentity(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	id := identity{Format: identityFormat, NodeID: "meta1", Incarnation: newID(), ClusterID: newID(), Joined: true, Voters: 3}
-	if err := id.save(dir); err != nil {
+	if err := id.save(machine.Machine{}, dir); err != nil {
 		t.Fatal(err)
 	}
 	good, err := os.ReadFile(filepath.Join(dir, identityFile))

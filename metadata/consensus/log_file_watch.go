@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 // logFileCheckEvery is how often a node checks that its Raft log file has not been removed or replaced.
@@ -16,13 +18,14 @@ const logFileCheckEvery = time.Second
 // logFile identifies the file that was opened as the Raft log. bbolt keeps it open, so its inode number can't be
 // reused.
 type logFile struct {
-	path string
-	info os.FileInfo
+	machine machine.Machine
+	path    string
+	info    os.FileInfo
 }
 
-func openLogFile(path string) (*logFile, error) {
-	info, err := os.Stat(path)
-	return &logFile{path, info}, err
+func openLogFile(m machine.Machine, path string) (*logFile, error) {
+	info, err := m.Stat(path)
+	return &logFile{m, path, info}, err
 }
 
 // checkPresent returns ErrLost if the file was removed or replaced. Anything written to it would then vanish when the process
@@ -31,7 +34,7 @@ func (p *logFile) checkPresent() error {
 	if p == nil {
 		return nil
 	}
-	now, err := os.Stat(p.path)
+	now, err := p.machine.Stat(p.path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("%w: %s was removed", ErrLost, p.path)

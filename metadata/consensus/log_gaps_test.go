@@ -12,13 +12,14 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/rpc"
 )
 
 // cut deletes entries of a stopped node's log.
 func cut(t *testing.T, dir string, from, to uint64) {
 	t.Helper()
-	store, _, err := openStore(dir)
+	store, _, err := openStore(machine.Machine{}, dir)
 	if err == nil {
 		err = errors.Join(store.DeleteRange(from, to), store.Close())
 	}
@@ -42,7 +43,7 @@ func logRanges(t *testing.T, dir string) indexRanges {
 func TestHolesInTheLog(t *testing.T) {
 	t.Parallel()
 	dir, logs := usedDirectory(t)
-	newest, err := newestSnapshot(filepath.Join(dir, snapshotsDir, snapshotsDir))
+	newest, err := newestSnapshot(machine.Machine{}, filepath.Join(dir, snapshotsDir, snapshotsDir))
 	if err != nil || newest.index == 0 {
 		t.Fatal(newest, err)
 	}

@@ -103,13 +103,13 @@ func (n *Node) start() error {
 	timing := n.raftTiming()
 	n.lease = timing.Lease
 	rc := n.config.raftConfig(timing)
-	store, has, err := openStore(n.config.Dir)
+	store, has, err := openStore(n.config.Machine, n.config.Dir)
 	if err != nil {
 		return err
 	}
 	n.store = store
 	store.stallMax, store.fatal = cmp.Or(n.config.StallMax, 20*time.Second), n.fail
-	snapshots, err := raft.NewFileSnapshotStoreWithLogger(filepath.Join(n.config.Dir, snapshotsDir), snapshotsRetained, rc.Logger)
+	snapshots, err := openSnapshots(n.config.Machine, n.config.Dir, rc.Logger)
 	if err != nil {
 		return fmt.Errorf("open raft snapshots: %w", err)
 	}
@@ -212,7 +212,7 @@ func (n *Node) checkLogGaps(has indexRanges, snapshots raft.SnapshotStore) (newe
 			return newest, fmt.Errorf("%w: snapshot %s has an invalid term or index: term %d, index %d", ErrDamage, m.ID, m.Term, m.Index)
 		}
 	}
-	if newest, err = newestSnapshot(filepath.Join(n.config.Dir, snapshotsDir, snapshotsDir)); err != nil {
+	if newest, err = newestSnapshot(n.config.Machine, filepath.Join(n.config.Dir, snapshotsDir, snapshotsDir)); err != nil {
 		return newest, err
 	}
 	if err := has.checkContiguous(newest.index); err != nil {
@@ -368,9 +368,9 @@ func (n *Node) updateIdentity(change func(*identity)) error {
 	if next == n.identity {
 		return nil
 	}
-	err := next.save(n.config.Dir)
+	err := next.save(n.config.Machine, n.config.Dir)
 	if isDiskFull(err) && n.store.releaseReserve() {
-		err = next.save(n.config.Dir)
+		err = next.save(n.config.Machine, n.config.Dir)
 	}
 	if err != nil {
 		return fmt.Errorf("write metadata identity: %w", err)

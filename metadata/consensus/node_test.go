@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -238,7 +239,7 @@ func TestForeignDirectoriesAreRefused(t *testing.T) {
 		t.Fatalf("identity %+v, %v", id, err)
 	}
 	id.ClusterID = newID()
-	if err := id.save(dir); err != nil {
+	if err := id.save(machine.Machine{}, dir); err != nil {
 		t.Fatal(err)
 	}
 	r = run(t, testConfig(t, dir))

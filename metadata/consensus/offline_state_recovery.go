@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/raftfsm"
 )
 
@@ -17,7 +18,7 @@ import (
 // loads the newest snapshot and applies all later log entries. The last entries may never have been committed, which
 // can't be determined without a majority.
 func Salvage(dir string) (*raftfsm.State, error) {
-	newest, err := newestSnapshot(filepath.Join(dir, snapshotsDir, snapshotsDir))
+	newest, err := newestSnapshot(machine.Machine{}, filepath.Join(dir, snapshotsDir, snapshotsDir))
 	if err != nil {
 		return nil, err
 	}
@@ -57,8 +58,8 @@ type restorable struct {
 }
 
 // newestSnapshot returns the newest intact snapshot, or an empty state at index 0 if there is none.
-func newestSnapshot(dir string) (newest restorable, err error) {
-	entries, err := os.ReadDir(dir)
+func newestSnapshot(m machine.Machine, dir string) (newest restorable, err error) {
+	entries, err := m.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return newest, fmt.Errorf("read raft snapshots: %w", err)
 	}
@@ -67,7 +68,7 @@ func newestSnapshot(dir string) (newest restorable, err error) {
 			continue // an unfinished snapshot, which Raft removes
 		}
 		// Skip a corrupt snapshot: the log may reach back to the previous one.
-		read, err := readSnapshot(filepath.Join(dir, e.Name()))
+		read, err := readSnapshot(m, filepath.Join(dir, e.Name()))
 		if err != nil {
 			newest.broken = errors.Join(newest.broken, fmt.Errorf("snapshot %s: %w", e.Name(), err))
 		} else if newest.fsm == nil || read.index >= newest.index {

@@ -7,7 +7,6 @@ import (
 	"io"
 	"io/fs"
 	"iter"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -65,7 +64,7 @@ func Restore(c RestoreConfig) (Restored, error) {
 	if err != nil {
 		return Restored{}, fmt.Errorf("read the backup: %w", err)
 	}
-	secret, err := writeAdminSecret(c.AdminTokenFile) // a token already in the file may have been revoked
+	secret, err := writeAdminSecret(c.Machine, c.AdminTokenFile) // a token already in the file may have been revoked
 	if err != nil {
 		return Restored{}, err
 	}
@@ -81,7 +80,7 @@ func Restore(c RestoreConfig) (Restored, error) {
 
 // checkDirUnused refuses a directory that is in use.
 func (c *Config) checkDirUnused() error {
-	if _, err := os.Stat(filepath.Join(c.Dir, identityFile)); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := c.Machine.Stat(filepath.Join(c.Dir, identityFile)); !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("metadata directory %s already belongs to a node: a restore requires an empty directory", c.Dir)
 	}
 	return nil
@@ -112,7 +111,7 @@ func RestoreSave(c SaveConfig) (Restored, error) {
 	if err != nil {
 		return Restored{}, fmt.Errorf("read the save: %w", err)
 	}
-	secret, err := adminSecret(c.AdminTokenFile)
+	secret, err := adminSecret(c.Machine, c.AdminTokenFile)
 	if err != nil {
 		return Restored{}, err
 	}
@@ -142,7 +141,7 @@ func (c *Config) writeRestoredDir(fsm *raftfsm.FSM, clusterID string, index uint
 	}
 	id.HistoryID = fsm.State().Cluster().MetadataHistoryId
 	// The identity file is written last, so that no node starts on a half-built directory.
-	if err := id.save(c.Dir); err != nil {
+	if err := id.save(c.Machine, c.Dir); err != nil {
 		return Restored{}, err
 	}
 	r := Restored{ClusterID: id.ClusterID, BackupRevision: backup.Revision(), Revision: fsm.State().Revision()}
@@ -178,7 +177,7 @@ func (c *Config) applyFirstCommand(fsm *raftfsm.FSM, id identity, index uint64, 
 
 // storeSnapshot writes the state as Raft's initial snapshot, with this node as the only voter.
 func (c *Config) storeSnapshot(state *raftfsm.State, index uint64) error {
-	store, _, err := openStore(c.Dir)
+	store, _, err := openStore(c.Machine, c.Dir)
 	if err != nil {
 		return err
 	}
@@ -187,7 +186,7 @@ func (c *Config) storeSnapshot(state *raftfsm.State, index uint64) error {
 	if err = errors.Join(err, store.Close()); err != nil {
 		return fmt.Errorf("write raft's term: %w", err)
 	}
-	snapshots, err := raft.NewFileSnapshotStoreWithLogger(filepath.Join(c.Dir, snapshotsDir), snapshotsRetained, newRaftLogger(c.Log))
+	snapshots, err := openSnapshots(c.Machine, c.Dir, newRaftLogger(c.Log))
 	if err != nil {
 		return fmt.Errorf("open raft snapshots: %w", err)
 	}

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
-	"go.etcd.io/bbolt"
+
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 const (
@@ -28,29 +28,26 @@ const (
 
 // openStore opens the Raft log, and returns the index ranges that it contains. It first validates an existing file
 // completely, because bbolt and Raft crash on some kinds of corruption without a useful message.
-func openStore(dir string) (*disk, indexRanges, error) {
+func openStore(m machine.Machine, dir string) (*disk, indexRanges, error) {
 	var has content
-	if info, err := os.Stat(filepath.Join(dir, boltFile)); err == nil && info.Size() > 0 {
+	if info, err := m.Stat(filepath.Join(dir, boltFile)); err == nil && info.Size() > 0 {
 		var broken error
-		has, err = readBolt(filepath.Join(dir, boltFile), func(_ *raft.Log, err error) bool { broken = err; return err == nil })
+		err = m.Access(machine.Reads, filepath.Join(dir, boltFile), func() (err error) {
+			has, err = readBolt(filepath.Join(dir, boltFile), func(_ *raft.Log, err error) bool { broken = err; return err == nil })
+			return err
+		})
 		if err = errors.Join(err, broken); err != nil {
 			return nil, nil, err
 		}
 	}
-	room := &diskReserve{path: filepath.Join(dir, reserveFile)}
-	d := &disk{path: filepath.Join(dir, boltFile), reserve: room, metaUnsynced: true, stallMax: time.Hour, fatal: func(error) {}}
+	room := &diskReserve{machine: m, path: filepath.Join(dir, reserveFile)}
+	d := &disk{machine: m, path: filepath.Join(dir, boltFile), reserve: room, metaUnsynced: true, stallMax: time.Hour, fatal: func(error) {}}
 	err := d.write(0, func() (err error) {
-		d.boltStore, err = raftboltdb.New(raftboltdb.Options{
-			Path: d.path,
-			BoltOptions: &bbolt.Options{
-				Timeout: time.Second, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType,
-			},
-			MsgpackUseNewTimeFormat: true,
-		})
+		d.boltStore, err = openBolt(m, d.path)
 		return err
 	})
 	if err == nil {
-		d.logFile, err = openLogFile(d.path)
+		d.logFile, err = openLogFile(m, d.path)
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("open raft log: %w", err)
@@ -76,6 +73,7 @@ type boltStore interface {
 // therefore rewritten and fsynced before any other write.
 type disk struct {
 	boltStore
+	machine     machine.Machine
 	path        string
 	reserve     *diskReserve
 	stallMax    time.Duration
@@ -143,7 +141,7 @@ func (d *disk) write(leave int64, change func() error) error {
 
 func (d *disk) tryWrite(change func() error) error {
 	if d.metaUnsynced {
-		if err := rewriteMetaFile(d.path); err != nil {
+		if err := rewriteMetaFile(d.machine, d.path); err != nil {
 			return err
 		}
 	}
@@ -154,8 +152,8 @@ func (d *disk) tryWrite(change func() error) error {
 
 // rewriteMetaFile rewrites and fsyncs the newest meta page of a bbolt file. After a failed write, that page may exist
 // only in the kernel's cache. bbolt would then overwrite pages that the meta page on disk still refers to.
-func rewriteMetaFile(path string) (err error) {
-	f, err := os.OpenFile(path, os.O_RDWR, 0)
+func rewriteMetaFile(m machine.Machine, path string) (err error) {
+	f, err := m.OpenFile(path, os.O_RDWR, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -166,8 +164,16 @@ func rewriteMetaFile(path string) (err error) {
 	if info, err := f.Stat(); err != nil || info.Size() == 0 {
 		return err
 	}
-	return rewriteMeta(f)
+	return rewriteMeta(namedFile{f, path})
 }
+
+// namedFile is an open file that knows its name, for error messages.
+type namedFile struct {
+	machine.File
+	name string
+}
+
+func (f namedFile) Name() string { return f.name }
 
 // rewriteMeta is rewriteMetaFile for an open file.
 func rewriteMeta(f interface {

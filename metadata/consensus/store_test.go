@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 // badStore is a store whose writes hang or fail.
@@ -169,7 +171,7 @@ func TestMetaPageThatNeverCameToTheDisk(t *testing.T) {
 	t.Parallel()
 	dir, _ := usedDirectory(t)
 	path := filepath.Join(dir, boltFile)
-	store, _, err := openStore(dir)
+	store, _, err := openStore(machine.Machine{}, dir)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,9 +10,9 @@ import (
 	"fmt"
 	"io/fs"
 	"math/big"
-	"os"
 	"strings"
 
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/internal/secrettext"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atomicfile"
@@ -94,9 +94,9 @@ func TokenKeyID(key []byte) string { return hex.EncodeToString(HashSecret(key, k
 const keyDomain = "\x00atoll token key\x00"
 
 // writeAdminSecret generates the secret of an admin token, and writes it to a file.
-func writeAdminSecret(path string) (string, error) {
+func writeAdminSecret(m machine.Machine, path string) (string, error) {
 	secret := NewSecret()
-	if err := atomicfile.Write(path, []byte(secret+"\n")); err != nil {
+	if err := atomicfile.WriteOn(m, path, []byte(secret+"\n")); err != nil {
 		return "", fmt.Errorf("write admin token file: %w", err)
 	}
 	return secret, nil
@@ -104,10 +104,10 @@ func writeAdminSecret(path string) (string, error) {
 
 // adminSecret returns the admin secret from its file, and creates the file if it doesn't exist. The file is written
 // before the token is created, so a crash in between loses nothing.
-func adminSecret(path string) (string, error) {
-	data, err := os.ReadFile(path)
+func adminSecret(m machine.Machine, path string) (string, error) {
+	data, err := m.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return writeAdminSecret(path)
+		return writeAdminSecret(m, path)
 	}
 	if err != nil {
 		return "", fmt.Errorf("read admin token file: %w", err)
@@ -116,7 +116,7 @@ func adminSecret(path string) (string, error) {
 	if len(secret) < secretMin || len(secret) > secretMax {
 		return "", fmt.Errorf("admin token file %s holds %d bytes, but a token must be %d to %d bytes long", path, len(secret), secretMin, secretMax)
 	}
-	if err := os.Chmod(path, 0o600); err != nil {
+	if err := m.Chmod(path, 0o600); err != nil {
 		return "", fmt.Errorf("protect admin token file: %w", err)
 	}
 	return secret, nil

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/raftfsm"
 )
 
@@ -90,7 +91,7 @@ func (v *verifier) checkSnapshots() {
 			continue // an unfinished snapshot, which Raft removes
 		}
 		v.sum.Snapshots++
-		read, err := readSnapshot(filepath.Join(v.dir, name))
+		read, err := readSnapshot(machine.Machine{}, filepath.Join(v.dir, name))
 		if err != nil {
 			v.addFinding(name, err)
 			continue
@@ -99,8 +100,8 @@ func (v *verifier) checkSnapshots() {
 	}
 }
 
-func readSnapshot(dir string) (r restorable, err error) {
-	data, err := os.ReadFile(filepath.Join(dir, "meta.json"))
+func readSnapshot(m machine.Machine, dir string) (r restorable, err error) {
+	data, err := m.ReadFile(filepath.Join(dir, "meta.json"))
 	if err != nil {
 		return r, err
 	}
@@ -111,7 +112,7 @@ func readSnapshot(dir string) (r restorable, err error) {
 	if err := json.Unmarshal(data, &meta); err != nil {
 		return r, fmt.Errorf("meta.json: %w", err)
 	}
-	state, err := os.ReadFile(filepath.Join(dir, "state.bin"))
+	state, err := m.ReadFile(filepath.Join(dir, "state.bin"))
 	if err != nil {
 		return r, err
 	}

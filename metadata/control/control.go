@@ -24,6 +24,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/internal/history"
 	"github.com/atolldb/atoll/metadata/internal/nameindex"
@@ -55,6 +56,8 @@ type Config struct {
 	TimeoutScale rpc.TimeoutScale
 	// DialOptions are used for connections to data nodes. The default is plain text.
 	DialOptions []grpc.DialOption
+	// Machine is the computer that the node runs on. The zero value is the real one.
+	Machine machine.Machine
 }
 
 // Report is the latest status report of a registered data node.

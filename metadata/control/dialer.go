@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -24,11 +25,6 @@ type dialer struct {
 	dial    func(ctx context.Context, addr string) (net.Conn, error)
 }
 
-func newDialer(options []grpc.DialOption) dialer {
-	var d net.Dialer
-	return dialer{options, func(ctx context.Context, addr string) (net.Conn, error) { return d.DialContext(ctx, "tcp", addr) }}
-}
-
 // nodeConn is a gRPC connection to one process of a data node. Each attempt to reach a node uses a new nodeConn: gRPC
 // would reconnect by itself, but could then report the error of an earlier attempt.
 type nodeConn struct {
@@ -38,13 +34,14 @@ type nodeConn struct {
 
 func (r dialer) connect(addr string) (*nodeConn, error) {
 	l := &nodeConn{}
-	conn, err := rpc.Dial(addr, append([]grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
+	noteRefusal := grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
 		conn, err := r.dial(ctx, addr)
 		if errors.Is(err, syscall.ECONNREFUSED) {
 			l.refused.Store(true)
 		}
 		return conn, err
-	})}, r.options...)...)
+	})
+	conn, err := rpc.Dial(addr, append(slices.Clone(r.options), noteRefusal)...) // The last dialer among the options is used.
 	if err != nil {
 		return nil, fmt.Errorf("connect to data node %s: %w", addr, err)
 	}

@@ -10,6 +10,8 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 // ErrNoSync matches the errors of steps other than an fsync, such as a write or a rename. The operation can then be
@@ -90,20 +92,26 @@ func SyncDirIn[F File](fs FS[F], dir string) error {
 }
 
 // Write is WriteIn for the operating system's files. The file is readable only by its owner.
-func Write(path string, data []byte) error { return WriteIn(osFS{}, path, data) }
+func Write(path string, data []byte) error { return WriteOn(machine.Machine{}, path, data) }
+
+// WriteOn is Write on the machine m.
+func WriteOn(m machine.Machine, path string, data []byte) error {
+	return WriteIn(machineFS{m}, path, data)
+}
 
 // SyncDir is SyncDirIn for the operating system's files.
-func SyncDir(path string) error { return SyncDirIn(osFS{}, path) }
+func SyncDir(path string) error { return SyncDirOn(machine.Machine{}, path) }
 
-// osFS is the operating system's filesystem. It creates files that only their owner can read.
-type osFS struct{}
+// SyncDirOn is SyncDir on the machine m.
+func SyncDirOn(m machine.Machine, path string) error { return SyncDirIn(machineFS{m}, path) }
 
-func (osFS) OpenDir(path string) (*os.File, error) { return os.Open(path) }
-func (osFS) Rename(from, to string) error          { return os.Rename(from, to) }
-func (osFS) Remove(path string) error              { return os.Remove(path) }
+// machineFS is a machine's filesystem. It creates files that only their owner can read.
+type machineFS struct{ machine.Machine }
 
-func (osFS) Create(path string) (*os.File, error) {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+func (m machineFS) OpenDir(path string) (machine.File, error) { return m.Open(path) }
+
+func (m machineFS) Create(path string) (machine.File, error) {
+	f, err := m.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return nil, err
 	}
@@ -128,6 +136,11 @@ func Seal(record any, checksum *string) error {
 // WriteSealed stores the record's checksum in *checksum, a field of the record, and atomically writes the record as
 // indented JSON.
 func WriteSealed(path string, record any, checksum *string) error {
+	return WriteSealedOn(machine.Machine{}, path, record, checksum)
+}
+
+// WriteSealedOn is WriteSealed on the machine m.
+func WriteSealedOn(m machine.Machine, path string, record any, checksum *string) error {
 	if err := Seal(record, checksum); err != nil {
 		return err
 	}
@@ -135,7 +148,7 @@ func WriteSealed(path string, record any, checksum *string) error {
 	if err != nil {
 		return err
 	}
-	return Write(path, append(b, '\n'))
+	return WriteOn(m, path, append(b, '\n'))
 }
 
 // Sealed reports whether *checksum, a field of the record, matches the record's content.

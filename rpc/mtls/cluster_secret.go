@@ -12,6 +12,8 @@ import (
 	"fmt"
 	"net"
 	"strings"
+
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 // The bounds of a cluster secret's length.
@@ -32,7 +34,10 @@ var ErrOtherSecret = errors.New("the other node has a different cluster-secret")
 
 // ClusterSecret authenticates nodes that have no certificate yet to each other. All nodes derive the same key pair from
 // the secret, and each side of a TLS handshake requires the other to hold that key. The secret itself is never sent.
-type ClusterSecret struct{ config *tls.Config }
+type ClusterSecret struct {
+	Machine machine.Machine // The computer that Dial connects from. The zero value is the real one.
+	config  *tls.Config
+}
 
 // NewClusterSecret derives the key pair. It fails if the secret's length is out of bounds. Errors never quote the
 // secret.
@@ -51,7 +56,7 @@ func NewClusterSecret(secret string) (*ClusterSecret, error) {
 	if err != nil {
 		return nil, fmt.Errorf("make a certificate from the secret: %w", err)
 	}
-	return &ClusterSecret{&tls.Config{
+	return &ClusterSecret{config: &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: []string{protoBootstrap}, SessionTicketsDisabled: true,
 		Certificates: []tls.Certificate{{Certificate: [][]byte{cert}, PrivateKey: key}},
 		ClientAuth:   tls.RequireAnyClientCert,
@@ -69,7 +74,7 @@ func NewClusterSecret(secret string) (*ClusterSecret, error) {
 // Dial connects to the bootstrap part of a metadata node's cluster port. It fails with ErrOtherSecret if that node has
 // another secret.
 func (s *ClusterSecret) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	conn, err := (&tls.Dialer{Config: s.config}).DialContext(ctx, "tcp", addr)
+	conn, err := s.Machine.DialTLS(ctx, "tcp", addr, s.config)
 	if err != nil && strings.Contains(err.Error(), "no application protocol") { // crypto/tls exports no type for this alert.
 		return nil, errors.New("the other node is not a metadata node with a cluster-secret, or runs an earlier release")
 	}

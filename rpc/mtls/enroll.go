@@ -170,7 +170,7 @@ func (i *Identity) installEnrollmentResponse(in Invitation, response *atollpb.En
 
 func (i *Identity) requestEnrollment(ctx context.Context, addr string, in Invitation, r *atollpb.EnrollRequest) (*atollpb.EnrollResponse, error) {
 	var foreign atomic.Pointer[error]
-	conn, err := rpc.Dial(addr, grpc.WithTransportCredentials(
+	conn, err := rpc.Dial(addr, i.dialerOption(), grpc.WithTransportCredentials(
 		i.pinnedCredentials(in, func(err error) { foreign.Store(&err) })))
 	if err != nil {
 		return nil, err

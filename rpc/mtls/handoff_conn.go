@@ -46,7 +46,7 @@ func (i *Identity) DialHandoff(ctx context.Context, addr string) (net.Conn, erro
 	if err != nil {
 		return nil, fmt.Errorf("dial handoff: %w", err)
 	}
-	socket, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+	socket, err := i.machine.Dial(ctx, "tcp", addr)
 	if err != nil {
 		return nil, fmt.Errorf("dial handoff: %w", err)
 	}

@@ -13,13 +13,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/rpc/atomicfile"
 )
 
@@ -32,8 +32,9 @@ const (
 // Identity is a node's private key and certificate, stored as files in a directory. It is safe for concurrent use.
 // Changes apply to new connections without a restart.
 type Identity struct {
-	dir string
-	key *ecdsa.PrivateKey
+	machine machine.Machine
+	dir     string
+	key     *ecdsa.PrivateKey
 
 	conns     conns
 	redialers redialers
@@ -68,8 +69,14 @@ func newIdentity(dir string) *Identity {
 // OpenIdentity loads the identity from a directory, which must exist and be private to this user. If there is no key
 // yet, it generates one; the certificate is added later by Install. It fails with ErrDamage if a file is unusable.
 func OpenIdentity(dir string) (*Identity, error) {
+	return OpenIdentityOn(machine.Machine{}, dir)
+}
+
+// OpenIdentityOn is OpenIdentity on the machine m, through which the identity also dials.
+func OpenIdentityOn(m machine.Machine, dir string) (*Identity, error) {
 	i := newIdentity(dir)
-	data, err := os.ReadFile(filepath.Join(dir, keyFile))
+	i.machine = m
+	data, err := i.machine.ReadFile(filepath.Join(dir, keyFile))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		if err := i.generateKey(); err != nil {
@@ -97,7 +104,7 @@ func (i *Identity) generateKey() error {
 	if err != nil {
 		return err
 	}
-	return atomicfile.Write(filepath.Join(i.dir, keyFile), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}))
+	return atomicfile.WriteOn(i.machine, filepath.Join(i.dir, keyFile), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}))
 }
 
 func parseKey(data []byte) (*ecdsa.PrivateKey, error) {
@@ -130,7 +137,7 @@ func (i *Identity) Reload() (changed bool, err error) {
 
 func (i *Identity) reload() (changed bool, err error) {
 	path := filepath.Join(i.dir, certFile)
-	data, err := os.ReadFile(path)
+	data, err := i.machine.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
@@ -169,7 +176,7 @@ func (i *Identity) install(c Credential) error {
 	if err != nil {
 		return fmt.Errorf("install a certificate: %w", err)
 	}
-	if err := atomicfile.Write(filepath.Join(i.dir, certFile), data); err != nil {
+	if err := atomicfile.WriteOn(i.machine, filepath.Join(i.dir, certFile), data); err != nil {
 		return fmt.Errorf("write the node's certificate: %w", err)
 	}
 	i.setCurrent(m)
@@ -362,10 +369,10 @@ func (i *Identity) StoreAuthority(a *Authority) error {
 		data = appendCerts(data, ca.Raw)
 	}
 	path := filepath.Join(i.dir, authFile)
-	if had, err := os.ReadFile(path); err == nil && bytes.Equal(had, data) {
+	if had, err := i.machine.ReadFile(path); err == nil && bytes.Equal(had, data) {
 		return nil
 	}
-	if err := atomicfile.Write(path, data); err != nil {
+	if err := atomicfile.WriteOn(i.machine, path, data); err != nil {
 		return fmt.Errorf("write the cluster's certificate authority: %w", err)
 	}
 	return nil
@@ -374,7 +381,7 @@ func (i *Identity) StoreAuthority(a *Authority) error {
 // StoredAuthority returns the CA that StoreAuthority has stored, or nil if there is none.
 func (i *Identity) StoredAuthority() (*Authority, error) {
 	path := filepath.Join(i.dir, authFile)
-	data, err := os.ReadFile(path)
+	data, err := i.machine.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

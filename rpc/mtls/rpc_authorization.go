@@ -221,7 +221,17 @@ func PeerOf(ctx context.Context) Peer {
 func (i *Identity) DialOptions() []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithTransportCredentials(i.ClientCredentials()), grpc.WithPerRPCCredentials(serverRole{}), grpc.WithResolvers(&i.redialers),
+		i.dialerOption(),
 	}
+}
+
+// dialerOption makes gRPC connect through the identity's machine. The real machine keeps gRPC's own dialer, which leaves the timing of
+// TCP keepalives to the operating system.
+func (i *Identity) dialerOption() grpc.DialOption {
+	if i.machine.IsReal() {
+		return grpc.EmptyDialOption{}
+	}
+	return grpc.WithContextDialer(i.machine.DialTCP)
 }
 
 // serverRole fails a call before it is sent if the server has the wrong role. A data node that has taken over a

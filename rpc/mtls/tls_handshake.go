@@ -189,7 +189,7 @@ func (i *Identity) DialRaft(ctx context.Context, addr string) (net.Conn, error) 
 	if err != nil {
 		return nil, fmt.Errorf("dial raft: %w", err)
 	}
-	conn, err := (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", addr)
+	conn, err := i.machine.DialTLS(ctx, "tcp", addr, config)
 	if err != nil {
 		return nil, fmt.Errorf("dial raft: %w", err)
 	}

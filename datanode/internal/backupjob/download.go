@@ -11,12 +11,12 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/backup"
+	"github.com/atolldb/atoll/datanode/internal/machinefs"
 	"github.com/atolldb/atoll/datanode/internal/offline"
 	"github.com/atolldb/atoll/datanode/internal/save"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/placement"
-	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
 // FetchedBackup describes the backup that a Fetch downloaded.
@@ -87,7 +87,7 @@ func (f *Fetch) Run(ctx context.Context, dir string) (got FetchResult, err error
 	if err != nil {
 		return got, fmt.Errorf("%s: %w", f.Place, err)
 	}
-	if err := save.DiscardUnfinished(vfs.Default, dir); err != nil {
+	if err := save.DiscardUnfinished(machinefs.New(f.Config.Machine), dir); err != nil {
 		return got, err
 	}
 	if f.Name != "" && f.At.IsZero() {
@@ -100,7 +100,7 @@ func (f *Fetch) Run(ctx context.Context, dir string) (got FetchResult, err error
 		if !errors.Is(err, save.ErrForked) || !f.divergedBeforeTarget(ctx, repo, b) {
 			return got, err
 		}
-		if err := save.Discard(vfs.Default, dir); err != nil {
+		if err := save.Discard(machinefs.New(f.Config.Machine), dir); err != nil {
 			return got, err
 		}
 		var ok bool
@@ -183,9 +183,9 @@ func (f *Fetch) downloadAndRollForward(ctx context.Context, repo *backup.Repo, b
 		}
 		return err
 	}
-	options, release := offline.Options()
+	options, release := offline.Options(f.Config.Machine)
 	defer release()
-	err = save.Advance(ctx, vfs.Default, dir, options(dir), read, toMS, func(r save.Replayed) (*tenant.View, time.Time, error) {
+	err = save.Advance(ctx, machinefs.New(f.Config.Machine), dir, options(dir), read, toMS, func(r save.Replayed) (*tenant.View, time.Time, error) {
 		series, err := repo.ListMetadataSeries(ctx, got.Made.UnixMilli())
 		if err != nil {
 			return nil, time.Time{}, err
@@ -277,9 +277,11 @@ func openRepo(c Config, destination string, group uint32) (*backup.Repo, error) 
 	if err != nil {
 		return nil, err
 	}
-	storage, err := backup.Open(destination, backup.Credentials{AccessKey: c.AccessKey, SecretKey: c.SecretKey})
+	storage, err := backup.OpenOn(c.Machine, destination, backup.Credentials{AccessKey: c.AccessKey, SecretKey: c.SecretKey})
 	if err != nil {
 		return nil, err
 	}
-	return &backup.Repo{Storage: backup.ForGroup(storage, group), Key: key, Rate: c.RateBytes, Pause: backup.Pause, Stall: backup.Stall, Now: time.Now}, nil
+	return &backup.Repo{
+		Machine: c.Machine, Storage: backup.ForGroup(storage, group), Key: key, Rate: c.RateBytes, Pause: backup.Pause, Stall: backup.Stall, Now: time.Now,
+	}, nil
 }

@@ -3,7 +3,6 @@ package backupjob
 import (
 	"context"
 	"errors"
-	"os"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/backup"
@@ -77,5 +76,5 @@ func (b *Scheduler) FetchPointInTime(ctx context.Context, group uint32, at time.
 			return pointInTime, nil
 		}
 	}
-	return nil, errors.Join(err, os.RemoveAll(dir))
+	return nil, errors.Join(err, b.cfg.Machine.RemoveAll(dir))
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replication"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/protobuf/proto"
@@ -35,6 +36,9 @@ type Config struct {
 	Key                  string        // Encryption key. If it is empty, backups aren't encrypted.
 	RateBytes            int64         // Limit for uploads and downloads in bytes per second, or 0 for no limit.
 	LogEvery             time.Duration // Interval between uploads of new log entries.
+
+	// Machine is the computer that makes or downloads the backups. A data node sets it to its own.
+	Machine machine.Machine
 }
 
 // Scheduler makes, verifies and prunes its group's backups while the metadata leader assigns that work to this node.

@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/datanode/membership"
 	"github.com/atolldb/atoll/datanode/replication"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/goleak"
@@ -48,7 +49,7 @@ func newScheduler(t *testing.T) *Scheduler {
 	must(err)
 	_, err = views.Install(change)
 	must(err)
-	options, release := offline.Options()
+	options, release := offline.Options(machine.Machine{})
 	member := replication.NewMember(replication.Config{
 		FS: vfs.Default, Dir: dir, GroupID: 1, NodeID: "n1", Incarnation: id.Incarnation(), ClusterID: id.ClusterID,
 		Views: views, Options: options, NoteData: id.RecordHasData, Now: time.Now, Logger: log,

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/internal/volume"
 )
 
@@ -33,12 +34,12 @@ type Bytes [parts]uint64
 const blockBytes = 512 // The unit of Stat_t.Blocks.
 
 // Measure walks a data node's directory. Files that are removed meanwhile are skipped.
-func Measure(ctx context.Context, dir string) (Bytes, error) {
+func Measure(ctx context.Context, m machine.Machine, dir string) (Bytes, error) {
 	type inode struct{ device, number uint64 }
 	var total Bytes
 	counted := map[inode]Part{}
 	root := dir + string(filepath.Separator) // The trailing separator makes WalkDir follow dir if it is a symbolic link.
-	err := filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
+	err := m.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
 		var info fs.FileInfo
 		if err == nil {
 			info, err = entry.Info()

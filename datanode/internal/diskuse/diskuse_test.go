@@ -5,6 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 func TestMeasure(t *testing.T) {
@@ -48,7 +50,7 @@ func TestMeasure(t *testing.T) {
 	link := filepath.Join(t.TempDir(), "link")
 	check(os.Symlink(dir, link))
 	for _, root := range []string{dir, link} {
-		got, err := Measure(t.Context(), root)
+		got, err := Measure(t.Context(), machine.Machine{}, root)
 		check(err)
 		for part := range got {
 			got[part] = (got[part] + unit/2) / unit // Round, because directories take some blocks too.
@@ -57,7 +59,7 @@ func TestMeasure(t *testing.T) {
 			t.Errorf("%s takes %v MiB, want %v", root, got, want)
 		}
 	}
-	if _, err := Measure(t.Context(), filepath.Join(dir, "gone")); err == nil {
+	if _, err := Measure(t.Context(), machine.Machine{}, filepath.Join(dir, "gone")); err == nil {
 		t.Error("a missing directory was measured")
 	}
 }

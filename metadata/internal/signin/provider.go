@@ -32,6 +32,8 @@ import (
 	"github.com/go-jose/go-jose/v4"
 	"golang.org/x/oauth2"
 	"golang.org/x/time/rate"
+
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 // ErrUnavailable means that the provider could not be asked, or that its answer can't be used. Every other error of
@@ -49,13 +51,14 @@ const (
 type Config struct {
 	Issuer       string // The provider's URL, exactly as in its tokens. Empty turns sign-in off.
 	ClientID     string
-	ClientSecret string        // Empty for a public client.
-	Scopes       []string      // Empty: email, profile, and groups if the provider lists that scope. openid is always added.
-	Audiences    []string      // The audiences that a bearer token may have instead of ClientID.
-	NameClaim    string        // The claim that names a person. The claim sub is used for a token without it.
-	TLS          *tls.Config   // Nil trusts the system's CAs.
-	SessionLife  time.Duration // How long a sign-in lasts.
-	Timeout      time.Duration // Bounds each step that calls the provider.
+	ClientSecret string          // Empty for a public client.
+	Scopes       []string        // Empty: email, profile, and groups if the provider lists that scope. openid is always added.
+	Audiences    []string        // The audiences that a bearer token may have instead of ClientID.
+	NameClaim    string          // The claim that names a person. The claim sub is used for a token without it.
+	TLS          *tls.Config     // Nil trusts the system's CAs.
+	Machine      machine.Machine // The computer from which the provider is called.
+	SessionLife  time.Duration   // How long a sign-in lasts.
+	Timeout      time.Duration   // Bounds each step that calls the provider.
 }
 
 // CheckIssuer returns an error if the issuer is set, and neither has TLS nor is on a loopback address.
@@ -104,6 +107,11 @@ func New(c Config, now func() time.Time) (*Provider, error) {
 		return nil, err
 	}
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: c.TLS, DisableKeepAlives: true, MaxResponseHeaderBytes: responseBytesMax}
+	transport.DialContext = c.Machine.Dial
+	transport.ForceAttemptHTTP2 = c.TLS == nil // As without a DialContext.
+	if !c.Machine.IsReal() {
+		transport.Proxy = nil
+	}
 	return &Provider{
 		Config: c, now: now,
 		client: &http.Client{

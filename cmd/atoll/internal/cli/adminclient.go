@@ -4,9 +4,11 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"net/http"
 	"time"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -16,7 +18,12 @@ func NewAdminClient(c *config.Config, token string) (*adminapi.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return adminapi.NewClient(c.Text("admin-addr"), token, adminapi.WithTLS(tlsConfig))
+	return adminapi.NewClient(c.Text("admin-addr"), token, adminapi.WithTLS(tlsConfig), DialFrom(c.Machine))
+}
+
+// DialFrom makes an admin API client connect through the machine m.
+func DialFrom(m machine.Machine) adminapi.ClientOption {
+	return func(t *http.Transport) { t.DialContext = m.Dial }
 }
 
 // ConnectAdmin returns an admin API client that uses BearerToken, and that token.

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -46,13 +45,13 @@ func findAdminToken(c *config.Config, stateDir string) string {
 	path := filepath.Join(c.Text("data-dir"), datadir.AdminTokenFile)
 	// The service's token is not sent to another address than the default, which may be another cluster's.
 	chosen := slices.ContainsFunc([]string{"data-dir", "admin-addr", "resp-addr", "resp-tls-addr", "resp-socket"}, func(key string) bool { return c.Source[key] != "" })
-	if _, err := os.Stat(path); chosen || !errors.Is(err, fs.ErrNotExist) {
+	if _, err := c.Machine.Stat(path); chosen || !errors.Is(err, fs.ErrNotExist) {
 		return path
 	}
 	// Nor is the token of a stopped service sent, because another program may have its ports.
 	for _, service := range []string{"server", "meta"} {
 		dir := filepath.Join(stateDir, service)
-		if running, err := datadir.InUse(dir); running || errors.Is(err, fs.ErrPermission) {
+		if running, err := datadir.InUse(c.Machine, dir); running || errors.Is(err, fs.ErrPermission) {
 			return filepath.Join(dir, datadir.AdminTokenFile)
 		}
 	}

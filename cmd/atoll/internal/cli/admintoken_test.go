@@ -9,12 +9,13 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/cmd/atoll/internal/datadir"
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 func TestTokenOfThePackage(t *testing.T) {
 	t.Chdir(t.TempDir())
 	start := func(dir string) (stop func()) {
-		d, err := datadir.Open(dir, "")
+		d, err := datadir.Open(machine.Machine{}, dir, "")
 		if err == nil {
 			err = os.WriteFile(filepath.Join(dir, "admin-token"), nil, 0o600)
 		}

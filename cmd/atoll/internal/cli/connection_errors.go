@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -36,7 +37,7 @@ func ExplainUnreachable(ctx context.Context, c *config.Config, err error) error 
 		return fmt.Errorf("nothing answers at %s: start a server there with atoll server, or set --admin-addr to the admin API of a running server", addr)
 	case errors.Is(err, context.DeadlineExceeded) && !maybe:
 		return fmt.Errorf("%s has not answered within --timeout %s", addr, c.Duration("timeout"))
-	case !errors.Is(err, context.Canceled) && speaksOnlyRESP(ctx, addr):
+	case !errors.Is(err, context.Canceled) && speaksOnlyRESP(ctx, c.Machine, addr):
 		return fmt.Errorf("%s is for Redis clients: set --admin-addr to the address of the admin API, which is the server's http-addr (default %s); "+
 			"if a balancer serves both at this address, no metadata node is ready behind it: %w", addr, config.DefaultOf("admin-addr"), err)
 	}
@@ -53,10 +54,10 @@ func isConnectionError(err error) bool {
 }
 
 // ConnectionRefused dials addr, and returns an error if nothing listens there.
-func ConnectionRefused(ctx context.Context, addr string) error {
+func ConnectionRefused(ctx context.Context, m machine.Machine, addr string) error {
 	ctx, cancel := context.WithTimeout(ctx, probeWait)
 	defer cancel()
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+	conn, err := m.Dial(ctx, "tcp", addr)
 	if err == nil {
 		return conn.Close()
 	}
@@ -67,18 +68,18 @@ func ConnectionRefused(ctx context.Context, addr string) error {
 }
 
 // speaksOnlyRESP reports whether a server answers a PING as Redis does, and rejects an HTTP request. A slow answer is no rejection.
-func speaksOnlyRESP(ctx context.Context, addr string) bool {
-	line, err := firstLine(ctx, addr, "PING\r\n")
+func speaksOnlyRESP(ctx context.Context, m machine.Machine, addr string) bool {
+	line, err := firstLine(ctx, m, addr, "PING\r\n")
 	if err != nil || !strings.ContainsAny(line[:1], "+-") {
 		return false
 	}
-	line, err = firstLine(ctx, addr, "GET /healthz HTTP/1.1\r\nHost: "+addr+"\r\n\r\n")
+	line, err = firstLine(ctx, m, addr, "GET /healthz HTTP/1.1\r\nHost: "+addr+"\r\n\r\n")
 	return !strings.HasPrefix(line, "HTTP/") && !os.IsTimeout(err)
 }
 
 // firstLine sends a request on a new connection, and returns the first line of the answer.
-func firstLine(ctx context.Context, addr, request string) (string, error) {
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+func firstLine(ctx context.Context, m machine.Machine, addr, request string) (string, error) {
+	conn, err := m.Dial(ctx, "tcp", addr)
 	if err != nil {
 		return "", err
 	}

@@ -13,12 +13,14 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/internal/respclient"
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
 
 // RESPAddress is an address at which a data node accepts Redis clients.
 type RESPAddress struct {
+	machine       machine.Machine
 	network, Addr string
 	useTLS        bool
 }
@@ -45,15 +47,16 @@ func RESPAddressOf(c *config.Config) RESPAddress {
 			best.network, best.Addr = "unix", addr
 		}
 	}
+	best.machine = c.Machine
 	return best
 }
 
 // Dial connects to the address. The TLS configuration is used only if the address needs TLS.
 func (a RESPAddress) Dial(ctx context.Context, tlsConfig *tls.Config) (net.Conn, error) {
 	if a.useTLS {
-		return (&tls.Dialer{Config: tlsConfig}).DialContext(ctx, a.network, a.Addr)
+		return a.machine.DialTLS(ctx, a.network, a.Addr, tlsConfig)
 	}
-	return new(net.Dialer).DialContext(ctx, a.network, a.Addr)
+	return a.machine.Dial(ctx, a.network, a.Addr)
 }
 
 // DialTrusted connects to a data node to which the caller will send a token. With TLS, the node's certificate must be

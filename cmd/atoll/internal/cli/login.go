@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"time"
 
@@ -27,11 +28,29 @@ func LoginPath(c *config.Config) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	dir, err := os.UserConfigDir()
+	dir, err := userConfigDir(c)
 	if err != nil {
 		return "", fmt.Errorf("find the directory for sessions: %w", err)
 	}
 	return filepath.Join(dir, "atoll", "sessions", url.QueryEscape(client.BaseURL())+".json"), nil
+}
+
+// userConfigDir is [os.UserConfigDir] for the command's environment.
+func userConfigDir(c *config.Config) (string, error) {
+	home, chosen := c.Getenv("HOME"), c.Getenv("XDG_CONFIG_HOME")
+	switch {
+	case runtime.GOOS == "darwin" && home == "":
+		return "", errors.New("$HOME is not defined")
+	case runtime.GOOS == "darwin":
+		return filepath.Join(home, "Library", "Application Support"), nil
+	case filepath.IsAbs(chosen):
+		return chosen, nil
+	case chosen != "":
+		return "", errors.New("path in $XDG_CONFIG_HOME is relative")
+	case home == "":
+		return "", errors.New("neither $XDG_CONFIG_HOME nor $HOME are defined")
+	}
+	return filepath.Join(home, ".config"), nil
 }
 
 // HasLogin reports whether atoll login has stored a session for admin-addr, even one that has expired.

@@ -12,16 +12,18 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/cmd/atoll/internal/help"
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/internal/namepin"
 )
 
 // Execute runs one command line against the command tree, and returns the process's exit code. An error is printed as
 // one line on stderr.
-func Execute(ctx context.Context, tree func(*Program) *cobra.Command, args, environ []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	p := &Program{Environ: environ, Stdin: stdin, Stdout: stdout, Stderr: EscapeWriter{stderr}}
+func Execute(ctx context.Context, m machine.Machine, tree func(*Program) *cobra.Command, args, environ []string, stdin io.Reader, stdout, stderr io.Writer) int {
+	p := &Program{Machine: m, Environ: environ, Stdin: stdin, Stdout: stdout, Stderr: EscapeWriter{stderr}}
 	if f, ok := stderr.(*os.File); ok && IsTerminal(f) {
 		p.screen = &screen{file: f}
 		p.Stderr = EscapeWriter{p.screen}
@@ -37,10 +39,21 @@ func Execute(ctx context.Context, tree func(*Program) *cobra.Command, args, envi
 
 // Program is the process environment that all commands share.
 type Program struct {
+	Machine        machine.Machine
 	Environ        []string
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
 	screen         *screen // nil unless stderr is a terminal
+}
+
+// LoadConfig returns the configuration of a command of this program.
+func (p *Program) LoadConfig(flags *pflag.FlagSet) (*config.Config, error) {
+	c, err := config.Load(flags, p.Environ)
+	if err != nil {
+		return nil, err
+	}
+	c.Machine = p.Machine
+	return c, nil
 }
 
 // NewRoot builds the top-level "atoll" command with the given subcommands.
@@ -114,7 +127,7 @@ func (p *Program) Command(use, short string, args cobra.PositionalArgs, keys []s
 	c := &cobra.Command{
 		Use: use, Short: short, Args: withUsage(args),
 		RunE: func(c *cobra.Command, args []string) error {
-			conf, err := config.Load(c.Flags(), p.Environ)
+			conf, err := p.LoadConfig(c.Flags())
 			if err != nil {
 				return err
 			}

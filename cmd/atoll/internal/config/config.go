@@ -21,6 +21,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/yamlfile"
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/internal/secrettext"
 )
 
@@ -41,6 +42,19 @@ type Config struct {
 	UnknownVars  []string          // ATOLL_ variables that match no key.
 	FileWarnings []string          // Places where YAML drops or changes text of the config file.
 	Exposed      []string          // Address keys that BindAllInterfacesInContainer has set to all interfaces.
+
+	Machine machine.Machine // The computer that the paths and addresses refer to.
+	environ []string        // The whole environment, for Getenv.
+}
+
+// Getenv is [os.Getenv] for the command's environment. It is for the variables that are not configuration keys.
+func (c *Config) Getenv(name string) string {
+	for _, entry := range c.environ {
+		if value, ok := strings.CutPrefix(entry, name+"="); ok {
+			return value
+		}
+	}
+	return ""
 }
 
 // Load builds the configuration and validates every value. Flags override the environment, which overrides the file,
@@ -75,7 +89,7 @@ func Load(flags *pflag.FlagSet, environ []string) (*Config, error) {
 	if err := merged.Load(confmap.Provider(defaults, "."), nil); err != nil {
 		return nil, fmt.Errorf("read configuration: %w", err)
 	}
-	c := &Config{values: map[string]any{}, Source: map[string]string{}, UnknownVars: unknownVariables(environ)}
+	c := &Config{environ: environ, values: map[string]any{}, Source: map[string]string{}, UnknownVars: unknownVariables(environ)}
 	if name := TrimLineEnds(top.String(FileKey)); name != "" {
 		k, err := c.loadFile(name)
 		if err != nil {

@@ -56,7 +56,7 @@ func untimedAdminCommand(p *cli.Program, use, short string, args cobra.Positiona
 		}
 		token, err := cli.BearerToken(c)
 		if err != nil { // The token file is also missing if no server has ever run, which is the more useful error.
-			return cmp.Or(cli.ExplainUnreachable(ctx, c, cli.ConnectionRefused(ctx, c.AdminHost())), err)
+			return cmp.Or(cli.ExplainUnreachable(ctx, c, cli.ConnectionRefused(ctx, c.Machine, c.AdminHost())), err)
 		}
 		client, err := cli.NewAdminClient(c, token)
 		if err != nil {

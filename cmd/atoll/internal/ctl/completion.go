@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
-	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/internal/setting"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -100,7 +99,7 @@ func mustFind(root *cobra.Command, path []string) *cobra.Command {
 }
 
 func listCompletions(p *cli.Program, c *cobra.Command, args []string, list lister) ([]cobra.Completion, error) {
-	conf, err := config.Load(c.Flags(), p.Environ)
+	conf, err := p.LoadConfig(c.Flags())
 	if err != nil {
 		return nil, err
 	}

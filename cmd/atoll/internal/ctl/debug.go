@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/cmd/atoll/internal/datadir"
 	"github.com/atolldb/atoll/datanode"
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/internal/volume"
 	"github.com/atolldb/atoll/metadata"
 	"github.com/atolldb/atoll/rpc/mtls"
@@ -46,7 +46,7 @@ type verifyReport struct {
 func debugVerify(p *cli.Program) *cobra.Command {
 	c := p.Command("verify", "Check the data directory of a stopped node", cobra.NoArgs, []string{config.FileKey, "data-dir", "output"},
 		func(ctx context.Context, c *config.Config, _ []string) error {
-			r, err := verifyDir(ctx, c.Text("data-dir"))
+			r, err := verifyDir(ctx, c.Machine, c.Text("data-dir"))
 			if err != nil {
 				return err
 			}
@@ -98,15 +98,15 @@ func printReport(p *cli.Program, c *config.Config, r verifyReport) error {
 }
 
 // verifyDir checks every entry of a data directory.
-func verifyDir(ctx context.Context, path string) (r verifyReport, err error) {
+func verifyDir(ctx context.Context, m machine.Machine, path string) (r verifyReport, err error) {
 	r.Findings = []finding{}
-	d, err := datadir.OpenExisting(path)
+	d, err := datadir.OpenExisting(m, path)
 	if err != nil {
 		return r, err
 	}
 	defer func() { err = errors.Join(err, d.Close()) }()
 	r.NodeID = d.NodeID
-	entries, err := os.ReadDir(path)
+	entries, err := m.ReadDir(path)
 	if err != nil {
 		return r, err
 	}

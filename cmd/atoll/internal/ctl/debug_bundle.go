@@ -25,6 +25,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/cmd/atoll/prompt"
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/internal/volume"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -184,7 +185,7 @@ func (b *bundler) parts() []bundlePart {
 	}
 	get := func(name, addr, path string) {
 		url := "http://" + cli.DialableAddr(addr) + path
-		parts = append(parts, bundlePart{name, func(ctx context.Context, w io.Writer) error { return httpGet(ctx, w, url) }})
+		parts = append(parts, bundlePart{name, func(ctx context.Context, w io.Writer) error { return httpGet(ctx, b.config.Machine, w, url) }})
 	}
 	if addr := b.config.Text("metrics-addr"); addr != "" {
 		get("metrics.txt", addr, "/metrics")
@@ -261,13 +262,13 @@ func (b *bundler) writeAPIResponse(ctx context.Context, w io.Writer, ask func(co
 	return writeJSON(w, v)
 }
 
-func httpGet(ctx context.Context, w io.Writer, url string) error {
+func httpGet(ctx context.Context, m machine.Machine, w io.Writer, url string) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return err
 	}
 	// The addresses are local, so ignore any HTTP proxy in the environment.
-	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	client := http.Client{Transport: &http.Transport{DialContext: m.Dial, DisableKeepAlives: true}}
 	resp, err := client.Do(req)
 	if err != nil {
 		return err

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 func answerJSON(v any) http.HandlerFunc {
@@ -88,5 +89,5 @@ func run(ctx context.Context, args, environ []string, stdin io.Reader, stdout, s
 		AddCompletions(p, root)
 		return root
 	}
-	return cli.Execute(ctx, tree, args, environ, stdin, stdout, stderr)
+	return cli.Execute(ctx, machine.Machine{}, tree, args, environ, stdin, stdout, stderr)
 }

@@ -91,7 +91,7 @@ func checkHTTP(ctx context.Context, c *config.Config) error {
 	if c.Text("http-tls-cert") != "" {
 		addr = "https://" + addr
 	}
-	client, err := adminapi.NewClient(addr, "", adminapi.WithTLS(&tls.Config{InsecureSkipVerify: true})) // no token is sent
+	client, err := adminapi.NewClient(addr, "", cli.DialFrom(c.Machine), adminapi.WithTLS(&tls.Config{InsecureSkipVerify: true})) // no token is sent
 	if err != nil {
 		return err
 	}

@@ -43,7 +43,7 @@ func LoginCommand(p *cli.Program) *cobra.Command {
 			defer client.Close()
 			browser := ""
 			if !noBrowser {
-				browser = findBrowser()
+				browser = findBrowser(c)
 			}
 			a := &adminCall{Config: c, Program: p, client: client}
 			return cli.ExplainUnreachable(ctx, c, a.login(ctx, browser))
@@ -60,11 +60,11 @@ atoll/sessions in the user's configuration directory, such as ~/.config. Redis c
 }
 
 // findBrowser returns the program that opens a URL on this machine, or "".
-func findBrowser() string {
-	program := os.Getenv("BROWSER")
-	if runtime.GOOS == "darwin" && os.Getenv("SSH_CONNECTION") == "" {
+func findBrowser(c *config.Config) string {
+	program := c.Getenv("BROWSER")
+	if runtime.GOOS == "darwin" && c.Getenv("SSH_CONNECTION") == "" {
 		program = cmp.Or(program, "open")
-	} else if os.Getenv("DISPLAY")+os.Getenv("WAYLAND_DISPLAY") != "" {
+	} else if c.Getenv("DISPLAY")+c.Getenv("WAYLAND_DISPLAY") != "" {
 		program = cmp.Or(program, "xdg-open")
 	}
 	path, _ := exec.LookPath(program) // The path is empty after an error.
@@ -116,7 +116,7 @@ type callback struct {
 func (a *adminCall) getCode(ctx context.Context, browser string) (none adminapi.FinishSignIn, err error) {
 	returned, state := make(chan callback, 1), adminapi.CommandLineState(0, rand.Text())
 	if browser != "" {
-		listener, err := new(net.ListenConfig).Listen(ctx, "tcp", "127.0.0.1:0")
+		listener, err := a.Config.Machine.Listen(ctx, "tcp", "127.0.0.1:0")
 		if err != nil {
 			return none, fmt.Errorf("listen for the browser: %w; try --no-browser", err)
 		}

@@ -30,7 +30,7 @@ func metaBackup(p *cli.Program) *cobra.Command {
 func metaSalvage(p *cli.Program) *cobra.Command {
 	c := p.Command("salvage FILE", "Write a snapshot of the metadata from a stopped node's disk", cobra.ExactArgs(1), []string{config.FileKey, "data-dir", "output"},
 		func(_ context.Context, c *config.Config, args []string) (err error) {
-			d, err := datadir.OpenExisting(c.Text("data-dir"))
+			d, err := datadir.OpenExisting(c.Machine, c.Text("data-dir"))
 			if err != nil {
 				return err
 			}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -28,7 +27,7 @@ func nodeReplaceData(p *cli.Program) *cobra.Command {
 	var acceptLoss bool
 	c := untimedAdminCommand(p, "replace-data", "Replace a stopped node's damaged data by a full sync from its group", cobra.NoArgs, nil,
 		func(ctx context.Context, a *adminCall, _ []string) (err error) {
-			d, err := datadir.OpenExisting(a.Text("data-dir"))
+			d, err := datadir.OpenExisting(a.Config.Machine, a.Text("data-dir"))
 			if err != nil {
 				return err
 			}
@@ -36,7 +35,7 @@ func nodeReplaceData(p *cli.Program) *cobra.Command {
 			if err := d.RecoverFromTestRename(); err != nil {
 				return err
 			}
-			if _, err := os.Stat(filepath.Join(d.Path, "data")); err != nil {
+			if _, err := d.Machine.Stat(filepath.Join(d.Path, "data")); err != nil {
 				return a.reportDataAlreadyReplaced(d)
 			}
 			primary, err := a.ensureOtherPrimary(ctx, d, acceptLoss)
@@ -91,7 +90,7 @@ func (a *adminCall) ensureOtherPrimary(ctx context.Context, d *datadir.Dir, acce
 	defer cancel()
 	list, err := a.client.Nodes(asking)
 	if _, answered := errors.AsType[*adminapi.Problem](err); err != nil && !answered {
-		if _, none := os.Stat(filepath.Join(d.Path, "meta")); none == nil { // The stopped node may be the only metadata node.
+		if _, none := d.Machine.Stat(filepath.Join(d.Path, "meta")); none == nil { // The stopped node may be the only metadata node.
 			if datanode.Alone(filepath.Join(d.Path, "data"), d.NodeID) {
 				return "", fmt.Errorf("nothing was changed: node %q knows no other data node, so it has the only copy. If another node has joined since it stopped, set --admin-addr to a running metadata node", d.NodeID)
 			}

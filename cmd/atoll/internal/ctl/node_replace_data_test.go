@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/datadir"
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -166,7 +167,7 @@ func TestReplaceDataResumesAfterCrash(t *testing.T) {
 func TestStartAfterInterruptedProbe(t *testing.T) {
 	dir := t.TempDir()
 	stoppedReplica(t, dir, map[string]string{datadir.ProbeDir + "/rows": "x"})
-	d, err := datadir.Open(dir, "")
+	d, err := datadir.Open(machine.Machine{}, dir, "")
 	if err != nil {
 		t.Fatal(err)
 	}

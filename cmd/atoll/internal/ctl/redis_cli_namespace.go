@@ -14,6 +14,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/cmd/atoll/prompt"
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/internal/units"
 )
 
@@ -53,7 +54,10 @@ func (f *namespaceFlags) check() error {
 // untilHangup lets the process clean up when its terminal or output pipe is closed, instead of being killed by the
 // signal. SIGHUP cancels the returned context, unless SIGHUP is already ignored, as under nohup. SIGPIPE is ignored,
 // since a broken connection raises it too. The failed write returns an error instead.
-func untilHangup(ctx context.Context) (context.Context, context.CancelFunc) {
+func untilHangup(ctx context.Context, m machine.Machine) (context.Context, context.CancelFunc) {
+	if !m.IsReal() { // A simulated process has no terminal and no pipes.
+		return context.WithCancel(ctx)
+	}
 	signal.Ignore(syscall.SIGPIPE)
 	if signal.Ignored(syscall.SIGHUP) {
 		return context.WithCancel(ctx)
@@ -68,7 +72,7 @@ func inNamespace(ctx context.Context, p *cli.Program, c *config.Config, f *names
 		return err
 	}
 	defer admin.Close()
-	ctx, stop := untilHangup(ctx)
+	ctx, stop := untilHangup(ctx, p.Machine)
 	defer stop()
 	role := "read-only"
 	if f.write {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -32,15 +31,15 @@ func tokenRecover(p *cli.Program) *cobra.Command {
 	c := p.Command("recover", "Create an admin token when all are lost; run it on a metadata node's machine", cobra.NoArgs, []string{config.FileKey, "data-dir", "timeout", "output"},
 		func(ctx context.Context, c *config.Config, _ []string) error {
 			dir := c.Text("data-dir")
-			running, err := datadir.InUse(dir)
+			running, err := datadir.InUse(c.Machine, dir)
 			if err != nil {
 				return err
 			}
-			if _, err := os.Stat(filepath.Join(dir, "meta")); err != nil {
+			if _, err := c.Machine.Stat(filepath.Join(dir, "meta")); err != nil {
 				return fmt.Errorf("data directory %s doesn't belong to a metadata node: only metadata nodes can create tokens", dir)
 			}
 			file := filepath.Join(dir, datadir.AdminTokenFile)
-			had, _ := os.ReadFile(file) // The file may not exist.
+			had, _ := c.Machine.ReadFile(file) // The file may not exist.
 			if err := metadata.AskAdminToken(file); err != nil {
 				return err
 			}
@@ -51,16 +50,16 @@ func tokenRecover(p *cli.Program) *cobra.Command {
 				if !retry.Sleep(ctx, recoverPoll) {
 					return fmt.Errorf("the node has not created the token yet: once the metadata service has a leader, it writes the token to %s", file)
 				}
-				_, err := os.Lstat(file + metadata.AskedSuffix)
+				_, err := c.Machine.Lstat(file + metadata.AskedSuffix)
 				if r.Good = errors.Is(err, fs.ErrNotExist); r.Good {
 					break
 				}
-				if running, err = datadir.InUse(dir); err != nil {
+				if running, err = datadir.InUse(c.Machine, dir); err != nil {
 					return err
 				}
 			}
 			next := "the lost token is still valid: find it with atoll token list __namespace, and revoke it"
-			if has, err := os.ReadFile(file); err == nil && bytes.Equal(has, had) {
+			if has, err := c.Machine.ReadFile(file); err == nil && bytes.Equal(has, had) {
 				next = "no token was made: the token in the file is still valid"
 			}
 			if !r.Good {

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -16,6 +17,7 @@ import (
 	"syscall"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/internal/volume"
 	"github.com/atolldb/atoll/rpc/atomicfile"
 	"github.com/atolldb/atoll/rpc/ident"
@@ -36,6 +38,7 @@ type marker struct {
 
 // Dir is a data directory that this process has locked until Close.
 type Dir struct {
+	Machine machine.Machine
 	Path    string
 	NodeID  string
 	Created bool // This process has initialized the directory.
@@ -44,21 +47,25 @@ type Dir struct {
 
 // Open locks a data directory, and initializes it if it is new. It fails if the directory contains foreign files, has
 // another format or node id, or is locked by a running process.
-func Open(path, nodeID string) (_ *Dir, err error) {
+func Open(m machine.Machine, path, nodeID string) (_ *Dir, err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("data directory %s: %w", path, config.StripPath(err))
 		}
 	}()
-	if err := os.MkdirAll(path, 0o700); err != nil {
+	if err := m.MkdirAll(path, 0o700); err != nil {
 		return nil, err
 	}
 	// Check first, so that not even the lock file is created in a foreign directory.
-	if err := checkOwned(path); err != nil {
+	if err := checkOwned(m, path); err != nil {
 		return nil, err
 	}
-	d := &Dir{Path: path}
-	if d.lock, err = lock(filepath.Join(path, LockFile)); err != nil {
+	d := &Dir{Machine: m, Path: path}
+	err = m.Access(machine.Writes, path, func() (err error) {
+		d.lock, err = lock(m, filepath.Join(path, LockFile))
+		return err
+	})
+	if err != nil {
 		return nil, err
 	}
 	if err := d.loadOrCreateNodeID(nodeID); err != nil {
@@ -81,20 +88,20 @@ func unexpanded(path string) string {
 
 // CheckExpanded rejects a data directory whose path has an unexpanded ~ or variable. If that directory already has
 // Atoll's data, it only logs a warning.
-func CheckExpanded(path string, log *slog.Logger) error {
+func CheckExpanded(m machine.Machine, path string, log *slog.Logger) error {
 	part := unexpanded(path)
 	if part == "" {
 		return nil
 	}
-	if _, err := os.Stat(filepath.Join(path, MarkerFile)); err != nil {
+	if _, err := m.Stat(filepath.Join(path, MarkerFile)); err != nil {
 		return fmt.Errorf("--data-dir (%s): %s contains %s, which was not expanded by a shell: write the full path", config.EnvName("data-dir"), path, part)
 	}
 	log.Warn("the data directory's path contains an unexpanded ~ or variable; using it because it already has Atoll's data", "data_dir", path, "part", part)
 	return nil
 }
 
-func checkOwned(path string) error {
-	entries, err := os.ReadDir(path)
+func checkOwned(m machine.Machine, path string) error {
+	entries, err := m.ReadDir(path)
 	if err != nil {
 		return err
 	}
@@ -116,8 +123,9 @@ func checkOwned(path string) error {
 	return nil
 }
 
-func lock(path string) (*os.File, error) {
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
+// lock opens and locks the lock file, and writes the process id into it. It must run inside Machine.Access.
+func lock(m machine.Machine, path string) (*os.File, error) {
+	f, err := m.OpenOSFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}
@@ -140,7 +148,7 @@ var errInUse = errors.New("another process is using it")
 func flock(f *os.File) error {
 	err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	if errors.Is(err, syscall.EWOULDBLOCK) {
-		holder, _ := os.ReadFile(f.Name()) // the process id is only a hint
+		holder, _ := io.ReadAll(f) // the process id is only a hint
 		return fmt.Errorf("%w (process %s)", errInUse, strings.TrimSpace(string(holder)))
 	}
 	return err
@@ -149,7 +157,7 @@ func flock(f *os.File) error {
 // loadOrCreateNodeID reads the node id from the marker file, or writes the marker file of a new directory.
 func (d *Dir) loadOrCreateNodeID(nodeID string) error {
 	path := filepath.Join(d.Path, MarkerFile)
-	data, err := os.ReadFile(path)
+	data, err := d.Machine.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		if nodeID == "" {
 			nodeID = "node-" + strings.ToLower(rand.Text()[:10])
@@ -160,14 +168,14 @@ func (d *Dir) loadOrCreateNodeID(nodeID string) error {
 	if err != nil {
 		return err
 	}
-	m, err := parseMarker(data)
+	found, err := parseMarker(data)
 	if err != nil {
 		return err
 	}
-	if nodeID != "" && nodeID != m.NodeID {
-		return fmt.Errorf("it belongs to node %q, not to %q", m.NodeID, nodeID)
+	if nodeID != "" && nodeID != found.NodeID {
+		return fmt.Errorf("it belongs to node %q, not to %q", found.NodeID, nodeID)
 	}
-	d.NodeID = m.NodeID
+	d.NodeID = found.NodeID
 	return nil
 }
 
@@ -189,13 +197,13 @@ func (d *Dir) writeMarker(dir string) error {
 	if err != nil {
 		return err
 	}
-	return atomicfile.Write(filepath.Join(dir, MarkerFile), append(data, '\n'))
+	return atomicfile.WriteOn(d.Machine, filepath.Join(dir, MarkerFile), append(data, '\n'))
 }
 
 // EnsureSubdir creates a subdirectory if necessary, and returns its path.
 func (d *Dir) EnsureSubdir(name string) (string, error) {
 	path := filepath.Join(d.Path, name)
-	if err := os.MkdirAll(path, 0o700); err != nil {
+	if err := d.Machine.MkdirAll(path, 0o700); err != nil {
 		return "", fmt.Errorf("data directory %s: %w", d.Path, config.StripPath(err))
 	}
 	return path, nil
@@ -206,35 +214,38 @@ func (d *Dir) Close() error {
 	if d.lock == nil {
 		return nil
 	}
-	return d.lock.Close()
+	return d.Machine.Access(0, d.Path, d.lock.Close)
 }
 
 // OpenExisting locks an existing data directory without modifying it, and fails if a running process has locked it. A
 // copied directory may have no lock file, in which case no process uses it.
-func OpenExisting(path string) (_ *Dir, err error) {
+func OpenExisting(m machine.Machine, path string) (_ *Dir, err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("data directory %s: %w", path, config.StripPath(err))
 		}
 	}()
-	data, err := os.ReadFile(filepath.Join(path, MarkerFile))
+	data, err := m.ReadFile(filepath.Join(path, MarkerFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("it is not an Atoll data directory: it has no %s", MarkerFile)
 	}
 	if err != nil {
 		return nil, err
 	}
-	m, err := parseMarker(data)
+	found, err := parseMarker(data)
 	if err != nil {
 		return nil, err
 	}
-	d := &Dir{Path: path, NodeID: m.NodeID}
-	d.lock, err = os.Open(filepath.Join(path, LockFile))
+	d := &Dir{Machine: m, Path: path, NodeID: found.NodeID}
+	err = m.Access(machine.Reads, path, func() (err error) {
+		d.lock, err = m.OpenOSFile(filepath.Join(path, LockFile), os.O_RDONLY, 0)
+		if err != nil {
+			return err
+		}
+		return flock(d.lock)
+	})
 	if errors.Is(err, fs.ErrNotExist) {
 		return d, nil
-	}
-	if err == nil {
-		err = flock(d.lock)
 	}
 	if err != nil {
 		return nil, errors.Join(err, d.Close())
@@ -243,8 +254,8 @@ func OpenExisting(path string) (_ *Dir, err error) {
 }
 
 // InUse reports whether a running process has locked a data directory.
-func InUse(dir string) (bool, error) {
-	d, err := OpenExisting(dir)
+func InUse(m machine.Machine, dir string) (bool, error) {
+	d, err := OpenExisting(m, dir)
 	if errors.Is(err, errInUse) {
 		return true, nil
 	}

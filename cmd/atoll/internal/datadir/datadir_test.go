@@ -7,18 +7,20 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 func TestDataDir(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a", "b")
-	d, err := Open(path, "")
+	d, err := Open(machine.Machine{}, path, "")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !strings.HasPrefix(d.NodeID, "node-") {
 		t.Errorf("made node id %q", d.NodeID)
 	}
-	if _, err := Open(path, ""); err == nil || !strings.Contains(err.Error(), "another process is using it") {
+	if _, err := Open(machine.Machine{}, path, ""); err == nil || !strings.Contains(err.Error(), "another process is using it") {
 		t.Errorf("opened twice: %v", err)
 	}
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o700 {
@@ -28,13 +30,13 @@ func TestDataDir(t *testing.T) {
 	if err := d.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if d, err = Open(path, ""); err != nil || d.NodeID != id {
+	if d, err = Open(machine.Machine{}, path, ""); err != nil || d.NodeID != id {
 		t.Fatalf("opened again as %v, %v", d, err)
 	}
 	if err := d.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if d, err = Open(path, id); err != nil {
+	if d, err = Open(machine.Machine{}, path, id); err != nil {
 		t.Fatalf("with its own id: %v", err)
 	}
 	if err := d.Close(); err != nil {
@@ -65,7 +67,7 @@ func TestDataDirRefusals(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			_, err := Open(path, tt.nodeID)
+			_, err := Open(machine.Machine{}, path, tt.nodeID)
 			if err == nil || !strings.Contains(err.Error(), tt.want) || !strings.Contains(err.Error(), path) {
 				t.Errorf("error %v, want %q and the path in it", err, tt.want)
 			}
@@ -84,7 +86,7 @@ func TestDataDirRefusals(t *testing.T) {
 		if err := os.WriteFile(path, nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := Open(path, ""); err == nil || !strings.Contains(err.Error(), "not a directory") {
+		if _, err := Open(machine.Machine{}, path, ""); err == nil || !strings.Contains(err.Error(), "not a directory") {
 			t.Errorf("error %v", err)
 		}
 	})
@@ -95,7 +97,7 @@ func TestDataDirRefusals(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		d, err := Open(path, "n1")
+		d, err := Open(machine.Machine{}, path, "n1")
 		if err != nil {
 			t.Fatalf("a crash before the marker stays: %v", err)
 		}
@@ -110,32 +112,32 @@ func TestUnexpandedDataDir(t *testing.T) {
 	var logged strings.Builder
 	log := slog.New(slog.NewTextHandler(&logged, nil))
 	for _, path := range []string{"~/x", "~", "~ada/x", "$HOME/x", "/srv/${HOST_1}/x"} {
-		if err := CheckExpanded(path, log); err == nil || !strings.Contains(err.Error(), "write the full path") {
+		if err := CheckExpanded(machine.Machine{}, path, log); err == nil || !strings.Contains(err.Error(), "write the full path") {
 			t.Errorf("%s: %v", path, err)
 		}
 	}
 	for _, path := range []string{"./x", "a~/x", "/srv/~x", "$", "price-5$", "a$/b"} {
-		if err := CheckExpanded(path, log); err != nil {
+		if err := CheckExpanded(machine.Machine{}, path, log); err != nil {
 			t.Errorf("%s: %v", path, err)
 		}
 	}
 	if logged.Len() > 0 {
 		t.Errorf("logged %s", &logged)
 	}
-	d, err := Open("~/x", "") // Create a directory literally named "~", as an earlier release could.
+	d, err := Open(machine.Machine{}, "~/x", "") // Create a directory literally named "~", as an earlier release could.
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := d.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := CheckExpanded("~/x", log); err != nil || !strings.Contains(logged.String(), "level=WARN") {
+	if err := CheckExpanded(machine.Machine{}, "~/x", log); err != nil || !strings.Contains(logged.String(), "level=WARN") {
 		t.Errorf("a directory with data: %v, logged %q", err, &logged)
 	}
 }
 
 func TestLastReplacedInAPathWithGlobCharacters(t *testing.T) {
-	d, err := Open(filepath.Join(t.TempDir(), "node[1]"), "")
+	d, err := Open(machine.Machine{}, filepath.Join(t.TempDir(), "node[1]"), "")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -21,19 +21,19 @@ func (d *Dir) MoveDataAway(now time.Time) (string, error) {
 	moved := filepath.Join(d.Path, ReplacedPrefix+now.UTC().Format("20060102T150405Z"))
 	err := d.removeEmptyReplaced()
 	if err == nil {
-		err = os.Mkdir(moved, 0o700)
+		err = d.Machine.Mkdir(moved, 0o700)
 	}
 	if err == nil {
 		if err = d.copyMarkerTo(moved); err == nil {
-			err = os.Rename(filepath.Join(d.Path, "data"), filepath.Join(moved, "data"))
+			err = d.Machine.Rename(filepath.Join(d.Path, "data"), filepath.Join(moved, "data"))
 		}
 		if err != nil {
 			// Remove only what this call has created.
-			_ = errors.Join(os.Remove(filepath.Join(moved, MarkerFile)), os.Remove(moved))
+			_ = errors.Join(d.Machine.Remove(filepath.Join(moved, MarkerFile)), d.Machine.Remove(moved))
 		}
 	}
 	if err == nil {
-		err = errors.Join(atomicfile.SyncDir(moved), atomicfile.SyncDir(d.Path))
+		err = errors.Join(atomicfile.SyncDirOn(d.Machine, moved), atomicfile.SyncDirOn(d.Machine, d.Path))
 	}
 	if err != nil {
 		return "", d.moveError(err)
@@ -43,7 +43,7 @@ func (d *Dir) MoveDataAway(now time.Time) (string, error) {
 
 // copyMarkerTo gives dir this node's marker file. It tries a hard link first, which needs no disk space.
 func (d *Dir) copyMarkerTo(dir string) error {
-	if os.Link(filepath.Join(d.Path, MarkerFile), filepath.Join(dir, MarkerFile)) == nil {
+	if d.Machine.Link(filepath.Join(d.Path, MarkerFile), filepath.Join(dir, MarkerFile)) == nil {
 		return nil
 	}
 	return d.writeMarker(dir)
@@ -51,12 +51,13 @@ func (d *Dir) copyMarkerTo(dir string) error {
 
 // replacedDirs returns the directories that MoveDataAway has created, newest first.
 func (d *Dir) replacedDirs() []string {
-	// Glob in an fs.FS, so that characters such as [ in d.Path are not part of the pattern.
-	list, _ := fs.Glob(os.DirFS(d.Path), ReplacedPrefix+"*") // The pattern is valid.
-	for i, name := range list {
-		list[i] = filepath.Join(d.Path, name)
+	entries, _ := d.Machine.ReadDir(d.Path) // An unreadable directory counts as empty.
+	var list []string
+	for _, entry := range entries {
+		if strings.HasPrefix(entry.Name(), ReplacedPrefix) {
+			list = append(list, filepath.Join(d.Path, entry.Name()))
+		}
 	}
-	slices.Sort(list)
 	slices.Reverse(list)
 	return list
 }
@@ -64,7 +65,7 @@ func (d *Dir) replacedDirs() []string {
 // NewestReplacedDir returns the newest directory that holds data moved by MoveDataAway, or "" if there is none.
 func (d *Dir) NewestReplacedDir() string {
 	for _, dir := range d.replacedDirs() {
-		if _, err := os.Stat(filepath.Join(dir, "data")); err == nil {
+		if _, err := d.Machine.Stat(filepath.Join(dir, "data")); err == nil {
 			return dir
 		}
 	}
@@ -75,7 +76,7 @@ func (d *Dir) NewestReplacedDir() string {
 // the operator has moved the data back.
 func (d *Dir) removeEmptyReplaced() error {
 	for _, dir := range d.replacedDirs() {
-		list, err := os.ReadDir(dir)
+		list, err := d.Machine.ReadDir(dir)
 		if err != nil { // Skip a plain file, or another user's directory.
 			continue
 		}
@@ -83,9 +84,9 @@ func (d *Dir) removeEmptyReplaced() error {
 			continue
 		}
 		for _, e := range list {
-			err = errors.Join(err, os.Remove(filepath.Join(dir, e.Name())))
+			err = errors.Join(err, d.Machine.Remove(filepath.Join(dir, e.Name())))
 		}
-		if err = errors.Join(err, os.Remove(dir)); err != nil {
+		if err = errors.Join(err, d.Machine.Remove(dir)); err != nil {
 			return err
 		}
 	}
@@ -95,7 +96,7 @@ func (d *Dir) removeEmptyReplaced() error {
 // TestRename renames the data subdirectory and renames it back, to check that MoveDataAway can work. If the process dies
 // in between, RecoverFromTestRename repairs the directory.
 func (d *Dir) TestRename() error {
-	if err := os.Rename(filepath.Join(d.Path, "data"), filepath.Join(d.Path, ProbeDir)); err != nil {
+	if err := d.Machine.Rename(filepath.Join(d.Path, "data"), filepath.Join(d.Path, ProbeDir)); err != nil {
 		return d.moveError(err)
 	}
 	return d.RecoverFromTestRename()
@@ -104,12 +105,12 @@ func (d *Dir) TestRename() error {
 // RecoverFromTestRename moves the data back after an interrupted TestRename. Every process must call it before it uses the data
 // subdirectory.
 func (d *Dir) RecoverFromTestRename() error {
-	err := os.Rename(filepath.Join(d.Path, ProbeDir), filepath.Join(d.Path, "data"))
+	err := d.Machine.Rename(filepath.Join(d.Path, ProbeDir), filepath.Join(d.Path, "data"))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err == nil {
-		err = atomicfile.SyncDir(d.Path)
+		err = atomicfile.SyncDirOn(d.Machine, d.Path)
 	}
 	if err != nil {
 		return fmt.Errorf("move the node's data back from %s, where atoll node replace-data left it: %w", filepath.Join(d.Path, ProbeDir), err)

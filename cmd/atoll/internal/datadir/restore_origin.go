@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strings"
 	"time"
 
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/rpc/atomicfile"
 )
 
@@ -36,11 +36,11 @@ type Origin struct {
 
 // NeedsRestore returns true if dir must be restored from this origin, and false if it already was. It fails if dir
 // holds any other data, which must not be served in place of the requested source.
-func (o Origin) NeedsRestore(dir string) (bool, error) {
-	if _, err := os.Lstat(filepath.Join(dir, RestoringFile)); err == nil {
+func (o Origin) NeedsRestore(m machine.Machine, dir string) (bool, error) {
+	if _, err := m.Lstat(filepath.Join(dir, RestoringFile)); err == nil {
 		return true, checkOutside(o.From, dir) // An interrupted restore starts over.
 	}
-	data, err := os.ReadFile(filepath.Join(dir, OriginFile))
+	data, err := m.ReadFile(filepath.Join(dir, OriginFile))
 	if err == nil {
 		var was Origin
 		switch err := json.Unmarshal(data, &was); {
@@ -57,7 +57,7 @@ func (o Origin) NeedsRestore(dir string) (bool, error) {
 		return false, err
 	}
 	for _, part := range nodeSubdirs() {
-		if entries, err := os.ReadDir(filepath.Join(dir, part)); len(entries) > 0 {
+		if entries, err := m.ReadDir(filepath.Join(dir, part)); len(entries) > 0 {
 			return false, fmt.Errorf("data directory %s already holds a node's data: use an empty or new directory", dir)
 		} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return false, err
@@ -86,7 +86,7 @@ func Within(path, dir string) bool {
 
 // CheckComplete fails if the directory was left by an interrupted restore.
 func (d *Dir) CheckComplete() error {
-	if _, err := os.Lstat(filepath.Join(d.Path, RestoringFile)); err == nil {
+	if _, err := d.Machine.Lstat(filepath.Join(d.Path, RestoringFile)); err == nil {
 		return fmt.Errorf("data directory %s: a restore into this directory was interrupted: start the node with --from again, repeat atoll backup restore, or empty the directory", d.Path)
 	}
 	return nil
@@ -96,7 +96,7 @@ func (d *Dir) CheckComplete() error {
 func (d *Dir) RemoveRestoredFiles() error {
 	var err error
 	for _, part := range append(nodeSubdirs(), OriginFile) {
-		err = errors.Join(err, os.RemoveAll(filepath.Join(d.Path, part)))
+		err = errors.Join(err, d.Machine.RemoveAll(filepath.Join(d.Path, part)))
 	}
-	return errors.Join(err, atomicfile.SyncDir(d.Path))
+	return errors.Join(err, atomicfile.SyncDirOn(d.Machine, d.Path))
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 // answerWait is how long the node has to answer after the wait is over.
@@ -26,7 +27,7 @@ func ReserveStopCommand(p *cli.Program) *cobra.Command {
 			if c.Text("probe-addr") == "" {
 				return config.KeyError("probe-addr", errors.New("the setting is missing: give the address at which the node serves its probes"))
 			}
-			reserved, err := requestStop(ctx, cli.DialableAddr(c.Text("probe-addr")), within)
+			reserved, err := requestStop(ctx, c.Machine, cli.DialableAddr(c.Text("probe-addr")), within)
 			if err != nil {
 				return err
 			}
@@ -44,14 +45,14 @@ The node itself goes on serving until you stop it.`
 }
 
 // requestStop asks the node at addr to reserve its stop, and returns for how long it has.
-func requestStop(ctx context.Context, addr string, wait time.Duration) (reserved string, err error) {
+func requestStop(ctx context.Context, m machine.Machine, addr string, wait time.Duration) (reserved string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, wait+answerWait)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+"/safe-to-stop?wait="+wait.String(), nil)
 	if err != nil {
 		return "", err
 	}
-	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}} // A request through a proxy wouldn't be local.
+	client := http.Client{Transport: &http.Transport{DialContext: m.Dial, DisableKeepAlives: true}} // A request through a proxy wouldn't be local.
 	response, err := client.Do(request)
 	if err != nil {
 		return "", err

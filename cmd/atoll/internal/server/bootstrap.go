@@ -49,6 +49,7 @@ func clusterSecret(c *config.Config) (*mtls.ClusterSecret, error) {
 		}
 		return nil, config.KeyError(key, fmt.Errorf("%w; atoll cluster secret generates one", err))
 	}
+	secret.Machine = c.Machine
 	return secret, nil
 }
 
@@ -75,7 +76,7 @@ func (n *node) storeAdminToken(token string) error {
 	if _, member := n.identity.OwnName(); token == "" || member || metaBegun(n.config) {
 		return nil
 	}
-	if err := atomicfile.Write(filepath.Join(n.dir.Path, datadir.AdminTokenFile), []byte(token+"\n")); err != nil {
+	if err := atomicfile.WriteOn(n.config.Machine, filepath.Join(n.dir.Path, datadir.AdminTokenFile), []byte(token+"\n")); err != nil {
 		return fmt.Errorf("store the admin token: %w", err)
 	}
 	return nil

@@ -13,6 +13,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/cmd/atoll/internal/help"
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 // Command builds the "atoll server" command, which runs a metadata node and a data node in one process.
@@ -57,11 +58,11 @@ func nodeCommand(p *cli.Program, use, short string, keys []string, meta, data bo
 		for _, name := range c.UnknownVars {
 			n.log.Warn("there is no such variable: see docs/reference/configuration.md", "name", name)
 		}
-		// Files with tenant data, including Pebble's, must be accessible only to their owner, even when copied
-		// elsewhere.
-		syscall.Umask(0o077)
-		n.container = n.containerMemoryLimit()
-		n.setMemoryLimit(p.Environ, data)
+		restrictUmask(p.Machine)
+		if p.Machine.IsReal() {
+			n.container = n.containerMemoryLimit()
+			n.setMemoryLimit(p.Environ, data)
+		}
 		err := n.open(ctx, meta, data)
 		if err == nil {
 			err = n.run(ctx)
@@ -71,6 +72,14 @@ func nodeCommand(p *cli.Program, use, short string, keys []string, meta, data bo
 		}
 		return err
 	})
+}
+
+// restrictUmask makes new files accessible only to their owner. Files with tenant data, including Pebble's, must be so even when they
+// are copied elsewhere.
+func restrictUmask(m machine.Machine) {
+	if m.IsReal() {
+		syscall.Umask(0o077)
+	}
 }
 
 // newLog returns the command's log, which begins with the warnings about the config file.
@@ -91,8 +100,11 @@ func newLog(c *config.Config, w io.Writer) *slog.Logger {
 }
 
 // notify reports the process's state to a supervisor that has set NOTIFY_SOCKET, as systemd does with Type=notify.
-func notify(log *slog.Logger, state string) {
+func (n *node) notify(state string) {
+	if !n.config.Machine.IsReal() {
+		return
+	}
 	if _, err := daemon.SdNotify(false, state); err != nil {
-		log.Warn("can't notify the supervisor", "state", state, "err", err)
+		n.log.Warn("can't notify the supervisor", "state", state, "err", err)
 	}
 }

@@ -28,7 +28,7 @@ func (n *node) openDataNode(ctx context.Context, meta bool) error {
 		join = append([]string{cli.DialableAddr(n.lis.cluster.Addr().String())}, join...)
 	}
 	conf := datanode.Config{
-		Dir: dir, NodeID: n.dir.NodeID, Version: cli.Version, TimeoutScale: rpc.TimeoutScale(c.Int("timeout-scale")),
+		Machine: c.Machine, Dir: dir, NodeID: n.dir.NodeID, Version: cli.Version, TimeoutScale: rpc.TimeoutScale(c.Int("timeout-scale")),
 		RESPAddr: n.lis.advertised.resp, RESPTLSAddr: n.lis.advertised.respTLS, ClusterAddr: n.lis.advertised.cluster,
 		RESPListener: n.lis.resp, RESPTLSListener: n.lis.respTLS, RESPSocket: n.lis.respSocket, SentinelListener: n.lis.sentinel, OpenHere: slices.Contains(c.Exposed, "resp-addr"), Join: join, Identity: n.identity,
 		Group: uint32(c.Int("group")), DiscardData: c.Bool("discard-data"), BeginEmpty: c.Bool("begin-empty"), KeepJoining: meta,
@@ -104,7 +104,7 @@ func (n *node) configureTLSFiles(conf *datanode.Config) error {
 // backupConfig returns the backup credentials, encryption key and rate limit. Secrets are read from their files unless
 // they are set directly.
 func backupConfig(c *config.Config) (b datanode.BackupConfig, err error) {
-	b = datanode.BackupConfig{AccessKey: c.Text("backup-access-key"), RateBytes: c.Int("backup-rate")}
+	b = datanode.BackupConfig{Machine: c.Machine, AccessKey: c.Text("backup-access-key"), RateBytes: c.Int("backup-rate")}
 	if b.SecretKey, err = c.Secret("backup-secret-key"); err == nil {
 		b.Key, err = c.Secret("backup-key")
 	}

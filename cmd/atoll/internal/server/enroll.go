@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/metadata"
 	"github.com/atolldb/atoll/rpc/mtls"
 )
@@ -36,7 +37,7 @@ func (n *node) loadIdentity(meta, data bool) error {
 	if err != nil {
 		return err
 	}
-	if n.identity, err = mtls.OpenIdentity(dir); err != nil {
+	if n.identity, err = mtls.OpenIdentityOn(n.config.Machine, dir); err != nil {
 		return err
 	}
 	if meta {
@@ -84,7 +85,13 @@ func (n *node) loadIdentity(meta, data bool) error {
 
 // metaBegun reports whether the metadata directory has ever been part of a cluster.
 func metaBegun(c *config.Config) bool {
-	return metadata.Begun(filepath.Join(c.Text("data-dir"), "meta"))
+	dir := filepath.Join(c.Text("data-dir"), "meta")
+	begun := false
+	err := c.Machine.Access(machine.Reads, dir, func() error {
+		begun = metadata.Begun(dir)
+		return nil
+	})
+	return begun || err != nil
 }
 
 // joinToken returns the token from join-token or join-token-file, if there is one.

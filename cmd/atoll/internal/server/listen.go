@@ -13,6 +13,7 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/internal/connlimit"
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
 
@@ -47,7 +48,7 @@ func (n *node) listen(ctx context.Context, meta, data bool) (l listeners, err er
 		}
 	}
 	if addr := n.config.Text("pprof-addr"); addr != "" {
-		if l.profiles, err = listenProfiles(ctx, addr); err != nil {
+		if l.profiles, err = listenProfiles(ctx, n.config.Machine, addr); err != nil {
 			return l, err
 		}
 	}
@@ -55,7 +56,7 @@ func (n *node) listen(ctx context.Context, meta, data bool) (l listeners, err er
 		return l, err
 	}
 	if addr := n.config.Text("probe-addr"); addr != "" {
-		if l.probes, err = listenAddr(ctx, "probe-addr", addr); err != nil {
+		if l.probes, err = listenAddr(ctx, n.config.Machine, "probe-addr", addr); err != nil {
 			return l, err
 		}
 	}
@@ -100,7 +101,7 @@ func (n *node) listenRESP(ctx context.Context, l *listeners) (err error) {
 		}
 	}
 	if path := n.config.Text("resp-socket"); path != "" {
-		if l.respSocket, err = listenSocket(ctx, path, fs.FileMode(n.config.Int("resp-socket-mode"))); err != nil {
+		if l.respSocket, err = listenSocket(ctx, n.config.Machine, path, fs.FileMode(n.config.Int("resp-socket-mode"))); err != nil {
 			return config.KeyError("resp-socket", err)
 		}
 	}
@@ -110,7 +111,7 @@ func (n *node) listenRESP(ctx context.Context, l *listeners) (err error) {
 // listenTCP listens on the address in a configuration key, and also returns the address to advertise.
 func (n *node) listenTCP(ctx context.Context, key string, useTLS bool) (listener net.Listener, advertised string, err error) {
 	addr := n.config.Text(key)
-	if listener, err = listenAddr(ctx, key, addr); err != nil {
+	if listener, err = listenAddr(ctx, n.config.Machine, key, addr); err != nil {
 		return nil, "", err
 	}
 	if advertised, err = n.advertisedAddr(key, listener.Addr()); err != nil {
@@ -177,8 +178,8 @@ func (l listeners) clientURL() string {
 }
 
 // listenAddr listens on addr, which is the value of a configuration key.
-func listenAddr(ctx context.Context, key, addr string) (net.Listener, error) {
-	l, err := new(net.ListenConfig).Listen(ctx, "tcp", addr)
+func listenAddr(ctx context.Context, m machine.Machine, key, addr string) (net.Listener, error) {
+	l, err := m.Listen(ctx, "tcp", addr)
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return nil, &addrInUseError{keys: []string{key}, addrs: []string{addr}}
 	}
@@ -215,7 +216,7 @@ func (n *node) findOtherAddrsInUse(ctx context.Context, first *addrInUseError, m
 		if addr == "" || key == first.keys[0] {
 			continue
 		}
-		l, err := new(net.ListenConfig).Listen(ctx, "tcp", addr)
+		l, err := n.config.Machine.Listen(ctx, "tcp", addr)
 		if err == nil {
 			_ = l.Close()
 		} else if errors.Is(err, syscall.EADDRINUSE) {

@@ -49,6 +49,9 @@ func (n *node) containerMemoryLimit() int64 {
 
 // availableMemory returns the memory that the process and the kernel's cache of its files share, or 0 if it is unknown.
 func (n *node) availableMemory() int64 {
+	if !n.config.Machine.IsReal() {
+		return 0
+	}
 	machine, _ := memlimit.FromSystem() // 0 if it fails.
 	if n.container > 0 && (machine == 0 || uint64(n.container) < machine) {
 		return n.container

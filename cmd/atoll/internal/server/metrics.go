@@ -56,7 +56,7 @@ func (n *node) listenMetrics(ctx context.Context) (net.Listener, error) {
 	if addr == "" {
 		return nil, nil
 	}
-	l, err := listenAddr(ctx, "metrics-addr", addr)
+	l, err := listenAddr(ctx, n.config.Machine, "metrics-addr", addr)
 	if err != nil {
 		return nil, err
 	}

@@ -11,7 +11,6 @@ import (
 	"log/slog"
 	"net"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -93,10 +92,10 @@ func (n *node) open(ctx context.Context, meta, data bool) (err error) {
 			return err
 		}
 	}
-	if err := datadir.CheckExpanded(c.Text("data-dir"), n.log); err != nil {
+	if err := datadir.CheckExpanded(c.Machine, c.Text("data-dir"), n.log); err != nil {
 		return err
 	}
-	if n.dir, err = datadir.Open(c.Text("data-dir"), c.Text("node-id")); err != nil {
+	if n.dir, err = datadir.Open(c.Machine, c.Text("data-dir"), c.Text("node-id")); err != nil {
 		return err
 	}
 	if source == nil {
@@ -168,7 +167,7 @@ func (n *node) openMetadataNode(ctx context.Context) error {
 		enrolled = n.enrolled
 	}
 	n.meta, err = metadata.Open(ctx, metadata.Config{
-		Dir: dir, NodeID: n.dir.NodeID,
+		Machine: n.config.Machine, Dir: dir, NodeID: n.dir.NodeID,
 		ClusterAddr: n.lis.advertised.cluster, HTTPAddr: n.lis.advertised.http,
 		RaftListener: n.mux.RaftListener(), HTTPListener: n.lis.http,
 		Join:   n.config.List("join"),
@@ -198,7 +197,7 @@ func (n *node) openMetadataNode(ctx context.Context) error {
 // fatal exits without closing or flushing anything. It is called when continuing could lose or corrupt data.
 func (n *node) fatal(err error) {
 	n.log.Error("exiting, because the state of the disk is unknown", "err", err)
-	os.Exit(1)
+	n.config.Machine.Exit(1)
 }
 
 // run serves until the context ends or a component fails. The data node is stopped first, since its shutdown still
@@ -239,9 +238,9 @@ func (n *node) run(ctx context.Context) error {
 	}
 	// For systemd, ready means that the ports are open. Whether the node can serve depends on other nodes, and is
 	// reported by atoll health and the probes.
-	notify(n.log, daemon.SdNotifyReady)
+	n.notify(daemon.SdNotifyReady)
 	<-ctx.Done()
-	notify(n.log, daemon.SdNotifyStopping)
+	n.notify(daemon.SdNotifyStopping)
 	n.log.Info("stopping")
 	if n.stopping.Store(true); n.meta != nil {
 		n.meta.AnnounceStop()
@@ -310,8 +309,8 @@ func (n *node) transferLeadership(ctx context.Context, done <-chan error) {
 // process.
 func (n *node) runCertificateReloader(ctx context.Context) {
 	hup := make(chan os.Signal, 1)
-	signal.Notify(hup, syscall.SIGHUP)
-	defer signal.Stop(hup)
+	stop := n.config.Machine.Notify(hup, syscall.SIGHUP)
+	defer stop()
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	if n.httpCerts != nil {

@@ -10,12 +10,13 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 // listenProfiles listens on pprof-addr. It must be a loopback address, since profiles are unauthenticated, reveal what
 // the process does, and cost CPU time.
-func listenProfiles(ctx context.Context, addr string) (net.Listener, error) {
-	l, err := listenAddr(ctx, "pprof-addr", addr)
+func listenProfiles(ctx context.Context, m machine.Machine, addr string) (net.Listener, error) {
+	l, err := listenAddr(ctx, m, "pprof-addr", addr)
 	if err != nil {
 		return nil, err
 	}

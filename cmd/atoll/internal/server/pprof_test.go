@@ -10,13 +10,14 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/internal/connlimit"
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 func TestProfiles(t *testing.T) {
-	if _, err := listenProfiles(t.Context(), "0.0.0.0:0"); err == nil || !strings.Contains(err.Error(), "--pprof-addr (ATOLL_PPROF_ADDR)") {
+	if _, err := listenProfiles(t.Context(), machine.Machine{}, "0.0.0.0:0"); err == nil || !strings.Contains(err.Error(), "--pprof-addr (ATOLL_PPROF_ADDR)") {
 		t.Errorf("profiles for everybody: %v", err)
 	}
-	l, err := listenProfiles(t.Context(), "127.0.0.1:0")
+	l, err := listenProfiles(t.Context(), machine.Machine{}, "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}

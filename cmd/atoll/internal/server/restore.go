@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/cmd/atoll/internal/datadir"
 	"github.com/atolldb/atoll/datanode"
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/metadata"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -27,6 +27,7 @@ import (
 // save (a local snapshot) or a backup destination. Both directories are built from a single read of the source, so the
 // metadata always matches the data. With claim set, it builds only the data directory of a node that joins a cluster.
 type restoreJob struct {
+	machine    machine.Machine
 	program    *cli.Program
 	log        *slog.Logger
 	origin     datadir.Origin
@@ -57,15 +58,15 @@ func sourcePath(text string) (string, error) {
 }
 
 // isDestination reports whether path is a backup destination rather than a save (a local snapshot).
-func isDestination(path string) bool {
-	info, err := os.Stat(filepath.Join(path, "backups"))
+func isDestination(m machine.Machine, path string) bool {
+	info, err := m.Stat(filepath.Join(path, "backups"))
 	return !filepath.IsAbs(path) || err == nil && info.IsDir()
 }
 
 // checkSource checks the restore's source as far as is possible without a data directory. A save (a local snapshot) is
 // verified completely. For a backup destination, only the point in time and the access and encryption keys are checked.
 func (r *restoreJob) checkSource(ctx context.Context, c *config.Config) (err error) {
-	if isDestination(r.origin.From) {
+	if isDestination(r.machine, r.origin.From) {
 		r.fetch, err = newFetch(c, r.origin.From, r.origin.PointInTime)
 		return err
 	}
@@ -77,7 +78,7 @@ func (r *restoreJob) checkSource(ctx context.Context, c *config.Config) (err err
 
 func (r *restoreJob) openSave(ctx context.Context, dir string) (err error) {
 	r.log.Info("checking the save, which reads all of it", "from", dir)
-	r.save, err = datanode.OpenSave(ctx, dir)
+	r.save, err = datanode.OpenSaveOn(ctx, r.machine, dir)
 	return err
 }
 
@@ -96,10 +97,10 @@ func (r *restoreJob) eachDir(f func(d *datadir.Dir) error) error {
 // which keeps a node from starting.
 func (r *restoreJob) run(ctx context.Context) (restored metadata.Restored, err error) {
 	unmark := func(d *datadir.Dir) error {
-		return errors.Join(os.Remove(filepath.Join(d.Path, datadir.RestoringFile)), atomicfile.SyncDir(d.Path))
+		return errors.Join(r.machine.Remove(filepath.Join(d.Path, datadir.RestoringFile)), atomicfile.SyncDirOn(r.machine, d.Path))
 	}
 	err = r.eachDir(func(d *datadir.Dir) error {
-		if err := atomicfile.Write(filepath.Join(d.Path, datadir.RestoringFile), []byte(r.origin.From+"\n")); err != nil {
+		if err := atomicfile.WriteOn(r.machine, filepath.Join(d.Path, datadir.RestoringFile), []byte(r.origin.From+"\n")); err != nil {
 			return err
 		}
 		return d.RemoveRestoredFiles()
@@ -117,7 +118,7 @@ func (r *restoreJob) run(ctx context.Context) (restored metadata.Restored, err e
 	note, err := json.Marshal(r.origin)
 	if err == nil {
 		err = r.eachDir(func(d *datadir.Dir) error {
-			return atomicfile.Write(filepath.Join(d.Path, datadir.OriginFile), append(note, '\n'))
+			return atomicfile.WriteOn(r.machine, filepath.Join(d.Path, datadir.OriginFile), append(note, '\n'))
 		})
 	}
 	if err == nil {
@@ -133,7 +134,7 @@ func (r *restoreJob) restoreDirs(ctx context.Context) (restored metadata.Restore
 	// Download to the data node's disk, so that the sstables can be hard-linked.
 	fetching := filepath.Join(r.data.Path, datadir.FetchingDir)
 	if r.claim != nil {
-		return restored, errors.Join(r.restoreGroupDir(ctx, fetching), os.RemoveAll(fetching))
+		return restored, errors.Join(r.restoreGroupDir(ctx, fetching), r.machine.RemoveAll(fetching))
 	}
 	var at time.Time
 	if r.fetch != nil {
@@ -152,14 +153,14 @@ func (r *restoreJob) restoreDirs(ctx context.Context) (restored metadata.Restore
 		return restored, err
 	}
 	restored, err = metadata.RestoreSave(metadata.SaveConfig{
-		Dir: meta, NodeID: r.meta.NodeID, ClusterAddr: r.clusterAddr, HTTPAddr: r.httpAddr,
+		Machine: r.machine, Dir: meta, NodeID: r.meta.NodeID, ClusterAddr: r.clusterAddr, HTTPAddr: r.httpAddr,
 		AdminTokenFile: filepath.Join(r.meta.Path, datadir.AdminTokenFile), View: r.save.View(), Floor: r.save.IDUpperBound(),
 		DataNodeID: r.data.NodeID, Incarnation: r.save.Incarnation(), DataHistoryID: r.save.HistoryID(), At: at, Log: r.log.With("part", "metadata"),
 	})
 	if err == nil {
 		err = r.save.Restore(ctx, data, r.data.NodeID, restored.ClusterID)
 	}
-	return restored, errors.Join(err, os.RemoveAll(fetching))
+	return restored, errors.Join(err, r.machine.RemoveAll(fetching))
 }
 
 func (r *restoreJob) downloadBackup(ctx context.Context, dir string) (err error) {

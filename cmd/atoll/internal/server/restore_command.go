@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -36,9 +35,9 @@ func BackupRestoreCommand(p *cli.Program) *cobra.Command {
 			if err := ident.Check(metaID); metaID != "" && err != nil {
 				return fmt.Errorf("--meta-node-id: %w", err)
 			}
-			syscall.Umask(0o077) // Use the same umask as a running node.
+			restrictUmask(c.Machine)
 			r := &restoreJob{
-				program: p, log: newLog(c, p.Stderr), origin: datadir.Origin{PointInTime: when}, acceptLoss: acceptLoss, lossFlag: "--accept-loss",
+				machine: c.Machine, program: p, log: newLog(c, p.Stderr), origin: datadir.Origin{PointInTime: when}, acceptLoss: acceptLoss, lossFlag: "--accept-loss",
 				clusterAddr: c.Text("cluster-addr"), httpAddr: c.Text("http-addr"),
 			}
 			if r.origin.From, err = sourcePath(args[0]); err != nil {
@@ -50,11 +49,11 @@ func BackupRestoreCommand(p *cli.Program) *cobra.Command {
 			if err := r.checkSource(ctx, c); err != nil {
 				return err
 			}
-			if r.data, err = datadir.Open(c.Text("data-dir"), c.Text("node-id")); err != nil {
+			if r.data, err = datadir.Open(c.Machine, c.Text("data-dir"), c.Text("node-id")); err != nil {
 				return err
 			}
 			defer func() { err = errors.Join(err, r.data.Close()) }()
-			if r.meta, err = datadir.Open(metaDir, metaID); err != nil {
+			if r.meta, err = datadir.Open(c.Machine, metaDir, metaID); err != nil {
 				return err
 			}
 			defer func() { err = errors.Join(err, r.meta.Close()) }()
@@ -85,14 +84,14 @@ namespace is in no backup, or will need atoll ns assign.`
 func (r *restoreJob) checkBothDirs(metaDir, dataDir string) error {
 	var paths [2]string
 	for i, dir := range [...]string{metaDir, dataDir} {
-		err := datadir.CheckExpanded(dir, r.log)
+		err := datadir.CheckExpanded(r.machine, dir, r.log)
 		if err == nil {
 			paths[i], err = filepath.Abs(dir)
 		}
 		if err != nil {
 			return err
 		}
-		if needsRestore, err := r.origin.NeedsRestore(paths[i]); err != nil {
+		if needsRestore, err := r.origin.NeedsRestore(r.machine, paths[i]); err != nil {
 			return err
 		} else if !needsRestore {
 			return fmt.Errorf("data directory %s was restored from this source already: start its node, or use an empty or new directory", dir)

@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"fmt"
-	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -103,7 +102,7 @@ func newFetch(c *config.Config, destination, when string) (f *datanode.Fetch, er
 
 // runFetch downloads a backup into a directory, and shows the progress.
 func runFetch(ctx context.Context, p *cli.Program, f *datanode.Fetch, dir string) (datanode.FetchResult, error) {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := f.Config.Machine.MkdirAll(dir, 0o700); err != nil {
 		return datanode.FetchResult{}, err
 	}
 	defer p.ShowProgress(ctx, func() cli.Progress {

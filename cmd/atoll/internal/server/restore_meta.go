@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"time"
@@ -26,12 +25,12 @@ func MetaRestoreCommand(p *cli.Program) *cobra.Command {
 			if floor == 0 {
 				return errors.New("--floor is missing: give the highest metadata revision that any data node has seen (view_revision in the output of INFO node), or a number above it")
 			}
-			backup, err := os.Open(args[0])
+			backup, err := c.Machine.Open(args[0])
 			if err != nil {
 				return fmt.Errorf("backup %s: %w", args[0], config.StripPath(err))
 			}
 			defer backup.Close()
-			d, err := datadir.Open(c.Text("data-dir"), c.Text("node-id"))
+			d, err := datadir.Open(c.Machine, c.Text("data-dir"), c.Text("node-id"))
 			if err != nil {
 				return err
 			}
@@ -45,7 +44,7 @@ func MetaRestoreCommand(p *cli.Program) *cobra.Command {
 			}
 			token := filepath.Join(d.Path, datadir.AdminTokenFile)
 			r, err := metadata.Restore(metadata.RestoreConfig{
-				Dir: dir, NodeID: d.NodeID, ClusterAddr: c.Text("cluster-addr"), HTTPAddr: c.Text("http-addr"),
+				Machine: c.Machine, Dir: dir, NodeID: d.NodeID, ClusterAddr: c.Text("cluster-addr"), HTTPAddr: c.Text("http-addr"),
 				AdminTokenFile: token, Backup: backup, Floor: floor, Log: newLog(c, p.Stderr),
 			})
 			if err != nil {

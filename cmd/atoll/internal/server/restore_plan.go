@@ -93,7 +93,7 @@ func printPlan(ctx context.Context, p *cli.Program, c *config.Config, source, wh
 	if err != nil {
 		return err
 	}
-	if !isDestination(fetch.Place) {
+	if !isDestination(c.Machine, fetch.Place) {
 		return fmt.Errorf("--dry-run: %s is not a backup destination", fetch.Place)
 	}
 	plan, err := datanode.PlanRestore(ctx, fetch)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
@@ -33,7 +32,7 @@ func (n *node) openRestoreSource(ctx context.Context, meta bool) (*restoreJob, e
 		return nil, nil
 	}
 	r := &restoreJob{
-		program: n.program, log: n.log, origin: datadir.Origin{From: from, PointInTime: c.Text("from-at")},
+		machine: c.Machine, program: n.program, log: n.log, origin: datadir.Origin{From: from, PointInTime: c.Text("from-at")},
 		acceptLoss: c.Bool("from-accept-loss"), lossFlag: "--from-accept-loss",
 	}
 	if !meta {
@@ -56,7 +55,7 @@ func (n *node) restoreSourcePath() (path string, needsRestore bool, err error) {
 	}
 	origin := datadir.Origin{From: path, PointInTime: n.config.Text("from-at")}
 	origin.AnyTime = origin.PointInTime == "" && len(n.config.List("join")) > 0
-	needsRestore, err = origin.NeedsRestore(dir)
+	needsRestore, err = origin.NeedsRestore(n.config.Machine, dir)
 	return path, needsRestore, err
 }
 
@@ -76,7 +75,7 @@ func (n *node) restore(ctx context.Context, r *restoreJob) error {
 
 // warnNoBackupSchedule logs at each start that a restored cluster makes no backups, until it has a schedule.
 func (n *node) warnNoBackupSchedule(ctx context.Context) {
-	if _, err := os.Lstat(filepath.Join(n.dir.Path, datadir.OriginFile)); err == nil && n.meta.LacksBackupSchedule(ctx) {
+	if _, err := n.config.Machine.Lstat(filepath.Join(n.dir.Path, datadir.OriginFile)); err == nil && n.meta.LacksBackupSchedule(ctx) {
 		n.log.Warn(noScheduleText)
 	}
 }

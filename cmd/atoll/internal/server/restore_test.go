@@ -14,6 +14,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/cmd/atoll/internal/datadir"
 	"github.com/atolldb/atoll/datanode"
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/rpc/atomicfile"
 )
 
@@ -100,7 +101,7 @@ func TestFailedRepeatOfARestore(t *testing.T) {
 	if _, err := r.run(t.Context()); err == nil {
 		t.Fatal("it restored from a destination that doesn't exist")
 	}
-	if needsRestore, err := r.origin.NeedsRestore(dir); err != nil || !needsRestore {
+	if needsRestore, err := r.origin.NeedsRestore(machine.Machine{}, dir); err != nil || !needsRestore {
 		t.Errorf("the next start would serve an empty cluster: begins %v, %v", needsRestore, err)
 	}
 }

@@ -6,14 +6,18 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
-	"os"
 	"syscall"
+
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 // listenSocket listens on a unix socket. It replaces a socket left by a dead process, and fails if the socket is in use
 // or the path is another kind of file. Closing the listener removes the socket.
-func listenSocket(ctx context.Context, path string, mode fs.FileMode) (net.Listener, error) {
-	info, err := os.Lstat(path)
+func listenSocket(ctx context.Context, m machine.Machine, path string, mode fs.FileMode) (net.Listener, error) {
+	if !m.IsReal() { // A simulated socket has no file.
+		return m.Listen(ctx, "unix", path)
+	}
+	info, err := m.Lstat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
@@ -21,28 +25,26 @@ func listenSocket(ctx context.Context, path string, mode fs.FileMode) (net.Liste
 	case info.Mode().Type() != fs.ModeSocket:
 		return nil, fmt.Errorf("%s exists and is not a socket", path)
 	default:
-		if err := removeStale(ctx, path); err != nil {
+		if err := removeStale(ctx, m, path); err != nil {
 			return nil, err
 		}
 	}
 	// Only the owner may connect until the mode is set.
 	before := syscall.Umask(0o177)
-	var lc net.ListenConfig
-	l, err := lc.Listen(ctx, "unix", path)
+	l, err := m.Listen(ctx, "unix", path)
 	syscall.Umask(before)
 	if err != nil {
 		return nil, err
 	}
-	if err := os.Chmod(path, mode); err != nil {
+	if err := m.Chmod(path, mode); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
 	return l, nil
 }
 
 // removeStale removes a socket file, unless a process is listening on it.
-func removeStale(ctx context.Context, path string) error {
-	var d net.Dialer
-	c, err := d.DialContext(ctx, "unix", path)
+func removeStale(ctx context.Context, m machine.Machine, path string) error {
+	c, err := m.Dial(ctx, "unix", path)
 	switch {
 	case err == nil:
 		_ = c.Close()
@@ -50,5 +52,5 @@ func removeStale(ctx context.Context, path string) error {
 	case !errors.Is(err, syscall.ECONNREFUSED): // Other errors, such as a full backlog, suggest that there is a listener.
 		return fmt.Errorf("%s may be taken by another process: %w", path, err)
 	}
-	return os.Remove(path)
+	return m.Remove(path)
 }

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 func TestListenSocket(t *testing.T) {
@@ -17,7 +19,9 @@ func TestListenSocket(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	path := filepath.Join(dir, "s")
-	listen := func() (net.Listener, error) { return listenSocket(context.Background(), path, 0o770) }
+	listen := func() (net.Listener, error) {
+		return listenSocket(context.Background(), machine.Machine{}, path, 0o770)
+	}
 	l, err := listen()
 	if err != nil {
 		t.Fatal(err)

@@ -122,7 +122,7 @@ func (f *importFlags) destinations() (names []string, to map[int]importer.Route,
 }
 
 // source parses the source server's address, and looks up its password.
-func (f *importFlags) source(text string) (a importer.Address, err error) {
+func (f *importFlags) source(c *config.Config, text string) (a importer.Address, err error) {
 	a, err = importer.ParseAddress(text, nil)
 	if err != nil {
 		return a, err
@@ -136,7 +136,8 @@ func (f *importFlags) source(text string) (a importer.Address, err error) {
 			return a, err
 		}
 	}
-	if password := config.TrimLineEnds(os.Getenv(sourcePassword)); password != "" {
+	a.Machine = c.Machine
+	if password := config.TrimLineEnds(c.Getenv(sourcePassword)); password != "" {
 		a.Password = password
 	}
 	if f.passwordFile != "" {
@@ -166,7 +167,7 @@ func importFrom(ctx context.Context, p *cli.Program, c *config.Config, f *import
 	case path != "" && (f.verify || f.scan):
 		return errors.New("--verify and --scan work only with a running server as the source, not with a file")
 	case path == "":
-		source, err = f.source(text)
+		source, err = f.source(c, text)
 	}
 	if err != nil {
 		return err

@@ -67,7 +67,7 @@ func importKvrocks(ctx context.Context, p *cli.Program, c *config.Config, f *imp
 	}
 	log := slog.New(slog.NewTextHandler(p.Stderr, nil))
 	k := &kvrocksRun{Program: p, config: c, flags: f, left: leftOut{log: log, all: f.leaveOut}, known: map[string]*migration{}}
-	source, err := f.source(address)
+	source, err := f.source(c, address)
 	if err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package main
+package commands
 
 import (
 	"context"
@@ -19,7 +19,7 @@ func manCommand(p *cli.Program) *cobra.Command {
 			if err := os.MkdirAll(args[0], 0o755); err != nil {
 				return fmt.Errorf("manual pages: %w", err)
 			}
-			root := commandTree(p)
+			root := Tree(p)
 			root.InitDefaultCompletionCmd() // Cobra adds this command only to a tree that it executes.
 			root.DisableAutoGenTag = true
 			header := &doc.GenManHeader{Section: "1", Source: "Atoll " + cli.Version, Manual: "Atoll"}
