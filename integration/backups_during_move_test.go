@@ -71,7 +71,7 @@ func TestSavesBeforeTheSwitch(t *testing.T) {
 	cluster.TolerateStalls(t)
 	c := startBackedUpGroups(t)
 	c.startSlowMove("4MiB")
-	cluster.Must(t, c.meta.Cmd.Process.Signal(syscall.SIGSTOP))
+	c.meta.Signal(syscall.SIGSTOP)
 	c.nodes[1].WaitLog("the copy of a namespace is complete")
 	var saves []string
 	for _, n := range c.nodes {

@@ -25,7 +25,7 @@ func TestP12FrozenPrimary(t *testing.T) {
 	old := g.primary
 	stale := g.open(t, old)
 	stale.expect("SET k old", "OK")
-	cluster.Must(t, g.Nodes[old].Cmd.Process.Signal(syscall.SIGSTOP))
+	g.Nodes[old].Signal(syscall.SIGSTOP)
 	waiting := map[int]rawSession{}
 	for i, n := range g.Nodes {
 		if i != old {
@@ -42,7 +42,7 @@ func TestP12FrozenPrimary(t *testing.T) {
 	waiting[g.primary].expect("INFO namespace", "connection_proxies:0")
 
 	stale.send(strings.Repeat("GET k\r\n", 20))
-	cluster.Must(t, g.Nodes[old].Cmd.Process.Signal(syscall.SIGCONT))
+	g.Nodes[old].Signal(syscall.SIGCONT)
 	for range 20 {
 		if got := stale.read(); got != "new" && !strings.HasPrefix(got, "-TRYAGAIN") && !strings.HasPrefix(got, "-LOADING") {
 			t.Errorf("a client of the former primary got %q", got)

@@ -133,7 +133,7 @@ func (g *balancedGroup) testMessages(t *testing.T) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer stop()
-	publisher := redis.NewClient(&redis.Options{Addr: g.Nodes[0].BalancerAddr, Password: g.token, MaxRetries: -1, ReadTimeout: cluster.ReadyWait})
+	publisher := cluster.NewRedis(&redis.Options{Addr: g.Nodes[0].BalancerAddr, Password: g.token, MaxRetries: -1, ReadTimeout: cluster.ReadyWait})
 	running.Go(func() {
 		defer publisher.Close()
 		for n := 0; ctx.Err() == nil; n++ {
@@ -186,7 +186,7 @@ func TestP12PoolBehindHAProxy(t *testing.T) {
 	g := startBalanced(t, "--trusted-proxies", "127.0.0.1")
 	addr := cluster.StartHAProxy(t, "send-proxy-v2", g.Nodes[0].BalancerAddr, g.Nodes[1].BalancerAddr, g.Nodes[2].BalancerAddr)
 	connect := func() *redis.Client {
-		return redis.NewClient(&redis.Options{Addr: addr, Password: g.token, MaxRetries: -1, PoolSize: 6, PoolFIFO: true, ReadTimeout: cluster.ReadyWait})
+		return cluster.NewRedis(&redis.Options{Addr: addr, Password: g.token, MaxRetries: -1, PoolSize: 6, PoolFIFO: true, ReadTimeout: cluster.ReadyWait})
 	}
 	pool := connect()
 	defer pool.Close()

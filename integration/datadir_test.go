@@ -88,16 +88,16 @@ func TestIgnoredSignal(t *testing.T) {
 	cluster.Must(t, err)
 	_, err = conn.Read(make([]byte, 1)) // The rest of the reply is never read.
 	cluster.Must(t, err)
-	cluster.Must(t, s.Cmd.Process.Signal(syscall.SIGINT))
+	s.Signal(syscall.SIGINT)
 	s.WaitLog("msg=stopping")
-	cluster.Must(t, s.Cmd.Process.Signal(syscall.SIGINT))
+	s.Signal(syscall.SIGINT)
 	select {
 	case <-s.Exited:
 	case <-time.After(cluster.StopWait):
 		t.Fatal("a second signal has done nothing")
 	}
 	// Any other exit code means that the graceful shutdown ran to completion.
-	if code := s.Cmd.ProcessState.ExitCode(); code != 128+int(syscall.SIGINT) {
+	if code := cluster.ExitCode(s.ExitErr); code != 128+int(syscall.SIGINT) {
 		t.Errorf("it ended with %d", code)
 	}
 }

@@ -36,7 +36,7 @@ func TestServerFromBackups(t *testing.T) {
 	p := cluster.NewProcess(t, "server", from...)
 	refuses(p, t, "backup-key", "--from", b.place)
 	refuses(p, t, "nothing was restored: --from-accept-loss", append(from, "--from-at", "now")...)
-	if code := p.Cmd.ProcessState.ExitCode(); code != 5 {
+	if code := cluster.ExitCode(p.ExitErr); code != 5 {
 		t.Errorf("the exit code of an incomplete restore is %d", code)
 	}
 	p.Restart()

@@ -73,7 +73,7 @@ func TestSilentPrimary(t *testing.T) {
 		})
 	}
 	cluster.WaitFor(t, func() bool { return old.Redis(token).Exists(t.Context(), "early:0", "early:1").Val() == 2 })
-	cluster.Must(t, old.Cmd.Process.Signal(syscall.SIGSTOP))
+	old.Signal(syscall.SIGSTOP)
 	var silent sync.WaitGroup
 	for i, n := range replicas {
 		silent.Go(func() {
@@ -91,7 +91,7 @@ func TestSilentPrimary(t *testing.T) {
 	silent.Wait()
 	close(stop)
 	writing.Wait()
-	cluster.Must(t, old.Cmd.Process.Signal(syscall.SIGCONT))
+	old.Signal(syscall.SIGCONT)
 
 	for what, all := range map[string][]increments{"early": early, "late": late} {
 		for i, known := range all {

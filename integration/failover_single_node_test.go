@@ -27,9 +27,9 @@ func TestGroupOfOneKeepsItsEpoch(t *testing.T) {
 		return epoch
 	}
 	before := epoch("seeing the primary", false)
-	cluster.Must(t, node.Cmd.Process.Signal(syscall.SIGSTOP))
+	node.Signal(syscall.SIGSTOP)
 	epoch("noticing the silence", true)
-	cluster.Must(t, node.Cmd.Process.Signal(syscall.SIGCONT))
+	node.Signal(syscall.SIGCONT)
 	node.RetryUntil("taking a write", func(ctx context.Context) error {
 		_, err := node.Do(ctx, token, "SET", "k", "v")
 		return err

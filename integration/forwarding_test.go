@@ -88,11 +88,11 @@ func TestForwardingToAPausedPrimary(t *testing.T) {
 	awaitReply(primary, token, "spin", "FUNCTION", "STATS")
 	go func() { read <- c.Sort(ctx, "list", &redis.Sort{}) }()
 	awaitReply(primary, token, "blocked_clients:1", "INFO", "clients")
-	cluster.Must(t, primary.Cmd.Process.Signal(syscall.SIGSTOP))
+	primary.Signal(syscall.SIGSTOP)
 	if err := <-wrote; err == nil || !strings.HasPrefix(err.Error(), "MAYBE") {
 		t.Errorf("the function: %v", err)
 	}
-	cluster.Must(t, primary.Cmd.Process.Signal(syscall.SIGCONT))
+	primary.Signal(syscall.SIGCONT)
 	cluster.Must(t, primary.Redis(token).FunctionKill(ctx).Err())
 	if r := <-read; r.Err() != nil || strings.Join(r.Val(), " ") != "1 2" {
 		t.Errorf("the read: %v", r)
@@ -147,7 +147,7 @@ func writeAcrossEpochs(g *cluster.Group, token string) (errs map[string]error) {
 	c := primary.Redis(token)
 	cluster.Must(t, c.Ping(ctx).Err())
 	writes["RPUSH"] = func() error { return c.RPush(ctx, "jobs", 1).Err() }
-	cluster.Must(t, g.Nodes[target].Cmd.Process.Signal(syscall.SIGSTOP))
+	g.Nodes[target].Signal(syscall.SIGSTOP)
 	for way, write := range writes {
 		start(way, write)
 	}
@@ -155,7 +155,7 @@ func writeAcrossEpochs(g *cluster.Group, token string) (errs map[string]error) {
 	if _, _, err := g.Meta.CLI("group", "promote", "1", g.IDs[target]); err == nil {
 		t.Error("a paused node was promoted")
 	}
-	cluster.Must(t, g.Nodes[target].Cmd.Process.Signal(syscall.SIGCONT))
+	g.Nodes[target].Signal(syscall.SIGCONT)
 	all.Wait()
 	after, err := g.Meta.Admin().Group(ctx, 1)
 	cluster.Must(t, err)

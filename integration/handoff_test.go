@@ -259,7 +259,7 @@ func TestHandoffDuringFailover(t *testing.T) {
 	primary := groups[1].Nodes[groups[1].AwaitInSync()]
 	old := openSession(t, entry, token)
 	old.send("BLPOP jobs 0\r\n")
-	cluster.Must(t, primary.Cmd.Process.Signal(syscall.SIGSTOP))
+	primary.Signal(syscall.SIGSTOP)
 	old.expectClosed()
 	openSession(t, entry, token).expect("SET k v", "OK")
 

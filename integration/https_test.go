@@ -46,7 +46,7 @@ func TestAdminAPIOverTLS(t *testing.T) {
 	}
 
 	selfSigned(t, filepath.Dir(cert))
-	if err := s.Cmd.Process.Signal(syscall.SIGHUP); err != nil {
+	if err := s.Cmd.Signal(syscall.SIGHUP); err != nil {
 		t.Fatal(err)
 	}
 	s.WaitLog("SIGHUP")

@@ -44,7 +44,7 @@ func (r *importRun) interrupt() {
 }
 
 func redisAt(t *testing.T, addr string) *redis.Client {
-	c := redis.NewClient(&redis.Options{Addr: addr, DisableIdentity: true, ReadTimeout: -1})
+	c := cluster.NewRedis(&redis.Options{Addr: addr, DisableIdentity: true, ReadTimeout: -1})
 	t.Cleanup(func() { _ = c.Close() })
 	return c
 }

@@ -84,7 +84,7 @@ func TestImportSeriesOfCluster(t *testing.T) {
 		writer.Wait()
 		d.importFrom("redis://"+addr, append(options, "--finish", "--verify")...).expect(0, " 0 differ", "Nothing is missing")
 
-		target := redis.NewClient(&redis.Options{Addr: d.entry().RESPAddr, Password: d.token, ReadTimeout: cluster.ReadyWait})
+		target := cluster.NewRedis(&redis.Options{Addr: d.entry().RESPAddr, Password: d.token, ReadTimeout: cluster.ReadyWait})
 		defer target.Close()
 		onEach(source, fmt.Sprint("TS.ADD $ ", now.Add(1e9), " 1"))
 		onEach(target, fmt.Sprint("TS.ADD $ ", now.Load(), " 1"))

@@ -49,7 +49,7 @@ func (d *shardedDestination) askEach(args ...any) (replies []any) {
 
 // ask sends a command on a connection that is pinned to the shard of a key, and returns the reply or the error.
 func (d *shardedDestination) ask(key string, args ...any) any {
-	c := redis.NewClient(&redis.Options{Addr: d.entry().RESPAddr, Password: d.token, MaxRetries: -1, PoolSize: 1, ReadTimeout: cluster.ReadyWait})
+	c := cluster.NewRedis(&redis.Options{Addr: d.entry().RESPAddr, Password: d.token, MaxRetries: -1, PoolSize: 1, ReadTimeout: cluster.ReadyWait})
 	defer c.Close()
 	shards, err := c.Do(d.t.Context(), "NAMESPACE", "SHARDS").Slice()
 	cluster.Must(d.t, err)

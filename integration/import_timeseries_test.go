@@ -134,7 +134,7 @@ func TestTimeSeriesThereAndBack(t *testing.T) {
 
 func newSeriesDestination(t *testing.T, groups []*cluster.Group, name string, shards uint32) (*shardedDestination, *redis.Client) {
 	d := &shardedDestination{t, groups, name, groups[0].Meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: name, Shards: shards})}
-	c := redis.NewClient(&redis.Options{Addr: d.entry().RESPAddr, Password: d.token, ReadTimeout: cluster.ReadyWait})
+	c := cluster.NewRedis(&redis.Options{Addr: d.entry().RESPAddr, Password: d.token, ReadTimeout: cluster.ReadyWait})
 	t.Cleanup(func() { _ = c.Close() })
 	return d, c
 }

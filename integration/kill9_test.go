@@ -153,7 +153,7 @@ type kill9Client struct {
 
 // run writes until the connection breaks. It returns an error only if the server refuses a command.
 func (c *kill9Client) run(ctx context.Context, server *cluster.Process, acknowledged *atomic.Int64) error {
-	conn := redis.NewClient(&redis.Options{
+	conn := cluster.NewRedis(&redis.Options{
 		Addr: server.RESPAddr, Password: c.token, DB: c.db, MaxRetries: -1, DisableIdentity: true, PoolSize: 1, ReadTimeout: cluster.ReadyWait,
 	})
 	defer conn.Close()

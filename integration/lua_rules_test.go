@@ -90,7 +90,7 @@ func TestScriptExpectationsHoldForRedis(t *testing.T) {
 // checkScriptIsShown checks how MONITOR and SLOWLOG show a script. The server must log every command as slow.
 func checkScriptIsShown(t *testing.T, network, addr, token string) {
 	t.Helper()
-	c := redis.NewClient(&redis.Options{Network: network, Addr: addr, Password: token, PoolSize: 1, DisableIdentity: true, ReadTimeout: cluster.ReadyWait})
+	c := cluster.NewRedis(&redis.Options{Network: network, Addr: addr, Password: token, PoolSize: 1, DisableIdentity: true, ReadTimeout: cluster.ReadyWait})
 	defer c.Close()
 	answersWith(t, c, "PONG", "PING")
 	monitor, err := net.Dial(network, addr)

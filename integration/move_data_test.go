@@ -206,13 +206,13 @@ func (m *movingTenant) killDuringMove(w *cluster.Writer, step string, killSource
 	cluster.WaitFor(m.t, func() bool { return strings.Count(source.Log(), sending) > sent })
 	switch step {
 	case "arrived": // Without the metadata service, the move stops just before the switch.
-		cluster.Must(m.t, m.meta.Cmd.Process.Signal(syscall.SIGSTOP))
+		m.meta.Signal(syscall.SIGSTOP)
 		cluster.WaitFor(m.t, func() bool { return strings.Count(target.Log(), arrived) > arrivals })
 	case "switched":
 		m.awaitDone()
 	}
 	victim.Kill()
-	cluster.Must(m.t, m.meta.Cmd.Process.Signal(syscall.SIGCONT))
+	m.meta.Signal(syscall.SIGCONT)
 	victim.Restart()
 	m.awaitDone()
 	m.awaitInSync()

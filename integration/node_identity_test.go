@@ -129,12 +129,12 @@ func TestCopyOfADataDirectory(t *testing.T) {
 
 	double = copied()
 	set(node, "6") // Waits until the node is the primary again.
-	if err := node.Cmd.Process.Signal(syscall.SIGSTOP); err != nil {
+	if err := node.Cmd.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
 	double.Start()
 	set(double, "7")
-	if err := node.Cmd.Process.Signal(syscall.SIGCONT); err != nil {
+	if err := node.Cmd.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
 	outlives(double, node)

@@ -41,7 +41,7 @@ func TestRestoreStaysWithinMemory(t *testing.T) {
 		s.MustCLI("ns", "restore", "acme", "--at", "1ms", "--timeout", "60s")
 	}
 	s.Stop()
-	peak := s.Cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss >> 10
+	peak := s.Cmd.Real.ProcessState.SysUsage().(*syscall.Rusage).Maxrss >> 10
 	t.Logf("peak resident memory: %d MiB", peak)
 	if peak > memoryMiB {
 		t.Errorf("that is more than %d MiB", memoryMiB)

@@ -103,7 +103,7 @@ func TestShutdownDelay(t *testing.T) {
 	d.Metas[0].UseLongLease()
 	token := d.Metas[0].CreateNamespace("acme")
 	primary, replicas := probedPrimary(d.Data)
-	cluster.Must(t, primary.Cmd.Process.Signal(syscall.SIGTERM))
+	primary.Signal(syscall.SIGTERM)
 	primary.WaitProbe("/readyz", "draining: the process is stopping")
 	replicas[0].WaitProbe("/readyz/primary", "ok")
 	if _, err := primary.Do(t.Context(), token, "SET", "k", "v"); err != nil {
@@ -123,11 +123,11 @@ func TestStoppingNodesDontCount(t *testing.T) {
 		for _, p := range c.Metas {
 			p.WaitProbe("/safe-to-stop", "ok")
 		}
-		cluster.Must(t, stopping.Cmd.Process.Signal(syscall.SIGTERM))
+		stopping.Signal(syscall.SIGTERM)
 		for _, p := range c.Metas[:2] {
 			p.WaitProbe("/safe-to-stop", want)
 		}
-		cluster.Must(t, stopping.Cmd.Process.Signal(syscall.SIGHUP))
+		stopping.Signal(syscall.SIGHUP)
 		stopping.WaitLog("SIGHUP")
 	}
 }

@@ -85,7 +85,7 @@ func TestPromoteWithoutThePrimary(t *testing.T) {
 		t.Fatal(err)
 	}
 	cluster.WaitFor(t, func() bool { return cb.Get(ctx, "before").Val() == "1" })
-	cluster.Must(t, a.Cmd.Process.Signal(syscall.SIGSTOP))
+	a.Signal(syscall.SIGSTOP)
 	cluster.WaitFor(t, func() bool { // until the primary's reports are too old
 		n, err := meta.Admin().Node(ctx, silent)
 		return err == nil && !n.Live

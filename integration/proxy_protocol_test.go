@@ -52,7 +52,7 @@ func dialBalancer(t *testing.T, addr string, conf *tls.Config) (*redis.Conn, str
 	if conf != nil {
 		nc = tls.Client(nc, conf)
 	}
-	client := redis.NewClient(&redis.Options{
+	client := cluster.NewRedis(&redis.Options{
 		Dialer:     func(context.Context, string, string) (net.Conn, error) { return nc, nil },
 		MaxRetries: -1, Protocol: 2, ReadTimeout: cluster.ReadyWait,
 	})

@@ -55,7 +55,7 @@ func TestP3RevokedDuringARequest(t *testing.T) {
 func pauseAndRemove(t *testing.T, admin, node *cluster.Process) (id string) {
 	t.Helper()
 	id = admin.AwaitNodeID(node)
-	cluster.Must(t, node.Cmd.Process.Signal(syscall.SIGSTOP))
+	node.Signal(syscall.SIGSTOP)
 	admin.RetryUntil("removing the node", func(ctx context.Context) error {
 		_, err := admin.Admin().RemoveNode(ctx, id)
 		return err
@@ -75,7 +75,7 @@ func TestP3RemovedNodeStops(t *testing.T) {
 	tokens, err := server.Admin().Tokens(t.Context(), "acme")
 	cluster.Must(t, err)
 	server.MustCLI("token", "revoke", "acme", tokens[0].ID)
-	cluster.Must(t, replica.Cmd.Process.Signal(syscall.SIGCONT))
+	replica.Signal(syscall.SIGCONT)
 	replica.WaitFailure("was removed")
 
 	server.Stop()

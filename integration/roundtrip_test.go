@@ -75,7 +75,7 @@ func TestRoundTrip(t *testing.T) {
 func redisHasModules(t *testing.T) bool {
 	addr, stop := cluster.StartRedis(t, "redis-server")
 	defer stop()
-	c := redis.NewClient(&redis.Options{Addr: addr})
+	c := cluster.NewRedis(&redis.Options{Addr: addr})
 	defer c.Close()
 	return c.JSONSet(t.Context(), "document", "$", "1").Err() == nil && c.BFAdd(t.Context(), "filter", "a").Err() == nil
 }
@@ -128,7 +128,7 @@ type clients func(*tripTenant) *redis.Client
 
 func (r *trip) client(o *redis.Options) *redis.Client {
 	o.Protocol, o.DisableIdentity, o.ReadTimeout = 2, true, cluster.ReadyWait
-	c := redis.NewClient(o)
+	c := cluster.NewRedis(o)
 	r.Cleanup(func() { _ = c.Close() })
 	return c
 }

@@ -87,7 +87,7 @@ func useSecrets(t *testing.T, s *cluster.Process, secrets canaries) (tenant stri
 	joiner.Start()
 	joiner.WaitFailure("not for a node with the role meta")
 	secrets.check(t, "the log of a node that was refused", []byte(joiner.Log()))
-	wrong, err := adminapi.NewClient(s.HTTPAddr, secrets.add("wrong bearer"))
+	wrong, err := cluster.NewAdminClient(s.HTTPAddr, secrets.add("wrong bearer"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -163,7 +163,7 @@ func TestNoSecretLeaks(t *testing.T) {
 	}
 	secrets.check(t, "MONITOR", []byte(heard))
 	checkFiles(t, s, secrets)
-	if err := s.Cmd.Process.Signal(syscall.SIGQUIT); err != nil {
+	if err := s.Cmd.Signal(syscall.SIGQUIT); err != nil {
 		t.Fatal(err)
 	}
 	<-s.Exited

@@ -166,12 +166,12 @@ func TestSecondSignal(t *testing.T) {
 	if _, err := conn.Write([]byte("*1\r\n$4\r\nPI")); err != nil { // half a command
 		t.Fatal(err)
 	}
-	if err := s.Cmd.Process.Signal(syscall.SIGTERM); err != nil {
+	if err := s.Cmd.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
 	cluster.WaitFor(t, func() bool { return strings.Contains(s.Log(), "msg=stopping") })
 	// The process may have exited already.
-	_ = s.Cmd.Process.Signal(syscall.SIGTERM)
+	_ = s.Cmd.Signal(syscall.SIGTERM)
 	select {
 	case <-s.Exited:
 	case <-time.After(cluster.StopWait):

@@ -304,9 +304,9 @@ func TestRoutingWithGroupDown(t *testing.T) {
 	s, other := n.open(), n.other.Nodes[0]
 	s.await(n.tags.Replace("MSET {near}a 1 {far}a 1"), "OK")
 
-	cluster.Must(t, other.Cmd.Process.Signal(syscall.SIGSTOP))
+	other.Signal(syscall.SIGSTOP)
 	cluster.WaitFor(t, func() bool {
-		return strings.Contains(cluster.ReadText(fmt.Sprintf("/proc/%d/stat", other.Cmd.Process.Pid)), ") T ")
+		return strings.Contains(cluster.ReadText(fmt.Sprintf("/proc/%d/stat", other.PID())), ") T ")
 	})
 	s.send(n.tags.Replace("GET {far}a\r\nINCR {far}a\r\nINCR {near}a\r\n"))
 	n.open().await(n.tags.Replace("GET {near}a"), "2")

@@ -48,7 +48,7 @@ func (b *browsed) as(p *cluster.Process, role string) *browsed {
 	b.Helper()
 	made, err := b.api.CreateToken(b.Context(), b.name, adminapi.CreateToken{Role: role})
 	cluster.Must(b.T, err)
-	api, err := adminapi.NewClient(p.HTTPAddr, made.Token.Secret)
+	api, err := cluster.NewAdminClient(p.HTTPAddr, made.Token.Secret)
 	cluster.Must(b.T, err)
 	b.Cleanup(api.Close)
 	return &browsed{b.T, b.name, api, b.redis}

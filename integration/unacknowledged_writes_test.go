@@ -42,7 +42,7 @@ func TestUnacknowledgedWrites(t *testing.T) {
 			_, err := primary.Do(t.Context(), orders, "SET", "k", "acknowledged")
 			cluster.Must(t, err)
 
-			cluster.Must(t, replica.Cmd.Process.Signal(syscall.SIGSTOP))
+			replica.Signal(syscall.SIGSTOP)
 			if tt.raised {
 				_, err = primary.Do(t.Context(), raised, "SET", "k", "acknowledged")
 				cluster.Must(t, err)

@@ -85,10 +85,10 @@ func TestCountedReplicaShowsTheWrite(t *testing.T) {
 			for _, r := range reads {
 				writes = append(writes, r.write)
 			}
-			cluster.Must(t, slow.Cmd.Process.Signal(syscall.SIGSTOP))
-			resume := func() { cluster.Must(t, slow.Cmd.Process.Signal(syscall.SIGCONT)) }
+			slow.Signal(syscall.SIGSTOP)
+			resume := func() { slow.Signal(syscall.SIGCONT) }
 			defer resume()
-			_, err := syscall.Wait4(slow.Cmd.Process.Pid, nil, syscall.WUNTRACED, nil)
+			_, err := syscall.Wait4(slow.PID(), nil, syscall.WUNTRACED, nil)
 			cluster.Must(t, err)
 			expect(t, primary, neighbour, "SET "+t.Name()+" v", "OK")
 			expect(t, primary, token, strings.Join(writes, "; ")+"; "+tt.wait, "1")

@@ -158,7 +158,7 @@ func TestPrimaryKeepsClientsWithoutMetadata(t *testing.T) {
 	g.Meta.UseLongLease()
 	primary := g.Nodes[g.AwaitInSync()]
 	client := openSession(t, primary.RESPAddr, "SET k v")
-	cluster.Must(t, g.Meta.Cmd.Process.Signal(syscall.SIGSTOP))
+	g.Meta.Signal(syscall.SIGSTOP)
 	for _, n := range g.Nodes {
 		cluster.WaitFor(t, func() bool { // takes 10 s
 			got, err := askAt(n.RESPAddr, "SENTINEL CKQUORUM x")

@@ -141,7 +141,7 @@ func (c *client) do(args []string) []string {
 }
 
 func (c *client) callAPI(args []string) []string {
-	api, err := adminapi.NewClient(c.addr, c.cell.token.Load().Secret)
+	api, err := cluster.NewAdminClient(c.addr, c.cell.token.Load().Secret)
 	if err != nil {
 		return []string{"-" + err.Error()}
 	}

@@ -276,7 +276,7 @@ func failOver(r *run) func() {
 func isolatePrimary(r *run) func() {
 	signal := func(s syscall.Signal) {
 		for _, p := range append([]*cluster.Process{r.site.home.Meta}, r.site.replicas...) {
-			cluster.Must(r.t, p.Cmd.Process.Signal(s))
+			p.Signal(s)
 		}
 	}
 	signal(syscall.SIGSTOP)

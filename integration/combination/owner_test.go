@@ -24,7 +24,7 @@ func restoreAsOwner(r *run) func() {
 		cluster.Must(r.t, err)
 		made, err := r.site.admin.CreateToken(r.t.Context(), c.name, adminapi.CreateToken{Role: "owner"})
 		cluster.Must(r.t, err)
-		owner, err := adminapi.NewClient("http://"+meta.HTTPAddr, made.Token.Secret)
+		owner, err := cluster.NewAdminClient("http://"+meta.HTTPAddr, made.Token.Secret)
 		cluster.Must(r.t, err)
 		meta.RetryUntil("queueing the restore of "+c.name, func(ctx context.Context) error {
 			_, err := owner.RestoreNamespace(ctx, c.name, adminapi.RestoreNamespace{At: &at, Only: key})

@@ -393,7 +393,7 @@ func TestMetricsAreOptIn(t *testing.T) {
 	listeners := func() int {
 		out, err := exec.Command("ss", "--listening", "--tcp", "--numeric", "--processes").Output()
 		cluster.Must(t, err)
-		return strings.Count(string(out), fmt.Sprintf("pid=%d,", s.Cmd.Process.Pid))
+		return strings.Count(string(out), fmt.Sprintf("pid=%d,", s.PID()))
 	}
 	without := listeners()
 	s.Stop()

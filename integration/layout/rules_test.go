@@ -184,9 +184,9 @@ var layers = []layer{
 }
 
 // isSupport reports whether a package exists only for tests: it is named like net/http/httptest, compares replies with
-// those of a real Redis, or is the harness of the process tests.
+// those of a real Redis, or is a harness of the integration tests.
 func isSupport(folder string) bool {
-	return strings.HasSuffix(folder, "test") || folder == "datanode/command/compare" || folder == "integration/internal/cluster"
+	return strings.HasSuffix(folder, "test") || folder == "datanode/command/compare" || strings.HasPrefix(folder, "integration/internal/")
 }
 
 // topFolders are the folders that the root of the repository may have, beside dot-folders.

@@ -85,10 +85,10 @@ func killAbove(p *cluster.Process, ctx context.Context, mib int) {
 	defer tick.Stop()
 	for ; ctx.Err() == nil; <-tick.C {
 		var size, pages int
-		_, _ = fmt.Sscan(cluster.ReadText(fmt.Sprintf("/proc/%d/statm", p.Cmd.Process.Pid)), &size, &pages) // pages stays 0 after the exit
+		_, _ = fmt.Sscan(cluster.ReadText(fmt.Sprintf("/proc/%d/statm", p.PID())), &size, &pages) // pages stays 0 after the exit
 		if pages*os.Getpagesize()>>20 > mib {
 			p.T.Errorf("the node is killed, since it takes more than %d MiB", mib)
-			_ = p.Cmd.Process.Kill()
+			_ = p.Cmd.Signal(os.Kill)
 			return
 		}
 	}

@@ -44,7 +44,7 @@ func testSpeedDisk(t *testing.T) {
 	}
 	t.Run("page cache", func(t *testing.T) {
 		p := cluster.StartServer(t)
-		atoll := diskTarget{addr: p.RESPAddr, pid: p.Cmd.Process.Pid, keys: redis.keys}
+		atoll := diskTarget{addr: p.RESPAddr, pid: p.PID(), keys: redis.keys}
 		b := newDiskBench(t, p, atoll.keys)
 		b.fill(atoll)
 		measure := func(rival string, workloads ...string) {
@@ -58,7 +58,7 @@ func testSpeedDisk(t *testing.T) {
 		p.Args = append(p.Args, "--io-threads", strconv.Itoa(runtime.NumCPU()))
 		p.Start()
 		p.WaitReady()
-		atoll.pid = p.Cmd.Process.Pid
+		atoll.pid = p.PID()
 		measure("redis-server; Atoll has an event loop for each CPU", "get")
 	})
 }

@@ -127,7 +127,7 @@ func dialBoth(t *testing.T) (atoll, redis meteredServer) {
 	}
 	p, pidFile := cluster.StartServer(t), filepath.Join(t.TempDir(), "pid")
 	addr, _ := cluster.StartRedis(t, *speedRedis, "--pidfile", pidFile)
-	return meteredServer{dial(p.RESPAddr), strconv.Itoa(p.Cmd.Process.Pid)}, meteredServer{dial(addr), strings.TrimSpace(cluster.ReadText(pidFile))}
+	return meteredServer{dial(p.RESPAddr), strconv.Itoa(p.PID())}, meteredServer{dial(addr), strings.TrimSpace(cluster.ReadText(pidFile))}
 }
 
 // testSpeedEdits compares the servers' processor time for many small changes of one value.

@@ -63,9 +63,9 @@ func testSpeedHeavy(t *testing.T) {
 		{"ns apply that changes 10,000", apply(10_000, "old")},
 	} {
 		gets, stop := getsBeside(t, quiet)
-		used, began := processorTime(t, p.Cmd.Process.Pid), time.Now()
+		used, began := processorTime(t, p.PID()), time.Now()
 		err := c.call()
-		took, used := time.Since(began), processorTime(t, p.Cmd.Process.Pid)-used
+		took, used := time.Since(began), processorTime(t, p.PID())-used
 		stop()
 		if err != nil {
 			t.Errorf("%s: %v", c.name, err)

@@ -88,7 +88,7 @@ func measureLarge(t *testing.T, path string, n int, tell func(command string, to
 
 // resetPeakMemory resets the process's VmHWM.
 func resetPeakMemory(p *cluster.Process) {
-	if err := os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", p.Cmd.Process.Pid), []byte("5"), 0); err != nil {
+	if err := os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", p.PID()), []byte("5"), 0); err != nil {
 		p.T.Log(err)
 	}
 }

@@ -51,7 +51,7 @@ func TestSpeedLists(t *testing.T) {
 				l := newSpeedList(t, p.RESPAddr)
 				find := func(l *speedList) { l.do("LPOS", "l", l.elements[l.random()]) }
 				// The process's writes include the log, flushes and compactions.
-				written := func() float64 { return float64(kernelCount(t, strconv.Itoa(p.Cmd.Process.Pid), "io", "write_bytes:")) }
+				written := func() float64 { return float64(kernelCount(t, strconv.Itoa(p.PID()), "io", "write_bytes:")) }
 				before, _ := l.measure(listEdits/4, find)
 				start, between := written(), 0.0
 				mean, most := l.measure(listEdits, func(l *speedList) {

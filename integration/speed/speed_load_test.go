@@ -71,9 +71,9 @@ func (l heavyLoad) measure(t *testing.T, p *cluster.Process, secret string, neig
 	time.Sleep(*speedRun)
 	var stopping atomic.Bool
 	time.AfterFunc(10**speedRun, func() { stopping.Store(true) })
-	used, began := processorTime(t, p.Cmd.Process.Pid), time.Now()
+	used, began := processorTime(t, p.PID()), time.Now()
 	took := withOmitted(latencies(t, neighbour, respOf("GET", "k"), "$-1\r\n", &stopping))
-	processors = (processorTime(t, p.Cmd.Process.Pid) - used).Seconds() / time.Since(began).Seconds()
+	processors = (processorTime(t, p.PID()) - used).Seconds() / time.Since(began).Seconds()
 	stop()
 	cluster.WaitFor(t, func() bool { // The server notices within a second that the delayed clients have gone.
 		n, err := p.Admin().Namespace(t.Context(), "heavy")

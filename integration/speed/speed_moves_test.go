@@ -248,7 +248,7 @@ func testSpeedMoveCopy(t *testing.T) {
 // processorSeconds returns the CPU time that both primaries have used since their start.
 func (m *mover) processorSeconds() (sum float64) {
 	for _, p := range m.primaries {
-		sum += processorTime(m.t, p.Cmd.Process.Pid).Seconds()
+		sum += processorTime(m.t, p.PID()).Seconds()
 	}
 	return sum
 }

@@ -95,5 +95,5 @@ func residentMiB(t *testing.T, p *cluster.Process) float64 { return memoryMiB(t,
 // memoryMiB reads a memory field of /proc/PID/status, in MiB.
 func memoryMiB(t *testing.T, p *cluster.Process, field string) float64 {
 	t.Helper()
-	return float64(kernelCount(p.T, fmt.Sprint(p.Cmd.Process.Pid), "status", field)) / 1024
+	return float64(kernelCount(p.T, fmt.Sprint(p.PID()), "status", field)) / 1024
 }

@@ -108,7 +108,7 @@ func testSpeedQueries(t *testing.T) {
 	const fields = "user TAG brand TAG category TAG price NUMERIC"
 	peer := loadQueryServer(t, cluster.StartRediSearch(t), "", fields+" SORTABLE body TEXT")
 	p := cluster.StartServer(t)
-	atoll := loadQueryServer(t, p.RESPAddr, strconv.Itoa(p.Cmd.Process.Pid), fields+" SORTABLE body TEXT")
+	atoll := loadQueryServer(t, p.RESPAddr, strconv.Itoa(p.PID()), fields+" SORTABLE body TEXT")
 	var kvrocks queryServer
 	if os.Getenv("ATOLL_KVROCKS") != "" {
 		o := kvrockstest.Options{Config: map[string]string{"rocksdb.block_cache_size": "1024"}}

@@ -71,7 +71,7 @@ func (l routedLoad) microsPerCommand(t *testing.T, token string) float64 {
 		requests = append(requests, respclient.AppendCommand(nil, append([]string{l.command, key}, rest...)...))
 	}
 	used := func() time.Duration {
-		return processorTime(t, l.entry.Cmd.Process.Pid) + processorTime(t, l.other.Cmd.Process.Pid)
+		return processorTime(t, l.entry.PID()) + processorTime(t, l.other.PID())
 	}
 	var commands atomic.Int64
 	var clients sync.WaitGroup

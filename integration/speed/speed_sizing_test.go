@@ -26,7 +26,7 @@ func testSpeedIdleNodes(t *testing.T) {
 	for _, g := range groups {
 		g.AwaitInSync()
 	}
-	pid := groups[0].Meta.Cmd.Process.Pid
+	pid := groups[0].Meta.PID()
 	read := func() (time.Duration, int64) {
 		return processorTime(t, pid), kernelCount(t, strconv.Itoa(pid), "io", "rchar:") + kernelCount(t, strconv.Itoa(pid), "io", "wchar:")
 	}
@@ -62,7 +62,7 @@ func testSpeedNamespaceHeap(t *testing.T) {
 	var heap [3]int64
 	var used [3]time.Duration
 	for i, p := range nodes {
-		heap[i], used[i] = liveHeap(t, profiles[i])-before[i], processorTime(t, p.Cmd.Process.Pid)
+		heap[i], used[i] = liveHeap(t, profiles[i])-before[i], processorTime(t, p.PID())
 	}
 	for i := range changes {
 		_, err := admin.CreateToken(t.Context(), "last", adminapi.CreateToken{Label: strconv.Itoa(i)}, adminapi.WaitApplied(cluster.ReadyWait))
@@ -70,7 +70,7 @@ func testSpeedNamespaceHeap(t *testing.T) {
 	}
 	w := table(t, fmt.Sprintf("%d namespaces\theap bytes for each\tprocessor for a change of the metadata, us", count))
 	for i, name := range []string{"metadata node", "data node that owns them, after a write to each", "data node of another group"} {
-		fmt.Fprintf(w, "%s\t%d\t%.0f\n", name, heap[i]/int64(count), microseconds(processorTime(t, nodes[i].Cmd.Process.Pid)-used[i])/changes)
+		fmt.Fprintf(w, "%s\t%d\t%.0f\n", name, heap[i]/int64(count), microseconds(processorTime(t, nodes[i].PID())-used[i])/changes)
 	}
 }
 

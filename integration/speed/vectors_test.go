@@ -34,7 +34,7 @@ func TestVectors(t *testing.T) {
 
 func testVectorRecall(t *testing.T, set vectorSet) {
 	p := cluster.StartServer(t)
-	b := newVectorBench(t, set, p.RESPAddr, p.Cmd.Process.Pid)
+	b := newVectorBench(t, set, p.RESPAddr, p.PID())
 	b.create("hnsw", "HNSW")
 	b.load("load", b.rows(""), 1)
 	b.search("HNSW", "hnsw", "", 1, 0.95, "500")
@@ -60,7 +60,7 @@ func testVectorWrites(t *testing.T) {
 		t.Skip("needs -vectors.redisearch")
 	}
 	set, p := vectorSet{"clusters", 768, "COSINE"}, cluster.StartServer(t)
-	b := newVectorBench(t, set, p.RESPAddr, p.Cmd.Process.Pid)
+	b := newVectorBench(t, set, p.RESPAddr, p.PID())
 	rows := b.rows("")
 	rows.count = 30_000
 	b.create("hnsw", "HNSW")

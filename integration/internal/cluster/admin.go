@@ -6,14 +6,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/internal/programtest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -27,10 +26,15 @@ func (p *Process) AdminToken() string {
 	return strings.TrimSpace(string(data))
 }
 
+// NewAdminClient is adminapi.NewClient on the machine of the test's clients.
+func NewAdminClient(addr, token string, options ...adminapi.ClientOption) (*adminapi.Client, error) {
+	return adminapi.NewClient(addr, token, append(options, func(t *http.Transport) { t.DialContext = Dial })...)
+}
+
 // Admin returns a client of the admin API.
 func (p *Process) Admin() *adminapi.Client {
 	p.T.Helper()
-	c, err := adminapi.NewClient(p.HTTPAddr, p.AdminToken())
+	c, err := NewAdminClient(p.HTTPAddr, p.AdminToken())
 	if err != nil {
 		p.T.Fatal(err)
 	}
@@ -65,11 +69,17 @@ func (p *Process) CreateToken(namespace, secret string) string {
 	return fields[len(fields)-3]
 }
 
+// Command prepares an atoll command that uses this node's admin API.
+func (p *Process) Command(args ...string) *Command {
+	cmd := NewCommand(p.T, args...)
+	cmd.Env = append(cmd.Env, "ATOLL_ADMIN_ADDR="+p.HTTPAddr, "ATOLL_DATA_DIR="+p.TokenDir)
+	return cmd
+}
+
 // CLI runs an atoll command against this node's admin API.
 func (p *Process) CLI(args ...string) (stdout, stderr string, err error) {
 	p.T.Helper()
-	cmd := exec.Command(programtest.Path(p.T), args...)
-	cmd.Env = Environ("ATOLL_ADMIN_ADDR="+p.HTTPAddr, "ATOLL_DATA_DIR="+p.TokenDir)
+	cmd := p.Command(args...)
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	err = cmd.Run()

@@ -28,7 +28,18 @@ func WaitFor(t *testing.T, f func() bool) {
 // pauseAfterCheck returns how long to pause after a failed check that began at the given time. The pause grows with the
 // cost of the check, so that one that starts a program doesn't take the processors from the servers that it waits for.
 func pauseAfterCheck(began time.Time) time.Duration {
+	if simulated != nil {
+		return 5 * PollEvery // Simulated time is cheaper than checks.
+	}
 	return min(max(4*time.Since(began), PollEvery), 25*PollEvery)
+}
+
+// Pace is called between the requests of a client that runs in the background. In a simulation it pauses, because each request costs
+// processor time while the test waits for a timer.
+func Pace() {
+	if simulated != nil {
+		time.Sleep(PollEvery)
+	}
 }
 
 // MomentBetween returns a time in whole milliseconds that is later than every event before the call, and earlier than every event after it.

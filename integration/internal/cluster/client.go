@@ -17,6 +17,19 @@ import (
 	"github.com/atolldb/atoll/datanode/command/compare"
 )
 
+// NewRedis is redis.NewClient on the machine of the test's clients.
+func NewRedis(o *redis.Options) *redis.Client {
+	if simulated != nil && o.Dialer == nil {
+		o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			if o.TLSConfig != nil {
+				return Machine().DialTLS(ctx, network, addr, o.TLSConfig)
+			}
+			return Dial(ctx, network, addr)
+		}
+	}
+	return redis.NewClient(o)
+}
+
 // Redis returns a client of this node that doesn't retry. With an empty token it uses the default namespace.
 func (p *Process) Redis(token string, change ...func(*redis.Options)) *redis.Client {
 	o := &redis.Options{
@@ -26,14 +39,14 @@ func (p *Process) Redis(token string, change ...func(*redis.Options)) *redis.Cli
 	for _, c := range change {
 		c(o)
 	}
-	c := redis.NewClient(o)
+	c := NewRedis(o)
 	p.T.Cleanup(func() { _ = c.Close() }) // The test may have closed it already.
 	return c
 }
 
 // Do runs one command on a new connection.
 func (p *Process) Do(ctx context.Context, token string, args ...any) (any, error) {
-	c := redis.NewClient(&redis.Options{Addr: p.RESPAddr, Password: token, MaxRetries: -1, DisableIdentity: true, PoolSize: 1, DialTimeout: ReadyWait, ReadTimeout: ReadyWait})
+	c := NewRedis(&redis.Options{Addr: p.RESPAddr, Password: token, MaxRetries: -1, DisableIdentity: true, PoolSize: 1, DialTimeout: ReadyWait, ReadTimeout: ReadyWait})
 	defer c.Close()
 	return c.Do(ctx, args...).Result()
 }
@@ -79,7 +92,9 @@ type RawClient struct {
 
 // DialRaw connects to a RESP port.
 func DialRaw(addr string) (*RawClient, error) {
-	conn, err := net.DialTimeout("tcp", addr, ReadyWait)
+	ctx, cancel := context.WithTimeout(context.Background(), ReadyWait)
+	defer cancel()
+	conn, err := Dial(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
 	}
@@ -151,6 +166,7 @@ func (w *Writer) Run(ctx context.Context) {
 			w.Acked = append(w.Acked, key)
 			w.mu.Unlock()
 		}
+		Pace()
 	}
 }
 

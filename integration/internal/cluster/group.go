@@ -26,6 +26,10 @@ var tolerant sync.Map
 // doesn't fail a switchover or take a replica out of sync. A Group also gets a long primary lease. For other clusters,
 // call UseLongLease. Binaries of earlier releases keep their fixed timeouts.
 func TolerateStalls(t testing.TB) {
+	t.Helper()
+	if simulated != nil {
+		t.Fatal("a simulation has no stalls, and keeps the default timeouts")
+	}
 	tolerant.Store(t, true)
 	t.Cleanup(func() { tolerant.Delete(t) })
 }
@@ -97,8 +101,8 @@ func (g *Group) KillPrimary(primary int) int {
 	return g.Await("seeing another primary", func(s adminapi.GroupStatus) bool { return !slices.Contains(s.InSync, g.IDs[primary]) })
 }
 
-// Promote waits until a data node is in sync, and makes it the primary with a single `atoll group promote`. The test
-// must have called TolerateStalls.
+// Promote waits until a data node is in sync, and makes it the primary with a single `atoll group promote`. A test
+// of real processes must have called TolerateStalls.
 func (p *Process) Promote(id string) {
 	p.T.Helper()
 	admin := p.Admin()

@@ -1,5 +1,5 @@
-// Package cluster is the harness of the integration tests. It starts nodes as real processes on loopback ports,
-// connects to them as a client or an operator would, and ends them with the test.
+// Package cluster is the harness of the integration tests. It starts nodes, connects to them as a client or an operator
+// would, and ends them with the test. The nodes are real processes on loopback ports, or simulated ones inside simulation.Run.
 //
 // Helpers fail the test instead of returning an error, unless the error is what a test looks at. Nothing waits for a
 // fixed time: helpers poll a condition with a deadline that only a hung process misses.

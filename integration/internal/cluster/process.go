@@ -3,8 +3,8 @@ package cluster
 import (
 	"context"
 	"errors"
+	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/internal/machine/machinetest"
 	"github.com/atolldb/atoll/internal/programtest"
-	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
@@ -38,7 +38,9 @@ type Process struct {
 	JoinToken                       string // If empty, Start creates a join token when it needs one.
 	Program                         string // The path of the atoll binary. If empty, it is built from this repository.
 
-	Cmd      *exec.Cmd
+	Computer *machinetest.Computer // The node's own simulated computer, or nil for a real process.
+
+	Cmd      *Command
 	Exited   chan struct{} // Closed when the process has exited.
 	ExitErr  error         // Valid once Exited is closed.
 	LogFiles []string      // One file for each start.
@@ -57,6 +59,9 @@ func NewProcess(t testing.TB, kind string, args ...string) *Process {
 	}
 	p.TokenDir = p.Dir
 	_, p.scaled = tolerant.Load(t)
+	if simulated != nil {
+		p.Computer = simulated.newComputer(kind)
+	}
 	if kind != "data" {
 		MetaNodes.Store(p.ClusterAddr, p)
 	}
@@ -65,7 +70,7 @@ func NewProcess(t testing.TB, kind string, args ...string) *Process {
 		for _, name := range p.LogFiles {
 			programtest.CheckRaces(t, ReadText(name))
 		}
-		if t.Failed() {
+		if t.Failed() && simulated == nil { // A simulation prints its merged log.
 			for i, name := range p.LogFiles {
 				t.Logf("log of %s, start %d:\n%s", p.Kind, i+1, Tail(ReadText(name)))
 			}
@@ -98,10 +103,6 @@ func (p *Process) Start() {
 	if p.Running() {
 		p.T.Fatalf("%s still runs", p.Kind)
 	}
-	path := p.Program
-	if path == "" {
-		path = programtest.Path(p.T)
-	}
 	p.ensureJoinToken()
 	args := []string{p.Kind, "--data-dir", p.Dir, "--cluster-addr", p.ClusterAddr}
 	if p.Kind != "meta" {
@@ -115,21 +116,27 @@ func (p *Process) Start() {
 	if err != nil {
 		p.T.Fatal(err)
 	}
-	defer log.Close()
 	p.LogFiles = append(p.LogFiles, name)
-	p.Cmd = exec.Command(path, append(args, p.Args...)...)
-	p.Cmd.Stdout, p.Cmd.Stderr = log, log
-	p.Cmd.Env = Environ("ATOLL_JOIN_TOKEN=" + p.JoinToken)
-	if p.scaled && p.Program == "" {
-		p.Cmd.Env = append(p.Cmd.Env, "ATOLL_TIMEOUT_SCALE="+strconv.Itoa(TimeoutScale))
+	var out io.Writer = log
+	if simulated != nil {
+		out = io.MultiWriter(log, mergedLogWriter{p.Computer.Name})
 	}
-	if err := p.Cmd.Start(); err != nil {
+	cmd := &Command{
+		Args: append(args, p.Args...), Env: Environ("ATOLL_JOIN_TOKEN=" + p.JoinToken), Stdout: out, Stderr: out,
+		t: p.T, program: p.Program, computer: p.Computer,
+	}
+	if p.scaled && p.Program == "" {
+		cmd.Env = append(cmd.Env, "ATOLL_TIMEOUT_SCALE="+strconv.Itoa(TimeoutScale))
+	}
+	if err := cmd.Start(); err != nil {
 		p.T.Fatal(err)
 	}
-	cmd, exit := p.Cmd, make(chan struct{})
+	exit := make(chan struct{})
+	p.Cmd = cmd
 	p.Exited = exit
 	go func() { // The cleanup kills the process, which ends this goroutine.
 		p.ExitErr = cmd.Wait()
+		_ = log.Close() // The writes were not buffered.
 		close(exit)
 	}()
 }
@@ -177,7 +184,7 @@ func (p *Process) WaitReady() {
 
 // GetReady returns nil if the admin API at addr reports that its node is ready.
 func GetReady(ctx context.Context, addr string) error {
-	c, err := adminapi.NewClient(addr, "")
+	c, err := NewAdminClient(addr, "")
 	if err != nil {
 		return err
 	}
@@ -216,18 +223,27 @@ func (p *Process) Kill() {
 	if p.Cmd == nil {
 		return
 	}
-	if err := p.Cmd.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
+	if err := p.Cmd.Signal(os.Kill); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		p.T.Error(err)
 	}
 	<-p.Exited
 }
 
+// Signal sends a signal to the running process.
+func (p *Process) Signal(s os.Signal) {
+	p.T.Helper()
+	if err := p.Cmd.Signal(s); err != nil {
+		p.T.Fatal(err)
+	}
+}
+
+// PID returns the id of a real process.
+func (p *Process) PID() int { return p.Cmd.Real.Process.Pid }
+
 // Stop sends SIGTERM and requires a clean exit.
 func (p *Process) Stop() {
 	p.T.Helper()
-	if err := p.Cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		p.T.Fatal(err)
-	}
+	p.Signal(syscall.SIGTERM)
 	select {
 	case <-p.Exited:
 		if p.ExitErr != nil {

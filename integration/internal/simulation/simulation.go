@@ -1,0 +1,35 @@
+// Package simulation runs a test's clusters on simulated machines and in simulated time. It is separate from package cluster because
+// it links the whole server.
+package simulation
+
+import (
+	"testing"
+
+	"github.com/atolldb/atoll/cmd/atoll/atolltest"
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/simtest"
+	"github.com/atolldb/atoll/rpc"
+	"github.com/atolldb/atoll/rpc/seedtest"
+)
+
+// Run calls body under the rules of simtest.Run. All nodes, commands and clients that body gets from package cluster are simulated,
+// with the default timeouts.
+func Run(t *testing.T, body func(*testing.T)) {
+	t.Helper()
+	run(t, seedtest.Seed, body)
+}
+
+// RunWithSeed is like Run. The seed chooses the network's latencies and what power cuts lose, but not the order of goroutines.
+func RunWithSeed(t *testing.T, seed uint64, body func(*testing.T)) {
+	t.Helper()
+	run(t, func(testing.TB) uint64 { return seed }, body)
+}
+
+func run(t *testing.T, seed func(testing.TB) uint64, body func(*testing.T)) {
+	t.Helper()
+	simtest.Run(t, func(t *testing.T) {
+		rpc.SizeBuffers()
+		cluster.BeginSimulation(atolltest.Main, seed(t), simtest.Log(t))
+		body(t)
+	})
+}
