@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -29,7 +28,6 @@ type recoveryCluster struct {
 }
 
 func startRecoveryCluster(t *testing.T, sizes ...int) *recoveryCluster {
-	cluster.TolerateStalls(t)
 	first := cluster.StartGroup(t, 0)
 	c := &recoveryCluster{T: t, meta: first.Meta, groups: []*cluster.Group{first, first.Meta.AddGroup(t, 0, nil)}}
 	for i, g := range c.groups {
@@ -166,11 +164,7 @@ func (c *recoveryCluster) awaitReplica(g *cluster.Group, replica *cluster.Proces
 func (c *recoveryCluster) run(args ...string) (code int, output string) {
 	c.Helper()
 	stdout, stderr, err := c.meta.CLI(args...)
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-		return exit.ExitCode(), stdout + stderr
-	}
-	cluster.Must(c.T, err)
-	return 0, stdout + stderr
+	return cluster.ExitCode(err), stdout + stderr
 }
 
 // succeed runs a command that must end with exit code 0.
