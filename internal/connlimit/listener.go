@@ -112,7 +112,7 @@ func (c *conn) Close() error {
 // CloseWrite shuts down the sending side. net/http does that before it closes a connection with unread input, so that
 // the client still gets the response.
 func (c *conn) CloseWrite() error {
-	if tcp, ok := c.Conn.(*net.TCPConn); ok {
+	if tcp, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return tcp.CloseWrite()
 	}
 	return nil
