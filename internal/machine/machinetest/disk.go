@@ -1,6 +1,7 @@
 package machinetest
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"sync/atomic"
@@ -20,7 +21,8 @@ const (
 	diskBytes = 100 << 30
 )
 
-// Disk is a computer's disk. The files are real, but nothing is really fsynced.
+// Disk is a computer's disk. The files are real, but nothing is really fsynced. A machine.File gets its modification time from
+// the simulated clock. Directories, and files that are written directly inside Access, get the real time.
 type Disk struct {
 	// A part that fails returns EIO. Writes and fsyncs are refused with EROFS, and reads with EACCES.
 	Reads, Writes, Syncs Part
@@ -121,10 +123,13 @@ func (p *Process) OpenFile(name string, flag int, perm fs.FileMode) (machine.Fil
 	f := &file{process: p, appends: flag&os.O_APPEND != 0}
 	err := p.Access(kind, name, func() (err error) {
 		f.real, err = p.OpenOSFile(name, flag&^os.O_APPEND, perm)
-		if err != nil || flag&os.O_TRUNC == 0 {
+		if err != nil || flag&(os.O_CREATE|os.O_TRUNC) == 0 {
 			return err
 		}
-		return p.computer.Disk.cache.sync(f.real)
+		if _, size, err := inodeAndSize(f.real); err != nil || size > 0 {
+			return err
+		}
+		return errors.Join(f.cache().sync(f.real), touch(f.real))
 	})
 	if err != nil {
 		return nil, err

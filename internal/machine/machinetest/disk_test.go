@@ -42,6 +42,13 @@ func TestFiles(t *testing.T) {
 			r.fails(f.Close(), fs.ErrClosed)
 			equal(r, r.contents(name), "olda\x00x")
 		},
+		"modification time": func(r *rig) {
+			f, _ := r.create(os.O_RDWR)
+			info, err := f.Stat()
+			r.must(err)
+			equal(r, time.Since(info.ModTime()).Abs() < time.Hour, true)
+			r.must(f.Close())
+		},
 		"append and rename": func(r *rig) {
 			f, name := r.create(os.O_WRONLY | os.O_APPEND)
 			r.must(r.serverMachine.Rename(name, name+"2"))

@@ -73,7 +73,7 @@ func (f *file) Chmod(mode fs.FileMode) error {
 }
 
 func (f *file) Truncate(size int64) error {
-	return f.access(machine.Writes, func() error { return errors.Join(f.cache().sync(f.real), f.real.Truncate(size)) })
+	return f.access(machine.Writes, func() error { return errors.Join(f.cache().sync(f.real), f.real.Truncate(size), touch(f.real)) })
 }
 
 func (f *file) Sync() error {

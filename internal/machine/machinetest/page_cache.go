@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -62,7 +63,17 @@ func (c *pageCache) write(f *os.File, b []byte, offset int64) (int, error) {
 		c.dirty[inode] = &dirtyFile{file: os.NewFile(uintptr(fd), f.Name())}
 	}
 	c.dirty[inode].writes = append(c.dirty[inode].writes, w)
-	return f.WriteAt(b, offset)
+	n, err := f.WriteAt(b, offset)
+	if err != nil {
+		return n, err
+	}
+	return n, touch(f)
+}
+
+// touch sets the file's times from the bubble's clock, which is decades behind the kernel's.
+func touch(f *os.File) error {
+	now := unix.NsecToTimeval(time.Now().UnixNano())
+	return unix.Futimes(int(f.Fd()), []unix.Timeval{now, now})
 }
 
 func (c *pageCache) sync(f *os.File) error {
@@ -94,7 +105,7 @@ func (c *pageCache) lose(random *rand.Rand) error {
 		for _, w := range slices.Backward(dirty.writes[torn+1:]) {
 			err = errors.Join(err, w.undo(dirty.file, 0))
 		}
-		return errors.Join(err, dirty.writes[torn].undo(dirty.file, keptBytes))
+		return errors.Join(err, dirty.writes[torn].undo(dirty.file, keptBytes), touch(dirty.file))
 	})
 }
 
