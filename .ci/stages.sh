@@ -33,11 +33,15 @@ stage_install() {
 packages_at_once=$(($(nproc) + 1))
 
 # Runs go test without cached results, which know nothing of the other programs that a test starts.
+# Tests have small heaps, and would spend a fifth of their time collecting garbage. The servers that they start don't inherit GOGC.
 go_test() {
-  go test -count=1 -vet=off -timeout 30m -p "$packages_at_once" -parallel "$(($(nproc) * 2))" "$@"
+  GOGC=300 go test -count=1 -vet=off -timeout 30m -p "$packages_at_once" -parallel "$(($(nproc) * 2))" "$@"
 }
 
-# Lists the packages for the race detector: all but those that have no concurrency and those that only drive other processes.
+# The packages whose tests all run whole clusters in simulation.
+simulated_packages=(./integration/faults ./integration/combination)
+
+# Lists the other packages for the race detector: all but those that have no concurrency and those that only drive other processes.
 concurrent_packages() {
   go list ./... | grep -vE '/(integration|datanode/script/lua|datanode/rdb|internal/placement|rpc/grouptest)(/|$)'
 }

@@ -1,12 +1,10 @@
 package ci
 
 import (
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
-	"strconv"
 	"strings"
 	"testing"
 )
@@ -14,15 +12,13 @@ import (
 // stub stands in for the programs that .ci/run calls. It prints its command line to stderr. The call that matches the pattern $FAIL
 // exits with status 7, and the one that matches $HANG hangs.
 const stub = `#!/usr/bin/env bash
-call="${ATOLL_LONG:+long }${0##*/} $*"
+call="${ATOLL_MEDIUM:+medium }${0##*/} $*"
 echo "called: $call" >&2
 case $call in
 $FAIL) exit 7 ;;
 $HANG) exec sleep 1h ;;
 "go install"*) cp "$0" "$GOBIN/golangci-lint" ;;
 "go list ./...") echo m/plain ;;
-"go list -test -f"*) printf '%s\n' "m/plain.test [fmt] " "m/sized.test [fmt m/internal/sizetest] " "m/sized [m/internal/sizetest] " ;;
-"go test -count=1 -vet=off -p "*) printf '%s\n' TestB TestA TestB >"$ATOLL_TIER_LOG" ;;
 esac
 `
 
@@ -59,39 +55,14 @@ func TestRunHasEveryStageOnce(t *testing.T) {
 	}
 }
 
-func TestLongStageSelectsTests(t *testing.T) {
-	for stages, want := range map[string]string{
-		"quick long": " -run ^(TestA|TestB)$ ./integration m/sized\n",
-		"long":       " -run . ./integration ./...\n",
-	} {
-		if out, status := runWithStubs(t, "", "", strings.Fields(stages)...); status != 0 || !strings.Contains(out, want) {
-			t.Errorf("%s: exit status %d, want 0 and %q:\n%s", stages, status, want, out)
-		}
-	}
-}
-
-// A test that read the variable by itself would be missing from the long stage.
-func TestOnlySizetestReadsTheTier(t *testing.T) {
-	err := fs.WalkDir(os.DirFS(root), ".", func(name string, _ fs.DirEntry, err error) error {
-		if filepath.Ext(name) == ".go" && name != "internal/sizetest/sizetest.go" && strings.Contains(readFile(t, name), strconv.Quote(`ATOLL_LONG`)) {
-			t.Errorf("%s names the variable ATOLL_LONG: use sizetest", name)
-		}
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func TestRunReportsFailures(t *testing.T) {
 	for _, tt := range []struct{ stage, fail, hang string }{
 		{"build", "go list -export -test -deps ./...", ""},
 		{"vet", "go vet*", ""},
 		{"lint", "golangci-lint*", ""},
 		{"chart", "go test*90m*", ""},
-		{"quick", "go test -count=1 -vet=off -p *", ""},
-		{"long", "long go test*", "go vet*"}, // The script must end the stages in the background.
-		{"race", "go test*-race*", ""},
+		{"test", "medium go test* ./...", "go vet*"}, // The script must end the stages in the background.
+		{"race", "go test*-race*./integration/faults*", ""},
 	} {
 		out, status := runWithStubs(t, tt.fail, tt.hang)
 		last := out[max(0, strings.LastIndex(out, "\n=== ")):]
