@@ -39,6 +39,7 @@ type Process struct {
 	Program                         string // The path of the atoll binary. If empty, it is built from this repository.
 
 	Computer *machinetest.Computer // The node's own simulated computer, or nil for a real process.
+	OnLog    func(line string)     // Gets each line that a simulated node logs. The node waits for it.
 
 	Cmd      *Command
 	Exited   chan struct{} // Closed when the process has exited.
@@ -119,7 +120,7 @@ func (p *Process) Start() {
 	p.LogFiles = append(p.LogFiles, name)
 	var out io.Writer = log
 	if simulated != nil {
-		out = io.MultiWriter(log, mergedLogWriter{p.Computer.Name})
+		out = io.MultiWriter(log, mergedLogWriter{p.Computer.Name, p.OnLog})
 	}
 	cmd := &Command{
 		Args: append(args, p.Args...), Env: Environ("ATOLL_JOIN_TOKEN=" + p.JoinToken), Stdout: out, Stderr: out,

@@ -15,6 +15,8 @@ type Shape struct {
 	Metas   int      // The number of metadata nodes. 0 means 1.
 	Servers bool     // The metadata nodes are `atoll server`s, and count among the data nodes of the first group.
 	Args    []string // More flags for each node that has data.
+
+	Prepare func(*Process) // If it is not nil, it is called for each node before its first start.
 }
 
 // Cluster is a running cluster. All its data nodes have a BalancerAddr, and Groups[i] has the id i+1.
@@ -46,6 +48,11 @@ func Start(t *testing.T, shape Shape) *Cluster {
 			n.BalancerAddr = porttest.Addr(t)
 			n.Args = slices.Concat(n.Args, shape.Args, []string{"--balancer-addr", n.BalancerAddr})
 			g.IDs = append(g.IDs, FlagValue(n.Args, "--node-id"))
+		}
+		for _, n := range c.All() {
+			if shape.Prepare != nil && !n.Running() {
+				shape.Prepare(n)
+			}
 		}
 		c.StartAll()
 		c.Groups = append(c.Groups, g)

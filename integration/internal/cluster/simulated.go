@@ -69,12 +69,18 @@ func (w *world) newComputer(kind string) *machinetest.Computer {
 }
 
 // mergedLogWriter copies a node's log to the merged log. Each write must consist of whole lines.
-type mergedLogWriter struct{ name string }
+type mergedLogWriter struct {
+	name  string
+	onLog func(line string) // May be nil.
+}
 
 func (w mergedLogWriter) Write(b []byte) (int, error) {
 	for line := range bytes.Lines(b) {
 		if _, err := fmt.Fprintf(simulated.log, "%-9s %s", w.name, line); err != nil {
 			return 0, err
+		}
+		if w.onLog != nil {
+			w.onLog(string(line))
 		}
 	}
 	return len(b), nil

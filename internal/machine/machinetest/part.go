@@ -24,6 +24,7 @@ type Part struct {
 
 	mu      sync.Mutex
 	manner  Manner
+	hits    int
 	changed chan struct{} // Closed by the next Set. nil while nobody waits for that.
 }
 
@@ -41,9 +42,20 @@ func (p *Part) Set(manner Manner) {
 	}
 }
 
+// Hits returns how often the part was used while it didn't work. An open connection counts as a use of its link.
+func (p *Part) Hits() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.hits
+}
+
+// current returns the manner for one use of the part.
 func (p *Part) current() Manner {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if p.manner != Works {
+		p.hits++
+	}
 	return p.manner
 }
 
