@@ -1,9 +1,6 @@
 package integration
 
 import (
-	"crypto/tls"
-	"crypto/x509"
-	"os"
 	"strings"
 	"syscall"
 	"testing"
@@ -11,6 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/porttest"
@@ -18,72 +16,68 @@ import (
 
 // A frozen primary is replaced. New clients wait for its successor, and its own clients never read its old data.
 func TestP12FrozenPrimary(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	cluster.TolerateStalls(t)
-	g := startBalanced(t)
-	old := g.primary
-	stale := g.open(t, old)
-	stale.expect("SET k old", "OK")
-	g.Nodes[old].Signal(syscall.SIGSTOP)
-	waiting := map[int]rawSession{}
-	for i, n := range g.Nodes {
-		if i != old {
-			waiting[i] = openSession(t, &cluster.Process{RESPAddr: n.BalancerAddr}, "")
-			waiting[i].send("AUTH " + g.token + "\r\nSET k new\r\n")
+	simulation.Run(t, func(t *testing.T) {
+		g := startBalanced(t)
+		old := g.primary
+		stale := g.open(t, old)
+		stale.expect("SET k old", "OK")
+		g.Nodes[old].Signal(syscall.SIGSTOP)
+		waiting := map[int]rawSession{}
+		for i, n := range g.Nodes {
+			if i != old {
+				waiting[i] = openSession(t, &cluster.Process{RESPAddr: n.BalancerAddr}, "")
+				waiting[i].send("AUTH " + g.token + "\r\nSET k new\r\n")
+			}
 		}
-	}
-	g.primary = g.Await("replacing the primary", func(s adminapi.GroupStatus) bool { return s.Primary != g.IDs[old] })
-	for i, s := range waiting {
-		if got := s.read() + " " + s.read(); got != "OK OK" {
-			t.Errorf("a client of node %d got %q", i, got)
+		g.primary = g.Await("replacing the primary", func(s adminapi.GroupStatus) bool { return s.Primary != g.IDs[old] })
+		for _, s := range waiting {
+			s.requireNext("OK", "OK")
 		}
-	}
-	waiting[g.primary].expect("INFO namespace", "connection_proxies:0")
+		waiting[g.primary].expect("INFO namespace", "connection_proxies:0")
 
-	stale.send(strings.Repeat("GET k\r\n", 20))
-	g.Nodes[old].Signal(syscall.SIGCONT)
-	for range 20 {
-		if got := stale.read(); got != "new" && !strings.HasPrefix(got, "-TRYAGAIN") && !strings.HasPrefix(got, "-LOADING") {
-			t.Errorf("a client of the former primary got %q", got)
+		stale.send(strings.Repeat("GET k\r\n", 20))
+		g.Nodes[old].Signal(syscall.SIGCONT)
+		for range 20 {
+			if got := stale.read(); got != "new" && !strings.HasPrefix(got, "-TRYAGAIN") && !strings.HasPrefix(got, "-LOADING") {
+				t.Errorf("a client of the former primary got %q", got)
+			}
 		}
-	}
-	stale.await("GET k", "new")
+		stale.await("GET k", "new")
+	})
 }
 
 // A TLS client enters through one group, and follows its namespace into another, and there through a switchover.
 func TestBalancedTLSClientFollowsAMove(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	cluster.TolerateStalls(t)
-	groups := cluster.StartGroups(t, 1, 2)
-	cert, key := selfSigned(t, t.TempDir())
-	addr := porttest.Addrs(t, 1)[0]
-	groups[0].Join("--balancer-tls-addr", addr, "--resp-tls-cert", cert, "--resp-tls-key", key)
-	groups[0].AwaitInSync()
-	groups[1].AwaitInSync()
-	roots := x509.NewCertPool()
-	pem, err := os.ReadFile(cert)
-	cluster.Must(t, err)
-	roots.AppendCertsFromPEM(pem)
-	token := groups[0].CreateNamespace("acme")
-	c := groups[0].Nodes[1].Redis(token, func(o *redis.Options) { o.Addr, o.TLSConfig = addr, &tls.Config{RootCAs: roots} })
-	subscriber := c.Subscribe(t.Context(), "news")
-	defer subscriber.Close()
-	_, err = subscriber.Receive(t.Context())
-	cluster.Must(t, err)
-	id := c.ClientID(t.Context()).Val()
-	for step, change := range []func(){
-		func() {},
-		func() { moveAndWait(groups[0].Meta, "acme", 2) },
-		func() { groups[0].Meta.Promote(groups[1].IDs[1]) },
-	} {
-		change()
-		cluster.Must(t, c.Incr(t.Context(), "n").Err())
-		cluster.Must(t, c.Publish(t.Context(), "news", step).Err())
-		_, err := subscriber.ReceiveTimeout(t.Context(), cluster.ReadyWait)
-		if info := c.Info(t.Context(), "replication").Val(); err != nil || !strings.Contains(info, "role:master") || c.ClientID(t.Context()).Val() != id {
-			t.Fatalf("step %d: %v, %s", step, err, info)
+	simulation.Run(t, func(t *testing.T) {
+		groups := cluster.StartGroups(t, 1, 2)
+		tlsArgs, trusted := respCertificate(t)
+		addr := porttest.Addr(t)
+		groups[0].Join(append(tlsArgs, "--balancer-tls-addr", addr)...)
+		groups[0].AwaitInSync()
+		groups[1].AwaitInSync()
+		token := groups[0].CreateNamespace("acme")
+		c := groups[0].Nodes[1].Redis(token, func(o *redis.Options) { o.Addr, o.TLSConfig = addr, trusted })
+		subscriber := c.Subscribe(t.Context(), "news")
+		defer subscriber.Close()
+		_, err := subscriber.Receive(t.Context())
+		cluster.Must(t, err)
+		id := c.ClientID(t.Context()).Val()
+		for step, change := range []func(){
+			func() {},
+			func() { moveAndWait(groups[0].Meta, "acme", 2) },
+			func() { groups[0].Meta.Promote(groups[1].IDs[1]) },
+		} {
+			change()
+			cluster.Must(t, c.Incr(t.Context(), "n").Err())
+			cluster.Must(t, c.Publish(t.Context(), "news", step).Err())
+			_, err := subscriber.ReceiveTimeout(t.Context(), cluster.ReadyWait)
+			if info := c.Info(t.Context(), "replication").Val(); err != nil || !strings.Contains(info, "role:master") || c.ClientID(t.Context()).Val() != id {
+				t.Fatalf("step %d: %v, %s", step, err, info)
+			}
 		}
-	}
+	})
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -65,12 +66,13 @@ func (g *balancedGroup) awaitNamed(t *testing.T, name string, n int) {
 // primary, the new one and a third.
 func TestBalancedSessions(t *testing.T) {
 	t.Parallel()
-	cluster.TolerateStalls(t)
-	g := startBalanced(t, "--replica-writes", "refuse") // No command may depend on forwarding.
-	t.Run("who is handed off", g.testWhoIsHandedOff)
-	t.Run("states", g.testStates)
-	t.Run("messages", g.testMessages)
-	t.Run("shutdown", g.testShutdown)
+	simulation.Run(t, func(t *testing.T) {
+		g := startBalanced(t, "--replica-writes", "refuse") // No command may depend on forwarding.
+		t.Run("who is handed off", g.testWhoIsHandedOff)
+		t.Run("states", g.testStates)
+		t.Run("messages", g.testMessages)
+		t.Run("shutdown", g.testShutdown)
+	})
 }
 
 func (g *balancedGroup) testWhoIsHandedOff(t *testing.T) {
@@ -120,9 +122,7 @@ func (g *balancedGroup) testStates(t *testing.T) {
 	}
 	g.open(t, 0).expect("RPUSH jobs j j j", "3")
 	for _, s := range blocked {
-		if got := s.read() + " " + s.read(); got != "jobs j behind" {
-			t.Errorf("a blocked client got %q", got)
-		}
+		s.requireNext("jobs j", "behind")
 	}
 }
 
@@ -173,13 +173,13 @@ func (g *balancedGroup) testShutdown(t *testing.T) {
 	idle.await("INFO clients", "blocked_clients:1\r")
 	g.Nodes[old].Stop()
 	idle.expect("RPUSH last job", "1", "PUBLISH last word", "")
-	if got := blocked.read() + ", " + subscribed.read(); got != "last job, message last word" {
-		t.Errorf("after the shutdown: %q", got)
-	}
+	blocked.requireNext("last job")
+	subscribed.requireNext("message last word")
 }
 
 // TestP12PoolBehindHAProxy reads each write on the other connections of a pool, through switchovers and a failover.
 func TestP12PoolBehindHAProxy(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	cluster.NeedProgram(t, "haproxy")
 	cluster.TolerateStalls(t)
@@ -216,7 +216,7 @@ func TestP12PoolBehindHAProxy(t *testing.T) {
 		})
 	}
 	work := func() {
-		enough := rounds.Load() + 300
+		enough := rounds.Load() + sizetest.Pick[int64](t, 100, 300)
 		cluster.WaitFor(t, func() bool { return rounds.Load() > enough || ctx.Err() != nil })
 	}
 	for range sizetest.Pick(t, 3, 12) {
@@ -235,7 +235,7 @@ func TestP12PoolBehindHAProxy(t *testing.T) {
 		late.Close()
 	}
 	work()
-	if sizetest.Pick(t, false, true) {
+	if sizetest.Long(t) {
 		killed.Store(true)
 		old := g.AwaitInSync()
 		g.KillPrimary(old)

@@ -12,22 +12,22 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
-	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
 // oneCluster waits until every metadata node lists all voters, and returns the cluster's id, on which they must agree.
-func oneCluster(d *cluster.Declared) (id string) {
-	d.T.Helper()
-	for _, p := range d.Metas {
+func oneCluster(metas []*cluster.Process) (id string) {
+	for _, p := range metas {
+		p.T.Helper()
 		p.RetryUntil("listing all voters", func(ctx context.Context) error {
 			c, err := p.Admin().Cluster(ctx)
-			if err != nil || len(c.Voters) != len(d.Metas) {
+			if err != nil || len(c.Voters) != len(metas) {
 				return fmt.Errorf("voters %v: %w", c.Voters, err)
 			}
 			if id != "" && c.ClusterID != id {
-				d.T.Fatalf("there are two clusters: %s and %s", id, c.ClusterID)
+				p.T.Fatalf("there are two clusters: %s and %s", id, c.ClusterID)
 			}
 			id = c.ClusterID
 			return nil
@@ -36,32 +36,24 @@ func oneCluster(d *cluster.Declared) (id string) {
 	return id
 }
 
-// requireValue waits until a node returns the value "v" for the key "k".
-func requireValue(p *cluster.Process, token string) {
-	p.T.Helper()
-	p.RetryUntil("returning the key", func(ctx context.Context) error {
-		if got, err := p.Do(ctx, token, "GET", "k"); err != nil || got != "v" {
-			return fmt.Errorf("got %v: %w", got, err)
-		}
-		return nil
-	})
-}
-
-// writeValue creates a replicated namespace with the key "k", and returns its token.
-func writeValue(admin, node *cluster.Process) string {
-	node.T.Helper()
-	token := admin.CreateNamespaceWith(adminapi.CreateNamespace{Name: "acme", Durability: "replicated"})
-	node.RetryUntil("taking a write", func(ctx context.Context) error {
-		_, err := node.Do(ctx, token, "SET", "k", "v")
-		return err
-	})
-	return token
-}
-
 // TestBootstrap starts the nodes one by one in random order, and then wipes each of them in turn.
 func TestBootstrap(t *testing.T) {
 	t.Parallel()
-	d := cluster.Declare(t, "meta", 3, 3)
+	t.Run("nodes", func(t *testing.T) {
+		simulation.Run(t, func(t *testing.T) { checkBootstrap(t, cluster.Declare(t, "meta", 3, 3)) })
+	})
+	servers := func(t *testing.T) { checkBootstrap(t, cluster.Declare(t, "server", 3, 0)) }
+	t.Run("servers", func(t *testing.T) {
+		sizetest.MediumOrLong(t)
+		simulation.Run(t, servers)
+	})
+	t.Run("real processes", func(t *testing.T) {
+		sizetest.MediumOrLong(t)
+		servers(t)
+	})
+}
+
+func checkBootstrap(t *testing.T, d *cluster.Declared) {
 	order := d.All()
 	rand.New(rand.NewPCG(seedtest.Seed(t), 0)).Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
 	for _, p := range order {
@@ -69,120 +61,105 @@ func TestBootstrap(t *testing.T) {
 		p.WaitProbe("/healthz", "ok")
 	}
 	d.StartAll()
-	id := oneCluster(d)
+	id := oneCluster(d.Metas)
 	if got := d.Metas[2].AdminToken(); got != cluster.DeclaredAdminToken {
 		t.Errorf("the admin token is %q", got)
 	}
-	token := writeValue(d.Metas[0], d.Data[0])
+	data := slices.DeleteFunc(d.All(), func(p *cluster.Process) bool { return p.Kind == "meta" })
+	token := createReplicated(d.Metas[0], "acme")
+	retryForReply(data[0], token, "SET k v", "OK")
 
-	for _, p := range sizetest.Pick(t, []*cluster.Process{d.Metas[0], d.Data[0]}, d.All()) {
+	for _, p := range sizetest.Pick(t, slices.Compact([]*cluster.Process{d.Metas[0], data[0]}), d.All()) {
 		p.WaitProbe("/safe-to-stop", "ok")
 		p.Wipe()
 		d.StartAll()
-		if now := oneCluster(d); now != id {
+		if now := oneCluster(d.Metas); now != id {
 			t.Fatalf("the cluster's id has changed from %s to %s", id, now)
 		}
-		for _, p := range d.Data {
-			requireValue(p, token)
+		for _, p := range data {
+			retryForReply(p, token, "GET k", "v")
 		}
 	}
 }
 
 // TestBootstrapNeverFoundsTwice wipes the founder while the other metadata nodes are down, and then a second node.
 func TestBootstrapNeverFoundsTwice(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	d := cluster.Declare(t, "meta", 3, 0)
-	d.StartAll()
-	id, first := oneCluster(d), d.Metas[0]
-	for _, p := range d.Metas {
-		p.Kill()
-	}
-	first.Wipe()
-	first.Start()
-	first.WaitProbe("/readyz", "a new one is created only when all nodes in --join answer")
-	d.StartAll()
-	if now := oneCluster(d); now != id {
-		t.Fatalf("the cluster's id has changed from %s to %s", id, now)
-	}
-
-	// Two empty nodes are a majority, but the third still has the cluster.
-	d.Metas[2].Kill()
-	for _, p := range d.Metas[:2] {
-		p.Wipe()
-	}
-	for _, p := range d.Metas[:2] {
-		p.Start()
-		p.WaitLog("can't join or found the cluster yet")
-	}
-	d.Metas[2].Start()
-	for _, p := range d.Metas[:2] {
-		p.WaitProbe("/readyz", "the cluster exists, but didn't issue a join token")
-	}
-}
-
-// TestBootstrapServers forms a cluster of three processes that are metadata and data nodes at once.
-func TestBootstrapServers(t *testing.T) {
-	sizetest.LongOnly(t)
-	t.Parallel()
-	d := cluster.Declare(t, "server", 3, 0)
-	d.StartAll()
-	id, token := oneCluster(d), writeValue(d.Metas[0], d.Metas[0])
-	for _, p := range d.Metas {
-		p.WaitProbe("/safe-to-stop", "ok")
-		p.Wipe()
+	simulation.Run(t, func(t *testing.T) {
+		d := cluster.Declare(t, "meta", 3, 0)
 		d.StartAll()
-		requireValue(p, token)
-		if now := oneCluster(d); now != id {
+		id, first := oneCluster(d.Metas), d.Metas[0]
+		for _, p := range d.Metas {
+			p.Kill()
+		}
+		first.Wipe()
+		first.Start()
+		first.WaitProbe("/readyz", "a new one is created only when all nodes in --join answer")
+		d.StartAll()
+		if now := oneCluster(d.Metas); now != id {
 			t.Fatalf("the cluster's id has changed from %s to %s", id, now)
 		}
-	}
+
+		// Two empty nodes are a majority, but the third still has the cluster.
+		d.Metas[2].Kill()
+		for _, p := range d.Metas[:2] {
+			p.Wipe()
+		}
+		for _, p := range d.Metas[:2] {
+			p.Start()
+			p.WaitLog("can't join or found the cluster yet")
+		}
+		d.Metas[2].Start()
+		for _, p := range d.Metas[:2] {
+			p.WaitProbe("/readyz", "the cluster exists, but didn't issue a join token")
+		}
+	})
 }
 
 // TestBootstrapGroupsAndRemovedNodes checks what else the secret admits: the first node of the next group, a node that
 // was removed, and a node with an invitation instead of the secret.
 func TestBootstrapGroupsAndRemovedNodes(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	d := cluster.Declare(t, "meta", 1, 1)
-	d.StartAll()
-	meta, replica := d.Metas[0], d.AddDataNode()
-	third := d.AddDataNode("--group", "3")
-	third.Start()
-	third.WaitProbe("/readyz", "group 3 doesn't exist")
-	d.AddDataNode("--group", "2")
-	d.StartAll()
-	if groups, err := meta.Admin().Groups(t.Context()); err != nil || len(groups.Groups) != 3 || groups.Groups[2].Primary != "data-3" {
-		t.Fatalf("groups: %+v, %v", groups, err)
-	}
+	simulation.Run(t, func(t *testing.T) {
+		d := cluster.Declare(t, "meta", 1, 1)
+		d.StartAll()
+		meta, replica := d.Metas[0], d.AddDataNode()
+		third := d.AddDataNode("--group", "3")
+		third.Start()
+		third.WaitProbe("/readyz", "group 3 doesn't exist")
+		d.AddDataNode("--group", "2")
+		d.StartAll()
+		if groups, err := meta.Admin().Groups(t.Context()); err != nil || len(groups.Groups) != 3 || groups.Groups[2].Primary != "data-3" {
+			t.Fatalf("groups: %+v, %v", groups, err)
+		}
 
-	replica.Stop()
-	meta.RetryUntil("removing the node", func(context.Context) error {
-		_, _, err := meta.CLI("node", "remove", "data-2")
-		return err
+		replica.Stop()
+		untilOutput(meta, "", "node", "remove", "data-2")
+		d.StartAll()
+		meta.StartDataNode().WaitReady()
+
+		// A node that is set to another group than its own waits, and creates none.
+		replica.Wipe()
+		replica.Args = append(replica.Args, "--group", "4")
+		replica.Start()
+		replica.WaitProbe("/readyz", "the node is in group 1, not 4")
+		replica.Kill()
+		replica.SetFlag("--group", "2")
+		replica.Start()
+		replica.WaitProbe("/readyz", "is in group 1, and can't join group 2")
+
+		// If the only node of the peer list lost its disk, it would found a cluster beside that of the added ones.
+		added := cluster.NewProcess(t, "meta", "--join", meta.ClusterAddr)
+		added.Start()
+		added.WaitLog("which allows at most 1 metadata nodes")
+		meta.Stop()
+		meta.SetFlag("--bootstrap-expect", "0")
+		meta.SetFlag("--admin-token-file", filepath.Join(t.TempDir(), "deleted"))
+		meta.Start()
+		added.WaitReady()
 	})
-	d.StartAll()
-	meta.StartDataNode().WaitReady()
-
-	// A node that is set to another group than its own waits, and creates none.
-	replica.Wipe()
-	replica.Args = append(replica.Args, "--group", "4")
-	replica.Start()
-	replica.WaitProbe("/readyz", "the node is in group 1, not 4")
-	replica.Kill()
-	replica.SetFlag("--group", "2")
-	replica.Start()
-	replica.WaitProbe("/readyz", "is in group 1, and can't join group 2")
-
-	// If the only node of the peer list lost its disk, it would found a cluster beside that of the added ones.
-	added := cluster.NewProcess(t, "meta", "--join", meta.ClusterAddr)
-	added.Start()
-	added.WaitLog("which allows at most 1 metadata nodes")
-	meta.Stop()
-	meta.SetFlag("--bootstrap-expect", "0")
-	meta.SetFlag("--admin-token-file", filepath.Join(t.TempDir(), "deleted"))
-	meta.Start()
-	added.WaitReady()
 }
 
 // filesOf returns the content of every file in a data directory but its lock.
@@ -199,65 +176,69 @@ func filesOf(t *testing.T, dir string) map[string]string {
 // TestBootstrapRefusesForeignDirectory starts nodes of one cluster with the peer list of another that has the same
 // secret.
 func TestBootstrapRefusesForeignDirectory(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	d, other := cluster.Declare(t, "meta", 1, 0), cluster.Declare(t, "meta", 1, 1)
-	other.StartAll()
-	writeValue(other.Metas[0], other.Data[0])
-	d.StartAll()
-	for _, p := range slices.Backward(other.All()) {
-		p.Stop()
-		before := filesOf(t, p.Dir)
-		p.SetFlag("--join", d.Metas[0].ClusterAddr)
-		p.Start()
-		p.WaitFailure("--data-dir: the directory belongs to cluster")
-		if len(before) == 0 || !maps.Equal(filesOf(t, p.Dir), before) {
-			t.Errorf("the %s node's directory has changed", p.Kind)
+	simulation.Run(t, func(t *testing.T) {
+		d, other := cluster.Declare(t, "meta", 1, 0), cluster.Declare(t, "meta", 1, 1)
+		other.StartAll()
+		retryForReply(other.Data[0], createReplicated(other.Metas[0], "acme"), "SET k v", "OK")
+		d.StartAll()
+		for _, p := range slices.Backward(other.All()) {
+			p.Stop()
+			before := filesOf(t, p.Dir)
+			p.SetFlag("--join", d.Metas[0].ClusterAddr)
+			p.Start()
+			p.WaitFailure("--data-dir: the directory belongs to cluster")
+			if len(before) == 0 || !maps.Equal(filesOf(t, p.Dir), before) {
+				t.Errorf("the %s node's directory has changed", p.Kind)
+			}
 		}
-	}
 
-	// A node that starts before its peers finds out later.
-	data := other.Data[0]
-	d.Metas[0].Stop()
-	data.Start()
-	data.WaitLog("atoll runs")
-	d.StartAll()
-	data.WaitFailure("--data-dir: the directory belongs to cluster")
+		// A node that starts before its peers finds out later.
+		data := other.Data[0]
+		d.Metas[0].Stop()
+		data.Start()
+		data.WaitLog("atoll runs")
+		d.StartAll()
+		data.WaitFailure("--data-dir: the directory belongs to cluster")
 
-	data.Args = append(data.Args, "--discard-data")
-	data.Start()
-	data.WaitProbe("/readyz/primary", "ok")
-	d.Metas[0].AwaitNodeID(data)
+		data.Args = append(data.Args, "--discard-data")
+		data.Start()
+		data.WaitProbe("/readyz/primary", "ok")
+		d.Metas[0].AwaitNodeID(data)
+	})
 }
 
 // TestBootstrapRefusesDifferingSettings starts one of three nodes with a setting that differs. That node must exit, and
 // the others must form the cluster once it is corrected.
 func TestBootstrapRefusesDifferingSettings(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	d := cluster.Declare(t, "meta", 3, 0)
-	odd := d.Metas[0]
-	for _, p := range d.Metas[1:] {
-		p.Start()
-	}
-	right := slices.Clone(odd.Args)
-	odd.SetFlag("--cluster-secret", strings.Repeat("x", 32))
-	odd.Start()
-	odd.WaitFailure("the other node has a different cluster-secret")
+	simulation.Run(t, func(t *testing.T) {
+		d := cluster.Declare(t, "meta", 3, 0)
+		odd := d.Metas[0]
+		for _, p := range d.Metas[1:] {
+			p.Start()
+		}
+		right := slices.Clone(odd.Args)
+		odd.SetFlag("--cluster-secret", strings.Repeat("x", 32))
+		odd.Start()
+		odd.WaitFailure("the other node has a different cluster-secret")
 
-	odd.Args = slices.Clone(right)
-	odd.SetFlag("--bootstrap-expect", "1")
-	odd.SetFlag("--join", d.Metas[1].ClusterAddr)
-	odd.Start()
-	odd.WaitFailure("its bootstrap-expect is 3, and this node's is 1")
+		odd.Args = slices.Clone(right)
+		odd.SetFlag("--bootstrap-expect", "1")
+		odd.SetFlag("--join", d.Metas[1].ClusterAddr)
+		odd.Start()
+		odd.WaitFailure("its bootstrap-expect is 3, and this node's is 1")
 
-	odd.Args = right
-	d.StartAll()
-	oneCluster(d)
-	data := d.AddDataNode()
-	data.SetFlag("--cluster-secret", strings.Repeat("x", 32))
-	data.Start()
-	data.WaitFailure("the other node has a different cluster-secret")
+		odd.Args = right
+		d.StartAll()
+		oneCluster(d.Metas)
+		data := d.AddDataNode()
+		data.SetFlag("--cluster-secret", strings.Repeat("x", 32))
+		data.Start()
+		data.WaitFailure("the other node has a different cluster-secret")
+	})
 }
 
 // TestBootstrapRefusesBadSettings checks the settings that a node refuses before it creates its directory.
@@ -286,31 +267,35 @@ func TestBootstrapRefusesBadSettings(t *testing.T) {
 
 // TestSecretFilesAsEditorsSaveThem gives each node the same secret in another encoding.
 func TestSecretFilesAsEditorsSaveThem(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	d := cluster.Declare(t, "meta", 1, 3)
-	utf16 := "\xff\xfe" + strings.Join(strings.Split(cluster.DeclaredSecret+"\r\n", ""), "\x00") + "\x00"
-	for i, text := range []string{cluster.DeclaredSecret + "\n", "\ufeff" + cluster.DeclaredSecret + " \r\n\r\n", utf16} {
-		file := filepath.Join(t.TempDir(), "secret")
-		cluster.Must(t, os.WriteFile(file, []byte(text), 0o400))
-		d.Data[i].SetFlag("--cluster-secret", "")
-		d.Data[i].Args = append(d.Data[i].Args, "--cluster-secret-file", file)
-	}
-	d.StartAll()
+	simulation.Run(t, func(t *testing.T) {
+		d := cluster.Declare(t, "meta", 1, 3)
+		utf16 := "\xff\xfe" + strings.Join(strings.Split(cluster.DeclaredSecret+"\r\n", ""), "\x00") + "\x00"
+		for i, text := range []string{cluster.DeclaredSecret + "\n", "\ufeff" + cluster.DeclaredSecret + " \r\n\r\n", utf16} {
+			file := filepath.Join(t.TempDir(), "secret")
+			cluster.Must(t, os.WriteFile(file, []byte(text), 0o400))
+			d.Data[i].SetFlag("--cluster-secret", "")
+			d.Data[i].Args = append(d.Data[i].Args, "--cluster-secret-file", file)
+		}
+		d.StartAll()
+	})
 }
 
 // TestAdminTokenOutlastsTheMetadataDirectory checks that the first admin token doesn't overwrite a member's later one.
 func TestAdminTokenOutlastsTheMetadataDirectory(t *testing.T) {
 	t.Parallel()
-	d := cluster.Declare(t, "meta", 1, 1)
-	d.StartAll()
-	p, later := d.Metas[0], "a-token-of-token-recover"
-	p.Stop()
-	cluster.Must(t, os.RemoveAll(filepath.Join(p.Dir, "meta")))
-	cluster.Must(t, os.WriteFile(filepath.Join(p.Dir, "admin-token"), []byte(later), 0o600))
-	p.Start()
-	p.WaitProbe("/readyz", "this node belongs to a cluster that no other node in --join knows")
-	if got := p.AdminToken(); got != later {
-		t.Errorf("the admin token is %q", got)
-	}
+	simulation.Run(t, func(t *testing.T) {
+		d := cluster.Declare(t, "meta", 1, 1)
+		d.StartAll()
+		p, later := d.Metas[0], "a-token-of-token-recover"
+		p.Stop()
+		cluster.Must(t, os.RemoveAll(filepath.Join(p.Dir, "meta")))
+		cluster.Must(t, os.WriteFile(filepath.Join(p.Dir, "admin-token"), []byte(later), 0o600))
+		p.Start()
+		p.WaitProbe("/readyz", "this node belongs to a cluster that no other node in --join knows")
+		if got := p.AdminToken(); got != later {
+			t.Errorf("the admin token is %q", got)
+		}
+	})
 }

@@ -11,78 +11,113 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
+// replyTo runs a command on a new connection, and returns its reply or its error as text.
+func replyTo(p *cluster.Process, token, command string) string {
+	var args []any
+	for word := range strings.FieldsSeq(command) {
+		args = append(args, word)
+	}
+	reply, err := p.Do(p.T.Context(), token, args...)
+	if err != nil {
+		return err.Error()
+	}
+	return fmt.Sprint(reply)
+}
+
+// requireReplies takes pairs of a command and its exact reply.
+func requireReplies(p *cluster.Process, token string, pairs ...string) {
+	p.T.Helper()
+	for pair := range slices.Chunk(pairs, 2) {
+		if got := replyTo(p, token, pair[0]); got != pair[1] {
+			p.T.Fatalf("%s: got %q, want %q", pair[0], got, pair[1])
+		}
+	}
+}
+
+// retryForReply repeats a command until its reply is want.
+func retryForReply(p *cluster.Process, token, command, want string) {
+	p.T.Helper()
+	p.RetryUntil("answering "+command+" with "+want, func(context.Context) error {
+		if got := replyTo(p, token, command); got != want {
+			return fmt.Errorf("it answers %q", got)
+		}
+		return nil
+	})
+}
+
+// requireExit runs an atoll command, which must end with an exit code and have a text in its stderr.
+func requireExit(p *cluster.Process, command string, code int, want string) (stdout string) {
+	p.T.Helper()
+	stdout, stderr, err := p.CLI(strings.Fields(command)...)
+	if cluster.ExitCode(err) != code || !strings.Contains(stderr, want) {
+		p.T.Fatalf("atoll %s: %v, want exit code %d and %q\n%s%s", command, err, code, want, stdout, stderr)
+	}
+	return stdout
+}
+
+// joinVoters invites the metadata nodes m1, m2 and so on, until count nodes vote. It returns them all, beginning with first.
+func joinVoters(first *cluster.Process, count int) []*cluster.Process {
+	first.T.Helper()
+	voters := []*cluster.Process{first}
+	for i := 1; i < count; i++ {
+		p := cluster.NewProcess(first.T, "meta", "--join", first.ClusterAddr, "--node-id", fmt.Sprint("m", i))
+		p.TokenDir = first.Dir
+		p.Restart()
+		voters = append(voters, p)
+	}
+	oneCluster(voters)
+	return voters
+}
+
 // TestThreeMetadataNodes kills each metadata node in turn while namespaces are created. No acknowledged change is lost,
 // and clients of the data node notice nothing.
 func TestThreeMetadataNodes(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	first := cluster.NewProcess(t, "meta")
-	first.Start()
-	first.WaitReady()
-	voters := []*cluster.Process{first}
-	for range 2 {
-		p := cluster.NewProcess(t, "meta", "--join", first.ClusterAddr)
-		p.TokenDir = first.Dir
-		p.Start()
-		p.WaitReady()
-		voters = append(voters, p)
-	}
-	first.RetryUntil("leading three voters", func(ctx context.Context) error {
-		c, err := first.Admin().Cluster(ctx)
-		if err == nil && len(c.Voters) != 3 {
-			err = fmt.Errorf("%d voters", len(c.Voters))
-		}
-		return err
-	})
-	d := cluster.NewProcess(t, "data", "--join", first.ClusterAddr)
-	d.TokenDir, d.HTTPAddr = first.Dir, first.HTTPAddr
-	d.Start()
-	d.WaitReady()
-	token := first.CreateNamespace("acme")
+	simulation.Run(t, func(t *testing.T) {
+		g := cluster.StartGroup(t, 0)
+		voters := joinVoters(g.Meta, 3)
+		d := g.Join()
+		token := g.CreateNamespace("acme")
 
-	made := []string{"__namespace", "acme"}
-	for i, victim := range voters {
-		victim.Kill()
-		if _, err := d.Do(t.Context(), token, "SET", "k", i); err != nil {
-			t.Errorf("a write while metadata node %d is away: %v", i, err)
+		made := []string{"__namespace", "acme"}
+		for i, victim := range voters {
+			victim.Kill()
+			requireReplies(d, token, fmt.Sprint("SET k ", i), "OK")
+			other := voters[(i+1)%len(voters)]
+			name := fmt.Sprintf("made-%d", i)
+			other.RetryUntil("changing metadata without one node", func(ctx context.Context) error {
+				_, err := other.Admin().CreateNamespace(ctx, adminapi.CreateNamespace{Name: name}, adminapi.WithIdempotencyKey("a-creation-of-"+name), adminapi.WaitApplied(time.Second))
+				return err
+			})
+			made = append(made, name)
+			victim.Restart()
 		}
-		other := voters[(i+1)%len(voters)]
-		name := fmt.Sprintf("made-%d", i)
-		other.RetryUntil("changing metadata without one node", func(ctx context.Context) error {
-			_, err := other.Admin().CreateNamespace(ctx, adminapi.CreateNamespace{Name: name}, adminapi.WithIdempotencyKey("a-creation-of-"+name), adminapi.WaitApplied(time.Second))
-			return err
-		})
-		made = append(made, name)
-		victim.Restart()
-	}
-	for i, p := range voters {
-		list, err := p.Admin().Namespaces(t.Context())
-		var names []string
-		for _, n := range list {
-			names = append(names, n.Name)
+		for i, p := range voters {
+			list, err := p.Admin().Namespaces(t.Context())
+			var names []string
+			for _, n := range list {
+				names = append(names, n.Name)
+			}
+			if err != nil || !slices.Equal(names, made) {
+				t.Errorf("metadata node %d lists %v, %v; want %v", i, names, err, made)
+			}
 		}
-		if err != nil || !slices.Equal(names, made) {
-			t.Errorf("metadata node %d lists %v, %v; want %v", i, names, err, made)
+		for _, p := range voters {
+			p.Stop()
 		}
-	}
-	for _, p := range voters {
-		p.Stop()
-	}
-	if got, err := d.Do(t.Context(), token, "GET", "k"); err != nil || got != "2" {
-		t.Errorf("with every metadata node stopped: %v, %v", got, err)
-	}
-	if _, err := d.Do(t.Context(), token, "SET", "k", "alone"); err != nil {
-		t.Errorf("a write with every metadata node stopped: %v", err)
-	}
+		requireReplies(d, token, "GET k", "2", "SET k alone", "OK")
+	})
 }
 
 // TestHostilePeers sends malformed input, and the other ports' protocols, to each port. The server must survive.
 func TestHostilePeers(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	s := cluster.StartServer(t)
 	packets := map[string]string{
@@ -101,12 +136,7 @@ func TestHostilePeers(t *testing.T) {
 			t.Run(name+" to "+port, func(t *testing.T) { sendRaw(t, addr, packet) })
 		}
 	}
-	if err := s.Redis("").Ping(t.Context()).Err(); err != nil {
-		t.Error(err)
-	}
-	if n, err := s.Redis("").DBSize(t.Context()).Result(); err != nil || n != 0 {
-		t.Errorf("%d keys, %v", n, err)
-	}
+	requireReplies(s, "", "PING", "PONG", "DBSIZE", "0")
 	s.CreateNamespace("still-here")
 	s.Stop()
 }
@@ -115,13 +145,9 @@ func TestHostilePeers(t *testing.T) {
 func sendRaw(t *testing.T, addr, packet string) {
 	t.Helper()
 	conn, err := net.DialTimeout("tcp", addr, cluster.ReadyWait)
-	if err != nil {
-		t.Fatal(err)
-	}
+	cluster.Must(t, err)
 	defer conn.Close()
-	if err := conn.SetDeadline(time.Now().Add(100 * time.Millisecond)); err != nil {
-		t.Fatal(err)
-	}
+	cluster.Must(t, conn.SetDeadline(time.Now().Add(100*time.Millisecond)))
 	if _, err := conn.Write([]byte(packet)); err != nil {
 		return // The server has closed the connection.
 	}

@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -13,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/porttest"
@@ -43,111 +43,115 @@ func awaitSlots(p *cluster.Process, c *redis.Client, want ...string) {
 // TestClusterSlotsFollowReplicas: every node lists both nodes of a shard throughout switchovers, and drops one that has
 // died, although the in-sync set of a group of two retains it.
 func TestClusterSlotsFollowReplicas(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	cluster.TolerateStalls(t)
-	groups := cluster.StartGroups(t, 2, 1)
-	meta, shard := groups[0].Meta, groups[0]
-	token := meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "shop", Group: 1, ClusterMode: true})
-	shard.AwaitInSync()
-	nodes := append([]*cluster.Process{groups[1].Nodes[0]}, shard.Nodes...)
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
-	worst := make(chan []string, len(nodes))
-	for _, n := range nodes {
-		c := n.Redis(token)
-		awaitSlots(n, c, shard.Nodes[0].RESPAddr, shard.Nodes[1].RESPAddr)
-		go func() {
-			for ctx.Err() == nil {
-				if got, err := slotAddresses(ctx, c); err == nil && len(got) < 2 {
-					worst <- got
-					return
-				}
-			}
-			worst <- nil
-		}()
-	}
-	for _, to := range []int{1, 0} {
-		meta.PromoteWithRetries(shard.IDs[to])
+	simulation.Run(t, func(t *testing.T) {
+		groups := cluster.StartGroups(t, 2, 1)
+		meta, shard := groups[0].Meta, groups[0]
+		token := meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "shop", Group: 1, ClusterMode: true})
 		shard.AwaitInSync()
-	}
-	stop()
-	for range nodes {
-		if got := <-worst; got != nil {
-			t.Errorf("during a switchover a node has listed only %v", got)
+		nodes := append([]*cluster.Process{groups[1].Nodes[0]}, shard.Nodes...)
+		load := &steadyLoad{t: t}
+		defer load.stop()
+		for _, n := range nodes {
+			c := n.Redis(token)
+			awaitSlots(n, c, shard.Nodes[0].RESPAddr, shard.Nodes[1].RESPAddr)
+			load.repeat("CLUSTER SLOTS", func(int64) error {
+				got, err := slotAddresses(t.Context(), c)
+				if err == nil && len(got) < 2 {
+					err = fmt.Errorf("a node lists only %v", got)
+				}
+				return err
+			})
 		}
-	}
-	shard.Nodes[1].Kill()
-	for _, n := range nodes[:2] {
-		awaitSlots(n, n.Redis(token), shard.Nodes[0].RESPAddr)
-	}
+		for _, to := range []int{1, 0} {
+			meta.Promote(shard.IDs[to])
+			shard.AwaitInSync()
+		}
+		load.stop()
+		shard.Nodes[1].Kill()
+		for _, n := range nodes[:2] {
+			awaitSlots(n, n.Redis(token), shard.Nodes[0].RESPAddr)
+		}
+	})
 }
 
 // TestSubscribersInClusterModeStay: a message published at any node reaches the subscribers at every node, before and
 // after a move, on the same connections.
 func TestSubscribersInClusterModeStay(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	cluster.TolerateStalls(t)
-	groups := cluster.StartGroups(t, 1, 1)
-	meta, nodes := groups[0].Meta, slices.Concat(groups[0].Nodes, groups[1].Nodes)
-	token := meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "shop", Group: 1, ClusterMode: true})
-	var subscribers []*pushedClient
-	for _, n := range nodes {
-		awaitSlots(n, n.Redis(token), nodes[0].RESPAddr)
-		c := dialPushed(t, n, token)
-		cluster.Must(t, c.Send("SUBSCRIBE", "news"))
-		c.run("PING")
-		subscribers = append(subscribers, c)
-	}
-	for _, move := range []bool{false, true} {
-		if move {
-			meta.MustCLI("ns", "move", "shop", "--to", "2")
+	simulation.Run(t, func(t *testing.T) {
+		groups := cluster.StartGroups(t, 1, 1)
+		meta, nodes := groups[0].Meta, slices.Concat(groups[0].Nodes, groups[1].Nodes)
+		token := meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "shop", Group: 1, ClusterMode: true})
+		var subscribers []rawSession
+		for _, n := range nodes {
+			awaitSlots(n, n.Redis(token), nodes[0].RESPAddr)
+			c := openSession(t, n, token)
+			c.expect("HELLO 3", "proto 3", "SUBSCRIBE news", "subscribe news 1")
+			subscribers = append(subscribers, c)
 		}
-		for i, n := range nodes {
-			text := fmt.Sprint(move, i)
-			cluster.Must(t, n.Redis(token).Publish(t.Context(), "news", text).Err())
-			for _, c := range subscribers {
-				cluster.WaitFor(t, func() bool { c.run("PING"); return slices.Contains(c.pushes, "message news "+text) })
+		for _, move := range []bool{false, true} {
+			if move {
+				meta.MustCLI("ns", "move", "shop", "--to", "2")
+			}
+			for i, n := range nodes {
+				text := fmt.Sprint(move, i)
+				cluster.Must(t, n.Redis(token).Publish(t.Context(), "news", text).Err())
+				for _, c := range subscribers {
+					c.requireNext("message news " + text)
+				}
 			}
 		}
-	}
+	})
 }
 
-// TestClientsWithTLSAreToldTLSPorts asks nodes that have both kinds of ports, also through a handoff.
+// TestClientsWithTLSAreToldTLSPorts asks nodes that have both kinds of ports, also through a handoff, which carries a large value too.
 func TestClientsWithTLSAreToldTLSPorts(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	cert, key := selfSigned(t, t.TempDir())
-	pem, err := os.ReadFile(cert)
-	cluster.Must(t, err)
-	trusted := &tls.Config{RootCAs: x509.NewCertPool(), MinVersion: tls.VersionTLS13}
-	trusted.RootCAs.AppendCertsFromPEM(pem)
-	meta := cluster.StartGroup(t, 1).Meta
-	join := func(args ...string) (p *cluster.Process, addr string) {
-		addr = porttest.Addr(t)
-		return meta.AddGroup(t, 0, nil).Join(append(args, "--resp-tls-addr", addr, "--resp-tls-cert", cert, "--resp-tls-key", key)...), addr
-	}
-	owner, ownerTLS := join()
-	other, otherTLS := join("--advertise-resp-tls-addr", "localhost:16379")
-	sharded := meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "sharded", Group: 2, ClusterMode: true})
-	published := meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "published", Group: 3, ClusterMode: true})
-	ordinary := meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "ordinary", Group: 2})
-	overTLS := func(o *redis.Options) { o.Addr, o.TLSConfig = otherTLS, trusted }
+	simulation.Run(t, func(t *testing.T) {
+		tlsArgs, trusted := respCertificate(t)
+		meta := cluster.StartGroup(t, 1).Meta
+		join := func(args ...string) (p *cluster.Process, addr string) {
+			addr = porttest.Addr(t)
+			return meta.AddGroup(t, 0, nil).Join(slices.Concat(args, tlsArgs, []string{"--resp-tls-addr", addr})...), addr
+		}
+		owner, ownerTLS := join()
+		other, otherTLS := join("--advertise-resp-tls-addr", "localhost:16379")
+		sharded := meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "sharded", Group: 2, ClusterMode: true})
+		published := meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "published", Group: 3, ClusterMode: true})
+		ordinary := meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "ordinary", Group: 2})
+		overTLS := func(o *redis.Options) { o.Addr, o.TLSConfig = otherTLS, trusted }
 
-	awaitSlots(other, other.Redis(sharded), owner.RESPAddr)
-	awaitSlots(other, other.Redis(sharded, overTLS), ownerTLS)
-	awaitSlots(other, other.Redis(published, overTLS), "localhost:16379")
-	if err := other.Redis(sharded, overTLS).Get(t.Context(), "k").Err(); err == nil || !strings.HasSuffix(err.Error(), " "+ownerTLS) {
-		t.Errorf("GET: %v", err)
-	}
-	for want, c := range map[string]*redis.Client{owner.RESPAddr: other.Redis(ordinary), ownerTLS: other.Redis(ordinary, overTLS)} {
-		other.RetryUntil("naming "+want, func(ctx context.Context) error {
-			got, err := c.Do(ctx, "SENTINEL", "get-master-addr-by-name", "x").StringSlice()
-			if err == nil && strings.Join(got, ":") != want {
-				err = fmt.Errorf("it names %v", got)
-			}
-			return err
-		})
-	}
+		awaitSlots(other, other.Redis(sharded), owner.RESPAddr)
+		awaitSlots(other, other.Redis(sharded, overTLS), ownerTLS)
+		awaitSlots(other, other.Redis(published, overTLS), "localhost:16379")
+		if err := other.Redis(sharded, overTLS).Get(t.Context(), "k").Err(); err == nil || !strings.HasSuffix(err.Error(), " "+ownerTLS) {
+			t.Errorf("GET: %v", err)
+		}
+		value, handedOff := strings.Repeat("0123456789", 500_000), other.Redis(ordinary, overTLS)
+		cluster.Must(t, handedOff.Set(t.Context(), "k", value, 0).Err())
+		if got, err := handedOff.Get(t.Context(), "k").Result(); got != value || err != nil {
+			t.Errorf("GET returned %d bytes, %v", len(got), err)
+		}
+		for want, c := range map[string]*redis.Client{owner.RESPAddr: other.Redis(ordinary), ownerTLS: handedOff} {
+			other.RetryUntil("naming "+want, func(ctx context.Context) error {
+				got, err := c.Do(ctx, "SENTINEL", "get-master-addr-by-name", "x").StringSlice()
+				if err == nil && strings.Join(got, ":") != want {
+					err = fmt.Errorf("it names %v", got)
+				}
+				return err
+			})
+		}
+	})
+}
+
+// respCertificate returns the flags that give a node a certificate for its clients, and the configuration of a client that trusts it.
+func respCertificate(t *testing.T) (args []string, trusted *tls.Config) {
+	cert, key := selfSigned(t, t.TempDir())
+	trusted = &tls.Config{RootCAs: x509.NewCertPool(), MinVersion: tls.VersionTLS13}
+	trusted.RootCAs.AppendCertsFromPEM([]byte(cluster.ReadText(cert)))
+	return []string{"--resp-tls-cert", cert, "--resp-tls-key", key}, trusted
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/seedtest"
@@ -39,10 +40,8 @@ var smallFiles = []string{"--write-buffer", "1MiB", "--log-segment", "1MiB", "--
 // createCache creates a namespace with an eviction policy and one hard limit, and returns its token.
 func createCache(t *testing.T, p *cluster.Process, in adminapi.CreateNamespace, limit string, hard uint64) string {
 	t.Helper()
-	in.Limits, in.Token = map[string]adminapi.SetLimit{limit: {Hard: hard}}, &adminapi.CreateToken{}
-	out, err := p.Admin().CreateNamespace(t.Context(), in, adminapi.WaitApplied(cluster.ReadyWait))
-	cluster.Must(t, err)
-	return out.Token.Secret
+	in.Limits = map[string]adminapi.SetLimit{limit: {Hard: hard}}
+	return p.CreateNamespaceWith(in)
 }
 
 // infoField returns a number of INFO.
@@ -93,7 +92,8 @@ func TestFullCache(t *testing.T) {
 		for ; turnover >= 2 && running.Load() > 0; time.Sleep(cluster.PollEvery) {
 			used = append(used, infoField(t, watcher, "namespace_bytes"))
 		}
-		if wg.Wait(); t.Failed() {
+		wg.Wait()
+		if t.Failed() {
 			return
 		}
 		disk = append(disk, treeBytes(t, server.Dir)>>20)
@@ -149,62 +149,63 @@ func treeBytes(t *testing.T, dir string) (sum int64) {
 // TestKillDuringEviction kills the primary while it evicts from caches of several policies. `debug verify` then recounts
 // the killed node's rows against its counters. In the end both nodes must have the same keys and the same counters.
 func TestKillDuringEviction(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	cluster.TolerateStalls(t)
-	seed := seedtest.Seed(t)
-	g := cluster.StartGroup(t, 0)
-	g.Join(smallFiles...)
-	g.Join(smallFiles...)
-	primary := g.AwaitInSync()
-	tokens := []string{
-		createCache(t, g.Meta, adminapi.CreateNamespace{Name: "lru", Eviction: "allkeys-lru"}, "bytes", 256<<10),
-		createCache(t, g.Meta, adminapi.CreateNamespace{Name: "lfu", Eviction: "allkeys-lfu", Durability: "replicated"}, "keys", 300),
-		createCache(t, g.Meta, adminapi.CreateNamespace{Name: "ttl", Eviction: "volatile-ttl", Durability: "local"}, "keys", 300),
-	}
-	for round := range *evictionKills {
-		node := g.Nodes[primary]
-		ctx, stop := context.WithCancel(t.Context())
-		var wg sync.WaitGroup
-		for i, token := range slices.Repeat(tokens, 4) {
-			c := node.Redis(token)
-			wg.Go(func() { fillCache(ctx, c, rand.New(rand.NewPCG(seed, uint64(round<<8+i)))) })
+	simulation.Run(t, func(t *testing.T) {
+		seed := seedtest.Seed(t)
+		g := cluster.StartGroup(t, 0)
+		g.Join(smallFiles...)
+		g.Join(smallFiles...)
+		primary := g.AwaitInSync()
+		tokens := []string{
+			createCache(t, g.Meta, adminapi.CreateNamespace{Name: "lru", Eviction: "allkeys-lru"}, "bytes", 256<<10),
+			createCache(t, g.Meta, adminapi.CreateNamespace{Name: "lfu", Eviction: "allkeys-lfu", Durability: "replicated"}, "keys", 300),
+			createCache(t, g.Meta, adminapi.CreateNamespace{Name: "ttl", Eviction: "volatile-ttl", Durability: "local"}, "keys", 300),
 		}
-		for _, token := range tokens {
-			c := node.Redis(token)
-			before := infoField(t, c, "evicted_keys")
-			cluster.WaitFor(t, func() bool { return infoField(t, c, "evicted_keys") > before+500 })
-		}
-		node.Kill()
-		stop()
-		wg.Wait()
-		if v := node.VerifyDataDir(); len(v.Findings) > 0 || v.Data.Rows == 0 {
-			t.Fatalf("round %d: %+v", round, v)
-		}
-		if round%2 == 0 { // In the other rounds the node may return before it is replaced.
-			g.Await("seeing another primary", func(s adminapi.GroupStatus) bool { return s.Primary != g.IDs[primary] })
-		}
-		node.Restart()
-		primary = g.AwaitInSync()
-	}
-
-	for i, token := range tokens {
-		a, b := g.Nodes[primary].Redis(token), g.Nodes[1-primary].Redis(token)
-		g.Meta.RetryUntil(fmt.Sprint("having equal copies of cache ", i), func(ctx context.Context) error {
-			onA, onB := dumpAll(t, a), dumpAll(t, b)
-			bytesA, bytesB := infoField(t, a, "namespace_bytes"), infoField(t, b, "namespace_bytes")
-			if keys := int64(len(onA)); keys == 0 || !maps.Equal(onA, onB) || a.DBSize(ctx).Val() != keys || b.DBSize(ctx).Val() != keys || bytesA != bytesB {
-				return fmt.Errorf("the primary has %d keys of %d bytes, and the replica %d of %d", keys, bytesA, len(onB), bytesB)
+		for round := range *evictionKills {
+			node := g.Nodes[primary]
+			ctx, stop := context.WithCancel(t.Context())
+			var wg sync.WaitGroup
+			for i, token := range slices.Repeat(tokens, 4) {
+				c := node.Redis(token)
+				wg.Go(func() { fillCache(ctx, c, rand.New(rand.NewPCG(seed, uint64(round<<8+i)))) })
 			}
-			return nil
-		})
-	}
-	for _, node := range g.Nodes {
-		node.Stop()
-		if v := node.VerifyDataDir(); len(v.Findings) > 0 {
-			t.Errorf("in the end: %+v", v.Findings)
+			for _, token := range tokens {
+				c := node.Redis(token)
+				before := infoField(t, c, "evicted_keys")
+				cluster.WaitFor(t, func() bool { return infoField(t, c, "evicted_keys") > before+sizetest.Pick[int64](t, 50, 500) })
+			}
+			node.Kill()
+			stop()
+			wg.Wait()
+			if v := node.VerifyDataDir(); len(v.Findings) > 0 || v.Data.Rows == 0 {
+				t.Fatalf("round %d: %+v", round, v)
+			}
+			if round%2 == 0 { // In the other rounds the node may return before it is replaced.
+				g.Await("seeing another primary", func(s adminapi.GroupStatus) bool { return s.Primary != g.IDs[primary] })
+			}
+			node.Restart()
+			primary = g.AwaitInSync()
 		}
-	}
+
+		for i, token := range tokens {
+			a, b := g.Nodes[primary].Redis(token), g.Nodes[1-primary].Redis(token)
+			g.Meta.RetryUntil(fmt.Sprint("having equal copies of cache ", i), func(ctx context.Context) error {
+				onA, onB := dumpAll(t, a), dumpAll(t, b)
+				bytesA, bytesB := infoField(t, a, "namespace_bytes"), infoField(t, b, "namespace_bytes")
+				if keys := int64(len(onA)); keys == 0 || !maps.Equal(onA, onB) || a.DBSize(ctx).Val() != keys || b.DBSize(ctx).Val() != keys || bytesA != bytesB {
+					return fmt.Errorf("the primary has %d keys of %d bytes, and the replica %d of %d", keys, bytesA, len(onB), bytesB)
+				}
+				return nil
+			})
+		}
+		for _, node := range g.Nodes {
+			node.Stop()
+			if v := node.VerifyDataDir(); len(v.Findings) > 0 {
+				t.Errorf("in the end: %+v", v.Findings)
+			}
+		}
+	})
 }
 
 // fillCache writes keys of several types that expire much later, until ctx ends. Some of them take many rows. Errors are
@@ -230,6 +231,7 @@ func fillCache(ctx context.Context, c *redis.Client, r *rand.Rand) {
 		}
 		tx.Expire(ctx, key, time.Hour+time.Duration(r.IntN(3600))*time.Second)
 		_, _ = tx.Exec(ctx)
+		cluster.Pace()
 	}
 }
 

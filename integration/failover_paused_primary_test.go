@@ -1,105 +1,58 @@
 package integration
 
 import (
-	"context"
 	"fmt"
-	"net"
 	"slices"
-	"strings"
-	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 )
-
-// increments counts a client's INCR commands: those that were acknowledged (done), and those that failed with MAYBE.
-type increments struct {
-	done, maybe int64
-	err         error // The first error other than MAYBE.
-}
-
-// add increments the counter until n increments have been acknowledged.
-func (i *increments) add(ctx context.Context, c *redis.Client, key string, n int64) {
-	incr := func() error { return c.Incr(ctx, key).Err() }
-	for ; i.done < n; i.done++ {
-		err := incr()
-		for ; err != nil && strings.HasPrefix(err.Error(), "MAYBE"); err = incr() {
-			i.maybe++
-		}
-		if err != nil {
-			i.err = err
-			return
-		}
-	}
-}
 
 // TestSilentPrimary pauses the primary's process while clients write through the replicas. Writes in flight fail with
 // MAYBE once another node is the primary. Writes that arrive while the primary is known to be silent wait for the new
 // primary, and succeed. Nothing is executed twice.
 func TestSilentPrimary(t *testing.T) {
-	sizetest.LongOnly(t)
 	t.Parallel()
-	cluster.TolerateStalls(t)
-	g := cluster.StartGroup(t, 3)
-	meta, nodes := g.Meta, g.Nodes
-	const token = "secret-of-the-replicated-namespace"
-	meta.RetryUntil("taking replicated writes", func(context.Context) error {
-		_, _, err := meta.CLI("ns", "create", "tenant", "--durability", "replicated", "--secret", token)
-		return err
-	})
-	at := g.AwaitInSync()
-	old, replicas := nodes[at], slices.Concat(nodes[:at], nodes[at+1:])
-	_, oldPort, err := net.SplitHostPort(old.RESPAddr)
-	cluster.Must(t, err)
-
-	early, late := make([]increments, len(replicas)), make([]increments, len(replicas))
-	var writing sync.WaitGroup
-	stop := make(chan struct{})
-	for i, n := range replicas {
-		c := n.Redis(token)
-		writing.Go(func() {
-			for more := true; more && early[i].err == nil; {
-				early[i].add(t.Context(), c, fmt.Sprint("early:", i), early[i].done+1)
-				select {
-				case <-stop:
-					more = false
-				default:
-				}
-			}
-		})
-	}
-	cluster.WaitFor(t, func() bool { return old.Redis(token).Exists(t.Context(), "early:0", "early:1").Val() == 2 })
-	old.Signal(syscall.SIGSTOP)
-	var silent sync.WaitGroup
-	for i, n := range replicas {
-		silent.Go(func() {
-			c := n.Redis(token)
-			cluster.WaitFor(t, func() bool { // Wait until the replica considers the primary silent, or has a new primary.
-				info := c.Info(t.Context(), "replication").Val()
-				_, since, _ := strings.Cut(info, "master_last_io_seconds_ago:")
-				var seconds int // A replica considers its primary silent after TimeoutScale seconds.
-				_, err := fmt.Sscanf(since, "%d", &seconds)
-				return !strings.Contains(info, "master_port:"+oldPort+"\r\n") || err != nil || seconds < 0 || seconds > cluster.TimeoutScale
-			})
-			late[i].add(t.Context(), c, fmt.Sprint("late:", i), 10)
-		})
-	}
-	silent.Wait()
-	close(stop)
-	writing.Wait()
-	old.Signal(syscall.SIGCONT)
-
-	for what, all := range map[string][]increments{"early": early, "late": late} {
-		for i, known := range all {
-			n, err := replicas[i].Redis(token).IncrBy(t.Context(), fmt.Sprint(what, ":", i), 0).Result() // A write, so the primary answers.
-			cluster.Must(t, err)
-			if known.err != nil || known.maybe > 1 || what == "late" && known.maybe > 0 || n < known.done || n > known.done+known.maybe {
-				t.Errorf("%s:%d is %d after %d certain and %d uncertain increments: %v", what, i, n, known.done, known.maybe, known.err)
+	simulation.Run(t, func(t *testing.T) {
+		g := cluster.StartGroup(t, 3)
+		at := g.AwaitInSync()
+		token := createReplicated(g.Meta, "tenant")
+		load := &steadyLoad{t: t}
+		defer load.stop()
+		count := func(name string, maybesMax int64) {
+			for i, replica := range slices.Concat(g.Nodes[:at], g.Nodes[at+1:]) {
+				c, key := replica.Redis(token), fmt.Sprint(name, i)
+				var maybes int64
+				load.repeat(key, func(n int64) error {
+					got, err := c.Incr(t.Context(), key).Result()
+					if redis.HasErrorPrefix(err, "MAYBE") && maybes < maybesMax {
+						maybes++
+						return nil
+					}
+					if err == nil && (got < n-maybes || got > n) {
+						err = fmt.Errorf("it is %d after %d increments, of which %d are uncertain", got, n, maybes)
+					}
+					return err
+				})
 			}
 		}
-	}
+		count("early", 1)
+		load.awaitProgress()
+		g.Nodes[at].Signal(syscall.SIGSTOP)
+		paused := time.Now()
+		time.Sleep(1500 * time.Millisecond) // A replica considers its primary silent after one second.
+		count("late", 0)
+		load.awaitProgress()
+		if took := time.Since(paused); took > 5*time.Second {
+			t.Errorf("writes have paused for %v, although failover-after is 3s", took)
+		}
+		g.Nodes[at].Signal(syscall.SIGCONT)
+		g.AwaitInSync()
+		load.awaitProgress()
+	})
 }

@@ -1,7 +1,6 @@
 package integration
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"slices"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
@@ -23,10 +23,7 @@ type pushedClient struct {
 
 func dialPushed(t *testing.T, p *cluster.Process, token string) *pushedClient {
 	t.Helper()
-	raw, err := cluster.DialRaw(p.RESPAddr)
-	cluster.Must(t, err)
-	t.Cleanup(raw.Close)
-	c := &pushedClient{RawClient: raw, t: t}
+	c := &pushedClient{RawClient: openSession(t, p, "").RawClient, t: t}
 	c.run("HELLO 3 AUTH default " + token)
 	return c
 }
@@ -89,13 +86,7 @@ func (c *pushedClient) heard(primary, p *cluster.Process, token string) string {
 	c.t.Helper()
 	n, err := primary.Do(c.t.Context(), token, "INCR", "fence")
 	cluster.Must(c.t, err)
-	p.RetryUntil("caught up", func(ctx context.Context) error {
-		got, err := p.Do(ctx, token, "GET", "fence")
-		if err == nil && got != fmt.Sprint(n) {
-			err = fmt.Errorf("the fence is %v", got)
-		}
-		return err
-	})
+	retryForReply(p, token, "GET fence", fmt.Sprint(n))
 	c.run("PING")
 	pushes := slices.Compact(slices.Sorted(slices.Values(c.pushes)))
 	c.pushes = nil
@@ -105,57 +96,59 @@ func (c *pushedClient) heard(primary, p *cluster.Process, token string) string {
 // TestTrackingOfForwardedCommands runs the same sessions on a primary and on a replica, which must send the same invalidations: first those of the session's own
 // commands, then those that another client's write of a, b and s causes.
 func TestTrackingOfForwardedCommands(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	primary, replica, token := startPair(t)
-	const getA, getB = "EVAL return(redis.call('GET',KEYS[1])) 1 a", "EVAL return(redis.call('GET',KEYS[1])) 1 b"
-	const library = "#!lua name=l\nredis.register_function('get', function(keys) return redis.call('GET', keys[1]) end)"
-	cluster.Must(t, primary.Redis(token).FunctionLoad(t.Context(), library).Err())
-	writer := dialPushed(t, primary, token)
-	for i, tt := range []struct{ session, own, others string }{
-		{"ON; " + getA, "", "a"},
-		{"ON; EVAL return(1) 1 a", "", ""},
-		{"ON; FCALL get 1 a", "", "a"},
-		{"ON; GET b; EVAL return(redis.call('GET','a'))--# 0", "", "a, b"},
-		{"ON; GET a; GET b; SET b 1 & EVAL return(redis.call('GET','a'))--#2 0", "b", "a"},
-		{"ON; EVAL redis.call('GET',KEYS[1])redis.call('SET',KEYS[1],1) 1 a", "a", ""},
-		{"ON; EVAL redis.call('SET',KEYS[1],1)redis.call('GET',KEYS[1]) 1 a", "", "a"},
-		{"ON; MULTI; GET a; SET b 1; EXEC", "", "a"},
-		{"ON; WATCH b; MULTI; GET a; EXEC", "", "a"},
-		{"ON; XREAD BLOCK 1 STREAMS s 0", "", "s"},
-		{"ON OPTIN; " + getA + "; CLIENT CACHING YES; " + getB, "", "b"},
-		{"ON OPTIN; CLIENT CACHING YES & " + getA + " & " + getB, "", "a"},
-		{"ON OPTIN; CLIENT CACHING YES; MULTI; GET a; SET c 1; EXEC; GET b", "", "a"},
-		{"ON OPTOUT; CLIENT CACHING NO & " + getA + " & " + getB, "", "b"},
-		{"ON OPTOUT; CLIENT CACHING NO; MULTI; GET a; SET c 1; EXEC; GET b", "", "b"},
-		{"ON NOLOOP; GET a; SET a 1", "", "a"},
-		{"ON NOLOOP; GET a; SET a 1 & SET a 2 & SET b 1", "", "a"},
-		{"ON NOLOOP; EVAL redis.call('GET',KEYS[1])redis.call('SET',KEYS[1],1) 1 a", "", "a"},
-		{"ON NOLOOP; GET a; MULTI; SET a 1; EXEC", "", "a"},
-		{"ON NOLOOP; RPUSH l 1; LLEN l; BLPOP l 0", "", ""},
-		{"ON BCAST PREFIX a NOLOOP; SET a 1; " + getB, "", "a"},
-		{"ON BCAST PREFIX a; SET a 1", "a", "a"},
-	} {
-		for _, p := range []*cluster.Process{primary, replica} {
-			writer.run("MSET a 0 b 0", "XADD s * f v")
-			c := dialPushed(t, p, token)
-			c.heard(primary, p, token)
-			session := strings.ReplaceAll(tt.session, "#", fmt.Sprint(p.Kind, i)) // The # makes the script new to every node.
-			c.run(strings.Split("CLIENT TRACKING "+session, "; ")...)
-			own := c.heard(primary, p, token)
-			writer.run("SET a 2", "SET b 2", "XADD s * f v")
-			if others := c.heard(primary, p, token); own != tt.own || others != tt.others {
-				t.Errorf("%s on the %s node: heard %q and then %q, want %q and %q", tt.session, p.Kind, own, others, tt.own, tt.others)
+	simulation.Run(t, func(t *testing.T) {
+		primary, replica, token := startPair(t)
+		const getA, getB = "EVAL return(redis.call('GET',KEYS[1])) 1 a", "EVAL return(redis.call('GET',KEYS[1])) 1 b"
+		const library = "#!lua name=l\nredis.register_function('get', function(keys) return redis.call('GET', keys[1]) end)"
+		cluster.Must(t, primary.Redis(token).FunctionLoad(t.Context(), library).Err())
+		writer := dialPushed(t, primary, token)
+		for i, tt := range []struct{ session, own, others string }{
+			{"ON; " + getA, "", "a"},
+			{"ON; EVAL return(1) 1 a", "", ""},
+			{"ON; FCALL get 1 a", "", "a"},
+			{"ON; GET b; EVAL return(redis.call('GET','a'))--# 0", "", "a, b"},
+			{"ON; GET a; GET b; SET b 1 & EVAL return(redis.call('GET','a'))--#2 0", "b", "a"},
+			{"ON; EVAL redis.call('GET',KEYS[1])redis.call('SET',KEYS[1],1) 1 a", "a", ""},
+			{"ON; EVAL redis.call('SET',KEYS[1],1)redis.call('GET',KEYS[1]) 1 a", "", "a"},
+			{"ON; MULTI; GET a; SET b 1; EXEC", "", "a"},
+			{"ON; WATCH b; MULTI; GET a; EXEC", "", "a"},
+			{"ON; XREAD BLOCK 1 STREAMS s 0", "", "s"},
+			{"ON OPTIN; " + getA + "; CLIENT CACHING YES; " + getB, "", "b"},
+			{"ON OPTIN; CLIENT CACHING YES & " + getA + " & " + getB, "", "a"},
+			{"ON OPTIN; CLIENT CACHING YES; MULTI; GET a; SET c 1; EXEC; GET b", "", "a"},
+			{"ON OPTOUT; CLIENT CACHING NO & " + getA + " & " + getB, "", "b"},
+			{"ON OPTOUT; CLIENT CACHING NO; MULTI; GET a; SET c 1; EXEC; GET b", "", "b"},
+			{"ON NOLOOP; GET a; SET a 1", "", "a"},
+			{"ON NOLOOP; GET a; SET a 1 & SET a 2 & SET b 1", "", "a"},
+			{"ON NOLOOP; EVAL redis.call('GET',KEYS[1])redis.call('SET',KEYS[1],1) 1 a", "", "a"},
+			{"ON NOLOOP; GET a; MULTI; SET a 1; EXEC", "", "a"},
+			{"ON NOLOOP; RPUSH l 1; LLEN l; BLPOP l 0", "", ""},
+			{"ON BCAST PREFIX a NOLOOP; SET a 1; " + getB, "", "a"},
+			{"ON BCAST PREFIX a; SET a 1", "a", "a"},
+		} {
+			for _, p := range []*cluster.Process{primary, replica} {
+				writer.run("MSET a 0 b 0", "XADD s * f v")
+				c := dialPushed(t, p, token)
+				c.heard(primary, p, token)
+				session := strings.ReplaceAll(tt.session, "#", fmt.Sprint(p.Kind, i)) // The # makes the script new to every node.
+				c.run(strings.Split("CLIENT TRACKING "+session, "; ")...)
+				own := c.heard(primary, p, token)
+				writer.run("SET a 2", "SET b 2", "XADD s * f v")
+				if others := c.heard(primary, p, token); own != tt.own || others != tt.others {
+					t.Errorf("%s on the %s node: heard %q and then %q, want %q and %q", tt.session, p.Kind, own, others, tt.own, tt.others)
+				}
+				c.Close()
 			}
-			c.Close()
 		}
-	}
+	})
 }
 
 // TestTrackingRedirectQuits checks that a tracking client is told about the broken redirect as soon as the target's
 // QUIT is answered. Otherwise an invalidation could be lost while that connection closes.
 func TestTrackingRedirectQuits(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	p := cluster.StartServer(t)
 	token := p.CreateNamespace("acme")
@@ -169,7 +162,8 @@ func TestTrackingRedirectQuits(t *testing.T) {
 		c.run("CLIENT TRACKING ON REDIRECT "+id, "GET k")
 		target.run("QUIT")
 		writer.run("SET k 1")
-		if c.run("PING"); !slices.Equal(c.pushes, []string{"tracking-redir-broken " + id}) {
+		c.run("PING")
+		if !slices.Equal(c.pushes, []string{"tracking-redir-broken " + id}) {
 			t.Errorf("the tracking client got %q", c.pushes)
 		}
 	}
@@ -178,24 +172,27 @@ func TestTrackingRedirectQuits(t *testing.T) {
 // TestReplicaShowsItsForwardedWrites: after a write through a replica, no connection of that node reads the old value,
 // and neither does the writer's own cache.
 func TestReplicaShowsItsForwardedWrites(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	_, replica, token := startPair(t)
-	writer, reader, caching := dialPushed(t, replica, token), dialPushed(t, replica, token), dialPushed(t, replica, token)
-	caching.run("CLIENT TRACKING ON")
-	const rounds = 200
-	stale, cached := 0, 0
-	for range rounds {
-		if writer.run("INCR a") != reader.run("GET a") {
-			stale++
+	simulation.Run(t, func(t *testing.T) {
+		_, replica, token := startPair(t)
+		writer, reader, caching := dialPushed(t, replica, token), dialPushed(t, replica, token), dialPushed(t, replica, token)
+		caching.run("CLIENT TRACKING ON")
+		const rounds = 200
+		stale, cached := 0, 0
+		for range rounds {
+			if writer.run("INCR a") != reader.run("GET a") {
+				stale++
+			}
+			caching.run("GET b")
+			caching.pushes = nil
+			caching.run("INCR b")
+			if len(caching.pushes) == 0 {
+				cached++
+			}
 		}
-		caching.run("GET b")
-		caching.pushes = nil
-		if caching.run("INCR b"); len(caching.pushes) == 0 {
-			cached++
+		if stale > 0 || cached > 0 {
+			t.Errorf("of %d rounds, %d read the old value on another connection, and %d from the cache", rounds, stale, cached)
 		}
-	}
-	if stale > 0 || cached > 0 {
-		t.Errorf("of %d rounds, %d read the old value on another connection, and %d from the cache", rounds, stale, cached)
-	}
+	})
 }

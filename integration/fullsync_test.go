@@ -14,10 +14,12 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
@@ -44,23 +46,12 @@ type syncCase struct {
 func startSyncCase(t *testing.T, primaryFlags ...string) *syncCase {
 	in := &syncCase{t: t, tokens: make(map[string]string), sizes: make(map[string]int)}
 	in.rng = rand.New(rand.NewPCG(seedtest.Seed(t), 0))
-	in.meta = cluster.NewProcess(t, "meta")
-	in.meta.Start()
-	in.meta.WaitReady()
+	in.meta = cluster.StartGroup(t, 0).Meta
 	in.admin = in.meta.AdminToken()
 	in.primary = in.meta.StartDataNode(primaryFlags...)
 	in.follower = cluster.NewProcess(t, "data", "--join", in.meta.ClusterAddr)
-	in.waitServing(in.primary)
+	retryForReply(in.primary, in.admin, "SET probe 1", "OK")
 	return in
-}
-
-// waitServing waits until the node accepts a write.
-func (in *syncCase) waitServing(p *cluster.Process) {
-	in.t.Helper()
-	p.RetryUntil("serving", func(ctx context.Context) error {
-		_, err := p.Do(ctx, in.admin, "SET", "probe", "1")
-		return err
-	})
 }
 
 // waitView waits until a node has reported that it has stored the newest view.
@@ -81,31 +72,12 @@ func (in *syncCase) waitView(p *cluster.Process) {
 	})
 }
 
-func (in *syncCase) must(p *cluster.Process, token string, args ...string) []string {
-	in.t.Helper()
-	c, err := cluster.DialRaw(p.RESPAddr)
-	if err != nil {
-		in.t.Fatal(err)
-	}
-	defer c.Close()
-	if token != "" {
-		if r, err := c.Do("AUTH", token); err != nil || r[0] != "OK" {
-			in.t.Fatalf("AUTH on %s: %v %v", p.Kind, r, err)
-		}
-	}
-	r, err := c.Do(args...)
-	if err != nil || (len(r) > 0 && strings.HasPrefix(r[0], "-")) {
-		in.t.Fatalf("%q on %s: %v %v", args, p.Kind, r, err)
-	}
-	return r
-}
-
 // fill creates namespaces [from, to) and loads each with its share of the keys.
 func (in *syncCase) fill(from, to int) {
 	in.t.Helper()
 	for i := from; i < to; i++ {
 		name, token := fmt.Sprintf("tenant-%02d", i), fmt.Sprintf("the-secret-of-%02d", i)
-		in.must(in.primary, in.admin, "NAMESPACE", "ADD", name, token)
+		requireReplies(in.primary, in.admin, "NAMESPACE ADD "+name+" "+token, "OK")
 		in.load(name, token, keysOfTenant(i, sizetest.Pick(in.t, 17_000, 500_000)))
 	}
 }
@@ -115,28 +87,18 @@ func keysOfTenant(i, total int) int { return cmp.Or(*fullSyncKeys, total)/tenant
 
 func (in *syncCase) load(name, token string, keys int) {
 	in.t.Helper()
-	c, err := cluster.DialRaw(in.primary.RESPAddr)
-	if err != nil {
-		in.t.Fatal(err)
-	}
-	defer c.Close()
-	if r, err := c.Do("AUTH", token); err != nil || r[0] != "OK" {
-		in.t.Fatalf("AUTH: %v %v", r, err)
-	}
+	s := openSession(in.t, in.primary, token)
+	defer s.Close()
 	const batch = 500
 	for at := 0; at < keys; at += batch {
 		var b strings.Builder
 		n := min(batch, keys-at)
 		for k := at; k < at+n; k++ {
-			key, value := fmt.Sprintf("key:%d", k), valueOf(name, k)
-			fmt.Fprintf(&b, "*3\r\n$3\r\nSET\r\n$%d\r\n%s\r\n$%d\r\n%s\r\n", len(key), key, len(value), value)
+			fmt.Fprintf(&b, "SET key:%d %s\r\n", k, valueOf(name, k))
 		}
-		_ = c.Conn.SetDeadline(time.Now().Add(time.Minute))
-		if _, err := io.WriteString(c.Conn, b.String()); err != nil {
-			in.t.Fatal(err)
-		}
+		s.send(b.String())
 		for range n {
-			if r, err := c.Reply(); err != nil || r[0] != "OK" {
+			if r, err := s.Reply(); err != nil || r[0] != "OK" {
 				in.t.Fatalf("SET: %v %v", r, err)
 			}
 		}
@@ -159,7 +121,7 @@ func (in *syncCase) firstAnswers(ctx context.Context, seed uint64) error {
 	var wg sync.WaitGroup
 	ask := func(f func(c *cluster.RawClient) (bool, error)) {
 		wg.Go(func() {
-			err := in.untilAnswered(ctx, f)
+			err := untilAnswered(ctx, in.follower, f)
 			mu.Lock()
 			defer mu.Unlock()
 			errs = append(errs, err)
@@ -224,33 +186,28 @@ func firstAnswer(c *cluster.RawClient, rng *rand.Rand, name, token string, size 
 	return true, nil
 }
 
-func (in *syncCase) untilAnswered(ctx context.Context, f func(c *cluster.RawClient) (bool, error)) error {
-	// Without a pause the clients use all processors while the node loads. That is worth it only in the long tier.
-	pause := sizetest.Pick(in.t, cluster.PollEvery, 0)
-	for ctx.Err() == nil {
-		c, err := cluster.DialRaw(in.follower.RESPAddr)
-		if err == nil {
-			var done bool
-			for done, err = f(c); !done && err == nil && ctx.Err() == nil; done, err = f(c) {
-				if _, gone := c.Reader.Peek(0); gone != nil || !alive(c) {
-					break
-				}
-				time.Sleep(pause)
-			}
-			c.Close()
-			if done || err != nil {
+// untilAnswered calls ask until it is done or fails, and reconnects whenever the node is down.
+func untilAnswered(ctx context.Context, p *cluster.Process, ask func(*cluster.RawClient) (done bool, err error)) error {
+	pause := cluster.PollEvery
+	if sizetest.Long(p.T) && !cluster.Simulated() {
+		pause = 0 // The clients then use all processors while the node loads.
+	}
+	for ; ctx.Err() == nil; time.Sleep(max(pause, time.Millisecond)) {
+		c, broken := cluster.DialRaw(p.RESPAddr)
+		if broken != nil {
+			continue
+		}
+		for broken == nil && ctx.Err() == nil {
+			if done, err := ask(c); done || err != nil {
+				c.Close()
 				return err
 			}
+			time.Sleep(pause)
+			_, broken = c.Do("PING")
 		}
-		time.Sleep(max(pause, time.Millisecond))
+		c.Close()
 	}
 	return fmt.Errorf("gave up: %w", ctx.Err())
-}
-
-// alive reports whether the connection still answers.
-func alive(c *cluster.RawClient) bool {
-	_, err := c.Do("PING")
-	return err == nil
 }
 
 func (in *syncCase) check(during func()) {
@@ -263,9 +220,7 @@ func (in *syncCase) check(during func()) {
 	if during != nil {
 		during()
 	}
-	if err := <-result; err != nil {
-		in.t.Fatal(err)
-	}
+	cluster.Must(in.t, <-result)
 }
 
 // TestFullSync is the case that Atoll exists for. A node holds 17 namespaces, and a second, empty node takes a full sync. From the second
@@ -273,172 +228,111 @@ func (in *syncCase) check(during func()) {
 // the right values. The subtests inject different failures during the sync.
 func TestFullSync(t *testing.T) {
 	t.Parallel()
-	t.Run("plain", func(t *testing.T) {
-		t.Parallel()
-		in := startSyncCase(t)
-		in.fill(0, tenants)
-		in.check(nil)
-	})
-	t.Run("metadata stops during the sync", func(t *testing.T) {
-		t.Parallel()
-		in := startSyncCase(t, "--sync-rate", "1MiB")
-		in.fill(0, tenants)
-		in.check(func() {
-			in.follower.WaitLog("a full sync is needed")
-			in.meta.Kill()
-		})
-	})
-	t.Run("stored view is old and metadata is down", func(t *testing.T) {
-		t.Parallel()
-		in := startSyncCase(t)
-		in.fill(0, 3)
-		in.primary.Kill() // so that the follower can join, but not sync
-		in.follower.Start()
-		in.follower.WaitLog("joined the cluster")
-		in.waitView(in.follower)
-		in.follower.Kill()
-		in.primary.Start()
-		in.waitServing(in.primary)
-		in.fill(3, tenants)
-		in.meta.Kill()
-		in.check(nil)
-	})
-	t.Run("namespaces change during the sync", testChangesDuringSync)
+	t.Run("real processes", testPlainSync)
 	t.Run("cut at any step", testCutSync)
-	t.Run("killed at any step", func(t *testing.T) {
-		t.Parallel()
-		in := startSyncCase(t, "--sync-rate", "2MiB")
-		in.fill(0, tenants)
-		in.follower.Start()
-		in.follower.WaitLog("joined the cluster")
-		in.waitView(in.primary) // The primary refuses a follower that isn't in its view.
+	for name, body := range map[string]func(*testing.T){
+		"plain":                          testPlainSync,
+		"metadata stops during the sync": testSyncWithoutMetadata,
+		"stored view is old and metadata is down": testSyncWithOldView,
+		"namespaces change during the sync":       testChangesDuringSync,
+		"killed at any step":                      testKilledSync,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			simulation.Run(t, body)
+		})
+	}
+}
+
+func testPlainSync(t *testing.T) {
+	in := startSyncCase(t)
+	in.fill(0, tenants)
+	in.check(nil)
+}
+
+func testSyncWithoutMetadata(t *testing.T) {
+	in := startSyncCase(t, "--sync-rate", "1MiB")
+	in.fill(0, tenants)
+	in.check(func() {
+		in.follower.WaitLog("a full sync is needed")
 		in.meta.Kill()
-		for range 6 {
-			time.Sleep(time.Duration(in.rng.IntN(400)) * time.Millisecond) // A random delay hits a random step of the sync.
-			in.follower.Kill()
-			in.follower.Start()
-		}
-		in.follower.Kill()
-		in.check(nil)
 	})
 }
 
-// testCutSync puts a proxy in front of the primary's cluster port. The proxy breaks each connection after a growing
-// number of bytes, from a few to more than the whole sync.
+func testSyncWithOldView(t *testing.T) {
+	in := startSyncCase(t)
+	in.fill(0, 3)
+	in.primary.Kill() // so that the follower can join, but not sync
+	in.follower.Start()
+	in.follower.WaitLog("joined the cluster")
+	in.waitView(in.follower)
+	in.follower.Kill()
+	in.primary.Start()
+	retryForReply(in.primary, in.admin, "SET probe 1", "OK")
+	in.fill(3, tenants)
+	in.meta.Kill()
+	in.check(nil)
+}
+
+func testKilledSync(t *testing.T) {
+	in := startSyncCase(t, "--sync-rate", "2MiB")
+	in.fill(0, tenants)
+	in.follower.Start()
+	in.follower.WaitLog("joined the cluster")
+	in.waitView(in.primary) // The primary refuses a follower that isn't in its view.
+	in.meta.Kill()
+	for range 6 {
+		time.Sleep(time.Duration(in.rng.IntN(400)) * time.Millisecond) // A random delay hits a random step of the sync.
+		in.follower.Kill()
+		in.follower.Start()
+	}
+	in.follower.Kill()
+	in.check(nil)
+}
+
+// testCutSync puts a proxy in front of the primary's cluster port. The proxy breaks each connection after a growing number of bytes,
+// from a few to more than the whole sync. It needs a second IP address, and therefore real processes.
 func testCutSync(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.2:0") // macOS has only one loopback address by default.
 	cluster.Need(t, "127.0.0.2", err)
 	cluster.Must(t, l.Close())
 	in := startSyncCase(t, "--advertise-host", "127.0.0.2")
 	in.fill(0, tenants)
-	_, port, err := net.SplitHostPort(in.primary.ClusterAddr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cuts := startCutter(t, net.JoinHostPort("127.0.0.2", port), in.primary.ClusterAddr)
-	in.check(nil)
-	if n := cuts(); n < 3 {
-		t.Errorf("only %d connections were cut", n)
-	}
-}
-
-// startCutter starts the proxy of testCutSync. After n cuts, it breaks a connection after 500<<n bytes. The returned function counts the
-// cuts. Connections that end by themselves, such as the metadata leader's probes, don't count.
-func startCutter(t *testing.T, from, to string) (cuts func() int) {
-	l, err := net.Listen("tcp", from)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var wg sync.WaitGroup
-	var mu sync.Mutex
-	done := 0
-	t.Cleanup(func() {
-		_ = l.Close()
-		wg.Wait()
-	})
-	wg.Go(func() {
-		for {
-			in, err := l.Accept()
-			if err != nil {
-				return
-			}
-			out, err := net.Dial("tcp", to)
-			if err != nil {
-				_ = in.Close()
-				continue
-			}
-			mu.Lock()
-			n := done
-			mu.Unlock()
-			end := func() { _, _ = in.Close(), out.Close() }
-			context.AfterFunc(t.Context(), end)
-			wg.Go(func() {
-				defer end()
-				_, _ = io.Copy(out, in)
-			})
-			wg.Go(func() {
-				defer end()
-				if _, err := io.CopyN(in, out, 500<<min(n, 40)); err == nil {
-					mu.Lock()
-					done++
-					mu.Unlock()
-				}
-			})
+	var cuts atomic.Int64
+	advertised := strings.Replace(in.primary.ClusterAddr, "127.0.0.1:", "127.0.0.2:", 1)
+	redirect(t, advertised, in.primary.ClusterAddr, func(dst io.Writer, src io.Reader) (int64, error) {
+		n, err := io.CopyN(dst, src, 500<<min(cuts.Load(), 40))
+		if err == nil { // Other connections, such as the metadata leader's probes, have ended by themselves.
+			cuts.Add(1)
 		}
+		return n, err
 	})
-	return func() int {
-		mu.Lock()
-		defer mu.Unlock()
-		return done
+	in.check(nil)
+	if cuts.Load() < 3 {
+		t.Errorf("only %d connections were cut", cuts.Load())
 	}
 }
 
 // testChangesDuringSync creates namespaces, replaces a token and deletes a namespace while the sync runs.
 func testChangesDuringSync(t *testing.T) {
-	t.Parallel()
 	in := startSyncCase(t, "--sync-rate", "1MiB")
 	in.fill(0, tenants)
 	in.check(func() {
 		in.follower.WaitLog("a full sync is needed")
 		for i := range 5 {
-			in.must(in.primary, in.admin, "NAMESPACE", "ADD", fmt.Sprint("extra-", i), fmt.Sprint("the-extra-secret-", i))
-			in.must(in.primary, fmt.Sprint("the-extra-secret-", i), "SET", "k", "v")
+			requireReplies(in.primary, in.admin, fmt.Sprintf("NAMESPACE ADD extra-%d the-extra-secret-%d", i, i), "OK")
+			requireReplies(in.primary, fmt.Sprint("the-extra-secret-", i), "SET k v", "OK")
 		}
-		in.must(in.primary, in.admin, "NAMESPACE", "SET", "extra-0", "the-changed-secret")
-		in.must(in.primary, in.admin, "NAMESPACE", "DEL", "extra-1")
+		requireReplies(in.primary, in.admin, "NAMESPACE SET extra-0 the-changed-secret", "OK", "NAMESPACE DEL extra-1", "OK")
 	})
-	in.waitServing(in.follower)
-	in.waitView(in.follower) // NAMESPACE waits only a second for the other nodes
-	cluster.WaitFor(t, func() bool {
-		for _, token := range []string{"the-changed-secret", "the-extra-secret-2", "the-extra-secret-3", "the-extra-secret-4"} {
-			c, err := cluster.DialRaw(in.follower.RESPAddr)
-			if err != nil {
-				return false
-			}
-			r, err := c.Do("AUTH", token)
-			if err == nil && r[0] == "OK" {
-				r, err = c.Do("GET", "k")
-			}
-			c.Close()
-			if err != nil || r[0] != "v" {
-				return false
-			}
-		}
-		return true
-	})
-	for _, token := range []string{"the-extra-secret-0", "the-extra-secret-1"} {
-		c, err := cluster.DialRaw(in.follower.RESPAddr)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if r, err := c.Do("AUTH", token); err != nil || !strings.HasPrefix(r[0], "-WRONGPASS") {
-			t.Errorf("a revoked token: %q %v", r, err)
-		}
-		c.Close()
+	retryForReply(in.follower, in.admin, "SET probe 1", "OK")
+	for _, token := range []string{"the-changed-secret", "the-extra-secret-2", "the-extra-secret-3", "the-extra-secret-4"} {
+		requireReplies(in.follower, token, "GET k", "v")
 	}
-	a, b := in.must(in.primary, in.admin, "NAMESPACE", "GET", "*"), in.must(in.follower, in.admin, "NAMESPACE", "GET", "*")
-	if !slices.Equal(a, b) {
-		t.Errorf("the lists differ:\n%q\n%q", a, b)
-	}
+	openSession(t, in.follower, "").expect("AUTH the-extra-secret-0", "-WRONGPASS", "AUTH the-extra-secret-1", "-WRONGPASS")
+	list, err := in.primary.Do(t.Context(), in.admin, "NAMESPACE", "GET", "*")
+	cluster.Must(t, err)
+	requireReplies(in.follower, in.admin, "NAMESPACE GET *", fmt.Sprint(list))
 }

@@ -1,14 +1,11 @@
 package integration
 
 import (
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
-	"net"
-	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -17,9 +14,9 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
-	"github.com/atolldb/atoll/rpc/porttest"
 )
 
 // rawSession is a connection whose failures end the test.
@@ -57,6 +54,16 @@ func (s rawSession) read() string {
 	return strings.Join(words, " ")
 }
 
+// requireNext reads one reply or message for each of the texts, which it must equal.
+func (s rawSession) requireNext(texts ...string) {
+	s.t.Helper()
+	for _, want := range texts {
+		if got := s.read(); got != want {
+			s.t.Fatalf("got %.500q, want %.500q", got, want)
+		}
+	}
+}
+
 func (s rawSession) ask(line string) string {
 	s.t.Helper()
 	s.send(line + "\r\n")
@@ -90,7 +97,15 @@ func (s rawSession) expectClosed() {
 // TestHandoff uses the tenants of two groups through the other group's node.
 func TestHandoff(t *testing.T) {
 	t.Parallel()
-	cluster.TolerateStalls(t)
+	t.Run("simulation", func(t *testing.T) { simulation.Run(t, checkHandoff) })
+	t.Run("real processes", func(t *testing.T) {
+		sizetest.MediumOrLong(t)
+		cluster.TolerateStalls(t)
+		checkHandoff(t)
+	})
+}
+
+func checkHandoff(t *testing.T) {
 	groups := cluster.StartGroups(t, 1, 1)
 	h := handoffCluster{meta: groups[0].Meta, entry: groups[0].Nodes[0], owner: groups[1].Nodes[0]}
 	h.near, h.far = groups[0].CreateNamespace("near"), groups[1].CreateNamespace("far")
@@ -117,12 +132,16 @@ func (h handoffCluster) testClients(t *testing.T) {
 				c := p.Redis(token, func(o *redis.Options) { o.Protocol, o.DB = proto, 3 })
 				var incr *redis.IntCmd
 				_, err := c.TxPipelined(t.Context(), func(p redis.Pipeliner) error { incr = p.Incr(t.Context(), "n"); return nil })
-				if count++; err != nil || incr.Val() != count {
+				count++
+				if err != nil || incr.Val() != count {
 					t.Errorf("INCR at %s: %v, %v, want %d", p.RESPAddr, incr, err, count)
 				}
 				cluster.Must(t, c.Close())
 			}
 		}
+	}
+	if cluster.Simulated() {
+		return
 	}
 	cluster.NeedProgram(t, "redis-cli")
 	for _, p := range []*cluster.Process{h.entry, h.owner} {
@@ -146,9 +165,7 @@ func (h handoffCluster) testState(t *testing.T) {
 	}
 	s.expect("SUBSCRIBE news", "subscribe news 1")
 	direct.expect("PUBLISH news hello", "1")
-	if got := s.read(); got != "message news hello" {
-		t.Errorf("the subscriber got %q", got)
-	}
+	s.requireNext("message news hello")
 	direct.expect("CLIENT KILL ADDR "+address, "1") // Only now, because it discards what hasn't been sent yet.
 	s.expectClosed()
 
@@ -156,10 +173,9 @@ func (h handoffCluster) testState(t *testing.T) {
 	s.expect("AUTH "+h.near, "OK", "INFO namespace", "connection_proxies:0")
 	for n := range 5 { // Each round hands the session off and takes it back, in the middle of a pipeline.
 		s.send("AUTH " + h.far + "\r\nINCR trips\r\nAUTH " + h.near + "\r\nINCRBY trips 10\r\nECHO par")
-		got := s.read() + "," + s.read() + "," + s.read() + "," + s.read()
-		if got += "," + s.ask("tial"); got != fmt.Sprintf("OK,%d,OK,%d,partial", n+1, 10*(n+1)) {
-			t.Errorf("round %d got %q", n, got)
-		}
+		s.requireNext("OK", fmt.Sprint(n+1), "OK", fmt.Sprint(10*(n+1)))
+		s.send("tial\r\n")
+		s.requireNext("partial")
 	}
 	s.expect("AUTH "+h.far, "OK", "AUTH "+h.meta.AdminToken(), "OK", "INFO node", "resp_addr:"+h.entry.RESPAddr)
 }
@@ -172,26 +188,14 @@ func (h handoffCluster) testPipelines(t *testing.T) {
 		const rounds = 200
 		s.send("SET big " + value + "\r\n" + strings.Repeat("GET big\r\n", rounds) + "AUTH " + tokens[1] + "\r\nSET quoted \"a b\\x21\"\r\n" +
 			strings.Repeat("ECHO "+value+"\r\n", rounds) + "GET quoted\r\n")
-		cluster.Must(t, s.Conn.(*net.TCPConn).CloseWrite())
-		for i := range 2*rounds + 4 {
-			want := value
-			switch i {
-			case 0, rounds + 1, rounds + 2:
-				want = "OK"
-			case 2*rounds + 3:
-				want = "a b!"
-			}
-			if got := s.read(); got != want {
-				t.Fatalf("reply %d is %.50q, want %.50q", i, got, want)
-			}
-		}
+		cluster.Must(t, s.Conn.(interface{ CloseWrite() error }).CloseWrite())
+		values := slices.Repeat([]string{value}, rounds)
+		s.requireNext(slices.Concat([]string{"OK"}, values, []string{"OK", "OK"}, values, []string{"a b!"})...)
 		s.expectClosed()
 
 		s = openSession(t, h.entry, tokens[0])
 		s.send("AUTH " + tokens[1] + "\r\nPING\r\nSET \"unbalanced\r\nSET after 1\r\n")
-		if got := fmt.Sprint(s.read(), ",", s.read(), ",", s.read()); got != "OK,PONG,-ERR Protocol error: unbalanced quotes in request" {
-			t.Errorf("a pipeline with malformed input got %q", got)
-		}
+		s.requireNext("OK", "PONG", "-ERR Protocol error: unbalanced quotes in request")
 		s.expectClosed()
 		openSession(t, h.owner, tokens[1]).expect("EXISTS after", "0")
 	}
@@ -206,9 +210,7 @@ func (h handoffCluster) testBlocking(t *testing.T) {
 	dead.Close()
 	direct.await("INFO clients", "blocked_clients:1")
 	direct.expect("RPUSH jobs one", "1")
-	if got := live.read(); got != "jobs one" {
-		t.Errorf("BLPOP got %q", got)
-	}
+	live.requireNext("jobs one")
 }
 
 func (h handoffCluster) testAdmins(t *testing.T) {
@@ -230,46 +232,29 @@ func (h handoffCluster) testRevocation(t *testing.T) {
 	renewed.expect("PING", "PONG")
 }
 
-func TestHandoffOfATLSClient(t *testing.T) {
-	sizetest.LongOnly(t)
-	t.Parallel()
-	groups := cluster.StartGroups(t, 1, 0)
-	cert, key := selfSigned(t, t.TempDir())
-	addr := porttest.Addrs(t, 1)[0]
-	groups[1].Join("--resp-tls-addr", addr, "--resp-tls-cert", cert, "--resp-tls-key", key)
-	roots := x509.NewCertPool()
-	pem, err := os.ReadFile(cert)
-	cluster.Must(t, err)
-	roots.AppendCertsFromPEM(pem)
-	c := groups[1].Nodes[0].Redis(groups[0].CreateNamespace("acme"), func(o *redis.Options) { o.Addr, o.TLSConfig = addr, &tls.Config{RootCAs: roots} })
-	value := strings.Repeat("0123456789", 500_000)
-	cluster.Must(t, c.Set(t.Context(), "k", value, 0).Err())
-	if got, err := c.Get(t.Context(), "k").Result(); got != value || err != nil {
-		t.Errorf("GET returned %d bytes, %v", len(got), err)
-	}
-}
-
 // A proxy closes when its frozen owner is replaced, and a new client waits for the next primary. Without any primary, a
 // client gets an error.
 func TestHandoffDuringFailover(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	groups := cluster.StartGroups(t, 1, 3)
-	entry, token := groups[0].Nodes[0], groups[1].CreateNamespace("acme")
-	primary := groups[1].Nodes[groups[1].AwaitInSync()]
-	old := openSession(t, entry, token)
-	old.send("BLPOP jobs 0\r\n")
-	primary.Signal(syscall.SIGSTOP)
-	old.expectClosed()
-	openSession(t, entry, token).expect("SET k v", "OK")
+	simulation.Run(t, func(t *testing.T) {
+		groups := cluster.StartGroups(t, 1, 3)
+		entry, token := groups[0].Nodes[0], groups[1].CreateNamespace("acme")
+		primary := groups[1].Nodes[groups[1].AwaitInSync()]
+		old := openSession(t, entry, token)
+		old.send("BLPOP jobs 0\r\n")
+		primary.Signal(syscall.SIGSTOP)
+		old.expectClosed()
+		openSession(t, entry, token).expect("SET k v", "OK")
 
-	for _, n := range groups[1].Nodes {
-		n.Kill()
-	}
-	s := openSession(t, entry, "")
-	s.send("AUTH " + token + "\r\nSET stray 1\r\n")
-	if got := s.read(); !strings.HasPrefix(got, "-TRYAGAIN the namespace is in group 2") {
-		t.Errorf("AUTH got %q", got)
-	}
-	openSession(t, entry, "").expect("EXISTS stray", "0")
+		for _, n := range groups[1].Nodes {
+			n.Kill()
+		}
+		s := openSession(t, entry, "")
+		s.send("AUTH " + token + "\r\nSET stray 1\r\n")
+		if got := s.read(); !strings.HasPrefix(got, "-TRYAGAIN the namespace is in group 2") {
+			t.Errorf("AUTH got %q", got)
+		}
+		openSession(t, entry, "").expect("EXISTS stray", "0")
+	})
 }

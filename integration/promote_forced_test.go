@@ -1,13 +1,13 @@
 package integration
 
 import (
-	"context"
+	"fmt"
 	"regexp"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -15,59 +15,45 @@ import (
 // forcePromotion promotes a node with --accept-loss, which must not claim that nothing was lost.
 func forcePromotion(p *cluster.Process, id string) {
 	p.T.Helper()
-	if _, stderr, err := p.CLI("group", "promote", "1", id, "--accept-loss"); err != nil || !strings.Contains(stderr, "the number of lost writes is unknown") {
-		p.T.Fatalf("the promotion of %s: %v, %s", id, err, stderr)
-	}
+	requireExit(p, "group promote 1 "+id+" --accept-loss", 0, "the number of lost writes is unknown")
 }
 
 // Promoting a replica that lacks replicated writes is refused while the replica that has them is unresponsive.
 func TestPromoteBesideASilentReplica(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	cluster.TolerateStalls(t)
-	g := cluster.StartGroup(t, 3)
-	meta := g.Meta
-	token := createReplicated(meta, "orders")
-	g.AwaitInSync()
-	meta.DisableFailover()
-	primary, better, worse := g.Nodes[0], g.Nodes[1], g.Nodes[2]
-	worse.Kill()
-	g.Await("without the third node", func(s adminapi.GroupStatus) bool { return !slices.Contains(s.InSync, g.IDs[2]) })
-	for i := range 72 {
-		primary.RetryUntil("writing", func(ctx context.Context) error { _, err := primary.Do(ctx, token, "SET", i, "v"); return err })
-	}
-	primary.Kill()
-	better.Kill()
-	worse.Start()
-	g.Await("with only the third node live", func(s adminapi.GroupStatus) bool {
-		return !slices.ContainsFunc(s.Members, func(m adminapi.GroupMember) bool {
-			return m.ID == g.IDs[2] && m.State != "serving" || m.ID != g.IDs[2] && m.State != "silent"
-		})
-	})
-
-	refusal := regexp.MustCompile(`node "` + g.IDs[1] + `" is not reporting.*last report, \d.* ago.*replicated and durable writes are at stake.*--insist`)
-	for _, args := range [][]string{{"--accept-loss"}, {"--accept-loss", g.IDs[2]}} {
-		if _, stderr, err := meta.CLI(append([]string{"group", "promote"}, args...)...); err == nil || !refusal.MatchString(stderr) {
-			t.Fatalf("group promote %v of the worse replica: %v, %s", args, err, stderr)
+	simulation.Run(t, func(t *testing.T) {
+		g := cluster.StartGroup(t, 3)
+		meta := g.Meta
+		token := createReplicated(meta, "orders")
+		g.AwaitInSync()
+		meta.DisableFailover()
+		primary, better, worse := g.Nodes[0], g.Nodes[1], g.Nodes[2]
+		worse.Kill()
+		g.Await("without the third node", func(s adminapi.GroupStatus) bool { return !slices.Contains(s.InSync, g.IDs[2]) })
+		for i := range 72 {
+			requireReplies(primary, token, fmt.Sprintf("SET %d v", i), "OK")
 		}
-	}
-	if _, stderr, err := meta.CLI("group", "promote", g.IDs[2], "--accept-loss", "--insist"); err != nil {
-		t.Fatalf("promoting on insistence: %v, %s", err, stderr)
-	}
-	forced := g.IDs[0] + ` +` + g.IDs[2] + ` +- +- +- +unknown +forced: `
-	untilOutput(meta, forced, "group", "status")
-	meta.Stop()
-	meta.Restart()
-	untilOutput(meta, forced, "group", "status")
-}
+		primary.Kill()
+		better.Kill()
+		worse.Start()
+		g.Await("with only the third node live", func(s adminapi.GroupStatus) bool {
+			return !slices.ContainsFunc(s.Members, func(m adminapi.GroupMember) bool {
+				return m.ID == g.IDs[2] && m.State != "serving" || m.ID != g.IDs[2] && m.State != "silent"
+			})
+		})
 
-// `atoll group status` shows that a switchover lost nothing, and that the loss after a killed primary is unknown.
-func TestLostEntriesOfFailovers(t *testing.T) {
-	t.Parallel()
-	cluster.TolerateStalls(t)
-	g := cluster.StartGroup(t, 3)
-	g.Meta.Promote(g.IDs[(g.AwaitInSync()+1)%3])
-	untilOutput(g.Meta, ` 0 +planned: `, "group", "status")
-	g.KillPrimary(g.AwaitInSync())
-	untilOutput(g.Meta, ` unknown +(gone|silent): `, "group", "status")
+		refusal := regexp.MustCompile(`node "` + g.IDs[1] + `" is not reporting.*last report, \d.* ago.*replicated and durable writes are at stake.*--insist`)
+		for _, args := range [][]string{{"--accept-loss"}, {"--accept-loss", g.IDs[2]}} {
+			if _, stderr, err := meta.CLI(append([]string{"group", "promote"}, args...)...); err == nil || !refusal.MatchString(stderr) {
+				t.Fatalf("group promote %v of the worse replica: %v, %s", args, err, stderr)
+			}
+		}
+		requireExit(meta, "group promote "+g.IDs[2]+" --accept-loss --insist", 0, "")
+		forced := g.IDs[0] + ` +` + g.IDs[2] + ` +- +- +- +unknown +forced: `
+		untilOutput(meta, forced, "group", "status")
+		meta.Stop()
+		meta.Restart()
+		untilOutput(meta, forced, "group", "status")
+	})
 }

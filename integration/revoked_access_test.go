@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -56,133 +57,115 @@ func pauseAndRemove(t *testing.T, admin, node *cluster.Process) (id string) {
 	t.Helper()
 	id = admin.AwaitNodeID(node)
 	node.Signal(syscall.SIGSTOP)
-	admin.RetryUntil("removing the node", func(ctx context.Context) error {
-		_, err := admin.Admin().RemoveNode(ctx, id)
-		return err
-	})
+	untilOutput(admin, "", "node", "remove", id)
 	return id
 }
 
 // A removed node that still runs exits. After a restart it serves nothing, even if no metadata node is there to refuse it.
 func TestP3RemovedNodeStops(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	server := cluster.StartServer(t)
-	replica := server.StartDataNode()
-	replica.WaitReady()
-	secret := server.CreateNamespace("acme")
-	id := pauseAndRemove(t, server, replica)
-	tokens, err := server.Admin().Tokens(t.Context(), "acme")
-	cluster.Must(t, err)
-	server.MustCLI("token", "revoke", "acme", tokens[0].ID)
-	replica.Signal(syscall.SIGCONT)
-	replica.WaitFailure("was removed")
+	simulation.Run(t, func(t *testing.T) {
+		server, replica, secret := startPair(t)
+		id := pauseAndRemove(t, server, replica)
+		tokens, err := server.Admin().Tokens(t.Context(), "acme")
+		cluster.Must(t, err)
+		server.MustCLI("token", "revoke", "acme", tokens[0].ID)
+		replica.Signal(syscall.SIGCONT)
+		replica.WaitFailure("was removed")
 
-	server.Stop()
-	replica.Start()
-	replica.WaitLog("can't join the cluster yet")
-	client, err := cluster.DialRaw(replica.RESPAddr)
-	cluster.Must(t, err)
-	defer client.Close()
-	cluster.Must(t, client.Send("AUTH", secret))
-	server.Restart()
-	replica.WaitFailure("was removed")
-	if reply, err := client.Reply(); err == nil {
-		t.Errorf("the removed node answered the revoked token with %q", reply)
-	}
+		server.Stop()
+		replica.Start()
+		replica.WaitLog("can't join the cluster yet")
+		client := openSession(t, replica, "")
+		cluster.Must(t, client.Send("AUTH", secret))
+		server.Restart()
+		replica.WaitFailure("was removed")
+		if reply, err := client.Reply(); err == nil {
+			t.Errorf("the removed node answered the revoked token with %q", reply)
+		}
 
-	cluster.Must(t, os.Remove(filepath.Join(replica.Dir, "tls", "node.crt")))
-	replica.JoinToken = server.Invite(adminapi.CreateInvite{NodeID: id})
-	replica.Restart()
-	if _, err := replica.Do(t.Context(), secret, "DBSIZE"); err == nil {
-		t.Error("the node has joined again, and accepts the revoked token")
-	}
+		cluster.Must(t, os.Remove(filepath.Join(replica.Dir, "tls", "node.crt")))
+		replica.JoinToken = server.Invite(adminapi.CreateInvite{NodeID: id})
+		replica.Restart()
+		openSession(t, replica, "").expect("AUTH "+secret, "-WRONGPASS")
+	})
 }
 
 // A node that has missed the replacement of the certificate authority can't be told that it was removed, and exits all the same.
 func TestP3LockedOutNodeStops(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	server := cluster.StartServer(t)
-	replica := server.StartDataNode()
-	replica.WaitReady()
-	id := pauseAndRemove(t, server, replica)
-	replica.Kill()
-	replaceAuthority(server)
-	server.Stop() // A restart makes sure that the server has dropped the old authority.
-	server.Restart()
-	replica.JoinToken = " "
-	replica.Start()
-	replica.WaitFailure("the cluster has replaced its certificate authority")
+	simulation.Run(t, func(t *testing.T) {
+		server, replica, _ := startPair(t)
+		id := pauseAndRemove(t, server, replica)
+		replica.Kill()
+		replaceAuthority(server)
+		server.Stop() // A restart makes sure that the server has dropped the old authority.
+		server.Restart()
+		replica.JoinToken = " "
+		replica.Start()
+		replica.WaitFailure("the cluster has replaced its certificate authority")
 
-	replica.JoinToken = server.Invite(adminapi.CreateInvite{NodeID: id})
-	replica.Restart()
+		replica.JoinToken = server.Invite(adminapi.CreateInvite{NodeID: id})
+		replica.Restart()
+	})
 }
 
 // The primary closes the sessions that a removed node has handed off, without waiting for that node.
 func TestP3SessionsOfARemovedNodeEnd(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	// At this scale, missing heartbeats end the connection between the nodes only after 50 seconds.
-	g := cluster.StartBalancedGroup(t, 2, "--timeout-scale", "10")
-	primary := g.AwaitInSync()
-	secret, proxy := g.Meta.CreateNamespace("acme"), g.Nodes[1-primary]
-	client, err := cluster.DialRaw(proxy.BalancerAddr)
-	cluster.Must(t, err)
-	defer client.Close()
-	for _, command := range [][]string{{"AUTH", secret}, {"CLIENT", "SETNAME", "handed-off"}} {
-		_, err := client.Do(command...)
-		cluster.Must(t, err)
-	}
-	listed := func() bool {
-		list, err := g.Nodes[primary].Do(t.Context(), secret, "CLIENT", "LIST")
-		cluster.Must(t, err)
-		return strings.Contains(fmt.Sprint(list), "name=handed-off")
-	}
-	cluster.WaitFor(t, listed)
-	pauseAndRemove(t, g.Meta, proxy)
-	cluster.WaitFor(t, func() bool { return !listed() })
-	g.Nodes[primary].WaitLog("a connection for handoffs has failed")
-	if strings.Contains(g.Nodes[primary].Log(), "the other node doesn't answer") {
-		t.Error("the session lasted until the removed node's heartbeats were missed")
-	}
+	simulation.Run(t, func(t *testing.T) {
+		// At this scale, missing heartbeats end the connection between the nodes only after 50 seconds.
+		g := cluster.StartBalancedGroup(t, 2, "--timeout-scale", "10")
+		primary := g.AwaitInSync()
+		secret, proxy := g.Meta.CreateNamespace("acme"), g.Nodes[1-primary]
+		openSession(t, &cluster.Process{RESPAddr: proxy.BalancerAddr}, secret).expect("CLIENT SETNAME handed-off", "OK")
+		direct := openSession(t, g.Nodes[primary], secret)
+		direct.await("CLIENT LIST", "name=handed-off")
+		pauseAndRemove(t, g.Meta, proxy)
+		cluster.WaitFor(t, func() bool { return !strings.Contains(direct.ask("CLIENT LIST"), "name=handed-off") })
+		g.Nodes[primary].WaitLog("a connection for handoffs has failed")
+		if strings.Contains(g.Nodes[primary].Log(), "the other node doesn't answer") {
+			t.Error("the session lasted until the removed node's heartbeats were missed")
+		}
+	})
 }
 
 // A metadata backup brings back a replaced certificate authority. A data node that still has the later one must not make
 // the restored metadata node exit as if it were locked out.
 func TestRestoredAuthorityIsNoLockout(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	g := cluster.StartGroup(t, 1)
-	backup := filepath.Join(t.TempDir(), "backup")
-	g.Meta.MustCLI("meta", "backup", backup)
-	replaceAuthority(g.Meta)
-	g.Meta.CreateNamespace("later") // This waits until the data node's view has the replacement.
-	g.Meta.Kill()
+	simulation.Run(t, func(t *testing.T) {
+		g := cluster.StartGroup(t, 1)
+		backup := filepath.Join(t.TempDir(), "backup")
+		g.Meta.MustCLI("meta", "backup", backup)
+		replaceAuthority(g.Meta)
+		g.Meta.CreateNamespace("later") // This waits until the data node's view has the replacement.
+		g.Meta.Kill()
 
-	restored := cluster.NewProcess(t, "meta")
-	restored.TokenDir = g.Meta.Dir
-	if _, stderr, err := restored.CLI("meta", "restore", backup, "--data-dir", restored.Dir, "--cluster-addr", restored.ClusterAddr,
-		"--http-addr", restored.HTTPAddr, "--floor", "1000"); err != nil {
-		t.Fatalf("meta restore: %v: %s", err, stderr)
-	}
-	restored.Start()
-	restored.RetryUntil("calling the data node", func(ctx context.Context) error {
-		if _, err := restored.Admin().LostWrites(ctx, g.IDs[0], "", "", 1); !strings.Contains(fmt.Sprint(err), "has replaced") {
-			return fmt.Errorf("the data node doesn't refuse the old authority: %w", err)
+		restored := cluster.NewProcess(t, "meta")
+		restored.TokenDir = g.Meta.Dir
+		if _, stderr, err := restored.CLI("meta", "restore", backup, "--data-dir", restored.Dir, "--cluster-addr", restored.ClusterAddr,
+			"--http-addr", restored.HTTPAddr, "--floor", "1000"); err != nil {
+			t.Fatalf("meta restore: %v: %s", err, stderr)
 		}
-		return nil
+		restored.Start()
+		restored.RetryUntil("calling the data node", func(ctx context.Context) error {
+			if _, err := restored.Admin().LostWrites(ctx, g.IDs[0], "", "", 1); !strings.Contains(fmt.Sprint(err), "has replaced") {
+				return fmt.Errorf("the data node doesn't refuse the old authority: %w", err)
+			}
+			return nil
+		})
+		restored.Invite(adminapi.CreateInvite{NodeID: g.IDs[0]})
+		restored.Stop()
 	})
-	restored.Invite(adminapi.CreateInvite{NodeID: g.IDs[0]})
-	restored.Stop()
 }
 
 // replaceAuthority replaces the cluster's certificate authority.
 func replaceAuthority(admin *cluster.Process) {
-	for _, step := range []string{"renew", "finish"} {
-		admin.RetryUntil("tls "+step, func(context.Context) error {
-			_, _, err := admin.CLI("tls", step)
-			return err
-		})
-	}
+	untilOutput(admin, "", "tls", "renew")
+	untilOutput(admin, "", "tls", "finish")
 }

@@ -7,10 +7,12 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
-	"google.golang.org/protobuf/proto"
 )
 
 // Why a field of copiedFields needs no case.
@@ -97,35 +99,36 @@ type stateRoute struct {
 // TestSessionState changes each part of a session's state after the session has used a route, and then uses the route again.
 func TestSessionState(t *testing.T) {
 	t.Parallel()
-	cluster.TolerateStalls(t)
-	first := cluster.StartBalancedGroup(t, 2)
-	second := first.Meta.AddGroup(t, 1, nil)
-	at := first.AwaitInSync()
-	primary, replica := first.Nodes[at], first.Nodes[1-at]
-	first.CreateNamespace("plain")
-	first.CreateNamespace("neighbour")
-	n := newRoutedNamespace(t, []*cluster.Group{first, second}, "sharded")
-	home, other := n.home.Primary(), n.other.Primary()
-	far, beside := n.tags.Replace("{far}"), n.tags.Replace("{beside}")
-	for _, route := range []stateRoute{
-		{"primary", "plain", primary.RESPAddr, "", primary, ""},
-		{"replica", "plain", replica.RESPAddr, "", primary, ""},
-		{"handoff", "plain", second.Nodes[0].RESPAddr, "", primary, ""},
-		{"balancer", "plain", replica.BalancerAddr, "", primary, ""},
-		{"local shard", "sharded", home.RESPAddr, beside, home, "EXISTS " + far},
-		{"remote shard", "sharded", home.RESPAddr, far, other, ""},
-		{"handoff and shard", "sharded", other.RESPAddr, far, other, ""},
-	} {
-		for name, change := range sessionChanges {
-			t.Run(route.name+"/"+name, func(t *testing.T) {
-				c := &stateCase{stateRoute: route, t: t, meta: first.Meta, key: route.tag + t.Name()}
-				c.token = c.newToken(adminapi.CreateToken{})
-				c.session = c.open()
-				c.expect("DBSIZE", "", writeScript, "OK")
-				change(c)
-			})
+	simulation.Run(t, func(t *testing.T) {
+		first := cluster.StartBalancedGroup(t, 2)
+		second := first.Meta.AddGroup(t, 1, nil)
+		at := first.AwaitInSync()
+		primary, replica := first.Nodes[at], first.Nodes[1-at]
+		first.CreateNamespace("plain")
+		first.CreateNamespace("neighbour")
+		n := newRoutedNamespace(t, []*cluster.Group{first, second}, "sharded")
+		home, other := n.home.Primary(), n.other.Primary()
+		far, beside := n.tags.Replace("{far}"), n.tags.Replace("{beside}")
+		for _, route := range []stateRoute{
+			{"primary", "plain", primary.RESPAddr, "", primary, ""},
+			{"replica", "plain", replica.RESPAddr, "", primary, ""},
+			{"handoff", "plain", second.Nodes[0].RESPAddr, "", primary, ""},
+			{"balancer", "plain", replica.BalancerAddr, "", primary, ""},
+			{"local shard", "sharded", home.RESPAddr, beside, home, "EXISTS " + far},
+			{"remote shard", "sharded", home.RESPAddr, far, other, ""},
+			{"handoff and shard", "sharded", other.RESPAddr, far, other, ""},
+		} {
+			for name, change := range sessionChanges {
+				t.Run(route.name+"/"+name, func(t *testing.T) {
+					c := &stateCase{stateRoute: route, t: t, meta: first.Meta, key: route.tag + t.Name()}
+					c.token = c.newToken(adminapi.CreateToken{})
+					c.session = c.open()
+					c.expect("DBSIZE", "", writeScript, "OK")
+					change(c)
+				})
+			}
 		}
-	}
+	})
 }
 
 // Only the node that runs these scripts sees the command inside.

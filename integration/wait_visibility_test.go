@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -36,21 +37,13 @@ func replicaReads(sharded bool) []replicaRead {
 // the commands or made one wait. The function that it returns reads their replies, and returns the last.
 func sendAfterAuth(t *testing.T, node *cluster.Process, token, commands string) (lastReply func() string) {
 	t.Helper()
-	c, err := cluster.DialRaw(node.RESPAddr)
-	cluster.Must(t, err)
-	t.Cleanup(c.Close)
-	_, err = c.Do("PING") // This sets the connection's deadline.
-	cluster.Must(t, err)
-	_, err = fmt.Fprintf(c.Conn, "AUTH %s\r\n%s\r\n", token, strings.ReplaceAll(commands, "; ", "\r\n"))
-	cluster.Must(t, err)
-	reply, err := c.Reply()
-	cluster.Must(t, err)
-	return func() string {
+	s := openSession(t, node, "")
+	s.expect("AUTH "+token+"\r\n"+strings.ReplaceAll(commands, "; ", "\r\n"), "OK")
+	return func() (reply string) {
 		for range strings.SplitSeq(commands, "; ") {
-			reply, err = c.Reply()
-			cluster.Must(t, err)
+			reply = s.read()
 		}
-		return strings.Join(reply, " ")
+		return reply
 	}
 }
 
@@ -58,64 +51,63 @@ func sendAfterAuth(t *testing.T, node *cluster.Process, token, commands string) 
 // can't apply them.
 func TestCountedReplicaShowsTheWrite(t *testing.T) {
 	t.Parallel()
-	cluster.TolerateStalls(t)
-	g := cluster.StartGroup(t, 3)
-	at := g.AwaitInSync()
-	g.Update(adminapi.UpdateGroup{MinInSync: 3})
-	primary, replica, slow := g.Nodes[at], g.Nodes[(at+1)%3], g.Nodes[(at+2)%3]
-	neighbour := g.Meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "neighbour", Durability: "async"})
-	expect := func(t *testing.T, node *cluster.Process, token, commands, want string) {
-		t.Helper()
-		if got := sendAfterAuth(t, node, token, commands)(); !strings.HasSuffix(got, want) {
-			t.Errorf("%s: got %q, want %q", commands, got, want)
+	simulation.Run(t, func(t *testing.T) {
+		g := cluster.StartGroup(t, 3)
+		at := g.AwaitInSync()
+		g.Update(adminapi.UpdateGroup{MinInSync: 3})
+		primary, replica, slow := g.Nodes[at], g.Nodes[(at+1)%3], g.Nodes[(at+2)%3]
+		neighbour := g.Meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "neighbour", Durability: "async"})
+		expect := func(t *testing.T, node *cluster.Process, token, commands, want string) {
+			t.Helper()
+			if got := sendAfterAuth(t, node, token, commands)(); !strings.HasSuffix(got, want) {
+				t.Errorf("%s: got %q, want %q", commands, got, want)
+			}
 		}
-	}
-	for _, tt := range []struct {
-		namespace adminapi.CreateNamespace
-		wait      string
-	}{
-		{adminapi.CreateNamespace{Name: "async", Durability: "async"}, "WAIT 1 0"},
-		{adminapi.CreateNamespace{Name: "local", Durability: "local"}, "WAITAOF 0 1 0"},
-		{adminapi.CreateNamespace{Name: "sharded", Durability: "async", Shards: 4, ClusterMode: true}, "WAIT 1 0"},
-	} {
-		t.Run(tt.namespace.Name, func(t *testing.T) {
-			token := g.Meta.CreateNamespaceWith(tt.namespace)
-			reads := replicaReads(tt.namespace.Shards > 1)
-			var writes []string
-			for _, r := range reads {
-				writes = append(writes, r.write)
-			}
-			slow.Signal(syscall.SIGSTOP)
-			resume := func() { slow.Signal(syscall.SIGCONT) }
-			defer resume()
-			_, err := syscall.Wait4(slow.PID(), nil, syscall.WUNTRACED, nil)
-			cluster.Must(t, err)
-			expect(t, primary, neighbour, "SET "+t.Name()+" v", "OK")
-			expect(t, primary, token, strings.Join(writes, "; ")+"; "+tt.wait, "1")
-			var replies []func() string
-			for _, r := range reads {
-				replies = append(replies, sendAfterAuth(t, replica, token, "READONLY; "+r.read))
-			}
-			// The neighbour's read doesn't wait, and shows no uncommitted write. A session that has left the namespace sets no barrier.
-			expect(t, primary, neighbour, "SET k v; AUTH "+token+"; WAIT 1 50", "0")
-			expect(t, replica, neighbour, "GET "+t.Name(), "(nil)")
-			resume()
-			for i, r := range reads {
-				if got := replies[i](); !strings.Contains(got, r.want) {
-					t.Errorf("%s: got %q, want %q in it", r.read, got, r.want)
+		for _, tt := range []struct {
+			namespace adminapi.CreateNamespace
+			wait      string
+		}{
+			{adminapi.CreateNamespace{Name: "async", Durability: "async"}, "WAIT 1 0"},
+			{adminapi.CreateNamespace{Name: "local", Durability: "local"}, "WAITAOF 0 1 0"},
+			{adminapi.CreateNamespace{Name: "sharded", Durability: "async", Shards: 4, ClusterMode: true}, "WAIT 1 0"},
+		} {
+			t.Run(tt.namespace.Name, func(t *testing.T) {
+				token := g.Meta.CreateNamespaceWith(tt.namespace)
+				reads := replicaReads(tt.namespace.Shards > 1)
+				var writes []string
+				for _, r := range reads {
+					writes = append(writes, r.write)
 				}
-			}
-		})
-	}
-	// These writes need all members. Without a barrier, a replica learns a millisecond later that they are committed.
-	for _, durability := range []string{"replicated", "durable"} {
-		t.Run(durability, func(t *testing.T) {
-			token := g.Meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: durability, Durability: durability})
-			g.AwaitInSync()
-			for i, writer := range slices.Repeat([]*cluster.Process{primary, slow}, 10) {
-				expect(t, writer, token, fmt.Sprintf("SET k %d; WAIT 2 0", i), "2")
-				expect(t, replica, token, "GET k", fmt.Sprint(i))
-			}
-		})
-	}
+				slow.Signal(syscall.SIGSTOP)
+				resume := func() { slow.Signal(syscall.SIGCONT) }
+				defer resume()
+				expect(t, primary, neighbour, "SET "+t.Name()+" v", "OK")
+				expect(t, primary, token, strings.Join(writes, "; ")+"; "+tt.wait, "1")
+				var replies []func() string
+				for _, r := range reads {
+					replies = append(replies, sendAfterAuth(t, replica, token, "READONLY; "+r.read))
+				}
+				// The neighbour's read doesn't wait, and shows no uncommitted write. A session that has left the namespace sets no barrier.
+				expect(t, primary, neighbour, "SET k v; AUTH "+token+"; WAIT 1 50", "0")
+				expect(t, replica, neighbour, "GET "+t.Name(), "(nil)")
+				resume()
+				for i, r := range reads {
+					if got := replies[i](); !strings.Contains(got, r.want) {
+						t.Errorf("%s: got %q, want %q in it", r.read, got, r.want)
+					}
+				}
+			})
+		}
+		// These writes need all members. Without a barrier, a replica learns a millisecond later that they are committed.
+		for _, durability := range []string{"replicated", "durable"} {
+			t.Run(durability, func(t *testing.T) {
+				token := g.Meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: durability, Durability: durability})
+				g.AwaitInSync()
+				for i, writer := range slices.Repeat([]*cluster.Process{primary, slow}, 10) {
+					expect(t, writer, token, fmt.Sprintf("SET k %d; WAIT 2 0", i), "2")
+					expect(t, replica, token, "GET k", fmt.Sprint(i))
+				}
+			})
+		}
+	})
 }
