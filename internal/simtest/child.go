@@ -60,13 +60,13 @@ func runInBubble(t *testing.T, dir string, body func(*testing.T)) {
 // runBody takes the test's own T, because the T of a bubble allows no subtests.
 func runBody(t *testing.T, body func(*testing.T)) (result string) {
 	var subtest *testing.T
-	passed := t.Run(subtestName, func(t *testing.T) {
+	t.Run(subtestName, func(t *testing.T) {
 		subtest = t
 		t.Cleanup(func() { result = resultPassed })
 		body(t)
 	})
 	switch {
-	case !passed:
+	case t.Failed(): // The body may also have reported an error to t itself, through a closure.
 		return resultFailed
 	case subtest == nil || subtest.Skipped():
 		return resultSkipped

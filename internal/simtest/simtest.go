@@ -22,12 +22,15 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 )
 
 const (
 	// dirVariable is set in the child process, and names the directory for its files.
 	dirVariable = "ATOLL_SIMULATION_DIR"
+	// testVariable is set in the child process, and names the test whose body it runs.
+	testVariable = "ATOLL_SIMULATION_TEST"
 	// profileVariable names a file for the child's CPU profile.
 	profileVariable = "ATOLL_SIMULATION_PROFILE"
 
@@ -38,14 +41,24 @@ const (
 	logLinesPrinted = 200
 )
 
+// callers has a key for each *testing.T that has called Run.
+var callers sync.Map
+
 // Run runs body as the subtest "simulated" of t. body may have subtests, which share the clock. A test may call Run once.
 //
 // The test's code before Run runs in both processes, and must give t the same name in both. The code after it doesn't see what
-// body has done.
+// body has done. The child runs only the cleanups of body, so start other programs inside body.
 func Run(t *testing.T, body func(*testing.T)) {
 	t.Helper()
 	if dir := os.Getenv(dirVariable); dir != "" {
-		runInBubble(t, dir, body)
+		// The child's -test.run also matches the test's ancestors and descendants, which have child processes of their own.
+		if t.Name() == os.Getenv(testVariable) {
+			runInBubble(t, dir, body)
+		}
+		return
+	}
+	if _, again := callers.LoadOrStore(t, true); again {
+		t.Fatal("a test may call Run only once: give each simulation its own subtest")
 	}
 	dir := t.TempDir()
 	output, err := runChild(t, dir)
@@ -81,7 +94,7 @@ func runChild(t *testing.T, dir string) (output []byte, err error) {
 	child.Dir = packageDir
 	// Timers of a bubble that fire on two processors at once crash the race detector (see rpc/bubbletest).
 	child.Env = append(os.Environ(), dirVariable+"="+dir, "GOTMPDIR="+dir, "TMPDIR="+dir, "GOMAXPROCS=1", "GOGC=400",
-		"GORACE=atexit_sleep_ms=0 "+os.Getenv("GORACE"))
+		testVariable+"="+t.Name(), "GORACE=atexit_sleep_ms=0 "+os.Getenv("GORACE"))
 	// The child exits when this pipe is closed, so it doesn't outlive a parent that has timed out.
 	if _, err := child.StdinPipe(); err != nil {
 		return nil, err

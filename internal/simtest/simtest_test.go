@@ -28,7 +28,50 @@ func TestClockAdvancesDuringMutexWaits(t *testing.T) {
 	})
 }
 
-var runBodies = flag.Bool("bodies", false, "make TestFailuresAreReported run its failing bodies itself")
+var runBodies = flag.Bool("bodies", false, "make the tests of failures run their failing bodies themselves")
+
+func runWithBodies(t *testing.T, flags ...string) (output []byte, err error) {
+	t.Helper()
+	binary, err := childBinary()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return exec.Command(binary, append([]string{"-bodies", "-test.run=" + t.Name()}, flags...)...).CombinedOutput()
+}
+
+func TestNoBodyPassesFalsely(t *testing.T) {
+	pass := func(*testing.T) {}
+	fail := func(t *testing.T) { t.Error("wrong value") }
+	for _, c := range []struct {
+		name, want string
+		test       func(*testing.T)
+	}{
+		{"outer T", "wrong value", func(t *testing.T) { Run(t, func(*testing.T) { fail(t) }) }},
+		{"second call", "only once", func(t *testing.T) {
+			Run(t, pass)
+			Run(t, fail)
+		}},
+		{"after its parent", "wrong value", func(t *testing.T) {
+			Run(t, pass)
+			t.Run("sub", func(t *testing.T) { Run(t, fail) })
+		}},
+		{"after its subtest", "wrong value", func(t *testing.T) {
+			t.Run("sub", func(t *testing.T) { Run(t, pass) })
+			Run(t, fail)
+		}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			if *runBodies {
+				c.test(t)
+				return
+			}
+			output, err := runWithBodies(t)
+			if err == nil || !strings.Contains(string(output), c.want) {
+				t.Errorf("the test ended with %v, and printed:\n%s", err, output)
+			}
+		})
+	}
+}
 
 func TestFailuresAreReported(t *testing.T) {
 	for _, c := range []struct {
@@ -60,11 +103,7 @@ func TestFailuresAreReported(t *testing.T) {
 				})
 				return
 			}
-			binary, err := childBinary()
-			if err != nil {
-				t.Fatal(err)
-			}
-			output, err := exec.Command(binary, "-bodies", "-test.run="+t.Name(), c.flag).CombinedOutput()
+			output, err := runWithBodies(t, c.flag)
 			hasLog := strings.Contains(string(output), "a node's last words") || c.flag != "" // The short limit may end before the body begins.
 			if err == nil || !hasLog || !strings.Contains(string(output), c.want) {
 				t.Errorf("the test ended with %v, and printed:\n%s", err, output)
