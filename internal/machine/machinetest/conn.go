@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// conn is a simulated net.TCPConn. It is deliberately no syscall.Conn, because libraries would pass its descriptor to the real kernel.
+// conn is a simulated net.TCPConn. It is deliberately not a syscall.Conn, because libraries would pass its descriptor to the real kernel.
 type conn struct {
 	mu            *sync.Mutex // Network.mu
 	table         *descriptorTable

@@ -114,6 +114,20 @@ func TestFilesAfterACrash(t *testing.T) {
 			r.must(lock())
 			equal(r, r.contents(name), "older")
 		},
+		"a power cut can lose a write that overlapped an fsync": func(r *rig) {
+			seen := map[string]bool{}
+			for seed := range uint64(20) {
+				f, name := r.create(os.O_RDWR)
+				r.write(f, "e")
+				time.AfterFunc(syncTime/2, func() { r.write(f, "r") })
+				r.must(f.Sync())
+				r.cutPower(seed)
+				r.startServer()
+				seen[r.contents(name)] = true
+			}
+			equal(r, len(seen), 2)
+			equal(r, seen["olde"] && seen["older"], true)
+		},
 		"a power cut keeps a prefix of the unsynced writes": func(r *rig) {
 			seen := map[string]bool{}
 			for seed := range uint64(40) {

@@ -76,8 +76,10 @@ func (f *file) Truncate(size int64) error {
 	return f.access(machine.Writes, func() error { return errors.Join(f.cache().sync(f.real), f.real.Truncate(size), touch(f.real)) })
 }
 
+// Sync covers only the writes before the call, because a real fsync promises nothing about the writes that overlap it.
 func (f *file) Sync() error {
-	return f.access(machine.Syncs, func() error { return f.cache().sync(f.real) })
+	sequence := f.cache().lastSequence.Load()
+	return f.access(machine.Syncs, func() error { return f.cache().syncThrough(f.real, sequence) })
 }
 
 func (f *file) Close() error {

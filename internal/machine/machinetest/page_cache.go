@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -17,6 +18,8 @@ import (
 // pageCache records how to undo the writes that have not been fsynced, so that a power cut can lose them. Truncations and changes of
 // directories are durable at once: the crash tests of the store and of the log cover their loss.
 type pageCache struct {
+	lastSequence atomic.Uint64 // The sequence number of the latest write to any file.
+
 	mu    sync.Mutex
 	dirty map[uint64]*dirtyFile // By inode number.
 }
@@ -27,6 +30,7 @@ type dirtyFile struct {
 }
 
 type unsyncedWrite struct {
+	sequence       uint64
 	offset, length int64
 	oldSize        int64
 	oldBytes       []byte // What was at offset. It is shorter than length if the write extended the file.
@@ -47,7 +51,7 @@ func (c *pageCache) write(f *os.File, b []byte, offset int64) (int, error) {
 	if err != nil || len(b) == 0 {
 		return 0, err
 	}
-	w := unsyncedWrite{offset: offset, length: int64(len(b)), oldSize: size}
+	w := unsyncedWrite{sequence: c.lastSequence.Add(1), offset: offset, length: int64(len(b)), oldSize: size}
 	w.oldBytes = make([]byte, max(0, min(w.length, size-offset)))
 	if _, err := f.ReadAt(w.oldBytes, offset); err != nil {
 		return 0, err
@@ -76,13 +80,20 @@ func touch(f *os.File) error {
 	return unix.Futimes(int(f.Fd()), []unix.Timeval{now, now})
 }
 
-func (c *pageCache) sync(f *os.File) error {
+func (c *pageCache) sync(f *os.File) error { return c.syncThrough(f, c.lastSequence.Load()) }
+
+// syncThrough makes the file's writes durable, up to and including the given sequence number.
+func (c *pageCache) syncThrough(f *os.File, sequence uint64) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	inode, _, err := inodeAndSize(f)
 	dirty := c.dirty[inode]
 	if err != nil || dirty == nil {
 		return err
+	}
+	dirty.writes = slices.DeleteFunc(dirty.writes, func(w unsyncedWrite) bool { return w.sequence <= sequence })
+	if len(dirty.writes) > 0 {
+		return nil
 	}
 	delete(c.dirty, inode)
 	return dirty.file.Close()
