@@ -151,7 +151,9 @@ func verifyJob(group adminapi.GroupBackups, name string) backupJob {
 		start: func(ctx context.Context) (adminapi.BackupState, error) { return group.Verify(ctx, name) },
 		busy:  func(s adminapi.BackupState) bool { return s.Verifying != "" },
 		done: func(began, s adminapi.BackupState) (bool, error) {
-			if s.Verified != name || s.Verifying == name || !s.VerifiedAt.After(cmp.Or(began.AskedAt, began.VerifiedAt)) {
+			// A small backup may be verified in the millisecond of the request. Nodes of earlier releases don't report AskedAt.
+			earliest := cmp.Or(began.AskedAt, began.VerifiedAt.Add(time.Millisecond))
+			if s.Verified != name || s.Verifying == name || s.VerifiedAt.Before(earliest) {
 				return false, nil
 			}
 			if s.VerifyError != "" {

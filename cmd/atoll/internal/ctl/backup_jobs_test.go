@@ -29,6 +29,9 @@ func TestBackupCommandsWaitForTheirOwnWork(t *testing.T) {
 			{Node: "a", Running: true, AskedAt: at(5)}, {Node: "a", Running: true, Error: "store the log"}, {Node: "a", LastAt: at(8), Error: "store the log"},
 		}, 0, "fresh", "store the log"},
 		{"the backup fails", "run", []state{{Node: "a", Running: true, AskedAt: at(5)}, {Node: "a", LastAt: at(1), Error: "no space"}}, 1, "", "no space"},
+		{"the verification takes less than a millisecond", "verify", []state{
+			{Node: "a", Verifying: "latest", AskedAt: at(5)}, {Node: "a", Verified: "latest", VerifiedAt: at(5)},
+		}, 0, "latest", ""},
 		{"another node has an old result", "verify", []state{
 			{Node: "a", Verifying: "latest", AskedAt: at(5)}, {Node: "b", Verified: "latest", VerifiedAt: at(2)},
 			{Node: "b", Verifying: "latest", AskedAt: at(7)}, {Node: "b", Verified: "latest", VerifiedAt: at(8), Damaged: []string{"x is missing"}},
