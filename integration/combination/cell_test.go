@@ -32,7 +32,7 @@ type cell struct {
 }
 
 func newCell(r *run, f form, via route) *cell {
-	c := &cell{run: r, form: f, route: via, name: strings.ReplaceAll(r.condition.name+"."+f.name+"."+via.name, " ", "-")}
+	c := &cell{run: r, form: f, route: via, name: strings.ReplaceAll(f.name+"."+via.name, " ", "-")}
 	c.operator = r.site.home.Meta.CreateNamespaceWith(adminapi.CreateNamespace{
 		Shards: uint32(c.shardCount()),
 		Name:   c.name, Group: r.site.home.ID, Durability: "replicated", ClusterMode: via.clusterMode, Labels: map[string]string{"cell": c.name},
@@ -84,7 +84,7 @@ func (c *cell) move(to *cluster.Group, shard uint64) error {
 	admin := c.run.site.admin
 	out, err := admin.MoveNamespace(ctx, c.name, adminapi.MoveNamespace{To: to.ID, Force: true}, adminapi.WithShard(shard))
 	for m := out.Move; err == nil && m.State != adminapi.MoveDone; m, err = admin.ShardMoveStatus(ctx, c.name, shard) {
-		time.Sleep(cluster.PollEvery)
+		time.Sleep(racePause)
 	}
 	return err
 }
@@ -160,7 +160,7 @@ func (c *cell) operate(args ...string) ([]string, error) {
 
 // persist is like operate for a time at which the cluster may still be recovering. It may execute the command twice.
 func (c *cell) persist(args ...string) (reply []string, err error) {
-	for until := time.Now().Add(cluster.ReadyWait); ; time.Sleep(cluster.PollEvery) {
+	for until := time.Now().Add(cluster.ReadyWait); ; time.Sleep(racePause) {
 		if reply, err = c.operate(args...); err == nil || time.Now().After(until) {
 			return reply, err
 		}
@@ -201,8 +201,7 @@ func (c *cell) check() {
 		length[key] = reply[i]
 	}
 	for _, q := range c.requests {
-		// Messages may only be lost if something happens to the nodes.
-		if c.run.condition.startSite == nil && q.publishes && q.succeeded() {
+		if !c.run.condition.losesMessages && q.publishes && q.succeeded() {
 			cluster.WaitFor(c.run.t, func() bool { return c.heard(q.id) > 0 })
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
@@ -24,23 +25,26 @@ const (
 )
 
 func TestCombinations(t *testing.T) {
-	cluster.TolerateStalls(t)
-	shared := startSite(t)
-	for i, c := range conditions() {
-		t.Run(c.name, func(t *testing.T) {
-			s := shared
-			if c.startSite != nil {
-				if !c.serial {
-					t.Parallel()
-				}
-				cluster.TolerateStalls(t)
-				s = c.startSite(t)
-			}
-			r := &run{t: t, site: s, condition: c}
-			for _, pick := range cellsOf(i, sizetest.Pick(t, false, true)) {
-				r.cells = append(r.cells, newCell(r, pick.form, pick.route))
+	choices := sizetest.Pick(t, everyPair(), everyCell())
+	if sizetest.Quick(t) {
+		choices = everyValue()
+	}
+	for _, c := range conditions() {
+		play := func(t *testing.T) {
+			r := &run{t: t, site: startSite(t, c.args...), condition: c}
+			for _, chosen := range choices[c.name] {
+				r.cells = append(r.cells, newCell(r, chosen.form, chosen.route))
 			}
 			r.play()
+		}
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			if c.needsRealTime {
+				cluster.TolerateStalls(t)
+				play(t)
+			} else {
+				simulation.Run(t, play)
+			}
 		})
 	}
 }
@@ -50,41 +54,84 @@ type formAndRoute struct {
 	route route
 }
 
-// cellsOf returns the cells of the condition with the given index. Unless all is true, it returns a few in which each form
-// and each route occurs, and which differ from one condition to the next.
-func cellsOf(index int, all bool) (cells []formAndRoute) {
-	possible := slices.DeleteFunc(routes(), func(r route) bool { return r.person && conditions()[index].tokensOnly })
-	// Conditions with fewer routes don't advance the rotation, which would then skip some pairs.
-	rotation := len(slices.DeleteFunc(conditions()[:index], func(c condition) bool { return c.tokensOnly }))
-	for i, f := range forms() {
-		usable := slices.DeleteFunc(slices.Clone(possible), func(r route) bool { return r.api && f.needsConnection || r.sharded && f.indexed })
-		for k, r := range usable {
-			if all || k == (i+rotation)%len(usable) {
-				cells = append(cells, formAndRoute{f, r})
-			}
+// selection has the cells to run, by the name of their condition.
+type selection map[string][]formAndRoute
+
+func possibleRoutes(c condition, f form) []route {
+	return slices.DeleteFunc(routes(), func(r route) bool {
+		if r.api && f.needsConnection {
+			return true
 		}
-	}
-	for _, r := range possible {
-		if !slices.ContainsFunc(cells, func(c formAndRoute) bool { return c.route.name == r.name }) {
-			cells = append(cells, formAndRoute{forms()[0], r})
+		return r.person && c.tokensOnly || r.sharded && f.indexed
+	})
+}
+
+func everyCell() selection {
+	cells := selection{}
+	for _, c := range conditions() {
+		for _, f := range forms() {
+			for _, r := range possibleRoutes(c, f) {
+				cells[c.name] = append(cells[c.name], formAndRoute{f, r})
+			}
 		}
 	}
 	return cells
 }
 
-func TestQuickTierCoversAllPairs(t *testing.T) {
-	pairs := func(all bool) int {
-		seen := map[[2]string]bool{}
-		for i, c := range conditions() {
-			for _, cell := range cellsOf(i, all) {
-				f, r := "form "+cell.form.name, "route "+cell.route.name
-				seen[[2]string{c.name, f}], seen[[2]string{c.name, r}], seen[[2]string{f, r}] = true, true, true
+// everyPair gives each condition all forms and all routes, and pairs them differently from one condition to the next.
+func everyPair() selection {
+	cells, rotation := selection{}, 0
+	for _, c := range conditions() {
+		for i, f := range forms() {
+			possible := possibleRoutes(c, f)
+			cells[c.name] = append(cells[c.name], formAndRoute{f, possible[(i+rotation)%len(possible)]})
+		}
+		for _, r := range possibleRoutes(c, forms()[0]) {
+			if !slices.ContainsFunc(cells[c.name], func(cell formAndRoute) bool { return cell.route.name == r.name }) {
+				cells[c.name] = append(cells[c.name], formAndRoute{forms()[0], r})
 			}
 		}
-		return len(seen)
+		if !c.tokensOnly { // A condition with fewer routes would make the rotation skip some pairs.
+			rotation++
+		}
 	}
-	if quick, all := pairs(false), pairs(true); quick != all {
-		t.Errorf("the quick tier covers %d of %d pairs", quick, all)
+	return cells
+}
+
+// everyValue gives each condition one cell, with the next form and the least used route.
+func everyValue() selection {
+	cells, uses := selection{}, map[string]int{}
+	for i, c := range conditions() {
+		f := forms()[i%len(forms())]
+		r := slices.MinFunc(possibleRoutes(c, f), func(a, b route) int { return uses[a.name] - uses[b.name] })
+		uses[r.name]++
+		cells[c.name] = []formAndRoute{{f, r}}
+	}
+	return cells
+}
+
+// coverage counts the distinct values and pairs of values.
+func (s selection) coverage() (values, pairs int) {
+	seenValues, seenPairs := map[string]bool{}, map[[2]string]bool{}
+	for condition, cells := range s {
+		for _, cell := range cells {
+			names := []string{condition, "form " + cell.form.name, "route " + cell.route.name}
+			for i, name := range names {
+				seenValues[name] = true
+				seenPairs[[2]string{name, names[(i+1)%len(names)]}] = true
+			}
+		}
+	}
+	return len(seenValues), len(seenPairs)
+}
+
+func TestCoverageOfTiers(t *testing.T) {
+	allValues, allPairs := everyCell().coverage()
+	if values, _ := everyValue().coverage(); values != allValues {
+		t.Errorf("the quick tier covers %d of %d values", values, allValues)
+	}
+	if _, pairs := everyPair().coverage(); pairs != allPairs {
+		t.Errorf("the medium tier covers %d of %d pairs", pairs, allPairs)
 	}
 }
 
@@ -119,7 +166,8 @@ func (r *run) play() {
 	} else {
 		r.readyToEnd.Wait()
 	}
-	if r.ending.Store(true); end != nil {
+	r.ending.Store(true)
+	if end != nil {
 		end()
 	}
 	markEnded()
@@ -170,7 +218,7 @@ func (r *run) startClients(c *cell) {
 
 // checkRefused checks a request that has just ended, and whose last part was sent after the condition had begun.
 func (r *run) checkRefused(q *request) {
-	if refuses := r.condition.refuses; refuses != nil && refuses(q.cell.form) && q.succeeded() && !r.ending.Load() {
+	if refuses := r.condition.refuses; refuses != nil && refuses(q.cell) && q.succeeded() && !r.ending.Load() {
 		q.errorf("the condition didn't refuse it")
 	}
 }

@@ -4,35 +4,32 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
-	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/machine/machinetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // condition is a state of the server that begins and ends.
 type condition struct {
 	name string
+	args []string // Flags for the nodes of the group home.
 	// begin brings the condition about, and returns the function that ends it, if there is one.
 	begin func(*run) (end func())
 	// failures are the ways in which the manual lets a request fail: beginnings of error replies, or the constants below.
-	failures    []string
-	refuses     func(form) bool // If it is true of a form, no such request may succeed while the condition lasts.
-	refusesSome bool            // At least one request must fail.
-	holds       bool            // Requests may get no reply until the condition has ended.
-	hangsUp     bool            // Clients disconnect when they have sent half of a request.
-	tokensOnly  bool            // The condition can't happen to a person.
-	serial      bool            // The condition changes the test's environment, so no other may run meanwhile.
-	// startSite is set if the condition concerns the whole cluster, and so needs one of its own.
-	startSite func(*testing.T) *site
+	failures      []string
+	refuses       func(*cell) bool // If it is true of a form, no such request may succeed while the condition lasts.
+	refusesSome   bool             // At least one request must fail.
+	holds         bool             // Requests may get no reply until the condition has ended.
+	hangsUp       bool             // Clients disconnect when they have sent half of a request.
+	tokensOnly    bool             // The condition can't happen to a person.
+	losesMessages bool             // Subscribers may miss messages.
+	needsRealTime bool             // The nodes are real processes, because computing takes no time in a simulation.
 }
 
 // These failures are not error replies of the server.
@@ -49,7 +46,8 @@ const (
 const notApplied = "-ERR this replica has not applied "
 
 func conditions() []condition {
-	writes := func(f form) bool { return f.writes }
+	writes := func(c *cell) bool { return c.form.writes }
+	needsPrimary := func(c *cell) bool { return c.form.writes || c.form.name != "subscription" && c.route.name != "replica" }
 	// What a client may see when another node becomes its namespace's primary.
 	newPrimary := []string{watchFailed, invalidCursor, "-MOVED ", apiUnable}
 	// What it may see in addition when nodes lose contact.
@@ -59,20 +57,20 @@ func conditions() []condition {
 		{name: "at the quota", begin: limit("keys", 1), failures: []string{"-LIMIT keys"}, refuses: writes},
 		{name: "evicting", begin: evict},
 		{name: "rate-limited", begin: limit("commands_per_second", 1), refusesSome: true, failures: []string{"-LIMIT commands per second", "-API " + adminapi.CodeTooMuch}},
-		{name: "out of execution time", begin: exhaustExecutionTime, holds: true, failures: []string{"-API " + adminapi.CodeTooMuch}},
+		{name: "out of execution time", needsRealTime: true, begin: exhaustExecutionTime, holds: true, failures: []string{"-API " + adminapi.CodeTooMuch}},
 		{name: "paused", begin: pauseWrites, holds: true, refuses: writes},
 		{name: "read-only", begin: readOnly, failures: []string{"-NSREADONLY "}, refuses: writes},
-		{name: "token revoked", begin: revoke, failures: []string{"-NOAUTH ", "-WRONGPASS ", closed, "-API " + adminapi.CodeUnauthorized, noRule}, refuses: func(form) bool { return true }},
-		{name: "restored by its owner", startSite: startSite, begin: restoreAsOwner},
-		{name: "rules narrowed", begin: narrowRules, tokensOnly: true, failures: []string{"-NOPERM ", closed}, refuses: func(f form) bool { return f.name != "scan" && f.name != "query" }},
+		{name: "token revoked", begin: revoke, failures: []string{"-NOAUTH ", "-WRONGPASS ", closed, "-API " + adminapi.CodeUnauthorized, noRule}, refuses: func(*cell) bool { return true }},
+		{name: "restored by its owner", begin: restoreAsOwner},
+		{name: "rules narrowed", begin: narrowRules, tokensOnly: true, failures: []string{"-NOPERM ", closed}, refuses: func(c *cell) bool { return c.form.writes || c.form.name == "subscription" }},
 		{name: "client gone", begin: func(*run) func() { return nil }, hangsUp: true, failures: []string{hungUp}},
-		{name: "too few replicas", startSite: startSite, begin: loseReplica, holds: true, failures: []string{"-NOREPLICAS ", "-MAYBE ", "-TRYAGAIN ", notApplied}, refuses: writes},
-		{name: "low disk", startSite: startSiteInMemory, serial: true, begin: fillDisk, failures: []string{"-MISCONF "}, refuses: writes},
-		{name: "switchover", startSite: startSite, begin: switchOver, failures: newPrimary},
-		{name: "move", startSite: startSite, begin: move, failures: append(slices.Clone(newPrimary), "-TRYAGAIN the namespace has moved")},
-		{name: "split", startSite: startSite, begin: split, failures: newPrimary},
-		{name: "failover", startSite: startSite, begin: failOver, holds: true, failures: lostContact},
-		{name: "no lease", startSite: startSite, begin: isolatePrimary, holds: true, refuses: func(f form) bool { return f.name != "subscription" },
+		{name: "too few replicas", losesMessages: true, begin: loseReplica, holds: true, failures: []string{"-NOREPLICAS ", "-MAYBE ", "-TRYAGAIN ", notApplied}, refuses: writes},
+		{name: "low disk", args: []string{"--disk-reserve", "2GiB"}, begin: fillDisk, failures: []string{"-MISCONF "}, refuses: writes},
+		{name: "switchover", losesMessages: true, begin: switchOver, failures: newPrimary},
+		{name: "move", losesMessages: true, begin: move, failures: append(slices.Clone(newPrimary), "-TRYAGAIN the namespace has moved")},
+		{name: "split", losesMessages: true, begin: split, failures: newPrimary},
+		{name: "failover", losesMessages: true, begin: failOver, holds: true, failures: lostContact},
+		{name: "no lease", losesMessages: true, begin: partition, holds: true, refuses: needsPrimary,
 			failures: append(slices.Clone(lostContact), "-READONLY this node can't reach", "-API "+adminapi.CodeNoLeader)},
 	}
 }
@@ -210,22 +208,17 @@ func loseReplica(r *run) func() {
 	return extra.Restart
 }
 
-// diskRoom is how much the nodes of startSiteInMemory may write before they refuse writes, in bytes.
-const diskRoom = 128 << 20
-
-// startSiteInMemory starts a site on a file system that other tests don't fill or empty meanwhile.
-func startSiteInMemory(t *testing.T) *site {
-	free := cluster.UseMemoryDisk(t, 4*diskRoom)
-	return startSiteWith(t, "--disk-reserve", fmt.Sprint((free-diskRoom)>>20, "MiB"), "--log-segment", "1MiB")
-}
-
 // fillDisk fills the disk of all nodes. With automatic failover, the group would switch over from one full node to the next.
 func fillDisk(r *run) func() {
 	r.site.home.Meta.DisableFailover()
-	name := filepath.Join(r.t.TempDir(), "ballast")
-	cluster.Must(r.t, os.WriteFile(name, make([]byte, diskRoom*3/2), 0o600))
+	fill := func(percent uint64) {
+		for _, node := range r.site.home.Nodes {
+			node.Computer.Disk.SetUsedPercent(percent)
+		}
+	}
+	fill(99)
 	r.awaitRefusal("MISCONF")
-	return func() { cluster.Must(r.t, os.Remove(name)) }
+	return func() { fill(0) }
 }
 
 func switchOver(r *run) func() {
@@ -272,19 +265,23 @@ func failOver(r *run) func() {
 	}
 }
 
-// isolatePrimary stops the nodes that could extend the primary's lease, until the lease has expired.
-func isolatePrimary(r *run) func() {
-	signal := func(s syscall.Signal) {
-		for _, p := range append([]*cluster.Process{r.site.home.Meta}, r.site.replicas...) {
-			p.Signal(s)
+// partition cuts all links among the metadata node and the group home, so that the primary loses its lease and gets no successor.
+func partition(r *run) func() {
+	nodes := append([]*cluster.Process{r.site.home.Meta}, r.site.home.Nodes...)
+	setLinks := func(manner machinetest.Manner) {
+		for i, a := range nodes {
+			for _, b := range nodes[:i] {
+				a.LinkTo(b).Set(manner)
+				b.LinkTo(a).Set(manner)
+			}
 		}
 	}
-	signal(syscall.SIGSTOP)
+	setLinks(machinetest.Hangs)
 	r.site.primary.RetryUntil("having lost its lease", func(ctx context.Context) error {
 		if _, err := r.site.primary.Do(ctx, "", "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster"); err == nil {
 			return errors.New("it still names a primary")
 		}
 		return nil
 	})
-	return func() { signal(syscall.SIGCONT) }
+	return func() { setLinks(machinetest.Works) }
 }

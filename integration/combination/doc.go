@@ -1,5 +1,5 @@
 // Package combination tests where features meet. It sends every form of request, under every condition of the server, by
-// every route, to a cluster of real processes. A new feature adds its row to the table in forms_test.go,
+// every route, to a simulated cluster. A new feature adds its row to the table in forms_test.go,
 // conditions_test.go or routes_test.go.
 //
 // A cell is one form, one condition and one route, in a namespace of its own. Each cell sends requests before the
@@ -13,5 +13,5 @@
 //   - A client that is gone consumes nothing.
 //   - The request works again once the condition has ended, on the same connection if that is still open.
 //
-// The quick tier runs enough cells to cover every pair of values. The long tier runs all cells.
+// The quick tier runs enough cells to cover every value, and the medium tier every pair of values. The long tier runs all cells.
 package combination

@@ -36,6 +36,7 @@ func forms() []form {
 		{name: "new index", writes: true, needsConnection: true, indexed: true, send: newIndex},
 		{name: "downsampling", writes: true, needsConnection: true, send: downsample},
 		{name: "label query", writes: true, needsConnection: true, send: labelQuery},
+		{name: "read MULTI", needsConnection: true, send: readTransaction},
 	}
 }
 
@@ -91,6 +92,13 @@ func transaction(q *request, publishes bool, before ...[]string) {
 	failure := q.expect(exec, "1", anyNumber, "1")
 	q.publishes = publishes
 	q.wrote(failure, a, b)
+}
+
+func readTransaction(q *request) {
+	exec := q.transact(nil, []string{"HLEN", hash}, []string{"LLEN", jobs})
+	if exec[0] != refusedInQueue {
+		q.expect(exec, strconv.Itoa(hashFields), strconv.Itoa(jobCount))
+	}
 }
 
 // refusedInQueue stands for the reply to EXEC after a queued command has failed, which the request has already recorded.

@@ -3,6 +3,7 @@ package combination
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
@@ -10,9 +11,11 @@ import (
 )
 
 // restoreAsOwner has the owner of each namespace restore one deleted key. There are more namespaces than the queue holds.
-// Each restore replays the log, which is much shorter in a cluster of its own.
 func restoreAsOwner(r *run) func() {
 	const key = "{c}deleted"
+	for _, node := range slices.Concat(r.site.home.Nodes, r.site.other.Nodes) {
+		node.WaitLog("made a scheduled save") // No earlier moment can be restored.
+	}
 	r.eachCell(func(c *cell) error {
 		_, err := c.operate("SET", key, "restored")
 		return err

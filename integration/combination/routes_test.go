@@ -48,12 +48,10 @@ type site struct {
 	replicas []*cluster.Process
 }
 
-func startSite(t *testing.T) *site { return startSiteWith(t) }
-
-// startSiteWith starts a site whose data nodes have the flags args.
-func startSiteWith(t *testing.T, args ...string) *site {
+// startSite starts a site. The nodes of the group home get the flags args.
+func startSite(t *testing.T, args ...string) *site {
 	t.Helper()
-	s := &site{provider: oidctest.StartStandIn(t)}
+	s := &site{provider: oidctest.StartStandInOn(t, cluster.Machine())}
 	s.home = cluster.StartGroup(t, 0, s.provider.Flags()...)
 	for range 3 {
 		s.home.JoinWithBalancerAddr(args...)

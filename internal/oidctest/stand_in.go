@@ -21,6 +21,8 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 	"golang.org/x/oauth2"
+
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 // Claims are the claims of a token. Where they change other claims, nil removes one.
@@ -46,16 +48,31 @@ type StandIn struct {
 
 // StartStandIn starts a stand-in. The client may use these redirect addresses.
 func StartStandIn(t testing.TB, redirectURIs ...string) *StandIn {
+	s := StartStandInOn(t, machine.Machine{}, redirectURIs...)
+	key, err := firstKey()
+	s.must(err)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.key = newKey(key, jose.RS256)
+	return s
+}
+
+// StartStandInOn starts a stand-in on a machine, which may be simulated. Its key is not an RSA key, which each simulation would
+// have to generate again.
+func StartStandInOn(t testing.TB, m machine.Machine, redirectURIs ...string) *StandIn {
 	s := &StandIn{redirectURIs: append(redirectURIs, testRedirectURI), mux: http.NewServeMux(), codes: map[string]url.Values{}}
-	server := httptest.NewServer(s)
+	listener, err := m.Listen(t.Context(), "tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := &httptest.Server{Listener: listener, Config: &http.Server{Handler: s, ReadHeaderTimeout: time.Minute}}
+	server.Start()
 	t.Cleanup(func() {
 		server.CloseClientConnections() // This ends the requests that hang.
 		server.Close()
 	})
 	s.Provider = &Provider{Issuer: server.URL + "/id", t: t}
-	key, err := firstKey()
-	s.must(err)
-	s.key = newKey(key, jose.RS256)
+	s.RotateKey()
 	s.mux.HandleFunc("GET /id/.well-known/openid-configuration", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, http.StatusOK, s.Discovery()) })
 	s.mux.HandleFunc("GET /id/keys", func(w http.ResponseWriter, _ *http.Request) {
 		key := s.signingKey()
