@@ -15,6 +15,9 @@ const (
 	// syncTime is the duration of an fsync on a healthy disk. Other operations take no time.
 	syncTime = time.Millisecond
 
+	// errorTime is the duration of an operation that fails. Pebble retries a failed flush at once, which would otherwise stop the clock.
+	errorTime = 20 * time.Millisecond
+
 	// slowDiskDelay is what each operation costs on a slow part of a disk.
 	slowDiskDelay = 500 * time.Millisecond
 
@@ -72,6 +75,9 @@ func (d *Disk) admit(kind machine.AccessKind) error {
 func (p *Process) Access(kind machine.AccessKind, name string, operation func() error) error {
 	p.awaitProcessor()
 	err := p.computer.Disk.admit(kind)
+	if err != nil {
+		time.Sleep(errorTime)
+	}
 	if !p.beginDiskOperation() {
 		select {} // An error could make a library panic, which would end the other simulated processes too.
 	}
