@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -21,16 +22,15 @@ import (
 // others have shards and are being split. From each node's first reply that isn't LOADING, all 17 namespaces are listed and every token
 // works, whichever groups have its keys at that moment. .ci/long runs it with 500,000 keys.
 func TestFullSyncDuringMoves(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	cluster.TolerateStalls(t)
-	first := cluster.StartGroup(t, 0)
-	meta := first.Meta
-	first.Join("--sync-rate", "2MiB") // so that moves begin and end during the sync
-	second := meta.AddGroup(t, 0, nil)
-	second.Join("--sync-rate", "2MiB")
+	simulation.Run(t, fullSyncDuringMoves)
+}
 
-	groups, rng := []*cluster.Group{first, second}, rand.New(rand.NewPCG(seedtest.Seed(t), 0))
+func fullSyncDuringMoves(t *testing.T) {
+	// At this rate, moves begin and end during the sync.
+	groups := cluster.Start(t, cluster.Shape{Groups: []int{1, 1}, Args: []string{"--sync-rate", "2MiB"}}).Groups
+	meta, rng := groups[0].Meta, rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	var cases []*syncCase
 	tokens, sizes := map[string]string{}, map[string]int{}
 	for _, g := range groups {
@@ -54,12 +54,8 @@ func TestFullSyncDuringMoves(t *testing.T) {
 	// The slow move leaves an incomplete copy in the snapshot that the second group's new node receives.
 	slow, fast := &moveLoop{t: t, admin: meta.Admin(), bytesPerSecond: 64 << 10}, &moveLoop{t: t, admin: meta.Admin()}
 	running.Go(func() { slow.run(ctx, names[:1], slow.move) })
-	second.Nodes[0].RetryUntil("receiving a namespace", func(ctx context.Context) error {
-		move, err := slow.admin.MoveStatus(ctx, names[0])
-		if err == nil && (move.Progress == nil || move.Progress.BytesCopied == 0) && !move.Ended() {
-			err = fmt.Errorf("the move is %+v", move)
-		}
-		return err
+	awaitMoves(meta, "copying a namespace", func(m []adminapi.Move) bool {
+		return len(m) > 0 && (m[0].Ended() || m[0].Progress != nil && m[0].Progress.BytesCopied > 0)
 	})
 	splits := &moveLoop{t: t, admin: meta.Admin()}
 	running.Go(func() { fast.run(ctx, names[1:tenants-5], fast.move) })
@@ -102,6 +98,7 @@ func (l *moveLoop) run(ctx context.Context, names []string, step func(context.Co
 			l.t.Errorf("%s: %v", names[i%len(names)], err)
 			return
 		}
+		l.done.Add(1)
 	}
 }
 
@@ -120,9 +117,6 @@ func (l *moveLoop) move(ctx context.Context, name string) error {
 	if err == nil && move.State != adminapi.MoveDone {
 		err = fmt.Errorf("the move is %+v", move)
 	}
-	if err == nil {
-		l.done.Add(1)
-	}
 	return err
 }
 
@@ -130,11 +124,8 @@ func (l *moveLoop) move(ctx context.Context, name string) error {
 func (l *moveLoop) split(ctx context.Context, name string) error {
 	n, err := l.admin.Namespace(ctx, name)
 	if err == nil {
-		retry.Sleep(ctx, time.Duration(len(n.Shards))*10*time.Millisecond) // A fast machine must not reach the limit on shards.
+		retry.Sleep(ctx, time.Duration(len(n.Shards))*10*time.Millisecond) // The test must not reach the limit on shards.
 		_, err = cluster.Reshard(ctx, l.admin, name, max(len(n.Shards), 1)+1)
-	}
-	if err == nil {
-		l.done.Add(1)
 	}
 	return err
 }

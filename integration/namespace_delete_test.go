@@ -3,10 +3,11 @@ package integration
 import (
 	"context"
 	"fmt"
-	"strings"
+	"slices"
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -14,55 +15,71 @@ import (
 // During the grace period no node serves a deleted namespace, and undeleting it brings its data back, also after a
 // restart. A purge removes it from every node.
 func TestUndeleteWithinGracePeriod(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	s := cluster.StartServer(t, "--delete-grace", "1h")
-	d := s.StartDataNode()
-	d.WaitReady()
-	ctx, admin := t.Context(), s.Admin()
-	made, err := admin.CreateNamespace(ctx, adminapi.CreateNamespace{Name: "acme", Token: &adminapi.CreateToken{}}, adminapi.WaitApplied(cluster.ReadyWait))
-	if err != nil {
-		t.Fatal(err)
-	}
-	mustDo := func(p *cluster.Process, token, want string, args ...any) {
-		t.Helper()
-		if got, err := p.Do(ctx, token, args...); err != nil || fmt.Sprint(got) != want {
-			t.Fatalf("%v: %v, %v, want %s", args, got, err, want)
+	simulation.Run(t, func(t *testing.T) {
+		s := cluster.StartServer(t, "--delete-grace", "1h")
+		d := s.StartDataNode()
+		d.WaitReady()
+		token := s.CreateNamespace("acme")
+		made, err := s.Admin().Namespace(t.Context(), "acme")
+		cluster.Must(t, err)
+		openSession(t, s, token).expect("SET k v", "OK")
+		cliPrints(s, "PURGE AT", "ns", "delete", "acme", "--wait", "60s")
+		for _, p := range []*cluster.Process{s, d} {
+			openSession(t, p, "").expect("AUTH "+token, "-WRONGPASS")
 		}
-	}
-	mustDo(s, made.Token.Secret, "OK", "SET", "k", "v")
-	if out := s.MustCLI("ns", "delete", "acme", "--wait", "60s"); !strings.Contains(out, "PURGE AT") {
-		t.Errorf("deleted: %s", out)
-	}
-	for _, p := range []*cluster.Process{s, d} {
-		if _, err := p.Do(ctx, made.Token.Secret, "GET", "k"); err == nil || !strings.Contains(err.Error(), "WRONGPASS") {
-			t.Errorf("a token of a deleted namespace: %v", err)
-		}
-	}
-	s.Kill()
-	s.Restart()
-	s.AwaitNodeID(d) // Otherwise commands warn that the node hasn't reported since the restart.
-	other, err := s.Admin().CreateNamespace(ctx, adminapi.CreateNamespace{Name: "acme", Token: &adminapi.CreateToken{}}, adminapi.WaitApplied(cluster.ReadyWait))
-	if err != nil {
-		t.Fatal(err)
-	}
-	mustDo(s, other.Token.Secret, "0", "DBSIZE")
+		s.Kill()
+		s.Restart()
+		s.AwaitNodeID(d) // Otherwise commands warn that the node hasn't reported since the restart.
+		answersWith(t, once(s, s.CreateNamespace("acme")), "0", "DBSIZE")
 
-	s.MustCLI("ns", "undelete", "acme", "--as", "back", "--secret", "a-secret-of-what-is-back", "--wait", "60s")
-	mustDo(s, "a-secret-of-what-is-back", "v", "GET", "k")
-	d.RetryUntil("the replica's view", func(ctx context.Context) error {
-		_, err := d.Do(ctx, "a-secret-of-what-is-back", "GET", "k")
-		return err
+		const secret = "a-secret-of-what-is-back"
+		s.MustCLI("ns", "undelete", "acme", "--as", "back", "--secret", secret, "--wait", "60s")
+		answersWith(t, once(s, secret), "v", "GET", "k")
+		answersWith(t, once(d, secret), "v", "GET", "k")
+
+		s.MustCLI("ns", "delete", "back", "--wait", "60s")
+		s.MustCLI("ns", "purge", fmt.Sprint(made.ID))
+		awaitPurges(s)
 	})
-	mustDo(d, "a-secret-of-what-is-back", "v", "GET", "k")
+}
 
-	s.MustCLI("ns", "delete", "back", "--wait", "60s")
-	s.MustCLI("ns", "purge", fmt.Sprint(made.Namespace.ID))
-	s.RetryUntil("the purge of every node", func(ctx context.Context) error {
-		list, err := s.Admin().DeletedNamespaces(ctx)
-		if err == nil && len(list) > 0 {
-			err = fmt.Errorf("%+v", list)
+// awaitPurges waits until every node has purged all deleted namespaces.
+func awaitPurges(meta *cluster.Process) {
+	meta.T.Helper()
+	untilOutput(meta, `^[^\n]*\n$`, "ns", "list", "--deleted")
+}
+
+// A namespace is deleted during its second reshard, so it has retired, active and pending shards. Once its tombstone is
+// gone, no node has rows of any of them.
+func TestDeleteDuringSplitFreesAllShards(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	t.Parallel()
+	simulation.Run(t, func(t *testing.T) {
+		first := cluster.StartGroup(t, 1, "--delete-grace", "1h")
+		meta, admin := first.Meta, first.Meta.Admin()
+		second := meta.AddGroup(t, 2, nil)
+		second.AwaitInSync()
+		fillLarge(first, "acme")
+		untilSet(first.Nodes[0], first.CreateNamespace("neighbour"), "key", "value")
+		meta.Reshard("acme", 2, second.ID)
+		untilOutput(meta, "acme", "ns", "reshard", "acme", "--shards", "6", "--rate", "64KiB", "--force", "--no-wait")
+		status := func(ctx context.Context) (adminapi.Reshard, error) { return admin.ReshardStatus(ctx, "acme") }
+		reshard := awaitAccepted(meta, "copying more than the first batch of rows", status, func(r adminapi.Reshard) bool {
+			return slices.ContainsFunc(r.Splits, func(m adminapi.Move) bool { return m.Progress != nil && m.Progress.BytesCopied > 64<<10 })
+		})
+
+		meta.MustCLI("ns", "delete", "acme", "--wait", "60s")
+		meta.MustCLI("ns", "purge", fmt.Sprint(reshard.NamespaceID))
+		awaitPurges(meta)
+		for g, want := range map[*cluster.Group]int{first: 1, second: 0} {
+			for _, node := range g.Nodes {
+				node.Kill()
+				if got := node.VerifyDataDir(); len(got.Findings) > 0 || got.Data.Namespaces != want {
+					t.Errorf("a node of group %d should have rows of %d namespaces: %+v", g.ID, want, got)
+				}
+			}
 		}
-		return err
 	})
 }

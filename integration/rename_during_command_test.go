@@ -12,7 +12,7 @@ import (
 // An import connects again after its namespace was renamed, and after another namespace has taken the name. Its data,
 // its settings and the revocation of its token must all go to the first namespace.
 func TestRenameDuringImport(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	cluster.NeedProgram(t, "redis-server")
 	t.Parallel()
 	t.Run("with its token", func(t *testing.T) { renameDuringImport(t, false) })
@@ -26,9 +26,7 @@ func renameDuringImport(t *testing.T, revoke bool) {
 	source, server := redisAt(t, addr), cluster.StartServer(t)
 	mustDo(t, source, "SET key value")
 	token := server.CreateNamespace("acme")
-	run := &importRun{server: server, args: []string{"import", addr, "--into", "acme", "--finish"}}
-	run.start()
-	defer run.kill()
+	run := startImport(t, server, addr, "--into", "acme", "--finish")
 	cluster.WaitFor(t, func() bool {
 		return strings.Contains(source.Info(t.Context(), "replication").Val(), "connected_slaves:1")
 	})
@@ -42,13 +40,9 @@ func renameDuringImport(t *testing.T, revoke bool) {
 	server.Kill()
 	server.Restart()
 	mustDo(t, source, "CONFIG SET repl-diskless-sync-delay 0")
-	run.ends(0, "are carried over: renamed now deletes keys")
-	if keys, err := server.Do(t.Context(), other, "DBSIZE"); err != nil || keys != int64(0) {
-		t.Errorf("the namespace that took the name has %v keys: %v", keys, err)
-	}
-	if got, err := server.Do(t.Context(), token, "GET", "key"); err != nil || got != "value" {
-		t.Errorf("the renamed namespace has the value %v: %v", got, err)
-	}
+	run.expect(0, "are carried over: renamed now deletes keys")
+	answersWith(t, server.Redis(other), "0", "DBSIZE")
+	answersWith(t, server.Redis(token), "value", "GET", "key")
 	if tokens := server.MustCLI("token", "list", "renamed"); strings.Contains(tokens, "atoll import") {
 		t.Errorf("the temporary token is still valid:\n%s", tokens)
 	}

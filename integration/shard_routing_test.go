@@ -7,12 +7,14 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
-	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/hashslot"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -84,12 +86,22 @@ func (n *routedNamespace) cli(args ...string) {
 // TestRouting uses sharded namespaces with plain clients.
 func TestRouting(t *testing.T) {
 	t.Parallel()
+	simulation.Run(t, routeEverything)
+}
+
+func TestRoutingWithRealProcesses(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	t.Parallel()
 	cluster.TolerateStalls(t)
+	routeEverything(t)
+}
+
+func routeEverything(t *testing.T) {
 	groups := cluster.StartGroups(t, 1, 1)
 	for name, test := range map[string]func(*routedNamespace){
 		"commands": routeCommands, "transactions": routeTransactions, "scripts": routeScripts, "blocking": routeBlocking,
 		"tracking": routeTracking, "large": routeLargePipelines, "limits": routeAtLimits, "move": routeAcrossMove, "api": routeAdminAPI,
-		"api-limits": routeAdminAPIAtRateLimit,
+		"api-limits": routeAdminAPIAtRateLimit, "subscribers": countHomeSubscribers, "patterns": listKeysOfOneSlot,
 	} {
 		t.Run(name, func(t *testing.T) { test(newRoutedNamespace(t, groups, name)) })
 	}
@@ -161,6 +173,9 @@ func routeScripts(n *routedNamespace) {
 	}
 	n.pipeline(s, "SET {near}a 1", "OK", "SET {beside}a 2", "OK", "EVAL_RO return 1 {far}n", "-ERR Atoll has no script debugger")
 	n.pipeline(s, "MGET {near}a {beside}a", "1 2")
+	if cluster.Simulated() {
+		return // An endless script would stop the clock.
+	}
 	s.send(n.tags.Replace("EVAL \"while true do end\" 1 {far}n\r\n"))
 	n.open().await("SCRIPT KILL", "OK")
 	n.next(s, "-ERR")
@@ -250,7 +265,9 @@ func routeAdminAPI(n *routedNamespace) {
 	for after, more := "", true; more; more = after != "" {
 		page, err := admin.Keys(ctx, n.name, adminapi.KeyQuery{After: after})
 		cluster.Must(t, err)
-		if listed, after = listed+uint64(len(page.Keys)), page.Next; page.Databases[0].Keys != keys {
+		listed += uint64(len(page.Keys))
+		after = page.Next
+		if page.Databases[0].Keys != keys {
 			t.Errorf("the databases are %v", page.Databases)
 		}
 	}
@@ -298,25 +315,28 @@ func routeAcrossMove(n *routedNamespace) {
 
 // TestRoutingWithGroupDown checks that the other shards serve, and that no command takes them for the whole namespace.
 func TestRoutingWithGroupDown(t *testing.T) {
-	sizetest.LongOnly(t) // The first refusal takes ten seconds.
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	n := newRoutedNamespace(t, cluster.StartGroups(t, 1, 1), "shop")
-	s, other := n.open(), n.other.Nodes[0]
-	s.await(n.tags.Replace("MSET {near}a 1 {far}a 1"), "OK")
+	simulation.Run(t, func(t *testing.T) {
+		n := newRoutedNamespace(t, cluster.StartGroups(t, 1, 1), "shop")
+		s, other := n.open(), n.other.Nodes[0]
+		s.await(n.tags.Replace("MSET {near}a 1 {far}a 1"), "OK")
 
-	other.Signal(syscall.SIGSTOP)
-	cluster.WaitFor(t, func() bool {
-		return strings.Contains(cluster.ReadText(fmt.Sprintf("/proc/%d/stat", other.PID())), ") T ")
+		other.Signal(syscall.SIGSTOP)
+		s.send(n.tags.Replace("GET {far}a\r\nINCR {far}a\r\nINCR {near}a\r\n"))
+		n.open().await(n.tags.Replace("GET {near}a"), "2")
+		other.Kill()
+		killed := time.Now()
+		n.pipeline(s, "", "-TRYAGAIN", "", "-MAYBE", "", "2",
+			"MSET {near}a 9 {far}a 9", "-TRYAGAIN", "INCR {near}a", "3", "MGET {near}a {far}a", "-TRYAGAIN", "DBSIZE", "-TRYAGAIN", "KEYS *", "-TRYAGAIN",
+			"FLUSHALL", "-TRYAGAIN", "MEMORY STATS", "-ERR", "GET {near}a", "3")
+		if took := time.Since(killed); took > 11*time.Second {
+			t.Errorf("the refusals took %v, although only the first may wait, for ten seconds", took)
+		}
+		if info := s.ask("INFO"); strings.Contains(info, "db0:") || strings.Contains(info, "namespace_keys") || !strings.Contains(info, "namespace_size_known:0") {
+			t.Errorf("INFO: %s", info)
+		}
+		other.Restart()
+		s.await(n.tags.Replace("MGET {near}a {far}a"), "3 1")
 	})
-	s.send(n.tags.Replace("GET {far}a\r\nINCR {far}a\r\nINCR {near}a\r\n"))
-	n.open().await(n.tags.Replace("GET {near}a"), "2")
-	other.Kill()
-	n.pipeline(s, "", "-TRYAGAIN", "", "-MAYBE", "", "2",
-		"MSET {near}a 9 {far}a 9", "-TRYAGAIN", "INCR {near}a", "3", "MGET {near}a {far}a", "-TRYAGAIN", "DBSIZE", "-TRYAGAIN", "KEYS *", "-TRYAGAIN",
-		"FLUSHALL", "-TRYAGAIN", "MEMORY STATS", "-ERR", "GET {near}a", "3")
-	if info := s.ask("INFO"); strings.Contains(info, "db0:") || strings.Contains(info, "namespace_keys") || !strings.Contains(info, "namespace_size_known:0") {
-		t.Errorf("INFO: %s", info)
-	}
-	other.Restart()
-	s.await(n.tags.Replace("MGET {near}a {far}a"), "3 1")
 }

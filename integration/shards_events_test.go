@@ -5,33 +5,33 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // A cluster client subscribes to keyspace events on every primary, and gets each event once, unless the namespace broadcasts them.
 func TestKeyspaceEventsOnEveryPrimary(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	cluster.TolerateStalls(t)
-	groups := cluster.StartGroups(t, 1, 1, 1)
-	meta := groups[0].Meta
-	token := meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "acme", Group: 1, ClusterMode: true})
-	meta.Reshard("acme", 3, 1, 2, 3)
-	meta.MustCLI("ns", "update", "acme", "--notify-events", "E$x", "--wait", "60s")
+	simulation.Run(t, func(t *testing.T) {
+		groups := cluster.StartGroups(t, 1, 1, 1)
+		meta := groups[0].Meta
+		token := meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "acme", Group: 1, ClusterMode: true})
+		meta.Reshard("acme", 3, 1, 2, 3)
+		meta.MustCLI("ns", "update", "acme", "--notify-events", "E$x", "--wait", "60s")
 
-	const keys = 30
-	const eventsPerKey = 2 // set and expired
-	if got := countEvents(t, groups, token, keys); got != keys*eventsPerKey {
-		t.Errorf("%d events for %d keys", got, keys)
-	}
-	meta.MustCLI("ns", "update", "acme", "--broadcast-events", "on", "--wait", "60s")
-	if got := countEvents(t, groups, token, keys); got != keys*eventsPerKey*len(groups) {
-		t.Errorf("with the broadcast, %d events for %d keys", got, keys)
-	}
+		const keys = 30
+		const eventsPerKey = 2 // set and expired
+		if got := countEvents(t, groups, token, keys); got != keys*eventsPerKey {
+			t.Errorf("%d events for %d keys", got, keys)
+		}
+		meta.MustCLI("ns", "update", "acme", "--broadcast-events", "on", "--wait", "60s")
+		if got := countEvents(t, groups, token, keys); got != keys*eventsPerKey*len(groups) {
+			t.Errorf("with the broadcast, %d events for %d keys", got, keys)
+		}
+	})
 }
 
 // countEvents writes keys that expire at once, and returns the number of events that subscribers on all primaries receive.
@@ -44,8 +44,7 @@ func countEvents(t *testing.T, groups []*cluster.Group, token string, keys int) 
 		subscriber.expect("PSUBSCRIBE __keyevent@0__:*", "psubscribe")
 		readers = append(readers, subscriber.read)
 	}
-	client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{groups[0].Nodes[0].RESPAddr}, Password: token, ReadTimeout: cluster.ReadyWait})
-	defer client.Close()
+	client := slotAwareClient(groups[0].Nodes[0], token)
 	for i := range keys {
 		cluster.Must(t, client.Do(t.Context(), "SET", fmt.Sprint("key:", i), "v", "PX", 50).Err())
 	}
@@ -75,36 +74,37 @@ func countEvents(t *testing.T, groups []*cluster.Group, token string, keys int) 
 
 // As in Redis Cluster, a subscriber is told that its shard channel has left the node, and keeps its connection.
 func TestShardChannelEndsWithAMove(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	cluster.TolerateStalls(t)
-	groups := cluster.StartGroups(t, 2, 1)
-	groups[0].AwaitInSync()
-	meta, target := groups[0].Meta, groups[1].Nodes[0]
-	changes := map[string]func(name string){
-		"moved": func(name string) { meta.MustCLI("ns", "move", name, "--to", "2", "--force") },
-		"split": func(name string) { meta.Reshard(name, 2, 2) },
-	}
-	for name, change := range changes {
-		token := meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: name, Group: 1, ClusterMode: true})
-		var checks []func()
-		for _, node := range groups[0].Nodes {
-			only, mixed := openSession(t, node, token), openSession(t, node, token)
-			only.expect("SSUBSCRIBE b", "ssubscribe")
-			mixed.expect("SSUBSCRIBE b", "ssubscribe", "SUBSCRIBE news", "subscribe")
-			checks = append(checks, func() {
-				for _, got := range []string{only.read(), mixed.read()} {
-					if got != "sunsubscribe b 0" {
-						t.Errorf("%s: a subscriber got %q", name, got)
+	simulation.Run(t, func(t *testing.T) {
+		groups := cluster.StartGroups(t, 2, 1)
+		groups[0].AwaitInSync()
+		meta, target := groups[0].Meta, groups[1].Nodes[0]
+		changes := map[string]func(name string){
+			"moved": func(name string) { meta.MustCLI("ns", "move", name, "--to", "2", "--force") },
+			"split": func(name string) { meta.Reshard(name, 2, 2) },
+		}
+		for name, change := range changes {
+			token := meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: name, Group: 1, ClusterMode: true})
+			var checks []func()
+			for _, node := range groups[0].Nodes {
+				only, mixed := openSession(t, node, token), openSession(t, node, token)
+				only.expect("SSUBSCRIBE b", "ssubscribe")
+				mixed.expect("SSUBSCRIBE b", "ssubscribe", "SUBSCRIBE news", "subscribe")
+				checks = append(checks, func() {
+					for _, got := range []string{only.read(), mixed.read()} {
+						if got != "sunsubscribe b 0" {
+							t.Errorf("%s: a subscriber got %q", name, got)
+						}
 					}
-				}
-				only.expect("SSUBSCRIBE b", "-MOVED 3300 "+target.RESPAddr)
-				mixed.expect("SUBSCRIBE more", "subscribe more 2")
-			})
+					only.expect("SSUBSCRIBE b", "-MOVED 3300 "+target.RESPAddr)
+					mixed.expect("SUBSCRIBE more", "subscribe more 2")
+				})
+			}
+			change(name)
+			for _, check := range checks {
+				check()
+			}
 		}
-		change(name)
-		for _, check := range checks {
-			check()
-		}
-	}
+	})
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -15,38 +16,37 @@ import (
 // TestLargeRepliesOnShards sends the same requests to namespaces with one shard and with many. Most replies take more than half of
 // client-memory, so they fail if any step counts them twice.
 func TestLargeRepliesOnShards(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	cluster.TolerateStalls(t)
-	first := cluster.StartGroup(t, 0)
-	first.Join("--client-memory", "20MiB")
-	second := first.Meta.AddGroup(t, 0, nil)
-	second.Join("--client-memory", "20MiB")
-	var oneShard [][]string
-	for _, in := range []adminapi.CreateNamespace{{Name: "one", Group: 1}, {Name: "local", Group: 1, Shards: 16}, {Name: "spread", Shards: 16}} {
-		token := first.Meta.CreateNamespaceWith(in)
-		for i, tt := range largeRequests() {
-			t.Run(in.Name+"/"+tt.name, func(t *testing.T) {
-				s := openSession(t, first.Nodes[0], token)
-				got := tt.run(s)
-				if in.Shards == 0 {
-					oneShard = append(oneShard, got)
+	simulation.Run(t, func(t *testing.T) {
+		c := cluster.Start(t, cluster.Shape{Groups: []int{1, 1}, Args: []string{"--client-memory", "20MiB"}})
+		first := c.Groups[0]
+		var oneShard [][]string
+		for _, in := range []adminapi.CreateNamespace{{Name: "one", Group: 1}, {Name: "local", Group: 1, Shards: 16}, {Name: "spread", Shards: 16}} {
+			token := first.Meta.CreateNamespaceWith(in)
+			for i, tt := range largeRequests() {
+				t.Run(in.Name+"/"+tt.name, func(t *testing.T) {
+					s := openSession(t, first.Nodes[0], token)
+					got := tt.run(s)
+					if in.Shards == 0 {
+						oneShard = append(oneShard, got)
+					}
+					if !slices.Equal(got, oneShard[i]) || strings.HasPrefix(got[0], "-") != tt.refused {
+						t.Fatalf("got %q, and from one shard %q", got[:min(3, len(got))], oneShard[i][:min(3, len(got))])
+					}
+					if !tt.refused {
+						s.expect("QUIT", "OK")
+					}
+					s.expectClosed()
+				})
+				for _, g := range c.Groups { // The next case needs all the memory.
+					admin := openSession(t, g.Nodes[0], first.Meta.AdminToken())
+					admin.await("INFO clients", "connected_clients:1\r")
+					admin.Close()
 				}
-				if !slices.Equal(got, oneShard[i]) || strings.HasPrefix(got[0], "-") != tt.refused {
-					t.Fatalf("got %q, and from one shard %q", got[:min(3, len(got))], oneShard[i][:min(3, len(got))])
-				}
-				if !tt.refused {
-					s.expect("QUIT", "OK")
-				}
-				s.expectClosed()
-			})
-			for _, g := range []*cluster.Group{first, second} { // The next case needs all the memory.
-				admin := openSession(t, g.Nodes[0], first.Meta.AdminToken())
-				admin.await("INFO clients", "connected_clients:1\r")
-				admin.Close()
 			}
 		}
-	}
+	})
 }
 
 type largeRequest struct {

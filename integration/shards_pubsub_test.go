@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -26,106 +27,103 @@ func moveFirstShard(t *testing.T, meta *cluster.Process, name string, to uint32)
 
 // Subscribers get every message and every keyspace event once, from whichever shard, while their node changes.
 func TestSubscribersFollowShards(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	cluster.TolerateStalls(t)
-	groups := cluster.StartGroups(t, 2, 1)
-	meta, replica := groups[0].Meta, 1-groups[0].AwaitInSync()
-	token := groups[0].CreateNamespace("acme")
-	writer := openSession(t, groups[1].Nodes[0], token)
-	writer.expect("CONFIG SET notify-keyspace-events E$", "OK")
-	var received [2]atomic.Int64
-	var sent atomic.Int64
-	var stop atomic.Bool
-	var clients sync.WaitGroup
-	defer clients.Wait()
-	for i, p := range groups[0].Nodes {
-		s := openSession(t, p, token)
-		defer s.Close()
-		s.expect("SUBSCRIBE news", "subscribe", "SUBSCRIBE __keyevent@0__:set", "subscribe")
-		clients.Go(func() {
-			for seen := map[string]bool{}; ; received[i].Add(1) {
-				m := s.readWithin()
-				if !strings.HasPrefix(m, "message ") || seen[m] {
-					if !stop.Load() {
-						t.Errorf("after %d messages subscriber %d got %q", len(seen), i, m)
-					}
-					return
-				}
-				seen[m] = true
-			}
-		})
-	}
-	defer stop.Store(true)
-	// during publishes and writes until a change has reached all clients, and then waits for the messages.
-	during := func(what string, change func()) {
-		t.Log(what)
-		var load sync.WaitGroup
-		var done atomic.Bool
-		finish := func() { done.Store(true); load.Wait() }
-		defer finish()
-		for _, command := range []string{"PUBLISH news %d", "SET {a}%d v", "SET {b}%d v"} {
-			s := openSession(t, groups[1].Nodes[0], token)
-			load.Go(func() {
-				for !done.Load() {
-					if got, err := s.Do(strings.Fields(fmt.Sprintf(command, sent.Add(1)))...); err != nil || strings.HasPrefix(got[0], "-") {
-						t.Errorf("%s: %q, %v", command, got, err)
+	simulation.Run(t, func(t *testing.T) {
+		groups := cluster.StartGroups(t, 2, 1)
+		meta, replica := groups[0].Meta, 1-groups[0].AwaitInSync()
+		token := groups[0].CreateNamespace("acme")
+		writer := openSession(t, groups[1].Nodes[0], token)
+		writer.expect("CONFIG SET notify-keyspace-events E$", "OK")
+		var received [2]atomic.Int64
+		var sent atomic.Int64
+		var stop atomic.Bool
+		var clients sync.WaitGroup
+		defer clients.Wait()
+		for i, p := range groups[0].Nodes {
+			s := openSession(t, p, token)
+			defer s.Close()
+			s.expect("SUBSCRIBE news", "subscribe", "SUBSCRIBE __keyevent@0__:set", "subscribe")
+			clients.Go(func() {
+				for seen := map[string]bool{}; ; received[i].Add(1) {
+					m := s.readWithin()
+					if !strings.HasPrefix(m, "message ") || seen[m] {
+						if !stop.Load() {
+							t.Errorf("after %d messages subscriber %d got %q", len(seen), i, m)
+						}
 						return
 					}
+					seen[m] = true
 				}
 			})
 		}
-		change()
-		writer.expect("GET b", "(nil)")
-		writer.await("PUBSUB NUMSUB news", "news 2")
-		finish()
-		cluster.WaitFor(t, func() bool {
-			return received[0].Load() == sent.Load() && received[1].Load() == sent.Load() || t.Failed()
-		})
-	}
-	meta.Reshard("acme", 2, 1) // Messages on their way to a replica are best-effort, so its subscriber leaves without load.
-	during("after a split within the group", func() {})
-	during("a second split within the group", func() { meta.Reshard("acme", 4, 1) })
-	during("a move of slot 0", func() { moveFirstShard(t, meta, "acme", 2) })
-	during("a split that moves slot 0", func() { meta.Reshard("acme", 8, 1) })
-	during("a switchover", func() { meta.PromoteWithRetries(groups[0].IDs[replica]) })
+		defer stop.Store(true)
+		// during publishes and writes until a change has reached all clients, and then waits for the messages.
+		during := func(what string, change func()) {
+			t.Log(what)
+			var load []func()
+			for _, command := range []string{"PUBLISH news %d", "SET {a}%d v", "SET {b}%d v"} {
+				s := openSession(t, groups[1].Nodes[0], token)
+				load = append(load, func() {
+					if got := s.ask(fmt.Sprintf(command, sent.Add(1))); strings.HasPrefix(got, "-") {
+						t.Errorf("%s: %q", command, got)
+					}
+				})
+			}
+			finish := repeatEach(t, load...)
+			change()
+			writer.expect("GET b", "(nil)")
+			writer.await("PUBSUB NUMSUB news", "news 2")
+			finish()
+			cluster.WaitFor(t, func() bool {
+				return received[0].Load() == sent.Load() && received[1].Load() == sent.Load() || t.Failed()
+			})
+		}
+		meta.Reshard("acme", 2, 1) // Messages on their way to a replica are best-effort, so its subscriber leaves without load.
+		during("after a split within the group", func() {})
+		during("a second split within the group", func() { meta.Reshard("acme", 4, 1) })
+		during("a move of slot 0", func() { moveFirstShard(t, meta, "acme", 2) })
+		during("a split that moves slot 0", func() { meta.Reshard("acme", 8, 1) })
+		during("a switchover", func() { meta.Promote(groups[0].IDs[replica]) })
+	})
 }
 
 // A cluster client finds its keys by MOVED alone, and channels and broadcast events reach all groups.
 func TestClusterClientsFollowShards(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	cluster.TolerateStalls(t)
-	groups := cluster.StartGroups(t, 1, 1)
-	meta, one, two := groups[0].Meta, groups[0].Nodes[0], groups[1].Nodes[0]
-	token := meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "acme", Group: 1, ClusterMode: true, BroadcastEvents: true})
-	first, second := openSession(t, one, token), openSession(t, two, token)
-	blocked, leaves, stays, events := openSession(t, one, token), openSession(t, one, token), openSession(t, one, token), openSession(t, one, token)
-	first.expect("SET a 1", "OK", "SET b 2", "OK", "CONFIG SET notify-keyspace-events Ex", "OK")
-	leaves.expect("SSUBSCRIBE b", "ssubscribe")
-	stays.expect("SSUBSCRIBE a", "ssubscribe")
-	events.expect("SUBSCRIBE __keyevent@0__:expired", "subscribe")
-	blocked.send("BLPOP {b}queue 0\r\n")
-	first.await("INFO clients", "total_blocking_keys:1")
+	simulation.Run(t, func(t *testing.T) {
+		groups := cluster.StartGroups(t, 1, 1)
+		meta, one, two := groups[0].Meta, groups[0].Nodes[0], groups[1].Nodes[0]
+		token := meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "acme", Group: 1, ClusterMode: true, BroadcastEvents: true})
+		first, second := openSession(t, one, token), openSession(t, two, token)
+		blocked, leaves, stays, events := openSession(t, one, token), openSession(t, one, token), openSession(t, one, token), openSession(t, one, token)
+		first.expect("SET a 1", "OK", "SET b 2", "OK", "CONFIG SET notify-keyspace-events Ex", "OK")
+		leaves.expect("SSUBSCRIBE b", "ssubscribe")
+		stays.expect("SSUBSCRIBE a", "ssubscribe")
+		events.expect("SUBSCRIBE __keyevent@0__:expired", "subscribe")
+		blocked.send("BLPOP {b}queue 0\r\n")
+		first.await("INFO clients", "total_blocking_keys:1")
 
-	meta.Reshard("acme", 2, 1)
-	first.expect("GET b", "2", "SPUBLISH b m", "1")
-	leaves.read()
-	moveFirstShard(t, meta, "acme", 2)
-	if got := blocked.read(); got != "-MOVED 3300 "+two.RESPAddr {
-		t.Errorf("the blocked client got %q", got)
-	}
-	if got := leaves.read(); got != "sunsubscribe b 0" {
-		t.Errorf("the subscriber of a slot that has left got %q", got)
-	}
-	second.await("CLUSTER NODES", "connected 0-8191")
-	second.expect("GET a", "-MOVED 15495 "+one.RESPAddr, "INCRBY b 40", "42", "PEXPIRE b 1", "1")
-	if got := events.read(); !strings.HasSuffix(got, ":expired b") {
-		t.Errorf("the subscriber in the other group got %q", got)
-	}
-	two.Kill()
-	first.expect("INCRBY a 76", "77", "SPUBLISH a m", "1", "CLUSTER SLOTS", "8192 16383")
-	if got := stays.read(); got != "smessage a m" {
-		t.Errorf("the subscriber of a slot that has stayed got %q", got)
-	}
+		meta.Reshard("acme", 2, 1)
+		first.expect("GET b", "2", "SPUBLISH b m", "1")
+		leaves.read()
+		moveFirstShard(t, meta, "acme", 2)
+		if got := blocked.read(); got != "-MOVED 3300 "+two.RESPAddr {
+			t.Errorf("the blocked client got %q", got)
+		}
+		if got := leaves.read(); got != "sunsubscribe b 0" {
+			t.Errorf("the subscriber of a slot that has left got %q", got)
+		}
+		second.await("CLUSTER NODES", "connected 0-8191")
+		second.expect("GET a", "-MOVED 15495 "+one.RESPAddr, "INCRBY b 40", "42", "PEXPIRE b 1", "1")
+		if got := events.read(); !strings.HasSuffix(got, ":expired b") {
+			t.Errorf("the subscriber in the other group got %q", got)
+		}
+		two.Kill()
+		first.expect("INCRBY a 76", "77", "SPUBLISH a m", "1", "CLUSTER SLOTS", "8192 16383")
+		if got := stays.read(); got != "smessage a m" {
+			t.Errorf("the subscriber of a slot that has stayed got %q", got)
+		}
+	})
 }

@@ -3,25 +3,13 @@ package integration
 import (
 	"fmt"
 	"strings"
-	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// TestCommandsInsideShardedRequests runs commands without keys inside each form of request, on a local and on a remote shard.
-func TestCommandsInsideShardedRequests(t *testing.T) {
-	t.Parallel()
-	cluster.TolerateStalls(t)
-	groups := cluster.StartGroups(t, 1, 1)
-	for name, test := range map[string]func(*routedNamespace){"subscribers": countHomeSubscribers, "patterns": listKeysOfOneSlot} {
-		t.Run(name, func(t *testing.T) {
-			n := newRoutedNamespace(t, groups, name)
-			n.pipeline(n.open(), `FUNCTION LOAD "#!lua name=lib\nredis.register_function('call', function(_, a) return redis.call(unpack(a)) end)"`, "lib")
-			test(n)
-		})
-	}
-}
+// loadCallFunction loads the function that inEveryForm needs.
+const loadCallFunction = `FUNCTION LOAD "#!lua name=lib\nredis.register_function('call', function(_, a) return redis.call(unpack(a)) end)"`
 
 // callScript takes a key, and a command to call.
 const callScript = `EVAL "return redis.call(unpack(ARGV))" 1 `
@@ -35,6 +23,7 @@ func (n *routedNamespace) inEveryForm(s rawSession, tag, command, want string) {
 }
 
 func countHomeSubscribers(n *routedNamespace) {
+	n.pipeline(n.open(), loadCallFunction, "lib")
 	s, first, second, crowd := n.open(), n.open(), n.open(), n.open()
 	n.inEveryForm(s, "{far}", "PUBLISH other m", "0")
 	first.expect("SUBSCRIBE news", "news")
@@ -72,6 +61,7 @@ func countHomeSubscribers(n *routedNamespace) {
 }
 
 func listKeysOfOneSlot(n *routedNamespace) {
+	n.pipeline(n.open(), loadCallFunction, "lib")
 	const scanAll = `EVAL "local at, n = 0, 0 repeat local r = redis.call('SCAN', at, 'MATCH', ARGV[1], 'COUNT', 1) ` +
 		`at = r[1] n = n + #r[2] until at + 0 == 0 return n" 1 `
 	check := func(s rawSession, tag string) {

@@ -2,13 +2,15 @@ package integration
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
+	"github.com/atolldb/atoll/internal/machine/machinetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -55,9 +57,11 @@ func (b *browsed) as(p *cluster.Process, role string) *browsed {
 }
 
 func TestRunCommand(t *testing.T) {
+	t.Parallel()
 	p := cluster.StartServer(t)
 	for name, test := range map[string]func(*browsed, *cluster.Process){
 		"replies": runReplies, "every": runEveryCommand, "roles": runWithRoles, "limits": runWithLimits, "audit": runAudited, "slow": runSlowly,
+		"times": runTimed,
 	} {
 		t.Run(name, func(t *testing.T) { test(newBrowsed(t, p, name), p) })
 	}
@@ -213,53 +217,55 @@ func runSlowly(b *browsed, p *cluster.Process) {
 	}
 }
 
+// The usage history has the times of commands. They are zero in a simulation.
+func runTimed(b *browsed, p *cluster.Process) {
+	b.fill("k", 2)
+	history := func(ctx context.Context) (adminapi.History, error) { return b.api.UsageHistory(ctx, b.name) }
+	awaitAccepted(p, "having the command's time", history, func(h adminapi.History) bool {
+		return slices.ContainsFunc(h.Points, func(p adminapi.HistoryPoint) bool { return p.LatencyUs > 0 && p.ExecutionMsPerSecond > 0 })
+	})
+}
+
 // Requests and cursors follow a namespace to another group, and say plainly when its node is down.
 func TestBrowseAcrossGroups(t *testing.T) {
-	cluster.TolerateStalls(t)
-	groups := cluster.StartGroups(t, 1, 1)
-	meta := groups[0].Meta
-	b := &browsed{t, "acme", meta.Admin(), groups[0].Primary().Redis(groups[0].CreateNamespace("acme"))}
-	tenant := b.as(meta, "read-write")
-	b.fill("k", 60)
-	first, err := b.api.Keys(t.Context(), b.name, adminapi.KeyQuery{})
-	cluster.Must(t, err)
+	t.Parallel()
+	simulation.Run(t, func(t *testing.T) {
+		groups := cluster.StartGroups(t, 1, 1)
+		meta := groups[0].Meta
+		b := &browsed{t, "acme", meta.Admin(), groups[0].Primary().Redis(groups[0].CreateNamespace("acme"))}
+		tenant := b.as(meta, "read-write")
+		b.fill("k", 60)
+		first, err := b.api.Keys(t.Context(), b.name, adminapi.KeyQuery{})
+		cluster.Must(t, err)
 
-	ctx, stop := context.WithCancel(t.Context())
-	acknowledged := make(chan int)
-	go func() {
-		n := 0
-		for ctx.Err() == nil {
+		acknowledged := 0
+		stop := repeatEach(t, func() {
 			reply, err := b.api.RunCommand(t.Context(), b.name, adminapi.RunCommand{DB: 1, Command: "INCR n"})
-			if p, ok := errors.AsType[*adminapi.Problem](err); reply.Kind == adminapi.ReplyNumber {
-				n++
-			} else if !ok || p.Code() != adminapi.CodeUnavailable {
-				t.Errorf("during the move: %s, %v", showReply(reply), err)
+			if reply.Kind == adminapi.ReplyNumber {
+				acknowledged++
+			} else {
+				wantProblem(t, err, adminapi.CodeUnavailable, "")
 			}
+		})
+		moveAndWait(meta, b.name, 2)
+		stop()
+		want := fmt.Sprint(acknowledged)
+		if n, err := b.api.KeyValue(t.Context(), b.name, 1, "n", ""); err != nil || n.Text.Text != want {
+			t.Errorf("after %s increments: %+v, %v", want, n.Text, err)
 		}
-		acknowledged <- n
-	}()
-	moveAndWait(meta, b.name, 2)
-	stop()
-	want := fmt.Sprint(<-acknowledged)
-	if n, err := b.api.KeyValue(t.Context(), b.name, 1, "n", ""); err != nil || n.Text.Text != want {
-		t.Errorf("after %s increments: %+v, %v", want, n.Text, err)
-	}
-	if rest, _ := b.keys(adminapi.KeyQuery{After: first.Next}); len(rest) != 10 {
-		t.Errorf("after the move, the second page has %d keys", len(rest))
-	}
+		if rest, _ := b.keys(adminapi.KeyQuery{After: first.Next}); len(rest) != 10 {
+			t.Errorf("after the move, the second page has %d keys", len(rest))
+		}
 
-	owner := groups[1].Primary()
-	id := meta.AwaitNodeID(owner)
-	interrupted := make(chan error)
-	go func() {
-		_, err := b.api.RunCommand(t.Context(), b.name, adminapi.RunCommand{Command: `EVAL "redis.log(redis.LOG_WARNING, 'has-begun') while true do end" 0`})
-		interrupted <- err
-	}()
-	owner.WaitLog("has-begun")
-	owner.Kill()
-	wantProblem(t, <-interrupted, adminapi.CodeIndeterminate, "may or may not")
-	_, err = b.api.Keys(t.Context(), b.name, adminapi.KeyQuery{})
-	wantProblem(t, err, adminapi.CodeUnavailable, fmt.Sprintf("data node %q is down", id))
-	_, err = tenant.api.DeleteKeysPage(t.Context(), b.name, adminapi.DeleteKeys{Prefix: "k"})
-	wantProblem(t, err, adminapi.CodeUnavailable, "the namespace's data node is down or not answering, so the request was not executed")
+		owner := groups[1].Primary()
+		id := meta.AwaitNodeID(owner)
+		owner.Computer.Disk.Writes.Set(machinetest.Hangs)
+		time.AfterFunc(100*time.Millisecond, owner.Kill)
+		_, err = b.api.RunCommand(t.Context(), b.name, adminapi.RunCommand{Command: "INCR n"})
+		wantProblem(t, err, adminapi.CodeIndeterminate, "may or may not")
+		_, err = b.api.Keys(t.Context(), b.name, adminapi.KeyQuery{})
+		wantProblem(t, err, adminapi.CodeUnavailable, fmt.Sprintf("data node %q is down", id))
+		_, err = tenant.api.DeleteKeysPage(t.Context(), b.name, adminapi.DeleteKeys{Prefix: "k"})
+		wantProblem(t, err, adminapi.CodeUnavailable, "the namespace's data node is down or not answering, so the request was not executed")
+	})
 }

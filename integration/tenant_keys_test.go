@@ -109,6 +109,7 @@ func wantProblem(t *testing.T, err error, code, text string) {
 }
 
 func TestBrowseKeys(t *testing.T) {
+	t.Parallel()
 	p := cluster.StartServer(t)
 	for name, test := range map[string]func(*browsed){
 		"types": browseTypes, "collections": browseCollections, "text": browseText, "hostile": browseHostile, "bounds": browseBounds, "traces": browseTraces,

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -11,55 +12,57 @@ import (
 // In these tests, the key b is in the first of two shards, and the keys a and d are in the second.
 
 func TestLabelQueriesOfClusterClients(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	cluster.TolerateStalls(t)
-	groups := cluster.StartGroups(t, 2, 1)
-	meta, one, two := groups[0].Meta, groups[0].Nodes[0], groups[1].Nodes[0]
-	token := meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "acme", Group: 1, ClusterMode: true})
-	first := openSession(t, one, token)
-	first.expect("TS.ADD a 1 1 LABELS k v", "1", "TS.ADD b 1 9 LABELS k v only b", "1", "TS.ADD d 1 2 LABELS k v", "1")
-	meta.Reshard("acme", 2, 1)
-	moveFirstShard(t, meta, "acme", 2)
-	for _, node := range []*cluster.Process{one, groups[0].Nodes[1], two} {
-		s := openSession(t, node, token)
-		s.await("CLUSTER NODES", "connected 0-8191")
-		if node == groups[0].Nodes[1] {
-			s.await("TS.QUERYINDEX k=v", "-MOVED 8192 "+one.RESPAddr)
-			s.expect("READONLY", "OK")
+	simulation.Run(t, func(t *testing.T) {
+		groups := cluster.StartGroups(t, 2, 1)
+		meta, one, two := groups[0].Meta, groups[0].Nodes[0], groups[1].Nodes[0]
+		token := meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "acme", Group: 1, ClusterMode: true})
+		first := openSession(t, one, token)
+		first.expect("TS.ADD a 1 1 LABELS k v", "1", "TS.ADD b 1 9 LABELS k v only b", "1", "TS.ADD d 1 2 LABELS k v", "1")
+		meta.Reshard("acme", 2, 1)
+		moveFirstShard(t, meta, "acme", 2)
+		for _, node := range []*cluster.Process{one, groups[0].Nodes[1], two} {
+			s := openSession(t, node, token)
+			s.await("CLUSTER NODES", "connected 0-8191")
+			if node == groups[0].Nodes[1] {
+				s.await("TS.QUERYINDEX k=v", "-MOVED 8192 "+one.RESPAddr)
+				s.expect("READONLY", "OK")
+			}
+			s.await("TS.QUERYINDEX k=v", "a b d")
+			s.expect("TS.MGET FILTER k=v", "a 1 1 b 1 9 d 1 2", "TS.QUERYLABELS LABELS", "k only",
+				"TS.MRANGE - + WITHLABELS FILTER k=v GROUPBY k REDUCE avg", "__source__ a,b,d 1 4", "TS.MADD a 2 2 b 2 2", "-CROSSSLOT",
+				"MULTI", "OK", "TS.QUERYINDEX k=v", "because it covers all shards", "DISCARD", "OK")
 		}
-		s.await("TS.QUERYINDEX k=v", "a b d")
-		s.expect("TS.MGET FILTER k=v", "a 1 1 b 1 9 d 1 2", "TS.QUERYLABELS LABELS", "k only",
-			"TS.MRANGE - + WITHLABELS FILTER k=v GROUPBY k REDUCE avg", "__source__ a,b,d 1 4", "TS.MADD a 2 2 b 2 2", "-CROSSSLOT",
-			"MULTI", "OK", "TS.QUERYINDEX k=v", "because it covers all shards", "DISCARD", "OK")
-	}
-	two.Kill()
-	first.expect("TS.QUERYINDEX k=v", "-TRYAGAIN")
+		two.Kill()
+		first.expect("TS.QUERYINDEX k=v", "-TRYAGAIN")
+	})
 }
 
 func TestSeriesReadFollowsItsShard(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	cluster.TolerateStalls(t)
-	groups := cluster.StartGroups(t, 2, 1)
-	meta, token := groups[0].Meta, groups[0].CreateNamespace("acme")
-	writer, onReplica := openSession(t, groups[0].Nodes[0], token), openSession(t, groups[0].Nodes[1], token)
-	writer.expect("TS.ADD a 1 11", "1", "TS.ADD b 1 11", "1", "TS.READ a + BLOCK 300 2", "1 11")
-	onReplica.expect("TS.READ a + BLOCK 1 2", "1 11")
+	simulation.Run(t, func(t *testing.T) {
+		groups := cluster.StartGroups(t, 2, 1)
+		meta, token := groups[0].Meta, groups[0].CreateNamespace("acme")
+		writer, onReplica := openSession(t, groups[0].Nodes[0], token), openSession(t, groups[0].Nodes[1], token)
+		writer.expect("TS.ADD a 1 11", "1", "TS.ADD b 1 11", "1", "TS.READ a + BLOCK 300 2", "1 11")
+		onReplica.expect("TS.READ a + BLOCK 1 2", "1 11")
 
-	// If $ were resolved again, the readers would miss the second sample.
-	onPrimary := openSession(t, groups[0].Nodes[0], token)
-	onPrimary.send("TS.READ a $ BLOCK 0 2\r\n")
-	onReplica.send("TS.READ b $ BLOCK 0 2\r\n")
-	writer.await("INFO clients", "total_blocking_keys:2")
-	writer.expect("TS.MADD a 2 22 b 2 22", "2 2")
-	meta.Reshard("acme", 2, 1)
-	moveFirstShard(t, meta, "acme", 2)
-	writer.expect("TS.MADD a 3 33 b 3 33 a 4", "wrong number of arguments for 'ts.madd'", "TS.MADD a 3 33 b 3 33", "3 3")
-	for _, s := range []rawSession{onPrimary, onReplica} {
-		if got := s.readWithin(); got != "2 22 3 33" {
-			t.Errorf("a blocked client got %q", got)
+		// If $ were resolved again, the readers would miss the second sample.
+		onPrimary := openSession(t, groups[0].Nodes[0], token)
+		onPrimary.send("TS.READ a $ BLOCK 0 2\r\n")
+		onReplica.send("TS.READ b $ BLOCK 0 2\r\n")
+		writer.await("INFO clients", "total_blocking_keys:2")
+		writer.expect("TS.MADD a 2 22 b 2 22", "2 2")
+		meta.Reshard("acme", 2, 1)
+		moveFirstShard(t, meta, "acme", 2)
+		writer.expect("TS.MADD a 3 33 b 3 33 a 4", "wrong number of arguments for 'ts.madd'", "TS.MADD a 3 33 b 3 33", "3 3")
+		for _, s := range []rawSession{onPrimary, onReplica} {
+			if got := s.readWithin(); got != "2 22 3 33" {
+				t.Errorf("a blocked client got %q", got)
+			}
+			s.expect("TS.READ a + BLOCK 300 2", "3 33", "TS.READ b + BLOCK 1 2", "3 33")
 		}
-		s.expect("TS.READ a + BLOCK 300 2", "3 33", "TS.READ b + BLOCK 1 2", "3 33")
-	}
+	})
 }
