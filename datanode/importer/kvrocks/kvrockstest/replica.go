@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -30,7 +29,7 @@ func (k *Instance) StartReplica() *Instance {
 		replica.AwaitSync()
 		return replica
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := k.options.Machine.Listen(k.tb.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		k.tb.Fatal(err)
 	}

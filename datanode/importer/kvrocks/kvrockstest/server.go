@@ -14,6 +14,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 // Default is the namespace of clients that log in with the admin password.
@@ -79,7 +81,12 @@ type cursor struct {
 // New starts a server, which ends with the test.
 func New(tb testing.TB) *Server {
 	tb.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	return newOn(tb, machine.Machine{})
+}
+
+func newOn(tb testing.TB, m machine.Machine) *Server {
+	tb.Helper()
+	l, err := m.Listen(tb.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		tb.Fatal(err)
 	}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 // programVariable is the environment variable with the path of a real Kvrocks executable.
@@ -25,6 +26,7 @@ type Options struct {
 	Password string            // requirepass; namespaces can only be added if there is one
 	Without  []string          // commands that are switched off, to imitate an old version
 	Config   map[string]string // further lines of kvrocks.conf
+	Machine  machine.Machine   // runs the stand-in and its clients; a real server needs the zero value
 }
 
 // Instance is a running Kvrocks server, either real or the in-process stand-in. It is stopped when the test ends.
@@ -41,16 +43,19 @@ type Instance struct {
 // Start starts the real server if ATOLL_KVROCKS names its program, and the stand-in otherwise.
 func Start(tb testing.TB, o Options) *Instance {
 	tb.Helper()
-	if os.Getenv(programVariable) == "" && !required() {
+	if !UsesReal() {
 		return StartStandIn(tb, o)
 	}
 	return StartReal(tb, o)
 }
 
+// UsesReal reports whether Start starts a real server.
+func UsesReal() bool { return os.Getenv(programVariable) != "" || required() }
+
 // StartStandIn starts the stand-in, whatever the environment says.
 func StartStandIn(tb testing.TB, o Options) *Instance {
 	tb.Helper()
-	s := New(tb)
+	s := newOn(tb, o.Machine)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.Password, s.settings = o.Password, o.Config
@@ -165,7 +170,7 @@ func (k *Instance) Restart() {
 
 // Dial connects, and logs in unless the token is empty.
 func (k *Instance) Dial(ctx context.Context, token string) (*importer.Conn, error) {
-	a := importer.Address{Network: "tcp", Host: k.addr, Password: token}
+	a := importer.Address{Network: "tcp", Host: k.addr, Password: token, Machine: k.options.Machine}
 	return a.Dial(ctx)
 }
 
