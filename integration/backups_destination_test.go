@@ -6,57 +6,47 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 )
-
-// refusesBackup runs a backup command, and requires that it fails with a message that contains want.
-func refusesBackup(p *cluster.Process, want string, args ...string) {
-	p.T.Helper()
-	if _, stderr, err := p.CLI(append([]string{"backup"}, args...)...); err == nil || !strings.Contains(stderr, want) {
-		p.T.Errorf("backup %v: %v, and stderr lacks %q: %s", args, err, want, stderr)
-	}
-}
 
 // An unusable backup destination is refused when it is scheduled. If its volume is unmounted later, every backup
 // command fails, also after a restart.
 func TestBackupDestinationIsChecked(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	p, dir := cluster.StartServer(t, "--backup-log-every", "1s"), t.TempDir()
-	mount, foreign, file := filepath.Join(dir, "mnt"), filepath.Join(dir, "foreign"), filepath.Join(dir, "foreign", "cluster")
-	if err := errors.Join(os.Mkdir(mount, 0o700), os.Mkdir(foreign, 0o700), os.WriteFile(file, []byte("0123"), 0o600)); err != nil {
-		t.Fatal(err)
-	}
-	refusesBackup(p, "no such file", "schedule", "--to", filepath.Join(dir, "missing"))
-	refusesBackup(p, "not a directory", "schedule", "--to", file)
-	refusesBackup(p, "another cluster", "schedule", "--to", foreign)
-	if all, err := p.Admin().Backups(t.Context()); err != nil || all.Schedule != nil {
-		t.Errorf("after the refusals the schedule is %+v, %v", all.Schedule, err)
-	}
-	p.MustCLI("backup", "schedule", "--to", mount)
-	p.MustCLI("backup", "run")
+	simulation.Run(t, func(t *testing.T) {
+		p, dir := cluster.StartServer(t, "--backup-log-every", "1s"), t.TempDir()
+		mount, foreign, file := filepath.Join(dir, "mnt"), filepath.Join(dir, "foreign"), filepath.Join(dir, "foreign", "cluster")
+		cluster.Must(t, errors.Join(os.Mkdir(mount, 0o700), os.Mkdir(foreign, 0o700), os.WriteFile(file, []byte("0123"), 0o600)))
+		commandFails(p, "no such file", "backup", "schedule", "--to", filepath.Join(dir, "missing"))
+		commandFails(p, "not a directory", "backup", "schedule", "--to", file)
+		commandFails(p, "another cluster", "backup", "schedule", "--to", foreign)
+		if all, err := p.Admin().Backups(t.Context()); err != nil || all.Schedule != nil {
+			t.Errorf("after the refusals the schedule is %+v, %v", all.Schedule, err)
+		}
+		p.MustCLI("backup", "schedule", "--to", mount)
+		p.MustCLI("backup", "run")
 
-	p.Stop()
-	if err := errors.Join(os.Rename(mount, mount+".volume"), os.Mkdir(mount, 0o700)); err != nil {
-		t.Fatal(err)
-	}
-	p.Restart()
-	awaitBackupNode(p)
-	for _, args := range [][]string{{"run"}, {"list"}, {"verify"}, {"schedule", "--to", mount + "/"}} {
-		refusesBackup(p, "mount the right volume there", args...)
-	}
-	p.WaitLog("can't store the log")
-	if left := cluster.FilesBelow(t, mount); len(left) > 0 {
-		t.Errorf("the mount point has %v", left)
-	}
-	p.MustCLI("backup", "schedule", "--off")
-	p.MustCLI("backup", "schedule", "--to", mount)
-	p.MustCLI("backup", "run")
+		p.Stop()
+		cluster.Must(t, errors.Join(os.Rename(mount, mount+".volume"), os.Mkdir(mount, 0o700)))
+		p.Restart()
+		awaitBackupNode(p)
+		for _, args := range [][]string{{"run"}, {"list"}, {"verify"}, {"schedule", "--to", mount + "/"}} {
+			commandFails(p, "mount the right volume there", append([]string{"backup"}, args...)...)
+		}
+		p.WaitLog("can't store the log")
+		if left := cluster.FilesBelow(t, mount); len(left) > 0 {
+			t.Errorf("the mount point has %v", left)
+		}
+		p.MustCLI("backup", "schedule", "--off")
+		p.MustCLI("backup", "schedule", "--to", mount)
+		p.MustCLI("backup", "run")
+	})
 }
 
 // awaitBackupNode waits until a data node answers requests about backups, even if only with an error.
@@ -71,108 +61,90 @@ func awaitBackupNode(p *cluster.Process) {
 
 // A node that has lost its backup key doesn't write plaintext next to encrypted backups.
 func TestBackupWithoutTheKey(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	p, place := cluster.StartServer(t), t.TempDir()
-	plain := p.Args
-	p.Args = append(plain[:len(plain):len(plain)], "--backup-key", strings.TrimSpace(p.MustCLI("backup", "key")))
-	p.Stop()
-	p.Restart()
-	p.MustCLI("backup", "schedule", "--to", place)
-	awaitBackupNode(p)
-	p.MustCLI("backup", "run")
-	p.Args = plain
-	p.Stop()
-	p.Restart()
-	awaitBackupNode(p)
-	p.CreateNamespace("acme")
-	refusesBackup(p, "no backup-key", "run")
-	refusesBackup(p, "no backup-key", "schedule", "--to", place)
-	p.WaitLog("can't store the log")
-	for _, name := range cluster.FilesBelow(t, place) {
-		if !strings.HasSuffix(name, ".age") && filepath.Base(name) != "cluster" && !strings.Contains(name, "/partial/") {
-			t.Errorf("%s isn't encrypted", name)
+	simulation.Run(t, func(t *testing.T) {
+		place := t.TempDir()
+		p := cluster.StartServer(t, "--backup-key", newBackupKey(t))
+		p.MustCLI("backup", "schedule", "--to", place)
+		awaitBackupNode(p)
+		p.MustCLI("backup", "run")
+		p.Args = nil
+		p.Stop()
+		p.Restart()
+		awaitBackupNode(p)
+		p.CreateNamespace("acme")
+		commandFails(p, "no backup-key", "backup", "run")
+		commandFails(p, "no backup-key", "backup", "schedule", "--to", place)
+		p.WaitLog("can't store the log")
+		for _, name := range cluster.FilesBelow(t, place) {
+			if !strings.HasSuffix(name, ".age") && filepath.Base(name) != "cluster" && !strings.Contains(name, "/partial/") {
+				t.Errorf("%s isn't encrypted", name)
+			}
 		}
-	}
+	})
 }
 
 // A new key works with the same destination. A new backup is made at once, because the log that is encrypted with the
 // new key needs a base backup that this key can read.
 func TestBackupWithANewKey(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	p, place := cluster.StartServer(t), t.TempDir()
-	plain, token := slices.Clip(p.Args), p.CreateNamespace("acme")
-	var key string
-	for i := range 2 {
-		key = strings.TrimSpace(p.MustCLI("backup", "key"))
-		p.Stop()
-		p.Args = append(plain, "--backup-key", key, "--backup-log-every", "1s")
-		p.Restart()
-		p.MustCLI("backup", "schedule", "--to", place)
-		p.RetryUntil("a backup with the key", func(ctx context.Context) error {
-			if _, err := p.Do(ctx, token, "SET", "k", i); err != nil {
+	simulation.Run(t, func(t *testing.T) {
+		p, place := cluster.StartServer(t), t.TempDir()
+		token := p.CreateNamespace("acme")
+		var key string
+		for i := range 2 {
+			key = newBackupKey(t)
+			p.Stop()
+			p.Args = []string{"--backup-key", key, "--backup-log-every", "1s"}
+			p.Restart()
+			p.MustCLI("backup", "schedule", "--to", place)
+			p.RetryUntil("a backup with the key", func(ctx context.Context) error {
+				if _, err := p.Do(ctx, token, "SET", "k", i); err != nil {
+					return err
+				}
+				all, err := p.Admin().Backups(ctx)
+				// Without an archived log, every start makes a backup.
+				if err == nil && (len(all.Backups) <= i || all.State.Running || len(all.Log) == 0) {
+					err = fmt.Errorf("there is %+v", all)
+				}
 				return err
-			}
-			all, err := p.Admin().Backups(ctx)
-			// Without an archived log, every start makes a backup.
-			if err == nil && (len(all.Backups) <= i || all.State.Running || len(all.Log) == 0) {
-				err = fmt.Errorf("there is %+v", all)
-			}
-			return err
-		})
-	}
-	p.MustCLI("backup", "verify")
-	dir := filepath.Join(t.TempDir(), "fetched")
-	if _, stderr, err := p.CLI("backup", "fetch", place, dir, "--backup-key", key); err != nil {
-		t.Fatalf("%v: %s", err, stderr)
-	}
-	if got, err := cluster.StartServer(t, "--from", dir).Do(t.Context(), token, "GET", "k"); err != nil || got != "1" {
-		t.Errorf("the backup has %v: %v", got, err)
-	}
+			})
+		}
+		p.MustCLI("backup", "verify")
+		requireReplies(startFetched(t, place, "--backup-key", key), token, "GET k", "1")
+	})
 }
 
 // The data directory is rolled back to a copy, so that table numbers and log indexes repeat. Every backup must still
 // have its own data.
 func TestBackupAfterDirectoryRollback(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	p, place, saved := cluster.StartServer(t), t.TempDir(), filepath.Join(t.TempDir(), "copy")
-	token := p.CreateNamespace("acme")
-	p.MustCLI("backup", "schedule", "--to", place, "--keep", "100")
-	p.Stop()
-	if err := os.CopyFS(saved, os.DirFS(p.Dir)); err != nil {
-		t.Fatal(err)
-	}
-	values := map[string]string{} // By backup name.
-	for life := range 2 {
-		p.Restart()
-		awaitBackupNode(p)
-		for i := range 2 {
-			value := fmt.Sprint(life, i)
-			if _, err := p.Do(t.Context(), token, "SET", "k", value); err != nil {
-				t.Fatal(err)
-			}
-			stdout, stderr, err := p.CLI("backup", "run") // It may warn that the archived log is ahead.
-			if err != nil {
-				t.Fatalf("%v: %s", err, stderr)
-			}
-			values[strings.Fields(stdout)[3]] = value
-		}
+	simulation.Run(t, func(t *testing.T) {
+		p, place, saved := cluster.StartServer(t), t.TempDir(), filepath.Join(t.TempDir(), "copy")
+		token := p.CreateNamespace("acme")
+		p.MustCLI("backup", "schedule", "--to", place, "--keep", "100")
 		p.Stop()
-		if err := errors.Join(os.RemoveAll(p.Dir), os.CopyFS(p.Dir, os.DirFS(saved))); err != nil {
-			t.Fatal(err)
+		cluster.Must(t, os.CopyFS(saved, os.DirFS(p.Dir)))
+		values := map[string]string{} // By backup name.
+		for life := range 2 {
+			p.Restart()
+			awaitBackupNode(p)
+			for i := range 2 {
+				value := fmt.Sprint(life, "-", i)
+				answers(p, token, "SET k "+value, "OK")
+				stdout := commandSucceeds(p, "backup", "run") // It may warn that the archived log is ahead.
+				values[strings.Fields(stdout)[3]] = value
+			}
+			p.Stop()
+			cluster.Must(t, errors.Join(os.RemoveAll(p.Dir), os.CopyFS(p.Dir, os.DirFS(saved))))
 		}
-	}
-	for name, want := range values {
-		dir := filepath.Join(t.TempDir(), "fetched")
-		if _, stderr, err := p.CLI("backup", "fetch", place, dir, "--name", name); err != nil {
-			t.Fatalf("%s: %v: %s", name, err, stderr)
+		for name, want := range values {
+			restored := startFetched(t, place, "--name", name)
+			requireReplies(restored, token, "GET k", want)
+			restored.Stop()
 		}
-		restored := cluster.StartServer(t, "--from", dir)
-		if got, err := restored.Do(t.Context(), token, "GET", "k"); err != nil || got != want {
-			t.Errorf("%s has %v, want %s: %v", name, got, want, err)
-		}
-		restored.Stop()
-	}
+	})
 }

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -14,8 +16,10 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/porttest"
 )
 
 // backedUpGroups is a cluster of two groups, with one node each, that is backed up to a directory. The namespace "one"
@@ -71,13 +75,10 @@ func (c *backedUpGroups) refuses(p *cluster.Process, namespace string) {
 	}
 }
 
-func (c *backedUpGroups) fails(want string, args ...string) (stdout string) {
-	c.t.Helper()
-	stdout, stderr, err := c.meta.CLI(args...)
-	if err == nil || !strings.Contains(stderr, want) {
-		c.t.Errorf("%v: %v, want a failure with %q\n%s%s", args, err, want, stdout, stderr)
+func (c *backedUpGroups) killAll() {
+	for _, p := range append(c.nodes[:], c.meta) {
+		p.Kill()
 	}
-	return stdout
 }
 
 // copies runs a restore or a clone into a new namespace, and checks its group and data.
@@ -95,19 +96,13 @@ func (c *backedUpGroups) copies(group uint32, want string, args ...string) {
 	c.serves(c.nodes[group-1], out.Into, want)
 }
 
-// archived waits until both groups have archived everything so far, and returns a copy of the destination.
-func (c *backedUpGroups) archived() string {
-	c.t.Helper()
-	return c.archivedBy(2)
-}
-
-// archivedBy is like archived, for any number of groups.
-func (c *backedUpGroups) archivedBy(groups int) string {
-	c.t.Helper()
-	admin := c.meta.Admin()
+// awaitArchives waits until that many groups have archived everything so far.
+func awaitArchives(meta *cluster.Process, groups int) {
+	meta.T.Helper()
+	admin := meta.Admin()
 	for range 2 { // An upload that ends after the first moment may have begun before it.
 		now := time.Now()
-		c.meta.RetryUntil("archiving the logs", func(ctx context.Context) error {
+		meta.RetryUntil("archiving the logs", func(ctx context.Context) error {
 			all, err := admin.Backups(ctx)
 			behind := func(s adminapi.BackupState) bool { return !s.LogAt.After(now) }
 			if err == nil && (len(all.Groups) != groups || slices.ContainsFunc(all.Groups, behind)) {
@@ -116,7 +111,12 @@ func (c *backedUpGroups) archivedBy(groups int) string {
 			return err
 		})
 	}
-	var dir string
+}
+
+// archivedBy returns a copy of the destination, once that many groups have archived everything so far.
+func (c *backedUpGroups) archivedBy(groups int) (dir string) {
+	c.t.Helper()
+	awaitArchives(c.meta, groups)
 	c.meta.RetryUntil("copying the destination", func(context.Context) error { // A temporary file may vanish during the copy.
 		dir = c.t.TempDir()
 		return os.CopyFS(dir, os.DirFS(c.place))
@@ -135,54 +135,84 @@ func (c *backedUpGroups) restoreFirstGroup(place string) *cluster.Process {
 
 // One schedule backs up two groups, and the cluster comes back from these backups.
 func TestBackupsOfGroups(t *testing.T) {
-	sizetest.LongOnly(t)
 	t.Parallel()
-	c := startBackedUpGroups(t)
-	for _, verb := range []string{"run", "show", "verify"} {
-		var list struct {
-			Group  uint32
-			Others []struct{ Group uint32 } `json:"other_groups"`
+	simulation.Run(t, func(t *testing.T) {
+		c := startBackedUpGroups(t)
+		for _, verb := range []string{"run", "show", "verify"} {
+			var list struct {
+				Group  uint32
+				Others []struct{ Group uint32 } `json:"other_groups"`
+			}
+			cluster.Must(t, json.Unmarshal([]byte(c.meta.MustCLI("backup", verb, "--output", "json")), &list))
+			if fmt.Sprint(list) != "{1 [{2}]}" {
+				t.Errorf("backup %s has covered the groups %v", verb, list)
+			}
 		}
-		cluster.Must(t, json.Unmarshal([]byte(c.meta.MustCLI("backup", verb, "--output", "json")), &list))
-		if fmt.Sprint(list) != "{1 [{2}]}" {
-			t.Errorf("backup %s has covered the groups %v", verb, list)
+		second, err := c.meta.Admin().GroupBackups(2).Show(t.Context(), "latest")
+		cluster.Must(t, err)
+		c.meta.MustCLI("backup", "verify", second.Name)
+		commandFails(c.meta, "group 3", "backup", "run", "--group", "3")
+		c.copies(2, "two", "ns", "clone", "two", "clone")
+		c.set(c.nodes[1], "two", "after the backup")
+		place := c.archivedBy(2)
+		c.tokens["late"] = c.meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "late", Group: 2})
+		c.set(c.nodes[1], "late", "late")
+		later := c.archivedBy(2)
+
+		c.nodes[1].Kill()
+		if made := commandFails(c.meta, "group 2", "backup", "run"); !strings.Contains(made, "made by") {
+			t.Errorf("group 1 wasn't backed up while group 2 was down: %s", made)
 		}
-	}
-	second, err := c.meta.Admin().GroupBackups(2).Show(t.Context(), "latest")
-	cluster.Must(t, err)
-	c.meta.MustCLI("backup", "verify", second.Name)
-	c.fails("group 3", "backup", "run", "--group", "3")
-	c.copies(2, "two", "ns", "clone", "two", "clone")
-	c.set(c.nodes[1], "two", "after the backup")
-	place := c.archived()
-	c.tokens["late"] = c.meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "late", Group: 2})
-	c.set(c.nodes[1], "late", "late")
-	later := c.archived()
+		commandFails(c.meta, "group 2", "backup", "list")
+		c.meta.MustCLI("backup", "list", "--group", "1")
+		c.copies(1, "one", "ns", "clone", "one", "clone-of-one")
+		c.killAll()
 
-	c.nodes[1].Kill()
-	if made := c.fails("group 2", "backup", "run"); !strings.Contains(made, "made by") {
-		t.Errorf("group 1 wasn't backed up while group 2 was down: %s", made)
-	}
-	c.fails("group 2", "backup", "list")
-	c.meta.MustCLI("backup", "list", "--group", "1")
-	c.copies(1, "one", "ns", "clone", "one", "clone-of-one")
-	c.nodes[0].Kill()
-	c.meta.Kill()
+		commandFails(c.meta, "so they are empty: late", "backup", "fetch", c.mixed(later, place), t.TempDir(), "--group", "2")
+		p := c.restoreFirstGroup(place)
+		p.StartDataNode("--group", "2").WaitFailure("is waiting for its restored data")
+		p.StartDataNode("--group", "2", "--from", later).WaitFailure("--from-at")
+		p.StartDataNode("--group", "3", "--from", filepath.Join(place, "groups", "2")).WaitFailure("no backup")
+		node := p.StartDataNode("--group", "2", "--from", place)
+		c.serves(node, "two", "after the backup")
+		node.Kill()
+		node.Restart()
+		c.serves(node, "clone", "two")
+		c.serves(p.StartDataNode("--group", "2"), "two", "after the backup")
 
-	c.fails("so they are empty: late", "backup", "fetch", c.mixed(later, place), t.TempDir(), "--group", "2")
-	p := c.restoreFirstGroup(place)
-	p.StartDataNode("--group", "2").WaitFailure("is waiting for its restored data")
-	p.StartDataNode("--group", "2", "--from", later).WaitFailure("--from-at")
-	p.StartDataNode("--group", "3", "--from", filepath.Join(place, "groups", "2")).WaitFailure("no backup")
-	node := p.StartDataNode("--group", "2", "--from", place)
-	c.serves(node, "two", "after the backup")
-	node.Kill()
-	node.Restart()
-	c.serves(node, "clone", "two")
-	c.serves(p.StartDataNode("--group", "2"), "two", "after the backup")
+		alone := cluster.StartServer(t, "--from", filepath.Join(place, "groups", "2"))
+		c.serves(alone, "two", "after the backup")
+		c.refuses(alone, "one")
+		alone.WaitLog("namespace=one group=1")
+	})
+}
 
-	alone := cluster.StartServer(t, "--from", filepath.Join(place, "groups", "2"))
-	c.serves(alone, "two", "after the backup")
-	c.refuses(alone, "one")
-	alone.WaitLog("namespace=one group=1")
+// Only group 1 goes on making backups. Each group's metrics show its own ages, and the cluster's those of group 2. A group
+// without nodes has none.
+func TestBackupMetricsOfGroups(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	t.Parallel()
+	simulation.Run(t, func(t *testing.T) {
+		metrics := porttest.Addr(t)
+		s := cluster.StartServer(t, "--metrics-addr", metrics, "--backup-log-every", "1s")
+		second := s.AddGroup(t, 1, nil)
+		s.AddGroup(t, 0, nil)
+		s.MustCLI("backup", "schedule", "--to", t.TempDir(), "--every", "24h")
+		second.Nodes[0].Kill()
+		time.Sleep(5 * time.Second)
+		s.MustCLI("backup", "run", "--group", "1")
+		time.Sleep(3 * time.Second) // The node reports the backup meanwhile.
+		text, err := cluster.HTTPGet(t.Context(), "http://"+metrics+"/metrics")
+		cluster.Must(t, err)
+		for _, name := range []string{"backup_age_seconds", "backup_log_age_seconds"} {
+			sample := regexp.MustCompile(`(?m)^atoll_(?:group_)?` + name + `(?:\{group="(\d+)"\})? (\S+)$`)
+			ages := map[string]float64{} // By group, and "" for the cluster.
+			for _, m := range sample.FindAllStringSubmatch(text, -1) {
+				ages[m[1]], _ = strconv.ParseFloat(m[2], 64)
+			}
+			if len(ages) != 3 || ages["2"] < ages["1"]+1 || ages[""] != ages["2"] {
+				t.Errorf("the values of %s are %v", name, ages)
+			}
+		}
+	})
 }

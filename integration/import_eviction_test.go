@@ -14,11 +14,10 @@ import (
 // so whenever it doesn't.
 func TestImportCarriesEviction(t *testing.T) {
 	sizetest.LongOnly(t)
-	cluster.NeedProgram(t, "redis-server")
 	t.Parallel()
 	dir := t.TempDir()
-	addr, _ := cluster.StartRedis(t, "redis-server", "--repl-diskless-sync-delay", "0", "--dir", dir, "--list-compress-depth", "1")
-	source, server := redisAt(t, addr), cluster.StartServer(t)
+	addr, source := startRedisSource(t, "--dir", dir, "--list-compress-depth", "1")
+	server := cluster.StartServer(t)
 	mustDo(t, source, "SET a 1", "SAVE", "ACL SETUSER hosted on >secret ~* &* +@all -config")
 	const lru, notSet = "CONFIG SET maxmemory 64mb maxmemory-policy allkeys-lru", " 0"
 	// Redis compresses this list of 16 MB to far less than its maxmemory.
@@ -51,9 +50,7 @@ func TestImportCarriesEviction(t *testing.T) {
 		if strings.Contains(tt.source, "12mb") {
 			cluster.Must(t, source.Eval(t.Context(), compressed, nil).Err())
 		}
-		run := &importRun{server: server, args: strings.Fields("import " + fill.Replace(tt.args))}
-		run.start()
-		run.ends(0, fill.Replace(tt.output))
+		startImport(t, server, strings.Fields(fill.Replace(tt.args))...).expect(0, fill.Replace(tt.output))
 		n, err := server.Admin().Namespace(t.Context(), name)
 		if got := fmt.Sprintf("%s %d", n.Eviction, n.Limits["bytes"].Hard); err != nil || got != tt.want {
 			t.Errorf("%s: the namespace has %q, want %q (%v)", tt.name, got, tt.want, err)

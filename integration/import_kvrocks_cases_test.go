@@ -4,190 +4,188 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
-	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// withKvrocks starts an Atoll server, and a Kvrocks with the namespace acme, whose token is "ta". It makes the test
-// parallel.
-func withKvrocks(t *testing.T) (k *kvrockstest.Instance, server *cluster.Process, source string) {
-	t.Parallel()
-	k = kvrockstest.Start(t, kvrockstest.Options{Password: "admin"})
-	k.DoLines("admin", "NAMESPACE ADD acme ta")
-	return k, cluster.StartServer(t), "kvrocks://:admin@" + k.Addr()
+// simulateUnlessRealKvrocks runs body in simulation with the stand-in for Kvrocks, and with real processes if there is a real one.
+func simulateUnlessRealKvrocks(t *testing.T, body func(*testing.T)) {
+	if kvrockstest.UsesReal() {
+		body(t)
+		return
+	}
+	simulation.Run(t, body)
 }
 
-func answers(p *cluster.Process, token, line, want string) {
-	p.T.Helper()
-	var args []any
-	for word := range strings.FieldsSeq(line) {
-		args = append(args, word)
-	}
-	got, err := p.Do(p.T.Context(), token, args...)
-	if err != nil {
-		got = err
-	}
-	if !strings.HasPrefix(fmt.Sprint(got), want) {
-		p.T.Errorf("%s with the token %s answers %v, want %s", line, token, got, want)
-	}
+// withKvrocks starts an Atoll server, and a Kvrocks with the namespace acme, whose token is "ta".
+func withKvrocks(t *testing.T) (k *kvrockstest.Instance, server *cluster.Process, source string) {
+	k = kvrockstest.Start(t, kvrockstest.Options{Machine: cluster.Machine(), Password: "admin"})
+	k.DoLines("admin", "NAMESPACE ADD acme ta")
+	return k, cluster.StartServer(t), "kvrocks://:admin@" + k.Addr()
 }
 
 // TestKvrocksNamesAndTokens checks that the import lists all conflicting names and tokens before it creates anything,
 // each with the option that resolves it.
 func TestKvrocksNamesAndTokens(t *testing.T) {
-	sizetest.LongOnly(t)
-	k, server, source := withKvrocks(t)
-	tokens := map[string]string{"acme": "ta", "default": "t1", "a b,c=d": "t2", "__x": "t3", "spaced": "a b", "long": strings.Repeat("t", 600), "binary": "\xff\xfe"}
-	for name, token := range tokens {
-		k.Do("admin", []string{"NAMESPACE", "SET", name, token})
-		k.Do(token, []string{"SET", "name", name})
-	}
-	answers(server, server.CreateNamespace("acme"), "SET mine 1", "OK")
-	server.RetryUntil("reporting the key", func(ctx context.Context) error {
-		n, err := server.Admin().Namespace(ctx, "acme")
-		if err == nil && (n.Usage == nil || n.Usage.Keys == nil || *n.Usage.Keys == 0) {
-			return errors.New("it has reported none")
+	sizetest.MediumOrLong(t)
+	t.Parallel()
+	simulateUnlessRealKvrocks(t, func(t *testing.T) {
+		k, server, source := withKvrocks(t)
+		tokens := map[string]string{"acme": "ta", "default": "t1", "a b,c=d": "t2", "__x": "t3", "spaced": "a b", "long": strings.Repeat("t", 600), "binary": "\xff\xfe"}
+		for name, token := range tokens {
+			k.Do("admin", []string{"NAMESPACE", "SET", name, token})
+			k.Do(token, []string{"SET", "name", name})
 		}
-		return err
+		answers(server, server.CreateNamespace("acme"), "SET mine 1", "OK")
+		server.RetryUntil("reporting the key", func(ctx context.Context) error {
+			n, err := server.Admin().Namespace(ctx, "acme")
+			if err == nil && (n.Usage == nil || n.Usage.Keys == nil || *n.Usage.Keys == 0) {
+				return errors.New("it has reported none")
+			}
+			return err
+		})
+		startImport(t, server, source).expect(1, "acme exists and has keys", `--rename "default=NEW"`, `--rename "__x=NEW"`, `--new-token "spaced"`, `--new-token "long"`, `--new-token "binary"`)
+		startImport(t, server, source, "--rename", "nobody=x").expect(1, "no such namespace")
+		startImport(t, server, source, "--rename", "default=long").expect(1, "would both become long")
+		args := []string{source, "--rename=acme=acme2", "--rename=default=one", "--rename=a b,c=d=two", "--rename=__x=three", "--new-token=spaced", "--new-token=long", "--new-token=binary"}
+		if out := startImport(t, server, append(args, "--dry-run")...).expect(0, "4 tokens are shorter"); strings.Count(out, "create") != len(tokens) {
+			t.Errorf("a dry run says\n%s", out)
+		}
+		if list := server.MustCLI("ns", "list"); strings.Contains(list, "spaced") {
+			t.Errorf("a namespace was made:\n%s", list)
+		}
+		first := startImport(t, server, args...)
+		first.killOnceCopied()
+		startImport(t, server, append(args, "--finish", "--verify")...).expect(0, "Nothing is missing", "!The new token")
+		for _, m := range regexp.MustCompile(`The new token of (\w+), shown only now: (\S+)`).FindAllStringSubmatch(first.output(), -1) {
+			tokens[m[1]] = m[2]
+		}
+		for name, token := range tokens {
+			answers(server, token, "GET name", name)
+		}
+		answers(server, "ta", "SET more 1", "OK")
 	})
-	startImport(t, server, source).expect(1, "acme exists and has keys", `--rename "default=NEW"`, `--rename "__x=NEW"`, `--new-token "spaced"`, `--new-token "long"`, `--new-token "binary"`)
-	startImport(t, server, source, "--rename", "nobody=x").expect(1, "no such namespace")
-	startImport(t, server, source, "--rename", "default=long").expect(1, "would both become long")
-	args := []string{source, "--rename=acme=acme2", "--rename=default=one", "--rename=a b,c=d=two", "--rename=__x=three", "--new-token=spaced", "--new-token=long", "--new-token=binary"}
-	if out := startImport(t, server, append(args, "--dry-run")...).expect(0, "4 tokens are shorter"); strings.Count(out, "create") != len(tokens) {
-		t.Errorf("a dry run says\n%s", out)
-	}
-	if list := server.MustCLI("ns", "list"); strings.Contains(list, "spaced") {
-		t.Errorf("a namespace was made:\n%s", list)
-	}
-	first := startImport(t, server, args...)
-	first.await("all namespaces are copied")
-	first.kill()
-	if out := startImport(t, server, append(args, "--finish", "--verify")...).expect(0, "Nothing is missing"); strings.Contains(out, "The new token") {
-		t.Errorf("the second run makes tokens again:\n%s", out)
-	}
-	for _, m := range regexp.MustCompile(`The new token of (\w+), shown only now: (\S+)`).FindAllStringSubmatch(first.output(), -1) {
-		tokens[m[1]] = m[2]
-	}
-	for name, token := range tokens {
-		answers(server, token, "GET name", name)
-	}
-	answers(server, "ta", "SET more 1", "OK")
 }
 
 // TestKvrocksReport checks that the report counts everything that is converted or left out, also after a resume.
 func TestKvrocksReport(t *testing.T) {
-	sizetest.LongOnly(t)
-	k, server, source := withKvrocks(t)
-	lines := []string{"BF.ADD x-bloom a", "PFADD x-hll a", "FT.CREATE index ON HASH PREFIX 1 doc: SCHEMA n NUMERIC", "HSET doc:1 n 1"}
-	report := []string{"Left out: Bloom filter: 1 ", "Left out: HyperLogLog: 1 ", "Converted: JSON document as string: 25 "}
-	missing := 2
-	if k.HasCommand(t, "TDIGEST.CREATE") {
-		lines, report = append(lines, "TDIGEST.CREATE x-digest"), append(report, "Left out: t-digest: 1 ")
-		missing++
-	}
-	tooDeep := strings.Repeat("[", 200) + strings.Repeat("]", 200)
-	for i := range 25 {
-		lines = append(lines, fmt.Sprintf("JSON.SET json%d $ [%d]", i, i), fmt.Sprintf("SIADD ints%d 1", i), fmt.Sprintf("JSON.SET deep%d $ %s", i, tooDeep))
-	}
-	k.DoLines("ta", lines...)
-	k.Do("admin", []string{"FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('seven', function() return 7 end)"})
-	startImport(t, server, source, "--finish").expect(1, "Bloom filter", "--leave-out")
-	first := startImport(t, server, source, "--leave-out")
-	first.await("all namespaces are copied")
-	k.DoLines("ta", "JSON.SET json0 $ [7]", "SIADD ints0 2", "JSON.SET deep0 $ ["+tooDeep+"]", "BF.ADD x-bloom b")
-	first.await("changed keys to read") // This is the line with progress and lag.
-	first.kill()
-	startImport(t, server, source, "--leave-out", "--finish", "--verify").expect(5, report...)
-	answers(server, "ta", "FCALL seven 0", "7")
-	answers(server, "ta", "FT.DROPINDEX index", "OK")
-	answers(server, "ta", "JSON.GET json0", "[7]")
-	startImport(t, server, source, "--verify").expect(1, `"x-bloom" in database 0: its type can't be imported`, fmt.Sprint(missing, " differ"))
+	sizetest.MediumOrLong(t)
+	t.Parallel()
+	simulateUnlessRealKvrocks(t, func(t *testing.T) {
+		k, server, source := withKvrocks(t)
+		lines := []string{"BF.ADD x-bloom a", "PFADD x-hll a", "FT.CREATE index ON HASH PREFIX 1 doc: SCHEMA n NUMERIC", "HSET doc:1 n 1"}
+		report := []string{"Left out: Bloom filter: 1 ", "Left out: HyperLogLog: 1 ", "Converted: JSON document as string: 25 "}
+		missing := 2
+		if k.HasCommand(t, "TDIGEST.CREATE") {
+			lines, report = append(lines, "TDIGEST.CREATE x-digest"), append(report, "Left out: t-digest: 1 ")
+			missing++
+		}
+		tooDeep := strings.Repeat("[", 200) + strings.Repeat("]", 200)
+		for i := range 25 {
+			lines = append(lines, fmt.Sprintf("JSON.SET json%d $ [%d]", i, i), fmt.Sprintf("SIADD ints%d 1", i), fmt.Sprintf("JSON.SET deep%d $ %s", i, tooDeep))
+		}
+		k.DoLines("ta", lines...)
+		k.Do("admin", []string{"FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('seven', function() return 7 end)"})
+		startImport(t, server, source, "--finish").expect(1, "Bloom filter", "--leave-out")
+		first := startImport(t, server, source, "--leave-out")
+		first.await("all namespaces are copied")
+		k.DoLines("ta", "JSON.SET json0 $ [7]", "SIADD ints0 2", "JSON.SET deep0 $ ["+tooDeep+"]", "BF.ADD x-bloom b")
+		first.await("changed keys to read") // This is the line with progress and lag.
+		first.kill()
+		startImport(t, server, source, "--leave-out", "--finish", "--verify").expect(5, report...)
+		answers(server, "ta", "FCALL seven 0", "7")
+		answers(server, "ta", "FT.DROPINDEX index", "OK")
+		answers(server, "ta", "JSON.GET json0", "[7]")
+		startImport(t, server, source, "--verify").expect(1, `"x-bloom" in database 0: its type can't be imported`, fmt.Sprint(missing, " differ"))
 
-	token := server.CreateNamespace("scanned")
-	startImport(t, server, "redis://:ta@"+k.Addr(), "--scan", "--into", "scanned", "--leave-out", "--finish").expect(5, report...)
-	answers(server, token, "FCALL seven 0", "7")
-	answers(server, token, "SICARD ints0", "2")
-	answers(server, token, "FT.DROPINDEX index", "OK")
+		token := server.CreateNamespace("scanned")
+		startImport(t, server, "redis://:ta@"+k.Addr(), "--scan", "--into", "scanned", "--leave-out", "--finish").expect(5, report...)
+		answers(server, token, "FCALL seven 0", "7")
+		answers(server, token, "SICARD ints0", "2")
+		answers(server, token, "FT.DROPINDEX index", "OK")
+	})
 }
 
 // TestKvrocksAllRefused checks that an import with --leave-out continues if the namespace refuses every value of a
 // batch.
 func TestKvrocksAllRefused(t *testing.T) {
-	sizetest.LongOnly(t)
-	k, server, source := withKvrocks(t)
-	k.DoLines("ta", "SET a "+strings.Repeat("a", 5000), "SET b "+strings.Repeat("b", 5000))
-	server.MustCLI("ns", "create", "acme", "--limit", "value_bytes=1024")
-	startImport(t, server, source, "--leave-out", "--finish").expect(5, "Left out: key refused", "2 items were not imported")
+	sizetest.MediumOrLong(t)
+	t.Parallel()
+	simulateUnlessRealKvrocks(t, func(t *testing.T) {
+		k, server, source := withKvrocks(t)
+		k.DoLines("ta", "SET a "+strings.Repeat("a", 5000), "SET b "+strings.Repeat("b", 5000))
+		server.MustCLI("ns", "create", "acme", "--limit", "value_bytes=1024")
+		startImport(t, server, source, "--leave-out", "--finish").expect(5, "Left out: key refused", "2 items were not imported")
+	})
 }
 
 // TestKvrocksChangesBetweenRuns replaces a token and empties the default namespace between two runs of the import, and
 // deletes a namespace during the second run.
 func TestKvrocksChangesBetweenRuns(t *testing.T) {
-	sizetest.LongOnly(t)
-	k, server, source := withKvrocks(t)
-	k.DoLines("admin", "SET k v", "NAMESPACE ADD doomed td")
-	k.DoLines("ta", "SET k v")
-	run := startImport(t, server, source)
-	run.await("all namespaces are copied")
-	run.kill()
-	k.DoLines("admin", "DEL k", "NAMESPACE SET acme tb")
-	run = startImport(t, server, source)
-	run.await("all namespaces are copied")
-	k.DoLines("admin", "NAMESPACE DEL doomed", "NAMESPACE ADD refused/name tr")
-	run.expect(1, "go on, and replace the token", `--rename "refused/name=NEW"`)
-	startImport(t, server, source, "--finish", "--rename", "refused/name=late").expect(0, "atoll ns delete doomed")
-	answers(server, "ta", "PING", "WRONGPASS")
-	answers(server, "tb", "GET k", "v")
-	answers(server, "tr", "SET k v", "OK")
-	answers(server, "admin", "SETNX k new", "1")
+	sizetest.MediumOrLong(t)
+	t.Parallel()
+	simulateUnlessRealKvrocks(t, func(t *testing.T) {
+		k, server, source := withKvrocks(t)
+		k.DoLines("admin", "SET k v", "NAMESPACE ADD doomed td")
+		k.DoLines("ta", "SET k v")
+		startImport(t, server, source).killOnceCopied()
+		k.DoLines("admin", "DEL k", "NAMESPACE SET acme tb")
+		run := startImport(t, server, source)
+		run.await("all namespaces are copied")
+		k.DoLines("admin", "NAMESPACE DEL doomed", "NAMESPACE ADD refused/name tr")
+		run.expect(1, "go on, and replace the token", `--rename "refused/name=NEW"`)
+		startImport(t, server, source, "--finish", "--rename", "refused/name=late").expect(0, "atoll ns delete doomed")
+		answers(server, "ta", "PING", "WRONGPASS")
+		answers(server, "tb", "GET k", "v")
+		answers(server, "tr", "SET k v", "OK")
+		answers(server, "admin", "SETNX k new", "1")
+	})
 }
 
 // TestKvrocksWithoutPassword resumes an import although the default namespace has no token.
 func TestKvrocksWithoutPassword(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	k, server := kvrockstest.Start(t, kvrockstest.Options{}), cluster.StartServer(t)
-	k.DoLines("", "SET k 007")
-	run := startImport(t, server, "kvrocks://"+k.Addr())
-	run.await("all namespaces are copied")
-	run.kill()
-	startImport(t, server, "kvrocks://"+k.Addr(), "--finish", "--verify").expect(0, "go on", "Nothing is missing")
-	answers(server, server.AdminToken(), "GET k", "007")
+	simulateUnlessRealKvrocks(t, func(t *testing.T) {
+		k, server := kvrockstest.Start(t, kvrockstest.Options{Machine: cluster.Machine()}), cluster.StartServer(t)
+		k.DoLines("", "SET k 007")
+		startImport(t, server, "kvrocks://"+k.Addr()).killOnceCopied()
+		startImport(t, server, "kvrocks://"+k.Addr(), "--finish", "--verify").expect(0, "go on", "Nothing is missing")
+		answers(server, server.AdminToken(), "GET k", "007")
+	})
 }
 
 // TestKvrocksVerify checks, with kvrocks:// and redis:// addresses, that --verify accepts converted types and finds
 // each kind of difference.
 func TestKvrocksVerify(t *testing.T) {
-	sizetest.LongOnly(t)
-	k, server, source := withKvrocks(t)
-	for n := range 20 {
-		k.DoLines("ta", kvrocksKey(n)...)
-	}
-	startImport(t, server, source, "--finish").expect(0)
-	sources := [][]string{{source, "--verify"}, {"redis://:ta@" + k.Addr(), "--into", "acme", "--verify"}}
-	for _, args := range sources {
-		startImport(t, server, args...).expect(0, "20 keys are compared, 0 differ")
-	}
-	for _, line := range []string{"PERSIST key:0000000", "SETBIT key:0000006 0 1", "XGROUP DESTROY key:0000009 g2", "DEL key:0000010", "SET extra 1"} {
-		answers(server, "ta", line, "")
-	}
-	for _, args := range sources {
-		startImport(t, server, args...).expect(1, "5 differ", "a different expiry in acme", "a different value in acme", "missing in acme", "acme has it, and the source doesn't")
-	}
-	k.DoLines("admin", "NAMESPACE ADD late tl", "NAMESPACE SET acme tb")
-	startImport(t, server, source, "--verify").expect(1, "the namespace late is missing", "acme doesn't accept its Kvrocks token")
-	if out := startImport(t, server, source, "--map", "late=later", "--finish").expect(0, `Not selected: namespace: 1 ("acme")`); strings.Contains(out, "Nothing is missing") {
-		t.Errorf("an import of one namespace says\n%s", out)
-	}
+	sizetest.MediumOrLong(t)
+	t.Parallel()
+	simulateUnlessRealKvrocks(t, func(t *testing.T) {
+		k, server, source := withKvrocks(t)
+		for n := range 20 {
+			k.DoLines("ta", kvrocksKey(n)...)
+		}
+		startImport(t, server, source, "--finish").expect(0)
+		sources := [][]string{{source, "--verify"}, {"redis://:ta@" + k.Addr(), "--into", "acme", "--verify"}}
+		for _, args := range sources {
+			startImport(t, server, args...).expect(0, "20 keys are compared, 0 differ")
+		}
+		for _, line := range []string{"PERSIST key:0000000", "SETBIT key:0000006 0 1", "XGROUP DESTROY key:0000009 g2", "DEL key:0000010", "SET extra 1"} {
+			answers(server, "ta", line, "")
+		}
+		for _, args := range sources {
+			startImport(t, server, args...).expect(1, "5 differ", "a different expiry in acme", "a different value in acme", "missing in acme", "acme has it, and the source doesn't")
+		}
+		k.DoLines("admin", "NAMESPACE ADD late tl", "NAMESPACE SET acme tb")
+		startImport(t, server, source, "--verify").expect(1, "the namespace late is missing", "acme doesn't accept its Kvrocks token")
+		startImport(t, server, source, "--map", "late=later", "--finish").expect(0, `Not selected: namespace: 1 ("acme")`, "!Nothing is missing")
+	})
 }
 
 // TestKvrocksCluster checks that --scan imports all nodes of a Kvrocks cluster into one namespace.
@@ -212,31 +210,18 @@ func TestKvrocksCluster(t *testing.T) {
 
 // TestScanRedisCluster checks that --scan imports all nodes of a Redis Cluster into one namespace.
 func TestScanRedisCluster(t *testing.T) {
-	sizetest.LongOnly(t)
-	cluster.NeedProgram(t, "redis-server")
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	var nodes []*cluster.Process // Only their addresses are used.
-	var bus string
-	for i := range 2 {
-		_, bus, _ = net.SplitHostPort(porttest.Addr(t))
-		addr, _ := cluster.StartRedis(t, "redis-server", "--cluster-enabled", "yes", "--cluster-port", bus, "--cluster-config-file", filepath.Join(t.TempDir(), "nodes.conf"),
-			"--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lfu")
-		nodes = append(nodes, &cluster.Process{T: t, RESPAddr: addr})
-		answers(nodes[i], "", fmt.Sprint("CLUSTER ADDSLOTSRANGE ", i*8192, " ", i*8192+8191), "OK")
-	}
-	answers(nodes[0], "", "CLUSTER MEET "+strings.Replace(nodes[1].RESPAddr, ":", " ", 1)+" "+bus, "OK")
-	server := cluster.StartServer(t)
-	for i, n := range nodes {
-		server.RetryUntil("beside a cluster", func(ctx context.Context) error {
-			_, err := n.Do(ctx, "", "SET", "ba"[i:i+1], "007")
-			return err
-		})
+	nodes, server := startRedisCluster(t), cluster.StartServer(t)
+	for i, key := range []string{"b", "c", "a"} {
+		mustDo(t, nodes[i], "CONFIG SET maxmemory 100mb maxmemory-policy allkeys-lfu", "SET "+key+" 007")
+		cluster.Must(t, nodes[i].ConfigSet(t.Context(), "notify-keyspace-events", "").Err())
 	}
 	token := server.CreateNamespace("acme")
-	startImport(t, server, "redis://"+nodes[0].RESPAddr, "--scan", "--into", "acme", "--finish").expect(0, "Nothing is missing", "200MiB and its policy allkeys-lfu are carried over")
-	answers(server, token, "MGET a b", "[007 007]")
+	startImport(t, server, "redis://"+nodes[0].Options().Addr, "--scan", "--into", "acme", "--finish").expect(0, "Nothing is missing", "300MiB and its policy allkeys-lfu are carried over")
+	answers(server, token, "MGET a b c", "[007 007 007]")
 
-	answers(nodes[1], "", "CONFIG SET maxmemory 0", "OK")
+	mustDo(t, nodes[1], "CONFIG SET maxmemory 0")
 	server.CreateNamespace("other")
-	startImport(t, server, "redis://"+nodes[0].RESPAddr, "--scan", "--into", "other", "--finish").expect(0, "not carried over: they differ between the cluster's primaries")
+	startImport(t, server, "redis://"+nodes[0].Options().Addr, "--scan", "--into", "other", "--finish").expect(0, "not carried over: they differ between the cluster's primaries")
 }

@@ -3,93 +3,13 @@ package integration
 import (
 	"fmt"
 	"maps"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/programtest"
 )
-
-// backgroundImport is an `atoll import` whose output can be read while it runs.
-type backgroundImport struct {
-	t    *testing.T
-	cmd  *exec.Cmd
-	path string
-	done chan struct{}
-}
-
-func startImport(t *testing.T, server *cluster.Process, args ...string) *backgroundImport {
-	t.Helper()
-	r := &backgroundImport{t: t, cmd: exec.Command(programtest.Path(t), append([]string{"import"}, args...)...), path: filepath.Join(t.TempDir(), "output"), done: make(chan struct{})}
-	out, err := os.Create(r.path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer out.Close()
-	r.cmd.Env = cluster.Environ("ATOLL_ADMIN_ADDR="+server.HTTPAddr, "ATOLL_DATA_DIR="+server.TokenDir, "ATOLL_RESP_ADDR="+server.RESPAddr)
-	r.cmd.Stdout, r.cmd.Stderr = out, out
-	if err := r.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	go func() {
-		defer close(r.done)
-		_ = r.cmd.Wait() // expect checks the exit code.
-	}()
-	t.Cleanup(r.kill)
-	return r
-}
-
-func (r *backgroundImport) kill() {
-	_ = r.cmd.Process.Kill() // The process may have exited already.
-	<-r.done
-}
-
-func (r *backgroundImport) output() string { return cluster.ReadText(r.path) }
-
-func (r *backgroundImport) ended() bool {
-	select {
-	case <-r.done:
-		return true
-	default:
-		return false
-	}
-}
-
-// await waits until the import has printed a text.
-func (r *backgroundImport) await(text string) {
-	r.t.Helper()
-	for ended := false; !strings.Contains(r.output(), text); time.Sleep(cluster.PollEvery) {
-		if ended {
-			r.t.Fatalf("the import has ended without %q:\n%s", text, cluster.Tail(r.output()))
-		}
-		ended = r.ended()
-	}
-}
-
-// expect waits for the import's end, checks its exit code and output, and returns the output.
-func (r *backgroundImport) expect(code int, texts ...string) string {
-	r.t.Helper()
-	<-r.done
-	out := r.output()
-	if got := r.cmd.ProcessState.ExitCode(); got != code {
-		r.t.Fatalf("%q ends with code %d, want %d:\n%s", r.cmd.Args[1:], got, code, cluster.Tail(out))
-	}
-	for _, text := range texts {
-		if !strings.Contains(out, text) {
-			r.t.Errorf("%q doesn't print %q:\n%s", r.cmd.Args[1:], text, cluster.Tail(out))
-		}
-	}
-	if code != 0 && strings.Contains(out, "Nothing is missing") {
-		r.t.Errorf("%q says that nothing is missing:\n%s", r.cmd.Args[1:], cluster.Tail(out))
-	}
-	return out
-}
 
 // plainReader reads a namespace with the commands that an application would use.
 type plainReader struct {
@@ -100,9 +20,8 @@ type plainReader struct {
 func openPlain(t *testing.T, addr, token string) plainReader {
 	t.Helper()
 	c, err := cluster.DialRaw(addr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	cluster.Must(t, err)
+	t.Cleanup(c.Close)
 	r := plainReader{t, c}
 	// SELECT has no effect in Kvrocks, and must have none in an imported namespace.
 	r.ask([]string{"AUTH", token}, []string{"SELECT", "3"})
@@ -191,8 +110,6 @@ func (r plainReader) values(keys []string) (values []string) {
 func sameAsKvrocks(t *testing.T, name, kvrocksAddr, atollAddr, token string) int {
 	t.Helper()
 	source, target := openPlain(t, kvrocksAddr, token), openPlain(t, atollAddr, token)
-	defer source.c.Close()
-	defer target.c.Close()
 	keys := source.keys()
 	if got := target.keys(); !slices.Equal(got, keys) {
 		t.Errorf("%s has %d keys, and other ones than the source's %d", name, len(got), len(keys))

@@ -112,15 +112,12 @@ func TestSeriesFromKvrocks(t *testing.T) {
 			afterCopy++
 		}
 	}
-	run.await("all namespaces are copied")
-	run.kill()
+	run.killOnceCopied()
 	k.DoLines("ta", append(traffic.next(), "DEL gone child")...) // The log doesn't name the other keys of these rules.
 	out := startImport(t, server, url, "--finish", "--verify").expect(0, " 0 differ", "Nothing is missing")
 	t.Logf("%d writes during the import:\n%s", writes, cluster.Tail(out))
 
 	source, target := openPlain(t, k.Addr(), "ta"), openPlain(t, server.RESPAddr, "ta")
-	defer source.c.Close()
-	defer target.c.Close()
 	expectSameSeries(t, source, target, 0)
 	for range 100 {
 		for _, line := range traffic.appendSamples() {
@@ -133,7 +130,7 @@ func TestSeriesFromKvrocks(t *testing.T) {
 
 // An open bucket whose samples have expired is reported, doesn't stop the import, and can be corrected as docs/reference/kvrocks.md says.
 func TestKvrocksBucketLongerThanRetention(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	k := kvrockstest.StartReal(t, kvrockstest.Options{Password: "admin"})
 	if !k.HasCommand(t, "TS.CREATERULE") {
@@ -150,8 +147,6 @@ func TestKvrocksBucketLongerThanRetention(t *testing.T) {
 	startImport(t, server, url, "--finish", "--verify").expect(5, estimate, " 0 differ")
 
 	source, target := openPlain(t, k.Addr(), "ta"), openPlain(t, server.RESPAddr, "ta")
-	defer source.c.Close()
-	defer target.c.Close()
 	next := strings.Fields("TS.ADD raw 2000 4")
 	bucket := source.ask(next, []string{"TS.GET", "sums"})[1]
 	target.ask(next, slices.Concat([]string{"TS.ADD", "sums"}, bucket, []string{"ON_DUPLICATE", "LAST"}))

@@ -15,6 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidwall/redcon"
+
 	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/sizetest"
@@ -75,48 +77,19 @@ func kvrocksTraffic(rng *rand.Rand, keys int) (lines []string) {
 
 // gatePolls forwards connections to addr, and holds the import's polls while gate is locked. The import can't finish without a poll.
 func gatePolls(t *testing.T, addr string, gate *sync.Mutex) string {
-	return interceptRequests(t, addr, func(server io.Writer) io.Writer { return gatedWriter{server, gate} })
-}
-
-// interceptRequests forwards connections to addr, and passes the clients' bytes through wrap. It returns its own address.
-func interceptRequests(t *testing.T, addr string, wrap func(server io.Writer) io.Writer) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var work sync.WaitGroup
-	t.Cleanup(func() { _ = l.Close(); work.Wait() })
-	work.Go(func() {
-		for client, err := l.Accept(); err == nil; client, err = l.Accept() {
-			server, err := net.Dial("tcp", addr)
-			if err != nil {
-				_ = client.Close()
-				continue
-			}
-			work.Go(func() { _, _ = io.Copy(client, server); _ = client.Close() })
-			work.Go(func() { _, _ = io.Copy(wrap(server), client); _ = server.Close() })
+	return relayCommands(t, addr, func(cmd redcon.Command) bool {
+		if bytes.Contains(cmd.Raw, []byte("MAX\r\n$4\r\n1000\r\n")) {
+			gate.Lock()
+			defer gate.Unlock()
 		}
+		return true
 	})
-	return l.Addr().String()
-}
-
-type gatedWriter struct {
-	to   io.Writer
-	gate *sync.Mutex
-}
-
-func (w gatedWriter) Write(p []byte) (int, error) {
-	if bytes.Contains(p, []byte("MAX\r\n$4\r\n1000\r\n")) {
-		w.gate.Lock()
-		defer w.gate.Unlock()
-	}
-	return w.to.Write(p)
 }
 
 // TestFromKvrocks imports 17 namespaces with --finish --verify while clients write, a namespace is added and a token is replaced. A comparison that shares no
 // code with the import finds no difference, and a new node lists every namespace in its first answer.
 func TestFromKvrocks(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	k, server := kvrockstest.Start(t, kvrockstest.Options{Password: "admin"}), cluster.StartServer(t)
 	each, tokens := *kvrocksKeys/tenants+1, map[string]string{}

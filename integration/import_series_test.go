@@ -16,9 +16,8 @@ import (
 
 // startRedisWithModules skips the test unless redis-server has time series and t-digests.
 func startRedisWithModules(t *testing.T) *redis.Client {
-	sizetest.LongOnly(t)
-	addr, _ := cluster.StartRedis(t, "redis-server", "--enable-debug-command", "yes", "--dir", t.TempDir(), "--repl-diskless-sync-delay", "0")
-	c := redisAt(t, addr)
+	sizetest.MediumOrLong(t)
+	_, c := startRedisSource(t, "--enable-debug-command", "yes")
 	for _, command := range []string{"TS.CREATE", "TDIGEST.CREATE"} {
 		cluster.Need(t, "redis-modules", c.Do(t.Context(), "COMMAND", "GETKEYS", command, "k").Err())
 	}
@@ -28,7 +27,6 @@ func startRedisWithModules(t *testing.T) *redis.Client {
 // Series of a Redis Cluster arrive under writes, although the importer is killed, and their rules go on as at the source.
 func TestImportSeriesOfCluster(t *testing.T) {
 	startRedisWithModules(t)
-	cluster.TolerateStalls(t)
 	addr, groups := startRedisCluster(t)[0].Options().Addr, cluster.StartGroups(t, 1, 1)
 	source := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{addr}, ReadTimeout: cluster.ReadyWait})
 	defer source.Close()
@@ -36,10 +34,7 @@ func TestImportSeriesOfCluster(t *testing.T) {
 	onEach := func(c redis.UniversalClient, lines ...string) (replies []any) {
 		for i := range 12 {
 			for _, line := range lines {
-				var args []any
-				for word := range strings.FieldsSeq(strings.ReplaceAll(line, "$", fmt.Sprintf("{%d}", i))) {
-					args = append(args, word)
-				}
+				args := redisArgs(strings.ReplaceAll(line, "$", fmt.Sprintf("{%d}", i)))
 				reply, err := c.Do(t.Context(), args...).Result()
 				if replies = append(replies, reply); err != nil {
 					t.Errorf("%v: %v", args, err)

@@ -1,9 +1,8 @@
 package integration
 
 import (
-	"context"
+	"bytes"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"path/filepath"
@@ -12,9 +11,11 @@ import (
 	"testing"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/tidwall/redcon"
 
 	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/hashslot"
 	"github.com/atolldb/atoll/internal/respclient"
 	"github.com/atolldb/atoll/internal/sizetest"
@@ -64,14 +65,9 @@ func (d *shardedDestination) ask(key string, args ...any) any {
 // await waits until a running import has brought a value.
 func (d *shardedDestination) await(run *backgroundImport, key, value string) {
 	d.t.Helper()
-	d.entry().RetryUntil("having "+key, func(context.Context) error {
-		if got := d.ask(key, "GET", key); got != value && !run.ended() {
-			return fmt.Errorf("it is %v, want %s:\n%s", got, value, cluster.Tail(run.output()))
-		}
-		return nil
-	})
+	cluster.WaitFor(d.t, func() bool { return d.ask(key, "GET", key) == value || run.ended() })
 	if run.ended() {
-		d.t.Fatalf("the import has ended:\n%s", cluster.Tail(run.output()))
+		d.t.Fatal("the import has ended")
 	}
 }
 
@@ -84,9 +80,7 @@ func (d *shardedDestination) expect(got any, want string) {
 
 func (d *shardedDestination) export() (file string) {
 	file = filepath.Join(d.t.TempDir(), "dump.rdb")
-	if _, stderr, err := d.groups[0].Meta.CLI("export", d.name, "--rdb", file, "--resp-addr", d.entry().RESPAddr); err != nil {
-		d.t.Fatalf("export: %v\n%s", err, stderr)
-	}
+	commandSucceeds(d.groups[0].Meta, "export", d.name, "--rdb", file, "--resp-addr", d.entry().RESPAddr)
 	return file
 }
 
@@ -97,9 +91,9 @@ func startRedisCluster(t *testing.T) (nodes []*redis.Client) {
 	var meetings []string
 	for i := range 4 {
 		_, bus, _ := net.SplitHostPort(porttest.Addr(t))
-		addr, _ := cluster.StartRedis(t, "redis-server", "--cluster-enabled", "yes", "--cluster-port", bus, "--dir", t.TempDir(), "--cluster-node-timeout", "120000",
-			"--repl-backlog-size", "64mb", "--repl-diskless-sync-delay", "0", "--notify-keyspace-events", "EA")
-		nodes = append(nodes, redisAt(t, addr))
+		addr, node := startRedisSource(t, "--cluster-enabled", "yes", "--cluster-port", bus, "--dir", t.TempDir(), "--cluster-node-timeout", "120000",
+			"--repl-backlog-size", "64mb", "--notify-keyspace-events", "EA")
+		nodes = append(nodes, node)
 		mustDo(t, nodes[i], fmt.Sprint("CLUSTER SET-CONFIG-EPOCH ", 4-i))
 		if i < 3 {
 			mustDo(t, nodes[i], "CLUSTER ADDSLOTSRANGE "+[]string{"0 4999", "5000 8999 16000 16000", "9000 15999 16001 16383"}[i])
@@ -117,9 +111,7 @@ func startRedisCluster(t *testing.T) (nodes []*redis.Client) {
 // A Redis Cluster under writes arrives in shards with other slots, although the importer, a node and a primary of the source die.
 func TestImportClusterIntoShards(t *testing.T) {
 	sizetest.LongOnly(t)
-	cluster.NeedProgram(t, "redis-server")
 	t.Parallel()
-	cluster.TolerateStalls(t)
 	ctx, nodes, groups := t.Context(), startRedisCluster(t), cluster.StartGroups(t, 1, 1)
 	url := func(i int) string { return "redis://" + nodes[i].Options().Addr }
 	d, rounds := newShardedDestination(t, groups, "acme", true), 0
@@ -181,8 +173,7 @@ func TestImportClusterIntoShards(t *testing.T) {
 	d.await(run, "c", fmt.Sprint(rounds))
 	mustDo(t, nodes[1], "FLUSHALL")
 	run.expect(1, "FLUSHALL affects more than one")
-	_, _, err := groups[0].Meta.CLI("ns", "end-import", "acme", "--resp-addr", d.entry().RESPAddr)
-	cluster.Must(t, err)
+	commandSucceeds(groups[0].Meta, "ns", "end-import", "acme", "--resp-addr", d.entry().RESPAddr)
 	d.expect(d.askEach("IMPORT", "STATE"), "[[] [] [] []]")
 
 	mustDo(t, nodes[2], "CLUSTER SETSLOT 15495 MIGRATING "+nodes[1].ClusterMyID(ctx).Val())
@@ -191,12 +182,11 @@ func TestImportClusterIntoShards(t *testing.T) {
 
 // A single server's commands are divided, or stop the import. Its data then goes through an export into Redis and into other shards.
 func TestImportServerIntoShardsAndExport(t *testing.T) {
-	sizetest.LongOnly(t)
-	cluster.NeedProgram(t, "redis-server")
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	cluster.TolerateStalls(t)
-	addr, _ := cluster.StartRedis(t, "redis-server", "--repl-diskless-sync-delay", "0")
-	source, groups := redisAt(t, addr), cluster.StartGroups(t, 1, 1)
+	addr, source := startRedisSource(t)
+	groups := cluster.StartGroups(t, 1, 1)
 	d := newShardedDestination(t, groups, "acme", false)
 	mustDo(t, source, "MSET a old b old {a}gone 1 {b}gone 1")
 	cluster.Must(t, source.FunctionLoad(t.Context(), importedLibrary).Err())
@@ -206,8 +196,7 @@ func TestImportServerIntoShardsAndExport(t *testing.T) {
 	d.expect(d.askEach("IMPORT", "STATE"), "[[] [] [] []]")
 	run := d.importFrom(addr, "--replace")
 	d.await(run, "a", "old")
-	_, refusal, _ := groups[0].Meta.CLI("ns", "reshard", "acme", "--shards", "5", "--yes")
-	d.expect(refusal, "import")
+	commandFails(groups[0].Meta, "import", "ns", "reshard", "acme", "--shards", "5", "--yes")
 	ns, err := groups[0].Meta.Admin().Namespace(t.Context(), "acme")
 	cluster.Must(t, err)
 	for _, s := range []adminapi.Shard{ns.Shards[0], ns.Shards[3]} {
@@ -239,57 +228,43 @@ func TestImportServerIntoShardsAndExport(t *testing.T) {
 	d.expect(other.ask("d", "SET", "d", "extra"), "OK")
 	other.importFrom(addr, "--verify").expect(1, `"d" in database 0: other has it`)
 
-	_, refusal, _ = groups[0].Meta.CLI("ns", "unflush", "acme") // --replace has flushed each shard separately.
+	_, refusal, _ := groups[0].Meta.CLI("ns", "unflush", "acme") // --replace has flushed each shard separately.
 	d.expect(refusal, "were not flushed")
-	broken := interceptRequests(t, d.entry().RESPAddr, func(server io.Writer) io.Writer { return secondExportCutter{server} })
+	// The connection breaks when the export asks for its second shard.
+	broken := relayCommands(t, d.entry().RESPAddr, func(cmd redcon.Command) bool { return !bytes.Contains(cmd.Raw, []byte("rdb-filter-only")) })
 	_, _, err = groups[0].Meta.CLI("export", "acme", "--rdb", file+".part", "--resp-addr", broken)
 	if _, missing := os.Stat(file + ".part"); err == nil || missing == nil {
 		t.Errorf("the export of only one shard ends with %v, and its file gives %v", err, missing)
 	}
 }
 
-// secondExportCutter fails when an export asks for its second shard.
-type secondExportCutter struct{ server io.Writer }
-
-func (w secondExportCutter) Write(p []byte) (int, error) {
-	if strings.Contains(string(p), "rdb-filter-only") {
-		return 0, io.ErrClosedPipe
-	}
-	return w.server.Write(p)
-}
-
 // A file's import resumes in each shard where that shard was.
 func TestImportFileIntoShardsResumes(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	cluster.TolerateStalls(t)
-	d := newShardedDestination(t, cluster.StartGroups(t, 1), "acme", false)
-	var log []byte
-	for i := range 20000 {
-		log = respclient.AppendCommand(log, "INCR", string("aaaabbbccd"[i%10]))
-		if i == 15000 {
-			log = respclient.AppendCommand(log, "SET", "{a}large", strings.Repeat("x", 2000))
+	simulation.Run(t, func(t *testing.T) {
+		d := newShardedDestination(t, cluster.StartGroups(t, 1), "acme", false)
+		var log []byte
+		for i := range 20000 {
+			log = respclient.AppendCommand(log, "INCR", string("aaaabbbccd"[i%10]))
+			if i == 15000 {
+				log = respclient.AppendCommand(log, "SET", "{a}large", strings.Repeat("x", 2000))
+			}
 		}
-	}
-	file := filepath.Join(t.TempDir(), "log.aof")
-	cluster.Must(t, os.WriteFile(file, log, 0o600))
-	limit := func(bytes uint64) {
-		update := adminapi.UpdateNamespace{Limits: map[string]*adminapi.SetLimit{"value_bytes": {Hard: bytes}}}
-		_, err := d.groups[0].Meta.Admin().UpdateNamespace(t.Context(), "acme", update, adminapi.WaitApplied(cluster.ReadyWait))
-		cluster.Must(t, err)
-	}
-	limit(1024)
-	d.importFrom(file).expect(1, "LIMIT")
-	limit(4096)
-	d.importFrom(file).expect(0, "goes on where it was")
-	d.expect([]any{d.ask("a", "GET", "a"), d.ask("b", "GET", "b"), d.ask("c", "GET", "c"), d.ask("d", "GET", "d")}, "[8000 6000 4000 2000]")
+		file := filepath.Join(t.TempDir(), "log.aof")
+		cluster.Must(t, os.WriteFile(file, log, 0o600))
+		d.groups[0].Meta.MustCLI("ns", "update", "acme", "--limit", "value_bytes=1024", "--wait", "60s")
+		d.importFrom(file).expect(1, "LIMIT")
+		d.groups[0].Meta.MustCLI("ns", "update", "acme", "--limit", "value_bytes=4096", "--wait", "60s")
+		d.importFrom(file).expect(0, "goes on where it was")
+		d.expect([]any{d.ask("a", "GET", "a"), d.ask("b", "GET", "b"), d.ask("c", "GET", "c"), d.ask("d", "GET", "d")}, "[8000 6000 4000 2000]")
+	})
 }
 
 // The logs of a Kvrocks cluster's primaries are followed, and so is that of a single Kvrocks, across an interruption.
 func TestImportKvrocksIntoShards(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
-	cluster.TolerateStalls(t)
 	nodes, groups := kvrockstest.StartCluster(t, 3), cluster.StartGroups(t, 1, 1)
 	d, url := newShardedDestination(t, groups, "acme", true), "redis://"+nodes[1].Addr()
 	nodes[0].DoLines("", "SET b 1", "HSET {b}hash f old", "SET {b}gone 1")
@@ -305,9 +280,7 @@ func TestImportKvrocksIntoShards(t *testing.T) {
 		nodes[0].DoLines("", "HSET {b}hash f new", "DEL {b}gone")
 		nodes[1].DoLines("", "FLUSHDB")
 	}()
-	if out := run.expect(0, "4 keys are compared, 0 differ"); strings.Contains(out, "read twice") {
-		t.Errorf("the import has not followed the logs:\n%s", out)
-	}
+	run.expect(0, "4 keys are compared, 0 differ", "!read twice")
 	d.expect(d.askEach("DBSIZE"), "[2 0 1 1]")
 	d.expect(d.ask("b", "HGET", "{b}hash", "f"), "new")
 
@@ -315,9 +288,7 @@ func TestImportKvrocksIntoShards(t *testing.T) {
 	single.DoLines("admin", "NAMESPACE ADD shop secret")
 	single.DoLines("secret", "SET a 1", "SET b 1", "SET c 1")
 	d, args := newShardedDestination(t, groups, "shop", false), []string{"kvrocks://:admin@" + single.Addr(), "--resp-addr", d.entry().RESPAddr}
-	run = startImport(t, groups[0].Meta, args...)
-	run.await("all namespaces are copied")
-	run.kill()
+	startImport(t, groups[0].Meta, args...).killOnceCopied()
 	single.DoLines("secret", "DEL a", "SET d 1")
 	startImport(t, groups[0].Meta, append(args, "--finish", "--verify")...).expect(0, "1 values were written", "3 keys are compared, 0 differ")
 	d.expect(d.askEach("DBSIZE"), "[1 1 1 0]")
@@ -328,7 +299,6 @@ func TestImportKvrocksIntoShards(t *testing.T) {
 func TestVerifyKvrocksExpiriesInShards(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
-	cluster.TolerateStalls(t)
 	k := kvrockstest.Start(t, kvrockstest.Options{})
 	var lines []string
 	for i := range 3000 {
@@ -337,4 +307,28 @@ func TestVerifyKvrocksExpiriesInShards(t *testing.T) {
 	k.DoLines("", lines...)
 	d := newShardedDestination(t, cluster.StartGroups(t, 1, 1), "acme", false)
 	d.importFrom("redis://"+k.Addr(), "--scan", "--finish", "--verify").expect(0, "3000 keys are compared, 0 differ")
+}
+
+// Data goes from a redis-server into group 2, out into a file, and into group 1, each time through a node of the other
+// group. A namespace in cluster mode is imported and exported at its primary.
+func TestImportAndExportThroughOtherGroup(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	addr, source := startRedisSource(t)
+	mustDo(t, source, "SET a 1", "RPUSH list x y", "HSET hash f v")
+	groups := cluster.StartGroups(t, 1, 1)
+	meta, first, second := groups[0].Meta, groups[0].Nodes[0], groups[1].Nodes[0]
+	far, near := groups[1].CreateNamespace("far"), groups[0].CreateNamespace("near")
+	sharded := meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "sharded", Group: 2, ClusterMode: true})
+	file := filepath.Join(t.TempDir(), "far.rdb")
+
+	commandSucceeds(meta, "import", "redis://"+addr, "--into", "far", "--finish", "--resp-addr", first.RESPAddr)
+	commandSucceeds(meta, "export", "far", "--rdb", file, "--resp-addr", first.RESPAddr)
+	commandSucceeds(meta, "import", file, "--into", "near", "--resp-addr", second.RESPAddr)
+	commandSucceeds(meta, "import", "redis://"+addr, "--into", "sharded", "--finish", "--resp-addr", second.RESPAddr)
+	commandSucceeds(meta, "export", "sharded", "--rdb", file+".sharded", "--resp-addr", second.RESPAddr)
+	for token, owner := range map[string]*cluster.Process{far: second, near: first, sharded: second} {
+		requireReplies(owner, token, "DBSIZE", "3")
+		requireReplies(owner, token, "LRANGE list 0 -1", "[x y]")
+	}
 }

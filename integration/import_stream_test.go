@@ -17,22 +17,18 @@ import (
 // TestImportOfStreams follows a redis-server under a random load of stream commands. The source refuses those that are newer than it is,
 // so the test covers the most with Redis 8.8 or later in PATH.
 func TestImportOfStreams(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	cluster.NeedProgram(t, "redis-server")
-	addr, _ := cluster.StartRedis(t, "redis-server", "--repl-diskless-sync-delay", "0", "--stream-node-max-entries", "7")
-	source, server := redisAt(t, addr), cluster.StartServer(t)
+	addr, source := startRedisSource(t, "--stream-node-max-entries", "7")
+	server := cluster.StartServer(t)
 	target := server.Redis(server.CreateNamespace("acme"))
 	load := streamLoad{rng: rand.New(rand.NewPCG(seedtest.Seed(t), 0)), last: map[string]int{}, accepted: map[string]int{}}
 	load.send(t, source, 2000)
-	run := &importRun{server: server, args: []string{"import", "redis://" + addr, "--into", "acme", "--spool-dir", t.TempDir()}}
-	defer func() {
-		run.kill()
-		t.Log(load.accepted, "\n", cluster.Tail(run.out.String()))
-	}()
-	run.start()
+	start := importStarter(t, server, "redis://"+addr, "--into", "acme", "--spool-dir", t.TempDir())
+	defer t.Log(load.accepted)
+	run := start()
 	// Most entries are deleted soon, so the servers are compared after each round.
-	for round := range 20 {
+	for round := range sizetest.Pick(t, 4, 20) {
 		if round > 0 {
 			load.send(t, source, 1000)
 		}
@@ -45,14 +41,11 @@ func TestImportOfStreams(t *testing.T) {
 		}
 	}
 	run.kill()
-	run.start("--finish", "--verify")
-	_ = run.cmd.Wait() // The exit code is checked below.
-	want := 0
+	run = start("--finish", "--verify")
 	if load.accepted["XCFGSET"] > 0 {
-		want = 5
-	}
-	if got := run.cmd.ProcessState.ExitCode(); got != want || strings.Contains(run.out.String(), "Left out: idempotency ids") != (want != 0) {
-		t.Errorf("the import ends with code %d, want %d, and must name the idempotency ids if there were any", got, want)
+		run.expect(5, "Left out: idempotency ids")
+	} else {
+		run.expect(0, "!Left out: idempotency ids")
 	}
 	mustDo(t, target, "SET own write")
 }
@@ -93,11 +86,7 @@ func (l *streamLoad) send(t *testing.T, c *redis.Client, n int) {
 	p := c.Pipeline()
 	for range n {
 		for _, line := range l.next() {
-			var args []any
-			for word := range strings.FieldsSeq(line) {
-				args = append(args, word)
-			}
-			p.Do(t.Context(), args...)
+			p.Do(t.Context(), redisArgs(line)...)
 		}
 	}
 	calls, _ := p.Exec(t.Context()) // Each call has its own error.

@@ -1,13 +1,11 @@
 package integration
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"os/exec"
 	"strings"
 	"sync"
 	"testing"
@@ -16,7 +14,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/programtest"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
@@ -27,39 +24,14 @@ var (
 	importRate = flag.Int("import.rate", 2000, "writes a second meanwhile")
 )
 
-// importRun runs `atoll import`, which may be killed and started again.
-type importRun struct {
-	server *cluster.Process
-	args   []string
-	cmd    *exec.Cmd
-	out    bytes.Buffer
-}
-
-func (r *importRun) start(more ...string) {
-	r.server.T.Helper()
-	r.cmd = exec.Command(programtest.Path(r.server.T), append(r.args, more...)...)
-	r.cmd.Env = cluster.Environ("ATOLL_ADMIN_ADDR="+r.server.HTTPAddr, "ATOLL_DATA_DIR="+r.server.TokenDir, "ATOLL_RESP_ADDR="+r.server.RESPAddr)
-	r.cmd.Stdout, r.cmd.Stderr = &r.out, &r.out
-	if err := r.cmd.Start(); err != nil {
-		r.server.T.Fatal(err)
-	}
-}
-
-func (r *importRun) kill() {
-	_ = r.cmd.Process.Kill()
-	_ = r.cmd.Wait() // The error only says that it was killed.
-}
-
 // TestImport imports a redis-server under write load, while it kills the importer, the node and the source's
 // connections at random. In the end both servers must have the same data.
 func TestImport(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
-	cluster.NeedProgram(t, "redis-server")
 	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
-	addr, _ := cluster.StartRedis(t, "redis-server", "--repl-backlog-size", "256mb", "--repl-diskless-sync-delay", "0")
-	source := redisAt(t, addr)
+	addr, source := startRedisSource(t, "--repl-backlog-size", "256mb")
 	w := importWriter{rng: rand.New(rand.NewPCG(seed, 1))}
 	const pipelineMax = 3000 // commands
 	for left := *importKeys; left > 0; left -= pipelineMax {
@@ -68,14 +40,8 @@ func TestImport(t *testing.T) {
 
 	server := cluster.StartServer(t)
 	token := server.CreateNamespace("acme")
-	run := &importRun{server: server, args: []string{"import", "redis://" + addr, "--into", "acme", "--spool-dir", t.TempDir()}}
-	defer func() {
-		run.kill()
-		if t.Failed() {
-			t.Log(cluster.Tail(run.out.String()))
-		}
-	}()
-	run.start()
+	start := importStarter(t, server, "redis://"+addr, "--into", "acme", "--spool-dir", t.TempDir())
+	run := start()
 	ctx, done := context.WithTimeout(t.Context(), *importTime)
 	defer done()
 	var writes sync.WaitGroup
@@ -97,7 +63,7 @@ func TestImport(t *testing.T) {
 		switch rng.IntN(4) {
 		case 0:
 			run.kill()
-			run.start()
+			run = start()
 			cuts["importer"]++
 		case 1:
 			server.Kill()
@@ -110,18 +76,13 @@ func TestImport(t *testing.T) {
 	}
 	writes.Wait()
 	run.kill()
-	run.start("--finish")
-	if err := run.cmd.Wait(); err != nil {
-		t.Fatalf("%v\n%s", err, cluster.Tail(run.out.String()))
-	}
-	t.Log("cuts:", cuts, "full copies:", strings.Count(run.out.String(), "all data is copied"))
+	t.Log("cuts:", cuts)
+	start("--finish").expect(0)
 	target := server.Redis(token)
 	if diff := importDiff(t, source, target); diff != "" {
 		t.Error(diff)
 	}
-	if err := target.Set(t.Context(), "own", "write", 0).Err(); err != nil {
-		t.Error(err)
-	}
+	mustDo(t, target, "SET own write")
 }
 
 // importWriter sends random writes to a source.
@@ -171,24 +132,16 @@ func importDiff(t *testing.T, source, target *redis.Client) string {
 	t.Helper()
 	ctx := t.Context()
 	for _, c := range []*redis.Client{source, target} { // KEYS removes expired keys.
-		if err := c.Keys(ctx, "*").Err(); err != nil {
-			t.Fatal(err)
-		}
+		cluster.Must(t, c.Keys(ctx, "*").Err())
 	}
 	keys := func(c *redis.Client) map[string]bool {
 		all := map[string]bool{}
-		for cursor := uint64(0); ; {
-			list, next, err := c.Scan(ctx, cursor, "*", 10_000).Result()
-			if err != nil {
-				t.Fatal(err)
-			}
-			for _, k := range list {
-				all[k] = true
-			}
-			if cursor = next; cursor == 0 {
-				return all
-			}
+		scan := c.Scan(ctx, 0, "*", 10_000).Iterator()
+		for scan.Next(ctx) {
+			all[scan.Val()] = true
 		}
+		cluster.Must(t, scan.Err())
+		return all
 	}
 	have := keys(target)
 	for k := range keys(source) {

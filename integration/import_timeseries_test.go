@@ -18,10 +18,8 @@ import (
 
 // startRedisWithSeries starts a Redis, and skips the test unless that has the time series of Redis 8.6 or later.
 func startRedisWithSeries(t *testing.T, options ...string) *redis.Client {
-	sizetest.LongOnly(t)
-	cluster.NeedProgram(t, "redis-server")
-	addr, _ := cluster.StartRedis(t, "redis-server", append(options, "--repl-diskless-sync-delay", "0", "--notify-keyspace-events", "EA")...)
-	c := redisAt(t, addr)
+	sizetest.MediumOrLong(t)
+	_, c := startRedisSource(t, append(options, "--notify-keyspace-events", "EA")...)
 	if c.Do(t.Context(), "TS.ADD", "probe", 1, "nan").Err() != nil {
 		t.Skip("redis-server lacks the module RedisTimeSeries, or its NaN samples")
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -15,27 +14,10 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
-
-// awaitProblems waits until the cluster's problems, one "code subject: summary; action" a line, match a pattern.
-func awaitProblems(p *cluster.Process, pattern string) (text string) {
-	p.T.Helper()
-	admin := p.Admin()
-	p.RetryUntil("having the problems "+pattern, func(ctx context.Context) error {
-		d, err := admin.Problems(ctx)
-		var lines []string
-		for _, one := range d.Problems {
-			lines = append(lines, fmt.Sprintf("%s %s: %s; %s", one.Code, one.Subject, one.Summary, one.Action))
-		}
-		if text = strings.Join(lines, "\n"); err == nil && !regexp.MustCompile(pattern).MatchString(text) {
-			err = fmt.Errorf("they are\n%s", text)
-		}
-		return err
-	})
-	return text
-}
 
 // lostGroups is a cluster of three groups, of which group 2 had two nodes, after all of its machines were lost.
 type lostGroups struct {
@@ -47,7 +29,6 @@ type lostGroups struct {
 
 // loseGroups moves four namespaces just before the loss. Their names say which groups have a copy in uneven.
 func loseGroups(t *testing.T) lostGroups {
-	cluster.TolerateStalls(t)
 	groups := cluster.StartGroups(t, 0, 0, 0)
 	meta := groups[0].Meta
 	c := lostGroups{backedUpGroups: &backedUpGroups{t: t, meta: meta, place: t.TempDir(), tokens: map[string]string{}}}
@@ -100,10 +81,7 @@ func (c lostGroups) checkPlan(place string, code int, want string) {
 			ServedBy  int `json:"served_by"`
 		}
 	}
-	got := 0
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-		got = exit.ExitCode()
-	}
+	got := cluster.ExitCode(err)
 	if json.Unmarshal([]byte(stdout), &plan) != nil || got != code || fmt.Sprint(plan) != want {
 		c.t.Errorf("the plan is %v with exit code %d, want %s and %d\n%s%s", plan, got, want, code, stdout, stderr)
 	}
@@ -111,97 +89,96 @@ func (c lostGroups) checkPlan(place string, code int, want string) {
 
 // One command and --from on each data node bring back a cluster whose groups' backups end at different times.
 func TestLostClusterComesBack(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	c := loseGroups(t)
-	c.checkPlan(c.place, 0, "{[{1 1} {2 3} {3 2}] []}")
-	c.checkPlan(c.uneven, 5, "{[{1 1} {2 3} {3 2}] [{both 3} {neither 0} {sealed 3} {unsealed 1}]}")
+	simulation.Run(t, func(t *testing.T) {
+		c := loseGroups(t)
+		c.checkPlan(c.place, 0, "{[{1 1} {2 3} {3 2}] []}")
+		c.checkPlan(c.uneven, 5, "{[{1 1} {2 3} {3 2}] [{both 3} {neither 0} {sealed 3} {unsealed 1}]}")
 
-	p := cluster.StartServer(t, "--from", c.uneven)
-	p.WaitReady()
-	// Group 1 has the only copy of "unsealed", and for all it knows the only one of "both".
-	if text := awaitProblems(p, `group 2: is waiting for its data(?s:.*)namespace both`); strings.Contains(text, "ns assign") {
-		t.Errorf("while groups are missing, status advises\n%s", text)
-	}
-	if !strings.Contains(p.Log(), `msg="plan: start the group's data nodes with --from" group=3 nodes=`+c.third) {
-		t.Error("the log has no plan")
-	}
-	var nodes []*cluster.Process
-	for range 3 {
-		nodes = append(nodes, p.StartDataNode("--from", c.uneven))
-	}
-	for name, want := range map[string]string{"stays": "after", "both": "after", "sealed": "before", "unsealed": "before"} {
-		c.serves(p, name, want)
-	}
-	c.refuses(p, "neither")
-	awaitProblems(p, `^namespace_refused namespace neither: .*no group has a complete copy.*--to 2 --begin-empty$`)
-	p.MustCLI("ns", "assign", "neither", "--to", "2", "--begin-empty")
-	c.serves(p, "neither", "<nil>")
-	p.MustCLI("ns", "move", "both", "--to", "1")
-	c.serves(p, "both", "after")
+		p := cluster.StartServer(t, "--from", c.uneven)
+		// Group 1 has the only copy of "unsealed", and for all it knows the only one of "both".
+		if text := awaitProblems(p, `group 2: is waiting for its data(?s:.*)namespace both`); strings.Contains(text, "ns assign") {
+			t.Errorf("while groups are missing, status advises\n%s", text)
+		}
+		if !strings.Contains(p.Log(), `msg="plan: start the group's data nodes with --from" group=3 nodes=`+c.third) {
+			t.Error("the log has no plan")
+		}
+		var nodes []*cluster.Process
+		for range 3 {
+			nodes = append(nodes, p.StartDataNode("--from", c.uneven))
+		}
+		for name, want := range map[string]string{"stays": "after", "both": "after", "sealed": "before", "unsealed": "before"} {
+			c.serves(p, name, want)
+		}
+		c.refuses(p, "neither")
+		awaitProblems(p, `^namespace_refused namespace neither: .*no group has a complete copy.*--to 2 --begin-empty$`)
+		p.MustCLI("ns", "assign", "neither", "--to", "2", "--begin-empty")
+		c.serves(p, "neither", "<nil>")
+		p.MustCLI("ns", "move", "both", "--to", "1")
+		c.serves(p, "both", "after")
 
-	nodes = append(nodes, p.StartDataNode("--from", c.uneven)) // All groups have their sizes, so it goes to the first.
-	nodes[3].WaitLog("joins empty")
-	nodes[3].WaitReady()
-	nodes[3].Stop()
-	nodes[3].Restart()
-	c.serves(nodes[3], "unsealed", "before")
-	awaitProblems(p, `^$`)
-	list, err := p.Admin().Groups(t.Context())
-	cluster.Must(t, err)
-	if sizes := fmt.Sprint(len(list.Groups[0].Replicas), len(list.Groups[1].Replicas), len(list.Groups[2].Replicas)); sizes != "1 1 0" {
-		t.Errorf("the groups have %s replicas", sizes)
-	}
-	for _, n := range append(nodes, p) {
-		n.Kill()
-	}
+		nodes = append(nodes, p.StartDataNode("--from", c.uneven)) // All groups have their sizes, so it goes to the first.
+		nodes[3].WaitLog("joins empty")
+		nodes[3].WaitReady()
+		nodes[3].Stop()
+		nodes[3].Restart()
+		c.serves(nodes[3], "unsealed", "before")
+		awaitProblems(p, `^$`)
+		list, err := p.Admin().Groups(t.Context())
+		cluster.Must(t, err)
+		if sizes := fmt.Sprint(len(list.Groups[0].Replicas), len(list.Groups[1].Replicas), len(list.Groups[2].Replicas)); sizes != "1 1 0" {
+			t.Errorf("the groups have %s replicas", sizes)
+		}
+		for _, n := range append(nodes, p) {
+			n.Kill()
+		}
 
-	// A node with its former id gets its former group, and the point in time that the cluster was restored to.
-	p = cluster.StartServer(t, "--from", c.place, "--from-at", c.before.Format(time.RFC3339Nano))
-	c.serves(p.StartDataNode("--from", c.place, "--node-id", c.third), "stays", "before")
+		// A node with its former id gets its former group, and the point in time that the cluster was restored to.
+		p = cluster.StartServer(t, "--from", c.place, "--from-at", c.before.Format(time.RFC3339Nano))
+		c.serves(p.StartDataNode("--from", c.place, "--node-id", c.third), "stays", "before")
 
-	cluster.Must(t, os.RemoveAll(filepath.Join(c.place, "groups", "2")))
-	c.checkPlan(c.place, 5, "{[{1 1} {2 3} {3 2}] [{neither 1} {sealed 3} {unsealed 1}]}")
+		cluster.Must(t, os.RemoveAll(filepath.Join(c.place, "groups", "2")))
+		c.checkPlan(c.place, 5, "{[{1 1} {2 3} {3 2}] [{neither 1} {sealed 3} {unsealed 1}]}")
+	})
 }
 
 // A drained group is stopped and removed as the manual says, without a critical problem or a failed backup.
 func TestStopDrainedGroup(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	metrics := porttest.Addr(t)
-	s := cluster.StartServer(t, "--metrics-addr", metrics)
-	second := s.AddGroup(t, 1, nil)
-	second.CreateNamespace("acme")
-	second.CreateNamespace("gone")
-	s.MustCLI("ns", "delete", "gone")
-	s.MustCLI("backup", "schedule", "--to", t.TempDir(), "--every", "24h")
-	if _, stderr, err := s.CLI("group", "drain", "2"); err != nil || !strings.Contains(stderr, `the deleted namespace "gone" blocks the removal`) {
-		t.Errorf("the drain ends with %v, and says %q", err, stderr)
-	}
-	if out := s.MustCLI("backup", "run", "--output", "json"); !strings.Contains(out, "other_groups") {
-		t.Errorf("the drained group runs, and is not backed up: %s", out)
-	}
-	second.Nodes[0].Stop()
-	for _, verb := range []string{"run", "show", "verify", "list"} {
-		if _, stderr, err := s.CLI("backup", verb); err != nil || verb != "list" && !strings.Contains(stderr, "group 2 is left out") {
-			t.Errorf("backup %s ends with %v, and says %q", verb, err, stderr)
+	simulation.Run(t, func(t *testing.T) {
+		metrics := porttest.Addr(t)
+		s := cluster.StartServer(t, "--metrics-addr", metrics)
+		second := s.AddGroup(t, 1, nil)
+		second.CreateNamespace("acme")
+		second.CreateNamespace("gone")
+		s.MustCLI("ns", "delete", "gone")
+		s.MustCLI("backup", "schedule", "--to", t.TempDir(), "--every", "24h")
+		commandNotes(s, `the deleted namespace "gone" blocks the removal`, "group", "drain", "2")
+		if out := s.MustCLI("backup", "run", "--output", "json"); !strings.Contains(out, "other_groups") {
+			t.Errorf("the drained group runs, and is not backed up: %s", out)
 		}
-	}
-	awaitProblems(s, `^node_down .*group 2 is drained.*$`)
-	s.RetryUntil("showing no metric that raises a critical alert", func(ctx context.Context) error {
-		text, err := cluster.HTTPGet(ctx, "http://"+metrics+"/metrics")
-		if found := regexp.MustCompile(`atoll_group_(primary_serving|stuck|backup_age_seconds)\{group="2"\}.*`).FindString(text); found != "" {
-			err = errors.New(found)
+		second.Nodes[0].Stop()
+		for _, verb := range []string{"run", "show", "verify", "list"} {
+			if _, stderr, err := s.CLI("backup", verb); err != nil || verb != "list" && !strings.Contains(stderr, "group 2 is left out") {
+				t.Errorf("backup %s ends with %v, and says %q", verb, err, stderr)
+			}
 		}
-		return err
-	})
-	wantMetric(s, metrics, `atoll_control_primary_serving 1`)
-	wantMetric(s, metrics, `atoll_group_drained\{group="2"\} 1`)
+		awaitProblems(s, `^node_down .*group 2 is drained.*$`)
+		s.RetryUntil("showing no metric that raises a critical alert", func(ctx context.Context) error {
+			text, err := cluster.HTTPGet(ctx, "http://"+metrics+"/metrics")
+			if found := regexp.MustCompile(`atoll_group_(primary_serving|stuck|backup_age_seconds)\{group="2"\}.*`).FindString(text); found != "" {
+				err = errors.New(found)
+			}
+			return err
+		})
+		wantMetric(s, metrics, `atoll_control_primary_serving 1`)
+		wantMetric(s, metrics, `atoll_group_drained\{group="2"\} 1`)
 
-	untilOutput(s, "gone", "ns", "undelete", "gone") // Clients depend on the group again.
-	awaitProblems(s, `^no_primary group 2`)
-	wantMetric(s, metrics, `atoll_group_primary_serving\{group="2"\} 0`)
-	if _, _, err := s.CLI("backup", "run"); err == nil {
-		t.Error("backup run succeeds without a group that owns a namespace")
-	}
+		untilOutput(s, "gone", "ns", "undelete", "gone") // Clients depend on the group again.
+		awaitProblems(s, `^no_primary group 2`)
+		wantMetric(s, metrics, `atoll_group_primary_serving\{group="2"\} 0`)
+		commandFails(s, "group 2", "backup", "run")
+	})
 }

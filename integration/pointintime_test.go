@@ -1,14 +1,10 @@
 package integration
 
 import (
-	"context"
 	"errors"
 	"flag"
 	"fmt"
-	"maps"
 	"math/rand/v2"
-	"os/exec"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -16,20 +12,24 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/porttest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
-var restoreMoments = flag.Int("restore.moments", 12, "how many moments TestRestoreAnyMoment goes back to")
+var restoreMoments = flag.Int("restore.moments", 12, "how many moments TestRestoreAnyMoment goes back to in the long tier")
 
-// history is what clients have sent to a namespace, with the time before and after each command, in Unix milliseconds.
+// restorePoint returns cluster.MomentBetween as a value of --at.
+func restorePoint() string { return cluster.MomentBetween().Format(time.RFC3339Nano) }
+
+// history is what clients have sent to a namespace.
 type history []sentCommand
 
 type sentCommand struct {
-	db           int
-	words        []any
-	began, ended int64
+	db    int
+	words []any
+	after string // A point in time between this command and the next.
 }
 
 // randomCommand returns a deterministic write. It uses few keys, so that each is written often.
@@ -71,59 +71,18 @@ func randomCommand(rnd *rand.Rand) (db int, words []any) {
 // stateOf returns all keys of a namespace's databases, with their expiry times and values.
 func stateOf(t *testing.T, c [2]*redis.Client) map[string]string {
 	t.Helper()
-	ctx, state := t.Context(), map[string]string{}
+	state := map[string]string{}
 	for db, c := range c {
-		keys, err := c.Keys(ctx, "*").Result()
-		cluster.Must(t, err)
-		slices.Sort(keys)
-		for _, key := range keys {
-			at, err := c.Do(ctx, "PEXPIRETIME", key).Result()
-			cluster.Must(t, err)
-			state[fmt.Sprintf("%d %s", db, key)] = fmt.Sprint(at, readValue(t, c, key))
+		for key, value := range contentsOf(t, c) {
+			state[fmt.Sprint(db, " ", key)] = value
 		}
 	}
 	return state
 }
 
-// readValue returns a value as text. It sorts unordered types, and omits stream ids, which depend on the clock.
-func readValue(t *testing.T, c *redis.Client, key string) string {
-	t.Helper()
-	ctx := t.Context()
-	switch key[0] {
-	case 'h':
-		all, err := c.HGetAll(ctx, key).Result()
-		cluster.Must(t, err)
-		return fmt.Sprint(all)
-	case 'l':
-		all, err := c.LRange(ctx, key, 0, -1).Result()
-		cluster.Must(t, err)
-		return fmt.Sprint(all)
-	case 'z':
-		all, err := c.ZRangeWithScores(ctx, key, 0, -1).Result()
-		cluster.Must(t, err)
-		return fmt.Sprint(all)
-	case 't':
-		all, err := c.SMembers(ctx, key).Result()
-		cluster.Must(t, err)
-		slices.Sort(all)
-		return fmt.Sprint(all)
-	case 'x':
-		all, err := c.XRange(ctx, key, "-", "+").Result()
-		cluster.Must(t, err)
-		var b strings.Builder
-		for _, m := range all {
-			fmt.Fprint(&b, m.Values)
-		}
-		return b.String()
-	}
-	value, err := c.Get(ctx, key).Result()
-	cluster.Must(t, err)
-	return value
-}
-
 func databases(p *cluster.Process, token string) (c [2]*redis.Client) {
 	for db := range c {
-		c[db] = p.Redis(token, func(o *redis.Options) { o.DB = db })
+		c[db] = p.Redis(token, func(o *redis.Options) { o.DB, o.Protocol = db, 2 })
 	}
 	return c
 }
@@ -131,67 +90,57 @@ func databases(p *cluster.Process, token string) (c [2]*redis.Client) {
 // TestRestoreAnyMoment restores a namespace to random points in time. It compares each result with a namespace that
 // received the same commands up to that time.
 func TestRestoreAnyMoment(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	seed := seedtest.Seed(t)
-	rnd := rand.New(rand.NewPCG(seed, 2))
-	s := cluster.StartServer(t)
-	acme, other := databases(s, s.CreateNamespace("acme")), databases(s, s.CreateNamespace("other"))
-	s.RetryUntil("a first save", func(context.Context) error {
-		_, _, err := s.CLI("ns", "restore", "other", "--at", "1ms", "--into", "first")
-		return err
-	})
-	var sent history
-	send := func(n int) {
-		for i := range n {
-			if i%10 == 0 { // Times are in milliseconds, so this leaves a restore point between two commands.
-				time.Sleep(3 * time.Millisecond)
+	simulation.Run(t, func(t *testing.T) {
+		rnd := rand.New(rand.NewPCG(seedtest.Seed(t), 2))
+		s := cluster.StartServer(t)
+		acme, other := databases(s, s.CreateNamespace("acme")), databases(s, s.CreateNamespace("other"))
+		awaitScheduledSaves(s, 1)
+		var sent history
+		send := func(n int) {
+			for range n {
+				db, words := randomCommand(rnd)
+				reply := acme[db].Do(t.Context(), words...).Val() // A command that fails here also fails in the model.
+				if words[0] == "XADD" {
+					words[2] = reply // The model gets the same id.
+				}
+				sent = append(sent, sentCommand{db, words, restorePoint()})
+				cluster.Must(t, other[db].Set(t.Context(), fmt.Sprint("k", rnd.IntN(100)), rnd.Uint64(), 0).Err())
 			}
-			db, words := randomCommand(rnd)
-			now := sentCommand{db: db, words: words, began: time.Now().UnixMilli()}
-			_ = acme[db].Do(t.Context(), words...).Err() // A command that fails here also fails in the model.
-			now.ended = time.Now().UnixMilli()
-			sent = append(sent, now)
-			cluster.Must(t, other[db].Set(t.Context(), fmt.Sprint("k", rnd.IntN(100)), rnd.Uint64(), 0).Err())
 		}
-	}
-	send(600)
-	_, err := s.Do(t.Context(), s.AdminToken(), "SAVE")
-	cluster.Must(t, err)
-	send(600)
-	others := stateOf(t, other)
-	for i := range *restoreMoments {
-		at, upTo := sent.between(rnd)
-		name := fmt.Sprintf("copy-%d", i)
-		s.MustCLI("ns", "restore", "acme", "--timeout", "60s", "--at", time.UnixMilli(at).UTC().Format(time.RFC3339Nano), "--into", name, "--secret", "the-secret-of-"+name)
-		model := sent[:upTo].replay(s, fmt.Sprintf("model-%d", i))
-		compareStates(t, at, stateOf(t, databases(s, "the-secret-of-"+name)), stateOf(t, model))
-	}
+		send(sizetest.Pick(t, 150, 600))
+		answers(s, s.AdminToken(), "SAVE", "OK")
+		send(sizetest.Pick(t, 150, 600))
+		others := stateOf(t, other)
+		for i := range sizetest.Pick(t, 2, *restoreMoments) {
+			last := rnd.IntN(len(sent))
+			name := fmt.Sprintf("copy-%d", i)
+			s.MustCLI("ns", "restore", "acme", "--at", sent[last].after, "--into", name, "--secret", "the-secret-of-"+name)
+			model := sent[:last+1].replay(s, fmt.Sprintf("model-%d", i))
+			wantContents(t, stateOf(t, databases(s, "the-secret-of-"+name)), stateOf(t, model))
+		}
 
-	// Restore in place: first only some keys, then all.
-	at, upTo := sent.between(rnd)
-	now, when := stateOf(t, acme), time.UnixMilli(at).UTC().Format(time.RFC3339Nano)
-	model := sent[:upTo].replay(s, "model")
-	then := stateOf(t, model)
-	s.MustCLI("ns", "restore", "acme", "--timeout", "60s", "--at", when, "--only", "*user:*")
-	for place, value := range then {
-		if strings.Contains(place, "user:") {
-			now[place] = value
+		// Restore in place: first only some keys, then all.
+		last := rnd.IntN(len(sent))
+		now, when := stateOf(t, acme), sent[last].after
+		model := sent[:last+1].replay(s, "model")
+		then := stateOf(t, model)
+		s.MustCLI("ns", "restore", "acme", "--at", when, "--only", "*user:*")
+		for place, value := range then {
+			if strings.Contains(place, "user:") {
+				now[place] = value
+			}
 		}
-	}
-	compareStates(t, at, stateOf(t, acme), now)
-	s.MustCLI("ns", "restore", "acme", "--timeout", "60s", "--at", when)
-	compareStates(t, at, stateOf(t, acme), then)
-	_, _, err = s.CLI("ns", "unflush", "acme") // It prints a note on stderr, so MustCLI won't do.
-	cluster.Must(t, err)
-	compareStates(t, at, stateOf(t, acme), now)
-	if got := stateOf(t, other); !maps.Equal(got, others) {
-		t.Error("another tenant's data has changed")
-	}
-	s.Stop()
-	if v := s.VerifyDataDir(); len(v.Findings) > 0 {
-		t.Errorf("the rows are damaged: %+v", v)
-	}
+		wantContents(t, stateOf(t, acme), now)
+		s.MustCLI("ns", "restore", "acme", "--at", when)
+		wantContents(t, stateOf(t, acme), then)
+		commandSucceeds(s, "ns", "unflush", "acme")
+		wantContents(t, stateOf(t, acme), now)
+		wantContents(t, stateOf(t, other), others)
+		s.Stop()
+		killAndVerify(s)
+	})
 }
 
 // replay sends the commands to a new namespace, and returns clients of its databases.
@@ -210,137 +159,82 @@ func (h history) replay(p *cluster.Process, namespace string) [2]*redis.Client {
 	return databases(p, token)
 }
 
-// between picks a time at which no command was in flight, and returns it with the number of commands sent by then.
-func (h history) between(rnd *rand.Rand) (at int64, sent int) {
-	for {
-		i := rnd.IntN(len(h) - 1)
-		if h[i].ended < h[i+1].began-1 {
-			return h[i].ended, i + 1
-		}
-	}
-}
-
-func compareStates(t *testing.T, at int64, got, want map[string]string) {
-	t.Helper()
-	if maps.Equal(got, want) {
-		return
-	}
-	t.Errorf("at %d there are %d keys, and were %d", at, len(got), len(want))
-	for place, value := range want {
-		if got[place] != value {
-			t.Fatalf("%s is %.200q, and was %.200q", place, got[place], value)
-		}
-	}
-	t.Fatal("there are more than were")
-}
-
 // TestRestoreFromBackups restores a point in time that only the backups have: one namespace into the running cluster,
 // and all namespaces into a new cluster.
 func TestRestoreFromBackups(t *testing.T) {
-	sizetest.LongOnly(t)
 	t.Parallel()
-	s := cluster.StartServer(t, "--auto-saves-every", "0s", "--backup-log-every", "1s")
-	store, ctx := t.TempDir(), t.Context()
-	acme := s.CreateNamespace("acme")
-	write := func(from, to int) {
-		for i := from; i < to; i++ {
-			_, err := s.Do(ctx, acme, "SET", fmt.Sprint("k", i), i)
-			cluster.Must(t, err)
+	simulation.Run(t, func(t *testing.T) {
+		s := cluster.StartServer(t, "--auto-saves-every", "0s", "--backup-log-every", "1s")
+		store := t.TempDir()
+		acme := s.CreateNamespace("acme")
+		write := func(from, to int) {
+			for i := from; i < to; i++ {
+				answers(s, acme, fmt.Sprint("SET k", i, " ", i), "OK")
+			}
 		}
-	}
-	write(0, 20)
-	s.MustCLI("backup", "schedule", "--to", store, "--every", "1h")
-	s.MustCLI("backup", "run")
-	write(20, 40)
-	time.Sleep(5 * time.Millisecond) // The restore point must lie strictly between two writes.
-	at := time.Now().UTC().Format(time.RFC3339Nano)
-	time.Sleep(5 * time.Millisecond)
-	_, err := s.Do(ctx, acme, "FLUSHALL")
-	cluster.Must(t, err)
-	write(0, 1)
+		write(0, 20)
+		s.MustCLI("backup", "schedule", "--to", store, "--every", "1h")
+		s.MustCLI("backup", "run")
+		write(20, 40)
+		at := restorePoint()
+		answers(s, acme, "FLUSHALL", "OK")
+		write(0, 1)
 
-	_, stderr, err := s.CLI("ns", "restore", "acme", "--at", "2h", "--into", "none")
-	if err == nil || !strings.Contains(stderr, "can't be restored") {
-		t.Errorf("before the first backup: %v, %s", err, stderr)
-	}
-	future := time.Now().Add(time.Hour).UTC().Format(time.RFC3339)
-	if _, stderr, err := s.CLI("ns", "restore", "acme", "--at", future, "--into", "none"); err == nil || !strings.Contains(stderr, "in the future") {
-		t.Errorf("in the future: %v, %s", err, stderr)
-	}
-	s.RetryUntil("the log is archived, and a restore uses it", func(context.Context) error {
-		if _, stderr, err := s.CLI("ns", "restore", "acme", "--timeout", "60s", "--at", at, "--yes"); err != nil {
-			return fmt.Errorf("%w: %s", err, stderr)
-		}
-		if n, err := s.Do(ctx, acme, "DBSIZE"); err != nil || n != int64(40) {
-			return fmt.Errorf("there are %v keys, %w", n, err)
-		}
-		return nil
-	})
-	var dir string
-	s.RetryUntil("the metadata is archived up to the point in time too", func(context.Context) error {
-		dir = t.TempDir()
-		out, stderr, err := s.CLI("backup", "fetch", store, dir, "--at", at)
-		if err != nil {
-			return fmt.Errorf("%w: %s", err, stderr)
-		}
-		if !strings.Contains(out, "LAST ENTRY") {
+		commandFails(s, "can't be restored", "ns", "restore", "acme", "--at", "2h", "--into", "none")
+		future := time.Now().Add(time.Hour).UTC().Format(time.RFC3339)
+		commandFails(s, "in the future", "ns", "restore", "acme", "--at", future, "--into", "none")
+		time.Sleep(3 * time.Second) // The log and the metadata are archived meanwhile.
+		commandSucceeds(s, "ns", "restore", "acme", "--at", at, "--yes")
+		requireReplies(s, acme, "DBSIZE", "40")
+		dir := t.TempDir()
+		if out := commandSucceeds(s, "backup", "fetch", store, dir, "--at", at); !strings.Contains(out, "LAST ENTRY") {
 			t.Errorf("it doesn't tell how far the log goes: %s", out)
 		}
-		return nil
+		p := cluster.StartServer(t, "--from", dir)
+		requireReplies(p, acme, "DBSIZE", "40")
+		p.Stop()
+		killAndVerify(p)
 	})
-	p := cluster.NewProcess(t, "server", "--from", dir)
-	p.Start()
-	p.WaitReady()
-	if n, err := p.Do(ctx, acme, "DBSIZE"); err != nil || n != int64(40) {
-		t.Errorf("the new cluster has %v keys, %v", n, err)
-	}
-	p.Stop()
-	if v := p.VerifyDataDir(); len(v.Findings) > 0 {
-		t.Errorf("the new cluster's rows are damaged: %+v", v)
-	}
 }
 
 // Keys that a limit refuses make the result incomplete, and the exit code says so.
 func TestRestoreOfSomeKeysReportsRefusals(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	s := cluster.StartServer(t)
-	acme := s.CreateNamespace("acme")
-	untilOutput(s, `restore window on \S+ +begins`, "status")
-	_, err := s.Do(t.Context(), acme, "MSET", "a", "1", "b", strings.Repeat("x", 2000), "c", "3")
-	cluster.Must(t, err)
-	at := time.Now().UTC().Format(time.RFC3339Nano)
-	s.MustCLI("ns", "update", "acme", "--limit", "value_bytes=1000", "--wait", "60s")
-	_, err = s.Do(t.Context(), acme, "FLUSHALL")
-	cluster.Must(t, err)
-	s.MustCLI("ns", "create", "small", "--limit", "keys=1", "--wait", "60s")
-	for _, args := range [][]string{{"ns", "restore", "acme", "--at", at, "--only", "*"}, {"ns", "clone", "acme", "small", "--only", "*"}} {
-		stdout, stderr, err := s.CLI(args...)
-		if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 5 || !strings.Contains(stderr, "1 keys were refused") || !strings.Contains(stdout, "KEYS") {
-			t.Errorf("%v: %v: %s%s", args, err, stdout, stderr)
+	simulation.Run(t, func(t *testing.T) {
+		s := cluster.StartServer(t)
+		acme := s.CreateNamespace("acme")
+		untilOutput(s, `restore window on \S+ +begins`, "status")
+		answers(s, acme, "MSET a 1 c 3 b "+strings.Repeat("x", 2000), "OK")
+		at := restorePoint()
+		s.MustCLI("ns", "update", "acme", "--limit", "value_bytes=1000", "--wait", "60s")
+		answers(s, acme, "FLUSHALL", "OK")
+		s.MustCLI("ns", "create", "small", "--limit", "keys=1", "--wait", "60s")
+		for _, args := range [][]string{{"ns", "restore", "acme", "--at", at, "--only", "*"}, {"ns", "clone", "acme", "small", "--only", "*"}} {
+			stdout, stderr, err := s.CLI(args...)
+			if cluster.ExitCode(err) != 5 || !strings.Contains(stderr, "1 keys were refused") || !strings.Contains(stdout, "KEYS") {
+				t.Errorf("%v: %v: %s%s", args, err, stdout, stderr)
+			}
 		}
-	}
+	})
 }
 
 // `atoll status` and a metric show where the restore window begins.
 func TestStatusShowsRecovery(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	place := t.TempDir() // Created first, so that it is removed after the server has stopped.
-	metrics := porttest.Addr(t)
-	s := cluster.StartServer(t, "--metrics-addr", metrics)
-	begins := untilOutput(s, `restore window on \S+ +begins (\S+ \S+ UTC)`, "status")[1]
-	wantMetric(s, metrics, `atoll_restore_window_start_timestamp_seconds 1\.\d+e\+09`)
-	// The printed time may be up to a second in the future.
-	s.RetryUntil("a restore takes the printed point in time", func(context.Context) error {
-		_, _, err := s.CLI("ns", "restore", "default", "--at", begins, "--into", "copy")
-		return err
+	simulation.Run(t, func(t *testing.T) {
+		place := t.TempDir() // Created first, so that it is removed after the server has stopped.
+		metrics := porttest.Addr(t)
+		s := cluster.StartServer(t, "--metrics-addr", metrics)
+		begins := untilOutput(s, `restore window on \S+ +begins (\S+ \S+ UTC)`, "status")[1]
+		wantMetric(s, metrics, `atoll_restore_window_start_timestamp_seconds 1\.\d+e\+09`)
+		time.Sleep(time.Second) // The printed time may be up to a second in the future.
+		commandSucceeds(s, "ns", "restore", "default", "--at", begins, "--into", "copy")
+		// In the API, time 0 means now. The start of Unix time must not be mistaken for it.
+		commandFails(s, "", "ns", "restore", "default", "--at", "1970-01-01T00:00:00Z", "--into", "old")
+		untilOutput(s, `backups +no backup schedule`, "status")
+		s.MustCLI("backup", "schedule", "--to", place)
+		untilOutput(s, `backups +scheduled`, "status")
 	})
-	// In the API, time 0 means now. The start of Unix time must not be mistaken for it.
-	if _, stderr, err := s.CLI("ns", "restore", "default", "--at", "1970-01-01T00:00:00Z", "--into", "old"); err == nil {
-		t.Errorf("a restore to the start of Unix time succeeded: %s", stderr)
-	}
-	untilOutput(s, `backups +no backup schedule`, "status")
-	s.MustCLI("backup", "schedule", "--to", place)
-	untilOutput(s, `backups +scheduled`, "status")
 }

@@ -204,6 +204,16 @@ func contentsOf(t *testing.T, c *redis.Client) map[string]string {
 	return contents
 }
 
+// wantContents compares two results of contentsOf.
+func wantContents(t *testing.T, got, want map[string]string) {
+	t.Helper()
+	for _, key := range slices.Concat(slices.Sorted(maps.Keys(got)), slices.Sorted(maps.Keys(want))) {
+		if got[key] != want[key] {
+			t.Fatalf("%.50q is\n%.400s\nwant\n%.400s", key, got[key], want[key])
+		}
+	}
+}
+
 func valueText(t *testing.T, c *redis.Client, key string) string {
 	t.Helper()
 	ctx := t.Context()

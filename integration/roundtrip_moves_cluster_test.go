@@ -145,19 +145,12 @@ func (c *recoveryCluster) loseWrites(write func(*redis.Client)) (node string) {
 // passes the reads of a sharded namespace to the primary.
 func (c *recoveryCluster) awaitReplica(g *cluster.Group, replica *cluster.Process) {
 	c.Helper()
-	name, marker := fmt.Sprint("marker-", g.ID), cluster.MomentBetween().String()
+	name, marker := fmt.Sprint("marker-", g.ID), restorePoint()
 	if c.tokens[name] == "" {
 		c.tokens[name] = g.CreateNamespace(name)
 	}
 	cluster.Must(c.T, c.client(name).Set(c.Context(), "marker", marker, 0).Err())
-	reader := replica.Redis(c.tokens[name])
-	replica.RetryUntil("following", func(ctx context.Context) error {
-		got, err := reader.Get(ctx, "marker").Result()
-		if err == nil && got != marker {
-			err = fmt.Errorf("the marker is %q", got)
-		}
-		return err
-	})
+	retryForReply(replica, c.tokens[name], "GET marker", marker)
 }
 
 // run runs a command, and returns its exit code and all that it printed.
@@ -170,7 +163,5 @@ func (c *recoveryCluster) run(args ...string) (code int, output string) {
 // succeed runs a command that must end with exit code 0.
 func (c *recoveryCluster) succeed(args ...string) {
 	c.Helper()
-	if code, output := c.run(args...); code != 0 {
-		c.Fatalf("%q ends with code %d:\n%s", args, code, output)
-	}
+	commandSucceeds(c.meta, args...)
 }

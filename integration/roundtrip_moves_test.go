@@ -8,28 +8,29 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
-var historySteps = flag.Int("roundtrip.steps", 44, "steps of each history in TestRoundTripWithMoves")
+var historySteps = flag.Int("roundtrip.steps", 44, "steps of each history of TestRoundTripWithMoves in the long tier")
 
 // TestRoundTripWithMoves takes a namespace through a random history of writes, moves, splits, failovers that lose writes, and
 // recovery commands. After each step the namespace must have the model's data. A recovery command may leave something
 // undone only if it exits non-zero and names the reason. -roundtrip.rounds sets the number of histories.
 func TestRoundTripWithMoves(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	seed := seedtest.Seed(t)
 	for round := range uint64(*roundTrips) {
 		t.Run(fmt.Sprint("round=", round), func(t *testing.T) {
 			t.Parallel()
-			newMoveHistory(t, rand.New(rand.NewPCG(seed, round))).play(*historySteps)
+			simulation.Run(t, func(t *testing.T) {
+				newMoveHistory(t, rand.New(rand.NewPCG(seedtest.Seed(t), round))).play(sizetest.Pick(t, 24, *historySteps))
+			})
 		})
 	}
 }
@@ -66,7 +67,7 @@ type lostWrite struct {
 func newMoveHistory(t *testing.T, rng *rand.Rand) *moveHistory {
 	h := &moveHistory{recoveryCluster: startRecoveryCluster(t, 2, 2), rng: rng}
 	g, client := &dataGenerator{rng: rng, modules: []string{"json", "bloom"}, edits: true}, h.client("acme")
-	applyWrites(t, client, append(g.writes(100), []string{"SETRANGE", "hash:large", "1500000", "a string that is copied row by row"}))
+	applyWrites(t, client, append(g.writes(sizetest.Pick(t, 20, 100)), []string{"SETRANGE", "hash:large", "1500000", "a string that is copied row by row"}))
 	h.data = contentsOf(t, client)
 	h.write()
 	h.noteMoment()
@@ -104,24 +105,12 @@ func (h *moveHistory) play(steps int) {
 		h.expect("acme", h.data)
 		h.noteMoment()
 	}
-	for _, g := range h.groups {
-		for _, node := range g.Nodes {
-			node.Kill()
-			if found := node.VerifyDataDir().Findings; len(found) > 0 {
-				h.Errorf("a store of group %d: %+v", g.ID, found)
-			}
-		}
-	}
+	h.verifyStores()
 }
 
 func (h *moveHistory) expect(namespace string, want contents) {
 	h.Helper()
-	got := contentsOf(h.T, h.client(namespace))
-	for _, key := range slices.Concat(slices.Collect(maps.Keys(got)), slices.Collect(maps.Keys(want))) {
-		if got[key] != want[key] {
-			h.Fatalf("%s: %.50q is\n%.400s\nwant\n%.400s", namespace, key, got[key], want[key])
-		}
-	}
+	wantContents(h.T, contentsOf(h.T, h.client(namespace)), want)
 }
 
 // set records that a key was written, or deleted if the value is empty.
@@ -272,7 +261,7 @@ func (h *moveHistory) createIn(g *cluster.Group) (name string) {
 }
 
 func (h *moveHistory) noteMoment() {
-	h.moments = append(h.moments, pastMoment{cluster.MomentBetween().Format(time.RFC3339Nano), h.owner("acme").ID, maps.Clone(h.data)})
+	h.moments = append(h.moments, pastMoment{restorePoint(), h.owner("acme").ID, maps.Clone(h.data)})
 }
 
 // pickMoment returns the start of a step. It prefers one at which the other group had the namespace.

@@ -1,7 +1,6 @@
 package integration
 
 import (
-	"context"
 	"flag"
 	"fmt"
 	"maps"
@@ -18,6 +17,7 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/seedtest"
@@ -30,15 +30,14 @@ var roundTrips = flag.Int("roundtrip.rounds", 1, "data sets that TestRoundTrip s
 // can't hold, so that both halves of that rule are exercised. The ways through Redis only have JSON documents and Bloom filters if
 // redis-server has their modules.
 func TestRoundTrip(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	cluster.NeedProgram(t, "redis-server")
 	seed := seedtest.Seed(t)
-	both := []string{"json", "bloom"}
 	var inRedis []string
 	if redisHasModules(t) {
-		inRedis = both
+		inRedis = []string{"json", "bloom"}
 	}
+	inMediumTier := []string{"replica", "rdb", "export"} // Only rdb has the oversized key there.
 	for _, way := range []struct {
 		name    string
 		run     func(*trip)
@@ -53,8 +52,6 @@ func TestRoundTrip(t *testing.T) {
 		{"kvrocks", (*trip).fromKvrocks, true, []string{"json"}},
 		{"export", (*trip).throughExport, false, inRedis},
 		{"backup", (*trip).throughBackup, false, inRedis},
-		{"atoll", (*trip).fromAtoll, false, both},
-		{"copies", (*trip).throughCopies, false, both},
 	} {
 		for round := range uint64(*roundTrips) {
 			for _, oversized := range []bool{false, true} {
@@ -62,6 +59,9 @@ func TestRoundTrip(t *testing.T) {
 					continue
 				}
 				t.Run(fmt.Sprintf("%s/round=%d/oversized=%t", way.name, round, oversized), func(t *testing.T) {
+					if !slices.Contains(inMediumTier, way.name) || oversized != (way.name == "rdb") {
+						sizetest.LongOnly(t)
+					}
 					t.Parallel()
 					g := &dataGenerator{rng: rand.New(rand.NewPCG(seed, round)), modules: way.modules, edits: way.name != "kvrocks"}
 					way.run(newTrip(t, g, oversized))
@@ -71,12 +71,26 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
+// TestRoundTripWithinAtoll is TestRoundTrip for the ways that need no other server.
+func TestRoundTripWithinAtoll(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	t.Parallel()
+	for name, way := range map[string]func(*trip){"atoll": (*trip).fromAtoll, "copies": (*trip).throughCopies} {
+		for round := range uint64(*roundTrips) {
+			t.Run(fmt.Sprintf("%s/round=%d", name, round), func(t *testing.T) {
+				t.Parallel()
+				simulation.Run(t, func(t *testing.T) {
+					g := &dataGenerator{rng: rand.New(rand.NewPCG(seedtest.Seed(t), round)), modules: []string{"json", "bloom"}, edits: true}
+					way(newTrip(t, g, false))
+				})
+			})
+		}
+	}
+}
+
 // redisHasModules reports whether redis-server has the commands of JSON and Bloom filters.
 func redisHasModules(t *testing.T) bool {
-	addr, stop := cluster.StartRedis(t, "redis-server")
-	defer stop()
-	c := cluster.NewRedis(&redis.Options{Addr: addr})
-	defer c.Close()
+	_, c := startRedisSource(t)
 	return c.JSONSet(t.Context(), "document", "$", "1").Err() == nil && c.BFAdd(t.Context(), "filter", "a").Err() == nil
 }
 
@@ -106,10 +120,12 @@ func newTrip(t *testing.T, g *dataGenerator, oversized bool) *trip {
 	r := &trip{T: t, server: cluster.StartServer(t, "--backup-log-every", "1s"), oversized: oversized, modules: len(g.modules) > 0}
 	for i, name := range []string{"acme", "beta"} {
 		n := &tripTenant{name: name, token: "the-secret-of-" + name, db: 2 * i}
-		n.before, n.after = g.writes(300), g.writes(100)
+		n.before, n.after = g.writes(sizetest.Pick(t, 200, 300)), g.writes(sizetest.Pick(t, 50, 100))
 		r.tenants = append(r.tenants, n)
 	}
-	r.tenants[0].before = append(r.tenants[0].before, g.largeValues()...)
+	if sizetest.Long(t) {
+		r.tenants[0].before = append(r.tenants[0].before, g.largeValues()...)
+	}
 	if oversized {
 		r.tenants[0].before = append(r.tenants[0].before, []string{"SET", oversizedPrefix + strings.Repeat("x", datatype.NameMax), "v"})
 	}
@@ -166,27 +182,23 @@ func (r *trip) check(source, result clients) {
 		if len(want) < 50 {
 			r.Fatalf("%s has only %d keys at the source", n.name, len(want))
 		}
-		all := maps.Clone(want)
-		maps.Copy(all, got)
-		for _, key := range slices.Sorted(maps.Keys(all)) {
-			named := strings.HasPrefix(key, oversizedPrefix) && strings.Contains(r.output, oversizedPrefix)
-			if got[key] != want[key] && !named {
-				r.Errorf("%s: %.50q is\n%.400s\nwant\n%.400s", n.name, key, got[key], want[key])
-			}
+		if strings.Contains(r.output, oversizedPrefix) {
+			maps.DeleteFunc(want, func(key, _ string) bool { return strings.HasPrefix(key, oversizedPrefix) })
 		}
+		wantContents(r.T, got, want)
 	}
 }
 
-func (r *trip) importCommand(source string, flags ...string) *importRun {
-	args := append([]string{"import", source, "--spool-dir", r.TempDir()}, flags...)
+func (r *trip) importCommand(source string, flags ...string) []string {
+	args := append([]string{source, "--spool-dir", r.TempDir()}, flags...)
 	if r.oversized {
 		args = append(args, "--leave-out")
 	}
-	return &importRun{server: r.server, args: args}
+	return args
 }
 
 // importRedis creates the namespaces, and returns the command that imports each database into its namespace.
-func (r *trip) importRedis(source string, flags ...string) *importRun {
+func (r *trip) importRedis(source string, flags ...string) []string {
 	var routes []string
 	for _, n := range r.tenants {
 		r.createNamespace(n)
@@ -195,35 +207,27 @@ func (r *trip) importRedis(source string, flags ...string) *importRun {
 	return r.importCommand(source, append(flags, "--map", strings.Join(routes, ","))...)
 }
 
-func (r *trip) finish(run *importRun, flags ...string) {
-	run.start(flags...)
-	defer time.AfterFunc(2*cluster.ReadyWait, func() { _ = run.cmd.Process.Kill() }).Stop() // an import that never ends fails the test
-	r.err = run.cmd.Wait()
-	r.output = run.out.String()
+func (r *trip) finish(args []string) {
+	run := startImport(r.T, r.server, args...)
+	defer time.AfterFunc(2*cluster.ReadyWait, run.kill).Stop() // An import that never ends fails the test.
+	<-run.done
+	r.err = run.err
+	r.output = run.output()
 }
 
 // follow starts an import, writes to the source while the import follows it, kills the import, and finishes it with a
 // second command. Only that command's output counts, because an operator may no longer have the first one's.
-func (r *trip) follow(run *importRun, source clients, write func()) {
-	await := func(key string) {
-		r.server.RetryUntil(key, func(ctx context.Context) error {
-			_, err := r.server.Do(ctx, r.tenants[1].token, "GET", key)
-			return err
-		})
-	}
-	run.start()
-	defer run.kill()
-	await("copied")
+func (r *trip) follow(args []string, source clients, write func()) {
+	run := startImport(r.T, r.server, args...)
+	retryForReply(r.server, r.tenants[1].token, "GET copied", "yes")
 	write()
 	cluster.Must(r.T, source(r.tenants[1]).Set(r.Context(), "followed", "yes", 0).Err())
-	await("followed") // Otherwise the second import might copy everything again, and the replication stream would go untested.
+	retryForReply(r.server, r.tenants[1].token, "GET followed", "yes") // Otherwise the second import might copy everything again, and the replication stream would go untested.
 	run.kill()
-	run.out.Reset()
-	flags := []string{"--finish"}
 	if !r.oversized { // The comparison would find the key that is left out.
-		flags = append(flags, "--verify")
+		args = append(args, "--verify")
 	}
-	r.finish(run, flags...)
+	r.finish(append(args, "--finish"))
 }
 
 func (r *trip) startRedis(args ...string) (addr string, c clients) {
@@ -320,18 +324,12 @@ func (r *trip) fromAtoll() {
 	r.writeAfter(source)
 	r.check(source, func(n *tripTenant) *redis.Client {
 		token := other.CreateNamespace(n.name)
-		// Not MustCLI, which fails on the progress that a slow import prints.
-		if r.finish(&importRun{server: other, args: []string{"import", filepath.Join(r.export(n), "dump.rdb"), "--into", n.name}}); r.err != nil {
-			r.Fatalf("the import ends with %v:\n%s", r.err, cluster.Tail(r.output))
-		}
+		startImport(r.T, other, filepath.Join(r.export(n), "dump.rdb"), "--into", n.name).expect(0)
 		return r.client(&redis.Options{Addr: other.RESPAddr, Password: token})
 	})
 	r.check(source, func(n *tripTenant) *redis.Client {
 		token := other.CreateNamespace(n.name + "-scanned")
-		r.finish(&importRun{server: other, args: []string{"import", "redis://:" + n.token + "@" + r.server.RESPAddr, "--into", n.name + "-scanned"}}, "--scan", "--finish", "--verify")
-		if r.err != nil {
-			r.Fatalf("the import ends with %v:\n%s", r.err, cluster.Tail(r.output))
-		}
+		startImport(r.T, other, "redis://:"+n.token+"@"+r.server.RESPAddr, "--into", n.name+"-scanned", "--scan", "--finish", "--verify").expect(0)
 		return r.client(&redis.Options{Addr: other.RESPAddr, Password: token})
 	})
 }
@@ -344,16 +342,10 @@ func (r *trip) throughCopies() {
 	r.writeBefore(source)
 	b.backUp()
 	replica := r.server.StartDataNode()
-	await := func(key string) {
-		replica.RetryUntil(key, func(ctx context.Context) error {
-			_, err := replica.Do(ctx, r.tenants[1].token, "GET", key)
-			return err
-		})
-	}
-	await("copied")
+	retryForReply(replica, r.tenants[1].token, "GET copied", "yes")
 	r.writeAfter(source)
 	cluster.Must(r.T, source(r.tenants[1]).Set(r.Context(), "followed", "yes", 0).Err())
-	await("followed")
+	retryForReply(replica, r.tenants[1].token, "GET followed", "yes")
 	r.check(source, r.byToken(replica.RESPAddr))
 
 	for suffix, flags := range map[string][]string{"-clone": nil, "-keys": {"--only", "*"}} {
@@ -426,9 +418,7 @@ func (r *trip) throughBackup() {
 	if got := r.tokens(restored); !maps.EqualFunc(got, want, slices.Equal) {
 		r.Errorf("the namespaces and their tokens are %v, want %v", got, want)
 	}
-	if _, err := restored.Do(r.Context(), "revoked-before-the-moment", "PING"); err == nil {
-		r.Error("a token that was revoked before the point in time works")
-	}
+	wantRefused(r.T, restored, "a token that was revoked before the point in time", "revoked-before-the-moment")
 }
 
 // tokens returns the ids of the tokens of each tenant's namespace.

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/seedtest"
@@ -24,159 +25,119 @@ import (
 // TestSave saves a cluster under write load, and starts a new cluster from the save. The new cluster has the saved
 // data, never reuses an id, and can run alongside the old one.
 func TestSave(t *testing.T) {
-	sizetest.LongOnly(t)
 	t.Parallel()
-	s := cluster.StartServer(t, "--delete-grace", "1h")
-	d := s.StartDataNode()
-	d.WaitReady()
-	ctx := t.Context()
-	acme, graced, gone := s.CreateNamespace("acme"), s.CreateNamespace("graced"), s.CreateNamespace("gone")
-	revoked, err := s.Admin().CreateToken(ctx, "acme", adminapi.CreateToken{}, adminapi.WaitApplied(cluster.ReadyWait))
-	cluster.Must(t, err)
-	for _, token := range []string{acme, graced, gone, revoked.Token.Secret} {
-		_, err := s.Do(ctx, token, "SET", "k", "v")
+	simulation.Run(t, func(t *testing.T) {
+		s := cluster.StartServer(t, "--delete-grace", "1h")
+		d := s.StartDataNode()
+		d.WaitReady()
+		ctx := t.Context()
+		acme, graced, gone := s.CreateNamespace("acme"), s.CreateNamespace("graced"), s.CreateNamespace("gone")
+		revoked, err := s.Admin().CreateToken(ctx, "acme", adminapi.CreateToken{}, adminapi.WaitApplied(cluster.ReadyWait))
 		cluster.Must(t, err)
-	}
-	ids := map[string]uint64{"acme": number(t, s, acme, "namespace_id"), "gone": number(t, s, gone, "namespace_id")}
-	s.MustCLI("ns", "update", "acme", "--label", "env=prod", "--wait", "60s")
-	s.MustCLI("token", "revoke", "acme", revoked.Token.ID, "--wait", "60s")
-	s.MustCLI("ns", "delete", "graced", "--wait", "60s")
-	d.RetryUntil("holding the key", func(ctx context.Context) error {
-		_, err := d.Do(ctx, gone, "GET", "k")
-		return err
-	})
-	replica := cluster.Save(t, d) // This save still has the namespace "gone".
-	d.Stop()                      // The tombstone stays while a node is down.
-	s.MustCLI("ns", "delete", "gone", "--now", "--wait", "0s")
+		for _, token := range []string{acme, graced, gone, revoked.Token.Secret} {
+			answers(s, token, "SET k v", "OK")
+		}
+		ids := map[string]uint64{"acme": number(t, s, acme, "namespace_id"), "gone": number(t, s, gone, "namespace_id")}
+		s.MustCLI("ns", "update", "acme", "--label", "env=prod", "--wait", "60s")
+		s.MustCLI("token", "revoke", "acme", revoked.Token.ID, "--wait", "60s")
+		s.MustCLI("ns", "delete", "graced", "--wait", "60s")
+		retryForReply(d, gone, "GET k", "v")
+		replica := cluster.Save(t, d) // This save still has the namespace "gone".
+		d.Stop()                      // The tombstone stays while a node is down.
+		s.MustCLI("ns", "delete", "gone", "--now", "--wait", "0s")
 
-	var written atomic.Int64
-	var writer sync.WaitGroup
-	writing, stop := context.WithCancel(ctx)
-	defer stop()
-	c := s.Redis(acme)
-	writer.Go(func() {
-		for i := int64(0); writing.Err() == nil; i++ {
-			if err := c.Set(ctx, fmt.Sprintf("w%d", i), i, 0).Err(); err != nil {
-				t.Error(err)
-				return
+		var written atomic.Int64
+		var writer sync.WaitGroup
+		writing, stop := context.WithCancel(ctx)
+		defer stop()
+		c := s.Redis(acme)
+		writer.Go(func() {
+			for i := int64(0); writing.Err() == nil; i++ {
+				if err := c.Set(ctx, fmt.Sprintf("w%d", i), i, 0).Err(); err != nil {
+					t.Error(err)
+					return
+				}
+				written.Store(i + 1)
 			}
-			written.Store(i + 1)
+		})
+		cluster.WaitFor(t, func() bool { return written.Load() >= 500 })
+		before := written.Load()
+		dir := cluster.Save(t, s)
+		after := written.Load() + 1
+		stop()
+		writer.Wait()
+		answers(s, acme, "SET after v", "OK")
+		floor := number(t, s, s.AdminToken(), "view_revision")
+		oldAdmin := s.AdminToken()
+		s.Stop()
+		sums := sumsOf(t, dir)
+
+		p := cluster.StartServer(t, "--from", dir)
+		requireReplies(p, acme, "MGET k after", "[v <nil>]")
+		n, err := p.Redis(acme).DBSize(ctx).Result()
+		cluster.Must(t, err)
+		if n-1 < before || n-1 > after {
+			t.Errorf("%d of the keys that a writer wrote, who had done %d before the save and %d after it", n-1, before, after)
+		}
+		for i := range 200 { // DBSIZE has shown that the rest is there.
+			requireReplies(p, acme, fmt.Sprint("GET w", i), fmt.Sprint(i))
+		}
+		wantRefused(t, p, "a revoked token", revoked.Token.Secret)
+		wantRefused(t, p, "the token of a purged namespace", gone)
+		wantRefused(t, p, "the token of a namespace in its grace period", graced)
+		if id := number(t, p, acme, "namespace_id"); id != ids["acme"] {
+			t.Errorf("acme has id %d, and had %d", id, ids["acme"])
+		}
+		if out := p.MustCLI("ns", "list", "--label", "env=prod"); !strings.Contains(out, "acme") || strings.Contains(out, "gone") {
+			t.Errorf("namespaces:\n%s", out)
+		}
+		p.MustCLI("ns", "undelete", "graced", "--secret", "a-secret-of-what-is-back", "--wait", "60s")
+		requireReplies(p, "a-secret-of-what-is-back", "GET k", "v")
+		for _, token := range []string{oldAdmin, p.AdminToken()} {
+			answers(p, token, "NAMESPACE GET *", "[")
+		}
+		again := p.CreateNamespace("gone")
+		if id := number(t, p, again, "namespace_id"); id <= ids["gone"] || id <= floor-2 { // The save's view is slightly older.
+			t.Errorf("id %d, when %d and revision %d were handed out", id, ids["gone"], floor)
+		}
+		requireReplies(p, again, "DBSIZE", "0")
+		if out := p.MustCLI("audit", "list"); !strings.Contains(out, "begin-from-save") {
+			t.Errorf("the audit says nothing of the save:\n%s", out)
+		}
+		p.MustCLI("audit", "verify")
+
+		r := p.StartDataNode()
+		r.WaitReady()
+		retryForReply(r, acme, "DBSIZE", fmt.Sprint(n))
+		r.Stop()
+
+		// A restart with the same --from keeps the directory's current data.
+		answers(p, acme, "SET later v", "OK")
+		p.Stop()
+		p.Restart()
+		requireReplies(p, acme, "GET later", "v")
+		p.Stop()
+		if out := p.MustCLI("debug", "verify", "--data-dir", p.Dir); !strings.Contains(out, "data:") {
+			t.Errorf("debug verify: %s", out)
+		}
+		refuses(p, t, "was made from another save", "--from", replica)
+		if got := sumsOf(t, dir); got != sums {
+			t.Errorf("the save was changed:\n%s\nit was\n%s", got, sums)
+		}
+
+		// The saved cluster keeps working, and has a different cluster id.
+		s.Restart()
+		requireReplies(s, acme, "GET after", "v")
+		q := cluster.StartServer(t, "--from", replica)
+		requireReplies(q, gone, "GET k", "v")
+		first, err := s.Admin().Cluster(ctx)
+		cluster.Must(t, err)
+		other, err := q.Admin().Cluster(ctx)
+		cluster.Must(t, err)
+		if first.ClusterID == other.ClusterID {
+			t.Errorf("both are cluster %s", other.ClusterID)
 		}
 	})
-	s.RetryUntil("writing", func(context.Context) error {
-		if written.Load() < 500 {
-			return errors.New("not yet")
-		}
-		return nil
-	})
-	before := written.Load()
-	dir := cluster.Save(t, s)
-	after := written.Load() + 1
-	stop()
-	writer.Wait()
-	_, err = s.Do(ctx, acme, "SET", "after", "the save")
-	cluster.Must(t, err)
-	floor := number(t, s, s.AdminToken(), "view_revision")
-	oldAdmin := s.AdminToken()
-	s.Stop()
-	sums := sumsOf(t, dir)
-
-	p := cluster.NewProcess(t, "server", "--from", dir)
-	p.Start()
-	p.WaitReady()
-	if got, err := p.Do(ctx, acme, "MGET", "k", "after"); err != nil || fmt.Sprint(got) != "[v <nil>]" {
-		t.Errorf("acme has %v, %v", got, err)
-	}
-	n, err := p.Redis(acme).DBSize(ctx).Result()
-	cluster.Must(t, err)
-	if n-1 < before || n-1 > after {
-		t.Errorf("%d of the keys that a writer wrote, who had done %d before the save and %d after it", n-1, before, after)
-	}
-	for i := range n - 1 {
-		if got, err := p.Redis(acme).Get(ctx, fmt.Sprintf("w%d", i)).Int64(); err != nil || got != i {
-			t.Fatalf("key %d of %d: %d, %v", i, n-1, got, err)
-		}
-		if i == 200 { // DBSIZE has shown that the rest is there.
-			break
-		}
-	}
-	for name, token := range map[string]string{"a revoked token": revoked.Token.Secret, "of a deleted namespace": gone, "of one in grace": graced} {
-		if _, err := p.Do(ctx, token, "GET", "k"); err == nil || !strings.Contains(err.Error(), "WRONGPASS") {
-			t.Errorf("%s: %v", name, err)
-		}
-	}
-	if id := number(t, p, acme, "namespace_id"); id != ids["acme"] {
-		t.Errorf("acme has id %d, and had %d", id, ids["acme"])
-	}
-	if out := p.MustCLI("ns", "list", "--label", "env=prod"); !strings.Contains(out, "acme") || strings.Contains(out, "gone") {
-		t.Errorf("namespaces:\n%s", out)
-	}
-	p.MustCLI("ns", "undelete", "graced", "--secret", "a-secret-of-what-is-back", "--wait", "60s")
-	if got, err := p.Do(ctx, "a-secret-of-what-is-back", "GET", "k"); err != nil || got != "v" {
-		t.Errorf("the undeleted namespace has %v, %v", got, err)
-	}
-	for _, token := range []string{oldAdmin, p.AdminToken()} {
-		if _, err := p.Do(ctx, token, "NAMESPACE", "GET", "*"); err != nil {
-			t.Errorf("an admin token: %v", err)
-		}
-	}
-	again := p.CreateNamespace("gone")
-	if id := number(t, p, again, "namespace_id"); id <= ids["gone"] || id <= floor-2 { // The save's view is slightly older.
-		t.Errorf("id %d, when %d and revision %d were handed out", id, ids["gone"], floor)
-	}
-	if got, err := p.Do(ctx, again, "DBSIZE"); err != nil || got != int64(0) {
-		t.Errorf("a namespace made again sees %v keys, %v", got, err)
-	}
-	if out := p.MustCLI("audit", "list"); !strings.Contains(out, "begin-from-save") {
-		t.Errorf("the audit says nothing of the save:\n%s", out)
-	}
-	p.MustCLI("audit", "verify")
-
-	r := p.StartDataNode()
-	r.WaitReady()
-	r.RetryUntil("the full sync", func(context.Context) error {
-		got, err := r.Do(ctx, acme, "DBSIZE")
-		if err == nil && got != n {
-			err = fmt.Errorf("%v keys", got)
-		}
-		return err
-	})
-	r.Stop()
-
-	// A restart with the same --from keeps the directory's current data.
-	_, err = p.Do(ctx, acme, "SET", "later", "v")
-	cluster.Must(t, err)
-	p.Stop()
-	p.Restart()
-	if got, err := p.Do(ctx, acme, "GET", "later"); err != nil || got != "v" {
-		t.Errorf("after a restart: %v, %v", got, err)
-	}
-	p.Stop()
-	if out := p.MustCLI("debug", "verify", "--data-dir", p.Dir); !strings.Contains(out, "data:") {
-		t.Errorf("debug verify: %s", out)
-	}
-	refuses(p, t, "was made from another save", "--from", replica)
-	if got := sumsOf(t, dir); got != sums {
-		t.Errorf("the save was changed:\n%s\nit was\n%s", got, sums)
-	}
-
-	// The saved cluster keeps working, and has a different cluster id.
-	s.Restart()
-	if got, err := s.Do(ctx, acme, "GET", "after"); err != nil || got != "the save" {
-		t.Errorf("the first cluster has %v, %v", got, err)
-	}
-	q := cluster.NewProcess(t, "server", "--from", replica)
-	q.Start()
-	q.WaitReady()
-	if got, err := q.Do(ctx, gone, "GET", "k"); err != nil || got != "v" {
-		t.Errorf("from the replica's save: %v, %v", got, err)
-	}
-	first, err := s.Admin().Cluster(ctx)
-	cluster.Must(t, err)
-	other, err := q.Admin().Cluster(ctx)
-	if cluster.Must(t, err); first.ClusterID == other.ClusterID {
-		t.Errorf("both are cluster %s", other.ClusterID)
-	}
 }
 
 // sumsOf returns a digest of each file below a directory.
@@ -214,7 +175,7 @@ func refuses(p *cluster.Process, t *testing.T, why string, args ...string) {
 
 // A missing or corrupted save is refused before anything is created. An interrupted start from a save starts over.
 func TestSaveIsChecked(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	s := cluster.StartServer(t)
 	ctx := t.Context()
@@ -224,9 +185,7 @@ func TestSaveIsChecked(t *testing.T) {
 	if _, err := s.Do(ctx, acme, "BGSAVE"); err == nil || !strings.Contains(err.Error(), "admin permission") {
 		t.Errorf("a tenant saves: %v", err)
 	}
-	if got, err := s.Do(ctx, s.AdminToken(), "SAVE"); err != nil || got != "OK" {
-		t.Errorf("SAVE: %v, %v", got, err)
-	}
+	requireReplies(s, s.AdminToken(), "SAVE", "OK")
 	dir := cluster.Save(t, s)
 	p := cluster.NewProcess(t, "server")
 	nothing := func() {
@@ -264,11 +223,8 @@ func TestSaveIsChecked(t *testing.T) {
 		time.Sleep(time.Duration(rng.IntN(150)) * time.Millisecond) // Kill it at a random step.
 		p.Kill()
 	}
-	p.Start()
-	p.WaitReady()
-	if got, err := p.Do(ctx, acme, "STRLEN", "k"); err != nil || got != int64(5000) {
-		t.Errorf("after it was killed a few times: %v, %v", got, err)
-	}
+	p.Restart()
+	requireReplies(p, acme, "STRLEN k", "5000")
 	p.Stop()
 	// Without --from, a half-finished restore is refused.
 	cluster.Must(t, os.WriteFile(filepath.Join(p.Dir, "RESTORING"), nil, 0o600))
@@ -277,9 +233,6 @@ func TestSaveIsChecked(t *testing.T) {
 	if out, _, err := p.CLI("debug", "verify", "--data-dir", p.Dir); err == nil || !strings.Contains(out, "was interrupted") {
 		t.Errorf("debug verify: %v\n%s", err, out)
 	}
-	p.Start()
-	p.WaitReady()
-	if got, err := p.Do(ctx, acme, "STRLEN", "k"); err != nil || got != int64(5000) {
-		t.Errorf("when it has started over: %v, %v", got, err)
-	}
+	p.Restart()
+	requireReplies(p, acme, "STRLEN k", "5000")
 }

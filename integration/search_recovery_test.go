@@ -5,11 +5,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -35,88 +35,86 @@ func (c *recoveryCluster) expectFound(namespace string, want ...string) {
 
 // verifyStores stops the data nodes, and runs the offline check on each.
 func (c *recoveryCluster) verifyStores() {
-	for _, g := range c.groups {
-		for _, node := range g.Nodes {
-			node.Kill()
-			if found := node.VerifyDataDir().Findings; len(found) > 0 {
-				c.Errorf("a store of group %d: %+v", g.ID, found)
-			}
-		}
-	}
+	killAndVerify(slices.Concat(c.groups[0].Nodes, c.groups[1].Nodes)...)
 }
 
 // Indexes come back from saves, from another group and from backups. Several shards get only their keys.
 func TestRestoresOfIndexes(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	c := startRecoveryCluster(t, 1, 1)
-	now := func() string { return cluster.MomentBetween().Format(time.RFC3339Nano) }
-	c.session("acme").expect(createRecoveredIndex, "OK")
-	empty := now()
-	c.move()
-	c.session("acme").expect("HSET doc:1"+recoveredFields, "3", "HSET doc:2"+recoveredFields, "3")
-	c.succeed("backup", "schedule", "--to", t.TempDir(), "--every", "24h")
-	c.succeed("backup", "run")
-	c.succeed("backup", "verify")
-	filled := now()
-	for _, g := range c.groups {
-		name := fmt.Sprint("clone-", g.ID)
-		c.tokens[name] = g.CreateNamespace(name)
-		c.succeed("ns", "clone", "acme", name)
-		c.session(name).expect("HSET doc:3"+recoveredFields, "3", "DEL doc:1", "1")
-		c.expectFound(name, "doc:2", "doc:3")
-	}
+	simulation.Run(t, func(t *testing.T) {
+		c := startRecoveryCluster(t, 1, 1)
+		c.session("acme").expect(createRecoveredIndex, "OK")
+		empty := restorePoint()
+		c.move()
+		c.session("acme").expect("HSET doc:1"+recoveredFields, "3", "HSET doc:2"+recoveredFields, "3")
+		c.succeed("backup", "schedule", "--to", t.TempDir(), "--every", "24h")
+		c.succeed("backup", "run")
+		c.succeed("backup", "verify")
+		filled := restorePoint()
+		for _, g := range c.groups {
+			name := fmt.Sprint("clone-", g.ID)
+			c.tokens[name] = g.CreateNamespace(name)
+			c.succeed("ns", "clone", "acme", name)
+			c.session(name).expect("HSET doc:3"+recoveredFields, "3", "DEL doc:1", "1")
+			c.expectFound(name, "doc:2", "doc:3")
+		}
 
-	c.move()
-	c.succeed("ns", "restore", "acme", "--at", empty)
-	c.expectFound("acme")
-	c.fail("has search indexes", "ns", "clone", "clone-1", "acme")
-	c.succeed("ns", "restore", "acme", "--at", filled, "--only", "*2")
-	c.expectFound("acme", "doc:2")
+		c.move()
+		c.succeed("ns", "restore", "acme", "--at", empty)
+		c.expectFound("acme")
+		commandFails(c.meta, "has search indexes", "ns", "clone", "clone-1", "acme")
+		c.succeed("ns", "restore", "acme", "--at", filled, "--only", "*2")
+		c.expectFound("acme", "doc:2")
 
-	c.tokens["sharded"] = c.meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "sharded", Shards: 2, Group: 1})
-	for _, source := range []string{"clone-1", "clone-2"} {
-		c.fail("search indexes, which a namespace with several shards can't have", "ns", "clone", source, "sharded")
-	}
-	c.succeed("ns", "restore", "acme", "--at", filled, "--into", "sharded", "--only", "*")
-	c.session("sharded").expect("DBSIZE", "2", createRecoveredIndex, "several shards")
+		c.tokens["sharded"] = c.meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "sharded", Shards: 2, Group: 1})
+		for _, source := range []string{"clone-1", "clone-2"} {
+			commandFails(c.meta, "search indexes, which a namespace with several shards can't have", "ns", "clone", source, "sharded")
+		}
+		c.succeed("ns", "restore", "acme", "--at", filled, "--into", "sharded", "--only", "*")
+		c.session("sharded").expect("DBSIZE", "2", createRecoveredIndex, "several shards")
 
-	c.awaitArchive(2)
-	c.groups[1].Nodes[0].Kill()
-	c.succeed("ns", "restore", "acme", "--at", filled)
-	c.expectFound("acme", "doc:1", "doc:2")
-	c.verifyStores()
+		awaitArchives(c.meta, 2)
+		c.groups[1].Nodes[0].Kill()
+		c.succeed("ns", "restore", "acme", "--at", filled)
+		c.expectFound("acme", "doc:1", "doc:2")
+		c.verifyStores()
+	})
 }
 
 func TestReshardWithIndexes(t *testing.T) {
 	t.Parallel()
-	c := startRecoveryCluster(t, 1, 1)
-	s := c.session("acme")
-	for _, line := range []string{createRecoveredIndex, "FLUSHALL"} {
-		s.expect(line, "OK")
-		c.fail("can't have search indexes", "ns", "reshard", "acme", "--shards", "2", "--dry-run", "--force")
-	}
-	c.succeed("ns", "unflush", "acme")
-	s.expect("HSET doc:1"+recoveredFields, "3", "FT.DROPINDEX docs", "OK")
-	c.reshard(2)
-	c.session("acme").expect("HLEN doc:1", "3")
-	c.verifyStores()
+	simulation.Run(t, func(t *testing.T) {
+		c := startRecoveryCluster(t, 1, 1)
+		s := c.session("acme")
+		for _, line := range []string{createRecoveredIndex, "FLUSHALL"} {
+			s.expect(line, "OK")
+			commandFails(c.meta, "can't have search indexes", "ns", "reshard", "acme", "--shards", "2", "--dry-run", "--force")
+		}
+		c.succeed("ns", "unflush", "acme")
+		s.expect("HSET doc:1"+recoveredFields, "3", "FT.DROPINDEX docs", "OK")
+		c.reshard(2)
+		c.session("acme").expect("HLEN doc:1", "3")
+		c.verifyStores()
+	})
 }
 
 // The list of lost writes has documents, and neither index rows nor definitions. A document that is written back is indexed again.
 func TestLostWritesOfDocuments(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	c := startRecoveryCluster(t, 2, 1)
-	c.session("acme").expect(createRecoveredIndex, "OK", "HSET doc:1"+recoveredFields, "3")
-	node := c.loseWrites(func(client *redis.Client) {
-		applyWrites(t, client, [][]string{{"DEL", "doc:1"}, strings.Fields("HSET doc:2" + recoveredFields), strings.Fields("FT.CREATE lost SCHEMA tag TAG")})
+	simulation.Run(t, func(t *testing.T) {
+		c := startRecoveryCluster(t, 2, 1)
+		c.session("acme").expect(createRecoveredIndex, "OK", "HSET doc:1"+recoveredFields, "3")
+		node := c.loseWrites(func(client *redis.Client) {
+			applyWrites(t, client, [][]string{{"DEL", "doc:1"}, strings.Fields("HSET doc:2" + recoveredFields), strings.Fields("FT.CREATE lost SCHEMA tag TAG")})
+		})
+		if got := lostShown(c.meta, node); len(got) != 2 {
+			t.Errorf("lost show lists %q", got)
+		}
+		c.expectFound("acme", "doc:1")
+		c.succeed("lost", "restore", node)
+		c.expectFound("acme", "doc:2")
+		c.verifyStores()
 	})
-	if got := lostShown(c.meta, node); len(got) != 2 {
-		t.Errorf("lost show lists %q", got)
-	}
-	c.expectFound("acme", "doc:1")
-	c.succeed("lost", "restore", node)
-	c.expectFound("acme", "doc:2")
-	c.verifyStores()
 }

@@ -20,9 +20,11 @@ var searchRounds = flag.Int("search.rounds", 1, "how often TestSearchThroughFaul
 
 // TestSearchThroughFaults takes two indexes through kills, failovers, moves and restores, in random order. Each step begins during a
 // backfill and under writes. Afterwards every node's queries must agree with a scan, and at the end its rows with a rebuild.
+// The nodes are real processes, because a backfill takes no simulated time, so no step could interrupt it.
 func TestSearchThroughFaults(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
+	cluster.TolerateStalls(t)
 	h := &searchHistory{recoveryCluster: startRecoveryCluster(t, 2, 2)}
 	h.work = searchtest.Workload{TB: t, Rand: rand.New(rand.NewPCG(seedtest.Seed(t), 0)), Keys: 3500}
 	h.connect(h.owner("acme").Primary())
@@ -39,12 +41,7 @@ func TestSearchThroughFaults(t *testing.T) {
 		h.underWrites(steps[i])
 		h.checkAllNodes()
 	}
-	for _, node := range slices.Concat(h.groups[0].Nodes, h.groups[1].Nodes) {
-		node.Kill()
-		if found := node.VerifyDataDir().Findings; len(found) > 0 {
-			t.Errorf("%+v", found)
-		}
-	}
+	h.verifyStores()
 }
 
 type searchHistory struct {
@@ -52,17 +49,8 @@ type searchHistory struct {
 	work searchtest.Workload
 }
 
-func (h *searchHistory) dial(node *cluster.Process) *cluster.RawClient {
-	c, err := cluster.DialRaw(node.RESPAddr)
-	cluster.Must(h.T, err)
-	h.Cleanup(c.Close)
-	_, err = c.Do("AUTH", h.tokens["acme"])
-	cluster.Must(h.T, err)
-	return c
-}
-
 func (h *searchHistory) connect(node *cluster.Process) {
-	c := h.dial(node)
+	c := openSession(h.T, node, h.tokens["acme"])
 	h.work.Do = func(args ...string) []string {
 		reply, err := c.Do(args...)
 		cluster.Must(h.T, err)
@@ -72,7 +60,7 @@ func (h *searchHistory) connect(node *cluster.Process) {
 
 // underWrites runs a step while a client writes, until it has finished or has lost its connection.
 func (h *searchHistory) underWrites(step func()) {
-	c := h.dial(h.owner("acme").Primary())
+	c := openSession(h.T, h.owner("acme").Primary(), h.tokens["acme"])
 	var writer sync.WaitGroup
 	defer writer.Wait()
 	writer.Go(func() {
@@ -103,7 +91,7 @@ func (h *searchHistory) failOver() {
 }
 
 func (h *searchHistory) restore() {
-	h.succeed("ns", "restore", "acme", "--at", cluster.MomentBetween().Format(time.RFC3339Nano))
+	h.succeed("ns", "restore", "acme", "--at", restorePoint())
 }
 
 // checkAllNodes leaves the workload connected to the last node, which may be a replica.
