@@ -3,6 +3,7 @@ package integration
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
+	"github.com/atolldb/atoll/internal/machine/machinetest"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -157,9 +159,13 @@ func (g *balancedGroup) testMessages(t *testing.T) {
 			}
 		})
 	}
-	for range sizetest.Pick(t, 3, 12) {
+	for _, manner := range slices.Repeat([]machinetest.Manner{machinetest.Slow, machinetest.Works}, sizetest.Pick(t, 3, 6)) {
+		// Over a slow link, the third node's subscriber reaches the new primary after the publisher.
+		link := g.Nodes[(g.primary+2)%3].LinkTo(g.Nodes[(g.primary+1)%3])
+		link.Set(manner)
 		g.switchOver()
 		g.awaitNamed(t, "listener", 3)
+		link.Set(machinetest.Works)
 	}
 }
 
