@@ -28,7 +28,7 @@ type cachingClient struct {
 // while another client writes, expires and flushes keys. After the writes, every cache must agree with the primary: a
 // missed invalidation would leave a stale value.
 func TestClientSideCaching(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	primary := cluster.StartServer(t)
 	primary.UseLongLease()

@@ -36,16 +36,19 @@ func client(t *testing.T, stdin string, env []string, args ...string) string {
 	return stdout.String()
 }
 
+// startWithTenant starts a server that has the namespace acme.
+func startWithTenant(t *testing.T) (host, port, token string) {
+	s := cluster.StartServer(t)
+	host, port, err := net.SplitHostPort(s.RESPAddr)
+	cluster.Must(t, err)
+	return host, port, s.CreateNamespace("acme")
+}
+
 func TestRedisCLI(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	cluster.NeedProgram(t, "redis-cli")
-	s := cluster.StartServer(t)
-	token := s.CreateNamespace("acme")
-	host, port, err := net.SplitHostPort(s.RESPAddr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	host, port, token := startWithTenant(t)
 	run := func(stdin string, args ...string) string {
 		t.Helper()
 		return client(t, stdin, []string{"REDISCLI_AUTH=" + token}, append([]string{"redis-cli", "-h", host, "-p", port}, args...)...)
@@ -81,15 +84,10 @@ func TestRedisCLI(t *testing.T) {
 }
 
 func TestRedisBenchmark(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	cluster.NeedProgram(t, "redis-benchmark")
-	s := cluster.StartServer(t)
-	token := s.CreateNamespace("acme")
-	host, port, err := net.SplitHostPort(s.RESPAddr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	host, port, token := startWithTenant(t)
 	for _, pipeline := range []string{"1", "16"} {
 		out := client(t, "", nil, "redis-benchmark", "-h", host, "-p", port, "-a", token, "-n", "2000", "-c", "10", "-P", pipeline,
 			"-r", "1000", "-q", "-t", "ping_inline,ping_mbulk,set,get,incr,hset,zadd,zpopmin,mset")
@@ -116,25 +114,19 @@ func useGoRedis(t *testing.T, s *cluster.Process, token string, protocol int) {
 	ctx := t.Context()
 	c := redis.NewClient(&redis.Options{Addr: s.RESPAddr, Password: token, Protocol: protocol, DB: 1, ClientName: "go"})
 	defer c.Close()
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	must(c.FlushDB(ctx).Err())
-	must(c.Set(ctx, "s", "v", time.Minute).Err())
+	cluster.Must(t, c.FlushDB(ctx).Err())
+	cluster.Must(t, c.Set(ctx, "s", "v", time.Minute).Err())
 	if got, err := c.TTL(ctx, "s").Result(); err != nil || got <= 0 || got > time.Minute {
 		t.Errorf("ttl %v, %v", got, err)
 	}
 	if _, err := c.Get(ctx, "none").Result(); !errors.Is(err, redis.Nil) {
 		t.Errorf("a missing key: %v", err)
 	}
-	must(c.HSet(ctx, "h", "a", 1, "b", 2).Err())
+	cluster.Must(t, c.HSet(ctx, "h", "a", 1, "b", 2).Err())
 	if got, err := c.HGetAll(ctx, "h").Result(); err != nil || len(got) != 2 || got["b"] != "2" {
 		t.Errorf("hgetall %v, %v", got, err)
 	}
-	must(c.ZAdd(ctx, "z", redis.Z{Score: 1.5, Member: "x"}, redis.Z{Score: 2, Member: "y"}).Err())
+	cluster.Must(t, c.ZAdd(ctx, "z", redis.Z{Score: 1.5, Member: "x"}, redis.Z{Score: 2, Member: "y"}).Err())
 	if got, err := c.ZRangeWithScores(ctx, "z", 0, -1).Result(); err != nil || len(got) != 2 || got[0].Score != 1.5 || got[1].Member != "y" {
 		t.Errorf("zrange %v, %v", got, err)
 	}
@@ -161,11 +153,11 @@ func useGoRedis(t *testing.T, s *cluster.Process, token string, protocol int) {
 	if name, err := c.ClientGetName(ctx).Result(); err != nil || name != "go" {
 		t.Errorf("client name %q, %v", name, err)
 	}
-	must(c.FlushDB(ctx).Err())
+	cluster.Must(t, c.FlushDB(ctx).Err())
 }
 
 func TestPythonRedis(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	cluster.NeedProbe(t, "python3-redis", nil, python, "-c", "import redis")
 	s := cluster.StartServer(t)
@@ -180,16 +172,11 @@ func TestPythonRedis(t *testing.T) {
 }
 
 func TestNodeRedis(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	const path = "NODE_PATH=/usr/share/nodejs"
 	cluster.NeedProbe(t, "node-redis", []string{path}, "node", "-e", "require('redis')")
-	s := cluster.StartServer(t)
-	token := s.CreateNamespace("acme")
-	host, port, err := net.SplitHostPort(s.RESPAddr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	host, port, token := startWithTenant(t)
 	if out := client(t, "", []string{path}, "node", "testdata/clients/node.js", host, port, token); out != "ok\n" {
 		t.Error(out)
 	}

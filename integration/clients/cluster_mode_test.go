@@ -2,6 +2,7 @@ package clients
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"net"
 	"os/exec"
@@ -17,24 +18,32 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// TestClusterClients checks that Redis Cluster clients find a namespace from a node of another group, and follow its
-// primary. A planned change must not cause any error. With -sentinel.failovers, primaries are also killed.
-func TestClusterClients(t *testing.T) {
-	sizetest.LongOnly(t)
+// TestClientsFollowPrimary checks that clients find their primary, and follow it without a restart. With -sentinel.failovers,
+// primaries are also killed.
+func TestClientsFollowPrimary(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	cluster.TolerateStalls(t)
-	groups := cluster.StartGroups(t, 1, sentinelNodes())
-	seed := groups[0].Nodes[0]
-	token := groups[0].Meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "shop", Group: 2, ClusterMode: true})
-	groups[1].AwaitInSync()
+	groups := cluster.StartGroups(t, 0, 0)
+	refusing := joinSentinels(groups[0], "shop", "--replica-writes", "refuse", "--sentinel-names", "mymaster,jobs")
+	forwarding := joinSentinels(groups[1], "queues")
+	t.Run("cluster clients", func(t *testing.T) { clusterClientsFollowPrimary(t, groups[1], groups[0].Primary()) })
+	t.Run("Sentinel workers", func(t *testing.T) { workersFollowPrimary(t, groups[1], forwarding) })
+	t.Run("Sentinel clients", func(t *testing.T) { sentinelClientsFollowPrimary(t, groups[0], refusing) })
+}
+
+// clusterClientsFollowPrimary gives Redis Cluster clients a seed in another group. A planned change must not cause any error.
+func clusterClientsFollowPrimary(t *testing.T, g *cluster.Group, seed *cluster.Process) {
+	token := g.Meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "clustered", Group: g.ID, ClusterMode: true})
+	g.AwaitInSync()
 	clients := clusterFollowers(t, seed.RESPAddr, token)
 	unblock := blockOnList(t, seed.RESPAddr, token)
-	for round, primary := range primaries(groups[1]) {
+	for round, primary := range primaries(g) {
 		writeWithAll(t, clients, fmt.Sprint("round-", round), primary, token)
 	}
-	groups[1].AwaitInSync()
+	g.AwaitInSync()
 	unblock()
-	for _, n := range append(groups[1].Nodes, seed) {
+	for _, n := range append(g.Nodes, seed) {
 		checkCluster(t, n, token)
 	}
 }
@@ -66,11 +75,12 @@ func blockOnList(t *testing.T, seed, token string) (unblock func()) {
 	}
 }
 
-// writeWithAll has each client write a key, and checks that the primary gets it.
+// writeWithAll has each client write a key, and checks that the primary gets it. A write that went to the former primary
+// arrives by replication.
 func writeWithAll(t *testing.T, clients []follower, step string, primary *cluster.Process, token string) {
 	t.Helper()
 	for _, f := range clients {
-		key := f.name + ":" + step
+		key := strings.ReplaceAll(f.name, " ", "-") + ":" + step
 		if err := f.set(key); err != nil {
 			t.Fatalf("%s: %v", key, err)
 		}
@@ -137,20 +147,26 @@ func clusterFollowers(t *testing.T, seed, token string) []follower {
 	return clients
 }
 
-// clusterClients connects go-redis and rueidis. Only their timeouts differ from the defaults.
+// clusterClients connects go-redis and rueidis. Only their timeouts and dialers differ from the defaults.
 func clusterClients(t *testing.T, seed, token string) (*redis.ClusterClient, rueidis.Client) {
 	t.Helper()
-	options := &redis.ClusterOptions{Addrs: []string{seed}, Password: token, ReadTimeout: cluster.ReadyWait}
+	options := &redis.ClusterOptions{Addrs: []string{seed}, Password: token, ReadTimeout: cluster.ReadyWait, Dialer: cluster.Dial}
 	if *sentinelFailovers > 0 { // A refused connection doesn't make go-redis ask for the slots again.
 		options.ClusterStateReloadInterval = time.Second
 	}
 	goRedis := redis.NewClusterClient(options)
 	t.Cleanup(func() { _ = goRedis.Close() })
-	rueidisClient, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{seed}, Password: token, ConnWriteTimeout: cluster.ReadyWait})
+	rueidisClient, err := rueidis.NewClient(rueidis.ClientOption{
+		InitAddress: []string{seed}, Password: token, ConnWriteTimeout: cluster.ReadyWait, DialCtxFn: dialForRueidis,
+	})
 	cluster.Must(t, err)
 	t.Cleanup(rueidisClient.Close)
 	if mode := rueidisClient.Mode(); mode != rueidis.ClientModeCluster {
 		t.Fatalf("rueidis is in the mode %s", mode)
 	}
 	return goRedis, rueidisClient
+}
+
+func dialForRueidis(ctx context.Context, addr string, _ *net.Dialer, _ *tls.Config) (net.Conn, error) {
+	return cluster.Dial(ctx, "tcp", addr)
 }

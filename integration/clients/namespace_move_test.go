@@ -1,6 +1,7 @@
 package clients
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"net"
@@ -14,12 +15,27 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-var moves = flag.Int("moves", 4, "moves of a namespace that cluster clients and workers go through")
+var moves = flag.Int("moves", 0, "moves of a namespace that cluster clients and workers go through; 0: as the tier says")
+
+func moveCount(t *testing.T) int { return cmp.Or(*moves, sizetest.Pick(t, 2, 4)) }
+
+// TestClientsFollowPlacement moves and splits namespaces while client libraries use them.
+func TestClientsFollowPlacement(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	t.Parallel()
+	cluster.TolerateStalls(t)
+	first := cluster.StartGroups(t, 1, 1, 1)[0]
+	t.Run("moves/cluster clients", func(t *testing.T) { clusterClientsFollowMoves(t, first) })
+	t.Run("moves/workers", func(t *testing.T) { workersFollowMoves(t, first) })
+	t.Run("splits/cluster clients", func(t *testing.T) { clusterClientsFollowSplits(t, first) })
+	t.Run("splits/workers", func(t *testing.T) { workersFollowSplits(t, first) })
+}
 
 // load is a client that repeats one operation. n counts its earlier operations.
 type load struct {
@@ -27,10 +43,10 @@ type load struct {
 	do   func(n int) error
 }
 
-// moveUnderLoad moves the namespace shop, which group 1 owns, back and forth while every load runs.
-func moveUnderLoad(t *testing.T, meta *cluster.Process, loads []load) {
+// moveUnderLoad moves a namespace of group 1 back and forth while every load runs.
+func moveUnderLoad(t *testing.T, meta *cluster.Process, name string, loads []load) {
 	t.Helper()
-	changeUnderLoad(t, loads, *moves, func(move int) { meta.MustCLI("ns", "move", "shop", "--to", strconv.Itoa(1+move%2)) })
+	changeUnderLoad(t, loads, moveCount(t), func(move int) { meta.MustCLI("ns", "move", name, "--to", strconv.Itoa(1+move%2)) })
 }
 
 // changeUnderLoad calls change with 1 to changes while every load runs. Each load completes an operation between any two
@@ -71,71 +87,54 @@ func changeUnderLoad(t *testing.T, loads []load, changes int, change func(n int)
 	t.Logf("operations during %d changes: %v", changes, done)
 }
 
-// TestClusterClientsFollowMoves checks that Redis Cluster clients see no error during moves, and that no increment is
+// clusterClientsFollowMoves checks that Redis Cluster clients see no error during moves, and that no increment is
 // lost or doubled.
-func TestClusterClientsFollowMoves(t *testing.T) {
-	sizetest.LongOnly(t)
-	t.Parallel()
-	cluster.TolerateStalls(t)
-	groups := cluster.StartGroups(t, 1, 1)
-	meta, seed := groups[0].Meta, groups[0].Nodes[0]
-	token := meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "shop", Group: 1, ClusterMode: true})
-	goRedis, rueidisClient := clusterClients(t, seed.RESPAddr, token)
-	counter := func(name string, incr func() (int64, error)) load {
-		return load{name, func(n int) error {
-			got, err := incr()
-			if err == nil && got != int64(n+1) {
-				err = fmt.Errorf("INCR returned %d", got)
-			}
-			return err
-		}}
-	}
-	loads := []load{
-		counter("go-redis INCR", func() (int64, error) { return goRedis.Incr(t.Context(), "a").Result() }),
-		counter("rueidis INCR", func() (int64, error) {
-			return rueidisClient.Do(t.Context(), rueidisClient.B().Incr().Key("b").Build()).AsInt64()
-		}),
-	}
+func clusterClientsFollowMoves(t *testing.T, g *cluster.Group) {
+	const name = "moved-cluster"
+	seed := g.Nodes[0]
+	token := g.Meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: name, Group: 1, ClusterMode: true})
+	loads := counterLoads(t, seed.RESPAddr, token)
 	for _, f := range clusterFollowers(t, seed.RESPAddr, token) {
 		loads = append(loads, load{f.name, func(n int) error { return f.set(fmt.Sprint(f.name, ":", n%100)) }})
 	}
 	unblock := blockOnList(t, seed.RESPAddr, token)
-	moveUnderLoad(t, meta, loads)
+	moveUnderLoad(t, g.Meta, name, loads)
 	unblock()
 	checkCluster(t, seed, token)
 }
 
 // TestSentinelFollowsMove checks what a node of group 2 tells Sentinel clients about a namespace of group 1 that moves.
 func TestSentinelFollowsMove(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	cluster.TolerateStalls(t)
-	groups, own := cluster.StartGroups(t, 1, 0), porttest.Addr(t)
-	first, second := groups[0].Nodes[0], groups[1].Join("--sentinel-addr", own)
-	token := groups[0].CreateNamespace("shop")
-	ask := func(addr, password, want string) *redis.SentinelClient {
-		t.Helper()
-		c := redis.NewSentinelClient(&redis.Options{Addr: addr, Password: password, ReadTimeout: cluster.ReadyWait})
-		t.Cleanup(func() { _ = c.Close() })
-		if got, err := c.GetMasterAddrByName(t.Context(), "shop").Result(); err != nil || net.JoinHostPort(got[0], got[1]) != want {
-			t.Fatalf("%s, with a token %t: %v, %v, want %s", addr, password != "", got, err, want)
+	simulation.Run(t, func(t *testing.T) {
+		groups, own := cluster.StartGroups(t, 1, 0), porttest.Addr(t)
+		first, second := groups[0].Nodes[0], groups[1].Join("--sentinel-addr", own)
+		token := groups[0].CreateNamespace("shop")
+		ask := func(addr, password, want string) *redis.SentinelClient {
+			t.Helper()
+			c := redis.NewSentinelClient(&redis.Options{Addr: addr, Password: password, Dialer: cluster.Dial})
+			t.Cleanup(func() { _ = c.Close() })
+			if got, err := c.GetMasterAddrByName(t.Context(), "shop").Result(); err != nil || net.JoinHostPort(got[0], got[1]) != want {
+				t.Fatalf("%s, with a token %t: %v, %v, want %s", addr, password != "", got, err, want)
+			}
+			return c
 		}
-		return c
-	}
-	ask(own, "", second.RESPAddr)
-	ask(second.RESPAddr, "", second.RESPAddr)
-	ask(second.RESPAddr, token, first.RESPAddr)
-	events := ask(own, token, first.RESPAddr).Subscribe(t.Context(), "+switch-master")
-	defer events.Close()
-	_, err := events.ReceiveTimeout(t.Context(), cluster.ReadyWait)
-	cluster.Must(t, err)
-
-	groups[0].Meta.MustCLI("ns", "move", "shop", "--to", "2")
-	want := strings.ReplaceAll("shop "+first.RESPAddr+" "+second.RESPAddr, ":", " ")
-	for told := ""; told != want; {
-		m, err := events.ReceiveTimeout(t.Context(), cluster.ReadyWait)
+		ask(own, "", second.RESPAddr)
+		ask(second.RESPAddr, "", second.RESPAddr)
+		ask(second.RESPAddr, token, first.RESPAddr)
+		events := ask(own, token, first.RESPAddr).Subscribe(t.Context(), "+switch-master")
+		defer events.Close()
+		_, err := events.ReceiveTimeout(t.Context(), cluster.ReadyWait)
 		cluster.Must(t, err)
-		told = m.(*redis.Message).Payload
-	}
-	ask(own, token, second.RESPAddr)
+
+		groups[0].Meta.MustCLI("ns", "move", "shop", "--to", "2")
+		want := strings.ReplaceAll("shop "+first.RESPAddr+" "+second.RESPAddr, ":", " ")
+		for told := ""; told != want; {
+			m, err := events.ReceiveTimeout(t.Context(), cluster.ReadyWait)
+			cluster.Must(t, err)
+			told = m.(*redis.Message).Payload
+		}
+		ask(own, token, second.RESPAddr)
+	})
 }

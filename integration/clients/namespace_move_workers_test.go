@@ -14,26 +14,23 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// TestWorkersFollowMoves checks that Celery, Sidekiq and asynq workers process every job while their namespace moves.
+// workersFollowMoves checks that Celery, Sidekiq and asynq workers process every job while their namespace moves.
 // They don't use cluster mode, and always connect to group 1, so their sessions are handed off.
-func TestWorkersFollowMoves(t *testing.T) {
-	sizetest.LongOnly(t)
-	t.Parallel()
-	cluster.TolerateStalls(t)
-	groups := cluster.StartGroups(t, 1, 1)
-	at := sentinels{resp: []string{groups[0].Nodes[0].RESPAddr}, tenant: &redis.Options{Username: "shop", Password: groups[0].CreateNamespace("shop")}}
-	env, life := at.environ(at.resp), cluster.ClientWait+time.Duration(*moves)*cluster.ReadyWait
+func workersFollowMoves(t *testing.T, g *cluster.Group) {
+	const name = "moved-queues"
+	at := sentinels{resp: []string{g.Nodes[0].RESPAddr}, tenant: &redis.Options{Username: name, Password: g.CreateNamespace(name)}}
+	env, life := at.environ(at.resp), cluster.ClientWait+time.Duration(moveCount(t))*cluster.ReadyWait
 	loads := []load{asynqLoad(t, asynq.RedisClientOpt{Addr: at.resp[0], Password: at.tenant.Password, ReadTimeout: cluster.ReadyWait})}
 	jobs := func(name string, d *dialogue) load { return load{name, func(int) error { return d.ask("job") }} }
-	if cluster.Has(t, "python3-celery", pythonHas("celery")...) {
+	if sizetest.Long(t) && cluster.Has(t, "python3-celery", pythonHas("celery")...) {
 		startWorkerFor(t, life, env, python, "-m", "celery", "-A", "move_celery", "worker", "-c", "2", "-l", "info")
 		loads = append(loads, jobs("Celery", startDialogue(t, env, python, programs+"/move_celery.py")))
 	}
-	if cluster.Has(t, "sidekiq", "ruby", "-e", "require 'sidekiq'") {
+	if sizetest.Long(t) && cluster.Has(t, "sidekiq", "ruby", "-e", "require 'sidekiq'") {
 		startWorkerFor(t, life, env, "sidekiq", "-r", "./"+programs+"/sentinel_sidekiq.rb", "-c", "2")
 		loads = append(loads, jobs("Sidekiq", startDialogue(t, env, "ruby", programs+"/sentinel_sidekiq.rb")))
 	}
-	moveUnderLoad(t, groups[0].Meta, loads)
+	moveUnderLoad(t, g.Meta, name, loads)
 }
 
 // asynqLoad starts an asynq worker. Each operation enqueues a task and waits until the worker has run it.

@@ -13,21 +13,20 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 var reshards = flag.Int("reshards", 2, "how often a namespace's shards are doubled under cluster clients and workers, up to 8")
 
-// splitUnderLoad doubles the shards of the namespace shop several times, while every load runs.
-func splitUnderLoad(t *testing.T, meta *cluster.Process, loads []load) {
+// splitUnderLoad doubles the shards of a namespace several times, while every load runs.
+func splitUnderLoad(t *testing.T, meta *cluster.Process, name string, loads []load) {
 	t.Helper()
 	changeUnderLoad(t, loads, *reshards, func(n int) {
-		if _, stderr, err := meta.CLI("ns", "reshard", "shop", "--shards", strconv.Itoa(1<<n), "--yes"); err != nil {
+		if _, stderr, err := meta.CLI("ns", "reshard", name, "--shards", strconv.Itoa(1<<n), "--yes"); err != nil {
 			t.Fatalf("reshard: %v\n%s", err, stderr)
 		}
 	})
-	ns, err := meta.Admin().Namespace(t.Context(), "shop")
+	ns, err := meta.Admin().Namespace(t.Context(), name)
 	cluster.Must(t, err)
 	owners := map[uint32]bool{}
 	for _, s := range ns.Shards {
@@ -38,22 +37,15 @@ func splitUnderLoad(t *testing.T, meta *cluster.Process, loads []load) {
 	}
 }
 
-// TestClusterClientsFollowSplits checks that Redis Cluster clients see no error during splits, that no increment is lost
+// clusterClientsFollowSplits checks that Redis Cluster clients see no error during splits, that no increment is lost
 // or doubled, and that their queues lose no job.
-func TestClusterClientsFollowSplits(t *testing.T) {
-	sizetest.LongOnly(t)
-	t.Parallel()
-	cluster.TolerateStalls(t)
-	groups := cluster.StartGroups(t, 1, 1, 1)
-	meta, seed := groups[0].Meta, groups[0].Nodes[0].RESPAddr
-	token := meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "shop", Group: 1, ClusterMode: true})
-	goRedis, rueidisClient := clusterClients(t, seed, token)
-	loads := append(queueLoads(t, goRedis),
-		asynqLoad(t, asynq.RedisClusterClientOpt{Addrs: []string{seed}, Password: token, ReadTimeout: cluster.ReadyWait}),
-		counterLoad("go-redis", func(key string, want int64) error { return expectCount(want)(goRedis.Incr(t.Context(), key).Result()) }),
-		counterLoad("rueidis", func(key string, want int64) error {
-			return expectCount(want)(rueidisClient.Do(t.Context(), rueidisClient.B().Incr().Key(key).Build()).AsInt64())
-		}))
+func clusterClientsFollowSplits(t *testing.T, g *cluster.Group) {
+	const name = "split-cluster"
+	seed := g.Nodes[0].RESPAddr
+	token := g.Meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: name, Group: 1, ClusterMode: true})
+	goRedis, _ := clusterClients(t, seed, token)
+	loads := append(queueLoads(t, goRedis), counterLoads(t, seed, token)...)
+	loads = append(loads, asynqLoad(t, asynq.RedisClusterClientOpt{Addrs: []string{seed}, Password: token, ReadTimeout: cluster.ReadyWait}))
 	for _, c := range []struct {
 		tool           string
 		probe, program []string
@@ -67,19 +59,16 @@ func TestClusterClientsFollowSplits(t *testing.T) {
 			loads = append(loads, counterLoad(c.tool, func(key string, want int64) error { return d.ask(fmt.Sprint(key, " ", want)) }))
 		}
 	}
-	splitUnderLoad(t, meta, loads)
+	splitUnderLoad(t, g.Meta, name, loads)
 }
 
-// TestWorkersFollowSplits checks that the queues of plain clients with pools lose no job during splits.
-func TestWorkersFollowSplits(t *testing.T) {
-	sizetest.LongOnly(t)
-	t.Parallel()
-	cluster.TolerateStalls(t)
-	groups := cluster.StartGroups(t, 1, 1)
-	addr, token := groups[0].Nodes[0].RESPAddr, groups[0].CreateNamespace("shop")
+// workersFollowSplits checks that the queues of plain clients with pools lose no job during splits.
+func workersFollowSplits(t *testing.T, g *cluster.Group) {
+	const name = "split-queues"
+	addr, token := g.Nodes[0].RESPAddr, g.CreateNamespace(name)
 	pool := redis.NewClient(&redis.Options{Addr: addr, Password: token, MaxRetries: -1, ReadTimeout: cluster.ReadyWait})
 	defer pool.Close()
-	splitUnderLoad(t, groups[0].Meta, append(queueLoads(t, pool), asynqLoad(t, asynq.RedisClientOpt{Addr: addr, Password: token, ReadTimeout: cluster.ReadyWait})))
+	splitUnderLoad(t, g.Meta, name, append(queueLoads(t, pool), asynqLoad(t, asynq.RedisClientOpt{Addr: addr, Password: token, ReadTimeout: cluster.ReadyWait})))
 }
 
 // quarterTags are hash tags from each quarter of the slots.
@@ -93,6 +82,17 @@ func counterLoad(name string, incr func(key string, want int64) error) load {
 		}
 		return err
 	}}
+}
+
+// counterLoads returns a counterLoad for each of the cluster clients of go-redis and rueidis.
+func counterLoads(t *testing.T, seed, token string) []load {
+	goRedis, rueidisClient := clusterClients(t, seed, token)
+	return []load{
+		counterLoad("go-redis INCR", func(key string, want int64) error { return expectCount(want)(goRedis.Incr(t.Context(), key).Result()) }),
+		counterLoad("rueidis INCR", func(key string, want int64) error {
+			return expectCount(want)(rueidisClient.Do(t.Context(), rueidisClient.B().Incr().Key(key).Build()).AsInt64())
+		}),
+	}
 }
 
 func expectCount(want int64) func(int64, error) error {

@@ -25,7 +25,7 @@ var programsAddr = flag.String("programs.addr", "", "the server that TestProgram
 // TestProgramsGo runs Go libraries that rely on scripts against one cluster at once, each in its own namespace. Those
 // that do everything in scripts also run against a replica, where plain reads could be stale.
 func TestProgramsGo(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	var nodes []*cluster.Process
 	if *programsAddr == "" {

@@ -17,10 +17,10 @@ func phpRuns(code string) []string {
 	return []string{"php", "-r", code}
 }
 
-// TestPrograms runs Python and PHP libraries that rely on EVAL, all at once, each in its own namespace. Those that need
+// TestPrograms runs Python, PHP and Ruby libraries that rely on EVAL, all at once, each in its own namespace. Those that need
 // no transaction and wait for no data may also run against a replica.
 func TestPrograms(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	s := cluster.StartServer(t)
 	replica := s.StartDataNode()
@@ -68,4 +68,20 @@ func TestPrograms(t *testing.T) {
 		startWorker(t, env, python, "-c", "from rq.cli import main; main()", "worker", "--burst", "--with-scheduler").wait()
 		client(t, "", env, python, "-c", "import rq_jobs; rq_jobs.results()")
 	})
+	t.Run("sidekiq", func(t *testing.T) { useSidekiq(t, s) })
+}
+
+// useSidekiq has two workers share jobs, with retries and schedules.
+func useSidekiq(t *testing.T, s *cluster.Process) {
+	cluster.NeedProgram(t, "sidekiq")
+	t.Parallel()
+	env := tenant(s, "sidekiq")
+	var workers []*worker
+	for range 2 {
+		workers = append(workers, startWorker(t, env, "sidekiq", "-r", "./"+programs+"/sidekiq_jobs.rb", "-c", "2"))
+	}
+	runProgram(t, env, "ruby", programs+"/sidekiq_jobs.rb")
+	for _, w := range workers {
+		w.stop()
+	}
 }

@@ -21,7 +21,8 @@ import (
 // TestRecipes runs common Redis patterns concurrently and without scripts, with go-redis and rueidis: locks, rate
 // limits, caches, Pub/Sub and streams.
 func TestRecipes(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
+	t.Parallel()
 	s := cluster.StartServer(t)
 	token := s.CreateNamespace("acme")
 	c := s.Redis(token, func(o *redis.Options) { o.Username = "acme" })

@@ -16,6 +16,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -87,86 +88,89 @@ func awaitInstances(p *cluster.Process, addr, subcommand string, want ...string)
 // TestDemotionClosesClients checks that a former primary closes its clients' connections if it refuses writes, but not
 // if it forwards them.
 func TestDemotionClosesClients(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	cluster.TolerateStalls(t)
-	g := cluster.StartGroup(t, 0)
-	forwards, refuses := g.Join(), g.Join("--replica-writes", "refuse")
-	token := g.Meta.CreateNamespace("shop")
-	stays := openSession(t, forwards.RESPAddr, "AUTH "+token)
-	g.Meta.Promote(g.IDs[1])
-	awaitInstances(refuses, refuses.RESPAddr, "REPLICAS", forwards.RESPAddr)
-	cluster.WaitFor(t, func() bool { // wait until the node knows that it is the primary
-		_, err := refuses.Do(t.Context(), token, "SET", "k", "v")
-		return err == nil
+	simulation.Run(t, func(t *testing.T) {
+		g := cluster.StartGroup(t, 0)
+		forwards, refuses := g.Join(), g.Join("--replica-writes", "refuse")
+		token := g.Meta.CreateNamespace("shop")
+		stays := openSession(t, forwards.RESPAddr, "AUTH "+token)
+		g.Meta.Promote(g.IDs[1])
+		awaitInstances(refuses, refuses.RESPAddr, "REPLICAS", forwards.RESPAddr)
+		cluster.WaitFor(t, func() bool { // wait until the node knows that it is the primary
+			_, err := refuses.Do(t.Context(), token, "SET", "k", "v")
+			return err == nil
+		})
+		idle, subscriber := openSession(t, refuses.RESPAddr, "AUTH "+token), openSession(t, refuses.RESPAddr, "SUBSCRIBE news")
+		g.Meta.Promote(g.IDs[0])
+		awaitClosed(t, "an idle client", idle)
+		awaitClosed(t, "a subscriber", subscriber)
+		if got, err := stays.Do("PING"); err != nil {
+			t.Errorf("a client of the node that forwards: %q, %v", got, err)
+		}
 	})
-	idle, subscriber := openSession(t, refuses.RESPAddr, "AUTH "+token), openSession(t, refuses.RESPAddr, "SUBSCRIBE news")
-	g.Meta.Promote(g.IDs[0])
-	awaitClosed(t, "an idle client", idle)
-	awaitClosed(t, "a subscriber", subscriber)
-	if got, err := stays.Do("PING"); err != nil {
-		t.Errorf("a client of the node that forwards: %q, %v", got, err)
-	}
 }
 
 // TestSentinelOffersServingReplicas checks that SENTINEL REPLICAS doesn't list a replica as up if it is in a full sync, or has died while
 // still in the in-sync set.
 func TestSentinelOffersServingReplicas(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	cluster.TolerateStalls(t)
-	g := cluster.StartGroup(t, 0)
-	primary, asked, dies := g.Join("--sync-rate", "64KiB"), g.Join(), g.Join()
-	g.Meta.UpdateGroup(adminapi.UpdateGroup{MinInSync: 3})
-	g.Await("seeing all members in sync", func(s adminapi.GroupStatus) bool { return len(s.InSync) == 3 })
-	awaitInstances(asked, asked.RESPAddr, "REPLICAS", asked.RESPAddr, dies.RESPAddr)
-	listener := openSession(t, asked.RESPAddr, "SUBSCRIBE +sdown")
+	simulation.Run(t, func(t *testing.T) {
+		g := cluster.StartGroup(t, 0)
+		primary, asked, dies := g.Join("--sync-rate", "64KiB"), g.Join(), g.Join()
+		g.Meta.UpdateGroup(adminapi.UpdateGroup{MinInSync: 3})
+		g.Await("seeing all members in sync", func(s adminapi.GroupStatus) bool { return len(s.InSync) == 3 })
+		awaitInstances(asked, asked.RESPAddr, "REPLICAS", asked.RESPAddr, dies.RESPAddr)
+		listener := openSession(t, asked.RESPAddr, "SUBSCRIBE +sdown")
 
-	dies.Kill()
-	awaitInstances(asked, asked.RESPAddr, "REPLICAS", asked.RESPAddr)
-	for told := ""; !strings.Contains(told, dies.RESPAddr); {
-		got, err := listener.Reply()
-		cluster.Must(t, err)
-		told = fmt.Sprint(got)
-	}
-
-	value := make([]byte, 16<<20) // takes minutes to copy at the primary's --sync-rate
-	_, _ = rand.Read(value)
-	cluster.Must(t, primary.Redis("").Set(t.Context(), "large", value, 0).Err())
-	loads := g.Meta.StartDataNode()
-	asked.RetryUntil("knowing the new node", func(context.Context) error {
-		got, err := askAt(asked.RESPAddr, "SENTINEL REPLICAS x")
-		if err == nil && len(got[0].List) != 3 {
-			err = fmt.Errorf("it lists %v", got)
+		dies.Kill()
+		awaitInstances(asked, asked.RESPAddr, "REPLICAS", asked.RESPAddr)
+		for told := ""; !strings.Contains(told, dies.RESPAddr); {
+			got, err := listener.Reply()
+			cluster.Must(t, err)
+			told = fmt.Sprint(got)
 		}
-		return err
+
+		value := make([]byte, 16<<20) // takes minutes to copy at the primary's --sync-rate
+		_, _ = rand.Read(value)
+		cluster.Must(t, primary.Redis("").Set(t.Context(), "large", value, 0).Err())
+		loads := g.Meta.StartDataNode()
+		asked.RetryUntil("knowing the new node", func(context.Context) error {
+			got, err := askAt(asked.RESPAddr, "SENTINEL REPLICAS x")
+			if err == nil && len(got[0].List) != 3 {
+				err = fmt.Errorf("it lists %v", got)
+			}
+			return err
+		})
+		for _, p := range []*cluster.Process{primary, asked} {
+			awaitInstances(p, p.RESPAddr, "REPLICAS", asked.RESPAddr)
+		}
+		if _, err := loads.Do(t.Context(), "", "PING"); err == nil {
+			t.Error("the new node has its data already")
+		}
 	})
-	for _, p := range []*cluster.Process{primary, asked} {
-		awaitInstances(p, p.RESPAddr, "REPLICAS", asked.RESPAddr)
-	}
-	if _, err := loads.Do(t.Context(), "", "PING"); err == nil {
-		t.Error("the new node has its data already")
-	}
 }
 
 // TestPrimaryKeepsClientsWithoutMetadata checks that the replicas renew the primary's lease while the metadata service
 // is down.
 func TestPrimaryKeepsClientsWithoutMetadata(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	g := cluster.StartGroup(t, 2)
-	g.Meta.UseLongLease()
-	primary := g.Nodes[g.AwaitInSync()]
-	client := openSession(t, primary.RESPAddr, "SET k v")
-	g.Meta.Signal(syscall.SIGSTOP)
-	for _, n := range g.Nodes {
-		cluster.WaitFor(t, func() bool { // takes 10 s
-			got, err := askAt(n.RESPAddr, "SENTINEL CKQUORUM x")
-			return err == nil && strings.HasPrefix(got[0].Text, "NOQUORUM")
-		})
-		awaitInstances(n, n.RESPAddr, "MASTERS", primary.RESPAddr)
-	}
-	if got, err := client.Do("SET", "k", "w"); err != nil || got[0] != "OK" {
-		t.Errorf("a client of the primary: %q, %v", got, err)
-	}
+	simulation.Run(t, func(t *testing.T) {
+		g := cluster.StartGroup(t, 2)
+		primary := g.Nodes[g.AwaitInSync()]
+		client := openSession(t, primary.RESPAddr, "SET k v")
+		g.Meta.Signal(syscall.SIGSTOP)
+		for _, n := range g.Nodes {
+			cluster.WaitFor(t, func() bool { // takes 10 s
+				got, err := askAt(n.RESPAddr, "SENTINEL CKQUORUM x")
+				return err == nil && strings.HasPrefix(got[0].Text, "NOQUORUM")
+			})
+			awaitInstances(n, n.RESPAddr, "MASTERS", primary.RESPAddr)
+		}
+		if got, err := client.Do("SET", "k", "w"); err != nil || got[0] != "OK" {
+			t.Errorf("a client of the primary: %q, %v", got, err)
+		}
+	})
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/porttest"
@@ -40,7 +41,7 @@ func sentinelNodes() int {
 // round.
 func primaries(g *cluster.Group) iter.Seq2[int, *cluster.Process] {
 	return func(yield func(int, *cluster.Process) bool) {
-		at := 0
+		at := g.AwaitInSync()
 		for round := range 1 + cmp.Or(*sentinelFailovers, 3) {
 			var killed *cluster.Process
 			if *sentinelFailovers > 0 && round%2 == 1 {
@@ -76,89 +77,80 @@ type sentinels struct {
 	tenant    *redis.Options
 }
 
-// TestSentinelClients checks that clients in Sentinel mode find the primary, and follow it without a restart. Replicas
-// refuse writes here, so a client that doesn't follow fails.
-func TestSentinelClients(t *testing.T) {
-	sizetest.LongOnly(t)
-	t.Parallel()
-	cluster.TolerateStalls(t)
-	g := cluster.StartGroup(t, 0)
-	at := sentinels{tenant: &redis.Options{Username: "shop", Password: g.Meta.CreateNamespace("shop")}}
+// joinSentinels fills an empty group with nodes that have a --sentinel-addr, and creates a namespace there.
+func joinSentinels(g *cluster.Group, namespace string, args ...string) sentinels {
+	var at sentinels
 	for range sentinelNodes() {
-		own := porttest.Addr(t)
-		n := g.Join("--replica-writes", "refuse", "--sentinel-addr", own, "--sentinel-names", "mymaster,jobs")
-		at.resp, at.own = append(at.resp, n.RESPAddr), append(at.own, own)
+		own := porttest.Addr(g.T)
+		n := g.Join(append([]string{"--sentinel-addr", own}, args...)...)
+		at.resp = append(at.resp, n.RESPAddr)
+		at.own = append(at.own, own)
 	}
+	at.tenant = &redis.Options{Username: namespace, Password: g.CreateNamespace(namespace)}
+	return at
+}
+
+// sentinelClientsFollowPrimary needs a group whose replicas refuse writes, so that a client that doesn't follow fails.
+func sentinelClientsFollowPrimary(t *testing.T, g *cluster.Group, at sentinels) {
 	g.Meta.MustCLI("cluster", "update", "--require-token", "on") // Otherwise local clients need no token.
 	clients := []follower{
 		goRedisFollower(t, "go-redis", at.resp, at.tenant), goRedisFollower(t, "go-redis at sentinel-addr", at.own, at.tenant),
 		rueidisFollower(t, "rueidis", at.own, at.tenant, ""), rueidisFollower(t, "rueidis with a token", at.resp, at.tenant, at.tenant.Password),
 	}
 	clients = append(clients, at.programFollowers(t, "", at.resp)...)
-	clients = append(clients, at.programFollowers(t, " at sentinel-addr", at.own)...)
+	if sizetest.Long(t) {
+		clients = append(clients, at.programFollowers(t, " at sentinel-addr", at.own)...)
+	}
 	for round, primary := range primaries(g) {
-		c := primary.Redis(at.tenant.Password)
-		for _, f := range clients {
-			key := fmt.Sprint(strings.ReplaceAll(f.name, " ", "-"), ":", round)
-			began := time.Now()
-			if err := f.set(key); err != nil {
-				t.Errorf("%s, round %d: %v", f.name, round, err)
-			}
-			// A write that went to the former primary reaches this node by replication.
-			primary.RetryUntil("the one that has "+key, func(ctx context.Context) error {
-				n, err := c.Exists(ctx, key).Result()
-				if n != 1 {
-					err = errors.Join(err, errors.New("it has no such key"))
-				}
-				return err
-			})
-			t.Logf("round %d: %s wrote after %v", round, f.name, time.Since(began).Round(time.Millisecond))
-		}
+		writeWithAll(t, clients, fmt.Sprint("round-", round), primary, at.tenant.Password)
 	}
 }
 
 // TestSentinelReplicas checks that clients read from the replica that SENTINEL names, and switch when the roles change.
 func TestSentinelReplicas(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	cluster.TolerateStalls(t)
-	s := cluster.StartServer(t)
-	s.UseLongLease()
-	replica := s.StartDataNode()
-	replica.WaitReady()
-	ids := []string{s.AwaitNodeID(replica), s.AwaitNodeID(s)}
-	addrs, token := []string{s.RESPAddr, replica.RESPAddr}, s.CreateNamespace("shop")
-	goRedis := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "x", SentinelAddrs: addrs, Password: token, ReplicaOnly: true, ConnMaxLifetime: time.Millisecond})
-	defer goRedis.Close()
-	var rueidisClient rueidis.Client
-	s.RetryUntil("naming a replica that is up", func(context.Context) (err error) {
-		rueidisClient, err = rueidis.NewClient(rueidis.ClientOption{
-			InitAddress: addrs, Password: token, ReplicaOnly: true, DisableCache: true, Sentinel: rueidis.SentinelOption{MasterSet: "x"},
+	simulation.Run(t, func(t *testing.T) {
+		s := cluster.StartServer(t)
+		replica := s.StartDataNode()
+		replica.WaitReady()
+		ids := []string{s.AwaitNodeID(replica), s.AwaitNodeID(s)}
+		addrs, token := []string{s.RESPAddr, replica.RESPAddr}, s.CreateNamespace("shop")
+		goRedis := redis.NewFailoverClient(&redis.FailoverOptions{
+			MasterName: "x", SentinelAddrs: addrs, Password: token, ReplicaOnly: true, ConnMaxLifetime: time.Millisecond, Dialer: cluster.Dial,
 		})
-		return err
-	})
-	defer rueidisClient.Close()
-	for _, want := range []string{replica.RESPAddr, s.RESPAddr} {
-		_, port, _ := net.SplitHostPort(want)
-		for name, info := range map[string]func(context.Context) (string, error){
-			"go-redis": func(ctx context.Context) (string, error) { return goRedis.Info(ctx, "server", "replication").Result() },
-			"rueidis": func(ctx context.Context) (string, error) {
-				return rueidisClient.Do(ctx, rueidisClient.B().Info().Section("server", "replication").Build()).ToString()
-			},
-		} {
-			if err := persist(t.Context(), func(ctx context.Context) error {
-				text, err := info(ctx)
-				if err == nil && (!strings.Contains(text, "role:slave") || !strings.Contains(text, "tcp_port:"+port)) {
-					err = fmt.Errorf("it reads from\n%s", text)
+		defer goRedis.Close()
+		var rueidisClient rueidis.Client
+		s.RetryUntil("naming a replica that is up", func(context.Context) (err error) {
+			rueidisClient, err = rueidis.NewClient(rueidis.ClientOption{
+				InitAddress: addrs, Password: token, ReplicaOnly: true, DisableCache: true, Sentinel: rueidis.SentinelOption{MasterSet: "x"},
+				DialCtxFn: dialForRueidis,
+			})
+			return err
+		})
+		defer rueidisClient.Close()
+		for _, want := range []string{replica.RESPAddr, s.RESPAddr} {
+			_, port, _ := net.SplitHostPort(want)
+			for name, info := range map[string]func(context.Context) (string, error){
+				"go-redis": func(ctx context.Context) (string, error) { return goRedis.Info(ctx, "server", "replication").Result() },
+				"rueidis": func(ctx context.Context) (string, error) {
+					return rueidisClient.Do(ctx, rueidisClient.B().Info().Section("server", "replication").Build()).ToString()
+				},
+			} {
+				if err := persist(t.Context(), func(ctx context.Context) error {
+					text, err := info(ctx)
+					if err == nil && (!strings.Contains(text, "role:slave") || !strings.Contains(text, "tcp_port:"+port)) {
+						err = fmt.Errorf("it reads from\n%s", text)
+					}
+					return err
+				}); err != nil {
+					t.Errorf("%s with the replica %s: %v", name, want, err)
 				}
-				return err
-			}); err != nil {
-				t.Errorf("%s with the replica %s: %v", name, want, err)
 			}
+			s.Promote(ids[0])
+			ids[0], ids[1] = ids[1], ids[0]
 		}
-		s.Promote(ids[0])
-		ids[0], ids[1] = ids[1], ids[0]
-	}
+	})
 }
 
 // programFollowers starts the non-Go Sentinel clients that are installed. where is appended to their names.
@@ -278,39 +270,37 @@ func (d *dialogue) ask(key string) error {
 // TestFailoverCommand checks that an admin's FAILOVER switches the primary back and forth, whether it is sent to the primary or to the
 // replica.
 func TestFailoverCommand(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	s := cluster.StartServer(t)
-	s.UseLongLease()
-	replica := s.StartDataNode()
-	replica.WaitReady()
-	s.AwaitNodeID(replica)
-	leads := func(p *cluster.Process) bool {
-		text, err := p.Do(t.Context(), s.AdminToken(), "INFO", "replication")
-		return err == nil && strings.Contains(fmt.Sprint(text), "role:master")
-	}
-	host, port, err := net.SplitHostPort(s.RESPAddr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, step := range []struct {
-		at   *cluster.Process
-		args []any
-		next *cluster.Process
-	}{
-		{s, []any{"FAILOVER"}, replica}, {s, []any{"FAILOVER", "TO", host, port}, s}, {s, []any{"FAILOVER", "TIMEOUT", 5000}, replica},
-	} {
-		// This is refused until the other node is in sync again.
-		persistErr := persist(t.Context(), func(ctx context.Context) error {
-			_, err := step.at.Do(ctx, s.AdminToken(), step.args...)
-			return err
-		})
-		if persistErr != nil {
-			t.Fatalf("%v: %v", step.args, persistErr)
+	simulation.Run(t, func(t *testing.T) {
+		s := cluster.StartServer(t)
+		replica := s.StartDataNode()
+		replica.WaitReady()
+		s.AwaitNodeID(replica)
+		leads := func(p *cluster.Process) bool {
+			text, err := p.Do(t.Context(), s.AdminToken(), "INFO", "replication")
+			return err == nil && strings.Contains(fmt.Sprint(text), "role:master")
 		}
-		cluster.WaitFor(t, func() bool { return leads(step.next) }) // The new primary may learn of the change a moment later.
-	}
-	if _, err := replica.Do(t.Context(), s.AdminToken(), "FAILOVER", "ABORT"); err == nil || !strings.Contains(err.Error(), "no switchover is in progress") {
-		t.Errorf("FAILOVER ABORT: %v", err)
-	}
+		host, port, err := net.SplitHostPort(s.RESPAddr)
+		cluster.Must(t, err)
+		for _, step := range []struct {
+			args []any
+			next *cluster.Process
+		}{
+			{[]any{"FAILOVER"}, replica}, {[]any{"FAILOVER", "TO", host, port}, s}, {[]any{"FAILOVER", "TIMEOUT", 5000}, replica},
+		} {
+			// This is refused until the other node is in sync again.
+			persistErr := persist(t.Context(), func(ctx context.Context) error {
+				_, err := s.Do(ctx, s.AdminToken(), step.args...)
+				return err
+			})
+			if persistErr != nil {
+				t.Fatalf("%v: %v", step.args, persistErr)
+			}
+			cluster.WaitFor(t, func() bool { return leads(step.next) }) // The new primary may learn of the change a moment later.
+		}
+		if _, err := replica.Do(t.Context(), s.AdminToken(), "FAILOVER", "ABORT"); err == nil || !strings.Contains(err.Error(), "no switchover is in progress") {
+			t.Errorf("FAILOVER ABORT: %v", err)
+		}
+	})
 }

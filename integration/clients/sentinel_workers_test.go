@@ -4,23 +4,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// TestSentinelWorkers checks that Celery and Sidekiq workers keep processing jobs while the primary changes. With
+// workersFollowPrimary checks that Celery and Sidekiq workers keep processing jobs while the primary changes. With
 // -sentinel.failovers it also runs RQ.
-func TestSentinelWorkers(t *testing.T) {
+func workersFollowPrimary(t *testing.T, g *cluster.Group, at sentinels) {
 	sizetest.LongOnly(t)
-	t.Parallel()
-	cluster.TolerateStalls(t)
-	g := cluster.StartGroup(t, 0)
-	at := sentinels{tenant: &redis.Options{Username: "shop", Password: g.Meta.CreateNamespace("shop")}}
-	for range sentinelNodes() {
-		at.resp = append(at.resp, g.Join().RESPAddr)
-	}
 	env := at.environ(at.resp)
 	life := cluster.ClientWait + time.Duration(max(*sentinelFailovers, 3))*cluster.ReadyWait
 	var asks []*dialogue

@@ -52,7 +52,7 @@ func copyToOneShard(p *cluster.Process) string {
 // TestJobQueuesOnShards follows docs/connect.md: the dry run warns of each library, status and INFO show that shards refuse it, and
 // a waiting job runs after the way back to one shard.
 func TestJobQueuesOnShards(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	for _, q := range []struct {
 		tool            string
@@ -65,6 +65,9 @@ func TestJobQueuesOnShards(t *testing.T) {
 		{"python3-celery", pythonHas("celery"), python + " " + programs + "/shards_celery.py", celeryWorker, "BRPOP"},
 	} {
 		t.Run(q.tool, func(t *testing.T) {
+			if q.tool != "python3-rq" {
+				sizetest.LongOnly(t)
+			}
 			t.Parallel()
 			cluster.NeedProbe(t, q.tool, nil, q.probe...)
 			s := cluster.StartServer(t)

@@ -51,6 +51,9 @@ func newBrowser(t *testing.T, p *cluster.Process) *browser {
 	// The default options turn off background networking. Without name resolution, a stray request finds no host either.
 	options := append(slices.Clone(chromedp.DefaultExecAllocatorOptions[:]), chromedp.ExecPath(browserProgram), chromedp.NoSandbox, chromedp.DisableGPU,
 		chromedp.Flag("no-proxy-server", true), chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.*"), chromedp.WindowSize(1280, 800))
+	// A single process that reuses its frame for each page takes half the processor time.
+	options = append(options, chromedp.Flag("single-process", true), chromedp.Flag("no-zygote", true), chromedp.Flag("disable-software-rasterizer", true),
+		chromedp.Flag("disable-features", "Translate,BackForwardCache,RenderDocument,SpareRendererForSitePerProcess,ProactivelySwapBrowsingInstance"))
 	ctx, cancelDeadline := context.WithTimeout(context.Background(), 10*time.Minute)
 	ctx, cancelProcess := chromedp.NewExecAllocator(ctx, options...)
 	ctx, cancelTab := chromedp.NewContext(ctx, chromedp.WithListener(b.observe))

@@ -11,7 +11,7 @@ import (
 )
 
 func TestBrowserKeys(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	browserRunAll(t, cluster.StartServer(t), map[string]func(*browserTenant){
 		"folders": browserFolders, "edit": browserEdit, "fields": browserFields, "groups": browserGroups,

@@ -12,12 +12,27 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// TestBrowserFindsTheLoad goes from the overview to the tenants that cause the load, and from a problem to its form.
-func TestBrowserFindsTheLoad(t *testing.T) {
+// TestBrowserCluster visits the pages that need several nodes.
+func TestBrowserCluster(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	cluster.TolerateStalls(t)
 	g := cluster.StartGroup(t, 2)
+	b := browserAsAdmin(t, g.Meta)
+	browserFindLoad(b, g)
+	second := g.Meta.AddGroup(t, 2, nil)
+	second.AwaitInSync()
+	browserMove(b, []*cluster.Group{g, second})
+
+	replica := 1 - g.AwaitInSync()
+	g.Nodes[replica].Stop()
+	b.open("/data-nodes/" + g.IDs[replica])
+	b.see("not reporting", "atoll node remove")
+	b.checkAppearance("node-down")
+}
+
+// browserFindLoad goes from the overview to the tenants that cause the load, and from a problem to its form.
+func browserFindLoad(b *browser, g *cluster.Group) {
 	primary := g.AwaitInSync()
 	node, id := g.Nodes[primary], g.IDs[primary]
 	heavy, full := node.Redis(g.CreateNamespace("heavy")), node.Redis(g.Meta.CreateNamespaceWith(adminapi.CreateNamespace{
@@ -26,8 +41,8 @@ func TestBrowserFindsTheLoad(t *testing.T) {
 	cache := node.Redis(g.Meta.CreateNamespaceWith(adminapi.CreateNamespace{
 		Name: "cache", Eviction: "allkeys-lru", Limits: map[string]adminapi.SetLimit{"keys": {Hard: 10}},
 	}))
-	cluster.Must(t, full.Set(t.Context(), "k", "v", 0).Err())
-	ctx, stop := context.WithCancel(t.Context())
+	cluster.Must(b.T, full.Set(b.Context(), "k", "v", 0).Err())
+	ctx, stop := context.WithCancel(b.Context())
 	var load sync.WaitGroup
 	defer load.Wait()
 	defer stop()
@@ -39,7 +54,7 @@ func TestBrowserFindsTheLoad(t *testing.T) {
 		}
 	})
 
-	b := browserAsAdmin(t, g.Meta)
+	b.open("/")
 	b.see("is at its hard limit")
 	for heading, first := range map[string]string{"Execution time": "heavy", "Logged": "cache"} {
 		b.follow("Overview", heading)
@@ -69,12 +84,7 @@ func TestBrowserFindsTheLoad(t *testing.T) {
 	browserWant(b, "the form's namespace", b.text("h1"), "full")
 	b.fill("Keys: hard", "", "Execution ms per second: hard", "100")
 	b.follow("Save limits")
-	n, err := g.Meta.Admin().Namespace(t.Context(), "full")
-	cluster.Must(t, err)
+	n, err := g.Meta.Admin().Namespace(b.Context(), "full")
+	cluster.Must(b.T, err)
 	browserWant(b, "the limits", fmt.Sprint(n.Limits), "map[execution_ms_per_second:{0 100}]")
-
-	g.Nodes[1-primary].Stop()
-	b.open("/data-nodes/" + g.IDs[1-primary])
-	b.see("not reporting", "atoll node remove")
-	b.checkAppearance("node-down")
 }

@@ -12,7 +12,7 @@ import (
 )
 
 func TestBrowserOwner(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	browserRunAll(t, cluster.StartServer(t), map[string]func(*browserTenant){"rules": browserOwnerRules, "recovery": browserOwnerRecovery})
 }

@@ -66,7 +66,7 @@ func (b *browser) followFirst(verb string) {
 }
 
 func TestBrowserAdministration(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	browserRunAll(t, cluster.StartServer(t), map[string]func(*browserTenant){
 		"tokens": browserTokens, "settings": browserSettings, "deletion": browserDeletion, "flush": browserFlush,
@@ -236,22 +236,18 @@ func browserCharts(b *browserTenant) {
 	}
 }
 
-func TestBrowserMove(t *testing.T) {
-	sizetest.LongOnly(t)
-	t.Parallel()
-	cluster.TolerateStalls(t)
-	groups := cluster.StartGroups(t, 1, 1)
+func browserMove(b *browser, groups []*cluster.Group) {
 	token := groups[0].CreateNamespace("acme")
-	cluster.Must(t, groups[0].Primary().Redis(token).Set(t.Context(), "k", "v", 0).Err())
-	b := browserAsAdmin(t, groups[0].Meta)
+	cluster.Must(b.T, groups[0].Primary().Redis(token).Set(b.Context(), "k", "v", 0).Err())
+	b.open("/")
 	b.see("Group 1", "Group 2", groups[0].Nodes[0].RESPAddr, groups[1].Nodes[0].RESPAddr)
 	b.open("/namespaces/acme")
 	b.follow("Settings", "Move…")
 	b.checkAppearance("move")
 	b.follow("Start move")
 	b.see("Group 2")
-	n, err := groups[0].Meta.Admin().Namespace(t.Context(), "acme")
-	cluster.Must(t, err)
+	n, err := groups[0].Meta.Admin().Namespace(b.Context(), "acme")
+	cluster.Must(b.T, err)
 	browserWant(b, "the group", n.Group, 2)
 	b.follow("Keys", "k")
 	browserWant(b, "the value", b.text("#value"), "v")
@@ -266,7 +262,7 @@ func TestBrowserMove(t *testing.T) {
 }
 
 func TestBrowserData(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	browserRunAll(t, cluster.StartServer(t), map[string]func(*browserTenant){
 		"types": browserTypes, "prefix": browserPrefix, "prompt": browserPrompt, "tenant": browserOwnToken, "markup": browserMarkup,

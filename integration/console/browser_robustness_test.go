@@ -19,7 +19,7 @@ import (
 )
 
 func TestBrowserRefresh(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	p := cluster.StartServer(t)
 	b := browserAsAdmin(t, p)
@@ -35,7 +35,7 @@ func TestBrowserRefresh(t *testing.T) {
 }
 
 func TestBrowserKeyboardWithoutScript(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	p := cluster.StartServer(t)
 	b := newBrowser(t, p)
@@ -112,7 +112,7 @@ func browserMarkup(b *browserTenant) {
 
 // TestBrowserOtherOrigin uses another port of the console's host, because the browser sends the session's cookie from there.
 func TestBrowserOtherOrigin(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	p := cluster.StartServer(t)
 	b := browserAsAdmin(t, p)

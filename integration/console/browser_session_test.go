@@ -8,10 +8,11 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// TestBrowserFirstVisit is the only browser test of the quick tier.
 func TestBrowserFirstVisit(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	p := cluster.StartServer(t)
 	b := newBrowser(t, p)

@@ -25,7 +25,7 @@ func (b *browser) logIn(email string) {
 
 // TestBrowserSignIn signs in with the stand-in for an identity provider, or with Dex if ATOLL_DEX is set.
 func TestBrowserSignIn(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	const button = "Sign in with your organization's account"
 	p := cluster.NewProcess(t, "server")

@@ -32,6 +32,7 @@ func runExample(t *testing.T, dir string, env []string, args ...string) (string,
 }
 
 func TestHTTPClientAddress(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	p := cluster.StartServer(t)
 	token := p.CreateNamespace("acme")
@@ -66,7 +67,7 @@ func TestHTTPClientAddress(t *testing.T) {
 
 // TestConnectSnippets runs the programs of the Connect tab as they are shown, with and without TLS and cluster mode.
 func TestConnectSnippets(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	cluster.NeedProgram(t, "openssl")
 	dir := t.TempDir()
@@ -96,6 +97,9 @@ func TestConnectSnippets(t *testing.T) {
 			env := []string{"REDIS_TOKEN=" + token, "SSL_CERT_FILE=" + cert, "NODE_EXTRA_CA_CERTS=" + cert, "NODE_PATH=/usr/share/nodejs"}
 			for _, c := range clients {
 				t.Run(transport+"/"+name+"/"+c.id, func(t *testing.T) {
+					if clusterMode || transport != "TLS" {
+						sizetest.LongOnly(t)
+					}
 					cluster.NeedProbe(t, c.tool, env, c.probe...)
 					snippet, file := copied(page, c.id), filepath.Join(dir, c.file)
 					cluster.Must(t, os.WriteFile(file, []byte(snippet), 0o600))
@@ -117,6 +121,7 @@ func TestConnectSnippets(t *testing.T) {
 
 // TestCurlLines pastes the API reference's commands into a shell.
 func TestCurlLines(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	cluster.NeedProgram(t, "curl")
 	p, dir := cluster.StartServer(t), t.TempDir()

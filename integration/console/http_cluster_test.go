@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/internal/webtest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -110,6 +111,8 @@ func TestHTTPWhoSeesKeys(t *testing.T) {
 }
 
 func TestHTTPConfirmations(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	t.Parallel()
 	p := cluster.StartServer(t)
 	token, b := p.CreateNamespace("acme"), httpSignIn(t, p, p.AdminToken())
 	cluster.Must(t, p.Redis(token).MSet(t.Context(), "a:1", "v", "a:2", "v", "b:1", "v").Err())
@@ -142,6 +145,8 @@ func TestHTTPConfirmations(t *testing.T) {
 }
 
 func TestHTTPDataNodeDown(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	t.Parallel()
 	g := cluster.StartGroup(t, 1)
 	data, token := g.Nodes[0], g.CreateNamespace("acme")
 	cluster.Must(t, data.Redis(token).MSet(t.Context(), "a:1", "v", "a:2", "v").Err())

@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/internal/webtest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -27,6 +28,8 @@ type httpKeys struct {
 }
 
 func TestHTTPKeys(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	t.Parallel()
 	p := cluster.StartServer(t)
 	for name, test := range map[string]func(*httpKeys){
 		"search": httpSearch, "bytes": httpEditBytes, "conflicts": httpEditConflicts, "concurrent": httpConcurrentEdits, "refusals": httpEditRefusals,

@@ -6,12 +6,14 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/oidctest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/internal/webtest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // Each step of a sign-in reaches another metadata node, as behind a balancer.
 func TestHTTPSignInAcrossNodes(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	cluster.TolerateStalls(t)
 	d := cluster.Declare(t, "meta", 3, 1)

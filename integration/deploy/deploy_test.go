@@ -20,7 +20,7 @@ var testPackage = flag.Bool("package", false, "build the Debian package and look
 
 // TestUnits lets systemd verify the units and rate their sandboxing.
 func TestUnits(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	cluster.NeedProgram(t, "systemd-analyze")
 	const worst = 15 // highest exposure score allowed, of 100

@@ -58,7 +58,7 @@ func cutLast(s, sep string) (before, after string, found bool) {
 // TestRedisExporter runs redis_exporter with a tenant's token, which shows that namespace, and with the admin token,
 // which shows the node.
 func TestRedisExporter(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	cluster.NeedProgram(t, "prometheus-redis-exporter")
 	s := cluster.StartServer(t)

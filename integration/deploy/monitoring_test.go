@@ -134,6 +134,7 @@ func (m *monitored) kinds(t *testing.T) map[string]string {
 // TestDocumentedMetricsExist compares the metrics in the alerts, the dashboard and the reference with those that nodes
 // serve.
 func TestDocumentedMetricsExist(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	place := t.TempDir() // removed after the nodes have ended
 	cluster.TolerateStalls(t)
@@ -305,7 +306,7 @@ func (p *prometheus) rules(ctx context.Context) (map[string]string, error) {
 // TestPrometheus lets a real Prometheus scrape a cluster. All rules evaluate, a healthy cluster raises no alert, every
 // dashboard panel has data, and a dead replica is noticed.
 func TestPrometheus(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	cluster.NeedProgram(t, "prometheus")
 	cluster.NeedProgram(t, "promtool")
 	cluster.UseMemoryDisk(t, 1<<30) // Other tests fill and slow down the machine's disk, which rightly raises alerts.
@@ -375,7 +376,7 @@ func TestPrometheus(t *testing.T) {
 
 // TestAlerts runs promtool's unit tests in testdata, which say when each alert fires and when it doesn't.
 func TestAlerts(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	cluster.NeedProgram(t, "promtool")
 	if out, err := exec.CommandContext(t.Context(), "promtool", "test", "rules", "testdata/alerts/rules.yml").CombinedOutput(); err != nil {
@@ -385,7 +386,7 @@ func TestAlerts(t *testing.T) {
 
 // TestMetricsAreOptIn checks that nothing listens without --metrics-addr, and that the port serves only metrics.
 func TestMetricsAreOptIn(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	cluster.NeedProgram(t, "ss")
 	addr := porttest.Addr(t)
@@ -416,7 +417,7 @@ func TestMetricsAreOptIn(t *testing.T) {
 // TestMonitoringProfile checks that the files of the compose monitoring profile fit together: the configurations are
 // valid, every mounted file exists, and every scrape target is a service of the project.
 func TestMonitoringProfile(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	cluster.NeedProgram(t, "promtool")
 	if out, err := exec.Command("promtool", "check", "config", "../../deploy/prometheus/prometheus.yml").CombinedOutput(); err != nil {

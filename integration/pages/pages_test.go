@@ -135,7 +135,7 @@ func TestPages(t *testing.T) {
 
 // TestTourAfterReadme follows the README and then the tour in one directory, as a new user does.
 func TestTourAfterReadme(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	r := newReader(t)
 	r.follow("README.md")
@@ -240,6 +240,12 @@ var (
 	onlyReads = regexp.MustCompile(`(?i)\b(list|show|status|health|config|info|get|hgetall|dbsize|lastsave|exists|ttl)\b|^curl -s -H "\$AUTH" \S+ \| jq`)
 )
 
+// Each attempt of a command starts a shell and a program, so the pauses between attempts grow.
+const (
+	retryPauseMin = 100 * time.Millisecond
+	retryPauseMax = 500 * time.Millisecond
+)
+
 // do executes one step. It retries a read-only or failed command until its output matches the page: a failed command has changed nothing,
 // and other nodes learn of a change with a delay.
 func (r *reader) do(s step) {
@@ -258,7 +264,7 @@ func (r *reader) do(s step) {
 		return
 	}
 	deadline := time.Now().Add(cluster.ReadyWait)
-	for {
+	for pause := retryPauseMin; ; pause = min(2*pause, retryPauseMax) {
 		out, err := r.shell(command)
 		switch {
 		case s.output == "" && err == nil, s.output != "" && sameOutput(out, s.output):
@@ -267,7 +273,7 @@ func (r *reader) do(s step) {
 		case err == nil && !onlyReads.MatchString(command) || time.Now().After(deadline):
 			r.t.Fatalf("%s:%d: $ %s\nprinted (%v)\n%s\nthe page says\n%s", r.page, s.line, s.command, err, out, s.output)
 		}
-		time.Sleep(cluster.PollEvery)
+		time.Sleep(pause)
 	}
 }
 
@@ -389,7 +395,7 @@ func (r *reader) serve(line, kind string) {
 		}
 	}
 	deadline := time.Now().Add(cluster.ReadyWait)
-	for {
+	for pause := retryPauseMin; ; pause = min(2*pause, retryPauseMax) {
 		out, err := r.shell(strings.Join(health, " "))
 		if err == nil {
 			return
@@ -397,7 +403,7 @@ func (r *reader) serve(line, kind string) {
 		if time.Now().After(deadline) {
 			r.t.Fatalf("%s: $ %s\nisn't ready: %s\n%s", r.page, line, out, r.logOf(s))
 		}
-		time.Sleep(cluster.PollEvery)
+		time.Sleep(pause)
 	}
 }
 

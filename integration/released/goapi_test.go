@@ -2,10 +2,12 @@ package released
 
 import (
 	"cmp"
+	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
 	"go/types"
+	"maps"
 	"os"
 	"path"
 	"regexp"
@@ -16,6 +18,9 @@ import (
 	"golang.org/x/exp/apidiff"
 	"golang.org/x/tools/go/packages"
 	"golang.org/x/tools/go/types/typeutil"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 const modulePath = "github.com/atolldb/atoll"
@@ -26,12 +31,14 @@ var growing = []string{"rpc.FormatNewest", "store.TypesEnd", "script.Version"}
 // TestGoAPI compares the exported Go names with those of each release. Where two releases conflict, for example in a function's signature,
 // the later release wins, and the declaration must be listed in contradicted.
 func TestGoAPI(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
+	loader := &apiLoader{files: token.NewFileSet(), checked: make(map[string]*types.Package)}
 	var apis []*apidiff.Module
 	for _, r := range releases {
-		apis = append(apis, loadAPI(t, r.source(t)))
+		apis = append(apis, loader.load(t, r.source(t)))
 	}
-	current, latest := loadAPI(t, "../.."), apis[len(apis)-1]
+	current, latest := loader.load(t, "../.."), apis[len(apis)-1]
 	for i, r := range releases {
 		contradictions := incompatible(apis[i], latest, current)
 		for name, change := range incompatible(apis[i], current, current) {
@@ -158,49 +165,66 @@ func signature(o types.Object) string {
 	return parameterName.ReplaceAllString(o.Type().String(), "$1")
 }
 
-// loadAPI returns the packages that other modules can import. It type-checks only declarations, and compiles nothing.
-func loadAPI(t *testing.T, dir string) *apidiff.Module {
+// apiLoader loads several versions of the module. It compiles nothing, and checks the dependencies that they share only once.
+type apiLoader struct {
+	files   *token.FileSet
+	checked map[string]*types.Package // By a package's directory and the identities of its imports.
+}
+
+// load returns the packages that other modules can import.
+func (l *apiLoader) load(t *testing.T, dir string) *apidiff.Module {
 	t.Helper()
 	loaded, err := packages.Load(&packages.Config{
-		Context:   t.Context(),
-		Dir:       dir,
-		Env:       append(os.Environ(), "CGO_ENABLED=0"),
-		Mode:      packages.NeedName | packages.NeedTypes | packages.NeedSyntax | packages.NeedImports | packages.NeedDeps,
-		ParseFile: parseDeclarations,
+		Context: t.Context(),
+		Dir:     dir,
+		Env:     append(os.Environ(), "CGO_ENABLED=0"),
+		Mode:    packages.NeedName | packages.NeedFiles | packages.NeedImports | packages.NeedDeps,
 	}, "./...")
-	if err != nil {
-		t.Fatal(err)
+	cluster.Must(t, err)
+	public := slices.DeleteFunc(loaded, func(p *packages.Package) bool {
+		return p.Name == "main" || slices.Contains(strings.Split(p.PkgPath, "/"), "internal")
+	})
+	if len(public) == 0 {
+		t.Fatalf("%s has no packages", dir)
 	}
-	// Type errors are expected: without function bodies, most imports are unused.
-	for p := range packages.Postorder(loaded) {
-		for _, e := range p.Errors {
-			if e.Kind != packages.TypeError {
-				t.Fatalf("load %s: %v", p.PkgPath, e)
-			}
+	for p := range packages.Postorder(public) {
+		if len(p.Errors) > 0 {
+			t.Fatalf("load %s: %v", p.PkgPath, p.Errors)
 		}
+		p.Types = l.check(t, p)
 	}
 	api := &apidiff.Module{Path: modulePath}
-	for _, p := range loaded {
-		folders := strings.Split(strings.TrimPrefix(p.PkgPath, modulePath+"/"), "/")
-		if p.Name != "main" && !slices.Contains(folders, "internal") {
-			api.Packages = append(api.Packages, p.Types)
-		}
-	}
-	if len(api.Packages) == 0 {
-		t.Fatalf("%s has no packages", dir)
+	for _, p := range public {
+		api.Packages = append(api.Packages, p.Types)
 	}
 	return api
 }
 
-func parseDeclarations(fset *token.FileSet, name string, text []byte) (*ast.File, error) {
-	file, err := parser.ParseFile(fset, name, text, parser.SkipObjectResolution)
-	if err != nil {
-		return nil, err
+// check type-checks the declarations of a package whose imports have been checked.
+func (l *apiLoader) check(t *testing.T, p *packages.Package) *types.Package {
+	if p.PkgPath == "unsafe" {
+		return types.Unsafe
 	}
-	for _, d := range file.Decls {
-		if f, ok := d.(*ast.FuncDecl); ok {
-			f.Body = nil
-		}
+	key := p.Dir
+	for _, name := range slices.Sorted(maps.Keys(p.Imports)) {
+		key += fmt.Sprintf(" %p", p.Imports[name].Types)
 	}
-	return file, nil
+	if l.checked[key] != nil {
+		return l.checked[key]
+	}
+	var files []*ast.File
+	for _, name := range p.GoFiles {
+		file, err := parser.ParseFile(l.files, name, nil, parser.SkipObjectResolution)
+		cluster.Must(t, err)
+		files = append(files, file)
+	}
+	config := types.Config{IgnoreFuncBodies: true, Importer: checkedImports(p.Imports)}
+	checked, err := config.Check(p.PkgPath, l.files, files, nil)
+	cluster.Must(t, err)
+	l.checked[key] = checked
+	return checked
 }
+
+type checkedImports map[string]*packages.Package
+
+func (c checkedImports) Import(path string) (*types.Package, error) { return c[path].Types, nil }

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // releasedDir holds a directory for each release, with its recorded data, messages and interfaces. released_write_test.go records them.
@@ -44,7 +43,6 @@ func (r release) build(t *testing.T) string {
 // source returns a directory with the release's source.
 func (r release) source(t *testing.T) string {
 	t.Helper()
-	sizetest.LongOnly(t) // compiling a release takes minutes, and needs its Go modules
 	dir := t.TempDir()
 	out, err := exec.Command("sh", "-c", "cd ../.. && git archive "+r.commit+" | tar -x -C "+dir).CombinedOutput()
 	if err == nil && len(out) > 0 { // the pipe hides git's exit status

@@ -25,6 +25,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/programtest"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // contentsFile is a file in each archive. It has one line for each item that the released program itself read from the archived data.
@@ -70,6 +71,9 @@ func TestReleasedData(t *testing.T) { forEachRelease(t, checkReleasedData) }
 func checkReleasedData(t *testing.T, r release) {
 	for _, form := range releasedForms {
 		t.Run(form.name, func(t *testing.T) {
+			if r != releases[len(releases)-1] || form.name != "killed" {
+				sizetest.MediumOrLong(t)
+			}
 			t.Parallel()
 			dir := t.TempDir()
 			cluster.Must(t, unpack(r.file(form.name+".tgz"), dir))

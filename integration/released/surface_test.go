@@ -25,6 +25,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/programtest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
@@ -38,6 +39,7 @@ const mustNotAppear = "required "
 
 // TestReleasedSurface checks that no interface of a release has been removed or changed in the current program.
 func TestReleasedSurface(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	got := surfaceOf(t, programtest.Path(t), "../..", protoregistry.GlobalFiles)
 	forEachRelease(t, func(t *testing.T, r release) {

@@ -9,7 +9,7 @@ import (
 
 // TestBench lets `atoll bench` compare two namespaces of one server.
 func TestBench(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	p := cluster.StartServer(t)
 	token := p.CreateNamespace("bench")

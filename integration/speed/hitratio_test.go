@@ -55,8 +55,8 @@ func TestHitRatio(t *testing.T) {
 		t.Skip("needs -hitratio: it takes minutes")
 	}
 	cluster.NeedProgram(t, *speedRedis)
-	cluster.TolerateStalls(t)
 	g := cluster.StartGroup(t, 2)
+	g.Meta.UseLongLease()
 	primary, seed := g.AwaitInSync(), seedtest.Seed(t)
 	batches := int(hitRatioPhase.Seconds() * float64(*hitRatioRate) / hitRatioBatch)
 	traces := hitRatioTraces(*hitRatioKeys, batches*hitRatioBatch/2)
