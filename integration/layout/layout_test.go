@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/fstest"
 )
@@ -31,8 +32,11 @@ var rules = []struct {
 	{"module", checkModule},
 }
 
+// readRepository parses the repository once for all tests, which must not change the result.
+var readRepository = sync.OnceValues(func() (*tree, error) { return readTree(os.DirFS("../..")) })
+
 func TestLayout(t *testing.T) {
-	tree, err := readTree(os.DirFS("../.."))
+	tree, err := readRepository()
 	if err != nil {
 		t.Fatal(err)
 	}

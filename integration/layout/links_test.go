@@ -42,7 +42,7 @@ func TestPackageLinks(t *testing.T) {
 	if err != nil || packaged.pages[indexPage] == nil {
 		t.Fatalf("the package lacks %s: %v", indexPage, err)
 	}
-	repository, err := readTree(os.DirFS("../.."))
+	repository, err := readRepository()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -114,7 +114,7 @@ type mention struct {
 func mentionsOf(t *tree) (all []mention) {
 	for _, s := range t.sources {
 		for _, comment := range s.file.Comments {
-			for _, target := range pageName.FindAllString(comment.Text(), -1) {
+			for _, target := range pageNamesIn(comment.Text()) {
 				if strings.HasPrefix(target, "docs/") {
 					all = append(all, mention{file: s.name, target: target})
 				}
@@ -125,20 +125,27 @@ func mentionsOf(t *tree) (all []mention) {
 		}
 		for node := range ast.Preorder(s.file) {
 			if literal, ok := node.(*ast.BasicLit); ok {
-				for _, target := range pageName.FindAllString(literal.Value, -1) {
+				for _, target := range pageNamesIn(literal.Value) {
 					all = append(all, mention{file: s.name, target: target, message: true})
 				}
 			}
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.deployment)) {
-		for _, target := range pageName.FindAllString(string(t.deployment[name]), -1) {
+		for _, target := range pageNamesIn(string(t.deployment[name])) {
 			if strings.Contains(target, "docs/") || strings.HasPrefix(target, packageDocs) {
 				all = append(all, mention{file: name, target: target})
 			}
 		}
 	}
 	return all
+}
+
+func pageNamesIn(text string) []string {
+	if !strings.Contains(text, ".md") { // This is much faster than the regular expression.
+		return nil
+	}
+	return pageName.FindAllString(text, -1)
 }
 
 // outsideBlocks returns a page's text without its code blocks, and the anchors of its headings.

@@ -3,7 +3,6 @@ package layout
 import (
 	"fmt"
 	"go/ast"
-	"os"
 	"path"
 	"regexp"
 	"slices"
@@ -132,7 +131,7 @@ var machineExceptions = []machineException{
 // TestDirectCalls requires that server code reaches its surroundings through a machine.Machine. A direct call would escape the faults of
 // a simulation, and a killed node's goroutines could use it to damage the files of their successor.
 func TestDirectCalls(t *testing.T) {
-	tree, err := readTree(os.DirFS("../.."))
+	tree, err := readRepository()
 	if err != nil {
 		t.Fatal(err)
 	}
