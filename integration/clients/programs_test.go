@@ -55,8 +55,10 @@ func TestPrograms(t *testing.T) {
 		client(t, "", env, python, "-c", "import celery_tasks; celery_tasks.die()")
 		celery := []string{python, "-m", "celery", "-A", "celery_tasks"}
 		w := startWorker(t, env, append(celery, "worker", "-c", "2", "-l", "info")...)
-		beat := startWorker(t, env, append(celery, "beat", "--pidfile=", "--schedule", filepath.Join(t.TempDir(), "schedule"))...)
 		runProgram(t, env, python, programs+"/celery_tasks.py")
+		// The schedule starts last, because on a slow machine its tasks would pile up in front of the others.
+		beat := startWorker(t, env, append(celery, "beat", "--pidfile=", "--schedule", filepath.Join(t.TempDir(), "schedule"))...)
+		runProgram(t, env, python, "-c", "import celery_tasks; celery_tasks.await_ticks()")
 		beat.stop()
 		w.stop()
 	})

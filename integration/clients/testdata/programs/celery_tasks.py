@@ -57,6 +57,10 @@ def main():
     check(celery.chain(add.s(1, 2), add.s(4))().get(timeout=60), 7, "a chain")
     check(len(app.control.ping(timeout=60, limit=1)), 1, "workers that answer a broadcast")
     check(celery.result.AsyncResult("taken", app=app).get(timeout=60), 42, "a task that a dead worker had taken")
+    print("ok")
+
+
+def await_ticks():
     ticks = redis.Redis.from_url(url)
     check([ticks.blpop("ticks", timeout=60) is not None for _ in range(2)], 2 * [True], "tasks of a schedule")
     print("ok")
