@@ -6,10 +6,12 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/simulation"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // A blocked client that closes takes no element, by whichever route it has come, and however much it has sent behind the command.
 func TestBlockedClientIsGone(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		g := startBalanced(t)

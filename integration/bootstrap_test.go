@@ -44,7 +44,7 @@ func TestBootstrap(t *testing.T) {
 	})
 	servers := func(t *testing.T) { checkBootstrap(t, cluster.Declare(t, "server", 3, 0)) }
 	t.Run("servers", func(t *testing.T) {
-		sizetest.MediumOrLong(t)
+		sizetest.LongOnly(t)
 		simulation.Run(t, servers)
 	})
 	t.Run("real processes", func(t *testing.T) {
@@ -120,7 +120,7 @@ func TestBootstrapNeverFoundsTwice(t *testing.T) {
 // TestBootstrapGroupsAndRemovedNodes checks what else the secret admits: the first node of the next group, a node that
 // was removed, and a node with an invitation instead of the secret.
 func TestBootstrapGroupsAndRemovedNodes(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		d := cluster.Declare(t, "meta", 1, 1)
@@ -284,6 +284,7 @@ func TestSecretFilesAsEditorsSaveThem(t *testing.T) {
 
 // TestAdminTokenOutlastsTheMetadataDirectory checks that the first admin token doesn't overwrite a member's later one.
 func TestAdminTokenOutlastsTheMetadataDirectory(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		d := cluster.Declare(t, "meta", 1, 1)

@@ -174,7 +174,7 @@ func TestReplaceAuthority(t *testing.T) {
 // report why they can't connect, and rejoin with their data when given a new token. The old token in their
 // configuration does no harm.
 func TestRejoinAfterForcedAuthorityChange(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		meta, data := clusterOf(t, 3, 2)

@@ -73,7 +73,7 @@ func TestVoterAtAnothersAddressCountsOnce(t *testing.T) {
 // TestConnectionForAnotherNodeIsRefused dials a node by the name of another node that has the same port. The processes are real,
 // because the simulated network has only one IP address.
 func TestConnectionForAnotherNodeIsRefused(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	first := cluster.StartServer(t, "--advertise-host", "localhost")
 	for i, kind := range []string{"data", "meta"} {

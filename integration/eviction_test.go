@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -28,7 +29,7 @@ import (
 
 var (
 	evictionTurnovers = flag.Int("eviction.turnovers", 24, "how many times TestFullCache writes the cache's limit")
-	evictionKills     = flag.Int("eviction.kills", 3, "kills in TestKillDuringEviction")
+	evictionKills     = flag.Int("eviction.kills", 0, "kills in TestKillDuringEviction; 0: the size of the tier")
 )
 
 const cacheWriters = 50
@@ -162,7 +163,7 @@ func TestKillDuringEviction(t *testing.T) {
 			createCache(t, g.Meta, adminapi.CreateNamespace{Name: "lfu", Eviction: "allkeys-lfu", Durability: "replicated"}, "keys", 300),
 			createCache(t, g.Meta, adminapi.CreateNamespace{Name: "ttl", Eviction: "volatile-ttl", Durability: "local"}, "keys", 300),
 		}
-		for round := range *evictionKills {
+		for round := range cmp.Or(*evictionKills, sizetest.Pick(t, 1, 3)) {
 			node := g.Nodes[primary]
 			ctx, stop := context.WithCancel(t.Context())
 			var wg sync.WaitGroup

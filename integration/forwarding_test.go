@@ -57,7 +57,7 @@ func TestSlowForwardedWrites(t *testing.T) {
 // TestForwardingToAPausedPrimary checks that, before any failover, a write that a paused primary may have executed
 // fails with MAYBE, while a read waits for the primary. The processes are real, because an endless function would stop a simulation's clock.
 func TestForwardingToAPausedPrimary(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	primary, replica, token := startPair(t)
 	ctx, c := t.Context(), replica.Redis(token)
@@ -245,7 +245,7 @@ func TestLargeValuesAreForwarded(t *testing.T) {
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		_, replica, token := startPair(t)
-		c, value := replica.Redis(token), strings.Repeat("v", sizetest.Pick(t, 20<<20, 60<<20))
+		c, value := replica.Redis(token), strings.Repeat("v", sizetest.Pick(t, 6<<20, 60<<20))
 		cluster.Must(t, c.Set(t.Context(), "k", value, 0).Err())
 		if got, err := c.GetDel(t.Context(), "k").Result(); err != nil || got != value {
 			t.Errorf("%d bytes came back, %v", len(got), err)

@@ -108,7 +108,7 @@ func TestShutdownDelay(t *testing.T) {
 
 // TestStoppingNodesDontCount checks that no node is safe to stop while another of its kind waits out its shutdown-delay.
 func TestStoppingNodesDontCount(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		for kind, want := range map[string]string{"server": "in-sync members would be 1", "meta": "1 of 3 metadata nodes would be left"} {

@@ -40,7 +40,7 @@ func checkPromotions(t *testing.T) {
 		writers = append(writers, w)
 		wg.Go(func() { w.Run(ctx) })
 	}
-	for round := range 4 {
+	for round := range sizetest.Pick(t, 2, 4) {
 		before := writers[0].AckedCount()
 		cluster.WaitFor(t, func() bool { return writers[0].AckedCount() > before+20 })
 		g.Meta.Promote(g.IDs[(round+1)%2])

@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -16,7 +17,7 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-var switchovers = flag.Int("switchovers", 6, "planned promotions in TestSwitchovers")
+var switchovers = flag.Int("switchovers", 0, "planned promotions in TestSwitchovers; 0: the size of the tier")
 
 // switchoverPauseMax bounds how long a write waits for a switchover. The manual says that it is about 50 ms.
 const switchoverPauseMax = 250 * time.Millisecond
@@ -136,7 +137,7 @@ func TestSwitchovers(t *testing.T) {
 			load.addClients(n, token)
 			blocked = append(blocked, openSession(t, n, token))
 		}
-		for round := range *switchovers {
+		for round := range cmp.Or(*switchovers, sizetest.Pick(t, 3, 6)) {
 			for _, s := range blocked {
 				s.send("BLPOP rare 0\r\n")
 			}
