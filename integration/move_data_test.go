@@ -34,7 +34,9 @@ func TestMovesWithRealProcesses(t *testing.T) {
 	cluster.TolerateStalls(t)
 	groups := startGroupsInSync(t, 2, 2)
 	moveWithClients(t, groups)
-	moveAllData(t, groups)
+	if sizetest.Long(t) {
+		moveAllData(t, groups)
+	}
 }
 
 // pushJobs appends to a list through every node, on new connections, and counts the writes. None may fail.

@@ -58,6 +58,7 @@ func TestStatusSaysWhyMovesAreDelayed(t *testing.T) {
 			time.Sleep(50 * time.Millisecond)
 		})
 		untilOutput(meta, `third +1 +2 +queued +0 +is queued: 2 moves are running from or to group 1`, "status")
+		awaitProblems(meta, "move_behind") // The wait is long, and this polls at a lower cost than the command.
 		untilProblem(meta, `move_behind \(warning\) namespace busy: .*can't catch up.* 64KiB per second`)
 		if out := meta.MustCLI("status"); strings.Contains(out, "namespace idle") || strings.Contains(out, "namespace third") {
 			t.Errorf("a slow move, or one that waits for its turn, is a problem:\n%s", out)
@@ -67,6 +68,7 @@ func TestStatusSaysWhyMovesAreDelayed(t *testing.T) {
 		stop()
 
 		groups[1].Nodes[0].Kill()
+		awaitProblems(meta, "move_blocked")
 		untilProblem(meta, `move_blocked \(warning\) namespace idle: .*group 2 is not ready: its primary, .* is not serving`)
 	})
 }

@@ -16,7 +16,7 @@ import (
 // TestLargeRepliesOnShards sends the same requests to namespaces with one shard and with many. Most replies take more than half of
 // client-memory, so they fail if any step counts them twice.
 func TestLargeRepliesOnShards(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		c := cluster.Start(t, cluster.Shape{Groups: []int{1, 1}, Args: []string{"--client-memory", "20MiB"}})

@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/machine/machinetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -105,6 +106,7 @@ func runReplies(b *browsed, _ *cluster.Process) {
 
 // Every listed command works in a session without a connection.
 func runEveryCommand(b *browsed, p *cluster.Process) {
+	sizetest.MediumOrLong(b.T)
 	list, err := b.api.Commands(b.Context(), b.name)
 	if err != nil || len(list.Commands) < 300 || !slices.Contains(list.Commands, adminapi.CommandHelp{Name: "MEMORY USAGE", Arguments: "key [SAMPLES count]"}) {
 		b.Fatalf("%d commands: %v", len(list.Commands), err)

@@ -16,6 +16,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -222,13 +223,13 @@ func browseCollections(b *browsed) {
 }
 
 func browseText(b *browsed) {
-	long := strings.Repeat("€\n<b>", 300_000) + "\xff\x00"
+	long := strings.Repeat("€\n<b>", sizetest.Pick(b.T, 60_000, 300_000)) + "\xff\x00"
 	b.do("SET", "long", long)
 	if text, _, pages := b.value("long"); text != long || pages < len(long)>>14 {
 		b.Errorf("%d pages have %d bytes", pages, len(text))
 	}
 	item := `{"a\"\\":[{},[],"€€€€€€€€€€€€{[,:\\",1.5,null],"b":{"c":[[true]]}}`
-	doc := "[" + strings.Repeat(item+",", 20_000) + strings.Repeat("[", 100) + strings.Repeat("]", 100) + "]"
+	doc := "[" + strings.Repeat(item+",", sizetest.Pick(b.T, 2000, 20_000)) + strings.Repeat("[", 100) + strings.Repeat("]", 100) + "]"
 	b.do("JSON.SET", "doc", "$", doc)
 	var want bytes.Buffer
 	cluster.Must(b.T, json.Indent(&want, []byte(doc), "", "  "))
