@@ -42,6 +42,9 @@ func TestPrograms(t *testing.T) {
 		for _, node := range p.nodes {
 			name := p.name + "-" + node.Kind
 			t.Run(name, func(t *testing.T) {
+				if node == replica && p.name != "locks" {
+					sizetest.LongOnly(t)
+				}
 				cluster.NeedProbe(t, p.needs, nil, p.probe...)
 				t.Parallel()
 				runProgram(t, tenant(node, name), p.probe[0], programs+"/"+p.run)

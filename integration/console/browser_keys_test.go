@@ -11,7 +11,7 @@ import (
 )
 
 func TestBrowserKeys(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	browserRunAll(t, cluster.StartServer(t), map[string]func(*browserTenant){
 		"folders": browserFolders, "edit": browserEdit, "fields": browserFields, "groups": browserGroups,

@@ -66,7 +66,7 @@ func (b *browser) followFirst(verb string) {
 }
 
 func TestBrowserAdministration(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	browserRunAll(t, cluster.StartServer(t), map[string]func(*browserTenant){
 		"tokens": browserTokens, "settings": browserSettings, "deletion": browserDeletion, "flush": browserFlush,

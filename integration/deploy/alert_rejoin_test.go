@@ -15,7 +15,7 @@ import (
 
 // TestRejoinRaisesNoDivergedAlert scrapes a former primary while it lists its lost writes. The gauge behind AtollDivergedRows stays at zero.
 func TestRejoinRaisesNoDivergedAlert(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	const lostKeys = 20_000 // so that many scrapes happen during the listing
 	meta, metrics := cluster.NewProcess(t, "meta"), porttest.Addr(t)

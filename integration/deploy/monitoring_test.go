@@ -306,7 +306,7 @@ func (p *prometheus) rules(ctx context.Context) (map[string]string, error) {
 // TestPrometheus lets a real Prometheus scrape a cluster. All rules evaluate, a healthy cluster raises no alert, every
 // dashboard panel has data, and a dead replica is noticed.
 func TestPrometheus(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	cluster.NeedProgram(t, "prometheus")
 	cluster.NeedProgram(t, "promtool")
 	cluster.UseMemoryDisk(t, 1<<30) // Other tests fill and slow down the machine's disk, which rightly raises alerts.

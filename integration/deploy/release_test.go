@@ -18,6 +18,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/programtest"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 var testRelease = flag.Bool("release", false, "build a release of the current commit and check its files")
@@ -225,6 +226,7 @@ git commit -qm test
 
 // TestReleaseScript checks the refusals and warnings of deploy/release, and that a failed step leaves no files.
 func TestReleaseScript(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	if runtime.GOOS != "linux" {
 		t.Skip("deploy/release needs Linux")
