@@ -182,7 +182,7 @@ func TestImportClusterIntoShards(t *testing.T) {
 
 // A single server's commands are divided, or stop the import. Its data then goes through an export into Redis and into other shards.
 func TestImportServerIntoShardsAndExport(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	cluster.TolerateStalls(t)
 	addr, source := startRedisSource(t)
