@@ -54,6 +54,7 @@ func newBrowser(t *testing.T, p *cluster.Process) *browser {
 	// A single process that reuses its frame for each page takes half the processor time.
 	options = append(options, chromedp.Flag("single-process", true), chromedp.Flag("no-zygote", true), chromedp.Flag("disable-software-rasterizer", true),
 		chromedp.Flag("disable-features", "Translate,BackForwardCache,RenderDocument,SpareRendererForSitePerProcess,ProactivelySwapBrowsingInstance"))
+	options = append(options, chromedp.StartTimeout(cluster.ClientWait))
 	ctx, cancelDeadline := context.WithTimeout(context.Background(), 10*time.Minute)
 	ctx, cancelProcess := chromedp.NewExecAllocator(ctx, options...)
 	ctx, cancelTab := chromedp.NewContext(ctx, chromedp.WithListener(b.observe))
