@@ -12,16 +12,14 @@ import (
 
 // TestBundle checks that a debug bundle has the expected diagnostics, and no secret or stored value.
 func TestBundle(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	addrs := porttest.Addrs(t, 2)
 	s := cluster.StartServer(t, "--pprof-addr", addrs[0], "--metrics-addr", addrs[1])
 	const canary = "a-value-that-no-bundle-may-hold"
 	token := s.CreateNamespace("acme")
 
-	if err := s.Redis(token).Set(t.Context(), "greeting", canary, 0).Err(); err != nil {
-		t.Fatal(err)
-	}
+	cluster.Must(t, s.Redis(token).Set(t.Context(), "greeting", canary, 0).Err())
 
 	path := filepath.Join(t.TempDir(), "bundle.tar.gz")
 	out, _, err := s.CLI("debug", "bundle", path, "--resp-addr", s.RESPAddr, "--profile", "1s", "--pprof-addr", addrs[0], "--metrics-addr", addrs[1])

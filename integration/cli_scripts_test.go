@@ -25,14 +25,18 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/oidctest"
 	"github.com/atolldb/atoll/internal/programtest"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// quickScripts are the transcripts that the quick tier runs.
-var quickScripts = []string{"audit", "backup", "login", "token"}
+// quickScripts are the transcripts that the quick tier runs. The medium tier runs all except longScripts.
+var (
+	quickScripts = []string{"audit", "backup"}
+	longScripts  = []string{"bench", "cluster", "group", "meta", "shards", "tls"}
+)
 
 // clusterScripts are the transcripts that start further nodes, and so need timeouts that outlast a busy machine's stalls.
 var clusterScripts = []string{"api", "cluster", "group", "meta", "shards", "tls"}
@@ -58,8 +62,11 @@ func TestScripts(t *testing.T) {
 	for _, file := range scriptFiles(t) {
 		name := strings.TrimSuffix(filepath.Base(file), ".txtar")
 		t.Run(name, func(t *testing.T) {
-			if !slices.Contains(quickScripts, name) {
+			if slices.Contains(longScripts, name) {
 				sizetest.LongOnly(t)
+			}
+			if !slices.Contains(quickScripts, name) {
+				sizetest.MediumOrLong(t)
 			}
 			t.Parallel()
 			scaled := slices.Contains(clusterScripts, name)
@@ -322,9 +329,7 @@ func scriptLines(t *testing.T) []string {
 	var lines []string
 	for _, file := range scriptFiles(t) {
 		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		cluster.Must(t, err)
 		script, _, _ := strings.Cut(string(text), "\n-- ")
 		input := ""
 		for l := range strings.Lines(script) {
@@ -353,15 +358,15 @@ var commandLine = regexp.MustCompile(`^  [a-z]`)
 // verbs lists the commands below path by walking the program's --help output.
 func verbs(t *testing.T, path string) []verb {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), programtest.Path(t), append(strings.Fields(path)[1:], "--help")...)
-	cmd.Env = cluster.Environ()
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		t.Fatalf("%s --help: %v\n%s", path, err, out)
+	var out strings.Builder
+	cmd := cluster.NewCommand(t, append(strings.Fields(path)[1:], "--help")...)
+	cmd.Stdout, cmd.Stderr = &out, &out
+	if err := cmd.Run(); err != nil {
+		t.Fatalf("%s --help: %v\n%s", path, err, &out)
 	}
 	v, section, usage := verb{path: path}, "", false
 	var below []verb
-	for line := range strings.Lines(string(out)) {
+	for line := range strings.Lines(out.String()) {
 		line = strings.TrimRight(line, "\n")
 		switch {
 		case line != "" && line[0] != ' ':
@@ -394,53 +399,48 @@ func pattern(line string) *regexp.Regexp {
 // TestEveryVerbIsInATranscript checks that the transcripts run every command successfully, and every example of its
 // help text, except for values that differ from run to run.
 func TestEveryVerbIsInATranscript(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	lines := scriptLines(t)
-	var patterns []*regexp.Regexp
-	for _, l := range lines {
-		patterns = append(patterns, pattern(l))
-	}
-	all := verbs(t, "atoll")
-	for _, v := range all {
-		ran := slices.ContainsFunc(lines, func(l string) bool { return l == v.path || strings.HasPrefix(l, v.path+" ") })
-		if !ran {
-			t.Errorf("%s is run by no transcript", v.path)
+	simulation.Run(t, func(t *testing.T) { // This saves starting a process for each command.
+		var patterns []*regexp.Regexp
+		for _, l := range lines {
+			patterns = append(patterns, pattern(l))
 		}
-		foreign := strings.HasPrefix(v.path, "atoll debug pebble ") || strings.HasPrefix(v.path, "atoll completion ")
-		if len(v.examples) == 0 && !foreign {
-			t.Errorf("%s --help shows no example", v.path)
-		}
-		for _, e := range v.examples {
-			if !slices.ContainsFunc(patterns, func(p *regexp.Regexp) bool { return p.MatchString(e) }) {
-				t.Errorf("%s: no transcript runs the example\n%s", v.path, e)
+		all := verbs(t, "atoll")
+		for _, v := range all {
+			ran := slices.ContainsFunc(lines, func(l string) bool { return l == v.path || strings.HasPrefix(l, v.path+" ") })
+			if !ran {
+				t.Errorf("%s is run by no transcript", v.path)
+			}
+			foreign := strings.HasPrefix(v.path, "atoll debug pebble ") || strings.HasPrefix(v.path, "atoll completion ")
+			if len(v.examples) == 0 && !foreign {
+				t.Errorf("%s --help shows no example", v.path)
+			}
+			for _, e := range v.examples {
+				if !slices.ContainsFunc(patterns, func(p *regexp.Regexp) bool { return p.MatchString(e) }) {
+					t.Errorf("%s: no transcript runs the example\n%s", v.path, e)
+				}
 			}
 		}
-	}
-	if len(all) < 50 {
-		t.Errorf("only %d commands were found", len(all))
-	}
+		if len(all) < 50 {
+			t.Errorf("only %d commands were found", len(all))
+		}
+	})
 }
 
 // TestEveryOperationIsInATranscript checks that api.txtar calls every operation in the server's OpenAPI description.
 func TestEveryOperationIsInATranscript(t *testing.T) {
 	t.Parallel()
 	s := cluster.StartServer(t)
-	resp, err := http.Get("http://" + s.HTTPAddr + "/openapi.json")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
+	description, err := cluster.HTTPGet(t.Context(), "http://"+s.HTTPAddr+"/openapi.json")
+	cluster.Must(t, err)
 	var doc struct {
 		Paths map[string]map[string]any `json:"paths"`
 	}
-	if err := json.NewDecoder(resp.Body).Decode(&doc); err != nil {
-		t.Fatal(err)
-	}
+	cluster.Must(t, json.Unmarshal([]byte(description), &doc))
 	text, err := os.ReadFile("testdata/script/api.txtar")
-	if err != nil {
-		t.Fatal(err)
-	}
+	cluster.Must(t, err)
 	for path, methods := range doc.Paths {
 		for method := range methods {
 			segments := regexp.MustCompile(`\{\w+\}`).ReplaceAllString(path, `[^/? ]+`)

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/programtest"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -26,62 +27,54 @@ import (
 var internalText = regexp.MustCompile(`rpc error|code = |desc = |transport:|\b(body|query|path|header)\.[a-zA-Z]|_ms\b|validation failed|expected (number|length|value)|strconv`)
 
 func TestErrorsShowNoInternals(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	meta := cluster.NewProcess(t, "meta")
-	meta.Start()
-	meta.WaitReady()
-	data := meta.StartDataNode("--node-id", "data-1")
-	data.WaitReady()
-	meta.CreateNamespace("acme")
-	meta.MustCLI("backup", "schedule", "--to", t.TempDir())
-	check := func(cases map[string]string) {
-		t.Helper()
-		for line, want := range cases {
-			if _, stderr, err := meta.CLI(strings.Fields(line)...); err == nil || internalText.MatchString(stderr) || !strings.Contains(stderr, want) {
-				t.Errorf("atoll %s: %v, stderr %q, want %q", line, err, stderr, want)
+	simulation.Run(t, func(t *testing.T) {
+		meta := cluster.StartGroup(t, 0).Meta
+		data := meta.StartDataNode("--node-id", "data-1")
+		data.WaitReady()
+		meta.CreateNamespace("acme")
+		meta.MustCLI("backup", "schedule", "--to", t.TempDir())
+		check := func(cases map[string]string) {
+			t.Helper()
+			for line, want := range cases {
+				if _, stderr, err := meta.CLI(strings.Fields(line)...); err == nil || internalText.MatchString(stderr) || !strings.Contains(stderr, want) {
+					t.Errorf("atoll %s: %v, stderr %q, want %q", line, err, stderr, want)
+				}
 			}
 		}
-	}
-	check(map[string]string{
-		"backup schedule --every 1s":                  "1m to 366d",
-		"backup schedule --keep-daily -1":             "--keep-daily: expected at least 0",
-		"backup schedule --to nowhere":                "--to: ",
-		"token rotate acme tok_x --overlap 3000h":     "--overlap: expected at most 90d",
-		"token create acme --ttl 1ns":                 "--ttl is not in the future",
-		"token create acme --idempotency-key short":   "--idempotency-key is 5 bytes long",
-		"group update 1 --failover-after 2h":          "1h",
-		"group update 1 --min-insync 3":               "--min-insync must be",
-		"node invite --role king":                     "--role: expected one of data, meta, server",
-		"node invite --uses 101":                      "--uses: expected at most 100",
-		"audit list --last 10001":                     "expected 0 to 10000",
-		"audit list --last -1":                        "expected 0 to 10000",
-		"ns list --state asleep":                      "--state: expected one of active",
-		"ns list --label env":                         "--label: a label filter must have the form key=value",
-		"ns update acme --notify-events Q":            "--notify-events: ",
-		"ns restore acme --at 1m --into acme --yes":   "--into",
-		"cluster update --default-durability paper":   `--default-durability "paper" is unknown`,
-		"ns clone acme " + strings.Repeat("long", 99): "expected at most 255 characters",
+		check(map[string]string{
+			"backup schedule --every 1s":                  "1m to 366d",
+			"backup schedule --keep-daily -1":             "--keep-daily: expected at least 0",
+			"backup schedule --to nowhere":                "--to: ",
+			"token rotate acme tok_x --overlap 3000h":     "--overlap: expected at most 90d",
+			"token create acme --ttl 1ns":                 "--ttl is not in the future",
+			"token create acme --idempotency-key short":   "--idempotency-key is 5 bytes long",
+			"group update 1 --failover-after 2h":          "1h",
+			"group update 1 --min-insync 3":               "--min-insync must be",
+			"node invite --role king":                     "--role: expected one of data, meta, server",
+			"node invite --uses 101":                      "--uses: expected at most 100",
+			"audit list --last 10001":                     "expected 0 to 10000",
+			"audit list --last -1":                        "expected 0 to 10000",
+			"ns list --state asleep":                      "--state: expected one of active",
+			"ns list --label env":                         "--label: a label filter must have the form key=value",
+			"ns update acme --notify-events Q":            "--notify-events: ",
+			"ns restore acme --at 1m --into acme --yes":   "--into",
+			"cluster update --default-durability paper":   `--default-durability "paper" is unknown`,
+			"ns clone acme " + strings.Repeat("long", 99): "expected at most 255 characters",
+		})
+		data.Kill()
+		check(map[string]string{"lost show data-1": "", "ns unflush acme --list": "", "ns clone acme copy": "", "backup show": ""})
+
+		data.Restart()
+		meta.Kill()
+		if _, err := data.Do(t.Context(), meta.AdminToken(), "NAMESPACE", "ADD", "b", "the secret of tenant b"); err == nil || internalText.MatchString(err.Error()) {
+			t.Errorf("NAMESPACE ADD without a metadata node: %v", err)
+		}
+		if log := data.Log(); strings.Contains(log, "rpc error") {
+			t.Errorf("the log has gRPC's wording:\n%s", cluster.Tail(log))
+		}
 	})
-	data.Kill()
-	check(map[string]string{"lost show data-1": "", "ns unflush acme --list": "", "ns clone acme copy": "", "backup show": ""})
-
-	data.Start()
-	data.WaitReady()
-	meta.Kill()
-	if _, err := data.Do(t.Context(), meta.AdminToken(), "NAMESPACE", "ADD", "b", "the secret of tenant b"); err == nil || internalText.MatchString(err.Error()) {
-		t.Errorf("NAMESPACE ADD without a metadata node: %v", err)
-	}
-	if log := data.Log(); strings.Contains(log, "rpc error") {
-		t.Errorf("the log has gRPC's wording:\n%s", cluster.Tail(log))
-	}
-}
-
-func exitCodeOf(err error) int {
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-		return exit.ExitCode()
-	}
-	return 0
 }
 
 // operatorCommand prepares an atoll command against the node, without starting it.
@@ -92,20 +85,18 @@ func operatorCommand(p *cluster.Process, args ...string) *exec.Cmd {
 }
 
 func TestApplyInAPipeline(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	s, dir := cluster.StartServer(t), t.TempDir()
 	const fromFile, fromEnv = "existing-secret-in-a-file", "existing-secret-in-a-variable"
 	write := func(name, text string) {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		cluster.Must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
 	apply := func(args ...string) (stdout, stderr string, code int) {
 		var out, errs strings.Builder
 		cmd := operatorCommand(s, append([]string{"ns", "apply", "-f", filepath.Join(dir, "tenants.yaml")}, args...)...)
 		cmd.Env, cmd.Stdout, cmd.Stderr = append(cmd.Env, "SHOP_SECRET="+fromEnv), &out, &errs
-		code = exitCodeOf(cmd.Run())
+		code = cluster.ExitCode(cmd.Run())
 		if strings.Contains(out.String()+errs.String()+s.Log(), "existing-secret") {
 			t.Errorf("%v: a secret was printed or logged: %s %s", args, &out, &errs)
 		}
@@ -168,39 +159,32 @@ func TestApplyInAPipeline(t *testing.T) {
 // An expired token still owns its secret. Applying a file with that secret changes nothing, and a new ttl doesn't
 // revive it.
 func TestApplyWithAnExpiredSecret(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	s := cluster.StartServer(t)
-	secret := s.CreateNamespace("acme")
-	tokens, err := s.Admin().Tokens(t.Context(), "acme")
-	if err != nil {
-		t.Fatal(err)
-	}
-	s.RetryUntil("the token is about to expire", func(context.Context) error {
-		_, _, err := s.CLI("token", "update", "acme", tokens[0].ID, "--label", "web", "--expires", "2s")
-		return err
-	})
-	s.RetryUntil("the token has expired", func(ctx context.Context) error {
-		list, err := s.Admin().Tokens(ctx, "acme")
-		if err == nil && time.Now().Before(*list[0].ExpiresAt) {
-			return errors.New("it is still valid")
+	simulation.Run(t, func(t *testing.T) {
+		s := cluster.StartServer(t)
+		secret := s.CreateNamespace("acme")
+		tokens, err := s.Admin().Tokens(t.Context(), "acme")
+		cluster.Must(t, err)
+		s.MustCLI("token", "update", "acme", tokens[0].ID, "--label", "web", "--expires", "2s")
+		time.Sleep(2 * time.Second)
+		for token, want := range map[string]string{"label: web": "nothing to do", "label: web, ttl: 90d": "one that has expired"} {
+			var out strings.Builder
+			cmd := s.Command("ns", "apply", "--yes", "-f", "-")
+			cmd.Stdout, cmd.Stderr = &out, &out
+			cmd.Env = append(cmd.Env, "SECRET="+secret)
+			cmd.Stdin = strings.NewReader("namespaces: [{name: acme, tokens: [{secret-env: SECRET, " + token + "}]}]")
+			if err := cmd.Run(); !strings.Contains(out.String(), want) {
+				t.Errorf("%s: printed %q (%v), want %q", token, &out, err, want)
+			}
 		}
-		return err
 	})
-	for token, want := range map[string]string{"label: web": "nothing to do", "label: web, ttl: 90d": "one that has expired"} {
-		cmd := operatorCommand(s, "ns", "apply", "--yes", "-f", "-")
-		cmd.Env = append(cmd.Env, "SECRET="+secret)
-		cmd.Stdin = strings.NewReader("namespaces: [{name: acme, tokens: [{secret-env: SECRET, " + token + "}]}]")
-		if out, _ := cmd.CombinedOutput(); !strings.Contains(string(out), want) {
-			t.Errorf("%s: printed %q, want %q", token, out, want)
-		}
-	}
 }
 
 // A session survives SIGPIPE, which a broken connection raises, and SIGHUP under nohup. A closed stdout ends the
 // session and revokes its token.
 func TestCLIInANamespaceSurvivesSignals(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	s := cluster.StartServer(t)
 	s.CreateNamespace("acme")
@@ -208,9 +192,7 @@ func TestCLIInANamespaceSurvivesSignals(t *testing.T) {
 	cmd.Env = operatorCommand(s).Env
 	in, _ := cmd.StdinPipe()
 	out, _ := cmd.StdoutPipe()
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	cluster.Must(t, cmd.Start())
 	replies := bufio.NewReader(out)
 	ping := func(when string) {
 		for range 100 { // A signal takes effect asynchronously.
@@ -222,9 +204,7 @@ func TestCLIInANamespaceSurvivesSignals(t *testing.T) {
 	}
 	ping("at first")
 	for _, signal := range []syscall.Signal{syscall.SIGPIPE, syscall.SIGHUP} {
-		if err := cmd.Process.Signal(signal); err != nil {
-			t.Fatal(err)
-		}
+		cluster.Must(t, cmd.Process.Signal(signal))
 		ping("after " + signal.String())
 	}
 	out.Close()
@@ -241,7 +221,7 @@ func TestCLIInANamespaceSurvivesSignals(t *testing.T) {
 }
 
 func TestCLIInANamespace(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	s := cluster.StartServer(t)
 	if _, err := s.Do(t.Context(), s.CreateNamespace("acme"), "SET", "k", "of acme"); err != nil {
@@ -281,9 +261,7 @@ func TestCLIInANamespace(t *testing.T) {
 		cmd := operatorCommand(s, "cli", "--namespace", "acme")
 		in, _ := cmd.StdinPipe()
 		out, _ := cmd.StdoutPipe()
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
+		cluster.Must(t, cmd.Start())
 		_, _ = io.WriteString(in, "PING\n") // A write error shows as a missing reply.
 		if line, err := bufio.NewReader(out).ReadString('\n'); line != "PONG\n" || cmd.Process.Signal(signal) != nil {
 			t.Fatalf("%q, %v", line, err)
@@ -312,13 +290,11 @@ func TestCLIInANamespace(t *testing.T) {
 }
 
 func TestAuditNamesActorsByLabel(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	s := cluster.StartServer(t)
 	made, err := s.Admin().CreateToken(t.Context(), "__namespace", adminapi.CreateToken{Role: "operator", Label: "deploy"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	cluster.Must(t, err)
 	s.MustCLI("ns", "create", "acme", "--token", made.Token.Secret)
 	for _, state := range []string{"valid", "revoked"} {
 		out := s.MustCLI("audit", "list", "--actor", "deploy", "-o", "json")

@@ -14,6 +14,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/programtest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
@@ -50,6 +51,7 @@ func leaveOpen(t *testing.T, addr, request string) {
 
 // Each port in turn gets more idle connections than the process may have files. Other tenants and the operator don't notice.
 func TestIdleConnectionsDontUseUpFiles(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	const files = 512
 	addrs := porttest.Addrs(t, 4)
 	p := startWithFiles(t, files, "--metrics-addr", addrs[0], "--probe-addr", addrs[1], "--pprof-addr", addrs[2], "--balancer-addr", addrs[3],

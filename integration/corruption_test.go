@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -23,20 +24,19 @@ import (
 // Each round corrupts one file in a killed server's directory, and starts the server. For more rounds:
 //
 //	ATOLL_LONG=1 go test ./integration -run TestDamagedDirectory -damage.rounds 200 -v -timeout 60m
-var damageRounds = flag.Int("damage.rounds", 6, "broken files in TestDamagedDirectory")
+var damageRounds = flag.Int("damage.rounds", 0, "broken files in TestDamagedDirectory; 0 chooses by the tier")
 
 // TestDamagedDirectory corrupts random files. The server must either refuse to start, in which case `debug verify`
 // finds the damage, or accept every token and answer each read with the right value or an error.
 func TestDamagedDirectory(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	server := cluster.StartServer(t, "--write-buffer", "1MiB", "--log-segment", "1MiB")
 	tokens := map[string]string{"acme": server.CreateNamespace("acme"), "globex": server.CreateNamespace("globex")}
-	for i := range 300 {
-		for name, token := range tokens {
-			if _, err := server.Do(t.Context(), token, "SET", fmt.Sprintf("k%d", i), fmt.Sprintf("%s:%d:%s", name, i, strings.Repeat("x", i*10))); err != nil {
-				t.Fatal(err)
-			}
+	for name, token := range tokens {
+		c := server.Redis(token)
+		for i := range 300 {
+			cluster.Must(t, c.Set(t.Context(), fmt.Sprintf("k%d", i), fmt.Sprintf("%s:%d:%s", name, i, strings.Repeat("x", i*10)), 0).Err())
 		}
 	}
 	server.Stop()
@@ -57,8 +57,9 @@ func TestDamagedDirectory(t *testing.T) {
 	slices.Sort(names)
 	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
+	rounds := cmp.Or(*damageRounds, sizetest.Pick(t, 2, 6))
 	refused := 0
-	for round := range *damageRounds {
+	for round := range rounds {
 		path := names[rng.IntN(len(names))]
 		b, at := []byte(whole[path]), rng.IntN(len(whole[path]))
 		how := fmt.Sprintf("seed %d, round %d: a flip at byte %d of %s", seed, round, at, path)
@@ -67,9 +68,7 @@ func TestDamagedDirectory(t *testing.T) {
 		} else {
 			b[at] ^= 1 << rng.IntN(8)
 		}
-		if err := os.WriteFile(path, b, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		cluster.Must(t, os.WriteFile(path, b, 0o600))
 		_, _, found := server.CLI("debug", "verify", "--data-dir", server.Dir)
 		server.Start()
 		if serves(server, cluster.ReadyWait) {
@@ -83,7 +82,7 @@ func TestDamagedDirectory(t *testing.T) {
 		server.Kill()
 		restore(t, server.Dir, whole)
 	}
-	t.Logf("%d files broken, %d starts refused", *damageRounds, refused)
+	t.Logf("%d files broken, %d starts refused", rounds, refused)
 }
 
 // serves waits until the process answers or exits, and reports whether it answered.
@@ -132,17 +131,11 @@ func restore(t *testing.T, dir string, whole map[string]string) {
 	t.Helper()
 	for path := range files(t, dir) {
 		if _, ok := whole[path]; !ok {
-			if err := os.Remove(path); err != nil {
-				t.Fatal(err)
-			}
+			cluster.Must(t, os.Remove(path))
 		}
 	}
 	for path, b := range whole {
-		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(path, []byte(b), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		cluster.Must(t, os.MkdirAll(filepath.Dir(path), 0o700))
+		cluster.Must(t, os.WriteFile(path, []byte(b), 0o600))
 	}
 }

@@ -13,44 +13,49 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/keytype/keytypetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // TestEveryType takes a small and a large value of each row in the table of types through everything that handles keys
 // of any type. It fails for a type without a sample.
 func TestEveryType(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	w := &typeWalk{samples: keytypetest.Samples(t), want: map[string]string{}}
-	w.recoveryCluster = startRecoveryCluster(t, 1, 1)
-	client := w.client("acme")
-	w.write(client)
-	distinct := map[string]bool{}
-	for _, s := range w.samples {
-		w.want[s.Key] = w.read(client, s, s.Key)
-		if distinct[w.want[s.Key]] = true; len(distinct) != len(w.want) {
-			t.Fatalf("the reads of %s don't tell the large value from the small one", s.Key)
+	simulation.Run(t, func(t *testing.T) {
+		w := &typeWalk{samples: keytypetest.Samples(t), want: map[string]string{}}
+		w.recoveryCluster = startRecoveryCluster(t, 1, 1)
+		client := w.client("acme")
+		w.write(client)
+		distinct := map[string]bool{}
+		for _, s := range w.samples {
+			w.want[s.Key] = w.read(client, s, s.Key)
+			if distinct[w.want[s.Key]] = true; len(distinct) != len(w.want) {
+				t.Fatalf("the reads of %s don't tell the large value from the small one", s.Key)
+			}
 		}
-	}
-	for _, s := range w.samples {
-		w.browse(s)
-		w.copyAndRename(client, s)
-		w.dumpAndRestore(client, s)
-	}
-	_, err := w.meta.Admin().Keys(t.Context(), "acme", adminapi.KeyQuery{Type: "nosuch"})
-	wantProblem(t, err, adminapi.CodeInvalid, "query.type")
-	w.expire()
-	w.evict()
-	w.export()
-	w.restore()
-	w.move()
-	w.expectAll("a move", "acme")
-	for _, g := range w.groups {
-		g.Nodes[0].Kill()
-		if found := g.Nodes[0].VerifyDataDir().Findings; len(found) > 0 {
-			t.Errorf("the store of group %d: %+v", g.ID, found)
+		for _, s := range w.samples {
+			w.browse(s)
+			w.copyAndRename(client, s)
+			w.dumpAndRestore(client, s)
 		}
-	}
+		_, err := w.meta.Admin().Keys(t.Context(), "acme", adminapi.KeyQuery{Type: "nosuch"})
+		wantProblem(t, err, adminapi.CodeInvalid, "query.type")
+		w.expire()
+		w.evict()
+		w.export()
+		w.restore()
+		w.move()
+		w.expectAll("a move", "acme")
+		for _, g := range w.groups {
+			g.Nodes[0].Kill()
+			if found := g.Nodes[0].VerifyDataDir().Findings; len(found) > 0 {
+				t.Errorf("the store of group %d: %+v", g.ID, found)
+			}
+		}
+	})
 }
 
 // typeWalk is a cluster whose namespace acme has the samples.

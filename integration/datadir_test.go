@@ -21,10 +21,11 @@ import (
 // TestLostDirectory removes a running node's data directory, or a part of it. The affected part refuses changes,
 // reports itself unhealthy and logs the missing path. Reads and a clean stop still work.
 func TestLostDirectory(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	for part, healthy := range map[string]string{"": "", "data": "meta", "meta": "data"} {
 		t.Run("all/"+part, func(t *testing.T) {
+			t.Parallel()
 			s := cluster.StartServer(t, "--auto-saves-every", "0s") // A save would flush the key to an sstable that the test may remove.
 			ctx := t.Context()
 			if _, err := s.Do(ctx, "", "SET", "k", "v"); err != nil {
@@ -34,22 +35,17 @@ func TestLostDirectory(t *testing.T) {
 			// RemoveAll fails if the server creates a file concurrently, so retry it.
 			s.RetryUntil("without "+part, func(context.Context) error { return os.RemoveAll(filepath.Join(s.Dir, part)) })
 			for _, kind := range []string{"data", "meta"} {
-				health := func(context.Context) error {
+				isHealthy := func() bool {
 					_, _, err := s.CLI("health", kind, "--resp-addr", s.RESPAddr, "--http-addr", s.HTTPAddr)
-					return err
+					return err == nil
 				}
 				if kind == healthy {
-					if err := health(ctx); err != nil {
-						t.Errorf("the %s node isn't healthy: %v", kind, err)
+					if !isHealthy() {
+						t.Errorf("the %s node isn't healthy", kind)
 					}
 					continue
 				}
-				s.RetryUntil("unhealthy", func(ctx context.Context) error {
-					if health(ctx) == nil {
-						return errors.New("it is healthy")
-					}
-					return nil
-				})
+				cluster.WaitFor(t, func() bool { return !isHealthy() })
 				s.WaitLog(filepath.Join(s.Dir, kind))
 			}
 			if _, err := s.Do(ctx, "", "SET", "k", "w"); healthy != "data" && (err == nil || !strings.Contains(err.Error(), "MISCONF the node's data directory")) {
@@ -72,7 +68,7 @@ func TestLostDirectory(t *testing.T) {
 // It is not parallel: if another test forks while the script is open for writing, running the script fails with
 // ETXTBSY.
 func TestIgnoredSignal(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	s := cluster.NewProcess(t, "server", "--drain-wait", "10m")
 	s.Program = filepath.Join(t.TempDir(), "atoll")
 	cluster.Must(t, os.WriteFile(s.Program, fmt.Appendf(nil, "#!/bin/sh\ntrap '' INT\nexec '%s' \"$@\"\n", programtest.Path(t)), 0o700))
@@ -104,7 +100,7 @@ func TestIgnoredSignal(t *testing.T) {
 
 // TestFilesArePrivate checks that only the owner can read the files of a node and of its saves.
 func TestFilesArePrivate(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	s := cluster.StartServer(t)
 	ctx := t.Context()

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
@@ -32,16 +33,10 @@ func refusesWrites(p *cluster.Process, reason string) {
 	if err != nil || out != "ok\n" || !strings.Contains(errs, "writes are refused: ") || strings.Count(errs, "\n") != 1 {
 		p.T.Errorf("health where writes get %q: %v, %q, %q", reason, err, out, errs)
 	}
-	p.RetryUntil("naming the reason: "+reason, func(context.Context) error { // While the primary stalls, a replica reports that instead.
-		out, errs, err := healthOf(p, "--writes")
-		if err == nil || out != "" {
-			p.T.Fatalf("health --writes where writes get %q: %v, %q, %q", reason, err, out, errs)
-		}
-		if !strings.Contains(errs, reason) {
-			return errors.New(errs)
-		}
-		return nil
-	})
+	out, errs, err = healthOf(p, "--writes")
+	if err == nil || out != "" || !strings.Contains(errs, reason) {
+		p.T.Errorf("health --writes where writes get %q: %v, %q, %q", reason, err, out, errs)
+	}
 }
 
 func fmtError(err error) string {
@@ -54,36 +49,36 @@ func fmtError(err error) string {
 // TestP8HealthOfWrites checks that `atoll health --writes` fails, with the reason, whenever a client's write would be
 // refused. Without --writes the exit code only reports readiness.
 func TestP8HealthOfWrites(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	server := cluster.StartServer(t, "--node-id", "alpha")
-	server.DisableFailover()
-	replica := server.StartDataNode("--node-id", "beta")
-	replica.WaitReady()
-	for _, p := range []*cluster.Process{server, replica} {
-		// Unlike a write, the health check doesn't wait for a silent primary.
-		p.RetryUntil("healthy for writes", func(context.Context) error {
-			if out, errs, err := healthOf(p, "--writes"); err != nil || out != "ok\n" || errs != "" {
-				return fmt.Errorf("%v, %q, %q", err, out, errs)
-			}
-			return nil
-		})
-	}
-	server.Stop()
-	refusesWrites(replica, "READONLY the primary")
-	if _, errs, _ := healthOf(replica, "--writes"); !strings.Contains(errs, "atoll group promote 1 beta --accept-loss") {
-		t.Errorf("it doesn't name the way out: %s", errs)
-	}
-	server.Args = append(server.Args, "--disk-reserve", "1TiB") // No test machine has this much free space.
-	server.Restart()
-	refusesWrites(server, "MISCONF the disk is full")
-	refusesWrites(replica, "MISCONF the disk is full")
-	server.Stop()
-	server.Args = server.Args[:len(server.Args)-2]
-	server.Restart()
+	simulation.Run(t, func(t *testing.T) {
+		server := cluster.StartServer(t, "--node-id", "alpha", "--disk-reserve", "2GiB")
+		server.DisableFailover()
+		replica := server.StartDataNode("--node-id", "beta")
+		replica.WaitReady()
+		for _, p := range []*cluster.Process{server, replica} {
+			// Unlike a write, the health check doesn't wait for a silent primary.
+			p.RetryUntil("healthy for writes", func(context.Context) error {
+				if out, errs, err := healthOf(p, "--writes"); err != nil || out != "ok\n" || errs != "" {
+					return fmt.Errorf("%v, %q, %q", err, out, errs)
+				}
+				return nil
+			})
+		}
+		server.Stop()
+		refusesWrites(replica, "READONLY the primary")
+		if _, errs, _ := healthOf(replica, "--writes"); !strings.Contains(errs, "atoll group promote 1 beta --accept-loss") {
+			t.Errorf("it doesn't name the way out: %s", errs)
+		}
+		server.Computer.Disk.SetUsedPercent(99)
+		server.Restart()
+		refusesWrites(server, "MISCONF the disk is full")
+		refusesWrites(replica, "MISCONF the disk is full")
+		server.Computer.Disk.SetUsedPercent(0)
 
-	replica.Stop()
-	replica.Args = append(replica.Args, "--replica-writes", "refuse")
-	replica.Restart()
-	refusesWrites(replica, "READONLY You can't write against a read only replica")
+		replica.Stop()
+		replica.Args = append(replica.Args, "--replica-writes", "refuse")
+		replica.Restart()
+		refusesWrites(replica, "READONLY You can't write against a read only replica")
+	})
 }

@@ -15,13 +15,11 @@ import (
 
 // TestAdminAPIOverTLS runs an admin API that only accepts TLS, and replaces its certificate with SIGHUP.
 func TestAdminAPIOverTLS(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	cert, key := selfSigned(t, t.TempDir())
 	old := filepath.Join(t.TempDir(), "old.crt")
-	if err := os.WriteFile(old, []byte(cluster.ReadText(cert)), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	cluster.Must(t, os.WriteFile(old, []byte(cluster.ReadText(cert)), 0o600))
 	s := cluster.NewProcess(t, "server", "--http-tls-cert", cert, "--http-tls-key", key)
 	s.Start()
 	s.RetryUntil("healthy", func(context.Context) error {
@@ -46,9 +44,7 @@ func TestAdminAPIOverTLS(t *testing.T) {
 	}
 
 	selfSigned(t, filepath.Dir(cert))
-	if err := s.Cmd.Signal(syscall.SIGHUP); err != nil {
-		t.Fatal(err)
-	}
+	s.Signal(syscall.SIGHUP)
 	s.WaitLog("SIGHUP")
 	s.RetryUntil("showing the new certificate", func(context.Context) error {
 		_, stderr, err := s.CLI(append(list, cert)...)
@@ -65,7 +61,7 @@ func TestAdminAPIOverTLS(t *testing.T) {
 
 // A plaintext listener on a non-loopback address requires --allow-plaintext.
 func TestPlaintextIsRefused(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	for key, instead := range map[string]string{"--resp-addr": "--resp-tls-addr", "--http-addr": "--http-tls-cert", "--metrics-addr": "proxy"} {
 		args := []string{"server", "--data-dir", filepath.Join(t.TempDir(), "data"), "--cluster-addr", "127.0.0.1:0", "--advertise-host", "localhost"}

@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -27,7 +28,7 @@ import (
 // For more rounds:
 //
 //	ATOLL_LONG=1 go test ./integration -run TestKill9 -kill9.rounds 200 -v -timeout 60m
-var kill9Rounds = flag.Int("kill9.rounds", 3, "kills in TestKill9")
+var kill9Rounds = flag.Int("kill9.rounds", 0, "kills in TestKill9; 0 chooses by the tier")
 
 const (
 	kill9Clients = 8
@@ -39,18 +40,18 @@ const (
 // data with a model: every acknowledged write must be there, and nothing else except each client's one command in flight. Every few rounds
 // `debug verify` checks the directory before the restart.
 func TestKill9(t *testing.T) {
-	sizetest.LongOnly(t)
 	t.Parallel()
 	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	server := cluster.StartServer(t, "--write-buffer", "1MiB", "--log-segment", "1MiB", "--log-retain", "2MiB")
 	clients := kill9Tenants(t, server, rng)
+	rounds := cmp.Or(*kill9Rounds, sizetest.Pick(t, 2, 10))
 	var worst, sum time.Duration
 	checks, total := 0, 0
-	for round := range *kill9Rounds {
+	for round := range rounds {
 		wait := time.Duration(5+rng.IntN(600)) * time.Millisecond
 		total += kill9Load(t, server, clients, wait)
-		if round%kill9Verify == kill9Verify-1 || round == *kill9Rounds-1 {
+		if round%kill9Verify == kill9Verify-1 || round == rounds-1 {
 			if v := server.VerifyDataDir(); len(v.Findings) > 0 {
 				t.Fatalf("seed %d, round %d: %+v", seed, round, v.Findings)
 			}
@@ -68,7 +69,7 @@ func TestKill9(t *testing.T) {
 		}
 	}
 	t.Logf("%d kills, %d acknowledged writes, %d checks of the directory, a restart took %v on average, the longest %v",
-		*kill9Rounds, total, checks, (sum / time.Duration(*kill9Rounds)).Round(time.Millisecond), worst.Round(time.Millisecond))
+		rounds, total, checks, (sum / time.Duration(rounds)).Round(time.Millisecond), worst.Round(time.Millisecond))
 }
 
 // kill9Tenants creates two clients for each namespace, each with its own database.
@@ -79,14 +80,10 @@ func kill9Tenants(t *testing.T, server *cluster.Process, rng *rand.Rand) (client
 		if i%2 == 1 {
 			d = "local"
 		}
-		out, err := server.Admin().CreateNamespace(t.Context(),
-			adminapi.CreateNamespace{Name: name, Durability: d, Token: &adminapi.CreateToken{}}, adminapi.WaitApplied(cluster.ReadyWait))
-		if err != nil {
-			t.Fatal(err)
-		}
+		token := server.CreateNamespaceWith(adminapi.CreateNamespace{Name: name, Durability: d})
 		for db := range 2 {
 			clients = append(clients, &kill9Client{
-				name: fmt.Sprintf("%s/%d", name, db), token: out.Token.Secret, db: db,
+				name: fmt.Sprintf("%s/%d", name, db), token: token, db: db,
 				rng: rand.New(rand.NewPCG(rng.Uint64(), 2)), keys: map[string]kill9Value{},
 			})
 		}
@@ -129,16 +126,9 @@ type kill9Value struct {
 }
 
 func (v kill9Value) clone() kill9Value {
-	c := kill9Value{text: v.text, expire: v.expire}
-	if v.fields != nil {
-		c.fields = map[string]string{}
-		maps.Copy(c.fields, v.fields)
-	}
-	if v.scores != nil {
-		c.scores = map[string]float64{}
-		maps.Copy(c.scores, v.scores)
-	}
-	return c
+	v.fields = maps.Clone(v.fields)
+	v.scores = maps.Clone(v.scores)
+	return v
 }
 
 // kill9Client owns one database of one namespace, so that no other client affects its model.
@@ -153,9 +143,7 @@ type kill9Client struct {
 
 // run writes until the connection breaks. It returns an error only if the server refuses a command.
 func (c *kill9Client) run(ctx context.Context, server *cluster.Process, acknowledged *atomic.Int64) error {
-	conn := cluster.NewRedis(&redis.Options{
-		Addr: server.RESPAddr, Password: c.token, DB: c.db, MaxRetries: -1, DisableIdentity: true, PoolSize: 1, ReadTimeout: cluster.ReadyWait,
-	})
+	conn := server.Redis(c.token, func(o *redis.Options) { o.DB, o.PoolSize = c.db, 1 })
 	defer conn.Close()
 	for {
 		args, after := c.command()
@@ -210,8 +198,7 @@ func (c *kill9Client) command() (args []any, after map[string]kill9Value) {
 // write chooses one command, and returns it with the model that results from applying it to keys.
 func (c *kill9Client) write(keys map[string]kill9Value) (args []any, after map[string]kill9Value) {
 	c.next++
-	after = make(map[string]kill9Value, len(keys))
-	maps.Copy(after, keys)
+	after = maps.Clone(keys)
 	kind := c.rng.IntN(4)
 	key := fmt.Sprintf("%s:%d", []string{"s", "n", "h", "z"}[kind], c.rng.IntN(kill9Keys/4))
 	v := keys[key].clone()

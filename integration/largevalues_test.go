@@ -1,8 +1,6 @@
 package integration
 
 import (
-	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"strings"
@@ -56,7 +54,7 @@ func TestCloneLargeValues(t *testing.T) {
 
 // A client that is blocked on an empty list is woken when a restore of its namespace fills the list.
 func TestRestoreWakesBlockedClient(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	p, ctx := cluster.StartServer(t), t.Context()
 	token := p.CreateNamespace("queue")
@@ -64,12 +62,7 @@ func TestRestoreWakesBlockedClient(t *testing.T) {
 	cluster.Must(t, p.Redis(p.CreateNamespace("full")).RPush(ctx, "jobs", "one").Err())
 	popped := make(chan *redis.StringSliceCmd, 1)
 	go func() { popped <- p.Redis(token).BLPop(ctx, time.Minute, "jobs") }()
-	p.RetryUntil("the worker is blocked", func(ctx context.Context) error {
-		if !strings.Contains(c.Info(ctx, "clients").Val(), "blocked_clients:1") {
-			return errors.New("not yet")
-		}
-		return nil
-	})
+	cluster.WaitFor(t, func() bool { return strings.Contains(c.Info(ctx, "clients").Val(), "blocked_clients:1") })
 	p.MustCLI("ns", "clone", "full", "queue")
 	if got, err := (<-popped).Result(); err != nil || got[1] != "one" {
 		t.Errorf("BLPOP answers %q, %v", got, err)

@@ -25,39 +25,29 @@ import (
 func selfSigned(t *testing.T, dir string) (cert, key string) {
 	t.Helper()
 	own, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
+	cluster.Must(t, err)
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageDigitalSignature,
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, &own.PublicKey, own)
-	if err != nil {
-		t.Fatal(err)
-	}
+	cluster.Must(t, err)
 	keyDER, err := x509.MarshalPKCS8PrivateKey(own)
-	if err != nil {
-		t.Fatal(err)
-	}
+	cluster.Must(t, err)
 	cert, key = filepath.Join(dir, "tls.crt"), filepath.Join(dir, "tls.key")
 	for name, block := range map[string]*pem.Block{cert: {Type: "CERTIFICATE", Bytes: der}, key: {Type: "PRIVATE KEY", Bytes: keyDER}} {
-		if err := os.WriteFile(name, pem.EncodeToMemory(block), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		cluster.Must(t, os.WriteFile(name, pem.EncodeToMemory(block), 0o600))
 	}
 	return cert, key
 }
 
 // A node without a plaintext port serves clients and health checks over mutual TLS and a Unix socket.
 func TestTLSAndSocketAlone(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	cluster.NeedProgram(t, "redis-cli")
 	dir, err := os.MkdirTemp("", "atoll-edge-") // The path of t.TempDir may be too long for a socket.
-	if err != nil {
-		t.Fatal(err)
-	}
+	cluster.Must(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	cert, key := selfSigned(t, dir)
 	socket := filepath.Join(dir, "atoll.sock")
@@ -83,9 +73,7 @@ func TestTLSAndSocketAlone(t *testing.T) {
 		return string(out)
 	}
 	_, port, err := net.SplitHostPort(s.RESPAddr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	cluster.Must(t, err)
 	private := []string{"-p", port, "--tls", "--cacert", cert, "--cert", cert, "--key", key}
 	if got := run(append(private, "set", "k", "over TLS")...); got != "OK\n" {
 		t.Errorf("over TLS: %q", got)

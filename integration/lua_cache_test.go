@@ -9,6 +9,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
@@ -21,54 +22,55 @@ func wantErrorCode(t *testing.T, what string, err error, code string) {
 
 // A replica's own script cache decides whether EVALSHA finds a script, although the primary runs it.
 func TestScriptCacheOfAReplica(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	primary := cluster.StartServer(t)
-	primary.UseLongLease()
-	replica := primary.StartDataNode("--memory", "256MiB")
-	replica.WaitReady()
-	ctx, c := t.Context(), replica.Redis(primary.CreateNamespace("acme"))
-	replica.RetryUntil("a forwarded write", func(ctx context.Context) error { return c.Set(ctx, "k", 0, 0).Err() })
-	const text = "return redis.call('INCR', KEYS[1])"
-	keys, sha := []string{"k"}, c.ScriptLoad(ctx, text).Val()
-	cluster.Must(t, c.EvalSha(ctx, sha, keys).Err())
-	cluster.Must(t, c.ScriptFlush(ctx).Err())
-	wantErrorCode(t, "EVALSHA after SCRIPT FLUSH", c.EvalSha(ctx, sha, keys).Err(), "NOSCRIPT")
+	simulation.Run(t, func(t *testing.T) {
+		primary := cluster.StartServer(t)
+		replica := primary.StartDataNode("--memory", "256MiB")
+		replica.WaitReady()
+		ctx, c := t.Context(), replica.Redis(primary.CreateNamespace("acme"))
+		replica.RetryUntil("a forwarded write", func(ctx context.Context) error { return c.Set(ctx, "k", 0, 0).Err() })
+		const text = "return redis.call('INCR', KEYS[1])"
+		keys, sha := []string{"k"}, c.ScriptLoad(ctx, text).Val()
+		cluster.Must(t, c.EvalSha(ctx, sha, keys).Err())
+		cluster.Must(t, c.ScriptFlush(ctx).Err())
+		wantErrorCode(t, "EVALSHA after SCRIPT FLUSH", c.EvalSha(ctx, sha, keys).Err(), "NOSCRIPT")
 
-	reader := c.ScriptLoad(ctx, "return redis.call('GET', KEYS[1])").Val()
-	tx := c.TxPipeline()
-	unknown, read := tx.EvalSha(ctx, sha, keys), tx.EvalShaRO(ctx, reader, keys)
-	tx.ScriptLoad(ctx, text)
-	loaded := tx.EvalSha(ctx, sha, keys)
-	tx.ScriptFlush(ctx)
-	flushed := tx.EvalSha(ctx, sha, keys)
-	_, _ = tx.Exec(ctx) // each command's own error is checked
-	wantErrorCode(t, "an unknown script in a transaction", unknown.Err(), "NOSCRIPT")
-	wantErrorCode(t, "a script that the transaction has flushed", flushed.Err(), "NOSCRIPT")
-	if read.Val() != "1" || loaded.Val() != int64(2) {
-		t.Errorf("known scripts in a transaction: %v and %v", read, loaded)
-	}
+		reader := c.ScriptLoad(ctx, "return redis.call('GET', KEYS[1])").Val()
+		tx := c.TxPipeline()
+		unknown, read := tx.EvalSha(ctx, sha, keys), tx.EvalShaRO(ctx, reader, keys)
+		tx.ScriptLoad(ctx, text)
+		loaded := tx.EvalSha(ctx, sha, keys)
+		tx.ScriptFlush(ctx)
+		flushed := tx.EvalSha(ctx, sha, keys)
+		_, _ = tx.Exec(ctx) // each command's own error is checked
+		wantErrorCode(t, "an unknown script in a transaction", unknown.Err(), "NOSCRIPT")
+		wantErrorCode(t, "a script that the transaction has flushed", flushed.Err(), "NOSCRIPT")
+		if read.Val() != "1" || loaded.Val() != int64(2) {
+			t.Errorf("known scripts in a transaction: %v and %v", read, loaded)
+		}
 
-	// The replica sends the script's text for each EVALSHA, and must not hold more of these copies than its budget allows.
-	large := c.ScriptLoad(ctx, "return 1 --"+strings.Repeat("x", 1<<20)).Val()
-	tx = c.TxPipeline()
-	tx.Incr(ctx, "k")
-	for range 100 {
-		tx.EvalSha(ctx, large, nil)
-	}
-	if _, err := tx.Exec(ctx); err == nil || !strings.Contains(err.Error(), "LIMIT memory") || c.Get(ctx, "k").Val() != "2" {
-		t.Errorf("a transaction that needs 100 MiB of script texts: %v", err)
-	}
-	pipe := c.Pipeline()
-	for range 40 {
-		pipe.EvalSha(ctx, large, nil)
-	}
-	_, err := pipe.Exec(ctx)
-	cluster.Must(t, err) // a pipeline is forwarded in parts
+		// The replica sends the script's text for each EVALSHA, and must not hold more of these copies than its budget allows.
+		large := c.ScriptLoad(ctx, "return 1 --"+strings.Repeat("x", 1<<20)).Val()
+		tx = c.TxPipeline()
+		tx.Incr(ctx, "k")
+		for range 100 {
+			tx.EvalSha(ctx, large, nil)
+		}
+		if _, err := tx.Exec(ctx); err == nil || !strings.Contains(err.Error(), "LIMIT memory") || c.Get(ctx, "k").Val() != "2" {
+			t.Errorf("a transaction that needs 100 MiB of script texts: %v", err)
+		}
+		pipe := c.Pipeline()
+		for range 40 {
+			pipe.EvalSha(ctx, large, nil)
+		}
+		_, err := pipe.Exec(ctx)
+		cluster.Must(t, err) // a pipeline is forwarded in parts
+	})
 }
 
 func TestLoadedScriptsOutliveOneOffScripts(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	p := cluster.StartServer(t, "--memory", "256MiB")
 	ctx, c := t.Context(), p.Redis(p.CreateNamespace("acme"))
@@ -91,7 +93,7 @@ func TestLoadedScriptsOutliveOneOffScripts(t *testing.T) {
 
 // A reply that references one string or table so often that it becomes huge is refused, and the script's writes are discarded.
 func TestScriptReplyIsBounded(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	p := cluster.StartServer(t, "--memory", "256MiB")
 	ctx, c := t.Context(), p.Redis(p.CreateNamespace("acme"))

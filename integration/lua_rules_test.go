@@ -1,11 +1,8 @@
 package integration
 
 import (
-	"bufio"
 	"context"
-	"errors"
 	"fmt"
-	"net"
 	"regexp"
 	"slices"
 	"strings"
@@ -16,6 +13,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
@@ -40,48 +38,49 @@ func answersWith(t *testing.T, c commandSender, want string, args ...any) {
 // TestScriptsAsInRedis checks what scripts may call, and how the server reports them, on a primary and through a
 // replica.
 func TestScriptsAsInRedis(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	primary := cluster.StartServer(t)
-	primary.UseLongLease()
-	replica := primary.StartDataNode()
-	replica.WaitReady()
-	token := primary.CreateNamespace("acme")
-	const call = "return redis.call(unpack(ARGV))"
+	simulation.Run(t, func(t *testing.T) {
+		primary := cluster.StartServer(t)
+		replica := primary.StartDataNode()
+		replica.WaitReady()
+		token := primary.CreateNamespace("acme")
+		const call = "return redis.call(unpack(ARGV))"
 
-	t.Run("blocking commands", func(t *testing.T) {
-		for _, p := range []*cluster.Process{primary, replica} {
-			c := p.Redis(token)
-			answersWith(t, c, "redis: nil", "EVAL", call, 1, "l", "BLPOP", "l", 0)
-			answersWith(t, c, "redis: nil", "EVAL", call, 1, "z", "BZPOPMIN", "z", 0)
-			answersWith(t, c, "1", "RPUSH", "l", "a")
-			answersWith(t, c, "[l a]", "EVAL", call, 1, "l", "BRPOP", "l", 0)
-			answersWith(t, c, "number", "EVAL", "return type(redis.call('WAIT', 9, 0))", 0)
-		}
-	})
-	t.Run("SORT", func(t *testing.T) {
-		c := primary.Redis(token)
-		answersWith(t, c, "4", "SADD", "s", "pear", "fig", "apple", "kiwi")
-		answersWith(t, c, "[apple fig kiwi pear]", "EVAL", call, 1, "s", "SORT", "s", "BY", "nosort")
-	})
-	t.Run("COMMAND GETKEYS", func(t *testing.T) {
-		answersWith(t, primary.Redis(token), "[]", "COMMAND", "GETKEYS", "EVAL", "return 1", 0)
-	})
-	t.Run("MONITOR and SLOWLOG", func(t *testing.T) {
-		admin := primary.Redis(primary.AdminToken())
-		answersWith(t, admin, "OK", "CONFIG", "SET", "slowlog-log-slower-than", 0)
-		checkScriptIsShown(t, "tcp", primary.RESPAddr, token)
-	})
-	t.Run("CLIENT PAUSE WRITE", func(t *testing.T) {
-		for _, p := range []*cluster.Process{primary, replica} {
-			checkPauseHoldsScript(t, primary, p, token)
-		}
+		t.Run("blocking commands", func(t *testing.T) {
+			for _, p := range []*cluster.Process{primary, replica} {
+				c := p.Redis(token)
+				answersWith(t, c, "redis: nil", "EVAL", call, 1, "l", "BLPOP", "l", 0)
+				answersWith(t, c, "redis: nil", "EVAL", call, 1, "z", "BZPOPMIN", "z", 0)
+				answersWith(t, c, "1", "RPUSH", "l", "a")
+				answersWith(t, c, "[l a]", "EVAL", call, 1, "l", "BRPOP", "l", 0)
+				answersWith(t, c, "number", "EVAL", "return type(redis.call('WAIT', 9, 0))", 0)
+			}
+		})
+		t.Run("SORT", func(t *testing.T) {
+			c := primary.Redis(token)
+			answersWith(t, c, "4", "SADD", "s", "pear", "fig", "apple", "kiwi")
+			answersWith(t, c, "[apple fig kiwi pear]", "EVAL", call, 1, "s", "SORT", "s", "BY", "nosort")
+		})
+		t.Run("COMMAND GETKEYS", func(t *testing.T) {
+			answersWith(t, primary.Redis(token), "[]", "COMMAND", "GETKEYS", "EVAL", "return 1", 0)
+		})
+		t.Run("MONITOR and SLOWLOG", func(t *testing.T) {
+			admin := primary.Redis(primary.AdminToken())
+			answersWith(t, admin, "OK", "CONFIG", "SET", "slowlog-log-slower-than", 0)
+			checkScriptIsShown(t, "tcp", primary.RESPAddr, token)
+		})
+		t.Run("CLIENT PAUSE WRITE", func(t *testing.T) {
+			for _, p := range []*cluster.Process{primary, replica} {
+				checkPauseHoldsScript(t, primary, p, token)
+			}
+		})
 	})
 }
 
 // TestScriptExpectationsHoldForRedis checks the expectations about MONITOR and SLOWLOG against redis-server.
 func TestScriptExpectationsHoldForRedis(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	socket := compare.RedisDial(t, "--slowlog-log-slower-than", "0")().RemoteAddr()
 	checkScriptIsShown(t, "unix", socket.String(), "")
@@ -93,25 +92,7 @@ func checkScriptIsShown(t *testing.T, network, addr, token string) {
 	c := cluster.NewRedis(&redis.Options{Network: network, Addr: addr, Password: token, PoolSize: 1, DisableIdentity: true, ReadTimeout: cluster.ReadyWait})
 	defer c.Close()
 	answersWith(t, c, "PONG", "PING")
-	monitor, err := net.Dial(network, addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer monitor.Close()
-	commands := [][]string{{"AUTH", token}, {"MONITOR"}}
-	if token == "" {
-		commands = commands[1:]
-	}
-	_, err = monitor.Write(compare.Encode(commands...))
-	if err := errors.Join(err, monitor.SetDeadline(time.Now().Add(cluster.ReadyWait))); err != nil {
-		t.Fatal(err)
-	}
-	lines := bufio.NewScanner(monitor)
-	for range commands {
-		if !lines.Scan() || lines.Text() != "+OK" {
-			t.Fatalf("the monitor got %q, %v", lines.Text(), lines.Err())
-		}
-	}
+	monitor := dialMonitor(t, network, addr, token)
 	answersWith(t, c, "v", "eval", "redis.call('set',KEYS[1],'v') return redis.call('get',KEYS[1])", 1, "k")
 	entries, err := c.SlowLogGet(t.Context(), 3).Result()
 	var slow, shown []string
@@ -121,8 +102,8 @@ func checkScriptIsShown(t *testing.T, network, addr, token string) {
 	if want := []string{"eval", "get", "set"}; !slices.Equal(slow, want) {
 		t.Errorf("the slow log has %q, %v, want %q", slow, err, want)
 	}
-	for name := regexp.MustCompile(`( lua)?\] "\w+"`); len(shown) < 3 && lines.Scan(); {
-		shown = append(shown, name.FindString(lines.Text()))
+	for range 3 {
+		shown = append(shown, regexp.MustCompile(`( lua)?\] "\w+"`).FindString(monitor()))
 	}
 	if want := []string{`] "eval"`, ` lua] "set"`, ` lua] "get"`}; !slices.Equal(shown, want) {
 		t.Errorf("MONITOR shows %q, want %q", shown, want)
@@ -143,12 +124,7 @@ func checkPauseHoldsScript(t *testing.T, primary, node *cluster.Process, token s
 		defer close(done)
 		answersWith(t, c, "[1]", "EXEC")
 	}()
-	primary.RetryUntil("EXEC waits, or has written", func(ctx context.Context) error {
-		if pauser.Exists(ctx, key).Val() == 0 && !strings.Contains(pauser.Info(ctx, "clients").Val(), "blocked_clients:1") {
-			return errors.New("nobody waits")
-		}
-		return nil
-	})
+	cluster.WaitFor(t, func() bool { return strings.Contains(pauser.Info(t.Context(), "clients").Val(), "blocked_clients:1") })
 	answersWith(t, pauser, "0", "EXISTS", key)
 	answersWith(t, pauser, "OK", "CLIENT", "UNPAUSE")
 	<-done
@@ -156,52 +132,53 @@ func checkPauseHoldsScript(t *testing.T, primary, node *cluster.Process, token s
 
 // TestQuotasCantBeBypassed tries the ways around the limits that involve more than one node or the admin API.
 func TestQuotasCantBeBypassed(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	primary := cluster.StartServer(t)
-	primary.UseLongLease()
-	replica := primary.StartDataNode()
-	replica.WaitReady()
-	limited := func(name, limit string) string {
-		token := primary.CreateNamespace(name)
-		primary.MustCLI("ns", "update", name, "--limit", limit)
-		return token
-	}
+	simulation.Run(t, func(t *testing.T) {
+		primary := cluster.StartServer(t)
+		replica := primary.StartDataNode()
+		replica.WaitReady()
+		limited := func(name, limit string) string {
+			token := primary.CreateNamespace(name)
+			primary.MustCLI("ns", "update", name, "--limit", limit)
+			return token
+		}
 
-	t.Run("unflush", func(t *testing.T) {
-		c := replica.Redis(limited("hoarder", "keys=3")).Conn()
-		defer c.Close()
-		began := time.Now()
-		answersWith(t, c, "OK", "MSET", "a", 1, "b", 2)
-		answersWith(t, c, "OK", "FLUSHDB")
-		answersWith(t, c, "OK", "SELECT", 1)
-		answersWith(t, c, "OK", "MSET", "c", 1, "d", 2)
-		answersWith(t, c, "LIMIT keys", "UNFLUSH")
-		if _, stderr, err := primary.CLI("ns", "unflush", "hoarder"); err == nil || !strings.Contains(stderr, "LIMIT keys") {
-			t.Errorf("ns unflush: %v, %s", err, stderr)
-		}
-		list, err := primary.Admin().UndoableFlushes(t.Context(), "hoarder")
-		if err != nil || len(list.Flushes) != 1 || list.Flushes[0].ID < uint64(began.Add(-time.Hour).UnixMilli()) {
-			t.Fatalf("the number of the flush isn't a time: %+v, %v", list, err)
-		}
-		answersWith(t, c, "1", "DEL", "d")
-		primary.MustCLI("ns", "unflush", "hoarder", "--flush", fmt.Sprint(list.Flushes[0].ID))
-	})
-	// This exhausts the rate limit for at least a minute.
-	const script = "for i=1,10000 do redis.call('INCR',KEYS[1]) end return 1"
-	for name, p := range map[string]*cluster.Process{"primary": primary, "replica": replica} {
-		t.Run("script on the "+name, func(t *testing.T) {
-			c := p.Redis(limited("alone-"+name, "commands_per_second=10"))
-			answersWith(t, c, "1", "EVAL", script, 1, "k")
-			answersWith(t, c, "LIMIT commands per second", "EVAL", script, 1, "k")
-		})
-		t.Run("transaction on the "+name, func(t *testing.T) {
-			c := p.Redis(limited("multi-"+name, "commands_per_second=10")).Conn()
+		t.Run("unflush", func(t *testing.T) {
+			c := replica.Redis(limited("hoarder", "keys=3")).Conn()
 			defer c.Close()
-			answersWith(t, c, "OK", "MULTI")
-			answersWith(t, c, "QUEUED", "EVAL", script, 1, "k")
-			answersWith(t, c, "[1]", "EXEC")
-			answersWith(t, c, "LIMIT commands per second", "GET", "k")
+			began := time.Now()
+			answersWith(t, c, "OK", "MSET", "a", 1, "b", 2)
+			answersWith(t, c, "OK", "FLUSHDB")
+			answersWith(t, c, "OK", "SELECT", 1)
+			answersWith(t, c, "OK", "MSET", "c", 1, "d", 2)
+			answersWith(t, c, "LIMIT keys", "UNFLUSH")
+			if _, stderr, err := primary.CLI("ns", "unflush", "hoarder"); err == nil || !strings.Contains(stderr, "LIMIT keys") {
+				t.Errorf("ns unflush: %v, %s", err, stderr)
+			}
+			list, err := primary.Admin().UndoableFlushes(t.Context(), "hoarder")
+			if err != nil || len(list.Flushes) != 1 || list.Flushes[0].ID < uint64(began.Add(-time.Hour).UnixMilli()) {
+				t.Fatalf("the number of the flush isn't a time: %+v, %v", list, err)
+			}
+			answersWith(t, c, "1", "DEL", "d")
+			primary.MustCLI("ns", "unflush", "hoarder", "--flush", fmt.Sprint(list.Flushes[0].ID))
 		})
-	}
+		// This exhausts the rate limit for at least a minute.
+		const script = "for i=1,10000 do redis.call('INCR',KEYS[1]) end return 1"
+		for name, p := range map[string]*cluster.Process{"primary": primary, "replica": replica} {
+			t.Run("script on the "+name, func(t *testing.T) {
+				c := p.Redis(limited("alone-"+name, "commands_per_second=10"))
+				answersWith(t, c, "1", "EVAL", script, 1, "k")
+				answersWith(t, c, "LIMIT commands per second", "EVAL", script, 1, "k")
+			})
+			t.Run("transaction on the "+name, func(t *testing.T) {
+				c := p.Redis(limited("multi-"+name, "commands_per_second=10")).Conn()
+				defer c.Close()
+				answersWith(t, c, "OK", "MULTI")
+				answersWith(t, c, "QUEUED", "EVAL", script, 1, "k")
+				answersWith(t, c, "[1]", "EXEC")
+				answersWith(t, c, "LIMIT commands per second", "GET", "k")
+			})
+		}
+	})
 }

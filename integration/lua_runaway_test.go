@@ -16,7 +16,7 @@ import (
 // keys are unlocked after script-time, and another tenant is served throughout. The test keeps a processor busy, so it
 // is not parallel.
 func TestRunawayScripts(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	s := cluster.StartServer(t, "--script-time=2s", "--client-memory=64MiB")
 	loud, quiet := s.CreateNamespace("loud"), s.CreateNamespace("quiet")
 	ctx, stop := context.WithCancel(t.Context())

@@ -13,7 +13,7 @@ import (
 // TestPackedMembers changes, between restarts, how many members a collection may have while it is packed into one row.
 // Existing collections stay readable in their form, and are unpacked when a write takes them over the limit.
 func TestPackedMembers(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	s := cluster.StartServer(t)
 	types := []struct {

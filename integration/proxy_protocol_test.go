@@ -4,10 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"fmt"
 	"net"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -18,31 +15,6 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
-
-// startBalancer runs HAProxy with one port for each server, which is an address with HAProxy's options for it. It returns
-// the ports' addresses.
-func startBalancer(t *testing.T, servers ...string) []string {
-	t.Helper()
-	addrs := porttest.Addrs(t, len(servers))
-	var config strings.Builder
-	config.WriteString("global\n  maxconn 100\ndefaults\n  mode tcp\n  timeout connect 1m\n  timeout client 1m\n  timeout server 1m\n")
-	for i, server := range servers {
-		fmt.Fprintf(&config, "listen port%d\n  bind %s\n  server atoll %s\n", i, addrs[i], server)
-	}
-	file := filepath.Join(t.TempDir(), "haproxy.cfg")
-	cluster.Must(t, os.WriteFile(file, []byte(config.String()), 0o600))
-	cmd := exec.CommandContext(t.Context(), "haproxy", "-db", "-f", file)
-	cmd.Stderr = t.Output()
-	cluster.Must(t, cmd.Start())
-	t.Cleanup(func() { _ = cmd.Wait() }) // The end of the test's context has killed it.
-	for _, addr := range addrs {
-		cluster.WaitFor(t, func() bool {
-			c, err := net.Dial("tcp", addr)
-			return err == nil && c.Close() == nil
-		})
-	}
-	return addrs
-}
 
 // dialBalancer returns a client with one connection, and that connection's local address. conf is nil without TLS.
 func dialBalancer(t *testing.T, addr string, conf *tls.Config) (*redis.Conn, string) {
@@ -62,7 +34,7 @@ func dialBalancer(t *testing.T, addr string, conf *tls.Config) (*redis.Conn, str
 
 // A node behind HAProxy sees the client's own address, and asks for a token although both are on its host.
 func TestBehindHAProxy(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	cluster.NeedProgram(t, "haproxy")
 	cert, key := selfSigned(t, t.TempDir())
@@ -71,18 +43,17 @@ func TestBehindHAProxy(t *testing.T) {
 	tlsAddr := porttest.Addr(t)
 	s := cluster.StartServer(t, "--trusted-proxies", "2001:db8::/64,127.0.0.0/8", "--resp-tls-addr", tlsAddr, "--resp-tls-cert", cert, "--resp-tls-key", key)
 	token := s.CreateNamespace("shop")
-	var servers []string
-	for _, options := range []string{" send-proxy check", " send-proxy-v2 check", " send-proxy-v2 proxy-v2-options crc32c"} {
-		servers = append(servers, s.RESPAddr+options, tlsAddr+options)
-	}
-	for i, addr := range startBalancer(t, servers...) {
-		c, own := dialBalancer(t, addr, []*tls.Config{nil, conf}[i%2])
-		if err := c.Get(t.Context(), "k").Err(); !redis.HasErrorPrefix(err, "NOAUTH") {
-			t.Errorf("%s: without a token: %v", servers[i], err)
-		}
-		cluster.Must(t, c.Auth(t.Context(), token).Err())
-		if info, err := c.ClientInfo(t.Context()).Result(); err != nil || info.Addr != own || info.LAddr != addr {
-			t.Errorf("%s: got %+v, %v, want the addresses %s and %s", servers[i], info, err, own, addr)
+	for _, options := range []string{"send-proxy check", "send-proxy-v2 check", "send-proxy-v2 proxy-v2-options crc32c"} {
+		for server, conf := range map[string]*tls.Config{s.RESPAddr: nil, tlsAddr: conf} {
+			addr := cluster.StartHAProxy(t, options, server)
+			c, own := dialBalancer(t, addr, conf)
+			if err := c.Get(t.Context(), "k").Err(); !redis.HasErrorPrefix(err, "NOAUTH") {
+				t.Errorf("%s, TLS %t: without a token: %v", options, conf != nil, err)
+			}
+			cluster.Must(t, c.Auth(t.Context(), token).Err())
+			if info, err := c.ClientInfo(t.Context()).Result(); err != nil || info.Addr != own || info.LAddr != addr {
+				t.Errorf("%s, TLS %t: got %+v, %v, want the addresses %s and %s", options, conf != nil, info, err, own, addr)
+			}
 		}
 	}
 	if strings.Contains(s.Log(), "PROXY") {
@@ -91,12 +62,12 @@ func TestBehindHAProxy(t *testing.T) {
 }
 
 func TestHAProxyThatIsNotTrusted(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	cluster.NeedProgram(t, "haproxy")
 	s := cluster.StartServer(t)
-	for _, addr := range startBalancer(t, s.RESPAddr+" send-proxy", s.RESPAddr+" send-proxy-v2") {
-		c, err := cluster.DialRaw(addr)
+	for _, options := range []string{"send-proxy", "send-proxy-v2"} {
+		c, err := cluster.DialRaw(cluster.StartHAProxy(t, options, s.RESPAddr))
 		cluster.Must(t, err)
 		t.Cleanup(c.Close)
 		session := rawSession{c, t}

@@ -13,11 +13,9 @@ import (
 // Nodes connect to each other directly, even if the environment names a proxy. Go never uses a proxy for a loopback
 // address, so the test joins by 0.0.0.0, which also stays on this machine.
 func TestNodesBypassTheProxy(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	proxy, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	cluster.Must(t, err)
 	defer proxy.Close()
 	var asked atomic.Int64
 	go func() { // Closing the listener ends this goroutine.
@@ -38,9 +36,7 @@ func TestNodesBypassTheProxy(t *testing.T) {
 
 	server := cluster.StartServer(t)
 	_, port, err := net.SplitHostPort(server.ClusterAddr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	cluster.Must(t, err)
 	for _, kind := range []string{"data", "meta"} {
 		p := cluster.NewProcess(t, kind, "--join", "0.0.0.0:"+port)
 		p.JoinToken = server.Invite(adminapi.CreateInvite{Role: kind})

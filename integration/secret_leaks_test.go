@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -67,14 +66,10 @@ func useSecrets(t *testing.T, s *cluster.Process, secrets canaries) (tenant stri
 	}
 	chosen := secrets.add("secret that the API's caller chose")
 	created, err := api.CreateNamespace(ctx, adminapi.CreateNamespace{Name: "acme", Token: &adminapi.CreateToken{Secret: chosen}}, adminapi.WaitApplied(cluster.ReadyWait))
-	if err != nil {
-		t.Fatal(err)
-	}
+	cluster.Must(t, err)
 	key := secrets.add("idempotency key")
 	made, err := api.CreateToken(ctx, "acme", adminapi.CreateToken{Label: "made"}, adminapi.WithIdempotencyKey(key), adminapi.WaitApplied(cluster.ReadyWait))
-	if err != nil {
-		t.Fatal(err)
-	}
+	cluster.Must(t, err)
 	secrets["secret that was made"] = made.Token.Secret
 	rotated, err := api.RotateToken(ctx, "acme", created.Token.ID, adminapi.RotateToken{Secret: secrets.add("secret of a rotation"), OverlapMs: 3_600_000})
 	if err != nil || rotated.Token.ID == "" {
@@ -88,9 +83,7 @@ func useSecrets(t *testing.T, s *cluster.Process, secrets canaries) (tenant stri
 	joiner.WaitFailure("not for a node with the role meta")
 	secrets.check(t, "the log of a node that was refused", []byte(joiner.Log()))
 	wrong, err := cluster.NewAdminClient(s.HTTPAddr, secrets.add("wrong bearer"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	cluster.Must(t, err)
 	defer wrong.Close()
 	if _, err := wrong.Nodes(ctx); err == nil {
 		t.Error("a wrong bearer was taken")
@@ -119,7 +112,7 @@ func useSecrets(t *testing.T, s *cluster.Process, secrets canaries) (tenant stri
 // TestNoSecretLeaks sends secrets to a server that logs at debug level, and searches all its files, logs and replies
 // for them. Only the admin token's file may contain a secret.
 func TestNoSecretLeaks(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	ports := porttest.Addrs(t, 2)
 	s := cluster.StartServer(t, "--log-level", "debug", "--metrics-addr", ports[0], "--pprof-addr", ports[1])
@@ -143,9 +136,7 @@ func TestNoSecretLeaks(t *testing.T) {
 		t.Error(err)
 	}
 	text, err := cluster.HTTPGet(ctx, "http://"+ports[0]+"/metrics")
-	if err != nil {
-		t.Fatal(err)
-	}
+	cluster.Must(t, err)
 	secrets.check(t, "/metrics", []byte(text))
 	for _, path := range []string{"namespaces", "namespaces/acme", "namespaces/acme/tokens", "namespaces/initech/tokens", "nodes", "groups", "cluster", "audit"} {
 		secrets.check(t, "/v1/"+path, apiGet(t, s, "/v1/"+path))
@@ -163,9 +154,7 @@ func TestNoSecretLeaks(t *testing.T) {
 	}
 	secrets.check(t, "MONITOR", []byte(heard))
 	checkFiles(t, s, secrets)
-	if err := s.Cmd.Signal(syscall.SIGQUIT); err != nil {
-		t.Fatal(err)
-	}
+	s.Signal(syscall.SIGQUIT)
 	<-s.Exited
 	if !strings.Contains(s.Log(), "goroutine ") {
 		t.Error("SIGQUIT left no dump")
@@ -179,41 +168,41 @@ func TestNoSecretLeaks(t *testing.T) {
 	}
 }
 
+// dialMonitor runs MONITOR, and returns a function that reads its next line. token may be empty.
+func dialMonitor(t *testing.T, network, addr, token string) (nextLine func() string) {
+	conn, err := cluster.Dial(t.Context(), network, addr)
+	cluster.Must(t, err)
+	c := &cluster.RawClient{Conn: conn, Reader: bufio.NewReader(conn)}
+	t.Cleanup(c.Close)
+	commands := [][]string{{"AUTH", token}, {"MONITOR"}}
+	if token == "" {
+		commands = commands[1:]
+	}
+	for _, args := range commands {
+		if reply, err := c.Do(args...); err != nil || reply[0] != "OK" {
+			t.Fatalf("%s answered %q, %v", args[0], reply, err)
+		}
+	}
+	return func() string {
+		cluster.Must(t, conn.SetDeadline(time.Now().Add(cluster.ReadyWait)))
+		line, err := c.Reader.ReadString('\n')
+		cluster.Must(t, err)
+		return line
+	}
+}
+
 // startMonitor runs MONITOR as an admin. The returned function returns its output so far.
 func startMonitor(t *testing.T, s *cluster.Process) func() string {
-	t.Helper()
-	conn, err := net.DialTimeout("tcp", s.RESPAddr, cluster.ReadyWait)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = conn.Close() }) // The server may have closed it already.
-	if err := conn.SetDeadline(time.Now().Add(2 * cluster.ReadyWait)); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := fmt.Fprintf(conn, "AUTH %s\r\nMONITOR\r\n", s.AdminToken()); err != nil {
-		t.Fatal(err)
-	}
-	lines := bufio.NewReader(conn)
-	for range 2 {
-		if line, err := lines.ReadString('\n'); err != nil || line != "+OK\r\n" {
-			t.Fatalf("AUTH and MONITOR answered %q, %v", line, err)
-		}
-	}
-	const sign = "the-last-command"
+	nextLine := dialMonitor(t, "tcp", s.RESPAddr, s.AdminToken())
 	return func() string {
-		if _, err := s.Do(context.Background(), "", "ECHO", sign); err != nil {
-			t.Fatal(err)
-		}
+		const sign = "the-last-command"
+		_, err := s.Do(t.Context(), "", "ECHO", sign)
+		cluster.Must(t, err)
 		var all strings.Builder
-		for {
-			line, err := lines.ReadString('\n')
-			if err != nil {
-				t.Fatalf("MONITOR: %v\n%s", err, cluster.Tail(all.String()))
-			}
-			if all.WriteString(line); strings.Contains(line, sign) {
-				return all.String()
-			}
+		for !strings.Contains(all.String(), sign) {
+			all.WriteString(nextLine())
 		}
+		return all.String()
 	}
 }
 
@@ -221,14 +210,10 @@ func startMonitor(t *testing.T, s *cluster.Process) func() string {
 func apiGet(t *testing.T, s *cluster.Process, path string) []byte {
 	t.Helper()
 	r, err := http.NewRequestWithContext(context.Background(), http.MethodGet, "http://"+s.HTTPAddr+path, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	cluster.Must(t, err)
 	r.Header.Set("Authorization", "Bearer "+s.AdminToken())
 	resp, err := http.DefaultClient.Do(r)
-	if err != nil {
-		t.Fatal(err)
-	}
+	cluster.Must(t, err)
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
 	if err != nil || resp.StatusCode != http.StatusOK {
@@ -263,9 +248,7 @@ func checkFiles(t *testing.T, s *cluster.Process, secrets canaries) {
 		secrets.check(t, short, data)
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	cluster.Must(t, err)
 	for _, part := range []string{"admin-token", "meta/", "data/"} {
 		if !slices.ContainsFunc(names, func(n string) bool { return strings.HasPrefix(n, part) }) {
 			t.Errorf("%s is not among the files %v", part, names)

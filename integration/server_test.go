@@ -9,8 +9,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -37,9 +35,7 @@ func TestServerLifecycle(t *testing.T) {
 	}
 	token := s.CreateNamespace("acme")
 	ctx := t.Context()
-	if err := s.Redis(token).Set(ctx, "k", "v", 0).Err(); err != nil {
-		t.Fatal(err)
-	}
+	cluster.Must(t, s.Redis(token).Set(ctx, "k", "v", 0).Err())
 	if got, err := s.Redis("").DBSize(ctx).Result(); err != nil || got != 0 {
 		t.Errorf("the default namespace is open on loopback and empty: %d, %v", got, err)
 	}
@@ -60,56 +56,14 @@ func TestServerLifecycle(t *testing.T) {
 	}
 }
 
-// TestKilledServer kills a server under write load. Every acknowledged write must be there after the restart.
-func TestKilledServer(t *testing.T) {
-	t.Parallel()
-	s := cluster.StartServer(t)
-	token := s.CreateNamespace("acme")
-	c := s.Redis(token)
-	const writers = 4
-	var acknowledged [writers]atomic.Int64
-	var wg sync.WaitGroup
-	for w := range writers {
-		wg.Go(func() {
-			for i := int64(1); ; i++ {
-				if c.Set(context.Background(), fmt.Sprintf("w%d-%d", w, i), i, 0).Err() != nil {
-					return
-				}
-				acknowledged[w].Store(i)
-			}
-		})
-	}
-	s.RetryUntil("written to", func(context.Context) error {
-		if n := acknowledged[0].Load(); n < 500 {
-			return fmt.Errorf("%d writes", n)
-		}
-		return nil
-	})
-	s.Kill()
-	wg.Wait()
-	s.Restart()
-	c = s.Redis(token)
-	for w := range writers {
-		for i := int64(1); i <= acknowledged[w].Load(); i++ {
-			if got, err := c.Get(t.Context(), fmt.Sprintf("w%d-%d", w, i)).Int64(); err != nil || got != i {
-				t.Fatalf("write %d of %d of writer %d is lost: %d, %v", i, acknowledged[w].Load(), w, got, err)
-			}
-		}
-	}
-}
-
 // TestRefusedStarts checks that an invalid start prints one clear line, exits with an error, and damages nothing.
 func TestRefusedStarts(t *testing.T) {
 	t.Parallel()
 	s := cluster.StartServer(t)
 	foreign := t.TempDir()
-	if err := os.WriteFile(filepath.Join(foreign, "thesis.tex"), []byte("mine"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	cluster.Must(t, os.WriteFile(filepath.Join(foreign, "thesis.tex"), []byte("mine"), 0o600))
 	file := filepath.Join(t.TempDir(), "file")
-	if err := os.WriteFile(file, nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	cluster.Must(t, os.WriteFile(file, nil, 0o600))
 	free := []string{"--resp-addr", "127.0.0.1:0", "--http-addr", "127.0.0.1:0", "--cluster-addr", "127.0.0.1:0"}
 	tests := []struct {
 		name string
@@ -159,16 +113,12 @@ func TestSecondSignal(t *testing.T) {
 	t.Parallel()
 	s := cluster.StartServer(t, "--drain-wait", "10m")
 	conn, err := net.Dial("tcp", s.RESPAddr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	cluster.Must(t, err)
 	defer conn.Close()
 	if _, err := conn.Write([]byte("*1\r\n$4\r\nPI")); err != nil { // half a command
 		t.Fatal(err)
 	}
-	if err := s.Cmd.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
+	s.Signal(syscall.SIGTERM)
 	cluster.WaitFor(t, func() bool { return strings.Contains(s.Log(), "msg=stopping") })
 	// The process may have exited already.
 	_ = s.Cmd.Signal(syscall.SIGTERM)

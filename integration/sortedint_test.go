@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
@@ -15,8 +16,8 @@ import (
 func TestLargeSortedInts(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
-	c := startRecoveryCluster(t, 1, 1)
-	client, ints := c.client("acme"), make([]string, 450_000)
+	s := cluster.StartServer(t)
+	client, ints := s.Redis(s.CreateNamespace("acme")), make([]string, 450_000)
 	for i := range ints {
 		ints[i] = strconv.FormatUint(uint64(i)<<45, 10)
 	}
@@ -24,18 +25,19 @@ func TestLargeSortedInts(t *testing.T) {
 		applyWrites(t, client, [][]string{append([]string{"SIADD", "large"}, some...)})
 	}
 	applyWrites(t, client, [][]string{append([]string{"SIADD", "paged"}, ints[:2500]...), {"PEXPIREAT", "paged", sampleExpiry}, {"SADD", "plain", "1"}})
-	if _, entries, _ := (&browsed{T: t, name: "acme", api: c.meta.Admin()}).value("paged"); len(entries) != 2500 {
+	if _, entries, _ := (&browsed{T: t, name: "acme", api: s.Admin()}).value("paged"); len(entries) != 2500 {
 		t.Errorf("the API shows %d integers", len(entries))
 	}
 
-	dir, addr := t.TempDir(), c.groups[0].Primary().RESPAddr
+	dir, addr := t.TempDir(), s.RESPAddr
 	file := filepath.Join(dir, "dump.rdb")
-	if code, output := c.run("export", "acme", "--rdb", file, "--resp-addr", addr); code != 0 || !strings.Contains(output, "(2), which Redis loads as plain sets") {
-		t.Fatalf("the export ends with code %d:\n%s", code, output)
+	if stdout, stderr, err := s.CLI("export", "acme", "--rdb", file, "--resp-addr", addr); err != nil || !strings.Contains(stdout+stderr, "(2), which Redis loads as plain sets") {
+		t.Fatalf("the export ends with %v:\n%s%s", err, stdout, stderr)
 	}
-	c.tokens["imported"] = c.groups[0].CreateNamespace("imported")
-	c.succeed("import", file, "--into", "imported", "--resp-addr", addr)
-	imported := c.client("imported")
+	imported := s.Redis(s.CreateNamespace("imported"))
+	if _, stderr, err := s.CLI("import", file, "--into", "imported", "--resp-addr", addr); err != nil {
+		t.Fatalf("the import ends with %v:\n%s", err, stderr)
+	}
 	got, err := imported.Do(t.Context(), "SIRANGEBYVALUE", "large", "-inf", "+inf").StringSlice()
 	if plain := imported.Type(t.Context(), "plain").Val(); !slices.Equal(got, ints) || plain != "set" {
 		t.Errorf("the import has %d integers (%v), and the set is a %s", len(got), err, plain)

@@ -1,19 +1,27 @@
 package integration
 
 import (
+	"cmp"
 	"flag"
-	"net"
 	"path/filepath"
 	"slices"
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/integration/movetest"
 	"github.com/atolldb/atoll/internal/sizetest"
-	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
+
+const transcriptDir = "../datanode/command/testdata/transcript"
+
+// simulateWithTranscripts is simulation.Run for a body that reads transcripts. It lists them first, so that Go's test cache notices changes.
+func simulateWithTranscripts(t *testing.T, body func(*testing.T)) {
+	cluster.FilesBelow(t, filepath.Dir(transcriptDir))
+	simulation.Run(t, body)
+}
 
 // TestTranscripts runs the command transcripts, which contain the replies of a real Redis, against a whole node over TCP. Each file gets
 // its own namespace.
@@ -25,51 +33,52 @@ func TestTranscripts(t *testing.T) {
 
 // TestTranscriptsOnAReplica runs the same transcripts against a replica, which must give the same replies.
 func TestTranscriptsOnAReplica(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	cluster.TolerateStalls(t)
-	s := cluster.StartServer(t)
-	s.UseLongLease()
-	replica := s.StartDataNode()
-	replica.WaitReady()
-	s.AwaitNodeID(replica)
-	transcripts(t, s, replica)
+	simulateWithTranscripts(t, func(t *testing.T) {
+		s := cluster.StartServer(t)
+		replica := s.StartDataNode()
+		replica.WaitReady()
+		s.AwaitNodeID(replica)
+		transcripts(t, s, replica)
+	})
 }
 
 func transcripts(t *testing.T, s, node *cluster.Process) {
-	admin := s.Admin()
 	// The transcripts expect an empty slow log, but on a busy machine any command can be slow.
 	if _, err := node.Do(t.Context(), s.AdminToken(), "CONFIG", "SET", "slowlog-log-slower-than", "-1"); err != nil {
 		t.Fatal(err)
 	}
-	compare.Transcripts(t, "../datanode/command/testdata/transcript", func(t *testing.T) compare.Conn {
+	compare.Transcripts(t, transcriptDir, func(t *testing.T) compare.Conn {
+		skipIfClockDiffers(t)
 		if s != node && slices.Contains([]string{"hll", "operator"}, filepath.Base(t.Name())) {
 			t.Skip("its replies are those of a node alone: PFCOUNT notes what it has counted where it may write, and WAIT counts replicas")
 		}
-		const secret = "the-secret-of-transcript-"
-		name := filepath.Base(t.Name())
-		_, err := admin.CreateNamespace(t.Context(), adminapi.CreateNamespace{
-			Name: name, Token: &adminapi.CreateToken{Secret: secret + name},
-		}, adminapi.WaitApplied(cluster.ReadyWait))
-		if err != nil {
-			t.Fatal(err)
-		}
-		conn, err := net.Dial("tcp", node.RESPAddr)
-		if err != nil {
-			t.Fatal(err)
-		}
+		secret := s.CreateNamespace(filepath.Base(t.Name()))
+		conn, err := cluster.Dial(t.Context(), "tcp", node.RESPAddr)
+		cluster.Must(t, err)
 		t.Cleanup(func() { _ = conn.Close() })
 		c := compare.NewConn(conn)
-		if r, err := c.Do([]string{"AUTH", secret + name}); err != nil || r[0].Text != "OK" {
+		if r, err := c.Do([]string{"AUTH", secret}); err != nil || r[0].Text != "OK" {
 			t.Fatalf("AUTH: %v, %v", r, err)
 		}
 		return c
 	})
 }
 
+// skipIfClockDiffers skips a transcript that needs another clock than the node has.
+func skipIfClockDiffers(t *testing.T) {
+	switch name := filepath.Base(t.Name()); {
+	case name == "hashexpire":
+		t.Skip("it sets the server's clock, which only the executor's own tests can do")
+	case name == "functiontimeout" && cluster.Simulated():
+		t.Skip("a simulated clock stands still while a script runs")
+	}
+}
+
 // allTranscripts runs the transcripts of all folders in parallel, including those of later versions of Redis, its modules and Valkey.
 func allTranscripts(t *testing.T, open func(*testing.T) compare.Conn) {
-	dirs, err := filepath.Glob("../datanode/command/testdata/transcript*")
+	dirs, err := filepath.Glob(transcriptDir + "*")
 	if len(dirs) == 0 {
 		t.Fatalf("no transcripts: %v", err)
 	}
@@ -77,9 +86,7 @@ func allTranscripts(t *testing.T, open func(*testing.T) compare.Conn) {
 		t.Run(filepath.Base(dir), func(t *testing.T) {
 			t.Parallel()
 			compare.Transcripts(t, dir, func(t *testing.T) compare.Conn {
-				if filepath.Base(t.Name()) == "hashexpire" {
-					t.Skip("it sets the server's clock, which only a server in the test's process allows")
-				}
+				skipIfClockDiffers(t)
 				t.Parallel()
 				return compare.WithoutSeriesSizes{Conn: open(t)}
 			})
@@ -88,16 +95,21 @@ func allTranscripts(t *testing.T, open func(*testing.T) compare.Conn) {
 }
 
 func TestTranscriptsThroughAnotherGroup(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	allTranscripts(t, movetest.Start(t).DialViaNonOwner)
+	simulateWithTranscripts(t, func(t *testing.T) {
+		allTranscripts(t, movetest.Start(t).DialViaNonOwner)
+	})
 }
 
-var moveOneIn = flag.Int("transcripts.move-one-in", 20, "TestTranscriptsWithMoves moves the namespace before one in this many commands")
+var moveOneIn = flag.Int("transcripts.move-one-in", 0, "TestTranscriptsWithMoves moves the namespace before one in this many commands; 0 chooses by the tier")
 
 func TestTranscriptsWithMoves(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	c, seed := movetest.Start(t), seedtest.Seed(t)
-	allTranscripts(t, func(t *testing.T) compare.Conn { return c.DialMovingNamespace(t, seed, *moveOneIn) })
+	simulateWithTranscripts(t, func(t *testing.T) {
+		c, seed := movetest.Start(t), seedtest.Seed(t)
+		oneIn := cmp.Or(*moveOneIn, sizetest.Pick(t, 100, 20))
+		allTranscripts(t, func(t *testing.T) compare.Conn { return c.DialMovingNamespace(t, seed, oneIn) })
+	})
 }

@@ -2,7 +2,6 @@ package integration
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -14,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
@@ -21,16 +21,10 @@ import (
 func files(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	all := make(map[string]string)
-	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() {
-			return err
-		}
+	for _, path := range cluster.FilesBelow(t, dir) {
 		b, err := os.ReadFile(path)
+		cluster.Must(t, err)
 		all[path] = string(b)
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
 	}
 	return all
 }
@@ -62,7 +56,7 @@ func corruptRow(p *cluster.Process) string {
 // TestDebugVerify checks that `atoll debug verify` refuses a directory in use, finds nothing after a kill, changes
 // nothing, and names the file and namespace of a corrupted row. The running node reports the same damage.
 func TestDebugVerify(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	server := cluster.StartServer(t)
 	token := server.CreateNamespace("acme")
@@ -117,17 +111,12 @@ func TestDebugVerify(t *testing.T) {
 		t.Errorf("ends with %v and says\n%s", err, out)
 	}
 	stray := filepath.Join(server.Dir, "data", "generations")
-	if err := errors.Join(os.Rename(stray, stray+".aside"), os.WriteFile(stray, nil, 0o600)); err != nil {
-		t.Fatal(err)
-	}
+	cluster.Must(t, errors.Join(os.Rename(stray, stray+".aside"), os.WriteFile(stray, nil, 0o600)))
 	if out, _, err := server.CLI("debug", "verify", "--data-dir", server.Dir); err == nil || !strings.Contains(out, "can't be checked") || !strings.Contains(out, "metadata:") {
 		t.Errorf("of a part that can't be read it says %v\n%s", err, out)
 	}
-	if err := errors.Join(os.Remove(stray), os.Rename(stray+".aside", stray)); err != nil {
-		t.Fatal(err)
-	}
-	server.Start()
-	server.WaitReady()
+	cluster.Must(t, errors.Join(os.Remove(stray), os.Rename(stray+".aside", stray)))
+	server.Restart()
 	if _, err := server.Do(t.Context(), token, "GET", "large"); err == nil || !strings.HasPrefix(err.Error(), "DAMAGED ") {
 		t.Errorf("the broken row is read as %v", err)
 	}
@@ -149,31 +138,26 @@ func TestDebugVerify(t *testing.T) {
 
 // TestVerifyReplica checks that a killed replica's directory is clean, after a full sync and further log entries.
 func TestVerifyReplica(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	server := cluster.StartServer(t)
-	token := server.CreateNamespace("acme")
-	write := func(from, to int) {
-		t.Helper()
-		for i := from; i < to; i++ {
-			if _, err := server.Do(t.Context(), token, "HSET", "h", fmt.Sprintf("field:%d", i), i); err != nil {
-				t.Fatal(err)
+	simulation.Run(t, func(t *testing.T) {
+		server := cluster.StartServer(t)
+		token := server.CreateNamespace("acme")
+		client := server.Redis(token)
+		write := func(from, to int) {
+			for i := from; i < to; i++ {
+				cluster.Must(t, client.HSet(t.Context(), "h", fmt.Sprintf("field:%d", i), i).Err())
 			}
 		}
-	}
-	write(0, 200)
-	replica := server.StartDataNode("--node-id", "second")
-	replica.WaitReady()
-	write(200, 400)
-	replica.RetryUntil("showing the last field", func(ctx context.Context) error {
-		got, err := replica.Do(ctx, token, "HGET", "h", "field:399")
-		if err == nil && got != "399" {
-			err = fmt.Errorf("it is %v", got)
+		write(0, 200)
+		replica := server.StartDataNode("--node-id", "second")
+		replica.WaitReady()
+		write(200, 400)
+		reader := replica.Redis(token)
+		cluster.WaitFor(t, func() bool { return reader.HGet(t.Context(), "h", "field:399").Val() == "399" })
+		replica.Kill()
+		if v := replica.VerifyDataDir(); len(v.Findings) > 0 || v.Data.Rows == 0 {
+			t.Errorf("%+v", v)
 		}
-		return err
 	})
-	replica.Kill()
-	if v := replica.VerifyDataDir(); len(v.Findings) > 0 || v.Data.Rows == 0 {
-		t.Errorf("%+v", v)
-	}
 }

@@ -1,4 +1,4 @@
-// Package movetest gives the command transcripts and the oracle connections to a cluster of real processes, on which the
+// Package movetest gives the command transcripts and the oracle connections to a real or simulated cluster, on which the
 // namespace is in another group than the client's node, or moves between the client's commands.
 package movetest
 
@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"sync"
 	"testing"
 	"time"
@@ -20,7 +19,7 @@ import (
 // groups that are both remote.
 const groups = 3
 
-// Cluster has groups of one node each. Parallel subtests may share it.
+// Cluster has groups of one node each, so that a stall of the machine causes no failover. Parallel subtests may share it.
 type Cluster struct {
 	groups []*cluster.Group
 	admin  *adminapi.Client
@@ -35,7 +34,6 @@ type Cluster struct {
 // Start starts a cluster. When the test ends, it logs the number of moves and of skipped moves, and verifies the stores.
 func Start(t *testing.T) *Cluster {
 	t.Helper()
-	cluster.TolerateStalls(t)
 	c := &Cluster{groups: cluster.StartGroups(t, 1, 1, 1), counts: map[outcome]int{}}
 	c.admin = c.groups[0].Meta.Admin()
 	for _, g := range c.groups {
@@ -71,14 +69,12 @@ func (c *Cluster) dialNewNamespace(t *testing.T, group uint32) (name string, con
 	c.opened++
 	name = fmt.Sprint("tenant-", c.opened)
 	c.mu.Unlock()
-	out, err := c.admin.CreateNamespace(t.Context(), adminapi.CreateNamespace{Name: name, Group: group, Token: &adminapi.CreateToken{}},
-		adminapi.WaitApplied(cluster.ReadyWait))
-	cluster.Must(t, err)
-	nc, err := net.Dial("tcp", c.groups[0].Nodes[0].RESPAddr)
+	secret := c.groups[group-1].CreateNamespace(name)
+	nc, err := cluster.Dial(t.Context(), "tcp", c.groups[0].Nodes[0].RESPAddr)
 	cluster.Must(t, err)
 	t.Cleanup(func() { _ = nc.Close() })
 	conn = compare.NewConn(nc)
-	if r, err := conn.Do([]string{"AUTH", out.Token.Secret}); err != nil || r[0].Text != "OK" {
+	if r, err := conn.Do([]string{"AUTH", secret}); err != nil || r[0].Text != "OK" {
 		t.Fatalf("AUTH: %v, %v", r, err)
 	}
 	return name, conn
