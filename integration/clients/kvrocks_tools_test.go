@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
@@ -36,31 +35,29 @@ func awaitInfo(p *cluster.Process, token, section, patterns string) (info string
 func TestInfoFieldsOfKvrocks(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
-	simulation.Run(t, func(t *testing.T) {
-		s := cluster.StartServer(t)
-		const token = "the-secret-of-the-shop"
-		s.MustCLI("ns", "create", "shop", "--shards", "4", "--limit", "bytes=1MiB", "--secret", token)
-		other := s.CreateNamespace("other")
-		_, err := s.Do(t.Context(), token, "MSET", "a", strings.Repeat("v", 2000), "b", strings.Repeat("v", 2000))
-		cluster.Must(t, err)
-		s.StartDataNode().WaitReady()
-		monitor := s.Redis(token)
-		defer monitor.Close()
-		cluster.Must(t, monitor.Do(t.Context(), "MONITOR").Err())
+	s := cluster.StartServer(t)
+	const token = "the-secret-of-the-shop"
+	s.MustCLI("ns", "create", "shop", "--shards", "4", "--limit", "bytes=1MiB", "--secret", token)
+	other := s.CreateNamespace("other")
+	_, err := s.Do(t.Context(), token, "MSET", "a", strings.Repeat("v", 2000), "b", strings.Repeat("v", 2000))
+	cluster.Must(t, err)
+	s.StartDataNode().WaitReady()
+	monitor := s.Redis(token)
+	defer monitor.Close()
+	cluster.Must(t, monitor.Do(t.Context(), "MONITOR").Err())
 
-		const ofNode = `sequence:[1-9]\d* disk_capacity:[1-9]\d* used_disk_size:[1-9]\d* used_disk_percent:[\d.]+% sync_full:[1-9] sync_partial_ok:[1-9] sync_partial_err:0
+	const ofNode = `sequence:[1-9]\d* disk_capacity:[1-9]\d* used_disk_size:[1-9]\d* used_disk_percent:[\d.]+% sync_full:[1-9] sync_partial_ok:[1-9] sync_partial_err:0
 		block_cache_usage:\d+ block_cache_hit:\d+ block_cache_miss:\d+ estimate_keys.metadata.:2 cur_mem_tables:\d+ num_immutable_tables:0 snapshots:\d+
 		num_running_compactions:\d+ num_background_errors:0 flush_count:\d+ compaction_count:\d+ is_bgsaving:no`
-		awaitInfo(s, s.AdminToken(), "all", ofNode+` used_db_size:[1-9]\d* max_db_size:0 monitor_clients:1`)
-		awaitInfo(s, token, "disk", `used_db_size:4\d\d\d max_db_size:1048576`)
-		awaitInfo(s, token, "clients", `monitor_clients:1`)
-		info := awaitInfo(s, other, "all", `used_db_size:0 max_db_size:0 monitor_clients:0`)
-		for pattern := range strings.FieldsSeq(ofNode) {
-			if name, _, _ := strings.Cut(pattern, ":"); regexp.MustCompile(name).MatchString(info) {
-				t.Errorf("a tenant sees %s", name)
-			}
+	awaitInfo(s, s.AdminToken(), "all", ofNode+` used_db_size:[1-9]\d* max_db_size:0 monitor_clients:1`)
+	awaitInfo(s, token, "disk", `used_db_size:4\d\d\d max_db_size:1048576`)
+	awaitInfo(s, token, "clients", `monitor_clients:1`)
+	info := awaitInfo(s, other, "all", `used_db_size:0 max_db_size:0 monitor_clients:0`)
+	for pattern := range strings.FieldsSeq(ofNode) {
+		if name, _, _ := strings.Cut(pattern, ":"); regexp.MustCompile(name).MatchString(info) {
+			t.Errorf("a tenant sees %s", name)
 		}
-	})
+	}
 }
 
 // Each command in the reference's table of substitutes fails with advice.
