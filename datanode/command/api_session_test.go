@@ -16,6 +16,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
 // runForAPI runs a command for an admin in a namespace, and returns the result or the problem's code. It calls meanwhile
@@ -242,11 +243,16 @@ func TestP8ScriptCannotFakeARefusal(t *testing.T) {
 }
 
 func TestAPIStepIsBoundedOverExpiredKeys(t *testing.T) {
+	bubbletest.Run(t, apiStepIsBoundedOverExpiredKeys) // With real timers, the sweeper might delete them first.
+}
+
+func apiStepIsBoundedOverExpiredKeys(t *testing.T) {
 	var passed atomic.Int64
 	start := time.Now()
 	b := commandtest.NewClocked(t, func() time.Time { return start.Add(time.Duration(passed.Load())) })
 	s := b.Session(t, commandtest.AWriteSecret)
 	b.Do(t, s, "EVAL", "for i = 1, 50100 do redis.call('SET', 'k' .. i, 'v', 'EX', 100) end", "0")
+	bubbletest.Wait()
 	passed.Store(int64(time.Hour))
 	r := &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_DELETE_KEYS, NamespaceId: commandtest.AID, TokenId: "t-admin", MayWrite: true, Subject: []byte("k")}
 	if got := b.Executor.ServeAPIRequest(t.Context(), r, nil); !strings.HasPrefix(string(got.Result), `{"count":0,"next":`) {
@@ -255,6 +261,10 @@ func TestAPIStepIsBoundedOverExpiredKeys(t *testing.T) {
 }
 
 func TestAPIPageIsBoundedOverExpiredFields(t *testing.T) {
+	bubbletest.Run(t, apiPageIsBoundedOverExpiredFields) // With real timers, the sweeper might delete them first.
+}
+
+func apiPageIsBoundedOverExpiredFields(t *testing.T) {
 	var passed atomic.Int64
 	start := time.Now()
 	b := commandtest.NewClocked(t, func() time.Time { return start.Add(time.Duration(passed.Load())) })
@@ -264,6 +274,7 @@ func TestAPIPageIsBoundedOverExpiredFields(t *testing.T) {
 		expiring = append(expiring, strconv.Itoa(i), "v")
 	}
 	b.Pipeline(t, s, expiring, []string{"HSET", "h", "last", "v"})
+	bubbletest.Wait()
 	passed.Store(int64(time.Hour))
 	r := &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_GET_KEY, NamespaceId: commandtest.AID, TokenId: "t-admin", Subject: []byte("h")}
 	var first, second adminapi.KeyValue

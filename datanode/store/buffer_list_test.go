@@ -12,6 +12,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -214,6 +215,12 @@ func TestCommitReleasesReadState(t *testing.T) {
 
 // Log segments are deleted when their pin is released, even while the disk has no space for a flush.
 func TestFullDiskRetiresTheLog(t *testing.T) {
+	// The clock must stand still during the writes. If the retention loop ran between them, it would delete all unpinned segments,
+	// and would then have no reason to record the flush.
+	bubbletest.Run(t, fullDiskRetiresTheLog)
+}
+
+func fullDiskRetiresTheLog(t *testing.T) {
 	fs := newNoTablesFS()
 	o := storetest.Options(t, fs, "data")
 	o.WriteBufferBytes, o.SegmentBytes, o.RetainBytes = 256<<10, 64<<10, 1<<20

@@ -35,6 +35,9 @@ type world struct {
 	before func(request string) (reply string)
 	adjust func(*kvrocks.Source)
 
+	started time.Time
+	now     func() time.Time // The clock of the last import, which adjust may have replaced.
+
 	dying atomic.Bool // Kill the importer after it has ended the first namespace's import.
 	ends  atomic.Int32
 	kill  context.CancelFunc
@@ -46,7 +49,7 @@ var secrets = map[string]string{kvrockstest.Default: commandtest.AdminSecret, "a
 
 func newWorld(t *testing.T, o kvrockstest.Options) *world {
 	o.Password = "admin"
-	w := &world{t: t, source: kvrockstest.Start(t, o), node: commandtest.New(t), log: slog.New(slog.NewTextHandler(t.Output(), nil))}
+	w := &world{t: t, started: time.Now(), now: time.Now, source: kvrockstest.Start(t, o), node: commandtest.New(t), log: slog.New(slog.NewTextHandler(t.Output(), nil))}
 	w.source.DoLines("admin", "NAMESPACE ADD a ta", "NAMESPACE ADD b tb")
 	return w
 }
@@ -68,6 +71,9 @@ func (c *sourceConn) Write(p []byte) (int, error) {
 		if c.reply.Reset(c.w.before(string(p))); c.reply.Len() > 0 {
 			return len(p), nil
 		}
+	}
+	if asks(string(p), "INFO") { // The importer takes an uptime that drifts from its own clock for a restart.
+		c.w.source.SetUptime(c.w.now().Sub(c.w.started))
 	}
 	return c.Conn.Write(p)
 }
@@ -134,6 +140,7 @@ func (w *world) run(ctx context.Context, finish bool, copied func()) error {
 	if w.adjust != nil {
 		w.adjust(src)
 	}
+	w.now = src.Now
 	return src.Run(ctx)
 }
 
@@ -212,6 +219,7 @@ func (w *world) write(ctx context.Context) {
 // The importer copies while clients write and connections break, and is killed and restarted several times. In the end, source
 // and target must be equal.
 func TestFollows(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, kvrockstest.Options{})
 	var kill atomic.Pointer[context.CancelCauseFunc]
 	var scans atomic.Int32
@@ -248,6 +256,7 @@ func TestFollows(t *testing.T) {
 
 // When the import reports that the copy is complete, the node must have stored the last page of keys too.
 func TestCopiedMeansStored(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, kvrockstest.Options{})
 	w.fill(2500)
 	var src *kvrocks.Source
@@ -312,6 +321,7 @@ func (w *world) dropLog() {
 
 // The copy restarts whenever the WAL position becomes invalid: after the source restarts, loses WAL entries, or does a full sync.
 func TestCopiesAnew(t *testing.T) {
+	t.Parallel()
 	var loading atomic.Bool
 	for name, harm := range map[string]func(*world){
 		"a restart":              func(w *world) { w.source.Restart() },
@@ -364,6 +374,7 @@ func TestLogAlwaysGone(t *testing.T) {
 
 // Kvrocks before 2.10 has no POLLUPDATES to report changes, so the importer rereads all keys until a pass sees no write.
 func TestWithoutLog(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, kvrockstest.Options{Without: []string{"POLLUPDATES", "DUMP", "PEXPIRETIME"}})
 	w.fill(1200)
 	var late sync.Once
@@ -390,6 +401,7 @@ func TestWithoutLog(t *testing.T) {
 
 // If clients write faster than the WAL can be read, changes still reach the target, and Status reports the lag.
 func TestWritersOutrunTheLog(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, kvrockstest.Options{})
 	w.fill(1)
 	w.look(t.Context())
@@ -417,6 +429,7 @@ func TestWritersOutrunTheLog(t *testing.T) {
 
 // The import succeeds even if a namespace's token is replaced after the importer has read it, and before it authenticates.
 func TestTokenReplacedAtLogin(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, kvrockstest.Options{})
 	w.fill(3)
 	replace := sync.OnceFunc(func() { w.source.DoLines("admin", "NAMESPACE SET a new") })
@@ -435,6 +448,7 @@ func TestTokenReplacedAtLogin(t *testing.T) {
 
 // Release 8e4d95e read values with DUMP, so its unfinished copies may hold 7 for "007". They must be restarted, not resumed.
 func TestEarlierReleaseIsNotResumed(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, kvrockstest.Options{Without: []string{"POLLUPDATES"}})
 	w.fill(10)
 	s := w.node.Session(t, secrets["a"])
@@ -453,6 +467,7 @@ func TestEarlierReleaseIsNotResumed(t *testing.T) {
 
 // The final check is repeated if the source was written to while it ran. If the check fails, the namespaces stay read-only.
 func TestCheckBeforeOpening(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, kvrockstest.Options{})
 	w.fill(3)
 	checks, differs := 0, errors.New("they differ")
@@ -475,6 +490,7 @@ func TestCheckBeforeOpening(t *testing.T) {
 
 // If the importer is killed after it has made one namespace writable, the next attempt does the same for the others, and copies nothing.
 func TestEndsWhatHasBegunToEnd(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, kvrockstest.Options{})
 	w.fill(100)
 	w.source.Do("admin", []string{"FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('seven', function() return 7 end)"})
