@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
@@ -268,6 +269,7 @@ func TestMessagesReachEveryNode(t *testing.T) {
 // A node delays the notification of a write until it has applied that write, and later messages of the namespace queue
 // behind it. Other namespaces don't wait, and the delay is bounded.
 func TestEventsWaitForTheirWrites(t *testing.T) {
+	t.Parallel()
 	nodes := startGroup(t, "n1", "n2")
 	one, two := nodes[1].client(""), nodes[1].client("secret-of-two")
 	one.do("SUBSCRIBE", "c")
@@ -290,6 +292,9 @@ func TestEventsWaitForTheirWrites(t *testing.T) {
 		if got := texts(two.read()); got != want {
 			t.Errorf("told %q, want %q", got, want)
 		}
+	}
+	if sizetest.Quick(t) {
+		return // The longest delay takes seconds.
 	}
 	tell(2, "never applied", 1<<60)
 	if got := texts(two.read()); got != "message c never applied" {

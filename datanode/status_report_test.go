@@ -47,6 +47,7 @@ func (l *leader) Report(_ context.Context, r *atollpb.ReportRequest) (*atollpb.R
 
 // The usage of tokens and namespaces reaches the leader even if a report is lost.
 func TestReportIncludesUsage(t *testing.T) {
+	t.Parallel()
 	l := &leader{reports: make(chan *atollpb.NodeReport, 1), lost: make(chan struct{})}
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -134,6 +135,7 @@ func installUser(t *testing.T, n *Node) {
 
 // A status report can be marshaled even if it mentions a path that isn't valid UTF-8.
 func TestReportWithInvalidUTF8Path(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "donn\xe9es")
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)

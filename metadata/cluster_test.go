@@ -332,6 +332,7 @@ func (b *syncBuffer) String() string {
 
 // A follower that has missed more than the retained log installs a snapshot while changes continue.
 func TestSnapshotUnderLoad(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	ps := newSteadyCluster(t)
 	leader, away := ps[0], ps[2]

@@ -3,17 +3,16 @@ package metadata
 import (
 	"bytes"
 	"context"
-	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
-	"go.uber.org/goleak"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/atolldb/atoll/internal/maintest"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
@@ -21,13 +20,7 @@ import (
 	"github.com/atolldb/atoll/rpc/audit"
 )
 
-func TestMain(m *testing.M) {
-	// The tests mostly wait for timers, so more of them run at once than there are cores. -parallel still overrides it.
-	if err := flag.Set("test.parallel", "8"); err != nil {
-		panic(err)
-	}
-	goleak.VerifyTestMain(m)
-}
+func TestMain(m *testing.M) { maintest.Run(m) }
 
 func TestOneNode(t *testing.T) {
 	t.Parallel()

@@ -88,7 +88,7 @@ func TestAuditHoldsNoSecrets(t *testing.T) {
 
 // The audit log has a maximum length, and the retained records still form a valid hash chain.
 func TestAuditIsBounded(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	m := newCluster(t)
 	for i := range AuditMax + 50 {
 		m.propose(Proposal{Command: &CreateNamespace{Name: fmt.Sprintf("n%d", i)}})

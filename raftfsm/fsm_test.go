@@ -305,7 +305,7 @@ func TestRequestHasOneEffect(t *testing.T) {
 }
 
 func TestRequestsAreBounded(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	m := newCluster(t)
 	id := m.do(&CreateNamespace{Name: "a"}).NamespaceID
 	toggle := func(i int) Command {

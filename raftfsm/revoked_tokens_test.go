@@ -108,7 +108,7 @@ func TestExpiredAdminTokenStays(t *testing.T) {
 }
 
 func TestRevokedIsBounded(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	m := newCluster(t)
 	a := m.do(&CreateNamespace{Name: "a"}).NamespaceID
 	b := m.do(&CreateNamespace{Name: "b"}).NamespaceID

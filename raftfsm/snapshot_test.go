@@ -127,6 +127,7 @@ func TestFeed(t *testing.T) {
 }
 
 func TestFeedIsBounded(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	m := newCluster(t)
 	for i := range FeedDeltasMax {
 		m.do(&CreateNamespace{Name: fmt.Sprintf("n%d", i)})

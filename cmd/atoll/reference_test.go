@@ -1,9 +1,7 @@
 package main
 
 import (
-	"flag"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -14,27 +12,14 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/commands"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/goldentest"
 )
 
 const referenceFile = "../../docs/reference/configuration.md"
 
-var update = flag.Bool("update", false, "rewrite "+referenceFile)
-
 // TestConfigReference checks that the reference page matches the configuration table.
 func TestConfigReference(t *testing.T) {
-	want := reference()
-	if *update {
-		if err := os.WriteFile(referenceFile, []byte(want), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	got, err := os.ReadFile(referenceFile)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if string(got) != want {
-		t.Error("docs/reference/configuration.md is not what the table of keys says: run go test ./cmd/atoll -run TestConfigReference -update")
-	}
+	goldentest.Check(t, referenceFile, reference())
 }
 
 // reference renders the page: the table of configuration keys, with the commands that accept each key.

@@ -20,15 +20,15 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/internal/maintest"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
-	"go.uber.org/goleak"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { maintest.Run(m) }
 
 func must(tb testing.TB, err error) {
 	tb.Helper()
@@ -251,6 +251,7 @@ func TestKeys(t *testing.T) {
 func TestFaults(t *testing.T) {
 	for _, kind := range []string{"error", "cut request", "cut answer"} {
 		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
 			s := newServer(t)
 			r := newRepo(t, s.url, "")
 			var n, every atomic.Int64

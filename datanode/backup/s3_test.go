@@ -40,7 +40,7 @@ func lockedBucket(t *testing.T) *Repo {
 
 // In a bucket with object locks, claims, small objects and multipart uploads work, and old backups are pruned.
 func TestObjectLocks(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	r, save := lockedBucket(t), fakeSave(t, 1)
 	must(t, r.Claim(t.Context(), "c"))
 	run(t, r, 1, save)

@@ -1,16 +1,15 @@
 package command
 
 import (
-	"flag"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/internal/clustercmd"
 	"github.com/atolldb/atoll/datanode/command/internal/reference"
+	"github.com/atolldb/atoll/internal/goldentest"
 )
 
 // TestACLCommandList checks that the list of commands in package acl matches the command table.
@@ -31,12 +30,5 @@ func TestACLCommandList(t *testing.T) {
 		fmt.Fprintf(&want, "\t{%q, \" %s \"},\n", name, strings.Join(reference.CategoriesOf(byName[name].describe()), " "))
 	}
 	want.WriteString("}\n")
-	if flag.Lookup("update").Value.String() == "true" {
-		if err := os.WriteFile(file, []byte(want.String()), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if got, err := os.ReadFile(file); err != nil || string(got) != want.String() {
-		t.Errorf("internal/acl/commands.go is not what the command table says (%v): run %s", err, update)
-	}
+	goldentest.Check(t, file, want.String())
 }

@@ -123,7 +123,7 @@ func TestClusterMode(t *testing.T) {
 
 // TestClusterModeAsRedis compares cluster mode with a Redis Cluster of one primary and one replica.
 func TestClusterModeAsRedis(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	start := func() (c compare.Conn, port, bus string) {
 		_, port, _ = net.SplitHostPort(porttest.Addr(t))

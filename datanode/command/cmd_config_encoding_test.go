@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"pgregory.net/rapid"
 )
 
@@ -98,6 +99,7 @@ func TestPackedSizes(t *testing.T) {
 // TestOracleOfOtherLimits changes the limits of the packed encodings between pipelines, as restarts with different settings would. The
 // replies must not be affected.
 func TestOracleOfOtherLimits(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	dial := compare.Redis(t, oneNode...)
 	setChecks(t, 1, len(families))
 	for _, f := range families {

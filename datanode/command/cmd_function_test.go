@@ -193,7 +193,7 @@ func testFunctionLimits(t *testing.T) {
 
 // TestFunctionDumpsAreCompatibleWithRedis: each server restores the other's dump under every policy, and a refused restore changes nothing.
 func TestFunctionDumpsAreCompatibleWithRedis(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	redis, atoll := compare.Redis(t)(), newMemoryServer(t, datatype.DefaultLimits)
 	do := func(c compare.Conn, words ...string) compare.Value {
 		t.Helper()

@@ -122,7 +122,7 @@ func TestImportReplaces(t *testing.T) {
 
 // TestImportsBounded: nodes hold import positions in memory, so the number of imports is limited.
 func TestImportsBounded(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	for i := range 1024 {

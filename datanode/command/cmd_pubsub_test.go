@@ -182,7 +182,7 @@ func TestSubscribedConnectionsInClientList(t *testing.T) {
 
 // TestSubscriptionLimits: a command that would exceed a subscription limit is refused as a whole.
 func TestSubscriptionLimits(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	b := commandtest.New(t)
 	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
 	long := strings.Repeat("x", 4097)

@@ -74,7 +74,7 @@ func manyCommands() (list [][]string) {
 // TestSyncLoads: redis-server loads the file that SYNC sends, and then matches, key by key, a redis-server that ran the same commands. SYNC
 // needs only a read-only token.
 func TestSyncLoads(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	const library = "#!lua name=l\nredis.register_function('f', function() return 7 end)"
 	b := commandtest.New(t)
 	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)

@@ -2,36 +2,21 @@ package command_test
 
 import (
 	"cmp"
-	"flag"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/internal/goldentest"
 )
 
 const referenceFile = "../../docs/reference/commands.md"
 
-var updateReference = flag.Bool("update", false, "rewrite "+referenceFile)
-
 // TestCommandReference checks that the reference page matches the command table.
 func TestCommandReference(t *testing.T) {
-	want := commandReference()
-	if *updateReference {
-		if err := os.WriteFile(referenceFile, []byte(want), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	got, err := os.ReadFile(referenceFile)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if string(got) != want {
-		t.Error("docs/reference/commands.md is not what the table says: run go test ./datanode/command -run TestCommandReference -update")
-	}
+	goldentest.Check(t, referenceFile, commandReference())
 }
 
 // commandReference renders the command table as Markdown, with one section per command group.

@@ -49,7 +49,7 @@ func bloomCount(t *testing.T, c compare.Conn, name, key string, from, to int) (o
 // rate, because its number of hash functions is rounded up. The items are fixed, so the results are too.
 func TestBloomFalsePositiveRate(t *testing.T) {
 	items := sizetest.Pick(t, 10_000, 100_000)
-	for _, rate := range sizetest.Pick(t, []float64{0.1, 0.01}, []float64{0.1, 0.01, 0.001}) {
+	for _, rate := range sizetest.Pick(t, []float64{0.1}, []float64{0.1, 0.01, 0.001}) {
 		probes := int(1000 / rate)
 		for _, c := range []struct {
 			options     string

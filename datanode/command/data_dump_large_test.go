@@ -40,7 +40,7 @@ func compressedZeros(n int) string {
 
 // A dump counts against the batch's memory by what reading it allocates, not by its total uncompressed size.
 func TestRestoreMemory(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	const most = 12 << 20
 	b := withRunMemory(t, most)
 	s := b.Session(t, commandtest.AWriteSecret)

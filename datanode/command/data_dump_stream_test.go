@@ -121,7 +121,7 @@ func TestRestoreStreamTooLarge(t *testing.T) {
 // TestRestoreStreamOfDeletedEntries: a deleted entry takes a few bytes of a dump however long its field names are, and must be as cheap to
 // skip. Copying the names of these entries would move 4 TB.
 func TestRestoreStreamOfDeletedEntries(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	const entries, name = 500_000, 8 << 20

@@ -43,7 +43,7 @@ func TestRestoreWithinALimit(t *testing.T) {
 
 // TestRestoreTooLarge: a value that is too large for one batch is refused before anything is written, however small its dump is.
 func TestRestoreTooLarge(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	expect(t, b, s, "SET k here", "+OK", "SET zeros "+strings.Repeat("0", 8<<20), "+OK")

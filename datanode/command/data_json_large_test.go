@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // jsonArray returns an array of n elements.
@@ -60,6 +61,7 @@ func TestJSONFiltersTakeLinearWork(t *testing.T) {
 
 // A command is charged for the documents that it needs at one time, and not for all that it has seen.
 func TestJSONReleasesDocuments(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	for _, size := range []int{40 << 10, 500 << 10, 2 << 20} { // In the transaction's arena, in one large row, and in pieces.
 		b := commandtest.NewWith(t, command.All(), command.Limits{BudgetBytes: 16 << 20})
 		s := b.Session(t, commandtest.AWriteSecret)

@@ -19,6 +19,7 @@ import (
 
 // The transcripts hold the replies of Redis with RedisJSON 8.10.
 func TestJSONTranscripts(t *testing.T) {
+	t.Parallel()
 	runTranscripts(t, "testdata/transcriptjson", datatype.LimitsOf(1, 4), redisWithJSON)
 }
 
@@ -94,7 +95,7 @@ func TestJSONPatternWithGroups(t *testing.T) {
 }
 
 func TestJSONSizeLimit(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	b := commandtest.New(t)
 	largest := `"` + strings.Repeat("x", jsondoc.BytesMax-2) + `"`
 	const tooLarge = "-ERR the JSON document would be too large: its limit is 67108864 bytes"

@@ -24,6 +24,7 @@ func redis8(t *testing.T, options ...string) func() compare.Conn {
 }
 
 func TestTranscripts8(t *testing.T) {
+	t.Parallel()
 	runTranscripts(t, "testdata/transcript8", datatype.LimitsOf(1, 40), func(t *testing.T) compare.Conn { return redis8(t)() })
 }
 

@@ -5,7 +5,6 @@ import (
 	"math"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/internal/timeseries"
@@ -49,17 +48,14 @@ func TestSeriesIsDurable(t *testing.T) {
 }
 
 func TestSeriesOnAFullDisk(t *testing.T) {
+	t.Parallel()
 	disk := &smallDisk{FS: vfs.NewMem()}
 	disk.available.Store(1 << 30)
 	o := storetest.Options(t, disk, "data")
 	o.ReserveBytes = 1 << 20
 	m := seriesServer(t, commandtest.NewOver(t, storetest.OpenWith(t, o)), sumRule+"; TS.CREATE e; TS.MADD s 2 1 s 11 2")
 	disk.available.Store(1 << 19)
-	for deadline := time.Now().Add(time.Minute); !m.store().DiskFull(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("the store doesn't see that the disk is full")
-		}
-	}
+	eventually(t, "notice of the full disk", m.store().DiskFull)
 	for _, text := range []string{"TS.ADD s 21 1", "TS.MADD s 3 1", "TS.INCRBY s 1", "TS.CREATE n", "TS.ALTER s LABELS a b", "TS.CREATERULE s e AGGREGATION min 1"} {
 		expect(t, m.bench, m.session, text, "-MISCONF ")
 	}
@@ -87,7 +83,7 @@ func TestSeriesOwnLimits(t *testing.T) {
 }
 
 func TestSeriesMAddWorkIsBounded(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	m := seriesServer(t, commandtest.New(t), "TS.CREATE s DUPLICATE_POLICY sum; TS.CREATE d; TS.CREATERULE s d AGGREGATION sum 1000000;"+
 		maddOf("s", 0, 100_000, 1, func(float64) float64 { return 0 }))
 	reply := m.bench.Do(t, m.session, line("TS.MADD"+strings.Repeat(" s 1 1", 6000))...)

@@ -8,10 +8,12 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // TestTranscriptsValkey covers the commands and options that Valkey 9 has and Redis doesn't.
 func TestTranscriptsValkey(t *testing.T) {
+	t.Parallel()
 	runTranscripts(t, "testdata/transcriptvalkey", datatype.LimitsOf(1, 40), func(t *testing.T) compare.Conn {
 		c := compare.Redis(t)()
 		if replies, err := c.Do([]string{"DELIFEQ"}); err != nil || strings.Contains(replies[0].Text, "unknown command") {
@@ -30,6 +32,7 @@ func TestPolygonBound(t *testing.T) {
 
 // A search that tests too many edges is refused and stores nothing. Members outside the bounding box don't count.
 func TestPolygonWorkIsBounded(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	add := strings.Fields("GEOADD g 8.1 1 outside")

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
@@ -26,6 +25,7 @@ func (d *smallDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 
 // TestFullDisk: on a full disk a tenant can still delete data, even next to writes that are refused, and reads still work.
 func TestFullDisk(t *testing.T) {
+	t.Parallel()
 	disk := &smallDisk{FS: vfs.NewMem()}
 	disk.available.Store(1 << 30)
 	o := storetest.Options(t, disk, "data")
@@ -37,11 +37,7 @@ func TestFullDisk(t *testing.T) {
 		expect(t, b, s, "SET "+key+" v", "+OK")
 	}
 	disk.available.Store(1 << 19)
-	for deadline := time.Now().Add(time.Minute); !data.DiskFull(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("the store doesn't see that the disk is full")
-		}
-	}
+	eventually(t, "notice of the full disk", data.DiskFull)
 	expect(t, b, s, "SET a w", "-MISCONF ", "APPEND a w", "-MISCONF ", "GET a", "$1\r\nv", "DEL a", ":1", "UNLINK b", ":1", "EXPIRE c 100", ":1")
 	const refused = "-MISCONF the disk is full, writes are refused\r\n"
 	pipeline := b.Pipeline(t, s, strings.Fields("SET x v"), strings.Fields("DEL d"), strings.Fields("PING"), strings.Fields("GET e"))

@@ -333,6 +333,7 @@ func TestEventLoopRestoresSpareRoom(t *testing.T) {
 
 // A batch of large values adds more than one step frees in a cache of small ones. The worker must then help.
 func TestEventLoopWakesWorker(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	bubbletest.Run(t, func(t *testing.T) {
 		const limit, spare = 1 << 20, 16 << 10
 		o := storetest.Options(t, vfs.NewMem(), "data")
@@ -448,6 +449,7 @@ func TestEvictionTimeout(t *testing.T) {
 // Many writers of single commands, transactions and scripts: none is refused, the limit holds, and every key is
 // accounted for.
 func TestEvictionUnderManyWriters(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	const writers = 50
 	each := sizetest.Pick(t, 60, 600)
 	for _, tt := range []struct {

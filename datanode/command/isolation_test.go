@@ -12,6 +12,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/internal/sampletest"
 )
 
 // TestRepliesDontDependOnNeighbours sends every command to two nodes with the same clock. On one of them another tenant is busy. A reply that
@@ -19,6 +20,7 @@ import (
 func TestRepliesDontDependOnNeighbours(t *testing.T) {
 	// These fields are random, or depend on real time.
 	ids := regexp.MustCompile(`\b(id|age|idle)=-?\d+|^\$\d+|uptime_in_\w+:\d+|rdb_last_save_time:\d+|expired_\w+:\d+|FULLRESYNC \w+`)
+	commands := sampletest.Cases(t, 60, leaves())
 	var replies [2][]string
 	for world := range replies {
 		var step atomic.Int64
@@ -27,7 +29,7 @@ func TestRepliesDontDependOnNeighbours(t *testing.T) {
 		b.Env.Clock, b.Env.Elapsed = now, func() time.Duration { return 0 }
 		everythingIsSlow(t, b)
 		neighbour, rng := b.Session(t, commandtest.BWriteSecret), rand.New(rand.NewPCG(3, 3))
-		for i, l := range leaves() {
+		for i, l := range commands {
 			if l.spec.Scope == family.ScopeAdmin || slices.Contains(unrepeatable, l.String()) {
 				continue
 			}

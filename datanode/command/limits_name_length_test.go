@@ -13,7 +13,7 @@ import (
 // A command that would add an overlong name is refused, and the error states the limit. The pipeline or transaction around it behaves as
 // after any error in Redis. The limit doesn't apply to values.
 func TestLongNames(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	long, longest := strings.Repeat("n", datatype.NameMax+1), strings.Repeat("n", datatype.NameMax)
@@ -47,7 +47,7 @@ func TestLongNames(t *testing.T) {
 
 // Overlong names that already exist can be read, renamed and deleted.
 func TestLongNamesOfBefore(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	long := strings.Repeat("n", datatype.NameMax+1)

@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -87,6 +88,7 @@ func freeBytes(name string) int64 {
 // TestEveryWriteAsksTheLimits measures what each write adds, sets a limit just below that, and repeats the write alone, in MULTI and in a
 // script.
 func TestEveryWriteAsksTheLimits(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	b := commandtest.NewFrozen(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	var setup [][]string

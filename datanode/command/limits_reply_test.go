@@ -2,7 +2,6 @@ package command_test
 
 import (
 	"fmt"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -16,7 +15,7 @@ import (
 // TestOversizedReplyStopsReading asks for replies of 10 MB or more on a connection with an output limit of 100 KB. The connection must be
 // closed before much is read or allocated.
 func TestOversizedReplyStopsReading(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	b := commandtest.New(t)
 	big := strings.Repeat("v", 10_000)
 	lines := [][]string{{"SET", "k", big}, {"HSET", "few", "f", big}}
@@ -40,7 +39,7 @@ func TestOversizedReplyStopsReading(t *testing.T) {
 	} {
 		s := b.Registry.Open(command.Peer{Remote: "192.0.2.1:1", Local: "192.0.2.2:6379"}, 100_000, time.Now(), nil)
 		b.Do(t, s, "AUTH", commandtest.AWriteSecret)
-		if got := allocated(func() { b.Do(t, s, line...) }); got > 8<<20 {
+		if got := bytesAllocatedBy(func() { b.Do(t, s, line...) }); got > 8<<20 {
 			t.Errorf("%s, %d words: allocated %d bytes", line[0], len(line), got)
 		}
 		if closing, _ := s.Closing(); !closing {
@@ -48,13 +47,4 @@ func TestOversizedReplyStopsReading(t *testing.T) {
 		}
 		b.Registry.Remove(s)
 	}
-}
-
-// allocated returns how many bytes f allocates.
-func allocated(f func()) uint64 {
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
-	f()
-	runtime.ReadMemStats(&after)
-	return after.TotalAlloc - before.TotalAlloc
 }

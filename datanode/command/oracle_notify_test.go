@@ -25,7 +25,7 @@ func TestOracleOfEvents(t *testing.T) {
 	dial := compare.RedisDial(t, append(oneNode, "--notify-keyspace-events", everyEvent)...)
 	setChecks(t, 1, len(families)*4)
 	commands, events := 0, 0
-	for _, f := range families {
+	for _, f := range chosenFamilies(t) {
 		t.Run(f.name, func(t *testing.T) {
 			l := newListening(t, dial, command.All())
 			rapid.Check(t, func(t *rapid.T) { l.check(t, f.gen) })

@@ -15,7 +15,7 @@ import (
 // TestEveryCommandInAScript calls every command that both servers have from a script, with up to four arguments. Both must refuse the same
 // commands, and report the same errors for the others.
 func TestEveryCommandInAScript(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	redis, atoll := compare.Redis(t)(), newMemoryServer(t, datatype.DefaultLimits)
 	const source = "local r=redis.pcall(unpack(ARGV)) return type(r)=='table' and r.err or 'fine'"
 	called := 0

@@ -16,6 +16,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/datatype/datatypetest"
+	"github.com/atolldb/atoll/internal/sampletest"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"pgregory.net/rapid"
 )
@@ -31,7 +32,7 @@ func TestOracle(t *testing.T) {
 	}{{"small", datatype.LimitsOf(4, 90)}, {"default", datatype.DefaultLimits}}
 	setChecks(t, 1, len(families)*len(limits)*2)
 	total := 0
-	for _, f := range families {
+	for _, f := range chosenFamilies(t) {
 		for _, l := range limits {
 			for _, proto := range []int{2, 3} {
 				t.Run(fmt.Sprintf("%s/%s/resp%d", f.name, l.name, proto), func(t *testing.T) {
@@ -45,11 +46,21 @@ func TestOracle(t *testing.T) {
 	t.Logf("%d commands without a difference", total)
 }
 
-var families = []struct {
+type commandFamily struct {
 	name string
 	gen  func(*rapid.T) []step
-}{
+}
+
+var families = []commandFamily{
 	{"string", stringStep}, {"bitmap", bitmapStep}, {"hll", hllStep}, {"geo", geoStep}, {"sort", sortStep}, {"dump", dumpStep}, {"key", keyStep}, {"hash", hashStep}, {"set", setStep}, {"setops", setOperationStep}, {"zset", zsetStep}, {"zrange", zrangeStep}, {"zsetops", zsetOperationStep}, {"list", listStep}, {"stream", streamStep}, {"transaction", transactionStep}, {"mixed", mixedStep}, {"script", scriptStep},
+}
+
+// chosenFamilies returns the families that the test tier compares, or all of them if a number of commands is requested.
+func chosenFamilies(t *testing.T) []commandFamily {
+	if os.Getenv("ATOLL_ORACLE_COMMANDS") != "" {
+		return families
+	}
+	return sampletest.Cases(t, 4, families)
 }
 
 // stepsPerCheck is the average length of a sequence. It converts a number of commands to a number of checks.

@@ -108,7 +108,7 @@ func TestSwappedDataIsNoticed(t *testing.T) {
 
 // A key that is copied in needn't fit into a batch's memory, and it counts against the namespace's limits.
 func TestCopyKey(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	b := withRunMemory(t, 12<<20)
 	a, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)
 	for i := range 16 {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
@@ -179,6 +180,7 @@ func TestSearchCursorWithConcurrentReaders(t *testing.T) {
 
 // The documents are twice as large as the memory budget. They can be streamed, but neither sorted nor kept by a cursor.
 func TestAggregationWithinMemoryBudget(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	large := strings.Repeat(`line\n`, 4<<10)
 	for _, c := range []struct{ create, write string }{
 		{"FT.CREATE paged SCHEMA n NUMERIC body TEXT NOINDEX", "HSET row:%[1]d n %[1]d body %s"},

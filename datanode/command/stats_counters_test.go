@@ -96,7 +96,7 @@ var newerLookupLines = map[string]string{
 
 // TestKeyspaceHitsAsRedis: every command counts the same hits and misses as redis-server, for keys of every type.
 func TestKeyspaceHitsAsRedis(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	redis := compare.Redis(t)()
 	m := &memoryServer{tb: t, bench: commandtest.New(t)}
 	m.session = m.bench.Session(t, commandtest.AWriteSecret)

@@ -8,6 +8,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/internal/sampletest"
 )
 
 // smallEdits change or read a small part of a large row, in the notation of longTransactions. LONG stands for
@@ -31,7 +32,7 @@ var smallEdits = []struct{ name, fill, step string }{
 func TestSmallEditsReuseMemory(t *testing.T) {
 	const steps = 1500
 	texts := strings.NewReplacer("LONG", strings.Repeat("v", 3000), "SHORT", strings.Repeat("v", 1900))
-	for _, c := range smallEdits {
+	for _, c := range sampletest.Cases(t, 3, smallEdits) {
 		t.Run(c.name, func(t *testing.T) {
 			size := 0
 			txSize := family.Spec{Name: "txsize", Arity: 1, Flags: family.FlagReadOnly, Scope: family.ScopeTenant, Run: func(c *family.Ctx) {

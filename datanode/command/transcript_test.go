@@ -80,6 +80,7 @@ func TestTranscripts(t *testing.T) {
 		})
 	})
 	t.Run("spread", func(t *testing.T) { // the layout shows only in OBJECT ENCODING
+		sizetest.MediumOrLong(t)
 		compare.ExactTranscripts(t, "testdata/transcript", func(t *testing.T) compare.Conn {
 			return newFrozenServer(t, datatype.LimitsOf(1, 40))
 		})

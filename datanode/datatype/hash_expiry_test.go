@@ -318,7 +318,7 @@ func (b *bench) blocks() int64 {
 
 // Changing or scanning a hash doesn't iterate over its expired fields to count them, with or without keyspace notifications.
 func TestChangesWalkOverNothing(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	b, clock := newTimedBench(t, datatype.DefaultLimits)
 	key := []byte("large")
 	b.write(t, func(s datatype.Space) {

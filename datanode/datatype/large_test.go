@@ -26,7 +26,7 @@ var largePad = strings.Repeat("-", 500)
 
 // Changing much of a large list rewrites it in steps, so the transaction holds little memory. The resulting list must be correct.
 func TestLargeListChanges(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	b := &bench{store: storetest.Open(t), limits: datatype.DefaultLimits}
 	key := []byte("list")
 	model := make([]string, largeElements)
@@ -74,7 +74,7 @@ func TestLargeListChanges(t *testing.T) {
 
 // A large sorted set is complete after a copy, a rename or a range removal, also when read in the same transaction.
 func TestLargeSortedSetChanges(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	b := &bench{store: storetest.Open(t), limits: datatype.DefaultLimits}
 	check := func(s datatype.Space, key string, from, n int64) {

@@ -317,6 +317,7 @@ func TestListMovesTheLighterSide(t *testing.T) {
 // Wherever elements are inserted and removed, a change writes a small share of the list on average, and the indexes stay near
 // the first one.
 func TestListGapsCosts(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	size, changes := sizetest.Pick(t, 4000, 8000), sizetest.Pick(t, 500, 1200)
 	random := func(e *editedList) int { return e.rng.IntN(len(e.model)) }
 	for name, change := range map[string]func(e *editedList, l *datatype.List, i int){

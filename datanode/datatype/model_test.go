@@ -183,7 +183,7 @@ func changeSet(t *rapid.T, set *datatype.Set, model map[string]bool) {
 
 // TestRandomMember checks that the members of a spread set are drawn about equally often, whatever their names look like.
 func TestRandomMember(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	for _, format := range []string{"member:%d", "%03d", "%x", "\x00%c", "%[1]d-%[1]x-Z"} {
 		b := &bench{store: storetest.Open(t), limits: datatype.LimitsOf(3, 40)}
 		b.write(t, func(s datatype.Space) {
@@ -478,7 +478,7 @@ func TestRenameAndCopySpread(t *testing.T) {
 
 // RandomKey can return every key, and an isolated key doesn't crowd out the others.
 func TestRandomKey(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	b := &bench{store: storetest.Open(t), limits: datatype.DefaultLimits}
 	b.write(t, func(s datatype.Space) {
 		if key, ok := s.RandomKey(nil); ok {

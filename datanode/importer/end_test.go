@@ -10,6 +10,7 @@ import (
 
 // End must fail on a new primary that lacks batches which the previous primary acknowledged.
 func TestEndAfterLoss(t *testing.T) {
+	t.Parallel()
 	for name, begun := range map[string]bool{"the last batch": true, "everything": false} {
 		t.Run(name, func(t *testing.T) {
 			former, next := &node{tb: t, bench: commandtest.New(t)}, &node{tb: t, bench: commandtest.New(t)}

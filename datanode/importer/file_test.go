@@ -18,6 +18,7 @@ import (
 // Each command of an append-only file is executed exactly once, however often connections break and the importer is killed. A
 // transaction without EXEC and a truncated command are not executed.
 func TestFileOnce(t *testing.T) {
+	t.Parallel()
 	seed := seedtest.Seed(t)
 	n := &node{tb: t, bench: commandtest.New(t), rand: rand.New(rand.NewPCG(seed, 0)), breaks: 5}
 	const commands = 20000

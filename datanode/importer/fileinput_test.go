@@ -177,6 +177,7 @@ func TestFailureInTransaction(t *testing.T) {
 // Each failed command in a transaction from Redis before 7.0 is counted once, even if connections break. The writes that a
 // script made before it failed remain.
 func TestFailuresInOldTransactionsAreCounted(t *testing.T) {
+	t.Parallel()
 	m := newMove(t, Address{})
 	m.node.rand, m.node.breaks = rand.New(rand.NewPCG(seedtest.Seed(t), 0)), 20
 	failing := logOf("MULTI", "INCR n", "LPUSH n x", "SET a v NEWOPTION", "INCR n", "EXEC")

@@ -128,7 +128,7 @@ func (n *node) refusing(t *testing.T, refuse func(words []string) string) *Targe
 
 // If the node rejects one piece of a large value, the error names the key. If the key is skipped instead, none of its pieces remain.
 func TestPieceRefused(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	for _, leaveOut := range []bool{false, true} {
 		n := &node{tb: t, bench: commandtest.New(t)}

@@ -13,6 +13,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/internal/keytype/keytypetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // recordOf returns a key of a node as the record of an RDB file.
@@ -53,6 +54,7 @@ func TestModulesByFormat(t *testing.T) {
 
 // A large document and a large filter arrive by commands. A document beyond a limit is refused with that limit.
 func TestLargeModuleValues(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	noise := make([]byte, 3<<20)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(noise)
 	source, m := newMove(t, Address{}), newMove(t, Address{})

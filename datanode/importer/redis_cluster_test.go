@@ -51,7 +51,7 @@ func TestClusterGoesOn(t *testing.T) {
 
 // Stored positions are invalid once a slot has moved, even if each shard's first slot is unchanged.
 func TestClusterResharded(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	low, high := startCluster(t)
 	m := newMove(t, low.addr)
@@ -65,7 +65,7 @@ func TestClusterResharded(t *testing.T) {
 
 // If a key has migrated to another shard and back, only the shards' replication streams show it. The import must still detect it.
 func TestClusterMovedBack(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	low, high := startCluster(t)
 	m := newMove(t, low.addr)
@@ -80,7 +80,7 @@ func TestClusterMovedBack(t *testing.T) {
 
 // The import doesn't finish while a slot is migrating, even if the seed node doesn't know about the migration.
 func TestClusterOpenSlot(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	low, high := startCluster(t)
 	high.do("CLUSTER SETSLOT " + slotOfA + " MIGRATING " + low.do("CLUSTER MYID"))

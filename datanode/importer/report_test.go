@@ -24,6 +24,7 @@ func counts(r Report) map[string]int64 {
 
 // TestReportSurvivesResume: each note and each refusal is counted once, however often connections break and the importer is killed.
 func TestReportSurvivesResume(t *testing.T) {
+	t.Parallel()
 	n := &node{tb: t, bench: commandtest.New(t), rand: rand.New(rand.NewPCG(seedtest.Seed(t), 0)), breaks: 20}
 	const keys = 3000
 	body := append([]byte{60}, make([]byte, 60)...)

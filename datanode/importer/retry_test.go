@@ -143,7 +143,7 @@ func TestNodeGivenUp(t *testing.T) {
 // A connection that breaks in the middle of a TLS record must not be mistaken for a corrupt RDB file: the copy restarts. If it
 // breaks every time, the import fails.
 func TestCutWithinTLSRecord(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	options, trust := certify(t, "127.0.0.1")
 	s := startSource(t, "--tls-port", append(options[0], "--rdbcompression", "no")...)

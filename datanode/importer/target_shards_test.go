@@ -69,6 +69,7 @@ func TestShardBeyondSourceFailover(t *testing.T) {
 
 // An import that fails at its second shard says what state it leaves, and what to do.
 func TestFailureAtLaterShard(t *testing.T) {
+	t.Parallel()
 	newNode := func() *node { return &node{tb: t, bench: commandtest.New(t)} }
 	failWith := func(err error) func(context.Context) (*Conn, error) {
 		return func(context.Context) (*Conn, error) { return nil, err }

@@ -129,6 +129,7 @@ func (n *node) target(name string) *Target {
 
 // Every value and command is applied exactly once, however often connections break and the importer is killed.
 func TestTargetOnce(t *testing.T) {
+	t.Parallel()
 	seed := seedtest.Seed(t)
 	n := &node{tb: t, bench: commandtest.New(t), rand: rand.New(rand.NewPCG(seed, 0)), breaks: 5}
 	const keys, commands = 3000, 20000

@@ -113,6 +113,7 @@ func countRule(destination string) timeseries.Rule {
 
 // The pieces of a large series arrive once although connections break, and neither its rule nor IGNORE sees them.
 func TestLargeSeries(t *testing.T) {
+	t.Parallel()
 	samples := make([]chunk.Sample, 1_100_500)
 	for i := range samples {
 		samples[i] = chunk.Sample{Time: int64(i), Value: float64(i % 10)}

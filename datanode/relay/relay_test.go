@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/porttest"
@@ -361,6 +362,9 @@ func TestEventsWaitForTheirWrites(t *testing.T) {
 	}
 	nodes[1].applied.Store(1)
 	nodes[1].hears("2 late", "2 behind")
+	if sizetest.Quick(t) {
+		return // The longest delay takes seconds.
+	}
 	nodes[0].say(2, "never applied", 1<<60)
 	nodes[1].hears("2 never applied")
 }

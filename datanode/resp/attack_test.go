@@ -200,7 +200,7 @@ func TestLargestValue(t *testing.T) {
 
 // A command of many arguments needs several times its size in memory, and is evicted on that basis.
 func TestCommandsOfManyArguments(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	n, limit := sized(100, 20), sized(256<<20, 16<<20)
 	r := start(t, false, Limits{MemoryBytes: limit})
 	payload := []byte(strings.Repeat("$1\r\na\r\n", 100_000))

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
@@ -242,6 +243,7 @@ func TestEvictedClientIsNotWaitedFor(t *testing.T) {
 
 // The lower bound on the size of these replies fits, so only writing them shows that they don't.
 func TestTooManyEmptyBucketsKeepTheConnection(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	for _, limits := range []Limits{{MemoryBytes: 4 << 20}, {OutputBytes: 4 << 20}} {
 		c := start(t, false, limits).as(t, commandtest.AWriteSecret)
 		c.say("TS.ADD k 0 1 LABELS a b\r\nTS.ADD k 250000 1\r\nTS.ADD without-gaps 0 1 LABELS a b\r\n", 3)

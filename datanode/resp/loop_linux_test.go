@@ -271,6 +271,22 @@ func (r *rig) held(t *testing.T) []*conn {
 	return list
 }
 
+// iterateOver waits until each connection has input, and starts one iteration of a new worker over them. The channel is closed
+// when the iteration has ended.
+func iterateOver(t *testing.T, conns []*conn) <-chan struct{} {
+	for _, c := range conns {
+		until(t, "arrival of the command", c.hasUnreadInput)
+	}
+	w := newWorker(conns[0].loop)
+	w.claimed = conns
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		w.iterate()
+	}()
+	return ended
+}
+
 // If the helper stalls too, a third worker helps with the same iteration. One namespace that stalls both its read and
 // its write batch delays no other namespace.
 func TestStuckHelper(t *testing.T) {
@@ -294,16 +310,7 @@ func TestStuckHelper(t *testing.T) {
 	_, _ = io.WriteString(reader, "STALLREAD\r\n")
 	_, _ = io.WriteString(writer, "STALLWRITE\r\n")
 	_, _ = io.WriteString(other, "INCR n\r\n")
-	for _, c := range conns {
-		until(t, "arrival of the command", c.hasUnreadInput)
-	}
-	w := newWorker(conns[0].loop)
-	w.claimed = conns
-	last := make(chan struct{})
-	go func() {
-		defer close(last)
-		w.iterate()
-	}()
+	last := iterateOver(t, conns)
 	<-stalled
 	<-stalled
 	if got := other.say("", 1); got != ":1\r\n" {
@@ -404,16 +411,7 @@ func TestDurableWriteBesideAStuckRead(t *testing.T) {
 	conns := r.held(t)
 	_, _ = io.WriteString(reader, "STALL\r\n")
 	_, _ = io.WriteString(writer, "INCR n\r\n")
-	for _, c := range conns {
-		until(t, "arrival of the command", c.hasUnreadInput)
-	}
-	w := newWorker(conns[0].loop)
-	w.claimed = conns
-	last := make(chan struct{})
-	go func() {
-		defer close(last)
-		w.iterate()
-	}()
+	last := iterateOver(t, conns)
 	<-stalled
 	if got := writer.say("", 1); got != ":1\r\n" {
 		t.Errorf("got %q", got)

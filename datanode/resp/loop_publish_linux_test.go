@@ -68,6 +68,7 @@ func TestMessageBeforeReplyInALoop(t *testing.T) {
 
 // A connection that has left its loop returns without further commands, and that doesn't count as activity.
 func TestQuietConnectionIsParked(t *testing.T) {
+	t.Parallel()
 	r := start(t, true, Limits{})
 	c := r.dial(t)
 	c.say("PING\r\n", 1)

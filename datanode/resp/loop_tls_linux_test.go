@@ -88,6 +88,7 @@ func TestRecordBehindAuth(t *testing.T) {
 
 // A record that arrives together with a blocking command is served after the wait, whether a goroutine or a loop has read it.
 func TestRecordBehindBlockedCommand(t *testing.T) {
+	t.Parallel()
 	for _, name := range []string{"goroutine", "loop"} {
 		t.Run(name, func(t *testing.T) {
 			r := startTLS(t)

@@ -107,6 +107,7 @@ func TestProxyHeaderOnTheSentinelPort(t *testing.T) {
 }
 
 func TestRefusedProxyHeaders(t *testing.T) {
+	t.Parallel()
 	for name, tt := range map[string]struct {
 		trusted     []string
 		first, peer string

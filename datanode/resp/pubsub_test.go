@@ -84,6 +84,7 @@ func TestSubscribersAreRevoked(t *testing.T) {
 
 // Subscribers are exempt from the idle timeout.
 func TestSubscribersMayIdle(t *testing.T) {
+	t.Parallel()
 	r := start(t, true, Limits{})
 	c := r.listen(t, commandtest.AReadSecret, "c")
 	idle := r.as(t, commandtest.AReadSecret)
@@ -99,7 +100,7 @@ func TestSubscribersMayIdle(t *testing.T) {
 
 // A subscriber that doesn't read is closed, while the publisher and the other subscribers are served throughout.
 func TestSubscriberThatDoesNotRead(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	r := start(t, true, Limits{})
 	slow, quick, publisher := r.listen(t, commandtest.AReadSecret, "c"), r.listen(t, commandtest.AReadSecret, "c"), r.as(t, commandtest.AWriteSecret)
 	if err := slow.Conn.(*net.TCPConn).SetReadBuffer(4096); err != nil {

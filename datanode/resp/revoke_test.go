@@ -107,6 +107,7 @@ func TestRevocationClosesConnections(t *testing.T) {
 
 // A token's expiry closes its idle connections.
 func TestExpiryClosesIdleConnections(t *testing.T) {
+	t.Parallel()
 	r := start(t, true, Limits{})
 	token := commandtest.Token("t-short", commandtest.AID, "short", atollpb.Role_ROLE_READ_WRITE)
 	r.next(t, &atollpb.ViewFrame{Tokens: []*atollpb.Token{token}})

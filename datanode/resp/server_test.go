@@ -14,11 +14,11 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/internal/maintest"
 	"github.com/atolldb/atoll/rpc/atollpb"
-	"go.uber.org/goleak"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { maintest.Run(m) }
 
 // remote makes the accepted connections look as if they came from another host.
 type remote struct{ net.Listener }
@@ -229,6 +229,7 @@ func TestMaxClients(t *testing.T) {
 }
 
 func TestTimeLimits(t *testing.T) {
+	t.Parallel()
 	anonymous := start(t, false, Limits{AuthTimeout: time.Millisecond}).dial(t)
 	r := start(t, false, Limits{})
 	idle := r.as(t, commandtest.AWriteSecret)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -54,6 +55,7 @@ func (f slowFile) SyncData() error {
 // While fsyncs lag behind large transactions, small writes of other namespaces proceed. The large transactions wait, but
 // only for a limited time.
 func TestSmallWritesPassLargeOnes(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	bubbletest.Run(t, func(t *testing.T) {
 		disk := &slowDisk{FS: vfs.NewMem()}
 		o := storetest.Options(t, disk, "data")

@@ -112,6 +112,7 @@ func tryWrite(s *store.Store) error {
 
 // On a full disk, a write is refused and has no effect. Writes resume automatically once there is space.
 func TestFullDisk(t *testing.T) {
+	t.Parallel()
 	var full errorfs.Toggle
 	full.Injector = errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpFileWriteAt {

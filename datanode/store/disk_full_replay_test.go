@@ -10,12 +10,15 @@ import (
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
 // If the log replay needs more disk space than is free, Open fails with ErrDiskFull. A later Open with enough space recovers all data.
-func TestOpenOnAFullDisk(t *testing.T) {
+func TestOpenOnAFullDisk(t *testing.T) { bubbletest.Run(t, openOnAFullDisk) }
+
+func openOnAFullDisk(t *testing.T) {
 	mem := vfs.NewCrashableMem()
 	s := storetest.OpenWith(t, storetest.Options(t, mem, "data"))
 	release := s.BlockFlushes()

@@ -27,6 +27,7 @@ func noise(rng *rand.Rand, n int) string {
 
 // The disk space of deleted rows is freed soon, even without further writes, and the neighbouring namespace keeps its rows.
 func TestRemovedRowsGiveSpaceBack(t *testing.T) {
+	t.Parallel()
 	keys, rng := sizetest.Pick(t, 600, 2000), rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	name := func(i int) []byte { return fmt.Appendf(nil, "k%06d", i) }
 	for what, remove := range map[string]func(*store.Tx){
@@ -217,6 +218,7 @@ func (fs heldCompactionsFS) Create(name string, category vfs.DiskWriteCategory) 
 
 // The compaction of a large keyspace takes minutes. The purge of a namespace that needs only a flush completes meanwhile.
 func TestKeyspaceCompactionDoesNotDelayPurges(t *testing.T) {
+	t.Parallel()
 	const keys = 200
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	name := func(i int) []byte { return fmt.Appendf(nil, "k%06d", i) }
@@ -247,6 +249,7 @@ func removeKeys(tx *store.Tx, keys int, name func(int) []byte) {
 
 // Log segments that are retained for disconnected replicas are deleted before the store refuses writes for lack of space.
 func TestLogMakesRoom(t *testing.T) {
+	t.Parallel()
 	s, disk := onFakeDisk(t, func(o *store.Options) { o.SegmentBytes, o.WriteBufferBytes = 64<<10, 256<<10 })
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	fill := func() {

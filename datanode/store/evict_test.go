@@ -20,6 +20,7 @@ import (
 // TestPowerCutsDuringEviction cuts the power before and after every fsync of a store that writes and evicts. On each
 // disk, the counters and the expiry index must agree with the rows.
 func TestPowerCutsDuringEviction(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	for _, policy := range []evict.Policy{{Order: evict.LRU}, {Order: evict.TTL, Volatile: true}} {
 		var mu sync.Mutex
 		var images []*vfs.MemFS
@@ -109,6 +110,9 @@ func TestEvictorInMemory(t *testing.T) {
 		{"no large value cached", keys, 64 << 10, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
+			if tt.size > 100 {
+				sizetest.MediumOrLong(t)
+			}
 			o := storetest.Options(t, vfs.NewMem(), "data")
 			o.RowCacheBytes = 64 << 20
 			write := func(s *store.Store, from int) {

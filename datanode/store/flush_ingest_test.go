@@ -166,7 +166,7 @@ func TestIdleTablesAreNotEnclosed(t *testing.T) {
 
 // A stream that grows by many small flushes doesn't leave one sstable per flush.
 func TestSmallTablesAreBounded(t *testing.T) {
-	sizetest.LongOnly(t) // the bound applies only from 64 tables on
+	sizetest.MediumOrLong(t) // the bound applies only from 64 tables on
 	s := storetest.Open(t)
 	const buffers = 200
 	for i := range buffers {

@@ -176,6 +176,7 @@ func copyLog(t *testing.T, from, to *store.Store, last uint64) {
 
 // When a pin is released, the log shrinks to its retention limit even if no further write arrives.
 func TestIdleRetention(t *testing.T) {
+	t.Parallel()
 	o := storetest.Options(t, vfs.NewMem(), "data")
 	size := sizetest.Pick(t, 64<<10, 1<<20)
 	o.SegmentBytes, o.RetainBytes = 4*int64(size), 8*int64(size)
@@ -227,6 +228,7 @@ func TestSweepDuringApply(t *testing.T) {
 
 // A replica whose disk is almost completely full refuses entries, and accepts them again once there is space.
 func TestFullReplica(t *testing.T) {
+	t.Parallel()
 	primary := storetest.Open(t)
 	write(t, primary, tenant, func(tx *store.Tx) { tx.Put(tx.DB(0), []byte("k"), str("v")) })
 	disk := &fakeDisk{FS: vfs.NewMem()}
@@ -283,6 +285,7 @@ func (f noRoomFile) WriteAt(b []byte, at int64) (int, error) {
 
 // If an append finds no free block, the write is refused, but the error isn't fatal.
 func TestNoBlockLeft(t *testing.T) {
+	t.Parallel()
 	fs := noRoom{vfs.NewMem(), new(atomic.Bool)}
 	s := storetest.OpenWith(t, storetest.Options(t, fs, "data"))
 	fs.on.Store(true)

@@ -78,13 +78,14 @@ func TestOtherFormatsAreRefused(t *testing.T) {
 
 // A store in the oldest supported format version can be opened.
 func TestOldestFormat(t *testing.T) {
-	o := storetest.Options(t, vfs.NewMem(), "data")
+	disk := vfs.NewMem()
+	o := storetest.Options(t, disk, "data")
 	s, err := store.Create(o, replog.Start{})
 	if err == nil {
 		err = errors.Join(s.BeginEpoch(1, "history", 0), s.Close())
 	}
 	if err == nil {
-		err = withPebble(o.FS.(*vfs.MemFS), store.Codec{}.Comparer(), func(db *pebble.DB) error {
+		err = withPebble(disk, store.Codec{}.Comparer(), func(db *pebble.DB) error {
 			row, closer, err := db.Get([]byte{0, 1})
 			if err != nil {
 				return err

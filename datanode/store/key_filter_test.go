@@ -96,6 +96,7 @@ func fillSpread(t *testing.T, s *store.Store, keys, members int) (versions map[u
 
 // The key filter that is built at Open covers the stored keys and the members of large collections, and has few false positives.
 func TestFilterOfStoredRows(t *testing.T) {
+	t.Parallel()
 	o := filterOptions(t)
 	s := storetest.OpenWith(t, o)
 	versions := fillSpread(t, s, 3000, 500)

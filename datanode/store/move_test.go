@@ -112,6 +112,7 @@ func fillBatches(t *testing.T, s *store.Store, rng *rand.Rand) {
 // A namespace moves back and forth while it is written to between any two batches: hashes, expiries, functions,
 // FLUSHDB, its undoing, SWAPDB and the sweeper. Each store has a replica.
 func TestMoveUnderWrites(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	w := newWorkload(t, rng)
 	w.ns = []uint64{tenant}

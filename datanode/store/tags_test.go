@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/internal/keytype"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -38,6 +39,9 @@ func tagged(tx *store.Tx, tag store.Tag) (keys []string) {
 func TestTagsEndWithTheirValues(t *testing.T) {
 	for _, size := range []int{0, 300 << 10, 9 << 20} { // Swept row by row, swept by range, and spilled.
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
+			if size > 1<<20 {
+				sizetest.MediumOrLong(t)
+			}
 			s := storetest.Open(t)
 			write(t, s, tenant, func(tx *store.Tx) {
 				before := tagged(tx, red)

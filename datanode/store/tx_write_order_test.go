@@ -189,7 +189,7 @@ func TestScansSeeOwnWrites(t *testing.T) {
 	for _, sub := range []store.Sub{store.SubEntry, store.SubScore} {
 		s := storetest.Open(t)
 		m := orderedModel{rng: rand.New(rand.NewPCG(seedtest.Seed(t), 0)), values: map[int]string{}}
-		for range sizetest.Pick(t, 20, 200) {
+		for range sizetest.Pick(t, 8, 200) {
 			write(t, s, tenant, func(tx *store.Tx) {
 				m.subRows = subRows{tx, rankedKey, sub}
 				for range 40 {

@@ -35,6 +35,7 @@ var layers = []layer{
 	{"internal/setting", []string{"rpc/adminapi", "rpc/atollpb", "rpc/keyevent"}},
 	{"internal/shardcheck", []string{"rpc/adminapi"}},
 	{"internal/oidctest", []string{"rpc/porttest"}},
+	{"internal/sampletest", []string{"rpc/seedtest"}},
 	{"internal/...", nil},
 	{"rpc/...", []string{"rpc/..."}},
 	{"raftfsm", []string{"rpc/..."}},

@@ -266,6 +266,9 @@ func TestSimulateSplits(t *testing.T) {
 	seed, n := seedtest.Seed(t), *schedules
 	if n == 0 {
 		n = sizetest.Pick(t, 400, 3000)
+		if sizetest.Quick(t) {
+			n = 50
+		}
 	}
 	twice, adopted := 0, 0
 	for i := range n {

@@ -1,15 +1,14 @@
 package setting
 
 import (
-	"flag"
 	"fmt"
 	"os"
 	"regexp"
 	"strings"
 	"testing"
-)
 
-var update = flag.Bool("update", false, "rewrite the settings in the Helm chart's values.schema.json")
+	"github.com/atolldb/atoll/internal/goldentest"
+)
 
 // The chart's schema of a tenant must have the table's settings between the properties "name" and "tokens".
 func TestChartSchema(t *testing.T) {
@@ -27,13 +26,7 @@ func TestChartSchema(t *testing.T) {
 		fmt.Fprintf(&properties, "        %q: %s,\n", s.Name, schemaOf(t, s))
 	}
 	want := string(data[:match[2]]) + properties.String() + string(data[match[3]:])
-	if *update {
-		if err := os.WriteFile(file, []byte(want), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	} else if string(data) != want {
-		t.Errorf("%s is out of date: run go test ./internal/setting -run TestChartSchema -update", file)
-	}
+	goldentest.Check(t, file, want)
 }
 
 // schemaOf returns the JSON schema of a setting's value.

@@ -191,15 +191,21 @@ func (w *world) serve(grace time.Duration) { w.serveWith(w, w, grace) }
 func (w *world) serveWith(raft Consensus, controller Control, grace time.Duration) {
 	t := w.t
 	t.Helper()
-	handler, err := New(Config{
+	config := Config{
 		Consensus: raft, Control: controller, HTTPAddr: "admin.example:8379", Version: "test", Log: slog.New(slog.NewTextHandler(io.Discard, nil)),
 		SignIn: w.signIn, DeleteGrace: grace, DataConn: func(string) (grpc.ClientConnInterface, error) { return &w.lost, nil },
-	})
-	if err != nil {
-		t.Fatal(err)
 	}
-	w.handler = handler
-	server := httptest.NewServer(handler)
+	// Registering the operations takes longer than most tests, and many servers are replaced before their first request.
+	newHandler := sync.OnceValues(func() (http.Handler, error) { return New(config) })
+	w.handler = http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
+		handler, err := newHandler()
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		handler.ServeHTTP(out, r)
+	})
+	server := httptest.NewServer(w.handler)
 	t.Cleanup(server.Close)
 	w.url = server.URL
 	w.client = w.clientFor(adminSecret)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/atolldb/atoll/internal/sampletest"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -59,7 +60,7 @@ func (w *world) prepareAudited(op *huma.Operation) string {
 }
 
 func TestEveryOperationIsAudited(t *testing.T) {
-	for _, op := range auditedOperations(t) {
+	for _, op := range sampletest.Cases(t, 6, auditedOperations(t)) {
 		w := newWorld(t)
 		path := w.prepareAudited(op)
 		before := w.State().Revision()
@@ -96,7 +97,7 @@ func (r *lateRevoker) revoke() {
 
 // No operation changes or shows anything if its token is revoked while it runs.
 func TestP3EveryOperationChecksItsTokenLast(t *testing.T) {
-	for _, op := range auditedOperations(t) {
+	for _, op := range sampletest.Cases(t, 6, auditedOperations(t)) {
 		w := newWorld(t)
 		path := w.prepareAudited(op)
 		w.addToken("default", atollpb.Role_ROLE_ADMIN)

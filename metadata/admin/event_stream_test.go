@@ -18,6 +18,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
 
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -138,6 +139,7 @@ func TestEventsAndWatch(t *testing.T) {
 
 // A stream is reset if its start revision is no longer available, and refused if that revision is malformed.
 func TestStreamResets(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	w := newWorld(t)
 	w.must(&raftfsm.CreateNamespace{Name: "a"})
 	first := uint64(1)

@@ -3,7 +3,7 @@ package admin
 import (
 	"testing"
 
-	"go.uber.org/goleak"
+	"github.com/atolldb/atoll/internal/maintest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { maintest.Run(m) }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -341,6 +342,7 @@ func TestUsage(t *testing.T) {
 
 // The client can read a list of namespaces whose labels have the maximum number, length and JSON expansion.
 func TestListOfTheLargestNamespaces(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	w := newWorld(t)
 	var labels []raftfsm.SetLabel
 	for i := range raftfsm.LabelsMax {

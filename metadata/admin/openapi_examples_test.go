@@ -3,6 +3,7 @@ package admin
 import (
 	"encoding/json"
 	"io"
+	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/atolldb/atoll/internal/sampletest"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -127,34 +129,35 @@ func TestExamplesAreChecked(t *testing.T) {
 // document.
 func TestExamplesAreAccepted(t *testing.T) {
 	doc := (&api{}).registerAll(http.NewServeMux())
-	sent := 0
-	for path, item := range doc.Paths {
-		for _, op := range []*huma.Operation{item.Get, item.Post, item.Patch, item.Delete} {
-			if op == nil || op.OperationID == "watch" || op.OperationID == "events" { // streams never end
-				continue
-			}
-			sent++
-			w := newWorld(t)
-			status, data := w.send(op, w.prepare(op, path))
-			if status != http.StatusOK {
-				t.Errorf("%s was answered %d %s", op.OperationID, status, data)
-				continue
-			}
-			media := op.Responses["200"].Content["application/json"]
-			if media == nil {
-				continue
-			}
-			var v any
-			if err := json.Unmarshal(data, &v); err != nil {
-				t.Errorf("%s was answered %s: %v", op.OperationID, data, err)
-			}
-			for _, err := range schemaErrors(doc, media.Schema, huma.ModeReadFromServer, v) {
-				t.Errorf("%s was answered %s: %v", op.OperationID, data, err)
-			}
-		}
+	var operations []*huma.Operation
+	for _, path := range slices.Sorted(maps.Keys(doc.Paths)) {
+		item := doc.Paths[path]
+		operations = append(operations, item.Get, item.Post, item.Patch, item.Delete)
 	}
-	if sent < 30 {
-		t.Errorf("%d requests were sent", sent)
+	operations = slices.DeleteFunc(operations, func(op *huma.Operation) bool {
+		return op == nil || op.OperationID == "watch" || op.OperationID == "events" // streams never end
+	})
+	if len(operations) < 30 {
+		t.Errorf("there are only %d operations", len(operations))
+	}
+	for _, op := range sampletest.Cases(t, 10, operations) {
+		w := newWorld(t)
+		status, data := w.send(op, w.prepare(op, op.Path))
+		if status != http.StatusOK {
+			t.Errorf("%s was answered %d %s", op.OperationID, status, data)
+			continue
+		}
+		media := op.Responses["200"].Content["application/json"]
+		if media == nil {
+			continue
+		}
+		var v any
+		if err := json.Unmarshal(data, &v); err != nil {
+			t.Errorf("%s was answered %s: %v", op.OperationID, data, err)
+		}
+		for _, err := range schemaErrors(doc, media.Schema, huma.ModeReadFromServer, v) {
+			t.Errorf("%s was answered %s: %v", op.OperationID, data, err)
+		}
 	}
 }
 

@@ -1,17 +1,13 @@
 package admin
 
 import (
-	"bytes"
 	"encoding/json"
-	"flag"
 	"net/http"
-	"os"
 	"testing"
 
+	"github.com/atolldb/atoll/internal/goldentest"
 	"github.com/danielgtaylor/huma/v2"
 )
-
-var update = flag.Bool("update", false, "rewrite docs/openapi.json")
 
 // TestOpenAPIFile keeps the checked-in description equal to the one that the server generates.
 func TestOpenAPIFile(t *testing.T) {
@@ -28,13 +24,5 @@ func TestOpenAPIFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want = append(want, '\n')
-	if *update {
-		if err := os.WriteFile(name, want, 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if got, err := os.ReadFile(name); err != nil || !bytes.Equal(got, want) {
-		t.Errorf("%s is out of date (read error: %v): run go test ./metadata/admin -run TestOpenAPIFile -update", name, err)
-	}
+	goldentest.Check(t, name, string(want)+"\n")
 }

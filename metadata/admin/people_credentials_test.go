@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/internal/oidctest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/internal/temptoken"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -44,6 +45,7 @@ func wantTokens(t *testing.T, list []adminapi.Credential, want ...string) {
 
 // Whatever an operation creates belongs to the person, whether they call it themselves or through a chain of tokens.
 func TestP3EveryOperationRecordsItsPerson(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	creating := map[string]bool{}
 	for _, op := range auditedOperations(t) {
 		for _, depth := range []int{0, 2} {

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/oauth2"
 
 	"github.com/atolldb/atoll/internal/oidctest"
+	"github.com/atolldb/atoll/internal/sampletest"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/internal/signin"
 	"github.com/atolldb/atoll/raftfsm"
@@ -107,9 +108,9 @@ func TestP6EveryOperationWithEveryPerson(t *testing.T) {
 		w.setTeam(namespace, team)
 	}
 	w.must(&raftfsm.UpdateNamespace{ID: lookUp(w.State(), "suspended").Id, Suspended: raftfsm.On})
-	for _, roles := range [][]string{
+	for _, roles := range sampletest.Cases(t, 1, [][]string{
 		{"read-only"}, {"read-write"}, {"owner"}, {"read-only", "owner"}, {"viewer"}, {"operator"}, {"admin"}, {"viewer", "owner"}, {"admin", "viewer"}, {"operator", "read-only"},
-	} {
+	}) {
 		var tokens []roleCase
 		for _, word := range roles {
 			if role, _ := roleOf(word); rank(role) > 0 {
@@ -147,7 +148,7 @@ func TestP6EveryOperationWithEveryPerson(t *testing.T) {
 
 // Every audited operation names the person, and has no effect if the person's rule is removed while it runs.
 func TestP3EveryOperationOfAPerson(t *testing.T) {
-	for _, op := range auditedOperations(t) {
+	for _, op := range sampletest.Cases(t, 6, auditedOperations(t)) {
 		for _, removed := range []bool{false, true} {
 			w := newWorld(t)
 			path := w.prepareAudited(op)

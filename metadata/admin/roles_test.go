@@ -12,6 +12,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/atolldb/atoll/internal/sampletest"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -50,6 +51,7 @@ func securedOperations() (all []*huma.Operation) {
 			}
 		}
 	}
+	slices.SortFunc(all, func(a, b *huma.Operation) int { return strings.Compare(a.OperationID, b.OperationID) })
 	return all
 }
 
@@ -112,13 +114,13 @@ func TestP6EveryOperationWithEveryRole(t *testing.T) {
 	w, operations := newWorld(t), securedOperations()
 	w.must(&raftfsm.CreateNamespace{Name: "other"})
 	w.must(&raftfsm.UpdateNamespace{ID: w.must(&raftfsm.CreateNamespace{Name: "suspended"}).NamespaceID, Suspended: raftfsm.On})
-	for _, c := range []roleCase{
+	for _, c := range sampletest.Cases(t, 2, []roleCase{
 		{atollpb.Role_ROLE_READ_WRITE, "rules"},
 		{atollpb.Role_ROLE_READ_ONLY, "acme"}, {atollpb.Role_ROLE_READ_WRITE, "acme"}, {atollpb.Role_ROLE_READ_WRITE, "suspended"},
 		{atollpb.Role_ROLE_OWNER, "acme"}, {atollpb.Role_ROLE_OWNER, "suspended"},
 		{atollpb.Role_ROLE_READ_ONLY, "default"}, {atollpb.Role_ROLE_READ_WRITE, "default"},
 		{atollpb.Role_ROLE_VIEWER, "default"}, {atollpb.Role_ROLE_OPERATOR, "default"}, {atollpb.Role_ROLE_ADMIN, "default"},
-	} {
+	}) {
 		secret := w.addToken(c.home, c.role)
 		if c.home == "rules" { // The data node applies them. They grant no operation.
 			w.must(&raftfsm.UpdateToken{TokenRef: raftfsm.TokenRef{ID: secret}, SetRules: true, Rules: "+@all ~* &*"})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/internal/oidctest"
 	"github.com/atolldb/atoll/internal/person"
+	"github.com/atolldb/atoll/internal/sampletest"
 	"github.com/atolldb/atoll/metadata/internal/signin"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -62,11 +63,11 @@ func TestEmailCountsOnlyIfVerified(t *testing.T) {
 	info := func(email string, value bool) oidctest.Claims {
 		return oidctest.Claims{"sub": "subject-0", "email": email, "email_verified": value}
 	}
-	for _, rule := range []struct {
+	for _, rule := range sampletest.Cases(t, 1, []struct {
 		name   string
 		format uint64
 		needs  int
-	}{{"new", 5, verified}, {"new", 4, verified}, {"waived", 5, missing}, {"old", 5, verified}, {"old", 4, verified}, {"True", 5, verified}} {
+	}{{"new", 5, verified}, {"new", 4, verified}, {"waived", 5, missing}, {"old", 5, verified}, {"old", 4, verified}, {"True", 5, verified}}) {
 		w := newWorldOf(t, rule.format)
 		p := w.startProvider()
 		in := adaRule()

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -123,6 +124,7 @@ func TestP9TenantRequestsInFlight(t *testing.T) {
 }
 
 func TestP9ManyTenants(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	var l tenantLimiter
 	now := time.Now()
 	admit := func(id int) (*tenantLoad, error) {

@@ -3,7 +3,6 @@ package consensus
 import (
 	"context"
 	"errors"
-	"flag"
 	"io"
 	"log/slog"
 	"net"
@@ -15,24 +14,18 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"go.uber.org/goleak"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/maintest"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-func TestMain(m *testing.M) {
-	// The tests mostly wait for timers, so more of them run at once than there are cores. -parallel still overrides it.
-	if err := flag.Set("test.parallel", "8"); err != nil {
-		panic(err)
-	}
-	goleak.VerifyTestMain(m)
-}
+func TestMain(m *testing.M) { maintest.Run(m) }
 
 func testConfig(t testing.TB, dir string) Config {
 	t.Helper()

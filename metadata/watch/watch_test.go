@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -182,6 +183,7 @@ func TestOtherHistoryTakesAFullView(t *testing.T) {
 
 // A watcher that stops reading blocks nothing, and gets a full view once the feed has dropped its revision.
 func TestSlowWatcherTakesAFullView(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	bubbletest.Run(t, func(t *testing.T) {
 		s := newSource(t)
 		frames, _, _ := watching(t, s, 0)

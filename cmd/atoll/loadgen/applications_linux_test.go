@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // fakeQueue answers the commands of the queue workloads from one channel.
@@ -148,6 +150,7 @@ func TestStreamLength(t *testing.T) {
 
 // The fake server doesn't read while it writes a reply, and both directions carry more than the sockets' buffers hold.
 func TestRepliesAreReadWhileAWriteIsBlocked(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	w, err := Named("set", 1, 1<<20)
 	if err != nil {
 		t.Fatal(err)

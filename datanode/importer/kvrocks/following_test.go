@@ -35,6 +35,7 @@ func (w *world) interrupt() {
 // A full sync gives a replica other writes under the same sequence numbers, between two runs or between two polls. The
 // new history is as long as the old one or longer, and has the same last write.
 func TestOtherHistory(t *testing.T) {
+	t.Parallel()
 	for name, tt := range map[string]struct {
 		running bool
 		more    []string
@@ -107,6 +108,7 @@ func threePages() []string {
 // The import is killed during its initial copy, after it has read writes that no poll has seen. A full sync then undoes only
 // these writes, so the stored fingerprint still matches.
 func TestOtherHistoryAfterKillDuringCopy(t *testing.T) {
+	t.Parallel()
 	w, primary := fromReplica(t)
 	primary.DoLines("ta", append(threePages(), "DEL k10")...)
 	restore := primary.BackupKeepingLog()
@@ -129,6 +131,7 @@ func TestOtherHistoryAfterKillDuringCopy(t *testing.T) {
 
 // An initial copy from a replica resumes after the last page that a poll has followed.
 func TestReplicaResumesCopy(t *testing.T) {
+	t.Parallel()
 	w, primary := fromReplica(t)
 	primary.DoLines("ta", threePages()...)
 	w.source.AwaitSync()
@@ -143,6 +146,7 @@ func TestReplicaResumesCopy(t *testing.T) {
 
 // An import from a replica whose history is unchanged resumes, and copies only what has changed.
 func TestReplicaResumes(t *testing.T) {
+	t.Parallel()
 	w, primary := fromReplica(t)
 	primary.DoLines("ta", slices.Repeat([]string{"SET k1 " + strings.Repeat("v", 9000)}, 40)...)
 	w.source.AwaitSync()
@@ -160,6 +164,7 @@ func TestReplicaResumes(t *testing.T) {
 // A list of 4 MB gets two pushes in each second of the import's clock. It is read seldom, and its last push is not lost
 // although the import is interrupted before it has read the list again.
 func TestLargeKeyIsReadLessOften(t *testing.T) {
+	t.Parallel()
 	const pushes = 12
 	w := newWorld(t, kvrockstest.Options{})
 	w.source.Do("ta", append([]string{"RPUSH", "list"}, slices.Repeat([]string{strings.Repeat("v", 4000)}, 1000)...))

@@ -12,6 +12,7 @@ import (
 
 // A broken connection or a migrating slot, before or after the final pass, only delays the end of the import.
 func TestFinalPassOutlastsLayoutErrors(t *testing.T) {
+	t.Parallel()
 	replies, now := []error{io.EOF, importer.ErrSlotsMigrating, nil, importer.ErrSlotsMigrating, nil, io.EOF, nil}, time.Now()
 	s := &Source{
 		Finish: true, Log: slog.New(slog.DiscardHandler), hosts: []string{},

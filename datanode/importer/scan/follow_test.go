@@ -16,6 +16,7 @@ import (
 // FLUSHDB causes no keyspace event, and is visible only in INFO. Whichever INFO call sees it first, the flushed keys must be
 // deleted from the target.
 func TestFlushBeforeEachLook(t *testing.T) {
+	t.Parallel()
 	dialRaw := compare.RedisDial(t, "--notify-keyspace-events", "EA")
 	client, log := compare.NewConn(dialRaw()), slog.New(slog.NewTextHandler(t.Output(), nil))
 	do := func(words ...string) {

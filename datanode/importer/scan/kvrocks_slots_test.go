@@ -50,6 +50,7 @@ func (c kvrocksCluster) source(t *testing.T, afterCopy func()) (*scan.Source, *r
 
 // The first node's CLUSTER NODES shows none of these changes. Neither an import nor a comparison may succeed without the third node's keys.
 func TestKvrocksSlotsOnUnlistedNode(t *testing.T) {
+	t.Parallel()
 	for name, change := range map[string]func(kvrocksCluster){
 		"migration":       func(c kvrocksCluster) { c[1].DoLines("", fmt.Sprintf("CLUSTERX MIGRATE 15495 %040d SYNC", 2)) },
 		"missed failover": func(c kvrocksCluster) { c.setSlots(1, 3, "", "8192-16383", "0-8191") },

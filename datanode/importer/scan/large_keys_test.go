@@ -14,6 +14,7 @@ import (
 
 // A large key that keeps changing is read once by the copy and once at the end, if that comes before the key is due.
 func TestLargeKeyIsPostponed(t *testing.T) {
+	t.Parallel()
 	const appends = 5
 	dialRaw := redisWith(t, []string{"--notify-keyspace-events", "EA"}, []string{"RPUSH", "list", incompressible(2 << 20)})
 	client, now, reads, looks := compare.NewConn(dialRaw()), time.Now(), 0, 0

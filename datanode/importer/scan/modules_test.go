@@ -37,6 +37,7 @@ func TestReadBloom(t *testing.T) {
 // Redis publishes no events for Bloom filters, and those for JSON documents may be switched off. Writes after the first pass must arrive
 // nevertheless, whether the source allows DUMP or not.
 func TestModulesWithoutEvents(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		events, write, look, want string
 		options                   []string

@@ -261,7 +261,7 @@ func TestKeysChangeWhileRead(t *testing.T) {
 
 // A bitmap above max-bitmap-to-string-mb must be imported or reported, although Kvrocks rejects GET and DUMP for it.
 func TestLargeBitmap(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	small := map[string]string{"max-bitmap-to-string-mb": "1"}
 	k, to := kvrockstest.Start(t, kvrockstest.Options{Config: small}), newRestorer(t)
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))

@@ -50,6 +50,7 @@ func TestSeriesKeepTheirRules(t *testing.T) {
 
 // These writes change a rule's other key, for which Redis publishes no event.
 func TestRulesWithoutEvents(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct{ write, destination, want string }{
 		{"TS.ADD k 2 4", "sum", ":0 +5 :10 +2"},
 		{"TS.DEL k 1 1", "sum", ":10 +2"},

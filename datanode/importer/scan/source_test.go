@@ -33,7 +33,7 @@ const keysOfTest = 60
 
 // The import copies from a redis-server that has replication disabled, while clients write to it, with and without keyspace events.
 func TestScanWhileWritten(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	for name, tt := range map[string]struct {
 		events string
 		cut    bool // the subscriber's connection is lost

@@ -40,6 +40,7 @@ func hooked(t *testing.T, k *kvrockstest.Instance, command string, before func()
 
 // Kvrocks' INFO has none of Redis' write counters. A write at the end of each of the first passes must still not be lost.
 func TestFinishWaitsForKvrocks(t *testing.T) {
+	t.Parallel()
 	k, passes := kvrockstest.Start(t, kvrockstest.Options{}), 0
 	k.DoLines("", "SET k 0")
 	s, to := finishing(t, hooked(t, k, "EXISTS", func() {
@@ -152,6 +153,7 @@ func TestHiddenFunctions(t *testing.T) {
 
 // FUNCTION LOAD reaches only one primary of a cluster, so each may have other libraries.
 func TestLibrariesOfAllPrimaries(t *testing.T) {
+	t.Parallel()
 	c := startKvrocksCluster(t)
 	for i, libraries := range []map[string]int{{"same": 1, "differs": 2}, {"same": 1, "differs": 3, "second": 4}} {
 		for name, result := range libraries {

@@ -85,6 +85,7 @@ func (s watchedStorage) Put(ctx context.Context, name string, r io.Reader, size 
 
 // A request during a backup causes a second backup, and the state says "running" until that one is done.
 func TestBackupRequestedDuringBackup(t *testing.T) {
+	t.Parallel()
 	b := newScheduler(t)
 	s := &atollpb.BackupSchedule{Place: t.TempDir(), EveryMs: 3_600_000, KeepLast: 10}
 	setCluster(t, b.node.Views, func(cluster *atollpb.ClusterInfo) { cluster.Backups = s })
@@ -152,6 +153,7 @@ func TestLogErrorOutlastsBackup(t *testing.T) {
 // Backups are turned off and on again at the same destination, and the scheduler never sees them off. The log upload
 // must start anew before the next backup, and its earlier error must not be reported with that backup.
 func TestRescheduleAtSameDestination(t *testing.T) {
+	t.Parallel()
 	b := newScheduler(t)
 	b.cfg.LogEvery = time.Hour
 	s := &atollpb.BackupSchedule{Place: t.TempDir(), EveryMs: 3_600_000, KeepLast: 10, SetMs: 1}

@@ -96,6 +96,7 @@ func (c *Client) setPrimary(t *testing.T, revision uint64, primary, address stri
 
 // A call to a primary that never answers ends once another node is the primary. Its outcome is then unknown.
 func TestCallsEndWithTheirPrimary(t *testing.T) {
+	t.Parallel()
 	primary := &frozen{asked: make(chan struct{})}
 	c, address := newClient(t), serve(t, primary)
 	var running sync.WaitGroup

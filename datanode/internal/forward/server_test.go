@@ -68,6 +68,7 @@ func (s *answeredStream) Send(r *atollpb.ForwardResponse) error {
 // A primary that is cut off from the metadata service still answers probes, so the replica never times out. The primary must therefore not
 // wait forever for a newer view.
 func TestForwardToAPrimaryWithAnOldView(t *testing.T) {
+	t.Parallel()
 	server := newServer(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

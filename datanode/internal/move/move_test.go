@@ -17,6 +17,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -450,6 +451,7 @@ func TestTargetDiskFull(t *testing.T) {
 }
 
 func TestTenantWritesFasterThanTheMove(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	runCluster(t, func(t *testing.T, c *testCluster) {
 		for c.open(200 << 10); c.record().Move != nil; time.Sleep(100 * time.Millisecond) {
 			must(t, c.nodes[1].put("hot", 22<<10)) // The namespace is never sealed.

@@ -105,7 +105,7 @@ func TestStop(t *testing.T) {
 
 // Programs may allocate many times their memory limit, as long as little of it is live.
 func TestGarbage(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	for _, program := range []string{
 		"for i=1,1e6 do local t={i} end return 1",
 		"local s for i=1,1e5 do s=('x'..i)..'some more text that makes it longer' end return 1",

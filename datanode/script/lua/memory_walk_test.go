@@ -9,7 +9,7 @@ import (
 
 // The accounted size of a script's live values must match their real heap usage. Each program returns several MB.
 func TestCounted(t *testing.T) {
-	sizetest.LongOnly(t) // Smaller programs would vanish in the noise of the heap.
+	sizetest.MediumOrLong(t) // Smaller programs would vanish in the noise of the heap.
 	heap := func() int {
 		var stats runtime.MemStats
 		runtime.GC()

@@ -16,6 +16,9 @@ import (
 // Options returns options for a store in dir on fs, with small limits and the real clock. The block cache is released
 // when the test ends.
 func Options(tb testing.TB, fs vfs.FS, dir string) store.Options {
+	if memory, ok := fs.(*vfs.MemFS); ok {
+		fs = growingFS{memory}
+	}
 	cache := pebble.NewCache(8 << 20)
 	tb.Cleanup(cache.Unref)
 	return store.Options{

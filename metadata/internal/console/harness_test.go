@@ -16,10 +16,10 @@ import (
 	"testing"
 	"time"
 
-	"go.uber.org/goleak"
 	"golang.org/x/net/html"
 	"google.golang.org/grpc"
 
+	"github.com/atolldb/atoll/internal/maintest"
 	"github.com/atolldb/atoll/internal/webtest"
 	"github.com/atolldb/atoll/metadata/admin"
 	"github.com/atolldb/atoll/metadata/consensus"
@@ -27,7 +27,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { maintest.Run(m) }
 
 // node is a console in front of the real admin API and a Raft group of one voter. There are no data nodes, so the API
 // answers requests for keys with the status 503.

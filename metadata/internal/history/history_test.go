@@ -9,6 +9,7 @@ import (
 	"unsafe"
 
 	"github.com/atolldb/atoll/internal/histogram"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -126,6 +127,7 @@ func TestLeastRecentlyActiveIsDropped(t *testing.T) {
 // TestMemoryIsBounded compares the heap with the bound, for namespaces that are always active and for those that are
 // active once.
 func TestMemoryIsBounded(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	heap := func() int {
 		var m runtime.MemStats
 		runtime.GC()

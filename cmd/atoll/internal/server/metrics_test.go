@@ -1,10 +1,8 @@
 package server
 
 import (
-	"flag"
 	"fmt"
 	"maps"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -13,29 +11,16 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/atolldb/atoll/datanode"
+	"github.com/atolldb/atoll/internal/goldentest"
 	"github.com/atolldb/atoll/metadata"
 	"github.com/atolldb/atoll/rpc/metric"
 )
 
 const metricsFile = "../../../../docs/reference/metrics.md"
 
-var update = flag.Bool("update", false, "rewrite "+metricsFile)
-
 // TestMetricsReference checks that the reference page matches the registry's descriptors.
 func TestMetricsReference(t *testing.T) {
-	want := metricsReference(t)
-	if *update {
-		if err := os.WriteFile(metricsFile, []byte(want), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	got, err := os.ReadFile(metricsFile)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if string(got) != want {
-		t.Error("docs/reference/metrics.md is not what the registry says: run go test ./cmd/atoll/internal/server -run TestMetricsReference -update")
-	}
+	goldentest.Check(t, metricsFile, metricsReference(t))
 }
 
 // described holds the help text and the labels from a metric's descriptor.

@@ -77,6 +77,7 @@ func (n *node) disturb(writes [][]string) {
 
 // TestBackfillUnderWrites builds indexes while several clients write, with a power cut after every few batches.
 func TestBackfillUnderWrites(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	n := newNode(t, 3500)
 	for range 2 * n.Keys {

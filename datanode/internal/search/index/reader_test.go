@@ -18,7 +18,7 @@ func TestCachedListsMatchScan(t *testing.T) {
 		n.Do(n.NewDocument()...)
 	}
 	n.paused.Store(true)
-	for range sizetest.Pick(t, 30, 200) {
+	for range sizetest.Pick(t, 6, 200) {
 		n.CheckTransaction([][]string{n.NewDocument(), n.Write(), n.Write()})
 		n.Do(n.ExpiringWrite()...)
 		n.nowMS.Add(searchtest.ShortTTL)

@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/internal/search/index"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/sampletest"
 )
 
 func (n *node) withRows(f func(store.IndexRows)) {
@@ -94,7 +95,7 @@ func TestDocumentThatCannotBeIndexed(t *testing.T) {
 	}
 	n := newNode(t, 0)
 	n.expect("FT.CREATE i SCHEMA text TEXT NOSTEM tag TAG n NUMERIC at GEO v VECTOR FLAT 6 TYPE FLOAT32 DIM 3 DISTANCE_METRIC L2", "OK")
-	for _, c := range []struct{ field, value, reason string }{
+	for _, c := range sampletest.Cases(t, 2, []struct{ field, value, reason string }{
 		{"n", "nan", "field 'n': invalid numeric value"},
 		{"at", "0,90", "field 'at': invalid position"},
 		{"v", "short", "12"},
@@ -103,7 +104,7 @@ func TestDocumentThatCannotBeIndexed(t *testing.T) {
 		{"text", strings.Repeat("x", index.TermBytesMax+1), "65536"},
 		{"tag", strings.Repeat("x", index.TermBytesMax+1), "65536"},
 		{"text", strings.Repeat(" ", index.ValueBytesMax+1), "16777216"},
-	} {
+	}) {
 		n.Must("HSET", "key", "other", "x", c.field, c.value)
 		n.expect("FT.SEARCH i * NOCONTENT", "0")
 		if reason := n.Info("i", "last indexing error"); !strings.Contains(reason, c.reason) || n.Info("i", "last indexing error key") != "key" {

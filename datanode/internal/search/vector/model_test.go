@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/search/schema"
 	"github.com/atolldb/atoll/datanode/internal/search/table"
 	"github.com/atolldb/atoll/datanode/internal/search/table/tabletest"
+	"github.com/atolldb/atoll/internal/sampletest"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
@@ -200,7 +201,9 @@ func (m *model) randomOperation(deleting bool) {
 func TestModel(t *testing.T) {
 	metrics, algorithms := []schema.Metric{schema.L2, schema.Cosine, schema.InnerProduct}, []schema.Algorithm{schema.Flat, schema.HNSW}
 	phases := sizetest.Pick(t, 2, 7)
-	for i, element := range []schema.Element{schema.Float32, schema.Float64, schema.Float16, schema.BFloat16, schema.Int8, schema.Uint8} {
+	elements := []schema.Element{schema.Float32, schema.Float64, schema.Float16, schema.BFloat16, schema.Int8, schema.Uint8}
+	for _, element := range sampletest.Cases(t, 2, elements) {
+		i := slices.Index(elements, element)
 		t.Run(fmt.Sprint(element, "/", metrics[i%3], "/", algorithms[i%2]), func(t *testing.T) {
 			m := newModel(t, algorithms[i%2], element, 1+3*i, metrics[i%3])
 			m.random, m.partitionMax, m.surveyMin = rand.New(rand.NewPCG(seedtest.Seed(t), uint64(i))), 24, 300

@@ -12,6 +12,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/search/table"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 func TestElements(t *testing.T) {
@@ -108,6 +109,7 @@ func TestAwkwardVectors(t *testing.T) {
 }
 
 func TestLargestSizes(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	for _, c := range []struct{ dimensions, vectors, k int }{{4, 11_000, 10_000}, {32768, 70, 70}} {
 		m := newModel(t, schema.HNSW, schema.Int8, c.dimensions, schema.L2)
 		m.fill(uint64(c.vectors), m.randomBlob)
@@ -116,6 +118,7 @@ func TestLargestSizes(t *testing.T) {
 }
 
 func TestProbesFollowTheData(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	const vectors, queries = 3000, 60
 	m := newModel(t, schema.HNSW, schema.Float32, 48, schema.L2)
 	m.partitionMax, m.surveyMin = 32, 1000

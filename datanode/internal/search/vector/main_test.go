@@ -1,0 +1,9 @@
+package vector
+
+import (
+	"testing"
+
+	"github.com/atolldb/atoll/internal/maintest"
+)
+
+func TestMain(m *testing.M) { maintest.Run(m) }
