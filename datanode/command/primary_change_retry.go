@@ -134,8 +134,8 @@ func (e *Executor) canRetry(s *Session, again time.Time) (yes bool, other <-chan
 	}
 	defer handle.Release()
 	_, other = handle.Store().WatchRole()
-	if handle.Primary() {
-		return s.ns.acceptsWrites(handle.Store()), other
+	if st := handle.Store(); handle.Primary() { // A full or failed disk hides a missing lease, so the backoff applies then.
+		return s.ns.acceptsWrites(st) && (st.CheckWritable() == nil || !e.env.Clock().Before(again)), other
 	}
 	return outage.TermOf(handle.Group()) != s.request.refusedBy || !e.env.Clock().Before(again), other
 }
