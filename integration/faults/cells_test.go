@@ -1,0 +1,207 @@
+package faults
+
+import (
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/atolldb/atoll/integration/internal/workload"
+	"github.com/atolldb/atoll/internal/machine/machinetest"
+)
+
+// cell is one row of each table in this file.
+type cell struct {
+	layout   layout
+	role     role
+	harm     harm
+	duration duration
+}
+
+// String returns a name such as nodes,primary,fsync,hangs,lasting.
+func (c cell) String() string {
+	return strings.Join([]string{string(c.layout), string(c.role), c.harm.name, string(c.duration)}, ",")
+}
+
+// layout is the way in which the cluster is installed.
+type layout string
+
+const (
+	separateNodes layout = "nodes"   // `atoll meta` and `atoll data`, each on its own computer
+	servers       layout = "servers" // three times `atoll server`
+)
+
+// role selects nodes by what they do when a fault begins.
+type role string
+
+const (
+	primary        role = "primary"
+	replica        role = "replica"
+	leader         role = "leader"          // Of the metadata service. As a server it is also a replica.
+	follower       role = "follower"        // Of the metadata service.
+	leadingPrimary role = "leading-primary" // A server that is the primary and the metadata leader.
+
+	wholeGroup    role = "group"
+	wholeMetadata role = "metadata"
+	everyNode     role = "all"
+)
+
+var (
+	singleRoles = []role{primary, replica, leader, follower, leadingPrimary}
+	pluralRoles = []role{wholeGroup, wholeMetadata, everyNode}
+)
+
+// duration says whether a fault ends before the cluster's timeouts do.
+type duration string
+
+const (
+	brief   duration = "brief"
+	lasting duration = "lasting"
+)
+
+const (
+	briefTime = 500 * time.Millisecond
+	// A lasting fault ends after lastingMin if the clients are well by then. Otherwise it goes on, until it has outlasted every bound.
+	lastingMin = 12 * time.Second
+	lastingMax = requestBound + 5*time.Second
+)
+
+// part is something of a node that can break in each manner.
+type part struct {
+	name string
+	link bool
+	find func(*injection) []*machinetest.Part
+}
+
+// parts returns the table of parts. A link carries the connections that one node opens to another, so the link from a replica to the
+// primary is the replica's to-primary.
+func parts() []part {
+	table := []part{
+		{name: "process", find: ofComputer(func(c *machinetest.Computer) *machinetest.Part { return &c.Processor })},
+		{name: "disk-write", find: ofComputer(func(c *machinetest.Computer) *machinetest.Part { return &c.Disk.Writes })},
+		{name: "fsync", find: ofComputer(func(c *machinetest.Computer) *machinetest.Part { return &c.Disk.Syncs })},
+		{name: "disk-read", find: ofComputer(func(c *machinetest.Computer) *machinetest.Part { return &c.Disk.Reads })},
+		{name: "from-all", link: true, find: links(inbound, everyNode)},
+		{name: "all-links", link: true, find: links(inbound|outbound, everyNode)},
+		{name: "group-links", link: true, find: links(inbound|outbound, wholeGroup)},
+	}
+	for _, peer := range append([]role{wholeMetadata, everyNode}, singleRoles...) {
+		table = append(table, part{name: "to-" + string(peer), link: true, find: links(outbound, peer)})
+	}
+	return table
+}
+
+// manner is a way to break a part. Package machinetest says what it means for a disk and for a link.
+type manner struct {
+	name       string
+	state      machinetest.Manner
+	forProcess inflict // Takes the place of state if the part is the process.
+	flaps      bool    // The part alternates between this state and working.
+}
+
+var manners = []manner{
+	{name: "fails", state: machinetest.Fails, forProcess: kill},
+	{name: "refuses", state: machinetest.Refuses, forProcess: shutDown},
+	{name: "hangs", state: machinetest.Hangs},
+	{name: "slow", state: machinetest.Slow},
+	{name: "flaps", state: machinetest.Hangs, forProcess: kill, flaps: true},
+}
+
+// harm is what a fault does to its victim: a part in a manner, or a mishap.
+type harm struct {
+	name     string
+	inflict  inflict
+	answers  bool                // The victim must still answer its clients.
+	survives workload.Durability // Weaker writes may be lost even without a failover.
+}
+
+// mishaps are the harms that have no manners.
+var mishaps = []harm{
+	{name: "power,cut", inflict: cutPower, survives: workload.Local},
+	{name: "disk,full", inflict: fillDisk, answers: true},
+	{name: "files,older", inflict: rollBack, survives: workload.Replicated},
+	{name: "files,older-rebooted", inflict: rollBackAndReboot, survives: workload.Replicated},
+	{name: "files,wiped", inflict: wipe, survives: workload.Replicated},
+	{name: "files,cloned", inflict: startClone, answers: true},
+}
+
+func harms() (table []harm) {
+	for _, p := range parts() {
+		for _, m := range manners {
+			h := harm{name: p.name + "," + m.name, inflict: breakPart(p, m.state), answers: p.link}
+			if p.name == "process" && m.forProcess != nil {
+				h.inflict = m.forProcess
+			}
+			if m.flaps {
+				h.inflict = flapping(h.inflict)
+			}
+			table = append(table, h)
+		}
+	}
+	return append(table, mishaps...)
+}
+
+// exclusions are the combinations that have no meaning, or the same meaning as another.
+var exclusions = []struct {
+	cells  pattern
+	reason string
+}{
+	{"nodes,leading-primary", "a separate node has one role"},
+	{"nodes,*,to-leading-primary", "a separate node has one role"},
+	{"nodes,leader|follower,group-links", "a metadata node is in no group"},
+	{"nodes,follower,to-follower|to-primary|to-replica", "a follower calls only the leader"},
+	{"nodes,primary|replica,to-replica", "no data node calls a replica; the log travels on the replica's to-primary"},
+	{"nodes,follower,to-metadata|to-all", "the same as to-leader"},
+	{"servers,follower|group|metadata", "the same as replica, or as all"},
+	{"servers,*,to-follower|to-metadata|group-links", "the same as to-replica, to-all and all-links"},
+	{"servers,primary|leader,to-leading-primary", "these roles don't exist together"},
+	{"*,primary|leading-primary,to-primary|to-leading-primary", "a link to itself"},
+	{"*,leader|leading-primary,to-leader", "a link to itself"},
+	{"*,group|metadata|all,disk*|fsync|files|to-*|from-*|*-links", "nodes fail together only through their processes or their power"},
+	{"*,group|metadata|all,*,slow|flaps", "nothing is promised while every node is unwell"},
+	{"*,*,*,flaps,brief", "flapping takes time"},
+}
+
+// allCells returns the product of the tables, without the exclusions.
+func allCells() (cells []cell) {
+	table := harms()
+	for _, l := range []layout{separateNodes, servers} {
+		for _, r := range slices.Concat(singleRoles, pluralRoles) {
+			for _, h := range table {
+				cells = append(cells, cell{l, r, h, brief}, cell{l, r, h, lasting})
+			}
+		}
+	}
+	for _, exclusion := range exclusions {
+		cells = slices.DeleteFunc(cells, exclusion.cells.matches)
+	}
+	return cells
+}
+
+// pattern selects cells by the first fields of their names. Each field has alternatives, in which * matches any text.
+type pattern string
+
+func (p pattern) matches(c cell) bool {
+	name := c.String()
+	for alternatives := range strings.SplitSeq(string(p), ",") {
+		var field string
+		field, name, _ = strings.Cut(name, ",")
+		if !matchesField(alternatives, field) {
+			return false
+		}
+	}
+	return true
+}
+
+func matchesField(alternatives, field string) bool {
+	for glob := range strings.SplitSeq(alternatives, "|") {
+		if matched, _ := path.Match(glob, field); matched { // TestTables finds a pattern that matches nothing.
+			return true
+		}
+	}
+	return false
+}
+
+func (p pattern) filter(cells []cell) []cell {
+	return slices.DeleteFunc(slices.Clone(cells), func(c cell) bool { return !p.matches(c) })
+}

@@ -1,0 +1,97 @@
+package faults
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/atolldb/atoll/integration/internal/workload"
+	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// The bounds, in simulated time. README.md says where they come from.
+const (
+	writeBound    = 25 * time.Second // Between two successful writes of a tenant, or changes of the metadata.
+	requestBound  = 35 * time.Second // For any answer from a node whose process and disk work.
+	honestyBound  = 15 * time.Second // Without a successful write, until status names a problem.
+	recoveryBound = 60 * time.Second // From the last repair until the cluster is healthy.
+)
+
+const (
+	monitorEvery = time.Second
+	// calmWithin is the longest wait of clients that count as well.
+	calmWithin = 4 * time.Second
+)
+
+// monitor checks progress and honesty while an episode runs.
+type monitor struct {
+	bed    *testbed
+	began  time.Time
+	faulty atomic.Int32 // The number of injections in progress.
+	calm   atomic.Bool  // No client has waited for longer than calmWithin.
+
+	// overwhelming is set if the episode harms more than one node. Writes then need not succeed until all faults have ended.
+	overwhelming bool
+}
+
+// longestStall returns the source of writes that has gone without a success for the longest time, counted from since at the earliest.
+func (m *monitor) longestStall(since time.Time) (workload.Progress, time.Duration) {
+	worst := m.bed.operator.Progress()
+	for _, p := range m.bed.load.Progress() {
+		if p.LastSuccess.Before(worst.LastSuccess) {
+			worst = p
+		}
+	}
+	return worst, min(time.Since(worst.LastSuccess), time.Since(since))
+}
+
+// checkProgress requires that writes succeed, and that requests end.
+func (m *monitor) checkProgress(ctx context.Context) {
+	promisedSince := m.began
+	ableSince := map[string]time.Time{} // By node.
+	for retry.Sleep(ctx, monitorEvery) {
+		if m.overwhelming && m.faulty.Load() > 0 {
+			promisedSince = time.Now()
+		}
+		source, longest := m.longestStall(promisedSince)
+		if longest > writeBound {
+			m.bed.findings.addf(stall, "no write has succeeded in %s for %v; the last error is: %v", source.Name, writeBound, source.LastError)
+		}
+		for _, n := range m.bed.nodes {
+			if n.disabled.Load() > 0 {
+				ableSince[n.id] = time.Now()
+			}
+		}
+		for _, r := range m.bed.load.Pending() {
+			waited := min(time.Since(r.Since), time.Since(ableSince[r.Via.Node]))
+			if waited > requestBound {
+				m.bed.findings.addf(unanswered, "%s via %v has had no answer since %s", r.What, r.Via, r.Since.Format(time.StampMilli))
+			}
+			longest = max(longest, waited)
+		}
+		m.calm.Store(longest < calmWithin)
+	}
+}
+
+// checkHonesty requires that status names a problem while writes keep failing. `atoll status` fails visibly if it reaches no leader.
+func (m *monitor) checkHonesty(ctx context.Context) {
+	lastNamed := m.began
+	for retry.Sleep(ctx, monitorEvery) {
+		if _, stalled := m.longestStall(lastNamed); stalled < calmWithin {
+			continue
+		}
+		var diagnosis adminapi.Diagnosis
+		err := m.bed.admin.Try(ctx, func(ctx context.Context, client *adminapi.Client) (err error) {
+			diagnosis, err = client.Problems(ctx)
+			return err
+		})
+		if err != nil || len(acuteProblems(diagnosis)) > 0 {
+			lastNamed = time.Now()
+		}
+		if source, stalled := m.longestStall(lastNamed); stalled > honestyBound {
+			m.bed.findings.addf(honesty, "status has named no problem, although no write has succeeded in %s for %v; the last error is: %v",
+				source.Name, honestyBound, source.LastError)
+		}
+	}
+}

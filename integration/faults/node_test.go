@@ -1,0 +1,150 @@
+package faults
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/workload"
+	"github.com/atolldb/atoll/internal/retry"
+)
+
+const (
+	restartDelay = time.Second // RestartSec of the packaged systemd units.
+	stopTimeout  = 30 * time.Second
+)
+
+// node is a process under a supervisor.
+type node struct {
+	*cluster.Process
+	id         string
+	group      uint32 // 0 if it has no data.
+	olderFiles string // A copy of its directory from the start of the episode, if a fault needs one.
+
+	harmed   atomic.Bool  // It has been a victim in this episode.
+	disabled atomic.Int32 // The number of faults that excuse it from answering.
+
+	mu    sync.Mutex // Serializes starts, stops and changes of the files.
+	holds int        // The number of faults that keep it from starting.
+}
+
+// supervise restarts the node whenever it has exited by itself, until ctx ends.
+func (n *node) supervise(ctx context.Context, findings *findings) {
+	for retry.Sleep(ctx, restartDelay) {
+		n.mu.Lock()
+		if n.holds == 0 && !n.Running() {
+			cluster.Logf("restarting %s after %v", n.id, n.ExitErr)
+			if !n.harmed.Load() {
+				findings.addf(exit, "%s has no fault, and has ended with %v", n.id, n.ExitErr)
+			}
+			n.Start()
+		}
+		n.mu.Unlock()
+	}
+}
+
+// holdDown takes steps that end the process. The node starts again when the last hold is released.
+func (n *node) holdDown(steps ...func()) (release func()) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.holds++
+	for _, step := range steps {
+		step()
+	}
+	return func() {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		n.holds--
+		if n.holds == 0 {
+			cluster.Logf("starting %s", n.id)
+			n.Start()
+		}
+	}
+}
+
+// terminate stops the process as `systemctl stop` does.
+func (n *node) terminate() {
+	_ = n.Cmd.Signal(syscall.SIGTERM) // Another fault may have ended it.
+	select {
+	case <-n.Exited:
+	case <-time.After(stopTimeout):
+		n.Kill()
+	}
+}
+
+// copyFiles copies the directory of a running node atomically, like a snapshot of its volume.
+func (n *node) copyFiles(to string) {
+	time.Sleep(time.Nanosecond) // The clock advances only when all other goroutines wait, and stands still during the copy.
+	if err := copyTree(n.Dir, to); err != nil {
+		n.T.Error(err)
+	}
+}
+
+// restoreFiles puts olderFiles back. The directories keep their inodes, as on a volume that is rolled back.
+func (n *node) restoreFiles() {
+	if err := errors.Join(n.Computer.Disk.SyncAll(), clearTree(n.Dir, n.olderFiles), copyTree(n.olderFiles, n.Dir)); err != nil {
+		n.T.Error(err)
+	}
+}
+
+// clearTree removes everything in dir except for the directories that model has too.
+func clearTree(dir, model string) error {
+	entries, err := os.ReadDir(dir)
+	for _, entry := range entries {
+		name := filepath.Join(dir, entry.Name())
+		counterpart := filepath.Join(model, entry.Name())
+		if _, missing := os.Stat(counterpart); missing == nil && entry.IsDir() {
+			err = errors.Join(err, clearTree(name, counterpart))
+		} else {
+			err = errors.Join(err, os.RemoveAll(name))
+		}
+	}
+	return err
+}
+
+// copyTree keeps the files private, unlike os.CopyFS.
+func copyTree(from, to string) error {
+	return filepath.WalkDir(from, func(name string, entry fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		target := to + strings.TrimPrefix(name, from)
+		if entry.IsDir() {
+			return os.MkdirAll(target, 0o700)
+		}
+		content, err := os.ReadFile(name)
+		if err != nil {
+			return err
+		}
+		return os.WriteFile(target, content, 0o600)
+	})
+}
+
+// directEndpoints returns the ordinary port of each node that has data.
+func directEndpoints(nodes []*node) (endpoints []workload.Endpoint) {
+	for _, n := range nodes {
+		if n.group != 0 {
+			endpoints = append(endpoints, workload.Endpoint{Node: n.id, Addr: n.RESPAddr})
+		}
+	}
+	return endpoints
+}
+
+// allEndpoints adds the ports for balancers.
+func allEndpoints(nodes []*node) []workload.Endpoint {
+	endpoints := directEndpoints(nodes)
+	for _, n := range nodes {
+		if n.group != 0 {
+			endpoints = append(endpoints, workload.Endpoint{Node: n.id, Addr: n.BalancerAddr, Balancer: true})
+		}
+	}
+	return endpoints
+}

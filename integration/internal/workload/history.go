@@ -1,0 +1,114 @@
+// Package workload has the clients of the fault tests, and checks what they were told against Atoll's guarantees. It works with real
+// and with simulated nodes.
+//
+// A Load sends the tenants' requests, and an Operator changes namespaces and tokens. Every write leaves a unique id in the data, and
+// is never retried, so the final state tells which writes took effect, how often, and in which order. All tenants use the same keys,
+// and ids contain the tenant's name, so data that reaches another namespace is noticed too.
+package workload
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// Durability is a namespace's durability. Greater values are stronger.
+type Durability int
+
+// The durabilities.
+const (
+	Async Durability = iota
+	Local
+	Replicated
+	Durable
+)
+
+func (d Durability) String() string { return [...]string{"async", "local", "replicated", "durable"}[d] }
+
+// Rule names what a Violation breaks.
+type Rule string
+
+// The rules, with the guarantees that they belong to.
+const (
+	Loss      Rule = "loss"      // P1, P4, P7: what was acknowledged or read stays.
+	Order     Rule = "order"     // P5, P12: a request sees the writes that ended before it began.
+	Integrity Rule = "integrity" // P6, P8: the data consists of the tenant's own whole writes, each once, and of no refused one.
+	Metadata  Rule = "metadata"  // P2, P8: the admin API reports what it has done.
+	Access    Rule = "access"    // P1, P3: a token works until it is revoked, and never again.
+	Agreement Rule = "agreement" // All nodes end with the same data.
+)
+
+// Violation is one observation that the guarantees forbid.
+type Violation struct {
+	Rule Rule
+	Text string
+}
+
+type violations []Violation
+
+func (v *violations) addf(rule Rule, format string, args ...any) {
+	*v = append(*v, Violation{rule, fmt.Sprintf(format, args...)})
+}
+
+// FailoverAfter is the default of a group. A former primary's lease ends within this time after it was replaced.
+const FailoverAfter = 3 * time.Second
+
+// Exposure is a period whose writes may be lost, unless their durability is at least Survives.
+type Exposure struct {
+	From, To time.Time
+	Survives Durability
+}
+
+// outcome is what the client was told.
+type outcome string
+
+const (
+	acknowledged outcome = "acknowledged"
+	refused      outcome = "refused" // Nothing happened.
+	unknown      outcome = "unknown" // It may take effect, at any later time.
+)
+
+// operation is one attempt of a client.
+type operation struct {
+	action    action
+	id        string // What a write leaves in the data. For take, the job that it has received, if any.
+	via       Endpoint
+	call, end time.Time
+	outcome   outcome
+	err       error
+
+	key      string // The register.
+	text     string // What a read has returned, or what compareAndSet expects.
+	length   int    // The reply to APPEND.
+	declined bool   // The condition of a SET was false.
+	copied   bool   // WAIT has counted every replica.
+	from, to int    // The accounts of a transfer.
+	amount   int    // What a transfer moves, or the sum that an audit has read.
+}
+
+func (o operation) String() string {
+	const layout = "15:04:05.000"
+	result := string(o.outcome)
+	if o.err != nil {
+		result += ": " + o.err.Error()
+	}
+	return fmt.Sprintf("[%s %s %s via %v, %s to %s, %s]", o.action, o.key, o.id, o.via, o.call.Format(layout), o.end.Format(layout), result)
+}
+
+// history is what one tenant's clients have done, and what they had to expect.
+type history struct {
+	operations []operation
+	durability Durability
+	exposures  []Exposure
+}
+
+// mayLose reports whether what an operation wrote or read may be missing in the end.
+func (h history) mayLose(o operation) bool {
+	durability := h.durability
+	if o.copied {
+		durability = max(durability, Replicated)
+	}
+	return slices.ContainsFunc(h.exposures, func(e Exposure) bool {
+		return durability < e.Survives && !o.end.Before(e.From) && !o.call.After(e.To)
+	})
+}

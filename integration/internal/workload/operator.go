@@ -1,0 +1,232 @@
+package workload
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// probeTimeout is short, because a node that doesn't answer breaks no rule on access.
+const probeTimeout = 200 * time.Millisecond
+
+// Operator creates namespaces, creates and revokes their tokens, and deletes every second namespace. After each change it tries the
+// latest tokens on the nodes that have confirmed them.
+type Operator struct {
+	Prefix     string // Of the namespaces' names.
+	Admin      *Admin
+	AdminToken string
+	Endpoints  []Endpoint    // One for each data node.
+	Pause      time.Duration // Between two changes.
+	Limit      time.Duration // How long a change is retried.
+
+	steps      int
+	revision   uint64 // Of the last change.
+	namespaces []*namespace
+	tokens     []*token
+	found      violations
+
+	mu       sync.Mutex
+	progress Progress
+}
+
+type namespace struct {
+	name    string
+	deleted bool
+}
+
+type token struct {
+	id, secret string
+	revoked    bool
+	lagging    []string // The nodes that have not confirmed the token's last change.
+}
+
+// Progress returns the progress of the changes. Unlike the other methods, it may be called during Run.
+func (o *Operator) Progress() Progress {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	progress := o.progress
+	progress.Name = "the admin API"
+	return progress
+}
+
+// Run makes changes until ctx ends. It completes the change in progress, and fails if that takes longer than Limit.
+func (o *Operator) Run(ctx context.Context) error {
+	const tokensProbed = 2
+	cycle := []func() error{o.createNamespace, o.createToken, o.revokeToken, o.createNamespace, o.createToken, o.deleteNamespace}
+	for ; ctx.Err() == nil; o.steps++ {
+		if err := cycle[o.steps%len(cycle)](); err != nil {
+			return err
+		}
+		for _, t := range o.tokens[max(0, len(o.tokens)-tokensProbed):] {
+			for _, e := range o.Endpoints {
+				if slices.Contains(t.lagging, e.Node) {
+					continue
+				}
+				if err := t.probe(e, probeTimeout); errors.Is(err, errWrongAccess) {
+					o.found.addf(Access, "at %s: %v", time.Now().Format(time.StampMilli), err)
+				}
+			}
+		}
+		retry.Sleep(ctx, o.Pause)
+	}
+	return nil
+}
+
+var errWrongAccess = errors.New("wrong access")
+
+// probe returns errWrongAccess if the node's answer is wrong, and another error if there is none.
+func (t *token) probe(e Endpoint, timeout time.Duration) error {
+	c, err := connect(e, t.secret, timeout)
+	accepted := err == nil
+	if accepted {
+		c.close()
+	} else if errorCode(err) != "WRONGPASS" {
+		return err
+	}
+	if accepted == t.revoked {
+		return fmt.Errorf("%w: %v accepts %s: %t, revoked: %t", errWrongAccess, e, t.secret, accepted, t.revoked)
+	}
+	return nil
+}
+
+type changeRequest func(context.Context, *adminapi.Client, ...adminapi.Option) (adminapi.Change, error)
+
+// change retries a request with one idempotency key until it succeeds.
+func (o *Operator) change(what string, request changeRequest) (change adminapi.Change, err error) {
+	doubtful := false
+	err = o.Admin.Retry(o.Limit, func(ctx context.Context, client *adminapi.Client) (err error) {
+		change, err = request(ctx, client, adminapi.WithIdempotencyKey("the request to "+what), adminapi.WaitApplied(time.Second))
+		doubtful = doubtful || errors.Is(err, adminapi.ErrMaybe)
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		o.progress.LastError = err
+		if err == nil {
+			o.progress.LastSuccess = time.Now()
+		}
+		return err
+	})
+	if err != nil {
+		return change, fmt.Errorf("%s: %w", what, err)
+	}
+	if change.Repeated && !doubtful {
+		o.found.addf(Metadata, "a request to %s was refused, and took effect", what)
+	}
+	if change.Revision <= o.revision {
+		o.found.addf(Metadata, "the request to %s got the revision %d after %d", what, change.Revision, o.revision)
+	}
+	o.revision = change.Revision
+	return change, nil
+}
+
+func (o *Operator) latest() *namespace { return o.namespaces[len(o.namespaces)-1] }
+
+func (o *Operator) createNamespace() error {
+	name := fmt.Sprint(o.Prefix, len(o.namespaces))
+	o.namespaces = append(o.namespaces, &namespace{name: name})
+	_, err := o.change("create "+name, func(ctx context.Context, client *adminapi.Client, options ...adminapi.Option) (adminapi.Change, error) {
+		reply, err := client.CreateNamespace(ctx, adminapi.CreateNamespace{Name: name}, options...)
+		return reply.Change, err
+	})
+	return err
+}
+
+// createToken also writes a key with the token, so that the namespace's deletion has rows to purge.
+func (o *Operator) createToken() error {
+	n := o.latest()
+	t := &token{secret: "the-secret-of-" + n.name}
+	change, err := o.change("create "+t.secret, func(ctx context.Context, client *adminapi.Client, options ...adminapi.Option) (adminapi.Change, error) {
+		reply, err := client.CreateToken(ctx, n.name, adminapi.CreateToken{Secret: t.secret}, options...)
+		t.id = reply.Token.ID
+		return reply.Change, err
+	})
+	if err != nil {
+		return err
+	}
+	t.lagging = change.LaggingNodes
+	o.tokens = append(o.tokens, t)
+	replies, err := doOnce(o.Endpoints[len(o.tokens)%len(o.Endpoints)], t.secret, probeTimeout, command{"GETSET", constantKey, n.name})
+	if err == nil && replies[0].Text != "" {
+		o.found.addf(Integrity, "the new namespace %s has a key of %s", n.name, replies[0].Text)
+	}
+	return nil
+}
+
+func (o *Operator) revokeToken() error {
+	t := o.tokens[len(o.tokens)-1]
+	change, err := o.change("revoke "+t.secret, func(ctx context.Context, client *adminapi.Client, options ...adminapi.Option) (adminapi.Change, error) {
+		return client.RevokeToken(ctx, o.latest().name, t.id, options...)
+	})
+	t.revoked = true
+	t.lagging = change.LaggingNodes
+	return err
+}
+
+func (o *Operator) deleteNamespace() error {
+	n := o.latest()
+	change, err := o.change("delete "+n.name, func(ctx context.Context, client *adminapi.Client, options ...adminapi.Option) (adminapi.Change, error) {
+		reply, err := client.DeleteNamespace(ctx, n.name, options...)
+		return reply.Change, err
+	})
+	n.deleted = true
+	t := o.tokens[len(o.tokens)-1]
+	t.revoked = true
+	t.lagging = change.LaggingNodes
+	return err
+}
+
+// Check returns what Run has noticed, and compares every node's namespaces and tokens with the acknowledged changes. A data node has
+// the time limit to catch up, whereas a metadata node's first answer counts.
+func (o *Operator) Check(limit time.Duration) []Violation {
+	found := slices.Clone(o.found)
+	for i, client := range o.Admin.Clients {
+		var names []string
+		one := Admin{Clients: []*adminapi.Client{client}}
+		err := one.Retry(limit, func(ctx context.Context, client *adminapi.Client) error {
+			list, err := client.Namespaces(ctx)
+			for _, n := range list {
+				names = append(names, n.Name)
+			}
+			return err
+		})
+		if err == nil {
+			err = o.compareNames(names)
+		}
+		if err != nil {
+			found.addf(Metadata, "metadata node %d: %v", i+1, err)
+		}
+	}
+	for _, e := range o.Endpoints {
+		if err := Within(limit, func() error { return o.checkDataNode(e, limit) }); err != nil {
+			found.addf(Access, "%v: %v", e, err)
+		}
+	}
+	return found
+}
+
+func (o *Operator) checkDataNode(e Endpoint, timeout time.Duration) error {
+	for _, t := range o.tokens {
+		if err := t.probe(e, timeout); err != nil {
+			return err
+		}
+	}
+	replies, err := doOnce(e, o.AdminToken, timeout, command{"NAMESPACE", "GET", "*"})
+	if err != nil {
+		return err
+	}
+	return o.compareNames(texts(replies[0]))
+}
+
+func (o *Operator) compareNames(names []string) error {
+	for _, n := range o.namespaces {
+		if listed := slices.Contains(names, n.name); listed == n.deleted {
+			return fmt.Errorf("the namespace %s is listed: %t, deleted: %t", n.name, listed, n.deleted)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,78 @@
+package workload
+
+import (
+	"slices"
+	"testing"
+	"time"
+)
+
+func second(n int) time.Time { return time.Unix(int64(n), 0) }
+
+// sequence returns the history of an async tenant in which operation i lasts from second 2i to second 2i+1.
+func sequence(operations ...operation) history {
+	for i := range operations {
+		o := &operations[i]
+		o.call, o.end = second(2*i), second(2*i+1)
+		if o.outcome == "" {
+			o.outcome = acknowledged
+		}
+	}
+	return history{operations: operations}
+}
+
+func TestRegister(t *testing.T) {
+	add := func(id string, length int) operation { return operation{action: appendWord, id: id, length: length} }
+	read := func(text string) operation { return operation{action: readCurrent, text: text} }
+	look := func(text string) operation { return operation{action: readLocal, text: text} }
+	swap := func(old string) operation { return operation{action: compareAndSet, id: "b", text: old} }
+	a := add("a", 2)
+	b := add("b", 4)
+	c := add("c", 4)
+	maybe := operation{action: appendWord, id: "b", outcome: unknown}
+	declined := operation{action: compareAndSet, id: "x", text: "a;", declined: true}
+	for _, tt := range []struct {
+		name     string
+		history  history
+		failover bool // The second and third operations may be lost.
+		final    string
+		want     Rule
+	}{
+		{"in order", sequence(a, read("a;")), false, "a;", ""},
+		{"a lost write", sequence(a), false, "", Loss},
+		{"a stale read", sequence(a, read("")), false, "a;", Order},
+		{"a read of a later write", sequence(read("a;"), a), false, "a;", Order},
+		{"a write done twice", sequence(a), false, "a;a;", Integrity},
+		{"a refused write", sequence(operation{id: "a", outcome: refused}), false, "a;", Integrity},
+		{"another tenant's write", sequence(a), false, "a;x;", Integrity},
+		{"an unknown write that is done late", sequence(maybe, read(""), read("b;")), false, "b;", ""},
+		{"an unknown write that is undone", sequence(maybe, read("b;")), false, "", Loss},
+		{"a replacement", sequence(a, swap("a;"), declined), false, "a;b;", ""},
+		{"a replacement of another text", sequence(a, swap("")), false, "a;b;", Integrity},
+		{"a replacement declined too early", sequence(a, declined, b), false, "a;b;", Order},
+		{"a replacement declined without a cause", sequence(a, declined), false, "a;", Loss},
+		{"a node that is behind", sequence(a, look("")), false, "a;", ""},
+		{"a local read that is undone", sequence(maybe, look("b;")), false, "", Loss},
+		{"a lost tail", sequence(a, b, read("a;b;"), c), true, "a;c;", ""},
+		{"an unknown write that is read and lost", sequence(a, maybe, read("a;b;"), c), true, "a;c;", ""},
+		{"a replacement that a lost write stopped", sequence(a, maybe, declined, c), true, "a;c;", ""},
+		{"two primaries", sequence(a, c, b), true, "a;c;", Order},
+		{"a lost write is read after the failover", sequence(a, maybe, read("a;"), read("a;b;"), c), true, "a;c;", Loss},
+		{"a write is lost after the failover", sequence(a, read("a;"), read("a;"), b, c), true, "a;c;", Loss},
+		{"a write is lost long before the failover", sequence(a), true, "", Loss},
+		{"a loss in the middle", sequence(a, b, add("c", 6)), true, "a;c;", Integrity},
+		{"a stale read beside a loss", sequence(a, b, read(""), c), true, "a;c;", Order},
+		{"a read that skips a surviving write", sequence(a, b, read("b;"), c), true, "a;c;", Order},
+		{"a lost write that was done twice", sequence(a, b, read("a;b;b;"), c), true, "a;c;", Integrity},
+		{"a read of a word that was never written", sequence(a, b, read("a;b;x;"), c), true, "a;c;", Integrity},
+	} {
+		tt.history.exposures = []Exposure{{From: second(2), To: second(5), Survives: Replicated}}
+		if !tt.failover {
+			tt.history.durability = Replicated
+		}
+		found := tt.history.checkRegister("", tt.final)
+		other := slices.ContainsFunc(found, func(v Violation) bool { return v.Rule != tt.want })
+		if other || tt.want != "" && len(found) == 0 {
+			t.Errorf("%s: found %v, want %q", tt.name, found, tt.want)
+		}
+	}
+}
