@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"sync/atomic"
 	"syscall"
 	"time"
 
 	"google.golang.org/grpc"
 
+	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -23,6 +23,14 @@ var errRefused = errors.New("the node's port refuses connections")
 type dialer struct {
 	options []grpc.DialOption
 	dial    func(ctx context.Context, addr string) (net.Conn, error)
+
+	// simulated means that options has the simulated machine's dialer, which dial must replace to see refusals.
+	// On the real machine, a dialer in options is the caller's own choice.
+	simulated bool
+}
+
+func newDialer(m machine.Machine, options []grpc.DialOption) dialer {
+	return dialer{options: options, dial: m.DialTCP, simulated: !m.IsReal()}
 }
 
 // nodeConn is a gRPC connection to one process of a data node. Each attempt to reach a node uses a new nodeConn: gRPC
@@ -41,7 +49,11 @@ func (r dialer) connect(addr string) (*nodeConn, error) {
 		}
 		return conn, err
 	})
-	conn, err := rpc.Dial(addr, append(slices.Clone(r.options), noteRefusal)...) // The last dialer among the options is used.
+	options := append([]grpc.DialOption{noteRefusal}, r.options...)
+	if r.simulated {
+		options = append(options, noteRefusal) // gRPC uses the last dialer.
+	}
+	conn, err := rpc.Dial(addr, options...)
 	if err != nil {
 		return nil, fmt.Errorf("connect to data node %s: %w", addr, err)
 	}

@@ -66,7 +66,7 @@ func (c *Controller) runFailoverInTerm(ctx context.Context, term uint64) {
 // newFailoverController creates a group's controller, and registers it so that requests in this term can find it.
 func (c *Controller) newFailoverController(term uint64, id uint32) *failoverController {
 	fc := &failoverController{
-		id: id, cluster: c.node.ClusterID(), log: c.log.With("group", id), dialer: dialer{c.config.DialOptions, c.config.Machine.DialTCP}, counts: &c.failoverCounts, promotionMax: c.config.PromotionMax,
+		id: id, cluster: c.node.ClusterID(), log: c.log.With("group", id), dialer: newDialer(c.config.Machine, c.config.DialOptions), counts: &c.failoverCounts, promotionMax: c.config.PromotionMax,
 		scale: c.config.TimeoutScale, state: c.node.State, changed: c.node.Feed().Changed,
 		propose: func(ctx context.Context, command raftfsm.Command) (raftfsm.Result, error) {
 			return c.node.ProposeInTerm(ctx, term, command)

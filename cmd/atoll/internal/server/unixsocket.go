@@ -14,7 +14,7 @@ import (
 // listenSocket listens on a unix socket. It replaces a socket left by a dead process, and fails if the socket is in use
 // or the path is another kind of file. Closing the listener removes the socket.
 func listenSocket(ctx context.Context, m machine.Machine, path string, mode fs.FileMode) (net.Listener, error) {
-	if !m.IsReal() { // A simulated socket has no file.
+	if !m.IsReal() { // A simulated machine refuses this, and must not change the umask.
 		return m.Listen(ctx, "unix", path)
 	}
 	info, err := m.Lstat(path)
