@@ -1,21 +1,17 @@
 package datanode
 
 import (
-	"bufio"
 	"context"
-	"io"
-	"net"
 	"sync"
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/atolldb/atoll/datanode/membership"
-	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/datanode/tenant/tenanttest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -62,66 +58,23 @@ func (w watchedFlushes) settle() {
 // request id.
 func TestFlushesAreReported(t *testing.T) {
 	m := &flushRecorder{calls: make(chan *atollpb.NamespacesRequest, 16)}
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	server := grpc.NewServer()
-	atollpb.RegisterMetadataServer(server, m)
-	var all sync.WaitGroup
-	all.Go(func() { _ = server.Serve(ln) })
-	c := config(t, t.TempDir(), ln.Addr().String())
-	n := open(t, c)
-	n.lead(t)
-	installUser(t, n)
-	ctx, cancel := context.WithCancel(t.Context())
-	t.Cleanup(func() {
-		cancel()
-		server.Stop()
-		all.Wait()
-	})
+	n, conn := startWithUser(t, m)
 	reporter := n.flushReporter()
 	flushes := watchedFlushes{reporter.Flushes, make(chan struct{})}
 	reporter.Flushes, reporter.Window = flushes, time.Millisecond
-	all.Go(func() { reporter.Run(ctx) })
-	all.Go(func() {
-		if err := n.server.Run(ctx); err != nil {
-			t.Error(err)
-		}
-	})
-	conn, err := net.Dial("tcp", n.cfg.RESPAddr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	replies := bufio.NewReader(conn)
-	do := func(line string) {
-		t.Helper()
-		if _, err := io.WriteString(conn, line+"\r\n"); err != nil {
-			t.Fatal(err)
-		}
-		if got, err := replies.ReadString('\n'); err != nil || got != "+OK\r\n" {
-			t.Fatalf("%s: %q, %v", line, got, err)
-		}
-	}
-	do("AUTH secret")
-	do("FLUSHALL")
+	var reporting sync.WaitGroup
+	reporting.Go(func() { reporter.Run(t.Context()) })
+	t.Cleanup(reporting.Wait)
+	requireOK(t, conn, "FLUSHALL")
 	flushes.settle()
 	if len(m.calls) > 0 {
 		t.Fatalf("below format version 2 it was told: %v", <-m.calls)
 	}
 	cluster := proto.CloneOf(n.views.Current().Cluster())
 	cluster.FormatVersion = 2
-	var a tenant.Assembler
 	revision := n.views.Current().Revision()
-	change, err := a.Add(&atollpb.ViewFrame{FromRevision: revision, Revision: revision + 1, Last: true, Cluster: cluster})
-	if err == nil {
-		_, err = n.views.Install(change)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	do("FLUSHDB")
+	tenanttest.Install(t, n.views, &atollpb.ViewFrame{FromRevision: revision, Revision: revision + 1, Last: true, Cluster: cluster})
+	requireOK(t, conn, "FLUSHDB")
 	first, again := <-m.calls, <-m.calls
 	if !proto.Equal(first, again) || first.RequestId == "" || len(first.Flushes) != 1 {
 		t.Fatalf("%v, and then %v", first, again)

@@ -10,15 +10,15 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/membership"
-	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/datanode/tenant/tenanttest"
 	"github.com/atolldb/atoll/internal/maintest"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/grpctest"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
@@ -46,20 +46,8 @@ func (m *metadata) Namespaces(context.Context, *atollpb.NamespacesRequest) (*ato
 // serve returns the address of a service that answers everything with err.
 func serve(t *testing.T, err error) (string, *metadata) {
 	t.Helper()
-	l, lerr := net.Listen("tcp", "127.0.0.1:0")
-	if lerr != nil {
-		t.Fatal(lerr)
-	}
 	m := &metadata{err: err, joins: make(chan *atollpb.JoinRequest, 16)}
-	s := grpc.NewServer()
-	atollpb.RegisterMetadataServer(s, m)
-	done := make(chan error, 1)
-	go func() { done <- s.Serve(l) }()
-	t.Cleanup(func() {
-		s.Stop()
-		<-done
-	})
-	return l.Addr().String(), m
+	return grpctest.Serve(t, &atollpb.Metadata_ServiceDesc, m), m
 }
 
 func config(t *testing.T, dir string, join ...string) Config {
@@ -89,11 +77,21 @@ func open(t *testing.T, c Config) *Node {
 	return n
 }
 
+// background calls run with a context that ends with the test, and then waits for it.
+func background(t *testing.T, run func(context.Context) error) {
+	done := make(chan error, 1)
+	go func() { done <- run(t.Context()) }()
+	t.Cleanup(func() {
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // lead makes the node the primary of a one-node group, without a metadata service.
 func (n *Node) lead(t *testing.T) {
 	t.Helper()
-	var a tenant.Assembler
-	change, err := a.Add(&atollpb.ViewFrame{
+	tenanttest.Install(t, n.views, &atollpb.ViewFrame{
 		Full: true, Last: true, Revision: 3, Nodes: []*atollpb.Node{{Id: "n1", Incarnation: n.identity.Incarnation(), ClusterAddr: n.cfg.ClusterAddr}},
 		Cluster: &atollpb.ClusterInfo{ClusterId: "c", MetadataHistoryId: "m", TokenKey: make([]byte, 32), DefaultNamespaceId: 1},
 		Groups: []*atollpb.Group{{
@@ -101,24 +99,10 @@ func (n *Node) lead(t *testing.T) {
 			Epochs: []*atollpb.EpochStart{{Epoch: 3, StartIndex: 1}},
 		}},
 	})
-	if err == nil {
-		_, err = n.views.Install(change)
-	}
-	if err == nil {
-		err = n.identity.RecordJoined(&atollpb.JoinResponse{ClusterId: "c", Revision: 3})
-	}
-	if err != nil {
+	if err := n.identity.RecordJoined(&atollpb.JoinResponse{ClusterId: "c", Revision: 3}); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan error, 1)
-	go func() { done <- n.member.Run(ctx) }()
-	t.Cleanup(func() {
-		cancel()
-		if err := <-done; err != nil {
-			t.Error(err)
-		}
-	})
+	background(t, n.member.Run)
 	for deadline := time.Now().Add(time.Minute); n.member.Status().State != atollpb.NodeState_NODE_STATE_SERVING; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("status %+v", n.member.Status())
@@ -316,17 +300,10 @@ func TestRefusalNamesTheFlag(t *testing.T) {
 func TestReportOfTombstones(t *testing.T) {
 	n := open(t, config(t, t.TempDir()))
 	n.lead(t)
-	var a tenant.Assembler
-	change, err := a.Add(&atollpb.ViewFrame{Last: true, FromRevision: 3, Revision: 4, Namespaces: []*atollpb.Namespace{
+	tenanttest.Install(t, n.views, &atollpb.ViewFrame{Last: true, FromRevision: 3, Revision: 4, Namespaces: []*atollpb.Namespace{
 		{Id: 2, Name: "a", State: atollpb.NamespaceState_NAMESPACE_STATE_DELETED, DeletedRevision: 4},
 		{Id: 3, Name: "b", State: atollpb.NamespaceState_NAMESPACE_STATE_DELETED, DeletedRevision: 4, PurgedBy: []string{"n1/" + n.identity.Incarnation()}},
 	}})
-	if err == nil {
-		_, err = n.views.Install(change)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
 		if r := n.buildReport(new(purgeReport)); len(r.GetPurgedNamespaces()) == 1 && r.GetPurgedNamespaces()[0] == 2 {
 			return

@@ -3,7 +3,7 @@ package datanode
 import (
 	"testing"
 
-	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/datanode/tenant/tenanttest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -15,7 +15,7 @@ func TestIsAdminToken(t *testing.T) {
 	n.lead(t)
 	installUser(t, n)
 	v := n.views.Current()
-	change, err := new(tenant.Assembler).Add(&atollpb.ViewFrame{
+	tenanttest.Install(t, n.views, &atollpb.ViewFrame{
 		FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true,
 		Namespaces: []*atollpb.Namespace{{Id: 1, Name: "default", State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE}},
 		Tokens: []*atollpb.Token{
@@ -23,12 +23,6 @@ func TestIsAdminToken(t *testing.T) {
 			{Id: "t4", NamespaceId: 1, Hash: v.HashSecret([]byte("expired")), Role: atollpb.Role_ROLE_ADMIN, ExpiresMs: 1},
 		},
 	})
-	if err == nil {
-		_, err = n.views.Install(change)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
 	for secret, want := range map[string]bool{"admin": true, "expired": false, "secret": false, "unknown": false, "": false} {
 		if got := n.IsAdminToken(secret); got != want {
 			t.Errorf("%q: got %v", secret, got)

@@ -8,7 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/atolldb/atoll/datanode/store/storetest"
-	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/datanode/tenant/tenanttest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -19,16 +19,11 @@ func TestPurgeIsReportedOnceCommitted(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	views, err := tenant.OpenViews(vfs.NewMem(), "")
-	must(err)
-	defer func() { must(views.Close()) }()
-	change, err := new(tenant.Assembler).Add(&atollpb.ViewFrame{
+	views := tenanttest.OpenViews(t)
+	tenanttest.Install(t, views, &atollpb.ViewFrame{
 		Full: true, Last: true, Revision: 4, Cluster: &atollpb.ClusterInfo{ClusterId: "c", MetadataHistoryId: "h"},
 		Namespaces: []*atollpb.Namespace{{Id: 2, Name: "a", State: atollpb.NamespaceState_NAMESPACE_STATE_DELETED, DeletedRevision: 4, Shards: []*atollpb.Shard{{Id: 3}}}},
 	})
-	must(err)
-	_, err = views.Install(change)
-	must(err)
 	s := storetest.OpenWith(t, storetest.Options(t, vfs.NewMem(), "data"))
 	must(s.Log().LeadWithReplicas()) // From now on the log waits for replicas.
 	purge := func(id uint64) {

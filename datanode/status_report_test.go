@@ -1,19 +1,19 @@
 package datanode
 
 import (
-	"bufio"
 	"context"
-	"io"
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/datanode/tenant/tenanttest"
 	"github.com/atolldb/atoll/rpc/atollpb"
-	"google.golang.org/grpc"
+	"github.com/atolldb/atoll/rpc/grpctest"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -49,44 +49,11 @@ func (l *leader) Report(_ context.Context, r *atollpb.ReportRequest) (*atollpb.R
 func TestReportIncludesUsage(t *testing.T) {
 	t.Parallel()
 	l := &leader{reports: make(chan *atollpb.NodeReport, 1), lost: make(chan struct{})}
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	server := grpc.NewServer()
-	atollpb.RegisterMetadataServer(server, l)
-	var all sync.WaitGroup
-	all.Go(func() { _ = server.Serve(ln) })
-	n := open(t, config(t, t.TempDir(), ln.Addr().String()))
-	n.lead(t)
-	installUser(t, n)
-	ctx, cancel := context.WithCancel(t.Context())
-	t.Cleanup(func() {
-		cancel()
-		server.Stop()
-		all.Wait()
-	})
-	all.Go(func() {
-		if err := n.server.Run(ctx); err != nil {
-			t.Error(err)
-		}
-	})
-	c, err := net.Dial("tcp", n.cfg.RESPAddr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	_ = c.SetDeadline(time.Now().Add(time.Minute))
-	if _, err := io.WriteString(c, "AUTH secret\r\nSET k v\r\n"); err != nil {
-		t.Fatal(err)
-	}
-	replies := bufio.NewReader(c)
-	for range 2 {
-		if line, err := replies.ReadString('\n'); err != nil || line != "+OK\r\n" {
-			t.Fatalf("%q, %v", line, err)
-		}
-	}
-	all.Go(func() { n.newReporter().Run(ctx) })
+	n, conn := startWithUser(t, l)
+	requireOK(t, conn, "SET k v")
+	var reporting sync.WaitGroup
+	reporting.Go(func() { n.newReporter().Run(t.Context()) })
+	t.Cleanup(reporting.Wait)
 	var space *atollpb.NamespaceUse
 	var token *atollpb.TokenUse
 	for deadline := time.After(time.Minute); space == nil || token == nil; {
@@ -115,22 +82,40 @@ func TestReportIncludesUsage(t *testing.T) {
 	}
 }
 
+// startWithUser starts a primary that reports to service, and connects to it with the token of installUser.
+func startWithUser(t *testing.T, service atollpb.MetadataServer) (*Node, net.Conn) {
+	t.Helper()
+	n := open(t, config(t, t.TempDir(), grpctest.Serve(t, &atollpb.Metadata_ServiceDesc, service)))
+	n.lead(t)
+	installUser(t, n)
+	background(t, n.server.Run)
+	conn, err := net.Dial("tcp", n.cfg.RESPAddr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	requireOK(t, conn, "AUTH secret")
+	return n, conn
+}
+
+func requireOK(t *testing.T, conn net.Conn, command string) {
+	t.Helper()
+	_ = conn.SetDeadline(time.Now().Add(time.Minute))
+	replies, err := compare.NewConn(conn).Do(strings.Fields(command))
+	if err != nil || replies[0].Text != "OK" {
+		t.Fatalf("%s: %v, %v", command, replies, err)
+	}
+}
+
 // installUser adds namespace 2 with a token whose secret is "secret".
 func installUser(t *testing.T, n *Node) {
 	t.Helper()
-	var a tenant.Assembler
 	v := n.views.Current()
-	change, err := a.Add(&atollpb.ViewFrame{
+	tenanttest.Install(t, n.views, &atollpb.ViewFrame{
 		FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true,
 		Namespaces: []*atollpb.Namespace{{Id: 2, Name: "a", State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE}},
 		Tokens:     []*atollpb.Token{{Id: "t2", NamespaceId: 2, Hash: v.HashSecret([]byte("secret")), Role: atollpb.Role_ROLE_READ_WRITE}},
 	})
-	if err == nil {
-		_, err = n.views.Install(change)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // A status report can be marshaled even if it mentions a path that isn't valid UTF-8.

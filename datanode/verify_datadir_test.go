@@ -10,6 +10,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/datanode/tenant/tenanttest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -21,17 +22,10 @@ func directoryWithRows(t *testing.T) string {
 	t.Run("keep", func(t *testing.T) {
 		n := open(t, config(t, dir))
 		n.lead(t)
-		var a tenant.Assembler
-		change, err := a.Add(&atollpb.ViewFrame{Last: true, FromRevision: 3, Revision: 4, Namespaces: []*atollpb.Namespace{
+		tenanttest.Install(t, n.views, &atollpb.ViewFrame{Last: true, FromRevision: 3, Revision: 4, Namespaces: []*atollpb.Namespace{
 			{Id: 2, Name: "a", State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE},
 			{Id: 3, Name: "b", State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE},
 		}})
-		if err == nil {
-			_, err = n.views.Install(change)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
 		s := n.member.Store()
 		for ns := uint64(2); ns <= 3; ns++ {
 			var tx store.Tx

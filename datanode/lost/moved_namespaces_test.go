@@ -3,7 +3,7 @@ package lost
 import (
 	"testing"
 
-	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/datanode/tenant/tenanttest"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -15,15 +15,11 @@ const listedID = 1
 // place installs a view in which a move has placed the fixture's namespace.
 func (k *fixture) place(format, move uint64) {
 	k.T.Helper()
-	var a tenant.Assembler
-	c, err := a.Add(&atollpb.ViewFrame{
+	tenanttest.Install(k.T, k.Views, &atollpb.ViewFrame{
 		Full: true, Last: true, Revision: k.Views.Current().Revision() + 1,
 		Cluster:    &atollpb.ClusterInfo{ClusterId: "c", MetadataHistoryId: "m", TokenKey: make([]byte, 32), DefaultNamespaceId: listedID, FormatVersion: format},
 		Namespaces: []*atollpb.Namespace{{Id: listedID, Name: "__namespace", State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE, Placement: &atollpb.Placement{PlacedBy: move}}},
 	})
-	must(k.T, err)
-	_, err = k.Views.Install(c)
-	must(k.T, err)
 }
 
 func (k *fixture) setCopy(states ...placement.Copy) {

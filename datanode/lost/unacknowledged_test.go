@@ -5,6 +5,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/datanode/tenant/tenanttest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -75,14 +76,11 @@ func TestIncompleteListCountsAsLost(t *testing.T) {
 			History: "h", Epoch: 2, Epochs: []group.EpochStart{{Epoch: 1, Index: 1}, {Epoch: 2, Index: fork.Index + 1}}, Before: group.Term{Epoch: 1, Primary: a},
 			Primary: b, InSync: []group.Member{b}, Nodes: []group.Node{{Member: a}, {Member: b}},
 		}.WriteProto(g)
-		change, err := new(tenant.Assembler).Add(&atollpb.ViewFrame{
+		tenanttest.Install(t, k.Views, &atollpb.ViewFrame{
 			Full: true, Last: true, Revision: 2, Groups: []*atollpb.Group{g},
 			Cluster:    &atollpb.ClusterInfo{ClusterId: "c", MetadataHistoryId: "m", TokenKey: make([]byte, 32), DefaultNamespaceId: listedID, FormatVersion: unacknowledgedFormat},
 			Namespaces: []*atollpb.Namespace{{Id: listedID, Name: "__namespace", State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE, Durability: atollpb.Durability_DURABILITY_REPLICATED}},
 		})
-		must(t, err)
-		_, err = k.Views.Install(change)
-		must(t, err)
 
 		found, err := k.m.readDivergedTail(t.Context(), k.Store, fork)
 		must(t, err)

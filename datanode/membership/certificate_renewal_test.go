@@ -8,11 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/datanode/tenant/tenanttest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/atolldb/atoll/rpc/mtls"
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
@@ -22,21 +21,7 @@ import (
 func TestEnrolled(t *testing.T) { bubbletest.Run(t, testEnrolled) }
 
 func testEnrolled(t *testing.T) {
-	views, err := tenant.OpenViews(vfs.Default, t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	install := func(f *atollpb.ViewFrame) {
-		t.Helper()
-		var a tenant.Assembler
-		c, err := a.Add(f)
-		if err == nil {
-			_, err = views.Install(c)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
+	views := tenanttest.OpenViews(t)
 	key := func(b byte) []byte { return bytes.Repeat([]byte{b}, 32) }
 	peer := func(id string, b byte) mtls.Peer {
 		return mtls.Peer{Name: mtls.Name{ClusterID: "c1", NodeID: id, Roles: []mtls.Role{mtls.Data}}, KeySHA256: [32]byte(key(b))}
@@ -50,7 +35,7 @@ func testEnrolled(t *testing.T) {
 		}
 	}
 	check(peer("n1", 1), codes.Unavailable) // no view yet
-	install(&atollpb.ViewFrame{
+	tenanttest.Install(t, views, &atollpb.ViewFrame{
 		Full: true, Last: true, Revision: 5,
 		Cluster:    &atollpb.ClusterInfo{ClusterId: "c1", MetadataHistoryId: "m1", TokenKey: key(9), DefaultNamespaceId: 1},
 		Namespaces: []*atollpb.Namespace{{Id: 1, Name: "__namespace", State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE, Durability: atollpb.Durability_DURABILITY_ASYNC}},
@@ -64,24 +49,18 @@ func testEnrolled(t *testing.T) {
 	came := make(chan error, 1)
 	go func() { came <- Enrolled(context.Background(), views, peer("n3", 3)) }()
 	bubbletest.Wait()
-	install(&atollpb.ViewFrame{FromRevision: 5, Revision: 6, Last: true, Nodes: []*atollpb.Node{{Id: "n3", KeySha256: key(3)}}, RemovedNodes: []string{"n1"}})
+	tenanttest.Install(t, views, &atollpb.ViewFrame{FromRevision: 5, Revision: 6, Last: true, Nodes: []*atollpb.Node{{Id: "n3", KeySha256: key(3)}}, RemovedNodes: []string{"n1"}})
 	if err := <-came; err != nil {
 		t.Errorf("a node that has just joined: %v", err)
 	}
 	check(peer("n1", 1), codes.Unavailable) // n1 has been removed.
-	if err := views.Close(); err != nil {
-		t.Error(err)
-	}
 }
 
 // A node renews its certificate when the view says that its certificate authority is being replaced, and stops trusting the
 // old authority when the view drops it. If the view lacks the node's authority, the view is outdated, and the node doesn't
 // renew.
 func TestAuthoritiesOfTheView(t *testing.T) {
-	views, err := tenant.OpenViews(vfs.Default, t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
+	views := tenanttest.OpenViews(t)
 	dir := t.TempDir()
 	identity, err := mtls.OpenIdentity(dir)
 	if err != nil {
@@ -122,19 +101,12 @@ func TestAuthoritiesOfTheView(t *testing.T) {
 	sees := func(next []byte, list ...[]byte) {
 		t.Helper()
 		revision++
-		var a tenant.Assembler
-		c, err := a.Add(&atollpb.ViewFrame{
+		tenanttest.Install(t, views, &atollpb.ViewFrame{
 			Full: true, Last: true, Revision: revision,
 			Cluster: &atollpb.ClusterInfo{ClusterId: "c1", MetadataHistoryId: "m1", TokenKey: make([]byte, 32), DefaultNamespaceId: 1, Authorities: list},
 			Namespaces: []*atollpb.Namespace{{Id: 1, Name: "__namespace", State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE,
 				Durability: atollpb.Durability_DURABILITY_ASYNC}},
 		})
-		if err == nil {
-			_, err = views.Install(c)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
 		if got := r.nextAuthority(); !bytes.Equal(got, next) {
 			t.Errorf("of %d authorities it is to renew by one of %d bytes", len(list), len(got))
 		}

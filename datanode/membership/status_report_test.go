@@ -3,18 +3,16 @@ package membership
 import (
 	"context"
 	"log/slog"
-	"net"
 	"sync"
 	"testing"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/goleak"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/datanode/tenant/tenanttest"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/grpctest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -63,33 +61,20 @@ func (l *loser) Report(ctx context.Context, r *atollpb.ReportRequest) (*atollpb.
 // predates the node's start.
 func TestReportsAreToldAgain(t *testing.T) {
 	l := &loser{reports: make(chan *atollpb.NodeReport)}
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	server := grpc.NewServer()
-	atollpb.RegisterMetadataServer(server, l)
-	views, err := tenant.OpenViews(vfs.NewMem(), "")
-	if err != nil {
-		t.Fatal(err)
-	}
+	addr := grpctest.Serve(t, &atollpb.Metadata_ServiceDesc, l)
+	views := tenanttest.OpenViews(t)
 	conns, subject := NewConns(nil), &busy{awaited: true} // Otherwise each retry would take a second.
 	r := &Reporter{
 		Subject: subject, ClusterID: func() string { return "c" }, Views: views, Log: slog.New(slog.DiscardHandler),
-		Client: NewClient(conns, views, []string{listener.Addr().String()}),
+		Client: NewClient(conns, views, []string{addr}),
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var all sync.WaitGroup
-	all.Go(func() { _ = server.Serve(listener) })
 	all.Go(func() { r.Run(ctx) })
 	first, second := <-l.reports, <-l.reports
 	cancel()
-	server.Stop()
 	all.Wait()
 	if err := conns.Close(); err != nil {
-		t.Error(err)
-	}
-	if err := views.Close(); err != nil {
 		t.Error(err)
 	}
 	if !first.GetUsesBegin() || second.GetUsesBegin() || first.GetKeys() != 17 || second.GetKeys() != 17 {

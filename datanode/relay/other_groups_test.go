@@ -3,7 +3,7 @@ package relay
 import (
 	"testing"
 
-	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/datanode/tenant/tenanttest"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -26,14 +26,7 @@ func separate(t *testing.T, format uint64) []*node {
 		f.Groups = append(f.Groups, &atollpb.Group{Id: n.cfg.GroupID, Primary: n.cfg.NodeID})
 	}
 	for _, n := range nodes {
-		var a tenant.Assembler
-		c, err := a.Add(f)
-		if err == nil {
-			_, err = n.cfg.Views.Install(c)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		tenanttest.Install(t, n.cfg.Views, f)
 	}
 	return nodes
 }

@@ -12,14 +12,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/goleak"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
-	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/datanode/tenant/tenanttest"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -97,14 +96,7 @@ func (n *node) show(revision uint64, members ...*node) {
 			g.Replicas = append(g.Replicas, m.cfg.NodeID)
 		}
 	}
-	var a tenant.Assembler
-	c, err := a.Add(f)
-	if err == nil {
-		_, err = n.cfg.Views.Install(c)
-	}
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	tenanttest.Install(n.t, n.cfg.Views, f)
 }
 
 // sendsTo returns the ids of the peers that the node sends to.
@@ -145,10 +137,7 @@ func startNodes(t *testing.T, size int) []*node {
 	t.Helper()
 	var list []*node
 	for i := range size {
-		views, err := tenant.OpenViews(vfs.NewMem(), "")
-		if err != nil {
-			t.Fatal(err)
-		}
+		views := tenanttest.OpenViews(t)
 		n := &node{t: t, addr: porttest.Addr(t), heard: make(chan string, 10_000)}
 		n.Relay = New(Config{
 			GroupID: groupID, NodeID: fmt.Sprint("n", i+1), ClusterID: func() string { return "c" }, Views: views, Conn: conns(t),
@@ -165,9 +154,6 @@ func startNodes(t *testing.T, size int) []*node {
 		n.serve()
 		t.Cleanup(func() {
 			n.stop()
-			if err := views.Close(); err != nil {
-				t.Error(err)
-			}
 		})
 		list = append(list, n)
 	}

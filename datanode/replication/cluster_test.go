@@ -23,6 +23,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/datanode/tenant/tenanttest"
 	"github.com/atolldb/atoll/internal/maintest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
@@ -114,14 +115,7 @@ func (c *cluster) frame() *atollpb.ViewFrame {
 // installView installs the newest view on the node.
 func (n *node) installView() {
 	n.c.t.Helper()
-	var a tenant.Assembler
-	ch, err := a.Add(n.c.frame())
-	if err != nil {
-		n.c.t.Fatal(err)
-	}
-	if _, err := n.views.Install(ch); err != nil {
-		n.c.t.Fatal(err)
-	}
+	tenanttest.Install(n.c.t, n.views, n.c.frame())
 }
 
 func (c *cluster) add(id string) *node {

@@ -14,8 +14,8 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/datanode/tenant/tenanttest"
 	"github.com/atolldb/atoll/rpc/atollpb"
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
@@ -36,10 +36,7 @@ type queueTest struct {
 const queueNamespaces = ownerEntriesMax + 2
 
 func newQueueTest(t *testing.T) *queueTest {
-	views, err := tenant.OpenViews(vfs.NewMem(), "")
-	if err != nil {
-		t.Fatal(err)
-	}
+	views := tenanttest.OpenViews(t)
 	q := &queueTest{T: t, store: storetest.Open(t), views: views, started: make(chan uint64, queueNamespaces), fail: make(chan error)}
 	q.install(func(*atollpb.ViewFrame) {})
 	q.jobs = New(Config{
@@ -48,7 +45,6 @@ func newQueueTest(t *testing.T) *queueTest {
 	})
 	t.Cleanup(func() {
 		q.jobs.Close()
-		_ = views.Close()
 	})
 	return q
 }
@@ -65,13 +61,7 @@ func (q *queueTest) install(change func(*atollpb.ViewFrame)) {
 		frame.Namespaces = append(frame.Namespaces, &atollpb.Namespace{Id: id + 1, Name: fmt.Sprint("n", id+1), State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE})
 	}
 	change(frame)
-	c, err := new(tenant.Assembler).Add(frame)
-	if err == nil {
-		_, err = q.views.Install(c)
-	}
-	if err != nil {
-		q.Fatal(err)
-	}
+	tenanttest.Install(q.T, q.views, frame)
 }
 
 func (q *queueTest) HasBackupBefore(context.Context, uint32, time.Time) (bool, error) {

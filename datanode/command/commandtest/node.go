@@ -18,6 +18,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/datanode/tenant/tenanttest"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -172,16 +173,7 @@ func newOn(tb testing.TB, data *store.Store, specs []family.Spec, limits command
 // InstallView applies a view frame to the node, and returns the new view.
 func (b *Bench) InstallView(tb testing.TB, f *atollpb.ViewFrame) *tenant.View {
 	tb.Helper()
-	var a tenant.Assembler
-	c, err := a.Add(f)
-	if err != nil || c == nil {
-		tb.Fatalf("assemble: %v", err)
-	}
-	v, err := b.Node.Views.Install(c)
-	if err != nil {
-		tb.Fatal(err)
-	}
-	return v
+	return tenanttest.Install(tb, b.Node.Views, f)
 }
 
 // Hash returns the hash under which the test cluster stores a token's secret.

@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/datanode/membership"
 	"github.com/atolldb/atoll/datanode/replication"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/datanode/tenant/tenanttest"
 	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -38,7 +39,7 @@ func newScheduler(t *testing.T) *Scheduler {
 	must(id.RecordJoined(&atollpb.JoinResponse{ClusterId: "c", Revision: 3}))
 	views, err := tenant.OpenViews(vfs.Default, dir)
 	must(err)
-	change, err := new(tenant.Assembler).Add(&atollpb.ViewFrame{
+	tenanttest.Install(t, views, &atollpb.ViewFrame{
 		Full: true, Last: true, Revision: 3, Nodes: []*atollpb.Node{{Id: "n1", Incarnation: id.Incarnation()}},
 		Cluster: &atollpb.ClusterInfo{ClusterId: "c", MetadataHistoryId: "m", TokenKey: make([]byte, 32), DefaultNamespaceId: 1},
 		Groups: []*atollpb.Group{{
@@ -46,9 +47,6 @@ func newScheduler(t *testing.T) *Scheduler {
 			Epochs: []*atollpb.EpochStart{{Epoch: 3, StartIndex: 1}},
 		}},
 	})
-	must(err)
-	_, err = views.Install(change)
-	must(err)
 	options, release := offline.Options(machine.Machine{})
 	member := replication.NewMember(replication.Config{
 		FS: vfs.Default, Dir: dir, GroupID: 1, NodeID: "n1", Incarnation: id.Incarnation(), ClusterID: id.ClusterID,
@@ -248,11 +246,5 @@ func setCluster(t *testing.T, views *tenant.Views, edit func(*atollpb.ClusterInf
 	t.Helper()
 	cluster, revision := proto.CloneOf(views.Current().Cluster()), views.Current().Revision()
 	edit(cluster)
-	change, err := new(tenant.Assembler).Add(&atollpb.ViewFrame{FromRevision: revision, Revision: revision + 1, Last: true, Cluster: cluster})
-	if err == nil {
-		_, err = views.Install(change)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	tenanttest.Install(t, views, &atollpb.ViewFrame{FromRevision: revision, Revision: revision + 1, Last: true, Cluster: cluster})
 }

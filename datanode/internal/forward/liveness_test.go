@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/grpctest"
 	"google.golang.org/grpc"
 )
 
@@ -33,7 +34,7 @@ func (p *stalling) Session(s grpc.BidiStreamingServer[atollpb.SessionRequest, at
 // A forwarded call outlasts SilenceMax as long as the primary answers probes, and fails once it stops answering.
 func TestCallsLastWhileThePrimaryAnswers(t *testing.T) {
 	primary := new(stalling)
-	c, address := newClient(t), serve(t, primary)
+	c, address := newClient(t), grpctest.Serve(t, &atollpb.Replication_ServiceDesc, primary)
 	c.setPrimary(t, 3, "primary", address)
 	calls := [][][]byte{{[]byte("INCR"), []byte("k")}}
 	for what, call := range map[string]func(command.ForwardOrigin) error{

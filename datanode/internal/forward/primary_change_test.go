@@ -3,15 +3,14 @@ package forward
 import (
 	"context"
 	"errors"
-	"net"
 	"sync"
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/membership"
-	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/datanode/tenant/tenanttest"
 	"github.com/atolldb/atoll/rpc/atollpb"
-	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/atolldb/atoll/rpc/grpctest"
 	"google.golang.org/grpc"
 )
 
@@ -41,32 +40,12 @@ func (f *frozen) take(ctx context.Context, recv func() error) error {
 	return ctx.Err()
 }
 
-// serve starts a gRPC server for a fake primary, and returns its address.
-func serve(t *testing.T, primary atollpb.ReplicationServer) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := grpc.NewServer()
-	atollpb.RegisterReplicationServer(s, primary)
-	served := make(chan error, 1)
-	go func() { served <- s.Serve(l) }()
-	t.Cleanup(func() {
-		s.Stop()
-		<-served
-	})
-	return l.Addr().String()
-}
-
 // newClient returns the Client of a replica that has no view yet.
 func newClient(t *testing.T) *Client {
-	views, err := tenant.OpenViews(vfs.NewMem(), "")
-	if err != nil {
-		t.Fatal(err)
-	}
+	views := tenanttest.OpenViews(t)
 	conns := membership.NewConns(nil)
 	t.Cleanup(func() {
-		if err := errors.Join(conns.Close(), views.Close()); err != nil {
+		if err := conns.Close(); err != nil {
 			t.Error(err)
 		}
 	})
@@ -79,26 +58,19 @@ func newClient(t *testing.T) *Client {
 // setPrimary installs a view in which another node is the primary.
 func (c *Client) setPrimary(t *testing.T, revision uint64, primary, address string) {
 	t.Helper()
-	var a tenant.Assembler
-	change, err := a.Add(&atollpb.ViewFrame{
+	tenanttest.Install(t, c.cfg.Views, &atollpb.ViewFrame{
 		Full: true, Last: true, Revision: revision, Nodes: []*atollpb.Node{{Id: primary, ClusterAddr: address}},
 		Cluster:    &atollpb.ClusterInfo{ClusterId: "c", MetadataHistoryId: "m", TokenKey: make([]byte, 32), DefaultNamespaceId: 1},
 		Namespaces: []*atollpb.Namespace{{Id: 1, Name: "__namespace", State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE}},
 		Groups:     []*atollpb.Group{{Id: c.cfg.GroupID(), Primary: primary, Epoch: revision, HistoryId: "h"}},
 	})
-	if err == nil {
-		_, err = c.cfg.Views.Install(change)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // A call to a primary that never answers ends once another node is the primary. Its outcome is then unknown.
 func TestCallsEndWithTheirPrimary(t *testing.T) {
 	t.Parallel()
 	primary := &frozen{asked: make(chan struct{})}
-	c, address := newClient(t), serve(t, primary)
+	c, address := newClient(t), grpctest.Serve(t, &atollpb.Replication_ServiceDesc, primary)
 	var running sync.WaitGroup
 	running.Go(func() { c.Run(t.Context()) })
 	t.Cleanup(running.Wait)
