@@ -49,12 +49,11 @@ func TestSeriesIsDurable(t *testing.T) {
 
 func TestSeriesOnAFullDisk(t *testing.T) {
 	t.Parallel()
-	disk := &smallDisk{FS: vfs.NewMem()}
-	disk.available.Store(1 << 30)
+	disk := storetest.NewSizedDisk(vfs.NewMem(), 1<<30)
 	o := storetest.Options(t, disk, "data")
 	o.ReserveBytes = 1 << 20
 	m := seriesServer(t, commandtest.NewOver(t, storetest.OpenWith(t, o)), sumRule+"; TS.CREATE e; TS.MADD s 2 1 s 11 2")
-	disk.available.Store(1 << 19)
+	disk.FreeBytes.Store(1 << 19)
 	eventually(t, "notice of the full disk", m.store().DiskFull)
 	for _, text := range []string{"TS.ADD s 21 1", "TS.MADD s 3 1", "TS.INCRBY s 1", "TS.CREATE n", "TS.ALTER s LABELS a b", "TS.CREATERULE s e AGGREGATION min 1"} {
 		expect(t, m.bench, m.session, text, "-MISCONF ")

@@ -2,7 +2,6 @@ package command_test
 
 import (
 	"strings"
-	"sync/atomic"
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command"
@@ -13,21 +12,10 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// smallDisk is a file system whose free space the test sets.
-type smallDisk struct {
-	vfs.FS
-	available atomic.Uint64
-}
-
-func (d *smallDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	return vfs.DiskUsage{AvailBytes: d.available.Load(), TotalBytes: 1 << 40}, nil
-}
-
 // TestFullDisk: on a full disk a tenant can still delete data, even next to writes that are refused, and reads still work.
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
-	disk := &smallDisk{FS: vfs.NewMem()}
-	disk.available.Store(1 << 30)
+	disk := storetest.NewSizedDisk(vfs.NewMem(), 1<<30)
 	o := storetest.Options(t, disk, "data")
 	o.ReserveBytes, o.DropFields, o.CountFields = 1<<20, datatype.DropFields, datatype.CountFields
 	data := storetest.OpenWith(t, o)
@@ -36,7 +24,7 @@ func TestFullDisk(t *testing.T) {
 	for _, key := range []string{"a", "b", "c", "d", "e", "f", "g"} {
 		expect(t, b, s, "SET "+key+" v", "+OK")
 	}
-	disk.available.Store(1 << 19)
+	disk.FreeBytes.Store(1 << 19)
 	eventually(t, "notice of the full disk", data.DiskFull)
 	expect(t, b, s, "SET a w", "-MISCONF ", "APPEND a w", "-MISCONF ", "GET a", "$1\r\nv", "DEL a", ":1", "UNLINK b", ":1", "EXPIRE c 100", ":1")
 	const refused = "-MISCONF the disk is full, writes are refused\r\n"

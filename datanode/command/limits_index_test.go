@@ -80,8 +80,7 @@ const createMixedIndex = createDocIndex + " INDEXMISSING v VECTOR HNSW 6 TYPE FL
 func TestIndexedDataCanBeDeletedWithoutRoom(t *testing.T) {
 	for _, refusal := range []string{"-LIMIT bytes", "-MISCONF "} {
 		bubbletest.Run(t, func(t *testing.T) {
-			disk := &smallDisk{FS: vfs.NewMem()}
-			disk.available.Store(1 << 30)
+			disk := storetest.NewSizedDisk(vfs.NewMem(), 1<<30)
 			o := storetest.Options(t, disk, "data")
 			o.ReserveBytes, o.Indexer = 1<<20, index.Indexer{}
 			b := commandtest.NewOver(t, storetest.OpenWith(t, o))
@@ -91,7 +90,7 @@ func TestIndexedDataCanBeDeletedWithoutRoom(t *testing.T) {
 				expect(t, b, s, fmt.Sprint("HSET doc:", i, " tags a v abcdefgh"), ":2")
 			}
 			if refusal == "-MISCONF " {
-				disk.available.Store(1 << 19)
+				disk.FreeBytes.Store(1 << 19)
 				time.Sleep(time.Minute)
 			} else {
 				bound(t, b, &atollpb.Limits{Bytes: hard(1)})
@@ -188,20 +187,19 @@ func TestLargeDocumentsExpireInSeveralBatches(t *testing.T) {
 
 func TestBackfillPausesOnAFullDisk(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		disk, hasRoom := &smallDisk{FS: vfs.NewMem()}, new(atomic.Bool)
-		disk.available.Store(1 << 30)
+		disk, hasRoom := storetest.NewSizedDisk(vfs.NewMem(), 1<<30), new(atomic.Bool)
 		o := storetest.Options(t, disk, "data")
 		o.ReserveBytes, o.Indexer = 1<<20, index.Indexer{HasRoom: func(*store.Namespace) bool { return hasRoom.Load() }}
 		b := commandtest.NewOver(t, storetest.OpenWith(t, o))
 		s := b.Session(t, commandtest.AWriteSecret)
 		writeDocs(t, b, s, backfilledDocs, 1)
 		expect(t, b, s, createDocIndex, "+OK")
-		disk.available.Store(1 << 19)
+		disk.FreeBytes.Store(1 << 19)
 		time.Sleep(10 * time.Second)
 		hasRoom.Store(true)
 		time.Sleep(time.Second)
 		expect(t, b, s, countAll, "-MISCONF building the index is paused", "DEL doc:0", ":1")
-		disk.available.Store(1 << 30)
+		disk.FreeBytes.Store(1 << 30)
 		time.Sleep(10 * time.Second)
 		expect(t, b, s, countAll, totalOf(backfilledDocs-1))
 	})

@@ -8,8 +8,8 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
-	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/store/storetest"
 )
 
 // trackedPair is a primary and a replica whose log the test ships, with a tracking session on the replica.
@@ -57,21 +57,8 @@ func (p *trackedPair) ship() {
 // shipLog appends to a replica's log, and applies, the primary's entries that the replica lacks.
 func shipLog(t *testing.T, from, to *store.Store) {
 	t.Helper()
-	check := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	for next := to.Applied().Index + 1; next <= from.Applied().Index; next++ {
-		source, err := from.Log().NewReader(next)
-		check(err)
-		body, err := source.Next()
-		check(err)
-		check(to.AppendFromPrimary(append(make([]byte, replog.RecordHeader), body...)))
-		sink, err := to.Log().NewReader(next)
-		check(err)
-		check(to.ApplyTo(t.Context(), sink, next))
+		storetest.Replicate(t, from, to, next)
 	}
 }
 

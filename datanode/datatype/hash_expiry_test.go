@@ -193,32 +193,6 @@ func contents(s *store.Store) string {
 	return b.String()
 }
 
-// follow applies the rest of the primary's log to the replica.
-func follow(t *testing.T, primary, replica *store.Store) {
-	t.Helper()
-	last := primary.Log().State().Last
-	from, err := primary.Log().NewReader(replica.Log().State().Last + 1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i := replica.Log().State().Last; i < last; i++ {
-		body, err := from.Next()
-		if err == nil {
-			err = replica.AppendFromPrimary(append(make([]byte, replog.RecordHeader), body...))
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	to, err := replica.Log().NewReader(replica.Applied().Index + 1)
-	if err == nil {
-		err = replica.ApplyTo(t.Context(), to, last)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // A replica hides expired fields even before it receives their removal, but never removes them itself. After it has caught up, and after a
 // restart, it has the same data as the primary.
 func TestTimedHashesOnAReplica(t *testing.T) {
@@ -243,7 +217,7 @@ func TestTimedHashesOnAReplica(t *testing.T) {
 			h.Save()
 		}
 	})
-	follow(t, b.store, replica)
+	storetest.Replicate(t, b.store, replica, b.store.Log().State().Last)
 	before, end := contents(b.store), replica.Log().State().Last
 	if got := contents(replica); got != before || !strings.Contains(got, "gone(20)") {
 		t.Fatalf("the replica has\n%.500s\nand the primary\n%.500s", got, before)
@@ -260,7 +234,7 @@ func TestTimedHashesOnAReplica(t *testing.T) {
 	if c := b.store.TotalCounters(); c.Timed != 0 || c.Keys != 2 {
 		t.Errorf("the primary is left with %+v", c)
 	}
-	follow(t, b.store, replica)
+	storetest.Replicate(t, b.store, replica, b.store.Log().State().Last)
 	if err := replica.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
@@ -47,8 +48,7 @@ func TestNoRoomForASnapshot(t *testing.T) {
 
 		c := newCluster(t)
 		a, b := c.add("a"), c.add("b")
-		disk := &shortDisk{FS: b.mem}
-		disk.full.Store(true)
+		disk := storetest.NewSizedDisk(b.mem, 0)
 		b.fs = disk
 		a.start()
 		c.first(a)
@@ -56,7 +56,7 @@ func TestNoRoomForASnapshot(t *testing.T) {
 		a.put(0, 100)
 		b.start()
 		eventually(t, "the snapshot to be refused", func() bool { return b.member.fullSyncs.failed.Load() > 0 })
-		disk.full.Store(false)
+		disk.FreeBytes.Store(1 << 40)
 		eventually(t, "the full sync", func() bool { return b.ready() && b.equal(a) })
 		if n := b.member.fullSyncs.failed.Load(); n != 1 {
 			t.Errorf("%d requests were in vain", n)

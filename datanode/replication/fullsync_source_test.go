@@ -7,24 +7,10 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
-	"github.com/cockroachdb/pebble/v2/vfs"
 )
-
-// shortDisk reports no free space while full is set.
-type shortDisk struct {
-	vfs.FS
-	full atomic.Bool
-}
-
-func (d *shortDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	u := vfs.DiskUsage{AvailBytes: 1 << 40, TotalBytes: 1 << 40}
-	if d.full.Load() {
-		u.AvailBytes = 0
-	}
-	return u, nil
-}
 
 // A checkpoint retains sstables that compactions have replaced. When disk space is low, the primary therefore drops its
 // checkpoints and makes no new ones.
@@ -32,7 +18,7 @@ func TestCheckpointsOnAShortDisk(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c := newCluster(t)
 		a, b := c.add("a"), c.add("b")
-		disk := &shortDisk{FS: a.mem}
+		disk := storetest.NewSizedDisk(a.mem, 1<<40)
 		a.fs = disk
 		a.start()
 		b.start()
@@ -54,7 +40,7 @@ func TestCheckpointsOnAShortDisk(t *testing.T) {
 		if kept() == 0 {
 			t.Fatal("the checkpoint isn't kept for those who come back")
 		}
-		disk.full.Store(true)
+		disk.FreeBytes.Store(0)
 		eventually(t, "the end of the checkpoints", func() bool { return kept() == 0 })
 		if _, err := a.member.source.openCheckpoint(ctx, s, ""); !errors.Is(err, store.ErrDiskFull) {
 			t.Errorf("a new one: %v", err)

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
@@ -53,13 +54,13 @@ func TestPurgeOnAFullDisk(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c := newCluster(t)
 		a := c.add("a")
-		disk := &shortDisk{FS: a.mem}
+		disk := storetest.NewSizedDisk(a.mem, 1<<40)
 		lines := &roleLines{Handler: slog.DiscardHandler}
 		a.fs, a.log = disk, slog.New(lines)
 		a.start()
 		c.first(a)
 		eventually(t, "the primary", a.writable)
-		disk.full.Store(true)
+		disk.FreeBytes.Store(0)
 		eventually(t, "the store to see that the disk is full", a.member.Store().DiskFull)
 		for range 3 { // Each new view triggers an attempt.
 			c.change(func() {
@@ -67,7 +68,7 @@ func TestPurgeOnAFullDisk(t *testing.T) {
 			}, a)
 		}
 		eventually(t, "a purge to fail", func() bool { return lines.purge.Load() > 0 })
-		disk.full.Store(false)
+		disk.FreeBytes.Store(1 << 40)
 		eventually(t, "the purges", func() bool { return len(a.member.Store().ReclaimedNamespaces()) == 3 })
 		if lines.role.Load() > 0 || lines.purge.Load() > 1 {
 			t.Errorf("%d lines of the role, %d of purges", lines.role.Load(), lines.purge.Load())

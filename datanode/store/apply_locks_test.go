@@ -32,16 +32,9 @@ type follower struct {
 
 func follow(t *testing.T, primary *store.Store) *follower {
 	t.Helper()
-	s, err := store.Create(storetest.Options(t, vfs.NewMem(), "data"), replog.Start{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := s.Close(); err != nil {
-			t.Error(err)
-		}
-	})
+	s := storetest.OpenReplica(t, storetest.Options(t, vfs.NewMem(), "data"))
 	f := &follower{Store: s, t: t, primary: primary}
+	var err error
 	if f.from, err = primary.Log().NewReader(1); err == nil {
 		f.to, err = s.Log().NewReader(1)
 	}

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/cockroachdb/pebble/v2"
@@ -22,19 +21,7 @@ func benchStore(b *testing.B) *store.Store {
 	b.Cleanup(o.BlockCache.Unref)
 	o.WriteBufferBytes, o.SegmentBytes, o.RetainBytes, o.RowCacheBytes = 16<<20, 64<<20, 256<<20, 64<<20
 	o.SyncEvery = time.Second
-	s, err := store.Create(o, replog.Start{})
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(func() {
-		if err := s.Close(); err != nil {
-			b.Error(err)
-		}
-	})
-	if err := s.BeginEpoch(1, "history", 0); err != nil {
-		b.Fatal(err)
-	}
-	return s
+	return storetest.OpenWith(b, o)
 }
 
 // BenchmarkRun measures commands through Begin, Commit and End on a real disk, with 1 and with 16 commands per transaction.

@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
-	"strings"
-	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -13,38 +11,12 @@ import (
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/bubbletest"
-	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
-
-// unreadable is a filesystem on which reads of sstables fail while on is set.
-type unreadable struct {
-	vfs.FS
-	on *atomic.Bool
-}
-
-func (f unreadable) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
-	file, err := f.FS.Open(name, opts...)
-	if err != nil || !strings.HasSuffix(name, ".sst") {
-		return file, err
-	}
-	return unreadableFile{file, f.on}, nil
-}
-
-type unreadableFile struct {
-	vfs.File
-	on *atomic.Bool
-}
-
-func (f unreadableFile) ReadAt(p []byte, at int64) (int, error) {
-	if f.on.Load() {
-		return 0, syscall.EIO
-	}
-	return f.File.ReadAt(p, at)
-}
 
 // If Pebble's rows can't be read, a scan must fail instead of starting at the first row of the write buffer.
 func TestScanReportsReadError(t *testing.T) {
-	fs := unreadable{vfs.NewMem(), new(atomic.Bool)}
+	fs, failing := failingFS(errorfs.OpFileReadAt, ".sst", syscall.EIO)
 	s := storetest.OpenWith(t, storetest.Options(t, fs, "data"))
 	for _, name := range []string{"a", "b"} {
 		write(t, s, tenant, func(tx *store.Tx) { tx.PutSubRow(tx.DB(0), []byte("k"), 1, store.SubGroup, []byte(name), nil) })
@@ -71,11 +43,11 @@ func TestScanReportsReadError(t *testing.T) {
 		}
 		return "", nil
 	}
-	fs.on.Store(true)
+	failing.Store(true)
 	if name, err := first(); !errors.Is(err, syscall.EIO) {
 		t.Errorf("on a disk that can't be read the first row is %q, %v", name, err)
 	}
-	fs.on.Store(false)
+	failing.Store(false)
 	if name, err := first(); name != "a" || err != nil {
 		t.Errorf("the first row is %q, %v", name, err)
 	}

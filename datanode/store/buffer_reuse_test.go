@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
 // fillWith writes many small values, all made of letter, to another namespace. They occupy many chunks of the write buffer.
@@ -81,41 +82,23 @@ func TestReadersHoldTheirBuffers(t *testing.T) {
 	}
 }
 
-// appendHookFS calls hook once, during the next write to the log.
-type appendHookFS struct {
-	vfs.FS
-	hook atomic.Pointer[func()]
-}
-
-func (f *appendHookFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	file, err := f.FS.Create(name, c)
-	if err == nil && strings.HasSuffix(name, ".log") {
-		file = appendHookFile{file, f}
-	}
-	return file, err
-}
-
-type appendHookFile struct {
-	vfs.File
-	fs *appendHookFS
-}
-
-func (f appendHookFile) WriteAt(p []byte, at int64) (int, error) {
-	if hook := f.fs.hook.Swap(nil); hook != nil {
-		(*hook)()
-	}
-	return f.File.WriteAt(p, at)
-}
-
 // If a write buffer is sealed during a log append, the entry is encoded in that buffer's memory but applied to the next
 // buffer. Its rows must survive the reuse of the first buffer's memory.
 func TestSealDuringAnAppend(t *testing.T) {
-	fs := &appendHookFS{FS: vfs.NewMem()}
+	var hook atomic.Pointer[func()] // Called once, during the next write to the log.
+	fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpFileWriteAt && strings.HasSuffix(op.Path, ".log") {
+			if call := hook.Swap(nil); call != nil {
+				(*call)()
+			}
+		}
+		return nil
+	}))
 	s := storetest.OpenWith(t, storetest.Options(t, fs, "data"))
 	for round := range sizetest.Pick(t, 3, 10) { // Repeated, because which chunk is reused, and when, is random.
 		fillWith(t, s, 'x')
 		released, want := s.NewestReleased(), strings.Repeat(fmt.Sprint(round), 100)
-		fs.hook.Store(new(s.Seal))
+		hook.Store(new(s.Seal))
 		if err := put(s, tenant, "k", []byte(want)); err != nil {
 			t.Fatal(err)
 		}

@@ -66,7 +66,7 @@ func TestRoleChangesAgainstApplying(t *testing.T) {
 		t.Fatal(err)
 	}
 	last := primary.Log().State().Last
-	copyLog(t, primary, replica, last)
+	storetest.CopyLog(t, primary, replica, last)
 	to, err := replica.Log().NewReader(1)
 	if err != nil {
 		t.Fatal(err)

@@ -57,8 +57,7 @@ func openOnAFullDisk(t *testing.T) {
 
 // If disk space is low, Open deletes the log segments that are retained for disconnected replicas before it replays the log.
 func TestOpenMakesRoom(t *testing.T) {
-	disk := &fakeDisk{FS: vfs.NewMem()}
-	disk.available.Store(1 << 30)
+	disk := storetest.NewSizedDisk(vfs.NewMem(), 1<<30)
 	o := storetest.Options(t, disk, "data")
 	o.ReserveBytes, o.SegmentBytes = 1<<20, 64<<10
 	s := storetest.OpenWith(t, o)
@@ -74,7 +73,7 @@ func TestOpenMakesRoom(t *testing.T) {
 		free  uint64
 		whole bool
 	}{{1 << 30, true}, {1 << 20, false}} {
-		disk.available.Store(c.free)
+		disk.FreeBytes.Store(c.free)
 		s, err := store.Open(o)
 		if err != nil {
 			t.Fatal(err)

@@ -5,8 +5,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/atolldb/atoll/datanode/replog"
-	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 )
 
@@ -18,14 +16,8 @@ func (sizelessDisk) GetDiskUsage(string) (vfs.DiskUsage, error) { return vfs.Dis
 func TestDiskWithoutSizeIsNotFull(t *testing.T) {
 	o := storetest.Options(t, sizelessDisk{vfs.NewMem()}, "data")
 	o.ReserveBytes = 1 << 20
-	s, err := store.Create(o, replog.Start{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := storetest.OpenReplica(t, o)
 	if s.CheckSpace(); s.DiskFull() {
 		t.Error("the disk counts as full")
-	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
 	}
 }

@@ -270,7 +270,7 @@ func TestLogMakesRoom(t *testing.T) {
 	// Blocking flushes keeps the segments from being deleted yet. Deleting them frees no space on the fake disk, so the
 	// store would then find it full.
 	release := s.BlockFlushes()
-	disk.available.Store(3 << 18) // three quarters of the reserve
+	disk.FreeBytes.Store(3 << 18) // three quarters of the reserve
 	s.CheckSpace()
 	if s.DiskFull() {
 		t.Error("writes are refused while the log holds what nobody needs")
@@ -278,7 +278,7 @@ func TestLogMakesRoom(t *testing.T) {
 	release()
 	eventually(t, "the log to go", func() bool { return s.Log().State().First > 15 })
 	eventually(t, "the disk to be full", func() bool { s.CheckSpace(); return s.DiskFull() })
-	disk.available.Store(1 << 30)
+	disk.FreeBytes.Store(1 << 30)
 	s.CheckSpace()
 	fill()
 	first := s.Log().State().First

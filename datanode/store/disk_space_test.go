@@ -7,16 +7,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
 // onFakeDisk creates a store with a disk reserve of 1 MiB, on a fake disk with plenty of free space.
-func onFakeDisk(t *testing.T, with ...func(*store.Options)) (*store.Store, *fakeDisk) {
-	disk := &fakeDisk{FS: vfs.NewMem()}
-	disk.available.Store(1 << 30)
+func onFakeDisk(t *testing.T, with ...func(*store.Options)) (*store.Store, *storetest.SizedDisk) {
+	disk := storetest.NewSizedDisk(vfs.NewMem(), 1<<30)
 	o := storetest.Options(t, disk, "data")
 	o.ReserveBytes = 1 << 20
 	for _, f := range with {
@@ -46,7 +44,7 @@ func TestFreeingOnAFullDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	disk.available.Store(1 << 19)
+	disk.FreeBytes.Store(1 << 19)
 	s.CheckSpace()
 	if err := run(false, put("a", 1)); !errors.Is(err, store.ErrDiskFull) {
 		t.Errorf("a write below the reserve: %v", err)
@@ -60,7 +58,7 @@ func TestFreeingOnAFullDisk(t *testing.T) {
 	if err := run(true, put("b", 200<<10)); !errors.Is(err, store.ErrDiskFull) {
 		t.Errorf("200 KiB where 256 are left, which a flush and a compaction need too: %v", err)
 	}
-	disk.available.Store(1<<18 - 1)
+	disk.FreeBytes.Store(1<<18 - 1)
 	s.CheckSpace()
 	if err := run(true, remove("b")); !errors.Is(err, store.ErrDiskFull) {
 		t.Errorf("a deletion below a quarter of the reserve: %v", err)
@@ -68,7 +66,7 @@ func TestFreeingOnAFullDisk(t *testing.T) {
 	if err := s.PurgeNamespace(tenant+2, 0); !errors.Is(err, store.ErrDiskFull) {
 		t.Errorf("a purge below a quarter of the reserve: %v", err)
 	}
-	disk.available.Store(1 << 30)
+	disk.FreeBytes.Store(1 << 30)
 	s.CheckSpace()
 	if err := run(false, put("a", 1)); err != nil {
 		t.Errorf("a write where there is room again: %v", err)
@@ -82,7 +80,7 @@ func TestSweepOnAFullDisk(t *testing.T) {
 	write(t, s, tenant, func(tx *store.Tx) {
 		tx.Put(tx.DB(0), []byte("k"), store.Row{Type: store.TypeString, ExpireMS: 1000, Data: []byte("v")})
 	})
-	disk.available.Store(1 << 19)
+	disk.FreeBytes.Store(1 << 19)
 	s.CheckSpace()
 	ms.Store(2000)
 	eventually(t, "an expired key to go", func() bool { return s.Namespace(tenant).DBCounters(0).Keys == 0 })
@@ -92,20 +90,13 @@ func TestSweepOnAFullDisk(t *testing.T) {
 func TestReplicaOnAFullDisk(t *testing.T) {
 	primary := storetest.Open(t)
 	write(t, primary, tenant, func(tx *store.Tx) { tx.Put(tx.DB(0), []byte("k"), str("v")) })
-	disk := &fakeDisk{FS: vfs.NewMem()}
-	disk.available.Store(1 << 19)
+	disk := storetest.NewSizedDisk(vfs.NewMem(), 1<<19)
 	o := storetest.Options(t, disk, "data")
 	o.ReserveBytes = 1 << 20
-	replica, err := store.Create(o, replog.Start{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	replica := storetest.OpenReplica(t, o)
 	replica.CheckSpace()
 	if !replica.DiskFull() {
 		t.Error("the disk isn't full: the test shows nothing")
 	}
-	copyLog(t, primary, replica, primary.Log().State().Last)
-	if err := replica.Close(); err != nil {
-		t.Fatal(err)
-	}
+	storetest.CopyLog(t, primary, replica, primary.Log().State().Last)
 }

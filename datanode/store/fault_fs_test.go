@@ -3,7 +3,9 @@ package store_test
 import (
 	"fmt"
 	"io/fs"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -153,4 +155,16 @@ func (h shortWriteFile) WriteAt(b []byte, at int64) (int, error) {
 		err = syscall.ENOSPC
 	}
 	return n, err
+}
+
+// failingFS returns an in-memory filesystem. While failing is set, operations of one kind return err for the files with a suffix.
+func failingFS(kind errorfs.OpKind, suffix string, err error) (disk vfs.FS, failing *atomic.Bool) {
+	failing = new(atomic.Bool)
+	disk = errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if failing.Load() && op.Kind == kind && strings.HasSuffix(op.Path, suffix) {
+			return err
+		}
+		return nil
+	}))
+	return disk, failing
 }

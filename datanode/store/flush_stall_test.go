@@ -40,16 +40,6 @@ func (f noTablesFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, erro
 	return f.FS.Create(name, c)
 }
 
-// fakeDisk reports the free space that the test sets.
-type fakeDisk struct {
-	vfs.FS
-	available atomic.Uint64
-}
-
-func (f *fakeDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	return vfs.DiskUsage{AvailBytes: f.available.Load(), TotalBytes: 1 << 40}, nil
-}
-
 // A checkpoint whose flush is stuck on a full disk blocks neither a role change nor readers, and returns when its context is canceled.
 func TestStuckCheckpoint(t *testing.T) {
 	fs := newNoTablesFS()
@@ -126,7 +116,7 @@ func TestStuckReplica(t *testing.T) {
 	}
 	fs.on.Store(true)
 	last := primary.Log().State().Last
-	copyLog(t, primary, replica, last)
+	storetest.CopyLog(t, primary, replica, last)
 	to, err := replica.Log().NewReader(1)
 	if err != nil {
 		t.Fatal(err)
@@ -154,23 +144,6 @@ func TestStuckReplica(t *testing.T) {
 	sameRows(t, primary, replica)
 	if err := replica.Close(); err != nil {
 		t.Fatal(err)
-	}
-}
-
-func copyLog(t *testing.T, from, to *store.Store, last uint64) {
-	t.Helper()
-	r, err := from.Log().NewReader(to.Log().State().Last + 1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for to.Log().State().Last < last {
-		body, err := r.Next()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := to.AppendFromPrimary(append(make([]byte, replog.RecordHeader), body...)); err != nil {
-			t.Fatal(err)
-		}
 	}
 }
 
@@ -231,15 +204,11 @@ func TestFullReplica(t *testing.T) {
 	t.Parallel()
 	primary := storetest.Open(t)
 	write(t, primary, tenant, func(tx *store.Tx) { tx.Put(tx.DB(0), []byte("k"), str("v")) })
-	disk := &fakeDisk{FS: vfs.NewMem()}
-	disk.available.Store(1 << 30)
+	disk := storetest.NewSizedDisk(vfs.NewMem(), 1<<30)
 	o := storetest.Options(t, disk, "data")
 	o.ReserveBytes = 1 << 20
-	replica, err := store.Create(o, replog.Start{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	disk.available.Store(1 << 10)
+	replica := storetest.OpenReplica(t, o)
+	disk.FreeBytes.Store(1 << 10)
 	eventually(t, "the replica to see that the disk is full", replica.DiskFull)
 	r, err := primary.Log().NewReader(1)
 	if err != nil {
@@ -252,47 +221,21 @@ func TestFullReplica(t *testing.T) {
 	if err := replica.AppendFromPrimary(append(make([]byte, replog.RecordHeader), body...)); !errors.Is(err, store.ErrDiskFull) {
 		t.Errorf("appended: %v", err)
 	}
-	disk.available.Store(1 << 30)
+	disk.FreeBytes.Store(1 << 30)
 	eventually(t, "the replica to see that there is room", func() bool { return !replica.DiskFull() })
-	copyLog(t, primary, replica, primary.Log().State().Last)
-	if err := replica.Close(); err != nil {
-		t.Fatal(err)
-	}
-}
-
-// noRoom is a filesystem without a single free block while on is set, so even the rollback of a failed write fails.
-type noRoom struct {
-	vfs.FS
-	on *atomic.Bool
-}
-
-func (f noRoom) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	file, err := f.FS.Create(name, c)
-	return noRoomFile{file, f.on}, err
-}
-
-type noRoomFile struct {
-	vfs.File
-	on *atomic.Bool
-}
-
-func (f noRoomFile) WriteAt(b []byte, at int64) (int, error) {
-	if f.on.Load() {
-		return 0, syscall.ENOSPC
-	}
-	return f.File.WriteAt(b, at)
+	storetest.CopyLog(t, primary, replica, primary.Log().State().Last)
 }
 
 // If an append finds no free block, the write is refused, but the error isn't fatal.
 func TestNoBlockLeft(t *testing.T) {
 	t.Parallel()
-	fs := noRoom{vfs.NewMem(), new(atomic.Bool)}
+	fs, failing := failingFS(errorfs.OpFileWriteAt, "", syscall.ENOSPC) // Even the rollback of a failed write fails.
 	s := storetest.OpenWith(t, storetest.Options(t, fs, "data"))
-	fs.on.Store(true)
+	failing.Store(true)
 	if err := tryWrite(s); !errors.Is(err, store.ErrDiskFull) {
 		t.Errorf("full disk: %v", err)
 	}
-	fs.on.Store(false)
+	failing.Store(false)
 	eventually(t, "writes to be taken again", func() bool { return tryWrite(s) == nil })
 }
 

@@ -148,27 +148,16 @@ func TestFlushesInALoop(t *testing.T) {
 	}
 }
 
-// scarceDisk reports the free space that the test sets.
-type scarceDisk struct {
-	vfs.FS
-	free atomic.Uint64
-}
-
-func (d *scarceDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	return vfs.DiskUsage{AvailBytes: d.free.Load(), TotalBytes: 1 << 40}, nil
-}
-
 // When disk space is low, the store drops detached keyspaces, oldest first and no more than necessary. It accepts writes meanwhile.
 func TestLowDiskDropsDetachedKeyspaces(t *testing.T) {
-	disk := &scarceDisk{FS: vfs.NewMem()}
-	disk.free.Store(1 << 30)
+	disk := storetest.NewSizedDisk(vfs.NewMem(), 1<<30)
 	s, now := openGrace(t, disk)
 	for i := range 5 {
 		exclusive(t, s, tenant, puts(0, strings.Repeat(fmt.Sprint(i), 40<<10)))
 		exclusive(t, s, tenant, flushAll)
 		now.Add(1)
 	}
-	disk.free.Store(2<<20 - 100<<10) // 100 KiB are lacking, and each detached keyspace occupies 80 KiB.
+	disk.FreeBytes.Store(2<<20 - 100<<10) // 100 KiB are lacking, and each detached keyspace occupies 80 KiB.
 	s.CheckSpace()
 	s.CheckSpace()
 	for len(s.Namespace(tenant).UndoableFlushDBs()) > 3 {

@@ -123,12 +123,7 @@ func TestMoveUnderWrites(t *testing.T) {
 		o.RetainBytes = 1 << 30 // The replicas read the log only at the end.
 		primaries[i] = storetest.OpenWith(t, o)
 		o.Dir = "replica"
-		replica, err := store.Create(o, replog.Start{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer replica.Close()
-		replicas[i] = replica
+		replicas[i] = storetest.OpenReplica(t, o)
 	}
 	churn := func() {
 		for range 12 {
@@ -168,29 +163,13 @@ func TestMoveUnderWrites(t *testing.T) {
 	}
 	for i, s := range primaries {
 		s.StopWrites(store.Quiesced)
-		catchUpTo(t, s, replicas[i])
+		storetest.Replicate(t, s, replicas[i], s.Log().State().Last) // An incoming copy wouldn't pass catchUp's verification.
 		sameRows(t, s, replicas[i])
 		wantState(t, replicas[i], stateOf(t, s))
 		if got, want := replicas[i].CopyState(tenant), s.CopyState(tenant); got != want {
 			t.Errorf("the replica's copy is %+v, want %+v", got, want)
 		}
 	}
-}
-
-// catchUpTo is like catchUp, but doesn't verify the states in between, which an incoming copy wouldn't pass.
-func catchUpTo(t *testing.T, primary, replica *store.Store) {
-	m := storeMove{t: t}
-	from, err := primary.Log().NewReader(replica.Log().State().Last + 1)
-	m.must(err)
-	to, err := replica.Log().NewReader(replica.Applied().Index + 1)
-	m.must(err)
-	last := primary.Log().State().Last
-	for replica.Log().State().Last < last {
-		body, err := from.Next()
-		m.must(err)
-		m.must(replica.AppendFromPrimary(append(make([]byte, replog.RecordHeader), body...)))
-	}
-	m.must(replica.ApplyTo(t.Context(), to, last))
 }
 
 // The rows of a large value are copied while it is half written, and covered only by a garbage marker.
@@ -384,13 +363,12 @@ func TestMovePowerCutAtEachStep(t *testing.T) {
 
 // A full disk stops a copy from coming in, but not from leaving.
 func TestMoveOnFullDisk(t *testing.T) {
-	disk := &fakeDisk{FS: vfs.NewMem()}
-	disk.available.Store(1 << 30)
+	disk := storetest.NewSizedDisk(vfs.NewMem(), 1<<30)
 	o := storetest.Options(t, disk, "data")
 	o.ReserveBytes = 100 << 20
 	full, roomy := storetest.OpenWith(t, o), storetest.Open(t)
 	write(t, full, tenant, func(tx *store.Tx) { tx.Put(tx.DB(0), []byte("k"), str("v")) })
-	disk.available.Store(90 << 20)
+	disk.FreeBytes.Store(90 << 20)
 	full.CheckSpace()
 	for _, step := range (&storeMove{t: t, id: 10, from: full, to: roomy}).steps() {
 		step()

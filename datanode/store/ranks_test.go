@@ -7,7 +7,6 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/internal/sizetest"
@@ -95,10 +94,7 @@ func (m *ranked) ask(t *testing.T, tx *store.Tx) {
 func TestRanks(t *testing.T) {
 	m := &ranked{rng: rand.New(rand.NewPCG(4, 2))}
 	primary := storetest.Open(t)
-	replica, err := store.Create(storetest.Options(t, vfs.NewMem(), "data"), replog.Start{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	replica := storetest.OpenReplica(t, storetest.Options(t, vfs.NewMem(), "data"))
 	for round := range sizetest.Pick(t, 6, 60) {
 		write(t, primary, tenant, func(tx *store.Tx) {
 			changes := 1 + m.rng.IntN(50)
@@ -121,9 +117,6 @@ func TestRanks(t *testing.T) {
 		catchUp(t, primary, replica, m.rng)
 		primary.ResumeAsPrimary()
 		read(replica, tenant, func(tx *store.Tx) { m.ask(t, tx) })
-	}
-	if err := replica.Close(); err != nil {
-		t.Fatal(err)
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/internal/sizetest"
@@ -73,10 +72,7 @@ func (m *sparseSet) ask(t *testing.T, tx *store.Tx) {
 func TestTombstoneSpans(t *testing.T) {
 	m := &sparseSet{rng: rand.New(rand.NewPCG(8, 5)), here: make(map[int]bool)}
 	primary := storetest.Open(t)
-	replica, err := store.Create(storetest.Options(t, vfs.NewMem(), "data"), replog.Start{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	replica := storetest.OpenReplica(t, storetest.Options(t, vfs.NewMem(), "data"))
 	some := func(tx *store.Tx) {
 		for range 1 + m.rng.IntN(20) {
 			m.change(tx, m.rng.IntN(sparseSetSize), m.rng.IntN(3) == 0)
@@ -125,9 +121,6 @@ func TestTombstoneSpans(t *testing.T) {
 		catchUp(t, primary, replica, m.rng)
 		primary.ResumeAsPrimary()
 		read(replica, tenant, look)
-	}
-	if err := replica.Close(); err != nil {
-		t.Fatal(err)
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 
 // fillDisk returns once the node's store has noticed that its disk is full.
 func (n *testNode) fillDisk() {
-	n.disk.free.Store(testReserve - 1)
+	n.disk.FreeBytes.Store(testReserve - 1)
 	n.cluster.await("a full disk", n.store.DiskFull)
 }
 

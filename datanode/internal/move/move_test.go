@@ -52,21 +52,12 @@ type testNode struct {
 	cluster *testCluster
 	group   uint32
 	store   *store.Store
-	disk    *testDisk
+	disk    *storetest.SizedDisk
 	views   *tenant.Views
 	conn    *grpc.ClientConn // To this node.
 	worker  atomic.Pointer[Worker]
 	stop    func()
 	dialed  atomic.Pointer[net.Conn] // The latest connection of conn.
-}
-
-type testDisk struct {
-	vfs.FS
-	free atomic.Uint64
-}
-
-func (d *testDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	return vfs.DiskUsage{AvailBytes: d.free.Load(), TotalBytes: 1 << 40}, nil
 }
 
 const (
@@ -97,8 +88,7 @@ func runCluster(t *testing.T, f func(*testing.T, *testCluster)) {
 }
 
 func (c *testCluster) newNode(group uint32) *testNode {
-	n := &testNode{cluster: c, group: group, disk: &testDisk{FS: vfs.NewMem()}, stop: func() {}}
-	n.disk.free.Store(1 << 40)
+	n := &testNode{cluster: c, group: group, disk: storetest.NewSizedDisk(vfs.NewMem(), 1<<40), stop: func() {}}
 	o := storetest.Options(c.t, n.disk, "data")
 	o.ReserveBytes, o.WriteBufferBytes, o.RetainBytes = testReserve, 64<<20, 1<<30
 	n.store = storetest.OpenWith(c.t, o)
@@ -288,7 +278,7 @@ func (c *testCluster) wantAborted(reason string) {
 	time.Sleep(2 * sealTimeout) // The target's handler may still be asking for the abort.
 	bubbletest.Wait()
 	c.onFrame = nil
-	target.disk.free.Store(1 << 40)
+	target.disk.FreeBytes.Store(1 << 40)
 	c.await("room on the target", func() bool { return !target.store.DiskFull() })
 	c.open(0)
 	c.awaitEnd()
@@ -329,7 +319,7 @@ func TestMoveThereAndBack(t *testing.T) {
 
 func TestStaleCopyGoesEarlyOnLowDisk(t *testing.T) {
 	runCluster(t, func(t *testing.T, c *testCluster) {
-		c.nodes[1].disk.free.Store(testReserve - 1)
+		c.nodes[1].disk.FreeBytes.Store(testReserve - 1)
 		c.await("a full disk", c.nodes[1].store.DiskFull)
 		began := time.Now()
 		c.open(0)
@@ -443,7 +433,7 @@ func TestMoveWaitsForLeases(t *testing.T) {
 
 func TestTargetDiskFull(t *testing.T) {
 	runCluster(t, func(_ *testing.T, c *testCluster) {
-		c.nodes[2].disk.free.Store(testReserve - 1)
+		c.nodes[2].disk.FreeBytes.Store(testReserve - 1)
 		c.await("a full disk", c.nodes[2].store.DiskFull)
 		c.open(0)
 		c.wantAborted("the disk is full")

@@ -161,7 +161,7 @@ func TestSplitFaultAtEachStep(t *testing.T) {
 				c.openSplit(3, 0)
 				c.wantNotSplit(placement.Queued, tt.reason)
 				for _, n := range c.nodes[1:] {
-					n.disk.free.Store(1 << 40)
+					n.disk.FreeBytes.Store(1 << 40)
 					c.await("room on the disk", func() bool { return !n.store.DiskFull() })
 				}
 				must(t, c.nodes[1].put("after the abort", 1))
