@@ -145,3 +145,29 @@ func TestHotPathsAllocateNothing(t *testing.T) {
 		}
 	}
 }
+
+// The modules' hot paths allocate no more than a basic command. Each call has a new item, value or timestamp.
+func TestModulesAllocateNothing(t *testing.T) {
+	run, at := runner(t), 0
+	run("BF.RESERVE spreadbloom 0.01 100000; BF.RESERVE bloom 0.01 1000; TDIGEST.CREATE digest")()
+	run("TS.CREATE s LABELS a b; TS.CREATE d; TS.CREATERULE s d AGGREGATION avg 1000000")()
+	least := func(format string) float64 {
+		n := math.Inf(1)
+		for range 50 { // Some samples include the store's background allocations.
+			at += 2
+			calls := []func(){run(fmt.Sprintf(format, at)), run(fmt.Sprintf(format, at+1))} // AllocsPerRun warms up with one call.
+			n = min(n, testing.AllocsPerRun(1, func() { calls[0](); calls = calls[1:] }))
+		}
+		return n
+	}
+	const set = "SET k %d"
+	for _, tt := range []struct{ format, like string }{
+		{"BF.ADD spreadbloom %d", set}, {"BF.ADD bloom %d", set}, {"BF.EXISTS spreadbloom %d", "HGET hash %d"},
+		{"TDIGEST.ADD digest %d.5", set},
+		{"TS.ADD s %d 21.37", set}, {"TS.MADD s %d 21.37", set}, {"TS.INCRBY s 1 TIMESTAMP %d", set},
+	} {
+		if got, want := least(tt.format), least(tt.like); got > want {
+			t.Errorf("%s allocates %v times, and %s %v", tt.format, got, tt.like, want)
+		}
+	}
+}

@@ -244,19 +244,6 @@ func TestBloomGrowthIsEstimated(t *testing.T) {
 	}
 }
 
-func TestBloomWaitsForTheFormatVersion(t *testing.T) {
-	b := commandtest.New(t)
-	view := commandtest.FullView(101)
-	view.Cluster.FormatVersion = 2
-	b.InstallView(t, view)
-	s := b.Session(t, commandtest.AWriteSecret)
-	const want = "-ERR values of the type MBbloom-- can't be stored until"
-	if got := b.Do(t, s, "BF.LOADCHUNK", "f", "1", string(craftedBloom(1, 8, 1))); !strings.HasPrefix(got, want) {
-		t.Errorf("BF.LOADCHUNK: got %q", got)
-	}
-	expect(t, b, s, "BF.RESERVE f 0.01 10", want, "BF.ADD f a", want, "BF.MADD f a", want, "BF.INSERT f ITEMS a", want, "BF.EXISTS f a", ":0", "DBSIZE", ":0")
-}
-
 // As in Redis, the commands have no events of their own, and every write invalidates the key in clients' caches.
 func TestBloomEventsAndTracking(t *testing.T) {
 	b := commandtest.New(t)
@@ -284,27 +271,6 @@ func TestBloomAddStoresFewRows(t *testing.T) {
 	expect(t, m.bench, m.session, "BF.RESERVE f 0.01 380000000", "+OK", "BF.ADD f a", ":1", "BF.MEXISTS f a b", "*2\r\n:1\r\n:0")
 	if usage, _ := strconv.Atoi(answer(t, m, "MEMORY", "USAGE", "f").Text); usage < 8<<10 || usage > 9<<10 {
 		t.Errorf("the filter takes %d bytes, want 8 pieces of 1 KiB", usage)
-	}
-}
-
-func TestBloomAllocatesNothing(t *testing.T) {
-	run := runner(t)
-	run("BF.RESERVE spreadbloom 0.01 100000; BF.RESERVE bloom 0.01 1000")()
-	least := func(line string) float64 {
-		n := math.Inf(1)
-		for i := range 50 { // Some samples include the store's background allocations.
-			var calls []func()
-			for _, item := range []string{"first", "second"} { // AllocsPerRun calls its function once to warm up.
-				calls = append(calls, run(fmt.Sprint(line, " ", item, i)))
-			}
-			n = min(n, testing.AllocsPerRun(1, func() { calls[0](); calls = calls[1:] }))
-		}
-		return n
-	}
-	for line, like := range map[string]string{"BF.ADD spreadbloom": "SET k", "BF.ADD bloom": "SET k", "BF.EXISTS spreadbloom": "HGET hash"} {
-		if got, want := least(line), least(like); got > want {
-			t.Errorf("%s allocates %v times, and %s %v", line, got, like, want)
-		}
 	}
 }
 

@@ -137,15 +137,6 @@ func TestJSONOversizedReplyPopsNothing(t *testing.T) {
 	expect(t, b, s, "JSON.ARRLEN k", ":1")
 }
 
-func TestJSONWaitsForItsFormatVersion(t *testing.T) {
-	b := commandtest.New(t)
-	view := commandtest.FullView(1000)
-	view.Cluster.FormatVersion = 2
-	b.InstallView(t, view)
-	const refused = "-ERR values of the type ReJSON-RL can't be stored until"
-	expect(t, b, b.Session(t, commandtest.AWriteSecret), "JSON.SET k $ 1", refused, "JSON.MSET k $ 1", refused, "JSON.MERGE k $ 1", refused, "DBSIZE", ":0")
-}
-
 // The events are those of Redis, and have the class d. Exactly the commands that send one also fail a WATCH.
 func TestJSONEvents(t *testing.T) {
 	b := commandtest.New(t)

@@ -90,16 +90,6 @@ func TestTDigestNamespaceLimits(t *testing.T) {
 	expect(t, b, s, "TDIGEST.CREATE c COMPRESSION 101", "-LIMIT value bytes", "TDIGEST.MERGE c 1 a", "-LIMIT value bytes", "TDIGEST.CREATE c", "+OK")
 }
 
-func TestTDigestWaitsForTheFormatVersion(t *testing.T) {
-	m := newMemoryServer(t, datatype.DefaultLimits)
-	setFormat(t, m.bench, 3)
-	for _, words := range [][]string{line("TDIGEST.CREATE d"), {"RESTORE", "d", "0", sealed(12, unhex(redisDigest))}} {
-		if got := m.bench.Do(t, m.session, words...); !strings.HasPrefix(got, "-ERR values of the type TDIS-TYPE can't be stored until") {
-			t.Errorf("%s: got %q", words[0], got)
-		}
-	}
-}
-
 // As in Redis, the commands have no events of their own, and a merge makes a new key.
 func TestTDigestEventsAndTracking(t *testing.T) {
 	b := commandtest.New(t)
@@ -144,21 +134,6 @@ func TestTDigestAddLogsFewBytes(t *testing.T) {
 		if t.Logf("compression %s: %d bytes for each add", compression, perAdd); perAdd < 9 || perAdd > 500 {
 			t.Fail()
 		}
-	}
-}
-
-func TestTDigestAddAllocatesNothing(t *testing.T) {
-	run := runner(t)
-	run("TDIGEST.CREATE d")()
-	least := func(call func()) float64 {
-		n := math.Inf(1)
-		for range 50 { // Some samples include the store's background allocations.
-			n = min(n, testing.AllocsPerRun(1, call))
-		}
-		return n
-	}
-	if got, want := least(run("TDIGEST.ADD d 1.5")), least(run("SET k v")); got > want {
-		t.Errorf("TDIGEST.ADD allocates %v times, and SET %v", got, want)
 	}
 }
 

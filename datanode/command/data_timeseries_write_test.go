@@ -94,13 +94,6 @@ func TestSeriesMAddWorkIsBounded(t *testing.T) {
 	m.mustRun("TS.MADD s 1 1")
 }
 
-func TestSeriesWaitsForTheFormatVersion(t *testing.T) {
-	b := commandtest.New(t)
-	setFormat(t, b, 3)
-	const want = "-ERR values of the type TSDB-TYPE can't be stored until"
-	expect(t, b, b.Session(t, commandtest.AWriteSecret), "TS.CREATE k", want, "TS.ADD k 1 1", want, "TS.DECRBY k 1", want, "DBSIZE", ":0")
-}
-
 // Whatever a command stores, also in other keys, a limit just below that refuses it.
 func TestSeriesGrowthIsEstimated(t *testing.T) {
 	setup, long := "FLUSHALL; TS.CREATE s; TS.CREATE e", strings.Repeat("k", 500)
@@ -217,24 +210,5 @@ func TestSeriesGaugeIsSmallOnDisk(t *testing.T) {
 	size := float64(b.Node.Data.Metrics().Total().TablesSize) / (series * samples)
 	if t.Logf("a sample takes %.2f bytes in sstables", size); size < 0.5 || size > 2 {
 		t.Fail()
-	}
-}
-
-func TestSeriesAppendAllocatesNothing(t *testing.T) {
-	run, at := runner(t), 0
-	run("TS.CREATE s LABELS a b; TS.CREATE d; TS.CREATERULE s d AGGREGATION avg 1000000")()
-	least := func(format string) float64 {
-		n := math.Inf(1)
-		for range 50 { // Some samples include the store's background allocations.
-			at += 2
-			calls := []func(){run(fmt.Sprintf(format, at)), run(fmt.Sprintf(format, at+1))} // AllocsPerRun warms up with one call.
-			n = min(n, testing.AllocsPerRun(1, func() { calls[0](); calls = calls[1:] }))
-		}
-		return n
-	}
-	for _, format := range []string{"TS.ADD s %d 21.37", "TS.MADD s %d 21.37", "TS.INCRBY s 1 TIMESTAMP %d"} {
-		if got, want := least(format), least("SET k %d"); got > want {
-			t.Errorf("%s allocates %v times, and SET %v", format, got, want)
-		}
 	}
 }

@@ -26,3 +26,29 @@ func TestEveryTypeNeedsItsFormat(t *testing.T) {
 		}
 	}
 }
+
+// Each command that creates a value of a module's type is refused at the last format version without that type.
+func TestModuleWritesWaitForTheFormatVersion(t *testing.T) {
+	for name, tt := range map[string]struct {
+		format uint64
+		writes [][]string
+	}{
+		"ReJSON-RL": {2, [][]string{line("JSON.SET k $ 1"), line("JSON.MSET k $ 1"), line("JSON.MERGE k $ 1")}},
+		"MBbloom--": {2, [][]string{
+			line("BF.RESERVE k 0.01 10"), line("BF.ADD k a"), line("BF.MADD k a"), line("BF.INSERT k ITEMS a"),
+			{"BF.LOADCHUNK", "k", "1", string(craftedBloom(1, 8, 1))},
+		}},
+		"TDIS-TYPE": {3, [][]string{line("TDIGEST.CREATE k"), {"RESTORE", "k", "0", sealed(12, unhex(redisDigest))}}},
+		"TSDB-TYPE": {3, [][]string{line("TS.CREATE k"), line("TS.ADD k 1 1"), line("TS.DECRBY k 1")}},
+	} {
+		b := commandtest.New(t)
+		setFormat(t, b, tt.format)
+		s := b.Session(t, commandtest.AWriteSecret)
+		for _, words := range tt.writes {
+			if got := b.Do(t, s, words...); !strings.HasPrefix(got, "-ERR values of the type "+name+" can't be stored until") {
+				t.Errorf("%s: got %q", words[0], got)
+			}
+		}
+		expect(t, b, s, "BF.EXISTS k a", ":0", "DBSIZE", ":0")
+	}
+}

@@ -14,14 +14,7 @@ import (
 
 func TestPlannedPromotion(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		c := newCluster(t)
-		a, b := c.add("a"), c.add("b")
-		a.start()
-		b.start()
-		c.first(a, b)
-		eventually(t, "the primary", a.writable)
-		a.put(0, 100)
-		eventually(t, "the sync", func() bool { return b.ready() && b.equal(a) })
+		c, a, b := newLegacyPair(t)
 		c.change(func() {
 			g := c.group
 			c.group = &atollpb.Group{Id: g.Id, Primary: g.Primary, PrimaryIncarnation: g.PrimaryIncarnation, Epoch: g.Epoch,

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"flag"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -75,8 +76,8 @@ func TestRevocationClosesConnections(t *testing.T) {
 		var wait sync.WaitGroup
 		for _, c := range []*client{parked, fresh} {
 			wait.Go(func() {
-				if line, err := c.r.ReadString('\n'); err == nil {
-					t.Errorf("an idle connection got %q", line)
+				if line, err := c.r.ReadString('\n'); line != "" || os.IsTimeout(err) {
+					t.Errorf("an idle connection got %q, %v", line, err)
 				}
 			})
 		}

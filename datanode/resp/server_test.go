@@ -15,7 +15,6 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/internal/maintest"
-	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 func TestMain(m *testing.M) { maintest.Run(m) }
@@ -183,20 +182,6 @@ func TestHostileInput(t *testing.T) {
 	c := r.dial(t)
 	if got := c.say("\r\nAUTH "+commandtest.AWriteSecret+"\r\nPING\r\n", 2); got != "+OK\r\n+PONG\r\n" {
 		t.Errorf("the server is not well: %q", got)
-	}
-}
-
-func TestRevocationReachesAnIdleSession(t *testing.T) {
-	r := start(t, false, Limits{})
-	a, b := r.dial(t), r.dial(t)
-	a.say("AUTH "+commandtest.AWriteSecret+"\r\n", 1)
-	b.say("AUTH "+commandtest.BWriteSecret+"\r\n", 1)
-	r.InstallView(t, &atollpb.ViewFrame{FromRevision: 100, Revision: 101, Last: true, RemovedTokens: []string{"t-a-rw"}})
-	if got := a.ends(); got != "" {
-		t.Errorf("got %q", got)
-	}
-	if got := b.say("PING\r\n", 1); got != "+PONG\r\n" {
-		t.Errorf("the other session got %q", got)
 	}
 }
 

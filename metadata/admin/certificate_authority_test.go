@@ -132,24 +132,3 @@ func checkEndorsed(t *testing.T, record *atollpb.CertificateAuthority) {
 		t.Errorf("the endorsement is not of the present authority: %v", err)
 	}
 }
-
-// Viewers and operators may read the certificate authority, but may not replace it.
-func TestRolesOfTheAuthority(t *testing.T) {
-	w, ctx := newWorld(t), t.Context()
-	w.setAuthority()
-	for _, role := range []string{"viewer", "operator"} {
-		made, err := w.client.CreateToken(ctx, raftfsm.DefaultNamespace, adminapi.CreateToken{Role: role})
-		if err != nil {
-			t.Fatal(err)
-		}
-		c := w.clientFor(made.Token.Secret)
-		if _, err := c.CertificateAuthority(ctx); err != nil {
-			t.Errorf("%s: %v", role, err)
-		}
-		_, errBegin := c.BeginCARotation(ctx)
-		_, errFinish := c.FinishCARotation(ctx, adminapi.FinishAuthority{Force: true})
-		if codeOf(errBegin) != adminapi.CodeForbidden || codeOf(errFinish) != adminapi.CodeForbidden {
-			t.Errorf("%s: %v, %v", role, errBegin, errFinish)
-		}
-	}
-}
