@@ -125,12 +125,6 @@ func TestRefusedPublishInALoop(t *testing.T) {
 	if n == 0 {
 		expect(t, b, s, "PUBLISH news one", "-TRYAGAIN ")
 	}
-	b.Node.Data.SetCommitWaiter(leased{})
+	b.Node.Data.SetCommitWaiter(complete{})
 	expect(t, b, s, "SET k v", "+OK")
 }
-
-// leased is the CommitWaiter of a primary that has its lease again.
-type leased struct{ unleased }
-
-func (leased) Kept(uint64, store.Durability) bool  { return true }
-func (leased) Keep(uint64, store.Durability) error { return nil }

@@ -12,10 +12,6 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-func popped(list, element string) string {
-	return "*2\r\n$1\r\n" + list + "\r\n$1\r\n" + element + "\r\n"
-}
-
 // blockInLoop takes a client to the point at which an event loop releases it.
 func blockInLoop(t *testing.T, j *command.Batcher, c *loopClient) {
 	t.Helper()
@@ -35,7 +31,7 @@ func TestBlockedClientsAreServedInALoop(t *testing.T) {
 	<-first.woken
 	iterate(t, j, first, second)
 	iterate(t, j, first)
-	if got := producer.take() + first.take() + second.take(); got != ":3\r\n"+popped("l", "a")+":1\r\n"+popped("l", "b") || lastIndex(b) != before+1 {
+	if got := producer.take() + first.take() + second.take(); got != ":3\r\n"+keyed("l", "a")+":1\r\n"+keyed("l", "b") || lastIndex(b) != before+1 {
 		t.Errorf("%d log entries, and the replies %q", lastIndex(b)-before, got)
 	}
 	if info := b.Do(t, producer.Session, "INFO", "clients", "commandstats"); !strings.Contains(info, "blocked_clients:0") || !strings.Contains(info, "cmdstat_blpop:calls=2,") {
@@ -94,7 +90,7 @@ func TestBlockedInAFailedBatch(t *testing.T) {
 	if iterate(t, j, blocked); blocked.verdict != command.Refused {
 		t.Fatalf("the verdict is %d, although the list has an element", blocked.verdict)
 	}
-	if got := blocked.finishAlone(t, b); got != popped("l", "a") {
+	if got := blocked.finishAlone(t, b); got != keyed("l", "a") {
 		t.Errorf("got %q", got)
 	}
 	expect(t, b, s, "RPUSH l b", ":1", "LLEN l", ":1")
@@ -129,7 +125,7 @@ func TestExecuteSuspendsALongWait(t *testing.T) {
 		t.Fatalf("%d commands are left", len(c.pending))
 	}
 	expect(t, b, b.Session(t, commandtest.AWriteSecret), "RPUSH l a", ":1", "LLEN l", ":0")
-	if iterate(t, b.Executor.NewBatcher(), c); c.take() != popped("l", "a") {
+	if iterate(t, b.Executor.NewBatcher(), c); c.take() != keyed("l", "a") {
 		t.Errorf("the verdict is %d", c.verdict)
 	}
 }

@@ -6,32 +6,18 @@ import (
 	"io"
 	"net"
 	"strings"
-	"sync"
 	"testing"
 )
 
 // scriptedSource starts a server that answers each command by its whole text or by its name, and knows no others.
 func scriptedSource(t *testing.T, replies map[string]string) Address {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var serving sync.WaitGroup
-	t.Cleanup(func() {
-		_ = l.Close()
-		serving.Wait()
-	})
-	serving.Go(func() {
-		for raw, err := l.Accept(); err == nil; raw, err = l.Accept() {
-			c := NewConn(raw)
-			for v, err := c.ReadReply(); err == nil; v, err = c.ReadReply() {
-				line := strings.Trim(fmt.Sprintf("%s", v), "[]")
-				_, _ = io.WriteString(raw, cmp.Or(replies[line], replies[string(textOf(listOf(v)[0]))], "-ERR unknown command\r\n"))
-			}
-			_ = c.Close()
+	return Address{Network: "tcp", Host: listen(t, func(raw net.Conn) {
+		c := NewConn(raw)
+		for v, err := c.ReadReply(); err == nil; v, err = c.ReadReply() {
+			line := strings.Trim(fmt.Sprintf("%s", v), "[]")
+			_, _ = io.WriteString(raw, cmp.Or(replies[line], replies[string(textOf(listOf(v)[0]))], "-ERR unknown command\r\n"))
 		}
-	})
-	return Address{Network: "tcp", Host: l.Addr().String()}
+	})}
 }
 
 const unknownIndex = "-Unknown index name\r\n"

@@ -111,18 +111,9 @@ func TestVerifyModules(t *testing.T) {
 	source, m := newMove(t, Address{}), newMove(t, Address{})
 	source.ask(`JSON.SET same $ {"a":1.0,"b":2}`, "JSON.SET other $ [1]", "BF.ADD equal a", "BF.ADD bits a", "BF.RESERVE capacity 0.01 100")
 	m.ask(`JSON.SET same $ {"b":2,"a":1.00}`, "JSON.SET other $ [2]", "BF.ADD equal a", "BF.ADD bits b", "BF.RESERVE capacity 0.01 101")
-	c := comparison{ctx: t.Context(), seed: maphash.MakeSeed()}
-	defer c.close()
-	var err error
-	if c.source, err = c.connect(source.node.dial); err == nil {
-		err = c.connectShards(m.node.target("s"))
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	got, err := c.findDifferences([]string{"same", "other", "equal", "bits", "capacity"})
-	if want := map[string]string{"other": differsValue, "bits": differsValue, "capacity": differsValue}; err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("the differences are %v, %v", got, err)
+	got := differences(t, source, m, "same", "other", "equal", "bits", "capacity")
+	if want := map[string]string{"other": differsValue, "bits": differsValue, "capacity": differsValue}; !reflect.DeepEqual(got, want) {
+		t.Errorf("the differences are %v", got)
 	}
 }
 
@@ -143,17 +134,8 @@ func TestVerifyEveryType(t *testing.T) {
 		s.Large = !s.Large
 		write(m, s, other)
 	}
-	c := comparison{ctx: t.Context(), seed: maphash.MakeSeed()}
-	defer c.close()
-	var err error
-	if c.source, err = c.connect(source.node.dial); err == nil {
-		err = c.connectShards(m.node.target("s"))
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got, err := c.findDifferences(keys); err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("the differences are %v, %v; want %v", got, err, want)
+	if got := differences(t, source, m, keys...); !reflect.DeepEqual(got, want) {
+		t.Errorf("the differences are %v; want %v", got, want)
 	}
 }
 

@@ -3,7 +3,6 @@ package resp
 import (
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"runtime"
 	"strings"
@@ -47,13 +46,8 @@ func TestVanishedPeer(t *testing.T) {
 	if err := os.WriteFile("/proc/sys/net/ipv4/tcp_invalid_ratelimit", []byte("0"), 0); err != nil {
 		t.Log("the peer may leave a probe unanswered: ", err)
 	}
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
 	const silent = 500 * time.Millisecond
-	r := serve(t, Limits{WriteTimeout: silent}, Listener{Listener: ln})
-	r.addr = ln.Addr().String()
+	r := start(t, true, Limits{WriteTimeout: silent})
 	const size = 16 << 20
 	c := r.dial(t)
 	c.say(fmt.Sprintf("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n%s\r\n", size, strings.Repeat("v", size)), 1)

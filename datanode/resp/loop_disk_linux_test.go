@@ -29,13 +29,7 @@ func startCold(t *testing.T) (*rig, *storetest.SlowDisk) {
 			b.Pipeline(t, session, []string{"SET", fmt.Sprint("k", i), coldValue(i)}, []string{"HSET", "h", fmt.Sprint("k", i), coldValue(i)})
 		}
 	})
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := serveOn(t, commandtest.NewOver(t, data), Limits{Threads: 1}, Listener{Listener: ln})
-	r.addr = ln.Addr().String()
-	return r, disk
+	return startOn(t, commandtest.NewOver(t, data), true, Limits{Threads: 1}, nil), disk
 }
 
 // dialParked connects n clients, and waits until the event loop serves them. The first one opens the sstables.

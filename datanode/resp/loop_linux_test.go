@@ -443,13 +443,7 @@ func makeDurable(t *testing.T, r *rig) {
 // startWith serves a node with the given command table to clients that must authenticate.
 func startWith(t *testing.T, specs []family.Spec) *rig {
 	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := serveOn(t, commandtest.NewWith(t, specs, command.Limits{}), Limits{}, Listener{Listener: remote{ln}})
-	r.addr = ln.Addr().String()
-	return r
+	return startOn(t, commandtest.NewWith(t, specs, command.Limits{}), false, Limits{}, nil)
 }
 
 // Connections open and close in every possible way while they are parked, claimed or on goroutines. Afterwards no

@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/internal/maintest"
+	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
 
 func TestMain(m *testing.M) { maintest.Run(m) }
@@ -34,6 +35,12 @@ type rig struct {
 // start serves an in-memory node on a loopback port. If loopback is false, clients appear to come from another host.
 func start(t testing.TB, loopback bool, l Limits) *rig {
 	t.Helper()
+	return startOn(t, commandtest.New(t), loopback, l, nil)
+}
+
+// startOn is like start, for a given node. The port uses TLS unless certificates is nil.
+func startOn(t testing.TB, b *commandtest.Bench, loopback bool, l Limits, certificates *tlsfiles.Certificates) *rig {
+	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -42,7 +49,7 @@ func start(t testing.TB, loopback bool, l Limits) *rig {
 	if !loopback {
 		ln = remote{ln}
 	}
-	r := serve(t, l, Listener{Listener: ln})
+	r := serveOn(t, b, l, Listener{Listener: ln, Certificates: certificates})
 	r.addr = addr
 	return r
 }

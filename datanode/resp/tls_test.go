@@ -99,17 +99,7 @@ func serveTLS(t testing.TB, local bool, l Limits, files tlsfiles.Files) *rig {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	addr := ln.Addr().String()
-	if !local {
-		ln = remote{ln}
-	}
-	r := serve(t, l, Listener{Listener: ln, Certificates: certificates})
-	r.addr = addr
-	return r
+	return startOn(t, commandtest.New(t), local, l, certificates)
 }
 
 // dialTLS connects with a as the trusted CA. It also returns the serial number of the server's certificate.

@@ -123,9 +123,7 @@ func TestOtherHistoryAfterKillDuringCopy(t *testing.T) {
 		t.Fatalf("the first run has left %q", got)
 	}
 	restore()
-	if err := w.run(t.Context(), true, nil); err != nil {
-		t.Fatal(err)
-	}
+	w.runToEnd()
 	w.compare()
 }
 

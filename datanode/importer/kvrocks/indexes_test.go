@@ -30,9 +30,7 @@ func TestIndexes(t *testing.T) {
 	}
 	finds("a", "h:1", "hashes", "@t:{A}")
 	w.source.DoLines("ta", "FT.DROPINDEX dropped", "FT.CREATE json ON JSON PREFIX 1 j: SCHEMA t TAG n NUMERIC")
-	if err := w.run(t.Context(), true, nil); err != nil {
-		t.Fatal(err)
-	}
+	w.runToEnd()
 	finds("a", "h:2", "hashes", "*=>[KNN 1 @v $v]")
 	finds("a", "j:1", "json", "@t:{Y} @n:[3 3]")
 	finds("a", "", "dropped", "*")

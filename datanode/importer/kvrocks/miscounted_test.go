@@ -32,7 +32,7 @@ func TestMiscountedSortedInts(t *testing.T) {
 	w := newWorld(t, kvrockstest.Options{})
 	w.expectNothingLeftOut()
 	w.source.DoLines("ta", "SIADD early 7 7", "SIREM early 7", "SIADD late 7 7", "SIADD negative 7", "SIADD hidden 7 8", "SIADD high 7 7 8")
-	w.copyAndStop()
+	w.interrupt()
 	w.source.DoLines("ta", "SIREM late 7", "SIREM negative 7 7", "SIREM hidden 7 7", "SIREM high 7")
 	w.runToEnd()
 	w.expectReplies("KEYS *", "high", "SICARD high", "1")
@@ -81,7 +81,7 @@ func TestRepeatedArguments(t *testing.T) {
 		}
 	}
 	write()
-	w.copyAndStop()
+	w.interrupt()
 	write()
 	w.runToEnd()
 	w.expectDifferences()

@@ -439,9 +439,7 @@ func TestTokenReplacedAtLogin(t *testing.T) {
 		}
 		return ""
 	}
-	if err := w.run(t.Context(), true, nil); err != nil {
-		t.Fatal(err)
-	}
+	w.runToEnd()
 	w.source.DoLines("admin", "NAMESPACE SET a ta")
 	w.compare()
 }
@@ -507,9 +505,7 @@ func TestEndsWhatHasBegunToEnd(t *testing.T) {
 		}
 		return ""
 	}
-	if err := w.run(t.Context(), true, nil); err != nil {
-		t.Fatal(err)
-	}
+	w.runToEnd()
 	w.compare()
 }
 

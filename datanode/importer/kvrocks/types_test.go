@@ -1,8 +1,6 @@
 package kvrocks_test
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -56,16 +54,6 @@ func (w *world) setFormat(format uint64) {
 	w.node.InstallView(w.t, view)
 }
 
-// copyAndStop leaves an import that can be resumed.
-func (w *world) copyAndStop() {
-	w.t.Helper()
-	ctx, stop := context.WithCancel(w.t.Context())
-	defer stop()
-	if err := w.run(ctx, false, stop); err != nil && !errors.Is(err, context.Canceled) {
-		w.t.Fatal(err)
-	}
-}
-
 func (w *world) runToEnd() {
 	w.t.Helper()
 	if err := w.run(w.t.Context(), true, nil); err != nil {
@@ -93,7 +81,7 @@ func TestSortedIntsKeepTheirFirstType(t *testing.T) {
 		left := w.collectLeft()
 		w.source.DoLines("ta", add, "SIADD same 0")
 		w.setFormat(format)
-		w.copyAndStop()
+		w.interrupt()
 		w.setFormat(4)
 		w.source.DoLines("ta", "SIADD changed 5000", "SIADD new 1")
 		w.runToEnd()
@@ -124,7 +112,7 @@ func TestSeriesArriveWithTheirRules(t *testing.T) {
 		lines = append(lines, fmt.Sprint("TS.ADD gauge ", 10+n, " 2"))
 	}
 	w.source.DoLines("ta", lines...)
-	w.copyAndStop()
+	w.interrupt()
 	w.source.DoLines("ta", "TS.ADD gauge 9000 7", "PEXPIREAT sum 7258118400000")
 	w.runToEnd()
 	w.expectDifferences()
@@ -156,7 +144,7 @@ func TestRuleThatIsCreatedAgain(t *testing.T) {
 	w := newWorldWithSeries(t)
 	const rule = "TS.CREATERULE gauge sum AGGREGATION sum 10 0"
 	w.source.DoLines("ta", "TS.CREATE gauge", "TS.CREATE sum", rule, "DEL gauge")
-	w.copyAndStop()
+	w.interrupt()
 	w.source.DoLines("ta", "TS.CREATE gauge", rule, "TS.ADD gauge 1 5")
 	w.runToEnd()
 	w.expectReplies("TS.ADD gauge 10 1", "10", "TS.RANGE sum - +", "0 5")
