@@ -56,7 +56,7 @@ func (c *conn) moveToEventLoop() bool {
 		c.tls.parked = true
 	}
 	c.mu.Unlock()
-	l.admit(c)
+	l.startServing(c)
 	l.postEvent(c) // Input that arrived in the meantime, or is already buffered, causes no event.
 	return true
 }
@@ -67,16 +67,16 @@ func (c *conn) moveStreamToEventLoop(l *loop) bool {
 	c.mu.Lock()
 	c.fd, c.loop = streamFD, l
 	c.mu.Unlock()
-	l.admit(c)
+	l.startServing(c)
 	c.onStreamInput() // The loop finds out what has happened in the meantime, including a close or a shutdown.
 	return true
 }
 
-// admit lets the loop's workers serve a connection that has just been parked. The caller must then post an event.
+// startServing lets the loop's workers serve a connection that has just been parked. The caller must then post an event.
 //
 // An iteration that finds commands in the buffer doesn't read. It would use up that event, and input that has arrived before the
 // connection was parked causes no other. Such a connection therefore starts in stateAgain, which lasts until the buffer is parsed.
-func (l *loop) admit(c *conn) {
+func (l *loop) startServing(c *conn) {
 	if len(c.reader.unparsed()) == 0 {
 		c.state.Store(stateIdle)
 		return

@@ -68,7 +68,7 @@ type loop struct {
 	iteration     uint64  // Number of the last iteration that schedule has planned.
 	posted        []*conn // Connections to serve although they have no event.
 	woken         []*conn // Like posted, but their sockets needn't be read.
-	requeued      []*conn // Connections that need another iteration. They stay in stateClaimed.
+	requeued      []*conn // Connections that need another iteration. They stay claimed.
 	polling       bool
 	blocked       bool // The polling worker is blocked in epoll_wait.
 	signaled      bool // The poller has been woken for that wait.
