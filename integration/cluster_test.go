@@ -18,11 +18,7 @@ import (
 
 // replyTo runs a command on a new connection, and returns its reply or its error as text.
 func replyTo(p *cluster.Process, token, command string) string {
-	var args []any
-	for word := range strings.FieldsSeq(command) {
-		args = append(args, word)
-	}
-	reply, err := p.Do(p.T.Context(), token, args...)
+	reply, err := p.Do(p.T.Context(), token, redisArgs(command)...)
 	if err != nil {
 		return err.Error()
 	}
@@ -42,7 +38,7 @@ func requireReplies(p *cluster.Process, token string, pairs ...string) {
 // retryForReply repeats a command until its reply is want.
 func retryForReply(p *cluster.Process, token, command, want string) {
 	p.T.Helper()
-	p.RetryUntil("answering "+command+" with "+want, func(context.Context) error {
+	p.RetryUntil(fmt.Sprintf("answering %s with %.100s", command, want), func(context.Context) error {
 		if got := replyTo(p, token, command); got != want {
 			return fmt.Errorf("it answers %q", got)
 		}

@@ -21,7 +21,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/seedtest"
@@ -29,7 +28,7 @@ import (
 
 var (
 	evictionTurnovers = flag.Int("eviction.turnovers", 24, "how many times TestFullCache writes the cache's limit")
-	evictionKills     = flag.Int("eviction.kills", 0, "kills in TestKillDuringEviction; 0: the size of the tier")
+	evictionKills     = flag.Int("eviction.kills", 0, "kills in TestKillDuringEviction; 0 chooses by the tier")
 )
 
 const cacheWriters = 50
@@ -152,7 +151,11 @@ func treeBytes(t *testing.T, dir string) (sum int64) {
 func TestKillDuringEviction(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
-	simulation.Run(t, func(t *testing.T) {
+	// A simulated node is killed only while it waits, whereas a real one may be in the middle of a step.
+	simulatedAndReal(t, sizetest.LongOnly, func(t *testing.T) {
+		if !cluster.Simulated() {
+			cluster.TolerateStalls(t)
+		}
 		seed := seedtest.Seed(t)
 		g := cluster.StartGroup(t, 0)
 		g.Join(smallFiles...)

@@ -30,6 +30,9 @@ func startPair(t *testing.T, args ...string) (primary, replica *cluster.Process,
 	return primary, replica, primary.CreateNamespace("acme")
 }
 
+// loadEndlessLibrary would stop the clock of a simulation.
+const loadEndlessLibrary = `FUNCTION LOAD "#!lua name=endless\nwhile true do end"`
+
 // TestSlowForwardedWrites checks that a replica waits for a forwarded write for as long as the primary is alive.
 func TestSlowForwardedWrites(t *testing.T) {
 	t.Parallel()
@@ -44,6 +47,7 @@ func TestSlowForwardedWrites(t *testing.T) {
 	t.Run("script", func(t *testing.T) { // Computing takes no simulated time.
 		sizetest.LongOnly(t)
 		_, replica, token := startPair(t)
+		openSession(t, replica, token).expect(loadEndlessLibrary, "FUNCTION LOAD timeout")
 		const script = `local function now() local t = redis.call('TIME') return t[1] + t[2] / 1e6 end
 			local over = now() + ARGV[1]
 			while now() < over do for i = 1, 1e5 do end end

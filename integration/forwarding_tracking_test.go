@@ -174,7 +174,8 @@ func TestTrackingRedirectQuits(t *testing.T) {
 func TestReplicaShowsItsForwardedWrites(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
-	simulation.Run(t, func(t *testing.T) {
+	// Applying a write takes no simulated time, so only a real replica can still be busy with it when the read arrives.
+	simulatedAndReal(t, sizetest.LongOnly, func(t *testing.T) {
 		_, replica, token := startPair(t)
 		writer, reader, caching := dialPushed(t, replica, token), dialPushed(t, replica, token), dialPushed(t, replica, token)
 		caching.run("CLIENT TRACKING ON")

@@ -230,6 +230,10 @@ func TestFullSync(t *testing.T) {
 	t.Parallel()
 	t.Run("real processes", testPlainSync)
 	t.Run("cut at any step", testCutSync)
+	t.Run("real process killed at any step", func(t *testing.T) { // A simulated node is killed only while it waits.
+		sizetest.LongOnly(t)
+		testKilledSync(t)
+	})
 	for name, body := range map[string]func(*testing.T){
 		"plain":                          testPlainSync,
 		"metadata stops during the sync": testSyncWithoutMetadata,

@@ -143,6 +143,7 @@ func (h handoffCluster) testClients(t *testing.T) {
 	if cluster.Simulated() {
 		return
 	}
+	openSession(t, h.entry, h.far).expect(loadEndlessLibrary, "FUNCTION LOAD timeout")
 	cluster.NeedProgram(t, "redis-cli")
 	for _, p := range []*cluster.Process{h.entry, h.owner} {
 		for _, token := range []string{h.near, h.far} {

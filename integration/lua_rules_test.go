@@ -22,15 +22,16 @@ type commandSender interface {
 	Do(ctx context.Context, args ...any) *redis.Cmd
 }
 
-// answersWith sends a command, and requires that its printed reply or error begins with want. Nil prints as "redis:
-// nil".
+// answersWith checks that the reply to a command equals want, or that its error begins with want.
 func answersWith(t *testing.T, c commandSender, want string, args ...any) {
 	t.Helper()
 	got, err := c.Do(t.Context(), args...).Result()
+	matches := fmt.Sprint(got) == want
 	if err != nil {
 		got = err
+		matches = strings.HasPrefix(err.Error(), want)
 	}
-	if !strings.HasPrefix(fmt.Sprint(got), want) {
+	if !matches {
 		t.Errorf("%q answered %v, want %s", args, got, want)
 	}
 }

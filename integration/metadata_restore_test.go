@@ -104,10 +104,7 @@ func TestRestoreFromBeforeAForcedPromotion(t *testing.T) {
 			p.Kill()
 		}
 
-		rebuilt := cluster.NewProcess(t, "meta")
-		commandSucceeds(rebuilt, "meta", "restore", backup, "--data-dir", rebuilt.Dir, "--cluster-addr", rebuilt.ClusterAddr,
-			"--http-addr", rebuilt.HTTPAddr, "--floor", strconv.FormatUint(floor, 10))
-		rebuilt.Restart()
+		rebuilt := startFromMetadataBackup(t, "meta", backup, floor)
 		for id, p := range map[string]*cluster.Process{"a": a, "b": b} {
 			p.Args, p.HTTPAddr, p.TokenDir = []string{"--node-id", id, "--join", rebuilt.ClusterAddr, "--discard-data"}, rebuilt.HTTPAddr, rebuilt.Dir
 			p.Start()

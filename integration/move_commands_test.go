@@ -18,15 +18,15 @@ func TestMoveCommands(t *testing.T) {
 	simulation.Run(t, func(t *testing.T) {
 		groups := cluster.StartGroups(t, 1, 1)
 		meta, token := groups[0].Meta, fillLarge(groups[0], "acme")
-		cliRefuses(meta, "group 7 was not found", "ns", "move", "acme", "--to", "7")
-		cliRefuses(meta, "is not moving", "ns", "move", "acme", "--cancel")
-		cliRefuses(meta, "is not moving", "ns", "move", "acme", "--rate", "1GiB")
+		commandFails(meta, "group 7 was not found", "ns", "move", "acme", "--to", "7")
+		commandFails(meta, "is not moving", "ns", "move", "acme", "--cancel")
+		commandFails(meta, "is not moving", "ns", "move", "acme", "--rate", "1GiB")
 		cliPrints(meta, `acme +1 +2 `, "ns", "move", "acme", "--to", "2", "--dry-run")
 		cliPrints(meta, `^NAMESPACE[^\n]*\n$`, "ns", "moves", "--all")
 
 		endsWith := startCLI(meta, "ns", "move", "acme", "--to", "2", "--rate", "64KiB")
 		untilOutput(meta, `acme +1 +2 +running +1 +copying`, "ns", "moves")
-		cliRefuses(meta, "already moving", "ns", "move", "acme", "--to", "2")
+		commandFails(meta, "already moving", "ns", "move", "acme", "--to", "2")
 		cliPrints(meta, `acme +1 +2 +cancelled`, "ns", "move", "acme", "--cancel")
 		endsWith(`^exit status 1.*cancelled`)
 
@@ -39,8 +39,8 @@ func TestMoveCommands(t *testing.T) {
 			t.Errorf("at the higher rate, the move took another %v", took)
 		}
 		checkLarge(groups[1], token)
-		cliRefuses(meta, "is in group 2, and is not moving", "ns", "move", "acme", "--cancel")
-		cliRefuses(meta, "group 2 is serving it", "ns", "assign", "acme", "--to", "1", "--force")
+		commandFails(meta, "is in group 2, and is not moving", "ns", "move", "acme", "--cancel")
+		commandFails(meta, "group 2 is serving it", "ns", "assign", "acme", "--to", "1", "--force")
 		cliPrints(meta, `(?s)request-moves.*cancel-moves.*open-move.*set-move-rate.*switch-move`, "audit", "list")
 	})
 }
@@ -101,7 +101,7 @@ func TestAssignAfterLostSeal(t *testing.T) {
 		c := loseMetadata(t, moveToSecondGroup, 1, time.Hour)
 		untilProblem(c.meta, `namespace_conflict \(critical\) namespace acme: has copies in the groups \[1 2\]`)
 		untilValue(c.source, c.token, "key", "old")
-		cliRefuses(c.meta, "suspend it first", "ns", "assign", "acme", "--to", "2", "--force")
+		commandFails(c.meta, "suspend it first", "ns", "assign", "acme", "--to", "2", "--force")
 		c.meta.MustCLI("ns", "suspend", "acme")
 		untilOutput(c.meta, "its copy", "ns", "assign", "acme", "--to", "2", "--force")
 		c.meta.MustCLI("ns", "resume", "acme")
@@ -116,7 +116,7 @@ func TestAssignBeginsEmpty(t *testing.T) {
 	simulation.Run(t, func(t *testing.T) {
 		c := loseMetadata(t, moveToSecondGroup, 2, 0)
 		untilProblem(c.meta, `namespace_refused \(critical\) namespace acme: .*no group has a complete copy(;|\n|$)`)
-		cliRefuses(c.meta, "no group has a complete copy", "ns", "assign", "acme", "--to", "1", "--force")
+		commandFails(c.meta, "no group has a complete copy", "ns", "assign", "acme", "--to", "1", "--force")
 		untilOutput(c.meta, "no complete copy", "ns", "assign", "acme", "--to", "1", "--begin-empty")
 		untilSet(c.source, c.token, "other", "value")
 		if keys, err := c.source.Do(t.Context(), c.token, "KEYS", "*"); err != nil || fmt.Sprint(keys) != "[other]" {
@@ -135,7 +135,7 @@ func TestAssignAfterRestoredMetadata(t *testing.T) {
 	simulation.Run(t, func(t *testing.T) {
 		c := loseMetadata(t, moveToSecondGroup, 0, time.Hour)
 		untilProblem(c.meta, `namespace_refused \(critical\) namespace acme: .*group 2 has the newest complete copy`)
-		cliRefuses(c.meta, "group 2 has a newer copy", "ns", "assign", "acme", "--to", "1")
+		commandFails(c.meta, "group 2 has a newer copy", "ns", "assign", "acme", "--to", "1")
 		c.meta.MustCLI("ns", "assign", "acme", "--to", "2")
 		untilValue(c.target, c.token, "key", "new")
 

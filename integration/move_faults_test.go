@@ -91,7 +91,7 @@ func TestDrainSurvivesLeaderChange(t *testing.T) {
 	})
 }
 
-// writeThrough writes new keys through the nodes in turn. The result waits for further acknowledgements, stops the writes, and
+// writeThrough writes new keys through the nodes in turn. The returned function waits for further acknowledgements, stops the writes, and
 // checks that the owner has each acknowledged key.
 func writeThrough(t *testing.T, token string, nodes ...*cluster.Process) (finish func(owner *cluster.Process)) {
 	w := &cluster.Writer{Name: fmt.Sprint(time.Now().UnixMilli())}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"regexp"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -28,10 +27,7 @@ func startGroupsInSync(t *testing.T, sizes ...int) []*cluster.Group {
 func startFromMetadataBackup(t *testing.T, kind, backup string, floor uint64) *cluster.Process {
 	t.Helper()
 	p := cluster.NewProcess(t, kind)
-	out, stderr, err := p.CLI("meta", "restore", backup, "--data-dir", p.Dir, "--cluster-addr", p.ClusterAddr, "--http-addr", p.HTTPAddr, "--floor", fmt.Sprint(floor))
-	if err != nil {
-		t.Fatalf("restore: %v\n%s%s", err, out, stderr)
-	}
+	commandSucceeds(p, "meta", "restore", backup, "--data-dir", p.Dir, "--cluster-addr", p.ClusterAddr, "--http-addr", p.HTTPAddr, "--floor", fmt.Sprint(floor))
 	p.Restart()
 	return p
 }
@@ -39,12 +35,7 @@ func startFromMetadataBackup(t *testing.T, kind, backup string, floor uint64) *c
 // killAndVerifyStores kills the groups' data nodes, and recounts their rows.
 func killAndVerifyStores(groups ...*cluster.Group) {
 	for _, g := range groups {
-		for _, n := range g.Nodes {
-			n.Kill()
-			if found := n.VerifyDataDir().Findings; len(found) > 0 {
-				g.T.Errorf("a store of group %d: %+v", g.ID, found)
-			}
-		}
+		killAndVerify(g.Nodes...)
 	}
 }
 
@@ -70,15 +61,7 @@ func cliPrints(p *cluster.Process, pattern string, args ...string) []string {
 	return match
 }
 
-// cliRefuses checks that a command fails with a message that has the given text.
-func cliRefuses(p *cluster.Process, text string, args ...string) {
-	p.T.Helper()
-	if _, stderr, err := p.CLI(args...); err == nil || !strings.Contains(stderr, text) {
-		p.T.Fatalf("%v: %v, %s", args, err, stderr)
-	}
-}
-
-// startCLI starts a command. The result waits for its end, and matches its error, stdout and stderr as one text.
+// startCLI starts a command. The returned function waits for its end, and matches its error, stdout and stderr as one text.
 func startCLI(p *cluster.Process, args ...string) (endsWith func(pattern string)) {
 	ended := make(chan string, 1)
 	go func() {
@@ -143,13 +126,7 @@ func slotAwareClient(p *cluster.Process, token string) *redis.ClusterClient {
 // untilValue waits until a node answers GET with a value.
 func untilValue(p *cluster.Process, token, key, want string) {
 	p.T.Helper()
-	p.RetryUntil("having "+key, func(ctx context.Context) error {
-		got, err := p.Do(ctx, token, "GET", key)
-		if err == nil && got != want {
-			err = fmt.Errorf("%s is %v", key, got)
-		}
-		return err
-	})
+	retryForReply(p, token, "GET "+key, want)
 }
 
 // untilSet waits until a node has accepted a SET.

@@ -41,14 +41,8 @@ func TestUndeleteWithinGracePeriod(t *testing.T) {
 
 		s.MustCLI("ns", "delete", "back", "--wait", "60s")
 		s.MustCLI("ns", "purge", fmt.Sprint(made.ID))
-		awaitPurges(s)
+		awaitTombstones(s, 0)
 	})
-}
-
-// awaitPurges waits until every node has purged all deleted namespaces.
-func awaitPurges(meta *cluster.Process) {
-	meta.T.Helper()
-	untilOutput(meta, `^[^\n]*\n$`, "ns", "list", "--deleted")
 }
 
 // A namespace is deleted during its second reshard, so it has retired, active and pending shards. Once its tombstone is
@@ -72,7 +66,7 @@ func TestDeleteDuringSplitFreesAllShards(t *testing.T) {
 
 		meta.MustCLI("ns", "delete", "acme", "--wait", "60s")
 		meta.MustCLI("ns", "purge", fmt.Sprint(reshard.NamespaceID))
-		awaitPurges(meta)
+		awaitTombstones(meta, 0)
 		for g, want := range map[*cluster.Group]int{first: 1, second: 0} {
 			for _, node := range g.Nodes {
 				node.Kill()

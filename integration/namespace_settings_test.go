@@ -75,7 +75,7 @@ func TestSettings(t *testing.T) {
 			t.Errorf("it came back as %+v", back.Namespace)
 		}
 		s.MustCLI("ns", "delete", "acme-2", "--now")
-		awaitPurges(s)
+		untilOutput(s, `^[^\n]*\n$`, "ns", "list", "--deleted")
 		cliPrints(s, "RECORDS", "audit", "verify")
 	})
 }
@@ -100,7 +100,7 @@ func TestClosedDefaultNamespace(t *testing.T) {
 		s.MustCLI("cluster", "update", "--require-token", "on")
 		for i, node := range nodes {
 			if err := open[i].Get(t.Context(), "k").Err(); err == nil { // The client may have reconnected, so any error will do.
-				t.Errorf("a session of before is served by node %d", i)
+				t.Errorf("node %d still serves an earlier session", i)
 			}
 			answersWith(t, once(node, ""), "NOAUTH Authentication required.", "GET", "k")
 		}

@@ -12,11 +12,11 @@ import (
 	"github.com/atolldb/atoll/integration/internal/simulation"
 )
 
-// simulatedAndReal runs body in simulation, and then with real processes unless the function tier skips that.
-func simulatedAndReal(t *testing.T, tier func(testing.TB), body func(*testing.T)) {
+// simulatedAndReal runs body in simulation, and then with real processes in the tiers that realTiers doesn't skip.
+func simulatedAndReal(t *testing.T, realTiers func(testing.TB), body func(*testing.T)) {
 	t.Run("simulation", func(t *testing.T) { simulation.Run(t, body) })
-	t.Run("processes", func(t *testing.T) {
-		tier(t)
+	t.Run("real processes", func(t *testing.T) {
+		realTiers(t)
 		body(t)
 	})
 }
@@ -79,7 +79,8 @@ func untilOutput(p *cluster.Process, pattern string, args ...string) (groups []s
 	p.T.Helper()
 	p.RetryUntil(fmt.Sprintf("%v prints %s", args, pattern), func(context.Context) error {
 		stdout, stderr, err := p.CLI(args...)
-		if groups = regexp.MustCompile(pattern).FindStringSubmatch(stdout); err == nil && groups == nil {
+		groups = regexp.MustCompile(pattern).FindStringSubmatch(stdout)
+		if err == nil && groups == nil {
 			err = fmt.Errorf("it prints %s%s", stdout, stderr)
 		}
 		return err
@@ -105,7 +106,8 @@ func awaitProblems(p *cluster.Process, pattern string) (text string) {
 		for _, one := range d.Problems {
 			lines = append(lines, fmt.Sprintf("%s %s: %s; %s", one.Code, one.Subject, one.Summary, one.Action))
 		}
-		if text = strings.Join(lines, "\n"); err == nil && !regexp.MustCompile(pattern).MatchString(text) {
+		text = strings.Join(lines, "\n")
+		if err == nil && !regexp.MustCompile(pattern).MatchString(text) {
 			err = fmt.Errorf("they are\n%s", text)
 		}
 		return err

@@ -49,10 +49,10 @@ func TestReshardCommands(t *testing.T) {
 			_, stderr, err := meta.CLI("ns", "reshard", "acme", "--shards", "2", "--dry-run")
 			return err == nil && regexp.MustCompile(`would have been refused in the last \w+: 1\n`).MatchString(stderr)
 		})
-		cliRefuses(meta, "pass --yes", "ns", "reshard", "acme", "--shards", "2")
-		cliRefuses(meta, "256", "ns", "reshard", "acme", "--shards", "257", "--yes")
-		cliRefuses(meta, "--shards is missing", "ns", "reshard", "acme")
-		cliRefuses(meta, "is not being resharded", "ns", "reshard", "acme", "--cancel")
+		commandFails(meta, "pass --yes", "ns", "reshard", "acme", "--shards", "2")
+		commandFails(meta, "256", "ns", "reshard", "acme", "--shards", "257", "--yes")
+		commandFails(meta, "--shards is missing", "ns", "reshard", "acme")
+		commandFails(meta, "is not being resharded", "ns", "reshard", "acme", "--cancel")
 
 		slowly := func() func(pattern string) {
 			endsWith := startCLI(meta, "ns", "reshard", "acme", "--shards", "2", "--rate", "64KiB", "--yes")
@@ -61,7 +61,7 @@ func TestReshardCommands(t *testing.T) {
 		}
 		endsWith := slowly()
 		cliPrints(meta, `reshard +to 2 shards: running`, "ns", "show", "acme")
-		cliRefuses(meta, "is being resharded", "ns", "move", "acme", "--to", "2")
+		commandFails(meta, "is being resharded", "ns", "move", "acme", "--to", "2")
 		cliPrints(meta, `acme +1 +2 +cancelled`, "ns", "reshard", "acme", "--cancel")
 		endsWith(`^exit status 1.*cancelled`)
 		endsWith = slowly()
@@ -95,7 +95,7 @@ func TestAssignChildren(t *testing.T) {
 			simulation.Run(t, func(t *testing.T) {
 				c := loseMetadata(t, splitTwice, 0, grace)
 				untilOutput(c.meta, `(?s)namespace_refused \(critical\) namespace acme: has children.*atoll ns assign acme --children`, "status")
-				cliRefuses(c.meta, "use --children", "ns", "assign", "acme", "--to", "1", "--begin-empty")
+				commandFails(c.meta, "use --children", "ns", "assign", "acme", "--to", "1", "--begin-empty")
 				untilOutput(c.meta, `0-4095 +2\n.*4096-8191 +2\n.*8192-16383 +2\n`, "ns", "assign", "acme", "--children")
 				untilValue(c.source, c.token, "key", "new")
 				c.meta.Reshard("acme", 4, 1)
@@ -107,8 +107,8 @@ func TestAssignChildren(t *testing.T) {
 		simulation.Run(t, func(t *testing.T) {
 			c := loseMetadata(t, splitTwice, 1, time.Hour)
 			untilProblem(c.meta, `namespace_conflict \(critical\) namespace acme: has children`)
-			cliRefuses(c.meta, "children that the metadata doesn't list", "ns", "reshard", "acme", "--shards", "2", "--yes")
-			cliRefuses(c.meta, "suspend it first", "ns", "assign", "acme", "--children", "--force")
+			commandFails(c.meta, "children that the metadata doesn't list", "ns", "reshard", "acme", "--shards", "2", "--yes")
+			commandFails(c.meta, "suspend it first", "ns", "assign", "acme", "--children", "--force")
 			c.meta.MustCLI("ns", "suspend", "acme")
 			untilOutput(c.meta, `8192-16383`, "ns", "assign", "acme", "--children", "--force")
 			c.meta.MustCLI("ns", "resume", "acme")

@@ -105,7 +105,7 @@ func (h *moveHistory) play(steps int) {
 		h.expect("acme", h.data)
 		h.noteMoment()
 	}
-	h.verifyStores()
+	killAndVerifyStores(h.groups...)
 }
 
 func (h *moveHistory) expect(namespace string, want contents) {

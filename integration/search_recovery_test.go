@@ -33,11 +33,6 @@ func (c *recoveryCluster) expectFound(namespace string, want ...string) {
 	}
 }
 
-// verifyStores stops the data nodes, and runs the offline check on each.
-func (c *recoveryCluster) verifyStores() {
-	killAndVerify(slices.Concat(c.groups[0].Nodes, c.groups[1].Nodes)...)
-}
-
 // Indexes come back from saves, from another group and from backups. Several shards get only their keys.
 func TestRestoresOfIndexes(t *testing.T) {
 	sizetest.MediumOrLong(t)
@@ -78,7 +73,7 @@ func TestRestoresOfIndexes(t *testing.T) {
 		c.groups[1].Nodes[0].Kill()
 		c.succeed("ns", "restore", "acme", "--at", filled)
 		c.expectFound("acme", "doc:1", "doc:2")
-		c.verifyStores()
+		killAndVerifyStores(c.groups...)
 	})
 }
 
@@ -95,7 +90,7 @@ func TestReshardWithIndexes(t *testing.T) {
 		s.expect("HSET doc:1"+recoveredFields, "3", "FT.DROPINDEX docs", "OK")
 		c.reshard(2)
 		c.session("acme").expect("HLEN doc:1", "3")
-		c.verifyStores()
+		killAndVerifyStores(c.groups...)
 	})
 }
 
@@ -115,6 +110,6 @@ func TestLostWritesOfDocuments(t *testing.T) {
 		c.expectFound("acme", "doc:1")
 		c.succeed("lost", "restore", node)
 		c.expectFound("acme", "doc:2")
-		c.verifyStores()
+		killAndVerifyStores(c.groups...)
 	})
 }

@@ -41,7 +41,7 @@ func TestSearchThroughFaults(t *testing.T) {
 		h.underWrites(steps[i])
 		h.checkAllNodes()
 	}
-	h.verifyStores()
+	killAndVerifyStores(h.groups...)
 }
 
 type searchHistory struct {

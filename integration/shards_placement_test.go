@@ -51,7 +51,7 @@ func TestOperateShards(t *testing.T) {
 		second.Nodes[0].Start()
 		untilOutput(meta, `acme +active +11 `, "top", "--once")
 
-		cliRefuses(meta, `owns namespace "acme"`, "group", "remove", "2")
+		commandFails(meta, `owns namespace "acme"`, "group", "remove", "2")
 		untilOutput(meta, "acme/", "group", "drain", "2")
 		second.Nodes[0].Stop()
 		meta.RetryUntil("removing the stopped node", func(ctx context.Context) error {

@@ -17,7 +17,7 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-var switchovers = flag.Int("switchovers", 0, "planned promotions in TestSwitchovers; 0: the size of the tier")
+var switchovers = flag.Int("switchovers", 0, "planned promotions in TestSwitchovers; 0 chooses by the tier")
 
 // switchoverPauseMax bounds how long a write waits for a switchover. The manual says that it is about 50 ms.
 const switchoverPauseMax = 250 * time.Millisecond

@@ -219,7 +219,7 @@ func runSlowly(b *browsed, p *cluster.Process) {
 	}
 }
 
-// The usage history has the times of commands. They are zero in a simulation.
+// The usage history reports latency and execution time. This needs a real process, because both are zero in a simulation.
 func runTimed(b *browsed, p *cluster.Process) {
 	b.fill("k", 2)
 	history := func(ctx context.Context) (adminapi.History, error) { return b.api.UsageHistory(ctx, b.name) }

@@ -48,6 +48,6 @@ func TestRulesAndLabelsThroughRecovery(t *testing.T) {
 		c.session("acme").expect("TS.ADD raw 4 300", "4", "TS.ADD raw 100 0", "100")
 		c.expectWords("acme", "TS.MGET FILTER kind=sum", "{raw}sum 0 321")
 		c.expectWords("acme", "TS.MRANGE - + FILTER kind=gauge GROUPBY kind REDUCE sum", "kind=gauge 1 8")
-		c.verifyStores()
+		killAndVerifyStores(c.groups...)
 	})
 }

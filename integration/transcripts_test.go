@@ -66,7 +66,7 @@ func transcripts(t *testing.T, s, node *cluster.Process) {
 	})
 }
 
-// skipIfClockDiffers skips a transcript that needs another clock than the node has.
+// skipIfClockDiffers skips a transcript that can't run with the node's clock.
 func skipIfClockDiffers(t *testing.T) {
 	switch name := filepath.Base(t.Name()); {
 	case name == "hashexpire":

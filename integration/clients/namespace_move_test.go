@@ -21,7 +21,7 @@ import (
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-var moves = flag.Int("moves", 0, "moves of a namespace that cluster clients and workers go through; 0: as the tier says")
+var moves = flag.Int("moves", 0, "moves of a namespace that cluster clients and workers go through; 0 chooses by the tier")
 
 func moveCount(t *testing.T) int { return cmp.Or(*moves, sizetest.Pick(t, 2, 4)) }
 

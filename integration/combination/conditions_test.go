@@ -23,7 +23,7 @@ type condition struct {
 	begin func(*run) (end func())
 	// failures are the ways in which the manual lets a request fail: beginnings of error replies, or the constants below.
 	failures      []string
-	refuses       func(*cell) bool // If it is true of a form, no such request may succeed while the condition lasts.
+	refuses       func(*cell) bool // If it is true for a cell, none of its requests may succeed while the condition lasts.
 	refusesSome   bool             // At least one request must fail.
 	holds         bool             // Requests may get no reply until the condition has ended.
 	hangsUp       bool             // Clients disconnect when they have sent half of a request.

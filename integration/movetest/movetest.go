@@ -19,7 +19,7 @@ import (
 // groups that are both remote.
 const groups = 3
 
-// Cluster has groups of one node each, so that a stall of the machine causes no failover. Parallel subtests may share it.
+// Cluster has groups of one node each. Parallel subtests may share it.
 type Cluster struct {
 	groups []*cluster.Group
 	admin  *adminapi.Client
@@ -34,6 +34,9 @@ type Cluster struct {
 // Start starts a cluster. When the test ends, it logs the number of moves and of skipped moves, and verifies the stores.
 func Start(t *testing.T) *Cluster {
 	t.Helper()
+	if !cluster.Simulated() {
+		cluster.TolerateStalls(t) // A stall could otherwise break a handoff, or make the metadata service refuse a move.
+	}
 	c := &Cluster{groups: cluster.StartGroups(t, 1, 1, 1), counts: map[outcome]int{}}
 	c.admin = c.groups[0].Meta.Admin()
 	for _, g := range c.groups {

@@ -24,7 +24,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-var restorePoints = flag.Int("past.moments", 0, "how many moments TestPast goes back to")
+var restorePoints = flag.Int("past.moments", 0, "how many moments TestPointInTime goes back to")
 
 // modelValue is a key's value in the model.
 type modelValue struct {
