@@ -41,11 +41,6 @@ go_test() {
 # The packages whose tests all run whole clusters in simulation.
 simulated_packages=(./integration/faults ./integration/combination)
 
-# Lists the other packages for the race detector: all but those that have no concurrency and those that only drive other processes.
-concurrent_packages() {
-  go list ./... | grep -vE '/(integration|datanode/script/lua|datanode/rdb|internal/placement|rpc/grouptest)(/|$)'
-}
-
 # Runs one stage, and prints the time that it took.
 run_stage() {
   local TIMEFORMAT="--- $1: %0Rs elapsed, CPU %0Us user and %0Ss system"
