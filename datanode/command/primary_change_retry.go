@@ -134,8 +134,8 @@ func (e *Executor) canRetry(s *Session, again time.Time) (yes bool, other <-chan
 	}
 	defer handle.Release()
 	_, other = handle.Store().WatchRole()
-	if st := handle.Store(); handle.Primary() { // A full or failed disk hides a missing lease, so the backoff applies then.
-		return s.ns.acceptsWrites(st) && (st.CheckWritable() == nil || !e.env.Clock().Before(again)), other
+	if handle.Primary() {
+		return s.ns.acceptsWrites(handle.Store()), other
 	}
 	return outage.TermOf(handle.Group()) != s.request.refusedBy || !e.env.Clock().Before(again), other
 }
@@ -169,7 +169,7 @@ func (e *Executor) awaitPromotion(ctx context.Context, s *Session) error {
 	})
 }
 
-// acceptsWrites reports whether a primary's store is ready for the writes of the session's namespace.
+// acceptsWrites reports whether a primary's store has the role, lease and replicas for the session's writes. A failed disk is no reason to wait.
 func (b *boundNamespace) acceptsWrites(st *store.Store) bool {
-	return !isPrimaryChange(st.CheckWritable()) && !st.AwaitingReplicas(b.durability)
+	return st.Role() == store.Primary && st.IsDurable(0, store.Async) && !st.AwaitingReplicas(b.durability)
 }
