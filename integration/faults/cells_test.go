@@ -28,7 +28,7 @@ type layout string
 
 const (
 	separateNodes layout = "nodes"   // `atoll meta` and `atoll data`, each on its own computer
-	servers       layout = "servers" // three times `atoll server`
+	servers       layout = "servers" // three `atoll server` processes
 )
 
 // role selects nodes by what they do when a fault begins.
@@ -61,7 +61,7 @@ const (
 
 const (
 	briefTime = 500 * time.Millisecond
-	// A lasting fault ends after lastingMin if the clients are well by then. Otherwise it goes on, until it has outlasted every bound.
+	// A lasting fault ends after lastingMin if no client is affected any more. Otherwise it goes on, until it has outlasted every bound.
 	lastingMin = 12 * time.Second
 	lastingMax = requestBound + 5*time.Second
 )
@@ -111,8 +111,9 @@ var manners = []manner{
 type harm struct {
 	name     string
 	inflict  inflict
+	link     bool                // The victim itself works, and must not exit.
 	answers  bool                // The victim must still answer its clients.
-	survives workload.Durability // Weaker writes may be lost even without a failover.
+	survives workload.Durability // Weaker writes may be lost if the victim is the primary, even without a failover.
 }
 
 // mishaps are the harms that have no manners.
@@ -128,7 +129,7 @@ var mishaps = []harm{
 func harms() (table []harm) {
 	for _, p := range parts() {
 		for _, m := range manners {
-			h := harm{name: p.name + "," + m.name, inflict: breakPart(p, m.state), answers: p.link}
+			h := harm{name: p.name + "," + m.name, inflict: breakPart(p, m.state), link: p.link, answers: p.link}
 			if p.name == "process" && m.forProcess != nil {
 				h.inflict = m.forProcess
 			}
@@ -158,7 +159,7 @@ var exclusions = []struct {
 	{"*,primary|leading-primary,to-primary|to-leading-primary", "a link to itself"},
 	{"*,leader|leading-primary,to-leader", "a link to itself"},
 	{"*,group|metadata|all,disk*|fsync|files|to-*|from-*|*-links", "nodes fail together only through their processes or their power"},
-	{"*,group|metadata|all,*,slow|flaps", "nothing is promised while every node is unwell"},
+	{"*,group|metadata|all,*,slow|flaps", "nothing is promised while every node is faulty"},
 	{"*,*,*,flaps,brief", "flapping takes time"},
 }
 

@@ -85,6 +85,15 @@ func TestCells(t *testing.T) {
 	}
 }
 
+// TestChanges requires that each change reaches all its steps, and loses nothing, if there is no fault. In schedules a change may fail.
+func TestChanges(t *testing.T) {
+	s := schedule{seed: *firstSeed, layout: separateNodes, groups: 2}
+	for i, c := range []change{move, split, switchover, leaderChange} {
+		s.episodes = append(s.episodes, episode{seed: uint64(i), change: c})
+	}
+	simulate(t, s, newTally(t), "-run TestChanges")
+}
+
 // TestSchedules runs one random schedule for each seed.
 func TestSchedules(t *testing.T) {
 	count := *seedCount
@@ -144,7 +153,7 @@ func newTally(t *testing.T) tally {
 // judge fails the test at each finding that no known failure explains.
 func (y tally) judge(t *testing.T, e episode, found []finding) {
 	for _, f := range found {
-		row := slices.IndexFunc(knownFailures, func(k knownFailure) bool { return e.has(k.cells) && slices.Contains(k.checks, f.check) })
+		row := slices.IndexFunc(knownFailures, func(k knownFailure) bool { return k.explains(f, e) })
 		if row < 0 || *strict {
 			t.Errorf("%s: %s\nin the episode: %v", f.check, f.text, e)
 			continue

@@ -54,7 +54,7 @@ func links(d direction, peers role) func(*injection) []*machinetest.Part {
 func breakPart(p part, state machinetest.Manner) inflict {
 	return func(in *injection) func() {
 		if in.broken == nil { // A flapping link stays the same when the roles change.
-			in.broken = p.find(in)
+			in.broken = append([]*machinetest.Part{}, p.find(in)...) // Not nil, so that unnoticed reports an empty list.
 		}
 		in.set(state)
 		return func() { in.set(machinetest.Works) }

@@ -1,5 +1,7 @@
 package faults
 
+import "slices"
+
 // knownFailure says that some checks fail in the episodes that have one of some cells.
 type knownFailure struct {
 	cells  pattern
@@ -10,6 +12,13 @@ type knownFailure struct {
 	rare bool
 }
 
+func (k knownFailure) explains(f finding, e episode) bool {
+	if f.check == stall && len(e.faults) > 1 { // This stall has outlasted all faults.
+		return false
+	}
+	return e.has(k.cells) && slices.Contains(k.checks, f.check)
+}
+
 // knownFailures are the faults that Atoll doesn't survive yet. Keep each row as narrow as its cause, and remove it with the fix.
 var knownFailures = []knownFailure{
 	{
@@ -17,7 +26,7 @@ var knownFailures = []knownFailure{
 		reason: "a primary with a stalled disk keeps its lease, and forwarded commands wait for it without a limit",
 	},
 	{
-		cells: "*,*primary,disk-write,slow,lasting", checks: []check{unanswered},
+		cells: "*,*primary,disk-write,slow,lasting", checks: []check{unanswered}, rare: true,
 		reason: "commands queue up behind a slow log without a limit",
 	},
 	{
@@ -41,7 +50,7 @@ var knownFailures = []knownFailure{
 		reason: "a metadata node that can't read its log keeps being elected",
 	},
 	{
-		cells: "*,primary,to-metadata|to-all,fails|refuses|hangs,lasting", checks: []check{stall, unanswered},
+		cells: "nodes,primary,to-metadata|to-all,fails|refuses|hangs,lasting", checks: []check{stall, unanswered},
 		reason: "a primary that can't call the metadata service is chosen again and again, and each epoch restarts the wait of a blocking command",
 	},
 	{
@@ -49,12 +58,16 @@ var knownFailures = []knownFailure{
 		reason: "a primary that no replica can reach is not replaced",
 	},
 	{
-		cells: "*,*primary,all-links|from-all,refuses", checks: []check{order}, rare: true,
+		cells: "*,*primary,all-links|from-all,refuses", checks: []check{order},
 		reason: "a refused connection counts as the primary's death, so its successor doesn't wait for its lease",
 	},
 	{
 		cells: "servers,*,files,cloned", checks: []check{recovery},
 		reason: "the clone of a server takes the original's place in Raft",
+	},
+	{
+		cells: "nodes,leader|follower,files,cloned", checks: []check{recovery},
+		reason: "the clone of a metadata node takes the original's place in Raft",
 	},
 	{
 		cells: "*,*primary,files,older", checks: []check{loss, order, integrity}, rare: true,

@@ -2,6 +2,7 @@ package faults
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -20,28 +21,32 @@ const (
 
 const (
 	monitorEvery = time.Second
-	// calmWithin is the longest wait of clients that count as well.
+	// calmWithin is the wait above which a client counts as affected by the fault.
 	calmWithin = 4 * time.Second
 )
 
 // monitor checks progress and honesty while an episode runs.
 type monitor struct {
-	bed    *testbed
-	began  time.Time
-	faulty atomic.Int32 // The number of injections in progress.
-	calm   atomic.Bool  // No client has waited for longer than calmWithin.
+	bed      *testbed
+	began    time.Time
+	faulty   atomic.Int32 // The number of injections in progress.
+	calm     atomic.Bool  // No client has waited for longer than calmWithin.
+	draining atomic.Bool  // The clients send no new requests.
 
-	// overwhelming is set if the episode harms more than one node. Writes then need not succeed until all faults have ended.
-	overwhelming bool
+	// multipleFaults is set if the episode has several faults or victims. Writes then need not succeed until all faults have ended.
+	multipleFaults bool
+	idleOperator   bool
 }
 
 // longestStall returns the source of writes that has gone without a success for the longest time, counted from since at the earliest.
 func (m *monitor) longestStall(since time.Time) (workload.Progress, time.Duration) {
-	worst := m.bed.operator.Progress()
-	for _, p := range m.bed.load.Progress() {
-		if p.LastSuccess.Before(worst.LastSuccess) {
-			worst = p
-		}
+	sources := m.bed.load.Progress()
+	if !m.idleOperator {
+		sources = append(sources, m.bed.operator.Progress())
+	}
+	worst := slices.MinFunc(sources, func(a, b workload.Progress) int { return a.LastSuccess.Compare(b.LastSuccess) })
+	if m.draining.Load() {
+		return worst, 0
 	}
 	return worst, min(time.Since(worst.LastSuccess), time.Since(since))
 }
@@ -51,7 +56,7 @@ func (m *monitor) checkProgress(ctx context.Context) {
 	promisedSince := m.began
 	ableSince := map[string]time.Time{} // By node.
 	for retry.Sleep(ctx, monitorEvery) {
-		if m.overwhelming && m.faulty.Load() > 0 {
+		if m.multipleFaults && m.faulty.Load() > 0 {
 			promisedSince = time.Now()
 		}
 		source, longest := m.longestStall(promisedSince)

@@ -95,6 +95,12 @@ func (o *observer) breakAt(s step) <-chan struct{} {
 	return reached
 }
 
+func (o *observer) clearBreakpoints() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.breakpoints = nil
+}
+
 func (o *observer) hitBreakpoints(line string) (hit bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -53,6 +53,8 @@ func tamper(in *injection) func() {
 	cluster.Must(t, client.FlushAll(t.Context()).Err())
 	cluster.Must(t, client.Set(t.Context(), "once:stranger", "stranger", 0).Err())
 	primary, _ := in.bed.primaryAndLeader(in.group)
+	primary.mu.Lock()
+	defer primary.mu.Unlock()
 	primary.Kill()
 	return func() {
 		cluster.WaitFor(t, func() bool { // The operator is done with its first namespace once it has created the second.

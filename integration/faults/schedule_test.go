@@ -21,12 +21,12 @@ type schedule struct {
 
 // episode is a change, and the faults that strike during it. Either may be missing.
 type episode struct {
-	seed     uint64
-	change   change
-	tenant   workload.Durability // Roles refer to the group of this tenant, which is also the one that moves or splits.
-	cancelAt *step               // If it is not nil, the operator cancels the move or split there.
-	faults   []fault
-	mustBite bool // It is an error if nothing uses the broken part.
+	seed      uint64
+	change    change
+	tenant    workload.Durability // Roles refer to the group of this tenant, which is also the one that moves or splits.
+	cancelAt  *step               // If it is not nil, the operator cancels the move or split there.
+	faults    []fault
+	mustBeHit bool // It is an error if nothing uses the broken part.
 }
 
 // fault is a cell with a time.
@@ -94,7 +94,7 @@ func scheduleOf(c cell, seed uint64) schedule {
 	}
 	// A data node calls any one metadata node, so its link to a certain one may be idle.
 	const mayBeIdle pattern = "nodes,primary|replica,to-leader|to-follower"
-	e := episode{seed: seed, change: noChange, faults: []fault{f}, mustBite: c.duration == lasting && !mayBeIdle.matches(c)}
+	e := episode{seed: seed, change: noChange, faults: []fault{f}, mustBeHit: c.duration == lasting && !mayBeIdle.matches(c)}
 	return schedule{seed: seed, layout: c.layout, groups: 1, episodes: []episode{e}}
 }
 
@@ -116,12 +116,12 @@ var themes = []theme{
 
 func themeOf(seed uint64) theme { return themes[seed%uint64(len(themes))] }
 
-// urn is a list of patterns. A draw takes one of them, and then one of its cells.
-type urn []pattern
+// patternSet is a list of patterns. A draw takes one of them, and then one of its cells.
+type patternSet []pattern
 
 // Most cells are links, and most bugs need a change of the primary or of the in-sync set. Uniform draws would waste most episodes.
 var (
-	anyFault = urn{
+	anyFault = patternSet{
 		"*",
 		"*,*,process|disk*|fsync|power|files",
 		"*,*primary",
@@ -130,13 +130,13 @@ var (
 		"*,group|metadata|all",
 	}
 	// A lag makes the members' logs differ, and a crash then makes the cluster choose among them.
-	lags = urn{
+	lags = patternSet{
 		"*,*primary,group-links|all-links,fails|hangs",
 		"*,replica,to-*primary|group-links,fails|hangs",
 		"*,*primary|replica,fsync|to-metadata,hangs",
 		"*,leader|metadata,process,fails|hangs",
 	}
-	crashes = urn{
+	crashes = patternSet{
 		"*,*primary,process,fails",
 		"*,*primary,power|files",
 		"*,replica,process|power|files,fails|cut|wiped",
@@ -170,8 +170,8 @@ func (d drawing) episode() episode {
 	if d.groups > 1 && oneIn(d.random, 6) {
 		e.cancelAt = new(pick(d.random, moveSteps))
 	}
-	plot := pick(d.random, [][]urn{{anyFault}, {anyFault}, {anyFault, anyFault}, {lags, crashes}, {lags, crashes}, {lags, crashes, anyFault}})
-	for _, u := range plot {
+	sequence := pick(d.random, [][]patternSet{{anyFault}, {anyFault}, {anyFault, anyFault}, {lags, crashes}, {lags, crashes}, {lags, crashes, anyFault}})
+	for _, u := range sequence {
 		f := d.fault(u)
 		if losesFiles.matches(f.cell) && e.has(losesFiles) {
 			continue
@@ -186,7 +186,7 @@ func (d drawing) episode() episode {
 	return e
 }
 
-func (d drawing) fault(u urn) fault {
+func (d drawing) fault(u patternSet) fault {
 	f := fault{cell: pick(d.random, pick(d.random, u).filter(d.cells)), seed: d.random.Uint64()}
 	f.onTarget = d.groups > 1 && oneIn(d.random, 2)
 	if oneIn(d.random, 4) { // Some faults strike between two steps.

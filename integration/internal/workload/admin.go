@@ -48,7 +48,7 @@ func CheckInSync(ctx context.Context, client *adminapi.Client, group uint32) err
 	if err != nil {
 		return err
 	}
-	if g.Failover != adminapi.FailoverOn || g.Promotion != nil {
+	if g.Failover != adminapi.FailoverOn || g.Promotion != nil || len(g.Members) <= replicas {
 		return fmt.Errorf("the group is %+v", g.Group)
 	}
 	for _, m := range g.Members {

@@ -120,19 +120,20 @@ func (l *Load) Progress() (list []Progress) {
 func (l *Load) startAndPause(t *Tenant, mean time.Duration) {
 	l.mu.Lock()
 	row := l.weighted[l.random.IntN(len(l.weighted))]
+	via := l.endpoints[l.random.IntN(len(l.endpoints))]
 	pause := time.Duration(l.random.Int64N(int64(2 * mean)))
 	l.mu.Unlock()
-	o := l.begin(t, row)
+	o := l.begin(t, row, via)
 	l.requests.Go(func() { l.attempt(t, row, o) })
 	time.Sleep(pause)
 }
 
 // begin draws an operation's arguments, and lists it as pending.
-func (l *Load) begin(t *Tenant, row actionRow) *operation {
+func (l *Load) begin(t *Tenant, row actionRow, via Endpoint) *operation {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	t.begun++
-	o := &operation{action: row.action, via: l.endpoints[l.random.IntN(len(l.endpoints))], call: time.Now()}
+	o := &operation{action: row.action, via: via, call: time.Now()}
 	if row.writes {
 		o.id = fmt.Sprint(t.Name, ".", t.begun)
 	}
@@ -213,12 +214,17 @@ func (l *Load) giveBack(pool poolKey, c *conn) {
 	l.idle[pool] = append(l.idle[pool], c)
 }
 
-// DoEach repeats each kind of request for each tenant until it succeeds, so that no check passes for lack of input.
+// DoEach repeats each kind of request for each tenant until it succeeds, so that no check passes for lack of input. The requests take
+// the endpoints in rotation, and each must succeed on its own endpoint.
 func (l *Load) DoEach(limit time.Duration) error {
-	for _, t := range l.Tenants {
-		for _, row := range actionTable {
-			err := Within(limit, func() error {
-				o := l.begin(t, row)
+	deadline := time.Now().Add(limit)
+	l.mu.Lock()
+	endpoints := l.endpoints
+	l.mu.Unlock()
+	for i, t := range l.Tenants {
+		for j, row := range actionTable {
+			err := Within(time.Until(deadline), func() error {
+				o := l.begin(t, row, endpoints[(i+j)%len(endpoints)])
 				l.attempt(t, row, o)
 				if o.err != nil || o.action == setAndWait && !o.copied {
 					return fmt.Errorf("%s keeps failing in %s: %v", o.action, t.Name, o)

@@ -17,7 +17,7 @@ const separator = ";"
 // no operation has an earlier position than one that ended before it began.
 //
 // Where the durability permits it, a failover cuts the text off, and other words take the place of the lost ones. An operation that
-// wrote or read a lost word obliges nobody. It must still have seen all surviving writes before it, which exposes a former primary
+// wrote or read a lost word puts no constraint on later ones. It must still have seen all surviving writes before it, which exposes a former primary
 // that goes on answering.
 type register struct {
 	history
