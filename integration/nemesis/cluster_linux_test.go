@@ -10,18 +10,19 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/atolldb/atoll/integration/internal/workload"
 	"github.com/atolldb/atoll/internal/programtest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 const (
+	size     = 3         // machines of a group
 	diskSize = 512 << 20 // bytes of each machine's in-memory disk
 
 	readyWait = 3 * time.Minute // limit for waits that normally take a second; long, so that a busy machine doesn't fail a test
@@ -168,10 +169,7 @@ type cluster struct {
 	meta     []*process
 	data     []*process
 	token    string // admin token
-	admins   []*adminapi.Client
-	began    time.Time
-
-	lastAdmin atomic.Int32 // index in admins
+	admins   workload.Admin
 }
 
 // groupOf returns the id of the group of a machine's data node.
@@ -180,16 +178,10 @@ func groupOf(machine int) uint32 { return uint32((machine-1)/size + 1) }
 // members returns the data nodes of a group.
 func (c *cluster) members(group uint32) []*process { return c.data[(group-1)*size:][:size] }
 
-// newCluster starts a cluster of one group.
-func newCluster(t *testing.T, dataArgs ...string) *cluster {
-	t.Helper()
-	return newClusterOf(t, 1, nil, dataArgs)
-}
-
-func newClusterOf(t *testing.T, groups int, metaArgs, dataArgs []string) *cluster {
+func newCluster(t *testing.T, groups int) *cluster {
 	t.Helper()
 	redis.SetLogger(silent{})
-	c := &cluster{t: t, began: time.Now()}
+	c := &cluster{t: t}
 	for i := range groups * size {
 		c.machines = append(c.machines, newMachine(t, i+1))
 	}
@@ -208,12 +200,13 @@ func newClusterOf(t *testing.T, groups int, metaArgs, dataArgs []string) *cluste
 	for i, m := range c.machines {
 		ip := addressOf(m.number)
 		if i < size {
-			c.meta = append(c.meta, node(m, "meta", append([]string{"--cluster-addr", metas[i], "--http-addr", ip + ":8379"}, metaArgs...)...))
+			c.meta = append(c.meta, node(m, "meta", "--cluster-addr", metas[i], "--http-addr", ip+":8379", "--delete-grace", "1s"))
 		}
-		c.data = append(c.data, node(m, "data", append([]string{
-			"--cluster-addr", ip + ":7380", "--resp-addr", ip + ":6379", "--metrics-addr", ip + metricsPort, "--join", strings.Join(metas, ","),
+		c.data = append(c.data, node(m, "data",
+			"--cluster-addr", ip+":7380", "--resp-addr", ip+":6379", "--metrics-addr", ip+metricsPort, "--join", strings.Join(metas, ","),
 			"--disk-reserve", "16MiB", "--write-buffer", "1MiB", "--log-segment", "1MiB", "--log-retain", "16MiB", "--block-cache", "8MiB", "--row-cache", "8MiB",
-		}, dataArgs...)...))
+			"--compare-rate", "8MiB", // eight ranges a second
+		))
 	}
 	c.begin(metas[0])
 	t.Cleanup(func() {
@@ -239,7 +232,7 @@ func (c *cluster) begin(first string) {
 			c.t.Fatal(err)
 		}
 		c.t.Cleanup(a.Close)
-		c.admins = append(c.admins, a)
+		c.admins.Clients = append(c.admins.Clients, a)
 	}
 	for _, p := range slices.Concat(c.meta[1:], c.data) {
 		if group := groupOf(p.on.number); group > 1 && p == c.members(group)[0] {
@@ -255,7 +248,7 @@ func (c *cluster) begin(first string) {
 		p.start()
 		c.wait(p.id(), func(ctx context.Context) error {
 			if p.kind == "meta" {
-				return c.admins[p.on.number-1].Ready(ctx)
+				return c.admins.Clients[p.on.number-1].Ready(ctx)
 			}
 			return c.serving(ctx, p)
 		})
@@ -269,45 +262,19 @@ func (c *cluster) serving(ctx context.Context, p *process) error {
 	return r.Ping(ctx).Err()
 }
 
-// redis returns a client of one data node. It never retries, because the history must record every attempt.
-func (c *cluster) redis(machine int, token string) *redis.Client { return c.redisOn(machine, token, 0) }
-
-// redisOn is like redis, but selects a database.
-func (c *cluster) redisOn(machine int, token string, db int) *redis.Client {
+// redis returns a client of one data node that never retries.
+func (c *cluster) redis(machine int, token string) *redis.Client {
 	return redis.NewClient(&redis.Options{
-		Addr: addressOf(machine) + ":6379", Password: token, DB: db, MaxRetries: -1, DisableIdentity: true, Protocol: 2,
+		Addr: addressOf(machine) + ":6379", Password: token, MaxRetries: -1, DisableIdentity: true, Protocol: 2,
 		DialTimeout: 500 * time.Millisecond, ReadTimeout: 3 * time.Second, PoolSize: 1, DialerRetries: 1,
 	})
 }
 
-// admin tries an admin API request on each metadata node until it succeeds. It begins with the node that succeeded last.
-func (c *cluster) admin(ctx context.Context, f func(context.Context, *adminapi.Client) error) error {
-	var failures error
-	first := int(c.lastAdmin.Load())
-	for i := range c.admins {
-		at := (first + i) % len(c.admins)
-		one, cancel := context.WithTimeout(ctx, 5*time.Second)
-		err := f(one, c.admins[at])
-		cancel()
-		if err == nil {
-			c.lastAdmin.Store(int32(at))
-			return nil
-		}
-		failures = errors.Join(failures, err)
-	}
-	return failures
-}
-
-// group returns the record of the only group.
+// group returns the record of the first group.
 func (c *cluster) group(ctx context.Context) (g adminapi.Group, err error) {
-	err = c.admin(ctx, func(ctx context.Context, a *adminapi.Client) error {
-		list, err := a.Groups(ctx)
-		if err == nil && len(list.Groups) != 1 {
-			err = fmt.Errorf("%d groups", len(list.Groups))
-		}
-		if err == nil {
-			g = list.Groups[0]
-		}
+	err = c.admins.Try(ctx, func(ctx context.Context, a *adminapi.Client) error {
+		status, err := a.Group(ctx, 1)
+		g = status.Group
 		return err
 	})
 	return g, err

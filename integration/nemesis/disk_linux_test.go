@@ -23,9 +23,6 @@ import (
 // A data node's fsyncs are intercepted through seccomp user notifications. This lets the test delay them, and tells it how much of each
 // file is durable. A power cut is simulated by killing the process and truncating the data written since each file's last fsync. That is
 // accurate for append-only files, which all of a data node's files are. Bytes overwritten in place would always survive.
-//
-// Writes to the standard error are intercepted too. A test can so use a log message as a breakpoint: the goroutine that logs it waits until
-// the test lets it continue.
 
 // execVariable names the environment variable with the path of the program. If it is set, the test binary installs the seccomp filter and
 // then execs that program.
@@ -44,11 +41,8 @@ func becomeWatched(program string) error {
 	runtime.LockOSThread() // The filter applies to this thread, which becomes the program's main thread.
 	filter := []unix.SockFilter{
 		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: 0}, // the system call's number
-		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: unix.SYS_FSYNC, Jt: 5},
-		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: unix.SYS_FDATASYNC, Jt: 4},
-		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: unix.SYS_WRITE, Jf: 2},
-		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: 16}, // the low half of its first argument
-		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: uint32(unix.Stderr), Jt: 1},
+		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: unix.SYS_FSYNC, Jt: 2},
+		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: unix.SYS_FDATASYNC, Jt: 1},
 		{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ALLOW},
 		{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_USER_NOTIF},
 	}
@@ -74,8 +68,6 @@ func becomeWatched(program string) error {
 // disk delays and records the fsyncs of one process.
 type disk struct {
 	delay atomic.Int64 // nanoseconds that each fsync takes
-	// onLog, if set, is called with each line that the process is about to log. The write waits until it returns.
-	onLog atomic.Pointer[func(line string)]
 
 	mu     sync.Mutex
 	synced map[uint64]int64 // size at the last fsync, by inode
@@ -151,33 +143,12 @@ func (d *disk) answer(fd int) {
 			continue // the calling thread has exited
 		}
 		answering.Go(func() {
-			if n.number == unix.SYS_WRITE {
-				d.reportLog(n)
-			} else {
-				time.Sleep(time.Duration(d.delay.Load())) // simulates the slow disk
-				d.note(n)
-			}
+			time.Sleep(time.Duration(d.delay.Load())) // simulates the slow disk
+			d.note(n)
 			a := answer{id: n.id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
 			// This fails if the calling thread has exited.
 			_, _, _ = unix.Syscall(unix.SYS_IOCTL, uintptr(fd), unix.SECCOMP_IOCTL_NOTIF_SEND, uintptr(unsafe.Pointer(&a)))
 		})
-	}
-}
-
-// reportLog passes the text of an intercepted write to onLog.
-func (d *disk) reportLog(n notice) {
-	onLog := d.onLog.Load()
-	if onLog == nil {
-		return
-	}
-	memory, err := os.Open(fmt.Sprintf("/proc/%d/mem", n.pid))
-	if err != nil {
-		return // the process is being killed
-	}
-	defer memory.Close()
-	line := make([]byte, n.args[2])
-	if _, err := memory.ReadAt(line, int64(n.args[1])); err == nil {
-		(*onLog)(string(line))
 	}
 }
 

@@ -21,7 +21,6 @@ type trouble struct {
 	rng    *rand.Rand
 	victim int // number of the target machine, usually the primary's
 	long   time.Duration
-	begun  func() // if not nil, called when the damage is done and the fault begins to wait
 }
 
 // fault breaks something, waits, and repairs it. Overlapping faults may leave damage, which heal repairs at the end of the round.
@@ -155,7 +154,7 @@ var faults = []fault{
 	}},
 	{"move the primary", false, func(f *trouble) {
 		target := f.members(groupOf(f.victim))[f.rng.IntN(size)].id()
-		_ = f.admin(f.ctx, func(ctx context.Context, a *adminapi.Client) error { // may be refused
+		_ = f.admins.Try(f.ctx, func(ctx context.Context, a *adminapi.Client) error { // may be refused
 			_, err := a.Promote(ctx, groupOf(f.victim), adminapi.Promote{Target: target})
 			return err
 		})
@@ -175,9 +174,6 @@ var faults = []fault{
 
 // wait sleeps for the duration of the fault.
 func (f *trouble) wait() {
-	if f.begun != nil {
-		f.begun()
-	}
 	retry.Sleep(f.ctx, f.long)
 }
 
@@ -253,7 +249,7 @@ func (f *trouble) each(call func(other int), more ...int) {
 // leader returns the metadata leader's process, or the first metadata node if no leader is known.
 func (c *cluster) leader() *process {
 	leader := c.meta[0]
-	_ = c.admin(c.t.Context(), func(ctx context.Context, a *adminapi.Client) error {
+	_ = c.admins.Try(c.t.Context(), func(ctx context.Context, a *adminapi.Client) error {
 		out, err := a.Cluster(ctx)
 		if i := slices.IndexFunc(c.meta, func(p *process) bool { return p.id() == out.LeaderID }); i >= 0 {
 			leader = c.meta[i]
@@ -270,7 +266,7 @@ func (c *cluster) invite(p *process) {
 		in.Group = group
 	}
 	if err := c.within(readyWait, func(ctx context.Context) error {
-		return c.admin(ctx, func(ctx context.Context, a *adminapi.Client) error {
+		return c.admins.Try(ctx, func(ctx context.Context, a *adminapi.Client) error {
 			out, err := a.CreateInvite(ctx, in)
 			if err == nil {
 				p.mu.Lock()

@@ -15,17 +15,20 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/datanode/lost"
+	"github.com/atolldb/atoll/integration/internal/workload"
 	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // TestLosses runs scenarios in which a cluster without safe failover would lose acknowledged writes.
 func TestLosses(t *testing.T) {
+	sizetest.LongOnly(t)
 	if !apart(t) {
 		return
 	}
-	c := newCluster(t)
-	token := c.newTenant("acme", "async").token
+	c := newCluster(t, 1)
+	token := c.create("acme", workload.Async)
 	c.updateGroup(adminapi.UpdateGroup{FailoverAfterMs: 10_000}) // so that a stall of the machine causes no failover
 	for _, l := range []struct {
 		name string
@@ -72,13 +75,16 @@ func (c *cluster) cutOffPrimary(t *testing.T, token string) {
 	c.settledPrimary()
 }
 
-func isPrimary(r *redis.Client) bool { return isMaster(r.Do(context.Background(), "ROLE")) }
+func isPrimary(r *redis.Client) bool {
+	fields, err := r.Do(context.Background(), "ROLE").Slice()
+	return err == nil && len(fields) > 0 && fields[0] == "master"
+}
 
 // onlyCopies kills the primary after it has acknowledged writes that were not replicated. The other nodes must serve reads throughout, also
 // while the old primary rejoins. Each of those writes must survive or appear in the old primary's lost-write lists.
 func (c *cluster) onlyCopies(t *testing.T, token string) {
 	c.wait("common write", func(ctx context.Context) error { return c.set(ctx, 1, token, "common") })
-	if _, err := c.copied(&tenant{token: token}, "before"); err != nil {
+	if err := c.copied(token, "before"); err != nil {
 		t.Fatal(err)
 	}
 	old := c.settledPrimary()
@@ -102,7 +108,7 @@ func (c *cluster) onlyCopies(t *testing.T, token string) {
 	f.each(func(other int) { reading.Go(func() { c.alwaysServes(ctx, t, other, token) }) })
 	c.wait("write without the old primary", func(ctx context.Context) error { return c.set(ctx, f.victim%size+1, token, "later") })
 	old.start()
-	if _, err := c.copied(&tenant{token: token}, "after"); err != nil { // until then the old primary may serve its diverged data
+	if err := c.copied(token, "after"); err != nil { // until then the old primary may serve its diverged data
 		t.Fatal(err)
 	}
 	c.settledPrimary()
@@ -175,7 +181,7 @@ func (c *cluster) behind(t *testing.T, token string) {
 	f.gone()
 	c.heardAgain(better) // the leader refuses the promotion only if the better node is live
 	promote := func(ctx context.Context, p adminapi.Promote, o ...adminapi.Option) error {
-		return c.admin(ctx, func(ctx context.Context, a *adminapi.Client) error {
+		return c.admins.Try(ctx, func(ctx context.Context, a *adminapi.Client) error {
 			_, err := a.Promote(ctx, 1, p, o...)
 			return err
 		})
@@ -210,7 +216,7 @@ func (c *cluster) heardAgain(p *process) {
 	c.t.Helper()
 	since := time.Now()
 	c.wait("new report of "+p.id(), func(ctx context.Context) error {
-		return c.admin(ctx, func(ctx context.Context, a *adminapi.Client) error {
+		return c.admins.Try(ctx, func(ctx context.Context, a *adminapi.Client) error {
 			waited := time.Since(since)
 			n, err := a.Node(ctx, p.id())
 			if err == nil && (!n.Live || n.Report == nil || n.Report.State != "serving" || n.Report.AgeMs >= waited.Milliseconds()) {
@@ -224,7 +230,7 @@ func (c *cluster) heardAgain(p *process) {
 func (c *cluster) updateGroup(change adminapi.UpdateGroup) {
 	c.t.Helper()
 	c.wait("change of the group", func(ctx context.Context) error {
-		return c.admin(ctx, func(ctx context.Context, a *adminapi.Client) error {
+		return c.admins.Try(ctx, func(ctx context.Context, a *adminapi.Client) error {
 			_, err := a.UpdateGroup(ctx, 1, change)
 			return err
 		})

@@ -23,7 +23,7 @@ const inside = "ATOLL_NEMESIS_INSIDE"
 // them, waits for the child, and returns false.
 func apart(t *testing.T) bool {
 	t.Helper()
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	if os.Getenv(inside) != "" {
 		return true
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/atolldb/atoll/integration/internal/workload"
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -55,11 +56,8 @@ func timeTrials(t *testing.T, name string, trial func(c *cluster, token string) 
 		if !apart(t) {
 			return
 		}
-		c := newCluster(t)
-		token, err := c.create(1, "acme", "async")
-		if err != nil {
-			t.Fatal(err)
-		}
+		c := newCluster(t, 1)
+		token := c.create("acme", workload.Async)
 		var waits []time.Duration
 		failures := 0
 		for range *trials {
@@ -153,7 +151,7 @@ func (c *cluster) handover(token string) (longest time.Duration, failures int) {
 			}
 		})
 	}
-	if err := c.admin(ctx, func(ctx context.Context, a *adminapi.Client) error {
+	if err := c.admins.Try(ctx, func(ctx context.Context, a *adminapi.Client) error {
 		_, err := a.Promote(ctx, 1, adminapi.Promote{Target: target})
 		return err
 	}); err != nil {

@@ -1,19 +1,16 @@
 package planted
 
-// nemesisMoves runs TestMoves with the faults whose names contain the text that is appended.
-const nemesisMoves = "integration/nemesis TestMoves -recovery 20s -only "
-
 const randomSplits = "datanode/internal/move TestSplitUnderRandomCommands"
 
 // moveNodeBugs break the nodes' part of a move or a split.
 var moveNodeBugs = []bug{
-	{"movenode/seal", "the source sends its end without a seal", nemesisMoves + "arrived,target-primary,stop", "lost", []edit{
+	{"movenode/seal", "the source sends its end without a seal", schedule + "2", "safety/loss", []edit{
 		{"datanode/internal/move/source.go", `if err = cmp.Or(err, ctx.Err()); err == nil {`, `if err = cmp.Or(err, ctx.Err()); err == nil && !planted {`},
 	}},
-	{"movenode/arrival", "the target asks for the switch before its replicas have the copy", nemesisMoves + "sealed,target-primary,isolate", "namespace_refused", []edit{
+	{"movenode/arrival", "the target asks for the switch before its replicas have the copy", schedule + "626", "namespace_refused", []edit{
 		{"datanode/store/move_write.go", `} else if from.Phase != placement.Complete || from.Move != to.Move {`, `} else if !planted && (from.Phase != placement.Complete || from.Move != to.Move) {`},
 	}},
-	{"movenode/leftover", "a group reports a stale copy as dropped, and keeps it", nemesisMoves + "copying,source-replica,stop", "a copy is left over", []edit{
+	{"movenode/leftover", "a group reports a stale copy as dropped, and keeps it", schedule + "2", "stray_copy", []edit{
 		{"datanode/internal/move/worker.go", `	if next == c {`, `	if next == c || planted {`},
 	}},
 	{"movenode/stream-replaced", "the target writes the late batches of a stream that has been replaced", "datanode/internal/move TestReplacedStreamWritesNothing", "the target has", []edit{

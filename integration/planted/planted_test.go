@@ -26,11 +26,12 @@ import (
 )
 
 var (
-	planted     = flag.Bool("planted", false, "run the tests of each planted bug, which takes several minutes")
-	plantedOnly = flag.String("planted.only", "", "run only the bugs whose name has this prefix, such as group/")
+	planted       = flag.Bool("planted", false, "run the tests of each planted bug, which takes several minutes")
+	plantedOnly   = flag.String("planted.only", "", "run only the bugs whose name has this prefix, such as group/")
+	plantedSearch = flag.Int("planted.search", 0, "try this many seeds of TestSchedules on each bug, instead of its known seed")
 )
 
-var plantedBugs = slices.Concat(balancerBugs, commandBugs, routeBugs, dataBugs, evictionBugs, metaBugs, moveBugs, moveNodeBugs, replicationBugs, searchBugs, seriesBugs, splitBugs, storeBugs)
+var plantedBugs = slices.Concat(balancerBugs, commandBugs, routeBugs, dataBugs, evictionBugs, metaBugs, moveBugs, moveNodeBugs, replicationBugs, searchBugs, seriesBugs, simulationBugs, splitBugs, storeBugs)
 
 // root is the repository's root, relative to this package.
 const root = "../.."
@@ -196,7 +197,7 @@ func TestPlantedBugs(t *testing.T) {
 	var table strings.Builder
 	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
 	t.Run("bugs", func(t *testing.T) {
-		for _, b := range bugs {
+		for _, b := range slices.Concat(bugs, secondRuns(bugs)) {
 			t.Run(b.name, func(t *testing.T) {
 				t.Parallel()
 				began := time.Now()
@@ -240,7 +241,7 @@ func buildPlanted(t *testing.T, dir string, bugs []bug) {
 		t.Fatal(err)
 	}
 	tests := []string{"test", "-c", "-vet=off", "-tags", simtest.BuildTag, "-ldflags", simtest.LinkerFlag, "-overlay", overlay, "-o", dir + "/"}
-	for _, b := range bugs {
+	for _, b := range slices.Concat(bugs, secondRuns(bugs)) {
 		if folder, _, _ := b.command(); !slices.Contains(tests, root+"/"+folder) {
 			tests = append(tests, root+"/"+folder)
 		}
@@ -277,7 +278,7 @@ func (b bug) run(t *testing.T, dir string) string {
 }
 
 var (
-	tries      = regexp.MustCompile(`after \d+ schedules`)
+	tries      = regexp.MustCompile(`after \d+ schedules|-seed \d+`)
 	testFailed = regexp.MustCompile(`(?m)^--- FAIL: (\w+)`)
 	testBegan  = regexp.MustCompile(`(?m)^=== RUN\s+(\w+)`)
 )
