@@ -62,6 +62,10 @@ var knownFailures = []knownFailure{
 		reason: "a refused connection counts as the primary's death, so its successor doesn't wait for its lease",
 	},
 	{
+		cells: "*,leader,to-primary,refuses", checks: []check{order}, rare: true,
+		reason: "a refused connection counts as the primary's death, even if only the metadata leader's is refused",
+	},
+	{
 		cells: "servers,*,files,cloned", checks: []check{recovery},
 		reason: "the clone of a server takes the original's place in Raft",
 	},
