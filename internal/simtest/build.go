@@ -57,14 +57,14 @@ func buildArgs() ([]string, error) {
 		return nil, errors.New("the test binary doesn't record its build settings")
 	}
 	args := []string{"test", "-c", "-vet=off", "-ldflags=-s " + LinkerFlag}
-	tags := BuildTag
+	tags := []string{BuildTag}
 	for _, setting := range info.Settings {
 		switch setting.Key {
 		case "-race", "-trimpath", "-gcflags":
 			args = append(args, setting.Key+"="+setting.Value)
 		case "-tags":
-			tags += "," + setting.Value
+			tags = append(tags, setting.Value)
 		}
 	}
-	return append(args, "-tags="+tags), nil
+	return append(args, "-tags="+strings.Join(tags, ",")), nil
 }
