@@ -73,9 +73,16 @@ func TestReserveStopCommand(t *testing.T) {
 		if out := first.MustCLI("node", "reserve-stop", "--probe-addr", cluster.FlagValue(first.Args, "--probe-addr")); !strings.Contains(out, "reserved for 30s") {
 			t.Errorf("the command prints %q", out)
 		}
-		_, stderr, err := second.CLI("node", "reserve-stop", "--within", "0s", "--probe-addr", cluster.FlagValue(second.Args, "--probe-addr"))
-		if err == nil || !strings.Contains(stderr, "not safe to stop: without this node, the number of in-sync members would be 1") {
-			t.Errorf("a second reservation: %v, %s", err, stderr)
+		refuses := func(reason string) {
+			_, stderr, err := second.CLI("node", "reserve-stop", "--within", "0s", "--probe-addr", cluster.FlagValue(second.Args, "--probe-addr"))
+			if err == nil || !strings.Contains(stderr, "not safe to stop: without this node, "+reason) {
+				t.Errorf("a second reservation: %v, %s", err, stderr)
+			}
 		}
+		// A replica learns of the reservation from the primary's next message. Until then, its metadata node gives the reason.
+		refuses("")
+		const tooFewInSync = "the number of in-sync members would be 1"
+		second.WaitProbe("/safe-to-stop", tooFewInSync)
+		refuses(tooFewInSync)
 	})
 }
