@@ -205,10 +205,11 @@ func (l *apiLoader) check(t *testing.T, p *packages.Package) *types.Package {
 	if p.PkgPath == "unsafe" {
 		return types.Unsafe
 	}
-	key := p.Dir
+	parts := []string{p.Dir}
 	for _, name := range slices.Sorted(maps.Keys(p.Imports)) {
-		key += fmt.Sprintf(" %p", p.Imports[name].Types)
+		parts = append(parts, fmt.Sprintf("%p", p.Imports[name].Types))
 	}
+	key := strings.Join(parts, " ")
 	if l.checked[key] != nil {
 		return l.checked[key]
 	}
