@@ -8,12 +8,18 @@ type knownFailure struct {
 	checks []check
 	reason string
 
+	// alongside is a second fault that the episode must have, unless it is empty.
+	alongside pattern
+
 	// rare is set if the failure needs a second fault or a certain order of events, so that a run of all cells may not show it.
 	rare bool
 }
 
 func (k knownFailure) explains(f finding, e episode) bool {
 	if f.check == stall && len(e.faults) > 1 { // This stall has outlasted all faults.
+		return false
+	}
+	if k.alongside != "" && !e.has(k.alongside) {
 		return false
 	}
 	return e.has(k.cells) && slices.Contains(k.checks, f.check)
@@ -76,5 +82,9 @@ var knownFailures = []knownFailure{
 	{
 		cells: "*,*primary,files,older", checks: []check{loss, order, integrity}, rare: true,
 		reason: "a primary that returns before the failover resumes its epoch with an older log",
+	},
+	{
+		cells: "*,replica,files,older", alongside: "*,*primary|group|all,process", checks: []check{loss, order, integrity}, rare: true,
+		reason: "a replica that takes over from a stopped primary leads with an older log",
 	},
 }
