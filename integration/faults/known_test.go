@@ -52,8 +52,8 @@ var knownFailures = []knownFailure{
 		reason: "a replica whose fsyncs hang stays in the in-sync set",
 	},
 	{
-		cells: "servers,leader|leading-primary,disk-read,fails|refuses,lasting", checks: []check{stall}, rare: true,
-		reason: "a metadata node that can't read its log keeps being elected",
+		cells: "servers,leader|leading-primary,disk-read,fails|refuses,lasting", checks: []check{stall, unanswered}, rare: true,
+		reason: "a metadata node that can't read its log keeps being elected, and blocking commands wait for a switchover that it has begun",
 	},
 	{
 		cells: "nodes,primary,to-metadata|to-all,fails|refuses|hangs,lasting", checks: []check{stall, unanswered},
