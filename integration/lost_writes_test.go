@@ -123,7 +123,7 @@ func TestLostWrites(t *testing.T) {
 			"SCARD set", "2", "ZSCORE zset n", "2", "XLEN stream", "1", "GET timed", "lost", "GET kept", "1")
 		requireReplies(b, shop, "GET order", "lost", "GET taken", "newer", "EXISTS list", "0")
 		if ttl, err := b.Do(t.Context(), acme, "TTL", "timed"); err != nil || ttl.(int64) < 9000 {
-			t.Errorf("a key runs out in %v s, %v", ttl, err)
+			t.Errorf("a key expires in %v s, %v", ttl, err)
 		}
 		requireExit(meta, "lost restore data-1", 0, ": 0 keys were restored, and 2 were left")
 		requireExit(meta, "lost restore data-1 --namespace shop --overwrite", 0, ": 1 keys were restored, and 0 were left")
