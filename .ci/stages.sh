@@ -38,7 +38,7 @@ go_test() {
   GOGC=300 go test -count=1 -vet=off -timeout 30m -p "$packages_at_once" -parallel "$(($(nproc) * 2))" "$@"
 }
 
-# The packages whose tests all run whole clusters in simulation.
+# The packages whose main subject is whole clusters in simulation.
 simulated_packages=(./integration/faults ./integration/combination)
 
 # Runs one stage, and prints the time that it took.
