@@ -6,9 +6,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
+	"github.com/atolldb/atoll/internal/machine/machinetest"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/porttest"
@@ -42,6 +44,34 @@ func TestLiveNodeKeepsItsID(t *testing.T) {
 		group, nodes, err := server.FirstGroupAndNodes(t.Context())
 		if err != nil || group.Primary != "alpha" || nodes["beta"].ClusterAddr != beta.ClusterAddr {
 			t.Errorf("group %+v, nodes %+v, %v", group, nodes, err)
+		}
+	})
+}
+
+// TestSilentNodeKeepsItsID cuts a node off in one direction, so that it sends no reports but still answers the metadata leader.
+// No other process may take its id, and confirm changes that the node has not applied.
+func TestSilentNodeKeepsItsID(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	t.Parallel()
+	simulation.Run(t, func(t *testing.T) {
+		g := cluster.StartGroup(t, 2)
+		node := g.Nodes[1]
+		empty := cluster.NewProcess(t, "data", node.Args...)
+		clone := cluster.NewProcess(t, "data", node.Args...)
+		node.Stop()
+		cluster.Must(t, os.CopyFS(clone.Dir, os.DirFS(node.Dir)))
+		node.Restart()
+		retryForReply(node, "", "SET precious 1", "OK")
+		node.LinkTo(g.Meta).Set(machinetest.Hangs)
+		time.Sleep(10 * time.Second) // Its last report expires.
+
+		clone.Start()
+		clone.WaitFailure("may still be running")
+		empty.Start()
+		empty.WaitLog("is in use by a live node")
+		reply, err := g.Meta.Admin().CreateNamespace(t.Context(), adminapi.CreateNamespace{Name: "late"}, adminapi.WaitApplied(time.Second))
+		if err != nil || len(reply.LaggingNodes) != 1 {
+			t.Errorf("the lagging nodes are %v, and the error is %v; want the node that is cut off", reply.LaggingNodes, err)
 		}
 	})
 }

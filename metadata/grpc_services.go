@@ -18,6 +18,7 @@ import (
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/group"
 	"github.com/atolldb/atoll/rpc/ident"
 	"github.com/atolldb/atoll/rpc/mtls"
 )
@@ -136,7 +137,8 @@ func (s *metadataService) Join(ctx context.Context, r *atollpb.JoinRequest) (*at
 		s.node.CountRefusedCall(ctx, mtls.PeerOf(ctx), err)
 		return nil, err
 	}
-	if err := s.checkIDFree(ctx, r.NodeId, r.Incarnation, r.ClusterAddr); err != nil {
+	caller := group.Member{Node: r.NodeId, Incarnation: r.Incarnation, Boot: r.Boot}
+	if err := s.node.checkIDFree(ctx, caller, r.ClusterAddr); err != nil {
 		return nil, err
 	}
 	result, err := s.registerNode(ctx, r)
@@ -172,32 +174,6 @@ func (s *metadataService) registerNode(ctx context.Context, r *atollpb.JoinReque
 	}, consensus.ProposeOptions{Actor: r.NodeId})
 }
 
-// checkIDFree returns AlreadyExists while another live process seems to use the caller's node id. Either that process
-// has just exited and its last report has not expired yet, or a second node was started with the same id or a copy of
-// the data directory. A caller with the same data directory and the same address is accepted, because it is the
-// restarted process.
-func (s *metadataService) checkIDFree(ctx context.Context, nodeID, incarnation, clusterAddr string) error {
-	reports, err := s.node.control.Reports(ctx)
-	if err != nil {
-		return statusError(err)
-	}
-	i := slices.IndexFunc(reports, func(report control.Report) bool { return report.NodeId == nodeID && report.Live })
-	if i < 0 {
-		return nil
-	}
-	if reports[i].Incarnation != incarnation {
-		return status.Errorf(codes.AlreadyExists, "node id %q is in use by a live node with another data directory: stop that node, or choose another --node-id", nodeID)
-	}
-	at := reports[i].ClusterAddr
-	if at == "" { // the node has not reported to this leader yet
-		at = s.node.consensus.State().Node(nodeID).GetClusterAddr()
-	}
-	if at != clusterAddr {
-		return status.Errorf(codes.AlreadyExists, "node %q may still be running at %s: stop it before you start a copy of its data directory", nodeID, at)
-	}
-	return nil
-}
-
 // checkPrimaryHasNewestData checks that a restarted primary has the newest data before it gets a new epoch. Metadata that was
 // restored from an old backup may not know that another node has been the primary since. So if the caller's data is
 // newer than the metadata, every other node of its group must report its log position first.
@@ -227,7 +203,7 @@ func (s *metadataService) BeginEpoch(ctx context.Context, r *atollpb.BeginEpochR
 		return nil, status.Errorf(codes.FailedPrecondition, "node %q %v", r.NodeId, consensus.ErrForeign)
 	}
 	if r.ClusterAddr != "" { // earlier releases don't send the address
-		if err := s.checkIDFree(ctx, r.NodeId, r.Incarnation, r.ClusterAddr); err != nil {
+		if err := s.node.checkIDFree(ctx, group.Member{Node: r.NodeId, Incarnation: r.Incarnation}, r.ClusterAddr); err != nil {
 			return nil, err
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/group"
 	"github.com/atolldb/atoll/rpc/mtls"
 )
 
@@ -248,14 +249,12 @@ func (s *enrolmentService) checkNoKeyConflict(ctx context.Context, nodeID string
 	if k == nil || bytes.Equal(k.KeySha256, sum[:]) {
 		return nil
 	}
-	reports, err := s.node.control.Reports(ctx)
+	holder, err := s.node.runningHolder(ctx, group.Member{Node: nodeID})
 	if err != nil {
 		return statusError(err)
 	}
-	for _, report := range reports {
-		if report.NodeId == nodeID && report.Live {
-			return status.Errorf(codes.Unavailable, "node id %q is in use by a live node with another key: stop that node, or choose another --node-id", nodeID)
-		}
+	if holder != nil {
+		return status.Errorf(codes.Unavailable, "node id %q is in use by a live node with another key: stop that node, or choose another --node-id", nodeID)
 	}
 	return nil
 }
