@@ -18,7 +18,7 @@ case $call in
 $FAIL) exit 7 ;;
 $HANG) exec sleep 1h ;;
 "go install"*) cp "$0" "$GOBIN/golangci-lint" ;;
-"go list ./...") echo m/plain ;;
+"go list ./...") printf '%s\n' m/a/twice m/b/twice m/once ;;
 esac
 `
 
@@ -35,7 +35,7 @@ func runWithStubs(t *testing.T, fail, hang string, stages ...string) (string, in
 		}
 	}
 	cmd := exec.CommandContext(t.Context(), "bash", append([]string{filepath.Join(root, ".ci/run")}, stages...)...)
-	cmd.Env = []string{"PATH=" + dir + ":" + os.Getenv("PATH"), "FAIL=" + fail, "HANG=" + hang}
+	cmd.Env = []string{"PATH=" + dir + ":" + os.Getenv("PATH"), "HOME=" + dir, "FAIL=" + fail, "HANG=" + hang}
 	out, err := cmd.CombinedOutput()
 	if cmd.ProcessState == nil {
 		t.Fatal(err)
@@ -57,11 +57,12 @@ func TestRunHasEveryStageOnce(t *testing.T) {
 
 func TestRunReportsFailures(t *testing.T) {
 	for _, tt := range []struct{ stage, fail, hang string }{
-		{"build", "go list -export -test -deps ./...", ""},
+		{"build", "go list -export -test -deps -tags simulation ./...", ""},
 		{"vet", "go vet*", ""},
 		{"lint", "golangci-lint*", ""},
 		{"chart", "go test*90m*", ""},
-		{"test", "medium go test* ./...", "go vet*"}, // The script must end the stages in the background.
+		{"test", "medium go test*/1/ m/a/twice m/once", "go vet*"}, // The script must end the stages in the background.
+		{"test", "medium go test*/2/ m/b/twice", ""},
 		{"race", "go test*-race*./integration/faults*", ""},
 	} {
 		out, status := runWithStubs(t, tt.fail, tt.hang)

@@ -148,7 +148,7 @@ func TestReadme(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"go run ./cmd/atoll server", "go run ./cmd/atoll ns create acme", "go test ./..."} {
+	for _, want := range []string{"go run ./cmd/atoll server", "go run ./cmd/atoll ns create acme", ".ci/test"} {
 		if !strings.Contains(string(text), want+"\n") {
 			t.Errorf("the README lacks the command %q", want)
 		}

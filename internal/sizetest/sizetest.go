@@ -1,6 +1,6 @@
 // Package sizetest selects between the three test tiers:
 //
-//   - Plain `go test ./...` is the quick tier.
+//   - Without a variable, .ci/test and `go test ./...` run the quick tier.
 //   - ATOLL_MEDIUM=1 adds the tests that take seconds each, at the same small sizes. .ci/run runs this tier.
 //   - ATOLL_LONG=1 runs all tests, with full sizes and full products. .ci/long runs this tier.
 //
