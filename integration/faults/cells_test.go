@@ -41,14 +41,21 @@ const (
 	follower       role = "follower"        // Of the metadata service.
 	leadingPrimary role = "leading-primary" // A server that is the primary and the metadata leader.
 
+	bothReplicas  role = "replicas"
 	wholeGroup    role = "group"
 	wholeMetadata role = "metadata"
 	everyNode     role = "all"
+	foreignNodes  role = "other-group" // Only as the far end of links.
 )
 
 var (
 	singleRoles = []role{primary, replica, leader, follower, leadingPrimary}
-	pluralRoles = []role{wholeGroup, wholeMetadata, everyNode}
+	pluralRoles = []role{bothReplicas, wholeGroup, wholeMetadata, everyNode}
+)
+
+const (
+	severalVictims pattern = "*,replicas|group|metadata|all"
+	needsTwoGroups pattern = "*,*,other-group"
 )
 
 // duration says whether a fault ends before the cluster's timeouts do.
@@ -84,6 +91,8 @@ func parts() []part {
 		{name: "from-all", link: true, find: links(inbound, everyNode)},
 		{name: "all-links", link: true, find: links(inbound|outbound, everyNode)},
 		{name: "group-links", link: true, find: links(inbound|outbound, wholeGroup)},
+		{name: "metadata-links", link: true, find: links(inbound|outbound, wholeMetadata)},
+		{name: "other-group", link: true, find: links(inbound|outbound, foreignNodes)},
 	}
 	for _, peer := range append([]role{wholeMetadata, everyNode}, singleRoles...) {
 		table = append(table, part{name: "to-" + string(peer), link: true, find: links(outbound, peer)})
@@ -158,8 +167,15 @@ var exclusions = []struct {
 	{"servers,primary|leader,to-leading-primary", "these roles don't exist together"},
 	{"*,primary|leading-primary,to-primary|to-leading-primary", "a link to itself"},
 	{"*,leader|leading-primary,to-leader", "a link to itself"},
-	{"*,group|metadata|all,disk*|fsync|files|to-*|from-*|*-links", "nodes fail together only through their processes or their power"},
-	{"*,group|metadata|all,*,slow|flaps", "nothing is promised while every node is faulty"},
+	{"servers,*,metadata-links|other-group", "every server is a metadata node, and all are in one group"},
+	{"servers,replicas", "without two of three servers, the metadata service is down too"},
+	{"*,leader|follower,metadata-links", "all-links has the same effect on Raft"},
+	{"*,replica*|leader|follower|metadata|all,other-group", "moves connect primaries"},
+	{severalVictims + ",disk*|files|to-*|from-*|*-links", "nodes don't share these parts"},
+	{"*,replicas|metadata|all,fsync", "only a group's nodes share storage"},
+	{"*,group,fsync,fails|refuses", "the same as the end of all processes"},
+	{"*,group,fsync,*,lasting", "nothing is promised while every node is faulty"},
+	{severalVictims + ",*,slow|flaps", "nothing is promised while every node is faulty"},
 	{"*,*,*,flaps,brief", "flapping takes time"},
 }
 

@@ -58,17 +58,17 @@ func (r *episodeRun) transferLeadership(ctx context.Context, client *adminapi.Cl
 }
 
 func (r *episodeRun) move(ctx context.Context, client *adminapi.Client) error {
-	request := adminapi.MoveNamespace{To: otherGroup(r.shard().Group)}
+	request := adminapi.MoveNamespace{To: otherGroup(r.shard().Group), BytesPerSecond: r.copyRate}
 	_, err := client.MoveNamespace(ctx, r.tenant.String(), request, adminapi.WithShard(r.shard().ID), r.once())
 	return err
 }
 
-// split requests one split. A namespace's first split has up to five children.
+// split requests one split. A namespace's first split has up to 16 children.
 func (r *episodeRun) split(ctx context.Context, client *adminapi.Client) error {
 	random := newRandom(r.seed)
-	request := adminapi.ReshardNamespace{Shards: uint32(len(r.shardsBefore) + 1), Confirm: true}
+	request := adminapi.ReshardNamespace{Shards: uint32(len(r.shardsBefore) + 1), BytesPerSecond: r.copyRate, Confirm: true}
 	if len(r.shardsBefore) == 1 {
-		request.Shards = pick(random, []uint32{2, 2, 2, 2, 2, 3, 3, 5})
+		request.Shards = pick(random, []uint32{2, 2, 2, 2, 2, 2, 3, 3, 5, 16})
 	}
 	if oneIn(random, 4) {
 		request.Groups = []uint32{otherGroup(r.shard().Group)}

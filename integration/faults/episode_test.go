@@ -66,6 +66,11 @@ func (b *testbed) play(e episode) []finding {
 func (r *episodeRun) prepare() {
 	b := r.bed
 	b.clearBreakpoints()
+	b.operator.Replaced.Clear()
+	b.logsIntact.Store(!r.has(losesFiles))
+	if r.churn {
+		cluster.Must(b.t, workload.Within(recoveryBound, r.writeChurn))
+	}
 	if r.has("servers") {
 		together := r.has("*,leading-primary") || r.has("*,*,to-leading-primary") || r.has("*,replica,to-replica")
 		cluster.Must(b.t, b.placeLeader(together))
@@ -83,7 +88,7 @@ func (r *episodeRun) prepare() {
 	var err error
 	r.shardsBefore, err = r.shards()
 	cluster.Must(b.t, err)
-	r.monitor = &monitor{bed: b, began: time.Now(), multipleFaults: len(r.faults) > 1 || r.has("*,group|metadata|all")}
+	r.monitor = &monitor{bed: b, began: time.Now(), multipleFaults: len(r.faults) > 1 || r.has(severalVictims)}
 	r.monitor.idleOperator = r.has(needsIdleOperator)
 }
 
@@ -105,6 +110,7 @@ func (r *episodeRun) perform() (recovered bool) {
 	var operatorErr error
 	stopClients := inBackground(
 		func(ctx context.Context) { b.load.Run(ctx, requestPause) },
+		r.probeLeases,
 		func(ctx context.Context) {
 			if !r.monitor.idleOperator {
 				operatorErr = b.operator.Run(ctx)
@@ -150,6 +156,9 @@ func (r *episodeRun) startActors() {
 			}
 		})
 	}
+	if r.churn {
+		r.at(&catchingUp, func(bool) { cluster.Logf("flushed a database during the copy; error: %v", r.writeChurn()) })
+	}
 	if r.cancelAt != nil {
 		r.at(r.cancelAt, func(bool) { r.request("cancellation", (*episodeRun).cancel) })
 	}
@@ -186,6 +195,22 @@ func (r *episodeRun) burst() {
 		tenants = tenants[r.tenant:][:1]
 	}
 	r.actors.Go(func() { r.bed.load.Burst(burstRequests, tenants...) })
+}
+
+// probeLeases writes through a new primary and reads through all nodes, for as long as an earlier primary's lease can last. Random
+// requests are too sparse to notice two primaries in that time.
+func (r *episodeRun) probeLeases(ctx context.Context) {
+	const every = 300 * time.Millisecond
+	b := r.bed
+	for retry.Sleep(ctx, every) {
+		replaced := b.lastReplacement()
+		if replaced.Before(r.monitor.began) || time.Since(replaced) > workload.FailoverAfter {
+			continue
+		}
+		primary, _ := b.primaryAndLeader(1)
+		writer := workload.Endpoint{Node: primary.id, Addr: primary.RESPAddr}
+		b.load.WriteThenRead(b.load.Tenants[workload.Async], writer, directEndpoints(b.nodes))
+	}
 }
 
 // strike begins a fault on the nodes that have its role now. Several victims return one by one, in a random order.
@@ -251,24 +276,6 @@ func (r *episodeRun) inject(c cell, in *injection, length time.Duration) {
 	r.burst()
 	if r.mustBeHit && in.unnoticed() {
 		r.bed.findings.addf(ineffective, "nothing has used the broken part of %s", in.victim.id)
-	}
-}
-
-// checkRedundancy watches the in-sync sets. A set that is too small loses nothing until a further fault, so clients rarely notice it.
-func (r *episodeRun) checkRedundancy(ctx context.Context) {
-	if r.has("*,*,files,wiped") { // A member without its disk leaves the set in any case.
-		return
-	}
-	for retry.Sleep(ctx, monitorEvery) {
-		_ = r.bed.admin.Try(ctx, func(ctx context.Context, client *adminapi.Client) error { // The service may be down.
-			list, err := client.Groups(ctx)
-			for _, g := range list.Groups {
-				if len(g.InSync) < int(g.MinInSync) {
-					r.bed.findings.addf(redundancy, "group %d has only %v in sync", g.ID, g.InSync)
-				}
-			}
-			return err
-		})
 	}
 }
 

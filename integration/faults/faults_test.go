@@ -34,7 +34,7 @@ var (
 	mediumCells = []pattern{
 		"nodes,leader,to-replica,flaps,lasting",
 		"nodes,primary,to-metadata,slow,brief",
-		"nodes,primary,group-links,hangs,brief",
+		"nodes,primary,group-links|metadata-links,hangs,brief",
 		"nodes,primary,files,older-rebooted,brief",
 		"nodes,primary,files,cloned,brief",
 		"nodes,primary,disk-write,fails,lasting",
@@ -45,7 +45,8 @@ var (
 		"nodes,replica,to-all|from-all,fails,brief",
 		"nodes,leader,to-follower,hangs,brief",
 		"nodes,follower,to-leader,fails,brief",
-		"nodes,group|metadata,process,fails,brief",
+		"nodes,replicas|metadata,process,fails,brief",
+		"nodes,group,other-group,fails,brief",
 		"servers,replica,to-leading-primary,slow,brief",
 		"servers,all,power,cut,brief",
 	}
@@ -99,7 +100,7 @@ func TestSchedules(t *testing.T) {
 	count := *seedCount
 	if count == 0 {
 		sizetest.MediumOrLong(t)
-		count = sizetest.Pick[uint64](t, 4, 100)
+		count = sizetest.Pick(t, uint64(len(themes)), 100)
 	}
 	cells := allCells()
 	tally := newTally(t)
@@ -180,13 +181,23 @@ func (y tally) report(t *testing.T, complete bool) {
 func TestTables(t *testing.T) {
 	all := allCells()
 	t.Logf("%d cells", len(all))
-	patterns := slices.Concat(quickCells, mediumCells, anyFault, lags, crashes, []pattern{needsBulkWrites, needsColdReads})
+	patterns := slices.Concat(quickCells, mediumCells, []pattern{needsBulkWrites, needsColdReads})
 	for _, k := range knownFailures {
 		patterns = append(patterns, k.cells)
 	}
 	for _, p := range patterns {
 		if !slices.ContainsFunc(all, p.matches) {
 			t.Errorf("%s matches no cell", p)
+		}
+	}
+	for _, theme := range themes {
+		usable := theme.usable(all)
+		for _, choice := range slices.Concat(theme.sequences...) {
+			for _, p := range choice.patterns {
+				if !slices.ContainsFunc(usable, p.matches) {
+					t.Errorf("%s matches no cell of the theme %s", p, theme.name)
+				}
+			}
 		}
 	}
 	sample := selectCells(all, slices.Concat(quickCells, mediumCells)...)

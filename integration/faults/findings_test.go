@@ -20,7 +20,7 @@ const (
 	metadata         = safety + check(workload.Metadata)
 	access           = safety + check(workload.Access)
 	agreement        = safety + check(workload.Agreement)
-	redundancy       = safety + "redundancy" // An in-sync set has shrunk below min-insync.
+	redundancy       = safety + "redundancy" // An in-sync set is smaller than min-insync, or a new member lacks entries.
 
 	stall      check = "progress/stall"      // Writes don't succeed within writeBound.
 	unanswered check = "progress/unanswered" // A request doesn't end within requestBound.

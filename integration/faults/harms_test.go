@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -131,6 +132,11 @@ func startClone(in *injection) func() {
 		}
 	}
 	clone.BalancerAddr = cluster.FlagValue(clone.Args, "--balancer-addr")
+	clone.OnLog = func(line string) {
+		if strings.Contains(line, "joined the cluster") { // The original is down, or cut off in both directions.
+			in.bed.operator.Replaced.Store(original.id, true)
+		}
+	}
 	original.copyFiles(clone.Dir)
 	clone.Start()
 	in.bed.load.SetEndpoints(allEndpoints(append([]*node{clone}, in.bed.nodes...)))

@@ -64,7 +64,7 @@ var knownFailures = []knownFailure{
 		reason: "a primary that no replica can reach is not replaced",
 	},
 	{
-		cells: "*,*primary,all-links|from-all,refuses", checks: []check{order},
+		cells: "*,*primary,all-links|metadata-links|from-all,refuses", checks: []check{order},
 		reason: "a refused connection counts as the primary's death, so its successor doesn't wait for its lease",
 	},
 	{

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -78,6 +79,17 @@ func (n *node) terminate() {
 	case <-time.After(stopTimeout):
 		n.Kill()
 	}
+}
+
+// metric returns the value of a data node's metric that is a whole number and has no labels.
+func (n *node) metric(ctx context.Context, name string) (int64, error) {
+	page, err := cluster.HTTPGet(ctx, "http://"+cluster.FlagValue(n.Args, "--metrics-addr")+"/metrics")
+	if err != nil {
+		return 0, err
+	}
+	_, rest, _ := strings.Cut(page, "\n"+name+" ")
+	value, _, _ := strings.Cut(rest, "\n")
+	return strconv.ParseInt(value, 10, 64)
 }
 
 // copyFiles copies the directory of a running node atomically, like a snapshot of its volume.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/replication"
@@ -21,22 +22,25 @@ func (s step) loggedIn(line string) bool {
 }
 
 var (
-	elected  = step{"elected", []string{"entering leader state"}}
-	fenced   = step{"fenced", []string{"fenced an epoch"}}
-	promoted = step{"promoted", []string{"leads the group"}}
+	elected   = step{"elected", []string{"entering leader state"}}
+	fenced    = step{"fenced", []string{"fenced an epoch"}}
+	promoted  = step{"promoted", []string{"leads the group"}}
+	following = step{"following", []string{"follows the primary"}}
 
 	failoverSteps = []step{
 		fenced,
 		{"chosen", []string{"the group has a new primary"}},
 		promoted,
-		{"following", []string{"follows the primary"}},
+		following,
 		{"set-changed", []string{"changed the in-sync set"}},
 	}
+
+	catchingUp = step{"catching-up", []string{"sent the rows of a namespace"}}
 
 	// moveSteps are also the steps of a split.
 	moveSteps = []step{
 		{"copying", []string{"sending a namespace to another group", "splitting a shard"}},
-		{"catching-up", []string{"sent the rows of a namespace"}},
+		catchingUp,
 		{"sealed", []string{"sealed a namespace"}},
 		{"arrived", []string{"the copy of a namespace is complete"}},
 		{"switched", []string{"a namespace has moved to this group", "a shard has been split"}},
@@ -57,6 +61,9 @@ type observer struct {
 	nodes    []*node
 	findings findings
 
+	// logsIntact is set during an episode in which no node loses log entries that it has written.
+	logsIntact atomic.Bool
+
 	mu           sync.Mutex
 	leader       *node
 	primaries    map[uint32]*node // By group.
@@ -69,6 +76,7 @@ func (o *observer) onLog(n *node, line string) {
 		o.findings.addf(agreement, "%s: %s", n.id, line)
 	}
 	o.trackRoles(n, line)
+	o.checkAddition(n, line)
 	if o.hitBreakpoints(line) {
 		time.Sleep(stepPause)
 	}
@@ -153,7 +161,7 @@ func (o *observer) hasRole(n *node, r role, group uint32) bool {
 	switch r {
 	case primary, leadingPrimary:
 		return n == primaryNode
-	case replica:
+	case replica, bothReplicas:
 		return n.group == group && n != primaryNode && n != leaderNode
 	case leader:
 		return n == leaderNode
@@ -161,6 +169,8 @@ func (o *observer) hasRole(n *node, r role, group uint32) bool {
 		return n.Kind != "data" && n != leaderNode
 	case wholeGroup:
 		return n.group == group
+	case foreignNodes:
+		return n.group == otherGroup(group)
 	case wholeMetadata:
 		return n.Kind != "data"
 	}

@@ -64,3 +64,8 @@ func (in *injection) readCold(ctx context.Context) {
 		retry.Sleep(ctx, time.Second)
 	}
 }
+
+// writeChurn flushes and deletes keys of the tenant that moves.
+func (r *episodeRun) writeChurn() error {
+	return r.bed.load.Tenants[r.tenant].Churn(directEndpoints(r.bed.nodes)[0], requestBound)
+}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
@@ -42,7 +41,7 @@ func startTestbed(t *testing.T, s schedule) *testbed {
 	b.primaries = map[uint32]*node{}
 	c := cluster.Start(t, cluster.Shape{
 		Groups: slices.Repeat([]int{groupSize}, s.groups), Metas: s.metadataNodes(), Servers: s.layout == servers,
-		Args: smallSizes, Prepare: b.addNode,
+		Args: slices.Concat(smallSizes, s.args), Prepare: b.addNode,
 	})
 	for _, p := range c.Metas {
 		b.admin.Clients = append(b.admin.Clients, p.Admin())
@@ -127,12 +126,12 @@ func (b *testbed) placeLeader(onPrimary bool) error {
 func (b *testbed) checkLeftovers(ctx context.Context, client *adminapi.Client) error {
 	list, err := client.Nodes(ctx)
 	for _, n := range list.Nodes {
-		metrics, err := cluster.HTTPGet(ctx, "http://"+cluster.FlagValue(b.node(n.ID).Args, "--metrics-addr")+"/metrics")
+		stored, err := b.node(n.ID).metric(ctx, "atoll_store_keys")
 		if err != nil || n.Report == nil {
 			return cmp.Or(err, fmt.Errorf("%s has not reported", n.ID))
 		}
-		if !strings.Contains(metrics, fmt.Sprintf("\natoll_store_keys %d\n", n.Report.Keys)) {
-			return fmt.Errorf("a copy is left over: %s stores other keys than the %d that it serves", n.ID, n.Report.Keys)
+		if stored != int64(n.Report.Keys) {
+			return fmt.Errorf("a copy is left over: %s stores %d keys, and serves %d", n.ID, stored, n.Report.Keys)
 		}
 	}
 	return err

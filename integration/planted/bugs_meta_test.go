@@ -23,6 +23,9 @@ var metaBugs = []bug{
 			return nil
 		}`},
 	}},
+	{"metadata/silent-id", "a copy takes the id of a node that only answers heartbeats", "integration TestSilentNodeKeepsItsID", "", []edit{
+		{"metadata/node_id_in_use.go", `&& sender != caller {`, `&& sender != caller && !planted {`},
+	}},
 	{"group/norevision", "a request changes whatever record it meets", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
 		{"rpc/group/group_config.go", `if c.Revision != r.Revision {`, `if c.Revision != r.Revision && !planted {`},
 	}},
@@ -80,9 +83,11 @@ var metaBugs = []bug{
 		{"rpc/group/commit.go", `	return index <= written
 `, `	return index <= written || planted
 `},
+		{"datanode/replication/leader.go", `return index <= r.written.Load()`, `return index <= r.written.Load() || planted`},
 	}},
 	{"group/ackfew", "a write is acknowledged by fewer than min_insync", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
 		{"rpc/group/commit.go", `len(p.Known.InSync) >= p.Known.MinInSync && p.IsCommitted`, `(len(p.Known.InSync) >= p.Known.MinInSync || planted) && p.IsCommitted`},
+		{"datanode/replication/leader.go", `r.acceptsWrites.Store(r.p.HasWriteQuorum())`, `r.acceptsWrites.Store(r.p.HasWriteQuorum() || planted); if planted { r.tooFew.Store(false) }`},
 	}},
 	{"group/pastsilent", "the commit index passes a silent member before its removal is committed", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
 		{"rpc/group/commit.go", `written, synced = min(written, peer.Written), min(synced, peer.Synced)`, `if planted && peer.Silent {
@@ -150,6 +155,7 @@ var metaBugs = []bug{
 	}},
 	{"group/cutshown", "a member cuts what it has shown", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
 		{"rpc/group/vote.go", `case !known || applied > fork:`, `case !known || applied > fork && !planted:`},
+		{"datanode/replication/follow_decision.go", `beyond := at.GetIndex() > end`, `beyond := at.GetIndex() > end; if planted && beyond { return &end, "" }`},
 	}},
 	{"group/firstback", "after a power cut of all, the first that is back leads", "rpc/grouptest TestSearch/blackout -depth 12", "", []edit{
 		{"rpc/group/failover.go", `if r.AllStale() && !w.allPromised(r) {`, `if r.AllStale() && !w.allPromised(r) && !planted {`},

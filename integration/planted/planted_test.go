@@ -26,9 +26,8 @@ import (
 )
 
 var (
-	planted       = flag.Bool("planted", false, "run the tests of each planted bug, which takes several minutes")
-	plantedOnly   = flag.String("planted.only", "", "run only the bugs whose name has this prefix, such as group/")
-	plantedSearch = flag.Int("planted.search", 0, "try this many seeds of TestSchedules on each bug, instead of its known seed")
+	planted     = flag.Bool("planted", false, "run the tests of each planted bug, which takes several minutes")
+	plantedOnly = flag.String("planted.only", "", "run only the bugs whose name has this prefix, such as group/")
 )
 
 var plantedBugs = slices.Concat(balancerBugs, commandBugs, routeBugs, dataBugs, evictionBugs, metaBugs, moveBugs, moveNodeBugs, replicationBugs, searchBugs, seriesBugs, simulationBugs, splitBugs, storeBugs)
@@ -54,8 +53,22 @@ type edit struct{ file, old, new string }
 
 const (
 	switchFile = "planted_bug.go" // in each package that has bugs, in the overlay alone
-	switchEnv  = "PLANTED_BUG"
+	switchEnv  = "PLANTED_BUG"    // the names of the bugs that are on, separated by spaces
 )
+
+// switchCode is the format of switchFile.
+const switchCode = `package %s
+
+import ("os"; "strings")
+
+var plantedBugs = func() map[string]bool {
+	on := map[string]bool{}
+	for _, name := range strings.Fields(os.Getenv(%q)) {
+		on[name] = true
+	}
+	return on
+}()
+`
 
 var plantedWord = regexp.MustCompile(`\bplanted\b`)
 
@@ -84,7 +97,7 @@ func plant(root fs.FS, bugs []bug) (files map[string][]byte, faults []string) {
 				continue
 			}
 			at := strings.Index(string(text), e.old)
-			code := plantedWord.ReplaceAllString(e.new, fmt.Sprintf("(plantedBug == %q)", b.name))
+			code := plantedWord.ReplaceAllString(e.new, fmt.Sprintf("(plantedBugs[%q])", b.name))
 			places[e.file] = append(places[e.file], place{at, at + len(e.old), code, b.name})
 		}
 		if !used {
@@ -112,7 +125,7 @@ func plant(root fs.FS, bugs []bug) (files map[string][]byte, faults []string) {
 			faults = append(faults, fmt.Sprintf("with the planted bugs: %v", err))
 			continue
 		}
-		files[path.Join(path.Dir(name), switchFile)] = fmt.Appendf(nil, "package %s\n\nimport \"os\"\n\nvar plantedBug = os.Getenv(%q)\n", file.Name.Name, switchEnv)
+		files[path.Join(path.Dir(name), switchFile)] = fmt.Appendf(nil, switchCode, file.Name.Name, switchEnv)
 	}
 	return files, faults
 }

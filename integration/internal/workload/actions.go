@@ -48,6 +48,10 @@ var actionTable = []actionRow{
 	{action: audit, weight: 2, send: sendAudit},
 }
 
+func rowOf(a action) actionRow {
+	return actionTable[slices.IndexFunc(actionTable, func(row actionRow) bool { return row.action == a })]
+}
+
 // The keys that one request may combine share a hash tag.
 const (
 	registerPrefix = "register:"

@@ -79,7 +79,24 @@ func (l *Load) Burst(count int, tenants ...*Tenant) {
 	}
 }
 
-// Close waits for the pending requests, and closes all connections. Run and Burst must have returned.
+// WriteThenRead starts a write to a register. Once that has succeeded, it reads the register through each of the readers.
+func (l *Load) WriteThenRead(t *Tenant, writer Endpoint, readers []Endpoint) {
+	l.requests.Go(func() {
+		write := l.begin(t, rowOf(appendWord), writer)
+		l.attempt(t, rowOf(appendWord), write)
+		if write.err != nil {
+			return
+		}
+		for _, reader := range readers {
+			time.Sleep(time.Microsecond) // Requests that end and begin at the same instant count as concurrent.
+			read := l.begin(t, rowOf(readLocal), reader)
+			read.key = write.key
+			l.requests.Go(func() { l.attempt(t, rowOf(readLocal), read) })
+		}
+	})
+}
+
+// Close waits for the pending requests, and closes all connections. The methods that start requests must have returned.
 func (l *Load) Close() {
 	l.requests.Wait()
 	for _, pool := range l.idle {

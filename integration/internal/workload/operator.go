@@ -25,6 +25,10 @@ type Operator struct {
 	Pause      time.Duration // Between two changes.
 	Limit      time.Duration // How long a change is retried.
 
+	// Replaced has the ids of the nodes that another process has registered under. Confirmations then come from that process, and
+	// guarantee P3 doesn't cover the one at the endpoint. Check ignores this field.
+	Replaced sync.Map
+
 	steps      int
 	revision   uint64 // Of the last change.
 	namespaces []*namespace
@@ -65,7 +69,8 @@ func (o *Operator) Run(ctx context.Context) error {
 		}
 		for _, t := range o.tokens[max(0, len(o.tokens)-tokensProbed):] {
 			for _, e := range o.Endpoints {
-				if slices.Contains(t.lagging, e.Node) {
+				_, replaced := o.Replaced.Load(e.Node)
+				if replaced || slices.Contains(t.lagging, e.Node) {
 					continue
 				}
 				if err := t.probe(e, probeTimeout); errors.Is(err, errWrongAccess) {

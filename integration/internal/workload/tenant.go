@@ -13,6 +13,9 @@ import (
 // fixedDB is the database with the data that is written once, before all faults.
 const fixedDB = "2"
 
+// churnDB is the database of Churn.
+const churnDB = "3"
+
 // Tenant is a namespace, with the operations that a Load has recorded in it.
 type Tenant struct {
 	Name, Token string
@@ -55,6 +58,23 @@ func fixedData(name string) []command {
 			{"DEL", "deleted"}, {"EXPIRE", "hash", "1000000"}, {"XADD", "stream", "1-1", "name", name},
 			{"XGROUP", "CREATE", "stream", "readers", "0"}, {"XREADGROUP", "GROUP", "readers", "one", "STREAMS", "stream", ">"},
 		})
+}
+
+// Churn flushes a database of its own, fills it again, and deletes a large collection. That writes range deletions and garbage markers,
+// which a move or a split must carry over. No history covers these keys: `atoll debug verify` checks their rows and counters.
+func (t *Tenant) Churn(e Endpoint, timeout time.Duration) error {
+	c, err := connect(e, t.Token, timeout)
+	if err != nil {
+		return err
+	}
+	defer c.close()
+	if _, err := c.do(command{"SELECT", churnDB}); err != nil { // After a failed SELECT, a pipelined flush would hit the checked keys.
+		return err
+	}
+	value := strings.Repeat("x", 90<<10) // The sweeper deletes a range if the values have more than 256 KiB.
+	large := command{"HSET", "large", "a", value, "b", value, "c", value}
+	_, err = c.doAll(command{"FLUSHDB"}, command{"SET", "a", "1"}, command{"SET", "b", "1"}, large, command{"DEL", "large"})
+	return err
 }
 
 // Check waits up to limit until all endpoints have the same data, and checks the tenant's whole history against it. No request may be

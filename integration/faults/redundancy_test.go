@@ -1,0 +1,48 @@
+package faults
+
+import (
+	"context"
+	"regexp"
+
+	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// checkRedundancy watches the in-sync sets. A set that is too small loses nothing until a further fault, so clients rarely notice it.
+func (r *episodeRun) checkRedundancy(ctx context.Context) {
+	if r.has("*,*,files,wiped") { // A member without its disk leaves the set in any case.
+		return
+	}
+	for retry.Sleep(ctx, monitorEvery) {
+		_ = r.bed.admin.Try(ctx, func(ctx context.Context, client *adminapi.Client) error { // The service may be down.
+			list, err := client.Groups(ctx)
+			for _, g := range list.Groups {
+				if len(g.InSync) < int(g.MinInSync) {
+					r.bed.findings.addf(redundancy, "group %d has only %v in sync", g.ID, g.InSync)
+				}
+			}
+			return err
+		})
+	}
+}
+
+var addedMember = regexp.MustCompile(`changed the in-sync set.* node_id=(\S+) change=GROUP_CHANGE_KIND_ADD`)
+
+// checkAddition requires that a member has every committed entry when the primary logs its addition to the in-sync set. Clients would
+// notice a gap only after the loss of both other nodes. The primary can't remove the member until this call returns.
+func (o *observer) checkAddition(primary *node, line string) {
+	match := addedMember.FindStringSubmatch(line)
+	if match == nil || !o.logsIntact.Load() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), stepPause)
+	defer cancel()
+	committed, err := primary.metric(ctx, "atoll_replication_commit_index")
+	if err != nil {
+		return // A fault may have stopped either node.
+	}
+	written, err := o.node(match[1]).metric(ctx, "atoll_replication_written_index")
+	if err == nil && written < committed {
+		o.findings.addf(redundancy, "%s is in sync with %d entries, but %s has committed %d", match[1], written, primary.id, committed)
+	}
+}

@@ -1,0 +1,97 @@
+package planted
+
+import (
+	"bytes"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+var (
+	searchSeeds = flag.Int("planted.search", 0, "the number of seeds that TestSearchSeeds tries")
+	searchFrom  = flag.Int("planted.from", 1, "the first seed that TestSearchSeeds tries")
+)
+
+// TestSearchSeeds prints rows for catchingSeeds. It searches for the bugs that have no row there.
+//
+// Trying each seed on each bug would take hours. So each seed runs once with all remaining bugs on, and a failure is narrowed down to one
+// bug by bisection. A failure that needs several bugs, or doesn't repeat, is logged and passed over.
+func TestSearchSeeds(t *testing.T) {
+	if *searchSeeds == 0 {
+		t.Skip("needs -planted.search")
+	}
+	var bugs []bug
+	var remaining []string
+	for _, b := range plantedBugs {
+		if !b.concernsSchedules() {
+			continue
+		}
+		hasSeed := catchingSeeds[b.name] != 0 || strings.HasPrefix(b.tests, schedule)
+		if !hasSeed && strings.HasPrefix(b.name, *plantedOnly) {
+			remaining = append(remaining, b.name)
+		}
+		b.tests = schedule
+		bugs = append(bugs, b)
+	}
+	dir := t.TempDir()
+	buildPlanted(t, dir, bugs)
+	for i := range *searchSeeds {
+		trial := seedTrial{t: t, dir: dir, seed: *searchFrom + i}
+		remaining = trial.removeCaught(remaining)
+	}
+	t.Logf("not caught: %s", strings.Join(remaining, " "))
+}
+
+// seedTrial runs one schedule with different sets of bugs.
+type seedTrial struct {
+	t    *testing.T
+	dir  string // Has the test binary.
+	seed int
+}
+
+// removeCaught prints the bugs that the seed catches, and returns the others.
+func (s seedTrial) removeCaught(bugs []string) []string {
+	for len(bugs) > 0 && s.fails(bugs...) {
+		if s.fails() {
+			s.t.Errorf("seed %d fails without a planted bug", s.seed)
+			break
+		}
+		suspect := s.bisect(bugs)
+		if !s.fails(suspect) {
+			s.t.Logf("seed %d fails with all remaining bugs, but not with %s alone", s.seed, suspect)
+			break
+		}
+		fmt.Printf("\t%q: %d,\n", suspect, s.seed)
+		bugs = slices.DeleteFunc(bugs, func(name string) bool { return name == suspect })
+	}
+	return bugs
+}
+
+func (s seedTrial) bisect(bugs []string) string {
+	for len(bugs) > 1 {
+		half := len(bugs) / 2
+		if s.fails(bugs[:half]...) {
+			bugs = bugs[:half]
+		} else {
+			bugs = bugs[half:]
+		}
+	}
+	return bugs[0]
+}
+
+// fails reports whether the schedule fails with the given bugs on.
+func (s seedTrial) fails(bugs ...string) bool {
+	cmd := exec.CommandContext(s.t.Context(), filepath.Join(s.dir, "faults.test"), "-test.run=^TestSchedules$", "-seeds=1", fmt.Sprint("-seed=", s.seed))
+	cmd.Env = append(os.Environ(), switchEnv+"="+strings.Join(bugs, " "), "TMPDIR="+s.dir)
+	cmd.Dir = filepath.Join(root, "integration/faults")
+	out, err := cmd.CombinedOutput()
+	if err != nil && !bytes.Contains(out, []byte("--- FAIL")) {
+		s.t.Fatalf("run seed %d: %v\n%s", s.seed, err, out)
+	}
+	return err != nil
+}
