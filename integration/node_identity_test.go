@@ -48,15 +48,15 @@ func TestLiveNodeKeepsItsID(t *testing.T) {
 	})
 }
 
-// TestSilentNodeKeepsItsID cuts a node off in one direction, so that it sends no reports but still answers the metadata leader.
+// TestReachableNodeKeepsItsID cuts a node off in one direction, so that it sends no reports but still answers the metadata leader.
 // No other process may take its id, and confirm changes that the node has not applied.
-func TestSilentNodeKeepsItsID(t *testing.T) {
+func TestReachableNodeKeepsItsID(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		g := cluster.StartGroup(t, 2)
 		node := g.Nodes[1]
-		empty := cluster.NewProcess(t, "data", node.Args...)
+		empty := cluster.NewProcess(t, "data", append([]string{"--node-id", g.IDs[1]}, node.Args...)...)
 		clone := cluster.NewProcess(t, "data", node.Args...)
 		node.Stop()
 		cluster.Must(t, os.CopyFS(clone.Dir, os.DirFS(node.Dir)))
@@ -117,10 +117,23 @@ func TestCopyOfADataDirectory(t *testing.T) {
 		retryForReply(node, "", "SET precious 6", "OK")
 		requireReplies(node, "", "GET precious", "6")
 
+		node.Kill()
+		node.Args = append(node.Args, "--advertise-host", "localhost") // The node answers heartbeats at its old address too.
+		node.Start()
+		cluster.WaitFor(t, func() bool {
+			_, nodes, err := meta.FirstGroupAndNodes(t.Context())
+			return err == nil && strings.HasPrefix(nodes[g.IDs[0]].ClusterAddr, "localhost:")
+		})
+
 		double = copied()
 		retryForReply(node, "", "SET precious 6", "OK") // Waits until the node is the primary again.
 		node.Signal(syscall.SIGSTOP)
+		paused := time.Now()
 		double.Start()
+		double.WaitLog("joined the cluster")
+		if waited := time.Since(paused); waited > 4500*time.Millisecond {
+			t.Errorf("the copy has joined after %v, want 3 s and at most one retry", waited)
+		}
 		retryForReply(double, "", "SET precious 7", "OK")
 		node.Signal(syscall.SIGCONT)
 		node.WaitFailure(refusal)

@@ -203,7 +203,9 @@ func (s *metadataService) BeginEpoch(ctx context.Context, r *atollpb.BeginEpochR
 		return nil, status.Errorf(codes.FailedPrecondition, "node %q %v", r.NodeId, consensus.ErrForeign)
 	}
 	if r.ClusterAddr != "" { // earlier releases don't send the address
-		if err := s.node.checkIDFree(ctx, group.Member{Node: r.NodeId, Incarnation: r.Incarnation}, r.ClusterAddr); err != nil {
+		// The boot id matters only to a caller that has yet to register its address.
+		caller := group.Member{Node: r.NodeId, Incarnation: r.Incarnation}
+		if err := s.node.checkIDFree(ctx, caller, r.ClusterAddr); err != nil {
 			return nil, err
 		}
 	}

@@ -62,6 +62,10 @@ func (n *Node) runningHolder(ctx context.Context, caller group.Member) (*atollpb
 		if m.NodeId != caller.Node || m.Contact != atollpb.Contact_CONTACT_ANSWERS {
 			continue
 		}
+		// The contact changes only once an attempt to reconnect has timed out too.
+		if m.ToldMs > n.config.TimeoutScale.Scale(control.LiveMax).Milliseconds() {
+			continue
+		}
 		// The caller itself may answer at the registered address, as when it restarts with another advertised name.
 		sender := group.MemberOf(m.Member)
 		if sender.Incarnation == holder.Incarnation && sender != caller {
