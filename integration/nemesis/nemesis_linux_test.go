@@ -161,17 +161,20 @@ func (c *cluster) underLoad(number int, tenants []*workload.Tenant, operator *wo
 			c.t.Error(err)
 		}
 	})
+	c.must(load.DoEach(readyWait))
+	unsafeFrom := time.Now()
+	c.must(c.copied(tenants[workload.Durable].Token, "before the faults")) // Every node now has fsynced the earlier writes.
 	lostPages := disturb(number, tenants)
 	c.heal()
 	var exposures []workload.Exposure
 	if lostPages {
-		exposures = append(exposures, workload.Exposure{To: time.Now(), Survives: workload.Local})
+		exposures = append(exposures, workload.Exposure{From: unsafeFrom, To: time.Now(), Survives: workload.Local})
 	}
 	c.must(load.DoEach(*recovery))
 	c.awaitInSync()
 	c.awaitComparisons()
 	stop()
-	return append(exposures, workload.Exposure{To: lastChange().Add(workload.FailoverAfter), Survives: workload.Replicated})
+	return append(exposures, workload.Exposure{From: unsafeFrom, To: lastChange().Add(workload.FailoverAfter), Survives: workload.Replicated})
 }
 
 // trouble runs one to three concurrent faults, and reports whether any of them loses data on a disk.
