@@ -170,7 +170,7 @@ var exclusions = []struct {
 	{"servers,*,metadata-links|other-group", "every server is a metadata node, and all are in one group"},
 	{"servers,replicas", "without two of three servers, the metadata service is down too"},
 	{"*,leader|follower,metadata-links", "all-links has the same effect on Raft"},
-	{"*,replica*|leader|follower|metadata|all,other-group", "moves connect primaries"},
+	{"*,replica*|leader|follower|metadata|all,other-group", "the stream of a move runs between two primaries"},
 	{severalVictims + ",disk*|files|to-*|from-*|*-links", "nodes don't share these parts"},
 	{"*,replicas|metadata|all,fsync", "only a group's nodes share storage"},
 	{"*,group,fsync,fails|refuses", "the same as the end of all processes"},

@@ -63,7 +63,7 @@ func (d drawing) episode() episode {
 		}
 		if len(e.faults) > 0 {
 			d.follow(&f, e.faults[len(e.faults)-1], choice.steps)
-		} else if e.change.request != nil && !oneIn(d.random, 8) { // The others strike together with the request.
+		} else if e.change.request != nil && !oneIn(d.random, 8) { // One first fault in eight strikes when the request is sent.
 			f.step = new(pick(d.random, e.change.steps))
 		}
 		e.faults = append(e.faults, f)

@@ -226,6 +226,7 @@ func (r *episodeRun) strike(f fault) {
 	}
 	for _, victim := range victims {
 		in := &injection{bed: r.bed, victim: victim, group: group, random: newRandom(random.Uint64())}
+		in.mayBeUnreachable = r.has("*,*,process|disk-*|fsync|from-all|all-links|metadata-links") || r.has("*,lead*,to-*")
 		length := f.length
 		if len(victims) > 1 {
 			length += between(random, time.Millisecond, 2*workload.FailoverAfter)

@@ -21,6 +21,9 @@ type injection struct {
 	group  uint32 // The group that roles refer to.
 	random *rand.Rand
 	broken []*machinetest.Part
+
+	// mayBeUnreachable is set if another fault can stop the victim's heartbeats, so that a clone may rightly take its id.
+	mayBeUnreachable bool
 }
 
 // inflict does a harm, and returns the function that repairs it.
@@ -133,7 +136,7 @@ func startClone(in *injection) func() {
 	}
 	clone.BalancerAddr = cluster.FlagValue(clone.Args, "--balancer-addr")
 	clone.OnLog = func(line string) {
-		if strings.Contains(line, "joined the cluster") { // The original is down, or cut off in both directions.
+		if in.mayBeUnreachable && strings.Contains(line, "joined the cluster") {
 			in.bed.operator.Replaced.Store(original.id, true)
 		}
 	}

@@ -42,7 +42,8 @@ func (o *observer) checkAddition(primary *node, line string) {
 		return // A fault may have stopped either node.
 	}
 	written, err := o.node(match[1]).metric(ctx, "atoll_replication_written_index")
-	if err == nil && written < committed {
+	current, _ := o.primaryAndLeader(primary.group) // A successor may have made the member truncate its log.
+	if err == nil && written < committed && current == primary {
 		o.findings.addf(redundancy, "%s is in sync with %d entries, but %s has committed %d", match[1], written, primary.id, committed)
 	}
 }

@@ -13,12 +13,30 @@ type theme struct {
 }
 
 var themes = []theme{
-	{"servers", servers, 1, 3, []change{noChange, noChange, noChange, switchover, leaderChange}, generalSequences},
-	{"failovers", separateNodes, 1, 3, []change{noChange, noChange, noChange, switchover}, generalSequences},
-	{"moves", separateNodes, 2, 2, []change{move}, moveSequences},
-	{"splits", separateNodes, 2, 2, []change{split, split, split, move}, moveSequences},
-	{"leases", separateNodes, 1, 3, []change{noChange}, leaseSequences},
-	{"members", separateNodes, 1, 3, []change{noChange}, memberSequences},
+	{
+		name: "servers", layout: servers, groups: 1, episodes: 3, sequences: generalSequences,
+		changes: []change{noChange, noChange, noChange, switchover, leaderChange},
+	},
+	{
+		name: "failovers", layout: separateNodes, groups: 1, episodes: 3, sequences: generalSequences,
+		changes: []change{noChange, noChange, noChange, switchover},
+	},
+	{
+		name: "moves", layout: separateNodes, groups: 2, episodes: 2, sequences: moveSequences,
+		changes: []change{move},
+	},
+	{
+		name: "splits", layout: separateNodes, groups: 2, episodes: 2, sequences: moveSequences,
+		changes: []change{split, split, split, move},
+	},
+	{
+		name: "leases", layout: separateNodes, groups: 1, episodes: 3, sequences: leaseSequences,
+		changes: []change{noChange},
+	},
+	{
+		name: "members", layout: separateNodes, groups: 1, episodes: 3, sequences: memberSequences,
+		changes: []change{noChange},
+	},
 }
 
 func themeOf(seed uint64) theme { return themes[seed%uint64(len(themes))] }
@@ -30,7 +48,7 @@ type sequence []faultChoice
 type faultChoice struct {
 	patterns []pattern     // A draw takes one of them, and then one of its cells.
 	steps    []step        // The fault strikes at one of them. Without any, it follows the previous fault.
-	shortest time.Duration // If it is not 0, a brief fault lasts at least so long.
+	shortest time.Duration // If it is not 0, a brief fault lasts at least this long.
 }
 
 func oneOf(patterns ...pattern) faultChoice { return faultChoice{patterns: patterns} }

@@ -22,7 +22,7 @@ const schedule = "integration/faults TestSchedules -seeds 1 -seed "
 const checkFailed = "in the episode"
 
 // catchingSeeds lists the bugs that a random schedule must catch too, in addition to the test in their own row. Each has a seed that was
-// seen to catch it, which spares a search in every run. After a change of the schedules, -planted.search finds new seeds.
+// seen to catch it, which spares a search in every run. If a seed no longer does, remove its row and run TestSearchSeeds.
 var catchingSeeds = map[string]int{
 	"group/ackearly":          3,
 	"group/cutleaves":         1,

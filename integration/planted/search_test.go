@@ -84,7 +84,7 @@ func (s seedTrial) bisect(bugs []string) string {
 	return bugs[0]
 }
 
-// fails reports whether the schedule fails with the given bugs on.
+// fails reports whether a check fails with the given bugs on.
 func (s seedTrial) fails(bugs ...string) bool {
 	cmd := exec.CommandContext(s.t.Context(), filepath.Join(s.dir, "faults.test"), "-test.run=^TestSchedules$", "-seeds=1", fmt.Sprint("-seed=", s.seed))
 	cmd.Env = append(os.Environ(), switchEnv+"="+strings.Join(bugs, " "), "TMPDIR="+s.dir)
@@ -93,5 +93,5 @@ func (s seedTrial) fails(bugs ...string) bool {
 	if err != nil && !bytes.Contains(out, []byte("--- FAIL")) {
 		s.t.Fatalf("run seed %d: %v\n%s", s.seed, err, out)
 	}
-	return err != nil
+	return bytes.Contains(out, []byte(checkFailed))
 }
