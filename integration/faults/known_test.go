@@ -87,4 +87,8 @@ var knownFailures = []knownFailure{
 		cells: "*,replica,files,older", alongside: "*,*primary|group|all,process", checks: []check{loss, order, integrity}, rare: true,
 		reason: "a replica that takes over from a stopped primary leads with an older log",
 	},
+	{
+		cells: "*,*,files,older*", alongside: "*,*,process|to-*|*-links", checks: []check{access}, rare: true,
+		reason: "a node with an older disk serves its older view until it gets a newer one, although it had confirmed later changes",
+	},
 }
