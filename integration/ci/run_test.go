@@ -18,7 +18,7 @@ case $call in
 $FAIL) exit 7 ;;
 $HANG) exec sleep 1h ;;
 "go install"*) cp "$0" "$GOBIN/golangci-lint" ;;
-"go list ./...") printf '%s\n' m/a/twice m/b/twice m/once ;;
+"medium go list ./...") printf '%s\n' m/a/twice m/b/twice m/once ;;
 esac
 `
 
