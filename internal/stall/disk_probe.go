@@ -1,0 +1,38 @@
+package stall
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+
+	"github.com/atolldb/atoll/internal/machine"
+)
+
+// probeFile is unlinked as soon as it is open. If a crash leaves it behind, the next process removes it.
+const probeFile = "disk-probe.tmp"
+
+// ProbeDisk writes, fsyncs and reads a small file in dir about once a second, until ctx ends and the disk has answered.
+//
+// It ignores errors. A disk that returns one has not stalled, and the owners of the real files handle full and failing disks.
+func (d *Detector) ProbeDisk(ctx context.Context, m machine.Machine, dir string) {
+	path := filepath.Join(dir, probeFile)
+	var file machine.File
+	var content [8]byte
+	d.RunProbe(ctx, func() {
+		if file == nil {
+			opened, err := m.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
+			if err != nil {
+				return
+			}
+			file = opened
+			_ = m.Remove(path)
+		}
+		content[0]++ // Some file systems skip a write that changes nothing.
+		_, _ = file.WriteAt(content[:], 0)
+		_ = file.Sync()
+		_, _ = file.ReadAt(content[:], 0)
+	})
+	if file != nil {
+		_ = file.Close()
+	}
+}

@@ -1,0 +1,61 @@
+package stall
+
+import (
+	"context"
+	"os"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/atolldb/atoll/internal/machine"
+)
+
+func TestOldestOperationCounts(t *testing.T) {
+	var d Detector
+	var got []time.Duration
+	endFirst := d.Begin()
+	got = append(got, d.advance())
+	endSecond := d.Begin()
+	endThird := d.Begin()
+	got = append(got, d.advance())
+	for _, end := range []func(){endSecond, endFirst, endThird} {
+		end()
+		got = append(got, d.advance())
+	}
+	if want := []time.Duration{Tick, 2 * Tick, 3 * Tick, 3 * Tick, 0}; !slices.Equal(got, want) {
+		t.Errorf("the ages are %v, want %v", got, want)
+	}
+}
+
+func TestPauseCountsAsOneTick(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
+		defer cancel()
+		var d Detector
+		defer d.Begin()()
+		var got []time.Duration
+		d.Run(ctx, func(longest time.Duration) {
+			got = append(got, longest)
+			time.Sleep(time.Minute)
+		})
+		if want := []time.Duration{Tick, 2 * Tick}; !slices.Equal(got, want) {
+			t.Errorf("the ages are %v, want %v", got, want)
+		}
+	})
+}
+
+func TestProbeRemovesItsFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		if err := os.WriteFile(dir+"/"+probeFile, nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 3*probeEvery)
+		defer cancel()
+		new(Detector).ProbeDisk(ctx, machine.Machine{}, dir)
+		if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
+			t.Errorf("the directory has %v; error: %v", left, err)
+		}
+	})
+}
