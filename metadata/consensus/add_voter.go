@@ -203,6 +203,9 @@ func (n *Node) addVoter(ctx context.Context, r *atollpb.AddVoterRequest) error {
 	}
 	known := n.hasVoter(r.NodeId, r.ClusterAddr)
 	if !known {
+		if err := n.checkVoterHasMoved(ctx, r); err != nil {
+			return err
+		}
 		if err := n.checkVoterAddressReachable(ctx, r); err != nil {
 			return err
 		}

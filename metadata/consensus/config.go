@@ -29,8 +29,8 @@ var (
 	ErrTooMuch = errors.New("too many metadata changes at once")
 	// ErrForeign means that a directory or a peer belongs to another cluster or node.
 	ErrForeign = errors.New("belongs to another cluster")
-	// ErrTaken means that this node's id is registered with another data directory, or that its cluster address belongs
-	// to another node.
+	// ErrTaken means that this node's id is registered with another data directory or used by another process, or that its
+	// cluster address belongs to another node.
 	ErrTaken = errors.New("the node id or the cluster address is taken")
 	// ErrDamage means that a file of the metadata directory is damaged.
 	ErrDamage = errors.New("the metadata directory is damaged")
@@ -58,8 +58,8 @@ type Config struct {
 	DialRaft    func(ctx context.Context, addr string) (net.Conn, error)
 	DialOptions []grpc.DialOption
 
-	// StallMax is how long one append to the log may take before the node stops; 0 means 20 s. A leader whose disk
-	// hangs would otherwise keep sending heartbeats and stay the leader.
+	// StallMax is how long the disk may hang, or fail its reads, before the node leaves the service to the other voters.
+	// 0 means 5 s, multiplied by TimeoutScale.
 	StallMax time.Duration
 	// Timing, if set, overrides the timeouts that are otherwise chosen by the number of voters.
 	Timing *Timing

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/hashicorp/raft"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/atolldb/atoll/internal/stall"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -32,7 +34,7 @@ func (n *Node) Read(ctx context.Context) (*raftfsm.State, error) {
 			}
 			return n.fsm.State(), nil
 		}
-		if errors.Is(err, ErrStopped) {
+		if errors.Is(err, ErrStopped) || errors.Is(err, errWithdrawn) {
 			return nil, err
 		}
 		if e := n.waitBeforeRetry(ctx, changed); e != nil {
@@ -43,6 +45,9 @@ func (n *Node) Read(ctx context.Context) (*raftfsm.State, error) {
 
 func (n *Node) readIndex(ctx context.Context) (uint64, error) {
 	if err := n.stopError(); err != nil {
+		return 0, err
+	}
+	if err := n.checkNotWithdrawn(); err != nil {
 		return 0, err
 	}
 	if n.raft.State() == raft.Leader {
@@ -78,16 +83,34 @@ func (n *Node) localReadIndex() (uint64, error) {
 }
 
 // awaitRaft calls ask and waits for its future. It returns ErrStopped once Close has begun or the node has failed.
+//
+// While the disk is faulty, Raft may be waiting for it. awaitRaft then gives up soon, and makes only one call at a time, so that
+// abandoned calls don't pile up.
 func (n *Node) awaitRaft(ask func() raft.Future) error {
+	if err := n.checkDisk(); err != nil && n.awaited.Load() > 0 {
+		return err
+	}
 	answered := make(chan error, 1)
-	if !n.startRaftCall(func() { answered <- ask().Error() }) {
+	started := n.startRaftCall(func() {
+		n.awaited.Add(1)
+		err := ask().Error()
+		n.awaited.Add(-1)
+		answered <- err
+	})
+	if !started {
 		return ErrStopped
 	}
-	select {
-	case err := <-answered:
-		return err
-	case <-n.failed: // Raft may never resolve the future
-		return n.stopError()
+	for {
+		select {
+		case err := <-answered:
+			return err
+		case <-n.failed: // Raft may never resolve the future
+			return n.stopError()
+		case <-time.After(stall.Tick):
+			if err := n.checkDisk(); err != nil {
+				return err
+			}
+		}
 	}
 }
 
@@ -110,6 +133,9 @@ func (n *Node) awaitReadyTerm() (uint64, error) {
 	if term, ok := n.ReadyLeaderTerm(); ok {
 		return term, nil
 	}
+	if err := n.checkNotWithdrawn(); err != nil {
+		return 0, err
+	}
 	n.readyMu.Lock()
 	defer n.readyMu.Unlock()
 	if term, ok := n.ReadyLeaderTerm(); ok {
@@ -130,7 +156,10 @@ func (n *Node) awaitReadyTerm() (uint64, error) {
 // terms.
 func (n *Node) ReadyLeaderTerm() (uint64, bool) {
 	term := n.readyTerm.Load()
-	return term, term != 0 && n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term
+	if term == 0 || n.withdrawn.Load() {
+		return term, false
+	}
+	return term, n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term
 }
 
 // HandleReadIndex implements the Consensus.ReadIndex RPC, by which a follower gets the index for a linearizable read.

@@ -11,13 +11,15 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/stall"
 )
 
 // libraryPath is a file or directory that a library uses directly, as bbolt and Raft's snapshot store do. Every call of the library
 // runs inside Machine.Access, so that a simulated disk can delay or fail it, and so that it never runs after the end of its process.
 type libraryPath struct {
-	machine machine.Machine
-	name    string
+	machine    machine.Machine
+	name       string
+	operations *stall.Detector // If it is not nil, it times each call.
 }
 
 const (
@@ -28,6 +30,10 @@ const (
 )
 
 func (p libraryPath) access(kind machine.AccessKind, operation func() error) error {
+	if p.operations != nil {
+		end := p.operations.Begin()
+		defer end()
+	}
 	return p.machine.Access(kind, p.name, operation)
 }
 
@@ -56,7 +62,7 @@ func openBolt(m machine.Machine, name string) (boltStore, error) {
 			OpenFile: m.OpenOSFile, NoGrowSync: noSync,
 		},
 	}
-	path := libraryPath{m, name}
+	path := libraryPath{machine: m, name: name}
 	store, err := accessForResult(path, machine.Reads|rewrites, func() (*raftboltdb.BoltStore, error) { return raftboltdb.New(options) })
 	if err != nil {
 		return nil, err
@@ -103,13 +109,13 @@ type machineSnapshots struct {
 }
 
 // openSnapshots opens the snapshot store of the metadata directory dir.
-func openSnapshots(m machine.Machine, dir string, logger hclog.Logger) (raft.SnapshotStore, error) {
-	path := libraryPath{m, filepath.Join(dir, snapshotsDir)}
+func openSnapshots(m machine.Machine, dir string, logger hclog.Logger) (machineSnapshots, error) {
+	path := libraryPath{machine: m, name: filepath.Join(dir, snapshotsDir)}
 	store, err := accessForResult(path, machine.Writes, func() (*raft.FileSnapshotStore, error) {
 		return raft.NewFileSnapshotStoreWithLogger(path.name, snapshotsRetained, logger)
 	})
 	if err != nil {
-		return nil, err
+		return machineSnapshots{}, err
 	}
 	return machineSnapshots{path, store}, nil
 }

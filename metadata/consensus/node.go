@@ -36,6 +36,10 @@ type Node struct {
 	observed  chan raft.Observation
 	silent    sync.Map // Followers that don't answer this leader. Maps a node id to a silence value.
 
+	health    diskHealth
+	withdrawn atomic.Bool  // See runWithdrawal.
+	awaited   atomic.Int64 // The number of calls by awaitRaft that Raft has not answered yet.
+
 	clusterID   atomic.Pointer[string] // empty until a joining node knows it
 	incarnation string                 // identifies the directory; never changes
 	proposals   chan struct{}          // one slot per waiting proposal
@@ -65,7 +69,7 @@ type Node struct {
 }
 
 // Open opens the directory and starts Raft. A new directory is bootstrapped when config has no Join;
-// Run does the rest. It fails with ErrForeign on a directory of another node.
+// Run does the rest. It fails with ErrForeign on a directory of another node, and with ErrTaken on a copy of a running node's.
 func Open(config Config) (*Node, error) {
 	fsm, err := raftfsm.New()
 	if err != nil {
@@ -108,21 +112,16 @@ func (n *Node) start() error {
 		return err
 	}
 	n.store = store
-	store.stallMax, store.fatal = cmp.Or(n.config.StallMax, 20*time.Second), n.fail
+	n.health.limit = cmp.Or(n.config.StallMax, n.config.TimeoutScale.Scale(defaultStallMax))
+	store.operations = &n.health.operations
+	store.fatal = n.fail
 	snapshots, err := openSnapshots(n.config.Machine, n.config.Dir, rc.Logger)
 	if err != nil {
 		return fmt.Errorf("open raft snapshots: %w", err)
 	}
-	n.stream = newStream(n.config.Listener, n.config.ClusterAddr, n.ClusterID)
-	n.stream.history, n.stream.scale = n.historyID, n.config.TimeoutScale
-	if n.config.DialRaft != nil {
-		n.stream.connect = n.config.DialRaft
-	}
-	n.transport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: n.stream, MaxPool: 3, MaxRPCsInFlight: 1, Timeout: peerWait, Logger: rc.Logger,
-		MsgpackUseNewTimeFormat: true,
-	})
-	cached, err := raft.NewLogCache(1024, checkedLog{store})
+	snapshots.path.operations = &n.health.operations
+	n.openTransport(rc)
+	cached, err := raft.NewLogCache(1024, monitoredLog{checkedLog{store}, &n.health})
 	if err != nil {
 		return fmt.Errorf("make raft log cache: %w", err)
 	}
@@ -147,10 +146,38 @@ func (n *Node) start() error {
 	if err := storeTerm(stable); err != nil {
 		return err
 	}
+	n.stream.dialGate.Lock()
+	defer n.stream.dialGate.Unlock()
 	if err := n.startRaft(rc, stable, namedSnapshots{snapshots}); err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
 	store.raftRunning.Store(true)
+	n.registerObserver()
+	if existing { // A new node has no certificate to ask with.
+		if err := n.checkNotClone(context.Background()); err != nil {
+			n.stream.setDisconnected(true)
+			return err
+		}
+	}
+	n.startBackgroundTasks()
+	return nil
+}
+
+func (n *Node) openTransport(rc *raft.Config) {
+	n.stream = newStream(n.config.Listener, n.config.ClusterAddr, n.ClusterID)
+	n.stream.history, n.stream.scale = n.historyID, n.config.TimeoutScale
+	n.stream.nodeID = n.config.NodeID
+	n.stream.voters = n.votersIfLeader
+	if n.config.DialRaft != nil {
+		n.stream.connect = n.config.DialRaft
+	}
+	n.transport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		Stream: n.stream, MaxPool: 3, MaxRPCsInFlight: 1, Timeout: peerWait, Logger: rc.Logger,
+		MsgpackUseNewTimeFormat: true,
+	})
+}
+
+func (n *Node) registerObserver() {
 	n.observer = raft.NewObserver(n.observed, false, func(o *raft.Observation) bool {
 		switch of := o.Data.(type) {
 		case raft.LeaderObservation:
@@ -168,11 +195,27 @@ func (n *Node) start() error {
 		return false
 	})
 	n.raft.RegisterObserver(n.observer)
+}
+
+// startBackgroundTasks starts the goroutines that run until Close.
+func (n *Node) startBackgroundTasks() {
+	ctx, cancel := context.WithCancel(context.Background())
+	n.wg.Go(func() {
+		<-n.closing
+		cancel()
+	})
 	n.wg.Go(n.observeRaft)
 	n.wg.Go(n.runEarlyElection)
 	n.wg.Go(n.runDiskReserve)
 	n.wg.Go(n.watchLogFile)
-	return nil
+	n.wg.Go(func() { n.monitorDisk(ctx) })
+	n.wg.Go(func() { n.runWithdrawal(ctx) })
+	n.wg.Go(func() {
+		if err := n.watchForClone(ctx); err != nil {
+			n.stream.setDisconnected(true)
+			n.fail(err)
+		}
+	})
 }
 
 // startRaft starts Raft. If the timeouts are lengthened by TimeoutScale, the only voter of a cluster starts an election
@@ -224,11 +267,15 @@ func (n *Node) checkLogGaps(has indexRanges, snapshots raft.SnapshotStore) (newe
 // observeRaft consumes Raft's observations, and closes the channel of LeaderChanged at each change of leadership.
 func (n *Node) observeRaft() {
 	for range n.observed {
-		n.leaderMu.Lock()
-		close(n.leaderChanged)
-		n.leaderChanged = make(chan struct{})
-		n.leaderMu.Unlock()
+		n.announceLeaderChange()
 	}
+}
+
+func (n *Node) announceLeaderChange() {
+	n.leaderMu.Lock()
+	defer n.leaderMu.Unlock()
+	close(n.leaderChanged)
+	n.leaderChanged = make(chan struct{})
 }
 
 // LeaderChanged returns a channel that closes when the leader, or this node's role, changes.
@@ -262,9 +309,9 @@ func (n *Node) Close() error {
 	return err
 }
 
-// stopRaft shuts Raft down. If the node has failed and the shutdown hangs, it gives up and returns ErrStopped.
+// stopRaft shuts Raft down. If the node or its disk has failed and the shutdown hangs, it gives up and returns ErrStopped.
 func (n *Node) stopRaft() error {
-	failed := n.failure.Load() != nil
+	failed := n.failure.Load() != nil || n.health.fault() != nil
 	if !failed && n.raft.AppliedIndex() > n.lastSnapshotIndex()+closeSnapshotMin {
 		if err := n.raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 			n.log.Warn("no snapshot at shutdown", "err", err)

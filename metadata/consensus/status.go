@@ -40,7 +40,7 @@ type Status struct {
 	LastContact time.Duration // time since the last contact with the leader; 0 on the leader
 	Voters      []Voter
 	DiskFull    bool  // while this node leads, it refuses non-essential changes
-	Err         error // the error that has stopped the node
+	Err         error // the error that has stopped the node, or the fault of its disk
 }
 
 // Ready returns nil when the node can serve: initialised, with a leader, not stopped.
@@ -63,13 +63,16 @@ func (s Status) Ready() error {
 // Status returns the node's status.
 func (n *Node) Status() Status {
 	state := n.fsm.State()
-	addr, id := n.raft.LeaderWithID()
+	id, addr, _ := n.Leader()
 	s := Status{
 		NodeID: n.config.NodeID, ClusterID: n.ClusterID(), Initialised: state.Cluster() != nil,
 		Role: strings.ToLower(n.raft.State().String()), Term: n.raft.CurrentTerm(),
-		LeaderID: string(id), LeaderAddr: string(addr),
+		LeaderID: id, LeaderAddr: addr,
 		LastLogIndex: n.raft.LastIndex(), CommitIndex: n.raft.CommitIndex(),
 		AppliedIndex: state.AppliedIndex(), Revision: state.Revision(), DiskFull: n.store.reserve.full.Load(), Err: n.stopError(),
+	}
+	if s.Err == nil {
+		s.Err = n.health.fault()
 	}
 	if s.Err == nil {
 		s.Err = n.store.logFile.checkPresent()
@@ -114,6 +117,9 @@ func metadataNode(c *atollpb.ClusterInfo, id string) *atollpb.MetadataNode {
 
 // Leader returns the leader's id and cluster address; false when this node knows none.
 func (n *Node) Leader() (id, addr string, ok bool) {
+	if n.withdrawn.Load() {
+		return "", "", false
+	}
 	a, i := n.raft.LeaderWithID()
 	return string(i), string(a), a != ""
 }
@@ -121,6 +127,10 @@ func (n *Node) Leader() (id, addr string, ok bool) {
 // Follows reports whether the node knows a leader and can store its entries. Knowing a leader is not enough, because a
 // node with a full disk rejects entries but still accepts heartbeats.
 func (n *Node) Follows() bool {
+	if n.health.fault() != nil { // A leader's state is still the newest, but a follower's may be stale.
+		_, leads := n.ReadyLeaderTerm()
+		return leads
+	}
 	_, _, ok := n.Leader()
 	return ok && !n.store.refused.Load() && n.store.logFile.checkPresent() == nil
 }

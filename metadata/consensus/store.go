@@ -12,11 +12,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
-	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/stall"
 )
 
 const (
@@ -41,7 +41,7 @@ func openStore(m machine.Machine, dir string) (*disk, indexRanges, error) {
 		}
 	}
 	room := &diskReserve{machine: m, path: filepath.Join(dir, reserveFile)}
-	d := &disk{machine: m, path: filepath.Join(dir, boltFile), reserve: room, metaUnsynced: true, stallMax: time.Hour, fatal: func(error) {}}
+	d := &disk{machine: m, path: filepath.Join(dir, boltFile), reserve: room, metaUnsynced: true, operations: new(stall.Detector), fatal: func(error) {}}
 	err := d.write(0, func() (err error) {
 		d.boltStore, err = openBolt(m, d.path)
 		return err
@@ -62,10 +62,10 @@ type boltStore interface {
 	Close() error
 }
 
-// disk wraps Raft's bbolt store to handle a disk that is full, hangs or fails. On a full disk, a write uses the disk
+// disk wraps Raft's bbolt store to handle a disk that is full or fails. On a full disk, a write uses the disk
 // reserve, and fails once the reserve is exhausted. After any other write error, nothing more is written and the node
 // stops. Heartbeats don't need the disk, so the node would otherwise stay the leader of a cluster that can't commit
-// anything.
+// anything. For a disk that hangs, see runWithdrawal.
 //
 // A failed write needs care, both in this process and after a restart. The kernel keeps the pages that it couldn't
 // write in its cache and marks them clean. bbolt would read its newest meta page from the cache and overwrite pages
@@ -76,7 +76,7 @@ type disk struct {
 	machine     machine.Machine
 	path        string
 	reserve     *diskReserve
-	stallMax    time.Duration
+	operations  *stall.Detector // times the writes
 	fatal       func(error)
 	raftRunning atomic.Bool // set once Raft is running
 	refused     atomic.Bool // the last append failed on a full disk
@@ -119,10 +119,8 @@ func (d *disk) Set(key, value []byte) error {
 // write runs one change to the store. If the disk is full, it shrinks the ballast file piece by piece and retries. It
 // gives up when the ballast file is down to leave bytes.
 func (d *disk) write(leave int64, change func() error) error {
-	watchdog := time.AfterFunc(d.stallMax, func() { // the time spent waiting for mu counts too
-		d.fatal(fmt.Errorf("a write to the raft log has taken longer than %v: the disk is not responding", d.stallMax))
-	})
-	defer watchdog.Stop()
+	end := d.operations.Begin() // the time spent waiting for mu counts too
+	defer end()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.broken != nil {

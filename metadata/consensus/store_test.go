@@ -7,14 +7,13 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/stall"
 )
 
 // badStore is a store whose writes hang or fail.
@@ -35,12 +34,12 @@ func (s *badStore) StoreLogs([]*raft.Log) error {
 
 func (s *badStore) Set(_, _ []byte) error { return s.StoreLogs(nil) }
 
-func diskOf(t *testing.T, s *badStore, stallMax time.Duration) (d *disk, fatal chan error) {
+func diskOf(t *testing.T, s *badStore) (d *disk, fatal chan error) {
 	t.Helper()
 	fatal = make(chan error, 2)
 	dir := t.TempDir()
 	return &disk{
-		boltStore: s, path: filepath.Join(dir, boltFile), reserve: &diskReserve{path: filepath.Join(dir, reserveFile)}, stallMax: stallMax,
+		boltStore: s, path: filepath.Join(dir, boltFile), reserve: &diskReserve{path: filepath.Join(dir, reserveFile)}, operations: new(stall.Detector),
 		fatal: func(err error) { fatal <- err },
 	}, fatal
 }
@@ -59,31 +58,8 @@ func (r *running) written() {
 
 func TestDiskTrouble(t *testing.T) {
 	t.Parallel()
-	hang, stalled := make(chan struct{}), make(chan error, 1)
-	d, fatal := diskOf(t, &badStore{hang: hang}, time.Millisecond)
-	go func() { stalled <- d.StoreLog(&raft.Log{}) }()
-	if err := <-fatal; !strings.Contains(err.Error(), "disk is not responding") {
-		t.Errorf("stall: %v", err)
-	}
-	close(hang)
-	<-stalled
-
-	d, fatal = diskOf(t, &badStore{}, time.Millisecond)
-	d.mu.Lock() // as the disk reserve does while it is written
-	go func() { stalled <- d.StoreLog(&raft.Log{}) }()
-	select {
-	case err := <-fatal:
-		if !strings.Contains(err.Error(), "disk is not responding") {
-			t.Errorf("stall behind another write: %v", err)
-		}
-	case <-time.After(time.Minute):
-		t.Error("a write that waits for one that hangs ends nothing")
-	}
-	d.mu.Unlock()
-	<-stalled
-
 	broken := &badStore{err: syscall.EIO}
-	d, fatal = diskOf(t, broken, time.Hour)
+	d, fatal := diskOf(t, broken)
 	if err := d.StoreLog(&raft.Log{}); !errors.Is(err, syscall.EIO) || !errors.Is(<-fatal, syscall.EIO) {
 		t.Errorf("failed append: %v", err)
 	}
@@ -96,7 +72,7 @@ func TestDiskTrouble(t *testing.T) {
 // Raft panics if storing its term returns an error. So the store doesn't return in that case, and the node stops.
 func TestTermThatCannotBeStored(t *testing.T) {
 	t.Parallel()
-	d, fatal := diskOf(t, &badStore{err: syscall.EIO}, time.Hour)
+	d, fatal := diskOf(t, &badStore{err: syscall.EIO})
 	d.raftRunning.Store(true)
 	returned, ended := false, make(chan struct{})
 	go func() {
@@ -118,7 +94,7 @@ func TestNoRoom(t *testing.T) {
 		fmt.Errorf("file sync error: %s", syscall.ENOSPC), fmt.Errorf("file resize error: %s", syscall.EDQUOT), //nolint:errorlint // as bbolt does
 	} {
 		s := &badStore{err: full}
-		d, fatal := diskOf(t, s, time.Hour)
+		d, fatal := diskOf(t, s)
 		if err := d.StoreLog(&raft.Log{}); !errors.Is(err, full) || len(fatal) != 0 || !d.refused.Load() || !d.reserve.full.Load() {
 			t.Errorf("%v: %v, refused: %v, full: %v", full, err, d.refused.Load(), d.reserve.full.Load())
 		}
@@ -136,7 +112,7 @@ func TestNoRoom(t *testing.T) {
 func TestBallastFileIsRemoved(t *testing.T) {
 	t.Parallel()
 	s := &badStore{}
-	d, _ := diskOf(t, s, time.Hour)
+	d, _ := diskOf(t, s)
 	if !d.refillReserve() {
 		t.Fatal("the disk reserve isn't whole where there is room")
 	}

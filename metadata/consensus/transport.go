@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -34,9 +36,18 @@ type stream struct {
 	scale     rpc.TimeoutScale
 	connect   func(ctx context.Context, addr string) (net.Conn, error)
 
-	mu     sync.Mutex
-	conns  map[net.Conn]struct{}
-	closed bool
+	// For the answers to process queries.
+	nodeID  string
+	process string // A random id of this process.
+	voters  func() map[string]string
+
+	// dialGate is locked while Raft's calls must wait, because this process may be a clone.
+	dialGate sync.RWMutex
+
+	mu           sync.Mutex
+	conns        map[net.Conn]struct{}
+	closed       bool
+	disconnected bool // Only process queries are made and answered.
 }
 
 const (
@@ -45,13 +56,47 @@ const (
 	handshakeOther  = 3 // another version
 
 	handshakeRestored = 4 // One of the two nodes predates a restore from a backup.
+	handshakeAnswer   = 5 // The answer to a process query follows.
 )
 
 // errRestored rejects a connection between a node from before a restore and a node from after it.
 var errRestored = fmt.Errorf("%w: its metadata history differs, so one of the two nodes has metadata from before a restore: start the node that has the old metadata with an empty directory", ErrForeign)
 
 func newStream(l net.Listener, addr string, clusterID func() string) *stream {
-	return &stream{listener: l, addr: addr, clusterID: clusterID, history: func() string { return "" }, connect: rpc.DialRaft, conns: map[net.Conn]struct{}{}}
+	return &stream{
+		listener: l, addr: addr, clusterID: clusterID, connect: rpc.DialRaft, process: newID(), conns: map[net.Conn]struct{}{},
+		history: func() string { return "" },
+		voters:  func() map[string]string { return nil },
+	}
+}
+
+// errDisconnected fails Raft's calls while the stream is disconnected.
+var errDisconnected = errors.New("this node has closed its Raft connections")
+
+// setDisconnected closes all connections and refuses new ones, or allows them again.
+func (s *stream) setDisconnected(disconnected bool) {
+	s.mu.Lock()
+	s.disconnected = disconnected
+	conns := slices.Collect(maps.Keys(s.conns))
+	s.mu.Unlock()
+	if !disconnected {
+		return
+	}
+	for _, conn := range conns {
+		_ = conn.Close()
+	}
+}
+
+func (s *stream) isDisconnected() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.disconnected
+}
+
+// isOtherHistory reports whether a peer's metadata history id is known to differ from this node's.
+func (s *stream) isOtherHistory(history string) bool {
+	own := s.history()
+	return own != "" && history != "" && own != history
 }
 
 // Accept implements net.Listener.
@@ -110,7 +155,18 @@ func (a advertised) String() string { return string(a) }
 func (s *stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	return s.dial(ctx, address)
+	s.dialGate.RLock()
+	disconnected := s.isDisconnected()
+	s.dialGate.RUnlock()
+	if disconnected {
+		return nil, errDisconnected
+	}
+	conn, err := s.dial(ctx, address)
+	if err == nil && s.isDisconnected() { // setDisconnected may have missed this connection.
+		_ = conn.Close()
+		return nil, errDisconnected
+	}
+	return conn, err
 }
 
 // dial connects to an address, which may be pinned to a node id.
@@ -132,30 +188,40 @@ func (s *stream) dial(ctx context.Context, pinned raft.ServerAddress) (net.Conn,
 	return s.track(&streamConn{Conn: conn, stream: s})
 }
 
-// clientHandshake performs the dialer's side of the handshake.
-func (s *stream) clientHandshake(ctx context.Context, conn net.Conn) error {
+// sendHandshake sends the dialer's side of the handshake, and returns the acceptor's status. It leaves a deadline on the connection.
+func sendHandshake(ctx context.Context, conn net.Conn, id string) (status byte, err error) {
 	deadline, ok := ctx.Deadline()
 	if !ok {
 		deadline = time.Now().Add(handshakeWait)
 	}
 	if err := conn.SetDeadline(deadline); err != nil {
-		return err
+		return 0, err
 	}
+	if _, err := conn.Write(append([]byte{rpc.WireVersion, byte(len(id))}, id...)); err != nil {
+		return 0, err
+	}
+	var answer [2]byte
+	if _, err := io.ReadFull(conn, answer[:]); err != nil {
+		return 0, err
+	}
+	if answer[0] == handshakeOther {
+		return answer[0], rpc.CheckWire(uint32(answer[1]))
+	}
+	return answer[0], nil
+}
+
+// clientHandshake performs the handshake of a connection for Raft.
+func (s *stream) clientHandshake(ctx context.Context, conn net.Conn) error {
 	id := s.clusterID()
 	if history := s.history(); history != "" {
 		id += "/" + history
 	}
-	if _, err := conn.Write(append([]byte{rpc.WireVersion, byte(len(id))}, id...)); err != nil {
+	status, err := sendHandshake(ctx, conn, id)
+	if err != nil {
 		return err
 	}
-	var answer [2]byte
-	if _, err := io.ReadFull(conn, answer[:]); err != nil {
-		return err
-	}
-	switch answer[0] {
+	switch status {
 	case handshakeAccept:
-	case handshakeOther:
-		return rpc.CheckWire(uint32(answer[1]))
 	case handshakeRestored:
 		return errRestored
 	default:
@@ -210,12 +276,18 @@ func (c *acceptedConn) handshake() error {
 	if _, err := io.ReadFull(c.Conn, id); err != nil {
 		return err
 	}
+	if string(id) == processQuery {
+		return c.stream.answerProcessQuery(c.Conn)
+	}
+	if c.stream.isDisconnected() {
+		return io.EOF // Raft would log any other error.
+	}
 	cluster, history, _ := strings.Cut(string(id), "/")
 	if own := c.stream.clusterID(); own == "" || own != cluster {
 		_, err := c.Write([]byte{handshakeRefuse, rpc.WireVersion})
 		return errors.Join(ErrForeign, err)
 	}
-	if own := c.stream.history(); own != "" && history != "" && own != history {
+	if c.stream.isOtherHistory(history) {
 		_, err := c.Write([]byte{handshakeRestored, rpc.WireVersion})
 		return errors.Join(fmt.Errorf("raft connection of %s: %w", c.RemoteAddr(), errRestored), err)
 	}
