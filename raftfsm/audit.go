@@ -132,6 +132,9 @@ func compare(prefix string, before, after protoreflect.Message, all bool, change
 		if f.FullName() == "atoll.v1.ClusterInfo.person_revocations" { // RevokePerson names the person instead.
 			continue
 		}
+		if f.FullName() == "atoll.v1.ClusterInfo.lineage" { // RecordWitness names the node instead.
+			continue
+		}
 		if f.Parent().Name() == "TokenOrigin" && f.Name() != "person" {
 			continue
 		}

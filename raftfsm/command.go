@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"strings"
 
+	"github.com/atolldb/atoll/internal/lineage"
 	"github.com/atolldb/atoll/rpc"
 )
 
@@ -167,6 +168,8 @@ func commandTable() []entry {
 		{65, []uint64{5}, func() Command { return new(EndSession) }},
 		{66, []uint64{5}, func() Command { return new(RevokePerson) }},
 		{67, []uint64{5}, func() Command { return new(RecordVerifyingIssuer) }},
+		{68, []uint64{5}, func() Command { return new(BeginTerm) }},
+		{69, []uint64{5}, func() Command { return new(RecordWitness) }},
 	}
 }
 
@@ -194,6 +197,10 @@ func (f *FSM) Encode(p Proposal) ([]byte, error) {
 	// This command creates the cluster, so there are no older nodes to stay compatible with.
 	if _, ok := p.Command.(beginning); ok {
 		return f.codec.encode(p, rpc.FormatNewest)
+	}
+	// A claim with segments proves that all nodes have read their format version.
+	if c, ok := p.Command.(*RecordWitness); ok && len(c.Claim.GetSegments()) > 0 {
+		return f.codec.encode(p, max(state.Format(), lineage.Format))
 	}
 	if refusal := cmp.Or(state.CheckToken(p.TokenID, p.TimeMs), state.checkFormat(p.Command)); refusal != nil {
 		return nil, refusal

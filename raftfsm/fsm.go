@@ -40,6 +40,11 @@ func (f *FSM) Feed() *Feed { return f.feed }
 // (ErrUnknownCommand, ErrCorruptCommand) means that this program can't follow the log: the state is
 // unchanged, and the node has to stop before it applies anything else.
 func (f *FSM) Apply(index uint64, data []byte) (Outcome, error) {
+	return f.ApplyInTerm(index, 0, data)
+}
+
+// ApplyInTerm is Apply for an entry of a Raft term. Unless term is 0, it also maintains the cluster's lineage.
+func (f *FSM) ApplyInTerm(index, term uint64, data []byte) (Outcome, error) {
 	p, err := f.codec.decode(data)
 	if err != nil {
 		return Outcome{}, fmt.Errorf("apply index %d: %w", index, err)
@@ -69,6 +74,7 @@ func (f *FSM) Apply(index uint64, data []byte) (Outcome, error) {
 		t.txn.Abort()
 		return Outcome{}, fmt.Errorf("apply index %d: %w: %w", index, beyond(format), ErrUnknownCommand)
 	}
+	t.extendLineage(state.Cluster(), term, data)
 	if p.RequestID != "" {
 		r := &request{id: p.RequestID, digest: p.Digest, result: result}
 		next.requests = t.insertBounded(tableRequests, indexRevision, r, state.requests, RequestsMax)

@@ -43,6 +43,9 @@ func (s *State) beginTxn(db *memdb.MemDB, index uint64, timeMs int64) *txn {
 
 // apply applies a proposal's command, and then what follows from its changes for the tokens of people.
 func (t *txn) apply(p Proposal) (Result, *Error) {
+	if refusal := t.checkNotOutdated(p); refusal != nil {
+		return Result{}, refusal
+	}
 	formatBefore := t.Format()
 	if formatBefore >= person.Format {
 		t.creator = t.originOfCaller(p) // The command may remove the caller's token.

@@ -32,6 +32,7 @@ type layer struct {
 // internal folder. A package of this module that no row names is a violation by itself.
 var layers = []layer{
 	{"internal/placement/...", []string{"rpc/..."}},
+	{"internal/lineage/...", []string{"rpc/..."}},
 	{"internal/setting", []string{"rpc/adminapi", "rpc/atollpb", "rpc/keyevent"}},
 	{"internal/shardcheck", []string{"rpc/adminapi"}},
 	{"internal/oidctest", []string{"rpc/porttest"}},

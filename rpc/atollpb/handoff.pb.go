@@ -88,6 +88,7 @@ type HandoffRequest struct {
 	ToNodeId      string                 `protobuf:"bytes,3,opt,name=to_node_id,json=toNodeId,proto3" json:"to_node_id,omitempty"`
 	MinRevision   uint64                 `protobuf:"varint,4,opt,name=min_revision,json=minRevision,proto3" json:"min_revision,omitempty"` // the receiver waits until its view has this revision
 	Session       *HandoffSession        `protobuf:"bytes,5,opt,name=session,proto3" json:"session,omitempty"`
+	Claim         *HistoryClaim          `protobuf:"bytes,6,opt,name=claim,proto3" json:"claim,omitempty"` // since format version 5; of the sender's view
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -153,6 +154,13 @@ func (x *HandoffRequest) GetMinRevision() uint64 {
 func (x *HandoffRequest) GetSession() *HandoffSession {
 	if x != nil {
 		return x.Session
+	}
+	return nil
+}
+
+func (x *HandoffRequest) GetClaim() *HistoryClaim {
+	if x != nil {
+		return x.Claim
 	}
 	return nil
 }
@@ -1188,7 +1196,7 @@ var File_atoll_v1_handoff_proto protoreflect.FileDescriptor
 
 const file_atoll_v1_handoff_proto_rawDesc = "" +
 	"\n" +
-	"\x16atoll/v1/handoff.proto\x12\batoll.v1\x1a\x14atoll/v1/types.proto\"\xc7\x01\n" +
+	"\x16atoll/v1/handoff.proto\x12\batoll.v1\x1a\x14atoll/v1/types.proto\"\xf5\x01\n" +
 	"\x0eHandoffRequest\x12!\n" +
 	"\fwire_version\x18\x01 \x01(\rR\vwireVersion\x12\x1d\n" +
 	"\n" +
@@ -1196,7 +1204,8 @@ const file_atoll_v1_handoff_proto_rawDesc = "" +
 	"\n" +
 	"to_node_id\x18\x03 \x01(\tR\btoNodeId\x12!\n" +
 	"\fmin_revision\x18\x04 \x01(\x04R\vminRevision\x122\n" +
-	"\asession\x18\x05 \x01(\v2\x18.atoll.v1.HandoffSessionR\asession\"\xb5\a\n" +
+	"\asession\x18\x05 \x01(\v2\x18.atoll.v1.HandoffSessionR\asession\x12,\n" +
+	"\x05claim\x18\x06 \x01(\v2\x16.atoll.v1.HistoryClaimR\x05claim\"\xb5\a\n" +
 	"\x0eHandoffSession\x12\x19\n" +
 	"\btoken_id\x18\x01 \x01(\tR\atokenId\x12\x1d\n" +
 	"\n" +
@@ -1334,28 +1343,30 @@ var file_atoll_v1_handoff_proto_goTypes = []any{
 	(*RouteTracking)(nil),        // 12: atoll.v1.RouteTracking
 	(*RouteNotice)(nil),          // 13: atoll.v1.RouteNotice
 	nil,                          // 14: atoll.v1.HandoffSession.RoutedWritesEntry
-	(*Position)(nil),             // 15: atoll.v1.Position
-	(Role)(0),                    // 16: atoll.v1.Role
+	(*HistoryClaim)(nil),         // 15: atoll.v1.HistoryClaim
+	(*Position)(nil),             // 16: atoll.v1.Position
+	(Role)(0),                    // 17: atoll.v1.Role
 }
 var file_atoll_v1_handoff_proto_depIdxs = []int32{
 	2,  // 0: atoll.v1.HandoffRequest.session:type_name -> atoll.v1.HandoffSession
-	0,  // 1: atoll.v1.HandoffSession.multi:type_name -> atoll.v1.HandoffMulti
-	4,  // 2: atoll.v1.HandoffSession.subscriptions:type_name -> atoll.v1.HandoffSubscriptions
-	3,  // 3: atoll.v1.HandoffSession.writes:type_name -> atoll.v1.HandoffWrites
-	6,  // 4: atoll.v1.HandoffSession.routed:type_name -> atoll.v1.RouteOrigin
-	14, // 5: atoll.v1.HandoffSession.routed_writes:type_name -> atoll.v1.HandoffSession.RoutedWritesEntry
-	15, // 6: atoll.v1.HandoffWrites.last:type_name -> atoll.v1.Position
-	15, // 7: atoll.v1.HandoffWrites.previous_epoch:type_name -> atoll.v1.Position
-	10, // 8: atoll.v1.RouteOrigin.api:type_name -> atoll.v1.RouteAPIGrant
-	7,  // 9: atoll.v1.RouteOrigin.subscribers:type_name -> atoll.v1.SubscriberQuery
-	9,  // 10: atoll.v1.SubscriberReport.topics:type_name -> atoll.v1.SubscriberTopic
-	16, // 11: atoll.v1.RouteAPIGrant.role:type_name -> atoll.v1.Role
-	12, // 12: atoll.v1.RouteSettings.tracking:type_name -> atoll.v1.RouteTracking
-	13, // [13:13] is the sub-list for method output_type
-	13, // [13:13] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	15, // 1: atoll.v1.HandoffRequest.claim:type_name -> atoll.v1.HistoryClaim
+	0,  // 2: atoll.v1.HandoffSession.multi:type_name -> atoll.v1.HandoffMulti
+	4,  // 3: atoll.v1.HandoffSession.subscriptions:type_name -> atoll.v1.HandoffSubscriptions
+	3,  // 4: atoll.v1.HandoffSession.writes:type_name -> atoll.v1.HandoffWrites
+	6,  // 5: atoll.v1.HandoffSession.routed:type_name -> atoll.v1.RouteOrigin
+	14, // 6: atoll.v1.HandoffSession.routed_writes:type_name -> atoll.v1.HandoffSession.RoutedWritesEntry
+	16, // 7: atoll.v1.HandoffWrites.last:type_name -> atoll.v1.Position
+	16, // 8: atoll.v1.HandoffWrites.previous_epoch:type_name -> atoll.v1.Position
+	10, // 9: atoll.v1.RouteOrigin.api:type_name -> atoll.v1.RouteAPIGrant
+	7,  // 10: atoll.v1.RouteOrigin.subscribers:type_name -> atoll.v1.SubscriberQuery
+	9,  // 11: atoll.v1.SubscriberReport.topics:type_name -> atoll.v1.SubscriberTopic
+	17, // 12: atoll.v1.RouteAPIGrant.role:type_name -> atoll.v1.Role
+	12, // 13: atoll.v1.RouteSettings.tracking:type_name -> atoll.v1.RouteTracking
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_handoff_proto_init() }

@@ -1433,6 +1433,7 @@ type SourceMessage struct {
 	//	*SourceMessage_Heartbeat
 	//	*SourceMessage_View
 	Kind          isSourceMessage_Kind `protobuf_oneof:"kind"`
+	Claim         *HistoryClaim        `protobuf:"bytes,5,opt,name=claim,proto3" json:"claim,omitempty"` // since format version 5; set if the source's view has changed since its last message
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1506,6 +1507,13 @@ func (x *SourceMessage) GetView() *ViewFrame {
 		if x, ok := x.Kind.(*SourceMessage_View); ok {
 			return x.View
 		}
+	}
+	return nil
+}
+
+func (x *SourceMessage) GetClaim() *HistoryClaim {
+	if x != nil {
+		return x.Claim
 	}
 	return nil
 }
@@ -6209,12 +6217,13 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x03sum\x18\x02 \x01(\x06R\x03sum\x12\x12\n" +
 	"\x04rows\x18\x03 \x01(\x04R\x04rows\x12\x0e\n" +
 	"\x02to\x18\x04 \x01(\fR\x02to\x12\x1a\n" +
-	"\bcounters\x18\x05 \x03(\x03R\bcounters\"\xdd\x01\n" +
+	"\bcounters\x18\x05 \x03(\x03R\bcounters\"\x8b\x02\n" +
 	"\rSourceMessage\x126\n" +
 	"\bdecision\x18\x01 \x01(\v2\x18.atoll.v1.FollowDecisionH\x00R\bdecision\x12&\n" +
 	"\x03log\x18\x02 \x01(\v2\x12.atoll.v1.LogChunkH\x00R\x03log\x129\n" +
 	"\theartbeat\x18\x03 \x01(\v2\x19.atoll.v1.SourceHeartbeatH\x00R\theartbeat\x12)\n" +
-	"\x04view\x18\x04 \x01(\v2\x13.atoll.v1.ViewFrameH\x00R\x04viewB\x06\n" +
+	"\x04view\x18\x04 \x01(\v2\x13.atoll.v1.ViewFrameH\x00R\x04view\x12,\n" +
+	"\x05claim\x18\x05 \x01(\v2\x16.atoll.v1.HistoryClaimR\x05claimB\x06\n" +
 	"\x04kind\"\xc1\x01\n" +
 	"\x0ePromiseRequest\x12\x1d\n" +
 	"\n" +
@@ -6807,8 +6816,9 @@ var file_atoll_v1_replication_proto_goTypes = []any{
 	(*Member)(nil),           // 74: atoll.v1.Member
 	(*EpochStart)(nil),       // 75: atoll.v1.EpochStart
 	(*ViewFrame)(nil),        // 76: atoll.v1.ViewFrame
-	(*Namespace)(nil),        // 77: atoll.v1.Namespace
-	(*BackupState)(nil),      // 78: atoll.v1.BackupState
+	(*HistoryClaim)(nil),     // 77: atoll.v1.HistoryClaim
+	(*Namespace)(nil),        // 78: atoll.v1.Namespace
+	(*BackupState)(nil),      // 79: atoll.v1.BackupState
 }
 var file_atoll_v1_replication_proto_depIdxs = []int32{
 	73, // 0: atoll.v1.SinkHello.written:type_name -> atoll.v1.Position
@@ -6828,95 +6838,96 @@ var file_atoll_v1_replication_proto_depIdxs = []int32{
 	13, // 14: atoll.v1.SourceMessage.log:type_name -> atoll.v1.LogChunk
 	14, // 15: atoll.v1.SourceMessage.heartbeat:type_name -> atoll.v1.SourceHeartbeat
 	76, // 16: atoll.v1.SourceMessage.view:type_name -> atoll.v1.ViewFrame
-	73, // 17: atoll.v1.PromiseRequest.reach:type_name -> atoll.v1.Position
-	74, // 18: atoll.v1.PromiseResponse.member:type_name -> atoll.v1.Member
-	75, // 19: atoll.v1.PromiseResponse.epochs:type_name -> atoll.v1.EpochStart
-	74, // 20: atoll.v1.AttendResponse.member:type_name -> atoll.v1.Member
-	73, // 21: atoll.v1.AttendResponse.written:type_name -> atoll.v1.Position
-	73, // 22: atoll.v1.SnapshotHeader.from:type_name -> atoll.v1.Position
-	24, // 23: atoll.v1.SnapshotHeader.files:type_name -> atoll.v1.SnapshotFile
-	25, // 24: atoll.v1.SnapshotFrame.header:type_name -> atoll.v1.SnapshotHeader
-	76, // 25: atoll.v1.SnapshotFrame.view:type_name -> atoll.v1.ViewFrame
-	26, // 26: atoll.v1.SnapshotFrame.chunk:type_name -> atoll.v1.FileChunk
-	27, // 27: atoll.v1.SnapshotFrame.end:type_name -> atoll.v1.SnapshotEnd
-	30, // 28: atoll.v1.ForwardRequest.client:type_name -> atoll.v1.ForwardClient
-	32, // 29: atoll.v1.ForwardOutcome.keys:type_name -> atoll.v1.KeyReport
-	29, // 30: atoll.v1.SessionRequest.of:type_name -> atoll.v1.ForwardRequest
-	33, // 31: atoll.v1.SessionRequest.calls:type_name -> atoll.v1.SessionCall
-	1,  // 32: atoll.v1.SessionRequest.unblock:type_name -> atoll.v1.SessionUnblock
-	30, // 33: atoll.v1.SessionRequest.client:type_name -> atoll.v1.ForwardClient
-	31, // 34: atoll.v1.SessionResponse.outcome:type_name -> atoll.v1.ForwardOutcome
-	31, // 35: atoll.v1.ForwardResponse.outcome:type_name -> atoll.v1.ForwardOutcome
-	37, // 36: atoll.v1.PublishRequest.messages:type_name -> atoll.v1.PublishedMessage
-	2,  // 37: atoll.v1.EditsResponse.known:type_name -> atoll.v1.Known
-	42, // 38: atoll.v1.EditsResponse.databases:type_name -> atoll.v1.EditedDatabase
-	44, // 39: atoll.v1.PutBackRequest.keys:type_name -> atoll.v1.LostValue
-	3,  // 40: atoll.v1.PutBackResponse.results:type_name -> atoll.v1.PutBackResult
-	72, // 41: atoll.v1.PutBackResponse.refusals:type_name -> atoll.v1.PutBackResponse.RefusalsEntry
-	2,  // 42: atoll.v1.PutBackResponse.known:type_name -> atoll.v1.Known
-	48, // 43: atoll.v1.UnflushResponse.flushed:type_name -> atoll.v1.Flushed
-	49, // 44: atoll.v1.Flushed.databases:type_name -> atoll.v1.FlushedDatabase
-	4,  // 45: atoll.v1.LostRequest.op:type_name -> atoll.v1.LostOp
-	52, // 46: atoll.v1.LostResponse.lists:type_name -> atoll.v1.LostList
-	54, // 47: atoll.v1.LostResponse.keys:type_name -> atoll.v1.LostKey
-	53, // 48: atoll.v1.LostResponse.written_back:type_name -> atoll.v1.LostCount
-	53, // 49: atoll.v1.LostList.namespaces:type_name -> atoll.v1.LostCount
-	5,  // 50: atoll.v1.RestoreRequest.op:type_name -> atoll.v1.RestoreOp
-	57, // 51: atoll.v1.RestoreRequest.sources:type_name -> atoll.v1.RestoreSource
-	57, // 52: atoll.v1.RestoreRequest.part:type_name -> atoll.v1.RestoreSource
-	77, // 53: atoll.v1.RestoreRequest.purged_source:type_name -> atoll.v1.Namespace
-	63, // 54: atoll.v1.PartFrame.progress:type_name -> atoll.v1.RestoreResponse
-	63, // 55: atoll.v1.PastFrame.progress:type_name -> atoll.v1.RestoreResponse
-	60, // 56: atoll.v1.PastFrame.header:type_name -> atoll.v1.PastHeader
-	61, // 57: atoll.v1.PastFrame.rows:type_name -> atoll.v1.PastRow
-	62, // 58: atoll.v1.PastHeader.functions:type_name -> atoll.v1.PastFunction
-	6,  // 59: atoll.v1.RestoreResponse.state:type_name -> atoll.v1.RestoreState
-	63, // 60: atoll.v1.RestoreResponse.of_owners:type_name -> atoll.v1.RestoreResponse
-	77, // 61: atoll.v1.RestoreResponse.source_record:type_name -> atoll.v1.Namespace
-	7,  // 62: atoll.v1.BackupsRequest.op:type_name -> atoll.v1.BackupsOp
-	78, // 63: atoll.v1.BackupsResponse.state:type_name -> atoll.v1.BackupState
-	67, // 64: atoll.v1.BackupsResponse.backups:type_name -> atoll.v1.StoredBackup
-	68, // 65: atoll.v1.BackupsResponse.log:type_name -> atoll.v1.StoredLog
-	66, // 66: atoll.v1.BackupsResponse.run:type_name -> atoll.v1.BackupProgress
-	66, // 67: atoll.v1.BackupsResponse.verify:type_name -> atoll.v1.BackupProgress
-	69, // 68: atoll.v1.MoveFrame.hello:type_name -> atoll.v1.MoveHello
-	11, // 69: atoll.v1.Replication.Follow:input_type -> atoll.v1.SinkMessage
-	23, // 70: atoll.v1.Replication.Snapshot:input_type -> atoll.v1.SnapshotRequest
-	29, // 71: atoll.v1.Replication.Forward:input_type -> atoll.v1.ForwardRequest
-	19, // 72: atoll.v1.Replication.Promise:input_type -> atoll.v1.PromiseRequest
-	21, // 73: atoll.v1.Replication.Attend:input_type -> atoll.v1.AttendRequest
-	34, // 74: atoll.v1.Replication.Session:input_type -> atoll.v1.SessionRequest
-	38, // 75: atoll.v1.Replication.Publish:input_type -> atoll.v1.PublishRequest
-	40, // 76: atoll.v1.Replication.Edits:input_type -> atoll.v1.EditsRequest
-	43, // 77: atoll.v1.Replication.PutBack:input_type -> atoll.v1.PutBackRequest
-	50, // 78: atoll.v1.Replication.Lost:input_type -> atoll.v1.LostRequest
-	46, // 79: atoll.v1.Replication.Unflush:input_type -> atoll.v1.UnflushRequest
-	56, // 80: atoll.v1.Replication.Restore:input_type -> atoll.v1.RestoreRequest
-	64, // 81: atoll.v1.Replication.Backups:input_type -> atoll.v1.BackupsRequest
-	70, // 82: atoll.v1.Transfer.Move:input_type -> atoll.v1.MoveFrame
-	56, // 83: atoll.v1.PastData.ReadPast:input_type -> atoll.v1.RestoreRequest
-	56, // 84: atoll.v1.PastData.RestoreParts:input_type -> atoll.v1.RestoreRequest
-	18, // 85: atoll.v1.Replication.Follow:output_type -> atoll.v1.SourceMessage
-	28, // 86: atoll.v1.Replication.Snapshot:output_type -> atoll.v1.SnapshotFrame
-	36, // 87: atoll.v1.Replication.Forward:output_type -> atoll.v1.ForwardResponse
-	20, // 88: atoll.v1.Replication.Promise:output_type -> atoll.v1.PromiseResponse
-	22, // 89: atoll.v1.Replication.Attend:output_type -> atoll.v1.AttendResponse
-	35, // 90: atoll.v1.Replication.Session:output_type -> atoll.v1.SessionResponse
-	39, // 91: atoll.v1.Replication.Publish:output_type -> atoll.v1.PublishResponse
-	41, // 92: atoll.v1.Replication.Edits:output_type -> atoll.v1.EditsResponse
-	45, // 93: atoll.v1.Replication.PutBack:output_type -> atoll.v1.PutBackResponse
-	51, // 94: atoll.v1.Replication.Lost:output_type -> atoll.v1.LostResponse
-	47, // 95: atoll.v1.Replication.Unflush:output_type -> atoll.v1.UnflushResponse
-	63, // 96: atoll.v1.Replication.Restore:output_type -> atoll.v1.RestoreResponse
-	65, // 97: atoll.v1.Replication.Backups:output_type -> atoll.v1.BackupsResponse
-	71, // 98: atoll.v1.Transfer.Move:output_type -> atoll.v1.MoveAck
-	59, // 99: atoll.v1.PastData.ReadPast:output_type -> atoll.v1.PastFrame
-	58, // 100: atoll.v1.PastData.RestoreParts:output_type -> atoll.v1.PartFrame
-	85, // [85:101] is the sub-list for method output_type
-	69, // [69:85] is the sub-list for method input_type
-	69, // [69:69] is the sub-list for extension type_name
-	69, // [69:69] is the sub-list for extension extendee
-	0,  // [0:69] is the sub-list for field type_name
+	77, // 17: atoll.v1.SourceMessage.claim:type_name -> atoll.v1.HistoryClaim
+	73, // 18: atoll.v1.PromiseRequest.reach:type_name -> atoll.v1.Position
+	74, // 19: atoll.v1.PromiseResponse.member:type_name -> atoll.v1.Member
+	75, // 20: atoll.v1.PromiseResponse.epochs:type_name -> atoll.v1.EpochStart
+	74, // 21: atoll.v1.AttendResponse.member:type_name -> atoll.v1.Member
+	73, // 22: atoll.v1.AttendResponse.written:type_name -> atoll.v1.Position
+	73, // 23: atoll.v1.SnapshotHeader.from:type_name -> atoll.v1.Position
+	24, // 24: atoll.v1.SnapshotHeader.files:type_name -> atoll.v1.SnapshotFile
+	25, // 25: atoll.v1.SnapshotFrame.header:type_name -> atoll.v1.SnapshotHeader
+	76, // 26: atoll.v1.SnapshotFrame.view:type_name -> atoll.v1.ViewFrame
+	26, // 27: atoll.v1.SnapshotFrame.chunk:type_name -> atoll.v1.FileChunk
+	27, // 28: atoll.v1.SnapshotFrame.end:type_name -> atoll.v1.SnapshotEnd
+	30, // 29: atoll.v1.ForwardRequest.client:type_name -> atoll.v1.ForwardClient
+	32, // 30: atoll.v1.ForwardOutcome.keys:type_name -> atoll.v1.KeyReport
+	29, // 31: atoll.v1.SessionRequest.of:type_name -> atoll.v1.ForwardRequest
+	33, // 32: atoll.v1.SessionRequest.calls:type_name -> atoll.v1.SessionCall
+	1,  // 33: atoll.v1.SessionRequest.unblock:type_name -> atoll.v1.SessionUnblock
+	30, // 34: atoll.v1.SessionRequest.client:type_name -> atoll.v1.ForwardClient
+	31, // 35: atoll.v1.SessionResponse.outcome:type_name -> atoll.v1.ForwardOutcome
+	31, // 36: atoll.v1.ForwardResponse.outcome:type_name -> atoll.v1.ForwardOutcome
+	37, // 37: atoll.v1.PublishRequest.messages:type_name -> atoll.v1.PublishedMessage
+	2,  // 38: atoll.v1.EditsResponse.known:type_name -> atoll.v1.Known
+	42, // 39: atoll.v1.EditsResponse.databases:type_name -> atoll.v1.EditedDatabase
+	44, // 40: atoll.v1.PutBackRequest.keys:type_name -> atoll.v1.LostValue
+	3,  // 41: atoll.v1.PutBackResponse.results:type_name -> atoll.v1.PutBackResult
+	72, // 42: atoll.v1.PutBackResponse.refusals:type_name -> atoll.v1.PutBackResponse.RefusalsEntry
+	2,  // 43: atoll.v1.PutBackResponse.known:type_name -> atoll.v1.Known
+	48, // 44: atoll.v1.UnflushResponse.flushed:type_name -> atoll.v1.Flushed
+	49, // 45: atoll.v1.Flushed.databases:type_name -> atoll.v1.FlushedDatabase
+	4,  // 46: atoll.v1.LostRequest.op:type_name -> atoll.v1.LostOp
+	52, // 47: atoll.v1.LostResponse.lists:type_name -> atoll.v1.LostList
+	54, // 48: atoll.v1.LostResponse.keys:type_name -> atoll.v1.LostKey
+	53, // 49: atoll.v1.LostResponse.written_back:type_name -> atoll.v1.LostCount
+	53, // 50: atoll.v1.LostList.namespaces:type_name -> atoll.v1.LostCount
+	5,  // 51: atoll.v1.RestoreRequest.op:type_name -> atoll.v1.RestoreOp
+	57, // 52: atoll.v1.RestoreRequest.sources:type_name -> atoll.v1.RestoreSource
+	57, // 53: atoll.v1.RestoreRequest.part:type_name -> atoll.v1.RestoreSource
+	78, // 54: atoll.v1.RestoreRequest.purged_source:type_name -> atoll.v1.Namespace
+	63, // 55: atoll.v1.PartFrame.progress:type_name -> atoll.v1.RestoreResponse
+	63, // 56: atoll.v1.PastFrame.progress:type_name -> atoll.v1.RestoreResponse
+	60, // 57: atoll.v1.PastFrame.header:type_name -> atoll.v1.PastHeader
+	61, // 58: atoll.v1.PastFrame.rows:type_name -> atoll.v1.PastRow
+	62, // 59: atoll.v1.PastHeader.functions:type_name -> atoll.v1.PastFunction
+	6,  // 60: atoll.v1.RestoreResponse.state:type_name -> atoll.v1.RestoreState
+	63, // 61: atoll.v1.RestoreResponse.of_owners:type_name -> atoll.v1.RestoreResponse
+	78, // 62: atoll.v1.RestoreResponse.source_record:type_name -> atoll.v1.Namespace
+	7,  // 63: atoll.v1.BackupsRequest.op:type_name -> atoll.v1.BackupsOp
+	79, // 64: atoll.v1.BackupsResponse.state:type_name -> atoll.v1.BackupState
+	67, // 65: atoll.v1.BackupsResponse.backups:type_name -> atoll.v1.StoredBackup
+	68, // 66: atoll.v1.BackupsResponse.log:type_name -> atoll.v1.StoredLog
+	66, // 67: atoll.v1.BackupsResponse.run:type_name -> atoll.v1.BackupProgress
+	66, // 68: atoll.v1.BackupsResponse.verify:type_name -> atoll.v1.BackupProgress
+	69, // 69: atoll.v1.MoveFrame.hello:type_name -> atoll.v1.MoveHello
+	11, // 70: atoll.v1.Replication.Follow:input_type -> atoll.v1.SinkMessage
+	23, // 71: atoll.v1.Replication.Snapshot:input_type -> atoll.v1.SnapshotRequest
+	29, // 72: atoll.v1.Replication.Forward:input_type -> atoll.v1.ForwardRequest
+	19, // 73: atoll.v1.Replication.Promise:input_type -> atoll.v1.PromiseRequest
+	21, // 74: atoll.v1.Replication.Attend:input_type -> atoll.v1.AttendRequest
+	34, // 75: atoll.v1.Replication.Session:input_type -> atoll.v1.SessionRequest
+	38, // 76: atoll.v1.Replication.Publish:input_type -> atoll.v1.PublishRequest
+	40, // 77: atoll.v1.Replication.Edits:input_type -> atoll.v1.EditsRequest
+	43, // 78: atoll.v1.Replication.PutBack:input_type -> atoll.v1.PutBackRequest
+	50, // 79: atoll.v1.Replication.Lost:input_type -> atoll.v1.LostRequest
+	46, // 80: atoll.v1.Replication.Unflush:input_type -> atoll.v1.UnflushRequest
+	56, // 81: atoll.v1.Replication.Restore:input_type -> atoll.v1.RestoreRequest
+	64, // 82: atoll.v1.Replication.Backups:input_type -> atoll.v1.BackupsRequest
+	70, // 83: atoll.v1.Transfer.Move:input_type -> atoll.v1.MoveFrame
+	56, // 84: atoll.v1.PastData.ReadPast:input_type -> atoll.v1.RestoreRequest
+	56, // 85: atoll.v1.PastData.RestoreParts:input_type -> atoll.v1.RestoreRequest
+	18, // 86: atoll.v1.Replication.Follow:output_type -> atoll.v1.SourceMessage
+	28, // 87: atoll.v1.Replication.Snapshot:output_type -> atoll.v1.SnapshotFrame
+	36, // 88: atoll.v1.Replication.Forward:output_type -> atoll.v1.ForwardResponse
+	20, // 89: atoll.v1.Replication.Promise:output_type -> atoll.v1.PromiseResponse
+	22, // 90: atoll.v1.Replication.Attend:output_type -> atoll.v1.AttendResponse
+	35, // 91: atoll.v1.Replication.Session:output_type -> atoll.v1.SessionResponse
+	39, // 92: atoll.v1.Replication.Publish:output_type -> atoll.v1.PublishResponse
+	41, // 93: atoll.v1.Replication.Edits:output_type -> atoll.v1.EditsResponse
+	45, // 94: atoll.v1.Replication.PutBack:output_type -> atoll.v1.PutBackResponse
+	51, // 95: atoll.v1.Replication.Lost:output_type -> atoll.v1.LostResponse
+	47, // 96: atoll.v1.Replication.Unflush:output_type -> atoll.v1.UnflushResponse
+	63, // 97: atoll.v1.Replication.Restore:output_type -> atoll.v1.RestoreResponse
+	65, // 98: atoll.v1.Replication.Backups:output_type -> atoll.v1.BackupsResponse
+	71, // 99: atoll.v1.Transfer.Move:output_type -> atoll.v1.MoveAck
+	59, // 100: atoll.v1.PastData.ReadPast:output_type -> atoll.v1.PastFrame
+	58, // 101: atoll.v1.PastData.RestoreParts:output_type -> atoll.v1.PartFrame
+	86, // [86:102] is the sub-list for method output_type
+	70, // [70:86] is the sub-list for method input_type
+	70, // [70:70] is the sub-list for extension type_name
+	70, // [70:70] is the sub-list for extension extendee
+	0,  // [0:70] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_replication_proto_init() }

@@ -423,6 +423,58 @@ func (Failover) EnumDescriptor() ([]byte, []int) {
 	return file_atoll_v1_types_proto_rawDescGZIP(), []int{6}
 }
 
+type SegmentCause int32
+
+const (
+	SegmentCause_SEGMENT_CAUSE_ELECTION         SegmentCause = 0
+	SegmentCause_SEGMENT_CAUSE_RESTORE          SegmentCause = 1
+	SegmentCause_SEGMENT_CAUSE_RECOVERY         SegmentCause = 2
+	SegmentCause_SEGMENT_CAUSE_PARTIAL_RECOVERY SegmentCause = 3 // some nodes could not be asked for their state
+)
+
+// Enum value maps for SegmentCause.
+var (
+	SegmentCause_name = map[int32]string{
+		0: "SEGMENT_CAUSE_ELECTION",
+		1: "SEGMENT_CAUSE_RESTORE",
+		2: "SEGMENT_CAUSE_RECOVERY",
+		3: "SEGMENT_CAUSE_PARTIAL_RECOVERY",
+	}
+	SegmentCause_value = map[string]int32{
+		"SEGMENT_CAUSE_ELECTION":         0,
+		"SEGMENT_CAUSE_RESTORE":          1,
+		"SEGMENT_CAUSE_RECOVERY":         2,
+		"SEGMENT_CAUSE_PARTIAL_RECOVERY": 3,
+	}
+)
+
+func (x SegmentCause) Enum() *SegmentCause {
+	p := new(SegmentCause)
+	*p = x
+	return p
+}
+
+func (x SegmentCause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (SegmentCause) Descriptor() protoreflect.EnumDescriptor {
+	return file_atoll_v1_types_proto_enumTypes[7].Descriptor()
+}
+
+func (SegmentCause) Type() protoreflect.EnumType {
+	return &file_atoll_v1_types_proto_enumTypes[7]
+}
+
+func (x SegmentCause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use SegmentCause.Descriptor instead.
+func (SegmentCause) EnumDescriptor() ([]byte, []int) {
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{7}
+}
+
 // EmailCheck says whether a sign-in rule accepts the claim email without the claim email_verified.
 type EmailCheck int32
 
@@ -457,11 +509,11 @@ func (x EmailCheck) String() string {
 }
 
 func (EmailCheck) Descriptor() protoreflect.EnumDescriptor {
-	return file_atoll_v1_types_proto_enumTypes[7].Descriptor()
+	return file_atoll_v1_types_proto_enumTypes[8].Descriptor()
 }
 
 func (EmailCheck) Type() protoreflect.EnumType {
-	return &file_atoll_v1_types_proto_enumTypes[7]
+	return &file_atoll_v1_types_proto_enumTypes[8]
 }
 
 func (x EmailCheck) Number() protoreflect.EnumNumber {
@@ -470,7 +522,7 @@ func (x EmailCheck) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use EmailCheck.Descriptor instead.
 func (EmailCheck) EnumDescriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{7}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{8}
 }
 
 // Limit is a namespace's quota for one resource. 0 means unlimited.
@@ -2529,6 +2581,9 @@ type Group struct {
 	Draining        bool           `protobuf:"varint,14,opt,name=draining,proto3" json:"draining,omitempty"`                                      // no namespace is placed in the group or moved to it
 	CreatedRevision uint64         `protobuf:"varint,15,opt,name=created_revision,json=createdRevision,proto3" json:"created_revision,omitempty"` // since format version 3; 0 for group 1
 	Restored        *RestoredGroup `protobuf:"bytes,16,opt,name=restored,proto3" json:"restored,omitempty"`                                       // since format version 4; set if the group is from the backups that the cluster was restored from
+	// Since format version 5. A store without an entry of this metadata revision or a later one is not served, because another branch
+	// of the metadata may have given other meanings to the ids in its rows.
+	MinDataRevision uint64 `protobuf:"varint,17,opt,name=min_data_revision,json=minDataRevision,proto3" json:"min_data_revision,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -2673,6 +2728,13 @@ func (x *Group) GetRestored() *RestoredGroup {
 		return x.Restored
 	}
 	return nil
+}
+
+func (x *Group) GetMinDataRevision() uint64 {
+	if x != nil {
+		return x.MinDataRevision
+	}
+	return 0
 }
 
 // RestoredGroup is what a group's data nodes need to know in a cluster that was restored from backups.
@@ -2829,8 +2891,10 @@ type ClusterInfo struct {
 	PersonRevocations []*PersonRevocation `protobuf:"bytes,17,rep,name=person_revocations,json=personRevocations,proto3" json:"person_revocations,omitempty"`
 	// Unix milliseconds. It is unknown who is behind a token that has no origin, and was not created after this time.
 	OriginsAfterMs int64 `protobuf:"varint,18,opt,name=origins_after_ms,json=originsAfterMs,proto3" json:"origins_after_ms,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Since format version 5. It can change without modified_revision.
+	Lineage       *Lineage `protobuf:"bytes,19,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ClusterInfo) Reset() {
@@ -2989,6 +3053,300 @@ func (x *ClusterInfo) GetOriginsAfterMs() int64 {
 	return 0
 }
 
+func (x *ClusterInfo) GetLineage() *Lineage {
+	if x != nil {
+		return x.Lineage
+	}
+	return nil
+}
+
+// Lineage says which changes have led to a state of the metadata. Package internal/lineage has the rules.
+type Lineage struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	BeganRevision uint64                 `protobuf:"varint,1,opt,name=began_revision,json=beganRevision,proto3" json:"began_revision,omitempty"` // of the history that ClusterInfo.metadata_history_id names, as is the next
+	BeganMs       int64                  `protobuf:"varint,2,opt,name=began_ms,json=beganMs,proto3" json:"began_ms,omitempty"`                   // Unix milliseconds
+	Segments      []*Segment             `protobuf:"bytes,3,rep,name=segments,proto3" json:"segments,omitempty"`                                 // oldest first, bounded; includes those of earlier histories
+	Term          uint64                 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`                                        // the Raft term of the last segment
+	Witnesses     []*HistoryClaim        `protobuf:"bytes,5,rep,name=witnesses,proto3" json:"witnesses,omitempty"`                               // nodes that have changes which the service lacks; bounded
+	RaftLogId     string                 `protobuf:"bytes,6,opt,name=raft_log_id,json=raftLogId,proto3" json:"raft_log_id,omitempty"`            // after a recovery: the metadata_history_id with which the Raft log began
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Lineage) Reset() {
+	*x = Lineage{}
+	mi := &file_atoll_v1_types_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Lineage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Lineage) ProtoMessage() {}
+
+func (x *Lineage) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_types_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Lineage.ProtoReflect.Descriptor instead.
+func (*Lineage) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *Lineage) GetBeganRevision() uint64 {
+	if x != nil {
+		return x.BeganRevision
+	}
+	return 0
+}
+
+func (x *Lineage) GetBeganMs() int64 {
+	if x != nil {
+		return x.BeganMs
+	}
+	return 0
+}
+
+func (x *Lineage) GetSegments() []*Segment {
+	if x != nil {
+		return x.Segments
+	}
+	return nil
+}
+
+func (x *Lineage) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *Lineage) GetWitnesses() []*HistoryClaim {
+	if x != nil {
+		return x.Witnesses
+	}
+	return nil
+}
+
+func (x *Lineage) GetRaftLogId() string {
+	if x != nil {
+		return x.RaftLogId
+	}
+	return ""
+}
+
+// Segment is the changes that one metadata leader has made in one term.
+type Segment struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"`
+	AfterRevision uint64                 `protobuf:"varint,2,opt,name=after_revision,json=afterRevision,proto3" json:"after_revision,omitempty"` // the last revision of the previous segment
+	FirstRevision uint64                 `protobuf:"varint,3,opt,name=first_revision,json=firstRevision,proto3" json:"first_revision,omitempty"`
+	BeganMs       int64                  `protobuf:"varint,4,opt,name=began_ms,json=beganMs,proto3" json:"began_ms,omitempty"` // Unix milliseconds
+	Cause         SegmentCause           `protobuf:"varint,5,opt,name=cause,proto3,enum=atoll.v1.SegmentCause" json:"cause,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Segment) Reset() {
+	*x = Segment{}
+	mi := &file_atoll_v1_types_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Segment) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Segment) ProtoMessage() {}
+
+func (x *Segment) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_types_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Segment.ProtoReflect.Descriptor instead.
+func (*Segment) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *Segment) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *Segment) GetAfterRevision() uint64 {
+	if x != nil {
+		return x.AfterRevision
+	}
+	return 0
+}
+
+func (x *Segment) GetFirstRevision() uint64 {
+	if x != nil {
+		return x.FirstRevision
+	}
+	return 0
+}
+
+func (x *Segment) GetBeganMs() int64 {
+	if x != nil {
+		return x.BeganMs
+	}
+	return 0
+}
+
+func (x *Segment) GetCause() SegmentCause {
+	if x != nil {
+		return x.Cause
+	}
+	return SegmentCause_SEGMENT_CAUSE_ELECTION
+}
+
+// HistoryClaim names the committed state of the metadata that a node has. It accompanies the calls between nodes.
+type HistoryClaim struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId      string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	HistoryId      string                 `protobuf:"bytes,2,opt,name=history_id,json=historyId,proto3" json:"history_id,omitempty"`
+	Revision       uint64                 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	BeganRevision  uint64                 `protobuf:"varint,4,opt,name=began_revision,json=beganRevision,proto3" json:"began_revision,omitempty"` // as in Lineage, as are the next two
+	BeganMs        int64                  `protobuf:"varint,5,opt,name=began_ms,json=beganMs,proto3" json:"began_ms,omitempty"`
+	Segments       []*Segment             `protobuf:"bytes,6,rep,name=segments,proto3" json:"segments,omitempty"` // may be only the newest; none below format version 5
+	Node           string                 `protobuf:"bytes,7,opt,name=node,proto3" json:"node,omitempty"`
+	Voter          bool                   `protobuf:"varint,8,opt,name=voter,proto3" json:"voter,omitempty"`                                          // the state is a metadata node's, and not a data node's view
+	ClusterAddr    string                 `protobuf:"bytes,9,opt,name=cluster_addr,json=clusterAddr,proto3" json:"cluster_addr,omitempty"`            // of the node
+	MetadataAddrs  []string               `protobuf:"bytes,10,rep,name=metadata_addrs,json=metadataAddrs,proto3" json:"metadata_addrs,omitempty"`     // the cluster addresses of the state's metadata nodes
+	LeaderRevision uint64                 `protobuf:"varint,11,opt,name=leader_revision,json=leaderRevision,proto3" json:"leader_revision,omitempty"` // from a metadata follower: the revision of its leader, if that is higher
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *HistoryClaim) Reset() {
+	*x = HistoryClaim{}
+	mi := &file_atoll_v1_types_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HistoryClaim) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HistoryClaim) ProtoMessage() {}
+
+func (x *HistoryClaim) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_types_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HistoryClaim.ProtoReflect.Descriptor instead.
+func (*HistoryClaim) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *HistoryClaim) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *HistoryClaim) GetHistoryId() string {
+	if x != nil {
+		return x.HistoryId
+	}
+	return ""
+}
+
+func (x *HistoryClaim) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *HistoryClaim) GetBeganRevision() uint64 {
+	if x != nil {
+		return x.BeganRevision
+	}
+	return 0
+}
+
+func (x *HistoryClaim) GetBeganMs() int64 {
+	if x != nil {
+		return x.BeganMs
+	}
+	return 0
+}
+
+func (x *HistoryClaim) GetSegments() []*Segment {
+	if x != nil {
+		return x.Segments
+	}
+	return nil
+}
+
+func (x *HistoryClaim) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *HistoryClaim) GetVoter() bool {
+	if x != nil {
+		return x.Voter
+	}
+	return false
+}
+
+func (x *HistoryClaim) GetClusterAddr() string {
+	if x != nil {
+		return x.ClusterAddr
+	}
+	return ""
+}
+
+func (x *HistoryClaim) GetMetadataAddrs() []string {
+	if x != nil {
+		return x.MetadataAddrs
+	}
+	return nil
+}
+
+func (x *HistoryClaim) GetLeaderRevision() uint64 {
+	if x != nil {
+		return x.LeaderRevision
+	}
+	return 0
+}
+
 // PersonRevocation invalidates the tokens that the identity provider has issued to a person until a point in time.
 type PersonRevocation struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3002,7 +3360,7 @@ type PersonRevocation struct {
 
 func (x *PersonRevocation) Reset() {
 	*x = PersonRevocation{}
-	mi := &file_atoll_v1_types_proto_msgTypes[27]
+	mi := &file_atoll_v1_types_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3014,7 +3372,7 @@ func (x *PersonRevocation) String() string {
 func (*PersonRevocation) ProtoMessage() {}
 
 func (x *PersonRevocation) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[27]
+	mi := &file_atoll_v1_types_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3027,7 +3385,7 @@ func (x *PersonRevocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PersonRevocation.ProtoReflect.Descriptor instead.
 func (*PersonRevocation) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{27}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PersonRevocation) GetNames() []string {
@@ -3074,7 +3432,7 @@ type SignInSession struct {
 
 func (x *SignInSession) Reset() {
 	*x = SignInSession{}
-	mi := &file_atoll_v1_types_proto_msgTypes[28]
+	mi := &file_atoll_v1_types_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3086,7 +3444,7 @@ func (x *SignInSession) String() string {
 func (*SignInSession) ProtoMessage() {}
 
 func (x *SignInSession) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[28]
+	mi := &file_atoll_v1_types_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3099,7 +3457,7 @@ func (x *SignInSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignInSession.ProtoReflect.Descriptor instead.
 func (*SignInSession) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{28}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SignInSession) GetId() string {
@@ -3166,7 +3524,7 @@ type SignInRule struct {
 
 func (x *SignInRule) Reset() {
 	*x = SignInRule{}
-	mi := &file_atoll_v1_types_proto_msgTypes[29]
+	mi := &file_atoll_v1_types_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3178,7 +3536,7 @@ func (x *SignInRule) String() string {
 func (*SignInRule) ProtoMessage() {}
 
 func (x *SignInRule) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[29]
+	mi := &file_atoll_v1_types_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3191,7 +3549,7 @@ func (x *SignInRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignInRule.ProtoReflect.Descriptor instead.
 func (*SignInRule) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{29}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SignInRule) GetName() string {
@@ -3251,7 +3609,7 @@ type BackupSchedule struct {
 
 func (x *BackupSchedule) Reset() {
 	*x = BackupSchedule{}
-	mi := &file_atoll_v1_types_proto_msgTypes[30]
+	mi := &file_atoll_v1_types_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3263,7 +3621,7 @@ func (x *BackupSchedule) String() string {
 func (*BackupSchedule) ProtoMessage() {}
 
 func (x *BackupSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[30]
+	mi := &file_atoll_v1_types_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3276,7 +3634,7 @@ func (x *BackupSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupSchedule.ProtoReflect.Descriptor instead.
 func (*BackupSchedule) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{30}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *BackupSchedule) GetPlace() string {
@@ -3333,7 +3691,7 @@ type Position struct {
 
 func (x *Position) Reset() {
 	*x = Position{}
-	mi := &file_atoll_v1_types_proto_msgTypes[31]
+	mi := &file_atoll_v1_types_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3345,7 +3703,7 @@ func (x *Position) String() string {
 func (*Position) ProtoMessage() {}
 
 func (x *Position) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[31]
+	mi := &file_atoll_v1_types_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3358,7 +3716,7 @@ func (x *Position) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Position.ProtoReflect.Descriptor instead.
 func (*Position) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{31}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Position) GetHistoryId() string {
@@ -3592,7 +3950,7 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x0emin_insync_set\x18\x06 \x01(\bR\fminInsyncSet\x12*\n" +
 	"\x11failover_after_ms\x18\a \x01(\x03R\x0ffailoverAfterMs\x12.\n" +
 	"\bfailover\x18\b \x01(\x0e2\x12.atoll.v1.FailoverR\bfailover\x12)\n" +
-	"\x05nodes\x18\t \x03(\v2\x13.atoll.v1.GroupNodeR\x05nodes\"\xd5\x04\n" +
+	"\x05nodes\x18\t \x03(\v2\x13.atoll.v1.GroupNodeR\x05nodes\"\x81\x05\n" +
 	"\x05Group\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x18\n" +
 	"\aprimary\x18\x02 \x01(\tR\aprimary\x12\x1a\n" +
@@ -3611,7 +3969,8 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x06labels\x18\r \x03(\v2\x0f.atoll.v1.LabelR\x06labels\x12\x1a\n" +
 	"\bdraining\x18\x0e \x01(\bR\bdraining\x12)\n" +
 	"\x10created_revision\x18\x0f \x01(\x04R\x0fcreatedRevision\x123\n" +
-	"\brestored\x18\x10 \x01(\v2\x17.atoll.v1.RestoredGroupR\brestored\":\n" +
+	"\brestored\x18\x10 \x01(\v2\x17.atoll.v1.RestoredGroupR\brestored\x12*\n" +
+	"\x11min_data_revision\x18\x11 \x01(\x04R\x0fminDataRevision\":\n" +
 	"\rRestoredGroup\x12\x14\n" +
 	"\x05nodes\x18\x01 \x03(\tR\x05nodes\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\"\x80\x01\n" +
@@ -3619,7 +3978,7 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fcluster_addr\x18\x02 \x01(\tR\vclusterAddr\x12\x1b\n" +
 	"\thttp_addr\x18\x03 \x01(\tR\bhttpAddr\x12 \n" +
-	"\vincarnation\x18\x04 \x01(\tR\vincarnation\"\xce\x06\n" +
+	"\vincarnation\x18\x04 \x01(\tR\vincarnation\"\xfb\x06\n" +
 	"\vClusterInfo\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12.\n" +
@@ -3641,7 +4000,36 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\rsign_in_rules\x18\x0f \x03(\v2\x14.atoll.v1.SignInRuleR\vsignInRules\x12+\n" +
 	"\x11verifying_issuers\x18\x10 \x03(\tR\x10verifyingIssuers\x12I\n" +
 	"\x12person_revocations\x18\x11 \x03(\v2\x1a.atoll.v1.PersonRevocationR\x11personRevocations\x12(\n" +
-	"\x10origins_after_ms\x18\x12 \x01(\x03R\x0eoriginsAfterMs\"\x7f\n" +
+	"\x10origins_after_ms\x18\x12 \x01(\x03R\x0eoriginsAfterMs\x12+\n" +
+	"\alineage\x18\x13 \x01(\v2\x11.atoll.v1.LineageR\alineage\"\xe4\x01\n" +
+	"\aLineage\x12%\n" +
+	"\x0ebegan_revision\x18\x01 \x01(\x04R\rbeganRevision\x12\x19\n" +
+	"\bbegan_ms\x18\x02 \x01(\x03R\abeganMs\x12-\n" +
+	"\bsegments\x18\x03 \x03(\v2\x11.atoll.v1.SegmentR\bsegments\x12\x12\n" +
+	"\x04term\x18\x04 \x01(\x04R\x04term\x124\n" +
+	"\twitnesses\x18\x05 \x03(\v2\x16.atoll.v1.HistoryClaimR\twitnesses\x12\x1e\n" +
+	"\vraft_log_id\x18\x06 \x01(\tR\traftLogId\"\xb0\x01\n" +
+	"\aSegment\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x06R\x02id\x12%\n" +
+	"\x0eafter_revision\x18\x02 \x01(\x04R\rafterRevision\x12%\n" +
+	"\x0efirst_revision\x18\x03 \x01(\x04R\rfirstRevision\x12\x19\n" +
+	"\bbegan_ms\x18\x04 \x01(\x03R\abeganMs\x12,\n" +
+	"\x05cause\x18\x05 \x01(\x0e2\x16.atoll.v1.SegmentCauseR\x05cause\"\xf6\x02\n" +
+	"\fHistoryClaim\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1d\n" +
+	"\n" +
+	"history_id\x18\x02 \x01(\tR\thistoryId\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\x12%\n" +
+	"\x0ebegan_revision\x18\x04 \x01(\x04R\rbeganRevision\x12\x19\n" +
+	"\bbegan_ms\x18\x05 \x01(\x03R\abeganMs\x12-\n" +
+	"\bsegments\x18\x06 \x03(\v2\x11.atoll.v1.SegmentR\bsegments\x12\x12\n" +
+	"\x04node\x18\a \x01(\tR\x04node\x12\x14\n" +
+	"\x05voter\x18\b \x01(\bR\x05voter\x12!\n" +
+	"\fcluster_addr\x18\t \x01(\tR\vclusterAddr\x12%\n" +
+	"\x0emetadata_addrs\x18\n" +
+	" \x03(\tR\rmetadataAddrs\x12'\n" +
+	"\x0fleader_revision\x18\v \x01(\x04R\x0eleaderRevision\"\x7f\n" +
 	"\x10PersonRevocation\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12\x1a\n" +
 	"\bsubjects\x18\x02 \x03(\tR\bsubjects\x12\x1d\n" +
@@ -3728,7 +4116,12 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\bFailover\x12\x10\n" +
 	"\fFAILOVER_OFF\x10\x00\x12\x13\n" +
 	"\x0fFAILOVER_ARMING\x10\x01\x12\x0f\n" +
-	"\vFAILOVER_ON\x10\x02*[\n" +
+	"\vFAILOVER_ON\x10\x02*\x85\x01\n" +
+	"\fSegmentCause\x12\x1a\n" +
+	"\x16SEGMENT_CAUSE_ELECTION\x10\x00\x12\x19\n" +
+	"\x15SEGMENT_CAUSE_RESTORE\x10\x01\x12\x1a\n" +
+	"\x16SEGMENT_CAUSE_RECOVERY\x10\x02\x12\"\n" +
+	"\x1eSEGMENT_CAUSE_PARTIAL_RECOVERY\x10\x03*[\n" +
 	"\n" +
 	"EmailCheck\x12\x1b\n" +
 	"\x17EMAIL_CHECK_UNSPECIFIED\x10\x00\x12\x18\n" +
@@ -3747,8 +4140,8 @@ func file_atoll_v1_types_proto_rawDescGZIP() []byte {
 	return file_atoll_v1_types_proto_rawDescData
 }
 
-var file_atoll_v1_types_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_atoll_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_atoll_v1_types_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
+var file_atoll_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_atoll_v1_types_proto_goTypes = []any{
 	(NamespaceState)(0),       // 0: atoll.v1.NamespaceState
 	(Durability)(0),           // 1: atoll.v1.Durability
@@ -3757,99 +4150,108 @@ var file_atoll_v1_types_proto_goTypes = []any{
 	(ShardState)(0),           // 4: atoll.v1.ShardState
 	(MoveState)(0),            // 5: atoll.v1.MoveState
 	(Failover)(0),             // 6: atoll.v1.Failover
-	(EmailCheck)(0),           // 7: atoll.v1.EmailCheck
-	(*Limit)(nil),             // 8: atoll.v1.Limit
-	(*Limits)(nil),            // 9: atoll.v1.Limits
-	(*Label)(nil),             // 10: atoll.v1.Label
-	(*Namespace)(nil),         // 11: atoll.v1.Namespace
-	(*Reshard)(nil),           // 12: atoll.v1.Reshard
-	(*Shard)(nil),             // 13: atoll.v1.Shard
-	(*Placement)(nil),         // 14: atoll.v1.Placement
-	(*RestoredPlacement)(nil), // 15: atoll.v1.RestoredPlacement
-	(*Assignment)(nil),        // 16: atoll.v1.Assignment
-	(*Move)(nil),              // 17: atoll.v1.Move
-	(*SplitChild)(nil),        // 18: atoll.v1.SplitChild
-	(*MoveRequest)(nil),       // 19: atoll.v1.MoveRequest
-	(*StaleCopy)(nil),         // 20: atoll.v1.StaleCopy
-	(*PastOwner)(nil),         // 21: atoll.v1.PastOwner
-	(*Token)(nil),             // 22: atoll.v1.Token
-	(*TokenOrigin)(nil),       // 23: atoll.v1.TokenOrigin
-	(*Node)(nil),              // 24: atoll.v1.Node
-	(*EpochStart)(nil),        // 25: atoll.v1.EpochStart
-	(*Promotion)(nil),         // 26: atoll.v1.Promotion
-	(*Member)(nil),            // 27: atoll.v1.Member
-	(*GroupNode)(nil),         // 28: atoll.v1.GroupNode
-	(*GroupTerm)(nil),         // 29: atoll.v1.GroupTerm
-	(*GroupRecord)(nil),       // 30: atoll.v1.GroupRecord
-	(*Group)(nil),             // 31: atoll.v1.Group
-	(*RestoredGroup)(nil),     // 32: atoll.v1.RestoredGroup
-	(*MetadataNode)(nil),      // 33: atoll.v1.MetadataNode
-	(*ClusterInfo)(nil),       // 34: atoll.v1.ClusterInfo
-	(*PersonRevocation)(nil),  // 35: atoll.v1.PersonRevocation
-	(*SignInSession)(nil),     // 36: atoll.v1.SignInSession
-	(*SignInRule)(nil),        // 37: atoll.v1.SignInRule
-	(*BackupSchedule)(nil),    // 38: atoll.v1.BackupSchedule
-	(*Position)(nil),          // 39: atoll.v1.Position
+	(SegmentCause)(0),         // 7: atoll.v1.SegmentCause
+	(EmailCheck)(0),           // 8: atoll.v1.EmailCheck
+	(*Limit)(nil),             // 9: atoll.v1.Limit
+	(*Limits)(nil),            // 10: atoll.v1.Limits
+	(*Label)(nil),             // 11: atoll.v1.Label
+	(*Namespace)(nil),         // 12: atoll.v1.Namespace
+	(*Reshard)(nil),           // 13: atoll.v1.Reshard
+	(*Shard)(nil),             // 14: atoll.v1.Shard
+	(*Placement)(nil),         // 15: atoll.v1.Placement
+	(*RestoredPlacement)(nil), // 16: atoll.v1.RestoredPlacement
+	(*Assignment)(nil),        // 17: atoll.v1.Assignment
+	(*Move)(nil),              // 18: atoll.v1.Move
+	(*SplitChild)(nil),        // 19: atoll.v1.SplitChild
+	(*MoveRequest)(nil),       // 20: atoll.v1.MoveRequest
+	(*StaleCopy)(nil),         // 21: atoll.v1.StaleCopy
+	(*PastOwner)(nil),         // 22: atoll.v1.PastOwner
+	(*Token)(nil),             // 23: atoll.v1.Token
+	(*TokenOrigin)(nil),       // 24: atoll.v1.TokenOrigin
+	(*Node)(nil),              // 25: atoll.v1.Node
+	(*EpochStart)(nil),        // 26: atoll.v1.EpochStart
+	(*Promotion)(nil),         // 27: atoll.v1.Promotion
+	(*Member)(nil),            // 28: atoll.v1.Member
+	(*GroupNode)(nil),         // 29: atoll.v1.GroupNode
+	(*GroupTerm)(nil),         // 30: atoll.v1.GroupTerm
+	(*GroupRecord)(nil),       // 31: atoll.v1.GroupRecord
+	(*Group)(nil),             // 32: atoll.v1.Group
+	(*RestoredGroup)(nil),     // 33: atoll.v1.RestoredGroup
+	(*MetadataNode)(nil),      // 34: atoll.v1.MetadataNode
+	(*ClusterInfo)(nil),       // 35: atoll.v1.ClusterInfo
+	(*Lineage)(nil),           // 36: atoll.v1.Lineage
+	(*Segment)(nil),           // 37: atoll.v1.Segment
+	(*HistoryClaim)(nil),      // 38: atoll.v1.HistoryClaim
+	(*PersonRevocation)(nil),  // 39: atoll.v1.PersonRevocation
+	(*SignInSession)(nil),     // 40: atoll.v1.SignInSession
+	(*SignInRule)(nil),        // 41: atoll.v1.SignInRule
+	(*BackupSchedule)(nil),    // 42: atoll.v1.BackupSchedule
+	(*Position)(nil),          // 43: atoll.v1.Position
 }
 var file_atoll_v1_types_proto_depIdxs = []int32{
-	8,  // 0: atoll.v1.Limits.keys:type_name -> atoll.v1.Limit
-	8,  // 1: atoll.v1.Limits.bytes:type_name -> atoll.v1.Limit
-	8,  // 2: atoll.v1.Limits.connections:type_name -> atoll.v1.Limit
-	8,  // 3: atoll.v1.Limits.commands_per_second:type_name -> atoll.v1.Limit
-	8,  // 4: atoll.v1.Limits.in_bytes_per_second:type_name -> atoll.v1.Limit
-	8,  // 5: atoll.v1.Limits.out_bytes_per_second:type_name -> atoll.v1.Limit
-	8,  // 6: atoll.v1.Limits.value_bytes:type_name -> atoll.v1.Limit
-	8,  // 7: atoll.v1.Limits.execution_ms_per_second:type_name -> atoll.v1.Limit
+	9,  // 0: atoll.v1.Limits.keys:type_name -> atoll.v1.Limit
+	9,  // 1: atoll.v1.Limits.bytes:type_name -> atoll.v1.Limit
+	9,  // 2: atoll.v1.Limits.connections:type_name -> atoll.v1.Limit
+	9,  // 3: atoll.v1.Limits.commands_per_second:type_name -> atoll.v1.Limit
+	9,  // 4: atoll.v1.Limits.in_bytes_per_second:type_name -> atoll.v1.Limit
+	9,  // 5: atoll.v1.Limits.out_bytes_per_second:type_name -> atoll.v1.Limit
+	9,  // 6: atoll.v1.Limits.value_bytes:type_name -> atoll.v1.Limit
+	9,  // 7: atoll.v1.Limits.execution_ms_per_second:type_name -> atoll.v1.Limit
 	0,  // 8: atoll.v1.Namespace.state:type_name -> atoll.v1.NamespaceState
 	1,  // 9: atoll.v1.Namespace.durability:type_name -> atoll.v1.Durability
-	10, // 10: atoll.v1.Namespace.labels:type_name -> atoll.v1.Label
-	9,  // 11: atoll.v1.Namespace.limits:type_name -> atoll.v1.Limits
+	11, // 10: atoll.v1.Namespace.labels:type_name -> atoll.v1.Label
+	10, // 11: atoll.v1.Namespace.limits:type_name -> atoll.v1.Limits
 	2,  // 12: atoll.v1.Namespace.eviction:type_name -> atoll.v1.EvictionPolicy
-	14, // 13: atoll.v1.Namespace.placement:type_name -> atoll.v1.Placement
-	13, // 14: atoll.v1.Namespace.shards:type_name -> atoll.v1.Shard
-	12, // 15: atoll.v1.Namespace.reshard:type_name -> atoll.v1.Reshard
+	15, // 13: atoll.v1.Namespace.placement:type_name -> atoll.v1.Placement
+	14, // 14: atoll.v1.Namespace.shards:type_name -> atoll.v1.Shard
+	13, // 15: atoll.v1.Namespace.reshard:type_name -> atoll.v1.Reshard
 	5,  // 16: atoll.v1.Reshard.state:type_name -> atoll.v1.MoveState
-	14, // 17: atoll.v1.Shard.placement:type_name -> atoll.v1.Placement
-	19, // 18: atoll.v1.Placement.request:type_name -> atoll.v1.MoveRequest
-	17, // 19: atoll.v1.Placement.move:type_name -> atoll.v1.Move
-	20, // 20: atoll.v1.Placement.stale:type_name -> atoll.v1.StaleCopy
-	21, // 21: atoll.v1.Placement.past:type_name -> atoll.v1.PastOwner
-	16, // 22: atoll.v1.Placement.assignment:type_name -> atoll.v1.Assignment
-	10, // 23: atoll.v1.Placement.selector:type_name -> atoll.v1.Label
-	15, // 24: atoll.v1.Placement.restored:type_name -> atoll.v1.RestoredPlacement
+	15, // 17: atoll.v1.Shard.placement:type_name -> atoll.v1.Placement
+	20, // 18: atoll.v1.Placement.request:type_name -> atoll.v1.MoveRequest
+	18, // 19: atoll.v1.Placement.move:type_name -> atoll.v1.Move
+	21, // 20: atoll.v1.Placement.stale:type_name -> atoll.v1.StaleCopy
+	22, // 21: atoll.v1.Placement.past:type_name -> atoll.v1.PastOwner
+	17, // 22: atoll.v1.Placement.assignment:type_name -> atoll.v1.Assignment
+	11, // 23: atoll.v1.Placement.selector:type_name -> atoll.v1.Label
+	16, // 24: atoll.v1.Placement.restored:type_name -> atoll.v1.RestoredPlacement
 	4,  // 25: atoll.v1.Placement.state:type_name -> atoll.v1.ShardState
-	21, // 26: atoll.v1.RestoredPlacement.owners:type_name -> atoll.v1.PastOwner
-	18, // 27: atoll.v1.Move.children:type_name -> atoll.v1.SplitChild
+	22, // 26: atoll.v1.RestoredPlacement.owners:type_name -> atoll.v1.PastOwner
+	19, // 27: atoll.v1.Move.children:type_name -> atoll.v1.SplitChild
 	5,  // 28: atoll.v1.MoveRequest.state:type_name -> atoll.v1.MoveState
-	18, // 29: atoll.v1.MoveRequest.children:type_name -> atoll.v1.SplitChild
+	19, // 29: atoll.v1.MoveRequest.children:type_name -> atoll.v1.SplitChild
 	3,  // 30: atoll.v1.Token.role:type_name -> atoll.v1.Role
-	23, // 31: atoll.v1.Token.origin:type_name -> atoll.v1.TokenOrigin
-	27, // 32: atoll.v1.GroupNode.member:type_name -> atoll.v1.Member
-	27, // 33: atoll.v1.GroupTerm.primary:type_name -> atoll.v1.Member
-	27, // 34: atoll.v1.GroupRecord.primary:type_name -> atoll.v1.Member
-	29, // 35: atoll.v1.GroupRecord.before:type_name -> atoll.v1.GroupTerm
-	27, // 36: atoll.v1.GroupRecord.in_sync:type_name -> atoll.v1.Member
+	24, // 31: atoll.v1.Token.origin:type_name -> atoll.v1.TokenOrigin
+	28, // 32: atoll.v1.GroupNode.member:type_name -> atoll.v1.Member
+	28, // 33: atoll.v1.GroupTerm.primary:type_name -> atoll.v1.Member
+	28, // 34: atoll.v1.GroupRecord.primary:type_name -> atoll.v1.Member
+	30, // 35: atoll.v1.GroupRecord.before:type_name -> atoll.v1.GroupTerm
+	28, // 36: atoll.v1.GroupRecord.in_sync:type_name -> atoll.v1.Member
 	6,  // 37: atoll.v1.GroupRecord.failover:type_name -> atoll.v1.Failover
-	28, // 38: atoll.v1.GroupRecord.nodes:type_name -> atoll.v1.GroupNode
-	25, // 39: atoll.v1.Group.epochs:type_name -> atoll.v1.EpochStart
-	26, // 40: atoll.v1.Group.promotion:type_name -> atoll.v1.Promotion
-	30, // 41: atoll.v1.Group.record:type_name -> atoll.v1.GroupRecord
-	10, // 42: atoll.v1.Group.labels:type_name -> atoll.v1.Label
-	32, // 43: atoll.v1.Group.restored:type_name -> atoll.v1.RestoredGroup
-	33, // 44: atoll.v1.ClusterInfo.metadata_nodes:type_name -> atoll.v1.MetadataNode
+	29, // 38: atoll.v1.GroupRecord.nodes:type_name -> atoll.v1.GroupNode
+	26, // 39: atoll.v1.Group.epochs:type_name -> atoll.v1.EpochStart
+	27, // 40: atoll.v1.Group.promotion:type_name -> atoll.v1.Promotion
+	31, // 41: atoll.v1.Group.record:type_name -> atoll.v1.GroupRecord
+	11, // 42: atoll.v1.Group.labels:type_name -> atoll.v1.Label
+	33, // 43: atoll.v1.Group.restored:type_name -> atoll.v1.RestoredGroup
+	34, // 44: atoll.v1.ClusterInfo.metadata_nodes:type_name -> atoll.v1.MetadataNode
 	1,  // 45: atoll.v1.ClusterInfo.default_durability:type_name -> atoll.v1.Durability
-	38, // 46: atoll.v1.ClusterInfo.backups:type_name -> atoll.v1.BackupSchedule
-	37, // 47: atoll.v1.ClusterInfo.sign_in_rules:type_name -> atoll.v1.SignInRule
-	35, // 48: atoll.v1.ClusterInfo.person_revocations:type_name -> atoll.v1.PersonRevocation
-	10, // 49: atoll.v1.SignInRule.claims:type_name -> atoll.v1.Label
-	3,  // 50: atoll.v1.SignInRule.role:type_name -> atoll.v1.Role
-	10, // 51: atoll.v1.SignInRule.namespace_labels:type_name -> atoll.v1.Label
-	7,  // 52: atoll.v1.SignInRule.email_check:type_name -> atoll.v1.EmailCheck
-	53, // [53:53] is the sub-list for method output_type
-	53, // [53:53] is the sub-list for method input_type
-	53, // [53:53] is the sub-list for extension type_name
-	53, // [53:53] is the sub-list for extension extendee
-	0,  // [0:53] is the sub-list for field type_name
+	42, // 46: atoll.v1.ClusterInfo.backups:type_name -> atoll.v1.BackupSchedule
+	41, // 47: atoll.v1.ClusterInfo.sign_in_rules:type_name -> atoll.v1.SignInRule
+	39, // 48: atoll.v1.ClusterInfo.person_revocations:type_name -> atoll.v1.PersonRevocation
+	36, // 49: atoll.v1.ClusterInfo.lineage:type_name -> atoll.v1.Lineage
+	37, // 50: atoll.v1.Lineage.segments:type_name -> atoll.v1.Segment
+	38, // 51: atoll.v1.Lineage.witnesses:type_name -> atoll.v1.HistoryClaim
+	7,  // 52: atoll.v1.Segment.cause:type_name -> atoll.v1.SegmentCause
+	37, // 53: atoll.v1.HistoryClaim.segments:type_name -> atoll.v1.Segment
+	11, // 54: atoll.v1.SignInRule.claims:type_name -> atoll.v1.Label
+	3,  // 55: atoll.v1.SignInRule.role:type_name -> atoll.v1.Role
+	11, // 56: atoll.v1.SignInRule.namespace_labels:type_name -> atoll.v1.Label
+	8,  // 57: atoll.v1.SignInRule.email_check:type_name -> atoll.v1.EmailCheck
+	58, // [58:58] is the sub-list for method output_type
+	58, // [58:58] is the sub-list for method input_type
+	58, // [58:58] is the sub-list for extension type_name
+	58, // [58:58] is the sub-list for extension extendee
+	0,  // [0:58] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_types_proto_init() }
@@ -3862,8 +4264,8 @@ func file_atoll_v1_types_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_types_proto_rawDesc), len(file_atoll_v1_types_proto_rawDesc)),
-			NumEnums:      8,
-			NumMessages:   32,
+			NumEnums:      9,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

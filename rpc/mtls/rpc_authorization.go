@@ -38,6 +38,7 @@ func mayCall(method string) (roles []Role, open, ok bool) {
 		atollpb.Consensus_AddVoter_FullMethodName, atollpb.Consensus_Reports_FullMethodName,
 		atollpb.Consensus_ChangeVoters_FullMethodName, atollpb.Consensus_Follows_FullMethodName, atollpb.Consensus_Group_FullMethodName,
 		atollpb.Replication_Promise_FullMethodName, atollpb.Replication_Attend_FullMethodName, atollpb.Replication_Lost_FullMethodName, atollpb.Replication_Backups_FullMethodName, atollpb.Replication_Unflush_FullMethodName,
+		atollpb.DataHistory_Inspect_FullMethodName, atollpb.MetadataHistory_Inspect_FullMethodName, atollpb.MetadataHistory_Recover_FullMethodName,
 		atollpb.Replication_Restore_FullMethodName, atollpb.TenantData_Access_FullMethodName:
 		return []Role{Meta}, false, true
 	}
@@ -46,6 +47,9 @@ func mayCall(method string) (roles []Role, open, ok bool) {
 
 // servedBy returns the role of the nodes that serve a gRPC method.
 func servedBy(method string) Role {
+	if method == atollpb.DataHistory_Inspect_FullMethodName {
+		return Data
+	}
 	if strings.HasPrefix(method, "/"+atollpb.Replication_ServiceDesc.ServiceName+"/") || method == atollpb.Transfer_Move_FullMethodName ||
 		method == atollpb.TenantData_Access_FullMethodName || method == atollpb.PastData_ReadPast_FullMethodName || method == atollpb.PastData_RestoreParts_FullMethodName {
 		return Data
