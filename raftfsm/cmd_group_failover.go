@@ -33,7 +33,12 @@ type ChangeGroup struct {
 func (c *ChangeGroup) encodeOrDecode(f *fields) {
 	enum(f, &c.GroupID)
 	kind := uint32(c.Change.Kind)
-	if enum(f, &kind); kind > uint32(grouprules.Arm) {
+	enum(f, &kind)
+	lastKind := grouprules.Halt
+	if f.reading && f.version < 2 {
+		lastKind = grouprules.Arm
+	}
+	if kind > uint32(lastKind) {
 		f.fail()
 	}
 	if f.reading { // encoding must not write to c, which other goroutines may be reading
@@ -52,6 +57,9 @@ func (c *ChangeGroup) encodeOrDecode(f *fields) {
 		f.u64(&e.Epoch)
 		f.u64(&e.Index)
 	})
+	if f.version >= 2 {
+		f.boolean(&c.Change.Unverified)
+	}
 }
 
 // action returns the name of the change in the audit log.
@@ -63,6 +71,8 @@ func (c *ChangeGroup) action() string {
 		return "remove-in-sync"
 	case grouprules.Lead:
 		return "change-primary"
+	case grouprules.Halt:
+		return "halt-group"
 	}
 	return "begin-failover"
 }

@@ -197,6 +197,8 @@ type ForcePromotion struct {
 	// DataHistoryID identifies the lineage of the target's log. Metadata that was restored from a backup may not know
 	// that id. Added in version 2 of the command.
 	DataHistoryID string
+	// KeepPrimary lets the target be the current primary, which then stops waiting for other members. Added in version 3.
+	KeepPrimary bool
 }
 
 func (c *ForcePromotion) encodeOrDecode(f *fields) {
@@ -205,6 +207,18 @@ func (c *ForcePromotion) encodeOrDecode(f *fields) {
 	if f.version >= 2 {
 		f.str(&c.DataHistoryID)
 	}
+	if f.version >= 3 {
+		f.boolean(&c.KeepPrimary)
+	}
+}
+
+// targetGroup returns the target's group, or the reason why the target can't be promoted.
+func (c *ForcePromotion) targetGroup(t *txn) (*atollpb.Group, *Error) {
+	group := t.GroupOfNode(c.Target)
+	if c.KeepPrimary && group.GetRecord() != nil && group.Primary == c.Target {
+		return group, nil
+	}
+	return t.checkPromotable(c.Target)
 }
 
 func (c *ForcePromotion) apply(t *txn) (Result, *Error) {
@@ -216,7 +230,7 @@ func (c *ForcePromotion) apply(t *txn) (Result, *Error) {
 			return Result{}, err
 		}
 	}
-	group, err := t.checkPromotable(c.Target)
+	group, err := c.targetGroup(t)
 	if err != nil {
 		return Result{}, err
 	}

@@ -119,7 +119,7 @@ func commandTable() []entry {
 		{14, []uint64{1}, func() Command { return new(BeginPromotion) }},
 		{15, []uint64{1}, func() Command { return new(CompletePromotion) }},
 		{16, []uint64{1}, func() Command { return new(AbortPromotion) }},
-		{17, []uint64{1, 1}, func() Command { return new(ForcePromotion) }},
+		{17, []uint64{1, 1, 5}, func() Command { return new(ForcePromotion) }},
 		{18, []uint64{1, 4}, func() Command { return new(UndeleteNamespace) }},
 		{19, []uint64{1}, func() Command { return new(PurgeNamespace) }},
 		{20, []uint64{1}, func() Command { return new(EndGrace) }},
@@ -139,7 +139,7 @@ func commandTable() []entry {
 		{34, []uint64{1}, func() Command { return new(RaiseFormat) }}, // the proposer first checks that every node supports it
 		{35, []uint64{2}, func() Command { return new(UpdateCluster) }},
 		{36, []uint64{2}, func() Command { return new(RecordFlushes) }},
-		{37, []uint64{2}, func() Command { return new(ChangeGroup) }},
+		{37, []uint64{2, 5}, func() Command { return new(ChangeGroup) }},
 		{38, []uint64{2, 3}, func() Command { return new(ConfigureGroup) }},
 		{39, []uint64{2}, func() Command { return new(ConfigureMember) }},
 		{40, []uint64{2, 3, 4, 4}, func() Command { return new(RestoreNamespace) }},

@@ -2172,6 +2172,8 @@ type DataHealth struct {
 	Following         bool                   `protobuf:"varint,8,opt,name=following,proto3" json:"following,omitempty"`                                                                                                        // on a replica: it receives the primary's log
 	ImportIdleMs      map[uint64]int64       `protobuf:"bytes,9,rep,name=import_idle_ms,json=importIdleMs,proto3" json:"import_idle_ms,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by importing namespace: time since its imports last advanced
 	Certificates      []*CertificateLife     `protobuf:"bytes,10,rep,name=certificates,proto3" json:"certificates,omitempty"`
+	CommitWaitMs      int64                  `protobuf:"varint,11,opt,name=commit_wait_ms,json=commitWaitMs,proto3" json:"commit_wait_ms,omitempty"` // on a primary: age of the oldest entry that is not committed
+	Awaited           []string               `protobuf:"bytes,12,rep,name=awaited,proto3" json:"awaited,omitempty"`                                  // the nodes that lack that entry
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -2272,6 +2274,20 @@ func (x *DataHealth) GetImportIdleMs() map[uint64]int64 {
 func (x *DataHealth) GetCertificates() []*CertificateLife {
 	if x != nil {
 		return x.Certificates
+	}
+	return nil
+}
+
+func (x *DataHealth) GetCommitWaitMs() int64 {
+	if x != nil {
+		return x.CommitWaitMs
+	}
+	return 0
+}
+
+func (x *DataHealth) GetAwaited() []string {
+	if x != nil {
+		return x.Awaited
 	}
 	return nil
 }
@@ -4987,7 +5003,8 @@ type GroupState struct {
 	Members []*MemberState         `protobuf:"bytes,2,rep,name=members,proto3" json:"members,omitempty"` // every node of the group, by id
 	// Why the group has no responding primary and can't get one; empty: it has one, or is about to.
 	Stuck         string               `protobuf:"bytes,3,opt,name=stuck,proto3" json:"stuck,omitempty"`
-	Last          *GroupState_Failover `protobuf:"bytes,4,opt,name=last,proto3" json:"last,omitempty"` // the latest change of primary, which may be in progress; unset: there was none under this leader
+	Last          *GroupState_Failover `protobuf:"bytes,4,opt,name=last,proto3" json:"last,omitempty"`         // the latest change of primary, which may be in progress; unset: there was none under this leader
+	Forcible      string               `protobuf:"bytes,5,opt,name=forcible,proto3" json:"forcible,omitempty"` // while the group waits for a member to vouch: the node with the best log so far
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5050,6 +5067,13 @@ func (x *GroupState) GetLast() *GroupState_Failover {
 	return nil
 }
 
+func (x *GroupState) GetForcible() string {
+	if x != nil {
+		return x.Forcible
+	}
+	return ""
+}
+
 type MemberState struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -5057,11 +5081,13 @@ type MemberState struct {
 	ContactMs     int64                  `protobuf:"varint,3,opt,name=contact_ms,json=contactMs,proto3" json:"contact_ms,omitempty"` // how long contact has had this value
 	ToldMs        int64                  `protobuf:"varint,4,opt,name=told_ms,json=toldMs,proto3" json:"told_ms,omitempty"`          // age of the node's last status, which the next fields hold; they are unset if this leader has received none
 	Member        *Member                `protobuf:"bytes,5,opt,name=member,proto3" json:"member,omitempty"`
-	Written       *Position              `protobuf:"bytes,6,opt,name=written,proto3" json:"written,omitempty"`     // end of its log
-	Obeys         uint64                 `protobuf:"varint,7,opt,name=obeys,proto3" json:"obeys,omitempty"`        // the lowest epoch whose primary it still accepts
-	Stopping      bool                   `protobuf:"varint,8,opt,name=stopping,proto3" json:"stopping,omitempty"`  // the process is shutting down
-	Unfit         string                 `protobuf:"bytes,9,opt,name=unfit,proto3" json:"unfit,omitempty"`         // why it shouldn't be the primary
-	Promised      bool                   `protobuf:"varint,10,opt,name=promised,proto3" json:"promised,omitempty"` // it has promised the leader to accept no more entries of the current epoch
+	Written       *Position              `protobuf:"bytes,6,opt,name=written,proto3" json:"written,omitempty"`                        // end of its log
+	Obeys         uint64                 `protobuf:"varint,7,opt,name=obeys,proto3" json:"obeys,omitempty"`                           // the lowest epoch whose primary it still accepts
+	Stopping      bool                   `protobuf:"varint,8,opt,name=stopping,proto3" json:"stopping,omitempty"`                     // the process is shutting down
+	Unfit         string                 `protobuf:"bytes,9,opt,name=unfit,proto3" json:"unfit,omitempty"`                            // why it shouldn't be the primary
+	Promised      bool                   `protobuf:"varint,10,opt,name=promised,proto3" json:"promised,omitempty"`                    // it has promised the leader to accept no more entries of the current epoch
+	StalledMs     int64                  `protobuf:"varint,11,opt,name=stalled_ms,json=stalledMs,proto3" json:"stalled_ms,omitempty"` // how long its disk has not answered; 0: it is not stalled
+	Witness       bool                   `protobuf:"varint,12,opt,name=witness,proto3" json:"witness,omitempty"`                      // it has committed entries that the group's log lacks
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5162,6 +5188,20 @@ func (x *MemberState) GetUnfit() string {
 func (x *MemberState) GetPromised() bool {
 	if x != nil {
 		return x.Promised
+	}
+	return false
+}
+
+func (x *MemberState) GetStalledMs() int64 {
+	if x != nil {
+		return x.StalledMs
+	}
+	return 0
+}
+
+func (x *MemberState) GetWitness() bool {
+	if x != nil {
+		return x.Witness
 	}
 	return false
 }
@@ -5536,7 +5576,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x13origin_namespace_id\x18\a \x01(\x04R\x11originNamespaceId\x12\x1d\n" +
 	"\n" +
 	"first_slot\x18\b \x01(\rR\tfirstSlot\x12\x1b\n" +
-	"\tlast_slot\x18\t \x01(\rR\blastSlot\"\xe1\x03\n" +
+	"\tlast_slot\x18\t \x01(\rR\blastSlot\"\xa1\x04\n" +
 	"\n" +
 	"DataHealth\x12\x1b\n" +
 	"\tdisk_full\x18\x01 \x01(\bR\bdiskFull\x12\x19\n" +
@@ -5549,7 +5589,9 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\tfollowing\x18\b \x01(\bR\tfollowing\x12L\n" +
 	"\x0eimport_idle_ms\x18\t \x03(\v2&.atoll.v1.DataHealth.ImportIdleMsEntryR\fimportIdleMs\x12=\n" +
 	"\fcertificates\x18\n" +
-	" \x03(\v2\x19.atoll.v1.CertificateLifeR\fcertificates\x1a?\n" +
+	" \x03(\v2\x19.atoll.v1.CertificateLifeR\fcertificates\x12$\n" +
+	"\x0ecommit_wait_ms\x18\v \x01(\x03R\fcommitWaitMs\x12\x18\n" +
+	"\aawaited\x18\f \x03(\tR\aawaited\x1a?\n" +
 	"\x11ImportIdleMsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x86\x01\n" +
@@ -5807,13 +5849,14 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\fGroupRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
-	"\bgroup_id\x18\x02 \x01(\rR\agroupId\"\xdd\x03\n" +
+	"\bgroup_id\x18\x02 \x01(\rR\agroupId\"\xf9\x03\n" +
 	"\n" +
 	"GroupState\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x12/\n" +
 	"\amembers\x18\x02 \x03(\v2\x15.atoll.v1.MemberStateR\amembers\x12\x14\n" +
 	"\x05stuck\x18\x03 \x01(\tR\x05stuck\x121\n" +
-	"\x04last\x18\x04 \x01(\v2\x1d.atoll.v1.GroupState.FailoverR\x04last\x1a\xb9\x02\n" +
+	"\x04last\x18\x04 \x01(\v2\x1d.atoll.v1.GroupState.FailoverR\x04last\x12\x1a\n" +
+	"\bforcible\x18\x05 \x01(\tR\bforcible\x1a\xb9\x02\n" +
 	"\bFailover\x12\x14\n" +
 	"\x05cause\x18\x01 \x01(\tR\x05cause\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x12\n" +
@@ -5831,7 +5874,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	" \x01(\x04R\x04lost\x12\x16\n" +
 	"\x06failed\x18\v \x01(\tR\x06failed\x12\x1d\n" +
 	"\n" +
-	"lost_exact\x18\f \x01(\bR\tlostExact\"\xc7\x02\n" +
+	"lost_exact\x18\f \x01(\bR\tlostExact\"\x80\x03\n" +
 	"\vMemberState\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12+\n" +
 	"\acontact\x18\x02 \x01(\x0e2\x11.atoll.v1.ContactR\acontact\x12\x1d\n" +
@@ -5844,7 +5887,10 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\bstopping\x18\b \x01(\bR\bstopping\x12\x14\n" +
 	"\x05unfit\x18\t \x01(\tR\x05unfit\x12\x1a\n" +
 	"\bpromised\x18\n" +
-	" \x01(\bR\bpromised*m\n" +
+	" \x01(\bR\bpromised\x12\x1d\n" +
+	"\n" +
+	"stalled_ms\x18\v \x01(\x03R\tstalledMs\x12\x18\n" +
+	"\awitness\x18\f \x01(\bR\awitness*m\n" +
 	"\x0fGroupChangeKind\x12!\n" +
 	"\x1dGROUP_CHANGE_KIND_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15GROUP_CHANGE_KIND_ADD\x10\x01\x12\x1c\n" +

@@ -491,6 +491,7 @@ type SinkHello struct {
 	Epochs        []*EpochStart `protobuf:"bytes,14,rep,name=epochs,proto3" json:"epochs,omitempty"`                                  // of the sink's log
 	SentinelAddr  string        `protobuf:"bytes,15,opt,name=sentinel_addr,json=sentinelAddr,proto3" json:"sentinel_addr,omitempty"`  // see RosterEntry
 	ReadBarriers  bool          `protobuf:"varint,16,opt,name=read_barriers,json=readBarriers,proto3" json:"read_barriers,omitempty"` // the sink confirms read barriers; the source sends none otherwise
+	Restarted     bool          `protobuf:"varint,17,opt,name=restarted,proto3" json:"restarted,omitempty"`                           // see PromiseResponse
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -633,6 +634,13 @@ func (x *SinkHello) GetSentinelAddr() string {
 func (x *SinkHello) GetReadBarriers() bool {
 	if x != nil {
 		return x.ReadBarriers
+	}
+	return false
+}
+
+func (x *SinkHello) GetRestarted() bool {
+	if x != nil {
+		return x.Restarted
 	}
 	return false
 }
@@ -903,6 +911,7 @@ type FollowDecision struct {
 	Asked  int64   `protobuf:"varint,9,opt,name=asked,proto3" json:"asked,omitempty"` // see SourceHeartbeat
 	// In any group: the barriers that the sink may have confirmed before a restart.
 	Barriers      []*ReadBarrier `protobuf:"bytes,10,rep,name=barriers,proto3" json:"barriers,omitempty"`
+	Group         *Group         `protobuf:"bytes,11,opt,name=group,proto3" json:"group,omitempty"` // set if the sink must discard entries, because its own view may be older
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1003,6 +1012,13 @@ func (x *FollowDecision) GetAsked() int64 {
 func (x *FollowDecision) GetBarriers() []*ReadBarrier {
 	if x != nil {
 		return x.Barriers
+	}
+	return nil
+}
+
+func (x *FollowDecision) GetGroup() *Group {
+	if x != nil {
+		return x.Group
 	}
 	return nil
 }
@@ -1639,7 +1655,8 @@ type PromiseResponse struct {
 	Epochs        []*EpochStart          `protobuf:"bytes,4,rep,name=epochs,proto3" json:"epochs,omitempty"` // of its log
 	LastIndex     uint64                 `protobuf:"varint,5,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
 	Refused       string                 `protobuf:"bytes,6,opt,name=refused,proto3" json:"refused,omitempty"`
-	Opened        bool                   `protobuf:"varint,7,opt,name=opened,proto3" json:"opened,omitempty"` // the member was the primary of that epoch, and had started serving
+	Opened        bool                   `protobuf:"varint,7,opt,name=opened,proto3" json:"opened,omitempty"`       // the member was the primary of that epoch, and had started serving
+	Restarted     bool                   `protobuf:"varint,8,opt,name=restarted,proto3" json:"restarted,omitempty"` // it has not caught up with a primary since its start, so its disk may be an older copy
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1723,6 +1740,13 @@ func (x *PromiseResponse) GetOpened() bool {
 	return false
 }
 
+func (x *PromiseResponse) GetRestarted() bool {
+	if x != nil {
+		return x.Restarted
+	}
+	return false
+}
+
 type AttendRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -1787,10 +1811,16 @@ func (x *AttendRequest) GetGroupId() uint32 {
 type AttendResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Member        *Member                `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
-	Obeys         uint64                 `protobuf:"varint,2,opt,name=obeys,proto3" json:"obeys,omitempty"`       // the lowest epoch whose primary the member still accepts
-	Written       *Position              `protobuf:"bytes,3,opt,name=written,proto3" json:"written,omitempty"`    // end of its log
-	Stopping      bool                   `protobuf:"varint,4,opt,name=stopping,proto3" json:"stopping,omitempty"` // the process is shutting down, and wants a switchover if it is the primary
-	Unfit         string                 `protobuf:"bytes,5,opt,name=unfit,proto3" json:"unfit,omitempty"`        // why it shouldn't be the primary: its disk is full or damaged
+	Obeys         uint64                 `protobuf:"varint,2,opt,name=obeys,proto3" json:"obeys,omitempty"`                                  // the lowest epoch whose primary the member still accepts
+	Written       *Position              `protobuf:"bytes,3,opt,name=written,proto3" json:"written,omitempty"`                               // end of its log
+	Stopping      bool                   `protobuf:"varint,4,opt,name=stopping,proto3" json:"stopping,omitempty"`                            // the process is shutting down, and wants a switchover if it is the primary
+	Unfit         string                 `protobuf:"bytes,5,opt,name=unfit,proto3" json:"unfit,omitempty"`                                   // why it shouldn't be the primary: its disk is full or damaged
+	Restarted     bool                   `protobuf:"varint,6,opt,name=restarted,proto3" json:"restarted,omitempty"`                          // see PromiseResponse
+	DiskWaitMs    int64                  `protobuf:"varint,7,opt,name=disk_wait_ms,json=diskWaitMs,proto3" json:"disk_wait_ms,omitempty"`    // age of its oldest running disk operation
+	Stalled       bool                   `protobuf:"varint,8,opt,name=stalled,proto3" json:"stalled,omitempty"`                              // disk_wait_ms has passed the node's limit
+	CutOffEpoch   uint64                 `protobuf:"varint,9,opt,name=cut_off_epoch,json=cutOffEpoch,proto3" json:"cut_off_epoch,omitempty"` // it has been unable to reach the primary of this epoch for several seconds; 0: it can
+	Reaches       []string               `protobuf:"bytes,10,rep,name=reaches,proto3" json:"reaches,omitempty"`                              // while it is cut off: the group's other nodes that it can reach
+	WitnessOf     string                 `protobuf:"bytes,11,opt,name=witness_of,json=witnessOf,proto3" json:"witness_of,omitempty"`         // it has committed entries that the group's log with this history id lacks
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1856,6 +1886,48 @@ func (x *AttendResponse) GetStopping() bool {
 func (x *AttendResponse) GetUnfit() string {
 	if x != nil {
 		return x.Unfit
+	}
+	return ""
+}
+
+func (x *AttendResponse) GetRestarted() bool {
+	if x != nil {
+		return x.Restarted
+	}
+	return false
+}
+
+func (x *AttendResponse) GetDiskWaitMs() int64 {
+	if x != nil {
+		return x.DiskWaitMs
+	}
+	return 0
+}
+
+func (x *AttendResponse) GetStalled() bool {
+	if x != nil {
+		return x.Stalled
+	}
+	return false
+}
+
+func (x *AttendResponse) GetCutOffEpoch() uint64 {
+	if x != nil {
+		return x.CutOffEpoch
+	}
+	return 0
+}
+
+func (x *AttendResponse) GetReaches() []string {
+	if x != nil {
+		return x.Reaches
+	}
+	return nil
+}
+
+func (x *AttendResponse) GetWitnessOf() string {
+	if x != nil {
+		return x.WitnessOf
 	}
 	return ""
 }
@@ -6124,7 +6196,7 @@ var File_atoll_v1_replication_proto protoreflect.FileDescriptor
 
 const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\n" +
-	"\x1aatoll/v1/replication.proto\x12\batoll.v1\x1a\x14atoll/v1/types.proto\x1a\x17atoll/v1/metadata.proto\"\xf0\x04\n" +
+	"\x1aatoll/v1/replication.proto\x12\batoll.v1\x1a\x14atoll/v1/types.proto\x1a\x17atoll/v1/metadata.proto\"\x8e\x05\n" +
 	"\tSinkHello\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -6146,7 +6218,8 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x06member\x18\r \x01(\v2\x10.atoll.v1.MemberR\x06member\x12,\n" +
 	"\x06epochs\x18\x0e \x03(\v2\x14.atoll.v1.EpochStartR\x06epochs\x12#\n" +
 	"\rsentinel_addr\x18\x0f \x01(\tR\fsentinelAddr\x12#\n" +
-	"\rread_barriers\x18\x10 \x01(\bR\freadBarriersB\x0e\n" +
+	"\rread_barriers\x18\x10 \x01(\bR\freadBarriers\x12\x1c\n" +
+	"\trestarted\x18\x11 \x01(\bR\trestartedB\x0e\n" +
 	"\f_written_sumB\x0e\n" +
 	"\f_applied_sum\"\xc8\x02\n" +
 	"\aSinkAck\x12#\n" +
@@ -6167,7 +6240,7 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\vSinkMessage\x12+\n" +
 	"\x05hello\x18\x01 \x01(\v2\x13.atoll.v1.SinkHelloH\x00R\x05hello\x12%\n" +
 	"\x03ack\x18\x02 \x01(\v2\x11.atoll.v1.SinkAckH\x00R\x03ackB\x06\n" +
-	"\x04kind\"\xd5\x02\n" +
+	"\x04kind\"\xfc\x02\n" +
 	"\x0eFollowDecision\x12.\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x16.atoll.v1.FollowActionR\x06action\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1b\n" +
@@ -6180,7 +6253,8 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x06source\x18\b \x01(\v2\x10.atoll.v1.MemberR\x06source\x12\x14\n" +
 	"\x05asked\x18\t \x01(\x03R\x05asked\x121\n" +
 	"\bbarriers\x18\n" +
-	" \x03(\v2\x15.atoll.v1.ReadBarrierR\bbarriers\"\x8a\x01\n" +
+	" \x03(\v2\x15.atoll.v1.ReadBarrierR\bbarriers\x12%\n" +
+	"\x05group\x18\v \x01(\v2\x0f.atoll.v1.GroupR\x05group\"\x8a\x01\n" +
 	"\bLogChunk\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12!\n" +
 	"\fcommit_index\x18\x02 \x01(\x04R\vcommitIndex\x12\x1d\n" +
@@ -6233,7 +6307,7 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\bgroup_id\x18\x03 \x01(\rR\agroupId\x12\x14\n" +
 	"\x05epoch\x18\x04 \x01(\x04R\x05epoch\x12(\n" +
 	"\x05reach\x18\x05 \x01(\v2\x12.atoll.v1.PositionR\x05reach\x12\x17\n" +
-	"\await_ms\x18\x06 \x01(\x03R\x06waitMs\"\xef\x01\n" +
+	"\await_ms\x18\x06 \x01(\x03R\x06waitMs\"\x8d\x02\n" +
 	"\x0fPromiseResponse\x12(\n" +
 	"\x06member\x18\x01 \x01(\v2\x10.atoll.v1.MemberR\x06member\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1d\n" +
@@ -6243,19 +6317,29 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\n" +
 	"last_index\x18\x05 \x01(\x04R\tlastIndex\x12\x18\n" +
 	"\arefused\x18\x06 \x01(\tR\arefused\x12\x16\n" +
-	"\x06opened\x18\a \x01(\bR\x06opened\"g\n" +
+	"\x06opened\x18\a \x01(\bR\x06opened\x12\x1c\n" +
+	"\trestarted\x18\b \x01(\bR\trestarted\"g\n" +
 	"\rAttendRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1c\n" +
 	"\n" +
 	"to_node_id\x18\x02 \x01(\tR\btoNodeId\x12\x19\n" +
-	"\bgroup_id\x18\x03 \x01(\rR\agroupId\"\xb0\x01\n" +
+	"\bgroup_id\x18\x03 \x01(\rR\agroupId\"\xe7\x02\n" +
 	"\x0eAttendResponse\x12(\n" +
 	"\x06member\x18\x01 \x01(\v2\x10.atoll.v1.MemberR\x06member\x12\x14\n" +
 	"\x05obeys\x18\x02 \x01(\x04R\x05obeys\x12,\n" +
 	"\awritten\x18\x03 \x01(\v2\x12.atoll.v1.PositionR\awritten\x12\x1a\n" +
 	"\bstopping\x18\x04 \x01(\bR\bstopping\x12\x14\n" +
-	"\x05unfit\x18\x05 \x01(\tR\x05unfit\"\xe4\x01\n" +
+	"\x05unfit\x18\x05 \x01(\tR\x05unfit\x12\x1c\n" +
+	"\trestarted\x18\x06 \x01(\bR\trestarted\x12 \n" +
+	"\fdisk_wait_ms\x18\a \x01(\x03R\n" +
+	"diskWaitMs\x12\x18\n" +
+	"\astalled\x18\b \x01(\bR\astalled\x12\"\n" +
+	"\rcut_off_epoch\x18\t \x01(\x04R\vcutOffEpoch\x12\x18\n" +
+	"\areaches\x18\n" +
+	" \x03(\tR\areaches\x12\x1d\n" +
+	"\n" +
+	"witness_of\x18\v \x01(\tR\twitnessOf\"\xe4\x01\n" +
 	"\x0fSnapshotRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -6815,10 +6899,11 @@ var file_atoll_v1_replication_proto_goTypes = []any{
 	(*Position)(nil),         // 73: atoll.v1.Position
 	(*Member)(nil),           // 74: atoll.v1.Member
 	(*EpochStart)(nil),       // 75: atoll.v1.EpochStart
-	(*ViewFrame)(nil),        // 76: atoll.v1.ViewFrame
-	(*HistoryClaim)(nil),     // 77: atoll.v1.HistoryClaim
-	(*Namespace)(nil),        // 78: atoll.v1.Namespace
-	(*BackupState)(nil),      // 79: atoll.v1.BackupState
+	(*Group)(nil),            // 76: atoll.v1.Group
+	(*ViewFrame)(nil),        // 77: atoll.v1.ViewFrame
+	(*HistoryClaim)(nil),     // 78: atoll.v1.HistoryClaim
+	(*Namespace)(nil),        // 79: atoll.v1.Namespace
+	(*BackupState)(nil),      // 80: atoll.v1.BackupState
 }
 var file_atoll_v1_replication_proto_depIdxs = []int32{
 	73, // 0: atoll.v1.SinkHello.written:type_name -> atoll.v1.Position
@@ -6830,104 +6915,105 @@ var file_atoll_v1_replication_proto_depIdxs = []int32{
 	0,  // 6: atoll.v1.FollowDecision.action:type_name -> atoll.v1.FollowAction
 	74, // 7: atoll.v1.FollowDecision.source:type_name -> atoll.v1.Member
 	10, // 8: atoll.v1.FollowDecision.barriers:type_name -> atoll.v1.ReadBarrier
-	16, // 9: atoll.v1.SourceHeartbeat.compare:type_name -> atoll.v1.Comparison
-	17, // 10: atoll.v1.SourceHeartbeat.compared:type_name -> atoll.v1.Compared
-	15, // 11: atoll.v1.SourceHeartbeat.roster:type_name -> atoll.v1.RosterEntry
-	10, // 12: atoll.v1.SourceHeartbeat.barriers:type_name -> atoll.v1.ReadBarrier
-	12, // 13: atoll.v1.SourceMessage.decision:type_name -> atoll.v1.FollowDecision
-	13, // 14: atoll.v1.SourceMessage.log:type_name -> atoll.v1.LogChunk
-	14, // 15: atoll.v1.SourceMessage.heartbeat:type_name -> atoll.v1.SourceHeartbeat
-	76, // 16: atoll.v1.SourceMessage.view:type_name -> atoll.v1.ViewFrame
-	77, // 17: atoll.v1.SourceMessage.claim:type_name -> atoll.v1.HistoryClaim
-	73, // 18: atoll.v1.PromiseRequest.reach:type_name -> atoll.v1.Position
-	74, // 19: atoll.v1.PromiseResponse.member:type_name -> atoll.v1.Member
-	75, // 20: atoll.v1.PromiseResponse.epochs:type_name -> atoll.v1.EpochStart
-	74, // 21: atoll.v1.AttendResponse.member:type_name -> atoll.v1.Member
-	73, // 22: atoll.v1.AttendResponse.written:type_name -> atoll.v1.Position
-	73, // 23: atoll.v1.SnapshotHeader.from:type_name -> atoll.v1.Position
-	24, // 24: atoll.v1.SnapshotHeader.files:type_name -> atoll.v1.SnapshotFile
-	25, // 25: atoll.v1.SnapshotFrame.header:type_name -> atoll.v1.SnapshotHeader
-	76, // 26: atoll.v1.SnapshotFrame.view:type_name -> atoll.v1.ViewFrame
-	26, // 27: atoll.v1.SnapshotFrame.chunk:type_name -> atoll.v1.FileChunk
-	27, // 28: atoll.v1.SnapshotFrame.end:type_name -> atoll.v1.SnapshotEnd
-	30, // 29: atoll.v1.ForwardRequest.client:type_name -> atoll.v1.ForwardClient
-	32, // 30: atoll.v1.ForwardOutcome.keys:type_name -> atoll.v1.KeyReport
-	29, // 31: atoll.v1.SessionRequest.of:type_name -> atoll.v1.ForwardRequest
-	33, // 32: atoll.v1.SessionRequest.calls:type_name -> atoll.v1.SessionCall
-	1,  // 33: atoll.v1.SessionRequest.unblock:type_name -> atoll.v1.SessionUnblock
-	30, // 34: atoll.v1.SessionRequest.client:type_name -> atoll.v1.ForwardClient
-	31, // 35: atoll.v1.SessionResponse.outcome:type_name -> atoll.v1.ForwardOutcome
-	31, // 36: atoll.v1.ForwardResponse.outcome:type_name -> atoll.v1.ForwardOutcome
-	37, // 37: atoll.v1.PublishRequest.messages:type_name -> atoll.v1.PublishedMessage
-	2,  // 38: atoll.v1.EditsResponse.known:type_name -> atoll.v1.Known
-	42, // 39: atoll.v1.EditsResponse.databases:type_name -> atoll.v1.EditedDatabase
-	44, // 40: atoll.v1.PutBackRequest.keys:type_name -> atoll.v1.LostValue
-	3,  // 41: atoll.v1.PutBackResponse.results:type_name -> atoll.v1.PutBackResult
-	72, // 42: atoll.v1.PutBackResponse.refusals:type_name -> atoll.v1.PutBackResponse.RefusalsEntry
-	2,  // 43: atoll.v1.PutBackResponse.known:type_name -> atoll.v1.Known
-	48, // 44: atoll.v1.UnflushResponse.flushed:type_name -> atoll.v1.Flushed
-	49, // 45: atoll.v1.Flushed.databases:type_name -> atoll.v1.FlushedDatabase
-	4,  // 46: atoll.v1.LostRequest.op:type_name -> atoll.v1.LostOp
-	52, // 47: atoll.v1.LostResponse.lists:type_name -> atoll.v1.LostList
-	54, // 48: atoll.v1.LostResponse.keys:type_name -> atoll.v1.LostKey
-	53, // 49: atoll.v1.LostResponse.written_back:type_name -> atoll.v1.LostCount
-	53, // 50: atoll.v1.LostList.namespaces:type_name -> atoll.v1.LostCount
-	5,  // 51: atoll.v1.RestoreRequest.op:type_name -> atoll.v1.RestoreOp
-	57, // 52: atoll.v1.RestoreRequest.sources:type_name -> atoll.v1.RestoreSource
-	57, // 53: atoll.v1.RestoreRequest.part:type_name -> atoll.v1.RestoreSource
-	78, // 54: atoll.v1.RestoreRequest.purged_source:type_name -> atoll.v1.Namespace
-	63, // 55: atoll.v1.PartFrame.progress:type_name -> atoll.v1.RestoreResponse
-	63, // 56: atoll.v1.PastFrame.progress:type_name -> atoll.v1.RestoreResponse
-	60, // 57: atoll.v1.PastFrame.header:type_name -> atoll.v1.PastHeader
-	61, // 58: atoll.v1.PastFrame.rows:type_name -> atoll.v1.PastRow
-	62, // 59: atoll.v1.PastHeader.functions:type_name -> atoll.v1.PastFunction
-	6,  // 60: atoll.v1.RestoreResponse.state:type_name -> atoll.v1.RestoreState
-	63, // 61: atoll.v1.RestoreResponse.of_owners:type_name -> atoll.v1.RestoreResponse
-	78, // 62: atoll.v1.RestoreResponse.source_record:type_name -> atoll.v1.Namespace
-	7,  // 63: atoll.v1.BackupsRequest.op:type_name -> atoll.v1.BackupsOp
-	79, // 64: atoll.v1.BackupsResponse.state:type_name -> atoll.v1.BackupState
-	67, // 65: atoll.v1.BackupsResponse.backups:type_name -> atoll.v1.StoredBackup
-	68, // 66: atoll.v1.BackupsResponse.log:type_name -> atoll.v1.StoredLog
-	66, // 67: atoll.v1.BackupsResponse.run:type_name -> atoll.v1.BackupProgress
-	66, // 68: atoll.v1.BackupsResponse.verify:type_name -> atoll.v1.BackupProgress
-	69, // 69: atoll.v1.MoveFrame.hello:type_name -> atoll.v1.MoveHello
-	11, // 70: atoll.v1.Replication.Follow:input_type -> atoll.v1.SinkMessage
-	23, // 71: atoll.v1.Replication.Snapshot:input_type -> atoll.v1.SnapshotRequest
-	29, // 72: atoll.v1.Replication.Forward:input_type -> atoll.v1.ForwardRequest
-	19, // 73: atoll.v1.Replication.Promise:input_type -> atoll.v1.PromiseRequest
-	21, // 74: atoll.v1.Replication.Attend:input_type -> atoll.v1.AttendRequest
-	34, // 75: atoll.v1.Replication.Session:input_type -> atoll.v1.SessionRequest
-	38, // 76: atoll.v1.Replication.Publish:input_type -> atoll.v1.PublishRequest
-	40, // 77: atoll.v1.Replication.Edits:input_type -> atoll.v1.EditsRequest
-	43, // 78: atoll.v1.Replication.PutBack:input_type -> atoll.v1.PutBackRequest
-	50, // 79: atoll.v1.Replication.Lost:input_type -> atoll.v1.LostRequest
-	46, // 80: atoll.v1.Replication.Unflush:input_type -> atoll.v1.UnflushRequest
-	56, // 81: atoll.v1.Replication.Restore:input_type -> atoll.v1.RestoreRequest
-	64, // 82: atoll.v1.Replication.Backups:input_type -> atoll.v1.BackupsRequest
-	70, // 83: atoll.v1.Transfer.Move:input_type -> atoll.v1.MoveFrame
-	56, // 84: atoll.v1.PastData.ReadPast:input_type -> atoll.v1.RestoreRequest
-	56, // 85: atoll.v1.PastData.RestoreParts:input_type -> atoll.v1.RestoreRequest
-	18, // 86: atoll.v1.Replication.Follow:output_type -> atoll.v1.SourceMessage
-	28, // 87: atoll.v1.Replication.Snapshot:output_type -> atoll.v1.SnapshotFrame
-	36, // 88: atoll.v1.Replication.Forward:output_type -> atoll.v1.ForwardResponse
-	20, // 89: atoll.v1.Replication.Promise:output_type -> atoll.v1.PromiseResponse
-	22, // 90: atoll.v1.Replication.Attend:output_type -> atoll.v1.AttendResponse
-	35, // 91: atoll.v1.Replication.Session:output_type -> atoll.v1.SessionResponse
-	39, // 92: atoll.v1.Replication.Publish:output_type -> atoll.v1.PublishResponse
-	41, // 93: atoll.v1.Replication.Edits:output_type -> atoll.v1.EditsResponse
-	45, // 94: atoll.v1.Replication.PutBack:output_type -> atoll.v1.PutBackResponse
-	51, // 95: atoll.v1.Replication.Lost:output_type -> atoll.v1.LostResponse
-	47, // 96: atoll.v1.Replication.Unflush:output_type -> atoll.v1.UnflushResponse
-	63, // 97: atoll.v1.Replication.Restore:output_type -> atoll.v1.RestoreResponse
-	65, // 98: atoll.v1.Replication.Backups:output_type -> atoll.v1.BackupsResponse
-	71, // 99: atoll.v1.Transfer.Move:output_type -> atoll.v1.MoveAck
-	59, // 100: atoll.v1.PastData.ReadPast:output_type -> atoll.v1.PastFrame
-	58, // 101: atoll.v1.PastData.RestoreParts:output_type -> atoll.v1.PartFrame
-	86, // [86:102] is the sub-list for method output_type
-	70, // [70:86] is the sub-list for method input_type
-	70, // [70:70] is the sub-list for extension type_name
-	70, // [70:70] is the sub-list for extension extendee
-	0,  // [0:70] is the sub-list for field type_name
+	76, // 9: atoll.v1.FollowDecision.group:type_name -> atoll.v1.Group
+	16, // 10: atoll.v1.SourceHeartbeat.compare:type_name -> atoll.v1.Comparison
+	17, // 11: atoll.v1.SourceHeartbeat.compared:type_name -> atoll.v1.Compared
+	15, // 12: atoll.v1.SourceHeartbeat.roster:type_name -> atoll.v1.RosterEntry
+	10, // 13: atoll.v1.SourceHeartbeat.barriers:type_name -> atoll.v1.ReadBarrier
+	12, // 14: atoll.v1.SourceMessage.decision:type_name -> atoll.v1.FollowDecision
+	13, // 15: atoll.v1.SourceMessage.log:type_name -> atoll.v1.LogChunk
+	14, // 16: atoll.v1.SourceMessage.heartbeat:type_name -> atoll.v1.SourceHeartbeat
+	77, // 17: atoll.v1.SourceMessage.view:type_name -> atoll.v1.ViewFrame
+	78, // 18: atoll.v1.SourceMessage.claim:type_name -> atoll.v1.HistoryClaim
+	73, // 19: atoll.v1.PromiseRequest.reach:type_name -> atoll.v1.Position
+	74, // 20: atoll.v1.PromiseResponse.member:type_name -> atoll.v1.Member
+	75, // 21: atoll.v1.PromiseResponse.epochs:type_name -> atoll.v1.EpochStart
+	74, // 22: atoll.v1.AttendResponse.member:type_name -> atoll.v1.Member
+	73, // 23: atoll.v1.AttendResponse.written:type_name -> atoll.v1.Position
+	73, // 24: atoll.v1.SnapshotHeader.from:type_name -> atoll.v1.Position
+	24, // 25: atoll.v1.SnapshotHeader.files:type_name -> atoll.v1.SnapshotFile
+	25, // 26: atoll.v1.SnapshotFrame.header:type_name -> atoll.v1.SnapshotHeader
+	77, // 27: atoll.v1.SnapshotFrame.view:type_name -> atoll.v1.ViewFrame
+	26, // 28: atoll.v1.SnapshotFrame.chunk:type_name -> atoll.v1.FileChunk
+	27, // 29: atoll.v1.SnapshotFrame.end:type_name -> atoll.v1.SnapshotEnd
+	30, // 30: atoll.v1.ForwardRequest.client:type_name -> atoll.v1.ForwardClient
+	32, // 31: atoll.v1.ForwardOutcome.keys:type_name -> atoll.v1.KeyReport
+	29, // 32: atoll.v1.SessionRequest.of:type_name -> atoll.v1.ForwardRequest
+	33, // 33: atoll.v1.SessionRequest.calls:type_name -> atoll.v1.SessionCall
+	1,  // 34: atoll.v1.SessionRequest.unblock:type_name -> atoll.v1.SessionUnblock
+	30, // 35: atoll.v1.SessionRequest.client:type_name -> atoll.v1.ForwardClient
+	31, // 36: atoll.v1.SessionResponse.outcome:type_name -> atoll.v1.ForwardOutcome
+	31, // 37: atoll.v1.ForwardResponse.outcome:type_name -> atoll.v1.ForwardOutcome
+	37, // 38: atoll.v1.PublishRequest.messages:type_name -> atoll.v1.PublishedMessage
+	2,  // 39: atoll.v1.EditsResponse.known:type_name -> atoll.v1.Known
+	42, // 40: atoll.v1.EditsResponse.databases:type_name -> atoll.v1.EditedDatabase
+	44, // 41: atoll.v1.PutBackRequest.keys:type_name -> atoll.v1.LostValue
+	3,  // 42: atoll.v1.PutBackResponse.results:type_name -> atoll.v1.PutBackResult
+	72, // 43: atoll.v1.PutBackResponse.refusals:type_name -> atoll.v1.PutBackResponse.RefusalsEntry
+	2,  // 44: atoll.v1.PutBackResponse.known:type_name -> atoll.v1.Known
+	48, // 45: atoll.v1.UnflushResponse.flushed:type_name -> atoll.v1.Flushed
+	49, // 46: atoll.v1.Flushed.databases:type_name -> atoll.v1.FlushedDatabase
+	4,  // 47: atoll.v1.LostRequest.op:type_name -> atoll.v1.LostOp
+	52, // 48: atoll.v1.LostResponse.lists:type_name -> atoll.v1.LostList
+	54, // 49: atoll.v1.LostResponse.keys:type_name -> atoll.v1.LostKey
+	53, // 50: atoll.v1.LostResponse.written_back:type_name -> atoll.v1.LostCount
+	53, // 51: atoll.v1.LostList.namespaces:type_name -> atoll.v1.LostCount
+	5,  // 52: atoll.v1.RestoreRequest.op:type_name -> atoll.v1.RestoreOp
+	57, // 53: atoll.v1.RestoreRequest.sources:type_name -> atoll.v1.RestoreSource
+	57, // 54: atoll.v1.RestoreRequest.part:type_name -> atoll.v1.RestoreSource
+	79, // 55: atoll.v1.RestoreRequest.purged_source:type_name -> atoll.v1.Namespace
+	63, // 56: atoll.v1.PartFrame.progress:type_name -> atoll.v1.RestoreResponse
+	63, // 57: atoll.v1.PastFrame.progress:type_name -> atoll.v1.RestoreResponse
+	60, // 58: atoll.v1.PastFrame.header:type_name -> atoll.v1.PastHeader
+	61, // 59: atoll.v1.PastFrame.rows:type_name -> atoll.v1.PastRow
+	62, // 60: atoll.v1.PastHeader.functions:type_name -> atoll.v1.PastFunction
+	6,  // 61: atoll.v1.RestoreResponse.state:type_name -> atoll.v1.RestoreState
+	63, // 62: atoll.v1.RestoreResponse.of_owners:type_name -> atoll.v1.RestoreResponse
+	79, // 63: atoll.v1.RestoreResponse.source_record:type_name -> atoll.v1.Namespace
+	7,  // 64: atoll.v1.BackupsRequest.op:type_name -> atoll.v1.BackupsOp
+	80, // 65: atoll.v1.BackupsResponse.state:type_name -> atoll.v1.BackupState
+	67, // 66: atoll.v1.BackupsResponse.backups:type_name -> atoll.v1.StoredBackup
+	68, // 67: atoll.v1.BackupsResponse.log:type_name -> atoll.v1.StoredLog
+	66, // 68: atoll.v1.BackupsResponse.run:type_name -> atoll.v1.BackupProgress
+	66, // 69: atoll.v1.BackupsResponse.verify:type_name -> atoll.v1.BackupProgress
+	69, // 70: atoll.v1.MoveFrame.hello:type_name -> atoll.v1.MoveHello
+	11, // 71: atoll.v1.Replication.Follow:input_type -> atoll.v1.SinkMessage
+	23, // 72: atoll.v1.Replication.Snapshot:input_type -> atoll.v1.SnapshotRequest
+	29, // 73: atoll.v1.Replication.Forward:input_type -> atoll.v1.ForwardRequest
+	19, // 74: atoll.v1.Replication.Promise:input_type -> atoll.v1.PromiseRequest
+	21, // 75: atoll.v1.Replication.Attend:input_type -> atoll.v1.AttendRequest
+	34, // 76: atoll.v1.Replication.Session:input_type -> atoll.v1.SessionRequest
+	38, // 77: atoll.v1.Replication.Publish:input_type -> atoll.v1.PublishRequest
+	40, // 78: atoll.v1.Replication.Edits:input_type -> atoll.v1.EditsRequest
+	43, // 79: atoll.v1.Replication.PutBack:input_type -> atoll.v1.PutBackRequest
+	50, // 80: atoll.v1.Replication.Lost:input_type -> atoll.v1.LostRequest
+	46, // 81: atoll.v1.Replication.Unflush:input_type -> atoll.v1.UnflushRequest
+	56, // 82: atoll.v1.Replication.Restore:input_type -> atoll.v1.RestoreRequest
+	64, // 83: atoll.v1.Replication.Backups:input_type -> atoll.v1.BackupsRequest
+	70, // 84: atoll.v1.Transfer.Move:input_type -> atoll.v1.MoveFrame
+	56, // 85: atoll.v1.PastData.ReadPast:input_type -> atoll.v1.RestoreRequest
+	56, // 86: atoll.v1.PastData.RestoreParts:input_type -> atoll.v1.RestoreRequest
+	18, // 87: atoll.v1.Replication.Follow:output_type -> atoll.v1.SourceMessage
+	28, // 88: atoll.v1.Replication.Snapshot:output_type -> atoll.v1.SnapshotFrame
+	36, // 89: atoll.v1.Replication.Forward:output_type -> atoll.v1.ForwardResponse
+	20, // 90: atoll.v1.Replication.Promise:output_type -> atoll.v1.PromiseResponse
+	22, // 91: atoll.v1.Replication.Attend:output_type -> atoll.v1.AttendResponse
+	35, // 92: atoll.v1.Replication.Session:output_type -> atoll.v1.SessionResponse
+	39, // 93: atoll.v1.Replication.Publish:output_type -> atoll.v1.PublishResponse
+	41, // 94: atoll.v1.Replication.Edits:output_type -> atoll.v1.EditsResponse
+	45, // 95: atoll.v1.Replication.PutBack:output_type -> atoll.v1.PutBackResponse
+	51, // 96: atoll.v1.Replication.Lost:output_type -> atoll.v1.LostResponse
+	47, // 97: atoll.v1.Replication.Unflush:output_type -> atoll.v1.UnflushResponse
+	63, // 98: atoll.v1.Replication.Restore:output_type -> atoll.v1.RestoreResponse
+	65, // 99: atoll.v1.Replication.Backups:output_type -> atoll.v1.BackupsResponse
+	71, // 100: atoll.v1.Transfer.Move:output_type -> atoll.v1.MoveAck
+	59, // 101: atoll.v1.PastData.ReadPast:output_type -> atoll.v1.PastFrame
+	58, // 102: atoll.v1.PastData.RestoreParts:output_type -> atoll.v1.PartFrame
+	87, // [87:103] is the sub-list for method output_type
+	71, // [71:87] is the sub-list for method input_type
+	71, // [71:71] is the sub-list for extension type_name
+	71, // [71:71] is the sub-list for extension extendee
+	0,  // [0:71] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_replication_proto_init() }

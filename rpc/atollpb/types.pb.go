@@ -2465,6 +2465,10 @@ type GroupRecord struct {
 	FailoverAfterMs int64                  `protobuf:"varint,7,opt,name=failover_after_ms,json=failoverAfterMs,proto3" json:"failover_after_ms,omitempty"`
 	Failover        Failover               `protobuf:"varint,8,opt,name=failover,proto3,enum=atoll.v1.Failover" json:"failover,omitempty"`
 	Nodes           []*GroupNode           `protobuf:"bytes,9,rep,name=nodes,proto3" json:"nodes,omitempty"` // sorted by id
+	// From format version 5 on. See rpc/group.Record.
+	UnverifiedEpoch uint64 `protobuf:"varint,10,opt,name=unverified_epoch,json=unverifiedEpoch,proto3" json:"unverified_epoch,omitempty"`
+	RebootEpoch     uint64 `protobuf:"varint,11,opt,name=reboot_epoch,json=rebootEpoch,proto3" json:"reboot_epoch,omitempty"`
+	Witness         string `protobuf:"bytes,12,opt,name=witness,proto3" json:"witness,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -2560,6 +2564,27 @@ func (x *GroupRecord) GetNodes() []*GroupNode {
 		return x.Nodes
 	}
 	return nil
+}
+
+func (x *GroupRecord) GetUnverifiedEpoch() uint64 {
+	if x != nil {
+		return x.UnverifiedEpoch
+	}
+	return 0
+}
+
+func (x *GroupRecord) GetRebootEpoch() uint64 {
+	if x != nil {
+		return x.RebootEpoch
+	}
+	return 0
+}
+
+func (x *GroupRecord) GetWitness() string {
+	if x != nil {
+		return x.Witness
+	}
+	return ""
 }
 
 type Group struct {
@@ -3939,7 +3964,7 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12*\n" +
 	"\aprimary\x18\x02 \x01(\v2\x10.atoll.v1.MemberR\aprimary\x12\x14\n" +
 	"\x05ended\x18\x03 \x01(\bR\x05ended\x12\x16\n" +
-	"\x06opened\x18\x04 \x01(\bR\x06opened\"\xf9\x02\n" +
+	"\x06opened\x18\x04 \x01(\bR\x06opened\"\xe1\x03\n" +
 	"\vGroupRecord\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12*\n" +
 	"\aprimary\x18\x02 \x01(\v2\x10.atoll.v1.MemberR\aprimary\x12+\n" +
@@ -3950,7 +3975,11 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x0emin_insync_set\x18\x06 \x01(\bR\fminInsyncSet\x12*\n" +
 	"\x11failover_after_ms\x18\a \x01(\x03R\x0ffailoverAfterMs\x12.\n" +
 	"\bfailover\x18\b \x01(\x0e2\x12.atoll.v1.FailoverR\bfailover\x12)\n" +
-	"\x05nodes\x18\t \x03(\v2\x13.atoll.v1.GroupNodeR\x05nodes\"\x81\x05\n" +
+	"\x05nodes\x18\t \x03(\v2\x13.atoll.v1.GroupNodeR\x05nodes\x12)\n" +
+	"\x10unverified_epoch\x18\n" +
+	" \x01(\x04R\x0funverifiedEpoch\x12!\n" +
+	"\freboot_epoch\x18\v \x01(\x04R\vrebootEpoch\x12\x18\n" +
+	"\awitness\x18\f \x01(\tR\awitness\"\x81\x05\n" +
 	"\x05Group\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x18\n" +
 	"\aprimary\x18\x02 \x01(\tR\aprimary\x12\x1a\n" +

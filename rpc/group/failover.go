@@ -11,9 +11,14 @@ import (
 type Watch struct {
 	Epoch    uint64
 	Leased   time.Duration // When the leader last granted the primary a lease, or created the Watch.
-	Gone     bool          // The primary's port has refused a connection since a member last promised to reject the primary.
+	Gone     bool          // The primary's process was found gone since a member last promised to reject the primary.
 	Proposed bool          // A new primary has been proposed, and may be committed at any moment.
 	Promises []Promise
+
+	// Deposed means that the primary makes no progress. It gets no more leases, and is chosen again only if no other member can lead.
+	Deposed bool
+	// BeforeFormat5 means that the metadata service can't commit Change.Unverified yet.
+	BeforeFormat5 bool
 }
 
 // NewFailoverWatch returns a new Watch for the record's epoch. It assumes that a previous metadata leader granted a lease just
@@ -22,31 +27,46 @@ func (r Record) NewFailoverWatch(now time.Duration) Watch { return Watch{Epoch: 
 
 // GrantLease decides whether to grant the primary's request for a lease. The caller must have confirmed its Raft
 // leadership after the request arrived; otherwise a deposed leader could extend a deposed primary's lease. No lease is
-// granted once a new primary has been proposed.
+// granted once a new primary has been proposed, or is certain to be needed.
 func (w Watch) GrantLease(r Record, epoch uint64, now time.Duration) (Watch, bool) {
 	if w.Epoch != epoch || r.Epoch != epoch || w.Proposed {
+		return w, false
+	}
+	if w.Deposed || r.IsStale(r.Primary) {
 		return w, false
 	}
 	w.Leased, w.Gone = now, false
 	return w, true
 }
 
-// MarkProcessDead records that a node's process is gone, because its port refuses connections. The node can't be chosen as primary
+// MarkProcessDead records that a node's process is gone, which ends its lease. The node can't be chosen as primary
 // until it again promises to reject the old primary, and reports its log.
 func (w Watch) MarkProcessDead(r Record, node string) Watch {
-	w.Promises = slices.DeleteFunc(slices.Clone(w.Promises), func(p Promise) bool { return p.Member.Node == node })
+	w = w.ForgetPromise(node)
 	w.Gone = w.Gone || node == r.Primary.Node
 	return w
 }
 
+// ForgetPromise keeps a node from being chosen as the primary until it promises again.
+func (w Watch) ForgetPromise(node string) Watch {
+	w.Promises = slices.DeleteFunc(slices.Clone(w.Promises), func(p Promise) bool { return p.Member.Node == node })
+	return w
+}
+
 // FailoverDue reports whether a new epoch is needed, so that the leader must collect promises. That is the case if:
-//   - a new primary has already been proposed;
+//   - a new primary has already been proposed, or the current one is deposed;
 //   - some node has already promised to end this epoch (refused), perhaps to an earlier metadata leader. That node
 //     can't follow the primary again until a new epoch begins, even if the primary stays the same;
 //   - the primary has rebooted or lost its disk; or
 //   - failover is on, the primary is gone or silent, and the in-sync set has another member.
 func (w Watch) FailoverDue(r Record, refused bool, now time.Duration) bool {
-	return w.Proposed || refused || r.IsStale(r.Primary) || !r.PrimaryIsAlone() && (w.Gone && r.Failover != Off || w.primaryTimedOut(r, now))
+	switch {
+	case w.Proposed, w.Deposed, refused, r.IsStale(r.Primary):
+		return true
+	case r.PrimaryIsAlone():
+		return false
+	}
+	return w.Gone && r.Failover != Off || w.primaryTimedOut(r, now)
 }
 
 // primaryTimedOut reports whether the leader has granted the primary no lease for failover_after. It is false unless failover is
@@ -74,12 +94,18 @@ func (w Watch) RecordPromise(p Promise) Watch {
 func (w Watch) ChoosePrimary(r Record, target string, now time.Duration) (next Watch, c Change, ok bool) {
 	at := slices.IndexFunc(w.Promises, func(p Promise) bool { return p.Member == r.Primary })
 	stopped := at >= 0
-	ended := w.Gone || stopped || r.primaryRebooted()
+	// A new boot id doesn't prove that the primary has ended. It must do where the primary's lease would never expire.
+	endlessLease := r.Failover != On || len(r.InSync) == 1
+	ended := w.Gone || stopped || r.primaryRebooted() && endlessLease
 	if w.Epoch != r.Epoch || !ended && !w.primaryTimedOut(r, now) {
 		return w, c, false
 	}
-	best, found := w.mostUpToDatePromise(r)
-	if !found {
+	candidates, verified := w.candidates(r)
+	if len(candidates) == 0 {
+		return w, c, false
+	}
+	best := slices.MaxFunc(candidates, func(a, b Promise) int { return w.comparePromises(r, a, b) })
+	if w.Deposed && best.Member == r.Primary && !w.primaryTimedOut(r, now) && r.Failover == On { // Another member may still promise.
 		return w, c, false
 	}
 	if target != "" {
@@ -90,33 +116,8 @@ func (w Watch) ChoosePrimary(r Record, target string, now time.Duration) (next W
 		best = w.Promises[i]
 	}
 	w.Proposed = true
-	return w, Change{Kind: Lead, Revision: r.Revision, Member: best.Member, Log: best.Log, Ended: ended, Opened: stopped && w.Promises[at].Opened}, true
-}
-
-// mostUpToDatePromise returns the reply of the eligible member with the most up-to-date log, among the members that have
-// promised to end the epoch. The current primary wins a tie. If the whole in-sync set has rebooted, every member must
-// have replied, because only the best of their logs is sure to contain all `durable` writes.
-func (w Watch) mostUpToDatePromise(r Record) (best Promise, found bool) {
-	if r.AllStale() && !w.allPromised(r) {
-		return best, false
-	}
-	for _, p := range w.Promises {
-		if !r.MayLead(p.Member) || r.isFollowerOnly(p.Member) && !r.AllStale() || p.Log.History != r.History && !r.isForcedPrimary(p.Member) {
-			continue
-		}
-		end, had := p.Log.End(), best.Log.End()
-		if !found || had.before(end) || had == end && p.Member == r.Primary {
-			best, found = p, true
-		}
-	}
-	return best, found
-}
-
-func (w Watch) allPromised(r Record) bool {
-	for _, m := range r.InSync {
-		if !slices.ContainsFunc(w.Promises, func(p Promise) bool { return p.Member.Node == m.Node && r.MayLead(p.Member) }) {
-			return false
-		}
-	}
-	return true
+	c = Change{Kind: Lead, Revision: r.Revision, Member: best.Member, Log: best.Log, Ended: ended}
+	c.Opened = stopped && w.Promises[at].Opened
+	c.Unverified = !verified && !w.BeforeFormat5
+	return w, c, true
 }

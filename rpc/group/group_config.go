@@ -30,7 +30,7 @@ type Member struct {
 type Node struct {
 	Member
 	Draining bool
-	Follows  bool // The node is not chosen as the primary automatically, unless the whole in-sync set has rebooted.
+	Follows  bool // The node is not chosen as the primary automatically, unless all have restarted and its log is the best.
 }
 
 // Failover says whether the primary is replaced automatically. If it is, the primary needs a lease to serve.
@@ -72,6 +72,15 @@ type Record struct {
 	FailoverAfter time.Duration
 	Failover      Failover
 	Nodes         []Node // Sorted by node id.
+
+	// UnverifiedEpoch is the latest epoch whose primary was chosen only among restarted members. Several older disks may have lost
+	// entries of earlier epochs.
+	UnverifiedEpoch uint64
+	// RebootEpoch is the latest epoch that began after the whole in-sync set had rebooted. A power cut may have lost entries of
+	// earlier epochs, unless they were `durable`.
+	RebootEpoch uint64
+	// Witness is a node with committed entries that the primary lacks. The group serves nothing until a promotion is forced.
+	Witness string
 }
 
 // Kind is the type of a Change.
@@ -83,6 +92,7 @@ const (
 	Remove                 // Remove the member from the in-sync set.
 	Lead                   // Make the member the primary of a new epoch.
 	Arm                    // Move failover from Arming to On, once the primary knows that it needs a lease.
+	Halt                   // Stop the group, because the member has committed entries that the primary lacks.
 )
 
 // Change is a request to change the in-sync set, the primary or the state of failover. It may arrive late, twice, or
@@ -95,6 +105,9 @@ type Change struct {
 	Log      Log  // For Lead: the member's log, as reported when it stopped accepting the old primary's entries.
 	Ended    bool // For Lead: the previous primary had stopped serving. See Term.
 	Opened   bool // For Lead: the previous primary had started serving. See Term.
+
+	// For Lead: all members that promised had restarted. The member has the best of their logs, and may lead even if it has rebooted.
+	Unverified bool
 }
 
 // Apply returns the record that results from committing c at a metadata revision.
@@ -120,6 +133,8 @@ func (r Record) Apply(c Change, revision uint64) (Record, error) {
 			return r, nil
 		}
 		next.Failover = On
+	case Halt:
+		next.Witness = c.Member.Node
 	}
 	if err != nil {
 		return r, err
@@ -159,11 +174,18 @@ func (r Record) inSyncWithout(m Member, operator bool) ([]Member, error) {
 // withPrimary makes a member the primary of a new epoch. The previous primary leaves the in-sync set, unless too few members
 // would remain.
 func (r Record) withPrimary(c Change, revision uint64) (Record, error) {
-	if !r.MayLead(c.Member) {
+	vouchedFor := c.Unverified && r.isInSyncNode(c.Member)
+	if !r.MayLead(c.Member) && !vouchedFor {
 		return r, ErrNotLast
 	}
+	if c.Unverified {
+		r.UnverifiedEpoch = revision
+		if r.AllStale() {
+			r.RebootEpoch = revision
+		}
+	}
 	r.Before = Term{r.Epoch, r.Primary, c.Ended, c.Opened}
-	r.InSync = with(r.InSync, c.Member) // If the whole set has rebooted, this replaces the member's old boot id.
+	r.InSync = with(r.InSync, c.Member) // After a reboot, this replaces the member's old boot id.
 	if old := r.Primary.Node; old != c.Member.Node && r.inSync(old) && len(r.InSync) > r.MinInSync && (r.IsStale(r.Before.Primary) || r.freshMemberCount(old) >= r.MinInSync) {
 		r.InSync = drop(r.InSync, old)
 	}
@@ -184,6 +206,7 @@ func (r Record) withPrimary(c Change, revision uint64) (Record, error) {
 func (r Record) ForcePrimary(m Member, history string, revision uint64) Record {
 	r.Before, r.Primary, r.InSync = Term{Epoch: r.Epoch, Primary: r.Primary}, m, []Member{m}
 	r.History, r.Epoch, r.Epochs, r.Revision = history, revision, []EpochStart{{revision, 1}}, revision
+	r.Witness = ""
 	return r
 }
 
@@ -257,8 +280,8 @@ func (r Record) IsStale(m Member) bool {
 	return !slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.Member == m })
 }
 
-// primaryRebooted reports whether the primary's node has registered with a new boot id, which proves that the process that was
-// leading has ended.
+// primaryRebooted reports whether the primary's node has registered with a new boot id. So does a copy of its disk, which
+// may run beside the primary.
 func (r Record) primaryRebooted() bool {
 	return slices.ContainsFunc(r.Nodes, func(n Node) bool {
 		return n.Node == r.Primary.Node && n.Incarnation == r.Primary.Incarnation && n.Boot != r.Primary.Boot
@@ -302,6 +325,9 @@ func (r Record) MayLead(m Member) bool {
 func (r Record) inSync(node string) bool {
 	return slices.ContainsFunc(r.InSync, func(m Member) bool { return m.Node == node })
 }
+
+// isInSyncNode reports whether m is the current identity of a node in the in-sync set, which may have rebooted since it joined the set.
+func (r Record) isInSyncNode(m Member) bool { return !r.IsStale(m) && r.inSync(m.Node) }
 
 // with returns a copy of a sorted set that contains m, replacing any other entry of the same node.
 func with(set []Member, m Member) []Member {

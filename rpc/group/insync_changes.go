@@ -28,16 +28,19 @@ func (p Primary) NextInSyncChange() (next Primary, c Change, ask bool) {
 // the log keeps growing. So the primary first starts waiting for the replica, which from then on has every newly
 // acknowledged entry. It requests the addition once the replica has fsynced the earlier entries.
 func (p *Primary) beginAddingReplicas() {
-	// Stop waiting for an unresponsive replica if the request to add it was never sent. Such a replica can't be in the
+	// Stop waiting for a silent or lagging replica if the request to add it was never sent. Such a replica can't be in the
 	// in-sync set.
 	p.Asked = slices.DeleteFunc(p.Asked, func(a Ask) bool {
 		i := p.peerIndex(a.Member)
-		return !a.Sent && (i < 0 || p.Peers[i].Silent)
+		return !a.Sent && (i < 0 || !p.Peers[i].keepsUp())
 	})
 	written, _ := p.ReplicatedIndexes()
 	needs := max(written, p.Began)
 	for _, peer := range p.Peers {
-		if peer.Silent || peer.Confirmed == 0 || peer.Written < needs || p.needsAcksFrom(peer.Member) || p.Known.CheckJoin(peer.Member) != nil {
+		if !peer.keepsUp() || peer.Confirmed == 0 || peer.Written < needs {
+			continue
+		}
+		if p.needsAcksFrom(peer.Member) || p.Known.CheckJoin(peer.Member) != nil {
 			continue
 		}
 		p.Asked = append(p.Asked, Ask{Member: peer.Member, Needs: needs})
@@ -48,17 +51,21 @@ func (p *Primary) needsAcksFrom(m Member) bool {
 	return slices.Contains(p.Known.InSync, m) || slices.ContainsFunc(p.Asked, func(a Ask) bool { return a.Member == m })
 }
 
-// removableMember returns an unresponsive member that may be removed from the in-sync set. A member whose addition was only
+// removableMember returns a silent member, or else a lagging one, that may be removed from the in-sync set. A member whose addition was only
 // requested needs a removal too. That request may already be committed, or may arrive late. So the primary must keep
 // waiting for the member until it sees a later revision of the set without that member.
-func (p *Primary) removableMember() (Member, bool) {
+func (p *Primary) removableMember() (member Member, found bool) {
 	for _, peer := range p.Peers {
-		if !peer.Silent || !p.needsAcksFrom(peer.Member) {
+		if peer.keepsUp() || !p.needsAcksFrom(peer.Member) {
 			continue
 		}
-		if _, err := p.Known.inSyncWithout(peer.Member, false); err == nil {
+		if _, err := p.Known.inSyncWithout(peer.Member, false); err != nil {
+			continue
+		}
+		if peer.Silent {
 			return peer.Member, true
 		}
+		member, found = peer.Member, true
 	}
-	return Member{}, false
+	return member, found
 }

@@ -12,7 +12,10 @@ type Peer struct {
 	Synced    uint64
 	Confirmed time.Duration // When the primary sent the last message that the replica answered, or 0. The lease counts from it.
 	Silent    bool          // The replica has not acknowledged anything for a while, or its connection has ended.
+	Lagging   bool          // The replica answers, but is too slow for the in-sync set.
 }
+
+func (p Peer) keepsUp() bool { return !p.Silent && !p.Lagging }
 
 // Ask is a pending addition to the in-sync set. The primary already waits for the member, because the addition may be
 // committed before the primary learns of it.
@@ -77,7 +80,9 @@ func Begin(self Member, r Record, own Log, synced uint64, v Vote, note Note, giv
 		}
 		p.Heir = note.Heir
 	case note.Self == before.Primary && note.Epoch == before.Epoch && before.Primary.Node == self.Node:
-		if note.Settled { // This node was already serving in the previous epoch, so all older leases have expired.
+		// This node was already serving in the previous epoch, so all older leases have expired. That epoch's own lease remains
+		// unless it has ended, because this process may run on a copy of the disk.
+		if note.Settled && before.Ended {
 			p.Opens, p.Settled = 0, true
 		}
 	case v.Followed == before.Epoch && v.Source == before.Primary && before.Primary != self:
@@ -126,6 +131,15 @@ func (p Primary) MarkUnresponsive(m Member) Primary {
 		p.Peers[i].Silent = true
 	} else {
 		p.Peers = append(p.Peers, Peer{Member: m, Silent: true})
+	}
+	return p
+}
+
+// SetLagging records whether a replica is too slow for the in-sync set. Unlike a silent one, it counts for HasWriteQuorum.
+func (p Primary) SetLagging(m Member, lagging bool) Primary {
+	if i := p.peerIndex(m); i >= 0 && p.Peers[i].Lagging != lagging {
+		p.Peers = slices.Clone(p.Peers)
+		p.Peers[i].Lagging = lagging
 	}
 	return p
 }

@@ -49,6 +49,7 @@ func RecordOf(g *atollpb.Group) (r Record, ok bool) {
 		Before:    Term{m.Before.GetEpoch(), MemberOf(m.Before.GetPrimary()), m.Before.GetEnded(), m.Before.GetOpened()},
 		MinInSync: int(m.MinInsync), MinSet: m.MinInsyncSet,
 		FailoverAfter: time.Duration(m.FailoverAfterMs) * time.Millisecond, Failover: Failover(m.Failover),
+		UnverifiedEpoch: m.UnverifiedEpoch, RebootEpoch: m.RebootEpoch, Witness: m.Witness,
 	}
 	for _, in := range m.InSync {
 		r.InSync = append(r.InSync, MemberOf(in))
@@ -65,6 +66,7 @@ func (r Record) WriteProto(g *atollpb.Group) {
 	m := &atollpb.GroupRecord{
 		Revision: r.Revision, Primary: r.Primary.Proto(), MinInsync: uint32(r.MinInSync), MinInsyncSet: r.MinSet,
 		FailoverAfterMs: r.FailoverAfter.Milliseconds(), Failover: atollpb.Failover(r.Failover),
+		UnverifiedEpoch: r.UnverifiedEpoch, RebootEpoch: r.RebootEpoch, Witness: r.Witness,
 	}
 	if r.Before.Epoch != 0 {
 		m.Before = &atollpb.GroupTerm{Epoch: r.Before.Epoch, Primary: r.Before.Primary.Proto(), Ended: r.Before.Ended, Opened: r.Before.Opened}

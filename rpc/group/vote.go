@@ -18,6 +18,9 @@ type Promise struct {
 	Epoch  uint64 // The member rejects this epoch and all earlier ones.
 	Log    Log
 	Opened bool // The member was the primary of that epoch, and had started serving.
+
+	// Restarted means that the member's log is not verified, so it may lack entries that the member has acknowledged. See Process.
+	Restarted bool
 }
 
 // Fence returns a vote that rejects the given epoch and all earlier ones. A primary that ends its own epoch stops serving

@@ -116,6 +116,9 @@ func (s *Setup) candidateSteps() (all []Step) {
 		for _, o := range []op{fsync, decide, learn, end, kill, power, start} {
 			all = append(all, Step{op: o, a: a})
 		}
+		if s.OlderDisk {
+			all = append(all, Step{op: copyDisk, a: a})
+		}
 		if s.Operations > 0 {
 			all = append(all, Step{op: takeOut, a: a}, Step{op: forget, a: a}, Step{op: end, a: a, n: 1}, Step{op: switchover, a: a}, Step{op: minimum, n: uint16(a) + 1})
 		}
@@ -131,7 +134,7 @@ func (s *Setup) candidateSteps() (all []Step) {
 	for n := range uint16(pendingMax) {
 		all = append(all, Step{op: commit, n: n})
 	}
-	all = append(all, Step{op: choose}, Step{op: blackout})
+	all = append(all, Step{op: choose}, Step{op: blackout}, Step{op: rollBack})
 	if s.LeasesOnly {
 		all = slices.DeleteFunc(all, func(step Step) bool { return slices.Contains([]op{miss, decide, power, blackout}, step.op) })
 	}

@@ -27,6 +27,7 @@ var searches = []struct {
 	{"blackout", 8, Setup{Nodes: 2, MinInSync: 2, Writes: "d", Entries: 1, Epochs: 3, Faults: 2}},
 	{"operator", 5, Setup{Nodes: 3, MinInSync: 2, Writes: "r", Entries: 1, Epochs: 3, Faults: 1, Operations: 2}},
 	{"unheard", 7, Setup{Nodes: 3, MinInSync: 2, Outside: 1, Writes: "r", Entries: 2, Epochs: 3, Faults: 1, Unheard: true}},
+	{"older", 9, Setup{Nodes: 2, MinInSync: 2, Writes: "r", Entries: 1, Epochs: 3, Faults: 1, OlderDisk: true}},
 	{"lease", 8, Setup{Nodes: 2, MinInSync: 1, Epochs: 3, Faults: 2, FailoverAfter: time.Second, Drift: []time.Duration{-10, 10}}},
 	// A primary that is alone in the in-sync set stays in its epoch.
 	{"renewal", 10, Setup{Nodes: 2, MinInSync: 2, Epochs: 3, Faults: 1, FailoverAfter: time.Second, LeasesOnly: true}},

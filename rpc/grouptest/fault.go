@@ -140,7 +140,7 @@ func (w *World) stepFault(s Step) bool {
 			w.nodes[i].cutPower(int(s.n) >> (2 * i) & 3)
 		}
 	case wipe:
-		if w.faults == w.Faults || !w.survivesWipe(int(s.a)) {
+		if w.faults == w.Faults || w.OlderDisk || !w.survivesWipe(int(s.a)) {
 			return false
 		}
 		w.faults++
@@ -154,10 +154,12 @@ func (w *World) stepFault(s Step) bool {
 			return false
 		}
 		n.up, n.paused, n.given = true, false, group.Began(n.clock)
+		w.starts++
+		n.started = w.starts
 		w.applyRecord(n) // The node starts from its stored copy of the record.
 		w.sendJoinRequest(int(s.a))
 	case register:
-		if !n.up || n.paused || !w.record.IsStale(n.Member) {
+		if !n.up || n.paused || n.process.Joined && !w.record.IsStale(n.Member) {
 			return false
 		}
 		w.sendJoinRequest(int(s.a))
@@ -195,6 +197,7 @@ func (w *World) sendJoinRequest(i int) {
 // kill ends the node's process. Its unsynced writes survive in the page cache.
 func (n *node) kill() {
 	n.up, n.paused, n.lead, n.given = false, false, nil, group.Given{}
+	n.process = group.Process{}
 }
 
 // cutPower simulates a power cut. The argument kept is the most unsynced entries that survive.

@@ -56,8 +56,11 @@ func (w *World) CheckInvariants() string {
 		answering = i
 		w.checkHasRequiredEntries(n, "answers")
 	}
-	// The primary in the group's record must have all required entries, unless it has lost power since its election.
-	if p := &w.nodes[w.primary()]; p.Member == w.record.Primary {
+	// The primary in the group's record must have all required entries, unless it has lost power since its election. One with
+	// an older disk must have them if it leads.
+	p := &w.nodes[w.primary()]
+	leading := p.leads() && p.lead.Epoch == w.record.Epoch
+	if p.Member == w.record.Primary && (leading || !w.hasOlderDisk(p)) {
 		w.checkHasRequiredEntries(p, "was made primary")
 	}
 	w.checkLogsMatch()
@@ -87,7 +90,7 @@ func (w *World) ackCommittedWrites(n *node) {
 				copies++
 			}
 		}
-		if copies < n.lead.Known.MinInSync && w.cuts+w.wiped == 0 {
+		if copies < n.lead.Known.MinInSync && w.cuts+w.wiped == 0 && !w.rolledBack {
 			w.recordViolation("entry %d, %v, was acknowledged with %d copies", i+1, e, copies)
 		}
 	}
@@ -125,7 +128,11 @@ func (w *World) recordElection(c group.Change) {
 	// If the in-sync set fell below min_insync without an operator or a disk loss, the protocol is at fault. No loss of
 	// entries is tolerated then.
 	alone := len(w.record.InSync) < w.record.MinInSync && w.operations+w.wiped == 0
-	if !w.record.AllStale() || alone {
+	// Likewise if the only member that has kept its power has the older disk.
+	powerLost := !slices.ContainsFunc(w.record.InSync, func(m group.Member) bool {
+		return !w.record.IsStale(m) && !w.hasOlderDisk(&w.nodes[slices.Index(ids[:], m.Node)])
+	})
+	if !powerLost || alone {
 		return
 	}
 	w.since = w.revision + 1 // A delayed message from an earlier epoch may still expose a lost entry.

@@ -28,6 +28,7 @@ type message struct {
 	epoch    uint64
 	member   group.Member // The sender's identity.
 	asked    time.Duration
+	starts   int // The value of World.starts when the message was sent.
 
 	log             []entry // Set in stream messages.
 	commit          uint64
@@ -44,6 +45,7 @@ func (w *World) linkBit(a, b int) uint32 {
 
 // send queues a message, or delivers it at once if Setup.instant is set.
 func (w *World) send(m message) {
+	m.starts = w.starts
 	if w.instant {
 		w.deliver(m)
 		return
@@ -86,6 +88,7 @@ func (w *World) deliver(m message) bool {
 		n.recordLocalWrite()
 		w.send(message{kind: promise, from: m.to, to: m.from, promise: group.Promise{
 			Member: n.Member, Epoch: m.epoch, Log: n.logSummary(), Opened: n.lead != nil && n.lead.Epoch == m.epoch && n.lead.NoteEarlierLeasesExpired(n.clock).Settled,
+			Restarted: !n.process.IsVerified(m.epoch),
 		}})
 	}
 	return true
@@ -105,6 +108,10 @@ func (w *World) handleMetadataMessage(m message) {
 		n := &w.nodes[m.from]
 		if m.member == n.Member { // Ignore requests from an earlier boot or disk of the node.
 			w.commitRecord(w.record.Register(group.Node{Member: m.member}, w.revision+1))
+			if n.up && !n.process.Joined {
+				n.process.Joined = true
+				n.process.JoinEpoch = w.record.Epoch
+			}
 		}
 	}
 }
@@ -120,6 +127,9 @@ func (w *World) handleStreamMessage(m message) {
 		n.alignLogWithPrimary(m)
 	} else if take := min(m.most, len(m.log)-len(n.log)); take > 0 {
 		n.append(m.log[len(n.log) : len(n.log)+take]...)
+	}
+	if len(n.log) >= len(m.log) && m.starts >= n.started { // A real stream doesn't outlive its process.
+		n.process.CaughtUp = m.epoch
 	}
 	applied := int(min(m.commit, uint64(len(n.log))))
 	n.rows = max(n.rows, applied)

@@ -18,6 +18,13 @@ func (w *World) CheckRecovery(gone int) string {
 	if gone >= 0 {
 		w.nodes[gone].kill()
 	}
+	for i := range w.nodes {
+		if n := &w.nodes[i]; n.lead != nil {
+			for _, peer := range n.lead.Peers {
+				n.lead = new(n.lead.SetLagging(peer.Member, false))
+			}
+		}
+	}
 	why := ""
 	for range 12 {
 		if why = w.runRecoveryRound(gone); why == "" || w.CheckInvariants() != "" {
@@ -51,7 +58,7 @@ func (w *World) runRecoveryRound(gone int) string {
 		w.Do(Step{op: learn, a: uint8(i)})
 	}
 	w.Do(Step{op: ask, a: uint8(w.primary())})
-	due := w.epochIsFenced()
+	due := w.epochIsFenced() || w.watch.Deposed
 	if w.FailoverAfter > 0 { // Without leases, Watch.FailoverDue would always treat the primary as unresponsive.
 		due = w.watch.FailoverDue(w.record, due, w.clock)
 	}
@@ -146,4 +153,20 @@ func (w *World) CanContinueWithout(gone int) bool {
 		i := slices.Index(ids[:], m.Node)
 		return i != gone && !w.record.IsStale(m) && w.nodes[i].Member == m
 	})
+}
+
+// canElectWithout reports whether the other members can vouch for a log: one that is verified, or two that have only restarted.
+func (w *World) canElectWithout(gone int) bool {
+	vouching := 0
+	for i := range w.nodes {
+		n := &w.nodes[i]
+		if i == gone || w.record.IsStale(n.Member) || !slices.Contains(w.record.InSync, n.Member) {
+			continue
+		}
+		if n.process.Joined && n.process.IsVerified(w.record.Epoch) || w.inSyncMember(ids[gone]).Node == "" {
+			return true
+		}
+		vouching++
+	}
+	return vouching >= 2
 }

@@ -20,6 +20,7 @@ type Violation struct {
 var weights = [ops]int{
 	write: 120, ship: 120, fsync: 60, decide: 100, miss: 10, learn: 200, ask: 20, commit: 150, end: 40, lost: 20, choose: 150, switchover: 50, term: 2,
 	kill: 4, power: 3, blackout: 1, wipe: 1, start: 60, register: 60, pass: 12, minimum: 1, takeOut: 1, forget: 1, deliver: 300, repeat: 10, drop: 15, link: 4, pause: 3,
+	copyDisk: 6, rollBack: 4, lag: 4, depose: 1,
 }
 
 // odds returns randomly scaled weights for one schedule, and their sum. Without the scaling, all schedules would have a
@@ -46,6 +47,10 @@ func draw(r *rand.Rand) *Setup {
 	}
 	if r.IntN(4) == 0 {
 		s.FailoverAfter = 0 // Without leases, failovers are more frequent.
+	}
+	if s.MinInSync >= 2 && r.IntN(3) == 0 {
+		s.OlderDisk = true
+		s.Operations = 0 // An operator could leave the older disk as the only copy.
 	}
 	for range s.Nodes {
 		s.Drift = append(s.Drift, time.Duration(r.IntN(21)-10))
@@ -90,7 +95,7 @@ func (w *World) randomStep(r *rand.Rand, odds *[ops]int, total int) Step {
 		s.a = w.preferPrimary(r, s.a)
 	case ship:
 		s.a, s.n = w.preferPrimary(r, s.a), [...]uint16{0, 1, 2, 100, 100}[r.IntN(5)]
-	case decide, miss, ask:
+	case decide, miss, ask, lag:
 		s.a = w.preferPrimary(r, s.a)
 	case link:
 		s.b = uint8(r.IntN(w.Nodes + 1))
@@ -127,7 +132,7 @@ func (w *World) checkAllRecoveries() string {
 		return why
 	}
 	for i := range w.nodes {
-		if w.CanContinueWithout(i) {
+		if w.canElectWithout(i) {
 			if why := w.CheckRecovery(i); why != "" {
 				return why
 			}

@@ -223,12 +223,18 @@ func (k *stateHasher) hashWorld(w *World) {
 			if k.name[p.Member.Node[0]-'A'] == name {
 				k.hashMember(p.Member)
 				k.hashBytes(byte(p.Log.Last))
-				k.hashFlags(p.Opened)
+				k.hashFlags(p.Opened, p.Restarted)
 			}
 		}
 	}
 	k.hashBytes(byte(w.elections), byte(w.faults), byte(w.operations), byte(w.terms))
 	k.hashRevisionRank(w.since)
+	k.hashFlags(w.copied != nil, w.rolledBack)
+	if w.rolledBack {
+		k.hashMember(w.copied.Member)
+	} else if w.copied != nil {
+		k.hashNode(w, w.copied)
+	}
 	for _, e := range w.required {
 		k.hashEntry(e.entry)
 		k.hashFlags(e.acknowledged)
@@ -254,6 +260,7 @@ func (k *stateHasher) hashNode(w *World, n *node) {
 	if n.view.Primary == n.Member && n.view.Revision != w.record.Revision {
 		k.hashRecord(n.view)
 	}
+	k.hashFlags(n.process.IsVerified(w.record.Epoch), n.process.JoinEpoch < w.record.Epoch)
 	k.hashBytes(byte(len(n.log)), byte(n.synced), byte(n.rows))
 	for _, e := range n.log {
 		k.hashEntry(e)

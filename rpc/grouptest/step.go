@@ -40,6 +40,10 @@ const (
 	drop                 // The N-th message from A to B is lost.
 	link                 // The link between A and B goes down, or comes up again.
 	pause                // A's process is paused or resumed.
+	copyDisk             // A's disk is copied.
+	rollBack             // The copy replaces its node's disk. The node's identity stays the same.
+	lag                  // Primary A changes its mind about whether B is lagging.
+	depose               // The metadata leader deposes the primary.
 	ops
 )
 
@@ -50,6 +54,7 @@ var opNames = [ops]string{
 	"%c loses its power, and keeps %d unsynced entries", "all lose their power", "%c gets an empty disk", "%c starts", "%c registers", "%d ms pass", "min_insync becomes %d",
 	"an operator takes %c out of the set", "an operator removes %c from the group", "message %d of %c to %c arrives", "message %d of %c to %c arrives, and will again", "message %d of %c to %c is lost",
 	"the link of %c and %c changes", "%c stops, or goes on",
+	"the disk of %c is copied", "the copy is put back", "%c changes whether %c is lagging", "the metadata leader deposes the primary",
 }
 
 // unheard is a flag in the n of a ship step. It means that the acknowledgement is lost.
@@ -71,7 +76,7 @@ func (s Step) String() string {
 		return fmt.Sprintf(name, a, [...]string{"", "async", "replicated", "durable"}[s.n])
 	case ship:
 		return fmt.Sprintf(name, a, s.n&^unheard, b)
-	case miss, link:
+	case miss, link, lag:
 		return fmt.Sprintf(name, a, b)
 	case power:
 		return fmt.Sprintf(name, a, s.n)
@@ -79,7 +84,7 @@ func (s Step) String() string {
 		return fmt.Sprintf(name, s.n, a, b)
 	case commit, pass, minimum:
 		return fmt.Sprintf(name, s.n)
-	case choose, term, blackout:
+	case choose, term, blackout, rollBack, depose:
 		return name
 	}
 	return fmt.Sprintf(name, a)
@@ -88,13 +93,23 @@ func (s Step) String() string {
 // Do executes a step and reports whether it had an effect.
 func (w *World) Do(s Step) bool {
 	switch s.op {
-	case write, ship, fsync, decide, miss, learn, ask:
+	case write, ship, fsync, decide, miss, learn, ask, lag:
 		n := &w.nodes[s.a]
 		return n.up && !n.paused && w.stepNode(s, n)
 	case commit, end, lost, choose, switchover, term, minimum, takeOut, forget:
 		return w.stepMetadata(s)
 	case kill, power, blackout, wipe, start, register, pause:
 		return w.stepFault(s)
+	case copyDisk:
+		return w.copyDisk(&w.nodes[s.a])
+	case rollBack:
+		return w.rollBack()
+	case depose:
+		if w.watch.Deposed || w.epochLimitReached() {
+			return false
+		}
+		w.watch.Deposed = true
+		return true
 	case pass:
 		w.advanceClocks(time.Duration(s.n) * time.Millisecond)
 		return true
@@ -145,6 +160,8 @@ func (w *World) stepNode(s Step, n *node) bool {
 		return w.requestNextInSyncChange(n)
 	case miss:
 		return s.a != s.b && w.markUnresponsive(n, ids[s.b])
+	case lag:
+		return n.toggleLagging(w.nodes[s.b].Member)
 	case ask:
 		w.send(message{kind: askLease, from: int(s.a), to: w.Nodes, epoch: n.lead.Epoch, member: n.Member, asked: n.clock})
 	}
@@ -184,6 +201,16 @@ func (w *World) markUnresponsive(n *node, id string) bool {
 	return changed
 }
 
+func (n *node) toggleLagging(m group.Member) bool {
+	i := slices.IndexFunc(n.lead.Peers, func(peer group.Peer) bool { return peer.Member == m })
+	if i < 0 {
+		return false
+	}
+	p := n.lead.SetLagging(m, !n.lead.Peers[i].Lagging)
+	n.lead = &p
+	return true
+}
+
 // deliverRecord delivers the group's current record to a node, if the change concerns that node.
 func (w *World) deliverRecord(i int) bool {
 	n := &w.nodes[i]
@@ -208,6 +235,12 @@ func (w *World) applyRecord(n *node) {
 		return
 	}
 	p, ok := group.Begin(n.Member, r, n.logSummary(), uint64(n.synced), n.vote, n.note, n.given)
+	if ok && !w.mayLead(n) {
+		ok = false
+		if n.process.Joined {
+			n.vote = n.vote.Fence(r.Epoch)
+		}
+	}
 	if !ok {
 		if n.lead != nil && r.Epoch > n.lead.Epoch {
 			n.lead = nil
@@ -215,6 +248,7 @@ func (w *World) applyRecord(n *node) {
 		return
 	}
 	n.lead, n.note, n.rows = &p, p.PersistentState(), len(n.log)
+	n.process.CaughtUp = r.Epoch
 	if n.vote.Followed != r.Epoch {
 		w.beginEpoch(n)
 	}

@@ -43,6 +43,8 @@ type node struct {
 	note   group.Note
 	view   *group.Record // The newest group record that the node has stored.
 
+	process   group.Process
+	started   int // The value of World.starts since this process began.
 	given     group.Given
 	lead      *group.Primary // The node's state as primary, or nil. It is lost when the process ends.
 	inherited int            // Number of entries that came from the previous primary when this node took over.
@@ -66,6 +68,10 @@ type World struct {
 	since     uint64
 	violation string // Describes the first violated guarantee.
 
+	copied     *node // An earlier copy of one node's disk, or nil.
+	rolledBack bool  // That copy has been put in place.
+	starts     int   // The number of process starts so far.
+
 	elections, faults, cuts, wiped, operations, terms int // Event counts so far; cuts are power cuts.
 }
 
@@ -83,6 +89,7 @@ type Setup struct {
 	LeasesOnly    bool            // Search leaves out power cuts and requests to change the in-sync set.
 	Unheard       bool            // Search includes lost acknowledgements.
 	BeginEntries  bool            // Each epoch begins with an entry, as in the real system.
+	OlderDisk     bool            // One node's disk may be rolled back. No disk is wiped then.
 	Drift         []time.Duration // Clock drift of each node, in percent.
 
 	instant bool // Each message is delivered at once or never.
@@ -117,6 +124,7 @@ func New(s *Setup) *World {
 		w.nodes[i] = node{
 			Member: members[i], boot: 1, up: true, clock: 1, view: &r,
 			vote: group.Vote{Promised: 1, Followed: 1, Source: r.Primary}, given: group.Began(1),
+			process: group.Process{Joined: true, CaughtUp: 1},
 		}
 		if s.Drift != nil {
 			w.nodes[i].drift = s.Drift[i]

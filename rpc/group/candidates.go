@@ -1,0 +1,77 @@
+package group
+
+import (
+	"cmp"
+	"slices"
+)
+
+// candidates returns the promises of the members that may become the primary, because their logs have every guaranteed write.
+//
+// A verified member has all of those writes, and so has any log that is as up to date. Without a verified member, the best log of two
+// members has them, unless both disks are older. A member that has rebooted doesn't count as one of the two, because it may have lost
+// entries that were not fsynced. Once the whole set has promised, there is no better log to wait for.
+func (w Watch) candidates(r Record) (list []Promise, verified bool) {
+	var verifiedLogs []Promise
+	vouching := 0
+	for _, p := range w.Promises {
+		if !r.MayLead(p.Member) && (w.BeforeFormat5 || !r.isInSyncNode(p.Member)) {
+			continue
+		}
+		unmarked := slices.Contains(r.InSync, p.Member)
+		if unmarked {
+			vouching++
+		}
+		if p.Log.History != r.History && !r.isForcedPrimary(p.Member) {
+			continue
+		}
+		list = append(list, p)
+		if unmarked && !p.Restarted {
+			verifiedLogs = append(verifiedLogs, p)
+		}
+	}
+	if len(verifiedLogs) > 0 {
+		shortest := slices.MinFunc(verifiedLogs, compareLogs)
+		return slices.DeleteFunc(list, func(p Promise) bool {
+			return compareLogs(p, shortest) < 0 || !r.MayLead(p.Member) || r.isFollowerOnly(p.Member)
+		}), true
+	}
+	if len(list) == 0 || vouching < 2 && !w.allPromised(r) {
+		return nil, false
+	}
+	longest := slices.MaxFunc(list, compareLogs)
+	return slices.DeleteFunc(list, func(p Promise) bool { return compareLogs(p, longest) < 0 }), false
+}
+
+func (w Watch) allPromised(r Record) bool {
+	for _, m := range r.InSync {
+		if !slices.ContainsFunc(w.Promises, func(p Promise) bool { return p.Member.Node == m.Node && !r.IsStale(p.Member) }) {
+			return false
+		}
+	}
+	return true
+}
+
+// comparePromises orders two candidates. The better primary is the greater one.
+func (w Watch) comparePromises(r Record, a, b Promise) int {
+	prefer := func(has func(Member) bool) int {
+		switch {
+		case has(a.Member) == has(b.Member):
+			return 0
+		case has(a.Member):
+			return 1
+		}
+		return -1
+	}
+	return cmp.Or(
+		prefer(func(m Member) bool { return !w.Deposed || m != r.Primary }),
+		compareLogs(a, b),
+		prefer(func(m Member) bool { return !r.isFollowerOnly(m) }),
+		prefer(r.MayLead),
+		prefer(func(m Member) bool { return m == r.Primary }),
+	)
+}
+
+func compareLogs(a, b Promise) int {
+	endA, endB := a.Log.End(), b.Log.End()
+	return cmp.Or(cmp.Compare(endA.Epoch, endB.Epoch), cmp.Compare(endA.Index, endB.Index))
+}
