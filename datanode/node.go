@@ -43,7 +43,8 @@ type Node struct {
 	identity *membership.Identity
 	conns    *membership.Conns
 	meta     *membership.Client
-	seeds    []string // Cluster addresses of metadata nodes.
+	seeds    []string      // Cluster addresses of metadata nodes.
+	joined   chan struct{} // Closed when this process has joined the cluster.
 	views    *tenant.Views
 	member   *replication.Member
 
@@ -90,7 +91,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{
-		cfg: c, identity: id, conns: membership.NewConns(c.Identity), files: files,
+		cfg: c, identity: id, conns: membership.NewConns(c.Identity), files: files, joined: make(chan struct{}),
 		cache: pebble.NewCache(c.BlockCacheBytes), tables: pebble.NewFileCache(min(runtime.GOMAXPROCS(0), 1+files.Tables/64), files.Tables),
 	}
 	if _, err := backup.ParseKey(c.Backup.Key); err != nil { // Fail now, and not when the first backup is due.
@@ -130,7 +131,7 @@ func (n *Node) openViewAndStore() error {
 		ClusterAddr: n.cfg.ClusterAddr, ClusterID: n.identity.ClusterID, SentinelAddr: n.cfg.sentinelAddr(),
 		BootID: bootID(n.cfg.Machine, n.cfg.Dir), HadData: n.identity.HasData(), Views: n.views, Options: n.storeOptions,
 		Peers: n.joinedGroup, NoteData: n.identity.RecordHasData, BeginEpoch: n.beginEpoch, Lease: n.requestLease, TimeoutScale: n.cfg.TimeoutScale,
-		ChangeGroup: n.changeInSyncSet, Conn: n.conns.Get,
+		ChangeGroup: n.changeInSyncSet, Conn: n.conns.Get, Joined: n.joined,
 		BytesPerSecond: n.cfg.SyncRateBytes, SnapshotIdle: n.cfg.SnapshotIdle, ComparePerSecond: n.cfg.CompareRateBytes, SavesKept: n.cfg.SavesKept, Now: time.Now, Logger: n.cfg.Log,
 		AutoSavesEvery: n.cfg.AutoSavesEvery, AutoSavesKept: n.cfg.AutoSavesKept, Lost: n.lostWriteCallbacks(),
 	})
@@ -180,8 +181,9 @@ func (n *Node) storeOptions(dir string) store.Options {
 			return v != nil && v.FormatVersion() >= 3
 		},
 		DropFields: datatype.DropFields, CountFields: datatype.CountFields,
-		Indexer: index.Indexer{HasRoom: func(ns *store.Namespace) bool { return command.HasRoomForBackfill(n.views.Current(), ns) }},
-		Yield:   n.yield,
+		Indexer:    index.Indexer{HasRoom: func(ns *store.Namespace) bool { return command.HasRoomForBackfill(n.views.Current(), ns) }},
+		Yield:      n.yield,
+		WriteDelay: func(bytes int) time.Duration { return n.member.WriteDelay(bytes) },
 	}
 }
 
@@ -245,6 +247,7 @@ func (n *Node) run(ctx context.Context) error {
 	}
 	start("serve RESP", n.server.Run)
 	start("relay", n.relay.Run)
+	start("watch the disk", unfailing(n.watchDisk))
 	start("measure disk use", unfailing(n.measureDisk))
 	start("cancel calls to former primaries", unfailing(n.forwardClient.Run))
 	start("publish the events of committed writes", unfailing(n.executor.RunPublishQueue))
@@ -275,6 +278,7 @@ func (n *Node) joinAndReplicate(ctx context.Context, start func(string, func(con
 	start("move namespaces", unfailing(n.moves.Run))
 	start("make backups", unfailing(n.backups.Run))
 	if reply != nil {
+		close(n.joined)
 		n.awaitView(ctx, reply.GetRevision())
 		start("report", report)
 		start("stay registered", registration.KeepRegistered)
@@ -282,9 +286,10 @@ func (n *Node) joinAndReplicate(ctx context.Context, start func(string, func(con
 		n.cfg.Log.Warn("not joined yet; continuing with the stored view", "revision", n.views.Revision())
 		// Join before reporting, because another process may be running with this node's id.
 		start("join and report", func(ctx context.Context) error {
-			if _, err := registration.JoinWithRetry(ctx, false); err != nil {
+			if reply, err := registration.JoinWithRetry(ctx, false); reply == nil {
 				return err
 			}
+			close(n.joined)
 			start("stay registered", registration.KeepRegistered)
 			return report(ctx)
 		})

@@ -14,6 +14,9 @@ import (
 // healthFacts returns the facts from which the metadata service derives this node's problems.
 func (n *Node) healthFacts() *atollpb.DataHealth {
 	h := &atollpb.DataHealth{Following: n.member.Status().SourceUp, Differs: noteOf(n.member.Divergence()), DivergedSaves: uint64(n.member.DivergedSaves())}
+	wait, awaited := n.member.CommitWait()
+	h.CommitWaitMs = wait.Milliseconds()
+	h.Awaited = awaited
 	if n.cfg.Identity != nil {
 		own, _ := n.cfg.Identity.Certificates()
 		h.Certificates = mtls.AppendLife(h.Certificates, "cluster", own)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
+	"github.com/atolldb/atoll/internal/machine/machinetest"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -76,12 +77,12 @@ func TestLostWrites(t *testing.T) {
 		requireReplies(a, acme, "MSET kept 1 changed 1 removed 1", "OK", "HSET hash f 1 g 2", "2")
 		retryForReply(b, acme, "HLEN hash", "2")
 		g.AwaitInSync()
-		b.Kill()
+		b.LinkTo(a).Set(machinetest.Fails)
 		requireReplies(a, acme, "SET changed lost", "OK", "DEL removed", "1", "HSET hash f lost", "0", "RPUSH list a b c", "3",
 			"SADD set x y", "2", "ZADD zset 1 m 2 n", "2", "XADD stream 1-1 f v", "1-1", "SET timed lost EX 10000", "OK")
 		requireReplies(a, shop, "SET order lost", "OK", "SET taken lost", "OK")
 		a.Kill()
-		b.Start()
+		b.LinkTo(a).Set(machinetest.Works)
 		retryForReply(b, acme, "SET changed newer", "OK")
 		requireReplies(b, shop, "SET taken newer", "OK")
 		a.Start()

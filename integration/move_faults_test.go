@@ -12,6 +12,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
+	"github.com/atolldb/atoll/internal/machine/machinetest"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -34,7 +35,7 @@ func TestDropSurvivesFailover(t *testing.T) {
 		}
 		moveAndWait(meta, "arrived", 1, "--force")
 		untilValue(replica, tokens["arrived"], "key", "value")
-		replica.Kill()
+		replica.LinkTo(old).Set(machinetest.Fails)
 		moveAndWait(meta, "arrived", 2, "--force")
 		moveAndWait(meta, "native", 2, "--force")
 		untilDrops := func(p *cluster.Process) {
@@ -44,7 +45,7 @@ func TestDropSurvivesFailover(t *testing.T) {
 		untilDrops(old)
 
 		old.Kill()
-		replica.Start()
+		replica.LinkTo(old).Set(machinetest.Works)
 		untilDrops(replica)
 		old.Start()                                                      // It is still in the in-sync set.
 		untilOutput(meta, `(?s)(drop-stale-copy.*){3}`, "audit", "list") // The first was that of the other group.

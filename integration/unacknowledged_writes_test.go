@@ -3,18 +3,18 @@ package integration
 import (
 	"fmt"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
+	"github.com/atolldb/atoll/internal/machine/machinetest"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// All nodes are killed while the primary alone has a write of a replicated namespace, and the primary comes back last.
+// The primary is killed while it alone has a write of a replicated namespace, and comes back after the failover.
 // The write is no problem if it is certain that no client was told of its success.
 func TestUnacknowledgedWrites(t *testing.T) {
 	sizetest.MediumOrLong(t)
@@ -41,7 +41,7 @@ func TestUnacknowledgedWrites(t *testing.T) {
 				raised := g.Meta.CreateNamespace("raised")
 				requireReplies(primary, orders, "SET k acknowledged", "OK")
 
-				replica.Signal(syscall.SIGSTOP)
+				replica.LinkTo(primary).Set(machinetest.Fails)
 				if tt.raised {
 					requireReplies(primary, raised, "SET k acknowledged", "OK")
 					_, err := g.Meta.Admin().UpdateNamespace(t.Context(), "raised", adminapi.UpdateNamespace{Durability: "replicated"})
@@ -49,11 +49,8 @@ func TestUnacknowledgedWrites(t *testing.T) {
 				}
 				openSession(t, primary, orders).send("SET pending 1\r\n")
 				time.Sleep(100 * time.Millisecond) // The primary logs the write, and waits for the replica.
-				for _, p := range []*cluster.Process{g.Meta, primary, replica} {
-					p.Kill()
-				}
-				g.Meta.Start()
-				replica.Start()
+				primary.Kill()
+				replica.LinkTo(primary).Set(machinetest.Works)
 				if tt.forced {
 					untilOutput(g.Meta, g.IDs[1], "group", "promote", "1", g.IDs[1], "--accept-loss", "--insist")
 				}

@@ -116,7 +116,8 @@ func TestDebugVerify(t *testing.T) {
 		t.Errorf("of a part that can't be read it says %v\n%s", err, out)
 	}
 	cluster.Must(t, errors.Join(os.Remove(stray), os.Rename(stray+".aside", stray)))
-	server.Restart()
+	server.Start() // It is never ready if its background work finds the damage first.
+	retryForReply(server, "", "GET key:3", "xxx")
 	if _, err := server.Do(t.Context(), token, "GET", "large"); err == nil || !strings.HasPrefix(err.Error(), "DAMAGED ") {
 		t.Errorf("the broken row is read as %v", err)
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // TestVolumeRolledBack rolls the primary's volume back in place, so that boot id, device and inode stay the same. The
-// primary then reuses log indexes that its replica already has, up to the very same last index.
+// primary must wait for its replica, which takes over with the longer log although failover is off.
 func TestVolumeRolledBack(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
@@ -41,12 +41,12 @@ func TestVolumeRolledBack(t *testing.T) {
 		}
 		cluster.Must(t, errors.Join(err, os.CopyFS(data, os.DirFS(before))))
 		a.Restart()
-		fill("new")
-		b.Start()
-		retryForReply(b, "", "GET new49", "x")
-		requireReplies(b, "", "EXISTS lost0", "0", "EXISTS common0 new0", "2")
-		if kept, err := filepath.Glob(filepath.Join(b.Dir, "data/saves/[dl]*-*")); err != nil || len(kept) != 1 { // diverged-* or lost-*
-			t.Errorf("the replica keeps %v, %v", kept, err)
+		if _, err := a.Do(t.Context(), "", "SET", "early", "x"); err == nil {
+			t.Error("the primary has accepted a write before its replica is back")
 		}
+		b.Start()
+		retryForReply(a, "", "GET lost49", "x")
+		fill("new")
+		requireReplies(b, "", "EXISTS common0 lost0 new49", "3")
 	})
 }

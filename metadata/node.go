@@ -58,6 +58,8 @@ type Config struct {
 	SignIn SignInConfig
 	// TimeoutScale multiplies the election timeouts, and how long the leader waits for data nodes.
 	TimeoutScale rpc.TimeoutScale
+	// FailoverOnRefusal makes a refused connection end a primary's lease, although a firewall may have refused it.
+	FailoverOnRefusal bool
 
 	// Expect is the number of metadata nodes that a new cluster must have before it admits its first data node, or 0. The
 	// node then also refuses to let the cluster grow to twice that number.
@@ -126,6 +128,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 		config: c, consensus: raft,
 		control: control.New(control.Config{
 			Node: raft, Log: c.Log, PromotionMax: c.promotion, TimeoutScale: c.TimeoutScale, DialOptions: config.DialOptions, Machine: c.Machine,
+			FailoverOnRefusal: c.FailoverOnRefusal,
 		}),
 		watch: watch.New(raft, c.Log), metrics: admin.NewMetrics(), refusals: newRefusals(), proofs: newProofs(),
 	}

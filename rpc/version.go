@@ -33,4 +33,6 @@ const (
 	FormatClusterPubSub = 4
 	// FormatMoveResume lets the source of a move continue its copy on a new stream.
 	FormatMoveResume = 4
+	// FormatOlderDisks lets a group record elections among restarted members, and stop when one of them has lost committed entries.
+	FormatOlderDisks = 5
 )

@@ -2,6 +2,7 @@ package command
 
 import (
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/store"
 	"github.com/tidwall/redcon"
 )
 
@@ -119,12 +120,21 @@ func (e *Executor) countRunnableOrDelay(s *Session, handle StoreHandle, plan []p
 		s.stopAttempt(sendReplies)
 	case first.kind != kindPrimarySession && s.hasUnappliedWrite(handle, e.barriers) && (usesData(plan) || first.flags&(family.FlagCounts|family.FlagStreams) != 0 || s.isExec(first)):
 		s.stopAttempt(waitOwnWrite)
+	case awaitsElection(handle) && s.request.gaveUp == noRefusal && (usesData(plan) || s.isExec(first)):
+		if !e.holdForPrimary(s) {
+			s.stopAttempt(replan) // The next plan refuses the commands that need data.
+		}
 	case first.kind == kindStandalone:
 		return e.delayStandaloneIfNeeded(s, handle, plan)
 	default:
 		return len(plan)
 	}
 	return 0
+}
+
+// awaitsElection reports whether the view names this node as the primary, while another member may have later writes, as after a restart.
+func awaitsElection(handle StoreHandle) bool {
+	return handle.Store().Role() == store.Replica && handle.Primary() && len(handle.Group().GetRecord().GetInSync()) > 1
 }
 
 // delayStandaloneIfNeeded is the part of countRunnableOrDelay for a command without a transaction. For the other commands, the store

@@ -92,6 +92,9 @@ func (f failover) neverAcknowledged(e *replog.Entry, namespace uint64) bool {
 	if f.durabilityAt(e, namespace) < atollpb.Durability_DURABILITY_REPLICATED {
 		return false
 	}
+	if f.record.UnverifiedEpoch > e.Epoch { // The disks of all members that took part may have been older.
+		return false
+	}
 	// If the whole in-sync set has rebooted, a power cut or an older disk may have lost acknowledged writes, which a node
 	// outside the set still has. That is ruled out if the former primary has not rebooted, or is this node and so has the entry.
 	before := f.record.Before

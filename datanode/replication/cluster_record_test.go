@@ -91,6 +91,7 @@ func (c *cluster) record() group.Record {
 // up starts a node and registers it with the metadata service. The method down stops it.
 func (c *cluster) up(n *node) {
 	n.start()
+	eventually(c.t, "node "+n.id+" to note its join", func() bool { return n.member.votes.sinceStart().Joined })
 	c.register(n)
 }
 
@@ -183,6 +184,7 @@ func (c *cluster) fence(nodes ...*node) {
 		c.mu.Lock()
 		c.records.watch = c.records.watch.RecordPromise(group.Promise{
 			Member: group.MemberOf(p.GetMember()), Epoch: p.GetEpoch(), Log: group.Log{History: p.GetHistoryId(), Epochs: group.StartsOf(p.GetEpochs()), Last: p.GetLastIndex()},
+			Restarted: p.GetRestarted(),
 		})
 		c.mu.Unlock()
 	}
@@ -195,7 +197,7 @@ func (c *cluster) choose(gone *node) *node {
 	c.mu.Lock()
 	r := c.records
 	if gone != nil {
-		r.watch = r.watch.MarkProcessDead(r.record, gone.id)
+		r.watch.Gone = gone.id == r.record.Primary.Node
 	}
 	next, change, ok := r.watch.ChoosePrimary(r.record, "", r.now())
 	r.watch = next

@@ -9,6 +9,7 @@
 //   - WAIT: acks.go counts the replicas that have an entry, and read_barriers.go makes their reads wait for it.
 //   - Full sync: fullsync_source.go sends a checkpoint, and the other fullsync files download and install it.
 //   - Failover: vote.go, fence.go, liveness_stream.go, shutdown_switchover.go and the demoted files.
+//   - Faults short of a crash: leader_progress.go, stalled_disk.go, primary_link.go and older_disk.go.
 //   - legacy_primary.go leads a group that has no in-sync set and no automatic failover, as in clusters of format
 //     version 1.
 //

@@ -184,7 +184,9 @@ func TestRestartedPrimaryShowsOnlyCommitted(t *testing.T) {
 		last := a.writeLater(t, "k", "not kept")
 		c.down(a) // A clean stop flushes the uncommitted row to Pebble.
 		c.up(a)
-		eventually(t, "a to lead again", a.writable)
+		if n := c.failover(nil, a, b); n != a {
+			t.Fatalf("%s leads", n.id)
+		}
 		eventually(t, "b to have the entry", func() bool {
 			for _, f := range a.member.Followers() {
 				if f.NodeID == "b" && f.Written >= last {

@@ -112,7 +112,7 @@ func cutGroup(t *testing.T, rng *rand.Rand, cuts int) {
 			n.fs, n.boot = disks[i], strconv.Itoa(boot)
 			c.up(n)
 		}
-		leads = c.failover(nil, nodes...)
+		leads = c.failover(leads, nodes...)
 		for k := range counts {
 			text, err := leads.read(counts[k].key(k), store.Durable)
 			got, _ := strconv.ParseInt(text, 10, 64)

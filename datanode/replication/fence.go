@@ -38,6 +38,9 @@ func (m *Member) FenceEpoch(ctx context.Context, r *atollpb.PromiseRequest) (*at
 	if s == nil {
 		return &atollpb.PromiseResponse{Refused: "this node has no data yet"}, nil
 	}
+	if m.isStalled() {
+		return &atollpb.PromiseResponse{Refused: reasonStalled}, nil
+	}
 	if at := r.GetReach(); at != nil {
 		wait, cancel := context.WithTimeout(ctx, time.Duration(r.GetWaitMs())*time.Millisecond)
 		defer cancel()
@@ -50,7 +53,8 @@ func (m *Member) FenceEpoch(ctx context.Context, r *atollpb.PromiseRequest) (*at
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
 	m.stopAcknowledging(r.GetEpoch()) // This node may have become the primary since the first call.
-	if m.current.Load() != s {        // A full sync has replaced the store and its log meanwhile.
+	restarted := !m.votes.sinceStart().IsVerified(r.GetEpoch())
+	if m.current.Load() != s { // A full sync has replaced the store and its log meanwhile.
 		return &atollpb.PromiseResponse{Refused: "a full sync has just replaced this node's log"}, nil
 	}
 	if err := s.SyncLog(); err != nil { // The next primary treats the reported entries as fsynced.
@@ -58,10 +62,13 @@ func (m *Member) FenceEpoch(ctx context.Context, r *atollpb.PromiseRequest) (*at
 	}
 	self, vote, _, _ := m.votes.state()
 	log := s.Log().EpochSummary()
+	if restarted && m.mayHaveReusedIndexes(log) {
+		return &atollpb.PromiseResponse{Refused: "this node has written to a disk that may be an older copy"}, nil
+	}
 	m.cfg.Logger.Info("fenced an epoch", "epoch", r.GetEpoch(), "log_epoch", log.End().Epoch, "last_index", log.Last)
 	return &atollpb.PromiseResponse{
 		Member: self.Proto(), Epoch: vote.Promised - 1, HistoryId: log.History, Epochs: group.StartMessages(log.Epochs), LastIndex: log.Last,
-		Opened: m.hasBegunServing(r.GetEpoch()),
+		Opened: m.hasBegunServing(r.GetEpoch()), Restarted: restarted,
 	}, nil
 }
 

@@ -199,6 +199,9 @@ func (m *Member) dial(primary string) (atollpb.ReplicationClient, error) {
 // Otherwise it delivers log entries. During a full sync, the entries go to the downloaded store instead of the store
 // that is being served.
 func (f *follower) runStream(ctx context.Context) error {
+	if err := f.m.checkNotWitness(ctx, f.m.placement().Group); err != nil {
+		return err
+	}
 	f.detectDivergence()
 	client, err := f.m.dial(f.primary)
 	if err != nil {
@@ -240,6 +243,9 @@ func (f *follower) runStream(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("follow: %w", err)
 	}
+	if err := f.m.checkNotWitness(ctx, msg.GetDecision().GetGroup()); err != nil {
+		return err
+	}
 	return f.applyCatchUpDecision(ctx, cancel, client, stream, s, msg.GetDecision())
 }
 
@@ -247,7 +253,7 @@ func (f *follower) buildHello(ctx context.Context, s *store.Store) *atollpb.Sink
 	h := &atollpb.SinkHello{
 		ClusterId: f.m.cfg.ClusterID(), NodeId: f.m.cfg.NodeID, Incarnation: f.m.cfg.Incarnation,
 		ToNodeId: f.primary, Written: &atollpb.Position{}, WireVersion: rpc.WireVersion, SentinelAddr: f.m.cfg.SentinelAddr,
-		ReadBarriers: true,
+		ReadBarriers: true, Restarted: f.m.votes.sinceStart().CaughtUp == 0,
 	}
 	if v := f.m.cfg.Views.Current(); v != nil {
 		h.ViewRevision = v.Revision()

@@ -60,7 +60,7 @@ func (f *follower) receive(ctx context.Context, cancel context.CancelFunc, strea
 	})
 	wg.Go(func() {
 		defer cancel()
-		errAck = in.acknowledge(ctx, acks)
+		errAck = in.acknowledge(ctx, acks, d.GetLastIndex())
 	})
 	wg.Go(func() { in.sync(ctx, acks) })
 	var comparing sync.WaitGroup // The checksum goroutine must outlive the applying goroutine, so that it closes every snapshot.
@@ -315,8 +315,9 @@ func (in *receiver) apply(ctx context.Context, acks chan<- struct{}) error {
 	}
 }
 
-// acknowledge sends this node's progress to the primary, after every change and at least every heartbeatEvery.
-func (in *receiver) acknowledge(ctx context.Context, acks <-chan struct{}) error {
+// acknowledge sends this node's progress to the primary, after every change and at least every heartbeatEvery. primaryEnd is the
+// last index of the primary's log when the stream began.
+func (in *receiver) acknowledge(ctx context.Context, acks <-chan struct{}, primaryEnd uint64) error {
 	beat := time.NewTicker(heartbeatEvery)
 	defer beat.Stop()
 	for {
@@ -326,6 +327,9 @@ func (in *receiver) acknowledge(ctx context.Context, acks <-chan struct{}) error
 		// Entries of an unfinished full sync don't count for commits, because a restart may discard them.
 		a.Staged = in.store != in.f.m.current.Load()
 		if !a.Staged {
+			if st.Last >= primaryEnd {
+				in.f.m.votes.recordCaughtUp(in.epoch)
+			}
 			a.Epoch = in.epoch
 			a.Barriers = in.confirmBarriers()
 		}

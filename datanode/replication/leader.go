@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/lag"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/broadcast"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -38,12 +39,16 @@ type leaderState struct {
 	clock func() time.Duration
 	began time.Duration
 	stop  context.CancelFunc
+	// unconfirmed means that the epoch was resumed from a stored view in which this node was alone, and which may be outdated.
+	unconfirmed bool
 
 	mu sync.Mutex
 	p  group.Primary
 	// The time of each member's last acknowledgement, or of the first check if there was none.
 	lastAck        map[group.Member]time.Duration
 	pendingDurable []uint64 // Indexes of `durable` entries that some member has yet to fsync, ascending.
+	lastDurable    uint64   // Index of the last `durable` entry.
+	lag            lag.Tracker
 	ended          bool
 	changed        broadcast.Signal // Wakes the waiting replies.
 
@@ -54,10 +59,12 @@ type leaderState struct {
 	// The in-sync set is below its minimum size, so `replicated` and `durable` writes aren't acknowledged.
 	tooFew        atomic.Bool
 	acceptsWrites atomic.Bool
+	progress      leaderProgress
 }
 
 func newLeaderState(m *Member, s *store.Store, p group.Primary) *leaderState {
 	r := &leaderState{m: m, store: s, self: p.Self, epoch: p.Epoch, stop: func() {}, clock: m.votes.clock, began: m.votes.clock(), p: p, lastAck: make(map[group.Member]time.Duration)}
+	r.lag.Scale = m.cfg.TimeoutScale
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.recomputeCommitIndex()
@@ -103,6 +110,7 @@ func (r *leaderState) Appending(index uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.pendingDurable = append(r.pendingDurable, index)
+	r.lastDurable = index
 }
 
 // Kept implements store.CommitWaiter. It reports whether a reply that depends on the entry at index may be sent now.
@@ -136,6 +144,9 @@ func (r *leaderState) Kept(index uint64, d store.Durability) bool {
 func (r *leaderState) Keep(index uint64, d store.Durability) error {
 	if r.Kept(index, d) {
 		return nil
+	}
+	if d&^store.Seen >= store.Replicated {
+		r.progress.awaitedAt.Store(int64(r.clock()))
 	}
 	over := time.NewTimer(r.m.cfg.TimeoutScale.Scale(commitWaitMax))
 	defer over.Stop()
@@ -216,6 +227,7 @@ func (r *leaderState) run(ctx context.Context) {
 		if err := r.markSilentReplicas(); err != nil {
 			r.m.cfg.Logger.Error("can't persist the primary's state", "err", err)
 		}
+		r.trackProgress()
 		now := r.clock()
 		r.mu.Lock()
 		every := max(leaderTick, r.p.Known.FailoverAfter/6)

@@ -12,7 +12,7 @@ const livenessEvery = time.Second
 
 // ServeLiveness serves the liveness stream, on which this node sends its state to the metadata leader. It sends the state at
 // once, then every livenessEvery, and whenever the node fences an epoch, follows a new primary or begins to shut down.
-// The stream breaks when the process dies, so the metadata leader detects a crash quickly.
+// The stream breaks when the process dies, so the metadata leader notices a crash quickly. Nothing here may wait for the disk.
 func (m *Member) ServeLiveness(r *atollpb.AttendRequest, stream grpc.ServerStreamingServer[atollpb.AttendResponse]) error {
 	if err := m.checkRecipient(r.GetClusterId(), r.GetToNodeId(), r.GetGroupId()); err != nil {
 		return err
@@ -26,6 +26,7 @@ func (m *Member) ServeLiveness(r *atollpb.AttendRequest, stream grpc.ServerStrea
 			end := s.Log().EpochSummary().End()
 			a.Written = &atollpb.Position{HistoryId: end.History, Epoch: end.Epoch, Index: end.Index}
 		}
+		m.addHealth(a)
 		if err := stream.Send(a); err != nil {
 			return err
 		}
@@ -43,12 +44,28 @@ func (m *Member) ServeLiveness(r *atollpb.AttendRequest, stream grpc.ServerStrea
 	}
 }
 
+// addHealth adds the facts to a heartbeat by which the metadata leader judges whether the group works.
+func (m *Member) addHealth(a *atollpb.AttendResponse) {
+	a.Restarted = m.votes.sinceStart().CaughtUp == 0
+	a.DiskWaitMs = m.diskWait().Milliseconds()
+	a.Stalled = m.isStalled()
+	if state := m.cutOff.Load(); state != nil {
+		a.CutOffEpoch = state.epoch
+		a.Reaches = state.reaches
+	}
+	if history := m.witnessOf.Load(); history != nil {
+		a.WitnessOf = *history
+	}
+}
+
 // unfitReason returns the reason why this node should not be the primary, or "" if there is none.
 func (m *Member) unfitReason() string {
 	s := m.current.Load()
 	switch {
 	case s == nil:
 		return "it has no data yet"
+	case m.isStalled():
+		return "its disk doesn't answer"
 	case s.CheckFilesPresent() != nil:
 		return "its data directory was removed or replaced"
 	case s.FirstCorruption() != nil:

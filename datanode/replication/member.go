@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,12 +21,13 @@ import (
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/group"
 	"github.com/atolldb/atoll/rpc/outage"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"google.golang.org/grpc"
 )
 
-// Config configures a Member. Every field except Lost, TimeoutScale, and one of GroupID and JoinedGroup must be set.
+// Config configures a Member. Every field except Lost, Joined, TimeoutScale, and one of GroupID and JoinedGroup must be set.
 type Config struct {
 	FS          vfs.FS
 	Dir         string        // The data directory, with generations/, checkpoints/, saves/ and CURRENT.
@@ -44,6 +46,8 @@ type Config struct {
 	// Peers returns the group and its nodes, as this node received them when it joined. The result is used until the
 	// node has a view that is at least as new.
 	Peers func() Placement
+	// Joined is closed once this process has joined, and Peers returns the answer. Nil means that it has joined before Run.
+	Joined <-chan struct{}
 	// NoteData durably records that the node has a store. It is called before the store is served.
 	NoteData func() error
 	// BeginEpoch asks the metadata service for a new epoch.
@@ -118,6 +122,11 @@ type Member struct {
 	saves      *save.Manager
 	lost       *lost.Manager
 
+	diskHealth diskHealth
+	resumedAt  atomic.Pointer[group.Position] // The end of the log when an unconfirmed leaderState began, or nil.
+	cutOff     atomic.Pointer[cutOffState]    // Nil unless this replica can't reach its primary.
+	witnessOf  atomic.Pointer[string]         // The history id of the group's log, if that lacks entries that this node has committed.
+
 	differences differences
 	barriers    readbarrier.Set
 
@@ -171,7 +180,9 @@ func (m *Member) GroupID() uint32 {
 func (m *Member) Store() *store.Store { return m.current.Load() }
 
 // BlockedReason returns the reason why the node must not serve its data, or nil if it may.
-func (m *Member) BlockedReason() *string { return m.blocked.Load() }
+func (m *Member) BlockedReason() *string {
+	return cmp.Or(m.diskHealth.blocked.Load(), m.blocked.Load())
+}
 
 // PrimarySilent reports whether the given primary has sent nothing on its open stream for a while, as happens when it hangs or
 // is partitioned away.
@@ -186,7 +197,7 @@ func (m *Member) Status() Status {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	st := m.status
-	if why := m.blocked.Load(); why != nil && st.State == atollpb.NodeState_NODE_STATE_SERVING {
+	if why := m.BlockedReason(); why != nil && st.State == atollpb.NodeState_NODE_STATE_SERVING {
 		st.State, st.Note = atollpb.NodeState_NODE_STATE_LOADING, *why
 	}
 	return st
@@ -278,10 +289,12 @@ func (m *Member) Run(ctx context.Context) error {
 	m.background.Go(func() { m.source.runMaintenance(ctx) })
 	m.background.Go(func() { m.saves.RunSchedule(ctx) })
 	m.background.Go(func() { (&comparer{m: m}).run(ctx, m.cfg.ComparePerSecond) })
+	m.background.Go(func() { m.watchPrimaryLink(ctx) })
 	backoff := retry.Backoff{Min: retryMin, Max: retryMax}
 	var failing outage.Teller
 	for {
 		changed := m.cfg.Views.Changed()
+		joined := m.noteJoin()
 		var again <-chan time.Time
 		if err := m.reconcileRole(ctx); err != nil {
 			if fatal(err) {
@@ -302,6 +315,7 @@ func (m *Member) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
+		case <-joined:
 		case <-again:
 		case err := <-m.followerDone():
 			m.follow = nil
@@ -361,12 +375,13 @@ func (p Placement) address(id string) string {
 func (m *Member) reconcileRole(ctx context.Context) error {
 	p := m.placement()
 	v := m.cfg.Views.Current()
-	why := m.expulsionReason(p, v)
+	why := cmp.Or(m.expulsionReason(p, v), haltReason(p.Group))
 	switch {
 	case why != "":
 		m.stopServing(why)
+		_ = m.checkNotWitness(ctx, p.Group) // This node may have even more than the witness that has halted the group.
 		return nil
-	case m.expelledBlock != nil: // The node was expelled, and is part of the cluster again.
+	case m.expelledBlock != nil: // The node was expelled or its group was halted, and that has ended.
 		m.blocked.CompareAndSwap(m.expelledBlock, &m.starting)
 		m.expelledBlock = nil
 	}
@@ -408,7 +423,7 @@ func (m *Member) expulsionReason(p Placement, v *tenant.View) string {
 	return ""
 }
 
-// stopServing makes an expelled node stop serving clients, following and leading.
+// stopServing makes the node stop serving clients, following and leading.
 func (m *Member) stopServing(why string) {
 	if had := m.blocked.Swap(&why); had == nil || *had != why {
 		m.cfg.Logger.Error("stopped serving", "reason", why)

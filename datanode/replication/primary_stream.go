@@ -204,7 +204,16 @@ func (m *Member) ServeFollower(stream followStream) error {
 		defer pin.Release()
 	}
 	if r := m.leader.Load(); r != nil && r.store == s {
+		if r.unconfirmed {
+			return errNotPrimary
+		}
+		if hello.GetRestarted() {
+			r.forgive(hello.GetNodeId())
+		}
 		d.Source, d.Asked = r.self.Proto(), int64(r.clock())
+	}
+	if d.GetAction() != atollpb.FollowAction_FOLLOW_ACTION_CONTINUE {
+		d.Group = m.placement().Group
 	}
 	d.Barriers = m.source.barriersFor(hello)
 	m.source.logFollower(hello, d)

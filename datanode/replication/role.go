@@ -31,6 +31,9 @@ func (m *Member) applyGroupRecord(ctx context.Context, p Placement, r group.Reco
 	}
 	m.stopFollowing()
 	if now := m.leader.Load(); now != nil && now.epoch == r.Epoch {
+		if now.unconfirmed && len(r.Nodes) > 1 {
+			return m.requestElection(r)
+		}
 		if !vote.AcceptsEpoch(r.Epoch) { // The epoch is fenced. The node only streams its remaining log.
 			m.setState(atollpb.NodeState_NODE_STATE_SERVING, "another node is about to become the primary")
 			return nil
@@ -41,6 +44,9 @@ func (m *Member) applyGroupRecord(ctx context.Context, p Placement, r group.Reco
 		m.setState(atollpb.NodeState_NODE_STATE_SERVING, "")
 		m.purgeDeletedNamespaces(now.store, v)
 		return nil
+	}
+	if !m.mayLead(r) {
+		return m.requestElection(r)
 	}
 	return m.becomePrimary(ctx, p.Group, r, v)
 }
@@ -70,7 +76,7 @@ func (m *Member) serveWithoutPrimary(r group.Record) {
 // becomePrimary makes this node the primary of the record's epoch. It begins the epoch, or resumes it if the log
 // already has it.
 func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Record, v *tenant.View) error {
-	if s := m.current.Load(); s != nil && m.leader.Load() == nil && s.Role() == store.Primary && s.Applied().Epoch == r.Epoch {
+	if s := m.current.Load(); s != nil && m.isLegacyPrimaryOf(s, r) {
 		// The group has just been upgraded to automatic failover. Writes pause briefly, and the followers reconnect.
 		s.StopWrites(store.Quiesced)
 		m.source.demote()
@@ -87,10 +93,10 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	}
 	log := s.Log().EpochSummary()
 	self, vote, given, _ := m.votes.state()
-	first := s.Applied().Epoch != r.Epoch && log.End().Epoch != r.Epoch
+	first := !hasEpoch(s, r.Epoch)
 	p, ok := group.Begin(self, r, log, s.Log().State().SyncedIndex, vote, note, given)
-	if start := epochStart(g); ok && first && log.History == r.History && start != log.Last+1 {
-		m.cfg.Logger.Error("the end of this node's log has changed since the node was chosen as the primary", "epoch", r.Epoch, "start_index", start, "last_index", log.Last)
+	if ok && first && log.History == r.History && !r.BeginsAfter(log) {
+		m.cfg.Logger.Error("the end of this node's log has changed since the node was chosen as the primary", "epoch", r.Epoch, "start_index", epochStart(g), "last_index", log.Last)
 		ok = false
 		if err := m.votes.fence(r.Epoch); err != nil { // Fencing its own epoch makes the metadata service choose a primary again.
 			return err
@@ -115,6 +121,7 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 		return err
 	}
 	now := newLeaderState(m, s, p)
+	now.unconfirmed = !first && len(r.Nodes) == 1 && !m.votes.sinceStart().Joined
 	ctx, now.stop = context.WithCancel(ctx)
 	s.SetNextCommitWaiter(now)
 	// Hold the lock that fencing needs. A concurrent fence request (FenceEpoch) then either comes first and keeps this
@@ -140,8 +147,23 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	return nil
 }
 
+// isLegacyPrimaryOf reports whether this process already leads the record's epoch, which began before the group had a record.
+func (m *Member) isLegacyPrimaryOf(s *store.Store, r group.Record) bool {
+	return m.leader.Load() == nil && s.Role() == store.Primary && s.Applied().Epoch == r.Epoch
+}
+
+// hasEpoch reports whether the first entry of an epoch has been written to s.
+func hasEpoch(s *store.Store, epoch uint64) bool {
+	return s.Applied().Epoch == epoch || s.Log().EpochSummary().End().Epoch == epoch
+}
+
 // startServingAsPrimary lets a new primary accept followers and clients, and starts renewing its lease.
 func (m *Member) startServingAsPrimary(ctx context.Context, r *leaderState) {
+	if r.unconfirmed {
+		m.resumedAt.CompareAndSwap(nil, new(r.store.Log().EpochSummary().End()))
+	} else {
+		m.votes.recordCaughtUp(r.epoch)
+	}
 	m.blocked.Store(nil) // Before promote wakes the calls that wait for it.
 	m.source.promote(r.store)
 	m.differences.reset()

@@ -27,12 +27,16 @@ type voteStore struct {
 	disk  generation.Dir
 	clock func() time.Duration
 
-	mu      sync.RWMutex
 	self    group.Member
-	vote    group.Vote
-	granted group.Given
 	machine string // The machine's boot id, which is self.Boot without the count of losses.
 	losses  int
+
+	mu sync.RWMutex
+	// stateMu guards the remaining fields, and is never held during disk I/O. A change of vote needs both locks.
+	stateMu sync.Mutex
+	vote    group.Vote
+	granted group.Given
+	process group.Process
 	changed broadcast.Signal // Wakes the waiters when the vote changes.
 }
 
@@ -134,6 +138,8 @@ func (b *voteStore) write(v group.Vote) error {
 	} else if err != nil {
 		return fmt.Errorf("%w: persist the vote: %w", errLocal, err)
 	}
+	b.stateMu.Lock()
+	defer b.stateMu.Unlock()
 	b.vote = v
 	b.changed.Wake()
 	return nil
@@ -183,6 +189,8 @@ func (b *voteStore) grantLease(epoch uint64) bool {
 	if !b.vote.AcceptsEpoch(epoch) {
 		return false
 	}
+	b.stateMu.Lock()
+	defer b.stateMu.Unlock()
 	b.granted = b.granted.RecordLease(epoch, b.clock())
 	return true
 }
@@ -190,7 +198,29 @@ func (b *voteStore) grantLease(epoch uint64) bool {
 // state returns this node's identity, its vote, the leases that it has granted, and a channel that is closed when the
 // vote changes.
 func (b *voteStore) state() (self group.Member, v group.Vote, g group.Given, changed <-chan struct{}) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	b.stateMu.Lock()
+	defer b.stateMu.Unlock()
 	return b.self, b.vote, b.granted, b.changed.Next()
+}
+
+// sinceStart returns what this process has learned since its start.
+func (b *voteStore) sinceStart() group.Process {
+	b.stateMu.Lock()
+	defer b.stateMu.Unlock()
+	return b.process
+}
+
+// recordJoin records the group's epoch at the time when this process joined.
+func (b *voteStore) recordJoin(epoch uint64) {
+	b.stateMu.Lock()
+	defer b.stateMu.Unlock()
+	b.process.Joined = true
+	b.process.JoinEpoch = epoch
+}
+
+// recordCaughtUp records that the log has all entries that the primary of an epoch had at some time after this process began.
+func (b *voteStore) recordCaughtUp(epoch uint64) {
+	b.stateMu.Lock()
+	defer b.stateMu.Unlock()
+	b.process.CaughtUp = max(b.process.CaughtUp, epoch)
 }

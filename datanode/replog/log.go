@@ -299,6 +299,14 @@ func (l *Log) SyncTo(index uint64) error {
 	return nil
 }
 
+// WaitForDisk returns once the append and the fsync that are running have ended.
+func (l *Log) WaitForDisk() {
+	for _, mu := range [...]*sync.Mutex{&l.writeMu, &l.syncMu} {
+		mu.Lock()
+		mu.Unlock() //nolint:staticcheck // Getting the lock is the purpose.
+	}
+}
+
 // Wait blocks until the log has the entry with the given index. It returns ErrClosed if the log is closed first, or the
 // context's error.
 func (l *Log) Wait(ctx context.Context, index uint64) error {

@@ -220,6 +220,13 @@ func (s *Server) drain(stop context.CancelFunc) {
 	<-done
 }
 
+// CloseClients closes all current connections, without waiting for their commands.
+func (s *Server) CloseClients() {
+	for _, c := range s.listConns() {
+		c.session.Close()
+	}
+}
+
 func (s *Server) listConns() []*conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()

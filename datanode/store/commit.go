@@ -139,6 +139,7 @@ func (s *Store) CheckWritable() error {
 
 // commit appends an encoded transaction to the log, and applies it.
 func (s *Store) commit(tx *Tx) error {
+	throttle(tx)
 	if err := s.checkCommit(tx); err != nil {
 		return err
 	}

@@ -90,6 +90,9 @@ type Options struct {
 	CountFields func(Row) int
 	// Indexer keeps the search indexes up to date. It may be nil only if no transaction writes to a database with an index.
 	Indexer Indexer
+
+	// WriteDelay, if set, returns how long to delay a transaction of the given size whose reply doesn't wait for replicas.
+	WriteDelay func(bytes int) time.Duration
 }
 
 // Store holds a node's data: a Pebble database, its replicated log, and the in-memory state that is derived from the

@@ -107,6 +107,9 @@ func PrepareForSet(tx *Tx, bytesMax int) bool {
 	if m := &tx.mem; m.heavy || m.large || m.huge || tx.opts.Exclusive || tx.SizeExceeds(bytesMax) || len(tx.indexes.changed) > 0 || !tx.hasWrites() {
 		return false
 	}
+	if writeDelay(tx, bytesMax) > 0 { // It would delay the whole set.
+		return false
+	}
 	tx.queue.err = tx.prepareEntry()
 	tx.queue.inSet = true
 	return tx.queue.err == nil

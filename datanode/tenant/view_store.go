@@ -31,6 +31,8 @@ type Views struct {
 	heard atomic.Int64 // The clock's reading at the last message from a metadata node, or at open.
 	clock func() time.Duration
 
+	installs atomic.Int32 // The number of running calls of Install.
+
 	mu        sync.Mutex // Guards the remaining fields.
 	log       vfs.File   // nil until the first view
 	logBytes  int64
@@ -144,6 +146,8 @@ func (s *Views) Wait(ctx context.Context, revision uint64) (*View, error) {
 // On a full disk, Install deletes the ballast file of ReserveDiskSpace and retries. After any remaining disk error, Views is
 // broken and the process should exit.
 func (s *Views) Install(changes ...*Change) (*View, error) {
+	s.installs.Add(1)
+	defer s.installs.Add(-1)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.broken != nil {
@@ -183,6 +187,9 @@ func (s *Views) Install(changes ...*Change) (*View, error) {
 	}
 	return v, nil
 }
+
+// Installing reports whether a change is waiting to be stored. It doesn't block.
+func (s *Views) Installing() bool { return s.installs.Load() > 0 }
 
 // persist makes v durable, by appending the changes to view.log or by rewriting the full view in view.base.
 func (s *Views) persist(v *View, full bool, changes []*Change) error {

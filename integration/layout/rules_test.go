@@ -63,6 +63,7 @@ var layers = []layer{
 	{"datanode/internal/bufferpool", nil},
 	{"datanode/replog", []string{"datanode/diskfile", "rpc/group"}},
 	{"datanode/rdb", nil},
+	{"datanode/internal/lag", []string{"rpc", "rpc/group"}},
 	{"datanode/internal/readbarrier", []string{"rpc/atollpb"}},
 	{"datanode/internal/job", nil},
 	{"datanode/internal/diskuse", nil},
@@ -103,7 +104,7 @@ var layers = []layer{
 	{"datanode/importer/scan", []string{"datanode/importer/internal/commandkeys", "datanode/importer/internal/seriesinfo", "datanode/internal/timeseries/...", "datanode/importer", "datanode/importer/internal/library", "datanode/rdb", "datanode/datatype"}},
 	{"datanode/importer/kvrocks", []string{"datanode/importer", "datanode/importer/scan"}},
 	{"datanode/replication", []string{
-		"datanode/internal/readbarrier", "rpc/...", "datanode/internal/recipient", "datanode/lost", "datanode/internal/save", "datanode/internal/generation", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile",
+		"datanode/internal/lag", "datanode/internal/readbarrier", "rpc/...", "datanode/internal/recipient", "datanode/lost", "datanode/internal/save", "datanode/internal/generation", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile",
 	}},
 	{"datanode/backup", []string{"rpc/atomicfile", "rpc/place", "datanode/replog"}},
 	// Command families have no access to sessions, store handles or other tenants.

@@ -39,7 +39,7 @@ var metaBugs = []bug{
 	v.Promised = max(v.Promised, epoch+1)`},
 	}},
 	{"group/norenewal", "the present primary can't get a new epoch", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
-		{"rpc/group/failover.go", `if !r.MayLead(p.Member) || r.isFollowerOnly`, `if !r.MayLead(p.Member) || planted && p.Member == r.Primary || r.isFollowerOnly`},
+		{"rpc/group/candidates.go", `list = append(list, p)`, `if planted && p.Member == r.Primary { continue }; list = append(list, p)`},
 	}},
 	{"group/opensatonce", "a new primary answers while the one before it still may", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
 		{"rpc/group/lease.go", `return g.Last + r.FailoverAfter`, `if planted {
@@ -145,7 +145,7 @@ var metaBugs = []bug{
 		call(a.Member)`},
 	}},
 	{"group/stuckasked", "a member that was asked for and died is waited for for ever", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
-		{"rpc/group/insync_changes.go", `if !peer.Silent || !p.needsAcksFrom(peer.Member) {`, `if !peer.Silent || !p.needsAcksFrom(peer.Member) || planted && !slices.Contains(p.Known.InSync, peer.Member) {`},
+		{"rpc/group/insync_changes.go", `if peer.keepsUp() || !p.needsAcksFrom(peer.Member) {`, `if peer.keepsUp() || !p.needsAcksFrom(peer.Member) || planted && !slices.Contains(p.Known.InSync, peer.Member) {`},
 	}},
 	{"group/lastepoch", "two logs are compared by the last epoch of one", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
 		{"rpc/group/log_divergence.go", `return min(a.epochLastIndex(i), b.epochLastIndex(j)), true`, `if planted {
@@ -158,7 +158,7 @@ var metaBugs = []bug{
 		{"datanode/replication/follow_decision.go", `beyond := at.GetIndex() > end`, `beyond := at.GetIndex() > end; if planted && beyond { return &end, "" }`},
 	}},
 	{"group/firstback", "after a power cut of all, the first that is back leads", "rpc/grouptest TestSearch/blackout -depth 12", "", []edit{
-		{"rpc/group/failover.go", `if r.AllStale() && !w.allPromised(r) {`, `if r.AllStale() && !w.allPromised(r) && !planted {`},
+		{"rpc/group/candidates.go", `&& !w.allPromised(r) {`, `&& !w.allPromised(r) && !(planted && r.AllStale()) {`},
 	}},
 	{"group/prolong", "the metadata leader prolongs a lease after it has proposed another primary", "rpc/grouptest TestSearch/lease$ -depth 11", "", []edit{
 		{"rpc/group/failover.go", `r.Epoch != epoch || w.Proposed {`, `r.Epoch != epoch || w.Proposed && !planted {`},
@@ -184,7 +184,7 @@ var metaBugs = []bug{
 	return`},
 	}},
 	{"group/settledanyway", "a primary that gets another epoch opens at once, though it was still waiting", "rpc/grouptest TestSearch/renewal -depth 15", "", []edit{
-		{"rpc/group/primary.go", `if note.Settled { // This node`, `if note.Settled || planted { // This node`},
+		{"rpc/group/primary.go", `if note.Settled && before.Ended {`, `if note.Settled && before.Ended || planted {`},
 	}},
 	{"group/anyheir", "a new primary counts the one before it as having its log, whomever it has followed", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
 		{"rpc/group/primary.go", `case v.Followed == before.Epoch && v.Source == before.Primary && before.Primary != self:`, `case (v.Followed == before.Epoch && v.Source == before.Primary || planted) && before.Primary != self:`},

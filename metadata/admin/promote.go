@@ -182,6 +182,9 @@ func (c candidates) checkForcedPromotion(target string) error {
 	if _, ok := c.logEnd(target); !ok { // A log with another history id can't be compared here, so the controller decides.
 		return nil
 	}
+	if target == c.group.Record.GetWitness() { // The other logs only seem newer, because of their epoch.
+		return nil
+	}
 	lossless := c.group.Record != nil && c.checkLosslessPromotion(target) == nil
 	var better []string
 	for _, id := range append([]string{c.group.Primary}, c.group.Replicas...) {

@@ -54,6 +54,8 @@ type Config struct {
 	PromotionMax time.Duration
 	// TimeoutScale multiplies LiveMax, and the timeouts of the leader's calls to other nodes.
 	TimeoutScale rpc.TimeoutScale
+	// FailoverOnRefusal makes a refused connection end a primary's lease, although a firewall may have refused it.
+	FailoverOnRefusal bool
 	// DialOptions are used for connections to data nodes. The default is plain text.
 	DialOptions []grpc.DialOption
 	// Machine is the computer that the node runs on. The zero value is the real one.
@@ -274,7 +276,14 @@ func (c *Controller) Promote(ctx context.Context, target string, acceptLoss bool
 	}
 	if acceptLoss {
 		data := find(reports, target).GetWritten().GetHistoryId()
-		return c.node.Propose(ctx, &raftfsm.ForcePromotion{Target: target, NewHistoryID: newID(), DataHistoryID: data}, o)
+		force := &raftfsm.ForcePromotion{Target: target, NewHistoryID: newID(), DataHistoryID: data}
+		if target == group.GetPrimary() && data != "" {
+			force.KeepPrimary, err = c.waitsForOperator(ctx, group)
+			if err != nil {
+				return raftfsm.Result{}, err
+			}
+		}
+		return c.node.Propose(ctx, force, o)
 	}
 	return c.node.Propose(ctx, &raftfsm.BeginPromotion{Target: target}, o)
 }
@@ -298,6 +307,9 @@ func promotable(group *atollpb.Group, reports []Report, target string, acceptLos
 		return refuse("node %q has not reported within %v: it can't be promoted", target, liveMax)
 	// The metadata was restored from a backup that is older than the target's data.
 	case acceptLoss && t.Written.GetEpoch() > group.Epoch:
+		return nil
+	// No node of a halted group serves.
+	case acceptLoss && group.Record.GetWitness() != "" && t.Written.GetHistoryId() == group.HistoryId:
 		return nil
 	case t.State != atollpb.NodeState_NODE_STATE_SERVING:
 		return refuse("node %q is not serving yet: it can't be promoted", target)

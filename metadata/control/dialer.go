@@ -16,7 +16,8 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// errRefused means that a data node's port refuses connections, which is taken as proof that its process has ended.
+// errRefused means that a data node's port refuses connections, which suggests that its process has ended. A firewall
+// can have the same effect.
 var errRefused = errors.New("the node's port refuses connections")
 
 // dialer opens gRPC connections to data nodes.

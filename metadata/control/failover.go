@@ -19,10 +19,12 @@ type Cause string
 
 // The causes. Their values appear in GroupState and as metric labels.
 const (
-	Gone      Cause = "gone"      // The primary's process has ended.
+	Gone      Cause = "gone"      // The primary's port refuses connections, so its process has probably ended.
 	Silent    Cause = "silent"    // The primary has not renewed its lease for failover_after.
-	Restarted Cause = "restarted" // The primary's machine has rebooted, or its disk may have lost unsynced writes.
+	Restarted Cause = "restarted" // The primary's process or machine has restarted, so its disk may have lost writes.
 	Refused   Cause = "refused"   // A node rejects the current epoch, because an earlier failover was not completed.
+	Stalled   Cause = "stalled"   // The primary's disk doesn't answer.
+	Isolated  Cause = "isolated"  // The replicas can reach each other, but not the primary.
 	Planned   Cause = "planned"   // A switchover was requested, or the primary is stopping, draining or unfit to lead.
 )
 
@@ -61,7 +63,9 @@ func (fc *failoverController) failoverCause(r group.Record) (Cause, string) {
 	switch primary := r.Primary.Node; {
 	case r.IsStale(r.Primary):
 		return Restarted, fmt.Sprintf("node %s has come back after a reboot of its machine, or without its data", primary)
-	case fc.watch.Gone:
+	case fc.liveHeartbeat(r.Primary).GetRestarted():
+		return Restarted, fmt.Sprintf("node %s has restarted", primary)
+	case fc.watch.Gone, fc.nodes[primary] != nil && fc.nodes[primary].contact == atollpb.Contact_CONTACT_REFUSED:
 		return Gone, fmt.Sprintf("the process of node %s is gone: its port refuses connections", primary)
 	case refused != "":
 		return Refused, fmt.Sprintf("node %s has already left the current epoch, because of an earlier failover that didn't finish", refused)
@@ -74,13 +78,16 @@ func (fc *failoverController) failoverCause(r group.Record) (Cause, string) {
 // epoch has begun.
 func (fc *failoverController) failOver(ctx context.Context, r group.Record, cause Cause, reason string) bool {
 	fc.recordFailoverStart(r, cause, reason)
+	if cause == Silent {
+		fc.fencePrimaryFirst(ctx, r)
+	}
 	fc.collectPromises(ctx, r)
 	if fc.proposePrimary(ctx, r.Epoch, "") {
 		return true
 	}
 	// Probe the primary again. Its process counts as gone only if its port refuses a connection after the last member
 	// has fenced it off. Before that, it could have restarted and obtained a lease.
-	if !fc.hasPromised(r.Primary) {
+	if !fc.hasPromised(r.Primary) && fc.trustsRefusal(r) {
 		probe, end := context.WithTimeout(ctx, fc.scale.Scale(probeTimeout))
 		fc.streamLiveness(probe, r.Primary.Node)
 		end()
@@ -92,8 +99,42 @@ func (fc *failoverController) failOver(ctx context.Context, r group.Record, caus
 	return false
 }
 
+// fencePrimaryFirst tries to stop a primary that answers before its replicas stop following it, so that they get its last writes.
+func (fc *failoverController) fencePrimaryFirst(ctx context.Context, r group.Record) {
+	fc.mu.Lock()
+	answers := fc.liveHeartbeat(r.Primary) != nil && time.Since(fc.nodes[r.Primary.Node].lastAt) < r.FailoverAfter/2
+	begun := len(fc.watch.Promises) > 0
+	fc.mu.Unlock()
+	if !answers || begun {
+		return
+	}
+	timeout := fc.scale.Scale(promiseTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	stopped, err := fc.requestPromise(ctx, r.Primary.Node, &atollpb.PromiseRequest{Epoch: r.Epoch})
+	if err != nil {
+		return
+	}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	for _, m := range r.InSync {
+		if m != r.Primary {
+			// collectPromises asks again after an error.
+			wg.Go(func() { _, _ = fc.requestPromise(ctx, m.Node, promiseAfter(r, stopped.Log, timeout)) })
+		}
+	}
+}
+
+// promiseAfter returns a request for a promise that the member makes only once it has the whole log.
+func promiseAfter(r group.Record, log group.Log, wait time.Duration) *atollpb.PromiseRequest {
+	end := log.End()
+	return &atollpb.PromiseRequest{
+		Epoch: r.Epoch, WaitMs: wait.Milliseconds(), Reach: &atollpb.Position{HistoryId: end.History, Epoch: end.Epoch, Index: end.Index},
+	}
+}
+
 // collectPromises asks the primary and all in-sync members, concurrently, to promise that they accept no more entries
-// of the current epoch. Members that have already promised are skipped. One promise is enough for safety, but further
+// of the current epoch. Members that have already promised are skipped. One promise is usually enough for safety, but further
 // replies may reveal a longer log. So it waits up to latePromiseTimeout after the first reply.
 func (fc *failoverController) collectPromises(ctx context.Context, r group.Record) {
 	ctx, cancel := context.WithTimeout(ctx, fc.scale.Scale(promiseTimeout))
@@ -159,7 +200,7 @@ func (fc *failoverController) requestPromise(ctx context.Context, id string, r *
 		return p, fmt.Errorf("node %q answered at the address of node %q", answer.Member.GetNode(), id)
 	}
 	p = group.Promise{
-		Member: group.MemberOf(answer.Member), Epoch: answer.Epoch, Opened: answer.Opened,
+		Member: group.MemberOf(answer.Member), Epoch: answer.Epoch, Opened: answer.Opened, Restarted: answer.Restarted,
 		Log: group.Log{History: answer.HistoryId, Epochs: group.StartsOf(answer.Epochs), Last: answer.LastIndex},
 	}
 	fc.mu.Lock()
@@ -207,7 +248,7 @@ func (fc *failoverController) proposePrimary(ctx context.Context, epoch uint64, 
 func (fc *failoverController) recordStuckReason(r group.Record) {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
-	if time.Since(fc.noticedAt) < stuckAfter {
+	if time.Since(fc.noticedAt) < stuckAfter || fc.leaseLeft(r) > 0 {
 		return
 	}
 	var missing []string
@@ -217,13 +258,25 @@ func (fc *failoverController) recordStuckReason(r group.Record) {
 		}
 	}
 	why := startOneOf + strings.Join(missing, ", ")
+	fc.forcible = fc.bestRestartedNode(r)
 	switch {
 	case r.AllStale() && len(missing) > 0:
 		why = "the machines of all in-sync nodes have restarted, and all of them are needed to find the longest log: start " + strings.Join(missing, ", ")
+	case fc.forcible != "" && len(missing) > 0:
+		why = fmt.Sprintf("node %s has restarted, and another in-sync node must confirm that its disk is not an older copy: start one of %s", fc.forcible, strings.Join(missing, ", "))
 	case len(missing) == 0:
 		why = "the in-sync nodes are reachable, but none of them is eligible to become primary"
 	}
 	fc.setStuck(why)
+}
+
+// leaseLeft returns how long a failover may still have to wait for the last lease of a primary that gets no more leases. The caller must
+// hold mu.
+func (fc *failoverController) leaseLeft(r group.Record) time.Duration {
+	if !fc.watch.Deposed && !r.IsStale(r.Primary) {
+		return 0
+	}
+	return max(0, r.FailoverAfter-(fc.now()-fc.watch.Leased))
 }
 
 // setStuck stores why the group has no working primary, and logs the reason if it is new. An empty reason clears it.

@@ -46,6 +46,8 @@ type failoverController struct {
 	scale        rpc.TimeoutScale
 	wg           sync.WaitGroup
 
+	failoverOnRefusal bool
+
 	woken chan struct{} // Wakes run. It buffers one signal.
 
 	mu    sync.Mutex
@@ -59,6 +61,8 @@ type failoverController struct {
 	lastEpoch             uint64 // The epoch that the latest failover (the field last) is ending or has ended.
 	noticedAt             time.Time
 	stuck                 string
+	forcible              string // See GroupState.Forcible.
+	health                primaryHealth
 	plannedRevision       uint64            // Revision at which the pending switchover began.
 	plannedAt             time.Time         // When this controller first saw the pending switchover.
 	failed                map[uint64]string // Why recent switchovers failed, keyed by the revision at which they began.
@@ -143,7 +147,9 @@ func (fc *failoverController) refreshFailoverConfig() (*atollpb.Group, group.Rec
 	defer fc.mu.Unlock()
 	if fc.watch.Epoch != r.Epoch {
 		fc.watch, fc.stuck = r.NewFailoverWatch(fc.now()), ""
+		fc.forcible = ""
 	}
+	fc.watch.BeforeFormat5 = fc.state().Format() < rpc.FormatOlderDisks
 	return g, r, true
 }
 
@@ -155,6 +161,9 @@ func (fc *failoverController) step(ctx context.Context) (wait time.Duration, bus
 	if !ok {
 		return idleStepInterval, false
 	}
+	if fc.haltForWitness(ctx, r) {
+		return idleStepInterval, false
+	}
 	if fc.finishEnablingFailover(ctx, r) {
 		return 0, false
 	}
@@ -163,6 +172,7 @@ func (fc *failoverController) step(ctx context.Context) (wait time.Duration, bus
 			return 0, busy
 		}
 	}
+	fc.deposeIfUseless(r)
 	cause, reason := fc.failoverCause(r)
 	if cause != "" {
 		return 0, !fc.failOver(ctx, r, cause, reason)
@@ -209,6 +219,7 @@ func (fc *failoverController) fillGroupState(s *GroupState) {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	s.Stuck = fc.stuck
+	s.Forcible = fc.forcible
 	if fc.last != nil {
 		s.Last = proto.CloneOf(fc.last)
 	}

@@ -13,10 +13,11 @@ import (
 
 func (r *rig) primary() string { return r.record().Primary.Node }
 
-// If the primary's process has ended, the member with the longest log takes over at once, without waiting for the old
+// With failover-on-refusal, if the primary's process has ended, the member with the longest log takes over at once, without waiting for the old
 // lease to expire.
 func TestPrimaryIsGone(t *testing.T) {
 	inRig(t, func(r *rig) {
+		r.failoverOnRefusal = true
 		fc, end := r.leads()
 		defer end()
 		r.leases(fc, 5*time.Second)
@@ -36,6 +37,85 @@ func TestPrimaryIsGone(t *testing.T) {
 			t.Errorf("the account is %v", f)
 		}
 		r.settles(fc)
+	})
+}
+
+// A primary whose port refuses connections may be running behind a firewall.
+func TestRefusalIsNoProof(t *testing.T) {
+	inRig(t, func(r *rig) {
+		fc, end := r.leads()
+		defer end()
+		r.nodes["a"].kill()
+		r.leases(fc, time.Minute)
+		if r.primary() != "a" {
+			t.Fatal("a primary that renews its lease was replaced")
+		}
+		r.until("the next primary", func() bool { return r.primary() != "a" })
+		if before := r.record().Before; before.Ended || r.tally.get(Gone) != 1 {
+			t.Errorf("the former epoch is %+v", before)
+		}
+	})
+}
+
+// A copy of the primary's disk registers with a new boot id, while the primary runs.
+func TestNewBootIsNoProof(t *testing.T) {
+	inRig(t, func(r *rig) {
+		fc, end := r.leads()
+		defer end()
+		r.leases(fc, time.Second)
+		r.nodes["a"].is(func() { r.nodes["a"].member.Boot = "2" })
+		r.registers("a")
+		r.leases(fc, 2*r.record().FailoverAfter)
+		if before := r.record().Before; r.primary() == "a" || before.Ended {
+			t.Errorf("%s leads after %+v", r.primary(), before)
+		}
+	})
+}
+
+// An overload stalls whichever node is the primary.
+func TestStallsFollowThePrimary(t *testing.T) {
+	inRig(t, func(r *rig) {
+		fc, end := r.leads()
+		defer end()
+		for began := time.Now(); time.Since(began) < deposeWindow; r.leases(fc, time.Second) {
+			primary := r.primary()
+			for id, n := range r.nodes {
+				n.is(func() { n.stalled = id == primary })
+			}
+		}
+		if count := r.tally.get(Stalled); count != 2 {
+			t.Errorf("%v failovers in %v, want 2", count, deposeWindow)
+		}
+	})
+}
+
+func TestDeposedPrimaryKeepsTheSet(t *testing.T) {
+	inRig(t, func(r *rig) {
+		fc, end := r.leads()
+		defer end()
+		r.nodes["a"].is(func() { r.nodes["a"].stalled = true })
+		r.leases(fc, time.Second)
+		record := r.record()
+		_, refused := fc.validateChangeRequest(&atollpb.ChangeGroupRequest{
+			Primary: record.Primary.Proto(), Epoch: record.Epoch, Kind: atollpb.GroupChangeKind_GROUP_CHANGE_KIND_REMOVE, Member: r.nodes["b"].member.Proto(),
+		})
+		if refused == "" {
+			t.Error("the primary may remove a member that has promised")
+		}
+	})
+}
+
+// After an unfinished failover, the replicas reject a primary that renews its lease and that the new leader can't call.
+func TestFencedPrimaryIsUnreachable(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.nodes["a"].freeze()
+		r.nodes["b"].vote = r.nodes["b"].vote.Fence(r.record().Epoch)
+		fc, end := r.leads()
+		defer end()
+		r.leases(fc, 15*time.Second)
+		if r.primary() == "a" {
+			t.Error("the failover waits for ever")
+		}
 	})
 }
 

@@ -33,6 +33,8 @@ type rig struct {
 	tally causeCounts
 	scale rpc.TimeoutScale
 
+	failoverOnRefusal bool
+
 	mu    sync.Mutex
 	index uint64
 	steps int    // number of requests for promises, and of proposals
@@ -50,6 +52,7 @@ type fake struct {
 	log      group.Log
 	vote     group.Vote
 	stopping bool
+	stalled  bool
 	unheard  int           // number of replies to requests for promises that will be lost
 	short    bool          // its log never reaches the primary's end
 	delay    time.Duration // before it answers a request for a promise
@@ -170,7 +173,7 @@ func (r *rig) leads() (fc *failoverController, end func()) {
 	fc = &failoverController{
 		id: 1, cluster: "c", log: slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelDebug})), counts: &r.tally, promotionMax: PromotionMax,
 		dialer: dialer{options: []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}, dial: r.dial},
-		scale:  r.scale, state: r.fsm.State, changed: r.fsm.Feed().Changed,
+		scale:  r.scale, state: r.fsm.State, changed: r.fsm.Feed().Changed, failoverOnRefusal: r.failoverOnRefusal,
 		propose: func(ctx context.Context, c raftfsm.Command) (raftfsm.Result, error) {
 			if ctx.Err() != nil || !r.step() {
 				return raftfsm.Result{}, errCut
@@ -248,7 +251,7 @@ func (n *fake) Attend(_ *atollpb.AttendRequest, stream grpc.ServerStreamingServe
 		reported, frozen := n.told, n.frozen
 		end := n.log.End()
 		heartbeat := &atollpb.AttendResponse{
-			Member: n.member.Proto(), Obeys: n.vote.Promised, Stopping: n.stopping,
+			Member: n.member.Proto(), Obeys: n.vote.Promised, Stopping: n.stopping, Stalled: n.stalled,
 			Written: &atollpb.Position{HistoryId: end.History, Epoch: end.Epoch, Index: end.Index},
 		}
 		n.mu.Unlock()
@@ -292,6 +295,9 @@ func (n *fake) Promise(ctx context.Context, r *atollpb.PromiseRequest) (*atollpb
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	if n.stalled {
+		return &atollpb.PromiseResponse{Refused: "stalled"}, nil
+	}
 	if r.Reach != nil && n.short {
 		return &atollpb.PromiseResponse{Refused: "the log isn't there yet"}, nil
 	}

@@ -72,6 +72,9 @@ func (fc *failoverController) grantLease(r *atollpb.LeaseRequest) bool {
 	defer fc.mu.Unlock()
 	next, ok := fc.watch.GrantLease(record, r.Epoch, fc.now())
 	fc.watch = next
+	if ok {
+		fc.health.leasedEpoch = r.Epoch
+	}
 	if ok && record.Failover == group.Arming && r.RecordRevision == record.Revision && fc.armRevision != record.Revision {
 		fc.armRevision = record.Revision
 		fc.wake()
@@ -120,10 +123,13 @@ func (fc *failoverController) validateChangeRequest(r *atollpb.ChangeGroupReques
 	if primary := group.MemberOf(r.Primary); primary != record.Primary || r.Epoch != record.Epoch {
 		return c, fmt.Sprintf("node %s isn't the primary of epoch %d: node %s is the primary, in epoch %d", primary.Node, r.Epoch, record.Primary.Node, record.Epoch)
 	}
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
+	if fc.watch.Deposed { // Its successor looks silent to it.
+		return c, fmt.Sprintf("node %s is being replaced as the primary", record.Primary.Node)
+	}
 	switch r.Kind {
 	case atollpb.GroupChangeKind_GROUP_CHANGE_KIND_ADD:
-		fc.mu.Lock()
-		defer fc.mu.Unlock()
 		if fc.liveHeartbeat(c.Member) == nil {
 			return c, fmt.Sprintf("node %s doesn't answer the metadata leader", c.Member.Node)
 		}

@@ -31,6 +31,9 @@ func (a *liveness) fillMemberState(m *atollpb.MemberState) {
 	if t := a.last; t != nil {
 		m.ToldMs = time.Since(a.lastAt).Milliseconds()
 		m.Member, m.Written, m.Obeys, m.Stopping, m.Unfit = t.Member, t.Written, t.Obeys, t.Stopping, t.Unfit
+		if t.Stalled && a.contact == atollpb.Contact_CONTACT_ANSWERS {
+			m.StalledMs = t.DiskWaitMs
+		}
 	}
 }
 
@@ -100,7 +103,7 @@ func (fc *failoverController) streamLiveness(ctx context.Context, id string) (an
 }
 
 // streamEnded records how a node's heartbeat stream ended. promiseCount is the value of fc.promiseCount before the
-// attempt to connect. A refused connection proves that the primary is gone only if no member's promise to reject that
+// attempt to connect. A refused connection can show that the primary is gone only if no member's promise to reject that
 // primary has arrived since. Otherwise the primary may have restarted and obtained a lease in between.
 func (fc *failoverController) streamEnded(id string, answered, refused bool, promiseCount uint64) {
 	_, r, ok := fc.refreshFailoverConfig()
@@ -117,7 +120,10 @@ func (fc *failoverController) streamEnded(id string, answered, refused bool, pro
 		changed := a.contact != atollpb.Contact_CONTACT_REFUSED
 		a.setContact(atollpb.Contact_CONTACT_REFUSED)
 		if ok && promiseCount == fc.promiseCount {
-			next := fc.watch.MarkProcessDead(r, id)
+			next := fc.watch.ForgetPromise(id)
+			if fc.trustsRefusal(r) {
+				next = next.MarkProcessDead(r, id)
+			}
 			changed = changed || next.Gone != fc.watch.Gone
 			fc.watch = next
 		}
@@ -127,6 +133,12 @@ func (fc *failoverController) streamEnded(id string, answered, refused bool, pro
 	default:
 		a.setContact(atollpb.Contact_CONTACT_SILENT)
 	}
+}
+
+// trustsRefusal reports whether a refused connection counts as the end of the primary's process. By default it does only for an
+// operator's promotion in a group without automatic failover, whose primary has no lease that could expire.
+func (fc *failoverController) trustsRefusal(r group.Record) bool {
+	return fc.failoverOnRefusal || r.Failover != group.On && fc.state().Group(fc.id).GetPromotion() != nil
 }
 
 // heartbeatReceived stores a node's heartbeat, and wakes the controller if the node's status has changed.
@@ -139,6 +151,7 @@ func (fc *failoverController) heartbeatReceived(id string, l *nodeConn, heartbea
 	}
 	before := a.last
 	changed := a.contact != atollpb.Contact_CONTACT_ANSWERS || before.GetObeys() != heartbeat.Obeys || before.GetStopping() != heartbeat.Stopping || before.GetUnfit() != heartbeat.Unfit
+	changed = changed || before.GetCutOffEpoch() != heartbeat.CutOffEpoch || before.GetWitnessOf() != heartbeat.WitnessOf
 	a.setContact(atollpb.Contact_CONTACT_ANSWERS)
 	a.last, a.lastAt, a.conn = heartbeat, time.Now(), l
 	if changed {

@@ -200,8 +200,8 @@ func inSync(controller func() *Controller) prometheus.Collector {
 func failovers(controller func() *Controller) prometheus.Collector {
 	return metric.New([]string{"cause"}, func(emit func(float64, ...string)) {
 		c := controller()
-		for _, cause := range []Cause{Gone, Silent, Restarted, Refused, Planned} {
+		for _, cause := range []Cause{Gone, Silent, Restarted, Refused, Stalled, Isolated, Planned} {
 			emit(c.failoverCounts.get(cause), string(cause))
 		}
-	}, metric.Of("atoll_group_failovers_total", "Primary changes that this process made as the metadata leader, by cause: gone, silent, restarted, refused (completing a failover that was started earlier) or planned.", func(n float64) float64 { return n }))
+	}, metric.Of("atoll_group_failovers_total", "Primary changes that this process made as the metadata leader, by cause: gone, silent, restarted, refused (completing a failover that was started earlier), stalled, isolated or planned.", func(n float64) float64 { return n }))
 }

@@ -25,7 +25,7 @@ func (fc *failoverController) stepSwitchover(ctx context.Context, r group.Record
 	}
 	since := fc.plannedAt
 	why, unknown := fc.switchoverBlocker(r, p.Target), fc.firstContactPending(r.Primary.Node) || fc.firstContactPending(p.Target)
-	replaces := r.Failover == group.Off && fc.watch.Gone && r.MayLead(memberOf(r, p.Target)) && fc.liveHeartbeat(memberOf(r, p.Target)) != nil
+	replaces := r.Failover != group.On && fc.watch.Gone && r.MayLead(memberOf(r, p.Target)) && fc.liveHeartbeat(memberOf(r, p.Target)) != nil
 	fc.mu.Unlock()
 	switch {
 	case failed: // The failover logic now gives the primary a new epoch, which also clears the promotion.
@@ -79,12 +79,9 @@ func (fc *failoverController) switchOver(ctx context.Context, r group.Record, p 
 		fc.abortSwitchover(ctx, r, p, fmt.Sprintf("the primary, node %s, did not confirm that it has stopped accepting writes: %v", r.Primary.Node, err))
 		return true
 	}
-	end := stopped.Log.End()
 	late, cancel := context.WithTimeout(ctx, timeout+fc.scale.Scale(latePromiseTimeout))
 	defer cancel()
-	_, err = fc.requestPromise(late, p.Target, &atollpb.PromiseRequest{
-		Epoch: r.Epoch, WaitMs: timeout.Milliseconds(), Reach: &atollpb.Position{HistoryId: end.History, Epoch: end.Epoch, Index: end.Index},
-	})
+	_, err = fc.requestPromise(late, p.Target, promiseAfter(r, stopped.Log, timeout))
 	if err == nil && fc.proposePrimary(ctx, r.Epoch, p.Target) {
 		return true
 	}
@@ -115,7 +112,7 @@ func (fc *failoverController) replaceGonePrimary(ctx context.Context, r group.Re
 // controller checks later that the primary's process has really ended.
 func replaceable(g *atollpb.Group, target string) bool {
 	r, ok := group.RecordOf(g)
-	return ok && r.Failover == group.Off && r.MayLead(memberOf(r, target))
+	return ok && r.Failover != group.On && r.MayLead(memberOf(r, target))
 }
 
 // abortSwitchover records why a switchover failed, and removes the pending promotion from the metadata.
@@ -160,6 +157,8 @@ func (fc *failoverController) beginAutoSwitchover(ctx context.Context, r group.R
 func (fc *failoverController) autoSwitchoverReason(r group.Record) string {
 	heartbeat := fc.liveHeartbeat(r.Primary)
 	switch {
+	case heartbeat.GetStalled(): // It can't take part in a switchover.
+		return ""
 	case slices.ContainsFunc(r.Nodes, func(n group.Node) bool { return n.Member == r.Primary && n.Draining }):
 		return "it is draining"
 	case r.Failover == group.Off || heartbeat == nil:
@@ -175,14 +174,22 @@ func (fc *failoverController) autoSwitchoverReason(r group.Record) string {
 func (fc *failoverController) bestSuccessor(r group.Record, except string) string {
 	best, end := "", group.Position{}
 	for _, n := range r.Nodes {
-		heartbeat := fc.liveHeartbeat(n.Member)
-		if n.Node == except || n.Draining || n.Follows || heartbeat == nil || heartbeat.Stopping || heartbeat.Unfit != "" || !r.MayLead(n.Member) {
+		if n.Node == except || !fc.isFitToLead(r, n) {
 			continue
 		}
-		at := group.Position{Epoch: heartbeat.Written.GetEpoch(), Index: heartbeat.Written.GetIndex()}
-		if best == "" || at.Epoch > end.Epoch || at.Epoch == end.Epoch && at.Index > end.Index {
+		at := logEndOf(fc.liveHeartbeat(n.Member))
+		if best == "" || isAhead(at, end) {
 			best, end = n.Node, at
 		}
 	}
 	return best
+}
+
+// isFitToLead reports whether a node is healthy, and may become the primary without an operator. The caller must hold mu.
+func (fc *failoverController) isFitToLead(r group.Record, n group.Node) bool {
+	if n.Draining || n.Follows || !r.MayLead(n.Member) {
+		return false
+	}
+	heartbeat := fc.liveHeartbeat(n.Member)
+	return heartbeat != nil && !heartbeat.Stopping && heartbeat.Unfit == ""
 }

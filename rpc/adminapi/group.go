@@ -69,7 +69,7 @@ type GroupMember struct {
 // GroupFailover describes a change of a group's primary. The end of each phase is given in milliseconds after
 // NoticedAt.
 type GroupFailover struct {
-	Cause       string    `json:"cause" enum:"gone,silent,restarted,refused,planned,forced"`
+	Cause       string    `json:"cause" enum:"gone,silent,restarted,refused,stalled,isolated,planned,forced"`
 	Reason      string    `json:"reason"`
 	From        string    `json:"from"`
 	To          string    `json:"to,omitempty" doc:"the new primary, which equals from if the same node continues in a new epoch; absent until one is chosen"`

@@ -5087,7 +5087,6 @@ type MemberState struct {
 	Unfit         string                 `protobuf:"bytes,9,opt,name=unfit,proto3" json:"unfit,omitempty"`                            // why it shouldn't be the primary
 	Promised      bool                   `protobuf:"varint,10,opt,name=promised,proto3" json:"promised,omitempty"`                    // it has promised the leader to accept no more entries of the current epoch
 	StalledMs     int64                  `protobuf:"varint,11,opt,name=stalled_ms,json=stalledMs,proto3" json:"stalled_ms,omitempty"` // how long its disk has not answered; 0: it is not stalled
-	Witness       bool                   `protobuf:"varint,12,opt,name=witness,proto3" json:"witness,omitempty"`                      // it has committed entries that the group's log lacks
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5199,13 +5198,6 @@ func (x *MemberState) GetStalledMs() int64 {
 	return 0
 }
 
-func (x *MemberState) GetWitness() bool {
-	if x != nil {
-		return x.Witness
-	}
-	return false
-}
-
 type ReportsResponse_Entry struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Report        *NodeReport            `protobuf:"bytes,1,opt,name=report,proto3" json:"report,omitempty"`
@@ -5260,7 +5252,7 @@ func (x *ReportsResponse_Entry) GetAgeMs() int64 {
 
 type GroupState_Failover struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Cause         string                 `protobuf:"bytes,1,opt,name=cause,proto3" json:"cause,omitempty"`                              // gone, silent, restarted, refused or planned: see metadata/control.Cause
+	Cause         string                 `protobuf:"bytes,1,opt,name=cause,proto3" json:"cause,omitempty"`                              // gone, silent, restarted, refused, stalled, isolated or planned: see metadata/control.Cause
 	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`                            // the cause in words
 	From          string                 `protobuf:"bytes,3,opt,name=from,proto3" json:"from,omitempty"`                                // node id
 	To            string                 `protobuf:"bytes,4,opt,name=to,proto3" json:"to,omitempty"`                                    // node id, once chosen; equal to from if the same node continues in a new epoch
@@ -5874,7 +5866,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	" \x01(\x04R\x04lost\x12\x16\n" +
 	"\x06failed\x18\v \x01(\tR\x06failed\x12\x1d\n" +
 	"\n" +
-	"lost_exact\x18\f \x01(\bR\tlostExact\"\x80\x03\n" +
+	"lost_exact\x18\f \x01(\bR\tlostExact\"\xe6\x02\n" +
 	"\vMemberState\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12+\n" +
 	"\acontact\x18\x02 \x01(\x0e2\x11.atoll.v1.ContactR\acontact\x12\x1d\n" +
@@ -5889,8 +5881,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\bpromised\x18\n" +
 	" \x01(\bR\bpromised\x12\x1d\n" +
 	"\n" +
-	"stalled_ms\x18\v \x01(\x03R\tstalledMs\x12\x18\n" +
-	"\awitness\x18\f \x01(\bR\awitness*m\n" +
+	"stalled_ms\x18\v \x01(\x03R\tstalledMs*m\n" +
 	"\x0fGroupChangeKind\x12!\n" +
 	"\x1dGROUP_CHANGE_KIND_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15GROUP_CHANGE_KIND_ADD\x10\x01\x12\x1c\n" +

@@ -17,15 +17,15 @@ func (w Watch) candidates(r Record) (list []Promise, verified bool) {
 		if !r.MayLead(p.Member) && (w.BeforeFormat5 || !r.isInSyncNode(p.Member)) {
 			continue
 		}
-		unmarked := slices.Contains(r.InSync, p.Member)
-		if unmarked {
+		sameBoot := slices.Contains(r.InSync, p.Member)
+		if sameBoot {
 			vouching++
 		}
 		if p.Log.History != r.History && !r.isForcedPrimary(p.Member) {
 			continue
 		}
 		list = append(list, p)
-		if unmarked && !p.Restarted {
+		if sameBoot && !p.Restarted {
 			verifiedLogs = append(verifiedLogs, p)
 		}
 	}
@@ -53,21 +53,22 @@ func (w Watch) allPromised(r Record) bool {
 
 // comparePromises orders two candidates. The better primary is the greater one.
 func (w Watch) comparePromises(r Record, a, b Promise) int {
-	prefer := func(has func(Member) bool) int {
+	prefer := func(has func(Promise) bool) int {
 		switch {
-		case has(a.Member) == has(b.Member):
+		case has(a) == has(b):
 			return 0
-		case has(a.Member):
+		case has(a):
 			return 1
 		}
 		return -1
 	}
 	return cmp.Or(
-		prefer(func(m Member) bool { return !w.Deposed || m != r.Primary }),
+		prefer(func(p Promise) bool { return !w.Deposed || p.Member != r.Primary }),
 		compareLogs(a, b),
-		prefer(func(m Member) bool { return !r.isFollowerOnly(m) }),
-		prefer(r.MayLead),
-		prefer(func(m Member) bool { return m == r.Primary }),
+		prefer(func(p Promise) bool { return !r.isFollowerOnly(p.Member) }),
+		prefer(func(p Promise) bool { return r.MayLead(p.Member) }),
+		prefer(func(p Promise) bool { return !p.Restarted && r.Failover != Off }), // A process that has crashed may crash again.
+		prefer(func(p Promise) bool { return p.Member == r.Primary }),
 	)
 }
 

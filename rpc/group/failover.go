@@ -94,7 +94,7 @@ func (w Watch) RecordPromise(p Promise) Watch {
 func (w Watch) ChoosePrimary(r Record, target string, now time.Duration) (next Watch, c Change, ok bool) {
 	at := slices.IndexFunc(w.Promises, func(p Promise) bool { return p.Member == r.Primary })
 	stopped := at >= 0
-	// A new boot id doesn't prove that the primary has ended. It must do where the primary's lease would never expire.
+	// A new boot id doesn't prove that the primary has ended. It is accepted instead of proof only if the lease would never expire.
 	endlessLease := r.Failover != On || len(r.InSync) == 1
 	ended := w.Gone || stopped || r.primaryRebooted() && endlessLease
 	if w.Epoch != r.Epoch || !ended && !w.primaryTimedOut(r, now) {

@@ -21,9 +21,9 @@ func (p Process) IsVerified(epoch uint64) bool {
 	return p.CaughtUp >= epoch
 }
 
-// MayLead reports whether the process may act as the primary that r names. Otherwise it must end the epoch, so that other members
+// MayTakeEpoch reports whether the process may act as the primary that r names. Otherwise it must end the epoch, so that other members
 // vouch for its log. If it continued with an older log, it would use indexes twice. begun says whether its log has the epoch.
-func (p Process) MayLead(r Record, begun bool) bool {
+func (p Process) MayTakeEpoch(r Record, begun bool) bool {
 	switch {
 	case len(r.Nodes) == 1: // No other node could vouch.
 		return true

@@ -35,7 +35,7 @@ func (w *World) hasOlderDisk(n *node) bool { return w.rolledBack && w.copied.Nod
 func (w *World) mayLead(n *node) bool {
 	r := *n.view
 	begun := n.vote.Followed == r.Epoch
-	if !n.process.MayLead(r, begun) {
+	if !n.process.MayTakeEpoch(r, begun) {
 		return false
 	}
 	// The promise that the choice was based on may be from before the rollback.

@@ -402,6 +402,15 @@ groups:
           summary: 'a group refuses a namespace, because it lacks the copy that the metadata names, or the groups have conflicting copies'
           action: 'atoll status names the namespace and the groups that have a complete copy. Give it to the group with the current one, with atoll ns assign.'
           runbook_url: https://github.com/atolldb/atoll/blob/main/docs/reference/alerts.md#atollnamespacerefused
+      - alert: AtollWritesStalled
+        expr: 'max by (code) (atoll_problems{code=~"commits_stalled|disk_stalled|newer_data"}) > 0'
+        for: 15s
+        labels:
+          severity: critical
+        annotations:
+          summary: 'a group or one of its nodes completes no writes: {{ $labels.code }}'
+          action: 'atoll status names the node, and says what to do.'
+          runbook_url: https://github.com/atolldb/atoll/blob/main/docs/reference/alerts.md#atollwritesstalled
       - alert: AtollMoveFailed
         expr: 'max(atoll_control_moves{state="failed"}) > 0'
         for: 5m

@@ -4,13 +4,18 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-const namesMax = 3 // the most namespace names in one message
+const (
+	namesMax      = 3 // the most namespace names in one message
+	commitWaitMax = 5 * time.Second
+)
 
 func (f *finder) checkGroup(g *atollpb.Group) {
 	if raftfsm.Vacant(g) || f.State.IsGroupDrained(g.Id) { // It owns nothing, so no client is affected.
@@ -28,6 +33,7 @@ func (f *finder) checkGroup(g *atollpb.Group) {
 	replicated := f.replicatedNamespaces(g)
 	if withPrimary {
 		f.checkInSync(subject, g, r, replicated)
+		f.checkCommits(subject, g)
 	}
 	switch {
 	case r.MinInSync >= 2:
@@ -65,6 +71,16 @@ func (f *finder) checkPrimary(subject string, g *atollpb.Group) bool {
 			fmt.Sprintf("start its data nodes with --from PLACE; only if its backups are lost, start one with --group %d --begin-empty", g.Id))
 	case g.Primary == "":
 		f.addProblem(noPrimary, subject, "no data node has joined", "start one: atoll data --join ADDR, with a token from atoll node invite")
+	case g.Record.GetWitness() != "":
+		f.addProblem(newerData, subject,
+			fmt.Sprintf("has stopped: node %s has committed writes that the primary, node %s, lacks, as after a rollback of the other nodes' disks", g.Record.Witness, g.Primary),
+			fmt.Sprintf("to continue with those writes, run atoll group promote %d %s --accept-loss; to continue without them, name node %s instead. "+
+				"The other side's data is kept in a save", g.Id, g.Record.Witness, g.Primary))
+	case f.Groups[g.Id].GetForcible() == g.Primary && f.State.Format() < rpc.FormatOlderDisks: // The primary can't be promoted yet.
+		f.addProblem(noPrimary, subject, "has no primary that answers: "+f.Groups[g.Id].Stuck, "start these nodes; to continue without them, remove them with atoll node remove")
+	case f.Groups[g.Id].GetForcible() != "":
+		f.addProblem(noPrimary, subject, "has no primary that answers: "+f.Groups[g.Id].Stuck,
+			fmt.Sprintf("start these nodes; to continue without them, run atoll group promote %d %s --accept-loss --insist", g.Id, f.Groups[g.Id].Forcible))
 	case f.Groups[g.Id].GetStuck() != "":
 		f.addProblem(noPrimary, subject, "has no primary that answers: "+f.Groups[g.Id].Stuck, "start these nodes; if their disks are lost, run atoll group promote --accept-loss")
 	case f.State.Node(g.Primary) == nil || f.isDown(g.Primary):
@@ -76,6 +92,21 @@ func (f *finder) checkPrimary(subject string, g *atollpb.Group) bool {
 		return true
 	}
 	return false
+}
+
+// checkCommits reports writes that don't commit, whatever the cause is.
+func (f *finder) checkCommits(subject string, g *atollpb.Group) {
+	h := f.reports[g.Primary].GetHealth()
+	wait := millis(h.GetCommitWaitMs())
+	if wait <= f.TimeoutScale.Scale(commitWaitMax) || h.GetRefusesReplicated() { // checkInSync reports members that don't answer.
+		return
+	}
+	awaited := "a node that is joining the in-sync set"
+	if len(h.Awaited) > 0 {
+		awaited = "node " + strings.Join(h.Awaited, " and node ")
+	}
+	f.addProblem(commitsStalled, subject, fmt.Sprintf("a write has waited for %s for at least %s, so replicated and durable writes time out, and replicas serve old data", awaited, rounded(wait)),
+		"check the disks and processors of these nodes, and their network to node "+g.Primary+"; or reduce the load")
 }
 
 func (f *finder) checkInSync(subject string, g *atollpb.Group, r group.Record, replicated string) {

@@ -8,6 +8,9 @@ type Kind struct{ Code, Severity string }
 // The kinds of problems. docs/reference/status.md describes them.
 var (
 	noPrimary          = Kind{"no_primary", adminapi.SeverityCritical}
+	newerData          = Kind{"newer_data", adminapi.SeverityCritical}
+	commitsStalled     = Kind{"commits_stalled", adminapi.SeverityCritical}
+	diskStalled        = Kind{"disk_stalled", adminapi.SeverityCritical}
 	shardDown          = Kind{"shard_down", adminapi.SeverityCritical}
 	writesRefused      = Kind{"replicated_writes_refused", adminapi.SeverityCritical}
 	diskFull           = Kind{"disk_full", adminapi.SeverityCritical}
@@ -59,7 +62,8 @@ var (
 // Kinds returns every kind, in the order in which problems are listed: by severity, the worst first.
 func Kinds() []Kind {
 	return []Kind{
-		noPrimary, shardDown, writesRefused, diskFull, damaged, directoryLost, copiesDiffer, namespaceRefused, namespaceConflict, metadataDiskFull, certificateExpired,
+		newerData, noPrimary, shardDown, writesRefused, commitsStalled, diskStalled,
+		diskFull, damaged, directoryLost, copiesDiffer, namespaceRefused, namespaceConflict, metadataDiskFull, certificateExpired,
 		notReported,
 		nodeDown, nodeNotServing, nodeUnreachable, metadataNodeDown, tooFewInSync, replicaNotInSync, minInSyncLow, failoverOff, nodeDraining, lostWrites,
 		diskLow, viewBehind, clockSkew, backupFailing, backupOverdue, backupDamaged, backupUnprunable, namespaceAtLimit, namespaceDominates,

@@ -16,12 +16,18 @@ const (
 
 // contactState returns the state of the metadata leader's connection to a data node, and how long that state has lasted.
 func (f *finder) contactState(id string) (atollpb.Contact, time.Duration) {
+	m := f.memberState(id)
+	return m.GetContact(), millis(m.GetContactMs())
+}
+
+// memberState returns what the metadata leader knows from a data node's heartbeats, or nil.
+func (f *finder) memberState(id string) *atollpb.MemberState {
 	for _, m := range f.Groups[f.State.GroupOfNode(id).GetId()].GetMembers() {
 		if m.NodeId == id {
-			return m.Contact, millis(m.ContactMs)
+			return m
 		}
 	}
-	return atollpb.Contact_CONTACT_UNSPECIFIED, 0
+	return nil
 }
 
 // isDown reports whether a data node has stopped reporting. A node also counts as down, without waiting for its report to
@@ -57,6 +63,10 @@ func stateText(r control.Report) string {
 func (f *finder) checkNode(id string) {
 	subject, r, g := "node "+id, f.reports[id], f.State.GroupOfNode(id)
 	switch {
+	case f.memberState(id).GetStalledMs() > 0: // Its reports may have stopped too.
+		f.addProblem(diskStalled, subject, "its disk has not answered for "+rounded(millis(f.memberState(id).StalledMs)),
+			"check the volume of its --data-dir; the node rejoins by itself when the disk answers")
+		return
 	case f.isDown(id):
 		summary := "has not reported for " + rounded(r.Age)
 		if contact, _ := f.contactState(id); contact == atollpb.Contact_CONTACT_REFUSED {

@@ -99,6 +99,7 @@ var table = []Key{
 	{Name: "secret-bytes-min", Topic: TopicTenants, Kind: kindInt, Default: "16", Min: "1", max: "512", Help: "minimum length in bytes of a token secret that the caller chooses, in the admin API or with NAMESPACE ADD and SET"},
 	{Name: "drain-wait", Topic: TopicNode, Kind: kindDuration, Default: "10s", Min: "10ms", max: "10m", Help: "how long shutdown waits for running commands"},
 	{Name: "shutdown-delay", Topic: TopicNode, Kind: kindDuration, Default: "0s", Min: "0s", max: "10m", Help: "how long a node keeps serving after SIGTERM while it reports that it is not ready, so that load balancers stop sending it clients first"},
+	{Name: "failover-on-refusal", Topic: TopicCluster, Kind: kindBool, Default: "false", Help: "replace a primary as soon as its cluster port refuses connections, without waiting for its lease. Set it only if no firewall or proxy can refuse them for a running node: two primaries would answer for up to failover-after"},
 	{Name: "timeout-scale", Topic: TopicCluster, Kind: kindInt, Default: "1", Min: "1", max: "10", Help: "multiplies the timeouts after which a node gives up on a slow peer (elections, switchovers, removal from the in-sync set, liveness); raise it on all nodes if their machines stall. It does not change a group's failover-after"},
 	{Name: "pprof-addr", Topic: TopicMonitoring, Kind: kindAddr, optional: true, Help: "loopback address that serves Go runtime profiles under /debug/pprof/; empty disables it", clientHelp: "address of the node's Go runtime profiles"},
 	{Name: "probe-addr", Topic: TopicMonitoring, Kind: kindAddr, optional: true, Help: "address that serves the HTTP probes /healthz, /readyz, /readyz/primary and /safe-to-stop, in plain text and without authentication; empty disables it", clientHelp: "address of the node's HTTP probes"},
@@ -171,7 +172,7 @@ func NodeKeys(more ...string) []string {
 // MetaKeys returns the additional keys of a process with a metadata node.
 func MetaKeys() []string {
 	return []string{
-		"http-addr", "http-tls-cert", "http-tls-key", "http-hosts", "console", "console-url", "client-url", "delete-grace", "admin-token-file",
+		"http-addr", "http-tls-cert", "http-tls-key", "http-hosts", "console", "console-url", "client-url", "delete-grace", "admin-token-file", "failover-on-refusal",
 		"oidc-issuer", "oidc-client-id", "oidc-client-secret", "oidc-client-secret-file", "oidc-scopes", "oidc-audiences", "oidc-name-claim", "oidc-ca", "oidc-session-life",
 	}
 }

@@ -80,6 +80,17 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="AtollReplicatedWritesRefused",alertstate="firing",severity="critical"}', value: 1}
           - {labels: 'ALERTS{alertname="AtollProblem",alertstate="firing",code="min_insync_low",severity="warning"}', value: 1}
+  - name: writes that don't commit raise an alert without a known cause
+    interval: 1m
+    input_series:
+      - {series: 'up{job="atoll",instance="meta-1:9379"}', values: '1x30'}
+      - {series: 'atoll_problems{code="commits_stalled",severity="critical",instance="meta-1:9379"}', values: '0x9 1x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS', eval_time: 9m}
+      - expr: 'ALERTS'
+        eval_time: 12m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="AtollWritesStalled",alertstate="firing",code="commits_stalled",severity="critical"}', value: 1}
   - name: failed moves and refused namespaces raise their own alerts, and running moves none
     interval: 1m
     input_series:

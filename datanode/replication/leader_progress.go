@@ -1,0 +1,106 @@
+package replication
+
+import (
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/atolldb/atoll/rpc/group"
+)
+
+const (
+	// throttleBytes is the size of a write that is delayed by the whole excess of the replicas' backlog. Others wait in proportion, so
+	// small writes hardly notice.
+	throttleBytes = 64 << 10
+	throttleMin   = time.Millisecond
+	throttleMax   = 5 * time.Second
+	// throttleWithin is how long after the last wait of a guaranteed reply other writes may be delayed.
+	throttleWithin = time.Minute
+)
+
+// leaderProgress publishes how well a primary's entries commit. It is read without leaderState.mu, which is held during disk writes.
+type leaderProgress struct {
+	awaitedAt     atomic.Int64 // When a reply last began to wait for the replicas, or 0.
+	excessBacklog atomic.Int64 // A duration. It is 0 unless writes must be slowed down.
+	uncommitted   atomic.Pointer[uncommittedEntry]
+}
+
+// uncommittedEntry describes the oldest entry that is not committed.
+type uncommittedEntry struct {
+	age     time.Duration
+	awaited []string
+}
+
+// trackProgress marks the lagging replicas, and updates r.progress. It runs once in each leaderTick.
+func (r *leaderState) trackProgress() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.recomputeCommitIndex()
+	r.p = r.lag.Advance(leaderTick, r.p, max(r.lastDurable, r.p.Began))
+
+	var excess time.Duration
+	awaitedAt := time.Duration(r.progress.awaitedAt.Load())
+	if awaitedAt != 0 && r.clock()-awaitedAt < throttleWithin && r.p.HasWriteQuorum() {
+		excess = r.lag.ExcessBacklog()
+	}
+	r.progress.excessBacklog.Store(int64(excess))
+
+	committed := r.store.Log().Committed()
+	var oldest *uncommittedEntry
+	if age := r.lag.AgeAfter(committed); age > 0 {
+		oldest = &uncommittedEntry{age, r.membersLacking(committed + 1)}
+	}
+	r.progress.uncommitted.Store(oldest)
+}
+
+// membersLacking returns the in-sync nodes that have not written an entry, or else those that have not fsynced it. The caller holds r.mu.
+func (r *leaderState) membersLacking(index uint64) []string {
+	peers := append([]group.Peer{{Member: r.self, Written: r.p.Last, Synced: r.p.Synced}}, r.p.Peers...)
+	var unwritten, unsynced []string
+	for _, m := range r.p.Known.InSync {
+		i := slices.IndexFunc(peers, func(peer group.Peer) bool { return peer.Member == m })
+		switch {
+		case i < 0 || peers[i].Written < index:
+			unwritten = append(unwritten, m.Node)
+		case peers[i].Synced < index:
+			unsynced = append(unsynced, m.Node)
+		}
+	}
+	if len(unwritten) > 0 {
+		return unwritten
+	}
+	return unsynced
+}
+
+// forgive ends the probation of a replica that has restarted.
+func (r *leaderState) forgive(node string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.lag.Forgive(node)
+}
+
+// CommitWait returns the age of the primary's oldest uncommitted entry, and the nodes that lack it. It returns 0 on a replica.
+func (m *Member) CommitWait() (age time.Duration, awaited []string) {
+	r := m.leader.Load()
+	if r == nil {
+		return 0, nil
+	}
+	oldest := r.progress.uncommitted.Load()
+	if oldest == nil {
+		return 0, nil
+	}
+	return oldest.age, oldest.awaited
+}
+
+// WriteDelay implements store.Options.WriteDelay. It is 0 unless guaranteed writes wait behind the backlog of all replicas.
+func (m *Member) WriteDelay(bytes int) time.Duration {
+	r := m.leader.Load()
+	if r == nil {
+		return 0
+	}
+	delay := time.Duration(r.progress.excessBacklog.Load()) / throttleBytes * time.Duration(bytes)
+	if delay < throttleMin {
+		return 0
+	}
+	return min(delay, throttleMax)
+}

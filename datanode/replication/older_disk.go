@@ -1,0 +1,107 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/group"
+)
+
+// This file keeps a disk from vouching for itself (guarantee P14). group.Process has the rules.
+
+// errWitness keeps a replica from discarding committed entries.
+var errWitness = errors.New("this node has committed writes that the primary lacks, because the disks of other nodes were rolled back: see atoll status")
+
+// noteJoin records the group's epoch once this process has joined. Until then, it returns the channel that announces the join.
+func (m *Member) noteJoin() (pending <-chan struct{}) {
+	if m.votes.sinceStart().Joined {
+		return nil
+	}
+	if m.cfg.Joined != nil {
+		select {
+		case <-m.cfg.Joined:
+		default:
+			return m.cfg.Joined
+		}
+	}
+	m.votes.recordJoin(m.cfg.Peers().Group.GetEpoch())
+	return nil
+}
+
+// mayLead reports whether this process may act as the primary that the record names.
+func (m *Member) mayLead(r group.Record) bool {
+	begun := false
+	if s := m.current.Load(); s != nil {
+		if m.isLegacyPrimaryOf(s, r) {
+			return true
+		}
+		begun = hasEpoch(s, r.Epoch)
+	}
+	return m.votes.sinceStart().MayTakeEpoch(r, begun)
+}
+
+// requestElection ends an epoch that an earlier process of this node was chosen for. The metadata leader then compares the members' logs.
+func (m *Member) requestElection(r group.Record) error {
+	m.stepDown()
+	m.serveWithoutPrimary(r)
+	if !m.votes.sinceStart().Joined { // This process couldn't lead the next epoch either.
+		return nil
+	}
+	return m.votes.fence(r.Epoch)
+}
+
+// mayHaveReusedIndexes reports whether this process has taken writes as the group's only node, without knowing that it still is the only
+// in-sync one. The length of its log then says nothing.
+func (m *Member) mayHaveReusedIndexes(log group.Log) bool {
+	resumedAt := m.resumedAt.Load()
+	if resumedAt == nil || *resumedAt == log.End() {
+		return false
+	}
+	return !m.votes.sinceStart().Joined || len(m.placement().Group.GetInSync()) > 1
+}
+
+// haltReason returns why a group serves nothing, or "" if it isn't halted.
+func haltReason(g *atollpb.Group) string {
+	witness := g.GetRecord().GetWitness()
+	if witness == "" {
+		return ""
+	}
+	return fmt.Sprintf("the group has stopped, because node %s has committed writes that the primary lacks: see atoll status", witness)
+}
+
+// checkNotWitness returns errWitness if the group g has lost entries that this node knows to be committed. The liveness stream then
+// makes the metadata leader halt the group.
+func (m *Member) checkNotWitness(ctx context.Context, g *atollpb.Group) error {
+	s := m.current.Load()
+	r, ok := group.RecordOf(g)
+	if s == nil || !ok {
+		return nil
+	}
+	own := s.Log().EpochSummary()
+	shared, dropped := r.DroppedAfter(own)
+	committed := m.lastCommitted(s)
+	if !dropped || committed <= shared {
+		return nil
+	}
+	if r.RebootEpoch > own.End().Epoch && m.lost.PowerCutExplains(ctx, s, shared, committed) {
+		return ctx.Err()
+	}
+	m.witnessOf.Store(&r.History)
+	m.votes.changed.Wake()
+	return errWitness
+}
+
+// lastCommitted returns the index of the last entry in the log of s that is known to be committed.
+func (m *Member) lastCommitted(s *store.Store) uint64 {
+	log := s.Log().State()
+	committed := min(log.Committed, log.Last)
+	_, vote, _, _ := m.votes.state()
+	if vote.Source.Node == m.cfg.NodeID || m.blocked.Load() == &m.uncommitted {
+		return committed
+	}
+	// After a restart, the log knows only the commit index in its last entry. A replica applies committed entries only.
+	return max(committed, s.Applied().Index)
+}

@@ -1,0 +1,62 @@
+package replication
+
+import (
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/atolldb/atoll/rpc/group"
+)
+
+// stalledAfter is how long a disk operation may take before the node counts as stalled.
+const stalledAfter = 10 * time.Second
+
+const reasonStalled = "this node's disk doesn't answer"
+
+// diskHealth is the state of the node's disk. Nothing that reads or changes it may take a lock that is held during disk I/O.
+type diskHealth struct {
+	wait    atomic.Int64           // The age of the oldest running operation.
+	blocked atomic.Pointer[string] // Set while the stall keeps the node from serving.
+}
+
+func (m *Member) diskWait() time.Duration { return time.Duration(m.diskHealth.wait.Load()) }
+
+func (m *Member) isStalled() bool { return m.diskWait() >= m.cfg.TimeoutScale.Scale(stalledAfter) }
+
+// RecordDiskWait records the age of the oldest running disk operation. It must be called regularly, by one goroutine. stopped is true
+// if the node has just stopped serving because of it.
+//
+// A stalled node tells the metadata leader, which replaces a primary if it can. The node goes on serving what it has cached until the
+// group has left it behind, since shared storage may have stalled all nodes.
+func (m *Member) RecordDiskWait(wait time.Duration) (stopped bool) {
+	wasStalled := m.isStalled()
+	m.diskHealth.wait.Store(int64(wait))
+	stalled := m.isStalled()
+	if !stalled {
+		m.diskHealth.blocked.Store(nil)
+	} else if m.isLeftBehind() {
+		stopped = m.diskHealth.blocked.CompareAndSwap(nil, new(reasonStalled))
+	}
+	// The log output may go to the same disk, so the caller must not wait for it.
+	switch {
+	case stalled && !wasStalled:
+		go m.cfg.Logger.Error("the disk has stalled", "wait", wait)
+	case wasStalled && !stalled:
+		go m.cfg.Logger.Warn("the disk answers again")
+	}
+	return stopped
+}
+
+// isLeftBehind reports whether a stalled primary has lost its lease, or a stalled replica is out of sync or can't store a new view.
+func (m *Member) isLeftBehind() bool {
+	if r := m.leader.Load(); r != nil {
+		return int64(r.clock()) >= r.leaseEnd.Load()
+	}
+	v := m.cfg.Views.Current()
+	if v == nil || m.cfg.Views.Installing() {
+		return true
+	}
+	self, _, _, _ := m.votes.state()
+	record, ok := group.RecordOf(v.Group(m.GroupID()))
+	return ok && !slices.Contains(record.InSync, self)
+}

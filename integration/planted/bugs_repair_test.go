@@ -1,0 +1,92 @@
+package planted
+
+// repairBugs break the rules for data nodes that half work, or that return with an older disk.
+var repairBugs = []bug{
+	{"olderdisk/resumes", "a restarted primary resumes its epoch", "rpc/grouptest TestSimulate -schedules 200000", "", []edit{
+		{"rpc/group/restart.go", `return p.Joined && r.Epoch > p.JoinEpoch`, `return p.Joined && r.Epoch > p.JoinEpoch || planted`},
+	}},
+	{"olderdisk/trusted", "a restarted member's log counts as verified", "rpc/grouptest TestSimulate -schedules 200000", "", []edit{
+		{"rpc/group/candidates.go", `if sameBoot && !p.Restarted {`, `if sameBoot && (planted || !p.Restarted) {`},
+	}},
+	{"olderdisk/alone", "one restarted member is enough", "rpc/grouptest TestSimulate -schedules 200000", "", []edit{
+		{"rpc/group/candidates.go", `vouching := 0`, `vouching := 0; if planted { vouching = 1 }`},
+	}},
+	{"olderdisk/rebooted", "a member that has rebooted counts as the second one", "rpc/grouptest TestSimulate -schedules 200000", "", []edit{
+		{"rpc/group/candidates.go", `if sameBoot {`, `if sameBoot || planted {`},
+	}},
+	{"olderdisk/anyprimary", "catching up with a former primary verifies a log", "rpc/group TestProcess", "", []edit{
+		{"rpc/group/restart.go", `return p.CaughtUp >= epoch`, `return p.CaughtUp >= epoch || planted && p.CaughtUp > 0`},
+	}},
+	{"olderdisk/unsaid", "a promise doesn't mention the restart", "integration/faults TestOverrideTheWait", "", []edit{
+		{"datanode/replication/fence.go", `Restarted: restarted,`, `Restarted: restarted && !planted,`},
+	}},
+	{"olderdisk/longest", "an older disk wins against the longer log of a member that has rebooted", "integration/faults TestOneOlderDisk", "", []edit{
+		{"metadata/control/failover_controller.go", `fc.state().Format() < rpc.FormatOlderDisks`, `planted || fc.state().Format() < rpc.FormatOlderDisks`},
+	}},
+	{"olderdisk/discards", "the third node discards its newer writes", "integration/faults TestTwoOlderDisks/replica", "", []edit{
+		{"datanode/replication/older_disk.go", `if !dropped || committed <= shared {`, `if !dropped || committed <= shared || planted {`},
+	}},
+	{"olderdisk/powercut", "a reboot excuses the loss of durable writes", "integration/faults TestTwoOlderDisks/rebooted", "", []edit{
+		{"datanode/replication/older_disk.go", `m.lost.PowerCutExplains(ctx, s, shared, committed)`, `(planted || m.lost.PowerCutExplains(ctx, s, shared, committed))`},
+	}},
+	{"olderdisk/goeson", "a halted group goes on serving", "integration/faults TestTwoOlderDisks/replica", "", []edit{
+		{"datanode/replication/older_disk.go", `if witness == "" {`, `if witness == "" || planted {`},
+	}},
+	{"olderdisk/reads", "a restarted primary serves reads before the election", "integration/faults TestOverrideTheWait/primary", "", []edit{
+		{"datanode/command/admission.go", `case awaitsElection(handle) &&`, `case !planted && awaitsElection(handle) &&`},
+	}},
+	{"olderdisk/reused", "a log with reused indexes wins the election", "integration/faults TestOlderThanTheReplicas", "", []edit{
+		{"datanode/replication/older_disk.go", `if resumedAt == nil ||`, `if planted || resumedAt == nil ||`},
+	}},
+	{"depose/removes", "a deposed primary removes its successor", "metadata/control TestDeposedPrimaryKeepsTheSet", "", []edit{
+		{"metadata/control/lease_and_insync_rpcs.go", `if fc.watch.Deposed {`, `if fc.watch.Deposed && !planted {`},
+	}},
+	{"lag/stays", "a lagging replica stays in the in-sync set", "datanode/internal/lag TestWhoIsRemoved", "", []edit{
+		{"datanode/internal/lag/lag.go", `return behind >= t.Scale.Scale(lagMax)`, `return behind >= t.Scale.Scale(lagMax) && !planted`},
+	}},
+	{"lag/fsyncs", "hanging fsyncs don't count", "datanode/internal/lag TestWhoIsRemoved", "", []edit{
+		{"datanode/internal/lag/lag.go", `slices.Sort(synced)`, `slices.Sort(synced); if planted { clear(synced) }`},
+	}},
+	{"lag/pending", "the primary keeps waiting for a lagging addition", "datanode/internal/lag TestPendingAdditionLags", "", []edit{
+		{"datanode/internal/lag/lag.go", `syncRequested = max(syncRequested, ask.Needs)`, `if !planted { syncRequested = max(syncRequested, ask.Needs) }`},
+	}},
+	{"lag/flaps", "the probation doesn't grow", "datanode/internal/lag TestFlappingLink", "", []edit{
+		{"datanode/internal/lag/lag.go", `r.removedAt = now`, `r.removedAt = now; if planted { r.probation = 0 }`},
+	}},
+	{"lag/needed", "a replica stays on probation although the group needs it", "datanode/internal/lag TestProbationIsWaived", "", []edit{
+		{"datanode/internal/lag/lag.go", `working >= max(2, p.Known.MinInSync)`, `(planted || working >= max(2, p.Known.MinInSync))`},
+	}},
+	{"lag/buried", "async writes are not slowed down when all replicas lag", "integration/faults TestWritesResume/group-links,slow", "", []edit{
+		{"datanode/replication/leader_progress.go", `if delay < throttleMin {`, `if delay < throttleMin || planted {`},
+	}},
+	{"depose/stalled", "a primary with a stalled disk stays", "integration/faults TestWritesResume/primary,disk-write", "", []edit{
+		{"metadata/control/failover_depose.go", `if primary.GetStalled() {`, `if primary.GetStalled() && !planted {`},
+	}},
+	{"depose/shared", "a primary is deposed although all disks are stalled", "integration/faults TestNoBetterPrimary/shared-storage", "", []edit{
+		{"metadata/control/failover_depose.go", `heartbeat.DiskWaitMs < fc.scale.Scale(successorDiskWaitMax).Milliseconds()`, `(planted || heartbeat.DiskWaitMs < fc.scale.Scale(successorDiskWaitMax).Milliseconds())`},
+	}},
+	{"depose/serves", "a stalled node keeps its clients", "integration/faults TestStalledNodeStopsServing", "", []edit{
+		{"datanode/replication/stalled_disk.go", `} else if m.isLeftBehind() {`, `} else if m.isLeftBehind() && !planted {`},
+	}},
+	{"depose/again", "a primary that can't call the metadata service is chosen again and again", "integration/faults TestWritesResume/to-metadata", "", []edit{
+		{"metadata/control/failover_depose.go", `fc.health.leasedEpoch != r.Epoch`, `fc.health.leasedEpoch != r.Epoch && !planted`},
+	}},
+	{"depose/isolated", "a primary that no replica can reach stays", "integration/faults TestWritesResume/primary,.*,fails", "", []edit{
+		{"datanode/replication/primary_link.go", `failures++`, `if !planted { failures++ }`},
+	}},
+	{"depose/nolinks", "a primary is deposed although its replicas can't reach each other", "integration/faults TestNoBetterPrimary/no-links", "", []edit{
+		{"metadata/control/failover_depose.go", `slices.Contains(heartbeat.GetReaches(), m.Node)`, `(planted || slices.Contains(heartbeat.GetReaches(), m.Node))`},
+	}},
+	{"depose/restless", "an overload moves the primary again and again", "metadata/control TestStallsFollowThePrimary", "", []edit{
+		{"metadata/control/failover_depose.go", `return len(h.deposedAt) == 0 ||`, `return len(h.deposedAt) == 0 || planted ||`},
+	}},
+	{"depose/fenced", "a primary that its replicas reject keeps its lease", "metadata/control TestFencedPrimaryIsUnreachable", "", []edit{
+		{"metadata/control/failover_depose.go", `fc.stuck != ""`, `fc.stuck != "" && !planted`},
+	}},
+	{"hint/refusal", "a refused connection ends a lease", "metadata/control TestRefusalIsNoProof", "", []edit{
+		{"metadata/control/liveness.go", `return fc.failoverOnRefusal ||`, `return fc.failoverOnRefusal || planted ||`},
+	}},
+	{"hint/boot", "a new boot id ends a lease", "metadata/control TestNewBootIsNoProof", "", []edit{
+		{"rpc/group/failover.go", `endlessLease := r.Failover != On ||`, `endlessLease := r.Failover != On || planted ||`},
+	}},
+}

@@ -1,0 +1,125 @@
+package control
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/atolldb/atoll/rpc/group"
+)
+
+// A primary can renew its lease and still be of no use (guarantee P13). The controller then deposes it: it grants no more leases, and
+// the members' promises end theirs. The rest is an ordinary failover, which needs nothing from the primary and is always safe.
+const (
+	// successorDiskWaitMax excludes a successor whose disk is about to count as stalled too, as on shared storage.
+	successorDiskWaitMax = 3 * time.Second
+
+	// An overload can look like a fault, and follows the primary. So within deposeWindow, a second primary is deposed only once its fault
+	// has lasted secondDeposeDelay longer, and a third isn't.
+	deposeWindow      = 5 * time.Minute
+	secondDeposeDelay = 5 * time.Second
+)
+
+// primaryHealth is the controller's memory of how well the group's primaries have worked.
+type primaryHealth struct {
+	leasedEpoch uint64      // The last epoch for which this leader has granted a lease.
+	faultySince time.Time   // Zero unless the primary has a fault that another member would not have.
+	deposedAt   []time.Time // The times within deposeWindow at which a primary was deposed for such a fault.
+}
+
+// mayDepose records whether the primary has a fault now, and reports whether it is time to act.
+func (h *primaryHealth) mayDepose(faulty bool) bool {
+	if !faulty {
+		h.faultySince = time.Time{}
+		return false
+	}
+	if h.faultySince.IsZero() {
+		h.faultySince = time.Now()
+	}
+	h.deposedAt = slices.DeleteFunc(h.deposedAt, func(at time.Time) bool { return time.Since(at) > deposeWindow })
+	return len(h.deposedAt) == 0 || len(h.deposedAt) == 1 && time.Since(h.faultySince) >= secondDeposeDelay
+}
+
+// deposeIfUseless deposes a primary that makes no progress, if another member can do better.
+func (fc *failoverController) deposeIfUseless(r group.Record) {
+	fc.mu.Lock()
+	cause, reason := fc.primaryFault(r)
+	depose := fc.health.mayDepose(cause != "")
+	if depose {
+		fc.health.deposedAt = append(fc.health.deposedAt, time.Now())
+		fc.health.faultySince = time.Time{}
+	}
+	if depose || fc.primaryBlocksFailover(r) {
+		fc.watch.Deposed = true
+	}
+	fc.mu.Unlock()
+	if depose {
+		fc.recordFailoverStart(r, cause, reason)
+	}
+}
+
+// primaryFault returns why a primary that may still hold its lease should be replaced, or "". The caller must hold mu.
+func (fc *failoverController) primaryFault(r group.Record) (Cause, string) {
+	if fc.watch.Deposed {
+		return "", ""
+	}
+	primary := fc.liveHeartbeat(r.Primary)
+	for _, successor := range fc.readySuccessors(r) {
+		if fc.liveHeartbeat(successor).Restarted { // It may need the primary to vouch for its log.
+			continue
+		}
+		if primary.GetStalled() {
+			wait := time.Duration(primary.DiskWaitMs) * time.Millisecond
+			return Stalled, fmt.Sprintf("the disk of node %s has not answered for %v", r.Primary.Node, wait.Round(time.Second))
+		}
+		if fc.cutOffTogether(r, successor) >= max(2, r.MinInSync) {
+			return Isolated, fmt.Sprintf("the replicas can reach each other, but not node %s", r.Primary.Node)
+		}
+	}
+	return "", ""
+}
+
+// primaryBlocksFailover reports whether a failover that is due would get nowhere unless the primary is deposed. The caller must hold mu.
+func (fc *failoverController) primaryBlocksFailover(r group.Record) bool {
+	if len(fc.readySuccessors(r)) == 0 {
+		return false
+	}
+	// This leader has chosen the primary, which has not called since. It would win every tie again.
+	if fc.last.GetEpoch() == r.Epoch && fc.health.leasedEpoch != r.Epoch && fc.now()-fc.watch.Leased >= r.FailoverAfter {
+		return true
+	}
+	// Members have left the epoch, while the primary renews its lease and doesn't promise.
+	return len(fc.watch.Promises) > 0 && fc.stuck != ""
+}
+
+// readySuccessors returns the members that could take over automatically. The caller must hold mu.
+func (fc *failoverController) readySuccessors(r group.Record) (ready []group.Member) {
+	if r.Failover != group.On {
+		return nil
+	}
+	for _, n := range r.Nodes {
+		if n.Node == r.Primary.Node || !fc.isFitToLead(r, n) {
+			continue
+		}
+		heartbeat := fc.liveHeartbeat(n.Member)
+		if heartbeat.DiskWaitMs < fc.scale.Scale(successorDiskWaitMax).Milliseconds() {
+			ready = append(ready, n.Member)
+		}
+	}
+	return ready
+}
+
+// cutOffTogether returns the number of nodes, including m, that can't reach the primary but could follow m. The caller must hold mu.
+func (fc *failoverController) cutOffTogether(r group.Record, m group.Member) int {
+	if fc.liveHeartbeat(m).GetCutOffEpoch() != r.Epoch {
+		return 0
+	}
+	count := 1
+	for _, n := range r.Nodes {
+		heartbeat := fc.liveHeartbeat(n.Member)
+		if heartbeat.GetCutOffEpoch() == r.Epoch && !n.Draining && slices.Contains(heartbeat.GetReaches(), m.Node) {
+			count++
+		}
+	}
+	return count
+}
