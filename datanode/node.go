@@ -26,6 +26,8 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/connlimit"
+	"github.com/atolldb/atoll/internal/retention"
+	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 	"github.com/cockroachdb/pebble/v2"
@@ -61,6 +63,8 @@ type Node struct {
 	restores *restore.Jobs
 	backups  *backupjob.Scheduler
 
+	retention *retention.StoredClock
+
 	// The store's background work reaches the server and the executor through these pointers. The store is opened
 	// first, so the pointers are nil until the server and the executor are built.
 	hookServer   atomic.Pointer[resp.Server]
@@ -94,6 +98,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		cfg: c, identity: id, conns: membership.NewConns(c.Identity), files: files, joined: make(chan struct{}),
 		cache: pebble.NewCache(c.BlockCacheBytes), tables: pebble.NewFileCache(min(runtime.GOMAXPROCS(0), 1+files.Tables/64), files.Tables),
 	}
+	n.retention = retention.Open(c.Machine, c.Dir, time.Now, c.Log)
 	if _, err := backup.ParseKey(c.Backup.Key); err != nil { // Fail now, and not when the first backup is due.
 		return nil, errors.Join(err, n.Close())
 	}
@@ -143,6 +148,12 @@ func (n *Node) storeOptions(dir string) store.Options {
 		FS: machinefs.New(n.cfg.Machine), Dir: dir, BlockCache: n.cache, FileCache: n.tables, RowCacheBytes: n.cfg.RowCacheBytes, WriteBufferBytes: n.cfg.WriteBufferBytes, RunsBytes: n.cfg.RunsBytes,
 		DirectReadsAbove: n.cfg.DirectReadsAbove, SegmentBytes: n.cfg.SegmentBytes, RetainBytes: n.cfg.RetainBytes, RetainAge: n.cfg.RetainAge,
 		ReserveBytes: n.cfg.ReserveBytes, SyncEvery: syncEvery, Now: time.Now, Logger: n.cfg.Log, Fatal: n.cfg.Fatal,
+		Retention: n.retention.Clock,
+		PrimaryTime: func(s *store.Store, t time.Time) {
+			if s == n.member.Store() { // A restore replays old entries into a store of its own.
+				n.retention.Observe(t)
+			}
+		},
 		DiskUsed: func(namespace, read, logged uint64) {
 			if ex := n.hookExecutor.Load(); ex != nil {
 				ex.CountDiskUse(namespace, read, logged)
@@ -246,6 +257,7 @@ func (n *Node) run(ctx context.Context) error {
 		start("disconnect removed nodes", unfailing(n.disconnectRemovedNodes))
 	}
 	start("serve RESP", n.server.Run)
+	start("save the retention clock", unfailing(n.saveRetentionClock))
 	start("relay", n.relay.Run)
 	start("watch the disk", unfailing(n.watchDisk))
 	start("measure disk use", unfailing(n.measureDisk))
@@ -258,6 +270,13 @@ func (n *Node) run(ctx context.Context) error {
 		return err
 	}
 	return nil
+}
+
+func (n *Node) saveRetentionClock(ctx context.Context) {
+	n.retention.Run(ctx, func() bool {
+		v := n.views.Current()
+		return v != nil && v.FormatVersion() >= rpc.FormatOlderDisks
+	})
 }
 
 // joinAndReplicate joins the cluster, starts the tasks that need a joined node, and then runs replication.

@@ -17,6 +17,8 @@ import (
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/retention"
+	"github.com/atolldb/atoll/internal/stall"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -111,8 +113,11 @@ func (v *verifier) namesOf(shards []uint64) (names []string) {
 	return names
 }
 
-// checkIdentity checks identity.json, and returns whether that file says that the node has data.
+// checkIdentity checks the retention clock and identity.json, and returns whether the latter says that the node has data.
 func (v *verifier) checkIdentity(nodeID string) (hadData bool) {
+	if err := retention.Verify(machine.Machine{}, v.dir); err != nil {
+		v.reportFileProblem(retention.File, err.Error(), false)
+	}
 	id, hadData, err := membership.ReadIdentity(v.dir)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
@@ -133,6 +138,9 @@ func (v *verifier) checkStrayFiles() error {
 	}
 	for _, e := range entries {
 		name := e.Name()
+		if name == stall.ProbeFile || strings.TrimSuffix(name, ".tmp") == retention.File {
+			continue
+		}
 		if strings.TrimSuffix(name, ".tmp") != membership.IdentityFile && !tenant.Owns(name) && !replication.Owns(name) {
 			v.reportFileProblem(name, "unexpected file or directory", false)
 		}

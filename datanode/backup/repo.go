@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/retention"
 	"github.com/atolldb/atoll/internal/retry"
 	"golang.org/x/time/rate"
 )
@@ -31,6 +32,8 @@ type Repo struct {
 	// long.
 	Pause, Stall time.Duration
 	Now          func() time.Time
+	// Retention, if not nil, keeps a jump of Now from deleting the objects of a backup in progress.
+	Retention *retention.Clock
 	// Incarnations are the IDs of the data directories of the cluster's data nodes. Prune uses them to recognize the
 	// cluster's own backups if it can't decrypt their manifests.
 	Incarnations []string

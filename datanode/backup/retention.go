@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -52,7 +53,11 @@ func (r *Repo) Prune(ctx context.Context, k Keep) (gone []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	stay := k.retained(slices.DeleteFunc(slices.Clone(list), func(b Backup) bool { return !own.backups[b.object] }))
+	owned := slices.DeleteFunc(slices.Clone(list), func(b Backup) bool { return !own.backups[b.object] })
+	stay := k.retained(owned)
+	// Backups that a wrong clock has dated in the future must not take the places of those that were made since.
+	latest := slices.IndexFunc(owned, func(b Backup) bool { return b.Name == r.last })
+	maps.Copy(stay, k.retained(owned[:latest+1]))
 	stay[r.last] = true // Keep the latest backup even if a clock was set back.
 	var left []Backup
 	disks := map[string]bool{} // The data directories that still have a backup.
@@ -101,7 +106,7 @@ func (r *Repo) deleteUnreferenced(ctx context.Context, backups []Backup, own own
 			used[f.Object] = true
 		}
 	}
-	before := r.Now().Add(-grace)
+	before := r.Retention.Trusted(r.Now(), grace).Add(-grace)
 	for _, dir := range [...]string{tablesDir, savesDir, damagedDir} {
 		objects, err := r.objects(ctx, dir)
 		if err != nil {

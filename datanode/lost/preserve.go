@@ -168,7 +168,11 @@ func (m *Manager) RunMaintenance(now time.Time, short bool) {
 	m.markChangedKeysIfDue(now)
 	for _, name := range m.cfg.Saves.ListByPrefix(replacedPrefix) {
 		info, err := m.cfg.FS.Stat(m.cfg.Saves.Path(name))
-		if err != nil || !short && now.Sub(info.ModTime()) < replacedMaxAge || m.cfg.Saves.ClaimDir() != nil {
+		if err != nil {
+			continue
+		}
+		age := m.cfg.Options(m.cfg.Dir).Retention.Trusted(now, replacedMaxAge).Sub(info.ModTime())
+		if !short && age < replacedMaxAge || m.cfg.Saves.ClaimDir() != nil {
 			continue
 		}
 		err = m.cfg.Saves.Remove(name)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/diskfile"
+	"github.com/atolldb/atoll/internal/retention"
 	"github.com/atolldb/atoll/rpc/group"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -24,6 +25,7 @@ type Options struct {
 	RetainBytes  int64         // Segments beyond this total size are removed, oldest first, once nothing needs them.
 	RetainAge    time.Duration // Segments older than this are removed too, once nothing needs them.
 	Now          func() time.Time
+	Retention    *retention.Clock // If it is not nil, it keeps a jump of Now from ending RetainAge early.
 	Logger       *slog.Logger
 }
 

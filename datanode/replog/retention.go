@@ -163,6 +163,6 @@ func (l *Log) droppableLocked(i int, floor uint64) bool {
 			floor = min(floor, p.after)
 		}
 	}
-	oldest := l.opts.Now().Add(-l.opts.RetainAge).UnixMilli()
+	oldest := l.opts.Retention.Trusted(l.opts.Now(), l.opts.RetainAge).Add(-l.opts.RetainAge).UnixMilli()
 	return s.last <= floor && (size > l.opts.RetainBytes || s.writtenMS < oldest || l.scarce.Load())
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
 )
@@ -119,8 +120,12 @@ func (s *Store) applyNext(r *replog.Reader) error {
 	e := &s.replica.locks.entry
 	// Drop the references to the memory of r and of the write buffer, which may be freed before the next entry arrives.
 	defer func() { e.Note, e.Payload = nil, nil }()
+	previousMS := e.TimeMS
 	if err := e.Decode(body); err != nil {
 		return err
+	}
+	if s.opts.PrimaryTime != nil && e.TimeMS > 0 && e.TimeMS/1000 != previousMS/1000 {
+		s.opts.PrimaryTime(s, time.UnixMilli(e.TimeMS))
 	}
 	st := s.applied.Load()
 	if e.Index != st.Index+1 {

@@ -42,6 +42,8 @@ const (
 	// stageGrace is how long the rows that an unfinished restore has loaded are retained while the restore is idle.
 	// Stage.Flush renews the period once half of it has passed.
 	stageGrace = time.Hour
+	// graceRecheckDelay is the interval between checks of a grace period that only the wall clock says is over.
+	graceRecheckDelay = time.Second
 )
 
 // ErrNotDetached means that data which was set aside by FLUSHDB, FLUSHALL or a restore can't be attached to a database.
@@ -202,6 +204,7 @@ func (tx *Tx) detachKeyspace(db DB) bool {
 		a.flushID = tx.flushID
 		tx.ns.expireOldestDetached(detachedMax)
 	}
+	tx.store.opts.Retention.Observe(time.UnixMilli(tx.now))
 	tx.write(systemRow(sysDropped, tx.ns.id, db.ks.number), a.encode(tx.now+grace.Milliseconds()))
 	return true
 }
@@ -342,15 +345,25 @@ func (tx *Tx) dropKeyspace(ks *keyspace) {
 	tx.write(systemRow(sysDropped, tx.ns.id, ks.number), nil)
 }
 
+// graceIsOver reports whether a detached keyspace's grace period has ended by the trusted time.
+func (ks *keyspace) graceIsOver(nowMS int64) bool {
+	until := ks.detachedUntilMS.Load()
+	grace := time.Duration(until-ks.detachedAt()) * time.Millisecond
+	return until <= ks.ns.store.opts.Retention.Trusted(time.UnixMilli(nowMS), grace).UnixMilli()
+}
+
 // sweepDetached marks a retained keyspace, such as the data removed by a FLUSHDB, for deletion once its grace period
 // has ended. The mark is committed before any rows are deleted, so that AttachKeyspaces can't bring back partly deleted data.
 func (s *Store) sweepDetached(tx *Tx, ks *keyspace, now int64) (done int, next int64, err error) {
 	if until := ks.detachedUntilMS.Load(); until > now {
 		return 0, until, nil
 	}
+	if !ks.graceIsOver(now) {
+		return 0, now + graceRecheckDelay.Milliseconds(), nil
+	}
 	return 1, now, s.withSweepTx(tx, ks, func() {
 		// Check again under the lock, because AttachKeyspaces may have given the keyspace back to a database.
-		if ks.detached.Load() != nil && ks.detachedUntilMS.Load() <= now {
+		if ks.detached.Load() != nil && ks.graceIsOver(now) {
 			tx.dropKeyspace(ks)
 		}
 	})

@@ -19,6 +19,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
 	"github.com/atolldb/atoll/datanode/store/writebuffer"
 	"github.com/atolldb/atoll/internal/broadcast"
+	"github.com/atolldb/atoll/internal/retention"
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -80,6 +81,11 @@ type Options struct {
 	// FlushGrace, if not nil, returns how long the data that FLUSHDB removes is kept so that it can be recovered. Zero
 	// means that it isn't kept.
 	FlushGrace func() time.Duration
+	// Retention, if not nil, keeps a jump of Now from ending grace periods and RetainAge early.
+	Retention *retention.Clock
+	// PrimaryTime, if not nil, is told the time of an entry that a replica is about to apply, unless the previous entry had the
+	// same second. It must not block.
+	PrimaryTime func(*Store, time.Time)
 	// FlushesByTime, if not nil, reports whether the ID of a new FLUSHDB or FLUSHALL is based on the current time.
 	// Otherwise the ID comes from a counter, as in older releases.
 	FlushesByTime func() bool
@@ -171,7 +177,7 @@ func Create(opts Options, start replog.Start) (*Store, error) {
 func (o *Options) logOptions() replog.Options {
 	return replog.Options{
 		FS: o.FS, Dir: o.FS.PathJoin(o.Dir, logDir), SegmentBytes: o.SegmentBytes, RetainBytes: o.RetainBytes,
-		RetainAge: o.RetainAge, Now: o.Now, Logger: o.Logger,
+		RetainAge: o.RetainAge, Now: o.Now, Retention: o.Retention, Logger: o.Logger,
 	}
 }
 

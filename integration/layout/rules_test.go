@@ -33,6 +33,7 @@ type layer struct {
 var layers = []layer{
 	{"internal/placement/...", []string{"rpc/..."}},
 	{"internal/lineage/...", []string{"rpc/..."}},
+	{"internal/retention", []string{"rpc/atomicfile", "rpc/bubbletest", "rpc/seedtest"}},
 	{"internal/setting", []string{"rpc/adminapi", "rpc/atollpb", "rpc/keyevent"}},
 	{"internal/shardcheck", []string{"rpc/adminapi"}},
 	{"internal/oidctest", []string{"rpc/porttest"}},

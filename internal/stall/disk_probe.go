@@ -8,14 +8,14 @@ import (
 	"github.com/atolldb/atoll/internal/machine"
 )
 
-// probeFile is unlinked as soon as it is open. If a crash leaves it behind, the next process removes it.
-const probeFile = "disk-probe.tmp"
+// ProbeFile is unlinked as soon as it is open. If a crash leaves it behind, the next process removes it.
+const ProbeFile = "disk-probe.tmp"
 
 // ProbeDisk writes, fsyncs and reads a small file in dir about once a second, until ctx ends and the disk has answered.
 //
 // It ignores errors. A disk that returns one has not stalled, and the owners of the real files handle full and failing disks.
 func (d *Detector) ProbeDisk(ctx context.Context, m machine.Machine, dir string) {
-	path := filepath.Join(dir, probeFile)
+	path := filepath.Join(dir, ProbeFile)
 	var file machine.File
 	var content [8]byte
 	d.RunProbe(ctx, func() {

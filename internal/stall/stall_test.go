@@ -48,7 +48,7 @@ func TestPauseCountsAsOneTick(t *testing.T) {
 func TestProbeRemovesItsFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		if err := os.WriteFile(dir+"/"+probeFile, nil, 0o600); err != nil {
+		if err := os.WriteFile(dir+"/"+ProbeFile, nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 3*probeEvery)

@@ -14,6 +14,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/retention"
+	"github.com/atolldb/atoll/internal/stall"
 	"github.com/atolldb/atoll/raftfsm"
 )
 
@@ -39,6 +41,9 @@ func Verify(ctx context.Context, dir, nodeID string, report func(Finding)) (Veri
 		return v.sum, fmt.Errorf("read metadata directory: %w", err)
 	}
 	for _, e := range entries {
+		if e.Name() == stall.ProbeFile || strings.TrimSuffix(e.Name(), ".tmp") == retention.File {
+			continue
+		}
 		switch strings.TrimSuffix(e.Name(), ".tmp") {
 		case identityFile, boltFile, snapshotsDir, reserveFile:
 		default:
@@ -47,6 +52,9 @@ func Verify(ctx context.Context, dir, nodeID string, report func(Finding)) (Veri
 	}
 	v.checkIdentity(nodeID)
 	v.checkSnapshots()
+	if err := retention.Verify(machine.Machine{}, dir); err != nil {
+		v.addFinding(retention.File, err)
+	}
 	if err := v.checkBoltFile(); err != nil {
 		v.addFinding(boltFile, err)
 	}

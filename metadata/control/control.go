@@ -25,6 +25,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/retention"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/internal/history"
 	"github.com/atolldb/atoll/metadata/internal/nameindex"
@@ -60,6 +61,10 @@ type Config struct {
 	DialOptions []grpc.DialOption
 	// Machine is the computer that the node runs on. The zero value is the real one.
 	Machine machine.Machine
+	// Dir, if it is set, is where the node stores its retention clock. That keeps a jump of the wall clock from ending the DeleteGrace
+	// of deleted namespaces early.
+	Dir         string
+	DeleteGrace time.Duration
 }
 
 // Report is the latest status report of a registered data node.
@@ -91,6 +96,8 @@ type Controller struct {
 	reported chan struct{}           // Closed and replaced whenever a report arrives.
 	history  *history.Store
 	rescore  map[uint64]struct{} // Namespaces whose usage has changed since ranker scored them. Nil without a ranking.
+
+	retention *retention.Clock // Only Run uses it. It is nil without Config.Dir.
 
 	ranker ranker
 	names  *nameindex.Index

@@ -7,8 +7,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atolldb/atoll/internal/retention"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -16,6 +18,12 @@ import (
 func (c *Controller) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
+	if c.config.Dir != "" {
+		stored := retention.Open(c.config.Machine, c.config.Dir, time.Now, c.log)
+		c.retention = stored.Clock
+		formatAllows := func() bool { return c.node.State().Format() >= rpc.FormatOlderDisks }
+		wg.Go(func() { stored.Run(ctx, formatAllows) })
+	}
 	wg.Go(func() { c.runFormatUpgrade(ctx) })
 	wg.Go(func() { c.runFailover(ctx) })
 	wg.Go(func() { c.runBackupAssignment(ctx) })
@@ -53,7 +61,8 @@ func (c *Controller) stepPromotionsAndPurges(ctx context.Context, term uint64) {
 // endGracePeriods marks deleted namespaces for purging once they can no longer be undeleted, because their grace period has
 // expired.
 func (c *Controller) endGracePeriods(ctx context.Context, term uint64, state *raftfsm.State, reports []Report) {
-	ids, slow := graceOver(state, time.Now(), reports)
+	now := c.retention.Trusted(time.Now(), c.config.DeleteGrace) // On a single machine, the data node's clock jumps too.
+	ids, slow := graceOver(state, now, reports)
 	if slow.node != "" && c.slowClock != slow.node {
 		c.log.Warn("the purge of deleted namespaces is delayed: a data node's clock is behind this node's; correct the clock that is wrong",
 			"node_id", slow.node, "behind", slow.by.Round(time.Second))

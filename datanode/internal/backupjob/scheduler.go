@@ -16,6 +16,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/retention"
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/protobuf/proto"
@@ -64,11 +65,12 @@ type Scheduler struct {
 
 // Node holds the parts of the data node that a Scheduler uses.
 type Node struct {
-	ID       string
-	Identity *membership.Identity
-	Views    *tenant.Views
-	Member   *replication.Member
-	Log      *slog.Logger
+	ID        string
+	Identity  *membership.Identity
+	Views     *tenant.Views
+	Member    *replication.Member
+	Retention *retention.Clock
+	Log       *slog.Logger
 }
 
 // NewScheduler returns a Scheduler. The caller must call Close.
@@ -119,6 +121,7 @@ func (b *Scheduler) openRepo(s *atollpb.BackupSchedule) (*backup.Repo, error) {
 		return nil, err
 	}
 	repo.Cluster = b.node.Identity.ClusterID()
+	repo.Retention = b.node.Retention
 	b.repo, b.destination = repo, s.Place
 	b.state.LastMs, b.state.LogMs, b.state.Error, b.state.ErrorMs, b.logError = 0, 0, "", 0, ""
 	b.state.PruneError = ""

@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/retention"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/grpc"
@@ -40,6 +41,7 @@ type Config struct {
 	BytesPerSecond int64
 	TimeoutScale   rpc.TimeoutScale
 	Now            func() time.Time
+	Retention      *retention.Clock // If it is not nil, it keeps a jump of Now from dropping stale copies early.
 	Log            *slog.Logger
 }
 
@@ -275,7 +277,8 @@ func (w *Worker) reconcileCopy(ctx context.Context, id placement.ShardID) (again
 	if next, wipe, ok := placement.Adopt(a, c); ok {
 		return false, w.applyAssignment(id, a, c, next, wipe)
 	}
-	next, due := placement.Drop(a, c, w.cfg.Now().UnixMilli(), p.store.DiskLow())
+	now := w.cfg.Retention.Trusted(w.cfg.Now(), dropGrace(a))
+	next, due := placement.Drop(a, c, now.UnixMilli(), p.store.DiskLow())
 	if due == nil {
 		if next, ok := placement.Reseal(a, c); ok {
 			err = p.setCopyState(id, a.Revision, c, next)

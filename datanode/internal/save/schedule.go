@@ -110,6 +110,8 @@ func (d disk) scheduledSaves() ([]ScheduledSet, error) {
 			}
 			g.Saves = append(g.Saves, s)
 		}
+		// The times are out of order if the clock was set back.
+		slices.SortStableFunc(g.Saves, func(a, b Scheduled) int { return cmp.Compare(a.Index, b.Index) })
 		list = append(list, g)
 	}
 	slices.SortFunc(list, func(a, b ScheduledSet) int { return cmp.Compare(a.Generation, b.Generation) })
@@ -220,7 +222,8 @@ func (a *scheduler) isDue(list []ScheduledSet, generation, index uint64, now tim
 		}
 		last := g.Saves[len(g.Saves)-1]
 		// Abs keeps saves going after the clock was set back.
-		return index != last.Index && now.Sub(last.Made).Abs() >= a.m.cfg.ScheduleEvery
+		isRecent := func(s Scheduled) bool { return now.Sub(s.Made).Abs() < a.m.cfg.ScheduleEvery }
+		return index != last.Index && !slices.ContainsFunc(g.Saves, isRecent)
 	}
 	return true
 }

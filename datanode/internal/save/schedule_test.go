@@ -364,3 +364,29 @@ func TestTemporarySave(t *testing.T) {
 		}
 	})
 }
+
+// A save that a wrong clock has dated in the future must not make every later tick save, which would displace the older saves.
+func TestScheduledSavesAfterTheClockIsCorrected(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		k, a := newScheduledFixture(t, vfs.NewMem())
+		k.m.cfg.ScheduleRetain = 3
+		for i, step := range []struct {
+			ahead time.Duration
+			want  string // The number of keys in each save.
+		}{
+			{0, "[1]"}, {48 * time.Hour, "[1 2]"}, {time.Hour, "[1 2 3]"}, {time.Hour, "[1 2 3]"}, {2 * time.Hour, "[2 3 5]"}, {3 * time.Hour, "[3 5 6]"},
+		} {
+			time.Sleep(time.Second)
+			k.AheadMS.Store(step.ahead.Milliseconds())
+			k.Fill(i, i+1)
+			must(t, a.stepUntilIdle())
+			var keys []int
+			for _, s := range k.scheduledSaves(k.FS)[0].Saves {
+				keys = append(keys, int(s.Index)-1) // The first entry begins the epoch.
+			}
+			if fmt.Sprint(keys) != step.want {
+				t.Errorf("step %d: the saves have %v keys, want %s", i, keys, step.want)
+			}
+		}
+	})
+}
