@@ -18,6 +18,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/machinefs"
 	"github.com/atolldb/atoll/datanode/internal/move"
 	"github.com/atolldb/atoll/datanode/internal/search/index"
+	"github.com/atolldb/atoll/datanode/internal/viewtrust"
 	"github.com/atolldb/atoll/datanode/membership"
 	"github.com/atolldb/atoll/datanode/relay"
 	"github.com/atolldb/atoll/datanode/replication"
@@ -26,6 +27,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/connlimit"
+	"github.com/atolldb/atoll/internal/lineage/gate"
 	"github.com/atolldb/atoll/internal/retention"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -49,6 +51,8 @@ type Node struct {
 	joined   chan struct{} // Closed when this process has joined the cluster.
 	views    *tenant.Views
 	member   *replication.Member
+	trust    *viewtrust.Monitor
+	gate     *gate.Gate
 
 	// The parts that serve clients.
 	server        *resp.Server
@@ -95,10 +99,11 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{
-		cfg: c, identity: id, conns: membership.NewConns(c.Identity), files: files, joined: make(chan struct{}),
+		cfg: c, identity: id, files: files, joined: make(chan struct{}),
 		cache: pebble.NewCache(c.BlockCacheBytes), tables: pebble.NewFileCache(min(runtime.GOMAXPROCS(0), 1+files.Tables/64), files.Tables),
 	}
 	n.retention = retention.Open(c.Machine, c.Dir, time.Now, c.Log)
+	n.openGate()
 	if _, err := backup.ParseKey(c.Backup.Key); err != nil { // Fail now, and not when the first backup is due.
 		return nil, errors.Join(err, n.Close())
 	}
@@ -229,6 +234,8 @@ func (n *Node) discardDataIfRefused(ctx context.Context) error {
 
 // Register adds the node's gRPC services to s.
 func (n *Node) Register(s grpc.ServiceRegistrar) {
+	s = n.gate.Guard(s)
+	atollpb.RegisterDataHistoryServer(s, historyServer{n: n})
 	atollpb.RegisterReplicationServer(s, &replicationServer{n: n})
 	atollpb.RegisterTransferServer(s, transferServer{n: n})
 	atollpb.RegisterPastDataServer(s, pastDataServer{n: n})
@@ -343,7 +350,7 @@ func (n *Node) awaitView(ctx context.Context, revision uint64) {
 func (n *Node) watchMetadata(ctx context.Context) error {
 	w := &tenant.Watcher{
 		Views: n.views, NodeID: n.cfg.NodeID, Incarnation: n.identity.Incarnation(), ClusterID: n.identity.ClusterID(),
-		Seeds: n.seeds, Dial: n.conns.Dial, Log: n.cfg.Log,
+		Seeds: n.seeds, Newer: n.trust.Newer, Dial: n.conns.Dial, Log: n.cfg.Log,
 	}
 	return w.Run(ctx)
 }

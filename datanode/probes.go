@@ -23,6 +23,9 @@ func (n *Node) Ready() (primary bool, err error) {
 		!replication.ViewBeforeData(v.Revision(), s.Applied().MinRevision) {
 		return false, errLoading
 	}
+	if err := n.checkCurrentHistory(); err != nil {
+		return false, fmt.Errorf("loading: %w", err)
+	}
 	if limit := n.cfg.Run.ViewStaleMax; limit > 0 && n.views.SinceLastContact() > limit {
 		return false, fmt.Errorf("cut off: the metadata service has been unreachable for more than view-stale-max (%s)", limit)
 	}
@@ -44,7 +47,7 @@ func (n *Node) AwaitStopAnnounced(ctx context.Context) error {
 // IsAdminToken reports whether the node's view has a valid admin token with this secret.
 func (n *Node) IsAdminToken(secret string) bool {
 	v := n.views.Current()
-	if v == nil {
+	if v == nil || n.trust.Check(v) != nil {
 		return false
 	}
 	grant, err := v.Authenticate("", []byte(secret), time.Now().UnixMilli())

@@ -65,6 +65,7 @@ func (n *Node) buildServer() error {
 		Machine: n.cfg.Machine, Listeners: listeners, Executor: ex, Sessions: sessions, Views: n.views, Limits: serverLimits, Log: n.cfg.Log, OpenHere: n.cfg.OpenHere,
 		TrustedProxies: proxies,
 		Handoffs: handoff.New(handoff.Config{
+			Gate:   n.gate,
 			NodeID: n.cfg.NodeID, Views: n.views, Identity: n.cfg.Identity, Enrolled: n.CheckEnrolled, HoldTimeout: ex.HoldTimeout(), TimeoutScale: n.cfg.TimeoutScale, Log: n.cfg.Log,
 		}),
 	})

@@ -48,11 +48,17 @@ func (n *Node) Acquire(_ uint64) (command.StoreHandle, error) {
 			continue // A full sync has replaced the store in the meantime.
 		}
 		v := n.views.Current()
-		if need := s.Applied().MinRevision; !replication.ViewBeforeData(v.Revision(), need) {
+		need := s.Applied().MinRevision
+		if !replication.ViewBeforeData(v.Revision(), need) {
 			in.Leave()
 			return nil, fmt.Errorf("%w: the data requires metadata revision %d, but this node has only reached revision %d", command.ErrLoading, need, v.Revision())
 		}
-		return n.storeHandleFor(s, in, v), nil
+		handle := n.storeHandleFor(s, in, v)
+		if err := n.checkHistory(v, handle.group, need); err != nil {
+			in.Leave()
+			return nil, fmt.Errorf("%w: %w", command.ErrLoading, err)
+		}
+		return handle, nil
 	}
 }
 

@@ -387,6 +387,8 @@ func statusError(err error) error {
 		return status.Error(codes.InvalidArgument, refusal.Message)
 	case errors.Is(err, errRevoked): // It matches every refusal with that code.
 		return status.Error(codes.Unauthenticated, err.Error())
+	case refusal != nil && refusal.IsOutdated(): // A data node must keep trying until the recovery.
+		return status.Error(codes.Unavailable, refusal.Message)
 	case refusal != nil:
 		return status.Error(codes.FailedPrecondition, refusal.Message)
 	case errors.Is(err, consensus.ErrIndeterminate):

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/internal/placement"
@@ -20,6 +21,7 @@ import (
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/metadata/internal/console"
 	"github.com/atolldb/atoll/metadata/internal/signin"
+	"github.com/atolldb/atoll/metadata/internal/witness"
 	"github.com/atolldb/atoll/metadata/watch"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -94,6 +96,7 @@ type Node struct {
 	metrics   *admin.Metrics
 	refusals  *refusals
 	proofs    *proofs
+	history   *history
 }
 
 // Open opens the directory and starts Raft. It fails with consensus.ErrForeign on a directory of another
@@ -108,6 +111,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 		Dir: c.Dir, NodeID: c.NodeID, ClusterAddr: c.ClusterAddr, HTTPAddr: c.HTTPAddr, Listener: c.RaftListener,
 		Join: c.Join, AdminTokenFile: c.AdminTokenFile, Log: c.Log, TimeoutScale: c.TimeoutScale, Machine: c.Machine,
 	}
+	config.DialOptions = []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}
 	if c.Identity != nil {
 		config.DialRaft, config.DialOptions = c.Identity.DialRaft, c.Identity.DialOptions()
 		if err := renewOwnCertificate(c.Identity, time.Now()); err != nil {
@@ -117,6 +121,8 @@ func Open(_ context.Context, c Config) (*Node, error) {
 	if c.tune != nil {
 		c.tune(&config)
 	}
+	history := newHistory()
+	config.DialOptions = append(config.DialOptions, history.gate.DialOptions()...)
 	raft, err := consensus.Open(config)
 	if errors.Is(err, consensus.ErrDamage) {
 		err = fmt.Errorf("%w: see docs/incidents.md#a-nodes-disk-is-lost-or-damaged", err)
@@ -125,18 +131,20 @@ func Open(_ context.Context, c Config) (*Node, error) {
 		return nil, fmt.Errorf("open metadata node: %w", err)
 	}
 	n := &Node{
-		config: c, consensus: raft,
+		config: c, consensus: raft, history: history,
 		control: control.New(control.Config{
 			Node: raft, Log: c.Log, PromotionMax: c.promotion, TimeoutScale: c.TimeoutScale, DialOptions: config.DialOptions, Machine: c.Machine,
 			FailoverOnRefusal: c.FailoverOnRefusal,
 		}),
-		watch: watch.New(raft, c.Log), metrics: admin.NewMetrics(), refusals: newRefusals(), proofs: newProofs(),
+		watch: watch.New(committedSource{raft}, c.Log), metrics: admin.NewMetrics(), refusals: newRefusals(), proofs: newProofs(),
 	}
+	witnesses := witness.New(raft, n.control, c.TimeoutScale, c.Log)
+	history.witnesses.Store(witnesses)
 	handler, err := admin.New(admin.Config{
-		Consensus: raft, Control: n.control, HTTPAddr: c.HTTPAddr, Hosts: c.HTTPHosts, Version: c.Version, Now: time.Now, Log: c.Log,
+		Consensus: explainingConsensus{raft}, Control: n.control, HTTPAddr: c.HTTPAddr, Hosts: c.HTTPHosts, Version: c.Version, Now: time.Now, Log: c.Log,
 		DeleteGrace: c.DeleteGrace, SecretBytesMin: c.SecretBytesMin, Metrics: n.metrics, Diagnose: n.diagnose,
-		TimeoutScale: c.TimeoutScale,
-		History:      n.control.UsageHistory, ByPressure: n.control.NamespacesByPressure, ByLoad: n.control.NamespacesByLoad, Names: n.control.NameIndex(),
+		TimeoutScale: c.TimeoutScale, Recover: witnesses.Recover,
+		History: n.control.UsageHistory, ByPressure: n.control.NamespacesByPressure, ByLoad: n.control.NamespacesByLoad, Names: n.control.NameIndex(),
 		ClientURL: c.ClientURL, OwnClientURL: c.OwnClientURL, SignIn: provider, ConsoleURL: c.ConsoleURL,
 		DataConn: func(addr string) (grpc.ClientConnInterface, error) { return raft.Peers().Conn(addr) },
 	})
@@ -159,12 +167,14 @@ func Open(_ context.Context, c Config) (*Node, error) {
 
 // Register adds the node's gRPC services to a server that doesn't serve yet.
 func (n *Node) Register(s grpc.ServiceRegistrar) {
-	atollpb.RegisterConsensusServer(s, &consensusService{node: n})
-	atollpb.RegisterMetadataServer(s, &metadataService{node: n})
-	atollpb.RegisterMoveControlServer(s, &moveService{node: n})
-	atollpb.RegisterRecoveryServer(s, &recoveryService{node: n})
+	guarded := n.history.gate.Guard(s)
+	atollpb.RegisterMetadataHistoryServer(guarded, witness.Server{Service: n.history.witnesses.Load()})
+	atollpb.RegisterConsensusServer(guarded, &consensusService{node: n})
+	atollpb.RegisterMetadataServer(guarded, &metadataService{node: n})
+	atollpb.RegisterMoveControlServer(guarded, &moveService{node: n})
+	atollpb.RegisterRecoveryServer(guarded, &recoveryService{node: n})
 	if n.config.Identity != nil {
-		atollpb.RegisterEnrolmentServer(s, &enrolmentService{node: n, lookups: make(chan struct{}, lookupsMax)})
+		atollpb.RegisterEnrolmentServer(guarded, &enrolmentService{node: n, lookups: make(chan struct{}, lookupsMax)})
 	}
 }
 
@@ -186,6 +196,7 @@ func (n *Node) Run(ctx context.Context) error {
 		errs <- n.consensus.Run(ctx)
 	})
 	wg.Go(func() { n.control.Run(ctx) })
+	wg.Go(func() { n.history.witnesses.Load().Run(ctx) })
 	if n.config.Identity != nil {
 		wg.Go(func() { n.runEnrolment(ctx) })
 		wg.Go(func() { n.auditRefusals(ctx) })

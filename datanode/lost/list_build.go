@@ -52,6 +52,7 @@ type tail struct {
 	lastChange map[keyID]uint64 // The index of the last entry that changed each key.
 	truncated  bool             // Whether the list will be incomplete.
 	moves      tailMoves
+	reusedID   bool // Whether it has keys under an id that may now mean another namespace.
 }
 
 // readDivergedTail reads the log of s after fork, the last entry shared with the primary, and finds the last change of each key.
@@ -61,8 +62,13 @@ func (m *Manager) readDivergedTail(ctx context.Context, s *store.Store, fork Pos
 		return t, err
 	}
 	t.truncated = t.moves.arrived
+	began := m.cfg.Views.Current().Claim().GetBeganRevision()
 	applied := s.Applied().Index
 	err = eachEdit(ctx, s, t.fork.Index, t.last, func(e *replog.Entry, _ uint32, edit store.Edit) bool {
+		if e.MinRevision < began && m.cfg.Views.WasReused(edit.Namespace) {
+			t.reusedID = true
+			return false
+		}
 		if edit.Namespace == 0 || e.Index < t.moves.deletedAt[edit.Namespace] {
 			return true
 		}
@@ -181,6 +187,9 @@ func (m *Manager) preserveAsList(ctx context.Context, s *store.Store, suffix, re
 	t, err := m.readDivergedTail(ctx, s, fork)
 	if err != nil || len(t.lastChange) == 0 && t.truncated {
 		return false, err
+	}
+	if t.reusedID { // Only a save has the metadata that names these keys' namespace.
+		return false, nil
 	}
 	if len(t.lastChange) == 0 {
 		m.cfg.Logger.Info("nothing is lost: the entries that the primary lacks changed no key", "after", t.fork.Index, "last_index", t.last)

@@ -59,7 +59,7 @@ func (m *Manager) HandleOperatorRequest(ctx context.Context, r *atollpb.LostRequ
 		if r.GetValues() {
 			m.cfg.Logger.Info("showing the values of lost writes to an operator", "token_id", r.GetTokenId(), "namespace_id", r.GetNamespaceId())
 		}
-		err = w.walk(names)
+		err = w.walk(slices.DeleteFunc(names, m.hasReusedID))
 	default:
 		return nil, status.Error(codes.InvalidArgument, "the requested operation is unknown")
 	}
@@ -68,6 +68,20 @@ func (m *Manager) HandleOperatorRequest(ctx context.Context, r *atollpb.LostRequ
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
 	return w.out, nil
+}
+
+// hasReusedID reports whether a list is from before a recovery of the metadata, and has keys under an id that may now mean another
+// namespace.
+func (m *Manager) hasReusedID(name string) bool {
+	about, err := Read(m.cfg.FS, m.cfg.Saves.Path(name))
+	if err != nil || about.MadeMs >= m.cfg.Views.Current().Claim().GetBeganMs() {
+		return false
+	}
+	reused := slices.ContainsFunc(about.Namespaces, func(n Namespace) bool { return m.cfg.Views.WasReused(n.ID) })
+	if reused {
+		m.cfg.Logger.Warn("a list of lost writes is left out, because it belongs to an abandoned branch of the metadata", "list", name)
+	}
+	return reused
 }
 
 // compareNewestFirst orders list names from newest to oldest. The newest list has a key's latest lost value, so it is written

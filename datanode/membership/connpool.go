@@ -44,6 +44,9 @@ func NewConns(id *mtls.Identity) *Conns {
 	return &Conns{options: id.DialOptions()}
 }
 
+// AddOptions adds options to all connections. It must be called before the first connection is made.
+func (c *Conns) AddOptions(options ...grpc.DialOption) { c.options = append(c.options, options...) }
+
 var errClosed = errors.New("this node is shutting down")
 
 // Get returns the shared connection to a cluster address, which the caller doesn't close.

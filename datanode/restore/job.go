@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/save"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/lineage"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/grpc/codes"
@@ -111,6 +112,9 @@ func (o *restoreJob) requireCoveringBackup(ctx context.Context, reason error) er
 // useSource makes pointInTime the job's source, if the namespace was in its group at that time.
 func (o *restoreJob) useSource(pointInTime *save.PointInTime) (err error) {
 	if part := o.request.GetPart(); part != nil {
+		if err := o.checkSameBranch(part.GetShard(), pointInTime.View()); err != nil {
+			return err
+		}
 		o.source, o.placedBy, o.pointInTime = placement.ShardID(part.GetShard()), part.GetPlacedBy(), pointInTime
 		return nil
 	}
@@ -118,11 +122,22 @@ func (o *restoreJob) useSource(pointInTime *save.PointInTime) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := o.checkSameBranch(id, pointInTime.View()); err != nil {
+		return err
+	}
 	o.source = placement.ShardID(id) // The root shard.
 	if err = o.checkSourceOwnership(pointInTime.View()); err == nil {
 		o.pointInTime = pointInTime
 	}
 	return err
+}
+
+// checkSameBranch refuses a source whose id may have belonged to another namespace in then, the view of a save or backup.
+func (o *restoreJob) checkSameBranch(id uint64, then *tenant.View) error {
+	if lineage.SameIDs(o.view.Claim(), then.Claim(), id) {
+		return nil
+	}
+	return status.Error(codes.FailedPrecondition, "the data of that time belongs to another branch of the metadata, which didn't have this namespace: choose another time")
 }
 
 // fetchFromBackup downloads the point in time from a backup.

@@ -37,6 +37,8 @@ type Watcher struct {
 	ClusterID string
 	// Seeds are cluster addresses of metadata nodes. They are tried in addition to the addresses in the view.
 	Seeds []string
+	// Newer, if set, returns the highest revision that other nodes are known to have, and further addresses of metadata nodes.
+	Newer func() (revision uint64, addresses []string)
 	// Dial opens a connection to a cluster address.
 	Dial func(address string) (*grpc.ClientConn, error)
 	Log  *slog.Logger
@@ -86,12 +88,20 @@ func (w *Watcher) addresses() []string {
 			list = append(list, m.GetClusterAddr())
 		}
 	}
-	for _, s := range w.Seeds {
+	_, learned := w.newer()
+	for _, s := range slices.Concat(w.Seeds, learned) {
 		if !slices.Contains(list, s) {
 			list = append(list, s)
 		}
 	}
 	return list
+}
+
+func (w *Watcher) newer() (revision uint64, addresses []string) {
+	if w.Newer == nil {
+		return 0, nil
+	}
+	return w.Newer()
 }
 
 // installFromStream installs what one metadata node sends, until the stream ends. progress says whether it sent
@@ -150,6 +160,7 @@ func receive(ctx context.Context, stream grpc.ServerStreamingClient[atollpb.View
 // installFrames assembles changes, and installs all that have arrived with one fsync.
 func (w *Watcher) installFrames(frames <-chan *atollpb.ViewFrame, failed <-chan error) (progress bool, err error) {
 	var a Assembler
+	var expected uint64 // The revision that other nodes had at the previous heartbeat.
 	silence := time.NewTimer(watchSilenceMax)
 	defer silence.Stop()
 	for {
@@ -160,6 +171,7 @@ func (w *Watcher) installFrames(frames <-chan *atollpb.ViewFrame, failed <-chan 
 		case <-silence.C:
 			return progress, fmt.Errorf("watch: the metadata node has sent nothing for %v", watchSilenceMax)
 		}
+		idle := f.GetHeartbeat()
 		var ready []*Change
 		for more := true; more && ok; {
 			progress = true
@@ -184,6 +196,12 @@ func (w *Watcher) installFrames(frames <-chan *atollpb.ViewFrame, failed <-chan 
 		}
 		if !ok {
 			return progress, <-failed
+		}
+		if idle {
+			if w.Views.Revision() < expected {
+				return progress, errors.New("watch: other nodes have newer metadata than this metadata node")
+			}
+			expected, _ = w.newer()
 		}
 		if a.change == nil {
 			w.Views.markCurrent()

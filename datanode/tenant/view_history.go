@@ -139,6 +139,7 @@ func (v *View) SameTenants(other *View) bool {
 	settings := func(c *atollpb.ClusterInfo) *atollpb.ClusterInfo {
 		c = proto.CloneOf(c)
 		c.ModifiedRevision, c.MetadataNodes, c.Authorities, c.Backups = 0, nil, nil, nil
+		c.Lineage = nil
 		return c
 	}
 	a, b := v.FullChange(), other.FullChange()

@@ -31,7 +31,8 @@ type Views struct {
 	heard atomic.Int64 // The clock's reading at the last message from a metadata node, or at open.
 	clock func() time.Duration
 
-	installs atomic.Int32 // The number of running calls of Install.
+	installs  atomic.Int32         // The number of running calls of Install.
+	abandoned atomic.Pointer[View] // The content of abandonedDir, or nil.
 
 	mu        sync.Mutex // Guards the remaining fields.
 	log       vfs.File   // nil until the first view
@@ -69,6 +70,11 @@ func OpenViewsOn(m machine.Machine, fsys vfs.FS, dir string) (*Views, error) {
 	if v == nil {
 		return s, nil
 	}
+	abandoned, err := ReadView(fsys, fsys.PathJoin(dir, abandonedDir))
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", abandonedDir, err)
+	}
+	s.abandoned.Store(abandoned)
 	err = s.startLog(v, dirty) // Start a new log, so that nothing is appended after a torn record.
 	if err != nil && s.deleteBallastIfDiskFull(err) {
 		err = s.startLog(v, dirty)
@@ -158,6 +164,9 @@ func (s *Views) Install(changes ...*Change) (*View, error) {
 	var fresh []*Change
 	for _, c := range changes {
 		next, err := v.apply(c)
+		if err == nil {
+			err = v.checkBranch(c)
+		}
 		if err != nil {
 			return nil, fmt.Errorf("apply metadata revision %d: %w", c.Revision, err)
 		}
@@ -193,6 +202,9 @@ func (s *Views) Installing() bool { return s.installs.Load() > 0 }
 
 // persist makes v durable, by appending the changes to view.log or by rewriting the full view in view.base.
 func (s *Views) persist(v *View, full bool, changes []*Change) error {
+	if err := s.keepAbandoned(s.Current(), v); err != nil {
+		return err
+	}
 	if !full && s.logBytes < max(s.baseBytes, logBytesMin) {
 		return s.appendToLog(changes)
 	}

@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"io"
 	"io/fs"
+	"slices"
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/diskfile"
@@ -277,5 +278,5 @@ func ReadView(fsys vfs.FS, dir string) (*View, error) {
 // Owns reports whether this package creates a file of that name in a data node's directory.
 func Owns(name string) bool {
 	name = strings.TrimSuffix(name, ".tmp")
-	return name == baseName || name == logName || name == reserveName
+	return slices.Contains([]string{baseName, logName, reserveName, abandonedDir}, name)
 }

@@ -52,6 +52,7 @@ var layers = []layer{
 	{"metadata/internal/signin", []string{"rpc/adminapi", "rpc/atollpb"}},
 	{"metadata/internal/pastname", []string{"raftfsm", "rpc/..."}},
 	{"metadata/admin", []string{"metadata/internal/pastname", "raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/internal/history", "metadata/internal/nameindex", "metadata/internal/balance", "metadata/internal/signin", "metadata/internal/pressure"}},
+	{"metadata/internal/witness", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/watch"}},
 	{"metadata/internal/diagnosis", []string{"raftfsm", "rpc/...", "metadata/control"}},
 	{"metadata/internal/console", []string{"rpc/adminapi", "rpc/audit", "rpc/atollpb"}}, // only a client of the admin API
 	{"metadata", []string{"raftfsm", "rpc/...", "metadata/..."}},
@@ -92,6 +93,7 @@ var layers = []layer{
 	{"datanode/script/lua/...", []string{"datanode/script/lua/..."}}, // independent of Atoll
 	{"datanode/script", []string{"datanode/internal/budget", "datanode/script/lua", "datanode/command/family", "datanode/datatype"}},
 	{"datanode/tenant", []string{"rpc/...", "datanode/diskfile"}},
+	{"datanode/internal/viewtrust", []string{"rpc/atollpb", "datanode/tenant"}},
 	{"datanode/membership", []string{"rpc/...", "datanode/tenant"}},
 	{"datanode/relay", []string{"rpc/...", "datanode/internal/recipient", "datanode/tenant"}},
 	{"datanode/internal/save", []string{

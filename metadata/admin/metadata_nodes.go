@@ -9,12 +9,15 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/atolldb/atoll/metadata/consensus"
+	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 func (a *api) registerMetadataNodes(h huma.API) {
 	register(h, http.MethodDelete, "/v1/metadata-nodes/{id}", "remove-metadata-node", "Remove a stopped metadata node", a.removeMetadataNode)
 	register(h, http.MethodPost, "/v1/metadata-nodes/transfer", "transfer-leadership", "Transfer the leadership to another metadata node", a.transferLeadership)
+	register(h, http.MethodPost, "/v1/metadata-nodes/recover", "recover-metadata", "Continue from the newest metadata that any node has", a.recoverMetadata)
 }
 
 type removeMetadataNodeInput struct {
@@ -48,4 +51,28 @@ func (a *api) transferLeadership(ctx context.Context, in *transferInput) (*reply
 		return nil, a.writeErrorToProblem(err)
 	}
 	return &reply[adminapi.Change]{adminapi.Change{Revision: state.Revision()}}, nil
+}
+
+type recoverMetadataInput struct {
+	Body adminapi.RecoverMetadata
+}
+
+// recoverMetadata can't commit an audit record first, because the service refuses changes. The recovered state has one.
+func (a *api) recoverMetadata(ctx context.Context, in *recoverMetadataInput) (*reply[adminapi.MetadataRecovery], error) {
+	if a.Recover == nil {
+		return nil, a.toProblem(&raftfsm.Error{Code: raftfsm.CodePrecondition, Message: "this node can't recover the metadata"})
+	}
+	c := callerOf(ctx)
+	out, err := a.Recover(ctx, &atollpb.RecoverRequest{
+		From: in.Body.From, AcceptLoss: in.Body.AcceptLoss, DryRun: in.Body.DryRun, Actor: c.tokenID, Source: c.source,
+	})
+	if err != nil {
+		return nil, a.writeErrorToProblem(err)
+	}
+	if out.Refused != "" {
+		return nil, a.toProblem(&raftfsm.Error{Code: raftfsm.CodePrecondition, Message: out.Refused})
+	}
+	return &reply[adminapi.MetadataRecovery]{adminapi.MetadataRecovery{
+		From: out.From, FromRevision: out.FromRevision, Revision: out.Revision, Notes: out.Notes, Losses: out.Losses, Absent: out.Absent,
+	}}, nil
 }

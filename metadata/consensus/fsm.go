@@ -20,6 +20,8 @@ type adaptor struct {
 	restored func(io.ReadCloser) error // called with each snapshot that was restored
 	fatal    func(error)
 	broken   atomic.Pointer[error]
+	logs     raft.LogStore // Nil in tests without Raft.
+	branch   branchState
 
 	mu      sync.Mutex
 	waiters int
@@ -31,7 +33,7 @@ func (a *adaptor) Apply(log *raft.Log) any {
 	if err := a.broken.Load(); err != nil {
 		return *err
 	}
-	outcome, err := a.fsm.Apply(log.Index, log.Data)
+	outcome, err := a.applyUpTo(log)
 	if err != nil {
 		a.broken.Store(&err)
 		a.fatal(err)
@@ -39,6 +41,25 @@ func (a *adaptor) Apply(log *raft.Log) any {
 	}
 	a.wakeWaiters()
 	return outcome
+}
+
+// skippedMax bounds the entries that applyUpTo reads.
+const skippedMax = 16
+
+// applyUpTo applies an entry, after any commands that Raft has skipped. Raft skips them if a majority with older disks has
+// committed only the empty entries that begin a term, and a voter with the lost commands has then become the leader.
+func (a *adaptor) applyUpTo(log *raft.Log) (raftfsm.Outcome, error) {
+	first := a.fsm.State().AppliedIndex() + 1
+	for index := first; a.logs != nil && index < min(log.Index, first+skippedMax); index++ {
+		var skipped raft.Log
+		if a.logs.GetLog(index, &skipped) != nil || skipped.Type != raft.LogCommand { // A snapshot may have replaced it.
+			continue
+		}
+		if _, err := a.fsm.ApplyInTerm(index, skipped.Term, skipped.Data); err != nil {
+			return raftfsm.Outcome{}, err
+		}
+	}
+	return a.fsm.ApplyInTerm(log.Index, log.Term, log.Data)
 }
 
 func (a *adaptor) wakeWaiters() {

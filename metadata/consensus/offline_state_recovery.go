@@ -32,7 +32,7 @@ func Salvage(dir string) (*raftfsm.State, error) {
 			return true // The snapshot already includes this entry.
 		}
 		if err == nil && l.Type == raft.LogCommand {
-			_, err = newest.fsm.Apply(l.Index, l.Data)
+			_, err = newest.fsm.ApplyInTerm(l.Index, l.Term, l.Data)
 		}
 		broken = err
 		return err == nil

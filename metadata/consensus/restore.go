@@ -168,7 +168,7 @@ func (c *Config) applyFirstCommand(fsm *raftfsm.FSM, id identity, index uint64, 
 	if err != nil {
 		return err
 	}
-	outcome, err := fsm.Apply(index, data)
+	outcome, err := fsm.ApplyInTerm(index, restoreTerm, data)
 	if err == nil {
 		err = outcome.Err()
 	}

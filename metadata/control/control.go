@@ -24,6 +24,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"github.com/atolldb/atoll/internal/lineage"
 	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/internal/retention"
 	"github.com/atolldb/atoll/metadata/consensus"
@@ -346,3 +347,6 @@ func replicaAhead(group *atollpb.Group, reports []Report, t Report) string {
 
 // newID returns 130 random bits as lower-case letters and digits.
 func newID() string { return strings.ToLower(rand.Text()) }
+
+// isOutdated reports whether some node has metadata that the service lacks. The groups' records may then name the wrong primaries.
+func (c *Controller) isOutdated() bool { return len(lineage.Witnesses(c.node.State().Cluster())) > 0 }

@@ -16,7 +16,7 @@ func (c *Controller) runFailover(ctx context.Context) {
 			// A linearizable read waits until all entries of earlier terms are applied. After it, any primary that the
 			// previous leader proposed is either in the state or will never be committed.
 			if _, err := c.node.Read(ctx); err == nil {
-				if term, ok := c.leaderTerm(); ok {
+				if term, ok := c.leaderTerm(); ok && !c.isOutdated() {
 					c.runFailoverInTerm(ctx, term)
 					continue
 				}
@@ -40,7 +40,7 @@ func (c *Controller) runFailoverInTerm(ctx context.Context, term uint64) {
 	defer c.dropFailoverControllers()
 	for ctx.Err() == nil {
 		leader, changed := c.node.LeaderChanged(), c.node.Feed().Changed()
-		if now, ok := c.leaderTerm(); !ok || now != term {
+		if now, ok := c.leaderTerm(); !ok || now != term || c.isOutdated() {
 			return
 		}
 		for g := range c.node.State().Groups() {

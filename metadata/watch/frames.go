@@ -17,13 +17,18 @@ const (
 )
 
 // sendFrames sends one change as a sequence of frames, and marks the last frame. fill adds the change's records.
-func (w *watcher) sendFrames(from, revision uint64, full bool, fill func(*viewframe.Cutter)) error {
+func sendFrames(send func(*atollpb.ViewFrame) error, from, revision uint64, full bool, fill func(*viewframe.Cutter)) error {
 	c := &viewframe.Cutter{
 		Full: full, FromRevision: from, Revision: revision,
-		BytesMax: frameBytesMax - frameSlack - recordSlack, RecordBytes: recordSlack, Send: w.stream.Send,
+		BytesMax: frameBytesMax - frameSlack - recordSlack, RecordBytes: recordSlack, Send: send,
 	}
 	fill(c)
 	return c.End()
+}
+
+// SendFullView sends a state as the frames of a full view.
+func SendFullView(state *raftfsm.State, send func(*atollpb.ViewFrame) error) error {
+	return sendFrames(send, 0, state.Revision(), true, func(c *viewframe.Cutter) { addState(c, state) })
 }
 
 // addCluster adds the cluster record, which counts towards the frame size like any other record.

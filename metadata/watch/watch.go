@@ -149,16 +149,19 @@ func (w *watcher) sendPendingChanges() (bool, error) {
 		return false, nil // the watcher got its view from a node that is ahead of this one
 	}
 	if w.revision > 0 {
-		if deltas, ok := w.source.Feed().Since(w.revision); ok {
+		deltas, ok := w.source.Feed().Since(w.revision)
+		// After a start, the state is ahead of the feed until a leader lets the node apply its log.
+		stuck := len(deltas) == 0 && w.revision < state.Revision() && !w.source.Follows()
+		if ok && !stuck {
 			if len(deltas) == 0 {
 				return false, nil
 			}
 			delta := merge(w.revision, deltas)
 			w.revision = delta.Revision
-			return true, w.sendFrames(delta.FromRevision, delta.Revision, false, func(c *viewframe.Cutter) { addDelta(c, delta) })
+			return true, sendFrames(w.stream.Send, delta.FromRevision, delta.Revision, false, func(c *viewframe.Cutter) { addDelta(c, delta) })
 		}
 	}
 	w.log.Debug("watcher takes a full view", "node_id", w.node, "from", w.revision, "revision", state.Revision())
 	w.revision = state.Revision()
-	return true, w.sendFrames(0, w.revision, true, func(c *viewframe.Cutter) { addState(c, state) })
+	return true, SendFullView(state, w.stream.Send)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/backup"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/lineage"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -26,6 +27,7 @@ type viewSearch struct {
 	atMS int64  // The target time, in Unix milliseconds.
 	need uint64 // The lowest revision that the data requires.
 
+	base    *tenant.View // The view with which the search began.
 	view    *tenant.View
 	knownMS int64 // The view has every change up to this time, which is at most atMS.
 	later   bool  // The data required a view that may have changes from after atMS, so knownMS can no longer advance.
@@ -44,6 +46,7 @@ func (s *viewSearch) advanceKnownTime(ms int64) {
 
 // run reads the backed-up sequences of views until the search is done. The list must be sorted by start time.
 func (s *viewSearch) run(ctx context.Context, list []backup.Series) error {
+	s.base = cmp.Or(s.base, s.view)
 	for _, series := range list {
 		if s.done() {
 			break
@@ -73,6 +76,9 @@ func (s *viewSearch) readSeries(ctx context.Context, series backup.Series) error
 			if v, err = v.Apply(steps[i]); err != nil {
 				break
 			}
+			if !s.namesData(v) {
+				return nil
+			}
 			// A series that starts after knownMS replaces the view even if its revision is lower. When the metadata
 			// directory is replaced by an older copy, revisions and namespace ids are reused for other tenants.
 			if first && s.knownMS < series.StartMS && series.StartMS <= s.atMS {
@@ -91,6 +97,15 @@ func (s *viewSearch) readSeries(ctx context.Context, series backup.Series) error
 		s.advanceKnownTime(series.UntilMS)
 	}
 	return series.Missing
+}
+
+// namesData reports whether the ids in the backup's rows mean the same in v as in the backup's own view.
+func (s *viewSearch) namesData(v *tenant.View) bool {
+	base, other := s.base.Claim(), v.Claim()
+	if base.GetHistoryId() != other.GetHistoryId() && s.need >= other.GetBeganRevision() && other.GetBeganRevision() > base.GetRevision() {
+		return true // The log has continued in the later history.
+	}
+	return lineage.SameIDs(base, other, min(s.need, s.base.Revision(), v.Revision()))
 }
 
 // considerChange considers one recorded change of the view, where v is the view after that change. It reports whether later

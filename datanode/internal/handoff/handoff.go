@@ -29,6 +29,8 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/multiplex"
 	"github.com/atolldb/atoll/datanode/internal/recipient"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/lineage"
+	"github.com/atolldb/atoll/internal/lineage/gate"
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -51,6 +53,8 @@ var ErrHere = errors.New("no handoff is needed: this node has become the primary
 
 // Config configures a Service.
 type Config struct {
+	Gate *gate.Gate // Compares the sender's metadata with the receiver's. Nil in tests.
+
 	NodeID   string
 	Views    *tenant.Views
 	Identity *mtls.Identity // Nil if the cluster port doesn't use TLS.
@@ -148,6 +152,9 @@ func (s *Service) trySend(ctx context.Context, v *tenant.View, nodeID string, se
 	request := &atollpb.HandoffRequest{
 		WireVersion: rpc.WireVersion, ClusterId: v.Cluster().GetClusterId(), ToNodeId: nodeID, MinRevision: v.Revision(), Session: session,
 	}
+	if s.cfg.Gate != nil {
+		request.Claim = lineage.Brief(s.cfg.Gate.Own())
+	}
 	if err := within(ctx, stream, func() error { return exchange(stream, request, response) }); err != nil {
 		_ = stream.Close()
 		return nil, fmt.Errorf("hand off to node %s: %w", nodeID, err)
@@ -192,6 +199,9 @@ func (s *Service) Receive(ctx context.Context, in Inbound, take func(*tenant.Vie
 			return err
 		}
 		v, err := s.cfg.Views.Wait(ctx, request.GetMinRevision())
+		if s.cfg.Gate != nil {
+			err = errors.Join(err, s.cfg.Gate.Admit(ctx, request.GetClaim()))
+		}
 		if err == nil {
 			err = recipient.Of(&request).Check(v.Cluster().GetClusterId(), s.cfg.NodeID)
 		}

@@ -43,6 +43,9 @@ func (m *Manager) writeSave(ctx context.Context, s *store.Store, frozen frozenSt
 	if err := s.CopyLog(ctx, temp, cp.From, at.Index); err != nil {
 		return "", nil, err
 	}
+	if written := m.cfg.Views.ForData(m.cfg.NodeID, at.MinRevision); written.Revision() < frozen.view.Revision() {
+		frozen.view = written // A recovery has given other meanings to the ids in these rows.
+	}
 	if err := tenant.WriteView(fs, temp, frozen.view); err != nil {
 		return "", nil, fmt.Errorf("write the save's copy of the metadata: %w", err)
 	}

@@ -54,6 +54,9 @@ func Find(in Input) []adminapi.ClusterProblem {
 			f.reports[r.NodeId] = r
 		}
 	}
+	if f.checkWitnesses() { // Advice that is derived from outdated metadata could discard the newest data.
+		return f.found
+	}
 	f.checkVoters()
 	f.checkAuthority()
 	f.checkUpgrade()

@@ -7,6 +7,7 @@ type Kind struct{ Code, Severity string }
 
 // The kinds of problems. docs/reference/status.md describes them.
 var (
+	metadataOutdated   = Kind{"metadata_outdated", adminapi.SeverityCritical}
 	noPrimary          = Kind{"no_primary", adminapi.SeverityCritical}
 	newerData          = Kind{"newer_data", adminapi.SeverityCritical}
 	commitsStalled     = Kind{"commits_stalled", adminapi.SeverityCritical}
@@ -62,7 +63,7 @@ var (
 // Kinds returns every kind, in the order in which problems are listed: by severity, the worst first.
 func Kinds() []Kind {
 	return []Kind{
-		newerData, noPrimary, shardDown, writesRefused, commitsStalled, diskStalled,
+		metadataOutdated, newerData, noPrimary, shardDown, writesRefused, commitsStalled, diskStalled,
 		diskFull, damaged, directoryLost, copiesDiffer, namespaceRefused, namespaceConflict, metadataDiskFull, certificateExpired,
 		notReported,
 		nodeDown, nodeNotServing, nodeUnreachable, metadataNodeDown, tooFewInSync, replicaNotInSync, minInSyncLow, failoverOff, nodeDraining, lostWrites,

@@ -84,6 +84,7 @@ func examples() map[string]string {
 		"lost remove":  "atoll lost remove data-2",
 
 		"meta list":     "atoll meta list",
+		"meta recover":  "atoll meta recover --dry-run",
 		"meta transfer": "atoll meta transfer meta-2",
 		"meta remove":   "atoll meta remove meta-3",
 		"meta backup":   "atoll meta backup meta.snapshot",

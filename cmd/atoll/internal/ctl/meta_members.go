@@ -12,7 +12,7 @@ import (
 
 // MetaSubcommands builds the subcommands of "atoll meta" that manage an existing metadata service.
 func MetaSubcommands(p *cli.Program) []*cobra.Command {
-	return []*cobra.Command{metaList(p), metaTransfer(p), metaRemove(p), metaBackup(p), metaSalvage(p)}
+	return []*cobra.Command{metaList(p), metaTransfer(p), metaRemove(p), metaBackup(p), metaSalvage(p), metaRecover(p)}
 }
 
 func metaList(p *cli.Program) *cobra.Command {

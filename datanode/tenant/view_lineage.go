@@ -1,0 +1,88 @@
+package tenant
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/atolldb/atoll/datanode/diskfile"
+	"github.com/atolldb/atoll/internal/lineage"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// abandonedDir holds the node's last view of a branch of the metadata that a recovery has not continued.
+const abandonedDir = "view.abandoned"
+
+var errOtherBranch = errors.New("the update belongs to another branch or an earlier history of the metadata")
+
+// Claim names the view's state, without a node. It returns nil if v is nil.
+func (v *View) Claim() *atollpb.HistoryClaim {
+	if v == nil {
+		return nil
+	}
+	return lineage.Of(v.cluster, v.revision)
+}
+
+// checkBranch returns an error if c is not from v's branch, or from a later history. Each stream is checked by itself too, but a
+// node receives changes from a metadata node and from its primary at the same time.
+func (v *View) checkBranch(c *Change) error {
+	if v == nil {
+		return nil
+	}
+	if c.cluster != nil {
+		relation := lineage.Compare(v.Claim(), lineage.Of(c.cluster, c.Revision))
+		if relation == lineage.Forked || relation == lineage.Superseded {
+			return errOtherBranch
+		}
+		return nil
+	}
+	// A change that spans the beginning of a segment carries the cluster's record.
+	segments := v.cluster.GetLineage().GetSegments()
+	if len(segments) > 0 && c.Revision > v.revision && c.From < segments[len(segments)-1].FirstRevision {
+		return errOtherBranch
+	}
+	return nil
+}
+
+// keepAbandoned stores old, if a recovery replaces it with a view of another branch. Only old says whose rows the node has.
+func (s *Views) keepAbandoned(old, next *View) error {
+	if old == nil || old.cluster.GetMetadataHistoryId() == next.cluster.GetMetadataHistoryId() {
+		return nil
+	}
+	recovered := next.cluster.GetLineage().GetRaftLogId() != ""
+	if !recovered || lineage.Contains(next.Claim(), old.Claim()) {
+		return nil
+	}
+	dir := s.fs.PathJoin(s.dir, abandonedDir)
+	err := s.fs.MkdirAll(dir, 0o700)
+	if err == nil {
+		err = errors.Join(WriteView(s.fs, dir, old), diskfile.SyncDir(s.fs, s.dir))
+	}
+	if err != nil {
+		return fmt.Errorf("keep the metadata of revision %d: %w", old.revision, err)
+	}
+	s.abandoned.Store(old)
+	return nil
+}
+
+// ForData returns the view that names the rows of a node's store, whose entries need the revision minRevision. That is the current
+// view, unless the store is left over from a branch that a recovery has abandoned.
+func (s *Views) ForData(nodeID string, minRevision uint64) *View {
+	current, abandoned := s.Current(), s.abandoned.Load()
+	if abandoned == nil || abandoned.revision < minRevision {
+		return current
+	}
+	for g := range current.Groups() {
+		isMember := g.Primary == nodeID || slices.Contains(g.Replicas, nodeID)
+		if isMember && minRevision < g.MinDataRevision {
+			return abandoned
+		}
+	}
+	return current
+}
+
+// WasReused reports whether the id of a namespace or shard may have had another meaning on this node before a recovery.
+func (s *Views) WasReused(id uint64) bool {
+	abandoned := s.abandoned.Load()
+	return abandoned != nil && !lineage.SameIDs(abandoned.Claim(), s.Current().Claim(), id)
+}

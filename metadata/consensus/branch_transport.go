@@ -1,0 +1,201 @@
+package consensus
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/hashicorp/raft"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/atolldb/atoll/internal/lineage"
+	"github.com/atolldb/atoll/internal/lineage/gate"
+)
+
+// claimPrefix distinguishes a claim from the address that earlier releases put into the same field.
+const claimPrefix = "\x00claim"
+
+// errSnapshotTerm asks the leader for a newer snapshot. Raft orders snapshots by their terms, and the abandoned branch can have
+// higher terms than the recovery's snapshot.
+var errSnapshotTerm = errors.New("this node has a snapshot of a later term")
+
+// branchTransport is to Raft what package gate is to gRPC. A majority with older disks elects a leader that lacks committed
+// entries, and may reuse their terms. This transport refuses that leader, so that it can't overwrite them.
+//
+// Raft's requests have no field for extensions. Claims travel in Leader and Candidate, which RPCHeader.Addr has replaced.
+type branchTransport struct {
+	retryingTransport
+	node      *Node
+	snapshots raft.SnapshotStore
+	admitted  chan raft.RPC
+}
+
+// guardBranch wraps Raft's transport, and starts the tasks that protect this node's committed state until Close.
+func (n *Node) guardBranch(inner retryingTransport, snapshots raft.SnapshotStore) *branchTransport {
+	t := &branchTransport{retryingTransport: inner, node: n, snapshots: snapshots, admitted: make(chan raft.RPC)}
+	n.adaptor.logs = n.logs
+	n.wg.Go(t.run)
+	n.wg.Go(n.runCommittedNotes)
+	return t
+}
+
+func (t *branchTransport) claim() *lineage.Claim { return t.node.ClaimOf(t.node.Committed()) }
+
+func encodeClaim(claim *lineage.Claim) []byte {
+	encoded, _ := proto.MarshalOptions{}.MarshalAppend([]byte(claimPrefix), claim) // The state machine has validated its strings.
+	return encoded
+}
+
+func decodeClaim(field []byte) *lineage.Claim {
+	claim := new(lineage.Claim)
+	encoded, ok := bytes.CutPrefix(field, []byte(claimPrefix))
+	if !ok || proto.Unmarshal(encoded, claim) != nil {
+		return nil
+	}
+	return claim
+}
+
+// AppendEntries implements raft.Transport.
+func (t *branchTransport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, r *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) error {
+	claim := t.claim()
+	brief := lineage.Brief(claim)
+	// Only a follower that is catching up from long ago needs all segments.
+	if len(r.Entries) == 0 || len(brief.GetSegments()) == 0 || r.PrevLogEntry >= brief.Segments[len(brief.Segments)-1].AfterRevision {
+		claim = brief
+	}
+	request := *r
+	request.Leader = encodeClaim(claim)
+	return t.retryingTransport.AppendEntries(id, addr, &request, response)
+}
+
+// RequestVote implements raft.Transport.
+func (t *branchTransport) RequestVote(id raft.ServerID, addr raft.ServerAddress, r *raft.RequestVoteRequest, response *raft.RequestVoteResponse) error {
+	request := *r
+	request.Candidate = encodeClaim(t.claim())
+	return t.retryingTransport.RequestVote(id, addr, &request, response)
+}
+
+// InstallSnapshot implements raft.Transport.
+func (t *branchTransport) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress, r *raft.InstallSnapshotRequest, response *raft.InstallSnapshotResponse, data io.Reader) error {
+	request := *r
+	request.Leader = encodeClaim(t.claim())
+	err := t.retryingTransport.InstallSnapshot(id, addr, &request, response, data)
+	if err != nil && err.Error() == errSnapshotTerm.Error() {
+		t.node.raft.Snapshot() // Raft's next attempt sends it.
+	}
+	return err
+}
+
+// Consumer implements raft.Transport.
+func (t *branchTransport) Consumer() <-chan raft.RPC { return t.admitted }
+
+// SetHeartbeatHandler implements raft.Transport.
+func (t *branchTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
+	t.retryingTransport.SetHeartbeatHandler(func(call raft.RPC) {
+		if t.admit(call) {
+			handle(call)
+		}
+	})
+}
+
+func (t *branchTransport) run() {
+	for {
+		var call raft.RPC
+		select {
+		case call = <-t.retryingTransport.Consumer():
+		case <-t.node.closing:
+			return
+		}
+		if !t.admit(call) {
+			continue
+		}
+		select {
+		case t.admitted <- call:
+		case <-t.node.closing:
+			return
+		}
+	}
+}
+
+// admit reports whether Raft may handle a request. Otherwise it has answered with an error.
+func (t *branchTransport) admit(call raft.RPC) bool {
+	var err error
+	switch request := call.Command.(type) {
+	case *raft.AppendEntriesRequest:
+		err = t.checkAppend(request)
+	case *raft.RequestVoteRequest:
+		_, err = t.checkSender(decodeClaim(request.Candidate))
+	case *raft.InstallSnapshotRequest:
+		err = t.checkSnapshot(request)
+	}
+	if err == nil {
+		return true
+	}
+	if call.Reader != nil {
+		_, _ = io.Copy(io.Discard, call.Reader) // The sender reads the answer only after the whole snapshot.
+	}
+	call.Respond(struct{}{}, err)
+	return false
+}
+
+func (t *branchTransport) checkSender(peer *lineage.Claim) (lineage.Relation, error) {
+	own := t.claim()
+	relation := lineage.Compare(own, peer)
+	if relation != lineage.Forked && relation != lineage.Superseded {
+		return relation, nil
+	}
+	refusal := errors.New(gate.Describe(own, peer, relation))
+	if relation == lineage.Forked && t.node.Rival() == "" {
+		t.node.adaptor.branch.rival.Store(peer)
+		t.node.log.Error("this node keeps its metadata, and doesn't follow another metadata node", "err", refusal)
+	}
+	return relation, refusal
+}
+
+func (t *branchTransport) checkAppend(r *raft.AppendEntriesRequest) error {
+	leader := decodeClaim(r.Leader)
+	relation, err := t.checkSender(leader)
+	if err != nil || relation == lineage.Unknown {
+		return err
+	}
+	t.node.adaptor.branch.leaderRevision.Store(leader.Revision)
+	// A new leader's claim shows no fork until it has committed a change.
+	committed := t.node.Committed().Revision()
+	for _, entry := range r.Entries {
+		if entry.Index > committed {
+			break
+		}
+		var stored raft.Log
+		if t.node.logs.GetLog(entry.Index, &stored) != nil { // Raft rejects an append that overlaps entries which it can't read.
+			continue
+		}
+		if stored.Term != entry.Term || !bytes.Equal(stored.Data, entry.Data) {
+			return fmt.Errorf("entry %d differs from the one that node %q knows to be committed", entry.Index, t.node.NodeID())
+		}
+	}
+	return nil
+}
+
+func (t *branchTransport) checkSnapshot(r *raft.InstallSnapshotRequest) error {
+	leader := decodeClaim(r.Leader)
+	relation, err := t.checkSender(leader)
+	if relation == lineage.Behind {
+		return errors.New(gate.Describe(leader, t.claim(), lineage.Ahead))
+	}
+	if relation != lineage.Superseding {
+		return err
+	}
+	if r.LastLogIndex < leader.BeganRevision {
+		return errors.New("the snapshot is from before the recovery")
+	}
+	stored, err := t.snapshots.List()
+	if err != nil {
+		return err
+	}
+	// A leader with a lower term is left to Raft, which makes it step down.
+	if len(stored) > 0 && r.LastLogTerm < stored[0].Term && stored[0].Term <= r.Term {
+		return errSnapshotTerm
+	}
+	return t.node.keepAbandoned()
+}

@@ -1,0 +1,224 @@
+package witness
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/atolldb/atoll/internal/lineage"
+	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// revisionMargin is left between the highest known revision and the new history, for Raft entries that changed nothing.
+const revisionMargin = 10_000
+
+// plan is the outcome of a recovery. Making it changes nothing.
+type plan struct {
+	*survey
+	state      *raftfsm.State // The service's.
+	acceptLoss bool
+	winner     *holding
+	losers     []*holding // The heads of the other branches.
+
+	view     *atollpb.ViewFrame // The winner's records, as they will be installed.
+	revision uint64             // At which the new history begins.
+	lastID   uint64             // The last id that a shard was given. Those between it and revision are unused.
+	revoke   []string
+
+	notes, losses, absent []string
+}
+
+func newPlan(state *raftfsm.State, found *survey, r *atollpb.RecoverRequest) (*plan, error) {
+	p := &plan{survey: found, state: state, acceptLoss: r.AcceptLoss}
+	if err := p.chooseWinner(r.From); err != nil {
+		return nil, err
+	}
+	if err := p.checkAbsentNodes(); err != nil {
+		return nil, err
+	}
+	p.view = proto.CloneOf(p.winner.view)
+	p.chooseRevision()
+	for _, loser := range p.losers {
+		p.mergeTokens(loser)
+		p.mergeCluster(loser)
+		p.mergeNodes(loser)
+		p.reportNamespaces(loser)
+	}
+	p.reportService()
+	for _, g := range p.view.Groups {
+		if err := p.settleGroup(g); err != nil {
+			return nil, err
+		}
+	}
+	return p, nil
+}
+
+func (p *plan) notef(format string, args ...any) {
+	p.notes = append(p.notes, fmt.Sprintf(format, args...))
+}
+
+func (p *plan) lossf(format string, args ...any) {
+	p.losses = append(p.losses, fmt.Sprintf(format, args...))
+}
+
+// forkWith returns the last revision that a node has in common with the winner, or 0 if that is unknown.
+func (p *plan) forkWith(node *holding) uint64 {
+	fork, _ := lineage.ForkRevision(p.winner.claim, node.claim)
+	return fork
+}
+
+func (p *plan) chooseWinner(from string) error {
+	candidates := slices.Clone(p.heads)
+	if from != "" {
+		node := cmp.Or(p.nodes[nodeKey{id: from}], p.nodes[nodeKey{from, true}])
+		if node == nil || node.claim == nil {
+			return fmt.Errorf("node %q is unknown, doesn't answer, or has no metadata", from)
+		}
+		candidates = slices.DeleteFunc(candidates, func(head *holding) bool { return !lineage.Contains(head.claim, node.claim) })
+	}
+	for _, head := range candidates {
+		unbeaten := func(other *holding) bool { return other != head && !lineage.Prevails(head.claim, other.claim) }
+		if !slices.ContainsFunc(candidates, unbeaten) {
+			p.winner = head
+		}
+	}
+	if p.winner == nil {
+		return fmt.Errorf("it is unknown which of %d branches of the metadata is the original: compare them with --dry-run --from NODE, and choose one", len(p.heads))
+	}
+	restoredElsewhere := lineage.RaftLogID(p.winner.view.Cluster) != lineage.RaftLogID(p.state.Cluster())
+	if restoredElsewhere && from == "" {
+		return fmt.Errorf("a restore has replaced this metadata service: stop its nodes, or give --from %s if the restored service is gone for good", p.winner.id)
+	}
+	p.losers = slices.DeleteFunc(slices.Clone(p.heads), func(head *holding) bool { return head == p.winner })
+	return nil
+}
+
+func (p *plan) checkAbsentNodes() error {
+	for _, key := range p.keys() {
+		if p.nodes[key] == nil {
+			p.absent = append(p.absent, key.String())
+		}
+	}
+	for _, witness := range lineage.Witnesses(p.state.Cluster()) {
+		if p.headOf(witness) != nil {
+			continue
+		}
+		if !p.acceptLoss {
+			return fmt.Errorf("%v had metadata of revision %d, which no node that answers has: start it, or give --accept-loss", keyOf(witness), witness.Revision)
+		}
+		p.lossf("the metadata of revision %d, which %v had, is not recovered", witness.Revision, keyOf(witness))
+	}
+	return nil
+}
+
+func (p *plan) chooseRevision() {
+	highest := p.state.AppliedIndex()
+	for _, witness := range lineage.Witnesses(p.state.Cluster()) {
+		highest = max(highest, witness.Revision)
+	}
+	for _, node := range p.nodes {
+		if node != nil {
+			highest = max(highest, node.claim.GetRevision())
+		}
+	}
+	p.lastID = highest + revisionMargin
+	p.revision = p.lastID + 1
+	for _, n := range p.view.Namespaces { // Each shard may need a new id.
+		p.revision += uint64(1 + len(n.Shards))
+	}
+}
+
+func byID[K comparable, R any](records []R, id func(R) K) map[K]R {
+	index := make(map[K]R, len(records))
+	for _, record := range records {
+		index[id(record)] = record
+	}
+	return index
+}
+
+// mergeTokens revokes the tokens that a losing branch has revoked, and reports those that it has created or changed.
+func (p *plan) mergeTokens(loser *holding) {
+	fork := p.forkWith(loser)
+	theirs := byID(loser.view.Tokens, (*atollpb.Token).GetId)
+	for _, token := range p.view.Tokens {
+		if theirs[token.Id] != nil {
+			continue
+		}
+		if token.ModifiedRevision <= fork || loser == p.service && p.state.IsRevokedSince(token.Hash, fork) {
+			p.revoke = append(p.revoke, token.Id)
+			p.notef("token %s stays revoked", token.Id)
+		}
+	}
+	ours := byID(p.view.Tokens, (*atollpb.Token).GetId)
+	namespaces := byID(loser.view.Namespaces, (*atollpb.Namespace).GetId)
+	for _, token := range loser.view.Tokens {
+		if token.ModifiedRevision <= fork {
+			continue
+		}
+		kept := ours[token.Id]
+		if kept == nil {
+			p.lossf("token %s of namespace %s is dropped", token.Id, namespaces[token.NamespaceId].GetName())
+			continue
+		}
+		if token.ExpiresMs != 0 { // A rotation revokes a token by making it expire.
+			kept.ExpiresMs = min(token.ExpiresMs, cmp.Or(kept.ExpiresMs, token.ExpiresMs))
+		}
+		p.lossf("changes to token %s of namespace %s are undone, except for an earlier expiry", token.Id, namespaces[token.NamespaceId].GetName())
+	}
+}
+
+// mergeCluster keeps a losing branch's revocations of people, and reports its other settings.
+func (p *plan) mergeCluster(loser *holding) {
+	fork := p.forkWith(loser)
+	ours, theirs := p.view.Cluster, loser.view.Cluster
+	ours.LastGroupId = max(ours.LastGroupId, theirs.LastGroupId)
+	for _, revocation := range theirs.PersonRevocations {
+		if revocation.Revision > fork {
+			ours.PersonRevocations = append(ours.PersonRevocations, revocation)
+			p.lossf("the access of %v was revoked without the recovered tokens: revoke it again", revocation.Names)
+		}
+	}
+	if !proto.Equal(settingsOf(ours), settingsOf(theirs)) {
+		p.notef("the cluster's settings, sign-in rules or backup schedule differ from those that %v had: review them", loser.nodeKey)
+	}
+}
+
+func settingsOf(c *atollpb.ClusterInfo) *atollpb.ClusterInfo {
+	return &atollpb.ClusterInfo{RequireToken: c.RequireToken, DefaultDurability: c.DefaultDurability, Backups: c.Backups, SignInRules: c.SignInRules}
+}
+
+func (p *plan) reportNamespaces(loser *holding) {
+	fork := p.forkWith(loser)
+	for _, n := range loser.view.Namespaces {
+		switch {
+		case n.Id > fork:
+			p.lossf("namespace %s (id %d), which %v had, is dropped", n.Name, n.Id, loser.nodeKey)
+		case n.ModifiedRevision > fork:
+			p.lossf("changes to namespace %s (id %d) are undone", n.Name, n.Id)
+		}
+	}
+	theirs := byID(loser.view.Namespaces, (*atollpb.Namespace).GetId)
+	for _, n := range p.view.Namespaces {
+		if n.Id <= fork && theirs[n.Id] == nil && n.State != atollpb.NamespaceState_NAMESPACE_STATE_DELETED {
+			p.lossf("namespace %s (id %d) was purged, and is back without tokens", n.Name, n.Id)
+		}
+	}
+}
+
+// reportService reports what a view can't bring back, because it belongs to the running service.
+func (p *plan) reportService() {
+	service := p.state.Cluster()
+	voters := byID(service.MetadataNodes, (*atollpb.MetadataNode).GetId)
+	for _, node := range p.view.Cluster.MetadataNodes {
+		if voters[node.Id] == nil {
+			p.lossf("metadata node %s is no member of this service: add it again with an empty directory", node.Id)
+		}
+	}
+	if !slices.EqualFunc(service.Authorities, p.view.Cluster.Authorities, bytes.Equal) {
+		p.lossf("the replacement of the certificate authority is not recovered: see atoll tls")
+	}
+}
