@@ -67,6 +67,9 @@ func (r *episodeRun) prepare() {
 	b := r.bed
 	b.clearBreakpoints()
 	b.operator.Replaced.Clear()
+	for _, n := range b.nodes {
+		n.older.Store(false)
+	}
 	b.logsIntact.Store(!r.has(losesFiles))
 	if r.churn {
 		cluster.Must(b.t, workload.Within(recoveryBound, r.writeChurn))

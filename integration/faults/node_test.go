@@ -31,6 +31,7 @@ type node struct {
 	olderFiles string // A copy of its directory from the start of the episode, if a fault needs one.
 
 	harmed   atomic.Bool  // It has been a victim in this episode.
+	older    atomic.Bool  // Its files were rolled back in this episode.
 	disabled atomic.Int32 // The number of faults that excuse it from answering.
 
 	mu    sync.Mutex // Serializes starts, stops and changes of the files.
@@ -102,6 +103,7 @@ func (n *node) copyFiles(to string) {
 
 // restoreFiles puts olderFiles back. The directories keep their inodes, as on a volume that is rolled back.
 func (n *node) restoreFiles() {
+	n.older.Store(true)
 	if err := errors.Join(n.Computer.Disk.SyncAll(), clearTree(n.Dir, n.olderFiles), copyTree(n.olderFiles, n.Dir)); err != nil {
 		n.T.Error(err)
 	}
@@ -159,4 +161,15 @@ func allEndpoints(nodes []*node) []workload.Endpoint {
 		}
 	}
 	return endpoints
+}
+
+// trackContact tells the operator while a node with older files has reached neither the metadata service nor its primary.
+func (b *testbed) trackContact(n *node, line string) {
+	switch {
+	case !n.older.Load():
+	case strings.Contains(line, "not joined yet"):
+		b.operator.Unaware.Store(n.id, true)
+	case strings.Contains(line, "follows the primary"), strings.Contains(line, "joined the cluster"):
+		b.operator.Unaware.Delete(n.id)
+	}
 }

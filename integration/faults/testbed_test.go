@@ -79,7 +79,10 @@ func (b *testbed) addNode(p *cluster.Process) {
 		p.Args = append(p.Args, "--log-level", "debug") // Raft logs its elections at this level.
 	}
 	p.Computer.Name = n.id
-	p.OnLog = func(line string) { b.onLog(n, line) }
+	p.OnLog = func(line string) {
+		b.trackContact(n, line)
+		b.onLog(n, line)
+	}
 	b.nodes = append(b.nodes, n)
 }
 

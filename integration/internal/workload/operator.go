@@ -28,6 +28,8 @@ type Operator struct {
 	// Replaced has the ids of the nodes that another process has registered under. Confirmations then come from that process, and
 	// guarantee P3 doesn't cover the one at the endpoint. Check ignores this field.
 	Replaced sync.Map
+	// Unaware has the ids of the nodes that have started from an older disk, and have not reached a node with newer metadata yet (P14).
+	Unaware sync.Map
 
 	steps      int
 	revision   uint64 // Of the last change.
@@ -73,7 +75,10 @@ func (o *Operator) Run(ctx context.Context) error {
 				if replaced || slices.Contains(t.lagging, e.Node) {
 					continue
 				}
-				if err := t.probe(e, probeTimeout); errors.Is(err, errWrongAccess) {
+				_, wasUnaware := o.Unaware.Load(e.Node)
+				err := t.probe(e, probeTimeout)
+				_, isUnaware := o.Unaware.Load(e.Node)
+				if errors.Is(err, errWrongAccess) && !wasUnaware && !isUnaware {
 					o.found.addf(Access, "at %s: %v", time.Now().Format(time.StampMilli), err)
 				}
 			}
