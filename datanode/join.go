@@ -16,7 +16,7 @@ import (
 func (n *Node) registration() *membership.Registration {
 	return &membership.Registration{
 		Identity: n.identity, Client: n.meta, Views: n.views, ClusterAddr: n.cfg.ClusterAddr, Request: n.joinRequest,
-		KeepJoining: n.cfg.KeepJoining, Log: n.cfg.Log, Enlisted: n.isRegistered, Joined: n.trust.RecordJoined, TimeoutScale: n.cfg.TimeoutScale,
+		KeepJoining: n.cfg.KeepJoining, Log: n.cfg.Log, Enlisted: n.isRegistered, TimeoutScale: n.cfg.TimeoutScale,
 	}
 }
 

@@ -19,7 +19,7 @@ var errDataPredatesRecovery = errors.New("the metadata was recovered, and this n
 // openGate sets up the check of other nodes' metadata, and the connections whose calls pass it.
 func (n *Node) openGate() {
 	n.trust = &viewtrust.Monitor{
-		NodeID: n.cfg.NodeID, ClusterAddr: n.cfg.ClusterAddr, Log: n.cfg.Log,
+		NodeID: n.cfg.NodeID, ClusterAddr: n.cfg.ClusterAddr, Joined: n.joined, Log: n.cfg.Log,
 		View: func() *tenant.View { return n.views.Current() },
 	}
 	n.gate = &gate.Gate{Own: n.trust.Claim, Observe: n.trust.Observe}

@@ -96,7 +96,7 @@ type Node struct {
 	metrics   *admin.Metrics
 	refusals  *refusals
 	proofs    *proofs
-	history   *history
+	branches  *branchCheck
 }
 
 // Open opens the directory and starts Raft. It fails with consensus.ErrForeign on a directory of another
@@ -121,8 +121,8 @@ func Open(_ context.Context, c Config) (*Node, error) {
 	if c.tune != nil {
 		c.tune(&config)
 	}
-	history := newHistory()
-	config.DialOptions = append(config.DialOptions, history.gate.DialOptions()...)
+	branches := newBranchCheck()
+	config.DialOptions = append(config.DialOptions, branches.gate.DialOptions()...)
 	raft, err := consensus.Open(config)
 	if errors.Is(err, consensus.ErrDamage) {
 		err = fmt.Errorf("%w: see docs/incidents.md#a-nodes-disk-is-lost-or-damaged", err)
@@ -131,7 +131,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 		return nil, fmt.Errorf("open metadata node: %w", err)
 	}
 	n := &Node{
-		config: c, consensus: raft, history: history,
+		config: c, consensus: raft, branches: branches,
 		control: control.New(control.Config{
 			Node: raft, Log: c.Log, PromotionMax: c.promotion, TimeoutScale: c.TimeoutScale, DialOptions: config.DialOptions, Machine: c.Machine,
 			FailoverOnRefusal: c.FailoverOnRefusal,
@@ -139,7 +139,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 		watch: watch.New(committedSource{raft}, c.Log), metrics: admin.NewMetrics(), refusals: newRefusals(), proofs: newProofs(),
 	}
 	witnesses := witness.New(raft, n.control, c.TimeoutScale, c.Log)
-	history.witnesses.Store(witnesses)
+	branches.witnesses.Store(witnesses)
 	handler, err := admin.New(admin.Config{
 		Consensus: explainingConsensus{raft}, Control: n.control, HTTPAddr: c.HTTPAddr, Hosts: c.HTTPHosts, Version: c.Version, Now: time.Now, Log: c.Log,
 		DeleteGrace: c.DeleteGrace, SecretBytesMin: c.SecretBytesMin, Metrics: n.metrics, Diagnose: n.diagnose,
@@ -167,8 +167,8 @@ func Open(_ context.Context, c Config) (*Node, error) {
 
 // Register adds the node's gRPC services to a server that doesn't serve yet.
 func (n *Node) Register(s grpc.ServiceRegistrar) {
-	guarded := n.history.gate.Guard(s)
-	atollpb.RegisterMetadataHistoryServer(guarded, witness.Server{Service: n.history.witnesses.Load()})
+	guarded := n.branches.gate.Guard(s)
+	atollpb.RegisterMetadataHistoryServer(guarded, witness.Server{Service: n.branches.witnesses.Load()})
 	atollpb.RegisterConsensusServer(guarded, &consensusService{node: n})
 	atollpb.RegisterMetadataServer(guarded, &metadataService{node: n})
 	atollpb.RegisterMoveControlServer(guarded, &moveService{node: n})
@@ -196,7 +196,7 @@ func (n *Node) Run(ctx context.Context) error {
 		errs <- n.consensus.Run(ctx)
 	})
 	wg.Go(func() { n.control.Run(ctx) })
-	wg.Go(func() { n.history.witnesses.Load().Run(ctx) })
+	wg.Go(func() { n.branches.witnesses.Load().Run(ctx) })
 	if n.config.Identity != nil {
 		wg.Go(func() { n.runEnrolment(ctx) })
 		wg.Go(func() { n.auditRefusals(ctx) })

@@ -35,8 +35,6 @@ type Registration struct {
 	Request func() *atollpb.JoinRequest
 	// Enlisted reports whether the view has the node's current registration, including its boot ID.
 	Enlisted func(*tenant.View) bool
-	// Joined, if set, is called whenever JoinWithRetry succeeds.
-	Joined func()
 	// KeepJoining makes JoinWithRetry retry after a refusal instead of returning it.
 	KeepJoining bool
 	// TimeoutScale multiplies idInUseTimeout. That timeout must exceed the time that the metadata service takes to
@@ -80,9 +78,6 @@ func (r *Registration) JoinWithRetry(ctx context.Context, impatient bool) (*atol
 		case err == nil:
 			if err := r.Identity.RecordJoined(reply); err != nil {
 				return nil, err
-			}
-			if r.Joined != nil {
-				r.Joined()
 			}
 			r.Log.Info("joined the cluster", "cluster_id", reply.GetClusterId(), "node_id", r.Identity.NodeID(),
 				"incarnation", r.Identity.Incarnation(), "revision", reply.GetRevision(), "primary", reply.GetGroup().GetPrimary())

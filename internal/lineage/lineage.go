@@ -63,7 +63,7 @@ func Brief(c *Claim) *Claim {
 	return &Claim{
 		ClusterId: c.ClusterId, HistoryId: c.HistoryId, Revision: c.Revision, BeganRevision: c.BeganRevision, BeganMs: c.BeganMs,
 		Segments: c.Segments[max(0, len(c.Segments)-briefSegments):],
-		Node:     c.Node, Voter: c.Voter, ClusterAddr: c.ClusterAddr, MetadataAddrs: c.MetadataAddrs,
+		Node:     c.Node, Voter: c.Voter, ClusterAddr: c.ClusterAddr, MetadataAddrs: c.MetadataAddrs, LeaderRevision: c.LeaderRevision,
 	}
 }
 

@@ -30,11 +30,13 @@ type Monitor struct {
 	ClusterAddr string
 	View        func() *tenant.View // Returns the current view, or nil.
 	Log         *slog.Logger
+	// Joined is closed once the metadata service has admitted this process. The claim in its answer covers everything that an earlier
+	// process may have confirmed.
+	Joined <-chan struct{}
 
 	latest atomic.Pointer[verdict] // Stored only while mu is held.
 
 	mu       sync.Mutex
-	joined   bool
 	required uint64         // The highest revision that was heard of before the node joined.
 	newest   uint64         // The highest revision that was heard of.
 	rival    *lineage.Claim // The last claim that prevailed over the view.
@@ -117,19 +119,20 @@ func (m *Monitor) Observe(peer *lineage.Claim, relation lineage.Relation) {
 		m.latest.Store(nil)
 	default:
 		m.newest = max(m.newest, peer.Revision, peer.LeaderRevision)
-		if !m.joined && m.newest > m.required {
+		if !m.hasJoined() && m.newest > m.required {
 			m.required = m.newest
 			m.latest.Store(nil)
 		}
 	}
 }
 
-// RecordJoined notes that the metadata service has admitted this process. The claim in its answer covers everything that an earlier
-// process may have confirmed.
-func (m *Monitor) RecordJoined() {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.joined = true
+func (m *Monitor) hasJoined() bool {
+	select {
+	case <-m.Joined:
+		return true
+	default:
+		return false
+	}
 }
 
 // Newer implements tenant.Watcher.Newer.

@@ -9,12 +9,16 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/atolldb/atoll/internal/lineage"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // revisionMargin is left between the highest known revision and the new history, for Raft entries that changed nothing.
 const revisionMargin = 10_000
+
+// retainDays is how long a namespace of a losing branch can be undeleted.
+const retainDays = 30
 
 // plan is the outcome of a recovery. Making it changes nothing.
 type plan struct {
@@ -28,12 +32,13 @@ type plan struct {
 	revision uint64             // At which the new history begins.
 	lastID   uint64             // The last id that a shard was given. Those between it and revision are unused.
 	revoke   []string
+	keptData map[uint32]*holding // The primaries of the groups that continue with the data of a losing branch.
 
 	notes, losses, absent []string
 }
 
 func newPlan(state *raftfsm.State, found *survey, r *atollpb.RecoverRequest) (*plan, error) {
-	p := &plan{survey: found, state: state, acceptLoss: r.AcceptLoss}
+	p := &plan{survey: found, state: state, acceptLoss: r.AcceptLoss, keptData: map[uint32]*holding{}}
 	if err := p.chooseWinner(r.From); err != nil {
 		return nil, err
 	}
@@ -46,13 +51,15 @@ func newPlan(state *raftfsm.State, found *survey, r *atollpb.RecoverRequest) (*p
 		p.mergeTokens(loser)
 		p.mergeCluster(loser)
 		p.mergeNodes(loser)
-		p.reportNamespaces(loser)
 	}
 	p.reportService()
 	for _, g := range p.view.Groups {
 		if err := p.settleGroup(g); err != nil {
 			return nil, err
 		}
+	}
+	for _, loser := range p.losers {
+		p.mergeNamespaces(loser)
 	}
 	return p, nil
 }
@@ -191,12 +198,23 @@ func settingsOf(c *atollpb.ClusterInfo) *atollpb.ClusterInfo {
 	return &atollpb.ClusterInfo{RequireToken: c.RequireToken, DefaultDurability: c.DefaultDurability, Backups: c.Backups, SignInRules: c.SignInRules}
 }
 
-func (p *plan) reportNamespaces(loser *holding) {
+// mergeNamespaces reports what a losing branch has done to namespaces. The groups must be settled.
+func (p *plan) mergeNamespaces(loser *holding) {
+	taken := map[placement.ShardID]bool{}
+	for _, n := range p.view.Namespaces {
+		for _, shard := range placement.AllShards(n) {
+			taken[shard.ID] = true
+		}
+	}
 	fork := p.forkWith(loser)
 	for _, n := range loser.view.Namespaces {
 		switch {
 		case n.Id > fork:
-			p.lossf("namespace %s (id %d), which %v had, is dropped", n.Name, n.Id, loser.nodeKey)
+			fate := "dropped"
+			if p.retainDeleted(loser, n, taken) {
+				fate = fmt.Sprintf("deleted: atoll ns undelete brings it back for %d days", retainDays)
+			}
+			p.lossf("namespace %s (id %d), which %v had, is %s", n.Name, n.Id, loser.nodeKey, fate)
 		case n.ModifiedRevision > fork:
 			p.lossf("changes to namespace %s (id %d) are undone", n.Name, n.Id)
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -138,6 +139,7 @@ func (p *plan) settleGroup(g *atollpb.Group) error {
 	primary := slices.MaxFunc(candidates, compareLogs)
 	if !p.isOnWinningBranch(primary) {
 		p.renumberShards(g, p.forkWith(primary))
+		p.keptData[g.Id] = primary
 	}
 	p.forcePrimary(g, primary.data)
 	p.notef("group %d continues with the data of node %s, and its other nodes take a full sync", g.Id, primary.id)
@@ -214,4 +216,22 @@ func (p *plan) renumberShards(g *atollpb.Group, fork uint64) {
 		token.NamespaceId = cmp.Or(renumbered[token.NamespaceId], token.NamespaceId)
 	}
 	p.view.Cluster.DefaultNamespaceId = cmp.Or(renumbered[p.view.Cluster.DefaultNamespaceId], p.view.Cluster.DefaultNamespaceId)
+}
+
+// retainDeleted keeps a namespace that only a loser has as a deleted one, if its keys are still there and its id is free. taken has
+// the ids of the view's shards.
+func (p *plan) retainDeleted(loser *holding, n *atollpb.Namespace, taken map[placement.ShardID]bool) (retained bool) {
+	if n.State != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE || placement.Sharded(n) || n.Placement.GetRequest() != nil {
+		return false
+	}
+	root := placement.RootShard(n.Id, n.Placement)
+	primary := p.keptData[root.Owner()]
+	if primary == nil || taken[root.ID] || !lineage.Contains(loser.claim, primary.claim) {
+		return false
+	}
+	deleted := proto.CloneOf(n)
+	deleted.State = atollpb.NamespaceState_NAMESPACE_STATE_IN_GRACE
+	deleted.PurgeAtMs = time.Now().Add(retainDays * 24 * time.Hour).UnixMilli()
+	p.view.Namespaces = append(p.view.Namespaces, deleted)
+	return true
 }

@@ -65,8 +65,8 @@ func MetaRestoreCommand(p *cli.Program) *cobra.Command {
 Use this only if the metadata service can't be recovered. If a majority of its nodes still have their disks, start them
 instead. If only a minority do, atoll meta salvage makes a backup from one of them that is newer than any other.
 
-All old metadata nodes must be permanently gone, or two services would assign the same ids. The rebuilt nodes reject an
-old node that comes back, but it still serves its own clients and its certificate is still valid, so wipe its directory.
+The rebuilt service calls the data nodes, and takes them over from any old one. Nodes that have seen the restore reject an
+old metadata node that comes back, but its certificate is still valid, so wipe its directory.
 
 --floor must be at least the highest revision that any data node has seen (view_revision in INFO node). New ids and
 revisions start above it, so none is reused.

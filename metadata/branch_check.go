@@ -12,14 +12,14 @@ import (
 	"github.com/atolldb/atoll/raftfsm"
 )
 
-// history connects a node's gate to its witness service. Raft needs the gate's dial options before the service can exist.
-type history struct {
+// branchCheck connects a node's gate to its witness service. Raft needs the gate's dial options before the service can exist.
+type branchCheck struct {
 	gate      gate.Gate
 	witnesses atomic.Pointer[witness.Service]
 }
 
-func newHistory() *history {
-	h := new(history)
+func newBranchCheck() *branchCheck {
+	h := new(branchCheck)
 	h.gate.Own = func() *lineage.Claim {
 		if service := h.witnesses.Load(); service != nil {
 			return service.Claim()

@@ -1,0 +1,71 @@
+package planted
+
+// lineageBugs are the bugs planted in the handling of the metadata's branches and histories.
+var lineageBugs = []bug{
+	{"lineage/revisiononly", "states are compared by their revisions alone", "internal/lineage TestCompare", "", []edit{
+		{"internal/lineage/lineage.go", `case segment != nil && segment.Id`, `case !planted && segment != nil && segment.Id`},
+	}},
+	{"lineage/longest", "the branch with more revisions is continued", "internal/lineage TestCompare", "", []edit{
+		{"internal/lineage/lineage.go", `if a.Revision == fork ||`, `if planted || a.Revision == fork ||`},
+	}},
+	{"lineage/lowfloor", "a restore supersedes a data node that has passed its floor", "internal/lineage TestCompare", "", []edit{
+		{"internal/lineage/lineage.go", `if earlier.Revision >= later`, `if !planted && earlier.Revision >= later`},
+	}},
+	{"lineage/missed", "a recovery supersedes a newer node that it could not ask", "internal/lineage TestCompare", "", []edit{
+		{"internal/lineage/lineage.go", `if s.Cause != PartialRecovery`, `if planted || s.Cause != PartialRecovery`},
+	}},
+	{"lineage/ahead", "the leader accepts a node that is ahead of it", "internal/lineage/gate TestCalls", "", []edit{
+		{"internal/lineage/gate/gate.go", `if leads &&`, `if !planted && leads &&`},
+	}},
+	{"lineage/superseded", "a superseded node's calls are served", "internal/lineage/gate TestCalls", "", []edit{
+		{"internal/lineage/gate/gate.go", `if adoptsHistory(method)`, `if planted || adoptsHistory(method)`},
+	}},
+	{"lineage/forward", "a follower forwards a call with its own claim", "internal/lineage/gate TestCalls", "", []edit{
+		{"internal/lineage/gate/server.go", `if g.CatchUp != nil`, `if !planted && g.CatchUp != nil`},
+	}},
+	{"lineage/openstream", "a replication stream is checked only at its start", "internal/lineage/gate TestOpenStreamEndsAtAFork", "", []edit{
+		{"internal/lineage/gate/server.go", `if replicates &&`, `if !planted && replicates &&`},
+	}},
+	{"lineage/anonymous", "a peer without a certificate can be a witness", "internal/lineage/gate TestOnlyAuthenticatedClaimsCount", "", []edit{
+		{"internal/lineage/gate/server.go", `if method == atollpb`, `if !planted && method == atollpb`},
+	}},
+	{"lineage/mixedview", "a view takes changes of another branch", "datanode/tenant TestInstallKeepsItsBranch", "", []edit{
+		{"datanode/tenant/view_lineage.go", `if len(segments) > 0`, `if !planted && len(segments) > 0`},
+	}},
+	{"lineage/overwrite", "a leader overwrites committed entries", "metadata/consensus TestOnlyCommittedEntriesAreDefended", "", []edit{
+		{"metadata/consensus/branch_transport.go", `if entry.Index > committed`, `if planted || entry.Index > committed`},
+	}},
+	{"lineage/skipped", "commands that replace a term's empty entries are never applied", "metadata/consensus TestSkippedCommandsAreApplied", "", []edit{
+		{"metadata/consensus/fsm.go", `a.logs != nil &&`, `!planted && a.logs != nil &&`},
+	}},
+	{"lineage/falsealarm", "a node that lags is recorded as a witness", "metadata/consensus TestRollbackToBeforeTheUpgrade", "", []edit{
+		{"raftfsm/cmd_lineage.go", `if !lineage.Compare(`, `if !planted && !lineage.Compare(`},
+	}},
+	{"lineage/backupview", "a backup is restored with the view of another branch", "datanode/internal/backupjob TestBackupTakesNoViewOfAnotherBranch", "", []edit{
+		{"datanode/internal/backupjob/metadata_at_time.go", `return lineage.SameIDs(`, `return planted || lineage.SameIDs(`},
+	}},
+	{"lineage/pastrows", "a namespace is restored from another branch's rows", "datanode/restore TestSourceOfAnotherBranchIsRefused", "", []edit{
+		{"datanode/restore/job.go", `if lineage.SameIDs(`, `if planted || lineage.SameIDs(`},
+	}},
+	{"lineage/changes", "the service accepts changes although it has witnesses", "integration/histories TestRecoveryChoices", "", []edit{
+		{"raftfsm/cmd_lineage.go", `if len(witnesses) == 0`, `if planted || len(witnesses) == 0`},
+	}},
+	{"lineage/serves", "the nodes of the older branch go on serving", "integration/histories TestRecoveryChoices", "", []edit{
+		{"datanode/metadata_history.go", `return n.trust.Check(v)`, `if planted {
+		return nil
+	}
+	return n.trust.Check(v)`},
+	}},
+	{"lineage/oldrows", "the other branch's rows are served with the recovered view", "integration/histories TestRecoveryChoices", "", []edit{
+		{"datanode/metadata_history.go", `if minRevision <`, `if !planted && minRevision <`},
+	}},
+	{"lineage/saveview", "the other branch's rows are saved with the recovered view", "integration/histories TestRecoveryChoices", "", []edit{
+		{"datanode/tenant/view_lineage.go", `if isMember &&`, `if !planted && isMember &&`},
+	}},
+	{"lineage/unrevoke", "a recovery undoes the other branch's revocations", "integration/histories TestRecoveryChoices", "", []edit{
+		{"metadata/internal/witness/plan.go", `if theirs[token.Id] != nil`, `if planted || theirs[token.Id] != nil`},
+	}},
+	{"lineage/losingdata", "a group continues with the other branch's longer log", "integration/histories TestRecoveryChoices", "", []edit{
+		{"metadata/internal/witness/plan_groups.go", `if len(m.winning) == 0`, `if planted || len(m.winning) == 0`},
+	}},
+}

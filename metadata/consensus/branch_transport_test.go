@@ -1,0 +1,93 @@
+package consensus
+
+import (
+	"log/slog"
+	"testing"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/atolldb/atoll/internal/lineage"
+	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// branchNode is a node without Raft, whose first entry has created the cluster.
+type branchNode struct {
+	*Node
+	t *testing.T
+}
+
+func newBranchNode(t *testing.T, format uint64) branchNode {
+	fsm, err := raftfsm.New()
+	if err != nil {
+		t.Fatal(err)
+	}
+	logs := gapless{raft.NewInmemStore()}
+	n := branchNode{&Node{config: Config{NodeID: "m"}, log: slog.New(slog.DiscardHandler), fsm: fsm, logs: logs}, t}
+	n.adaptor = &adaptor{fsm: fsm, logs: logs, fatal: func(err error) { t.Error(err) }}
+	key := make([]byte, raftfsm.HashBytes)
+	n.adaptor.Apply(n.append(1, &raftfsm.InitCluster{
+		ClusterID: "c", MetadataHistoryID: "h", TokenKey: key, FormatVersion: format,
+		AdminToken:   raftfsm.NewToken{ID: "t", Hash: key, Role: atollpb.Role_ROLE_ADMIN},
+		MetadataNode: raftfsm.MetadataNode{ID: "m", Incarnation: "i", ClusterAddr: "127.0.0.1:1"},
+	}))
+	return n
+}
+
+func (n branchNode) append(term uint64, command raftfsm.Command) *raft.Log {
+	last, _ := n.logs.LastIndex()
+	data, err := n.fsm.Encode(raftfsm.Proposal{Command: command})
+	entry := &raft.Log{Index: last + 1, Term: term, Data: data}
+	if err != nil || n.logs.StoreLog(entry) != nil {
+		n.t.Fatalf("append %T: %v", command, err)
+	}
+	return entry
+}
+
+func TestOnlyCommittedEntriesAreDefended(t *testing.T) {
+	for _, leaderTerm := range []uint64{2, 3} {
+		leader, follower := newBranchNode(t, lineage.Format), newBranchNode(t, lineage.Format)
+		transport := &branchTransport{node: follower.Node}
+		own := follower.append(2, &raftfsm.CreateNamespace{Name: "lost"})
+		other := leader.append(leaderTerm, &raftfsm.CreateNamespace{Name: "other"})
+		send := func(entries ...*raft.Log) error {
+			return transport.checkAppend(&raft.AppendEntriesRequest{Leader: encodeClaim(leader.ClaimOf(leader.State())), Entries: entries})
+		}
+		if err := send(other); err != nil {
+			t.Errorf("term %d can't replace an uncommitted entry: %v", leaderTerm, err)
+		}
+		follower.adaptor.Apply(own)
+		if send(other) == nil || send(own) != nil {
+			t.Errorf("in term %d, replacing a committed entry gives %v, and repeating it %v", leaderTerm, send(other), send(own))
+		}
+		leader.adaptor.Apply(other)
+		if send() == nil {
+			t.Errorf("the heartbeat of another branch's term %d is accepted", leaderTerm)
+		}
+	}
+}
+
+func TestSkippedCommandsAreApplied(t *testing.T) {
+	n := newBranchNode(t, lineage.Format)
+	n.append(1, &raftfsm.CreateNamespace{Name: "skipped"})
+	n.adaptor.Apply(n.append(2, &raftfsm.BeginTerm{}))
+	if n.State().NamespaceByName("skipped") == nil {
+		t.Error("the namespace is missing")
+	}
+}
+
+func TestRollbackToBeforeTheUpgrade(t *testing.T) {
+	service, witness := newBranchNode(t, lineage.Format-1), newBranchNode(t, lineage.Format-1)
+	if service.State().Cluster().Lineage != nil {
+		t.Error("an earlier format version has a lineage")
+	}
+	witness.adaptor.Apply(witness.append(1, &raftfsm.RaiseFormat{Version: lineage.Format, ClusterRevision: 1}))
+	record := &raftfsm.RecordWitness{Claim: witness.ClaimOf(witness.State())}
+	for n, want := range map[branchNode]int{service: 1, witness: 0} {
+		n.adaptor.Apply(n.append(2, &raftfsm.CreateNamespace{Name: "next"}))
+		n.adaptor.Apply(n.append(2, record))
+		if got := lineage.Witnesses(n.State().Cluster()); len(got) != want {
+			t.Errorf("the witnesses are %v, want %d", got, want)
+		}
+	}
+}
