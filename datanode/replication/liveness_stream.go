@@ -47,8 +47,8 @@ func (m *Member) ServeLiveness(r *atollpb.AttendRequest, stream grpc.ServerStrea
 // addHealth adds the facts to a heartbeat by which the metadata leader judges whether the group works.
 func (m *Member) addHealth(a *atollpb.AttendResponse) {
 	a.Restarted = m.votes.sinceStart().CaughtUp == 0
-	a.DiskWaitMs = m.diskWait().Milliseconds()
-	a.Stalled = m.isStalled()
+	a.DiskWaitMs = m.diskSlowFor().Milliseconds()
+	a.Stalled = m.hangsOrCrawls()
 	if state := m.cutOff.Load(); state != nil {
 		a.CutOffEpoch = state.epoch
 		a.Reaches = state.reaches
@@ -64,8 +64,8 @@ func (m *Member) unfitReason() string {
 	switch {
 	case s == nil:
 		return "it has no data yet"
-	case m.isStalled():
-		return "its disk doesn't answer"
+	case m.hangsOrCrawls():
+		return "its disk hangs or crawls"
 	case s.CheckFilesPresent() != nil:
 		return "its data directory was removed or replaced"
 	case s.FirstCorruption() != nil:

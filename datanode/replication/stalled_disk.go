@@ -5,17 +5,24 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/atolldb/atoll/internal/stall"
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// stalledAfter is how long a disk operation may take before the node counts as stalled.
-const stalledAfter = 10 * time.Second
+const (
+	// stalledAfter is how long a disk may hang, or crawl, before its node should not be the primary.
+	stalledAfter = 10 * time.Second
+	// crawlingProbe is how long each probe takes on a disk that crawls.
+	crawlingProbe = 1500 * time.Millisecond
+)
 
 const reasonStalled = "this node's disk doesn't answer"
 
 // diskHealth is the state of the node's disk. Nothing that reads or changes it may take a lock that is held during disk I/O.
 type diskHealth struct {
 	wait    atomic.Int64           // The age of the oldest running operation.
+	slowFor atomic.Int64           // For how long the disk has hung or crawled.
+	streak  stall.Streak           // Only RecordDiskWait uses it.
 	blocked atomic.Pointer[string] // Set while the stall keeps the node from serving.
 }
 
@@ -23,7 +30,13 @@ func (m *Member) diskWait() time.Duration { return time.Duration(m.diskHealth.wa
 
 func (m *Member) isStalled() bool { return m.diskWait() >= m.cfg.TimeoutScale.Scale(stalledAfter) }
 
-// RecordDiskWait records the age of the oldest running disk operation. It must be called regularly, by one goroutine. stopped is true
+func (m *Member) diskSlowFor() time.Duration { return time.Duration(m.diskHealth.slowFor.Load()) }
+
+func (m *Member) hangsOrCrawls() bool {
+	return m.diskSlowFor() >= m.cfg.TimeoutScale.Scale(stalledAfter)
+}
+
+// RecordDiskWait records the age of the oldest running disk operation. It must get each report of a stall.Detector, from one goroutine. stopped is true
 // if the node has just stopped serving because of it.
 //
 // A stalled node tells the metadata leader, which replaces a primary if it can. The node goes on serving what it has cached until the
@@ -31,6 +44,7 @@ func (m *Member) isStalled() bool { return m.diskWait() >= m.cfg.TimeoutScale.Sc
 func (m *Member) RecordDiskWait(wait time.Duration) (stopped bool) {
 	wasStalled := m.isStalled()
 	m.diskHealth.wait.Store(int64(wait))
+	m.diskHealth.slowFor.Store(int64(m.diskHealth.streak.Add(wait, m.cfg.TimeoutScale.Scale(crawlingProbe))))
 	stalled := m.isStalled()
 	if !stalled {
 		m.diskHealth.blocked.Store(nil)

@@ -51,6 +51,7 @@ func TestWritesResume(t *testing.T) {
 		stays   bool // The primary must not change.
 	}{
 		{cells: "*,*primary,disk-write|fsync|disk-read,hangs,lasting", within: 25 * time.Second, problem: "disk_stalled"},
+		{cells: "*,*primary,disk-write,slow,lasting", within: 25 * time.Second, problem: "disk_stalled"},
 		{cells: "*,replica,to-*primary,slow,lasting", within: 6 * time.Second, problem: "replica_not_in_sync", stays: true},
 		{cells: "*,replica,disk-write,slow|hangs,lasting", within: 6 * time.Second, problem: ".*", stays: true},
 		{cells: "nodes,primary,to-metadata,fails|refuses|hangs,lasting", within: 15 * time.Second, problem: "node_down"},

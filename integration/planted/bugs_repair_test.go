@@ -59,11 +59,14 @@ var repairBugs = []bug{
 	{"lag/buried", "async writes are not slowed down when all replicas lag", "integration/faults TestWritesResume/group-links,slow", "", []edit{
 		{"datanode/replication/leader_progress.go", `if delay < throttleMin {`, `if delay < throttleMin || planted {`},
 	}},
-	{"depose/stalled", "a primary with a stalled disk stays", "integration/faults TestWritesResume/primary,disk-write", "", []edit{
+	{"depose/stalled", "a primary with a stalled disk stays", "integration/faults TestWritesResume/nodes,primary,disk-write,hangs", "", []edit{
 		{"metadata/control/failover_depose.go", `if primary.GetStalled() {`, `if primary.GetStalled() && !planted {`},
 	}},
+	{"depose/crawls", "a primary whose disk crawls stays", "integration/faults TestWritesResume/nodes,primary,disk-write,slow", "", []edit{
+		{"datanode/replication/liveness_stream.go", `a.Stalled = m.hangsOrCrawls()`, `a.Stalled = m.hangsOrCrawls() && (!planted || m.isStalled())`},
+	}},
 	{"depose/shared", "a primary is deposed although all disks are stalled", "integration/faults TestNoBetterPrimary/shared-storage", "", []edit{
-		{"metadata/control/failover_depose.go", `heartbeat.DiskWaitMs < fc.scale.Scale(successorDiskWaitMax).Milliseconds()`, `(planted || heartbeat.DiskWaitMs < fc.scale.Scale(successorDiskWaitMax).Milliseconds())`},
+		{"metadata/control/failover_depose.go", `time.Since(fc.nodes[n.Node].slowAt) > fc.scale.Scale(successorHealthyFor)`, `(planted || time.Since(fc.nodes[n.Node].slowAt) > fc.scale.Scale(successorHealthyFor))`},
 	}},
 	{"depose/serves", "a stalled node keeps its clients", "integration/faults TestStalledNodeStopsServing", "", []edit{
 		{"datanode/replication/stalled_disk.go", `} else if m.isLeftBehind() {`, `} else if m.isLeftBehind() && !planted {`},

@@ -11,6 +11,9 @@ import (
 // ProbeFile is unlinked as soon as it is open. If a crash leaves it behind, the next process removes it.
 const ProbeFile = "disk-probe.tmp"
 
+// probeWrites is the number of writes for each fsync. As in a log, slow writes then weigh more than a slow fsync.
+const probeWrites = 4
+
 // ProbeDisk writes, fsyncs and reads a small file in dir about once a second, until ctx ends and the disk has answered.
 //
 // It ignores errors. A disk that returns one has not stalled, and the owners of the real files handle full and failing disks.
@@ -27,8 +30,10 @@ func (d *Detector) ProbeDisk(ctx context.Context, m machine.Machine, dir string)
 			file = opened
 			_ = m.Remove(path)
 		}
-		content[0]++ // Some file systems skip a write that changes nothing.
-		_, _ = file.WriteAt(content[:], 0)
+		for range probeWrites {
+			content[0]++ // Some file systems skip a write that changes nothing.
+			_, _ = file.WriteAt(content[:], 0)
+		}
 		_ = file.Sync()
 		_, _ = file.ReadAt(content[:], 0)
 	})

@@ -59,3 +59,27 @@ func TestProbeRemovesItsFile(t *testing.T) {
 		}
 	})
 }
+
+func TestStreak(t *testing.T) {
+	const slow = 2 * time.Second
+	for name, tt := range map[string]struct {
+		runs []time.Duration
+		want time.Duration
+	}{
+		"all are slow":     {[]time.Duration{slow, slow, slow}, 3*slow + 2*probeEvery},
+		"one hangs":        {[]time.Duration{0, time.Minute}, time.Minute},
+		"one is quick":     {[]time.Duration{slow, slow, 0, slow}, slow},
+		"it has recovered": {[]time.Duration{time.Minute, 0, 0, 0, 0}, 0},
+	} {
+		var streak Streak
+		var got time.Duration
+		for _, run := range tt.runs {
+			for age := Tick - probeEvery; age <= run; age += Tick {
+				got = streak.Add(max(0, age), slow)
+			}
+		}
+		if got != tt.want {
+			t.Errorf("%s: got %v, want %v", name, got, tt.want)
+		}
+	}
+}

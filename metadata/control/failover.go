@@ -23,7 +23,7 @@ const (
 	Silent    Cause = "silent"    // The primary has not renewed its lease for failover_after.
 	Restarted Cause = "restarted" // The primary's process or machine has restarted, so its disk may have lost writes.
 	Refused   Cause = "refused"   // A node rejects the current epoch, because an earlier failover was not completed.
-	Stalled   Cause = "stalled"   // The primary's disk doesn't answer.
+	Stalled   Cause = "stalled"   // The primary's disk hangs or crawls.
 	Isolated  Cause = "isolated"  // The replicas can reach each other, but not the primary.
 	Planned   Cause = "planned"   // A switchover was requested, or the primary is stopping, draining or unfit to lead.
 )
@@ -78,7 +78,7 @@ func (fc *failoverController) failoverCause(r group.Record) (Cause, string) {
 // epoch has begun.
 func (fc *failoverController) failOver(ctx context.Context, r group.Record, cause Cause, reason string) bool {
 	fc.recordFailoverStart(r, cause, reason)
-	if cause == Silent {
+	if cause == Silent || cause == Stalled {
 		fc.fencePrimaryFirst(ctx, r)
 	}
 	fc.collectPromises(ctx, r)

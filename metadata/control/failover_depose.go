@@ -11,8 +11,9 @@ import (
 // A primary can renew its lease and still be of no use (guarantee P13). The controller then deposes it: it grants no more leases, and
 // the members' promises end theirs. The rest is an ordinary failover, which needs nothing from the primary and is always safe.
 const (
-	// successorDiskWaitMax excludes a successor whose disk is about to count as stalled too, as on shared storage.
-	successorDiskWaitMax = 3 * time.Second
+	// successorHealthyFor is how long a successor's disk must have been quick. Nodes on shared storage report the start and the end of a
+	// stall at slightly different times.
+	successorHealthyFor = 4 * time.Second
 
 	// An overload can look like a fault, and follows the primary. So within deposeWindow, a second primary is deposed only once its fault
 	// has lasted secondDeposeDelay longer, and a third isn't.
@@ -70,7 +71,7 @@ func (fc *failoverController) primaryFault(r group.Record) (Cause, string) {
 		}
 		if primary.GetStalled() {
 			wait := time.Duration(primary.DiskWaitMs) * time.Millisecond
-			return Stalled, fmt.Sprintf("the disk of node %s has not answered for %v", r.Primary.Node, wait.Round(time.Second))
+			return Stalled, fmt.Sprintf("the disk of node %s has hung or crawled for %v", r.Primary.Node, wait.Round(time.Second))
 		}
 		if fc.cutOffTogether(r, successor) >= max(2, r.MinInSync) {
 			return Isolated, fmt.Sprintf("the replicas can reach each other, but not node %s", r.Primary.Node)
@@ -101,8 +102,7 @@ func (fc *failoverController) readySuccessors(r group.Record) (ready []group.Mem
 		if n.Node == r.Primary.Node || !fc.isFitToLead(r, n) {
 			continue
 		}
-		heartbeat := fc.liveHeartbeat(n.Member)
-		if heartbeat.DiskWaitMs < fc.scale.Scale(successorDiskWaitMax).Milliseconds() {
+		if time.Since(fc.nodes[n.Node].slowAt) > fc.scale.Scale(successorHealthyFor) {
 			ready = append(ready, n.Member)
 		}
 	}

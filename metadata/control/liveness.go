@@ -22,6 +22,7 @@ type liveness struct {
 	since   time.Time // When contact last changed.
 	last    *atollpb.AttendResponse
 	lastAt  time.Time
+	slowAt  time.Time // When a heartbeat last reported a slow disk.
 	conn    *nodeConn // The connection of the stream, or nil while there is no stream.
 	stop    context.CancelFunc
 }
@@ -153,6 +154,9 @@ func (fc *failoverController) heartbeatReceived(id string, l *nodeConn, heartbea
 	changed := a.contact != atollpb.Contact_CONTACT_ANSWERS || before.GetObeys() != heartbeat.Obeys || before.GetStopping() != heartbeat.Stopping || before.GetUnfit() != heartbeat.Unfit
 	changed = changed || before.GetCutOffEpoch() != heartbeat.CutOffEpoch || before.GetWitnessOf() != heartbeat.WitnessOf
 	a.setContact(atollpb.Contact_CONTACT_ANSWERS)
+	if heartbeat.DiskWaitMs > 0 {
+		a.slowAt = time.Now()
+	}
 	a.last, a.lastAt, a.conn = heartbeat, time.Now(), l
 	if changed {
 		fc.wake()

@@ -5086,7 +5086,7 @@ type MemberState struct {
 	Stopping      bool                   `protobuf:"varint,8,opt,name=stopping,proto3" json:"stopping,omitempty"`                     // the process is shutting down
 	Unfit         string                 `protobuf:"bytes,9,opt,name=unfit,proto3" json:"unfit,omitempty"`                            // why it shouldn't be the primary
 	Promised      bool                   `protobuf:"varint,10,opt,name=promised,proto3" json:"promised,omitempty"`                    // it has promised the leader to accept no more entries of the current epoch
-	StalledMs     int64                  `protobuf:"varint,11,opt,name=stalled_ms,json=stalledMs,proto3" json:"stalled_ms,omitempty"` // how long its disk has not answered; 0: it is not stalled
+	StalledMs     int64                  `protobuf:"varint,11,opt,name=stalled_ms,json=stalledMs,proto3" json:"stalled_ms,omitempty"` // how long its disk has hung or crawled; 0: it is not stalled
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

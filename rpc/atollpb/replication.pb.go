@@ -491,7 +491,7 @@ type SinkHello struct {
 	Epochs        []*EpochStart `protobuf:"bytes,14,rep,name=epochs,proto3" json:"epochs,omitempty"`                                  // of the sink's log
 	SentinelAddr  string        `protobuf:"bytes,15,opt,name=sentinel_addr,json=sentinelAddr,proto3" json:"sentinel_addr,omitempty"`  // see RosterEntry
 	ReadBarriers  bool          `protobuf:"varint,16,opt,name=read_barriers,json=readBarriers,proto3" json:"read_barriers,omitempty"` // the sink confirms read barriers; the source sends none otherwise
-	Restarted     bool          `protobuf:"varint,17,opt,name=restarted,proto3" json:"restarted,omitempty"`                           // see PromiseResponse
+	Restarted     bool          `protobuf:"varint,17,opt,name=restarted,proto3" json:"restarted,omitempty"`                           // see AttendResponse
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1656,7 +1656,7 @@ type PromiseResponse struct {
 	LastIndex     uint64                 `protobuf:"varint,5,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
 	Refused       string                 `protobuf:"bytes,6,opt,name=refused,proto3" json:"refused,omitempty"`
 	Opened        bool                   `protobuf:"varint,7,opt,name=opened,proto3" json:"opened,omitempty"`       // the member was the primary of that epoch, and had started serving
-	Restarted     bool                   `protobuf:"varint,8,opt,name=restarted,proto3" json:"restarted,omitempty"` // it has not caught up with a primary since its start, so its disk may be an older copy
+	Restarted     bool                   `protobuf:"varint,8,opt,name=restarted,proto3" json:"restarted,omitempty"` // it has not caught up with a current primary since its start, so its disk may be an older copy
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1815,8 +1815,8 @@ type AttendResponse struct {
 	Written       *Position              `protobuf:"bytes,3,opt,name=written,proto3" json:"written,omitempty"`                               // end of its log
 	Stopping      bool                   `protobuf:"varint,4,opt,name=stopping,proto3" json:"stopping,omitempty"`                            // the process is shutting down, and wants a switchover if it is the primary
 	Unfit         string                 `protobuf:"bytes,5,opt,name=unfit,proto3" json:"unfit,omitempty"`                                   // why it shouldn't be the primary: its disk is full or damaged
-	Restarted     bool                   `protobuf:"varint,6,opt,name=restarted,proto3" json:"restarted,omitempty"`                          // see PromiseResponse
-	DiskWaitMs    int64                  `protobuf:"varint,7,opt,name=disk_wait_ms,json=diskWaitMs,proto3" json:"disk_wait_ms,omitempty"`    // age of its oldest running disk operation
+	Restarted     bool                   `protobuf:"varint,6,opt,name=restarted,proto3" json:"restarted,omitempty"`                          // it has caught up with no primary since its start
+	DiskWaitMs    int64                  `protobuf:"varint,7,opt,name=disk_wait_ms,json=diskWaitMs,proto3" json:"disk_wait_ms,omitempty"`    // for how long its disk has hung or crawled; 0: it is quick
 	Stalled       bool                   `protobuf:"varint,8,opt,name=stalled,proto3" json:"stalled,omitempty"`                              // disk_wait_ms has passed the node's limit
 	CutOffEpoch   uint64                 `protobuf:"varint,9,opt,name=cut_off_epoch,json=cutOffEpoch,proto3" json:"cut_off_epoch,omitempty"` // it has been unable to reach the primary of this epoch for several seconds; 0: it can
 	Reaches       []string               `protobuf:"bytes,10,rep,name=reaches,proto3" json:"reaches,omitempty"`                              // while it is cut off: the group's other nodes that it can reach

@@ -64,8 +64,8 @@ func (f *finder) checkNode(id string) {
 	subject, r, g := "node "+id, f.reports[id], f.State.GroupOfNode(id)
 	switch {
 	case f.memberState(id).GetStalledMs() > 0: // Its reports may have stopped too.
-		f.addProblem(diskStalled, subject, "its disk has not answered for "+rounded(millis(f.memberState(id).StalledMs)),
-			"check the volume of its --data-dir; the node rejoins by itself when the disk answers")
+		f.addProblem(diskStalled, subject, "its disk has hung or crawled for "+rounded(millis(f.memberState(id).StalledMs)),
+			"check the volume of its --data-dir; the node rejoins by itself when the disk has recovered")
 		return
 	case f.isDown(id):
 		summary := "has not reported for " + rounded(r.Age)
