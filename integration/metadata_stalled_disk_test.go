@@ -109,7 +109,7 @@ func requireServiceWithout(t *testing.T, victim, healthy *cluster.Process, names
 	if !slices.ContainsFunc(diagnosis.Problems, namesVictim) {
 		t.Errorf("the problems are %v, and the error is %v", diagnosis.Problems, err)
 	}
-	if _, err := victim.Admin().Problems(t.Context()); err == nil {
+	if _, err := victim.Admin().Problems(t.Context()); err == nil || !strings.Contains(err.Error(), "until its disk works again") {
 		t.Errorf("the faulty node itself answers with %v", err)
 	}
 }
@@ -138,7 +138,7 @@ func TestStalledMetadataLeaderStaysWithoutASuccessor(t *testing.T) {
 					requireReplies(c.Data[primary], "", "SET k v", "OK")
 					time.Sleep(time.Second)
 				}
-				if _, err := leader.Admin().Problems(t.Context()); err == nil {
+				if _, err := leader.Admin().Problems(t.Context()); err == nil || !strings.Contains(err.Error(), "its disk has not responded") {
 					t.Errorf("the request for the problems has ended with %v", err)
 				}
 				for _, p := range c.Metas[:row.stalled] {

@@ -58,3 +58,17 @@ func TestStaleCopySurvivesAClockJump(t *testing.T) {
 		source.WaitLog(dropped)
 	})
 }
+
+func TestUndeleteAfterAClockJump(t *testing.T) {
+	t.Parallel()
+	simulation.Run(t, func(t *testing.T) {
+		server := cluster.StartServer(t, "--delete-grace", "40s")
+		for _, name := range []string{"wanted", "unwanted"} {
+			server.CreateNamespace(name)
+			server.MustCLI("ns", "delete", name, "--yes")
+		}
+		restartWithClockAhead(server)
+		server.MustCLI("ns", "undelete", "wanted")
+		server.WaitLog("deleted namespaces whose grace is over")
+	})
+}

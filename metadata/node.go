@@ -134,6 +134,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 		config: c, consensus: raft, branches: branches,
 		control: control.New(control.Config{
 			Node: raft, Log: c.Log, PromotionMax: c.promotion, TimeoutScale: c.TimeoutScale, DialOptions: config.DialOptions, Machine: c.Machine,
+			Dir: c.Dir, DeleteGrace: c.DeleteGrace,
 			FailoverOnRefusal: c.FailoverOnRefusal,
 		}),
 		watch: watch.New(committedSource{raft}, c.Log), metrics: admin.NewMetrics(), refusals: newRefusals(), proofs: newProofs(),

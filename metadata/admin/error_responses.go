@@ -111,6 +111,7 @@ func refuse(ctx huma.Context, p *problem) {
 func (a *api) toProblem(err error) *problem {
 	var own *problem
 	var refusal *raftfsm.Error
+	var disk *consensus.DiskFaultError
 	switch {
 	case errors.As(err, &own):
 		return own
@@ -121,6 +122,8 @@ func (a *api) toProblem(err error) *problem {
 			"the change may or may not have been applied: check its result, or retry with the same %s", adminapi.IdempotencyKey)
 	case errors.Is(err, consensus.ErrNoRoom):
 		return newProblem(adminapi.CodeUnavailable, "the disk of the metadata service is full, so the request was not executed")
+	case errors.As(err, &disk):
+		return newProblem(adminapi.CodeNoLeader, "%v, so the request was not executed", disk)
 	case errors.Is(err, consensus.ErrNoLeader):
 		return newProblem(adminapi.CodeNoLeader, "the metadata service has no leader at the moment, so the request was not executed")
 	case errors.Is(err, consensus.ErrTooMuch):
