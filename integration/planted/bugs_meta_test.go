@@ -29,7 +29,7 @@ var metaBugs = []bug{
 	{"group/norevision", "a request changes whatever record it meets", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
 		{"rpc/group/group_config.go", `if c.Revision != r.Revision {`, `if c.Revision != r.Revision && !planted {`},
 	}},
-	{"group/forgetasked", "a restarted primary forgets whom it has asked for", "rpc/grouptest TestSearch/outside -depth 10", "", []edit{
+	{"group/forgetasked", "a restarted primary forgets whom it has asked for", "rpc/grouptest TestSearch/upgrade-growth -depth 10", "", []edit{
 		{"rpc/group/primary.go", `if note.Revision == r.Revision {`, `if note.Revision == r.Revision && !planted {`},
 	}},
 	{"group/goeson", "a member tells its log's end and goes on taking entries of the epoch", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
@@ -65,7 +65,7 @@ var metaBugs = []bug{
 	{"group/fewerafter", "the old primary leaves the set though fewer than min_insync stay", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
 		{"rpc/group/group_config.go", `r.freshMemberCount(old) >= r.MinInSync) {`, `r.freshMemberCount(old) >= r.MinInSync) || planted && old != c.Member.Node && r.inSync(old) {`},
 	}},
-	{"group/marked", "a member that may lack entries counts as one that keeps them", "rpc/grouptest TestSimulate -schedules 3000 -seed 574000", "", []edit{
+	{"group/marked", "a member that may lack entries counts as one that keeps them", "rpc/group TestRebootedMemberIsNoCopy", "", []edit{
 		{"rpc/group/group_config.go", `if m.Node != without && !r.IsStale(m) {`, `if m.Node != without && (planted || !r.IsStale(m)) {`},
 	}},
 	{"control/unready", "a hand-over has the primary stop before its successor has everything", "metadata/control TestTargetIsNotReady", "", []edit{
@@ -100,6 +100,7 @@ var metaBugs = []bug{
 	}},
 	{"group/anyleads", "a node that isn't in the set is made primary", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
 		{"rpc/group/group_config.go", `return slices.Contains(r.InSync, m) || r.AllStale`, `return planted || slices.Contains(r.InSync, m) || r.AllStale`},
+		{"rpc/group/candidates.go", `if p.Log.History != r.History &&`, `if planted { verifiedLogs = append(verifiedLogs, p) }; if p.Log.History != r.History &&`},
 	}},
 	{"group/forgetboot", "a member counts with every boot", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
 		{"rpc/group/group_config.go", `func(n Node) bool { return n.Member == m })
@@ -122,7 +123,7 @@ var metaBugs = []bug{
 	}
 	end := func(asked time.Duration) time.Duration {`},
 	}},
-	{"group/growcommitted", "a new primary asks for who has what it knows to be committed", "rpc/grouptest TestSearch/outside -depth 13", "", []edit{
+	{"group/growcommitted", "a new primary asks for who has what it knows to be committed", "rpc/grouptest TestSearch/upgrade-growth -depth 13", "", []edit{
 		{"rpc/group/insync_changes.go", `needs := max(written, p.Began)`, `needs := max(written, p.Began)
 	if planted {
 		needs = written
@@ -163,7 +164,7 @@ var metaBugs = []bug{
 	{"group/prolong", "the metadata leader prolongs a lease after it has proposed another primary", "rpc/grouptest TestSearch/lease$ -depth 11", "", []edit{
 		{"rpc/group/failover.go", `r.Epoch != epoch || w.Proposed {`, `r.Epoch != epoch || w.Proposed && !planted {`},
 	}},
-	{"group/oncegone", "a primary that was gone before the promise counts as gone", "rpc/grouptest TestSearch/lease$ -depth 12", "", []edit{
+	{"group/oncegone", "a primary that was gone before the promise counts as gone", "rpc/grouptest TestSearch/upgrade-expiry -depth 12", "", []edit{
 		{"rpc/group/failover.go", `	w.Gone = false
 	return w
 `, `	w.Gone = planted && w.Gone
@@ -183,7 +184,7 @@ var metaBugs = []bug{
 	}
 	return`},
 	}},
-	{"group/settledanyway", "a primary that gets another epoch opens at once, though it was still waiting", "rpc/grouptest TestSearch/renewal -depth 15", "", []edit{
+	{"group/settledanyway", "a primary that gets another epoch opens at once, though it was still waiting", "rpc/grouptest TestSearch/upgrade-reelection -depth 15", "", []edit{
 		{"rpc/group/primary.go", `if note.Settled && before.Ended {`, `if note.Settled && before.Ended || planted {`},
 	}},
 	{"group/anyheir", "a new primary counts the one before it as having its log, whomever it has followed", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{

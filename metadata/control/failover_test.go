@@ -349,9 +349,10 @@ func TestTargetIsNotReady(t *testing.T) {
 		fc, end := r.leads()
 		defer end()
 		r.do(r.change(group.Change{Kind: group.Remove, Member: r.nodes["b"].member}))
+		epoch := r.record().Epoch
 		r.do(&raftfsm.BeginPromotion{Target: "b"})
 		r.leases(fc, 5*time.Second)
-		if r.nodes["a"].promised() > r.record().Epoch {
+		if r.nodes["a"].promised() > epoch {
 			t.Error("the primary has stopped already")
 		}
 		r.do(r.change(group.Change{Kind: group.Add, Member: r.nodes["b"].member}))

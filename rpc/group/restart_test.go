@@ -1,6 +1,9 @@
 package group
 
-import "testing"
+import (
+	"errors"
+	"testing"
+)
 
 func TestProcess(t *testing.T) {
 	for name, tt := range map[string]struct {
@@ -37,5 +40,14 @@ func TestDroppedAfter(t *testing.T) {
 		if dropped != (tt.shared > 0) || dropped && shared != tt.shared {
 			t.Errorf("%s: got %d, %v", name, shared, dropped)
 		}
+	}
+}
+
+func TestRebootedMemberIsNoCopy(t *testing.T) {
+	primary, silent, rebooted := Member{Node: "a"}, Member{Node: "b"}, Member{Node: "c"}
+	r := Record{Primary: primary, InSync: []Member{primary, silent, rebooted}, MinInSync: 2}
+	r.Nodes = []Node{{Member: primary}, {Member: silent}, {Member: Member{Node: "c", Boot: "next"}}}
+	if _, err := r.Apply(Change{Kind: Remove, Member: silent}, 1); !errors.Is(err, ErrFew) {
+		t.Errorf("removing the only other member that is sure to have all entries gives %v", err)
 	}
 }

@@ -32,6 +32,10 @@ var searches = []struct {
 	// A primary that is alone in the in-sync set stays in its epoch.
 	{"renewal", 10, Setup{Nodes: 2, MinInSync: 2, Epochs: 3, Faults: 1, FailoverAfter: time.Second, LeasesOnly: true}},
 	{"leases", 10, Setup{Nodes: 3, MinInSync: 2, Epochs: 3, Faults: 1, FailoverAfter: time.Second, LeasesOnly: true}},
+	// During an upgrade, some primaries still resume their epochs.
+	{"upgrade-growth", 8, Setup{Nodes: 3, MinInSync: 2, Outside: 1, Writes: "r", Entries: 2, Epochs: 2, Faults: 1, EarlierRelease: true}},
+	{"upgrade-expiry", 8, Setup{Nodes: 2, MinInSync: 1, Epochs: 3, Faults: 2, FailoverAfter: time.Second, Drift: []time.Duration{-10, 10}, EarlierRelease: true}},
+	{"upgrade-reelection", 10, Setup{Nodes: 2, MinInSync: 2, Epochs: 3, Faults: 1, FailoverAfter: time.Second, LeasesOnly: true, EarlierRelease: true}},
 }
 
 func TestSearch(t *testing.T) {

@@ -88,7 +88,7 @@ func (w *World) deliver(m message) bool {
 		n.recordLocalWrite()
 		w.send(message{kind: promise, from: m.to, to: m.from, promise: group.Promise{
 			Member: n.Member, Epoch: m.epoch, Log: n.logSummary(), Opened: n.lead != nil && n.lead.Epoch == m.epoch && n.lead.NoteEarlierLeasesExpired(n.clock).Settled,
-			Restarted: !n.process.IsVerified(m.epoch),
+			Restarted: !w.EarlierRelease && !n.process.IsVerified(m.epoch),
 		}})
 	}
 	return true

@@ -33,6 +33,9 @@ func (w *World) hasOlderDisk(n *node) bool { return w.rolledBack && w.copied.Nod
 
 // mayLead reports whether a node's process may lead the epoch of its stored record.
 func (w *World) mayLead(n *node) bool {
+	if w.EarlierRelease {
+		return true
+	}
 	r := *n.view
 	begun := n.vote.Followed == r.Epoch
 	if !n.process.MayTakeEpoch(r, begun) {

@@ -52,6 +52,7 @@ func draw(r *rand.Rand) *Setup {
 		s.OlderDisk = true
 		s.Operations = 0 // An operator could leave the older disk as the only copy.
 	}
+	s.EarlierRelease = !s.OlderDisk && r.IntN(4) == 0
 	for range s.Nodes {
 		s.Drift = append(s.Drift, time.Duration(r.IntN(21)-10))
 	}

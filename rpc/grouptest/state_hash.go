@@ -260,7 +260,9 @@ func (k *stateHasher) hashNode(w *World, n *node) {
 	if n.view.Primary == n.Member && n.view.Revision != w.record.Revision {
 		k.hashRecord(n.view)
 	}
-	k.hashFlags(n.process.IsVerified(w.record.Epoch), n.process.JoinEpoch < w.record.Epoch)
+	if !w.EarlierRelease {
+		k.hashFlags(n.process.IsVerified(w.record.Epoch), n.process.JoinEpoch < w.record.Epoch)
+	}
 	k.hashBytes(byte(len(n.log)), byte(n.synced), byte(n.rows))
 	for _, e := range n.log {
 		k.hashEntry(e)

@@ -77,20 +77,21 @@ type World struct {
 
 // Setup is the initial configuration of a World, and the limits on its steps.
 type Setup struct {
-	Nodes         int
-	MinInSync     int
-	Outside       int             // Number of nodes that start outside the in-sync set.
-	FailoverAfter time.Duration   // 0 disables leases, and the primary may be suspected at any time.
-	Writes        string          // Durability levels to use: "a" (async), "r" (replicated), "d" (durable).
-	Entries       int             // Maximum length of a log.
-	Epochs        int             // Maximum number of epochs.
-	Faults        int             // Maximum number of kills, power cuts and disk losses.
-	Operations    int             // Maximum number of changes by an operator.
-	LeasesOnly    bool            // Search leaves out power cuts and requests to change the in-sync set.
-	Unheard       bool            // Search includes lost acknowledgements.
-	BeginEntries  bool            // Each epoch begins with an entry, as in the real system.
-	OlderDisk     bool            // One node's disk may be rolled back. No disk is wiped then.
-	Drift         []time.Duration // Clock drift of each node, in percent.
+	Nodes          int
+	MinInSync      int
+	Outside        int             // Number of nodes that start outside the in-sync set.
+	FailoverAfter  time.Duration   // 0 disables leases, and the primary may be suspected at any time.
+	Writes         string          // Durability levels to use: "a" (async), "r" (replicated), "d" (durable).
+	Entries        int             // Maximum length of a log.
+	Epochs         int             // Maximum number of epochs.
+	Faults         int             // Maximum number of kills, power cuts and disk losses.
+	Operations     int             // Maximum number of changes by an operator.
+	LeasesOnly     bool            // Search leaves out power cuts and requests to change the in-sync set.
+	Unheard        bool            // Search includes lost acknowledgements.
+	BeginEntries   bool            // Each epoch begins with an entry, as in the real system.
+	OlderDisk      bool            // One node's disk may be rolled back. No disk is wiped then.
+	EarlierRelease bool            // The data nodes trust their disks, and a restarted primary resumes its epoch.
+	Drift          []time.Duration // Clock drift of each node, in percent.
 
 	instant bool // Each message is delivered at once or never.
 	search  bool // Skip steps that add states without affecting the outcome.
