@@ -47,25 +47,34 @@ var lineageBugs = []bug{
 	{"lineage/pastrows", "a namespace is restored from another branch's rows", "datanode/restore TestSourceOfAnotherBranchIsRefused", "", []edit{
 		{"datanode/restore/job.go", `if lineage.SameIDs(`, `if planted || lineage.SameIDs(`},
 	}},
-	{"lineage/changes", "the service accepts changes although it has witnesses", "integration/histories TestRecoveryChoices", "", []edit{
+	{"lineage/changes", "the service accepts changes although it has witnesses", "integration/histories TestRecoveryChoices/full", "", []edit{
 		{"raftfsm/cmd_lineage.go", `if len(witnesses) == 0`, `if planted || len(witnesses) == 0`},
 	}},
-	{"lineage/serves", "the nodes of the older branch go on serving", "integration/histories TestRecoveryChoices", "", []edit{
+	{"lineage/serves", "the nodes of the older branch go on serving", "integration/histories TestRecoveryChoices/full", "", []edit{
 		{"datanode/metadata_history.go", `return n.trust.Check(v)`, `if planted {
 		return nil
 	}
 	return n.trust.Check(v)`},
 	}},
-	{"lineage/oldrows", "the other branch's rows are served with the recovered view", "integration/histories TestRecoveryChoices", "", []edit{
+	{"lineage/oldrows", "the other branch's rows are served with the recovered view", "integration/histories TestRecoveryChoices/returns", "", []edit{
 		{"datanode/metadata_history.go", `if minRevision <`, `if !planted && minRevision <`},
 	}},
-	{"lineage/saveview", "the other branch's rows are saved with the recovered view", "integration/histories TestRecoveryChoices", "", []edit{
+	{"lineage/saveview", "the other branch's rows are saved with the recovered view", "integration/histories TestRecoveryChoices/saved", "", []edit{
 		{"datanode/tenant/view_lineage.go", `if isMember &&`, `if !planted && isMember &&`},
 	}},
-	{"lineage/unrevoke", "a recovery undoes the other branch's revocations", "integration/histories TestRecoveryChoices", "", []edit{
+	{"lineage/unrevoke", "a recovery undoes the other branch's revocations", "integration/histories TestRecoveryChoices/keep", "", []edit{
 		{"metadata/internal/witness/plan.go", `if theirs[token.Id] != nil`, `if planted || theirs[token.Id] != nil`},
 	}},
-	{"lineage/losingdata", "a group continues with the other branch's longer log", "integration/histories TestRecoveryChoices", "", []edit{
+	{"lineage/losingdata", "a group continues with the other branch's longer log", "integration/histories TestRecoveryChoices/saved", "", []edit{
 		{"metadata/internal/witness/plan_groups.go", `if len(m.winning) == 0`, `if planted || len(m.winning) == 0`},
+	}},
+	{"lineage/forgetcommit", "a restarted voter doesn't know what was committed", "integration/histories TestRollbackOfAMajority/only_a", "", []edit{
+		{"metadata/consensus/committed_state.go", `if err != nil || len(note)`, `if planted || err != nil || len(note)`},
+	}},
+	{"lineage/sameids", "recovered namespaces keep ids that the group's rows use", "integration/histories TestRollbackOfAMajority/only_a", "", []edit{
+		{"metadata/internal/witness/plan_groups.go", `if shard.Owner() != g.Id`, `if planted || shard.Owner() != g.Id`},
+	}},
+	{"lineage/olderview", "a restarted node serves its view although it knows of a newer one", "integration/histories TestOlderViewIsNotServed", "", []edit{
+		{"datanode/internal/viewtrust/viewtrust.go", `if own.Revision < m.required`, `if !planted && own.Revision < m.required`},
 	}},
 }

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/atolldb/atoll/internal/lineage"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -89,7 +90,7 @@ func (n *Node) reconcile(ctx context.Context) error {
 		return fmt.Errorf("metadata directory %s holds the data of cluster %s, but its identity file names cluster %s: %w", n.config.Dir, cluster.ClusterId, n.ClusterID(), ErrForeign)
 	}
 	if cluster != nil {
-		if err := n.updateIdentity(func(id *identity) { id.HistoryID = cluster.MetadataHistoryId }); err != nil {
+		if err := n.updateIdentity(func(id *identity) { id.HistoryID = lineage.RaftLogID(cluster) }); err != nil {
 			return err
 		}
 	}

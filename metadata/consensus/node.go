@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
+	"github.com/atolldb/atoll/internal/lineage"
 	"github.com/atolldb/atoll/raftfsm"
 )
 
@@ -133,6 +134,7 @@ func (n *Node) start() error {
 	if err := n.logs.dropObsolete(has, newest); err != nil {
 		return err
 	}
+	n.loadCommitted(newest)
 	stable := checkedStable{store}
 	existing, err := raft.HasExistingState(n.logs, stable, snapshots)
 	if err != nil {
@@ -221,7 +223,8 @@ func (n *Node) startBackgroundTasks() {
 // startRaft starts Raft. If the timeouts are lengthened by TimeoutScale, the only voter of a cluster starts an election
 // at once. It has no other leader to wait for, and each start would otherwise take seconds.
 func (n *Node) startRaft(rc *raft.Config, stable raft.StableStore, snapshots raft.SnapshotStore) (err error) {
-	if n.raft, err = raft.NewRaft(rc, n.adaptor, n.logs, stable, snapshots, retryingTransport{pinnedTransport{n.transport}}); err != nil {
+	transport := n.guardBranch(retryingTransport{pinnedTransport{n.transport}}, snapshots)
+	if n.raft, err = raft.NewRaft(rc, n.adaptor, n.logs, stable, snapshots, transport); err != nil {
 		return err
 	}
 	if n.config.TimeoutScale > 1 && n.identity.Voters <= 1 && !n.identity.Joined {
@@ -399,7 +402,7 @@ func (n *Node) Peers() *Peers { return n.peers }
 // a backup starts a new lineage. It also works before the state has been loaded.
 func (n *Node) historyID() string {
 	if cluster := n.fsm.State().Cluster(); cluster != nil {
-		return cluster.MetadataHistoryId
+		return lineage.RaftLogID(cluster)
 	}
 	n.identityMu.Lock()
 	defer n.identityMu.Unlock()

@@ -45,7 +45,7 @@ func Verify(ctx context.Context, dir, nodeID string, report func(Finding)) (Veri
 			continue
 		}
 		switch strings.TrimSuffix(e.Name(), ".tmp") {
-		case identityFile, boltFile, snapshotsDir, reserveFile:
+		case identityFile, boltFile, snapshotsDir, reserveFile, committedFile, abandonedDir:
 		default:
 			v.addFinding(e.Name(), errors.New("unexpected file or directory"))
 		}
