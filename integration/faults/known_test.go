@@ -26,9 +26,4 @@ func (k knownFailure) explains(f finding, e episode) bool {
 }
 
 // knownFailures are the faults that Atoll doesn't survive yet. Keep each row as narrow as its cause, and remove it with the fix.
-var knownFailures = []knownFailure{
-	{
-		cells: "*,*,files,older*", alongside: "*,*,process|to-*|*-links", checks: []check{access}, rare: true,
-		reason: "a node with an older disk serves its older view until it gets a newer one, although it had confirmed later changes",
-	},
-}
+var knownFailures = []knownFailure{}

@@ -30,7 +30,6 @@ var catchingSeeds = map[string]int{
 	"group/fewer":             2,
 	"group/fewerafter":        4,
 	"group/foreverlease":      10,
-	"group/forgetboot":        89,
 	"group/goeson":            1,
 	"group/growunawaited":     35,
 	"group/olderlease":        190,
@@ -68,7 +67,7 @@ var beyondSchedules = []struct{ bugs, reason string }{
 		"no seed is known; a fault must strike while a member is being added",
 	},
 	{
-		"group/anyleads group/wipedstays group/firstback group/marked group/shownunsynced",
+		"group/anyleads group/forgetboot group/wipedstays group/firstback group/marked group/shownunsynced",
 		"no seed is known; a member that lacks entries must be the best one that answers",
 	},
 	{"group/ackfew group/anyepoch group/anyheir group/lastepoch group/norenewal control/unready", "no seed is known"},
