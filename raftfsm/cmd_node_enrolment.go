@@ -8,6 +8,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -19,8 +20,11 @@ const (
 
 	authorityBytesMax = 16 << 10 // size limit of an authority's certificate, key or endorsement
 
-	// removedMs is how long the key of a removed node is remembered. It exceeds the lifetime of a certificate.
+	// removedMs is the least time for which the key of a removed node is remembered. It exceeds the lifetime of a certificate.
 	removedMs = 92 * 24 * 3600 * 1000
+	// removedKeysKept is how many keys of removed nodes are remembered at any age, since format version 5. A proposer's clock may be
+	// far ahead, and a node whose key is forgotten can return with its certificate.
+	removedKeysKept = 1000
 )
 
 // SetAuthority stores the certificate authority that signs the nodes' certificates. It is refused if the cluster
@@ -290,8 +294,7 @@ func (t *txn) bindNodeKey(nodeID string, key []byte, roles []atollpb.NodeRole, i
 }
 
 // revokeDataRole removes the data role from a node's public key, and reports whether the key had that role. A key without roles
-// stays in the table for removedMs, because a certificate for it may still be valid. revokeDataRole also deletes the keys for
-// which that time has passed.
+// stays in the table, because a certificate for it may still be valid.
 func (t *txn) revokeDataRole(nodeID string) bool {
 	old := t.NodeKey(nodeID)
 	if old == nil || !slices.Contains(old.Roles, atollpb.NodeRole_NODE_ROLE_DATA) {
@@ -305,13 +308,22 @@ func (t *txn) revokeDataRole(nodeID string) bool {
 	}
 	t.auditChange("node_key", nodeID, old, left)
 	t.insert(tableKeys, left)
-	for _, k := range slices.Collect(t.NodeKeys()) {
-		if len(k.Roles) == 0 && k.EnrolledMs+removedMs < t.timeMs {
+	t.pruneRemovedKeys()
+	return true
+}
+
+func (t *txn) pruneRemovedKeys() {
+	removed := slices.DeleteFunc(slices.Collect(t.NodeKeys()), func(k *atollpb.NodeKey) bool { return len(k.Roles) > 0 })
+	if t.Format() >= rpc.FormatOlderDisks {
+		slices.SortStableFunc(removed, func(a, b *atollpb.NodeKey) int { return cmp.Compare(a.EnrolledMs, b.EnrolledMs) })
+		removed = removed[:max(0, len(removed)-removedKeysKept)]
+	}
+	for _, k := range removed {
+		if k.EnrolledMs+removedMs < t.timeMs {
 			t.auditChange("node_key", k.NodeId, k, nil)
 			t.delete(tableKeys, k)
 		}
 	}
-	return true
 }
 
 func (t *txn) putInvite(i *atollpb.Invite) {

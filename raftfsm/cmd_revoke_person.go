@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// revocationLifeMs is how long a person's revocation is kept. No token of the provider is accepted for more than a day.
+	// revocationLifeMs is the least time for which a revocation is kept. No token of the provider is accepted for more than a day.
 	revocationLifeMs = 25 * 60 * 60 * 1000
 	revocationsMax   = 1000
 	// revokedIDsMax bounds the ids in the result of RevokePerson.
@@ -128,13 +128,17 @@ func (c *RevokePerson) apply(t *txn) (Result, *Error) {
 	return result, nil
 }
 
+// recordRevocation drops an expired revocation only to make room. Otherwise one proposer whose clock is ahead would drop them all, and
+// the revoked people would have access again.
 func (t *txn) recordRevocation(who person.Selector) *Error {
 	cluster := clone(t.Cluster())
-	cluster.PersonRevocations = slices.DeleteFunc(cluster.PersonRevocations, func(r *atollpb.PersonRevocation) bool {
-		return r.RevokedMs+revocationLifeMs < t.timeMs
-	})
-	if len(cluster.PersonRevocations) >= revocationsMax {
-		return refuse(CodePrecondition, "", "%d people were revoked in the last 25 hours, which is the maximum: remove the person's sign-in rules and tokens instead", revocationsMax)
+	hasExpired := func(r *atollpb.PersonRevocation) bool { return r.RevokedMs+revocationLifeMs < t.timeMs }
+	for len(cluster.PersonRevocations) >= revocationsMax {
+		oldest := slices.IndexFunc(cluster.PersonRevocations, hasExpired)
+		if oldest < 0 {
+			return refuse(CodePrecondition, "", "%d people were revoked in the last 25 hours, which is the maximum: remove the person's sign-in rules and tokens instead", revocationsMax)
+		}
+		cluster.PersonRevocations = slices.Delete(cluster.PersonRevocations, oldest, oldest+1)
 	}
 	revocation := &atollpb.PersonRevocation{Names: who.Names, Subjects: who.Subjects, RevokedMs: t.timeMs, Revision: t.index}
 	cluster.PersonRevocations = append(cluster.PersonRevocations, revocation)

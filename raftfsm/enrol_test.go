@@ -242,8 +242,8 @@ func TestKeysOfNodes(t *testing.T) {
 	if out := m.propose(Proposal{Command: &RemoveNode{ID: "n3"}, TimeMs: 2 * removedMs}); out.Refusal != nil {
 		t.Error(out.Refusal)
 	}
-	if m.State().NodeKey("n2") != nil || m.State().NodeKey("n3") == nil {
-		t.Error("removed keys are remembered for ever, or not at all")
+	if m.State().NodeKey("n2") == nil || m.State().NodeKey("n3") == nil {
+		t.Error("a removed key is forgotten although there is room for it")
 	}
 	m.refused(CodePrecondition, &RemoveNode{ID: "n1"}) // the primary
 	if k := m.State().NodeKey("n1"); !slices.Equal(k.Roles, both) {

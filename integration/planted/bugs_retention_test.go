@@ -53,4 +53,10 @@ var retentionBugs = []bug{
 	{"retention/futuresaves", "scheduled saves are ordered by their times", "datanode/internal/save TestScheduledSavesAfterTheClockIsCorrected", "", []edit{
 		{"datanode/internal/save/schedule.go", `{ return cmp.Compare(a.Index, b.Index) }`, `{ if planted { return 0 }; return cmp.Compare(a.Index, b.Index) }`},
 	}},
+	{"retention/revocations", "a clock that is ahead ends the revocations of people", "raftfsm TestP3ClockJumpGivesNoAccessBack", "", []edit{
+		{"raftfsm/cmd_revoke_person.go", `>= revocationsMax {`, `>= revocationsMax || planted && slices.ContainsFunc(cluster.PersonRevocations, hasExpired) {`},
+	}},
+	{"retention/removedkeys", "a clock that is ahead lets removed nodes return", "raftfsm TestP3ClockJumpGivesNoAccessBack", "", []edit{
+		{"raftfsm/cmd_node_enrolment.go", `>= rpc.FormatOlderDisks {`, `>= rpc.FormatOlderDisks && !planted {`},
+	}},
 }
