@@ -20,7 +20,8 @@ const (
 func (f *finder) checkVoters() {
 	for _, v := range f.Voters {
 		subject := "metadata node " + v.ID
-		restart := "start it: changes and failovers need a majority of the metadata nodes. If it is permanently gone, run atoll meta remove " + v.ID
+		restart := "start it or, if it is running, check its network and the volume of its --data-dir: " +
+			"changes and failovers need a majority of the metadata nodes. If it is permanently gone, run atoll meta remove " + v.ID
 		switch {
 		case v.Silent > 0:
 			f.addProblem(metadataNodeDown, subject, "has not answered the leader for "+rounded(v.Silent), restart)
@@ -29,7 +30,8 @@ func (f *finder) checkVoters() {
 		case v.Health == nil:
 			f.addProblem(notReported, subject, "runs an earlier release, which does not report its disk and certificates", "upgrade it")
 		case v.Health.Stopped != "":
-			f.addProblem(metadataNodeDown, subject, "has stopped: "+v.Health.Stopped, "read its log, fix the cause and restart it")
+			f.addProblem(metadataNodeDown, subject, "is out of service: "+v.Health.Stopped,
+				"read its log and check the volume of its --data-dir; it returns by itself when its disk responds again, and needs a restart after other faults")
 		case v.Health.DiskFull:
 			f.addProblem(metadataDiskFull, subject, "its disk is full, so it can't store changes", "grow the volume of its --data-dir, or free space there")
 		}
