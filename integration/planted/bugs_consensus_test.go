@@ -18,7 +18,7 @@ var consensusBugs = []bug{
 		{"metadata/consensus/disk_health.go", `if repeated && err == nil {`, `if repeated && (err == nil || planted) {`},
 	}},
 	{"consensus/stalewatch", "a stalled follower tells its watchers that they are current", "integration TestMetadataNodeWithFaultyDiskWithdraws/fsyncs-hang,follower", "", []edit{
-		{"metadata/consensus/status.go", `return leads`, `return leads || planted`},
+		{"metadata/consensus/status.go", `return leads &&`, `return planted || leads &&`},
 	}},
 	{"consensus/nosuccessor", "a leader withdraws although no other can be elected", "integration TestStalledMetadataLeaderStaysWithoutASuccessor", "", []edit{
 		{"metadata/consensus/withdrawal.go", `return healthy > voters/2`, `return healthy > voters/2 || planted`},
@@ -47,5 +47,14 @@ var consensusBugs = []bug{
 	}},
 	{"consensus/originalstays", "an original that a copy has replaced keeps running", "integration TestCopyOfAVoter/meta,moved-and-original-returns", "", []edit{
 		{"metadata/consensus/clones.go", `if registered != "" &&`, `if !planted && registered != "" &&`},
+	}},
+	{"consensus/cutoff", "a stalled leader that is cut off tells its watchers that they are current", "metadata/consensus TestStalledLeaderThatIsCutOffIsNotCurrent", "", []edit{
+		{"metadata/consensus/withdrawal.go", `return voters-len(`, `return planted || voters-len(`},
+	}},
+	{"consensus/withdrawnproposes", "a withdrawn leader takes forwarded proposals", "metadata/consensus TestWithdrawnLeaderTakesNoProposal", "", []edit{
+		{"metadata/consensus/propose.go", `n.withdrawn.Load()`, `n.withdrawn.Load() && !planted`},
+	}},
+	{"consensus/anyearlier", "any node of an earlier release counts as the original", "metadata/consensus TestEarlierReleaseHoldsAnIDOnlyInItsOwnHistory", "", []edit{
+		{"metadata/consensus/process_query.go", `return s.identifyEarlierRelease(`, `if planted { return processAnswer{Process: earlierRelease}, nil }; return s.identifyEarlierRelease(`},
 	}},
 }

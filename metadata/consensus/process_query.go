@@ -6,6 +6,8 @@ import (
 	"io"
 	"net"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/atolldb/atoll/rpc"
 )
 
@@ -45,7 +47,7 @@ func (s *stream) queryProcess(ctx context.Context, id, addr string) (answer proc
 		return answer, err
 	}
 	if status != handshakeAnswer {
-		return processAnswer{Process: earlierRelease}, nil
+		return s.identifyEarlierRelease(ctx, id, addr)
 	}
 	if err := json.NewDecoder(io.LimitReader(conn, processAnswerBytesMax)).Decode(&answer); err != nil {
 		return answer, err
@@ -57,6 +59,16 @@ func (s *stream) queryProcess(ctx context.Context, id, addr string) (answer proc
 		return answer, errRestored
 	}
 	return answer, nil
+}
+
+// identifyEarlierRelease makes an ordinary handshake, which fails if the process belongs to another cluster or predates a restore.
+func (s *stream) identifyEarlierRelease(ctx context.Context, id, addr string) (processAnswer, error) {
+	conn, err := s.dial(ctx, pin(raft.ServerID(id), raft.ServerAddress(addr)))
+	if err != nil {
+		return processAnswer{}, err
+	}
+	_ = conn.Close()
+	return processAnswer{Process: earlierRelease}, nil
 }
 
 // answerProcessQuery returns io.EOF after it has answered, for which Raft closes the connection without logging an error.

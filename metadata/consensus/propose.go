@@ -100,6 +100,9 @@ func (n *Node) proposeOnce(ctx context.Context, c raftfsm.Command, data []byte) 
 	if err := n.stopError(); err != nil {
 		return raftfsm.Outcome{}, err
 	}
+	if err := n.checkNotWithdrawn(); err != nil {
+		return raftfsm.Outcome{}, err
+	}
 	if n.raft.State() == raft.Leader {
 		if n.store.reserve.full.Load() && deferrable(c) {
 			return raftfsm.Outcome{}, ErrNoRoom
@@ -191,7 +194,7 @@ func (n *Node) HandlePropose(ctx context.Context, r *atollpb.ProposeRequest) (*a
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
-	if n.raft.State() != raft.Leader || n.stopError() != nil {
+	if n.raft.State() != raft.Leader || n.stopError() != nil || n.withdrawn.Load() {
 		return nil, status.Error(codes.FailedPrecondition, errNotHere.Error())
 	}
 	if n.store.reserve.full.Load() && deferrable(p.Command) {

@@ -129,7 +129,7 @@ func (n *Node) Leader() (id, addr string, ok bool) {
 func (n *Node) Follows() bool {
 	if n.health.fault() != nil { // A leader's state is still the newest, but a follower's may be stale.
 		_, leads := n.ReadyLeaderTerm()
-		return leads
+		return leads && n.reachesMajority()
 	}
 	_, _, ok := n.Leader()
 	return ok && !n.store.refused.Load() && n.store.logFile.checkPresent() == nil

@@ -63,3 +63,10 @@ func (n *Node) checkNotWithdrawn() error {
 	}
 	return fmt.Errorf("%w: %w", ErrNoLeader, &DiskFaultError{NodeID: n.config.NodeID, Err: errWithdrawn})
 }
+
+// reachesMajority reports whether this leader and the followers that answer its heartbeats are a majority. Raft doesn't check that
+// while it waits for the disk, so it may not know that the others have elected another leader.
+func (n *Node) reachesMajority() bool {
+	voters := len(n.raftVoters())
+	return voters-len(n.unresponsiveFollowers()) > voters/2
+}
