@@ -134,10 +134,18 @@ func (o *restoreJob) useSource(pointInTime *save.PointInTime) (err error) {
 
 // checkSameBranch refuses a source whose id may have belonged to another namespace in then, the view of a save or backup.
 func (o *restoreJob) checkSameBranch(id uint64, then *tenant.View) error {
-	if lineage.SameIDs(o.view.Claim(), then.Claim(), id) {
+	if lineage.SameIDs(o.view.Claim(), then.Claim(), id) && !namesOtherNamespace(o.view, then, placement.ShardID(id)) {
 		return nil
 	}
 	return status.Error(codes.FailedPrecondition, "the data of that time belongs to another branch of the metadata, which didn't have this namespace: choose another time")
+}
+
+// namesOtherNamespace reports whether two views give an id to different namespaces. Their claims don't show that if a recovery has kept
+// a namespace of a losing branch, under an id that the continued branch had used too.
+func namesOtherNamespace(now, then *tenant.View, id placement.ShardID) bool {
+	_, present := now.Shard(id)
+	_, past := then.Shard(id)
+	return present != nil && past != nil && present.CreatedMS != past.CreatedMS
 }
 
 // fetchFromBackup downloads the point in time from a backup.

@@ -72,7 +72,25 @@ var lineageBugs = []bug{
 		{"metadata/consensus/committed_state.go", `if err != nil || len(note)`, `if planted || err != nil || len(note)`},
 	}},
 	{"lineage/sameids", "recovered namespaces keep ids that the group's rows use", "integration/histories TestRollbackOfAMajority/only_a", "", []edit{
-		{"metadata/internal/witness/plan_groups.go", `if shard.Owner() != g.Id`, `if planted || shard.Owner() != g.Id`},
+		{"metadata/internal/witness/plan_shards.go", `if !p.isForeign(shard.Owner()`, `if planted || !p.isForeign(shard.Owner()`},
+	}},
+	{"lineage/foreignrows", "a group keeps a dropped tenant's rows under a recovered id", "integration/histories TestReusedIDs/moved_out", "", []edit{
+		{"metadata/internal/witness/plan_shards.go", `if len(foreign) > 0`, `if !planted && len(foreign) > 0`},
+	}},
+	{"lineage/foreignchildren", "a dropped tenant's shards count as orphans of a recovered namespace", "integration/histories TestReusedIDs/twin_split", "", []edit{
+		{"metadata/internal/witness/plan_shards.go", `if theirs.Id > fork &&`, `if !planted && theirs.Id > fork &&`},
+	}},
+	{"lineage/earlyassign", "a namespace is assigned to a group that still has foreign rows", "metadata/control TestAssignmentWaitsForTheDropOfForeignRows", "", []edit{
+		{"metadata/control/assignment.go", `case mayHaveForeignRows(`, `case !planted && mayHaveForeignRows(`},
+	}},
+	{"lineage/halted", "a recovery passes over the node for which a group has stopped", "metadata/internal/witness TestChoiceOfPrimary", "", []edit{
+		{"metadata/internal/witness/plan_groups.go", `if node.id == g.Record`, `if !planted && node.id == g.Record`},
+	}},
+	{"lineage/onlycopy", "a recovery lets a group drop a namespace's only copy", "integration/histories TestOnlyCopyIsKept", "", []edit{
+		{"metadata/internal/witness/plan_shards.go", `if !ok ||`, `if planted || !ok ||`},
+	}},
+	{"lineage/olderdata", "a recovery prefers older disks to a node whose view has followed them", "integration/histories TestAdviceRestoresDurableWrites/only_a", "", []edit{
+		{"metadata/internal/witness/plan_groups.go", `if i < 0 ||`, `if planted || i < 0 ||`},
 	}},
 	{"lineage/olderview", "a restarted node serves its view although it knows of a newer one", "integration/histories TestOlderViewIsNotServed", "", []edit{
 		{"datanode/internal/viewtrust/viewtrust.go", `if own.Revision < m.required`, `if !planted && own.Revision < m.required`},

@@ -117,6 +117,8 @@ func PlanShardAssignment(state *raftfsm.State, s raftfsm.Shard, c Copies, to uin
 		return nil, fmt.Errorf("the groups %v have not reported their copies, and may have a newer one: start their primaries (with --force, only the target, group %d, and the current owner must have reported)", c.Unknown, to)
 	case c.Adopting:
 		return nil, fmt.Errorf("group %d is still applying an earlier assignment of the namespace: wait until it has finished", owner)
+	case mayHaveForeignRows(s.Placement, to):
+		return nil, fmt.Errorf("group %d is still dropping rows that another branch of the metadata may have left under its id: try again in a few seconds", to)
 	case c.HasChildren && !force:
 		return nil, errors.New("it has children that the metadata doesn't list, which may have later writes: use --children instead of --to, or --force to discard them")
 	case serves && to != owner && !slices.Contains(conflict, to):
@@ -141,6 +143,13 @@ func PlanShardAssignment(state *raftfsm.State, s raftfsm.Shard, c Copies, to uin
 		command.DiscardOrphans = append(command.DiscardOrphans, f.Location)
 	}
 	return command, nil
+}
+
+// mayHaveForeignRows reports whether a recovery of the metadata has listed a group's copy as stale. Unlike an assignment, it gives the
+// copy no grace period. A move that is aborted renews the listing with its own time.
+func mayHaveForeignRows(p *atollpb.Placement, group uint32) bool {
+	stale := placement.StaleIn(p, group)
+	return stale.GetAnyHistory() && stale.DropAtMs <= p.GetRequest().GetChangedMs()
 }
 
 // assignCommand returns the command that makes the group `to` the owner, and discards all other reported copies.

@@ -285,6 +285,9 @@ func (w *Worker) reconcileCopy(ctx context.Context, id placement.ShardID) (again
 		}
 		return placement.StaleIn(a.Placement, a.Group) != nil, err
 	}
+	if p.store.WasPurged(uint64(id)) { // Another branch of the metadata has used the id, and deleted its rows.
+		next = c
+	}
 	// An unchanged copy may come from an attempt that failed before its entry was fsynced.
 	if next == c {
 		err = p.store.WaitDurable(p.store.Applied().Index, store.Local)

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/atolldb/atoll/internal/lineage"
-	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -28,17 +27,25 @@ type plan struct {
 	winner     *holding
 	losers     []*holding // The heads of the other branches.
 
-	view     *atollpb.ViewFrame // The winner's records, as they will be installed.
-	revision uint64             // At which the new history begins.
-	lastID   uint64             // The last id that a shard was given. Those between it and revision are unused.
-	revoke   []string
-	keptData map[uint32]*holding // The primaries of the groups that continue with the data of a losing branch.
+	view      *atollpb.ViewFrame // The winner's records, as they will be installed.
+	revision  uint64             // At which the new history begins.
+	lastID    uint64             // The last id that a shard was given. Those between it and revision are unused.
+	issuedMax uint64             // No branch has issued a higher id.
+	revoke    []string
+
+	// By group.
+	foreignAbove map[uint32]uint64   // If present, the group's rows under higher ids may be a losing branch's.
+	dataRevision map[uint32]uint64   // The last of the winner's revisions that the group's data has seen.
+	keptData     map[uint32]*holding // The primaries of the groups that continue with the data of a losing branch.
 
 	notes, losses, absent []string
 }
 
 func newPlan(state *raftfsm.State, found *survey, r *atollpb.RecoverRequest) (*plan, error) {
-	p := &plan{survey: found, state: state, acceptLoss: r.AcceptLoss, keptData: map[uint32]*holding{}}
+	p := &plan{
+		survey: found, state: state, acceptLoss: r.AcceptLoss,
+		foreignAbove: map[uint32]uint64{}, dataRevision: map[uint32]uint64{}, keptData: map[uint32]*holding{},
+	}
 	if err := p.chooseWinner(r.From); err != nil {
 		return nil, err
 	}
@@ -57,6 +64,9 @@ func newPlan(state *raftfsm.State, found *survey, r *atollpb.RecoverRequest) (*p
 		if err := p.settleGroup(g); err != nil {
 			return nil, err
 		}
+	}
+	if err := p.settleShards(); err != nil {
+		return nil, err
 	}
 	for _, loser := range p.losers {
 		p.mergeNamespaces(loser)
@@ -132,7 +142,8 @@ func (p *plan) chooseRevision() {
 			highest = max(highest, node.claim.GetRevision())
 		}
 	}
-	p.lastID = highest + revisionMargin
+	p.issuedMax = highest + revisionMargin
+	p.lastID = p.issuedMax
 	p.revision = p.lastID + 1
 	for _, n := range p.view.Namespaces { // Each shard may need a new id.
 		p.revision += uint64(1 + len(n.Shards))
@@ -155,7 +166,7 @@ func (p *plan) mergeTokens(loser *holding) {
 		if theirs[token.Id] != nil {
 			continue
 		}
-		if token.ModifiedRevision <= fork || loser == p.service && p.state.IsRevokedSince(token.Hash, fork) {
+		if p.existedAt(token, fork) || loser == p.service && p.state.IsRevokedSince(token.Hash, fork) {
 			p.revoke = append(p.revoke, token.Id)
 			p.notef("token %s stays revoked", token.Id)
 		}
@@ -178,6 +189,17 @@ func (p *plan) mergeTokens(loser *holding) {
 	}
 }
 
+// existedAt reports whether one of the winner's tokens is known to be from before a fork. A token doesn't record the revision that
+// created it, so the time decides for one that has changed since.
+func (p *plan) existedAt(token *atollpb.Token, fork uint64) bool {
+	if token.ModifiedRevision <= fork {
+		return true
+	}
+	return slices.ContainsFunc(p.winner.claim.Segments, func(s *atollpb.Segment) bool {
+		return s.AfterRevision == fork && token.CreatedMs < s.BeganMs
+	})
+}
+
 // mergeCluster keeps a losing branch's revocations of people, and reports its other settings.
 func (p *plan) mergeCluster(loser *holding) {
 	fork := p.forkWith(loser)
@@ -198,14 +220,9 @@ func settingsOf(c *atollpb.ClusterInfo) *atollpb.ClusterInfo {
 	return &atollpb.ClusterInfo{RequireToken: c.RequireToken, DefaultDurability: c.DefaultDurability, Backups: c.Backups, SignInRules: c.SignInRules}
 }
 
-// mergeNamespaces reports what a losing branch has done to namespaces. The groups must be settled.
+// mergeNamespaces reports what a losing branch has done to namespaces. The shards must be settled.
 func (p *plan) mergeNamespaces(loser *holding) {
-	taken := map[placement.ShardID]bool{}
-	for _, n := range p.view.Namespaces {
-		for _, shard := range placement.AllShards(n) {
-			taken[shard.ID] = true
-		}
-	}
+	taken := p.takenIDs()
 	fork := p.forkWith(loser)
 	for _, n := range loser.view.Namespaces {
 		switch {

@@ -4,12 +4,10 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/atolldb/atoll/internal/lineage"
-	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
@@ -89,6 +87,8 @@ func (p *plan) classify(g *atollpb.Group) (m members) {
 			m.absent = append(m.absent, id)
 		case node.data == nil || node.claim == nil:
 		case p.isOnWinningBranch(node) && node.data.MinRevision < g.MinDataRevision: // An earlier recovery has set its data aside.
+		case p.hasDroppedEntries(g, node):
+			m.winning = append(m.winning, node)
 		case !p.isOnWinningBranch(node):
 			m.losing = append(m.losing, node)
 		case slices.ContainsFunc(p.losers, hasNode):
@@ -98,6 +98,29 @@ func (p *plan) classify(g *atollpb.Group) (m members) {
 		}
 	}
 	return m
+}
+
+// hasDroppedEntries reports whether a node's log is from before the fork, and has entries that a losing branch went without when it chose
+// a primary among older disks. The node's view doesn't show that, because it may have followed that branch since.
+func (p *plan) hasDroppedEntries(g *atollpb.Group, node *holding) bool {
+	end := node.data.Written
+	ours, _ := group.RecordOf(g)
+	i := slices.IndexFunc(ours.Epochs, func(e group.EpochStart) bool { return e.Epoch == end.GetEpoch() })
+	if i < 0 || !slices.Contains(g.InSync, node.id) {
+		return false
+	}
+	log := group.Log{History: end.GetHistoryId(), Epochs: ours.Epochs[:i+1], Last: end.GetIndex()}
+	for _, loser := range p.losers {
+		other := byID(loser.view.Groups, (*atollpb.Group).GetId)[g.Id]
+		if other == nil || max(end.GetEpoch(), node.data.MinRevision) > p.forkWith(loser) {
+			continue
+		}
+		theirs, _ := group.RecordOf(other)
+		if _, dropped := theirs.DroppedAfter(log); dropped {
+			return true
+		}
+	}
+	return false
 }
 
 func (p *plan) isOnWinningBranch(node *holding) bool {
@@ -111,12 +134,16 @@ func (p *plan) isOnWinningBranch(node *holding) bool {
 // nothing until they have its data.
 func (p *plan) settleGroup(g *atollpb.Group) error {
 	m := p.classify(g)
+	for _, node := range slices.Concat(m.winning, m.common, m.losing) {
+		p.dataRevision[g.Id] = max(p.dataRevision[g.Id], min(node.data.MinRevision, p.forkWith(node)))
+	}
 	if len(m.losing)+len(m.absent) == 0 {
 		return nil
 	}
 	isInSync := func(node *holding) bool { return slices.Contains(g.InSync, node.id) }
 	for _, id := range m.absent {
-		if !slices.Contains(g.InSync, id) || slices.ContainsFunc(m.winning, isInSync) {
+		replaceable := !slices.Contains(g.InSync, id) || slices.ContainsFunc(m.winning, isInSync)
+		if replaceable && id != g.Record.GetWitness() {
 			continue
 		}
 		if !p.acceptLoss {
@@ -133,12 +160,12 @@ func (p *plan) settleGroup(g *atollpb.Group) error {
 		for _, loser := range p.losers {
 			fork = min(fork, p.forkWith(loser))
 		}
-		p.renumberShards(g, fork)
+		p.foreignAbove[g.Id] = fork
 		return nil
 	}
-	primary := slices.MaxFunc(candidates, compareLogs)
-	if !p.isOnWinningBranch(primary) {
-		p.renumberShards(g, p.forkWith(primary))
+	primary := p.choosePrimary(g, candidates)
+	if slices.Contains(m.losing, primary) {
+		p.foreignAbove[g.Id] = p.forkWith(primary)
 		p.keptData[g.Id] = primary
 	}
 	p.forcePrimary(g, primary.data)
@@ -150,6 +177,21 @@ func (p *plan) settleGroup(g *atollpb.Group) error {
 		}
 	}
 	return nil
+}
+
+// choosePrimary returns the candidate with the group's committed writes, and reports if there may be none.
+func (p *plan) choosePrimary(g *atollpb.Group, candidates []*holding) *holding {
+	for _, node := range candidates {
+		if node.id == g.Record.GetWitness() { // The forced promotion ends the halt that protects this node's writes.
+			p.lossf("group %d had stopped for the writes of node %s, and continues without those that node %s took instead", g.Id, node.id, g.Primary)
+			return node
+		}
+	}
+	inSync := slices.ContainsFunc(candidates, func(node *holding) bool { return slices.Contains(g.InSync, node.id) })
+	if !inSync && len(g.InSync) > 0 {
+		p.lossf("group %d may lack acknowledged writes, because it continues with a node that was not in sync", g.Id)
+	}
+	return slices.MaxFunc(candidates, compareLogs)
 }
 
 // compareLogs orders the logs of one branch. An epoch's primary has the longest log, even if it was asked before its replicas.
@@ -188,50 +230,4 @@ func (p *plan) forcePrimary(g *atollpb.Group, data *atollpb.HeldData) {
 	g.Promotion = nil
 	g.MinDataRevision = p.revision
 	g.ModifiedRevision = p.revision
-}
-
-// renumberShards is for a group that continues with the data of a losing branch. That data has no rows of the shards that the
-// winner has created there since the fork, and may have another namespace's rows under their ids. So they get new ids.
-//
-// A shard that has been moved or split needs none, because a group serves it only with the record of its arrival.
-func (p *plan) renumberShards(g *atollpb.Group, fork uint64) {
-	renumbered := map[uint64]uint64{}
-	for _, n := range p.view.Namespaces {
-		for _, shard := range placement.ActiveShards(n) {
-			id := uint64(shard.ID)
-			if shard.Owner() != g.Id || shard.Placement.GetPlacedBy() != 0 || id <= fork {
-				continue
-			}
-			p.lastID++
-			renumbered[id] = p.lastID
-			p.lossf("no node of group %d that answers has keys of namespace %s, whose id %d there becomes %d", g.Id, n.Name, id, p.lastID)
-		}
-		n.Id = cmp.Or(renumbered[n.Id], n.Id)
-		for _, shard := range n.Shards {
-			shard.Id = cmp.Or(renumbered[shard.Id], shard.Id)
-		}
-		slices.SortFunc(n.Shards, func(a, b *atollpb.Shard) int { return cmp.Compare(a.Id, b.Id) })
-	}
-	for _, token := range p.view.Tokens {
-		token.NamespaceId = cmp.Or(renumbered[token.NamespaceId], token.NamespaceId)
-	}
-	p.view.Cluster.DefaultNamespaceId = cmp.Or(renumbered[p.view.Cluster.DefaultNamespaceId], p.view.Cluster.DefaultNamespaceId)
-}
-
-// retainDeleted keeps a namespace that only a loser has as a deleted one, if its keys are still there and its id is free. taken has
-// the ids of the view's shards.
-func (p *plan) retainDeleted(loser *holding, n *atollpb.Namespace, taken map[placement.ShardID]bool) (retained bool) {
-	if n.State != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE || placement.Sharded(n) || n.Placement.GetRequest() != nil {
-		return false
-	}
-	root := placement.RootShard(n.Id, n.Placement)
-	primary := p.keptData[root.Owner()]
-	if primary == nil || taken[root.ID] || !lineage.Contains(loser.claim, primary.claim) {
-		return false
-	}
-	deleted := proto.CloneOf(n)
-	deleted.State = atollpb.NamespaceState_NAMESPACE_STATE_IN_GRACE
-	deleted.PurgeAtMs = time.Now().Add(retainDays * 24 * time.Hour).UnixMilli()
-	p.view.Namespaces = append(p.view.Namespaces, deleted)
-	return true
 }

@@ -1,0 +1,94 @@
+package witness
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/atolldb/atoll/internal/lineage"
+	"github.com/atolldb/atoll/internal/lineage/lineagetest"
+	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+const (
+	original = "a1-20"
+	regrown  = "a1-10 b12-30"
+)
+
+// holder returns a data node with a state of the metadata, whose log ends in an epoch.
+func holder(id, state string, epoch uint64) *holding {
+	view := lineagetest.View(state)
+	return &holding{
+		address: address{nodeKey: nodeKey{id: id}}, view: view, claim: lineage.Of(view.Cluster, view.Revision),
+		data: &atollpb.HeldData{Member: &atollpb.Member{Node: id}, Written: &atollpb.Position{Epoch: epoch}},
+	}
+}
+
+func planFor(winner, loser *holding, others ...*holding) *plan {
+	p := &plan{
+		survey: &survey{nodes: map[nodeKey]*holding{}}, winner: winner, losers: []*holding{loser}, view: winner.view,
+		issuedMax: 100, lastID: 100, revision: 200,
+		foreignAbove: map[uint32]uint64{}, dataRevision: map[uint32]uint64{}, keptData: map[uint32]*holding{},
+	}
+	for _, node := range append(others, winner, loser) {
+		p.nodes[node.nodeKey] = node
+	}
+	return p
+}
+
+func TestChoiceOfPrimary(t *testing.T) {
+	for _, c := range []struct {
+		name, inSync, witness string
+		primary               string // Empty if the recovery is refused.
+		loses                 bool
+	}{
+		{name: "in sync", inSync: "newer", primary: "newer"},
+		{name: "not in sync", inSync: "losing", primary: "newer", loses: true},
+		{name: "halted", inSync: "newer", witness: "older", primary: "older", loses: true},
+		{name: "halted for an absent node", inSync: "newer", witness: "absent"},
+	} {
+		p := planFor(holder("newer", original, 15), holder("losing", regrown, 25), holder("older", original, 5))
+		g := &atollpb.Group{
+			Id: 1, Primary: "newer", Replicas: []string{"absent", "losing", "older"}, InSync: []string{c.inSync},
+			Record: &atollpb.GroupRecord{Witness: c.witness},
+		}
+		primary := ""
+		if p.settleGroup(g) == nil {
+			primary = g.Primary
+		}
+		if primary != c.primary || (len(p.losses) > 0) != c.loses {
+			t.Errorf("%s: the primary is %q, and the losses are %q", c.name, primary, p.losses)
+		}
+	}
+}
+
+// The operator keeps the branch that grew from the older disk. It has changed a token that the original branch had revoked.
+func TestChangedTokenStaysRevoked(t *testing.T) {
+	p := planFor(holder("service", regrown, 0), holder("witness", original, 0))
+	p.winner.claim.Segments[len(p.winner.claim.Segments)-1].BeganMs = 2000
+	p.view.Tokens = []*atollpb.Token{
+		{Id: "changed", CreatedMs: 1000, ModifiedRevision: 15},
+		{Id: "new", CreatedMs: 2000, ModifiedRevision: 12},
+	}
+	p.mergeTokens(p.losers[0])
+	if !slices.Equal(p.revoke, []string{"changed"}) {
+		t.Errorf("the tokens %q are revoked", p.revoke)
+	}
+}
+
+// The losing branch has split a common namespace into a shard whose id is a namespace of the winner.
+func TestCommonKeysAreDroppedOnlyOnRequest(t *testing.T) {
+	for _, acceptLoss := range []bool{false, true} {
+		p := planFor(holder("witness", original, 0), holder("service", regrown, 0))
+		p.acceptLoss = acceptLoss
+		p.foreignAbove[1] = 10
+		p.view.Namespaces = []*atollpb.Namespace{{Id: 5}, {Id: 15, Placement: &atollpb.Placement{Owner: 2}}}
+		p.losers[0].view.Namespaces = []*atollpb.Namespace{
+			{Id: 5, Placement: &atollpb.Placement{State: placement.Retired}, Shards: []*atollpb.Shard{{Id: 15, Parent: 5}}},
+		}
+		err := p.settleShards()
+		if (err == nil) != acceptLoss || (len(p.losses) > 0) != acceptLoss {
+			t.Errorf("with acceptLoss %v: %v, and the losses are %q", acceptLoss, err, p.losses)
+		}
+	}
+}
