@@ -65,21 +65,21 @@ func (t *branchTransport) AppendEntries(id raft.ServerID, addr raft.ServerAddres
 		claim = brief
 	}
 	request := *r
-	request.Leader = encodeClaim(claim)
+	request.Leader = encodeClaim(claim) //nolint:staticcheck // Raft no longer reads this field.
 	return t.retryingTransport.AppendEntries(id, addr, &request, response)
 }
 
 // RequestVote implements raft.Transport.
 func (t *branchTransport) RequestVote(id raft.ServerID, addr raft.ServerAddress, r *raft.RequestVoteRequest, response *raft.RequestVoteResponse) error {
 	request := *r
-	request.Candidate = encodeClaim(t.claim())
+	request.Candidate = encodeClaim(t.claim()) //nolint:staticcheck // Raft no longer reads this field.
 	return t.retryingTransport.RequestVote(id, addr, &request, response)
 }
 
 // InstallSnapshot implements raft.Transport.
 func (t *branchTransport) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress, r *raft.InstallSnapshotRequest, response *raft.InstallSnapshotResponse, data io.Reader) error {
 	request := *r
-	request.Leader = encodeClaim(t.claim())
+	request.Leader = encodeClaim(t.claim()) //nolint:staticcheck // Raft no longer reads this field.
 	err := t.retryingTransport.InstallSnapshot(id, addr, &request, response, data)
 	if err != nil && err.Error() == errSnapshotTerm.Error() {
 		t.node.raft.Snapshot() // Raft's next attempt sends it.
@@ -125,7 +125,7 @@ func (t *branchTransport) admit(call raft.RPC) bool {
 	case *raft.AppendEntriesRequest:
 		err = t.checkAppend(request)
 	case *raft.RequestVoteRequest:
-		_, err = t.checkSender(decodeClaim(request.Candidate))
+		_, err = t.checkSender(decodeClaim(request.Candidate)) //nolint:staticcheck // Raft no longer reads this field.
 	case *raft.InstallSnapshotRequest:
 		err = t.checkSnapshot(request)
 	}
@@ -154,7 +154,7 @@ func (t *branchTransport) checkSender(peer *lineage.Claim) (lineage.Relation, er
 }
 
 func (t *branchTransport) checkAppend(r *raft.AppendEntriesRequest) error {
-	leader := decodeClaim(r.Leader)
+	leader := decodeClaim(r.Leader) //nolint:staticcheck // Raft no longer reads this field.
 	relation, err := t.checkSender(leader)
 	if err != nil || relation == lineage.Unknown {
 		return err
@@ -178,7 +178,7 @@ func (t *branchTransport) checkAppend(r *raft.AppendEntriesRequest) error {
 }
 
 func (t *branchTransport) checkSnapshot(r *raft.InstallSnapshotRequest) error {
-	leader := decodeClaim(r.Leader)
+	leader := decodeClaim(r.Leader) //nolint:staticcheck // Raft no longer reads this field.
 	relation, err := t.checkSender(leader)
 	if relation == lineage.Behind {
 		return errors.New(gate.Describe(leader, t.claim(), lineage.Ahead))

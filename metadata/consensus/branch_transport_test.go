@@ -51,7 +51,7 @@ func TestOnlyCommittedEntriesAreDefended(t *testing.T) {
 		own := follower.append(2, &raftfsm.CreateNamespace{Name: "lost"})
 		other := leader.append(leaderTerm, &raftfsm.CreateNamespace{Name: "other"})
 		send := func(entries ...*raft.Log) error {
-			return transport.checkAppend(&raft.AppendEntriesRequest{Leader: encodeClaim(leader.ClaimOf(leader.State())), Entries: entries})
+			return transport.checkAppend(&raft.AppendEntriesRequest{Leader: encodeClaim(leader.ClaimOf(leader.State())), Entries: entries}) //nolint:staticcheck // Raft no longer reads this field.
 		}
 		if err := send(other); err != nil {
 			t.Errorf("term %d can't replace an uncommitted entry: %v", leaderTerm, err)
