@@ -5,13 +5,14 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/atolldb/atoll/integration/internal/sandbox"
 )
 
 // mtu is large so that most replies fit into one packet, which keeps forwarding cheap.
@@ -216,37 +217,25 @@ type machine struct {
 	number int
 	disk   string // a directory with a tmpfs mount
 	boot   string // file that the machine's processes read as the kernel's boot id
-	jobs   chan func()
+	thread *sandbox.Thread
 }
 
 const bootFile = "/proc/sys/kernel/random/boot_id"
 
 func newMachine(t testing.TB, number int) *machine {
 	t.Helper()
-	m := &machine{t: t, number: number, disk: t.TempDir(), boot: t.TempDir() + "/boot_id", jobs: make(chan func())}
+	m := &machine{t: t, number: number, disk: t.TempDir(), boot: t.TempDir() + "/boot_id"}
 	if err := unix.Mount("disk", m.disk, "tmpfs", 0, fmt.Sprint("size=", diskSize)); err != nil {
 		t.Fatal(err)
 	}
 	m.newBoot()
-	ended := make(chan struct{})
-	go func() { // ends with the cleanup
-		defer close(ended)
-		runtime.LockOSThread() // never unlocked, so that the thread and its namespaces end with the goroutine
-		for job := range m.jobs {
-			job()
-		}
-	}()
 	t.Cleanup(func() {
-		close(m.jobs)
-		<-ended
 		if err := unix.Unmount(m.disk, unix.MNT_DETACH); err != nil {
 			t.Error(err)
 		}
 	})
+	m.thread = sandbox.NewThread(t, unix.CLONE_NEWNET|unix.CLONE_NEWNS)
 	m.do(func() error {
-		if err := unix.Unshare(unix.CLONE_NEWNET | unix.CLONE_NEWNS); err != nil {
-			return fmt.Errorf("make namespaces: %w", err)
-		}
 		return errors.Join(
 			unix.Mount("none", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""),
 			unix.Mount(m.boot, bootFile, "", unix.MS_BIND, ""),
@@ -258,9 +247,7 @@ func newMachine(t testing.TB, number int) *machine {
 // do runs a function on the machine's thread.
 func (m *machine) do(f func() error) {
 	m.t.Helper()
-	result := make(chan error)
-	m.jobs <- func() { result <- f() }
-	if err := <-result; err != nil {
+	if err := m.thread.Do(f); err != nil {
 		m.t.Fatal(err)
 	}
 }

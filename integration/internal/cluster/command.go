@@ -28,6 +28,7 @@ type Command struct {
 	t        testing.TB
 	program  string                // If empty, the program is built from this repository.
 	computer *machinetest.Computer // If nil, a simulated command runs on the clients' computer.
+	launch   func(*exec.Cmd) error // See Process.Launch.
 	process  *machinetest.Process
 	outputMu sync.Mutex // Stdout and Stderr may be the same writer.
 }
@@ -50,6 +51,9 @@ func (c *Command) Start() error {
 	c.Real.Stdin = c.Stdin
 	c.Real.Stdout = c.Stdout
 	c.Real.Stderr = c.Stderr
+	if c.launch != nil {
+		return c.launch(c.Real)
+	}
 	return c.Real.Start()
 }
 

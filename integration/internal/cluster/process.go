@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -40,6 +41,8 @@ type Process struct {
 
 	Computer *machinetest.Computer // The node's own simulated computer, or nil for a real process.
 	OnLog    func(line string)     // Gets each line that a simulated node logs. The node waits for it.
+
+	Launch func(*exec.Cmd) error // If it is not nil, it starts the real process, as in another network namespace.
 
 	Cmd      *Command
 	Exited   chan struct{} // Closed when the process has exited.
@@ -124,7 +127,7 @@ func (p *Process) Start() {
 	}
 	cmd := &Command{
 		Args: append(args, p.Args...), Env: Environ("ATOLL_JOIN_TOKEN=" + p.JoinToken), Stdout: out, Stderr: out,
-		t: p.T, program: p.Program, computer: p.Computer,
+		t: p.T, program: p.Program, computer: p.Computer, launch: p.Launch,
 	}
 	if p.scaled && p.Program == "" {
 		cmd.Env = append(cmd.Env, "ATOLL_TIMEOUT_SCALE="+strconv.Itoa(TimeoutScale))
