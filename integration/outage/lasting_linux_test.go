@@ -172,10 +172,11 @@ func frozenDisk(b *bed, victim *node, _ []*node) fault {
 // narrowLink lets a replica receive 300 kB/s, while an async tenant writes 1 MB/s. No write of another tenant may fail.
 func narrowLink(b *bed, victim *node, healthy []*node) fault {
 	client := healthy[1].client(b.createNamespace("bulk", workload.Async))
+	var report sync.Once
 	b.every(50*time.Millisecond, func(number int) {
 		err := client.Set(b.t.Context(), strconv.Itoa(number%100), randomBytes(50_000), 0).Err()
 		if err != nil && b.t.Context().Err() == nil {
-			b.t.Errorf("an async write: %v", err)
+			report.Do(func() { b.t.Errorf("the first async write that has failed: %v", err) })
 		}
 	})
 	return fault{
