@@ -160,7 +160,8 @@ func TestRescheduleAtSameDestination(t *testing.T) {
 	var work sync.WaitGroup
 	work.Go(func() { b.Run(t.Context()) })
 	t.Cleanup(work.Wait)
-	for b.State().GetError() == "" { // The destination isn't claimed.
+	// The destination isn't claimed. Wait until the first backup has failed too, or it could succeed under the former schedule.
+	for text := ""; text == "" || strings.HasPrefix(text, "store the log"); text = b.State().GetError() {
 		time.Sleep(time.Millisecond)
 	}
 
