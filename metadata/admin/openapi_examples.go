@@ -281,7 +281,7 @@ func newExampleRecords() (r exampleRecords) {
 			{ID: "data-2", Role: "replica", State: "serving", InSync: true, BehindEntries: new(uint64(12)), BehindBytes: new(uint64(4096)), BehindMs: new(int64(3))},
 		},
 		LastFailover: &adminapi.GroupFailover{
-			Cause: "gone", Reason: "the process of node data-2 is gone: its port refuses connections", From: "data-2", To: "data-1", Epoch: position.Epoch,
+			Cause: "gone", Reason: "the process of node data-2 seems gone: its port refuses connections", From: "data-2", To: "data-1", Epoch: position.Epoch,
 			NoticedAt: at, PromisedMs: 2.1, ChosenMs: 2.3, DecidedMs: 6.8,
 		},
 	}

@@ -66,7 +66,7 @@ func (fc *failoverController) failoverCause(r group.Record) (Cause, string) {
 	case fc.liveHeartbeat(r.Primary).GetRestarted():
 		return Restarted, fmt.Sprintf("node %s has restarted", primary)
 	case fc.watch.Gone, fc.nodes[primary] != nil && fc.nodes[primary].contact == atollpb.Contact_CONTACT_REFUSED:
-		return Gone, fmt.Sprintf("the process of node %s is gone: its port refuses connections", primary)
+		return Gone, fmt.Sprintf("the process of node %s seems gone: its port refuses connections", primary)
 	case refused != "":
 		return Refused, fmt.Sprintf("node %s has already left the current epoch, because of an earlier failover that didn't finish", refused)
 	}

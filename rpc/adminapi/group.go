@@ -13,7 +13,7 @@ type Group struct {
 	Promotion        *Promotion        `json:"promotion,omitempty" doc:"the promotion in progress, if any"`
 	MinInSync        uint32            `json:"min_insync,omitempty" doc:"number of members that must have a replicated or durable write; with fewer in sync, the write is refused with NOREPLICAS; absent if failover is unavailable"`
 	Failover         string            `json:"failover" enum:"on,off,waiting,unavailable" doc:"on: another member takes over if the primary fails; off: an operator has disabled failover; waiting: the primary has not yet learned that failover is on; unavailable: some node can't take part yet"`
-	FailoverAfterMs  int64             `json:"failover_after_ms,omitempty" doc:"how long a primary may be unresponsive before it is replaced, in milliseconds; a primary whose process has exited is replaced immediately"`
+	FailoverAfterMs  int64             `json:"failover_after_ms,omitempty" doc:"how long a primary may be unresponsive before it is replaced, in milliseconds"`
 	Labels           map[string]string `json:"labels,omitempty" example:"{\"disk\":\"nvme\"}"`
 	Draining         bool              `json:"draining,omitempty" doc:"no namespace is placed in the group or moved to it"`
 	ModifiedRevision uint64            `json:"modified_revision" doc:"revision of the last change; enclosed in quotes, it is the ETag"`
