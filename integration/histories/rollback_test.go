@@ -189,8 +189,8 @@ func TestRecoveryChoices(t *testing.T) {
 	t.Parallel()
 	cases := map[string]func(*fork){
 		"keep the service's branch": func(f *fork) {
-			f.requireExit("meta recover --from nobody", 1, "unknown")
-			f.requireExit("meta recover --from meta-1", 5, "namespace lost0 ")
+			f.requireExit("meta recover --from-node nobody", 1, "unknown")
+			f.requireExit("meta recover --from-node meta-1", 5, "namespace lost0 ")
 			f.checkOwners(f.others)
 			await(f.Data[0], "revoked", "PING", "WRONGPASS")
 		},

@@ -192,6 +192,9 @@ func (w *world) serveWith(raft Consensus, controller Control, grace time.Duratio
 	t := w.t
 	t.Helper()
 	config := Config{
+		Recover: func(context.Context, *atollpb.RecoverRequest) (*atollpb.RecoverResponse, error) {
+			return &atollpb.RecoverResponse{From: "data-1"}, nil
+		},
 		Consensus: raft, Control: controller, HTTPAddr: "admin.example:8379", Version: "test", Log: slog.New(slog.NewTextHandler(io.Discard, nil)),
 		SignIn: w.signIn, DeleteGrace: grace, DataConn: func(string) (grpc.ClientConnInterface, error) { return &w.lost, nil },
 	}

@@ -15,20 +15,25 @@ import (
 // A cluster below raftfsm.RequestAuditFormat can't store the record. The operation must work during an upgrade, so only
 // the token is checked then.
 func (a *api) auditRequest(ctx context.Context, operation string, details ...raftfsm.RequestDetail) (*raftfsm.State, error) {
-	c := callerOf(ctx)
-	if c.state.Format() < raftfsm.RequestAuditFormat {
-		state, err := a.Consensus.Read(ctx)
-		if err != nil {
-			return nil, a.toProblem(err)
-		}
-		if refusal := state.CheckToken(c.proofID(), a.Now().UnixMilli()); refusal != nil {
-			return nil, a.toProblem(refusal)
-		}
-		return state, nil
+	if callerOf(ctx).state.Format() < raftfsm.RequestAuditFormat {
+		return a.checkTokenAgain(ctx)
 	}
 	_, state, err := a.proposeAndRead(ctx, &raftfsm.RecordRequest{Operation: operation, Details: details}, ChangeParams{})
 	if err != nil {
 		return nil, unrecorded("the request", a.toProblem(err))
+	}
+	return state, nil
+}
+
+// checkTokenAgain returns the current state, if the caller's token is still valid in it.
+func (a *api) checkTokenAgain(ctx context.Context) (*raftfsm.State, error) {
+	c := callerOf(ctx)
+	state, err := a.Consensus.Read(ctx)
+	if err != nil {
+		return nil, a.toProblem(err)
+	}
+	if refusal := state.CheckToken(c.proofID(), a.Now().UnixMilli()); refusal != nil {
+		return nil, a.toProblem(refusal)
 	}
 	return state, nil
 }

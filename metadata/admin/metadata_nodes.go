@@ -8,6 +8,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/atolldb/atoll/internal/lineage"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -57,12 +58,20 @@ type recoverMetadataInput struct {
 	Body adminapi.RecoverMetadata
 }
 
-// recoverMetadata can't commit an audit record first, because the service refuses changes. The recovered state has one.
 func (a *api) recoverMetadata(ctx context.Context, in *recoverMetadataInput) (*reply[adminapi.MetadataRecovery], error) {
 	if a.Recover == nil {
 		return nil, a.toProblem(&raftfsm.Error{Code: raftfsm.CodePrecondition, Message: "this node can't recover the metadata"})
 	}
 	c := callerOf(ctx)
+	var err error
+	if len(lineage.Witnesses(c.state.Cluster())) > 0 { // The service refuses audit records too. The recovered state has one.
+		_, err = a.checkTokenAgain(ctx)
+	} else {
+		_, err = a.auditRequest(ctx, "request-recovery", onCluster(ctx, "from", cmp.Or(in.Body.From, "any")))
+	}
+	if err != nil {
+		return nil, err
+	}
 	out, err := a.Recover(ctx, &atollpb.RecoverRequest{
 		From: in.Body.From, AcceptLoss: in.Body.AcceptLoss, DryRun: in.Body.DryRun, Actor: c.tokenID, Source: c.source,
 	})

@@ -104,11 +104,11 @@ func (p *plan) chooseWinner(from string) error {
 		}
 	}
 	if p.winner == nil {
-		return fmt.Errorf("it is unknown which of %d branches of the metadata is the original: compare them with --dry-run --from NODE, and choose one", len(p.heads))
+		return fmt.Errorf("it is unknown which of %d branches of the metadata is the original: compare them with --dry-run --from-node NODE, and choose one", len(p.heads))
 	}
 	restoredElsewhere := lineage.RaftLogID(p.winner.view.Cluster) != lineage.RaftLogID(p.state.Cluster())
 	if restoredElsewhere && from == "" {
-		return fmt.Errorf("a restore has replaced this metadata service: stop its nodes, or give --from %s if the restored service is gone for good", p.winner.id)
+		return fmt.Errorf("a restore has replaced this metadata service: stop its nodes, or give --from-node %s if the restored service is gone for good", p.winner.id)
 	}
 	p.losers = slices.DeleteFunc(slices.Clone(p.heads), func(head *holding) bool { return head == p.winner })
 	return nil

@@ -164,7 +164,7 @@ func (p *plan) settleChildren(loser *holding) error {
 				continue
 			}
 			if !p.acceptLoss {
-				return fmt.Errorf("group %d has keys of namespace %s in shard %d, whose id both branches use: give --from %s to keep them, or --accept-loss",
+				return fmt.Errorf("group %d has keys of namespace %s in shard %d, whose id both branches use: give --from-node %s to keep them, or --accept-loss",
 					child.Owner(), ours.Name, child.ID, loser.id)
 			}
 			p.lossf("group %d drops the keys that namespace %s has in shard %d", child.Owner(), ours.Name, child.ID)
