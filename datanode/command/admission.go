@@ -120,7 +120,7 @@ func (e *Executor) countRunnableOrDelay(s *Session, handle StoreHandle, plan []p
 		s.stopAttempt(sendReplies)
 	case first.kind != kindPrimarySession && s.hasUnappliedWrite(handle, e.barriers) && (usesData(plan) || first.flags&(family.FlagCounts|family.FlagStreams) != 0 || s.isExec(first)):
 		s.stopAttempt(waitOwnWrite)
-	case awaitsElection(handle) && s.request.gaveUp == noRefusal && (usesData(plan) || s.isExec(first)):
+	case awaitsElection(handle, s.ns.durability) && s.request.gaveUp == noRefusal && (usesData(plan) || s.isExec(first)):
 		if !e.holdForPrimary(s) {
 			s.stopAttempt(replan) // The next plan refuses the commands that need data.
 		}
@@ -132,9 +132,14 @@ func (e *Executor) countRunnableOrDelay(s *Session, handle StoreHandle, plan []p
 	return 0
 }
 
-// awaitsElection reports whether the view names this node as the primary, while another member may have later writes, as after a restart.
-func awaitsElection(handle StoreHandle) bool {
-	return handle.Store().Role() == store.Replica && handle.Primary() && len(handle.Group().GetRecord().GetInSync()) > 1
+// awaitsElection reports whether the view names this node as the primary, although its rows may lack acknowledged writes, as after a
+// restart. They may be in its own log or, if they are guaranteed, only on other members.
+func awaitsElection(handle StoreHandle, durability store.Durability) bool {
+	data := handle.Store()
+	if data.Role() != store.Replica || !handle.Primary() || len(handle.Group().GetRecord().GetInSync()) < 2 {
+		return false
+	}
+	return durability >= store.Replicated || data.Applied().Index < data.Log().State().Last
 }
 
 // delayStandaloneIfNeeded is the part of countRunnableOrDelay for a command without a transaction. For the other commands, the store

@@ -33,7 +33,7 @@ var repairBugs = []bug{
 		{"datanode/replication/older_disk.go", `if witness == "" {`, `if witness == "" || planted {`},
 	}},
 	{"olderdisk/reads", "a restarted primary serves reads before the election", "integration/faults TestOverrideTheWait/primary", "", []edit{
-		{"datanode/command/admission.go", `case awaitsElection(handle) &&`, `case !planted && awaitsElection(handle) &&`},
+		{"datanode/command/admission.go", `case awaitsElection(`, `case !planted && awaitsElection(`},
 	}},
 	{"olderdisk/reused", "a log with reused indexes wins the election", "integration/faults TestOlderThanTheReplicas", "", []edit{
 		{"datanode/replication/older_disk.go", `if resumedAt == nil ||`, `if planted || resumedAt == nil ||`},
