@@ -84,7 +84,7 @@ var repairBugs = []bug{
 		{"metadata/control/failover_depose.go", `return len(h.deposedAt) == 0 ||`, `return len(h.deposedAt) == 0 || planted ||`},
 	}},
 	{"depose/fenced", "a primary that its replicas reject keeps its lease", "metadata/control TestFencedPrimaryIsUnreachable", "", []edit{
-		{"metadata/control/failover_depose.go", `fc.stuck != ""`, `fc.stuck != "" && !planted`},
+		{"metadata/control/failover_depose.go", `>= fc.scale.Scale(stuckAfter)`, `>= fc.scale.Scale(stuckAfter) && !planted`},
 	}},
 	{"hint/refusal", "a refused connection ends a lease", "metadata/control TestRefusalIsNoProof", "", []edit{
 		{"metadata/control/liveness.go", `return fc.failoverOnRefusal ||`, `return fc.failoverOnRefusal || planted ||`},

@@ -205,6 +205,9 @@ func (fc *failoverController) requestPromise(ctx context.Context, id string, r *
 	}
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
+	if len(fc.watch.Promises) == 0 {
+		fc.health.promisedAt = time.Now()
+	}
 	fc.watch = fc.watch.RecordPromise(p)
 	fc.promiseCount++
 	if fc.last != nil && fc.lastEpoch == p.Epoch {

@@ -24,6 +24,7 @@ const (
 // primaryHealth is the controller's memory of how well the group's primaries have worked.
 type primaryHealth struct {
 	leasedEpoch uint64      // The last epoch for which this leader has granted a lease.
+	promisedAt  time.Time   // When the first promise of the current failover arrived.
 	faultySince time.Time   // Zero unless the primary has a fault that another member would not have.
 	deposedAt   []time.Time // The times within deposeWindow at which a primary was deposed for such a fault.
 }
@@ -90,7 +91,10 @@ func (fc *failoverController) primaryBlocksFailover(r group.Record) bool {
 		return true
 	}
 	// Members have left the epoch, while the primary renews its lease and doesn't promise.
-	return len(fc.watch.Promises) > 0 && fc.stuck != ""
+	if len(fc.watch.Promises) == 0 || slices.ContainsFunc(fc.watch.Promises, func(p group.Promise) bool { return p.Member == r.Primary }) {
+		return false
+	}
+	return time.Since(fc.health.promisedAt) >= fc.scale.Scale(stuckAfter)
 }
 
 // readySuccessors returns the members that could take over automatically. The caller must hold mu.
