@@ -160,9 +160,17 @@ func (a *adminCall) applySteps(ctx context.Context, steps []applyStep) error {
 
 func (a *adminCall) applyStep(ctx context.Context, s applyStep, wait bool) error {
 	changes := a.stepRequests(s)
+	// A new namespace's tokens with a hash are skipped if they turn out to be revoked, so an earlier request may be the last change.
+	firstWaiting := len(changes) - 1
+	for i := len(s.tokens) - 1; s.create != nil && i >= 0; i-- {
+		if token := s.tokens[i].create; token == nil || token.Hash == "" {
+			break
+		}
+		firstWaiting--
+	}
 	for i, c := range changes {
 		options := []adminapi.Option{cli.WithNewKey()}
-		if wait && i == len(changes)-1 {
+		if wait && i >= firstWaiting {
 			options = a.requestOptions()
 		}
 		change, err := a.sendWithRetries(ctx, c, options...)
