@@ -105,6 +105,29 @@ func TestDeposedPrimaryKeepsTheSet(t *testing.T) {
 	})
 }
 
+// After a long outage all nodes return. The primary renews its lease, has the longest log, and promises a little later than the others.
+func TestPrimaryPromisesLate(t *testing.T) {
+	inRig(t, func(r *rig) {
+		for _, n := range r.nodes {
+			n.unheard = 1 << 20
+		}
+		r.nodes["a"].log.Last = 15
+		r.nodes["a"].delay = 500 * time.Millisecond
+		epoch := r.record().Epoch
+		fc, end := r.leads()
+		defer end()
+		time.Sleep(10 * time.Second)
+		r.leases(fc, time.Second)
+		for _, n := range r.nodes {
+			n.is(func() { n.unheard = 0 })
+		}
+		r.leases(fc, 10*time.Second)
+		if record := r.record(); record.Primary.Node != "a" || record.Epoch == epoch {
+			t.Errorf("%s leads epoch %d, after epoch %d", record.Primary.Node, record.Epoch, epoch)
+		}
+	})
+}
+
 // After an unfinished failover, the replicas reject a primary that renews its lease and that the new leader can't call.
 func TestFencedPrimaryIsUnreachable(t *testing.T) {
 	inRig(t, func(r *rig) {
