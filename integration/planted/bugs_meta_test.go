@@ -123,7 +123,7 @@ var metaBugs = []bug{
 	}
 	end := func(asked time.Duration) time.Duration {`},
 	}},
-	{"group/growcommitted", "a new primary asks for who has what it knows to be committed", "rpc/grouptest TestSearch/upgrade-growth -depth 13", "", []edit{
+	{"group/growcommitted", "a new primary adds a replica that has only the entries known to be committed", "rpc/grouptest TestSearch/upgrade-growth -depth 13", "", []edit{
 		{"rpc/group/insync_changes.go", `needs := max(written, p.Began)`, `needs := max(written, p.Began)
 	if planted {
 		needs = written
