@@ -112,7 +112,6 @@ func TestPrimaryPromisesLate(t *testing.T) {
 			n.unheard = 1 << 20
 		}
 		r.nodes["a"].log.Last = 15
-		r.nodes["a"].delay = 500 * time.Millisecond
 		epoch := r.record().Epoch
 		fc, end := r.leads()
 		defer end()
@@ -121,6 +120,7 @@ func TestPrimaryPromisesLate(t *testing.T) {
 		for _, n := range r.nodes {
 			n.is(func() { n.unheard = 0 })
 		}
+		r.nodes["a"].is(func() { r.nodes["a"].unheard = 2 }) // Both requests of the next attempt.
 		r.leases(fc, 10*time.Second)
 		if record := r.record(); record.Primary.Node != "a" || record.Epoch == epoch {
 			t.Errorf("%s leads epoch %d, after epoch %d", record.Primary.Node, record.Epoch, epoch)
