@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -15,7 +16,8 @@ import (
 
 const (
 	linkProbeEvery = time.Second // Also the timeout of a probe.
-	// cutOffProbes is how many probes of the primary must fail in a row before a replica counts as cut off.
+	// cutOffProbes is how many probes of the primary must fail in a row before a replica counts as cut off. Another replica must answer
+	// as many, because connections return one by one after a partition.
 	cutOffProbes = 4
 )
 
@@ -34,6 +36,7 @@ func (m *Member) watchPrimaryLink(ctx context.Context) {
 	every := m.cfg.TimeoutScale.Scale(linkProbeEvery)
 	var epoch uint64
 	failures := 0
+	answered := make(map[string]int) // How many probes each replica has answered in a row, while the primary answered none.
 	for next := time.Now().Add(every); retry.Sleep(ctx, time.Until(next)); {
 		next = time.Now().Add(every)
 		g := m.placement().Group
@@ -45,11 +48,17 @@ func (m *Member) watchPrimaryLink(ctx context.Context) {
 		if !silent || slices.Contains(reached, g.GetPrimary()) || g.GetEpoch() != epoch {
 			epoch = g.GetEpoch()
 			failures = 0
+			clear(answered)
 			m.cutOff.Store(nil)
 			continue
 		}
 		failures++
+		maps.DeleteFunc(answered, func(id string, _ int) bool { return !slices.Contains(reached, id) })
+		for _, id := range reached {
+			answered[id]++
+		}
 		if failures >= cutOffProbes {
+			reached = slices.DeleteFunc(reached, func(id string) bool { return answered[id] < cutOffProbes })
 			m.cutOff.Store(&cutOffState{epoch, reached})
 		}
 	}

@@ -119,8 +119,9 @@ func TestStalledNodeStopsServing(t *testing.T) {
 // TestNoBetterPrimary has the faults that a failover would only make worse.
 func TestNoBetterPrimary(t *testing.T) {
 	for name, tt := range map[string]struct {
-		parts   func(a, b, c *node) []*machinetest.Part
-		problem string
+		parts       func(a, b, c *node) []*machinetest.Part
+		problem     string
+		repairPause time.Duration // Between the repairs of two parts.
 	}{
 		"shared-storage": {problem: "disk_stalled", parts: func(a, b, c *node) []*machinetest.Part {
 			return []*machinetest.Part{&a.Computer.Disk.Writes, &b.Computer.Disk.Writes, &c.Computer.Disk.Writes}
@@ -128,7 +129,7 @@ func TestNoBetterPrimary(t *testing.T) {
 		"both-replicas": {problem: "commits_stalled .*node .* and node", parts: func(_, b, c *node) []*machinetest.Part {
 			return []*machinetest.Part{&b.Computer.Disk.Writes, &c.Computer.Disk.Writes}
 		}},
-		"no-links": {problem: "replicated_writes_refused", parts: func(a, b, c *node) []*machinetest.Part {
+		"no-links": {problem: "replicated_writes_refused", repairPause: time.Second, parts: func(a, b, c *node) []*machinetest.Part {
 			return []*machinetest.Part{b.LinkTo(c.Process), c.LinkTo(b.Process), b.LinkTo(a.Process), c.LinkTo(a.Process)}
 		}},
 	} {
@@ -148,6 +149,7 @@ func TestNoBetterPrimary(t *testing.T) {
 			}
 			for _, part := range parts {
 				part.Set(machinetest.Works)
+				time.Sleep(tt.repairPause)
 			}
 			stop()
 			cluster.Must(s.t, s.awaitHealth())
