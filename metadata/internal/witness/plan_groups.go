@@ -173,7 +173,7 @@ func (p *plan) settleGroup(g *atollpb.Group) error {
 	for _, node := range m.losing {
 		addPastHistory(g, node.data.Written.GetHistoryId())
 		if len(m.winning) > 0 {
-			p.notef("node %s keeps any writes that it took on another branch, and atoll status then lists them as lost_writes", node.id)
+			p.lossf("group %d continues without any writes that node %s took on another branch: atoll status then lists them as lost_writes", g.Id, node.id)
 		}
 	}
 	return nil

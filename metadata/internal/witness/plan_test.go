@@ -40,11 +40,11 @@ func TestChoiceOfPrimary(t *testing.T) {
 	for _, c := range []struct {
 		name, inSync, witness string
 		primary               string // Empty if the recovery is refused.
-		loses                 bool
+		losses                int    // One is always the losing node's writes.
 	}{
-		{name: "in sync", inSync: "newer", primary: "newer"},
-		{name: "not in sync", inSync: "losing", primary: "newer", loses: true},
-		{name: "halted", inSync: "newer", witness: "older", primary: "older", loses: true},
+		{name: "in sync", inSync: "newer", primary: "newer", losses: 1},
+		{name: "not in sync", inSync: "losing", primary: "newer", losses: 2},
+		{name: "halted", inSync: "newer", witness: "older", primary: "older", losses: 2},
 		{name: "halted for an absent node", inSync: "newer", witness: "absent"},
 	} {
 		p := planFor(holder("newer", original, 15), holder("losing", regrown, 25), holder("older", original, 5))
@@ -56,7 +56,7 @@ func TestChoiceOfPrimary(t *testing.T) {
 		if p.settleGroup(g) == nil {
 			primary = g.Primary
 		}
-		if primary != c.primary || (len(p.losses) > 0) != c.loses {
+		if primary != c.primary || len(p.losses) != c.losses {
 			t.Errorf("%s: the primary is %q, and the losses are %q", c.name, primary, p.losses)
 		}
 	}
