@@ -21,7 +21,6 @@ import (
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
-	"github.com/atolldb/atoll/rpc/group"
 	"github.com/atolldb/atoll/rpc/outage"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"google.golang.org/grpc"
@@ -123,9 +122,8 @@ type Member struct {
 	lost       *lost.Manager
 
 	diskHealth diskHealth
-	resumedAt  atomic.Pointer[group.Position] // The end of the log when an unconfirmed leaderState began, or nil.
-	cutOff     atomic.Pointer[cutOffState]    // Nil unless this replica can't reach its primary.
-	witnessOf  atomic.Pointer[string]         // The history id of the group's log, if that lacks entries that this node has committed.
+	cutOff     atomic.Pointer[cutOffState] // Nil unless this replica can't reach its primary.
+	witnessOf  atomic.Pointer[string]      // The history id of the group's log, if that lacks entries that this node has committed.
 
 	differences differences
 	barriers    readbarrier.Set

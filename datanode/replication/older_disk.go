@@ -53,14 +53,24 @@ func (m *Member) requestElection(r group.Record) error {
 	return m.votes.fence(r.Epoch)
 }
 
-// mayHaveReusedIndexes reports whether this process has taken writes as the group's only node, without knowing that it still is the only
-// in-sync one. The length of its log then says nothing.
-func (m *Member) mayHaveReusedIndexes(log group.Log) bool {
-	resumedAt := m.resumedAt.Load()
-	if resumedAt == nil || *resumedAt == log.End() {
+// mayHaveReusedIndexes reports whether this node has taken writes as the group's only node, without knowing that it still is the only
+// in-sync one. The length of its log then says nothing. It may wait for the metadata service's first answer.
+func (m *Member) mayHaveReusedIndexes(ctx context.Context, log group.Log) bool {
+	note, err := m.readLeaderState()
+	if err != nil {
+		return true
+	}
+	if !note.HasUnconfirmedWrites(log) {
 		return false
 	}
-	return !m.votes.sinceStart().Joined || len(m.placement().Group.GetInSync()) > 1
+	if m.cfg.Joined != nil {
+		select {
+		case <-m.cfg.Joined:
+		case <-ctx.Done():
+			return true
+		}
+	}
+	return len(m.placement().Group.GetInSync()) > 1
 }
 
 // haltReason returns why a group serves nothing, or "" if it isn't halted.

@@ -112,6 +112,10 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	if err := m.applyRemainingEntries(ctx, s); err != nil {
 		return err
 	}
+	unconfirmed := !first && len(r.Nodes) == 1 && !m.votes.sinceStart().Joined
+	if unconfirmed {
+		p = p.ResumeUnconfirmed(log, note)
+	}
 	// Persist the primary's state first, because the next call overwrites the record of which primary this node
 	// followed.
 	if err := m.writeLeaderState(p.PersistentState()); err != nil {
@@ -121,7 +125,7 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 		return err
 	}
 	now := newLeaderState(m, s, p)
-	now.unconfirmed = !first && len(r.Nodes) == 1 && !m.votes.sinceStart().Joined
+	now.unconfirmed = unconfirmed
 	ctx, now.stop = context.WithCancel(ctx)
 	s.SetNextCommitWaiter(now)
 	// Hold the lock that fencing needs. A concurrent fence request (FenceEpoch) then either comes first and keeps this
@@ -159,9 +163,7 @@ func hasEpoch(s *store.Store, epoch uint64) bool {
 
 // startServingAsPrimary lets a new primary accept followers and clients, and starts renewing its lease.
 func (m *Member) startServingAsPrimary(ctx context.Context, r *leaderState) {
-	if r.unconfirmed {
-		m.resumedAt.CompareAndSwap(nil, new(r.store.Log().EpochSummary().End()))
-	} else {
+	if !r.unconfirmed {
 		m.votes.recordCaughtUp(r.epoch)
 	}
 	m.blocked.Store(nil) // Before promote wakes the calls that wait for it.

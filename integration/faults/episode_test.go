@@ -85,7 +85,7 @@ func (r *episodeRun) prepare() {
 	if r.has("*,*,files,older*") {
 		for _, n := range b.nodes {
 			n.olderFiles = b.t.TempDir()
-			n.copyFiles(n.olderFiles)
+			n.CopyFiles(n.olderFiles)
 		}
 	}
 	var err error

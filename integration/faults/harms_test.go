@@ -140,7 +140,7 @@ func startClone(in *injection) func() {
 			in.bed.operator.Replaced.Store(original.id, true)
 		}
 	}
-	original.copyFiles(clone.Dir)
+	original.CopyFiles(clone.Dir)
 	clone.Start()
 	in.bed.load.SetEndpoints(allEndpoints(append([]*node{clone}, in.bed.nodes...)))
 	return func() {

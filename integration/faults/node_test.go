@@ -2,10 +2,6 @@ package faults
 
 import (
 	"context"
-	"errors"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -93,53 +89,10 @@ func (n *node) metric(ctx context.Context, name string) (int64, error) {
 	return strconv.ParseInt(value, 10, 64)
 }
 
-// copyFiles copies the directory of a running node atomically, like a snapshot of its volume.
-func (n *node) copyFiles(to string) {
-	time.Sleep(time.Nanosecond) // The clock advances only when all other goroutines wait, and stands still during the copy.
-	if err := copyTree(n.Dir, to); err != nil {
-		n.T.Error(err)
-	}
-}
-
-// restoreFiles puts olderFiles back. The directories keep their inodes, as on a volume that is rolled back.
+// restoreFiles puts olderFiles back.
 func (n *node) restoreFiles() {
 	n.older.Store(true)
-	if err := errors.Join(n.Computer.Disk.SyncAll(), clearTree(n.Dir, n.olderFiles), copyTree(n.olderFiles, n.Dir)); err != nil {
-		n.T.Error(err)
-	}
-}
-
-// clearTree removes everything in dir except for the directories that model has too.
-func clearTree(dir, model string) error {
-	entries, err := os.ReadDir(dir)
-	for _, entry := range entries {
-		name := filepath.Join(dir, entry.Name())
-		counterpart := filepath.Join(model, entry.Name())
-		if _, missing := os.Stat(counterpart); missing == nil && entry.IsDir() {
-			err = errors.Join(err, clearTree(name, counterpart))
-		} else {
-			err = errors.Join(err, os.RemoveAll(name))
-		}
-	}
-	return err
-}
-
-// copyTree keeps the files private, unlike os.CopyFS.
-func copyTree(from, to string) error {
-	return filepath.WalkDir(from, func(name string, entry fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		target := to + strings.TrimPrefix(name, from)
-		if entry.IsDir() {
-			return os.MkdirAll(target, 0o700)
-		}
-		content, err := os.ReadFile(name)
-		if err != nil {
-			return err
-		}
-		return os.WriteFile(target, content, 0o600)
-	})
+	n.RestoreFiles(n.olderFiles)
 }
 
 // directEndpoints returns the ordinary port of each node that has data.

@@ -86,7 +86,7 @@ func (s *scenario) loseIncrements(count int, stop func(*node), older ...*node) {
 	time.Sleep(leadIn)
 	for _, n := range older {
 		n.olderFiles = s.t.TempDir()
-		n.copyFiles(n.olderFiles)
+		n.CopyFiles(n.olderFiles)
 	}
 	for range count {
 		_, err := s.do(s.data[0], workload.Durable, "INCR", "counter")
@@ -248,7 +248,7 @@ func TestOlderThanTheReplicas(t *testing.T) {
 				cluster.Must(t, err)
 			}
 		}
-		first.copyFiles(first.olderFiles)
+		first.CopyFiles(first.olderFiles)
 		replica := g.Join()
 		g.Join()
 		g.AwaitInSync()
@@ -258,6 +258,8 @@ func TestOlderThanTheReplicas(t *testing.T) {
 		first.restoreFiles()
 		first.Restart()
 		increment("other", 2*increments)
+		first.Kill() // The next process writes nothing, and must still distrust the log.
+		first.Restart()
 		g.Meta.Start()
 		time.Sleep(writeBound)
 		g.AwaitInSync()

@@ -40,6 +40,8 @@ type Primary struct {
 	Settled bool          // The time Opens has passed, so the primary may have served clients.
 	// Last log index that this node received from the previous primary, or 0 if it was not that primary's replica.
 	Heir uint64
+
+	ResumedAt Position // The end of the log when the epoch was first resumed without the metadata service, or zero.
 }
 
 // Note is the part of a primary's state that is stored on disk, so that a restarted process can continue the epoch. It
@@ -51,11 +53,13 @@ type Note struct {
 	Asked    []Ask
 	Settled  bool
 	Heir     uint64
+
+	ResumedAt Position `json:",omitzero"` // Earlier releases ignore it.
 }
 
 // PersistentState returns the state that must be written to disk before the node acts on p.
 func (p Primary) PersistentState() Note {
-	return Note{p.Self, p.Epoch, p.Known.Revision, p.Asked, p.Settled, p.Heir}
+	return Note{p.Self, p.Epoch, p.Known.Revision, p.Asked, p.Settled, p.Heir, p.ResumedAt}
 }
 
 // Begin returns the initial protocol state of a node that the group's configuration r names as primary.

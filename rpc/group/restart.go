@@ -33,6 +33,21 @@ func (p Process) MayTakeEpoch(r Record, begun bool) bool {
 	return p.Joined && r.Epoch > p.JoinEpoch
 }
 
+// ResumeUnconfirmed records that p continues its epoch only because a stored record lists no other node. note is its stored state.
+func (p Primary) ResumeUnconfirmed(own Log, note Note) Primary {
+	p.ResumedAt = own.End()
+	if note.HasUnconfirmedWrites(own) {
+		p.ResumedAt = note.ResumedAt
+	}
+	return p
+}
+
+// HasUnconfirmedWrites reports whether the log ends with entries that were written after ResumeUnconfirmed.
+func (n Note) HasUnconfirmedWrites(own Log) bool {
+	end := own.End()
+	return n.ResumedAt.Epoch != 0 && end.Epoch == n.ResumedAt.Epoch && end.Index > n.ResumedAt.Index
+}
+
 // BeginsAfter reports whether the record's epoch begins at the end of a log. Otherwise the log has changed since it was chosen.
 func (r Record) BeginsAfter(own Log) bool {
 	if len(r.Epochs) == 0 || r.Epochs[len(r.Epochs)-1].Index != own.Last+1 {
