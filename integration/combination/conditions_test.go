@@ -72,6 +72,10 @@ func conditions() []condition {
 		{name: "failover", losesMessages: true, begin: failOver, holds: true, failures: lostContact},
 		{name: "no lease", losesMessages: true, begin: partition, holds: true, refuses: needsPrimary,
 			failures: append(slices.Clone(lostContact), "-READONLY this node can't reach", "-API "+adminapi.CodeNoLeader)},
+		{name: "outdated metadata", losesMessages: true, begin: rollBackMetadata, refuses: func(c *cell) bool { return c.route.api },
+			failures: append(slices.Clone(lostContact), "-LOADING ", "-API "+adminapi.CodeNoLeader)},
+		{name: "stopped group", losesMessages: true, begin: rollBackReplicas, holds: true, refuses: func(*cell) bool { return true },
+			failures: append(slices.Clone(lostContact), "-NSREADONLY ", "-LOADING ")},
 	}
 }
 

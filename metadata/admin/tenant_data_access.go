@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/atolldb/atoll/internal/lineage"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
@@ -83,6 +84,9 @@ func access[T any](ctx context.Context, a *api, name, audit string, r *atollpb.A
 	}
 	if option := format4Option(r); option != "" && state.Format() < 4 {
 		return nil, newProblem(adminapi.CodeUpgradePending, "%s is not available until every node is upgraded", option)
+	}
+	if len(lineage.Witnesses(state.Cluster())) > 0 {
+		return nil, newProblem(adminapi.CodeUnavailable, "the metadata service is outdated, so the request was not executed: see atoll status")
 	}
 	owner := slotOwner{n.Id, callerOf(ctx).isTenant()}
 	if !a.access.acquire(owner) {

@@ -182,6 +182,9 @@ func findCases() []findCase {
 			c.n1.Health.Damaged, c.n2.Health.DirectoryLost, c.n2.Health.Differs = true, true, "rows differ"
 		}, "data_damaged directory_lost copies_differ"},
 		{"lost writes", func(c *cluster) { c.n1.LostKeys, c.n2.Health.DivergedSaves = 3, 1 }, "lost_writes lost_writes"},
+		{"a stalled disk", func(c *cluster) { c.Groups[1].Members = []*atollpb.MemberState{{NodeId: "n2", StalledMs: 11_000}} }, "disk_stalled"},
+		{"a slow commit", func(c *cluster) { c.n1.Health.CommitWaitMs = 5000 }, ""},
+		{"a stalled commit", func(c *cluster) { c.n1.Health.CommitWaitMs = 5001 }, "commits_stalled"},
 		{"an old view", func(c *cluster) { c.n2.ViewRevision = 2 }, "view_behind"},
 		{"a wrong clock", func(c *cluster) { c.n2.TimeMs -= 120_000 }, "clock_skew"},
 		{"metadata nodes", func(c *cluster) {
