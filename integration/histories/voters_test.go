@@ -158,3 +158,18 @@ func TestOlderViewIsNotServed(t *testing.T) {
 		await(replica, "revoked", "PING", "WRONGPASS")
 	})
 }
+
+// The other branch has changed no metadata, and has only taken a write of a tenant that both branches know.
+func TestRecoveryReportsWritesOfTheOtherBranch(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	t.Parallel()
+	run(t, "one write", false, func(t *testing.T) {
+		r := rollback{shape: threeServers, older: "meta-1", down: "meta-2", late: "meta-3"}
+		f := r.perform(t)
+		await(f.Metas[0], "common0", "SET other yes", "OK")
+		f.start(r.late)
+		f.checkStopped()
+		f.requireExit("meta recover", 5, "continues without any writes that node meta-1")
+		f.checkRecovered([]string{"revoked"})
+	})
+}
