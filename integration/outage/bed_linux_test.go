@@ -74,6 +74,7 @@ func newBed(t *testing.T, r row, l layout) *bed {
 			b.metas = append(b.metas, n)
 		}
 		if n.Kind != "meta" {
+			n.Args = append(n.Args, r.dataArgs...)
 			b.data = append(b.data, n)
 		}
 		if n.Kind != "meta" && r.volumes {

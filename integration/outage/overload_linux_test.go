@@ -46,7 +46,8 @@ func TestOverload(t *testing.T) {
 	if *overloadTime == 0 {
 		t.Skip("-overload 1h runs it")
 	}
-	row{layouts: []layout{separateNodes, servers}, run: overload}.test(t)
+	// With scheduled saves, each node would retain its log up to a tenth of the disk that they all share.
+	row{layouts: []layout{separateNodes, servers}, run: overload, dataArgs: []string{"--auto-saves-every", "0s"}}.test(t)
 }
 
 // stream is one kind of traffic of one tenant.

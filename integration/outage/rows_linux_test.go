@@ -33,6 +33,7 @@ type row struct {
 	run      func(*bed)
 	volumes  bool     // Each data directory is on a file system that can be frozen.
 	metaArgs []string // More flags for the metadata nodes.
+	dataArgs []string // More flags for the data nodes.
 }
 
 func rows() []row {
