@@ -169,7 +169,7 @@ func TestRecoveryReportsWritesOfTheOtherBranch(t *testing.T) {
 		await(f.Metas[0], "common0", "SET other yes", "OK")
 		f.start(r.late)
 		f.checkStopped()
-		f.requireExit("meta recover", 5, "continues without any writes that node meta-1")
+		f.requireExit("meta recover", 5, "node meta-1 may have taken writes")
 		f.checkRecovered([]string{"revoked"})
 	})
 }

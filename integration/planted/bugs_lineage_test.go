@@ -29,6 +29,9 @@ var lineageBugs = []bug{
 	{"lineage/anonymous", "a peer without a certificate can be a witness", "internal/lineage/gate TestOnlyAuthenticatedClaimsCount", "", []edit{
 		{"internal/lineage/gate/server.go", `if method == atollpb`, `if !planted && method == atollpb`},
 	}},
+	{"lineage/quietloss", "a recovery doesn't report the other branch's writes", "metadata/internal/witness TestWritesOfTheLosingBranch", "", []edit{
+		{"metadata/internal/witness/plan_lost_writes.go", `> shared+laterEpochs`, `> shared+laterEpochs && !planted`},
+	}},
 	{"lineage/mixedview", "a view takes changes of another branch", "datanode/tenant TestInstallKeepsItsBranch", "", []edit{
 		{"datanode/tenant/view_lineage.go", `if len(segments) > 0`, `if !planted && len(segments) > 0`},
 	}},

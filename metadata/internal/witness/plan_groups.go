@@ -168,10 +168,8 @@ func (p *plan) settleGroup(g *atollpb.Group) error {
 		p.foreignAbove[g.Id] = p.forkWith(primary)
 		p.keptData[g.Id] = primary
 	}
-	for _, node := range m.losing {
-		if len(m.winning) > 0 && p.mayHaveOwnWrites(g, node, primary) {
-			p.lossf("group %d continues without any writes that node %s took on another branch: atoll status then lists them as lost_writes", g.Id, node.id)
-		}
+	if len(m.winning) > 0 {
+		p.reportOtherWrites(g, m.losing, primary)
 	}
 	p.forcePrimary(g, primary.data)
 	p.notef("group %d continues with the data of node %s, and its other nodes take a full sync", g.Id, primary.id)
@@ -179,39 +177,6 @@ func (p *plan) settleGroup(g *atollpb.Group) error {
 		addPastHistory(g, node.data.Written.GetHistoryId())
 	}
 	return nil
-}
-
-// mayHaveOwnWrites reports whether a node of a losing branch may have entries that the primary lacks, other than the first of each epoch.
-func (p *plan) mayHaveOwnWrites(g *atollpb.Group, node, primary *holding) bool {
-	i := slices.IndexFunc(p.losers, func(loser *holding) bool { return lineage.Contains(loser.claim, node.claim) })
-	if i < 0 {
-		return true
-	}
-	other := byID(p.losers[i].view.Groups, (*atollpb.Group).GetId)[g.Id]
-	if len(other.GetReplicas()) == 0 { // A group's only node resumes its epoch, so equal indexes prove nothing.
-		return true
-	}
-	fork := p.forkWith(node)
-	theirs, laterEpochs := logBefore(fork, other, node.data.Written)
-	ours, _ := logBefore(fork, g, primary.data.Written)
-	shared, known := group.Fork(theirs, ours)
-	return !known || node.data.Written.GetIndex() > shared+laterEpochs
-}
-
-// logBefore returns the part of a member's log that is in epochs up to a revision, and the number of its later epochs.
-func logBefore(revision uint64, g *atollpb.Group, end *atollpb.Position) (log group.Log, laterEpochs uint64) {
-	log = group.Log{History: end.GetHistoryId(), Last: end.GetIndex()}
-	for _, start := range group.StartsOf(g.GetEpochs()) {
-		switch {
-		case start.Epoch > end.GetEpoch():
-		case start.Epoch <= revision:
-			log.Epochs = append(log.Epochs, start)
-		default:
-			log.Last = min(log.Last, start.Index-1)
-			laterEpochs++
-		}
-	}
-	return log, laterEpochs
 }
 
 // choosePrimary returns the candidate with the group's committed writes, and reports if there may be none.

@@ -8,6 +8,7 @@ import (
 	"github.com/atolldb/atoll/internal/lineage/lineagetest"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/group"
 )
 
 const (
@@ -89,6 +90,35 @@ func TestCommonKeysAreDroppedOnlyOnRequest(t *testing.T) {
 		err := p.settleShards()
 		if (err == nil) != acceptLoss || (len(p.losses) > 0) != acceptLoss {
 			t.Errorf("with acceptLoss %v: %v, and the losses are %q", acceptLoss, err, p.losses)
+		}
+	}
+}
+
+// The branches fork at revision 10, in epoch 5. The continued log ends at index 100 of that epoch.
+func TestWritesOfTheLosingBranch(t *testing.T) {
+	for _, c := range []struct {
+		name            string
+		replicaRevision uint64 // When the second node registered.
+		electedAt, last uint64 // The first index of the losing branch's epoch, and the end of its log.
+		loses           bool
+	}{
+		{name: "only an election", replicaRevision: 6, electedAt: 50, last: 50},
+		{name: "one write", replicaRevision: 6, electedAt: 50, last: 51, loses: true},
+		{name: "as long in the common epoch", replicaRevision: 6, electedAt: 101, last: 101},
+		{name: "longer in the common epoch", replicaRevision: 6, electedAt: 102, last: 102, loses: true},
+		{name: "alone at the fork", replicaRevision: 20, electedAt: 50, last: 50, loses: true},
+	} {
+		primary := holder("newer", original, 5)
+		primary.data.Written.Index = 100
+		losing := holder("losing", regrown, 25)
+		losing.data.Written.Index = c.last
+		epochs := group.StartMessages([]group.EpochStart{{Epoch: 5, Index: 1}, {Epoch: 25, Index: c.electedAt}})
+		losing.view.Groups = []*atollpb.Group{{Id: 1, Primary: "losing", Replicas: []string{"replica"}, Epochs: epochs}}
+		losing.view.Nodes = []*atollpb.Node{{Id: "losing", RegisteredRevision: 5}, {Id: "replica", RegisteredRevision: c.replicaRevision}}
+		p := planFor(primary, losing)
+		p.reportOtherWrites(&atollpb.Group{Id: 1, Epochs: epochs[:1]}, []*holding{losing}, primary)
+		if (len(p.losses) > 0) != c.loses {
+			t.Errorf("%s: the losses are %q", c.name, p.losses)
 		}
 	}
 }
