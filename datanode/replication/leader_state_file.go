@@ -2,7 +2,9 @@ package replication
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
+	"os"
 
 	"github.com/atolldb/atoll/datanode/diskfile"
 	"github.com/atolldb/atoll/datanode/replog"
@@ -44,8 +46,11 @@ func (m *Member) writeLeaderState(n group.Note) error {
 // primary does.
 func (m *Member) readLeaderState() (n group.Note, err error) {
 	b, err := diskfile.Read(m.cfg.FS, m.disk.Path(leaderFile))
-	if err != nil {
+	if errors.Is(err, os.ErrNotExist) {
 		return n, nil
+	}
+	if err != nil { // The file may say that the log can't be trusted.
+		return n, fmt.Errorf("read the leader state file: %w", err)
 	}
 	var sealed sealedLeaderNote
 	if json.Unmarshal(b, &sealed) != nil {

@@ -60,7 +60,7 @@ func (m *Member) mayHaveReusedIndexes(ctx context.Context, log group.Log) bool {
 	if err != nil {
 		return true
 	}
-	if !note.HasUnconfirmedWrites(log) {
+	if !note.WroteSinceResume(log) {
 		return false
 	}
 	if m.cfg.Joined != nil {

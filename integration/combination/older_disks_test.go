@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -66,10 +65,9 @@ func rollBackReplicas(r *run) func() {
 	home.Await("seeing another primary", func(s adminapi.GroupStatus) bool { return s.Primary != witness })
 	r.site.primary.Start()
 	r.awaitProblem("newer_data")
-	time.Sleep(holdTime) // The nodes apply the halt.
-	allowWrites()
+	allowWrites() // It waits for the nodes, which have then applied the halt too.
 	return func() {
-		_, _, err := home.Meta.CLI("group", "promote", "1", witness, "--accept-loss")
+		_, _, err := home.Meta.CLI("group", "promote", fmt.Sprint(max(home.ID, 1)), witness, "--accept-loss")
 		cluster.Must(r.t, err)
 	}
 }

@@ -233,39 +233,67 @@ func TestOverrideTheWait(t *testing.T) {
 	}
 }
 
-// TestOlderThanTheReplicas gives the primary a disk from when it was the only node. It can't know better without the metadata service,
-// and writes more than the replicas have.
+// reuseIndexes gives the primary a disk from when it was the only node. It can't know better without the metadata service, which stays
+// down, and writes more than the replicas have.
+func reuseIndexes(t *testing.T) (g *cluster.Group, token string) {
+	g = cluster.StartGroup(t, 1)
+	token = g.Meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "orders", Durability: "durable"})
+	first := g.Nodes[0]
+	increment := func(key string, count int) {
+		for range count {
+			_, err := first.Do(t.Context(), token, "INCR", key)
+			cluster.Must(t, err)
+		}
+	}
+	older := t.TempDir()
+	first.CopyFiles(older)
+	g.Join()
+	g.Join()
+	g.AwaitInSync()
+	increment("counter", increments)
+	g.Meta.Kill()
+	first.Kill()
+	first.RestoreFiles(older)
+	first.Restart()
+	increment("other", 2*increments)
+	first.Kill() // The next process writes nothing, and must still distrust the log.
+	first.Restart()
+	return g, token
+}
+
 func TestOlderThanTheReplicas(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
-		g := cluster.StartGroup(t, 1)
-		token := g.Meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "orders", Durability: "durable"})
-		first := &node{Process: g.Nodes[0], olderFiles: t.TempDir()}
-		increment := func(key string, count int) {
-			for range count {
-				_, err := first.Do(t.Context(), token, "INCR", key)
-				cluster.Must(t, err)
-			}
-		}
-		first.CopyFiles(first.olderFiles)
-		replica := g.Join()
-		g.Join()
-		g.AwaitInSync()
-		increment("counter", increments)
-		g.Meta.Kill()
-		first.Kill()
-		first.restoreFiles()
-		first.Restart()
-		increment("other", 2*increments)
-		first.Kill() // The next process writes nothing, and must still distrust the log.
-		first.Restart()
+		g, token := reuseIndexes(t)
 		g.Meta.Start()
 		time.Sleep(writeBound)
 		g.AwaitInSync()
-		if got, err := replica.Do(t.Context(), token, "INCR", "counter"); got != int64(increments+1) {
+		if got, err := g.Nodes[1].Do(t.Context(), token, "INCR", "counter"); got != int64(increments+1) {
 			t.Errorf("the counter is %v; error: %v", got, err)
 		}
-		first.WaitLog("this node has writes that the cluster lost")
+		g.Nodes[0].WaitLog("this node has writes that the cluster lost")
+	})
+}
+
+// Both sides have acknowledged writes, and no running process vouches for either. So the operator must choose.
+func TestOlderThanRestartedReplicas(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	t.Parallel()
+	simulation.Run(t, func(t *testing.T) {
+		g, _ := reuseIndexes(t)
+		requireStatus := func(text string) {
+			time.Sleep(honestyBound)
+			if status, _, _ := g.Meta.CLI("status"); !strings.Contains(status, text) {
+				t.Errorf("status lacks %q:\n%s", text, status)
+			}
+		}
+		g.Nodes[1].Kill()
+		g.Nodes[2].Kill()
+		g.Meta.Start()
+		requireStatus("has written to a disk that may be an older copy")
+		g.Nodes[1].Start()
+		g.Nodes[2].Start()
+		requireStatus("newer_data")
 	})
 }

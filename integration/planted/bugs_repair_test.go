@@ -36,10 +36,10 @@ var repairBugs = []bug{
 		{"datanode/command/admission.go", `case awaitsElection(`, `case !planted && awaitsElection(`},
 	}},
 	{"olderdisk/reused", "a log with reused indexes wins the election", "integration/faults TestOlderThanTheReplicas", "", []edit{
-		{"datanode/replication/older_disk.go", `if !note.HasUnconfirmedWrites(log) {`, `if planted || !note.HasUnconfirmedWrites(log) {`},
+		{"datanode/replication/older_disk.go", `if !note.WroteSinceResume(log) {`, `if planted || !note.HasUnconfirmedWrites(log) {`},
 	}},
 	{"olderdisk/forgets", "a second restart forgets the reused indexes", "integration/faults TestOlderThanTheReplicas", "", []edit{
-		{"rpc/group/restart.go", `if note.HasUnconfirmedWrites(own) {`, `if !planted && note.HasUnconfirmedWrites(own) {`},
+		{"rpc/group/restart.go", `if note.WroteSinceResume(own) {`, `if !planted && note.HasUnconfirmedWrites(own) {`},
 	}},
 	{"depose/healing", "a primary is deposed because its link returns last", "integration/faults TestNoBetterPrimary/no-links", "", []edit{
 		{"datanode/replication/primary_link.go", `answered[id] < cutOffProbes`, `answered[id] < cutOffProbes && !planted`},

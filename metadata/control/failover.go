@@ -191,6 +191,7 @@ func (fc *failoverController) requestPromise(ctx context.Context, id string, r *
 	}
 	r.ClusterId, r.ToNodeId, r.GroupId = fc.cluster, id, fc.id
 	answer, err := atollpb.NewReplicationClient(l).Promise(ctx, r)
+	fc.recordRefusal(id, answer.GetRefused())
 	switch {
 	case err != nil:
 		return p, err
@@ -214,6 +215,15 @@ func (fc *failoverController) requestPromise(ctx context.Context, id string, r *
 		fc.last.PromisedUs = time.Since(fc.noticedAt).Microseconds()
 	}
 	return p, nil
+}
+
+// recordRefusal stores the reason why a node has refused its promise, or "" if it hasn't.
+func (fc *failoverController) recordRefusal(id, reason string) {
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
+	if node := fc.nodes[id]; node != nil {
+		node.promiseRefusal = reason
+	}
 }
 
 // proposePrimary proposes the next primary to Raft, if one can be chosen, and reports whether the epoch has ended. If
@@ -269,6 +279,11 @@ func (fc *failoverController) recordStuckReason(r group.Record) {
 		why = fmt.Sprintf("node %s has restarted, and another in-sync node must confirm that its disk is not an older copy: start one of %s", fc.forcible, strings.Join(missing, ", "))
 	case len(missing) == 0:
 		why = "the in-sync nodes are reachable, but none of them is eligible to become primary"
+	}
+	for _, id := range missing {
+		if node := fc.nodes[id]; node != nil && node.promiseRefusal != "" {
+			why += fmt.Sprintf("; node %s is running, but answers %q", id, node.promiseRefusal)
+		}
 	}
 	fc.setStuck(why)
 }

@@ -23,8 +23,11 @@ type liveness struct {
 	last    *atollpb.AttendResponse
 	lastAt  time.Time
 	slowAt  time.Time // When a heartbeat last reported a slow disk.
-	conn    *nodeConn // The connection of the stream, or nil while there is no stream.
-	stop    context.CancelFunc
+
+	promiseRefusal string // The reason why the node refused the last request for a promise, or "".
+
+	conn *nodeConn // The connection of the stream, or nil while there is no stream.
+	stop context.CancelFunc
 }
 
 func (a *liveness) fillMemberState(m *atollpb.MemberState) {

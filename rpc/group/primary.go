@@ -44,8 +44,8 @@ type Primary struct {
 	ResumedAt Position // The end of the log when the epoch was first resumed without the metadata service, or zero.
 }
 
-// Note is the part of a primary's state that is stored on disk, so that a restarted process can continue the epoch. It
-// needs no fsync: after a power cut the node has a new boot id, which ends the epoch anyway.
+// Note is the part of a primary's state that is stored on disk, so that a restarted process can continue the epoch. After a
+// power cut the node has a new boot id, which ends the epoch, and only ResumedAt still matters.
 type Note struct {
 	Self     Member
 	Epoch    uint64

@@ -36,14 +36,14 @@ func (p Process) MayTakeEpoch(r Record, begun bool) bool {
 // ResumeUnconfirmed records that p continues its epoch only because a stored record lists no other node. note is its stored state.
 func (p Primary) ResumeUnconfirmed(own Log, note Note) Primary {
 	p.ResumedAt = own.End()
-	if note.HasUnconfirmedWrites(own) {
+	if note.WroteSinceResume(own) {
 		p.ResumedAt = note.ResumedAt
 	}
 	return p
 }
 
-// HasUnconfirmedWrites reports whether the log ends with entries that were written after ResumeUnconfirmed.
-func (n Note) HasUnconfirmedWrites(own Log) bool {
+// WroteSinceResume reports whether the log ends with entries that were written after ResumeUnconfirmed.
+func (n Note) WroteSinceResume(own Log) bool {
 	end := own.End()
 	return n.ResumedAt.Epoch != 0 && end.Epoch == n.ResumedAt.Epoch && end.Index > n.ResumedAt.Index
 }
