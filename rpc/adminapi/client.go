@@ -173,10 +173,10 @@ func (c *Client) do(ctx context.Context, method, path string, in any, opts []Opt
 	for _, o := range opts {
 		o(req)
 	}
-	var sent atomic.Bool
-	req = req.WithContext(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { sent.Store(true) }}))
+	var sends atomic.Int32 // If a connection breaks, net/http repeats a request that has an idempotency key.
+	req = req.WithContext(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { sends.Add(1) }}))
 	resp, err := c.http.Do(req)
-	if err != nil && sent.Load() {
+	if err != nil && sends.Load() > 0 {
 		err = doubt(req, err)
 	}
 	if err != nil {
@@ -191,10 +191,13 @@ func (c *Client) do(ctx context.Context, method, path string, in any, opts []Opt
 	if len(data) > replyBytesMax {
 		return nil, fmt.Errorf("the admin API's answer is longer than %d bytes", replyBytesMax)
 	}
-	if resp.StatusCode/100 != 2 {
-		return nil, problemOf(resp, data)
+	if resp.StatusCode/100 == 2 {
+		return data, nil
 	}
-	return data, nil
+	if sends.Load() > 1 { // The refusal says nothing about the earlier attempt.
+		return nil, doubt(req, problemOf(resp, data))
+	}
+	return nil, problemOf(resp, data)
 }
 
 // openStream sends a GET request whose response is streamed. accept is the Accept header, or empty for none. The caller must

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http/httptrace"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/atolldb/atoll/internal/retry"
@@ -111,8 +113,13 @@ type changeRequest func(context.Context, *adminapi.Client, ...adminapi.Option) (
 func (o *Operator) change(what string, request changeRequest) (change adminapi.Change, err error) {
 	doubtful := false
 	err = o.Admin.Retry(o.Limit, func(ctx context.Context, client *adminapi.Client) (err error) {
+		var sends atomic.Int32
+		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { sends.Add(1) }})
 		change, err = request(ctx, client, adminapi.WithIdempotencyKey("the request to "+what), adminapi.WaitApplied(time.Second))
 		doubtful = doubtful || errors.Is(err, adminapi.ErrMaybe)
+		if err == nil && sends.Load() > 1 { // net/http has repeated a request that got no answer.
+			doubtful = true
+		}
 		o.mu.Lock()
 		defer o.mu.Unlock()
 		o.progress.LastError = err

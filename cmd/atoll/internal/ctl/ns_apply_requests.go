@@ -94,11 +94,16 @@ func (a *adminCall) stepRequests(s applyStep) []applyRequest {
 // sendWithRetries sends one request. If the outcome is unknown, it retries with the same idempotency key, since a new token's
 // secret would otherwise be lost.
 func (a *adminCall) sendWithRetries(ctx context.Context, c applyRequest, options ...adminapi.Option) (adminapi.Change, error) {
-	for tries := 3; ; tries-- {
+	const attemptsMax = 3
+	for attempt := 1; ; attempt++ {
 		within, cancel := a.withTimeout(ctx)
 		change, err := c.send(within, options...)
 		cancel()
-		if tries == 1 || !errors.Is(err, adminapi.ErrMaybe) || ctx.Err() != nil {
+		unknown := errors.Is(err, adminapi.ErrMaybe)
+		if attempt > 1 && err != nil && !unknown { // The failure says nothing about the earlier attempts.
+			return change, fmt.Errorf("%w: %w", adminapi.ErrMaybe, err)
+		}
+		if attempt == attemptsMax || !unknown || ctx.Err() != nil {
 			return change, err
 		}
 	}
