@@ -27,13 +27,14 @@ var errSnapshotTerm = errors.New("this node has a snapshot of a later term")
 type branchTransport struct {
 	retryingTransport
 	node      *Node
+	stable    raft.StableStore
 	snapshots raft.SnapshotStore
 	admitted  chan raft.RPC
 }
 
 // guardBranch wraps Raft's transport, and starts the tasks that protect this node's committed state until Close.
-func (n *Node) guardBranch(inner retryingTransport, snapshots raft.SnapshotStore) *branchTransport {
-	t := &branchTransport{retryingTransport: inner, node: n, snapshots: snapshots, admitted: make(chan raft.RPC)}
+func (n *Node) guardBranch(inner retryingTransport, stable raft.StableStore, snapshots raft.SnapshotStore) *branchTransport {
+	t := &branchTransport{retryingTransport: inner, node: n, stable: stable, snapshots: snapshots, admitted: make(chan raft.RPC)}
 	n.adaptor.logs = n.logs
 	n.wg.Go(t.run)
 	n.wg.Go(n.runCommittedNotes)
@@ -171,7 +172,7 @@ func (t *branchTransport) checkAppend(r *raft.AppendEntriesRequest) error {
 			continue
 		}
 		if stored.Term != entry.Term || !bytes.Equal(stored.Data, entry.Data) {
-			return fmt.Errorf("entry %d differs from the one that node %q knows to be committed", entry.Index, t.node.NodeID())
+			return t.refuseUnlessDeposed(r.Term, fmt.Errorf("entry %d differs from the one that node %q knows to be committed", entry.Index, t.node.NodeID()))
 		}
 	}
 	return nil
@@ -181,7 +182,7 @@ func (t *branchTransport) checkSnapshot(r *raft.InstallSnapshotRequest) error {
 	leader := decodeClaim(r.Leader) //nolint:staticcheck // Raft no longer reads this field.
 	relation, err := t.checkSender(leader)
 	if relation == lineage.Behind {
-		return errors.New(gate.Describe(leader, t.claim(), lineage.Ahead))
+		return t.refuseUnlessDeposed(r.Term, errors.New(gate.Describe(leader, t.claim(), lineage.Ahead)))
 	}
 	if relation != lineage.Superseding {
 		return err
@@ -198,4 +199,14 @@ func (t *branchTransport) checkSnapshot(r *raft.InstallSnapshotRequest) error {
 		return errSnapshotTerm
 	}
 	return t.node.keepAbandoned()
+}
+
+// refuseUnlessDeposed returns refusal, or nil if the leader's term has ended. Raft then rejects the request itself, with an answer that
+// makes the leader step down. After an error it would go on leading, because it ignores the term in the answer to a heartbeat.
+func (t *branchTransport) refuseUnlessDeposed(leaderTerm uint64, refusal error) error {
+	term, err := t.stable.GetUint64([]byte(termKey))
+	if err == nil && leaderTerm < term {
+		return nil
+	}
+	return refusal
 }

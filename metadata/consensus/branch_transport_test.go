@@ -47,7 +47,7 @@ func (n branchNode) append(term uint64, command raftfsm.Command) *raft.Log {
 func TestOnlyCommittedEntriesAreDefended(t *testing.T) {
 	for _, leaderTerm := range []uint64{2, 3} {
 		leader, follower := newBranchNode(t, lineage.Format), newBranchNode(t, lineage.Format)
-		transport := &branchTransport{node: follower.Node}
+		transport := &branchTransport{node: follower.Node, stable: raft.NewInmemStore()}
 		own := follower.append(2, &raftfsm.CreateNamespace{Name: "lost"})
 		other := leader.append(leaderTerm, &raftfsm.CreateNamespace{Name: "other"})
 		send := func(entries ...*raft.Log) error {
@@ -63,6 +63,27 @@ func TestOnlyCommittedEntriesAreDefended(t *testing.T) {
 		leader.adaptor.Apply(other)
 		if send() == nil {
 			t.Errorf("the heartbeat of another branch's term %d is accepted", leaderTerm)
+		}
+	}
+}
+
+// A leader that was paused has an uncommitted entry where its successor has committed another.
+func TestDeposedLeaderReachesRaft(t *testing.T) {
+	const currentTerm = 3
+	leader := newBranchNode(t, lineage.Format)
+	follower := newBranchNode(t, lineage.Format)
+	transport := &branchTransport{node: follower.Node, stable: raft.NewInmemStore()}
+	if err := transport.stable.SetUint64([]byte(termKey), currentTerm); err != nil {
+		t.Fatal(err)
+	}
+	follower.adaptor.Apply(follower.append(currentTerm, &raftfsm.CreateNamespace{Name: "committed"}))
+	entries := []*raft.Log{leader.append(currentTerm-1, &raftfsm.CreateNamespace{Name: "uncommitted"})}
+	claim := encodeClaim(leader.ClaimOf(leader.State()))
+	for term, admitted := range map[uint64]bool{currentTerm - 1: true, currentTerm: false, currentTerm + 1: false} {
+		appendErr := transport.checkAppend(&raft.AppendEntriesRequest{Term: term, Leader: claim, Entries: entries}) //nolint:staticcheck // Raft no longer reads this field.
+		snapshotErr := transport.checkSnapshot(&raft.InstallSnapshotRequest{Term: term, Leader: claim})             //nolint:staticcheck // Raft no longer reads this field.
+		if (appendErr == nil) != admitted || (snapshotErr == nil) != admitted {
+			t.Errorf("in term %d, an append gives %v, and a snapshot %v", term, appendErr, snapshotErr)
 		}
 	}
 }

@@ -223,7 +223,7 @@ func (n *Node) startBackgroundTasks() {
 // startRaft starts Raft. If the timeouts are lengthened by TimeoutScale, the only voter of a cluster starts an election
 // at once. It has no other leader to wait for, and each start would otherwise take seconds.
 func (n *Node) startRaft(rc *raft.Config, stable raft.StableStore, snapshots raft.SnapshotStore) (err error) {
-	transport := n.guardBranch(retryingTransport{pinnedTransport{n.transport}}, snapshots)
+	transport := n.guardBranch(retryingTransport{pinnedTransport{n.transport}}, stable, snapshots)
 	if n.raft, err = raft.NewRaft(rc, n.adaptor, n.logs, stable, snapshots, transport); err != nil {
 		return err
 	}
