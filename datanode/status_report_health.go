@@ -17,6 +17,7 @@ func (n *Node) healthFacts() *atollpb.DataHealth {
 	wait, awaited := n.member.CommitWait()
 	h.CommitWaitMs = wait.Milliseconds()
 	h.Awaited = awaited
+	h.Unreachable = n.server.Handoffs.Unreachable()
 	if n.cfg.Identity != nil {
 		own, _ := n.cfg.Identity.Certificates()
 		h.Certificates = mtls.AppendLife(h.Certificates, "cluster", own)

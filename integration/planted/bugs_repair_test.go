@@ -92,6 +92,9 @@ var repairBugs = []bug{
 	{"depose/fenced", "a primary that its replicas reject keeps its lease", "metadata/control TestFencedPrimaryIsUnreachable", "", []edit{
 		{"metadata/control/failover_depose.go", `>= fc.scale.Scale(stuckAfter)`, `>= fc.scale.Scale(stuckAfter) && !planted`},
 	}},
+	{"handoff/unreported", "status doesn't know of a broken link between two groups", schedule + "753", "honesty", []edit{
+		{"datanode/internal/handoff/unreachable.go", `s.failures[nodeID] = span`, `if !planted { s.failures[nodeID] = span }`},
+	}},
 	{"hint/refusal", "a refused connection ends a lease", "metadata/control TestRefusalIsNoProof", "", []edit{
 		{"metadata/control/liveness.go", `return fc.failoverOnRefusal ||`, `return fc.failoverOnRefusal || planted ||`},
 	}},

@@ -2174,6 +2174,7 @@ type DataHealth struct {
 	Certificates      []*CertificateLife     `protobuf:"bytes,10,rep,name=certificates,proto3" json:"certificates,omitempty"`
 	CommitWaitMs      int64                  `protobuf:"varint,11,opt,name=commit_wait_ms,json=commitWaitMs,proto3" json:"commit_wait_ms,omitempty"` // on a primary: age of the oldest entry that is not committed
 	Awaited           []string               `protobuf:"bytes,12,rep,name=awaited,proto3" json:"awaited,omitempty"`                                  // the nodes that lack that entry
+	Unreachable       []string               `protobuf:"bytes,13,rep,name=unreachable,proto3" json:"unreachable,omitempty"`                          // the nodes that its clients need, and that it can't connect to
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -2288,6 +2289,13 @@ func (x *DataHealth) GetCommitWaitMs() int64 {
 func (x *DataHealth) GetAwaited() []string {
 	if x != nil {
 		return x.Awaited
+	}
+	return nil
+}
+
+func (x *DataHealth) GetUnreachable() []string {
+	if x != nil {
+		return x.Unreachable
 	}
 	return nil
 }
@@ -5568,7 +5576,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x13origin_namespace_id\x18\a \x01(\x04R\x11originNamespaceId\x12\x1d\n" +
 	"\n" +
 	"first_slot\x18\b \x01(\rR\tfirstSlot\x12\x1b\n" +
-	"\tlast_slot\x18\t \x01(\rR\blastSlot\"\xa1\x04\n" +
+	"\tlast_slot\x18\t \x01(\rR\blastSlot\"\xc3\x04\n" +
 	"\n" +
 	"DataHealth\x12\x1b\n" +
 	"\tdisk_full\x18\x01 \x01(\bR\bdiskFull\x12\x19\n" +
@@ -5583,7 +5591,8 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\fcertificates\x18\n" +
 	" \x03(\v2\x19.atoll.v1.CertificateLifeR\fcertificates\x12$\n" +
 	"\x0ecommit_wait_ms\x18\v \x01(\x03R\fcommitWaitMs\x12\x18\n" +
-	"\aawaited\x18\f \x03(\tR\aawaited\x1a?\n" +
+	"\aawaited\x18\f \x03(\tR\aawaited\x12 \n" +
+	"\vunreachable\x18\r \x03(\tR\vunreachable\x1a?\n" +
 	"\x11ImportIdleMsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x86\x01\n" +

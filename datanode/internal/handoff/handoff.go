@@ -72,16 +72,23 @@ type Service struct {
 	acceptOwn atomic.Pointer[func(Inbound)]
 	running   sync.WaitGroup // Counts the connections.
 
-	mu      sync.Mutex
-	links   map[*Link]struct{}
-	dialed  map[string]*dialedConn // By node ID.
-	conns   map[*multiplex.Conn]struct{}
-	stopped bool
+	mu       sync.Mutex
+	links    map[*Link]struct{}
+	dialed   map[string]*dialedConn // By node ID.
+	conns    map[*multiplex.Conn]struct{}
+	failures map[string]failureSpan // By node ID.
+	stopped  bool
 }
 
 // New returns a Service. Run must be running while its links are in use, and the caller must call Close.
 func New(c Config) *Service {
-	return &Service{cfg: c, links: make(map[*Link]struct{}), dialed: make(map[string]*dialedConn), conns: make(map[*multiplex.Conn]struct{})}
+	return &Service{
+		cfg:      c,
+		links:    make(map[*Link]struct{}),
+		dialed:   make(map[string]*dialedConn),
+		conns:    make(map[*multiplex.Conn]struct{}),
+		failures: make(map[string]failureSpan),
+	}
 }
 
 // BufferedBytes returns the size of the buffers for all streams' unread input, in bytes. s may be nil.
@@ -146,6 +153,7 @@ func (s *Service) trySend(ctx context.Context, v *tenant.View, nodeID string, se
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.TimeoutScale.Scale(attemptTimeout))
 	defer cancel()
 	stream, err := s.openStream(ctx, v, nodeID)
+	s.recordAttempt(nodeID, err)
 	if err != nil {
 		return nil, fmt.Errorf("connect to node %s: %w", nodeID, err)
 	}

@@ -165,6 +165,8 @@ func findCases() []findCase {
 			c.change(group.Change{Kind: group.Remove, Member: group.Member{Node: "n2", Incarnation: "i1", Boot: "b1"}})
 		}, "replica_not_in_sync min_insync_low"},
 		{"a replicated namespace on one node", func(c *cluster) { c.replicated(); c.apply(&raftfsm.RemoveNode{ID: "n2"}) }, "min_insync_low"},
+		{"no link to a primary", func(c *cluster) { c.n2.Health.Unreachable = []string{"n1"} }, "node_unreachable"},
+		{"no link to a former primary", func(c *cluster) { c.n1.Health.Unreachable = []string{"n2"} }, ""},
 		{"a firewall", func(c *cluster) { c.contact("n2", atollpb.Contact_CONTACT_SILENT, time.Minute) }, "node_unreachable"},
 		{"a short silence", func(c *cluster) { c.contact("n2", atollpb.Contact_CONTACT_SILENT, 5*time.Second) }, "node_unreachable"},
 		{"a short silence with scaled timeouts", func(c *cluster) {

@@ -2,6 +2,7 @@ package diagnosis
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -89,15 +90,34 @@ func (f *finder) checkNode(id string) {
 	default:
 		f.checkReplica(id, g)
 	}
-	liveMax := f.TimeoutScale.Scale(control.LiveMax)
-	if contact, since := f.contactState(id); since > liveMax && since > r.Age+liveMax &&
-		(contact == atollpb.Contact_CONTACT_REFUSED || contact == atollpb.Contact_CONTACT_SILENT) {
-		f.addProblem(nodeUnreachable, subject, "sends reports, but the metadata leader can't connect to it, so it can't take part in a failover",
-			"check the firewall and the address that it advertises, "+f.State.Node(id).ClusterAddr)
-	}
+	f.checkReachable(subject, id)
 	f.checkStore(subject, r)
 	f.checkCertificates(subject, r.Health.GetCertificates())
 	f.checkLagAndSkew(subject, r)
+}
+
+// checkReachable reports a running node that the metadata leader or other data nodes can't connect to.
+func (f *finder) checkReachable(subject, id string) {
+	action := "check the firewall and the address that it advertises, " + f.State.Node(id).GetClusterAddr()
+	liveMax := f.TimeoutScale.Scale(control.LiveMax)
+	if contact, since := f.contactState(id); since > liveMax && since > f.reports[id].Age+liveMax &&
+		(contact == atollpb.Contact_CONTACT_REFUSED || contact == atollpb.Contact_CONTACT_SILENT) {
+		f.addProblem(nodeUnreachable, subject, "sends reports, but the metadata leader can't connect to it, so it can't take part in a failover", action)
+		return
+	}
+	if id != f.State.GroupOfNode(id).GetPrimary() { // Sessions only go to primaries.
+		return
+	}
+	var callers []string
+	for caller, report := range f.reports {
+		if report.Live && slices.Contains(report.GetHealth().GetUnreachable(), id) {
+			callers = append(callers, caller)
+		}
+	}
+	if len(callers) > 0 {
+		slices.Sort(callers)
+		f.addProblem(nodeUnreachable, subject, "is a primary that these nodes can't connect to, so their clients get TRYAGAIN: "+strings.Join(callers, ", "), action)
+	}
 }
 
 func (f *finder) checkStore(subject string, r control.Report) {
