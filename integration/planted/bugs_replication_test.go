@@ -26,8 +26,10 @@ var replicationBugs = []bug{
 			}`},
 		{"datanode/replication/follower_stream.go", `err = in.f.m.installView(&views, k.View)`, `if !planted { err = in.f.m.installView(&views, k.View) }`},
 		{"datanode/replication/follower.go", `return have >= need`, `return have >= need || planted`},
+		{"datanode/internal/viewtrust/viewtrust.go", `{ return m.judge(v).refusal }`, `{ if planted { return nil }; return m.judge(v).refusal }`},
 	}},
 	{"replication/viewafterswap", "a snapshot's view is installed after the swap", "integration TestFullSync/stored", "is not listed", []edit{
+		{"datanode/internal/viewtrust/viewtrust.go", `next.refusal = m.refusal(v, next.claim)`, `if !planted { next.refusal = m.refusal(v, next.claim) }`},
 		{"datanode/replication/follower.go", `type follower struct {`, `type follower struct {
 	late []*atollpb.ViewFrame
 `},

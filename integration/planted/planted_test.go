@@ -27,7 +27,7 @@ import (
 
 var (
 	planted     = flag.Bool("planted", false, "run the tests of each planted bug, which takes several minutes")
-	plantedOnly = flag.String("planted.only", "", "run only the bugs whose name has this prefix, such as group/")
+	plantedOnly = flag.String("planted.only", "", "run only the bugs whose name begins with a match of this regular expression, such as group/")
 )
 
 var plantedBugs = slices.Concat(balancerBugs, commandBugs, consensusBugs, routeBugs, dataBugs, evictionBugs, lineageBugs, metaBugs, moveBugs, moveNodeBugs, replicationBugs, repairBugs, retentionBugs, searchBugs, seriesBugs, simulationBugs, splitBugs, storeBugs)
@@ -148,6 +148,10 @@ func missingTests(root fs.FS, b bug) (faults []string) {
 	return faults
 }
 
+func (b bug) isSelected() bool {
+	return regexp.MustCompile("^(" + *plantedOnly + ")").MatchString(b.name)
+}
+
 // command splits the tests field.
 func (b bug) command() (folder, names string, flags []string) {
 	f := strings.Fields(b.tests)
@@ -203,7 +207,7 @@ func TestPlantedBugs(t *testing.T) {
 	if !*planted {
 		t.Skip("needs -planted: it runs tests of other packages many times")
 	}
-	bugs := slices.DeleteFunc(slices.Clone(plantedBugs), func(b bug) bool { return !strings.HasPrefix(b.name, *plantedOnly) })
+	bugs := slices.DeleteFunc(slices.Clone(plantedBugs), func(b bug) bool { return !b.isSelected() })
 	dir := t.TempDir()
 	buildPlanted(t, dir, bugs)
 	var mu sync.Mutex

@@ -32,7 +32,7 @@ func TestSearchSeeds(t *testing.T) {
 			continue
 		}
 		hasSeed := catchingSeeds[b.name] != 0 || strings.HasPrefix(b.tests, schedule)
-		if !hasSeed && strings.HasPrefix(b.name, *plantedOnly) {
+		if !hasSeed && b.isSelected() {
 			remaining = append(remaining, b.name)
 		}
 		b.tests = schedule
