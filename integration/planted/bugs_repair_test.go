@@ -92,8 +92,11 @@ var repairBugs = []bug{
 	{"depose/fenced", "a primary that its replicas reject keeps its lease", "metadata/control TestFencedPrimaryIsUnreachable", "", []edit{
 		{"metadata/control/failover_depose.go", `>= fc.scale.Scale(stuckAfter)`, `>= fc.scale.Scale(stuckAfter) && !planted`},
 	}},
-	{"handoff/unreported", "status doesn't know of a broken link between two groups", schedule + "753", "honesty", []edit{
+	{"handoff/unreported", "status doesn't know of a broken link between two groups", "integration/faults TestPrimaryCutOffFromOtherGroups", "node_unreachable", []edit{
 		{"datanode/internal/handoff/unreachable.go", `s.failures[nodeID] = span`, `if !planted { s.failures[nodeID] = span }`},
+	}},
+	{"handoff/stays", "a primary that is cut off from other groups stays", "integration/faults TestPrimaryCutOffFromOtherGroups", "", []edit{
+		{"metadata/control/switchover_links.go", `links.add(id, peer)`, `if !planted { links.add(id, peer) }`},
 	}},
 	{"hint/refusal", "a refused connection ends a lease", "metadata/control TestRefusalIsNoProof", "", []edit{
 		{"metadata/control/liveness.go", `return fc.failoverOnRefusal ||`, `return fc.failoverOnRefusal || planted ||`},

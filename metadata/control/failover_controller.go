@@ -47,6 +47,8 @@ type failoverController struct {
 	wg           sync.WaitGroup
 
 	failoverOnRefusal bool
+	findBrokenLinks   func() brokenLinks
+	links             linkWatch
 
 	woken chan struct{} // Wakes run. It buffers one signal.
 

@@ -68,6 +68,7 @@ func (c *Controller) newFailoverController(term uint64, id uint32) *failoverCont
 	fc := &failoverController{
 		id: id, cluster: c.node.ClusterID(), log: c.log.With("group", id), dialer: newDialer(c.config.Machine, c.config.DialOptions), counts: &c.failoverCounts, promotionMax: c.config.PromotionMax,
 		failoverOnRefusal: c.config.FailoverOnRefusal, scale: c.config.TimeoutScale, state: c.node.State, changed: c.node.Feed().Changed,
+		findBrokenLinks: c.findBrokenLinks,
 		propose: func(ctx context.Context, command raftfsm.Command) (raftfsm.Result, error) {
 			return c.node.ProposeInTerm(ctx, term, command)
 		},

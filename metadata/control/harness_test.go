@@ -174,6 +174,7 @@ func (r *rig) leads() (fc *failoverController, end func()) {
 		id: 1, cluster: "c", log: slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelDebug})), counts: &r.tally, promotionMax: PromotionMax,
 		dialer: dialer{options: []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}, dial: r.dial},
 		scale:  r.scale, state: r.fsm.State, changed: r.fsm.Feed().Changed, failoverOnRefusal: r.failoverOnRefusal,
+		findBrokenLinks: func() brokenLinks { return nil },
 		propose: func(ctx context.Context, c raftfsm.Command) (raftfsm.Result, error) {
 			if ctx.Err() != nil || !r.step() {
 				return raftfsm.Result{}, errCut

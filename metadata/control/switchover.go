@@ -143,7 +143,12 @@ func (fc *failoverController) beginAutoSwitchover(ctx context.Context, r group.R
 	why, target := fc.autoSwitchoverReason(r), fc.bestSuccessor(r, r.Primary.Node)
 	wait := time.Until(fc.autoSwitchoverAt)
 	fc.mu.Unlock()
-	if why == "" || target == "" || wait > 0 {
+	possible := target != "" && wait <= 0
+	suspected := possible && r.Failover == group.On && fc.findBrokenLinks().suspects(r.Primary.Node)
+	if fc.links.observe(r, suspected, fc.scale.Scale(linkBrokenFor)) {
+		why = "its link to another group's primary is broken"
+	}
+	if why == "" || !possible {
 		return
 	}
 	fc.log.Info("beginning an automatic switchover", "primary", r.Primary.Node, "to", target, "why", why)
