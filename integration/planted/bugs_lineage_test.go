@@ -32,7 +32,7 @@ var lineageBugs = []bug{
 	{"lineage/quietloss", "a recovery doesn't report the other branch's writes", "metadata/internal/witness TestWritesOfTheLosingBranch", "", []edit{
 		{"metadata/internal/witness/plan_lost_writes.go", `> shared+laterEpochs`, `> shared+laterEpochs && !planted`},
 	}},
-	{"lineage/deposed", "a former leader never learns of the next term", "metadata/consensus TestDeposedLeaderReachesRaft", "", []edit{
+	{"lineage/deposed", "a former leader never learns of the next term", "metadata/consensus TestDeposedLeaderLearnsTheTerm", "", []edit{
 		{"metadata/consensus/branch_transport.go", `leaderTerm < term {`, `leaderTerm < term && !planted {`},
 	}},
 	{"lineage/mixedview", "a view takes changes of another branch", "datanode/tenant TestInstallKeepsItsBranch", "", []edit{

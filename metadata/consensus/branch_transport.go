@@ -119,7 +119,7 @@ func (t *branchTransport) run() {
 	}
 }
 
-// admit reports whether Raft may handle a request. Otherwise it has answered with an error.
+// admit reports whether Raft may handle a request. Otherwise it has answered with a refusal.
 func (t *branchTransport) admit(call raft.RPC) bool {
 	var err error
 	switch request := call.Command.(type) {
@@ -136,7 +136,7 @@ func (t *branchTransport) admit(call raft.RPC) bool {
 	if call.Reader != nil {
 		_, _ = io.Copy(io.Discard, call.Reader) // The sender reads the answer only after the whole snapshot.
 	}
-	call.Respond(struct{}{}, err)
+	refuseCall(call, err)
 	return false
 }
 
@@ -172,7 +172,7 @@ func (t *branchTransport) checkAppend(r *raft.AppendEntriesRequest) error {
 			continue
 		}
 		if stored.Term != entry.Term || !bytes.Equal(stored.Data, entry.Data) {
-			return t.refuseUnlessDeposed(r.Term, fmt.Errorf("entry %d differs from the one that node %q knows to be committed", entry.Index, t.node.NodeID()))
+			return t.explainRefusal(r.Term, fmt.Errorf("entry %d differs from the one that node %q knows to be committed", entry.Index, t.node.NodeID()))
 		}
 	}
 	return nil
@@ -182,7 +182,7 @@ func (t *branchTransport) checkSnapshot(r *raft.InstallSnapshotRequest) error {
 	leader := decodeClaim(r.Leader) //nolint:staticcheck // Raft no longer reads this field.
 	relation, err := t.checkSender(leader)
 	if relation == lineage.Behind {
-		return t.refuseUnlessDeposed(r.Term, errors.New(gate.Describe(leader, t.claim(), lineage.Ahead)))
+		return t.explainRefusal(r.Term, errors.New(gate.Describe(leader, t.claim(), lineage.Ahead)))
 	}
 	if relation != lineage.Superseding {
 		return err
@@ -201,12 +201,31 @@ func (t *branchTransport) checkSnapshot(r *raft.InstallSnapshotRequest) error {
 	return t.node.keepAbandoned()
 }
 
-// refuseUnlessDeposed returns refusal, or nil if the leader's term has ended. Raft then rejects the request itself, with an answer that
-// makes the leader step down. After an error it would go on leading, because it ignores the term in the answer to a heartbeat.
-func (t *branchTransport) refuseUnlessDeposed(leaderTerm uint64, refusal error) error {
+// deposedError refuses a leader whose term has ended.
+type deposedError struct{ currentTerm uint64 }
+
+func (e deposedError) Error() string { return fmt.Sprintf("term %d has begun", e.currentTerm) }
+
+// explainRefusal returns a deposedError if the leader's term has ended, and otherwise refusal.
+func (t *branchTransport) explainRefusal(leaderTerm uint64, refusal error) error {
 	term, err := t.stable.GetUint64([]byte(termKey))
 	if err == nil && leaderTerm < term {
-		return nil
+		return deposedError{term}
 	}
 	return refusal
+}
+
+// refuseCall answers a request that Raft must not see. A former leader gets the current term, which makes it step down. After an error
+// it would go on leading, because it ignores the term in the answer to a heartbeat.
+func refuseCall(call raft.RPC, err error) {
+	deposed, isDeposed := errors.AsType[deposedError](err)
+	_, isSnapshot := call.Command.(*raft.InstallSnapshotRequest)
+	switch {
+	case !isDeposed:
+		call.Respond(struct{}{}, err)
+	case isSnapshot:
+		call.Respond(&raft.InstallSnapshotResponse{Term: deposed.currentTerm}, nil)
+	default:
+		call.Respond(&raft.AppendEntriesResponse{Term: deposed.currentTerm}, nil)
+	}
 }

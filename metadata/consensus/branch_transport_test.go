@@ -68,7 +68,7 @@ func TestOnlyCommittedEntriesAreDefended(t *testing.T) {
 }
 
 // A leader that was paused has an uncommitted entry where its successor has committed another.
-func TestDeposedLeaderReachesRaft(t *testing.T) {
+func TestDeposedLeaderLearnsTheTerm(t *testing.T) {
 	const currentTerm = 3
 	leader := newBranchNode(t, lineage.Format)
 	follower := newBranchNode(t, lineage.Format)
@@ -79,11 +79,26 @@ func TestDeposedLeaderReachesRaft(t *testing.T) {
 	follower.adaptor.Apply(follower.append(currentTerm, &raftfsm.CreateNamespace{Name: "committed"}))
 	entries := []*raft.Log{leader.append(currentTerm-1, &raftfsm.CreateNamespace{Name: "uncommitted"})}
 	claim := encodeClaim(leader.ClaimOf(leader.State()))
-	for term, admitted := range map[uint64]bool{currentTerm - 1: true, currentTerm: false, currentTerm + 1: false} {
-		appendErr := transport.checkAppend(&raft.AppendEntriesRequest{Term: term, Leader: claim, Entries: entries}) //nolint:staticcheck // Raft no longer reads this field.
-		snapshotErr := transport.checkSnapshot(&raft.InstallSnapshotRequest{Term: term, Leader: claim})             //nolint:staticcheck // Raft no longer reads this field.
-		if (appendErr == nil) != admitted || (snapshotErr == nil) != admitted {
-			t.Errorf("in term %d, an append gives %v, and a snapshot %v", term, appendErr, snapshotErr)
+	for term, want := range map[uint64]uint64{currentTerm - 1: currentTerm, currentTerm: 0, currentTerm + 1: 0} {
+		for _, request := range []raft.WithRPCHeader{
+			&raft.AppendEntriesRequest{Term: term, Leader: claim, Entries: entries}, //nolint:staticcheck // Raft no longer reads this field.
+			&raft.InstallSnapshotRequest{Term: term, Leader: claim},                 //nolint:staticcheck // Raft no longer reads this field.
+		} {
+			answers := make(chan raft.RPCResponse, 1)
+			if transport.admit(raft.RPC{Command: request, RespChan: answers}) {
+				t.Fatalf("a %T of term %d is admitted", request, term)
+			}
+			answer := <-answers
+			var got uint64
+			switch response := answer.Response.(type) {
+			case *raft.AppendEntriesResponse:
+				got = response.Term
+			case *raft.InstallSnapshotResponse:
+				got = response.Term
+			}
+			if got != want || (answer.Error != nil) != (want == 0) {
+				t.Errorf("a %T of term %d gets the term %d and the error %v", request, term, got, answer.Error)
+			}
 		}
 	}
 }
