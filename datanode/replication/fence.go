@@ -62,8 +62,10 @@ func (m *Member) FenceEpoch(ctx context.Context, r *atollpb.PromiseRequest) (*at
 	}
 	self, vote, _, _ := m.votes.state()
 	log := s.Log().EpochSummary()
-	if restarted && m.mayHaveReusedIndexes(ctx, log) {
-		return &atollpb.PromiseResponse{Refused: "this node has written to a disk that may be an older copy"}, nil
+	if restarted {
+		if err := m.checkNoReusedIndexes(ctx, log); err != nil {
+			return &atollpb.PromiseResponse{Refused: err.Error()}, nil
+		}
 	}
 	m.cfg.Logger.Info("fenced an epoch", "epoch", r.GetEpoch(), "log_epoch", log.End().Epoch, "last_index", log.Last)
 	return &atollpb.PromiseResponse{

@@ -53,24 +53,27 @@ func (m *Member) requestElection(r group.Record) error {
 	return m.votes.fence(r.Epoch)
 }
 
-// mayHaveReusedIndexes reports whether this node has taken writes as the group's only node, without knowing that it still is the only
+// checkNoReusedIndexes fails if this node has taken writes as the group's only node, without knowing that it still is the only
 // in-sync one. The length of its log then says nothing. It may wait for the metadata service's first answer.
-func (m *Member) mayHaveReusedIndexes(ctx context.Context, log group.Log) bool {
+func (m *Member) checkNoReusedIndexes(ctx context.Context, log group.Log) error {
 	note, err := m.readLeaderState()
 	if err != nil {
-		return true
+		return err
 	}
 	if !note.WroteSinceResume(log) {
-		return false
+		return nil
 	}
 	if m.cfg.Joined != nil {
 		select {
 		case <-m.cfg.Joined:
 		case <-ctx.Done():
-			return true
+			return ctx.Err()
 		}
 	}
-	return len(m.placement().Group.GetInSync()) > 1
+	if len(m.placement().Group.GetInSync()) > 1 {
+		return errors.New("this node has written to a disk that may be an older copy")
+	}
+	return nil
 }
 
 // haltReason returns why a group serves nothing, or "" if it isn't halted.

@@ -264,9 +264,14 @@ func (fc *failoverController) recordStuckReason(r group.Record) {
 	if time.Since(fc.noticedAt) < stuckAfter || fc.leaseLeft(r) > 0 {
 		return
 	}
-	var missing []string
+	var missing, refusals []string
 	for _, m := range r.InSync {
-		if !slices.ContainsFunc(fc.watch.Promises, func(p group.Promise) bool { return p.Member.Node == m.Node }) {
+		if slices.ContainsFunc(fc.watch.Promises, func(p group.Promise) bool { return p.Member.Node == m.Node }) {
+			continue
+		}
+		if node := fc.nodes[m.Node]; node != nil && node.promiseRefusal != "" {
+			refusals = append(refusals, fmt.Sprintf("; node %s can't take part, and answers %q", m.Node, node.promiseRefusal))
+		} else {
 			missing = append(missing, m.Node)
 		}
 	}
@@ -280,12 +285,7 @@ func (fc *failoverController) recordStuckReason(r group.Record) {
 	case len(missing) == 0:
 		why = "the in-sync nodes are reachable, but none of them is eligible to become primary"
 	}
-	for _, id := range missing {
-		if node := fc.nodes[id]; node != nil && node.promiseRefusal != "" {
-			why += fmt.Sprintf("; node %s is running, but answers %q", id, node.promiseRefusal)
-		}
-	}
-	fc.setStuck(why)
+	fc.setStuck(why + strings.Join(refusals, ""))
 }
 
 // leaseLeft returns how long a failover may still have to wait for the last lease of a primary that gets no more leases. The caller must
