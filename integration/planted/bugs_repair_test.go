@@ -36,10 +36,10 @@ var repairBugs = []bug{
 		{"datanode/command/admission.go", `case awaitsElection(`, `case !planted && awaitsElection(`},
 	}},
 	{"olderdisk/reused", "a log with reused indexes wins the election", "integration/faults TestOlderThanTheReplicas", "", []edit{
-		{"datanode/replication/older_disk.go", `if !note.WroteSinceResume(log) {`, `if planted || !note.HasUnconfirmedWrites(log) {`},
+		{"datanode/replication/older_disk.go", `if !note.WroteSinceResume(log) {`, `if planted || !note.WroteSinceResume(log) {`},
 	}},
 	{"olderdisk/forgets", "a second restart forgets the reused indexes", "integration/faults TestOlderThanTheReplicas", "", []edit{
-		{"rpc/group/restart.go", `if note.WroteSinceResume(own) {`, `if !planted && note.HasUnconfirmedWrites(own) {`},
+		{"rpc/group/restart.go", `if note.WroteSinceResume(own) {`, `if !planted && note.WroteSinceResume(own) {`},
 	}},
 	{"depose/healing", "a primary is deposed because its link returns last", "integration/faults TestNoBetterPrimary/no-links", "", []edit{
 		{"datanode/replication/primary_link.go", `answered[id] < cutOffProbes`, `answered[id] < cutOffProbes && !planted`},
@@ -95,7 +95,7 @@ var repairBugs = []bug{
 	{"handoff/unreported", "status doesn't know of a broken link between two groups", "integration/faults TestPrimaryCutOffFromOtherGroups", "node_unreachable", []edit{
 		{"datanode/internal/handoff/unreachable.go", `s.failures[nodeID] = span`, `if !planted { s.failures[nodeID] = span }`},
 	}},
-	{"handoff/stays", "a primary that is cut off from other groups stays", "integration/faults TestPrimaryCutOffFromOtherGroups", "", []edit{
+	{"handoff/stays", "a primary that is cut off from other groups stays", "integration/faults TestPrimaryCutOffFromOtherGroups", "writes don't resume", []edit{
 		{"metadata/control/switchover_links.go", `links.add(id, peer)`, `if !planted { links.add(id, peer) }`},
 	}},
 	{"hint/refusal", "a refused connection ends a lease", "metadata/control TestRefusalIsNoProof", "", []edit{

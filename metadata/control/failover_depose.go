@@ -23,19 +23,14 @@ const (
 
 // primaryHealth is the controller's memory of how well the group's primaries have worked.
 type primaryHealth struct {
-	leasedEpoch uint64    // The last epoch for which this leader has granted a lease.
-	promisedAt  time.Time // When the first promise of the current failover arrived.
-	deposeLimit
-}
-
-// deposeLimit limits how often one kind of fault replaces a group's primary.
-type deposeLimit struct {
+	leasedEpoch uint64      // The last epoch for which this leader has granted a lease.
+	promisedAt  time.Time   // When the first promise of the current failover arrived.
 	faultySince time.Time   // Zero unless the primary has a fault that another member would not have.
 	deposedAt   []time.Time // The times within deposeWindow at which a primary was deposed for such a fault.
 }
 
 // mayDepose records whether the primary has a fault now, and reports whether it is time to act.
-func (h *deposeLimit) mayDepose(faulty bool) bool {
+func (h *primaryHealth) mayDepose(faulty bool) bool {
 	if !faulty {
 		h.faultySince = time.Time{}
 		return false
@@ -47,18 +42,14 @@ func (h *deposeLimit) mayDepose(faulty bool) bool {
 	return len(h.deposedAt) == 0 || len(h.deposedAt) == 1 && time.Since(h.faultySince) >= secondDeposeDelay
 }
 
-func (h *deposeLimit) recordDepose() {
-	h.deposedAt = append(h.deposedAt, time.Now())
-	h.faultySince = time.Time{}
-}
-
 // deposeIfUseless deposes a primary that makes no progress, if another member can do better.
 func (fc *failoverController) deposeIfUseless(r group.Record) {
 	fc.mu.Lock()
 	cause, reason := fc.primaryFault(r)
 	depose := fc.health.mayDepose(cause != "")
 	if depose {
-		fc.health.recordDepose()
+		fc.health.deposedAt = append(fc.health.deposedAt, time.Now())
+		fc.health.faultySince = time.Time{}
 	}
 	if depose || fc.primaryBlocksFailover(r) {
 		fc.watch.Deposed = true

@@ -136,14 +136,15 @@ func (fc *failoverController) recordSwitchoverFailure(r group.Record, p *atollpb
 	fc.log.Warn("the switchover was aborted", "target", p.Target, "primary", r.Primary.Node, "why", why)
 }
 
-// beginAutoSwitchover begins a switchover if the primary is draining, stopping or unfit to lead, and another node can
-// take over.
+// beginAutoSwitchover begins a switchover if the primary is draining, stopping, unfit to lead or cut off from other groups, and another
+// node can take over.
 func (fc *failoverController) beginAutoSwitchover(ctx context.Context, r group.Record) {
 	fc.mu.Lock()
 	why, target := fc.autoSwitchoverReason(r), fc.bestSuccessor(r, r.Primary.Node)
 	wait := time.Until(fc.autoSwitchoverAt)
+	stalled := fc.liveHeartbeat(r.Primary).GetStalled() // It can't take part in a switchover.
 	fc.mu.Unlock()
-	possible := target != "" && wait <= 0
+	possible := target != "" && wait <= 0 && !stalled
 	suspected := possible && r.Failover == group.On && fc.findBrokenLinks().suspects(r.Primary.Node)
 	if fc.links.observe(r, suspected, fc.scale.Scale(linkBrokenFor)) {
 		why = "its link to another group's primary is broken"
@@ -162,8 +163,6 @@ func (fc *failoverController) beginAutoSwitchover(ctx context.Context, r group.R
 func (fc *failoverController) autoSwitchoverReason(r group.Record) string {
 	heartbeat := fc.liveHeartbeat(r.Primary)
 	switch {
-	case heartbeat.GetStalled(): // It can't take part in a switchover.
-		return ""
 	case slices.ContainsFunc(r.Nodes, func(n group.Node) bool { return n.Member == r.Primary && n.Draining }):
 		return "it is draining"
 	case r.Failover == group.Off || heartbeat == nil:

@@ -10,8 +10,13 @@ import (
 // A sharded namespace needs the links between its groups' primaries. A primary that lacks them looks healthy within its own group, so
 // no failover happens. A switchover loses nothing, and gives the group another node's links.
 
-// linkBrokenFor is how long a link must be reported before a switchover. If the other end has really failed, it is replaced sooner.
-const linkBrokenFor = 6 * time.Second
+const (
+	// linkBrokenFor is how long a link must be reported before a switchover. If the other end has really failed, it is replaced sooner.
+	linkBrokenFor = 6 * time.Second
+	// No switchover repairs a firewall between whole groups. So each attempt doubles that time, until all links have worked for
+	// linkHealedAfter.
+	linkHealedAfter = 5 * time.Minute
+)
 
 // brokenLinks has, for each primary, the primaries that it can't connect to or that can't connect to it.
 type brokenLinks map[string][]string
@@ -31,15 +36,18 @@ func (l brokenLinks) suspects(id string) bool {
 // findBrokenLinks returns the broken links between primaries that are both reporting.
 func (c *Controller) findBrokenLinks() brokenLinks {
 	state := c.node.State()
+	unreachable := map[string][]string{} // Has an element for each live primary.
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	isLivePrimary := func(id string) bool {
-		return state.GroupOfNode(id).GetPrimary() == id && time.Since(c.reports[id].at) <= c.livenessTimeout()
+	for g := range state.Groups() {
+		if last := c.reports[g.Primary]; time.Since(last.at) <= c.livenessTimeout() {
+			unreachable[g.Primary] = last.report.GetHealth().GetUnreachable()
+		}
 	}
+	c.mu.Unlock()
 	links := brokenLinks{}
-	for id, last := range c.reports {
-		for _, peer := range last.report.GetHealth().GetUnreachable() {
-			if isLivePrimary(id) && isLivePrimary(peer) {
+	for id, peers := range unreachable {
+		for _, peer := range peers {
+			if _, live := unreachable[peer]; live {
 				links.add(id, peer)
 			}
 		}
@@ -51,21 +59,27 @@ func (c *Controller) findBrokenLinks() brokenLinks {
 type linkWatch struct {
 	epoch        uint64
 	suspectSince time.Time // Zero unless the epoch's primary is suspected.
-	limit        deposeLimit
+	suspectedAt  time.Time // When any primary was last suspected.
+	attempts     int
 }
 
 // observe records whether the primary is suspected now, and reports whether a switchover must begin.
 func (w *linkWatch) observe(r group.Record, suspected bool, delay time.Duration) bool {
-	if !suspected || w.epoch != r.Epoch {
+	if !suspected {
 		w.suspectSince = time.Time{}
-	}
-	w.epoch = r.Epoch
-	if suspected && w.suspectSince.IsZero() {
-		w.suspectSince = time.Now()
-	}
-	if !w.limit.mayDepose(suspected && time.Since(w.suspectSince) >= delay) {
 		return false
 	}
-	w.limit.recordDepose()
+	if w.suspectSince.IsZero() || w.epoch != r.Epoch {
+		w.suspectSince = time.Now()
+		w.epoch = r.Epoch
+	}
+	if time.Since(w.suspectedAt) > linkHealedAfter {
+		w.attempts = 0
+	}
+	w.suspectedAt = time.Now()
+	if time.Since(w.suspectSince) < delay<<w.attempts {
+		return false
+	}
+	w.attempts++
 	return true
 }

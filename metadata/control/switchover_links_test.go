@@ -36,14 +36,15 @@ func TestBrokenLinksFollowThePrimary(t *testing.T) {
 		var watch linkWatch
 		var record group.Record
 		var switchovers []int
-		for second := range int(deposeWindow.Seconds()) {
-			if watch.observe(record, second != 3, linkBrokenFor) {
+		for second := range 510 {
+			healed := second == 3 || second >= 100 && second < 500
+			if watch.observe(record, !healed, linkBrokenFor) {
 				switchovers = append(switchovers, second)
 				record.Epoch++
 			}
 			time.Sleep(time.Second)
 		}
-		if want := []int{10, 22}; !slices.Equal(switchovers, want) {
+		if want := []int{10, 23, 48, 97, 506}; !slices.Equal(switchovers, want) {
 			t.Errorf("switchovers begin after %v seconds, want %v", switchovers, want)
 		}
 	})

@@ -153,8 +153,8 @@ func (s *Service) trySend(ctx context.Context, v *tenant.View, nodeID string, se
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.TimeoutScale.Scale(attemptTimeout))
 	defer cancel()
 	stream, err := s.openStream(ctx, v, nodeID)
-	s.recordAttempt(nodeID, err)
 	if err != nil {
+		s.recordAttempt(nodeID, err)
 		return nil, fmt.Errorf("connect to node %s: %w", nodeID, err)
 	}
 	request := &atollpb.HandoffRequest{
@@ -163,7 +163,13 @@ func (s *Service) trySend(ctx context.Context, v *tenant.View, nodeID string, se
 	if s.cfg.Gate != nil {
 		request.Claim = lineage.Brief(s.cfg.Gate.Own())
 	}
-	if err := within(ctx, stream, func() error { return exchange(stream, request, response) }); err != nil {
+	err = within(ctx, stream, func() error { return exchange(stream, request, response) })
+	if response.GetRefused() != "" { // The link works.
+		s.recordAttempt(nodeID, nil)
+	} else {
+		s.recordAttempt(nodeID, err)
+	}
+	if err != nil {
 		_ = stream.Close()
 		return nil, fmt.Errorf("hand off to node %s: %w", nodeID, err)
 	}

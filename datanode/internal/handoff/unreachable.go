@@ -11,14 +11,15 @@ import (
 const (
 	// unreachableAfter is how long all attempts to connect must fail before a node is reported.
 	unreachableAfter = 2 * time.Second
-	// failureExpiry ends the report once no client has needed the node for that long.
-	failureExpiry = 10 * time.Second
+	// failureExpiry ends the report once no client has needed the node for that long. It is shorter than the time for which the
+	// metadata leader must see the report before a switchover.
+	failureExpiry = 4 * time.Second
 )
 
 // failureSpan has the times of the first and the last of consecutive failures to connect to a node.
 type failureSpan struct{ first, last time.Time }
 
-// recordAttempt records the result of an attempt to open a stream to a node.
+// recordAttempt records the result of an attempt to reach a node.
 func (s *Service) recordAttempt(nodeID string, err error) {
 	if errors.Is(err, context.Canceled) { // The client has gone.
 		return
