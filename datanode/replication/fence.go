@@ -41,6 +41,9 @@ func (m *Member) FenceEpoch(ctx context.Context, r *atollpb.PromiseRequest) (*at
 	if m.isStalled() {
 		return &atollpb.PromiseResponse{Refused: reasonStalled}, nil
 	}
+	if err := m.awaitJoin(ctx); err != nil {
+		return nil, status.FromContextError(err).Err()
+	}
 	if at := r.GetReach(); at != nil {
 		wait, cancel := context.WithTimeout(ctx, time.Duration(r.GetWaitMs())*time.Millisecond)
 		defer cancel()
@@ -63,7 +66,7 @@ func (m *Member) FenceEpoch(ctx context.Context, r *atollpb.PromiseRequest) (*at
 	self, vote, _, _ := m.votes.state()
 	log := s.Log().EpochSummary()
 	if restarted {
-		if err := m.checkNoReusedIndexes(ctx, log); err != nil {
+		if err := m.checkNoReusedIndexes(log); err != nil {
 			return &atollpb.PromiseResponse{Refused: err.Error()}, nil
 		}
 	}

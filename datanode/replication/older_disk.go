@@ -31,6 +31,19 @@ func (m *Member) noteJoin() (pending <-chan struct{}) {
 	return nil
 }
 
+// awaitJoin waits until this process has joined. It must not promise sooner: if it were chosen, it would find the new epoch at its join,
+// and couldn't tell it from one that an earlier process has led.
+func (m *Member) awaitJoin(ctx context.Context) error {
+	for pending := m.noteJoin(); pending != nil; pending = m.noteJoin() {
+		select {
+		case <-pending:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
 // mayLead reports whether this process may act as the primary that the record names.
 func (m *Member) mayLead(r group.Record) bool {
 	begun := false
@@ -54,21 +67,14 @@ func (m *Member) requestElection(r group.Record) error {
 }
 
 // checkNoReusedIndexes fails if this node has taken writes as the group's only node, without knowing that it still is the only
-// in-sync one. The length of its log then says nothing. It may wait for the metadata service's first answer.
-func (m *Member) checkNoReusedIndexes(ctx context.Context, log group.Log) error {
+// in-sync one. The length of its log then says nothing.
+func (m *Member) checkNoReusedIndexes(log group.Log) error {
 	note, err := m.readLeaderState()
 	if err != nil {
 		return err
 	}
 	if !note.WroteSinceResume(log) {
 		return nil
-	}
-	if m.cfg.Joined != nil {
-		select {
-		case <-m.cfg.Joined:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
 	}
 	if len(m.placement().Group.GetInSync()) > 1 {
 		return errors.New("this node has written to a disk that may be an older copy")

@@ -12,6 +12,7 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/integration/internal/workload"
+	"github.com/atolldb/atoll/internal/machine/machinetest"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -154,6 +155,26 @@ func TestOneOlderDisk(t *testing.T) {
 			}
 		}
 	}
+}
+
+// TestBestLogJoinsLate lets the metadata leader reach the node with the longest log before that node has joined. The third stays down.
+func TestBestLogJoinsLate(t *testing.T) {
+	runScenario(t, "replica", separateNodes, true, func(s *scenario) {
+		s.loseIncrements(increments, (*node).Kill, s.data[0])
+		setLinks := func(manner machinetest.Manner) {
+			for _, n := range s.nodes {
+				if n.Kind == "meta" {
+					s.data[1].LinkTo(n.Process).Set(manner)
+				}
+			}
+		}
+		setLinks(machinetest.Refuses)
+		s.data[0].Start()
+		s.data[1].Start()
+		time.Sleep(2 * workload.FailoverAfter)
+		setLinks(machinetest.Works)
+		s.requireCounter(s.data[0], increments)
+	})
 }
 
 // TestTwoOlderDisks lets two older nodes serve before the third returns.

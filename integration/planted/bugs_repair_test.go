@@ -38,6 +38,9 @@ var repairBugs = []bug{
 	{"olderdisk/reused", "a log with reused indexes wins the election", "integration/faults TestOlderThanTheReplicas", "", []edit{
 		{"datanode/replication/older_disk.go", `if !note.WroteSinceResume(log) {`, `if planted || !note.WroteSinceResume(log) {`},
 	}},
+	{"olderdisk/unjoined", "a process is chosen before it has joined", "integration/faults TestBestLogJoinsLate", "", []edit{
+		{"datanode/replication/older_disk.go", `pending != nil; pending`, `pending != nil && !planted; pending`},
+	}},
 	{"olderdisk/forgets", "a second restart forgets the reused indexes", "integration/faults TestOlderThanTheReplicas", "", []edit{
 		{"rpc/group/restart.go", `if note.WroteSinceResume(own) {`, `if !planted && note.WroteSinceResume(own) {`},
 	}},
