@@ -48,6 +48,8 @@ const notApplied = "-ERR this replica has not applied "
 func conditions() []condition {
 	writes := func(c *cell) bool { return c.form.writes }
 	needsPrimary := func(c *cell) bool { return c.form.writes || c.form.name != "subscription" && c.route.name != "replica" }
+	// A routed client subscribes in the group other.
+	needsHome := func(c *cell) bool { return c.form.name != "subscription" || !c.route.routed }
 	// What a client may see when another node becomes its namespace's primary.
 	newPrimary := []string{watchFailed, invalidCursor, "-MOVED ", apiUnable}
 	// What it may see in addition when nodes lose contact.
@@ -74,7 +76,7 @@ func conditions() []condition {
 			failures: append(slices.Clone(lostContact), "-READONLY this node can't reach", "-API "+adminapi.CodeNoLeader)},
 		{name: "outdated metadata", losesMessages: true, begin: rollBackMetadata, refuses: func(c *cell) bool { return c.route.api },
 			failures: append(slices.Clone(lostContact), "-LOADING ", "-API "+adminapi.CodeNoLeader)},
-		{name: "stopped group", losesMessages: true, begin: rollBackReplicas, holds: true, refuses: func(*cell) bool { return true },
+		{name: "stopped group", losesMessages: true, begin: rollBackReplicas, holds: true, refuses: needsHome,
 			failures: append(slices.Clone(lostContact), "-NSREADONLY ", "-LOADING ")},
 	}
 }

@@ -255,3 +255,30 @@ func TestRecoveryChoices(t *testing.T) {
 		})
 	}
 }
+
+func TestBlockedClientSurvivesARecovery(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	t.Parallel()
+	run(t, "on every node", false, func(t *testing.T) {
+		f := rollback{shape: oneVoter, older: "meta-1"}.perform(t)
+		var workers []*cluster.RawClient
+		for _, p := range f.Data {
+			worker, err := cluster.DialRaw(p.RESPAddr)
+			cluster.Must(t, err)
+			t.Cleanup(worker.Close)
+			_, err = worker.Do("AUTH", secretOf("common0"))
+			cluster.Must(t, err)
+			cluster.Must(t, worker.Send("BLPOP", "jobs", "0"))
+			workers = append(workers, worker)
+		}
+		f.checkStopped()
+		f.requireExit("meta recover", 0)
+		f.checkRecovered(nil)
+		await(f.Data[0], "common0", "RPUSH jobs job job job", "3")
+		for i, worker := range workers {
+			if reply, err := worker.Reply(); !slices.Equal(reply, []string{"jobs", "job"}) {
+				t.Errorf("the worker on %s gets %q; error: %v", idOf(f.Data[i]), reply, err)
+			}
+		}
+	})
+}

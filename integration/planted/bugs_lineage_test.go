@@ -35,6 +35,9 @@ var lineageBugs = []bug{
 	{"lineage/deposed", "a former leader never learns of the next term", "metadata/consensus TestDeposedLeaderLearnsTheTerm", "", []edit{
 		{"metadata/consensus/branch_transport.go", `leaderTerm < term {`, `leaderTerm < term && !planted {`},
 	}},
+	{"lineage/lostjob", "a recovery drops the reply to a blocked command", "integration/histories TestBlockedClientSurvivesARecovery", "", []edit{
+		{"internal/lineage/gate/gate.go", `== atollpb.Replication_Session_FullMethodName`, `== atollpb.Replication_Session_FullMethodName && !planted`},
+	}},
 	{"lineage/mixedview", "a view takes changes of another branch", "datanode/tenant TestInstallKeepsItsBranch", "", []edit{
 		{"datanode/tenant/view_lineage.go", `if len(segments) > 0`, `if !planted && len(segments) > 0`},
 	}},

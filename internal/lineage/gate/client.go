@@ -94,7 +94,7 @@ func (s *clientStream) receive(m any) error {
 		s.checked = nil
 	}
 	own := s.gate.Own()
-	if own == s.checked {
+	if own == s.checked || answersClient(s.method) {
 		return nil
 	}
 	s.checked = own

@@ -113,6 +113,10 @@ func adoptsHistory(method string) bool {
 	return method == atollpb.Metadata_Watch_FullMethodName || method == atollpb.Metadata_Join_FullMethodName
 }
 
+// answersClient reports whether a stream's messages are replies to a client's commands, which the gate has admitted. Such a reply always
+// passes: a BLPOP may have waited since before a recovery, and its element would be lost.
+func answersClient(method string) bool { return method == atollpb.Replication_Session_FullMethodName }
+
 func (g *Gate) refusal(peer *lineage.Claim, relation lineage.Relation) error {
 	return status.Error(codes.Unavailable, Describe(g.Own(), peer, relation))
 }

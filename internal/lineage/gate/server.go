@@ -135,6 +135,9 @@ func (s *serverStream) RecvMsg(m any) error {
 // SendMsg implements grpc.ServerStream. The replication stream repeats the claim, because it carries the rows of namespaces
 // that didn't exist when it began.
 func (s *serverStream) SendMsg(m any) error {
+	if answersClient(s.method) {
+		return s.ServerStream.SendMsg(m)
+	}
 	own := s.gate.Own()
 	if err := s.recheck(own); err != nil {
 		return err
