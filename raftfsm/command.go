@@ -70,9 +70,6 @@ type Result struct {
 	// Repeated is set if an earlier proposal with the same request id was applied. The time and random ids of that
 	// earlier proposal are in effect, not those of the retry.
 	Repeated bool
-	// Retried is set by a proposer that has repeated an attempt with an unknown outcome. The earlier proposal may then be its own. It
-	// is never stored or sent.
-	Retried bool
 }
 
 func (r *Result) encodeOrDecode(f *fields) {

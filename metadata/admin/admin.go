@@ -309,9 +309,6 @@ func requestID(key string) string {
 // waits until the data nodes have applied the write.
 func (a *api) changeResponse(ctx context.Context, result raftfsm.Result, p ChangeParams) adminapi.Change {
 	change := adminapi.Change{Revision: result.Revision, Repeated: result.Repeated}
-	if result.Retried && result.Revision > callerOf(ctx).state.Revision() { // This node has repeated the request, and not the client.
-		change.Repeated = false
-	}
 	if callerOf(ctx).dryRun != nil {
 		return adminapi.Change{Revision: callerOf(ctx).state.Revision(), DryRun: true}
 	}

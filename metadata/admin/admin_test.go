@@ -67,7 +67,6 @@ func (f *fake) Propose(_ context.Context, c raftfsm.Command, o consensus.Propose
 	if f.twice {
 		f.index++
 		out, err = f.fsm.Apply(f.index, data)
-		out.Result.Retried = true
 	}
 	if err == nil {
 		err = out.Err()

@@ -490,14 +490,3 @@ func TestLastUseOfAdmins(t *testing.T) {
 		t.Errorf("%+v", list[0])
 	}
 }
-
-func TestInternalRetryIsNotReportedAsRepeated(t *testing.T) {
-	w := newWorld(t)
-	w.twice = true
-	for _, want := range []bool{false, true} {
-		made, err := w.client.CreateNamespace(t.Context(), adminapi.CreateNamespace{Name: "acme"}, adminapi.WithIdempotencyKey("a-key-of-16-bytes"))
-		if err != nil || made.Repeated != want {
-			t.Errorf("repeated is %t, want %t; error: %v", made.Repeated, want, err)
-		}
-	}
-}

@@ -56,7 +56,6 @@ func (n *Node) Propose(ctx context.Context, c raftfsm.Command, o ProposeOptions)
 		outcome, err := n.proposeOnce(ctx, c, data)
 		switch {
 		case err == nil:
-			outcome.Result.Retried = mayHave
 			return outcome.Result, outcome.Err()
 		case errors.Is(err, ErrIndeterminate):
 			mayHave = true

@@ -35,7 +35,7 @@ const (
 // Change holds the response fields that are common to all requests that modify the metadata.
 type Change struct {
 	Revision         uint64   `json:"revision" doc:"revision of the metadata state that contains the change"`
-	Repeated         bool     `json:"repeated,omitempty" doc:"the change was already made by an earlier request with the same Idempotency-Key"`
+	Repeated         bool     `json:"repeated,omitempty" doc:"the change was already made by an earlier request with the same Idempotency-Key, or by an attempt that the service itself retried after a change of its leader"`
 	DryRun           bool     `json:"dry_run,omitempty" doc:"the request was a dry run, so nothing was changed"`
 	LaggingNodes     []string `json:"lagging_nodes,omitempty" doc:"with wait=applied, the registered nodes that did not apply the revision in time"`
 	UnreachableNodes []string `json:"unreachable_nodes,omitempty" doc:"the nodes in lagging_nodes that have not reported recently; the request did not wait for them"`

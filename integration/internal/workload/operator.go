@@ -111,12 +111,15 @@ type changeRequest func(context.Context, *adminapi.Client, ...adminapi.Option) (
 
 // change retries a request with one idempotency key until it succeeds.
 func (o *Operator) change(what string, request changeRequest) (change adminapi.Change, err error) {
-	doubtful := false
+	var doubtful, refused bool
 	err = o.Admin.Retry(o.Limit, func(ctx context.Context, client *adminapi.Client) (err error) {
 		var sends atomic.Int32
 		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { sends.Add(1) }})
 		change, err = request(ctx, client, adminapi.WithIdempotencyKey("the request to "+what), adminapi.WaitApplied(time.Second))
 		doubtful = doubtful || errors.Is(err, adminapi.ErrMaybe)
+		if err != nil && sends.Load() > 0 {
+			refused = true
+		}
 		if err == nil && sends.Load() > 1 { // net/http has repeated a request that got no answer.
 			doubtful = true
 		}
@@ -131,7 +134,7 @@ func (o *Operator) change(what string, request changeRequest) (change adminapi.C
 	if err != nil {
 		return change, fmt.Errorf("%s: %w", what, err)
 	}
-	if change.Repeated && !doubtful {
+	if change.Repeated && refused && !doubtful { // Without a refusal, the service has repeated its own attempt.
 		o.found.addf(Metadata, "a request to %s was refused, and took effect", what)
 	}
 	if change.Revision <= o.revision {
