@@ -390,15 +390,14 @@ func TestSnapshotUnderLoad(t *testing.T) {
 		t.Fatalf("%d namespaces, %d in the view", names, len(v.namespaces))
 	}
 	var a, b bytes.Buffer
-	leaderState, err := leader.node.consensus.Read(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if state, err = away.node.consensus.Read(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	var leaderState *raftfsm.State
+	away.until("the leader's applied index", func() bool { // The nodes also propose commands of their own.
+		leaderState = leader.node.consensus.State()
+		state = away.node.consensus.State()
+		return leaderState.AppliedIndex() == state.AppliedIndex()
+	})
 	if err := errors.Join(leaderState.WriteSnapshot(&a), state.WriteSnapshot(&b)); err != nil || !bytes.Equal(a.Bytes(), b.Bytes()) {
-		t.Fatalf("two nodes' snapshots differ: %v", err)
+		t.Fatalf("two nodes' snapshots differ at the index %d: %v", state.AppliedIndex(), err)
 	}
 }
 
