@@ -21,6 +21,9 @@ type failureSpan struct{ first, last time.Time }
 
 // recordAttempt records the result of an attempt to reach a node.
 func (s *Service) recordAttempt(nodeID string, err error) {
+	if nodeID == s.cfg.NodeID { // No network is involved.
+		return
+	}
 	if errors.Is(err, context.Canceled) { // The client has gone.
 		return
 	}

@@ -11,7 +11,7 @@ import (
 
 func TestUnreachable(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		s := New(Config{})
+		s := New(Config{NodeID: "n1"})
 		for i, step := range []struct {
 			after    time.Duration
 			result   error
@@ -27,6 +27,7 @@ func TestUnreachable(t *testing.T) {
 			{after: 2 * failureExpiry, result: context.Canceled},
 		} {
 			time.Sleep(step.after)
+			s.recordAttempt("n1", io.EOF)
 			s.recordAttempt("n2", step.result)
 			if ids := s.Unreachable(); (len(ids) > 0) != step.reported {
 				t.Errorf("after step %d, the unreachable nodes are %v", i, ids)
