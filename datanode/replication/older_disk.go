@@ -33,15 +33,18 @@ func (m *Member) noteJoin() (pending <-chan struct{}) {
 
 // awaitJoin waits until this process has joined. It must not promise sooner: if it were chosen, it would find the new epoch at its join,
 // and couldn't tell it from one that an earlier process has led.
+//
+// Only Run records the join, because a step that began with the stored record must not see it.
 func (m *Member) awaitJoin(ctx context.Context) error {
-	for pending := m.noteJoin(); pending != nil; pending = m.noteJoin() {
-		select {
-		case <-pending:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
+	if m.cfg.Joined == nil {
+		return nil
 	}
-	return nil
+	select {
+	case <-m.cfg.Joined:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // mayLead reports whether this process may act as the primary that the record names.

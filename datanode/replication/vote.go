@@ -214,9 +214,6 @@ func (b *voteStore) sinceStart() group.Process {
 func (b *voteStore) recordJoin(epoch uint64) {
 	b.stateMu.Lock()
 	defer b.stateMu.Unlock()
-	if b.process.Joined {
-		return
-	}
 	b.process.Joined = true
 	b.process.JoinEpoch = epoch
 }

@@ -39,7 +39,7 @@ var repairBugs = []bug{
 		{"datanode/replication/older_disk.go", `if !note.WroteSinceResume(log) {`, `if planted || !note.WroteSinceResume(log) {`},
 	}},
 	{"olderdisk/unjoined", "a process is chosen before it has joined", "integration/faults TestBestLogJoinsLate", "", []edit{
-		{"datanode/replication/older_disk.go", `pending != nil; pending`, `pending != nil && !planted; pending`},
+		{"datanode/replication/older_disk.go", `if m.cfg.Joined == nil {`, `if m.cfg.Joined == nil || planted {`},
 	}},
 	{"olderdisk/forgets", "a second restart forgets the reused indexes", "integration/faults TestOlderThanTheReplicas", "", []edit{
 		{"rpc/group/restart.go", `if note.WroteSinceResume(own) {`, `if !planted && note.WroteSinceResume(own) {`},
