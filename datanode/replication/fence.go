@@ -41,8 +41,8 @@ func (m *Member) FenceEpoch(ctx context.Context, r *atollpb.PromiseRequest) (*at
 	if m.isStalled() {
 		return &atollpb.PromiseResponse{Refused: reasonStalled}, nil
 	}
-	if err := m.awaitJoin(ctx); err != nil {
-		return nil, status.FromContextError(err).Err()
+	if !m.awaitJoin(ctx) {
+		return &atollpb.PromiseResponse{Refused: "this node hasn't reached the metadata service since it started"}, nil
 	}
 	if at := r.GetReach(); at != nil {
 		wait, cancel := context.WithTimeout(ctx, time.Duration(r.GetWaitMs())*time.Millisecond)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -16,6 +17,7 @@ import (
 var errWitness = errors.New("this node has committed writes that the primary lacks, because the disks of other nodes were rolled back: see atoll status")
 
 // noteJoin records the group's epoch once this process has joined. Until then, it returns the channel that announces the join.
+// Only Run may call it. Otherwise reconcileRole could treat a stored record as confirmed.
 func (m *Member) noteJoin() (pending <-chan struct{}) {
 	if m.votes.sinceStart().Joined {
 		return nil
@@ -31,19 +33,23 @@ func (m *Member) noteJoin() (pending <-chan struct{}) {
 	return nil
 }
 
-// awaitJoin waits until this process has joined. It must not promise sooner: if it were chosen, it would find the new epoch at its join,
-// and couldn't tell it from one that an earlier process has led.
-//
-// Only Run records the join, because a step that began with the stored record must not see it.
-func (m *Member) awaitJoin(ctx context.Context) error {
+// joinWait is how long a request for a promise waits for the join. It is shorter than the request's timeout, so that the metadata
+// leader learns that the node is running.
+const joinWait = 500 * time.Millisecond
+
+// awaitJoin waits briefly until this process has joined. It must not promise sooner: if it were chosen, it would find the new epoch at
+// its join, and couldn't tell it from one that an earlier process has led.
+func (m *Member) awaitJoin(ctx context.Context) (joined bool) {
 	if m.cfg.Joined == nil {
-		return nil
+		return true
 	}
+	ctx, cancel := context.WithTimeout(ctx, joinWait)
+	defer cancel()
 	select {
 	case <-m.cfg.Joined:
-		return nil
+		return true
 	case <-ctx.Done():
-		return ctx.Err()
+		return false
 	}
 }
 

@@ -284,6 +284,8 @@ func (fc *failoverController) recordStuckReason(r group.Record) {
 		why = fmt.Sprintf("node %s has restarted, and another in-sync node must confirm that its disk is not an older copy: start one of %s", fc.forcible, strings.Join(missing, ", "))
 	case len(missing) == 0:
 		why = "the in-sync nodes are reachable, but none of them is eligible to become primary"
+	case len(refusals) > 0:
+		why = "no in-sync node that is reachable can become primary: start one of " + strings.Join(missing, ", ")
 	}
 	fc.setStuck(why + strings.Join(refusals, ""))
 }

@@ -57,10 +57,10 @@ func (c *Controller) findBrokenLinks() brokenLinks {
 
 // linkWatch decides when broken links cause a switchover. Only the failover controller's own goroutine uses it.
 type linkWatch struct {
-	epoch        uint64
-	suspectSince time.Time // Zero unless the epoch's primary is suspected.
-	suspectedAt  time.Time // When any primary was last suspected.
-	attempts     int
+	epoch           uint64
+	suspectSince    time.Time // Zero unless the epoch's primary is suspected.
+	lastSuspectedAt time.Time // When any primary was last suspected.
+	attempts        int
 }
 
 // observe records whether the primary is suspected now, and reports whether a switchover must begin.
@@ -73,13 +73,14 @@ func (w *linkWatch) observe(r group.Record, suspected bool, delay time.Duration)
 		w.suspectSince = time.Now()
 		w.epoch = r.Epoch
 	}
-	if time.Since(w.suspectedAt) > linkHealedAfter {
+	if time.Since(w.lastSuspectedAt) > linkHealedAfter {
 		w.attempts = 0
 	}
-	w.suspectedAt = time.Now()
+	w.lastSuspectedAt = time.Now()
 	if time.Since(w.suspectSince) < delay<<w.attempts {
 		return false
 	}
 	w.attempts++
+	w.suspectSince = time.Time{} // The next wait starts over, even if this switchover fails.
 	return true
 }

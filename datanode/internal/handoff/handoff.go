@@ -198,6 +198,14 @@ type Inbound struct {
 	conn net.Conn // The connection that carries the stream.
 }
 
+// awaitView waits for a view of the given revision. It gives up early enough for the refusal to reach the sender, which would
+// otherwise report the link as broken.
+func (s *Service) awaitView(ctx context.Context, revision uint64) (*tenant.View, error) {
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.TimeoutScale.Scale(attemptTimeout)/2)
+	defer cancel()
+	return s.cfg.Views.Wait(ctx, revision)
+}
+
 // Receive reads the request on a stream that another node has opened, and passes the session to take, together with
 // a view that is at least as new as the sender's. If take fails with a command.Error, the client gets that reply. After
 // other errors the sender tries again. take may have succeeded although Receive fails.
@@ -212,7 +220,7 @@ func (s *Service) Receive(ctx context.Context, in Inbound, take func(*tenant.Vie
 		if err := readMessage(in, &request); err != nil {
 			return err
 		}
-		v, err := s.cfg.Views.Wait(ctx, request.GetMinRevision())
+		v, err := s.awaitView(ctx, request.GetMinRevision())
 		if s.cfg.Gate != nil {
 			err = errors.Join(err, s.cfg.Gate.Admit(ctx, request.GetClaim()))
 		}
