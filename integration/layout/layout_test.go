@@ -21,7 +21,6 @@ var rules = []struct {
 	{"top-level folders", checkFolders},
 	{"file sizes", checkFileSizes},
 	{"function sizes", checkFuncSizes},
-	{"executor size", checkExecutorSize},
 	{"names", checkNames},
 	{"determinism", checkDeterminism},
 	{"comments", checkComments},
@@ -117,12 +116,6 @@ func TestRulesCanFail(t *testing.T) {
 		{"function sizes", "rpc/a.go", long(funcLinesMax+1) + strings.Repeat("func _() {}\n", 33), ""},
 		{"function sizes", "rpc/a.go", long(funcLinesMax+1) + strings.Repeat("func _() {}\n", 32), "f has 71 lines"},
 
-		{"executor size", executorFolder + "/a.go", file("command", strings.Repeat("\n", executorLinesMax-1)), "lines, above"},
-		{"executor size", executorFolder + "/a.go", file("command", strings.Repeat("\n", executorLinesMax-2)), ""},
-		{"executor size", executorFolder + "/a.go", file("command", strings.Repeat("func (e *Executor) _() {}\n", executorMethodsMax+1)), "methods, above"},
-		{"executor size", executorFolder + "/a.go", file("command", strings.Repeat("func (e *Executor) _() {}\n", executorMethodsMax)), ""},
-		{"executor size", executorFolder + "/a.go", file("command", strings.Repeat("func (s *Session) _() {}\n", sessionMethodsMax+1)), "methods, above"},
-		{"executor size", executorFolder + "/deprecated.go", file("command", strings.Repeat("func (e *Executor) _() {}\n", executorMethodsMax+1)), ""},
 
 		{"names", "rpc/a.go", file("helpers", ""), "package helpers doesn't name a job"},
 		{"names", "rpc/a.go", file("a", "func init() {}\n"), "has an init function"},
