@@ -204,6 +204,9 @@ func TestInvalidBugs(t *testing.T) {
 // TestPlantedBugs runs the tests of each bug with that bug on, and requires that one fails: a test that has never
 // failed has shown nothing. One build has all bugs.
 func TestPlantedBugs(t *testing.T) {
+	if !slices.ContainsFunc(plantedBugs, bug.isSelected) {
+		t.Fatalf("-planted.only: no bug's name begins with a match of %q", *plantedOnly)
+	}
 	if !*planted {
 		t.Skip("needs -planted: it runs tests of other packages many times")
 	}

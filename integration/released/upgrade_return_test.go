@@ -25,6 +25,7 @@ func TestUpgradeAndReturn(t *testing.T) {
 	m.lead("meta-0")
 	m.waitsFor(meta, "meta-2")
 
+	meta.MustCLI("ns", "update", "tenant", "--durability", "replicated") // At async, killing the primary may lose its last writes.
 	fillMetadata(t, r, meta)
 	fillKeys(t, r, m.data[0])
 	fillExpiringSeries(t, m.data[0])
