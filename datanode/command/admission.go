@@ -115,7 +115,7 @@ func (e *Executor) countRunnableOrDelay(s *Session, handle StoreHandle, plan []p
 		return 0
 	}
 	switch first := &plan[0]; {
-	case s.delayForSubscribeBarrier(first), s.ns.clusterMode && e.holdIfBecomingPrimary(s, handle, plan):
+	case s.delayForSubscribeBarrier(plan), s.ns.clusterMode && e.holdIfBecomingPrimary(s, handle, plan):
 	case s.Out.Len() > s.output.flushed && (first.mayBlock(cmds[0].Args) || s.ns.restrictions.primaryMayDelay(first)):
 		s.stopAttempt(sendReplies)
 	case first.kind != kindPrimarySession && s.hasUnappliedWrite(handle, e.barriers) && (usesData(plan) || first.flags&(family.FlagCounts|family.FlagStreams) != 0 || s.isExec(first)):

@@ -103,9 +103,9 @@ func (e *Executor) commit(sc *scratch, parts []batchPart) (err error) {
 	defer e.recoverCommit(parts, &err)
 	s := parts[0].session
 	if !sc.crossConnection {
-		publishes := len(s.multi.published) > 0
+		hasMessages := len(sc.published) > 0
 		err = e.commitAndPublish(sc, s, s.ns.durability)
-		if errors.Is(err, store.ErrMaybe) && !sc.tx.Wrote() && !publishes {
+		if errors.Is(err, store.ErrMaybe) && !sc.tx.Wrote() && !hasMessages {
 			return errReadUnconfirmed
 		}
 		return err
@@ -121,7 +121,7 @@ func (e *Executor) commit(sc *scratch, parts []batchPart) (err error) {
 // commitAndPublish commits, and queues the batch's keyspace events and messages while it still holds the locks. The
 // events of a key are therefore in the order of its writes.
 func (e *Executor) commitAndPublish(sc *scratch, s *Session, durability store.Durability) error {
-	if sc.ctx.eventCount() == 0 && len(s.multi.published) == 0 {
+	if sc.ctx.eventCount() == 0 && len(sc.published) == 0 {
 		return sc.tx.Commit(durability)
 	}
 	if err := sc.tx.Commit(store.Later); err != nil {

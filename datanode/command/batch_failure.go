@@ -6,6 +6,7 @@ import (
 	"runtime/debug"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -28,13 +29,14 @@ func (e *Executor) restartBatch(
 	sc *scratch, parts []batchPart, handle StoreHandle, data, onlyFrees bool, err error,
 ) bool {
 	switch {
+	case errors.Is(err, errInterrupted):
+		e.rerunBeforeInterruption(sc, parts, handle)
 	case errors.Is(err, errRestartBatch):
 		e.rerunPreceding(sc, parts, handle, data)
 	case isPrimaryChange(err) && e.scheduleBatchRetry(parts, handle):
 	case errors.Is(err, store.ErrDiskFull) && refuseAdding(parts, onlyFrees), errors.Is(err, errSplit):
 		for i := range parts {
-			parts[i].session.Out.Truncate(parts[i].replyStart)
-			parts[i].session.Out.ResetErrorCounts()
+			parts[i].rewind()
 		}
 		for i := range parts {
 			switch part := &parts[i]; {
@@ -60,8 +62,10 @@ func (e *Executor) restartBatch(
 func (e *Executor) rerunPreceding(sc *scratch, parts []batchPart, handle StoreHandle, data bool) {
 	part := &parts[0]
 	before := part.done - 1
+	part.done = max(before, 0)
+	part.rewind()
 	part.undo()
-	part.done, part.session.request.ownBatch = 0, true
+	part.session.request.ownBatch = true
 	if before > 0 && !part.isMulti {
 		part.callsMax = before
 		e.runBatchTx(sc, parts, handle, data)
@@ -85,7 +89,6 @@ func (e *Executor) failBatch(sc *scratch, parts []batchPart, err error) {
 	for i := range parts {
 		part, s := &parts[i], parts[i].session
 		s.cancelAttemptStop(waitKeys) // The error is the blocking command's reply.
-		s.multi.published = nil
 		s.clearReplyOverflow()
 		switch {
 		case !part.isMulti:
@@ -147,8 +150,13 @@ func (p *planned) failureReply(text string) string {
 // been committed at that point.
 func (e *Executor) recoverCommand(sc *scratch, parts []batchPart, err *error) {
 	r := recover()
+	sc.work.Stop()
+	cause, _ := r.(error)
 	switch {
 	case r == nil:
+	case errors.Is(cause, work.ErrSpent):
+		parts[sc.currentPart].dropUnfinishedReply()
+		*err = errInterrupted
 	case len(parts) > 1, parts[0].isMulti && sc.crossConnection:
 		*err = errSplit
 	default:

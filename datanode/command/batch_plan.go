@@ -1,6 +1,8 @@
 package command
 
 import (
+	"slices"
+
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/route"
 	"github.com/atolldb/atoll/datanode/script"
@@ -19,6 +21,7 @@ type planned struct {
 	failed        bool           // The command was executed and replied with an error.
 	retried       bool           // The command was blocked before, and was counted on its first attempt.
 	monitored     bool           // The command has already been sent to MONITOR clients.
+	repeated      bool           // The command has run in a discarded batch, which has logged it and charged its rates.
 	unshardable   bool           // The command has run a script that a sharded namespace would have aborted.
 	slot          int16          // For kindRouted, see candidate.routedSlot.
 	shard         *activeShard   // Set if the command needs a certain shard of a sharded namespace.
@@ -87,7 +90,7 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHan
 		*c = candidate{ex: e, session: s, args: cmds[i].Args, store: handle.Store(), handle: handle, primary: primary, writeRefusal: writeRefusal}
 		c.followsRouted = i > 0 && dst[0].kind == kindRouted
 		p := c.planCommand()
-		alone := p.needsOwnRound() || p.kind == kindStandalone || p.kind == kindPrimarySession || p.kind == kindData && (p.flags&family.FlagExclusive != 0 || p.script != nil && s.request.ownBatch)
+		alone := p.runsAlone(s)
 		if s.isExec(&p) && (s.multi.writes || e.pauses.Any() && c.queuedMayWrite()) {
 			p.flags |= family.FlagWrite // CLIENT PAUSE WRITE must delay this EXEC.
 		}
@@ -97,8 +100,14 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHan
 		if i > 0 && (alone || first || (p.kind == kindForward) != (dst[0].kind == kindForward) || (p.kind == kindRouted) != c.followsRouted) {
 			break
 		}
+		if i > 0 && dst[0].flags&family.FlagWatch != 0 && p.flags&family.FlagWrite != 0 {
+			break // A batch of writes may already have other connections' writes, which WATCH would take for later ones.
+		}
 		if p.shard != nil && !shards.add(&p, bytes < sharedBatchBytesMax && !s.room.active) {
 			break
+		}
+		if i == retainCommands { // Save a long pipeline the steps in which append would grow its plan.
+			dst = slices.Grow(dst, min(len(cmds), limit, sharedBatchCommandsMax)-i)
 		}
 		dst = append(dst, p)
 		bytes += len(cmds[i].Raw)
@@ -113,6 +122,24 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHan
 	}
 	*c = candidate{} // Drop the arguments, which would keep the connection's buffer alive.
 	return dst
+}
+
+// runsAlone reports whether the planned command can't share a batch with the session's other commands.
+func (p *planned) runsAlone(s *Session) bool {
+	switch p.kind {
+	case kindStandalone, kindPrimarySession:
+		return true
+	case kindData:
+		if p.script != nil && (s.request.ownBatch || s.request.long) {
+			return true
+		}
+		if p.flags&family.FlagExclusive != 0 { // Without a budget, the other commands could keep the whole shard locked for long.
+			return !s.batcher.planning
+		}
+		return false
+	default:
+		return p.needsOwnRound()
+	}
 }
 
 // mayBlock reports whether a planned command may block, or streams its reply to the connection itself.
@@ -146,6 +173,7 @@ func (sc *scratch) buildTxOptions(parts []batchPart, handle StoreHandle) store.T
 	sc.hashes = sc.hashes[:0]
 	r := store.TxOptions{Revision: handle.View().Revision(), Frees: true, Gathered: sc.crossConnection, Waits: sc.onWait, Memory: parts[0].session.MemoryAccount()}
 	sc.admission = parts[0].session.place.admission // A copy, because AUTH in a transaction changes the session's.
+	r.Work = sc.work
 	r.Flush = parts[0].session.sharedFlush
 	r.Admission, r.Yields = &sc.admission, parts[0].session.ns.restrictions.executionLimit() != 0
 	for i := range parts {

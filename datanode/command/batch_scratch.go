@@ -7,10 +7,12 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/internal/blocking"
 	"github.com/atolldb/atoll/datanode/command/internal/eviction"
+	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/command/internal/searchcmd"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/command/internal/tracking"
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/tidwall/redcon"
@@ -50,6 +52,30 @@ type scratch struct {
 	waiterCall      *waiterCall
 	denials         []pendingDenial
 	cursors         searchcmd.Journal
+	published       []pubsub.Pending // The messages of the batch's transactions and scripts. They are delivered after the commit.
+	batchWork
+}
+
+// batchWork is a batch's state for the budget of work (batch_interrupt.go).
+type batchWork struct {
+	work        *work.Budget  // Nil if the requests have no budget.
+	ownWork     work.Budget   // What work usually points to.
+	timeSlice   time.Duration // If not zero, the batch ends once its requests have together used this much.
+	currentPart int           // The index of the part whose commands are being called.
+}
+
+// limitWork gives each request of the following batches a budget.
+func (w *batchWork) limitWork(e *Executor) {
+	if w.ownWork.Clock == nil {
+		w.ownWork.Clock = e.elapsed
+	}
+	w.ownWork.Used = 0
+	w.work = &w.ownWork
+}
+
+// timeSliceIsUp reports whether the remaining requests must wait for the event loop's next iteration.
+func (w *batchWork) timeSliceIsUp() bool {
+	return w.timeSlice != 0 && w.work.Used >= w.timeSlice
 }
 
 // lazyScratch is a session's own scratch. It is allocated on first use, because a session in an event loop needs none, and it would
@@ -85,14 +111,16 @@ type batchPart struct {
 	// isMulti is true if the commands are a MULTI/EXEC transaction. They then take effect together or not at all, and
 	// their replies form one array.
 	isMulti bool
+	caching bool          // Whether CLIENT CACHING was in effect when the batch began.
 	took    time.Duration // The part's share of the batch's duration.
 
 	// The remaining fields are only used by a Batcher.
-	number   int              // The session's position in the order of the iteration's offers.
-	offered  []redcon.Command // All commands that were offered, beginning with those in cmds, or with their EXEC.
-	answered int              // The number of commands in offered that have their replies.
-	exec     planned          // The plan for EXEC, if isMulti is true.
-	finalErr error            // The error of a transaction that can't be tried again, because its connection is closing.
+	number       int              // The session's position in the order of the iteration's offers.
+	offered      []redcon.Command // All commands that were offered, beginning with those in cmds, or with their EXEC.
+	answered     int              // The number of commands in offered that have their replies.
+	exec         planned          // The plan for EXEC, if isMulti is true.
+	watchChanged bool             // The transaction executes nothing, because a watched key has changed.
+	finalErr     error            // The error of a transaction that can't be tried again, because its connection is closing.
 }
 
 // beginBatch prepares the context that the commands of a batch share.
@@ -104,7 +132,10 @@ func (e *Executor) beginBatch(sc *scratch, parts []batchPart, handle StoreHandle
 		}
 	}
 	for i := range parts {
-		parts[i].replyStart, parts[i].done = parts[i].session.Out.Len(), 0
+		part := &parts[i]
+		part.replyStart = part.session.Out.Len()
+		part.done = 0
+		part.caching = part.session.tracking.Caching
 	}
 	sc.margin = marginUndecided
 	sc.ctx = Ctx{Env: e.env, ex: e, handle: handle, scratch: sc, crossConnection: sc.crossConnection}
@@ -115,6 +146,7 @@ func (e *Executor) beginBatch(sc *scratch, parts []batchPart, handle StoreHandle
 // endBatch adds the batch's keyspace hits and misses to the statistics, and ends the batch's transaction, if any, which
 // releases the locks. st is nil for a session without a namespace. err is the batch's result.
 func (sc *scratch) endBatch(st *namespaceState, err error) {
+	sc.published = nil
 	if st != nil {
 		if err == nil {
 			st.counters.CountLookups(&sc.ctx.Looks)

@@ -64,7 +64,7 @@ type segment struct {
 
 // mayJoinOtherShards reports whether a planned command may be in a batch over several shards.
 func (p *planned) mayJoinOtherShards() bool {
-	return p.flags&(family.FlagScript|family.FlagBlocking|family.FlagWatch) == 0
+	return p.flags&(family.FlagScript|family.FlagBlocking|family.FlagWatch|family.FlagExclusive) == 0
 }
 
 // plannedShards describes the shards of the commands that have been planned for a batch.
@@ -184,6 +184,8 @@ func (m *multiShardBatch) batchOf(shard *activeShard) *shardBatch {
 	sb.shard, sb.writes, sb.prefetched, sb.calls = shard, false, 0, 0
 	// As in an event loop, the commit doesn't wait until the writes are durable.
 	sb.own.crossConnection, sb.own.onWait, sb.own.awaitIndex, sb.own.diskReads = true, m.sc.onWait, 0, 0
+	sb.own.work = m.sc.work
+	sb.own.timeSlice = m.sc.timeSlice
 	return sb
 }
 
@@ -216,6 +218,7 @@ func (m *multiShardBatch) call() bool {
 // callSegments takes the place of callBatchCommands.
 func (m *multiShardBatch) callSegments() (err error) {
 	defer func() {
+		m.sc.work.Stop()
 		if recover() != nil { // The command panics again in its next batch, which reports that.
 			err = errSplit
 		}

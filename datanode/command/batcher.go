@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/route"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/tidwall/redcon"
 )
@@ -26,9 +25,9 @@ import (
 //
 // A client must not notice that it shares a batch. Therefore:
 //
-//   - Only commands whose cost is roughly proportional to the size of their arguments (FlagShort) are added, also as a
-//     transaction (batcher_multi.go), and also if they may block on keys (batcher_blocking.go). A command that may wait for
-//     another process, a pause or a full socket is executed on its connection's own goroutine.
+//   - Each request has a budget of work. If it uses that up, it is undone and runs again on its connection's own goroutine
+//     (batch_interrupt.go). So does a request that must wait for another process, a pause or a full socket.
+//   - A namespace's batches have a time slice. The requests that don't fit are offered again in the next iteration.
 //   - A session whose keys or members are on disk is added only after a preload has read them in the background. Other
 //     disk reads, such as those of a range, can't be predicted. A batch that often waited for the disk is therefore
 //     reported as Cold, and package resp moves its connections to goroutines.
@@ -50,12 +49,14 @@ import (
 // loop calls Begin, then Offer for each connection, then SortBatches, Execute and End. While the loop is in Execute, other
 // goroutines may call Execute too, to share the work.
 type Batcher struct {
+	// OneTenant says that the event loop serves a single namespace, whose time slices may then be longer.
+	OneTenant bool
+
 	ex        *Executor
 	handle    StoreHandle
 	nowMS     int64
 	candidate candidate
 	preloader preloader
-	routing   *route.Router // Set if the last offer waits for its replies.
 	prefetch  store.KeyPrefetch
 	queueing  scratch      // For the commands that Offer executes itself.
 	groups    []batchGroup // The groups of this iteration. Elements beyond the length are retained for reuse.
@@ -72,13 +73,15 @@ type Batcher struct {
 
 // batcherState is a session's state for batches that it shares with other connections.
 type batcherState struct {
-	planning bool // A Batcher is planning the session's commands, so slow planning would delay other connections.
-	preloads int  // Number of preloads that were started for the commands that are being offered.
+	planning  bool // A Batcher is planning the session's commands, so slow planning would delay other connections.
+	preloads  int  // Number of preloads that were started for the commands that are being offered.
+	publishes bool // The offered commands must pass the subscribe barrier.
 
 	// The remaining fields describe the session's last cross-connection batch.
-	writes     []bool // For each command, whether it may have written.
-	replyStart int    // The offset of the replies that depend on the batch.
-	served     bool   // The reply is that of a blocked command which another client's batch has served.
+	writes         []bool // For each command, whether it may have written.
+	replyStart     int    // The offset of the replies that depend on the batch.
+	served         bool   // The reply is that of a blocked command which another client's batch has served.
+	repliesMayWait bool   // See Session.RepliesMayWait.
 }
 
 // batchGroup holds commands of several sessions that can share a batch. In one iteration of the event loop, each
@@ -97,16 +100,14 @@ type batchGroup struct {
 type groupKind uint8
 
 const (
-	groupReads    groupKind = iota // The sessions only read, and share their locks.
-	groupWrites                    // Each session has a command that writes.
-	groupServed                    // The sessions have their replies, which depend on an earlier batch's commit.
-	groupAnswered                  // The sessions have their replies, which may be sent at once.
+	groupReads     groupKind = iota // The sessions only read, and share their locks.
+	groupWrites                     // Each session has a command that writes.
+	groupPublishes                  // The sessions' next commands are plain PUBLISH commands.
+	groupServed                     // The sessions have their replies, which depend on an earlier batch's commit.
+	groupAnswered                   // The sessions have their replies, which may be sent at once.
 )
 
 const (
-	// restCommandsMax limits the commands that may follow a transaction or a blocking command in an offer. They need further
-	// iterations, each with a write to the socket, so a longer pipeline is faster on its own goroutine.
-	restCommandsMax = 16
 	// Between iterations of the event loop, a Batcher retains memory for at most this many sessions, and commands per session.
 	retainParts    = 2048
 	retainCommands = 32
@@ -136,16 +137,17 @@ const (
 	Refused Verdict = iota
 	// Added means that the commands, or the first of them, will be answered in this iteration.
 	Added
-	// OnDisk means that the commands need rows that aren't in memory, or replies from other shards. The caller must call Batcher.Preload next.
+	// OnDisk means that the commands need rows that aren't in memory. The caller must call Batcher.Preload next.
 	OnDisk
 	// Blocked means that the first command waits for keys. The caller offers the commands again after a call of
 	// Session.Suspension.Wake, or passes them to Executor.Execute.
 	Blocked
+	// Routed means that the commands have been sent to other shards. The caller must call Batcher.AwaitShards next.
+	Routed
 )
 
-// Offer adds a session's commands to the iteration, if they are short and don't have to wait for the disk or another
-// process. It may add only those up to the edge of a transaction or of a blocking command (see BatchResult.Rests). With any
-// other verdict than Added, none of the commands is answered.
+// Offer adds a session's commands to the iteration, unless they have to wait for the disk or another process. It may add only the
+// first of them (see BatchResult.Rests). With any other verdict than Added, none of the commands is answered.
 func (b *Batcher) Offer(s *Session, cmds []redcon.Command) Verdict {
 	preloads := s.batcher.preloads
 	s.batcher = batcherState{writes: s.batcher.writes[:0], replyStart: s.Out.Len()}
@@ -159,22 +161,20 @@ func (b *Batcher) Offer(s *Session, cmds []redcon.Command) Verdict {
 		return Refused
 	}
 	part := b.nextPart(len(b.groups)) // The plan decides the group, so the part begins in an unused one.
-	part.session, s.writes.sharedKnown, s.batcher.planning = s, false, true
+	part.session = s
+	s.writes.sharedKnown = false
+	s.batcher.planning = true
 	verdict := b.offerPart(part, cmds, preloads)
-	if s.batcher.planning = false; verdict != Added {
+	s.batcher.planning = false
+	if verdict != Added {
 		part.reset()
 	}
 	return verdict
 }
 
-// Preload reads, in the background, the rows for which Offer has just returned OnDisk, or waits for the replies. It then calls
-// done, possibly before it returns. done must not block. The caller offers the commands again in a later iteration.
+// Preload reads, in the background, the rows for which Offer has just returned OnDisk. It then calls done, possibly before it
+// returns. done must not block. The caller offers the commands again in a later iteration.
 func (b *Batcher) Preload(done func()) {
-	if r := b.routing; r != nil {
-		b.routing = nil
-		r.Notify(done)
-		return
-	}
 	b.preloader.Start(done)
 	b.preloader.Reset(nil)
 }
@@ -183,52 +183,52 @@ func (b *Batcher) Preload(done func()) {
 // the commands.
 func (b *Batcher) offerPart(part *batchPart, cmds []redcon.Command, preloads int) Verdict {
 	s := part.session
-	admitted, queued := b.planAndAdmit(part, cmds), false
-	if admitted && part.plan[0].kind == kindRouted && part.mayRouteInLoop() {
+	if !b.planAndAdmit(part, &b.candidate, cmds) {
+		return Refused
+	}
+	if part.mayRouteInLoop() {
 		return b.startRouted(part)
 	}
-	for admitted && b.executeQueueing(part) {
-		queued, cmds = true, cmds[part.done:]
-		admitted = len(cmds) > 0 && !s.conn.ending() && b.planAndAdmit(part, cmds)
+	if part.changesOnlySession() {
+		b.offerAfterSessionCommands(part, cmds)
+		return Added
 	}
-	if admitted && part.plan[0].kind == kindStandalone && s.isExec(&part.plan[0]) { // Other kinds run on another node.
-		// After OnDisk the caller offers all commands again, so a preload must not follow queued commands.
-		admitted = !(queued && s.namespaceIn(b.handle.Store()).WantsPreload()) && b.planTransaction(part)
-	}
-	kind, short := groupAnswered, false
-	if admitted {
-		kind, short = groupKindOf(part.plan)
-	}
-	switch {
-	case !short && !queued:
+	kind, ok := b.chooseGroup(part)
+	if !ok {
 		return Refused
-	case !short: // The replies so far are sent, and the caller offers the other commands again.
-		part.plan, part.isMulti, kind = part.plan[:0], false, groupAnswered
-	case !queued && b.preloader.collect(b.ex, part, b.handle.Store(), preloads):
+	}
+	if b.preloader.collect(b.ex, part, b.handle.Store(), preloads) {
 		s.batcher.preloads = preloads + 1
 		return OnDisk
 	}
-	if part.isMulti {
-		s.multi.running, s.multi.before = true, s.settings()
-		s.batcher.writes = append(s.batcher.writes, kind == groupWrites)
-	} else {
-		for i := range part.plan {
-			s.batcher.writes = append(s.batcher.writes, part.plan[i].flags&family.FlagWrite != 0)
-		}
-	}
-	s.batcher.replyStart = s.Out.Len()
-	part.offered, part.cmds, part.done = cmds, part.cmds[:len(part.plan)], 0
-	b.add(part, kind)
+	b.addPlanned(part, cmds, kind)
 	return Added
 }
 
-// planAndAdmit plans the leading commands that form one batch, and reports whether they may run now.
-func (b *Batcher) planAndAdmit(part *batchPart, cmds []redcon.Command) bool {
+// offerAfterSessionCommands executes the leading commands that change only the session, and adds the part. The commands that
+// follow join a batch if they can do so at once. Otherwise the caller offers them again.
+func (b *Batcher) offerAfterSessionCommands(part *batchPart, cmds []redcon.Command) {
 	s := part.session
-	part.cmds, part.plan = cmds, b.ex.plan(slices.Grow(part.plan[:0], min(len(cmds), sharedBatchCommandsMax)), &b.candidate, s, b.handle, cmds, len(cmds))
-	if n := len(part.plan); n < len(cmds) && !b.mayContinueLater(s, &part.plan[n-1], cmds[n-1:]) {
-		return false
+	admitted := true
+	for admitted && part.changesOnlySession() {
+		cmds = cmds[b.executeSessionCommands(part):]
+		admitted = len(cmds) > 0 && !s.conn.ending() && b.planAndAdmit(part, &b.candidate, cmds)
 	}
+	if admitted && !s.namespaceIn(b.handle.Store()).WantsPreload() {
+		if kind, ok := b.chooseGroup(part); ok {
+			b.addPlanned(part, cmds, kind)
+			return
+		}
+	}
+	part.withdraw()
+	b.addPlanned(part, cmds, groupAnswered)
+}
+
+// planAndAdmit plans the leading commands that form one batch, and reports whether they may run now.
+func (b *Batcher) planAndAdmit(part *batchPart, c *candidate, cmds []redcon.Command) bool {
+	s := part.session
+	part.cmds = cmds
+	part.plan = b.ex.plan(part.plan[:0], c, s, b.handle, cmds, len(cmds))
 	if b.ex.countRunnableOrDelay(s, b.handle, part.plan, cmds) < len(part.plan) {
 		s.stopAttempt(proceed) // Executor.Execute admits the commands again.
 		return false
@@ -236,21 +236,60 @@ func (b *Batcher) planAndAdmit(part *batchPart, cmds []redcon.Command) bool {
 	return true
 }
 
-// mayContinueLater reports whether an offer may be split behind cmds[0], for which last is the plan. That is the case at the edges
-// of a transaction and of a blocking command.
-func (b *Batcher) mayContinueLater(s *Session, last *planned, cmds []redcon.Command) bool {
-	if len(cmds) > 1+restCommandsMax {
-		return false
+// chooseGroup returns the kind of group for the part's planned commands. ok is false if they need a goroutine.
+func (b *Batcher) chooseGroup(part *batchPart) (kind groupKind, ok bool) {
+	first := &part.plan[0]
+	if first.isPlainPublish() {
+		return groupPublishes, true
 	}
-	if s.multi.open || last.opensTransaction() || last.mayBlock(cmds[0].Args) {
+	if first.kind == kindStandalone && part.session.isExec(first) && !b.planTransaction(part) {
+		return 0, false
+	}
+	kind = groupReads
+	for i := range part.plan {
+		p := &part.plan[i]
+		if !p.mayShareBatch() {
+			return 0, false
+		}
+		if p.kind == kindData && p.flags&family.FlagWrite != 0 {
+			kind = groupWrites
+		}
+	}
+	return kind, true
+}
+
+// mayShareBatch reports whether the planned command may be in a batch with other connections' commands.
+func (p *planned) mayShareBatch() bool {
+	switch p.kind {
+	case kindRefused, kindPlain:
 		return true
-	}
-	next := find(b.ex.table.byName, cmds[1].Args[0])
-	if next == nil {
+	case kindData:
+		if p.flags&family.FlagScript != 0 && p.script == nil { // It may have to be loaded or compiled first.
+			return false
+		}
+		return p.cmd.isInterruptible()
+	default:
 		return false
 	}
-	mayBeShort := next.Flags&family.FlagShort != 0 || next.More != nil
-	return next.Name == "multi" || mayBeShort && next.MayBlock(cmds[1].Args)
+}
+
+// addPlanned adds a part whose plan is for the first of the offered commands.
+func (b *Batcher) addPlanned(part *batchPart, offered []redcon.Command, kind groupKind) {
+	s := part.session
+	if part.isMulti {
+		s.multi.running = true
+		s.multi.before = s.settings()
+		s.batcher.writes = append(s.batcher.writes, kind == groupWrites || s.multi.publishes)
+	} else {
+		for i := range part.plan {
+			s.batcher.writes = append(s.batcher.writes, part.plan[i].flags&family.FlagWrite != 0)
+		}
+	}
+	s.batcher.replyStart = s.Out.Len()
+	part.offered = offered
+	part.cmds = part.cmds[:len(part.plan)]
+	part.done = 0
+	b.add(part, kind)
 }
 
 // add moves part, which nextPart has returned for the first unused group, to its namespace's group of the given kind.
@@ -321,24 +360,6 @@ func (b *Batcher) nextPart(i int) *batchPart {
 		part.reset()
 	}
 	return part
-}
-
-// groupKindOf returns the kind of group for a session's planned commands. short is false unless they are all short enough for a
-// batch with other connections' commands.
-func groupKindOf(plan []planned) (kind groupKind, short bool) {
-	for i := range plan {
-		p := &plan[i]
-		switch {
-		case p.kind == kindRefused || p.kind == kindPlain:
-		case p.kind == kindData && p.flags&family.FlagExclusive == 0 && (p.flags&family.FlagShort != 0 || p.scriptCanShareBatch()):
-			if p.flags&family.FlagWrite != 0 {
-				kind = groupWrites
-			}
-		default:
-			return kind, false
-		}
-	}
-	return kind, true
 }
 
 // SortBatches sorts the iteration's batches so that those with fewer commands run first, and prefetches their keys. Among equals, reads

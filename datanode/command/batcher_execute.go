@@ -46,6 +46,11 @@ const (
 	costBytes    = 512
 	// roundTxBytesMax is the size of the largest transaction that leaves its commit to the end of the round.
 	roundTxBytesMax = 16 << 10
+
+	// timeSlice limits the work of a group in one iteration, beyond what the size of its commands accounts for. A loop with a single
+	// tenant has longer slices, because each slice costs a commit, and another offer of the requests that didn't fit.
+	timeSlice          = 300 * time.Microsecond
+	timeSliceOneTenant = 2 * time.Millisecond
 )
 
 // BatchScratch is the working memory that one goroutine reuses across its calls of Batcher.Execute.
@@ -92,15 +97,28 @@ func (b *Batcher) Execute(sc *BatchScratch, waits func(), done func(r BatchResul
 	sc.batcher, sc.waits, sc.done = b, waits, done
 	sc.endRound() // A stalled worker may have left one open.
 	for i := int(b.next.Add(1)) - 1; i < len(b.groups); i = int(b.next.Add(1)) - 1 {
-		g := &b.groups[i]
-		for parts := g.parts; len(parts) > 0; {
-			n, cost := g.nextRange(parts)
-			sc.start(g, parts[:n], cost)
-			parts = parts[n:]
-		}
+		sc.executeGroup(&b.groups[i])
 	}
 	sc.endRound()
 	sc.batcher, sc.waits, sc.done = nil, nil, nil
+}
+
+// executeGroup executes the commands of a group until its time slice is used up.
+func (sc *BatchScratch) executeGroup(g *batchGroup) {
+	timeLeft := timeSlice
+	if sc.batcher.OneTenant {
+		timeLeft = timeSliceOneTenant
+	}
+	for parts := g.parts; len(parts) > 0; {
+		n, cost := g.nextRange(parts)
+		for i := range parts[:n] {
+			if timeLeft <= 0 || parts[i].session.AwaitsSubscribeBarrier() {
+				parts[i].withdraw()
+			}
+		}
+		timeLeft -= sc.start(g, parts[:n], cost, timeLeft)
+		parts = parts[n:]
+	}
 }
 
 // nextRange returns how many of the parts are executed before any of their replies is sent, and their cost. For reads, the
@@ -122,8 +140,9 @@ func (g *batchGroup) nextRange(parts []batchPart) (n, cost int) {
 	return len(parts), cost
 }
 
-// start executes the commands of some of a group's parts, and adds them to the round.
-func (sc *BatchScratch) start(g *batchGroup, parts []batchPart, cost int) {
+// start executes the commands of some of a group's parts, and adds them to the round. It returns the part of timeLeft that
+// their first batch has used.
+func (sc *BatchScratch) start(g *batchGroup, parts []batchPart, cost int, timeLeft time.Duration) (used time.Duration) {
 	b := sc.batcher
 	oneShard := g.ns != nil || bindToOneShard(parts)
 	if !oneShard { // Such a batch commits by itself, in executeRemaining.
@@ -138,17 +157,29 @@ func (sc *BatchScratch) start(g *batchGroup, parts []batchPart, cost int) {
 		r.commands += len(parts[i].plan)
 	}
 	r.crossConnection, r.diskReads, r.awaitIndex, r.hadNoWrite, r.onWait = true, 0, g.awaitIndex, false, sc.waits
-	if oneShard && (g.kind == groupReads || g.kind == groupWrites) {
+	r.limitWork(b.ex)
+	r.timeSlice = timeLeft
+	switch {
+	case r.commands == 0:
+	case g.kind == groupPublishes:
+		r.runRecovering(b.ex, func() {
+			for i := range parts {
+				b.publishLeading(&r.scratch, &parts[i])
+			}
+		})
+	case oneShard:
 		r.runRecovering(b.ex, func() { sc.runFirstBatch(r) })
 	}
+	used = r.ownWork.Used
 	b.mu.Lock()
 	b.round.ranges = append(b.round.ranges, r)
-	b.round.cost += cost
+	b.round.cost += cost + int(used.Microseconds())
 	full := b.round.cost >= roundCostMax
 	b.mu.Unlock()
 	if full {
 		sc.endRound()
 	}
+	return used
 }
 
 // runFirstBatch runs as many of the commands as fit into one batch. It leaves a small commit to the end of the round.
@@ -278,6 +309,12 @@ func (b *Batcher) executeRemaining(r *partRange) {
 	r.evictAfterSharedBatch(b.handle)
 	for parts, n := r.parts, len(r.first.parts); len(parts) > 0; {
 		b.withdrawStoppedParts(&r.scratch, parts[:n])
+		if r.timeSliceIsUp() {
+			for i := range parts {
+				parts[i].withdraw()
+			}
+			return
+		}
 		// Skip sessions with no commands left, or the next batch would wait for the same lock again.
 		for len(parts) > 0 && !parts[0].hasCommandsLeft() {
 			parts = parts[1:]

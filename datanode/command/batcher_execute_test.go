@@ -80,7 +80,7 @@ func lastIndex(b *commandtest.Bench) uint64 { return b.Node.Data.Applied().Index
 
 // withCommand returns a bench that also has a short write command, which takes one key.
 func withCommand(t *testing.T, name string, run func(*family.Ctx)) *commandtest.Bench {
-	spec := family.Spec{Name: name, Arity: 2, Flags: family.FlagWrite | family.FlagShort, Keys: family.At("1 RW update"), Scope: family.ScopeTenant, Run: run}
+	spec := family.Spec{Name: name, Arity: 2, Flags: family.FlagWrite, Keys: family.At("1 RW update"), Scope: family.ScopeTenant, Run: run}
 	return commandtest.NewWith(t, append(slices.Clone(command.All()), spec), command.Limits{})
 }
 

@@ -11,57 +11,84 @@ import "github.com/atolldb/atoll/datanode/command/family"
 //   - If the server refuses one of the commands, or the batch must be split for another reason, the batch is discarded.
 //     Executor.Execute then runs the transaction again, and writes the error if there is one. Only a transaction whose
 //     connection is closing gets its error at once (batchPart.finalErr).
-//   - A transaction with watched keys never shares a batch, because it wouldn't notice the uncommitted writes of earlier parts.
-//   - Its commands are short data commands, and no monitor sees them, so discarding them leaves no trace.
+//   - Watches notice only committed writes. So a batch ends before a transaction if it has already used a watched key.
+//   - The commands don't change the session, and no monitor sees them, so discarding them leaves no trace.
 
 // retainQueued is the number of short commands for which a session keeps the memory between transactions: less than 2 KiB.
 const retainQueued = 8
 
-// opensTransaction reports whether the planned command is MULTI.
-func (p *planned) opensTransaction() bool { return p.kind == kindStandalone && p.cmd.Name == "multi" }
-
-// executeQueueing executes the part's planned commands if they only open a transaction or are queued in one, and reports whether it
-// has done so.
-func (b *Batcher) executeQueueing(part *batchPart) bool {
-	s := part.session
-	switch {
-	case s.multi.open:
-		for i := range part.plan {
-			if kind := part.plan[i].kind; kind != kindQueue && kind != kindRefused {
-				return false
-			}
-		}
-	case part.plan[0].opensTransaction():
-		part.plan[0].kind = kindPlain
-	default:
+// changesOnlySession reports whether the part's planned commands need no lock, because they are queued in a transaction or have
+// FlagOwnSession.
+func (part *batchPart) changesOnlySession() bool {
+	s, first := part.session, &part.plan[0]
+	if first.kind == kindStandalone {
+		return first.flags&family.FlagOwnSession != 0 && s.primary.session == nil // Closing that session may wait.
+	}
+	if !s.multi.open {
 		return false
 	}
-	sc := &b.queueing
-	sc.crossConnection, sc.parts[0] = true, *part
-	b.ex.runBatchTx(sc, sc.parts[:], b.handle, false)
-	part.done, sc.parts[0] = sc.parts[0].done, batchPart{}
-	s.activity.commands.Add(uint64(part.done))
+	for i := range part.plan {
+		if kind := part.plan[i].kind; kind != kindQueue && kind != kindRefused {
+			return false
+		}
+	}
 	return true
+}
+
+// executeSessionCommands executes a part for which changesOnlySession is true, and returns the number of commands answered.
+func (b *Batcher) executeSessionCommands(part *batchPart) int {
+	if part.plan[0].kind == kindStandalone {
+		part.plan[0].kind = kindPlain
+	}
+	sc := &b.queueing
+	sc.crossConnection = true
+	sc.parts[0] = *part
+	b.ex.runBatchTx(sc, sc.parts[:], b.handle, false)
+	answered := sc.parts[0].done
+	sc.parts[0] = batchPart{}
+	part.session.activity.commands.Add(uint64(answered))
+	return answered
 }
 
 // planTransaction replaces the part's EXEC with the queued commands, and reports whether they may share a batch.
 func (b *Batcher) planTransaction(part *batchPart) bool {
 	s, t := part.session, &part.session.multi
-	if t.aborted || t.moved || t.watched.Len() > 0 || s.primary.watches > 0 || s.place.watchLost || s.PushQueue() != nil ||
-		len(t.cmds) == 0 || len(t.cmds) > b.ex.limits.RunCommands || t.flags&family.FlagScript != 0 ||
-		b.ex.sessions.monitors.HasMonitorFor(&s.auth.grant) {
+	switch {
+	case t.aborted, t.moved, s.primary.watches > 0, s.place.watchLost: // EXEC executes nothing.
+		return false
+	case len(t.cmds) > b.ex.limits.RunCommands, t.watched.Len() > b.ex.limits.RunCommands:
+		return false
+	case s.PushQueue() != nil, b.ex.sessions.monitors.HasMonitorFor(&s.auth.grant):
 		return false
 	}
-	part.exec, part.cmds, part.isMulti = part.plan[0], t.cmds, true
+	part.exec = part.plan[0]
+	part.cmds = t.cmds
+	part.isMulti = true
 	t.running = true // Otherwise the commands would be planned for queueing.
 	part.plan = b.ex.plan(part.plan[:0], &b.candidate, s, b.handle, t.cmds, len(t.cmds))
 	t.running = false
 	for i := range part.plan {
-		if part.plan[i].kind != kindData {
+		if !part.plan[i].takesEffectAtCommit() {
 			return false
 		}
 	}
-	return len(part.plan) == len(t.cmds)
+	return len(part.plan) == len(t.cmds) && usesData(part.plan)
+}
+
+// takesEffectAtCommit reports whether a transaction's planned command leaves no trace if its batch is discarded.
+func (p *planned) takesEffectAtCommit() bool {
+	if p.kind != kindPlain {
+		return p.kind == kindData
+	}
+	return p.flags&publishes == publishes || p.flags&(family.FlagSession|family.FlagNetwork) == 0
+}
+
+// skipTransaction answers an EXEC whose watched keys have changed.
+func (part *batchPart) skipTransaction() {
+	part.session.Out.NullArray()
+	part.watchChanged = true
+	part.plan = append(part.plan[:0], planned{end: part.session.Out.Len()}) // The statistics count no command for it.
+	part.done = 1
 }
 
 // finishTransaction ends a transaction whose reply is written, and accounts for its EXEC.

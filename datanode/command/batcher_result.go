@@ -1,6 +1,7 @@
 package command
 
 import (
+	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/tidwall/redcon"
 )
@@ -57,8 +58,27 @@ func (sc *BatchScratch) addSession(part *batchPart) {
 	}
 	if len(rest) == 0 || s.conn.ending() || s.Out.Overflowed() {
 		rest = nil
+		s.pubsub.synced = false
+		s.batcher.publishes = false
 	}
+	s.batcher.repliesMayWait = sc.batcher.mayAnswerTogether(s, rest)
 	to.Numbers, to.Rests, to.Replies = append(to.Numbers, part.number), append(to.Rests, rest), append(to.Replies, part.answered)
+}
+
+// RepliesMayWait reports whether the replies of the session's last BatchResult may stay in the buffer while its other commands are
+// offered again. That saves a write to the socket.
+func (s *Session) RepliesMayWait() bool { return s.batcher.repliesMayWait }
+
+// waitingReplyBytesMax limits the replies for which RepliesMayWait is true.
+const waitingReplyBytesMax = 16 << 10
+
+// mayAnswerTogether reports whether the session's buffered replies may wait for those of the rest of its pipeline.
+func (b *Batcher) mayAnswerTogether(s *Session, rest []redcon.Command) bool {
+	if len(rest) == 0 || s.PushQueue() != nil || s.Out.Len() > waitingReplyBytesMax {
+		return false
+	}
+	next := find(b.ex.table.byName, rest[0].Args[0])
+	return next != nil && next.Flags&family.FlagBlocking == 0
 }
 
 // pendingCommit returns what the replies of a partRange must wait for, or nil.
@@ -68,7 +88,10 @@ func (b *Batcher) pendingCommit(r *partRange) *PendingCommit {
 	if g.kind == groupReads {
 		level |= store.Seen
 	}
-	if g.kind == groupAnswered || st.IsDurable(r.awaitIndex, level) && (!needsLease || st.IsDurable(0, store.Async)) {
+	if g.kind == groupAnswered || g.kind == groupPublishes {
+		return nil
+	}
+	if st.IsDurable(r.awaitIndex, level) && (!needsLease || st.IsDurable(0, store.Async)) {
 		return nil
 	}
 	return &PendingCommit{handle: b.retainHandle(), index: r.awaitIndex, level: level, needsLease: needsLease, ex: b.ex}

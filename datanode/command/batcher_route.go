@@ -8,19 +8,33 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// An event loop sends short commands to other shards itself, and offers them again when replies arrive. In between, waitShard is
+// An event loop sends commands to other shards itself, and offers them again when replies arrive. In between, waitShard is
 // the session's outcome. If the round has to wait for more than its replies, Executor.Execute finishes it on a goroutine.
 
 // mayRouteInLoop reports whether an event loop may route the part's commands. Tracking clients need routeClient.run.
 func (part *batchPart) mayRouteInLoop() bool {
 	s := part.session
-	ok := s.kind == sessionClient && s.PushQueue() == nil && len(part.plan) <= retainCommands
-	for i := 0; ok && i < len(part.plan); i++ {
-		p := &part.plan[i]
-		ok = p.kind == kindRouted && !p.needsOwnRound() && p.flags&family.FlagBlocking == 0 && (p.flags&family.FlagShort != 0 || p.script != nil)
+	if part.plan[0].kind != kindRouted || len(part.plan) > retainCommands {
+		return false
 	}
-	return ok
+	if s.kind != sessionClient || s.PushQueue() != nil {
+		return false
+	}
+	for i := range part.plan {
+		p := &part.plan[i]
+		if p.needsOwnRound() || p.flags&family.FlagBlocking != 0 {
+			return false
+		}
+		if p.flags&family.FlagScript != 0 && p.script == nil { // It may have to be compiled first.
+			return false
+		}
+	}
+	return true
 }
+
+// AwaitShards calls done when replies have arrived for a session for which Offer has returned Routed, possibly before it returns.
+// done must not block. The caller offers the commands again in a later iteration.
+func (b *Batcher) AwaitShards(s *Session, done func()) { s.route.router.Notify(done) }
 
 // startRouted implements Offer for a part for which mayRouteInLoop is true.
 func (b *Batcher) startRouted(part *batchPart) Verdict {
@@ -44,8 +58,7 @@ func (b *Batcher) pollRouted(s *Session, cmds []redcon.Command) Verdict {
 	case progress == route.MayWait || s.PushQueue() != nil:
 		return Refused
 	case progress == route.Pending:
-		b.routing = s.route.router
-		return OnDisk
+		return Routed
 	}
 	s.stopAttempt(proceed)
 	s.output.flush = func() error { return nil } // The event loop sends all replies together.

@@ -22,7 +22,7 @@ func pipelineOf(lines ...string) []redcon.Command {
 	cmds := make([]redcon.Command, len(lines))
 	for i, line := range lines {
 		cmds[i].Raw = []byte(line)
-		for w := range strings.FieldsSeq(line) {
+		for w := range strings.FieldsFuncSeq(line, func(r rune) bool { return r == ' ' }) {
 			cmds[i].Args = append(cmds[i].Args, []byte(w))
 		}
 	}
@@ -134,7 +134,7 @@ func TestSharedBatchMatchesSeparateBatches(t *testing.T) {
 
 // TestPanicInSharedBatch: a command that panics fails only its own session's pipeline. The other sessions in the batch succeed.
 func TestPanicInSharedBatch(t *testing.T) {
-	bad := family.Spec{Name: "bad", Arity: 1, Flags: family.FlagWrite | family.FlagShort, Scope: family.ScopeTenant}
+	bad := family.Spec{Name: "bad", Arity: 1, Flags: family.FlagWrite, Scope: family.ScopeTenant}
 	bad.Run = func(c *family.Ctx) {
 		c.Tx.Put(c.DB, []byte("half"), store.Row{Type: store.TypeString, Data: []byte("done")})
 		panic(store.Damage{Err: fmt.Errorf("%w: block checksum", store.ErrUnreadable)})
@@ -154,7 +154,7 @@ func TestPanicInSharedBatch(t *testing.T) {
 // TestSplitBatchIsChargedOnce: when a shared batch fails and each session is retried alone, the rate limiter doesn't charge the commands
 // again.
 func TestSplitBatchIsChargedOnce(t *testing.T) {
-	bad := family.Spec{Name: "bad", Arity: 1, Flags: family.FlagReadOnly | family.FlagShort, Scope: family.ScopeTenant}
+	bad := family.Spec{Name: "bad", Arity: 1, Flags: family.FlagReadOnly, Scope: family.ScopeTenant}
 	bad.Run = func(*family.Ctx) { panic(store.Damage{Err: fmt.Errorf("%w: block checksum", store.ErrUnreadable)}) }
 	b := commandtest.NewWith(t, append(command.All(), bad), command.Limits{})
 	clock(b)
@@ -252,7 +252,7 @@ func TestRepliesWaitForCommit(t *testing.T) {
 	}
 }
 
-// TestCommandsExcludedFromSharedBatches: a command that may take long or that changes the session runs on the connection's own goroutine.
+// TestCommandsExcludedFromSharedBatches: a command that can't be interrupted, or may wait, runs on the connection's own goroutine.
 // So do the commands of an unauthenticated, muted, closed or revoked session. The revoked session gets its error there.
 func TestCommandsExcludedFromSharedBatches(t *testing.T) {
 	b := commandtest.New(t)
@@ -268,11 +268,8 @@ func TestCommandsExcludedFromSharedBatches(t *testing.T) {
 		}
 		j.Execute(new(command.BatchScratch), nil, func(command.BatchResult) { t.Errorf("%s is executed", what) })
 	}
-	for _, line := range []string{"SELECT 1", "KEYS *", "FLUSHDB", "HELLO 3", "AUTH x", "ZRANGE z 0 -1", "SCAN 0", "CLIENT REPLY OFF", "ZRANK z m", "ZPOPMIN z 1000000", "WATCH k",
-		"XREAD STREAMS s 0", "XREAD COUNT 100 STREAMS s t 0 0", "XREADGROUP GROUP g c COUNT 1 CLAIM 5 STREAMS s >", "BLMPOP 0 1 l LEFT COUNT 1000"} {
-		s := b.Session(t, commandtest.AWriteSecret)
-		refuses(line, s, line)
-		refuses(line+" behind GET", s, "GET k", line)
+	for _, line := range []string{"FLUSHDB", "HELLO 3", "AUTH x", "CLIENT REPLY OFF", "FT.SEARCH i *", "FUNCTION LIST", "WAIT 1 1", "FCALL f 0"} {
+		refuses(line, b.Session(t, commandtest.AWriteSecret), line)
 	}
 	refuses("a stranger", b.Session(t, ""), "GET k")
 	muted := b.Session(t, commandtest.AWriteSecret)
@@ -342,7 +339,7 @@ func TestSharedBatchRepliesAreBounded(t *testing.T) {
 
 // TestPanicEndsASession: after a command panics, none of the session's later commands is executed.
 func TestPanicEndsASession(t *testing.T) {
-	bad := family.Spec{Name: "bad", Arity: 1, Flags: family.FlagWrite | family.FlagShort, Scope: family.ScopeTenant}
+	bad := family.Spec{Name: "bad", Arity: 1, Flags: family.FlagWrite, Scope: family.ScopeTenant}
 	bad.Run = func(*family.Ctx) { panic("broken") }
 	b := commandtest.NewWith(t, append(slices.Clone(command.All()), bad), command.Limits{})
 	one, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
@@ -358,7 +355,7 @@ func TestPanicEndsASession(t *testing.T) {
 // TestPanicOutsideOfACommand: if the batch itself panics (here, while finding a command's keys), its connections are closed without a
 // reply. Other namespaces' batches continue, and no lock stays held.
 func TestPanicOutsideOfACommand(t *testing.T) {
-	bad := family.Spec{Name: "bad", Arity: 1, Flags: family.FlagWrite | family.FlagShort, Scope: family.ScopeTenant, Run: func(*family.Ctx) {}}
+	bad := family.Spec{Name: "bad", Arity: 1, Flags: family.FlagWrite, Scope: family.ScopeTenant, Run: func(*family.Ctx) {}}
 	bad.Keys.Find = func([][]byte, []int) []int { panic("broken") }
 	b := commandtest.NewWith(t, append(slices.Clone(command.All()), bad), command.Limits{})
 	one, same, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)

@@ -93,6 +93,7 @@ func (c *Ctx) Block(on family.On) {
 // noteWrite is called after a write command, so that the batch serves the clients that are blocked on its keys.
 func (sc *scratch) noteWrite(c *Ctx, cmd *command) {
 	switch queues := &c.Session.ns.shard.blocked; {
+	case c.Flags&family.FlagScript != 0: // Each of the script's commands has been noted.
 	case c.Flags&family.FlagExclusive != 0:
 		sc.blocking.MarkAllServableKeysReady(queues, &sc.tx)
 	case c.waiter != nil:

@@ -28,7 +28,7 @@ func connectionSpecs() []family.Spec {
 			Since: "1.0.0", Summary: "Authenticates the connection with a token.", Run: onSession(auth)},
 		{Name: "hello", Arity: -1, Flags: conn | family.FlagNoAuth | family.FlagNoScript | family.FlagSession, Scope: family.ScopeConnection, Group: "connection",
 			Since: "6.0.0", Summary: "Selects the protocol version, and optionally authenticates and names the connection.", Run: onSession(hello)},
-		{Name: "select", Arity: 2, Flags: conn | family.FlagSession, Scope: family.ScopeTenant, Group: "connection",
+		{Name: "select", Arity: 2, Flags: conn | family.FlagSession | family.FlagOwnSession, Scope: family.ScopeTenant, Group: "connection",
 			Since: "1.0.0", Summary: "Switches the connection to another database of the namespace.", Run: onSession(selectDB)},
 		{Name: "ping", Arity: -1, Flags: family.FlagFast | family.FlagSubscribed, Scope: family.ScopeTenant, Group: "connection",
 			Since: "1.0.0", Summary: "Replies with PONG, or with the given message.", Run: onSession(ping)},

@@ -81,11 +81,6 @@ func (c *candidate) prepareScript(p *planned) {
 	}
 }
 
-// scriptCanShareBatch reports whether the command calls a script that may join a cross-connection batch.
-func (p *planned) scriptCanShareBatch() bool {
-	return p.script != nil && !p.script.ConsumeBatchExclusion() && p.flags&publishes != publishes
-}
-
 // findScript returns the script or function that the call names, or compiles the script that the call contains. An
 // error is the command's reply.
 func (c *candidate) findScript() (*script.Script, error) {

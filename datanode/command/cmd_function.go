@@ -17,7 +17,7 @@ const functionFormat = 2
 func functionSpecs() []family.Spec {
 	const changes = family.FlagWrite | family.FlagNoScript | family.FlagExclusive
 	sub := func(name string, arity int, flags family.Flags, summary string, run func(*Ctx)) family.Spec {
-		return family.Spec{Name: name, Arity: arity, Flags: flags | family.FlagNoScript, Scope: family.ScopeTenant, Since: "7.0.0", Summary: summary, Run: onSession(run)}
+		return family.Spec{Name: name, Arity: arity, Flags: flags | family.FlagNoScript | family.FlagUninterruptible, Scope: family.ScopeTenant, Since: "7.0.0", Summary: summary, Run: onSession(run)}
 	}
 	kvrocksOnly := func(s family.Spec) family.Spec {
 		s.Since = "none"

@@ -40,6 +40,7 @@ type transaction struct {
 	moved   bool // The transaction is aborted because its namespace has moved.
 	resent  bool // EXEC was held by a move on another node, and has come here with the queued commands.
 	running bool // EXEC is executing the commands.
+	called  int  // The number of commands that an attempt at EXEC has called.
 	cmds    []redcon.Command
 	raw     chunk[byte]   // Memory for the contents of the queued arguments.
 	args    chunk[[]byte] // Memory for the lists of queued arguments.
@@ -51,8 +52,6 @@ type transaction struct {
 	watched   store.Watched
 	// These are the slots of the queued commands and of the watched keys. They are also kept while there is one shard, which may be split.
 	queuedSpan, watchedSpan slotspan.Span
-	// published holds the messages that the running commands have published. They are delivered after the commit.
-	published []pubsub.Pending
 	// primaryReplies is set on a replica that has forwarded the transaction. It has one element for each queued
 	// command: the primary's reply, or nil if the replica must execute the command itself.
 	primaryReplies [][]byte
@@ -121,10 +120,10 @@ func transactionSpecs() []family.Spec {
 			Since: since, Summary: summary, Run: onSession(run)}
 	}
 	return []family.Spec{
-		spec("multi", "1.2.0", "Opens a transaction. Later commands are queued until EXEC.", family.FlagFast|family.FlagInMulti, multi),
+		spec("multi", "1.2.0", "Opens a transaction. Later commands are queued until EXEC.", family.FlagFast|family.FlagInMulti|family.FlagOwnSession, multi),
 		spec("exec", "1.2.0", "Runs the queued commands atomically, unless a watched key has changed.", family.FlagInMulti, exec),
-		spec("discard", "2.0.0", "Ends the transaction without running its queued commands.", family.FlagFast|family.FlagInMulti, discard),
-		spec("unwatch", "2.2.0", "Stops watching keys.", family.FlagFast, unwatch),
+		spec("discard", "2.0.0", "Ends the transaction without running its queued commands.", family.FlagFast|family.FlagInMulti|family.FlagOwnSession, discard),
+		spec("unwatch", "2.2.0", "Stops watching keys.", family.FlagFast|family.FlagOwnSession, unwatch),
 		{Name: "watch", Arity: -2, Flags: flags | family.FlagFast | family.FlagWatch | family.FlagInMulti, Scope: family.ScopeTenant, Group: "transactions",
 			Keys: family.At("1..-1 RO"), Since: "2.2.0",
 			Summary: "Makes the next EXEC abort if any of these keys changes before it.", Run: onSession(watch)},
@@ -372,8 +371,44 @@ func (e *Executor) planMulti(part *batchPart, handle StoreHandle) Error {
 	return noRefusal
 }
 
-// undo reverts the effects of a failed batch on one session. It discards the session's replies and unpublished
-// messages. For a MULTI, it also restores the connection's settings and subscriptions.
+// callTransaction takes the place of callSessionCommands for the queued commands of a transaction.
+func (e *Executor) callTransaction(sc *scratch, part *batchPart, room int, others bool) (more bool, err error) {
+	s, tx := part.session, sc.ctx.Tx
+	switch {
+	case tx == nil:
+	case part.watchChanged || s.multi.watched.Changed(tx):
+		if !sc.crossConnection {
+			return false, errChanged
+		}
+		part.skipTransaction()
+		return true, nil
+	case s.multi.watched.MayChangeAtCommit(tx): // The next batch can tell.
+		return false, nil
+	case s.ns.sharded && !s.multi.committedOnPrimary() && !s.multi.queuedSpan.Within(s.ns.shard.Slots):
+		panic("command: a transaction has reached a shard that doesn't have its slot") // Its writes would be lost.
+	}
+	sc.work.Start(e.budgetFor(s.multi.called == len(part.plan)))
+	s.Out.Array(len(part.plan))
+	for i := range part.plan {
+		part.plan[i].repeated = i < s.multi.called
+		answered, err := e.answerCommand(sc, part, i, others)
+		if !answered {
+			return false, err
+		}
+		s.multi.called = max(s.multi.called, part.done)
+		if err := store.CheckTxSize(tx); err != nil {
+			return false, err
+		}
+	}
+	if err := e.endPart(sc, part); err != nil {
+		return false, err
+	}
+	sc.work.Stop()
+	return !sc.batchIsFull(part, room), nil
+}
+
+// undo reverts the effects of a failed batch on one session. It discards the session's replies.
+// For a MULTI, it also restores the connection's settings and subscriptions.
 func (part *batchPart) undo() {
 	s := part.session
 	if part.isMulti {
@@ -381,7 +416,6 @@ func (part *batchPart) undo() {
 		s.restoreSettings(s.multi.before)
 		s.restoreSubscriptions()
 	}
-	s.multi.published = nil
 	s.Out.Truncate(part.replyStart)
 	s.Out.ResetErrorCounts()
 }

@@ -160,12 +160,15 @@ func publish(c *Ctx) {
 
 func publishMessage(c *Ctx, m *Message) (receivers int) {
 	if t := &c.Session.multi; t.running {
+		if budget := c.scratch.work; budget.Limited() {
+			budget.Spend(c.scratch.deliveryCost(&c.Session.ns.state.hub, m.Channel, m.Payload))
+		}
 		if c.Session.script.running { // MULTI's arguments outlive the commit, but a script's arguments must be copied.
 			c.Tx.ChargeUntilEnd(m.Size())
 			m = m.Clone()
 		}
 		if t.primaryReplies == nil { // If the transaction was forwarded, the primary publishes the message.
-			t.published = append(t.published, pubsub.Pending{Message: m, After: c.eventCount()})
+			c.scratch.published = append(c.scratch.published, pubsub.Pending{Message: m, After: c.eventCount()})
 		}
 		return c.subscribers().ReceiverCount(m)
 	}
@@ -186,10 +189,21 @@ func (s *Session) SetSubscribeBarrier(settle func() (wait func(context.Context))
 // OnNamespaceEnter registers enter, which is called whenever the session has entered a namespace.
 func (s *Session) OnNamespaceEnter(enter func(namespace uint64)) { s.auth.onEnter = enter }
 
-// delayForSubscribeBarrier makes a command that publishes wait for other connections' earlier SUBSCRIBE commands, and reports
+// AwaitsSubscribeBarrier reports whether the commands that a Batcher has accepted publish messages, and must not overtake other
+// connections' SUBSCRIBE commands. The Batcher leaves them unanswered until PassSubscribeBarrier is called.
+func (s *Session) AwaitsSubscribeBarrier() bool { return s.batcher.publishes && !s.pubsub.synced }
+
+// PassSubscribeBarrier records that all SUBSCRIBE commands which have arrived before the session's pipeline are executed.
+func (s *Session) PassSubscribeBarrier() { s.pubsub.synced = true }
+
+// delayForSubscribeBarrier makes commands that publish wait for other connections' earlier SUBSCRIBE commands, and reports
 // whether there are any.
-func (s *Session) delayForSubscribeBarrier(p *planned) (waits bool) {
-	if s.pubsub.synced || s.pubsub.onPublish == nil || !s.isPublish(p) {
+func (s *Session) delayForSubscribeBarrier(plan []planned) (waits bool) {
+	if s.pubsub.synced || s.pubsub.onPublish == nil || !s.anyPublishes(plan) {
+		return false
+	}
+	if s.batcher.planning && plan[0].kind != kindRouted { // The event loop checks once for all of the namespace's publishers.
+		s.batcher.publishes = true
 		return false
 	}
 	s.pubsub.synced = true
@@ -202,6 +216,15 @@ func (s *Session) delayForSubscribeBarrier(p *planned) (waits bool) {
 		return ctx.Err()
 	}}
 	return true
+}
+
+func (s *Session) anyPublishes(plan []planned) bool {
+	for i := range plan {
+		if s.isPublish(&plan[i]) {
+			return true
+		}
+	}
+	return false
 }
 
 // isPublish reports whether a planned command publishes, or is the EXEC of a transaction with such a command.

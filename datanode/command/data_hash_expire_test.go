@@ -1,17 +1,14 @@
 package command_test
 
 import (
-	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/compare"
-	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
 )
@@ -64,14 +61,6 @@ func TestTranscripts74(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			compare.ExactTranscripts(t, "testdata/transcript74", func(t *testing.T) compare.Conn { return newClockedServer(t, limits) })
 		})
-	}
-}
-
-// HLEN has to count the expired fields, which can be slow, so it must not join a cross-connection batch.
-func TestHashLengthIsNotShort(t *testing.T) {
-	i := slices.IndexFunc(command.All(), func(s family.Spec) bool { return s.Name == "hlen" })
-	if command.All()[i].Flags&family.FlagShort != 0 {
-		t.Error("HLEN is said to be short")
 	}
 }
 

@@ -346,3 +346,8 @@ func (e *Executor) Resume(s *Session, v *tenant.View, state *atollpb.HandoffSess
 
 // Deprecated: Use OnBlockingWait.
 func (s *Session) OnWait(begin func() (end func())) { s.OnBlockingWait(begin) }
+
+// Deprecated: Use Offer. Publish leaves all commands to Executor.Execute.
+func (b *Batcher) Publish(s *Session, cmds []redcon.Command, stalls func()) (n, cost int) {
+	return 0, 0
+}

@@ -44,15 +44,38 @@ func (r *restrictions) executionLimit() uint64 {
 	return r.limits.Execution.Hard
 }
 
-// mayTakeLong reports whether a planned command is very large, or its time isn't bounded by the size of its arguments.
-func mayTakeLong(plan []planned, cmds []redcon.Command) bool {
+// needsTurn reports whether the planned commands must wait for the namespace's turn under a limit on execution time. The others
+// run at once, with a budget of work.
+func (s *Session) needsTurn(plan []planned, cmds []redcon.Command) bool {
+	if s.request.long || s.isExec(&plan[0]) {
+		return true
+	}
+	if s.fixedCommand != nil { // Its results are outside the reply buffer, so it can't be undone.
+		return true
+	}
 	for i := range plan {
-		p, cmd := &plan[i], &cmds[i]
-		if p.kind == kindData && p.flags&family.FlagShort == 0 || len(cmd.Args) > shortArgsMax || len(cmd.Raw) > shortBytesMax {
+		if plan[i].kind == kindData && !plan[i].cmd.isInterruptible() {
+			return true
+		}
+		if len(cmds[i].Args) > shortArgsMax || len(cmds[i].Raw) > shortBytesMax {
 			return true
 		}
 	}
 	return false
+}
+
+// passesExecutionLimit reports whether the limit on execution time doesn't delay the session's next request.
+func (s *Session) passesExecutionLimit() bool {
+	if s.turn.Held() || s.kind == sessionInternal || s.prepaid {
+		return true
+	}
+	// A blocked command, or one that has waited for eviction, was admitted before, and holds what others may be waiting for.
+	return s.block.waiter.Load() != nil || s.room.active
+}
+
+// runsWithoutTurn reports whether a limit on execution time has admitted the session's batch on the assumption that it is short.
+func (s *Session) runsWithoutTurn() bool {
+	return s.ns.restrictions.executionLimit() != 0 && !s.request.long && !s.passesExecutionLimit()
 }
 
 // callAndMeasure calls the commands of a batch that has its locks, and counts their time for the namespace.
@@ -69,7 +92,7 @@ func (sc *scratch) callAndMeasure(parts []batchPart) error {
 	if limit != 0 && !c.crossConnection {
 		sc.timing.endBy = c.since + limitedBatchMax
 	}
-	long := !c.crossConnection && s.kind != sessionInternal && mayTakeLong(parts[0].plan, parts[0].cmds)
+	long := sc.work == nil && s.kind != sessionInternal && usesData(parts[0].plan)
 	if long {
 		st.execution.Begin(c.since)
 		st.usage.MarkForReport()
@@ -163,13 +186,12 @@ func (r *restrictions) delayForExecutionLimit(e *Executor, s *Session, handle St
 	case free == len(plan):
 		s.turn.End()
 		return free
-	// A blocked command, or one that has waited for eviction, was admitted before, and holds what others may be waiting for.
-	case s.turn.Held(), s.kind == sessionInternal, s.prepaid, s.block.waiter.Load() != nil, s.room.active:
+	case s.passesExecutionLimit():
 		return len(plan)
 	}
 	st := s.ns.state
 	var turn *exectime.Turn
-	if !s.batcher.planning && (mayTakeLong(plan, cmds) || s.isExec(&plan[0])) {
+	if !s.batcher.planning && s.needsTurn(plan, cmds) {
 		turn = &s.turn
 	}
 	st.execution.SetLimit(r.executionLimit())

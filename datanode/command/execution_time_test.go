@@ -13,6 +13,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
@@ -29,6 +30,7 @@ func newHeavyNode(t *testing.T) *heavyNode {
 	spec := func(name string, flags family.Flags, keys string) family.Spec {
 		return family.Spec{Name: name, Arity: 3, Flags: flags, Keys: family.At(keys), Scope: family.ScopeTenant, Group: "string", Since: "none", Summary: "Takes long.", Run: func(c *family.Ctx) {
 			ms, _ := strconv.Atoi(string(c.Args[2]))
+			store.WorkBudget(c.Tx).Require(time.Duration(ms) * time.Millisecond)
 			if now := n.running.Add(1); now > n.mostRunning.Load() {
 				n.mostRunning.Store(now)
 			}

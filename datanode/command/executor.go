@@ -71,6 +71,7 @@ type Executor struct {
 	delayed           atomic.Int64 // The number of sessions that wait for something other than keys, such as a pause or replicas.
 	shutdown          func()
 	yield             func()
+	requestBudget     func() time.Duration // Returns Limits.LoopBudget, except in tests.
 	started           time.Time
 	version           string
 }
@@ -130,6 +131,7 @@ func NewExecutor(c Config) *Executor {
 	if e.yield = c.Yield; e.yield == nil {
 		e.yield = runtime.Gosched
 	}
+	e.requestBudget = func() time.Duration { return e.limits.LoopBudget }
 	e.scripts = script.NewEngine(l.ScriptBytes, c.Yield)
 	e.eviction, e.announcer, e.scriptPool = newEvictionWorker(e), newAnnouncer(e), newScriptPool(e)
 	e.tunables.Init(&e.sessions.tracked.KeysMax)

@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/blocking"
@@ -61,3 +62,6 @@ func (s *Session) SetMeterLimit(limit uint64) { s.ns.state.execution.SetLimit(li
 
 // SetPinnedShard makes the session's requests run on one shard, as an operator's do, without the restrictions of NAMESPACE PIN.
 func (s *Session) SetPinnedShard(id placement.ShardID) { s.place.pinned, s.kind = id, sessionInternal }
+
+// SetRequestBudget replaces Limits.LoopBudget with a function that is called for each request.
+func (e *Executor) SetRequestBudget(budget func() time.Duration) { e.requestBudget = budget }

@@ -102,13 +102,14 @@ func (c *Ctx) sendKeyspaceEventsSetting(events keyevent.Classes, same bool) bool
 
 // publishEvents publishes a batch's keyspace events, and the messages of its transaction or script.
 func (e *Executor) publishEvents(sc *scratch, s *Session) {
-	messages := s.multi.published
-	s.multi.published = nil
+	if len(sc.published) > 0 {
+		sc.announceWaitIfBusy(&s.ns.state.hub)
+	}
 	w := pubsub.Write{Namespace: s.auth.grant.NamespaceID, Classes: s.ns.notify}
 	if sc.ctx.Tx != nil {
 		w.Index, w.Commit = sc.tx.LogIndex(), pubsub.CommitPoint{Store: sc.ctx.handle.Store(), Index: sc.tx.DependencyIndex(), Level: s.ns.durability}
 	}
-	e.broker.PublishBatch(&w, sc.ctx.Events, messages)
+	e.broker.PublishBatch(&w, sc.ctx.Events, sc.published)
 }
 
 // eventCount returns the number of keyspace events that the batch has recorded.

@@ -176,11 +176,11 @@ func (r *restrictions) checkCommand(s *Session, cmd *command, c *redcon.Command,
 
 // chargeRates charges a command to the namespace's rate limiters, and returns an error if a rate is exceeded.
 func (r *restrictions) chargeRates(s *Session, cmd *command, c *redcon.Command, now int64) Error {
-	// A forwarded command was charged on the client's node, and a blocked or queued command when it arrived. EXEC and
-	// DISCARD are covered by the commands that they have queued. A command that has waited for eviction was charged on
-	// its first attempt.
-	if !s.kind.countsTowardsUsage() || s.prepaid || cmd.exemptFromRateLimits(len(c.Raw)) || s.block.waiter.Load() != nil || s.room.active || s.multi.running ||
-		s.request.ratesCharged || s.multi.open && (cmd.Name == "exec" || cmd.Name == "discard") {
+	if s.request.ratesCharged {
+		s.request.ratesCharged = false // The batch's later commands have yet to be charged.
+		return noRefusal
+	}
+	if !s.paysRatesFor(cmd, len(c.Raw)) {
 		return noRefusal
 	}
 	l, st := &r.limits, s.ns.state
@@ -193,6 +193,19 @@ func (r *restrictions) chargeRates(s *Session, cmd *command, c *redcon.Command, 
 		return errLimitIn
 	}
 	return noRefusal
+}
+
+// paysRatesFor reports whether a command of size bytes is charged to the rate limits now.
+func (s *Session) paysRatesFor(cmd *command, size int) bool {
+	switch {
+	case !s.kind.countsTowardsUsage(), s.prepaid: // A forwarded command was charged on the client's node.
+		return false
+	case s.block.waiter.Load() != nil, s.room.active, s.multi.running: // The command was charged when it arrived.
+		return false
+	case s.multi.open && (cmd.Name == "exec" || cmd.Name == "discard"): // The queued commands have been charged.
+		return false
+	}
+	return !cmd.exemptFromRateLimits(size)
 }
 
 // addsData reports whether the command's purpose is to add data. Commands that free space are never refused because of a

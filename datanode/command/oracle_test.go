@@ -46,6 +46,18 @@ func TestOracle(t *testing.T) {
 	t.Logf("%d commands without a difference", total)
 }
 
+// TestOracleWithInterruptions: requests begin on an event loop, and use up their budgets at random points.
+func TestOracleWithInterruptions(t *testing.T) {
+	dial := compare.Redis(t, oneNode...)
+	setChecks(t, 2, len(families))
+	for _, f := range chosenFamilies(t) {
+		t.Run(f.name, func(t *testing.T) {
+			o := &oracle{redis: dial(), atoll: newMemoryServer(t, datatype.LimitsOf(4, 90)).interruptAtRandom(t), proto: 2}
+			rapid.Check(t, func(t *rapid.T) { o.check(t, f.gen) })
+		})
+	}
+}
+
 type commandFamily struct {
 	name string
 	gen  func(*rapid.T) []step

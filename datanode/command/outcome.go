@@ -28,6 +28,7 @@ type stopReason uint8
 const (
 	proceed     stopReason = iota // Nothing stands in the way of the next command.
 	replan                        // The command must be admitted and planned again.
+	overBudget                    // The request has used up its budget of work, and must run again without one.
 	sendReplies                   // The client must get its earlier replies first.
 	handOff                       // The session must continue on another node.
 
@@ -98,6 +99,7 @@ type requestState struct {
 	delayed   bool  // The limit on execution time has delayed the request.
 	gaveUp    Error // The reply to the request, once it has waited for too long.
 
+	long         bool // The request runs without a budget of work.
 	ratesCharged bool // An earlier attempt has been charged to the rate limits.
 
 	counters *info.Counters // For INFO in a sharded namespace, once the Router has collected them.

@@ -200,6 +200,12 @@ func otherGroupError(v *tenant.View, shard placement.Shard, tls bool) string {
 // commands was called.
 func (sc *scratch) abandon(parts []batchPart) {
 	err := sc.tx.PlacementError()
+	if err == nil && sc.lacksTurn() {
+		parts[0].session.request.long = true
+		parts[0].session.stopAttempt(replan)
+		sc.ctx = Ctx{}
+		return
+	}
 	if err == nil {
 		sc.abandonForBusyScript(parts)
 		return

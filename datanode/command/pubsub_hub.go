@@ -17,7 +17,7 @@ type pubsubState struct {
 	// sentinelEvents is set once the session has subscribed to Sentinel events, which each node announces by itself.
 	sentinelEvents atomic.Bool
 	onPublish      func() func(context.Context) // Keeps a PUBLISH from overtaking earlier SUBSCRIBE commands. Set by SetSubscribeBarrier.
-	synced         bool                         // onPublish was called in this pipeline.
+	synced         bool                         // This pipeline has passed the subscribe barrier.
 }
 
 // Subscribed reports whether the session has any subscription. Any goroutine may call it.

@@ -76,6 +76,7 @@ const subscriberReportWait = 2 * time.Second
 // askHome sends a routed script's query to the home primary. If that fails, the script is undone, and its session refuses the request,
 // so that the Router sends it again.
 func (c *Ctx) askHome(query *atollpb.SubscriberQuery) (report *atollpb.SubscriberReport) {
+	c.scratch.work.RequireUnlimited()
 	e, s := c.ex, c.Session
 	grant := &atollpb.RouteAPIGrant{NamespaceId: s.ns.state.id, Role: atollpb.Role_ROLE_READ_ONLY, SignedIn: true}
 	state := &atollpb.HandoffSession{RemoteAddr: s.Peer.Remote, Routed: &atollpb.RouteOrigin{Api: grant, Subscribers: query}}

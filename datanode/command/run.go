@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/tidwall/redcon"
 )
@@ -68,6 +69,9 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 			if s.turn.End(); s.ns.sharded && answered > 0 {
 				syncBroadcast(ctx, e, s)
 			}
+		case overBudget:
+			s.request.long = true
+			s.request.ratesCharged = true
 		case sendReplies:
 			s.flushBeforeWait()
 		case handOff:
@@ -127,6 +131,7 @@ func (e *Executor) finishAttempt(ctx context.Context, s *Session, cmds []redcon.
 func (e *Executor) endPipeline(s *Session) {
 	s.turn.End()
 	s.room.releaseRoom()
+	s.pubsub.synced = false
 	if s.Suspension.cmds == nil {
 		e.removeWaiter(s)
 	}
@@ -191,7 +196,11 @@ func (e *Executor) executeBatch(s *Session, handle StoreHandle, cmds []redcon.Co
 	sc := s.scratch.get()
 	part := &sc.parts[0]
 	part.session, part.cmds = s, cmds
+	if data && s.runsWithoutTurn() {
+		sc.limitWork(e)
+	}
 	e.runBatchTx(sc, sc.parts[:], handle, data)
+	sc.work = nil
 	sc.tx.ThrottleForExpiry(nil)
 	part.session, part.cmds = nil, nil
 	return part.done
@@ -209,7 +218,7 @@ func (e *Executor) runBatchTx(sc *scratch, parts []batchPart, handle StoreHandle
 		b.runOnShards(began)
 		return
 	}
-	if !b.begin(true) {
+	if !b.begin(!sc.lacksTurn()) {
 		sc.abandon(parts)
 		return
 	}
@@ -230,6 +239,7 @@ func (e *Executor) callBatchCommands(sc *scratch, parts []batchPart) (err error)
 		if i == prefetched {
 			prefetched += sc.prefetchIntoCPUCache(parts[i:])
 		}
+		sc.currentPart = i
 		part := &parts[i]
 		more, err := e.callSessionCommands(sc, part, e.limits.RunBytes-replyBytes, len(parts) > 1 || part.isMulti && sc.crossConnection)
 		if err != nil {
@@ -248,79 +258,104 @@ func (e *Executor) callBatchCommands(sc *scratch, parts []batchPart) (err error)
 // callSessionCommands calls one session's commands until their replies exceed room bytes or the transaction gets large. more
 // reports whether the batch may go on. others is true if the batch may also have commands of other sessions.
 func (e *Executor) callSessionCommands(sc *scratch, part *batchPart, room int, others bool) (more bool, err error) {
-	c, s := &sc.ctx, part.session
-	c.bindSession(s)
-	if s.cancelAttemptStop(waitRoom) { // A batch that has failed is being executed again, from an earlier command.
-		s.room.releaseRoom()
-	}
-	s.cancelAttemptStop(waitBackfill)
-	if c.changes != nil {
-		s.tracking.WriteInvalidations(s.Out, s.RepliesSuppressed(), true)
-		part.replyStart = s.Out.Len()
-	}
+	s := part.session
+	sc.beginPart(part)
 	if part.isMulti {
-		if c.Tx != nil && s.multi.watched.Changed(c.Tx) {
-			return false, errChanged
-		}
-		if s.ns.sharded && c.Tx != nil && !s.multi.committedOnPrimary() && !s.multi.queuedSpan.Within(s.ns.shard.Slots) {
-			panic("command: a transaction has reached a shard that doesn't have its slot") // Its writes would be lost.
-		}
-		s.Out.Array(len(part.plan))
+		return e.callTransaction(sc, part, room, others)
 	}
 	for i := range part.plan {
 		if part.callsMax > 0 && i == part.callsMax {
 			return false, nil
 		}
-		p := &part.plan[i]
-		if s.ns.restrictions != nil && p.kind != kindRefused {
-			if sc.checkLimits(s, p, &part.cmds[i]); s.attemptStopped() {
-				return false, nil
-			}
-			if part.isMulti && p.kind == kindRefused {
-				return false, Error(p.refusal)
-			}
+		sc.work.Start(e.budgetFor(part.plan[i].repeated))
+		answered, err := e.answerCommand(sc, part, i, others)
+		if !answered {
+			return false, err
 		}
-		switch p.kind {
-		case kindRefused:
-			(&candidate{ex: e, session: s, cmd: p.cmd, args: part.cmds[i].Args}).logRefusal(sc, p.refusal)
-			s.replyRefusal(p)
-		case kindQueue:
-			s.queueForExec(p.cmd, &part.cmds[i])
-		case kindAnswered:
-			s.Out.TakeErrorFlag()
-			s.Out.RawReply(s.multi.primaryReplies[i])
-			p.failed = s.Out.TakeErrorFlag()
-		default:
-			if err := e.callCommand(sc, part, i, others); err != nil || s.outcome.reason == waitBackfill {
-				return false, err
-			}
-		}
-		part.done, p.end = i+1, s.Out.Len()
-		if part.isMulti {
-			if err := store.CheckTxSize(c.Tx); err != nil {
-				return false, err
-			}
-			continue
-		}
+		sc.work.Stop()
 		if s.ns.restrictions != nil {
-			if err := sc.checkCommandGrowth(s, p, others); err != nil {
+			if err := sc.checkCommandGrowth(s, &part.plan[i], others); err != nil {
 				return false, err
 			}
 		}
 		s.room.releaseRoom()
-		if p.end-part.replyStart > room || s.conn.closing || c.Tx != nil && sc.tx.SizeExceeds(e.limits.RunBytes) || sc.batchTimeIsUp() {
+		if s.conn.closing || sc.batchIsFull(part, room) {
 			return false, nil
 		}
 	}
+	return true, e.endPart(sc, part)
+}
+
+// beginPart prepares the batch for the commands of the part's session.
+func (sc *scratch) beginPart(part *batchPart) {
+	s := part.session
+	sc.ctx.bindSession(s)
+	if s.cancelAttemptStop(waitRoom) { // A batch that has failed is being executed again, from an earlier command.
+		s.room.releaseRoom()
+	}
+	s.cancelAttemptStop(waitBackfill)
+	if sc.ctx.changes != nil {
+		s.tracking.WriteInvalidations(s.Out, s.RepliesSuppressed(), true)
+		part.replyStart = s.Out.Len()
+	}
+}
+
+// endPart checks what the part's commands have added, and serves the clients that are blocked on their keys.
+func (e *Executor) endPart(sc *scratch, part *batchPart) error {
 	if err := sc.checkTransactionGrowth(part); err != nil {
-		return false, err
+		return err
 	}
 	if sc.blocking.HasReadyKeys() {
-		e.serveWaiters(sc, s)
+		e.serveWaiters(sc, part.session)
 	}
-	if part.isMulti {
-		return s.Out.Len()-part.replyStart <= room && (c.Tx == nil || !sc.tx.SizeExceeds(e.limits.RunBytes)), nil
+	return nil
+}
+
+// batchIsFull reports whether the batch must end before its next request. The part's replies may take room bytes.
+func (sc *scratch) batchIsFull(part *batchPart, room int) bool {
+	if part.session.Out.Len()-part.replyStart > room {
+		return true
 	}
+	if sc.ctx.Tx != nil && sc.tx.SizeExceeds(sc.ctx.ex.limits.RunBytes) {
+		return true
+	}
+	return sc.batchTimeIsUp() || sc.timeSliceIsUp()
+}
+
+// answerCommand checks the namespace's limits for command i of a part, and writes its reply. If answered is false, either the batch
+// has failed or the session's outcome says why.
+func (e *Executor) answerCommand(sc *scratch, part *batchPart, i int, others bool) (answered bool, err error) {
+	s := part.session
+	p, cmd := &part.plan[i], &part.cmds[i]
+	sc.work.AllowForArguments(len(cmd.Args), len(cmd.Raw))
+	if s.ns.restrictions != nil && p.kind != kindRefused {
+		sc.checkLimits(s, p, cmd)
+		if s.attemptStopped() {
+			return false, nil
+		}
+		if part.isMulti && p.kind == kindRefused {
+			return false, Error(p.refusal)
+		}
+	}
+	switch p.kind {
+	case kindRefused:
+		(&candidate{ex: e, session: s, cmd: p.cmd, args: cmd.Args}).logRefusal(sc, p.refusal)
+		s.replyRefusal(p)
+	case kindQueue:
+		s.queueForExec(p.cmd, cmd)
+	case kindAnswered:
+		s.Out.TakeErrorFlag()
+		s.Out.RawReply(s.multi.primaryReplies[i])
+		p.failed = s.Out.TakeErrorFlag()
+	default:
+		err := e.callCommand(sc, part, i, others)
+		if err != nil || s.outcome.reason == waitBackfill {
+			return false, err
+		}
+	}
+	part.done = i + 1
+	p.end = s.Out.Len()
+	p.repeated = true // In case the batch is discarded.
 	return true, nil
 }
 
@@ -368,6 +403,7 @@ func (e *Executor) callCommand(sc *scratch, part *batchPart, i int, others bool)
 // command's transaction or script.
 func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) (refusal Error) {
 	s := c.Session
+	sc.work.Spend(work.Call)
 	c.Args, c.Spec, c.Flags, c.planned, c.AlsoWritten = args, &p.cmd.Spec, p.flags, p, nil
 	if p.kind == kindData {
 		c.Database, c.DB = s.DB, c.Tx.DB(s.DB)
@@ -406,7 +442,8 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) (refus
 	if c.Tx != nil && c.Flags&family.FlagWrite != 0 && s.ns.shard.blocked.Len() > 0 && !c.importBlocksWrites() {
 		sc.noteWrite(c, p.cmd)
 	}
-	if !c.Waited && !p.monitored && e.sessions.monitors.Active() { // MONITOR showed a blocked command when it arrived.
+	shown := c.Waited || p.monitored || p.repeated // MONITOR showed a blocked command when it arrived.
+	if !shown && e.sessions.monitors.Active() {
 		e.feedMonitors(s, p.cmd, c.Args)
 	}
 	return refusal

@@ -12,6 +12,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/monitor"
 	"github.com/atolldb/atoll/datanode/command/internal/permission"
 	"github.com/atolldb/atoll/datanode/command/internal/slotspan"
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/tidwall/redcon"
@@ -56,10 +57,10 @@ var errRestartBatch = errors.New("the command must be restarted in a new batch")
 // visible only at its commit. The cached Script remembers the reason, for later calls:
 //
 //   - Undeclared: the script accessed a key that it had not declared, which Redis allows. It now locks the whole
-//     namespace.
-//   - Alone: the script shared a batch with other commands, and took too long or failed. It now gets its own batch. In
-//     a cross-connection batch, a script may only run few steps and call short commands.
+//     shard. On an event loop, such scripts still share a batch, which runs them one after the other.
 //   - Publishes: the script publishes messages, so it must first wait for other clients' earlier SUBSCRIBE commands.
+//
+// A script that shares its batch is also restarted if it takes too long or is aborted. That isn't remembered.
 //
 // What must hold:
 //
@@ -116,7 +117,8 @@ func (c *Ctx) runScript(x *script.Execution) {
 	}
 	c.planned.unshardable = !c.Session.ns.sharded && !h.declared.OneSlot()
 	x.Host = h
-	if c.shared {
+	x.Work = sc.work
+	if c.shared && !sc.work.Limited() {
 		x.Steps = sharedSteps
 	}
 	if c.planned.monitored = c.ex.sessions.monitors.HasMonitorFor(&c.Session.auth.grant); c.planned.monitored {
@@ -129,7 +131,9 @@ func (c *Ctx) runScript(x *script.Execution) {
 	from := c.Out.Len()
 	err := h.execute(x)
 	_ = c.Out.TakeRefusal() // An error that the script returns is its own, whatever its code.
-	h.stats.flush(c)
+	if errors.Is(err, work.ErrSpent) {
+		h.panicked = work.ErrSpent
+	}
 	if outermost {
 		if err == nil && h.panicked == nil && !h.restart {
 			err = sc.checkFinalQuota(c.Session)
@@ -137,19 +141,11 @@ func (c *Ctx) runScript(x *script.Execution) {
 		}
 		sc.margin = marginUndecided
 	}
-	panicked, again := h.panicked, h.restart || h.panicked == store.Refusal{Err: store.ErrLockTaken}
-	if panicked == nil && err != nil && !again && c.shared {
-		x.Script.ExcludeFromSharedBatches()
-		again = true
+	panicked, again := h.panicked, h.runsAgainAfter(err)
+	if !again && !isPrimaryChange(err) && !c.planned.repeated {
+		h.record(c.Out.Len() - from)
 	}
-	// If the script will be retried, only the retry is shown in MONITOR and counts against rate limits.
-	if !again && !isPrimaryChange(err) {
-		h.trace.Flush(&c.ex.sessions.monitors)
-		if c.Session.ns.restrictions != nil {
-			c.chargeScript(h.cost, c.Out.Len()-from)
-		}
-	}
-	*h = scriptCall{positions: h.positions[:0]}
+	*h = scriptCall{positions: h.positions[:0], stats: h.stats[:0]}
 	sc.script = h
 	switch {
 	case panicked != nil:
@@ -160,6 +156,28 @@ func (c *Ctx) runScript(x *script.Execution) {
 		c.ex.stats.scriptsEnded.Add(1)
 		c.planned.countIfShardRefusal(c.Session, ErrorText(err))
 		panic(store.Refusal{Err: err})
+	}
+}
+
+// runsAgainAfter reports whether a script that has ended with err is discarded and tried again.
+func (h *scriptCall) runsAgainAfter(err error) bool {
+	switch h.panicked {
+	case nil:
+		return h.restart || err != nil && h.outer.shared
+	case work.ErrSpent, store.Refusal{Err: store.ErrLockTaken}:
+		return true
+	}
+	return h.restart
+}
+
+// record shows the script's commands to monitors, and counts them for the statistics and the rate limits. It is called for only
+// one attempt at a request.
+func (h *scriptCall) record(replyBytes int) {
+	c := h.outer
+	h.stats.flush(c)
+	h.trace.Flush(&c.ex.sessions.monitors)
+	if c.Session.ns.restrictions != nil {
+		c.chargeScript(h.cost, replyBytes)
 	}
 }
 
@@ -179,8 +197,8 @@ func (h *scriptCall) execute(x *script.Execution) error {
 	return c.ex.scripts.Run(x)
 }
 
-// sharedSteps is how many interpreter steps a script may take in a batch that it shares with other commands: about 100
-// µs.
+// sharedSteps is how many interpreter steps a script may take in a batch that it shares with other commands, if it
+// has no budget of work: about 100 µs.
 const sharedSteps = 20_000
 
 // Call executes a command for the script's redis.call or redis.pcall.
@@ -206,6 +224,10 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 	if h.restart = h.mustRestart(args); h.restart {
 		return errRestartBatch
 	}
+	if !p.cmd.isInterruptible() {
+		c.scratch.work.RequireUnlimited()
+	}
+	p.repeated = h.outer.planned.repeated
 	h.cmd.Args = args
 	if s.ns.restrictions != nil {
 		if c.scratch.checkLimits(s, p, &h.cmd); p.kind == kindRefused {
@@ -215,7 +237,8 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 	if p.flags&family.FlagWrite != 0 && p.cmd.addsData() {
 		c.Tx.AllowGrowth()
 	}
-	if p.kind != kindData { // A command such as INFO must see the script's earlier calls in the statistics.
+	if p.cmd.Group == "server" && p.flags&family.FlagSession != 0 { // A command such as INFO must see the script's earlier calls in the statistics.
+		c.scratch.work.RequireUnlimited()
 		h.stats.flush(c)
 	}
 	c.Out = out
@@ -225,7 +248,7 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 	if c.slowThreshold == timingOff { // Otherwise invoke has already read the clock.
 		c.since = c.ex.elapsed()
 	}
-	h.stats.add(c, p, c.since-began)
+	h.stats.add(p, c.since-began)
 	if h.outer.planned.monitored {
 		h.traceCommand(c, p.cmd, args)
 	}
@@ -301,13 +324,9 @@ func (h *scriptCall) mustRestart(args [][]byte) bool {
 	case !h.holdsLocks(args):
 		h.script.Undeclared.Store(true)
 		outer.Session.request.scriptFlags |= family.FlagExclusive
-	case outer.crossConnection && p.kind == kindData && p.flags&family.FlagShort == 0:
-		h.script.ExcludeFromSharedBatches()
 	case p.flags&publishes == publishes && outer.Flags&publishes != publishes && !outer.Session.multi.open:
 		h.script.Publishes.Store(true)
 		outer.Session.request.scriptFlags |= publishes
-	case outer.crossConnection && p.flags&family.FlagPubSub != 0 && outer.Session.kind == sessionRouted: // The command may wait for the home primary.
-		h.script.ExcludeFromSharedBatches()
 	default:
 		return false
 	}
@@ -323,7 +342,7 @@ func (h *scriptCall) readOnly() bool {
 // holdsLocks reports whether the batch holds all locks that the command needs.
 func (h *scriptCall) holdsLocks(args [][]byte) bool {
 	c, p := &h.ctx, &h.call
-	if p.kind != kindData || h.outer.Flags&family.FlagExclusive != 0 {
+	if p.kind != kindData || c.Tx.IsExclusive() {
 		return true
 	}
 	if p.flags&family.FlagExclusive != 0 {

@@ -47,6 +47,7 @@ const (
 func searchSpecs(specs []family.Spec) []family.Spec {
 	for i := range specs {
 		if run := specs[i].Run; run != nil {
+			specs[i].Flags |= family.FlagUninterruptible // It may wait for an index, or for another query that loads one.
 			specs[i].Run = onSession(func(c *Ctx) {
 				c.Client = newSearchHost(c)
 				defer func() {
@@ -76,7 +77,6 @@ func newSearchHost(c *Ctx) *searchHost {
 	if c.Flags&family.FlagWrite != 0 {
 		h.timeout, h.growth = searchTimeMax, c.Tx.CounterGrowth()
 	}
-	c.Session.request.ratesCharged = false // The batch's later commands have yet to be charged.
 	return h
 }
 

@@ -180,6 +180,7 @@ func (n *nodeStats) recordDuration(c *Ctx, p *planned) {
 		c.observeSlowCall(took)
 	}
 	switch {
+	case p.repeated:
 	case c.waiter != nil: // The blocked client's own session records the sum of all attempts.
 		c.waiter.Call.spent += took
 	case p.kind == kindStandalone && (p.flags&family.FlagBlocking != 0 || p.cmd.Name == "exec"):

@@ -20,7 +20,8 @@ type memoryServer struct {
 	tb      testing.TB
 	bench   *commandtest.Bench
 	session *command.Session
-	remote  compare.Conn // If set, commands take this connection instead of session.
+	remote  compare.Conn                     // If set, commands take this connection instead of session.
+	onLoop  func(commands [][]string) string // If set, it executes the session's commands.
 }
 
 func newMemoryServer(tb testing.TB, limits datatype.Limits) *memoryServer {
@@ -46,7 +47,12 @@ func (m *memoryServer) Do(commands ...[]string) ([]compare.Value, error) {
 	if m.remote != nil {
 		return m.remote.Do(commands...)
 	}
-	out := m.bench.Pipeline(m.tb, m.session, commands...)
+	var out string
+	if m.onLoop != nil {
+		out = m.onLoop(commands)
+	} else {
+		out = m.bench.Pipeline(m.tb, m.session, commands...)
+	}
 	r := bufio.NewReader(strings.NewReader(out))
 	var replies []compare.Value
 	for range commands {
@@ -70,6 +76,9 @@ func runTranscripts(t *testing.T, dir string, spread datatype.Limits, reference 
 			compare.ExactTranscripts(t, dir, func(t *testing.T) compare.Conn { return newFrozenServer(t, limits) })
 		})
 	}
+	t.Run("interrupted", func(t *testing.T) {
+		compare.ExactTranscripts(t, dir, func(t *testing.T) compare.Conn { return newFrozenServer(t, spread).interruptAtRandom(t) })
+	})
 	t.Run("redis", func(t *testing.T) { compare.Transcripts(t, dir, reference) })
 }
 
@@ -77,6 +86,11 @@ func TestTranscripts(t *testing.T) {
 	t.Run("memory", func(t *testing.T) {
 		compare.ExactTranscripts(t, "testdata/transcript", func(t *testing.T) compare.Conn {
 			return newFrozenServer(t, datatype.DefaultLimits)
+		})
+	})
+	t.Run("interrupted", func(t *testing.T) {
+		compare.ExactTranscripts(t, "testdata/transcript", func(t *testing.T) compare.Conn {
+			return newFrozenServer(t, datatype.LimitsOf(1, 40)).interruptAtRandom(t)
 		})
 	})
 	t.Run("spread", func(t *testing.T) { // the layout shows only in OBJECT ENCODING

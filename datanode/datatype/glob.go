@@ -3,6 +3,7 @@ package datatype
 import (
 	"bytes"
 
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/internal/glob"
 )
 
@@ -44,6 +45,8 @@ type Pattern struct {
 	Spare int
 	// Tired is set once the budget is exhausted. The results of Match are meaningless from then on.
 	Tired bool
+	// Work may be nil. Otherwise a name whose worst case exceeds this budget interrupts the request.
+	Work *work.Budget
 }
 
 // NewPattern prepares a pattern for matching.
@@ -60,8 +63,11 @@ func (p *Pattern) Match(s []byte) bool {
 	if p.Tired {
 		return false
 	}
+	p.Work.Require(work.Compute(len(p.pattern) * len(s)))
 	steps := patternStepsByte*(len(s)+16) + p.Spare
+	allowed := steps
 	match, done := Glob(p.pattern, s, &steps)
+	p.Work.Spend(work.Compute(allowed - steps))
 	p.Spare, p.Tired = min(p.Spare, steps), !done
 	return match
 }

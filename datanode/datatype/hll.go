@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"strconv"
 
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -41,6 +42,7 @@ type HLLRegisters [hllRegisters]byte
 // string.
 func (s Space) HLL(key []byte) (h HLL, ok bool, err error) {
 	value, _, ok, err := s.hllBytes(key)
+	store.WorkBudget(s.Tx).Spend(work.Compute(hllRegisters))
 	return HLL{value}, ok, err
 }
 

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"iter"
 
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -50,6 +51,7 @@ func (s Space) StringParts(key []byte, row *store.Row, from, to int64) iter.Seq[
 			yield(row.Data[from:to])
 			return
 		}
+		store.WorkBudget(s.Tx).Spend(work.Copy(int(to - from))) // Missing pieces cost no read, but are yielded as zeros.
 		size := int64(1) << row.Piece
 		first, end := from>>row.Piece, (to-1)>>row.Piece+1
 		if end-first <= fewPieces {

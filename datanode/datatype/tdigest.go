@@ -72,7 +72,7 @@ func (s *Space) CheckTDigestCompression(compression int64) error {
 func (t *TDigest) Load() *tdigest.Digest {
 	c := &t.rows
 	c.Tx.ChargeBuffer(t.Len() * tdigestCentroidMemory)
-	if t.Len() > tdigestYieldCentroids { // TDIGEST.ADD may be running on an event loop.
+	if t.Len() > tdigestYieldCentroids {
 		store.Yield(c.Tx)
 	}
 	encoded := c.Buf.part[:0]

@@ -17,10 +17,12 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// parkAfter is the number of pipelines for which a connection stays on its own goroutine before it may return to an
-// event loop. It returns earlier if it sends nothing for quietSweeps of the server's periodic checks.
 const (
-	parkAfter   = 64
+	// A connection that has left an event loop returns after that pipeline. But if it had sent fewer than stayPipelinesMin pipelines
+	// there, the moves cost more than the loop has saved. It then backs off, up to parkAfter pipelines.
+	stayPipelinesMin = 8
+	parkAfter        = 64
+	// quietSweeps is the number of the server's periodic checks without input after which a connection returns in any case.
 	quietSweeps = 2
 )
 
@@ -56,9 +58,11 @@ type conn struct {
 	shrinkRequested atomic.Bool      // The server's periodic check has asked the connection to shrink its buffers.
 	pending         []redcon.Command // Commands that were read, and that a later iteration offers again.
 	blocked         bool             // The first pending command is blocked on keys, and the connection is released until it is woken.
-	passedBarrier   bool             // The commands in pending have waited for the subscribe barrier.
+	subscribes      bool             // The current pipeline has a command of the SUBSCRIBE family.
 	coldScore       int              // Grows with each batch that waits for the disk, and shrinks with each other batch.
 	parkDelay       int              // Number of pipelines left before the connection may move to an event loop.
+	parkBackoff     int              // The next value of parkDelay.
+	loopPipelines   int              // Number of pipelines since the connection was parked.
 	skipRead        bool             // The connection was claimed because of a wake, so its socket needn't be read.
 	// sweepsUntilPark counts down to 1 while the connection's goroutine waits for input, and the connection then moves to an event
 	// loop. It is 0 at other times.
@@ -234,6 +238,7 @@ func (c *conn) nextPipeline() (cmds []redcon.Command, ok, parked bool) {
 // moveBlockedToEventLoop is moveToEventLoop for a connection whose next command is blocked on keys.
 func (c *conn) moveBlockedToEventLoop(cmds []redcon.Command) bool {
 	c.pending, c.blocked, c.parkDelay = cmds, true, 0
+	c.subscribes = subscribes(cmds)
 	if !c.reader.isOversized() && c.moveToEventLoop() {
 		return true
 	}

@@ -62,6 +62,7 @@ func (l *loop) unregister(fd int, c *conn) {
 // cause high tail latency.
 func (l *loop) schedule(w *worker) {
 	l.iteration++
+	w.oneTenant = len(l.tenants) == 1
 	served := w.claimed[:0]
 	for _, c := range w.claimed {
 		t := c.tenant

@@ -92,6 +92,8 @@ func (w *worker) collectCommands(c *conn, ready bool, now time.Time) {
 		err = errAgain
 	default:
 		cmds, err = c.reader.Next(c.trusted || c.session.Authenticated())
+		c.subscribes = subscribes(cmds)
+		c.loopPipelines++
 	}
 	switch {
 	case c.tls.hasUnsent(): // crypto/tls has answered a key update, or reports an error.
@@ -166,7 +168,9 @@ func (w *worker) addToBatches(c *conn, cmds []redcon.Command, ready bool) {
 	c.busy.Store(true)
 	if c.mem.evicted.Load() {
 		c.busy.Store(false)
-		c.trySendError(errMemory)
+		if c.session.Out.Len() == 0 { // Otherwise the client would take the error for the reply to an executed command.
+			c.trySendError(errMemory)
+		}
 		// The connection was evicted to free memory. Its buffers may no longer be counted, so it must not execute
 		// commands.
 		c.closeInLoop()
@@ -176,40 +180,42 @@ func (w *worker) addToBatches(c *conn, cmds []redcon.Command, ready bool) {
 	if c.session.IsSubscriberOrMonitor() && c.session.DrainPushesToReply() && c.closeIfPushLost() {
 		return
 	}
-	if ready && c.session.Authenticated() && onlyPublishes(cmds) {
-		w.addPublisher(c, cmds)
-		return
-	}
 	verdict := command.Refused
-	subscribes := subscribes(cmds) // The barrier relies on a pipeline with a SUBSCRIBE being executed as a whole.
-	if ready && !subscribes {
+	if ready && !c.subscribes { // The barrier relies on a pipeline with a SUBSCRIBE being executed as a whole.
 		verdict = w.batcher.Offer(c.session, cmds)
 	}
 	if verdict == command.Refused {
-		c.barrier.setMayHaveSubscribe(subscribes)
+		c.barrier.setMayHaveSubscribe(c.subscribes)
 		c.moveToGoroutine(cmds)
 		return
 	}
 	c.cost = connCost + len(cmds)
 	c.markNoSubscribe()
-	if verdict == command.Blocked {
+	switch verdict {
+	case command.Blocked:
 		c.loop.releaseBlocked(c, cmds)
-		return
-	}
-	if verdict == command.OnDisk {
-		if c.session.AwaitsShards() {
-			w.commands += len(cmds)
+	case command.OnDisk:
+		w.batcher.Preload(c.suspend(cmds))
+	case command.Routed:
+		w.commands += len(cmds)
+		w.batcher.AwaitShards(c.session, c.suspend(cmds))
+	default:
+		w.commands += len(cmds)
+		w.conns = append(w.conns, c)
+		if c.session.AwaitsSubscribeBarrier() {
+			w.publishers = append(w.publishers, c)
 		}
-		c.pending = cmds
-		c.loop.preloads.Add(1)
-		w.batcher.Preload(func() {
-			c.loop.preloads.Add(-1)
-			c.loop.requeue(c)
-		})
-		return
 	}
-	w.commands += len(cmds)
-	w.conns = append(w.conns, c)
+}
+
+// suspend sets a claimed connection aside while another goroutine works for it. After resume, its commands are offered again.
+func (c *conn) suspend(cmds []redcon.Command) (resume func()) {
+	c.pending = cmds
+	c.loop.suspended.Add(1)
+	return func() {
+		c.loop.suspended.Add(-1)
+		c.loop.requeue(c)
+	}
 }
 
 // recoverPanic is deferred by event loop code that serves one connection, so that a panic closes only that connection.

@@ -101,7 +101,7 @@ func (c *conn) detachFromLoop() int {
 // moveToGoroutine moves the connection from its event loop to a new goroutine, which starts by executing cmds. Only the worker
 // that is serving the connection may call it.
 func (c *conn) moveToGoroutine(cmds []redcon.Command) {
-	c.passedBarrier = false
+	c.backOffFromLoop()
 	c.reader.acquireBuffer()
 	if err := c.toGoPoller(); err != nil {
 		c.server.Log.Warn("connection dropped: it can't be polled", "session", c.session.ID, "err", err)
@@ -110,6 +110,16 @@ func (c *conn) moveToGoroutine(cmds []redcon.Command) {
 		return
 	}
 	go c.serve(cmds)
+}
+
+// backOffFromLoop decides when a connection that leaves its event loop returns.
+func (c *conn) backOffFromLoop() {
+	if c.loopPipelines >= stayPipelinesMin {
+		c.parkBackoff = 0
+	}
+	c.loopPipelines = 0
+	c.parkDelay = c.parkBackoff
+	c.parkBackoff = min(max(2*c.parkBackoff, stayPipelinesMin), parkAfter)
 }
 
 // toGoPoller moves the connection's socket from its event loop back to the Go runtime's network poller.

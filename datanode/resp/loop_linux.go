@@ -41,8 +41,8 @@ const (
 //
 //   - Only one worker polls at a time, and it claims each ready connection (conn.claimForWorker). Only the worker that holds the
 //     claim touches the connection.
-//   - Work that is known to block is moved to a goroutine (conn.moveToGoroutine): slow commands, large requests, and
-//     replies that the socket doesn't accept at once.
+//   - Work that is known to block is moved to a goroutine (conn.moveToGoroutine): requests that have used up their
+//     budget of work, large requests, and replies that the socket doesn't accept at once.
 //   - A connection whose command is blocked on keys is released, and its waiter wakes it (loop.releaseBlocked).
 //   - A connection whose commands need rows from the disk stays claimed while the store preloads them, and is then
 //     requeued. The same holds while it awaits the replies of other shards.
@@ -61,7 +61,7 @@ type loop struct {
 	reads, writes *aioBatcher
 
 	lastIteration atomic.Int64 // Start of the last iteration, in nanoseconds since Server.started.
-	preloads      atomic.Int64 // Number of connections that wait for a preload.
+	suspended     atomic.Int64 // Number of connections that wait for a preload, or for other shards.
 	mu            sync.Mutex
 	conns         []*conn // Indexed by file descriptor.
 	tenants       map[uint64]*loopTenant
@@ -211,7 +211,7 @@ func (l *loop) epollWait(events []machine.Event, wait bool) int {
 	if !wait {
 		return l.poller.TryWait(events)
 	}
-	if l.preloads.Load() > 0 {
+	if l.suspended.Load() > 0 {
 		if n := l.poller.TryWait(events); n > 0 {
 			return n
 		}

@@ -214,7 +214,7 @@ func TestSlowReaderOfALoop(t *testing.T) {
 // While an iteration is stalled, the other connections are served: those of the same iteration, and later ones.
 func TestStalledIteration(t *testing.T) {
 	stalled, release := make(chan struct{}, 8), make(chan struct{})
-	stall := family.Spec{Name: "stall", Arity: 1, Flags: family.FlagReadOnly | family.FlagShort, Scope: family.ScopeTenant}
+	stall := family.Spec{Name: "stall", Arity: 1, Flags: family.FlagReadOnly, Scope: family.ScopeTenant}
 	stall.Run = func(c *family.Ctx) {
 		stalled <- struct{}{}
 		<-release
@@ -297,8 +297,8 @@ func TestStuckHelper(t *testing.T) {
 		c.Out.OK()
 	}
 	r := startWith(t, append(slices.Clone(command.All()),
-		family.Spec{Name: "stallread", Arity: 1, Flags: family.FlagReadOnly | family.FlagShort, Scope: family.ScopeTenant, Run: run},
-		family.Spec{Name: "stallwrite", Arity: 1, Flags: family.FlagWrite | family.FlagShort, Scope: family.ScopeTenant, Run: run}))
+		family.Spec{Name: "stallread", Arity: 1, Flags: family.FlagReadOnly, Scope: family.ScopeTenant, Run: run},
+		family.Spec{Name: "stallwrite", Arity: 1, Flags: family.FlagWrite, Scope: family.ScopeTenant, Run: run}))
 	reader, writer, other := r.dial(t), r.dial(t), r.dial(t)
 	for c, secret := range map[*client]string{reader: commandtest.AWriteSecret, writer: commandtest.AWriteSecret, other: commandtest.BWriteSecret} {
 		c.say("AUTH "+secret+"\r\nPING\r\n", 2)
@@ -325,7 +325,7 @@ func TestStuckHelper(t *testing.T) {
 
 // A command that panics gets an error reply, and its connection is closed at once.
 func TestBrokenCommandInALoop(t *testing.T) {
-	bad := family.Spec{Name: "bad", Arity: 1, Flags: family.FlagWrite | family.FlagShort, Scope: family.ScopeTenant, Run: func(*family.Ctx) { panic("broken") }}
+	bad := family.Spec{Name: "bad", Arity: 1, Flags: family.FlagWrite, Scope: family.ScopeTenant, Run: func(*family.Ctx) { panic("broken") }}
 	r := startWith(t, append(slices.Clone(command.All()), bad))
 	c := r.dial(t)
 	c.say("AUTH "+commandtest.AWriteSecret+"\r\n", 1)
@@ -400,7 +400,7 @@ func TestDurableWriteBesideAStuckRead(t *testing.T) {
 	stalled, release := make(chan struct{}, 1), make(chan struct{})
 	run := func(c *family.Ctx) { stalled <- struct{}{}; <-release; c.Out.OK() }
 	r := startWith(t, append(slices.Clone(command.All()),
-		family.Spec{Name: "stall", Arity: 1, Flags: family.FlagReadOnly | family.FlagShort, Scope: family.ScopeTenant, Run: run}))
+		family.Spec{Name: "stall", Arity: 1, Flags: family.FlagReadOnly, Scope: family.ScopeTenant, Run: run}))
 	makeDurable(t, r)
 	reader, writer := r.dial(t), r.dial(t)
 	reader.say("AUTH "+commandtest.AWriteSecret+"\r\nPING\r\n", 2)

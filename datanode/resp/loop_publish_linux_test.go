@@ -107,7 +107,7 @@ func TestPublishersShareAWait(t *testing.T) {
 		waits  uint64
 	}{
 		"few sockets":  {2, "PING\r\n", 0},
-		"many sockets": {20, "PING\r\n", 1},
+		"many sockets": {loopPeeksMax + 4, "PING\r\n", 1},
 		"subscriber":   {1, "SUBSCRIBE other\r\n", 1},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -139,6 +139,7 @@ func TestPublishersShareAWait(t *testing.T) {
 func TestPublisherWithPendingSubscribe(t *testing.T) {
 	_, clients, conns := parkedPublishers(t, 2)
 	w := newWorker(conns[0].loop)
+	w.batcher.Begin()
 	for i, channel := range []string{"c", "other"} {
 		clients[i].say("PUBLISH "+channel+" m\r\n", 0)
 		until(t, "arrival of the PUBLISH", conns[i].hasUnreadInput)
@@ -148,7 +149,9 @@ func TestPublisherWithPendingSubscribe(t *testing.T) {
 	clients[1].say("SUBSCRIBE c\r\n", 0)
 	until(t, "event of the SUBSCRIBE", func() bool { return conns[1].hasUnreadInput() && conns[1].state.Load() == stateAgain })
 	began := time.Now()
-	w.iterate()
+	w.passBarriers()
+	w.execute()
+	w.batcher.End()
 	if got := clients[0].say("", 1); got != ":1\r\n" && time.Since(began) < barrierWaitMax {
 		t.Errorf("PUBLISH answered %q", got)
 	}
@@ -236,6 +239,7 @@ func TestPublishLeavesTheLoop(t *testing.T) {
 			held := r.held(t)[0]
 			r.dial(t).say(tt.setUp, tt.lines)
 			_, _ = io.WriteString(publisher, "PUBLISH c m\r\nPUBLISH "+strings.Repeat("b", 100)+" m\r\n")
+			held.parkBackoff = parkAfter // Otherwise the connection could be back before the test looks.
 			iterate(t, held)
 			until(t, "goroutine for the publisher", func() bool { return held.state.Load() == stateUnparked })
 			r.dial(t).say("CLIENT UNPAUSE\r\n", 1)

@@ -18,8 +18,9 @@ type worker struct {
 	events     [loopEvents]machine.Event
 	claimed    []*conn
 	tenants    []*loopTenant // The namespaces of the connections that this worker serves. Guarded by the loop's mutex.
+	oneTenant  bool          // The loop serves a single namespace.
 	replies    []reply
-	publishers publishers
+	publishers []*conn // The elements of conns that must pass the subscribe barrier.
 	pushed     []reply // The connections that have no commands in this iteration, but push messages.
 	io         ioBatch
 	conns      []*conn // The connections whose commands were added to batcher, in that order.
@@ -172,12 +173,11 @@ func (w *worker) iterate() {
 	clear(w.pushed)
 	w.pushed = w.pushed[:0]
 	if ready {
-		if len(w.conns) > 0 || len(w.publishers.list) > 0 {
+		if len(w.conns) > 0 {
 			w.execute()
 		}
 		w.batcher.End()
 	}
-	w.publishers.clear()
 	clear(w.conns)
 	w.conns = w.conns[:0]
 	clear(w.claimed)
@@ -186,6 +186,7 @@ func (w *worker) iterate() {
 
 // execute executes the iteration's batches. If that stalls, other workers help, and execute waits for them.
 func (w *worker) execute() {
+	w.batcher.OneTenant = w.oneTenant
 	w.batcher.SortBatches()
 	w.mu.Lock()
 	w.open, w.of = true, w
@@ -205,8 +206,18 @@ func (w *worker) executeUnstartedBatches(of *worker) {
 	of.batcher.Execute(&w.scratch, w.stalls, func(r command.BatchResult) {
 		now := time.Now()
 		w.replies = w.replies[:0]
+		var atBarrier []*conn
 		for k, i := range r.Numbers {
-			w.replies = append(w.replies, reply{conn: of.conns[i], rest: r.Rests[k], n: r.Replies[k], cold: r.Cold, offerAgain: true})
+			c := of.conns[i]
+			if c.session.AwaitsSubscribeBarrier() {
+				c.pending = r.Rests[k]
+				atBarrier = append(atBarrier, c)
+				continue
+			}
+			w.replies = append(w.replies, reply{conn: c, rest: r.Rests[k], n: r.Replies[k], cold: r.Cold})
+		}
+		if atBarrier != nil {
+			w.loop.waitAtBarriers(atBarrier)
 		}
 		if r.Unsettled != nil {
 			w.loop.commitWaiters[r.Unsettled.DurabilityLevel()].sendAfterCommit(w.loop, w.replies, r.Unsettled)
@@ -215,5 +226,4 @@ func (w *worker) executeUnstartedBatches(of *worker) {
 		}
 		clear(w.replies)
 	})
-	w.executePublishers(of)
 }

@@ -14,12 +14,10 @@ const keepPushOutput = 4 << 10
 
 // reply refers to an event loop's connection whose replies are ready in its session's output buffer.
 type reply struct {
-	conn *conn
-	rest []redcon.Command // Commands that were read but not executed.
-	n    int              // Number of commands that were executed, each with one reply.
-	cold bool
-	// offerAgain is true if rest may share a batch in the next iteration. Otherwise it needs a goroutine.
-	offerAgain bool
+	conn       *conn
+	rest       []redcon.Command // Commands that were read but not executed.
+	n          int              // Number of commands that were executed, each with one reply.
+	cold       bool
 	onlyPushes bool // The buffer holds push messages, and no replies.
 }
 
@@ -72,7 +70,12 @@ func (l *loop) writeReplies(replies []reply, s *ioBatch, now time.Time) {
 	for i, r := range replies {
 		switch c := r.conn; {
 		case !c.mayWriteRepliesOrClose():
-		case c.stream == nil && c.session.Out.Len() > 0 && c.session.Out.Len() <= rawSyscallBytes:
+		case len(r.rest) > 0 && !r.cold && c.session.RepliesMayWait():
+			c.pending = r.rest
+			l.requeue(c)
+		case c.session.Out.Len() == 0:
+			l.handleWriteResult(r, 0, nil, now)
+		case c.stream == nil && c.session.Out.Len() <= rawSyscallBytes:
 			s.addReplies(r)
 		case c.tls != nil: // Encrypting large replies would delay the loop, so they are left to a goroutine.
 			l.handleWriteResult(r, 0, nil, now)
@@ -116,7 +119,7 @@ func (l *loop) handleWriteResult(r reply, n int, err error, now time.Time) {
 	}
 	c.session.Touch(now)
 	out, n := c.session.Out, max(n, 0)
-	if closing, _ := c.session.Closing(); n < out.Len() || c.tls.hasUnsent() || closing || c.recordDiskWait(r.cold) || len(r.rest) > 0 && !r.offerAgain {
+	if closing, _ := c.session.Closing(); n < out.Len() || c.tls.hasUnsent() || closing || c.recordDiskWait(r.cold) {
 		out.DiscardSent(n)
 		c.moveToGoroutine(r.rest)
 		return
@@ -153,5 +156,7 @@ func (c *conn) recordDiskWait(cold bool) (leave bool) {
 		return false
 	}
 	c.coldScore = 0
+	c.loopPipelines = 0 // The next commands are likely to wait for the disk too.
+	c.parkBackoff = parkAfter
 	return true
 }

@@ -11,10 +11,16 @@ func (c *Cache) TakeLibrary(sum SHA, code func() []byte) (*Script, error) {
 // Deprecated: Use EvictHalf.
 func (c *Cache) Halve() { c.EvictHalf() }
 
-// Deprecated: Use ExcludeFromSharedBatches.
+// Deprecated: Atoll measures each call instead (Execution.Work).
+func (s *Script) ExcludeFromSharedBatches() { s.alone.Store(100) }
+
+// Deprecated: Atoll measures each call instead (Execution.Work).
+func (s *Script) ConsumeBatchExclusion() bool { return s.alone.Load() > 0 && s.alone.Add(-1) >= 0 }
+
+// Deprecated: Atoll measures each call instead (Execution.Work).
 func (s *Script) SetAlone() { s.ExcludeFromSharedBatches() }
 
-// Deprecated: Use ConsumeBatchExclusion.
+// Deprecated: Atoll measures each call instead (Execution.Work).
 func (s *Script) Alone() bool { return s.ConsumeBatchExclusion() }
 
 // Deprecated: Use ReservedBytes.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/internal/budget"
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/script/lua"
 )
 
@@ -41,11 +42,13 @@ type Execution struct {
 	Code   *Code
 	Memory *budget.Account // The namespace's account. If it is nil, nothing is charged.
 	Turns  *Turns          // The namespace's queue for CPU time. If it is nil, a shared queue is used.
+	// Work may be nil. If the script uses up this budget, Run returns work.ErrSpent.
+	Work *work.Budget
 }
 
 // Engine runs the scripts of a node.
 //
-// Scripts are untrusted and may never end. So only a script that finishes within a few steps may run in a batch with
+// Scripts are untrusted and may never end. So only a script that finishes within its budget of work may run in a batch with
 // other clients' commands. Any other runs on its own connection's goroutine. About every 10 µs the interpreter pauses
 // to check three things:
 //
@@ -68,6 +71,8 @@ type Engine struct {
 const (
 	slice      = time.Millisecond
 	yieldEvery = slice / 5
+	// pauseInterval is the approximate time between two pauses of the interpreter.
+	pauseInterval = 10 * time.Microsecond
 )
 
 // NewEngine returns an engine that limits the Lua values of one script to 1 MiB plus a quarter of bytes. Scripts call
@@ -146,6 +151,7 @@ type state struct {
 	memory   budget.Meter // Charged for everything but out, which has its own meter.
 	reserved int          // bytes of memory that are for Lua values
 	queue    *Turns
+	work     *work.Budget
 	slot     slot
 
 	environments environments
@@ -176,6 +182,7 @@ func (e *Engine) acquireState() (*state, error) {
 
 func (s *state) beginExecution(x *Execution) {
 	s.switchAccount(x.Memory)
+	s.work = x.Work
 	s.queue = cmp.Or(x.Turns, &s.engine.sharedQueue)
 	s.host, s.resp, s.ended, s.reusable = x.Host, 2, nil, false
 	s.began = time.Since(s.engine.since)
@@ -194,6 +201,7 @@ func (e *Engine) release(s *state) {
 	}
 	s.lua.Globals = s.environments.scripts
 	s.lua.Reset()
+	s.work = nil
 	s.host, s.ended, s.loading, s.queue = nil, nil, nil, nil
 	s.out.Reset(retainedBytes)
 	s.size = 0 // its charge is released
@@ -203,6 +211,12 @@ func (e *Engine) release(s *state) {
 
 // yieldIfDue is called by the interpreter about every 10 µs.
 func (s *state) yieldIfDue() error {
+	if s.work.Limited() {
+		if !s.work.TrySpend(pauseInterval) {
+			s.ended = work.ErrSpent
+		}
+		return s.ended
+	}
 	now := time.Since(s.engine.since)
 	if now-s.paused < slice {
 		if s.long && now-s.yielded >= yieldEvery {

@@ -61,7 +61,7 @@ type Script struct {
 	Function string
 	// Undeclared records that the script has accessed undeclared keys, and Publishes that it has published a message.
 	Undeclared, Publishes atomic.Bool
-	alone                 atomic.Int32 // The remaining calls that run outside a cross-connection batch.
+	alone                 atomic.Int32 // Only deprecated methods use it.
 
 	library bool
 	code    atomic.Pointer[Code] // nil while its cache doesn't have it
@@ -74,19 +74,6 @@ func (s *Script) Text() (text string, ok bool) {
 		return code.source, true
 	}
 	return "", false
-}
-
-// aloneCalls is the number of calls for which a script is kept out of batches shared with other clients, after it has
-// delayed such a batch.
-const aloneCalls = 100
-
-// ExcludeFromSharedBatches keeps the script's next aloneCalls calls out of batches that are shared with other clients.
-func (s *Script) ExcludeFromSharedBatches() { s.alone.Store(aloneCalls) }
-
-// ConsumeBatchExclusion reports whether this call must stay out of batches that are shared with other clients. It uses up one of the
-// calls set by ExcludeFromSharedBatches.
-func (s *Script) ConsumeBatchExclusion() bool {
-	return s.alone.Load() > 0 && s.alone.Add(-1) >= 0
 }
 
 // name is what errors call the script.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/store/internal/arena"
 	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
 	"github.com/cespare/xxhash/v2"
@@ -61,6 +62,7 @@ func (tx *Tx) EachCachedListElement(db DB, key []byte, version, from uint64, n i
 		index := from + uint64(taken)
 		memory.Reset()
 		page := tx.listPageAt(db, key, version, index, &memory)
+		tx.opts.Work.Spend(work.Compute(len(page)))
 		before, skip := taken, int(index%PageElements)
 		for rest := page; len(rest) > 0 && taken < n; skip-- {
 			size, width := binary.Uvarint(rest)

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/internal/budget"
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store/internal/arena"
 	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
@@ -60,6 +61,8 @@ type TxOptions struct {
 	Waits func()
 	// Memory is the account that is charged for the transaction's memory. If it is nil, nothing is charged.
 	Memory *budget.Account
+	// Work, if not nil, is charged for reads and writes, which may then panic with work.ErrSpent. It must be stopped before Commit.
+	Work *work.Budget
 	// Admission, if not nil, is what the view that authorized the commands says about the namespace. Begin checks it
 	// against the namespace's placement.Copy. Without it, the transaction may read any copy, and may write only to a copy that is
 	// complete and not sealed.
@@ -377,6 +380,7 @@ func (tx *Tx) Read(db DB, key []byte, r *Row) bool {
 	if !p.exists {
 		return false
 	}
+	tx.opts.Work.Spend(work.Copy(len(p.value)))
 	r.mustDecode(p.value)
 	tx.notifyIfExpired(db, key, r)
 	if r.expired(tx.now) {
@@ -395,6 +399,7 @@ func (tx *Tx) Put(db DB, key []byte, r Row) {
 }
 
 func (tx *Tx) put(db DB, key []byte, r *Row) {
+	tx.opts.Work.Spend(work.WrittenRow + work.Copy(len(r.Data)))
 	if db.i == functionsDB {
 		tx.invalidateFunctionIndex()
 	}
@@ -475,6 +480,7 @@ func (tx *Tx) discardOldValue(db DB, key, value []byte, spread bool, version uin
 
 // write adds a row to the write set. It is for all rows except the main row of a Redis key, which Put writes.
 func (tx *Tx) write(key, value []byte) *txRow {
+	tx.opts.Work.Spend(work.Copy(len(value)))
 	p := tx.nonKeyRowForWrite(key)
 	tx.reserveRowMemory(len(value))
 	p.value, p.exists, p.dirty = tx.others.Copy(value), true, true
@@ -488,6 +494,7 @@ func (tx *Tx) remove(key []byte) {
 
 // nonKeyRowForWrite returns a row of tx.others for the caller to change, and adds it if necessary.
 func (tx *Tx) nonKeyRowForWrite(key []byte) *txRow {
+	tx.opts.Work.Spend(work.WrittenRow + work.Copy(len(key)))
 	h := xxhash.Sum64(key)
 	if p := tx.others.find(h, key); p != nil {
 		tx.others.markChanged(p)

@@ -7,6 +7,7 @@ import (
 	"unsafe"
 
 	"github.com/atolldb/atoll/datanode/internal/budget"
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store/internal/arena"
 	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
@@ -143,11 +144,15 @@ func (tx *Tx) chargeCommitCopies(n int) error {
 // ChargeBuffer must be called before a command allocates a buffer of n bytes, such as a growing string or a collected result.
 // It checks the same limits as for n bytes of rows, and panics with a Refusal if they are exceeded. Calls are not
 // cumulative, so pass the whole size each time that a buffer grows.
-func (tx *Tx) ChargeBuffer(n int) { tx.reserveRowMemory(n) }
+func (tx *Tx) ChargeBuffer(n int) {
+	tx.opts.Work.Require(work.Compute(n))
+	tx.reserveRowMemory(n)
+}
 
 // ChargeWorking must be called before a command allocates n more bytes of working memory. Calls are cumulative until ResetWorkingMemory.
 // ChargeWorking panics with a Refusal if the namespace's memory budget is exhausted.
 func (tx *Tx) ChargeWorking(n int) {
+	tx.opts.Work.Spend(work.Compute(max(n, 0)))
 	tx.chargeMemory(n)
 	tx.mem.working += n
 }
@@ -166,6 +171,7 @@ func (tx *Tx) ChargeUntilEnd(n int) {
 // AddSize adds n bytes to the transaction's Size. It is for data that was derived from rows and stays in memory until the
 // transaction ends.
 func (tx *Tx) AddSize(n int) {
+	tx.opts.Work.Require(work.Copy(n))
 	tx.reserveRowMemory(n)
 	tx.others.Size += n
 }

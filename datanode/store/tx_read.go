@@ -1,6 +1,7 @@
 package store
 
 import (
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/store/fence"
 	"github.com/atolldb/atoll/datanode/store/internal/arena"
 	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
@@ -68,6 +69,7 @@ func (tx *Tx) loadMeta(db DB, key []byte) (p *txRow, read bool) {
 
 // findOrAddKeyRow returns the transaction's txRow for a key. fresh reports that the txRow was just added and is not filled in yet.
 func (tx *Tx) findOrAddKeyRow(db DB, key []byte) (p *txRow, fresh bool) {
+	tx.opts.Work.Spend(work.CachedRead)
 	tx.key = appendKeyRow(tx.key[:0], db.ks.prefix, key)
 	h := xxhash.Sum64(tx.key)
 	if p = tx.keys.find(h, tx.key); p == nil {
@@ -146,6 +148,7 @@ func (tx *Tx) readMember(hash uint64, key []byte, metaOnly bool) ([]byte, bool) 
 	}
 	name := tx.ns.cacheID(hash, key)
 	found := tx.store.rowCache.Get(name, key, &tx.others.Arena)
+	tx.opts.Work.Spend(work.Copy(len(found.Value)))
 	tx.reserveRowMemory(0)
 	if found.Hit {
 		return found.Value, found.Exists
@@ -155,6 +158,7 @@ func (tx *Tx) readMember(hash uint64, key []byte, metaOnly bool) ([]byte, bool) 
 		return nil, false
 	}
 	value, exists := tx.readUncached(&tx.others, key)
+	tx.opts.Work.Spend(work.Copy(len(value)))
 	// A list element that a write transaction reads is usually about to be removed, so it isn't cached.
 	if !element || !tx.opts.Write {
 		tx.store.rowCache.Fill(name, key, rowcache.Read{
@@ -180,6 +184,7 @@ func (tx *Tx) readUncached(s *rowSet, key []byte) (value []byte, exists bool) {
 	if tx.snapshot != nil {
 		return tx.readSnapshot(s, key)
 	}
+	tx.opts.Work.Spend(work.CachedRead)
 	found := func(v []byte) {
 		tx.reserveRowMemory(len(v))
 		value, exists = s.Copy(v), true
@@ -203,6 +208,7 @@ func (tx *Tx) readUncached(s *rowSet, key []byte) (value []byte, exists bool) {
 // beginTimedRead must be called before a read of Pebble, and its result passed to endTimedRead. It calls TxOptions.Waits if the read is
 // likely to wait for the disk.
 func (tx *Tx) beginTimedRead() readStart {
+	tx.opts.Work.Spend(work.Seek)
 	if tx.store.reads.files.RecentlyWaitedForDisk() {
 		tx.opts.beforeWait()
 	}

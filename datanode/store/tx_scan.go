@@ -5,6 +5,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
 	"github.com/atolldb/atoll/datanode/store/writebuffer"
 )
@@ -165,6 +166,9 @@ func (tx *Tx) advanceToVisibleRow(v *snapshot, own ownWrites, lower, upper []byt
 		v.pebble.skipped = 0
 		if v.pebble.err != nil { // Fail even if r is valid, because Pebble may have missed a row that precedes r.
 			panicOnReadError("scan rows", v.pebble.err)
+		}
+		if r != nil {
+			tx.opts.Work.Spend(work.ScannedRow + work.Copy(len(r.Key)+len(r.Value)))
 		}
 		stored := r != nil && v.layer > 0
 		if stored && (!r.Here || v.hasRangeDeletes && v.rangeDeleted(r.Key, v.layer)) {

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
 	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
 	"github.com/cespare/xxhash/v2"
@@ -47,6 +48,7 @@ type Bounds struct {
 }
 
 func (tx *Tx) subKey(db DB, key []byte, version uint64, s Sub, name []byte) []byte {
+	tx.opts.Work.Spend(work.CachedRead)
 	tx.key = append(appendSubPrefix(tx.key[:0], db.ks.prefix, s.kind(), key, version), name...)
 	return tx.key
 }

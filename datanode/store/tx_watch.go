@@ -153,6 +153,21 @@ func (w *Watched) Changed(tx *Tx) bool {
 	return false
 }
 
+// MayChangeAtCommit reports whether tx may have uncommitted writes to a watched key, which Changed doesn't see.
+func (w *Watched) MayChangeAtCommit(tx *Tx) bool {
+	if !tx.isWritable() {
+		return false
+	}
+	for i := range w.keys {
+		k := &w.keys[i]
+		tx.key = appendKeyRow(tx.key[:0], tx.DB(k.db).ks.prefix, []byte(k.key))
+		if tx.keys.findKey(tx.key) != nil { // Every write begins by looking up its key's row.
+			return true
+		}
+	}
+	return false
+}
+
 // Release stops watching all keys and empties the set.
 func (w *Watched) Release() {
 	if len(w.keys) == 0 {

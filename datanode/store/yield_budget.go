@@ -1,5 +1,9 @@
 package store
 
+import (
+	"github.com/atolldb/atoll/datanode/internal/work"
+)
+
 const (
 	// yieldBudgetBytes is the size of the rows that a scan processes between two calls of Options.Yield. Reading that
 	// much from sstables takes about 100 µs.
@@ -27,11 +31,15 @@ func (s *yieldBudget) countRowAndYield(size int) (yielded bool) {
 }
 
 // Yield lets other clients' commands run. Long work calls it regularly. After a client's first call, background work no longer
-// waits long for the namespace's locks.
+// waits long for the namespace's locks. A request that has a budget of work is interrupted instead.
 func Yield(tx *Tx) {
+	tx.opts.Work.RequireUnlimited()
 	if !tx.opts.background {
 		tx.ns.hasLongWork.Store(true)
 	}
 	tx.opts.beforeWait()
 	tx.store.opts.Yield()
 }
+
+// WorkBudget returns TxOptions.Work, for work that the store doesn't see.
+func WorkBudget(tx *Tx) *work.Budget { return tx.opts.Work }

@@ -51,21 +51,9 @@ func Group(group string, specs []Spec) []Spec {
 // The usual flags of data commands.
 const (
 	flagsRead      = FlagReadOnly
-	flagsReadFast  = FlagReadOnly | FlagFast | FlagShort
-	flagsReadWalk  = FlagReadOnly | FlagFast // Fast in Redis, but may scan many rows here.
+	flagsReadFast  = FlagReadOnly | FlagFast
 	flagsWrite     = FlagWrite
-	flagsWriteFast = FlagWrite | FlagFast | FlagShort
-	flagsWriteMany = FlagWrite | FlagFast // Fast in Redis, but a count argument can make it touch many rows.
+	flagsWriteFast = FlagWrite | FlagFast
 	flagsGrow      = FlagWrite | FlagDenyOOM
-	flagsGrowFast  = FlagWrite | FlagDenyOOM | FlagFast | FlagShort
-	flagsGrowShort = FlagWrite | FlagDenyOOM | FlagShort
+	flagsGrowFast  = FlagWrite | FlagDenyOOM | FlagFast
 )
-
-// shortWithoutCount is the Spec.More function of a command that handles one element unless it is given a count. Only a
-// call without a count is marked as cheap enough to batch with other clients' commands (FlagShort).
-func shortWithoutCount(args [][]byte) Flags {
-	if len(args) == 2 {
-		return FlagShort
-	}
-	return 0
-}

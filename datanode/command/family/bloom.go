@@ -10,17 +10,17 @@ import (
 func bloomSpecs() []Spec {
 	reads, writes := At("1 RO access"), At("1 RW access update")
 	return []Spec{
-		{Name: "bf.add", Arity: 3, Flags: flagsGrowShort, Keys: writes, Since: "8.0.0", Summary: "Adds an item to a Bloom filter, and creates the filter if it is missing.", Run: onData(bfAddCommand), Unsent: bfAddUnsent, Prepaid: bfAddPrepaid},
+		{Name: "bf.add", Arity: 3, Flags: flagsGrow, Keys: writes, Since: "8.0.0", Summary: "Adds an item to a Bloom filter, and creates the filter if it is missing.", Run: onData(bfAddCommand), Unsent: bfAddUnsent, Prepaid: bfAddPrepaid},
 		{Name: "bf.card", Arity: 2, Flags: flagsReadFast, Keys: reads, Since: "8.0.0", Summary: "Returns the number of items that were added to a Bloom filter.", Run: onData(bfCardCommand)},
-		{Name: "bf.debug", Arity: 2, Flags: flagsReadWalk, Keys: reads, Since: "8.0.0", Summary: "Describes each sub-filter of a Bloom filter.", Run: onData(bfDebugCommand)},
+		{Name: "bf.debug", Arity: 2, Flags: flagsReadFast, Keys: reads, Since: "8.0.0", Summary: "Describes each sub-filter of a Bloom filter.", Run: onData(bfDebugCommand)},
 		{Name: "bf.exists", Arity: 3, Flags: flagsReadFast, Keys: reads, Since: "8.0.0", Summary: "Tells whether an item may be in a Bloom filter.", Run: onData(bfExistsCommand)},
 		{Name: "bf.info", Arity: -2, Flags: flagsReadFast, Keys: reads, Since: "8.0.0", Summary: "Returns the capacity, size and other figures of a Bloom filter.", Run: onData(bfInfoCommand)},
 		{Name: "bf.insert", Arity: -4, Flags: flagsGrow, Keys: writes, Since: "8.0.0", Summary: "Adds items to a Bloom filter, and creates a missing filter with the given parameters.", Run: onData(bfInsertCommand), Unsent: bfInsertUnsent, Prepaid: bfInsertPrepaid},
 		{Name: "bf.loadchunk", Arity: 4, Flags: flagsGrow, Keys: writes, Since: "8.0.0", Summary: "Restores a part of a Bloom filter that BF.SCANDUMP has returned.", Run: onData(bfLoadChunkCommand), Unsent: bfLoadChunkUnsent, Prepaid: bfLoadChunkPrepaid},
 		{Name: "bf.madd", Arity: -3, Flags: flagsGrow, Keys: writes, Since: "8.0.0", Summary: "Adds items to a Bloom filter, and creates the filter if it is missing.", Run: onData(bfMAddCommand), Unsent: bfAddUnsent, Prepaid: bfAddPrepaid},
-		{Name: "bf.mexists", Arity: -3, Flags: flagsReadWalk, Keys: reads, Since: "8.0.0", Summary: "Tells for each item whether it may be in a Bloom filter.", Run: onData(bfMExistsCommand)},
+		{Name: "bf.mexists", Arity: -3, Flags: flagsReadFast, Keys: reads, Since: "8.0.0", Summary: "Tells for each item whether it may be in a Bloom filter.", Run: onData(bfMExistsCommand)},
 		{Name: "bf.reserve", Arity: -4, Flags: flagsGrowFast, Keys: writes, Since: "8.0.0", Summary: "Creates an empty Bloom filter with an error rate and a capacity.", Run: onData(bfReserveCommand), Unsent: bfReserveUnsent},
-		{Name: "bf.scandump", Arity: 3, Flags: flagsReadWalk, Keys: reads, Since: "8.0.0", Summary: "Returns the next part of a Bloom filter, for BF.LOADCHUNK.", Run: onData(bfScanDumpCommand)},
+		{Name: "bf.scandump", Arity: 3, Flags: flagsReadFast, Keys: reads, Since: "8.0.0", Summary: "Returns the next part of a Bloom filter, for BF.LOADCHUNK.", Run: onData(bfScanDumpCommand)},
 	}
 }
 

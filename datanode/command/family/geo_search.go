@@ -192,6 +192,7 @@ func (g *geoSearch) parsePolygon(c *Ctx, at int) (words int, ok bool) {
 		}
 	}
 	g.area = datatype.GeoPolygon(vertices)
+	store.WorkBudget(c.Tx).RequireUnlimited() // Each candidate is compared with every vertex.
 	return 2 + 2*len(vertices), true
 }
 

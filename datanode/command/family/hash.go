@@ -17,7 +17,7 @@ func hashSpecs() []Spec {
 		{Name: "hincrby", Arity: 4, Flags: flagsGrowFast, Keys: At("1 RW access update"), Names: At("2"), Members: At("2"), Since: "2.0.0", Summary: "Adds an integer to a field's value. A missing field counts as 0.", Run: onData(hincrbyCommand)},
 		{Name: "hincrbyfloat", Arity: 4, Flags: flagsGrowFast, Keys: At("1 RW access update"), Names: At("2"), Since: "2.6.0", Summary: "Adds a floating-point number to a field's value. A missing field counts as 0.", Run: onData(hincrbyfloatCommand), Unsent: hincrbyfloatUnsent},
 		{Name: "hkeys", Arity: 2, Flags: flagsRead, Keys: At("1 RO access"), Since: "2.0.0", Summary: "Lists the fields without their values.", Run: onData(hkeysCommand)},
-		{Name: "hlen", Arity: 2, Flags: flagsReadWalk, Keys: At("1 RO"), Since: "2.0.0", Summary: "Counts the fields of a hash.", Run: onData(hlenCommand)},
+		{Name: "hlen", Arity: 2, Flags: flagsReadFast, Keys: At("1 RO"), Since: "2.0.0", Summary: "Counts the fields of a hash.", Run: onData(hlenCommand)},
 		{Name: "hmget", Arity: -3, Flags: flagsReadFast, Keys: At("1 RO access"), Members: At("2..-1"), Since: "2.0.0", Summary: "Reads several fields, with nil for each missing field.", Run: onData(hmgetCommand)},
 		{Name: "hmset", Arity: -4, Flags: flagsGrowFast | FlagMetaOnly, Keys: At("1 RW update"), Names: At("2..-1%2"), Members: At("2..-1%2"), Since: "2.0.0", Summary: "Old form of HSET that replies OK.", Run: onData(hmsetCommand)},
 		{Name: "hrandfield", Arity: -2, Flags: flagsRead, Keys: At("1 RO access"), Since: "6.2.0", Summary: "Picks fields at random, optionally with their values.", Run: onData(hrandfieldCommand)},

@@ -8,6 +8,7 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/internal/jsondoc"
 	"github.com/atolldb/atoll/datanode/internal/jsonpath"
+	"github.com/atolldb/atoll/datanode/store"
 )
 
 // jsonSince is the first Redis that includes the JSON commands, which were a separate module before.
@@ -26,7 +27,7 @@ func jsonSpecs() []Spec {
 		{Name: "json.debug", Arity: -2, Flags: flagsRead, Keys: At("2 RO"), Summary: "Returns the sizes of JSON values in bytes.", Run: onJSON(jsonDebug)},
 		{Name: "json.del", Arity: -2, Flags: flagsWrite, Keys: At("1 RW delete"), Summary: "Deletes JSON values, by default the whole document.", Run: onJSON(jsonDel)},
 		{Name: "json.forget", Arity: -2, Flags: flagsWrite, Keys: At("1 RW delete"), Summary: "Another name of JSON.DEL.", Run: onJSON(jsonDel)},
-		{Name: "json.get", Arity: -2, Flags: flagsRead, Keys: read, Summary: "Reads values of a JSON document as text.", Run: onJSON(jsonGet), More: jsonGetFlags},
+		{Name: "json.get", Arity: -2, Flags: flagsRead, Keys: read, Summary: "Reads values of a JSON document as text.", Run: onJSON(jsonGet)},
 		{Name: "json.info", Arity: 2, Flags: flagsRead, Keys: At("1 RO"), Summary: "Returns the storage format of a JSON document, as in Kvrocks.", Run: onJSON(jsonInfo)},
 		{Name: "json.merge", Arity: -4, Flags: flagsGrow, Keys: At("1 RW update"), Summary: "Applies a merge patch to JSON values.", Run: onJSON(jsonMerge), Unsent: jsonUnsent},
 		{Name: "json.mget", Arity: -3, Flags: flagsRead, Keys: At("1..-2 RO access"), Summary: "Reads the values at one path in several JSON documents.", Run: onJSON(jsonMGet)},
@@ -37,7 +38,7 @@ func jsonSpecs() []Spec {
 		{Name: "json.objkeys", Arity: -2, Flags: flagsRead, Keys: read, Summary: "Lists the names of the members of JSON objects.", Run: onJSON(jsonObjKeys)},
 		{Name: "json.objlen", Arity: -2, Flags: flagsRead, Keys: read, Summary: "Counts the members of JSON objects.", Run: onJSON(jsonObjLen)},
 		{Name: "json.resp", Arity: -2, Flags: flagsRead, Keys: read, Summary: "Reads JSON values as nested replies.", Run: onJSON(jsonResp)},
-		{Name: "json.set", Arity: -4, Flags: flagsGrow, Keys: At("1 RW update"), Summary: "Writes a JSON document, or values within it.", Run: onJSON(jsonSet), More: jsonSetFlags, Unsent: jsonUnsent},
+		{Name: "json.set", Arity: -4, Flags: flagsGrow, Keys: At("1 RW update"), Summary: "Writes a JSON document, or values within it.", Run: onJSON(jsonSet), Unsent: jsonUnsent},
 		{Name: "json.strappend", Arity: -3, Flags: flagsGrow, Keys: At("1 RW insert"), Summary: "Adds text to the end of JSON strings.", Run: onJSON(jsonStrAppend), Unsent: jsonUnsent},
 		{Name: "json.strlen", Arity: -2, Flags: flagsRead, Keys: read, Summary: "Returns the lengths of JSON strings in bytes.", Run: onJSON(jsonStrLen)},
 		{Name: "json.toggle", Arity: -2, Flags: flagsWrite, Keys: update, Summary: "Inverts JSON booleans.", Run: onJSON(jsonToggle), Unsent: jsonToggleUnsent},
@@ -47,22 +48,6 @@ func jsonSpecs() []Spec {
 		specs[i].Since = jsonSince
 	}
 	return specs
-}
-
-// jsonGetFlags lets JSON.GET share a batch with other clients if it passes over its document only once, as GET does.
-func jsonGetFlags(args [][]byte) Flags {
-	if len(args) == 2 || len(args) == 3 && jsonpath.IsPlain(args[2]) {
-		return FlagShort
-	}
-	return 0
-}
-
-// jsonSetFlags lets JSON.SET share a batch with other clients if it replaces the whole document.
-func jsonSetFlags(args [][]byte) Flags {
-	if len(args) == 4 && (is(args[2], "$") || is(args[2], ".")) {
-		return FlagShort
-	}
-	return 0
 }
 
 // Redis' JSON commands have errors of their own for common mistakes, and some of them have no code.
@@ -122,6 +107,7 @@ func onJSON(run func(*jsonCall) error) func(*Ctx) {
 		j, start := &w.json, c.Out.Len()
 		j.Ctx, j.space = c, &w.Space
 		j.Reset(c.Tx)
+		j.Work = store.WorkBudget(c.Tx)
 		j.GrantStepsForBytes(totalBytes(c.Args))
 		if err := jsondoc.Catch(func() error { return run(j) }); err != nil {
 			c.Out.Truncate(start)

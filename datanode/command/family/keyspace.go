@@ -8,12 +8,12 @@ import (
 func keySpecs() []Spec {
 	return []Spec{
 		{Name: "copy", Arity: -3, Flags: flagsGrow, Keys: At("1 RO access; 2 OW update"), Since: "6.2.0", Summary: "Copies a key, optionally to another database.", Run: onData(copyCommand), Unsent: copyUnsent, CountsKeys: true, Other: copyTarget},
-		{Name: "del", Arity: -2, Flags: flagsWrite | FlagShort, Keys: At("1..-1 RM delete"), Since: "1.0.0", Summary: "Deletes keys and counts those that existed.", Run: onData(delCommand)},
+		{Name: "del", Arity: -2, Flags: flagsWrite, Keys: At("1..-1 RM delete"), Since: "1.0.0", Summary: "Deletes keys and counts those that existed.", Run: onData(delCommand)},
 		{Name: "exists", Arity: -2, Flags: flagsReadFast | FlagMetaOnly, Keys: At("1..-1 RO"), Since: "1.0.0", Summary: "Counts how many of the given keys exist.", Run: onData(existsCommand)},
 		{Name: "expire", Arity: -3, Flags: flagsWriteFast, Keys: At("1 RW update"), Since: "1.0.0", Summary: "Sets a key to expire after a number of seconds.", Run: onData(expireCommand)},
 		{Name: "expireat", Arity: -3, Flags: flagsWriteFast, Keys: At("1 RW update"), Since: "1.2.0", Summary: "Sets a key to expire at a Unix time in seconds.", Run: onData(expireatCommand)},
 		{Name: "expiretime", Arity: 2, Flags: flagsReadFast, Keys: At("1 RO access"), Since: "7.0.0", Summary: "Returns when a key expires, as a Unix time in seconds.", Run: onData(expiretimeCommand)},
-		{Name: "move", Arity: 3, Flags: flagsWriteFast &^ FlagShort, Keys: At("1 RW access update"), Since: "1.0.0", Summary: "Moves a key to another database, unless the key already exists there.", Run: onData(moveCommand), Other: moveTarget},
+		{Name: "move", Arity: 3, Flags: flagsWriteFast, Keys: At("1 RW access update"), Since: "1.0.0", Summary: "Moves a key to another database, unless the key already exists there.", Run: onData(moveCommand), Other: moveTarget},
 		{Name: "object", Arity: -2, Since: "2.2.3", Summary: "Subcommands that inspect how a value is stored.", Subs: objectSpecs()},
 		{Name: "persist", Arity: 2, Flags: flagsWriteFast, Keys: At("1 RW update"), Since: "2.2.0", Summary: "Removes the expiry from a key.", Run: onData(persistCommand)},
 		{Name: "pexpire", Arity: -3, Flags: flagsWriteFast, Keys: At("1 RW update"), Since: "2.6.0", Summary: "Sets a key to expire after a number of milliseconds.", Run: onData(pexpireCommand)},

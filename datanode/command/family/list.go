@@ -11,21 +11,21 @@ import (
 
 func listSpecs() []Spec {
 	return []Spec{
-		{Name: "lindex", Arity: 3, Flags: flagsRead | FlagShort, Keys: At("1 RO access"), Since: "1.0.0", Summary: "Reads the element at an index.", Run: onData(lindexCommand)},
+		{Name: "lindex", Arity: 3, Flags: flagsRead, Keys: At("1 RO access"), Since: "1.0.0", Summary: "Reads the element at an index.", Run: onData(lindexCommand)},
 		{Name: "linsert", Arity: 5, Flags: flagsGrow, Keys: At("1 RW insert"), Since: "2.2.0", Summary: "Inserts an element before or after the first occurrence of a pivot element.", Run: onData(linsertCommand)},
 		{Name: "llen", Arity: 2, Flags: flagsReadFast, Keys: At("1 RO"), Since: "1.0.0", Summary: "Counts the elements of a list.", Run: onData(llenCommand)},
-		{Name: "lmove", Arity: 5, Flags: flagsGrowShort, Keys: At("1 RW access delete; 2 RW insert"), Since: "6.2.0", Summary: "Pops an element from one end of a list and pushes it to one end of another.", Run: onData(lmoveCommand)},
+		{Name: "lmove", Arity: 5, Flags: flagsGrow, Keys: At("1 RW access delete; 2 RW insert"), Since: "6.2.0", Summary: "Pops an element from one end of a list and pushes it to one end of another.", Run: onData(lmoveCommand)},
 		{Name: "lmpop", Arity: -4, Flags: flagsWrite, Keys: At("1# RW access delete"), Since: "7.0.0", Summary: "Pops elements from one end of the first non-empty list.", Run: onData(lmpopCommand)},
-		{Name: "lpop", Arity: -2, Flags: flagsWriteMany, Keys: At("1 RW access delete"), More: shortWithoutCount, Since: "1.0.0", Summary: "Pops elements from the head of a list.", Run: onData(lpopCommand)},
+		{Name: "lpop", Arity: -2, Flags: flagsWriteFast, Keys: At("1 RW access delete"), Since: "1.0.0", Summary: "Pops elements from the head of a list.", Run: onData(lpopCommand)},
 		{Name: "lpos", Arity: -3, Flags: flagsRead, Keys: At("1 RO access"), Since: "6.0.6", Summary: "Finds the indexes of elements with a given value.", Run: onData(lposCommand)},
 		{Name: "lpush", Arity: -3, Flags: flagsGrowFast, Keys: At("1 RW insert"), Since: "1.0.0", Summary: "Pushes elements to the head of a list, so that the last argument comes first.", Run: onData(lpushCommand)},
 		{Name: "lpushx", Arity: -3, Flags: flagsGrowFast, Keys: At("1 RW insert"), Since: "2.2.0", Summary: "Pushes elements to the head of a list, only if the list exists.", Run: onData(lpushxCommand)},
-		{Name: "lrange", Arity: 4, Flags: flagsRead, Keys: At("1 RO access"), More: shortRange, Since: "1.0.0", Summary: "Lists the elements between two indexes.", Run: onData(lrangeCommand)},
+		{Name: "lrange", Arity: 4, Flags: flagsRead, Keys: At("1 RO access"), Since: "1.0.0", Summary: "Lists the elements between two indexes.", Run: onData(lrangeCommand)},
 		{Name: "lrem", Arity: 4, Flags: flagsWrite, Keys: At("1 RW delete"), Since: "1.0.0", Summary: "Removes elements with a given value, starting from the head or the tail.", Run: onData(lremCommand)},
-		{Name: "lset", Arity: 4, Flags: flagsGrowShort, Keys: At("1 RW update"), Since: "1.0.0", Summary: "Overwrites the element at an index.", Run: onData(lsetCommand)},
+		{Name: "lset", Arity: 4, Flags: flagsGrow, Keys: At("1 RW update"), Since: "1.0.0", Summary: "Overwrites the element at an index.", Run: onData(lsetCommand)},
 		{Name: "ltrim", Arity: 4, Flags: flagsWrite, Keys: At("1 RW delete"), Since: "1.0.0", Summary: "Trims a list to the elements between two indexes.", Run: onData(ltrimCommand)},
-		{Name: "rpop", Arity: -2, Flags: flagsWriteMany, Keys: At("1 RW access delete"), More: shortWithoutCount, Since: "1.0.0", Summary: "Pops elements from the tail of a list.", Run: onData(rpopCommand)},
-		{Name: "rpoplpush", Arity: 3, Flags: flagsGrowShort, Keys: At("1 RW access delete; 2 RW insert"), Since: "1.2.0", Summary: "Old form of LMOVE, from tail to head.", Run: onData(rpoplpushCommand)},
+		{Name: "rpop", Arity: -2, Flags: flagsWriteFast, Keys: At("1 RW access delete"), Since: "1.0.0", Summary: "Pops elements from the tail of a list.", Run: onData(rpopCommand)},
+		{Name: "rpoplpush", Arity: 3, Flags: flagsGrow, Keys: At("1 RW access delete; 2 RW insert"), Since: "1.2.0", Summary: "Old form of LMOVE, from tail to head.", Run: onData(rpoplpushCommand)},
 		{Name: "rpush", Arity: -3, Flags: flagsGrowFast, Keys: At("1 RW insert"), Since: "1.0.0", Summary: "Pushes elements to the tail of a list.", Run: onData(rpushCommand)},
 		{Name: "rpushx", Arity: -3, Flags: flagsGrowFast, Keys: At("1 RW insert"), Since: "2.2.0", Summary: "Pushes elements to the tail of a list, only if the list exists.", Run: onData(rpushxCommand)},
 	}
@@ -332,20 +332,6 @@ func listRange(c *Ctx, w *dataCall) (l datatype.List, from, n int64, ok bool) {
 		from, n = l.ResolveRange(start, stop)
 	}
 	return l, from, n, ok
-}
-
-// shortElements is the most elements that LRANGE may read in a cross-connection batch, where other clients wait for it.
-const shortElements = 128
-
-// shortRange is the Spec.More function of LRANGE. It marks a call with a small range as cheap enough to batch with
-// other clients' commands (FlagShort).
-func shortRange(args [][]byte) Flags {
-	from, ok := datatype.ParseInt(args[2])
-	to, good := datatype.ParseInt(args[3])
-	if ok && good && from >= 0 && to >= 0 && to-from < shortElements {
-		return FlagShort
-	}
-	return 0
 }
 
 func lrangeCommand(c *Ctx, w *dataCall) {

@@ -4,7 +4,7 @@ import "github.com/atolldb/atoll/datanode/store"
 
 // listBlockSpecs returns the blocking list commands.
 func listBlockSpecs() []Spec {
-	const pops = FlagWrite | FlagBlocking | FlagShort
+	const pops = FlagWrite | FlagBlocking
 	return []Spec{
 		{Name: "blmove", Arity: 6, Flags: pops | FlagDenyOOM, Keys: At("1 RW access delete; 2 RW insert"), Since: "6.2.0", Summary: "Like LMOVE, but blocks while the source is empty.", Run: onData(blmoveCommand)},
 		{Name: "blmpop", Arity: -5, Flags: FlagWrite | FlagBlocking, Keys: At("2# RW access delete"), Since: "7.0.0", Summary: "Like LMPOP, but blocks while all lists are empty.", Run: onData(blmpopCommand)},

@@ -3,6 +3,10 @@ package family
 import (
 	"math"
 	"slices"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/internal/work"
+	"github.com/atolldb/atoll/datanode/store"
 )
 
 // randomOptions holds the arguments after the key of HRANDFIELD, SRANDMEMBER and ZRANDMEMBER.
@@ -101,6 +105,8 @@ func replyRandom(c *Ctx, w *dataCall, o randomOptions, r randomSource, reply fun
 		total = min(o.count, n)
 		batch = total
 	}
+	budget := store.WorkBudget(c.Tx)
+	budget.Require(time.Duration(min(total, pickBatchMax)) * work.ScannedRow)
 	if !c.Out.checkRoomForBulks(total) {
 		return
 	}
@@ -121,9 +127,11 @@ func replyRandom(c *Ctx, w *dataCall, o randomOptions, r randomSource, reply fun
 				c.Out.Array(2)
 			}
 			if !o.with {
+				budget.Spend(work.Copy(len(w.found.at(at))))
 				c.Out.Bulk(w.found.at(at))
 				continue
 			}
+			budget.Spend(work.Copy(len(w.found.at(2*at)) + len(w.found.at(2*at+1))))
 			c.Out.Bulk(w.found.at(2 * at))
 			reply(w.found.at(2*at + 1))
 		}

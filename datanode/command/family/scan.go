@@ -19,6 +19,7 @@ func scanSpecs() []Spec {
 
 func keysCommand(c *Ctx, w *dataCall) {
 	m := datatype.NewPattern(c.Args[1])
+	m.Work = store.WorkBudget(c.Tx)
 	for key := range w.Tx.Keys(w.DB, store.KeyBounds{Prefix: m.Prefix}) {
 		if m.Match(key) && !c.collectForReply(w, key) || m.Tired {
 			break
@@ -88,6 +89,7 @@ func parseScanOptions(c *Ctx, at int, kind scanKind) (o scanOptions, ok bool) {
 			}
 		case is(arg, "MATCH"):
 			o.Pattern = datatype.NewPattern(c.Args[at])
+			o.Work = store.WorkBudget(c.Tx)
 		case kind == scanKeys && is(arg, "TYPE"):
 			o.ofType, o.hasType = string(c.Args[at]), true
 		default:

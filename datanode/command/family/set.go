@@ -13,8 +13,8 @@ func setSpecs() []Spec {
 		{Name: "smembers", Arity: 2, Flags: flagsRead, Keys: At("1 RO access"), Since: "1.0.0", Summary: "Lists the members of a set.", Run: onData(sinterCommand)},
 		{Name: "smismember", Arity: -3, Flags: flagsReadFast, Keys: At("1 RO access"), Since: "6.2.0", Summary: "Checks, for each given member, whether a set has it.", Run: onData(smismemberCommand)},
 		{Name: "smove", Arity: 4, Flags: flagsWriteFast, Keys: At("1 RW access delete; 2 RW insert"), Names: At("3"), Since: "1.0.0", Summary: "Takes a member out of one set and adds it to another.", Run: onData(smoveCommand), Unsent: smoveUnsent, CountsKeys: true},
-		{Name: "spop", Arity: -2, Flags: flagsWriteMany, Keys: At("1 RW access delete"), More: shortWithoutCount, Since: "1.0.0", Summary: "Removes random members from a set and returns them.", Run: onData(spopCommand)},
-		{Name: "srandmember", Arity: -2, Flags: flagsRead, Keys: At("1 RO access"), More: shortWithoutCount, Since: "1.0.0", Summary: "Picks members at random without removing them.", Run: onData(srandmemberCommand)},
+		{Name: "spop", Arity: -2, Flags: flagsWriteFast, Keys: At("1 RW access delete"), Since: "1.0.0", Summary: "Removes random members from a set and returns them.", Run: onData(spopCommand)},
+		{Name: "srandmember", Arity: -2, Flags: flagsRead, Keys: At("1 RO access"), Since: "1.0.0", Summary: "Picks members at random without removing them.", Run: onData(srandmemberCommand)},
 		{Name: "srem", Arity: -3, Flags: flagsWriteFast, Keys: At("1 RW delete"), Members: At("2..-1"), Since: "1.0.0", Summary: "Removes members from a set, and deletes the key if none remain.", Run: onData(sremCommand)},
 		{Name: "sscan", Arity: -3, Flags: flagsRead, Keys: At("1 RO access"), Since: "2.8.0", Summary: "Lists a set's members incrementally, with a cursor.", Run: onData(sscanCommand)},
 	}

@@ -13,9 +13,7 @@ const (
 	FlagReadOnly
 	// FlagDenyOOM marks a write that can make a namespace larger.
 	FlagDenyOOM
-	// FlagFast marks a command that takes constant or logarithmic time in Redis. It is what clients see, although in
-	// Atoll ZRANK, ZREVRANK, ZCOUNT, ZLEXCOUNT and HLEN may scan rows. FlagShort marks the commands that are cheap in
-	// Atoll.
+	// FlagFast marks a command that takes constant or logarithmic time in Redis. It is only reported to clients.
 	FlagFast
 	// FlagAdmin marks a command that Redis flags as admin. It grants and denies nothing: Scope decides who may call a
 	// command.
@@ -29,15 +27,17 @@ const (
 	// FlagSession marks a command that reads or changes the session or the server, but not the store. It runs outside
 	// any batch, without a transaction.
 	FlagSession
-	// FlagExclusive marks a command that locks its whole namespace. It runs as a batch of its own.
+	// FlagExclusive marks a command that locks its whole namespace. It runs as a batch of its own, unless only
+	// some of its calls have the flag.
 	FlagExclusive
 	// FlagBlocking marks a command that may wait for another client.
 	FlagBlocking
 	// FlagNetwork marks a command that waits for another process. It runs outside any batch, and neither locks keys nor
 	// uses the store.
 	FlagNetwork
-	// FlagShort marks a data command whose cost is roughly proportional to the size of its arguments. It may share a
-	// batch with other connections' commands, which then wait for it.
+	// FlagShort has no effect.
+	//
+	// Deprecated: The cost of a command is measured while it runs.
 	FlagShort
 	// FlagInMulti marks a command that is executed at once between MULTI and EXEC, where others are queued.
 	FlagInMulti
@@ -70,6 +70,11 @@ const (
 	// FlagMetaOnly marks a command that doesn't need the values of the members that it names, or of its keys if it names no
 	// members. It is a hint that saves disk reads, and is implied for keys that are overwritten or removed.
 	FlagMetaOnly
+	// FlagUninterruptible marks a command that uses the store, and can't run under a budget of work because it may wait for
+	// something other than its locks. FlagExclusive in a Spec implies it.
+	FlagUninterruptible
+	// FlagOwnSession marks a FlagSession command that takes constant time, never waits, and changes only its own session.
+	FlagOwnSession
 )
 
 // Scope says which sessions may call a command. The zero value allows none.

@@ -11,7 +11,7 @@ func streamGroupSpecs() []Spec {
 	return []Spec{
 		{Name: "xack", Arity: -4, Flags: flagsWriteFast, Keys: At("1 RW update"), Since: "5.0.0", Summary: "Acknowledges entries, which removes them from a group's pending list.", Run: onData(xackCommand)},
 		{Name: "xackdel", Arity: -6, Flags: flagsWriteFast, Keys: At("1 RW update delete"), Since: "8.2.0", Summary: "Acknowledges entries and deletes them from the stream.", Run: onData(xackdelCommand)},
-		{Name: "xautoclaim", Arity: -6, Flags: flagsWriteMany, Keys: At("1 RW delete"), Names: At("3"), Since: "6.2.0", Summary: "Transfers entries that have been pending for too long to a consumer.", Run: onData(xautoclaimCommand)},
+		{Name: "xautoclaim", Arity: -6, Flags: flagsWriteFast, Keys: At("1 RW delete"), Names: At("3"), Since: "6.2.0", Summary: "Transfers entries that have been pending for too long to a consumer.", Run: onData(xautoclaimCommand)},
 		{Name: "xclaim", Arity: -6, Flags: flagsWriteFast, Keys: At("1 RW update"), Names: At("3"), Since: "5.0.0", Summary: "Transfers pending entries to a consumer, by id.", Run: onData(xclaimCommand)},
 		{Name: "xgroup", Arity: -2, Since: "5.0.0", Summary: "Subcommands that change consumer groups.", Subs: []Spec{
 			{Name: "create", Arity: -5, Flags: flagsGrow, Keys: At("2 RW insert"), Names: At("3"), Since: "5.0.0", Summary: "Adds a consumer group to a stream, and optionally creates the stream.", Run: onData(xgroupCreateCommand)},
@@ -23,7 +23,7 @@ func streamGroupSpecs() []Spec {
 		}},
 		{Name: "xnack", Arity: -7, Flags: flagsWriteFast, Keys: At("1 RW update"), Since: "8.8.0", Summary: "Releases pending entries, so that any consumer can claim them at once.", Run: onData(xnackCommand)},
 		{Name: "xpending", Arity: -3, Flags: flagsRead, Keys: At("1 RO access"), Since: "5.0.0", Summary: "Reports the entries that a group has read but not acknowledged.", Run: onData(xpendingCommand)},
-		{Name: "xreadgroup", Arity: -7, Flags: flagsWrite | FlagBlocking, Keys: At("STREAMS>4..-1/2 RO access").WithFinder(streamKeys), Names: At("GROUP>1..2"), Since: "5.0.0", Summary: "Reads a group's new entries or a consumer's pending entries, and optionally blocks.", Run: onData(xreadgroupCommand), Waits: streamsWait, More: shortStreamRead},
+		{Name: "xreadgroup", Arity: -7, Flags: flagsWrite | FlagBlocking, Keys: At("STREAMS>4..-1/2 RO access").WithFinder(streamKeys), Names: At("GROUP>1..2"), Since: "5.0.0", Summary: "Reads a group's new entries or a consumer's pending entries, and optionally blocks.", Run: onData(xreadgroupCommand), Waits: streamsWait},
 	}
 }
 

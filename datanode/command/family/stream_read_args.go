@@ -34,27 +34,6 @@ func streamsWait(args [][]byte) bool {
 	return blocks
 }
 
-// shortStreamRead is the Spec.More function of XREAD and XREADGROUP. It marks a call that reads few entries and claims none as
-// cheap enough to batch with other clients' commands (FlagShort).
-func shortStreamRead(args [][]byte) Flags {
-	at, _ := findStreams(args)
-	count := int64(0)
-	for i := 1; i < at-1; i++ {
-		switch {
-		case is(args[i], "CLAIM"):
-			return 0
-		case is(args[i], "COUNT"):
-			count, _ = datatype.ParseInt(args[i+1])
-		case is(args[i], "GROUP"):
-			i += 2
-		}
-	}
-	if streams := int64(len(args)-at) / 2; count > 0 && count <= shortElements && count*streams <= shortElements {
-		return FlagShort
-	}
-	return 0
-}
-
 // findStreams returns the position of the first key, or 0 if there is no STREAMS keyword, and whether BLOCK precedes
 // the keys.
 func findStreams(args [][]byte) (at int, blocks bool) {

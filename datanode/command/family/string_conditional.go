@@ -10,10 +10,10 @@ import (
 func conditionSpecs() []Spec {
 	return []Spec{
 		{Name: "cad", Arity: 3, Flags: flagsWriteFast, Keys: At("1 RW delete"), Since: "none", Summary: "Kvrocks' form of DELIFEQ, which returns -1 for a missing key.", Run: onData(cadCommand)},
-		{Name: "cas", Arity: -4, Flags: flagsGrowShort, Keys: At("1 RW update"), Since: "none", Summary: "Kvrocks' form of SET with IFEQ, which returns an integer.", Run: onData(casCommand)},
+		{Name: "cas", Arity: -4, Flags: flagsGrow, Keys: At("1 RW update"), Since: "none", Summary: "Kvrocks' form of SET with IFEQ, which returns an integer.", Run: onData(casCommand)},
 		{Name: "delex", Arity: -2, Flags: flagsWriteFast, Keys: At("1 RM delete variable_flags"), Since: "8.4.0", Summary: "Deletes a key, optionally only if its string has, or doesn't have, a given value or digest.", Run: onData(delexCommand), UsesOf: delexUses},
 		{Name: "delifeq", Arity: 3, Flags: flagsWriteFast, Keys: At("1 RW delete"), Since: "none", Summary: "Deletes a key if its string equals a given value, for example to release a lock.", Run: onData(delifeqCommand)},
-		{Name: "digest", Arity: 2, Flags: flagsReadWalk, Keys: At("1 RO access"), Since: "8.4.0", Summary: "Returns the XXH3 hash of a string, for the conditions IFDEQ and IFDNE.", Run: onData(digestCommand)},
+		{Name: "digest", Arity: 2, Flags: flagsReadFast, Keys: At("1 RO access"), Since: "8.4.0", Summary: "Returns the XXH3 hash of a string, for the conditions IFDEQ and IFDNE.", Run: onData(digestCommand)},
 	}
 }
 

@@ -14,19 +14,19 @@ import (
 func tdigestSpecs() []Spec {
 	reads, writes := At("1 RO access"), At("1 RW update")
 	return []Spec{
-		{Name: "tdigest.add", Arity: -3, Flags: flagsGrowShort, Keys: writes, Since: "8.0.0", Summary: "Adds observations to a t-digest.", Run: onData(tdigestAddCommand)},
-		{Name: "tdigest.byrank", Arity: -3, Flags: flagsReadWalk, Keys: reads, Since: "8.0.0", Summary: "Estimates the value at each rank of a t-digest, counted from the smallest.", Run: onTDigest(tdigestByRankCommand(false))},
-		{Name: "tdigest.byrevrank", Arity: -3, Flags: flagsReadWalk, Keys: reads, Since: "8.0.0", Summary: "Estimates the value at each rank of a t-digest, counted from the largest.", Run: onTDigest(tdigestByRankCommand(true))},
-		{Name: "tdigest.cdf", Arity: -3, Flags: flagsReadWalk, Keys: reads, Since: "8.0.0", Summary: "Estimates the fraction of a t-digest's observations below each value.", Run: onTDigest(tdigestCDFCommand)},
+		{Name: "tdigest.add", Arity: -3, Flags: flagsGrow, Keys: writes, Since: "8.0.0", Summary: "Adds observations to a t-digest.", Run: onData(tdigestAddCommand)},
+		{Name: "tdigest.byrank", Arity: -3, Flags: flagsReadFast, Keys: reads, Since: "8.0.0", Summary: "Estimates the value at each rank of a t-digest, counted from the smallest.", Run: onTDigest(tdigestByRankCommand(false))},
+		{Name: "tdigest.byrevrank", Arity: -3, Flags: flagsReadFast, Keys: reads, Since: "8.0.0", Summary: "Estimates the value at each rank of a t-digest, counted from the largest.", Run: onTDigest(tdigestByRankCommand(true))},
+		{Name: "tdigest.cdf", Arity: -3, Flags: flagsReadFast, Keys: reads, Since: "8.0.0", Summary: "Estimates the fraction of a t-digest's observations below each value.", Run: onTDigest(tdigestCDFCommand)},
 		{Name: "tdigest.create", Arity: -2, Flags: flagsGrowFast, Keys: writes, Since: "8.0.0", Summary: "Creates an empty t-digest.", Run: onData(tdigestCreateCommand), Unsent: tdigestCreateUnsent},
 		{Name: "tdigest.info", Arity: 2, Flags: flagsReadFast, Keys: reads, Since: "8.0.0", Summary: "Returns the compression, the number of observations and other figures of a t-digest.", Run: onTDigest(tdigestInfoCommand)},
 		{Name: "tdigest.max", Arity: 2, Flags: flagsReadFast, Keys: reads, Since: "8.0.0", Summary: "Returns the largest observation of a t-digest.", Run: onTDigest(tdigestMaxCommand)},
 		{Name: "tdigest.merge", Arity: -4, Flags: flagsGrow, Keys: At("1 RW access update; 2# RO access"), Since: "8.0.0", Summary: "Merges t-digests into one.", Run: onData(tdigestMergeCommand), Unsent: tdigestMergeUnsent, CountsKeys: true},
 		{Name: "tdigest.min", Arity: 2, Flags: flagsReadFast, Keys: reads, Since: "8.0.0", Summary: "Returns the smallest observation of a t-digest.", Run: onTDigest(tdigestMinCommand)},
-		{Name: "tdigest.quantile", Arity: -3, Flags: flagsReadWalk, Keys: reads, Since: "8.0.0", Summary: "Estimates quantiles of a t-digest.", Run: onTDigest(tdigestQuantileCommand)},
-		{Name: "tdigest.rank", Arity: -3, Flags: flagsReadWalk, Keys: reads, Since: "8.0.0", Summary: "Estimates the number of a t-digest's observations below each value.", Run: onTDigest(tdigestRankCommand(false))},
-		{Name: "tdigest.reset", Arity: 2, Flags: flagsWriteMany, Keys: writes, Since: "8.0.0", Summary: "Removes all observations from a t-digest.", Run: onTDigest(tdigestResetCommand)},
-		{Name: "tdigest.revrank", Arity: -3, Flags: flagsReadWalk, Keys: reads, Since: "8.0.0", Summary: "Estimates the number of a t-digest's observations above each value.", Run: onTDigest(tdigestRankCommand(true))},
+		{Name: "tdigest.quantile", Arity: -3, Flags: flagsReadFast, Keys: reads, Since: "8.0.0", Summary: "Estimates quantiles of a t-digest.", Run: onTDigest(tdigestQuantileCommand)},
+		{Name: "tdigest.rank", Arity: -3, Flags: flagsReadFast, Keys: reads, Since: "8.0.0", Summary: "Estimates the number of a t-digest's observations below each value.", Run: onTDigest(tdigestRankCommand(false))},
+		{Name: "tdigest.reset", Arity: 2, Flags: flagsWriteFast, Keys: writes, Since: "8.0.0", Summary: "Removes all observations from a t-digest.", Run: onTDigest(tdigestResetCommand)},
+		{Name: "tdigest.revrank", Arity: -3, Flags: flagsReadFast, Keys: reads, Since: "8.0.0", Summary: "Estimates the number of a t-digest's observations above each value.", Run: onTDigest(tdigestRankCommand(true))},
 		{Name: "tdigest.trimmed_mean", Arity: 4, Flags: flagsRead, Keys: reads, Since: "8.0.0", Summary: "Estimates the mean of a t-digest's observations between two quantiles.", Run: onTDigest(tdigestTrimmedMeanCommand)},
 	}
 }

@@ -7,7 +7,7 @@ import (
 
 // zsetPopSpecs returns the blocking sorted set commands.
 func zsetPopSpecs() []Spec {
-	const pops = FlagWrite | FlagFast | FlagBlocking | FlagShort
+	const pops = FlagWrite | FlagFast | FlagBlocking
 	return []Spec{
 		{Name: "bzmpop", Arity: -5, Flags: FlagWrite | FlagBlocking, Keys: At("2# RW access delete"), Since: "7.0.0", Summary: "Like ZMPOP, but blocks while all sorted sets are empty.", Run: onData(bzmpopCommand)},
 		{Name: "bzpopmax", Arity: -3, Flags: pops, Keys: At("1..-2 RW access delete"), Since: "5.0.0", Summary: "Pops the highest-scoring member of the first non-empty sorted set, blocking while all are empty.", Run: onData(bzpopmaxCommand)},

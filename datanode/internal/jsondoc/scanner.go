@@ -4,6 +4,8 @@ import (
 	"errors"
 	"slices"
 	"unsafe"
+
+	"github.com/atolldb/atoll/datanode/internal/work"
 )
 
 // The work of a command is counted in steps. A step is about the time that it takes to scan or copy one byte.
@@ -45,12 +47,17 @@ type Memory interface{ ChargeWorking(bytes int) }
 // Scanner reads and edits values in their stored form on behalf of one command, and counts the command's work. Its
 // methods panic with an Abort when the steps are used up.
 type Scanner struct {
+	// Work may be nil. Otherwise it is charged for the steps. Reset clears it.
+	Work *work.Budget
+
 	memory        Memory
 	left, allowed int
 }
 
 // Reset prepares the Scanner for a command.
-func (s *Scanner) Reset(memory Memory) { *s = Scanner{memory, StepsBase, StepsBase} }
+func (s *Scanner) Reset(memory Memory) {
+	*s = Scanner{memory: memory, left: StepsBase, allowed: StepsBase}
+}
 
 // GrantStepsForBytes grants the steps for n bytes of arguments or of a document.
 func (s *Scanner) GrantStepsForBytes(n int) {
@@ -63,7 +70,9 @@ func (s *Scanner) StepsSpent() int { return s.allowed - s.left }
 
 // SpendSteps counts n steps.
 func (s *Scanner) SpendSteps(n int) {
-	if s.left -= n; s.left < 0 {
+	s.Work.Spend(work.Compute(n))
+	s.left -= n
+	if s.left < 0 {
 		panic(Abort{ErrWork})
 	}
 }

@@ -129,6 +129,9 @@ func (p *Process) Start() {
 		Args: append(args, p.Args...), Env: Environ("ATOLL_JOIN_TOKEN=" + p.JoinToken), Stdout: out, Stderr: out,
 		t: p.T, program: p.Program, computer: p.Computer, launch: p.Launch,
 	}
+	if simulated != nil {
+		cmd.Env = append(cmd.Env, "ATOLL_LOOP_BUDGET="+simulated.drawLoopBudget(p).String())
+	}
 	if p.scaled && p.Program == "" {
 		cmd.Env = append(cmd.Env, "ATOLL_TIMEOUT_SCALE="+strconv.Itoa(TimeoutScale))
 	}

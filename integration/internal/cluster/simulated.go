@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"hash/crc32"
 	"io"
+	"math"
 	"math/rand/v2"
 	"net"
 	"net/http"
@@ -103,4 +105,12 @@ func (p *Process) CutPower() {
 		p.T.Error(err)
 	}
 	p.Kill()
+}
+
+// drawLoopBudget returns the setting loop-budget for a node's next start. It is between 0.3 and 300 µs, so that requests are
+// interrupted at every point.
+func (w *world) drawLoopBudget(p *Process) time.Duration {
+	start := crc32.ChecksumIEEE(fmt.Append(nil, p.T.Name(), p.Computer.Name, len(p.LogFiles)))
+	rng := rand.New(rand.NewPCG(w.seed, uint64(start)))
+	return time.Duration(300 * math.Pow(1000, rng.Float64()*rng.Float64()))
 }

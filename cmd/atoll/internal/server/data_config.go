@@ -54,6 +54,7 @@ func (n *node) openDataNode(ctx context.Context, meta bool) error {
 	conf.Edge.IdleTimeout, conf.Edge.AuthTimeout = c.Duration("idle-timeout"), c.Duration("auth-timeout")
 	conf.Edge.DrainTimeout = c.Duration("drain-wait")
 	conf.Run.ForwardWrites, conf.Run.ViewStaleMax = c.Text("replica-writes") == "forward", c.Duration("view-stale-max")
+	conf.Run.LoopBudget = c.Duration("loop-budget")
 	conf.Run.ScriptTime, conf.Run.ScriptBytes = c.Duration("script-time"), int(c.Int("client-memory")/4)
 	conf.Run.SecretBytesMin = int(c.Int("secret-bytes-min"))
 	conf.Run.SentinelNames, conf.Run.SentinelToken = c.List("sentinel-names"), c.Bool("sentinel-token")

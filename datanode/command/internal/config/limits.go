@@ -34,6 +34,8 @@ type Limits struct {
 	ViewStaleMax time.Duration
 	// ScriptTime is how long a script may run before it is aborted and its writes are discarded; default 1 min.
 	ScriptTime time.Duration
+	// LoopBudget is how long a request may run on an event loop; default 250 µs.
+	LoopBudget time.Duration
 	// BudgetBytes is the node's memory budget, which the namespaces' commands and scripts share; default budget.DefaultBytes.
 	BudgetBytes int
 	// EvictionBytes is the memory for the access records of all namespaces with an eviction policy; default
@@ -65,6 +67,7 @@ func ApplyDefaults(l *Limits) {
 	setDefault(&l.NamespaceTimeout, 10*time.Second)
 	setDefault(&l.SecretBytesMin, 1)
 	setDefault(&l.ScriptTime, time.Minute)
+	setDefault(&l.LoopBudget, 250*time.Microsecond)
 	setDefault(&l.BudgetBytes, budget.DefaultBytes)
 	setDefault(&l.EvictionBytes, evict.DefaultBytes)
 	setDefault(&l.EvictTimeout, l.TimeoutScale.Scale(3*time.Second))

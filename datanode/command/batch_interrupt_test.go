@@ -1,0 +1,254 @@
+package command_test
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/seedtest"
+	"github.com/tidwall/redcon"
+)
+
+// drawSmallBudgets gives each request a random budget between 0.3 and 30 µs, so that commands are interrupted at every point.
+func drawSmallBudgets(t *testing.T, b *commandtest.Bench) {
+	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 2))
+	var mu sync.Mutex
+	b.Executor.SetRequestBudget(func() time.Duration {
+		mu.Lock()
+		defer mu.Unlock()
+		return time.Duration(300 * math.Pow(100, rng.Float64()))
+	})
+}
+
+// interruptAtRandom makes the server's commands begin on an event loop, with small budgets.
+func (m *memoryServer) interruptAtRandom(t *testing.T) *memoryServer {
+	drawSmallBudgets(t, m.bench)
+	batcher := m.bench.Executor.NewBatcher()
+	m.onLoop = func(commands [][]string) string {
+		c := &loopClient{Session: m.session}
+		for _, words := range commands {
+			cmd := redcon.Command{Raw: []byte(strings.Join(words, ""))}
+			for _, word := range words {
+				cmd.Args = append(cmd.Args, []byte(word))
+			}
+			c.pending = append(c.pending, cmd)
+		}
+		c.take()
+		iterateWhileAdded(t, batcher, c)
+		return c.finishAlone(t, m.bench)
+	}
+	return m
+}
+
+// iterateWhileAdded runs iterations until the clients' remaining commands, if any, need a goroutine.
+func iterateWhileAdded(t *testing.T, batcher *command.Batcher, clients ...*loopClient) {
+	t.Helper()
+	for iterate(t, batcher, clients...) > 0 {
+		continue
+	}
+}
+
+// newCountingBench returns a bench whose budgets go by estimates alone, whatever the machine's speed.
+func newCountingBench(t *testing.T) *commandtest.Bench {
+	b := commandtest.New(t)
+	b.Env.Elapsed = func() time.Duration { return time.Second }
+	b.Env.Data.Limits = datatype.DefaultLimits
+	return b
+}
+
+// TestCostDecidesWhereARequestRuns: the same request stays on the loop for small values, and leaves it for large ones.
+func TestCostDecidesWhereARequestRuns(t *testing.T) {
+	requests := []string{ // # stands for the number of elements.
+		"HGETALL hash", "SMEMBERS set", "LRANGE list 0 -1", "ZRANGEBYSCORE zset -inf +inf", "LPOS list none", "SORT list", "SORT list BY w*",
+		"SUNIONSTORE union set set", "ZRANGESTORE range zset 0 -1", "COPY hash copy", "DUMP hash", "HSCAN hash 0 COUNT #", "KEYS *", "XRANGE stream - +",
+		"SRANDMEMBER few -#", "LCS text text", "BITCOUNT bits", "JSON.GET doc $..[?(@>0)]",
+		"MULTI;INCR n;HGETALL hash;PUBLISH c m;EXEC", "WATCH n;GET n;MULTI;INCR n;SMEMBERS set;EXEC;UNWATCH", "SET k v;PUBLISH c m;SELECT 0;HKEYS hash",
+		"EVAL for\ti=1,#*100\tdo\tend 0", "EVAL redis.call('INCR','n')return\tredis.call('HGETALL','hash') 0", "MULTI;EVAL return\tredis.call('HVALS',KEYS[1]) 1 hash;EXEC",
+	}
+	for elements, stays := range map[int]bool{10: true, 6000: false} {
+		b := newCountingBench(t)
+		s := b.Session(t, commandtest.AWriteSecret)
+		fill := [][]string{
+			{"SADD", "few", "a"}, {"SET", "text", strings.Repeat("t", elements/5)}, {"SETBIT", "bits", strconv.Itoa(elements * 8000), "1"},
+			{"JSON.SET", "doc", "$", "[" + strings.Repeat("1,", 5*elements) + "1]"},
+		}
+		for i := range elements {
+			n := strconv.Itoa(i)
+			fill = append(fill, []string{"HSET", "hash", n, n}, []string{"SADD", "set", n}, []string{"RPUSH", "list", n},
+				[]string{"ZADD", "zset", n, n}, []string{"XADD", "stream", "*", "f", n}, []string{"SET", n, n})
+		}
+		b.Pipeline(t, s, fill...)
+		batcher := b.Executor.NewBatcher()
+		for _, request := range requests {
+			lines := strings.Split(strings.ReplaceAll(request, "#", strconv.Itoa(elements)), ";")
+			if strings.HasPrefix(request, "EVAL") { // The first call finds out that the script has undeclared keys.
+				b.Do(t, s, strings.Split(lines[0], " ")...)
+			}
+			c := newLoopClient(t, b, commandtest.AWriteSecret, lines...)
+			iterateWhileAdded(t, batcher, c)
+			if stayed := len(c.pending) == 0; stayed != stays {
+				t.Errorf("%q on %d elements: stayed on the loop: %v", request, elements, stayed)
+			}
+			if got := c.finishAlone(t, b); strings.HasPrefix(got, "-") || strings.Contains(got, "\r\n-") {
+				t.Errorf("%q on %d elements: got %.200q", request, elements, got)
+			}
+		}
+	}
+}
+
+// TestOthersPayForOneInterruption: however many requests of a batch are interrupted, no other runs more than twice.
+func TestOthersPayForOneInterruption(t *testing.T) {
+	calls := map[string]int{}
+	b := withCommand(t, "work", func(c *family.Ctx) {
+		calls[string(c.Args[1])]++
+		if strings.HasPrefix(string(c.Args[1]), "long") {
+			store.WorkBudget(c.Tx).Require(time.Second)
+		}
+		c.Out.OK()
+	})
+	var clients []*loopClient
+	for i := range 8 {
+		clients = append(clients, newLoopClient(t, b, commandtest.AWriteSecret, fmt.Sprint("WORK short", i), "INCR n"),
+			newLoopClient(t, b, commandtest.AWriteSecret, "INCR n", fmt.Sprint("WORK long", i)))
+	}
+	iterate(t, b.Executor.NewBatcher(), clients...)
+	for i, c := range clients {
+		if len(c.pending) != i%2 {
+			t.Errorf("client %d has %d commands left", i, len(c.pending))
+		}
+		c.finishAlone(t, b)
+	}
+	for key, n := range calls {
+		if n > 2 {
+			t.Errorf("WORK %s ran %d times", key, n)
+		}
+	}
+	expect(t, b, clients[0].Session, "INCR n", ":17")
+}
+
+// TestTimeSlice: requests that each fit their budget can't make an iteration long together.
+func TestTimeSlice(t *testing.T) {
+	b := withCommand(t, "work", func(c *family.Ctx) {
+		store.WorkBudget(c.Tx).Spend(200 * time.Microsecond)
+		c.Out.OK()
+	})
+	first := newLoopClient(t, b, commandtest.AWriteSecret, "WORK k", "WORK k", "WORK k")
+	second := newLoopClient(t, b, commandtest.AWriteSecret, "MULTI", "WORK k", "EXEC")
+	quiet := newLoopClient(t, b, commandtest.BWriteSecret, "INCR n")
+	batcher := b.Executor.NewBatcher()
+	for _, want := range []string{"+OK\r\n+OK\r\n|+OK\r\n+QUEUED\r\n|:1\r\n", "+OK\r\n|*1\r\n+OK\r\n|"} {
+		iterate(t, batcher, first, second, quiet)
+		if got := first.take() + "|" + second.take() + "|" + quiet.take(); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+// TestWatchSeesWritesOfItsOwnBatch: an earlier request's write is not yet committed when EXEC has its turn.
+func TestWatchSeesWritesOfItsOwnBatch(t *testing.T) {
+	for write, want := range map[string]string{
+		"HSET h a 2": "*-1", "HSET h a 1": "*-1", "DEL h": "*-1", "MULTI;HSET h c 1;EXEC": "*-1", "HSETNX h a 2": "*1", "SET other 1": "*1",
+	} {
+		b := newCountingBench(t)
+		b.Env.Data.Limits = datatype.LimitsOf(1, 40)
+		expect(t, b, b.Session(t, commandtest.AWriteSecret), "HSET h a 1 b 1", ":2")
+		batcher := b.Executor.NewBatcher()
+		watcher := newLoopClient(t, b, commandtest.AWriteSecret, "WATCH h", "MULTI", "INCR n")
+		iterateWhileAdded(t, batcher, watcher)
+		watcher.take()
+		watcher.pending = pipelineOf("EXEC")
+		iterate(t, batcher, newLoopClient(t, b, commandtest.AWriteSecret, strings.Split(write, ";")...), watcher)
+		if got := watcher.take(); !strings.HasPrefix(got, want) {
+			t.Errorf("after %q: got %q, want %s", write, got, want)
+		}
+	}
+}
+
+// TestInterruptedRequestIsChargedOnce: the rate limit has room for exactly the commands that are sent.
+func TestInterruptedRequestIsChargedOnce(t *testing.T) {
+	admitted := func(budget time.Duration) string {
+		b := commandtest.New(t)
+		now := time.Now()
+		b.Env.Clock = func() time.Time { return now }
+		b.Executor.SetRequestBudget(func() time.Duration { return budget })
+		bound(t, b, &atollpb.Limits{CommandsPerSecond: &atollpb.Limit{Hard: 10}})
+		c := newLoopClient(t, b, commandtest.AWriteSecret)
+		var replies strings.Builder
+		for range 20 {
+			c.pending = pipelineOf("INCR n", "INCR n")
+			iterateWhileAdded(t, b.Executor.NewBatcher(), c)
+			replies.WriteString(c.finishAlone(t, b))
+		}
+		return replies.String()
+	}
+	if got, want := admitted(1), admitted(time.Second); got != want || !strings.Contains(want, "LIMIT") {
+		t.Errorf("with interruptions %q, without %q", got, want)
+	}
+}
+
+// TestInterruptionsLeaveNoTrace: replies, messages, keyspace events, MONITOR and statistics are the same as without an event loop.
+func TestInterruptionsLeaveNoTrace(t *testing.T) {
+	forms := []string{ // # stands for the session's number, ~ for a small random number
+		"MULTI", "EXEC", "EXEC", "WATCH n#", "UNWATCH", "INCR n#", "GET none#", "HSET h# f~ v", "HLEN h#", "ZADD z# ~ m~", "ZPOPMIN z#", "ZRANGE z# 0 -1",
+		"LPUSH l# ~", "LTRIM l# 0 3", "SORT l# BY w#* STORE s#", "PUBLISH c# ~", "PING", "INCR l#", "NOSUCH",
+		"EVAL redis.call('PUBLISH','c#','~')return\tredis.call('INCR','n#') 0", "EVAL return\tredis.call('RPUSH',KEYS[1],~) 1 l#",
+	}
+	counts := regexp.MustCompile(`cmdstat_\w+:calls=\d+|\w+_calls=\d+|errorstat_.*|db\d+:keys=\d+|keyspace_(hits|misses):\d+`)
+	timestamps := regexp.MustCompile(`\+\d+\.\d+`)
+	seed := seedtest.Seed(t)
+	observe := func(listen string, onLoop bool) (seen []string) {
+		b := commandtest.NewFrozen(t)
+		b.Env.Data.Limits = datatype.LimitsOf(2, 40)
+		settle(t, b, func(ns *atollpb.Namespace) { ns.NotifyEvents = "AKEm" })
+		drawSmallBudgets(t, b)
+		listener := newLoopClient(t, b, commandtest.AWriteSecret, listen)
+		listener.finishAlone(t, b)
+		clients := make([]*loopClient, 6)
+		for i := range clients {
+			clients[i] = newLoopClient(t, b, commandtest.AWriteSecret)
+		}
+		rng := rand.New(rand.NewPCG(seed, 1))
+		batcher := b.Executor.NewBatcher()
+		for range 150 {
+			for i, c := range clients {
+				for range 1 + rng.IntN(4) {
+					r := strings.NewReplacer("#", strconv.Itoa(i), "~", strconv.Itoa(rng.IntN(5)))
+					c.pending = append(c.pending, pipelineOf(r.Replace(forms[rng.IntN(len(forms))]))...)
+				}
+			}
+			if onLoop {
+				iterateWhileAdded(t, batcher, clients...)
+			}
+			for _, c := range clients {
+				seen = append(seen, c.finishAlone(t, b))
+			}
+			listener.DrainPushesToReply()
+			pushed := strings.Split(timestamps.ReplaceAllString(listener.take(), ""), "\r\n")
+			slices.Sort(pushed)
+			seen = append(seen, pushed...)
+		}
+		info := b.Do(t, b.Session(t, commandtest.AWriteSecret), "INFO", "everything")
+		return append(seen, counts.FindAllString(info, -1)...)
+	}
+	for _, listen := range []string{"PSUBSCRIBE *", "MONITOR"} {
+		got, want := observe(listen, true), observe(listen, false)
+		for i := range want {
+			if got[i] != want[i] {
+				t.Fatalf("seed %d, with %s: on a loop %q, alone %q", seed, listen, got[i], want[i])
+			}
+		}
+	}
+}
