@@ -35,6 +35,10 @@ type application struct {
 	large      bool // Values have 100 KB, and redis-server has appendonly yes.
 	group      bool // Three nodes at replicated, beside a primary with two replicas.
 	pipelined  bool // The load of the subtest commands with -P 16, beside Valkey.
+
+	async      bool // The group's namespaces are at async instead.
+	balancer   bool // Clients connect to a replica's listener for balancers.
+	appendOnly bool // redis-server and its replicas have appendonly yes.
 }
 
 func applications() []application {
@@ -149,15 +153,28 @@ func (a application) startAtoll(t *testing.T, program string, cert certificate, 
 		for range 3 {
 			n := prepare("data", append([]string{"--join", g.Meta.ClusterAddr}, args...)...)
 			n.HTTPAddr, n.TokenDir = g.Meta.HTTPAddr, g.Meta.TokenDir
+			if a.balancer {
+				n.BalancerAddr = porttest.Addr(t)
+				n.Args = append(n.Args, "--balancer-addr", n.BalancerAddr)
+			}
 			n.Restart()
 			g.Nodes, g.IDs = append(g.Nodes, n), append(g.IDs, g.Meta.AwaitNodeID(n))
 		}
-		p, durability = g.Nodes[g.AwaitInSync()], "replicated"
+		primary := g.AwaitInSync()
+		p = g.Nodes[primary]
+		if !a.async {
+			durability = "replicated"
+		}
+		if a.balancer {
+			e.addr = g.Nodes[(primary+1)%len(g.Nodes)].BalancerAddr
+		}
 	} else {
 		p = prepare("server", args...)
 		p.Restart()
 	}
-	e.addr = p.RESPAddr
+	if !a.balancer {
+		e.addr = p.RESPAddr
+	}
 	if a.namespaces > 0 {
 		e.tokensFile = createTokensFile(t, p, a.namespaces, durability)
 	}
@@ -207,7 +224,7 @@ func (a application) startPeer(t *testing.T, cert certificate) (endpoint, string
 }
 
 func (a application) startRedis(t *testing.T, program string, cert certificate, args ...string) (e endpoint) {
-	if a.large {
+	if a.large || a.appendOnly {
 		args = append(args, "--appendonly", "yes")
 	}
 	if a.tls {
@@ -225,7 +242,7 @@ func (a application) startRedis(t *testing.T, program string, cert certificate, 
 	if a.group {
 		host, port, _ := net.SplitHostPort(e.addr)
 		for range 2 {
-			cluster.StartRedis(t, program, "--replicaof", host, port)
+			application{appendOnly: a.appendOnly}.startRedis(t, program, cert, "--replicaof", host, port)
 		}
 		cluster.WaitFor(t, func() bool {
 			info, err := c.Do("INFO", "replication")

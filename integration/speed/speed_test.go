@@ -47,6 +47,8 @@ func TestSpeed(t *testing.T) {
 	t.Run("commands", func(t *testing.T) { testSpeedCommands(t, "commands", speedTargets()) })
 	t.Run("types", func(t *testing.T) { testSpeedCommands(t, "types", speedTypeTargets()) })
 	t.Run("applications", testSpeedApplications)
+	t.Run("workloads", testSpeedWorkloads)
+	t.Run("group-workloads", testSpeedGroupWorkloads)
 	t.Run("idle", testSpeedIdle)
 	t.Run("parts", testSpeedParts)
 	t.Run("tails", testSpeedTails)

@@ -231,7 +231,12 @@ func TestEveryWorkloadUsesThePrefix(t *testing.T) {
 		w, r := named(t, name, 5), random(9)
 		w.prefix, w.queue = "t7:", "t7:queue"
 		for range 100 {
-			b := w.appendCommand(nil, &r)
+			var b []byte
+			if w.sequence != nil {
+				b = w.appendTrip(nil, slices.Concat(w.sequence.trips...), &operation{})
+			} else {
+				b = w.appendCommand(nil, &r)
+			}
 			if name != "ping" && !bytes.Contains(b, []byte("\nt7:")) || bytes.Contains(b, []byte("\nkey:")) {
 				t.Fatalf("%s: %q", name, b)
 			}

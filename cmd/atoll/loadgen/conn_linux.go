@@ -30,6 +30,9 @@ type conn struct {
 	operations int  // operations of the pipeline that are complete with its last reply
 	sent       time.Duration
 	followUp   commands // sent when all replies have arrived
+
+	active []operation // The operations of a template that are under way.
+	trip   int         // The index of their current round trip.
 }
 
 // socket is the transport below TLS. It is a connection of Go's poller during the handshake and the setup commands. After detach it is

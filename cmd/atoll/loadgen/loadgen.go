@@ -85,6 +85,8 @@ func (l *Load) Check() error {
 		return fmt.Errorf("namespaces: %d is not between 1 and %d", l.Namespaces, NamespacesMax)
 	case len(l.Tokens) > 0 && len(l.Tokens) < l.Namespaces:
 		return fmt.Errorf("tokens: %d are too few for %d namespaces", len(l.Tokens), l.Namespaces)
+	case l.TLS != nil && l.Workload.sequence != nil && l.Workload.sequence.reconnect:
+		return fmt.Errorf("the workload %s does not support TLS", l.Workload.Name)
 	case l.Conns < connsMin && !l.Workload.skewed:
 		return fmt.Errorf("connections: %s needs at least %d for this number of namespaces", l.Workload.Name, connsMin)
 	}

@@ -229,7 +229,7 @@ func TestLoadTellsWhatWentWrong(t *testing.T) {
 func TestWorkloads(t *testing.T) {
 	for _, name := range Names() {
 		w := named(t, name, 5)
-		if w.delivery != nil || w.transactions {
+		if w.delivery != nil || w.transactions || w.sequence != nil {
 			continue
 		}
 		keys, r := map[string]bool{}, random(9)

@@ -1,17 +1,16 @@
 package loadgen
 
 import (
-	"bytes"
 	"context"
-	"fmt"
 	"net"
-	"os"
 	"strconv"
 	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
-// sameHost reports whether the server runs on this machine, so that its CPU time can be read from /proc.
+// sameHost reports whether the server runs on this machine, so that its CPU time can be read.
 func (l *Load) sameHost() bool {
 	host, _, err := net.SplitHostPort(l.Addr)
 	return err != nil || host == "localhost" || net.ParseIP(host).IsLoopback()
@@ -41,21 +40,14 @@ func (l *Load) serverPID(ctx context.Context) int {
 	return 0
 }
 
-// clockTick is USER_HZ, the unit of /proc's times: 100 on every Linux that Go runs on.
-const clockTick = 10 * time.Millisecond
-
-// processCPU returns the processor time that a process has used, in user and kernel mode.
+// processCPU returns the processor time that a process has used, in user and kernel mode. It reads the process's clock, because the
+// times in /proc advance in steps of 10 ms, which is too coarse for short runs.
 func processCPU(pid int) (time.Duration, bool) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil || pid <= 0 {
+	if pid <= 0 {
 		return 0, false
 	}
-	// The command name, in parentheses, may contain spaces. utime and stime are the 12th and 13th fields after it.
-	fields := bytes.Fields(b[bytes.LastIndexByte(b, ')')+1:])
-	if len(fields) < 13 {
-		return 0, false
-	}
-	user, err1 := strconv.Atoi(string(fields[11]))
-	system, err2 := strconv.Atoi(string(fields[12]))
-	return time.Duration(user+system) * clockTick, err1 == nil && err2 == nil
+	clock := int32(^pid<<3 | 2) // The ID that clock_getcpuclockid(3) returns.
+	var used unix.Timespec
+	err := unix.ClockGettime(clock, &used)
+	return time.Duration(used.Nano()), err == nil
 }

@@ -141,13 +141,21 @@ func (r *run) handleReply(c *conn, reply []byte) error {
 	if c.waiting == 0 {
 		return r.consume(c, reply)
 	}
-	if c.waiting--; c.waiting > 0 {
+	if c.hasNextTrip() {
+		c.saveReply(reply)
+	}
+	c.waiting--
+	if c.waiting > 0 {
 		return nil
 	}
 	r.busy--
 	r.lastProgress = r.now
 	if c.consumer {
 		return r.write(c, c.tenant.take, 0)
+	}
+	if c.hasNextTrip() {
+		c.trip++
+		return r.sendTrip(c)
 	}
 	if followUp := c.followUp; followUp.count > 0 {
 		c.followUp.count = 0
@@ -165,8 +173,8 @@ func (r *run) count(took time.Duration, operations int) {
 }
 
 func (r *run) countError(reply []byte) {
-	if reply[0] == '*' && r.load.Workload.transactions {
-		reply = reply[bytes.Index(reply, []byte("\n-"))+1:]
+	if reply[0] == '*' && (r.load.Workload.transactions || r.load.Workload.sequence != nil) {
+		reply = skipToError(reply)
 	}
 	if reply[0] != '-' {
 		return
@@ -235,6 +243,9 @@ func (r *run) send(c *conn) error {
 	w, n := &c.tenant.Workload, int64(r.load.Pipeline)
 	if r.load.Requests > 0 {
 		n = min(n, r.load.Requests-r.sent)
+	}
+	if w.sequence != nil {
+		return r.beginSequence(c, int(n))
 	}
 	if w.Name == "fill" && len(r.tenants) > 1 { // A fast namespace must not use up the requests of a slow one.
 		if n = min(n, int64(w.Keys-w.next)); n == 0 {

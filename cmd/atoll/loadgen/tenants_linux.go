@@ -42,6 +42,11 @@ func (r *run) connect(ctx context.Context) error {
 		}
 		t.queue, t.streamLength = t.prefix+queue, max(streamLengthMin, 2*l.Conns*l.Pipeline)
 		r.tenants = append(r.tenants, t)
+		if t.sequence != nil {
+			if err := r.prepareSequence(ctx, t); err != nil {
+				return err
+			}
+		}
 		var senders int
 		senders, t.consumers = r.connectionsOf(i)
 		if err := r.connectTenant(ctx, t, senders); err != nil {

@@ -29,13 +29,15 @@ type Workload struct {
 	transactions bool      // Error replies may be nested in the reply to EXEC.
 	skewed       bool      // Each operation chooses its namespace by popularity.
 	script       string    // A script that is loaded before the run.
+	sequence     *sequence // The template that takes the place of make; nil if there is none.
 
 	// A run has a copy of the workload for each namespace.
 	prefix       string // Begins every key.
 	queue        string // The key of the queue, or the start of the channels' names.
 	consumers    int
-	streamLength int   // Where a stream is trimmed: beyond the largest backlog.
-	batch        batch // What the operations of the current pipeline need besides one reply each.
+	streamLength int    // Where a stream is trimmed: beyond the largest backlog.
+	batch        batch  // What the operations of the current pipeline need besides one reply each.
+	expanded     []byte // The buffer for an argument of a template.
 }
 
 // Fixed sizes that some workloads use.
@@ -50,7 +52,7 @@ const (
 
 // workloads returns the table of all workloads.
 func workloads() []Workload {
-	return slices.Concat(commandWorkloads(), diskWorkloads(), applicationWorkloads())
+	return slices.Concat(commandWorkloads(), diskWorkloads(), applicationWorkloads(), sequenceWorkloads())
 }
 
 // diskWorkloads returns the workloads that are meant for more keys than the server's memory holds.
@@ -223,15 +225,30 @@ func Names() []string {
 func Named(name string, keys, size int) (Workload, error) {
 	table := workloads()
 	i := slices.IndexFunc(table, func(w Workload) bool { return w.Name == name })
-	switch {
-	case i < 0:
+	if i < 0 {
 		return Workload{}, fmt.Errorf("workload %q is not one of %v", name, Names())
+	}
+	return table[i].configured(keys, size)
+}
+
+// configured returns a copy of the workload that is ready to run.
+func (w Workload) configured(keys, size int) (Workload, error) {
+	switch {
 	case keys < 1 || keys > 1e12:
 		return Workload{}, fmt.Errorf("keys: %d is not between 1 and 10^12", keys)
 	case size < 0 || size > 1<<20:
 		return Workload{}, fmt.Errorf("value size: %d is not between 0 and 1048576 bytes", size)
 	}
-	w := table[i]
+	if w.sequence != nil {
+		trips, err := w.sequence.parse(w.sequence.Text)
+		if err != nil {
+			return Workload{}, err
+		}
+		w.sequence.trips = trips
+		if w.sequence.keysMax > 0 {
+			keys = min(keys, w.sequence.keysMax)
+		}
+	}
 	w.Keys, w.Size = keys, size
 	w.value = make([]byte, size)
 	w.letters = 1

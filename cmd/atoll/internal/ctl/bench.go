@@ -2,6 +2,7 @@ package ctl
 
 import (
 	"context"
+	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -115,7 +116,10 @@ time per command, which is known only if the server runs on this machine. The ma
 
 The workloads cache, set-get, limiter, list-queue, stream-queue, pubsub and mixed send what applications do. They count a
 transaction, a consumed job or a delivered message as one command. A job or message is timed from its producer to its
-consumer. An error reply, or a job or message that is lost or arrives twice, fails the benchmark.`
+consumer. An error reply, or a job or message that is lost or arrives twice, fails the benchmark.
+
+The workloads session, delayed-jobs, feed, sliding-window, job-scripts, task-results, watch and connect count a sequence
+of round trips as one command.`
 	f.register(c.Flags())
 	return c
 }
@@ -148,6 +152,9 @@ func (f *benchFlags) check() error {
 			return err
 		}
 		l := loadgen.Load{Conns: f.conns, Pipeline: 1, Requests: 1, Workload: w, Namespaces: f.namespaces}
+		if f.tlsA || f.tlsB {
+			l.TLS = new(tls.Config)
+		}
 		if err := l.Check(); err != nil {
 			return err
 		}
