@@ -187,7 +187,7 @@ var layers = []layer{
 	{"datanode", []string{"rpc/...", "datanode/..."}},
 
 	{"cmd/...", []string{"cmd/...", "metadata", "datanode", "datanode/importer/...", "datanode/rdb", "rpc/..."}},
-	{"integration/...", []string{"integration/...", "cmd/atoll/atolltest", "raftfsm", "rpc/...", "metadata/...", "datanode/..."}},
+	{"integration/...", []string{"integration/...", "cmd/atoll/atolltest", "cmd/atoll/loadgen", "raftfsm", "rpc/...", "metadata/...", "datanode/..."}},
 }
 
 // isSupport reports whether a package exists only for tests: it is named like net/http/httptest, compares replies with

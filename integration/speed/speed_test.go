@@ -49,6 +49,7 @@ func TestSpeed(t *testing.T) {
 	t.Run("applications", testSpeedApplications)
 	t.Run("workloads", testSpeedWorkloads)
 	t.Run("group-workloads", testSpeedGroupWorkloads)
+	t.Run("table", testSpeedTable)
 	t.Run("idle", testSpeedIdle)
 	t.Run("parts", testSpeedParts)
 	t.Run("tails", testSpeedTails)
