@@ -50,6 +50,7 @@ func TestSpeed(t *testing.T) {
 	t.Run("workloads", testSpeedWorkloads)
 	t.Run("group-workloads", testSpeedGroupWorkloads)
 	t.Run("table", testSpeedTable)
+	t.Run("bullmq", testSpeedBullMQ)
 	t.Run("idle", testSpeedIdle)
 	t.Run("parts", testSpeedParts)
 	t.Run("tails", testSpeedTails)

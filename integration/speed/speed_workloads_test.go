@@ -32,6 +32,17 @@ func testSpeedWorkloads(t *testing.T) {
 		mean := geometricMean(ratios)
 		fmt.Fprintf(w, "geometric mean of %d\t\t\t%.2f\t%s\t\t\t\t\n", len(ratios), mean, formatFloor(mean, 0.95))
 	}
+	for _, name := range []string{"sidekiq", "celery"} {
+		t.Run(name, func(t *testing.T) { application{name: name, workload: name, namespaces: 1}.compare(t, w, "workloads") })
+	}
+}
+
+// The workloads of several commands get no error replies, also in pipelines and with several tenants.
+func TestWorkloadsRun(t *testing.T) {
+	needLoadGenerator(t)
+	p := cluster.StartServer(t)
+	bench(p, "--a", p.RESPAddr, "--keys", "10", "--namespaces", "2", "--connections", "4", "--pipelines", "1,3", "--requests", "100", "--rounds", "1",
+		"--workloads", "session,delayed-jobs,feed,sliding-window,job-scripts,task-results,watch,connect,sidekiq,celery")
 }
 
 // testSpeedGroupWorkloads compares a group of three nodes with a redis-server that has two replicas, all with append-only files.

@@ -52,7 +52,7 @@ const (
 
 // workloads returns the table of all workloads.
 func workloads() []Workload {
-	return slices.Concat(commandWorkloads(), diskWorkloads(), applicationWorkloads(), sequenceWorkloads())
+	return slices.Concat(commandWorkloads(), diskWorkloads(), applicationWorkloads(), sequenceWorkloads(), jobLibraryWorkloads())
 }
 
 // diskWorkloads returns the workloads that are meant for more keys than the server's memory holds.
