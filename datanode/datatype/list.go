@@ -110,14 +110,9 @@ func (l *List) Each(from, n int64, reverse bool, fn func(i int64, value []byte) 
 	}
 }
 
-// A range is read through cached pages of consecutive elements if it has at most pagedMax elements, and the list's
-// elements average at most pagedBytes. Larger ranges would evict too much from the row cache.
-const pagedMax, pagedBytes = 1024, 400
-
 // eachSpread is Each for the positions [from, to) of a spread list. It reads each run of consecutive indexes separately,
 // which skips the deleted rows in the gaps.
 func (l *List) eachSpread(from, to int64, reverse bool, fn func(i int64, value []byte) bool) {
-	cached := !reverse && to-from <= pagedMax && l.row.Bytes/l.row.Count <= pagedBytes && l.Tx.CanUseListPageCache(l.DB, l.key)
 	for more := true; more && from < to; {
 		i := from
 		if reverse {
@@ -128,40 +123,13 @@ func (l *List) eachSpread(from, to int64, reverse bool, fn func(i int64, value [
 		if first >= end {
 			check(errCorrupt) // The key row counts fewer elements than the caller expects.
 		}
-		if cached {
-			more = l.eachCached(index, first, end-first, fn)
-		} else {
-			more = l.eachRow(index-uint64(i-first), first, end-first, reverse, fn)
-		}
+		more = l.eachRow(index-uint64(i-first), first, end-first, reverse, fn)
 		if reverse {
 			to = first
 		} else {
 			from = end
 		}
 	}
-}
-
-// eachCached iterates forwards like eachRow, but through the row cache, which speeds up repeated reads of a range. It
-// may open several iterators, so fn must not write.
-func (l *List) eachCached(index uint64, from, n int64, fn func(i int64, value []byte) bool) bool {
-	i, end, more := from, from+n, true
-	base := index - uint64(from)
-	next := func(value []byte) bool {
-		more = fn(i, value)
-		i++
-		return more
-	}
-	paged := func() { l.Tx.EachCachedListElement(l.DB, l.key, l.row.Version, base+uint64(i), end-i, next) }
-	paged()
-	// If the list is pushed to between reads, its first page isn't cached, but later ones may be. second is the position at
-	// which the second page begins. It is meaningful only for the first run, and at worst costs a later run one more scan.
-	if second := int64(store.PageElements - l.row.Head%store.PageElements); more && i < second && second+store.PageElements <= end {
-		l.eachRow(base+uint64(i), i, second-i, false, func(_ int64, value []byte) bool { return next(value) })
-		if more {
-			paged()
-		}
-	}
-	return more && (i == end || l.eachRow(base+uint64(i), i, end-i, false, fn))
 }
 
 // eachRow calls fn for n rows at consecutive indexes. The first has the given index, and is at position from. The result

@@ -375,30 +375,7 @@ func (e *editedList) insertOrRemove(l *datatype.List, insert bool, at int) {
 	}
 }
 
-// Repeated reads of a range with gaps come from cached pages.
-func TestListWithGapsHasPages(t *testing.T) {
-	e := newEditedList(t, datatype.LimitsOf(5, 200))
-	e.fill(t, 200)
-	e.write(t, func(s datatype.Space) {
-		for at := 190; at > 0; at -= 10 {
-			e.edit(s, func(l *datatype.List) { e.remove(l, at) })
-		}
-	})
-	var hits uint64
-	for range 20 {
-		before, _ := e.store.ReadStats()
-		e.read(e.key, func(s datatype.Space) {
-			l, _ := s.List(e.key)
-			l.Each(0, l.Len(), false, func(int64, []byte) bool { return true })
-		})
-		after, _ := e.store.ReadStats()
-		hits = after.RowHits - before.RowHits
-	}
-	// Each of the 20 runs needs a page, and 5 of them go on in a second one. The key row is a hit too.
-	if hits != 26 {
-		t.Errorf("%d hits of the row cache, want 26", hits)
-	}
-}
+
 
 // Pushes and pops work when a single element is left beside a gap, at either end.
 func TestListEndsBesideAGap(t *testing.T) {

@@ -7,18 +7,14 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
-	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestPushedListHasPages pushes to a list before each read. The newest elements must still come from cached pages, except for those of the
-// first page. A reader may stop at any element.
-func TestPushedListHasPages(t *testing.T) {
-	const n, rounds = 200, 3 * store.PageElements
-	o := storetest.Options(t, vfs.NewMem(), "data")
-	o.RowCacheBytes = 64 << 20
-	b := &bench{store: storetest.OpenWith(t, o), limits: datatype.LimitsOf(5, 60)}
+// TestReadsOfAPushedList pushes to a list before each read, so that the reads begin before the cached rows. A reader may stop at
+// any element.
+func TestReadsOfAPushedList(t *testing.T) {
+	const n = 200
+	b := &bench{store: storetest.Open(t), limits: datatype.LimitsOf(5, 60)}
 	key := []byte("list")
 	var model []string
 	push := func() {
@@ -45,20 +41,42 @@ func TestPushedListHasPages(t *testing.T) {
 	for range n {
 		push()
 	}
-	before, _ := b.store.ReadStats()
-	for range rounds {
+	for i := range 3 * n {
 		push()
-		read(n)
+		read(1 + i%n)
 	}
-	if after, _ := b.store.ReadStats(); after.RowHits-before.RowHits < rounds*(n/store.PageElements) {
-		t.Errorf("%d hits of the row cache in %d rounds", after.RowHits-before.RowHits, rounds)
+}
+
+// TestDiscardedPopsLeaveNoGap: a transaction pops at both ends, has the rest of the list cached, and is discarded.
+func TestDiscardedPopsLeaveNoGap(t *testing.T) {
+	const n = 20
+	b := &bench{store: storetest.Open(t), limits: datatype.LimitsOf(5, 60)}
+	key := []byte("list")
+	b.write(t, func(s datatype.Space) {
+		l, _ := s.List(key)
+		l.Push(false, slices.Repeat([][]byte{key}, n)...)
+		l.Save()
+	})
+	count := func(s datatype.Space) (elements int) {
+		l, _ := s.List(key)
+		l.Each(0, l.Len(), false, func(int64, []byte) bool {
+			elements++
+			return true
+		})
+		return elements
 	}
-	for stop := range 2 * store.PageElements {
-		for range store.PageElements { // for each length of the first page
-			push()
-			read(1 + stop)
+	b.read(key, func(s datatype.Space) {
+		l, _ := s.List(key)
+		l.Pop(true)
+		l.Pop(false)
+		l.Save()
+		count(s)
+	})
+	b.read(key, func(s datatype.Space) {
+		if got := count(s); got != n {
+			t.Errorf("%d elements, want %d", got, n)
 		}
-	}
+	})
 }
 
 // TestShiftAcrossPages inserts near the head, where the elements after the insertion point have fewer bytes than those before it. The
@@ -66,7 +84,7 @@ func TestPushedListHasPages(t *testing.T) {
 func TestShiftAcrossPages(t *testing.T) {
 	b := &bench{store: storetest.Open(t), limits: datatype.LimitsOf(5, 60)}
 	key, model := []byte("list"), []string{strings.Repeat("v", 20_000)}
-	for i := range 3 * store.PageElements {
+	for i := range 300 {
 		model = append(model, strconv.Itoa(i))
 	}
 	b.write(t, func(s datatype.Space) {

@@ -52,8 +52,9 @@ func (s *Store) observeBatchRows(payload []byte, index uint64, timeMS int64) err
 			writes.finish()
 			return err
 		}
-		// Range deletions only cover rows that are no longer reachable, so the caches need no update.
+		// The other caches hold no row that a range deletion covers and that is still reachable.
 		if kind == pebble.InternalKeyKindRangeDelete {
+			s.ranges.DeleteRange(key[:subPrefixLen(key)], key, value)
 			s.removed.add(&removal{span: span{bytes.Clone(key), bytes.Clone(value)}, index: index})
 			continue
 		}
@@ -61,6 +62,9 @@ func (s *Store) observeBatchRows(payload []byte, index uint64, timeMS int64) err
 		set := kind == pebble.InternalKeyKindSet
 		if good && k.ns != 0 {
 			ns = writes.observe(&k, set)
+			if isSub(k.kind) {
+				s.updateRangeCache(key, value, set)
+			}
 		}
 		switch {
 		case !good:
@@ -103,7 +107,6 @@ func (s *Store) updateCaches(rows []cachedRow) {
 	for i := range rows {
 		rows[i].added = !s.updateRowCache(ids[i], &rows[i]) && rows[i].set
 	}
-	s.invalidateListPages(rows)
 	for i := range rows {
 		if rows[i].added && !rows[i].element {
 			s.filter.prefetch(rows[i].hash)

@@ -202,10 +202,20 @@ func (tx *Tx) Adopt(list []DetachedDatabase) error { return tx.AttachKeyspaces(l
 // Deprecated: Use AttachRestoreStage.
 func (tx *Tx) AdoptStage(g *Stage) error { return tx.AttachRestoreStage(g) }
 
-// Deprecated: Use CanUseListPageCache.
+// Deprecated: SubRows caches ranges by itself.
+const PageElements = 32
+
+// Deprecated: SubRows caches ranges by itself.
+func (tx *Tx) CanUseListPageCache(db DB, key []byte) bool { return false }
+
+// Deprecated: Use SubRows. EachCachedListElement finds no page, and leaves all elements to the caller's scan.
+func (tx *Tx) EachCachedListElement(db DB, key []byte, version, from uint64, n int64, fn func(value []byte) bool) {
+}
+
+// Deprecated: SubRows caches ranges by itself.
 func (tx *Tx) Paged(db DB, key []byte) bool { return tx.CanUseListPageCache(db, key) }
 
-// Deprecated: Use EachCachedListElement.
+// Deprecated: Use SubRows.
 func (tx *Tx) Elements(db DB, key []byte, version, from uint64, n int64, fn func(value []byte) bool) {
 	tx.EachCachedListElement(db, key, version, from, n, fn)
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"weak"
 
+	"github.com/atolldb/atoll/datanode/store/internal/rangecache"
 	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -495,3 +496,5 @@ func (s *Store) NamespaceState(id uint64) (list []string, err error) {
 func CheckCrossSlotRow(db DB, key []byte, version uint64) error {
 	return db.ks.checkRowDivisible(appendTagIndexRow(nil, nil, TagName(TagCrossSlot), key, version))
 }
+
+func (s *Store) RangeCache() *rangecache.Cache { return s.ranges }

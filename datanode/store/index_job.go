@@ -26,8 +26,6 @@ const (
 	indexJobEvery = 100 * time.Millisecond
 	// catchUpTimeMax is how long a write may wait for background work that is Behind.
 	catchUpTimeMax = time.Second
-	// listIdleTime is how long the cache retains a list that nobody reads. It may take twice as long.
-	listIdleTime = time.Minute
 )
 
 // errRemapped means that FLUSHDB or SWAPDB has taken an IndexJob's keyspace from its database.
@@ -75,7 +73,6 @@ func (x *indexing) takeQueue() (queue []*keyspace) {
 
 // run does the indexes' background work until ctx ends. Databases take turns, with one step each.
 func (x *indexing) run(ctx context.Context) {
-	defer x.lists.Close()
 	for n := range x.store.allNamespaces { // Only their rows tell which keyspaces had work left before the store was opened.
 		for _, ks := range n.keyspaces() {
 			if ks.bytes.Load() > 0 && ks.number != functionsDB {
@@ -83,15 +80,12 @@ func (x *indexing) run(ctx context.Context) {
 			}
 		}
 	}
-	work, evict, tx := time.NewTimer(indexJobEvery), time.NewTicker(listIdleTime), new(Tx)
+	work, tx := time.NewTimer(indexJobEvery), new(Tx)
 	defer work.Stop()
-	defer evict.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-evict.C:
-			x.lists.EvictIdle()
 		case <-work.C:
 			if x.round(ctx, tx) >= Working {
 				work.Reset(0)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // lifecycle tracks the transactions and goroutines that Close and role changes have to wait for.
@@ -97,4 +98,24 @@ func (s *Store) closeFiles() (err error) {
 		err = errors.Join(err, s.log.Close())
 	}
 	return err
+}
+
+// cacheIdleTime is how long, at least, a cache that borrows from the block cache keeps what nobody reads.
+const cacheIdleTime = time.Minute
+
+// returnIdleMemory gives the block cache back what the other caches have borrowed and no longer use, and all of it when ctx ends.
+func (s *Store) returnIdleMemory(ctx context.Context) {
+	defer s.indexing.lists.Close()
+	defer s.ranges.Close()
+	tick := time.NewTicker(cacheIdleTime)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+			s.indexing.lists.EvictIdle()
+			s.ranges.EvictIdle()
+		}
+	}
 }

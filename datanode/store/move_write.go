@@ -128,6 +128,7 @@ func (s *Store) forgetDeletedCopy(n *Namespace) {
 	s.forgetNamespace(n.id)
 	n.watches.bumpAll()
 	s.ranks.evictPrefix(namespacePrefix(n.id))
+	s.ranges.EvictPrefix(string(namespacePrefix(n.id)))
 }
 
 // resetBeforeCopyStateChange is called before the new value of a namespace's sysCopy row takes effect.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/atolldb/atoll/datanode/store/internal/rangecache"
 	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
 	"github.com/atolldb/atoll/datanode/store/writebuffer"
 	"github.com/cockroachdb/pebble/v2"
@@ -24,13 +25,14 @@ type cursor interface {
 
 // snapshot is a merging iterator over a point-in-time view of the store. It merges several layers, in which newer rows
 // shadow older ones: layer 0 is the transaction's write set, then come the write buffers from newest to oldest, and
-// Pebble is last.
+// Pebble is last. A page of the range cache can take the place of the write buffers and Pebble.
 type snapshot struct {
 	own             writeCursor
 	buffers         writeBuffers
 	views           []writebuffer.View
 	viewCursors     []writebuffer.Cursor // One cursor for each view.
 	pebble          pebbleCursor
+	cached          pageCursor
 	cursors         []cursor           // One cursor for each layer.
 	heads           []*writebuffer.Row // The current row of each cursor, or nil at its end.
 	reverse         bool
@@ -70,13 +72,28 @@ func (s *Store) openSnapshot() (*snapshot, error) {
 	return v, nil
 }
 
+// openPageSnapshot opens a snapshot whose only stored rows are those of a page.
+func openPageSnapshot(prefix []byte, page *rangecache.Page) *snapshot {
+	v := snapshotPool.Get().(*snapshot)
+	v.views = v.views[:0]
+	v.initCursors()
+	v.cached.page = page
+	v.cached.prefixLen = len(prefix)
+	v.cached.row.Key = append(v.cached.row.Key[:0], prefix...)
+	return v
+}
+
 // initCursors allocates one cursor for each view.
 func (v *snapshot) initCursors() {
 	v.viewCursors = slices.Grow(v.viewCursors[:0], len(v.views))[:len(v.views)]
 }
 
 func (v *snapshot) close() {
-	_ = v.pebble.it.Close()       // Any error was already reported by the read that caused it.
+	if v.cached.page == nil {
+		_ = v.pebble.it.Close() // Any error was already reported by the read that caused it.
+	}
+	v.cached.page = nil
+	v.cached.row.Value = nil
 	clear(v.views[:cap(v.views)]) // A retry in openSnapshot may have left views beyond the length.
 	for i := range v.viewCursors {
 		v.viewCursors[i].Clear()
@@ -96,8 +113,13 @@ func (v *snapshot) seek(lower, upper []byte, reverse bool) {
 		v.viewCursors[i].Start(v.views[i], writebuffer.Bounds{From: lower, To: upper, Reverse: reverse})
 		v.cursors = append(v.cursors, &v.viewCursors[i])
 	}
-	v.pebble.seek(lower, upper, reverse)
-	v.cursors = append(v.cursors, &v.pebble)
+	if c := &v.cached; c.page != nil {
+		c.i, c.end, c.step = pageSpan(c.page, lower, upper, reverse)
+		v.cursors = append(v.cursors, c)
+	} else {
+		v.pebble.seek(lower, upper, reverse)
+		v.cursors = append(v.cursors, &v.pebble)
+	}
 	v.heads = v.heads[:0]
 	for _, c := range v.cursors {
 		v.heads = append(v.heads, c.Row())

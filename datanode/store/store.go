@@ -16,6 +16,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store/internal/diskread"
 	"github.com/atolldb/atoll/datanode/store/internal/pebblecheck"
+	"github.com/atolldb/atoll/datanode/store/internal/rangecache"
 	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
 	"github.com/atolldb/atoll/datanode/store/writebuffer"
 	"github.com/atolldb/atoll/internal/broadcast"
@@ -28,7 +29,7 @@ import (
 type Options struct {
 	FS  vfs.FS
 	Dir string // The directory that holds pebble/, log/ and manifest.synced.
-	// BlockCache is Pebble's block cache. All stores that a node opens share it.
+	// BlockCache is Pebble's block cache. All stores that a node opens share it. The range cache borrows up to a quarter of it.
 	BlockCache *pebble.Cache
 	// FileCache holds the open sstables. All stores that a node opens share it. If it is nil, the store has its own.
 	FileCache *pebble.FileCache
@@ -129,6 +130,7 @@ type Store struct {
 	// Caches. They are updated whenever a log entry is applied, so they are never stale.
 	rowCache      *rowcache.Cache
 	filter        keyFilter
+	ranges        *rangecache.Cache
 	ranks         rankCache
 	tombstones    tombstoneCache
 	keyTombstones keyTombstoneCache
@@ -218,6 +220,7 @@ func newStore(opts Options) *Store {
 	s.reads.files = diskread.New(opts.FS, opts.Now, opts.Logger)
 	s.reads.pool.init()
 	s.indexing.init(s)
+	s.ranges = rangecache.New(int(opts.BlockCache.MaxSize()/4), opts.BlockCache.Reserve)
 	s.committer.backpressure.init()
 	s.committer.idle.L = &s.committer.mu
 	s.applied.Store(&Applied{})
@@ -254,6 +257,7 @@ func open(opts Options, what openOptions) (*Store, error) {
 	s.life.workers.Go(func() { s.flushLoop(ctx) })
 	s.life.workers.Go(func() { s.sweepLoop(ctx) })
 	s.life.workers.Go(func() { s.indexing.run(ctx) })
+	s.life.workers.Go(func() { s.returnIdleMemory(ctx) })
 	s.life.workers.Go(func() { s.reclaimLoop(ctx) })
 	s.life.workers.Go(func() { s.idleReclaimLoop(ctx) })
 	s.life.workers.Go(func() { s.filterLoop(ctx) })

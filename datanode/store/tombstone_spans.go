@@ -176,13 +176,13 @@ func (tx *Tx) isWritable() bool { return tx.opts.Write || tx.opts.Exclusive }
 
 // tombstoneSpans returns the key ranges with the given prefix that are known to hold only tombstones, or nil if there
 // are none. A write transaction gets a private copy that reflects its own writes, and that is stored in the shared
-// cache only when the transaction commits.
-func (tx *Tx) tombstoneSpans(prefix []byte) *tombstoneSpans {
-	if s := tx.reader.spans[string(prefix)]; s != nil {
+// cache only when the transaction commits. With committed, it gets the shared spans.
+func (tx *Tx) tombstoneSpans(prefix []byte, committed bool) *tombstoneSpans {
+	if s := tx.reader.spans[string(prefix)]; s != nil && !committed {
 		return s
 	}
 	s := tx.store.tombstones.get(prefix)
-	if s == nil || !tx.isWritable() {
+	if s == nil || committed || !tx.isWritable() {
 		return s
 	}
 	s = s.clone()
@@ -198,23 +198,46 @@ func (r *txReader) setTombstoneSpans(prefix []byte, s *tombstoneSpans) {
 	r.spans[string(prefix)] = s
 }
 
-// addTombstoneSpan records that a scan found no live row in [from, to), and skipped the given number of tombstones
-// there.
-func (tx *Tx) addTombstoneSpan(prefix, from, to []byte, passed int) {
-	if max(len(from), len(to)) > spanKeyMax {
+// addTombstoneSpan records that a scan found no live row in its range, and skipped the given number of tombstones there.
+func (tx *Tx) addTombstoneSpan(empty subScan, passed int) {
+	if max(len(empty.lower), len(empty.upper)) > spanKeyMax {
 		return
 	}
-	s := tx.tombstoneSpans(prefix)
+	private := tx.isWritable() && !empty.committed
+	s := tx.tombstoneSpans(empty.prefix, empty.committed)
 	if s == nil {
 		s = &tombstoneSpans{}
-		if tx.isWritable() {
-			tx.reader.setTombstoneSpans(prefix, s)
+		if private {
+			tx.reader.setTombstoneSpans(empty.prefix, s)
 		}
 	}
-	s.add(tombstoneSpan{string(from), string(to), passed})
-	if !tx.isWritable() {
-		tx.store.tombstones.put(string(prefix), s)
+	s.add(tombstoneSpan{string(empty.lower), string(empty.upper), passed})
+	if !private {
+		tx.store.tombstones.put(string(empty.prefix), s)
 	}
+}
+
+// recordTombstonesBefore records the tombstones that a scan has skipped before row, which is nil at its end. first means that the scan
+// has yielded no row yet.
+func (tx *Tx) recordTombstonesBefore(row []byte, s subScan, passed int, first bool) {
+	if row != nil && s.reverse {
+		s.lower = append(bytes.Clone(row), 0)
+	} else if row != nil {
+		s.upper = row
+	}
+	if first {
+		tx.addTombstoneSpan(s, passed)
+		return
+	}
+	// The tombstones begin after the previous live row, whose key wasn't saved. So scan backwards to that row, which records the
+	// range as a side effect. The caller may have written rows by now.
+	s.reverse = !s.reverse
+	s.continued = false
+	if !s.committed {
+		s.own = tx.openWriteCursor(&tx.others)
+		defer s.own.close()
+	}
+	tx.scanSubRows(s, func(_, _ []byte) bool { return false })
 }
 
 // splitTombstoneSpans cuts a row that the transaction has written out of its private list of tombstone-only key ranges.
@@ -235,44 +258,31 @@ func (tx *Tx) publishTombstoneSpans() {
 	}
 }
 
-// scanSubRows yields the names and values of a collection's rows in [lower, upper). prefix is the common prefix of the
-// collection's row keys. The scan seeks past the key ranges that are known to hold only tombstones, and records any new
-// such ranges that it finds. It isn't an iterator, because the callers' variables would then escape to the heap.
-func (tx *Tx) scanSubRows(prefix, lower, upper []byte, reverse bool, yield func(name, value []byte) bool) {
-	known, own := tx.tombstoneSpans(prefix), tx.openWriteCursor(&tx.others)
-	defer own.close()
-	passed, jumps, first := tx.reader.skipped, 0, true
+// scanSubRows yields the names and values of a collection's rows, without the range cache. It seeks past the key ranges that are
+// known to hold only tombstones, and records any new such ranges that it finds. It isn't an iterator, because the callers'
+// variables would then escape to the heap.
+func (tx *Tx) scanSubRows(s subScan, yield func(name, value []byte) bool) {
+	known := tx.tombstoneSpans(s.prefix, s.committed)
+	passed, jumps, first := tx.reader.skipped, 0, !s.continued
 	// met is called with each live row, and with nil at the end. It records the key range before the row as holding
 	// only tombstones, if the scan skipped many tombstones there, or if that merges or extends known ranges.
 	met := func(row []byte) {
 		if n := tx.reader.skipped - passed; n > spanTombstonesMin || jumps > 1 || jumps > 0 && n > 0 {
-			low, high := lower, upper
-			if row != nil && reverse {
-				low = append(bytes.Clone(row), 0)
-			} else if row != nil {
-				high = row
-			}
-			if first {
-				tx.addTombstoneSpan(prefix, low, high, n)
-			} else {
-				// The tombstones begin after the previous live row, whose key wasn't saved. So scan backwards to
-				// that row, which records the range as a side effect.
-				tx.scanSubRows(prefix, low, high, !reverse, func(_, _ []byte) bool { return false })
-			}
+			tx.recordTombstonesBefore(row, s, n, first)
 		}
 		passed, jumps, first = tx.reader.skipped, 0, false
 	}
-	for from, to := lower, upper; bytes.Compare(from, to) < 0; jumps++ {
+	for from, to := s.lower, s.upper; bytes.Compare(from, to) < 0; jumps++ {
 		low, high := from, to
-		g, more := known.next(from, to, reverse)
-		if more && reverse {
+		g, more := known.next(from, to, s.reverse)
+		if more && s.reverse {
 			low = []byte(g.to)
 		} else if more {
 			high = []byte(g.from)
 		}
 		if bytes.Compare(low, high) < 0 {
-			for k, v := range tx.scan(own, low, high, reverse) {
-				if met(k); !yield(k[len(prefix):], v) {
+			for k, v := range tx.scan(s.own, low, high, s.reverse) {
+				if met(k); !yield(k[len(s.prefix):], v) {
 					return
 				}
 			}
@@ -280,8 +290,8 @@ func (tx *Tx) scanSubRows(prefix, lower, upper []byte, reverse bool, yield func(
 		if !more {
 			break
 		}
-		if from = []byte(g.to); reverse {
-			from, to = lower, []byte(g.from)
+		if from = []byte(g.to); s.reverse {
+			from, to = s.lower, []byte(g.from)
 		}
 	}
 	met(nil)

@@ -123,7 +123,7 @@ type Tx struct {
 	// replaced is the memory of a key row that the current command has replaced, and spare that of an earlier command's (tx_edit.go).
 	replaced, spare []byte
 
-	key, page     []byte        // Scratch space.
+	key           []byte        // Scratch space.
 	prefetchQueue []rowcache.ID // Rows that the next Prefetch prefetches.
 
 	reader    txReader

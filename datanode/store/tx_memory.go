@@ -201,7 +201,7 @@ func (tx *Tx) RetainedBytes() int {
 		extra += tx.spill.step.RetainedBytes()
 	}
 	extra += cap(tx.spill.versions)*int(unsafe.Sizeof(newVersion{})) + cap(tx.prefetchQueue)*int(unsafe.Sizeof(rowcache.ID{}))
-	return extra + tx.keys.capacityBytes() + tx.others.capacityBytes() + cap(tx.entry.records) + cap(tx.key) + cap(tx.page) + cap(tx.entry.order)*int(unsafe.Sizeof((*txRow)(nil))) +
+	return extra + tx.keys.capacityBytes() + tx.others.capacityBytes() + cap(tx.entry.records) + cap(tx.key) + cap(tx.entry.order)*int(unsafe.Sizeof((*txRow)(nil))) +
 		cap(tx.entry.deltas)*int(unsafe.Sizeof(replog.Delta{})) + cap(tx.ranges)*int(unsafe.Sizeof(span{}))
 }
 

@@ -60,8 +60,11 @@ var storeBugs = []bug{
 	{"store/elementdenied", "the filter is asked for elements of lists, which it doesn't know", "datanode/store TestElementsAreFound", "", []edit{
 		{"datanode/store/tx_read.go", `if !element && tx.store.filter.definitelyAbsent(hash, true) {`, `if (!element || planted) && tx.store.filter.definitelyAbsent(hash, true) {`},
 	}},
-	{"store/stalepage", "the page of a list stays in the row cache when an element of it changes", "datanode/store TestPages", "", []edit{
-		{"datanode/store/list_page_cache.go", `if !rows[i].element || samePage(key, last) {`, `if !rows[i].element || samePage(key, last) || planted {`},
+	{"store/stalepage", "a deleted row stays in the range cache", "datanode/store TestCachedScans", "", []edit{
+		{"datanode/store/tx_scan_cached.go", `case s.ranges.IsEmpty():`, `case s.ranges.IsEmpty() || planted && !set:`},
+	}},
+	{"store/dirtypage", "a list's page takes its ends from a transaction that is discarded", "datanode/datatype TestDiscardedPopsLeaveNoGap", "", []edit{
+		{"datanode/store/tx_scan_cached.go", `committed: !p.dirty}`, `committed: !p.dirty || planted}`},
 	}},
 	{"store/unheld", "readers don't hold the write buffers that they read", "datanode/store TestReadersHoldTheirBuffers", "", []edit{
 		{"datanode/store/buffer_list.go", `func (l writeBuffers) pin() bool {`, `func (l writeBuffers) pin() bool {

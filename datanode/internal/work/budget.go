@@ -28,6 +28,7 @@ var ErrSpent = errors.New("the request has used up its budget of work")
 
 // Estimated costs on a current processor.
 const (
+	CachedRow  = 15 * time.Nanosecond // In a scan.
 	ScannedRow = 60 * time.Nanosecond
 	CachedRead = 150 * time.Nanosecond
 	Call       = 400 * time.Nanosecond // Of a command.

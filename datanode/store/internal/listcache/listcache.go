@@ -13,6 +13,8 @@ import (
 	"slices"
 	"sort"
 	"sync"
+
+	"github.com/atolldb/atoll/datanode/store/internal/loan"
 )
 
 const (
@@ -20,21 +22,17 @@ const (
 	overheadBytes = 256
 	// changesMax is the length at which a list's log loses its older half, and changeBytes is the size of a change.
 	changesMax, changeBytes = 2048, 16
-	// reserveStepBytes is the unit in which the cache borrows memory.
-	reserveStepBytes = 256 << 10
 )
 
 // Cache is an LRU cache of lists. It is safe for concurrent use.
 type Cache struct {
-	reserve func(bytes int) (release func())
-
 	mu           sync.Mutex
 	lists        map[string]*entry
 	order        list.List // Of *entry, the most recently used first.
 	lastChange   uint64    // The last log entry that changed any list, cached or not.
 	period       uint64    // The number of calls of EvictIdle.
 	bytes, limit int
-	releases     []func() // One for each borrowed step.
+	loan         loan.Loan
 }
 
 type entry struct {
@@ -64,7 +62,7 @@ type Variant struct {
 
 // New returns a cache of at most limit bytes. It borrows its memory with reserve, and only as much as it uses.
 func New(limit int, reserve func(bytes int) (release func())) *Cache {
-	return &Cache{limit: limit, reserve: reserve, lists: map[string]*entry{}}
+	return &Cache{limit: limit, loan: loan.Loan{Reserve: reserve}, lists: map[string]*entry{}}
 }
 
 // Changed records that the log entry with the given index changes a list's row. No snapshot may include that entry before the call.
@@ -169,14 +167,7 @@ func (c *Cache) fit() {
 	for c.bytes > c.limit {
 		c.evictOldest()
 	}
-	steps := c.bytes / reserveStepBytes
-	for len(c.releases) < steps {
-		c.releases = append(c.releases, c.reserve(reserveStepBytes))
-	}
-	for _, release := range c.releases[steps:] {
-		release()
-	}
-	c.releases = c.releases[:steps]
+	c.loan.Resize(c.bytes)
 }
 
 func (c *Cache) evictOldest() {

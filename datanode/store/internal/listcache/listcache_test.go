@@ -3,6 +3,7 @@ package listcache
 import (
 	"testing"
 
+	"github.com/atolldb/atoll/datanode/store/internal/loan"
 	"pgregory.net/rapid"
 )
 
@@ -12,7 +13,7 @@ type rows [4]int
 // TestSnapshotsGetTheirOwnVersion reads lists through old and new snapshots, while they change, also during a build.
 func TestSnapshotsGetTheirOwnVersion(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		const limit = 8 * reserveStepBytes
+		const limit = 8 * loan.StepBytes
 		borrowed := 0
 		c := New(limit, func(n int) func() {
 			borrowed += n
@@ -34,7 +35,7 @@ func TestSnapshotsGetTheirOwnVersion(t *testing.T) {
 				if rapid.Bool().Draw(t, "race") {
 					change(t)
 				}
-				return versions[snapshot][list], 3 * reserveStepBytes
+				return versions[snapshot][list], 3 * loan.StepBytes
 			}
 			patch := func(old rows, changed []uint64) (rows, int) {
 				current, bytes := build()

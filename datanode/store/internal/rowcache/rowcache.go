@@ -325,13 +325,6 @@ func (s *shard) doorkeeperSlot(n ID) *uint32 {
 // fingerprint returns the hash under which a shard remembers a recent miss of the row. It is never 0.
 func (n ID) fingerprint() uint32 { return uint32(n.Hash) | 1 }
 
-// RecordAndCheckMiss records a miss of a row, and reports whether the row had another recent miss.
-func (c *Cache) RecordAndCheckMiss(n ID) bool {
-	s := c.lock(n)
-	defer s.mu.Unlock()
-	return s.admit(n)
-}
-
 // Update writes a changed row through to the cache, and reports whether the cache knew that the row existed before. The
 // deletion of a Redis key's main row is always cached. The deletion of any other row is cached only if the row is
 // already in the cache.
