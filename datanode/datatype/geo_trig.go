@@ -34,39 +34,47 @@ func (a double2) div(n float64) double2 {
 
 // series sums 1 - z/(n(n+1)) + z²/(n(n+1)(n+2)(n+3)) - ..., for z up to 0.7.
 func series(z double2, n float64) double2 {
+	const negligible = 1e-33
+	last := n // Short distances need only a few terms.
+	for term := z.hi / (n * (n + 1)); last < n+22 && term > negligible; term *= z.hi / (last * (last + 1)) {
+		last += 2
+	}
 	sum := double2{1, 0}
-	for k := n + 22; k >= n; k -= 2 {
+	for k := last; k >= n; k -= 2 {
 		t := z.mul(sum).div(k * (k + 1))
 		sum = double2{1, 0}.add(double2{-t.hi, -t.lo})
 	}
 	return sum
 }
 
-// sinCos returns the sine and cosine of x. It reduces x modulo pi/2, and then rotates the result back.
-func sinCos(x float64) (sin, cos double2) {
+// turnedSin returns the sine of x plus a number of quarter turns. It reduces x modulo pi/2.
+func turnedSin(x float64, quarters int) double2 {
 	const half, more, most = 1.5707963267948966, 6.123233995736766e-17, -1.4973849048591833e-33 // pi/2
 	k := math.Round(x / half)
 	r := sum2(x, -k*half).add(double2{-k * more, -k * most})
-	z := r.mul(r)
-	sin, cos = r.mul(series(z, 2)), series(z, 1)
-	for range int(k) & 3 {
-		sin, cos = cos, double2{-sin.hi, -sin.lo}
+	quarters += int(k)
+	var sin double2
+	if quarters&1 == 0 {
+		sin = r.mul(series(r.mul(r), 2))
+	} else {
+		sin = series(r.mul(r), 1)
 	}
-	return sin, cos
+	if quarters&2 != 0 {
+		return double2{-sin.hi, -sin.lo}
+	}
+	return sin
 }
+
+func sinCos(x float64) (sin, cos double2) { return turnedSin(x, 0), turnedSin(x, 1) }
 
 func exactSin(x float64) float64 {
 	if x == 0 {
 		return x
 	}
-	sin, _ := sinCos(x)
-	return sin.hi
+	return turnedSin(x, 0).hi
 }
 
-func exactCos(x float64) float64 {
-	_, cos := sinCos(x)
-	return cos.hi
-}
+func exactCos(x float64) float64 { return turnedSin(x, 1).hi }
 
 // exactAsin refines math.Asin by one Newton step.
 func exactAsin(y float64) float64 {

@@ -284,3 +284,18 @@ func (h *HLL) EachRunText(fn func(text string) bool) {
 		at += r.size
 	}
 }
+
+// Raise is like MergeFrom, but skips the registers that are high enough. Setting one in the sparse encoding takes a pass over it.
+func (e *HLLEdit) Raise(to *HLLRegisters) {
+	var own HLLRegisters
+	if e.Dense() || e.MergeInto(&own) != nil {
+		e.MergeFrom(to)
+		return
+	}
+	for i, v := range to {
+		if v > own[i] {
+			store.WorkBudget(e.Tx).Spend(work.Compute(len(e.b)))
+			_, _ = e.set(i, v) // MergeInto has validated the encoding.
+		}
+	}
+}

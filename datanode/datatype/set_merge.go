@@ -9,26 +9,33 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// Members is a set or sorted set as an input of Merge.
-type Members struct{ of *collection }
+// Members is a set or sorted set as an input of Merge or Join.
+type Members struct {
+	of   *collection
+	set  *Set  // Nil for a sorted set.
+	zset *ZSet // Nil for a set.
+}
 
 // MergeInput returns the set as an input of Merge. Each member has the score 1.
-func (s *Set) MergeInput() Members { return Members{&s.collection} }
+func (s *Set) MergeInput() Members { return Members{of: &s.collection, set: s} }
 
 // MergeInput returns the sorted set as an input of Merge.
-func (z *ZSet) MergeInput() Members { return Members{&z.collection} }
+func (z *ZSet) MergeInput() Members { return Members{of: &z.collection, zset: z} }
 
 const (
-	// mergeBytes is the total size of Merge's buffers for member names, unless there are very many sources.
+	// Each source of Merge has a buffer for member names. It gets an equal share of mergeBytes, within the other two bounds.
 	mergeBytes    = 512 << 10
-	mergeBytesMin = 2 << 10 // The minimum for each source.
+	mergeBytesMin = 2 << 10
+	mergeBytesMax = 4 << 10
+	// mergeItemsFirst is the number of members for which a cursor has room at first.
+	mergeItemsFirst = 128
 )
 
 // Merge calls fn for every member of every source, until fn returns false. Members are ordered by their hash codes. If
 // several sources have the same member, fn gets these occurrences consecutively, in the order of the sources. So a
 // caller can compute a union without remembering earlier members.
 func Merge(sources []Members, fn func(source int, member []byte, score float64) bool) {
-	room := max(mergeBytes/max(len(sources), 1), mergeBytesMin)
+	room := min(max(mergeBytes/max(len(sources), 1), mergeBytesMin), mergeBytesMax)
 	var q mergeQueue
 	for i, s := range sources {
 		if c := (&mergeCursor{of: s.of, source: i, room: room}); c.next() {
@@ -97,7 +104,7 @@ func (c *mergeCursor) add(name []byte, score float64) {
 		c.names = make([]byte, 0, size)
 	}
 	if len(c.read) == cap(c.read) {
-		more := max(len(c.read), 4)
+		more := max(len(c.read), int(min(c.of.Len(), mergeItemsFirst)), 1)
 		c.of.Tx.ChargeWorking(more * int(unsafe.Sizeof(mergeItem{})))
 		c.read = slices.Grow(c.read, more)
 	}
@@ -115,35 +122,48 @@ func (c *mergeCursor) readRows() {
 			break
 		}
 		size += len(name)
-		score := 1.0
-		if c.of.row.Type == store.TypeZSet {
-			var err error
-			score, err = decodeScore(value)
-			check(err)
-		}
 		c.of.memberFromRowName(name) // This checks that the name has a hash prefix.
-		c.add(name, score)
+		c.add(name, c.of.scoreInRow(value))
 	}
 	if !c.whole {
 		c.rest = append(append(c.rest[:0], c.read[len(c.read)-1].name...), 0)
 	}
 }
 
+// scoreInRow returns the score in the value of a member's row. The members of a set have the score 1.
+func (c *collection) scoreInRow(value []byte) float64 {
+	if c.row.Type != store.TypeZSet {
+		return 1
+	}
+	score, err := decodeScore(value)
+	check(err)
+	return score
+}
+
+// eachPacked calls fn for the members of a single-row set or sorted set, until fn returns false.
+func (c *collection) eachPacked(fn func(member []byte, score float64) bool) {
+	if c.row.Type == store.TypeZSet {
+		w := walkScores(c.packed)
+		for w.next() && fn(w.member, w.score) {
+			continue
+		}
+		check(w.err)
+		return
+	}
+	w := walkItems(c.packed)
+	for w.next() && fn(w.data, 1) {
+		continue
+	}
+	check(w.err)
+}
+
 func (c *mergeCursor) readPacked() {
 	c.whole = true
-	if c.of.row.Type == store.TypeZSet {
-		w := walkScores(c.of.packed)
-		for w.next() {
-			c.add(c.of.rowName(w.member), w.score)
-		}
-		check(w.err)
-	} else {
-		w := walkItems(c.of.packed)
-		for w.next() {
-			c.add(c.of.rowName(w.data), 1)
-		}
-		check(w.err)
-	}
+	c.room = len(c.of.packed) + hashPrefixSize*int(c.of.Len())
+	c.of.eachPacked(func(member []byte, score float64) bool {
+		c.add(c.of.rowName(member), score)
+		return true
+	})
 	slices.SortFunc(c.read, func(a, b mergeItem) int { return bytes.Compare(a.name, b.name) })
 }
 

@@ -134,7 +134,7 @@ func pfmergeCommand(c *Ctx, w *dataCall) {
 		c.Fail(err)
 		return
 	}
-	h.MergeFrom(&merged)
+	h.Raise(&merged)
 	h.InvalidateCachedCount()
 	h.Save()
 	w.Notify("pfadd", c.Args[1])

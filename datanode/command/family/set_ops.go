@@ -23,13 +23,22 @@ func setOperationSpecs() []Spec {
 // setOperation calls fn for each member of the result of an operation on sets, until fn returns false.
 type setOperation func(sets []datatype.Set, fn func(member []byte) bool)
 
-// intersect iterates over the smallest set, and looks each member up in the other sets. A lookup costs at most one
-// read.
+// intersect iterates over the smallest set, and finds each member in the other sets.
 func intersect(sets []datatype.Set, fn func(member []byte) bool) {
 	slices.SortStableFunc(sets, func(a, b datatype.Set) int { return cmp.Compare(a.Len(), b.Len()) })
-	sets[0].Each(func(member []byte) bool {
-		for i := range sets[1:] {
-			if !sets[1+i].Has(member) {
+	filterFirstSet(sets, true, fn)
+}
+
+// filterFirstSet calls fn for the members of the first set that are in all other sets or, if inOthers is false, in none of them.
+func filterFirstSet(sets []datatype.Set, inOthers bool, fn func(member []byte) bool) {
+	sources := make([]datatype.Members, len(sets))
+	for i := range sets {
+		sources[i] = sets[i].MergeInput()
+	}
+	join := datatype.NewJoin(sources)
+	join.Each(func(member []byte, _ float64) bool {
+		for i := 1; i < len(sets); i++ {
+			if _, found := join.Find(i); found != inOthers {
 				return true
 			}
 		}
@@ -74,16 +83,7 @@ func union(sets []datatype.Set, fn func(member []byte) bool) {
 	}
 }
 
-func difference(sets []datatype.Set, fn func(member []byte) bool) {
-	sets[0].Each(func(member []byte) bool {
-		for i := range sets[1:] {
-			if sets[1+i].Has(member) {
-				return true
-			}
-		}
-		return fn(member)
-	})
-}
+func difference(sets []datatype.Set, fn func(member []byte) bool) { filterFirstSet(sets, false, fn) }
 
 func sinterCommand(c *Ctx, w *dataCall) { replySets(c, w, intersect) }
 func sunionCommand(c *Ctx, w *dataCall) { replySets(c, w, union) }

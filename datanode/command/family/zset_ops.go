@@ -56,16 +56,6 @@ func (s *source) len() int64 {
 	return s.zset.Len()
 }
 
-// weightedScore returns a member's score multiplied by the weight. The product may be NaN, which, as in Redis, the aggregate
-// function handles.
-func (s *source) weightedScore(member []byte) (float64, bool) {
-	if s.plain {
-		return s.weight, s.set.Has(member)
-	}
-	score, ok := s.zset.Score(member)
-	return s.unweightedScore(score) * s.weight, ok
-}
-
 // unweightedScore returns the score that counts for a member with the stored score.
 func (s *source) unweightedScore(stored float64) float64 {
 	if s.counted {
@@ -79,16 +69,6 @@ func (s *source) members() datatype.Members {
 		return s.set.MergeInput()
 	}
 	return s.zset.MergeInput()
-}
-
-func (s *source) each(fn func(member []byte, score float64) bool) {
-	if s.plain {
-		s.set.Each(func(member []byte) bool { return fn(member, weighted(1, s.weight)) })
-		return
-	}
-	s.zset.Walk(s.zset.FullSpan(), false, 0, -1, func(member []byte, score float64) bool {
-		return fn(member, weighted(s.unweightedScore(score), s.weight))
-	})
 }
 
 // weighted returns score times weight. As in Redis, NaN becomes 0.
@@ -240,15 +220,28 @@ func (o *zsetOperation) sortSourcesBySize() {
 	slices.SortStableFunc(o.sources, func(a, b source) int { return cmp.Compare(a.len(), b.len()) })
 }
 
+// members returns the sources as the inputs of a merge or a join.
+func (o *zsetOperation) members() []datatype.Members {
+	members := make([]datatype.Members, len(o.sources))
+	for i := range o.sources {
+		members[i] = o.sources[i].members()
+	}
+	return members
+}
+
 func zinter(o *zsetOperation, fn func(member []byte, score float64) bool) {
 	o.sortSourcesBySize()
-	o.sources[0].each(func(member []byte, score float64) bool {
-		for i := range o.sources[1:] {
-			more, ok := o.sources[1+i].weightedScore(member)
-			if !ok {
+	first := &o.sources[0]
+	join := datatype.NewJoin(o.members())
+	join.Each(func(member []byte, score float64) bool {
+		score = weighted(first.unweightedScore(score), first.weight)
+		for i := 1; i < len(o.sources); i++ {
+			stored, found := join.Find(i)
+			if !found {
 				return true
 			}
-			score = o.aggregate(score, more)
+			// The product may be NaN, which, as in Redis, the aggregate function handles.
+			score = o.aggregate(score, o.sources[i].unweightedScore(stored)*o.sources[i].weight)
 		}
 		return fn(member, score)
 	})
@@ -257,12 +250,8 @@ func zinter(o *zsetOperation, fn func(member []byte, score float64) bool) {
 // zunion calls fn for each distinct member, with its score aggregated over all sources that contain it.
 func zunion(o *zsetOperation, fn func(member []byte, score float64) bool) {
 	o.sortSourcesBySize()
-	sources := make([]datatype.Members, len(o.sources))
-	for i := range o.sources {
-		sources[i] = o.sources[i].members()
-	}
 	last, sum, some, more := []byte(nil), 0.0, false, true
-	datatype.Merge(sources, func(i int, member []byte, score float64) bool {
+	datatype.Merge(o.members(), func(i int, member []byte, score float64) bool {
 		score = weighted(o.sources[i].unweightedScore(score), o.sources[i].weight)
 		if some && string(last) == string(member) {
 			sum = o.aggregate(sum, score)
@@ -278,9 +267,10 @@ func zunion(o *zsetOperation, fn func(member []byte, score float64) bool) {
 }
 
 func zdiff(o *zsetOperation, fn func(member []byte, score float64) bool) {
-	o.sources[0].each(func(member []byte, score float64) bool {
-		for i := range o.sources[1:] {
-			if _, ok := o.sources[1+i].weightedScore(member); ok {
+	join := datatype.NewJoin(o.members())
+	join.Each(func(member []byte, score float64) bool {
+		for i := 1; i < len(o.sources); i++ {
+			if _, found := join.Find(i); found {
 				return true
 			}
 		}
@@ -302,7 +292,10 @@ func replyZSets(c *Ctx, w *dataCall, o *zsetOperation) {
 		order[i] = i
 	}
 	slices.SortFunc(order, func(a, b int) int {
-		return cmp.Or(cmp.Compare(scores[a], scores[b]), slices.Compare(w.found.at(a), w.found.at(b)))
+		if scores[a] != scores[b] {
+			return cmp.Compare(scores[a], scores[b])
+		}
+		return slices.Compare(w.found.at(a), w.found.at(b))
 	})
 	replyMembers(c, rangeOptions{withScores: o.withScores}, int64(len(order)), func(fn func([]byte, float64) bool) {
 		for _, i := range order {
