@@ -61,7 +61,7 @@ func (e *Executor) admitSession(s *Session, handle StoreHandle, args [][]byte) b
 		return e.admitAPI(s, handle)
 	}
 	if s.kind == sessionRouted {
-		return admitRouted(e, s, handle, args)
+		return e.admitRouted(s, handle, args)
 	}
 	namespace := s.auth.grant.NamespaceID
 	s.auth.inProgress = !s.auth.grant.Valid() && isAuthCommand(args)
@@ -109,7 +109,7 @@ func (e *Executor) countRunnableOrDelay(s *Session, handle StoreHandle, plan []p
 		plan = plan[:e.delayBehindBusyScripts(s, plan, cmds)]
 	}
 	if len(plan) > 0 && s.ns.restrictions.executionLimit() != 0 {
-		plan = plan[:s.ns.restrictions.delayForExecutionLimit(e, s, handle, plan, cmds)]
+		plan = plan[:e.delayForExecutionLimit(s, handle, plan, cmds)]
 	}
 	if len(plan) == 0 {
 		return 0

@@ -93,7 +93,7 @@ func (b *batch) finish(took time.Duration) {
 			parts[i].session.recordWrite(position.In(b.handle.Store(), sc.tx.LogIndex()))
 		}
 	}
-	sc.flushDenials(e)
+	e.flushDenials(sc)
 	e.stats.recordBatch(parts, took)
 }
 

@@ -90,7 +90,7 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHan
 		*c = candidate{ex: e, session: s, args: cmds[i].Args, store: handle.Store(), handle: handle, primary: primary, writeRefusal: writeRefusal}
 		c.followsRouted = i > 0 && dst[0].kind == kindRouted
 		p := c.planCommand()
-		alone := p.runsAlone(s)
+		alone := s.runsAlone(&p)
 		if s.isExec(&p) && (s.multi.writes || e.pauses.Any() && c.queuedMayWrite()) {
 			p.flags |= family.FlagWrite // CLIENT PAUSE WRITE must delay this EXEC.
 		}
@@ -125,7 +125,7 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHan
 }
 
 // runsAlone reports whether the planned command can't share a batch with the session's other commands.
-func (p *planned) runsAlone(s *Session) bool {
+func (s *Session) runsAlone(p *planned) bool {
 	switch p.kind {
 	case kindStandalone, kindPrimarySession:
 		return true

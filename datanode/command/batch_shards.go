@@ -299,7 +299,7 @@ func (m *multiShardBatch) answer() {
 	for _, sb := range m.shards {
 		written, awaited = max(written, sb.own.tx.LogIndex()), max(awaited, sb.own.awaitIndex)
 		sc.diskReads += sb.own.diskReads
-		sb.own.flushDenials(m.ex)
+		m.ex.flushDenials(&sb.own)
 	}
 	var unconfirmed error
 	if sc.crossConnection {

@@ -162,13 +162,13 @@ func (sc *BatchScratch) start(g *batchGroup, parts []batchPart, cost int, timeLe
 	switch {
 	case r.commands == 0:
 	case g.kind == groupPublishes:
-		r.runRecovering(b.ex, func() {
+		b.ex.runRecovering(r, func() {
 			for i := range parts {
 				b.publishLeading(&r.scratch, &parts[i])
 			}
 		})
 	case oneShard:
-		r.runRecovering(b.ex, func() { sc.runFirstBatch(r) })
+		b.ex.runRecovering(r, func() { sc.runFirstBatch(r) })
 	}
 	used = r.ownWork.Used
 	b.mu.Lock()
@@ -236,14 +236,14 @@ func (sc *BatchScratch) endRound() {
 		if r.step == stepFinish && r.first.err != nil { // A retry may wait for locks.
 			continue
 		}
-		r.runRecovering(e, r.finishFirstBatch)
+		e.runRecovering(r, r.finishFirstBatch)
 		if !r.hasCommandsLeft() {
 			sc.addResult(r)
 		}
 	}
 	sc.deliver()
 	for _, r := range sc.ending {
-		r.runRecovering(e, func() { b.executeRemaining(r) })
+		e.runRecovering(r, func() { b.executeRemaining(r) })
 		if r.step != stepNone {
 			sc.addResult(r)
 			sc.deliver()
@@ -280,7 +280,7 @@ func (sc *BatchScratch) commitTogether(ranges []*partRange) {
 	share := (e.elapsed() - began) / time.Duration(len(ranges))
 	for _, r := range ranges {
 		r.step, r.took = stepFinish, r.took+share
-		r.runRecovering(e, r.first.commitAndUnlock)
+		e.runRecovering(r, r.first.commitAndUnlock)
 	}
 }
 
@@ -289,7 +289,7 @@ func (r *partRange) finishFirstBatch() {
 	if r.step == stepFinish {
 		r.step = stepAnswer
 		r.first.finish(r.took)
-		advanceParts(r.first.ex, r.first.parts)
+		r.first.ex.advanceParts(r.first.parts)
 	}
 }
 
@@ -321,7 +321,7 @@ func (b *Batcher) executeRemaining(r *partRange) {
 		}
 		if n = countPartsInBatch(parts, b.ex.limits.RunBytes); n > 0 {
 			b.ex.runBatchTx(&r.scratch, parts[:n], b.handle, true)
-			advanceParts(b.ex, parts[:n])
+			b.ex.advanceParts(parts[:n])
 			r.evictAfterSharedBatch(b.handle)
 		}
 	}
@@ -330,7 +330,7 @@ func (b *Batcher) executeRemaining(r *partRange) {
 func (part *batchPart) hasCommandsLeft() bool { return len(part.plan) > 0 }
 
 // advanceParts removes the commands that a batch has executed from its parts.
-func advanceParts(e *Executor, parts []batchPart) {
+func (e *Executor) advanceParts(parts []batchPart) {
 	for i := range parts {
 		switch part := &parts[i]; {
 		case part.isMulti:
@@ -378,7 +378,7 @@ func (part *batchPart) withdraw() {
 
 // runRecovering calls step, and recovers from a panic outside of any command, so that the process and the worker's other connections
 // survive. It is unknown how far the batch got, so its connections are dropped without replies.
-func (r *partRange) runRecovering(e *Executor, step func()) {
+func (e *Executor) runRecovering(r *partRange, step func()) {
 	defer func() {
 		if cause := recover(); cause != nil {
 			e.log.Error("batch panicked", "panic", fmt.Sprint(cause), "stack", string(debug.Stack()))

@@ -22,7 +22,7 @@ func (p *planned) isPlainPublish() bool {
 func (b *Batcher) publishLeading(sc *scratch, part *batchPart) {
 	e, s := b.ex, part.session
 	for part.hasCommandsLeft() && !sc.timeSliceIsUp() {
-		if !sc.affordsPublish(e, s, part.cmds[0].Args) {
+		if !e.affordsPublish(sc, s, part.cmds[0].Args) {
 			s.request.ownBatch = true // The next offer is refused.
 			break
 		}
@@ -51,7 +51,7 @@ func (b *Batcher) planNextPublish(sc *scratch, part *batchPart) bool {
 }
 
 // affordsPublish reports whether the messages of a PUBLISH can be delivered within a request's budget.
-func (sc *scratch) affordsPublish(e *Executor, s *Session, args [][]byte) bool {
+func (e *Executor) affordsPublish(sc *scratch, s *Session, args [][]byte) bool {
 	var cost time.Duration
 	for _, payload := range args[2:] {
 		cost += sc.deliveryCost(&s.ns.state.hub, args[1], payload)

@@ -39,7 +39,7 @@ func (b *Batcher) AwaitShards(s *Session, done func()) { s.route.router.Notify(d
 // startRouted implements Offer for a part for which mayRouteInLoop is true.
 func (b *Batcher) startRouted(part *batchPart) Verdict {
 	s, cmds := part.session, part.cmds
-	c := routeClientOf(b.ex, s)
+	c := b.ex.routeClientOf(s)
 	admitted := c.checkLimits(part.plan, nextRound(cmds[:len(part.plan)]))
 	if len(admitted) == 0 {
 		return b.addAnswered(s, cmds, 1)

@@ -168,7 +168,7 @@ func (e *Executor) executeWaiter(sc *scratch, r *restrictions, w *waiter, k bloc
 	c.bindSession(s)
 	c.Out, c.waiter, c.Waited, c.BlockedOn, c.Served, c.ServedKey = call.out, w, true, w.On(), true, k.Name
 	if d := sc.waiterDenial(call); d.Reason != permission.Allowed {
-		sc.logDenial(e, s, d)
+		e.logDenial(sc, s, d)
 		call.out.Error(d.Reply())
 		return call.out.Len(), true
 	}

@@ -8,7 +8,6 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/acluser"
 	"github.com/atolldb/atoll/datanode/command/internal/clientfilter"
-	"github.com/atolldb/atoll/datanode/command/internal/handshake"
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -71,7 +70,7 @@ func clientGetName(c *Ctx) {
 }
 
 func clientSetName(c *Ctx) {
-	if refusal := handshake.CheckClientName("Client names", c.Args[2]); refusal != "" {
+	if refusal := checkClientName("Client names", c.Args[2]); refusal != "" {
 		c.Fail(refusal)
 		return
 	}
@@ -85,7 +84,7 @@ func clientSetInfo(c *Ctx) {
 		c.Out.Error("ERR Unrecognized option '" + printable(c.Args[2], 128) + "'")
 		return
 	}
-	if refusal := handshake.CheckClientName(option, c.Args[3]); refusal != "" {
+	if refusal := checkClientName(option, c.Args[3]); refusal != "" {
 		c.Fail(refusal)
 		return
 	}

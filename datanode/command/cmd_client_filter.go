@@ -20,13 +20,13 @@ func (c *Ctx) eachClient(f *clientfilter.Filter, fn func(*Session, *tenant.Grant
 	}
 	now := c.Env.NowMS()
 	for _, s := range list {
-		if g, ok := c.canSee(s); ok && !(f.SkipMe && s == c.Session) && passesFilter(f, s, now) {
+		if g, ok := c.canSee(s); ok && !(f.SkipMe && s == c.Session) && s.passesFilter(f, now) {
 			fn(s, &g)
 		}
 	}
 }
 
-func passesFilter(f *clientfilter.Filter, s *Session, nowMS int64) bool {
+func (s *Session) passesFilter(f *clientfilter.Filter, nowMS int64) bool {
 	s.info.mu.Lock()
 	defer s.info.mu.Unlock()
 	return f.Passes(s.ID, clientfilter.Client{

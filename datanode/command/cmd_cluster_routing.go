@@ -190,7 +190,7 @@ const redirectDelay = 250 * time.Millisecond
 // Nodes learn of a switchover or a move at slightly different times. If the old primary learns first, the two nodes
 // send clients to each other, and a client uses up its few redirections within a millisecond.
 func (e *Executor) holdIfBecomingPrimary(s *Session, handle StoreHandle, plan []planned) (waits bool) {
-	if !slices.ContainsFunc(plan, func(p planned) bool { return s.nodeMayBecomePrimary(e, handle, p.refusal) }) {
+	if !slices.ContainsFunc(plan, func(p planned) bool { return e.nodeMayBecomePrimary(s, handle, p.refusal) }) {
 		return false
 	}
 	waited := s.request.waited(e.env.Clock())
@@ -205,7 +205,7 @@ func (e *Executor) holdIfBecomingPrimary(s *Session, handle StoreHandle, plan []
 
 // nodeMayBecomePrimary reports whether refusal is a redirection for a slot that a move, a split or a switchover in progress would bring
 // to this node.
-func (s *Session) nodeMayBecomePrimary(e *Executor, handle StoreHandle, refusal string) bool {
+func (e *Executor) nodeMayBecomePrimary(s *Session, handle StoreHandle, refusal string) bool {
 	target, moved := strings.CutPrefix(refusal, movedPrefix)
 	if !moved {
 		return false

@@ -5,9 +5,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/aggregate"
 	"github.com/atolldb/atoll/datanode/command/internal/arg"
-	"github.com/atolldb/atoll/datanode/command/internal/handshake"
 	"github.com/atolldb/atoll/datanode/command/internal/rdbexport"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/script"
@@ -90,7 +88,7 @@ func (c *Ctx) authenticate(name string, secret []byte) bool {
 		c.Fail(errOtherNamespace)
 		return false
 	}
-	if refusal := checkNewRules(c.Session, &g); refusal != "" {
+	if refusal := c.Session.checkNewRules(&g); refusal != "" {
 		c.Fail(refusal)
 		return false
 	}
@@ -118,48 +116,6 @@ func (c *Ctx) authenticate(name string, secret []byte) bool {
 	}
 	c.Session.auth.failed.Store(false)
 	return true
-}
-
-func hello(c *Ctx) {
-	o, refusal := handshake.ParseHello(c.Args)
-	if refusal != "" {
-		c.Fail(refusal)
-		return
-	}
-	if o.Auth && !c.authenticate(o.Name, o.Secret) {
-		return
-	}
-	sentinel := c.Session.Peer.Sentinel
-	// Sentinel clients send HELLO without a token.
-	if !c.Session.auth.grant.Valid() && (c.ex.limits.SentinelToken || !sentinel && o.Proto == 0) {
-		c.Out.Error("NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> " +
-			"AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time")
-		return
-	}
-	if o.SetName {
-		c.Session.info.setName(o.ClientName)
-	}
-	if o.Proto != 0 {
-		c.Session.setProto(o.Proto)
-	}
-	mode, role := c.Session.ns.redisMode(), "master"
-	switch {
-	case sentinel:
-		mode, role = "sentinel", ""
-	case !c.isPrimary():
-		role = "replica"
-	}
-	c.Out.Map(6 + int(bit(role != "")))
-	aggregate.TextField(c.Out, "server", "redis")
-	aggregate.TextField(c.Out, "version", redisVersion)
-	aggregate.IntField(c.Out, "proto", int64(c.Out.Proto()))
-	aggregate.IntField(c.Out, "id", c.Session.ID)
-	aggregate.TextField(c.Out, "mode", mode)
-	if role != "" {
-		aggregate.TextField(c.Out, "role", role)
-	}
-	c.Out.BulkString("modules")
-	c.Out.Array(0)
 }
 
 func (s *Session) setProto(v int) {

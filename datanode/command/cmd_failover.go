@@ -3,12 +3,13 @@ package command
 import (
 	"cmp"
 	"errors"
+	"net"
 	"slices"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/failover"
 	"github.com/atolldb/atoll/datanode/command/internal/topology"
+	"github.com/atolldb/atoll/datanode/datatype"
 )
 
 func failoverSpecs() []family.Spec {
@@ -26,7 +27,7 @@ func failoverCommand(c *Ctx) {
 		c.Fail(errNoMulti)
 		return
 	}
-	options, refusal := failover.Parse(c.Args[1:])
+	options, refusal := parseFailover(c.Args[1:])
 	call := Switchover{Timeout: options.Timeout, Abort: options.Abort}
 	if refusal == "" && !call.Abort {
 		refusal = c.setSwitchoverTarget(&call, options.Address)
@@ -83,4 +84,54 @@ func (c *Ctx) setSwitchoverTarget(call *Switchover, address string) Error {
 	}
 	call.To = replicas[at]
 	return ""
+}
+
+// failoverTimeoutMax bounds the TIMEOUT option.
+const failoverTimeoutMax = 24 * time.Hour
+
+// failoverOptions are the options of FAILOVER. Those that are missing are zero.
+type failoverOptions struct {
+	Address string // The host and port of the TO option.
+	Timeout time.Duration
+	Abort   bool
+}
+
+// parseFailover parses the arguments of FAILOVER as Redis does.
+func parseFailover(args [][]byte) (o failoverOptions, refusal Error) {
+	force := false
+	for len(args) > 0 {
+		n := 1
+		switch {
+		case is(args[0], "timeout") && len(args) > 1 && o.Timeout == 0:
+			ms, ok := datatype.ParseInt(args[1])
+			if !ok {
+				return o, family.ErrNotInteger
+			}
+			if ms <= 0 {
+				return o, "ERR FAILOVER timeout must be greater than 0"
+			}
+			o.Timeout, n = time.Duration(min(ms, failoverTimeoutMax.Milliseconds()))*time.Millisecond, 2
+		case is(args[0], "abort") && !o.Abort:
+			o.Abort = true
+		case is(args[0], "to") && len(args) > 2 && o.Address == "":
+			if _, ok := datatype.ParseInt(args[2]); !ok {
+				return o, family.ErrNotInteger
+			}
+			o.Address, n = net.JoinHostPort(string(args[1]), string(args[2])), 3
+		case is(args[0], "force") && !force:
+			force = true
+		default:
+			return o, family.ErrSyntax
+		}
+		args = args[n:]
+	}
+	switch {
+	case o.Abort && (force || o.Address != "" || o.Timeout != 0):
+		return o, family.ErrSyntax
+	case force && (o.Address == "" || o.Timeout == 0):
+		return o, "ERR FAILOVER with force option requires both a timeout and target HOST and IP."
+	case force:
+		return o, "ERR FAILOVER FORCE is not supported: to promote a replica that lacks some writes, use atoll group promote --accept-loss"
+	}
+	return o, ""
 }

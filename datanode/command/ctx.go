@@ -107,7 +107,7 @@ func (c *Ctx) Cursors() *family.Cursors {
 	if c.Session.kind == sessionRouted && !c.Session.multi.running {
 		return nil
 	}
-	return c.ex.cursors.ForNamespace(c.Session.auth.grant.NamespaceID)
+	return c.ex.cursors.forNamespace(c.Session.auth.grant.NamespaceID)
 }
 
 // ReplyBytesMax returns the client-memory setting, which is the upper bound for the size of a reply.

@@ -19,7 +19,7 @@ import (
 type usage = eviction.Usage
 
 // newEvictionWorker returns the worker for the executor's namespaces.
-func newEvictionWorker(e *Executor) *eviction.Worker {
+func (e *Executor) newEvictionWorker() *eviction.Worker {
 	return eviction.NewWorker(eviction.Node{
 		Acquire:    func(namespace uint64) (eviction.Handle, error) { return e.node.Acquire(namespace) },
 		Changed:    func() <-chan struct{} { return e.node.Changed() },
@@ -78,6 +78,6 @@ func accessOf(c *command) access {
 }
 
 // countsAsKeyAccess reports whether a call of the command by session s counts as an access to its keys.
-func (c *command) countsAsKeyAccess(s *Session) bool {
+func (s *Session) countsAsKeyAccess(c *command) bool {
 	return c.access == accessAlways || c.access == accessUsually && !s.noTouch.Load()
 }

@@ -158,7 +158,7 @@ func (st *namespaceState) measureStandalone(by sessionKind, p *planned, took, no
 }
 
 // subjectToExecutionLimit reports whether the limit on execution time delays a planned command on this node.
-func (p *planned) subjectToExecutionLimit(s *Session, cmd *redcon.Command) bool {
+func (s *Session) subjectToExecutionLimit(p *planned, cmd *redcon.Command) bool {
 	switch p.kind {
 	case kindData, kindPlain:
 	case kindStandalone: // MULTI is never refused. An export delays itself.
@@ -177,9 +177,9 @@ func (p *planned) subjectToExecutionLimit(s *Session, cmd *redcon.Command) bool 
 
 // delayForExecutionLimit returns how many of the planned commands the limit on execution time allows now. If it allows none, the
 // session waits, or the first command is refused because the node is stopping.
-func (r *restrictions) delayForExecutionLimit(e *Executor, s *Session, handle StoreHandle, plan []planned, cmds []redcon.Command) int {
+func (e *Executor) delayForExecutionLimit(s *Session, handle StoreHandle, plan []planned, cmds []redcon.Command) int {
 	free := 0
-	for free < len(plan) && !plan[free].subjectToExecutionLimit(s, &cmds[free]) {
+	for free < len(plan) && !s.subjectToExecutionLimit(&plan[free], &cmds[free]) {
 		free++
 	}
 	switch {
@@ -194,7 +194,7 @@ func (r *restrictions) delayForExecutionLimit(e *Executor, s *Session, handle St
 	if !s.batcher.planning && s.needsTurn(plan, cmds) {
 		turn = &s.turn
 	}
-	st.execution.SetLimit(r.executionLimit())
+	st.execution.SetLimit(s.ns.restrictions.executionLimit())
 	verdict := st.execution.Admit(turn)
 	if verdict == exectime.Admitted {
 		return len(plan)
@@ -243,8 +243,8 @@ func (r *restrictions) primaryMayDelay(p *planned) bool {
 
 // callDelayable runs call, which forwards commands to the primary. Under a limit on execution time the primary may delay them for
 // minutes, so the call is a wait: it is cancelled if the client has gone, and the primary then discards what has not begun.
-func (r *restrictions) callDelayable(ctx context.Context, e *Executor, s *Session, call func(context.Context) error) (err error) {
-	if r.executionLimit() == 0 {
+func (e *Executor) callDelayable(ctx context.Context, s *Session, call func(context.Context) error) (err error) {
+	if s.ns.restrictions.executionLimit() == 0 {
 		return call(ctx)
 	}
 	_ = e.wait(ctx, s, waitForwarded, 0, func(ctx context.Context) error { // Only the call's error tells whether it has had an effect.

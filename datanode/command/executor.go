@@ -10,7 +10,6 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/browse"
 	"github.com/atolldb/atoll/datanode/command/internal/config"
-	"github.com/atolldb/atoll/datanode/command/internal/cursors"
 	"github.com/atolldb/atoll/datanode/command/internal/eviction"
 	"github.com/atolldb/atoll/datanode/command/internal/flushaudit"
 	"github.com/atolldb/atoll/datanode/command/internal/latency"
@@ -19,7 +18,6 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/permission"
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/command/internal/rdbexport"
-	"github.com/atolldb/atoll/datanode/command/internal/scriptcache"
 	"github.com/atolldb/atoll/datanode/command/internal/sentinel"
 	"github.com/atolldb/atoll/datanode/command/internal/slowlog"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
@@ -57,9 +55,8 @@ type Executor struct {
 	disconnector      sentinel.Disconnector
 	scripts           *script.Engine
 	multiShard        sync.Pool // Of *multiShardBatch.
-	scriptPool        scriptcache.Pool
 	budget            *budget.Node
-	cursors           cursors.Tables
+	cursors           cursorTables
 	longCursors       browse.Cursors
 	eviction          *eviction.Worker
 	blocked           atomic.Int64  // The number of sessions that are blocked on keys.
@@ -133,7 +130,7 @@ func NewExecutor(c Config) *Executor {
 	}
 	e.requestBudget = func() time.Duration { return e.limits.LoopBudget }
 	e.scripts = script.NewEngine(l.ScriptBytes, c.Yield)
-	e.eviction, e.announcer, e.scriptPool = newEvictionWorker(e), newAnnouncer(e), newScriptPool(e)
+	e.eviction, e.announcer = e.newEvictionWorker(), e.newAnnouncer()
 	e.tunables.Init(&e.sessions.tracked.KeysMax)
 	e.initPushes()
 	e.stats.init(len(e.table.list), &c, &e.tunables, e.started)

@@ -51,7 +51,7 @@ func (s *Session) SetPrepaid() { s.prepaid = true }
 
 // RunForOperator executes a command in an internal session, as a restore of keys does.
 func (e *Executor) RunForOperator(ctx context.Context, namespace uint64, args ...[]byte) error {
-	return withInternalSession(ctx, e, namespace, 0, func(i *internalSession) (bool, error) {
+	return e.withInternalSession(ctx, namespace, 0, func(i *internalSession) (bool, error) {
 		i.run(args)
 		return false, nil
 	})

@@ -123,7 +123,7 @@ func (e *Executor) callPrimary(ctx context.Context, s *Session, p *planned, args
 		return e.callPrimaryBlocking(ctx, s, calls, o)
 	}
 	var r ForwardReply
-	err := s.ns.restrictions.callDelayable(ctx, e, s, func(ctx context.Context) (err error) {
+	err := e.callDelayable(ctx, s, func(ctx context.Context) (err error) {
 		r, err = s.primary.session.Call(ctx, calls, o)
 		return err
 	})

@@ -66,7 +66,7 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 	f.tracked = e.beginTrackedCall(s, f.plan, cmds)
 	from.Client, from.SilenceMax = e.forwardedClientInfo(s, f.tracked), e.limits.ForwardTimeout
 	call, done := s.conn.withTimeout(ctx, noDeadline)
-	err := s.ns.restrictions.callDelayable(call, e, s, func(ctx context.Context) error { return e.node.Forward(ctx, from, calls, f.handleReply) })
+	err := e.callDelayable(call, s, func(ctx context.Context) error { return e.node.Forward(ctx, from, calls, f.handleReply) })
 	done()
 	took := f.duration(e.env.Clock())
 	rest := len(f.refused)

@@ -249,7 +249,7 @@ func (e *Executor) CountProxy() (ended func()) {
 // view. If the session's token is no longer valid, or it would miss messages, the error is an Error for the client.
 func (e *Executor) ResumeAfterHandoff(s *Session, v *tenant.View, state *atollpb.HandoffSession) error {
 	if state.GetRouted() != nil {
-		return beginRouted(e, s, v, state)
+		return e.beginRouted(s, v, state)
 	}
 	if state.GetDb() >= databases || state.GetProtocol() < 2 || state.GetProtocol() > 3 || state.GetReplyMode() > uint32(replySkipping) {
 		return errors.New("the session's state is malformed")

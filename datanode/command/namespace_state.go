@@ -90,7 +90,7 @@ func (e *Executor) namespaceState(id uint64) *namespaceState {
 	}
 	made.hub.Init(&e.broker)
 	made.tracking.Init(&e.sessions.tracked, id, made.hub.Account(), func(bytes int) { e.countPushBytes(made, bytes) })
-	e.scriptPool.Init(made.scriptCaches(), made.memory)
+	e.initScriptCaches(made)
 	e.stats.initUsage(made)
 	s, _ := e.stats.namespaces.LoadOrStore(id, made)
 	return s.(*namespaceState)

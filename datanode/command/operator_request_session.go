@@ -40,7 +40,7 @@ const internalAttemptsMax = 10
 // withInternalSession calls write with an internal session in a database of a shard. It tries again with a new session if
 // write asks for that, or has failed because the session was closed. Every new view closes the session, because it has
 // no token to renew.
-func withInternalSession(ctx context.Context, e *Executor, shard uint64, db int, write func(*internalSession) (again bool, err error)) error {
+func (e *Executor) withInternalSession(ctx context.Context, shard uint64, db int, write func(*internalSession) (again bool, err error)) error {
 	for try := 1; ; try++ {
 		i := e.newInternalSession(ctx, db)
 		if refused := i.enterShard(placement.ShardID(shard)); refused != "" {
@@ -110,7 +110,7 @@ func (e *Executor) Unflush(ctx context.Context, namespace, flush uint64) (refuse
 
 // UnflushShard is Executor.Unflush for one shard. If the namespace has several, undo identifies the data that is replaced.
 func UnflushShard(ctx context.Context, e *Executor, shard placement.ShardID, flush uint64, undo *store.SharedFlush) (refused string) {
-	err := withInternalSession(ctx, e, uint64(shard), 0, func(i *internalSession) (again bool, err error) {
+	err := e.withInternalSession(ctx, uint64(shard), 0, func(i *internalSession) (again bool, err error) {
 		refused, i.s.sharedFlush = "", undo
 		if out := i.run(words("UNFLUSH", strconv.AppendUint(nil, flush, 10))); out[0] == '-' {
 			refused = refusalText(out)

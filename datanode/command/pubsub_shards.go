@@ -103,7 +103,7 @@ func (c *Ctx) askHome(query *atollpb.SubscriberQuery) (report *atollpb.Subscribe
 const errReportLarge = Error("LIMIT reply: the list of subscriptions that the script needs exceeds output-max or client-memory; nothing was written")
 
 // answerSubscriberQuery writes the only reply of a routed session that askHome has opened.
-func answerSubscriberQuery(e *Executor, s *Session, query *atollpb.SubscriberQuery) error {
+func (e *Executor) answerSubscriberQuery(s *Session, query *atollpb.SubscriberQuery) error {
 	if s.auth.view.GroupOf(s.ns.state.id).GetPrimary() != e.nodeID() {
 		return errors.New("the node is not the namespace's home primary")
 	}

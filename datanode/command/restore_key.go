@@ -5,10 +5,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"strconv"
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/lostvalue"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/internal/refusal"
 	"github.com/atolldb/atoll/datanode/store"
@@ -31,12 +32,8 @@ func refusalOf(reply []byte) error {
 // detects every newer write. An error comes with the result PUT_BACK_RESULT_REFUSED, and is a *refusal.Error unless it is
 // that of the callback.
 func (e *Executor) RestoreLostWrite(ctx context.Context, v *atollpb.LostValue, changed func() (bool, error)) (result atollpb.PutBackResult, err error) {
-	err = withInternalSession(ctx, e, v.GetNamespaceId(), int(v.GetDb()), func(i *internalSession) (again bool, err error) {
-		result, err = lostvalue.Session{
-			Call:    func(name string, args ...[]byte) []byte { return i.run(words(name, args...)) },
-			Closed:  func() bool { return i.s.conn.closing },
-			Refusal: refusalOf,
-		}.Write(v, changed)
+	err = e.withInternalSession(ctx, v.GetNamespaceId(), int(v.GetDb()), func(i *internalSession) (again bool, err error) {
+		result, err = i.writeLostValue(v, changed)
 		return result == atollpb.PutBackResult_PUT_BACK_RESULT_CHANGED && v.GetOverwrite(), err
 	})
 	if err != nil {
@@ -71,11 +68,80 @@ func (e *Executor) CopyKeyFromStore(ctx context.Context, namespace uint64, from 
 			c.Out.OK()
 		}
 	}
-	return withInternalSession(ctx, e, namespace, from.DB.Index(), func(i *internalSession) (again bool, err error) {
+	return e.withInternalSession(ctx, namespace, from.DB.Index(), func(i *internalSession) (again bool, err error) {
 		i.s.fixedCommand = &restore
 		if out := i.run(words("RESTORE", key, []byte("0"), nil)); !bytes.Equal(out, []byte("+OK\r\n")) {
 			return false, refusalOf(out)
 		}
 		return false, nil
 	})
+}
+
+// writeLostValue makes one attempt to restore v. The callback changed reports whether the key was written since the failover. It is called
+// after WATCH, so that either the callback or WATCH detects every newer write.
+func (i *internalSession) writeLostValue(v *atollpb.LostValue, changed func() (bool, error)) (atollpb.PutBackResult, error) {
+	if out := i.run(words("WATCH", v.GetKey())); !bytes.Equal(out, []byte("+OK\r\n")) {
+		return 0, refusalOf(out)
+	}
+	exists, same, err := i.compareLostValue(v)
+	if err != nil {
+		return 0, err
+	}
+	if same {
+		return atollpb.PutBackResult_PUT_BACK_RESULT_SAME, nil
+	}
+	if !v.GetOverwrite() {
+		was := v.GetChanged()
+		if v.GetIfAbsent() {
+			was = exists
+		} else if !was {
+			if was, err = changed(); err != nil {
+				return 0, err
+			}
+		}
+		if was {
+			return atollpb.PutBackResult_PUT_BACK_RESULT_CHANGED, nil
+		}
+	}
+	out := i.run(words("MULTI"))
+	switch {
+	case bytes.HasPrefix(out, []byte("-")):
+	case v.GetRemoved():
+		out = i.run(words("DEL", v.GetKey()))
+	default:
+		out = i.run(words("RESTORE", v.GetKey(), strconv.AppendInt(nil, v.GetExpireMs(), 10), v.GetDump(), []byte("REPLACE"), []byte("ABSTTL")))
+	}
+	if bytes.HasPrefix(out, []byte("-")) { // EXEC's error would not include the reason.
+		return 0, refusalOf(out)
+	}
+	out = i.run(words("EXEC"))
+	if bytes.Equal(out, []byte("*-1\r\n")) { // A client has written the key since WATCH.
+		return atollpb.PutBackResult_PUT_BACK_RESULT_CHANGED, nil
+	}
+	out, executed := bytes.CutPrefix(out, []byte("*1\r\n"))
+	if !executed || out[0] == '-' {
+		return 0, refusalOf(out)
+	}
+	return atollpb.PutBackResult_PUT_BACK_RESULT_DONE, nil
+}
+
+// compareLostValue reports whether the key exists, and whether it is as the lost write left it: with the same value
+// and expiry time, or absent if that write deleted it. The error is that of a refused read, which says nothing about the key.
+func (i *internalSession) compareLostValue(v *atollpb.LostValue) (exists, same bool, err error) {
+	out := i.run(words("PEXPIRETIME", v.GetKey()))
+	if !bytes.HasPrefix(out, []byte(":")) {
+		return false, false, refusalOf(out)
+	}
+	if exists = !bytes.Equal(out, []byte(":-2\r\n")); v.GetRemoved() {
+		return exists, !exists, nil
+	}
+	if !bytes.Equal(out, fmt.Appendf(nil, ":%d\r\n", cmp.Or(v.GetExpireMs(), -1))) {
+		return exists, false, nil
+	}
+	out = i.run(words("DUMP", v.GetKey()))
+	if i.s.conn.closing { // Any other error, as for a value that is too large to dump, leaves the value as different.
+		return false, false, refusalOf(out)
+	}
+	_, dump, _ := bytes.Cut(out, []byte("\r\n"))
+	return exists, bytes.Equal(bytes.TrimSuffix(dump, []byte("\r\n")), v.GetDump()), nil
 }

@@ -56,7 +56,7 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 			return nil
 		}
 		if s.kind == sessionRouted && last.reason == waitPrimary {
-			refuseRouted(e, s, cmds[0].Args)
+			e.refuseRouted(s, cmds[0].Args)
 			return nil
 		}
 		if s.stopAttempt(proceed); last.reason.isWait() {
@@ -67,7 +67,7 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 		case proceed, replan:
 			answered = e.attemptBatch(ctx, s, cmds)
 			if s.turn.End(); s.ns.sharded && answered > 0 {
-				syncBroadcast(ctx, e, s)
+				e.syncBroadcast(ctx, s)
 			}
 		case overBudget:
 			s.request.long = true
@@ -160,10 +160,10 @@ func (e *Executor) attemptBatch(ctx context.Context, s *Session, cmds []redcon.C
 	switch plan[0].kind {
 	case kindRouted:
 		if s.kind == sessionRouted {
-			return applySettingsOrRefuse(e, s, handle, cmds[0].Args)
+			return e.applySettingsOrRefuse(s, handle, cmds[0].Args)
 		}
 		s.turn.End() // A routed session on this node may need it.
-		return routeClientOf(e, s).execute(ctx, handle, cmds, plan)
+		return e.routeClientOf(s).execute(ctx, handle, cmds, plan)
 	case kindPrimarySession:
 		handle.Release()
 		n = e.executeOnPrimary(ctx, s, cmds, plan)
@@ -416,7 +416,7 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) (refus
 			c.Tx.ChargeWorking(len(args) * argBytes)
 		}
 	}
-	if r := s.ns.restrictions; r != nil && r.evicts && p.kind == kindData && p.cmd.countsAsKeyAccess(s) {
+	if r := s.ns.restrictions; r != nil && r.evicts && p.kind == kindData && s.countsAsKeyAccess(p.cmd) {
 		c.Tx.BeginAccessTracking()
 		p.cmd.Run(&c.Ctx)
 		c.Tx.EndAccessTracking()

@@ -154,7 +154,7 @@ func (c *Ctx) runScript(x *script.Execution) {
 		panic(store.Refusal{Err: errRestartBatch})
 	case err != nil:
 		c.ex.stats.scriptsEnded.Add(1)
-		c.planned.countIfShardRefusal(c.Session, ErrorText(err))
+		c.Session.countIfShardRefusal(c.planned, ErrorText(err))
 		panic(store.Refusal{Err: err})
 	}
 }

@@ -18,7 +18,7 @@ func (c *Ctx) chargeScript(called ScriptCost, reply int) {
 	called.OutBytes -= min(called.OutBytes, uint64(max(reply, 0)))
 	switch s := c.Session; {
 	case s.kind == sessionRouted:
-		reportScriptCost(s, called)
+		s.reportScriptCost(called)
 	case !s.kind.countsTowardsUsage(): // A replica has forwarded the script. It gets the cost with the reply, and applies the rate limits.
 		s.forwarded.scriptCost.add(called)
 	default:

@@ -91,7 +91,7 @@ func (c *Ctx) BeginLongQuery() (check func() error, end func()) {
 func (c *Ctx) MayUseKey(key []byte, need acl.Access, required bool) bool {
 	d := permission.CheckKey(c.Session.auth.grant.Rules, key, need)
 	if required {
-		c.scratch.logDenial(c.ex, c.Session, d)
+		c.ex.logDenial(c.scratch, c.Session, d)
 	}
 	return d.Reason == permission.Allowed
 }
@@ -146,7 +146,7 @@ func (h *searchHost) Authorize(prefixes []string, need acl.Access) error {
 	if d.Reason == permission.Allowed {
 		return nil
 	}
-	h.scratch.logDenial(h.ex, h.Session, d)
+	h.ex.logDenial(h.scratch, h.Session, d)
 	return Error(d.Reply())
 }
 

@@ -12,7 +12,7 @@ import (
 // port sees a move as a failover. On a data port, a move closes the subscribers' connections.
 
 // newAnnouncer returns the publisher of Sentinel events for the executor's sessions.
-func newAnnouncer(e *Executor) *sentinel.Announcer[*pubsub.Hub] {
+func (e *Executor) newAnnouncer() *sentinel.Announcer[*pubsub.Hub] {
 	return sentinel.NewAnnouncer(sentinel.Config[*pubsub.Hub]{
 		MasterNames: e.limits.SentinelNames,
 		Status:      func() *topology.Status { return topologyStatus(e.node.Facts(), e.disconnector.IsLeaseLost()) },

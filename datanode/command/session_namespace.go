@@ -118,7 +118,7 @@ func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 		s.ns.state = e.namespaceState(g.NamespaceID)
 		s.writes.clearReadBarrier()
 	} else if g.TokenID != s.auth.grant.TokenID {
-		endRemoteSessions(s)
+		s.endRemoteSessions()
 	}
 	if g.Rules != s.auth.grant.Rules {
 		s.route.rulesRevision = v.Revision()
@@ -141,7 +141,7 @@ func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 
 // endRemoteSessions ends the forwarded and routed sessions of a client that changes its token, because they keep the token that has
 // opened them. The keys that they watch or track count as changed. The client's next commands open new sessions.
-func endRemoteSessions(s *Session) {
+func (s *Session) endRemoteSessions() {
 	s.primary.closeSession()
 	if s.primary.watches > 0 {
 		s.place.watchLost = true

@@ -25,18 +25,18 @@ func (part *batchPart) countShardRefusals() {
 	for i := range part.plan[:part.done] {
 		switch p := &part.plan[i]; {
 		case p.kind == kindRefused:
-			p.countIfShardRefusal(s, p.refusal)
+			s.countIfShardRefusal(p, p.refusal)
 		case s.ns.sharded || p.kind != kindData && p.kind != kindStandalone:
 		case p.cmd.slots.Kind >= slotspan.AllKeys:
-			if reason := p.unshardableReason(s, part.cmds[i].Args); reason != shardrefusal.Accepted {
-				addToTally(&s.ns.state.usage.Unshardable, s, p.tallyRequest(reason))
+			if reason := s.unshardableReason(p, part.cmds[i].Args); reason != shardrefusal.Accepted {
+				s.addToTally(&s.ns.state.usage.Unshardable, p.tallyRequest(reason))
 			}
 		}
 	}
 }
 
 // unshardableReason says why shards would refuse a command that has been executed outside a transaction.
-func (p *planned) unshardableReason(s *Session, args [][]byte) shardrefusal.Reason {
+func (s *Session) unshardableReason(p *planned, args [][]byte) shardrefusal.Reason {
 	if p.cmd.route != nil || strings.HasPrefix(p.cmd.full, importPrefix) { // The Router or the importer divides it.
 		return shardrefusal.Accepted
 	}
@@ -87,14 +87,14 @@ func (part *batchPart) countUnshardableTransaction() {
 		}
 	}
 	if part.done > 0 && request.Reason != shardrefusal.Accepted {
-		addToTally(&s.ns.state.usage.Unshardable, s, request)
+		s.addToTally(&s.ns.state.usage.Unshardable, request)
 	}
 }
 
 // countIfShardRefusal counts the command if the server's error reply refuses it because the namespace is sharded.
-func (p *planned) countIfShardRefusal(s *Session, reply string) {
+func (s *Session) countIfShardRefusal(p *planned, reply string) {
 	if s.ns.sharded && p.cmd != nil && shardrefusal.IsRefusal(reply) {
-		addToTally(&s.ns.state.usage.Refused, s, p.tallyRequest(""))
+		s.addToTally(&s.ns.state.usage.Refused, p.tallyRequest(""))
 	}
 }
 
@@ -107,7 +107,7 @@ func (p *planned) tallyRequest(reason shardrefusal.Reason) shardrefusal.Request 
 	return request
 }
 
-func addToTally(tally *shardrefusal.Tally, s *Session, request shardrefusal.Request) {
+func (s *Session) addToTally(tally *shardrefusal.Tally, request shardrefusal.Request) {
 	s.info.mu.Lock()
 	client := shardrefusal.Client{Addr: s.displayAddr(), TokenID: s.auth.grant.TokenID, Name: s.info.name, Library: s.info.libName}
 	s.info.mu.Unlock()

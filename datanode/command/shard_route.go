@@ -246,7 +246,7 @@ func (c *routeClient) refuse(p *planned, refusal Error) (answered int) {
 	c.s.replyRefusal(&planned{cmd: p.cmd, refusal: string(refusal)})
 	c.s.finishReplies(start, p.flags)
 	c.ex.stats.countRejected(c.s, p.cmd, 1)
-	p.countIfShardRefusal(c.s, string(refusal))
+	c.s.countIfShardRefusal(p, string(refusal))
 	return 1
 }
 
@@ -378,7 +378,7 @@ func (c *routeClient) failWaitAfterFailover(p *planned, start int) {
 
 // syncBroadcast makes every group send the invalidations of a plain client that is in BCAST mode, and stops that when the client
 // leaves the mode. It runs before the reply to CLIENT TRACKING or AUTH is sent. If a group can't be reached, the connection is closed.
-func syncBroadcast(ctx context.Context, e *Executor, s *Session) {
+func (e *Executor) syncBroadcast(ctx context.Context, s *Session) {
 	mode := s.tracking.Mode()
 	if mode == nil || !mode.Broadcast {
 		if s.route.broadcast != nil && s.route.router.EndBroadcasts() {
@@ -389,7 +389,7 @@ func syncBroadcast(ctx context.Context, e *Executor, s *Session) {
 	if mode == s.route.broadcast || !s.handoff.atHome.Load() || e.routes.open == nil {
 		return
 	}
-	c, flushed := routeClientOf(e, s), s.output.flushed
+	c, flushed := e.routeClientOf(s), s.output.flushed
 	s.route.broadcast, s.output.flushed = mode, s.Out.Len() // This keeps a wait from sending the reply.
 	s.route.router.Add(route.Connect())
 	c.run(ctx, c.settings())

@@ -40,7 +40,7 @@ type routeClient struct {
 }
 
 // routeClientOf returns a session's routeClient, and creates its Router on first use.
-func routeClientOf(e *Executor, s *Session) *routeClient {
+func (e *Executor) routeClientOf(s *Session) *routeClient {
 	r, st := &s.route, s.ns.state
 	if r.client == nil {
 		if r.written == nil {
@@ -49,7 +49,7 @@ func routeClientOf(e *Executor, s *Session) *routeClient {
 		r.client = &routeClient{ex: e, s: s, namespace: st}
 		r.router = route.New(r.client, route.Config{
 			Namespace: st.id, NodeID: e.nodeID(), Group: e.groupID(), HoldTimeout: e.limits.HoldTimeout, Clock: e.env.Clock, Written: r.written,
-			Cursors: func() *family.Cursors { return e.cursors.ForNamespace(st.id) },
+			Cursors: func() *family.Cursors { return e.cursors.forNamespace(st.id) },
 		})
 	}
 	return r.client
@@ -111,7 +111,7 @@ func (c *routeClient) MayAllocate(n int) bool {
 
 func (c *routeClient) Invalidate(keys [][]byte) { c.s.tracking.Invalidate(keys) }
 
-func (c *routeClient) InvalidationsLost() { dropCacheOrClose(c.s) }
+func (c *routeClient) InvalidationsLost() { c.s.dropCacheOrClose() }
 
 func (c *routeClient) ChargeScript(n *atollpb.RouteNotice) {
 	if r := c.namespace.shards.Load().first.restrictions; r != nil {
@@ -121,7 +121,7 @@ func (c *routeClient) ChargeScript(n *atollpb.RouteNotice) {
 
 // dropCacheOrClose deals with a client that may have missed invalidations. Its next reads are tracked again. But a client in BCAST
 // mode may never send another command, and would miss later invalidations too. Any goroutine may call dropCacheOrClose.
-func dropCacheOrClose(s *Session) {
+func (s *Session) dropCacheOrClose() {
 	s.tracking.InvalidateAll()
 	if mode := s.tracking.Mode(); mode != nil && mode.Broadcast {
 		s.Close()
@@ -132,7 +132,7 @@ func dropCacheOrClose(s *Session) {
 func invalidateIfRoutesChanged(v *tenant.View, st *namespaceState) {
 	if version := route.MapVersion(v, st.id); st.routeVersion.Swap(version) != version && st.tracking.ClientCount() > 0 {
 		for _, s := range st.orderedSessions() {
-			dropCacheOrClose(s)
+			s.dropCacheOrClose()
 		}
 	}
 }

@@ -25,7 +25,7 @@ type routeTargetState struct {
 }
 
 // beginRouted turns a new session into a routed one. The error is for the client.
-func beginRouted(e *Executor, s *Session, v *tenant.View, state *atollpb.HandoffSession) error {
+func (e *Executor) beginRouted(s *Session, v *tenant.View, state *atollpb.HandoffSession) error {
 	s.kind, s.handoff.allowed = sessionRouted, false
 	s.routeTarget.origin.Store(state.Routed)
 	s.info.setName(state.GetName())
@@ -33,7 +33,7 @@ func beginRouted(e *Executor, s *Session, v *tenant.View, state *atollpb.Handoff
 		s.auth.signedIn = api.SignedIn
 		e.applyAPIGrant(s, v, tenant.Grant{NamespaceID: api.NamespaceId, TokenID: state.GetTokenId(), Role: api.Role})
 		if query := state.Routed.Subscribers; query != nil {
-			return answerSubscriberQuery(e, s, query)
+			return e.answerSubscriberQuery(s, query)
 		}
 		return nil
 	}
@@ -71,7 +71,7 @@ func (r *routeTargetState) mayRun(handle StoreHandle) bool {
 }
 
 // admitRouted is admitSession for a routed session.
-func admitRouted(e *Executor, s *Session, handle StoreHandle, args [][]byte) bool {
+func (e *Executor) admitRouted(s *Session, handle StoreHandle, args [][]byte) bool {
 	v := handle.View()
 	var valid bool
 	if !s.routeTarget.servesAPI() {
@@ -80,7 +80,7 @@ func admitRouted(e *Executor, s *Session, handle StoreHandle, args [][]byte) boo
 		e.applyAPIGrant(s, v, s.auth.grant)
 	}
 	if !valid || s.conn.closing || s.place.foreign || !s.ns.sharded || !s.routeTarget.mayRun(handle) {
-		refuseRouted(e, s, args)
+		e.refuseRouted(s, args)
 		return false
 	}
 	if since := s.routeTarget.blockedSince; !since.IsZero() {
@@ -94,7 +94,7 @@ func admitRouted(e *Executor, s *Session, handle StoreHandle, args [][]byte) boo
 }
 
 // refuseRouted tells the Router that the command args and all later ones have not been executed, and ends the session.
-func refuseRouted(e *Executor, s *Session, args [][]byte) {
+func (e *Executor) refuseRouted(s *Session, args [][]byte) {
 	notice := &atollpb.RouteNotice{Refused: true}
 	if e.removeWaiter(s); is(args[0], "xread") || is(args[0], "ts.read") {
 		notice.BlockedArgs = s.request.args
@@ -105,10 +105,10 @@ func refuseRouted(e *Executor, s *Session, args [][]byte) {
 
 // applySettingsOrRefuse executes a routed session's command of kindRouted, releases the handle, and returns the number of commands
 // done.
-func applySettingsOrRefuse(e *Executor, s *Session, handle StoreHandle, args [][]byte) int {
+func (e *Executor) applySettingsOrRefuse(s *Session, handle StoreHandle, args [][]byte) int {
 	defer handle.Release()
 	if !route.IsSettings(args) {
-		refuseRouted(e, s, args)
+		e.refuseRouted(s, args)
 		return 0
 	}
 	set, err := route.ParseSettings(args, s.Name())
@@ -117,7 +117,7 @@ func applySettingsOrRefuse(e *Executor, s *Session, handle StoreHandle, args [][
 		return 0
 	}
 	if handle.View().Revision() < set.MinRevision { // The Router's next session waits for that view.
-		refuseRouted(e, s, args)
+		e.refuseRouted(s, args)
 		return 0
 	}
 	s.info.setName(set.Name)
@@ -145,7 +145,7 @@ func applySettingsOrRefuse(e *Executor, s *Session, handle StoreHandle, args [][
 }
 
 // reportScriptCost tells the Router what a routed session's script has cost, if the namespace has rate limits.
-func reportScriptCost(s *Session, c ScriptCost) {
+func (s *Session) reportScriptCost(c ScriptCost) {
 	if r := s.ns.restrictions; r != nil && r.limits.Commands.Hard|r.limits.InBytes.Hard|r.limits.OutBytes.Hard != 0 {
 		s.push.OpenQueue(s.ns.state.hub.Account())
 		s.push.SendBytes(route.EncodeNotice(&atollpb.RouteNotice{ScriptCommands: c.Commands, ScriptInBytes: c.InBytes, ScriptOutBytes: c.OutBytes}))

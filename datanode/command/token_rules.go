@@ -82,7 +82,7 @@ func (c *candidate) mayRunCommand() bool {
 // alsoNeeds returns the error reply if the session's rules deny a command whose work the current command would do, and otherwise "".
 func (c *Ctx) alsoNeeds(name string) Error {
 	d := permission.CheckName(c.Session.auth.grant.Rules, name)
-	c.scratch.logDenial(c.ex, c.Session, d)
+	c.ex.logDenial(c.scratch, c.Session, d)
 	return Error(d.Reply())
 }
 
@@ -95,7 +95,7 @@ func (c *candidate) logRefusal(sc *scratch, refusal string) {
 	if refusal != d.Reply() {
 		d = c.ruleDenial()
 	}
-	sc.logDenial(c.ex, c.session, d)
+	c.ex.logDenial(sc, c.session, d)
 }
 
 // pendingDenial is an entry for a namespace's ACL LOG, from a batch that has not ended yet.
@@ -106,19 +106,19 @@ type pendingDenial struct {
 
 // logDenial collects a denial for the log of the session's namespace. Tenants read that log, so it leaves out admins, and the
 // callers of the admin API who are only limited by their role.
-func (sc *scratch) logDenial(e *Executor, s *Session, d permission.Denial) {
+func (e *Executor) logDenial(sc *scratch, s *Session, d permission.Denial) {
 	g := &s.auth.grant
 	if d.Reason == permission.Allowed || g.IsAdmin() || s.kind == sessionAPI && g.Rules == nil {
 		return
 	}
-	sc.denials = append(sc.denials, pendingDenial{g.NamespaceID, denialEvent(s, d, acluser.NameOf(g), e.env.NowMS())})
+	sc.denials = append(sc.denials, pendingDenial{g.NamespaceID, s.denialEvent(d, acluser.NameOf(g), e.env.NowMS())})
 	if len(sc.denials) > permission.EntriesMax { // A script may be denied without end.
-		sc.flushDenials(e)
+		e.flushDenials(sc)
 	}
 }
 
 // flushDenials adds the collected denials to ACL LOG.
-func (sc *scratch) flushDenials(e *Executor) {
+func (e *Executor) flushDenials(sc *scratch) {
 	for _, p := range sc.denials {
 		e.stats.denials.Add(p.namespace, p.event, e.env.NowMS())
 	}
@@ -143,10 +143,10 @@ func (c *Ctx) logAuthFailure(v *tenant.View, name string, secret []byte) {
 		name = acl.DefaultUser
 	}
 	d, now := permission.Denial{Reason: permission.Auth, Object: c.Arg(0)}, c.Env.NowMS()
-	c.ex.stats.denials.Add(scope, denialEvent(c.Session, d, secrettext.Hide(name[:min(len(name), 256)]), now), now)
+	c.ex.stats.denials.Add(scope, c.Session.denialEvent(d, secrettext.Hide(name[:min(len(name), 256)]), now), now)
 }
 
-func denialEvent(s *Session, d permission.Denial, user string, nowMS int64) permission.Event {
+func (s *Session) denialEvent(d permission.Denial, user string, nowMS int64) permission.Event {
 	context := "toplevel"
 	switch {
 	case s.script.running:
@@ -177,21 +177,21 @@ func (s *Session) mayGoOnListening(rules *acl.Rules) bool {
 	if export := s.place.export.Load(); export != nil && export.needs.CheckCommand(rules).Reason != permission.Allowed {
 		return false
 	}
-	return mayGoOnMonitoring(s, rules) && s.pubsub.AllowedBy(rules)
+	return s.mayGoOnMonitoring(rules) && s.pubsub.AllowedBy(rules)
 }
 
-func mayGoOnMonitoring(s *Session, rules *acl.Rules) bool {
+func (s *Session) mayGoOnMonitoring(rules *acl.Rules) bool {
 	return !s.monitoring.Load() || permission.CheckName(rules, "monitor").Reason == permission.Allowed
 }
 
 // checkNewRules returns the error for an AUTH that would give the session a grant whose rules can't be applied, and otherwise "".
-func checkNewRules(s *Session, g *tenant.Grant) Error {
+func (s *Session) checkNewRules(g *tenant.Grant) Error {
 	switch {
 	case g.Rules == nil:
 	case s.multi.running: // EXEC has checked all of its commands under the former token.
 		return "ERR the token has rules, and a connection can't change to such a token inside a transaction"
 	// Subscriptions end when the namespace changes.
-	case !mayGoOnMonitoring(s, g.Rules), g.NamespaceID == s.auth.grant.NamespaceID && !s.pubsub.AllowedBy(g.Rules):
+	case !s.mayGoOnMonitoring(g.Rules), g.NamespaceID == s.auth.grant.NamespaceID && !s.pubsub.AllowedBy(g.Rules):
 		return "NOPERM the token's rules don't allow this connection's subscriptions or its MONITOR mode: send RESET first"
 	}
 	return ""
