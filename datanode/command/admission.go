@@ -36,10 +36,10 @@ func (e *Executor) admit(s *Session, handle StoreHandle, cmds []redcon.Command) 
 	s.push.DrainAndPause(s.Out) // Messages that have already arrived go before the replies.
 	part := &s.scratch.get().parts[0]
 	part.plan = e.plan(part.plan[:0], &s.scratch.get().candidate, s, handle, cmds, e.limits.RunCommands)
-	if s.kind == sessionForwardedWrite && !e.admitForwardedWrite(s, handle, &part.plan[0]) {
+	if s.kind.has(onlyWrites) && !e.admitForwardedWrite(s, handle, &part.plan[0]) {
 		return nil
 	}
-	if s.kind == sessionRouted && part.plan[0].kind == kindRouted {
+	if s.kind.has(servesRouter) && part.plan[0].kind == kindRouted {
 		return part.plan[:1]
 	}
 	n := e.countRunnableOrDelay(s, handle, part.plan, cmds)
@@ -52,19 +52,19 @@ func (e *Executor) admit(s *Session, handle StoreHandle, cmds []redcon.Command) 
 // admitSession checks the session's token against the handle's view, and reports whether this node executes the session's next
 // command, args.
 func (e *Executor) admitSession(s *Session, handle StoreHandle, args [][]byte) bool {
-	if s.kind.forwarded() && !handle.Primary() {
+	if s.kind.has(servesReplica) && !handle.Primary() {
 		s.stopAttempt(waitPrimary)
 		return false
 	}
 	e.sessions.invalidateIfStoreReplaced(handle)
-	if s.kind == sessionAPI {
+	if s.kind.has(servesAdminAPI) {
 		return e.admitAPI(s, handle)
 	}
-	if s.kind == sessionRouted {
+	if s.kind.has(servesRouter) {
 		return e.admitRouted(s, handle, args)
 	}
 	namespace := s.auth.grant.NamespaceID
-	s.auth.inProgress = !s.auth.grant.Valid() && isAuthCommand(args)
+	s.auth.inProgress = !s.auth.grant.Valid() && e.table.isAuthCommand(args)
 	switch {
 	case !e.renewGrant(s, handle.View(), e.env.NowMS()):
 		s.Out.Error(string(errRevoked))
@@ -82,10 +82,10 @@ func (e *Executor) admitSession(s *Session, handle StoreHandle, args [][]byte) b
 // answered.
 func (e *Executor) refuseWhileLoading(s *Session, cmds []redcon.Command, why error) int {
 	switch {
-	case s.kind.forwarded(), s.kind == sessionRouted:
+	case s.kind.has(secondSession):
 		s.stopAttempt(waitPrimary)
 		return 0
-	case s.kind == sessionAPI:
+	case s.kind.has(servesAdminAPI):
 		s.apiRefusal, s.conn.drop = unavailable("the data node is loading its data"), true
 		return 0
 	case s.RepliesSuppressed():

@@ -15,35 +15,20 @@ import (
 const apiSlowEntriesMax = 128
 
 // allowedInAPI reports whether a command makes sense in a session that ends after the command. That is true of data
-// commands and scripts. Any other command is denied unless it is listed here. Blocking commands don't block in an
+// commands and scripts. Any other command is denied unless it has TraitAPI. Blocking commands don't block in an
 // internal session.
 func (c *command) allowedInAPI() bool {
-	parent, _, _ := strings.Cut(c.full, "|")
-	switch {
-	case c.Scope != family.ScopeTenant || c.Flags&(family.FlagWatch|family.FlagStreams|family.FlagNetwork) != 0:
+	if c.Scope != family.ScopeTenant || c.has(family.TraitNoAPI) {
 		return false
-	case parent == "import" || c.full == "script|debug":
+	}
+	if c.Flags&(family.FlagWatch|family.FlagStreams|family.FlagNetwork) != 0 {
 		return false
-	case c.usesStore():
-		return true
 	}
-	switch parent {
-	case "ping", "echo", "time", "info", "role", "lastsave", "command", "publish", "mpublish", "spublish", "pubsub", "script", "function",
-		"slowlog", "latency", "memory", "module", "object", "xinfo", "xgroup", "json.debug", "dbsize":
-		return true
-	}
-	return c.full == "config|get" || c.full == "client|list" || c.full == "namespace|current"
+	return c.usesStore() || c.has(family.TraitAPI)
 }
 
 // displayName returns a command's name as it is typed, such as CLIENT LIST.
 func (c *command) displayName() string { return strings.ToUpper(strings.ReplaceAll(c.full, "|", " ")) }
-
-// commandOf returns the command or subcommand that args name, or nil.
-func (a *apiSession) commandOf(args [][]byte) *command {
-	c := candidate{ex: a.ex, session: a.s, args: args}
-	checkKnown(&c)
-	return c.cmd
-}
 
 // runLine executes the request's command line, or only names its command.
 func (a *apiSession) runLine(split func([]byte) ([]string, bool)) ([]byte, *apiProblem) {
@@ -61,7 +46,7 @@ func (a *apiSession) runLine(split func([]byte) ([]string, bool)) ([]byte, *apiP
 	for i := range parts {
 		args[i] = []byte(parts[i])
 	}
-	cmd := a.commandOf(args)
+	cmd := a.ex.table.resolve(args)
 	switch {
 	case a.r.GetOp() == atollpb.AccessOp_ACCESS_OP_NAME_COMMAND && cmd == nil:
 		return encodeResult(adminapi.CommandHelp{}), nil
@@ -81,7 +66,7 @@ func apiDenial(cmd *command) string {
 	switch {
 	case cmd.Scope == family.ScopeAdmin:
 		return "ERR " + cmd.displayName() + " is not available in the admin API or the console, because it affects more than this namespace: use atoll cli"
-	case cmd.Name == "select":
+	case cmd.Kind == family.KindSelect:
 		return "ERR SELECT is not available in the admin API or the console: choose the database with each command instead"
 	}
 	return "ERR " + cmd.displayName() + " is not available in the admin API or the console, because it needs a connection of its own: use a Redis client, such as atoll cli"

@@ -203,13 +203,13 @@ func (e *Executor) applyAPIGrant(s *Session, v *tenant.View, g tenant.Grant) {
 // apiInClusterMode reports whether the session serves the admin API in a namespace that is in cluster mode. Such a
 // session is never redirected, but has only database 0.
 func (s *Session) apiInClusterMode() bool {
-	return s.kind == sessionAPI && s.auth.view.Namespace(s.auth.grant.NamespaceID).ClusterMode
+	return s.kind.has(servesAdminAPI) && s.auth.view.Namespace(s.auth.grant.NamespaceID).ClusterMode
 }
 
 // displayAddr returns the client's address for the slow log and MONITOR. Tenants read both, and must not learn the
 // address of an admin who uses the API.
 func (s *Session) displayAddr() string {
-	if s.kind == sessionAPI {
+	if s.kind.has(servesAdminAPI) {
 		return "api:0"
 	}
 	return s.Peer.Remote
@@ -273,7 +273,7 @@ func (a *apiSession) call(args [][]byte) ([]byte, *apiProblem) {
 	case out[0] != '-':
 		return out, nil
 	}
-	switch text, cmd := Error(refusalText(out)), a.commandOf(args); {
+	switch text, cmd := Error(refusalText(out)), a.ex.table.resolve(args); {
 	case text == errMaybe, strings.HasPrefix(string(text), "MAYBE ") && cmd.route != nil:
 		return nil, &apiProblem{adminapi.CodeIndeterminate, "the change may or may not have been applied: check the data before you retry"}
 	case text == errReplyLost:

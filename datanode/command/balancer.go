@@ -34,7 +34,7 @@ func (s *Session) SetFollowsPrimary() { s.handoff.balanced = true }
 // runsAtHome reports whether ns is sharded and the session is a plain client's. Such a session follows the primary of the group that
 // has slot 0, on whichever listener it came.
 func (s *Session) runsAtHome(ns *tenant.Namespace) bool {
-	return ns != nil && ns.Sharded() && !ns.ClusterMode && s.kind == sessionClient && !s.Peer.Sentinel
+	return ns != nil && ns.Sharded() && !ns.ClusterMode && s.kind.has(servesClient) && !s.Peer.Sentinel
 }
 
 // followsPrimary reports whether the session, whose grant is g, must run on the primary.

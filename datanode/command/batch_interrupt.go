@@ -3,8 +3,6 @@ package command
 import (
 	"fmt"
 	"time"
-
-	"github.com/atolldb/atoll/datanode/command/family"
 )
 
 // Requests that use up their budget.
@@ -19,11 +17,6 @@ import (
 
 // errInterrupted is the error of a batch in which a request has used up its budget.
 var errInterrupted = fmt.Errorf("a request has used up its budget: %w", errSplit)
-
-// isInterruptible reports whether the command may run under a budget.
-func (c *command) isInterruptible() bool {
-	return c.Flags&(family.FlagUninterruptible|family.FlagExclusive) == 0
-}
 
 // repeatedBudgets is the number of budgets for a request that has already finished in a discarded batch. Only a value that has
 // grown in between can interrupt it then.

@@ -47,7 +47,7 @@ const (
 // planCommand checks a command (arity, permissions and so on) and decides how to execute it. During EXEC, every command
 // runs in the transaction's batch, including commands that normally run outside a batch.
 func (c *candidate) planCommand() planned {
-	if c.session.kind == sessionRouted && route.IsSettings(c.args) {
+	if c.session.kind.has(servesRouter) && route.IsSettings(c.args) {
 		return planned{kind: kindRouted, cmd: c.ex.table.byName["ping"]}
 	}
 	p := planned{refusal: c.ex.runPrechecks(c), cmd: c.cmd}
@@ -73,7 +73,7 @@ func (c *candidate) planCommand() planned {
 	default:
 		if p.kind = kindData; c.cmd.Flags&family.FlagScript != 0 {
 			c.prepareScript(&p)
-			if c.session.kind == sessionRouted && p.script == nil && c.cmd.isEvalSHA() && !multi.running { // The Router then sends the source.
+			if c.session.kind.has(servesRouter) && p.script == nil && c.cmd.isEvalSHA() && !multi.running { // The Router then sends the source.
 				p.kind = kindRouted
 			}
 		}
@@ -111,7 +111,7 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHan
 		}
 		dst = append(dst, p)
 		bytes += len(cmds[i].Raw)
-		endsMulti := p.kind == kindRefused && p.cmd != nil && p.cmd.Name == "exec" // The next commands must not be queued.
+		endsMulti := p.kind == kindRefused && p.cmd.isExec() // The next commands must not be queued.
 		if alone || endsMulti || p.mayBlock(cmds[i].Args) || len(dst) >= limit || bytes >= e.limits.RunBytes || s.output.mode == replySkipping ||
 			s.ns.sharded && s.request.gaveUp != noRefusal { // The next command's shard may be available.
 			break
@@ -149,23 +149,18 @@ func (p *planned) mayBlock(args [][]byte) bool {
 
 // isExec reports whether a planned command is the EXEC of the session's open MULTI.
 func (s *Session) isExec(p *planned) bool {
-	return s.multi.open && (p.kind == kindStandalone || p.kind == kindPrimarySession || p.kind == kindRouted) && p.cmd.Name == "exec"
+	return s.multi.open && (p.kind == kindStandalone || p.kind == kindPrimarySession || p.kind == kindRouted) && p.cmd.isExec()
 }
 
 // dbAfter returns the database that is selected after command p, given that db was selected before. Within a batch,
 // only a SELECT inside MULTI can change the database.
 func (part *batchPart) dbAfter(p *planned, db int, args [][]byte) int {
-	if part.isMulti && p.kind == kindPlain && p.cmd.Name == "select" {
+	if part.isMulti && p.kind == kindPlain && p.cmd.Kind == family.KindSelect {
 		if n, refusal := part.session.parseSelect(args[1]); refusal == "" {
 			return n
 		}
 	}
 	return db
-}
-
-// usesStore reports whether the command needs key locks and a store transaction.
-func (c *command) usesStore() bool {
-	return c.Flags&(family.FlagWrite|family.FlagReadOnly|family.FlagWatch|family.FlagScript) != 0
 }
 
 // buildTxOptions returns the options of the batch's store transaction, including the hashes of all keys to lock.

@@ -327,7 +327,7 @@ func (b *Batcher) mayShareBatch(s *Session) bool {
 	switch {
 	case b.handle.Newest() != b.handle.View(): // The newer view may have revoked the token before the commands were sent.
 		return false
-	case s.kind == sessionRouted && (s.auth.view != b.handle.View() || !s.routeTarget.mayRun(b.handle) || !s.routeTarget.blockedSince.IsZero()):
+	case s.kind.has(servesRouter) && (s.auth.view != b.handle.View() || !s.routeTarget.mayRun(b.handle) || !s.routeTarget.blockedSince.IsZero()):
 		return false
 	case !b.ex.renewGrant(s, b.handle.View(), b.nowMS) || !s.auth.grant.Valid() || s.mayBeOnWrongNode(b.handle):
 		return false

@@ -17,7 +17,7 @@ func (part *batchPart) mayRouteInLoop() bool {
 	if part.plan[0].kind != kindRouted || len(part.plan) > retainCommands {
 		return false
 	}
-	if s.kind != sessionClient || s.PushQueue() != nil {
+	if !s.kind.has(servesClient) || s.PushQueue() != nil {
 		return false
 	}
 	for i := range part.plan {

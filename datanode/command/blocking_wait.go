@@ -37,7 +37,7 @@ func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 		return 0
 	case state == blocking.Served:
 		e.replyToServedWaiter(ctx, s, &w.Call)
-	case (s.kind.forwarded() || s.kind == sessionRouted) && (refusal == errUnblocked || refusal == noRefusal && interrupted):
+	case s.kind.has(secondSession) && (refusal == errUnblocked || refusal == noRefusal && interrupted):
 		s.stopAttempt(waitPrimary) // The client's replica retries on the next primary.
 	case refusal == errMoved, refusal == errUnblocked && e.canFollowNextPrimary(s):
 		s.stopAttempt(replan)

@@ -19,7 +19,7 @@ func aclSpec() family.Spec {
 	}
 	tokens := refuse("ACL can't change users: Atoll's users are tokens, which you create and revoke with `atoll token` or the admin API")
 	noFile := refuse("Atoll has no ACL file: its users are tokens, which are stored in the metadata service; see `atoll token`")
-	return family.Spec{Name: "acl", Arity: -2, Scope: family.ScopeTenant, Group: "server", Since: "6.0.0",
+	return family.Spec{Name: "acl", Arity: -2, Traits: family.TraitAnyGroup, Scope: family.ScopeTenant, Group: "server", Since: "6.0.0",
 		Summary: "Subcommands for users, which are tokens in Atoll.", Subs: []family.Spec{
 			sub("cat", -2, plain, "6.0.0", "Lists the command categories, or the commands in one category.", onCatalog((*reference.Catalog).ACLCat)),
 			sub("deluser", -3, shown, "6.0.0", "Refused: tokens are revoked with `atoll token`.", tokens),

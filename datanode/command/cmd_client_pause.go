@@ -33,11 +33,7 @@ func (e *Executor) WritesPaused(shard uint64) bool {
 // pausable reports whether a pause delays the command. all is true for CLIENT PAUSE ALL. CLIENT PAUSE, CLIENT UNPAUSE,
 // AUTH and HELLO are exempt, so that a client can log in and end a pause. A refused command is answered at once.
 func (p *planned) pausable(all bool) bool {
-	if p.kind == kindRefused {
-		return false
-	}
-	switch p.cmd.full {
-	case "client|pause", "client|unpause", "auth", "hello":
+	if p.kind == kindRefused || p.cmd.has(family.TraitUnpausable) {
 		return false
 	}
 	return all || p.kind == kindForward || writesOrPublishes(p.flags)
@@ -52,7 +48,7 @@ func (c *candidate) queuedMayWrite() bool {
 	}
 	for i := range s.multi.cmds {
 		q := candidate{ex: c.ex, session: s, args: s.multi.cmds[i].Args, store: c.store}
-		switch q.cmd = c.ex.lookupCommand(s, q.args); {
+		switch q.cmd = c.ex.table.resolve(q.args); {
 		case q.cmd == nil:
 		case q.cmd.Flags&family.FlagNotes != 0:
 			return true

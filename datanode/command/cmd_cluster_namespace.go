@@ -20,7 +20,7 @@ func clusterSpecs() []family.Spec {
 	const remote = family.FlagAdmin | family.FlagNoScript | family.FlagLoading | family.FlagStale | family.FlagNetwork | family.FlagNoMulti
 	const replicates = family.FlagAdmin | family.FlagNoScript | family.FlagStale | family.FlagSession
 	return []family.Spec{
-		{Name: "namespace", Arity: -2, Scope: family.ScopeTenant, Group: "server", Since: "1.0.0",
+		{Name: "namespace", Arity: -2, Traits: family.TraitAnyGroup, Scope: family.ScopeTenant, Group: "server", Since: "1.0.0",
 			Summary: "Subcommands for namespaces.", Subs: []family.Spec{
 				{Name: "add", Arity: 4, Flags: remote, Scope: family.ScopeAdmin, Since: "1.0.0",
 					Summary: "Creates a namespace with a read-write token.", Run: onSession(changeNamespace(NamespaceAdd))},
@@ -30,7 +30,7 @@ func clusterSpecs() []family.Spec {
 					Summary: "Deletes a namespace with its data.", Run: onSession(changeNamespace(NamespaceDel))},
 				{Name: "get", Arity: 3, Flags: family.FlagAdmin | conn, Scope: family.ScopeAdmin, Since: "1.0.0",
 					Summary: "Returns the token ids of a namespace, or of all with *.", Run: onSession(namespaceGet)},
-				{Name: "current", Arity: 2, Flags: conn, Scope: family.ScopeTenant, Since: "1.0.0",
+				{Name: "current", Arity: 2, Traits: family.TraitAPI, Flags: conn, Scope: family.ScopeTenant, Since: "1.0.0",
 					Summary: "Returns the name of the session's namespace.", Run: onSession(namespaceCurrent)},
 				{Name: "shards", Arity: 2, Flags: conn, Scope: family.ScopeTenant, Since: "none",
 					Summary: "Returns the id, the first slot and the last slot of each shard of the session's namespace.", Run: onSession(namespaceShards)},

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc"
@@ -14,7 +15,7 @@ import (
 
 // usesNonShardChannels reports whether the command subscribes or publishes to channels that are not shard channels.
 func (c *command) usesNonShardChannels() bool {
-	return c.Name == "subscribe" || c.Name == "psubscribe" || c.Name == "publish" || c.Name == "mpublish"
+	return c.subscribes() || c.Kind == family.KindPublish || c.Kind == family.KindMultiPublish
 }
 
 // channelsSpanGroups reports whether all nodes relay messages to other groups.
@@ -22,7 +23,7 @@ func (b *boundNamespace) channelsSpanGroups() bool { return b.format >= rpc.Form
 
 // noteClusterSubscriber records that a session in cluster mode is about to subscribe, if cmd does that.
 func (s *Session) noteClusterSubscriber(cmd *command) {
-	if (cmd.Name == "subscribe" || cmd.Name == "psubscribe") && s.ns.channelsSpanGroups() && !s.handoff.balanced {
+	if cmd.subscribes() && s.ns.channelsSpanGroups() && !s.handoff.balanced {
 		s.clusterSubscriber.Store(true)
 	}
 }

@@ -47,7 +47,7 @@ func (s *Session) staysOnNode() bool { return s.ns.clusterMode || s.Peer.Sentine
 // usesClusterMode reports whether the session sees ns as a Redis Cluster. Admins work with individual nodes, and
 // forwarded and internal sessions have no client that could follow a redirection.
 func (s *Session) usesClusterMode(ns *tenant.Namespace) bool {
-	return ns.ClusterMode && !s.auth.grant.IsAdmin() && !s.Peer.Sentinel && s.kind == sessionClient && s.place.pinned == 0
+	return ns.ClusterMode && !s.auth.grant.IsAdmin() && !s.Peer.Sentinel && s.kind.has(servesClient) && s.place.pinned == 0
 }
 
 // onNonOwnerShard reports whether the session is in cluster mode, and the handle's group owns no shard of its namespace.
@@ -59,13 +59,13 @@ func (s *Session) onNonOwnerShard(handle StoreHandle) bool {
 // redirects a command that this node must not execute.
 func (c *candidate) checkClusterRouting() string {
 	s := c.session
-	if s.multi.running || c.cmd.Flags&family.FlagInMulti != 0 && c.cmd.Name != "exec" && c.cmd.Name != "watch" {
+	if s.multi.running || c.cmd.Flags&family.FlagInMulti != 0 && !c.cmd.isExec() && c.cmd.Flags&family.FlagWatch == 0 {
 		return "" // EXEC has been routed for the commands that it runs.
 	}
 	if c.shard != nil && c.primary {
 		return "" // checkShard has checked the slots.
 	}
-	if c.cmd.Name == "exec" {
+	if c.cmd.isExec() {
 		return c.checkTransactionRouting()
 	}
 	slot, ok := c.slot(noSlot)
@@ -75,7 +75,7 @@ func (c *candidate) checkClusterRouting() string {
 	case c.mayRunOnThisNode(slot):
 		s.noteClusterSubscriber(c.cmd)
 		return ""
-	case c.cmd.addressesNode() && c.cmd.Flags&family.FlagWrite != 0 && !s.onNonOwnerShard(c.handle):
+	case c.cmd.has(family.TraitAddressesNode) && c.cmd.Flags&family.FlagWrite != 0 && !s.onNonOwnerShard(c.handle):
 		return string(errReadOnly)
 	}
 	return c.redirectError(slot)
@@ -92,7 +92,7 @@ func (c *candidate) checkTransactionRouting() string {
 	q := *c
 	for i := range t.cmds {
 		q.args = t.cmds[i].Args
-		if q.cmd = c.ex.lookupCommand(c.session, q.args); q.cmd == nil {
+		if q.cmd = c.ex.table.resolve(q.args); q.cmd == nil {
 			continue
 		}
 		var ok bool
@@ -135,30 +135,16 @@ func (c *candidate) mayRunOnThisNode(slot int) bool {
 	if c.session.replicaReads || !c.cmd.usesStore() {
 		return true
 	}
-	return slot == noSlot && c.cmd.addressesNode()
+	return slot == noSlot && c.cmd.has(family.TraitAddressesNode)
 }
 
-// addressesNode reports whether the command has no keys, and a cluster client chooses its nodes on purpose. As in Redis Cluster, a
-// replica doesn't redirect it. Clients send the other commands without keys, such as FT.SEARCH, to any node.
-func (c *command) addressesNode() bool {
-	container, _, _ := strings.Cut(c.full, "|")
-	switch container {
-	case "dbsize", "keys", "randomkey", "scan", "flushall", "flushdb", "swapdb", "unflush", "function", "import":
-		return true
-	}
-	return false
-}
-
-// runsOnNonOwnerShard reports whether a node outside the namespace's owner can answer the command. These are the commands
-// that a cluster client sends to a seed node before it knows the shard, those that it sends to all nodes that it knows,
-// and those that end a connection's state.
+// runsOnNonOwnerShard reports whether a node outside the namespace's owner can answer the command.
 func (c *command) runsOnNonOwnerShard() bool {
-	container, _, _ := strings.Cut(c.full, "|")
-	switch container {
-	case "acl", "command", "config", "info", "namespace", "pubsub", "role", "script", "time", "unwatch", "unsubscribe", "punsubscribe", "sunsubscribe":
+	switch c.Group {
+	case "connection", "cluster", "sentinel":
 		return true
 	}
-	return c.Group == "connection" || c.Group == "cluster" || c.Group == "sentinel"
+	return c.has(family.TraitAnyGroup)
 }
 
 // redirectError returns the error that sends a client to the primary that serves a slot. For noSlot, that is this
@@ -225,7 +211,7 @@ func (e *Executor) nodeMayBecomePrimary(s *Session, handle StoreHandle, refusal 
 func (c *candidate) checkCrossDBInClusterMode() string {
 	switch t := &c.session.multi; {
 	case t.open && !t.running:
-	case c.cmd.Name == "move", c.cmd.Name == "swapdb":
+	case c.cmd.Kind == family.KindMove, c.cmd.Kind == family.KindSwapDB:
 		return "ERR " + strings.ToUpper(c.cmd.Name) + " is not allowed in cluster mode"
 	case c.cmd.Other != nil:
 		if db, ok := c.cmd.Other(c.args); ok && db != 0 {

@@ -22,19 +22,24 @@ const redisVersion = script.Version
 func connectionSpecs() []family.Spec {
 	const conn = family.FlagFast | family.FlagLoading | family.FlagStale
 	return []family.Spec{
-		{Name: "auth", Arity: -2, Flags: conn | family.FlagNoAuth | family.FlagNoScript | family.FlagSession, Scope: family.ScopeConnection, Group: "connection",
+		{Name: "auth", Arity: -2, Kind: family.KindAuth, Traits: family.TraitSentinelPort | family.TraitUnpausable,
+			Flags: conn | family.FlagNoAuth | family.FlagNoScript | family.FlagSession, Scope: family.ScopeConnection, Group: "connection",
 			Since: "1.0.0", Summary: "Authenticates the connection with a token.", Run: onSession(auth)},
-		{Name: "hello", Arity: -1, Flags: conn | family.FlagNoAuth | family.FlagNoScript | family.FlagSession, Scope: family.ScopeConnection, Group: "connection",
+		{Name: "hello", Arity: -1, Kind: family.KindHello, Traits: family.TraitSentinelPort | family.TraitUnpausable,
+			Flags: conn | family.FlagNoAuth | family.FlagNoScript | family.FlagSession, Scope: family.ScopeConnection, Group: "connection",
 			Since: "6.0.0", Summary: "Selects the protocol version, and optionally authenticates and names the connection.", Run: onSession(hello)},
-		{Name: "select", Arity: 2, Flags: conn | family.FlagSession | family.FlagOwnSession, Scope: family.ScopeTenant, Group: "connection",
+		{Name: "select", Arity: 2, Kind: family.KindSelect, Flags: conn | family.FlagSession | family.FlagOwnSession, Scope: family.ScopeTenant, Group: "connection",
 			Since: "1.0.0", Summary: "Switches the connection to another database of the namespace.", Run: onSession(selectDB)},
-		{Name: "ping", Arity: -1, Flags: family.FlagFast | family.FlagSubscribed, Scope: family.ScopeTenant, Group: "connection",
+		{Name: "ping", Arity: -1, Kind: family.KindPing, Traits: family.TraitSentinelPort | family.TraitAPI,
+			Flags: family.FlagFast | family.FlagSubscribed, Scope: family.ScopeTenant, Group: "connection",
 			Since: "1.0.0", Summary: "Replies with PONG, or with the given message.", Run: onSession(ping)},
-		{Name: "echo", Arity: 2, Flags: conn, Scope: family.ScopeTenant, Group: "connection",
+		{Name: "echo", Arity: 2, Traits: family.TraitAPI, Flags: conn, Scope: family.ScopeTenant, Group: "connection",
 			Since: "1.0.0", Summary: "Replies with its argument.", Run: onSession(echo)},
-		{Name: "quit", Arity: -1, Flags: conn | family.FlagNoAuth | family.FlagNoScript | family.FlagSession | family.FlagInMulti | family.FlagSubscribed, Scope: family.ScopeConnection, Group: "connection",
+		{Name: "quit", Arity: -1, Kind: family.KindQuit, Traits: family.TraitSentinelPort,
+			Flags: conn | family.FlagNoAuth | family.FlagNoScript | family.FlagSession | family.FlagInMulti | family.FlagSubscribed, Scope: family.ScopeConnection, Group: "connection",
 			Since: "1.0.0", Summary: "Replies OK and closes the connection.", Run: onSession(quit)},
-		{Name: "reset", Arity: 1, Flags: conn | family.FlagNoAuth | family.FlagNoScript | family.FlagSession | family.FlagInMulti | family.FlagSubscribed, Scope: family.ScopeConnection, Group: "connection",
+		{Name: "reset", Arity: 1, Traits: family.TraitSentinelPort,
+			Flags: conn | family.FlagNoAuth | family.FlagNoScript | family.FlagSession | family.FlagInMulti | family.FlagSubscribed, Scope: family.ScopeConnection, Group: "connection",
 			Since: "6.2.0", Summary: "Restores the connection's initial state.", Run: onSession(reset)},
 	}
 }
@@ -148,7 +153,7 @@ func (c *candidate) checkCrossDBCommand() string {
 	if !c.session.ns.ignoreSelect {
 		return ""
 	}
-	if c.cmd.Name == "swapdb" {
+	if c.cmd.Kind == family.KindSwapDB {
 		return string(family.ErrDBIndex)
 	}
 	if c.cmd.Other != nil {

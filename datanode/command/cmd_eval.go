@@ -1,8 +1,6 @@
 package command
 
 import (
-	"strings"
-
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/arg"
 	"github.com/atolldb/atoll/datanode/datatype"
@@ -30,19 +28,22 @@ func scriptSpecs() []family.Spec {
 		return family.Spec{Name: name, Arity: arity, Flags: about | more, Scope: family.ScopeTenant, Since: since, Summary: summary, Run: onSession(run)}
 	}
 	return []family.Spec{
-		spec("eval", "2.6.0", "Runs a Lua script.", "2# RW access update", 0),
-		spec("evalsha", "2.6.0", "Runs a cached script, identified by its SHA-1.", "2# RW access update", 0),
-		spec("eval_ro", "7.0.0", "Runs a Lua script that may not write.", "2# RO access", family.FlagReadOnly),
-		spec("evalsha_ro", "7.0.0", "Runs a cached script that may not write, identified by its SHA-1.", "2# RO access", family.FlagReadOnly),
-		{Name: "script", Arity: -2, Scope: family.ScopeTenant, Group: "scripting", Since: "2.6.0", Summary: "Subcommands that cache, check and kill scripts.", Subs: []family.Spec{
-			sub("debug", 3, "3.2.0", "Makes the next script fail if debugging is turned on, because Atoll has no debugger.", 0, scriptDebug),
-			sub("exists", -3, "2.6.0", "Checks which of the given scripts are cached on this node.", 0, scriptExists),
-			sub("flush", -2, "2.6.0", "Clears the namespace's script cache.", family.FlagShared, scriptFlush),
-			sub("kill", 2, "2.6.0", "Aborts the longest-running script and discards its writes.", family.FlagShared, killLongest(false)),
-			sub("load", 3, "2.6.0", "Caches a script without running it.", family.FlagStale, scriptLoad),
-			sub("show", 3, "none", "Returns the source of a script that is cached on this node, as in Valkey.", family.FlagPaid, scriptShow),
-			family.Help("5.0.0"),
-		}},
+		withKind(family.KindEval, spec("eval", "2.6.0", "Runs a Lua script.", "2# RW access update", 0)),
+		withKind(family.KindEvalSHA, spec("evalsha", "2.6.0", "Runs a cached script, identified by its SHA-1.", "2# RW access update", 0)),
+		withKind(family.KindEval, spec("eval_ro", "7.0.0", "Runs a Lua script that may not write.", "2# RO access", family.FlagReadOnly)),
+		withKind(family.KindEvalSHA, spec("evalsha_ro", "7.0.0", "Runs a cached script that may not write, identified by its SHA-1.", "2# RO access", family.FlagReadOnly)),
+		{Name: "script", Arity: -2, Traits: family.TraitAnyGroup | family.TraitAPI,
+			Scope: family.ScopeTenant, Group: "scripting", Since: "2.6.0", Summary: "Subcommands that cache, check and kill scripts.", Subs: []family.Spec{
+				withTraits(family.TraitNoAPI,
+					sub("debug", 3, "3.2.0", "Makes the next script fail if debugging is turned on, because Atoll has no debugger.", 0, scriptDebug)),
+				sub("exists", -3, "2.6.0", "Checks which of the given scripts are cached on this node.", 0, scriptExists),
+				withKind(family.KindScriptFlush, sub("flush", -2, "2.6.0", "Clears the namespace's script cache.", family.FlagShared, scriptFlush)),
+				withTraits(family.TraitNoRateLimit,
+					sub("kill", 2, "2.6.0", "Aborts the longest-running script and discards its writes.", family.FlagShared, killLongest(false))),
+				withKind(family.KindScriptLoad, sub("load", 3, "2.6.0", "Caches a script without running it.", family.FlagStale, scriptLoad)),
+				sub("show", 3, "none", "Returns the source of a script that is cached on this node, as in Valkey.", family.FlagPaid, scriptShow),
+				family.Help("5.0.0"),
+			}},
 	}
 }
 
@@ -85,10 +86,10 @@ func (c *candidate) prepareScript(p *planned) {
 // error is the command's reply.
 func (c *candidate) findScript() (*script.Script, error) {
 	known := &c.session.ns.state.scripts
-	switch c.cmd.Name {
-	case "fcall", "fcall_ro":
+	switch c.cmd.Kind {
+	case family.KindFcall:
 		return c.findFunction(), nil
-	case "evalsha", "evalsha_ro":
+	case family.KindEvalSHA:
 		if sha, ok := script.ParseSHA(c.args[1]); ok {
 			if s := known.Find(sha); s != nil {
 				return s, nil
@@ -113,7 +114,7 @@ func (c *candidate) scriptWrites() bool {
 		return false
 	}
 	s, _ := c.findScript()
-	if s == nil && strings.HasPrefix(c.cmd.Name, "fcall") && c.cachedFunctions() == nil {
+	if s == nil && c.cmd.Kind == family.KindFcall && c.cachedFunctions() == nil {
 		return false // The functions aren't cached yet. The call loads them, and is planned again if needed.
 	}
 	if s == nil && c.cmd.isEvalSHA() && !c.primary && !(c.session.multi.open && c.ex.limits.ForwardWrites) {
@@ -122,9 +123,6 @@ func (c *candidate) scriptWrites() bool {
 	}
 	return s == nil || s.Flags&script.NoWrites == 0
 }
-
-// isEvalSHA reports whether the command is EVALSHA or EVALSHA_RO.
-func (c *command) isEvalSHA() bool { return strings.HasPrefix(c.Name, "evalsha") }
 
 // eval implements EVAL, EVALSHA and their read-only variants.
 func eval(c *Ctx) {
@@ -143,7 +141,7 @@ func eval(c *Ctx) {
 		c.Out.Error(c.planned.refusal)
 	default:
 		var source func() []byte // The source for recompiling an evicted script. It stays nil for EVALSHA.
-		if !strings.HasPrefix(c.Spec.Name, "evalsha") {
+		if c.Spec.Kind != family.KindEvalSHA {
 			source = func() []byte { return c.Args[1] }
 		}
 		code, err := c.Session.ns.state.scripts.Code(c.planned.script, source)
@@ -215,7 +213,7 @@ func scriptDebug(c *Ctx) {
 // expects two replies: the end of the debugging session, and the error.
 func (c *Ctx) refuseDebugger() {
 	c.Session.script.debug = false
-	if c.Spec.Name == "eval" && !c.Session.multi.running {
+	if c.Spec.Kind == family.KindEval && c.Spec.Flags&family.FlagReadOnly == 0 && !c.Session.multi.running {
 		c.Out.Array(1)
 		c.Out.SimpleString("<endsession>")
 	}

@@ -26,21 +26,23 @@ func functionSpecs() []family.Spec {
 	restore := sub("restore", -3, changes|family.FlagDenyOOM, "Loads the libraries that FUNCTION DUMP serialized.", onFunctions((*functions.Call).Restore))
 	restore.Unsent = functions.RestoreUnsent
 	return []family.Spec{
-		scriptSpec("fcall", "7.0.0", "Calls a function.", "2# RW access update", 0, fcall),
-		scriptSpec("fcall_ro", "7.0.0", "Calls a function that may not write.", "2# RO access", family.FlagReadOnly, fcall),
-		{Name: "function", Arity: -2, Scope: family.ScopeTenant, Group: "scripting", Since: "7.0.0", Summary: "Subcommands that load, list and kill functions.", Subs: []family.Spec{
-			sub("delete", 3, changes, "Deletes a library with its functions.", onFunctions((*functions.Call).Delete)),
-			sub("dump", 2, family.FlagReadOnly, "Serializes all libraries in a format that FUNCTION RESTORE accepts, in Atoll and in Redis.", onFunctions((*functions.Call).Dump)),
-			sub("flush", -2, changes, "Deletes all libraries.", onFunctions((*functions.Call).Flush)),
-			sub("kill", 2, family.FlagSession|family.FlagShared, "Aborts the longest-running function and discards its writes.", killLongest(true)),
-			sub("list", -2, family.FlagReadOnly, "Lists libraries and their functions.", onFunctions((*functions.Call).List)),
-			kvrocksOnly(sub("listfunc", -2, family.FlagReadOnly, "Lists functions with the names of their libraries.", onFunctions((*functions.Call).ListFunctions))),
-			kvrocksOnly(sub("listlib", 3, family.FlagReadOnly, "Lists the functions of one library.", onFunctions((*functions.Call).ListLibrary))),
-			sub("load", -3, changes|family.FlagDenyOOM, "Adds a library of functions.", onFunctions((*functions.Call).Load)),
-			restore,
-			sub("stats", 2, family.FlagSession|family.FlagCounts, "Reports the running function and the number of functions.", functionStats),
-			family.Help("7.0.0"),
-		}},
+		withKind(family.KindFcall, scriptSpec("fcall", "7.0.0", "Calls a function.", "2# RW access update", 0, fcall)),
+		withKind(family.KindFcall, scriptSpec("fcall_ro", "7.0.0", "Calls a function that may not write.", "2# RO access", family.FlagReadOnly, fcall)),
+		{Name: "function", Arity: -2, Traits: family.TraitAddressesNode | family.TraitAPI,
+			Scope: family.ScopeTenant, Group: "scripting", Since: "7.0.0", Summary: "Subcommands that load, list and kill functions.", Subs: []family.Spec{
+				sub("delete", 3, changes, "Deletes a library with its functions.", onFunctions((*functions.Call).Delete)),
+				sub("dump", 2, family.FlagReadOnly, "Serializes all libraries in a format that FUNCTION RESTORE accepts, in Atoll and in Redis.", onFunctions((*functions.Call).Dump)),
+				sub("flush", -2, changes, "Deletes all libraries.", onFunctions((*functions.Call).Flush)),
+				withTraits(family.TraitNoRateLimit,
+					sub("kill", 2, family.FlagSession|family.FlagShared, "Aborts the longest-running function and discards its writes.", killLongest(true))),
+				sub("list", -2, family.FlagReadOnly, "Lists libraries and their functions.", onFunctions((*functions.Call).List)),
+				kvrocksOnly(sub("listfunc", -2, family.FlagReadOnly, "Lists functions with the names of their libraries.", onFunctions((*functions.Call).ListFunctions))),
+				kvrocksOnly(sub("listlib", 3, family.FlagReadOnly, "Lists the functions of one library.", onFunctions((*functions.Call).ListLibrary))),
+				sub("load", -3, changes|family.FlagDenyOOM, "Adds a library of functions.", onFunctions((*functions.Call).Load)),
+				restore,
+				sub("stats", 2, family.FlagSession|family.FlagCounts, "Reports the running function and the number of functions.", functionStats),
+				family.Help("7.0.0"),
+			}},
 	}
 }
 

@@ -61,19 +61,17 @@ func importSpecs() []family.Spec {
 			Since: "none", Summary: summary, Run: onSession(run)}
 	}
 	return []family.Spec{
-		{Name: "import", Arity: -2, Scope: family.ScopeTenant, Group: "server", Since: "none", Summary: "Subcommands that atoll import uses to copy data from another server.", Subs: []family.Spec{
-			sub("apply", -6, "Atomically executes commands from the source and advances the import's position.", importApply),
-			sub("begin", -5, "Starts or restarts an import.", importBegin),
-			sub("end", -3, "Ends an import, discards its position and allows clients to write.", importEnd),
-			family.Help("none"),
-			sub("load", -8, "Atomically writes values from the source and advances the import's position.", importLoad),
-			sub("state", 2, "Lists the imports in progress, with their positions and whether they lock the namespace.", importState),
-		}},
+		{Name: "import", Arity: -2, Traits: family.TraitImport | family.TraitAddressesNode | family.TraitNoAPI | family.TraitInspects,
+			Scope: family.ScopeTenant, Group: "server", Since: "none", Summary: "Subcommands that atoll import uses to copy data from another server.", Subs: []family.Spec{
+				sub("apply", -6, "Atomically executes commands from the source and advances the import's position.", importApply),
+				sub("begin", -5, "Starts or restarts an import.", importBegin),
+				withKind(family.KindImportEnd, sub("end", -3, "Ends an import, discards its position and allows clients to write.", importEnd)),
+				family.Help("none"),
+				sub("load", -8, "Atomically writes values from the source and advances the import's position.", importLoad),
+				sub("state", 2, "Lists the imports in progress, with their positions and whether they lock the namespace.", importState),
+			}},
 	}
 }
-
-// importPrefix is the prefix of the full names of IMPORT's subcommands.
-const importPrefix = "import|"
 
 // importBlocksWrites reports whether, after the current command, a running import still keeps clients from writing to the
 // namespace. Blocked clients are not served until the last such import ends.
@@ -81,7 +79,7 @@ func (c *Ctx) importBlocksWrites() bool {
 	if !c.NS.IsImporting() {
 		return false
 	}
-	if c.planned.cmd.full != importPrefix+"end" || c.planned.failed {
+	if c.planned.cmd.Kind != family.KindImportEnd || c.planned.failed {
 		return true
 	}
 	return slices.ContainsFunc(c.NS.Imports(), func(i store.Import) bool { return i.Held && i.Name != c.Arg(2) })

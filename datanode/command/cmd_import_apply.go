@@ -74,7 +74,7 @@ func (a *applier) apply(args [][]byte) (refusal string) {
 		}
 	}
 	cmd := cand.cmd
-	if !cmd.usesStore() || strings.HasPrefix(cmd.full, importPrefix) || cmd.Flags&(family.FlagWrite|family.FlagScript|family.FlagNotes) == 0 {
+	if !cmd.usesStore() || cmd.has(family.TraitImport) || cmd.Flags&(family.FlagWrite|family.FlagScript|family.FlagNotes) == 0 {
 		return "ERR '" + cmd.full + "' is not allowed in an imported command stream"
 	}
 	if s := c.Session; s.ns.sharded {
@@ -83,7 +83,7 @@ func (a *applier) apply(args [][]byte) (refusal string) {
 			return string(errImportSlot)
 		}
 		// An importer sends flushes and the like to every shard, after locking them all. A script could call such commands too.
-		if cmd.full == "unflush" || !c.NS.IsImporting() && (span.Whole != nil || cmd.Flags&family.FlagScript != 0) {
+		if cmd.Kind == family.KindUnflush || !c.NS.IsImporting() && (span.Whole != nil || cmd.Flags&family.FlagScript != 0) {
 			return "ERR " + cmd.slots.Name + " is not allowed in this import, because it could change one shard without the others"
 		}
 	}
@@ -105,7 +105,7 @@ func (a *applier) apply(args [][]byte) (refusal string) {
 	at := c.Out.Len()
 	a.executed = c.ex.invoke(c.scratch, c, &p, args) == noRefusal
 	switch {
-	case strings.HasPrefix(cmd.full, "bf."), cmd.full == "ts.madd":
+	case cmd.Group == "bloom", cmd.has(family.TraitItemErrors):
 		refusal = itemFailure(string(c.Out.Bytes()[at:]))
 	case p.failed:
 		refusal = strings.TrimSpace(strings.TrimPrefix(string(c.Out.Bytes()[at:]), "-"))

@@ -24,7 +24,7 @@ func infoCommand(c *Ctx) {
 		infoSentinel(c)
 		return
 	}
-	if s := c.Session; s.kind == sessionRouted && !s.multi.running {
+	if s := c.Session; s.kind.has(servesRouter) && !s.multi.running {
 		counters := c.storedCounters()
 		if s.ns.shard == s.ns.shards.first && !s.routeTarget.origin.Load().SameNode { // Each node's statistics count once.
 			counters.IncludeStats(s.ns.state.counters.Counts())

@@ -10,7 +10,7 @@ func latencySpec() family.Spec {
 	sub := func(name string, arity int, since, summary string, run func(*Ctx)) family.Spec {
 		return family.Spec{Name: name, Arity: arity, Flags: flags, Scope: family.ScopeTenant, Since: since, Summary: summary, Run: onSession(run)}
 	}
-	return family.Spec{Name: "latency", Arity: -2, Flags: family.FlagSession, Scope: family.ScopeTenant, Group: "server", Since: "2.8.13",
+	return family.Spec{Name: "latency", Arity: -2, Traits: family.TraitAPI, Flags: family.FlagSession, Scope: family.ScopeTenant, Group: "server", Since: "2.8.13",
 		Summary: "Subcommands for latency monitoring.", Subs: []family.Spec{
 			sub("doctor", 2, "2.8.13", "Summarizes latency events in plain text.", latencyDoctor),
 			sub("graph", 3, "2.8.13", "Draws the samples of an event.", latencyGraph),

@@ -8,7 +8,7 @@ import (
 )
 
 func moduleSpec() family.Spec {
-	return family.Spec{Name: "module", Arity: -2, Scope: family.ScopeTenant, Group: "server", Since: "4.0.0",
+	return family.Spec{Name: "module", Arity: -2, Traits: family.TraitAPI, Scope: family.ScopeTenant, Group: "server", Since: "4.0.0",
 		Summary: "Subcommands for modules. Atoll doesn't load modules.", Subs: []family.Spec{
 			{Name: "list", Arity: 2, Flags: family.FlagAdmin | family.FlagNoScript | family.FlagSession, Scope: family.ScopeTenant, Since: "4.0.0",
 				Summary: "Lists the Redis modules whose commands are built in.", Run: reference.ModuleList},

@@ -45,6 +45,7 @@ type transaction struct {
 	raw     chunk[byte]   // Memory for the contents of the queued arguments.
 	args    chunk[[]byte] // Memory for the lists of queued arguments.
 	flags   family.Flags  // Union of the queued commands' flags.
+	traits  family.Traits // Union of their traits.
 	writes  bool          // A queued command writes or publishes, so CLIENT PAUSE WRITE delays EXEC.
 	bytes   int           // Memory used by cmds.
 	// publishes is true if a queued command publishes a message.
@@ -120,11 +121,12 @@ func transactionSpecs() []family.Spec {
 			Since: since, Summary: summary, Run: onSession(run)}
 	}
 	return []family.Spec{
-		spec("multi", "1.2.0", "Opens a transaction. Later commands are queued until EXEC.", family.FlagFast|family.FlagInMulti|family.FlagOwnSession, multi),
-		spec("exec", "1.2.0", "Runs the queued commands atomically, unless a watched key has changed.", family.FlagInMulti, exec),
-		spec("discard", "2.0.0", "Ends the transaction without running its queued commands.", family.FlagFast|family.FlagInMulti|family.FlagOwnSession, discard),
-		spec("unwatch", "2.2.0", "Stops watching keys.", family.FlagFast|family.FlagOwnSession, unwatch),
-		{Name: "watch", Arity: -2, Flags: flags | family.FlagFast | family.FlagWatch | family.FlagInMulti, Scope: family.ScopeTenant, Group: "transactions",
+		withKind(family.KindMulti, withTraits(family.TraitNoPin,
+			spec("multi", "1.2.0", "Opens a transaction. Later commands are queued until EXEC.", family.FlagFast|family.FlagInMulti|family.FlagOwnSession, multi))),
+		withKind(family.KindExec, spec("exec", "1.2.0", "Runs the queued commands atomically, unless a watched key has changed.", family.FlagInMulti, exec)),
+		withKind(family.KindDiscard, spec("discard", "2.0.0", "Ends the transaction without running its queued commands.", family.FlagFast|family.FlagInMulti|family.FlagOwnSession, discard)),
+		withTraits(family.TraitAnyGroup, spec("unwatch", "2.2.0", "Stops watching keys.", family.FlagFast|family.FlagOwnSession, unwatch)),
+		{Name: "watch", Arity: -2, Traits: family.TraitInspects, Flags: flags | family.FlagFast | family.FlagWatch | family.FlagInMulti, Scope: family.ScopeTenant, Group: "transactions",
 			Keys: family.At("1..-1 RO"), Since: "2.2.0",
 			Summary: "Makes the next EXEC abort if any of these keys changes before it.", Run: onSession(watch)},
 	}
@@ -207,7 +209,7 @@ func checkTransaction(c *candidate) string {
 	case !t.open || t.running:
 	case c.cmd.Flags&family.FlagNoMulti != 0:
 		return string(errNoMulti)
-	case c.cmd.Name != "exec" || t.aborted || c.primary || !c.multiNeedsPrimary():
+	case !c.cmd.isExec() || t.aborted || c.primary || !c.multiNeedsPrimary():
 	case !c.ex.limits.ForwardWrites || c.session.ns.sharded:
 		return string(errReadOnly)
 	default:
@@ -219,7 +221,7 @@ func checkTransaction(c *candidate) string {
 // replyRefusal replies with a planned command's refusal. After MULTI, a refusal makes the later EXEC fail. If EXEC itself is
 // refused, the transaction is discarded.
 func (s *Session) replyRefusal(p *planned) {
-	exec := p.cmd != nil && p.cmd.Name == "exec"
+	exec := p.cmd.isExec()
 	switch {
 	case exec && isRoutingError(p.refusal):
 		s.discardMulti()
@@ -242,9 +244,9 @@ func (e *Executor) answerWhileLoading(s *Session, args [][]byte, why error) {
 		p.cmd = find(e.table.byName, args[0])
 	}
 	switch {
-	case !s.multi.open && is(args[0], "multi") && s.auth.grant.Valid() && e.runPrechecks(&candidate{ex: e, session: s, args: args}) == "":
+	case !s.multi.open && e.table.kindOf(args) == family.KindMulti && s.auth.grant.Valid() && e.runPrechecks(&candidate{ex: e, session: s, args: args}) == "":
 		s.beginMulti()
-	case s.multi.open && is(args[0], "discard") && len(args) == 1:
+	case s.multi.open && e.table.kindOf(args) == family.KindDiscard && len(args) == 1:
 		s.discardMulti()
 	default:
 		s.replyRefusal(&p)
@@ -259,7 +261,7 @@ func (s *Session) queueForExec(cmd *command, c *redcon.Command) {
 	if !t.aborted { // An aborted transaction is never executed, so it needs no copy.
 		size := argumentsSize(c.Args, 0)
 		held := size + queuedArgOverhead*len(c.Args) + int(unsafe.Sizeof(redcon.Command{})+unsafe.Sizeof(planned{}))
-		if cmd.Name == "mpublish" { // EXEC keeps each message until the commit.
+		if cmd.Kind == family.KindMultiPublish { // EXEC keeps each message until the commit.
 			held += len(c.Args) * new(Message).Size()
 		}
 		if !s.reserveBufferMemory(held) {
@@ -274,6 +276,7 @@ func (s *Session) queueForExec(cmd *command, c *redcon.Command) {
 		s.addToSpan(&t.queuedSpan, cmd, t.cmds[len(t.cmds)-1].Args)
 		t.bytes += held
 		t.flags |= cmd.Flags
+		t.traits |= cmd.Traits
 		t.publishes = t.publishes || cmd.Flags&publishes == publishes
 		t.writes = t.writes || writesOrPublishes(cmd.Flags)
 	}
@@ -356,7 +359,7 @@ func (e *Executor) planMulti(part *batchPart, handle StoreHandle) Error {
 		p := &part.plan[i]
 		*c = candidate{ex: e, session: s, args: t.cmds[i].Args, store: handle.Store(), handle: handle, primary: handle.Primary(), writeRefusal: writeRefusal}
 		if t.committedOnPrimary() && t.primaryReplies[i] != nil {
-			*p = planned{cmd: e.lookupCommand(s, c.args), kind: kindAnswered, limitsChecked: true}
+			*p = planned{cmd: e.table.resolve(c.args), kind: kindAnswered, limitsChecked: true}
 			continue
 		}
 		switch *p = c.planCommand(); {
@@ -364,7 +367,7 @@ func (e *Executor) planMulti(part *batchPart, handle StoreHandle) Error {
 			c.logRefusal(s.scratch.get(), p.refusal)
 			e.flushDenials(s.scratch.get())
 			return Error(p.refusal)
-		case p.kind == kindPlain && p.cmd.full == "script|load": // Load the script now, so that a later EVALSHA can be planned.
+		case p.kind == kindPlain && p.cmd.Kind == family.KindScriptLoad: // Load the script now, so that a later EVALSHA can be planned.
 			_, _ = s.ns.state.scripts.Load(c.args[2]) // The command reports any error when it runs.
 		}
 	}

@@ -2,7 +2,6 @@ package command
 
 import (
 	"strconv"
-	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/slotspan"
@@ -51,7 +50,7 @@ func namespacePin(c *Ctx) {
 }
 
 // pinnedByClient reports whether the session has used NAMESPACE PIN.
-func (s *Session) pinnedByClient() bool { return s.place.pinned != 0 && s.kind == sessionClient }
+func (s *Session) pinnedByClient() bool { return s.place.pinned != 0 && s.kind.has(servesClient) }
 
 // groupToFollow returns the owner of the pinned shard if that is an active shard of the namespace, and otherwise the namespace's home.
 func groupToFollow(v *tenant.View, namespace uint64, pinned placement.ShardID) *atollpb.Group {
@@ -68,14 +67,27 @@ func (h *Handoff) Group(v *tenant.View) *atollpb.Group {
 
 // checkPin refuses a command of a sharded namespace that needs a pin and lacks it, or that a pinned client must not use.
 func (c *candidate) checkPin() Error {
-	cmd := c.cmd
-	switch transfers := cmd.slots.Kind == slotspan.AllKeys && (cmd.Flags&family.FlagStreams != 0 || strings.HasPrefix(cmd.full, importPrefix)); {
-	case transfers && c.session.place.pinned == 0:
-		return errNeedsPin
-	case transfers || !c.session.pinnedByClient():
-	case cmd.Flags&(family.FlagPubSub|family.FlagBlocking|family.FlagWatch|family.FlagScript) != 0, cmd.Flags&family.FlagWrite != 0 && !cmd.Keys.MayHaveKeys(),
-		cmd.full == "multi", cmd.full == "client|tracking", cmd.full == "monitor", cmd.full == "wait", cmd.full == "waitaof":
-		return Error("ERR " + cmd.slots.Name + " is not allowed on a connection that is pinned to a shard")
+	if c.cmd.transfersShard() {
+		if c.session.place.pinned == 0 {
+			return errNeedsPin
+		}
+		return noRefusal
+	}
+	if c.session.pinnedByClient() && !c.cmd.allowedWhenPinned() {
+		return Error("ERR " + c.cmd.slots.Name + " is not allowed on a connection that is pinned to a shard")
 	}
 	return noRefusal
+}
+
+// transfersShard reports whether the command imports or exports the keys of one shard.
+func (c *command) transfersShard() bool {
+	return c.slots.Kind == slotspan.AllKeys && (c.Flags&family.FlagStreams != 0 || c.has(family.TraitImport))
+}
+
+func (c *command) allowedWhenPinned() bool {
+	const needsHome = family.FlagPubSub | family.FlagBlocking | family.FlagWatch | family.FlagScript
+	if c.Flags&needsHome != 0 || c.has(family.TraitNoPin) {
+		return false
+	}
+	return c.Flags&family.FlagWrite == 0 || c.Keys.MayHaveKeys()
 }

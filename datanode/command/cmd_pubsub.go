@@ -23,23 +23,32 @@ func pubsubSpecs() []family.Spec {
 	const subscribes = family.FlagPubSub | family.FlagNoScript | family.FlagLoading | family.FlagStale | family.FlagSession | family.FlagSubscribed
 	const inspects = family.FlagPubSub | family.FlagLoading | family.FlagStale | family.FlagSession
 	return family.Group("pubsub", []family.Spec{
-		{Name: "subscribe", Arity: -2, Flags: subscribes, Since: "2.0.0", Summary: "Subscribes the connection to channels.", Run: onSession(subscribing(pubsub.Channel))},
-		{Name: "unsubscribe", Arity: -1, Flags: subscribes, Since: "2.0.0", Summary: "Unsubscribes from the given channels, or from all channels.", Run: onSession(unsubscribing(pubsub.Channel))},
-		{Name: "psubscribe", Arity: -2, Flags: subscribes, Since: "2.0.0", Summary: "Subscribes the connection to channels that match patterns.", Run: onSession(subscribing(pubsub.Pattern))},
-		{Name: "punsubscribe", Arity: -1, Flags: subscribes, Since: "2.0.0", Summary: "Unsubscribes from the given patterns, or from all patterns.", Run: onSession(unsubscribing(pubsub.Pattern))},
+		{Name: "subscribe", Arity: -2, Kind: family.KindSubscribe, Traits: family.TraitSentinelPort,
+			Flags: subscribes, Since: "2.0.0", Summary: "Subscribes the connection to channels.", Run: onSession(subscribing(pubsub.Channel))},
+		{Name: "unsubscribe", Arity: -1, Kind: family.KindUnsubscribe, Traits: family.TraitSentinelPort | family.TraitAnyGroup,
+			Flags: subscribes, Since: "2.0.0", Summary: "Unsubscribes from the given channels, or from all channels.", Run: onSession(unsubscribing(pubsub.Channel))},
+		{Name: "psubscribe", Arity: -2, Kind: family.KindPatternSubscribe, Traits: family.TraitSentinelPort,
+			Flags: subscribes, Since: "2.0.0", Summary: "Subscribes the connection to channels that match patterns.", Run: onSession(subscribing(pubsub.Pattern))},
+		{Name: "punsubscribe", Arity: -1, Kind: family.KindUnsubscribe, Traits: family.TraitSentinelPort | family.TraitAnyGroup,
+			Flags: subscribes, Since: "2.0.0", Summary: "Unsubscribes from the given patterns, or from all patterns.", Run: onSession(unsubscribing(pubsub.Pattern))},
 		{Name: "ssubscribe", Arity: -2, Flags: subscribes, Keys: family.At("1..-1 not_key"), Since: "7.0.0", Summary: "Subscribes the connection to shard channels.", Run: onSession(subscribing(pubsub.Shard))},
-		{Name: "sunsubscribe", Arity: -1, Flags: subscribes, Keys: family.At("1..-1 not_key"), Since: "7.0.0", Summary: "Unsubscribes from the given shard channels, or from all shard channels.", Run: onSession(unsubscribing(pubsub.Shard))},
-		{Name: "publish", Arity: 3, Flags: publishes, Since: "2.0.0", Summary: "Sends a message to a channel's subscribers.", Run: onSession(publish)},
-		{Name: "mpublish", Arity: -3, Flags: publishes, Since: "none", Summary: "Sends several messages to a channel's subscribers.", Run: onSession(publish)},
-		{Name: "spublish", Arity: 3, Flags: publishes, Keys: family.At("1 not_key"), Since: "7.0.0", Summary: "Sends a message to a shard channel's subscribers.", Run: onSession(publish)},
-		{Name: "pubsub", Arity: -2, Since: "2.8.0", Summary: "Subcommands that inspect subscriptions.", Subs: []family.Spec{
-			{Name: "channels", Arity: -2, Flags: inspects, Since: "2.8.0", Summary: "Lists the channels that have subscribers.", Run: onSession(listChannels(pubsub.Channel))},
-			{Name: "numsub", Arity: -2, Flags: inspects, Since: "2.8.0", Summary: "Counts the subscribers of channels.", Run: onSession(countSubscribers(pubsub.Channel))},
-			{Name: "numpat", Arity: 2, Flags: inspects, Since: "2.8.0", Summary: "Counts the patterns that have subscribers.", Run: onSession(countPatterns)},
-			{Name: "shardchannels", Arity: -2, Flags: inspects, Since: "7.0.0", Summary: "Lists the shard channels that have subscribers.", Run: onSession(listChannels(pubsub.Shard))},
-			{Name: "shardnumsub", Arity: -2, Flags: inspects, Since: "7.0.0", Summary: "Counts the subscribers of shard channels.", Run: onSession(countSubscribers(pubsub.Shard))},
-			family.Help("6.2.0"),
-		}},
+		{Name: "sunsubscribe", Arity: -1, Kind: family.KindShardUnsubscribe, Traits: family.TraitAnyGroup,
+			Flags: subscribes, Keys: family.At("1..-1 not_key"), Since: "7.0.0", Summary: "Unsubscribes from the given shard channels, or from all shard channels.", Run: onSession(unsubscribing(pubsub.Shard))},
+		{Name: "publish", Arity: 3, Kind: family.KindPublish, Traits: family.TraitAPI,
+			Flags: publishes, Since: "2.0.0", Summary: "Sends a message to a channel's subscribers.", Run: onSession(publish)},
+		{Name: "mpublish", Arity: -3, Kind: family.KindMultiPublish, Traits: family.TraitAPI,
+			Flags: publishes, Since: "none", Summary: "Sends several messages to a channel's subscribers.", Run: onSession(publish)},
+		{Name: "spublish", Arity: 3, Kind: family.KindShardPublish, Traits: family.TraitAPI,
+			Flags: publishes, Keys: family.At("1 not_key"), Since: "7.0.0", Summary: "Sends a message to a shard channel's subscribers.", Run: onSession(publish)},
+		{Name: "pubsub", Arity: -2, Traits: family.TraitAnyGroup | family.TraitAPI,
+			Since: "2.8.0", Summary: "Subcommands that inspect subscriptions.", Subs: []family.Spec{
+				{Name: "channels", Arity: -2, Flags: inspects, Since: "2.8.0", Summary: "Lists the channels that have subscribers.", Run: onSession(listChannels(pubsub.Channel))},
+				{Name: "numsub", Arity: -2, Flags: inspects, Since: "2.8.0", Summary: "Counts the subscribers of channels.", Run: onSession(countSubscribers(pubsub.Channel))},
+				{Name: "numpat", Arity: 2, Flags: inspects, Since: "2.8.0", Summary: "Counts the patterns that have subscribers.", Run: onSession(countPatterns)},
+				{Name: "shardchannels", Arity: -2, Flags: inspects, Since: "7.0.0", Summary: "Lists the shard channels that have subscribers.", Run: onSession(listChannels(pubsub.Shard))},
+				{Name: "shardnumsub", Arity: -2, Flags: inspects, Since: "7.0.0", Summary: "Counts the subscribers of shard channels.", Run: onSession(countSubscribers(pubsub.Shard))},
+				family.Help("6.2.0"),
+			}},
 	})
 }
 
@@ -153,7 +162,7 @@ func publish(c *Ctx) {
 	}
 	receivers := 0
 	for _, payload := range c.Args[2:] {
-		receivers += publishMessage(c, &Message{Namespace: c.Session.auth.grant.NamespaceID, Channel: c.Args[1], Payload: payload, Shard: c.Spec.Name == "spublish"})
+		receivers += publishMessage(c, &Message{Namespace: c.Session.auth.grant.NamespaceID, Channel: c.Args[1], Payload: payload, Shard: c.Spec.Kind == family.KindShardPublish})
 	}
 	c.Out.Int(int64(receivers))
 }

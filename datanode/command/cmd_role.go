@@ -18,7 +18,8 @@ import (
 
 func roleSpecs() []family.Spec {
 	return []family.Spec{{
-		Name: "role", Arity: 1, Flags: family.FlagFast | family.FlagNoScript | family.FlagLoading | family.FlagStale | family.FlagSession,
+		Name: "role", Arity: 1, Traits: family.TraitAnyGroup | family.TraitAPI | family.TraitSentinelPort | family.TraitSentinelQuery,
+		Flags: family.FlagFast | family.FlagNoScript | family.FlagLoading | family.FlagStale | family.FlagSession,
 		Scope: family.ScopeTenant, Group: "server", Since: "2.8.12",
 		Summary: "Reports whether this node is the primary or a replica, with the addresses of its replicas or its primary.", Run: onSession(role),
 	}}

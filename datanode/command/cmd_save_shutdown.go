@@ -27,7 +27,7 @@ func processSpecs() []family.Spec {
 		{Name: "bgrewriteaof", Arity: 1, Flags: family.FlagAdmin | family.FlagNoScript | family.FlagSession, Scope: family.ScopeAdmin, Group: "server", Since: "1.0.0",
 			Summary: "Refused: the log is trimmed automatically according to log-retain.", Run: onSession(refuse("BGREWRITEAOF is not supported: " +
 				"Atoll trims its log automatically, see the settings log-retain and log-retain-age"))},
-		{Name: "lastsave", Arity: 1, Flags: family.FlagLoading | family.FlagStale | family.FlagFast | family.FlagSession, Scope: family.ScopeTenant, Group: "server", Since: "1.0.0",
+		{Name: "lastsave", Arity: 1, Traits: family.TraitAPI, Flags: family.FlagLoading | family.FlagStale | family.FlagFast | family.FlagSession, Scope: family.ScopeTenant, Group: "server", Since: "1.0.0",
 			Summary: "Returns the time of this node's newest save, or the node's start time if it has none.", Run: onSession(lastSave)},
 	}
 }

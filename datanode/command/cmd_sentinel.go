@@ -30,7 +30,8 @@ func sentinelSpecs() []family.Spec {
 		}
 	}
 	return []family.Spec{{
-		Name: "sentinel", Arity: -2, Scope: family.ScopeConnection, Group: "sentinel", Since: "2.8.4",
+		Name: "sentinel", Arity: -2, Traits: family.TraitSentinelPort,
+		Scope: family.ScopeConnection, Group: "sentinel", Since: "2.8.4",
 		Summary: "Subcommands that Redis Sentinel clients use to find the primary.", Subs: []family.Spec{
 			asks("ckquorum", 3, "2.8.4", "Checks whether this node is in contact with the metadata service, which performs failovers.", sentinelQuorum),
 			asks("get-master-addr-by-name", 3, "2.8.4", "Returns the primary's address, for any name.", sentinelAddress),

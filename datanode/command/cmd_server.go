@@ -5,15 +5,18 @@ import "github.com/atolldb/atoll/datanode/command/family"
 func serverSpecs() []family.Spec {
 	const quick = family.FlagLoading | family.FlagStale | family.FlagFast
 	return []family.Spec{
-		{Name: "time", Arity: 1, Flags: quick, Scope: family.ScopeTenant, Group: "server", Since: "2.6.0",
+		{Name: "time", Arity: 1, Traits: family.TraitAnyGroup | family.TraitAPI,
+			Flags: quick, Scope: family.ScopeTenant, Group: "server", Since: "2.6.0",
 			Summary: "Returns this node's time, in seconds and microseconds.", Run: onSession(serverTime)},
-		{Name: "info", Arity: -1, Flags: family.FlagLoading | family.FlagStale | family.FlagSession, Scope: family.ScopeTenant, Group: "server", Since: "1.0.0",
+		{Name: "info", Arity: -1, Kind: family.KindInfo, Traits: family.TraitAnyGroup | family.TraitAPI | family.TraitSentinelPort | family.TraitSentinelQuery | family.TraitAwaitsArrival,
+			Flags: family.FlagLoading | family.FlagStale | family.FlagSession, Scope: family.ScopeTenant, Group: "server", Since: "1.0.0",
 			Summary: "Describes the node and the connection's namespace, in sections.", Run: onSession(infoCommand)},
-		{Name: "command", Arity: -1, Flags: family.FlagLoading | family.FlagStale | family.FlagSession, Scope: family.ScopeTenant, Group: "server", Since: "2.8.13",
+		{Name: "command", Arity: -1, Traits: family.TraitAnyGroup | family.TraitAPI,
+			Flags: family.FlagLoading | family.FlagStale | family.FlagSession, Scope: family.ScopeTenant, Group: "server", Since: "2.8.13",
 			Summary: "Describes all commands. Its subcommands give specific details.", Run: onSession(commandAll), Subs: commandSubs()},
-		{Name: "config", Arity: -2, Scope: family.ScopeTenant, Group: "server",
+		{Name: "config", Arity: -2, Traits: family.TraitAnyGroup, Scope: family.ScopeTenant, Group: "server",
 			Since: "2.0.0", Summary: "Subcommands for settings.", Subs: []family.Spec{
-				{Name: "get", Arity: -3, Flags: family.FlagAdmin | family.FlagNoScript | family.FlagLoading | family.FlagStale | family.FlagSession, Scope: family.ScopeTenant,
+				{Name: "get", Arity: -3, Traits: family.TraitAPI, Flags: family.FlagAdmin | family.FlagNoScript | family.FlagLoading | family.FlagStale | family.FlagSession, Scope: family.ScopeTenant,
 					Since: "2.0.0", Summary: "Shows settings whose names match patterns.", Run: onSession(configGet)},
 				{Name: "set", Arity: -4, Flags: family.FlagAdmin | family.FlagNoScript | family.FlagLoading | family.FlagStale | family.FlagNetwork | family.FlagNoMulti | family.FlagShared, Scope: family.ScopeTenant,
 					Since: "2.0.0", Summary: "Sets the namespace's keyspace notifications. Admins can also change the node's runtime settings.", Run: onSession(configSet)},
@@ -24,7 +27,7 @@ func serverSpecs() []family.Spec {
 				family.Help("5.0.0"),
 			}},
 		aclSpec(),
-		{Name: "monitor", Arity: 1, Flags: family.FlagAdmin | family.FlagNoScript | family.FlagLoading | family.FlagStale | family.FlagSession, Scope: family.ScopeTenant,
+		{Name: "monitor", Arity: 1, Traits: family.TraitNoPin, Flags: family.FlagAdmin | family.FlagNoScript | family.FlagLoading | family.FlagStale | family.FlagSession, Scope: family.ScopeTenant,
 			Group: "server", Since: "1.0.0", Summary: "Shows the commands of the namespace as they are executed.", Run: onSession(monitorCommand)},
 		slowlogSpec(),
 		latencySpec(),

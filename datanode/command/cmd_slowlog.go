@@ -28,7 +28,7 @@ func slowlogSpec() family.Spec {
 	sub := func(name string, arity int, since, summary string, run func(*Ctx)) family.Spec {
 		return family.Spec{Name: name, Arity: arity, Flags: flags, Scope: family.ScopeTenant, Since: since, Summary: summary, Run: onSession(run)}
 	}
-	return family.Spec{Name: "slowlog", Arity: -2, Flags: family.FlagSession, Scope: family.ScopeTenant, Group: "server", Since: "2.2.12",
+	return family.Spec{Name: "slowlog", Arity: -2, Traits: family.TraitAPI, Flags: family.FlagSession, Scope: family.ScopeTenant, Group: "server", Since: "2.2.12",
 		Summary: "Subcommands for the slow log.", Subs: []family.Spec{
 			sub("get", -2, "2.2.12", "Lists the newest slow log entries: 10 by default, or the given count, or all for -1.", slowlogGet),
 			sub("len", 2, "2.2.12", "Counts the slow log entries.", slowlogLen),

@@ -23,14 +23,12 @@ const (
 func waitSpecs() []family.Spec {
 	const flags = family.FlagBlocking | family.FlagNetwork
 	return []family.Spec{
-		{Name: "wait", Arity: 3, Flags: flags, Scope: family.ScopeTenant, Group: "generic", Since: "3.0.0",
+		{Name: "wait", Arity: 3, Kind: family.KindWait, Flags: flags, Scope: family.ScopeTenant, Group: "generic", Since: "3.0.0",
 			Summary: "Waits until replicas have written the session's last write.", Run: onSession(wait)},
-		{Name: "waitaof", Arity: 4, Flags: flags, Scope: family.ScopeTenant, Group: "generic", Since: "7.2.0",
+		{Name: "waitaof", Arity: 4, Kind: family.KindWaitAOF, Flags: flags, Scope: family.ScopeTenant, Group: "generic", Since: "7.2.0",
 			Summary: "Waits until this node and replicas have fsynced the session's last write.", Run: onSession(waitAOF)},
 	}
 }
-
-func (c *command) isWait() bool { return c.Name == "wait" || c.Name == "waitaof" }
 
 func (c *Ctx) awaitedWrites() readbarrier.Writes {
 	s := c.Session

@@ -11,14 +11,11 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// writableName names the WRITABLE command, which a health check on the same machine may call without a token.
-const writableName = "writable"
-
 const errTooFewInSync = Error("NOREPLICAS too few in-sync members of the group are reachable, so replicated and durable namespaces refuse writes: see atoll status")
 
 func writableSpecs() []family.Spec {
 	return []family.Spec{
-		{Name: writableName, Arity: 1, Flags: family.FlagNoScript | family.FlagFast | family.FlagNetwork, Scope: family.ScopeTenant, Group: "server", Since: "none",
+		{Name: "writable", Arity: 1, Kind: family.KindWritable, Flags: family.FlagNoScript | family.FlagFast | family.FlagNetwork, Scope: family.ScopeTenant, Group: "server", Since: "none",
 			Summary: "Replies OK if a write would be accepted now, or else with the error that it would get. Writes nothing.", Run: onSession(writable)},
 	}
 }

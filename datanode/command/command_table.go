@@ -77,6 +77,7 @@ func NewTable(specs []family.Spec) *Table {
 			}
 			sub := c.Subs[j]
 			sub.Group = cmp.Or(sub.Group, c.Group)
+			sub.Traits |= c.Traits
 			t.add(sub, c.subs, c.Name+"|")
 		}
 		described[i] = c.describe()
@@ -126,4 +127,68 @@ func find(m map[string]*command, name []byte) *command {
 		low[i] = b
 	}
 	return m[string(low[:len(name)])]
+}
+
+// resolve returns the command or subcommand that args name, or nil if there is none.
+func (t *Table) resolve(args [][]byte) *command {
+	cmd := find(t.byName, args[0])
+	if cmd == nil || cmd.subs == nil || len(args) < 2 {
+		return cmd
+	}
+	sub := find(cmd.subs, args[1])
+	if sub == nil && cmd.Run != nil {
+		return cmd
+	}
+	return sub
+}
+
+// kindOf returns the kind of a call that has not been planned. An unknown command is ordinary.
+func (t *Table) kindOf(args [][]byte) family.Kind {
+	if cmd := t.resolve(args); cmd != nil {
+		return cmd.Kind
+	}
+	return family.KindOrdinary
+}
+
+// has reports whether the command has a trait. c may be nil.
+func (c *command) has(trait family.Traits) bool { return c != nil && c.Traits&trait != 0 }
+
+// isExec reports whether the command is EXEC. c may be nil.
+func (c *command) isExec() bool { return c != nil && c.Kind == family.KindExec }
+
+// logsIn reports whether the command may change the session's token.
+func (c *command) logsIn() bool { return c.Kind == family.KindAuth || c.Kind == family.KindHello }
+
+// subscribes reports whether the command subscribes to channels that are not shard channels.
+func (c *command) subscribes() bool {
+	return c.Kind == family.KindSubscribe || c.Kind == family.KindPatternSubscribe
+}
+
+func withKind(kind family.Kind, s family.Spec) family.Spec {
+	s.Kind = kind
+	return s
+}
+
+func withTraits(traits family.Traits, s family.Spec) family.Spec {
+	s.Traits |= traits
+	return s
+}
+
+func (c *command) isWait() bool { return c.Kind == family.KindWait || c.Kind == family.KindWaitAOF }
+
+// isEvalSHA reports whether the command is EVALSHA or EVALSHA_RO.
+func (c *command) isEvalSHA() bool { return c.Kind == family.KindEvalSHA }
+
+// usesStore reports whether the command needs key locks and a store transaction.
+func (c *command) usesStore() bool {
+	return c.Flags&(family.FlagWrite|family.FlagReadOnly|family.FlagWatch|family.FlagScript) != 0
+}
+
+func (c *command) reportsCounters() bool {
+	return c.Kind == family.KindInfo || c.Kind == family.KindMemoryStats
+}
+
+// isInterruptible reports whether the command may run under a budget.
+func (c *command) isInterruptible() bool {
+	return c.Flags&(family.FlagUninterruptible|family.FlagExclusive) == 0
 }

@@ -86,7 +86,7 @@ func onSession(run func(*Ctx)) func(*family.Ctx) {
 func (c *Ctx) bindSession(s *Session) {
 	c.Session, c.Out = s, s.Out
 	c.Bounded, c.Longest, c.Format = s.ns.restrictions != nil, s.ns.restrictions.valueBytesMax(), s.ns.format
-	c.Internal, c.AllSlots = s.kind == sessionInternal, !s.ns.sharded
+	c.Internal, c.AllSlots = s.kind.has(servesOperator), !s.ns.sharded
 }
 
 // Fail writes err as the command's only reply. ErrorText determines the text.
@@ -104,7 +104,7 @@ func (c *Ctx) ClientGone() bool { return c.Session.conn.closed.Load() }
 // Cursors returns the scan cursors of the session's namespace, or nil if the cursor is inline. That is so for a SCAN whose cursor a
 // Router translates, which it can't do inside a transaction or script.
 func (c *Ctx) Cursors() *family.Cursors {
-	if c.Session.kind == sessionRouted && !c.Session.multi.running {
+	if c.Session.kind.has(servesRouter) && !c.Session.multi.running {
 		return nil
 	}
 	return c.ex.cursors.forNamespace(c.Session.auth.grant.NamespaceID)

@@ -2,7 +2,6 @@ package command
 
 import (
 	"context"
-	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/eviction"
@@ -65,13 +64,10 @@ const (
 
 // accessOf follows Redis, where commands that only inspect a key don't count. A script's commands count one by one.
 func accessOf(c *command) access {
-	switch name, _, _ := strings.Cut(c.full, "|"); name {
-	case "touch":
+	switch {
+	case c.has(family.TraitTouches):
 		return accessAlways
-	case "exists", "type", "ttl", "pttl", "expiretime", "pexpiretime", "object", "memory", "scan", "keys", "randomkey", "watch", "import":
-		return accessNever
-	}
-	if c.Flags&family.FlagScript != 0 {
+	case c.has(family.TraitInspects), c.Flags&family.FlagScript != 0:
 		return accessNever
 	}
 	return accessUsually

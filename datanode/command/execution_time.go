@@ -66,7 +66,7 @@ func (s *Session) needsTurn(plan []planned, cmds []redcon.Command) bool {
 
 // passesExecutionLimit reports whether the limit on execution time doesn't delay the session's next request.
 func (s *Session) passesExecutionLimit() bool {
-	if s.turn.Held() || s.kind == sessionInternal || s.prepaid {
+	if s.turn.Held() || s.kind.has(ignoresExecutionLimit) || s.prepaid {
 		return true
 	}
 	// A blocked command, or one that has waited for eviction, was admitted before, and holds what others may be waiting for.
@@ -92,7 +92,7 @@ func (sc *scratch) callAndMeasure(parts []batchPart) error {
 	if limit != 0 && !c.crossConnection {
 		sc.timing.endBy = c.since + limitedBatchMax
 	}
-	long := sc.work == nil && s.kind != sessionInternal && usesData(parts[0].plan)
+	long := sc.work == nil && !s.kind.has(ignoresExecutionLimit) && usesData(parts[0].plan)
 	if long {
 		st.execution.Begin(c.since)
 		st.usage.MarkForReport()
@@ -126,7 +126,7 @@ func (sc *scratch) callAndMeasure(parts []batchPart) error {
 // addExecutionTime counts work that has ended at now. An operator's request adds no debt: the limit doesn't slow it down, so its debt
 // would stop the tenant's clients for many times its duration.
 func (st *namespaceState) addExecutionTime(by sessionKind, took, now time.Duration) {
-	if by == sessionInternal {
+	if by.has(ignoresExecutionLimit) {
 		st.counters.Add(stats.ExecutionNanos, uint64(max(took, 0)))
 		return
 	}
@@ -151,7 +151,7 @@ func (c *Ctx) observeSlowCall(took time.Duration) {
 // measureStandalone counts the time of a command that has run outside a batch. EXEC's batch has counted itself, and a command
 // that waits for another process does little else. st is nil before the session has authenticated.
 func (st *namespaceState) measureStandalone(by sessionKind, p *planned, took, now time.Duration) {
-	if st != nil && p.kind == kindStandalone && p.flags&family.FlagNetwork == 0 && p.cmd.Name != "exec" {
+	if st != nil && p.kind == kindStandalone && p.flags&family.FlagNetwork == 0 && !p.cmd.isExec() {
 		st.addExecutionTime(by, took, now)
 		st.execution.Observe(took, 1)
 	}
@@ -203,7 +203,7 @@ func (e *Executor) delayForExecutionLimit(s *Session, handle StoreHandle, plan [
 		return free
 	}
 	// A tenant in debt must be able to find and close the connections that cause it.
-	if name := plan[0].cmd.full; (name == "client|list" || name == "client|kill") && st.execution.AdmitUrgent() {
+	if plan[0].cmd.has(family.TraitUrgent) && st.execution.AdmitUrgent() {
 		return 1
 	}
 	if refusal, givesUp := e.waitLimitReached(s, waitExecution, 0); givesUp {

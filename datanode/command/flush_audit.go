@@ -1,13 +1,14 @@
 package command
 
 import (
+	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/flushaudit"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // recordFlushes records successful calls of FLUSHALL or FLUSHDB for the audit log, and ignores other commands.
 func (n *nodeStats) recordFlushes(s *Session, cmd *command, calls int) {
-	if cmd.Name != "flushall" && cmd.Name != "flushdb" {
+	if cmd.Kind != family.KindFlush {
 		return
 	}
 	g := &s.auth.grant

@@ -7,13 +7,6 @@ import (
 	"github.com/atolldb/atoll/internal/respclient"
 )
 
-// lookupCommand returns the command or subcommand that args names, or nil if there is none.
-func (e *Executor) lookupCommand(s *Session, args [][]byte) *command {
-	c := candidate{ex: e, session: s, args: args}
-	checkKnown(&c)
-	return c.cmd
-}
-
 // multiNeedsPrimary reports whether the session's transaction must run on the primary: the session watches keys there, or a
 // queued command writes or blocks.
 func (c *candidate) multiNeedsPrimary() bool {
@@ -23,7 +16,7 @@ func (c *candidate) multiNeedsPrimary() bool {
 	}
 	for i := range s.multi.cmds {
 		q := candidate{ex: c.ex, session: s, args: s.multi.cmds[i].Args, store: c.store}
-		if q.cmd = c.ex.lookupCommand(s, q.args); q.cmd == nil {
+		if q.cmd = c.ex.table.resolve(q.args); q.cmd == nil {
 			continue
 		}
 		if q.cmd.Flags&family.FlagWrite != 0 || q.cmd.Flags&family.FlagScript != 0 && q.scriptWrites() || q.cmd.MayBlock(q.args) {
@@ -38,7 +31,7 @@ func (c *candidate) multiNeedsPrimary() bool {
 // applies to SELECT, which must also change the client's own connection, and to PUBLISH, whose reply counts the
 // subscribers on the client's node.
 func (c *command) runsOnPrimary() (yes, both bool) {
-	both = c.Name == "select" || c.Flags&publishes == publishes
+	both = c.Kind == family.KindSelect || c.Flags&publishes == publishes
 	return both || c.usesStore() || c.Flags&family.FlagBlocking != 0, both
 }
 
@@ -49,11 +42,11 @@ func (e *Executor) queuedForPrimary(s *Session, sources *scriptSources) (calls [
 	calls = append(calls, [][]byte{[]byte("MULTI")})
 	for i := range s.multi.cmds {
 		args := s.multi.cmds[i].Args
-		cmd := e.lookupCommand(s, args)
+		cmd := e.table.resolve(args)
 		switch {
 		case cmd == nil:
 			continue
-		case cmd.Name == "hello" || cmd.Name == "auth":
+		case cmd.logsIn():
 			return nil, ErrSessionsUnsupported
 		}
 		sources.trackScriptLoadOrFlush(cmd, args)
@@ -79,7 +72,7 @@ func (e *Executor) finishForwardedExec(s *Session, exec *planned, resp []byte) {
 	}
 	answers, k := make([][]byte, len(t.cmds)), 0
 	for i := range t.cmds {
-		cmd := e.lookupCommand(s, t.cmds[i].Args)
+		cmd := e.table.resolve(t.cmds[i].Args)
 		if cmd == nil {
 			continue
 		}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 
+	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/arg"
 	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/script"
@@ -34,13 +35,13 @@ func (f *scriptSources) release() { f.memory.Reset(nil) }
 // trackScriptLoadOrFlush records the effect of SCRIPT LOAD and SCRIPT FLUSH. Call it for each command of a transaction in order, before
 // rewrite.
 func (f *scriptSources) trackScriptLoadOrFlush(cmd *command, args [][]byte) {
-	switch cmd.full {
-	case "script|load":
+	switch cmd.Kind {
+	case family.KindScriptLoad:
 		// An error is ignored here. The client gets it when SCRIPT LOAD is executed.
 		if s, err := f.session.ns.state.scripts.Load(args[2]); err == nil && f.loaded != nil {
 			f.loaded[s.SHA] = true
 		}
-	case "script|flush":
+	case family.KindScriptFlush:
 		if arg.IsFlushMode(args[2:]) {
 			f.loaded = make(map[script.SHA]bool)
 		}
@@ -51,13 +52,12 @@ func (f *scriptSources) trackScriptLoadOrFlush(cmd *command, args [][]byte) {
 // doesn't have the script, the SHA is replaced by zeros, so that the primary replies with NOSCRIPT. An error comes from
 // the memory budget.
 func (f *scriptSources) rewriteEvalSHA(cmd *command, args [][]byte) ([][]byte, error) {
-	name := "EVAL"
-	switch cmd.Name {
-	case "evalsha":
-	case "evalsha_ro":
-		name = "EVAL_RO"
-	default:
+	if !cmd.isEvalSHA() {
 		return args, nil
+	}
+	name := "EVAL"
+	if cmd.Flags&family.FlagReadOnly != 0 {
+		name = "EVAL_RO"
 	}
 	text, ok := f.text(args[1])
 	if !ok {

@@ -191,7 +191,7 @@ func (e *Executor) isSafeToRepeat(s *Session, p *planned, args [][]byte, err err
 	case err == nil || errors.Is(err, ErrNotForwarded):
 		return true
 	// Only the primary knew the ID that $ or + stood for, so a retry would skip the entries added since.
-	case p.cmd.Name == "xread", p.cmd.Name == "ts.read":
+	case p.cmd.has(family.TraitRelativeStart):
 		return !slices.ContainsFunc(args, func(a []byte) bool { return string(a) == "$" || string(a) == "+" })
 	}
 	return !e.mayHaveWritten(s, p)
@@ -211,10 +211,10 @@ func (e *Executor) mayHaveWritten(s *Session, p *planned) bool {
 	defer handle.Release()
 	for i := range s.multi.cmds {
 		q := candidate{ex: e, session: s, args: s.multi.cmds[i].Args, store: handle.Store()}
-		if q.cmd = e.lookupCommand(s, q.args); q.cmd == nil {
+		if q.cmd = e.table.resolve(q.args); q.cmd == nil {
 			continue
 		}
-		if q.cmd.Name == "fcall" || q.cmd.Flags&family.FlagScript != 0 && q.scriptWrites() || writesOrPublishes(q.cmd.Flags) && !onlyReads(q.cmd, q.args) {
+		if q.cmd.Kind == family.KindFcall && q.cmd.Flags&family.FlagReadOnly == 0 || q.cmd.Flags&family.FlagScript != 0 && q.scriptWrites() || writesOrPublishes(q.cmd.Flags) && !onlyReads(q.cmd, q.args) {
 			return true
 		}
 	}
@@ -254,10 +254,10 @@ func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *a
 		s.replyRefusal(&planned{cmd: p.cmd, refusal: ErrorText(err)})
 	case errors.Is(err, ErrSessionsUnsupported):
 		refusal := errReadOnly
-		switch p.cmd.Name {
-		case "wait":
+		switch p.cmd.Kind {
+		case family.KindWait:
 			refusal = errWait
-		case "waitaof":
+		case family.KindWaitAOF:
 			refusal = errWaitAOF
 		}
 		s.replyRefusal(&planned{cmd: p.cmd, refusal: string(refusal)})

@@ -142,9 +142,9 @@ func (f *ForwardedSession) applyPreamble(args [][]byte) bool {
 	switch {
 	case s.multi.open || len(args) != 2:
 		return false
-	case is(args[0], "hello") && (is(args[1], "2") || is(args[1], "3")):
+	case f.ex.table.kindOf(args) == family.KindHello && (is(args[1], "2") || is(args[1], "3")):
 		s.setProto(int(args[1][0] - '0'))
-	case is(args[0], "select"):
+	case f.ex.table.kindOf(args) == family.KindSelect:
 		db, refusal := s.parseSelect(args[1])
 		if refusal != "" {
 			return false
@@ -170,9 +170,9 @@ func (f *ForwardedSession) chargeRetainedCommand(args [][]byte) bool {
 		err = s.forwarded.memory.GrowTo(s.multi.memoryBytes() + argumentsSize(args, overhead))
 	}
 	switch {
-	case err == nil, !s.multi.open && is(args[0], "multi"): // Without MULTI, the commands after it would run one by one.
+	case err == nil, !s.multi.open && f.ex.table.kindOf(args) == family.KindMulti: // Without MULTI, the commands after it would run one by one.
 		return true
-	case s.multi.open && !is(args[0], "exec"):
+	case s.multi.open && f.ex.table.kindOf(args) != family.KindExec:
 		f.refusal = err
 	case s.multi.open:
 		f.refusal = nil

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/position"
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -92,9 +93,9 @@ func (e *Executor) belongsElsewhere(s *Session, v *tenant.View, g *tenant.Grant)
 // prepares that. AUTH and the like are executed here, because they may send the session elsewhere.
 func (e *Executor) handOffOrHoldBefore(s *Session, args [][]byte) bool {
 	switch {
-	case s.kind.forwarded():
+	case s.kind.has(servesReplica):
 		s.holdForMove(nil)
-	case is(args[0], "quit"), !s.multi.open && isAuthCommand(args):
+	case e.table.kindOf(args) == family.KindQuit, !s.multi.open && e.table.isAuthCommand(args):
 		return false
 	case e.belongsElsewhere(s, s.auth.view, &s.auth.grant):
 		s.handOffTo(s.auth.grant)
@@ -319,7 +320,7 @@ func (w *sessionWrites) handoffPositions(at *atollpb.Placement) *atollpb.Handoff
 func (e *Executor) requeueInTransaction(s *Session, c *redcon.Command) {
 	s.handoff.requeue--
 	start := s.Out.Len()
-	if cmd := e.lookupCommand(s, c.Args); cmd != nil && cmd.ArityOK(len(c.Args)) {
+	if cmd := e.table.resolve(c.Args); cmd != nil && cmd.ArityOK(len(c.Args)) {
 		s.queueForExec(cmd, c)
 	} else {
 		s.multi.aborted = true

@@ -149,7 +149,7 @@ func (sc *scratch) checkLimits(s *Session, p *planned, cmd *redcon.Command) {
 		}
 	}
 	// MULTI is never refused, because the rest of a pipelined transaction would then be executed command by command.
-	if refusal != "" && p.cmd.Name != "multi" {
+	if refusal != "" && p.cmd.Kind != family.KindMulti {
 		triedAgain := sc.crossConnection && s.multi.open && s.multi.running // See batcher_multi.go.
 		if refusal != errNSReadOnly && !triedAgain {
 			s.ns.state.counters.Add(stats.Limited, 1)
@@ -198,11 +198,11 @@ func (r *restrictions) chargeRates(s *Session, cmd *command, c *redcon.Command, 
 // paysRatesFor reports whether a command of size bytes is charged to the rate limits now.
 func (s *Session) paysRatesFor(cmd *command, size int) bool {
 	switch {
-	case !s.kind.countsTowardsUsage(), s.prepaid: // A forwarded command was charged on the client's node.
+	case !s.kind.has(countsTowardsUsage), s.prepaid: // A forwarded command was charged on the client's node.
 		return false
 	case s.block.waiter.Load() != nil, s.room.active, s.multi.running: // The command was charged when it arrived.
 		return false
-	case s.multi.open && (cmd.Name == "exec" || cmd.Name == "discard"): // The queued commands have been charged.
+	case s.multi.open && (cmd.isExec() || cmd.Kind == family.KindDiscard): // The queued commands have been charged.
 		return false
 	}
 	return !cmd.exemptFromRateLimits(size)
@@ -242,7 +242,7 @@ func refuseAdding(parts []batchPart, frees bool) bool {
 // because they belong to no namespace. SCRIPT KILL and FUNCTION KILL are exempt so that a tenant whose scripts have
 // exhausted a rate can still stop them.
 func (c *command) exemptFromRateLimits(size int) bool {
-	if c.full == "script|kill" || c.full == "function|kill" {
+	if c.has(family.TraitNoRateLimit) {
 		return true
 	}
 	return c.Group == freeGroup && c.Flags&family.FlagPaid == 0 && (size <= freeBytes || c.Scope == family.ScopeConnection)

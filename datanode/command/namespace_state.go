@@ -119,7 +119,7 @@ func (e *Executor) connectionsMax(v *tenant.View, namespace uint64) uint64 {
 // counted.
 func (st *namespaceState) join(s *Session, g *tenant.Grant, limit uint64) bool {
 	as := membership{g.TokenID, g.IsAdmin()}
-	if s.kind != sessionClient || (s.member.of == st && s.member.as == as) {
+	if !s.kind.has(servesClient) || (s.member.of == st && s.member.as == as) {
 		return true
 	}
 	if !st.addSession(s, as, limit) {

@@ -88,7 +88,7 @@ func (e *Executor) applyPlacement(s *Session, v *tenant.View, ns *tenant.Namespa
 		s.bindShard(same)
 	}
 	p.admission = placement.Admission{Group: now.group, Revision: v.Revision(), History: v.Cluster().GetMetadataHistoryId(), Placement: s.ns.shard.Placement}
-	p.foreign = !now.first.local || ns.Sharded() && s.kind.forwarded() // A replica with an older view must route the command again.
+	p.foreign = !now.first.local || ns.Sharded() && s.kind.has(servesReplica) // A replica with an older view must route the command again.
 	if followed || s.handoff.balanced || ns.Sharded() {
 		home := v.Group(ns.OwnerGroupID())
 		s.recordPrimaryEpoch(home, home.GetPrimary() == e.nodeID(), followed)
@@ -164,7 +164,7 @@ func (c *candidate) checkOwner() string {
 	s := c.session
 	needsOwner := c.cmd.usesStore() || c.cmd.Flags&(family.FlagBlocking|family.FlagStreams) != 0
 	switch {
-	case s.request.gaveUp != "" && (needsOwner || c.cmd.Name == "exec"):
+	case s.request.gaveUp != "" && (needsOwner || c.cmd.isExec()):
 		return string(s.request.gaveUp)
 	case s.place.foreign && !s.staysOnNode() && (needsOwner || c.needsChannels()):
 		return otherGroupError(s.auth.view, s.ns.shard.Shard, s.Peer.TLS)
@@ -174,10 +174,10 @@ func (c *candidate) checkOwner() string {
 
 // needsChannels reports whether the command uses the namespace's channels. Every node announces Sentinel's events itself.
 func (c *candidate) needsChannels() bool {
-	switch c.cmd.Name {
-	case "subscribe", "psubscribe":
+	switch c.cmd.Kind {
+	case family.KindSubscribe, family.KindPatternSubscribe:
 		return !areSentinelEvents(c.args[1:]) && !c.allowedWithoutToken()
-	case "unsubscribe", "punsubscribe", "sunsubscribe":
+	case family.KindUnsubscribe, family.KindShardUnsubscribe:
 		return false
 	}
 	return c.cmd.Flags&family.FlagPubSub != 0
@@ -222,7 +222,7 @@ func (s *Session) checkMoveState(handle StoreHandle, p *planned) error {
 	var reason error
 	switch g := &s.auth.grant; {
 	case !g.Valid() || g.IsAdmin() || g.IsAnonymous() || s.Peer.Sentinel:
-	case p.flags&family.FlagCounts != 0 || p.cmd.Name == "info":
+	case p.flags&family.FlagCounts != 0 || p.cmd.has(family.TraitAwaitsArrival):
 		reason = placement.ErrNotArrived
 	case s.isPublish(p):
 		reason = placement.ErrSealed

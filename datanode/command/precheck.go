@@ -134,13 +134,13 @@ func checkArity(c *candidate) string {
 }
 
 func checkAuthenticated(c *candidate) string {
-	if c.writeRefusal != "" && c.session.auth.grant.TokenID == "" && c.session.Peer.SameHost && c.cmd.Name == "ping" {
+	if c.writeRefusal != "" && c.session.auth.grant.TokenID == "" && c.session.Peer.SameHost && c.cmd.Kind == family.KindPing {
 		return string(c.writeRefusal) // This lets `atoll health`, which has no token, see the problem.
 	}
 	if c.session.auth.grant.Valid() || c.cmd.Scope == family.ScopeConnection && !c.sentinelNeedsToken() || c.allowedWithoutToken() {
 		return ""
 	}
-	if c.session.Peer.SameHost && c.cmd.Name == writableName { // `atoll health` sends WRITABLE without a token.
+	if c.session.Peer.SameHost && c.cmd.Kind == family.KindWritable { // `atoll health` sends WRITABLE without a token.
 		return ""
 	}
 	return string(errNoAuth)
@@ -222,7 +222,7 @@ func checkImport(c *candidate) string {
 	if !c.primary || c.store == nil || c.cmd.Flags&(family.FlagWrite|family.FlagScript) == 0 || !c.session.namespaceIn(c.store).IsImporting() {
 		return ""
 	}
-	if c.cmd.Flags&family.FlagWrite != 0 && !strings.HasPrefix(c.cmd.full, importPrefix) || c.cmd.Flags&family.FlagScript != 0 && c.scriptWrites() {
+	if c.cmd.Flags&family.FlagWrite != 0 && !c.cmd.has(family.TraitImport) || c.cmd.Flags&family.FlagScript != 0 && c.scriptWrites() {
 		return string(errHeld)
 	}
 	return ""

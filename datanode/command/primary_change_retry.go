@@ -42,7 +42,7 @@ func isPrimaryChange(err error) bool {
 
 // canFollowNextPrimary reports whether the session's commands can continue on the next primary if this node steps down.
 func (e *Executor) canFollowNextPrimary(s *Session) bool {
-	return s.kind == sessionForwarded || s.kind == sessionRouted || e.limits.ForwardWrites || s.followsPrimary(&s.auth.grant)
+	return s.kind.has(resumesElsewhere) || e.limits.ForwardWrites || s.followsPrimary(&s.auth.grant)
 }
 
 // scheduleRetry records that the primary of g has refused the session's command, and reports whether the command will
@@ -58,7 +58,7 @@ func (e *Executor) scheduleRetry(s *Session, g *atollpb.Group) bool {
 // noteRefusalAndMayRetry records that the primary of g has refused the session's command, and reports whether the command may wait for
 // the next primary.
 func (e *Executor) noteRefusalAndMayRetry(s *Session, g *atollpb.Group) bool {
-	if s.kind.forwarded() { // The client's replica decides.
+	if s.kind.has(servesReplica) { // The client's replica decides.
 		return true
 	}
 	now, r := e.env.Clock(), &s.request

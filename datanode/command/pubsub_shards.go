@@ -57,7 +57,7 @@ func (e *Executor) publishAtHome(m *Message) int {
 // transaction needn't, because the home answers these commands itself (runsOnPrimary).
 func (c *Ctx) subscribers() pubsub.Counter {
 	s, st := c.Session, c.Session.ns.state
-	if s.kind != sessionRouted || !s.script.running || s.ns.format < route.FormatSubscriberQuery {
+	if !s.kind.has(servesRouter) || !s.script.running || s.ns.format < route.FormatSubscriberQuery {
 		return &st.hub
 	}
 	if v := s.auth.view; !deliversAtHome(v, st.id) || v.GroupOf(st.id).GetPrimary() == c.ex.nodeID() {

@@ -52,10 +52,10 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 	defer e.endPipeline(s)
 	for len(cmds) > 0 && !s.conn.ending() {
 		last, answered := s.outcome, 0
-		if s.kind.forwarded() && last.reason.leavesWaitToReplica() {
+		if s.kind.has(servesReplica) && last.reason.leavesWaitToReplica() {
 			return nil
 		}
-		if s.kind == sessionRouted && last.reason == waitPrimary {
+		if s.kind.has(servesRouter) && last.reason == waitPrimary {
 			e.refuseRouted(s, cmds[0].Args)
 			return nil
 		}
@@ -159,7 +159,7 @@ func (e *Executor) attemptBatch(ctx context.Context, s *Session, cmds []redcon.C
 	start, n := s.Out.Len(), 0
 	switch plan[0].kind {
 	case kindRouted:
-		if s.kind == sessionRouted {
+		if s.kind.has(servesRouter) {
 			return e.applySettingsOrRefuse(s, handle, cmds[0].Args)
 		}
 		s.turn.End() // A routed session on this node may need it.

@@ -17,9 +17,9 @@ func (c *Ctx) chargeScript(called ScriptCost, reply int) {
 	called.InBytes -= min(called.InBytes, uint64(argumentsSize(c.Args, 0)))
 	called.OutBytes -= min(called.OutBytes, uint64(max(reply, 0)))
 	switch s := c.Session; {
-	case s.kind == sessionRouted:
+	case s.kind.has(servesRouter):
 		s.reportScriptCost(called)
-	case !s.kind.countsTowardsUsage(): // A replica has forwarded the script. It gets the cost with the reply, and applies the rate limits.
+	case !s.kind.has(countsTowardsUsage): // A replica has forwarded the script. It gets the cost with the reply, and applies the rate limits.
 		s.forwarded.scriptCost.add(called)
 	default:
 		c.ex.chargeScriptCost(s, called)

@@ -97,7 +97,7 @@ func (c *Ctx) MayUseKey(key []byte, need acl.Access, required bool) bool {
 }
 
 // Routed implements family.QueryClient.
-func (c *Ctx) Routed() bool { return c.Session.kind == sessionRouted }
+func (c *Ctx) Routed() bool { return c.Session.kind.has(servesRouter) }
 
 func (h *searchHost) Meter() *search.Meter { return &h.meter }
 

@@ -25,7 +25,7 @@ func (c *candidate) refuseIfLeaseLost() string {
 	// command for forwarding keeps it out of that batch.
 	case s.batcher.planning:
 		c.forward = true
-	case c.cmd.usesStore() && s.kind == sessionClient:
+	case c.cmd.usesStore() && s.kind.has(servesClient):
 		c.ex.disconnector.CloseSoon(s, c.ex.env.Clock())
 		return string(errCutOff)
 	}

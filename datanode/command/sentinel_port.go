@@ -3,8 +3,8 @@ package command
 import (
 	"runtime"
 	"slices"
-	"strings"
 
+	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/info"
 	"github.com/atolldb/atoll/datanode/command/internal/permission"
 	"github.com/atolldb/atoll/datanode/command/internal/sentinel"
@@ -17,18 +17,9 @@ import (
 // redis_mode, and rueidis sends HELLO without a token. On this port a session starts unauthenticated, even from a
 // loopback address, and may stay so.
 
-// isSentinelCommand reports whether a command is available on the Sentinel port.
-func isSentinelCommand(name []byte) bool {
-	switch strings.ToLower(printable(name, nameBytesMax)) {
-	case "auth", "client", "hello", "info", "ping", "psubscribe", "punsubscribe", "quit", "reset", "role", "sentinel", "subscribe", "unsubscribe":
-		return true
-	}
-	return false
-}
-
 // checkPort refuses, on the Sentinel port, every command that a Redis Sentinel wouldn't know.
 func checkPort(c *candidate) string {
-	if c.session.Peer.Sentinel && !isSentinelCommand(c.args[0]) {
+	if c.session.Peer.Sentinel && !find(c.ex.table.byName, c.args[0]).has(family.TraitSentinelPort) {
 		return unknownCommand(c.args)
 	}
 	return ""
@@ -45,30 +36,26 @@ func (c *candidate) allowedWithoutToken() bool {
 // need it. Such a subscription receives only Sentinel events (sessionHandle.EventsOnly).
 func (c *candidate) exemptFromRules(d permission.Denial) bool {
 	if !c.session.Peer.Sentinel {
-		return d.Reason == permission.Channel && (c.cmd.full == "subscribe" || c.cmd.full == "psubscribe") && areSentinelEvents(c.args[1:])
+		return d.Reason == permission.Channel && c.cmd.subscribes() && areSentinelEvents(c.args[1:])
 	}
 	// With a token, CLIENT TRACKING BCAST would show the names of the namespace's keys.
-	broadcasts := c.cmd.full == "client|tracking" && slices.ContainsFunc(c.args, func(arg []byte) bool { return is(arg, "bcast") })
+	broadcasts := c.cmd.Kind == family.KindTracking && slices.ContainsFunc(c.args, func(arg []byte) bool { return is(arg, "bcast") })
 	return c.neededBySentinelClients() && !broadcasts
 }
 
 func (c *candidate) neededBySentinelClients() bool {
 	ownPort := c.session.Peer.Sentinel
-	switch c.cmd.full {
-	case "subscribe":
+	switch c.cmd.Kind {
+	case family.KindSubscribe:
 		return ownPort || areSentinelEvents(c.args[1:])
-	case "psubscribe":
+	case family.KindPatternSubscribe:
 		return ownPort || areSentinelEvents(c.args[1:]) || len(c.args) == 2 && is(c.args[1], "*")
-	case "ping": // After a refused token, PONG would suggest to a health check that the token works.
+	case family.KindPing: // After a refused token, PONG would suggest to a health check that the token works.
 		return ownPort || len(c.args) == 1 && !c.session.auth.failed.Load() || c.session.Subscribed()
-	case "unsubscribe", "punsubscribe":
+	case family.KindUnsubscribe:
 		return ownPort || c.session.Subscribed()
-	case "client|setname", "client|setinfo":
-		return true
-	case "info", "role", "client|id", "client|getname", "client|no-evict", "client|no-touch", "client|tracking":
-		return ownPort
 	}
-	return false
+	return c.cmd.has(family.TraitSentinelHandshake) || ownPort && c.cmd.has(family.TraitSentinelQuery)
 }
 
 // UsesSentinel reports whether the session uses this node as a Sentinel, and so may stay connected without a token. On

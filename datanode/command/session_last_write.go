@@ -110,7 +110,7 @@ func (s *Session) hasUnappliedWrite(handle StoreHandle, barriers *readbarrier.Se
 // the view includes any failover before the reply. For a command that a replica has forwarded, the replica makes this
 // check.
 func (e *Executor) failWaitIfWritesLost(s *Session, p *planned, start int) {
-	if !p.cmd.isWait() || s.kind == sessionForwarded || p.failed || s.Out.Len() == start {
+	if !p.cmd.isWait() || s.kind.has(servesReplica) || p.failed || s.Out.Len() == start {
 		return
 	}
 	g := s.group()

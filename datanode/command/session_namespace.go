@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/command/internal/tracking"
 	"github.com/atolldb/atoll/datanode/store"
@@ -170,8 +171,12 @@ func (r *Registry) shareGrant(s *Session, g tenant.Grant, namespace string) {
 }
 
 // isAuthCommand reports whether args is AUTH, or HELLO with the AUTH option.
-func isAuthCommand(args [][]byte) bool {
-	return is(args[0], "auth") || is(args[0], "hello") && slices.ContainsFunc(args[1:], func(a []byte) bool { return is(a, "auth") })
+func (t *Table) isAuthCommand(args [][]byte) bool {
+	kind := t.kindOf(args)
+	if kind == family.KindHello {
+		return slices.ContainsFunc(args[1:], func(a []byte) bool { return is(a, "auth") })
+	}
+	return kind == family.KindAuth
 }
 
 // deauthenticate logs the session out, and removes all state that belongs to its namespace. The time limit for

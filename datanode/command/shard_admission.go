@@ -1,8 +1,6 @@
 package command
 
 import (
-	"strings"
-
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/slotspan"
 	"github.com/atolldb/atoll/internal/hashslot"
@@ -54,11 +52,11 @@ func (t *transaction) span() slotspan.Span {
 func (c *candidate) span() (span slotspan.Span) {
 	switch t := &c.session.multi; {
 	case c.cmd.Flags&family.FlagInMulti == 0:
-	case c.cmd.Name == "exec" && t.open && !t.aborted:
+	case c.cmd.isExec() && t.open && !t.aborted:
 		return t.span()
 	case t.open: // WATCH inside MULTI has its own error.
 		return span
-	case c.cmd.Name == "watch":
+	case c.cmd.Flags&family.FlagWatch != 0:
 		span = t.watchedSpan
 	}
 	c.session.addToSpan(&span, c.cmd, c.args)
@@ -93,11 +91,11 @@ func (c *candidate) chooseShard() (shard *activeShard, slot int, refusal Error) 
 func (s *Session) checkSpan(span *slotspan.Span, shard *activeShard, cmd *command) Error {
 	switch whole, pinned := span.Whole, s.place.pinned != 0; {
 	case !s.ns.sharded:
-	case whole != nil && whole.Name == "SWAPDB":
+	case whole != nil && whole.Spec.Kind == family.KindSwapDB:
 		return "ERR SWAPDB is not allowed in a sharded namespace"
-	case whole != nil && !pinned && strings.HasPrefix(whole.Name, "FT."):
+	case whole != nil && !pinned && whole.Spec.Group == "search":
 		return errSearchSharded
-	case whole != nil && !pinned && whole.Name == "UNFLUSH":
+	case whole != nil && !pinned && whole.Spec.Kind == family.KindUnflush:
 		return "ERR UNFLUSH is not allowed in a sharded namespace: use atoll ns unflush"
 	case whole != nil && !pinned && (s.multi.open || s.multi.running):
 		return Error("ERR " + whole.Name + " is not allowed in a transaction or script of a sharded namespace, because it covers all shards")
@@ -111,7 +109,7 @@ func (s *Session) checkSpan(span *slotspan.Span, shard *activeShard, cmd *comman
 
 // needsShard reports whether the command's result depends on the session's current shard.
 func (c *command) needsShard() bool {
-	return c.usesStore() || c.slots.Kind != slotspan.Keyless || c.Flags&family.FlagCounts != 0 || c.Name == "exec" || c.full == "info"
+	return c.usesStore() || c.slots.Kind != slotspan.Keyless || c.Flags&family.FlagCounts != 0 || c.isExec() || c.Kind == family.KindInfo
 }
 
 // checkShard is the precheck that makes the request's shard the session's current shard. The commands that EXEC runs stay on the
@@ -131,7 +129,7 @@ func (c *candidate) checkShard() string {
 	shard, slot, refusal := c.chooseShard()
 	c.otherGroup = shard != nil && !shard.local
 	switch {
-	case refusal == noRefusal && s.place.watchLost && c.cmd.Name == "exec" && !s.ns.clusterMode: // EXEC executes nothing.
+	case refusal == noRefusal && s.place.watchLost && c.cmd.isExec() && !s.ns.clusterMode: // EXEC executes nothing.
 	case c.routesByKeys(shard, refusal):
 		if c.routed = true; !s.needsOnlyOneShard(c.cmd) || len(c.args) == 2 {
 			c.routedSlot = slot
@@ -142,10 +140,10 @@ func (c *candidate) checkShard() string {
 	case shard.local:
 		c.shard = shard
 		s.bindShard(shard)
-	case slot == noSlot, c.cmd.Name == "sunsubscribe": // Later checks deal with a group that has no shard.
+	case slot == noSlot, c.cmd.Kind == family.KindShardUnsubscribe: // Later checks deal with a group that has no shard.
 	case s.ns.clusterMode:
 		return c.redirectError(slot)
-	case !s.multi.open || c.cmd.Name == "exec": // A transaction is routed as a whole, so its commands are queued.
+	case !s.multi.open || c.cmd.isExec(): // A transaction is routed as a whole, so its commands are queued.
 		return otherGroupError(c.handle.View(), shard.Shard, s.Peer.TLS)
 	}
 	return ""

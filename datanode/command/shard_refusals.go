@@ -1,8 +1,6 @@
 package command
 
 import (
-	"strings"
-
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/shardrefusal"
 	"github.com/atolldb/atoll/datanode/command/internal/slotspan"
@@ -15,7 +13,7 @@ import (
 // countShardRefusals counts the part's requests that shards have refused or, in a namespace with one shard, would have refused.
 func (part *batchPart) countShardRefusals() {
 	s := part.session
-	if s.ns.state == nil || s.kind == sessionInternal || s.multi.committedOnPrimary() {
+	if s.ns.state == nil || s.kind.has(servesOperator) || s.multi.committedOnPrimary() {
 		return
 	}
 	if part.isMulti && !s.ns.sharded {
@@ -37,7 +35,7 @@ func (part *batchPart) countShardRefusals() {
 
 // unshardableReason says why shards would refuse a command that has been executed outside a transaction.
 func (s *Session) unshardableReason(p *planned, args [][]byte) shardrefusal.Reason {
-	if p.cmd.route != nil || strings.HasPrefix(p.cmd.full, importPrefix) { // The Router or the importer divides it.
+	if p.cmd.route != nil || p.cmd.has(family.TraitImport) { // The Router or the importer divides it.
 		return shardrefusal.Accepted
 	}
 	if p.script != nil && !p.unshardable { // A script has been checked while it ran.
@@ -82,7 +80,7 @@ func (part *batchPart) countUnshardableTransaction() {
 		case request.Reason != shardrefusal.Accepted:
 		case p.unshardable:
 			request.Reason = shardrefusal.ScriptLeavesSlot
-		case mayBeRouted && (p.cmd.Name == "auth" || p.cmd.Name == "hello"):
+		case mayBeRouted && p.cmd.logsIn():
 			request.Reason = shardrefusal.Authentication
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"strings"
 	"time"
 
@@ -40,8 +39,8 @@ func (r *routeState) reset() {
 // mayRoute reports whether the command's request can go to a Router now. A transaction is routed as a whole, at its EXEC.
 func (c *candidate) mayRoute() bool {
 	s := c.session
-	return c.ex.routes.open != nil && (s.kind == sessionClient || s.kind == sessionAPI) && s.place.pinned == 0 &&
-		!s.place.foreign && !s.Peer.Sentinel && (!s.multi.open || c.cmd.Name == "exec")
+	return c.ex.routes.open != nil && s.kind.has(usesRouter) && s.place.pinned == 0 &&
+		!s.place.foreign && !s.Peer.Sentinel && (!s.multi.open || c.cmd.isExec())
 }
 
 // routesWithoutKeys reports whether the command has no keys, and needs other shards or groups than the session's current one.
@@ -50,7 +49,7 @@ func (c *candidate) routesWithoutKeys() bool {
 	case rule == nil || rule.DividesKeys() || !c.mayRoute():
 		return false
 	case c.cmd.reportsCounters():
-		return s.request.counters == nil && (c.cmd.Name != "info" || info.NeedsCounters(c.args[1:]))
+		return s.request.counters == nil && (c.cmd.Kind != family.KindInfo || info.NeedsCounters(c.args[1:]))
 	case c.cmd.isWait():
 		return len(s.route.written) > 0
 	default:
@@ -58,21 +57,19 @@ func (c *candidate) routesWithoutKeys() bool {
 	}
 }
 
-func (c *command) reportsCounters() bool { return c.full == "info" || c.full == "memory|stats" }
-
 // routesByKeys reports whether a request with keys needs the Router, given the result of chooseShard. In a routed session
 // that means that the request must be refused.
 func (c *candidate) routesByKeys(shard *activeShard, refusal Error) bool {
 	s := c.session
 	spansShards := refusal == errCrossSlot && s.needsOnlyOneShard(c.cmd)
 	switch {
-	case s.kind == sessionRouted:
+	case s.kind.has(servesRouter):
 		return spansShards || refusal == errPinnedShard || refusal == noRefusal && !shard.local
 	case s.ns.clusterMode || !c.mayRoute():
 		return false
 	case refusal != noRefusal:
 		return spansShards
-	case c.cmd.Name == "exec" && (!s.multi.open || s.multi.aborted):
+	case c.cmd.isExec() && (!s.multi.open || s.multi.aborted):
 		return false
 	case c.cmd.Flags&family.FlagInMulti != 0: // EXEC and WATCH go where the keys are watched.
 		return !shard.local || s.primary.watches > 0
@@ -88,8 +85,8 @@ func (c *candidate) planRouted(p *planned) {
 	}
 	c.prepareScript(p) // This also caches the script of an EVAL.
 	switch {
-	case c.session.kind == sessionRouted:
-	case c.session.script.debug && strings.HasPrefix(c.cmd.Name, "eval"), p.script == nil && c.cmd.isEvalSHA(): // The command fails before it touches a key.
+	case c.session.kind.has(servesRouter):
+	case c.session.script.debug && c.cmd.Kind != family.KindFcall, p.script == nil && c.cmd.isEvalSHA(): // The command fails before it touches a key.
 		p.kind, p.shard = kindData, c.session.ns.shards.first
 	case p.script == nil && c.cmd.Flags&family.FlagReadOnly == 0:
 		p.flags |= family.FlagWrite
@@ -105,7 +102,7 @@ func (p *planned) needsOwnRound() bool {
 func (c *routeClient) execute(ctx context.Context, handle StoreHandle, cmds []redcon.Command, plan []planned) int {
 	e, s, first := c.ex, c.s, &plan[0]
 	settings := c.settings()
-	if first.cmd.Name == "flushdb" || first.cmd.Name == "flushall" {
+	if first.cmd.Kind == family.KindFlush {
 		settings.Flush = *c.newFlush(handle.Store())
 	}
 	handle.Release()
@@ -319,7 +316,7 @@ func endsConnection(reply []byte) bool {
 func (c *routeClient) writeReply(p *planned, args [][]byte, reply []byte) {
 	switch s := c.s; {
 	case s.isExec(p):
-		if slices.ContainsFunc(s.multi.cmds, switchesTracking) { // The routed session has tracked by the former mode.
+		if s.multi.switchesTracking() { // The routed session has tracked by the former mode.
 			defer s.tracking.InvalidateAll()
 		}
 		c.ex.finishForwardedExec(s, p, reply)

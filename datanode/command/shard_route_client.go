@@ -64,7 +64,7 @@ func (s *Session) AwaitsShards() bool { return s.conn.awaitsShards.Load() }
 func (c *routeClient) Open(ctx context.Context, v *tenant.View, group uint32, node string) (*multiplex.Stream, error) {
 	e, s, g := c.ex, c.s, &c.s.auth.grant
 	origin := &atollpb.RouteOrigin{SameNode: node == e.nodeID(), AnyRole: s.ns.clusterMode && node == e.nodeID()}
-	if s.kind == sessionAPI {
+	if s.kind.has(servesAdminAPI) {
 		origin.Api = &atollpb.RouteAPIGrant{NamespaceId: g.NamespaceID, Role: g.Role, SignedIn: s.auth.signedIn}
 	}
 	found, _ := e.routes.outages.LoadOrStore(group, new(outage.Tracker))
@@ -103,7 +103,7 @@ func (c *routeClient) Wait(ctx context.Context, blocked bool, until func(context
 func (c *routeClient) Gone() bool { return c.s.conn.closed.Load() || c.s.conn.drop }
 
 func (c *routeClient) MayAllocate(n int) bool {
-	if c.s.kind == sessionAPI { // Only its reply buffer is charged to a budget.
+	if c.s.kind.has(servesAdminAPI) { // Only its reply buffer is charged to a budget.
 		return c.s.Out.Reserve(c.s.route.router.Bytes() + n)
 	}
 	return c.s.Out.RequestMemory(n)

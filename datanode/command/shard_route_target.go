@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/position"
 	"github.com/atolldb/atoll/datanode/command/internal/route"
 	"github.com/atolldb/atoll/datanode/store"
@@ -86,7 +87,7 @@ func (e *Executor) admitRouted(s *Session, handle StoreHandle, args [][]byte) bo
 	if since := s.routeTarget.blockedSince; !since.IsZero() {
 		s.request.blockedSince, s.routeTarget.blockedSince = since, time.Time{}
 	}
-	if is(args[0], "wait") || is(args[0], "waitaof") {
+	if cmd := e.table.resolve(args); cmd != nil && cmd.isWait() {
 		// The client may have written through an earlier routed session, or through its own.
 		s.writes = sessionWrites{last: position.Applied(handle.Store())}
 	}
@@ -96,7 +97,7 @@ func (e *Executor) admitRouted(s *Session, handle StoreHandle, args [][]byte) bo
 // refuseRouted tells the Router that the command args and all later ones have not been executed, and ends the session.
 func (e *Executor) refuseRouted(s *Session, args [][]byte) {
 	notice := &atollpb.RouteNotice{Refused: true}
-	if e.removeWaiter(s); is(args[0], "xread") || is(args[0], "ts.read") {
+	if e.removeWaiter(s); e.table.resolve(args).has(family.TraitRelativeStart) {
 		notice.BlockedArgs = s.request.args
 	}
 	s.Out.Raw(route.EncodeNotice(notice))

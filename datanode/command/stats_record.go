@@ -57,7 +57,7 @@ func (n *nodeStats) countCommands(s *Session, plan []planned, each time.Duration
 // usageCounters returns the counters of the session's namespace, or nil if the session's commands don't count there.
 // If a replica has forwarded a command, the replica counts it for the namespace.
 func (s *Session) usageCounters() *stats.Namespace {
-	if s.ns.state == nil || !s.kind.countsTowardsUsage() {
+	if s.ns.state == nil || !s.kind.has(countsTowardsUsage) {
 		return nil
 	}
 	return &s.ns.state.counters
@@ -85,7 +85,7 @@ func (s *Session) noteExecuted(last *command, executed int) {
 	if executed == 0 {
 		return
 	}
-	if s.ns.state != nil && s.kind != sessionRouted {
+	if s.ns.state != nil && !s.kind.has(servesRouter) {
 		s.ns.state.counters.Add(stats.Commands, uint64(executed))
 	}
 	if s.activity.lastCommand.Load() != last {
@@ -119,7 +119,7 @@ func (n *nodeStats) countTraffic(s *Session, cmds []redcon.Command, out, refused
 		return
 	}
 	st.usage.MarkForReport()
-	if !s.kind.countsTowardsUsage() {
+	if !s.kind.has(countsTowardsUsage) {
 		return
 	}
 	in := 0
@@ -183,7 +183,7 @@ func (n *nodeStats) recordDuration(c *Ctx, p *planned) {
 	case p.repeated:
 	case c.waiter != nil: // The blocked client's own session records the sum of all attempts.
 		c.waiter.Call.spent += took
-	case p.kind == kindStandalone && (p.flags&family.FlagBlocking != 0 || p.cmd.Name == "exec"):
+	case p.kind == kindStandalone && (p.flags&family.FlagBlocking != 0 || p.cmd.isExec()):
 		// Waiting doesn't count as slow, and the commands of EXEC are recorded individually.
 	default:
 		if took = c.Session.accumulateExecTime(took); int64(took) >= c.slowThreshold {

@@ -43,7 +43,7 @@ func checkPermissions(c *candidate) string {
 // precede the quota check, which reads those keys. As in Redis, the error is the command's own, so MULTI still queues the command.
 func checkSortPatterns(c *candidate) string {
 	s := c.session
-	if c.cmd.Name != "sort" && c.cmd.Name != "sort_ro" || s.multi.open && !s.multi.running || s.auth.grant.Rules.AllowsAllKeys(acl.Read) {
+	if c.cmd.Kind != family.KindSort || s.multi.open && !s.multi.running || s.auth.grant.Rules.AllowsAllKeys(acl.Read) {
 		return ""
 	}
 	refusal := family.DenySortPatterns(&c.cmd.Spec, c.args)
@@ -62,13 +62,13 @@ func (c *candidate) ruleDenial() permission.Denial {
 	if d.Reason == permission.Allowed || c.exemptFromRules(d) {
 		return permission.Denial{}
 	}
-	if d.Reason != permission.Command || !s.kind.forwarded() && s.kind != sessionRouted || s.script.running { // No replica has checked the commands inside IMPORT APPLY.
+	if d.Reason != permission.Command || !s.kind.has(secondSession) || s.script.running { // No replica has checked the commands inside IMPORT APPLY.
 		return d
 	}
-	switch cmd.Name { // The replica has checked its client's command, but sends these on its own account.
-	case "eval", "eval_ro": // An EVALSHA arrives as an EVAL (forward_scripts.go).
+	switch cmd.Kind { // The replica has checked its client's command, but sends these on its own account.
+	case family.KindEval: // An EVALSHA arrives as an EVAL (forward_scripts.go).
 		return c.ex.table.byName[strings.Replace(cmd.Name, "eval", "evalsha", 1)].needs.Check(rules, c.args, &s.keyPositions)
-	case "multi": // If it were refused, the transaction's commands would run one by one.
+	case family.KindMulti: // If it were refused, the transaction's commands would run one by one.
 		return permission.Denial{}
 	}
 	return d
@@ -108,7 +108,7 @@ type pendingDenial struct {
 // callers of the admin API who are only limited by their role.
 func (e *Executor) logDenial(sc *scratch, s *Session, d permission.Denial) {
 	g := &s.auth.grant
-	if d.Reason == permission.Allowed || g.IsAdmin() || s.kind == sessionAPI && g.Rules == nil {
+	if d.Reason == permission.Allowed || g.IsAdmin() || s.kind.has(servesAdminAPI) && g.Rules == nil {
 		return
 	}
 	sc.denials = append(sc.denials, pendingDenial{g.NamespaceID, s.denialEvent(d, acluser.NameOf(g), e.env.NowMS())})

@@ -2,7 +2,6 @@ package command
 
 import (
 	"errors"
-	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/tracking"
@@ -42,7 +41,7 @@ func (c *command) readsCacheableKeys() bool {
 
 // resetClientCaching clears the effect of CLIENT CACHING after the command or transaction that it applied to.
 func (s *Session) resetClientCaching(cmd *command) {
-	if s.tracking.Caching && !s.multi.open && !s.attemptStopped() && (cmd == nil || !strings.HasPrefix(cmd.full, "client|")) {
+	if s.tracking.Caching && !s.multi.open && !s.attemptStopped() && !cmd.has(family.TraitKeepsCaching) {
 		s.tracking.Caching = false
 	}
 }

@@ -2,7 +2,6 @@ package command
 
 import (
 	"context"
-	"slices"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/tracking"
@@ -23,7 +22,7 @@ type trackedCall struct {
 // beginTrackedCall prepares client-side caching for commands that are about to be forwarded. It returns nil if the client
 // doesn't track keys. Otherwise the caller must call beforeReply and afterReply.
 func (e *Executor) beginTrackedCall(s *Session, plan []planned, cmds []redcon.Command) *trackedCall {
-	mode, switches := s.tracking.Mode(), s.isExec(&plan[0]) && slices.ContainsFunc(s.multi.cmds, switchesTracking)
+	mode, switches := s.tracking.Mode(), s.isExec(&plan[0]) && s.multi.switchesTracking()
 	if mode == nil && !switches {
 		return nil
 	}
@@ -39,11 +38,8 @@ func (e *Executor) beginTrackedCall(s *Session, plan []planned, cmds []redcon.Co
 	return c
 }
 
-// switchesTracking reports whether cmd is CLIENT TRACKING or CLIENT CACHING, which may change which of a transaction's
-// reads are tracked.
-func switchesTracking(cmd redcon.Command) bool {
-	return len(cmd.Args) > 1 && is(cmd.Args[0], "client") && (is(cmd.Args[1], "tracking") || is(cmd.Args[1], "caching"))
-}
+// switchesTracking reports whether a queued command may change which of the transaction's reads are tracked.
+func (t *transaction) switchesTracking() bool { return t.traits&family.TraitSwitchesTracking != 0 }
 
 // mayReadTrackedKeys reports whether command i may read keys that the client caches.
 func (c *trackedCall) mayReadTrackedKeys(i int) bool {

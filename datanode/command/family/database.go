@@ -12,15 +12,15 @@ const errMoveX = Error("ERR MOVEX is not supported, because no command may reach
 func databaseSpecs() []Spec {
 	return []Spec{
 		// DBSIZE must run in a batch of its own, because the key count doesn't include a batch's uncommitted writes.
-		{Name: "dbsize", Arity: 1, Flags: flagsReadFast, Since: "1.0.0", Summary: "Counts the keys of the selected database.", Run: onData(dbsizeCommand), Subs: []Spec{
+		{Name: "dbsize", Arity: 1, Traits: TraitAddressesNode | TraitAPI, Flags: flagsReadFast, Since: "1.0.0", Summary: "Counts the keys of the selected database.", Run: onData(dbsizeCommand), Subs: []Spec{
 			Help("none"),
 			{Name: "scan", Arity: 2, Flags: flagsReadFast, Since: "none", Summary: "Does nothing. In Kvrocks it recounts the keys, but Atoll's DBSIZE is always exact.", Run: func(c *Ctx) { c.Out.OK() }},
 		}},
-		{Name: "flushall", Arity: -1, Flags: FlagWrite | FlagExclusive, Since: "1.0.0", Summary: "Deletes every key of the namespace, in all databases.", Run: onData(flushallCommand)},
-		{Name: "flushdb", Arity: -1, Flags: FlagWrite | FlagExclusive, Since: "1.0.0", Summary: "Deletes every key of the selected database.", Run: onData(flushdbCommand)},
+		{Name: "flushall", Arity: -1, Kind: KindFlush, Traits: TraitAddressesNode, Flags: FlagWrite | FlagExclusive, Since: "1.0.0", Summary: "Deletes every key of the namespace, in all databases.", Run: onData(flushallCommand)},
+		{Name: "flushdb", Arity: -1, Kind: KindFlush, Traits: TraitAddressesNode, Flags: FlagWrite | FlagExclusive, Since: "1.0.0", Summary: "Deletes every key of the selected database.", Run: onData(flushdbCommand)},
 		{Name: "movex", Arity: 3, Flags: FlagSession, Since: "none", Summary: "Always fails. In Kvrocks it moves a key to another namespace.", Run: func(c *Ctx) { c.fail(errMoveX) }},
-		{Name: "unflush", Arity: -1, Flags: FlagWrite | FlagExclusive, Since: "none", Summary: "Recovers the data that FLUSHALL or FLUSHDB deleted.", Run: onData(unflushCommand), Exchange: unflushExchange, CountsKeys: true},
-		{Name: "swapdb", Arity: 3, Flags: FlagWrite | FlagFast | FlagExclusive, Since: "4.0.0", Summary: "Exchanges the contents of two databases, for all clients at once.", Run: onData(swapdbCommand)},
+		{Name: "unflush", Arity: -1, Kind: KindUnflush, Traits: TraitAddressesNode, Flags: FlagWrite | FlagExclusive, Since: "none", Summary: "Recovers the data that FLUSHALL or FLUSHDB deleted.", Run: onData(unflushCommand), Exchange: unflushExchange, CountsKeys: true},
+		{Name: "swapdb", Arity: 3, Kind: KindSwapDB, Traits: TraitAddressesNode, Flags: FlagWrite | FlagFast | FlagExclusive, Since: "4.0.0", Summary: "Exchanges the contents of two databases, for all clients at once.", Run: onData(swapdbCommand)},
 	}
 }
 

@@ -24,7 +24,7 @@ func jsonSpecs() []Spec {
 		{Name: "json.arrpop", Arity: -2, Flags: flagsWrite, Keys: At("1 RW access delete"), Summary: "Removes and returns one element of JSON arrays, by default the last.", Run: onJSON(jsonArrPop)},
 		{Name: "json.arrtrim", Arity: 5, Flags: flagsWrite, Keys: At("1 RW delete"), Summary: "Keeps only a range of the elements of JSON arrays.", Run: onJSON(jsonArrTrim)},
 		{Name: "json.clear", Arity: -2, Flags: flagsWrite, Keys: At("1 RW delete"), Summary: "Empties JSON arrays and objects, and sets numbers to 0.", Run: onJSON(jsonClear)},
-		{Name: "json.debug", Arity: -2, Flags: flagsRead, Keys: At("2 RO"), Summary: "Returns the sizes of JSON values in bytes.", Run: onJSON(jsonDebug)},
+		{Name: "json.debug", Arity: -2, Traits: TraitAPI, Flags: flagsRead, Keys: At("2 RO"), Summary: "Returns the sizes of JSON values in bytes.", Run: onJSON(jsonDebug)},
 		{Name: "json.del", Arity: -2, Flags: flagsWrite, Keys: At("1 RW delete"), Summary: "Deletes JSON values, by default the whole document.", Run: onJSON(jsonDel)},
 		{Name: "json.forget", Arity: -2, Flags: flagsWrite, Keys: At("1 RW delete"), Summary: "Another name of JSON.DEL.", Run: onJSON(jsonDel)},
 		{Name: "json.get", Arity: -2, Flags: flagsRead, Keys: read, Summary: "Reads values of a JSON document as text.", Run: onJSON(jsonGet)},

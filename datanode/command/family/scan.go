@@ -11,9 +11,9 @@ import (
 
 func scanSpecs() []Spec {
 	return []Spec{
-		{Name: "keys", Arity: 2, Flags: flagsRead, Since: "1.0.0", Summary: "Lists the keys that match a pattern.", Run: onData(keysCommand)},
-		{Name: "randomkey", Arity: 1, Flags: flagsRead, Since: "1.0.0", Summary: "Picks a key at random.", Run: onData(randomkeyCommand)},
-		{Name: "scan", Arity: -2, Flags: flagsRead, Since: "2.8.0", Summary: "Lists keys incrementally, with a cursor.", Run: onData(scanCommand)},
+		{Name: "keys", Arity: 2, Traits: TraitAddressesNode | TraitInspects, Flags: flagsRead, Since: "1.0.0", Summary: "Lists the keys that match a pattern.", Run: onData(keysCommand)},
+		{Name: "randomkey", Arity: 1, Traits: TraitAddressesNode | TraitInspects, Flags: flagsRead, Since: "1.0.0", Summary: "Picks a key at random.", Run: onData(randomkeyCommand)},
+		{Name: "scan", Arity: -2, Traits: TraitAddressesNode | TraitInspects, Flags: flagsRead, Since: "2.8.0", Summary: "Lists keys incrementally, with a cursor.", Run: onData(scanCommand)},
 	}
 }
 

@@ -97,10 +97,12 @@ type Spec struct {
 	Name string
 	// Arity is the number of arguments, including the command's name and a subcommand's name. As in Redis, -n means at
 	// least n.
-	Arity int
-	Flags Flags
-	Scope Scope
-	Keys  Keys
+	Arity  int
+	Flags  Flags
+	Kind   Kind
+	Traits Traits
+	Scope  Scope
+	Keys   Keys
 	// Names locates the arguments that may become names of members, fields, groups or consumers, whose length is
 	// limited. It may include scores and options, which are short anyway.
 	Names Keys

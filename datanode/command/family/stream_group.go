@@ -13,7 +13,7 @@ func streamGroupSpecs() []Spec {
 		{Name: "xackdel", Arity: -6, Flags: flagsWriteFast, Keys: At("1 RW update delete"), Since: "8.2.0", Summary: "Acknowledges entries and deletes them from the stream.", Run: onData(xackdelCommand)},
 		{Name: "xautoclaim", Arity: -6, Flags: flagsWriteFast, Keys: At("1 RW delete"), Names: At("3"), Since: "6.2.0", Summary: "Transfers entries that have been pending for too long to a consumer.", Run: onData(xautoclaimCommand)},
 		{Name: "xclaim", Arity: -6, Flags: flagsWriteFast, Keys: At("1 RW update"), Names: At("3"), Since: "5.0.0", Summary: "Transfers pending entries to a consumer, by id.", Run: onData(xclaimCommand)},
-		{Name: "xgroup", Arity: -2, Since: "5.0.0", Summary: "Subcommands that change consumer groups.", Subs: []Spec{
+		{Name: "xgroup", Arity: -2, Traits: TraitAPI, Since: "5.0.0", Summary: "Subcommands that change consumer groups.", Subs: []Spec{
 			{Name: "create", Arity: -5, Flags: flagsGrow, Keys: At("2 RW insert"), Names: At("3"), Since: "5.0.0", Summary: "Adds a consumer group to a stream, and optionally creates the stream.", Run: onData(xgroupCreateCommand)},
 			{Name: "createconsumer", Arity: 5, Flags: flagsGrow, Keys: At("2 RW insert"), Names: At("3..4"), Since: "6.2.0", Summary: "Adds a consumer to a group.", Run: onData(xgroupCreateconsumerCommand), Unsent: createconsumerUnsent},
 			{Name: "delconsumer", Arity: 5, Flags: flagsWrite, Keys: At("2 RW delete"), Since: "5.0.0", Summary: "Removes a consumer and discards its pending entries.", Run: onData(xgroupDelconsumerCommand)},

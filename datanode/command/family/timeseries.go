@@ -23,7 +23,7 @@ func timeSeriesSpecs() []Spec {
 		{Name: "ts.get", Arity: -2, Flags: flagsReadFast, Keys: reads, Since: "8.0.0", Summary: "Returns the last sample of a time series.", Run: onSeries(tsGetCommand)},
 		{Name: "ts.incrby", Arity: -3, Flags: flagsGrow, Keys: writes, Since: "8.0.0", Summary: "Adds a sample that is greater than the last one by a given amount.", Run: onSeries(tsIncrByCommand), Unsent: tsCreateUnsent},
 		{Name: "ts.info", Arity: -2, Flags: flagsReadFast, Keys: reads, Since: "8.0.0", Summary: "Returns the size, options, labels and rules of a time series.", Run: onSeries(tsInfoCommand)},
-		{Name: "ts.madd", Arity: -4, Flags: flagsGrow, Keys: At("1..-1%3 RW insert"), Since: "8.0.0", Summary: "Adds samples to existing time series.", Run: onSeries(tsMAddCommand), Unsent: tsMAddUnsent, CountsKeys: true},
+		{Name: "ts.madd", Arity: -4, Traits: TraitItemErrors, Flags: flagsGrow, Keys: At("1..-1%3 RW insert"), Since: "8.0.0", Summary: "Adds samples to existing time series.", Run: onSeries(tsMAddCommand), Unsent: tsMAddUnsent, CountsKeys: true},
 	}
 }
 

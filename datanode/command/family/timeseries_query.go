@@ -28,7 +28,7 @@ func timeSeriesQuerySpecs() []Spec {
 		{Name: "ts.revrange", Arity: -4, Flags: flagsRead, Keys: key, Since: "8.0.0", Summary: "Lists or aggregates the samples between two times, newest first.", Run: onSeriesQuery(tsRangeCommand)},
 		{Name: "ts.nrange", Arity: -5, Flags: flagsRead, Keys: keys, Since: "8.10.0", Summary: "Joins the ranges of several series by timestamp.", Run: onSeriesQuery(tsNRangeCommand)},
 		{Name: "ts.nrevrange", Arity: -5, Flags: flagsRead, Keys: keys, Since: "8.10.0", Summary: "Joins the ranges of several series by timestamp, newest first.", Run: onSeriesQuery(tsNRangeCommand)},
-		{Name: "ts.read", Arity: -3, Flags: flagsRead | FlagBlocking, Keys: key, Since: "8.10.0", Summary: "Reads the samples from a time on, and optionally blocks until there are enough.", Run: onSeriesQuery(tsReadCommand), Waits: tsReadWaits},
+		{Name: "ts.read", Arity: -3, Traits: TraitRelativeStart, Flags: flagsRead | FlagBlocking, Keys: key, Since: "8.10.0", Summary: "Reads the samples from a time on, and optionally blocks until there are enough.", Run: onSeriesQuery(tsReadCommand), Waits: tsReadWaits},
 		{Name: "ts.mrange", Arity: -4, Flags: flagsRead, Since: "8.0.0", Summary: "Returns a range of each series that matches a filter, or of each group of them.", Run: onSeriesQuery(tsMRangeCommand)},
 		{Name: "ts.mrevrange", Arity: -4, Flags: flagsRead, Since: "8.0.0", Summary: "Returns a range of each series that matches a filter, or of each group of them, newest first.", Run: onSeriesQuery(tsMRangeCommand)},
 		{Name: "ts.mget", Arity: -3, Flags: flagsRead, Since: "8.0.0", Summary: "Returns the last sample of each series that matches a filter.", Run: onSeriesQuery(tsMGetCommand)},

@@ -29,14 +29,14 @@ const (
 type Rule struct {
 	Kind Kind
 	Name string // For error replies.
-	keys *family.Keys
+	Spec *family.Spec
 	// pattern returns the pattern to which a call of the kind AllKeys is confined. It is nil if the command has none.
 	pattern func(args [][]byte) []byte
 }
 
 // RuleOf returns the rule of a command. full is its name, such as "function|load".
 func RuleOf(spec *family.Spec, full string) Rule {
-	r := Rule{Name: strings.ToUpper(strings.ReplaceAll(full, "|", " ")), keys: &spec.Keys}
+	r := Rule{Name: strings.ToUpper(strings.ReplaceAll(full, "|", " ")), Spec: spec}
 	switch full {
 	case "mget", "mset", "del", "unlink", "exists", "touch", "ts.madd":
 		r.Kind = Divisible
@@ -135,10 +135,10 @@ func (s *Span) Add(r *Rule, args [][]byte, o Options, positions *[]int) {
 		}
 		return
 	case r.Kind == OneKey:
-		s.addKey(args[r.keys.First], o)
+		s.addKey(args[r.Spec.Keys.First], o)
 		return
 	}
-	*positions = r.keys.Positions(args, (*positions)[:0])
+	*positions = r.Spec.Keys.Positions(args, (*positions)[:0])
 	for _, at := range *positions {
 		s.addKey(args[at], o)
 	}
