@@ -1,8 +1,14 @@
 package command
 
 import (
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/tidwall/redcon"
 )
 
@@ -11,9 +17,9 @@ import (
 // A request is a command, a whole transaction or a whole script. Whether it runs here and now is decided in this file,
 // for every kind of session, against one view and before any lock is taken. admit asks three questions in turn:
 //
-//  1. route: is the session's token valid, and is this the node for the session? If not, the session ends, is handed
+//  1. admitSession: is the session's token valid, and is this the node for the session? If not, the session ends, is handed
 //     off, or waits for its primary.
-//  2. plan (batch_plan.go): does each command pass its prechecks, and does it run here or on the primary? A command that
+//  2. plan (batch_plan.go): does each command pass its prechecks, and where does it run (route.go)? A command that
 //     doesn't pass stays in the plan with its refusal, so that the replies keep their order.
 //  3. countRunnableOrDelay: must the first command wait?
 //
@@ -73,9 +79,41 @@ func (e *Executor) admitSession(s *Session, handle StoreHandle, args [][]byte) b
 	case s.auth.grant.NamespaceID != namespace: // A client without a token has entered the default namespace, and needs its handle.
 		s.stopAttempt(replan)
 	default:
-		return !s.mayBeOnWrongNode(handle) || !e.handOffOrHoldBefore(s, args)
+		return e.applySessionRoute(s, e.routeSession(s, handle, args))
 	}
 	return false
+}
+
+// applySessionRoute acts on the result of routeSession.
+func (e *Executor) applySessionRoute(s *Session, to target) (runsHere bool) {
+	switch to {
+	case toOwner:
+		s.handOffTo(s.auth.grant)
+		return false
+	case toNextOwner:
+		s.holdForMove(nil)
+		return false
+	case toNextPrimary:
+		return !e.holdForPrimary(s)
+	default:
+		return true
+	}
+}
+
+// applyRoute acts on the destination of a command that has joined a batch. batchShard is the first shard that a command of the batch
+// needs, or nil.
+func (e *Executor) applyRoute(s *Session, d *destination, batchShard *activeShard) {
+	if batchShard != nil {
+		s.bindShard(batchShard)
+	} else if d.shard != nil {
+		s.bindShard(d.shard)
+	}
+	if d.subscribes {
+		s.clusterSubscriber.Store(true)
+	}
+	if d.disconnect {
+		e.disconnector.CloseSoon(s, e.env.Clock())
+	}
 }
 
 // refuseWhileLoading takes the place of admit on a node that has no data to serve, and returns the number of commands
@@ -163,4 +201,43 @@ func (e *Executor) delayStandaloneIfNeeded(s *Session, handle StoreHandle, plan 
 func refuseFirst(plan []planned, refusal Error) int {
 	plan[0].kind, plan[0].refusal = kindRefused, string(refusal)
 	return 1
+}
+
+// redirectDelay is how long a node that is about to become a namespace's primary holds a command before it redirects.
+const redirectDelay = 250 * time.Millisecond
+
+// holdIfBecomingPrimary makes the session wait for the next view if the plan redirects a command although this node is about to
+// become the namespace's primary, and reports whether it has done so.
+//
+// Nodes learn of a switchover or a move at slightly different times. If the old primary learns first, the two nodes
+// send clients to each other, and a client uses up its few redirections within a millisecond.
+func (e *Executor) holdIfBecomingPrimary(s *Session, handle StoreHandle, plan []planned) (waits bool) {
+	if !slices.ContainsFunc(plan, func(p planned) bool { return e.nodeMayBecomePrimary(s, handle, p.refusal) }) {
+		return false
+	}
+	waited := s.request.waited(e.env.Clock())
+	if _, givesUp := e.waitLimitReached(s, waitRedirect, waited); givesUp {
+		return false
+	}
+	if s.stopAttemptUntil(waitRedirect, e.node.Changed(), noDeadline, waited); handle.Newest() != handle.View() {
+		s.stopAttempt(replan)
+	}
+	return true
+}
+
+// nodeMayBecomePrimary reports whether refusal is a redirection for a slot that a move, a split or a switchover in progress would bring
+// to this node.
+func (e *Executor) nodeMayBecomePrimary(s *Session, handle StoreHandle, refusal string) bool {
+	target, moved := strings.CutPrefix(refusal, movedPrefix)
+	if !moved {
+		return false
+	}
+	number, _, _ := strings.Cut(target, " ")
+	if slot, _ := strconv.Atoi(number); !s.ns.shards.ofSlot(slot).local {
+		return handle.Primary() && slices.ContainsFunc(s.ns.shards.of.AllShards(), func(shard placement.Shard) bool {
+			return shard.Slots.Contains(slot) && shard.Placement.GetMove().GetTarget() == e.groupID()
+		})
+	}
+	p := handle.Group().GetPromotion()
+	return p != nil && p.GetTarget() == e.node.Facts().NodeID
 }

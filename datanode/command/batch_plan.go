@@ -23,7 +23,7 @@ type planned struct {
 	monitored     bool           // The command has already been sent to MONITOR clients.
 	repeated      bool           // The command has run in a discarded batch, which has logged it and charged its rates.
 	unshardable   bool           // The command has run a script that a sharded namespace would have aborted.
-	slot          int16          // For kindRouted, see candidate.routedSlot.
+	slot          int16          // For kindRouted, see destination.slot.
 	shard         *activeShard   // Set if the command needs a certain shard of a sharded namespace.
 	end           int            // Offset in the reply buffer at which the command's reply ends.
 	script        *script.Script // The Lua script or function that the command runs. If it is nil, refusal may say why.
@@ -55,14 +55,16 @@ func (c *candidate) planCommand() planned {
 		return p // The zero kind is kindRefused.
 	}
 	p.flags = c.flags(c.store) // This reads the arguments, so it must follow the arity check.
-	p.shard = c.shard
+	if c.dest.needsShard {
+		p.shard = c.dest.shard
+	}
 	multi := &c.session.multi
 	switch {
-	case c.routed:
+	case c.dest.target == toRouter:
 		c.planRouted(&p)
-	case c.inPrimarySession:
+	case c.dest.target == toPrimarySession:
 		p.kind = kindPrimarySession
-	case c.forward:
+	case c.dest.target == toPrimary, c.dest.target == toGoroutine: // A Batcher refuses this kind.
 		p.kind = kindForward
 	case multi.open && !multi.running && c.cmd.Flags&family.FlagInMulti == 0:
 		p.kind, p.shard = kindQueue, nil
@@ -73,7 +75,8 @@ func (c *candidate) planCommand() planned {
 	default:
 		if p.kind = kindData; c.cmd.Flags&family.FlagScript != 0 {
 			c.prepareScript(&p)
-			if c.session.kind.has(servesRouter) && p.script == nil && c.cmd.isEvalSHA() && !multi.running { // The Router then sends the source.
+			unknown := p.script == nil && c.cmd.isEvalSHA()
+			if unknown && c.session.kind.has(servesRouter) && !multi.running { // The Router then sends the source.
 				p.kind = kindRouted
 			}
 		}
@@ -84,44 +87,61 @@ func (c *candidate) planCommand() planned {
 // plan checks the leading commands of cmds, and appends those that can form one batch to dst. It stops before a command
 // that can't join the batch, after limit commands, or when the batch has reached its size limit.
 func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHandle, cmds []redcon.Command, limit int) []planned {
-	bytes, primary, writeRefusal := 0, handle.Primary(), storeWriteRefusal(handle.Store())
+	data, primary := handle.Store(), handle.Primary()
+	writeRefusal := storeWriteRefusal(data)
+	bytes := 0
 	var shards plannedShards
 	for i := range cmds {
-		*c = candidate{ex: e, session: s, args: cmds[i].Args, store: handle.Store(), handle: handle, primary: primary, writeRefusal: writeRefusal}
+		*c = candidate{ex: e, session: s, args: cmds[i].Args, store: data, handle: handle, primary: primary, writeRefusal: writeRefusal}
 		c.followsRouted = i > 0 && dst[0].kind == kindRouted
 		p := c.planCommand()
-		alone := s.runsAlone(&p)
 		if s.isExec(&p) && (s.multi.writes || e.pauses.Any() && c.queuedMayWrite()) {
 			p.flags |= family.FlagWrite // CLIENT PAUSE WRITE must delay this EXEC.
 		}
-		// Two kinds of command must be the first of their batch. WATCH must start after the earlier writes are
-		// committed, and a command that may wait must let the earlier replies be sent first.
-		first := p.mayBlock(cmds[i].Args) || p.flags&family.FlagWatch != 0
-		if i > 0 && (alone || first || (p.kind == kindForward) != (dst[0].kind == kindForward) || (p.kind == kindRouted) != c.followsRouted) {
+		alone := s.runsAlone(&p) || p.mayBlock(c.args) // The earlier replies are sent before a command waits.
+		if i > 0 && (alone || !p.mayFollow(&dst[0])) {
 			break
-		}
-		if i > 0 && dst[0].flags&family.FlagWatch != 0 && p.flags&family.FlagWrite != 0 {
-			break // A batch of writes may already have other connections' writes, which WATCH would take for later ones.
 		}
 		if p.shard != nil && !shards.add(&p, bytes < sharedBatchBytesMax && !s.room.active) {
 			break
 		}
+		e.applyRoute(s, &c.dest, shards.first)
 		if i == retainCommands { // Save a long pipeline the steps in which append would grow its plan.
 			dst = slices.Grow(dst, min(len(cmds), limit, sharedBatchCommandsMax)-i)
 		}
 		dst = append(dst, p)
 		bytes += len(cmds[i].Raw)
-		endsMulti := p.kind == kindRefused && p.cmd.isExec() // The next commands must not be queued.
-		if alone || endsMulti || p.mayBlock(cmds[i].Args) || len(dst) >= limit || bytes >= e.limits.RunBytes || s.output.mode == replySkipping ||
-			s.ns.sharded && s.request.gaveUp != noRefusal { // The next command's shard may be available.
+		full := len(dst) >= limit || bytes >= e.limits.RunBytes
+		if alone || full || s.endsBatch(&p) {
 			break
 		}
 	}
-	if shards.first != nil { // The prechecks of a later command may have chosen another.
-		s.bindShard(shards.first)
-	}
 	*c = candidate{} // Drop the arguments, which would keep the connection's buffer alive.
 	return dst
+}
+
+// mayFollow reports whether the planned command may join a batch that begins with first.
+func (p *planned) mayFollow(first *planned) bool {
+	if p.flags&family.FlagWatch != 0 { // WATCH must start after the earlier writes are committed.
+		return false
+	}
+	if first.flags&family.FlagWatch != 0 && p.flags&family.FlagWrite != 0 {
+		return false // A batch of writes may already have other connections' writes, which WATCH would take for later ones.
+	}
+	return p.kind == first.kind || !p.kind.leavesNode() && !first.kind.leavesNode()
+}
+
+func (k kind) leavesNode() bool { return k == kindForward || k == kindRouted }
+
+// endsBatch reports whether the session's next command can only be planned once p has its reply.
+func (s *Session) endsBatch(p *planned) bool {
+	if p.kind == kindRefused && p.cmd.isExec() { // The next commands must not be queued.
+		return true
+	}
+	if s.ns.sharded && s.request.gaveUp != noRefusal { // The next command's shard may be available.
+		return true
+	}
+	return s.output.mode == replySkipping
 }
 
 // runsAlone reports whether the planned command can't share a batch with the session's other commands.
@@ -144,7 +164,12 @@ func (s *Session) runsAlone(p *planned) bool {
 
 // mayBlock reports whether a planned command may block, or streams its reply to the connection itself.
 func (p *planned) mayBlock(args [][]byte) bool {
-	return (p.kind == kindStandalone || p.kind == kindPrimarySession || p.kind == kindData || p.kind == kindRouted) && (p.cmd.MayBlock(args) || p.cmd.Flags&family.FlagStreams != 0)
+	switch p.kind {
+	case kindStandalone, kindPrimarySession, kindData, kindRouted:
+		return p.cmd.MayBlock(args) || p.cmd.Flags&family.FlagStreams != 0
+	default:
+		return false
+	}
 }
 
 // isExec reports whether a planned command is the EXEC of the session's open MULTI.
@@ -220,4 +245,24 @@ func usesData(plan []planned) bool {
 		}
 	}
 	return false
+}
+
+// planRouted completes the plan of a request that goes to the Router.
+func (c *candidate) planRouted(p *planned) {
+	if p.kind, p.slot = kindRouted, c.dest.slot; c.cmd.Flags&family.FlagScript == 0 {
+		return
+	}
+	c.prepareScript(p) // This also caches the script of an EVAL.
+	switch {
+	case c.session.kind.has(servesRouter):
+	case c.session.script.debug && c.cmd.Kind != family.KindFcall, p.script == nil && c.cmd.isEvalSHA(): // The command fails before it touches a key.
+		p.kind, p.shard = kindData, c.session.ns.shards.first
+	case p.script == nil && c.cmd.Flags&family.FlagReadOnly == 0:
+		p.flags |= family.FlagWrite
+	}
+}
+
+// needsOwnRound reports whether a routed request can't be sent together with others.
+func (p *planned) needsOwnRound() bool {
+	return p.kind == kindRouted && (p.cmd.Flags&family.FlagInMulti != 0 || !p.cmd.Keys.MayHaveKeys())
 }

@@ -53,7 +53,7 @@ func (c *candidate) queuedMayWrite() bool {
 		case q.cmd.Flags&family.FlagNotes != 0:
 			return true
 		case q.cmd.Flags&(family.FlagScript|family.FlagReadOnly) == family.FlagScript:
-			if found, _ := q.findScript(); found == nil || found.Flags&script.NoWrites == 0 {
+			if found, _ := q.findScript(c.dest.shard); found == nil || found.Flags&script.NoWrites == 0 {
 				return true
 			}
 		}

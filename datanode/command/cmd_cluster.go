@@ -11,7 +11,7 @@ import (
 )
 
 // CLUSTER describes each group that owns shards of the session's namespace as one shard of a Redis Cluster. Package clustercmd
-// has the subcommands, and cmd_cluster_routing.go has the redirections.
+// has the subcommands, and route_cluster.go has the redirections.
 
 func clusterModeSpecs() []family.Spec {
 	connection := func(name, summary string, more family.Flags, run func(*Session)) family.Spec {

@@ -21,13 +21,6 @@ func (c *command) usesNonShardChannels() bool {
 // channelsSpanGroups reports whether all nodes relay messages to other groups.
 func (b *boundNamespace) channelsSpanGroups() bool { return b.format >= rpc.FormatClusterPubSub }
 
-// noteClusterSubscriber records that a session in cluster mode is about to subscribe, if cmd does that.
-func (s *Session) noteClusterSubscriber(cmd *command) {
-	if cmd.subscribes() && s.ns.channelsSpanGroups() && !s.handoff.balanced {
-		s.clusterSubscriber.Store(true)
-	}
-}
-
 // hasOwnerOnlySubscriptions reports whether the session has subscriptions that only the owner of its namespace ns can serve. In
 // cluster mode, shard channels don't count, because followShards ends them when their slots leave. Any goroutine may call it.
 func (s *Session) hasOwnerOnlySubscriptions(ns *tenant.Namespace) bool {
@@ -51,4 +44,9 @@ func (e *Executor) closeStrandedSubscribers(st *namespaceState, ns *tenant.Names
 			s.Close()
 		}
 	}
+}
+
+// subscribesInPlace reports whether a subscription that a session in cluster mode makes now stays on this node after a move.
+func (s *Session) subscribesInPlace() bool {
+	return !s.multi.running && s.ns.channelsSpanGroups() && !s.handoff.balanced
 }

@@ -3,6 +3,7 @@ package command
 import (
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/arg"
@@ -251,4 +252,19 @@ func bit(b bool) int64 {
 		return 1
 	}
 	return 0
+}
+
+// checkCrossDBInClusterMode refuses, in cluster mode, the commands that involve a second database. As in Redis, they are queued
+// in a transaction and fail when it runs.
+func (c *candidate) checkCrossDBInClusterMode() string {
+	switch t := &c.session.multi; {
+	case t.open && !t.running:
+	case c.cmd.Kind == family.KindMove, c.cmd.Kind == family.KindSwapDB:
+		return "ERR " + strings.ToUpper(c.cmd.Name) + " is not allowed in cluster mode"
+	case c.cmd.Other != nil:
+		if db, ok := c.cmd.Other(c.args); ok && db != 0 {
+			return "ERR Copying to another database is not allowed in cluster mode"
+		}
+	}
+	return ""
 }

@@ -56,7 +56,7 @@ func scriptSpec(name, since, summary, keys string, more family.Flags, run func(*
 // prepareScript looks up or compiles the script of an EVAL or a similar command, and adds the flags that the script needs to
 // p. It runs before the batch takes its locks, so that no lock is held while a script is compiled.
 func (c *candidate) prepareScript(p *planned) {
-	s, err := c.findScript()
+	s, err := c.findScript(c.dest.shard)
 	if err != nil {
 		p.refusal = ErrorText(err)
 	}
@@ -67,7 +67,7 @@ func (c *candidate) prepareScript(p *planned) {
 		p.refusal = errScriptMayWrite
 	}
 	// This replica got the script only after it had decided not to forward the call. It can't run a script that writes.
-	if !c.primary && c.cmd.isEvalSHA() && c.scriptWrites() {
+	if !c.primary && c.cmd.isEvalSHA() && c.scriptWrites(c.dest.shard) {
 		p.refusal = string(script.ErrUnknown)
 	}
 	p.flags |= c.session.request.scriptFlags
@@ -84,11 +84,11 @@ func (c *candidate) prepareScript(p *planned) {
 
 // findScript returns the script or function that the call names, or compiles the script that the call contains. An
 // error is the command's reply.
-func (c *candidate) findScript() (*script.Script, error) {
+func (c *candidate) findScript(shard *activeShard) (*script.Script, error) {
 	known := &c.session.ns.state.scripts
 	switch c.cmd.Kind {
 	case family.KindFcall:
-		return c.findFunction(), nil
+		return c.findFunction(shard), nil
 	case family.KindEvalSHA:
 		if sha, ok := script.ParseSHA(c.args[1]); ok {
 			if s := known.Find(sha); s != nil {
@@ -109,12 +109,12 @@ const loopCompileBytesMax = 1 << 10
 
 // scriptWrites reports whether the called script may write, judging by its declared flags. If so, a replica forwards
 // the call to the primary.
-func (c *candidate) scriptWrites() bool {
+func (c *candidate) scriptWrites(shard *activeShard) bool {
 	if c.cmd.Flags&family.FlagReadOnly != 0 || !c.session.auth.grant.MayWrite() || c.session.script.debug {
 		return false
 	}
-	s, _ := c.findScript()
-	if s == nil && c.cmd.Kind == family.KindFcall && c.cachedFunctions() == nil {
+	s, _ := c.findScript(shard)
+	if s == nil && c.cmd.Kind == family.KindFcall && c.cachedFunctions(shard) == nil {
 		return false // The functions aren't cached yet. The call loads them, and is planned again if needed.
 	}
 	if s == nil && c.cmd.isEvalSHA() && !c.primary && !(c.session.multi.open && c.ex.limits.ForwardWrites) {

@@ -14,18 +14,19 @@ const (
 	errFunctionWrites  = Error("ERR Can not execute a script with write flag using *_ro command.")
 )
 
-// cachedFunctions returns the namespace's cached functions without reading the store, or nil if they aren't cached.
-func (c *candidate) cachedFunctions() *functions.Index {
+// cachedFunctions returns the namespace's cached functions without reading the store, or nil if they aren't cached. Each shard
+// has its own copy, and nil stands for the session's current shard.
+func (c *candidate) cachedFunctions(shard *activeShard) *functions.Index {
 	if c.store == nil {
 		return nil
 	}
-	return functions.Cached(c.session.namespaceIn(c.store))
+	return functions.Cached(c.session.shardIn(c.store, shard))
 }
 
 // findFunction returns the function that the call names, or nil if it isn't cached. The result is only used to plan the
 // locks: fcall looks the function up again once it holds them.
-func (c *candidate) findFunction() *script.Script {
-	if set := c.cachedFunctions(); set != nil {
+func (c *candidate) findFunction(shard *activeShard) *script.Script {
+	if set := c.cachedFunctions(shard); set != nil {
 		if f := set.Find(c.args[1]); f != nil {
 			return &f.Script
 		}

@@ -201,19 +201,11 @@ func (s *Session) discardMulti() {
 	}
 }
 
-// checkTransaction is the precheck for commands after MULTI. It refuses commands that aren't allowed in a transaction.
-// On a replica, it sends EXEC to the primary if a queued command must run there.
+// checkTransaction refuses commands that aren't allowed in a transaction.
 func checkTransaction(c *candidate) string {
 	t := &c.session.multi
-	switch {
-	case !t.open || t.running:
-	case c.cmd.Flags&family.FlagNoMulti != 0:
+	if t.open && !t.running && c.cmd.Flags&family.FlagNoMulti != 0 {
 		return string(errNoMulti)
-	case !c.cmd.isExec() || t.aborted || c.primary || !c.multiNeedsPrimary():
-	case !c.ex.limits.ForwardWrites || c.session.ns.sharded:
-		return string(errReadOnly)
-	default:
-		c.inPrimarySession = true
 	}
 	return ""
 }
@@ -362,7 +354,9 @@ func (e *Executor) planMulti(part *batchPart, handle StoreHandle) Error {
 			*p = planned{cmd: e.table.resolve(c.args), kind: kindAnswered, limitsChecked: true}
 			continue
 		}
-		switch *p = c.planCommand(); {
+		*p = c.planCommand()
+		e.applyRoute(s, &c.dest, nil)
+		switch {
 		case p.kind == kindRefused && !c.ownError && !t.committedOnPrimary():
 			c.logRefusal(s.scratch.get(), p.refusal)
 			e.flushDenials(s.scratch.get())

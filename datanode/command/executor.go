@@ -45,7 +45,8 @@ type Executor struct {
 	env               *Env
 	limits            Limits
 	log               *slog.Logger
-	prechecks         []precheck
+	beforeRouting     []precheck
+	afterRouting      []precheck
 	guard             *guess.Guard
 	exports           rdbexport.Limiter
 	stats             nodeStats
@@ -110,7 +111,9 @@ func NewExecutor(c Config) *Executor {
 		node: c.Node, table: NewTable(c.Specs), sessions: c.Sessions, env: c.Env, limits: *l,
 		log: c.Log, version: c.Version, shutdown: c.Shutdown, started: c.Env.Clock(), budget: budget.New(l.BudgetBytes),
 	}
-	e.prechecks, e.guard, e.routes.open = prechecks(), guess.NewGuard(), c.OpenRoute
+	e.beforeRouting, e.afterRouting = prechecks()
+	e.guard = guess.NewGuard()
+	e.routes.open = c.OpenRoute
 	e.nodeID = sync.OnceValue(func() string { return c.Node.Facts().NodeID })
 	if e.groupID = c.GroupID; e.groupID == nil {
 		e.groupID = func() uint32 { return placement.FirstGroup }

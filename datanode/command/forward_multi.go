@@ -7,25 +7,6 @@ import (
 	"github.com/atolldb/atoll/internal/respclient"
 )
 
-// multiNeedsPrimary reports whether the session's transaction must run on the primary: the session watches keys there, or a
-// queued command writes or blocks.
-func (c *candidate) multiNeedsPrimary() bool {
-	s := c.session
-	if s.primary.watches > 0 {
-		return true
-	}
-	for i := range s.multi.cmds {
-		q := candidate{ex: c.ex, session: s, args: s.multi.cmds[i].Args, store: c.store}
-		if q.cmd = c.ex.table.resolve(q.args); q.cmd == nil {
-			continue
-		}
-		if q.cmd.Flags&family.FlagWrite != 0 || q.cmd.Flags&family.FlagScript != 0 && q.scriptWrites() || q.cmd.MayBlock(q.args) {
-			return true
-		}
-	}
-	return false
-}
-
 // runsOnPrimary reports whether the primary executes this command when a replica forwards a transaction. The primary
 // executes the commands that use the store or may block. both is true if the replica executes the command as well. That
 // applies to SELECT, which must also change the client's own connection, and to PUBLISH, whose reply counts the

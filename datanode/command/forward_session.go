@@ -214,7 +214,7 @@ func (e *Executor) mayHaveWritten(s *Session, p *planned) bool {
 		if q.cmd = e.table.resolve(q.args); q.cmd == nil {
 			continue
 		}
-		if q.cmd.Kind == family.KindFcall && q.cmd.Flags&family.FlagReadOnly == 0 || q.cmd.Flags&family.FlagScript != 0 && q.scriptWrites() || writesOrPublishes(q.cmd.Flags) && !onlyReads(q.cmd, q.args) {
+		if q.cmd.Kind == family.KindFcall && q.cmd.Flags&family.FlagReadOnly == 0 || q.cmd.Flags&family.FlagScript != 0 && q.scriptWrites(nil) || writesOrPublishes(q.cmd.Flags) && !onlyReads(q.cmd, q.args) {
 			return true
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/position"
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -87,22 +86,6 @@ func (e *Executor) belongsElsewhere(s *Session, v *tenant.View, g *tenant.Grant)
 		return groupToFollow(v, g.NamespaceID, s.place.pinned).GetPrimary() != e.nodeID()
 	}
 	return s.handoff.allowed && ns.OwnerGroupID() != e.groupID() && !ns.ClusterMode && !s.Peer.Sentinel && !g.IsAnonymous() && !g.IsAdmin()
-}
-
-// handOffOrHoldBefore reports whether a misplaced session must leave this node or wait before the command args, and
-// prepares that. AUTH and the like are executed here, because they may send the session elsewhere.
-func (e *Executor) handOffOrHoldBefore(s *Session, args [][]byte) bool {
-	switch {
-	case s.kind.has(servesReplica):
-		s.holdForMove(nil)
-	case e.table.kindOf(args) == family.KindQuit, !s.multi.open && e.table.isAuthCommand(args):
-		return false
-	case e.belongsElsewhere(s, s.auth.view, &s.auth.grant):
-		s.handOffTo(s.auth.grant)
-	default:
-		return s.followsPrimary(&s.auth.grant) && e.holdForPrimary(s)
-	}
-	return true
 }
 
 // routeAuth reports whether this node completes an authentication that yields g. If not, it has either replied

@@ -35,7 +35,7 @@ const (
 	waitPause       // CLIENT PAUSE is in effect (cmd_client_pause.go).
 	waitScript      // A long script holds a lock that the command needs (script_busy.go).
 	waitSubscribers // A PUBLISH must not overtake other clients' SUBSCRIBE commands (cmd_pubsub.go).
-	waitRedirect    // The node is about to become the primary, so MOVED would be wrong (cmd_cluster_routing.go).
+	waitRedirect    // The node is about to become the primary, so MOVED would be wrong (admission.go).
 	waitPrimary     // The group is changing its primary (primary_change_retry.go).
 	waitSeal        // The namespace is sealed for a move (placement.go).
 	waitArrival     // The namespace's data has not arrived on this node (placement.go).

@@ -159,30 +159,6 @@ func (s *Session) boundToNode(clusterMode bool) bool {
 	return !s.Peer.Sentinel && (tracks || listens || s.monitoring.Load() || s.place.export.Load() != nil)
 }
 
-// checkOwner refuses a command that needs the data or the channels of a namespace that this node doesn't serve.
-func (c *candidate) checkOwner() string {
-	s := c.session
-	needsOwner := c.cmd.usesStore() || c.cmd.Flags&(family.FlagBlocking|family.FlagStreams) != 0
-	switch {
-	case s.request.gaveUp != "" && (needsOwner || c.cmd.isExec()):
-		return string(s.request.gaveUp)
-	case s.place.foreign && !s.staysOnNode() && (needsOwner || c.needsChannels()):
-		return otherGroupError(s.auth.view, s.ns.shard.Shard, s.Peer.TLS)
-	}
-	return ""
-}
-
-// needsChannels reports whether the command uses the namespace's channels. Every node announces Sentinel's events itself.
-func (c *candidate) needsChannels() bool {
-	switch c.cmd.Kind {
-	case family.KindSubscribe, family.KindPatternSubscribe:
-		return !areSentinelEvents(c.args[1:]) && !c.allowedWithoutToken()
-	case family.KindUnsubscribe, family.KindShardUnsubscribe:
-		return false
-	}
-	return c.cmd.Flags&family.FlagPubSub != 0
-}
-
 // otherGroupError returns the error reply that directs a client to the group that owns a shard.
 func otherGroupError(v *tenant.View, shard placement.Shard, tls bool) string {
 	what := "the namespace"

@@ -18,22 +18,17 @@ type precheck func(*candidate) string
 // candidate is a command that is being checked before execution: its name, its arity, the client's permissions and so
 // on.
 type candidate struct {
-	ex               *Executor
-	session          *Session
-	args             [][]byte
-	store            *store.Store // The store that the batch will use.
-	handle           StoreHandle  // Nil while the node is loading, and for a script's command.
-	primary          bool
-	writeRefusal     Error        // The result of storeWriteRefusal; empty if the store accepts writes.
-	cmd              *command     // Set by checkKnown.
-	shard            *activeShard // Set by checkShard if it has chosen a shard of this group.
-	routed           bool         // Set by checkShard if the request goes to the session's Router.
-	routedSlot       int          // The slot of a routed request, or noSlot if its command's rule divides it.
-	otherGroup       bool         // Set by checkShard if this group's state says nothing about whether the command can run.
-	followsRouted    bool         // The previous command of the plan is routed.
-	forward          bool         // Set by checkPrimary if the command must be forwarded to the primary.
-	inPrimarySession bool         // Set instead of forward if the command needs a session on the primary.
-	ownError         bool         // The refusal is the command's own error, so it doesn't abort EXEC.
+	ex            *Executor
+	session       *Session
+	args          [][]byte
+	store         *store.Store // The store that the batch will use.
+	handle        StoreHandle  // Nil while the node is loading, and for a script's command.
+	primary       bool
+	writeRefusal  Error       // The result of storeWriteRefusal; empty if the store accepts writes.
+	cmd           *command    // Set by checkKnown.
+	dest          destination // Set by runPrechecks.
+	followsRouted bool        // The previous command of the plan is routed.
+	ownError      bool        // The refusal is the command's own error, so it doesn't abort EXEC.
 }
 
 // storeWriteRefusal returns the error for writes to a store that is damaged or has lost its directory, and otherwise
@@ -50,28 +45,24 @@ func storeWriteRefusal(st *store.Store) Error {
 
 // prechecks returns the checks in the order in which they run. Unknown commands, arity and authentication are checked
 // in the same order as in Redis.
-func prechecks() []precheck {
-	return []precheck{
-		checkPort,
-		checkKnown,
-		checkArity,
-		checkAuthenticated,
-		checkScope,
-		checkPermissions,
-		checkSubscribed,
-		checkMonitor,
-		checkPrimary,
-		checkMembers,
-		checkImport,
-		checkNames,
-		checkDatabases,
-		checkTransaction,
-	}
+func prechecks() (beforeRouting, afterRouting []precheck) {
+	beforeRouting = []precheck{checkPort, checkKnown, checkArity, checkAuthenticated, checkScope, checkPermissions, checkSubscribed, checkMonitor}
+	afterRouting = []precheck{checkMembers, checkImport, checkNames, checkDatabases, checkTransaction}
+	return beforeRouting, afterRouting
 }
 
-// runPrechecks returns the error reply of the first precheck that c fails, or "" if it passes all of them.
+// runPrechecks checks and routes c. It returns the first refusal, or "" if there is none.
 func (e *Executor) runPrechecks(c *candidate) string {
-	for _, check := range e.prechecks {
+	for _, check := range e.beforeRouting {
+		if refusal := check(c); refusal != "" {
+			return refusal
+		}
+	}
+	c.dest = c.route()
+	if c.dest.refusal != noRefusal {
+		return string(c.dest.refusal)
+	}
+	for _, check := range e.afterRouting {
 		if refusal := check(c); refusal != "" {
 			return refusal
 		}
@@ -86,10 +77,22 @@ func (c *candidate) flags(st *store.Store) family.Flags {
 	if c.cmd.More != nil {
 		f |= c.cmd.More(c.args)
 	}
-	if f&family.FlagNotes != 0 && c.primary && c.writeRefusal == "" && !st.DiskFull() && !c.session.namespaceIn(st).IsImporting() && c.session.auth.grant.MayWrite() && (c.session.ns.restrictions == nil || !c.session.ns.restrictions.readOnly) {
+	if f&family.FlagNotes != 0 && c.mayWriteTo(st) {
 		f |= family.FlagWrite
 	}
 	return f
+}
+
+// mayWriteTo reports whether both the session and the store currently allow writes.
+func (c *candidate) mayWriteTo(st *store.Store) bool {
+	s := c.session
+	if !c.primary || c.writeRefusal != noRefusal || st.DiskFull() {
+		return false
+	}
+	if s.shardIn(st, c.dest.shard).IsImporting() || !s.auth.grant.MayWrite() {
+		return false
+	}
+	return s.ns.restrictions == nil || !s.ns.restrictions.readOnly
 }
 
 func checkKnown(c *candidate) string {
@@ -166,49 +169,12 @@ func checkRole(c *candidate) string {
 	return noPermission(c.cmd)
 }
 
-func checkPrimary(c *candidate) string {
-	if s := c.session; s.ns.sharded || s.place.pinned != 0 {
-		if refusal := c.checkShard(); refusal != "" {
-			return refusal
-		}
-	}
-	if s := c.session; s.place.foreign || s.request.gaveUp != "" {
-		if refusal := c.checkOwner(); refusal != "" {
-			return refusal
-		}
-	}
-	if c.session.ns.clusterMode && c.handle != nil {
-		if refusal := c.checkClusterRouting(); refusal != "" || c.forward || c.shard == nil && c.session.onNonOwnerShard(c.handle) {
-			return refusal
-		}
-	}
-	if c.ex.disconnector.IsLeaseLost() && c.primary && c.store != nil && lacksLease(c.store) {
-		return c.refuseIfLeaseLost()
-	}
-	blocks, writes := c.cmd.MayBlock(c.args), c.cmd.Flags&(family.FlagWrite|family.FlagWatch) != 0
-	if !c.primary && c.cmd.Flags&family.FlagScript != 0 {
-		writes = c.scriptWrites()
-	}
-	forwards := c.ex.limits.ForwardWrites && !c.session.ns.sharded
-	switch {
-	case c.primary || !writes && !blocks || c.cmd.Flags&family.FlagNetwork != 0 && !(blocks && forwards):
-	case !forwards || c.session.multi.running && c.cmd.Flags&family.FlagNetwork == 0:
-		return string(errReadOnly)
-	case c.session.multi.open: // The command is queued, and EXEC forwards it.
-	case blocks || c.cmd.Flags&family.FlagWatch != 0:
-		c.inPrimarySession = true
-	default:
-		c.forward = true
-	}
-	return ""
-}
-
 // checkMembers refuses a write that needs replicas' acknowledgements while too few of the group's nodes are reachable.
 func checkMembers(c *candidate) string {
-	if !c.primary || c.session.ns.durability < store.Replicated || c.store == nil || c.otherGroup {
+	if !c.primary || c.session.ns.durability < store.Replicated || c.store == nil || c.dest.otherGroup {
 		return ""
 	}
-	writes := c.cmd.Flags&family.FlagWrite != 0 || c.cmd.Flags&family.FlagScript != 0 && c.scriptWrites()
+	writes := c.cmd.Flags&family.FlagWrite != 0 || c.cmd.Flags&family.FlagScript != 0 && c.scriptWrites(c.dest.shard)
 	takes := func() bool { return c.store.HasWriteQuorum(c.session.ns.durability) }
 	// If the store is not yet the primary, the write waits for the promotion instead.
 	if writes && !takes() && c.store.Role() == store.Primary && !takes() {
@@ -219,10 +185,10 @@ func checkMembers(c *candidate) string {
 
 // checkImport refuses clients' writes while an import from a live Redis server keeps the namespace read-only.
 func checkImport(c *candidate) string {
-	if !c.primary || c.store == nil || c.cmd.Flags&(family.FlagWrite|family.FlagScript) == 0 || !c.session.namespaceIn(c.store).IsImporting() {
+	if !c.primary || c.store == nil || c.cmd.Flags&(family.FlagWrite|family.FlagScript) == 0 || !c.session.shardIn(c.store, c.dest.shard).IsImporting() {
 		return ""
 	}
-	if c.cmd.Flags&family.FlagWrite != 0 && !c.cmd.has(family.TraitImport) || c.cmd.Flags&family.FlagScript != 0 && c.scriptWrites() {
+	if c.cmd.Flags&family.FlagWrite != 0 && !c.cmd.has(family.TraitImport) || c.cmd.Flags&family.FlagScript != 0 && c.scriptWrites(c.dest.shard) {
 		return string(errHeld)
 	}
 	return ""

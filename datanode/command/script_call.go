@@ -425,3 +425,23 @@ func (h *scriptCall) removeFromLongScripts() {
 		h.ctx.ex.stats.longScripts.Add(-1)
 	}
 }
+
+// checkSlots returns the error that aborts a script whose next command leaves the slot of the script's request. In a namespace with
+// one shard it only notes that.
+func (h *scriptCall) checkSlots(args [][]byte) Error {
+	s, span := h.ctx.Session, h.declared
+	if h.outer.planned.unshardable {
+		return noRefusal
+	}
+	s.addToSpan(&span, h.call.cmd, args)
+	undeclared := span.HasKeys && !h.declared.HasKeys
+	if !s.ns.sharded {
+		h.outer.planned.unshardable = undeclared || !span.OneSlot()
+		return noRefusal
+	}
+	refusal := s.checkSpan(&span, s.ns.shard, h.call.cmd)
+	if refusal == errCrossSlot || undeclared && s.place.pinned == 0 {
+		return errScriptSlot
+	}
+	return refusal
+}

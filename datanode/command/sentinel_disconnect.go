@@ -16,22 +16,6 @@ func lacksLease(st *store.Store) bool {
 	return st.Role() == store.Primary && !st.IsDurable(0, store.Async)
 }
 
-// refuseIfLeaseLost replaces checkPrimary on a primary that is cut off from its group. It refuses the data commands of this
-// node's own clients, and schedules their connections to be closed. Forwarded commands pass, and are left to the
-// replica that sent them.
-func (c *candidate) refuseIfLeaseLost() string {
-	switch s := c.session; {
-	// In a batch shared by several connections, this command would make all replies wait for the lease. Marking the
-	// command for forwarding keeps it out of that batch.
-	case s.batcher.planning:
-		c.forward = true
-	case c.cmd.usesStore() && s.kind.has(servesClient):
-		c.ex.disconnector.CloseSoon(s, c.ex.env.Clock())
-		return string(errCutOff)
-	}
-	return ""
-}
-
 // HandleTopologyChanges publishes Sentinel events for changes of the primary and the replicas, and closes the
 // connections of clients that should move to another node. A single goroutine must call it, for each new view and about
 // once a second.

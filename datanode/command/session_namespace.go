@@ -18,7 +18,7 @@ import (
 type boundNamespace struct {
 	state        *namespaceState
 	shards       *shardMap
-	shard        *activeShard // The current shard (shard_admission.go), to which data and restrictions belong.
+	shard        *activeShard // The current shard (route_shard.go), to which data and restrictions belong.
 	sharded      bool
 	data         *store.Namespace // Use Session.namespaceIn, which notices a new store.
 	store        *store.Store     // The store that data belongs to.
@@ -27,7 +27,7 @@ type boundNamespace struct {
 	notify       keyevent.Classes        // The keyspace events to publish; 0 for none.
 	wantsEvent   func(event string) bool // Reports whether an event is in notify.
 	ignoreSelect bool
-	clusterMode  bool   // The session sees a Redis Cluster (cmd_cluster_routing.go).
+	clusterMode  bool   // The session sees a Redis Cluster (route_cluster.go).
 	format       uint64 // The cluster's format version.
 	countedIn    uint64 // The namespace that last counted this connection.
 }
@@ -71,6 +71,14 @@ func (s *Session) namespaceIn(st *store.Store) *store.Namespace {
 		s.ns.data, s.ns.store = st.Shard(s.ns.shard.ID), st
 	}
 	return s.ns.data
+}
+
+// shardIn is like namespaceIn, for a shard that may not be the current one yet. Nil stands for the current shard.
+func (s *Session) shardIn(st *store.Store, shard *activeShard) *store.Namespace {
+	if shard == nil || shard == s.ns.shard {
+		return s.namespaceIn(st)
+	}
+	return st.Shard(shard.ID)
 }
 
 // renewGrant checks the session's token against view v before a batch, and returns false if the token is no longer

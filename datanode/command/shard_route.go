@@ -16,7 +16,7 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// This file decides which requests of a sharded namespace go to the session's Router, and turns their results into replies.
+// This file passes requests of a sharded namespace to the session's Router, and turns their results into replies.
 // Package route explains the design, and shard_route_target.go has the other end of its links.
 
 // routeState is a session's part in routing.
@@ -34,68 +34,6 @@ type routeState struct {
 func (r *routeState) reset() {
 	r.router.Close()
 	*r = routeState{}
-}
-
-// mayRoute reports whether the command's request can go to a Router now. A transaction is routed as a whole, at its EXEC.
-func (c *candidate) mayRoute() bool {
-	s := c.session
-	return c.ex.routes.open != nil && s.kind.has(usesRouter) && s.place.pinned == 0 &&
-		!s.place.foreign && !s.Peer.Sentinel && (!s.multi.open || c.cmd.isExec())
-}
-
-// routesWithoutKeys reports whether the command has no keys, and needs other shards or groups than the session's current one.
-func (c *candidate) routesWithoutKeys() bool {
-	switch s, rule := c.session, c.cmd.route; {
-	case rule == nil || rule.DividesKeys() || !c.mayRoute():
-		return false
-	case c.cmd.reportsCounters():
-		return s.request.counters == nil && (c.cmd.Kind != family.KindInfo || info.NeedsCounters(c.args[1:]))
-	case c.cmd.isWait():
-		return len(s.route.written) > 0
-	default:
-		return !rule.AsksGroups() || !s.ns.clusterMode
-	}
-}
-
-// routesByKeys reports whether a request with keys needs the Router, given the result of chooseShard. In a routed session
-// that means that the request must be refused.
-func (c *candidate) routesByKeys(shard *activeShard, refusal Error) bool {
-	s := c.session
-	spansShards := refusal == errCrossSlot && s.needsOnlyOneShard(c.cmd)
-	switch {
-	case s.kind.has(servesRouter):
-		return spansShards || refusal == errPinnedShard || refusal == noRefusal && !shard.local
-	case s.ns.clusterMode || !c.mayRoute():
-		return false
-	case refusal != noRefusal:
-		return spansShards
-	case c.cmd.isExec() && (!s.multi.open || s.multi.aborted):
-		return false
-	case c.cmd.Flags&family.FlagInMulti != 0: // EXEC and WATCH go where the keys are watched.
-		return !shard.local || s.primary.watches > 0
-	}
-	// Ending a round for each local command would cost a pipeline a round trip each time.
-	return !shard.local || c.followsRouted && c.cmd.Keys.MayHaveKeys()
-}
-
-// planRouted completes the plan of a request that goes to the Router.
-func (c *candidate) planRouted(p *planned) {
-	if p.kind, p.slot = kindRouted, int16(c.routedSlot); c.cmd.Flags&family.FlagScript == 0 {
-		return
-	}
-	c.prepareScript(p) // This also caches the script of an EVAL.
-	switch {
-	case c.session.kind.has(servesRouter):
-	case c.session.script.debug && c.cmd.Kind != family.KindFcall, p.script == nil && c.cmd.isEvalSHA(): // The command fails before it touches a key.
-		p.kind, p.shard = kindData, c.session.ns.shards.first
-	case p.script == nil && c.cmd.Flags&family.FlagReadOnly == 0:
-		p.flags |= family.FlagWrite
-	}
-}
-
-// needsOwnRound reports whether a routed request can't be sent together with others.
-func (p *planned) needsOwnRound() bool {
-	return p.kind == kindRouted && (p.cmd.Flags&family.FlagInMulti != 0 || !p.cmd.Keys.MayHaveKeys())
 }
 
 // execute has the Router execute the planned requests, releases the handle, and returns the number of requests answered.

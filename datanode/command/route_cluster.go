@@ -1,17 +1,14 @@
 package command
 
 import (
-	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/clustercmd"
 	"github.com/atolldb/atoll/datanode/command/internal/topology"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/hashslot"
-	"github.com/atolldb/atoll/internal/placement"
 )
 
 // Cluster mode: redirecting commands.
@@ -19,7 +16,7 @@ import (
 // Normally any node executes any command: a replica forwards writes to its primary, and a node outside the namespace's
 // owner hands the session off. A client that is configured for Redis Cluster finds the right node by itself, and
 // expects MOVED from the others. So a namespace in cluster mode appears as a cluster in which each group that owns shards is
-// one Redis shard. checkShard redirects requests for other groups' slots. Beyond that, a node's role decides what it executes:
+// one Redis shard. routeToShard redirects requests for other groups' slots. Beyond that, a node's role decides what it executes:
 //
 //   - The primary executes everything.
 //   - A replica executes reads after READONLY, and without it those that address one node, such as SCAN. It forwards nothing.
@@ -55,40 +52,41 @@ func (s *Session) onNonOwnerShard(handle StoreHandle) bool {
 	return s.ns.clusterMode && handle.View().Group(s.ns.shards.first.Owner()) != handle.Group()
 }
 
-// checkClusterRouting is the precheck of a session in cluster mode. It refuses a command whose keys are in several slots, and
+// checkClusterRouting is the part of route for a session in cluster mode. It refuses a command whose keys are in several slots, and
 // redirects a command that this node must not execute.
-func (c *candidate) checkClusterRouting() string {
+func (c *candidate) checkClusterRouting(d destination) Error {
 	s := c.session
-	if s.multi.running || c.cmd.Flags&family.FlagInMulti != 0 && !c.cmd.isExec() && c.cmd.Flags&family.FlagWatch == 0 {
-		return "" // EXEC has been routed for the commands that it runs.
+	if s.multi.running || c.cmd.Flags&(family.FlagInMulti|family.FlagWatch) == family.FlagInMulti && !c.cmd.isExec() {
+		return noRefusal // EXEC has been routed for the commands that it runs.
 	}
-	if c.shard != nil && c.primary {
-		return "" // checkShard has checked the slots.
+	if d.needsShard && c.primary {
+		return noRefusal // routeToShard has checked the slots.
 	}
 	if c.cmd.isExec() {
-		return c.checkTransactionRouting()
+		return c.checkTransactionRouting(d.shard)
 	}
 	slot, ok := c.slot(noSlot)
 	switch {
 	case !ok:
-		return string(errCrossSlot)
-	case c.mayRunOnThisNode(slot):
-		s.noteClusterSubscriber(c.cmd)
-		return ""
+		return errCrossSlot
+	case c.mayRunOnThisNode(d.shard, slot):
+		return noRefusal
 	case c.cmd.has(family.TraitAddressesNode) && c.cmd.Flags&family.FlagWrite != 0 && !s.onNonOwnerShard(c.handle):
-		return string(errReadOnly)
+		return errReadOnly
 	}
 	return c.redirectError(slot)
 }
 
 // checkTransactionRouting routes EXEC by the keys of all queued commands.
-func (c *candidate) checkTransactionRouting() string {
+func (c *candidate) checkTransactionRouting(shard *activeShard) Error {
 	t := &c.session.multi
 	if !t.open || t.aborted {
-		return ""
+		return noRefusal
 	}
 	// Keys are watched on the primary, so a node that has lost that role can't tell whether they have changed.
-	slot, here := noSlot, t.watched.Len() == 0 && c.session.primary.watches == 0 || c.primary && !c.session.onNonOwnerShard(c.handle)
+	watches := t.watched.Len() > 0 || c.session.primary.watches > 0
+	here := !watches || c.primary && !c.session.onNonOwnerShard(c.handle)
+	slot := noSlot
 	q := *c
 	for i := range t.cmds {
 		q.args = t.cmds[i].Args
@@ -97,12 +95,12 @@ func (c *candidate) checkTransactionRouting() string {
 		}
 		var ok bool
 		if slot, ok = q.slot(slot); !ok {
-			return string(errCrossSlot)
+			return errCrossSlot
 		}
-		here = here && q.mayRunOnThisNode(slot)
+		here = here && q.mayRunOnThisNode(shard, slot)
 	}
 	if here {
-		return ""
+		return noRefusal
 	}
 	return c.redirectError(slot)
 }
@@ -122,14 +120,14 @@ func (c *candidate) slot(earlier int) (slot int, ok bool) {
 }
 
 // mayRunOnThisNode reports whether this node may execute the command, whose keys are in slot.
-func (c *candidate) mayRunOnThisNode(slot int) bool {
+func (c *candidate) mayRunOnThisNode(shard *activeShard, slot int) bool {
 	flags := c.cmd.Flags
 	switch {
 	case c.session.onNonOwnerShard(c.handle):
 		return c.cmd.runsOnNonOwnerShard() || c.cmd.usesNonShardChannels() && c.session.ns.channelsSpanGroups()
 	case c.primary:
 		return true
-	case flags&(family.FlagWrite|family.FlagWatch) != 0, c.cmd.MayBlock(c.args), flags&family.FlagScript != 0 && c.scriptWrites():
+	case flags&(family.FlagWrite|family.FlagWatch) != 0, c.cmd.MayBlock(c.args), flags&family.FlagScript != 0 && c.scriptWrites(shard):
 		return false
 	}
 	if c.session.replicaReads || !c.cmd.usesStore() {
@@ -149,74 +147,20 @@ func (c *command) runsOnNonOwnerShard() bool {
 
 // redirectError returns the error that sends a client to the primary that serves a slot. For noSlot, that is this
 // group's primary if the group has a shard.
-func (c *candidate) redirectError(slot int) string {
+func (c *candidate) redirectError(slot int) Error {
 	v, shards := c.handle.View(), c.session.ns.shards
 	if slot == noSlot {
 		slot = shards.first.Slots.First
 	}
 	host, port := topology.SplitAddress(c.session.Peer.primaryAddress(v, v.Group(shards.ofSlot(slot).Owner())))
 	if host == "" {
-		return string(errClusterDown)
+		return errClusterDown
 	}
 	// As in Redis, an IPv6 address has no brackets.
-	return movedPrefix + strconv.Itoa(slot) + " " + host + ":" + port
+	return Error(movedPrefix + strconv.Itoa(slot) + " " + host + ":" + port)
 }
 
 // isRoutingError reports whether a refusal comes from route. As in Redis, EXEC replies with it unchanged.
 func isRoutingError(refusal string) bool {
 	return strings.HasPrefix(refusal, movedPrefix) || refusal == string(errCrossSlot) || refusal == string(errClusterDown)
-}
-
-// redirectDelay is how long a node that is about to become a namespace's primary holds a command before it redirects.
-const redirectDelay = 250 * time.Millisecond
-
-// holdIfBecomingPrimary makes the session wait for the next view if the plan redirects a command although this node is about to
-// become the namespace's primary, and reports whether it has done so.
-//
-// Nodes learn of a switchover or a move at slightly different times. If the old primary learns first, the two nodes
-// send clients to each other, and a client uses up its few redirections within a millisecond.
-func (e *Executor) holdIfBecomingPrimary(s *Session, handle StoreHandle, plan []planned) (waits bool) {
-	if !slices.ContainsFunc(plan, func(p planned) bool { return e.nodeMayBecomePrimary(s, handle, p.refusal) }) {
-		return false
-	}
-	waited := s.request.waited(e.env.Clock())
-	if _, givesUp := e.waitLimitReached(s, waitRedirect, waited); givesUp {
-		return false
-	}
-	if s.stopAttemptUntil(waitRedirect, e.node.Changed(), noDeadline, waited); handle.Newest() != handle.View() {
-		s.stopAttempt(replan)
-	}
-	return true
-}
-
-// nodeMayBecomePrimary reports whether refusal is a redirection for a slot that a move, a split or a switchover in progress would bring
-// to this node.
-func (e *Executor) nodeMayBecomePrimary(s *Session, handle StoreHandle, refusal string) bool {
-	target, moved := strings.CutPrefix(refusal, movedPrefix)
-	if !moved {
-		return false
-	}
-	number, _, _ := strings.Cut(target, " ")
-	if slot, _ := strconv.Atoi(number); !s.ns.shards.ofSlot(slot).local {
-		return handle.Primary() && slices.ContainsFunc(s.ns.shards.of.AllShards(), func(shard placement.Shard) bool {
-			return shard.Slots.Contains(slot) && shard.Placement.GetMove().GetTarget() == e.groupID()
-		})
-	}
-	p := handle.Group().GetPromotion()
-	return p != nil && p.GetTarget() == e.node.Facts().NodeID
-}
-
-// checkCrossDBInClusterMode refuses, in cluster mode, the commands that involve a second database. As in Redis, they are queued
-// in a transaction and fail when it runs.
-func (c *candidate) checkCrossDBInClusterMode() string {
-	switch t := &c.session.multi; {
-	case t.open && !t.running:
-	case c.cmd.Kind == family.KindMove, c.cmd.Kind == family.KindSwapDB:
-		return "ERR " + strings.ToUpper(c.cmd.Name) + " is not allowed in cluster mode"
-	case c.cmd.Other != nil:
-		if db, ok := c.cmd.Other(c.args); ok && db != 0 {
-			return "ERR Copying to another database is not allowed in cluster mode"
-		}
-	}
-	return ""
 }

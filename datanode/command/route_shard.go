@@ -2,6 +2,7 @@ package command
 
 import (
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/info"
 	"github.com/atolldb/atoll/datanode/command/internal/slotspan"
 	"github.com/atolldb/atoll/internal/hashslot"
 )
@@ -10,11 +11,11 @@ import (
 //
 // The store keeps each shard as a namespace of its own, so a store transaction covers one shard. A session has a current
 // shard, from which its batch takes the data, the placement, the share of the limits and the blocked clients. In a namespace with
-// one shard that never changes. Otherwise the precheck checkShard chooses it for each request.
+// one shard that never changes. Otherwise routeToShard chooses it for each request.
 //
 // What must hold:
 //
-//   - No command touches a key outside its shard's slots. The precheck covers the keys among the arguments, the patterns of SORT, and
+//   - No command touches a key outside its shard's slots. Routing covers the keys among the arguments, the patterns of SORT, and
 //     for EXEC the queued commands and the watched keys. A script's commands are checked when it calls them.
 //   - A request needs one slot, and not merely one shard, so that what works today still works after the next split. The exceptions
 //     are the commands that a plain client may spread over shards anyway, and sessions that are pinned to a shard.
@@ -112,59 +113,92 @@ func (c *command) needsShard() bool {
 	return c.usesStore() || c.slots.Kind != slotspan.Keyless || c.Flags&family.FlagCounts != 0 || c.isExec() || c.Kind == family.KindInfo
 }
 
-// checkShard is the precheck that makes the request's shard the session's current shard. The commands that EXEC runs stay on the
-// shard that was chosen for it.
-func (c *candidate) checkShard() string {
+// routeToShard is the part of route that chooses the request's shard. The commands that EXEC runs stay on the shard that was chosen
+// for it.
+func (c *candidate) routeToShard() destination {
 	s := c.session
 	if s.multi.running || c.handle == nil || s.ns.shards == nil {
-		return ""
+		return destination{}
 	}
 	if refusal := c.checkPin(); refusal != noRefusal {
-		return string(refusal)
+		return destination{refusal: refusal}
 	}
-	if c.routed, c.routedSlot = c.routesWithoutKeys(), noSlot; c.routed || !c.cmd.needsShard() {
-		s.bindShard(s.ns.shards.first)
-		return ""
+	if c.routesWithoutKeys() {
+		return destination{target: toRouter, slot: noSlot, shard: s.ns.shards.first}
+	}
+	if !c.cmd.needsShard() {
+		return destination{shard: s.ns.shards.first}
 	}
 	shard, slot, refusal := c.chooseShard()
-	c.otherGroup = shard != nil && !shard.local
+	otherGroup := shard != nil && !shard.local
 	switch {
-	case refusal == noRefusal && s.place.watchLost && c.cmd.isExec() && !s.ns.clusterMode: // EXEC executes nothing.
+	case refusal == noRefusal && c.hasLostWatch(): // EXEC executes nothing.
 	case c.routesByKeys(shard, refusal):
-		if c.routed = true; !s.needsOnlyOneShard(c.cmd) || len(c.args) == 2 {
-			c.routedSlot = slot
+		if s.needsOnlyOneShard(c.cmd) && len(c.args) != 2 {
+			slot = noSlot
 		}
-		s.bindShard(s.ns.shards.first)
+		return destination{target: toRouter, slot: int16(slot), shard: s.ns.shards.first, otherGroup: otherGroup}
 	case refusal != noRefusal:
-		return string(refusal)
+		return destination{refusal: refusal}
 	case shard.local:
-		c.shard = shard
-		s.bindShard(shard)
+		return destination{shard: shard, needsShard: true}
 	case slot == noSlot, c.cmd.Kind == family.KindShardUnsubscribe: // Later checks deal with a group that has no shard.
 	case s.ns.clusterMode:
-		return c.redirectError(slot)
+		return destination{refusal: c.redirectError(slot)}
 	case !s.multi.open || c.cmd.isExec(): // A transaction is routed as a whole, so its commands are queued.
-		return otherGroupError(c.handle.View(), shard.Shard, s.Peer.TLS)
+		return destination{refusal: Error(otherGroupError(c.handle.View(), shard.Shard, s.Peer.TLS))}
 	}
-	return ""
+	return destination{otherGroup: otherGroup}
 }
 
-// checkSlots returns the error that aborts a script whose next command leaves the slot of the script's request. In a namespace with
-// one shard it only notes that.
-func (h *scriptCall) checkSlots(args [][]byte) Error {
-	s, span := h.ctx.Session, h.declared
-	if h.outer.planned.unshardable {
-		return noRefusal
+// hasLostWatch reports whether the command is a plain client's EXEC whose keys were watched on another node.
+func (c *candidate) hasLostWatch() bool {
+	return c.cmd.isExec() && c.session.place.watchLost && !c.session.ns.clusterMode
+}
+
+// mayRoute reports whether the command's request can go to a Router now. A transaction is routed as a whole, at its EXEC.
+func (c *candidate) mayRoute() bool {
+	s := c.session
+	if c.ex.routes.open == nil || !s.kind.has(usesRouter) {
+		return false
 	}
-	s.addToSpan(&span, h.call.cmd, args)
-	undeclared := span.HasKeys && !h.declared.HasKeys
-	if !s.ns.sharded {
-		h.outer.planned.unshardable = undeclared || !span.OneSlot()
-		return noRefusal
+	if s.place.pinned != 0 || s.place.foreign || s.Peer.Sentinel {
+		return false
 	}
-	refusal := s.checkSpan(&span, s.ns.shard, h.call.cmd)
-	if refusal == errCrossSlot || undeclared && s.place.pinned == 0 {
-		return errScriptSlot
+	return !s.multi.open || c.cmd.isExec()
+}
+
+// routesWithoutKeys reports whether the command has no keys, and needs other shards or groups than the session's current one.
+func (c *candidate) routesWithoutKeys() bool {
+	switch s, rule := c.session, c.cmd.route; {
+	case rule == nil || rule.DividesKeys() || !c.mayRoute():
+		return false
+	case c.cmd.reportsCounters():
+		return s.request.counters == nil && (c.cmd.Kind != family.KindInfo || info.NeedsCounters(c.args[1:]))
+	case c.cmd.isWait():
+		return len(s.route.written) > 0
+	default:
+		return !rule.AsksGroups() || !s.ns.clusterMode
 	}
-	return refusal
+}
+
+// routesByKeys reports whether a request with keys needs the Router, given the result of chooseShard. In a routed session
+// that means that the request must be refused.
+func (c *candidate) routesByKeys(shard *activeShard, refusal Error) bool {
+	s := c.session
+	spansShards := refusal == errCrossSlot && s.needsOnlyOneShard(c.cmd)
+	switch {
+	case s.kind.has(servesRouter):
+		return spansShards || refusal == errPinnedShard || refusal == noRefusal && !shard.local
+	case s.ns.clusterMode || !c.mayRoute():
+		return false
+	case refusal != noRefusal:
+		return spansShards
+	case c.cmd.isExec() && (!s.multi.open || s.multi.aborted):
+		return false
+	case c.cmd.Flags&family.FlagInMulti != 0: // EXEC and WATCH go where the keys are watched.
+		return !shard.local || s.primary.watches > 0
+	}
+	// Ending a round for each local command would cost a pipeline a round trip each time.
+	return !shard.local || c.followsRouted && c.cmd.Keys.MayHaveKeys()
 }
