@@ -266,3 +266,9 @@ func (c *candidate) planRouted(p *planned) {
 func (p *planned) needsOwnRound() bool {
 	return p.kind == kindRouted && (p.cmd.Flags&family.FlagInMulti != 0 || !p.cmd.Keys.MayHaveKeys())
 }
+
+// countsAsWrite reports whether later reads and WAIT must cover a call that the primary has answered. The planned EXEC has
+// FlagWrite if a queued command has it. Scripts lack that flag, so they are checked separately.
+func (s *Session) countsAsWrite(p *planned) bool {
+	return p.flags&family.FlagWrite != 0 || s.isExec(p) && s.multi.flags&family.FlagScript != 0
+}

@@ -71,7 +71,7 @@ func (e *Executor) finishForwardedExec(s *Session, exec *planned, resp []byte) {
 		if err == nil {
 			handle.Release()
 		}
-		if e.mayHaveWritten(s, exec) {
+		if e.transactionMayWrite(s, exec) {
 			s.Out.Error(string(errMaybe))
 		} else {
 			s.Out.Error(string(errReadBroke))

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"math"
-	"slices"
 	"strconv"
 	"time"
 
@@ -175,7 +174,13 @@ func (e *Executor) shouldRetryCall(s *Session, p *planned, args [][]byte, g *ato
 	}
 	s.primary.closeSession()
 	s.primary.lost = s.primary.watches > 0
-	if errors.Is(err, ErrSessionsUnsupported) || isOverBudget(err) || s.conn.hurried.Load() || s.conn.closed.Load() || !e.isSafeToRepeat(s, p, args, err) {
+	if errors.Is(err, ErrSessionsUnsupported) || isOverBudget(err) {
+		return false
+	}
+	if s.conn.hurried.Load() || s.conn.closed.Load() {
+		return false
+	}
+	if replyIsLost(err) && e.riskOfRepeating(s, p, args) != safeToRepeat {
 		return false
 	}
 	if s.isExec(p) && s.primary.watches > 0 {
@@ -184,48 +189,8 @@ func (e *Executor) shouldRetryCall(s *Session, p *planned, args [][]byte, g *ato
 	return s.holdIfMoving(r.Refused) || e.scheduleRetry(s, g)
 }
 
-// isSafeToRepeat reports whether a call that got no reply is safe to repeat: it has certainly changed nothing, and it would
-// mean the same the second time.
-func (e *Executor) isSafeToRepeat(s *Session, p *planned, args [][]byte, err error) bool {
-	switch {
-	case err == nil || errors.Is(err, ErrNotForwarded):
-		return true
-	// Only the primary knew the ID that $ or + stood for, so a retry would skip the entries added since.
-	case p.cmd.has(family.TraitRelativeStart):
-		return !slices.ContainsFunc(args, func(a []byte) bool { return string(a) == "$" || string(a) == "+" })
-	}
-	return !e.mayHaveWritten(s, p)
-}
-
-// mayHaveWritten reports whether a forwarded command that got no reply may have changed data. Unlike mayWrite, it
-// inspects each command of a transaction, so that a read-only transaction never gets the MAYBE error (outcome unknown).
-// FCALL always counts as a write, because this node's copy of the functions may be missing or outdated.
-func (e *Executor) mayHaveWritten(s *Session, p *planned) bool {
-	if !s.isExec(p) {
-		return s.mayWrite(p)
-	}
-	handle, err := e.node.Acquire(s.auth.grant.NamespaceID)
-	if err != nil {
-		return s.mayWrite(p)
-	}
-	defer handle.Release()
-	for i := range s.multi.cmds {
-		q := candidate{ex: e, session: s, args: s.multi.cmds[i].Args, store: handle.Store()}
-		if q.cmd = e.table.resolve(q.args); q.cmd == nil {
-			continue
-		}
-		if q.cmd.Kind == family.KindFcall && q.cmd.Flags&family.FlagReadOnly == 0 || q.cmd.Flags&family.FlagScript != 0 && q.scriptWrites(nil) || writesOrPublishes(q.cmd.Flags) && !onlyReads(q.cmd, q.args) {
-			return true
-		}
-	}
-	return false
-}
-
-// mayWrite reports whether a call may change data on the primary. The planned EXEC has FlagWrite if a queued command
-// has it. Scripts lack that flag, so they are checked separately.
-func (s *Session) mayWrite(p *planned) bool {
-	return p.flags&family.FlagWrite != 0 || s.isExec(p) && s.multi.flags&family.FlagScript != 0
-}
+// replyIsLost reports whether the primary may have executed a call that has ended with err.
+func replyIsLost(err error) bool { return err != nil && !errors.Is(err, ErrNotForwarded) }
 
 // writePrimaryReply writes the primary's reply to the client. If the call failed, it writes the appropriate error or
 // drops the connection.
@@ -234,10 +199,10 @@ func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *a
 	switch {
 	case p.cmd.MayBlock(args) && string(r.RESP) == "-"+string(errMaybe)+"\r\n":
 		s.conn.drop = true // The outcome is unknown. Job workers handle a closed connection better than an unknown error.
-	case string(r.RESP) == "-"+string(errMaybe)+"\r\n" && !e.mayHaveWritten(s, p):
+	case string(r.RESP) == "-"+string(errMaybe)+"\r\n" && e.riskOfRepeating(s, p, args) != mayHaveWritten:
 		s.replyRefusal(&planned{cmd: p.cmd, refusal: string(errReadBroke)})
 	case err == nil && r.Refused == "":
-		s.noteForwardedReply(r, g, s.mayWrite(p))
+		s.noteForwardedReply(r, g, s.countsAsWrite(p))
 		if p.cmd.Flags&family.FlagWatch != 0 && string(r.RESP) == "+OK\r\n" {
 			s.noteRemoteWatch(args)
 		}
@@ -261,7 +226,7 @@ func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *a
 			refusal = errWaitAOF
 		}
 		s.replyRefusal(&planned{cmd: p.cmd, refusal: string(refusal)})
-	case !e.isSafeToRepeat(s, p, args, err):
+	case replyIsLost(err) && e.riskOfRepeating(s, p, args) != safeToRepeat:
 		e.log.Warn("a forwarded command got no reply from the primary", "command", p.cmd.full, "err", err)
 		if exec {
 			s.discardMulti()

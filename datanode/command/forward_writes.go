@@ -3,7 +3,6 @@ package command
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
@@ -198,28 +197,15 @@ func (f *forwardedBatch) stoppedAtReplyLimit() bool {
 // unansweredAreReadOnly reports whether all commands without a reply only read, and so are safe to repeat.
 func (f *forwardedBatch) unansweredAreReadOnly() bool {
 	for i := f.answered + len(f.refused); i < len(f.plan); i++ {
-		if !onlyReads(f.plan[i].cmd, f.cmds[i].Args) {
+		if !f.mayRepeat(i) {
 			return false
 		}
 	}
 	return true
 }
 
-// onlyReads reports whether a command that is classified as a write, such as SORT, has none of the options that make it
-// write. To be safe, a key or pattern that is spelled like such an option counts as the option.
-func onlyReads(cmd *command, args [][]byte) bool {
-	lacks := func(a, b string) bool {
-		return !slices.ContainsFunc(args[1:], func(arg []byte) bool { return is(arg, a) || is(arg, b) })
-	}
-	switch cmd.Name {
-	case "sort", "georadius", "georadiusbymember":
-		return lacks("store", "storedist")
-	case "bitfield":
-		return lacks("set", "incrby")
-	case "getex":
-		return len(args) == 2
-	}
-	return false
+func (f *forwardedBatch) mayRepeat(i int) bool {
+	return f.ex.riskOfRepeating(f.s, &f.plan[i], f.cmds[i].Args) == safeToRepeat
 }
 
 // writeRefusals writes the error replies for the refusals collected so far.
@@ -242,7 +228,7 @@ func (e *Executor) failUnanswered(f *forwardedBatch, err error) {
 		e.log.Warn("a forwarded write got no reply from the primary", "answered", f.answered, "calls", len(f.plan), "err", err)
 	}
 	for ; f.answered < len(f.plan); f.answered++ {
-		if text == errMaybe && onlyReads(f.plan[f.answered].cmd, f.cmds[f.answered].Args) {
+		if text == errMaybe && f.mayRepeat(f.answered) {
 			f.s.Out.Error(string(errReadBroke))
 		} else {
 			f.s.Out.Error(string(text))

@@ -188,7 +188,8 @@ func (c *routeClient) refuse(p *planned, refusal Error) (answered int) {
 func (c *routeClient) request(p *planned, cmd *redcon.Command, queued [][][]byte) route.Request {
 	q := route.Request{
 		Args: cmd.Args, Queued: queued, Slot: int(p.slot),
-		Writes: c.ex.mayHaveWritten(c.s, p), Blocks: p.mayBlock(cmd.Args), Watches: p.flags&family.FlagWatch != 0,
+		Writes: c.ex.riskOfRepeating(c.s, p, cmd.Args) == mayHaveWritten,
+		Blocks: p.mayBlock(cmd.Args), Watches: p.flags&family.FlagWatch != 0,
 	}
 	if p.slot == noSlot {
 		q.Rule = p.cmd.route

@@ -72,14 +72,14 @@ func TestRoutedSessionRefusals(t *testing.T) {
 	}
 }
 
-// connectToFakeHome returns a connection to a node that writes reply to every stream.
-func connectToFakeHome(t *testing.T, reply []byte) *multiplex.Conn {
+// connectToFakeNode returns a connection to a node that calls serve for every stream.
+func connectToFakeNode(t *testing.T, serve func(*multiplex.Stream)) *multiplex.Conn {
 	var running sync.WaitGroup
 	dialed, accepted := net.Pipe()
 	config := multiplex.Config{Heartbeat: time.Hour, Held: new(atomic.Int64)}
 	conn := multiplex.New(dialed, config)
 	config.Accept = func(stream *multiplex.Stream) {
-		running.Go(func() { _, _ = stream.Write(reply) })
+		running.Go(func() { serve(stream) })
 	}
 	running.Go(func() { _ = conn.Run() })
 	running.Go(func() { _ = multiplex.New(accepted, config).Run() })
@@ -93,7 +93,7 @@ func connectToFakeHome(t *testing.T, reply []byte) *multiplex.Conn {
 func TestRoutedScriptsShareOneQueryPerBatch(t *testing.T) {
 	b, s := newRoutedSession(t, route.FormatSubscriberQuery)
 	report, _ := proto.Marshal(&atollpb.SubscriberReport{Complete: true, Patterns: 3})
-	home := connectToFakeHome(t, fmt.Appendf(nil, "$%d\r\n%s\r\n", len(report), report))
+	home := connectToFakeNode(t, func(stream *multiplex.Stream) { _, _ = fmt.Fprintf(stream, "$%d\r\n%s\r\n", len(report), report) })
 	queries := 0
 	b.Executor.SetOpenRoute(func(context.Context, *tenant.View, string, *atollpb.HandoffSession) (*multiplex.Stream, error) {
 		queries++

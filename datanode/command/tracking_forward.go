@@ -56,7 +56,7 @@ func (c *trackedCall) recordReply(i int, r *ForwardReply) {
 		return
 	}
 	var written uint64
-	if p := &c.plan[i]; c.session.mayWrite(p) || p.flags&family.FlagScript != 0 {
+	if p := &c.plan[i]; c.session.countsAsWrite(p) || p.flags&family.FlagScript != 0 {
 		written = r.Index
 	}
 	c.RecordReply(r.Outcome, r.Epoch, written, c.mayReadTrackedKeys(i))

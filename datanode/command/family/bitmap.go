@@ -8,7 +8,7 @@ import (
 func bitmapSpecs() []Spec {
 	return []Spec{
 		{Name: "bitcount", Arity: -2, Flags: flagsRead, Keys: At("1 RO access"), Since: "2.6.0", Summary: "Counts the 1 bits of a string, or of a part of it.", Run: onData(bitcountCommand)},
-		{Name: "bitfield", Arity: -2, Flags: flagsGrow, Keys: At("1 RW access update variable_flags"), Since: "3.2.0", Summary: "Reads, sets and increments integers of any width inside a string.", Run: onData(bitfieldCommand), Unsent: bitfieldUnsent, UsesOf: bitfieldUses},
+		{Name: "bitfield", Arity: -2, Flags: flagsGrow, Keys: At("1 RW access update variable_flags"), Since: "3.2.0", Summary: "Reads, sets and increments integers of any width inside a string.", Run: onData(bitfieldCommand), Unsent: bitfieldUnsent, UsesOf: bitfieldUses, OnlyReads: without("set", "incrby")},
 		{Name: "bitfield_ro", Arity: -2, Flags: flagsReadFast, Keys: At("1 RO access"), Since: "6.0.0", Summary: "Reads integers of any width inside a string.", Run: onData(bitfieldCommand)},
 		{Name: "bitop", Arity: -4, Flags: flagsGrow, Keys: At("2 OW update; 3..-1 RO access"), Since: "2.6.0", Summary: "Combines strings bit by bit with an operation such as AND or XOR, and stores the result.", Run: onData(bitopCommand), Unsent: bitopUnsent},
 		{Name: "bitpos", Arity: -3, Flags: flagsRead, Keys: At("1 RO access"), Since: "2.8.7", Summary: "Finds the first 0 or 1 bit of a string.", Run: onData(bitposCommand)},

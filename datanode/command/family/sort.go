@@ -12,7 +12,7 @@ import (
 
 func sortSpecs() []Spec {
 	return []Spec{
-		{Name: "sort", Arity: -2, Kind: KindSort, Flags: flagsGrow, Keys: At("1 RO access; ? RO access; ? OW update").WithFinder(sortKeys), Since: "1.0.0", Summary: "Sorts a list, set or sorted set by its elements or by other keys, and optionally stores the result.", Run: onData(sortCommand), More: sortFlags, Unsent: sortUnsent, CountsKeys: true},
+		{Name: "sort", Arity: -2, Kind: KindSort, Flags: flagsGrow, Keys: At("1 RO access; ? RO access; ? OW update").WithFinder(sortKeys), Since: "1.0.0", Summary: "Sorts a list, set or sorted set by its elements or by other keys, and optionally stores the result.", Run: onData(sortCommand), More: sortFlags, Unsent: sortUnsent, CountsKeys: true, OnlyReads: without("store")},
 		{Name: "sort_ro", Arity: -2, Kind: KindSort, Flags: flagsRead, Keys: At("1 RO access; ? RO access").WithFinder(sortKeys), Since: "7.0.0", Summary: "Like SORT, but without the STORE option.", Run: onData(sortCommand), More: sortFlags},
 	}
 }

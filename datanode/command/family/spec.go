@@ -1,6 +1,10 @@
 package family
 
-import "github.com/atolldb/atoll/datanode/store"
+import (
+	"slices"
+
+	"github.com/atolldb/atoll/datanode/store"
+)
 
 // Flags are the properties of a command that the executor's prechecks, its batching and COMMAND INFO use.
 type Flags uint32
@@ -139,6 +143,9 @@ type Spec struct {
 	UsesOf func(args [][]byte) string
 	// Waits is for FlagBlocking commands that block only with certain options. It reports whether this call may block.
 	Waits func(args [][]byte) bool
+	// OnlyReads is for FlagWrite commands that write only with certain options. It reports whether this call certainly doesn't
+	// write, and so may be repeated if its reply is lost.
+	OnlyReads func(args [][]byte) bool
 	// Subs are the command's subcommands. If Run is set too, it is called when no subcommand matches.
 	Subs []Spec
 }
@@ -161,3 +168,19 @@ func (s *Spec) ArityOK(n int) bool {
 	}
 	return n >= -s.Arity
 }
+
+// without returns a Spec.OnlyReads for a command that only these options make write. To be safe, a key or pattern that is spelled
+// like an option counts as the option.
+func without(options ...string) func(args [][]byte) bool {
+	return func(args [][]byte) bool {
+		for _, option := range options {
+			if slices.ContainsFunc(args[1:], func(arg []byte) bool { return is(arg, option) }) {
+				return false
+			}
+		}
+		return true
+	}
+}
+
+// withOnlyKey is the Spec.OnlyReads of a command that any option makes write.
+func withOnlyKey(args [][]byte) bool { return len(args) == 2 }

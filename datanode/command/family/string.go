@@ -15,7 +15,7 @@ func stringSpecs() []Spec {
 		{Name: "decrby", Arity: 3, Flags: flagsGrowFast, Keys: At("1 RW access update"), Since: "1.0.0", Summary: "Subtracts an integer from a number. A missing key counts as 0.", Run: onData(decrbyCommand)},
 		{Name: "get", Arity: 2, Flags: flagsReadFast, Keys: At("1 RO access"), Since: "1.0.0", Summary: "Reads a string.", Run: onData(getCommand)},
 		{Name: "getdel", Arity: 2, Flags: flagsWriteFast, Keys: At("1 RW access delete"), Since: "6.2.0", Summary: "Reads a string and deletes its key.", Run: onData(getdelCommand)},
-		{Name: "getex", Arity: -2, Flags: flagsWriteFast, Keys: At("1 RW access update"), Since: "6.2.0", Summary: "Reads a string and changes when its key expires.", Run: onData(getexCommand)},
+		{Name: "getex", Arity: -2, Flags: flagsWriteFast, Keys: At("1 RW access update"), Since: "6.2.0", Summary: "Reads a string and changes when its key expires.", Run: onData(getexCommand), OnlyReads: withOnlyKey},
 		{Name: "getrange", Arity: 4, Flags: flagsRead, Keys: At("1 RO access"), Since: "2.4.0", Summary: "Reads the part of a string between two offsets.", Run: onData(getrangeCommand)},
 		{Name: "getset", Arity: 3, Flags: flagsGrowFast, Keys: At("1 RW access update"), Since: "1.0.0", Summary: "Old form of SET with GET.", Run: onData(getsetCommand)},
 		{Name: "incr", Arity: 2, Flags: flagsGrowFast, Keys: At("1 RW access update"), Since: "1.0.0", Summary: "Adds 1 to a number. A missing key counts as 0.", Run: onData(incrCommand)},
