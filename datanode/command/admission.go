@@ -196,13 +196,6 @@ func (e *Executor) delayStandaloneIfNeeded(s *Session, handle StoreHandle, plan 
 	return refuseFirst(plan, s.request.gaveUp)
 }
 
-// refuseFirst marks the first planned command as refused. It returns 1, so that the command forms a batch of its own,
-// which needs no lock.
-func refuseFirst(plan []planned, refusal Error) int {
-	plan[0].kind, plan[0].refusal = kindRefused, string(refusal)
-	return 1
-}
-
 // redirectDelay is how long a node that is about to become a namespace's primary holds a command before it redirects.
 const redirectDelay = 250 * time.Millisecond
 
@@ -240,4 +233,24 @@ func (e *Executor) nodeMayBecomePrimary(s *Session, handle StoreHandle, refusal 
 	}
 	p := handle.Group().GetPromotion()
 	return p != nil && p.GetTarget() == e.node.Facts().NodeID
+}
+
+// answerWhileLoading refuses a command on a node that has no data to serve yet. As in Redis, MULTI and DISCARD are
+// accepted. If MULTI were refused and loading then ended, the rest of a pipelined transaction would run as separate
+// commands.
+func (e *Executor) answerWhileLoading(s *Session, args [][]byte, why error) {
+	p := planned{refusal: ErrorText(why)}
+	if s.multi.open {
+		p.cmd = find(e.table.byName, args[0])
+	}
+	switch {
+	case !s.multi.open && e.table.kindOf(args) == family.KindMulti && s.auth.grant.Valid() && e.runPrechecks(&candidate{ex: e, session: s, args: args}) == "":
+		s.beginMulti()
+	case s.multi.open && e.table.kindOf(args) == family.KindDiscard && len(args) == 1:
+		s.discardMulti()
+	default:
+		s.replyRefusal(&p)
+		return
+	}
+	s.Out.OK()
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/internal/position"
+	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/internal/evict"
 	"github.com/atolldb/atoll/datanode/store"
 )
@@ -129,4 +130,74 @@ func (e *Executor) commitAndPublish(sc *scratch, s *Session, durability store.Du
 	}
 	e.publishEvents(sc, s)
 	return sc.tx.WaitDurable(durability)
+}
+
+// runBatchTx executes a batch: it takes the locks, calls the commands and commits. Each element of parts holds one
+// session's commands, and all sessions belong to one namespace. If data is false, no command uses the store, and there
+// is no transaction. A batch may end early, so batchPart.done says how many commands were executed.
+func (e *Executor) runBatchTx(sc *scratch, parts []batchPart, handle StoreHandle, data bool) {
+	b, began := batch{ex: e, sc: sc, parts: parts, handle: handle, data: data}, e.elapsed()
+	if data && !sc.crossConnection { // A Batcher has already preloaded its rows.
+		sc.preloader.preloadNow(e, &parts[0], handle.Store())
+	}
+	if data && !bindToOneShard(parts) {
+		b.runOnShards(began)
+		return
+	}
+	if !b.begin(!sc.lacksTurn()) {
+		sc.abandon(parts)
+		return
+	}
+	b.err = sc.callAndMeasure(parts)
+	b.commitAndUnlock()
+	b.finish(e.elapsed() - began)
+}
+
+// beginBatch prepares the context that the commands of a batch share.
+func (e *Executor) beginBatch(sc *scratch, parts []batchPart, handle StoreHandle) {
+	for i := range parts {
+		if parts[i].session.ns.restrictions != nil {
+			sc.nowNS = e.env.Clock().UnixNano()
+			break
+		}
+	}
+	for i := range parts {
+		part := &parts[i]
+		part.replyStart = part.session.Out.Len()
+		part.done = 0
+		part.caching = part.session.tracking.Caching
+	}
+	sc.margin = marginUndecided
+	sc.ctx = Ctx{Env: e.env, ex: e, handle: handle, scratch: sc, crossConnection: sc.crossConnection}
+	sc.ctx.shared = sc.ctx.crossConnection || len(parts) > 1 || len(parts[0].plan) > 1 && !parts[0].isMulti
+	sc.ctx.Ctx.Env, sc.ctx.Client = &e.env.Data, &sc.ctx
+}
+
+// endBatch adds the batch's keyspace hits and misses to the statistics, and ends the batch's transaction, if any, which
+// releases the locks. st is nil for a session without a namespace. err is the batch's result.
+func (sc *scratch) endBatch(st *namespaceState, err error) {
+	sc.published = nil
+	if st != nil {
+		if err == nil {
+			st.counters.CountLookups(&sc.ctx.Looks)
+		}
+		if n := sc.ctx.Limited; n > 0 && !errors.Is(err, errSplit) {
+			st.counters.Add(stats.Limited, uint64(n))
+		}
+	}
+	if sc.ctx.Tx == nil {
+		return
+	}
+	sc.finishWaiters(err)
+	sc.cursors.End(err == nil)
+	sc.diskReads += sc.tx.SlowReads()
+	sc.dependsOn = sc.tx.DependencyIndex()
+	sc.reserved.release() // Before the locks, or the next writer of these keys could be refused for quota that is free.
+	sc.tx.End()
+	sc.trimKeyBuffers()
+}
+
+func prepareForSet(b *batch, bytesMax int) (joins bool, err error) {
+	defer b.ex.recoverCommit(b.parts, &err)
+	return store.PrepareForSet(&b.sc.tx, bytesMax), nil
 }

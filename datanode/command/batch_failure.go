@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
+	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/internal/work"
@@ -203,4 +204,38 @@ func (e *Executor) panicToError(s *Session, handle StoreHandle, r any) error {
 	e.log.Error("command panicked", "panic", fmt.Sprint(r), "stack", string(debug.Stack()))
 	s.conn.closing = true
 	return family.ErrInternal
+}
+
+// abandon gives up a batch whose transaction could not begin, because of a move or a long-running script. None of its
+// commands was called.
+func (sc *scratch) abandon(parts []batchPart) {
+	err := sc.tx.PlacementError()
+	if err == nil && sc.lacksTurn() {
+		parts[0].session.request.long = true
+		parts[0].session.stopAttempt(replan)
+		sc.ctx = Ctx{}
+		return
+	}
+	if err == nil {
+		sc.abandonForBusyScript(parts)
+		return
+	}
+	for i := range parts {
+		parts[i].session.holdForMove(err)
+	}
+	sc.ctx = Ctx{}
+}
+
+// failMulti writes the reply to an EXEC that has failed with err, or whose outcome is unknown.
+func (part *batchPart) failMulti(err error) {
+	part.undo()
+	out := part.session.Out
+	switch text := ErrorText(err); {
+	case errors.Is(err, errChanged):
+		out.NullArray()
+	case text == string(errMaybe):
+		out.Error(text)
+	default:
+		out.Error(execAborted + strings.TrimPrefix(text, "ERR "))
+	}
 }

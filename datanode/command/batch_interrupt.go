@@ -71,14 +71,3 @@ func (e *Executor) rerunBeforeInterruption(sc *scratch, parts []batchPart, handl
 		interrupted.session.stopAttempt(overBudget)
 	}
 }
-
-// rewind discards the part's replies, so that its commands can be called again.
-func (part *batchPart) rewind() {
-	s := part.session
-	if part.done > 0 {
-		s.tracking.Caching = part.caching
-	}
-	part.done = 0
-	s.Out.Truncate(part.replyStart)
-	s.Out.ResetErrorCounts()
-}

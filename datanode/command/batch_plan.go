@@ -1,47 +1,12 @@
 package command
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/route"
-	"github.com/atolldb/atoll/datanode/script"
-	"github.com/atolldb/atoll/datanode/store"
 	"github.com/tidwall/redcon"
-)
-
-// planned is a command that has been looked up and checked (arity, permissions and so on), but not yet executed. It
-// holds either the command to call or the error to reply with.
-type planned struct {
-	cmd           *command
-	flags         family.Flags // The spec's flags, plus those that depend on this call's arguments.
-	refusal       string
-	kind          kind
-	limitsChecked bool           // The command has passed the namespace's limits.
-	failed        bool           // The command was executed and replied with an error.
-	retried       bool           // The command was blocked before, and was counted on its first attempt.
-	monitored     bool           // The command has already been sent to MONITOR clients.
-	repeated      bool           // The command has run in a discarded batch, which has logged it and charged its rates.
-	unshardable   bool           // The command has run a script that a sharded namespace would have aborted.
-	slot          int16          // For kindRouted, see destination.slot.
-	shard         *activeShard   // Set if the command needs a certain shard of a sharded namespace.
-	end           int            // Offset in the reply buffer at which the command's reply ends.
-	script        *script.Script // The Lua script or function that the command runs. If it is nil, refusal may say why.
-}
-
-// kind says how a planned command runs.
-type kind uint8
-
-const (
-	kindRefused        kind = iota
-	kindPlain               // Runs in the batch, but doesn't use the store.
-	kindData                // Runs in the batch's store transaction.
-	kindStandalone          // Runs outside any batch, because it changes the session or waits for another node.
-	kindForward             // A write that this replica forwards to the primary.
-	kindPrimarySession      // Runs in the session that this replica keeps on the primary for the client.
-	kindAnswered            // A command of a MULTI that the primary has already executed and answered.
-	kindRouted              // Goes to the session's Router. In a routed session, it is the Router's settings, or must be refused.
-	kindQueue               // Is queued for EXEC.
 )
 
 // planCommand checks a command (arity, permissions and so on) and decides how to execute it. During EXEC, every command
@@ -131,8 +96,6 @@ func (p *planned) mayFollow(first *planned) bool {
 	return p.kind == first.kind || !p.kind.leavesNode() && !first.kind.leavesNode()
 }
 
-func (k kind) leavesNode() bool { return k == kindForward || k == kindRouted }
-
 // endsBatch reports whether the session's next command can only be planned once p has its reply.
 func (s *Session) endsBatch(p *planned) bool {
 	if p.kind == kindRefused && p.cmd.isExec() { // The next commands must not be queued.
@@ -162,91 +125,6 @@ func (s *Session) runsAlone(p *planned) bool {
 	}
 }
 
-// mayBlock reports whether a planned command may block, or streams its reply to the connection itself.
-func (p *planned) mayBlock(args [][]byte) bool {
-	switch p.kind {
-	case kindStandalone, kindPrimarySession, kindData, kindRouted:
-		return p.cmd.MayBlock(args) || p.cmd.Flags&family.FlagStreams != 0
-	default:
-		return false
-	}
-}
-
-// isExec reports whether a planned command is the EXEC of the session's open MULTI.
-func (s *Session) isExec(p *planned) bool {
-	return s.multi.open && (p.kind == kindStandalone || p.kind == kindPrimarySession || p.kind == kindRouted) && p.cmd.isExec()
-}
-
-// dbAfter returns the database that is selected after command p, given that db was selected before. Within a batch,
-// only a SELECT inside MULTI can change the database.
-func (part *batchPart) dbAfter(p *planned, db int, args [][]byte) int {
-	if part.isMulti && p.kind == kindPlain && p.cmd.Kind == family.KindSelect {
-		if n, refusal := part.session.parseSelect(args[1]); refusal == "" {
-			return n
-		}
-	}
-	return db
-}
-
-// buildTxOptions returns the options of the batch's store transaction, including the hashes of all keys to lock.
-func (sc *scratch) buildTxOptions(parts []batchPart, handle StoreHandle) store.TxOptions {
-	sc.hashes = sc.hashes[:0]
-	r := store.TxOptions{Revision: handle.View().Revision(), Frees: true, Gathered: sc.crossConnection, Waits: sc.onWait, Memory: parts[0].session.MemoryAccount()}
-	sc.admission = parts[0].session.place.admission // A copy, because AUTH in a transaction changes the session's.
-	r.Work = sc.work
-	r.Flush = parts[0].session.sharedFlush
-	r.Admission, r.Yields = &sc.admission, parts[0].session.ns.restrictions.executionLimit() != 0
-	for i := range parts {
-		part := &parts[i]
-		db := part.session.DB
-		if part.isMulti {
-			sc.hashes = part.appendWatchLocks(sc.hashes)
-		}
-		part.keys = 0
-		for k := range part.plan {
-			p, args := &part.plan[k], part.cmds[k].Args
-			r.Bytes += len(part.cmds[k].Raw)
-			if p.kind != kindData {
-				db = part.dbAfter(p, db, args)
-				continue
-			}
-			r.Write = r.Write || p.flags&family.FlagWrite != 0
-			r.Script = r.Script || p.script != nil
-			r.Exclusive = r.Exclusive || p.flags&family.FlagExclusive != 0 || part.session.request.exclusive
-			r.Frees = r.Frees && !p.cmd.addsData()
-			sc.positions = p.cmd.Keys.Positions(args, sc.positions[:0])
-			r.Walks = r.Walks || len(sc.positions) == 0
-			part.keys += len(sc.positions)
-			for _, at := range sc.positions {
-				sc.hashes = append(sc.hashes, store.HashKey(db, args[at]))
-			}
-			if p.cmd.Other == nil {
-				continue
-			}
-			if other, ok := p.cmd.Other(args); ok {
-				for _, at := range sc.positions {
-					sc.hashes = append(sc.hashes, store.HashKey(other, args[at]))
-				}
-			}
-		}
-	}
-	if b := &parts[0].session.ns.shard.blocked; r.Write && !r.Exclusive && b.HasDestinations() {
-		sc.hashes = b.AppendDestinationLocks(sc.hashes, sc.plannedKeys(parts))
-	}
-	r.Hashes = sc.hashes
-	return r
-}
-
-// usesData reports whether any of the planned commands needs a store transaction.
-func usesData(plan []planned) bool {
-	for i := range plan {
-		if plan[i].kind == kindData {
-			return true
-		}
-	}
-	return false
-}
-
 // planRouted completes the plan of a request that goes to the Router.
 func (c *candidate) planRouted(p *planned) {
 	if p.kind, p.slot = kindRouted, c.dest.slot; c.cmd.Flags&family.FlagScript == 0 {
@@ -262,13 +140,15 @@ func (c *candidate) planRouted(p *planned) {
 	}
 }
 
-// needsOwnRound reports whether a routed request can't be sent together with others.
-func (p *planned) needsOwnRound() bool {
-	return p.kind == kindRouted && (p.cmd.Flags&family.FlagInMulti != 0 || !p.cmd.Keys.MayHaveKeys())
+// plannedShards describes the shards of the commands that have been planned for a batch.
+type plannedShards struct {
+	first            *activeShard
+	several, onlyOne bool
 }
 
-// countsAsWrite reports whether later reads and WAIT must cover a call that the primary has answered. The planned EXEC has
-// FlagWrite if a queued command has it. Scripts lack that flag, so they are checked separately.
-func (s *Session) countsAsWrite(p *planned) bool {
-	return p.flags&family.FlagWrite != 0 || s.isExec(p) && s.multi.flags&family.FlagScript != 0
+// add reports whether the next command may join the batch. If mayMix is false, the batch must have one shard.
+func (ps *plannedShards) add(p *planned, mayMix bool) bool {
+	ps.first = cmp.Or(ps.first, p.shard)
+	ps.several, ps.onlyOne = ps.several || p.shard != ps.first, ps.onlyOne || !mayMix || !p.mayJoinOtherShards()
+	return !ps.several || !ps.onlyOne
 }

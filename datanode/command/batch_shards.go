@@ -62,24 +62,6 @@ type segment struct {
 	index int // In in.parts.
 }
 
-// mayJoinOtherShards reports whether a planned command may be in a batch over several shards.
-func (p *planned) mayJoinOtherShards() bool {
-	return p.flags&(family.FlagScript|family.FlagBlocking|family.FlagWatch|family.FlagExclusive) == 0
-}
-
-// plannedShards describes the shards of the commands that have been planned for a batch.
-type plannedShards struct {
-	first            *activeShard
-	several, onlyOne bool
-}
-
-// add reports whether the next command may join the batch. If mayMix is false, the batch must have one shard.
-func (ps *plannedShards) add(p *planned, mayMix bool) bool {
-	ps.first = cmp.Or(ps.first, p.shard)
-	ps.several, ps.onlyOne = ps.several || p.shard != ps.first, ps.onlyOne || !mayMix || !p.mayJoinOtherShards()
-	return !ps.several || !ps.onlyOne
-}
-
 // mayJoinOtherShards reports whether a Batcher may put the part into a batch over several shards.
 func (part *batchPart) mayJoinOtherShards() bool {
 	joins := part.session.ns.sharded && !part.isMulti

@@ -43,7 +43,7 @@ import (
 //     the loop executes the batches that have not started.
 //
 // Namespaces never share a batch, because each has its own locks, limits and events. Their small batches do share a log
-// append and a write to the sockets (batcher_execute.go).
+// append and a write to the sockets (batcher_round.go).
 
 // Batcher combines the commands that have arrived on many connections into few batches. In each iteration, an event
 // loop calls Begin, then Offer for each connection, then SortBatches, Execute and End. While the loop is in Execute, other
@@ -146,94 +146,11 @@ const (
 	Routed
 )
 
-// Offer adds a session's commands to the iteration, unless they have to wait for the disk or another process. It may add only the
-// first of them (see BatchResult.Rests). With any other verdict than Added, none of the commands is answered.
-func (b *Batcher) Offer(s *Session, cmds []redcon.Command) Verdict {
-	preloads := s.batcher.preloads
-	s.batcher = batcherState{writes: s.batcher.writes[:0], replyStart: s.Out.Len()}
-	if s.outcome.reason == waitKeys {
-		return b.offerBlocked(s, cmds)
-	}
-	if s.outcome.reason == waitShard {
-		return b.pollRouted(s, cmds)
-	}
-	if !b.mayShareBatch(s) {
-		return Refused
-	}
-	part := b.nextPart(len(b.groups)) // The plan decides the group, so the part begins in an unused one.
-	part.session = s
-	s.writes.sharedKnown = false
-	s.batcher.planning = true
-	verdict := b.offerPart(part, cmds, preloads)
-	s.batcher.planning = false
-	if verdict != Added {
-		part.reset()
-	}
-	return verdict
-}
-
 // Preload reads, in the background, the rows for which Offer has just returned OnDisk. It then calls done, possibly before it
 // returns. done must not block. The caller offers the commands again in a later iteration.
 func (b *Batcher) Preload(done func()) {
 	b.preloader.Start(done)
 	b.preloader.Reset(nil)
-}
-
-// offerPart plans a session's commands into part, and adds it to its group. preloads is the number of preloads that were started for
-// the commands.
-func (b *Batcher) offerPart(part *batchPart, cmds []redcon.Command, preloads int) Verdict {
-	s := part.session
-	if !b.planAndAdmit(part, &b.candidate, cmds) {
-		return Refused
-	}
-	if part.mayRouteInLoop() {
-		return b.startRouted(part)
-	}
-	if part.changesOnlySession() {
-		b.offerAfterSessionCommands(part, cmds)
-		return Added
-	}
-	kind, ok := b.chooseGroup(part)
-	if !ok {
-		return Refused
-	}
-	if b.preloader.collect(b.ex, part, b.handle.Store(), preloads) {
-		s.batcher.preloads = preloads + 1
-		return OnDisk
-	}
-	b.addPlanned(part, cmds, kind)
-	return Added
-}
-
-// offerAfterSessionCommands executes the leading commands that change only the session, and adds the part. The commands that
-// follow join a batch if they can do so at once. Otherwise the caller offers them again.
-func (b *Batcher) offerAfterSessionCommands(part *batchPart, cmds []redcon.Command) {
-	s := part.session
-	admitted := true
-	for admitted && part.changesOnlySession() {
-		cmds = cmds[b.executeSessionCommands(part):]
-		admitted = len(cmds) > 0 && !s.conn.ending() && b.planAndAdmit(part, &b.candidate, cmds)
-	}
-	if admitted && !s.namespaceIn(b.handle.Store()).WantsPreload() {
-		if kind, ok := b.chooseGroup(part); ok {
-			b.addPlanned(part, cmds, kind)
-			return
-		}
-	}
-	part.withdraw()
-	b.addPlanned(part, cmds, groupAnswered)
-}
-
-// planAndAdmit plans the leading commands that form one batch, and reports whether they may run now.
-func (b *Batcher) planAndAdmit(part *batchPart, c *candidate, cmds []redcon.Command) bool {
-	s := part.session
-	part.cmds = cmds
-	part.plan = b.ex.plan(part.plan[:0], c, s, b.handle, cmds, len(cmds))
-	if b.ex.countRunnableOrDelay(s, b.handle, part.plan, cmds) < len(part.plan) {
-		s.stopAttempt(proceed) // Executor.Execute admits the commands again.
-		return false
-	}
-	return true
 }
 
 // chooseGroup returns the kind of group for the part's planned commands. ok is false if they need a goroutine.
@@ -335,13 +252,6 @@ func (b *Batcher) mayShareBatch(s *Session) bool {
 		return false
 	}
 	return !s.attemptStopped() && !s.request.ownBatch && s.handoff.requeue == 0 && !s.RepliesSuppressed()
-}
-
-// reset empties a part for reuse. It keeps the memory of the plan unless that is large.
-func (part *batchPart) reset() {
-	if *part = (batchPart{plan: part.plan[:0]}); cap(part.plan) > retainCommands {
-		part.plan = nil
-	}
 }
 
 // nextPart returns the next free slot for a session's commands in group i, without extending the group. i may be

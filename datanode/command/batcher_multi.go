@@ -1,6 +1,9 @@
 package command
 
-import "github.com/atolldb/atoll/datanode/command/family"
+import (
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/tidwall/redcon"
+)
 
 // Transactions in cross-connection batches.
 //
@@ -106,4 +109,23 @@ func (part *batchPart) finishTransaction(n *nodeStats) {
 		clear(ended.args)
 		s.multi.cmds, s.multi.raw, s.multi.args = ended.cmds[:0], ended.raw[:0], ended.args[:0]
 	}
+}
+
+// offerAfterSessionCommands executes the leading commands that change only the session, and adds the part. The commands that
+// follow join a batch if they can do so at once. Otherwise the caller offers them again.
+func (b *Batcher) offerAfterSessionCommands(part *batchPart, cmds []redcon.Command) {
+	s := part.session
+	admitted := true
+	for admitted && part.changesOnlySession() {
+		cmds = cmds[b.executeSessionCommands(part):]
+		admitted = len(cmds) > 0 && !s.conn.ending() && b.planAndAdmit(part, &b.candidate, cmds)
+	}
+	if admitted && !s.namespaceIn(b.handle.Store()).WantsPreload() {
+		if kind, ok := b.chooseGroup(part); ok {
+			b.addPlanned(part, cmds, kind)
+			return
+		}
+	}
+	part.withdraw()
+	b.addPlanned(part, cmds, groupAnswered)
 }

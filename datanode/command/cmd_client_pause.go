@@ -61,11 +61,6 @@ func (c *candidate) queuedMayWrite() bool {
 	return false
 }
 
-// writesOrPublishes reports whether CLIENT PAUSE WRITE delays a command with these flags.
-func writesOrPublishes(f family.Flags) bool {
-	return f&family.FlagWrite != 0 || f&publishes == publishes
-}
-
 // clientPause implements CLIENT PAUSE for the caller's namespace. If the caller is an admin, it pauses all namespaces
 // on this node.
 func clientPause(c *Ctx) {

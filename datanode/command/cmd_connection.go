@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/arg"
 	"github.com/atolldb/atoll/datanode/command/internal/rdbexport"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/script"
@@ -239,11 +238,6 @@ func reset(c *Ctx) {
 	s.info.noEvict = false
 	s.info.mu.Unlock()
 	c.Out.SimpleString("RESET")
-}
-
-// is reports whether b equals word, ignoring case.
-func is(b []byte, word string) bool {
-	return arg.Is(b, word)
 }
 
 // bit returns 1 for true and 0 for false.

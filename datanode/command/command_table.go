@@ -10,35 +10,9 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/permission"
 	"github.com/atolldb/atoll/datanode/command/internal/reference"
 	"github.com/atolldb/atoll/datanode/command/internal/route"
-	"github.com/atolldb/atoll/datanode/command/internal/searchcmd"
 	"github.com/atolldb/atoll/datanode/command/internal/slotspan"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
 )
-
-// All returns the specs of all commands, in the order in which COMMAND lists them. Add new groups of commands here.
-func All() []family.Spec {
-	return reference.WithArgs(slices.Concat(
-		connectionSpecs(),
-		clientSpecs(),
-		serverSpecs(),
-		transactionSpecs(),
-		pubsubSpecs(),
-		processSpecs(),
-		waitSpecs(),
-		roleSpecs(),
-		sentinelSpecs(),
-		failoverSpecs(),
-		exportSpecs(),
-		scriptSpecs(),
-		functionSpecs(),
-		writableSpecs(),
-		clusterSpecs(),
-		clusterModeSpecs(),
-		importSpecs(),
-		family.Specs(),
-		searchSpecs(searchcmd.Specs()),
-	))
-}
 
 // command is an entry of the command table: a spec, and the data that the executor derives from it.
 type command struct {
@@ -192,3 +166,12 @@ func (c *command) reportsCounters() bool {
 func (c *command) isInterruptible() bool {
 	return c.Flags&(family.FlagUninterruptible|family.FlagExclusive) == 0
 }
+
+// writesOrPublishes reports whether CLIENT PAUSE WRITE delays a command with these flags.
+func writesOrPublishes(f family.Flags) bool {
+	return f&family.FlagWrite != 0 || f&publishes == publishes
+}
+
+// addsData reports whether the command's purpose is to add data. Commands that free space are never refused because of a
+// quota or a full disk.
+func (c *command) addsData() bool { return c.Flags&family.FlagDenyOOM != 0 || c.Unsent != nil }

@@ -78,51 +78,6 @@ func (s *Session) runsWithoutTurn() bool {
 	return s.ns.restrictions.executionLimit() != 0 && !s.request.long && !s.passesExecutionLimit()
 }
 
-// callAndMeasure calls the commands of a batch that has its locks, and counts their time for the namespace.
-func (sc *scratch) callAndMeasure(parts []batchPart) error {
-	e, c, s := sc.ctx.ex, &sc.ctx, parts[0].session
-	st, limit := s.ns.state, s.ns.restrictions.executionLimit()
-	if e.stats.startTiming(c); c.slowThreshold == timingOff {
-		c.since = e.elapsed()
-	}
-	sc.timing = batchTiming{began: c.since}
-	if st == nil {
-		return e.callBatchCommands(sc, parts)
-	}
-	if limit != 0 && !c.crossConnection {
-		sc.timing.endBy = c.since + limitedBatchMax
-	}
-	long := sc.work == nil && !s.kind.has(ignoresExecutionLimit) && usesData(parts[0].plan)
-	if long {
-		st.execution.Begin(c.since)
-		st.usage.MarkForReport()
-	}
-	err := e.callBatchCommands(sc, parts)
-	now := c.since // The end of the last call that has returned, if calls are timed.
-	if long || err != nil || c.slowThreshold == timingOff {
-		now = e.elapsed()
-	}
-	took, calls := now-sc.timing.began, -sc.timing.slowCalls
-	if long {
-		st.execution.End(now)
-	} else {
-		st.addExecutionTime(s.kind, took, now)
-	}
-	for i := range parts {
-		calls += parts[i].done
-	}
-	if s.ns.sharded {
-		sc.countShardLoad(s, calls+sc.timing.slowCalls, took)
-	}
-	if calls > 0 {
-		st.execution.Observe((took-sc.timing.slowTime)/time.Duration(calls), calls)
-	}
-	if err == nil && !c.crossConnection { // The next batch needn't wait for the commit. After an error, this one may run again.
-		s.turn.End()
-	}
-	return err
-}
-
 // addExecutionTime counts work that has ended at now. An operator's request adds no debt: the limit doesn't slow it down, so its debt
 // would stop the tenant's clients for many times its duration.
 func (st *namespaceState) addExecutionTime(by sessionKind, took, now time.Duration) {

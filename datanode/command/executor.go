@@ -11,17 +11,11 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/browse"
 	"github.com/atolldb/atoll/datanode/command/internal/config"
 	"github.com/atolldb/atoll/datanode/command/internal/eviction"
-	"github.com/atolldb/atoll/datanode/command/internal/flushaudit"
-	"github.com/atolldb/atoll/datanode/command/internal/latency"
 	"github.com/atolldb/atoll/datanode/command/internal/outage"
 	"github.com/atolldb/atoll/datanode/command/internal/pause"
-	"github.com/atolldb/atoll/datanode/command/internal/permission"
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/command/internal/rdbexport"
 	"github.com/atolldb/atoll/datanode/command/internal/sentinel"
-	"github.com/atolldb/atoll/datanode/command/internal/slowlog"
-	"github.com/atolldb/atoll/datanode/command/internal/stats"
-	"github.com/atolldb/atoll/datanode/command/internal/usagereport"
 	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/internal/readbarrier"
 	"github.com/atolldb/atoll/datanode/script"
@@ -142,28 +136,3 @@ func NewExecutor(c Config) *Executor {
 
 // HoldTimeout returns how long a command may wait for a primary or a move.
 func (e *Executor) HoldTimeout() time.Duration { return e.limits.HoldTimeout }
-
-// nodeStats records what the node's sessions do, for INFO, the slow log, the metrics and the reports to the metadata
-// leader.
-type nodeStats struct {
-	env        *Env
-	started    time.Time
-	tunables   *config.Tunables
-	processors int // That the process may use.
-
-	namespaces sync.Map // Maps a namespace's ID to its *namespaceState.
-	counters   *stats.Node
-	active     usagereport.Queue
-	slow       slowlog.Logs
-	denials    permission.Log
-	latency    latency.Monitor
-	flushes    *flushaudit.Recorder
-
-	authFailures atomic.Uint64
-
-	handoffs handoffStats
-
-	scripts      atomic.Int64  // The memory of all namespaces' compiled scripts, in bytes.
-	scriptsEnded atomic.Uint64 // Scripts that were aborted, for example by SCRIPT KILL or a limit.
-	longScripts  atomic.Int64  // The number of long scripts that are running now.
-}

@@ -208,10 +208,6 @@ func (s *Session) paysRatesFor(cmd *command, size int) bool {
 	return !cmd.exemptFromRateLimits(size)
 }
 
-// addsData reports whether the command's purpose is to add data. Commands that free space are never refused because of a
-// quota or a full disk.
-func (c *command) addsData() bool { return c.Flags&family.FlagDenyOOM != 0 || c.Unsent != nil }
-
 // refuseAdding handles a batch that failed because the disk is full. It marks the commands that add data as refused. It
 // reports whether the batch should be retried with the remaining commands, which read or free space. A MULTI
 // transaction fails as a whole. frees is true if the failed batch had no command that adds data.

@@ -104,11 +104,3 @@ func (s *Session) clearReplyOverflow() {
 		_ = s.dropOversizedReply(s.Out.Len()) // The client gets the batch's error instead.
 	}
 }
-
-// argumentsSize returns the total size of args, plus overhead bytes for each argument.
-func argumentsSize(args [][]byte, overhead int) (n int) {
-	for _, a := range args {
-		n += len(a) + overhead
-	}
-	return n
-}

@@ -81,9 +81,6 @@ func (i *internalSession) enterShard(id placement.ShardID) (refused string) {
 	return ""
 }
 
-// words builds the argument list of a command.
-func words(name string, args ...[]byte) [][]byte { return append([][]byte{[]byte(name)}, args...) }
-
 // run executes commands and returns their RESP replies, which are valid until the next call.
 func (i *internalSession) run(cmds ...[][]byte) []byte {
 	list := make([]redcon.Command, len(cmds))

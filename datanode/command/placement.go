@@ -172,26 +172,6 @@ func otherGroupError(v *tenant.View, shard placement.Shard, tls bool) string {
 	return text + ": that group has no primary"
 }
 
-// abandon gives up a batch whose transaction could not begin, because of a move or a long-running script. None of its
-// commands was called.
-func (sc *scratch) abandon(parts []batchPart) {
-	err := sc.tx.PlacementError()
-	if err == nil && sc.lacksTurn() {
-		parts[0].session.request.long = true
-		parts[0].session.stopAttempt(replan)
-		sc.ctx = Ctx{}
-		return
-	}
-	if err == nil {
-		sc.abandonForBusyScript(parts)
-		return
-	}
-	for i := range parts {
-		parts[i].session.holdForMove(err)
-	}
-	sc.ctx = Ctx{}
-}
-
 // checkMoveState returns why a tenant's command without a transaction must wait for a move, or nil. Such a command must not
 // report the size of a copy that has not arrived, nor publish when the subscribers may be leaving.
 func (s *Session) checkMoveState(handle StoreHandle, p *planned) error {

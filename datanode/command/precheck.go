@@ -4,7 +4,6 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/arg"
 	"github.com/atolldb/atoll/datanode/command/internal/permission"
 	"github.com/atolldb/atoll/datanode/command/internal/searchcmd"
 	"github.com/atolldb/atoll/datanode/command/internal/substitute"
@@ -222,5 +221,11 @@ func unknownCommand(args [][]byte) string {
 	return b.String()
 }
 
-// printable returns at most n bytes of b.
-func printable(b []byte, n int) string { return arg.Printable(b, n) }
+// checkTransaction refuses commands that aren't allowed in a transaction.
+func checkTransaction(c *candidate) string {
+	t := &c.session.multi
+	if t.open && !t.running && c.cmd.Flags&family.FlagNoMulti != 0 {
+		return string(errNoMulti)
+	}
+	return ""
+}

@@ -42,13 +42,6 @@ func (s *Session) needsOnlyOneShard(cmd *command) bool {
 	return cmd.slots.Kind == slotspan.Divisible && !s.ns.clusterMode && !s.multi.open && !s.multi.running
 }
 
-// span returns the slots of the queued commands and the watched keys.
-func (t *transaction) span() slotspan.Span {
-	span := t.queuedSpan
-	span.Merge(&t.watchedSpan)
-	return span
-}
-
 // span returns the slots that the command's request uses.
 func (c *candidate) span() (span slotspan.Span) {
 	switch t := &c.session.multi; {

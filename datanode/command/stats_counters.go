@@ -2,11 +2,17 @@ package command
 
 import (
 	"runtime"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/internal/config"
 	"github.com/atolldb/atoll/datanode/command/internal/flushaudit"
+	"github.com/atolldb/atoll/datanode/command/internal/latency"
+	"github.com/atolldb/atoll/datanode/command/internal/permission"
+	"github.com/atolldb/atoll/datanode/command/internal/slowlog"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
+	"github.com/atolldb/atoll/datanode/command/internal/usagereport"
 )
 
 // init prepares the statistics of a node whose command table has that many commands.
@@ -52,4 +58,29 @@ func (c *Ctx) visibleStats() stats.View {
 		return c.ex.stats.counters
 	}
 	return &c.Session.ns.state.counters
+}
+
+// nodeStats records what the node's sessions do, for INFO, the slow log, the metrics and the reports to the metadata
+// leader.
+type nodeStats struct {
+	env        *Env
+	started    time.Time
+	tunables   *config.Tunables
+	processors int // That the process may use.
+
+	namespaces sync.Map // Maps a namespace's ID to its *namespaceState.
+	counters   *stats.Node
+	active     usagereport.Queue
+	slow       slowlog.Logs
+	denials    permission.Log
+	latency    latency.Monitor
+	flushes    *flushaudit.Recorder
+
+	authFailures atomic.Uint64
+
+	handoffs handoffStats
+
+	scripts      atomic.Int64  // The memory of all namespaces' compiled scripts, in bytes.
+	scriptsEnded atomic.Uint64 // Scripts that were aborted, for example by SCRIPT KILL or a limit.
+	longScripts  atomic.Int64  // The number of long scripts that are running now.
 }

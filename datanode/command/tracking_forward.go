@@ -38,9 +38,6 @@ func (e *Executor) beginTrackedCall(s *Session, plan []planned, cmds []redcon.Co
 	return c
 }
 
-// switchesTracking reports whether a queued command may change which of the transaction's reads are tracked.
-func (t *transaction) switchesTracking() bool { return t.traits&family.TraitSwitchesTracking != 0 }
-
 // mayReadTrackedKeys reports whether command i may read keys that the client caches.
 func (c *trackedCall) mayReadTrackedKeys(i int) bool {
 	s, flags := c.session, c.plan[i].cmd.Flags

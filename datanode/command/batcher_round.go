@@ -91,36 +91,6 @@ const (
 	stepNone                    // The sessions belong to the caller again.
 )
 
-// Execute executes the iteration's batches, except those that another goroutine has started. It calls done whenever replies are
-// ready in the sessions' buffers. If waits is not nil, it is called before a batch has to wait in the store (see store.TxOptions).
-func (b *Batcher) Execute(sc *BatchScratch, waits func(), done func(r BatchResult)) {
-	sc.batcher, sc.waits, sc.done = b, waits, done
-	sc.endRound() // A stalled worker may have left one open.
-	for i := int(b.next.Add(1)) - 1; i < len(b.groups); i = int(b.next.Add(1)) - 1 {
-		sc.executeGroup(&b.groups[i])
-	}
-	sc.endRound()
-	sc.batcher, sc.waits, sc.done = nil, nil, nil
-}
-
-// executeGroup executes the commands of a group until its time slice is used up.
-func (sc *BatchScratch) executeGroup(g *batchGroup) {
-	timeLeft := timeSlice
-	if sc.batcher.OneTenant {
-		timeLeft = timeSliceOneTenant
-	}
-	for parts := g.parts; len(parts) > 0; {
-		n, cost := g.nextRange(parts)
-		for i := range parts[:n] {
-			if timeLeft <= 0 || parts[i].session.AwaitsSubscribeBarrier() {
-				parts[i].withdraw()
-			}
-		}
-		timeLeft -= sc.start(g, parts[:n], cost, timeLeft)
-		parts = parts[n:]
-	}
-}
-
 // nextRange returns how many of the parts are executed before any of their replies is sent, and their cost. For reads, the
 // range ends after a session whose last replies were large. That session's next replies are likely to be large too, and
 // should be sent while they are still in the CPU's cache.
@@ -138,76 +108,6 @@ func (g *batchGroup) nextRange(parts []batchPart) (n, cost int) {
 		}
 	}
 	return len(parts), cost
-}
-
-// start executes the commands of some of a group's parts, and adds them to the round. It returns the part of timeLeft that
-// their first batch has used.
-func (sc *BatchScratch) start(g *batchGroup, parts []batchPart, cost int, timeLeft time.Duration) (used time.Duration) {
-	b := sc.batcher
-	oneShard := g.ns != nil || bindToOneShard(parts)
-	if !oneShard { // Such a batch commits by itself, in executeRemaining.
-		cost = roundCostMax
-	}
-	if cost > roundCostMax/2 {
-		sc.endRound()
-	}
-	r := b.takeRange()
-	r.group, r.parts, r.commands, r.step = g, parts, 0, stepAnswer
-	for i := range parts {
-		r.commands += len(parts[i].plan)
-	}
-	r.crossConnection, r.diskReads, r.awaitIndex, r.hadNoWrite, r.onWait = true, 0, g.awaitIndex, false, sc.waits
-	r.limitWork(b.ex)
-	r.timeSlice = timeLeft
-	switch {
-	case r.commands == 0:
-	case g.kind == groupPublishes:
-		b.ex.runRecovering(r, func() {
-			for i := range parts {
-				b.publishLeading(&r.scratch, &parts[i])
-			}
-		})
-	case oneShard:
-		b.ex.runRecovering(r, func() { sc.runFirstBatch(r) })
-	}
-	used = r.ownWork.Used
-	b.mu.Lock()
-	b.round.ranges = append(b.round.ranges, r)
-	b.round.cost += cost + int(used.Microseconds())
-	full := b.round.cost >= roundCostMax
-	b.mu.Unlock()
-	if full {
-		sc.endRound()
-	}
-	return used
-}
-
-// runFirstBatch runs as many of the commands as fit into one batch. It leaves a small commit to the end of the round.
-func (sc *BatchScratch) runFirstBatch(r *partRange) {
-	e, first := sc.batcher.ex, &r.first
-	*first = batch{ex: e, sc: &r.scratch, parts: r.parts[:countPartsInBatch(r.parts, e.limits.RunBytes)], handle: sc.batcher.handle, data: true}
-	began := e.elapsed()
-	if !first.begin(false) {
-		sc.endRound()
-		if began = e.elapsed(); !first.begin(true) {
-			r.abandon(first.parts)
-			return
-		}
-	}
-	inSet := false
-	if first.err = r.callAndMeasure(first.parts); first.err == nil {
-		inSet, first.err = prepareForSet(first, roundTxBytesMax)
-	}
-	if r.step = stepCommit; !inSet {
-		r.step = stepFinish
-		first.commitAndUnlock()
-	}
-	r.took = e.elapsed() - began
-}
-
-func prepareForSet(b *batch, bytesMax int) (joins bool, err error) {
-	defer b.ex.recoverCommit(b.parts, &err)
-	return store.PrepareForSet(&b.sc.tx, bytesMax), nil
 }
 
 // countPartsInBatch returns how many of the parts fit into one batch.
@@ -327,8 +227,6 @@ func (b *Batcher) executeRemaining(r *partRange) {
 	}
 }
 
-func (part *batchPart) hasCommandsLeft() bool { return len(part.plan) > 0 }
-
 // advanceParts removes the commands that a batch has executed from its parts.
 func (e *Executor) advanceParts(parts []batchPart) {
 	for i := range parts {
@@ -366,14 +264,6 @@ func (b *Batcher) withdrawStoppedParts(sc *scratch, parts []batchPart) {
 			part.withdraw()
 		}
 	}
-}
-
-// withdraw leaves the part's remaining commands to the Batcher's caller.
-func (part *batchPart) withdraw() {
-	if part.isMulti {
-		part.session.multi.running = false
-	}
-	part.cmds, part.plan, part.isMulti, part.done, part.finalErr = nil, part.plan[:0], false, 0, nil
 }
 
 // runRecovering calls step, and recovers from a panic outside of any command, so that the process and the worker's other connections
