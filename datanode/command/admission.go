@@ -124,7 +124,8 @@ func (e *Executor) refuseWhileLoading(s *Session, cmds []redcon.Command, why err
 		s.stopAttempt(waitPrimary)
 		return 0
 	case s.kind.has(servesAdminAPI):
-		s.apiRefusal, s.conn.drop = unavailable("the data node is loading its data"), true
+		s.apiRefusal = unavailable("the data node is loading its data")
+		s.conn.drop = true
 		return 0
 	case s.RepliesSuppressed():
 		cmds = cmds[:1]
@@ -143,7 +144,7 @@ func (e *Executor) countRunnableOrDelay(s *Session, handle StoreHandle, plan []p
 	if e.pauses.Any() {
 		plan = plan[:e.delayPausedCommands(s, plan)]
 	}
-	if st := s.ns.state; len(plan) > 0 && st != nil && (st.long.Len() > 0 || s.request.lockFreed != nil) {
+	if len(plan) > 0 && s.mayMeetLongScript() {
 		plan = plan[:e.delayBehindBusyScripts(s, plan, cmds)]
 	}
 	if len(plan) > 0 && s.ns.restrictions.executionLimit() != 0 {
@@ -152,13 +153,18 @@ func (e *Executor) countRunnableOrDelay(s *Session, handle StoreHandle, plan []p
 	if len(plan) == 0 {
 		return 0
 	}
+	if s.delayForSubscribeBarrier(plan) {
+		return 0
+	}
+	if s.ns.clusterMode && e.holdIfBecomingPrimary(s, handle, plan) {
+		return 0
+	}
 	switch first := &plan[0]; {
-	case s.delayForSubscribeBarrier(plan), s.ns.clusterMode && e.holdIfBecomingPrimary(s, handle, plan):
 	case s.Out.Len() > s.output.flushed && (first.mayBlock(cmds[0].Args) || s.ns.restrictions.primaryMayDelay(first)):
 		s.stopAttempt(sendReplies)
-	case first.kind != kindPrimarySession && s.hasUnappliedWrite(handle, e.barriers) && (usesData(plan) || first.flags&(family.FlagCounts|family.FlagStreams) != 0 || s.isExec(first)):
+	case first.kind != kindPrimarySession && s.hasUnappliedWrite(handle, e.barriers) && s.seesOwnWrites(plan):
 		s.stopAttempt(waitOwnWrite)
-	case awaitsElection(handle, s.ns.durability) && s.request.gaveUp == noRefusal && (usesData(plan) || s.isExec(first)):
+	case awaitsElection(handle, s.ns.durability) && s.request.gaveUp == noRefusal && s.needsData(plan):
 		if !e.holdForPrimary(s) {
 			s.stopAttempt(replan) // The next plan refuses the commands that need data.
 		}
@@ -168,6 +174,20 @@ func (e *Executor) countRunnableOrDelay(s *Session, handle StoreHandle, plan []p
 		return len(plan)
 	}
 	return 0
+}
+
+// mayMeetLongScript reports whether a long script may hold locks that the session needs.
+func (s *Session) mayMeetLongScript() bool {
+	st := s.ns.state
+	return st != nil && (st.long.Len() > 0 || s.request.lockFreed != nil)
+}
+
+// needsData reports whether the planned commands, or the transaction that they execute, may use the store.
+func (s *Session) needsData(plan []planned) bool { return usesData(plan) || s.isExec(&plan[0]) }
+
+// seesOwnWrites reports whether the replies to the planned commands must reflect the session's earlier writes.
+func (s *Session) seesOwnWrites(plan []planned) bool {
+	return s.needsData(plan) || plan[0].flags&(family.FlagCounts|family.FlagStreams) != 0
 }
 
 // awaitsElection reports whether the view names this node as the primary, although its rows may lack acknowledged writes, as after a
@@ -212,7 +232,8 @@ func (e *Executor) holdIfBecomingPrimary(s *Session, handle StoreHandle, plan []
 	if _, givesUp := e.waitLimitReached(s, waitRedirect, waited); givesUp {
 		return false
 	}
-	if s.stopAttemptUntil(waitRedirect, e.node.Changed(), noDeadline, waited); handle.Newest() != handle.View() {
+	s.stopAttemptUntil(waitRedirect, e.node.Changed(), noDeadline, waited)
+	if handle.Newest() != handle.View() {
 		s.stopAttempt(replan)
 	}
 	return true

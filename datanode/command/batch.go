@@ -27,8 +27,11 @@ type batch struct {
 // begin takes the batch's locks, and opens its transaction. It returns false if the store has refused that, or if a lock is taken
 // and mayWait is false.
 func (b *batch) begin(mayWait bool) bool {
-	e, sc, s := b.ex, b.sc, b.parts[0].session
-	if e.beginBatch(sc, b.parts, b.handle); !b.data {
+	e := b.ex
+	sc := b.sc
+	s := b.parts[0].session
+	e.beginBatch(sc, b.parts, b.handle)
+	if !b.data {
 		return true
 	}
 	if s.ns.notify != 0 {
@@ -47,7 +50,8 @@ func (b *batch) begin(mayWait bool) bool {
 		return false
 	}
 	sc.tx.SetEvictionTracker(tracker)
-	sc.ctx.Tx, b.onlyFrees = &sc.tx, locks.Frees
+	sc.ctx.Tx = &sc.tx
+	b.onlyFrees = locks.Frees
 	if sc.changes.Listen(&s.ns.state.tracking, &sc.tx) {
 		sc.ctx.changes = &sc.changes
 	}
@@ -74,7 +78,9 @@ func (b *batch) commitAndUnlock() {
 // finish records the batch's writes and statistics. If the batch has failed, finish restarts it or replies with the error, so the
 // caller must hold no locks. took is the batch's duration.
 func (b *batch) finish(took time.Duration) {
-	e, sc, parts := b.ex, b.sc, b.parts
+	e := b.ex
+	sc := b.sc
+	parts := b.parts
 	if b.dropsCaches {
 		defer invalidateSessions(parts)
 	}
@@ -136,7 +142,8 @@ func (e *Executor) commitAndPublish(sc *scratch, s *Session, durability store.Du
 // session's commands, and all sessions belong to one namespace. If data is false, no command uses the store, and there
 // is no transaction. A batch may end early, so batchPart.done says how many commands were executed.
 func (e *Executor) runBatchTx(sc *scratch, parts []batchPart, handle StoreHandle, data bool) {
-	b, began := batch{ex: e, sc: sc, parts: parts, handle: handle, data: data}, e.elapsed()
+	b := batch{ex: e, sc: sc, parts: parts, handle: handle, data: data}
+	began := e.elapsed()
 	if data && !sc.crossConnection { // A Batcher has already preloaded its rows.
 		sc.preloader.preloadNow(e, &parts[0], handle.Store())
 	}
@@ -169,8 +176,10 @@ func (e *Executor) beginBatch(sc *scratch, parts []batchPart, handle StoreHandle
 	}
 	sc.margin = marginUndecided
 	sc.ctx = Ctx{Env: e.env, ex: e, handle: handle, scratch: sc, crossConnection: sc.crossConnection}
-	sc.ctx.shared = sc.ctx.crossConnection || len(parts) > 1 || len(parts[0].plan) > 1 && !parts[0].isMulti
-	sc.ctx.Ctx.Env, sc.ctx.Client = &e.env.Data, &sc.ctx
+	isPipeline := len(parts[0].plan) > 1 && !parts[0].isMulti
+	sc.ctx.shared = sc.crossConnection || len(parts) > 1 || isPipeline
+	sc.ctx.Ctx.Env = &e.env.Data
+	sc.ctx.Client = &sc.ctx
 }
 
 // endBatch adds the batch's keyspace hits and misses to the statistics, and ends the batch's transaction, if any, which

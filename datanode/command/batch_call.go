@@ -11,9 +11,12 @@ import (
 
 // callAndMeasure calls the commands of a batch that has its locks, and counts their time for the namespace.
 func (sc *scratch) callAndMeasure(parts []batchPart) error {
-	e, c, s := sc.ctx.ex, &sc.ctx, parts[0].session
+	e := sc.ctx.ex
+	c := &sc.ctx
+	s := parts[0].session
 	st, limit := s.ns.state, s.ns.restrictions.executionLimit()
-	if e.stats.startTiming(c); c.slowThreshold == timingOff {
+	e.stats.startTiming(c)
+	if c.slowThreshold == timingOff {
 		c.since = e.elapsed()
 	}
 	sc.timing = batchTiming{began: c.since}
@@ -72,7 +75,8 @@ func (e *Executor) callBatchCommands(sc *scratch, parts []batchPart) (err error)
 		if err != nil {
 			return part.splitIfSharedTransaction(sc, err)
 		}
-		if replyBytes += part.session.Out.Len() - part.replyStart; !more {
+		replyBytes += part.session.Out.Len() - part.replyStart
+		if !more {
 			break
 		}
 	}
@@ -225,7 +229,9 @@ func (e *Executor) answerCommand(sc *scratch, part *batchPart, i int, others boo
 // callCommand calls command i of one session's commands in a batch. It then serves the clients that are blocked on the
 // keys that the command has written.
 func (e *Executor) callCommand(sc *scratch, part *batchPart, i int, others bool) error {
-	c, s, p := &sc.ctx, part.session, &part.plan[i]
+	c := &sc.ctx
+	s := part.session
+	p := &part.plan[i]
 	args, at := part.cmds[i].Args, s.Out.Len()
 	if s.Out.Overflowed() && !part.isMulti { // An earlier reply was lost, so nothing more is executed.
 		s.replaceOversizedReply(at, family.FlagReadOnly)
@@ -233,7 +239,10 @@ func (e *Executor) callCommand(sc *scratch, part *batchPart, i int, others bool)
 		return nil
 	}
 	if w := s.block.waiter.Load(); w != nil { // A blocked command is being retried.
-		args, c.Waited, c.BlockedOn, p.retried = w.Call.args, true, w.On(), true
+		args = w.Call.args
+		c.Waited = true
+		c.BlockedOn = w.On()
+		p.retried = true
 	}
 	s.tracking.BeginCommand()
 	if refusal := e.invoke(sc, c, p, args); refusal != noRefusal && part.isMulti && !s.multi.committedOnPrimary() {

@@ -79,7 +79,8 @@ func (e *Executor) rerunPreceding(sc *scratch, parts []batchPart, handle StoreHa
 func (sc *scratch) abandonForBusyScript(parts []batchPart) {
 	for i := range parts {
 		s := parts[i].session
-		s.request.ownBatch, s.request.lockFreed = true, sc.tx.LockReleased()
+		s.request.ownBatch = true
+		s.request.lockFreed = sc.tx.LockReleased()
 		s.stopAttempt(replan)
 	}
 	sc.ctx = Ctx{}

@@ -12,7 +12,8 @@ func (sc *scratch) buildTxOptions(parts []batchPart, handle StoreHandle) store.T
 	sc.admission = parts[0].session.place.admission // A copy, because AUTH in a transaction changes the session's.
 	r.Work = sc.work
 	r.Flush = parts[0].session.sharedFlush
-	r.Admission, r.Yields = &sc.admission, parts[0].session.ns.restrictions.executionLimit() != 0
+	r.Admission = &sc.admission
+	r.Yields = parts[0].session.ns.restrictions.executionLimit() != 0
 	for i := range parts {
 		part := &parts[i]
 		db := part.session.DB

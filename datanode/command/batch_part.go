@@ -38,12 +38,17 @@ func (part *batchPart) withdraw() {
 	if part.isMulti {
 		part.session.multi.running = false
 	}
-	part.cmds, part.plan, part.isMulti, part.done, part.finalErr = nil, part.plan[:0], false, 0, nil
+	part.cmds = nil
+	part.plan = part.plan[:0]
+	part.isMulti = false
+	part.done = 0
+	part.finalErr = nil
 }
 
 // reset empties a part for reuse. It keeps the memory of the plan unless that is large.
 func (part *batchPart) reset() {
-	if *part = (batchPart{plan: part.plan[:0]}); cap(part.plan) > retainCommands {
+	*part = batchPart{plan: part.plan[:0]}
+	if cap(part.plan) > retainCommands {
 		part.plan = nil
 	}
 }

@@ -32,13 +32,15 @@ func (c *candidate) planCommand() planned {
 	case c.dest.target == toPrimary, c.dest.target == toGoroutine: // A Batcher refuses this kind.
 		p.kind = kindForward
 	case multi.open && !multi.running && c.cmd.Flags&family.FlagInMulti == 0:
-		p.kind, p.shard = kindQueue, nil
+		p.kind = kindQueue
+		p.shard = nil
 	case !multi.running && p.flags&(family.FlagSession|family.FlagNetwork) != 0:
 		p.kind = kindStandalone
 	case !c.cmd.usesStore():
 		p.kind = kindPlain
 	default:
-		if p.kind = kindData; c.cmd.Flags&family.FlagScript != 0 {
+		p.kind = kindData
+		if c.cmd.Flags&family.FlagScript != 0 {
 			c.prepareScript(&p)
 			unknown := p.script == nil && c.cmd.isEvalSHA()
 			if unknown && c.session.kind.has(servesRouter) && !multi.running { // The Router then sends the source.
@@ -60,7 +62,7 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHan
 		*c = candidate{ex: e, session: s, args: cmds[i].Args, store: data, handle: handle, primary: primary, writeRefusal: writeRefusal}
 		c.followsRouted = i > 0 && dst[0].kind == kindRouted
 		p := c.planCommand()
-		if s.isExec(&p) && (s.multi.writes || e.pauses.Any() && c.queuedMayWrite()) {
+		if s.isExec(&p) && c.execCountsAsWrite() {
 			p.flags |= family.FlagWrite // CLIENT PAUSE WRITE must delay this EXEC.
 		}
 		alone := s.runsAlone(&p) || p.mayBlock(c.args) // The earlier replies are sent before a command waits.
@@ -83,6 +85,11 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHan
 	}
 	*c = candidate{} // Drop the arguments, which would keep the connection's buffer alive.
 	return dst
+}
+
+// execCountsAsWrite reports whether EXEC gets FlagWrite. Only a pause is worth a look at the queued scripts.
+func (c *candidate) execCountsAsWrite() bool {
+	return c.session.multi.writes || c.ex.pauses.Any() && c.queuedMayWrite()
 }
 
 // mayFollow reports whether the planned command may join a batch that begins with first.
@@ -127,14 +134,17 @@ func (s *Session) runsAlone(p *planned) bool {
 
 // planRouted completes the plan of a request that goes to the Router.
 func (c *candidate) planRouted(p *planned) {
-	if p.kind, p.slot = kindRouted, c.dest.slot; c.cmd.Flags&family.FlagScript == 0 {
+	p.kind = kindRouted
+	p.slot = c.dest.slot
+	if c.cmd.Flags&family.FlagScript == 0 {
 		return
 	}
 	c.prepareScript(p) // This also caches the script of an EVAL.
 	switch {
 	case c.session.kind.has(servesRouter):
 	case c.session.script.debug && c.cmd.Kind != family.KindFcall, p.script == nil && c.cmd.isEvalSHA(): // The command fails before it touches a key.
-		p.kind, p.shard = kindData, c.session.ns.shards.first
+		p.kind = kindData
+		p.shard = c.session.ns.shards.first
 	case p.script == nil && c.cmd.Flags&family.FlagReadOnly == 0:
 		p.flags |= family.FlagWrite
 	}
@@ -149,6 +159,7 @@ type plannedShards struct {
 // add reports whether the next command may join the batch. If mayMix is false, the batch must have one shard.
 func (ps *plannedShards) add(p *planned, mayMix bool) bool {
 	ps.first = cmp.Or(ps.first, p.shard)
-	ps.several, ps.onlyOne = ps.several || p.shard != ps.first, ps.onlyOne || !mayMix || !p.mayJoinOtherShards()
+	ps.several = ps.several || p.shard != ps.first
+	ps.onlyOne = ps.onlyOne || !mayMix || !p.mayJoinOtherShards()
 	return !ps.several || !ps.onlyOne
 }

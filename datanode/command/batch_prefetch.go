@@ -39,11 +39,13 @@ func (sc *scratch) prefetchIntoCPUCache(parts []batchPart) (n int) {
 			}
 		}
 	}
-	if tx.Prefetch(); !members {
+	tx.Prefetch()
+	if !members {
 		return n
 	}
 	for db, c := range dataCalls(tx, parts) {
-		if sc.positions = c.cmd.Members.Positions(c.args, sc.positions[:0]); len(sc.positions) > 0 {
+		sc.positions = c.cmd.Members.Positions(c.args, sc.positions[:0])
+		if len(sc.positions) > 0 {
 			datatype.ExpectMembers(tx, db, c.args[1], c.args, sc.positions)
 		}
 	}

@@ -39,7 +39,8 @@ func (p *preloader) collect(e *Executor, part *batchPart, st *store.Store, round
 			db = part.dbAfter(call, db, args)
 		}
 	}
-	if p.SetShard(s.namespaceIn(st)); p.RowCount() == 0 || round == 0 && !e.mayPreload(part) {
+	p.SetShard(s.namespaceIn(st))
+	if p.RowCount() == 0 || round == 0 && !e.mayPreload(part) {
 		p.Reset(nil)
 		return false
 	}
@@ -54,7 +55,8 @@ func (p *preloader) addCall(db int, call *planned, args [][]byte) {
 	for _, at := range p.positions {
 		p.AddKey(db, args[at], metaOnly)
 	}
-	if p.positions = cmd.Members.Positions(args, p.positions[:0]); len(p.positions) > 0 {
+	p.positions = cmd.Members.Positions(args, p.positions[:0])
+	if len(p.positions) > 0 {
 		datatype.PreloadMembers(&p.Preload, db, args[1], args, p.positions, cmd.Flags&family.FlagMetaOnly != 0)
 	}
 }
@@ -92,7 +94,10 @@ func (e *Executor) mayPreload(part *batchPart) bool {
 	if s.ns.restrictions == nil {
 		return true
 	}
-	limits, rates, now, bytes := &s.ns.restrictions.limits, &s.ns.state.rates, e.env.Clock().UnixNano(), 0
+	limits := &s.ns.restrictions.limits
+	rates := &s.ns.state.rates
+	now := e.env.Clock().UnixNano()
+	bytes := 0
 	for i := range part.plan {
 		bytes += len(part.cmds[i].Raw)
 	}

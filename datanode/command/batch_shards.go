@@ -88,7 +88,8 @@ func (part *batchPart) nextSegment(from int) (shard *activeShard, to int) {
 func bindToOneShard(parts []batchPart) bool {
 	for i := 0; i < len(parts) && parts[0].session.ns.sharded; i++ {
 		shard, to := parts[i].nextSegment(0)
-		if parts[i].session.bindShard(shard); to < len(parts[i].plan) || shard.ID != parts[0].session.ns.shard.ID {
+		parts[i].session.bindShard(shard)
+		if to < len(parts[i].plan) || shard.ID != parts[0].session.ns.shard.ID {
 			return false
 		}
 	}
@@ -106,7 +107,8 @@ func (b *batch) runOnShards(began time.Duration) {
 	e.beginBatch(sc, b.parts, b.handle)
 	done := m.divide() && m.lock() && m.call() && m.commit()
 	m.discard()
-	if sc.ctx = (Ctx{}); done {
+	sc.ctx = Ctx{}
+	if done {
 		m.answer()
 		e.stats.recordBatch(b.parts, e.elapsed()-began)
 	}
@@ -114,7 +116,8 @@ func (b *batch) runOnShards(began time.Duration) {
 		b.parts[i].undo()
 		b.runSegments(&b.parts[i])
 	}
-	if slices.ContainsFunc(m.shards, func(sb *shardBatch) bool { return sb.dropsCaches }) || m.dropsCaches && (!done || m.err != nil) {
+	failed := !done || m.err != nil
+	if failed && m.dropsCaches || slices.ContainsFunc(m.shards, func(sb *shardBatch) bool { return sb.dropsCaches }) {
 		invalidateSessions(b.parts)
 	}
 	m.release()
@@ -127,7 +130,11 @@ func (b *batch) runSegments(part *batchPart) {
 		_, to := part.nextSegment(part.done)
 		one[0] = batchPart{session: s, cmds: part.cmds[part.done:to], plan: part.plan[part.done:to]}
 		b.ex.runBatchTx(b.sc, one, b.handle, true)
-		if part.done += one[0].done; part.done < to || s.unconfirmed != nil || s.conn.ending() || s.Out.Len()-part.replyStart > b.ex.limits.RunBytes {
+		part.done += one[0].done
+		if part.done < to || s.unconfirmed != nil {
+			return
+		}
+		if s.conn.ending() || s.Out.Len()-part.replyStart > b.ex.limits.RunBytes {
 			return
 		}
 	}
@@ -157,15 +164,22 @@ func (m *multiShardBatch) batchOf(shard *activeShard) *shardBatch {
 		return sb
 	}
 	n := len(m.shards)
-	if m.shards = slices.Grow(m.shards, 1)[:n+1]; m.shards[n] == nil {
+	m.shards = slices.Grow(m.shards, 1)[:n+1]
+	if m.shards[n] == nil {
 		m.shards[n] = new(shardBatch)
 	}
 	sb := m.shards[n]
 	m.byIndex[shard.index] = sb
 	sb.batch = batch{ex: m.ex, sc: &sb.own, parts: sb.parts[:0], handle: m.handle, data: true}
-	sb.shard, sb.writes, sb.prefetched, sb.calls = shard, false, 0, 0
+	sb.shard = shard
+	sb.writes = false
+	sb.prefetched = 0
+	sb.calls = 0
 	// As in an event loop, the commit doesn't wait until the writes are durable.
-	sb.own.crossConnection, sb.own.onWait, sb.own.awaitIndex, sb.own.diskReads = true, m.sc.onWait, 0, 0
+	sb.own.crossConnection = true
+	sb.own.onWait = m.sc.onWait
+	sb.own.awaitIndex = 0
+	sb.own.diskReads = 0
 	sb.own.work = m.sc.work
 	sb.own.timeSlice = m.sc.timeSlice
 	return sb
@@ -177,7 +191,8 @@ func (m *multiShardBatch) lock() bool {
 	for range lockAttemptsMax {
 		taken := slices.IndexFunc(m.shards, func(sb *shardBatch) bool {
 			sb.parts[0].session.bindShard(sb.shard)
-			sb.err, sb.open = nil, sb.begin(sb == m.shards[0])
+			sb.err = nil
+			sb.open = sb.begin(sb == m.shards[0])
 			return !sb.open
 		})
 		if taken <= 0 {
@@ -205,7 +220,9 @@ func (m *multiShardBatch) callSegments() (err error) {
 			err = errSplit
 		}
 	}()
-	outer, replyRoom, rowRoom := m.sc, m.ex.limits.RunBytes, m.ex.limits.RunBytes
+	outer := m.sc
+	replyRoom := m.ex.limits.RunBytes
+	rowRoom := m.ex.limits.RunBytes
 	for _, seg := range m.segments {
 		sb := seg.in
 		sc, part := &sb.own, &sb.parts[seg.index]
@@ -214,14 +231,23 @@ func (m *multiShardBatch) callSegments() (err error) {
 			m.dropsCaches = m.dropsCaches || sc.ctx.changes != nil // If replies are discarded, invalidations go with them.
 		}
 		part.session.bindShard(sb.shard)
-		part.replyStart, rowRoom = part.session.Out.Len(), rowRoom+sc.tx.Size()
-		sc.ctx.slowThreshold, sc.ctx.since, sc.timing = outer.ctx.slowThreshold, outer.ctx.since, outer.timing
+		part.replyStart = part.session.Out.Len()
+		rowRoom = rowRoom + sc.tx.Size()
+		sc.ctx.slowThreshold = outer.ctx.slowThreshold
+		sc.ctx.since = outer.ctx.since
+		sc.timing = outer.timing
 		more, err := m.ex.callSessionCommands(sc, part, replyRoom, true)
-		outer.ctx.since, outer.timing = sc.ctx.since, sc.timing
-		seg.of.done, sb.calls = seg.of.done+part.done, sb.calls+part.done
-		replyRoom, rowRoom = replyRoom-(part.session.Out.Len()-part.replyStart), rowRoom-sc.tx.Size()
-		if err != nil || !more || rowRoom < 0 || sc.tx.HasLargeValue() || sb.writes && sc.tx.SizeExceeds(shardTxBytesMax) {
+		outer.ctx.since = sc.ctx.since
+		outer.timing = sc.timing
+		seg.of.done = seg.of.done + part.done
+		sb.calls = sb.calls + part.done
+		replyRoom = replyRoom - (part.session.Out.Len() - part.replyStart)
+		rowRoom = rowRoom - sc.tx.Size()
+		if err != nil || !more || rowRoom < 0 {
 			return err
+		}
+		if sc.tx.HasLargeValue() || sb.writes && sc.tx.SizeExceeds(shardTxBytesMax) {
+			return nil
 		}
 	}
 	return nil
@@ -231,8 +257,10 @@ func (m *multiShardBatch) callSegments() (err error) {
 func (m *multiShardBatch) commit() bool {
 	for _, sb := range m.shards {
 		inSet := false
-		if inSet, sb.err = prepareForSet(&sb.batch, store.SetTxBytesMax); !inSet {
-			if sb.end(); sb.err != nil && !m.mayHaveWritten() {
+		inSet, sb.err = prepareForSet(&sb.batch, store.SetTxBytesMax)
+		if !inSet {
+			sb.end()
+			if sb.err != nil && !m.mayHaveWritten() {
 				return false
 			}
 		}
@@ -268,7 +296,8 @@ func (sb *shardBatch) end() {
 func (m *multiShardBatch) discard() {
 	for _, sb := range slices.Backward(m.shards) {
 		for i := 0; sb.open && i < len(sb.parts); i++ {
-			sb.parts[i].done, sb.err = 0, errSplit
+			sb.parts[i].done = 0
+			sb.err = errSplit
 		}
 		sb.end()
 	}
@@ -279,13 +308,15 @@ func (m *multiShardBatch) answer() {
 	sc, st := m.sc, m.handle.Store()
 	var written, awaited uint64
 	for _, sb := range m.shards {
-		written, awaited = max(written, sb.own.tx.LogIndex()), max(awaited, sb.own.awaitIndex)
+		written = max(written, sb.own.tx.LogIndex())
+		awaited = max(awaited, sb.own.awaitIndex)
 		sc.diskReads += sb.own.diskReads
 		m.ex.flushDenials(&sb.own)
 	}
 	var unconfirmed error
 	if sc.crossConnection {
-		sc.awaitIndex, sc.hadNoWrite = max(sc.awaitIndex, awaited), sc.hadNoWrite || written == 0
+		sc.awaitIndex = max(sc.awaitIndex, awaited)
+		sc.hadNoWrite = sc.hadNoWrite || written == 0
 	} else {
 		unconfirmed = m.waitDurable(written, awaited)
 	}
@@ -329,10 +360,15 @@ func (m *multiShardBatch) release() {
 		sb.own.evictAfterSharedBatch(m.handle)
 		clear(sb.parts)
 		m.byIndex[sb.shard.index] = nil
-		sb.handle, sb.own.ctx, sb.own.denials = nil, Ctx{}, nil
+		sb.handle = nil
+		sb.own.ctx = Ctx{}
+		sb.own.denials = nil
 		retained += sb.own.tx.RetainedBytes()
 	}
-	if m.batch, m.shards, m.segments = (batch{}), m.shards[:0], m.segments[:0]; retained <= scratchRetainBytes {
+	m.batch = batch{}
+	m.shards = m.shards[:0]
+	m.segments = m.segments[:0]
+	if retained <= scratchRetainBytes {
 		e.multiShard.Put(m)
 	}
 }

@@ -97,6 +97,10 @@ type batchGroup struct {
 	level      store.Durability
 }
 
+func (g *batchGroup) isFor(tenant *namespaceState, ns *store.Namespace, kind groupKind) bool {
+	return g.tenant == tenant && g.ns == ns && g.kind == kind
+}
+
 type groupKind uint8
 
 const (
@@ -124,7 +128,8 @@ func (b *Batcher) Begin() bool {
 		return false
 	}
 	b.ex.sessions.invalidateIfStoreReplaced(handle)
-	b.handle, b.nowMS = handle, b.ex.env.NowMS()
+	b.handle = handle
+	b.nowMS = b.ex.env.NowMS()
 	b.next.Store(0)
 	return true
 }
@@ -220,7 +225,7 @@ func (b *Batcher) add(part *batchPart, kind groupKind) *batchGroup {
 		ns = s.namespaceIn(b.handle.Store())
 	}
 	i := len(b.groups) - 1
-	for i >= 0 && (b.groups[i].tenant != s.ns.state || b.groups[i].ns != ns || b.groups[i].kind != kind) {
+	for i >= 0 && !b.groups[i].isFor(s.ns.state, ns, kind) {
 		i--
 	}
 	if i >= 0 {
@@ -229,7 +234,9 @@ func (b *Batcher) add(part *batchPart, kind groupKind) *batchGroup {
 	} else {
 		i = len(b.groups)
 		b.groups = b.groups[:i+1]
-		b.groups[i].tenant, b.groups[i].ns, b.groups[i].kind = s.ns.state, ns, kind
+		b.groups[i].tenant = s.ns.state
+		b.groups[i].ns = ns
+		b.groups[i].kind = kind
 	}
 	g := &b.groups[i]
 	g.parts = g.parts[:len(g.parts)+1]
@@ -244,14 +251,16 @@ func (b *Batcher) mayShareBatch(s *Session) bool {
 	switch {
 	case b.handle.Newest() != b.handle.View(): // The newer view may have revoked the token before the commands were sent.
 		return false
-	case s.kind.has(servesRouter) && (s.auth.view != b.handle.View() || !s.routeTarget.mayRun(b.handle) || !s.routeTarget.blockedSince.IsZero()):
+	case s.kind.has(servesRouter) && s.needsRoutedAdmission(b.handle):
 		return false
 	case !b.ex.renewGrant(s, b.handle.View(), b.nowMS) || !s.auth.grant.Valid() || s.mayBeOnWrongNode(b.handle):
 		return false
 	case s.conn.ending() || s.conn.closed.Load():
 		return false
+	case s.attemptStopped() || s.request.ownBatch:
+		return false
 	}
-	return !s.attemptStopped() && !s.request.ownBatch && s.handoff.requeue == 0 && !s.RepliesSuppressed()
+	return s.handoff.requeue == 0 && !s.RepliesSuppressed()
 }
 
 // nextPart returns the next free slot for a session's commands in group i, without extending the group. i may be
@@ -290,7 +299,8 @@ func (b *Batcher) End() {
 	} else {
 		b.handle.Release()
 	}
-	b.handle, b.shared = nil, nil
+	b.handle = nil
+	b.shared = nil
 	retained := 0
 	for i := range b.groups {
 		g := &b.groups[i]
@@ -301,9 +311,11 @@ func (b *Batcher) End() {
 	}
 	for i := range b.groups[:cap(b.groups)] {
 		g := &b.groups[:i+1][i]
-		if retained += cap(g.parts); retained > retainParts {
+		retained += cap(g.parts)
+		if retained > retainParts {
 			g.parts = nil
 		}
 	}
-	b.groups, b.added = b.groups[:0], 0
+	b.groups = b.groups[:0]
+	b.added = 0
 }

@@ -36,7 +36,8 @@ type Suspension struct {
 // Take returns the commands that Executor.Execute has left unanswered because the first is blocked. The caller offers them to a
 // Batcher, or passes them to Execute again, which then waits to the end.
 func (p *Suspension) Take() (cmds []redcon.Command) {
-	cmds, p.cmds = p.cmds, nil
+	cmds = p.cmds
+	p.cmds = nil
 	return cmds
 }
 
@@ -51,19 +52,25 @@ func CopyOfBlocked(s *Session, cmds []redcon.Command) []redcon.Command {
 
 // offerBlocked implements Offer for a session whose first command is blocked.
 func (b *Batcher) offerBlocked(s *Session, cmds []redcon.Command) Verdict {
-	w, data := s.block.waiter.Load(), b.handle.Store()
-	if s.conn.ending() || s.conn.closed.Load() || s.conn.hurried.Load() || s.PushQueue() != nil || s.Suspension.Wake == nil {
+	w := s.block.waiter.Load()
+	if s.conn.ending() || s.conn.closed.Load() || s.conn.hurried.Load() {
+		return Refused
+	}
+	if s.PushQueue() != nil || s.Suspension.Wake == nil {
 		return Refused
 	}
 	if w.Watch(s.Suspension.Wake, b.ex.env.Clock) {
 		w.Call.suspended = true
 		return Blocked
 	}
-	call, start, kind := &w.Call, s.Out.Len(), groupAnswered
+	call := &w.Call
+	start := s.Out.Len()
+	kind := groupAnswered
 	switch state, refusal := w.State(); {
-	case state == blocking.Served && !call.unconfirmed && b.handle.Primary() && s.ns.store == data && call.entry == position.In(data, call.entry.Index):
+	case state == blocking.Served && call.servedInEpochOf(b.handle):
 		call.writeReply(b.ex)
-		kind, s.batcher.served = groupServed, true
+		kind = groupServed
+		s.batcher.served = true
 	case state == blocking.Ended && refusal == noRefusal && w.ArgsAfterTimeout() == 0:
 		s.Out.NullArray()
 	default:
@@ -73,11 +80,22 @@ func (b *Batcher) offerBlocked(s *Session, cmds []redcon.Command) Verdict {
 	call.finishReply(start)
 	b.ex.finishAttempt(context.Background(), s, cmds, 1)
 	part := b.nextPart(len(b.groups))
-	part.session, part.offered, part.answered = s, cmds, 1
+	part.session = s
+	part.offered = cmds
+	part.answered = 1
 	s.batcher.writes = append(s.batcher.writes, false)
 	g := b.add(part, kind)
 	g.awaitIndex = max(g.awaitIndex, call.dependsOn)
 	return Added
+}
+
+// servedInEpochOf reports whether the handle's store has served the command as the primary, and is still in that epoch.
+func (c *blockedCall) servedInEpochOf(handle StoreHandle) bool {
+	if c.unconfirmed || !handle.Primary() {
+		return false
+	}
+	data := handle.Store()
+	return c.session.ns.store == data && c.entry == position.In(data, c.entry.Index)
 }
 
 // withdrawBlocked is called for a cross-connection batch that has failed. Its blocked commands must not be executed again, because

@@ -104,10 +104,13 @@ func (part *batchPart) finishTransaction(n *nodeStats) {
 	part.answered = 1
 	part.withdraw()
 	ended := s.multi
-	if s.discardMulti(); cap(ended.cmds) <= retainQueued && cap(ended.args) <= 4*retainQueued && cap(ended.raw) <= 64*retainQueued {
+	s.discardMulti()
+	if cap(ended.cmds) <= retainQueued && cap(ended.args) <= 4*retainQueued && cap(ended.raw) <= 64*retainQueued {
 		clear(ended.cmds) // Data commands keep no references to their arguments, so the next transaction can reuse the memory.
 		clear(ended.args)
-		s.multi.cmds, s.multi.raw, s.multi.args = ended.cmds[:0], ended.raw[:0], ended.args[:0]
+		s.multi.cmds = ended.cmds[:0]
+		s.multi.raw = ended.raw[:0]
+		s.multi.args = ended.args[:0]
 	}
 }
 

@@ -49,7 +49,10 @@ func (h *sharedHandle) Release() {
 // the case if the state of the disk is unknown, if push messages may lie between the replies, if another client's batch has
 // served a blocked command, or if the connection is already closing.
 func (s *Session) FailUnconfirmedReplies(n int, err error) bool {
-	if !errors.Is(err, store.ErrMaybe) || s.PushQueue() != nil || s.batcher.served || s.conn.closing {
+	if !errors.Is(err, store.ErrMaybe) {
+		return false
+	}
+	if s.PushQueue() != nil || s.batcher.served || s.conn.closing {
 		return false
 	}
 	s.Out.Truncate(s.batcher.replyStart)
@@ -84,7 +87,8 @@ func (u *PendingCommit) Abandon() {
 
 // recordResult records the result of the wait. The store handle must still be held.
 func (u *PendingCommit) recordResult(err error) {
-	if u.committed = err == nil; endedByEpochChange(u.handle, err) {
+	u.committed = err == nil
+	if endedByEpochChange(u.handle, err) {
 		u.pending = &pendingEntry{u.handle.Store(), position.In(u.handle.Store(), u.index), u.level}
 	}
 }

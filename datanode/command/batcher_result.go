@@ -34,23 +34,28 @@ func (sc *BatchScratch) addResult(r *partRange) {
 		}
 	}
 	if answered {
-		cold, pending := r.diskReads*coldRatio > r.commands, sc.batcher.pendingCommit(r)
+		cold := r.diskReads*coldRatio > r.commands
+		pending := sc.batcher.pendingCommit(r)
 		if cold || pending != nil {
 			sc.deliver()
 			defer sc.deliver()
 		}
-		sc.result.Cold, sc.result.Unsettled = cold, pending
+		sc.result.Cold = cold
+		sc.result.Unsettled = pending
 		for i := range r.parts {
 			if part := &r.parts[i]; part.answered > 0 {
 				sc.addSession(part)
 			}
 		}
 	}
-	r.step, r.parts = stepNone, nil
+	r.step = stepNone
+	r.parts = nil
 }
 
 func (sc *BatchScratch) addSession(part *batchPart) {
-	s, rest, to := part.session, part.offered[part.answered:], &sc.result
+	s := part.session
+	rest := part.offered[part.answered:]
+	to := &sc.result
 	sc.batcher.ex.logOverflowed(s)
 	s.activity.commands.Add(-uint64(len(rest))) // Unanswered commands are counted when they run.
 	if s.block.waiter.Load() != nil {
@@ -62,7 +67,9 @@ func (sc *BatchScratch) addSession(part *batchPart) {
 		s.batcher.publishes = false
 	}
 	s.batcher.repliesMayWait = sc.batcher.mayAnswerTogether(s, rest)
-	to.Numbers, to.Rests, to.Replies = append(to.Numbers, part.number), append(to.Rests, rest), append(to.Replies, part.answered)
+	to.Numbers = append(to.Numbers, part.number)
+	to.Rests = append(to.Rests, rest)
+	to.Replies = append(to.Replies, part.answered)
 }
 
 // RepliesMayWait reports whether the replies of the session's last BatchResult may stay in the buffer while its other commands are
@@ -84,7 +91,9 @@ func (b *Batcher) mayAnswerTogether(s *Session, rest []redcon.Command) bool {
 // pendingCommit returns what the replies of a partRange must wait for, or nil.
 func (b *Batcher) pendingCommit(r *partRange) *PendingCommit {
 	g := r.group
-	st, level, needsLease := b.handle.Store(), g.level, g.kind == groupWrites && r.hadNoWrite
+	st := b.handle.Store()
+	level := g.level
+	needsLease := g.kind == groupWrites && r.hadNoWrite
 	if g.kind == groupReads {
 		level |= store.Seen
 	}

@@ -27,7 +27,8 @@ import (
 const (
 	// sharedBatchCommandsMax limits the commands in a batch that several connections share, because each command's
 	// reply waits for the whole batch. A long command has many rows, and counts once for every argsPerCommand arguments.
-	sharedBatchCommandsMax, argsPerCommand = 512, 4
+	sharedBatchCommandsMax = 512
+	argsPerCommand         = 4
 	// sharedBatchBytesMax limits the total size of the commands in a batch that several connections share. The rows of
 	// a larger batch would be evicted from the CPU's caches before the commit.
 	sharedBatchBytesMax = 128 << 10
@@ -81,6 +82,22 @@ type partRange struct {
 	took     time.Duration // The duration of first.
 }
 
+// assign prepares an unused range for some of a group's parts.
+func (r *partRange) assign(g *batchGroup, parts []batchPart, onWait func()) {
+	r.group = g
+	r.parts = parts
+	r.commands = 0
+	r.step = stepAnswer
+	for i := range parts {
+		r.commands += len(parts[i].plan)
+	}
+	r.crossConnection = true
+	r.diskReads = 0
+	r.awaitIndex = g.awaitIndex
+	r.hadNoWrite = false
+	r.onWait = onWait
+}
+
 // rangeStep is the next step of a partRange.
 type rangeStep uint8
 
@@ -102,12 +119,22 @@ func (g *batchGroup) nextRange(parts []batchPart) (n, cost int) {
 		}
 		cost += sessionCost
 		for k := 0; k < len(part.plan) && cost < roundCostMax; k++ {
-			if cost += 1 + len(part.cmds[k].Raw)/costBytes; part.plan[k].script != nil {
+			cost += 1 + len(part.cmds[k].Raw)/costBytes
+			if part.plan[k].script != nil {
 				cost += scriptCost
 			}
 		}
 	}
 	return len(parts), cost
+}
+
+// addToRound adds a range whose first batch has run to the open round. Another worker may end the round at once.
+func (b *Batcher) addToRound(r *partRange, cost int) (full bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.round.ranges = append(b.round.ranges, r)
+	b.round.cost += cost
+	return b.round.cost >= roundCostMax
 }
 
 // countPartsInBatch returns how many of the parts fit into one batch.
@@ -126,10 +153,12 @@ func countPartsInBatch(parts []batchPart, bytesMax int) (n int) {
 func (sc *BatchScratch) endRound() {
 	b, e := sc.batcher, sc.batcher.ex
 	// The other ranges stay in the round during the commit, so that another worker can answer them if it stalls.
-	if sc.takeFromRound(func(r *partRange) bool { return r.step == stepCommit }); len(sc.ending) > 0 {
+	sc.takeFromRound(func(r *partRange) bool { return r.step == stepCommit })
+	if len(sc.ending) > 0 {
 		sc.commitTogether(sc.ending)
 	}
-	if sc.takeFromRound(func(r *partRange) bool { return r.step != stepCommit }); len(sc.ending) == 0 {
+	sc.takeFromRound(func(r *partRange) bool { return r.step != stepCommit })
+	if len(sc.ending) == 0 {
 		return
 	}
 	for _, r := range sc.ending {
@@ -164,7 +193,8 @@ func (sc *BatchScratch) takeFromRound(selected func(*partRange) bool) {
 		if !selected(r) {
 			return false
 		}
-		sc.ending, r.onWait = append(sc.ending, r), sc.waits
+		sc.ending = append(sc.ending, r)
+		r.onWait = sc.waits
 		return true
 	})
 }
@@ -179,7 +209,8 @@ func (sc *BatchScratch) commitTogether(ranges []*partRange) {
 	sc.commits.Append()
 	share := (e.elapsed() - began) / time.Duration(len(ranges))
 	for _, r := range ranges {
-		r.step, r.took = stepFinish, r.took+share
+		r.step = stepFinish
+		r.took = r.took + share
 		e.runRecovering(r, r.first.commitAndUnlock)
 	}
 }
@@ -219,7 +250,8 @@ func (b *Batcher) executeRemaining(r *partRange) {
 		for len(parts) > 0 && !parts[0].hasCommandsLeft() {
 			parts = parts[1:]
 		}
-		if n = countPartsInBatch(parts, b.ex.limits.RunBytes); n > 0 {
+		n = countPartsInBatch(parts, b.ex.limits.RunBytes)
+		if n > 0 {
 			b.ex.runBatchTx(&r.scratch, parts[:n], b.handle, true)
 			b.ex.advanceParts(parts[:n])
 			r.evictAfterSharedBatch(b.handle)
@@ -239,10 +271,12 @@ func (e *Executor) advanceParts(parts []batchPart) {
 			part.withdraw()
 		case part.done == len(part.plan):
 			part.answered += part.done
-			part.cmds, part.plan = nil, part.plan[:0]
+			part.cmds = nil
+			part.plan = part.plan[:0]
 		default:
 			part.answered += part.done
-			part.cmds, part.plan = part.cmds[part.done:], part.plan[part.done:]
+			part.cmds = part.cmds[part.done:]
+			part.plan = part.plan[part.done:]
 		}
 		parts[i].done = 0
 	}
@@ -295,7 +329,8 @@ func (b *Batcher) takeRange() *partRange {
 		return new(partRange)
 	}
 	r := b.idle[n-1]
-	b.idle[n-1], b.idle = nil, b.idle[:n-1]
+	b.idle[n-1] = nil
+	b.idle = b.idle[:n-1]
 	return r
 }
 
@@ -311,8 +346,14 @@ func (b *Batcher) keepRanges(ended []*partRange) {
 		if len(b.idle) == b.idleMax {
 			return
 		}
-		if !large(r) || i == 0 && r.tx.RetainedBytes() <= scratchRetainBytes && !slices.ContainsFunc(b.idle, large) {
-			r.first, r.group, r.onWait = batch{}, nil, nil
+		keep := !large(r)
+		if !keep && i == 0 {
+			keep = r.tx.RetainedBytes() <= scratchRetainBytes && !slices.ContainsFunc(b.idle, large)
+		}
+		if keep {
+			r.first = batch{}
+			r.group = nil
+			r.onWait = nil
 			b.idle = append(b.idle, r)
 		}
 	}

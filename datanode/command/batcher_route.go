@@ -71,7 +71,9 @@ func (b *Batcher) pollRouted(s *Session, cmds []redcon.Command) Verdict {
 func (b *Batcher) addAnswered(s *Session, cmds []redcon.Command, n int) Verdict {
 	b.ex.finishAttempt(context.Background(), s, cmds, n)
 	part := b.nextPart(len(b.groups))
-	part.session, part.offered, part.answered = s, cmds, n
+	part.session = s
+	part.offered = cmds
+	part.answered = n
 	b.add(part, groupAnswered)
 	return Added
 }

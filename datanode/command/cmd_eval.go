@@ -60,7 +60,8 @@ func (c *candidate) prepareScript(p *planned) {
 	if err != nil {
 		p.refusal = ErrorText(err)
 	}
-	if p.script = s; s == nil {
+	p.script = s
+	if s == nil {
 		return
 	}
 	if c.cmd.Flags&family.FlagReadOnly != 0 && s.Flags&(script.Declared|script.NoWrites) == script.Declared {
@@ -155,7 +156,8 @@ func eval(c *Ctx) {
 
 // fillScriptResources fills in the resources that x shares with the other scripts of the session's namespace.
 func (c *Ctx) fillScriptResources(x script.Execution) *script.Execution {
-	x.Memory, x.Turns = c.Session.MemoryAccount(), &c.Session.ns.state.scriptTurns
+	x.Memory = c.Session.MemoryAccount()
+	x.Turns = &c.Session.ns.state.scriptTurns
 	return &x
 }
 

@@ -37,7 +37,8 @@ func failoverCommand(c *Ctx) {
 		return
 	}
 	call.Timeout = cmp.Or(call.Timeout, c.ex.limits.TimeoutScale.Scale(failoverTime))
-	call.TokenID, call.Client = c.Session.auth.grant.TokenID, c.Session.Peer.Remote
+	call.TokenID = c.Session.auth.grant.TokenID
+	call.Client = c.Session.Peer.Remote
 	// The timeout is doubled in case the first metadata node that is asked hangs.
 	ctx, done := c.Session.conn.withTimeout(c.ctx, 2*(call.Timeout+c.ex.limits.ForwardTimeout))
 	defer done()
@@ -110,14 +111,16 @@ func parseFailover(args [][]byte) (o failoverOptions, refusal Error) {
 			if ms <= 0 {
 				return o, "ERR FAILOVER timeout must be greater than 0"
 			}
-			o.Timeout, n = time.Duration(min(ms, failoverTimeoutMax.Milliseconds()))*time.Millisecond, 2
+			o.Timeout = time.Duration(min(ms, failoverTimeoutMax.Milliseconds())) * time.Millisecond
+			n = 2
 		case is(args[0], "abort") && !o.Abort:
 			o.Abort = true
 		case is(args[0], "to") && len(args) > 2 && o.Address == "":
 			if _, ok := datatype.ParseInt(args[2]); !ok {
 				return o, family.ErrNotInteger
 			}
-			o.Address, n = net.JoinHostPort(string(args[1]), string(args[2])), 3
+			o.Address = net.JoinHostPort(string(args[1]), string(args[2]))
+			n = 3
 		case is(args[0], "force") && !force:
 			force = true
 		default:

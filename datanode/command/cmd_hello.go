@@ -41,10 +41,12 @@ func parseHello(args [][]byte) (o helloOptions, refusal Error) {
 			o.Secret = args[i+2]
 			i += 2
 		case is(args[i], "setname") && left >= 1:
-			if refusal = checkClientName("Client names", args[i+1]); refusal != "" {
+			refusal = checkClientName("Client names", args[i+1])
+			if refusal != "" {
 				return o, refusal
 			}
-			o.SetName, o.ClientName = true, string(args[i+1])
+			o.SetName = true
+			o.ClientName = string(args[i+1])
 			i++
 		default:
 			return o, Error("ERR Syntax error in HELLO option '" + printable(args[i], 128) + "'")
@@ -92,7 +94,8 @@ func hello(c *Ctx) {
 	mode, role := c.Session.ns.redisMode(), "master"
 	switch {
 	case sentinel:
-		mode, role = "sentinel", ""
+		mode = "sentinel"
+		role = ""
 	case !c.isPrimary():
 		role = "replica"
 	}

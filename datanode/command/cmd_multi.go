@@ -105,7 +105,8 @@ func exec(c *Ctx) {
 		c.Fail(errExecMoved)
 		return
 	}
-	s.multi.running, s.multi.before = true, s.settings()
+	s.multi.running = true
+	s.multi.before = s.settings()
 	c.ex.executeMulti(s, c.handle)
 	if s.multi.saves {
 		c.after = c.ex.startDeferredBGSave
@@ -140,7 +141,9 @@ func (e *Executor) executeMulti(s *Session, handle StoreHandle) {
 // refusal. The prechecks have passed when the commands were queued, but replicas, roles and rights may have changed since.
 func (e *Executor) planMulti(part *batchPart, handle StoreHandle) Error {
 	s := part.session
-	t, c, writeRefusal := &s.multi, &s.scratch.get().candidate, storeWriteRefusal(handle.Store())
+	t := &s.multi
+	c := &s.scratch.get().candidate
+	writeRefusal := storeWriteRefusal(handle.Store())
 	defer func() { *c = candidate{} }()
 	part.plan = make([]planned, len(t.cmds))
 	for i := range t.cmds {

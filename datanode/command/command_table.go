@@ -72,7 +72,8 @@ func (t *Table) add(s family.Spec, into map[string]*command, prefix string) *com
 	}
 	group := slices.Index(t.families, s.Group)
 	if group < 0 {
-		if group = len(t.families); group == stats.FamiliesMax {
+		group = len(t.families)
+		if group == stats.FamiliesMax {
 			panic("command: too many groups: " + s.Group)
 		}
 		t.families = append(t.families, s.Group)
@@ -81,7 +82,9 @@ func (t *Table) add(s family.Spec, into map[string]*command, prefix string) *com
 		s.Run = onSession(help)
 	}
 	c := &command{Spec: s, full: prefix + s.Name, order: len(t.list), family: group}
-	c.access, c.needs, c.slots = accessOf(c), permission.NeedsOf(&c.Spec, c.full), slotspan.RuleOf(&c.Spec, c.full)
+	c.access = accessOf(c)
+	c.needs = permission.NeedsOf(&c.Spec, c.full)
+	c.slots = slotspan.RuleOf(&c.Spec, c.full)
 	c.route = route.RuleFor(c.full)
 	into[s.Name] = c
 	t.list = append(t.list, c)

@@ -9,7 +9,8 @@ import (
 
 // executeStandalone executes a command that works on the session or waits for another process, and releases the handle.
 func (e *Executor) executeStandalone(ctx context.Context, s *Session, handle StoreHandle, cmds []redcon.Command, plan []planned) {
-	part, p := batchPart{session: s, cmds: cmds, plan: plan, replyStart: s.Out.Len(), done: 1}, &plan[0]
+	part := batchPart{session: s, cmds: cmds, plan: plan, replyStart: s.Out.Len(), done: 1}
+	p := &plan[0]
 	began, sc := e.elapsed(), s.scratch.get()
 	if s.ns.restrictions != nil {
 		sc.nowNS = e.env.Clock().UnixNano()

@@ -25,7 +25,8 @@ const (
 	// the rest of their batch's time, which costs one update for the batch.
 	ownLatencyMin = 50 * time.Microsecond
 	// Any command may take long if it has more arguments or bytes than this.
-	shortArgsMax, shortBytesMax = 1024, 256 << 10
+	shortArgsMax  = 1024
+	shortBytesMax = 256 << 10
 )
 
 // batchTiming is the state of the measurement of one batch.
@@ -174,7 +175,8 @@ func (e *Executor) delayForExecutionLimit(s *Session, handle StoreHandle, plan [
 	}
 	s.outcome = outcome{reason: waitExecution, until: func(ctx context.Context) error {
 		began := e.elapsed()
-		if st.execution.Wait(ctx, changed, &s.turn); e.elapsed()-began >= limitedWaitMin {
+		st.execution.Wait(ctx, changed, &s.turn)
+		if e.elapsed()-began >= limitedWaitMin {
 			st.countAsDelayed(&s.request)
 		}
 		return ctx.Err()

@@ -109,25 +109,31 @@ func NewExecutor(c Config) *Executor {
 	e.guard = guess.NewGuard()
 	e.routes.open = c.OpenRoute
 	e.nodeID = sync.OnceValue(func() string { return c.Node.Facts().NodeID })
-	if e.groupID = c.GroupID; e.groupID == nil {
+	e.groupID = c.GroupID
+	if e.groupID == nil {
 		e.groupID = func() uint32 { return placement.FirstGroup }
 	}
-	if e.leadingEpoch = c.LeadingEpoch; e.leadingEpoch == nil {
+	e.leadingEpoch = c.LeadingEpoch
+	if e.leadingEpoch == nil {
 		e.leadingEpoch = func() uint64 { return 0 }
 	}
-	if e.view = c.View; e.view == nil {
+	e.view = c.View
+	if e.view == nil {
 		e.view = func() *tenant.View { return nil }
 	}
-	e.barriers, e.visibleAcks = c.ReadBarriers, c.VisibleAcks
+	e.barriers = c.ReadBarriers
+	e.visibleAcks = c.VisibleAcks
 	if e.visibleAcks == nil {
 		e.visibleAcks = func(w readbarrier.Writes, _ bool) Acks { return c.Node.Acks(w.Index) }
 	}
-	if e.yield = c.Yield; e.yield == nil {
+	e.yield = c.Yield
+	if e.yield == nil {
 		e.yield = runtime.Gosched
 	}
 	e.requestBudget = func() time.Duration { return e.limits.LoopBudget }
 	e.scripts = script.NewEngine(l.ScriptBytes, c.Yield)
-	e.eviction, e.announcer = e.newEvictionWorker(), e.newAnnouncer()
+	e.eviction = e.newEvictionWorker()
+	e.announcer = e.newAnnouncer()
 	e.tunables.Init(&e.sessions.tracked.KeysMax)
 	e.initPushes()
 	e.stats.init(len(e.table.list), &c, &e.tunables, e.started)

@@ -32,7 +32,8 @@ func (e *Executor) queuedForPrimary(s *Session, sources *scriptSources) (calls [
 		}
 		sources.trackScriptLoadOrFlush(cmd, args)
 		if yes, _ := cmd.runsOnPrimary(); yes {
-			if args, err = sources.rewriteEvalSHA(cmd, args); err != nil {
+			args, err = sources.rewriteEvalSHA(cmd, args)
+			if err != nil {
 				return nil, err
 			}
 			calls = append(calls, args)
@@ -79,7 +80,9 @@ func (e *Executor) finishForwardedExec(s *Session, exec *planned, resp []byte) {
 		return
 	}
 	defer handle.Release()
-	t.primaryReplies, t.running, t.before = answers, true, s.settings()
+	t.primaryReplies = answers
+	t.running = true
+	t.before = s.settings()
 	e.executeMulti(s, handle)
 }
 
@@ -91,10 +94,12 @@ func arrayElements(resp []byte) (list [][]byte, ok bool) {
 	}
 	rest := resp[size:]
 	for range array.N {
-		if size = respclient.Length(rest, math.MaxInt); size <= 0 {
+		size = respclient.Length(rest, math.MaxInt)
+		if size <= 0 {
 			return nil, false
 		}
-		list, rest = append(list, rest[:size]), rest[size:]
+		list = append(list, rest[:size])
+		rest = rest[size:]
 	}
 	return list, len(rest) == 0
 }

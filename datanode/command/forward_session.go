@@ -41,7 +41,9 @@ type primarySessionState struct {
 // resetPrimarySession closes the client's session on the primary, and forgets the keys that it watched.
 func (s *Session) resetPrimarySession() {
 	s.primary.closeSession()
-	s.primary.watches, s.primary.bytes, s.primary.lost = 0, 0, false
+	s.primary.watches = 0
+	s.primary.bytes = 0
+	s.primary.lost = false
 }
 
 func (p *primarySessionState) closeSession() {
@@ -54,8 +56,11 @@ func (p *primarySessionState) closeSession() {
 // executeOnPrimary executes the first command in the client's session on the primary. It returns 1 if the command was
 // answered, and 0 if it had no effect and must be retried.
 func (e *Executor) executeOnPrimary(ctx context.Context, s *Session, cmds []redcon.Command, plan []planned) int {
-	p, part := &plan[0], batchPart{session: s, cmds: cmds, plan: plan, replyStart: s.Out.Len(), done: 1}
-	began, exec, group := e.elapsed(), s.isExec(p), s.group()
+	p := &plan[0]
+	part := batchPart{session: s, cmds: cmds, plan: plan, replyStart: s.Out.Len(), done: 1}
+	began := e.elapsed()
+	exec := s.isExec(p)
+	group := s.group()
 	if s.ns.restrictions != nil && !exec {
 		if _, refusal := e.checkLimitsBeforeForward(s, plan, cmds); refusal != "" {
 			s.Out.Error(string(refusal))
@@ -70,7 +75,8 @@ func (e *Executor) executeOnPrimary(ctx context.Context, s *Session, cmds []redc
 	} else {
 		tracked := e.beginTrackedCall(s, plan, cmds)
 		r, err := e.callPrimary(ctx, s, p, cmds[0].Args, e.forwardedClientInfo(s, tracked))
-		if took = time.Duration(r.Outcome.GetTookNs()); r.Outcome == nil && !p.cmd.MayBlock(cmds[0].Args) {
+		took = time.Duration(r.Outcome.GetTookNs())
+		if r.Outcome == nil && !p.cmd.MayBlock(cmds[0].Args) {
 			took = e.elapsed() - began
 		}
 		if err == nil && r.Refused == "" {
@@ -138,7 +144,8 @@ const unblockInterval = 100 * time.Millisecond
 func (e *Executor) callPrimaryBlocking(call context.Context, s *Session, calls [][][]byte, o PrimaryCallOptions) (r ForwardReply, err error) {
 	// The command may wait indefinitely, so the primary's silence is not an error. The call fails only if the connection
 	// to the primary breaks, or at a failover.
-	o.Waited, o.SilenceMax = s.request.blockedFor(e.env.Clock()), 0
+	o.Waited = s.request.blockedFor(e.env.Clock())
+	o.SilenceMax = 0
 	if s.conn.hurried.Load() {
 		return r, ErrNotForwarded
 	}
@@ -154,7 +161,8 @@ func (e *Executor) callPrimaryBlocking(call context.Context, s *Session, calls [
 			}
 		})
 		r, err = session.Call(call, calls, o)
-		if finish(); !stop() {
+		finish()
+		if !stop() {
 			<-asked
 		}
 		return nil
@@ -234,7 +242,8 @@ func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *a
 		// A job queue's worker is nearly always in a blocking command when its primary dies. Workers reconnect when
 		// their connection closes, but often exit on an unknown error. A closed connection also means that the outcome
 		// is unknown, just as MAYBE does.
-		if s.conn.drop = p.cmd.MayBlock(args); !s.conn.drop {
+		s.conn.drop = p.cmd.MayBlock(args)
+		if !s.conn.drop {
 			s.Out.Error(string(errMaybe))
 		}
 	case exec && s.primary.watches > 0:

@@ -46,7 +46,8 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 	plan := s.scratch.get().parts[0].plan
 	if s.ns.restrictions != nil {
 		var refusal Error
-		if cmds, refusal = e.checkLimitsBeforeForward(s, plan, cmds); len(cmds) == 0 {
+		cmds, refusal = e.checkLimitsBeforeForward(s, plan, cmds)
+		if len(cmds) == 0 {
 			s.Out.Error(string(refusal))
 			e.stats.countRejected(s, plan[0].cmd, 1)
 			return 1
@@ -55,7 +56,8 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 	sources := newScriptSources(s)
 	defer sources.release()
 	calls, refused := sources.rewriteAllEvalSHA(plan, cmds)
-	if cmds = cmds[:len(calls)]; len(cmds) == 0 {
+	cmds = cmds[:len(calls)]
+	if len(cmds) == 0 {
 		s.Out.Error(ErrorText(refused))
 		e.stats.countRejected(s, plan[0].cmd, 1)
 		return 1
@@ -63,7 +65,8 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 	f := &forwardedBatch{ex: e, s: s, cmds: cmds, plan: plan[:len(cmds)], began: e.env.Clock(), start: s.Out.Len(), group: s.group()}
 	from := s.forwardOrigin()
 	f.tracked = e.beginTrackedCall(s, f.plan, cmds)
-	from.Client, from.SilenceMax = e.forwardedClientInfo(s, f.tracked), e.limits.ForwardTimeout
+	from.Client = e.forwardedClientInfo(s, f.tracked)
+	from.SilenceMax = e.limits.ForwardTimeout
 	call, done := s.conn.withTimeout(ctx, noDeadline)
 	err := e.callDelayable(call, s, func(ctx context.Context) error { return e.node.Forward(ctx, from, calls, f.handleReply) })
 	done()
@@ -83,7 +86,8 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 		if f.answered > 0 { // The rest start a new batch without waiting.
 			s.stopAttempt(proceed)
 		}
-		cmds, f.plan = cmds[:f.answered], f.plan[:f.answered]
+		cmds = cmds[:f.answered]
+		f.plan = f.plan[:f.answered]
 	} else {
 		e.failUnanswered(f, err)
 	}
@@ -175,7 +179,8 @@ func (f *forwardedBatch) handleReply(r ForwardReply) {
 	f.tracked.recordReply(f.answered-1, &r)
 	f.ex.chargeScriptCost(f.s, r.scriptCost())
 	if r.Outcome != nil {
-		f.took, f.timed = f.took+time.Duration(r.Outcome.GetTookNs()), f.timed+1
+		f.took = f.took + time.Duration(r.Outcome.GetTookNs())
+		f.timed = f.timed + 1
 	}
 }
 

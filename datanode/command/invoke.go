@@ -15,9 +15,14 @@ import (
 func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) (refusal Error) {
 	s := c.Session
 	sc.work.Spend(work.Call)
-	c.Args, c.Spec, c.Flags, c.planned, c.AlsoWritten = args, &p.cmd.Spec, p.flags, p, nil
+	c.Args = args
+	c.Spec = &p.cmd.Spec
+	c.Flags = p.flags
+	c.planned = p
+	c.AlsoWritten = nil
 	if p.kind == kindData {
-		c.Database, c.DB = s.DB, c.Tx.DB(s.DB)
+		c.Database = s.DB
+		c.DB = c.Tx.DB(s.DB)
 	}
 	c.Out.TakeErrorFlag() // Reset both, so that only this call's errors count.
 	_ = c.Out.TakeRefusal()
@@ -27,7 +32,8 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) (refus
 			c.Tx.ChargeWorking(len(args) * argBytes)
 		}
 	}
-	if r := s.ns.restrictions; r != nil && r.evicts && p.kind == kindData && s.countsAsKeyAccess(p.cmd) {
+	evicts := s.ns.restrictions != nil && s.ns.restrictions.evicts
+	if evicts && p.kind == kindData && s.countsAsKeyAccess(p.cmd) {
 		c.Tx.BeginAccessTracking()
 		p.cmd.Run(&c.Ctx)
 		c.Tx.EndAccessTracking()
@@ -37,8 +43,10 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) (refus
 	if c.Tx != nil { // The index rows count towards the command's time, and towards the transaction's size and growth.
 		store.UpdateIndexes(c.Tx)
 	}
-	if p.failed = c.Out.TakeErrorFlag(); p.failed {
-		if refusal = c.Out.TakeRefusal(); s.ns.sharded && refusal == family.ErrLimitBytes {
+	p.failed = c.Out.TakeErrorFlag()
+	if p.failed {
+		refusal = c.Out.TakeRefusal()
+		if s.ns.sharded && refusal == family.ErrLimitBytes {
 			refusal = s.ns.shard.explainRefusal(refusal)
 			c.Out.RewordLastError(family.ErrLimitBytes, refusal)
 		}
@@ -50,7 +58,8 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) (refus
 	if c.waiterNotServed {
 		return refusal
 	}
-	if c.Tx != nil && c.Flags&family.FlagWrite != 0 && s.ns.shard.blocked.Len() > 0 && !c.importBlocksWrites() {
+	writes := c.Tx != nil && c.Flags&family.FlagWrite != 0
+	if writes && s.ns.shard.blocked.Len() > 0 && !c.importBlocksWrites() {
 		sc.noteWrite(c, p.cmd)
 	}
 	shown := c.Waited || p.monitored || p.repeated // MONITOR showed a blocked command when it arrived.

@@ -74,13 +74,17 @@ func usesData(plan []planned) bool {
 // refuseFirst marks the first planned command as refused. It returns 1, so that the command forms a batch of its own,
 // which needs no lock.
 func refuseFirst(plan []planned, refusal Error) int {
-	plan[0].kind, plan[0].refusal = kindRefused, string(refusal)
+	plan[0].kind = kindRefused
+	plan[0].refusal = string(refusal)
 	return 1
 }
 
 // isExec reports whether a planned command is the EXEC of the session's open MULTI.
 func (s *Session) isExec(p *planned) bool {
-	return s.multi.open && (p.kind == kindStandalone || p.kind == kindPrimarySession || p.kind == kindRouted) && p.cmd.isExec()
+	if !s.multi.open || !p.cmd.isExec() {
+		return false
+	}
+	return p.kind == kindStandalone || p.kind == kindPrimarySession || p.kind == kindRouted
 }
 
 // countsAsWrite reports whether later reads and WAIT must cover a call that the primary has answered. The planned EXEC has

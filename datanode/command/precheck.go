@@ -95,10 +95,12 @@ func (c *candidate) mayWriteTo(st *store.Store) bool {
 }
 
 func checkKnown(c *candidate) string {
-	if c.cmd = c.session.fixedCommand; c.cmd != nil {
+	c.cmd = c.session.fixedCommand
+	if c.cmd != nil {
 		return ""
 	}
-	if c.cmd = c.session.lastFound; c.cmd == nil || !is(c.args[0], c.cmd.Name) {
+	c.cmd = c.session.lastFound
+	if c.cmd == nil || !is(c.args[0], c.cmd.Name) {
 		c.cmd = find(c.ex.table.byName, c.args[0])
 		c.session.lastFound = c.cmd
 	}
@@ -136,7 +138,7 @@ func checkArity(c *candidate) string {
 }
 
 func checkAuthenticated(c *candidate) string {
-	if c.writeRefusal != "" && c.session.auth.grant.TokenID == "" && c.session.Peer.SameHost && c.cmd.Kind == family.KindPing {
+	if c.writeRefusal != "" && c.isHealthCheck() {
 		return string(c.writeRefusal) // This lets `atoll health`, which has no token, see the problem.
 	}
 	if c.session.auth.grant.Valid() || c.cmd.Scope == family.ScopeConnection && !c.sentinelNeedsToken() || c.allowedWithoutToken() {
@@ -146,6 +148,11 @@ func checkAuthenticated(c *candidate) string {
 		return ""
 	}
 	return string(errNoAuth)
+}
+
+// isHealthCheck reports whether the command is a PING without a token from the node's own machine.
+func (c *candidate) isHealthCheck() bool {
+	return c.cmd.Kind == family.KindPing && c.session.auth.grant.TokenID == "" && c.session.Peer.SameHost
 }
 
 func checkScope(c *candidate) string {
@@ -173,7 +180,7 @@ func checkMembers(c *candidate) string {
 	if !c.primary || c.session.ns.durability < store.Replicated || c.store == nil || c.dest.otherGroup {
 		return ""
 	}
-	writes := c.cmd.Flags&family.FlagWrite != 0 || c.cmd.Flags&family.FlagScript != 0 && c.scriptWrites(c.dest.shard)
+	writes := c.writes(c.dest.shard)
 	takes := func() bool { return c.store.HasWriteQuorum(c.session.ns.durability) }
 	// If the store is not yet the primary, the write waits for the promotion instead.
 	if writes && !takes() && c.store.Role() == store.Primary && !takes() {
@@ -184,10 +191,11 @@ func checkMembers(c *candidate) string {
 
 // checkImport refuses clients' writes while an import from a live Redis server keeps the namespace read-only.
 func checkImport(c *candidate) string {
-	if !c.primary || c.store == nil || c.cmd.Flags&(family.FlagWrite|family.FlagScript) == 0 || !c.session.shardIn(c.store, c.dest.shard).IsImporting() {
+	if !c.primary || c.store == nil || c.cmd.Flags&(family.FlagWrite|family.FlagScript) == 0 {
 		return ""
 	}
-	if c.cmd.Flags&family.FlagWrite != 0 && !c.cmd.has(family.TraitImport) || c.cmd.Flags&family.FlagScript != 0 && c.scriptWrites(c.dest.shard) {
+	importing := c.session.shardIn(c.store, c.dest.shard).IsImporting()
+	if importing && !c.cmd.has(family.TraitImport) && c.writes(c.dest.shard) {
 		return string(errHeld)
 	}
 	return ""

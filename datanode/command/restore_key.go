@@ -95,7 +95,8 @@ func (i *internalSession) writeLostValue(v *atollpb.LostValue, changed func() (b
 		if v.GetIfAbsent() {
 			was = exists
 		} else if !was {
-			if was, err = changed(); err != nil {
+			was, err = changed()
+			if err != nil {
 				return 0, err
 			}
 		}
@@ -132,7 +133,8 @@ func (i *internalSession) compareLostValue(v *atollpb.LostValue) (exists, same b
 	if !bytes.HasPrefix(out, []byte(":")) {
 		return false, false, refusalOf(out)
 	}
-	if exists = !bytes.Equal(out, []byte(":-2\r\n")); v.GetRemoved() {
+	exists = !bytes.Equal(out, []byte(":-2\r\n"))
+	if v.GetRemoved() {
 		return exists, !exists, nil
 	}
 	if !bytes.Equal(out, fmt.Appendf(nil, ":%d\r\n", cmp.Or(v.GetExpireMs(), -1))) {

@@ -115,13 +115,19 @@ func (c *candidate) routeOnReplica(shard *activeShard) (target, Error) {
 
 // needsPrimary reports whether the request writes or watches keys.
 func (c *candidate) needsPrimary(shard *activeShard) bool {
-	switch t := &c.session.multi; {
-	case c.cmd.isExec():
+	if c.cmd.isExec() {
+		t := &c.session.multi
 		return t.open && !t.aborted && c.multiNeedsPrimary(shard)
-	case c.cmd.Flags&family.FlagScript != 0:
+	}
+	return c.cmd.Flags&family.FlagWatch != 0 || c.writes(shard)
+}
+
+// writes reports whether the command is a write, or a script that may write.
+func (c *candidate) writes(shard *activeShard) bool {
+	if c.cmd.Flags&family.FlagScript != 0 {
 		return c.scriptWrites(shard)
 	}
-	return c.cmd.Flags&(family.FlagWrite|family.FlagWatch) != 0
+	return c.cmd.Flags&family.FlagWrite != 0
 }
 
 // routeWithoutLease refuses the data commands of this node's own clients on a primary that is cut off from its group. Forwarded
@@ -163,10 +169,11 @@ func (c *candidate) multiNeedsPrimary(shard *activeShard) bool {
 	}
 	for i := range s.multi.cmds {
 		q := candidate{ex: c.ex, session: s, args: s.multi.cmds[i].Args, store: c.store}
-		if q.cmd = c.ex.table.resolve(q.args); q.cmd == nil {
+		q.cmd = c.ex.table.resolve(q.args)
+		if q.cmd == nil {
 			continue
 		}
-		if q.cmd.Flags&family.FlagWrite != 0 || q.cmd.Flags&family.FlagScript != 0 && q.scriptWrites(shard) || q.cmd.MayBlock(q.args) {
+		if q.writes(shard) || q.cmd.MayBlock(q.args) {
 			return true
 		}
 	}

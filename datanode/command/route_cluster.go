@@ -90,11 +90,13 @@ func (c *candidate) checkTransactionRouting(shard *activeShard) Error {
 	q := *c
 	for i := range t.cmds {
 		q.args = t.cmds[i].Args
-		if q.cmd = c.ex.table.resolve(q.args); q.cmd == nil {
+		q.cmd = c.ex.table.resolve(q.args)
+		if q.cmd == nil {
 			continue
 		}
 		var ok bool
-		if slot, ok = q.slot(slot); !ok {
+		slot, ok = q.slot(slot)
+		if !ok {
 			return errCrossSlot
 		}
 		here = here && q.mayRunOnThisNode(shard, slot)
@@ -111,7 +113,8 @@ func (c *candidate) slot(earlier int) (slot int, ok bool) {
 	s := c.session
 	s.keyPositions = c.cmd.Keys.Positions(c.args, s.keyPositions[:0])
 	for _, at := range s.keyPositions {
-		if slot = hashslot.Of(c.args[at]); earlier != noSlot && slot != earlier {
+		slot = hashslot.Of(c.args[at])
+		if earlier != noSlot && slot != earlier {
 			return 0, false
 		}
 		earlier = slot

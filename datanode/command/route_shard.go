@@ -65,9 +65,11 @@ func (c *candidate) chooseShard() (shard *activeShard, slot int, refusal Error) 
 		return s.ns.shards.ofSlot(slot), slot, noRefusal
 	}
 	span := c.span()
-	switch shard = s.ns.shards.first; {
+	shard = s.ns.shards.first
+	switch {
 	case s.place.pinned != 0:
-		if shard = s.ns.shards.find(s.place.pinned); shard == nil || !shard.local {
+		shard = s.ns.shards.find(s.place.pinned)
+		if shard == nil || !shard.local {
 			return nil, noSlot, errPinnedShard
 		}
 	case span.HasKeys:
@@ -75,7 +77,8 @@ func (c *candidate) chooseShard() (shard *activeShard, slot int, refusal Error) 
 	case s.onNonOwnerShard(c.handle): // The client is redirected, whatever the command covers.
 		return shard, noSlot, noRefusal
 	}
-	if slot = noSlot; span.HasKeys {
+	slot = noSlot
+	if span.HasKeys {
 		slot = span.Slots.First
 	}
 	return shard, slot, s.checkSpan(&span, shard, c.cmd)

@@ -105,13 +105,21 @@ func (b *Batcher) planAndAdmit(part *batchPart, c *candidate, cmds []redcon.Comm
 // Execute executes the iteration's batches, except those that another goroutine has started. It calls done whenever replies are
 // ready in the sessions' buffers. If waits is not nil, it is called before a batch has to wait in the store (see store.TxOptions).
 func (b *Batcher) Execute(sc *BatchScratch, waits func(), done func(r BatchResult)) {
-	sc.batcher, sc.waits, sc.done = b, waits, done
+	sc.batcher = b
+	sc.waits = waits
+	sc.done = done
 	sc.endRound() // A stalled worker may have left one open.
-	for i := int(b.next.Add(1)) - 1; i < len(b.groups); i = int(b.next.Add(1)) - 1 {
+	for {
+		i := int(b.next.Add(1)) - 1
+		if i >= len(b.groups) {
+			break
+		}
 		sc.executeGroup(&b.groups[i])
 	}
 	sc.endRound()
-	sc.batcher, sc.waits, sc.done = nil, nil, nil
+	sc.batcher = nil
+	sc.waits = nil
+	sc.done = nil
 }
 
 // executeGroup executes the commands of a group until its time slice is used up.
@@ -144,11 +152,7 @@ func (sc *BatchScratch) start(g *batchGroup, parts []batchPart, cost int, timeLe
 		sc.endRound()
 	}
 	r := b.takeRange()
-	r.group, r.parts, r.commands, r.step = g, parts, 0, stepAnswer
-	for i := range parts {
-		r.commands += len(parts[i].plan)
-	}
-	r.crossConnection, r.diskReads, r.awaitIndex, r.hadNoWrite, r.onWait = true, 0, g.awaitIndex, false, sc.waits
+	r.assign(g, parts, sc.waits)
 	r.limitWork(b.ex)
 	r.timeSlice = timeLeft
 	switch {
@@ -163,11 +167,7 @@ func (sc *BatchScratch) start(g *batchGroup, parts []batchPart, cost int, timeLe
 		b.ex.runRecovering(r, func() { sc.runFirstBatch(r) })
 	}
 	used = r.ownWork.Used
-	b.mu.Lock()
-	b.round.ranges = append(b.round.ranges, r)
-	b.round.cost += cost + int(used.Microseconds())
-	full := b.round.cost >= roundCostMax
-	b.mu.Unlock()
+	full := b.addToRound(r, cost+int(used.Microseconds()))
 	if full {
 		sc.endRound()
 	}
@@ -177,20 +177,24 @@ func (sc *BatchScratch) start(g *batchGroup, parts []batchPart, cost int, timeLe
 // runFirstBatch runs as many of the commands as fit into one batch. It leaves a small commit to the end of the round.
 func (sc *BatchScratch) runFirstBatch(r *partRange) {
 	e, first := sc.batcher.ex, &r.first
-	*first = batch{ex: e, sc: &r.scratch, parts: r.parts[:countPartsInBatch(r.parts, e.limits.RunBytes)], handle: sc.batcher.handle, data: true}
+	n := countPartsInBatch(r.parts, e.limits.RunBytes)
+	*first = batch{ex: e, sc: &r.scratch, parts: r.parts[:n], handle: sc.batcher.handle, data: true}
 	began := e.elapsed()
 	if !first.begin(false) {
 		sc.endRound()
-		if began = e.elapsed(); !first.begin(true) {
+		began = e.elapsed()
+		if !first.begin(true) {
 			r.abandon(first.parts)
 			return
 		}
 	}
 	inSet := false
-	if first.err = r.callAndMeasure(first.parts); first.err == nil {
+	first.err = r.callAndMeasure(first.parts)
+	if first.err == nil {
 		inSet, first.err = prepareForSet(first, roundTxBytesMax)
 	}
-	if r.step = stepCommit; !inSet {
+	r.step = stepCommit
+	if !inSet {
 		r.step = stepFinish
 		first.commitAndUnlock()
 	}

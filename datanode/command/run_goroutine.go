@@ -16,8 +16,7 @@ import (
 // batches if many bytes are buffered, and returns flush's error. It may leave a blocked command in s.Suspension.
 func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Command, flush func() error) error {
 	all := len(cmds)
-	s.activity.commands.Add(uint64(all))
-	s.output.flush, s.output.flushed, s.pubsub.synced, s.writes.sharedKnown = flush, 0, false, false
+	s.beginPipeline(all, flush)
 	defer e.endPipeline(s)
 	for len(cmds) > 0 && !s.conn.ending() {
 		last, answered := s.outcome, 0
@@ -28,14 +27,16 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 			e.refuseRouted(s, cmds[0].Args)
 			return nil
 		}
-		if s.stopAttempt(proceed); last.reason.isWait() {
+		s.stopAttempt(proceed)
+		if last.reason.isWait() {
 			cmd := find(e.table.byName, cmds[0].Args[0])
 			s.request.mayBlock = cmd != nil && cmd.MayBlock(cmds[0].Args)
 		}
 		switch last.reason {
 		case proceed, replan:
 			answered = e.attemptBatch(ctx, s, cmds)
-			if s.turn.End(); s.ns.sharded && answered > 0 {
+			s.turn.End()
+			if s.ns.sharded && answered > 0 {
 				e.syncBroadcast(ctx, s)
 			}
 		case overBudget:
@@ -57,7 +58,8 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 		case waitOwnWrite:
 			answered = e.awaitForwardedWrites(ctx, s)
 		case waitKeys:
-			if answered = e.awaitServed(ctx, s); s.outcome.reason == waitKeys {
+			answered = e.awaitServed(ctx, s)
+			if s.outcome.reason == waitKeys {
 				s.Suspension.cmds = cmds
 				s.activity.commands.Add(-uint64(len(cmds))) // They are counted when they run.
 				return nil
@@ -66,13 +68,23 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 			_ = e.wait(ctx, s, last.reason, last.waited, last.until) // The next attempt finds out whether the reason still holds.
 		}
 		e.finishAttempt(ctx, s, cmds, answered)
-		if cmds = cmds[answered:]; len(cmds) > 0 && s.Out.Len() > e.limits.RunBytes/16 {
+		cmds = cmds[answered:]
+		if len(cmds) > 0 && s.Out.Len() > e.limits.RunBytes/16 {
 			if err := flush(); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// beginPipeline prepares the session for a call of Execute.
+func (s *Session) beginPipeline(commands int, flush func() error) {
+	s.activity.commands.Add(uint64(commands))
+	s.output.flush = flush
+	s.output.flushed = 0
+	s.pubsub.synced = false
+	s.writes.sharedKnown = false
 }
 
 // endPipeline releases what an unanswered command holds when Execute returns.
@@ -83,7 +95,8 @@ func (e *Executor) endPipeline(s *Session) {
 	if s.Suspension.cmds == nil {
 		e.removeWaiter(s)
 	}
-	if s.Touch(e.env.Clock()); s.conn.ending() {
+	s.Touch(e.env.Clock())
+	if s.conn.ending() {
 		e.BeginClose(s)
 	}
 }
@@ -120,11 +133,13 @@ func (e *Executor) attemptBatch(ctx context.Context, s *Session, cmds []redcon.C
 		n = e.forward(ctx, s, cmds)
 		s.resetClientCaching(nil)
 	case kindStandalone:
-		if e.executeStandalone(ctx, s, handle, cmds, plan); !s.attemptStopped() {
+		e.executeStandalone(ctx, s, handle, cmds, plan)
+		if !s.attemptStopped() {
 			n = 1
 		}
 	default:
-		if n = e.executeBatch(s, handle, cmds, usesData(plan)); s.outcome.reason == waitKeys || s.keepReplyIfAlreadyServed(n) {
+		n = e.executeBatch(s, handle, cmds, usesData(plan))
+		if s.outcome.reason == waitKeys || s.keepReplyIfAlreadyServed(n) {
 			return 0
 		}
 	}
@@ -143,14 +158,16 @@ func (e *Executor) executeBatch(s *Session, handle StoreHandle, cmds []redcon.Co
 	defer handle.Release()
 	sc := s.scratch.get()
 	part := &sc.parts[0]
-	part.session, part.cmds = s, cmds
+	part.session = s
+	part.cmds = cmds
 	if data && s.runsWithoutTurn() {
 		sc.limitWork(e)
 	}
 	e.runBatchTx(sc, sc.parts[:], handle, data)
 	sc.work = nil
 	sc.tx.ThrottleForExpiry(nil)
-	part.session, part.cmds = nil, nil
+	part.session = nil
+	part.cmds = nil
 	return part.done
 }
 
@@ -160,7 +177,8 @@ func (e *Executor) finishAttempt(ctx context.Context, s *Session, cmds []redcon.
 	switch {
 	case n > 0:
 		e.removeWaiter(s)
-		if s.request = (requestState{}); s.outcome.reason != waitRoom {
+		s.request = requestState{}
+		if s.outcome.reason != waitRoom {
 			s.room.releaseRoom()
 		}
 	case s.request.args != nil:

@@ -35,8 +35,10 @@ func (e *Executor) reclaimScriptMemory(st *namespaceState, bytes int, refused *b
 	limit, needed := 0, bytes
 	for _, cache := range st.scriptCaches() {
 		evictable, fixed := cache.Retained()
-		if needed += fixed; evictable > limit {
-			largest, limit = cache, evictable
+		needed += fixed
+		if evictable > limit {
+			largest = cache
+			limit = evictable
 		}
 	}
 	if refused.Max == 0 {
@@ -46,7 +48,8 @@ func (e *Executor) reclaimScriptMemory(st *namespaceState, bytes int, refused *b
 		for other := range e.stats.namespaceStates {
 			for _, cache := range other.scriptCaches() {
 				if evictable, _ := cache.Retained(); evictable > limit {
-					largest, limit = cache, evictable
+					largest = cache
+					limit = evictable
 				}
 			}
 		}

@@ -38,7 +38,9 @@ func (r *routeState) reset() {
 
 // execute has the Router execute the planned requests, releases the handle, and returns the number of requests answered.
 func (c *routeClient) execute(ctx context.Context, handle StoreHandle, cmds []redcon.Command, plan []planned) int {
-	e, s, first := c.ex, c.s, &plan[0]
+	e := c.ex
+	s := c.s
+	first := &plan[0]
 	settings := c.settings()
 	if first.cmd.Kind == family.KindFlush {
 		settings.Flush = *c.newFlush(handle.Store())
@@ -54,13 +56,15 @@ func (c *routeClient) execute(ctx context.Context, handle StoreHandle, cmds []re
 	switch {
 	case s.isExec(first):
 		var err error
-		if queued, err = e.queuedForPrimary(s, &sources); errors.Is(err, ErrSessionsUnsupported) {
+		queued, err = e.queuedForPrimary(s, &sources)
+		if errors.Is(err, ErrSessionsUnsupported) {
 			return c.refuse(first, "ERR AUTH and HELLO are not allowed in a transaction whose keys are in another group")
 		} else if err != nil {
 			return c.refuse(first, Error(ErrorText(err)))
 		}
 	case first.mayBlock(cmds[0].Args):
-		s.request.mayBlock, settings.Blocked = true, s.request.blockedFor(e.env.Clock())
+		s.request.mayBlock = true
+		settings.Blocked = s.request.blockedFor(e.env.Clock())
 		if first.cmd.isWait() && s.writes.last.Index > 0 {
 			s.route.written[e.groupID()] = 0 // WAIT also covers the writes that have bypassed the Router.
 		}
@@ -106,7 +110,11 @@ func (c *routeClient) addRequests(cmds []redcon.Command, plan []planned, queued 
 	for i := range cmds {
 		c.s.route.router.Add(c.request(&plan[i], &cmds[i], queued))
 	}
-	c.cmds, c.plan, c.answered, c.replyBytes, c.began = cmds, plan, 0, 0, c.ex.elapsed()
+	c.cmds = cmds
+	c.plan = plan
+	c.answered = 0
+	c.replyBytes = 0
+	c.began = c.ex.elapsed()
 }
 
 // finish finishes a round that an event loop has started, and returns the number of requests answered.
@@ -128,7 +136,8 @@ func (c *routeClient) recordRound() int {
 		e.stats.countTraffic(s, c.cmds[:n], c.replyBytes, 0)
 		s.resetClientCaching(nil)
 	}
-	c.cmds, c.plan = nil, nil
+	c.cmds = nil
+	c.plan = nil
 	return c.answered
 }
 
@@ -217,7 +226,8 @@ func (c *routeClient) Answer(i int, reply []byte, err error) {
 		return
 	case s.Blocked() && errors.Is(err, errShutdown): // The command continues on the next primary, if there is one.
 		v, _ := c.View()
-		s.request.args, s.conn.drop = s.route.router.BlockedArgs(), v.GroupOf(s.ns.state.id).GetPrimary() == e.nodeID()
+		s.request.args = s.route.router.BlockedArgs()
+		s.conn.drop = v.GroupOf(s.ns.state.id).GetPrimary() == e.nodeID()
 		return
 	}
 	s.push.DrainAndPause(s.Out)
@@ -236,7 +246,8 @@ func (c *routeClient) Answer(i int, reply []byte, err error) {
 	if e.sessions.monitors.Active() {
 		e.feedMonitors(s, p.cmd, args)
 	}
-	c.answered, c.replyBytes = i+1, c.replyBytes+s.Out.Len()-start
+	c.answered = i + 1
+	c.replyBytes = c.replyBytes + s.Out.Len() - start
 	s.finishReplies(start, p.flags)
 }
 
@@ -297,16 +308,19 @@ func (c *routeClient) writeError(p *planned, err error) {
 // session wrote to it. The positions of those writes have ended with the routed session.
 func (c *routeClient) failWaitAfterFailover(p *planned, start int) {
 	s, lost := c.s, false
-	if c.ex.failWaitIfWritesLost(s, p, start); p.failed {
+	c.ex.failWaitIfWritesLost(s, p, start)
+	if p.failed {
 		return
 	}
 	v, _ := c.View()
 	for id, epoch := range s.route.written {
 		if g := v.Group(id); g != nil && epoch != 0 && epoch != g.GetEpoch() {
-			s.route.written[id], lost = 0, s.ns.durability < store.Replicated
+			s.route.written[id] = 0
+			lost = s.ns.durability < store.Replicated
 		}
 	}
-	if p.failed = lost; lost {
+	p.failed = lost
+	if lost {
 		s.Out.Truncate(start)
 		s.Out.Error(string(errWriteLost))
 	}

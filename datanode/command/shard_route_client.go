@@ -62,13 +62,16 @@ func (s *Session) AwaitsShards() bool { return s.conn.awaitsShards.Load() }
 // Open lets only one caller at a time try a group that has been unreachable for HoldTimeout. Otherwise the commands for that group
 // would occupy all connections of an application's pool.
 func (c *routeClient) Open(ctx context.Context, v *tenant.View, group uint32, node string) (*multiplex.Stream, error) {
-	e, s, g := c.ex, c.s, &c.s.auth.grant
+	e := c.ex
+	s := c.s
+	g := &c.s.auth.grant
 	origin := &atollpb.RouteOrigin{SameNode: node == e.nodeID(), AnyRole: s.ns.clusterMode && node == e.nodeID()}
 	if s.kind.has(servesAdminAPI) {
 		origin.Api = &atollpb.RouteAPIGrant{NamespaceId: g.NamespaceID, Role: g.Role, SignedIn: s.auth.signedIn}
 	}
 	found, _ := e.routes.outages.LoadOrStore(group, new(outage.Tracker))
-	tracker, term := found.(*outage.Tracker), outage.TermOf(v.Group(group))
+	tracker := found.(*outage.Tracker)
+	term := outage.TermOf(v.Group(group))
 	endProbe, ok := tracker.BeginProbe(term, e.env.Clock(), e.limits.HoldTimeout)
 	if !ok {
 		return nil, route.Unavailable(group)

@@ -27,7 +27,8 @@ type routeTargetState struct {
 
 // beginRouted turns a new session into a routed one. The error is for the client.
 func (e *Executor) beginRouted(s *Session, v *tenant.View, state *atollpb.HandoffSession) error {
-	s.kind, s.handoff.allowed = sessionRouted, false
+	s.kind = sessionRouted
+	s.handoff.allowed = false
 	s.routeTarget.origin.Store(state.Routed)
 	s.info.setName(state.GetName())
 	if api := state.Routed.Api; api != nil && v.Namespace(api.NamespaceId) != nil {
@@ -85,7 +86,8 @@ func (e *Executor) admitRouted(s *Session, handle StoreHandle, args [][]byte) bo
 		return false
 	}
 	if since := s.routeTarget.blockedSince; !since.IsZero() {
-		s.request.blockedSince, s.routeTarget.blockedSince = since, time.Time{}
+		s.request.blockedSince = since
+		s.routeTarget.blockedSince = time.Time{}
 	}
 	if cmd := e.table.resolve(args); cmd != nil && cmd.isWait() {
 		// The client may have written through an earlier routed session, or through its own.
@@ -94,10 +96,16 @@ func (e *Executor) admitRouted(s *Session, handle StoreHandle, args [][]byte) bo
 	return true
 }
 
+// needsRoutedAdmission reports whether admitRouted has work to do before a routed session's next command.
+func (s *Session) needsRoutedAdmission(handle StoreHandle) bool {
+	return s.auth.view != handle.View() || !s.routeTarget.mayRun(handle) || !s.routeTarget.blockedSince.IsZero()
+}
+
 // refuseRouted tells the Router that the command args and all later ones have not been executed, and ends the session.
 func (e *Executor) refuseRouted(s *Session, args [][]byte) {
 	notice := &atollpb.RouteNotice{Refused: true}
-	if e.removeWaiter(s); e.table.resolve(args).has(family.TraitRelativeStart) {
+	e.removeWaiter(s)
+	if e.table.resolve(args).has(family.TraitRelativeStart) {
 		notice.BlockedArgs = s.request.args
 	}
 	s.Out.Raw(route.EncodeNotice(notice))
@@ -126,7 +134,8 @@ func (e *Executor) applySettingsOrRefuse(s *Session, handle StoreHandle, args []
 	s.Out.SetProto(set.Proto)
 	s.push.SetProto(3)
 	s.noTouch.Store(set.NoTouch)
-	s.place.pinned, s.sharedFlush = set.Shard, nil
+	s.place.pinned = set.Shard
+	s.sharedFlush = nil
 	if set.Flush.Number != 0 {
 		s.sharedFlush = &set.Flush
 	}

@@ -112,7 +112,8 @@ func (s *Session) unwatch() {
 	s.resetPrimarySession()
 	s.route.router.Unwatch()
 	s.multi.watched.Release()
-	s.place.watchLost, s.multi.watchedSpan = false, slotspan.Span{}
+	s.place.watchLost = false
+	s.multi.watchedSpan = slotspan.Span{}
 	s.activity.watchedKeys.Store(0)
 }
 
