@@ -98,13 +98,13 @@ type failoverOptions struct {
 }
 
 // parseFailover parses the arguments of FAILOVER as Redis does.
-func parseFailover(args [][]byte) (o failoverOptions, refusal Error) {
+func parseFailover(options [][]byte) (o failoverOptions, refusal Error) {
 	force := false
-	for len(args) > 0 {
+	for len(options) > 0 {
 		n := 1
 		switch {
-		case is(args[0], "timeout") && len(args) > 1 && o.Timeout == 0:
-			ms, ok := datatype.ParseInt(args[1])
+		case is(options[0], "timeout") && len(options) > 1 && o.Timeout == 0:
+			ms, ok := datatype.ParseInt(options[1])
 			if !ok {
 				return o, family.ErrNotInteger
 			}
@@ -113,20 +113,20 @@ func parseFailover(args [][]byte) (o failoverOptions, refusal Error) {
 			}
 			o.Timeout = time.Duration(min(ms, failoverTimeoutMax.Milliseconds())) * time.Millisecond
 			n = 2
-		case is(args[0], "abort") && !o.Abort:
+		case is(options[0], "abort") && !o.Abort:
 			o.Abort = true
-		case is(args[0], "to") && len(args) > 2 && o.Address == "":
-			if _, ok := datatype.ParseInt(args[2]); !ok {
+		case is(options[0], "to") && len(options) > 2 && o.Address == "":
+			if _, ok := datatype.ParseInt(options[2]); !ok {
 				return o, family.ErrNotInteger
 			}
-			o.Address = net.JoinHostPort(string(args[1]), string(args[2]))
+			o.Address = net.JoinHostPort(string(options[1]), string(options[2]))
 			n = 3
-		case is(args[0], "force") && !force:
+		case is(options[0], "force") && !force:
 			force = true
 		default:
 			return o, family.ErrSyntax
 		}
-		args = args[n:]
+		options = options[n:]
 	}
 	switch {
 	case o.Abort && (force || o.Address != "" || o.Timeout != 0):

@@ -22,6 +22,7 @@ var rules = []struct {
 	{"file sizes", checkFileSizes},
 	{"function sizes", checkFuncSizes},
 	{"names", checkNames},
+	{"command facts", checkCommandFacts},
 	{"determinism", checkDeterminism},
 	{"comments", checkComments},
 	{"pages", checkPages},
@@ -64,6 +65,12 @@ func TestRulesCanFail(t *testing.T) {
 		text string
 		want string // part of the one message; empty when the file is fine
 	}{
+		{"command facts", "datanode/command/a.go", file("command", `func f() { _ = p.cmd.Name == "exec" }`), "command's name"},
+		{"command facts", "datanode/command/a.go", file("command", `func f() { switch cmd.full { case "script|load": } }`), "command's name"},
+		{"command facts", "datanode/command/a.go", file("command", `func f() { strings.HasPrefix(cmd.full, "import|") }`), "command's name"},
+		{"command facts", "datanode/command/a.go", file("command", `func f() { is(args[0], "quit") }`), "command's name"},
+		{"command facts", "datanode/command/a.go", file("command", `func f() { _ = s.kind != sessionRouted }`), "session's kind"},
+		{"command facts", "datanode/command/a.go", file("command", `func f() { is(args[1], "async") }`), ""},
 		{"import directions", "rpc/a.go", ours("rpc", "raftfsm"), "rpc may not import raftfsm"},
 		{"import directions", "raftfsm/a.go", ours("raftfsm", "metadata/watch"), "raftfsm may not import metadata/watch"},
 		{"import directions", "raftfsm/a.go", ours("raftfsm", "rpc/atollpb"), ""},
@@ -115,7 +122,6 @@ func TestRulesCanFail(t *testing.T) {
 		{"function sizes", "rpc/a.go", long(funcLinesMax), ""},
 		{"function sizes", "rpc/a.go", long(funcLinesMax+1) + strings.Repeat("func _() {}\n", 33), ""},
 		{"function sizes", "rpc/a.go", long(funcLinesMax+1) + strings.Repeat("func _() {}\n", 32), "f has 71 lines"},
-
 
 		{"names", "rpc/a.go", file("helpers", ""), "package helpers doesn't name a job"},
 		{"names", "rpc/a.go", file("a", "func init() {}\n"), "has an init function"},
