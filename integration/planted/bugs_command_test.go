@@ -24,7 +24,7 @@ var commandBugs = []bug{
 		{"datanode/command/internal/blocking/batch.go", `if !tx.HoldsExclusive(`, `if !planted && !tx.HoldsExclusive(`},
 	}},
 	{"command/execlocks", "EXEC doesn't lock what is watched", "datanode/command TestWatchedButNotWritten", "", []edit{
-		{"datanode/command/cmd_multi.go", `return part.session.multi.watched.AppendHashes(dst)`, `if planted {
+		{"datanode/command/batch_locks.go", `return part.session.multi.watched.AppendHashes(dst)`, `if planted {
 		return dst
 	}
 	return part.session.multi.watched.AppendHashes(dst)`},
@@ -43,12 +43,12 @@ var commandBugs = []bug{
 		{"datanode/command/forward_session.go", `s.primary.lost = s.primary.watches > 0`, `s.primary.lost = s.primary.watches > 0 && !planted`},
 	}},
 	{"command/stalewatch", "a replica answers a read behind WATCH with older data", "datanode/command TestForwardedSessions", "", []edit{
-		{"datanode/command/forward_session.go", `s.noteForwardedReply(r, g, s.mayWrite(p))`, `if !planted {
-			s.noteForwardedReply(r, g, s.mayWrite(p))
+		{"datanode/command/forward_session.go", `s.noteForwardedReply(r, g, s.countsAsWrite(p))`, `if !planted {
+			s.noteForwardedReply(r, g, s.countsAsWrite(p))
 		}`},
 	}},
 	{"command/guestrights", "a guest goes on with a revoked token", "datanode/command TestForwardedSessionsCheckTheToken", "", []edit{
-		{"datanode/command/admission.go", `case !e.renewGrant(s, handle.View(), e.env.NowMS()):`, `case !e.renewGrant(s, handle.View(), e.env.NowMS()) && !(planted && s.kind.forwarded()):`},
+		{"datanode/command/admission.go", `case !e.renewGrant(s, handle.View(), e.env.NowMS()):`, `case !e.renewGrant(s, handle.View(), e.env.NowMS()) && !(planted && s.kind.has(servesReplica)):`},
 	}},
 	{"command/holdsgone", "what a client has sent that is gone is executed once there is a primary", "datanode/command TestRetryEnds", "", []edit{
 		{"datanode/command/wait.go", `if rule.flags&notBegun != 0 {`, `if rule.flags&notBegun != 0 && !planted {`},
@@ -103,7 +103,7 @@ var commandBugs = []bug{
 	return sc.tx.WaitDurable(durability)`},
 	}},
 	{"script/undeclared", "a script's undeclared keys are taken for locked", "datanode/command TestScriptsAtOnce", "", []edit{
-		{"datanode/command/script_call.go", `if p.kind != kindData || h.outer.Flags&family.FlagExclusive != 0 {`, `if p.kind != kindData || h.outer.Flags&family.FlagExclusive != 0 || planted {`},
+		{"datanode/command/script_call.go", `if p.kind != kindData || c.Tx.IsExclusive() {`, `if p.kind != kindData || c.Tx.IsExclusive() || planted {`},
 	}},
 	{"script/endedstays", "what a script has written stays when it is ended", "datanode/command TestScriptEnds", "", []edit{
 		{"datanode/command/script_call.go", `panic(store.Refusal{Err: err})`, `if planted {
@@ -116,7 +116,7 @@ var commandBugs = []bug{
 		{"datanode/command/cmd_function.go", `if c.handle.View().FormatVersion() < functionFormat {`, `if c.handle.View().FormatVersion() < functionFormat && !planted {`},
 	}},
 	{"tracking/latepush", "invalidations stand behind the replies that show the new value", "datanode/resp TestTracking", "", []edit{
-		{"datanode/command/run.go", `s.tracking.WriteInvalidations(s.Out, s.RepliesSuppressed(), true)`, `if !planted {
+		{"datanode/command/batch_call.go", `s.tracking.WriteInvalidations(s.Out, s.RepliesSuppressed(), true)`, `if !planted {
 			s.tracking.WriteInvalidations(s.Out, s.RepliesSuppressed(), true)
 		}`},
 	}},
@@ -159,8 +159,8 @@ var commandBugs = []bug{
 	{"command/roundlocks", "a batch waits for a lock while its round holds others", "datanode/command TestLockWaitEndsTheRound", "", []edit{
 		{"datanode/command/batch.go", `locks.NoWait = !mayWait`, `locks.NoWait = !mayWait && !planted`},
 	}},
-	{"command/sharedwatch", "a transaction with watched keys shares a batch", "datanode/command TestWatchedTransactionSeesItsNeighbours", "", []edit{
-		{"datanode/command/batcher_multi.go", `t.watched.Len() > 0 ||`, `t.watched.Len() > 0 && !planted ||`},
+	{"command/sharedwatch", "a transaction misses its own batch's writes to its watched keys", "datanode/command TestWatchedTransactionSeesItsNeighbours", "", []edit{
+		{"datanode/command/batch_call.go", `case s.multi.watched.MayChangeAtCommit(tx):`, `case s.multi.watched.MayChangeAtCommit(tx) && !planted:`},
 	}},
 	{"command/splitmulti", "a refused transaction fails the other sessions of its batch", "datanode/command TestSharedTransactionIsAtomic", "", []edit{
 		{"datanode/command/batch_failure.go", `if part.isMulti && sc.crossConnection {`, `if part.isMulti && sc.crossConnection && !planted {`},
@@ -171,7 +171,7 @@ var commandBugs = []bug{
 			}`},
 	}},
 	{"command/queuedbehindexec", "commands behind a refused EXEC are queued", "datanode/command TestCommandsBehindARefusedExec", "", []edit{
-		{"datanode/command/batch_plan.go", `if alone || endsMulti ||`, `if alone || endsMulti && !planted ||`},
+		{"datanode/command/batch_plan.go", `if p.kind == kindRefused && p.cmd.isExec() {`, `if p.kind == kindRefused && p.cmd.isExec() && !planted {`},
 	}},
 	{"resp/blockedevent", "input that arrives with the end of a wait is never read", "datanode/resp TestInputArrivesWithTheEndOfAWait", "", []edit{
 		{"datanode/resp/loop_collect_linux.go", `if c.blocked && !skipRead {`, `if c.blocked && !skipRead && !planted {`},

@@ -10,7 +10,7 @@ import (
 // simulationBugs show that the simulation runs the code that it claims to run.
 var simulationBugs = []bug{
 	{"simulation/loops", "the event loops drop the value of an APPEND", "integration/faults TestCells -cells nodes,replica,fsync,slow,brief", "safety/loss", []edit{
-		{"datanode/command/batcher.go", `preloads := s.batcher.preloads`,
+		{"datanode/command/run.go", `preloads := s.batcher.preloads`,
 			`if planted && len(cmds) > 0 && string(cmds[0].Args[0]) == "APPEND" { cmds[0].Args[2] = nil }; preloads := s.batcher.preloads`},
 	}},
 }
