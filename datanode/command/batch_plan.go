@@ -11,13 +11,17 @@ import (
 
 // planCommand checks a command (arity, permissions and so on) and decides how to execute it. During EXEC, every command
 // runs in the transaction's batch, including commands that normally run outside a batch.
-func (c *candidate) planCommand() planned {
+// It fills in p, which must be zero, because returning the value would cost a pipelined GET about 3% of its time.
+func (c *candidate) planCommand(p *planned) {
 	if c.session.kind.has(servesRouter) && route.IsSettings(c.args) {
-		return planned{kind: kindRouted, cmd: c.ex.table.byName["ping"]}
+		p.kind = kindRouted
+		p.cmd = c.ex.table.byName["ping"]
+		return
 	}
-	p := planned{refusal: c.ex.runPrechecks(c), cmd: c.cmd}
+	p.refusal = c.ex.runPrechecks(c)
+	p.cmd = c.cmd
 	if p.refusal != "" {
-		return p // The zero kind is kindRefused.
+		return // The zero kind is kindRefused.
 	}
 	p.flags = c.flags(c.store) // This reads the arguments, so it must follow the arity check.
 	if c.dest.needsShard {
@@ -26,7 +30,7 @@ func (c *candidate) planCommand() planned {
 	multi := &c.session.multi
 	switch {
 	case c.dest.target == toRouter:
-		c.planRouted(&p)
+		c.planRouted(p)
 	case c.dest.target == toPrimarySession:
 		p.kind = kindPrimarySession
 	case c.dest.target == toPrimary, c.dest.target == toGoroutine: // A Batcher refuses this kind.
@@ -41,14 +45,13 @@ func (c *candidate) planCommand() planned {
 	default:
 		p.kind = kindData
 		if c.cmd.Flags&family.FlagScript != 0 {
-			c.prepareScript(&p)
+			c.prepareScript(p)
 			unknown := p.script == nil && c.cmd.isEvalSHA()
 			if unknown && c.session.kind.has(servesRouter) && !multi.running { // The Router then sends the source.
 				p.kind = kindRouted
 			}
 		}
 	}
-	return p
 }
 
 // plan checks the leading commands of cmds, and appends those that can form one batch to dst. It stops before a command
@@ -61,7 +64,8 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHan
 	for i := range cmds {
 		*c = candidate{ex: e, session: s, args: cmds[i].Args, store: data, handle: handle, primary: primary, writeRefusal: writeRefusal}
 		c.followsRouted = i > 0 && dst[0].kind == kindRouted
-		p := c.planCommand()
+		var p planned
+		c.planCommand(&p)
 		if s.isExec(&p) && c.execCountsAsWrite() {
 			p.flags |= family.FlagWrite // CLIENT PAUSE WRITE must delay this EXEC.
 		}

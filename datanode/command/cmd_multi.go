@@ -153,7 +153,7 @@ func (e *Executor) planMulti(part *batchPart, handle StoreHandle) Error {
 			*p = planned{cmd: e.table.resolve(c.args), kind: kindAnswered, limitsChecked: true}
 			continue
 		}
-		*p = c.planCommand()
+		c.planCommand(p)
 		e.applyRoute(s, &c.dest, nil)
 		switch {
 		case p.kind == kindRefused && !c.ownError && !t.committedOnPrimary():
