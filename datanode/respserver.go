@@ -21,6 +21,9 @@ import (
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
 
+// parkDelay keeps short-lived connections off the event loops. Moving one costs about as much as a loop saves on that many pipelines.
+const parkDelay = 4
+
 // buildServer builds the command executor, the pub/sub relay and the RESP server.
 func (n *Node) buildServer() error {
 	listeners, err := n.respListeners()
@@ -37,6 +40,7 @@ func (n *Node) buildServer() error {
 		n.cfg.Log.Warn("max-clients is lowered to fit the limit on open files", "max_clients", most, "asked", serverLimits.MaxClients, "files", n.files.Files)
 		serverLimits.MaxClients = most
 	}
+	serverLimits.ParkDelay = cmp.Or(serverLimits.ParkDelay, parkDelay)
 	began := time.Now()
 	env := &command.Env{Clock: time.Now, Elapsed: func() time.Duration { return time.Since(began) }, Data: family.Env{Limits: n.cfg.Packed}}
 	sessions := command.NewRegistry()

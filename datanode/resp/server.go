@@ -29,7 +29,9 @@ type Limits struct {
 	Reader ReaderLimits
 	// Threads is the number of event loops. The default is half of the processors, and at least one. The other
 	// processors are left for compaction, the log, garbage collection and the kernel's network stack.
-	Threads     int
+	Threads int
+	// ParkDelay is the number of pipelines beyond the first that a new connection sends before it moves to an event loop.
+	ParkDelay   int
 	MaxClients  int // Maximum number of connections. The default is 10,000.
 	ClientsMost int // Descriptors for clients, and so the upper bound for MaxClients in CONFIG SET. The default is no bound.
 	// OutputBytes limits the unsent replies of one connection, and the size of a single reply. At the limit, the

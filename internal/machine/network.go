@@ -54,5 +54,5 @@ func (realHost) Dial(ctx context.Context, network, addr string) (net.Conn, error
 }
 
 func (realHost) Listen(ctx context.Context, network, addr string) (net.Listener, error) {
-	return new(net.ListenConfig).Listen(ctx, network, addr)
+	return listenConfig().Listen(ctx, network, addr)
 }
