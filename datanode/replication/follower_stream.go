@@ -294,7 +294,9 @@ func (in *receiver) apply(ctx context.Context, acks chan<- struct{}) error {
 			} else if err != nil {
 				return localError(err)
 			}
-			notify(acks)
+			if index == in.store.Log().State().Last { // Otherwise another message will follow, and is acknowledged anyway.
+				notify(acks)
+			}
 			continue
 		}
 		in.mu.Lock()

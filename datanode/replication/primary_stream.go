@@ -370,6 +370,7 @@ type sender struct {
 	view        uint64 // The revision of the last view that was sent.
 	buf         []byte
 	comparison  *comparison // The last comparison whose request was sent.
+	sentAt      time.Time   // When the last chunk was sent.
 	sentCommit  uint64      // The last commit index that was sent.
 	lastBarrier uint64      // The highest index of a read barrier that was sent.
 }
@@ -404,6 +405,7 @@ func (m *Member) streamLog(ctx context.Context, f *sender) error {
 		case <-f.follower.demoted:
 			return errDemoted
 		case <-grown:
+			m.collectEntries(ctx, f)
 		case <-f.follower.barriers.queued:
 		case <-committed:
 		case <-late:
@@ -483,6 +485,7 @@ func (f *sender) sendLog(m *Member) error {
 		}
 		data = data[n:]
 	}
+	f.sentAt = time.Now()
 	f.buf = f.buf[:0]
 	if cap(f.buf) > 4*chunkMax {
 		f.buf = nil

@@ -115,6 +115,8 @@ func serverOptions(data bool) []grpc.ServerOption {
 	}
 	if data {
 		options = append(options, grpc.MaxRecvMsgSize(rpc.MessageBytesMax))
+		// With adaptive windows, gRPC answers nearly every acknowledgement of a replica with a ping, to estimate the bandwidth.
+		options = append(options, grpc.StaticStreamWindowSize(4<<20), grpc.StaticConnWindowSize(8<<20))
 	}
 	return options
 }
