@@ -13,7 +13,7 @@ func (sc *scratch) buildTxOptions(parts []batchPart, handle StoreHandle) store.T
 	r.Work = sc.work
 	r.Flush = parts[0].session.sharedFlush
 	r.Admission = &sc.admission
-	r.Yields = parts[0].session.ns.restrictions.executionLimit() != 0
+	r.Yields = sc.work == nil
 	for i := range parts {
 		part := &parts[i]
 		db := part.session.DB

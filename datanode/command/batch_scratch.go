@@ -1,6 +1,7 @@
 package command
 
 import (
+	"sync"
 	"time"
 	"unsafe"
 
@@ -81,9 +82,21 @@ type lazyScratch struct{ sc *scratch }
 
 func (l *lazyScratch) get() *scratch {
 	if l.sc == nil {
-		l.sc = new(scratch)
+		l.sc = emptyScratches.Get().(*scratch)
 	}
 	return l.sc
+}
+
+// emptyScratches saves short-lived connections, and those that leave an event loop for one request, their largest allocation.
+var emptyScratches = sync.Pool{New: func() any { return new(scratch) }}
+
+// free frees the scratch and its buffers.
+func (l *lazyScratch) free() {
+	if l.sc != nil {
+		*l.sc = scratch{}
+		emptyScratches.Put(l.sc)
+		l.sc = nil
+	}
 }
 
 // memoryBytes returns the size of the buffers that batches have grown.

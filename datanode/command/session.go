@@ -224,7 +224,8 @@ func (s *Session) MemoryBytes() int {
 // FreeBuffers frees the session's reply and scratch buffers. It may only be called between pipelines.
 func (s *Session) FreeBuffers() {
 	s.Out.Reset(0)
-	s.scratch, s.keyPositions = lazyScratch{}, nil
+	s.scratch.free()
+	s.keyPositions = nil
 }
 
 // NamespaceID returns the ID of the session's namespace, or 0 if it has none. spared is true if the connection is exempt from

@@ -120,8 +120,6 @@ func (c *conn) handshakeAndServe() {
 	c.serve(nil)
 }
 
-
-
 // serve runs the connection on the calling goroutine until the connection closes or moves to an event loop. It first
 // sends any replies that an event loop has left unsent, and executes cmds, which may be empty.
 func (c *conn) serve(cmds []redcon.Command) {
@@ -287,6 +285,7 @@ func (c *conn) close() {
 	c.stopSenders()
 	c.unregister()
 	c.reader.releaseIdleBuffer()
+	c.session.FreeBuffers()
 }
 
 // unregister unregisters a closed connection.

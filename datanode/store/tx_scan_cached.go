@@ -18,6 +18,8 @@ const (
 	// pageLoadsMax limits the pages that one scan loads. A single pass over a large collection therefore evicts little, while repeated
 	// passes cache more and more of it.
 	pageLoadsMax = 4
+	// pagesPerYield is the number of pages that a scan passes in one or two hundred microseconds.
+	pagesPerYield = 32
 	// cachedBoundMax is the length of the longest row key at which a cached scan may begin or end.
 	cachedBoundMax = 1 << 10
 )
@@ -72,7 +74,11 @@ func (tx *Tx) scanCached(s *subScan, db DB, key []byte, yield func(name, value [
 		return false
 	}
 	merges := s.hasOwnWrites(tx)
-	for loads := 0; bytes.Compare(s.lower, s.upper) < 0; {
+	loads := 0
+	for pages := 1; bytes.Compare(s.lower, s.upper) < 0; pages++ {
+		if pages%pagesPerYield == 0 && tx.opts.Yields {
+			tx.store.opts.Yield()
+		}
 		tx.opts.Work.Spend(work.CachedRead)
 		page, gap := tx.store.ranges.Find(s.prefix, s.start(), s.reverse)
 		if page == nil && gap.Admitted && loads < pageLoadsMax {
@@ -124,9 +130,6 @@ func (tx *Tx) yieldPage(s *subScan, page *rangecache.Page, yield func(name, valu
 		if !yield(name, value) {
 			return false
 		}
-	}
-	if tx.opts.Yields && !budget.Limited() {
-		tx.store.opts.Yield()
 	}
 	return true
 }
