@@ -41,10 +41,14 @@ func (s *replicationServer) Attend(r *atollpb.AttendRequest, stream grpc.ServerS
 }
 
 func (s *replicationServer) Forward(stream atollpb.Replication_ForwardServer) error {
+	end := s.n.member.BeginForwarding()
+	defer end()
 	return s.n.forwardServer.Forward(stream)
 }
 
 func (s *replicationServer) Session(stream atollpb.Replication_SessionServer) error {
+	end := s.n.member.BeginForwarding()
+	defer end()
 	return s.n.forwardServer.ServeSession(stream)
 }
 

@@ -147,6 +147,7 @@ func (r *leaderState) Keep(index uint64, d store.Durability) error {
 	}
 	if d&^store.Seen >= store.Replicated {
 		r.progress.awaitedAt.Store(int64(r.clock()))
+		r.m.pacing.noteAwaited()
 	}
 	over := time.NewTimer(r.m.cfg.TimeoutScale.Scale(commitWaitMax))
 	defer over.Stop()

@@ -111,6 +111,7 @@ type Member struct {
 	announceStop  context.CancelFunc
 	stopReserved  atomic.Bool // The process may be stopped at any moment. Unlike stopping, this starts no switchover.
 	source        *source
+	pacing        pacing
 	follow        *follower
 	// The node id of a primary that is connected but has been silent for silentAfter, or nil.
 	silent atomic.Pointer[string]

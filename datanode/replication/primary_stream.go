@@ -405,7 +405,7 @@ func (m *Member) streamLog(ctx context.Context, f *sender) error {
 		case <-f.follower.demoted:
 			return errDemoted
 		case <-grown:
-			m.collectEntries(ctx, f)
+			m.pacing.collectEntries(ctx, f)
 		case <-f.follower.barriers.queued:
 		case <-committed:
 		case <-late:

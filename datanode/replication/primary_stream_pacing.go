@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 )
 
@@ -18,9 +19,31 @@ const (
 	unpacedFor = time.Second
 )
 
+// pacing knows whether clients wait for the log streams.
+type pacing struct {
+	awaitedAt  atomic.Pointer[time.Time]
+	forwarding atomic.Int64 // The number of streams on which replicas forward commands.
+}
+
+func (p *pacing) noteAwaited() { p.awaitedAt.Store(new(time.Now())) }
+
+func (p *pacing) isAwaited() bool {
+	at := p.awaitedAt.Load()
+	return p.forwarding.Load() > 0 || at != nil && time.Since(*at) < unpacedFor
+}
+
+// BeginForwarding records that a replica forwards commands until end is called. Its client's next read waits for the log stream.
+func (m *Member) BeginForwarding() (end func()) {
+	m.pacing.forwarding.Add(1)
+	return func() {
+		m.pacing.noteAwaited()
+		m.pacing.forwarding.Add(-1)
+	}
+}
+
 // collectEntries delays the sender's next chunk if the stream is busy and nobody waits for it.
-func (m *Member) collectEntries(ctx context.Context, f *sender) {
-	if f.acked() >= f.next-1 || m.replicasAreAwaited() {
+func (p *pacing) collectEntries(ctx context.Context, f *sender) {
+	if f.acked() >= f.next-1 || p.isAwaited() {
 		return
 	}
 	left := chunkInterval - time.Since(f.sentAt)
@@ -34,10 +57,4 @@ func (m *Member) collectEntries(ctx context.Context, f *sender) {
 	case <-f.follower.barriers.queued: // A client has sent WAIT.
 	case <-ctx.Done():
 	}
-}
-
-// replicasAreAwaited reports whether replies have recently waited for replicas, or may do so.
-func (m *Member) replicasAreAwaited() bool {
-	leader := m.leader.Load()
-	return leader == nil || leader.clock()-time.Duration(leader.progress.awaitedAt.Load()) < unpacedFor
 }
