@@ -285,11 +285,11 @@ func (h *HLL) EachRunText(fn func(text string) bool) {
 	}
 }
 
-// Raise is like MergeFrom, but skips the registers that are high enough. Setting one in the sparse encoding takes a pass over it.
-func (e *HLLEdit) Raise(to *HLLRegisters) {
+// MergeFrom is like HLL.MergeFrom, but skips the registers that are high enough. Setting one in the sparse encoding takes a pass over it.
+func (e *HLLEdit) MergeFrom(to *HLLRegisters) {
 	var own HLLRegisters
 	if e.Dense() || e.MergeInto(&own) != nil {
-		e.MergeFrom(to)
+		e.HLL.MergeFrom(to)
 		return
 	}
 	for i, v := range to {

@@ -375,8 +375,6 @@ func (e *editedList) insertOrRemove(l *datatype.List, insert bool, at int) {
 	}
 }
 
-
-
 // Pushes and pops work when a single element is left beside a gap, at either end.
 func TestListEndsBesideAGap(t *testing.T) {
 	for _, front := range []bool{false, true} {

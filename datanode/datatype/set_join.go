@@ -17,7 +17,7 @@ const joinRatio = 8
 // scanned in step with it. In the others, each member is looked up.
 type Join struct {
 	sources []Members
-	cursors []mergeCursor // By source. The field of is nil for a source with lookups.
+	cursors []mergeCursor // By source. A source with lookups has the zero value.
 	member  []byte        // The current member of the first source.
 	name    []byte        // Its row name, if it has a row.
 }
@@ -33,7 +33,7 @@ func NewJoin(sources []Members) Join {
 	j.cursors = make([]mergeCursor, len(sources))
 	for i := 1; i < len(sources); i++ {
 		if of := sources[i].of; of.row.Spread && of.Len() <= joinRatio*first.Len() {
-			j.cursors[i] = mergeCursor{of: of, room: mergeBytesMin}
+			j.cursors[i] = mergeCursor{of: of, room: of.mergeRoom(len(sources))}
 		}
 	}
 	return j

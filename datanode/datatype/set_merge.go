@@ -23,10 +23,11 @@ func (s *Set) MergeInput() Members { return Members{of: &s.collection, set: s} }
 func (z *ZSet) MergeInput() Members { return Members{of: &z.collection, zset: z} }
 
 const (
-	// Each source of Merge has a buffer for member names. It gets an equal share of mergeBytes, within the other two bounds.
+	// Each source of Merge has a buffer for member names. It is refilled about mergeRefills times, but has at least mergeBytesMin, and
+	// at most an equal share of mergeBytes.
 	mergeBytes    = 512 << 10
 	mergeBytesMin = 2 << 10
-	mergeBytesMax = 4 << 10
+	mergeRefills  = 32
 	// mergeItemsFirst is the number of members for which a cursor has room at first.
 	mergeItemsFirst = 128
 )
@@ -35,10 +36,9 @@ const (
 // several sources have the same member, fn gets these occurrences consecutively, in the order of the sources. So a
 // caller can compute a union without remembering earlier members.
 func Merge(sources []Members, fn func(source int, member []byte, score float64) bool) {
-	room := min(max(mergeBytes/max(len(sources), 1), mergeBytesMin), mergeBytesMax)
 	var q mergeQueue
 	for i, s := range sources {
-		if c := (&mergeCursor{of: s.of, source: i, room: room}); c.next() {
+		if c := (&mergeCursor{of: s.of, source: i, room: s.of.mergeRoom(len(sources))}); c.next() {
 			q = append(q, c)
 		}
 	}
@@ -54,6 +54,11 @@ func Merge(sources []Members, fn func(source int, member []byte, score float64) 
 			heap.Pop(&q)
 		}
 	}
+}
+
+// mergeRoom returns the size of the buffer for one of several sources.
+func (c *collection) mergeRoom(sources int) int {
+	return max(int(min(c.row.Bytes/mergeRefills, uint64(mergeBytes/sources))), mergeBytesMin)
 }
 
 // mergeItem is a member's row name, including the hash prefix, and its score.

@@ -293,6 +293,9 @@ func (s *Stream) eachRow(from, to StreamID, reverse bool, fn func(id StreamID, v
 	s.Buf.from = from.appendBigEndian(s.Buf.from[:0])
 	s.Buf.to = append(to.appendBigEndian(s.Buf.to[:0]), 0)
 	b := store.Bounds{From: s.Buf.from, To: s.Buf.to, Reverse: reverse}
+	if to == s.Last { // The cached range then includes later entries.
+		b.To = nil
+	}
 	for name, value := range s.Tx.SubRows(s.DB, s.key, s.row.Version, store.SubEntry, b) {
 		if len(name) != streamIDSize {
 			check(errCorrupt)

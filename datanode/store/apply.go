@@ -28,9 +28,8 @@ type applyState struct {
 	dirty []*keyspace // Keyspaces whose counters changed since the active write buffer was started.
 
 	// Scratch space for updating the caches.
-	rows    [cachedAtOnce]cachedRow
-	ids     [cachedAtOnce]rowcache.ID
-	pageKey []byte
+	rows [cachedAtOnce]cachedRow
+	ids  [cachedAtOnce]rowcache.ID
 }
 
 // apply applies one log entry to the active write buffer, the caches and the counters. Entries must arrive in log

@@ -52,7 +52,7 @@ func (s *Store) observeBatchRows(payload []byte, index uint64, timeMS int64) err
 			writes.finish()
 			return err
 		}
-		// The other caches hold no row that a range deletion covers and that is still reachable.
+		// Only the range cache can hold reachable rows in a deleted range.
 		if kind == pebble.InternalKeyKindRangeDelete {
 			s.ranges.DeleteRange(key[:subPrefixLen(key)], key, value)
 			s.removed.add(&removal{span: span{bytes.Clone(key), bytes.Clone(value)}, index: index})

@@ -202,6 +202,7 @@ func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
 	tx.now = tx.clock
 	tx.dependsOn, tx.queue.inSet = 0, false
 	tx.entry.kind, tx.entry.subject, tx.index, tx.reader.slowReads, tx.reader.writesScanned = replog.KindData, 0, 0, 0, 0
+	tx.reader.pageLoads = 0
 	tx.expired = txExpiry{batchesAtBegin: n.expiry.batches.Load()}
 	return true
 }

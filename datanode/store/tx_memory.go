@@ -159,7 +159,10 @@ func (tx *Tx) ChargeWorking(n int) {
 
 // ResetWorkingMemory marks the working memory that was announced by ChargeWorking as free, so that the next command can reuse its share
 // of the budget.
-func (tx *Tx) ResetWorkingMemory() { tx.mem.working = 0 }
+func (tx *Tx) ResetWorkingMemory() {
+	tx.mem.working = 0
+	tx.reader.pageLoads = 0
+}
 
 // ChargeUntilEnd charges n bytes to the memory budget until the transaction ends. Call it before allocating memory that outlives
 // the command, such as messages that wait for the commit. It panics with a Refusal if the budget is exhausted.

@@ -21,6 +21,7 @@ type txReader struct {
 	countSkipped  bool // The next scan counts the tombstones that Pebble skips before every row, not only the first.
 	skipped       int  // Deleted rows that scans have skipped.
 	writesScanned int  // Rows of the write set that were examined other than by their key. Tests bound this work.
+	pageLoads     int  // Pages that the current command has added to the range cache.
 	slowReads     int  // Reads that have probably waited for the disk.
 }
 

@@ -25,7 +25,7 @@ func (tx *Tx) SubRows(db DB, key []byte, version uint64, s Sub, b Bounds) iter.S
 		if bytes.Compare(lower, upper) >= 0 {
 			return
 		}
-		scan := subScan{prefix: prefix, lower: lower, upper: upper, reverse: b.Reverse, own: tx.openWriteCursor(&tx.others)}
+		scan := subScan{prefix: prefix, lower: lower, upper: upper, reverse: b.Reverse, sub: s, own: tx.openWriteCursor(&tx.others)}
 		defer scan.own.close()
 		if tx.mayUseRangeCache(db, key, version) && tx.scanCached(&scan, db, key, yield) {
 			return

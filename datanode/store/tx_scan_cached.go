@@ -15,7 +15,7 @@ import (
 // Scans of a collection through the range cache. Package rangecache explains the design.
 
 const (
-	// pageLoadsMax limits the pages that one scan loads. A single pass over a large collection therefore evicts little, while repeated
+	// pageLoadsMax limits the pages that one command loads. A single pass over a large collection therefore evicts little, while repeated
 	// passes cache more and more of it.
 	pageLoadsMax = 4
 	// pagesPerYield is the number of pages that a scan passes in one or two hundred microseconds.
@@ -29,6 +29,7 @@ type subScan struct {
 	prefix       []byte // The common prefix of the collection's row keys.
 	lower, upper []byte
 	reverse      bool
+	sub          Sub
 	own          ownWrites // The transaction's writes when the scan began.
 	committed    bool      // The scan ignores the transaction's writes.
 	continued    bool      // Earlier rows have come from the range cache.
@@ -74,15 +75,14 @@ func (tx *Tx) scanCached(s *subScan, db DB, key []byte, yield func(name, value [
 		return false
 	}
 	merges := s.hasOwnWrites(tx)
-	loads := 0
 	for pages := 1; bytes.Compare(s.lower, s.upper) < 0; pages++ {
 		if pages%pagesPerYield == 0 && tx.opts.Yields {
 			tx.store.opts.Yield()
 		}
 		tx.opts.Work.Spend(work.CachedRead)
 		page, gap := tx.store.ranges.Find(s.prefix, s.start(), s.reverse)
-		if page == nil && gap.Admitted && loads < pageLoadsMax {
-			loads++
+		if page == nil && gap.Admitted && tx.reader.pageLoads < pageLoadsMax {
+			tx.reader.pageLoads++
 			page = tx.loadPage(s, gap, tx.listExtentOf(db, key, s.prefix))
 		}
 		if page == nil || page.TooLarge {
@@ -197,15 +197,9 @@ func (c *pageCursor) Row() *writebuffer.Row {
 
 func (c *pageCursor) Next() { c.i += c.step }
 
-// listExtent is the range of row keys that a list's elements occupy. Beyond it lie the tombstones of all elements that were
-// ever popped, which a page's load must not read.
-type listExtent struct {
-	span
-	committed bool // The transaction hasn't changed the list's ends, so no committed row lies outside the span.
-}
-
-// listExtentOf returns the extent of the list at key, or nil if the rows with this prefix aren't its elements.
-func (tx *Tx) listExtentOf(db DB, key, prefix []byte) *listExtent {
+// listExtentOf returns the range of row keys that the committed elements of the list at key occupy. Beyond it lie the tombstones of
+// all elements that were ever popped. The result is nil if the rows with this prefix aren't a list's elements.
+func (tx *Tx) listExtentOf(db DB, key, prefix []byte) *span {
 	tx.key = appendKeyRow(tx.key[:0], db.ks.prefix, key)
 	p := tx.keys.findKey(tx.key)
 	if p == nil || !p.loaded || !p.exists {
@@ -213,6 +207,12 @@ func (tx *Tx) listExtentOf(db DB, key, prefix []byte) *listExtent {
 	}
 	var r Row
 	r.mustDecode(p.value)
+	if r.Type == TypeList && p.dirty {
+		r = Row{}
+		if committed, exists := tx.readUncached(&tx.others, p.key); exists {
+			r.mustDecode(committed)
+		}
+	}
 	tx.key = appendSubPrefix(tx.key[:0], db.ks.prefix, kindMember, key, r.Version)
 	if r.Type != TypeList || !r.Spread || !bytes.Equal(tx.key, prefix) {
 		return nil
@@ -222,15 +222,14 @@ func (tx *Tx) listExtentOf(db DB, key, prefix []byte) *listExtent {
 		end = index + count
 	}
 	prefix = slices.Clip(prefix)
-	keys := span{from: binary.BigEndian.AppendUint64(prefix, r.Head), to: binary.BigEndian.AppendUint64(prefix, end)}
-	return &listExtent{span: keys, committed: !p.dirty}
+	return &span{from: binary.BigEndian.AppendUint64(prefix, r.Head), to: binary.BigEndian.AppendUint64(prefix, end)}
 }
 
 var pageBuilders = sync.Pool{New: func() any { return new(rangecache.Builder) }}
 
 // loadPage reads the committed rows from the scan's start into a new page within gap, and caches it. It reads on beyond the scan's
 // end, because the next scan's end is often a little further, as when it is the current time. list may be nil.
-func (tx *Tx) loadPage(s *subScan, gap rangecache.Gap, list *listExtent) *rangecache.Page {
+func (tx *Tx) loadPage(s *subScan, gap rangecache.Gap, list *span) *rangecache.Page {
 	if gap.From == nil {
 		gap.From = s.prefix
 	}
@@ -241,13 +240,17 @@ func (tx *Tx) loadPage(s *subScan, gap rangecache.Gap, list *listExtent) *rangec
 	if s.reverse {
 		load = subScan{prefix: s.prefix, lower: gap.From, upper: s.upper, reverse: true, committed: true}
 	}
+	if s.sub == SubGroup || s.sub == SubEntry && s.reverse { // Acknowledged or trimmed entries have left their tombstones there.
+		load.lower = maxKey(load.lower, s.lower)
+		load.upper = minKey(load.upper, s.upper)
+	}
 	if list != nil {
 		load.lower = maxKey(load.lower, minKey(s.lower, list.from))
 		load.upper = minKey(load.upper, maxKey(s.upper, list.to))
 	}
 	builder := pageBuilders.Get().(*rangecache.Builder)
 	covered, tooLarge := tx.fillPage(builder, load)
-	if list != nil && list.committed { // Later pushes then go into the page.
+	if list != nil { // Later pushes then go into the page.
 		if bytes.Compare(covered.from, list.from) <= 0 {
 			covered.from = gap.From
 		}
@@ -269,6 +272,8 @@ func (tx *Tx) loadPage(s *subScan, gap rangecache.Gap, list *listExtent) *rangec
 func (tx *Tx) fillPage(builder *rangecache.Builder, load subScan) (covered span, tooLarge bool) {
 	covered = span{load.lower, load.upper}
 	rows := 0
+	tx.reader.countSkipped = true
+	defer func() { tx.reader.countSkipped = false }()
 	tx.scanSubRows(load, func(name, value []byte) bool {
 		if builder.Add(name, value) {
 			rows++

@@ -64,7 +64,7 @@ var storeBugs = []bug{
 		{"datanode/store/tx_scan_cached.go", `case s.ranges.IsEmpty():`, `case s.ranges.IsEmpty() || planted && !set:`},
 	}},
 	{"store/dirtypage", "a list's page takes its ends from a transaction that is discarded", "datanode/datatype TestDiscardedPopsLeaveNoGap", "", []edit{
-		{"datanode/store/tx_scan_cached.go", `committed: !p.dirty}`, `committed: !p.dirty || planted}`},
+		{"datanode/store/tx_scan_cached.go", `if r.Type == TypeList && p.dirty {`, `if r.Type == TypeList && p.dirty && !planted {`},
 	}},
 	{"store/unheld", "readers don't hold the write buffers that they read", "datanode/store TestReadersHoldTheirBuffers", "", []edit{
 		{"datanode/store/buffer_list.go", `func (l writeBuffers) pin() bool {`, `func (l writeBuffers) pin() bool {

@@ -15,7 +15,7 @@ func hllSpecs() []Spec {
 		{Name: "pfcount", Arity: -2, Flags: flagsRead | FlagNotes, Keys: At("1..-1 RW access"), Since: "2.8.9", Summary: "Estimates the number of distinct elements across one or more HyperLogLogs.", Run: onData(pfcountCommand)},
 		{Name: "pfdebug", Arity: 3, Flags: flagsGrow | FlagAdmin, Keys: At("2 RW access"), Since: "2.8.9", Summary: "Shows the internal representation of a HyperLogLog, for tests.", Run: onData(pfdebugCommand), Unsent: pfdebugUnsent},
 		{Name: "pfmerge", Arity: -2, Flags: flagsGrow, Keys: At("1 RW access insert; 2..-1 RO access"), Since: "2.8.9", Summary: "Merges HyperLogLogs into one.", Run: onData(pfmergeCommand), Unsent: pfmergeUnsent, CountsKeys: true},
-		{Name: "pfselftest", Arity: 1, Flags: FlagAdmin, Since: "2.8.9", Summary: "Tests the arithmetic of HyperLogLogs on this node.", Run: pfselftestCommand},
+		{Name: "pfselftest", Arity: 1, Flags: FlagAdmin | FlagUninterruptible, Since: "2.8.9", Summary: "Tests the arithmetic of HyperLogLogs on this node.", Run: pfselftestCommand},
 	}
 }
 
@@ -134,7 +134,7 @@ func pfmergeCommand(c *Ctx, w *dataCall) {
 		c.Fail(err)
 		return
 	}
-	h.Raise(&merged)
+	h.MergeFrom(&merged)
 	h.InvalidateCachedCount()
 	h.Save()
 	w.Notify("pfadd", c.Args[1])

@@ -267,8 +267,7 @@ type Read struct {
 func (c *Cache) Fill(n ID, key []byte, f Read) {
 	s := c.lock(n)
 	defer s.mu.Unlock()
-	// More memory wouldn't avoid the other misses: list pages mostly miss because writes drop them, and long values
-	// never fit.
+	// More memory wouldn't avoid the other misses: list elements are mostly read once, and long values never fit.
 	if f.Meta.Exists && f.Kind != ElementRow && len(f.Value) < recordMax {
 		s.rebalanceOnMiss(f.MetaOnly && f.Kind != WholeKeyRow || f.Meta.fitsInline(f.Value))
 	}
