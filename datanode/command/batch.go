@@ -58,7 +58,7 @@ func (b *batch) begin(mayWait bool) bool {
 	return true
 }
 
-// commitAndUnlock commits the batch unless it has failed, and releases its locks. It takes no other lock.
+// commitAndUnlock commits the batch unless it has failed, and releases its locks. It takes no other key lock.
 func (b *batch) commitAndUnlock() {
 	e, sc := b.ex, b.sc
 	if b.data && b.err == nil {

@@ -95,9 +95,6 @@ func (e *Executor) callSessionCommands(sc *scratch, part *batchPart, room int, o
 		return e.callTransaction(sc, part, room, others)
 	}
 	for i := range part.plan {
-		if part.callsMax > 0 && i == part.callsMax {
-			return false, nil
-		}
 		sc.work.Start(e.budgetFor(part.plan[i].repeated))
 		answered, err := e.answerCommand(sc, part, i, others)
 		if !answered {

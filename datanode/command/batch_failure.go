@@ -68,9 +68,10 @@ func (e *Executor) rerunPreceding(sc *scratch, parts []batchPart, handle StoreHa
 	part.undo()
 	part.session.request.ownBatch = true
 	if before > 0 && !part.isMulti {
-		part.callsMax = before
+		plan := part.plan
+		part.plan = plan[:before]
 		e.runBatchTx(sc, parts, handle, data)
-		part.callsMax = 0
+		part.plan = plan
 	}
 }
 

@@ -60,12 +60,12 @@ func (e *Executor) rerunBeforeInterruption(sc *scratch, parts []batchPart, handl
 		parts = parts[:len(parts)-1]
 	}
 	if calls > 0 {
-		timeSlice := sc.timeSlice
+		timeSlice, plan := sc.timeSlice, interrupted.plan
 		sc.timeSlice = 0 // These requests have fitted into it.
-		interrupted.callsMax = before
+		interrupted.plan = plan[:before]
 		e.runBatchTx(sc, parts, handle, true)
+		interrupted.plan = plan
 		sc.timeSlice = timeSlice
-		interrupted.callsMax = 0
 	}
 	if interrupted.done == before && !interrupted.session.attemptStopped() {
 		interrupted.session.stopAttempt(overBudget)

@@ -74,12 +74,13 @@ func TestCostDecidesWhereARequestRuns(t *testing.T) {
 	requests := []string{ // # stands for the number of elements.
 		"HGETALL hash", "SMEMBERS set", "LRANGE list 0 -1", "ZRANGEBYSCORE zset -inf +inf", "LPOS list none", "SORT list", "SORT list BY w*",
 		"SUNIONSTORE union set set", "ZRANGESTORE range zset 0 -1", "COPY hash copy", "DUMP hash", "HSCAN hash 0 COUNT #", "KEYS *", "XRANGE stream - +",
-		"SRANDMEMBER few -#", "LCS text text", "BITCOUNT bits", "JSON.GET doc $..[?(@>0)]",
+		"SRANDMEMBER few -#", "LCS text text", "LCS text text LEN", "BITCOUNT bits", "JSON.GET doc $..[?(@>0)]",
 		"MULTI;INCR n;HGETALL hash;PUBLISH c m;EXEC", "WATCH n;GET n;MULTI;INCR n;SMEMBERS set;EXEC;UNWATCH", "SET k v;PUBLISH c m;SELECT 0;HKEYS hash",
 		"EVAL for\ti=1,#*100\tdo\tend 0", "EVAL redis.call('INCR','n')return\tredis.call('HGETALL','hash') 0", "MULTI;EVAL return\tredis.call('HVALS',KEYS[1]) 1 hash;EXEC",
 	}
 	for elements, stays := range map[int]bool{10: true, 6000: false} {
 		b := newCountingBench(t)
+		b.Executor.SetRequestBudget(func() time.Duration { return 50 * time.Microsecond })
 		s := b.Session(t, commandtest.AWriteSecret)
 		fill := [][]string{
 			{"SADD", "few", "a"}, {"SET", "text", strings.Repeat("t", elements/5)}, {"SETBIT", "bits", strconv.Itoa(elements * 8000), "1"},
@@ -111,6 +112,11 @@ func TestCostDecidesWhereARequestRuns(t *testing.T) {
 
 // TestOthersPayForOneInterruption: however many requests of a batch are interrupted, no other runs more than twice.
 func TestOthersPayForOneInterruption(t *testing.T) {
+	t.Run("one shard", func(t *testing.T) { testOthersPayForOneInterruption(t, false) })
+	t.Run("four shards", func(t *testing.T) { testOthersPayForOneInterruption(t, true) })
+}
+
+func testOthersPayForOneInterruption(t *testing.T, sharded bool) {
 	calls := map[string]int{}
 	b := withCommand(t, "work", func(c *family.Ctx) {
 		calls[string(c.Args[1])]++
@@ -119,6 +125,9 @@ func TestOthersPayForOneInterruption(t *testing.T) {
 		}
 		c.Out.OK()
 	})
+	if sharded {
+		b.InstallShards(t, nil, 1, 1, 1, 1)
+	}
 	var clients []*loopClient
 	for i := range 8 {
 		clients = append(clients, newLoopClient(t, b, commandtest.AWriteSecret, fmt.Sprint("WORK short", i), "INCR n"),
@@ -250,5 +259,50 @@ func TestInterruptionsLeaveNoTrace(t *testing.T) {
 				t.Fatalf("seed %d, with %s: on a loop %q, alone %q", seed, listen, got[i], want[i])
 			}
 		}
+	}
+}
+
+// TestInterruptedWriterServesBlockedClients interrupts a push at every point, also while it serves the clients that wait for its key.
+func TestInterruptedWriterServesBlockedClients(t *testing.T) {
+	b := newCountingBench(t)
+	batcher := b.Executor.NewBatcher()
+	writer := newLoopClient(t, b, commandtest.AWriteSecret)
+	waiters := []*loopClient{newLoopClient(t, b, commandtest.AWriteSecret), newLoopClient(t, b, commandtest.AWriteSecret)}
+	for budget := 50 * time.Nanosecond; budget < 8*time.Microsecond; budget += 50 * time.Nanosecond {
+		b.Executor.SetRequestBudget(func() time.Duration { return time.Second })
+		for _, w := range waiters {
+			w.pending = pipelineOf("BLPOP l 0")
+			blockInLoop(t, batcher, w)
+		}
+		b.Executor.SetRequestBudget(func() time.Duration { return budget })
+		writer.pending = pipelineOf("RPUSH l a b", "LPOP l")
+		iterateWhileAdded(t, batcher, writer)
+		if got := writer.finishAlone(t, b); got != ":2\r\n$-1\r\n" {
+			t.Fatalf("with a budget of %v, the writer got %q", budget, got)
+		}
+		<-waiters[0].woken
+		<-waiters[1].woken
+		iterate(t, batcher, waiters...)
+		if got := waiters[0].take() + waiters[1].take(); got != keyed("l", "a")+keyed("l", "b") {
+			t.Fatalf("with a budget of %v, the blocked clients got %q", budget, got)
+		}
+	}
+}
+
+// TestInterruptedScanKeepsItsCursor: other scans take many steps before the interrupted one runs again.
+func TestInterruptedScanKeepsItsCursor(t *testing.T) {
+	b := newCountingBench(t)
+	other := b.Session(t, commandtest.AWriteSecret)
+	expect(t, b, other, "MSET a 1 b 1 c 1 d 1", "+OK")
+	newCursor := func() string { return strings.Fields(b.Do(t, other, "SCAN", "0", "COUNT", "1"))[2] }
+	b.Executor.SetRequestBudget(func() time.Duration { return time.Microsecond })
+	c := newLoopClient(t, b, commandtest.AWriteSecret, "SCAN "+newCursor())
+	iterateWhileAdded(t, b.Executor.NewBatcher(), c)
+	interrupted := len(c.pending) == 1
+	for range 300 {
+		b.Do(t, other, "SCAN", newCursor())
+	}
+	if got := c.finishAlone(t, b); !interrupted || !strings.HasPrefix(got, "*2") {
+		t.Errorf("interrupted: %v, got %q", interrupted, got)
 	}
 }

@@ -15,7 +15,6 @@ type batchPart struct {
 	keys       int       // Number of keys in the planned commands, counted by buildTxOptions.
 	replyStart int       // Offset in the session's reply buffer at which the part's replies begin.
 	done       int       // Number of planned commands that have been called.
-	callsMax   int       // Maximum number of commands to call, or 0 for all.
 	// isMulti is true if the commands are a MULTI/EXEC transaction. They then take effect together or not at all, and
 	// their replies form one array.
 	isMulti bool

@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/position"
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/placement"
 )
@@ -58,6 +59,7 @@ type shardBatch struct {
 // segment is consecutive commands of one session for one shard.
 type segment struct {
 	of    *batchPart
+	part  int // The index of that part in the whole batch.
 	in    *shardBatch
 	index int // In in.parts.
 }
@@ -108,13 +110,17 @@ func (b *batch) runOnShards(began time.Duration) {
 	done := m.divide() && m.lock() && m.call() && m.commit()
 	m.discard()
 	sc.ctx = Ctx{}
-	if done {
+	switch {
+	case done:
 		m.answer()
 		e.stats.recordBatch(b.parts, e.elapsed()-began)
-	}
-	for i := 0; !done && i < len(b.parts); i++ {
-		b.parts[i].undo()
-		b.runSegments(&b.parts[i])
+	case errors.Is(m.err, errInterrupted):
+		e.rerunBeforeInterruption(sc, b.parts, b.handle)
+	default:
+		for i := range b.parts {
+			b.parts[i].undo()
+			b.runSegments(&b.parts[i])
+		}
 	}
 	failed := !done || m.err != nil
 	if failed && m.dropsCaches || slices.ContainsFunc(m.shards, func(sb *shardBatch) bool { return sb.dropsCaches }) {
@@ -147,7 +153,7 @@ func (m *multiShardBatch) divide() bool {
 		for part, from := &m.parts[i], 0; from < len(part.plan); {
 			shard, to := part.nextSegment(from)
 			sb := m.batchOf(shard)
-			m.segments = append(m.segments, segment{part, sb, len(sb.parts)})
+			m.segments = append(m.segments, segment{of: part, part: i, in: sb, index: len(sb.parts)})
 			sb.parts = append(sb.parts, batchPart{session: part.session, cmds: part.cmds[from:to], plan: part.plan[from:to]})
 			for ; from < to; from++ {
 				bytes += len(part.cmds[from].Raw)
@@ -207,23 +213,31 @@ func (m *multiShardBatch) lock() bool {
 // call calls the commands, and reports whether the batch may be committed.
 func (m *multiShardBatch) call() bool {
 	m.sc.multiShard = m
-	err := m.sc.callAndMeasure(m.parts)
+	m.err = m.sc.callAndMeasure(m.parts)
 	m.sc.multiShard = nil
-	return err == nil
+	return m.err == nil
 }
 
 // callSegments takes the place of callBatchCommands.
 func (m *multiShardBatch) callSegments() (err error) {
+	var seg segment
 	defer func() {
 		m.sc.work.Stop()
-		if recover() != nil { // The command panics again in its next batch, which reports that.
+		r := recover()
+		cause, _ := r.(error)
+		switch {
+		case errors.Is(cause, work.ErrSpent):
+			seg.of.done += seg.in.parts[seg.index].done
+			m.sc.currentPart = seg.part
+			err = errInterrupted
+		case r != nil: // The command panics again in its next batch, which reports that.
 			err = errSplit
 		}
 	}()
 	outer := m.sc
 	replyRoom := m.ex.limits.RunBytes
 	rowRoom := m.ex.limits.RunBytes
-	for _, seg := range m.segments {
+	for _, seg = range m.segments {
 		sb := seg.in
 		sc, part := &sb.own, &sb.parts[seg.index]
 		if seg.index == sb.prefetched {
@@ -232,17 +246,17 @@ func (m *multiShardBatch) callSegments() (err error) {
 		}
 		part.session.bindShard(sb.shard)
 		part.replyStart = part.session.Out.Len()
-		rowRoom = rowRoom + sc.tx.Size()
+		rowRoom += sc.tx.Size()
 		sc.ctx.slowThreshold = outer.ctx.slowThreshold
 		sc.ctx.since = outer.ctx.since
 		sc.timing = outer.timing
 		more, err := m.ex.callSessionCommands(sc, part, replyRoom, true)
 		outer.ctx.since = sc.ctx.since
 		outer.timing = sc.timing
-		seg.of.done = seg.of.done + part.done
-		sb.calls = sb.calls + part.done
-		replyRoom = replyRoom - (part.session.Out.Len() - part.replyStart)
-		rowRoom = rowRoom - sc.tx.Size()
+		seg.of.done += part.done
+		sb.calls += part.done
+		replyRoom -= part.session.Out.Len() - part.replyStart
+		rowRoom -= sc.tx.Size()
 		if err != nil || !more || rowRoom < 0 {
 			return err
 		}

@@ -183,8 +183,10 @@ func (b *Batcher) chooseGroup(part *batchPart) (kind groupKind, ok bool) {
 // mayShareBatch reports whether the planned command may be in a batch with other connections' commands.
 func (p *planned) mayShareBatch() bool {
 	switch p.kind {
-	case kindRefused, kindPlain:
+	case kindRefused:
 		return true
+	case kindPlain:
+		return p.cmd.isInterruptible()
 	case kindData:
 		if p.flags&family.FlagScript != 0 && p.script == nil { // It may have to be loaded or compiled first.
 			return false

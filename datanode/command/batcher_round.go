@@ -210,7 +210,7 @@ func (sc *BatchScratch) commitTogether(ranges []*partRange) {
 	share := (e.elapsed() - began) / time.Duration(len(ranges))
 	for _, r := range ranges {
 		r.step = stepFinish
-		r.took = r.took + share
+		r.took += share
 		e.runRecovering(r, r.first.commitAndUnlock)
 	}
 }

@@ -36,7 +36,7 @@ func clientSpecs() []family.Spec {
 			withTraits(family.TraitSentinelHandshake, sub("setname", 3, "2.6.9", "Names the connection.", clientSetName)),
 			withTraits(family.TraitSentinelHandshake, sub("setinfo", 4, "7.2.0", "Records the name or version of the client library.", clientSetInfo)),
 			sub("capa", -3, "none", "Records the client's capabilities, as in Valkey. Atoll never redirects, since any node takes any command.", clientCapa),
-			paid(withTraits(family.TraitAwaitsArrival, sub("info", 2, "6.2.0", "Describes the connection.", clientInfo))),
+			paid(sub("info", 2, "6.2.0", "Describes the connection.", clientInfo)),
 			paid(admins(withTraits(family.TraitUrgent|family.TraitAPI, sub("list", -2, "2.4.0", "Lists the connections of the namespace.", clientList)))),
 			paid(admins(withTraits(family.TraitUrgent, sub("kill", -3, "2.4.0", "Closes connections of the namespace.", clientKill)))),
 			{Name: "pause", Arity: -3, Traits: family.TraitUnpausable,

@@ -14,8 +14,7 @@ func commandSubs() []family.Spec {
 	}
 	return []family.Spec{
 		sub("count", 2, "2.8.13", "Counts the commands.", onCatalog((*reference.Catalog).Count)),
-		withTraits(family.TraitAwaitsArrival,
-			sub("info", -2, "2.8.13", "Returns the arity, flags, keys and categories of commands.", onCatalog((*reference.Catalog).Info))),
+		sub("info", -2, "2.8.13", "Returns the arity, flags, keys and categories of commands.", onCatalog((*reference.Catalog).Info)),
 		sub("list", -2, "7.0.0", "Lists the commands' names.", onCatalog((*reference.Catalog).List)),
 		sub("docs", -2, "7.0.0", "Describes what commands do, and which Redis version introduced them.", onCatalog((*reference.Catalog).Docs)),
 		sub("getkeys", -4, "2.8.13", "Finds the keys in a command line.", commandGetKeys(false)),

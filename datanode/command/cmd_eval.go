@@ -214,6 +214,7 @@ func scriptDebug(c *Ctx) {
 // refuseDebugger answers EVAL as Redis does when a debugging session can't start. A client that has sent SCRIPT DEBUG
 // expects two replies: the end of the debugging session, and the error.
 func (c *Ctx) refuseDebugger() {
+	c.scratch.work.RequireUnlimited() // If the batch ran again, it would execute the script.
 	c.Session.script.debug = false
 	if c.Spec.Kind == family.KindEval && c.Spec.Flags&family.FlagReadOnly == 0 && !c.Session.multi.running {
 		c.Out.Array(1)

@@ -8,7 +8,7 @@ func serverSpecs() []family.Spec {
 		{Name: "time", Arity: 1, Traits: family.TraitAnyGroup | family.TraitAPI,
 			Flags: quick, Scope: family.ScopeTenant, Group: "server", Since: "2.6.0",
 			Summary: "Returns this node's time, in seconds and microseconds.", Run: onSession(serverTime)},
-		{Name: "info", Arity: -1, Kind: family.KindInfo, Traits: family.TraitAnyGroup | family.TraitAPI | family.TraitSentinelPort | family.TraitSentinelQuery | family.TraitAwaitsArrival,
+		{Name: "info", Arity: -1, Kind: family.KindInfo, Traits: family.TraitAnyGroup | family.TraitAPI | family.TraitSentinelPort | family.TraitSentinelQuery,
 			Flags: family.FlagLoading | family.FlagStale | family.FlagSession, Scope: family.ScopeTenant, Group: "server", Since: "1.0.0",
 			Summary: "Describes the node and the connection's namespace, in sections.", Run: onSession(infoCommand)},
 		{Name: "command", Arity: -1, Traits: family.TraitAnyGroup | family.TraitAPI,

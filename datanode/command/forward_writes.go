@@ -179,8 +179,8 @@ func (f *forwardedBatch) handleReply(r ForwardReply) {
 	f.tracked.recordReply(f.answered-1, &r)
 	f.ex.chargeScriptCost(f.s, r.scriptCost())
 	if r.Outcome != nil {
-		f.took = f.took + time.Duration(r.Outcome.GetTookNs())
-		f.timed = f.timed + 1
+		f.took += time.Duration(r.Outcome.GetTookNs())
+		f.timed++
 	}
 }
 

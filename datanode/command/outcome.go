@@ -112,7 +112,7 @@ type requestState struct {
 	// scriptFlags are the flags that a restarted script turned out to need. The cached Script records them too, but may
 	// be evicted before the next attempt.
 	scriptFlags family.Flags
-	ownBatch    bool // The last batch was abandoned, so the next script must not share its batch.
+	ownBatch    bool // The request must be tried again by itself: off the event loop and, if it is a script, in a batch of its own.
 	exclusive   bool // A command has met store.ErrLockTaken, so the next batch locks the whole shard.
 	// lockFreed is set when a batch gives up waiting for a lock that a script holds. It is closed once the lock is free.
 	lockFreed <-chan struct{}

@@ -178,7 +178,7 @@ func (s *Session) checkMoveState(handle StoreHandle, p *planned) error {
 	var reason error
 	switch g := &s.auth.grant; {
 	case !g.Valid() || g.IsAdmin() || g.IsAnonymous() || s.Peer.Sentinel:
-	case p.flags&family.FlagCounts != 0 || p.cmd.has(family.TraitAwaitsArrival):
+	case p.flags&family.FlagCounts != 0 || p.cmd.Kind == family.KindInfo:
 		reason = placement.ErrNotArrived
 	case s.isPublish(p):
 		reason = placement.ErrSealed

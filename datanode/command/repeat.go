@@ -6,7 +6,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 )
 
-// repeatRisk says what speaks against sending a request again that another node may have executed, but has not answered. Forwarding
+// repeatRisk says why it is unsafe to resend a request that another node may have executed, but has not answered. Forwarding
 // and routing both ask riskOfRepeating, so that a failover looks the same on either way.
 type repeatRisk uint8
 
@@ -23,6 +23,8 @@ func (e *Executor) riskOfRepeating(s *Session, p *planned, args [][]byte) repeat
 		if e.transactionMayWrite(s, p) {
 			return mayHaveWritten
 		}
+	case p.cmd.Kind == family.KindFcall && p.cmd.Flags&family.FlagReadOnly == 0: // This node's copy of the function may be outdated.
+		return mayHaveWritten
 	case p.flags&family.FlagWrite != 0, p.kind == kindForward: // A replica forwards a script without planning its flags.
 		if !p.cmd.onlyReads(args) {
 			return mayHaveWritten

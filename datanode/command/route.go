@@ -87,7 +87,7 @@ func (c *candidate) route() (d destination) {
 	return d
 }
 
-// routeOnReplica sends the requests to the primary that write, watch or block.
+// routeOnReplica chooses the primary for requests that write, watch or block.
 func (c *candidate) routeOnReplica(shard *activeShard) (target, Error) {
 	s, flags := c.session, c.cmd.Flags
 	forwards := c.ex.limits.ForwardWrites && !s.ns.sharded

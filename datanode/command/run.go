@@ -24,8 +24,9 @@ import (
 //  5. Outcome. The loop gets a BatchResult (batcher_result.go), and sends the replies once the log entry is as durable as the
 //     namespace requires. If a request has no reply, its session's outcome says why (outcome.go).
 //
-// The exception is a request that must wait, needs another process, or has used up its budget (batch_interrupt.go). Offer refuses it,
-// and Executor.Execute takes it through the same steps on a goroutine (run_goroutine.go).
+// A request also stays on the loop while it waits for keys, for a preload or for other shards. The exception is one that must wait for
+// anything else, or has used up its budget (batch_interrupt.go). Offer refuses it, and Executor.Execute takes it through the same
+// steps on a goroutine (run_goroutine.go).
 //
 // What must hold:
 //

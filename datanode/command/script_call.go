@@ -60,7 +60,7 @@ var errRestartBatch = errors.New("the command must be restarted in a new batch")
 //     shard. On an event loop, such scripts still share a batch, which runs them one after the other.
 //   - Publishes: the script publishes messages, so it must first wait for other clients' earlier SUBSCRIBE commands.
 //
-// A script that shares its batch is also restarted if it takes too long or is aborted. That isn't remembered.
+// A script that shares its batch is also restarted if it is aborted, or uses up its budget (batch_interrupt.go). That isn't remembered.
 //
 // What must hold:
 //

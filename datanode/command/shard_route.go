@@ -247,7 +247,7 @@ func (c *routeClient) Answer(i int, reply []byte, err error) {
 		e.feedMonitors(s, p.cmd, args)
 	}
 	c.answered = i + 1
-	c.replyBytes = c.replyBytes + s.Out.Len() - start
+	c.replyBytes += s.Out.Len() - start
 	s.finishReplies(start, p.flags)
 }
 

@@ -115,7 +115,7 @@ var layers = []layer{
 	{"datanode/backup", []string{"rpc/atomicfile", "rpc/place", "datanode/replog"}},
 	// Command families have no access to sessions, store handles or other tenants.
 	{"datanode/command/family", []string{"datanode/internal/work", "datanode/internal/tdigest", "datanode/internal/timeseries/...", "datanode/internal/budget", "datanode/internal/jsondoc", "datanode/internal/jsonpath", "datanode/datatype", "datanode/store"}},
-	{"datanode/command/internal/blocking", []string{"datanode/command/family", "datanode/store"}},
+	{"datanode/command/internal/blocking", []string{"datanode/internal/work", "datanode/command/family", "datanode/store"}},
 	{"datanode/command/internal/searchcmd", []string{"datanode/internal/search/...", "datanode/internal/budget", "datanode/internal/jsondoc", "datanode/command/family", "datanode/datatype", "datanode/store"}},
 	{"datanode/command/internal/ratelimit", []string{"datanode/tenant"}},
 	{"datanode/command/internal/outage", []string{"rpc/atollpb"}},

@@ -155,13 +155,17 @@ func scanCommand(c *Ctx, w *dataCall) {
 	}
 	at := ScanPosition{After: ParseInlineCursor(c.Args[1])}
 	if cursors != nil {
-		var err error
-		if at, err = cursors.Resolve(c.Args[1], c.Database); err != nil {
+		at, ok = cursors.peek(c.Args[1], c.Database)
+		if !ok {
 			c.fail(errCursor)
 			return
 		}
 	}
-	switch at.After = o.scanKeys(c, w, at.After); {
+	at.After = o.scanKeys(c, w, at.After)
+	if cursors != nil { // Only now, because a scan that is interrupted needs its cursor again.
+		cursors.markUsed(c.Args[1])
+	}
+	switch {
 	case o.Tired:
 		c.Fail(ErrPattern)
 	case at.After == nil:

@@ -94,27 +94,37 @@ func (t *Cursors) Add(db int, at ScanPosition) uint64 {
 
 // Resolve returns the position of a client's cursor. The error is the reply for an invalid cursor.
 func (t *Cursors) Resolve(cursor []byte, db int) (at ScanPosition, err error) {
-	number, ok := parseCursor(cursor)
-	if ok && number != 0 {
-		at, ok = t.find(uint64(number), db)
-	}
+	at, ok := t.peek(cursor, db)
 	if !ok {
 		return at, errCursor
 	}
+	t.markUsed(cursor)
 	return at, nil
 }
 
-// find returns a cursor's position. It fails if the cursor is unknown, or belongs to another database.
-func (t *Cursors) find(number uint64, db int) (at ScanPosition, ok bool) {
+// peek returns a cursor's position. It fails if the cursor is unknown, or belongs to another database.
+func (t *Cursors) peek(text []byte, db int) (at ScanPosition, ok bool) {
+	number, ok := parseCursor(text)
+	if !ok || number == 0 {
+		return at, ok
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	e := t.open[number]
+	e := t.open[uint64(number)]
 	if e == nil || e.Value.(*cursor).db != db {
 		return at, false
 	}
-	c := t.remove(e)
-	t.push(&t.used, c)
-	return c.at, true
+	return e.Value.(*cursor).at, true
+}
+
+// markUsed moves a cursor to the queue of used ones.
+func (t *Cursors) markUsed(text []byte) {
+	number, _ := parseCursor(text)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if e := t.open[uint64(number)]; e != nil {
+		t.push(&t.used, t.remove(e))
+	}
 }
 
 // push appends c to q, and evicts older cursors until q is within its bounds.

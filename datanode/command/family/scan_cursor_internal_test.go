@@ -3,6 +3,7 @@ package family
 import (
 	"bytes"
 	"math/big"
+	"strconv"
 	"testing"
 )
 
@@ -41,7 +42,7 @@ func FuzzCursorTable(f *testing.F) {
 				numbers, dbs[n] = append(numbers, n), db
 			} else {
 				n := numbers[int(step)*7%len(numbers)]
-				if _, ok := table.find(n, db); ok && dbs[n] != db {
+				if _, ok := resolve(table, n, db); ok && dbs[n] != db {
 					t.Errorf("cursor %d is of another database", n)
 				}
 			}
@@ -52,4 +53,9 @@ func FuzzCursorTable(f *testing.F) {
 			}
 		}
 	})
+}
+
+func resolve(table *Cursors, number uint64, db int) (at ScanPosition, ok bool) {
+	at, err := table.Resolve(strconv.AppendUint(nil, number, 10), db)
+	return at, err == nil
 }

@@ -74,7 +74,7 @@ const (
 	// FlagMetaOnly marks a command that doesn't need the values of the members that it names, or of its keys if it names no
 	// members. It is a hint that saves disk reads, and is implied for keys that are overwritten or removed.
 	FlagMetaOnly
-	// FlagUninterruptible marks a command that uses the store, and can't run under a budget of work because it may wait for
+	// FlagUninterruptible marks a command that can't run under a budget of work, because it doesn't charge one, or may wait for
 	// something other than its locks. FlagExclusive in a Spec implies it.
 	FlagUninterruptible
 	// FlagOwnSession marks a FlagSession command that takes constant time, never waits, and changes only its own session.

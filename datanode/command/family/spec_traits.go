@@ -58,15 +58,15 @@ const (
 	// TraitAnyGroup marks a command that, in cluster mode, a group without shards answers too. Clients send such commands to a seed
 	// node, to all nodes that they know, or to end a connection's state.
 	TraitAnyGroup
-	// TraitAwaitsArrival marks a command that, like one with FlagCounts, waits until a moving namespace's data has arrived.
-	TraitAwaitsArrival
 	// TraitNoPin marks a command that a client can't use after NAMESPACE PIN, although its flags would allow that.
 	TraitNoPin
 	// TraitSentinelPort marks a command that exists on the Sentinel port.
 	TraitSentinelPort
-	// TraitSentinelQuery marks a command that needs no token on the Sentinel port.
+	// TraitSentinelQuery marks a command that needs no token on the Sentinel port, unless sentinel-token is on. There it is
+	// also exempt from a token's rules.
 	TraitSentinelQuery
-	// TraitSentinelHandshake marks a command that needs no token on any port, because Sentinel clients send it before their first query.
+	// TraitSentinelHandshake is like TraitSentinelQuery, but the command needs no token on the other ports either, because Sentinel
+	// clients send it before their first query.
 	TraitSentinelHandshake
 	// TraitAPI marks a command that the admin API allows although it doesn't use the store.
 	TraitAPI

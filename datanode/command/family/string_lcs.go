@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/work"
+	"github.com/atolldb/atoll/datanode/store"
 )
 
 const errLCSMemory = Error("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
@@ -59,6 +61,7 @@ func lcsCommand(c *Ctx, w *dataCall) {
 	space := w.spaceWithoutHitStats()
 	a, _, _ := space.String(c.Args[1])
 	b, _, _ := space.String(c.Args[2])
+	store.WorkBudget(c.Tx).Spend(work.Compute(4 * len(a) * len(b)))
 	if o.length {
 		c.Out.Int(int64(datatype.LCSLen(a, b)))
 		return

@@ -2,14 +2,17 @@ package blocking
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
 // Batch is the side of a batch that writes keys: it collects the keys that clients are blocked on, and serves these
 // clients. The zero value is ready for use, and so is a Batch after WakeServed or UnclaimServed.
 type Batch[C any] struct {
+	examined    *Waiter[C]   // The claimed waiter that is not in served. Any read may panic, and must not leave it claimed.
 	ready       []Key        // Keys that the batch has written and that clients are blocked on.
 	begun       int          // Number of keys in ready whose waiters are being or have been served.
 	served      []*Waiter[C] // Waiters that get their replies if the batch commits.
@@ -127,6 +130,7 @@ func (b *Batch[C]) Serve(q *Queues[C], s *Server[C]) {
 		b.begun++
 		clear(b.drained)
 		for w := q.claimNextWaiter(b, s.Own, k, nil); w != nil; {
+			b.examined = w
 			t, exists := typeOf(s.Tx, k)
 			fits := (w.on.Gone || exists && t == w.on.Type) && s.Allowed(&w.Call)
 			var next *Waiter[C]
@@ -148,17 +152,15 @@ func (b *Batch[C]) Serve(q *Queues[C], s *Server[C]) {
 			w = next
 		}
 	}
+	b.examined = nil
 	b.ready, b.begun = b.ready[:0], 0
 }
 
 // tryWaiter executes a claimed waiter's command on key k, and reports whether the command has replied.
 func (b *Batch[C]) tryWaiter(s *Server[C], w *Waiter[C], k Key) bool {
-	b.served = append(b.served, w) // Add it before the call, so that a panic doesn't leave it claimed.
-	w.panicked = true              // This stays set if the call panics, which protects later writers of the key.
+	defer w.notePanic()
 	bytes, replied := s.Execute(w, k)
-	w.panicked = false
 	if !replied {
-		b.served = b.served[:len(b.served)-1]
 		if w.on.Group != "" {
 			if b.drained == nil {
 				b.drained = make(map[string]bool)
@@ -167,11 +169,23 @@ func (b *Batch[C]) tryWaiter(s *Server[C], w *Waiter[C], k Key) bool {
 		}
 		return false
 	}
+	b.examined = nil
+	b.served = append(b.served, w)
 	b.servedBytes += bytes
 	w.in.mu.Lock()
 	defer w.in.mu.Unlock()
 	w.state = answered
 	return true
+}
+
+// notePanic is deferred around a waiter's command. It protects later writers of the key from a command that panics, unless the writer
+// has merely used up its budget.
+func (w *Waiter[C]) notePanic() {
+	if r := recover(); r != nil {
+		cause, _ := r.(error)
+		w.panicked = !errors.Is(cause, work.ErrSpent)
+		panic(r)
+	}
 }
 
 // claimNextWaiter reserves the next free waiter of key k, so that the batch b can serve it. It returns nil if there is none.
@@ -261,6 +275,10 @@ func (b *Batch[C]) WakeServed(record func(*C)) {
 
 // UnclaimServed leaves the waiters of a failed batch blocked. They retry their own commands, unless the batch is restarted.
 func (b *Batch[C]) UnclaimServed(restarted bool) {
+	if b.examined != nil {
+		b.served = append(b.served, b.examined)
+		b.examined = nil
+	}
 	for _, w := range b.served {
 		w.in.unclaim(w, !restarted)
 	}

@@ -49,6 +49,7 @@ func (s Store) Index() *Index {
 // Compile returns a function's library from the namespace's cache, or compiles its stored code.
 func (s Store) Compile(f *Function) (*script.Script, *script.Code, error) {
 	source := func() []byte {
+		store.WorkBudget(s.Tx).RequireUnlimited()
 		code, _ := s.storedLibraries().Code(f.library.Name)
 		return code
 	}
