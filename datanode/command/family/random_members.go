@@ -105,7 +105,7 @@ func replyRandom(c *Ctx, w *dataCall, o randomOptions, r randomSource, reply fun
 		total = min(o.count, n)
 		batch = total
 	}
-	budget := store.WorkBudget(c.Tx)
+	budget := store.WorkBudget(w.Tx)
 	budget.Require(time.Duration(min(total, pickBatchMax)) * work.ScannedRow)
 	if !c.Out.checkRoomForBulks(total) {
 		return
