@@ -209,13 +209,18 @@ func (e *Engine) release(s *state) {
 	e.states.Put(s)
 }
 
+// spend charges the script's budget of work. Once that is used up, it keeps returning work.ErrSpent.
+func (s *state) spend(cost time.Duration) error {
+	if !s.work.TrySpend(cost) {
+		s.ended = work.ErrSpent
+	}
+	return s.ended
+}
+
 // yieldIfDue is called by the interpreter about every 10 µs.
 func (s *state) yieldIfDue() error {
 	if s.work.Limited() {
-		if !s.work.TrySpend(pauseInterval) {
-			s.ended = work.ErrSpent
-		}
-		return s.ended
+		return s.spend(pauseInterval)
 	}
 	now := time.Since(s.engine.since)
 	if now-s.paused < slice {

@@ -3,6 +3,7 @@ package script
 import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/internal/budget"
+	"github.com/atolldb/atoll/datanode/internal/work"
 )
 
 // Memory accounting for scripts.
@@ -42,6 +43,10 @@ func (e *Engine) ReservedBytes() int { return int(e.held.Load()) }
 // setReservedBytes sets the memory reserved for the script's Lua values to bytes, and charges or releases the difference.
 func (s *state) setReservedBytes(bytes int) error {
 	more := bytes + stateBytes - s.reserved
+	// The interpreter doesn't pause within an operation on one string. Charging for memory keeps strings short under a budget.
+	if err := s.spend(work.Copy(2 * max(more, 0))); err != nil {
+		return err
+	}
 	if more < 0 {
 		s.memory.Shrink(-more)
 	} else if err := s.memory.Grow(more); err != nil {

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/script/lua"
 )
 
@@ -204,6 +205,9 @@ func (s *state) readArguments(c *lua.Call) (reason string, err error) {
 		} else {
 			return "ERR Lua redis lib command arguments must be strings or integers", nil
 		}
+	}
+	if err := s.spend(work.Copy(size)); err != nil {
+		return "", s.abort(err)
 	}
 	if err := s.memory.Grow(size); err != nil {
 		return "", s.abort(err)

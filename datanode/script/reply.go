@@ -123,20 +123,24 @@ const depthMax = 4000
 // replyMax bounds the number of values in a reply, because a table can refer to the same table many times.
 const replyMax = 100_000_000
 
+// valueSteps is the fixed cost of writing a value, in steps.
+const valueSteps = 16
+
 var errReplySize = family.Error("ERR the script's reply has more than " + strconv.Itoa(replyMax) + " values, counting those of nested tables; nothing was written")
 
 // writer writes what a script returns.
 type writer struct {
-	lua  *lua.State
-	out  *family.Reply
-	resp int // The RESP version that the script has chosen.
-	left int // The number of values that may still be written.
-	err  error
+	lua     *lua.State
+	out     *family.Reply
+	resp    int // The RESP version that the script has chosen.
+	left    int // The number of values that may still be written.
+	charged int // The length of out up to which the script has been charged.
+	err     error
 }
 
 // writeReply writes the value that the script has returned. After an error the caller has to discard what was written.
 func (s *state) writeReply(out *family.Reply, v lua.Value) error {
-	w := writer{lua: s.lua, out: out, resp: s.resp, left: replyMax}
+	w := writer{lua: s.lua, out: out, resp: s.resp, left: replyMax, charged: out.Len()}
 	if w.writeValue(v, 1); w.err != nil {
 		return s.clientError(w.err)
 	}
@@ -153,10 +157,21 @@ func (w *writer) chargeValues(n int) {
 	}
 }
 
+// chargeBytes charges what was written since the last call, because a reply can also refer to one long string many times.
+func (w *writer) chargeBytes() {
+	written := max(w.out.Len()-w.charged, 0)
+	w.charged += written
+	w.err = w.lua.ChargeSteps(valueSteps + written>>2)
+}
+
 func (w *writer) stopped() bool { return w.err != nil || w.out.Overflowed() }
 
 func (w *writer) writeValue(v lua.Value, depth int) {
 	if w.stopped() {
+		return
+	}
+	w.chargeBytes()
+	if w.err != nil {
 		return
 	}
 	if depth > depthMax {

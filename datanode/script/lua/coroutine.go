@@ -33,6 +33,7 @@ func (c *Call) newCoroutine() *thread {
 		c.fail(c.ArgError(1, "Lua function expected"))
 	}
 	_ = c.ChargeAlloc(threadBytes + (firstStack+window)*valueBytes) // The next check reports a failure.
+	c.steps -= firstStack + window
 	co := newThread(c.State)
 	co.stack[0] = f
 	co.top = 1

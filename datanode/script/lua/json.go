@@ -99,6 +99,8 @@ func (s *State) newJSONLibrary(j *jsonConfig) (*Table, error) {
 		{"encode_invalid_numbers", option(&j.encodeInvalid, "off", "on", "null")},
 		{"decode_invalid_numbers", option(&j.decodeInvalid, "off", "on")},
 		{"new", func(c *Call) error {
+			const librarySteps = 1000
+			c.steps -= librarySteps
 			config := jsonDefaults
 			t, err := c.newJSONLibrary(&config)
 			if err != nil {

@@ -86,6 +86,9 @@ func (d *jsonDecoder) unexpectedTokenError(what string) error {
 // decodeValue returns the value that begins with the current token. A table is returned empty. The caller first makes it
 // reachable, so that its memory is counted, and then calls fill.
 func (d *jsonDecoder) decodeValue(depth, slots int) (Value, error) {
+	if err := d.call.ChargeSteps(1); err != nil {
+		return Nil, err
+	}
 	switch d.token {
 	case jsonString:
 		return d.call.newString(d.piece)
@@ -282,7 +285,7 @@ func (d *jsonDecoder) readNumber() {
 		if i := strings.IndexByte(text, '('); i >= 0 {
 			end = i // "nan(...)"
 		}
-		d.number, _ = parseNumber(text[:end])
+		d.number, _ = d.call.parseNumber(text[:end])
 	}
 	if size == 0 {
 		d.fail("invalid number")

@@ -83,6 +83,10 @@ func (e *jsonEncoder) encodeString(text string) {
 		if escaped := jsonEscapes[text[i]]; escaped != "" {
 			e.out.bytes = append(b, text[from:i]...)
 			e.out.AppendString(escaped)
+			if err := e.call.ChargeSteps(4); err != nil {
+				e.out.err = err
+				return
+			}
 			if !e.out.Grow(len(text) - i + 1) {
 				return
 			}

@@ -7,7 +7,7 @@ import (
 
 func openMath(s *State) error {
 	functions := map[string]Function{
-		"atan2": binaryMath(math.Atan2), "fmod": binaryMath(remainder), "mod": binaryMath(remainder), "pow": binaryMath(power),
+		"atan2": binaryMath(math.Atan2), "fmod": mathFmod, "mod": mathFmod, "pow": binaryMath(power),
 		"frexp": mathFrexp, "ldexp": mathLdexp, "max": mathMax, "min": mathMin, "modf": mathModf, "random": mathRandom,
 		"randomseed": mathRandomSeed,
 	}
@@ -36,6 +36,15 @@ func binaryMath(f func(x, y float64) float64) Function {
 		y := c.NumberArg(2)
 		return c.Return(Number(f(c.NumberArg(1), y)))
 	}
+}
+
+func mathFmod(c *Call) error {
+	y := c.NumberArg(2) // In the order of binaryMath.
+	x := c.NumberArg(1)
+	_, high := math.Frexp(x)
+	_, low := math.Frexp(y)
+	c.steps -= 4 * max(high-low, 0) // math.Mod subtracts once for each bit of the quotient.
+	return c.Return(Number(remainder(x, y)))
 }
 
 func remainder(x, y float64) float64 { return negativeNaN(math.Mod(x, y), x, y) }

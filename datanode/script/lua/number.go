@@ -91,6 +91,20 @@ func parseNumber(text string) (float64, bool) {
 	return f, true
 }
 
+// extremeSteps is the cost of converting a number near the limits of float64, for which strconv uses arbitrary precision.
+const extremeSteps = 5000
+
+// parseNumber is like the function parseNumber, but charges steps.
+func (s *State) parseNumber(text string) (float64, bool) {
+	s.steps -= len(text) >> 2
+	f, ok := parseNumber(text)
+	extreme := math.Abs(f) < 0x1p-1022 || math.IsInf(f, 0)
+	if ok && extreme && strings.ContainsAny(text, "123456789") {
+		s.steps -= extremeSteps
+	}
+	return f, ok
+}
+
 // parseInteger parses an integer as C's strtoul does: a negative number wraps around, and overflow gives the maximum
 // value.
 func parseInteger(text string, base uint64) (uint64, bool) {

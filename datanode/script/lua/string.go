@@ -69,7 +69,7 @@ func (s *State) rawEqual(a, b Value) bool {
 // toNumber is like ToNumber, but charges steps for parsing a string.
 func (s *State) toNumber(v Value) (float64, bool) {
 	if v.bits == tagString {
-		s.steps -= int(v.str().len >> 2)
+		return s.parseNumber(v.text())
 	}
 	return ToNumber(v)
 }

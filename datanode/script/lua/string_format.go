@@ -102,10 +102,20 @@ flagged:
 	return i + 1, nil
 }
 
+// numberSteps returns the cost of formatting f, which grows with the number of digits that are computed.
+func (d *directive) numberSteps(f float64) int {
+	if d.verb != 'f' && d.precision < 18 {
+		return 0
+	}
+	_, exponent := math.Frexp(f)
+	return 32 + 4*max(exponent, -exponent, d.precision)
+}
+
 func (d *directive) formatArgument(c *Call, b *Buffer, argument int) error {
 	switch d.verb {
 	case 'd', 'i', 'o', 'u', 'x', 'X', 'e', 'E', 'f', 'g', 'G', 'c':
 		f := c.NumberArg(argument)
+		c.steps -= d.numberSteps(f)
 		if c.err == nil && b.Grow(itemMax) {
 			b.bytes = d.appendNumber(b.bytes, f)
 		}
@@ -313,6 +323,10 @@ func writeQuoted(b *Buffer, text string) {
 			escaped = `\000`
 		default:
 			continue
+		}
+		if err := b.state.ChargeSteps(4); err != nil {
+			b.err = err
+			return
 		}
 		b.AppendString(text[from:i])
 		b.AppendString(escaped)
