@@ -77,6 +77,14 @@ func TestCostDecidesWhereARequestRuns(t *testing.T) {
 		"SRANDMEMBER few -#", "LCS text text", "LCS text text LEN", "BITCOUNT bits", "JSON.GET doc $..[?(@>0)]",
 		"MULTI;INCR n;HGETALL hash;PUBLISH c m;EXEC", "WATCH n;GET n;MULTI;INCR n;SMEMBERS set;EXEC;UNWATCH", "SET k v;PUBLISH c m;SELECT 0;HKEYS hash",
 		"EVAL for\ti=1,#*100\tdo\tend 0", "EVAL redis.call('INCR','n')return\tredis.call('HGETALL','hash') 0", "MULTI;EVAL return\tredis.call('HVALS',KEYS[1]) 1 hash;EXEC",
+		"XRANGE wide - +", "SORT short" + strings.Repeat(" GET none", 100), "SORT subnormal", "JSON.GET tiny $[?(@>1)]", "DUMP series",
+		"BF.MEXISTS bloom" + strings.Repeat(" a", 30), "GEOSEARCH geo FROMLONLAT 1 1 BYRADIUS 1 km COUNT 1",
+		"EVAL string.rep('x',#*100) 0", "EVAL local\ts=('x'):rep(#*10)return{s,s,s,s,s,s,s,s,s,s} 0",
+		"EVAL local\ts=('x'):rep(#*10)redis.pcall('ECHO',s,s,s,s,s,s,s,s,s,s) 0", "EVAL for\ti=1,#/100\tdo\ttonumber('5e-324')end 0",
+		"EVAL cjson.decode('['..('5e-324,'):rep(#/100)..'1]') 0", "EVAL for\ti=1,#/100\tdo\tmath.fmod(1e308,3)end 0",
+		"EVAL for\ti=1,#/100\tdo\tstring.format('%f',1e308)end 0", "EVAL for\ti=1,#/10\tdo\tcjson.new()end 0",
+		"EVAL for\ti=1,#/10\tdo\tcoroutine.create(function()end)end 0", "EVAL cjson.encode(('/'):rep(#*3)) 0",
+		"EVAL string.format('%q',string.char(0):rep(#*3)) 0", "EVAL redis.call('RESTORE','expired',1,redis.call('GET','dump'),'ABSTTL') 0",
 	}
 	for elements, stays := range map[int]bool{10: true, 6000: false} {
 		b := newCountingBench(t)
@@ -85,11 +93,19 @@ func TestCostDecidesWhereARequestRuns(t *testing.T) {
 		fill := [][]string{
 			{"SADD", "few", "a"}, {"SET", "text", strings.Repeat("t", elements/5)}, {"SETBIT", "bits", strconv.Itoa(elements * 8000), "1"},
 			{"JSON.SET", "doc", "$", "[" + strings.Repeat("1,", 5*elements) + "1]"},
+			strings.Fields("XADD wide *" + strings.Repeat(" f v", elements)),
+			{"EVAL", "redis.call('SET','dump',redis.call('DUMP','wide'))", "0"},
+			strings.Fields("RPUSH short 1" + strings.Repeat(" 1", elements/30)),
+			strings.Fields("RPUSH subnormal 1" + strings.Repeat(" 5e-324", elements/100)),
+			{"JSON.SET", "tiny", "$", "[" + strings.Repeat("5e-324,", elements/100) + "1]"},
+			{"BF.INSERT", "bloom", "CAPACITY", "1", "ERROR", fmt.Sprint("1e-", 2+elements/30), "ITEMS", "a"},
 		}
 		for i := range elements {
 			n := strconv.Itoa(i)
 			fill = append(fill, []string{"HSET", "hash", n, n}, []string{"SADD", "set", n}, []string{"RPUSH", "list", n},
 				[]string{"ZADD", "zset", n, n}, []string{"XADD", "stream", "*", "f", n}, []string{"SET", n, n})
+			fill = append(fill, []string{"GEOADD", "geo", "1", "1", strconv.Itoa(i / 15)},
+				[]string{"TS.ADD", "series", strconv.Itoa(2 * i), "1"}, []string{"TS.ADD", "series", strconv.Itoa(2*i + 1), "1"})
 		}
 		b.Pipeline(t, s, fill...)
 		batcher := b.Executor.NewBatcher()

@@ -2,6 +2,7 @@ package datatype
 
 import (
 	"encoding/binary"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/store"
 )
@@ -9,6 +10,9 @@ import (
 // One command may look at bloomProbesMax bits, and at bloomProbesPerItem more for each item. A bit counts once more for
 // every bloomProbeBytes of its piece, which is large if the key is long.
 const bloomProbesMax, bloomProbesPerItem, bloomProbeBytes = 1 << 24, 64, 512
+
+// bloomProbeCost is the estimated cost of looking at a bit whose row is already loaded.
+const bloomProbeCost = 10 * time.Nanosecond
 
 // bitRange locates a sub-filter in the byte array. start and size are in bits.
 type bitRange struct {
@@ -35,6 +39,7 @@ func (b *Bloom) bitRangeOf(i int, end uint64) bitRange {
 
 // chargeBitProbes counts n bits that the command looks at, and panics with a store.Refusal if they are too many.
 func (b *Bloom) chargeBitProbes(n uint64) {
+	store.WorkBudget(b.Tx).Spend(time.Duration(n) * bloomProbeCost)
 	if b.probes -= int64(n) * (1 + 1<<b.row.Piece/bloomProbeBytes); b.probes < 0 {
 		panic(store.Refusal{Err: ErrBloomWork})
 	}

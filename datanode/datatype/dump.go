@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/maphash"
 	"slices"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/datanode/store"
@@ -57,6 +58,13 @@ func (m *dumpMemory) grow(n int) {
 	if m != nil {
 		m.bytes += n
 		m.tx.ChargeBuffer(m.bytes)
+	}
+}
+
+// spend charges the transaction's budget of work.
+func (m *dumpMemory) spend(cost time.Duration) {
+	if m != nil {
+		store.WorkBudget(m.tx).Spend(cost)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/timeseries"
 	"github.com/atolldb/atoll/datanode/internal/timeseries/chunk"
 	"github.com/atolldb/atoll/datanode/internal/timeseries/rdbformat"
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/keytype"
@@ -38,6 +39,7 @@ func yielding(tx *store.Tx, samples iter.Seq[[]chunk.Sample]) iter.Seq[[]chunk.S
 	return func(yield func([]chunk.Sample) bool) {
 		n := 0
 		samples(func(batch []chunk.Sample) bool {
+			store.WorkBudget(tx).Spend(work.Compute(16 * len(batch))) // A decoded sample has 16 bytes.
 			if n++; n%yieldBatches == 0 {
 				store.Yield(tx)
 			}

@@ -2,7 +2,9 @@ package datatype
 
 import (
 	"encoding/binary"
+	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -190,6 +192,7 @@ func (f *Fields) Next() []byte {
 func (s *Stream) fieldsOf(value []byte) Fields {
 	f, err := readFields(value)
 	check(err)
+	store.WorkBudget(s.Tx).Spend(time.Duration(f.Len()) * work.CachedRow) // One row can hold any number of fields.
 	return f
 }
 

@@ -3,6 +3,7 @@ package family
 import (
 	"cmp"
 	"math"
+	"time"
 	"unsafe"
 
 	"github.com/atolldb/atoll/datanode/datatype"
@@ -309,6 +310,9 @@ func farther(a, b geoHit) int {
 	return cmp.Or(cmp.Compare(b.distance, a.distance), cmp.Compare(a.number, b.number))
 }
 
+// geoCandidateCost is the estimated cost of computing a member's distance.
+const geoCandidateCost = 150 * time.Nanosecond
+
 // search scans the score ranges that cover the area. It retains only the hits that the reply needs, so with COUNT it
 // holds at most that many.
 func (g *geoSearch) search(c *Ctx, w *dataCall) {
@@ -322,6 +326,7 @@ func (g *geoSearch) search(c *Ctx, w *dataCall) {
 	more := true
 	for _, r := range g.area.ScoreRanges() {
 		g.source.Walk(g.source.SpanByScore(r), false, 0, -1, func(member []byte, score float64) bool {
+			store.WorkBudget(c.Tx).Spend(geoCandidateCost)
 			if distance, ok := g.area.DistanceIfInside(datatype.GeoPosition(score)); ok {
 				more = g.addHit(c, w, geoHit{member, distance, score, g.found})
 				g.found++

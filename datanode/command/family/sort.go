@@ -4,9 +4,12 @@ import (
 	"bytes"
 	"cmp"
 	"iter"
+	"math"
+	"time"
 	"unsafe"
 
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -269,6 +272,7 @@ func (o *sorter) eachValue(element []byte, fn func(value []byte, ok bool)) {
 		fn(element, true)
 	}
 	for i := range o.gets {
+		store.WorkBudget(o.space.Tx).Spend(work.CachedRow + work.Copy(len(element))) // A pattern such as "#" reads no row.
 		fn(o.gets[i].value(o.space, &o.key, element))
 	}
 }
@@ -380,6 +384,9 @@ func (o *sorter) sort(c *Ctx, first, shown int64) bool {
 	return false
 }
 
+// subnormalCost is the estimated cost of parsing a subnormal number, for which strconv uses arbitrary precision.
+const subnormalCost = 10 * time.Microsecond
+
 // loadSortKey looks up an element's sort key. ok is false if the sort is numeric and the key isn't a number.
 func (o *sorter) loadSortKey(element []byte) (item sortItem, ok bool) {
 	item.element, item.number = element, o.seen
@@ -391,6 +398,9 @@ func (o *sorter) loadSortKey(element []byte) (item sortItem, ok bool) {
 	}
 	if !o.alpha {
 		item.score, ok = datatype.ParseLoose(weight)
+		if item.score != 0 && math.Abs(item.score) < 0x1p-1022 {
+			store.WorkBudget(o.space.Tx).Spend(subnormalCost)
+		}
 		return item, ok
 	}
 	if o.by != nil {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -56,6 +57,7 @@ func replyValue(c *Ctx, w *dataCall, key []byte) bool {
 // replyPart replies with the bytes [from, to) of the string at key.
 func replyPart(c *Ctx, space datatype.Space, key []byte, row *store.Row, from, to int64) {
 	if row.Spread {
+		store.WorkBudget(space.Tx).Require(work.Copy(int(to - from))) // The reply is allocated before the first part is read.
 		c.Out.BulkFromParts(to-from, space.StringParts(key, row, from, to))
 	} else {
 		c.Out.Bulk(row.Data[from:to])

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"unicode/utf8"
 	"unsafe"
 )
@@ -300,7 +299,7 @@ func (p *parser) parseNumber() bool {
 	}
 	text := p.src[start:p.at]
 	if exponent || len(text) > plainDigitsMax {
-		if _, err := strconv.ParseFloat(string(text), 64); err != nil {
+		if _, err := p.work.parseFloat(text); err != nil {
 			return p.fail("number out of range")
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"math"
 	"strconv"
+	"time"
 )
 
 // Number is the value of a JSON number. As in Redis, it is an integer if it has neither a fraction nor an exponent, fits
@@ -37,8 +38,19 @@ func (s *Scanner) Number(v Value) Number {
 	if len(v) > NumberBytesMax || bytes.ContainsAny(v, "eE") {
 		s.SpendSteps(8 * numberSteps) // Such a number may need arithmetic of arbitrary precision.
 	}
-	f, _ := strconv.ParseFloat(string(v), 64) // Compact has checked it.
+	f, _ := s.parseFloat(v) // Compact has checked it.
 	return Number{Float: f}
+}
+
+// subnormalCost is the estimated cost of parsing a subnormal number, for which strconv uses arbitrary precision.
+const subnormalCost = 10 * time.Microsecond
+
+func (s *Scanner) parseFloat(text []byte) (float64, error) {
+	f, err := strconv.ParseFloat(string(text), 64)
+	if math.Abs(f) < 0x1p-1022 && bytes.ContainsAny(text, "123456789") {
+		s.Work.Spend(subnormalCost)
+	}
+	return f, err
 }
 
 func whole(number Value) bool { return !bytes.ContainsAny(number, ".eE") && string(number) != "-0" }
