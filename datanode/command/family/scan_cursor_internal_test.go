@@ -42,7 +42,7 @@ func FuzzCursorTable(f *testing.F) {
 				numbers, dbs[n] = append(numbers, n), db
 			} else {
 				n := numbers[int(step)*7%len(numbers)]
-				if _, ok := resolve(table, n, db); ok && dbs[n] != db {
+				if _, ok := resolve(table, n, db); ok && n != 0 && dbs[n] != db { // Cursor 0 starts a scan of any database.
 					t.Errorf("cursor %d is of another database", n)
 				}
 			}
