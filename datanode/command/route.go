@@ -71,7 +71,7 @@ func (c *candidate) route() (d destination) {
 			return d
 		}
 	}
-	byRole := toThisNode
+	var byRole target
 	switch {
 	case !c.primary:
 		byRole, d.refusal = c.routeOnReplica(d.shard)

@@ -3,6 +3,7 @@ package store
 import (
 	"encoding/binary"
 
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/cespare/xxhash/v2"
 )
 
@@ -53,6 +54,7 @@ func (tx *Tx) SetBit(db DB, key []byte, row *Row, bit uint64) {
 	}
 	first := !p.dirty
 	if first {
+		tx.opts.Work.Spend(work.WrittenRow + work.Copy(len(p.value)))
 		if len(tx.reader.spans) > 0 {
 			tx.reader.splitTombstoneSpans(k)
 		}

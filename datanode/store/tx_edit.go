@@ -1,6 +1,7 @@
 package store
 
 import (
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/store/internal/arena"
 	"github.com/cespare/xxhash/v2"
 )
@@ -113,6 +114,8 @@ func (tx *Tx) WritePiece(db DB, key []byte, row *Row, name []byte, offset int, d
 	p := tx.loadPiece(k)
 	if p == nil {
 		p = tx.nonKeyRowForWrite(k)
+	} else if !p.dirty {
+		tx.opts.Work.Spend(work.WrittenRow + work.Copy(len(p.value)))
 	}
 	if len(tx.reader.spans) > 0 {
 		tx.reader.splitTombstoneSpans(k)

@@ -88,7 +88,7 @@ func (b *Budget) Limited() bool { return b != nil && b.limit > 0 }
 // a large MSET is no slower than a pipeline of as many SETs.
 func (b *Budget) AllowForArguments(args, bytes int) {
 	if b != nil {
-		b.untilCheck += b.limit / intervals * time.Duration(args/argsPerInterval+bytes/bytesPerInterval)
+		b.left += b.limit / intervals * time.Duration(args/argsPerInterval+bytes/bytesPerInterval)
 	}
 }
 

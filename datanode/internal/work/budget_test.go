@@ -20,6 +20,7 @@ func TestBudget(t *testing.T) {
 		{name: "each step waits", real: func(int) time.Duration { return time.Second }, least: 33, most: 44},
 		{name: "one preemption", real: func(step int) time.Duration { return map[int]time.Duration{50: time.Second}[step] }, least: 210, most: 240},
 		{name: "many arguments", args: 400, real: func(int) time.Duration { return 0 }, least: 1320, most: 1331},
+		{name: "many arguments and slow steps", args: 400, real: func(int) time.Duration { return 4 * time.Microsecond }, least: 330, most: 355},
 		{name: "a large argument", bytes: 400 << 10, real: func(int) time.Duration { return 0 }, least: 1320, most: 1331},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
