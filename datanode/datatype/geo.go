@@ -158,6 +158,8 @@ type GeoArea struct {
 	// low and high are the corners of the polygon's bounding box. The circle of Radius reaches all four corners, but may
 	// not cover a box wider than 180 degrees. A search can then miss members, as it does in Valkey.
 	low, high GeoPoint
+
+	centerAngle, centerCos float64 // The last argument and result that cos has cached.
 }
 
 // DistanceIfInside returns how far a position is from the center, in meters, if it lies within.
@@ -174,7 +176,19 @@ func (g *GeoArea) DistanceIfInside(p GeoPoint) (meters float64, ok bool) {
 	} else if farther(g.Center, p, float64(g.Radius*g.Unit)) {
 		return 0, false
 	}
-	return GeoDistance(g.Center, p), true
+	return haversine(g.Center, p, exactSin, g.cos, exactAsin), true
+}
+
+// cos is exactCos, but computes the cosine of the center's latitude only once.
+func (g *GeoArea) cos(x float64) float64 {
+	if x != float64(g.Center.Lat*degree) {
+		return exactCos(x)
+	}
+	if g.centerCos == 0 || g.centerAngle != x {
+		g.centerAngle = x
+		g.centerCos = exactCos(x)
+	}
+	return g.centerCos
 }
 
 // ScoreRanges returns the score ranges to scan. They are in Redis' order, which determines the order of unsorted results.

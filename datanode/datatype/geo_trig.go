@@ -35,12 +35,21 @@ func (a double2) div(n float64) double2 {
 // series sums 1 - z/(n(n+1)) + z²/(n(n+1)(n+2)(n+3)) - ..., for z up to 0.7.
 func series(z double2, n float64) double2 {
 	const negligible = 1e-33
-	last := n // Short distances need only a few terms.
+	const small = 1e-10 // The rounding errors of smaller terms are a ten-billionth of the result's last bit.
+	last := n           // Short distances need only a few terms.
+	lastExact := n - 2
 	for term := z.hi / (n * (n + 1)); last < n+22 && term > negligible; term *= z.hi / (last * (last + 1)) {
+		if term > small {
+			lastExact = last
+		}
 		last += 2
 	}
-	sum := double2{1, 0}
-	for k := last; k >= n; k -= 2 {
+	tail := 0.0
+	for k := last; k > lastExact; k -= 2 {
+		tail = z.hi / (k * (k + 1)) * (1 - tail)
+	}
+	sum := sum2(1, -tail)
+	for k := lastExact; k >= n; k -= 2 {
 		t := z.mul(sum).div(k * (k + 1))
 		sum = double2{1, 0}.add(double2{-t.hi, -t.lo})
 	}
