@@ -57,8 +57,13 @@ func startReadFloor(t *testing.T, names []string) (addr string, stop func()) {
 		}
 	}
 	var threads sync.WaitGroup
-	threads.Go(func() { err1 = f.submit() })
-	threads.Go(func() { err2 = f.reply() })
+	for _, serve := range []func() error{f.submit, f.reply} {
+		threads.Go(func() {
+			if err := serve(); err != nil { // Report it now, because the load then waits for its replies forever.
+				t.Errorf("the floor server has stopped: %v", err)
+			}
+		})
+	}
 	return l.Addr().String(), func() {
 		f.ended.Store(true)
 		threads.Wait()
@@ -66,7 +71,7 @@ func startReadFloor(t *testing.T, names []string) (addr string, stop func()) {
 		for _, file := range f.files {
 			err = errors.Join(err, unix.Close(file.fd))
 		}
-		cluster.Must(t, errors.Join(err, err1, err2, l.Close(), socket.Close(), unix.Close(epoll), unix.Munmap(buffers)))
+		cluster.Must(t, errors.Join(err, l.Close(), socket.Close(), unix.Close(epoll), unix.Munmap(buffers)))
 	}
 }
 
