@@ -102,6 +102,7 @@ func slowSearchNode(t *testing.T, step time.Duration, during func(*commandtest.B
 	b, s := withDocIndex(t)
 	writeDocs(t, b, s, 150, 140)
 	var now atomic.Int64
+	now.Store(int64(b.Env.Elapsed())) // The clock must not go back.
 	b.Env.Elapsed = func() time.Duration {
 		if during != nil && s.Waiting() {
 			during(b, s)
