@@ -61,10 +61,9 @@ func iterateWhileAdded(t *testing.T, batcher *command.Batcher, clients ...*loopC
 	}
 }
 
-// newCountingBench returns a bench whose budgets go by estimates alone, whatever the machine's speed.
-func newCountingBench(t *testing.T) *commandtest.Bench {
+// newPackingBench returns a bench that packs small collections, as a server does.
+func newPackingBench(t *testing.T) *commandtest.Bench {
 	b := commandtest.New(t)
-	b.Env.Elapsed = func() time.Duration { return time.Second }
 	b.Env.Data.Limits = datatype.DefaultLimits
 	return b
 }
@@ -87,7 +86,7 @@ func TestCostDecidesWhereARequestRuns(t *testing.T) {
 		"EVAL string.format('%q',string.char(0):rep(#*3)) 0", "EVAL redis.call('RESTORE','expired',1,redis.call('GET','dump'),'ABSTTL') 0",
 	}
 	for elements, stays := range map[int]bool{10: true, 6000: false} {
-		b := newCountingBench(t)
+		b := newPackingBench(t)
 		b.Executor.SetRequestBudget(func() time.Duration { return 50 * time.Microsecond })
 		s := b.Session(t, commandtest.AWriteSecret)
 		fill := [][]string{
@@ -187,7 +186,7 @@ func TestWatchSeesWritesOfItsOwnBatch(t *testing.T) {
 	for write, want := range map[string]string{
 		"HSET h a 2": "*-1", "HSET h a 1": "*-1", "DEL h": "*-1", "MULTI;HSET h c 1;EXEC": "*-1", "HSETNX h a 2": "*1", "SET other 1": "*1",
 	} {
-		b := newCountingBench(t)
+		b := newPackingBench(t)
 		b.Env.Data.Limits = datatype.LimitsOf(1, 40)
 		expect(t, b, b.Session(t, commandtest.AWriteSecret), "HSET h a 1 b 1", ":2")
 		batcher := b.Executor.NewBatcher()
@@ -280,7 +279,7 @@ func TestInterruptionsLeaveNoTrace(t *testing.T) {
 
 // TestInterruptedWriterServesBlockedClients interrupts a push at every point, also while it serves the clients that wait for its key.
 func TestInterruptedWriterServesBlockedClients(t *testing.T) {
-	b := newCountingBench(t)
+	b := newPackingBench(t)
 	batcher := b.Executor.NewBatcher()
 	writer := newLoopClient(t, b, commandtest.AWriteSecret)
 	waiters := []*loopClient{newLoopClient(t, b, commandtest.AWriteSecret), newLoopClient(t, b, commandtest.AWriteSecret)}
@@ -307,7 +306,7 @@ func TestInterruptedWriterServesBlockedClients(t *testing.T) {
 
 // TestInterruptedScanKeepsItsCursor: other scans take many steps before the interrupted one runs again.
 func TestInterruptedScanKeepsItsCursor(t *testing.T) {
-	b := newCountingBench(t)
+	b := newPackingBench(t)
 	other := b.Session(t, commandtest.AWriteSecret)
 	expect(t, b, other, "MSET a 1 b 1 c 1 d 1", "+OK")
 	newCursor := func() string { return strings.Fields(b.Do(t, other, "SCAN", "0", "COUNT", "1"))[2] }

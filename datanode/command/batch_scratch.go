@@ -65,7 +65,7 @@ type batchWork struct {
 // limitWork gives each request of the following batches a budget.
 func (w *batchWork) limitWork(e *Executor) {
 	if w.ownWork.Clock == nil {
-		w.ownWork.Clock = e.elapsed
+		w.ownWork.Clock = e.budgetClock
 	}
 	w.ownWork.Used = 0
 	w.work = &w.ownWork

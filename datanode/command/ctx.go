@@ -60,7 +60,17 @@ type Env struct {
 	// Elapsed returns the monotonic time since an arbitrary start, which is cheaper to read than Clock. If Elapsed is
 	// nil, Clock is used instead.
 	Elapsed func() time.Duration
-	Data    family.Env
+	// BudgetClock times the requests that have a budget of work. If it is nil, Elapsed is used instead.
+	BudgetClock func() time.Duration
+	Data        family.Env
+}
+
+// budgetClock returns the monotonic time that budgets of work go by.
+func (e *Executor) budgetClock() time.Duration {
+	if e.env.BudgetClock != nil {
+		return e.env.BudgetClock()
+	}
+	return e.elapsed()
 }
 
 // elapsed returns a monotonic time for measuring durations.

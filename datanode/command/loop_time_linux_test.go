@@ -74,8 +74,7 @@ func TestLoopTimesCoverTheTable(t *testing.T) {
 func (f *loopFixture) measure(t *testing.T, size int) (times []loopTime) {
 	b := commandtest.New(t)
 	b.Env.Data.Limits = datatype.DefaultLimits
-	began := time.Now()
-	b.Env.Elapsed = func() time.Duration { return time.Since(began) }
+	b.Env.BudgetClock = b.Env.Elapsed
 	s := b.Session(t, commandtest.AWriteSecret)
 	var fill [][]string
 	for line := range strings.SplitSeq(expandRequest(f.fill, size), ";") {

@@ -162,7 +162,12 @@ func newOn(tb testing.TB, data *store.Store, specs []family.Spec, limits command
 	if limits.HoldTimeout == 0 {
 		limits.HoldTimeout = -1 // Return refusals at once, instead of waiting for a new primary.
 	}
-	b.Env = &command.Env{Clock: time.Now, Elapsed: func() time.Duration { return time.Since(began) }}
+	b.Env = &command.Env{
+		Clock:   time.Now,
+		Elapsed: func() time.Duration { return time.Since(began) },
+		// With a stopped clock, budgets go by estimates alone, so a slow machine interrupts the same requests as a fast one.
+		BudgetClock: func() time.Duration { return time.Second },
+	}
 	b.Executor = command.NewExecutor(command.Config{
 		Node: b.Node, Sessions: b.Registry, Specs: specs, Env: b.Env, Limits: limits,
 		View: views.Current, Version: "test", Yield: runtime.Gosched, Log: slog.New(slog.DiscardHandler),
