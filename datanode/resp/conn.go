@@ -158,6 +158,7 @@ func (c *conn) serve(cmds []redcon.Command) {
 			return
 		}
 		c.session.Suspension.Immediate = c.parkDelay == 0
+		growStack()
 		err := c.server.Executor.Execute(c.server.commands, c.session, cmds, c.flush)
 		c.barrier.markPipelineChecked()
 		if cmds = c.session.Suspension.Take(); cmds != nil {
