@@ -125,7 +125,7 @@ func (s *Server) addConnOrDisplace(socket net.Conn, peer command.Peer, id int64,
 func (s *Server) newConn(socket net.Conn, peer command.Peer, id int64, setUp func(*conn)) *conn {
 	c := &conn{server: s, raw: socket, nc: socket, trusted: peer.Loopback}
 	setUp(c)
-	if c.stream == nil { // Moving a stream takes no system call.
+	if c.stream == nil && s.shortLived.predictNext() { // Moving a stream takes no system call.
 		c.parkDelay = s.Limits.ParkDelay
 	}
 	c.out.progress = make(chan struct{}, 1)

@@ -62,6 +62,7 @@ type conn struct {
 	coldScore       int              // Grows with each batch that waits for the disk, and shrinks with each other batch.
 	parkDelay       int              // Number of pipelines left before the connection may move to an event loop.
 	parkBackoff     int              // The next value of parkDelay.
+	pipelines       int              // Number of pipelines since the connection was opened.
 	loopPipelines   int              // Number of pipelines since the connection was parked.
 	skipRead        bool             // The connection was claimed because of a wake, so its socket needn't be read.
 	// sweepsUntilPark counts down to 1 while the connection's goroutine waits for input, and the connection then moves to an event
@@ -203,6 +204,7 @@ func (c *conn) nextPipeline() (cmds []redcon.Command, ok, parked bool) {
 		cmds, err := c.reader.Next(authenticated)
 		quiet := c.sweepsUntilPark.Swap(0) == 1
 		if err == nil {
+			c.pipelines++
 			return cmds, true, false
 		}
 		if c.session.MustRelocate() && errors.Is(err, os.ErrDeadlineExceeded) {
@@ -301,6 +303,9 @@ func (c *conn) unregister() {
 	s.mu.Lock()
 	if delete(s.conns, c); c.routed {
 		s.routed--
+	}
+	if c.stream == nil && c.pipelines <= s.Limits.ParkDelay {
+		s.shortLived.recordShortLived()
 	}
 	if c.anonymousEntry != nil {
 		s.anonymous.Remove(c.anonymousEntry) // This does nothing if it was already removed.

@@ -94,6 +94,9 @@ func (w *worker) collectCommands(c *conn, ready bool, now time.Time) {
 		cmds, err = c.reader.Next(c.trusted || c.session.Authenticated())
 		c.subscribes = subscribes(cmds)
 		c.loopPipelines++
+		if err == nil {
+			c.pipelines++
+		}
 	}
 	switch {
 	case c.tls.hasUnsent(): // crypto/tls has answered a key update, or reports an error.

@@ -30,7 +30,8 @@ type Limits struct {
 	// Threads is the number of event loops. The default is half of the processors, and at least one. The other
 	// processors are left for compaction, the log, garbage collection and the kernel's network stack.
 	Threads int
-	// ParkDelay is the number of pipelines beyond the first that a new connection sends before it moves to an event loop.
+	// ParkDelay is the number of pipelines beyond the first that a new connection sends before it moves to an event loop. It
+	// applies only while clients close their connections after so few pipelines.
 	ParkDelay   int
 	MaxClients  int // Maximum number of connections. The default is 10,000.
 	ClientsMost int // Descriptors for clients, and so the upper bound for MaxClients in CONFIG SET. The default is no bound.
@@ -90,12 +91,13 @@ type Config struct {
 // Server accepts client connections and has the Executor run their commands.
 type Server struct {
 	Config
-	sockets  machine.Sockets
-	memory   memoryAccount
-	mu       sync.Mutex
-	conns    map[*conn]struct{}
-	routed   int // The number of conns with routed sessions.
-	draining atomic.Bool
+	sockets    machine.Sockets
+	memory     memoryAccount
+	mu         sync.Mutex
+	conns      map[*conn]struct{}
+	routed     int                 // The number of conns with routed sessions.
+	shortLived shortLivedPredictor // Guarded by mu.
+	draining   atomic.Bool
 	// anonymous lists the connections that may still have to authenticate, oldest first. At MaxClients, the oldest is
 	// closed to make room.
 	anonymous    list.List
