@@ -304,7 +304,7 @@ func (c *conn) unregister() {
 	if delete(s.conns, c); c.routed {
 		s.routed--
 	}
-	if c.stream == nil && c.pipelines <= s.Limits.ParkDelay {
+	if c.stream == nil && 0 < c.pipelines && c.pipelines <= s.Limits.ParkDelay {
 		s.shortLived.recordShortLived()
 	}
 	if c.anonymousEntry != nil {

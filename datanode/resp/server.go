@@ -31,7 +31,7 @@ type Limits struct {
 	// processors are left for compaction, the log, garbage collection and the kernel's network stack.
 	Threads int
 	// ParkDelay is the number of pipelines beyond the first that a new connection sends before it moves to an event loop. It
-	// applies only while clients close their connections after so few pipelines.
+	// applies to one new connection for each that has closed after so few pipelines.
 	ParkDelay   int
 	MaxClients  int // Maximum number of connections. The default is 10,000.
 	ClientsMost int // Descriptors for clients, and so the upper bound for MaxClients in CONFIG SET. The default is no bound.

@@ -1,6 +1,6 @@
 package resp
 
-// shortLivedMax bounds how many new connections past ones can keep off the event loops.
+// shortLivedMax is the maximum number of upcoming connections that are predicted to be short-lived.
 const shortLivedMax = 128
 
 // shortLivedPredictor guesses whether a new connection will close after a few pipelines. Moving such a connection to an event loop

@@ -10,9 +10,10 @@ import (
 // Each short-lived connection delays the move of one new connection to an event loop.
 func TestOnlyShortLivedConnectionsDelayParking(t *testing.T) {
 	const delay = 4
-	for pipelines, wantDelays := range map[int][]int{1: {delay, 0}, delay: {delay, 0}, delay + 1: {0}} {
+	for pipelines, wantDelays := range map[int][]int{0: {0}, 1: {delay, 0}, delay: {delay, 0}, delay + 1: {0}} {
 		r := start(t, true, Limits{ParkDelay: delay})
 		earlier := r.dial(t)
+		until(t, "accept", func() bool { return len(r.server.listConns()) == 1 })
 		for range pipelines {
 			earlier.say("PING\r\n", 1)
 		}
