@@ -199,7 +199,7 @@ func (h *scriptCall) execute(x *script.Execution) error {
 
 // sharedSteps is how many interpreter steps a script may take in a batch that it shares with other commands, if it
 // has no budget of work: about 100 µs.
-const sharedSteps = 20_000
+const sharedSteps = 100_000
 
 // Call executes a command for the script's redis.call or redis.pcall.
 func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
