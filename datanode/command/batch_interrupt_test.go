@@ -84,6 +84,8 @@ func TestCostDecidesWhereARequestRuns(t *testing.T) {
 		"EVAL for\ti=1,#/100\tdo\tstring.format('%f',1e308)end 0", "EVAL for\ti=1,#/10\tdo\tcjson.new()end 0",
 		"EVAL for\ti=1,#/10\tdo\tcoroutine.create(function()end)end 0", "EVAL cjson.encode(('/'):rep(#*3)) 0",
 		"EVAL string.format('%q',string.char(0):rep(#*3)) 0", "EVAL redis.call('RESTORE','expired',1,redis.call('GET','dump'),'ABSTTL') 0",
+		"EVAL redis.call('RESTORE','restored',0,redis.call('DUMP','tiny'),'REPLACE') 0",
+		"EVAL redis.call('JSON.GET','empty','$[?(@==['..('5e-324,'):rep(#/500)..'1])]') 0",
 	}
 	for elements, stays := range map[int]bool{10: true, 6000: false} {
 		b := newPackingBench(t)
@@ -97,6 +99,7 @@ func TestCostDecidesWhereARequestRuns(t *testing.T) {
 			strings.Fields("RPUSH short 1" + strings.Repeat(" 1", elements/30)),
 			strings.Fields("RPUSH subnormal 1" + strings.Repeat(" 5e-324", elements/100)),
 			{"JSON.SET", "tiny", "$", "[" + strings.Repeat("5e-324,", elements/100) + "1]"},
+			{"JSON.SET", "empty", "$", "[]"},
 			{"BF.INSERT", "bloom", "CAPACITY", "1", "ERROR", fmt.Sprint("1e-", 2+elements/30), "ITEMS", "a"},
 		}
 		for i := range elements {

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"hash/maphash"
 	"slices"
-	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/datanode/store"
 )
@@ -61,11 +61,12 @@ func (m *dumpMemory) grow(n int) {
 	}
 }
 
-// spend charges the transaction's budget of work.
-func (m *dumpMemory) spend(cost time.Duration) {
-	if m != nil {
-		store.WorkBudget(m.tx).Spend(cost)
+// budget returns the transaction's budget of work, which may be nil.
+func (m *dumpMemory) budget() *work.Budget {
+	if m == nil {
+		return nil
 	}
+	return store.WorkBudget(m.tx)
 }
 
 // ChargeTo charges the buffers that are allocated to read the dump to the memory of tx.

@@ -58,7 +58,7 @@ func (d *Dump) readJSON() ([]byte, error) {
 	}
 	// Converted text is parsed too, because it may have invalid UTF-8 or duplicate names.
 	d.memory.grow(jsondoc.CompactMemory * min(len(r.json), jsondoc.BytesMax))
-	text, err := jsondoc.Compact(nil, r.json)
+	text, err := jsondoc.CompactWithin(d.memory.budget(), nil, r.json)
 	switch syntax, ok := errors.AsType[*jsondoc.SyntaxError](err); {
 	case ok && syntax.Problem == jsondoc.TooDeep:
 		return nil, jsondoc.ErrDepth

@@ -39,7 +39,7 @@ func (r *dumpReader) decode(s rdb.EncodedString, buf *[]byte) []byte {
 			r.Stop(errDumpTooLarge)
 			return nil
 		}
-		r.memory.spend(work.Compute(4 * int(s.Size))) // LZF copies byte by byte.
+		r.memory.budget().Spend(work.Compute(4 * int(s.Size))) // LZF copies byte by byte.
 		if more := int(s.Size) - cap(*buf); more > 0 {
 			r.memory.grow(more)
 			*buf = make([]byte, 0, s.Size)
@@ -114,7 +114,7 @@ func (d *Dump) eachPacked(layout rdb.Layout, blob []byte, fn func(*dumpItem) err
 		parts.openZiplist()
 	}
 	for parts.more() {
-		d.memory.spend(work.CachedRow)
+		d.memory.budget().Spend(work.CachedRow)
 		i := dumpItem{name: parts.next(&parts.first)}
 		switch d.kind {
 		case store.TypeHash:

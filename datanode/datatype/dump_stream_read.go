@@ -180,7 +180,7 @@ func (s *streamDump) readEntry(p *packedReader, shared packedReader, fields int6
 	size := 0
 	s.row = binary.AppendUvarint(s.row[:0], 2*uint64(fields))
 	for i := int64(0); i < fields && p.r.Err == nil; i++ {
-		s.r.memory.spend(2 * work.CachedRow)
+		s.r.memory.budget().Spend(2 * work.CachedRow)
 		size += s.measureAndMaybeAppend(names.nextListpackEntry(&s.text), keep)
 		size += s.measureAndMaybeAppend(p.nextListpackEntry(&s.text), keep)
 	}

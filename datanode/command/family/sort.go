@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"iter"
 	"math"
-	"time"
 	"unsafe"
 
 	"github.com/atolldb/atoll/datanode/datatype"
@@ -384,9 +383,6 @@ func (o *sorter) sort(c *Ctx, first, shown int64) bool {
 	return false
 }
 
-// subnormalCost is the estimated cost of parsing a subnormal number, for which strconv uses arbitrary precision.
-const subnormalCost = 10 * time.Microsecond
-
 // loadSortKey looks up an element's sort key. ok is false if the sort is numeric and the key isn't a number.
 func (o *sorter) loadSortKey(element []byte) (item sortItem, ok bool) {
 	item.element, item.number = element, o.seen
@@ -398,8 +394,8 @@ func (o *sorter) loadSortKey(element []byte) (item sortItem, ok bool) {
 	}
 	if !o.alpha {
 		item.score, ok = datatype.ParseLoose(weight)
-		if item.score != 0 && math.Abs(item.score) < 0x1p-1022 {
-			store.WorkBudget(o.space.Tx).Spend(subnormalCost)
+		if item.score != 0 && math.Abs(item.score) < work.NormalMin {
+			store.WorkBudget(o.space.Tx).Spend(work.Subnormal)
 		}
 		return item, ok
 	}

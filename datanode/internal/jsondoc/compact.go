@@ -8,6 +8,8 @@ import (
 	"slices"
 	"unicode/utf8"
 	"unsafe"
+
+	"github.com/atolldb/atoll/datanode/internal/work"
 )
 
 const (
@@ -44,9 +46,13 @@ const TooDeep = "recursion limit exceeded"
 // Compact validates the JSON text src, and appends its stored form to dst. The stored form is never longer than src. Of
 // several members with one name, the first keeps its position and gets the value of the last. The error is a
 // *SyntaxError, ErrEncoding, ErrSize or, for a large text with duplicates at many levels, ErrWork.
-func Compact(dst, src []byte) ([]byte, error) {
+func Compact(dst, src []byte) ([]byte, error) { return CompactWithin(nil, dst, src) }
+
+// CompactWithin is like Compact, and charges a request's budget of work.
+func CompactWithin(budget *work.Budget, dst, src []byte) ([]byte, error) {
 	var s Scanner
 	s.Reset(uncharged{})
+	s.Work = budget
 	s.GrantStepsForBytes(len(src))
 	err := Catch(func() (err error) {
 		dst, err = s.compact(dst, src)

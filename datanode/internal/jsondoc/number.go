@@ -5,7 +5,8 @@ import (
 	"cmp"
 	"math"
 	"strconv"
-	"time"
+
+	"github.com/atolldb/atoll/datanode/internal/work"
 )
 
 // Number is the value of a JSON number. As in Redis, it is an integer if it has neither a fraction nor an exponent, fits
@@ -42,13 +43,10 @@ func (s *Scanner) Number(v Value) Number {
 	return Number{Float: f}
 }
 
-// subnormalCost is the estimated cost of parsing a subnormal number, for which strconv uses arbitrary precision.
-const subnormalCost = 10 * time.Microsecond
-
 func (s *Scanner) parseFloat(text []byte) (float64, error) {
 	f, err := strconv.ParseFloat(string(text), 64)
-	if math.Abs(f) < 0x1p-1022 && bytes.ContainsAny(text, "123456789") {
-		s.Work.Spend(subnormalCost)
+	if math.Abs(f) < work.NormalMin && bytes.ContainsAny(text, "123456789") {
+		s.Work.Spend(work.Subnormal)
 	}
 	return f, err
 }

@@ -141,7 +141,7 @@ func (r *parser) parseOperand() *expression {
 		return r.parseCall()
 	}
 	start := r.at
-	literal, err := jsondoc.Compact(nil, r.appendLiteral(nil))
+	literal, err := jsondoc.CompactWithin(r.scanner.Work, nil, r.appendLiteral(nil))
 	if err != nil {
 		r.at = start
 		r.fail("a path, a function or a JSON value")

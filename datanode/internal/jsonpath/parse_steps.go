@@ -15,6 +15,7 @@ type parser struct {
 	at      int
 	nesting int
 	names   []byte
+	scanner *jsondoc.Scanner
 	err     error
 }
 

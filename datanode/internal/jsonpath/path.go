@@ -129,7 +129,7 @@ func (p *Path) Parse(s *jsondoc.Scanner, text []byte) error {
 		return nil
 	}
 	s.ChargeWorking(len(text) * parsedBytes)
-	r := parser{text: text}
+	r := parser{scanner: s, text: text}
 	e := r.parseSum()
 	if r.skipSpaces(); r.at < len(text) {
 		r.fail("the end of the path")
@@ -147,7 +147,7 @@ func (p *Path) parseSteps(s *jsondoc.Scanner, text []byte) bool {
 	if s.SpendSteps(len(text) * jsondoc.ValueSteps); len(text) > plainBytesMax {
 		s.ChargeWorking(len(text) * parsedBytes)
 	}
-	r := parser{text: text, at: len("$"), names: p.names}
+	r := parser{scanner: s, text: text, at: len("$"), names: p.names}
 	steps := r.parseSteps(p.steps)
 	if r.err != nil || r.at < len(text) {
 		return false

@@ -34,7 +34,11 @@ const (
 	Call       = 400 * time.Nanosecond // Of a command.
 	WrittenRow = 600 * time.Nanosecond // Includes the row's share of the commit.
 	Seek       = 1500 * time.Nanosecond
+	Subnormal  = 10 * time.Microsecond // Parsing a number below NormalMin, for which strconv uses arbitrary precision.
 )
+
+// NormalMin is the smallest positive float64 that isn't subnormal.
+const NormalMin = 0x1p-1022
 
 // Copy returns the estimated cost of copying n bytes.
 func Copy(n int) time.Duration { return time.Duration(n / 8) }
