@@ -140,7 +140,7 @@ var table = []Key{
 	{Name: "packed-zset-members", Topic: TopicStorage, Kind: kindInt, Default: "128", Min: "1", max: "65535", Help: "maximum members of a sorted set that is stored as one row; like Redis' zset-max-listpack-entries"},
 	{Name: "packed-zset-size", Topic: TopicStorage, Kind: kindSize, Default: "2KiB", Min: "64", max: "64KiB", Help: "maximum size of a sorted set that is stored as one row"},
 	{Name: "io-threads", Topic: TopicLimits, Kind: kindInt, Default: "0", Min: "0", max: "1024", Help: "threads that serve RESP connections; 0 means half of the CPUs, at least one; more help when clients on other machines keep these threads busy"},
-	{Name: "loop-budget", Topic: TopicLimits, Kind: kindDuration, Default: "250us", Min: "1ns", max: "10ms", Help: "how long a request may run on a thread that other connections share; a longer request starts over by itself"},
+	{Name: "loop-budget", Topic: TopicLimits, Kind: kindDuration, Default: "250us", Min: "1ns", max: "10ms", Help: "about how long a request may run on a thread that other connections share; a longer request starts over by itself"},
 	{Name: "max-clients", Topic: TopicLimits, Kind: kindInt, Default: "10000", Min: "1", max: "1000000", Help: "maximum number of concurrent RESP connections"},
 	{Name: "bulk-max", Topic: TopicLimits, Kind: kindSize, Default: "512MiB", Min: "1KiB", max: "512MiB", Help: "maximum size of one command argument"},
 	{Name: "output-max", Topic: TopicLimits, Kind: kindSize, Default: "1GiB", Min: "64KiB", max: "64GiB", Help: "maximum size of one connection's unsent replies; above it, the connection's next commands wait"},
