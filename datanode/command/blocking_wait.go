@@ -156,20 +156,35 @@ func (s *Session) keepReplyIfAlreadyServed(answered int) bool {
 // for now go to another node.
 func (e *Executor) UnblockIfNotPrimary() {
 	if e.blocked.Load() == 0 {
+		e.waitersCheckedAt.Store(int64(e.elapsed()))
 		return
 	}
-	if handle, err := e.node.Acquire(0); err == nil {
-		primary := handle.Primary()
-		handle.Release()
-		if primary {
-			return
-		}
+	if e.mayKeepWaiters() {
+		return
 	}
 	for _, s := range append(e.sessions.All(), e.forwardedSessions.all()...) {
 		if w := s.block.waiter.Load(); w != nil {
 			w.Unblock(errUnblocked)
 		}
 	}
+}
+
+// mayKeepWaiters reports whether this node is the primary. A primary that can't serve, as for a moment during a recovery of the
+// metadata, keeps its blocked clients for up to HoldTimeout.
+func (e *Executor) mayKeepWaiters() bool {
+	now := e.elapsed()
+	handle, err := e.node.Acquire(0)
+	if err == nil {
+		defer handle.Release()
+		e.waitersCheckedAt.Store(int64(now))
+		return handle.Primary()
+	}
+	view := e.view()
+	if view == nil || e.leadingEpoch() == 0 {
+		return false
+	}
+	pausedFor := now - time.Duration(e.waitersCheckedAt.Load())
+	return view.Group(e.groupID()).GetPrimary() == e.nodeID() && pausedFor < e.limits.HoldTimeout
 }
 
 // Blocked reports whether the current command is one that waits without a bound of the server's, such as BLPOP or WAIT, and

@@ -55,6 +55,7 @@ type Executor struct {
 	longCursors       browse.Cursors
 	eviction          *eviction.Worker
 	blocked           atomic.Int64  // The number of sessions that are blocked on keys.
+	waitersCheckedAt  atomic.Int64  // The elapsed time at which UnblockIfNotPrimary last found the node serving, or nobody blocked.
 	firstRevision     atomic.Uint64 // The revision of the first view that HandleNamespaceMoves has seen.
 	routes            nodeRoutes
 	outage            outage.Tracker
