@@ -10,12 +10,12 @@ import (
 	"time"
 	"unicode"
 
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
-
 	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/raftfsm/internal/tables"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/audit"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
 // The limits of the audit log.
@@ -82,9 +82,7 @@ func (t *txn) appendAuditRecord(n int, p *Proposal) int {
 	for _, c = range t.touched { // Shards come last, so that many of them don't displace the changes of tokens.
 		compareShards(shardRecords(c.before), shardRecords(c.after), say)
 	}
-	if last, err := t.txn.Last(tableAudit, indexID); err != nil {
-		panic(err) // only if the schema lacks the table
-	} else if last, ok := last.(*audit.Record); ok {
+	if last := tables.Last[*audit.Record](t.db, tableAudit, indexID); last != nil {
 		r.Previous = last.Hash
 	}
 	r.Hash = r.Sum()
@@ -259,22 +257,12 @@ func scalar(f protoreflect.FieldDescriptor, v protoreflect.Value) string {
 
 // Audit iterates over the audit records with revisions above after, oldest first. The last AuditMax are retained.
 func (r reader) Audit(after uint64) iter.Seq[*audit.Record] {
-	return above(r, tableAudit, indexID, after, func(record *audit.Record) uint64 { return record.Revision })
+	return tables.Above[*audit.Record](r.db, tableAudit, indexID, idKey(after))
 }
 
 // AuditBefore iterates over the audit records with revisions below before, newest first.
 func (r reader) AuditBefore(before uint64) iter.Seq[*audit.Record] {
-	return func(yield func(*audit.Record) bool) {
-		rows, err := r.txn.ReverseLowerBound(tableAudit, indexID, before)
-		if err != nil {
-			panic(err) // only if the schema lacks the table or index
-		}
-		for obj := rows.Next(); obj != nil; obj = rows.Next() {
-			if record, ok := obj.(*audit.Record); ok && record.Revision != before && !yield(record) {
-				return
-			}
-		}
-	}
+	return tables.Below[*audit.Record](r.db, tableAudit, indexID, idKey(before))
 }
 
 // auditRow encodes an audit record in a snapshot. Decoding recomputes and verifies the record's hash.

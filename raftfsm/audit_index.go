@@ -1,27 +1,18 @@
 package raftfsm
 
 import (
-	"bytes"
 	"cmp"
-	"fmt"
 	"slices"
 	"strconv"
 
+	"github.com/atolldb/atoll/raftfsm/internal/tables"
 	"github.com/atolldb/atoll/rpc/audit"
 )
 
-// subjectIndex is the memdb index of audit records by the namespaces and tokens that they change.
-type subjectIndex struct{ keyIndex[*audit.Record] }
-
-// FromObject implements memdb.MultiIndexer.
-func (subjectIndex) FromObject(obj any) (bool, [][]byte, error) {
-	r, ok := obj.(*audit.Record)
-	if !ok {
-		return false, nil, fmt.Errorf("record of type %T", obj)
-	}
-	var keys [][]byte
+// subjectKeys returns an audit record's keys in indexSubject: one for each namespace and token that it changes.
+func subjectKeys(r *audit.Record) (keys []string) {
 	add := func(record, id string) {
-		if key := subjectKey(record, id); !slices.ContainsFunc(keys, func(k []byte) bool { return bytes.Equal(k, key) }) {
+		if key := subjectKey(record, id) + idKey(r.Revision); !slices.Contains(keys, key) {
 			keys = append(keys, key)
 		}
 	}
@@ -35,16 +26,16 @@ func (subjectIndex) FromObject(obj any) (bool, [][]byte, error) {
 			}
 		}
 	}
-	return len(keys) > 0, keys, nil
+	return keys
 }
 
 // subjectKey ends in a zero byte, so that no key is a prefix of another.
-func subjectKey(record, id string) []byte { return []byte(record + " " + id + "\x00") }
+func subjectKey(record, id string) string { return record + " " + id + "\x00" }
 
 // NamespaceAudit returns the audit records that change a namespace or one of its tokens, oldest first.
 func (r reader) NamespaceAudit(id uint64) []*audit.Record {
 	text := strconv.FormatUint(id, 10)
-	records := slices.Collect(all[*audit.Record](r, tableAudit, indexSubject, subjectKey("namespace", text)))
+	records := slices.Collect(tables.WithPrefix[*audit.Record](r.db, tableAudit, indexSubject, subjectKey("namespace", text)))
 	// Only the creation and the revocation of a token name its namespace, so its other changes are found by its id.
 	tokens := map[string]bool{}
 	for t := range r.Tokens(id) {
@@ -58,7 +49,7 @@ func (r reader) NamespaceAudit(id uint64) []*audit.Record {
 		}
 	}
 	for token := range tokens {
-		records = slices.AppendSeq(records, all[*audit.Record](r, tableAudit, indexSubject, subjectKey("token", token)))
+		records = slices.AppendSeq(records, tables.WithPrefix[*audit.Record](r.db, tableAudit, indexSubject, subjectKey("token", token)))
 	}
 	slices.SortFunc(records, func(a, b *audit.Record) int { return cmp.Compare(a.Revision, b.Revision) })
 	return slices.Compact(records)

@@ -22,8 +22,7 @@ func FromView(frames iter.Seq[*atollpb.ViewFrame]) (*FSM, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &txn{reader: reader{txn: f.db.Txn(true)}}
-	defer t.txn.Abort() // without effect after Commit
+	t := &txn{reader: reader{f.State().db.Fork()}}
 	state, last := &State{}, false
 	for frame := range frames {
 		if last || state.revision != 0 && frame.Revision != state.revision {
@@ -50,8 +49,7 @@ func FromView(frames iter.Seq[*atollpb.ViewFrame]) (*FSM, error) {
 	if !last || state.revision == 0 || c == nil || len(c.TokenKey) != HashBytes || t.Namespace(c.DefaultNamespaceId) == nil {
 		return nil, ErrView
 	}
-	t.txn.Commit()
-	state.reader = newReader(f.db)
+	state.reader = t.commit()
 	state.counts = countNamespaces(state.reader)
 	f.state.Store(state)
 	f.feed.reset(state.revision)

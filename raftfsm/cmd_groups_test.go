@@ -86,8 +86,7 @@ func TestNewerDataOfAnotherGroup(t *testing.T) {
 	newer := joins("c", 2)
 	newer.HasData, newer.DataHistoryID, newer.DataEpoch = true, "later", m.do(&CreateNamespace{Name: "x"}).Revision
 	m.do(newer)
-	tx := m.State().beginTxn(m.db, 100, 1)
-	defer tx.txn.Abort()
+	tx := m.State().beginTxn(100, 1)
 	if first, second := tx.checkNodeHasNewestData(tx.Group(1), "a", 0), tx.checkNodeHasNewestData(tx.Group(2), "b", 0); first != nil || second == nil {
 		t.Errorf("group 1: %v; group 2: %v", first, second)
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/raftfsm/internal/tables"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -39,11 +40,11 @@ func (r reader) ShardsByMoveState(state atollpb.MoveState) iter.Seq[Shard] {
 	return func(yield func(Shard) bool) {
 		// The index returns a namespace once for each of these shards, in the order of their keys.
 		remaining := map[uint64][]Shard{}
-		for n := range all[*atollpb.Namespace](r, tableNamespaces, indexMove, []byte{byte(state)}) {
+		for n := range tables.WithPrefix[*atollpb.Namespace](r.db, tableNamespaces, indexMove, string([]byte{byte(state)})) {
 			shards := remaining[n.Id]
 			if shards == nil {
-				shards = slices.DeleteFunc(AllShards(n), func(s Shard) bool { return moveKey(s.Shard) == nil || s.Placement.Request.State != state })
-				slices.SortFunc(shards, func(a, b Shard) int { return slices.Compare(moveKey(a.Shard), moveKey(b.Shard)) })
+				shards = slices.DeleteFunc(AllShards(n), func(s Shard) bool { return moveKey(s.Shard) == "" || s.Placement.Request.State != state })
+				slices.SortFunc(shards, func(a, b Shard) int { return strings.Compare(moveKey(a.Shard), moveKey(b.Shard)) })
 			}
 			if len(shards) > 1 {
 				remaining[n.Id] = shards[1:]
@@ -69,12 +70,12 @@ func (r reader) MovingShards() iter.Seq[Shard] {
 }
 
 // moveKey is a shard's key in indexMove.
-func moveKey(s placement.Shard) []byte {
+func moveKey(s placement.Shard) string {
 	r := s.Placement.GetRequest()
 	if r == nil || !s.IsActive() {
-		return nil
+		return ""
 	}
-	return slices.Concat([]byte{byte(r.State)}, idKey(r.Revision), idKey(uint64(s.ID)))
+	return string([]byte{byte(r.State)}) + idKey(r.Revision) + idKey(uint64(s.ID))
 }
 
 func (t *txn) revisionAndTime() placement.Moment {

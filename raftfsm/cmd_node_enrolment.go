@@ -366,7 +366,7 @@ func roleName(r atollpb.NodeRole) string {
 
 // Authority returns the cluster's certificate authority with its key, or nil.
 func (r reader) Authority() *atollpb.CertificateAuthority {
-	return first[*atollpb.CertificateAuthority](r, tableAuthority, indexID, []byte{0})
+	return first[*atollpb.CertificateAuthority](r, tableAuthority, indexID, singletonKey)
 }
 
 // Invite returns the invitation with this id, or nil. The invitation may have expired.

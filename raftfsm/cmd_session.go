@@ -5,8 +5,6 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/hashicorp/go-memdb"
-
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -18,12 +16,6 @@ const (
 	// sessionRecord is the kind of record under which the audit log lists a session's fields.
 	sessionRecord = "session"
 )
-
-func sessionTable() *memdb.TableSchema {
-	return table(tableSessions, map[string]func(*atollpb.SignInSession) ([]byte, bool){
-		indexID: func(s *atollpb.SignInSession) ([]byte, bool) { return []byte(s.Id), true },
-	})
-}
 
 func (r reader) session(id string) *atollpb.SignInSession {
 	return first[*atollpb.SignInSession](r, tableSessions, indexID, id)

@@ -5,8 +5,6 @@ import (
 	"io"
 	"sync/atomic"
 
-	"github.com/hashicorp/go-memdb"
-
 	"github.com/atolldb/atoll/rpc"
 )
 
@@ -14,19 +12,15 @@ import (
 // never block Apply.
 type FSM struct {
 	codec *codec
-	db    *memdb.MemDB
 	state atomic.Pointer[State]
 	feed  *Feed
 }
 
 // New returns an FSM with an empty state.
 func New() (*FSM, error) {
-	db, err := newDB()
-	if err != nil {
-		return nil, fmt.Errorf("make state: %w", err)
-	}
-	f := &FSM{codec: newCodec(), db: db, feed: newFeed()}
-	f.state.Store(&State{reader: newReader(db), counts: countNamespaces(newReader(db))})
+	empty := reader{newDB()}
+	f := &FSM{codec: newCodec(), feed: newFeed()}
+	f.state.Store(&State{reader: empty, counts: countNamespaces(empty)})
 	return f, nil
 }
 
@@ -63,15 +57,13 @@ func (f *FSM) ApplyInTerm(index, term uint64, data []byte) (Outcome, error) {
 		f.state.Store(&next)
 		return Outcome{Refusal: refusal}, nil
 	}
-	t := state.beginTxn(f.db, index, p.TimeMs)
+	t := state.beginTxn(index, p.TimeMs)
 	result, refusal := t.apply(p)
 	if refusal != nil || !t.changed() {
-		t.txn.Abort()
 		f.state.Store(&next)
 		return Outcome{Result: result, Refusal: refusal}, nil
 	}
 	if format := t.Format(); format > rpc.FormatNewest { // a newer release wrote this log
-		t.txn.Abort()
 		return Outcome{}, fmt.Errorf("apply index %d: %w: %w", index, beyond(format), ErrUnknownCommand)
 	}
 	t.extendLineage(state.Cluster(), term, data)
@@ -83,9 +75,8 @@ func (f *FSM) ApplyInTerm(index, term uint64, data []byte) (Outcome, error) {
 	if c, ok := p.Command.(interface{ unaudited() bool }); !ok || !c.unaudited() || len(t.delta.RemovedTokens) > 0 {
 		next.audits = t.appendAuditRecord(state.audits, &p)
 	}
-	t.txn.Commit()
 	next.revision, next.revoked, next.counts = index, t.revoked, t.counts
-	next.reader = newReader(f.db)
+	next.reader = t.commit()
 	f.state.Store(&next)
 	f.feed.append(t.delta)
 	return Outcome{Result: result}, nil
@@ -94,11 +85,10 @@ func (f *FSM) ApplyInTerm(index, term uint64, data []byte) (Outcome, error) {
 // Restore replaces the state with the content of a snapshot. After an error the old state remains. The buffer of recent
 // changes (Feed) is cleared, so its readers must fetch the full metadata.
 func (f *FSM) Restore(r io.Reader) error {
-	db, state, err := readSnapshot(r)
+	state, err := readSnapshot(r)
 	if err != nil {
 		return fmt.Errorf("restore snapshot: %w", err)
 	}
-	f.db = db
 	f.state.Store(state)
 	f.feed.reset(state.revision)
 	return nil

@@ -312,15 +312,15 @@ func TestRequestsAreBounded(t *testing.T) {
 		return &UpdateNamespace{ID: id, Durability: atollpb.Durability(1 + (i+1)%2)}
 	}
 	for i := range RequestsMax + 10 {
-		m.propose(Proposal{Command: toggle(i), RequestID: "r" + string(idKey(uint64(i)))})
+		m.propose(Proposal{Command: toggle(i), RequestID: "r" + idKey(uint64(i))})
 	}
 	if m.State().requests != RequestsMax {
 		t.Fatalf("%d requests are remembered", m.State().requests)
 	}
-	if out := m.propose(Proposal{Command: toggle(0), RequestID: "r" + string(idKey(0))}); out.Result.Repeated {
+	if out := m.propose(Proposal{Command: toggle(0), RequestID: "r" + idKey(0)}); out.Result.Repeated {
 		t.Fatal("the oldest request is still remembered")
 	}
-	if out := m.propose(Proposal{Command: toggle(0), RequestID: "r" + string(idKey(RequestsMax))}); !out.Result.Repeated {
+	if out := m.propose(Proposal{Command: toggle(0), RequestID: "r" + idKey(RequestsMax)}); !out.Result.Repeated {
 		t.Fatal("a newer request is forgotten")
 	}
 }

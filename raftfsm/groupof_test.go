@@ -12,8 +12,7 @@ func TestGroupOf(t *testing.T) {
 	for _, id := range []string{"n1", "n2"} {
 		m.do(register(id))
 	}
-	tx := &txn{reader: reader{txn: m.db.Txn(true)}, index: 100, timeMs: 1, delta: new(atollpb.ViewFrame)}
-	defer tx.txn.Abort()
+	tx := &txn{reader: reader{m.State().db.Fork()}, index: 100, timeMs: 1, delta: new(atollpb.ViewFrame)}
 	tx.putGroup(&atollpb.Group{Id: 2, Primary: "p", PrimaryIncarnation: "i", HistoryId: "h2", Epoch: 9, Replicas: []string{"r", "s"}})
 	for id, want := range map[string]uint32{"n1": 1, "n2": 1, "p": 2, "r": 2, "s": 2, "new": 1} {
 		if g := tx.GroupOfNode(id); g.GetId() != want {

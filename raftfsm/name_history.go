@@ -5,10 +5,10 @@ import (
 	"slices"
 	"strconv"
 
-	"google.golang.org/protobuf/proto"
-
+	"github.com/atolldb/atoll/raftfsm/internal/tables"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/audit"
+	"google.golang.org/protobuf/proto"
 )
 
 // A restore must know which namespace had a name at a past time. The namespaces' records can't tell, because a rename
@@ -101,12 +101,8 @@ func (r reader) oldestNameChange() *NameChange {
 }
 
 func (t *txn) appendNameChange(change *NameChange) {
-	last, err := t.txn.Last(tableNames, indexID)
-	if err != nil {
-		panic(err) // only if the schema lacks the table
-	}
 	rows := 0
-	if last, ok := last.(*NameChange); ok {
+	if last := tables.Last[*NameChange](t.db, tableNames, indexID); last != nil {
 		change.sequence = last.sequence + 1
 		rows = int(change.sequence - t.oldestNameChange().sequence)
 	}

@@ -32,8 +32,7 @@ type Recovery struct {
 //
 // A view can be far larger than a command, so the result must be installed as a Raft snapshot.
 func (s *State) Recover(r Recovery) *State {
-	db := s.base.Snapshot()
-	t := s.beginTxn(db, r.Revision, r.TimeMs)
+	t := s.beginTxn(r.Revision, r.TimeMs)
 	t.before = r.View.Revision
 	for _, note := range r.Notes[:min(len(r.Notes), AuditChangesMax)] {
 		t.details = append(t.details, audit.FieldChange{Record: "cluster", ID: s.Cluster().ClusterId, Field: "recovery", After: note})
@@ -60,8 +59,7 @@ func (s *State) Recover(r Recovery) *State {
 	t.extendGracePeriods(r.GraceUntilMs)
 	t.cancelAllMoves("the metadata was recovered from another node")
 	audits := t.appendAuditRecord(s.audits, &Proposal{Command: recoverMetadata{}, TimeMs: r.TimeMs, Actor: r.Actor, Source: r.Source})
-	t.txn.Commit()
-	return &State{reader: newReader(db), revision: r.Revision, applied: r.Revision, audits: audits, revoked: t.revoked, counts: t.counts}
+	return &State{reader: t.commit(), revision: r.Revision, applied: r.Revision, audits: audits, revoked: t.revoked, counts: t.counts}
 }
 
 // recoverMetadata names a recovery in the audit log. It is never encoded or applied.
@@ -84,7 +82,7 @@ func (t *txn) recoverRevokedHashes(r Recovery) {
 	inUse := map[string]bool{}
 	for _, token := range r.View.Tokens {
 		inUse[string(token.Hash)] = true
-		if old := first[*revoked](t.reader, tableRevoked, indexID, token.Hash); old != nil {
+		if old := first[*revoked](t.reader, tableRevoked, indexID, string(token.Hash)); old != nil {
 			t.delete(tableRevoked, old)
 			t.revoked--
 		}
@@ -98,7 +96,7 @@ func (t *txn) recoverRevokedHashes(r Recovery) {
 
 // IsRevokedSince reports whether a token with this hash is remembered as removed after a revision.
 func (r reader) IsRevokedSince(hash []byte, revision uint64) bool {
-	old := first[*revoked](r, tableRevoked, indexID, hash)
+	old := first[*revoked](r, tableRevoked, indexID, string(hash))
 	return old != nil && old.revision > revision
 }
 

@@ -58,7 +58,7 @@ func (t *txn) recordRevokedHash(token *atollpb.Token, deleted bool) {
 // checkTokenRestorable checks that a token may be restored from its hash. It refuses a token that is remembered as individually
 // revoked, and a token that still exists, even if it has expired.
 func (t *txn) checkTokenRestorable(n NewToken) *Error {
-	if r := first[*revoked](t.reader, tableRevoked, indexID, n.Hash); r != nil && !r.deleted {
+	if r := first[*revoked](t.reader, tableRevoked, indexID, string(n.Hash)); r != nil && !r.deleted {
 		return refuse(CodePrecondition, "hash", "token %q was revoked, and can't be recreated from its hash", n.ID)
 	}
 	if old := t.TokenByHash(n.Hash); old != nil { // createToken would replace an expired token
@@ -71,7 +71,7 @@ func (t *txn) checkTokenRestorable(n NewToken) *Error {
 // revoked tokens. A revoked secret may be reused by the namespace that had it. If that namespace was deleted, a new
 // namespace of the same name may reuse the secret, because it counts as a deliberate re-creation.
 func (t *txn) reclaimRevokedHash(hash []byte, namespace *atollpb.Namespace) bool {
-	r := first[*revoked](t.reader, tableRevoked, indexID, hash)
+	r := first[*revoked](t.reader, tableRevoked, indexID, string(hash))
 	if r == nil {
 		return true
 	}

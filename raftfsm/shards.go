@@ -6,11 +6,11 @@ import (
 	"iter"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/atolldb/atoll/internal/hashslot"
 	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/raftfsm/internal/tables"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"google.golang.org/protobuf/proto"
 )
 
 // Shard is a shard together with the record of its namespace.
@@ -64,7 +64,7 @@ func OwnerGroupIDs(n *atollpb.Namespace) []uint32 {
 func (r reader) Shard(id placement.ShardID) Shard {
 	n := r.Namespace(uint64(id))
 	if n == nil {
-		n = first[*atollpb.Namespace](r, tableNamespaces, indexShard, uint64(id))
+		n = first[*atollpb.Namespace](r, tableNamespaces, indexShard, idKey(uint64(id)))
 	}
 	s, _ := placement.FindShard(n, id)
 	return Shard{s, n}
@@ -75,31 +75,22 @@ func (r reader) ShardedNamespaces() iter.Seq[*atollpb.Namespace] {
 	return all[*atollpb.Namespace](r, tableNamespaces, indexSharded)
 }
 
-// shardIndex is a memdb index of namespaces with a key for each shard. The function returns nil to leave a shard out.
-type shardIndex struct {
-	keyIndex[*atollpb.Namespace]
-	shardKey func(placement.Shard) []byte
-}
-
-// FromObject implements memdb.MultiIndexer.
-func (x shardIndex) FromObject(obj any) (bool, [][]byte, error) {
-	n, ok := obj.(*atollpb.Namespace)
-	if !ok {
-		return false, nil, fmt.Errorf("record of type %T", obj)
-	}
-	var keys [][]byte
-	for _, s := range placement.AllShards(n) {
-		if key := x.shardKey(s); key != nil {
-			keys = append(keys, key)
+// shardIndex describes an index of namespaces with a key for each shard. shardKey returns "" to leave a shard out.
+func shardIndex(name string, shardKey func(placement.Shard) string) tables.Index {
+	return multiIndex(name, func(n *atollpb.Namespace) (keys []string) {
+		for _, s := range placement.AllShards(n) {
+			if key := shardKey(s); key != "" {
+				keys = append(keys, key)
+			}
 		}
-	}
-	return len(keys) > 0, keys, nil
+		return keys
+	})
 }
 
 // shardIDKey is a shard's key in indexShard.
-func shardIDKey(s placement.Shard) []byte {
+func shardIDKey(s placement.Shard) string {
 	if s.IsRoot() {
-		return nil
+		return ""
 	}
 	return idKey(uint64(s.ID))
 }

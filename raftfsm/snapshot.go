@@ -11,12 +11,11 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/hashicorp/go-memdb"
-	"google.golang.org/protobuf/proto"
-
+	"github.com/atolldb/atoll/raftfsm/internal/tables"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/audit"
+	"google.golang.org/protobuf/proto"
 )
 
 // A snapshot consists of a header (magic, format), records (type byte, varint length, payload) ordered by type and then
@@ -157,54 +156,48 @@ type snapshotReader struct {
 	one   [1]byte
 }
 
-// readSnapshot builds a new in-memory database from a snapshot. It returns the database only if all records are valid.
-func readSnapshot(in io.Reader) (*memdb.MemDB, *State, error) {
+// readSnapshot builds a new state from a snapshot. It returns the state only if all records are valid.
+func readSnapshot(in io.Reader) (*State, error) {
 	r := &snapshotReader{r: bufio.NewReaderSize(in, 256<<10), sum: crc32.New(crc32.MakeTable(crc32.Castagnoli))}
 	head := make([]byte, len(snapshotMagic)+4)
 	if err := r.readFull(head); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	if string(head[:len(snapshotMagic)]) != snapshotMagic {
-		return nil, nil, ErrSnapshotFormat
+		return nil, ErrSnapshotFormat
 	}
 	if format := binary.LittleEndian.Uint32(head[len(snapshotMagic):]); format < 1 || format > 1+rpc.FormatNewest {
-		return nil, nil, fmt.Errorf("%w: format %d, this version knows formats up to %d", ErrSnapshotFormat, format, 1+rpc.FormatNewest)
+		return nil, fmt.Errorf("%w: format %d, this version knows formats up to %d", ErrSnapshotFormat, format, 1+rpc.FormatNewest)
 	}
-	db, err := newDB()
-	if err != nil {
-		return nil, nil, err
-	}
-	txn := db.Txn(true)
-	defer txn.Abort() // without effect after Commit
+	db := newDB().Fork()
 	state := &State{}
 	last := byte(0)
 	for {
 		kind, payload, err := r.readRecord()
 		if err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 		if kind == recordEnd {
 			break
 		}
 		if kind < last || (last == 0) != (kind == recordHeader) {
-			return nil, nil, fmt.Errorf("record type %d after %d: %w", kind, last, ErrSnapshotCorrupt)
+			return nil, fmt.Errorf("record type %d after %d: %w", kind, last, ErrSnapshotCorrupt)
 		}
 		last = kind
-		if err := state.loadRecord(txn, kind, payload); err != nil {
-			return nil, nil, fmt.Errorf("record %d of type %d: %w: %w", r.count, kind, err, ErrSnapshotCorrupt)
+		if err := state.loadRecord(db, kind, payload); err != nil {
+			return nil, fmt.Errorf("record %d of type %d: %w: %w", r.count, kind, err, ErrSnapshotCorrupt)
 		}
 	}
 	if last == 0 {
-		return nil, nil, fmt.Errorf("no header record: %w", ErrSnapshotCorrupt)
+		return nil, fmt.Errorf("no header record: %w", ErrSnapshotCorrupt)
 	}
-	txn.Commit()
-	state.reader = newReader(db)
+	state.reader = reader{db.Freeze()}
 	state.counts = countNamespaces(state.reader)
-	return db, state, nil
+	return state, nil
 }
 
 // loadRecord puts one record into the database.
-func (s *State) loadRecord(txn *memdb.Txn, kind byte, payload []byte) error {
+func (s *State) loadRecord(db *tables.DB, kind byte, payload []byte) error {
 	switch kind {
 	case recordHeader:
 		var h snapshotHeader
@@ -212,59 +205,64 @@ func (s *State) loadRecord(txn *memdb.Txn, kind byte, payload []byte) error {
 		s.revision, s.applied = h.revision, h.applied
 		return err
 	case recordCluster:
-		return loadMessage(txn, tableCluster, payload, &atollpb.ClusterInfo{})
+		return loadMessage(db, tableCluster, payload, &atollpb.ClusterInfo{})
 	case recordNamespace:
-		return loadMessage(txn, tableNamespaces, payload, &atollpb.Namespace{})
+		return loadMessage(db, tableNamespaces, payload, &atollpb.Namespace{})
 	case recordToken:
-		return loadMessage(txn, tableTokens, payload, &atollpb.Token{})
+		return loadMessage(db, tableTokens, payload, &atollpb.Token{})
 	case recordNode:
-		return loadMessage(txn, tableNodes, payload, &atollpb.Node{})
+		return loadMessage(db, tableNodes, payload, &atollpb.Node{})
 	case recordGroup:
-		return loadMessage(txn, tableGroups, payload, &atollpb.Group{})
+		return loadMessage(db, tableGroups, payload, &atollpb.Group{})
 	case recordRequest:
 		r := &request{}
 		if err := decodeOwn(payload, r); err != nil {
 			return err
 		}
 		s.requests++
-		return txn.Insert(tableRequests, r)
+		db.Put(tableRequests, r)
+		return nil
 	case recordAuthority:
-		return loadMessage(txn, tableAuthority, payload, &atollpb.CertificateAuthority{})
+		return loadMessage(db, tableAuthority, payload, &atollpb.CertificateAuthority{})
 	case recordInvite:
-		return loadMessage(txn, tableInvites, payload, &atollpb.Invite{})
+		return loadMessage(db, tableInvites, payload, &atollpb.Invite{})
 	case recordKey:
-		return loadMessage(txn, tableKeys, payload, &atollpb.NodeKey{})
+		return loadMessage(db, tableKeys, payload, &atollpb.NodeKey{})
 	case recordSession:
-		return loadMessage(txn, tableSessions, payload, &atollpb.SignInSession{})
+		return loadMessage(db, tableSessions, payload, &atollpb.SignInSession{})
 	case recordAudit:
 		r := auditRow{&audit.Record{}}
 		if err := decodeOwn(payload, r); err != nil {
 			return err
 		}
 		s.audits++
-		return txn.Insert(tableAudit, r.Record)
+		db.Put(tableAudit, r.Record)
+		return nil
 	case recordName:
 		change := &NameChange{}
 		if err := decodeOwn(payload, change); err != nil {
 			return err
 		}
-		return txn.Insert(tableNames, change)
+		db.Put(tableNames, change)
+		return nil
 	case recordRevoked:
 		r := &revoked{}
 		if err := decodeOwn(payload, r); err != nil {
 			return err
 		}
 		s.revoked++
-		return txn.Insert(tableRevoked, r)
+		db.Put(tableRevoked, r)
+		return nil
 	}
 	return errors.New("unknown type")
 }
 
-func loadMessage(txn *memdb.Txn, table string, payload []byte, m proto.Message) error {
+func loadMessage(db *tables.DB, table string, payload []byte, m proto.Message) error {
 	if err := proto.Unmarshal(payload, m); err != nil {
 		return err
 	}
-	return txn.Insert(table, m)
+	db.Put(table, m)
+	return nil
 }
 
 func decodeOwn(payload []byte, r interface{ encodeOrDecode(*fields) }) error {

@@ -4,8 +4,7 @@ import (
 	"errors"
 	"iter"
 
-	"github.com/hashicorp/go-memdb"
-
+	"github.com/atolldb/atoll/raftfsm/internal/tables"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -30,12 +29,8 @@ func (s *State) AppliedIndex() uint64 { return s.applied }
 
 // reader implements the read-only queries on the metadata. Both State and txn embed it.
 type reader struct {
-	txn  *memdb.Txn
-	base *memdb.MemDB // The memdb snapshot that DryRun copies for a dry run. It is set only in a State.
+	db *tables.DB // Frozen in a State, and writable in a txn.
 }
-
-// newReader returns a reader of a snapshot of db.
-func newReader(db *memdb.MemDB) reader { return reader{db.Txn(false), db.Snapshot()} }
 
 // DryRun is a dry run. It returns the result and the new state that c would produce if it were applied next, at timeMs
 // (Unix milliseconds). s is not changed. If the command is refused, the returned state is nil.
@@ -47,9 +42,7 @@ func (s *State) DryRun(c Command, timeMs int64) (Result, *State, *Error) {
 		refusal, _ := errors.AsType[*Error](err)
 		return Result{}, nil, refusal
 	}
-	db := s.base.Snapshot()
-	t := s.beginTxn(db, s.applied+1, timeMs)
-	defer t.txn.Abort() // without effect after Commit
+	t := s.beginTxn(s.applied+1, timeMs)
 	result, refusal := t.apply(Proposal{Command: c})
 	if refusal != nil {
 		return Result{}, nil, refusal
@@ -59,60 +52,28 @@ func (s *State) DryRun(c Command, timeMs int64) (Result, *State, *Error) {
 	if next.applied = t.index; t.changed() {
 		next.revision = t.index
 	}
-	t.txn.Commit()
-	next.reader = newReader(db)
+	next.reader = t.commit()
 	return result, &next, nil
 }
 
-// first returns the record under a key of a unique index, or the zero T.
-func first[T any](r reader, table, index string, key any) T {
-	obj, err := r.txn.First(table, index, key)
-	if err != nil {
-		panic(err) // only if the schema lacks the table or index
-	}
-	record, _ := obj.(T)
-	return record
+// first returns the record under a key of an index, or the zero T.
+func first[T any](r reader, table, index, key string) T {
+	return tables.Get[T](r.db, table, index, key)
 }
 
-// all iterates in index order over the records that match key, or over all records if no key is given.
-func all[T any](r reader, table, index string, key ...any) iter.Seq[T] {
-	return func(yield func(T) bool) {
-		rows, err := r.txn.Get(table, index, key...)
-		if err != nil {
-			panic(err)
-		}
-		for obj := rows.Next(); obj != nil; obj = rows.Next() {
-			if record, ok := obj.(T); ok && !yield(record) {
-				return
-			}
-		}
-	}
-}
-
-// above iterates in index order over the records whose key is greater than after. key returns a record's key in the
-// index.
-func above[T any, K comparable](r reader, table, index string, after K, key func(T) K) iter.Seq[T] {
-	return func(yield func(T) bool) {
-		rows, err := r.txn.LowerBound(table, index, after)
-		if err != nil {
-			panic(err)
-		}
-		for obj := rows.Next(); obj != nil; obj = rows.Next() {
-			if record, ok := obj.(T); ok && key(record) != after && !yield(record) {
-				return
-			}
-		}
-	}
+// all iterates over the records of an index, in its order.
+func all[T any](r reader, table, index string) iter.Seq[T] {
+	return tables.WithPrefix[T](r.db, table, index, "")
 }
 
 // Cluster returns the cluster's record, or nil before it is initialised.
 func (r reader) Cluster() *atollpb.ClusterInfo {
-	return first[*atollpb.ClusterInfo](r, tableCluster, indexID, []byte{0})
+	return first[*atollpb.ClusterInfo](r, tableCluster, indexID, singletonKey)
 }
 
 // Namespace returns the namespace with this id, or nil. The namespace may be a deleted one.
 func (r reader) Namespace(id uint64) *atollpb.Namespace {
-	return first[*atollpb.Namespace](r, tableNamespaces, indexID, id)
+	return first[*atollpb.Namespace](r, tableNamespaces, indexID, idKey(id))
 }
 
 // NamespaceByName returns the active namespace with this name, or nil.
@@ -123,7 +84,7 @@ func (r reader) NamespaceByName(name string) *atollpb.Namespace {
 // Namespaces iterates in name order over the active namespaces whose names sort after the argument. An empty argument
 // selects all of them.
 func (r reader) Namespaces(after string) iter.Seq[*atollpb.Namespace] {
-	return above(r, tableNamespaces, indexName, after, (*atollpb.Namespace).GetName)
+	return tables.Above[*atollpb.Namespace](r.db, tableNamespaces, indexName, after)
 }
 
 // AllNamespaces iterates in id order over all namespaces, including deleted ones.
@@ -134,7 +95,7 @@ func (r reader) AllNamespaces() iter.Seq[*atollpb.Namespace] {
 // NamespacesInGracePeriod iterates in id order over the deleted namespaces that can still be undeleted. It skips ids up to and
 // including after.
 func (r reader) NamespacesInGracePeriod(after uint64) iter.Seq[*atollpb.Namespace] {
-	return above(r, tableNamespaces, indexGrace, after, (*atollpb.Namespace).GetId)
+	return tables.Above[*atollpb.Namespace](r.db, tableNamespaces, indexGrace, idKey(after))
 }
 
 // NamespacesByPurgeTime iterates over the deleted namespaces that can still be undeleted, earliest purge time first.
@@ -148,7 +109,7 @@ func (r reader) DeletedNamespaces(after uint64) iter.Seq[*atollpb.Namespace] {
 	return func(yield func(*atollpb.Namespace) bool) {
 		grace, stopGrace := iter.Pull(r.NamespacesInGracePeriod(after))
 		defer stopGrace()
-		dead, stopDead := iter.Pull(above(r, tableNamespaces, indexDeleted, after, (*atollpb.Namespace).GetId))
+		dead, stopDead := iter.Pull(tables.Above[*atollpb.Namespace](r.db, tableNamespaces, indexDeleted, idKey(after)))
 		defer stopDead()
 		g, inGrace := grace()
 		d, isDead := dead()
@@ -181,12 +142,12 @@ func (r reader) Token(id string) *atollpb.Token {
 
 // TokenByHash returns the token whose secret has this hash, or nil. It doesn't look at expiry.
 func (r reader) TokenByHash(hash []byte) *atollpb.Token {
-	return first[*atollpb.Token](r, tableTokens, indexHash, hash)
+	return first[*atollpb.Token](r, tableTokens, indexHash, string(hash))
 }
 
 // Tokens iterates over a namespace's tokens by id.
 func (r reader) Tokens(namespaceID uint64) iter.Seq[*atollpb.Token] {
-	return all[*atollpb.Token](r, tableTokens, indexNamespace, namespaceID)
+	return tables.WithPrefix[*atollpb.Token](r.db, tableTokens, indexNamespace, idKey(namespaceID))
 }
 
 // AllTokens iterates over every token by id.
@@ -196,7 +157,7 @@ func (r reader) AllTokens() iter.Seq[*atollpb.Token] {
 
 // TokensAfter iterates, by id, over all tokens whose id is greater than after.
 func (r reader) TokensAfter(after string) iter.Seq[*atollpb.Token] {
-	return above(r, tableTokens, indexID, after, (*atollpb.Token).GetId)
+	return tables.Above[*atollpb.Token](r.db, tableTokens, indexID, after)
 }
 
 // Node returns the data node with this id, or nil.
@@ -211,7 +172,7 @@ func (r reader) Nodes() iter.Seq[*atollpb.Node] {
 
 // Group returns the replication group with this id, or nil.
 func (r reader) Group(id uint32) *atollpb.Group {
-	return first[*atollpb.Group](r, tableGroups, indexID, uint64(id))
+	return first[*atollpb.Group](r, tableGroups, indexID, idKey(uint64(id)))
 }
 
 // GroupOfNode returns the group of a data node. For a node that is in no group, it returns the first group.

@@ -63,7 +63,7 @@ func (t *txn) originOfNewToken(n NewToken) *atollpb.TokenOrigin {
 		origin = clone(t.creator)
 	}
 	var former *atollpb.TokenOrigin
-	if r := first[*revoked](t.reader, tableRevoked, indexID, n.Hash); r != nil {
+	if r := first[*revoked](t.reader, tableRevoked, indexID, string(n.Hash)); r != nil {
 		former = r.origin
 	}
 	if former.GetIncomplete() || former == nil && n.fromHash {

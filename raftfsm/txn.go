@@ -4,16 +4,14 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/hashicorp/go-memdb"
-	"google.golang.org/protobuf/proto"
-
 	"github.com/atolldb/atoll/internal/person"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/audit"
+	"google.golang.org/protobuf/proto"
 )
 
 // txn is the transaction in which one command is applied. It also collects the command's writes in a delta, which is
-// streamed to the data nodes. If the command is refused, the transaction is aborted, so a command may write first and
+// streamed to the data nodes. If the command is refused, the transaction is discarded, so a command may write first and
 // refuse later.
 type txn struct {
 	reader
@@ -33,10 +31,10 @@ type txn struct {
 	authorizedBy string // Proposal.TokenID
 }
 
-// beginTxn starts the transaction of the command at a log index. db must hold the state s.
-func (s *State) beginTxn(db *memdb.MemDB, index uint64, timeMs int64) *txn {
+// beginTxn starts the transaction of the command at a log index. It works on a copy of s.
+func (s *State) beginTxn(index uint64, timeMs int64) *txn {
 	return &txn{
-		reader: reader{txn: db.Txn(true)}, index: index, timeMs: timeMs, before: s.revision, revoked: s.revoked, counts: s.counts,
+		reader: reader{s.db.Fork()}, index: index, timeMs: timeMs, before: s.revision, revoked: s.revoked, counts: s.counts,
 		delta: &atollpb.ViewFrame{FromRevision: s.revision, Revision: index, Last: true},
 	}
 }
@@ -74,17 +72,12 @@ func (t *txn) result() Result {
 	return Result{Revision: t.before}
 }
 
-func (t *txn) insert(table string, record any) {
-	if err := t.txn.Insert(table, record); err != nil {
-		panic(err) // a record without an id, or a table that the schema lacks
-	}
-}
+func (t *txn) insert(table string, record any) { t.db.Put(table, record) }
 
-func (t *txn) delete(table string, record any) {
-	if err := t.txn.Delete(table, record); err != nil {
-		panic(err) // can't happen: this transaction has just read the record
-	}
-}
+func (t *txn) delete(table string, record any) { t.db.Delete(table, record) }
+
+// commit ends the transaction, and returns the reader for the new State.
+func (t *txn) commit() reader { return reader{t.db.Freeze()} }
 
 // insertBounded adds a record to a table of n records, and returns the table's new size. If the table already had nMax
 // records, it drops the first one in the order of index.

@@ -40,7 +40,8 @@ var layers = []layer{
 	{"internal/sampletest", []string{"rpc/seedtest"}},
 	{"internal/...", nil},
 	{"rpc/...", []string{"rpc/..."}},
-	{"raftfsm", []string{"rpc/..."}},
+	{"raftfsm/internal/tables", nil},
+	{"raftfsm", []string{"rpc/...", "raftfsm/internal/tables"}},
 
 	{"metadata/consensus", []string{"raftfsm", "rpc/..."}},
 	{"metadata/watch", []string{"raftfsm", "rpc/...", "metadata/consensus"}},
