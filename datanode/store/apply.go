@@ -68,13 +68,8 @@ func (s *Store) apply(e *replog.Entry, rec []byte, in *writeBuffer) error {
 	st.Epoch, st.Index = e.Epoch, e.Index
 	st.MinRevision = max(st.MinRevision, e.MinRevision)
 	st.Versions = max(st.Versions, e.Versions)
-	switch e.Kind {
-	case replog.KindEpoch:
+	if e.Kind == replog.KindEpoch {
 		st.History = string(e.Note)
-	case replog.KindPurge:
-		s.forgetNamespace(e.Subject)
-		s.Namespace(e.Subject).copy.Store(nil)
-		s.copies.Delete(e.Subject)
 	}
 	storeMax(&s.versions, st.Versions)
 	s.applied.Store(&st)
@@ -107,6 +102,7 @@ func (s *Store) applyDelta(d *replog.Delta, index uint64) {
 		ks.scheduleSweep(0)
 		s.sweeper.trigger()
 	}
+	ks.ns.markChanged()
 	if !ks.dirty {
 		ks.dirty = true
 		s.applier.dirty = append(s.applier.dirty, ks)
@@ -194,6 +190,7 @@ func (a *applyState) takeFlushMetadataBatch(st *Applied) []byte {
 			b = appendRecord(b, byte(pebble.InternalKeyKindSet), key, row)
 		}
 	}
+	clear(a.dirty)
 	a.dirty = a.dirty[:0]
 	b = appendRecord(b, byte(pebble.InternalKeyKindSet), systemRow(sysPosition), encodePosition(st))
 	binary.LittleEndian.PutUint32(b[8:], count)

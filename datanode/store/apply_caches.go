@@ -190,7 +190,7 @@ func (s *Store) observeSystemRow(k rowKey, value []byte, set bool) {
 	case k.kind == sysCopy && set:
 		s.Namespace(ns).observeCopyState(value)
 	case k.kind == sysPurged && set:
-		s.Namespace(ns).purged.Store(true)
+		s.observePurge(ns)
 		s.queueNamespaceReclaim(ns)
 	case !ok:
 	case k.kind == sysMapping && set:
@@ -201,5 +201,8 @@ func (s *Store) observeSystemRow(k rowKey, value []byte, set bool) {
 		}
 	case k.kind == sysDropped:
 		s.Namespace(ns).observeDroppedKeyspace(n, value, set)
+	}
+	if changed := s.namespaces.find(ns); changed != nil {
+		changed.markChanged()
 	}
 }

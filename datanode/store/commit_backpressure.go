@@ -51,8 +51,8 @@ func (b *backpressure) mustWait() bool { return b.queued.Load() >= queueBytesMax
 // reserve waits until there is room for a transaction whose commands have this many bytes. The queue always drains, also
 // while the store closes.
 func (b *backpressure) reserve(ns *Namespace, bytes int) reservation {
-	ns.queueTurn <- struct{}{}
-	defer func() { <-ns.queueTurn }()
+	ns.queueTurn.slots(oneSlot) <- struct{}{}
+	defer ns.queueTurn.release()
 	b.turn <- struct{}{}
 	defer func() { <-b.turn }()
 	for b.queued.Load()+b.reserved.Load() >= queueBytesMax {

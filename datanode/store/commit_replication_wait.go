@@ -128,8 +128,9 @@ func (tx *Tx) recordReplicatedWrite() {
 		n.lastExclusiveWrite = tx.index
 		return
 	}
+	stripes := n.useStripes()
 	for _, h := range tx.opts.Hashes {
-		n.stripes[h].lastWrite = tx.index
+		stripes[h].lastWrite = tx.index
 	}
 }
 
@@ -144,8 +145,9 @@ func (tx *Tx) readDependency() uint64 {
 	if tx.opts.Exclusive || tx.opts.Walks {
 		return max(seen, n.lastWrite.Load())
 	}
+	stripes := n.useStripes()
 	for _, h := range tx.opts.Hashes {
-		seen = max(seen, n.stripes[h].lastWrite)
+		seen = max(seen, stripes[h].lastWrite)
 	}
 	return seen
 }

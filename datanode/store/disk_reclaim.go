@@ -198,7 +198,7 @@ func (s *Store) compactEmptiedKeyspaces(ctx context.Context) error {
 		return nil
 	}
 	var list []*keyspace
-	s.namespaces.Range(func(_, n any) bool {
+	s.namespaces.byID.Range(func(_, n any) bool {
 		for _, ks := range n.(*Namespace).keyspaces() {
 			if left, gone := ks.bytes.Load(), ks.removed.Load(); gone >= max(least, left) && uint64(left) < s.disk.free.Load()/2 {
 				list = append(list, ks)

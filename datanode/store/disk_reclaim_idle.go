@@ -32,7 +32,7 @@ func (s *Store) idleReclaimLoop(ctx context.Context) {
 		}
 		if retry.Sleep(ctx, idleTime); idle() && s.buffers.load()[0].number == buffer {
 			began := time.Now()
-			s.namespaces.Range(func(_, n any) bool {
+			s.namespaces.byID.Range(func(_, n any) bool {
 				for _, ks := range n.(*Namespace).keyspaces() {
 					s.backOffReclaim(ctx, s.compactWhileIdle(ctx, ks, idle))
 				}

@@ -133,9 +133,10 @@ func (n *Namespace) partitionUnlockedVictims(victims []evict.Victim) []evict.Vic
 		return nil
 	}
 	defer n.gate.RUnlock()
+	stripes := n.useStripes()
 	free := 0
 	for i, v := range victims {
-		if m := &n.stripes[HashKey(v.DB, v.Name)&uint64(len(n.stripes)-1)]; m.TryLock() {
+		if m := &stripes[HashKey(v.DB, v.Name)&uint64(len(stripes)-1)]; m.TryLock() {
 			m.Unlock()
 			victims[free], victims[i] = v, victims[free]
 			free++

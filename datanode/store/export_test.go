@@ -115,7 +115,7 @@ func (s *Store) Verify() error {
 	if err != nil {
 		return err
 	}
-	s.namespaces.Range(func(_, v any) bool {
+	s.namespaces.byID.Range(func(_, v any) bool {
 		for _, ks := range v.(*Namespace).keyspaces() {
 			a := found[space{ks.ns.id, ks.number}]
 			delete(found, space{ks.ns.id, ks.number})

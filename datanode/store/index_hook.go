@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/atolldb/atoll/datanode/store/internal/duequeue"
 )
 
 // Indexer connects the search indexes to the store.
@@ -50,9 +52,11 @@ type keyspaceIndexes struct {
 	dropped   atomic.Int64            // Above 0 if rows of a dropped index may still count (deleteDroppedIndexRows).
 	expiry    expiryFloor
 
-	job     sync.Mutex  // Held during Indexer.Maintain.
-	retryAt time.Time   // When the job may run again after an error. Guarded by job.
-	queued  atomic.Bool // The keyspace is in indexing.queue.
+	job     sync.Mutex // Held during Indexer.Maintain.
+	retryAt time.Time  // When the job may run again after an error. Guarded by job.
+
+	queued       duequeue.Entry[*keyspace] // In indexing.queue.
+	waitingSince time.Duration             // When its steps began to return Waiting, or 0. Only indexing.run accesses it.
 }
 
 // searchState says whether the search indexes reflect a transaction's changes to a key.

@@ -1,12 +1,13 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
-	"sync"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/store/internal/duequeue"
 	"github.com/atolldb/atoll/datanode/store/internal/listcache"
 )
 
@@ -24,6 +25,8 @@ const (
 const (
 	// indexJobEvery is how long the background work rests when no database has a backlog.
 	indexJobEvery = 100 * time.Millisecond
+	// A database that is Waiting is tried again after a tenth of the time that it has waited, but at least this often.
+	indexWaitMax = 10 * time.Second
 	// catchUpTimeMax is how long a write may wait for background work that is Behind.
 	catchUpTimeMax = time.Second
 )
@@ -37,11 +40,13 @@ type indexing struct {
 	none  Catalog // Always nil. Keyspaces without an index point to it.
 	lists *listcache.Cache
 
-	mu    sync.Mutex
-	queue []*keyspace // The keyspaces that may have background work. A replica collects them until it is promoted.
+	// queue has the keyspaces that may have background work, by the time since opened. A replica collects them until it is promoted.
+	queue  duequeue.Queue[*keyspace]
+	opened time.Time
 }
 
 func (x *indexing) init(s *Store) {
+	x.opened = time.Now()
 	blocks := s.opts.BlockCache // A cached list replaces reads of blocks, so it takes their memory.
 	x.store, x.lists = s, listcache.New(int(blocks.MaxSize()/2), blocks.Reserve)
 }
@@ -56,30 +61,10 @@ func (x *indexing) observeRow(ks *keyspace, kind byte, key []byte, index uint64)
 	x.enqueue(ks)
 }
 
-func (x *indexing) enqueue(ks *keyspace) {
-	if !ks.indexes.queued.Load() && !ks.indexes.queued.Swap(true) {
-		x.mu.Lock()
-		defer x.mu.Unlock()
-		x.queue = append(x.queue, ks)
-	}
-}
-
-func (x *indexing) takeQueue() (queue []*keyspace) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	queue, x.queue = x.queue, nil
-	return queue
-}
+func (x *indexing) enqueue(ks *keyspace) { x.queue.Schedule(&ks.indexes.queued, 0) }
 
 // run does the indexes' background work until ctx ends. Databases take turns, with one step each.
 func (x *indexing) run(ctx context.Context) {
-	for n := range x.store.allNamespaces { // Only their rows tell which keyspaces had work left before the store was opened.
-		for _, ks := range n.keyspaces() {
-			if ks.bytes.Load() > 0 && ks.number != functionsDB {
-				x.enqueue(ks)
-			}
-		}
-	}
 	work, tx := time.NewTimer(indexJobEvery), new(Tx)
 	defer work.Stop()
 	for {
@@ -96,31 +81,63 @@ func (x *indexing) run(ctx context.Context) {
 	}
 }
 
-// round gives each queued keyspace one step, and returns the largest backlog.
+// round gives each keyspace that is due one step, and returns the largest backlog.
 func (x *indexing) round(ctx context.Context, tx *Tx) (largest Backlog) {
-	for _, ks := range x.takeQueue() {
-		ks.indexes.queued.Store(false)
-		if x.store.opts.Indexer == nil || ks.dropped.Load() || ks.ns.findKeyspace(ks.number) != ks || ctx.Err() != nil {
+	if x.store.opts.Indexer == nil || x.store.Role() != Primary {
+		return Idle
+	}
+	now := time.Since(x.opened)
+	for _, ks := range x.queue.TakeDue(int64(now)) {
+		if ctx.Err() != nil {
+			return Idle
+		}
+		if !ks.takesIndexWork() {
+			ks.ns.indexesBehind.CompareAndSwap(ks, nil)
 			continue
 		}
-		backlog := Waiting
-		if x.store.Role() == Primary {
-			in := x.store.Enter()
-			if in == nil {
-				return Idle
-			}
-			if ks.indexes.job.TryLock() { // Waiting for this namespace's writers would delay the work of all others.
-				backlog = x.step(tx, ks)
-				ks.indexes.job.Unlock()
-			}
-			in.Leave()
-			x.store.opts.Yield()
-		}
-		if largest = max(largest, backlog); backlog != Idle {
-			x.enqueue(ks)
-		}
+		backlog := x.tryStep(tx, ks)
+		x.reschedule(ks, backlog, now)
+		largest = max(largest, backlog)
+		x.store.opts.Yield()
 	}
 	return largest
+}
+
+// takesIndexWork reports whether the keyspace belongs to a writable database. scheduleBackgroundWork is called when it does again.
+func (ks *keyspace) takesIndexWork() bool {
+	if ks.isRemoved() || ks.dropped.Load() || ks.detached.Load() != nil {
+		return false
+	}
+	return ks.ns.CopyState().CheckWritable() == nil
+}
+
+// tryStep is step for a caller that holds no locks.
+func (x *indexing) tryStep(tx *Tx, ks *keyspace) Backlog {
+	in := x.store.Enter()
+	if in == nil {
+		return Idle
+	}
+	defer in.Leave()
+	// Waiting for this namespace's writers would delay the work of all others.
+	if x.store.Role() != Primary || !ks.indexes.job.TryLock() {
+		return Waiting
+	}
+	defer ks.indexes.job.Unlock()
+	return x.step(tx, ks)
+}
+
+// reschedule queues a keyspace again after a step, unless its work is done.
+func (x *indexing) reschedule(ks *keyspace, backlog Backlog, now time.Duration) {
+	state := &ks.indexes
+	if backlog == Waiting {
+		state.waitingSince = cmp.Or(state.waitingSince, now)
+		x.queue.Schedule(&state.queued, int64(now+min((now-state.waitingSince)/10, indexWaitMax)))
+		return
+	}
+	state.waitingSince = 0
+	if backlog != Idle {
+		x.enqueue(ks)
+	}
 }
 
 // step calls Indexer.Maintain. The caller must have called Store.Enter, and must hold ks.indexes.job and no other lock.

@@ -97,12 +97,15 @@ func (n *Namespace) observeDroppedKeyspace(number uint64, value []byte, set bool
 	if !set {
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		if ks := n.spaces[number]; ks != nil && n.isMapped(ks) {
+		switch ks := n.spaces[number]; {
+		case ks == nil:
+		case n.isMapped(ks):
 			ks.detached.Store(nil)
-			ks.scheduleSweep(0) // Keys may have expired while no database used the keyspace.
-			return
+			ks.scheduleBackgroundWork() // Keys may have expired while no database used the keyspace.
+		default:
+			ks.cancelBackgroundWork()
+			delete(n.spaces, number)
 		}
-		delete(n.spaces, number)
 		return
 	}
 	ks := n.keyspace(number)
@@ -256,17 +259,14 @@ func (n *Namespace) expireOldestDetached(most int) {
 	}
 }
 
-// detachedBytes returns the total size of the data that belongs to no database but is still retained, after a FLUSHDB
-// or FLUSHALL or during a restore.
-func (s *Store) detachedBytes() (bytes int64) {
-	for n := range s.allNamespaces {
-		n.mu.Lock()
-		for _, ks := range n.spaces {
-			if ks.detached.Load() != nil {
-				bytes += ks.bytes.Load()
-			}
+// detachedBytes returns the size of the namespace's detached keyspaces.
+func (n *Namespace) detachedBytes() (bytes int64) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, ks := range n.spaces {
+		if ks.detached.Load() != nil {
+			bytes += ks.bytes.Load()
 		}
-		n.mu.Unlock()
 	}
 	return bytes
 }
@@ -289,6 +289,9 @@ type earlyExpiry struct {
 // expireDetachedForSpace frees disk space by giving up the data that is retained for undoing FLUSHDB or FLUSHALL,
 // oldest first. lacking is the number of bytes to free. Pebble releases the space some time later.
 func (s *Store) expireDetachedForSpace(lacking int64) {
+	if s.namespaces.totalSize().detachedBytes == 0 {
+		return
+	}
 	now := s.opts.Now().UnixMilli()
 	if now-s.disk.earlyExpiry.at.Load() > sweepRetryDelay.Milliseconds() {
 		s.disk.earlyExpiry.bytes.Store(0)

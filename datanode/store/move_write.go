@@ -125,7 +125,7 @@ func checkBatch(e *replog.Entry, namespace uint64) (count uint32, err error) {
 // can't find one namespace's rows, so the namespace gets new IDs there, and its old rows are evicted like any unused rows.
 func (s *Store) forgetDeletedCopy(n *Namespace) {
 	n.cacheGeneration.Add(1)
-	s.forgetNamespace(n.id)
+	n.forgetData()
 	n.watches.bumpAll()
 	s.ranks.evictPrefix(namespacePrefix(n.id))
 	s.ranges.EvictPrefix(string(namespacePrefix(n.id)))

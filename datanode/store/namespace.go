@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 
 	"github.com/atolldb/atoll/datanode/internal/evict"
+	"github.com/atolldb/atoll/datanode/store/internal/changelist"
+	"github.com/atolldb/atoll/datanode/store/internal/duequeue"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/cespare/xxhash/v2"
 )
@@ -14,9 +16,8 @@ import (
 const Databases = 16
 
 const (
-	// A namespace's keys are hashed to a fixed set of locks, called stripes. A namespace starts with fewStripes locks,
-	// because most of a node's thousands of namespaces are idle. It grows to manyStripes after busyTxCount
-	// transactions.
+	// A namespace's keys are hashed to a fixed set of locks, called stripes. A namespace gets fewStripes locks when
+	// it becomes active, and manyStripes after busyTxCount transactions.
 	fewStripes  = 16
 	manyStripes = 1024
 	busyTxCount = 4096
@@ -26,25 +27,26 @@ const (
 type Namespace struct {
 	id                 uint64
 	store              *Store
-	gate               sync.RWMutex // Held exclusively by a transaction that needs the whole namespace, and shared by all others.
-	stripes            []stripe
-	lastExclusiveWrite uint64        // The last replicated write that may have changed any key. Guarded by gate.
-	lastWrite          atomic.Uint64 // The last replicated write in the namespace. Reads like SCAN wait for its replication.
-	durabilityRaisedAt atomic.Uint64 // The last applied entry at the time the durability level rose to Replicated or above.
-	durability         atomic.Uint32 // The Durability of the namespace's writes.
+	gate               sync.RWMutex              // Held exclusively by a transaction that needs the whole namespace, and shared by all others.
+	stripes            atomic.Pointer[stripeSet] // Nil while the namespace is idle. It is replaced only under the exclusive gate.
+	lastExclusiveWrite uint64                    // The last replicated write that may have changed any key. Guarded by gate.
+	lastWrite          atomic.Uint64             // The last replicated write in the namespace. Reads like SCAN wait for its replication.
+	durabilityRaisedAt atomic.Uint64             // The last applied entry at the time the durability level rose to Replicated or above.
+	durability         atomic.Uint32             // The Durability of the namespace's writes.
 	// durabilityPublished is a copy of durability that is set only after durabilityRaisedAt is up to date. Promise
 	// reads it without a lock, to return early if the level is unchanged.
 	durabilityPublished atomic.Uint32
 	durabilityRevision  uint64 // The metadata revision that durability comes from. Guarded by mu.
 	txCount             atomic.Int32
-	scripts             atomic.Int32  // Number of script transactions that hold or wait for locks.
-	applierWaiting      atomic.Int32  // Nonzero while a replica waits for locks in this namespace to apply an entry.
-	heavySlots          chan struct{} // Semaphore for transactions of at least HeavyBytes.
-	largeSlots          chan struct{} // Semaphore for transactions that hold at least arena.LargeBytes of rows.
-	hugeSlot            chan struct{} // Semaphore for the one transaction that may hold the most memory.
-	queueTurn           chan struct{} // Semaphore for the one writer that may wait for room in the commit queue.
-	purged              atomic.Bool   // The namespace was permanently deleted, so all further writes fail.
-	due                 dueTime       // When the namespace next has expired keys or garbage to delete.
+	scripts             atomic.Int32 // Number of script transactions that hold or wait for locks.
+	applierWaiting      atomic.Int32 // Nonzero while a replica waits for locks in this namespace to apply an entry.
+	heavySlots          semaphore    // For transactions of at least HeavyBytes.
+	largeSlots          semaphore    // For transactions that hold at least arena.LargeBytes of rows.
+	hugeSlot            semaphore    // For the one transaction that may hold the most memory.
+	queueTurn           semaphore    // For the one writer that may wait for room in the commit queue.
+	purged              atomic.Bool  // The namespace was permanently deleted, so all further writes fail.
+	changed             changelist.Entry[*Namespace]
+	counted             namespaceSize // Its part of the store's totals.
 	preloadWaste        preloadWaste
 	expiry              expiryCounts
 	indexesBehind       atomic.Pointer[keyspace] // A keyspace whose search indexes are Behind, or nil.
@@ -92,12 +94,12 @@ type keyspace struct {
 	expires         atomic.Int64
 	timed           atomic.Int64
 	garbage         atomic.Int64
-	removed         atomic.Int64  // Bytes deleted since compactEmptiedKeyspaces last compacted the keyspace.
-	peakBytes       atomic.Uint64 // The largest size before a deletion, since compactWhileIdle last finished with the keyspace.
-	due             dueTime
-	expiryCursor    sweepCursor // Where the background deletion resumes in the expiry index.
-	expiryScan      sync.Mutex  // Held from taking expiryCursor until it is put back. Writers and eviction use it too.
-	garbageCursor   sweepCursor // Where the background deletion resumes in the list of deleted values.
+	removed         atomic.Int64              // Bytes deleted since compactEmptiedKeyspaces last compacted the keyspace.
+	peakBytes       atomic.Uint64             // The largest size before a deletion, since compactWhileIdle last finished with the keyspace.
+	sweep           duequeue.Entry[*keyspace] // Its time may be too early, but never too late.
+	expiryCursor    sweepCursor               // Where the background deletion resumes in the expiry index.
+	expiryScan      sync.Mutex                // Held from taking expiryCursor until it is put back. Writers and eviction use it too.
+	garbageCursor   sweepCursor               // Where the background deletion resumes in the list of deleted values.
 	indexes         keyspaceIndexes
 	dropped         atomic.Bool
 	detached        atomic.Pointer[detachment] // Set while no database maps to the keyspace but its rows are retained.
@@ -113,26 +115,25 @@ type keyspace struct {
 	expiryLockFreed <-chan struct{}
 }
 
-// dueTime is the earliest time, in Unix milliseconds, at which there are expired keys or garbage to delete in the
-// background. It may be too early but never too late. The zero value is due at once.
-type dueTime struct{ atomic.Int64 }
+// scheduleSweep makes the background deletion visit the keyspace no later than ms, in Unix milliseconds.
+func (ks *keyspace) scheduleSweep(ms int64) { ks.ns.store.sweeper.queue.Schedule(&ks.sweep, ms) }
 
-func (a *dueTime) lowerTo(ms int64) {
-	for {
-		if v := a.Load(); v <= ms || a.CompareAndSwap(v, ms) {
-			return
-		}
+// scheduleBackgroundWork makes the sweeper and the index job check a keyspace that they have had to skip, or have never seen.
+func (ks *keyspace) scheduleBackgroundWork() {
+	ks.scheduleSweep(0)
+	if ks.bytes.Load() > 0 && ks.number != functionsDB {
+		ks.ns.store.indexing.enqueue(ks)
 	}
 }
 
-// scheduleSweep makes the background deletion visit the keyspace no later than ms, in Unix milliseconds. It lowers the
-// due time of the keyspace, then of the namespace, and then of the store. Sweep resets these times in the opposite
-// order, so no request is lost.
-func (ks *keyspace) scheduleSweep(ms int64) {
-	ks.due.lowerTo(ms)
-	ks.ns.due.lowerTo(ms)
-	ks.ns.store.sweeper.due.lowerTo(ms)
+// cancelBackgroundWork is called for a keyspace that leaves memory. A replica would otherwise keep it queued.
+func (ks *keyspace) cancelBackgroundWork() {
+	ks.ns.store.sweeper.queue.Cancel(&ks.sweep)
+	ks.ns.store.indexing.queue.Cancel(&ks.indexes.queued)
 }
+
+// isRemoved reports whether the keyspace has left its namespace, because its rows are gone.
+func (ks *keyspace) isRemoved() bool { return ks.ns.findKeyspace(ks.number) != ks }
 
 // Counters are the statistics of a database or a namespace, exact as of the last applied entry. Keys includes expired
 // keys that aren't deleted yet, as Redis' DBSIZE does. Bytes is the total size of keys and values, without overhead.
@@ -147,23 +148,21 @@ func (c *Counters) merge(o Counters) {
 
 // Namespace returns the in-memory state of a namespace, and creates it on first use.
 func (s *Store) Namespace(id uint64) *Namespace {
-	if n, ok := s.namespaces.Load(id); ok {
-		return n.(*Namespace)
+	if n := s.namespaces.find(id); n != nil {
+		return n
 	}
-	n := &Namespace{id: id, store: s, stripes: make([]stripe, fewStripes), spaces: make(map[uint64]*keyspace, 1),
-		heavySlots: make(chan struct{}, heavyTxMax()), largeSlots: make(chan struct{}, largeTxMax()), hugeSlot: make(chan struct{}, 1),
-		queueTurn: make(chan struct{}, 1)}
-	got, _ := s.namespaces.LoadOrStore(id, n)
-	return got.(*Namespace)
+	n := &Namespace{id: id, store: s, spaces: make(map[uint64]*keyspace, 1)}
+	n.changed.Item = n
+	return s.namespaces.add(n)
 }
 
 // Shard returns the in-memory state of a shard, and creates it on first use. The store knows nothing of tenants: each of
 // its namespaces is one shard.
 func (s *Store) Shard(id placement.ShardID) *Namespace { return s.Namespace(uint64(id)) }
 
-// allNamespaces yields every namespace that the store has in memory, in no particular order.
+// allNamespaces yields every namespace that the store has in memory, in no particular order. Periodic work must not use it.
 func (s *Store) allNamespaces(yield func(*Namespace) bool) {
-	s.namespaces.Range(func(_, n any) bool { return yield(n.(*Namespace)) })
+	s.namespaces.byID.Range(func(_, n any) bool { return yield(n.(*Namespace)) })
 }
 
 // HashKey returns the hash that selects the lock of a Redis key. Callers pass it in TxOptions.Hashes for each key that
@@ -179,6 +178,8 @@ func (n *Namespace) keyspace(number uint64) *keyspace {
 	ks := n.spaces[number]
 	if ks == nil {
 		ks = &keyspace{ns: n, number: number, prefix: keyspacePrefix(n.id, number)}
+		ks.sweep.Item = ks
+		ks.indexes.queued.Item = ks
 		n.spaces[number] = ks
 		n.created.Or(1 << number)
 	}
@@ -256,8 +257,8 @@ func (s *Store) NamespacesWithData() (ids []uint64) {
 // Usage returns a namespace's counters, or zero for an unknown namespace. Unlike Store.Namespace, it doesn't create the
 // namespace.
 func (s *Store) Usage(id uint64) Counters {
-	if n, ok := s.namespaces.Load(id); ok {
-		return n.(*Namespace).Counters()
+	if n := s.namespaces.find(id); n != nil {
+		return n.Counters()
 	}
 	return Counters{}
 }

@@ -54,8 +54,8 @@ func (n *Namespace) observeCopyState(value []byte) {
 	n.copy.Store(&c)
 	n.store.copies.Store(n.id, nil)
 	if c.CheckWritable() == nil {
-		for _, ks := range n.keyspaces() { // The sweeper has skipped the namespace until now.
-			ks.scheduleSweep(0)
+		for _, ks := range n.keyspaces() {
+			ks.scheduleBackgroundWork()
 		}
 		n.store.sweeper.trigger()
 	}
@@ -71,8 +71,8 @@ func (n *Namespace) CopyState() placement.Copy {
 
 // CopyState is like Namespace.CopyState, but doesn't create the namespace's in-memory state.
 func (s *Store) CopyState(namespace uint64) placement.Copy {
-	if n, ok := s.namespaces.Load(namespace); ok {
-		return n.(*Namespace).CopyState()
+	if n := s.namespaces.find(namespace); n != nil {
+		return n.CopyState()
 	}
 	return placement.Copy{}
 }

@@ -1,10 +1,14 @@
 package store
 
 import (
+	"context"
 	"errors"
 	"math/bits"
 	"slices"
+	"sync/atomic"
 	"time"
+
+	"github.com/atolldb/atoll/internal/retry"
 )
 
 // scriptLockTimeout is how long a transaction waits for a lock while a script runs in the namespace. A script may hold
@@ -43,9 +47,10 @@ func (n *Namespace) acquireLocks(r *TxOptions) bool {
 	if !n.gate.TryRLock() && !n.waitForLock(r, n.gate.RLock, n.gate.RUnlock) {
 		return false
 	}
-	r.Hashes = stripesOf(r.Hashes, len(n.stripes))
+	stripes := n.useStripes()
+	r.Hashes = stripesOf(r.Hashes, len(stripes))
 	for i, h := range r.Hashes {
-		m, got := &n.stripes[h], false
+		m, got := &stripes[h], false
 		if r.Write {
 			got = m.TryLock() || n.waitForLock(r, m.Lock, m.Unlock)
 		} else {
@@ -70,12 +75,13 @@ func LockKey(tx *Tx, db DB, key []byte) {
 	if r.Exclusive || tx.snapshot != nil {
 		return
 	}
-	h := HashKey(db.i, key) & uint64(len(tx.ns.stripes)-1)
+	stripes := tx.ns.useStripes()
+	h := HashKey(db.i, key) & uint64(len(stripes)-1)
 	at, held := slices.BinarySearch(r.Hashes, h)
 	if held {
 		return
 	}
-	if m := &tx.ns.stripes[h]; r.Script || r.Write && !m.TryLock() || !r.Write && !m.TryRLock() {
+	if m := &stripes[h]; r.Script || r.Write && !m.TryLock() || !r.Write && !m.TryRLock() {
 		panic(Refusal{ErrLockTaken})
 	}
 	r.Hashes = slices.Insert(r.Hashes, at, h)
@@ -153,11 +159,12 @@ func (n *Namespace) unlock(r *TxOptions) {
 
 // unlockStripes unlocks the given key locks (stripes), and then the shared namespace-wide lock.
 func (n *Namespace) unlockStripes(r *TxOptions, stripes []uint64) {
+	locks := n.stripes.Load().locks
 	for _, h := range stripes {
 		if r.Write {
-			n.stripes[h].Unlock()
+			locks[h].Unlock()
 		} else {
-			n.stripes[h].RUnlock()
+			locks[h].RUnlock()
 		}
 	}
 	n.gate.RUnlock()
@@ -172,9 +179,9 @@ func (n *Namespace) growStripes() {
 		n.txCount.Store(busyTxCount - 1)
 		return
 	}
-	if len(n.stripes) < manyStripes {
+	if len(n.useStripes()) < manyStripes {
 		n.lastExclusiveWrite = n.lastWrite.Load()
-		n.stripes = make([]stripe, manyStripes)
+		n.stripes.Store(&stripeSet{locks: make([]stripe, manyStripes)})
 	}
 	n.txCount.Store(busyTxCount)
 	n.gate.Unlock()
@@ -188,3 +195,73 @@ func (n *Namespace) exclusiveLockFree() bool {
 	n.gate.RUnlock()
 	return true
 }
+
+// stripeIdleTime is how long, at least, a namespace without transactions keeps its stripes.
+const stripeIdleTime = 10 * time.Second
+
+// stripeSet holds the stripes of an active namespace.
+type stripeSet struct {
+	locks []stripe
+	idle  atomic.Bool // No transaction has begun since releaseIdleStripes last looked.
+}
+
+// useStripes returns the namespace's stripes, and allocates them if it was idle. The caller holds the gate in either mode.
+func (n *Namespace) useStripes() []stripe {
+	set := n.stripes.Load()
+	if set == nil {
+		set = n.store.namespaces.allocateStripes(n)
+	}
+	if set.idle.Load() {
+		set.idle.Store(false)
+	}
+	return set.locks
+}
+
+func (t *namespaceTable) allocateStripes(n *Namespace) *stripeSet {
+	if n.stripes.CompareAndSwap(nil, &stripeSet{locks: make([]stripe, fewStripes)}) {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.withStripes = append(t.withStripes, n)
+	}
+	return n.stripes.Load()
+}
+
+// releaseIdleStripes frees the stripes of idle namespaces until ctx ends.
+func (t *namespaceTable) releaseIdleStripes(ctx context.Context) {
+	var active []*Namespace
+	for range retry.Ticks(ctx, stripeIdleTime) {
+		t.mu.Lock()
+		added := t.withStripes
+		t.withStripes = nil
+		t.mu.Unlock()
+		active = slices.DeleteFunc(append(active, added...), (*Namespace).releaseStripesIfIdle)
+	}
+}
+
+func (n *Namespace) releaseStripesIfIdle() (released bool) {
+	wasIdle := n.stripes.Load().idle.Swap(true)
+	if !wasIdle || !n.gate.TryLock() {
+		return false
+	}
+	defer n.gate.Unlock()
+	n.lastExclusiveWrite = n.lastWrite.Load() // It stands for the stripes' last writes.
+	n.stripes.Store(nil)
+	n.txCount.Store(0)
+	return true
+}
+
+// semaphore is a channel that is allocated on first use, because most namespaces never need theirs.
+type semaphore struct{ channel atomic.Pointer[chan struct{}] }
+
+// slots returns the channel, to which a caller sends to acquire a slot.
+func (s *semaphore) slots(size func() int) chan struct{} {
+	if s.channel.Load() == nil {
+		channel := make(chan struct{}, size())
+		s.channel.CompareAndSwap(nil, &channel)
+	}
+	return *s.channel.Load()
+}
+
+func (s *semaphore) release() { <-*s.channel.Load() }
+
+func oneSlot() int { return 1 }

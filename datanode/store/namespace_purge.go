@@ -6,11 +6,18 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 )
 
-// forgetNamespace clears the in-memory state of a permanently deleted namespace. The Namespace object stays registered,
-// so that a transaction that was authorized by outdated cluster metadata finds it marked as deleted. Such a transaction
-// bypasses the caches, so the namespace's cached rows can be left to age out.
-func (s *Store) forgetNamespace(id uint64) {
-	n := s.Namespace(id)
+// observePurge removes a permanently deleted namespace from memory. A late transaction bypasses the caches, so the namespace's
+// cached rows can be left to age out.
+func (s *Store) observePurge(id uint64) {
+	if n := s.namespaces.purge(id); n != nil {
+		n.forgetData()
+		n.copy.Store(nil)
+		s.copies.Delete(id)
+	}
+}
+
+// forgetData clears the in-memory state of a namespace whose rows are all deleted.
+func (n *Namespace) forgetData() {
 	n.mu.Lock()
 	for _, ks := range n.spaces {
 		ks.keys.Store(0)
@@ -19,6 +26,7 @@ func (s *Store) forgetNamespace(id uint64) {
 		ks.timed.Store(0)
 		ks.garbage.Store(0)
 		ks.dropped.Store(false)
+		ks.cancelBackgroundWork()
 	}
 	clear(n.spaces)
 	clear(n.imports)
@@ -30,12 +38,12 @@ func (s *Store) forgetNamespace(id uint64) {
 	n.derived.Store(nil)
 }
 
-// isPurged reports whether forgetNamespace has cleared the namespace. Its counters must then not be written to Pebble
+// isPurged reports whether forgetData has cleared the namespace. Its counters must then not be written to Pebble
 // again.
 func (n *Namespace) isPurged() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return len(n.spaces) == 0
+	return len(n.spaces) == 0 || n.purged.Load()
 }
 
 // PurgeNamespace permanently deletes all rows of a namespace, in one log entry. revision is the revision of the cluster
@@ -81,7 +89,4 @@ func (s *Store) ReclaimedNamespaces() []uint64 {
 
 // WasPurged reports whether the namespace has been permanently deleted, even if the deletion isn't flushed to Pebble
 // yet.
-func (s *Store) WasPurged(id uint64) bool {
-	n, ok := s.namespaces.Load(id)
-	return ok && n.(*Namespace).purged.Load()
-}
+func (s *Store) WasPurged(id uint64) bool { return s.namespaces.wasPurged(id) }

@@ -18,14 +18,14 @@ type Stats struct {
 	Lost             bool
 }
 
-// ReadStats returns the store's current Stats, or false if the store is closed. It iterates over all namespaces, but blocks
-// no transaction.
+// ReadStats returns the store's current Stats, or false if the store is closed. It blocks no transaction.
 func (s *Store) ReadStats() (r Stats, ok bool) {
 	if !s.life.tryHoldOpen() {
 		return r, false
 	}
 	defer s.life.users.Done()
-	r = Stats{Metrics: s.db.Metrics(), Total: s.TotalCounters(), AsideBytes: s.detachedBytes(), DiskFull: s.DiskFull(), Damaged: s.FirstCorruption() != nil, Lost: s.CheckFilesPresent() != nil}
+	size := s.namespaces.totalSize()
+	r = Stats{Metrics: s.db.Metrics(), Total: size.Counters, AsideBytes: size.detachedBytes, DiskFull: s.DiskFull(), Damaged: s.FirstCorruption() != nil, Lost: s.CheckFilesPresent() != nil}
 	for _, l := range s.buffers.load() {
 		r.WriteBuffers++
 		r.WriteBufferBytes += l.Size()

@@ -111,7 +111,7 @@ type Store struct {
 	lsm   pebbleState
 	reads pebbleReads
 
-	namespaces sync.Map // Maps a namespace ID to its *Namespace.
+	namespaces namespaceTable
 	importing  sync.Map // Ids of the namespaces that reject client writes during an import from another server.
 	copies     sync.Map // Ids of the namespaces that have a sysCopy row.
 
@@ -258,6 +258,7 @@ func open(opts Options, what openOptions) (*Store, error) {
 	s.life.workers.Go(func() { s.sweepLoop(ctx) })
 	s.life.workers.Go(func() { s.indexing.run(ctx) })
 	s.life.workers.Go(func() { s.returnIdleMemory(ctx) })
+	s.life.workers.Go(func() { s.namespaces.releaseIdleStripes(ctx) })
 	s.life.workers.Go(func() { s.reclaimLoop(ctx) })
 	s.life.workers.Go(func() { s.idleReclaimLoop(ctx) })
 	s.life.workers.Go(func() { s.filterLoop(ctx) })
@@ -348,6 +349,9 @@ func (s *Store) loadSystemRow(key, value []byte) error {
 		if !ok || !s.Namespace(ns).keyspace(ks).decodeCounters(value) {
 			return fmt.Errorf("%w: counters row %x can't be decoded", ErrDamage, key)
 		}
+		n := s.Namespace(ns)
+		n.markChanged()
+		n.keyspace(ks).scheduleBackgroundWork() // Only its rows tell what is left to do.
 	default:
 		s.observeSystemRow(k, value, true)
 	}
@@ -410,14 +414,8 @@ func (s *Store) WaitApplied(ctx context.Context, index uint64) error {
 // Log returns the store's log, for replication.
 func (s *Store) Log() *replog.Log { return s.log }
 
-// TotalCounters sums the counters of all namespaces.
-func (s *Store) TotalCounters() Counters {
-	var sum Counters
-	for n := range s.allNamespaces {
-		sum.merge(n.Counters())
-	}
-	return sum
-}
+// TotalCounters returns the sum of the counters of all namespaces.
+func (s *Store) TotalCounters() Counters { return s.namespaces.totalSize().Counters }
 
 // Metrics returns Pebble's metrics.
 func (s *Store) Metrics() *pebble.Metrics { return s.db.Metrics() }

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/store/internal/duequeue"
 	"github.com/atolldb/atoll/internal/placement"
 )
 
@@ -27,10 +28,10 @@ const (
 
 // sweeper schedules the deletion of expired keys and of unreferenced rows.
 type sweeper struct {
-	wake signal
-	mu   sync.Mutex // Serializes passes.
-	due  dueTime    // The earliest time at which any namespace has something to delete.
-	txs  sync.Pool  // Of *Tx, for writers that delete expired keys.
+	wake  signal
+	mu    sync.Mutex                // Serializes passes.
+	queue duequeue.Queue[*keyspace] // By the time at which they have something to delete, in Unix milliseconds.
+	txs   sync.Pool                 // Of *Tx, for writers that delete expired keys.
 }
 
 func (w *sweeper) trigger() { w.wake.notify() }
@@ -54,42 +55,32 @@ func (s *Store) sweepLoop(ctx context.Context) {
 	}
 }
 
-// Sweep makes one pass of background deletion over all namespaces. It deletes expired keys, the leftover rows of
+// Sweep makes one pass of background deletion over the keyspaces that are due. It deletes expired keys, the leftover rows of
 // deleted or replaced collections, and the data that FLUSHDB has removed. It returns the number of keys, collections
 // and databases that it deleted.
 func (s *Store) Sweep(ctx context.Context, tx *Tx) int {
 	s.sweeper.mu.Lock()
 	defer s.sweeper.mu.Unlock()
 	now := s.opts.Now().UnixMilli()
-	if s.sweeper.due.Load() > now {
-		return 0
-	}
-	s.sweeper.due.Store(math.MaxInt64) // This pass and concurrent writes lower the due time again.
 	total := 0
-	for n := range s.allNamespaces {
-		if due := n.due.Load(); due > now {
-			s.sweeper.due.lowerTo(due)
-			continue
-		}
-		n.due.Store(math.MaxInt64)
-		for _, ks := range n.keyspaces() {
-			done, err := s.sweepDue(tx, ks, now)
-			total += done
-			if err != nil || ctx.Err() != nil {
-				ks.scheduleSweep(now)
-				return total
+	due := s.sweeper.queue.TakeDue(now)
+	for i, ks := range due {
+		done, err := s.sweepDue(tx, ks, now)
+		total += done
+		if err != nil || ctx.Err() != nil {
+			for _, left := range due[i:] {
+				left.scheduleSweep(now)
 			}
+			break
 		}
 	}
 	return total
 }
 
-// sweepDue deletes a batch of a keyspace's expired keys and garbage, if any are due, and schedules the keyspace's next
+// sweepDue deletes a batch of a keyspace's expired keys and garbage, and schedules the keyspace's next
 // visit. It returns an error only if the store accepts no writes at present.
 func (s *Store) sweepDue(tx *Tx, ks *keyspace, now int64) (done int, err error) {
-	next := ks.due.Load()
-	if next > now {
-		ks.scheduleSweep(next) // Sweep has reset the due times of the namespace and the store, so set them again.
+	if ks.isRemoved() {
 		return 0, nil
 	}
 	if ks.ns.CopyState().CheckWritable() != nil { // observeCopyState schedules a visit when that changes.
@@ -99,8 +90,7 @@ func (s *Store) sweepDue(tx *Tx, ks *keyspace, now int64) (done int, err error) 
 		ks.scheduleSweep(now)
 		return 0, nil
 	}
-	ks.due.Store(math.MaxInt64)
-	done, next, err = s.sweepKeyspace(tx, ks, now)
+	done, next, err := s.sweepKeyspace(tx, ks, now)
 	switch {
 	case isCopyRefusal(err):
 		return done, nil

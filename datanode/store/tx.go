@@ -180,7 +180,7 @@ func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
 	}
 	tx.store, tx.ns, tx.opts = n.store, n, r
 	if r.Bytes >= HeavyBytes {
-		tx.opts.acquireSlot(n.heavySlots) // Wait for the slot before taking any lock.
+		tx.opts.acquireSlot(n.heavySlots.slots(heavyTxMax)) // Wait for the slot before taking any lock.
 		tx.mem.heavy = true
 	}
 	if !n.lock(&tx.opts) {
@@ -261,7 +261,7 @@ func (tx *Tx) HoldsLock(hash uint64) bool {
 	if tx.opts.Exclusive {
 		return true
 	}
-	_, held := slices.BinarySearch(tx.opts.Hashes, hash&uint64(len(tx.ns.stripes)-1))
+	_, held := slices.BinarySearch(tx.opts.Hashes, hash&uint64(len(tx.ns.useStripes())-1))
 	return held
 }
 

@@ -110,11 +110,11 @@ func (tx *Tx) chargeMemory(n int) {
 	}
 	huge := all >= tx.store.opts.hugeTxThresholdBytes()
 	if !tx.mem.large && (size >= arena.LargeBytes || huge) {
-		tx.opts.acquireSlot(tx.ns.largeSlots)
+		tx.opts.acquireSlot(tx.ns.largeSlots.slots(largeTxMax))
 		tx.mem.large = true
 	}
 	if !tx.mem.huge && huge {
-		tx.opts.acquireSlot(tx.ns.hugeSlot)
+		tx.opts.acquireSlot(tx.ns.hugeSlot.slots(oneSlot))
 		tx.mem.huge = true
 	}
 	if err := tx.mem.meter.GrowTo(all); err != nil && tx.mem.mayAbort() {
@@ -184,15 +184,15 @@ func (m *txMemory) release(ns *Namespace) {
 	m.meter.Reset(nil)
 	m.working, m.retained = 0, 0
 	if m.heavy {
-		<-ns.heavySlots
+		ns.heavySlots.release()
 		m.heavy = false
 	}
 	if m.large {
-		<-ns.largeSlots
+		ns.largeSlots.release()
 		m.large = false
 	}
 	if m.huge {
-		<-ns.hugeSlot
+		ns.hugeSlot.release()
 		m.huge = false
 	}
 }

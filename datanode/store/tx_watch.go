@@ -17,11 +17,11 @@ type watches struct {
 
 // WatchCounts returns how many sessions watch keys of a namespace on this node, and how many distinct keys they watch.
 func (s *Store) WatchCounts(namespace uint64) (sessions, keys int) {
-	n, ok := s.namespaces.Load(namespace)
-	if !ok {
+	n := s.namespaces.find(namespace)
+	if n == nil {
 		return 0, 0
 	}
-	all := &n.(*Namespace).watches
+	all := &n.watches
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	return all.sets, len(all.keys)

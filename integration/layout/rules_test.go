@@ -79,6 +79,8 @@ var layers = []layer{
 	{"datanode/store/internal/arena", []string{"datanode/internal/bufferpool"}},
 	{"datanode/store/internal/writeindex", nil},
 	{"datanode/store/internal/loan", nil},
+	{"datanode/store/internal/changelist", nil},
+	{"datanode/store/internal/duequeue", nil},
 	{"datanode/store/internal/listcache", []string{"datanode/store/internal/loan"}},
 	{"datanode/store/internal/rangecache", []string{"datanode/store/internal/loan"}},
 	{"datanode/store/internal/diskread", nil},
