@@ -147,7 +147,7 @@ func (e *Executor) countRunnableOrDelay(s *Session, handle StoreHandle, plan []p
 	if len(plan) > 0 && s.mayMeetLongScript() {
 		plan = plan[:e.delayBehindBusyScripts(s, plan, cmds)]
 	}
-	if len(plan) > 0 && s.ns.restrictions.executionLimit() != 0 {
+	if len(plan) > 0 && s.takesTurns() {
 		plan = plan[:e.delayForExecutionLimit(s, handle, plan, cmds)]
 	}
 	if len(plan) == 0 {

@@ -14,7 +14,7 @@ func (sc *scratch) callAndMeasure(parts []batchPart) error {
 	e := sc.ctx.ex
 	c := &sc.ctx
 	s := parts[0].session
-	st, limit := s.ns.state, s.ns.restrictions.executionLimit()
+	st := s.ns.state
 	e.stats.startTiming(c)
 	if c.slowThreshold == timingOff {
 		c.since = e.elapsed()
@@ -23,7 +23,7 @@ func (sc *scratch) callAndMeasure(parts []batchPart) error {
 	if st == nil {
 		return e.callBatchCommands(sc, parts)
 	}
-	if limit != 0 && !c.crossConnection {
+	if !c.crossConnection && s.takesTurns() {
 		sc.timing.endBy = c.since + limitedBatchMax
 	}
 	long := sc.work == nil && !s.kind.has(ignoresExecutionLimit) && usesData(parts[0].plan)
@@ -52,7 +52,7 @@ func (sc *scratch) callAndMeasure(parts []batchPart) error {
 		st.execution.Observe((took-sc.timing.slowTime)/time.Duration(calls), calls)
 	}
 	if err == nil && !c.crossConnection { // The next batch needn't wait for the commit. After an error, this one may run again.
-		s.turn.End()
+		sc.endTurn(&parts[0], took)
 	}
 	return err
 }

@@ -10,20 +10,22 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// Execution time, and the limit on it. Package exectime explains the method.
+// Execution time, the limit on it, and the namespaces' fair shares of it. Package exectime explains the method.
 //
 // A batch executes from the moment at which it has its locks until its last command has returned. That leaves out every
 // wait of wait.go, the preload, the wait for the locks, and the commit. It counts on the node that runs the batch, for every
 // kind of session, and also if the batch is discarded. So the primary counts a forwarded command, and delays it.
 
 const (
-	// limitedBatchMax is the execution time after which a pipeline's batch ends under a limit. The rest is admitted again.
+	// limitedBatchMax is the execution time after which a pipeline's batch ends if it takes turns. The rest is admitted again.
 	limitedBatchMax = time.Millisecond
 	// limitedWaitMin is the wait for a turn from which a command counts as limited. Shorter ones also happen far below the limit.
 	limitedWaitMin = 5 * time.Millisecond
 	// ownLatencyMin is the duration from which a command's latency is recorded by itself. Faster commands get an equal share of
 	// the rest of their batch's time, which costs one update for the batch.
 	ownLatencyMin = 50 * time.Microsecond
+	// A batch is disk-bound if it waits for the disk more often than this.
+	diskBoundInterval = time.Millisecond
 	// Any command may take long if it has more arguments or bytes than this.
 	shortArgsMax  = 1024
 	shortBytesMax = 256 << 10
@@ -45,10 +47,40 @@ func (r *restrictions) executionLimit() uint64 {
 	return r.limits.Execution.Hard
 }
 
-// needsTurn reports whether the planned commands must wait for the namespace's turn under a limit on execution time. The others
-// run at once, with a budget of work.
+// takesTurns reports whether the session's long requests need a turn, because of a limit or of the namespace's fair share.
+func (s *Session) takesTurns() bool {
+	if s.ns.restrictions.executionLimit() != 0 {
+		return true
+	}
+	// An event loop has its own time slices, and a wait for the disk needs no processor.
+	if s.batcher.planning || s.turn.diskBound {
+		return false
+	}
+	return s.ns.state != nil && s.ns.state.execution.Contended()
+}
+
+// sessionTurn is a session's turn, and what its last batch on a goroutine says about its need for the next one.
+type sessionTurn struct {
+	exectime.Turn
+	diskBound bool
+	cutShort  bool // The batch has ended after limitedBatchMax. Its pipeline is long, even if each command is short.
+}
+
+// endTurn is called when the commands of one session's batch have returned.
+func (sc *scratch) endTurn(part *batchPart, took time.Duration) {
+	turn := &part.session.turn
+	turn.EndWithReplies(part.session.Out.Len() - part.replyStart)
+	turn.cutShort = part.done < len(part.plan) && sc.batchTimeIsUp()
+	turn.diskBound = sc.ctx.Tx != nil && time.Duration(sc.ctx.Tx.SlowReads())*diskBoundInterval > took
+}
+
+// needsTurn reports whether the planned commands of a session that takes turns must wait for one. The others run at once, with a
+// budget of work.
 func (s *Session) needsTurn(plan []planned, cmds []redcon.Command) bool {
 	if s.request.long || s.isExec(&plan[0]) {
+		return true
+	}
+	if s.turn.cutShort && s.ns.state.execution.Contended() {
 		return true
 	}
 	if s.fixedCommand != nil { // Its results are outside the reply buffer, so it can't be undone.
@@ -74,9 +106,9 @@ func (s *Session) passesExecutionLimit() bool {
 	return s.block.waiter.Load() != nil || s.room.active
 }
 
-// runsWithoutTurn reports whether a limit on execution time has admitted the session's batch on the assumption that it is short.
+// runsWithoutTurn reports whether the session's batch was admitted on the assumption that it is short.
 func (s *Session) runsWithoutTurn() bool {
-	return s.ns.restrictions.executionLimit() != 0 && !s.request.long && !s.passesExecutionLimit()
+	return s.takesTurns() && !s.request.long && !s.passesExecutionLimit()
 }
 
 // addExecutionTime counts work that has ended at now. An operator's request adds no debt: the limit doesn't slow it down, so its debt
@@ -89,7 +121,7 @@ func (st *namespaceState) addExecutionTime(by sessionKind, took, now time.Durati
 	st.execution.Add(took, now)
 }
 
-// batchTimeIsUp reports whether a pipeline's batch must end because its namespace has a limit on execution time.
+// batchTimeIsUp reports whether a pipeline's batch must end because its session takes turns.
 func (sc *scratch) batchTimeIsUp() bool {
 	return sc.timing.endBy != 0 && (sc.ctx.since > sc.timing.endBy || sc.ctx.slowThreshold == timingOff && sc.ctx.ex.elapsed() > sc.timing.endBy)
 }
@@ -131,8 +163,8 @@ func (s *Session) subjectToExecutionLimit(p *planned, cmd *redcon.Command) bool 
 	return !p.cmd.exemptFromRateLimits(len(cmd.Raw))
 }
 
-// delayForExecutionLimit returns how many of the planned commands the limit on execution time allows now. If it allows none, the
-// session waits, or the first command is refused because the node is stopping.
+// delayForExecutionLimit returns how many of the planned commands the limit on execution time and the fair share allow now.
+// If they allow none, the session waits, or the first command is refused because the node is stopping.
 func (e *Executor) delayForExecutionLimit(s *Session, handle StoreHandle, plan []planned, cmds []redcon.Command) int {
 	free := 0
 	for free < len(plan) && !s.subjectToExecutionLimit(&plan[free], &cmds[free]) {
@@ -148,7 +180,7 @@ func (e *Executor) delayForExecutionLimit(s *Session, handle StoreHandle, plan [
 	st := s.ns.state
 	var turn *exectime.Turn
 	if !s.batcher.planning && s.needsTurn(plan, cmds) {
-		turn = &s.turn
+		turn = &s.turn.Turn
 	}
 	st.execution.SetLimit(s.ns.restrictions.executionLimit())
 	verdict := st.execution.Admit(turn)
@@ -162,7 +194,11 @@ func (e *Executor) delayForExecutionLimit(s *Session, handle StoreHandle, plan [
 	if plan[0].cmd.has(family.TraitUrgent) && st.execution.AdmitUrgent() {
 		return 1
 	}
-	if refusal, givesUp := e.waitLimitReached(s, waitExecution, 0); givesUp {
+	reason := waitExecution
+	if s.ns.restrictions.executionLimit() == 0 {
+		reason = waitShare
+	}
+	if refusal, givesUp := e.waitLimitReached(s, reason, 0); givesUp {
 		return refuseFirst(plan, refusal)
 	}
 	if verdict == exectime.InDebt {
@@ -173,10 +209,10 @@ func (e *Executor) delayForExecutionLimit(s *Session, handle StoreHandle, plan [
 		s.stopAttempt(replan)
 		return 0
 	}
-	s.outcome = outcome{reason: waitExecution, until: func(ctx context.Context) error {
+	s.outcome = outcome{reason: reason, until: func(ctx context.Context) error {
 		began := e.elapsed()
-		st.execution.Wait(ctx, changed, &s.turn)
-		if e.elapsed()-began >= limitedWaitMin {
+		st.execution.Wait(ctx, changed, &s.turn.Turn)
+		if reason == waitExecution && e.elapsed()-began >= limitedWaitMin {
 			st.countAsDelayed(&s.request)
 		}
 		return ctx.Err()

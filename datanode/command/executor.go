@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/browse"
 	"github.com/atolldb/atoll/datanode/command/internal/config"
 	"github.com/atolldb/atoll/datanode/command/internal/eviction"
+	"github.com/atolldb/atoll/datanode/command/internal/exectime"
 	"github.com/atolldb/atoll/datanode/command/internal/outage"
 	"github.com/atolldb/atoll/datanode/command/internal/pause"
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
@@ -51,6 +52,7 @@ type Executor struct {
 	scripts           *script.Engine
 	multiShard        sync.Pool // Of *multiShardBatch.
 	budget            *budget.Node
+	shares            exectime.Shares
 	cursors           cursorTables
 	longCursors       browse.Cursors
 	eviction          *eviction.Worker

@@ -65,3 +65,6 @@ func (s *Session) SetPinnedShard(id placement.ShardID) { s.place.pinned, s.kind 
 
 // SetRequestBudget replaces Limits.LoopBudget with a function that is called for each request.
 func (e *Executor) SetRequestBudget(budget func() time.Duration) { e.requestBudget = budget }
+
+// SetProcessors replaces the number of processors. No namespace may have been used yet.
+func (e *Executor) SetProcessors(n int) { e.stats.processors = n }

@@ -82,7 +82,7 @@ func (e *Executor) namespaceState(id uint64) *namespaceState {
 		return s.(*namespaceState)
 	}
 	made := &namespaceState{id: id, memory: e.budget.NewAccount(), routedExclusive: make(chan struct{}, 1)}
-	made.execution = exectime.Meter{Counters: &made.counters, Clock: e.elapsed, Processors: e.stats.processors}
+	made.execution = exectime.Meter{Counters: &made.counters, Clock: e.elapsed, Processors: e.stats.processors, Shares: &e.shares}
 	made.search.Memory = made.memory
 	made.notify.busy = make(chan struct{}, 1)
 	if v := e.view(); v != nil {

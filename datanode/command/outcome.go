@@ -42,6 +42,7 @@ const (
 	waitRoom        // Keys must be evicted or expired first (eviction_wait.go).
 	waitOwnWrite    // This replica has not applied a write that it has forwarded, or that WAIT has counted (session_last_write.go).
 	waitExecution   // The namespace has passed its limit on execution time (execution_time.go).
+	waitShare       // The namespace's other requests are using its share of the processors (execution_time.go).
 	waitKeys        // The command is blocked on keys (blocking_wait.go).
 	waitBackfill    // The query's index is still being built (search.go).
 	waitShard       // The command has been routed to other shards, or will be again (shard_route.go).

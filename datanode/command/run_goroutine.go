@@ -160,7 +160,8 @@ func (e *Executor) executeBatch(s *Session, handle StoreHandle, cmds []redcon.Co
 	part := &sc.parts[0]
 	part.session = s
 	part.cmds = cmds
-	if data && s.runsWithoutTurn() {
+	// The namespace may have become contended since it has admitted a batch that can't be interrupted.
+	if data && s.runsWithoutTurn() && !s.needsTurn(part.plan, cmds) {
 		sc.limitWork(e)
 	}
 	e.runBatchTx(sc, sc.parts[:], handle, data)

@@ -7,7 +7,6 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/atolldb/atoll/datanode/command/internal/exectime"
 	"github.com/atolldb/atoll/datanode/command/internal/push"
 	"github.com/atolldb/atoll/datanode/command/internal/rdbexport"
 	"github.com/atolldb/atoll/datanode/command/internal/tracking"
@@ -42,7 +41,7 @@ type Session struct {
 	block             blockState
 	script            scriptState
 	room              roomState
-	turn              exectime.Turn // Under the limit on execution time.
+	turn              sessionTurn
 	push              push.Client
 	pubsub            pubsubState
 	tracking          tracking.Client

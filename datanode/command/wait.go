@@ -73,6 +73,7 @@ var waitRules = [stopReasons]waitRule{
 		afterTimeout: errNotApplied, atShutdown: errNotApplied, flags: notBegun | brief,
 	},
 	waitExecution:   {atShutdown: errClosingSoon, flags: notBegun | listed},
+	waitShare:       {atShutdown: errClosingSoon, flags: notBegun | brief},
 	waitBackfill:    {timeout: func(*Executor) time.Duration { return backfillWait }, flags: notBegun | listed},
 	waitKeys:        {flags: closeAtEOF | unblockable}, // The queues of waiters count these clients.
 	waitReplicas:    {flags: closeAtEOF | listed | unblockable},

@@ -41,6 +41,7 @@ var waitCases = map[string]struct {
 	line              string
 	timeout, shutdown timedReply
 	disconnect        time.Duration // How long the session outlives its client.
+	running           int           // The other clients' batches that hold a store handle.
 	written           bool          // The command has taken effect before the wait.
 }{
 	"pause": {
@@ -48,6 +49,7 @@ var waitCases = map[string]struct {
 		line:    "SET k v", timeout: timedReply{7 * time.Second, "+OK"}, shutdown: timedReply{0, "+OK"},
 	},
 	"script": {
+		running: 1,
 		prepare: runHangingScript,
 		line:    "SET k v", timeout: timedReply{4 * time.Second, "-BUSY "}, shutdown: timedReply{0, "-TRYAGAIN "}, disconnect: checkInterval,
 	},
@@ -118,6 +120,19 @@ var waitCases = map[string]struct {
 			expect(t, w.b, w.s, "HEAVY k 1000", "+OK")
 		},
 		line: "SET k v", timeout: timedReply{8005 * time.Millisecond, "+OK"}, shutdown: timedReply{0, "-TRYAGAIN "}, disconnect: checkInterval,
+	},
+	"share": {
+		running: 2,
+		prepare: func(t *testing.T, w *waitScene) {
+			n := newSharedNode(t, 2)
+			w.b = n.Bench
+			w.s = w.b.Session(t, commandtest.AWriteSecret)
+			n.repeat(t, commandtest.BWriteSecret, 1, words("HEAVY k 100"))
+			n.repeat(t, commandtest.AWriteSecret, 4, words("HEAVY other 500"))
+			time.Sleep(2250 * time.Millisecond)
+		},
+		line:    "EVAL redis.call('SET',KEYS[1],'v');return(redis.call('HEAVY',KEYS[1],50)) 1 k",
+		timeout: timedReply{1800 * time.Millisecond, "+OK"}, shutdown: timedReply{time.Second, "-TRYAGAIN "}, disconnect: 3 * checkInterval,
 	},
 	"forwarded": {
 		prepare: func(t *testing.T, w *waitScene) {
@@ -279,7 +294,7 @@ func testWait(t *testing.T, name, end string) {
 	if len(sent) != 1 || <-sent != "+OK\r\n" {
 		t.Error("the earlier reply wasn't sent before the wait")
 	}
-	if held := w.b.Node.OpenHandleCount() + w.new.Node.OpenHandleCount(); held != 0 && (name != "script" || held != 1) {
+	if held := w.b.Node.OpenHandleCount() + w.new.Node.OpenHandleCount(); held != c.running {
 		t.Errorf("%d store handles are held", held)
 	}
 

@@ -72,6 +72,7 @@ func TestSpeed(t *testing.T) {
 	t.Run("console", testSpeedConsole)
 	t.Run("browse", testSpeedBrowse)
 	t.Run("fair", testSpeedFair)
+	t.Run("shares", testSpeedShares)
 	t.Run("budget", testSpeedBudget)
 	t.Run("heavy", testSpeedHeavy)
 	t.Run("unindexed", testSpeedUnindexed)

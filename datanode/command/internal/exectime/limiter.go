@@ -19,6 +19,10 @@ const (
 	urgentEvery, urgentBurst = time.Second, 20
 	// limitMax is a limit that no machine reaches. Higher ones are lowered to it, so that no product overflows.
 	limitMax = 1_000_000
+	// A turn is overdue once it has lasted for overdueMin, and overdueFactor times as long as the previous one. It then no longer
+	// counts towards the share, so that an endless script doesn't stop its namespace's other long commands.
+	overdueMin    = time.Second
+	overdueFactor = 2
 )
 
 // limiter is the part of a Meter that applies the limit.
@@ -28,6 +32,12 @@ type limiter struct {
 	turns    uint64        // The turns that are taken.
 	urgentAt time.Duration // The time at which AdmitUrgent's whole burst is available again.
 	waiting  int           // The calls of Wait in progress.
+
+	takenAt   time.Duration // When the newest turn was taken.
+	lastTurn  time.Duration // The duration of the turn that has ended last.
+	overdue   uint64        // The turns that were taken before overdueAt, and haven't ended.
+	overdueAt time.Duration
+
 	// first is a semaphore that the first waiter holds, and for which the others queue. freed wakes the first when a turn ends or the limit changes.
 	first, freed chan struct{}
 }
@@ -65,7 +75,31 @@ func (l *limiter) wakeFirst() {
 	}
 }
 
-func (l *limiter) hasFreeTurn() bool { return l.limit.Load() == 0 || l.turns*1000 < l.limit.Load() }
+func (l *limiter) limitHasTurn() bool { return l.limit.Load() == 0 || l.turns*1000 < l.limit.Load() }
+
+// untilShareHasTurn returns 0 if the namespace's share allows another turn, and otherwise the time until its pause ends or
+// the taken turns are overdue. The caller holds m.mu.
+func (m *Meter) untilShareHasTurn() time.Duration {
+	if m.at < m.share.pauseUntil {
+		return m.share.pauseUntil - m.at
+	}
+	if !m.Contended() || m.turns-m.overdue < m.share.turnsMax.Load() {
+		return 0
+	}
+	if left := m.takenAt + max(overdueMin, overdueFactor*m.lastTurn) - m.at; left > 0 {
+		return left
+	}
+	m.overdue = m.turns
+	m.overdueAt = m.at
+	return 0
+}
+
+// take gives a turn to t. The caller holds m.mu.
+func (m *Meter) take(t *Turn) {
+	m.turns++
+	m.takenAt = m.at
+	*t = Turn{of: m, takenAt: m.at}
+}
 
 // Verdict is the limit's answer to a batch.
 type Verdict uint8
@@ -82,18 +116,19 @@ const (
 // Admit decides whether a batch may run now. If turn isn't nil, the batch needs a turn, and an admitted batch gets one there. A batch
 // that isn't admitted may Wait.
 func (m *Meter) Admit(turn *Turn) Verdict {
+	now := m.Clock()
+	m.Shares.divideIfDue(now, m.Processors)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.advance(m.Clock())
+	m.advance(now)
 	switch {
 	case m.debt > 0:
 		return InDebt
 	case turn == nil:
-	case m.waiting > 0 || !m.hasFreeTurn():
+	case m.waiting > 0 || !m.limitHasTurn() || m.untilShareHasTurn() > 0:
 		return NoTurn
 	default:
-		m.turns++
-		turn.of = m
+		m.take(turn)
 	}
 	return Admitted
 }
@@ -115,13 +150,19 @@ func (m *Meter) AdmitUrgent() bool {
 func (m *Meter) ShareOfWait(waited time.Duration) time.Duration { return m.allowance(waited) / 4 }
 
 // Turn is the right to run a batch that may take long. The zero value isn't held. It is not safe for concurrent use.
-type Turn struct{ of *Meter }
+type Turn struct {
+	of      *Meter
+	takenAt time.Duration
+}
 
 // Held reports whether Admit or Wait has given the turn, and it hasn't ended.
 func (t *Turn) Held() bool { return t.of != nil }
 
 // End lets the namespace's next batch run, if the turn is held.
-func (t *Turn) End() {
+func (t *Turn) End() { t.EndWithReplies(0) }
+
+// EndWithReplies is like End, for a batch whose replies have that many bytes.
+func (t *Turn) EndWithReplies(bytes int) {
 	m := t.of
 	if m == nil {
 		return
@@ -129,6 +170,11 @@ func (t *Turn) End() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.turns--
+	if t.takenAt < m.overdueAt {
+		m.overdue--
+	}
+	m.lastTurn = m.at - t.takenAt
+	m.pauseAfterTurn(bytes)
 	t.of = nil
 	m.wakeFirst()
 }
@@ -140,6 +186,7 @@ func (m *Meter) Wait(ctx context.Context, changed <-chan struct{}, turn *Turn) {
 	if m.first == nil {
 		m.first, m.freed = make(chan struct{}, 1), make(chan struct{}, 1)
 	}
+	m.advance(m.Clock())
 	m.waiting++
 	m.mu.Unlock()
 	defer func() {
@@ -156,17 +203,16 @@ func (m *Meter) Wait(ctx context.Context, changed <-chan struct{}, turn *Turn) {
 		return
 	}
 	for {
-		delay, taken := m.tryTakeTurn()
+		delay, taken := m.tryTakeTurn(turn)
 		if taken {
-			turn.of = m
 			return
 		}
-		var paid <-chan time.Time
+		var due <-chan time.Time
 		if delay > 0 {
-			paid = time.After(delay)
+			due = time.After(delay)
 		}
 		select {
-		case <-paid:
+		case <-due:
 		case <-m.freed:
 		case <-changed:
 			return
@@ -176,17 +222,21 @@ func (m *Meter) Wait(ctx context.Context, changed <-chan struct{}, turn *Turn) {
 	}
 }
 
-// tryTakeTurn takes a turn for the first waiter. If it can't, delay is the time until the debt is paid, or 0 if no turn is free.
-func (m *Meter) tryTakeTurn() (delay time.Duration, taken bool) {
+// tryTakeTurn takes a turn for the first waiter. If it can't, delay is the time until the debt is paid or the share has a turn,
+// or 0 if only the end of a turn helps.
+func (m *Meter) tryTakeTurn(turn *Turn) (delay time.Duration, taken bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.advance(m.Clock())
 	switch {
 	case m.debt > 0:
 		return m.debt*1000/time.Duration(m.limit.Load()) + extraDelay, false
-	case !m.hasFreeTurn():
+	case !m.limitHasTurn():
 		return 0, false
 	}
-	m.turns++
+	if left := m.untilShareHasTurn(); left > 0 {
+		return left, false
+	}
+	m.take(turn)
 	return 0, true
 }

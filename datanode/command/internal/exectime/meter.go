@@ -15,6 +15,8 @@
 // The limit is a token bucket that may go into debt. The debt is kept as execution time and not as a time to wait, so a
 // higher limit pays it off sooner. Delayed commands and exports wait in one queue. Short commands pass it while there
 // is no debt, and after a new view the commands queue again in any order.
+//
+// Namespaces that compete for the processors also take turns without a limit, as Shares explains.
 package exectime
 
 import (
@@ -32,12 +34,14 @@ type Meter struct {
 	Counters   *stats.Namespace     // Receives the time, as stats.ExecutionNanos.
 	Clock      func() time.Duration // Monotonic.
 	Processors int
+	Shares     *Shares // The same for all namespaces of a node. It may be nil.
 
 	latencies atomic.Pointer[[histogram.Buckets]atomic.Uint32] // Since the last TakeLatencies; nil if there are none.
 
 	mu      sync.Mutex
 	at      time.Duration // The time up to which the counter and the debt are current.
 	running int           // The batches between Begin and End.
+	share   share
 	limiter
 }
 
@@ -48,6 +52,13 @@ func (m *Meter) advance(now time.Duration) {
 	}
 	passed := now - m.at
 	m.at = now
+	batches := m.running + m.waiting
+	if batches > 0 {
+		m.share.demand.recent.Add(int64(passed) * int64(batches))
+	}
+	if batches > 1 {
+		m.share.overlapUntil.Store(int64(now + overlapMemory))
+	}
 	m.use(passed*time.Duration(min(m.running, m.Processors)), passed)
 }
 
@@ -62,13 +73,16 @@ func (m *Meter) use(used, passed time.Duration) {
 // Begin starts to count a batch that may take long. now is the time of the Clock. The caller must call End.
 func (m *Meter) Begin(now time.Duration) {
 	m.mu.Lock()
-	defer m.mu.Unlock()
 	m.advance(now)
 	m.running++
+	m.mu.Unlock()
+	m.Shares.track(m)
+	m.Shares.divideIfDue(now, m.Processors)
 }
 
 // End ends what Begin has started.
 func (m *Meter) End(now time.Duration) {
+	m.Shares.divideIfDue(now, m.Processors)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.advance(now)
@@ -77,6 +91,7 @@ func (m *Meter) End(now time.Duration) {
 
 // Add counts a short batch that has ended at now.
 func (m *Meter) Add(took, now time.Duration) {
+	m.Shares.addShort(m, max(took, 0), now)
 	if m.limit.Load() == 0 {
 		m.Counters.Add(stats.ExecutionNanos, uint64(max(took, 0)))
 		return
@@ -87,12 +102,12 @@ func (m *Meter) Add(took, now time.Duration) {
 	m.use(max(took, 0), 0)
 }
 
-// Update adds the time of the batches that are still running to the counter. It reports whether commands are being delayed.
+// Update adds the time of the batches that are still running to the counter. It reports whether the limit is delaying commands.
 func (m *Meter) Update() (delaying bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.advance(m.Clock())
-	return m.waiting > 0
+	return m.waiting > 0 && m.limit.Load() != 0
 }
 
 // Observe records the latency of n commands, each of which took that long to execute.
