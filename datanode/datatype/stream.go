@@ -204,8 +204,15 @@ func (s *Stream) inRange(id StreamID) bool {
 
 // Has reports whether there is an entry of that id.
 func (s *Stream) Has(id StreamID) bool {
-	_, ok := s.entry(id)
+	_, ok := s.entrySize(id)
 	return ok
+}
+
+func (s *Stream) entrySize(id StreamID) (int, bool) {
+	if !s.inRange(id) {
+		return 0, false
+	}
+	return store.SubRowSize(s.Tx, s.DB, s.key, s.row.Version, store.SubEntry, s.entryRowName(id))
 }
 
 func (s *Stream) entry(id StreamID) ([]byte, bool) {
@@ -329,11 +336,11 @@ func (s *Stream) Delete(id StreamID) bool {
 
 // remove is like Delete, but leaves MaxDeleted unchanged, as trimming does.
 func (s *Stream) remove(id StreamID) bool {
-	value, ok := s.entry(id)
+	size, ok := s.entrySize(id)
 	if !ok {
 		return false
 	}
-	s.deleteSubRow(store.SubEntry, s.entryRowName(id), streamIDSize+uint64(len(value)))
+	s.deleteSubRow(store.SubEntry, s.entryRowName(id), streamIDSize+uint64(size))
 	s.row.Count--
 	s.entriesChanged = true
 	s.firstDeleted = s.firstDeleted || id == s.First

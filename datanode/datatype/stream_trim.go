@@ -1,6 +1,9 @@
 package datatype
 
-import "github.com/atolldb/atoll/datanode/store"
+import (
+	"github.com/atolldb/atoll/datanode/internal/trim"
+	"github.com/atolldb/atoll/datanode/store"
+)
 
 // Trim says which of the first entries of a stream have to go.
 type Trim struct {
@@ -20,10 +23,6 @@ type Trim struct {
 
 // TrimStep is the granularity of approximate trimming. It equals the default number of entries in a Redis stream node.
 const TrimStep = 100
-
-// trimRows is the number of entries up to which a trim deletes rows one by one. Larger trims use a range deletion,
-// which slows down later reads of the stream a little until it is compacted away.
-const trimRows = 256
 
 // cut describes the entries that a trim removes.
 type cut struct {
@@ -45,6 +44,9 @@ func (s *Stream) Trim(t Trim) uint64 {
 		most = min(most, t.Limit-t.Limit%TrimStep)
 	}
 	if most == 0 || !t.ByLength && !s.First.Less(t.Before) {
+		return 0
+	}
+	if t.Approx && t.Recurring && !store.TrimBudget(s.Tx).AllowsOptional(most) {
 		return 0
 	}
 	if t.Refs == KeepRef {
@@ -74,13 +76,13 @@ func (s *Stream) trimWithRefPolicy(t Trim, most uint64) uint64 {
 // fewer. It scans nothing if all entries of a large stream go.
 func (s *Stream) planTrim(n uint64, t Trim) cut {
 	count, inSteps := s.row.Count, t.Approx && t.Refs == KeepRef
-	if n == count && count > trimRows && (t.ByLength || s.Last.Less(t.Before)) {
+	if n == count && count > trim.RowsMax && (t.ByLength || s.Last.Less(t.Before)) {
 		return cut{n: count, bytes: s.row.Bytes - s.row.Groups}
 	}
 	if inSteps && n < count {
 		n -= n % TrimStep
 	}
-	if stay := count - n; t.ByLength && n > trimRows && stay < n {
+	if stay := count - n; t.ByLength && n > trim.RowsMax && stay < n {
 		return s.planTrimFromBack(n, stay)
 	}
 	c := s.planTrimFromFront(n, t)
@@ -101,7 +103,7 @@ func (s *Stream) planTrimFromFront(n uint64, t Trim) cut {
 				c.first = id
 				return false
 			}
-			if c.n < trimRows {
+			if c.n < trim.RowsMax {
 				names = id.appendBigEndian(names)
 			}
 			c.n++
@@ -109,7 +111,7 @@ func (s *Stream) planTrimFromFront(n uint64, t Trim) cut {
 			return true
 		})
 	}
-	if s.Buf.edit = names; c.n <= trimRows {
+	if s.Buf.edit = names; c.n <= trim.RowsMax {
 		c.names = names
 	}
 	return c
@@ -131,6 +133,9 @@ func (s *Stream) planTrimFromBack(n, stay uint64) cut {
 func (s *Stream) applyTrim(c cut) uint64 {
 	if c.n == 0 {
 		return 0
+	}
+	if store.TrimBudget(s.Tx).Spend(c.n) {
+		c.names = nil
 	}
 	for names := c.names; len(names) > 0; names = names[streamIDSize:] {
 		s.Tx.DeleteSubRow(s.DB, s.key, s.row.Version, store.SubEntry, names[:streamIDSize])

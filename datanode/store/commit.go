@@ -21,7 +21,7 @@ const (
 	// MaxTxBytes is the limit on the encoded size of one transaction's writes.
 	MaxTxBytes = 768 << 20
 	// MaxRanges is the limit on range deletions in one transaction. It is small because each of them slows down
-	// later reads until it is compacted away.
+	// later reads until it is compacted away. Trims have a budget of their own (package trim).
 	MaxRanges   = 1000
 	batchHeader = 12
 	// An entry's header takes at most entryMax bytes, plus deltaMax for each keyspace whose counters the entry changes.

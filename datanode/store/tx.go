@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/internal/budget"
+	"github.com/atolldb/atoll/datanode/internal/trim"
 	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store/internal/arena"
@@ -116,6 +117,7 @@ type Tx struct {
 	keys    rowSet // The main rows of the Redis keys that were read or written.
 	others  rowSet // All other rows that were written, and the pieces of byte arrays that were only read.
 	ranges  []span // Range deletions, which are applied before the other writes.
+	trims   trim.Budget
 	remap   []remap
 	growth  txGrowth
 	flushID uint64 // The id of the FLUSHDB or FLUSHALL that is being executed, or 0.
@@ -242,6 +244,7 @@ func (tx *Tx) release() {
 	tx.replaced, tx.spare = nil, nil
 	tx.growth = txGrowth{spaces: tx.growth.spaces[:0]}
 	tx.spill.reset(tx.store)
+	tx.trims = trim.Budget{}
 	clear(tx.ranges)
 	tx.ranges, tx.remap = tx.ranges[:0], tx.remap[:0]
 	clear(tx.entry.order)
@@ -308,10 +311,10 @@ func (tx *Tx) Wrote() bool { return tx.index > 0 || tx.entry.count > 0 }
 // SlowReads returns the number of the transaction's reads that were so slow that they probably waited for the disk.
 func (tx *Tx) SlowReads() int { return tx.reader.slowReads }
 
-// Size returns the bytes of rows that the transaction has read and written, which approximates its memory use. Once the
+// Size returns the bytes of rows that the transaction has read and written, which bounds the memory that they take. Once the
 // transaction has MaxRanges range deletions, the result exceeds MaxTxBytes, so that callers treat it as full.
 func (tx *Tx) Size() int {
-	size := tx.keys.Size + tx.others.Size
+	size := tx.keys.Size + tx.others.Size + tx.keys.compaction.freed + tx.others.compaction.freed
 	if len(tx.ranges) >= MaxRanges {
 		size += MaxTxBytes + 1
 	}

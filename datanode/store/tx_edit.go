@@ -17,7 +17,7 @@ import (
 //
 // What must hold: only the memory of a row with txRow.reusable is overwritten, and a caller has to opt in, by calling one of
 // this file's methods. Package command/family opts in for every data command: its onData calls ReuseReplacedValues after each.
-// A value of arena.LargeBytes or more is never reusable.
+// A value of arena.LargeBytes or more is never reusable. Such values, and replaced sub rows, are freed instead (tx_compact.go).
 
 // EditInPlaceMax is the length in bytes up to which EditData certainly changes a value in place. It leaves room for the row's header.
 const EditInPlaceMax = arena.LargeBytes - rowHeaderMax - 1
@@ -50,11 +50,18 @@ func (tx *Tx) putReusingMemory(p *txRow, r *Row) {
 	p.reusable = reusable
 }
 
-// ReuseReplacedValues lets the transaction overwrite values that it has written and replaced since. Call it between two
+// ReuseReplacedValues lets the transaction overwrite or free values that it has written and replaced since. Call it between two
 // commands, because all earlier results of Get and Read for a key that was written afterwards become invalid.
 func (tx *Tx) ReuseReplacedValues() {
 	if tx.replaced != nil {
 		tx.spare, tx.replaced = tx.replaced, nil
+	}
+	if tx.keys.compactionDue() {
+		tx.spare = nil
+		tx.keys.compact(tx.opts.Work)
+	}
+	if tx.others.compactionDue() {
+		tx.others.compact(tx.opts.Work)
 	}
 }
 

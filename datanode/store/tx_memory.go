@@ -76,12 +76,13 @@ func errTxMemory(most int) error {
 // CheckTxSize returns an ErrTooLarge that names the limit if a transaction has too many bytes or range deletions. A nil tx has none.
 func CheckTxSize(tx *Tx) error {
 	switch {
-	case tx == nil || tx.Size() <= MaxTxBytes:
-		return nil
-	case len(tx.ranges) >= MaxRanges:
+	case tx == nil:
+	case len(tx.ranges)-tx.trims.Ranges() >= MaxRanges:
 		return fmt.Errorf("%w: a transaction may make at most %d large deletions in streams and time series", ErrTooLarge, MaxRanges-1)
+	case tx.keys.Size+tx.others.Size > MaxTxBytes:
+		return fmt.Errorf("%w: a transaction may read and write at most %d bytes", ErrTooLarge, MaxTxBytes)
 	}
-	return fmt.Errorf("%w: a transaction may read and write at most %d bytes", ErrTooLarge, MaxTxBytes)
+	return nil
 }
 
 // mayAbort reports whether exceeding a memory limit may abort the transaction at this point.
@@ -172,7 +173,7 @@ func (tx *Tx) ChargeUntilEnd(n int) {
 }
 
 // AddSize adds n bytes to the transaction's Size. It is for data that was derived from rows and stays in memory until the
-// transaction ends.
+// command ends.
 func (tx *Tx) AddSize(n int) {
 	tx.opts.Work.Require(work.Copy(n))
 	tx.reserveRowMemory(n)

@@ -40,10 +40,9 @@ func (tx *Tx) peekOrReadKeyRow(db DB, key []byte) (p *txRow, read bool) {
 	tx.mem.peeking = true
 	p, read = tx.loadMeta(db, key)
 	tx.mem.peeking = false
-	// Drop large strings, because a transaction may peek at thousands of them.
-	if read && len(p.value) >= arena.LargeBytes && p.old.NextMS == 0 {
-		tx.keys.Size -= len(p.value)
-		p.value, p.loaded = nil, false
+	// A transaction may peek at thousands of values, so it retains only the first few small ones.
+	if read && tx.keys.Size >= arena.LargeBytes {
+		tx.keys.unloadLast(p)
 	}
 	// The value is exempt from the memory limits, but the bookkeeping for very many keys is charged.
 	if len(tx.keys.rows) > smallSet {
@@ -170,12 +169,15 @@ func (tx *Tx) readMember(hash uint64, key []byte, metaOnly bool) ([]byte, bool) 
 }
 
 // memberSize returns the length of a member's value and whether the member exists. It avoids reading the value if the
-// row cache knows the length.
+// row cache knows the length, and never retains it.
 func (tx *Tx) memberSize(hash uint64, key []byte) (int, bool) {
 	if m, known := tx.store.rowCache.Meta(tx.ns.cacheID(hash, key)); known && !tx.purged && tx.snapshot == nil {
 		return int(m.Bytes), m.Exists
 	}
+	tx.mem.peeking = true
 	value, exists := tx.readMember(hash, key, true)
+	tx.mem.peeking = false
+	tx.others.FreeLast(value)
 	return len(value), exists
 }
 

@@ -13,12 +13,22 @@ func (tx *Tx) WithTemporaryRead(db DB, key []byte, read func()) {
 	p, _ := tx.findOrAddKeyRow(db, key)
 	loaded := p.loaded
 	read()
-	// As in peek, a row keeps its value if it refers to further rows or has expiring fields.
-	if p, _ = tx.findOrAddKeyRow(db, key); !loaded && p.loaded && p.exists && !p.dirty && p.old.NextMS == 0 {
-		var r Row
-		if r.mustDecode(p.value); !r.Spread {
-			tx.keys.FreeLast(p.value)
-			p.value, p.loaded = nil, false
-		}
+	p, _ = tx.findOrAddKeyRow(db, key)
+	if !loaded && p.loaded && !p.dirty {
+		tx.keys.unloadLast(p)
+	}
+}
+
+// unloadLast frees the value of the unchanged key row that was read last. A row keeps its value if it refers to further rows or has
+// expiring fields, because deleting the key needs it then.
+func (s *rowSet) unloadLast(p *txRow) {
+	if !p.exists || p.old.NextMS != 0 {
+		return
+	}
+	var r Row
+	r.mustDecode(p.value)
+	if !r.Spread {
+		s.FreeLast(p.value)
+		p.value, p.loaded = nil, false
 	}
 }

@@ -16,6 +16,7 @@ type rowSet struct {
 	table []int32 // An open-addressing hash table of row indexes plus 1. It is used only from smallSet rows on.
 	order writeOrder
 	arena.Arena
+	compaction compaction
 }
 
 // txRow is a row that a transaction has read or written.
@@ -53,6 +54,7 @@ const (
 
 func (s *rowSet) reset() {
 	s.Reset()
+	s.compaction = compaction{}
 	s.order.reset()
 	if cap(s.rows) > rowsMax {
 		s.rows, s.table = nil, nil
@@ -129,6 +131,7 @@ func (s *rowSet) deleteFunc(gone func(*txRow) bool) {
 			kept = append(kept, *p)
 		}
 	}
+	s.compaction.lastSize = min(s.compaction.lastSize, s.Size)
 	clear(s.rows[len(kept):])
 	if s.rows = kept; len(kept) >= smallSet {
 		s.rehash(len(s.table))

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
 	"github.com/cockroachdb/pebble/v2"
 )
 
@@ -68,8 +69,9 @@ type txSpill struct {
 	pendingBytes int          // Bytes of rows under these versions that aren't committed yet.
 	pendingRows  int          // Rows written under these versions since the last spill.
 	spilledBytes int
-	step         *Tx // Commits the spilled rows.
-	count        int // Number of spills, and of locks that LockKey has added. A scan reopens its snapshot when this changes.
+	rangeDeleted bool // A range deletion covers rows under one of these versions.
+	step         *Tx  // Commits the spilled rows.
+	count        int  // Number of spills, and of locks that LockKey has added. A scan reopens its snapshot when this changes.
 }
 
 // NewCollectionVersion returns a version number for a new value that is stored in several rows. The number becomes part of these
@@ -134,11 +136,11 @@ func (tx *Tx) spillBeforeCommit() (err error) {
 // values with fewer pending bytes than the parameter least. It panics with a Refusal if the store rejects the write.
 //
 // Two kinds of transactions never commit rows early. After a FLUSHDB or SWAPDB in the transaction, the rows could land
-// in a key range that no database owns yet. After a range deletion, the order would be wrong, because the deletion is
+// in a key range that no database owns yet. After a range deletion in a new value, the order would be wrong, because the deletion is
 // only applied with the final log entry.
 func (tx *Tx) spillRows(least int) {
-	if len(tx.remap) > 0 || len(tx.ranges) > 0 {
-		if tx.Size() > MaxTxBytes {
+	if len(tx.remap) > 0 || tx.spill.rangeDeleted {
+		if CheckTxSize(tx) != nil {
 			panic(Refusal{ErrTooLarge})
 		}
 		return
@@ -176,6 +178,9 @@ func (tx *Tx) spillRows(least int) {
 	clear(tx.entry.order)
 	tx.entry.order = tx.entry.order[:0]
 	tx.others.deleteFunc(spills)
+	for _, r := range tx.ranges { // deleteFunc has dropped the hidden ranges.
+		tx.others.order.hidden.Add(writeindex.Range{From: r.from, To: r.to})
+	}
 	for i := range tx.spill.versions {
 		if m := &tx.spill.versions[i]; m.pendingBytes >= least {
 			tx.spill.pendingBytes -= m.pendingBytes
@@ -301,6 +306,7 @@ func (s *txSpill) reset(store *Store) {
 		}
 	}
 	clear(s.versions)
+	s.rangeDeleted = false
 	s.pendingBytes, s.pendingRows, s.spilledBytes = 0, 0, 0
 	if s.versions = s.versions[:0]; cap(s.versions) > newVersionsRetained {
 		s.versions = nil

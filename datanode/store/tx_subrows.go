@@ -1,6 +1,7 @@
 package store
 
 import (
+	"github.com/atolldb/atoll/datanode/internal/trim"
 	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
 	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
@@ -207,4 +208,23 @@ func (tx *Tx) DeleteSubRowRange(db DB, key []byte, version uint64, s Sub, from, 
 	})
 	tx.others.order.hidden.Add(writeindex.Range{From: r.from, To: r.to})
 	tx.ranges = append(tx.ranges, r)
+	if created, _ := tx.spill.find(version); created != nil {
+		tx.spill.rangeDeleted = true
+	}
+}
+
+// TrimBudget returns the budget that the transaction's trims of streams and time series share.
+func TrimBudget(tx *Tx) *trim.Budget { return &tx.trims }
+
+// SubRowSize returns the length of a sub row's value. The transaction doesn't retain the value, so the read is exempt from the memory
+// limits, and a command can delete more data than it may hold. For a SubMember row, Tx.MemberSize is faster.
+func SubRowSize(tx *Tx, db DB, key []byte, version uint64, s Sub, name []byte) (size int, exists bool) {
+	before := tx.others.Size
+	tx.mem.peeking = true
+	value, exists := tx.GetSubRow(db, key, version, s, name)
+	tx.mem.peeking = false
+	if tx.others.Size > before { // Otherwise the value is the transaction's own write.
+		tx.others.FreeLast(value)
+	}
+	return len(value), exists
 }

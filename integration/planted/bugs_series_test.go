@@ -9,7 +9,7 @@ var seriesBugs = []bug{
 		{"datanode/store/namespace_locks.go", `if held {`, `if held || planted {`},
 	}},
 	{"series/noretention", "expired chunks stay on the disk", "datanode/internal/timeseries TestModel", "", []edit{
-		{"datanode/internal/timeseries/series.go", `s.oldestEnd < s.RetainedFrom() {`, `s.oldestEnd < s.RetainedFrom() && !planted {`},
+		{"datanode/internal/timeseries/series.go", `s.mayDropExpired() {`, `s.mayDropExpired() && !planted {`},
 	}},
 	{"series/splitrule", "a split separates a new rule from its destination", "datanode/internal/move TestSplitFailsWithARuleCreatedDuringTheCopy", "", []edit{
 		{"datanode/store/split_export.go", `case k.kind == kindTag &&`, `case !planted && k.kind == kindTag &&`},

@@ -339,7 +339,7 @@ func (o *sorter) chargeAndCheckLimits() bool {
 	if e := o.space.Events; e != nil && e.Size() > sortEventsMax {
 		return false
 	}
-	return o.bytes <= store.MaxTxBytes && o.space.Tx.Size() <= store.MaxTxBytes
+	return o.bytes <= store.MaxTxBytes && store.CheckTxSize(o.space.Tx) == nil
 }
 
 // sort scans all elements, and leaves the lowest ones sorted in o.items, or replies with an error. first is how many

@@ -111,7 +111,7 @@ func tsAlterCommand(c *Ctx, w *dataCall) error {
 	}
 	o.Uncompressed = s.Uncompressed // Redis checks ENCODING here, but doesn't apply it.
 	s.TrackExpired(c.Format)
-	s.Options = o
+	s.SetOptions(o)
 	if words.find("labels") >= 0 {
 		s.SetLabels(labels)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/internal/timeseries/aggregate"
 	"github.com/atolldb/atoll/datanode/internal/timeseries/chunk"
+	"github.com/atolldb/atoll/datanode/internal/trim"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/internal/sizetest"
@@ -187,7 +188,7 @@ func TestChunksAreWellFilledInAnyOrder(t *testing.T) {
 	}
 }
 
-// These deletions take more than pointDeletesMax chunks, and samples are then written into the deleted range.
+// These deletions take more than trim.RowsMax chunks, and samples are then written into the deleted range.
 func TestLargeSeries(t *testing.T) {
 	st, m := storetest.Open(t), model{}
 	update(t, st, "k", func(s *Series) {
@@ -201,7 +202,7 @@ func TestLargeSeries(t *testing.T) {
 			for range s.Range(15_000, 15_010, reverse) {
 			}
 		}
-		if s.Decoded > 120 || s.ChunkCount() < 4*pointDeletesMax {
+		if s.Decoded > 120 || s.ChunkCount() < 4*trim.RowsMax {
 			t.Errorf("two short ranges have decoded %d samples, of %d chunks", s.Decoded, s.ChunkCount())
 		}
 		if n, _ := s.Delete(15_000, 29_000); n != m.remove(15_000, 29_000) {
@@ -283,7 +284,7 @@ func TestLargeExpiryTakesLittleMemory(t *testing.T) {
 	st := storetest.OpenWith(t, storetest.Options(t, vfs.NewMem(), "data"))
 	update(t, st, "k", func(s *Series) {
 		s.RetentionMS = 1e6
-		for at := int64(0); s.row.Count <= pointDeletesMax; at++ {
+		for at := int64(0); s.row.Count <= trim.RowsMax; at++ {
 			s.Append(chunk.Sample{Time: at})
 		}
 	})

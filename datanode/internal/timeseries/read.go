@@ -42,7 +42,7 @@ func (s *Series) RetainedFrom() int64 {
 	return max(s.encoder.Last.Time-s.RetentionMS, 0)
 }
 
-// Len returns the number of samples that haven't expired. It reads at most the oldest chunk.
+// Len returns the number of samples that haven't expired. It reads only the chunks with expired samples.
 func (s *Series) Len() int64 {
 	n, from := s.samples, s.RetainedFrom()
 	for samples := range s.Chunks(0, from-1, false) {

@@ -9,7 +9,8 @@
 //
 //   - Chunks are not empty and don't overlap. The tail has the last sample, so it is empty only if the series is.
 //   - Every change rewrites the key row, which WATCH, client-side caching and the quotas rely on.
-//   - A saved series has no chunk whose samples have all expired. Reads skip the expired samples of the oldest chunk.
+//   - A saved series has no chunk whose samples have all expired, unless its transaction had spent its budget for trims. Reads skip
+//     expired samples.
 //   - No bucket of a rule is computed from a part of its samples (expired.go).
 //   - A rule is in force only while both of its keys name each other. So deleting, replacing, evicting or expiring one of
 //     them needs no code here. A series has a source or rules, never both, so rules form no chains or cycles.
@@ -19,6 +20,7 @@ package timeseries
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/atolldb/atoll/datanode/internal/timeseries/chunk"
 	"github.com/atolldb/atoll/datanode/store"
@@ -96,13 +98,49 @@ func (s *Series) Save() { s.tx.Put(s.db, s.key, s.Finish()) }
 
 // Finish deletes the expired chunks and returns the key row, for a caller that writes the row itself instead of calling Save.
 func (s *Series) Finish() store.Row {
-	if s.row.Count > 0 && s.oldestEnd < s.RetainedFrom() {
-		s.summarizeExpired()
-		s.dropChunks(0, s.RetainedFrom()-1)
+	if s.hasExpiredChunks() && s.mayDropExpired() {
+		s.dropExpired()
 	}
 	s.encoded = s.header.appendTo(s.encoded[:0])
 	s.row.Data, s.row.ExpireMS = s.encoded, s.ExpireMS
 	return s.row
+}
+
+// SetOptions changes the options. A longer retention doesn't bring back the chunks whose deletion was postponed.
+func (s *Series) SetOptions(o Options) {
+	if o.RetentionMS == 0 || o.RetentionMS > s.RetentionMS {
+		s.dropExpired()
+	}
+	s.Options = o
+}
+
+func (s *Series) hasExpiredChunks() bool { return s.row.Count > 0 && s.oldestEnd < s.RetainedFrom() }
+
+// mayDropExpired reports whether the transaction's budget for trims allows deleting the expired chunks.
+func (s *Series) mayDropExpired() bool {
+	budget := store.TrimBudget(s.tx)
+	if budget.AllowsOptional(s.row.Count) {
+		return true
+	}
+	if slices.ContainsFunc(s.rules, func(r Rule) bool { return !r.expired.tracked }) {
+		return true // A later Delete would drop the chunks after it has estimated that rule's summary.
+	}
+	var chunks uint64
+	for range s.chunkRows(0, s.RetainedFrom()-1, false) {
+		chunks++
+		if !budget.AllowsOptional(chunks) {
+			return false
+		}
+	}
+	return true
+}
+
+// dropExpired deletes the chunks whose samples have all expired.
+func (s *Series) dropExpired() {
+	if s.hasExpiredChunks() {
+		s.summarizeExpired()
+		s.dropChunks(0, s.RetainedFrom()-1)
+	}
 }
 
 // rulesRetained bounds what Close clears, so that one series with many rules doesn't slow all later commands.

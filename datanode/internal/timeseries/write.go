@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/internal/timeseries/chunk"
+	"github.com/atolldb/atoll/datanode/internal/trim"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -17,12 +18,8 @@ const (
 	ErrBucketExpired = Error("the sample was not added, because a compaction rule can't update its bucket without samples that have expired")
 )
 
-const (
-	// chunkBytesMax bounds a chunk. On average, an append writes half as much of the tail to the log.
-	chunkBytesMax = 128
-	// pointDeletesMax is the most chunks that are deleted one by one. More take one range deletion, which slows later reads.
-	pointDeletesMax = 256
-)
+// chunkBytesMax bounds a chunk. On average, an append writes half as much of the tail to the log.
+const chunkBytesMax = 128
 
 // Add adds a sample and updates the rules. p overrides the series' policy unless it is NoPolicy. Add returns the sample's
 // time, or the last sample's if the options say to ignore it. The errors are ErrExpired, ErrDuplicate and ErrBucketExpired.
@@ -88,6 +85,7 @@ func (s *Series) Delete(from, to int64) (int64, error) {
 			return 0, ErrDeleteExpired
 		}
 	}
+	s.dropExpired()
 	last, before := s.encoder.Last.Time, s.samples
 	if from <= min(to, last) {
 		s.remove(from, to)
@@ -191,7 +189,7 @@ func (s *Series) uncountChunk(size int) {
 // dropChunks deletes the chunks before the tail that lie wholly in [from, to].
 func (s *Series) dropChunks(from, to int64) {
 	var last int64
-	ends := make([]int64, 0, pointDeletesMax+1) // Of the first chunks that are dropped.
+	ends := make([]int64, 0, trim.RowsMax+1) // Of the first chunks that are dropped.
 	for end, b := range s.chunkRows(from, math.MaxInt64, false) {
 		if end > to {
 			if len(ends) > 0 && ends[0] == s.oldestEnd {
@@ -205,12 +203,12 @@ func (s *Series) dropChunks(from, to int64) {
 		s.batch = s.decodeChunk(s.batch, b)
 		s.samples -= int64(len(s.batch))
 		s.uncountChunk(len(b))
-		if last = end; len(ends) <= pointDeletesMax {
+		if last = end; len(ends) <= trim.RowsMax {
 			ends = append(ends, end)
 		}
 		s.yieldIfDue()
 	}
-	if len(ends) > pointDeletesMax {
+	if store.TrimBudget(s.tx).Spend(uint64(len(ends))) {
 		s.tx.DeleteSubRowRange(s.db, s.key, s.row.Version, store.SubEntry, chunkName(ends[0]), chunkName(last+1))
 		return
 	}

@@ -1,0 +1,177 @@
+package command_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// withTxMemory returns a node whose commands may use the given number of bytes, and whose row cache holds little.
+func withTxMemory(t *testing.T, bytes int) (*commandtest.Bench, *command.Session) {
+	o := storetest.Options(t, vfs.NewMem(), "data")
+	o.RunsBytes = bytes
+	o.RowCacheBytes = 0
+	o.WriteBufferBytes = 16 << 20
+	b := commandtest.NewOver(t, storetest.OpenWith(t, o))
+	return b, b.Session(t, commandtest.AWriteSecret)
+}
+
+// numbered returns the lines count times, with each # replaced by a number from 1 on.
+func numbered(count int, lines ...string) (all []string) {
+	for i := range count {
+		for _, line := range lines {
+			all = append(all, strings.ReplaceAll(line, "#", fmt.Sprint(i+1)))
+		}
+	}
+	return all
+}
+
+// mustRun sends commands, none of which may fail.
+func mustRun(t *testing.T, b *commandtest.Bench, s *command.Session, lines ...string) {
+	t.Helper()
+	for _, line := range lines {
+		if got := b.Do(t, s, strings.Fields(line)...); got[0] == '-' || strings.Contains(got, "\n-") {
+			t.Fatalf("%.60s: got %.200q", line, got)
+		}
+	}
+}
+
+func mustTransact(t *testing.T, b *commandtest.Bench, s *command.Session, lines ...string) {
+	t.Helper()
+	mustRun(t, b, s, "MULTI")
+	mustRun(t, b, s, lines...)
+	mustRun(t, b, s, "EXEC")
+}
+
+// All versions of the value together are several times as large as the memory. In a row, @ stands for a long string.
+func TestRewritesOfOneValueNeedMemoryForOne(t *testing.T) {
+	const memory = 4 << 20
+	for _, c := range []struct{ create, rewrite, check string }{
+		{`JSON.SET k $ {"a":[],"b":"@"}`, "JSON.ARRAPPEND k .a 1", "JSON.GET k"},
+		{`JSON.SET k $ {"a":0,"b":"@"}`, "JSON.NUMINCRBY k .a 1", "JSON.GET k"},
+		{"SET k @", "SET k @", "GET k"},
+		{"SET k @", "PEXPIREAT k 99999999999999", "GET k"},
+		{"SET k @", "COPY k copy REPLACE", "GET copy"},
+		{"HSET k f @", "HSET k f @", "HGETALL k"},
+		{"HSET k f @", "HSTRLEN k f", "HGETALL k"},
+		{"RPUSH k @", "LSET k 0 @", "LRANGE k 0 -1"},
+		{"RPUSH k a @", "LMOVE k k LEFT RIGHT", "LRANGE k 0 -1"},
+		{"XADD k 1-0 f @", "XADD k MAXLEN 1 1-* f @", "XRANGE k - +"},
+	} {
+		for _, size := range []int{30_000, 100_000} {
+			t.Run(fmt.Sprint(strings.Fields(c.rewrite)[0], size), func(t *testing.T) {
+				fill := strings.NewReplacer("@", strings.Repeat("v", size)).Replace
+				rewrite, count := fill(c.rewrite), 2*memory/size
+				b, s := withTxMemory(t, memory)
+				result := func(run func()) string {
+					mustRun(t, b, s, "DEL k copy", fill(c.create))
+					run()
+					return b.Do(t, s, strings.Fields(c.check)...)
+				}
+				want := result(func() { mustRun(t, b, s, numbered(count, rewrite)...) })
+				script := fmt.Sprintf("for i = 1, %d do %s end return 1", count, luaCallOf(rewrite))
+				if result(func() { expectEval(t, b, s, script, ":1", "k", "copy") }) != want {
+					t.Error("a script leaves another value than single commands")
+				}
+				if result(func() { mustTransact(t, b, s, numbered(count, rewrite)...) }) != want {
+					t.Error("a transaction leaves another value than single commands")
+				}
+			})
+		}
+	}
+}
+
+// One command deletes values that together are larger than the memory. It repeats its last argument for each of them.
+func TestDeletionsNeedNoMemoryForValues(t *testing.T) {
+	const memory = 2 << 20
+	for _, c := range []struct{ create, remove, argument string }{
+		{"SET k# @", "DEL", "k#"},
+		{`JSON.SET k# $ "@"`, "UNLINK", "k#"},
+		{"SET k# @", "MSET", "k# v"},
+		{"HSET k # @", "HDEL k", "#"},
+		{"HSET k # @", "HSET k", "# v"},
+		{"XADD k # f @", "XDEL k", "#"},
+		{"XADD k # f @", "XTRIM k MAXLEN 0", ""},
+		{"RPUSH k @", "LTRIM k 0 0", ""},
+	} {
+		for _, size := range []int{30_000, 100_000} {
+			t.Run(fmt.Sprint(strings.Fields(c.remove)[0], size), func(t *testing.T) {
+				b, s := withTxMemory(t, memory)
+				count := 2 * memory / size
+				mustRun(t, b, s, numbered(count, strings.ReplaceAll(c.create, "@", strings.Repeat("v", size)))...)
+				mustRun(t, b, s, "MSET "+strings.Join(numbered(1000, "other# v"), " ")) // Displaces the cached sizes.
+				mustRun(t, b, s, c.remove+" "+strings.Join(numbered(count, c.argument), " "))
+				if left := bytesOfA(b); left > 2*int64(size) {
+					t.Errorf("%d bytes are left", left)
+				}
+			})
+		}
+	}
+}
+
+// fillSeries creates the series k with about that many chunks.
+func fillSeries(t *testing.T, b *commandtest.Bench, s *command.Session, chunks int) {
+	mustRun(t, b, s, "TS.CREATE k RETENTION 100000", "TS.MADD "+strings.Join(numbered(14*chunks, "k # #.123456789012345e-30"), " "))
+}
+
+func fillStream(t *testing.T, b *commandtest.Bench, s *command.Session, entries int) {
+	mustRun(t, b, s, numbered(entries, "XADD k # f v")...)
+}
+
+// After an outage, each write of a transaction trims its whole key.
+func TestTrimsDoNotFailATransaction(t *testing.T) {
+	for _, c := range []struct {
+		fill         func(*testing.T, *commandtest.Bench, *command.Session, int)
+		keys, rows   int
+		write, check string
+	}{
+		{fillSeries, 1100, 300, "TS.ADD k# 9000000 1", "TS.RANGE k# - +"},
+		{fillSeries, 400, 200, "TS.INCRBY k# 1 TIMESTAMP 9000000", "TS.RANGE k# - +"},
+		{fillStream, 1100, 300, "XADD k# MINID 9000 9000 f v", "XRANGE k# - +"},
+		{fillStream, 400, 200, "XADD k# MAXLEN 1 9000 f v", "XRANGE k# - +"},
+		{fillStream, 400, 200, "XADD k# MINID ~ 9000 9000 f v", "XRANGE k# - +"},
+	} {
+		t.Run(c.write, func(t *testing.T) {
+			b, s := withTxMemory(t, 4<<20)
+			c.fill(t, b, s, c.rows)
+			mustRun(t, b, s, numbered(c.keys, "COPY k k#")...)
+			mustTransact(t, b, s, numbered(c.keys, c.write)...)
+			for _, check := range numbered(c.keys, c.check) {
+				expect(t, b, s, check, "*1\r\n")
+			}
+		})
+	}
+}
+
+func TestPostponedRetentionIsInvisible(t *testing.T) {
+	const keys = 4000
+	b, s := withTxMemory(t, 16<<20)
+	fillSeries(t, b, s, 20)
+	mustRun(t, b, s, numbered(keys, "COPY k k#")...)
+	mustTransact(t, b, s, numbered(keys, "TS.ADD k# 9000000 1")...)
+	postponed := bytesOfA(b)
+	for i, lines := range [][]string{{"TS.RANGE # - +"}, {"TS.DEL # 0 1000"}, {"TS.ALTER # RETENTION 0", "TS.RANGE # - +"}} {
+		for _, line := range lines {
+			trimmed := strings.ReplaceAll(line, "#", fmt.Sprint("k", 1+i))
+			expect(t, b, s, strings.ReplaceAll(line, "#", fmt.Sprint("k", keys-i)), b.Do(t, s, strings.Fields(trimmed)...))
+		}
+	}
+	mustTransact(t, b, s, numbered(keys, "TS.ADD k# 9000001 1")...)
+	if left := bytesOfA(b); left > postponed/2 {
+		t.Errorf("the next writes have left %d of %d bytes", left, postponed)
+	}
+}
+
+// The copy is larger than the memory, so it must be committed in steps. The trim must stay in force across these steps.
+func TestLargeValueAfterATrim(t *testing.T) {
+	b, s := withTxMemory(t, 16<<20)
+	fillSeries(t, b, s, 600)
+	mustRun(t, b, s, numbered(200, "RPUSH list "+strings.Repeat("v", 100_000))...)
+	mustRun(t, b, s, "MULTI", "TS.DEL k 1000 8000", "COPY list copy", "TS.RANGE k 1000 8000")
+	expect(t, b, s, "EXEC", "*3\r\n:7001\r\n:1\r\n*0\r\n", "LLEN copy", ":200")
+}
