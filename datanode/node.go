@@ -196,6 +196,10 @@ func (n *Node) storeOptions(dir string) store.Options {
 			v := n.views.Current()
 			return v != nil && v.FormatVersion() >= 3
 		},
+		DefersIndexUpdates: func() bool {
+			v := n.views.Current()
+			return v != nil && v.FormatVersion() >= index.PendingFormat
+		},
 		DropFields: datatype.DropFields, CountFields: datatype.CountFields,
 		Indexer:    index.Indexer{HasRoom: func(ns *store.Namespace) bool { return command.HasRoomForBackfill(n.views.Current(), ns) }},
 		Yield:      n.yield,

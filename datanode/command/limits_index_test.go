@@ -204,3 +204,43 @@ func TestBackfillPausesOnAFullDisk(t *testing.T) {
 		expect(t, b, s, countAll, totalOf(backfilledDocs-1))
 	})
 }
+
+// withCrowdedDocument returns a node with the key doc:large, whose index rows are more than a transaction may hold.
+func withCrowdedDocument(t *testing.T, disk vfs.FS) (*commandtest.Bench, *command.Session) {
+	o := storetest.Options(t, disk, "data")
+	o.RunsBytes = 2 << 20
+	o.ReserveBytes = 16 << 20
+	o.Indexer = index.Indexer{}
+	o.DefersIndexUpdates = func() bool { return true }
+	b := commandtest.NewOver(t, storetest.OpenWith(t, o))
+	s := b.Session(t, commandtest.AWriteSecret)
+	mustRun(t, b, s, taggedDoc("doc:large", 2000))
+	mustRun(t, b, s, numbered(40, "FT.CREATE i# PREFIX 1 doc: SCHEMA tags TAG")...)
+	return b, s
+}
+
+// The fake clock stands still, so the background job doesn't get to delete the rows.
+func TestPendingDeletionMakesRoomAtOnce(t *testing.T) {
+	for policy, removal := range map[string]string{"noeviction": "DEL doc:large", "volatile-ttl": "EXPIRE doc:large 10"} {
+		bubbletest.Run(t, func(t *testing.T) {
+			b, s := withCrowdedDocument(t, storetest.NewSizedDisk(vfs.NewMem(), 1<<30))
+			mustRun(t, b, s, "SET other v EX 1000")
+			settle(t, b, asCache(t, policy, 0, uint64(bytesOfA(b))))
+			expect(t, b, s, removal, ":1", "SET k "+strings.Repeat("v", 500_000), "+OK", "EXISTS doc:large", ":0", "EXISTS other", ":1")
+		})
+	}
+}
+
+func TestPendingUpdateOnAFullDisk(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		disk := storetest.NewSizedDisk(vfs.NewMem(), 1<<30)
+		b, s := withCrowdedDocument(t, disk)
+		disk.FreeBytes.Store(15 << 20)
+		time.Sleep(time.Minute)
+		expect(t, b, s, "SET k v", "-MISCONF", "DEL doc:large", ":1")
+		time.Sleep(time.Minute)
+		if left := bytesOfA(b); left > 10_000 {
+			t.Errorf("%d bytes are left", left)
+		}
+	})
+}

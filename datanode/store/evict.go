@@ -178,7 +178,10 @@ func (e *Evictor) deleteVictims(sc *EvictScratch, victims []evict.Victim, goal C
 		deleted[db] = deleted[db][:0]
 	}
 	var misses int64
-	for i := 0; i < len(victims) && (freed.Keys < goal.Keys || freed.Bytes < goal.Bytes) && !tx.indexes.fillsBatch(tx); i++ {
+	for i := 0; i < len(victims) && (freed.Keys < goal.Keys || freed.Bytes < goal.Bytes); i++ {
+		if tx.indexes.fillsBatch(tx) || tx.indexes.deferred { // The pending rows may be enough to reach the goal.
+			break
+		}
 		v := &victims[i]
 		db := tx.DB(v.DB)
 		p, read := tx.peekOrReadKeyRow(db, v.Name)

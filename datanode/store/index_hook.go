@@ -39,7 +39,8 @@ type Indexer interface {
 type Catalog interface {
 	// Covers reports whether any index may contain the key.
 	Covers(key []byte) bool
-	// Update makes the index rows agree with the current value of a key. If isNew is set, no index contains the key yet.
+	// Update makes the index rows agree with the current value of a key, or marks the key as pending (index_pending.go).
+	// isNew means that the key didn't exist before.
 	Update(rows IndexRows, key []byte, isNew bool)
 	// Verify returns an error if an index differs from what a rebuild would give. Nothing may write to the database meanwhile.
 	Verify(ctx context.Context, rows IndexRows) error
@@ -49,8 +50,9 @@ type Catalog interface {
 type keyspaceIndexes struct {
 	catalog   atomic.Pointer[Catalog] // Nil until it is loaded, and indexing.none if there is no index.
 	lastWrite atomic.Uint64           // The last log entry that has changed the keyspace's counters or an indexed key.
-	dropped   atomic.Int64            // Above 0 if rows of a dropped index may still count (deleteDroppedIndexRows).
+	dropped   atomic.Int64            // Above 0 if rows of a dropped index or a pending key may still count (deleteDroppedIndexRows).
 	expiry    expiryFloor
+	pending   pendingMarkers
 
 	job     sync.Mutex // Held during Indexer.Maintain.
 	retryAt time.Time  // When the job may run again after an error. Guarded by job.
@@ -72,6 +74,7 @@ type txIndexes struct {
 	changed  []changedKey
 	numbered bool   // The transaction is in Namespace.numbers.
 	wrote    bool   // The transaction has written index rows.
+	deferred bool   // Some of them have PendingPrefix.
 	bytes    int64  // Their effect on Counters.Bytes.
 	key      []byte // Scratch space.
 
@@ -96,6 +99,7 @@ func (x *txIndexes) reset(tx *Tx) {
 		tx.ns.numbers.remove(tx)
 	}
 	x.closeSnapshot()
+	x.deferred = false
 	if cap(x.changed) > smallSet {
 		x.changed = nil
 	}

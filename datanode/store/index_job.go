@@ -53,6 +53,10 @@ func (x *indexing) init(s *Store) {
 
 // observeRow is called for each index row that the log entry with the given index writes or deletes.
 func (x *indexing) observeRow(ks *keyspace, kind byte, key []byte, index uint64) {
+	if kind == kindIndex && isPending(key[len(ks.prefix)+1:]) {
+		ks.indexes.pending.changes.Add(1)
+		ks.indexes.dropped.Add(1)
+	}
 	if kind == kindSchema {
 		ks.indexes.catalog.Store(nil)
 	} else if end := len(key) - listNameBytes; end > 0 {

@@ -113,6 +113,9 @@ func (r IndexRows) write(kind byte, name, value []byte, exists bool, oldSize int
 	} else {
 		r.tx.remove(r.rowKey(kind, name))
 	}
+	if kind == kindIndex && isPending(name) {
+		r.tx.indexes.deferred = true
+	}
 	r.count(growth)
 }
 

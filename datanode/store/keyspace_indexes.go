@@ -68,7 +68,7 @@ func (n *Namespace) keyspaceWithDroppedIndex() *keyspace {
 }
 
 // deleteDroppedIndexRows does one step of the indexes' background work for a writer that needs room, and returns the bytes that
-// were freed meanwhile. Like expired keys, the rows of a dropped index must not cause a refusal or an eviction.
+// were freed meanwhile. Like expired keys, the rows of a dropped index or a deleted key must not cause a refusal or an eviction.
 func (ks *keyspace) deleteDroppedIndexRows() int64 {
 	dropped, before := ks.indexes.dropped.Load(), ks.bytes.Load()
 	ks.indexes.job.Lock()

@@ -97,6 +97,8 @@ type Options struct {
 	CountFields func(Row) int
 	// Indexer keeps the search indexes up to date. It may be nil only if no transaction writes to a database with an index.
 	Indexer Indexer
+	// DefersIndexUpdates, if not nil, reports whether an update that doesn't fit into its transaction may be left to the Indexer's job.
+	DefersIndexUpdates func() bool
 
 	// WriteDelay, if set, returns how long to delay a transaction of the given size whose reply doesn't wait for replicas.
 	WriteDelay func(bytes int) time.Duration

@@ -123,6 +123,7 @@ func newIn(tb testing.TB, now func() time.Time, specs []family.Spec, limits comm
 	tb.Helper()
 	o := storetest.Options(tb, vfs.NewMem(), "data")
 	o.FlushGrace = func() time.Duration { return time.Hour }
+	o.DefersIndexUpdates = func() bool { return true }
 	o.FlushesByTime = func() bool { return true }
 	if now != nil {
 		o.Now = now

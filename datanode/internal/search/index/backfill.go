@@ -92,10 +92,7 @@ type batch struct {
 func (ix *Index) listBatch(rows store.IndexRows, from Progress, limits batchLimits) *batch {
 	b := &batch{index: ix, limits: limits, before: from, after: from}
 	tx, db := rows.Tx()
-	wanted, size, cursor := store.TypeHash, 0, []byte(from.cursor)
-	if ix.Def.JSON {
-		wanted = store.TypeJSON
-	}
+	wanted, size, cursor := ix.keyType(), 0, []byte(from.cursor)
 	for _, prefix := range slices.Sorted(slices.Values(ix.Def.Prefixes)) {
 		for key, row := range tx.Keys(db, store.KeyBounds{From: cursor, Prefix: []byte(prefix), Expired: true}) {
 			if b.after.visited-from.visited == limits.visits || len(b.keys) == limits.documents || size > limits.bytes {
@@ -122,7 +119,7 @@ func (b *batch) run(rows store.IndexRows) {
 			b.after.Building, b.after.cursor, b.after.visited = true, string(key), b.before.visited+i
 			break
 		}
-		b.index.update(rows, key, false)
+		b.index.update(rows, key, updateAlways)
 	}
 	b.after.write(b.index.table(rows, writeMeter(rows)))
 }

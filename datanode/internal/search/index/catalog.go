@@ -86,6 +86,14 @@ func (ix *Index) table(rows store.IndexRows, m *search.Meter) table.Table {
 	return table.New(rows, m).Sub(ix.prefix...)
 }
 
+// keyType returns the type of the index's documents.
+func (ix *Index) keyType() store.Type {
+	if ix.Def.JSON {
+		return store.TypeJSON
+	}
+	return store.TypeHash
+}
+
 // vectors returns a VECTOR field, and its part of the index's table t.
 func (ix *Index) vectors(t table.Table, field int) (vector.Field, table.Table) {
 	return ix.vectorField(field), t.Sub(appendField(nil, rowVector, field)...)
@@ -118,13 +126,4 @@ func (Indexer) Load(definitions [][]byte) (store.Catalog, error) {
 // Covers implements store.Catalog.
 func (c catalog) Covers(key []byte) bool {
 	return slices.ContainsFunc(c, func(ix *Index) bool { return ix.Def.Covers(key) })
-}
-
-// Update implements store.Catalog.
-func (c catalog) Update(rows store.IndexRows, key []byte, isNew bool) {
-	for _, ix := range c {
-		if ix.Def.Covers(key) {
-			ix.update(rows, key, isNew)
-		}
-	}
 }

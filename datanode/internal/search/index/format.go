@@ -29,6 +29,7 @@ const (
 )
 
 // droppedID is the id of no index. Its rows are named by the ids (8) of dropped indexes whose rows remain to be deleted.
+// No id begins with store.PendingPrefix either, which precedes the markers of pending.go.
 const droppedID = 0
 
 func appendField(b []byte, kind byte, field int) []byte { return appendInt(append(b, kind), field) }

@@ -100,7 +100,8 @@ func TestSlowWriteDoesNotHoldUpShutdown(t *testing.T) {
 	n.expect("FT.SEARCH i * NOCONTENT", "1 a")
 }
 
-// Backfills add a key to one index at a time, but its expiry removes it from all of them at once, and has no memory account.
+// Backfills add a key to one index at a time, but before PendingFormat its expiry removes it from all of them at once, and has no
+// memory account.
 func TestExpiryOfKeyInManyIndexesIsBounded(t *testing.T) {
 	t.Parallel()
 	const indexes = 16
@@ -109,7 +110,10 @@ func TestExpiryOfKeyInManyIndexesIsBounded(t *testing.T) {
 	for i := range 2000 {
 		fmt.Fprint(&tags, i, ",")
 	}
-	n.restartWith(func(o *store.Options) { o.RunsBytes = 4 << 20 })
+	n.restartWith(func(o *store.Options) {
+		o.RunsBytes = 4 << 20
+		o.DefersIndexUpdates = nil
+	})
 	n.Must("HSET", "a", "tag", tags.String())
 	for i := range indexes {
 		n.Must("FT.CREATE", fmt.Sprint(i), "SCHEMA", "tag", "TAG")

@@ -1,6 +1,7 @@
 package index
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"slices"
 
@@ -15,9 +16,27 @@ type Indexer struct {
 	HasRoom func(*store.Namespace) bool
 }
 
-// Maintain implements store.Indexer. It does one step of each kind of background work: deleting a dropped index, arranging vectors,
-// and a backfill.
-func (x Indexer) Maintain(job *store.IndexJob) (backlog store.Backlog, err error) {
+func (x Indexer) hasRoom(job *store.IndexJob) bool {
+	return x.HasRoom == nil || x.HasRoom(job.Namespace())
+}
+
+// Maintain implements store.Indexer. Pending updates and the other work go on independently, so an error is returned only once
+// neither makes progress.
+func (x Indexer) Maintain(job *store.IndexJob) (store.Backlog, error) {
+	pending, pendingErr := x.finishPending(job)
+	other, otherErr := x.maintainIndexes(job)
+	if otherErr != nil {
+		other = store.Waiting
+	}
+	backlog := max(pending, other)
+	if backlog >= store.Working {
+		return backlog, nil
+	}
+	return backlog, cmp.Or(pendingErr, otherErr)
+}
+
+// maintainIndexes does one step each of deleting a dropped index, arranging vectors, and a backfill.
+func (x Indexer) maintainIndexes(job *store.IndexJob) (backlog store.Backlog, err error) {
 	var indexes catalog
 	err = job.Run(nil, func(rows store.IndexRows) { indexes, backlog = catalogOf(rows), deleteDropped(rows.Snapshot()) })
 	if err != nil || len(indexes) == 0 {
@@ -31,7 +50,7 @@ func (x Indexer) Maintain(job *store.IndexJob) (backlog store.Backlog, err error
 		}
 		switch ix, progress := findBackfill(rows); {
 		case ix == nil:
-		case x.HasRoom == nil || x.HasRoom(job.Namespace()):
+		case x.hasRoom(job):
 			next = ix.listBatch(rows, progress, laterBatch())
 		default:
 			backlog = max(backlog, store.Waiting)

@@ -27,6 +27,7 @@ type node struct {
 	t      *testing.T
 	disk   *vfs.MemFS
 	bench  *commandtest.Bench
+	memory int // For commands, in bytes. It applies from the next restart on.
 	nowMS  atomic.Int64
 	paused atomic.Bool  // The sweeper and the index job wait.
 	steps  atomic.Int64 // The number of further batches that backfills may index.
@@ -58,6 +59,8 @@ func (n *node) options(disk vfs.FS) store.Options {
 	o.Paused = func(uint64) bool { return n.paused.Load() }
 	o.FlushGrace = func() time.Duration { return time.Hour }
 	o.DropFields, o.CountFields = datatype.DropFields, datatype.CountFields
+	o.RunsBytes = n.memory
+	o.DefersIndexUpdates = func() bool { return true }
 	o.Indexer = index.Indexer{HasRoom: func(*store.Namespace) bool { return n.steps.Add(-1) >= 0 }}
 	return o
 }

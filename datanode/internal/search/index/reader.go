@@ -36,6 +36,13 @@ func (d *Database) Read(ix *Index) *Reader {
 	rows := d.rows.Snapshot()
 	r := &Reader{Index: ix, Meter: d.meter, rows: rows, table: ix.table(rows, d.meter)}
 	r.progress = readProgress(r.table)
+	for key := range ix.pendingKeys(rows, d.meter) {
+		if r.Load(key) != nil { // The index lacks this document's current rows.
+			r.progress.Building = true
+			r.progress.readyFields = 0
+			break
+		}
+	}
 	return r
 }
 

@@ -7,6 +7,7 @@ import (
 )
 
 // expired lists what has expired, but stays in the index until the sweeper deletes it. That usually takes less than a second.
+// It also lists the deleted keys whose updates are pending.
 type expired struct {
 	docs   []uint64
 	stats  Stats            // The share of these keys in the totals.
@@ -18,8 +19,15 @@ func (r *Reader) findExpired() *expired {
 		return r.expired
 	}
 	e := new(expired)
+	pending := map[string]bool{}
+	for key := range r.pendingKeys(r.rows, r.Meter) {
+		r.Meter.ChargeWorking(len(key))
+		pending[string(key)] = true
+		e.add(r, key)
+	}
 	for key := range r.rows.DueKeys {
-		if r.Meter.Spend(1); r.Def.Covers(key) {
+		r.Meter.Spend(1)
+		if r.Def.Covers(key) && !pending[string(key)] {
 			e.add(r, key)
 		}
 	}

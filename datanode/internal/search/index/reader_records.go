@@ -5,7 +5,6 @@ import (
 	"iter"
 	"sync/atomic"
 
-	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/internal/search/docset"
 	"github.com/atolldb/atoll/datanode/internal/search/table"
 )
@@ -148,7 +147,7 @@ func cachedRecords(t table.Table) recordCopy {
 	build := func() (recordCopy, int) {
 		d := demandFor(t)
 		lookups := d.lookups.Swap(0) // Other queries look up their records meanwhile, and also if this query is aborted.
-		l, bytes := readList(t, func(m *search.Meter, l *List[int], value decoder) int { return l.store(m, value) })
+		l, bytes := readList(t, storeValue)
 		d.docs.Store(int64(len(l.Docs)))
 		d.bytes.Store(int64(bytes))
 		d.lookups.Add(lookups)

@@ -102,6 +102,14 @@ func (r *receipt) stats() Stats {
 	return s
 }
 
+// statsSince returns the change to the index's totals if r replaces old, and the rows grow by the given bytes.
+func (r *receipt) statsSince(old *receipt, growth int64) Stats {
+	change := r.stats()
+	change.add(old.stats(), -1)
+	change.Bytes = int(growth)
+	return change
+}
+
 // digest returns a hash of the field's values, which is 0 only if the field is missing.
 func (f fieldValues) digest() (sum uint64) {
 	if f.present {

@@ -48,7 +48,18 @@ func writeMeter(rows store.IndexRows) *search.Meter {
 // document in one index is bounded, but a key may be in a thousand indexes.
 const roleChangeGrace = time.Second
 
-func (ix *Index) update(rows store.IndexRows, key []byte, isNew bool) {
+// updateMode selects a variant of Index.update.
+type updateMode int
+
+const (
+	updateAlways    updateMode = iota
+	updateNew                  // The key has no receipt.
+	updateIfFits               // Nothing is written if the transaction has no room for the rows.
+	updateAsFailure            // The document fails with errMemory.
+)
+
+func (ix *Index) update(rows store.IndexRows, key []byte, mode updateMode) (done bool) {
+	rows.FreeReads()
 	tx, _ := rows.Tx()
 	if tx.ShouldEndSoon() && rows.Elapsed() > roleChangeGrace {
 		panic(store.Refusal{Err: store.ErrQuiesced})
@@ -61,15 +72,26 @@ func (ix *Index) update(rows store.IndexRows, key []byte, isNew bool) {
 	}()
 	t := ix.table(rows, writeMeter(rows))
 	old, oldSize := receipt{}, store.NoRow
-	if !isNew {
+	if mode != updateNew {
 		old, oldSize = readReceipt(t, key)
 	}
 	var p plan
-	if doc.Open(rows, t.Meter, key, ix.Def.JSON) {
+	fits := rows.Fits
+	switch {
+	case !doc.Open(rows, t.Meter, key, ix.Def.JSON):
+		fits = rows.FitsStep
+	case mode == updateAsFailure:
+		p = failurePlan(key, errMemory)
+	default:
 		p = ix.plan(t.Meter, key, doc, &old)
 	}
 	if p.digest == old.digest {
-		return
+		return true
+	}
+	if mode == updateIfFits {
+		if c := p.cost(&old); !fits(c.rows, c.bytes) {
+			return false
+		}
 	}
 
 	before := rows.Growth()
@@ -78,10 +100,8 @@ func (ix *Index) update(rows store.IndexRows, key []byte, isNew bool) {
 	} else {
 		t.Replace(receiptName(key), p.encode(), oldSize)
 	}
-	change := p.stats()
-	change.add(old.stats(), -1)
-	change.Bytes = int(rows.Growth() - before)
-	addStats(t, rows.Stripe(key), change)
+	addStats(t, rows.Stripe(key), p.statsSince(&old, rows.Growth()-before))
+	return true
 }
 
 // plan computes a document's rows, except for those that have the same digest in old.
@@ -99,10 +119,14 @@ func (ix *Index) plan(m *search.Meter, key []byte, doc *document.Document, old *
 		return ix.planRows(m, key, &p, old)
 	})
 	if err != nil {
-		row := appendString(appendString(nil, key), err.Error())
-		return plan{receipt: receipt{state: failed, digest: xxh3.Hash(row)}, row: row}
+		return failurePlan(key, err)
 	}
 	return p
+}
+
+func failurePlan(key []byte, err error) plan {
+	row := appendString(appendString(nil, key), err.Error())
+	return plan{receipt: receipt{state: failed, digest: xxh3.Hash(row)}, row: row}
 }
 
 func (p *plan) computeDigests(def *schema.Index) {

@@ -40,8 +40,14 @@ type verifier struct {
 func (v *verifier) run() error {
 	tx, db := v.rows.Tx()
 	v.progress = readProgress(v.table)
+	pending := map[string]bool{}
+	for key := range v.pendingKeys(v.rows, v.table.Meter) {
+		pending[string(key)] = true
+		v.countRows(key)
+	}
 	for key, row := range tx.Keys(db, store.KeyBounds{Expired: true}) {
-		if v.table.Meter.Spend(1); v.Def.Covers(key) {
+		v.table.Meter.Spend(1)
+		if v.Def.Covers(key) && !pending[string(key)] {
 			due := tx.Expired(&row) || row.NextMS != 0 && row.NextMS <= tx.Now()
 			if err := v.checkKey(key, due); err != nil {
 				return fmt.Errorf("key %.100q: %w", key, err)
@@ -51,12 +57,21 @@ func (v *verifier) run() error {
 	return errors.Join(v.checkTotals(), v.checkVectors())
 }
 
-// checkKey only counts the rows of a key that is due for the sweeper, because its indexed value can no longer be read.
-func (v *verifier) checkKey(key []byte, due bool) error {
+// countRows adds a key's receipt to the sums, and returns it.
+func (v *verifier) countRows(key []byte) receipt {
 	stored, _ := readReceipt(v.table, key)
 	v.want.add(stored.stats(), 1)
 	for _, r := range stored.vectors {
 		v.vectors += r.hash(stored.number)
+	}
+	return stored
+}
+
+// checkKey only counts the rows of a key that is due for the sweeper, because its indexed value can no longer be read.
+func (v *verifier) checkKey(key []byte, due bool) error {
+	stored := v.countRows(key)
+	if stored.state == failed && stored.digest == failurePlan(key, errMemory).digest { // That depended on the node.
+		return nil
 	}
 	pending := v.progress.Building && string(key) >= v.progress.cursor
 	if due || stored.state == absent && (pending || v.Def.SkipInitialScan) {

@@ -61,13 +61,19 @@ func (f Field) Add(t table.Table, doc uint64, blobs [][]byte) (receipt []byte) {
 	return binary.AppendUvarint(nil, uint64(len(blobs)))
 }
 
-// Remove deletes the vectors that Add has stored.
-func (f Field) Remove(t table.Table, doc uint64, receipt []byte) {
+// Count returns the number of vectors in a receipt of Add.
+func Count(receipt []byte) int {
 	count, n := binary.Uvarint(receipt)
 	mustBeValid(n > 0 && n == len(receipt), "the receipt")
-	for i := range int(count) {
+	return int(count)
+}
+
+// Remove deletes the vectors that Add has stored.
+func (f Field) Remove(t table.Table, doc uint64, receipt []byte) {
+	count := Count(receipt)
+	for i := range count {
 		id, size := newID(doc, i), f.blobBytes()
-		if i < int(count)-1 {
+		if i < count-1 {
 			size++
 		}
 		t.Delete(id.name(vectorRow), size)
