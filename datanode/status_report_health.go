@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/mtls"
@@ -27,9 +28,23 @@ func (n *Node) healthFacts() *atollpb.DataHealth {
 	}
 	if s := n.member.Store(); s != nil {
 		h.DiskFull, h.Damaged, h.DirectoryLost = s.DiskFull(), s.FirstCorruption() != nil, s.CheckFilesPresent() != nil
+		h.HousekeepingFailures = housekeepingFailures(s, n.views.Current())
 		h.RefusesReplicated = s.Role() == store.Primary && !s.HasWriteQuorum(store.Replicated)
 	}
 	return h
+}
+
+// housekeepingFailures returns the store's failing background work, by namespace instead of by shard. v may be nil.
+func housekeepingFailures(s *store.Store, v *tenant.View) (list []*atollpb.HousekeepingFailure) {
+	if v == nil {
+		return nil
+	}
+	for _, f := range store.HousekeepingFailures(s) {
+		if _, ns := v.Shard(placement.ShardID(f.Namespace)); ns != nil {
+			list = append(list, &atollpb.HousekeepingFailure{NamespaceId: ns.ID, Task: f.Task, Error: noteOf(f.Err.Error())})
+		}
+	}
+	return list
 }
 
 // lockingImports returns, by namespace, the imports of the shards in this group that an import has locked. The stale or

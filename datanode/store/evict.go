@@ -23,11 +23,12 @@ type Evictor struct {
 	lockFreed <-chan struct{}
 	// missScore rises by missWeight for each victim that the row cache lacks, and falls by one for each victim.
 	missScore atomic.Int64
+	failed    failedVictims
 }
 
 // NewEvictor returns an Evictor for the tracker that was passed to SetEvictionTracker.
 func (n *Namespace) NewEvictor(t *evict.Tracker) *Evictor {
-	return &Evictor{tracker: t, cursor: keyCursor{ns: n, tracker: t, policy: t.Policy()}}
+	return &Evictor{tracker: t, failed: failedVictims{}, cursor: keyCursor{ns: n, tracker: t, policy: t.Policy()}}
 }
 
 // LikelyNeedsNoDisk reports whether Evict is likely to need no disk: the tracker has the names of the keys, and the row cache had
@@ -51,6 +52,7 @@ type EvictScratch struct {
 
 	tx      Tx
 	victims evict.Victims
+	last    *evict.Victim // The last victim that the transaction has reached, or nil.
 	hashes  []uint64
 	deleted [Databases][]SweptKey
 }
@@ -88,6 +90,9 @@ func (e *Evictor) Evict(sc *EvictScratch, goal Counters) (freed Counters, err er
 	if err := n.CopyState().CheckWritable(); err != nil {
 		return freed, err
 	}
+	if len(e.failed) > 0 {
+		e.failed.removeDue(n.store.opts.Now().UnixMilli())
+	}
 	switch {
 	case n.IsImporting():
 		return freed, ErrImporting
@@ -105,20 +110,31 @@ func (e *Evictor) Evict(sc *EvictScratch, goal Counters) (freed Counters, err er
 	if keys > evict.ExactKeys {
 		want = min(want, keys/evictShare)
 	}
+	want = min(want+int64(len(e.failed)), evictKeysMax)
 	skipLocked := stillLocked(&e.lockFreed)
 	if skipLocked {
 		want = min(want+evictKeysExtra, evictKeysMax)
 	}
 	e.cursor.waits = sc.Waits
+	sc.last = nil
 	defer func() {
 		e.cursor.waits = nil
 		e.tracker.EndSelection(&sc.victims, keys, err == nil)
+		if isKeyFailure(err) && e.skipFailedVictim(sc.last, err) {
+			err = nil
+		}
 	}()
 	defer n.store.recoverAsError(&err)
 	if e.tracker.SelectVictims(&sc.victims, &e.cursor, int(want), keys); len(sc.victims.List) == 0 {
 		return freed, nil
 	}
 	victims := sc.victims.List
+	if len(e.failed) > 0 {
+		victims = e.failed.partition(victims)
+		if len(victims) == 0 && int64(len(e.failed)) >= keys {
+			return freed, ErrNoVictim
+		}
+	}
 	if skipLocked {
 		if victims = n.partitionUnlockedVictims(victims); len(victims) == 0 {
 			return freed, ErrLocked
@@ -183,6 +199,7 @@ func (e *Evictor) deleteVictims(sc *EvictScratch, victims []evict.Victim, goal C
 			break
 		}
 		v := &victims[i]
+		sc.last = v
 		db := tx.DB(v.DB)
 		p, read := tx.peekOrReadKeyRow(db, v.Name)
 		if v.Gone = !p.exists || !e.tracker.Evictable(p.hasExpiry()); v.Gone || !e.tracker.UnusedSinceSelect(v) {

@@ -2,8 +2,6 @@ package store
 
 import (
 	"context"
-	"errors"
-	"iter"
 	"runtime/debug"
 	"slices"
 	"sync"
@@ -11,6 +9,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/store/internal/duequeue"
+	"github.com/atolldb/atoll/datanode/store/internal/slotcache"
 )
 
 // Indexer connects the search indexes to the store.
@@ -48,9 +47,10 @@ type Catalog interface {
 
 // keyspaceIndexes is the in-memory state of a keyspace's search indexes.
 type keyspaceIndexes struct {
-	catalog   atomic.Pointer[Catalog] // Nil until it is loaded, and indexing.none if there is no index.
-	lastWrite atomic.Uint64           // The last log entry that has changed the keyspace's counters or an indexed key.
-	dropped   atomic.Int64            // Above 0 if rows of a dropped index or a pending key may still count (deleteDroppedIndexRows).
+	catalog   slotcache.Slot[Catalog]
+	coverage  atomic.Pointer[coverage] // Nil until the catalog is loaded, and indexing.none if there is no index.
+	lastWrite atomic.Uint64            // The last log entry that has changed the keyspace's counters or an indexed key.
+	dropped   atomic.Int64             // Above 0 if rows of a dropped index or a pending key may still count (deleteDroppedIndexRows).
 	expiry    expiryFloor
 	pending   pendingMarkers
 
@@ -78,8 +78,9 @@ type txIndexes struct {
 	bytes    int64  // Their effect on Counters.Bytes.
 	key      []byte // Scratch space.
 
-	schemaChanged bool                  // The transaction has changed a definition, so the cached catalogs don't apply.
-	catalogs      map[*keyspace]Catalog // It uses these instead.
+	schemaChanged bool      // The transaction has changed a definition, so the cached catalogs don't apply.
+	catalog       Catalog   // The last result of IndexRows.Catalog, which the cache may have evicted since.
+	catalogOf     *keyspace // Its keyspace, or nil.
 
 	snapshot  *indexSnapshot // Opened by the first query.
 	dependsOn uint64         // The last write that a query may have seen.
@@ -106,52 +107,12 @@ func (x *txIndexes) reset(tx *Tx) {
 	if cap(x.key) > preloadKeyMax {
 		x.key = nil
 	}
-	x.changed, x.wrote, x.bytes, x.schemaChanged, x.catalogs, x.dependsOn = x.changed[:0], false, 0, false, nil, 0
-}
-
-// Catalog returns the database's indexes, or nil if it has none.
-func (r IndexRows) Catalog() Catalog {
-	tx, ks := r.tx, r.db.ks
-	if tx.purged {
-		return nil
-	}
-	if tx.indexes.schemaChanged || tx.snapshot != nil {
-		c, ok := tx.indexes.catalogs[ks]
-		if !ok {
-			c = r.loadCatalog(r.scan(kindSchema, nil, nil))
-			tx.indexes.catalogs = map[*keyspace]Catalog{ks: c}
-		}
-		return c
-	}
-	cached := ks.indexes.catalog.Load()
-	if cached == nil {
-		if cached = &tx.store.indexing.none; ks.bytes.Load() > 0 {
-			if c := r.loadCatalog(tx.store.scanRows(r.bounds(kindSchema, nil, nil))); c != nil {
-				cached = &c
-			}
-		}
-		ks.indexes.catalog.Store(cached)
-	}
-	return *cached
-}
-
-func (r IndexRows) loadCatalog(rows iter.Seq2[[]byte, []byte]) Catalog {
-	indexer := r.tx.store.opts.Indexer
-	if indexer == nil {
-		return nil
-	}
-	var definitions [][]byte
-	for _, value := range rows {
-		definitions = append(definitions, slices.Clone(value))
-	}
-	if len(definitions) == 0 {
-		return nil
-	}
-	c, err := indexer.Load(definitions)
-	if err != nil {
-		panicOnReadError("load index definitions", err)
-	}
-	return c
+	x.changed = x.changed[:0]
+	x.wrote = false
+	x.bytes = 0
+	x.schemaChanged = false
+	x.dependsOn = 0
+	x.forgetCatalog()
 }
 
 // SetDefinition stores the definition of an index, or deletes it if value is nil. The transaction must be exclusive.
@@ -163,12 +124,17 @@ func (r IndexRows) SetDefinition(name, value []byte) {
 		oldSize = len(old)
 	}
 	r.write(kindSchema, name, value, value != nil, oldSize)
-	r.tx.indexes.schemaChanged, r.tx.indexes.catalogs = true, nil
+	r.tx.indexes.schemaChanged = true
+	r.tx.indexes.forgetCatalog()
 }
 
 // noteChange lists a key that the transaction has written, if an index covers it.
 func (r IndexRows) noteChange(key []byte) {
-	c, x := r.Catalog(), &r.tx.indexes
+	x := &r.tx.indexes
+	if known := r.db.ks.indexes.coverage.Load(); known != nil && !x.schemaChanged && !known.includes(key) {
+		return
+	}
+	c := r.Catalog()
 	if c == nil {
 		return
 	}
@@ -188,7 +154,7 @@ func (r IndexRows) discardWrites() {
 	x := &r.tx.indexes
 	x.changed = slices.DeleteFunc(x.changed, func(c changedKey) bool { return c.db.ks == r.db.ks })
 	x.bytes -= r.tx.counterDelta(r.db.ks).Bytes // Before the commit, only index rows are counted there.
-	x.catalogs = nil
+	x.forgetCatalog()
 }
 
 // UpdateIndexes brings the search indexes up to date with the keys that tx has changed. Commit and queries call it. A caller that
@@ -227,7 +193,7 @@ func refuseOnPanic(n *Namespace) {
 		panic(r)
 	default:
 		n.store.opts.Logger.Error("panic while updating a search index", "namespace_id", n.id, "panic", r, "stack", string(debug.Stack()))
-		panic(Refusal{errors.New("internal error while updating a search index")})
+		panic(Refusal{errIndexerPanic})
 	}
 }
 

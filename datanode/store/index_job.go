@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/store/internal/duequeue"
 	"github.com/atolldb/atoll/datanode/store/internal/listcache"
+	"github.com/atolldb/atoll/datanode/store/internal/slotcache"
 )
 
 // Backlog says how much background work a database's indexes have left.
@@ -36,9 +37,10 @@ var errRemapped = errors.New("the database has another keyspace")
 
 // indexing is the store's state for all search indexes.
 type indexing struct {
-	store *Store
-	none  Catalog // Always nil. Keyspaces without an index point to it.
-	lists *listcache.Cache
+	store    *Store
+	none     coverage // Keyspaces without an index point to it.
+	catalogs *slotcache.Cache[Catalog]
+	lists    *listcache.Cache
 
 	// queue has the keyspaces that may have background work, by the time since opened. A replica collects them until it is promoted.
 	queue  duequeue.Queue[*keyspace]
@@ -49,6 +51,7 @@ func (x *indexing) init(s *Store) {
 	x.opened = time.Now()
 	blocks := s.opts.BlockCache // A cached list replaces reads of blocks, so it takes their memory.
 	x.store, x.lists = s, listcache.New(int(blocks.MaxSize()/2), blocks.Reserve)
+	x.catalogs = slotcache.New[Catalog](int(blocks.MaxSize()/5), blocks.Reserve)
 }
 
 // observeRow is called for each index row that the log entry with the given index writes or deletes.
@@ -58,7 +61,7 @@ func (x *indexing) observeRow(ks *keyspace, kind byte, key []byte, index uint64)
 		ks.indexes.dropped.Add(1)
 	}
 	if kind == kindSchema {
-		ks.indexes.catalog.Store(nil)
+		x.forgetCatalog(ks)
 	} else if end := len(key) - listNameBytes; end > 0 {
 		x.lists.Changed(key[:end], binary.BigEndian.Uint64(key[end:]), index)
 	}
@@ -164,7 +167,7 @@ func (x *indexing) step(tx *Tx, ks *keyspace) Backlog {
 	case errors.Is(err, errScript):
 		backlog, state.retryAt = Waiting, time.Now().Add(time.Second)
 	default:
-		s.opts.Logger.Error("maintain search indexes", "namespace_id", ks.ns.id, "database", db, "err", err)
+		ks.ns.reportFailure(taskIndexes, err)
 		backlog, state.retryAt = Waiting, time.Now().Add(sweepRetryDelay)
 	}
 	if backlog == Behind {

@@ -120,7 +120,7 @@ func (n *Namespace) observeDroppedKeyspace(number uint64, value []byte, set bool
 	storeMax(&n.lastFlushID, a.flushID)
 	ks.detachedUntilMS.Store(until)
 	ks.detached.Store(a)
-	ks.indexes.catalog.Store(nil) // Parsed definitions may take megabytes, and are loaded again on demand.
+	n.store.indexing.forgetCatalog(ks) // Parsed definitions may take megabytes, and are loaded again on demand.
 	ks.scheduleSweep(until)
 }
 

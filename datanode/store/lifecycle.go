@@ -106,6 +106,7 @@ const cacheIdleTime = time.Minute
 // returnIdleMemory gives the block cache back what the other caches have borrowed and no longer use, and all of it when ctx ends.
 func (s *Store) returnIdleMemory(ctx context.Context) {
 	defer s.indexing.lists.Close()
+	defer s.indexing.catalogs.Close()
 	defer s.ranges.Close()
 	tick := time.NewTicker(cacheIdleTime)
 	defer tick.Stop()
@@ -115,6 +116,7 @@ func (s *Store) returnIdleMemory(ctx context.Context) {
 			return
 		case <-tick.C:
 			s.indexing.lists.EvictIdle()
+			s.indexing.catalogs.EvictIdle()
 			s.ranges.EvictIdle()
 		}
 	}

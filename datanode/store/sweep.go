@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/store/internal/duequeue"
+	"github.com/atolldb/atoll/datanode/store/internal/failures"
 	"github.com/atolldb/atoll/internal/placement"
 )
 
@@ -20,6 +21,7 @@ const (
 	sweepKeys       = 256       // The most expired keys that one transaction deletes.
 	sweepSubRows    = 8192      // A deleted collection with more rows than this is removed with a range deletion.
 	sweepSubBytes   = 256 << 10 // A range deletion is also used if the rows' values total more bytes than this.
+	sweepNameBytes  = 2 << 20   // The same holds for their names, which contain the members of a set.
 	sweepRetryDelay = 10 * time.Second
 	// sweepNotifyBudget is the target duration of one call of Options.Swept, which announces deleted keys. No other
 	// expired keys are deleted during that call.
@@ -32,6 +34,8 @@ type sweeper struct {
 	mu    sync.Mutex                // Serializes passes.
 	queue duequeue.Queue[*keyspace] // By the time at which they have something to delete, in Unix milliseconds.
 	txs   sync.Pool                 // Of *Tx, for writers that delete expired keys.
+
+	failures failures.List // Also those of eviction and of the search indexes.
 }
 
 func (w *sweeper) trigger() { w.wake.notify() }
@@ -99,7 +103,7 @@ func (s *Store) sweepDue(tx *Tx, ks *keyspace, now int64) (done int, err error) 
 	case errors.Is(err, errScript):
 		next = now + sweepRetryDelay.Milliseconds()
 	case err != nil:
-		s.opts.Logger.Error("sweep", "namespace_id", ks.ns.id, "keyspace", ks.number, "err", err)
+		ks.ns.reportFailure(taskSweep, err)
 		next = now + sweepRetryDelay.Milliseconds()
 	case next <= now:
 		s.sweeper.trigger()
@@ -136,6 +140,8 @@ func (s *Store) sweepKeyspace(tx *Tx, ks *keyspace, now int64) (done int, next i
 	if ks.detached.Load() != nil {
 		return s.sweepDetached(tx, ks, now)
 	}
+	ks.retrySkippedRows(&ks.garbageCursor, now)
+	ks.retrySkippedRows(&ks.expiryCursor, now)
 	if ks.garbage.Load() > 0 {
 		if done, err = s.sweepGarbage(tx, ks); err != nil {
 			return done, next, err
@@ -143,7 +149,7 @@ func (s *Store) sweepKeyspace(tx *Tx, ks *keyspace, now int64) (done int, next i
 		if ks.garbage.Load() > 0 {
 			next = now
 		}
-		if done == 0 { // The only rows marked as garbage belong to large values that are still being written.
+		if done == 0 { // The only rows marked as garbage were skipped, or belong to large values that are still being written.
 			next = now + sweepEvery.Milliseconds()
 		}
 	}
@@ -210,16 +216,17 @@ func (s *Store) withSweepTx(tx *Tx, ks *keyspace, f func()) error {
 
 // runSweepTx is withSweepTx for a caller that has called Store.Enter. done, if not nil, is called after a successful commit,
 // while the locks are still held.
-func (n *Namespace) runSweepTx(tx *Tx, o TxOptions, f, done func()) error {
+func (n *Namespace) runSweepTx(tx *Tx, o TxOptions, f, done func()) (err error) {
 	if o.Write, o.Frees = true, true; !n.Begin(tx, o) {
 		return errScript
 	}
+	defer n.store.recoverAsError(&err)
 	defer tx.End()
 	// Write even if an import from another server forbids other writes. That is safe: either no key refers to the
 	// deleted rows, or the caller has checked that no import is running.
 	tx.isImport = true
 	f()
-	err := tx.deleteRangesInSteps()
+	err = tx.deleteRangesInSteps()
 	if err == nil {
 		err = tx.Commit(Async)
 	}
@@ -270,10 +277,16 @@ func (s *Store) sweepGarbage(tx *Tx, ks *keyspace) (int, error) {
 			}
 			continue
 		}
-		if err := s.withSweepTx(tx, ks, func() { s.sweepCollection(tx, ks, d.row, d.key) }); err != nil {
+		err := s.withSweepTx(tx, ks, func() { s.sweepCollection(tx, ks, d.row, d.key) })
+		switch {
+		case isKeyFailure(err):
+			ks.ns.reportFailure(taskSweep, err)
+			ks.skipRow(&ks.garbageCursor, d.row[n:])
+		case err != nil:
 			return done, err
+		default:
+			done++
 		}
-		done++
 	}
 	from = rest
 	return done, nil
@@ -290,18 +303,24 @@ func (s *Store) sweepCollection(tx *Tx, ks *keyspace, row, key []byte) {
 	work := yieldBudget{yield: s.opts.Yield}
 	for _, kind := range [...]byte{kindMember, kindScore, kindEntry, kindGroup, kindTime} {
 		prefix := appendSubPrefix(nil, ks.prefix, kind, key, version)
-		n, bytes := 0, 0
+		n, bytes, tooMany := 0, 0, false
 		for k, v := range s.scanRows(prefix, prefixEnd(prefix)) {
-			if n, bytes = n+1, bytes+len(v); n > sweepSubRows || bytes > sweepSubBytes {
+			n++
+			bytes += len(v)
+			name := k[len(prefix):]
+			isTag := kind == kindGroup && SubGroup.isTag(name)
+			longNames := !isTag && tx.SizeExceeds(sweepNameBytes)
+			tooMany = n > sweepSubRows || bytes > sweepSubBytes || longNames
+			if tooMany {
 				break
 			}
-			if name := k[len(prefix):]; kind == kindGroup && SubGroup.isTag(name) {
+			if isTag {
 				tx.remove(appendTagIndexRow(nil, ks.prefix, name, key, version))
 			}
 			tx.remove(k)
 			work.countRowAndYield(len(k) + len(v))
 		}
-		if n > sweepSubRows || bytes > sweepSubBytes {
+		if tooMany {
 			r := span{prefix, prefixEnd(prefix)}
 			if kind == kindGroup { // A range may be deleted ahead of the other rows, but tags must go together with their index rows.
 				r.from = append(prefix, TagPrefix+1)

@@ -9,14 +9,15 @@ import (
 )
 
 // sweepCursor remembers where the background deletion resumes its scan of a keyspace's expiry index, or of its list of
-// deleted values. No live row sorts before the cursor. Without the cursor, every pass would step over the tombstones of
+// deleted values. No live row sorts before the cursor, except skipped ones. Without the cursor, every pass would step over the tombstones of
 // all earlier passes, which Pebble keeps until it compacts them. The position is a row key without its prefix, and the
 // zero value means the very start.
 type sweepCursor struct {
 	mu   sync.Mutex
 	name string
 	// first is the number with which the position begins, such as a time. Unlike name, it stays in place during a pass.
-	first atomic.Int64
+	first   atomic.Int64
+	skipped *skippedRows // Nil unless a deletion has failed (sweep_failures.go).
 }
 
 // rowsEnd sorts after every row name, because names begin with a big-endian time or version whose first byte never
@@ -55,6 +56,10 @@ func (e *sweepCursor) beginPass() []byte {
 	defer e.mu.Unlock()
 	name := e.name
 	e.name = rowsEnd
+	if e.skipped != nil && name < e.skipped.to {
+		e.skipped.from = min(e.skipped.from, name)
+		name = e.skipped.to
+	}
 	return []byte(name)
 }
 

@@ -224,11 +224,25 @@ func (b *expiryBatch) run(tx *Tx, now int64) error {
 	case errors.Is(err, errScript):
 		ks.expiryLockFreed = tx.LockReleased()
 		return ErrLocked
+	case isKeyFailure(err):
+		b.isolateFailure(list, err, now)
+		return nil
 	case err == nil:
 		n.expiry.batches.Add(1) // Before the cursor moves, for CountersMayIncludeExpired.
 		from, b.freed = b.rest, Counters{Keys: -grown.Keys, Bytes: -grown.Bytes}
 	}
 	return err
+}
+
+// isolateFailure makes the next batch begin with a single key. If the failed batch had only one, that key is skipped.
+func (b *expiryBatch) isolateFailure(list []dueRow, err error, now int64) {
+	b.ks.sweepBatch = 1
+	b.swept.Keys = nil
+	b.next = now
+	if len(list) == 1 {
+		b.ks.ns.reportFailure(taskExpiry, err)
+		b.ks.skipRow(&b.ks.expiryCursor, list[0].indexPosition())
+	}
 }
 
 // expire deletes one key, or its expired fields, unless the key has changed since the index was read.
@@ -272,12 +286,14 @@ func preloadDue(db DB, list []dueRow) {
 // notifySwept passes the deleted keys to Options.Swept. If the call is slow, it shrinks the keyspace's next batch, and
 // otherwise it lets the batch size grow back.
 func (s *Store) notifySwept(tx *Tx, ks *keyspace, swept *Swept) {
-	if s.opts.Swept == nil || len(swept.Keys) == 0 {
+	if len(swept.Keys) == 0 {
 		return
 	}
 	began := time.Now()
 	swept.Index = tx.index
-	s.opts.Swept(*swept)
+	if s.opts.Swept != nil {
+		s.opts.Swept(*swept)
+	}
 	if took := time.Since(began); took > sweepNotifyBudget {
 		ks.sweepBatch = max(1, int(int64(len(swept.Keys))*int64(sweepNotifyBudget)/int64(took)))
 	} else if ks.sweepBatch *= 2; ks.sweepBatch >= sweepKeys {

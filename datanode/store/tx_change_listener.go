@@ -53,7 +53,7 @@ const changeBytes = 32
 
 // notify reports a write to the search indexes and to the listener.
 func (tx *Tx) notify(db DB, key []byte, what Change) {
-	if what != Everything && (tx.indexes.schemaChanged || db.ks.indexes.catalog.Load() != &tx.store.indexing.none) {
+	if what != Everything && (tx.indexes.schemaChanged || db.ks.indexes.coverage.Load() != &tx.store.indexing.none) {
 		Indexes(tx, db).noteChange(key)
 	}
 	tx.notifyListener(db, key, what)

@@ -80,6 +80,8 @@ var layers = []layer{
 	{"datanode/store/internal/arena", []string{"datanode/internal/bufferpool"}},
 	{"datanode/store/internal/writeindex", nil},
 	{"datanode/store/internal/loan", nil},
+	{"datanode/store/internal/failures", nil},
+	{"datanode/store/internal/slotcache", []string{"datanode/store/internal/loan"}},
 	{"datanode/store/internal/changelist", nil},
 	{"datanode/store/internal/duequeue", nil},
 	{"datanode/store/internal/listcache", []string{"datanode/store/internal/loan"}},

@@ -3,7 +3,7 @@ package planted
 // seriesBugs are the bugs planted in time series and in what the store has for them.
 var seriesBugs = []bug{
 	{"series/orphantags", "the sweeper leaves a deleted value in the tag index", "datanode/store TestTagsEndWithTheirValues", "", []edit{
-		{"datanode/store/sweep.go", `SubGroup.isTag(name) {`, `SubGroup.isTag(name) && !planted {`},
+		{"datanode/store/sweep.go", `if isTag {`, `if isTag && !planted {`},
 	}},
 	{"series/unlocked", "a rule writes its destination without its lock", "datanode/store TestLockKeyDoesNotWait", "", []edit{
 		{"datanode/store/namespace_locks.go", `if held {`, `if held || planted {`},

@@ -2161,22 +2161,23 @@ func (x *CopyReport) GetLastSlot() uint32 {
 
 // DataHealth is what only a data node itself can know about its problems.
 type DataHealth struct {
-	state             protoimpl.MessageState `protogen:"open.v1"`
-	DiskFull          bool                   `protobuf:"varint,1,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"` // writes that add data are refused
-	DiskLow           bool                   `protobuf:"varint,2,opt,name=disk_low,json=diskLow,proto3" json:"disk_low,omitempty"`    // scheduled saves are being removed to free space
-	Damaged           bool                   `protobuf:"varint,3,opt,name=damaged,proto3" json:"damaged,omitempty"`
-	DirectoryLost     bool                   `protobuf:"varint,4,opt,name=directory_lost,json=directoryLost,proto3" json:"directory_lost,omitempty"`                                                                           // the data directory was removed or replaced
-	Differs           string                 `protobuf:"bytes,5,opt,name=differs,proto3" json:"differs,omitempty"`                                                                                                             // how this replica's rows differ from the primary's; empty: no difference was found
-	DivergedSaves     uint64                 `protobuf:"varint,6,opt,name=diverged_saves,json=divergedSaves,proto3" json:"diverged_saves,omitempty"`                                                                           // saves with data that only this node had
-	RefusesReplicated bool                   `protobuf:"varint,7,opt,name=refuses_replicated,json=refusesReplicated,proto3" json:"refuses_replicated,omitempty"`                                                               // on a primary: too few in-sync members answer for replicated and durable writes
-	Following         bool                   `protobuf:"varint,8,opt,name=following,proto3" json:"following,omitempty"`                                                                                                        // on a replica: it receives the primary's log
-	ImportIdleMs      map[uint64]int64       `protobuf:"bytes,9,rep,name=import_idle_ms,json=importIdleMs,proto3" json:"import_idle_ms,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by importing namespace: time since its imports last advanced
-	Certificates      []*CertificateLife     `protobuf:"bytes,10,rep,name=certificates,proto3" json:"certificates,omitempty"`
-	CommitWaitMs      int64                  `protobuf:"varint,11,opt,name=commit_wait_ms,json=commitWaitMs,proto3" json:"commit_wait_ms,omitempty"` // on a primary: age of the oldest entry that is not committed
-	Awaited           []string               `protobuf:"bytes,12,rep,name=awaited,proto3" json:"awaited,omitempty"`                                  // the nodes that lack that entry
-	Unreachable       []string               `protobuf:"bytes,13,rep,name=unreachable,proto3" json:"unreachable,omitempty"`                          // the nodes that its clients need, and that it can't connect to
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	state                protoimpl.MessageState `protogen:"open.v1"`
+	DiskFull             bool                   `protobuf:"varint,1,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"` // writes that add data are refused
+	DiskLow              bool                   `protobuf:"varint,2,opt,name=disk_low,json=diskLow,proto3" json:"disk_low,omitempty"`    // scheduled saves are being removed to free space
+	Damaged              bool                   `protobuf:"varint,3,opt,name=damaged,proto3" json:"damaged,omitempty"`
+	DirectoryLost        bool                   `protobuf:"varint,4,opt,name=directory_lost,json=directoryLost,proto3" json:"directory_lost,omitempty"`                                                                           // the data directory was removed or replaced
+	Differs              string                 `protobuf:"bytes,5,opt,name=differs,proto3" json:"differs,omitempty"`                                                                                                             // how this replica's rows differ from the primary's; empty: no difference was found
+	DivergedSaves        uint64                 `protobuf:"varint,6,opt,name=diverged_saves,json=divergedSaves,proto3" json:"diverged_saves,omitempty"`                                                                           // saves with data that only this node had
+	RefusesReplicated    bool                   `protobuf:"varint,7,opt,name=refuses_replicated,json=refusesReplicated,proto3" json:"refuses_replicated,omitempty"`                                                               // on a primary: too few in-sync members answer for replicated and durable writes
+	Following            bool                   `protobuf:"varint,8,opt,name=following,proto3" json:"following,omitempty"`                                                                                                        // on a replica: it receives the primary's log
+	ImportIdleMs         map[uint64]int64       `protobuf:"bytes,9,rep,name=import_idle_ms,json=importIdleMs,proto3" json:"import_idle_ms,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by importing namespace: time since its imports last advanced
+	Certificates         []*CertificateLife     `protobuf:"bytes,10,rep,name=certificates,proto3" json:"certificates,omitempty"`
+	CommitWaitMs         int64                  `protobuf:"varint,11,opt,name=commit_wait_ms,json=commitWaitMs,proto3" json:"commit_wait_ms,omitempty"` // on a primary: age of the oldest entry that is not committed
+	Awaited              []string               `protobuf:"bytes,12,rep,name=awaited,proto3" json:"awaited,omitempty"`                                  // the nodes that lack that entry
+	Unreachable          []string               `protobuf:"bytes,13,rep,name=unreachable,proto3" json:"unreachable,omitempty"`                          // the nodes that its clients need, and that it can't connect to
+	HousekeepingFailures []*HousekeepingFailure `protobuf:"bytes,14,rep,name=housekeeping_failures,json=housekeepingFailures,proto3" json:"housekeeping_failures,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *DataHealth) Reset() {
@@ -2300,6 +2301,74 @@ func (x *DataHealth) GetUnreachable() []string {
 	return nil
 }
 
+func (x *DataHealth) GetHousekeepingFailures() []*HousekeepingFailure {
+	if x != nil {
+		return x.HousekeepingFailures
+	}
+	return nil
+}
+
+// HousekeepingFailure is background work in a namespace that has failed lately, and that the node retries.
+type HousekeepingFailure struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NamespaceId   uint64                 `protobuf:"varint,1,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
+	Task          string                 `protobuf:"bytes,2,opt,name=task,proto3" json:"task,omitempty"` // such as "deleting expired keys"
+	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HousekeepingFailure) Reset() {
+	*x = HousekeepingFailure{}
+	mi := &file_atoll_v1_metadata_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HousekeepingFailure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HousekeepingFailure) ProtoMessage() {}
+
+func (x *HousekeepingFailure) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_metadata_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HousekeepingFailure.ProtoReflect.Descriptor instead.
+func (*HousekeepingFailure) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *HousekeepingFailure) GetNamespaceId() uint64 {
+	if x != nil {
+		return x.NamespaceId
+	}
+	return 0
+}
+
+func (x *HousekeepingFailure) GetTask() string {
+	if x != nil {
+		return x.Task
+	}
+	return ""
+}
+
+func (x *HousekeepingFailure) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 // MetadataHealth is what only a metadata node itself can know about its problems.
 type MetadataHealth struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2312,7 +2381,7 @@ type MetadataHealth struct {
 
 func (x *MetadataHealth) Reset() {
 	*x = MetadataHealth{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[17]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2324,7 +2393,7 @@ func (x *MetadataHealth) String() string {
 func (*MetadataHealth) ProtoMessage() {}
 
 func (x *MetadataHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[17]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2337,7 +2406,7 @@ func (x *MetadataHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetadataHealth.ProtoReflect.Descriptor instead.
 func (*MetadataHealth) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{17}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *MetadataHealth) GetDiskFull() bool {
@@ -2373,7 +2442,7 @@ type CertificateLife struct {
 
 func (x *CertificateLife) Reset() {
 	*x = CertificateLife{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[18]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2385,7 +2454,7 @@ func (x *CertificateLife) String() string {
 func (*CertificateLife) ProtoMessage() {}
 
 func (x *CertificateLife) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[18]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2398,7 +2467,7 @@ func (x *CertificateLife) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertificateLife.ProtoReflect.Descriptor instead.
 func (*CertificateLife) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{18}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CertificateLife) GetPort() string {
@@ -2438,7 +2507,7 @@ type DiskUse struct {
 
 func (x *DiskUse) Reset() {
 	*x = DiskUse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[19]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2450,7 +2519,7 @@ func (x *DiskUse) String() string {
 func (*DiskUse) ProtoMessage() {}
 
 func (x *DiskUse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[19]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2463,7 +2532,7 @@ func (x *DiskUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskUse.ProtoReflect.Descriptor instead.
 func (*DiskUse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{19}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DiskUse) GetDataBytes() uint64 {
@@ -2541,7 +2610,7 @@ type BackupState struct {
 
 func (x *BackupState) Reset() {
 	*x = BackupState{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[20]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2553,7 +2622,7 @@ func (x *BackupState) String() string {
 func (*BackupState) ProtoMessage() {}
 
 func (x *BackupState) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[20]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2566,7 +2635,7 @@ func (x *BackupState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupState.ProtoReflect.Descriptor instead.
 func (*BackupState) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{20}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *BackupState) GetTends() bool {
@@ -2701,7 +2770,7 @@ type FollowerReport struct {
 
 func (x *FollowerReport) Reset() {
 	*x = FollowerReport{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[21]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2713,7 +2782,7 @@ func (x *FollowerReport) String() string {
 func (*FollowerReport) ProtoMessage() {}
 
 func (x *FollowerReport) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[21]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2726,7 +2795,7 @@ func (x *FollowerReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowerReport.ProtoReflect.Descriptor instead.
 func (*FollowerReport) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{21}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *FollowerReport) GetNodeId() string {
@@ -2769,7 +2838,7 @@ type TokenUse struct {
 
 func (x *TokenUse) Reset() {
 	*x = TokenUse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[22]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2781,7 +2850,7 @@ func (x *TokenUse) String() string {
 func (*TokenUse) ProtoMessage() {}
 
 func (x *TokenUse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[22]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2794,7 +2863,7 @@ func (x *TokenUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
 func (*TokenUse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{22}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TokenUse) GetTokenId() string {
@@ -2851,7 +2920,7 @@ type NamespaceUse struct {
 
 func (x *NamespaceUse) Reset() {
 	*x = NamespaceUse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[23]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2863,7 +2932,7 @@ func (x *NamespaceUse) String() string {
 func (*NamespaceUse) ProtoMessage() {}
 
 func (x *NamespaceUse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[23]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2876,7 +2945,7 @@ func (x *NamespaceUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceUse.ProtoReflect.Descriptor instead.
 func (*NamespaceUse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{23}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *NamespaceUse) GetNamespaceId() uint64 {
@@ -3031,7 +3100,7 @@ type ShardRefusal struct {
 
 func (x *ShardRefusal) Reset() {
 	*x = ShardRefusal{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[24]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3043,7 +3112,7 @@ func (x *ShardRefusal) String() string {
 func (*ShardRefusal) ProtoMessage() {}
 
 func (x *ShardRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[24]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3056,7 +3125,7 @@ func (x *ShardRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardRefusal.ProtoReflect.Descriptor instead.
 func (*ShardRefusal) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{24}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ShardRefusal) GetCommand() string {
@@ -3095,7 +3164,7 @@ type ShardUse struct {
 
 func (x *ShardUse) Reset() {
 	*x = ShardUse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[25]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3107,7 +3176,7 @@ func (x *ShardUse) String() string {
 func (*ShardUse) ProtoMessage() {}
 
 func (x *ShardUse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[25]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3120,7 +3189,7 @@ func (x *ShardUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardUse.ProtoReflect.Descriptor instead.
 func (*ShardUse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{25}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ShardUse) GetShardId() uint64 {
@@ -3183,7 +3252,7 @@ type NamespaceActivity struct {
 
 func (x *NamespaceActivity) Reset() {
 	*x = NamespaceActivity{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3195,7 +3264,7 @@ func (x *NamespaceActivity) String() string {
 func (*NamespaceActivity) ProtoMessage() {}
 
 func (x *NamespaceActivity) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3208,7 +3277,7 @@ func (x *NamespaceActivity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceActivity.ProtoReflect.Descriptor instead.
 func (*NamespaceActivity) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{26}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *NamespaceActivity) GetCommands() uint64 {
@@ -3285,7 +3354,7 @@ type ReportRequest struct {
 
 func (x *ReportRequest) Reset() {
 	*x = ReportRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3297,7 +3366,7 @@ func (x *ReportRequest) String() string {
 func (*ReportRequest) ProtoMessage() {}
 
 func (x *ReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3310,7 +3379,7 @@ func (x *ReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRequest.ProtoReflect.Descriptor instead.
 func (*ReportRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{27}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ReportRequest) GetClusterId() string {
@@ -3344,7 +3413,7 @@ type ReportResponse struct {
 
 func (x *ReportResponse) Reset() {
 	*x = ReportResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3356,7 +3425,7 @@ func (x *ReportResponse) String() string {
 func (*ReportResponse) ProtoMessage() {}
 
 func (x *ReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3369,7 +3438,7 @@ func (x *ReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportResponse.ProtoReflect.Descriptor instead.
 func (*ReportResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{28}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ReportResponse) GetRevision() uint64 {
@@ -3396,7 +3465,7 @@ type Liveness struct {
 
 func (x *Liveness) Reset() {
 	*x = Liveness{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3408,7 +3477,7 @@ func (x *Liveness) String() string {
 func (*Liveness) ProtoMessage() {}
 
 func (x *Liveness) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3421,7 +3490,7 @@ func (x *Liveness) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Liveness.ProtoReflect.Descriptor instead.
 func (*Liveness) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{29}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Liveness) GetDown() []string {
@@ -3447,7 +3516,7 @@ type BeginEpochRequest struct {
 
 func (x *BeginEpochRequest) Reset() {
 	*x = BeginEpochRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3459,7 +3528,7 @@ func (x *BeginEpochRequest) String() string {
 func (*BeginEpochRequest) ProtoMessage() {}
 
 func (x *BeginEpochRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3472,7 +3541,7 @@ func (x *BeginEpochRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginEpochRequest.ProtoReflect.Descriptor instead.
 func (*BeginEpochRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{30}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *BeginEpochRequest) GetClusterId() string {
@@ -3540,7 +3609,7 @@ type BeginEpochResponse struct {
 
 func (x *BeginEpochResponse) Reset() {
 	*x = BeginEpochResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3552,7 +3621,7 @@ func (x *BeginEpochResponse) String() string {
 func (*BeginEpochResponse) ProtoMessage() {}
 
 func (x *BeginEpochResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3565,7 +3634,7 @@ func (x *BeginEpochResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginEpochResponse.ProtoReflect.Descriptor instead.
 func (*BeginEpochResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{31}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *BeginEpochResponse) GetRevision() uint64 {
@@ -3596,7 +3665,7 @@ type NamespacesRequest struct {
 
 func (x *NamespacesRequest) Reset() {
 	*x = NamespacesRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3608,7 +3677,7 @@ func (x *NamespacesRequest) String() string {
 func (*NamespacesRequest) ProtoMessage() {}
 
 func (x *NamespacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3621,7 +3690,7 @@ func (x *NamespacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespacesRequest.ProtoReflect.Descriptor instead.
 func (*NamespacesRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{32}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *NamespacesRequest) GetClusterId() string {
@@ -3722,7 +3791,7 @@ type Flushes struct {
 
 func (x *Flushes) Reset() {
 	*x = Flushes{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3734,7 +3803,7 @@ func (x *Flushes) String() string {
 func (*Flushes) ProtoMessage() {}
 
 func (x *Flushes) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3747,7 +3816,7 @@ func (x *Flushes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Flushes.ProtoReflect.Descriptor instead.
 func (*Flushes) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{33}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Flushes) GetNamespaceId() uint64 {
@@ -3796,7 +3865,7 @@ type WrittenBack struct {
 
 func (x *WrittenBack) Reset() {
 	*x = WrittenBack{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3808,7 +3877,7 @@ func (x *WrittenBack) String() string {
 func (*WrittenBack) ProtoMessage() {}
 
 func (x *WrittenBack) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3821,7 +3890,7 @@ func (x *WrittenBack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WrittenBack.ProtoReflect.Descriptor instead.
 func (*WrittenBack) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{34}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *WrittenBack) GetCount() uint64 {
@@ -3848,7 +3917,7 @@ type DataAccess struct {
 
 func (x *DataAccess) Reset() {
 	*x = DataAccess{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3860,7 +3929,7 @@ func (x *DataAccess) String() string {
 func (*DataAccess) ProtoMessage() {}
 
 func (x *DataAccess) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3873,7 +3942,7 @@ func (x *DataAccess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataAccess.ProtoReflect.Descriptor instead.
 func (*DataAccess) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{35}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *DataAccess) GetAccess() string {
@@ -3895,7 +3964,7 @@ type NamespacesResponse struct {
 
 func (x *NamespacesResponse) Reset() {
 	*x = NamespacesResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3907,7 +3976,7 @@ func (x *NamespacesResponse) String() string {
 func (*NamespacesResponse) ProtoMessage() {}
 
 func (x *NamespacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3920,7 +3989,7 @@ func (x *NamespacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespacesResponse.ProtoReflect.Descriptor instead.
 func (*NamespacesResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{36}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *NamespacesResponse) GetResult() NamespacesResult {
@@ -3961,7 +4030,7 @@ type ProposeRequest struct {
 
 func (x *ProposeRequest) Reset() {
 	*x = ProposeRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3973,7 +4042,7 @@ func (x *ProposeRequest) String() string {
 func (*ProposeRequest) ProtoMessage() {}
 
 func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3986,7 +4055,7 @@ func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeRequest.ProtoReflect.Descriptor instead.
 func (*ProposeRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{37}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ProposeRequest) GetClusterId() string {
@@ -4013,7 +4082,7 @@ type ProposeResponse struct {
 
 func (x *ProposeResponse) Reset() {
 	*x = ProposeResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4025,7 +4094,7 @@ func (x *ProposeResponse) String() string {
 func (*ProposeResponse) ProtoMessage() {}
 
 func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4038,7 +4107,7 @@ func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeResponse.ProtoReflect.Descriptor instead.
 func (*ProposeResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{38}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ProposeResponse) GetRevision() uint64 {
@@ -4068,7 +4137,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4080,7 +4149,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4093,7 +4162,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{39}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ReadIndexRequest) GetClusterId() string {
@@ -4137,7 +4206,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4149,7 +4218,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4162,7 +4231,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{40}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ReadIndexResponse) GetIndex() uint64 {
@@ -4216,7 +4285,7 @@ type AddVoterRequest struct {
 
 func (x *AddVoterRequest) Reset() {
 	*x = AddVoterRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4228,7 +4297,7 @@ func (x *AddVoterRequest) String() string {
 func (*AddVoterRequest) ProtoMessage() {}
 
 func (x *AddVoterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4241,7 +4310,7 @@ func (x *AddVoterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddVoterRequest.ProtoReflect.Descriptor instead.
 func (*AddVoterRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{41}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *AddVoterRequest) GetClusterId() string {
@@ -4309,7 +4378,7 @@ type AddVoterResponse struct {
 
 func (x *AddVoterResponse) Reset() {
 	*x = AddVoterResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4321,7 +4390,7 @@ func (x *AddVoterResponse) String() string {
 func (*AddVoterResponse) ProtoMessage() {}
 
 func (x *AddVoterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4334,7 +4403,7 @@ func (x *AddVoterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddVoterResponse.ProtoReflect.Descriptor instead.
 func (*AddVoterResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{42}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *AddVoterResponse) GetClusterId() string {
@@ -4357,7 +4426,7 @@ type ChangeVotersRequest struct {
 
 func (x *ChangeVotersRequest) Reset() {
 	*x = ChangeVotersRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[43]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4369,7 +4438,7 @@ func (x *ChangeVotersRequest) String() string {
 func (*ChangeVotersRequest) ProtoMessage() {}
 
 func (x *ChangeVotersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[43]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4382,7 +4451,7 @@ func (x *ChangeVotersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeVotersRequest.ProtoReflect.Descriptor instead.
 func (*ChangeVotersRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{43}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ChangeVotersRequest) GetClusterId() string {
@@ -4428,7 +4497,7 @@ type ChangeVotersResponse struct {
 
 func (x *ChangeVotersResponse) Reset() {
 	*x = ChangeVotersResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[44]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4440,7 +4509,7 @@ func (x *ChangeVotersResponse) String() string {
 func (*ChangeVotersResponse) ProtoMessage() {}
 
 func (x *ChangeVotersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[44]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4453,7 +4522,7 @@ func (x *ChangeVotersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeVotersResponse.ProtoReflect.Descriptor instead.
 func (*ChangeVotersResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{44}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{45}
 }
 
 type ReportsRequest struct {
@@ -4471,7 +4540,7 @@ type ReportsRequest struct {
 
 func (x *ReportsRequest) Reset() {
 	*x = ReportsRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4483,7 +4552,7 @@ func (x *ReportsRequest) String() string {
 func (*ReportsRequest) ProtoMessage() {}
 
 func (x *ReportsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4496,7 +4565,7 @@ func (x *ReportsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsRequest.ProtoReflect.Descriptor instead.
 func (*ReportsRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{45}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ReportsRequest) GetClusterId() string {
@@ -4554,7 +4623,7 @@ type PressureQuery struct {
 
 func (x *PressureQuery) Reset() {
 	*x = PressureQuery{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4566,7 +4635,7 @@ func (x *PressureQuery) String() string {
 func (*PressureQuery) ProtoMessage() {}
 
 func (x *PressureQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4579,7 +4648,7 @@ func (x *PressureQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PressureQuery.ProtoReflect.Descriptor instead.
 func (*PressureQuery) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{46}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *PressureQuery) GetSearch() string {
@@ -4626,7 +4695,7 @@ type UsagePoint struct {
 
 func (x *UsagePoint) Reset() {
 	*x = UsagePoint{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[47]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4638,7 +4707,7 @@ func (x *UsagePoint) String() string {
 func (*UsagePoint) ProtoMessage() {}
 
 func (x *UsagePoint) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[47]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4651,7 +4720,7 @@ func (x *UsagePoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsagePoint.ProtoReflect.Descriptor instead.
 func (*UsagePoint) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{47}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *UsagePoint) GetAtMs() int64 {
@@ -4715,7 +4784,7 @@ type ReportsResponse struct {
 
 func (x *ReportsResponse) Reset() {
 	*x = ReportsResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[48]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4727,7 +4796,7 @@ func (x *ReportsResponse) String() string {
 func (*ReportsResponse) ProtoMessage() {}
 
 func (x *ReportsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[48]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4740,7 +4809,7 @@ func (x *ReportsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsResponse.ProtoReflect.Descriptor instead.
 func (*ReportsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{48}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ReportsResponse) GetEntries() []*ReportsResponse_Entry {
@@ -4783,7 +4852,7 @@ type FormatOf struct {
 
 func (x *FormatOf) Reset() {
 	*x = FormatOf{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4795,7 +4864,7 @@ func (x *FormatOf) String() string {
 func (*FormatOf) ProtoMessage() {}
 
 func (x *FormatOf) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4808,7 +4877,7 @@ func (x *FormatOf) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormatOf.ProtoReflect.Descriptor instead.
 func (*FormatOf) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{49}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *FormatOf) GetNodeId() string {
@@ -4843,7 +4912,7 @@ type FollowsRequest struct {
 
 func (x *FollowsRequest) Reset() {
 	*x = FollowsRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4855,7 +4924,7 @@ func (x *FollowsRequest) String() string {
 func (*FollowsRequest) ProtoMessage() {}
 
 func (x *FollowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4868,7 +4937,7 @@ func (x *FollowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowsRequest.ProtoReflect.Descriptor instead.
 func (*FollowsRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{50}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *FollowsRequest) GetClusterId() string {
@@ -4903,7 +4972,7 @@ type FollowsResponse struct {
 
 func (x *FollowsResponse) Reset() {
 	*x = FollowsResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[51]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4915,7 +4984,7 @@ func (x *FollowsResponse) String() string {
 func (*FollowsResponse) ProtoMessage() {}
 
 func (x *FollowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[51]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4928,7 +4997,7 @@ func (x *FollowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowsResponse.ProtoReflect.Descriptor instead.
 func (*FollowsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{51}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *FollowsResponse) GetFollows() bool {
@@ -4962,7 +5031,7 @@ type GroupRequest struct {
 
 func (x *GroupRequest) Reset() {
 	*x = GroupRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[52]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4974,7 +5043,7 @@ func (x *GroupRequest) String() string {
 func (*GroupRequest) ProtoMessage() {}
 
 func (x *GroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[52]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4987,7 +5056,7 @@ func (x *GroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRequest.ProtoReflect.Descriptor instead.
 func (*GroupRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{52}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *GroupRequest) GetClusterId() string {
@@ -5019,7 +5088,7 @@ type GroupState struct {
 
 func (x *GroupState) Reset() {
 	*x = GroupState{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[53]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5031,7 +5100,7 @@ func (x *GroupState) String() string {
 func (*GroupState) ProtoMessage() {}
 
 func (x *GroupState) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[53]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5044,7 +5113,7 @@ func (x *GroupState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupState.ProtoReflect.Descriptor instead.
 func (*GroupState) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{53}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *GroupState) GetGroupId() uint32 {
@@ -5101,7 +5170,7 @@ type MemberState struct {
 
 func (x *MemberState) Reset() {
 	*x = MemberState{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[54]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5113,7 +5182,7 @@ func (x *MemberState) String() string {
 func (*MemberState) ProtoMessage() {}
 
 func (x *MemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[54]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5126,7 +5195,7 @@ func (x *MemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberState.ProtoReflect.Descriptor instead.
 func (*MemberState) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{54}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *MemberState) GetNodeId() string {
@@ -5216,7 +5285,7 @@ type ReportsResponse_Entry struct {
 
 func (x *ReportsResponse_Entry) Reset() {
 	*x = ReportsResponse_Entry{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[58]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5228,7 +5297,7 @@ func (x *ReportsResponse_Entry) String() string {
 func (*ReportsResponse_Entry) ProtoMessage() {}
 
 func (x *ReportsResponse_Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[58]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5241,7 +5310,7 @@ func (x *ReportsResponse_Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsResponse_Entry.ProtoReflect.Descriptor instead.
 func (*ReportsResponse_Entry) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{48, 0}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{49, 0}
 }
 
 func (x *ReportsResponse_Entry) GetReport() *NodeReport {
@@ -5278,7 +5347,7 @@ type GroupState_Failover struct {
 
 func (x *GroupState_Failover) Reset() {
 	*x = GroupState_Failover{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[59]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5290,7 +5359,7 @@ func (x *GroupState_Failover) String() string {
 func (*GroupState_Failover) ProtoMessage() {}
 
 func (x *GroupState_Failover) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[59]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5303,7 +5372,7 @@ func (x *GroupState_Failover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupState_Failover.ProtoReflect.Descriptor instead.
 func (*GroupState_Failover) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{53, 0}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{54, 0}
 }
 
 func (x *GroupState_Failover) GetCause() string {
@@ -5576,7 +5645,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x13origin_namespace_id\x18\a \x01(\x04R\x11originNamespaceId\x12\x1d\n" +
 	"\n" +
 	"first_slot\x18\b \x01(\rR\tfirstSlot\x12\x1b\n" +
-	"\tlast_slot\x18\t \x01(\rR\blastSlot\"\xc3\x04\n" +
+	"\tlast_slot\x18\t \x01(\rR\blastSlot\"\x97\x05\n" +
 	"\n" +
 	"DataHealth\x12\x1b\n" +
 	"\tdisk_full\x18\x01 \x01(\bR\bdiskFull\x12\x19\n" +
@@ -5592,10 +5661,15 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	" \x03(\v2\x19.atoll.v1.CertificateLifeR\fcertificates\x12$\n" +
 	"\x0ecommit_wait_ms\x18\v \x01(\x03R\fcommitWaitMs\x12\x18\n" +
 	"\aawaited\x18\f \x03(\tR\aawaited\x12 \n" +
-	"\vunreachable\x18\r \x03(\tR\vunreachable\x1a?\n" +
+	"\vunreachable\x18\r \x03(\tR\vunreachable\x12R\n" +
+	"\x15housekeeping_failures\x18\x0e \x03(\v2\x1d.atoll.v1.HousekeepingFailureR\x14housekeepingFailures\x1a?\n" +
 	"\x11ImportIdleMsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x86\x01\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"b\n" +
+	"\x13HousekeepingFailure\x12!\n" +
+	"\fnamespace_id\x18\x01 \x01(\x04R\vnamespaceId\x12\x12\n" +
+	"\x04task\x18\x02 \x01(\tR\x04task\x12\x14\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"\x86\x01\n" +
 	"\x0eMetadataHealth\x12\x1b\n" +
 	"\tdisk_full\x18\x01 \x01(\bR\bdiskFull\x12\x18\n" +
 	"\astopped\x18\x02 \x01(\tR\astopped\x12=\n" +
@@ -5973,7 +6047,7 @@ func file_atoll_v1_metadata_proto_rawDescGZIP() []byte {
 }
 
 var file_atoll_v1_metadata_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_atoll_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
+var file_atoll_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 61)
 var file_atoll_v1_metadata_proto_goTypes = []any{
 	(GroupChangeKind)(0),          // 0: atoll.v1.GroupChangeKind
 	(MoveChange)(0),               // 1: atoll.v1.MoveChange
@@ -6000,152 +6074,154 @@ var file_atoll_v1_metadata_proto_goTypes = []any{
 	(*MoveProgress)(nil),          // 22: atoll.v1.MoveProgress
 	(*CopyReport)(nil),            // 23: atoll.v1.CopyReport
 	(*DataHealth)(nil),            // 24: atoll.v1.DataHealth
-	(*MetadataHealth)(nil),        // 25: atoll.v1.MetadataHealth
-	(*CertificateLife)(nil),       // 26: atoll.v1.CertificateLife
-	(*DiskUse)(nil),               // 27: atoll.v1.DiskUse
-	(*BackupState)(nil),           // 28: atoll.v1.BackupState
-	(*FollowerReport)(nil),        // 29: atoll.v1.FollowerReport
-	(*TokenUse)(nil),              // 30: atoll.v1.TokenUse
-	(*NamespaceUse)(nil),          // 31: atoll.v1.NamespaceUse
-	(*ShardRefusal)(nil),          // 32: atoll.v1.ShardRefusal
-	(*ShardUse)(nil),              // 33: atoll.v1.ShardUse
-	(*NamespaceActivity)(nil),     // 34: atoll.v1.NamespaceActivity
-	(*ReportRequest)(nil),         // 35: atoll.v1.ReportRequest
-	(*ReportResponse)(nil),        // 36: atoll.v1.ReportResponse
-	(*Liveness)(nil),              // 37: atoll.v1.Liveness
-	(*BeginEpochRequest)(nil),     // 38: atoll.v1.BeginEpochRequest
-	(*BeginEpochResponse)(nil),    // 39: atoll.v1.BeginEpochResponse
-	(*NamespacesRequest)(nil),     // 40: atoll.v1.NamespacesRequest
-	(*Flushes)(nil),               // 41: atoll.v1.Flushes
-	(*WrittenBack)(nil),           // 42: atoll.v1.WrittenBack
-	(*DataAccess)(nil),            // 43: atoll.v1.DataAccess
-	(*NamespacesResponse)(nil),    // 44: atoll.v1.NamespacesResponse
-	(*ProposeRequest)(nil),        // 45: atoll.v1.ProposeRequest
-	(*ProposeResponse)(nil),       // 46: atoll.v1.ProposeResponse
-	(*ReadIndexRequest)(nil),      // 47: atoll.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),     // 48: atoll.v1.ReadIndexResponse
-	(*AddVoterRequest)(nil),       // 49: atoll.v1.AddVoterRequest
-	(*AddVoterResponse)(nil),      // 50: atoll.v1.AddVoterResponse
-	(*ChangeVotersRequest)(nil),   // 51: atoll.v1.ChangeVotersRequest
-	(*ChangeVotersResponse)(nil),  // 52: atoll.v1.ChangeVotersResponse
-	(*ReportsRequest)(nil),        // 53: atoll.v1.ReportsRequest
-	(*PressureQuery)(nil),         // 54: atoll.v1.PressureQuery
-	(*UsagePoint)(nil),            // 55: atoll.v1.UsagePoint
-	(*ReportsResponse)(nil),       // 56: atoll.v1.ReportsResponse
-	(*FormatOf)(nil),              // 57: atoll.v1.FormatOf
-	(*FollowsRequest)(nil),        // 58: atoll.v1.FollowsRequest
-	(*FollowsResponse)(nil),       // 59: atoll.v1.FollowsResponse
-	(*GroupRequest)(nil),          // 60: atoll.v1.GroupRequest
-	(*GroupState)(nil),            // 61: atoll.v1.GroupState
-	(*MemberState)(nil),           // 62: atoll.v1.MemberState
-	nil,                           // 63: atoll.v1.DataHealth.ImportIdleMsEntry
-	nil,                           // 64: atoll.v1.NamespaceActivity.LatenciesEntry
-	nil,                           // 65: atoll.v1.ReadIndexResponse.SilentMsEntry
-	(*ReportsResponse_Entry)(nil), // 66: atoll.v1.ReportsResponse.Entry
-	(*GroupState_Failover)(nil),   // 67: atoll.v1.GroupState.Failover
-	(*Member)(nil),                // 68: atoll.v1.Member
-	(*Group)(nil),                 // 69: atoll.v1.Group
-	(*Node)(nil),                  // 70: atoll.v1.Node
-	(*MetadataNode)(nil),          // 71: atoll.v1.MetadataNode
-	(*ClusterInfo)(nil),           // 72: atoll.v1.ClusterInfo
-	(*Namespace)(nil),             // 73: atoll.v1.Namespace
-	(*Token)(nil),                 // 74: atoll.v1.Token
-	(*Position)(nil),              // 75: atoll.v1.Position
-	(*Label)(nil),                 // 76: atoll.v1.Label
-	(NodeRole)(0),                 // 77: atoll.v1.NodeRole
+	(*HousekeepingFailure)(nil),   // 25: atoll.v1.HousekeepingFailure
+	(*MetadataHealth)(nil),        // 26: atoll.v1.MetadataHealth
+	(*CertificateLife)(nil),       // 27: atoll.v1.CertificateLife
+	(*DiskUse)(nil),               // 28: atoll.v1.DiskUse
+	(*BackupState)(nil),           // 29: atoll.v1.BackupState
+	(*FollowerReport)(nil),        // 30: atoll.v1.FollowerReport
+	(*TokenUse)(nil),              // 31: atoll.v1.TokenUse
+	(*NamespaceUse)(nil),          // 32: atoll.v1.NamespaceUse
+	(*ShardRefusal)(nil),          // 33: atoll.v1.ShardRefusal
+	(*ShardUse)(nil),              // 34: atoll.v1.ShardUse
+	(*NamespaceActivity)(nil),     // 35: atoll.v1.NamespaceActivity
+	(*ReportRequest)(nil),         // 36: atoll.v1.ReportRequest
+	(*ReportResponse)(nil),        // 37: atoll.v1.ReportResponse
+	(*Liveness)(nil),              // 38: atoll.v1.Liveness
+	(*BeginEpochRequest)(nil),     // 39: atoll.v1.BeginEpochRequest
+	(*BeginEpochResponse)(nil),    // 40: atoll.v1.BeginEpochResponse
+	(*NamespacesRequest)(nil),     // 41: atoll.v1.NamespacesRequest
+	(*Flushes)(nil),               // 42: atoll.v1.Flushes
+	(*WrittenBack)(nil),           // 43: atoll.v1.WrittenBack
+	(*DataAccess)(nil),            // 44: atoll.v1.DataAccess
+	(*NamespacesResponse)(nil),    // 45: atoll.v1.NamespacesResponse
+	(*ProposeRequest)(nil),        // 46: atoll.v1.ProposeRequest
+	(*ProposeResponse)(nil),       // 47: atoll.v1.ProposeResponse
+	(*ReadIndexRequest)(nil),      // 48: atoll.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),     // 49: atoll.v1.ReadIndexResponse
+	(*AddVoterRequest)(nil),       // 50: atoll.v1.AddVoterRequest
+	(*AddVoterResponse)(nil),      // 51: atoll.v1.AddVoterResponse
+	(*ChangeVotersRequest)(nil),   // 52: atoll.v1.ChangeVotersRequest
+	(*ChangeVotersResponse)(nil),  // 53: atoll.v1.ChangeVotersResponse
+	(*ReportsRequest)(nil),        // 54: atoll.v1.ReportsRequest
+	(*PressureQuery)(nil),         // 55: atoll.v1.PressureQuery
+	(*UsagePoint)(nil),            // 56: atoll.v1.UsagePoint
+	(*ReportsResponse)(nil),       // 57: atoll.v1.ReportsResponse
+	(*FormatOf)(nil),              // 58: atoll.v1.FormatOf
+	(*FollowsRequest)(nil),        // 59: atoll.v1.FollowsRequest
+	(*FollowsResponse)(nil),       // 60: atoll.v1.FollowsResponse
+	(*GroupRequest)(nil),          // 61: atoll.v1.GroupRequest
+	(*GroupState)(nil),            // 62: atoll.v1.GroupState
+	(*MemberState)(nil),           // 63: atoll.v1.MemberState
+	nil,                           // 64: atoll.v1.DataHealth.ImportIdleMsEntry
+	nil,                           // 65: atoll.v1.NamespaceActivity.LatenciesEntry
+	nil,                           // 66: atoll.v1.ReadIndexResponse.SilentMsEntry
+	(*ReportsResponse_Entry)(nil), // 67: atoll.v1.ReportsResponse.Entry
+	(*GroupState_Failover)(nil),   // 68: atoll.v1.GroupState.Failover
+	(*Member)(nil),                // 69: atoll.v1.Member
+	(*Group)(nil),                 // 70: atoll.v1.Group
+	(*Node)(nil),                  // 71: atoll.v1.Node
+	(*MetadataNode)(nil),          // 72: atoll.v1.MetadataNode
+	(*ClusterInfo)(nil),           // 73: atoll.v1.ClusterInfo
+	(*Namespace)(nil),             // 74: atoll.v1.Namespace
+	(*Token)(nil),                 // 75: atoll.v1.Token
+	(*Position)(nil),              // 76: atoll.v1.Position
+	(*Label)(nil),                 // 77: atoll.v1.Label
+	(NodeRole)(0),                 // 78: atoll.v1.NodeRole
 }
 var file_atoll_v1_metadata_proto_depIdxs = []int32{
-	68, // 0: atoll.v1.LeaseRequest.primary:type_name -> atoll.v1.Member
-	68, // 1: atoll.v1.ChangeGroupRequest.primary:type_name -> atoll.v1.Member
+	69, // 0: atoll.v1.LeaseRequest.primary:type_name -> atoll.v1.Member
+	69, // 1: atoll.v1.ChangeGroupRequest.primary:type_name -> atoll.v1.Member
 	0,  // 2: atoll.v1.ChangeGroupRequest.kind:type_name -> atoll.v1.GroupChangeKind
-	68, // 3: atoll.v1.ChangeGroupRequest.member:type_name -> atoll.v1.Member
+	69, // 3: atoll.v1.ChangeGroupRequest.member:type_name -> atoll.v1.Member
 	1,  // 4: atoll.v1.ChangeMoveRequest.change:type_name -> atoll.v1.MoveChange
-	69, // 5: atoll.v1.JoinResponse.group:type_name -> atoll.v1.Group
-	70, // 6: atoll.v1.JoinResponse.nodes:type_name -> atoll.v1.Node
-	71, // 7: atoll.v1.JoinResponse.metadata_nodes:type_name -> atoll.v1.MetadataNode
-	72, // 8: atoll.v1.ViewFrame.cluster:type_name -> atoll.v1.ClusterInfo
-	73, // 9: atoll.v1.ViewFrame.namespaces:type_name -> atoll.v1.Namespace
-	74, // 10: atoll.v1.ViewFrame.tokens:type_name -> atoll.v1.Token
-	70, // 11: atoll.v1.ViewFrame.nodes:type_name -> atoll.v1.Node
-	69, // 12: atoll.v1.ViewFrame.groups:type_name -> atoll.v1.Group
+	70, // 5: atoll.v1.JoinResponse.group:type_name -> atoll.v1.Group
+	71, // 6: atoll.v1.JoinResponse.nodes:type_name -> atoll.v1.Node
+	72, // 7: atoll.v1.JoinResponse.metadata_nodes:type_name -> atoll.v1.MetadataNode
+	73, // 8: atoll.v1.ViewFrame.cluster:type_name -> atoll.v1.ClusterInfo
+	74, // 9: atoll.v1.ViewFrame.namespaces:type_name -> atoll.v1.Namespace
+	75, // 10: atoll.v1.ViewFrame.tokens:type_name -> atoll.v1.Token
+	71, // 11: atoll.v1.ViewFrame.nodes:type_name -> atoll.v1.Node
+	70, // 12: atoll.v1.ViewFrame.groups:type_name -> atoll.v1.Group
 	2,  // 13: atoll.v1.NodeReport.state:type_name -> atoll.v1.NodeState
-	75, // 14: atoll.v1.NodeReport.written:type_name -> atoll.v1.Position
-	30, // 15: atoll.v1.NodeReport.token_uses:type_name -> atoll.v1.TokenUse
-	31, // 16: atoll.v1.NodeReport.namespace_uses:type_name -> atoll.v1.NamespaceUse
-	29, // 17: atoll.v1.NodeReport.followers:type_name -> atoll.v1.FollowerReport
-	28, // 18: atoll.v1.NodeReport.backup:type_name -> atoll.v1.BackupState
+	76, // 14: atoll.v1.NodeReport.written:type_name -> atoll.v1.Position
+	31, // 15: atoll.v1.NodeReport.token_uses:type_name -> atoll.v1.TokenUse
+	32, // 16: atoll.v1.NodeReport.namespace_uses:type_name -> atoll.v1.NamespaceUse
+	30, // 17: atoll.v1.NodeReport.followers:type_name -> atoll.v1.FollowerReport
+	29, // 18: atoll.v1.NodeReport.backup:type_name -> atoll.v1.BackupState
 	24, // 19: atoll.v1.NodeReport.health:type_name -> atoll.v1.DataHealth
-	27, // 20: atoll.v1.NodeReport.disk:type_name -> atoll.v1.DiskUse
+	28, // 20: atoll.v1.NodeReport.disk:type_name -> atoll.v1.DiskUse
 	22, // 21: atoll.v1.NodeReport.moves:type_name -> atoll.v1.MoveProgress
 	23, // 22: atoll.v1.NodeReport.stray_copies:type_name -> atoll.v1.CopyReport
 	21, // 23: atoll.v1.NodeReport.load:type_name -> atoll.v1.NodeLoad
-	31, // 24: atoll.v1.NodeLoad.busiest:type_name -> atoll.v1.NamespaceUse
+	32, // 24: atoll.v1.NodeLoad.busiest:type_name -> atoll.v1.NamespaceUse
 	3,  // 25: atoll.v1.MoveProgress.phase:type_name -> atoll.v1.MovePhase
-	63, // 26: atoll.v1.DataHealth.import_idle_ms:type_name -> atoll.v1.DataHealth.ImportIdleMsEntry
-	26, // 27: atoll.v1.DataHealth.certificates:type_name -> atoll.v1.CertificateLife
-	26, // 28: atoll.v1.MetadataHealth.certificates:type_name -> atoll.v1.CertificateLife
-	34, // 29: atoll.v1.NamespaceUse.activity:type_name -> atoll.v1.NamespaceActivity
-	33, // 30: atoll.v1.NamespaceUse.shards:type_name -> atoll.v1.ShardUse
-	32, // 31: atoll.v1.NamespaceUse.shard_refusals:type_name -> atoll.v1.ShardRefusal
-	64, // 32: atoll.v1.NamespaceActivity.latencies:type_name -> atoll.v1.NamespaceActivity.LatenciesEntry
-	20, // 33: atoll.v1.ReportRequest.report:type_name -> atoll.v1.NodeReport
-	37, // 34: atoll.v1.ReportResponse.liveness:type_name -> atoll.v1.Liveness
-	4,  // 35: atoll.v1.NamespacesRequest.op:type_name -> atoll.v1.NamespacesOp
-	41, // 36: atoll.v1.NamespacesRequest.flushes:type_name -> atoll.v1.Flushes
-	5,  // 37: atoll.v1.NamespacesResponse.result:type_name -> atoll.v1.NamespacesResult
-	57, // 38: atoll.v1.ReadIndexResponse.behind:type_name -> atoll.v1.FormatOf
-	65, // 39: atoll.v1.ReadIndexResponse.silent_ms:type_name -> atoll.v1.ReadIndexResponse.SilentMsEntry
-	6,  // 40: atoll.v1.ChangeVotersRequest.op:type_name -> atoll.v1.VotersOp
-	54, // 41: atoll.v1.ReportsRequest.pressure:type_name -> atoll.v1.PressureQuery
-	76, // 42: atoll.v1.PressureQuery.labels:type_name -> atoll.v1.Label
-	34, // 43: atoll.v1.UsagePoint.activity:type_name -> atoll.v1.NamespaceActivity
-	66, // 44: atoll.v1.ReportsResponse.entries:type_name -> atoll.v1.ReportsResponse.Entry
-	55, // 45: atoll.v1.ReportsResponse.history:type_name -> atoll.v1.UsagePoint
-	77, // 46: atoll.v1.FormatOf.role:type_name -> atoll.v1.NodeRole
-	25, // 47: atoll.v1.FollowsResponse.health:type_name -> atoll.v1.MetadataHealth
-	62, // 48: atoll.v1.GroupState.members:type_name -> atoll.v1.MemberState
-	67, // 49: atoll.v1.GroupState.last:type_name -> atoll.v1.GroupState.Failover
-	7,  // 50: atoll.v1.MemberState.contact:type_name -> atoll.v1.Contact
-	68, // 51: atoll.v1.MemberState.member:type_name -> atoll.v1.Member
-	75, // 52: atoll.v1.MemberState.written:type_name -> atoll.v1.Position
-	20, // 53: atoll.v1.ReportsResponse.Entry.report:type_name -> atoll.v1.NodeReport
-	8,  // 54: atoll.v1.Metadata.Join:input_type -> atoll.v1.JoinRequest
-	18, // 55: atoll.v1.Metadata.Watch:input_type -> atoll.v1.WatchRequest
-	35, // 56: atoll.v1.Metadata.Report:input_type -> atoll.v1.ReportRequest
-	38, // 57: atoll.v1.Metadata.BeginEpoch:input_type -> atoll.v1.BeginEpochRequest
-	9,  // 58: atoll.v1.Metadata.Lease:input_type -> atoll.v1.LeaseRequest
-	11, // 59: atoll.v1.Metadata.ChangeGroup:input_type -> atoll.v1.ChangeGroupRequest
-	15, // 60: atoll.v1.Metadata.HandOver:input_type -> atoll.v1.HandOverRequest
-	40, // 61: atoll.v1.Metadata.Namespaces:input_type -> atoll.v1.NamespacesRequest
-	13, // 62: atoll.v1.MoveControl.ChangeMove:input_type -> atoll.v1.ChangeMoveRequest
-	45, // 63: atoll.v1.Consensus.Propose:input_type -> atoll.v1.ProposeRequest
-	47, // 64: atoll.v1.Consensus.ReadIndex:input_type -> atoll.v1.ReadIndexRequest
-	49, // 65: atoll.v1.Consensus.AddVoter:input_type -> atoll.v1.AddVoterRequest
-	53, // 66: atoll.v1.Consensus.Reports:input_type -> atoll.v1.ReportsRequest
-	51, // 67: atoll.v1.Consensus.ChangeVoters:input_type -> atoll.v1.ChangeVotersRequest
-	58, // 68: atoll.v1.Consensus.Follows:input_type -> atoll.v1.FollowsRequest
-	60, // 69: atoll.v1.Consensus.Group:input_type -> atoll.v1.GroupRequest
-	17, // 70: atoll.v1.Metadata.Join:output_type -> atoll.v1.JoinResponse
-	19, // 71: atoll.v1.Metadata.Watch:output_type -> atoll.v1.ViewFrame
-	36, // 72: atoll.v1.Metadata.Report:output_type -> atoll.v1.ReportResponse
-	39, // 73: atoll.v1.Metadata.BeginEpoch:output_type -> atoll.v1.BeginEpochResponse
-	10, // 74: atoll.v1.Metadata.Lease:output_type -> atoll.v1.LeaseResponse
-	12, // 75: atoll.v1.Metadata.ChangeGroup:output_type -> atoll.v1.ChangeGroupResponse
-	16, // 76: atoll.v1.Metadata.HandOver:output_type -> atoll.v1.HandOverResponse
-	44, // 77: atoll.v1.Metadata.Namespaces:output_type -> atoll.v1.NamespacesResponse
-	14, // 78: atoll.v1.MoveControl.ChangeMove:output_type -> atoll.v1.ChangeMoveResponse
-	46, // 79: atoll.v1.Consensus.Propose:output_type -> atoll.v1.ProposeResponse
-	48, // 80: atoll.v1.Consensus.ReadIndex:output_type -> atoll.v1.ReadIndexResponse
-	50, // 81: atoll.v1.Consensus.AddVoter:output_type -> atoll.v1.AddVoterResponse
-	56, // 82: atoll.v1.Consensus.Reports:output_type -> atoll.v1.ReportsResponse
-	52, // 83: atoll.v1.Consensus.ChangeVoters:output_type -> atoll.v1.ChangeVotersResponse
-	59, // 84: atoll.v1.Consensus.Follows:output_type -> atoll.v1.FollowsResponse
-	61, // 85: atoll.v1.Consensus.Group:output_type -> atoll.v1.GroupState
-	70, // [70:86] is the sub-list for method output_type
-	54, // [54:70] is the sub-list for method input_type
-	54, // [54:54] is the sub-list for extension type_name
-	54, // [54:54] is the sub-list for extension extendee
-	0,  // [0:54] is the sub-list for field type_name
+	64, // 26: atoll.v1.DataHealth.import_idle_ms:type_name -> atoll.v1.DataHealth.ImportIdleMsEntry
+	27, // 27: atoll.v1.DataHealth.certificates:type_name -> atoll.v1.CertificateLife
+	25, // 28: atoll.v1.DataHealth.housekeeping_failures:type_name -> atoll.v1.HousekeepingFailure
+	27, // 29: atoll.v1.MetadataHealth.certificates:type_name -> atoll.v1.CertificateLife
+	35, // 30: atoll.v1.NamespaceUse.activity:type_name -> atoll.v1.NamespaceActivity
+	34, // 31: atoll.v1.NamespaceUse.shards:type_name -> atoll.v1.ShardUse
+	33, // 32: atoll.v1.NamespaceUse.shard_refusals:type_name -> atoll.v1.ShardRefusal
+	65, // 33: atoll.v1.NamespaceActivity.latencies:type_name -> atoll.v1.NamespaceActivity.LatenciesEntry
+	20, // 34: atoll.v1.ReportRequest.report:type_name -> atoll.v1.NodeReport
+	38, // 35: atoll.v1.ReportResponse.liveness:type_name -> atoll.v1.Liveness
+	4,  // 36: atoll.v1.NamespacesRequest.op:type_name -> atoll.v1.NamespacesOp
+	42, // 37: atoll.v1.NamespacesRequest.flushes:type_name -> atoll.v1.Flushes
+	5,  // 38: atoll.v1.NamespacesResponse.result:type_name -> atoll.v1.NamespacesResult
+	58, // 39: atoll.v1.ReadIndexResponse.behind:type_name -> atoll.v1.FormatOf
+	66, // 40: atoll.v1.ReadIndexResponse.silent_ms:type_name -> atoll.v1.ReadIndexResponse.SilentMsEntry
+	6,  // 41: atoll.v1.ChangeVotersRequest.op:type_name -> atoll.v1.VotersOp
+	55, // 42: atoll.v1.ReportsRequest.pressure:type_name -> atoll.v1.PressureQuery
+	77, // 43: atoll.v1.PressureQuery.labels:type_name -> atoll.v1.Label
+	35, // 44: atoll.v1.UsagePoint.activity:type_name -> atoll.v1.NamespaceActivity
+	67, // 45: atoll.v1.ReportsResponse.entries:type_name -> atoll.v1.ReportsResponse.Entry
+	56, // 46: atoll.v1.ReportsResponse.history:type_name -> atoll.v1.UsagePoint
+	78, // 47: atoll.v1.FormatOf.role:type_name -> atoll.v1.NodeRole
+	26, // 48: atoll.v1.FollowsResponse.health:type_name -> atoll.v1.MetadataHealth
+	63, // 49: atoll.v1.GroupState.members:type_name -> atoll.v1.MemberState
+	68, // 50: atoll.v1.GroupState.last:type_name -> atoll.v1.GroupState.Failover
+	7,  // 51: atoll.v1.MemberState.contact:type_name -> atoll.v1.Contact
+	69, // 52: atoll.v1.MemberState.member:type_name -> atoll.v1.Member
+	76, // 53: atoll.v1.MemberState.written:type_name -> atoll.v1.Position
+	20, // 54: atoll.v1.ReportsResponse.Entry.report:type_name -> atoll.v1.NodeReport
+	8,  // 55: atoll.v1.Metadata.Join:input_type -> atoll.v1.JoinRequest
+	18, // 56: atoll.v1.Metadata.Watch:input_type -> atoll.v1.WatchRequest
+	36, // 57: atoll.v1.Metadata.Report:input_type -> atoll.v1.ReportRequest
+	39, // 58: atoll.v1.Metadata.BeginEpoch:input_type -> atoll.v1.BeginEpochRequest
+	9,  // 59: atoll.v1.Metadata.Lease:input_type -> atoll.v1.LeaseRequest
+	11, // 60: atoll.v1.Metadata.ChangeGroup:input_type -> atoll.v1.ChangeGroupRequest
+	15, // 61: atoll.v1.Metadata.HandOver:input_type -> atoll.v1.HandOverRequest
+	41, // 62: atoll.v1.Metadata.Namespaces:input_type -> atoll.v1.NamespacesRequest
+	13, // 63: atoll.v1.MoveControl.ChangeMove:input_type -> atoll.v1.ChangeMoveRequest
+	46, // 64: atoll.v1.Consensus.Propose:input_type -> atoll.v1.ProposeRequest
+	48, // 65: atoll.v1.Consensus.ReadIndex:input_type -> atoll.v1.ReadIndexRequest
+	50, // 66: atoll.v1.Consensus.AddVoter:input_type -> atoll.v1.AddVoterRequest
+	54, // 67: atoll.v1.Consensus.Reports:input_type -> atoll.v1.ReportsRequest
+	52, // 68: atoll.v1.Consensus.ChangeVoters:input_type -> atoll.v1.ChangeVotersRequest
+	59, // 69: atoll.v1.Consensus.Follows:input_type -> atoll.v1.FollowsRequest
+	61, // 70: atoll.v1.Consensus.Group:input_type -> atoll.v1.GroupRequest
+	17, // 71: atoll.v1.Metadata.Join:output_type -> atoll.v1.JoinResponse
+	19, // 72: atoll.v1.Metadata.Watch:output_type -> atoll.v1.ViewFrame
+	37, // 73: atoll.v1.Metadata.Report:output_type -> atoll.v1.ReportResponse
+	40, // 74: atoll.v1.Metadata.BeginEpoch:output_type -> atoll.v1.BeginEpochResponse
+	10, // 75: atoll.v1.Metadata.Lease:output_type -> atoll.v1.LeaseResponse
+	12, // 76: atoll.v1.Metadata.ChangeGroup:output_type -> atoll.v1.ChangeGroupResponse
+	16, // 77: atoll.v1.Metadata.HandOver:output_type -> atoll.v1.HandOverResponse
+	45, // 78: atoll.v1.Metadata.Namespaces:output_type -> atoll.v1.NamespacesResponse
+	14, // 79: atoll.v1.MoveControl.ChangeMove:output_type -> atoll.v1.ChangeMoveResponse
+	47, // 80: atoll.v1.Consensus.Propose:output_type -> atoll.v1.ProposeResponse
+	49, // 81: atoll.v1.Consensus.ReadIndex:output_type -> atoll.v1.ReadIndexResponse
+	51, // 82: atoll.v1.Consensus.AddVoter:output_type -> atoll.v1.AddVoterResponse
+	57, // 83: atoll.v1.Consensus.Reports:output_type -> atoll.v1.ReportsResponse
+	53, // 84: atoll.v1.Consensus.ChangeVoters:output_type -> atoll.v1.ChangeVotersResponse
+	60, // 85: atoll.v1.Consensus.Follows:output_type -> atoll.v1.FollowsResponse
+	62, // 86: atoll.v1.Consensus.Group:output_type -> atoll.v1.GroupState
+	71, // [71:87] is the sub-list for method output_type
+	55, // [55:71] is the sub-list for method input_type
+	55, // [55:55] is the sub-list for extension type_name
+	55, // [55:55] is the sub-list for extension extendee
+	0,  // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_metadata_proto_init() }
@@ -6161,7 +6237,7 @@ func file_atoll_v1_metadata_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_metadata_proto_rawDesc), len(file_atoll_v1_metadata_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   60,
+			NumMessages:   61,
 			NumExtensions: 0,
 			NumServices:   3,
 		},

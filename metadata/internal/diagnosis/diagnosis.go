@@ -66,6 +66,7 @@ func Find(in Input) []adminapi.ClusterProblem {
 	for n := range in.State.Nodes() {
 		f.checkNode(n.Id)
 		f.checkLoad(n.Id)
+		f.checkHousekeeping(n.Id)
 	}
 	f.checkBackups()
 	f.checkNamespaces()

@@ -229,6 +229,11 @@ func findCases() []findCase {
 		{"a tenant's burst", func(c *cluster) { c.dominant(20*time.Second, 0) }, ""},
 		{"a tenant that may take the node", func(c *cluster) { c.dominant(time.Minute, 2000) }, ""},
 		{"a running import", func(c *cluster) { c.importing(10*time.Second, 1) }, ""},
+		{"a key that can't expire", func(c *cluster) {
+			use := new(atollpb.NamespaceUse)
+			c.limited("stuck", use)
+			c.n1.Health.HousekeepingFailures = []*atollpb.HousekeepingFailure{{NamespaceId: use.NamespaceId, Task: "deleting expired keys", Error: "I/O error"}}
+		}, "housekeeping_failing"},
 		{"an abandoned import", func(c *cluster) { c.importing(10*time.Second, 0) }, "import_stalled"},
 		{"an abandoned import with readers", func(c *cluster) { c.importing(time.Hour, 1) }, "import_stalled"},
 	}

@@ -58,6 +58,8 @@ var (
 	authorityRotation  = Kind{"authority_rotation_open", adminapi.SeverityWarning}
 	twoMetadataNodes   = Kind{"two_metadata_nodes", adminapi.SeverityWarning}
 	upgradePending     = Kind{"upgrade_pending", adminapi.SeverityWarning}
+
+	housekeepingFailing = Kind{"housekeeping_failing", adminapi.SeverityWarning}
 )
 
 // Kinds returns every kind, in the order in which problems are listed: by severity, the worst first.
@@ -68,7 +70,7 @@ func Kinds() []Kind {
 		notReported,
 		nodeDown, nodeNotServing, nodeUnreachable, metadataNodeDown, tooFewInSync, replicaNotInSync, minInSyncLow, failoverOff, nodeDraining, lostWrites,
 		diskLow, viewBehind, clockSkew, backupFailing, backupOverdue, backupDamaged, backupUnprunable, namespaceAtLimit, namespaceDominates,
-		shardAtLimit, shardRefusals, shardLarge, shardBusy, importStalled,
+		shardAtLimit, shardRefusals, shardLarge, shardBusy, importStalled, housekeepingFailing,
 		moveFailed, reshardFailed, moveBehind, moveBlocked, strayCopy, certificateExpires, authorityRotation, twoMetadataNodes, upgradePending,
 	}
 }

@@ -3,6 +3,7 @@ package index
 import (
 	"fmt"
 	"slices"
+	"unsafe"
 
 	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/internal/search/analysis"
@@ -25,9 +26,10 @@ type Index struct {
 	Def     *schema.Index
 	Aliases []string
 
-	prefix    []byte
-	stopWords analysis.StopWords
-	filter    *expr.Expr
+	prefix      []byte
+	stopWords   analysis.StopWords
+	filter      *expr.Expr
+	storedBytes int // Set by Load.
 }
 
 // newIndex checks the parts of a definition that package schema can't.
@@ -86,6 +88,11 @@ func (ix *Index) table(rows store.IndexRows, m *search.Meter) table.Table {
 	return table.New(rows, m).Sub(ix.prefix...)
 }
 
+// sameDefinition relies on FT.ALTER always adding a field. It ignores the aliases.
+func (ix *Index) sameDefinition(other *Index) bool {
+	return ix.ID == other.ID && len(ix.Def.Fields) == len(other.Def.Fields)
+}
+
 // keyType returns the type of the index's documents.
 func (ix *Index) keyType() store.Type {
 	if ix.Def.JSON {
@@ -119,6 +126,7 @@ func (Indexer) Load(definitions [][]byte) (store.Catalog, error) {
 		if c[i], err = decodeIndex(value); err != nil {
 			return nil, err
 		}
+		c[i].storedBytes = len(value)
 	}
 	return c, nil
 }
@@ -126,4 +134,27 @@ func (Indexer) Load(definitions [][]byte) (store.Catalog, error) {
 // Covers implements store.Catalog.
 func (c catalog) Covers(key []byte) bool {
 	return slices.ContainsFunc(c, func(ix *Index) bool { return ix.Def.Covers(key) })
+}
+
+// Prefixes returns the prefixes of all indexes, in a new slice.
+func (c catalog) Prefixes() (all []string) {
+	for _, ix := range c {
+		all = append(all, ix.Def.Prefixes...)
+	}
+	return all
+}
+
+// MemoryBytes estimates the memory of the parsed definitions, for the store's cache.
+func (c catalog) MemoryBytes() (total int) {
+	const indexBytes, stringBytes, stopWordBytes = 768, 32, 96
+	for _, ix := range c {
+		def := ix.Def
+		total += indexBytes + 2*ix.storedBytes
+		total += cap(def.Fields) * int(unsafe.Sizeof(schema.Field{}))
+		total += (len(def.Prefixes)+len(ix.Aliases))*stringBytes + len(def.StopWords)*stopWordBytes
+		if ix.filter != nil {
+			total += ix.filter.Size()
+		}
+	}
+	return total
 }

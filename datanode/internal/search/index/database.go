@@ -9,7 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// The limits on the definitions of a database, which stay in memory.
+// The limits on the definitions of a database, which are loaded into memory together.
 const (
 	IndexesMax      = 1024
 	AliasesMax      = 64 // Of one index.
@@ -87,7 +87,7 @@ func (d *Database) save(id uint64, def *schema.Index, aliases []string) (*Index,
 	size := len(value)
 	for _, other := range d.Indexes() {
 		if other.ID != id {
-			size += len(other.encode())
+			size += other.storedBytes
 		}
 	}
 	if size > CatalogBytesMax {

@@ -121,9 +121,8 @@ func TestExpiryOfKeyInManyIndexesIsBounded(t *testing.T) {
 	n.expect("PEXPIRE a 10", "1")
 	n.nowMS.Add(20)
 	s := n.bench.Node.Data
-	data, in := s.Namespace(commandtest.DefaultID), s.Enter()
-	_, _, err := data.DeleteExpired(nil)
-	if in.Leave(); !errors.Is(err, store.ErrTooLarge) {
+	data := s.Namespace(commandtest.DefaultID)
+	if err := n.expiryFailure(); !errors.Is(err, store.ErrTooLarge) {
 		t.Errorf("got %v, want %v", err, store.ErrTooLarge)
 	}
 	for i := range indexes - 1 {
@@ -134,6 +133,20 @@ func TestExpiryOfKeyInManyIndexesIsBounded(t *testing.T) {
 		s.Sweep(t.Context(), new(store.Tx))
 		return data.Counters().Keys == 0
 	})
+}
+
+// expiryFailure deletes a batch of expired keys, and returns the error that the store reports for that work.
+func (n *node) expiryFailure() error {
+	s := n.bench.Node.Data
+	defer s.Enter().Leave()
+	_, _, err := s.Namespace(commandtest.DefaultID).DeleteExpired(nil)
+	n.must(err)
+	for _, f := range store.HousekeepingFailures(s) {
+		if f.Task == "deleting expired keys" {
+			return f.Err
+		}
+	}
+	return nil
 }
 
 func TestFlushFreesParsedDefinitions(t *testing.T) {
@@ -174,9 +187,7 @@ func TestPanicInBackgroundSparesNode(t *testing.T) {
 	n.restartWith(func(o *store.Options) { o.Indexer = broken })
 	n.await("the job", func() bool { return broken.jobs.Load() > 0 })
 	n.nowMS.Add(20)
-	s := n.bench.Node.Data
-	defer s.Enter().Leave()
-	if _, _, err := s.Namespace(commandtest.DefaultID).DeleteExpired(nil); err == nil {
+	if n.expiryFailure() == nil || n.bench.Node.Data.Usage(commandtest.DefaultID).Keys == 0 {
 		t.Error("the key was deleted without its index rows")
 	}
 }

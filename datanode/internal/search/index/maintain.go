@@ -60,7 +60,7 @@ func (x Indexer) maintainIndexes(job *store.IndexJob) (backlog store.Backlog, er
 		return backlog, err
 	}
 	return store.Working, job.Run(next.keys, func(rows store.IndexRows) {
-		if slices.Contains(catalogOf(rows), next.index) { // Otherwise a definition has changed in the meantime.
+		if slices.ContainsFunc(catalogOf(rows), next.index.sameDefinition) { // Otherwise the index was dropped or altered in the meantime.
 			next.run(rows.Snapshot())
 		}
 	})

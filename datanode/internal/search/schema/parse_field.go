@@ -12,6 +12,10 @@ func (x *Index) parseFields(a *search.Args) {
 	if !a.More() {
 		abortf("Fields arguments are missing")
 	}
+	names := make(map[string]bool)
+	for i := range x.Fields {
+		names[x.Fields[i].Name] = true
+	}
 	for a.More() {
 		if len(x.Fields) == FieldsMax {
 			abortf("Schema is limited to %d fields", FieldsMax)
@@ -20,9 +24,10 @@ func (x *Index) parseFields(a *search.Args) {
 		if f.Name = f.Path; a.Accept("AS") {
 			f.Name = boundedName("field name", optionValue(a, "AS"))
 		}
-		if x.FieldNumber(f.Name) >= 0 {
+		if names[f.Name] {
 			abortf("Duplicate field in schema - %s", f.Name)
 		}
+		names[f.Name] = true
 		f.parseType(a, x.JSON)
 		f.parseTypeOptions(a)
 		if f.Type != Vector {

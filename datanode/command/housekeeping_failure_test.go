@@ -1,0 +1,113 @@
+package command_test
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/rpc/bubbletest"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// failingIndexer fails the deletion of each key that ends with "bad", until it is repaired.
+type failingIndexer struct {
+	store.Catalog
+	fail     func()
+	repaired atomic.Bool
+	failures atomic.Int64
+}
+
+func (x *failingIndexer) Load([][]byte) (store.Catalog, error)          { return x, nil }
+func (*failingIndexer) Maintain(*store.IndexJob) (store.Backlog, error) { return store.Idle, nil }
+func (*failingIndexer) Covers(key []byte) bool                          { return bytes.HasSuffix(key, []byte("bad")) }
+
+func (x *failingIndexer) Update(_ store.IndexRows, _ []byte, isNew bool) {
+	if !isNew && !x.repaired.Load() {
+		x.failures.Add(1)
+		x.fail()
+	}
+}
+
+// withFailingKeys runs a test for each way in which the deletion of a key can fail.
+func withFailingKeys(t *testing.T, test func(*testing.T, *commandtest.Bench, *command.Session, *failingIndexer)) {
+	for name, fail := range map[string]func(){
+		"memory": func() { panic(store.Refusal{Err: store.ErrTooLarge}) },
+		"disk":   func() { panic(store.Damage{Err: store.ErrUnreadable}) },
+		"bug":    func() { panic("a bug") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				o, x := storetest.Options(t, vfs.NewMem(), "data"), &failingIndexer{fail: fail}
+				o.Indexer = x
+				b := commandtest.NewOver(t, storetest.OpenWith(t, o))
+				s := b.Session(t, commandtest.AWriteSecret)
+				mustRun(t, b, s, createDocIndex)
+				test(t, b, s, x)
+			})
+		})
+	}
+}
+
+func expectFailures(t *testing.T, b *commandtest.Bench, count int) {
+	t.Helper()
+	if list := store.HousekeepingFailures(b.Node.Data); len(list) != count {
+		t.Errorf("the store reports %v, want %d failures", list, count)
+	}
+}
+
+func TestExpirySkipsFailingKeys(t *testing.T) {
+	withFailingKeys(t, func(t *testing.T, b *commandtest.Bench, s *command.Session, x *failingIndexer) {
+		long := strings.Repeat("k", 2000)
+		mustRun(t, b, s, numbered(300, "SET #bad v PX #", "SET #good v PX #")...)
+		mustRun(t, b, s, "SET "+long+"bad v PX 400", "SET "+long+"good v PX 400")
+		time.Sleep(2 * time.Second)
+		expect(t, b, s, "DBSIZE", ":301\r")
+
+		before := x.failures.Load()
+		mustRun(t, b, s, numbered(1000, "SET later# v PX 1")...)
+		if more := x.failures.Load() - before; more > 0 {
+			t.Errorf("later writes have tried the failing keys %d times", more)
+		}
+		time.Sleep(time.Minute)
+		expect(t, b, s, "DBSIZE", ":301\r")
+		expectFailures(t, b, 1)
+
+		x.repaired.Store(true)
+		time.Sleep(time.Minute)
+		expect(t, b, s, "DBSIZE", ":0")
+		expectFailures(t, b, 0)
+	})
+}
+
+func TestEvictionSkipsFailingKeys(t *testing.T) {
+	for _, policy := range []string{"allkeys-lru", "volatile-lfu", "allkeys-random", "volatile-ttl"} {
+		for _, limit := range []int{10, 400} {
+			t.Run(fmt.Sprint(policy, limit), func(t *testing.T) {
+				withFailingKeys(t, func(t *testing.T, b *commandtest.Bench, s *command.Session, _ *failingIndexer) {
+					settle(t, b, asCache(t, policy, uint64(limit), 0))
+					mustRun(t, b, s, numbered(limit/2, "SET #bad v EX 100")...)
+					mustRun(t, b, s, numbered(1000, "SET #good v EX 200")...)
+					expectFailures(t, b, 1)
+				})
+			})
+		}
+	}
+}
+
+func TestCacheOfOnlyFailingKeys(t *testing.T) {
+	withFailingKeys(t, func(t *testing.T, b *commandtest.Bench, s *command.Session, x *failingIndexer) {
+		settle(t, b, asCache(t, "allkeys-lru", 3, 0))
+		mustRun(t, b, s, numbered(3, "SET #bad v")...)
+		expect(t, b, s, "SET good v", "-OOM")
+		x.repaired.Store(true)
+		time.Sleep(time.Minute)
+		expect(t, b, s, "SET good v", "+OK")
+	})
+}
