@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/internal/shardwatch"
 	"github.com/atolldb/atoll/datanode/membership"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -24,6 +25,7 @@ type reportSource struct {
 	n       *Node
 	purges  purgeReport
 	usage   *command.Usage
+	sizes   shardwatch.OwnedSizes
 	lag     lagEstimator
 	imports importProgress
 }
@@ -67,7 +69,8 @@ func (r *reportSource) Awaited() bool { return r.n.isSwitchoverTarget() }
 // AddTotals adds the numbers of keys and bytes, and the lag of the replicas.
 func (r *reportSource) AddTotals(to *atollpb.NodeReport) {
 	if s := r.n.member.Store(); s != nil {
-		to.Keys, to.Bytes = ownedSize(s, r.n.views.Current(), r.n.member.GroupID())
+		size := r.sizes.Update(s, r.n.views.Current(), r.n.member.GroupID())
+		to.Keys, to.Bytes = size.Keys, size.Bytes
 		to.Followers = r.lag.followerLags(time.Now(), r.n.member.Followers())
 	}
 }
@@ -181,8 +184,8 @@ type purgeReport struct {
 // purgedNamespaceIDs returns the ids of the namespaces to report as purged. The list is recomputed only if the store, the number of
 // purged namespaces or the view's deleted namespaces have changed. self is "node id/incarnation".
 func (p *purgeReport) purgedNamespaceIDs(s *store.Store, v *tenant.View, self string) []uint64 {
-	gone := s.ReclaimedNamespaces()
-	if p.store != s || p.gone != len(gone) || !v.SameTombstones(p.view) {
+	if p.store != s || p.gone != s.ReclaimedNamespaceCount() || !v.SameTombstones(p.view) {
+		gone := s.ReclaimedNamespaces()
 		*p = purgeReport{store: s, gone: len(gone), index: s.Applied().Index, list: unrecordedPurges(v, gone, self)}
 	}
 	p.view = v // Don't keep the old view alive.

@@ -16,6 +16,9 @@ type namespaceCounts struct {
 // NamespaceCount returns the number of namespaces that are not deleted.
 func (s *State) NamespaceCount() int { return s.counts.active }
 
+// OwnedNamespaceCount returns the number of active namespaces of which a group owns a shard.
+func (s *State) OwnedNamespaceCount(group uint32) int { return s.counts.owned[group] }
+
 // ReplicatedNamespaceCount returns the number of active namespaces for which ReplicatedGroupIDs includes this group.
 func (s *State) ReplicatedNamespaceCount(group uint32) int { return s.counts.replicated[group] }
 

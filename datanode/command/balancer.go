@@ -95,7 +95,7 @@ func (e *Executor) WakeOnPrimaryChange(v *tenant.View, all bool) {
 		return
 	}
 	e.followedEpoch = epoch
-	for st := range e.stats.namespaceStates {
+	for _, st := range e.stats.namespaces.activeStates() {
 		e.wakeFollowers(v, st)
 	}
 }

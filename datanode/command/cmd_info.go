@@ -83,11 +83,11 @@ func (w *infoWriter) reply(sections []info.Section) {
 	w.Out.Verbatim("txt", w.String())
 }
 
-// namespaces yields the session's namespace or, for an admin, all namespaces. INFO must not iterate over connections
+// namespaces yields the session's namespace or, for an admin, all active namespaces. INFO must not iterate over connections
 // instead, which would take quadratic time if every connection sends INFO.
 func (w *infoWriter) namespaces(yield func(*namespaceState) bool) {
 	if w.Admin {
-		w.ex.stats.namespaceStates(yield)
+		slices.Values(w.ex.stats.namespaces.activeStates())(yield)
 	} else {
 		yield(w.Session.ns.state)
 	}
@@ -97,6 +97,17 @@ func (w *infoWriter) namespaces(yield func(*namespaceState) bool) {
 func (w *infoWriter) sum(of func(*namespaceState) int) (n int) {
 	for st := range w.namespaces {
 		n += of(st)
+	}
+	return n
+}
+
+// sumOfCode is like sum for a figure that idle namespaces have too.
+func (w *infoWriter) sumOfCode(of func(*compiledCode) int) (n int) {
+	if !w.Admin {
+		return of(w.Session.ns.state.compiledCode)
+	}
+	for _, code := range w.ex.stats.namespaces.allCode() {
+		n += of(code)
 	}
 	return n
 }
@@ -158,9 +169,9 @@ func (w *infoWriter) memory() {
 	m := info.Memory{
 		Stored:       w.stored.Total.Bytes,
 		Budget:       w.ex.budget.Limit(),
-		BudgetUsed:   w.sum(func(st *namespaceState) int { return st.memory.Used() }),
-		ScriptBytes:  w.sum(func(st *namespaceState) int { _, bytes := st.scripts.Size(); return bytes }),
-		LibraryBytes: w.sum(func(st *namespaceState) int { _, bytes := st.libraries.Size(); return bytes }),
+		BudgetUsed:   w.sumOfCode(func(code *compiledCode) int { return code.memory.Used() }),
+		ScriptBytes:  w.sumOfCode(func(code *compiledCode) int { _, bytes := code.scripts.Size(); return bytes }),
+		LibraryBytes: w.sumOfCode(func(code *compiledCode) int { _, bytes := code.libraries.Size(); return bytes }),
 	}
 	m.Limit, m.Policy = w.Session.auth.maxmemory()
 	m.Scripts, _ = w.Session.ns.state.scripts.Size()

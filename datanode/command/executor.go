@@ -140,6 +140,7 @@ func NewExecutor(c Config) *Executor {
 	e.tunables.Init(&e.sessions.tracked.KeysMax)
 	e.initPushes()
 	e.stats.init(len(e.table.list), &c, &e.tunables, e.started)
+	e.stats.namespaces.init(e)
 	return e
 }
 

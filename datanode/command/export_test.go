@@ -12,7 +12,7 @@ import (
 
 // NamespaceStates returns the number of namespaces for which the executor has counters.
 func (e *Executor) NamespaceStates() (n int) {
-	e.stats.namespaces.Range(func(any, any) bool {
+	e.stats.namespaces.byID.Range(func(any, any) bool {
 		n++
 		return true
 	})

@@ -68,6 +68,7 @@ func (f *ForwardedSession) Close() {
 	f.s.discardMulti()
 	f.s.forwarded.memory.Reset(nil)
 	f.s.Out.ChargeTo(nil)
+	f.s.member.unpin()
 }
 
 // Interrupt interrupts the current command's wait, because the client has disconnected or the node is stopping. Any

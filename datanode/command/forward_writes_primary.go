@@ -55,6 +55,7 @@ func (f *Forwarder) ExecuteChargingReply(ctx context.Context, from ForwardOrigin
 	s.forwarded.memory.Reset(nil)
 	return reply, func() {
 		s.Out.ChargeTo(nil)
+		s.member.unpin()
 		f.pool.Put(s)
 	}
 }

@@ -125,10 +125,10 @@ func (c *Ctx) eventCount() int {
 func (e *Executor) NotifyBackgroundDeletes(v *tenant.View, swept store.Swept) {
 	shard := placement.ShardID(swept.Namespace)
 	swept.Namespace = tenantOf(v, swept.Namespace)
-	if st, ok := e.stats.namespaces.Load(swept.Namespace); ok {
-		st.(*namespaceState).counters.CountEvicted(swept.Keys)
-		st.(*namespaceState).shardState(shard).blocked.WakeForExpiredKeys(&swept)
-		st.(*namespaceState).tracking.InvalidateBackgroundDeletes(&swept)
+	if st, ok := e.stats.namespaces.find(swept.Namespace); ok {
+		st.counters.CountEvicted(swept.Keys)
+		st.shardState(shard).blocked.WakeForExpiredKeys(&swept)
+		st.tracking.InvalidateBackgroundDeletes(&swept)
 	}
 	if ns := v.Namespace(swept.Namespace); ns != nil && ns.Notify.ZeroIfDisabled() != 0 {
 		e.broker.PublishBackgroundDeletes(ns.Notify, durabilities[ns.Durability], &swept)

@@ -12,21 +12,20 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/position"
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/command/internal/ratelimit"
-	"github.com/atolldb/atoll/datanode/command/internal/route"
 	"github.com/atolldb/atoll/datanode/command/internal/searchcmd"
 	"github.com/atolldb/atoll/datanode/command/internal/sentinel"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/command/internal/tracking"
 	"github.com/atolldb/atoll/datanode/command/internal/usagereport"
-	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/atolldb/atoll/datanode/tenant"
 )
 
-// namespaceState is the state that all sessions of one namespace share on this node.
+// namespaceState is the state that all sessions of one namespace share on this node. See namespaceTable for its lifetime.
 type namespaceState struct {
-	id        uint64
-	memory    *budget.Account
+	id uint64
+	*compiledCode
+	activity  namespaceActivity
 	counters  stats.Namespace
 	execution exectime.Meter
 
@@ -37,8 +36,6 @@ type namespaceState struct {
 	rates       ratelimit.Namespace
 	delayed     atomic.Int64 // The number of sessions that wait for anything other than keys.
 	proxies     atomic.Int64 // The number of connections that this node hands off, or has handed off, to the owner.
-	scripts     script.Cache
-	libraries   script.Cache // The compiled function libraries.
 	forwarded   position.Forwarded
 	long        longscript.List
 	scriptTurns script.Turns
@@ -66,8 +63,9 @@ type namespaceState struct {
 
 // namespaceMember records the namespace in which a session counts as a connection.
 type namespaceMember struct {
-	of *namespaceState // Nil if the session is in no namespace.
-	as membership
+	of     *namespaceState // Nil if the session is in no namespace.
+	as     membership
+	pinned *namespaceState // The state that the session keeps active, even if it doesn't count as a connection.
 }
 
 // membership describes the credentials with which a session has entered a namespace.
@@ -76,29 +74,22 @@ type membership struct {
 	admin bool
 }
 
-// namespaceState returns the state of a namespace, and creates it on first use.
-func (e *Executor) namespaceState(id uint64) *namespaceState {
-	if s, ok := e.stats.namespaces.Load(id); ok {
-		return s.(*namespaceState)
+// namespaceState returns the state of a namespace, and makes it active.
+func (e *Executor) namespaceState(id uint64) *namespaceState { return e.stats.namespaces.acquire(id) }
+
+// newNamespaceState returns an empty state. code is that of the namespace's previous state, or nil.
+func (e *Executor) newNamespaceState(id uint64, code *compiledCode) *namespaceState {
+	if code == nil {
+		code = e.newCompiledCode()
 	}
-	made := &namespaceState{id: id, memory: e.budget.NewAccount(), routedExclusive: make(chan struct{}, 1)}
+	made := &namespaceState{id: id, compiledCode: code, routedExclusive: make(chan struct{}, 1)}
 	made.execution = exectime.Meter{Counters: &made.counters, Clock: e.elapsed, Processors: e.stats.processors, Shares: &e.shares}
 	made.search.Memory = made.memory
 	made.notify.busy = make(chan struct{}, 1)
-	if v := e.view(); v != nil {
-		made.routeVersion.Store(route.MapVersion(v, id))
-	}
 	made.hub.Init(&e.broker)
 	made.tracking.Init(&e.sessions.tracked, id, made.hub.Account(), func(bytes int) { e.countPushBytes(made, bytes) })
-	e.initScriptCaches(made)
 	e.stats.initUsage(made)
-	s, _ := e.stats.namespaces.LoadOrStore(id, made)
-	return s.(*namespaceState)
-}
-
-// namespaceStates yields the states of all namespaces, in no particular order.
-func (n *nodeStats) namespaceStates(yield func(*namespaceState) bool) {
-	n.namespaces.Range(func(_, st any) bool { return yield(st.(*namespaceState)) })
+	return made
 }
 
 // connectionsMax returns how many connections a namespace may have on this node, or 0 if only max-clients limits them.
@@ -206,15 +197,15 @@ func (st *namespaceState) orderedSessions() []*Session {
 func (e *Executor) CloseRevokedSessions(v *tenant.View, namespaces []uint64, now time.Time) {
 	revoked := func(s *Session) bool { return !s.CredentialsValid(v, now.UnixMilli()) }
 	for i, id := range namespaces {
-		st, ok := e.stats.namespaces.Load(id)
+		st, ok := e.stats.namespaces.find(id)
 		if !ok || (i > 0 && namespaces[i-1] == id) {
 			continue
 		}
-		st.(*namespaceState).usage.MarkForReport() // The namespace's limits may have changed.
-		if ns := v.Namespace(id); ns != nil {      // A running export doesn't look at new views.
-			st.(*namespaceState).execution.SetLimit(st.(*namespaceState).shardMapOf(ns, e.groupID()).first.restrictions.executionLimit())
+		st.usage.MarkForReport()              // The namespace's limits may have changed.
+		if ns := v.Namespace(id); ns != nil { // A running export doesn't look at new views.
+			st.execution.SetLimit(st.shardMapOf(ns, e.groupID()).first.restrictions.executionLimit())
 		}
-		for _, s := range st.(*namespaceState).sessionsWhere(revoked) {
+		for _, s := range st.sessionsWhere(revoked) {
 			e.log.Debug("session ended: its token or namespace is gone, or its rules no longer allow it to listen", "session", s.ID)
 			s.Close()
 		}
@@ -228,7 +219,7 @@ func (e *Executor) CloseSessionsIfViewStale() {
 		return
 	}
 	ended := 0
-	for st := range e.stats.namespaceStates {
+	for _, st := range e.stats.namespaces.activeStates() {
 		for _, s := range st.sessionsWhere(func(s *Session) bool { return s.info.hasToken() }) {
 			s.Close()
 			ended++

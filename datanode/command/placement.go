@@ -240,19 +240,19 @@ func (e *Executor) backOffDuringMove(ctx context.Context, s *Session, reason sto
 
 // HandleNamespaceMoves deals with the sessions that would not notice by themselves that their namespace has moved in view v.
 // Blocked commands are planned again, subscribers are woken, and connections that are bound to this node are closed. It
-// checks only the given namespaces, or every namespace if all is true.
+// checks only the given namespaces, or every active namespace if all is true.
 func (e *Executor) HandleNamespaceMoves(v *tenant.View, namespaces []uint64, all bool) {
 	e.firstRevision.CompareAndSwap(0, v.Revision())
 	for _, id := range namespaces {
 		if ns := v.Namespace(id); ns != nil && (e.incomingMoveID(ns) != 0 || ns.Sharded() && !ns.Deleted()) {
 			e.namespaceState(id)
 		}
-		if st, ok := e.stats.namespaces.Load(id); ok && !all {
-			e.handleNamespaceMove(v, st.(*namespaceState))
+		if st, ok := e.stats.namespaces.find(id); ok && !all {
+			e.handleNamespaceMove(v, st)
 		}
 	}
 	if all {
-		for st := range e.stats.namespaceStates {
+		for _, st := range e.stats.namespaces.activeStates() {
 			e.handleNamespaceMove(v, st)
 		}
 	}

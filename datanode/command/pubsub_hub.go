@@ -46,11 +46,11 @@ func (e *Executor) PublishLocally(m *Message) int {
 	if m.Revision != 0 {
 		return e.publishAtHome(m)
 	}
-	found, ok := e.stats.namespaces.Load(m.Namespace)
+	found, ok := e.stats.namespaces.find(m.Namespace)
 	if !ok {
 		return 0
 	}
-	return e.deliver(found.(*namespaceState), m)
+	return e.deliver(found, m)
 }
 
 func (e *Executor) deliver(st *namespaceState, m *Message) int {

@@ -61,8 +61,8 @@ func (e *Executor) initPushes() {
 			return nil
 		},
 		Namespace: func(id uint64) *tracking.Namespace {
-			if st, ok := e.stats.namespaces.Load(tenantOf(e.view(), id)); ok {
-				return &st.(*namespaceState).tracking
+			if st, ok := e.stats.namespaces.find(tenantOf(e.view(), id)); ok {
+				return &st.tracking
 			}
 			return nil
 		},

@@ -13,27 +13,44 @@ import (
 // because many small caches together can fill the budget.
 const smallCachePart = 256
 
-// scriptCaches returns the namespace's caches of compiled code.
-func (st *namespaceState) scriptCaches() [2]*script.Cache {
-	return [2]*script.Cache{&st.scripts, &st.libraries}
+// compiledCode holds a namespace's caches of compiled code, with the account that they are charged to. It outlasts the
+// namespaceState of an idle namespace.
+type compiledCode struct {
+	memory    *budget.Account // The namespace's only account.
+	scripts   script.Cache
+	libraries script.Cache // The compiled function libraries.
 }
 
-// initScriptCaches prepares the caches of a new namespace, which are charged to its account.
-func (e *Executor) initScriptCaches(st *namespaceState) {
-	for _, cache := range st.scriptCaches() {
+// isUnused reports whether the caches and the account are empty.
+func (code *compiledCode) isUnused() bool {
+	_, scriptBytes := code.scripts.Size()
+	_, libraryBytes := code.libraries.Size()
+	return scriptBytes+libraryBytes+code.memory.Used() == 0
+}
+
+// scriptCaches returns the namespace's caches of compiled code.
+func (code *compiledCode) scriptCaches() [2]*script.Cache {
+	return [2]*script.Cache{&code.scripts, &code.libraries}
+}
+
+// newCompiledCode returns empty caches with a new account.
+func (e *Executor) newCompiledCode() *compiledCode {
+	code := &compiledCode{memory: e.budget.NewAccount()}
+	for _, cache := range code.scriptCaches() {
 		cache.All = &e.stats.scripts
-		cache.Memory = st.memory
-		cache.Reclaim = func(bytes int, refused *budget.Error) bool { return e.reclaimScriptMemory(st, bytes, refused) }
+		cache.Memory = code.memory
+		cache.Reclaim = func(bytes int, refused *budget.Error) bool { return e.reclaimScriptMemory(code, bytes, refused) }
 	}
+	return code
 }
 
 // reclaimScriptMemory makes room when the budget won't let a namespace cache more compiled code. bytes is the size that was refused.
 // It halves the cache with the most evictable code, and reports whether it evicted anything. It considers other
 // namespaces' caches only if the node's limit was reached, rather than the namespace's own limit.
-func (e *Executor) reclaimScriptMemory(st *namespaceState, bytes int, refused *budget.Error) bool {
+func (e *Executor) reclaimScriptMemory(code *compiledCode, bytes int, refused *budget.Error) bool {
 	var largest *script.Cache
 	limit, needed := 0, bytes
-	for _, cache := range st.scriptCaches() {
+	for _, cache := range code.scriptCaches() {
 		evictable, fixed := cache.Retained()
 		needed += fixed
 		if evictable > limit {
@@ -45,7 +62,7 @@ func (e *Executor) reclaimScriptMemory(st *namespaceState, bytes int, refused *b
 		if small := e.budget.Limit() / smallCachePart; needed > small {
 			limit = max(limit, small)
 		}
-		for other := range e.stats.namespaceStates {
+		for _, other := range e.stats.namespaces.allCode() {
 			for _, cache := range other.scriptCaches() {
 				if evictable, _ := cache.Retained(); evictable > limit {
 					largest = cache

@@ -17,7 +17,11 @@ func (e *Executor) newAnnouncer() *sentinel.Announcer[*pubsub.Hub] {
 		MasterNames: e.limits.SentinelNames,
 		Status:      func() *topology.Status { return topologyStatus(e.node.Facts(), e.disconnector.IsLeaseLost()) },
 		Namespaces: func(yield func(uint64, sentinel.Audience[*pubsub.Hub]) bool) {
-			e.stats.namespaceStates(func(st *namespaceState) bool { return yield(st.id, st.sentinelAudience()) })
+			for _, st := range e.stats.namespaces.activeStates() {
+				if !yield(st.id, st.sentinelAudience()) {
+					return
+				}
+			}
 		},
 		NewHub: func() *pubsub.Hub {
 			h := new(pubsub.Hub)

@@ -124,7 +124,7 @@ func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 		tracked = s.tracking.Reset()
 		s.unwatch()
 		s.route.reset()
-		s.ns.state = e.namespaceState(g.NamespaceID)
+		s.ns.state = s.member.pin(&e.stats.namespaces, g.NamespaceID)
 		s.writes.clearReadBarrier()
 	} else if g.TokenID != s.auth.grant.TokenID {
 		s.endRemoteSessions()
@@ -194,6 +194,7 @@ func (s *Session) deauthenticate(now time.Time) {
 	s.tracking.Reset()
 	s.route.reset()
 	s.leaveNamespace()
+	s.member.unpin()
 	s.info.mu.Lock()
 	defer s.info.mu.Unlock()
 	if s.auth.grant.Valid() { // Without this check, a client that never authenticates could stay connected forever.

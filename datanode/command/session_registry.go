@@ -64,6 +64,7 @@ func (r *Registry) Remove(s *Session) {
 	s.tracking.Reset()
 	s.route.reset()
 	s.leaveNamespace()
+	s.member.unpin()
 	s.discardMulti()
 	r.monitors.Remove(&s.push)
 	r.mu.Lock()

@@ -118,9 +118,9 @@ func (s *Session) addToTally(tally *shardrefusal.Tally, request shardrefusal.Req
 func (n *nodeStats) listUnshardable(namespace uint64) adminapi.RefusedCount {
 	clock := &n.active.Clock
 	out := adminapi.RefusedCount{WatchedMs: clock.Watched().Milliseconds()}
-	if st, ok := n.namespaces.Load(namespace); ok {
+	if st, packed := n.namespaces.findInAnyStage(namespace); st != nil || packed != nil {
 		out.WindowMs = clock.Window().Milliseconds()
-		out.Requests, out.Commands = st.(*namespaceState).usage.Unshardable.List(clock)
+		out.Requests, out.Commands = n.namespaces.acquire(namespace).usage.Unshardable.List(clock)
 	}
 	return out
 }

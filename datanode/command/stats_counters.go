@@ -2,7 +2,6 @@ package command
 
 import (
 	"runtime"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -20,7 +19,7 @@ func (n *nodeStats) init(commands int, c *Config, tunables *config.Tunables, sta
 	n.env, n.started, n.tunables, n.flushes = c.Env, started, tunables, flushaudit.New(c.Log)
 	n.processors = min(runtime.GOMAXPROCS(0), runtime.NumCPU()) // Package resp adds a spare one to GOMAXPROCS later.
 	namespaces := func(yield func(*stats.Namespace) bool) {
-		n.namespaces.Range(func(_, st any) bool { return yield(&st.(*namespaceState).counters) })
+		n.namespaces.states(func(st *namespaceState) bool { return yield(&st.counters) })
 	}
 	sessions := c.Sessions
 	n.counters = stats.NewNode(commands, namespaces, func() (accepted, rejected, evicted uint64) {
@@ -33,6 +32,7 @@ func (e *Executor) CountExpired(shard uint64, keys, fields int) {
 	st := e.namespaceState(tenantOf(e.view(), shard))
 	st.counters.Add(stats.ExpiredKeys, uint64(keys))
 	st.counters.Add(stats.ExpiredFields, uint64(fields))
+	st.usage.MarkForReport()
 }
 
 // CountDiskUse counts bytes that the store has read from the disk, and has logged, for a shard.
@@ -41,15 +41,6 @@ func (e *Executor) CountDiskUse(shard, read, logged uint64) {
 	st.counters.Add(stats.DiskReadBytes, read)
 	st.counters.Add(stats.LoggedBytes, logged)
 	st.usage.MarkForReport()
-}
-
-// forgetNamespace drops the state of a deleted namespace. Its counts remain part of the node's totals.
-func (n *nodeStats) forgetNamespace(st *namespaceState) {
-	if n.counters.RetireNamespace(&st.counters, func() bool { return n.namespaces.CompareAndDelete(st.id, st) }) {
-		st.scripts.Close()
-		st.libraries.Close()
-		st.hub.DropRetained()
-	}
 }
 
 // visibleStats returns the statistics that the session may see: the node's for an admin, and otherwise its namespace's.
@@ -68,7 +59,7 @@ type nodeStats struct {
 	tunables   *config.Tunables
 	processors int // That the process may use.
 
-	namespaces sync.Map // Maps a namespace's ID to its *namespaceState.
+	namespaces namespaceTable
 	counters   *stats.Node
 	active     usagereport.Queue
 	slow       slowlog.Logs

@@ -2,6 +2,7 @@ package command
 
 import (
 	"github.com/atolldb/atoll/datanode/command/internal/metrics"
+	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/metric"
@@ -72,11 +73,26 @@ func NewNamespaceMetrics(source func() MetricsSource, limit int) *NamespaceMetri
 		if s.Executor == nil {
 			return metrics.Source{}
 		}
-		namespaces := func(yield func(uint64, *metrics.Namespace) bool) {
-			s.Executor.stats.namespaceStates(func(st *namespaceState) bool {
-				return yield(st.id, &metrics.Namespace{Counters: &st.counters, Sessions: st.sessionCount(), HeavyNanos: st.usage.HeavyNanos()})
-			})
-		}
-		return metrics.Source{View: s.View, Store: s.Store, Group: s.Executor.groupID(), Families: s.Executor.table.families, Namespaces: namespaces}
+		return metrics.Source{View: s.View, Store: s.Store, Group: s.Executor.groupID(), Families: s.Executor.table.families, Namespaces: s.Executor.stats.namespaces.forMetrics}
 	}, limit)
+}
+
+// forMetrics implements metrics.Source.Namespaces.
+func (t *namespaceTable) forMetrics(wanted []uint64) (listed map[uint64]*metrics.Namespace, rest stats.Totals) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	listed = make(map[uint64]*metrics.Namespace)
+	for st := range t.states {
+		listed[st.id] = &metrics.Namespace{Counters: &st.counters, Sessions: st.sessionCount(), HeavyNanos: st.usage.HeavyNanos()}
+	}
+	rest = t.ex.stats.counters.PackedTotals()
+	for _, id := range wanted {
+		if packed := t.packed[id]; packed != nil && listed[id] == nil {
+			totals := packed.counters.Totals()
+			rest.Subtract(totals)
+			listed[id] = &metrics.Namespace{Counters: new(stats.Namespace)}
+			listed[id].Counters.Restore(totals)
+		}
+	}
+	return listed, rest
 }

@@ -22,7 +22,7 @@ type Subject interface {
 	Report() *atollpb.NodeReport
 	// Awaited reports whether writes are paused until this node catches up, because it is about to become the primary.
 	Awaited() bool
-	// AddTotals adds the fields that require iterating over all namespaces.
+	// AddTotals adds the fields that require iterating over the namespaces that have changed.
 	AddTotals(r *atollpb.NodeReport)
 	// AddUses adds the namespaces' usage since the last call. again means that the previous report may have been lost.
 	AddUses(r *atollpb.NodeReport, again bool)
@@ -70,7 +70,7 @@ func (r *Reporter) Run(ctx context.Context) {
 		changed := r.Views.Changed()
 		report := r.Subject.Report()
 		if r.isUrgent(sent, report) || time.Since(at) >= reportEvery {
-			// The totals require a pass over all namespaces, so compute them at most once per reportEvery.
+			// The totals require a pass over the namespaces that have changed, so compute them at most once per reportEvery.
 			if sent == nil || time.Since(summed) >= reportEvery {
 				r.Subject.AddTotals(report)
 				summed = time.Now()

@@ -87,6 +87,13 @@ func (s *Store) ReclaimedNamespaces() []uint64 {
 	return slices.Clone(s.removed.purged)
 }
 
+// ReclaimedNamespaceCount returns the length of ReclaimedNamespaces, in constant time.
+func (s *Store) ReclaimedNamespaceCount() int {
+	s.removed.mu.Lock()
+	defer s.removed.mu.Unlock()
+	return len(s.removed.purged)
+}
+
 // WasPurged reports whether the namespace has been permanently deleted, even if the deletion isn't flushed to Pebble
 // yet.
 func (s *Store) WasPurged(id uint64) bool { return s.namespaces.wasPurged(id) }

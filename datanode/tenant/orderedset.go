@@ -161,3 +161,57 @@ func (x *index[T]) appendChunk(c []*T) {
 		x.chunks = append(x.chunks, slices.Clone(part))
 	}
 }
+
+// differences yields the items that are in only one of x and y, by identity. It skips the chunks that they share.
+func (x index[T]) differences(y index[T], compare func(a, b *T) int) iter.Seq[*T] {
+	return func(yield func(*T) bool) {
+		if x.sharesStorage(y) {
+			return
+		}
+		left, right := cursor[T]{chunks: x.chunks}, cursor[T]{chunks: y.chunks}
+		for {
+			a, b := left.peek(), right.peek()
+			switch {
+			case a == nil && b == nil:
+				return
+			case a == b && &left.items[0] == &right.items[0] && len(left.items) == len(right.items):
+				left.items, right.items = nil, nil
+			case a == b:
+				left.take()
+				right.take()
+			case b == nil || a != nil && compare(a, b) <= 0:
+				if !yield(left.take()) {
+					return
+				}
+			default:
+				if !yield(right.take()) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// cursor is a position in an index.
+type cursor[T any] struct {
+	items  []*T   // The rest of the current chunk.
+	chunks [][]*T // The following chunks.
+}
+
+// peek returns the next item, or nil at the end.
+func (c *cursor[T]) peek() *T {
+	if len(c.items) == 0 {
+		if len(c.chunks) == 0 {
+			return nil
+		}
+		c.items, c.chunks = c.chunks[0], c.chunks[1:]
+	}
+	return c.items[0]
+}
+
+// take returns the item that peek has returned, and advances.
+func (c *cursor[T]) take() *T {
+	item := c.items[0]
+	c.items = c.items[1:]
+	return item
+}

@@ -105,15 +105,10 @@ func groupSizes(controller func() *Controller) prometheus.Collector {
 		if _, ok := c.leaderTerm(); !ok {
 			return
 		}
-		state, reports, owned := c.node.State(), c.localReports(&atollpb.ReportsRequest{}), map[uint32]int{}
-		for n := range state.Namespaces("") {
-			for _, group := range raftfsm.OwnerGroupIDs(n) {
-				owned[group]++
-			}
-		}
+		state, reports := c.node.State(), c.localReports(&atollpb.ReportsRequest{})
 		for g := range state.Groups() {
 			if !raftfsm.Vacant(g) {
-				emit(groupSize{RoomOf(g, reports), owned[g.Id], g.Draining}, strconv.FormatUint(uint64(g.Id), 10))
+				emit(groupSize{RoomOf(g, reports), state.OwnedNamespaceCount(g.Id), g.Draining}, strconv.FormatUint(uint64(g.Id), 10))
 			}
 		}
 	},

@@ -2,8 +2,6 @@ package eviction
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -12,12 +10,6 @@ import (
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
-)
-
-// The worker reviews all caches this often, and soon after a change of the view.
-const (
-	reviewEvery = time.Second
-	reviewDelay = 50 * time.Millisecond
 )
 
 // Handle keeps one store open until Release, together with a view that is at least as new as the store's data.
@@ -46,18 +38,20 @@ type Worker struct {
 	pool    *evict.Pool
 	scratch sync.Pool // Of *store.EvictScratch.
 	wake    chan struct{}
-	opened  chan struct{} // Signaled when a cache is created.
+	review  review
 
-	mu     sync.Mutex
-	caches map[placement.ShardID]*Cache
-	queue  []*Cache
+	mu            sync.Mutex
+	caches        map[placement.ShardID]*Cache
+	queue         []*Cache
+	recheck       []placement.ShardID // The shards that the next review checks even if they haven't changed.
+	divisionsLeft int                 // How often the memory must still be divided anew.
 }
 
 // NewWorker returns a worker whose caches share memoryBytes for their access records.
 func NewWorker(node Node, memoryBytes int64) *Worker {
 	return &Worker{
 		node: node, pool: evict.NewPool(memoryBytes), caches: make(map[placement.ShardID]*Cache),
-		wake: make(chan struct{}, 1), opened: make(chan struct{}, 1),
+		wake: make(chan struct{}, 1),
 	}
 }
 
@@ -98,7 +92,7 @@ func (w *Worker) open(slot *Slot, data *store.Namespace, ns *tenant.Namespace, s
 	data.SetEvictionTracker(c.tracker)
 	w.caches[shard.ID] = c
 	slot.cache.Store(c)
-	signal(w.opened) // If ns is from an old view, only a review closes the cache again.
+	w.recheck = append(w.recheck, shard.ID) // If ns is from an old view, only a review closes the cache again.
 	return c
 }
 
@@ -108,6 +102,30 @@ func (w *Worker) close(c *Cache) {
 	c.slot.cache.Store(nil)
 	c.data.SetEvictionTracker(nil)
 	c.tracker.Close()
+	w.divisionsLeft = divisionsAfterChange
+}
+
+// smallCacheKeys is the size up to which the fixed cost of a Cache outweighs its access records.
+const smallCacheKeys = 256
+
+// IsWorthKeeping reports whether the slot of an idle namespace has a cache whose access records matter. Those of a small cache that is
+// less than half full don't: it must be in use for a while before it evicts, and new records will then tell which keys are hot.
+func (s *Slot) IsWorthKeeping() bool {
+	c := s.Load()
+	if c == nil {
+		return false
+	}
+	now := c.Counters()
+	return now.Keys > smallCacheKeys || c.Limits().WouldExceed(now, Usage{now.Keys, now.Bytes})
+}
+
+// CloseCache frees the slot's cache, if it has one.
+func (w *Worker) CloseCache(slot *Slot) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if c := slot.Load(); c != nil {
+		w.close(c)
+	}
 }
 
 func (w *Worker) enqueue(c *Cache) {
@@ -135,25 +153,23 @@ func (w *Worker) dequeue() *Cache {
 	return c
 }
 
-// Run evicts ahead of the limits until ctx ends. While no namespace has a policy, it only looks at new views.
+// Run evicts ahead of the limits until ctx ends.
 func (w *Worker) Run(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	var changed, opened <-chan struct{} // Both are nil while a review is due, so that nothing postpones it.
+	var changed <-chan struct{} // Nil while a review is due, so that nothing postpones it.
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-changed:
-			changed, opened = nil, nil
-			timer.Reset(reviewDelay)
-		case <-opened:
-			changed, opened = nil, nil
+			changed = nil
 			timer.Reset(reviewDelay)
 		case <-timer.C:
-			if changed, opened = w.node.Changed(), w.opened; w.reconcileCaches() {
-				timer.Reset(reviewEvery)
-			}
+			changed = w.node.Changed()
+			w.reviewChangedShards()
+			w.divideMemory()
+			timer.Reset(reviewEvery)
 		case <-w.wake:
 			if c := w.dequeue(); c != nil {
 				w.evictBackgroundBatch(c)
@@ -173,58 +189,4 @@ func (w *Worker) evictBackgroundBatch(c *Cache) {
 	if _, needed, err := c.EvictBatch(Usage{}); needed && err == nil {
 		w.enqueue(c)
 	}
-}
-
-// reconcileCaches does what no write triggers. It closes the caches of shards that have lost their policy, were split, or have moved to
-// another group, divides the memory among the others, and queues those that exceed their limits, as after a limit was
-// lowered. It reports whether another review will be needed if the view stays the same.
-func (w *Worker) reconcileCaches() (again bool) {
-	caches, again := w.reconcileWithView()
-	needs := make([]int64, len(caches))
-	for i, c := range caches {
-		needs[i] = c.tracker.BytesNeeded(c.Counters().Keys)
-	}
-	w.pool.RecomputeShare(needs)
-	for _, c := range caches {
-		c.tryResizeTracker(c.Counters().Keys)
-	}
-	return again
-}
-
-// reconcileWithView is the part of reconcileCaches that needs a store handle. It returns the open caches.
-func (w *Worker) reconcileWithView() (caches []*Cache, again bool) {
-	handle, err := w.node.Acquire(0)
-	if err != nil {
-		return nil, true
-	}
-	defer handle.Release()
-	view, data := handle.View(), handle.Store()
-	servedHere := func(s placement.Shard) bool { return s.IsActive() && s.Owner() == tenant.GroupID(handle.Group()) }
-	for ns := range view.Namespaces() {
-		if !Enabled(ns) {
-			continue
-		}
-		for _, s := range ns.ActiveShards() {
-			again = again || servedHere(s)
-			if servedHere(s) && handle.Primary() && LimitsOf(ns.Limits, s.Slots).WouldExceed(data.Usage(uint64(s.ID)), Usage{}) {
-				w.enqueue(w.GetOrCreateCache(w.node.Slot(s), data.Shard(s.ID), ns, s))
-			}
-		}
-	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for id, c := range w.caches {
-		shard, ns := view.Shard(id)
-		switch {
-		case c.revision > view.Revision(): // A batch with a newer view has opened the cache.
-		case !Enabled(ns) || !servedHere(shard) || ns.Eviction != c.policy || data.Shard(id) != c.data:
-			w.close(c)
-		default:
-			l, now := LimitsOf(ns.Limits, shard.Slots), c.Counters()
-			if spare := c.spareRoom(l, now); !l.WouldExceed(now, Usage{4 * spare.Keys, 4 * spare.Bytes}) {
-				c.full.Store(false)
-			}
-		}
-	}
-	return slices.Collect(maps.Values(w.caches)), again
 }

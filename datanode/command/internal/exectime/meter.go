@@ -137,3 +137,11 @@ func (m *Meter) TakeLatencies() histogram.Counts {
 	}
 	return counts
 }
+
+// IsRested reports whether the namespace has saved up its whole allowance, as with a new Meter.
+func (m *Meter) IsRested() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.advance(m.Clock())
+	return m.debt <= -m.allowance(burst)
+}

@@ -4,13 +4,13 @@ package metrics
 
 import (
 	"cmp"
-	"iter"
 	"maps"
 	"slices"
 	"sync"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
+	"github.com/atolldb/atoll/datanode/internal/shardwatch"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/metric"
@@ -23,11 +23,12 @@ const otherNamespaces = "_other"
 
 // Source is what one scrape reads.
 type Source struct {
-	View       *tenant.View                  // If it is nil, the scrape has no metrics.
-	Store      *store.Store                  // May be nil.
-	Group      uint32                        // This node's.
-	Families   []string                      // The names of the command families, indexed by stats.CommandID.Family.
-	Namespaces iter.Seq2[uint64, *Namespace] // Yields the namespaces that were used on this node, with their IDs.
+	View     *tenant.View // If it is nil, the scrape has no metrics.
+	Store    *store.Store // May be nil.
+	Group    uint32       // This node's.
+	Families []string     // The names of the command families, indexed by stats.CommandID.Family.
+	// Namespaces lists, by ID, the used namespaces that are active, among the busiest, or wanted. rest is the sum of all others.
+	Namespaces func(wanted []uint64) (listed map[uint64]*Namespace, rest stats.Totals)
 }
 
 // Namespace is the activity of a namespace on this node.
@@ -40,7 +41,7 @@ type Namespace struct {
 
 // gauges are a namespace's current keys, bytes and sessions.
 type gauges struct {
-	counters store.Counters
+	shardwatch.Size
 	sessions int
 }
 
@@ -58,6 +59,7 @@ type Collector struct {
 	labelled map[uint64]*stats.Totals // For each labelled namespace, its counts under "_other".
 	lost     map[uint64]*stats.Totals // For each formerly labelled namespace, its counts under its label.
 	crowded  bool                     // An earlier scrape had namespaces without a label.
+	sizes    shardwatch.OwnedSizes
 
 	perName             map[string]*prometheus.Desc
 	commands, durations *prometheus.Desc
@@ -74,8 +76,8 @@ type plainMetric struct {
 func plainMetrics(s *stats.Totals, g gauges) []plainMetric {
 	list := []plainMetric{
 		{"atoll_namespace_connections", "Current connections in the namespace.", float64(g.sessions)},
-		{"atoll_namespace_keys", "Keys of the namespace on this node.", float64(max(0, g.counters.Keys))},
-		{"atoll_namespace_stored_bytes", "Bytes of keys and values of the namespace on this node, before compression.", float64(max(0, g.counters.Bytes))},
+		{"atoll_namespace_keys", "Keys of the namespace on this node.", float64(g.Keys)},
+		{"atoll_namespace_stored_bytes", "Bytes of keys and values of the namespace on this node, before compression.", float64(g.Bytes)},
 	}
 	for _, m := range stats.Metrics() {
 		value := float64(s.Of[m.Counter])
@@ -123,31 +125,58 @@ func (m *Collector) Collect(c chan<- prometheus.Metric) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	all := maps.Collect(s.Namespaces)
-	chosen := m.chooseNamespacesToLabel(s, all)
+	candidates := m.idleCandidates(s.View)
+	all, rest := s.Namespaces(candidates)
+	chosen := m.chooseNamespacesToLabel(s, slices.AppendSeq(candidates, maps.Keys(all)), all)
 	m.relabel(chosen, all)
+	// The counts of a deleted namespace have left the sum.
+	maps.DeleteFunc(m.lost, func(id uint64, _ *stats.Totals) bool { return all[id] == nil && s.View.Namespace(id) == nil })
+	others := gauges{Size: m.sizes.Update(s.Store, s.View, s.Group)}
 	for id, name := range chosen {
 		now := new(stats.Totals)
+		own := gauges{Size: m.sizes.Of(s.View.Namespace(id))}
+		others.Keys -= own.Keys
+		others.Bytes -= own.Bytes
 		if st := all[id]; st != nil {
 			now = st.Counters.Totals()
 			now.Subtract(m.labelled[id])
+			own.sessions = st.Sessions
 		}
-		m.emit(c, name, s.Families, now, s.gauges(id, all[id]))
+		m.emit(c, name, s.Families, now, own)
 	}
-	m.emitOthers(c, s, chosen, all)
+	m.emitOthers(c, s, chosen, all, rest, others)
 	m.crowded = m.crowded || len(chosen) < s.View.NamespaceCount()
 }
 
+// idleCandidates returns the namespaces that may get a label without any activity: those that have one, and the oldest.
+func (m *Collector) idleCandidates(v *tenant.View) (ids []uint64) {
+	for ns := range v.NamespacesAfter(0) {
+		if len(ids) >= m.labelsMax {
+			break
+		}
+		if mayHaveLabel(ns) {
+			ids = append(ids, ns.ID)
+		}
+	}
+	return slices.AppendSeq(ids, maps.Keys(m.labelled))
+}
+
+func mayHaveLabel(ns *tenant.Namespace) bool {
+	return ns != nil && ns.Active() && ns.Name != otherNamespaces
+}
+
 // chooseNamespacesToLabel selects the namespaces that get their own label in this scrape, and returns their names by ID.
-func (m *Collector) chooseNamespacesToLabel(s Source, all map[uint64]*Namespace) map[uint64]string {
+func (m *Collector) chooseNamespacesToLabel(s Source, candidates []uint64, all map[uint64]*Namespace) map[uint64]string {
 	type candidate struct {
 		id              uint64
 		heavy, commands uint64
 		name            string
 	}
 	var list []candidate
-	for ns := range s.View.Namespaces() {
-		if ns.Name == otherNamespaces {
+	slices.Sort(candidates)
+	for _, id := range slices.Compact(candidates) {
+		ns := s.View.Namespace(id)
+		if !mayHaveLabel(ns) {
 			continue
 		}
 		n := candidate{id: ns.ID, name: ns.Name}
@@ -202,26 +231,9 @@ func (m *Collector) relabel(chosen map[uint64]string, all map[uint64]*Namespace)
 	}
 }
 
-// gauges returns the current gauges of a namespace. st may be nil.
-func (s Source) gauges(id uint64, st *Namespace) (g gauges) {
-	if ns := s.View.Namespace(id); ns != nil && s.Store != nil {
-		for _, shard := range ns.ActiveShards() {
-			if shard.Owner() == s.Group {
-				n := s.Store.Usage(uint64(shard.ID))
-				g.counters.Keys, g.counters.Bytes = g.counters.Keys+n.Keys, g.counters.Bytes+n.Bytes
-			}
-		}
-	}
-	if st != nil {
-		g.sessions = st.Sessions
-	}
-	return g
-}
-
-// emitOthers emits the "_other" series, unless every namespace has a label and the sums are zero.
-func (m *Collector) emitOthers(c chan<- prometheus.Metric, s Source, chosen map[uint64]string, all map[uint64]*Namespace) {
-	var sum stats.Totals
-	var now gauges
+// emitOthers emits the "_other" series, unless every namespace has a label and the sums are zero. sum has the counts of the
+// namespaces that aren't in all, and now has the size of those without a label.
+func (m *Collector) emitOthers(c chan<- prometheus.Metric, s Source, chosen map[uint64]string, all map[uint64]*Namespace, sum stats.Totals, now gauges) {
 	for id, st := range all {
 		if chosen[id] == "" {
 			sum.Add(st.Counters.Totals())
@@ -233,13 +245,6 @@ func (m *Collector) emitOthers(c chan<- prometheus.Metric, s Source, chosen map[
 	}
 	for _, o := range m.lost {
 		sum.Subtract(o)
-	}
-	for ns := range s.View.Namespaces() {
-		if chosen[ns.ID] == "" {
-			n := s.gauges(ns.ID, nil).counters
-			now.counters.Keys += n.Keys
-			now.counters.Bytes += n.Bytes
-		}
 	}
 	if len(chosen) == s.View.NamespaceCount() && sum == (stats.Totals{}) {
 		return

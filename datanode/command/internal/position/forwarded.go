@@ -38,6 +38,12 @@ func (f *Forwarded) Record(w Entry, g *atollpb.Group) {
 	}
 }
 
+// Last returns the recorded write, or nil. The caller must not change it.
+func (f *Forwarded) Last() *Entry { return f.at.Load() }
+
+// Restore gives a new Forwarded the result of another one's Last.
+func (f *Forwarded) Restore(last *Entry) { f.at.Store(last) }
+
 // Forget ends the waiting for write w, unless a later write has been forwarded.
 func (f *Forwarded) Forget(w Entry) {
 	if at := f.at.Load(); at != nil && *at == w {

@@ -102,6 +102,24 @@ func (h *Hub) ExpireRetained(ns *tenant.Namespace, revision uint64) {
 	}
 }
 
+// IsRetaining reports whether the hub retains messages, so that ExpireRetained must still be called.
+func (h *Hub) IsRetaining() bool { return h.retained.active.Load() }
+
+// RetentionMarks are the last move and epoch for which a hub has retained messages. A hub that replaces it must not begin again for
+// these, because it would claim to have all of their messages.
+type RetentionMarks struct{ move, epoch uint64 }
+
+// RetentionMarks returns the hub's marks.
+func (h *Hub) RetentionMarks() RetentionMarks {
+	return RetentionMarks{h.retained.move.Load(), h.retained.epoch.Load()}
+}
+
+// RestoreRetentionMarks gives a new hub the marks of the hub that it replaces.
+func (h *Hub) RestoreRetentionMarks(marks RetentionMarks) {
+	h.retained.move.Store(marks.move)
+	h.retained.epoch.Store(marks.epoch)
+}
+
 // DropRetained ends the retention of messages, and frees their memory.
 func (h *Hub) DropRetained() {
 	h.retained.mu.Lock()

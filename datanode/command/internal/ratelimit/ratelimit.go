@@ -86,3 +86,13 @@ func (r *Namespace) ChargeUsed(l *tenant.Limits, commands, inBytes, outBytes uin
 	charge(&r.InBytes, inBytes, l.InBytes.Hard)
 	charge(&r.OutBytes, outBytes, l.OutBytes.Hard)
 }
+
+// InDebt reports whether any of the limiters allows less than a new one would.
+func (r *Namespace) InDebt(now int64) bool {
+	for _, b := range [...]*Bucket{&r.Commands, &r.InBytes, &r.OutBytes, &r.ConfigChanges, &r.ConfigNoOps, &r.ScriptLogLines, &r.PreloadCommands, &r.PreloadBytes} {
+		if b.exhaustedUntil(now) > now {
+			return true
+		}
+	}
+	return false
+}

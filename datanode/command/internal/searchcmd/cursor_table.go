@@ -139,3 +139,10 @@ func (j *Journal) End(succeeded bool) {
 	}
 	j.cursors = nil
 }
+
+// HasCursors reports whether the namespace has open cursors.
+func (n *Namespace) HasCursors() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return len(n.cursors) > 0
+}

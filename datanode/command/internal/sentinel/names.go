@@ -40,3 +40,10 @@ func (n *Names) union(listed []string) []string {
 	slices.Sort(list)
 	return slices.Compact(list)
 }
+
+// IsEmpty reports whether no name was added.
+func (n *Names) IsEmpty() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return len(n.list) == 0
+}

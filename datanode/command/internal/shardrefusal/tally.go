@@ -165,3 +165,13 @@ func (t *Tally) Latest(clock *Clock, now time.Time) (list []*atollpb.ShardRefusa
 	}
 	return list
 }
+
+// MoveTo moves the counts to an empty Tally that no other goroutine uses yet.
+func (t *Tally) MoveTo(to *Tally) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	to.period = t.period
+	to.total = t.total
+	to.requests = t.requests
+	t.requests = nil
+}

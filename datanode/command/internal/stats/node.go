@@ -16,8 +16,9 @@ type Node struct {
 	base        atomic.Pointer[Counts] // The counts at the last Reset.
 	rateMeter
 
-	deletedMu sync.Mutex
-	deleted   Counts // The sum of the counts of deleted namespaces.
+	mu      sync.Mutex
+	deleted Counts // The sum of the counts of deleted namespaces.
+	packed  Totals // The sum of the packed namespaces.
 }
 
 // NewNode returns the counters of a node whose command table has that many commands. namespaces yields the counters of
@@ -67,8 +68,8 @@ func (n *Node) commandCounters(ns *Namespace, index int) *Command {
 // namespace exactly once, and returns its result.
 func (n *Node) RetireNamespace(ns *Namespace, remove func() bool) bool {
 	n.owners.remove(ns)
-	n.deletedMu.Lock()
-	defer n.deletedMu.Unlock()
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	if !remove() {
 		return false
 	}
@@ -79,13 +80,14 @@ func (n *Node) RetireNamespace(ns *Namespace, remove func() bool) bool {
 
 // snapshot returns the node's totals. Its commands and connections include those of sessions without a namespace.
 func (n *Node) snapshot() Counts {
-	n.deletedMu.Lock()
+	n.mu.Lock()
 	all := n.deleted
+	all.add(&n.packed.Counts, plus)
 	for ns := range n.namespaces {
 		c := ns.snapshot()
 		all.add(&c, plus)
 	}
-	n.deletedMu.Unlock()
+	n.mu.Unlock()
 	all.Of[Connections], all.Of[RejectedConnections], all.Of[EvictedConnections] = n.connections()
 	all.Of[Commands] = 0
 	for i := range n.commands {

@@ -35,20 +35,12 @@ func (r *Reporter) measure(st *Namespace, ns *tenant.Namespace, data *store.Stor
 		return use
 	}
 	l := ns.Limits
-	// A cache grows to its hard limits and stays there, so a soft limit below one of them would warn forever. Only the metadata
-	// leader knows the size of a sharded namespace.
-	softSize := func(limit tenant.Limit) uint64 {
-		if ns.Eviction.Evicts() && limit.Hard != 0 || ns.Sharded() {
-			return 0
-		}
-		return limit.Soft
-	}
 	for _, bound := range []struct {
 		name string
 		now  uint64
 		soft uint64
 	}{
-		{"keys", use.Keys, softSize(l.Keys)}, {"bytes", use.Bytes, softSize(l.Bytes)}, {"connections", uint64(use.Connections), l.Connections.Soft},
+		{"keys", use.Keys, softSize(ns, l.Keys)}, {"bytes", use.Bytes, softSize(ns, l.Bytes)}, {"connections", uint64(use.Connections), l.Connections.Soft},
 		{"commands_per_second", use.CommandsPerSecond, l.Commands.Soft}, {"in_bytes_per_second", use.InBytesPerSecond, l.InBytes.Soft},
 		{"out_bytes_per_second", use.OutBytesPerSecond, l.OutBytes.Soft}, {"execution_ms_per_second", use.ExecutionNsPerSecond / 1e6, l.Execution.Soft},
 	} {
@@ -64,10 +56,28 @@ func (r *Reporter) measure(st *Namespace, ns *tenant.Namespace, data *store.Stor
 	return use
 }
 
+// softSize returns the soft limit on a namespace's keys or bytes that this node checks, or 0. A cache grows to its hard limits and
+// stays there, so a soft limit below one of them would warn forever. Only the metadata leader knows the size of a sharded namespace.
+func softSize(ns *tenant.Namespace, limit tenant.Limit) uint64 {
+	if ns.Eviction.Evicts() && limit.Hard != 0 || ns.Sharded() {
+		return 0
+	}
+	return limit.Soft
+}
+
+func exceedsSoftSize(ns *tenant.Namespace, keys, bytes uint64) bool {
+	exceeds := func(size, soft uint64) bool { return soft != 0 && size > soft }
+	return ns.Limits != nil && (exceeds(keys, softSize(ns, ns.Limits.Keys)) || exceeds(bytes, softSize(ns, ns.Limits.Bytes)))
+}
+
+func (n *Namespace) totalWork() work {
+	return work{n.Counters.Load(stats.ExecutionNanos), n.Counters.Load(stats.DiskReadBytes), n.Counters.Load(stats.LoggedBytes)}
+}
+
 // measureLoad adds the namespace's work during the time that has elapsed to its window, and sets the load in use.
 func (n *Namespace) measureLoad(use *atollpb.NamespaceUse, elapsed time.Duration) {
 	t, delaying := &n.reported, n.Execution.Update()
-	all := work{n.Counters.Load(stats.ExecutionNanos), n.Counters.Load(stats.DiskReadBytes), n.Counters.Load(stats.LoggedBytes)}
+	all := n.totalWork()
 	latest := interval{elapsed, all.minus(t.measured), n.Execution.TakeLatencies()}
 	t.measured = all
 	t.latencies.Add(latest.latencies)

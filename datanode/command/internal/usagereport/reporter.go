@@ -19,6 +19,9 @@ import (
 const (
 	// usesMax is the maximum number of tokens, and of namespaces, in one report.
 	usesMax = 1000
+	// finalUsesMax is how many more may be those of namespaces that have become idle. Until it is reported, such a namespace keeps
+	// its state, and is measured for each report.
+	finalUsesMax = 4000
 	// usageEvery is the minimum interval between two reports, and thus the shortest period over which rates are
 	// measured.
 	usageEvery = 900 * time.Millisecond
@@ -42,23 +45,27 @@ type Reporter struct {
 	cursor     uint64        // The ID of the last namespace that the rotation has reached.
 	catchingUp bool          // The rotation uses catchUpStep until it has covered all namespaces.
 	sent       []*Namespace
+	view       *tenant.View // That of the last report.
 	load       nodeLoad
 }
 
 // Node gives a Reporter access to the namespaces of a node.
 type Node struct {
-	Queue   *Queue
-	Find    func(id uint64) *Namespace // Returns nil if the namespace has not been used on this node.
-	Open    func(id uint64) *Namespace // Like Find, but creates the Namespace if there is none.
-	Process func() Process
-	Log     *slog.Logger // Receives the warnings about soft limits.
+	Queue *Queue
+	// Find returns a namespace in one of its two forms. Both are nil if it has not been used on this node.
+	Find func(id uint64) (*Namespace, *Packed)
+	Open func(id uint64) *Namespace // Unpacks or creates the Namespace if necessary.
+	// AfterReport is called at the end of each report, and may pack idle namespaces.
+	AfterReport func()
+	Process     func() Process
+	Log         *slog.Logger // Receives the warnings about soft limits.
 }
 
 // NewReporter returns a Reporter for a node.
 func NewReporter(n Node) *Reporter { return &Reporter{node: n, catchingUp: true} }
 
-// Collect returns the next report, with at most 1,000 tokens and 1,000 namespaces; the rest follows in later reports.
-// It returns nothing if the last report is less than 900 ms old.
+// Collect returns the next report, with at most 1,000 tokens and 1,000 namespaces, besides those that have become idle. The rest
+// follows in later reports. It returns nothing if the last report is less than 900 ms old.
 func (r *Reporter) Collect(v *tenant.View, data *store.Store, now time.Time) (tokens []*atollpb.TokenUse, namespaces []*atollpb.NamespaceUse) {
 	elapsed := now.Sub(r.at)
 	if r.covered = 0; elapsed < usageEvery || v == nil || data == nil {
@@ -69,13 +76,16 @@ func (r *Reporter) Collect(v *tenant.View, data *store.Store, now time.Time) (to
 	}
 	r.at = now
 	r.node.Queue.Clock.Advance(now.Sub(r.began), r.epoch(v))
+	defer r.node.AfterReport()
+	r.markChangedRecords(v)
 	marks := r.node.Queue.take()
-	r.sent = r.sent[:0]
+	r.sent = nil
 	if len(marks) > usesMax { // Not all may fit, so the heavy ones go first, and then those that have waited longest.
 		slices.SortStableFunc(marks, func(a, b *Namespace) int {
 			return cmp.Or(cmp.Compare(b.HeavyNanos(), a.HeavyNanos()), cmp.Compare(a.reported.at, b.reported.at))
 		})
 	}
+	limit := usesMax
 	var loaded []*atollpb.NamespaceUse
 	for _, st := range marks {
 		st.marked.Store(false) // Clear the mark first, so that later activity marks the namespace again.
@@ -93,8 +103,11 @@ func (r *Reporter) Collect(v *tenant.View, data *store.Store, now time.Time) (to
 		if use.ExecutionNsPerSecond > 0 {
 			loaded = append(loaded, use)
 		}
+		if !again && use.Connections == 0 && len(use.Shards) == 0 {
+			limit = min(limit+1, usesMax+finalUsesMax)
+		}
 		if counted := st.activity(); counted != st.reported.activity || !sameUse(use, st.reported.use) {
-			if len(namespaces) < usesMax {
+			if len(namespaces) < limit {
 				namespaces = append(namespaces, st.reported.buildEntry(use, counted, now))
 				r.sent = append(r.sent, st)
 			} else {
@@ -102,7 +115,7 @@ func (r *Reporter) Collect(v *tenant.View, data *store.Store, now time.Time) (to
 			}
 		}
 		all := false
-		if tokens, all = st.appendTokenUsage(v, tokens, false); !all || again {
+		if tokens, all = st.appendTokenUsage(v, tokens, false, limit); !all || again {
 			st.MarkForReport()
 		}
 	}
@@ -110,6 +123,20 @@ func (r *Reporter) Collect(v *tenant.View, data *store.Store, now time.Time) (to
 		return u.NamespaceId != v.Cluster().GetDefaultNamespaceId() || u.Keys > 0 // Admins and health checks are in the default namespace.
 	})
 	return r.appendNextInRotation(v, data, tokens, namespaces)
+}
+
+// markChangedRecords marks the used namespaces that were deleted, or may have new limits, since the last report.
+func (r *Reporter) markChangedRecords(v *tenant.View) {
+	last := cmp.Or(r.view, v)
+	r.view = v
+	for record := range v.DifferingNamespaces(last) {
+		if now := v.Namespace(record.ID); now != nil && !now.Deleted() && now.ModifiedRevision == record.ModifiedRevision {
+			continue
+		}
+		if st, packed := r.node.Find(record.ID); st != nil || packed != nil {
+			r.node.Open(record.ID).MarkForReport()
+		}
+	}
 }
 
 // NodeLoad returns the load of the node as of the last report that Collect has built, or nil before the first.
@@ -131,12 +158,12 @@ func (r *Reporter) appendNextInRotation(v *tenant.View, data *store.Store, token
 		if left--; ns.Sharded() && !ns.Deleted() { // Its shards may have changed without any activity. Empty ones are reported too.
 			r.node.Open(ns.ID).MarkForReport()
 		}
-		if st := r.node.Find(ns.ID); st != nil {
+		if st, packed := r.node.Find(ns.ID); st != nil {
 			var complete bool
-			if tokens, complete = st.appendTokenUsage(v, tokens, true); !complete {
+			if tokens, complete = st.appendTokenUsage(v, tokens, true, usesMax); !complete {
 				return tokens, namespaces
 			}
-			if st.reported.use != nil && !slices.ContainsFunc(namespaces, func(n *atollpb.NamespaceUse) bool { return n.NamespaceId == ns.ID }) {
+			if st.reported.use != nil && st.reported.at != r.at.UnixMilli() {
 				use := proto.CloneOf(st.reported.use) // Reuse the last reported rates. Any change to them was already reported.
 				if !ns.Sharded() {
 					use.Keys, use.Bytes, _ = r.sizes(ns, data)
@@ -147,11 +174,15 @@ func (r *Reporter) appendNextInRotation(v *tenant.View, data *store.Store, token
 					st.MarkForReport()
 				}
 			}
-		} else if keys, bytes, _ := r.sizes(ns, data); keys > 0 || bytes > 0 {
-			if ns.Limits != nil {
-				r.node.Open(ns.ID).MarkForReport() // The next report checks its soft limits.
+		} else if keys, bytes, _ := r.sizes(ns, data); keys > 0 || bytes > 0 || packed != nil {
+			if exceedsSoftSize(ns, keys, bytes) {
+				r.node.Open(ns.ID).MarkForReport() // The next report lists and logs the limit.
 			}
-			namespaces = append(namespaces, &atollpb.NamespaceUse{NamespaceId: ns.ID, Keys: keys, Bytes: bytes})
+			use := &atollpb.NamespaceUse{NamespaceId: ns.ID, Keys: keys, Bytes: bytes}
+			if packed != nil {
+				tokens = packed.describe(use, tokens, v, &r.node.Queue.Clock)
+			}
+			namespaces = append(namespaces, use)
 		}
 		r.cursor = ns.ID
 	}
@@ -166,5 +197,5 @@ func (r *Reporter) ResendAll() {
 		st.reported.use = nil
 		st.MarkForReport()
 	}
-	r.sent = r.sent[:0]
+	r.sent = nil
 }

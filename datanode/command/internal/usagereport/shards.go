@@ -29,6 +29,9 @@ func (s *Shard) CountWork(commands int, took time.Duration) {
 // NoteLimited records that a write was refused at the shard's share of a limit.
 func (s *Shard) NoteLimited() { s.limited.Store(true) }
 
+// WasLimited reports whether the reports name a time at which the shard refused a write. Only Node.AfterReport may call it.
+func (s *Shard) WasLimited() bool { return s.limitedMS != 0 }
+
 // sizes returns the size of a namespace's data in this node's group and, if it is sharded, that of each shard. The stale and incoming
 // copies of moves and splits don't count. ns may be nil.
 func (r *Reporter) sizes(ns *tenant.Namespace, data *store.Store) (keys, bytes uint64, shards []*atollpb.ShardUse) {

@@ -51,8 +51,8 @@ func (ts *Tokens) Touch(id string, lastMS int64) {
 }
 
 // appendTokenUsage appends the usage of a namespace's tokens to uses: of every token if all is set, and otherwise of those
-// that have changed since the last report. complete is false if usesMax was reached. It also forgets deleted tokens.
-func (n *Namespace) appendTokenUsage(v *tenant.View, uses []*atollpb.TokenUse, all bool) (_ []*atollpb.TokenUse, complete bool) {
+// that have changed since the last report. complete is false if uses has reached limit. It also forgets deleted tokens.
+func (n *Namespace) appendTokenUsage(v *tenant.View, uses []*atollpb.TokenUse, all bool, limit int) (_ []*atollpb.TokenUse, complete bool) {
 	n.WithTokens(func(ts *Tokens) {
 		for id, t := range ts.byID {
 			switch {
@@ -61,7 +61,7 @@ func (n *Namespace) appendTokenUsage(v *tenant.View, uses []*atollpb.TokenUse, a
 				continue
 			case !all && t.lastMS == t.reportedMS && t.connections == t.reportedConnections:
 				continue
-			case len(uses) >= usesMax:
+			case len(uses) >= limit:
 				return
 			}
 			t.reportedMS, t.reportedConnections = t.lastMS, t.connections
