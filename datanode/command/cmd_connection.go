@@ -60,6 +60,12 @@ func auth(c *Ctx) {
 	}
 }
 
+// OnAuthenticate registers admit, which is called when the client has presented a valid token of a namespace. Its error refuses the client.
+func (s *Session) OnAuthenticate(admit func(namespace uint64) error) { s.auth.onToken = admit }
+
+// IsAuthCommand reports whether a command presents a token.
+func (e *Executor) IsAuthCommand(args [][]byte) bool { return e.table.isAuthCommand(args) }
+
 // authenticate gives the session the namespace and role of the token whose secret is given. It returns false if it has
 // replied with an error, or if another node must execute the command.
 func (c *Ctx) authenticate(name string, secret []byte) bool {
@@ -96,6 +102,12 @@ func (c *Ctx) authenticate(name string, secret []byte) bool {
 	if refusal := c.Session.checkNewRules(&g); refusal != "" {
 		c.Fail(refusal)
 		return false
+	}
+	if admit := c.Session.auth.onToken; admit != nil {
+		if err := admit(g.NamespaceID); err != nil {
+			c.Fail(err)
+			return false
+		}
 	}
 	if !c.routeAuth(v, g) {
 		return false

@@ -12,7 +12,6 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/position"
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/command/internal/ratelimit"
-	"github.com/atolldb/atoll/datanode/command/internal/searchcmd"
 	"github.com/atolldb/atoll/datanode/command/internal/sentinel"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/command/internal/tracking"
@@ -39,7 +38,6 @@ type namespaceState struct {
 	forwarded   position.Forwarded
 	long        longscript.List
 	scriptTurns script.Turns
-	search      searchcmd.Namespace
 	hub         pubsub.Hub
 	delivering  sync.RWMutex // Shared by calls of publishAtHome, and locked by a subscriber that leaves this node.
 	masterNames sentinel.Names
@@ -84,7 +82,6 @@ func (e *Executor) newNamespaceState(id uint64, code *compiledCode) *namespaceSt
 	}
 	made := &namespaceState{id: id, compiledCode: code, routedExclusive: make(chan struct{}, 1)}
 	made.execution = exectime.Meter{Counters: &made.counters, Clock: e.elapsed, Processors: e.stats.processors, Shares: &e.shares}
-	made.search.Memory = made.memory
 	made.notify.busy = make(chan struct{}, 1)
 	made.hub.Init(&e.broker)
 	made.tracking.Init(&e.sessions.tracked, id, made.hub.Account(), func(bytes int) { e.countPushBytes(made, bytes) })

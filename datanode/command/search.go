@@ -114,6 +114,9 @@ func (h *searchHost) SetTimeout(d time.Duration) {
 // check yields the processor, and decides whether the command must end. Its error ends only the command, and its panic the batch.
 func (h *searchHost) check() error {
 	h.ex.yield()
+	if err := h.Session.MemoryAccount().CheckYield(); err != nil {
+		panic(store.Refusal{Err: err})
+	}
 	now := h.ex.elapsed()
 	if now-h.began > briefWait && h.Flags&family.FlagWrite == 0 {
 		h.Session.conn.longQuery.Store(true)

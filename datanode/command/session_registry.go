@@ -45,7 +45,9 @@ func (r *Registry) OpenWithID(id int64, p Peer, outputBytes int, now time.Time, 
 	s.info.proto, s.info.anonymousSince = 2, now
 	s.Touch(now)
 	sessionHandle{s}.initPushState()
-	r.total.Add(1)
+	if !p.Provisional {
+		r.CountAccepted()
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	// Clients need IDs that are unique and increasing. A counter would reveal to a tenant how many other clients
@@ -94,6 +96,9 @@ func (r *Registry) Len() int {
 
 // TotalOpened returns the number of sessions ever opened.
 func (r *Registry) TotalOpened() uint64 { return r.total.Load() }
+
+// CountAccepted counts a connection that the node has accepted.
+func (r *Registry) CountAccepted() { r.total.Add(1) }
 
 // CountRejected counts a connection that was refused because the node had too many.
 func (r *Registry) CountRejected() { r.rejected.Add(1) }

@@ -94,7 +94,7 @@ func (s *Server) allNodesAcceptHandoffs() bool {
 func (s *Server) register(socket net.Conn, peer command.Peer, id int64, setUp func(*conn)) *conn {
 	c, displaced := s.addConnOrDisplace(socket, peer, id, setUp)
 	if displaced != nil {
-		s.Sessions.CountRejected()
+		displaced.countRejected()
 		displaced.session.Close()
 	}
 	if c == nil {
@@ -106,17 +106,22 @@ func (s *Server) register(socket net.Conn, peer command.Peer, id int64, setUp fu
 }
 
 // addConnOrDisplace is the part of register that runs under the lock. At MaxClients it picks an unauthenticated connection to
-// displace, which the caller must close. If no connection can be displaced, c is nil.
+// displace, which the caller must close. If no connection can be displaced, c is provisional or nil.
 func (s *Server) addConnOrDisplace(socket net.Conn, peer command.Peer, id int64, setUp func(*conn)) (c, displaced *conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if int64(len(s.conns)-s.routed) >= s.Executor.ConnLimits().MaxClients.Load() {
-		if displaced = s.takeOldestUnauthenticated(); displaced == nil {
-			return nil, nil
-		}
+	if s.isFull() {
+		displaced = s.takeOldestUnauthenticated()
+		peer.Provisional = displaced == nil
 		delete(s.conns, displaced)
 	}
+	if peer.Provisional && (peer.Sentinel || !s.mayDisplaceTenants()) {
+		return nil, nil
+	}
 	c = s.newConn(socket, peer, id, setUp)
+	if peer.Provisional {
+		displaced = s.addProvisional(c)
+	}
 	s.limitHeaderWaits()
 	return c, displaced
 }
@@ -135,7 +140,7 @@ func (s *Server) newConn(socket net.Conn, peer command.Peer, id int64, setUp fun
 	c.reader.grown, c.reader.yield = c.reportMemory, s.Yield
 	c.newSession(id, peer)
 	s.conns[c] = struct{}{}
-	if !c.trusted && !c.routed {
+	if !c.trusted && !c.routed && !peer.Provisional {
 		c.anonymousEntry = s.anonymous.PushBack(c)
 	}
 	return c

@@ -2,12 +2,14 @@ package resp
 
 import (
 	"errors"
+	"maps"
 	"os"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/internal/fairshare"
 )
 
 const (
@@ -308,12 +310,10 @@ func (s *Server) evictUntilBelowLimit() (evicted []eviction) {
 	if m.total+uncharged <= bound {
 		return evicted
 	}
-	for m.total+uncharged > bound-bound/8 && len(sums) > 0 { // Once sums is empty, only CLIENT NO-EVICT connections remain.
-		most, sum := uint64(0), -1
-		for namespace, n := range sums {
-			if n > sum {
-				most, sum = namespace, n
-			}
+	for m.total+uncharged > bound-bound/8 {
+		most, ok := fairshare.Largest(maps.Keys(sums), func(namespace uint64) int { return sums[namespace] })
+		if !ok { // Only CLIENT NO-EVICT connections remain.
+			break
 		}
 		c := largest(by[most], func(*conn) bool { return true })
 		if c == nil {

@@ -48,6 +48,10 @@ type conn struct {
 	routed   bool // The session executes commands on this node's shards for another session.
 	// anonymousEntry is the connection's element in Server.anonymous, if it was added there.
 	anonymousEntry *list.Element
+	// provisionalEntry is its element in Server.provisional, if it was added there. provisional is set until it has claimed a slot.
+	provisionalEntry *list.Element
+	provisional      atomic.Bool
+	rejected         sync.Once
 
 	// The state of a connection that is parked, which means served by an event loop.
 	loop            *loop
@@ -197,12 +201,22 @@ func (c *conn) serve(cmds []redcon.Command) {
 // connection must be closed, or if it was so quiet that it has been parked.
 func (c *conn) nextPipeline() (cmds []redcon.Command, ok, parked bool) {
 	for !c.session.MustRelocate() {
-		authenticated := c.trusted || c.session.Authenticated()
+		provisional := c.provisional.Load()
+		if provisional && c.pipelines > 0 { // Its authentication has failed.
+			c.countRejected()
+			c.hangUp()
+			return nil, false, false
+		}
+		authenticated := !provisional && (c.trusted || c.session.Authenticated())
 		if authenticated && hasLoops {
 			c.sweepsUntilPark.Store(1 + quietSweeps)
 		}
 		cmds, err := c.reader.Next(authenticated)
 		quiet := c.sweepsUntilPark.Swap(0) == 1
+		if err == nil && provisional && !c.server.Executor.IsAuthCommand(cmds[0].Args) {
+			c.refuseProvisional()
+			return nil, false, false
+		}
 		if err == nil {
 			c.pipelines++
 			return cmds, true, false
@@ -306,6 +320,10 @@ func (c *conn) unregister() {
 	}
 	if c.stream == nil && 0 < c.pipelines && c.pipelines <= s.Limits.ParkDelay {
 		s.shortLived.recordShortLived()
+	}
+	if c.provisional.Load() {
+		s.provisional.Remove(c.provisionalEntry)
+		c.countRejected()
 	}
 	if c.anonymousEntry != nil {
 		s.anonymous.Remove(c.anonymousEntry) // This does nothing if it was already removed.

@@ -42,7 +42,10 @@ func (s *Server) receiveHandoff(ctx context.Context, in handoff.Inbound) {
 			return errMaxClients
 		}
 		in.OnInput(c.onStreamInput)
-		return s.Executor.ResumeAfterHandoff(c.session, v, state)
+		if err := s.Executor.ResumeAfterHandoff(c.session, v, state); err != nil || !c.session.Authenticated() {
+			return err
+		}
+		return c.claimSlot(c.session.Grant().NamespaceID)
 	})
 	if err == nil {
 		c.serve(nil)

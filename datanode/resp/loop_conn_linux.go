@@ -17,6 +17,9 @@ func (c *conn) moveToEventLoop() bool {
 		c.parkDelay = max(0, c.parkDelay-1)
 		return false
 	}
+	if c.provisional.Load() {
+		return false
+	}
 	c.parkDelay = parkAfter
 	raw := s.sockets.RawConn(c.raw)
 	if raw == nil && c.stream == nil || !(c.trusted || c.session.Authenticated()) {

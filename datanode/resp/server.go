@@ -101,6 +101,7 @@ type Server struct {
 	// anonymous lists the connections that may still have to authenticate, oldest first. At MaxClients, the oldest is
 	// closed to make room.
 	anonymous    list.List
+	provisional  list.List               // Of *conn, oldest first (max_clients.go).
 	headerWaits  list.List               // The sockets of trusted proxies whose PROXY header hasn't been read yet, oldest first.
 	wg           sync.WaitGroup          // Counts the open connections.
 	loops        atomic.Pointer[[]*loop] // The event loops. Nil until the first connection moves to a loop.
@@ -115,6 +116,7 @@ type Server struct {
 	commands     context.Context // The context of all commands. It ends up to DrainTimeout after the context of Run.
 
 	evictionLog, crossProtocolLog, pushOverflowLog, stuckLog, handoffLog, badHeaderLog, refusedHeaderLog logLimiter
+	displacedLog                                                                                         logLimiter
 }
 
 // WithDefaults returns l with the defaults in place of zero fields.
@@ -279,6 +281,7 @@ func (s *Server) checkAllConns(view *tenant.View, now time.Time) {
 	s.enforceMemoryLimit()
 	for _, c := range list {
 		c.parkIfQuiet()
+		c.closeIfProvisionalExpired(now)
 		if reason := c.stuckReason(now); reason != "" {
 			s.Sessions.CountStuck()
 			if suppressed, ok := s.stuckLog.allow(now); ok {

@@ -31,15 +31,15 @@ var (
 // Cache holds the compiled scripts, or the compiled libraries, of one namespace on this node. The zero value is empty,
 // and charges no budget.
 //
-// A script that Load has added stays until Flush. All others are evicted when there are too many, or when the budget
-// needs their memory.
+// A script that Load has added stays until Flush, or until a namespace with less retained memory needs the room. All
+// others are evicted when there are too many, or when the budget needs their memory.
 type Cache struct {
 	// All, if not nil, tracks the total bytes of all caches of the node.
 	All *atomic.Int64
 	// Memory is the account that is charged for compilation and for cached scripts.
 	Memory *budget.Account
 	// Reclaim, if not nil, is called without a lock when Memory has no room for that many more bytes. It may evict
-	// scripts from any cache, and reports whether a retry is worthwhile.
+	// scripts from any cache, and reports whether a retry is worthwhile. It replaces Memory.Reclaim.
 	Reclaim func(bytes int, refused *budget.Error) bool
 
 	mu        sync.Mutex
@@ -159,21 +159,28 @@ func (c *Cache) Code(s *Script, source func() []byte) (*Code, error) {
 
 // insert caches a script and returns it, or returns the copy that another client has cached meanwhile.
 func (c *Cache) insert(s *Script, code *Code, pin bool) (*Script, error) {
+	class := budget.Cached
+	if pin {
+		class = budget.Pinned
+	}
 	for {
 		cached, err := c.tryInsert(s, code, pin)
-		if !c.reclaimForRetry(code.bytes, err) {
+		if !c.reclaimForRetry(code.bytes, class, err) {
 			return cached, err
 		}
 	}
 }
 
 // reclaimForRetry reports whether err is a refusal by the budget, and Reclaim has freed memory for a retry.
-func (c *Cache) reclaimForRetry(bytes int, err error) bool {
+func (c *Cache) reclaimForRetry(bytes int, class budget.Class, err error) bool {
+	if c.Reclaim == nil {
+		return c.Memory.Reclaim(bytes, class, err)
+	}
 	refused, ok := errors.AsType[*budget.Error](err)
-	return ok && c.Reclaim != nil && c.Reclaim(bytes, refused)
+	return ok && c.Reclaim(bytes, refused)
 }
 
-// tryInsert tries once to cache a script, without reclaiming memory. If pin is set, the script is never evicted.
+// tryInsert tries once to cache a script, without reclaiming memory. If pin is set, the script is not in the LRU list.
 func (c *Cache) tryInsert(s *Script, code *Code, pin bool) (*Script, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -258,12 +265,44 @@ func (c *Cache) EvictHalf() {
 	}
 }
 
+// Evictable implements budget.Retainer.
+func (c *Cache) Evictable(class budget.Class) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if class == budget.Cached {
+		return c.evictable
+	}
+	return c.bytes - c.evictable
+}
+
+// loadedEvictionPart is the part of the loaded scripts' bytes that one call of Evict frees.
+const loadedEvictionPart = 16
+
+// Evict implements budget.Retainer. Loaded scripts are evicted in no particular order.
+func (c *Cache) Evict(class budget.Class) {
+	if class == budget.Cached {
+		c.EvictHalf()
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	target := c.bytes - (c.bytes-c.evictable)/loadedEvictionPart
+	for _, s := range c.by {
+		if c.bytes < target {
+			return
+		}
+		if s.element == nil {
+			c.remove(s)
+		}
+	}
+}
+
 // SetIndexBytes sets how many bytes are charged to c.Memory for the index of the namespace's functions. It replaces the
 // previous charge.
 func (c *Cache) SetIndexBytes(bytes int) error {
 	for {
 		more, err := c.trySetIndexBytes(bytes)
-		if !c.reclaimForRetry(more, err) {
+		if !c.reclaimForRetry(more, budget.Pinned, err) {
 			return err
 		}
 	}

@@ -73,6 +73,7 @@ func TestSpeed(t *testing.T) {
 	t.Run("browse", testSpeedBrowse)
 	t.Run("fair", testSpeedFair)
 	t.Run("shares", testSpeedShares)
+	t.Run("pools", testSpeedPools)
 	t.Run("budget", testSpeedBudget)
 	t.Run("heavy", testSpeedHeavy)
 	t.Run("unindexed", testSpeedUnindexed)

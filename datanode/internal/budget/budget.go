@@ -2,7 +2,7 @@
 // gets a share of it.
 //
 // Code that allocates memory whose size or count a client chooses first charges it to the namespace's Account, and
-// releases it once the memory is garbage. A charge never waits. It either succeeds or returns an *Error, and the
+// releases it once the memory is garbage. A charge either succeeds or returns an *Error, and the
 // command then fails without writing anything.
 //
 // A single limit for the node would let one namespace take everything, so three rules apply:
@@ -17,6 +17,9 @@
 // too, but may take only a quarter of it, which is shared by the same rules. Caches therefore can't leave commands
 // without memory.
 //
+// When the budget is exhausted, the largest holder yields (reclaim.go). Its retained memory is evicted, and its long
+// commands are ended, for which a charge may wait briefly.
+//
 // Connection buffers are not charged here. Package resp limits them to client-memory, and frees memory by closing
 // connections.
 package budget
@@ -24,6 +27,8 @@ package budget
 import (
 	"fmt"
 	"sync"
+	"sync/atomic"
+	"time"
 )
 
 // DefaultBytes is the default memory budget of a node. With it, one namespace can hold two strings of the maximum size.
@@ -44,7 +49,10 @@ func (e *Error) Error() string {
 }
 
 // pool is a number of bytes that namespaces share.
-type pool struct{ limit, used int }
+type pool struct {
+	limit, used int
+	awaited     int // What waiting charges need. Large namespaces must leave it free.
+}
 
 // namespaceLimit is the most that one namespace may hold.
 func (p *pool) namespaceLimit() int { return p.limit / 4 * 3 }
@@ -56,7 +64,7 @@ func (p *pool) checkRoom(own, n int) error {
 	}
 	limit := p.limit
 	if own+n > p.limit/64 {
-		limit -= p.limit / 8
+		limit -= p.limit/8 + p.awaited
 	}
 	if n > limit-p.used {
 		return &Error{}
@@ -68,10 +76,13 @@ func (p *pool) checkRoom(own, n int) error {
 type Node struct {
 	mu            sync.Mutex
 	all, retained pool
+	holders       map[*Account]struct{} // The accounts that aren't empty.
 }
 
 // New returns a budget of the given size.
-func New(bytes int) *Node { return &Node{all: pool{limit: bytes}, retained: pool{limit: bytes / 4}} }
+func New(bytes int) *Node {
+	return &Node{all: pool{limit: bytes}, retained: pool{limit: bytes / 4}, holders: make(map[*Account]struct{})}
+}
 
 // NewAccount returns an empty account for a namespace. An account needs no closing, but everything charged to it must be released.
 func (b *Node) NewAccount() *Account { return &Account{node: b} }
@@ -88,27 +99,48 @@ func (b *Node) Used() int {
 
 // Account tracks one namespace's part of a node's memory budget. A nil Account accepts every charge.
 type Account struct {
+	// Retainers own the retained memory that can be evicted. They must be set before the first charge.
+	Retainers []Retainer
+
 	node           *Node
-	used, retained int // Guarded by node.mu. used includes retained.
+	used, retained int       // Guarded by node.mu. used includes retained.
+	noWaitUntil    time.Time // Guarded by node.mu.
+	mustYield      atomic.Bool
 }
 
-// Charge takes n bytes for a running command, or returns an *Error and takes nothing.
+// Charge takes n bytes for a running command, or returns an *Error and takes nothing. It may wait for up to a second while
+// a much larger namespace yields.
 func (a *Account) Charge(n int) error {
 	if a == nil {
 		return nil
 	}
 	a.node.mu.Lock()
 	defer a.node.mu.Unlock()
-	return a.charge(n)
+	err := a.charge(n)
+	if nodeIsFull(err) {
+		return a.chargeAfterYield(n)
+	}
+	return err
 }
 
 func (a *Account) charge(n int) error {
 	if err := a.node.all.checkRoom(a.used, n); err != nil {
 		return err
 	}
+	a.addUsed(n)
+	return nil
+}
+
+// addUsed adds n bytes, which may be negative. The caller holds node.mu.
+func (a *Account) addUsed(n int) {
+	if a.used == 0 {
+		a.node.holders[a] = struct{}{}
+	}
 	a.used += n
 	a.node.all.used += n
-	return nil
+	if a.used == 0 {
+		delete(a.node.holders, a)
+	}
 }
 
 // Release returns n bytes that Charge has taken.
@@ -118,12 +150,11 @@ func (a *Account) Release(n int) {
 	}
 	a.node.mu.Lock()
 	defer a.node.mu.Unlock()
-	a.used -= n
-	a.node.all.used -= n
+	a.addUsed(-n)
 }
 
-// ChargeRetained takes n bytes that outlive a command, or returns an *Error and takes nothing. After an error, a cache should
-// evict entries and retry.
+// ChargeRetained takes n bytes that outlive a command, or returns an *Error and takes nothing. After an error, the caller should
+// Reclaim and retry.
 func (a *Account) ChargeRetained(n int) error {
 	if a == nil {
 		return nil
@@ -148,8 +179,8 @@ func (a *Account) ReleaseRetained(n int) {
 	}
 	a.node.mu.Lock()
 	defer a.node.mu.Unlock()
-	a.used, a.retained = a.used-n, a.retained-n
-	a.node.all.used -= n
+	a.addUsed(-n)
+	a.retained -= n
 	a.node.retained.used -= n
 }
 

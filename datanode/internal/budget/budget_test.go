@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/internal/budget"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
 const mib = 1 << 20
@@ -21,7 +22,9 @@ func take(charge func(int) error) (sum int) {
 	return sum
 }
 
-func TestShares(t *testing.T) {
+func TestShares(t *testing.T) { bubbletest.Run(t, testShares) }
+
+func testShares(t *testing.T) {
 	node := budget.New(64 * mib)
 	first := node.NewAccount()
 	if got := take(first.Charge); got != 48*mib {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/acl"
+	"github.com/atolldb/atoll/internal/fairshare"
 )
 
 // A cursor is the base64 encoding of a tag byte and a position, such as a key. The tag is the type of the value that is
@@ -55,15 +56,14 @@ func (c *Cursors) add(namespace uint64, position []byte) []byte {
 // evict drops the oldest positions of the namespace that stores the most bytes, until it has freed the given number of
 // bytes or that namespace has none left. So a tenant with many cursors evicts its own.
 func (c *Cursors) evict(bytes int) {
-	sizes, largest := map[uint64]int{}, c.list[0].namespace
+	sizes := map[uint64]int{}
 	for _, p := range c.list {
-		if sizes[p.namespace] += p.size(); sizes[p.namespace] > sizes[largest] {
-			largest = p.namespace
-		}
+		sizes[p.namespace] += p.size()
 	}
+	oldest, _ := fairshare.Largest(slices.Values(c.list), func(p storedPosition) int { return sizes[p.namespace] })
 	target := c.bytes - bytes
 	c.list = slices.DeleteFunc(c.list, func(p storedPosition) bool {
-		drop := p.namespace == largest && c.bytes > target
+		drop := p.namespace == oldest.namespace && c.bytes > target
 		if drop {
 			c.bytes -= p.size()
 		}

@@ -1,14 +1,22 @@
 package push
 
 import (
+	"maps"
+	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/atolldb/atoll/internal/fairshare"
 )
 
 // memoryShare limits the queues of all clients together to 1/memoryShare of the client-memory setting. Beyond that, a
 // client is disconnected if it uses more than the average allowance per client, and its account uses more than the
 // average allowance per account.
 const memoryShare = 4
+
+// Up to overdraftFactor times that limit, only the clients of the largest account are disconnected. That happens at their next
+// message, so the others need room until then.
+const overdraftFactor = 2
 
 // Node holds the totals and the limit of all accounts of a node.
 type Node struct {
@@ -17,8 +25,11 @@ type Node struct {
 
 	bytes        atomic.Int64
 	queues       atomic.Int64
-	accounts     atomic.Int64 // The number of accounts that have queues.
 	disconnected atomic.Uint64
+
+	mu      sync.Mutex
+	holders map[*Account]struct{} // The accounts that have queues.
+	large   *Account              // The last one that was found to be the largest, or nil.
 }
 
 // Init must be called before a client gets a queue. memory points to the client-memory setting, in bytes.
@@ -54,18 +65,39 @@ func (a *Account) QueueCount() int { return int(a.queues.Load()) }
 
 // adjustQueueCount counts a new queue if by is 1, and a removed queue if by is -1.
 func (a *Account) adjustQueueCount(by int64) {
-	n := a.queues.Add(by)
-	a.node.queues.Add(by)
-	switch {
-	case by > 0 && n == 1:
-		a.node.accounts.Add(1)
-	case by < 0 && n == 0:
-		a.node.accounts.Add(-1)
+	n := a.node
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.queues.Add(by)
+	if a.queues.Add(by) == 0 {
+		delete(n.holders, a)
+		n.large = nil
+		return
 	}
+	if n.holders == nil {
+		n.holders = make(map[*Account]struct{})
+	}
+	n.holders[a] = struct{}{}
 }
+
+func (a *Account) size() int { return int(a.bytes.Load()) }
 
 // exceedsShare reports whether a queue of the given size in this account has more than its share of a full node.
 func (a *Account) exceedsShare(queueBytes int64) bool {
 	n, limit := a.node, a.node.BytesMax()
-	return n.bytes.Load() > limit && a.bytes.Load() > limit/max(1, n.accounts.Load()) && queueBytes > limit/max(1, n.queues.Load())
+	if n.bytes.Load() <= limit || queueBytes <= limit/max(1, n.queues.Load()) {
+		return false
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if a.size() <= int(limit)/max(1, len(n.holders)) {
+		return false
+	}
+	if n.bytes.Load() > overdraftFactor*limit {
+		return true
+	}
+	if n.large == nil || n.large.size() <= a.size() {
+		n.large, _ = fairshare.Largest(maps.Keys(n.holders), (*Account).size)
+	}
+	return n.large == a
 }

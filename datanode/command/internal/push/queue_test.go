@@ -82,8 +82,8 @@ func TestAllQueuesAreBounded(t *testing.T) {
 			t.Errorf("%d bytes and %d queues stay counted in an account", a.bytes.Load(), a.QueueCount())
 		}
 	}
-	if whole.Bytes() != 0 || whole.queues.Load() != 0 || whole.accounts.Load() != 0 {
-		t.Errorf("%d bytes, %d queues and %d accounts stay counted", whole.Bytes(), whole.queues.Load(), whole.accounts.Load())
+	if whole.Bytes() != 0 || whole.queues.Load() != 0 || len(whole.holders) != 0 {
+		t.Errorf("%d bytes, %d queues and %d accounts stay counted", whole.Bytes(), whole.queues.Load(), len(whole.holders))
 	}
 }
 

@@ -3,6 +3,8 @@ package searchcmd
 import (
 	"crypto/rand"
 	"encoding/binary"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 	"unsafe"
@@ -48,8 +50,9 @@ type cursor struct {
 	bytes     int
 
 	// These are guarded by namespace.mu. The timer runs while the cursor has no owner.
-	owner  *Journal
-	expiry *time.Timer
+	owner     *Journal
+	expiry    *time.Timer
+	idleSince time.Time
 
 	committed, pending progress // Only the owner uses them. Done means that the cursor doesn't exist.
 }
@@ -70,9 +73,46 @@ func (cur *cursor) remove() {
 	n := cur.namespace
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	n.removeLocked(cur)
+}
+
+func (n *Namespace) removeLocked(cur *cursor) {
+	if n.cursors[cur.id] != cur { // It was evicted while its timer fired.
+		return
+	}
 	delete(n.cursors, cur.id)
 	cur.owner = nil
 	n.Memory.ReleaseRetained(cur.bytes)
+}
+
+// Evictable implements budget.Retainer. It counts the cursors that no batch is reading.
+func (n *Namespace) Evictable(class budget.Class) (bytes int) {
+	if class != budget.Pinned {
+		return 0
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, cur := range n.cursors {
+		if cur.owner == nil {
+			bytes += cur.bytes
+		}
+	}
+	return bytes
+}
+
+// evictionPart is the part of the idle cursors that one call of Evict removes.
+const evictionPart = 16
+
+// Evict implements budget.Retainer. It removes the cursors that have been idle longest.
+func (n *Namespace) Evict(budget.Class) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	idle := slices.DeleteFunc(slices.Collect(maps.Values(n.cursors)), func(cur *cursor) bool { return cur.owner != nil })
+	slices.SortFunc(idle, func(a, b *cursor) int { return a.idleSince.Compare(b.idleSince) })
+	for _, cur := range idle[:(len(idle)+evictionPart-1)/evictionPart] {
+		cur.expiry.Stop()
+		n.removeLocked(cur)
+	}
 }
 
 // Journal lists the cursors that a batch owns. The zero value is empty.
@@ -85,6 +125,16 @@ func (j *Journal) open(n *Namespace, cur *cursor) error {
 	for _, prefix := range cur.def.Prefixes {
 		cur.bytes += int(unsafe.Sizeof(prefix)) + len(prefix)
 	}
+	for {
+		err := j.tryOpen(n, cur)
+		if !n.Memory.Reclaim(cur.bytes, budget.Pinned, err) {
+			return err
+		}
+	}
+}
+
+// tryOpen is the part of open that runs under the namespace's lock.
+func (j *Journal) tryOpen(n *Namespace, cur *cursor) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if len(n.cursors) >= cursorsMax {
@@ -135,6 +185,7 @@ func (j *Journal) End(succeeded bool) {
 		}
 		cur.namespace.mu.Lock()
 		cur.owner, cur.expiry = nil, time.AfterFunc(cur.idleMax, cur.remove)
+		cur.idleSince = time.Now()
 		cur.namespace.mu.Unlock()
 	}
 	j.cursors = nil

@@ -4,9 +4,12 @@ package slowlog
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/atolldb/atoll/internal/fairshare"
 )
 
 // AdminScope takes the place of a namespace's id for the slow log of admins. No namespace has this id.
@@ -79,12 +82,7 @@ func (l *Logs) Add(scope uint64, e Entry, keep int64) {
 		l.dropOldestEntry(r)
 	}
 	for l.bytes > bytesMax { // Drop from the largest log, so that one tenant can't push out another's entries.
-		largest := r
-		for _, other := range l.rings {
-			if other.bytes > largest.bytes {
-				largest = other
-			}
-		}
+		largest, _ := fairshare.Largest(maps.Values(l.rings), func(r *ring) int { return r.bytes })
 		l.dropOldestEntry(largest)
 	}
 }

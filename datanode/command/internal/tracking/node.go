@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/fairshare"
 )
 
 const (
@@ -91,12 +92,7 @@ func (n *Node) largestTable() *table {
 	if t := n.large; t != nil && t.bytes.Load()*int64(len(n.tables)) > n.bytes.Load() {
 		return t
 	}
-	n.large = nil
-	for t := range n.tables {
-		if n.large == nil || t.bytes.Load() > n.large.bytes.Load() {
-			n.large = t
-		}
-	}
+	n.large, _ = fairshare.Largest(maps.Keys(n.tables), func(t *table) int { return int(t.bytes.Load()) })
 	return n.large
 }
 
