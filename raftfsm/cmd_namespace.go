@@ -84,8 +84,9 @@ func (c *CreateNamespace) apply(t *txn) (Result, *Error) {
 		State:      atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE,
 		Durability: t.durabilityForNewNamespace(c.Durability), IgnoreSelect: c.IgnoreSelect, Eviction: c.Eviction,
 		Placement: placed, ClusterMode: c.ClusterMode, BroadcastEvents: c.BroadcastEvents,
+		Limits: proto.CloneOf(t.Cluster().DefaultLimits),
 	}
-	if err := cmp.Or(setLabels("namespace", &namespace.Labels, c.Labels), setLimits(t.Format(), namespace, c.Limits), setSelector(namespace, c.GroupSelector)); err != nil {
+	if err := cmp.Or(setLabels("namespace", &namespace.Labels, c.Labels), setLimits(t.Format(), &namespace.Limits, c.Limits), setSelector(namespace, c.GroupSelector)); err != nil {
 		return Result{}, err
 	}
 	if err := cmp.Or(validateEviction(namespace, "eviction"), t.addInitialShards(namespace, c.Shards)); err != nil {
@@ -225,7 +226,7 @@ func (c *UpdateNamespace) apply(t *txn) (Result, *Error) {
 	if err := setLabels("namespace", &namespace.Labels, c.Labels); err != nil {
 		return Result{}, err
 	}
-	if err := setLimits(t.Format(), namespace, c.Limits); err != nil {
+	if err := setLimits(t.Format(), &namespace.Limits, c.Limits); err != nil {
 		return Result{}, err
 	}
 	if err := cmp.Or(c.setEviction(namespace), validateAllShares(namespace)); err != nil {

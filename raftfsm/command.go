@@ -137,7 +137,7 @@ func commandTable() []entry {
 		{32, []uint64{1}, func() Command { return new(ProveAuthority) }},
 		{33, []uint64{1}, func() Command { return new(FinishAuthority) }},
 		{34, []uint64{1}, func() Command { return new(RaiseFormat) }}, // the proposer first checks that every node supports it
-		{35, []uint64{2}, func() Command { return new(UpdateCluster) }},
+		{35, []uint64{2, 5}, func() Command { return new(UpdateCluster) }},
 		{36, []uint64{2}, func() Command { return new(RecordFlushes) }},
 		{37, []uint64{2, 5}, func() Command { return new(ChangeGroup) }},
 		{38, []uint64{2, 3}, func() Command { return new(ConfigureGroup) }},

@@ -184,9 +184,9 @@ func setLabels(kind string, labels *[]*atollpb.Label, changes []SetLabel) *Error
 	return nil
 }
 
-// setLimits changes a namespace's limits. format is the cluster's format version.
-func setLimits(format uint64, namespace *atollpb.Namespace, changes []SetLimit) *Error {
-	limits := namespace.Limits
+// setLimits changes a namespace's limits, or the cluster's default limits, in place. format is the cluster's format version.
+func setLimits(format uint64, target **atollpb.Limits, changes []SetLimit) *Error {
+	limits := *target
 	if limits == nil {
 		limits = &atollpb.Limits{}
 	}
@@ -207,9 +207,9 @@ func setLimits(format uint64, namespace *atollpb.Namespace, changes []SetLimit) 
 			*place = &atollpb.Limit{Soft: c.Soft, Hard: c.Hard}
 		}
 	}
-	namespace.Limits = nil
+	*target = nil
 	if slices.ContainsFunc(LimitKinds(), func(k LimitKind) bool { return *LimitOf(limits, k) != nil }) {
-		namespace.Limits = limits
+		*target = limits
 	}
 	return nil
 }

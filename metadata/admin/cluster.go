@@ -46,7 +46,16 @@ func (a *api) updateCluster(ctx context.Context, in *updateClusterInput) (*reply
 	if refusal != nil {
 		return nil, a.toProblem(refusal)
 	}
-	result, state, err := a.proposeAndRead(ctx, &raftfsm.UpdateCluster{RequireToken: switchOf(in.Body.RequireToken), DefaultDurability: durability}, in.ChangeParams)
+	var limits []raftfsm.SetLimit
+	if in.Body.DefaultLimits != nil {
+		limits, refusal = limitsOf(callerOf(ctx).state.Format(), *in.Body.DefaultLimits, limitOrNone)
+	}
+	if refusal != nil {
+		refusal.Field = "default_" + refusal.Field
+		return nil, a.toProblem(refusal)
+	}
+	command := &raftfsm.UpdateCluster{RequireToken: switchOf(in.Body.RequireToken), DefaultDurability: durability, DefaultLimits: limits}
+	result, state, err := a.proposeAndRead(ctx, command, in.ChangeParams)
 	if err != nil {
 		return nil, err
 	}
@@ -82,6 +91,7 @@ func (a *api) describeCluster(ctx context.Context, state *raftfsm.State) adminap
 	out.TokenKey = consensus.TokenKeyID(state.Cluster().GetTokenKey())
 	out.FormatVersion, out.RequireToken = state.Format(), state.Cluster().GetRequireToken()
 	out.DefaultDurability = durabilityWord(max(state.Cluster().GetDefaultDurability(), atollpb.Durability_DURABILITY_ASYNC))
+	out.DefaultLimits = limitsJSON(state.Cluster().GetDefaultLimits())
 	// If no leader is reachable, return the description without the nodes that need an upgrade.
 	if behind, err := a.Control.Behind(ctx); err == nil {
 		out.WaitsFor = waitsFor(behind)

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"maps"
 	"strings"
 	"testing"
 
@@ -53,5 +54,54 @@ func TestDurability(t *testing.T) {
 	}
 	if out, err := w.client.UpdateNamespace(ctx, "with-async", adminapi.UpdateNamespace{Durability: "replicated"}); err != nil || out.Namespace.Durability != "replicated" {
 		t.Errorf("%+v, %v", out, err)
+	}
+}
+
+// A new namespace gets each default limit that it doesn't set or remove itself. Existing namespaces keep their limits.
+func TestDefaultLimits(t *testing.T) {
+	type changes = map[string]*adminapi.SetLimit
+	type limits = map[string]adminapi.Limit
+	ctx := t.Context()
+	w := newWorldOf(t, 4)
+	update := func(c changes) error {
+		_, err := w.client.UpdateCluster(ctx, adminapi.UpdateCluster{DefaultLimits: &c})
+		return err
+	}
+	defaults := changes{"keys": {Hard: 10}, "connections": {Soft: 1, Hard: 2}}
+	if err := update(defaults); codeOf(err) != adminapi.CodeUpgradePending {
+		t.Errorf("in a cluster of format version 4: %v", err)
+	}
+	w = newWorld(t)
+	if err := update(defaults); err != nil {
+		t.Fatal(err)
+	}
+	for _, bad := range []changes{{"size": {Hard: 1}}, {"keys": {Soft: 2, Hard: 1}}} {
+		if err := update(bad); codeOf(err) != adminapi.CodeInvalid {
+			t.Errorf("%v: %v", bad, err)
+		}
+	}
+	cases := map[string]struct {
+		given map[string]adminapi.SetLimit
+		want  limits
+	}{
+		"plain":     {nil, limits{"keys": {Hard: 10}, "connections": {Soft: 1, Hard: 2}}},
+		"own":       {map[string]adminapi.SetLimit{"connections": {Hard: 5}}, limits{"keys": {Hard: 10}, "connections": {Hard: 5}}},
+		"unlimited": {map[string]adminapi.SetLimit{"keys": {}, "connections": {}}, nil},
+	}
+	for name, c := range cases {
+		if _, err := w.client.CreateNamespace(ctx, adminapi.CreateNamespace{Name: name, Limits: c.given}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := update(changes{"keys": nil}); err != nil {
+		t.Fatal(err)
+	}
+	if c, err := w.client.Cluster(ctx); err != nil || !maps.Equal(c.DefaultLimits, limits{"connections": {Soft: 1, Hard: 2}}) {
+		t.Errorf("the defaults are %v: %v", c.DefaultLimits, err)
+	}
+	for name, c := range cases {
+		if n, err := w.client.Namespace(ctx, name); err != nil || !maps.Equal(n.Limits, c.want) {
+			t.Errorf("%s has the limits %v, want %v: %v", name, n.Limits, c.want, err)
+		}
 	}
 }

@@ -69,6 +69,13 @@ func limitsOf[V any](format uint64, m map[string]V, limit func(V) adminapi.SetLi
 	return limits, nil
 }
 
+func limitOrNone(l *adminapi.SetLimit) adminapi.SetLimit {
+	if l == nil {
+		return adminapi.SetLimit{}
+	}
+	return *l
+}
+
 func limitsJSON(l *atollpb.Limits) map[string]adminapi.Limit {
 	if l == nil {
 		return nil

@@ -228,12 +228,7 @@ func (a *api) buildUpdateNamespaceCommand(ctx context.Context, id uint64, in *up
 		command.SetSelector, command.GroupSelector = true, labelsOf(*selector)
 	}
 	var refusal *raftfsm.Error
-	command.Limits, refusal = limitsOf(callerOf(ctx).state.Format(), in.Body.Limits, func(l *adminapi.SetLimit) adminapi.SetLimit {
-		if l == nil {
-			return adminapi.SetLimit{}
-		}
-		return *l
-	})
+	command.Limits, refusal = limitsOf(callerOf(ctx).state.Format(), in.Body.Limits, limitOrNone)
 	if refusal == nil {
 		command.Durability, refusal = durabilityOf("durability", in.Body.Durability)
 	}

@@ -96,6 +96,9 @@ type DiskUse struct {
 	OtherBytes      uint64 `json:"other_bytes" doc:"size of the node's view of the metadata, and of temporary files of full syncs and restores"`
 	FreeBytes       uint64 `json:"free_bytes" doc:"free space on the filesystem"`
 	CapacityBytes   uint64 `json:"capacity_bytes" doc:"size of the filesystem"`
+
+	FullInMs         int64  `json:"full_in_ms,omitempty" doc:"milliseconds until the first writes are refused, at the current rate; absent if the data doesn't grow"`
+	GrowingNamespace string `json:"growing_namespace,omitempty" doc:"the namespace that has grown most lately; absent if none has grown much"`
 }
 
 // NodeList is one page of the registered data nodes by id.
@@ -107,21 +110,22 @@ type NodeList struct {
 
 // Cluster is the state of the metadata service, as seen by the node that answers the request.
 type Cluster struct {
-	ClusterID          string  `json:"cluster_id"`
-	DefaultNamespaceID uint64  `json:"default_namespace_id"`
-	Revision           uint64  `json:"revision"`
-	NodeID             string  `json:"node_id" doc:"id of the metadata node that responded"`
-	Role               string  `json:"role" doc:"role of the metadata node that responded"`
-	Term               uint64  `json:"term"`
-	LeaderID           string  `json:"leader_id"`
-	LeaderAddr         string  `json:"leader_addr"`
-	CommitIndex        uint64  `json:"commit_index"`
-	Voters             []Voter `json:"voters"`
-	FormatVersion      uint64  `json:"format_version" doc:"version of the data formats that the nodes may exchange; it increases once all nodes run a release that supports a newer one"`
-	DefaultDurability  string  `json:"default_durability" enum:"async,local,replicated,durable" doc:"durability of namespaces that are created without one"`
-	RequireToken       bool    `json:"require_token" doc:"if true, every client needs a token for the default namespace; otherwise clients on a node's own machine don't"`
-	TokenKey           string  `json:"token_key" doc:"identifies the key used to hash tokens; a cluster restored from this cluster's metadata has the same key"`
-	BackupsScheduled   *bool   `json:"backups_scheduled,omitempty" doc:"whether a backup schedule exists; absent if the metadata node runs an earlier release"`
+	ClusterID          string           `json:"cluster_id"`
+	DefaultNamespaceID uint64           `json:"default_namespace_id"`
+	Revision           uint64           `json:"revision"`
+	NodeID             string           `json:"node_id" doc:"id of the metadata node that responded"`
+	Role               string           `json:"role" doc:"role of the metadata node that responded"`
+	Term               uint64           `json:"term"`
+	LeaderID           string           `json:"leader_id"`
+	LeaderAddr         string           `json:"leader_addr"`
+	CommitIndex        uint64           `json:"commit_index"`
+	Voters             []Voter          `json:"voters"`
+	FormatVersion      uint64           `json:"format_version" doc:"version of the data formats that the nodes may exchange; it increases once all nodes run a release that supports a newer one"`
+	DefaultDurability  string           `json:"default_durability" enum:"async,local,replicated,durable" doc:"durability of namespaces that are created without one"`
+	DefaultLimits      map[string]Limit `json:"default_limits,omitempty" doc:"limits that a new namespace gets unless it sets them itself" example:"{\"bytes\":{\"hard\":1073741824}}"`
+	RequireToken       bool             `json:"require_token" doc:"if true, every client needs a token for the default namespace; otherwise clients on a node's own machine don't"`
+	TokenKey           string           `json:"token_key" doc:"identifies the key used to hash tokens; a cluster restored from this cluster's metadata has the same key"`
+	BackupsScheduled   *bool            `json:"backups_scheduled,omitempty" doc:"whether a backup schedule exists; absent if the metadata node runs an earlier release"`
 	// WaitsFor lists the nodes that prevent raising the cluster's format version. It is absent if there are none, or if
 	// the leader can't be reached.
 	WaitsFor []BehindNode `json:"waits_for,omitempty" doc:"nodes that block an increase of the format version; requests that need a newer version are refused with upgrade_pending until these nodes are upgraded, started or removed"`
@@ -147,6 +151,8 @@ type Voter struct {
 type UpdateCluster struct {
 	DefaultDurability string `json:"default_durability,omitempty" minLength:"1" doc:"durability of namespaces that are created without one: async, local, replicated or durable" example:"local"`
 	RequireToken      *bool  `json:"require_token,omitempty" doc:"if true, every client needs a token for the default namespace, and clients connected without one are disconnected"`
+	// DefaultLimits is a pointer so that UpdateCluster stays comparable.
+	DefaultLimits *map[string]*SetLimit `json:"default_limits,omitempty" doc:"limits of new namespaces to set; null removes one; existing namespaces keep theirs" example:"{\"bytes\":{\"hard\":1073741824}}"`
 }
 
 // UpdatedCluster is the response to UpdateCluster.

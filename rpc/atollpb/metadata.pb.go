@@ -2493,16 +2493,21 @@ func (x *CertificateLife) GetNotAfterMs() int64 {
 
 // DiskUse is the disk space that a data node's directory takes. A file with several hard links counts once, in the first part that has it.
 type DiskUse struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	DataBytes       uint64                 `protobuf:"varint,1,opt,name=data_bytes,json=dataBytes,proto3" json:"data_bytes,omitempty"`
-	LogBytes        uint64                 `protobuf:"varint,2,opt,name=log_bytes,json=logBytes,proto3" json:"log_bytes,omitempty"`
-	LostWritesBytes uint64                 `protobuf:"varint,3,opt,name=lost_writes_bytes,json=lostWritesBytes,proto3" json:"lost_writes_bytes,omitempty"`
-	SavesBytes      uint64                 `protobuf:"varint,4,opt,name=saves_bytes,json=savesBytes,proto3" json:"saves_bytes,omitempty"`
-	OtherBytes      uint64                 `protobuf:"varint,5,opt,name=other_bytes,json=otherBytes,proto3" json:"other_bytes,omitempty"`
-	FreeBytes       uint64                 `protobuf:"varint,6,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"` // of the filesystem, as is the next
-	CapacityBytes   uint64                 `protobuf:"varint,7,opt,name=capacity_bytes,json=capacityBytes,proto3" json:"capacity_bytes,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	DataBytes         uint64                 `protobuf:"varint,1,opt,name=data_bytes,json=dataBytes,proto3" json:"data_bytes,omitempty"`
+	LogBytes          uint64                 `protobuf:"varint,2,opt,name=log_bytes,json=logBytes,proto3" json:"log_bytes,omitempty"`
+	LostWritesBytes   uint64                 `protobuf:"varint,3,opt,name=lost_writes_bytes,json=lostWritesBytes,proto3" json:"lost_writes_bytes,omitempty"`
+	SavesBytes        uint64                 `protobuf:"varint,4,opt,name=saves_bytes,json=savesBytes,proto3" json:"saves_bytes,omitempty"`
+	OtherBytes        uint64                 `protobuf:"varint,5,opt,name=other_bytes,json=otherBytes,proto3" json:"other_bytes,omitempty"`
+	FreeBytes         uint64                 `protobuf:"varint,6,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"` // of the filesystem, as is the next
+	CapacityBytes     uint64                 `protobuf:"varint,7,opt,name=capacity_bytes,json=capacityBytes,proto3" json:"capacity_bytes,omitempty"`
+	FullInMs          int64                  `protobuf:"varint,8,opt,name=full_in_ms,json=fullInMs,proto3" json:"full_in_ms,omitempty"`                             // until the first writes are refused, at the current rate; 0: the data doesn't grow
+	GrowingMs         int64                  `protobuf:"varint,9,opt,name=growing_ms,json=growingMs,proto3" json:"growing_ms,omitempty"`                            // for how long the data has been growing
+	GrowingShard      uint64                 `protobuf:"varint,10,opt,name=growing_shard,json=growingShard,proto3" json:"growing_shard,omitempty"`                  // the shard that has grown most lately; 0: none has grown much
+	GrowingPercent    uint32                 `protobuf:"varint,11,opt,name=growing_percent,json=growingPercent,proto3" json:"growing_percent,omitempty"`            // its part of all growth
+	AdmitsSmallGrowth bool                   `protobuf:"varint,12,opt,name=admits_small_growth,json=admitsSmallGrowth,proto3" json:"admits_small_growth,omitempty"` // even if the disk is full, the namespaces that have hardly grown can add data
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *DiskUse) Reset() {
@@ -2582,6 +2587,41 @@ func (x *DiskUse) GetCapacityBytes() uint64 {
 		return x.CapacityBytes
 	}
 	return 0
+}
+
+func (x *DiskUse) GetFullInMs() int64 {
+	if x != nil {
+		return x.FullInMs
+	}
+	return 0
+}
+
+func (x *DiskUse) GetGrowingMs() int64 {
+	if x != nil {
+		return x.GrowingMs
+	}
+	return 0
+}
+
+func (x *DiskUse) GetGrowingShard() uint64 {
+	if x != nil {
+		return x.GrowingShard
+	}
+	return 0
+}
+
+func (x *DiskUse) GetGrowingPercent() uint32 {
+	if x != nil {
+		return x.GrowingPercent
+	}
+	return 0
+}
+
+func (x *DiskUse) GetAdmitsSmallGrowth() bool {
+	if x != nil {
+		return x.AdmitsSmallGrowth
+	}
+	return false
 }
 
 // BackupState is a node's status of the backups that it makes.
@@ -5678,7 +5718,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x04port\x18\x01 \x01(\tR\x04port\x12\"\n" +
 	"\rnot_before_ms\x18\x02 \x01(\x03R\vnotBeforeMs\x12 \n" +
 	"\fnot_after_ms\x18\x03 \x01(\x03R\n" +
-	"notAfterMs\"\xf9\x01\n" +
+	"notAfterMs\"\xb4\x03\n" +
 	"\aDiskUse\x12\x1d\n" +
 	"\n" +
 	"data_bytes\x18\x01 \x01(\x04R\tdataBytes\x12\x1b\n" +
@@ -5690,7 +5730,15 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"otherBytes\x12\x1d\n" +
 	"\n" +
 	"free_bytes\x18\x06 \x01(\x04R\tfreeBytes\x12%\n" +
-	"\x0ecapacity_bytes\x18\a \x01(\x04R\rcapacityBytes\"\xf1\x03\n" +
+	"\x0ecapacity_bytes\x18\a \x01(\x04R\rcapacityBytes\x12\x1c\n" +
+	"\n" +
+	"full_in_ms\x18\b \x01(\x03R\bfullInMs\x12\x1d\n" +
+	"\n" +
+	"growing_ms\x18\t \x01(\x03R\tgrowingMs\x12#\n" +
+	"\rgrowing_shard\x18\n" +
+	" \x01(\x04R\fgrowingShard\x12'\n" +
+	"\x0fgrowing_percent\x18\v \x01(\rR\x0egrowingPercent\x12.\n" +
+	"\x13admits_small_growth\x18\f \x01(\bR\x11admitsSmallGrowth\"\xf1\x03\n" +
 	"\vBackupState\x12\x14\n" +
 	"\x05tends\x18\x01 \x01(\bR\x05tends\x12\x18\n" +
 	"\arunning\x18\x02 \x01(\bR\arunning\x12\x14\n" +

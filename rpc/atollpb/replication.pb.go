@@ -1809,20 +1809,22 @@ func (x *AttendRequest) GetGroupId() uint32 {
 
 // AttendResponse is sent when the stream starts, on every change, and at least once a second.
 type AttendResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Member        *Member                `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
-	Obeys         uint64                 `protobuf:"varint,2,opt,name=obeys,proto3" json:"obeys,omitempty"`                                  // the lowest epoch whose primary the member still accepts
-	Written       *Position              `protobuf:"bytes,3,opt,name=written,proto3" json:"written,omitempty"`                               // end of its log
-	Stopping      bool                   `protobuf:"varint,4,opt,name=stopping,proto3" json:"stopping,omitempty"`                            // the process is shutting down, and wants a switchover if it is the primary
-	Unfit         string                 `protobuf:"bytes,5,opt,name=unfit,proto3" json:"unfit,omitempty"`                                   // why it shouldn't be the primary: its disk is full or damaged
-	Restarted     bool                   `protobuf:"varint,6,opt,name=restarted,proto3" json:"restarted,omitempty"`                          // it has caught up with no primary since its start
-	DiskWaitMs    int64                  `protobuf:"varint,7,opt,name=disk_wait_ms,json=diskWaitMs,proto3" json:"disk_wait_ms,omitempty"`    // for how long its disk has hung or crawled; 0: it is quick
-	Stalled       bool                   `protobuf:"varint,8,opt,name=stalled,proto3" json:"stalled,omitempty"`                              // disk_wait_ms has passed the node's limit
-	CutOffEpoch   uint64                 `protobuf:"varint,9,opt,name=cut_off_epoch,json=cutOffEpoch,proto3" json:"cut_off_epoch,omitempty"` // it has been unable to reach the primary of this epoch for several seconds; 0: it can
-	Reaches       []string               `protobuf:"bytes,10,rep,name=reaches,proto3" json:"reaches,omitempty"`                              // while it is cut off: the group's other nodes that it can reach
-	WitnessOf     string                 `protobuf:"bytes,11,opt,name=witness_of,json=witnessOf,proto3" json:"witness_of,omitempty"`         // it has committed entries that the group's log with this history id lacks
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Member         *Member                `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
+	Obeys          uint64                 `protobuf:"varint,2,opt,name=obeys,proto3" json:"obeys,omitempty"`                                            // the lowest epoch whose primary the member still accepts
+	Written        *Position              `protobuf:"bytes,3,opt,name=written,proto3" json:"written,omitempty"`                                         // end of its log
+	Stopping       bool                   `protobuf:"varint,4,opt,name=stopping,proto3" json:"stopping,omitempty"`                                      // the process is shutting down, and wants a switchover if it is the primary
+	Unfit          string                 `protobuf:"bytes,5,opt,name=unfit,proto3" json:"unfit,omitempty"`                                             // why it shouldn't be the primary: its disk is full or damaged
+	Restarted      bool                   `protobuf:"varint,6,opt,name=restarted,proto3" json:"restarted,omitempty"`                                    // it has caught up with no primary since its start
+	DiskWaitMs     int64                  `protobuf:"varint,7,opt,name=disk_wait_ms,json=diskWaitMs,proto3" json:"disk_wait_ms,omitempty"`              // for how long its disk has hung or crawled; 0: it is quick
+	Stalled        bool                   `protobuf:"varint,8,opt,name=stalled,proto3" json:"stalled,omitempty"`                                        // disk_wait_ms has passed the node's limit
+	CutOffEpoch    uint64                 `protobuf:"varint,9,opt,name=cut_off_epoch,json=cutOffEpoch,proto3" json:"cut_off_epoch,omitempty"`           // it has been unable to reach the primary of this epoch for several seconds; 0: it can
+	Reaches        []string               `protobuf:"bytes,10,rep,name=reaches,proto3" json:"reaches,omitempty"`                                        // while it is cut off: the group's other nodes that it can reach
+	WitnessOf      string                 `protobuf:"bytes,11,opt,name=witness_of,json=witnessOf,proto3" json:"witness_of,omitempty"`                   // it has committed entries that the group's log with this history id lacks
+	DiskFull       bool                   `protobuf:"varint,12,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`                     // it refuses the namespaces that have grown most; it is only unfit once it refuses all
+	DiskNearlyFull bool                   `protobuf:"varint,13,opt,name=disk_nearly_full,json=diskNearlyFull,proto3" json:"disk_nearly_full,omitempty"` // less than twice its reserve is free
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *AttendResponse) Reset() {
@@ -1930,6 +1932,20 @@ func (x *AttendResponse) GetWitnessOf() string {
 		return x.WitnessOf
 	}
 	return ""
+}
+
+func (x *AttendResponse) GetDiskFull() bool {
+	if x != nil {
+		return x.DiskFull
+	}
+	return false
+}
+
+func (x *AttendResponse) GetDiskNearlyFull() bool {
+	if x != nil {
+		return x.DiskNearlyFull
+	}
+	return false
 }
 
 type SnapshotRequest struct {
@@ -6324,7 +6340,7 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1c\n" +
 	"\n" +
 	"to_node_id\x18\x02 \x01(\tR\btoNodeId\x12\x19\n" +
-	"\bgroup_id\x18\x03 \x01(\rR\agroupId\"\xe7\x02\n" +
+	"\bgroup_id\x18\x03 \x01(\rR\agroupId\"\xae\x03\n" +
 	"\x0eAttendResponse\x12(\n" +
 	"\x06member\x18\x01 \x01(\v2\x10.atoll.v1.MemberR\x06member\x12\x14\n" +
 	"\x05obeys\x18\x02 \x01(\x04R\x05obeys\x12,\n" +
@@ -6339,7 +6355,9 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\areaches\x18\n" +
 	" \x03(\tR\areaches\x12\x1d\n" +
 	"\n" +
-	"witness_of\x18\v \x01(\tR\twitnessOf\"\xe4\x01\n" +
+	"witness_of\x18\v \x01(\tR\twitnessOf\x12\x1b\n" +
+	"\tdisk_full\x18\f \x01(\bR\bdiskFull\x12(\n" +
+	"\x10disk_nearly_full\x18\r \x01(\bR\x0ediskNearlyFull\"\xe4\x01\n" +
 	"\x0fSnapshotRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +

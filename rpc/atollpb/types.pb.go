@@ -2917,7 +2917,9 @@ type ClusterInfo struct {
 	// Unix milliseconds. It is unknown who is behind a token that has no origin, and was not created after this time.
 	OriginsAfterMs int64 `protobuf:"varint,18,opt,name=origins_after_ms,json=originsAfterMs,proto3" json:"origins_after_ms,omitempty"`
 	// Since format version 5. It can change without modified_revision.
-	Lineage       *Lineage `protobuf:"bytes,19,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	Lineage *Lineage `protobuf:"bytes,19,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	// Since format version 5. The limits of new namespaces, as far as they don't specify their own.
+	DefaultLimits *Limits `protobuf:"bytes,20,opt,name=default_limits,json=defaultLimits,proto3" json:"default_limits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3081,6 +3083,13 @@ func (x *ClusterInfo) GetOriginsAfterMs() int64 {
 func (x *ClusterInfo) GetLineage() *Lineage {
 	if x != nil {
 		return x.Lineage
+	}
+	return nil
+}
+
+func (x *ClusterInfo) GetDefaultLimits() *Limits {
+	if x != nil {
+		return x.DefaultLimits
 	}
 	return nil
 }
@@ -4007,7 +4016,7 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fcluster_addr\x18\x02 \x01(\tR\vclusterAddr\x12\x1b\n" +
 	"\thttp_addr\x18\x03 \x01(\tR\bhttpAddr\x12 \n" +
-	"\vincarnation\x18\x04 \x01(\tR\vincarnation\"\xfb\x06\n" +
+	"\vincarnation\x18\x04 \x01(\tR\vincarnation\"\xb4\a\n" +
 	"\vClusterInfo\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12.\n" +
@@ -4030,7 +4039,8 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x11verifying_issuers\x18\x10 \x03(\tR\x10verifyingIssuers\x12I\n" +
 	"\x12person_revocations\x18\x11 \x03(\v2\x1a.atoll.v1.PersonRevocationR\x11personRevocations\x12(\n" +
 	"\x10origins_after_ms\x18\x12 \x01(\x03R\x0eoriginsAfterMs\x12+\n" +
-	"\alineage\x18\x13 \x01(\v2\x11.atoll.v1.LineageR\alineage\"\xe4\x01\n" +
+	"\alineage\x18\x13 \x01(\v2\x11.atoll.v1.LineageR\alineage\x127\n" +
+	"\x0edefault_limits\x18\x14 \x01(\v2\x10.atoll.v1.LimitsR\rdefaultLimits\"\xe4\x01\n" +
 	"\aLineage\x12%\n" +
 	"\x0ebegan_revision\x18\x01 \x01(\x04R\rbeganRevision\x12\x19\n" +
 	"\bbegan_ms\x18\x02 \x01(\x03R\abeganMs\x12-\n" +
@@ -4268,19 +4278,20 @@ var file_atoll_v1_types_proto_depIdxs = []int32{
 	41, // 47: atoll.v1.ClusterInfo.sign_in_rules:type_name -> atoll.v1.SignInRule
 	39, // 48: atoll.v1.ClusterInfo.person_revocations:type_name -> atoll.v1.PersonRevocation
 	36, // 49: atoll.v1.ClusterInfo.lineage:type_name -> atoll.v1.Lineage
-	37, // 50: atoll.v1.Lineage.segments:type_name -> atoll.v1.Segment
-	38, // 51: atoll.v1.Lineage.witnesses:type_name -> atoll.v1.HistoryClaim
-	7,  // 52: atoll.v1.Segment.cause:type_name -> atoll.v1.SegmentCause
-	37, // 53: atoll.v1.HistoryClaim.segments:type_name -> atoll.v1.Segment
-	11, // 54: atoll.v1.SignInRule.claims:type_name -> atoll.v1.Label
-	3,  // 55: atoll.v1.SignInRule.role:type_name -> atoll.v1.Role
-	11, // 56: atoll.v1.SignInRule.namespace_labels:type_name -> atoll.v1.Label
-	8,  // 57: atoll.v1.SignInRule.email_check:type_name -> atoll.v1.EmailCheck
-	58, // [58:58] is the sub-list for method output_type
-	58, // [58:58] is the sub-list for method input_type
-	58, // [58:58] is the sub-list for extension type_name
-	58, // [58:58] is the sub-list for extension extendee
-	0,  // [0:58] is the sub-list for field type_name
+	10, // 50: atoll.v1.ClusterInfo.default_limits:type_name -> atoll.v1.Limits
+	37, // 51: atoll.v1.Lineage.segments:type_name -> atoll.v1.Segment
+	38, // 52: atoll.v1.Lineage.witnesses:type_name -> atoll.v1.HistoryClaim
+	7,  // 53: atoll.v1.Segment.cause:type_name -> atoll.v1.SegmentCause
+	37, // 54: atoll.v1.HistoryClaim.segments:type_name -> atoll.v1.Segment
+	11, // 55: atoll.v1.SignInRule.claims:type_name -> atoll.v1.Label
+	3,  // 56: atoll.v1.SignInRule.role:type_name -> atoll.v1.Role
+	11, // 57: atoll.v1.SignInRule.namespace_labels:type_name -> atoll.v1.Label
+	8,  // 58: atoll.v1.SignInRule.email_check:type_name -> atoll.v1.EmailCheck
+	59, // [59:59] is the sub-list for method output_type
+	59, // [59:59] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_types_proto_init() }

@@ -217,7 +217,7 @@ func (p *plan) mergeCluster(loser *holding) {
 }
 
 func settingsOf(c *atollpb.ClusterInfo) *atollpb.ClusterInfo {
-	return &atollpb.ClusterInfo{RequireToken: c.RequireToken, DefaultDurability: c.DefaultDurability, Backups: c.Backups, SignInRules: c.SignInRules}
+	return &atollpb.ClusterInfo{RequireToken: c.RequireToken, DefaultDurability: c.DefaultDurability, DefaultLimits: c.DefaultLimits, Backups: c.Backups, SignInRules: c.SignInRules}
 }
 
 // mergeNamespaces reports what a losing branch has done to namespaces. The shards must be settled.

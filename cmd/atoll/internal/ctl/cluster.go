@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -15,15 +17,23 @@ import (
 // ClusterCommand builds the "atoll cluster" command.
 func ClusterCommand(p *cli.Program) *cobra.Command {
 	var requireToken, durability string
+	var limits []string
 	update := adminCommand(p, "update", "Change the cluster's settings", cobra.NoArgs, []string{"wait"}, func(ctx context.Context, a *adminCall, _ []string) error {
-		if requireToken == "" && durability == "" {
-			return errors.New("nothing to change: give --default-durability or --require-token")
+		if requireToken == "" && durability == "" && len(limits) == 0 {
+			return errors.New("nothing to change: give --default-durability, --default-limit or --require-token")
 		}
 		required, err := optionalOnOff("--require-token", requireToken)
 		if err != nil {
 			return err
 		}
 		in := adminapi.UpdateCluster{DefaultDurability: durability, RequireToken: required}
+		if len(limits) > 0 {
+			changes, err := parseLimitChanges("--default-limit", limits)
+			if err != nil {
+				return err
+			}
+			in.DefaultLimits = &changes
+		}
 		out, err := a.client.UpdateCluster(ctx, in, a.requestOptions()...)
 		if err != nil {
 			return err
@@ -34,6 +44,7 @@ func ClusterCommand(p *cli.Program) *cobra.Command {
 	update.Flags().StringVar(&requireToken, "require-token", "",
 		"on (the default namespace requires a token, and clients without one are disconnected) or off (clients on a node's own machine need none)")
 	update.Flags().StringVar(&durability, "default-durability", "", "durability of new namespaces that don't set their own: async, local, replicated or durable")
+	update.Flags().StringArrayVar(&limits, "default-limit", nil, "limit of new namespaces that don't set their own, as NAME=HARD[:SOFT] or NAME=none; may be repeated")
 	return cli.Group("cluster", "Change cluster settings, balance groups, or generate a secret", update, clusterBalance(p), clusterSecret(p))
 }
 
@@ -43,7 +54,11 @@ func clusterTable(c adminapi.Cluster) *cli.Table {
 	if c.RequireToken {
 		required = "on"
 	}
-	t.Add(c.ClusterID, c.Revision, c.LeaderID, len(c.Voters), max(c.FormatVersion, 1), cmp.Or(c.DefaultDurability, "async"), required)
+	defaults := cli.CellOf(cmp.Or(c.DefaultDurability, "async"))
+	for _, name := range slices.Sorted(maps.Keys(c.DefaultLimits)) {
+		defaults.Terminal += ", " + name + " " + describeLimit(name, c.DefaultLimits[name]).Terminal
+	}
+	t.Add(c.ClusterID, c.Revision, c.LeaderID, len(c.Voters), max(c.FormatVersion, 1), defaults, required)
 	return t
 }
 

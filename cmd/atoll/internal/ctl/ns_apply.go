@@ -147,6 +147,9 @@ func (a *adminCall) planApply(ctx context.Context, f applyFlags) ([]applyStep, e
 	if err != nil {
 		return nil, err
 	}
+	if err := a.overrideDefaultLimits(ctx, steps); err != nil {
+		return nil, err
+	}
 	for i := range steps {
 		steps[i].result = &stepResult{}
 	}
@@ -184,6 +187,34 @@ func (a *adminCall) confirmAndApplySteps(ctx context.Context, f applyFlags, step
 		}
 	}
 	return a.applySteps(ctx, steps)
+}
+
+// overrideDefaultLimits keeps the cluster's default limits from the new namespaces whose limits the file lists.
+// The next run would remove them anyway.
+func (a *adminCall) overrideDefaultLimits(ctx context.Context, steps []applyStep) error {
+	var lists []map[string]adminapi.SetLimit
+	for _, step := range steps {
+		if step.create != nil && step.create.Limits != nil {
+			lists = append(lists, step.create.Limits)
+		}
+	}
+	if len(lists) == 0 {
+		return nil
+	}
+	ctx, cancel := a.withTimeout(ctx)
+	defer cancel()
+	cluster, err := a.client.Cluster(ctx)
+	if err != nil {
+		return err
+	}
+	for _, limits := range lists {
+		for name := range cluster.DefaultLimits {
+			if _, listed := limits[name]; !listed {
+				limits[name] = adminapi.SetLimit{}
+			}
+		}
+	}
+	return nil
 }
 
 // diffNamespaces returns the steps that make the cluster match the manifest, in file order, with deletions last.

@@ -70,9 +70,10 @@ func addCreateFlag(flags *pflag.FlagSet, s setting.Setting) func(*adminapi.Creat
 	case setting.Limits:
 		args := flags.StringArray(name, nil, help)
 		return func(in *adminapi.CreateNamespace) error {
-			changes, err := parseLimitChanges(*args)
+			changes, err := parseLimitChanges("--"+name, *args)
 			in.Limits = map[string]adminapi.SetLimit{}
 			for name, limit := range changes {
+				in.Limits[name] = adminapi.SetLimit{} // An empty limit overrides the cluster's default.
 				if limit != nil {
 					in.Limits[name] = *limit
 				}
@@ -147,7 +148,7 @@ func addUpdateFlag(flags *pflag.FlagSet, s setting.Setting) func(*adminapi.Updat
 	case setting.Limits:
 		args := flags.StringArray(name, nil, help)
 		return func(in *adminapi.UpdateNamespace) (err error) {
-			in.Limits, err = parseLimitChanges(*args)
+			in.Limits, err = parseLimitChanges("--"+name, *args)
 			return err
 		}
 	case setting.Selector:
@@ -201,21 +202,21 @@ func parseLabelChanges(args []string) (map[string]*string, error) {
 	return changes, nil
 }
 
-// parseLimitChanges parses the arguments of --limit. A limit that is to be removed has the value nil.
-func parseLimitChanges(args []string) (map[string]*adminapi.SetLimit, error) {
+// parseLimitChanges parses the arguments of a flag such as --limit. A limit that is to be removed has the value nil.
+func parseLimitChanges(flag string, args []string) (map[string]*adminapi.SetLimit, error) {
 	changes := map[string]*adminapi.SetLimit{}
 	for _, limit := range args {
 		name, text, ok := strings.Cut(limit, "=")
 		name = limitName(name)
 		if _, twice := changes[name]; twice {
-			return nil, fmt.Errorf("--limit %s is given twice", name)
+			return nil, fmt.Errorf("%s %s is given twice", flag, name)
 		}
 		bound, err := parseLimit(name, text)
 		if !ok {
-			return nil, fmt.Errorf("--limit %q: expected NAME=HARD[:SOFT] or NAME=none", limit)
+			return nil, fmt.Errorf("%s %q: expected NAME=HARD[:SOFT] or NAME=none", flag, limit)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("--limit %s: %w; expected NAME=HARD[:SOFT] or NAME=none", limit, err)
+			return nil, fmt.Errorf("%s %s: %w; expected NAME=HARD[:SOFT] or NAME=none", flag, limit, err)
 		}
 		changes[name] = bound
 	}
