@@ -6,11 +6,13 @@ import (
 
 	"github.com/atolldb/atoll/datanode/internal/diskuse"
 	"github.com/atolldb/atoll/datanode/internal/machinefs"
+	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/metric"
 	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/protobuf/proto"
 )
 
 const (
@@ -25,6 +27,21 @@ const (
 type diskReading struct {
 	use *atollpb.DiskUse // Nil if the measurement failed.
 	low bool
+}
+
+// report returns the measurement, together with the current outlook of the store, which may be nil.
+func (d *diskReading) report(s *store.Store) *atollpb.DiskUse {
+	if d.use == nil || s == nil {
+		return d.use
+	}
+	outlook := s.DiskOutlook()
+	use := proto.CloneOf(d.use)
+	use.FullInMs = outlook.FullIn().Milliseconds()
+	use.GrowingMs = outlook.Lasted.Milliseconds()
+	use.GrowingShard = outlook.Shard
+	use.GrowingPercent = outlook.ShardPercent
+	use.AdmitsSmallGrowth = !outlook.RefusesAll
+	return use
 }
 
 // measureDisk periodically updates Node.disk until ctx ends.

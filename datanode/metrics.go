@@ -72,6 +72,7 @@ func (n *Node) storeMetrics() prometheus.Collector {
 		of("atoll_store_aside_bytes", "Bytes of keys and values that are invisible to clients: flushed databases that can still be recovered, and restores in progress.", func(r store.Stats) float64 { return float64(r.AsideBytes) }),
 		of("atoll_store_damaged", "1 once corrupt data has been found. The node then refuses writes.", func(r store.Stats) float64 { return metric.Bool(r.Damaged) }),
 		of("atoll_store_lost", "1 while the data directory is not the one that the node opened, because it was removed or replaced. The node then refuses writes.", func(r store.Stats) float64 { return metric.Bool(r.Lost) }),
+		of("atoll_store_write_delay_seconds_total", "Time that heavy writers were delayed because flushes or compactions were behind, or the disk was nearly full.", func(r store.Stats) float64 { return r.PacedTime.Seconds() }),
 		of("atoll_store_disk_full", "1 while writes are refused for lack of disk space. Writes that free space are still accepted.", func(r store.Stats) float64 { return metric.Bool(r.DiskFull) }),
 		of("atoll_rowcache_hits_total", "Row reads served from the row cache.", func(r store.Stats) float64 { return float64(r.RowHits) }),
 		of("atoll_rowcache_misses_total", "Row reads that missed the row cache.", func(r store.Stats) float64 { return float64(r.RowMisses) }),

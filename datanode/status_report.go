@@ -58,7 +58,8 @@ func (r *reportSource) Report() *atollpb.NodeReport {
 		report.Health.ImportIdleMs = r.imports.idleTimes(r.n.lockingImports(s), time.Now())
 	}
 	if d := r.n.disk.Load(); d != nil {
-		report.Disk, report.Health.DiskLow = d.use, d.low
+		report.Disk = d.report(r.n.member.Store())
+		report.Health.DiskLow = d.low
 	}
 	return report
 }
@@ -170,7 +171,7 @@ func readOnly(s *store.Store) string {
 	return ""
 }
 
-// purgeReport caches the deleted namespaces that this node must report as purged: their rows are gone from its disk,
+// purgeReport caches the deleted namespaces that this node must report as purged: their rows are durably deleted,
 // but the view doesn't record that yet. A primary waits until the in-sync set has the purges. Otherwise the tombstone
 // could be removed while a failover can still bring the rows back.
 type purgeReport struct {

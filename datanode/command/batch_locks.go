@@ -31,7 +31,7 @@ func (sc *scratch) buildTxOptions(parts []batchPart, handle StoreHandle) store.T
 			r.Write = r.Write || p.flags&family.FlagWrite != 0
 			r.Script = r.Script || p.script != nil
 			r.Exclusive = r.Exclusive || p.flags&family.FlagExclusive != 0 || part.session.request.exclusive
-			r.Frees = r.Frees && !p.cmd.addsData()
+			r.Frees = r.Frees && !p.cmd.needsDiskSpace()
 			sc.positions = p.cmd.Keys.Positions(args, sc.positions[:0])
 			r.Walks = r.Walks || len(sc.positions) == 0
 			part.keys += len(sc.positions)

@@ -54,7 +54,7 @@ func writable(c *Ctx) {
 // group's namespaces.
 func checkWritable(handle StoreHandle, namespace uint64) error {
 	s, v := handle.Store(), handle.View()
-	if err := s.CheckWritable(); err != nil || s.HasWriteQuorum(store.Replicated) {
+	if err := checkStoreWritable(handle, namespace); err != nil || s.HasWriteQuorum(store.Replicated) {
 		return err
 	}
 	if ns := v.Namespace(namespace); ns != nil && ns != v.DefaultNamespace() {
@@ -67,6 +67,21 @@ func checkWritable(handle StoreHandle, namespace uint64) error {
 	for ns := range v.Namespaces() {
 		if ns.Durability >= atollpb.Durability_DURABILITY_REPLICATED && slices.ContainsFunc(ns.ActiveShards(), owned) {
 			return errTooFewInSync
+		}
+	}
+	return nil
+}
+
+// checkStoreWritable returns the store's refusal, if any. For a tenant, a full disk counts only if it refuses that tenant.
+func checkStoreWritable(handle StoreHandle, namespace uint64) error {
+	err := handle.Store().CheckWritable()
+	ns := handle.View().Namespace(namespace)
+	if !errors.Is(err, store.ErrDiskFull) || ns == nil || ns == handle.View().DefaultNamespace() {
+		return err
+	}
+	for _, shard := range ns.ActiveShards() {
+		if err := handle.Store().Shard(shard.ID).CheckWritable(); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -178,3 +178,6 @@ func writesOrPublishes(f family.Flags) bool {
 // addsData reports whether the command's purpose is to add data. Commands that free space are never refused because of a
 // quota or a full disk.
 func (c *command) addsData() bool { return c.Flags&family.FlagDenyOOM != 0 || c.Unsent != nil }
+
+// needsDiskSpace reports whether a full disk may refuse the command.
+func (c *command) needsDiskSpace() bool { return c.addsData() && !c.has(family.TraitSetsExpiry) }

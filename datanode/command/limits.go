@@ -215,7 +215,7 @@ func refuseAdding(parts []batchPart, frees bool) bool {
 	others := 0
 	for i := range parts {
 		for k := range parts[i].plan {
-			if p := &parts[i].plan[k]; p.kind == kindData && !p.cmd.addsData() {
+			if p := &parts[i].plan[k]; p.kind == kindData && !p.cmd.needsDiskSpace() {
 				others++
 			}
 		}
@@ -225,7 +225,7 @@ func refuseAdding(parts []batchPart, frees bool) bool {
 	}
 	for i := range parts {
 		for k := range parts[i].plan {
-			if p := &parts[i].plan[k]; p.kind == kindData && p.cmd.addsData() {
+			if p := &parts[i].plan[k]; p.kind == kindData && p.cmd.needsDiskSpace() {
 				p.kind, p.refusal = kindRefused, string(errDiskFull)
 			}
 		}

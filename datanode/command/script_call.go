@@ -234,7 +234,7 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 			return Error(p.refusal)
 		}
 	}
-	if p.flags&family.FlagWrite != 0 && p.cmd.addsData() {
+	if p.flags&family.FlagWrite != 0 && p.cmd.needsDiskSpace() {
 		c.Tx.AllowGrowth()
 	}
 	if p.cmd.Group == "server" && p.flags&family.FlagSession != 0 { // A command such as INFO must see the script's earlier calls in the statistics.

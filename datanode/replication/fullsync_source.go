@@ -66,6 +66,7 @@ func (o *source) runMaintenance(ctx context.Context) {
 		now := o.m.cfg.Now()
 		s := o.m.current.Load()
 		short := s != nil && s.DiskFull()
+		nearlyFull := s != nil && s.DiskOutlook().NearlyFull
 		o.m.lost.RunMaintenance(now, short)
 		var list []*checkpoint
 		o.mu.Lock()
@@ -73,7 +74,8 @@ func (o *source) runMaintenance(ctx context.Context) {
 			if short {
 				o.m.cfg.Logger.Warn("dropped the checkpoint of a full sync: disk space is low", "snapshot_id", id, "readers", c.readers)
 			}
-			if short || (c.readers == 0 && now.Sub(c.idle) > o.m.cfg.SnapshotIdle) || now.Sub(c.made) > checkpointMaxAge {
+			unused := c.readers == 0 && (nearlyFull || now.Sub(c.idle) > o.m.cfg.SnapshotIdle)
+			if short || unused || now.Sub(c.made) > checkpointMaxAge {
 				list = append(list, c)
 				delete(o.checkpoints, id)
 			}

@@ -49,6 +49,10 @@ func (m *Member) addHealth(a *atollpb.AttendResponse) {
 	a.Restarted = m.votes.sinceStart().CaughtUp == 0
 	a.DiskWaitMs = m.diskSlowFor().Milliseconds()
 	a.Stalled = m.hangsOrCrawls()
+	if s := m.current.Load(); s != nil {
+		a.DiskFull = s.DiskFull()
+		a.DiskNearlyFull = s.DiskOutlook().NearlyFull
+	}
 	if state := m.cutOff.Load(); state != nil {
 		a.CutOffEpoch = state.epoch
 		a.Reaches = state.reaches
@@ -70,7 +74,7 @@ func (m *Member) unfitReason() string {
 		return "its data directory was removed or replaced"
 	case s.FirstCorruption() != nil:
 		return "it holds damaged data"
-	case s.DiskFull():
+	case s.DiskFull() && s.DiskOutlook().RefusesAll:
 		return "its disk is full"
 	}
 	return ""

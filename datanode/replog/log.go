@@ -137,7 +137,7 @@ func (l *Log) Append(rec []byte) error {
 		return fmt.Errorf("%w: got entry %d of epoch %d after entry %d of epoch %d", ErrOrder, index, epoch, st.Last, st.LastEpoch)
 	}
 	seg := l.current
-	if seg == nil || l.segmentFull(seg) {
+	if seg == nil || seg.lastSum != nil || l.segmentFull(seg) {
 		next, err := l.rollSegment(st)
 		if err != nil {
 			return fmt.Errorf("%w: new segment: %w", ErrFull, err)
@@ -160,7 +160,11 @@ func (l *Log) Append(rec []byte) error {
 
 // segmentFull reports whether the next entry must start a new segment.
 func (l *Log) segmentFull(seg *segment) bool {
-	return seg.end-seg.baseOffset >= uint64(l.opts.SegmentBytes)
+	limit := l.opts.SegmentBytes
+	if l.scarce.Load() {
+		limit = min(limit, scarceSegmentBytes)
+	}
+	return seg.end-seg.baseOffset >= uint64(limit)
 }
 
 // checkWritableLocked returns the reason why the log accepts no more writes, or nil. l.mu must be held.
@@ -223,7 +227,7 @@ func (l *Log) rollSegment(st State) (*segment, error) {
 		h.seq = l.segs[n-1].seq + 1
 	}
 	l.mu.Unlock()
-	if l.current != nil {
+	if l.current != nil && l.current.lastSum != nil {
 		h.prevSum = l.current.lastSum
 	} else if sum, err := l.EntryChecksum(st.Last); err == nil { // Ignore an error here. A later read reports any damage.
 		h.prevSum = sum

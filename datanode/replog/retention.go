@@ -17,6 +17,9 @@ const (
 	freeShare = 4
 )
 
+// scarceSegmentBytes is the size of a segment while disk space is low. It is small because the newest segment can't be removed.
+const scarceSegmentBytes = 4 << 20
+
 // Pin keeps the entries after an index from being dropped, within bounds. Every pin must be released.
 type Pin struct {
 	log   *Log
@@ -134,6 +137,16 @@ func (l *Log) HasDroppableSegment(floor uint64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.trash) > 0 || l.droppableLocked(0, floor)
+}
+
+// Bytes returns the total size of the log's entries.
+func (l *Log) Bytes() uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.segs) == 0 {
+		return 0
+	}
+	return l.state.EndOffset - l.segs[0].baseOffset
 }
 
 // DroppableBytes returns the total size of the segments that ApplyRetention would remove.

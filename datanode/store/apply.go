@@ -27,6 +27,8 @@ type applyState struct {
 	mu    sync.Mutex  // Held while an entry is applied, and while the list of write buffers is replaced.
 	dirty []*keyspace // Keyspaces whose counters changed since the active write buffer was started.
 
+	unmeasuredBytes int // Bytes applied since the last request to measure the free space.
+
 	// Scratch space for updating the caches.
 	rows [cachedAtOnce]cachedRow
 	ids  [cachedAtOnce]rowcache.ID
@@ -74,8 +76,11 @@ func (s *Store) apply(e *replog.Entry, rec []byte, in *writeBuffer) error {
 	storeMax(&s.versions, st.Versions)
 	s.applied.Store(&st)
 	s.appliedSignal.Wake()
-	if buffer.Full(s.opts.WriteBufferBytes) {
-		s.sealWriteBufferLocked()
+	s.sealIfFullLocked()
+	s.applier.unmeasuredBytes += len(rec)
+	if s.applier.unmeasuredBytes >= min(measureBytes, s.opts.WriteBufferBytes) {
+		s.applier.unmeasuredBytes = 0
+		s.disk.wake.notify()
 	}
 	return nil
 }
@@ -83,6 +88,10 @@ func (s *Store) apply(e *replog.Entry, rec []byte, in *writeBuffer) error {
 func (s *Store) applyDelta(d *replog.Delta, index uint64) {
 	ks := s.Namespace(d.Namespace).keyspace(d.Keyspace)
 	ks.indexes.lastWrite.Store(index)
+	s.disk.growth.Add(d.Namespace, d.Bytes)
+	if d.Garbage < 0 {
+		s.removed.swept.Store(true)
+	}
 	ks.keys.Add(d.Keys)
 	if left := ks.bytes.Add(d.Bytes); d.Bytes < 0 {
 		storeMax(&ks.peakBytes, uint64(max(left-d.Bytes, 0)))

@@ -89,6 +89,7 @@ type commitRequest struct {
 	deadline      time.Time
 	blockedOthers time.Duration // How long a large transaction kept other namespaces waiting.
 	reservation   reservation
+	prepaidBytes  int // What the pacer has charged before the transaction began.
 }
 
 // setRole changes the store's role and wakes the goroutines that watch it. The caller holds c.mu.
@@ -121,11 +122,18 @@ func (c *committer) checkPrimary() error {
 
 // CheckWritable returns the error that Commit would now return for a transaction that adds data, or nil if the store accepts
 // writes. It doesn't write anything.
-func (s *Store) CheckWritable() error {
+func (s *Store) CheckWritable() error { return s.checkWritable(s.disk.full.Load()) }
+
+// CheckWritable is like Store.CheckWritable, but a full disk only counts if it refuses this namespace.
+func (n *Namespace) CheckWritable() error {
+	return n.store.checkWritable(n.store.disk.refusesGrowth(n.id, 0))
+}
+
+func (s *Store) checkWritable(diskFull bool) error {
 	if s.dirs.lost.Load() != nil {
 		return ErrLost
 	}
-	if s.disk.full.Load() {
+	if diskFull {
 		return ErrDiskFull
 	}
 	if err := s.health.checkWritable(); err != nil {
@@ -161,7 +169,7 @@ func (s *Store) checkCommit(tx *Tx) error {
 	if s.dirs.lost.Load() != nil {
 		return ErrLost
 	}
-	if s.disk.full.Load() && !(tx.opts.Frees && s.disk.reserve(len(tx.entry.records))) {
+	if !s.disk.admit(tx) {
 		return ErrDiskFull
 	}
 	if err := s.health.checkWritable(); err != nil {
@@ -340,6 +348,7 @@ func (s *Store) writeCommitGroup(group []*Tx, epoch uint64) (err error) {
 	e.Payload = nil // Drop the reference to the write buffer's memory, which may be freed before the next entry.
 	for _, tx := range group {
 		tx.index = e.Index
+		s.pace.charge(tx)
 	}
 	if c.unsyncedBytes += len(buf); c.unsyncedBytes >= syncBytes {
 		c.unsyncedBytes = 0

@@ -49,7 +49,13 @@ func (r *replayCanceler) cancelIfDiskStaysFull(err error) {
 // flushed to Pebble and are only retained for disconnected replicas.
 func (s *Store) trimLogBeforeReplay() error {
 	u, err := diskfile.Usage(s.opts.FS, s.opts.Dir)
-	if err != nil || s.lsm.offline || s.log == nil || u.AvailBytes >= lowSpaceFactor*s.opts.ReserveBytes {
+	if err != nil || s.lsm.offline || s.log == nil {
+		return nil
+	}
+	// The replay's flushes size their sstables by these.
+	s.disk.free.Store(u.AvailBytes)
+	s.disk.reserveBytes.Store(s.opts.ReserveBytes)
+	if u.AvailBytes >= lowSpaceFactor*s.opts.ReserveBytes {
 		return nil
 	}
 	s.log.SetFreeBytes(u.AvailBytes, true)

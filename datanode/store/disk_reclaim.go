@@ -19,6 +19,7 @@ import (
 // a compaction.
 type reclaimQueue struct {
 	bytes atomic.Int64 // Estimated size of the rows deleted, and not replaced, since the active write buffer was started.
+	swept atomic.Bool  // That buffer has tombstones for the rows of a large value, whose size counted when its key was deleted.
 	wake  signal
 
 	mu     sync.Mutex
@@ -135,15 +136,24 @@ func (s *Store) reclaimDeletedRanges(ctx context.Context) error {
 			return err
 		}
 	}
+	// A small namespace is reported as purged without a flush, so its log entry must be durable.
+	if slices.ContainsFunc(ranges, func(r *removal) bool { return r.purged != 0 }) {
+		if err := s.log.Sync(); err != nil {
+			return s.fatal(err)
+		}
+	}
 	s.removed.complete(ranges)
 	return nil
 }
 
-// deletesJustifyFlush reports whether the rows deleted since the last flush take enough disk space to justify a flush. The
-// deletion of a whole namespace always justifies a flush, because the cluster waits until that data is gone from disk.
+// deletesJustifyFlush reports whether the rows deleted since the last flush take enough disk space to justify a flush.
 func (s *Store) deletesJustifyFlush(ranges []*removal) (worth bool, err error) {
+	least := int64(s.opts.WriteBufferBytes / flushShare)
+	if s.disk.low.Load() {
+		least = int64(s.opts.WriteBufferBytes / lowSpaceShare)
+	}
 	for _, r := range ranges {
-		if worth = worth || r.purged != 0; r.sized || r.purged != 0 {
+		if r.sized {
 			continue
 		}
 		size, err := s.estimateDiskUsage(r)
@@ -151,13 +161,14 @@ func (s *Store) deletesJustifyFlush(ranges []*removal) (worth bool, err error) {
 			return false, err
 		}
 		r.sized = true // Only this goroutine uses the field, so it needs no lock.
-		s.removed.bytes.Add(int64(size))
+		if s.removed.bytes.Add(int64(size)) >= least {
+			worth = true
+		}
 	}
-	share := flushShare
-	if s.disk.low.Load() {
-		share = lowSpaceShare
+	if s.disk.full.Load() && s.removed.swept.Load() {
+		return true, nil
 	}
-	return worth || s.removed.bytes.Load() >= int64(s.opts.WriteBufferBytes/share), nil
+	return worth || s.removed.bytes.Load() >= least, nil
 }
 
 // estimateDiskUsage returns the approximate size of a deleted range on disk, in bytes. It yields first, because it
@@ -178,7 +189,7 @@ func (s *Store) compactDeletedRange(ctx context.Context, r *removal) error {
 	if err != nil || size < uint64(s.opts.WriteBufferBytes) {
 		return err
 	}
-	if err := s.db.Compact(ctx, r.from, r.to, false); err != nil {
+	if err := s.compactRange(ctx, r.span, always); err != nil {
 		return fmt.Errorf("compact removed rows: %w", err)
 	}
 	s.opts.Logger.Debug("reclaimed the space of deleted rows", "bytes", size, "purged_namespace_id", r.purged)
@@ -200,7 +211,7 @@ func (s *Store) compactEmptiedKeyspaces(ctx context.Context) error {
 	var list []*keyspace
 	s.namespaces.byID.Range(func(_, n any) bool {
 		for _, ks := range n.(*Namespace).keyspaces() {
-			if left, gone := ks.bytes.Load(), ks.removed.Load(); gone >= max(least, left) && uint64(left) < s.disk.free.Load()/2 {
+			if ks.removed.Load() >= max(least, ks.bytes.Load()) {
 				list = append(list, ks)
 			}
 		}
@@ -208,7 +219,7 @@ func (s *Store) compactEmptiedKeyspaces(ctx context.Context) error {
 	})
 	for _, ks := range list {
 		ks.removed.Store(0)
-		if err := s.db.Compact(ctx, ks.prefix, prefixEnd(ks.prefix), false); err != nil {
+		if err := s.compactRange(ctx, span{ks.prefix, prefixEnd(ks.prefix)}, always); err != nil {
 			return fmt.Errorf("compact a keyspace: %w", err)
 		}
 		s.opts.Logger.Debug("reclaimed the space of deleted rows", "namespace_id", ks.ns.id, "keyspace", ks.number)

@@ -1,13 +1,10 @@
 package store
 
 import (
-	"bytes"
 	"context"
-	"slices"
 	"time"
 
 	"github.com/atolldb/atoll/internal/retry"
-	"github.com/cockroachdb/pebble/v2"
 )
 
 const (
@@ -18,7 +15,6 @@ const (
 	// After a compaction, the store pauses for idlePauseFactor times its duration. That bounds the cost of small keyspaces,
 	// whose sstables mostly hold the rows of their neighbours.
 	idlePauseFactor = 10
-	neighbourBytes  = 512 << 20 // The disk space that is allowed for rewriting those rows.
 )
 
 // idleReclaimLoop frees the space of deletions that are too small for reclaimLoop. A busy store leaves them to the compactions
@@ -43,11 +39,10 @@ func (s *Store) idleReclaimLoop(ctx context.Context) {
 	}
 }
 
-// compactWhileIdle compacts a keyspace if it has shrunk enough. It takes one sstable of the last level at a time, so that it can stop
-// when writes return. The next attempt finds little to do in the part that is done.
+// compactWhileIdle compacts a keyspace if it has shrunk enough. It stops when writes return, and the next attempt does the rest.
 func (s *Store) compactWhileIdle(ctx context.Context, ks *keyspace, idle func() bool) error {
 	peak, left, least := ks.peakBytes.Load(), uint64(ks.bytes.Load()), uint64(s.opts.WriteBufferBytes/lowSpaceShare)
-	if peak < left+max(least, peak/shrunkShare) || left+neighbourBytes > s.disk.free.Load()/2 || ks.garbage.Load() > 0 || ks.dropped.Load() || !idle() {
+	if peak < left+max(least, peak/shrunkShare) || ks.garbage.Load() > 0 || ks.dropped.Load() || !idle() {
 		return nil
 	}
 	from, end := ks.prefix, prefixEnd(ks.prefix)
@@ -63,18 +58,9 @@ func (s *Store) compactWhileIdle(ctx context.Context, ks *keyspace, idle func() 
 	if err != nil {
 		return err
 	}
-	levels, err := s.db.SSTables(pebble.WithKeyRangeFilter(from, end))
-	if err != nil {
+	if err := s.compactRange(ctx, span{from, end}, idle); err != nil || !idle() {
 		return err
 	}
-	for _, table := range levels[len(levels)-1] {
-		if to := slices.Clone(table.Largest.UserKey); bytes.Compare(from, to) < 0 && bytes.Compare(to, end) < 0 {
-			if err := s.db.Compact(ctx, from, to, false); err != nil || !idle() {
-				return err
-			}
-			from = to
-		}
-	}
 	ks.peakBytes.Store(left)
-	return s.db.Compact(ctx, from, end, false)
+	return nil
 }

@@ -1,80 +1,226 @@
 package store
 
 import (
+	"context"
+	"math"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/diskfile"
+	"github.com/atolldb/atoll/datanode/internal/diskuse"
+	"github.com/atolldb/atoll/datanode/store/internal/diskshare"
+	"github.com/cockroachdb/pebble/v2"
 )
 
-// When free space falls below Options.ReserveBytes, the store accepts only writes that free space and, on a replica,
-// the primary's entries. Even these stop at a fraction of the reserve, because they also grow the log, and Pebble needs
-// room to compact.
+// The store reacts to a filling disk in stages, which are multiples of the reserve:
+//
+//	2     Space is low. Whatever is only retained is deleted, and compactions free the space of deleted rows.
+//	1     The disk is full. The namespaces that have grown most can't add data, and heavy writers are slowed down.
+//	1/2   No namespace can add data.
+//	1/4   Deletions and a replica's entries stop too, because they also grow the log, and Pebble needs room to compact.
 const (
-	reserveFloorShare = 4 // All writes stop when only 1/reserveFloorShare of the reserve is free.
+	lowSpaceFactor    = 2
+	sharedFloorShare  = 2
+	reserveFloorShare = 4
+)
+
+const (
 	// spaceFactor is the number of copies of an entry's data that may be on disk at once: in the log, in an sstable,
 	// and in the output of a compaction of that sstable.
 	spaceFactor = 3
-	// Disk space counts as low below lowSpaceFactor times the reserve. The log is then no longer retained for
-	// disconnected replicas, and the space of deleted rows is reclaimed sooner.
-	lowSpaceFactor = 2
+	// On a full disk, a namespace is refused once its growth reaches 1/growthShare of the space that is left for all.
+	growthShare = 8
+	// A larger store has larger compactions. Its reserve is therefore at least 1/tablesShare of its sstables, up to grownReserveMax.
+	tablesShare     = 64
+	grownReserveMax = 2 << 30
+	// A write buffer is flushed at 1/bufferFreeShare of the free space or of the reserve, but not before bufferBytesMin.
+	bufferFreeShare = 8
+	bufferBytesMin  = 1 << 20
+	// So that the state doesn't flap, a disk stays full for settleTime, unless 1/settleShare more than the reserve is free.
+	settleTime  = 2 * time.Second
+	settleShare = 16
+	// measureBytes is the amount of applied data after which the free space is measured ahead of time.
+	measureBytes = 4 << 20
 )
 
-// diskSpace holds the results of the last call of checkSpace.
+// diskSpace holds the results of the last call of measureSpace.
 type diskSpace struct {
-	mu          sync.Mutex    // Serializes checkSpace.
-	full        atomic.Bool   // Free space is below the reserve.
-	low         atomic.Bool   // Free space is below lowSpaceFactor times the reserve.
-	free        atomic.Uint64 // Free space in bytes.
-	allowance   atomic.Int64  // While full is set: the log bytes that may still be written before the next check.
+	mu   sync.Mutex // Serializes the measurements.
+	wake signal     // Requests one.
+
+	reserveBytes atomic.Uint64
+	free         atomic.Uint64 // Free space in bytes.
+	// expected is the free space once the running compactions have ended and unneeded log segments are deleted.
+	expected  atomic.Uint64
+	low       atomic.Bool  // free is below lowSpaceFactor times the reserve.
+	full      atomic.Bool  // expected is below the reserve.
+	allowance atomic.Int64 // While full is set: the log bytes that may still be written before the next measurement.
+	growthMax atomic.Int64 // While full is set: the growth at which a namespace can't add data.
+
+	fullAt      time.Time // When expected was last below the reserve. Guarded by mu.
+	growth      diskshare.Growth
+	trend       diskshare.Trend // Guarded by mu.
+	outlook     atomic.Pointer[diskuse.Outlook]
 	earlyExpiry earlyExpiry
 }
 
-// checkSpace measures the free disk space. It makes the store reject writes before the disk is completely full, and
-// accept them again once there is room.
-func (s *Store) checkSpace() {
-	s.disk.mu.Lock()
-	defer s.disk.mu.Unlock()
-	if s.checkDirs() != nil {
-		return
-	}
-	u, err := diskfile.Usage(s.opts.FS, s.opts.Dir)
-	// If the free space is unknown, as on an in-memory filesystem, assume that there is room. A store that a failed
-	// append has marked as full then tries to write again.
-	full := err == nil && u.AvailBytes < s.opts.ReserveBytes
-	if err == nil {
-		s.disk.free.Store(u.AvailBytes)
-		low := u.AvailBytes < lowSpaceFactor*s.opts.ReserveBytes
-		s.disk.low.Store(low)
-		if low && s.Role() == Primary {
-			s.expireDetachedForSpace(int64(lowSpaceFactor*s.opts.ReserveBytes - u.AvailBytes))
+// spaceLoop watches the disk. It is separate from syncLoop, because writes go on during a slow fsync.
+func (s *Store) spaceLoop(ctx context.Context) {
+	tick := time.NewTicker(spaceCheckTime)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+			s.checkSpace()
+		case <-s.disk.wake:
+			s.measureSpace()
 		}
-		s.log.SetFreeBytes(u.AvailBytes, low)
-	}
-	// Count the log segments that applyLogRetention is about to delete as free, unless space is so low that the deletion might
-	// come too late.
-	if full && u.AvailBytes >= s.opts.ReserveBytes/lowSpaceFactor {
-		full = u.AvailBytes+s.log.DroppableBytes(s.flusher.position.Load().Index) < s.opts.ReserveBytes
-	}
-	if full { // Set the allowance first, because diskSpace.reserve reads it as soon as s.disk.full is true.
-		s.disk.allowance.Store(int64((u.AvailBytes - min(u.AvailBytes, s.opts.ReserveBytes/reserveFloorShare)) / spaceFactor))
-	}
-	if s.disk.full.Swap(full) != full {
-		s.opts.Logger.Warn("free disk space changed", "writes_refused", full, "available_bytes", u.AvailBytes,
-			"reserve_bytes", s.opts.ReserveBytes)
 	}
 }
 
-// reserve reports whether the given number of bytes may be appended to the log. It is called for the writes that are
-// still allowed on a nearly full disk: deletions, and a replica's entries from the primary. While the disk is nearly
-// full, reserve deducts the bytes from d.allowance.
+// checkSpace measures the free space, and does the related work that is only needed once a second.
+func (s *Store) checkSpace() {
+	if s.checkDirs() != nil {
+		return
+	}
+	s.measureSpace()
+	d := &s.disk
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.low.Load() && s.Role() == Primary {
+		s.expireDetachedForSpace(int64(lowSpaceFactor*d.reserveBytes.Load() - d.free.Load()))
+	}
+	if !d.full.Load() { // Otherwise a refused namespace would get more and more of the reserve.
+		d.growth.Fade(time.Now())
+	}
+}
+
+// measureSpace makes the store reject writes before the disk is completely full, and accept them again once there is room.
+func (s *Store) measureSpace() {
+	d := &s.disk
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	metrics := s.db.Metrics()
+	reserve := s.opts.ReserveBytes
+	if reserve > 0 {
+		reserve = max(reserve, min(metrics.Table.Local.LiveSize/tablesShare, grownReserveMax))
+	}
+	// If the free space is unknown, as on an in-memory filesystem, assume that there is room. A store that a failed
+	// append has marked as full then tries to write again.
+	free := uint64(math.MaxInt64)
+	if usage, err := diskfile.Usage(s.opts.FS, s.opts.Dir); err == nil {
+		free = usage.AvailBytes
+		s.log.SetFreeBytes(free, free < lowSpaceFactor*reserve)
+	}
+	expected := free
+	if free > reserve/reserveFloorShare { // With less, the space might come back too late.
+		expected += s.log.DroppableBytes(s.flusher.position.Load().Index)
+		expected += uint64(max(metrics.Compact.InProgressBytes, 0)) + metrics.Table.Local.ObsoleteSize
+	}
+	d.reserveBytes.Store(reserve)
+	d.free.Store(free)
+	d.expected.Store(expected)
+	d.low.Store(free < lowSpaceFactor*reserve)
+	d.allowance.Store(int64(excess(free, reserve/reserveFloorShare) / spaceFactor))
+	d.growthMax.Store(int64(excess(expected, reserve/sharedFloorShare) / growthShare))
+	s.updateOutlook(metrics)
+
+	full := d.isFull(expected, reserve)
+	if d.full.Swap(full) != full {
+		s.opts.Logger.Warn("free disk space changed", "writes_refused", full, "available_bytes", free, "reserve_bytes", reserve,
+			"growing_namespace_id", d.outlook.Load().Shard)
+	}
+	if d.low.Load() {
+		s.retention.wake.notify()
+	}
+	s.pace.observeSpace(expected, reserve)
+	s.pace.observeTables(metrics, d.outlook.Load().NearlyFull)
+}
+
+// isFull decides the next value of d.full. The caller holds d.mu.
+func (d *diskSpace) isFull(free, reserve uint64) bool {
+	if free < reserve {
+		d.fullAt = time.Now()
+		return true
+	}
+	return free < reserve+reserve/settleShare && time.Since(d.fullAt) < settleTime
+}
+
+// excess returns by how much a exceeds b, or 0.
+func excess(a, b uint64) uint64 { return a - min(a, b) }
+
+// updateOutlook computes the result of DiskOutlook. The caller holds s.disk.mu.
+func (s *Store) updateOutlook(metrics *pebble.Metrics) {
+	d := &s.disk
+	sample := diskshare.Sample{At: time.Now(), DataBytes: d.growth.Net(), DiskBytes: int64(metrics.Table.Local.LiveSize)}
+	for _, buffer := range s.buffers.load() {
+		sample.DiskBytes += int64(buffer.Size())
+	}
+	reserve := d.reserveBytes.Load()
+	outlook := diskuse.Outlook{
+		RoomBytes:  excess(d.free.Load()+s.log.Bytes(), reserve),
+		NearlyFull: d.expected.Load() < lowSpaceFactor*reserve,
+	}
+	outlook.BytesPerSecond, outlook.Lasted = d.trend.Observe(sample)
+	shard, grown, all := d.growth.Fastest()
+	if grown > int64(reserve/sharedFloorShare/growthShare/2) { // Less growth doesn't explain a full disk.
+		outlook.Shard = shard
+		outlook.ShardPercent = uint32(100 * grown / all)
+	}
+	d.outlook.Store(&outlook)
+}
+
+// DiskOutlook returns how fast the disk fills, and because of which namespace.
+func (s *Store) DiskOutlook() diskuse.Outlook {
+	outlook := *s.disk.outlook.Load()
+	outlook.RefusesAll = s.disk.growthMax.Load() == 0
+	return outlook
+}
+
+// bufferBytes returns the size at which a write buffer is flushed. Near the reserve it is less than the configured size,
+// because a flush needs its space before the log can give any back.
+func (d *diskSpace) bufferBytes(configured int) int {
+	return int(min(uint64(configured), max(d.free.Load()/bufferFreeShare, d.reserveBytes.Load()/bufferFreeShare, bufferBytesMin)))
+}
+
+// refusesGrowth reports whether the disk is too full for a namespace to add this many bytes.
+func (d *diskSpace) refusesGrowth(namespace uint64, bytes int64) bool {
+	return d.full.Load() && d.growth.Of(namespace)+bytes >= d.growthMax.Load()
+}
+
+// admit reports whether the disk has room for an encoded transaction.
+func (d *diskSpace) admit(tx *Tx) bool {
+	if !d.full.Load() {
+		return true
+	}
+	var growth int64
+	for _, delta := range tx.entry.deltas {
+		growth += delta.Bytes
+	}
+	size := len(tx.entry.records)
+	frees := tx.opts.Frees || growth < 0
+	if !frees && tx.opts.anyCopy { // A move must not take the reserve from the namespaces that are here.
+		return false
+	}
+	if !frees && d.refusesGrowth(tx.ns.id, max(growth, int64(size), int64(tx.opts.Bytes))) {
+		return false
+	}
+	return d.reserve(size)
+}
+
+// reserve reports whether the given number of bytes may be appended to the log. While the disk is full, it deducts them from
+// d.allowance.
 func (d *diskSpace) reserve(bytes int) bool {
 	n := int64(bytes)
 	return !d.full.Load() || d.allowance.Load() >= n && d.allowance.Add(-n) >= 0
 }
 
-// markFull rejects all writes until the next checkSpace. It is called after a log append has failed for lack of space.
+// markFull rejects all writes until the next measurement. It is called after a log append has failed for lack of space.
 func (d *diskSpace) markFull() {
 	d.allowance.Store(0)
+	d.growthMax.Store(0)
 	d.full.Store(true)
 }

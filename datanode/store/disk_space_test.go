@@ -46,8 +46,11 @@ func TestFreeingOnAFullDisk(t *testing.T) {
 	}
 	disk.FreeBytes.Store(1 << 19)
 	s.CheckSpace()
-	if err := run(false, put("a", 1)); !errors.Is(err, store.ErrDiskFull) {
-		t.Errorf("a write below the reserve: %v", err)
+	if err := run(false, put("a", 10)); !errors.Is(err, store.ErrDiskFull) {
+		t.Errorf("a write with half of the reserve left: %v", err)
+	}
+	if err := run(false, put("a", 1)); err != nil {
+		t.Errorf("a write that shrinks a value: %v", err)
 	}
 	if err := run(true, remove("a")); err != nil {
 		t.Errorf("a deletion below the reserve: %v", err)

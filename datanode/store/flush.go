@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/diskfile"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/internal/retry"
 )
@@ -30,6 +31,7 @@ type flusher struct {
 	frozen        atomic.Pointer[FreezePoint] // If set, no newer entry is flushed.
 	sealedIndex   uint64                      // The last entry that is flushed or queued for a flush. Guarded by applyState.mu.
 	tablesWritten int                         // Numbers the temporary sstables. Guarded by sem.
+	boundaries    [][]byte                    // From the last flush's compaction.Splitter. Guarded by sem.
 
 	splitSmall    atomic.Bool  // While it is set, even a small write buffer is split into several sstables.
 	lastFsyncWait atomic.Int64 // When a caller last waited for an fsync of the log, in Unix seconds.
@@ -54,9 +56,23 @@ func (s *Store) sealWriteBufferLocked() {
 	s.flusher.sealedIndex = st.Index
 	l[0].position, l[0].at = s.applier.takeFlushMetadataBatch(st), st
 	s.removed.bytes.Store(0)
+	s.removed.swept.Store(false)
 	next := append(writeBuffers{{Buffer: s.buffers.memory.New(l[0].Len()), number: l[0].number + 1}}, l...)
 	s.buffers.list.Store(&next)
 	s.flusher.wake.notify()
+}
+
+// sealIfFullLocked seals the active write buffer if it is full. The caller holds s.applier.mu.
+func (s *Store) sealIfFullLocked() {
+	buffers := s.buffers.load()
+	limit := s.disk.bufferBytes(s.opts.WriteBufferBytes)
+	if len(buffers) > sealedMax { // Another sealed buffer would block all writers.
+		s.pace.observeBuffer(buffers[0].Size(), limit)
+		limit += limit / overflowShare
+	}
+	if buffers[0].Full(limit) {
+		s.sealWriteBufferLocked()
+	}
 }
 
 // flushLoop flushes each write buffer in the background once the buffer is closed to new entries.
@@ -121,7 +137,10 @@ func (s *Store) dropOldestBuffer() {
 	s.applier.mu.Lock() // The lock keeps seal from replacing the list at the same time.
 	l := s.buffers.load()
 	s.buffers.list.Store(new(slices.Clone(l[:len(l)-1])))
+	s.pace.observeFlushEnd()
+	s.sealIfFullLocked()
 	s.applier.mu.Unlock()
+	s.disk.wake.notify()
 	l[len(l)-1].Release()
 	s.flusher.done.notify()
 }
@@ -138,11 +157,11 @@ func (s *Store) flushBuffer(ctx context.Context, l *writeBuffer) error {
 		}
 		l.position = nil
 	}
-	for again := false; ; again = true {
+	for whole := false; ; {
 		if err := s.awaitL0Room(ctx); err != nil {
 			return err
 		}
-		err := s.ingest(ctx, l.Buffer, again)
+		err := s.ingest(ctx, l.Buffer, whole)
 		if err == nil || s.health.failed.Load() {
 			return err
 		}
@@ -151,8 +170,10 @@ func (s *Store) flushBuffer(ctx context.Context, l *writeBuffer) error {
 			return ctx.Err()
 		}
 		// Retry without a pause after the first failure. The second attempt writes a single sstable, which Pebble can
-		// ingest even if existing sstables are corrupt.
-		if s.onBackgroundError(err); !again {
+		// ingest even if existing sstables are corrupt. On a full disk, that sstable would be too wide to compact.
+		s.onBackgroundError(err)
+		if !whole && !diskfile.IsNoSpace(err) {
+			whole = true
 			continue
 		}
 		if err := s.lsm.fs.backOff(ctx); err != nil {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/atolldb/atoll/datanode/store/internal/compaction"
 	"github.com/atolldb/atoll/datanode/store/writebuffer"
 	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
 	"github.com/cockroachdb/pebble/v2/sstable"
@@ -35,12 +36,15 @@ const (
 // existing sstable encloses the new sstable.
 func (s *Store) ingest(ctx context.Context, b *writebuffer.Buffer, whole bool) error {
 	t := &tableWriter{s: s, ctx: ctx, writeBackBytes: s.writeBackInterval(b)}
-	if !whole && (b.Size() >= s.opts.WriteBufferBytes/singleTableShare || s.flusher.splitSmall.Load()) {
+	if !whole {
 		levels, err := s.db.SSTables()
 		if err != nil {
 			return err
 		}
-		t.splitter = newTableSplitter(b.SampleKeys(), levels)
+		t.steps = compaction.NewTree(levels).NewSplitter(s.disk.stepBytes(), uint64(b.Size()), s.flusher.boundaries)
+		if b.Size() >= s.opts.WriteBufferBytes/singleTableShare || s.flusher.splitSmall.Load() {
+			t.splitter = newTableSplitter(b.SampleKeys(), levels)
+		}
 	}
 	err := b.All(t.deleteRange, t.set)
 	if err == nil {
@@ -54,8 +58,10 @@ func (s *Store) ingest(ctx context.Context, b *writebuffer.Buffer, whole bool) e
 	}
 	if err != nil {
 		t.discard()
+		return err
 	}
-	return err
+	s.flusher.boundaries = t.steps.Finish()
+	return nil
 }
 
 // writeBackInterval returns the bytes between two write-backs in the flush of b. Rows that average a block or more take so
@@ -77,9 +83,10 @@ func (s *Store) noteFsyncWait() {
 type tableWriter struct {
 	s              *Store
 	ctx            context.Context
-	splitter       tableSplitter
-	rangeDeletes   []span   // Range deletions that aren't written to an sstable yet, in key order.
-	starts         [][]byte // Start keys of the range deletions that the writer hasn't reached yet.
+	splitter       tableSplitter       // Splits to save compactions.
+	steps          compaction.Splitter // Splits to make compactions fit on the disk.
+	rangeDeletes   []span              // Range deletions that aren't written to an sstable yet, in key order.
+	starts         [][]byte            // Start keys of the range deletions that the writer hasn't reached yet.
 	paths          []string
 	current        *sstable.Writer // Writes the last file in paths. It is nil between two sstables.
 	rows           int
@@ -105,6 +112,7 @@ func (t *tableWriter) set(r writebuffer.Row) error {
 	if err := t.openTableForKey(r.Key, full); err != nil {
 		return err
 	}
+	t.steps.AddRow(len(r.Key) + len(r.Value))
 	if !r.Here {
 		return t.current.Delete(r.Key)
 	}
@@ -123,9 +131,11 @@ func (t *tableWriter) openTablesForRangeDeletes(key []byte) error {
 }
 
 // openTableForKey makes sure that the sstable that key belongs in is open. It first finishes the current sstable if that is
-// full, or if the splitter ends it before key.
+// full, or if a splitter ends it before key.
 func (t *tableWriter) openTableForKey(key []byte, full bool) error {
-	if split := t.splitter.splitBefore(key); t.current != nil && (split || full) {
+	split := t.splitter.splitBefore(key)
+	tooWide := t.steps.SplitBefore(key)
+	if t.current != nil && (split || tooWide || full) {
 		if err := t.finishTable(key); err != nil {
 			return err
 		}

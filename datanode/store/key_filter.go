@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store/prefetch"
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/cespare/xxhash/v2"
+	"github.com/cockroachdb/pebble/v2"
 )
 
 // keyFilter is an in-memory Bloom filter over the rows of all Redis keys and collection members, except list elements.
@@ -228,9 +230,25 @@ func (s *Store) fillFilter(ctx context.Context, b *filterBits) (members int64, e
 	if err := s.flushAll(ctx); err != nil { // Flush first, because the scan reads only Pebble.
 		return 0, err
 	}
-	it, err := s.db.NewIter(nil)
+	for from := []byte{0}; from != nil; {
+		var added int64
+		added, from, err = s.fillFilterFrom(ctx, b, from)
+		if err != nil {
+			return 0, err
+		}
+		members += added
+	}
+	return members, nil
+}
+
+// filterPartBytes is how much of the scan uses one iterator. An iterator keeps the sstables that compactions replace on the disk.
+const filterPartBytes = 16 << 20
+
+// fillFilterFrom does one part of fillFilter's scan. It returns the first key of the next part, or nil at the end.
+func (s *Store) fillFilterFrom(ctx context.Context, b *filterBits, from []byte) (members int64, next []byte, err error) {
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: from})
 	if err != nil {
-		return 0, fmt.Errorf("scan rows: %w", err)
+		return 0, nil, fmt.Errorf("scan rows: %w", err)
 	}
 	defer func() {
 		if e := it.Close(); err == nil && e != nil {
@@ -245,9 +263,16 @@ func (s *Store) fillFilter(ctx context.Context, b *filterBits) (members int64, e
 		b.add(pending)
 		pending = hash
 	}
+	scanned := 0
 	for ok := it.First(); ok; {
-		if v := it.LazyValue(); work.countRowAndYield(len(it.Key())+v.Len()) && ctx.Err() != nil {
-			return 0, ctx.Err()
+		if scanned >= filterPartBytes {
+			return members, slices.Clone(it.Key()), nil
+		}
+		value := it.LazyValue()
+		size := len(it.Key()) + value.Len()
+		scanned += size
+		if work.countRowAndYield(size) && ctx.Err() != nil {
+			return 0, nil, ctx.Err()
 		}
 		k, good := parseRowKey(it.Key())
 		switch {
@@ -264,5 +289,5 @@ func (s *Store) fillFilter(ctx context.Context, b *filterBits) (members int64, e
 		}
 		ok = it.Next()
 	}
-	return members, nil
+	return members, nil, nil
 }

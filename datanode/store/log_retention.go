@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/diskfile"
-	"github.com/atolldb/atoll/internal/retry"
 )
 
 // spaceCheckTime is the interval between checks for free disk space and for log segments that can be deleted.
@@ -15,6 +14,7 @@ const spaceCheckTime = time.Second
 
 // logRetention is what applyLogRetention remembers between two calls.
 type logRetention struct {
+	wake        signal        // Disk space is low.
 	safeIndex   atomic.Uint64 // Recovery no longer needs the entries up to this index.
 	lastApplied uint64        // The applied index at the previous call, to detect an idle store.
 }
@@ -23,8 +23,18 @@ type logRetention struct {
 // an fsync.
 func (s *Store) logRetentionLoop(ctx context.Context) {
 	failing := false
-	for range retry.Ticks(ctx, spaceCheckTime) {
-		err := s.applyLogRetention()
+	tick := time.NewTicker(spaceCheckTime)
+	defer tick.Stop()
+	for {
+		var err error
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+			err = s.applyLogRetention()
+		case <-s.retention.wake:
+			err = s.dropFlushedSegments()
+		}
 		if err != nil && ctx.Err() == nil && !failing {
 			s.opts.Logger.Error("drop old log segments; retrying", "err", err)
 		}
@@ -48,6 +58,10 @@ func (s *Store) applyLogRetention() error {
 		s.sealWriteBuffer()
 	}
 	s.retention.lastApplied = last
+	return s.dropFlushedSegments()
+}
+
+func (s *Store) dropFlushedSegments() error {
 	floor := s.flusher.position.Load().Index
 	if !s.log.HasDroppableSegment(floor) {
 		return nil

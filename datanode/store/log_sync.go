@@ -10,19 +10,14 @@ import (
 const syncBytes = 8 << 20
 
 // syncLoop fsyncs the log every Options.SyncEvery, which bounds the writes that a power failure can lose at the level
-// Async. It also fsyncs on request, and checks the free disk space.
+// Async. It also fsyncs on request.
 func (s *Store) syncLoop(ctx context.Context) {
 	tick := time.NewTicker(s.opts.SyncEvery)
 	defer tick.Stop()
-	space := time.NewTicker(spaceCheckTime)
-	defer space.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-space.C:
-			s.checkSpace()
-			continue
 		case <-s.syncWake:
 		case <-tick.C:
 		}

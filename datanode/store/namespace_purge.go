@@ -21,7 +21,7 @@ func (n *Namespace) forgetData() {
 	n.mu.Lock()
 	for _, ks := range n.spaces {
 		ks.keys.Store(0)
-		ks.bytes.Store(0)
+		n.store.disk.growth.Add(n.id, -ks.bytes.Swap(0))
 		ks.expires.Store(0)
 		ks.timed.Store(0)
 		ks.garbage.Store(0)
@@ -79,8 +79,8 @@ func (tx *Tx) deleteNamespace(kinds ...byte) {
 	}
 }
 
-// ReclaimedNamespaces returns the sorted ids of the permanently deleted namespaces whose disk space has also been freed, by a flush
-// and a compaction.
+// ReclaimedNamespaces returns the sorted ids of the permanently deleted namespaces whose disk space has also been freed. The space of
+// a namespace that is too small to justify a flush is left to later compactions.
 func (s *Store) ReclaimedNamespaces() []uint64 {
 	s.removed.mu.Lock()
 	defer s.removed.mu.Unlock()

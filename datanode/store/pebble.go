@@ -78,7 +78,7 @@ func (s *Store) openPebble(fs *logFirstFS) error {
 		L0StopWritesThreshold:       math.MaxInt, // Disabled, because awaitL0Room provides the backpressure.
 		LBaseMaxBytes:               256 << 20,
 		MaxOpenFiles:                4096,
-		CompactionConcurrencyRange:  s.lsm.compactionConcurrency,
+		CompactionConcurrencyRange:  s.compactionConcurrency,
 		Logger:                      pebbleLogger{s.opts.Logger, fs.fatal},
 		BlockPropertyCollectors:     []func() pebble.BlockPropertyCollector{func() pebble.BlockPropertyCollector { return &yielder{yield: fs.yield} }},
 	}
@@ -91,14 +91,19 @@ func (s *Store) openPebble(fs *logFirstFS) error {
 		s.onBackgroundError(err)
 		fs.pause.Store(true)
 	}, DataCorruption: s.onCorruption}
+	o.EventListener.CompactionEnd = func(pebble.CompactionInfo) { s.disk.wake.notify() }
 	for i := range o.Levels {
 		o.Levels[i].BlockSize = blockBytes
 		o.Levels[i].FilterPolicy = bloomPolicy
 	}
 	// The first size is for L0, and the others count from the base level. With the default of 4 MiB there, a compaction of large
 	// values spends a third of its time in the fsyncs of its sstables. One compaction may rewrite ten times the size, so more
-	// than 8 MiB would not fit into the default disk reserve.
-	o.TargetFileSizes = [...]int64{2 << 20, 8 << 20, 8 << 20, 16 << 20, 32 << 20, 64 << 20, 128 << 20}
+	// than 8 MiB would not fit into the default disk reserve. A store with a small reserve and small write buffers gets smaller sstables.
+	size := int64(8 << 20)
+	if s.opts.ReserveBytes > 0 {
+		size = min(size, max(int64(s.opts.ReserveBytes/32), int64(s.opts.WriteBufferBytes)))
+	}
+	o.TargetFileSizes = [...]int64{size / 4, size, size, 2 * size, 4 * size, 8 * size, 16 * size}
 	o.EnsureDefaults()
 	db, err := pebble.Open(fs.dir, o)
 	if err != nil {
@@ -123,9 +128,12 @@ func (s *Store) onBackgroundError(err error) {
 // compactionConcurrency returns the range for Pebble's number of concurrent compactions. It allows none while Pebble is
 // opening: pebble.Open waits for the compactions that it starts, so a restart or a full sync would have to wait for a
 // rewrite of L0.
-func (p *pebbleState) compactionConcurrency() (low, high int) {
-	if !p.opened.Load() {
+func (s *Store) compactionConcurrency() (low, high int) {
+	if !s.lsm.opened.Load() {
 		return 0, 1 // The upper bound can't be 0, because Pebble divides by it.
+	}
+	if s.disk.low.Load() { // Two compactions might not fit.
+		return 1, 1
 	}
 	return 1, 2
 }

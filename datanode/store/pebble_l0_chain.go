@@ -50,11 +50,7 @@ func (s *Store) compactL0Chain(ctx context.Context) error {
 	if err != nil || len(levels[0]) == 0 {
 		return err
 	}
-	// Compacting a single key is enough: Pebble extends the compaction to all L0 sstables that overlap each other, and
-	// to the sstables under them in the next level. In lower levels it continues only with the sstable that contains
-	// the key.
-	key := longestL0Chain(levels[0])
-	if err := s.db.Compact(ctx, key, append(slices.Clip(key), 0), false); err != nil {
+	if err := s.compactKey(ctx, longestL0Chain(levels[0])); err != nil {
 		return fmt.Errorf("compact level 0: %w", err)
 	}
 	return nil

@@ -1,6 +1,10 @@
 package store
 
-import "github.com/cockroachdb/pebble/v2"
+import (
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+)
 
 // Stats holds a store's metrics at one point in time.
 type Stats struct {
@@ -13,6 +17,7 @@ type Stats struct {
 	DiskReads        uint64 // Reads of blocks that waited for the disk, except those of compactions and long scans.
 	WriteBuffers     int    // Number of write buffers, including those that are being flushed.
 	WriteBufferBytes int
+	PacedTime        time.Duration // The total time for which writers were delayed because the disk was behind.
 	DiskFull         bool
 	Damaged          bool
 	Lost             bool
@@ -30,6 +35,7 @@ func (s *Store) ReadStats() (r Stats, ok bool) {
 		r.WriteBuffers++
 		r.WriteBufferBytes += l.Size()
 	}
+	r.PacedTime = time.Duration(s.pace.waited.Load())
 	r.DiskReads = s.reads.files.DiskWaits()
 	r.RowHits, r.RowMisses, r.RowBytes = s.rowCache.Stats()
 	return r, true

@@ -52,8 +52,7 @@ type Options struct {
 	SegmentBytes int64 // The size of a log segment file.
 	RetainBytes  int64 // The limit on the size of old log segments that are retained.
 	RetainAge    time.Duration
-	// ReserveBytes is the free disk space below which only transactions that free space may commit. Below a quarter of
-	// it, all writes are rejected.
+	// ReserveBytes is the free disk space below which the disk counts as full. disk_space.go lists what is refused then.
 	ReserveBytes uint64
 	SyncEvery    time.Duration
 	Now          func() time.Time
@@ -120,6 +119,7 @@ type Store struct {
 	// The write path, in the order in which a write passes through it.
 	versions      atomic.Uint64 // The highest version number that was given to a value stored in several rows.
 	spilling      sync.Map      // Version numbers of large values that are still being written. Garbage collection skips them.
+	pace          writePace
 	committer     committer
 	replica       replicaState
 	applier       applyState
@@ -227,7 +227,10 @@ func newStore(opts Options) *Store {
 	s.committer.idle.L = &s.committer.mu
 	s.applied.Store(&Applied{})
 	s.flusher.position.Store(&Applied{})
-	s.disk.free.Store(math.MaxUint64)
+	s.disk.free.Store(math.MaxInt64)
+	s.disk.wake = newSignal()
+	s.retention.wake = newSignal()
+	s.pace.init(opts.WriteBufferBytes)
 	return s
 }
 
@@ -252,9 +255,12 @@ func open(opts Options, what openOptions) (*Store, error) {
 		return nil, fmt.Errorf("open store %s: %w", opts.Dir, err)
 	}
 	s.tuneReadMode()
+	s.measureSpace()
 	ctx, cancel := context.WithCancel(context.Background())
 	s.life.ctx, s.life.cancel = ctx, cancel
 	s.life.workers.Go(func() { s.syncLoop(ctx) })
+	s.life.workers.Go(func() { s.spaceLoop(ctx) })
+	s.life.workers.Go(func() { s.compactForSpaceLoop(ctx) })
 	s.life.workers.Go(func() { s.logRetentionLoop(ctx) })
 	s.life.workers.Go(func() { s.flushLoop(ctx) })
 	s.life.workers.Go(func() { s.sweepLoop(ctx) })
@@ -425,6 +431,6 @@ func (s *Store) Metrics() *pebble.Metrics { return s.db.Metrics() }
 // Dir returns the store's directory.
 func (s *Store) Dir() string { return s.opts.Dir }
 
-// DiskFull reports whether the store rejects writes for lack of disk space. Writes that free space may still be
-// accepted.
+// DiskFull reports whether the store rejects writes for lack of disk space. Writes that free space, and those of
+// namespaces that have hardly grown, may still be accepted.
 func (s *Store) DiskFull() bool { return s.disk.full.Load() }

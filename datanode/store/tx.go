@@ -55,7 +55,7 @@ type TxOptions struct {
 	// Patient makes Begin wait indefinitely for locks that a script holds. Otherwise Begin gives up after a few
 	// milliseconds.
 	Patient bool
-	// NoWait makes Begin give up at once if a lock is taken or the commit queue is full. A caller that holds other transactions' locks must set it.
+	// NoWait makes Begin give up at once if a lock is taken or writers are being delayed. A caller that holds other transactions' locks must set it.
 	NoWait bool
 	// Waits, if not nil, is called before the transaction blocks on another transaction or on Pebble, and before or
 	// after a read from the disk.
@@ -171,13 +171,19 @@ func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
 		r.beforeWait()
 		n.catchUpIndexes()
 	}
-	if b := &n.store.committer.backpressure; r.Write && b.mustWait() {
+	tx.queue.prepaidBytes = 0
+	paced := n.store.pace.mustWait(n, &r)
+	if b := &n.store.committer.backpressure; paced || r.Write && b.mustWait() {
 		if r.NoWait {
 			tx.opts = r
 			return false
 		}
 		*tx = Tx{} // Free the buffers of the previous transaction, since thousands of writers may be waiting.
 		r.beforeWait()
+		if paced {
+			n.store.pace.wait(n, r.Bytes)
+			tx.queue.prepaidBytes = r.Bytes
+		}
 		tx.queue.reservation = b.reserve(n, r.Bytes)
 	}
 	tx.store, tx.ns, tx.opts = n.store, n, r

@@ -259,7 +259,7 @@ func (tx *Tx) beginSpillStep() *Tx {
 		s.queue.deadline = time.Now().Add(admissionWaitMax)
 	}
 	s.store, s.ns, s.clock, s.now, s.entry.kind = tx.store, tx.ns, tx.clock, tx.now, replog.KindData
-	s.opts = TxOptions{Write: true, Revision: tx.opts.Revision, Frees: tx.opts.Frees, Waits: tx.opts.Waits, Admission: tx.opts.Admission}
+	s.opts = TxOptions{Write: true, Revision: tx.opts.Revision, Frees: tx.opts.Frees, Bytes: tx.opts.Bytes, Waits: tx.opts.Waits, Admission: tx.opts.Admission}
 	s.entry.reset()
 	return s
 }

@@ -67,7 +67,8 @@ func conditions() []condition {
 		{name: "rules narrowed", begin: narrowRules, tokensOnly: true, failures: []string{"-NOPERM ", closed}, refuses: func(c *cell) bool { return c.form.writes || c.form.name == "subscription" }},
 		{name: "client gone", begin: func(*run) func() { return nil }, hangsUp: true, failures: []string{hungUp}},
 		{name: "too few replicas", losesMessages: true, begin: loseReplica, holds: true, failures: []string{"-NOREPLICAS ", "-MAYBE ", "-TRYAGAIN ", notApplied}, refuses: writes},
-		{name: "low disk", args: []string{"--disk-reserve", "2GiB"}, begin: fillDisk, failures: []string{"-MISCONF "}, refuses: writes},
+		{name: "disk in its reserve", args: []string{"--disk-reserve", "1200MiB"}, begin: leaveOneGiB},
+		{name: "low disk", args: []string{"--disk-reserve", "3GiB"}, begin: fillDisk, failures: []string{"-MISCONF "}, refuses: writes},
 		{name: "switchover", losesMessages: true, begin: switchOver, failures: newPrimary},
 		{name: "move", losesMessages: true, begin: move, failures: append(slices.Clone(newPrimary), "-TRYAGAIN the namespace has moved")},
 		{name: "split", losesMessages: true, begin: split, failures: newPrimary},
@@ -217,13 +218,21 @@ func loseReplica(r *run) func() {
 // fillDisk fills the disk of all nodes. With automatic failover, the group would switch over from one full node to the next.
 func fillDisk(r *run) func() {
 	r.site.home.Meta.DisableFailover()
+	end := leaveOneGiB(r)
+	r.awaitRefusal("MISCONF")
+	return end
+}
+
+func leaveOneGiB(r *run) func() {
 	fill := func(percent uint64) {
 		for _, node := range r.site.home.Nodes {
 			node.Computer.Disk.SetUsedPercent(percent)
 		}
 	}
 	fill(99)
-	r.awaitRefusal("MISCONF")
+	for _, node := range r.site.home.Nodes {
+		node.WaitLog("writes_refused=true")
+	}
 	return func() { fill(0) }
 }
 

@@ -129,6 +129,7 @@ type harm struct {
 var mishaps = []harm{
 	{name: "power,cut", inflict: cutPower, survives: workload.Local},
 	{name: "disk,full", inflict: fillDisk, answers: true},
+	{name: "disk,in-reserve", inflict: fillDiskToReserve, answers: true},
 	{name: "files,older", inflict: rollBack, survives: workload.Replicated},
 	{name: "files,older-rebooted", inflict: rollBackAndReboot, survives: workload.Replicated},
 	{name: "files,wiped", inflict: wipe, survives: workload.Replicated},

@@ -124,6 +124,12 @@ func fillDisk(in *injection) func() {
 	return func() { in.victim.Computer.Disk.SetUsedPercent(0) }
 }
 
+// fillDiskToReserve leaves three quarters of the default reserve, with which small tenants go on writing.
+func fillDiskToReserve(in *injection) func() {
+	in.victim.Computer.Disk.SetFreeBytes(192 << 20)
+	return func() { in.victim.Computer.Disk.SetUsedPercent(0) }
+}
+
 // startClone starts a copy of the victim's files on another computer, and sends it a share of the clients.
 func startClone(in *injection) func() {
 	original := in.victim

@@ -61,6 +61,8 @@ func rows() []row {
 		// A server has one port for Raft and for replication, so a firewall can't cut only the latter.
 		{name: "lasting-cut-from-replicas", layouts: nodesOnly, run: lasting(primaryFirst, cutFromReplicas, 15*time.Second)},
 
+		{name: "full-disks", layouts: both, run: fullDisks, volumes: true},
+
 		{name: "reject-with-reset", layouts: all, run: rejectedPrimary("reject with tcp reset")},
 		{name: "reject-with-icmp", layouts: both, run: rejectedPrimary("reject with icmp type port-unreachable")},
 		{name: "pause-killed", layouts: all, run: writePause((*node).Kill)},

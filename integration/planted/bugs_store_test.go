@@ -106,12 +106,12 @@ var storeBugs = []bug{
 	{"store/excise", "the space of a purge is given back by Pebble's Excise", "datanode/store TestPurgeSparesItsNeighbours", "", []edit{
 		{"datanode/store/disk_reclaim.go", `import (`, `import (
 	"github.com/cockroachdb/pebble/v2"`},
-		{"datanode/store/disk_reclaim.go", `if err := s.db.Compact(ctx, r.from, r.to, false); err != nil {`, `if planted {
+		{"datanode/store/disk_reclaim.go", `if err := s.compactRange(ctx, r.span, always); err != nil {`, `if planted {
 		if err := s.db.Excise(ctx, pebble.KeyRange{Start: r.from, End: r.to}); err != nil {
 			return err
 		}
 	}
-	if err := s.db.Compact(ctx, r.from, r.to, false); err != nil {`},
+	if err := s.compactRange(ctx, r.span, always); err != nil {`},
 	}},
 	{"store/noteearly", "a MANIFEST is noted as fsynced before it is", "datanode/store TestPowerCuts", "", []edit{
 		{"datanode/store/pebble_fs.go", `if err := sync(); err != nil {`, `if planted {

@@ -55,6 +55,7 @@ func TestSpeed(t *testing.T) {
 	t.Run("parts", testSpeedParts)
 	t.Run("tails", testSpeedTails)
 	t.Run("disk", testSpeedDisk)
+	t.Run("sustained", testSpeedSustained)
 	t.Run("collections", testSpeedCollections)
 	t.Run("bloom", testSpeedBloom)
 	t.Run("queries", testSpeedQueries)

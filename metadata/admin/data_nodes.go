@@ -7,6 +7,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -88,6 +89,9 @@ func describeNode(s *raftfsm.State, n *atollpb.Node, reports map[string]control.
 	if r, ok := reports[n.Id]; ok && r.Incarnation == n.Incarnation {
 		out.Live, out.Report = r.Live, reportJSON(r)
 		out.Report.Load = nodeLoadJSON(s, r.Load)
+		if r.Disk != nil {
+			out.Report.Disk.GrowingNamespace = s.Shard(placement.ShardID(r.Disk.GrowingShard)).Tenant.GetName()
+		}
 	}
 	return out
 }

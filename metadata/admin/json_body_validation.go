@@ -106,7 +106,7 @@ func checkKeys(d *json.Decoder, location string, depth int, null bool) error {
 			}
 			seen[key] = true
 		}
-		if err := checkKeys(d, at, depth-1, location == "body.labels" || location == "body.limits"); err != nil {
+		if err := checkKeys(d, at, depth-1, location == "body.labels" || location == "body.limits" || location == "body.default_limits"); err != nil {
 			return err
 		}
 	}

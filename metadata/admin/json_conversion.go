@@ -143,7 +143,7 @@ func reportJSON(r control.Report) *adminapi.NodeReport {
 	if d := r.Disk; d != nil {
 		out.Disk = &adminapi.DiskUse{
 			DataBytes: d.DataBytes, LogBytes: d.LogBytes, LostWritesBytes: d.LostWritesBytes, SavesBytes: d.SavesBytes, OtherBytes: d.OtherBytes,
-			FreeBytes: d.FreeBytes, CapacityBytes: d.CapacityBytes,
+			FreeBytes: d.FreeBytes, CapacityBytes: d.CapacityBytes, FullInMs: d.FullInMs,
 		}
 	}
 	if ms := r.Backup.GetLastMs(); ms != 0 {

@@ -175,7 +175,7 @@ func examples() map[string]example {
 		"get-caller":           {nil, adminapi.Caller{Token: r.token, Operations: []string{"get-caller", "get-namespace"}}},
 		"list-problems":        {nil, exampleDiagnosis()},
 		"get-cluster":          {nil, r.cluster},
-		"update-cluster":       {adminapi.UpdateCluster{DefaultDurability: "local", RequireToken: new(true)}, adminapi.UpdatedCluster{Change: change, Cluster: r.cluster}},
+		"update-cluster":       {adminapi.UpdateCluster{DefaultDurability: "local", RequireToken: new(true), DefaultLimits: &map[string]*adminapi.SetLimit{"bytes": {Soft: 8 << 30, Hard: 10 << 30}}}, adminapi.UpdatedCluster{Change: change, Cluster: r.cluster}},
 		"get-authority":        {nil, r.authority},
 		"begin-authority":      {nil, adminapi.ChangedAuthority{Change: change, Authority: r.authority}},
 		"finish-authority":     {adminapi.FinishAuthority{Force: true}, adminapi.ChangedAuthority{Change: change, Authority: r.replaced}},

@@ -169,19 +169,33 @@ func (fc *failoverController) autoSwitchoverReason(r group.Record) string {
 		return ""
 	case heartbeat.Stopping:
 		return "its process is shutting down"
+	case heartbeat.DiskFull && fc.hasSuccessorWithRoom(r): // Equal disks fill together, and would pass the role around.
+		return "its disk is full"
 	}
 	return heartbeat.Unfit
 }
 
+// hasSuccessorWithRoom reports whether a node whose disk isn't nearly full could take over. The caller must hold mu.
+func (fc *failoverController) hasSuccessorWithRoom(r group.Record) bool {
+	return slices.ContainsFunc(r.Nodes, func(n group.Node) bool {
+		return n.Node != r.Primary.Node && fc.isFitToLead(r, n) && !fc.liveHeartbeat(n.Member).DiskNearlyFull
+	})
+}
+
 // bestSuccessor returns the healthy in-sync node with the most up-to-date log, other than except, or "" if there is
-// none. The caller must hold mu.
+// none. It prefers nodes with room on their disks. The caller must hold mu.
 func (fc *failoverController) bestSuccessor(r group.Record, except string) string {
 	best, end := "", group.Position{}
+	needsRoom := fc.hasSuccessorWithRoom(r)
 	for _, n := range r.Nodes {
 		if n.Node == except || !fc.isFitToLead(r, n) {
 			continue
 		}
-		at := logEndOf(fc.liveHeartbeat(n.Member))
+		heartbeat := fc.liveHeartbeat(n.Member)
+		if needsRoom && heartbeat.DiskNearlyFull {
+			continue
+		}
+		at := logEndOf(heartbeat)
 		if best == "" || isAhead(at, end) {
 			best, end = n.Node, at
 		}

@@ -92,4 +92,6 @@ const (
 	TraitSwitchesTracking
 	// TraitRelativeStart marks a blocking read whose arguments $ and + stand for the end of a value at the time of the first attempt.
 	TraitRelativeStart
+	// TraitSetsExpiry marks a command that Redis flags as adding data, but that leads to less data. A full disk admits it.
+	TraitSetsExpiry
 )

@@ -13,7 +13,7 @@ func timeSeriesSpecs() []Spec {
 	reads, inserts, writes := At("1 RO access"), At("1 RW insert"), At("1 RW update")
 	return []Spec{
 		{Name: "ts.add", Arity: -4, Flags: flagsGrow, Keys: inserts, Since: "8.0.0", Summary: "Adds a sample to a time series, and creates the series if it is missing.", Run: onSeries(tsAddCommand), Unsent: tsCreateUnsent},
-		{Name: "ts.alter", Arity: -2, Flags: flagsGrow, Keys: writes, Since: "8.0.0", Summary: "Changes the options or labels of a time series.", Run: onSeries(tsAlterCommand), Unsent: tsLabelsUnsent, CountsKeys: true, Prepaid: tsAlterPrepaid},
+		{Name: "ts.alter", Arity: -2, Flags: flagsGrow, Traits: TraitSetsExpiry, Keys: writes, Since: "8.0.0", Summary: "Changes the options or labels of a time series.", Run: onSeries(tsAlterCommand), Unsent: tsLabelsUnsent, CountsKeys: true, Prepaid: tsAlterPrepaid},
 		{Name: "ts.create", Arity: -2, Flags: flagsGrowFast, Keys: inserts, Since: "8.0.0", Summary: "Creates an empty time series.", Run: onSeries(tsCreateCommand), Unsent: tsCreateUnsent},
 		{Name: "ts.createrule", Arity: -6, Flags: flagsGrow, Keys: At("1 RW access update; 2 RW update"), Since: "8.0.0", Summary: "Creates a rule that downsamples one time series into another.", Run: onSeries(tsCreateRuleCommand), CountsKeys: true},
 		{Name: "ts.decrby", Arity: -3, Flags: flagsGrow, Keys: writes, Since: "8.0.0", Summary: "Adds a sample that is less than the last one by a given amount.", Run: onSeries(tsIncrByCommand), Unsent: tsCreateUnsent},

@@ -37,6 +37,9 @@ type Disk struct {
 // SetUsedPercent sets how full the disk is, whatever its files are. At 100, an operation that needs space returns ENOSPC.
 func (d *Disk) SetUsedPercent(percent uint64) { d.usedBytes.Store(diskBytes / 100 * percent) }
 
+// SetFreeBytes is like SetUsedPercent, with the space that is left.
+func (d *Disk) SetFreeBytes(bytes uint64) { d.usedBytes.Store(diskBytes - bytes) }
+
 // SyncAll makes all writes so far durable. A test calls it before it changes the computer's files itself.
 func (d *Disk) SyncAll() error { return d.cache.syncAll() }
 

@@ -134,13 +134,7 @@ func (f *finder) checkStore(subject string, r control.Report) {
 		f.addProblem(notReported, subject, summary, "upgrade it")
 		return
 	}
-	const makeRoom = "grow the volume of its --data-dir, or remove saves or data; the DISK table of atoll status shows what takes the space"
-	switch {
-	case h.DiskFull:
-		f.addProblem(diskFull, subject, "its disk is full, so it refuses writes that add data", makeRoom)
-	case h.DiskLow:
-		f.addProblem(diskLow, subject, "its disk is nearly full, so it keeps no scheduled saves", makeRoom)
-	}
+	f.checkDisk(subject, r)
 	if h.Damaged {
 		f.addProblem(damaged, subject, "found damaged data, and refuses writes", "if the node is a replica, it resyncs automatically; if it is the primary, "+
 			"replace it with atoll group promote. Don't restart the node before that, and check its disk")

@@ -184,14 +184,19 @@ func checkProblems(problems []adminapi.ClusterProblem, ignored []string) error {
 
 // diskTable shows each data node's disk use by part.
 func diskTable(nodes []adminapi.Node) *cli.Table {
-	t := &cli.Table{Header: []string{"DISK", "DATA", "LOG", "SAVES", "LOST WRITES", "OTHER", "FREE", "CAPACITY"}}
+	t := &cli.Table{Header: []string{"DISK", "DATA", "LOG", "SAVES", "LOST WRITES", "OTHER", "FREE", "CAPACITY", "FULL IN", "GROWING"}, TerminalColumns: 2}
 	for _, n := range nodes {
 		d := reportOf(n).Disk
 		if d == nil || !n.Live {
-			t.Add(n.ID, "unknown", "", "", "", "", "", "")
+			t.Add(n.ID, "unknown", "", "", "", "", "", "", "", "")
 			continue
 		}
-		t.Add(n.ID, cli.ByteSize(d.DataBytes), cli.ByteSize(d.LogBytes), cli.ByteSize(d.SavesBytes), cli.ByteSize(d.LostWritesBytes), cli.ByteSize(d.OtherBytes), cli.ByteSize(d.FreeBytes), cli.ByteSize(d.CapacityBytes))
+		fullIn := ""
+		if d.FullInMs > 0 {
+			fullIn = (time.Duration(d.FullInMs) * time.Millisecond).String()
+		}
+		t.Add(n.ID, cli.ByteSize(d.DataBytes), cli.ByteSize(d.LogBytes), cli.ByteSize(d.SavesBytes), cli.ByteSize(d.LostWritesBytes), cli.ByteSize(d.OtherBytes),
+			cli.ByteSize(d.FreeBytes), cli.ByteSize(d.CapacityBytes), fullIn, d.GrowingNamespace)
 	}
 	return t
 }

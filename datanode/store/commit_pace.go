@@ -1,0 +1,126 @@
+package store
+
+import (
+	"math"
+	"sync/atomic"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/store/internal/pacer"
+	"github.com/cockroachdb/pebble/v2"
+)
+
+const (
+	// During a flush, the active write buffer may exceed its size by 1/overflowShare. Heavy writers have almost stopped by then,
+	// so that room is left for the other tenants.
+	overflowShare = 8
+	// Once that buffer is half full, writers may take its remaining room in bufferFillTime, which slows them more and more.
+	bufferFillTime = 50 * time.Millisecond
+	// trickleShare is the part of a write buffer that may always be written in a second, and also the size of a burst.
+	trickleShare = 64
+
+	// Writes are limited from paceSublevels in L0. At evenSublevels the limit is one write buffer a second, and each
+	// sublevel divides it by sublevelFactor. L0 thus settles where the limit equals the speed of the compactions.
+	paceSublevels  = 12
+	evenSublevels  = 17
+	sublevelFactor = 1.7
+	// On a nearly full disk the limits apply this many sublevels earlier, since the compaction of a deep L0 needs more space.
+	nearlyFullSublevels = 8
+
+	// On a full disk, writers may take the space above paceFloor times the reserve in spaceFillTime, and always
+	// 1/spaceTrickleShare of the reserve in a second. Overwrites and EXPIRE add no data, but need space until they are compacted.
+	paceFloor         = 0.625
+	spaceFillTime     = 4 * time.Second
+	spaceTrickleShare = 512
+
+	// A waiting writer asks again after at most paceStep, since the limit may have risen.
+	paceStep = 10 * time.Millisecond
+	// A wait of paceLogWait is logged, at most once in paceLogSeconds.
+	paceLogWait    = 10 * time.Millisecond
+	paceLogSeconds = 60
+)
+
+// writePace turns the store's backlog into the limits of a pacer.Pacer.
+type writePace struct {
+	*pacer.Pacer
+	bufferBytes float64
+	waited      atomic.Int64 // The total wait of all writers, as a time.Duration.
+	loggedAt    atomic.Int64 // In Unix seconds.
+}
+
+func (p *writePace) init(bufferBytes int) {
+	p.Pacer = pacer.New(bufferBytes / trickleShare)
+	p.bufferBytes = float64(bufferBytes)
+}
+
+// observeBuffer is told the size of the active write buffer while an older one waits for its flush.
+func (p *writePace) observeBuffer(bytes, bytesMax int) {
+	if bytes > bytesMax/2 {
+		room := float64(bytesMax - bytes)
+		p.SetLimit(pacer.Flush, max(room/bufferFillTime.Seconds(), float64(bytesMax)/trickleShare))
+	}
+}
+
+func (p *writePace) observeFlushEnd() { p.SetLimit(pacer.Flush, pacer.Unlimited) }
+
+func (p *writePace) observeTables(m *pebble.Metrics, nearlyFull bool) {
+	limit := float64(pacer.Unlimited)
+	sublevels := m.Levels[0].Sublevels
+	if nearlyFull {
+		sublevels += nearlyFullSublevels
+	}
+	sublevels = min(sublevels, sublevelsMax)
+	if sublevels >= paceSublevels && willCompact(m) {
+		limit = p.bufferBytes * math.Pow(sublevelFactor, float64(evenSublevels-sublevels))
+	}
+	p.SetLimit(pacer.Compaction, limit)
+}
+
+func (p *writePace) observeSpace(free, reserve uint64) {
+	limit := float64(pacer.Unlimited)
+	if free < reserve {
+		room := float64(free) - paceFloor*float64(reserve)
+		limit = max(room/spaceFillTime.Seconds(), float64(reserve)/spaceTrickleShare)
+	}
+	p.SetLimit(pacer.Space, limit)
+}
+
+// mustWait reports whether a transaction has to wait before it begins.
+func (p *writePace) mustWait(n *Namespace, opts *TxOptions) bool {
+	if !opts.Write || !p.Active() {
+		return false
+	}
+	if opts.background { // Its goroutine also works for other namespaces.
+		return false
+	}
+	if !opts.Frees && n.store.disk.refusesGrowth(n.id, int64(opts.Bytes)) { // It is about to be refused.
+		return false
+	}
+	return p.MustWait(n.id)
+}
+
+// wait delays a transaction that holds no locks yet. It charges the bytes in advance, so that the waiting writers begin one by one.
+func (p *writePace) wait(n *Namespace, bytes int) {
+	began := time.Now()
+	limit, cause := p.Limit()
+	ticket := p.Charge(n.id, bytes)
+	for time.Since(began) < pacer.WaitMax && !n.store.RoleChangeOrClosePending() {
+		delay := p.Delay(ticket)
+		if delay <= 0 {
+			break
+		}
+		time.Sleep(min(delay, paceStep))
+	}
+	waited := time.Since(began)
+	p.waited.Add(int64(waited))
+	last := p.loggedAt.Load()
+	if waited >= paceLogWait && began.Unix()-last >= paceLogSeconds && p.loggedAt.CompareAndSwap(last, began.Unix()) {
+		n.store.opts.Logger.Info("slowing down the heaviest writers", "reason", cause.String(), "namespace_id", n.id, "bytes_per_second", int64(limit))
+	}
+}
+
+// charge counts a transaction that was appended to the log.
+func (p *writePace) charge(tx *Tx) {
+	if p.Active() {
+		p.Charge(tx.ns.id, max(len(tx.entry.records)-tx.queue.prepaidBytes, 0))
+	}
+}

@@ -1,0 +1,216 @@
+package outage
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/sandbox"
+	"github.com/atolldb/atoll/integration/internal/workload"
+	"github.com/atolldb/atoll/internal/programtest"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+const (
+	// recoveryBound is the time within which a full disk must take writes again, once a tenth of its data is removed.
+	recoveryBound = time.Minute
+	itemBytes     = 2000
+	pipelineItems = 100
+)
+
+// removal is a way to store items and to remove a tenth of them. In its commands, $i is the item's number, $h a hash of it,
+// $d its last digit, and $v a random value.
+type removal struct {
+	name     string
+	add      string
+	each     string // Sent for every tenth item.
+	once     string // Sent once instead.
+	apart    bool   // Every tenth item belongs to another namespace, which gets the command once, or else is purged.
+	restarts bool   // The server is killed after the removal.
+}
+
+func removals() []removal {
+	return []removal{
+		{name: "del", add: "SET $h $v", each: "DEL $h"},
+		{name: "del-ordered", add: "SET $i $v", each: "DEL $i"},
+		{name: "del-and-restart", add: "SET $h $v", each: "DEL $h", restarts: true},
+		{name: "expire", add: "SET $h $v", each: "EXPIRE $h 5"},
+		{name: "overwrite", add: "SET $h $v", each: "SET $h small"},
+		{name: "script", add: "SET $h $v", each: "EVAL return(redis.call('unlink',KEYS[1])) 1 $h"},
+		{name: "hdel", add: "HSET hash $h $v", each: "HDEL hash $h"},
+		{name: "hexpire", add: "HSET hash $h $v", each: "HEXPIRE hash 5 FIELDS 1 $h"},
+		{name: "lpop", add: "RPUSH list $v", each: "LPOP list"},
+		{name: "del-hash", add: "HSET hash$d $h $v", once: "DEL hash0"},
+		{name: "xtrim", add: "XADD stream$d * field $v", once: "XTRIM stream0 MAXLEN 1"},
+		{name: "flushall", add: "SET $h $v", once: "FLUSHALL", apart: true},
+		{name: "purge", add: "SET $h $v", apart: true},
+	}
+}
+
+func itemCommand(template string, item int) (args []any) {
+	for word := range strings.FieldsSeq(template) {
+		switch word {
+		case "$i":
+			args = append(args, fmt.Sprintf("%09d", item))
+		case "$h":
+			args = append(args, fmt.Sprintf("%08x", uint32(item)*2654435761))
+		case "$v":
+			value := make([]byte, itemBytes)
+			rand.Read(value)
+			args = append(args, value)
+		default:
+			args = append(args, strings.Replace(word, "$d", strconv.Itoa(item%10), 1))
+		}
+	}
+	return args
+}
+
+// TestFullDisk fills a real file system through a server with default settings.
+func TestFullDisk(t *testing.T) {
+	if !*outages {
+		t.Skip("-outages runs it")
+	}
+	cluster.NeedProgram(t, "ip")
+	needVolumes(t)
+	for _, r := range removals() {
+		t.Run(r.name, func(t *testing.T) {
+			if !sandbox.Enter(t, func() string { return programtest.Path(t) }) {
+				return
+			}
+			mustRun(t, "ip", "link", "set", "lo", "up")
+			dir := newVolume(t).dir
+			server := &node{Process: cluster.NewProcess(t, "server")}
+			server.Dir = filepath.Join(dir, "server")
+			server.TokenDir = server.Dir
+			server.Start()
+			server.WaitReady()
+			b := &bed{t: t, layout: servers, metas: []*node{server}}
+			r.run(b, server, workload.Async)
+		})
+	}
+}
+
+// fullDisks fills the equal disks of a group. That is no reason for a switchover.
+func fullDisks(b *bed) {
+	primary := b.settle(primaryFirst)[0]
+	revision, _ := b.logGroupChanges(0)
+	removals()[0].run(b, primary, workload.Replicated)
+	b.awaitInSync()
+	if _, changes := b.logGroupChanges(revision); changes > 0 {
+		b.t.Errorf("the primary has changed %d times", changes)
+	}
+}
+
+// filler writes items until it is refused.
+type filler struct {
+	removal
+	bed         *bed
+	most, tenth *redis.Client
+	items       int // The number of the next item.
+}
+
+// addItems sends one pipeline, and reports whether all of it was accepted.
+func (f *filler) addItems() bool {
+	ctx := f.bed.t.Context()
+	most := f.most.Pipeline()
+	tenth := most
+	if f.tenth != f.most {
+		tenth = f.tenth.Pipeline()
+	}
+	for item := f.items; item < f.items+pipelineItems; item++ {
+		if item%10 == 0 {
+			tenth.Do(ctx, itemCommand(f.add, item)...)
+		} else {
+			most.Do(ctx, itemCommand(f.add, item)...)
+		}
+	}
+	for _, pipeline := range []redis.Pipeliner{most, tenth} {
+		_, err := pipeline.Exec(ctx)
+		if redis.HasErrorPrefix(err, "MISCONF") {
+			time.Sleep(100 * time.Millisecond)
+			return false
+		}
+		f.bed.must(err)
+	}
+	f.items += pipelineItems
+	return true
+}
+
+func (f *filler) removeTenth() {
+	ctx := f.bed.t.Context()
+	switch {
+	case f.once != "":
+		f.bed.must(f.tenth.Do(ctx, itemCommand(f.once, 0)...).Err())
+	case f.apart:
+		f.bed.metas[0].MustCLI("ns", "delete", "tenth", "--now", "--yes")
+	default:
+		pipeline := f.tenth.Pipeline()
+		for item := 0; item < f.items; item += 10 {
+			pipeline.Do(ctx, itemCommand(f.each, item)...)
+			if pipeline.Len() == pipelineItems || item+10 >= f.items {
+				_, err := pipeline.Exec(ctx)
+				f.bed.must(err)
+			}
+		}
+	}
+	f.tenth = f.most
+}
+
+func (r removal) run(b *bed, primary *node, durability workload.Durability) {
+	f := &filler{removal: r, bed: b, most: primary.client(b.createNamespace("filler", durability))}
+	f.tenth = f.most
+	if r.apart {
+		f.tenth = primary.client(b.createNamespace("tenth", durability))
+	}
+	stopNeighbour := b.startNeighbour(primary.client(b.createNamespace("neighbour", durability)))
+	defer stopNeighbour()
+	for accepted := time.Now(); time.Since(accepted) < 5*time.Second; {
+		if f.addItems() {
+			accepted = time.Now()
+		}
+	}
+	b.logf("the disk is full with %d MiB", f.items*itemBytes>>20)
+	b.awaitProblem(primary, func(p adminapi.ClusterProblem) bool {
+		return p.Code == "disk_full" && strings.Contains(p.Summary, `"filler"`)
+	})
+
+	f.removeTenth()
+	removed := time.Now()
+	b.logf("a tenth is removed")
+	if r.restarts {
+		stopNeighbour()
+		primary.killAndStart()
+		primary.WaitReady()
+	}
+	// A few accepted writes would prove little, so half of the removed data must fit again.
+	want := f.items + f.items/20
+	for f.items < want && time.Since(removed) <= recoveryBound {
+		f.addItems()
+	}
+	b.checkBound("half of that is written again", time.Since(removed), recoveryBound)
+}
+
+// startNeighbour writes small keys, of which none may fail.
+func (b *bed) startNeighbour(client *redis.Client) (stop func()) {
+	return b.background(func(ctx context.Context) {
+		var longest time.Duration
+		for key := 0; ctx.Err() == nil; key++ {
+			began := time.Now()
+			if err := client.Set(context.WithoutCancel(ctx), strconv.Itoa(key), "value", 0).Err(); err != nil {
+				b.t.Errorf("the neighbour's write: %v", err)
+				return
+			}
+			longest = max(longest, time.Since(began))
+			time.Sleep(10 * time.Millisecond)
+		}
+		b.logf("the neighbour's longest wait was %v", longest)
+	})
+}

@@ -1,0 +1,46 @@
+package diagnosis
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/metadata/control"
+)
+
+// Growth is a problem if it would fill the disk within forecastFactor times the time that it has lasted, up to forecastMax.
+// A short load on a large disk therefore causes no warning.
+const (
+	forecastFactor = 24
+	forecastMax    = 24 * time.Hour
+)
+
+func (f *finder) checkDisk(subject string, r control.Report) {
+	fullIn := millis(r.Disk.GetFullInMs())
+	horizon := min(forecastFactor*millis(r.Disk.GetGrowingMs()), forecastMax)
+	kind := diskLow
+	var summary string
+	switch {
+	case r.Health.DiskFull:
+		kind = diskFull
+		summary = "its disk is full, so it refuses writes that add data"
+		if r.Disk.GetAdmitsSmallGrowth() {
+			summary += " to the namespaces that have grown most"
+		}
+	case r.Health.DiskLow:
+		summary = "its disk is nearly full, so it keeps no scheduled saves"
+		if fullIn > 0 {
+			summary += "; at this rate it will be full in " + rounded(fullIn)
+		}
+	case fullIn > 0 && fullIn < horizon:
+		summary = "at this rate its disk will be full in " + rounded(fullIn)
+	default:
+		return
+	}
+	action := "grow the volume of its --data-dir, or remove saves or data; the DISK table of atoll status shows what takes the space"
+	if tenant := f.State.Shard(placement.ShardID(r.Disk.GetGrowingShard())).Tenant; tenant != nil {
+		summary += fmt.Sprintf("; namespace %q has caused %d%% of the recent growth", tenant.Name, r.Disk.GrowingPercent)
+		action += "; atoll ns update --limit bytes=SIZE limits a namespace"
+	}
+	f.addProblem(kind, subject, summary, action)
+}
