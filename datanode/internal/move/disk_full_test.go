@@ -12,7 +12,7 @@ import (
 
 // fillDisk returns once the node's store has noticed that its disk is full.
 func (n *testNode) fillDisk() {
-	n.disk.FreeBytes.Store(testReserve - 1)
+	n.disk.FreeBytes.Store(testReserve / 3) // With more than half of it, small namespaces could still write.
 	n.cluster.await("a full disk", n.store.DiskFull)
 }
 

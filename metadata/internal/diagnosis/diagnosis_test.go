@@ -180,6 +180,8 @@ func findCases() []findCase {
 		{"failover off", func(c *cluster) { c.apply(&raftfsm.ConfigureGroup{GroupID: 1, Failover: raftfsm.Off}) }, "failover_off"},
 		{"a forgotten drain", func(c *cluster) { c.apply(&raftfsm.ConfigureMember{NodeID: "n2", Draining: raftfsm.On}) }, "node_draining"},
 		{"a full disk", func(c *cluster) { c.n1.Health.DiskFull, c.n1.Health.DiskLow, c.n2.Health.DiskLow = true, true, true }, "disk_full disk_low"},
+		{"steady growth", func(c *cluster) { c.n1.Disk = &atollpb.DiskUse{GrowingMs: 600_000, FullInMs: 3_600_000} }, "disk_low"},
+		{"a short load", func(c *cluster) { c.n1.Disk = &atollpb.DiskUse{GrowingMs: 10_000, FullInMs: 3_600_000} }, ""},
 		{"damage", func(c *cluster) {
 			c.n1.Health.Damaged, c.n2.Health.DirectoryLost, c.n2.Health.Differs = true, true, "rows differ"
 		}, "data_damaged directory_lost copies_differ"},

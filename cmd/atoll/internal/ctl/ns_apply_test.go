@@ -57,7 +57,7 @@ func TestApply(t *testing.T) {
 - delete gone
 `
 	stdout, stderr, code := a.cli(declaredNamespaces, "ns", "apply", "-f", "-", "--prune", "--dry-run")
-	if code != 0 || stdout != shown || len(a.bodies) != 2 {
+	if code != 0 || stdout != shown || len(a.bodies) != 3 {
 		t.Errorf("dry run: exit code %d, stdout %q, stderr %q, sent %q", code, stdout, stderr, a.bodies)
 	}
 	if _, stderr, code = a.cli(declaredNamespaces, "ns", "apply", "-f", "-"); code != 1 || !strings.Contains(stderr, "--yes") {
@@ -73,6 +73,7 @@ func TestApply(t *testing.T) {
 	}
 	slices.SortStableFunc(a.bodies, func(a, b string) int { return strings.Compare(named(a), named(b)) })
 	want := []string{
+		`GET /v1/cluster `,
 		`GET /v1/deleted-namespaces `,
 		`GET /v1/namespaces `,
 		`PATCH /v1/namespaces/acme {"durability":"local","labels":{"env":"prod","team":null},"limits":{"bytes":{"soft":8589934592,"hard":10737418240},"value_bytes":null}}`,
@@ -213,7 +214,7 @@ func TestApplyValidatesBeforeChanging(t *testing.T) {
 		answer(200, `{}`)(w, r)
 	}
 	for _, how := range []string{"--yes", "--dry-run"} {
-		if stdout, stderr, code := a.cli(declaredNamespaces, "ns", "apply", "-f", "-", how); code != 1 || !strings.HasSuffix(stdout, "+ create same\n") || stderr != "atoll: create same: a name that can't be; nothing was changed\n" || len(a.bodies) != 2 {
+		if stdout, stderr, code := a.cli(declaredNamespaces, "ns", "apply", "-f", "-", how); code != 1 || !strings.HasSuffix(stdout, "+ create same\n") || stderr != "atoll: create same: a name that can't be; nothing was changed\n" || len(a.bodies) != 4 {
 			t.Errorf("%s: exit code %d, stdout %q, stderr %q, sent %q", how, code, stdout, stderr, a.bodies)
 		}
 		a.bodies, a.tried = nil, nil

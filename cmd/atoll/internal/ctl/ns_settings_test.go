@@ -15,7 +15,7 @@ func TestSettingFlags(t *testing.T) {
 	})
 	for _, tt := range []struct{ args, request, body string }{
 		{"ns create acme --no-token --label env=prod --label t=a=b --limit keys=1000:800 --limit bytes=10GiB", "POST /v1/namespaces", `{"name":"acme","labels":{"env":"prod","t":"a=b"},"limits":{"bytes":{"hard":10737418240},"keys":{"soft":800,"hard":1000}}}`},
-		{"ns create acme --no-token --limit keys=none", "POST /v1/namespaces", `{"name":"acme"}`},
+		{"ns create acme --no-token --limit keys=none", "POST /v1/namespaces", `{"name":"acme","limits":{"keys":{}}}`},
 		{"ns create acme --secret 0123456789abcdef --token-label l", "POST /v1/namespaces", `"token":{"secret":"0123456789abcdef","role":"read-write","label":"l"}`},
 		{"ns update acme --label env=prod --label team- --label empty= --limit keys=none --limit bytes=0:5KiB --read-only off", "PATCH /v1/namespaces/acme", `{"labels":{"empty":"","env":"prod","team":null},"limits":{"bytes":{"soft":5120},"keys":null},"read_only":false}`},
 		{"ns suspend acme", "PATCH /v1/namespaces/acme", `{"suspended":true}`},

@@ -13,7 +13,7 @@ func TestLimitsInFlagsAndFiles(t *testing.T) {
 		{"keys", "100k", `"keys":{"hard":100000}`, ""},
 		{"keys", "1.1M:1_000", `"keys":{"soft":1000,"hard":1100000}`, ""},
 		{"keys", "1KiB", `"keys":{"hard":1024}`, ""},
-		{"keys", "none", `{"name":"a"}`, ""},
+		{"keys", "none", `{"name":"a","limits":{"keys":{}}}`, ""},
 		{"commands-per-second", "2k", `"commands_per_second":{"hard":2000}`, ""},
 		{"bytes", "512MB", "", "did you mean 512MiB?"},
 		{"value-bytes", "100k", "", "did you mean 100KiB?"},
@@ -22,7 +22,7 @@ func TestLimitsInFlagsAndFiles(t *testing.T) {
 		{"keys", "1MB", "", "is not a number"},
 	} {
 		for _, args := range [][]string{{"ns", "create", "a", "--no_token", "--limit", tt.name + "=" + tt.value}, {"ns", "apply", "-y", "-f", "-"}} {
-			a := newAPI(t, answer(200, `{}`))
+			a := newAPI(t, answer(200, `{"default_limits":{"keys":{"hard":1}}}`))
 			_, stderr, code := a.cli("namespaces:\n- name: a\n  limits:\n    "+tt.name+": "+tt.value+"\n", args...)
 			if (code == 0) != (tt.refusal == "") || !strings.Contains(stderr, tt.refusal) || !strings.Contains(strings.Join(a.bodies, " "), tt.sent) {
 				t.Errorf("%s %s=%s: exit code %d, stderr %q, sent %q", args[1], tt.name, tt.value, code, stderr, a.bodies)
