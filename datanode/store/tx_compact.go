@@ -14,8 +14,8 @@ import (
 // compactGrowthMin is the least growth of an arena, in bytes, between two attempts to compact it.
 const compactGrowthMin = 1 << 20
 
-// compaction is the state of a rowSet's compactions.
-type compaction struct {
+// arenaCompaction is the state of a rowSet's compactions.
+type arenaCompaction struct {
 	lastSize int // The arena's size after the last attempt.
 	freed    int // The bytes that all compactions have freed.
 }

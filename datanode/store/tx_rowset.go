@@ -16,7 +16,7 @@ type rowSet struct {
 	table []int32 // An open-addressing hash table of row indexes plus 1. It is used only from smallSet rows on.
 	order writeOrder
 	arena.Arena
-	compaction compaction
+	compaction arenaCompaction
 }
 
 // txRow is a row that a transaction has read or written.
@@ -54,7 +54,7 @@ const (
 
 func (s *rowSet) reset() {
 	s.Reset()
-	s.compaction = compaction{}
+	s.compaction = arenaCompaction{}
 	s.order.reset()
 	if cap(s.rows) > rowsMax {
 		s.rows, s.table = nil, nil
