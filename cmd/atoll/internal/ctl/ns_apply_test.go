@@ -214,7 +214,7 @@ func TestApplyValidatesBeforeChanging(t *testing.T) {
 		answer(200, `{}`)(w, r)
 	}
 	for _, how := range []string{"--yes", "--dry-run"} {
-		if stdout, stderr, code := a.cli(declaredNamespaces, "ns", "apply", "-f", "-", how); code != 1 || !strings.HasSuffix(stdout, "+ create same\n") || stderr != "atoll: create same: a name that can't be; nothing was changed\n" || len(a.bodies) != 4 {
+		if stdout, stderr, code := a.cli(declaredNamespaces, "ns", "apply", "-f", "-", how); code != 1 || !strings.HasSuffix(stdout, "+ create same\n") || stderr != "atoll: create same: a name that can't be; nothing was changed\n" || len(a.bodies) != 3 {
 			t.Errorf("%s: exit code %d, stdout %q, stderr %q, sent %q", how, code, stdout, stderr, a.bodies)
 		}
 		a.bodies, a.tried = nil, nil
