@@ -132,7 +132,7 @@ func (f *logFirstFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error)
 	case slices.Contains(opts, vfs.RandomReadsOption):
 		return f.reader.Wrap(file), nil
 	case slices.Contains(opts, vfs.SequentialReadsOption):
-		return &yieldingReader{File: file, yield: f.yield}, nil
+		return &yieldingReader{File: &readAheadFile{File: file}, yield: f.yield}, nil
 	}
 	return file, nil
 }
@@ -168,7 +168,7 @@ func (f *logFirstFS) wrapTable(file vfs.File, err error) (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &tableFile{logFirstFile{File: file, fs: f}}, nil
+	return &tableFile{logFirstFile: logFirstFile{File: file, fs: f}}, nil
 }
 
 // syncLogThen fsyncs the log and then calls sync. A failure of either is fatal.
@@ -215,15 +215,6 @@ func (f *logFirstFile) Sync() error { return f.fs.syncLogThen(f.File.Sync) }
 
 // SyncData implements vfs.File.
 func (f *logFirstFile) SyncData() error { return f.fs.syncLogThen(f.File.SyncData) }
-
-// tableFile is a new sstable, whose fsyncs don't wait for the log.
-type tableFile struct{ logFirstFile }
-
-// Sync implements vfs.File.
-func (f *tableFile) Sync() error { return f.fs.checkSync(f.File.Sync()) }
-
-// SyncData implements vfs.File.
-func (f *tableFile) SyncData() error { return f.fs.checkSync(f.File.SyncData()) }
 
 // pebbleLogger forwards Pebble's log messages to slog. Pebble calls Fatalf when it can't continue, so Fatalf ends the
 // process through fatal.
