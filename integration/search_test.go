@@ -2,8 +2,10 @@ package integration
 
 import (
 	"flag"
+	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -40,6 +42,41 @@ func TestSearchThroughFaults(t *testing.T) {
 		h.work.Must("WAIT", "1", "0")
 		h.underWrites(steps[i])
 		h.checkAllNodes()
+	}
+	killAndVerifyStores(h.groups...)
+}
+
+// TestPendingIndexUpdatesThroughFaults begins each step right after the deletion of a document whose index rows take many transactions.
+func TestPendingIndexUpdatesThroughFaults(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	cluster.TolerateStalls(t)
+	const indexes = 6
+	h := &searchHistory{recoveryCluster: startRecoveryCluster(t, 2, 2), work: searchtest.Workload{TB: t}}
+	h.connect(h.owner("acme").Primary())
+	for i := range indexes {
+		h.work.Must("FT.CREATE", fmt.Sprint(i), "PREFIX", "1", "large", "SCHEMA", "tags", "TAG")
+	}
+	var tags strings.Builder
+	for i := range 40_000 {
+		fmt.Fprint(&tags, i, ",")
+	}
+	for _, step := range []func(){func() {}, h.killPrimary, h.failOver, h.move, h.restore} {
+		h.connect(h.owner("acme").Primary())
+		h.work.Must("HSET", "large", "tags", tags.String())
+		h.work.Must("WAIT", "1", "0")
+		h.work.Must("DEL", "large")
+		h.work.Must("WAIT", "1", "0")
+		step()
+		h.client("acme")
+		for _, node := range h.owner("acme").Nodes {
+			h.connect(node)
+			cluster.WaitFor(t, func() bool { return h.work.Do("SET", "other:mark", "x")[0] == "OK" })
+			if got := h.work.Must("FT.SEARCH", fmt.Sprint(indexes-1), "@tags:{9999}", "NOCONTENT"); got[0] != "0" {
+				t.Errorf("a query finds %q", got)
+			}
+		}
+		cluster.WaitFor(t, func() bool { return h.work.Info(fmt.Sprint(indexes-1), "total_index_memory_sz_mb") == "0" })
 	}
 	killAndVerifyStores(h.groups...)
 }

@@ -111,3 +111,21 @@ func TestCacheOfOnlyFailingKeys(t *testing.T) {
 		expect(t, b, s, "SET good v", "+OK")
 	})
 }
+
+// A member is part of its row's name, so deleting a set row by row could exceed any transaction.
+func TestSweepOfLongMembersIsSmall(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		var logged atomic.Uint64
+		o := storetest.Options(t, vfs.NewMem(), "data")
+		o.DiskUsed = func(_, _, bytes uint64) { logged.Add(bytes) }
+		b := commandtest.NewOver(t, storetest.OpenWith(t, o))
+		s := b.Session(t, commandtest.AWriteSecret)
+		mustRun(t, b, s, numbered(200, "SADD k #"+strings.Repeat("m", 30_000))...)
+		written := logged.Swap(0)
+		mustRun(t, b, s, "DEL k")
+		time.Sleep(time.Second)
+		if logged.Load() > written/2 {
+			t.Errorf("deleting %d bytes has logged %d", written, logged.Load())
+		}
+	})
+}

@@ -87,6 +87,7 @@ type batch struct {
 	limits        batchLimits
 	keys          [][]byte
 	before, after Progress
+	onlyMarks     bool // The keys become pending, so that a document that exceeds the memory fails by itself.
 }
 
 func (ix *Index) listBatch(rows store.IndexRows, from Progress, limits batchLimits) *batch {
@@ -119,7 +120,9 @@ func (b *batch) run(rows store.IndexRows) {
 			b.after.Building, b.after.cursor, b.after.visited = true, string(key), b.before.visited+i
 			break
 		}
-		b.index.update(rows, key, updateAlways)
+		if !b.onlyMarks || !b.index.mark(rows, key) {
+			b.index.update(rows, key, updateAlways)
+		}
 	}
 	b.after.write(b.index.table(rows, writeMeter(rows)))
 }

@@ -77,7 +77,7 @@ func decodeIndex(d decoder) (*Index, error) {
 	for len(d) > 0 {
 		args = append(args, d.string())
 	}
-	def, err := schema.Parse(args)
+	def, err := schema.ParseStored(args)
 	if err != nil {
 		return nil, err
 	}

@@ -2,6 +2,7 @@ package index
 
 import (
 	"cmp"
+	"errors"
 	"math/rand/v2"
 	"slices"
 
@@ -59,11 +60,17 @@ func (x Indexer) maintainIndexes(job *store.IndexJob) (backlog store.Backlog, er
 	if err != nil || next == nil {
 		return backlog, err
 	}
-	return store.Working, job.Run(next.keys, func(rows store.IndexRows) {
+	run := func(rows store.IndexRows) {
 		if slices.ContainsFunc(catalogOf(rows), next.index.sameDefinition) { // Otherwise the index was dropped or altered in the meantime.
 			next.run(rows.Snapshot())
 		}
-	})
+	}
+	err = job.Run(next.keys, run)
+	if errors.Is(err, store.ErrTooLarge) {
+		next.onlyMarks = true
+		err = job.Run(next.keys, run)
+	}
+	return store.Working, err
 }
 
 func deleteDropped(rows store.IndexRows) store.Backlog {

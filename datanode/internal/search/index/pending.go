@@ -98,6 +98,18 @@ func (c catalog) Update(rows store.IndexRows, key []byte, isNew bool) {
 	}
 }
 
+// mark makes a key pending in the index, if that is possible.
+func (ix *Index) mark(rows store.IndexRows, key []byte) (ok bool) {
+	old, found := readMarker(rows, key)
+	if !rows.MayDefer() || found && !bytes.Equal(old.key, key) {
+		return false
+	}
+	if !found || old.from > ix.ID {
+		marker{key: key, from: ix.ID, stamp: rows.NewNumber()}.write(rows)
+	}
+	return true
+}
+
 // pendingKeys yields the keys of a snapshot that are pending in the index.
 func (ix *Index) pendingKeys(rows store.IndexRows, meter *search.Meter) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {

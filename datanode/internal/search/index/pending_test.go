@@ -205,3 +205,23 @@ func TestDocumentBeyondTheMemory(t *testing.T) {
 	n.Must("HSET", "doc", "f", "small")
 	n.expectInAll("*", 1)
 }
+
+func TestBackfillPassesDocumentBeyondTheMemory(t *testing.T) {
+	t.Parallel()
+	const small = 1200 // More than FT.CREATE indexes itself.
+	n := newNode(t, 0)
+	n.paused.Store(true)
+	for i := range small {
+		n.Must("HSET", fmt.Sprintf("%04d", i), "f", "small")
+	}
+	n.Must("HSET", "1100:large", "f", terms("w%d", 5000))
+	n.expect("FT.CREATE i SCHEMA f TAG", "OK")
+	n.memory = crowdedMemory
+	n.restartWith(func(*store.Options) {})
+	n.awaitBackfills()
+	n.expect("FT.SEARCH i * LIMIT 0 0", fmt.Sprint(small))
+	if got := n.Info("i", "hash_indexing_failures"); got != "1" {
+		t.Errorf("FT.INFO counts %s failures", got)
+	}
+	n.verify()
+}

@@ -14,6 +14,18 @@ const DefaultLanguage = "english"
 // Parse reads the arguments of FT.CREATE, beginning with the index's name. Its errors are of type search.Error. It doesn't check
 // the language, the filter or JSON paths, because the packages that understand them depend on this one.
 func Parse(args [][]byte) (*Index, error) {
+	x, err := ParseStored(args)
+	if err == nil {
+		err = search.Catch(x.checkStoredForm)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// ParseStored is a faster Parse for the result of Args. It doesn't check again that the definition can be stored.
+func ParseStored(args [][]byte) (*Index, error) {
 	x := &Index{Language: DefaultLanguage, Score: 1}
 	err := search.Catch(func() error {
 		a := newArgs(args)
@@ -28,7 +40,7 @@ func Parse(args [][]byte) (*Index, error) {
 			x.Prefixes = []string{""}
 		}
 		x.parseFields(a)
-		return x.checkStoredForm()
+		return nil
 	})
 	if err != nil {
 		return nil, err
