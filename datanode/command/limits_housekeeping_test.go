@@ -17,7 +17,7 @@ func withTxMemory(t *testing.T, bytes int) (*commandtest.Bench, *command.Session
 	o.RunsBytes = bytes
 	o.RowCacheBytes = 0
 	o.WriteBufferBytes = 16 << 20
-	b := commandtest.NewOver(t, storetest.OpenWith(t, o))
+	b := commandtest.NewOverWithBudget(t, storetest.OpenWith(t, o), bytes)
 	return b, b.Session(t, commandtest.AWriteSecret)
 }
 
@@ -137,7 +137,7 @@ func TestTrimsDoNotFailATransaction(t *testing.T) {
 		{fillStream, 400, 200, "XADD k# MINID ~ 9000 9000 f v", "XRANGE k# - +"},
 	} {
 		t.Run(c.write, func(t *testing.T) {
-			b, s := withTxMemory(t, 4<<20)
+			b, s := withTxMemory(t, 16<<20)
 			c.fill(t, b, s, c.rows)
 			mustRun(t, b, s, numbered(c.keys, "COPY k k#")...)
 			mustTransact(t, b, s, numbered(c.keys, c.write)...)

@@ -143,7 +143,13 @@ func newIn(tb testing.TB, now func() time.Time, specs []family.Spec, limits comm
 // NewOver is like New, but uses an existing store.
 func NewOver(tb testing.TB, data *store.Store) *Bench {
 	tb.Helper()
-	return newOn(tb, data, command.All(), command.Limits{ForwardWrites: true})
+	return NewOverWithBudget(tb, data, 0)
+}
+
+// NewOverWithBudget is like NewOver, with a memory budget for commands. A real node's budget equals its store's RunsBytes.
+func NewOverWithBudget(tb testing.TB, data *store.Store, bytes int) *Bench {
+	tb.Helper()
+	return newOn(tb, data, command.All(), command.Limits{ForwardWrites: true, BudgetBytes: bytes})
 }
 
 func newOn(tb testing.TB, data *store.Store, specs []family.Spec, limits command.Limits) *Bench {

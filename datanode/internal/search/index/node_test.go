@@ -68,7 +68,7 @@ func (n *node) options(disk vfs.FS) store.Options {
 func (n *node) serve(s *store.Store, err error) {
 	n.must(err)
 	n.must(s.BeginEpoch(s.Applied().Epoch+1, "history", 0))
-	n.bench = commandtest.NewOver(n.t, s)
+	n.bench = commandtest.NewOverWithBudget(n.t, s, n.memory)
 	n.Do = n.connect()
 }
 

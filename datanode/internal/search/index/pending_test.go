@@ -193,7 +193,7 @@ func TestDocumentBeyondTheMemory(t *testing.T) {
 	t.Parallel()
 	n := newCrowdedNode(t, largeDocuments()[1])
 	tags := terms("w%d", 5000)
-	if got := n.Do("HSET", "doc2", "f", tags)[0]; !strings.Contains(got, "too large") {
+	if got := n.Do("HSET", "doc2", "f", tags)[0]; !strings.Contains(got, "LIMIT memory") {
 		t.Errorf("a new key gets %q", got)
 	}
 	n.Must("HSET", "doc", "f", tags)
