@@ -89,7 +89,12 @@ func (f *FSM) Restore(r io.Reader) error {
 	if err != nil {
 		return fmt.Errorf("restore snapshot: %w", err)
 	}
+	f.Install(state)
+	return nil
+}
+
+// Install is like Restore, for a snapshot that another FSM has already read.
+func (f *FSM) Install(state *State) {
 	f.state.Store(state)
 	f.feed.reset(state.revision)
-	return nil
 }

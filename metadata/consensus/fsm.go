@@ -22,6 +22,7 @@ type adaptor struct {
 	broken   atomic.Pointer[error]
 	logs     raft.LogStore // Nil in tests without Raft.
 	branch   branchState
+	loaded   loadedSnapshot // Until the first Restore.
 
 	mu      sync.Mutex
 	waiters int
@@ -114,11 +115,29 @@ func (a *adaptor) Restore(r io.ReadCloser) error {
 	if err := a.broken.Load(); err != nil {
 		return *err
 	}
-	if err := a.fsm.Restore(r); err != nil {
+	if state := a.takeLoaded(r); state != nil {
+		a.fsm.Install(state)
+	} else if err := a.fsm.Restore(r); err != nil {
 		return err
 	}
 	a.wakeWaiters()
 	return a.restored(r)
+}
+
+// loadedSnapshot is the snapshot that the node has read and checked at its start, so that Raft needn't have it read again.
+type loadedSnapshot struct {
+	id    string
+	state *raftfsm.State
+}
+
+// takeLoaded returns the content of the snapshot r if it is already in memory, and otherwise nil.
+func (a *adaptor) takeLoaded(r io.ReadCloser) *raftfsm.State {
+	loaded := a.loaded
+	a.loaded = loadedSnapshot{}
+	if s, ok := asNamedSnapshot(r); ok && s.meta.ID == loaded.id {
+		return loaded.state
+	}
+	return nil
 }
 
 type snapshot struct{ state *raftfsm.State }

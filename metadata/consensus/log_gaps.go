@@ -145,13 +145,19 @@ func (s namedSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	return meta, namedSnapshot{r, meta}, nil
 }
 
-// onSnapshotRestored is called after a snapshot has replaced the state, and before Raft appends the entries that follow the
-// snapshot.
-func (n *Node) onSnapshotRestored(r io.ReadCloser) error {
+// asNamedSnapshot unwraps a reader that Raft has passed to the state machine.
+func asNamedSnapshot(r io.ReadCloser) (namedSnapshot, bool) {
 	if w, ok := r.(raft.ReadCloserWrapper); ok {
 		r = w.WrappedReadCloser()
 	}
 	s, ok := r.(namedSnapshot)
+	return s, ok
+}
+
+// onSnapshotRestored is called after a snapshot has replaced the state, and before Raft appends the entries that follow the
+// snapshot.
+func (n *Node) onSnapshotRestored(r io.ReadCloser) error {
+	s, ok := asNamedSnapshot(r)
 	if !ok {
 		return fmt.Errorf("restore a snapshot: its reader is a %T", r)
 	}

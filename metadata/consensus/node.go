@@ -134,6 +134,7 @@ func (n *Node) start() error {
 	if err := n.logs.dropObsolete(has, newest); err != nil {
 		return err
 	}
+	n.adaptor.loaded = loadedSnapshot{newest.id, newest.fsm.State()}
 	n.loadCommitted(newest)
 	stable := checkedStable{store}
 	existing, err := raft.HasExistingState(n.logs, stable, snapshots)

@@ -1,17 +1,18 @@
 package consensus
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/raftfsm"
+	"github.com/hashicorp/raft"
 )
 
 // Salvage reads the newest state from the directory of a stopped metadata node, without changing the directory. It
@@ -51,10 +52,11 @@ func Salvage(dir string) (*raftfsm.State, error) {
 
 // restorable is an intact Raft snapshot, loaded into a state machine.
 type restorable struct {
+	id     string
 	fsm    *raftfsm.FSM
 	index  uint64
 	term   uint64
-	broken error // the errors of the snapshots that can't be read
+	broken error // the errors of the newer snapshots that can't be read
 }
 
 // newestSnapshot returns the newest intact snapshot, or an empty state at index 0 if there is none.
@@ -63,21 +65,29 @@ func newestSnapshot(m machine.Machine, dir string) (newest restorable, err error
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return newest, fmt.Errorf("read raft snapshots: %w", err)
 	}
-	for _, e := range entries {
+	// Loading a snapshot is a large part of a start, so the older ones are read only if necessary.
+	slices.SortStableFunc(entries, func(a, b fs.DirEntry) int { return cmp.Compare(snapshotIndex(a.Name()), snapshotIndex(b.Name())) })
+	for _, e := range slices.Backward(entries) {
 		if strings.HasSuffix(e.Name(), ".tmp") {
 			continue // an unfinished snapshot, which Raft removes
 		}
 		// Skip a corrupt snapshot: the log may reach back to the previous one.
 		read, err := readSnapshot(m, filepath.Join(dir, e.Name()))
-		if err != nil {
-			newest.broken = errors.Join(newest.broken, fmt.Errorf("snapshot %s: %w", e.Name(), err))
-		} else if newest.fsm == nil || read.index >= newest.index {
-			read.broken, newest = newest.broken, read
+		if err == nil {
+			read.broken = newest.broken
+			return read, nil
 		}
+		newest.broken = errors.Join(newest.broken, fmt.Errorf("snapshot %s: %w", e.Name(), err))
 	}
-	if newest.fsm == nil {
-		newest.fsm, err = raftfsm.New()
-		return newest, err
+	newest.fsm, err = raftfsm.New()
+	return newest, err
+}
+
+// snapshotIndex returns the index in the name of a snapshot's directory, or 0 if the name is malformed.
+func snapshotIndex(name string) uint64 {
+	var term, index uint64
+	if _, err := fmt.Sscanf(name, "%d-%d-", &term, &index); err != nil {
+		return 0
 	}
-	return newest, nil
+	return index
 }

@@ -139,7 +139,7 @@ func readSnapshot(m machine.Machine, dir string) (r restorable, err error) {
 	if err != nil {
 		return r, fmt.Errorf("state.bin: %w", err)
 	}
-	return restorable{fsm: fsm, index: meta.Index, term: meta.Term}, nil
+	return restorable{id: meta.ID, fsm: fsm, index: meta.Index, term: meta.Term}, nil
 }
 
 // checkBoltFile checks the bbolt file that holds the Raft log, and the entries in it.
