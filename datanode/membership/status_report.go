@@ -14,6 +14,10 @@ import (
 const (
 	reportEvery = time.Second           // The longest interval between reports.
 	reportCheck = 20 * time.Millisecond // The interval at which the node is polled for urgent changes.
+	// After idleAfter without a write, a new view or another urgent change, the node is polled only every idleCheck. Waking up is
+	// most of an idle node's work.
+	idleAfter = 10 * time.Second
+	idleCheck = 200 * time.Millisecond
 )
 
 // Subject supplies the content of a Reporter's reports. It is called from one goroutine.
@@ -58,18 +62,20 @@ func (l *Liveness) RecentAnswer(ageMax time.Duration) *atollpb.Liveness {
 }
 
 // Run sends reports until ctx ends. It reports at once when the view changes, and otherwise every second. A change that
-// the metadata leader may be waiting for, as during a failover, is reported within reportCheck.
+// the metadata leader may be waiting for, as during a failover, is reported at the next poll.
 func (r *Reporter) Run(ctx context.Context) {
-	tick := time.NewTicker(reportCheck)
-	defer tick.Stop()
 	var sent *atollpb.NodeReport
-	var at, summed time.Time
+	var at, summed, activeAt time.Time
 	// begin tells the leader that this process is new, so the usage figures that the leader has are outdated.
 	failing, begin := false, true
 	for ctx.Err() == nil {
 		changed := r.Views.Changed()
 		report := r.Subject.Report()
-		if r.isUrgent(sent, report) || time.Since(at) >= reportEvery {
+		urgent := r.isUrgent(sent, report)
+		if urgent || report.GetWritten().GetIndex() != sent.GetWritten().GetIndex() {
+			activeAt = time.Now()
+		}
+		if urgent || time.Since(at) >= reportEvery {
 			// The totals require a pass over the namespaces that have changed, so compute them at most once per reportEvery.
 			if sent == nil || time.Since(summed) >= reportEvery {
 				r.Subject.AddTotals(report)
@@ -93,10 +99,14 @@ func (r *Reporter) Run(ctx context.Context) {
 			}
 			failing = err != nil
 		}
+		wait := reportCheck
+		if time.Since(activeAt) >= idleAfter {
+			wait = idleCheck
+		}
 		select {
 		case <-ctx.Done():
 		case <-changed:
-		case <-tick.C:
+		case <-time.After(wait):
 		}
 	}
 }

@@ -25,6 +25,7 @@ const (
 	// them.
 	connectWaitMax  = 2 * time.Second
 	leaderTick      = 50 * time.Millisecond
+	soleLeaderTick  = 250 * time.Millisecond
 	metadataTimeout = 2 * time.Second // Timeout of a call to the metadata service.
 )
 
@@ -221,19 +222,28 @@ func (r *leaderState) run(ctx context.Context) {
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	asking, leasing := make(chan struct{}, 1), make(chan struct{}, 1)
-	tick := time.NewTicker(leaderTick)
+	interval := leaderTick
+	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	leased := time.Duration(math.MinInt64)
 	for {
 		if err := r.markSilentReplicas(); err != nil {
 			r.m.cfg.Logger.Error("can't persist the primary's state", "err", err)
 		}
-		r.trackProgress()
+		r.trackProgress(interval)
 		now := r.clock()
 		r.mu.Lock()
 		every := max(leaderTick, r.p.Known.FailoverAfter/6)
 		known := r.p.Known.Revision
+		next := leaderTick
+		if len(r.p.Peers) == 0 && len(r.p.Known.InSync) <= 1 { // Without replicas to watch, only the lease needs the ticks.
+			next = max(leaderTick, min(every/2, soleLeaderTick))
+		}
 		r.mu.Unlock()
+		if next != interval {
+			interval = next
+			tick.Reset(interval)
+		}
 		if now >= leased+every || leased < 0 {
 			select {
 			case leasing <- struct{}{}:

@@ -31,12 +31,12 @@ type uncommittedEntry struct {
 	awaited []string
 }
 
-// trackProgress marks the lagging replicas, and updates r.progress. It runs once in each leaderTick.
-func (r *leaderState) trackProgress() {
+// trackProgress marks the lagging replicas, and updates r.progress. It runs once in each tick.
+func (r *leaderState) trackProgress(tick time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.recomputeCommitIndex()
-	r.p = r.lag.Advance(leaderTick, r.p, max(r.lastDurable, r.p.Began))
+	r.p = r.lag.Advance(tick, r.p, max(r.lastDurable, r.p.Began))
 
 	var excess time.Duration
 	awaitedAt := time.Duration(r.progress.awaitedAt.Load())

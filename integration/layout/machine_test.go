@@ -70,6 +70,7 @@ var machineExceptions = []machineException{
 	}},
 	{"It reads or changes a setting of the whole process, and only on the real machine.", []directUse{
 		{"cmd/atoll/internal/ctl/redis_cli_namespace.go", "signal.Ignore signal.Ignored signal.NotifyContext"},
+		{"cmd/atoll/internal/idlegc/idlegc.go", "debug.FreeOSMemory debug.SetGCPercent debug.SetMemoryLimit"},
 		{"cmd/atoll/internal/server/commands.go", "syscall.Umask daemon.SdNotify"},
 		{"cmd/atoll/internal/server/memorylimit.go", "memlimit.FromCgroup memlimit.FromSystem debug.SetMemoryLimit"},
 		{"cmd/atoll/internal/server/unixsocket.go", "syscall.Umask"},

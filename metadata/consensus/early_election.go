@@ -21,17 +21,19 @@ const (
 // heartbeats, and a group whose primary ran in that process can't fail over until there is a new leader. Only the
 // timeouts change, not the voting rules, so an unnecessary election is safe.
 func (n *Node) runEarlyElection() {
-	tick := time.NewTicker(earlyElectionTick)
-	defer tick.Stop()
 	usual := n.raft.ReloadableConfig()
 	early := false
 	for {
+		wait := earlyElectionTick
+		if !early && n.raft.State() == raft.Leader { // No election is due until a new leader has been silent for a lease.
+			wait = max(wait, n.lease)
+		}
 		select {
 		case <-n.closing:
 			return
 		case <-n.failed:
 			return
-		case <-tick.C:
+		case <-time.After(wait):
 		}
 		switch {
 		case !early:

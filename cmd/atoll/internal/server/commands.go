@@ -62,6 +62,8 @@ func nodeCommand(p *cli.Program, use, short string, keys []string, meta, data bo
 		if p.Machine.IsReal() {
 			n.container = n.containerMemoryLimit()
 			n.setMemoryLimit(p.Environ, data)
+			stop := startIdleCollector(ctx, p.Environ)
+			defer stop()
 		}
 		err := n.open(ctx, meta, data)
 		if err == nil {

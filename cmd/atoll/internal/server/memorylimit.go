@@ -1,16 +1,18 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"io/fs"
 	"math"
 	"runtime/debug"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
-
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/cmd/atoll/internal/idlegc"
 )
 
 // memoryLimit returns the process's soft memory limit in bytes, or 0 to leave the runtime's setting alone. container is
@@ -104,4 +106,17 @@ func (n *node) setMemoryLimit(environ []string, data bool) {
 	}
 	debug.SetMemoryLimit(limit)
 	n.log.Debug("set the soft memory limit", "bytes", bound, "heap_bytes", limit, "container_bytes", container)
+}
+
+// startIdleCollector runs package idlegc until stop is called, unless the operator has tuned the collector with GOGC.
+func startIdleCollector(ctx context.Context, environ []string) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	if !slices.ContainsFunc(environ, func(e string) bool { return strings.HasPrefix(e, "GOGC=") }) {
+		running.Go(func() { idlegc.Run(ctx) })
+	}
+	return func() {
+		cancel()
+		running.Wait()
+	}
 }

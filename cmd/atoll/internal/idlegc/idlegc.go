@@ -1,0 +1,95 @@
+// Package idlegc controls the garbage collector of an idle process that has many objects, as a node with many namespaces has.
+//
+// Go's runtime suits such a process badly. It marks all objects every two minutes, however little garbage there is, and it keeps
+// about twice the live heap from the kernel. So while the process allocates little, this package turns the runtime's collections off.
+// It collects, and returns the free memory, whenever the allocations add up to a quarter of the live heap. A memory limit bounds the
+// heap until the next check notices that the process is busy again.
+package idlegc
+
+import (
+	"context"
+	"runtime/debug"
+	"runtime/metrics"
+	"time"
+
+	"github.com/atolldb/atoll/internal/retry"
+)
+
+const (
+	checkEvery = 2 * time.Second
+	// The process is idle after idleChecks consecutive checks, before each of which it has allocated at most idleBytesMax.
+	idleChecks   = 3
+	idleBytesMax = 16 << 20
+	// scannedBytesMin is the size of the objects with pointers below which the runtime's own collections are cheap.
+	scannedBytesMin = 128 << 20
+	// limitFactor is the memory limit of an idle process, as a multiple of its live heap.
+	limitFactor = 4
+)
+
+// heap holds the runtime's figures, in bytes.
+type heap struct {
+	allocated uint64 // Since the process started.
+	live      uint64 // As of the last collection.
+	scanned   uint64
+}
+
+func readHeap() heap {
+	samples := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/heap:bytes"}}
+	metrics.Read(samples)
+	return heap{samples[0].Value.Uint64(), samples[1].Value.Uint64(), samples[2].Value.Uint64()}
+}
+
+type controller struct {
+	lastAllocated uint64
+	collectedAt   uint64 // heap.allocated at the controller's last collection.
+	quietChecks   int
+	usual         *settings // The runtime's settings, while the controller has replaced them.
+}
+
+type settings struct {
+	percent int
+	limit   int64
+}
+
+// Run controls the collector until ctx ends.
+func Run(ctx context.Context) {
+	var c controller
+	defer c.restoreSettings()
+	for range retry.Ticks(ctx, checkEvery) {
+		c.check(readHeap())
+	}
+}
+
+func (c *controller) check(now heap) {
+	quiet := now.allocated-c.lastAllocated <= idleBytesMax
+	c.lastAllocated = now.allocated
+	if !quiet || min(now.scanned, now.live) < scannedBytesMin {
+		c.quietChecks = 0
+		c.restoreSettings()
+		return
+	}
+	c.quietChecks++
+	if c.quietChecks < idleChecks {
+		return
+	}
+	if c.usual == nil {
+		percent := debug.SetGCPercent(-1)
+		if percent < 0 { // Another node in this process controls the collector.
+			return
+		}
+		c.usual = &settings{percent: percent, limit: debug.SetMemoryLimit(-1)}
+	}
+	debug.SetMemoryLimit(min(c.usual.limit, limitFactor*int64(now.live)))
+	if now.allocated-c.collectedAt >= now.live/4 {
+		c.collectedAt = now.allocated
+		debug.FreeOSMemory()
+	}
+}
+
+func (c *controller) restoreSettings() {
+	if c.usual != nil {
+		debug.SetGCPercent(c.usual.percent)
+		debug.SetMemoryLimit(c.usual.limit)
+		c.usual = nil
+	}
+}

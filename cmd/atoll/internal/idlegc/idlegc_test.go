@@ -1,0 +1,48 @@
+package idlegc
+
+import (
+	"runtime/debug"
+	"runtime/metrics"
+	"testing"
+)
+
+func readRuntime() (now settings, collections uint64) {
+	samples := []metrics.Sample{{Name: "/gc/gogc:percent"}, {Name: "/gc/cycles/forced:gc-cycles"}}
+	metrics.Read(samples)
+	return settings{int(int32(samples[0].Value.Uint64())), debug.SetMemoryLimit(-1)}, samples[1].Value.Uint64()
+}
+
+func TestCollectionsFollowAllocations(t *testing.T) {
+	const mib = 1 << 20
+	usual := settings{150, 3000 * mib}
+	defer debug.SetGCPercent(debug.SetGCPercent(usual.percent))
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(usual.limit))
+	var c controller
+	now := readHeap()
+	for _, step := range []struct {
+		name                   string
+		checks                 int
+		liveMiB, allocationMiB uint64
+		want                   settings
+		collections            uint64
+	}{
+		{"small and idle", 10, 50, 1, usual, 0},
+		{"busy", 10, 400, 100, usual, 0},
+		{"a pause", idleChecks - 1, 400, 0, usual, 0},
+		{"idle", 1000, 400, 0, settings{-1, 1600 * mib}, 1},
+		{"a trickle", 250, 400, 1, settings{-1, 1600 * mib}, 2},
+		{"near the configured limit", 1, 1000, 0, settings{-1, usual.limit}, 0},
+		{"busy again", 1, 400, 100, usual, 0},
+	} {
+		_, before := readRuntime()
+		now.live = step.liveMiB * mib
+		now.scanned = now.live
+		for range step.checks {
+			now.allocated += step.allocationMiB * mib
+			c.check(now)
+		}
+		if got, after := readRuntime(); got != step.want || after-before != step.collections {
+			t.Errorf("%s: got %+v and %d collections, want %+v and %d", step.name, got, after-before, step.want, step.collections)
+		}
+	}
+}
