@@ -16,6 +16,9 @@ type namespaceCounts struct {
 // NamespaceCount returns the number of namespaces that are not deleted.
 func (s *State) NamespaceCount() int { return s.counts.active }
 
+// NamespaceRecordCount is like NamespaceCount, but includes the deleted namespaces that still have a record.
+func (s *State) NamespaceRecordCount() int { return s.db.Len(tableNamespaces) }
+
 // OwnedNamespaceCount returns the number of active namespaces of which a group owns a shard.
 func (s *State) OwnedNamespaceCount(group uint32) int { return s.counts.owned[group] }
 

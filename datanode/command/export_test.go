@@ -6,6 +6,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/blocking"
+	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/atolldb/atoll/internal/placement"
 )
@@ -17,6 +18,31 @@ func (e *Executor) NamespaceStates() (n int) {
 		return true
 	})
 	return n
+}
+
+// NamespaceStage returns "active", "inactive", "packed" or "absent".
+func (e *Executor) NamespaceStage(id uint64) string {
+	switch st, packed := e.stats.namespaces.findInAnyStage(id); {
+	case packed != nil:
+		return "packed"
+	case st == nil:
+		return "absent"
+	case st.activity.idleChecks.Load() == notActive:
+		return "inactive"
+	}
+	return "active"
+}
+
+// TakeAllCommandCounters gives the per-command counters to very busy namespaces that don't exist.
+func (e *Executor) TakeAllCommandCounters() {
+	for {
+		busy := new(stats.Namespace)
+		busy.Add(stats.Commands, 1<<40)
+		e.stats.counters.CountRejected(busy, stats.CommandID{}, 0)
+		if busy.CanPack() {
+			return
+		}
+	}
 }
 
 // Retry makes the blocked sessions of the session's namespace retry their commands, as a batch does that fails to serve them.

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -144,12 +145,8 @@ func (c *comparer) startComparison(ctx context.Context, s *store.Store) (*store.
 // nextNamespace returns the id of the shard after c.namespace, wrapping around. It returns 0 if there are no
 // namespaces.
 func (c *comparer) nextNamespace() uint64 {
-	ids := c.m.cfg.Views.Current().ShardIDs()
-	if len(ids) == 0 {
-		return 0
-	}
-	i, _ := slices.BinarySearch(ids, c.namespace+1)
-	return ids[i%len(ids)]
+	v := c.m.cfg.Views.Current()
+	return cmp.Or(v.ShardIDAfter(c.namespace), v.ShardIDAfter(0))
 }
 
 func countersOf(c store.Counters) []int64 { return []int64{c.Keys, c.Bytes, c.Expires, c.Timed} }

@@ -22,6 +22,8 @@ type reclaimQueue struct {
 	swept atomic.Bool  // That buffer has tombstones for the rows of a large value, whose size counted when its key was deleted.
 	wake  signal
 
+	emptied keyspaceSelection // Only compactEmptiedKeyspaces accesses it.
+
 	mu     sync.Mutex
 	ranges []*removal
 	purged []uint64 // Sorted ids of the deleted namespaces whose disk space has been freed.
@@ -208,16 +210,8 @@ func (s *Store) compactEmptiedKeyspaces(ctx context.Context) error {
 	if garbage < uint64(least) || garbage < m.DiskSpaceUsage()/garbageShare {
 		return nil
 	}
-	var list []*keyspace
-	s.namespaces.byID.Range(func(_, n any) bool {
-		for _, ks := range n.(*Namespace).keyspaces() {
-			if ks.removed.Load() >= max(least, ks.bytes.Load()) {
-				list = append(list, ks)
-			}
-		}
-		return ctx.Err() == nil
-	})
-	for _, ks := range list {
+	isEmptied := func(ks *keyspace) bool { return ks.removed.Load() >= max(least, ks.bytes.Load()) }
+	for _, ks := range s.removed.emptied.update(&s.namespaces, isEmptied) {
 		ks.removed.Store(0)
 		if err := s.compactRange(ctx, span{ks.prefix, prefixEnd(ks.prefix)}, always); err != nil {
 			return fmt.Errorf("compact a keyspace: %w", err)
@@ -232,12 +226,12 @@ func (s *Store) compactEmptiedKeyspaces(ctx context.Context) error {
 func (d *reclaimQueue) complete(ranges []*removal) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.ranges = slices.DeleteFunc(d.ranges, func(r *removal) bool { return slices.Contains(ranges, r) })
+	done := make(map[*removal]bool, len(ranges))
 	for _, r := range ranges {
-		if r.purged != 0 {
-			d.purged = append(d.purged, r.purged)
+		done[r] = true
+		if i, listed := slices.BinarySearch(d.purged, r.purged); r.purged != 0 && !listed {
+			d.purged = slices.Insert(d.purged, i, r.purged)
 		}
 	}
-	slices.Sort(d.purged)
-	d.purged = slices.Compact(d.purged)
+	d.ranges = slices.DeleteFunc(d.ranges, func(r *removal) bool { return done[r] })
 }

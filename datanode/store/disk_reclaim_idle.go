@@ -20,6 +20,7 @@ const (
 // idleReclaimLoop frees the space of deletions that are too small for reclaimLoop. A busy store leaves them to the compactions
 // that its writes cause. Only a keyspace's net loss counts, so steady expiry or retention causes no work.
 func (s *Store) idleReclaimLoop(ctx context.Context) {
+	var shrunk keyspaceSelection
 	for ctx.Err() == nil {
 		since, index, buffer := time.Now(), s.applied.Load().Index, s.buffers.load()[0].number
 		idle := func() bool {
@@ -28,21 +29,27 @@ func (s *Store) idleReclaimLoop(ctx context.Context) {
 		}
 		if retry.Sleep(ctx, idleTime); idle() && s.buffers.load()[0].number == buffer {
 			began := time.Now()
-			s.namespaces.byID.Range(func(_, n any) bool {
-				for _, ks := range n.(*Namespace).keyspaces() {
-					s.backOffReclaim(ctx, s.compactWhileIdle(ctx, ks, idle))
+			for _, ks := range shrunk.update(&s.namespaces, (*keyspace).hasShrunk) {
+				s.backOffReclaim(ctx, s.compactWhileIdle(ctx, ks, idle))
+				if !idle() || time.Since(began) >= idleTime {
+					break
 				}
-				return idle() && time.Since(began) < idleTime
-			})
+			}
 			retry.Sleep(ctx, idlePauseFactor*time.Since(began))
 		}
 	}
 }
 
+// hasShrunk reports whether the keyspace has lost enough for compactWhileIdle.
+func (ks *keyspace) hasShrunk() bool {
+	peak, least := ks.peakBytes.Load(), uint64(ks.ns.store.opts.WriteBufferBytes/lowSpaceShare)
+	return peak >= uint64(ks.bytes.Load())+max(least, peak/shrunkShare)
+}
+
 // compactWhileIdle compacts a keyspace if it has shrunk enough. It stops when writes return, and the next attempt does the rest.
 func (s *Store) compactWhileIdle(ctx context.Context, ks *keyspace, idle func() bool) error {
-	peak, left, least := ks.peakBytes.Load(), uint64(ks.bytes.Load()), uint64(s.opts.WriteBufferBytes/lowSpaceShare)
-	if peak < left+max(least, peak/shrunkShare) || ks.garbage.Load() > 0 || ks.dropped.Load() || !idle() {
+	left, least := uint64(ks.bytes.Load()), uint64(s.opts.WriteBufferBytes/lowSpaceShare)
+	if !ks.hasShrunk() || ks.garbage.Load() > 0 || ks.dropped.Load() || !idle() {
 		return nil
 	}
 	from, end := ks.prefix, prefixEnd(ks.prefix)

@@ -46,6 +46,9 @@ func (n *Namespace) GateFree() bool { return n.exclusiveLockFree() }
 // HeavyTxMax exports heavyTxMax.
 func HeavyTxMax() int { return heavyTxMax() }
 
+// HasStripes reports whether the namespace has allocated its key locks.
+func (n *Namespace) HasStripes() bool { return n.stripes.Load() != nil }
+
 // Rows returns every replicated row. That excludes the flushed position and the stored counters, which each node writes on
 // its own schedule.
 func (s *Store) Rows() ([]string, error) {

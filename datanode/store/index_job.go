@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store/internal/duequeue"
 	"github.com/atolldb/atoll/datanode/store/internal/listcache"
 	"github.com/atolldb/atoll/datanode/store/internal/slotcache"
+	"github.com/atolldb/atoll/internal/retry"
 )
 
 // Backlog says how much background work a database's indexes have left.
@@ -72,18 +73,10 @@ func (x *indexing) enqueue(ks *keyspace) { x.queue.Schedule(&ks.indexes.queued, 
 
 // run does the indexes' background work until ctx ends. Databases take turns, with one step each.
 func (x *indexing) run(ctx context.Context) {
-	work, tx := time.NewTimer(indexJobEvery), new(Tx)
-	defer work.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-work.C:
-			if x.round(ctx, tx) >= Working {
-				work.Reset(0)
-			} else {
-				work.Reset(indexJobEvery)
-			}
+	tx := new(Tx)
+	for range retry.Ticks(ctx, indexJobEvery) {
+		for backlog := Working; backlog >= Working; {
+			backlog = x.round(ctx, tx)
 		}
 	}
 }

@@ -90,6 +90,30 @@ func (c *ChangeCursor) Next(s *Store) (changed []*Namespace, restarted bool) {
 	return s.namespaces.changes.Since(&c.position), restarted
 }
 
+// keyspaceSelection follows the keyspaces that meet a condition on their counters. The zero value is ready for use. It is not safe for
+// concurrent use.
+type keyspaceSelection struct {
+	cursor   changelist.Cursor
+	selected []*keyspace
+}
+
+// update returns the keyspaces for which meets is true. That may only become true when a keyspace's counters change.
+func (k *keyspaceSelection) update(t *namespaceTable, meets func(*keyspace) bool) []*keyspace {
+	candidates := k.selected
+	for _, n := range t.changes.Since(&k.cursor) {
+		candidates = append(candidates, n.keyspaces()...)
+	}
+	k.selected = nil
+	seen := make(map[*keyspace]bool)
+	for _, ks := range candidates {
+		if !seen[ks] && meets(ks) && !ks.isRemoved() {
+			seen[ks] = true
+			k.selected = append(k.selected, ks)
+		}
+	}
+	return k.selected
+}
+
 // namespaceSize is the size of one namespace, or a sum of such sizes.
 type namespaceSize struct {
 	Counters

@@ -69,7 +69,7 @@ func (s *Store) NewChecksumSnapshot(namespace uint64, at func(index uint64) bool
 	}
 	l.snapshot = v
 	if namespace != 0 {
-		l.Counters = s.Namespace(namespace).Counters()
+		l.Counters = s.Usage(namespace)
 	}
 	return l, nil
 }

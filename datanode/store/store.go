@@ -359,7 +359,7 @@ func (s *Store) loadSystemRow(key, value []byte) error {
 		}
 		n := s.Namespace(ns)
 		n.markChanged()
-		n.keyspace(ks).scheduleBackgroundWork() // Only its rows tell what is left to do.
+		s.sweeper.unsurveyed = append(s.sweeper.unsurveyed, n.keyspace(ks))
 	default:
 		s.observeSystemRow(k, value, true)
 	}

@@ -35,6 +35,8 @@ type sweeper struct {
 	queue duequeue.Queue[*keyspace] // By the time at which they have something to delete, in Unix milliseconds.
 	txs   sync.Pool                 // Of *Tx, for writers that delete expired keys.
 
+	unsurveyed []*keyspace // Loaded by Open, in key order, and not yet scheduled. Guarded by mu.
+
 	failures failures.List // Also those of eviction and of the search indexes.
 }
 
@@ -55,7 +57,11 @@ func (s *Store) sweepLoop(ctx context.Context) {
 		}
 		if s.Role() == Primary {
 			s.Sweep(ctx, tx)
+			continue
 		}
+		s.sweeper.mu.Lock()
+		s.surveyLoadedKeyspaces() // A replica is then ready for its promotion.
+		s.sweeper.mu.Unlock()
 	}
 }
 
@@ -65,6 +71,7 @@ func (s *Store) sweepLoop(ctx context.Context) {
 func (s *Store) Sweep(ctx context.Context, tx *Tx) int {
 	s.sweeper.mu.Lock()
 	defer s.sweeper.mu.Unlock()
+	s.surveyLoadedKeyspaces()
 	now := s.opts.Now().UnixMilli()
 	total := 0
 	due := s.sweeper.queue.TakeDue(now)

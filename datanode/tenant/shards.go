@@ -63,6 +63,24 @@ func (v *View) ShardIDs() []uint64 {
 	return ids
 }
 
+// ShardIDAfter returns the first of ShardIDs that is greater than id, or 0. v may be nil.
+func (v *View) ShardIDAfter(id uint64) (next uint64) {
+	if v == nil {
+		return 0
+	}
+	for n := range v.byID.from(func(n *Namespace) int { return cmp.Compare(n.ID, id+1) }) {
+		next = n.ID
+		break
+	}
+	for s := range v.shards.from(func(s *placement.Shard) int { return cmp.Compare(uint64(s.ID), id+1) }) {
+		if next == 0 || uint64(s.ID) < next {
+			next = uint64(s.ID)
+		}
+		break
+	}
+	return next
+}
+
 // SlotsOf returns the slots of a shard, or all slots if the shard is unknown. v may be nil.
 func (v *View) SlotsOf(id placement.ShardID) hashslot.Range {
 	if v != nil {

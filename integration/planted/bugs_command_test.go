@@ -75,7 +75,7 @@ var commandBugs = []bug{
 			h = &c.ex.namespaceState(0).hub
 		}
 		if refusal`},
-		{"datanode/command/pubsub_hub.go", `found, ok := e.stats.namespaces.Load(m.Namespace)`, `found, ok := e.stats.namespaces.Load(m.Namespace)
+		{"datanode/command/pubsub_hub.go", `found, ok := e.stats.namespaces.find(m.Namespace)`, `found, ok := e.stats.namespaces.find(m.Namespace)
 	if planted {
 		found, ok = e.namespaceState(0), true
 	}`},

@@ -70,6 +70,7 @@ func TestSpeed(t *testing.T) {
 	t.Run("paced", testSpeedRateLimited)
 	t.Run("full sync", testSpeedSync)
 	t.Run("namespaces", testSpeedNamespaces)
+	t.Run("dormant", testSpeedIdleTenants)
 	t.Run("console", testSpeedConsole)
 	t.Run("browse", testSpeedBrowse)
 	t.Run("fair", testSpeedFair)

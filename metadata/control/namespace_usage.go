@@ -74,7 +74,8 @@ func (c *Controller) accumulateUsage(state *raftfsm.State, r *atollpb.NodeReport
 		u.namespaces[use.NamespaceId] = use
 	}
 	r.TokenUses, r.NamespaceUses, r.UsesBegin = nil, nil, false
-	if len(u.tokens)+len(u.namespaces) >= u.sweepAt {
+	manyPurged := len(u.namespaces) > sweepMin+state.NamespaceRecordCount()*5/4
+	if manyPurged || len(u.tokens)+len(u.namespaces) >= u.sweepAt {
 		u.pruneDeleted(state)
 	}
 	return u

@@ -124,6 +124,9 @@ func (db *DB) deleteSecondaryKeys(t table, record any) {
 	}
 }
 
+// Len returns the number of records in a table.
+func (db *DB) Len(table string) int { return db.trees[db.tables[table].offset].Len() }
+
 // Get returns the record under a key, or the zero T.
 func Get[T any](db *DB, table, index, key string) T {
 	_, value, _ := db.trees[db.position(table, index)].Get(key)

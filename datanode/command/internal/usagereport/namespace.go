@@ -86,6 +86,7 @@ type lastReport struct {
 	latencies         histogram.Counts     // Those that were measured since then.
 	measured          work                 // The counters when they were last added to the window.
 	window            window
+	packed            bool // A Packed has replaced the Namespace, so late marks are ignored.
 }
 
 // activityCounts holds the counters from which the metadata leader builds a namespace's history.

@@ -31,6 +31,7 @@ func (n *Namespace) CanPack() bool {
 
 // Pack returns the packed form of a namespace without sessions.
 func (n *Namespace) Pack() Packed {
+	n.reported.packed = true
 	p := Packed{limited: n.reported.limited, limitedMS: n.reported.limitedMS}
 	n.WithTokens(func(ts *Tokens) {
 		for id, t := range ts.byID {

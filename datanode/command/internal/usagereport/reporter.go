@@ -78,7 +78,7 @@ func (r *Reporter) Collect(v *tenant.View, data *store.Store, now time.Time) (to
 	r.node.Queue.Clock.Advance(now.Sub(r.began), r.epoch(v))
 	defer r.node.AfterReport()
 	r.markChangedRecords(v)
-	marks := r.node.Queue.take()
+	marks := slices.DeleteFunc(r.node.Queue.take(), func(st *Namespace) bool { return st.reported.packed })
 	r.sent = nil
 	if len(marks) > usesMax { // Not all may fit, so the heavy ones go first, and then those that have waited longest.
 		slices.SortStableFunc(marks, func(a, b *Namespace) int {
