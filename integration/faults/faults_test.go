@@ -40,6 +40,7 @@ var (
 		"nodes,primary,disk-write,fails,lasting",
 		"nodes,replica,disk-read,hangs,lasting",
 		"servers,leading-primary,disk,full,lasting",
+		"nodes,primary,disk,in-reserve,lasting",
 		"nodes,replica,files,older|wiped,brief",
 		"nodes,replica,to-primary,refuses,lasting",
 		"nodes,replica,to-all|from-all,fails,brief",

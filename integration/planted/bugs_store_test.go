@@ -113,6 +113,12 @@ var storeBugs = []bug{
 	}
 	if err := s.compactRange(ctx, r.span, always); err != nil {`},
 	}},
+	{"store/widetables", "a flush writes sstables that are too wide to compact on a full disk", "datanode/store TestFullDiskRecovers", "", []edit{
+		{"datanode/store/flush_ingest.go", `tooWide := t.steps.SplitBefore(key)`, `tooWide := t.steps.SplitBefore(key) && !planted`},
+	}},
+	{"store/purgeflush", "every purge forces a flush", "datanode/store TestSmallPurgesCauseNoFlush", "", []edit{
+		{"datanode/store/disk_reclaim.go", `if s.removed.bytes.Add(int64(size)) >= least {`, `if s.removed.bytes.Add(int64(size)) >= least || planted {`},
+	}},
 	{"store/noteearly", "a MANIFEST is noted as fsynced before it is", "datanode/store TestPowerCuts", "", []edit{
 		{"datanode/store/pebble_fs.go", `if err := sync(); err != nil {`, `if planted {
 			return errors.Join(f.fs.manifest.Record(f.number, f.size), sync())
