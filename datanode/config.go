@@ -82,7 +82,7 @@ type Config struct {
 	RetainBytes      int64         // Retention limit of the log, by size.
 	RetainAge        time.Duration // Retention limit of the log, by age.
 	FlushGrace       time.Duration // How long FLUSHDB and FLUSHALL can be undone. 0 disables undo.
-	ReserveBytes     uint64        // With less free disk space, only writes that free space are accepted.
+	ReserveBytes     uint64        // With less free disk space, growing namespaces are refused.
 	SyncRateBytes    int64         // Bytes per second that one full sync may send. 0 means no limit.
 	// Read rate of the background check that the replicas have the same data. In bytes per second; 0 disables the
 	// check.

@@ -69,8 +69,9 @@ type Log struct {
 	committed committed
 	needsAcks atomic.Bool // Set on a primary that needs acknowledgements from members to commit an entry.
 
-	free   atomic.Uint64 // Free bytes on the disk.
-	scarce atomic.Bool   // The disk is nearly full, so old segments are kept only if a reader has pinned them.
+	free     atomic.Uint64 // Free bytes on the disk.
+	scarce   atomic.Bool   // The disk is nearly full, so old segments are kept only if a reader has pinned them.
+	pinLimit atomic.Uint64 // Set by LimitPins.
 
 	mu      sync.Mutex // Guards the remaining fields.
 	segs    []*segment

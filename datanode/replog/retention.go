@@ -60,6 +60,9 @@ func (l *Log) SetFreeBytes(bytes uint64, scarce bool) {
 	l.scarce.Store(scarce)
 }
 
+// LimitPins lowers the size up to which pins retain the log. 0 restores the usual limit.
+func (l *Log) LimitPins(bytes uint64) { l.pinLimit.Store(bytes) }
+
 func (l *Log) firstIndexLocked() uint64 {
 	if len(l.segs) > 0 {
 		return l.segs[0].firstIndex
@@ -171,7 +174,11 @@ func (l *Log) droppableLocked(i int, floor uint64) bool {
 	floor = min(floor, l.state.SyncedIndex)
 	s := l.segs[i]
 	size := int64(l.state.EndOffset - s.baseOffset)
-	if size <= max(pinFactor*l.opts.RetainBytes, int64(l.free.Load()/freeShare)) {
+	pinnedMax := max(pinFactor*l.opts.RetainBytes, int64(l.free.Load()/freeShare))
+	if limit := l.pinLimit.Load(); limit > 0 {
+		pinnedMax = min(pinnedMax, int64(limit))
+	}
+	if size <= pinnedMax {
 		for p := range l.pins {
 			floor = min(floor, p.after)
 		}

@@ -26,7 +26,7 @@ func (s *Store) AppendFromPrimary(rec []byte) error {
 	if err := s.CheckFilesPresent(); err != nil {
 		return err
 	}
-	if !s.disk.reserve(len(rec)) {
+	if !s.disk.takeAllowance(len(rec)) {
 		return ErrDiskFull
 	}
 	err := s.log.Append(rec)

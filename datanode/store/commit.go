@@ -348,7 +348,7 @@ func (s *Store) writeCommitGroup(group []*Tx, epoch uint64) (err error) {
 	e.Payload = nil // Drop the reference to the write buffer's memory, which may be freed before the next entry.
 	for _, tx := range group {
 		tx.index = e.Index
-		s.pace.charge(tx)
+		s.pace.settle(tx, len(tx.entry.records))
 	}
 	if c.unsyncedBytes += len(buf); c.unsyncedBytes >= syncBytes {
 		c.unsyncedBytes = 0

@@ -27,13 +27,13 @@ const (
 	nearlyFullSublevels = 8
 
 	// On a full disk, writers may take the space above paceFloor times the reserve in spaceFillTime, and always
-	// 1/spaceTrickleShare of the reserve in a second. Overwrites and EXPIRE add no data, but need space until they are compacted.
+	// 1/spaceTrickleShare of the reserve in a second. Even an overwrite needs space until it is compacted.
 	paceFloor         = 0.625
 	spaceFillTime     = 4 * time.Second
 	spaceTrickleShare = 512
 
-	// A waiting writer asks again after at most paceStep, since the limit may have risen.
-	paceStep = 10 * time.Millisecond
+	// A waiting writer checks for a change of the role after at most paceStep.
+	paceStep = 50 * time.Millisecond
 	// A wait of paceLogWait is logged, at most once in paceLogSeconds.
 	paceLogWait    = 10 * time.Millisecond
 	paceLogSeconds = 60
@@ -89,7 +89,7 @@ func (p *writePace) mustWait(n *Namespace, opts *TxOptions) bool {
 	if !opts.Write || !p.Active() {
 		return false
 	}
-	if opts.background { // Its goroutine also works for other namespaces.
+	if opts.background || opts.unpaced {
 		return false
 	}
 	if !opts.Frees && n.store.disk.refusesGrowth(n.id, int64(opts.Bytes)) { // It is about to be refused.
@@ -99,16 +99,15 @@ func (p *writePace) mustWait(n *Namespace, opts *TxOptions) bool {
 }
 
 // wait delays a transaction that holds no locks yet. It charges the bytes in advance, so that the waiting writers begin one by one.
-func (p *writePace) wait(n *Namespace, bytes int) {
+func (p *writePace) wait(n *Namespace, bytes int, frees bool) {
 	began := time.Now()
 	limit, cause := p.Limit()
 	ticket := p.Charge(n.id, bytes)
-	for time.Since(began) < pacer.WaitMax && !n.store.RoleChangeOrClosePending() {
-		delay := p.Delay(ticket)
-		if delay <= 0 {
+	for !p.Wait(ticket, paceStep) {
+		refused := !frees && n.store.disk.refusesGrowth(n.id, int64(bytes))
+		if refused || n.store.RoleChangeOrClosePending() {
 			break
 		}
-		time.Sleep(min(delay, paceStep))
 	}
 	waited := time.Since(began)
 	p.waited.Add(int64(waited))
@@ -118,9 +117,10 @@ func (p *writePace) wait(n *Namespace, bytes int) {
 	}
 }
 
-// charge counts a transaction that was appended to the log.
-func (p *writePace) charge(tx *Tx) {
+// settle charges the bytes that a transaction has appended to the log, less what it has paid in advance.
+func (p *writePace) settle(tx *Tx, bytes int) {
 	if p.Active() {
-		p.Charge(tx.ns.id, max(len(tx.entry.records)-tx.queue.prepaidBytes, 0))
+		p.Charge(tx.ns.id, bytes-tx.queue.prepaidBytes)
 	}
+	tx.queue.prepaidBytes = 0
 }

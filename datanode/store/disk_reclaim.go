@@ -26,7 +26,7 @@ type reclaimQueue struct {
 
 	mu     sync.Mutex
 	ranges []*removal
-	purged []uint64 // Sorted ids of the deleted namespaces whose disk space has been freed.
+	purged []uint64 // The result of ReclaimedNamespaces.
 }
 
 // removal is a key range that a log entry has deleted.
@@ -221,7 +221,7 @@ func (s *Store) compactEmptiedKeyspaces(ctx context.Context) error {
 	return nil
 }
 
-// complete removes ranges from the queue after their disk space has been freed. For each range that is a whole
+// complete removes ranges from the queue that need no more work. For each range that is a whole
 // namespace, it records that the namespace's deletion is complete.
 func (d *reclaimQueue) complete(ranges []*removal) {
 	d.mu.Lock()

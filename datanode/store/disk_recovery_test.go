@@ -160,3 +160,48 @@ func TestSmallPurgesCauseNoFlush(t *testing.T) {
 		}
 	})
 }
+
+// Only the tenants that have grown most are refused at once. Data that is gone again doesn't count.
+func TestWhoseGrowthCounts(t *testing.T) {
+	const filler, modest, flushed = 101, 102, 103
+	bubbletest.Run(t, func(t *testing.T) {
+		s, disk := onFakeDisk(t, func(o *store.Options) { o.FlushGrace = func() time.Duration { return time.Hour } })
+		for namespace, keys := range map[uint64]int{filler: 500, modest: 50, flushed: 400} {
+			write(t, s, namespace, func(tx *store.Tx) {
+				for i := range keys {
+					tx.Put(tx.DB(0), fmt.Append(nil, i), str(string(make([]byte, 4000))))
+				}
+			})
+		}
+		write(t, s, flushed, (*store.Tx).FlushAll)
+		disk.FreeBytes.Store(900 << 10)
+		time.Sleep(10 * time.Second)
+		for namespace, want := range map[uint64]error{filler: store.ErrDiskFull, modest: nil, flushed: nil} {
+			if err := s.Namespace(namespace).CheckWritable(); !errors.Is(err, want) {
+				t.Errorf("namespace %d: %v, want %v", namespace, err, want)
+			}
+		}
+	})
+}
+
+func TestStuckReaderDoesNotKeepTheDiskFull(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		o := storetest.Options(t, &smallDisk{FS: vfs.NewMem()}, "data")
+		o.ReserveBytes = smallDiskBytes / 4
+		o.SegmentBytes = 64 << 10
+		s := storetest.OpenWith(t, o)
+		pin, err := s.Log().Pin(0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer pin.Release()
+		fillDisk(t, s, func(i int) string { return fmt.Sprint(i) })
+		if first := s.Log().State().First; first != 1 {
+			t.Errorf("the reader had no time to catch up: the log begins at %d", first)
+		}
+		time.Sleep(time.Minute)
+		if s.DiskFull() {
+			t.Error("the disk is still full")
+		}
+	})
+}

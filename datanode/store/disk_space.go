@@ -18,10 +18,12 @@ import (
 //	2     Space is low. Whatever is only retained is deleted, and compactions free the space of deleted rows.
 //	1     The disk is full. The namespaces that have grown most can't add data, and heavy writers are slowed down.
 //	1/2   No namespace can add data.
+//	3/8   No expiry can be added, since that takes a row in an index.
 //	1/4   Deletions and a replica's entries stop too, because they also grow the log, and Pebble needs room to compact.
 const (
 	lowSpaceFactor    = 2
 	sharedFloorShare  = 2
+	newExpiryFloor    = 3.0 / 8
 	reserveFloorShare = 4
 )
 
@@ -40,6 +42,10 @@ const (
 	// So that the state doesn't flap, a disk stays full for settleTime, unless 1/settleShare more than the reserve is free.
 	settleTime  = 2 * time.Second
 	settleShare = 16
+	// A replica, move or backup that is far behind has pinGrace to catch up on a full disk. Then the log is no longer kept for it.
+	pinGrace = 30 * time.Second
+	// A namespace is named as a cause once it has grown by 1/namedShare of the reserve.
+	namedShare = 32
 	// measureBytes is the amount of applied data after which the free space is measured ahead of time.
 	measureBytes = 4 << 20
 )
@@ -59,10 +65,14 @@ type diskSpace struct {
 	growthMax atomic.Int64 // While full is set: the growth at which a namespace can't add data.
 
 	fullAt      time.Time // When expected was last below the reserve. Guarded by mu.
+	roomAt      time.Time // When full was last unset. Guarded by mu.
 	growth      diskshare.Growth
 	trend       diskshare.Trend // Guarded by mu.
 	outlook     atomic.Pointer[diskuse.Outlook]
 	earlyExpiry earlyExpiry
+
+	stepTurn       chan struct{} // A semaphore for the one step that may count on the free space.
+	noStepLoggedAt time.Time     // Guarded by stepTurn.
 }
 
 // spaceLoop watches the disk. It is separate from syncLoop, because writes go on during a slow fsync.
@@ -90,12 +100,18 @@ func (s *Store) checkSpace() {
 	d := &s.disk
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.low.Load() && s.Role() == Primary {
-		s.expireDetachedForSpace(int64(lowSpaceFactor*d.reserveBytes.Load() - d.free.Load()))
+	lacking := excess(lowSpaceFactor*d.reserveBytes.Load(), d.expected.Load())
+	if lacking > 0 && s.Role() == Primary {
+		s.expireDetachedForSpace(int64(lacking))
 	}
 	if !d.full.Load() { // Otherwise a refused namespace would get more and more of the reserve.
 		d.growth.Fade(time.Now())
 	}
+	pinnedMax := uint64(0)
+	if d.full.Load() && time.Since(d.roomAt) > pinGrace {
+		pinnedMax = d.reserveBytes.Load() / reserveFloorShare
+	}
+	s.log.LimitPins(pinnedMax)
 }
 
 // measureSpace makes the store reject writes before the disk is completely full, and accept them again once there is room.
@@ -129,6 +145,12 @@ func (s *Store) measureSpace() {
 	s.updateOutlook(metrics)
 
 	full := d.isFull(expected, reserve)
+	if !d.full.Load() {
+		d.roomAt = time.Now()
+		if full {
+			d.growth.ExcuseModestGrowth()
+		}
+	}
 	if d.full.Swap(full) != full {
 		s.opts.Logger.Warn("free disk space changed", "writes_refused", full, "available_bytes", free, "reserve_bytes", reserve,
 			"growing_namespace_id", d.outlook.Load().Shard)
@@ -166,7 +188,7 @@ func (s *Store) updateOutlook(metrics *pebble.Metrics) {
 	}
 	outlook.BytesPerSecond, outlook.Lasted = d.trend.Observe(sample)
 	shard, grown, all := d.growth.Fastest()
-	if grown > int64(reserve/sharedFloorShare/growthShare/2) { // Less growth doesn't explain a full disk.
+	if grown > int64(reserve/namedShare) {
 		outlook.Shard = shard
 		outlook.ShardPercent = uint32(100 * grown / all)
 	}
@@ -196,24 +218,29 @@ func (d *diskSpace) admit(tx *Tx) bool {
 	if !d.full.Load() {
 		return true
 	}
-	var growth int64
+	var growth, expiries int64
 	for _, delta := range tx.entry.deltas {
 		growth += delta.Bytes
+		expiries += delta.Expires + delta.Timed
 	}
 	size := len(tx.entry.records)
-	frees := tx.opts.Frees || growth < 0
-	if !frees && tx.opts.anyCopy { // A move must not take the reserve from the namespaces that are here.
-		return false
+	refused := false
+	switch {
+	case growth < 0:
+	case tx.opts.Frees:
+		addsRows := growth > 0 || expiries > 0
+		refused = addsRows && float64(d.expected.Load()) < newExpiryFloor*float64(d.reserveBytes.Load())
+	case tx.opts.anyCopy: // A move must not take the reserve from the namespaces that are here.
+		refused = true
+	default:
+		refused = d.refusesGrowth(tx.ns.id, max(growth, int64(size), int64(tx.opts.Bytes)))
 	}
-	if !frees && d.refusesGrowth(tx.ns.id, max(growth, int64(size), int64(tx.opts.Bytes))) {
-		return false
-	}
-	return d.reserve(size)
+	return !refused && d.takeAllowance(size)
 }
 
-// reserve reports whether the given number of bytes may be appended to the log. While the disk is full, it deducts them from
+// takeAllowance reports whether the given number of bytes may be appended to the log. While the disk is full, it deducts them from
 // d.allowance.
-func (d *diskSpace) reserve(bytes int) bool {
+func (d *diskSpace) takeAllowance(bytes int) bool {
 	n := int64(bytes)
 	return !d.full.Load() || d.allowance.Load() >= n && d.allowance.Add(-n) >= 0
 }

@@ -179,7 +179,7 @@ func (e *Evictor) deleteVictims(sc *EvictScratch, victims []evict.Victim, goal C
 	for i := range victims {
 		sc.hashes = append(sc.hashes, HashKey(victims[i].DB, victims[i].Name))
 	}
-	if !n.Begin(tx, TxOptions{Write: true, Hashes: sc.hashes, Revision: sc.Revision, Frees: true, Gathered: true, Waits: sc.Waits}) {
+	if !n.Begin(tx, TxOptions{Write: true, Hashes: sc.hashes, Revision: sc.Revision, Frees: true, Gathered: true, Waits: sc.Waits, unpaced: true}) {
 		e.lockFreed = tx.LockReleased()
 		return freed, ErrLocked
 	}

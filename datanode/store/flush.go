@@ -68,7 +68,7 @@ func (s *Store) sealIfFullLocked() {
 	limit := s.disk.bufferBytes(s.opts.WriteBufferBytes)
 	if len(buffers) > sealedMax { // Another sealed buffer would block all writers.
 		s.pace.observeBuffer(buffers[0].Size(), limit)
-		limit += limit / overflowShare
+		limit = s.opts.WriteBufferBytes + s.opts.WriteBufferBytes/overflowShare
 	}
 	if buffers[0].Full(limit) {
 		s.sealWriteBufferLocked()

@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"log/slog"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/store/internal/compaction"
 	"github.com/atolldb/atoll/internal/retry"
@@ -65,8 +67,8 @@ func (s *Store) compactForSpaceLoop(ctx context.Context) {
 	}
 }
 
-// compactRange compacts the sstables that now overlap a range. It stops early if proceed returns false, and leaves out
-// the steps that don't fit on the disk.
+// compactRange compacts the sstables that now overlap a range. It stops early if proceed returns false, and leaves
+// the steps that don't fit on the disk to compactForSpaceLoop.
 func (s *Store) compactRange(ctx context.Context, r span, proceed func() bool) error {
 	levels, err := s.db.SSTables()
 	if err != nil {
@@ -104,15 +106,18 @@ func (s *Store) compactBestStep(ctx context.Context, wanted func(compaction.Step
 	if s.FirstCorruption() != nil { // Don't risk compacting a corrupt store just to free space.
 		return false, nil
 	}
+	select {
+	case s.disk.stepTurn <- struct{}{}:
+		defer func() { <-s.disk.stepTurn }()
+	case <-ctx.Done():
+		return false, ctx.Err()
+	}
 	s.measureSpace()
 	levels, err := s.db.SSTables()
 	if err != nil {
 		return false, err
 	}
-	free := s.disk.free.Load()
-	step, found := compaction.NewTree(levels).Best(func(step compaction.Step) bool {
-		return step.NeedBytes < free-free/stepSpareShare && wanted(step)
-	})
+	step, found := s.disk.chooseStep(compaction.NewTree(levels), wanted, s.opts.Logger)
 	if !found {
 		return false, nil
 	}
@@ -120,6 +125,27 @@ func (s *Store) compactBestStep(ctx context.Context, wanted func(compaction.Step
 		return false, fmt.Errorf("compact sstables: %w", err)
 	}
 	return true, nil
+}
+
+// chooseStep prefers the steps during which deletions still have room. The caller holds d.stepTurn.
+func (d *diskSpace) chooseStep(tree compaction.Tree, wanted func(compaction.Step) bool, log *slog.Logger) (step compaction.Step, found bool) {
+	best, found := tree.Best(wanted)
+	if !found {
+		return step, false
+	}
+	free := d.free.Load()
+	usable := free - free/stepSpareShare
+	for _, room := range []uint64{excess(usable, d.reserveBytes.Load()/reserveFloorShare), usable} {
+		step, found = tree.Best(func(step compaction.Step) bool { return step.NeedBytes < room && wanted(step) })
+		if found {
+			return step, true
+		}
+	}
+	if time.Since(d.noStepLoggedAt) >= time.Minute {
+		d.noStepLoggedAt = time.Now()
+		log.Warn("too little disk space is free for a compaction", "needed_bytes", best.NeedBytes, "available_bytes", free)
+	}
+	return step, false
 }
 
 // compactKey compacts the L0 sstables that contain key, all L0 sstables that overlap those, and the sstables under them in the

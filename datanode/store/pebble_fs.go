@@ -147,10 +147,13 @@ func (f *logFirstFS) ReuseForWrite(oldname, newname string, c vfs.DiskWriteCateg
 	return f.wrap(f.FS.ReuseForWrite(oldname, newname, c))
 }
 
+// Pebble is told 1/reportedFreeShare of the free space.
+const reportedFreeShare = 4
+
 // GetDiskUsage implements vfs.FS. It understates the free space, because Pebble extends a compaction to half of what it is told.
 func (f *logFirstFS) GetDiskUsage(path string) (vfs.DiskUsage, error) {
 	usage, err := f.FS.GetDiskUsage(path)
-	usage.AvailBytes /= stepReserveShare / 2
+	usage.AvailBytes /= reportedFreeShare
 	return usage, err
 }
 

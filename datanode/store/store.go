@@ -229,6 +229,7 @@ func newStore(opts Options) *Store {
 	s.flusher.position.Store(&Applied{})
 	s.disk.free.Store(math.MaxInt64)
 	s.disk.wake = newSignal()
+	s.disk.stepTurn = make(chan struct{}, 1)
 	s.retention.wake = newSignal()
 	s.pace.init(opts.WriteBufferBytes)
 	return s

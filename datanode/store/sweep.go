@@ -224,7 +224,10 @@ func (s *Store) withSweepTx(tx *Tx, ks *keyspace, f func()) error {
 // runSweepTx is withSweepTx for a caller that has called Store.Enter. done, if not nil, is called after a successful commit,
 // while the locks are still held.
 func (n *Namespace) runSweepTx(tx *Tx, o TxOptions, f, done func()) (err error) {
-	if o.Write, o.Frees = true, true; !n.Begin(tx, o) {
+	o.Write = true
+	o.Frees = true
+	o.unpaced = true
+	if !n.Begin(tx, o) {
 		return errScript
 	}
 	defer n.store.recoverAsError(&err)

@@ -72,6 +72,7 @@ type TxOptions struct {
 	Flush *SharedFlush
 
 	background bool          // The transaction runs on a goroutine that does the background work of all namespaces.
+	unpaced    bool          // The transaction is housekeeping, for which other namespaces may be waiting.
 	anyCopy    bool          // The transaction belongs to a move or a purge, and may write whatever the state of the copy.
 	refused    error         // Set if Begin fails because of Admission.
 	freed      chan struct{} // Set if Begin gives up on a lock. It is closed once that lock is free.
@@ -171,7 +172,6 @@ func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
 		r.beforeWait()
 		n.catchUpIndexes()
 	}
-	tx.queue.prepaidBytes = 0
 	paced := n.store.pace.mustWait(n, &r)
 	if b := &n.store.committer.backpressure; paced || r.Write && b.mustWait() {
 		if r.NoWait {
@@ -181,7 +181,7 @@ func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
 		*tx = Tx{} // Free the buffers of the previous transaction, since thousands of writers may be waiting.
 		r.beforeWait()
 		if paced {
-			n.store.pace.wait(n, r.Bytes)
+			n.store.pace.wait(n, r.Bytes, r.Frees)
 			tx.queue.prepaidBytes = r.Bytes
 		}
 		tx.queue.reservation = b.reserve(n, r.Bytes)
@@ -232,6 +232,9 @@ func (tx *Tx) End() {
 // releaseReservations returns what the transaction has taken of its namespace's memory and of the commit queue.
 func (tx *Tx) releaseReservations() {
 	tx.mem.release(tx.ns)
+	if tx.queue.prepaidBytes > 0 {
+		tx.store.pace.settle(tx, 0)
+	}
 	if tx.queue.reservation.in != nil {
 		tx.store.committer.backpressure.cancelReservation(tx)
 	}

@@ -169,7 +169,7 @@ func (fc *failoverController) autoSwitchoverReason(r group.Record) string {
 		return ""
 	case heartbeat.Stopping:
 		return "its process is shutting down"
-	case heartbeat.DiskFull && fc.hasSuccessorWithRoom(r): // Equal disks fill together, and would pass the role around.
+	case heartbeat.DiskFull && fc.hasSuccessorWithRoom(r): // Otherwise nodes with equal disks would switch over repeatedly.
 		return "its disk is full"
 	}
 	return heartbeat.Unfit

@@ -113,6 +113,7 @@ func tsAlterCommand(c *Ctx, w *dataCall) error {
 	s.TrackExpired(c.Format)
 	s.SetOptions(o)
 	if words.find("labels") >= 0 {
+		c.Tx.AllowGrowth()
 		s.SetLabels(labels)
 	}
 	s.DropStaleLinks()

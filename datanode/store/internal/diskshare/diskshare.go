@@ -12,12 +12,15 @@ const (
 	fadeInterval = time.Minute
 	// Growth below forgetBytes is forgotten when it fades, so that idle namespaces cost nothing.
 	forgetBytes = 16 << 10
+	// Growth below 1/modestShare of the fastest namespace's is modest.
+	modestShare = 4
 )
 
 // Growth is the recent net growth of the namespaces, in bytes of keys and values. The zero value is ready for concurrent use.
 type Growth struct {
 	mu      sync.Mutex
 	bytes   map[uint64]int64
+	excused map[uint64]int64
 	sum     int64  // Of bytes.
 	net     int64  // Of all changes so far. It doesn't fade.
 	fastest uint64 // After this namespace has shrunk, another one may lead until that one writes or growth fades.
@@ -48,11 +51,24 @@ func (g *Growth) add(namespace uint64, bytes int64) {
 	}
 }
 
-// Of returns a namespace's growth.
+// ExcuseModestGrowth is called when the disk becomes full. For the namespaces that have grown far less than the fastest one,
+// only further growth counts.
+func (g *Growth) ExcuseModestGrowth() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.excused = make(map[uint64]int64)
+	for namespace, bytes := range g.bytes {
+		if bytes < g.bytes[g.fastest]/modestShare {
+			g.excused[namespace] = bytes
+		}
+	}
+}
+
+// Of returns a namespace's growth, without the part that is excused.
 func (g *Growth) Of(namespace uint64) int64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.bytes[namespace]
+	return max(g.bytes[namespace]-g.excused[namespace], 0)
 }
 
 // Net returns the sum of all changes so far.
@@ -79,6 +95,7 @@ func (g *Growth) Fade(now time.Time) {
 	g.fadedAt = now
 	old := g.bytes
 	g.bytes = nil
+	g.excused = nil
 	g.sum = 0
 	for namespace, bytes := range old {
 		if bytes >= forgetBytes {

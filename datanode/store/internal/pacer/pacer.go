@@ -12,6 +12,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/atolldb/atoll/internal/broadcast"
 )
 
 // Cause is a reason to limit writes. The lowest of the causes' limits applies.
@@ -33,8 +35,6 @@ func (c Cause) String() string {
 const (
 	// Unlimited removes a cause's limit.
 	Unlimited = 0
-	// WaitMax is the longest that one write should wait. Debt that would take longer to repay is canceled.
-	WaitMax = 2 * time.Second
 	// pruneInterval is how often the namespaces that have repaid their debt stop counting.
 	pruneInterval = 10 * time.Millisecond
 )
@@ -46,6 +46,7 @@ type Ticket float64
 type Pacer struct {
 	burstBytes float64
 	active     atomic.Bool
+	lifted     broadcast.Signal // A limit was removed.
 
 	mu     sync.Mutex
 	limits [causes]float64
@@ -71,6 +72,9 @@ func (p *Pacer) SetLimit(cause Cause, bytesPerSecond float64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.advance()
+	if p.limits[cause] != Unlimited && bytesPerSecond == Unlimited {
+		p.lifted.Wake()
+	}
 	p.limits[cause] = bytesPerSecond
 	for other, limit := range p.limits {
 		lowest := p.limits[p.cause]
@@ -122,7 +126,7 @@ func (p *Pacer) prune() {
 	p.unused = 0
 }
 
-// Charge adds to a namespace's debt. The ticket is due when the earlier debt is repaid.
+// Charge adds to a namespace's debt, or refunds a negative amount. The ticket is due when the earlier debt is repaid.
 func (p *Pacer) Charge(namespace uint64, bytes int) Ticket {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -135,8 +139,7 @@ func (p *Pacer) Charge(namespace uint64, bytes int) Ticket {
 	if counted {
 		p.unused += before - at
 	}
-	debtMax := p.burstBytes + p.share()*WaitMax.Seconds()
-	p.clearAt[namespace] = max(before, min(before+float64(bytes), p.repaid+debtMax))
+	p.clearAt[namespace] = max(before+float64(bytes), p.repaid)
 	return Ticket(before)
 }
 
@@ -147,11 +150,20 @@ func (p *Pacer) MustWait(namespace uint64) bool {
 	return p.delay(Ticket(p.clearAt[namespace])) > 0
 }
 
-// Delay returns the time until a ticket is due, at the current limit.
-func (p *Pacer) Delay(ticket Ticket) time.Duration {
+// Wait reports whether a ticket is due. If it isn't, Wait first sleeps until that may have changed, and for at most sleepMax.
+func (p *Pacer) Wait(ticket Ticket, sleepMax time.Duration) (due bool) {
+	lifted := p.lifted.Next()
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.delay(ticket)
+	delay := p.delay(ticket)
+	p.mu.Unlock()
+	if delay <= 0 {
+		return true
+	}
+	select {
+	case <-lifted:
+	case <-time.After(min(delay, sleepMax)):
+	}
+	return false
 }
 
 func (p *Pacer) delay(ticket Ticket) time.Duration {

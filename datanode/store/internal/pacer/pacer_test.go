@@ -20,6 +20,7 @@ func TestShares(t *testing.T) {
 	for name, tenants := range map[string][]tenant{
 		"alone":            {{4, 5000, 1e6}},
 		"many connections": {{16, 5000, 5e5}, {1, 5000, 5e5}},
+		"long queue":       {{50, 50000, 5e5}, {1, 5000, 5e5}},
 		"large writes":     {{1, 50000, 5e5}, {1, 1000, 5e5}},
 		"light neighbours": {{4, 5000, 9.7e5}, {1, 10, 1e4}, {1, 10, 1e4}, {1, 10, 1e4}},
 	} {
@@ -40,10 +41,12 @@ func testShares(t *testing.T, tenants []tenant) {
 			writers.Go(func() {
 				for time.Since(began) < duration {
 					ticket := p.Charge(uint64(id), tenant.bytes)
-					for p.Delay(ticket) > 0 {
+					for !p.Wait(ticket, time.Millisecond) {
 						time.Sleep(time.Millisecond)
 					}
-					written[id].Add(int64(tenant.bytes))
+					if time.Since(began) < duration {
+						written[id].Add(int64(tenant.bytes))
+					}
 					time.Sleep(time.Millisecond)
 				}
 			})
@@ -64,12 +67,12 @@ func TestDebtEndsWithTheLimit(t *testing.T) {
 		p.SetLimit(Flush, 1000)
 		p.Charge(1, 1<<30)
 		ticket := p.Charge(1, 1)
-		if delay := p.Delay(ticket); delay != WaitMax {
-			t.Errorf("the delay is %v, want %v", delay, WaitMax)
+		if p.Wait(ticket, time.Second) || !p.MustWait(1) {
+			t.Error("a namespace in debt needn't wait")
 		}
 		p.SetLimit(Flush, Unlimited)
 		p.SetLimit(Compaction, 1)
-		if p.Delay(ticket) != 0 || p.MustWait(1) {
+		if !p.Wait(ticket, 0) || p.MustWait(1) {
 			t.Error("the debt has outlasted its limit")
 		}
 	})
