@@ -175,3 +175,16 @@ func TestLargeValueAfterATrim(t *testing.T) {
 	mustRun(t, b, s, "MULTI", "TS.DEL k 1000 8000", "COPY list copy", "TS.RANGE k 1000 8000")
 	expect(t, b, s, "EXEC", "*3\r\n:7001\r\n:1\r\n*0\r\n", "LLEN copy", ":200")
 }
+
+// A deletion in the source removes the destination's last sample, which moves the destination's retention back.
+func TestPostponedRetentionOfADestination(t *testing.T) {
+	const keys = 3000 // Their trims spend the transaction's budget.
+	b, s := withTxMemory(t, 16<<20)
+	fillSeries(t, b, s, 20)
+	mustRun(t, b, s, numbered(keys, "COPY k k#")...)
+	mustRun(t, b, s, numbered(2, "TS.CREATE source#", "COPY k sums#", "TS.CREATERULE source# sums# AGGREGATION sum 1", "TS.ADD source# 9000000 1")...)
+	mustRun(t, b, s, "TS.ADD source1 9000001 1")
+	mustTransact(t, b, s, append(numbered(keys, "TS.ADD k# 9000000 1"), "TS.ADD source2 9000001 1")...)
+	mustRun(t, b, s, numbered(2, "TS.DEL source# 9000001 9000001")...)
+	expect(t, b, s, "TS.RANGE sums2 - + COUNT 1", b.Do(t, s, "TS.RANGE", "sums1", "-", "+", "COUNT", "1"))
+}

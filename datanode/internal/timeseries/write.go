@@ -99,6 +99,7 @@ func (s *Series) remove(from, to int64) {
 	if from > to {
 		return
 	}
+	s.dropExpired() // Removing the last sample must not bring back the chunks whose deletion was postponed.
 	s.dropChunks(from, to)
 	for _, edge := range [...]int64{from, to} {
 		s.editChunk(edge, func(samples []chunk.Sample) ([]chunk.Sample, bool) {
