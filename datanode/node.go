@@ -17,6 +17,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/forward"
 	"github.com/atolldb/atoll/datanode/internal/machinefs"
 	"github.com/atolldb/atoll/datanode/internal/move"
+	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/internal/search/index"
 	"github.com/atolldb/atoll/datanode/internal/viewtrust"
 	"github.com/atolldb/atoll/datanode/membership"
@@ -198,7 +199,7 @@ func (n *Node) storeOptions(dir string) store.Options {
 		},
 		DefersIndexUpdates: func() bool {
 			v := n.views.Current()
-			return v != nil && v.FormatVersion() >= index.PendingFormat
+			return v != nil && v.FormatVersion() >= search.PendingFormat
 		},
 		DropFields: datatype.DropFields, CountFields: datatype.CountFields,
 		Indexer:    index.Indexer{HasRoom: func(ns *store.Namespace) bool { return command.HasRoomForBackfill(n.views.Current(), ns) }},

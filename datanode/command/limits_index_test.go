@@ -210,9 +210,13 @@ func withCrowdedDocument(t *testing.T, disk vfs.FS) (*commandtest.Bench, *comman
 	o := storetest.Options(t, disk, "data")
 	o.RunsBytes = 2 << 20
 	o.ReserveBytes = 16 << 20
-	o.Indexer = index.Indexer{}
+	var bench atomic.Pointer[commandtest.Bench]
+	o.Indexer = index.Indexer{HasRoom: func(ns *store.Namespace) bool {
+		return command.HasRoomForBackfill(bench.Load().Node.Views.Current(), ns)
+	}}
 	o.DefersIndexUpdates = func() bool { return true }
 	b := commandtest.NewOver(t, storetest.OpenWith(t, o))
+	bench.Store(b)
 	s := b.Session(t, commandtest.AWriteSecret)
 	mustRun(t, b, s, taggedDoc("doc:large", 2000))
 	mustRun(t, b, s, numbered(40, "FT.CREATE i# PREFIX 1 doc: SCHEMA tags TAG")...)
@@ -242,5 +246,38 @@ func TestPendingUpdateOnAFullDisk(t *testing.T) {
 		if left := bytesOfA(b); left > 10_000 {
 			t.Errorf("%d bytes are left", left)
 		}
+	})
+}
+
+// The quota admits the rows that the write adds itself, but not those that it leaves to the job.
+func TestPendingUpdatePausesAtTheQuota(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		b, s := withCrowdedDocument(t, storetest.NewSizedDisk(vfs.NewMem(), 1<<30))
+		const count = "FT.SEARCH i40 * LIMIT 0 0"
+		bound(t, b, &atollpb.Limits{Bytes: hard(1)})
+		mustRun(t, b, s, "DEL doc:large")
+		time.Sleep(time.Minute)
+
+		const limit = 300_000
+		bound(t, b, &atollpb.Limits{Bytes: hard(limit)})
+		mustRun(t, b, s, "HSET doc:small tags a", "HSET doc:small tags "+strings.Join(numbered(900, "#"), ","))
+		time.Sleep(time.Minute)
+		if used := bytesOfA(b); used > limit*11/10 {
+			t.Fatalf("the namespace has %d bytes under a limit of %d", used, limit)
+		}
+		expect(t, b, s, count, "-LIMIT bytes: building the index is paused")
+		bound(t, b, nil)
+		time.Sleep(time.Minute)
+		expect(t, b, s, count, totalOf(1))
+	})
+}
+
+func TestDocumentShrinksBeyondTheQuota(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		b, s := withCrowdedDocument(t, storetest.NewSizedDisk(vfs.NewMem(), 1<<30))
+		mustRun(t, b, s, "HSET doc:large tags a")
+		bound(t, b, &atollpb.Limits{Bytes: hard(1)})
+		time.Sleep(time.Minute)
+		expect(t, b, s, "FT.SEARCH i40 @tags:{a} LIMIT 0 0", totalOf(1))
 	})
 }

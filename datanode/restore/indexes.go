@@ -37,6 +37,16 @@ func (o *restoreJob) checkFormat(row *store.Row) error {
 	return nil
 }
 
+// checkPending refuses to copy the marker of a pending index update while some of the cluster's nodes may ignore it.
+func (o *restoreJob) checkPending(row []byte) error {
+	isMarker := store.IsIndexRow(row) && len(row) > 1 && row[1] == store.PendingPrefix
+	if isMarker && o.view.FormatVersion() < search.PendingFormat {
+		return refuseOwner(codes.Aborted, "the data to restore has unfinished updates of search indexes, which need the cluster's format "+
+			"version %d: upgrade all nodes, or restore only the keys (--only '*')", search.PendingFormat)
+	}
+	return nil
+}
+
 // eachSourceRow is like Store.EachRow for the job's source, but leaves out the index rows that the job doesn't restore.
 func (o *restoreJob) eachSourceRow(ctx context.Context, rows *store.Store, yield func(db int, row, value []byte) error) error {
 	if err := o.checkIndexes(rows); err != nil {
@@ -45,6 +55,9 @@ func (o *restoreJob) eachSourceRow(ctx context.Context, rows *store.Store, yield
 	_, err := rows.EachRow(ctx, uint64(o.source), func(db int, row, value []byte) error {
 		if store.IsIndexRow(row) && !o.restoresIndexes() {
 			return nil
+		}
+		if err := o.checkPending(row); err != nil {
+			return err
 		}
 		// A database's key rows precede its sub rows and tags, so no row of a refused value reaches the log.
 		if r, ok := store.DecodeKeyRow(row, value); ok && o.request.GetOnly() == "" {

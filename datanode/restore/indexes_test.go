@@ -25,3 +25,26 @@ func TestIndexesAreNotRestoredBelowTheirFormatVersion(t *testing.T) {
 		t.Errorf("the error is %v", err)
 	}
 }
+
+// Nodes of an earlier release would ignore the marker, and go on finding its key by the old rows.
+func TestPendingUpdatesAreNotRestoredBelowTheirFormatVersion(t *testing.T) {
+	from := storeWithRow(t, "k", store.Row{Type: store.TypeString})
+	var tx store.Tx
+	from.Namespace(source).Begin(&tx, store.TxOptions{Write: true, Exclusive: true})
+	store.Indexes(&tx, tx.DB(3)).Put(append([]byte{store.PendingPrefix}, "key hash"...), []byte("marker"), store.NoRow)
+	err := tx.Commit(store.Async)
+	tx.End()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for format, refused := range map[uint64]bool{4: true, 5: false} {
+		o := keysJobWith(Config{})
+		o.store = storetest.Open(t)
+		o.view = viewAtFormat(t, format)
+		o.request.Only = ""
+		_, err := o.copyRows(t.Context(), from)
+		if (err != nil) != refused || refused && !strings.Contains(errorForOwner(err).Error(), "format version 5") {
+			t.Errorf("at version %d the error is %v", format, err)
+		}
+	}
+}

@@ -7,6 +7,9 @@ import "fmt"
 // FormatVersion is the cluster's format version from which indexes may be created.
 const FormatVersion = 4
 
+// PendingFormat is the cluster's format version from which a write may leave the update of an index to the background job.
+const PendingFormat = 5
+
 // Error is a mistake in a request, or a limit that it has reached. Its text is the whole error reply. As in Redis, most texts have
 // no ERR prefix, and client libraries match some of them literally.
 type Error string

@@ -15,9 +15,9 @@ import (
 //
 // The simple way is to update all indexes of a key in the transaction that changes it. But backfills add a key to one index at a
 // time, so its rows can be far more than one transaction may hold, and the key could then never be deleted or overwritten. So a write
-// to an existing key updates the indexes in order for as long as their rows fit, and leaves a marker that names the first index
-// that it has not updated. The job does the rest in steps (pending_job.go). A deletion stops early, because nobody waits for its
-// rest. A new key gets no marker: if its rows don't fit, it is refused.
+// to an existing key updates the indexes in order for as long as their rows fit, and leaves a marker that names the indexes
+// that it has not updated. The job does the rest in steps (pending_job.go). A deletion leaves more to the job, because no query waits
+// for it. A new key gets no marker: if its rows don't fit, it is refused.
 //
 // What must hold:
 //
@@ -26,13 +26,11 @@ import (
 //   - A query never uses the rows of a marked key. If the key is no longer a document, they are hidden like those of an expired
 //     key. Otherwise the index counts as being built, and the query waits.
 
-// PendingFormat is the cluster's format version from which markers may be written.
-const PendingFormat = 5
-
 // marker says that some indexes don't reflect a key's value yet.
 type marker struct {
 	key   []byte
 	from  uint64 // The indexes with a lower id are up to date.
+	to    uint64 // So are those with a higher id. After SKIPINITIALSCAN, they must not gain the key.
 	stamp uint64 // Differs for each write to the key.
 }
 
@@ -46,6 +44,7 @@ func markerName(key []byte) []byte { return table.Name(xxhash.Sum64(key)) }
 
 func decodeMarker(d decoder) (m marker) {
 	m.from = d.fixed()
+	m.to = d.fixed()
 	m.stamp = d.fixed()
 	m.key = d
 	return m
@@ -64,7 +63,9 @@ func readMarker(rows store.IndexRows, key []byte) (m marker, found bool) {
 }
 
 func (m marker) write(rows store.IndexRows) {
-	value := appendFixed(appendFixed(nil, m.from), m.stamp)
+	value := appendFixed(nil, m.from)
+	value = appendFixed(value, m.to)
+	value = appendFixed(value, m.stamp)
 	markersOf(rows, writeMeter(rows)).Set(markerName(m.key), append(value, m.key...))
 }
 
@@ -73,7 +74,9 @@ func (m marker) delete(rows store.IndexRows) {
 }
 
 // isPendingIn reports whether the index has yet to be updated.
-func (m marker) isPendingIn(ix *Index) bool { return ix.ID >= m.from && ix.Def.Covers(m.key) }
+func (m marker) isPendingIn(ix *Index) bool {
+	return m.from <= ix.ID && ix.ID <= m.to && ix.Def.Covers(m.key)
+}
 
 // Update implements store.Catalog.
 func (c catalog) Update(rows store.IndexRows, key []byte, isNew bool) {
@@ -89,7 +92,7 @@ func (c catalog) Update(rows store.IndexRows, key []byte, isNew bool) {
 	}
 	for _, ix := range c {
 		if ix.Def.Covers(key) && !ix.update(rows, key, mode) {
-			marker{key: key, from: ix.ID, stamp: rows.NewNumber()}.write(rows)
+			marker{key: key, from: ix.ID, to: c[len(c)-1].ID, stamp: rows.NewNumber()}.write(rows)
 			return
 		}
 	}
@@ -104,9 +107,12 @@ func (ix *Index) mark(rows store.IndexRows, key []byte) (ok bool) {
 	if !rows.MayDefer() || found && !bytes.Equal(old.key, key) {
 		return false
 	}
-	if !found || old.from > ix.ID {
-		marker{key: key, from: ix.ID, stamp: rows.NewNumber()}.write(rows)
+	m := marker{key: key, from: ix.ID, to: ix.ID, stamp: rows.NewNumber()}
+	if found {
+		m.from = min(m.from, old.from)
+		m.to = max(m.to, old.to)
 	}
+	m.write(rows)
 	return true
 }
 

@@ -16,8 +16,8 @@ const (
 	// One call of finishPending ends after this many keys, or once its transactions have this size.
 	pendingKeysMax  = 64
 	pendingBytesMax = 256 << 10
-	// smallDocumentBytes is the size up to which a pending document is indexed even beyond the quota. A namespace that is full
-	// can then replace a large document by a small one.
+	// smallDocumentBytes is the size up to which a pending document may replace larger index rows even beyond the quota. A
+	// namespace that is full can then replace a large document by a small one.
 	smallDocumentBytes = 4 << 10
 	// staleDigest is the digest of a receipt that has lost some of its rows.
 	staleDigest = math.MaxUint64
@@ -25,6 +25,9 @@ const (
 
 // errMemory is the failure of a pending document whose rows for one index don't fit into a transaction.
 var errMemory = errors.New("indexing the document needs more memory than the node allows")
+
+// errNoRoom discards a step whose rows have to wait for room on the disk or in the quota.
+var errNoRoom = errors.New("no room for the document's index rows")
 
 // finishPending does one step for each of a few marked keys.
 func (x Indexer) finishPending(job *store.IndexJob) (backlog store.Backlog, err error) {
@@ -45,7 +48,7 @@ func (x Indexer) finishPending(job *store.IndexJob) (backlog store.Backlog, err 
 			err = job.Run([][]byte{m.key}, step.run)
 		}
 		switch {
-		case step.waits, errors.Is(err, store.ErrDiskFull):
+		case errors.Is(err, errNoRoom), errors.Is(err, store.ErrDiskFull):
 			backlog = max(backlog, store.Waiting)
 		case err != nil:
 			return backlog, err
@@ -82,8 +85,7 @@ type pendingStep struct {
 	mode    updateMode
 	hasRoom func() bool
 
-	waits bool // The document's new rows need room on the disk or in the quota.
-	size  int  // Of the transaction, in bytes.
+	size int // Of the transaction, in bytes.
 }
 
 func (s *pendingStep) run(rows store.IndexRows) {
@@ -96,12 +98,9 @@ func (s *pendingStep) run(rows store.IndexRows) {
 	if i := slices.IndexFunc(indexes, m.isPendingIn); i >= 0 && s.advance(rows, indexes[i]) {
 		m.from = indexes[i].ID + 1
 	}
-	switch {
-	case s.waits:
-		return
-	case slices.ContainsFunc(indexes, m.isPendingIn):
+	if slices.ContainsFunc(indexes, m.isPendingIn) {
 		m.write(rows)
-	default:
+	} else {
 		m.delete(rows)
 	}
 	tx, _ := rows.Tx()
@@ -114,7 +113,8 @@ func (s *pendingStep) advance(rows store.IndexRows, ix *Index) (done bool) {
 	key := s.marker.key
 	tx, db := rows.Tx()
 	row, exists := tx.Get(db, key)
-	large := exists && row.Type == ix.keyType() && len(row.Data)+int(row.Bytes) > smallDocumentBytes
+	isDocument := exists && row.Type == ix.keyType()
+	large := isDocument && len(row.Data)+int(row.Bytes) > smallDocumentBytes
 
 	old, oldSize := readReceipt(ix.table(rows, writeMeter(rows)), key)
 	removal := new(plan).cost(&old)
@@ -122,8 +122,22 @@ func (s *pendingStep) advance(rows store.IndexRows, ix *Index) (done bool) {
 		ix.strip(rows, key, old, oldSize)
 		return false
 	}
-	s.waits = large && !s.hasRoom()
-	return !s.waits && ix.update(rows, key, s.mode)
+	if large {
+		s.requireRoom()
+	}
+	ix.update(rows, key, s.mode)
+	stripped := old.digest == staleDigest // Earlier steps have freed room for a small document.
+	if isDocument && !stripped && rows.Growth() > 0 {
+		s.requireRoom()
+	}
+	return true
+}
+
+// requireRoom aborts the transaction with errNoRoom if the disk or the quota is full.
+func (s *pendingStep) requireRoom() {
+	if !s.hasRoom() {
+		panic(store.Refusal{Err: errNoRoom})
+	}
 }
 
 // strip deletes as many of a key's postings and vectors as fit into a step, and at least one. size is that of the receipt's row.

@@ -225,3 +225,30 @@ func TestBackfillPassesDocumentBeyondTheMemory(t *testing.T) {
 	}
 	n.verify()
 }
+
+func TestPendingUpdateLeavesNewerIndexAlone(t *testing.T) {
+	t.Parallel()
+	n := newCrowdedNode(t, largeDocuments()[0])
+	n.expect("HDEL doc g", "1")
+	n.expect("FT.CREATE newer SKIPINITIALSCAN SCHEMA f TEXT", "OK")
+	n.finishPending()
+	n.expect("FT.DROPINDEX newer DD", "OK")
+	n.expect("EXISTS doc", "1")
+}
+
+func TestBackfillMarksKeysOnlyForItsIndex(t *testing.T) {
+	t.Parallel()
+	n := newNode(t, 0)
+	n.paused.Store(true)
+	for i := range 1200 { // More than FT.CREATE indexes itself.
+		n.Must("HSET", fmt.Sprintf("%04d", i), "f", "small")
+	}
+	n.Must("HSET", "1100:large", "f", terms("w%d", 5000))
+	n.expect("FT.CREATE i SCHEMA f TAG", "OK")
+	n.expect("FT.CREATE newer SKIPINITIALSCAN SCHEMA f TAG", "OK")
+	n.memory = crowdedMemory
+	n.restartWith(func(*store.Options) {})
+	n.awaitBackfills()
+	n.finishPending()
+	n.expect("FT.SEARCH newer * LIMIT 0 0", "0")
+}
