@@ -51,6 +51,8 @@ import (
 type Batcher struct {
 	// OneTenant says that the event loop serves a single namespace, whose time slices may then be longer.
 	OneTenant bool
+	// DeferWrites makes Offer return Deferred for commands that may write.
+	DeferWrites bool
 
 	ex        *Executor
 	handle    StoreHandle
@@ -149,6 +151,8 @@ const (
 	Blocked
 	// Routed means that the commands have been sent to other shards. The caller must call Batcher.AwaitShards next.
 	Routed
+	// Deferred means that DeferWrites is set. The commands must be offered again later.
+	Deferred
 )
 
 // Preload reads, in the background, the rows for which Offer has just returned OnDisk. It then calls done, possibly before it

@@ -76,12 +76,18 @@ func (b *Batcher) offerPart(part *batchPart, cmds []redcon.Command, preloads int
 		return b.startRouted(part)
 	}
 	if part.changesOnlySession() {
+		if b.DeferWrites && len(part.plan) < len(cmds) { // The rest may be the EXEC of a transaction.
+			return Deferred
+		}
 		b.offerAfterSessionCommands(part, cmds)
 		return Added
 	}
 	kind, ok := b.chooseGroup(part)
 	if !ok {
 		return Refused
+	}
+	if b.DeferWrites && kind == groupWrites {
+		return Deferred
 	}
 	if b.preloader.collect(b.ex, part, b.handle.Store(), preloads) {
 		s.batcher.preloads = preloads + 1

@@ -14,9 +14,13 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/usagereport"
 )
 
+// The slow logs may take 1/slowLogShare as much as the memory budget, so that they fit into a small node.
+const slowLogShare = 24
+
 // init prepares the statistics of a node whose command table has that many commands.
 func (n *nodeStats) init(commands int, c *Config, tunables *config.Tunables, started time.Time) {
 	n.env, n.started, n.tunables, n.flushes = c.Env, started, tunables, flushaudit.New(c.Log)
+	n.slow.BytesMax = c.Limits.BudgetBytes / slowLogShare
 	n.processors = min(runtime.GOMAXPROCS(0), runtime.NumCPU()) // Package resp adds a spare one to GOMAXPROCS later.
 	namespaces := func(yield func(*stats.Namespace) bool) {
 		n.namespaces.states(func(st *namespaceState) bool { return yield(&st.counters) })

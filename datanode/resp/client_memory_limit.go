@@ -21,6 +21,10 @@ const (
 	// A connection that holds more than shrinkBytes frees its unused buffers after being idle for shrinkAfter.
 	shrinkAfter = 2 * time.Second
 	shrinkBytes = 4 << 10
+	// Memory is scarce once scarceConns connections hold 1/scarceShare of the limit. They then neither read ahead nor keep
+	// buffers for their next pipeline, so the input of thousands of writers waits in their sockets.
+	scarceShare = 4
+	scarceConns = 256
 	// evictedRoutingWait is how long an evicted connection may go on waiting for the replies of shards.
 	evictedRoutingWait = 5 * time.Second
 )
@@ -32,9 +36,12 @@ var errEvicted = errors.New("client memory limit exceeded")
 // requests, parsed commands and unsent replies. The first startBytes of each connection aren't counted, because
 // MaxClients bounds them. All sizes are in bytes.
 type memoryAccount struct {
-	mu        sync.Mutex
-	total     int // Held by all connections that haven't been evicted.
-	anonymous int // The part of total that unauthenticated connections hold.
+	scarce atomic.Bool // It may be read without the lock.
+
+	mu         sync.Mutex
+	total      int // Held by all connections that haven't been evicted.
+	anonymous  int // The part of total that unauthenticated connections hold.
+	grownConns int // The connections that hold more than shrinkBytes.
 	// backlogs sums up the unsent replies by namespace.
 	backlogs map[uint64]*backlog
 	// lingering is the memory of connections that were evicted while executing a command. That memory is freed only
@@ -79,6 +86,7 @@ func (c *conn) reportMemory() error {
 	if c.mem.evicted.Load() {
 		return errEvicted
 	}
+	c.reader.frugal = c.server.memory.scarce.Load()
 	size := max(0, c.reader.bufferBytes()-startBytes) + c.session.MemoryBytes()
 	anonymous := !c.trusted && !c.session.Authenticated()
 	if size == c.mem.reported && anonymous == c.mem.reportedAnonymous {
@@ -139,6 +147,7 @@ func (s *Server) chargeAndEvict(c *conn, size int, anonymous bool) (evicted []ev
 	grown := size > c.mem.held || anonymous != c.mem.anonymous
 	m.set(c, size, c.mem.unsent, anonymous)
 	bound := int(s.Executor.ConnLimits().MemoryBytes.Load())
+	m.updateScarce(bound)
 	switch namespace, spared := c.session.NamespaceID(); {
 	case !grown:
 	case m.lingering > 0 && m.total+m.lingering > bound && size > shrinkBytes && !spared && (m.lingeringIn[namespace] > 0 || size > bound/bystanderShare):
@@ -164,6 +173,12 @@ func (s *Server) chargeAndEvict(c *conn, size int, anonymous bool) (evicted []ev
 // set replaces c's entry in the account: the size of its buffers and of its unsent replies.
 func (m *memoryAccount) set(c *conn, held, unsent int, anonymous bool) {
 	m.total += held + unsent - c.mem.held - c.mem.unsent
+	if c.mem.held > shrinkBytes {
+		m.grownConns--
+	}
+	if held > shrinkBytes {
+		m.grownConns++
+	}
 	if c.mem.anonymous {
 		m.anonymous -= c.mem.held + c.mem.unsent
 	}
@@ -171,6 +186,10 @@ func (m *memoryAccount) set(c *conn, held, unsent int, anonymous bool) {
 		m.anonymous += held + unsent
 	}
 	c.mem.held, c.mem.unsent, c.mem.anonymous = held, unsent, anonymous
+}
+
+func (m *memoryAccount) updateScarce(limit int) {
+	m.scarce.Store(m.total > limit/scarceShare && m.grownConns >= scarceConns)
 }
 
 // drop removes c's memory from the account.
@@ -272,6 +291,7 @@ func (s *Server) releaseConnMemory(c *conn) {
 	m.drop(c)
 	m.addEvictedBytes(c.mem.lingeringIn, -c.mem.lingering)
 	c.mem.lingering = 0
+	m.updateScarce(int(s.Executor.ConnLimits().MemoryBytes.Load()))
 	c.mem.evicted.Store(true)
 }
 
@@ -412,6 +432,13 @@ func (c *conn) shrink() error {
 	c.reader.shrink()
 	c.session.FreeBuffers()
 	return c.reportMemory()
+}
+
+// shrinkIfScarce frees the buffers of an answered pipeline while memory is scarce, unless more input is waiting.
+func (c *conn) shrinkIfScarce() {
+	if c.reader.frugal && c.mem.reported > shrinkBytes && !c.reader.mayHaveMore() {
+		_ = c.shrink() // Usage can only shrink, so this evicts nothing.
+	}
 }
 
 // freeIfEvicted frees all memory of c if c was evicted. An evicted connection's memory is no longer counted, but the socket

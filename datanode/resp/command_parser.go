@@ -78,6 +78,7 @@ type Reader struct {
 	capped bool // The buffer may hold complete commands that Next hasn't returned yet.
 	coming int  // Bytes by which the buffers are about to grow.
 	recent int  // Bytes that the last oversized buffer held, up to wideBytes/growMost. It is 0 after an idle period.
+	frugal bool // Memory is scarce, so the buffer grows only for a command that doesn't fit.
 	err    error
 	grown  func() error // Called before each read and each large allocation. An error stops the Reader.
 	yield  func()       // Called between the pieces of a long copy.
@@ -183,8 +184,7 @@ func (r *Reader) readBuffer() ([]byte, error) {
 	case len(r.buf) > keepBytes && pending < startBytes && r.argumentEnd() <= keepBytes:
 		r.recent = min(r.end, wideBytes/growMost)
 		r.resize(max(startBytes, r.argumentEnd()))
-		r.cmds, r.words = nil, nil // Their arguments would keep the large buffer alive.
-	case r.filled && len(r.buf) < keepBytes && r.argumentEnd() <= keepBytes:
+	case r.filled && !r.frugal && len(r.buf) < keepBytes && r.argumentEnd() <= keepBytes:
 		r.resize(2 * len(r.buf)) // The client sends more than the buffer takes in one read.
 	case r.start > 0:
 		r.end, r.start = copy(r.buf, r.buf[r.start:r.end]), 0
@@ -268,6 +268,7 @@ func (r *Reader) shrink() {
 func (r *Reader) resize(size int) {
 	old, b := r.buf, bufferpool.Get(max(size, r.end-r.start))
 	r.end, r.start, r.buf = copyPieces(b, old[r.start:r.end], r.yield), 0, b
+	r.cmds, r.words = nil, nil // Their arguments would keep the old buffer alive.
 	bufferpool.Put(old)
 }
 
@@ -350,8 +351,8 @@ func (r *Reader) finishCommand() error {
 		if err := r.reportBufferSize(n * int(unsafe.Sizeof([]byte{}))); err != nil {
 			return err
 		}
-		r.words = slices.Grow(r.words, n)
 	}
+	r.words = slices.Grow(r.words, len(r.marks)/2)
 	for i := 0; i < len(r.marks); i += 2 {
 		r.words = append(r.words, r.buf[r.start+r.marks[i]:r.start+r.marks[i+1]:r.start+r.marks[i+1]])
 	}

@@ -64,6 +64,7 @@ type conn struct {
 	blocked         bool             // The first pending command is blocked on keys, and the connection is released until it is woken.
 	subscribes      bool             // The current pipeline has a command of the SUBSCRIBE family.
 	coldScore       int              // Grows with each batch that waits for the disk, and shrinks with each other batch.
+	admitted        bool             // The connection passes its loop's admission in the next iteration.
 	parkDelay       int              // Number of pipelines left before the connection may move to an event loop.
 	parkBackoff     int              // The next value of parkDelay.
 	pipelines       int              // Number of pipelines since the connection was opened.
@@ -189,6 +190,7 @@ func (c *conn) serve(cmds []redcon.Command) {
 		} else if !wasSubscriber && c.session.IsSubscriberOrMonitor() {
 			c.parkDelay = 0 // A new subscriber is unlikely to send more pipelines.
 		}
+		c.shrinkIfScarce()
 		if takenOver = c.moveToEventLoop(); takenOver {
 			return
 		}

@@ -1,5 +1,7 @@
 package resp
 
+import "sync/atomic"
+
 // loopTenant is the scheduling state of one namespace in one loop. The loop's mutex guards it.
 type loopTenant struct {
 	namespace uint64
@@ -8,6 +10,8 @@ type loopTenant struct {
 	cost      int     // Total cost of the connections served in that iteration.
 	worker    *worker // The worker that is serving the namespace, or nil if there is none or it has stalled.
 	waiting   []*conn // Ready connections that wait until that worker is done.
+
+	admitted atomic.Int32 // Its connections that the loop's admission counts. It needs no lock.
 }
 
 // If several namespaces share a loop, an iteration serves each namespace's connections only up to a cost of

@@ -76,6 +76,11 @@ func (c *conn) deferToNextIteration() {
 // moves the connection to a goroutine. ready is false while the node can't serve commands.
 func (w *worker) collectCommands(c *conn, ready bool, now time.Time) {
 	defer c.recoverPanic()
+	admitted := c.admitted
+	if admitted {
+		c.admitted = false
+		defer w.loop.admission.leave(c.tenant)
+	}
 	cmds, skipRead := c.pending, c.skipRead
 	if c.blocked && !skipRead {
 		c.state.Store(stateAgain) // The socket can't be read before the pending commands are answered, so keep its event.
@@ -108,10 +113,11 @@ func (w *worker) collectCommands(c *conn, ready bool, now time.Time) {
 			c.moveToGoroutine(nil)
 			return
 		}
-		w.loop.requeue(c)
+		w.loop.requeueForInput(c, admitted)
 		return
 	case errors.Is(err, errAgain):
 		if !skipRead {
+			c.shrinkIfScarce()
 			c.reader.releaseIdleBuffer()
 		}
 		w.collectPushes(c)
@@ -124,7 +130,7 @@ func (w *worker) collectCommands(c *conn, ready bool, now time.Time) {
 		return
 	}
 	c.session.Touch(now)
-	w.addToBatches(c, cmds, ready)
+	w.addToBatches(c, cmds, ready, admitted)
 }
 
 // hasPushBacklog reports whether so many push messages are queued that a goroutine should send them. A loop would copy
@@ -166,8 +172,8 @@ func (c *conn) closeIfPushLost() bool {
 }
 
 // addToBatches adds a connection's commands to the iteration's batches. If they have to wait for the disk, it requeues the connection
-// once their rows are in memory.
-func (w *worker) addToBatches(c *conn, cmds []redcon.Command, ready bool) {
+// once their rows are in memory. admitted says that the connection passes the loop's admission.
+func (w *worker) addToBatches(c *conn, cmds []redcon.Command, ready, admitted bool) {
 	c.busy.Store(true)
 	if c.mem.evicted.Load() {
 		c.busy.Store(false)
@@ -185,6 +191,7 @@ func (w *worker) addToBatches(c *conn, cmds []redcon.Command, ready bool) {
 	}
 	verdict := command.Refused
 	if ready && !c.subscribes { // The barrier relies on a pipeline with a SUBSCRIBE being executed as a whole.
+		w.batcher.DeferWrites = !admitted && w.loop.admission.isFull()
 		verdict = w.batcher.Offer(c.session, cmds)
 	}
 	if verdict == command.Refused {
@@ -198,12 +205,18 @@ func (w *worker) addToBatches(c *conn, cmds []redcon.Command, ready bool) {
 	case command.Blocked:
 		c.loop.releaseBlocked(c, cmds)
 	case command.OnDisk:
+		if admitted {
+			w.loop.admission.admit(c)
+		}
 		w.batcher.Preload(c.suspend(cmds))
+	case command.Deferred:
+		w.loop.admission.enqueue(c, c.suspend(cmds))
 	case command.Routed:
 		w.commands += len(cmds)
 		w.batcher.AwaitShards(c.session, c.suspend(cmds))
 	default:
 		w.commands += len(cmds)
+		w.loop.admission.enter(c.tenant)
 		w.conns = append(w.conns, c)
 		if c.session.AwaitsSubscribeBarrier() {
 			w.publishers = append(w.publishers, c)

@@ -141,6 +141,7 @@ func (l *loop) handleWriteResult(r reply, n int, err error, now time.Time) {
 		l.requeue(c)
 		return
 	}
+	c.shrinkIfScarce()
 	l.releaseConn(c)
 }
 

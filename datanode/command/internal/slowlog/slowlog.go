@@ -46,6 +46,9 @@ type ring struct {
 // Logs holds the slow log of each namespace. Admins' commands, which tenants must not see, are in a separate log under
 // AdminScope. The zero value is ready for use, and safe for concurrent use.
 type Logs struct {
+	// BytesMax lowers the bound on the memory of all logs, unless it is 0. It must be set before the first use.
+	BytesMax int
+
 	mu     sync.Mutex
 	rings  map[uint64]*ring
 	nextID int64
@@ -81,7 +84,7 @@ func (l *Logs) Add(scope uint64, e Entry, keep int64) {
 	for int64(len(r.entries)) > keep {
 		l.dropOldestEntry(r)
 	}
-	for l.bytes > bytesMax { // Drop from the largest log, so that one tenant can't push out another's entries.
+	for l.bytes > min(cmp.Or(l.BytesMax, bytesMax), bytesMax) { // Drop from the largest log, so that one tenant can't push out another's entries.
 		largest, _ := fairshare.Largest(maps.Values(l.rings), func(r *ring) int { return r.bytes })
 		l.dropOldestEntry(largest)
 	}
