@@ -21,11 +21,10 @@ const (
 	demandRival   = 0.01  // While all others together stay below this, a namespace is alone.
 	demandIgnored = 0.15  // The part of a processor for which no whole one is set aside.
 
-	// replyByteCost is the estimated time to deliver one byte of a reply. The pause for that is at most pauseRatioMax times
-	// as long as the turn, and lets a namespace execute leadMax times as much as its busiest rival.
+	// replyByteCost is the estimated time to send and parse one byte of a reply. The pause for that is at most pauseRatioMax times
+	// as long as the turn.
 	replyByteCost = 6 * time.Nanosecond
 	pauseRatioMax = 2
-	leadMax       = 1.2
 	// pauseMin is the shortest pause that is worth a timer.
 	pauseMin = 200 * time.Microsecond
 )
@@ -199,7 +198,7 @@ func (m *Meter) applyShare(d division, now time.Duration) {
 	}
 	m.share.pauseRatio = 0
 	if d.turns == 1 && own > d.rival && d.rival > demandIgnored/2 {
-		m.share.pauseRatio = min(max(1/(leadMax*d.rival)-1, 0), pauseRatioMax)
+		m.share.pauseRatio = min(max(1/d.rival-1, 0), pauseRatioMax)
 	}
 	if m.share.turnsMax.Swap(d.turns) != d.turns {
 		m.wakeFirst()

@@ -11,7 +11,7 @@ import (
 
 // Each connection executes for 10 ms, and is then idle for 15 ms. That slows the larger tenant only if large replies explain it.
 func TestPauseForLargeReplies(t *testing.T) {
-	for replyBytes, want := range map[int]float64{10: 2.5, 4 << 20: leadMax} {
+	for replyBytes, want := range map[int]float64{10: 2.5, 4 << 20: 1} {
 		bubbletest.Run(t, func(t *testing.T) {
 			began := time.Now()
 			clock := func() time.Duration { return time.Since(began) }
