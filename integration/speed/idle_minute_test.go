@@ -53,7 +53,8 @@ func TestIdleMinute(t *testing.T) {
 		walks = nil
 		for _, block := range slices.Sorted(maps.Keys(withMany)) {
 			// The factor allows for deeper searches. The constant allows for chance, and is half a walk over one kind of tenant.
-			if withMany[block] > 4*withFew[block]+many/len(idleTenants())/2 {
+			// A walk runs in both groups. A block that only one runs shows a difference in state, such as a flush.
+			if withFew[block] > 0 && withMany[block] > 4*withFew[block]+many/len(idleTenants())/2 {
 				minutesGrown[block]++
 			}
 			if minutesGrown[block] == minute {
@@ -99,6 +100,8 @@ func startCounted(t *testing.T, program string, namespaces int) *countedGroup {
 	g.nodes = []*cluster.Process{server, replica}
 	for _, p := range g.nodes {
 		p.Program = program
+		// The comparison of replicas reads rows at a fixed rate, but with other code if they were flushed. This is one row a second.
+		p.Args = append(p.Args, "--compare-rate", "128")
 		p.Launch = func(cmd *exec.Cmd) error {
 			cmd.Env = append(cmd.Environ(), "COUNTS_DIR="+g.dir, "GOCOVERDIR="+g.dir)
 			return cmd.Start()

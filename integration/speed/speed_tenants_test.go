@@ -155,6 +155,7 @@ func testSpeedIdleTenants(t *testing.T) {
 	time.Sleep(settle) // not for ordering: the namespaces become idle
 	measure("server", server, rest)
 	measure("a neighbour's keys expire", server, expire)
+	server.Stop()
 	server.Restart()
 	awaitToken(server, neighbourSecret)
 	time.Sleep(span) // not for ordering: the background work of a start counts too
