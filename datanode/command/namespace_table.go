@@ -24,9 +24,9 @@ import (
 //
 // acquire makes a namespace active, and deactivateIdle, which runs with each usage report, ends that. All sessions of a namespace must
 // share one state, so a session pins it. Other callers may use a state only briefly. It stays registered for idleChecksMin
-// reports after acquire, and a later change may be lost.
+// reports after acquire, and changes made after that may be lost.
 //
-// A field of namespaceState whose content must outlast the namespace's sessions belongs into isBusy, canPack or packedNamespace.
+// A field of namespaceState whose content must outlast the namespace's sessions belongs in isBusy, canPack or packedNamespace.
 type namespaceTable struct {
 	ex   *Executor
 	byID sync.Map // Maps the ID of an active or inactive namespace to its *namespaceState.

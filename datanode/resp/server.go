@@ -249,6 +249,11 @@ func (s *Server) runPeriodicChecks(ctx context.Context) {
 	for all := true; ; {
 		changed := s.Views.Changed()
 		view, touched, ok := s.Views.ChangedNamespaces(seen)
+		if !ok && seen != nil && view != nil { // A check of all namespaces visits only the active ones, but an idle one may be moving here.
+			for ns := range view.DifferingNamespaces(seen) {
+				touched = append(touched, ns.ID)
+			}
+		}
 		if view != nil {
 			s.Executor.HandleNamespaceMoves(view, touched, all || !ok)
 			s.Executor.WakeOnPrimaryChange(view, all)

@@ -22,6 +22,9 @@ const (
 	idleBytesMax = 16 << 20
 	// scannedBytesMin is the size of the objects with pointers below which the runtime's own collections are cheap.
 	scannedBytesMin = 128 << 20
+	// For restChecks after a collection, the next one needs as much garbage as there is live heap. Light traffic then causes
+	// no more collections than usual.
+	restChecks = 60
 	// limitFactor is the memory limit of an idle process, as a multiple of its live heap.
 	limitFactor = 4
 )
@@ -31,18 +34,28 @@ type heap struct {
 	allocated uint64 // Since the process started.
 	live      uint64 // As of the last collection.
 	scanned   uint64
+	mapped    uint64 // What the memory limit counts, which includes stacks and fragmentation.
 }
 
 func readHeap() heap {
-	samples := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/heap:bytes"}}
+	samples := []metrics.Sample{
+		{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/heap:bytes"},
+		{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"},
+	}
 	metrics.Read(samples)
-	return heap{samples[0].Value.Uint64(), samples[1].Value.Uint64(), samples[2].Value.Uint64()}
+	return heap{
+		allocated: samples[0].Value.Uint64(),
+		live:      samples[1].Value.Uint64(),
+		scanned:   samples[2].Value.Uint64(),
+		mapped:    samples[3].Value.Uint64() - samples[4].Value.Uint64(),
+	}
 }
 
 type controller struct {
 	lastAllocated uint64
 	collectedAt   uint64 // heap.allocated at the controller's last collection.
 	quietChecks   int
+	restChecks    int       // The checks that are left of the pause after a collection.
 	usual         *settings // The runtime's settings, while the controller has replaced them.
 }
 
@@ -63,6 +76,7 @@ func Run(ctx context.Context) {
 func (c *controller) check(now heap) {
 	quiet := now.allocated-c.lastAllocated <= idleBytesMax
 	c.lastAllocated = now.allocated
+	c.restChecks = max(c.restChecks-1, 0)
 	if !quiet || min(now.scanned, now.live) < scannedBytesMin {
 		c.quietChecks = 0
 		c.restoreSettings()
@@ -79,8 +93,10 @@ func (c *controller) check(now heap) {
 		}
 		c.usual = &settings{percent: percent, limit: debug.SetMemoryLimit(-1)}
 	}
-	debug.SetMemoryLimit(min(c.usual.limit, limitFactor*int64(now.live)))
-	if now.allocated-c.collectedAt >= now.live/4 {
+	debug.SetMemoryLimit(min(c.usual.limit, int64(max(limitFactor*now.live, now.mapped+now.live))))
+	garbage := now.allocated - c.collectedAt
+	if garbage >= now.live || garbage >= now.live/4 && c.restChecks == 0 {
+		c.restChecks = restChecks
 		c.collectedAt = now.allocated
 		debug.FreeOSMemory()
 	}

@@ -32,6 +32,7 @@ func TestCollectionsFollowAllocations(t *testing.T) {
 		{"idle", 1000, 400, 0, settings{-1, 1600 * mib}, 1},
 		{"a trickle", 250, 400, 1, settings{-1, 1600 * mib}, 2},
 		{"near the configured limit", 1, 1000, 0, settings{-1, usual.limit}, 0},
+		{"light traffic", 100, 400, 16, settings{-1, 1600 * mib}, 4},
 		{"busy again", 1, 400, 100, usual, 0},
 	} {
 		_, before := readRuntime()

@@ -130,7 +130,10 @@ func (m *Collector) Collect(c chan<- prometheus.Metric) {
 	chosen := m.chooseNamespacesToLabel(s, slices.AppendSeq(candidates, maps.Keys(all)), all)
 	m.relabel(chosen, all)
 	// The counts of a deleted namespace have left the sum.
-	maps.DeleteFunc(m.lost, func(id uint64, _ *stats.Totals) bool { return all[id] == nil && s.View.Namespace(id) == nil })
+	maps.DeleteFunc(m.lost, func(id uint64, _ *stats.Totals) bool {
+		ns := s.View.Namespace(id)
+		return all[id] == nil && (ns == nil || ns.Deleted())
+	})
 	others := gauges{Size: m.sizes.Update(s.Store, s.View, s.Group)}
 	for id, name := range chosen {
 		now := new(stats.Totals)
