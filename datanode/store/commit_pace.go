@@ -14,9 +14,11 @@ const (
 	// so that room is left for the other tenants.
 	overflowShare = 8
 	// Once that buffer is half full, writers may take its remaining room in bufferFillTime, which slows them more and more.
-	bufferFillTime = 50 * time.Millisecond
-	// trickleShare is the part of a write buffer that may always be written in a second, and also the size of a burst.
-	trickleShare = 64
+	bufferFillTime   = 50 * time.Millisecond
+	overflowFillTime = 16 * time.Second // The same, for the room beyond its size.
+	// These are the parts of a write buffer that may always be written in a second, and that may be written in a burst.
+	trickleShare = 256
+	burstShare   = 64
 
 	// Writes are limited from paceSublevels in L0. At evenSublevels the limit is one write buffer a second, and each
 	// sublevel divides it by sublevelFactor. L0 thus settles where the limit equals the speed of the compactions.
@@ -48,7 +50,7 @@ type writePace struct {
 }
 
 func (p *writePace) init(bufferBytes int) {
-	p.Pacer = pacer.New(bufferBytes / trickleShare)
+	p.Pacer = pacer.New(bufferBytes / burstShare)
 	p.bufferBytes = float64(bufferBytes)
 }
 
@@ -56,7 +58,8 @@ func (p *writePace) init(bufferBytes int) {
 func (p *writePace) observeBuffer(bytes, bytesMax int) {
 	if bytes > bytesMax/2 {
 		room := float64(bytesMax - bytes)
-		p.SetLimit(pacer.Flush, max(room/bufferFillTime.Seconds(), float64(bytesMax)/trickleShare))
+		overflowRoom := room + float64(bytesMax)/overflowShare
+		p.SetLimit(pacer.Flush, max(room/bufferFillTime.Seconds(), overflowRoom/overflowFillTime.Seconds(), p.bufferBytes/trickleShare))
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -19,12 +20,15 @@ import (
 type slowTablesFS struct {
 	vfs.FS
 	flush, compaction time.Duration
+	busy              atomic.Int64 // The sum of the delays.
 }
 
-func (fs slowTablesFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+func (fs *slowTablesFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	if category == "pebble-compaction" {
+		fs.busy.Add(int64(fs.compaction))
 		time.Sleep(fs.compaction)
 	} else if strings.HasSuffix(name, ".dbtmp") {
+		fs.busy.Add(int64(fs.flush))
 		time.Sleep(fs.flush)
 	}
 	return fs.FS.Create(name, category)
@@ -41,7 +45,7 @@ func putAsCommand(s *store.Store, namespace uint64, key string, value []byte) er
 
 // A tenant that writes faster than the disk is slowed down, and its neighbour never waits. The clock is simulated.
 func TestHeavyWriterDoesNotStallNeighbours(t *testing.T) {
-	for name, fs := range map[string]slowTablesFS{
+	for name, fs := range map[string]*slowTablesFS{
 		"slow flushes":     {FS: vfs.NewMem(), flush: time.Second},
 		"slow compactions": {FS: vfs.NewMem(), compaction: 15 * time.Second},
 	} {
@@ -49,17 +53,16 @@ func TestHeavyWriterDoesNotStallNeighbours(t *testing.T) {
 	}
 }
 
-func testHeavyWriter(t *testing.T, fs vfs.FS) {
+func testHeavyWriter(t *testing.T, fs *slowTablesFS) {
 	o := storetest.Options(t, fs, "data")
 	o.WriteBufferBytes = 256 << 10
 	s := storetest.OpenWith(t, o)
 	ctx, cancel := context.WithTimeout(t.Context(), 40*time.Second)
 	defer cancel()
 	var heavy sync.WaitGroup
-	written := 0
 	heavy.Go(func() {
 		rng := rand.New(rand.NewPCG(1, 0))
-		for ; ctx.Err() == nil; written += 1000 {
+		for ctx.Err() == nil {
 			if err := putAsCommand(s, tenant, fmt.Sprint(rng.IntN(1000)), make([]byte, 1000)); err != nil {
 				t.Error(err)
 			}
@@ -79,7 +82,9 @@ func testHeavyWriter(t *testing.T, fs vfs.FS) {
 	if longest > 0 {
 		t.Errorf("the neighbour has waited for %v", longest)
 	}
-	if stats, _ := s.ReadStats(); stats.PacedTime == 0 || written < 8*o.WriteBufferBytes {
-		t.Errorf("the heavy writer has waited for %v, and written %d bytes", stats.PacedTime, written)
+	stats, _ := s.ReadStats()
+	busy := time.Duration(fs.busy.Load())
+	if stats.PacedTime == 0 || busy < 38*time.Second {
+		t.Errorf("the heavy writer has waited for %v, and kept the disk busy for %v", stats.PacedTime, busy)
 	}
 }

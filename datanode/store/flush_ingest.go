@@ -41,10 +41,15 @@ func (s *Store) ingest(ctx context.Context, b *writebuffer.Buffer, whole bool) e
 		if err != nil {
 			return err
 		}
-		t.steps = compaction.NewTree(levels).NewSplitter(s.disk.stepBytes(), uint64(b.Size()), s.flusher.boundaries)
 		if b.Size() >= s.opts.WriteBufferBytes/singleTableShare || s.flusher.splitSmall.Load() {
 			t.splitter = newTableSplitter(b.SampleKeys(), levels)
 		}
+		tree := compaction.NewTree(levels)
+		step := s.disk.stepBytes()
+		if t.splitter.splitsByKey() {
+			step = min(step, max(stepBuffers*uint64(s.opts.WriteBufferBytes), tree.BytesBelowL0()/splitsMax))
+		}
+		t.steps = tree.NewSplitter(step, uint64(b.Size()), s.flusher.boundaries)
 	}
 	err := b.All(t.deleteRange, t.set)
 	if err == nil {

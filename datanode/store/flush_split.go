@@ -16,6 +16,9 @@ const (
 	ownTableShare = 8
 	// splitsMax limits the splits in one flush, because each sstable needs an fsync while writers may be waiting.
 	splitsMax = 16
+	// Even with plenty of disk space, flushes aim at compactions of stepBuffers write buffers. Pebble can then take all sublevels of
+	// a narrow range at once. With wide sstables it takes two or three, and rewrites the next level that much more often.
+	stepBuffers = 2
 	// If the levels below L0 have too many small sstables, a flush starts a new sstable only when the current sstable
 	// is full. An sstable is small if it has less than smallTableBytes. The limit is smallTables plus a quarter of all
 	// sstables in these levels.
@@ -75,6 +78,9 @@ func newTableSplitter(samples [][]byte, levels [][]pebble.SSTableInfo) tableSpli
 	}
 	return c
 }
+
+// splitsByKey reports whether a new splitter may produce small sstables.
+func (c *tableSplitter) splitsByKey() bool { return len(c.keys) > 0 }
 
 // splitBefore reports whether a new sstable should begin at key. Successive calls must pass keys in ascending order.
 func (c *tableSplitter) splitBefore(key []byte) bool {

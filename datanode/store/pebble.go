@@ -74,7 +74,7 @@ func (s *Store) openPebble(fs *logFirstFS) error {
 		DisableAutomaticCompactions: s.lsm.offline,
 		FormatMajorVersion:          pebbleFormat,
 		MemTableSize:                memTableBytes,
-		L0CompactionThreshold:       8,
+		L0CompactionThreshold:       12,          // Pebble compacts at half as many sublevels.
 		L0StopWritesThreshold:       math.MaxInt, // Disabled, because awaitL0Room provides the backpressure.
 		LBaseMaxBytes:               256 << 20,
 		MaxOpenFiles:                4096,

@@ -52,6 +52,9 @@ func (t Tree) NewSplitter(stepBytes, flushBytes uint64, boundaries [][]byte) Spl
 	return s
 }
 
+// BytesBelowL0 returns the size of the sstables with which a flush of all keys would be compacted first.
+func (t Tree) BytesBelowL0() uint64 { return t.uppermost().bytes() }
+
 // uppermost returns the sstables below L0 that no other such sstable covers. Pebble places a new sstable directly above them.
 func (t Tree) uppermost() (tables level) {
 	for _, units := range t.levels[1:] {
