@@ -147,6 +147,7 @@ func (e *Executor) countRunnableOrDelay(s *Session, handle StoreHandle, plan []p
 	if len(plan) > 0 && s.mayMeetLongScript() {
 		plan = plan[:e.delayBehindBusyScripts(s, plan, cmds)]
 	}
+	s.turn.reviewDiskBound(plan)
 	if len(plan) > 0 && s.takesTurns() {
 		plan = plan[:e.delayForExecutionLimit(s, handle, plan, cmds)]
 	}

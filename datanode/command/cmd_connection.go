@@ -61,7 +61,10 @@ func auth(c *Ctx) {
 }
 
 // OnAuthenticate registers admit, which is called when the client has presented a valid token of a namespace. Its error refuses the client.
-func (s *Session) OnAuthenticate(admit func(namespace uint64) error) { s.auth.onToken = admit }
+// If atLimit is true, the namespace's limit on connections refuses the client anyway.
+func (s *Session) OnAuthenticate(admit func(namespace uint64, atLimit bool) error) {
+	s.auth.onToken = admit
+}
 
 // IsAuthCommand reports whether a command presents a token.
 func (e *Executor) IsAuthCommand(args [][]byte) bool { return e.table.isAuthCommand(args) }
@@ -103,16 +106,20 @@ func (c *Ctx) authenticate(name string, secret []byte) bool {
 		c.Fail(refusal)
 		return false
 	}
-	if admit := c.Session.auth.onToken; admit != nil {
-		if err := admit(g.NamespaceID); err != nil {
-			c.Fail(err)
-			return false
-		}
-	}
 	if !c.routeAuth(v, g) {
+		// A connection that is proxied to another node needs a slot here too.
+		if c.Session.outcome.reason == handOff && !c.admitClient(g.NamespaceID, false) {
+			c.Session.cancelAttemptStop(handOff)
+		}
 		return false
 	}
-	if st := c.ex.namespaceState(g.NamespaceID); !st.join(c.Session, &g, c.ex.connectionsMax(v, g.NamespaceID)) {
+	st := c.ex.namespaceState(g.NamespaceID)
+	atLimit := !st.join(c.Session, &g, c.ex.connectionsMax(v, g.NamespaceID))
+	if !c.admitClient(g.NamespaceID, atLimit) {
+		c.Session.leaveNamespace()
+		return false
+	}
+	if atLimit {
 		st.counters.Add(stats.Limited, 1)
 		st.usage.MarkForReport()
 		c.Fail(errLimitConns)
@@ -132,6 +139,20 @@ func (c *Ctx) authenticate(name string, secret []byte) bool {
 		return false
 	}
 	c.Session.auth.failed.Store(false)
+	return true
+}
+
+// admitClient calls the function of OnAuthenticate, and returns false if it has replied with an error. That function may close another
+// tenant's connection, so the namespace's own limits must be checked first.
+func (c *Ctx) admitClient(namespace uint64, atLimit bool) bool {
+	admit := c.Session.auth.onToken
+	if admit == nil {
+		return true
+	}
+	if err := admit(namespace, atLimit); err != nil {
+		c.Fail(err)
+		return false
+	}
 	return true
 }
 

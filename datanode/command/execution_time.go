@@ -53,7 +53,7 @@ func (s *Session) takesTurns() bool {
 		return true
 	}
 	// An event loop has its own time slices, and a wait for the disk needs no processor.
-	if s.batcher.planning || s.turn.diskBound {
+	if s.batcher.planning || s.turn.diskBound != nil {
 		return false
 	}
 	return s.ns.state != nil && s.ns.state.execution.Contended()
@@ -62,8 +62,8 @@ func (s *Session) takesTurns() bool {
 // sessionTurn is a session's turn, and what its last batch on a goroutine says about its need for the next one.
 type sessionTurn struct {
 	exectime.Turn
-	diskBound bool
-	cutShort  bool // The batch has ended after limitedBatchMax. Its pipeline is long, even if each command is short.
+	diskBound *command // The first command of the batch, if the batch has mostly waited for the disk.
+	cutShort  bool     // The batch has ended after limitedBatchMax. Its pipeline is long, even if each command is short.
 }
 
 // endTurn is called when the commands of one session's batch have returned.
@@ -71,7 +71,26 @@ func (sc *scratch) endTurn(part *batchPart, took time.Duration) {
 	turn := &part.session.turn
 	turn.EndWithReplies(part.session.Out.Len() - part.replyStart)
 	turn.cutShort = part.done < len(part.plan) && sc.batchTimeIsUp()
-	turn.diskBound = sc.ctx.Tx != nil && time.Duration(sc.ctx.Tx.SlowReads())*diskBoundInterval > took
+	turn.diskBound = nil
+	if sc.ctx.Tx == nil || len(part.plan) == 0 {
+		return
+	}
+	if time.Duration(sc.ctx.Tx.SlowReads())*diskBoundInterval > took {
+		turn.diskBound = part.plan[0].cmd
+	}
+}
+
+// reviewDiskBound ends the exemption of a disk-bound session if it plans a different command that may take long.
+func (t *sessionTurn) reviewDiskBound(plan []planned) {
+	if t.diskBound == nil {
+		return
+	}
+	for i := range plan {
+		if plan[i].cmd != t.diskBound && plan[i].flags&family.FlagFast == 0 {
+			t.diskBound = nil
+			return
+		}
+	}
 }
 
 // needsTurn reports whether the planned commands of a session that takes turns must wait for one. The others run at once, with a

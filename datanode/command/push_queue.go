@@ -88,7 +88,7 @@ func (s *Session) DrainPushesToReply() bool {
 // so it must not block.
 func (s *Session) OnPushes(notify func()) { s.push.SetNotifyFunc(notify) }
 
-// CloseIfSlowSubscriber closes a session whose message queue has exceeded the soft limit for too long, and reports
+// CloseIfSlowSubscriber closes a session whose message queue has exceeded its share, or the soft limit for too long, and reports
 // whether it did. Any goroutine may call it.
 func (e *Executor) CloseIfSlowSubscriber(s *Session, now time.Time) bool {
 	return s.push.DisconnectIfSlow(now)

@@ -402,7 +402,7 @@ func (h *scriptCall) Goes(on time.Duration) error {
 	if on > scriptGrace {
 		h.trace.Flush(&c.ex.sessions.monitors) // An operator who looks for an endless script must see it in MONITOR.
 	}
-	if err := c.Session.MemoryAccount().CheckYield(); err != nil {
+	if err := store.CheckMemoryYield(c.Tx); err != nil {
 		return err
 	}
 	switch {

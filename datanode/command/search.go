@@ -114,7 +114,7 @@ func (h *searchHost) SetTimeout(d time.Duration) {
 // check yields the processor, and decides whether the command must end. Its error ends only the command, and its panic the batch.
 func (h *searchHost) check() error {
 	h.ex.yield()
-	if err := h.Session.MemoryAccount().CheckYield(); err != nil {
+	if err := store.CheckMemoryYield(h.Tx); err != nil {
 		panic(store.Refusal{Err: err})
 	}
 	now := h.ex.elapsed()

@@ -80,13 +80,13 @@ type Session struct {
 // authState is a session's authentication.
 type authState struct {
 	grant      tenant.Grant
-	view       *tenant.View                 // The view in which the session's token was last checked.
-	inProgress bool                         // The session is unauthenticated, and its next command authenticates it.
-	signedIn   bool                         // The session serves the admin API for a person, so grant.TokenID is a name and no token.
-	penalty    time.Duration                // The delay before the reply to a failed authentication.
-	failed     atomic.Bool                  // The last attempt to authenticate was refused.
-	onToken    func(namespace uint64) error // Set by OnAuthenticate.
-	onEnter    func(namespace uint64)       // Called when the session enters a namespace.
+	view       *tenant.View                               // The view in which the session's token was last checked.
+	inProgress bool                                       // The session is unauthenticated, and its next command authenticates it.
+	signedIn   bool                                       // The session serves the admin API for a person, so grant.TokenID is a name and no token.
+	penalty    time.Duration                              // The delay before the reply to a failed authentication.
+	failed     atomic.Bool                                // The last attempt to authenticate was refused.
+	onToken    func(namespace uint64, atLimit bool) error // Set by OnAuthenticate.
+	onEnter    func(namespace uint64)                     // Called when the session enters a namespace.
 }
 
 // activity is what CLIENT LIST shows of a session's recent work. Any goroutine may read it.

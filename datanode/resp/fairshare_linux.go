@@ -1,6 +1,9 @@
 package resp
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+	"time"
+)
 
 // loopTenant is the scheduling state of one namespace in one loop. The loop's mutex guards it.
 type loopTenant struct {
@@ -11,7 +14,9 @@ type loopTenant struct {
 	worker    *worker // The worker that is serving the namespace, or nil if there is none or it has stalled.
 	waiting   []*conn // Ready connections that wait until that worker is done.
 
-	admitted atomic.Int32 // Its connections that the loop's admission counts. It needs no lock.
+	admitted   atomic.Int32 // Its connections that the loop's admission counts. It needs no lock.
+	reserved   atomic.Bool  // It has one of the admission's reserved slots.
+	heavyUntil time.Time    // Until then, it gets no reserved slot. The admission's mutex guards it.
 }
 
 // If several namespaces share a loop, an iteration serves each namespace's connections only up to a cost of

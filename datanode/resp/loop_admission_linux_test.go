@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/tidwall/redcon"
 )
 
 // While admittedMax namespaces have commands in progress, writes are queued and reads go on. One namespace never causes that.
@@ -24,6 +25,9 @@ func TestAdmissionQueuesWriters(t *testing.T) {
 	for range admittedMax - 2 {
 		a.enter(new(loopTenant))
 	}
+	for range reservedMax {
+		a.enqueue(suspendedWriter(new(loopTenant), 1), func() {})
+	}
 	for request, replies := range map[string]int{"SET k v\r\n": 1, "MULTI\r\nSET k v\r\nEXEC\r\n": 4} {
 		writer.say("DEL k\r\n", 1)
 		last := new(loopTenant)
@@ -41,4 +45,39 @@ func TestAdmissionQueuesWriters(t *testing.T) {
 			t.Errorf("%q: EXISTS gets %q while it is queued, and then %q", request, before, after)
 		}
 	}
+}
+
+func suspendedWriter(t *loopTenant, bytes int) *conn {
+	return &conn{tenant: t, pending: []redcon.Command{{Raw: make([]byte, bytes)}}}
+}
+
+func TestLightWritersPassTheQueue(t *testing.T) {
+	var a admission
+	resumed := 0
+	write := func(tenant *loopTenant, bytes int) { a.enqueue(suspendedWriter(tenant, bytes), func() { resumed++ }) }
+	expect := func(what string, want int) {
+		t.Helper()
+		if resumed != want {
+			t.Errorf("%s: %d connections were resumed, want %d", what, resumed, want)
+		}
+		resumed = 0
+	}
+	heavy := make([]loopTenant, 2*admittedMax)
+	for i := range heavy {
+		write(&heavy[i], smallBytesMax+1)
+	}
+	expect("heavy writers", admittedMax)
+	write(&heavy[admittedMax], 1)
+	expect("a heavy writer's small request", 0)
+	light := make([]loopTenant, reservedMax+1)
+	for i := range light {
+		write(&light[i], 1)
+	}
+	expect("light writers", reservedMax)
+	a.leave(&heavy[0])
+	expect("a free regular slot", 1)
+	a.leave(&light[0])
+	expect("a free reserved slot", 0)
+	write(&light[0], 1)
+	expect("a light writer's next request", 1)
 }

@@ -61,12 +61,16 @@ func (c *conn) prepareRead() []byte {
 	return room
 }
 
-// deferToNextIteration defers a connection to the next iteration, because this iteration is full. Unless the connection's input may
-// contain a SUBSCRIBE, PUBLISH commands stop waiting for the connection.
+// deferToNextIteration defers a connection to the next iteration, because this iteration is full.
 func (c *conn) deferToNextIteration() {
 	if c.hasRead {
 		c.reader.markUnparsed()
 	}
+	c.releasePublishers()
+}
+
+// releasePublishers makes PUBLISH commands stop waiting for the connection, unless its input may contain a SUBSCRIBE.
+func (c *conn) releasePublishers() {
 	if c.barrier.marked.Load() && c.tls == nil && !mentionsSubscribe(c.reader.unparsed()) {
 		c.barrier.setMayHaveSubscribe(false)
 	}

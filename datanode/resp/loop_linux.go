@@ -63,7 +63,7 @@ type loop struct {
 	reads, writes *aioBatcher
 
 	lastIteration atomic.Int64 // Start of the last iteration, in nanoseconds since Server.started.
-	suspended     atomic.Int64 // Number of connections that wait for a preload, or for other shards.
+	suspended     atomic.Int64 // Number of connections that wait for a preload, for other shards, or for admission.
 	mu            sync.Mutex
 	conns         []*conn // Indexed by file descriptor.
 	tenants       map[uint64]*loopTenant

@@ -11,8 +11,8 @@ import (
 //
 // Refusing every new connection would let a few tenants lock out all others. But a connection's tenant is unknown until it has
 // authenticated, and closing another one before that would let anyone close tenants' connections. So a full node with several
-// tenants accepts a few provisional connections beyond its limit. Their first command must authenticate. If another namespace then
-// has more connections, it loses one. Otherwise the provisional connection gets errMaxClients.
+// tenants accepts a few provisional connections beyond its limit. Their first command must authenticate. An unauthenticated
+// connection is then closed, or else one of a namespace that has more. Otherwise the provisional connection gets errMaxClients.
 
 const (
 	// A node has at most 1/provisionalShare of MaxClients as provisional connections, within these bounds. They use the file
@@ -22,7 +22,19 @@ const (
 	provisionalMax   = 256
 	// provisionalTimeout is how long a provisional connection may take to authenticate.
 	provisionalTimeout = time.Second
+	// connCountsLifetime is how long the counts behind one refusal are used for further refusals.
+	connCountsLifetime = 100 * time.Millisecond
 )
+
+// connCounts caches the namespaces' numbers of connections, so that clients which retry don't each cause a scan under Server.mu.
+type connCounts struct {
+	byNamespace map[uint64]int
+	highest     int
+	expires     time.Time
+}
+
+// refuses reports whether no namespace has enough connections to yield one to the given namespace.
+func (n *connCounts) refuses(namespace uint64) bool { return n.highest <= n.byNamespace[namespace]+1 }
 
 // isFull reports whether the server has MaxClients connections. s.mu must be held.
 func (s *Server) isFull() bool {
@@ -40,7 +52,13 @@ func (s *Server) mayDisplaceTenants() bool {
 func (s *Server) addProvisional(c *conn) (displaced *conn) {
 	c.provisional.Store(true)
 	c.provisionalEntry = s.provisional.PushBack(c)
-	c.session.OnAuthenticate(c.claimSlot)
+	c.session.OnAuthenticate(func(namespace uint64, atLimit bool) error {
+		if atLimit && c.provisional.Load() {
+			c.countRejected()
+			return errMaxClients
+		}
+		return c.claimSlot(namespace)
+	})
 	most := int(s.Executor.ConnLimits().MaxClients.Load()) / provisionalShare
 	if s.provisional.Len() <= min(max(most, provisionalMin), provisionalMax) {
 		return nil
@@ -67,8 +85,8 @@ func (c *conn) claimSlot(namespace uint64) error {
 	}
 	if suppressed, ok := s.displacedLog.allow(time.Now()); ok {
 		largest, _ := displaced.session.NamespaceID()
-		s.Log.Warn("connection cut: the node has max-clients connections, and its namespace has the most", "namespace_id", largest,
-			"remote_addr", displaced.session.Peer.Remote, "suppressed", suppressed)
+		s.Log.Warn("connection cut: the node has max-clients connections, and it is unauthenticated or its namespace has the most",
+			"namespace_id", largest, "remote_addr", displaced.session.Peer.Remote, "suppressed", suppressed)
 	}
 	displaced.countRejected()
 	displaced.session.Close()
@@ -83,7 +101,7 @@ func (s *Server) takeSlot(c *conn, namespace uint64) (displaced *conn, ok bool) 
 		return nil, false
 	}
 	if s.isFull() {
-		displaced = s.connOfLargestNamespace(namespace)
+		displaced = s.connToDisplace(namespace, time.Now())
 		if displaced == nil {
 			return nil, false
 		}
@@ -94,8 +112,12 @@ func (s *Server) takeSlot(c *conn, namespace uint64) (displaced *conn, ok bool) 
 	return displaced, true
 }
 
-// connOfLargestNamespace returns the connection that must yield to a new one of the given namespace, or nil. s.mu must be held.
-func (s *Server) connOfLargestNamespace(namespace uint64) *conn {
+// connToDisplace returns the connection that must yield to a new one of the given namespace, or nil. s.mu must be held.
+func (s *Server) connToDisplace(namespace uint64, now time.Time) *conn {
+	if now.Before(s.connCounts.expires) && s.connCounts.refuses(namespace) {
+		return nil
+	}
+	s.connCounts = connCounts{}
 	counts := make(map[uint64]int)
 	idlest := make(map[uint64]*conn)
 	for c := range s.conns {
@@ -103,16 +125,30 @@ func (s *Server) connOfLargestNamespace(namespace uint64) *conn {
 		if spared || c.routed || c.provisional.Load() {
 			continue
 		}
+		if id == 0 && c.isIdleAndAnonymous() {
+			return c
+		}
 		counts[id]++
 		if other := idlest[id]; other == nil || c.isIdlerThan(other) {
 			idlest[id] = c
 		}
 	}
-	largest, ok := fairshare.LargestAbove(counts[namespace]+1, maps.Keys(counts), func(id uint64) int { return counts[id] })
-	if !ok {
+	largest, _ := fairshare.Largest(maps.Keys(counts), func(id uint64) int { return counts[id] })
+	current := connCounts{byNamespace: counts, highest: counts[largest], expires: now.Add(connCountsLifetime)}
+	if current.refuses(namespace) {
+		s.connCounts = current
 		return nil
 	}
 	return idlest[largest]
+}
+
+// isIdleAndAnonymous also finds connections that have logged out, which Server.anonymous lacks. A busy one may be authenticating.
+func (c *conn) isIdleAndAnonymous() bool {
+	if c.trusted || c.inUse() {
+		return false
+	}
+	_, anonymous := c.session.AnonymousSince()
+	return anonymous
 }
 
 func (c *conn) isIdlerThan(other *conn) bool {

@@ -102,6 +102,7 @@ type Server struct {
 	// closed to make room.
 	anonymous    list.List
 	provisional  list.List               // Of *conn, oldest first (max_clients.go).
+	connCounts   connCounts              // Guarded by mu.
 	headerWaits  list.List               // The sockets of trusted proxies whose PROXY header hasn't been read yet, oldest first.
 	wg           sync.WaitGroup          // Counts the open connections.
 	loops        atomic.Pointer[[]*loop] // The event loops. Nil until the first connection moves to a loop.

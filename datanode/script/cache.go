@@ -40,6 +40,8 @@ type Cache struct {
 	Memory *budget.Account
 	// Reclaim, if not nil, is called without a lock when Memory has no room for that many more bytes. It may evict
 	// scripts from any cache, and reports whether a retry is worthwhile. It replaces Memory.Reclaim.
+	//
+	// Deprecated: Leave it nil, and add the cache to Memory.Retainers.
 	Reclaim func(bytes int, refused *budget.Error) bool
 
 	mu        sync.Mutex
@@ -111,8 +113,8 @@ func (c *Cache) findCachedOrRecent(sha SHA) *Script {
 	return nil
 }
 
-// Load compiles a script and caches it until Flush. It returns an error if the script is invalid or there is no memory
-// for it.
+// Load compiles a script and caches it until Flush, or until the namespace must yield memory to a smaller one. It returns an
+// error if the script is invalid or there is no memory for it.
 func (c *Cache) Load(source []byte) (*Script, error) {
 	var code *Code
 	s := c.Find(Sum(source))
@@ -348,6 +350,8 @@ func (c *Cache) Size() (scripts, bytes int) {
 }
 
 // Retained returns how many of the bytes that the cache retains can be evicted, and how many can't.
+//
+// Deprecated: Use Evictable.
 func (c *Cache) Retained() (evictable, fixed int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -232,6 +232,9 @@ func (s *state) yieldIfDue() error {
 	}
 	s.slot.release()
 	err := s.host.Goes(now - s.began)
+	if err == nil {
+		err = s.memory.CheckYield()
+	}
 	if err == nil && !s.long {
 		err = s.setReservedBytes(s.limits.Reserved)
 	}

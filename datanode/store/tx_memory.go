@@ -118,7 +118,7 @@ func (tx *Tx) chargeMemory(n int) {
 		tx.opts.acquireSlot(tx.ns.hugeSlot.slots(oneSlot))
 		tx.mem.huge = true
 	}
-	if err := tx.mem.meter.GrowTo(all); err != nil && tx.mem.mayAbort() {
+	if err := tx.mem.meter.GrowToNotifying(all, tx.opts.Waits); err != nil && tx.mem.mayAbort() {
 		panic(Refusal{err})
 	}
 }
@@ -139,7 +139,15 @@ func (tx *Tx) chargeCommitCopies(n int) error {
 	if size > most {
 		return errTxMemory(most)
 	}
-	return tx.mem.meter.GrowTo(size + tx.mem.retained)
+	return tx.mem.meter.GrowToNotifying(size+tx.mem.retained, tx.opts.Waits)
+}
+
+// CheckMemoryYield returns an error if the command must end, because a smaller namespace waits for the memory of tx, which may be nil.
+func CheckMemoryYield(tx *Tx) error {
+	if tx == nil {
+		return nil
+	}
+	return tx.mem.meter.CheckYield()
 }
 
 // ChargeBuffer must be called before a command allocates a buffer of n bytes, such as a growing string or a collected result.

@@ -17,7 +17,7 @@ const (
 	FlagReadOnly
 	// FlagDenyOOM marks a write that can make a namespace larger.
 	FlagDenyOOM
-	// FlagFast marks a command that takes constant or logarithmic time in Redis. It is only reported to clients.
+	// FlagFast marks a command that takes constant or logarithmic time in Redis. In Atoll that is only a hint.
 	FlagFast
 	// FlagAdmin marks a command that Redis flags as admin. It grants and denies nothing: Scope decides who may call a
 	// command.

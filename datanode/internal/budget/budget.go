@@ -103,13 +103,14 @@ type Account struct {
 	Retainers []Retainer
 
 	node           *Node
-	used, retained int       // Guarded by node.mu. used includes retained.
-	noWaitUntil    time.Time // Guarded by node.mu.
-	mustYield      atomic.Bool
+	used, retained int          // Guarded by node.mu. used includes retained.
+	noWaitUntil    time.Time    // Guarded by node.mu.
+	meters         atomic.Int64 // The number of meters that hold a charge.
+	yieldFrom      atomic.Int64 // If it isn't 0, one command whose meter holds at least that many bytes must end.
 }
 
 // Charge takes n bytes for a running command, or returns an *Error and takes nothing. It may wait for up to a second while
-// a much larger namespace yields.
+// a much larger namespace yields, so the caller must not hold a lock that other namespaces need.
 func (a *Account) Charge(n int) error {
 	if a == nil {
 		return nil
@@ -121,6 +122,23 @@ func (a *Account) Charge(n int) error {
 		return a.chargeAfterYield(n)
 	}
 	return err
+}
+
+// TryCharge is like Charge, but never waits.
+func (a *Account) TryCharge(n int) error {
+	if a == nil {
+		return nil
+	}
+	a.node.mu.Lock()
+	defer a.node.mu.Unlock()
+	return a.charge(n)
+}
+
+// addMeters changes the number of meters that have charged the account.
+func (a *Account) addMeters(n int64) {
+	if a != nil {
+		a.meters.Add(n)
+	}
 }
 
 func (a *Account) charge(n int) error {

@@ -16,6 +16,7 @@ type Meter struct {
 func (m *Meter) Reset(a *Account) {
 	if m.charged > 0 {
 		m.account.Release(m.charged)
+		m.account.addMeters(-1)
 	}
 	*m = Meter{account: a}
 }
@@ -31,18 +32,31 @@ func (m *Meter) Grow(n int) error { return m.GrowTo(m.used + n) }
 
 // GrowTo raises the count to total bytes if the count is lower. If the budget refuses, it returns an *Error and leaves
 // the count unchanged.
-func (m *Meter) GrowTo(total int) error {
+func (m *Meter) GrowTo(total int) error { return m.GrowToNotifying(total, nil) }
+
+// GrowToNotifying is like GrowTo. It calls beforeWait, unless that is nil, before it waits for another namespace to yield.
+func (m *Meter) GrowToNotifying(total int, beforeWait func()) error {
 	if total > m.charged+Free {
-		return m.charge(total)
+		return m.charge(total, beforeWait)
 	}
 	m.used = max(m.used, total)
 	return nil
 }
 
-func (m *Meter) charge(total int) error {
+func (m *Meter) charge(total int, beforeWait func()) error {
 	more := (total - m.charged - 1) / Free * Free
-	if err := m.account.Charge(more); err != nil {
+	err := m.account.TryCharge(more)
+	if nodeIsFull(err) {
+		if beforeWait != nil {
+			beforeWait()
+		}
+		err = m.account.Charge(more)
+	}
+	if err != nil {
 		return err
+	}
+	if m.charged == 0 {
+		m.account.addMeters(1)
 	}
 	m.used, m.charged = total, m.charged+more
 	return nil
@@ -55,5 +69,8 @@ func (m *Meter) Shrink(n int) {
 	if spare := (m.charged - m.used) / Free * Free; spare > 0 {
 		m.account.Release(spare)
 		m.charged -= spare
+		if m.charged == 0 {
+			m.account.addMeters(-1)
+		}
 	}
 }

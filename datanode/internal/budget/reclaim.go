@@ -113,13 +113,14 @@ func (a *Account) chargeAfterYield(n int) error {
 		if !found {
 			break
 		}
-		largest.mustYield.Store(true)
+		average := int64(largest.running()) / max(1, largest.meters.Load())
+		largest.yieldFrom.Store(average / 2)
 		node.all.awaited += n
 		node.mu.Unlock()
 		time.Sleep(yieldPoll)
 		node.mu.Lock()
 		node.all.awaited -= n
-		largest.mustYield.Store(false)
+		largest.yieldFrom.Store(0)
 		if err := a.charge(n); !nodeIsFull(err) {
 			return err
 		}
@@ -136,9 +137,16 @@ func nodeIsFull(err error) bool {
 }
 
 // CheckYield returns an *Error if the calling command must end, because a smaller namespace waits for memory. Commands that may
-// run for long call it about once a millisecond.
-func (a *Account) CheckYield() error {
-	if a != nil && a.mustYield.CompareAndSwap(true, false) {
+// run for long call it about once a millisecond. A meter that holds less than half of its namespace's average is spared.
+func (m *Meter) CheckYield() error {
+	if m.account == nil {
+		return nil
+	}
+	from := m.account.yieldFrom.Load()
+	if from == 0 || int64(m.charged) < from {
+		return nil
+	}
+	if m.account.yieldFrom.CompareAndSwap(from, 0) {
 		return &Error{}
 	}
 	return nil

@@ -68,7 +68,21 @@ func TestRunningCommandsYield(t *testing.T) {
 		bubbletest.Run(t, func(t *testing.T) {
 			node := budget.New(64 * mib)
 			large, small := node.NewAccount(), node.NewAccount()
-			take(large.Charge)
+			// The first command holds almost nothing, and always checks first. Together they hold 48 MiB.
+			commands := make([]budget.Meter, 13)
+			for i := range commands {
+				size := 4 * mib
+				switch i {
+				case 0:
+					size = budget.Free
+				case len(commands) - 1:
+					size -= budget.Free
+				}
+				commands[i].Reset(large)
+				if err := commands[i].Grow(budget.Free + size); err != nil {
+					t.Fatal(err)
+				}
+			}
 			go func() {
 				for c.checks {
 					select {
@@ -76,8 +90,10 @@ func TestRunningCommandsYield(t *testing.T) {
 						return
 					case <-time.After(700 * time.Microsecond):
 					}
-					if large.CheckYield() != nil {
-						large.Release(4 * mib)
+					for i := range commands {
+						if commands[i].CheckYield() != nil {
+							commands[i].Reset(nil)
+						}
 					}
 				}
 			}()
@@ -91,4 +107,22 @@ func TestRunningCommandsYield(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestChargesDoNotWaitUnannounced(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		node := budget.New(64 * mib)
+		large, small := node.NewAccount(), node.NewAccount()
+		held := take(large.Charge)
+		began := time.Now()
+		if small.TryCharge(15*mib) == nil {
+			t.Error("a full node has accepted a charge")
+		}
+		var meter budget.Meter
+		meter.Reset(small)
+		err := meter.GrowToNotifying(15*mib, func() { large.Release(held) })
+		if err != nil || time.Since(began) != 0 {
+			t.Errorf("%v after %v", err, time.Since(began))
+		}
+	})
 }

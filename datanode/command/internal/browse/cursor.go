@@ -60,10 +60,10 @@ func (c *Cursors) evict(bytes int) {
 	for _, p := range c.list {
 		sizes[p.namespace] += p.size()
 	}
-	oldest, _ := fairshare.Largest(slices.Values(c.list), func(p storedPosition) int { return sizes[p.namespace] })
+	largest, _ := fairshare.Largest(slices.Values(c.list), func(p storedPosition) int { return sizes[p.namespace] })
 	target := c.bytes - bytes
 	c.list = slices.DeleteFunc(c.list, func(p storedPosition) bool {
-		drop := p.namespace == oldest.namespace && c.bytes > target
+		drop := p.namespace == largest.namespace && c.bytes > target
 		if drop {
 			c.bytes -= p.size()
 		}

@@ -19,10 +19,15 @@ const (
 	urgentEvery, urgentBurst = time.Second, 20
 	// limitMax is a limit that no machine reaches. Higher ones are lowered to it, so that no product overflows.
 	limitMax = 1_000_000
-	// A turn is overdue once it has lasted for overdueMin, and overdueFactor times as long as the previous one. It then no longer
+	// A turn is overdue once it has lasted overdueFactor times as long as the previous one, within these bounds. It then no longer
 	// counts towards the share, so that an endless script doesn't stop its namespace's other long commands.
 	overdueMin    = time.Second
+	overdueMax    = 5 * time.Second
 	overdueFactor = 2
+	// The end of an overdue turn shows that such commands are part of the namespace's load. For capDuration, it then has at most
+	// overdraftFactor times its share, including its overdue turns.
+	overdraftFactor = 2
+	capDuration     = 10 * time.Minute
 )
 
 // limiter is the part of a Meter that applies the limit.
@@ -33,10 +38,11 @@ type limiter struct {
 	urgentAt time.Duration // The time at which AdmitUrgent's whole burst is available again.
 	waiting  int           // The calls of Wait in progress.
 
-	takenAt   time.Duration // When the newest turn was taken.
-	lastTurn  time.Duration // The duration of the turn that has ended last.
-	overdue   uint64        // The turns that were taken before overdueAt, and haven't ended.
-	overdueAt time.Duration
+	takenAt     time.Duration // When the newest turn was taken.
+	lastTurn    time.Duration // The duration of the turn that has ended last.
+	overdue     uint64        // The turns that were taken before overdueAt, and haven't ended.
+	overdueAt   time.Duration
+	cappedUntil time.Duration // Until then, overdraftFactor applies.
 
 	// first is a semaphore that the first waiter holds, and for which the others queue. freed wakes the first when a turn ends or the limit changes.
 	first, freed chan struct{}
@@ -77,16 +83,23 @@ func (l *limiter) wakeFirst() {
 
 func (l *limiter) limitHasTurn() bool { return l.limit.Load() == 0 || l.turns*1000 < l.limit.Load() }
 
-// untilShareHasTurn returns 0 if the namespace's share allows another turn, and otherwise the time until its pause ends or
+// untilShareHasTurn returns 0 if the namespace's share allows another turn, and otherwise the time until its pause or cap ends or
 // the taken turns are overdue. The caller holds m.mu.
 func (m *Meter) untilShareHasTurn() time.Duration {
 	if m.at < m.share.pauseUntil {
 		return m.share.pauseUntil - m.at
 	}
-	if !m.Contended() || m.turns-m.overdue < m.share.turnsMax.Load() {
+	share := m.share.turnsMax.Load()
+	switch {
+	case share == 0:
+		return 0
+	case m.at < m.cappedUntil && m.turns >= overdraftFactor*share:
+		return m.cappedUntil - m.at
+	case m.turns-m.overdue < share:
 		return 0
 	}
-	if left := m.takenAt + max(overdueMin, overdueFactor*m.lastTurn) - m.at; left > 0 {
+	overdueAfter := min(max(overdueFactor*m.lastTurn, overdueMin), overdueMax)
+	if left := m.takenAt + overdueAfter - m.at; left > 0 {
 		return left
 	}
 	m.overdue = m.turns
@@ -172,6 +185,7 @@ func (t *Turn) EndWithReplies(bytes int) {
 	m.turns--
 	if t.takenAt < m.overdueAt {
 		m.overdue--
+		m.cappedUntil = m.at + capDuration
 	}
 	m.lastTurn = m.at - t.takenAt
 	m.pauseAfterTurn(bytes)

@@ -47,7 +47,7 @@ const (
 //
 //   - A namespace has at least one turn, so it only ever waits for its own batches.
 //   - A namespace that is alone, or far below its share, needs no turns.
-//   - A share causes no debt, so short commands are never delayed.
+//   - A share causes no debt, so it delays only batches that need a turn. An EXEC outside an event loop always needs one.
 //   - The work follows the namespaces that have recently run long batches. They do it themselves, without a timer.
 //
 // The zero value is ready for use, and safe for concurrent use.

@@ -49,3 +49,30 @@ func TestPauseForLargeReplies(t *testing.T) {
 		})
 	}
 }
+
+func TestOverdueTurns(t *testing.T) {
+	for previous, overdueAfter := range map[time.Duration]time.Duration{
+		time.Millisecond: overdueMin,
+		2 * time.Second:  4 * time.Second,
+		time.Minute:      overdueMax,
+	} {
+		var now time.Duration
+		m := &Meter{Counters: new(stats.Namespace), Clock: func() time.Duration { return now }, Processors: 2}
+		m.share.turnsMax.Store(1)
+		m.lastTurn = previous
+		admit := func(at time.Duration, want Verdict) *Turn {
+			now = at
+			turn := new(Turn)
+			if got := m.Admit(turn); got != want {
+				t.Errorf("after a turn of %v: verdict %d at %v, want %d", previous, got, now, want)
+			}
+			return turn
+		}
+		first := admit(0, Admitted)
+		admit(overdueAfter-1, NoTurn)
+		admit(overdueAfter, Admitted)
+		first.End()
+		admit(time.Minute, Admitted)
+		admit(2*time.Minute, NoTurn)
+	}
+}

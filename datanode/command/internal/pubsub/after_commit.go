@@ -71,7 +71,7 @@ func (b *Broker) publishAfterCommit(on CommitPoint, m *Message) {
 	}
 	defer q.mu.Unlock()
 	memory := b.cfg.Memory(m.Namespace)
-	if q.bytes[m.Namespace]+m.Size() > delayedBytesMax || memory.Charge(m.Size()) != nil {
+	if q.bytes[m.Namespace]+m.Size() > delayedBytesMax || memory.TryCharge(m.Size()) != nil {
 		b.Dropped.Add(1)
 		return
 	}

@@ -15,7 +15,7 @@ import (
 const memoryShare = 4
 
 // Up to overdraftFactor times that limit, only the clients of the largest account are disconnected. That happens at their next
-// message, so the others need room until then.
+// message or at the next periodic check, so the others need room until then.
 const overdraftFactor = 2
 
 // Node holds the totals and the limit of all accounts of a node.
@@ -82,8 +82,9 @@ func (a *Account) adjustQueueCount(by int64) {
 
 func (a *Account) size() int { return int(a.bytes.Load()) }
 
-// exceedsShare reports whether a queue of the given size in this account has more than its share of a full node.
-func (a *Account) exceedsShare(queueBytes int64) bool {
+// exceedsShare reports whether a queue of the given size in this account has more than its share of a full node. Unless the
+// queue is growing, that is only true in the largest account.
+func (a *Account) exceedsShare(queueBytes int64, growing bool) bool {
 	n, limit := a.node, a.node.BytesMax()
 	if n.bytes.Load() <= limit || queueBytes <= limit/max(1, n.queues.Load()) {
 		return false
@@ -93,7 +94,7 @@ func (a *Account) exceedsShare(queueBytes int64) bool {
 	if a.size() <= int(limit)/max(1, len(n.holders)) {
 		return false
 	}
-	if n.bytes.Load() > overdraftFactor*limit {
+	if growing && n.bytes.Load() > overdraftFactor*limit {
 		return true
 	}
 	if n.large == nil || n.large.size() <= a.size() {

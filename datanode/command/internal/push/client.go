@@ -129,11 +129,14 @@ func (c *Client) DisconnectAsSlow() {
 // DisconnectedAsSlow reports whether DisconnectAsSlow was called.
 func (c *Client) DisconnectedAsSlow() bool { return c.tooSlow.Load() }
 
-// DisconnectIfSlow disconnects the client if its queue has exceeded SoftBytesMax for too long, and reports whether it
-// did.
+// DisconnectIfSlow disconnects the client if its queue has exceeded SoftBytesMax for too long, or has more than its share of a
+// full node. It reports whether it did.
 func (c *Client) DisconnectIfSlow(now time.Time) bool {
 	q := c.Queue()
-	if q == nil || !q.overSoftLimitTooLong(now) {
+	if q == nil {
+		return false
+	}
+	if !q.overSoftLimitTooLong(now) && !q.discardIfOverShare() {
 		return false
 	}
 	c.DisconnectAsSlow()

@@ -96,7 +96,20 @@ func (q *Queue) wouldExceedLimit(n, limit int64) bool {
 	case account.node.clock().Sub(q.since) > softTimeMax:
 		return true
 	}
-	return account.exceedsShare(n)
+	return account.exceedsShare(n, true)
+}
+
+// discardIfOverShare makes the queue overflow if it must yield its memory although it gets no messages, and reports whether it did.
+func (q *Queue) discardIfOverShare() bool {
+	size := q.size.Load()
+	if size == 0 || !q.account.Load().exceedsShare(size, false) {
+		return false
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.overflow = true
+	q.discardAllLocked()
+	return true
 }
 
 // overSoftLimitTooLong reports whether the queue has exceeded SoftBytesMax for longer than softTimeMax.

@@ -158,3 +158,16 @@ func TestQueuesKeepTheirOrder(t *testing.T) {
 		t.Errorf("5,000 messages were %d pieces", pieces)
 	}
 }
+
+func TestLargestAccountYieldsWithoutNewMessages(t *testing.T) {
+	node := newNode(memoryShare<<20, time.Now)
+	large, small := queue(&Account{node: node}), queue(&Account{node: node})
+	large.addBytes(make([]byte, 900<<10), HardBytesMax)
+	if large.discardIfOverShare() {
+		t.Error("a queue has yielded although the node has room")
+	}
+	small.addBytes(make([]byte, 600<<10), HardBytesMax)
+	if small.discardIfOverShare() || !large.discardIfOverShare() || node.Bytes() != small.Bytes() {
+		t.Errorf("the queues hold %d and %d bytes", large.Bytes(), small.Bytes())
+	}
+}
