@@ -18,6 +18,7 @@ const (
 	// A compaction should need at most 1/stepFreeShare of the free space. It may always need 1/stepReserveShare of the reserve.
 	stepFreeShare    = 32
 	stepReserveShare = 8
+	stepBytesMin     = 512 << 10
 	// The store's own compactions leave 1/stepSpareShare of the free space for the log.
 	stepSpareShare = 8
 	// A step that needs 1/wideShare of the free space runs now, since it may not fit later.
@@ -30,7 +31,7 @@ const (
 
 // stepBytes returns the free space that one compaction should need at most.
 func (d *diskSpace) stepBytes() uint64 {
-	return max(d.free.Load()/stepFreeShare, d.reserveBytes.Load()/stepReserveShare)
+	return max(d.free.Load()/stepFreeShare, d.reserveBytes.Load()/stepReserveShare, stepBytesMin)
 }
 
 // wantsStep reports whether the state of the disk calls for a step.

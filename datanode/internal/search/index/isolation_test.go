@@ -208,7 +208,12 @@ func TestJobDoesNotWaitForHelpingWriter(t *testing.T) {
 	t.Parallel()
 	n := newNode(t, 0)
 	n.expect("FT.CREATE i SCHEMA tag TAG", "OK")
-	n.putInOtherNamespace(0)
+	var tx store.Tx
+	n.putInOtherNamespace(0).Begin(&tx, store.TxOptions{Write: true, Exclusive: true})
+	n.paused.Store(true)
+	store.Indexes(&tx, tx.DB(0)).Put([]byte("row"), nil, -1) // The job visits only the namespaces that have index rows.
+	n.must(tx.Commit(store.Async))
+	tx.End()
 	var otherSteps atomic.Int64
 	helped := false
 	n.restartWith(func(o *store.Options) {
@@ -223,6 +228,7 @@ func TestJobDoesNotWaitForHelpingWriter(t *testing.T) {
 			}
 		}}
 	})
+	n.paused.Store(false)
 	n.await("a write that helps", func() bool {
 		n.Must("SET", "a", "x")
 		return helped
