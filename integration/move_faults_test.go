@@ -35,6 +35,7 @@ func TestDropSurvivesFailover(t *testing.T) {
 		}
 		moveAndWait(meta, "arrived", 1, "--force")
 		untilValue(replica, tokens["arrived"], "key", "value")
+		untilOutput(meta, `drop-stale-copy`, "audit", "list") // A move back could otherwise overtake the report of this drop.
 		replica.LinkTo(old).Set(machinetest.Fails)
 		moveAndWait(meta, "arrived", 2, "--force")
 		moveAndWait(meta, "native", 2, "--force")

@@ -179,14 +179,16 @@ func notInitialised() *Error {
 type UpdateCluster struct {
 	RequireToken      Switch             // whether clients need a token for the default namespace too
 	DefaultDurability atollpb.Durability // for new namespaces; unspecified leaves it unchanged
-	DefaultLimits     []SetLimit         // for new namespaces; added in version 2 of the command
+	// DefaultLimits changes the limits of new namespaces. It is a pointer so that the type stays comparable.
+	// Added in version 2 of the command.
+	DefaultLimits *[]SetLimit
 }
 
 func (c *UpdateCluster) encodeOrDecode(f *fields) {
 	enum(f, &c.RequireToken)
 	enum(f, &c.DefaultDurability)
 	if f.version >= 2 {
-		list(f, &c.DefaultLimits, func(l *SetLimit) { l.encodeOrDecode(f) })
+		optionalList(f, &c.DefaultLimits, func(l *SetLimit) { l.encodeOrDecode(f) })
 	}
 }
 
@@ -206,9 +208,11 @@ func (c *UpdateCluster) apply(t *txn) (Result, *Error) {
 	if c.DefaultDurability != atollpb.Durability_DURABILITY_UNSPECIFIED {
 		cluster.DefaultDurability = c.DefaultDurability
 	}
-	if err := setLimits(t.Format(), &cluster.DefaultLimits, c.DefaultLimits); err != nil {
-		err.Field = "default_" + err.Field
-		return Result{}, err
+	if c.DefaultLimits != nil {
+		if err := setLimits(t.Format(), &cluster.DefaultLimits, *c.DefaultLimits); err != nil {
+			err.Field = "default_" + err.Field
+			return Result{}, err
+		}
 	}
 	if !proto.Equal(cluster, old) {
 		t.putCluster(cluster)

@@ -54,7 +54,10 @@ func (a *api) updateCluster(ctx context.Context, in *updateClusterInput) (*reply
 		refusal.Field = "default_" + refusal.Field
 		return nil, a.toProblem(refusal)
 	}
-	command := &raftfsm.UpdateCluster{RequireToken: switchOf(in.Body.RequireToken), DefaultDurability: durability, DefaultLimits: limits}
+	command := &raftfsm.UpdateCluster{RequireToken: switchOf(in.Body.RequireToken), DefaultDurability: durability}
+	if len(limits) > 0 {
+		command.DefaultLimits = &limits
+	}
 	result, state, err := a.proposeAndRead(ctx, command, in.ChangeParams)
 	if err != nil {
 		return nil, err
