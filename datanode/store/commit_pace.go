@@ -13,8 +13,8 @@ const (
 	// During a flush, the active write buffer may exceed its size by 1/overflowShare. Heavy writers have almost stopped by then,
 	// so that room is left for the other tenants.
 	overflowShare = 8
-	// Once that buffer is half full, writers may take its remaining room in bufferFillTime, which slows them more and more.
-	bufferFillTime   = 50 * time.Millisecond
+	// Once that buffer is three quarters full, writers may take its remaining room in bufferFillTime, which slows them more and more.
+	bufferFillTime   = 10 * time.Millisecond
 	overflowFillTime = 16 * time.Second // The same, for the room beyond its size.
 	// These are the parts of a write buffer that may always be written in a second, and that may be written in a burst.
 	trickleShare = 256
@@ -56,7 +56,7 @@ func (p *writePace) init(bufferBytes int) {
 
 // observeBuffer is told the size of the active write buffer while an older one waits for its flush.
 func (p *writePace) observeBuffer(bytes, bytesMax int) {
-	if bytes > bytesMax/2 {
+	if bytes > bytesMax*3/4 {
 		room := float64(bytesMax - bytes)
 		overflowRoom := room + float64(bytesMax)/overflowShare
 		p.SetLimit(pacer.Flush, max(room/bufferFillTime.Seconds(), overflowRoom/overflowFillTime.Seconds(), p.bufferBytes/trickleShare))

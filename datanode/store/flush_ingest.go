@@ -23,6 +23,8 @@ const (
 	// recentFsyncWaitSeconds is how long flushes use writeBackBytes after a caller has waited for an fsync of the log. It is well
 	// below the default interval of the log's backups, each of which waits for one too.
 	recentFsyncWaitSeconds = 10
+	// closingMax is the number of sstables whose fsyncs a flush may leave running while it writes the next one.
+	closingMax = 2
 	// yieldEvery is the number of rows that a long loop processes between two checks for cancellation.
 	yieldEvery = 256
 )
@@ -58,6 +60,7 @@ func (s *Store) ingest(ctx context.Context, b *writebuffer.Buffer, whole bool) e
 	if err == nil {
 		err = t.finishTable(nil)
 	}
+	err = errors.Join(err, t.awaitClosed(0))
 	if err == nil {
 		err = s.db.Ingest(context.WithoutCancel(ctx), t.paths)
 	}
@@ -94,6 +97,7 @@ type tableWriter struct {
 	starts         [][]byte            // Start keys of the range deletions that the writer hasn't reached yet.
 	paths          []string
 	current        *sstable.Writer // Writes the last file in paths. It is nil between two sstables.
+	closing        []chan error    // The results of the sstables that are being closed, oldest first.
 	rows           int
 	writeBackBytes int // The interval of write-backs.
 }
@@ -173,7 +177,7 @@ func (t *tableWriter) openTable() error {
 	return nil
 }
 
-// finishTable adds the pending range deletions to the current sstable, and then closes and fsyncs the file. It adds
+// finishTable adds the pending range deletions to the current sstable, and begins to close and fsync the file. It adds
 // only the parts that sort below the parameter before, or everything if that parameter is nil. A range deletion doesn't
 // affect rows in the same sstable, because Pebble gives everything in an ingested sstable the same sequence number.
 func (t *tableWriter) finishTable(before []byte) error {
@@ -190,7 +194,18 @@ func (t *tableWriter) finishTable(before []byte) error {
 	}
 	w := t.current
 	t.current = nil
-	return w.Close()
+	closed := make(chan error, 1)
+	go func() { closed <- w.Close() }()
+	t.closing = append(t.closing, closed)
+	return t.awaitClosed(closingMax)
+}
+
+// awaitClosed waits until at most the given number of sstables are still being closed.
+func (t *tableWriter) awaitClosed(left int) (err error) {
+	for ; len(t.closing) > left; t.closing = t.closing[1:] {
+		err = errors.Join(err, <-t.closing[0])
+	}
+	return err
 }
 
 // discard removes the sstables of a failed flush, because the next attempt may need their space.
