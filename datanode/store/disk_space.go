@@ -135,6 +135,8 @@ func (s *Store) measureSpace() {
 	if free > reserve/reserveFloorShare { // With less, the space might come back too late.
 		expected += s.log.DroppableBytes(s.flusher.position.Load().Index)
 		expected += uint64(max(metrics.Compact.InProgressBytes, 0)) + metrics.Table.Local.ObsoleteSize
+		// The inputs of a finished compaction count only in part, because a long read may still need them.
+		expected += min(metrics.Table.Local.ZombieSize, reserve/reserveFloorShare)
 	}
 	d.reserveBytes.Store(reserve)
 	d.free.Store(free)
@@ -158,7 +160,8 @@ func (s *Store) measureSpace() {
 	if d.low.Load() {
 		s.retention.wake.notify()
 	}
-	s.pace.observeSpace(expected, reserve)
+	// Writers must also leave room for a large compaction to finish.
+	s.pace.observeSpace(min(expected, free+reserve/reserveFloorShare), reserve)
 	s.pace.observeTables(metrics, d.outlook.Load().NearlyFull)
 }
 

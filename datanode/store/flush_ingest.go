@@ -48,6 +48,9 @@ func (s *Store) ingest(ctx context.Context, b *writebuffer.Buffer, whole bool) e
 		}
 		tree := compaction.NewTree(levels)
 		step := s.disk.stepBytes()
+		if step < stepBuffers*uint64(s.opts.WriteBufferBytes) {
+			t.gaps = new(compaction.GapFinder)
+		}
 		if t.splitter.splitsByKey() {
 			step = min(step, max(stepBuffers*uint64(s.opts.WriteBufferBytes), tree.BytesBelowL0()/splitsMax))
 		}
@@ -91,10 +94,11 @@ func (s *Store) noteFsyncWait() {
 type tableWriter struct {
 	s              *Store
 	ctx            context.Context
-	splitter       tableSplitter       // Splits to save compactions.
-	steps          compaction.Splitter // Splits to make compactions fit on the disk.
-	rangeDeletes   []span              // Range deletions that aren't written to an sstable yet, in key order.
-	starts         [][]byte            // Start keys of the range deletions that the writer hasn't reached yet.
+	splitter       tableSplitter         // Splits to save compactions.
+	steps          compaction.Splitter   // Splits to make compactions fit on the disk.
+	gaps           *compaction.GapFinder // Nil while the disk has room for large compactions.
+	rangeDeletes   []span                // Range deletions that aren't written to an sstable yet, in key order.
+	starts         [][]byte              // Start keys of the range deletions that the writer hasn't reached yet.
 	paths          []string
 	current        *sstable.Writer // Writes the last file in paths. It is nil between two sstables.
 	closing        []chan error    // The results of the sstables that are being closed, oldest first.
@@ -117,6 +121,9 @@ func (t *tableWriter) set(r writebuffer.Row) error {
 			return err
 		}
 		full = t.splitter.targetBytes > 0 && t.current != nil && t.current.Raw().EstimatedSize() >= t.splitter.targetBytes
+	}
+	if t.gaps != nil && t.gaps.GapBefore(r.Key, len(r.Key)+len(r.Value)) {
+		full = true
 	}
 	if err := t.openTableForKey(r.Key, full); err != nil {
 		return err

@@ -83,3 +83,15 @@ func TestBestStepFreesMost(t *testing.T) {
 		t.Errorf("the best step is %+v", step)
 	}
 }
+
+func TestGapAfterOrderedKeys(t *testing.T) {
+	var finder GapFinder
+	for i := range 10000 {
+		if finder.GapBefore(append([]byte("order:"), key(i)...), 1000) {
+			t.Errorf("there is a gap before key %d", i)
+		}
+	}
+	if !finder.GapBefore([]byte("total"), 10) || finder.GapBefore([]byte("user"), 10) {
+		t.Error("the only gap must follow the ordered keys")
+	}
+}
