@@ -33,7 +33,6 @@ func (n *heavyNode) repeat(t *testing.T, secret string, connections int, lines [
 		cancel()
 		clients.Wait()
 	}}
-	t.Cleanup(load.stop)
 	for i := range connections {
 		s := n.Session(t, secret)
 		var own [][]string
@@ -51,6 +50,7 @@ func (n *heavyNode) repeat(t *testing.T, secret string, connections int, lines [
 			}
 		})
 	}
+	t.Cleanup(load.stop) // It runs before the cleanups that remove the sessions.
 	return load
 }
 
