@@ -111,7 +111,8 @@ func (s *Stream) planTrimFromFront(n uint64, t Trim) cut {
 			return true
 		})
 	}
-	if s.Buf.edit = names; c.n <= trim.RowsMax {
+	s.Buf.edit = names
+	if c.n <= trim.RowsMax {
 		c.names = names
 	}
 	return c
