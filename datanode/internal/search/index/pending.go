@@ -3,6 +3,7 @@ package index
 import (
 	"bytes"
 	"iter"
+	"slices"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -28,10 +29,9 @@ import (
 
 // marker says that some indexes don't reflect a key's value yet.
 type marker struct {
-	key   []byte
-	from  uint64 // The indexes with a lower id are up to date.
-	to    uint64 // So are those with a higher id. After SKIPINITIALSCAN, they must not gain the key.
-	stamp uint64 // Differs for each write to the key.
+	key     []byte
+	indexes []uint64 // Their ids, in ascending order. No other index may gain the key, because of SKIPINITIALSCAN.
+	stamp   uint64   // Differs for each write to the key.
 }
 
 // markersOf returns the list of a database's markers.
@@ -43,8 +43,9 @@ func markersOf(rows store.IndexRows, m *search.Meter) table.Table {
 func markerName(key []byte) []byte { return table.Name(xxhash.Sum64(key)) }
 
 func decodeMarker(d decoder) (m marker) {
-	m.from = d.fixed()
-	m.to = d.fixed()
+	for range d.int() {
+		m.indexes = append(m.indexes, d.fixed())
+	}
 	m.stamp = d.fixed()
 	m.key = d
 	return m
@@ -63,8 +64,10 @@ func readMarker(rows store.IndexRows, key []byte) (m marker, found bool) {
 }
 
 func (m marker) write(rows store.IndexRows) {
-	value := appendFixed(nil, m.from)
-	value = appendFixed(value, m.to)
+	value := appendInt(nil, len(m.indexes))
+	for _, id := range m.indexes {
+		value = appendFixed(value, id)
+	}
 	value = appendFixed(value, m.stamp)
 	markersOf(rows, writeMeter(rows)).Set(markerName(m.key), append(value, m.key...))
 }
@@ -75,7 +78,18 @@ func (m marker) delete(rows store.IndexRows) {
 
 // isPendingIn reports whether the index has yet to be updated.
 func (m marker) isPendingIn(ix *Index) bool {
-	return m.from <= ix.ID && ix.ID <= m.to && ix.Def.Covers(m.key)
+	_, found := slices.BinarySearch(m.indexes, ix.ID)
+	return found
+}
+
+// coveringIDs returns the ids of the indexes whose prefixes cover the key.
+func (c catalog) coveringIDs(key []byte) (ids []uint64) {
+	for _, ix := range c {
+		if ix.Def.Covers(key) {
+			ids = append(ids, ix.ID)
+		}
+	}
+	return ids
 }
 
 // Update implements store.Catalog.
@@ -90,9 +104,9 @@ func (c catalog) Update(rows store.IndexRows, key []byte, isNew bool) {
 	case !collides && rows.MayDefer():
 		mode = updateIfFits
 	}
-	for _, ix := range c {
+	for i, ix := range c {
 		if ix.Def.Covers(key) && !ix.update(rows, key, mode) {
-			marker{key: key, from: ix.ID, to: c[len(c)-1].ID, stamp: rows.NewNumber()}.write(rows)
+			marker{key: key, indexes: c[i:].coveringIDs(key), stamp: rows.NewNumber()}.write(rows)
 			return
 		}
 	}
@@ -107,10 +121,9 @@ func (ix *Index) mark(rows store.IndexRows, key []byte) (ok bool) {
 	if !rows.MayDefer() || found && !bytes.Equal(old.key, key) {
 		return false
 	}
-	m := marker{key: key, from: ix.ID, to: ix.ID, stamp: rows.NewNumber()}
-	if found {
-		m.from = min(m.from, old.from)
-		m.to = max(m.to, old.to)
+	m := marker{key: key, indexes: old.indexes, stamp: rows.NewNumber()}
+	if i, isPending := slices.BinarySearch(m.indexes, ix.ID); !isPending {
+		m.indexes = slices.Insert(m.indexes, i, ix.ID)
 	}
 	m.write(rows)
 	return true

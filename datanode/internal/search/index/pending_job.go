@@ -96,7 +96,7 @@ func (s *pendingStep) run(rows store.IndexRows) {
 	}
 	indexes := catalogOf(rows)
 	if i := slices.IndexFunc(indexes, m.isPendingIn); i >= 0 && s.advance(rows, indexes[i]) {
-		m.from = indexes[i].ID + 1
+		m.indexes = slices.DeleteFunc(m.indexes, func(id uint64) bool { return id == indexes[i].ID })
 	}
 	if slices.ContainsFunc(indexes, m.isPendingIn) {
 		m.write(rows)

@@ -252,3 +252,17 @@ func TestBackfillMarksKeysOnlyForItsIndex(t *testing.T) {
 	n.finishPending()
 	n.expect("FT.SEARCH newer * LIMIT 0 0", "0")
 }
+
+func TestBackfillOfPendingKeySkipsIndexesInBetween(t *testing.T) {
+	t.Parallel()
+	n := newCrowdedNode(t, largeDocuments()[0])
+	for i := range 10_001 { // More than FT.CREATE visits itself.
+		n.Must("SET", fmt.Sprint(i), "v")
+	}
+	n.expect("HDEL doc g", "1")
+	n.expect("FT.CREATE between SKIPINITIALSCAN SCHEMA f TEXT", "OK")
+	n.expect("FT.CREATE newest SCHEMA "+strings.ReplaceAll(terms("f AS f%d TAG", 8), ",", " "), "OK")
+	n.finishPending()
+	n.expect("FT.DROPINDEX between DD", "OK")
+	n.expect("EXISTS doc", "1")
+}
