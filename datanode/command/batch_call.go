@@ -71,10 +71,12 @@ func (e *Executor) callBatchCommands(sc *scratch, parts []batchPart) (err error)
 		}
 		sc.currentPart = i
 		part := &parts[i]
+		began := sc.ctx.since
 		more, err := e.callSessionCommands(sc, part, e.limits.RunBytes-replyBytes, len(parts) > 1 || part.isMulti && sc.crossConnection)
 		if err != nil {
 			return part.splitIfSharedTransaction(sc, err)
 		}
+		part.session.batcher.heavy = sc.ctx.since-began > heavyCommandTime*time.Duration(part.done)
 		replyBytes += part.session.Out.Len() - part.replyStart
 		if !more {
 			break

@@ -84,6 +84,7 @@ type batcherState struct {
 	replyStart     int    // The offset of the replies that depend on the batch.
 	served         bool   // The reply is that of a blocked command which another client's batch has served.
 	repliesMayWait bool   // See Session.RepliesMayWait.
+	heavy          bool   // Its commands took more than heavyCommandTime on average.
 }
 
 // batchGroup holds commands of several sessions that can share a batch. In one iteration of the event loop, each

@@ -13,7 +13,8 @@ type BatchResult struct {
 	// Rests are the commands that were not answered. The caller first sends the earlier replies, and then offers them again
 	// or passes them to Executor.Execute.
 	Rests   [][]redcon.Command
-	Replies []int // The number of replies that depend on the batch.
+	Replies []int  // The number of replies that depend on the batch.
+	Heavy   []bool // Whether the session's commands took far longer than commands usually do.
 	// Cold is true if so many commands waited for the disk that they would run faster on separate goroutines, where
 	// their reads overlap.
 	Cold bool
@@ -70,6 +71,7 @@ func (sc *BatchScratch) addSession(part *batchPart) {
 	to.Numbers = append(to.Numbers, part.number)
 	to.Rests = append(to.Rests, rest)
 	to.Replies = append(to.Replies, part.answered)
+	to.Heavy = append(to.Heavy, s.batcher.heavy)
 }
 
 // RepliesMayWait reports whether the replies of the session's last BatchResult may stay in the buffer while its other commands are
@@ -111,6 +113,6 @@ func (sc *BatchScratch) deliver() {
 	if r := &sc.result; len(r.Numbers) > 0 {
 		sc.done(*r)
 		clear(r.Rests)
-		*r = BatchResult{Numbers: r.Numbers[:0], Rests: r.Rests[:0], Replies: r.Replies[:0]}
+		*r = BatchResult{Numbers: r.Numbers[:0], Rests: r.Rests[:0], Replies: r.Replies[:0], Heavy: r.Heavy[:0]}
 	}
 }

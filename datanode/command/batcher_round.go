@@ -45,6 +45,8 @@ const (
 	sessionCost  = 4
 	scriptCost   = 8
 	costBytes    = 512
+	// A session whose last commands took more than heavyCommandTime each is expected to cost a whole round.
+	heavyCommandTime = 20 * time.Microsecond
 	// roundTxBytesMax is the size of the largest transaction that leaves its commit to the end of the round.
 	roundTxBytesMax = 16 << 10
 
@@ -118,6 +120,9 @@ func (g *batchGroup) nextRange(parts []batchPart) (n, cost int) {
 			return i + 1, roundCostMax
 		}
 		cost += sessionCost
+		if part.session.batcher.heavy {
+			cost += roundCostMax
+		}
 		for k := 0; k < len(part.plan) && cost < roundCostMax; k++ {
 			cost += 1 + len(part.cmds[k].Raw)/costBytes
 			if part.plan[k].script != nil {

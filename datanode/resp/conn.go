@@ -57,6 +57,7 @@ type conn struct {
 	loop            *loop
 	tenant          *loopTenant
 	cost            int              // Scheduling cost of the last pipeline: its number of commands plus connCost.
+	heavy           bool             // See command.BatchResult.Heavy.
 	state           atomic.Int32     // One of the state constants below.
 	hup             atomic.Bool      // Epoll has reported that the client closed the connection or its sending side.
 	shrinkRequested atomic.Bool      // The server's periodic check has asked the connection to shrink its buffers.

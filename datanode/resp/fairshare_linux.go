@@ -1,18 +1,22 @@
 package resp
 
 import (
+	"cmp"
+	"slices"
 	"sync/atomic"
 	"time"
 )
 
 // loopTenant is the scheduling state of one namespace in one loop. The loop's mutex guards it.
 type loopTenant struct {
-	namespace uint64
-	conns     int
-	iteration uint64  // The last iteration that served any of its connections.
-	cost      int     // Total cost of the connections served in that iteration.
-	worker    *worker // The worker that is serving the namespace, or nil if there is none or it has stalled.
-	waiting   []*conn // Ready connections that wait until that worker is done.
+	namespace  uint64
+	conns      int
+	iteration  uint64  // The last iteration that served any of its connections.
+	cost       int     // Total cost of the connections served in that iteration.
+	heavyAt    uint64  // The last iteration that served a heavy connection while the namespace had a rival.
+	deferredAt uint64  // The last iteration that left a heavy connection to the next one.
+	worker     *worker // The worker that is serving the namespace, or nil if there is none or it has stalled.
+	waiting    []*conn // Ready connections that wait until that worker is done.
 
 	admitted   atomic.Int32 // Its connections that the loop's admission counts. It needs no lock.
 	reserved   atomic.Bool  // It has one of the admission's reserved slots.
@@ -29,6 +33,27 @@ const (
 	connCost      = 16
 	bytesPerCost  = 1 << 10
 )
+
+// rivalry tracks whether several namespaces send heavy commands to a loop. While they do, an iteration serves one such connection
+// of each, so that a namespace gains nothing from having more connections. Otherwise heavy commands still share their batches.
+type rivalry struct {
+	last   *loopTenant // The namespace whose heavy connection was served last,
+	lastAt uint64      // and in which iteration.
+	until  uint64      // The iteration in which the rivalry ends.
+}
+
+// rivalryIterations is for how many iterations a namespace counts as a rival after its last heavy command.
+const rivalryIterations = 32
+
+// observe records that a heavy connection of t is served, and reports whether t has a rival.
+func (r *rivalry) observe(t *loopTenant, iteration uint64) (hasRival bool) {
+	if r.last != nil && r.last != t {
+		r.until = r.lastAt + rivalryIterations
+	}
+	r.last = t
+	r.lastAt = iteration
+	return iteration < r.until
+}
 
 // register adds a connection to the loop's tables.
 func (l *loop) register(fd int, c *conn) {
@@ -87,8 +112,20 @@ func (l *loop) schedule(w *worker) {
 			l.requeued = append(l.requeued, c)
 			continue
 		}
+		if c.heavy && t.heavyAt == l.iteration {
+			t.deferredAt = l.iteration
+			l.requeued = append(l.requeued, c)
+			continue
+		}
+		if c.heavy && l.rivalry.observe(t, l.iteration) {
+			t.heavyAt = l.iteration
+		}
 		t.cost += c.cost
 		served = append(served, c)
+	}
+	if l.iteration < l.rivalry.until {
+		// Namespaces without a backlog come first, so that their clients can send again in time for the next iteration.
+		slices.SortStableFunc(served, func(a, b *conn) int { return cmp.Compare(a.tenant.deferredAt, b.tenant.deferredAt) })
 	}
 	clear(w.claimed[len(served):])
 	w.claimed = served

@@ -64,3 +64,32 @@ func TestOneWorkerPerNamespace(t *testing.T) {
 		t.Errorf("the next turn serves %d connections", len(second.claimed))
 	}
 }
+
+func TestHeavyConnectionsOfRivalsTakeTurns(t *testing.T) {
+	large, small := &loopTenant{namespace: 1}, &loopTenant{namespace: 2}
+	l := &loop{tenants: map[uint64]*loopTenant{1: large, 2: small}}
+	serve := func(ready ...*conn) []*conn {
+		w := &worker{claimed: ready}
+		l.schedule(w)
+		l.releaseNamespaces(w)
+		return w.claimed
+	}
+	first, second := &conn{tenant: large, heavy: true}, &conn{tenant: large, heavy: true}
+	light, rival := &conn{tenant: large}, &conn{tenant: small, heavy: true}
+	if got := serve(first, second, &conn{tenant: small}); len(got) != 3 {
+		t.Errorf("beside a light neighbour, %d of 3 connections are served", len(got))
+	}
+	serve(rival)
+	if got := serve(first, second, light, rival); !slices.Equal(got, []*conn{rival, first, light}) {
+		t.Errorf("beside a rival, %d connections are served, or not the rival's first", len(got))
+	}
+	if !slices.Equal(l.requeued, []*conn{second}) {
+		t.Errorf("%d connections wait, want 1", len(l.requeued))
+	}
+	for range rivalryIterations {
+		serve(first)
+	}
+	if got := serve(first, second); len(got) != 2 {
+		t.Errorf("after the rival has left, %d of 2 connections are served", len(got))
+	}
+}

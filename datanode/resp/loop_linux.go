@@ -67,7 +67,8 @@ type loop struct {
 	mu            sync.Mutex
 	conns         []*conn // Indexed by file descriptor.
 	tenants       map[uint64]*loopTenant
-	iteration     uint64  // Number of the last iteration that schedule has planned.
+	iteration     uint64 // Number of the last iteration that schedule has planned.
+	rivalry       rivalry
 	posted        []*conn // Connections to serve although they have no event.
 	woken         []*conn // Like posted, but their sockets needn't be read.
 	requeued      []*conn // Connections that need another iteration. They stay claimed.

@@ -209,6 +209,7 @@ func (w *worker) executeUnstartedBatches(of *worker) {
 		var atBarrier []*conn
 		for k, i := range r.Numbers {
 			c := of.conns[i]
+			c.heavy = r.Heavy[k]
 			w.loop.admission.leave(c.tenant)
 			if c.session.AwaitsSubscribeBarrier() {
 				c.pending = r.Rests[k]
