@@ -17,7 +17,10 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
-var speedSustained = flag.Duration("speed.sustained", 20*time.Minute, "how long each server is overwritten in the subtest sustained")
+var (
+	speedSustained     = flag.Duration("speed.sustained", 20*time.Minute, "how long Atoll is overwritten in the subtest sustained")
+	speedSustainedPeer = flag.Duration("speed.sustained-peer", 20*time.Minute, "the same for redis-server")
+)
 
 const (
 	sustainedValueBytes = 1000
@@ -32,7 +35,7 @@ func testSpeedSustained(t *testing.T) {
 	quiet := p.Redis(p.CreateNamespace("quiet"))
 	var mostTableBytes int64
 	stop := repeatEvery(time.Second, func() { mostTableBytes = max(mostTableBytes, tableBytes(p.Dir)) })
-	result := overwrite(p, p.RESPAddr, quiet)
+	result := overwrite(p, p.RESPAddr, quiet, *speedSustained)
 	stop()
 	p.Stop()
 	fmt.Fprintf(w, "atoll\t%s\t%.2f\n", result, float64(mostTableBytes)/float64(*speedBenchKeys*sustainedValueBytes))
@@ -40,11 +43,11 @@ func testSpeedSustained(t *testing.T) {
 	addr, _ := cluster.StartRedis(t, *speedRedis, "--appendonly", "yes")
 	quiet = redis.NewClient(&redis.Options{Addr: addr})
 	defer quiet.Close()
-	fmt.Fprintf(w, "%s\t%s\t\n", *speedRedis, overwrite(p, addr, quiet))
+	fmt.Fprintf(w, "%s\t%s\t\n", *speedRedis, overwrite(p, addr, quiet, *speedSustainedPeer))
 }
 
 // overwrite runs the load against one server, and returns its cells of the table.
-func overwrite(p *cluster.Process, addr string, quiet *redis.Client) string {
+func overwrite(p *cluster.Process, addr string, quiet *redis.Client, duration time.Duration) string {
 	var longest time.Duration
 	stop := repeatEvery(5*time.Millisecond, func() {
 		began := time.Now()
@@ -59,7 +62,7 @@ func overwrite(p *cluster.Process, addr string, quiet *redis.Client) string {
 	for part := range sustainedParts {
 		line := bench(p, "--a", addr, "--workloads", "set", "--pipelines", "1", "--distinct", "--size", strconv.Itoa(sustainedValueBytes),
 			"--keys", strconv.Itoa(*speedBenchKeys), "--fill="+strconv.FormatBool(part == 0), "--warm=false", "--rounds", "1",
-			"--duration", (*speedSustained / sustainedParts).String())[0]
+			"--duration", (duration / sustainedParts).String())[0]
 		p.T.Logf("%s: %.0f writes/s, %.1f µs of processor time each", addr, line.A.Rate, line.A.CPU)
 		rates = append(rates, line.A.Rate)
 		mean += line.A.Rate / sustainedParts
