@@ -60,6 +60,7 @@ func conditions() []condition {
 		{name: "evicting", begin: evict},
 		{name: "rate-limited", begin: limit("commands_per_second", 1), refusesSome: true, failures: []string{"-LIMIT commands per second", "-API " + adminapi.CodeTooMuch}},
 		{name: "out of execution time", needsRealTime: true, begin: exhaustExecutionTime, holds: true, failures: []string{"-API " + adminapi.CodeTooMuch}},
+		{name: "competing for processors", needsRealTime: true, begin: competeForProcessors},
 		{name: "paused", begin: pauseWrites, holds: true, refuses: writes},
 		{name: "read-only", begin: readOnly, failures: []string{"-NSREADONLY "}, refuses: writes},
 		{name: "token revoked", begin: revoke, failures: []string{"-NOAUTH ", "-WRONGPASS ", closed, "-API " + adminapi.CodeUnauthorized, noRule}, refuses: func(*cell) bool { return true }},
@@ -101,26 +102,50 @@ func limit(name string, hard uint64) func(*run) func() {
 	}
 }
 
-// exhaustExecutionTime puts each namespace into debt on the primary, with scripts of some milliseconds under a limit of one per second.
-func exhaustExecutionTime(r *run) func() {
-	// The scripts of all cells share the processors, so on a slow machine one of them may take seconds.
+// repeatLongScripts sends scripts of some milliseconds through each of the clients. They end once stopped is set.
+func (r *run) repeatLongScripts(clients []func(...string) ([]string, error), stopped *atomic.Bool) *sync.WaitGroup {
+	// The scripts share the processors, so on a slow machine one of them may take seconds.
 	for _, node := range slices.Concat(r.site.home.Nodes, r.site.other.Nodes) {
 		_, err := node.Do(r.t.Context(), r.site.home.Meta.AdminToken(), "CONFIG", "SET", "busy-reply-threshold", "600000")
 		cluster.Must(r.t, err)
 	}
-	lift := limit("execution_ms_per_second", 1)(r)
 	var scripts sync.WaitGroup
-	var lifted atomic.Bool
-	for _, c := range r.cells {
+	for i, send := range clients {
 		scripts.Go(func() {
-			for !lifted.Load() {
-				if _, err := c.operate("EVAL", "for i = 1, 1e6 do end", "1", "{c}"); err != nil {
-					r.t.Errorf("%s: %v", c.name, err)
+			for !stopped.Load() {
+				if _, err := send("EVAL", "for i = 1, 1e6 do end", "1", fmt.Sprint("{c}script", i)); err != nil {
+					r.t.Errorf("a long script: %v", err)
 					return
 				}
 			}
 		})
 	}
+	return &scripts
+}
+
+// competeForProcessors makes all namespaces run long scripts on two connections, so that they take turns without a limit.
+func competeForProcessors(r *run) func() {
+	var clients []func(...string) ([]string, error)
+	for _, c := range r.cells {
+		clients = append(clients, c.operate, c.operate)
+	}
+	var stopped atomic.Bool
+	scripts := r.repeatLongScripts(clients, &stopped)
+	return func() {
+		stopped.Store(true)
+		scripts.Wait()
+	}
+}
+
+// exhaustExecutionTime puts each namespace into debt on the primary, with long scripts under a limit of a millisecond per second.
+func exhaustExecutionTime(r *run) func() {
+	lift := limit("execution_ms_per_second", 1)(r)
+	var clients []func(...string) ([]string, error)
+	for _, c := range r.cells {
+		clients = append(clients, c.operate)
+	}
+	var lifted atomic.Bool
+	scripts := r.repeatLongScripts(clients, &lifted)
 	for _, c := range r.cells {
 		cluster.WaitFor(r.t, func() bool {
 			n, err := r.site.admin.Namespace(r.t.Context(), c.name)
