@@ -90,6 +90,7 @@ func (s *Store) observeBatchRows(payload []byte, index uint64, timeMS int64) err
 				indexed.indexes.dropped.Add(1)
 			}
 			s.indexing.observeRow(indexed, k.kind, key, index)
+			s.indexing.updateLiveRows(indexed, key, value, set)
 		default:
 			s.observeUncachedRow(&k, key, set)
 		}

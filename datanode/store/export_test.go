@@ -501,3 +501,15 @@ func CheckCrossSlotRow(db DB, key []byte, version uint64) error {
 }
 
 func (s *Store) RangeCache() *rangecache.Cache { return s.ranges }
+
+// ForgetLiveIndexRows discards the liveIndexRows of a namespace's database 0, and returns their size.
+func (s *Store) ForgetLiveIndexRows(namespace uint64) (bytes int) {
+	ks := s.Namespace(namespace).database(0)
+	s.applier.mu.Lock()
+	defer s.applier.mu.Unlock()
+	if live := s.indexing.liveRowsOf(ks); live != nil {
+		bytes = live.rows.Bytes()
+	}
+	s.indexing.live.Remove(&ks.indexes.live)
+	return bytes
+}

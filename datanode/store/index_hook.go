@@ -48,6 +48,7 @@ type Catalog interface {
 // keyspaceIndexes is the in-memory state of a keyspace's search indexes.
 type keyspaceIndexes struct {
 	catalog   slotcache.Slot[Catalog]
+	live      slotcache.Slot[*liveIndexRows]
 	coverage  atomic.Pointer[coverage] // Nil until the catalog is loaded, and indexing.none if there is no index.
 	lastWrite atomic.Uint64            // The last log entry that has changed the keyspace's counters or an indexed key.
 	dropped   atomic.Int64             // Above 0 if rows of a dropped index or a pending key may still count (deleteDroppedIndexRows).

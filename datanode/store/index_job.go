@@ -43,6 +43,9 @@ type indexing struct {
 	catalogs *slotcache.Cache[Catalog]
 	lists    *listcache.Cache
 
+	live         *slotcache.Cache[*liveIndexRows]
+	liveBytesMax int // For one keyspace.
+
 	// queue has the keyspaces that may have background work, by the time since opened. A replica collects them until it is promoted.
 	queue  duequeue.Queue[*keyspace]
 	opened time.Time
@@ -53,6 +56,8 @@ func (x *indexing) init(s *Store) {
 	blocks := s.opts.BlockCache // A cached list replaces reads of blocks, so it takes their memory.
 	x.store, x.lists = s, listcache.New(int(blocks.MaxSize()/2), blocks.Reserve)
 	x.catalogs = slotcache.New[Catalog](int(blocks.MaxSize()/5), blocks.Reserve)
+	x.liveBytesMax = int(blocks.MaxSize() / 8)
+	x.live = slotcache.New[*liveIndexRows](x.liveBytesMax, blocks.Reserve)
 }
 
 // observeRow is called for each index row that the log entry with the given index writes or deletes.

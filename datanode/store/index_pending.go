@@ -57,9 +57,10 @@ func (r IndexRows) Memory(rows, bytes int) int {
 }
 
 // StepBytes returns the memory that a transaction should spend on index rows whose deletion can wait.
-func (r IndexRows) StepBytes() int { return min(r.commandMemory()/8, indexStepBytesMax) }
+func (r IndexRows) StepBytes() int { return min(r.CommandMemory()/8, indexStepBytesMax) }
 
-func (r IndexRows) commandMemory() int { return cmp.Or(r.tx.store.opts.RunsBytes, budget.DefaultBytes) }
+// CommandMemory returns the most bytes that one command may hold.
+func (r IndexRows) CommandMemory() int { return cmp.Or(r.tx.store.opts.RunsBytes, budget.DefaultBytes) }
 
 // FitsStep reports whether the transaction stays within StepBytes with further rows, whose names and values have the given size.
 func (r IndexRows) FitsStep(rows, bytes int) bool {
@@ -72,7 +73,7 @@ func (r IndexRows) Fits(rows, bytes int) bool {
 	size := tx.keys.Size + tx.others.Size
 	held := size + tx.mem.working + rowOverhead*(len(tx.keys.rows)+len(tx.others.rows)) + r.Memory(rows, bytes)
 	atCommit := 3 * (size + bytes + rows*(len(r.db.ks.prefix)+recordLengths)) // See chargeCommitCopies.
-	return max(held, atCommit)+tx.mem.retained <= min(r.commandMemory()/8*5, 2*MaxTxBytes)
+	return max(held, atCommit)+tx.mem.retained <= min(r.CommandMemory()/8*5, 2*MaxTxBytes)
 }
 
 // FreeReads lets the transaction free the index rows and the parts of documents that it has read or replaced.

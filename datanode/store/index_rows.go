@@ -5,6 +5,8 @@ import (
 	"iter"
 	"slices"
 	"time"
+
+	"github.com/atolldb/atoll/datanode/store/internal/liverows"
 )
 
 // NoRow is the old size of an index row that doesn't exist yet.
@@ -82,7 +84,12 @@ func (r IndexRows) scan(kind byte, from, to []byte) iter.Seq2[[]byte, []byte] {
 			defer own.close()
 		}
 		skip := len(r.db.ks.prefix) + 1
-		r.reader().scan(own, lower, upper, r.reverse)(func(k, v []byte) bool { return yield(k[skip:], v) })
+		yieldName := func(key, value []byte) bool { return yield(key[skip:], value) }
+		if r.usesLiveRows() {
+			r.scanLiveRows(own, liverows.Range{From: lower, To: upper}, yieldName)
+		} else {
+			r.reader().scan(own, lower, upper, r.reverse)(yieldName)
+		}
 	}
 }
 

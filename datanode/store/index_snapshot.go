@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/atolldb/atoll/datanode/store/internal/listcache"
+	"github.com/atolldb/atoll/datanode/store/internal/liverows"
 	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
 	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
 )
@@ -21,6 +22,7 @@ type indexSnapshot struct {
 	// The keyspace of the first query has no row in its expiry index before expiryFrom.
 	keyspace   *keyspace
 	expiryFrom int64
+	live       liverows.Map // That keyspace's liveIndexRows.
 }
 
 var indexSnapshotPool = sync.Pool{New: func() any { return new(indexSnapshot) }}
@@ -61,6 +63,10 @@ func (x *txIndexes) openSnapshot(parent *Tx, ks *keyspace) (raise bool) {
 	q.tx.clock, q.tx.now, q.tx.purged, q.tx.indexes.parent = parent.clock, parent.now, parent.purged, parent
 	x.snapshot, q.settled, q.spills = q, settled, parent.spill.count
 
+	if live := s.indexing.liveRowsOf(ks); live != nil && !parent.opts.background {
+		q.live = live.rows.Copy()
+	}
+
 	f := &ks.indexes.expiry
 	if ks.expires.Load() == 0 && ks.timed.Load() == 0 {
 		f.ms = math.MaxInt64
@@ -81,6 +87,7 @@ func (x *txIndexes) closeSnapshot() {
 
 func (q *indexSnapshot) close() {
 	q.tx.snapshot, q.tx.indexes.parent, q.tx.opts, q.keyspace = nil, nil, TxOptions{}, nil
+	q.live = liverows.Map{}
 	q.tx.End()
 	q.view.close()
 	indexSnapshotPool.Put(q)

@@ -11,6 +11,9 @@ func isIndexKind(kind byte) bool { return kind == kindSchema || kind == kindInde
 // IsIndexRow reports whether a row from EachRow belongs to a search index, and so to no Redis key.
 func IsIndexRow(row []byte) bool { return isIndexKind(row[0]) }
 
+// IsIndexDefinition reports whether a row from EachRow is the definition of a search index.
+func IsIndexDefinition(row []byte) bool { return row[0] == kindSchema }
+
 // HasIndexes reports whether one of the namespace's databases has a search index. It panics like any read.
 func (n *Namespace) HasIndexes() bool {
 	return slices.ContainsFunc(n.keyspaces(), func(ks *keyspace) bool { return n.isMapped(ks) && ks.hasIndexes() })

@@ -107,6 +107,7 @@ const cacheIdleTime = time.Minute
 func (s *Store) returnIdleMemory(ctx context.Context) {
 	defer s.indexing.lists.Close()
 	defer s.indexing.catalogs.Close()
+	defer s.indexing.live.Close()
 	defer s.ranges.Close()
 	tick := time.NewTicker(cacheIdleTime)
 	defer tick.Stop()
@@ -117,6 +118,7 @@ func (s *Store) returnIdleMemory(ctx context.Context) {
 		case <-tick.C:
 			s.indexing.lists.EvictIdle()
 			s.indexing.catalogs.EvictIdle()
+			s.indexing.live.EvictIdle()
 			s.ranges.EvictIdle()
 		}
 	}

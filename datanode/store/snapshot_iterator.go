@@ -198,6 +198,7 @@ type pebbleCursor struct {
 	skipped      int    // The approximate number of tombstones that Pebble skipped to reach the first row.
 	countSkipped bool   // If set, skipped also counts the tombstones before each later row.
 	steps        int    // The last result of stepCount.
+	moves        int    // The calls of Next since the seek.
 	counted      uint64 // The part of fileBytes(it) that was reported.
 }
 
@@ -211,6 +212,7 @@ func (c *pebbleCursor) seek(lower, upper []byte, reverse bool) {
 	}
 	c.steps = c.stepCount()
 	c.skipped = c.steps - before
+	c.moves = 0
 	c.loadCurrentRow()
 }
 
@@ -235,6 +237,7 @@ func (c *pebbleCursor) Row() *writebuffer.Row {
 }
 
 func (c *pebbleCursor) Next() {
+	c.moves++
 	if c.reverse {
 		c.ok = c.it.Prev()
 	} else {
@@ -247,6 +250,9 @@ func (c *pebbleCursor) Next() {
 	}
 	c.loadCurrentRow()
 }
+
+// skippedSinceSeek returns the approximate number of tombstones after the first row, unless countSkipped has counted them.
+func (c *pebbleCursor) skippedSinceSeek() int { return max(0, c.stepCount()-c.steps-c.moves) }
 
 // stepCount returns the number of internal keys, including tombstones, that Pebble has stepped over.
 func (c *pebbleCursor) stepCount() int {

@@ -119,6 +119,9 @@ func (tx *Tx) scan(own ownWrites, lower, upper []byte, reverse bool) iter.Seq2[[
 			v = tx.newSnapshot()
 		}
 		defer func() {
+			if tx.indexes.parent != nil { // A query needs only the total, which is cheaper than countSkipped.
+				tx.reader.skipped += v.pebble.skippedSinceSeek()
+			}
 			tx.reader.writesScanned += v.own.steps
 			tx.keepSnapshotForReuse(v)
 		}()

@@ -80,6 +80,7 @@ var layers = []layer{
 	{"datanode/store/internal/arena", []string{"datanode/internal/bufferpool"}},
 	{"datanode/store/internal/writeindex", nil},
 	{"datanode/store/internal/loan", nil},
+	{"datanode/store/internal/liverows", nil},
 	{"datanode/store/internal/failures", nil},
 	{"datanode/store/internal/slotcache", []string{"datanode/store/internal/loan"}},
 	{"datanode/store/internal/changelist", nil},
@@ -115,7 +116,7 @@ var layers = []layer{
 	{"datanode/lost", []string{"rpc/...", "datanode/internal/recipient", "datanode/internal/save", "datanode/internal/job", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile"}},
 	{"datanode/importer/internal/commandkeys", []string{"datanode/command/family"}},
 	{"datanode/importer/internal/seriesinfo", []string{"datanode/internal/timeseries/..."}},
-	{"datanode/importer", []string{"datanode/importer/internal/seriesinfo", "datanode/internal/timeseries/...", "datanode/importer/internal/commandkeys", "datanode/internal/jsondoc", "datanode/internal/search/exchange", "datanode/rdb", "datanode/datatype"}}, // a client of both source and target
+	{"datanode/importer", []string{"datanode/importer/internal/seriesinfo", "datanode/internal/timeseries/...", "datanode/importer/internal/commandkeys", "datanode/internal/jsondoc", "datanode/internal/search/analysis", "datanode/internal/search/exchange", "datanode/rdb", "datanode/datatype"}}, // a client of both source and target
 	{"datanode/importer/internal/library", []string{"datanode/script"}},
 	{"datanode/importer/scan", []string{"datanode/importer/internal/commandkeys", "datanode/importer/internal/seriesinfo", "datanode/internal/timeseries/...", "datanode/importer", "datanode/importer/internal/library", "datanode/rdb", "datanode/datatype"}},
 	{"datanode/importer/kvrocks", []string{"datanode/importer", "datanode/importer/scan"}},
@@ -185,7 +186,7 @@ var layers = []layer{
 		"datanode/store", "datanode/replog", "datanode/internal/bufferpool",
 	}},
 	{"datanode/internal/move", []string{"rpc/...", "datanode/internal/recipient", "datanode/tenant", "datanode/store", "datanode/replog"}},
-	{"datanode/restore", []string{"rpc/...", "datanode/internal/search", "datanode/internal/refusal", "datanode/internal/save", "datanode/internal/job", "datanode/datatype", "datanode/store", "datanode/tenant"}},
+	{"datanode/restore", []string{"rpc/...", "datanode/internal/search", "datanode/internal/search/index", "datanode/internal/refusal", "datanode/internal/save", "datanode/internal/job", "datanode/datatype", "datanode/store", "datanode/tenant"}},
 	{"datanode/internal/backupjob", []string{
 		"rpc/...", "datanode/internal/recipient", "datanode/backup", "datanode/internal/job", "datanode/internal/machinefs", "datanode/internal/offline", "datanode/internal/save", "datanode/membership",
 		"datanode/replication", "datanode/tenant", "datanode/store", "datanode/replog",
