@@ -14,6 +14,10 @@ type Meter struct {
 	Check func() error
 	// Memory is told about allocations before they are made. It refuses one by panicking.
 	Memory interface{ ChargeWorking(bytes int) }
+	// MemoryBytes is the most memory that the command may hold, or 0 if that is unknown.
+	MemoryBytes int
+	// Clock measures the time for Check. It may be nil.
+	Clock interface{ StopClock() (restart func()) }
 
 	steps int
 }
@@ -32,6 +36,14 @@ func (m *Meter) check() {
 	if err := m.Check(); err != nil {
 		Abort(err)
 	}
+}
+
+// StopClock exempts work that the client hasn't asked for from the command's TIMEOUT, until restart is called.
+func (m *Meter) StopClock() (restart func()) {
+	if m.Clock == nil {
+		return func() {}
+	}
+	return m.Clock.StopClock()
 }
 
 // ChargeWorking must be called before the command allocates n bytes. They count until the command ends.

@@ -5,7 +5,7 @@
 //
 // So a pipeline is divided into stages. LOAD, APPLY, FILTER and LIMIT work on one row at a time, in a buffer that is reused. SORTBY
 // and GROUPBY must see all rows, and each ends a stage with a collector. A sort keeps only the rows within its limit, and a grouping
-// keeps only the reducers' states.
+// keeps only the reducers' states. If even those are too large, it may take several passes (group_passes.go).
 //
 // Plan.Run executes all stages but the last, whose input it returns as a Result. For a pipeline without collectors, that is merely
 // the numbers of the matching documents. Result.Read then executes the last stage for one page. A Result is immutable and refers to
@@ -45,7 +45,7 @@ type Matches struct {
 
 // Row is a document or a group.
 type Row struct {
-	Doc    uint64 // For a group, its position in the order of appearance.
+	Doc    uint64 // For a group, a number that ascends in the order of appearance.
 	Values []expr.Value
 }
 
@@ -55,7 +55,10 @@ type step func(*run, Row) bool
 type stage struct {
 	steps          []step
 	readsDocuments bool
-	newCollector   func(*run) collector
+
+	// The stage ends with at most one of these.
+	sorting  *sorting
+	grouping *grouping
 }
 
 // process reports whether the row has passed all steps.
@@ -66,12 +69,6 @@ func (s *stage) process(r *run, row Row) bool {
 		}
 	}
 	return true
-}
-
-// A collector turns all rows of a stage into the input of the next.
-type collector interface {
-	add(Row) // It must copy the values that it keeps.
-	finish() []Row
 }
 
 // Result is the input of a plan's last stage.
@@ -95,10 +92,18 @@ type Position struct {
 func (p *Plan) Run(m *search.Meter, source Source, matches Matches) (*Result, Position) {
 	result := &Result{Plan: p, matches: matches}
 	r := newRun(m, source, Position{Total: len(matches.Docs)})
-	for _, s := range p.stages[:len(p.stages)-1] {
-		c := s.newCollector(r)
-		r.execute(s, result, func(row Row) bool { c.add(row); return true })
-		result = &Result{Plan: p, rows: c.finish()}
+	for stages := p.stages; len(stages) > 1; stages = stages[1:] {
+		var rows []Row
+		switch s := stages[0]; {
+		case s.sorting != nil:
+			rows = r.sort(s, result)
+		case stages[1].sorting != nil:
+			rows = r.groupAndSort(s, stages[1], result)
+			stages = stages[1:]
+		default:
+			rows = r.group(s, result)
+		}
+		result = &Result{Plan: p, rows: rows}
 		r.Position = Position{Total: r.Total}
 	}
 	return result, r.Position
@@ -179,13 +184,18 @@ func (r *run) execute(s *stage, input *Result, yield func(Row) bool) {
 		r.meter.Spend(1 + len(values))
 		row := input.fill(values, i)
 		more := !s.process(r, row) || yield(row)
-		r.env.Reset()
-		r.held, r.heldForRow = r.held-r.heldForRow, 0
+		r.endRow()
 		if r.next = i + 1; r.Done || !more && r.next < input.length() {
 			return
 		}
 	}
 	r.Done = true
+}
+
+func (r *run) endRow() {
+	r.env.Reset()
+	r.held -= r.heldForRow
+	r.heldForRow = 0
 }
 
 // hold counts n more bytes of memory, and the time for filling them.

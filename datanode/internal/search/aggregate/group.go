@@ -2,7 +2,10 @@ package aggregate
 
 import (
 	"encoding/binary"
+	"hash/maphash"
 	"math"
+	"reflect"
+	"slices"
 
 	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/internal/search/expr"
@@ -12,7 +15,7 @@ import (
 const (
 	mapEntryBytes    = 64
 	smallMapBytes    = 256
-	accumulatorBytes = 160
+	accumulatorBytes = 32 // Without its state.
 )
 
 // grouping is the plan of a GROUPBY.
@@ -21,30 +24,54 @@ type grouping struct {
 	reducers []func() accumulator
 }
 
-// grouper is the collector of a GROUPBY. Its rows have the keys, followed by the results of the reducers.
+// groupBytes returns the memory of a new group, without its keys.
+func (g *grouping) groupBytes() int {
+	n := mapEntryBytes + 2*rowBytes
+	for _, newAccumulator := range g.reducers {
+		n += accumulatorBytes + int(reflect.TypeOf(newAccumulator()).Elem().Size())
+	}
+	return n
+}
+
+// grouper is the collector of a GROUPBY.
 type grouper struct {
 	*run
 	grouping
 	numbers      map[string]int // The index in groups, by the identities of the keys.
-	groups       []Row
-	accumulators []accumulator // One for each reducer of each group.
-	keys         []expr.Value  // The keys of the current row.
+	groups       []Row          // With only their keys.
+	accumulators []accumulator  // One for each reducer of each group.
+	keys         []expr.Value   // The keys of the current row.
+	part         hashRange      // The groups that it collects.
+	lookups      uint64         // The calls of findGroup so far.
+	bytesEach    int
 }
 
-func (g grouping) newCollector(r *run) collector {
-	return &grouper{run: r, grouping: g, numbers: map[string]int{}, keys: make([]expr.Value, len(g.slots))}
+func (r *run) newGrouper(g *grouping, part hashRange) *grouper {
+	return &grouper{run: r, grouping: *g, numbers: map[string]int{}, keys: make([]expr.Value, len(g.slots)), part: part, bytesEach: g.groupBytes()}
 }
 
-func (g *grouper) add(row Row) { g.expand(row, 0) }
+// group executes a stage that ends with a GROUPBY.
+func (r *run) group(s *stage, input *Result) []Row {
+	g := r.newGrouper(s.grouping, hashRange{maphash.MakeSeed(), 0, 1})
+	r.execute(s, input, func(row Row) bool {
+		g.expand(row, 0)
+		return true
+	})
+	for i := range g.groups {
+		r.hold(len(g.reducers) * expr.ValueBytes)
+		g.groups[i] = g.result(i, make([]expr.Value, len(g.keys)+len(g.reducers)))
+	}
+	r.Total = len(g.groups)
+	return g.groups
+}
 
 // expand chooses the keys from number i on. A row whose keys are lists joins a group for each combination of their elements.
 func (g *grouper) expand(row Row, i int) {
 	if i == len(g.keys) {
-		n := len(g.reducers)
-		first := g.findGroup() * n
-		g.meter.Spend(n)
-		for _, a := range g.accumulators[first : first+n] {
-			a.add(g.run, row)
+		if number, ok := g.findGroup(); ok {
+			for _, a := range g.accumulatorsOf(number) {
+				a.add(g.run, row)
+			}
 		}
 		return
 	}
@@ -58,31 +85,40 @@ func (g *grouper) expand(row Row, i int) {
 	}
 }
 
-// findGroup returns the number of the group with g.keys, which it creates if necessary.
-func (g *grouper) findGroup() int {
+func (g *grouper) accumulatorsOf(group int) []accumulator {
+	n := len(g.reducers)
+	g.meter.Spend(n)
+	return g.accumulators[group*n:][:n]
+}
+
+// findGroup returns the number of the group with g.keys, which it creates if necessary. It returns false if the group is outside g.part.
+func (g *grouper) findGroup() (number int, ok bool) {
+	g.lookups++
 	identity := g.identify(g.keys...)
-	if number, ok := g.numbers[string(identity)]; ok {
-		return number
+	if !g.part.contains(identity) {
+		return 0, false
 	}
-	g.hold(mapEntryBytes + len(identity) + expr.Size(g.keys...) + len(g.reducers)*(accumulatorBytes+expr.ValueBytes))
-	number := len(g.groups)
+	if number, ok := g.numbers[string(identity)]; ok {
+		return number, true
+	}
+	g.hold(g.bytesEach + len(identity) + expr.Size(g.keys...))
+	number = len(g.groups)
 	g.numbers[string(identity)] = number
-	values := append(make([]expr.Value, 0, len(g.keys)+len(g.reducers)), g.keys...)
-	g.groups = append(search.Grow(g.meter, g.groups, 1), Row{uint64(number), values})
+	g.groups = append(g.groups, Row{g.lookups, slices.Clone(g.keys)})
 	for _, newAccumulator := range g.reducers {
 		g.accumulators = append(g.accumulators, newAccumulator())
 	}
-	return number
+	return number, true
 }
 
-func (g *grouper) finish() []Row {
-	for i, a := range g.accumulators {
-		g.meter.Spend(1)
-		group := &g.groups[i/len(g.reducers)]
-		group.Values = append(group.Values, a.result(g.run))
+// result overwrites values with a group's keys, followed by the results of its reducers, and returns that row.
+func (g *grouper) result(group int, values []expr.Value) Row {
+	clear(values)
+	keys := copy(values, g.groups[group].Values)
+	for i, a := range g.accumulatorsOf(group) {
+		values[keys+i] = a.result(g.run)
 	}
-	g.Total = len(g.groups)
-	return g.groups
+	return Row{g.groups[group].Doc, values}
 }
 
 // elements returns the elements of a list, nothing for a missing value, and any other value by itself.

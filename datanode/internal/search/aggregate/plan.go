@@ -30,8 +30,9 @@ func (p *Plan) HasColumn(name string) bool {
 
 // Column names an element of Row.Values.
 type Column struct {
-	Name string
-	Slot int
+	Name   string
+	Slot   int
+	Hidden bool // Steps may use it, but the reply leaves it out.
 }
 
 // Load describes a value of a document.
@@ -50,12 +51,17 @@ const (
 	Printed              // The text that FT.SEARCH returns.
 )
 
+// ScoreField is the default name of a row's score.
+const ScoreField = "__score"
+
 // Input describes the rows that enter a pipeline.
 type Input struct {
-	Index   *schema.Index
-	Numbers []string // The names of Matches.Numbers.
-	SortBy  string   // One of Numbers, by which the rows are sorted before the first step, or empty.
-	Arrays  bool     // The reply shows a JSON path as the array of its values, as in dialect 3.
+	Index      *schema.Index
+	Numbers    []string // The names of Matches.Numbers.
+	SortBy     string   // One of Numbers, by which the rows are sorted before the first step, or empty.
+	Descending bool
+	Hybrid     bool // As in FT.HYBRID, the default is ten rows, which have their key and score unless there is a LOAD.
+	Arrays     bool // The reply shows a JSON path as the array of its values, as in dialect 3.
 }
 
 // Plan resolves the names in the request. It may be called once, and calls search.Abort for an unknown field.
@@ -66,7 +72,16 @@ func (r *Request) Plan(in Input) *Plan {
 		p.bytes += len(name)
 	}
 	if in.SortBy != "" {
-		p.endStage(sorting{[]sortKey{{slot: p.fields[in.SortBy].slot}}, math.MaxInt, p.slots}.newCollector)
+		slot := p.fields[in.SortBy].slot
+		p.endWithSort(math.MaxInt, sortKey{slot: slot, descending: in.Descending}, sortKey{slot: slot}) // Ties are in ascending order.
+	}
+	if in.Hybrid && !r.hasLoad {
+		p.load("__key", "__key")
+	} else if in.Hybrid && in.SortBy == ScoreField {
+		p.Columns[p.fields[ScoreField].column].Hidden = true
+	}
+	if in.Hybrid {
+		r.currentOrder()
 	}
 	for _, clause := range r.clauses {
 		r.Meter.Spend(FieldsMax)
@@ -95,8 +110,8 @@ func (p *planner) lastStage() *stage { return p.stages[len(p.stages)-1] }
 
 func (p *planner) add(s step) { p.lastStage().steps = append(p.lastStage().steps, s) }
 
-func (p *planner) endStage(c func(*run) collector) {
-	p.lastStage().newCollector = c
+func (p *planner) endWithSort(rowsMax int, keys ...sortKey) {
+	p.lastStage().sorting = &sorting{keys, rowsMax, p.slots}
 	p.stages = append(p.stages, &stage{})
 }
 
@@ -115,7 +130,8 @@ func (p *planner) define(name string, slot int, form Form) field {
 		p.Columns = append(p.Columns, Column{Name: name})
 	}
 	f.slot, f.form = slot, form
-	p.fields[name], p.Columns[f.column].Slot = f, slot
+	p.fields[name] = f
+	p.Columns[f.column] = Column{Name: name, Slot: slot}
 	return f
 }
 
@@ -163,6 +179,9 @@ func (p *planner) read(path string, form Form) (slot int) {
 
 func (p *planner) load(path, name string) (slot int) {
 	p.checkDocuments()
+	if p.Hybrid && path == ScoreField {
+		return p.define(name, p.fields[p.SortBy].slot, Typed).slot
+	}
 	f, ok := p.fields[name]
 	if !ok || f.form != Typed {
 		if f = p.define(name, p.read(path, Typed), Typed); p.Arrays {
@@ -230,7 +249,7 @@ func (p *planner) order(o *order) {
 		}
 	}
 	if o.keys != nil {
-		p.endStage(sorting{o.keys, o.offset + o.count, p.slots}.newCollector)
+		p.endWithSort(o.offset+o.count, o.keys...)
 	}
 	p.add(func(r *run, _ Row) bool {
 		r.counted++
@@ -247,7 +266,8 @@ func (p *planner) group(keys []string, reductions []reduction) {
 	for _, d := range reductions {
 		g.reducers = append(g.reducers, d.bind(p))
 	}
-	p.endStage(g.newCollector)
+	p.lastStage().grouping = &g
+	p.stages = append(p.stages, &stage{})
 	p.fields, p.Columns, p.slots, p.LoadAll, p.grouped = map[string]field{}, nil, 0, false, true
 	for _, name := range keys {
 		p.defineOnce(name)

@@ -184,7 +184,9 @@ func (q *quantile) add(r *run, row Row) {
 	for _, v := range row.elements(q.slot) {
 		r.meter.Spend(1)
 		if x, ok := v.Float(); ok {
-			q.numbers = append(search.Grow(r.meter, q.numbers, 1), x)
+			const numberBytes = 16 // Including the spare capacity.
+			r.hold(numberBytes)
+			q.numbers = append(q.numbers, x)
 		}
 	}
 }

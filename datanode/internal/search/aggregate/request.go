@@ -19,11 +19,13 @@ const (
 
 // Request collects the steps of a pipeline from the arguments of FT.AGGREGATE. Only Meter has to be set.
 type Request struct {
-	Meter  *search.Meter
-	Scores bool // ADDSCORES: rows begin with the field __score.
+	Meter   *search.Meter
+	Scores  bool // ADDSCORES: rows begin with the field __score.
+	RowsMax int  // The largest count of LIMIT and MAX, or 0 for no bound.
 
 	clauses []func(*planner) // Each adds a step to the plan. They run last, because the query names fields too.
 	order   *order           // The SORTBY and LIMIT since the last GROUPBY, or nil.
+	hasLoad bool
 	bytes   int
 }
 
@@ -76,6 +78,7 @@ func (r *Request) expression(text string) *expr.Expr {
 }
 
 func (r *Request) load(a *search.Args) {
+	r.hasLoad = true
 	if a.Accept("*") {
 		r.add((*planner).loadAll)
 		return
@@ -146,6 +149,7 @@ func (r *Request) sortBy(a *search.Args) {
 	if a.Accept("MAX") {
 		if n := a.Int("MAX", 0, math.MaxInt32); n > 0 {
 			o.count = n
+			r.checkCount(n)
 		}
 	}
 }
@@ -164,6 +168,13 @@ func (r *Request) limit(a *search.Args) {
 	}
 	if o.count == 0 && o.offset != 0 {
 		abort("The `offset` of the LIMIT must be 0 when `num` is 0")
+	}
+	r.checkCount(o.count)
+}
+
+func (r *Request) checkCount(rows int) {
+	if r.RowsMax > 0 && rows > r.RowsMax {
+		abort("LIMIT exceeds maximum of %d", r.RowsMax)
 	}
 }
 

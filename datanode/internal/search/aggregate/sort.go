@@ -38,7 +38,15 @@ type sorter struct {
 	rows []Row // Once it is full, a heap with the last row of the order at its root.
 }
 
-func (s sorting) newCollector(r *run) collector { return &sorter{run: r, sorting: s} }
+// sort executes a stage that ends with a SORTBY.
+func (r *run) sort(s *stage, input *Result) []Row {
+	sorted := sorter{run: r, sorting: *s.sorting}
+	r.execute(s, input, func(row Row) bool {
+		sorted.add(row)
+		return true
+	})
+	return sorted.finish()
+}
 
 func (s *sorter) add(row Row) {
 	row.Values = row.Values[:s.width]
