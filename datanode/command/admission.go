@@ -134,6 +134,7 @@ func (e *Executor) refuseWhileLoading(s *Session, cmds []redcon.Command, why err
 	for i := range cmds {
 		e.answerWhileLoading(s, cmds[i].Args, why)
 	}
+	s.request.markPartialFailure(s.Out, start)
 	s.applyReplyMode(start)
 	return len(cmds)
 }

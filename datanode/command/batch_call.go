@@ -160,6 +160,7 @@ func (sc *scratch) beginPart(part *batchPart) {
 		s.room.releaseRoom()
 	}
 	s.cancelAttemptStop(waitBackfill)
+	s.cancelAttemptStop(nextStep)
 	if sc.ctx.changes != nil {
 		s.tracking.WriteInvalidations(s.Out, s.RepliesSuppressed(), true)
 		part.replyStart = s.Out.Len()
@@ -215,7 +216,7 @@ func (e *Executor) answerCommand(sc *scratch, part *batchPart, i int, others boo
 		p.failed = s.Out.TakeErrorFlag()
 	default:
 		err := e.callCommand(sc, part, i, others)
-		if err != nil || s.outcome.reason == waitBackfill {
+		if err != nil || s.outcome.reason == waitBackfill || s.outcome.reason == nextStep {
 			return false, err
 		}
 	}

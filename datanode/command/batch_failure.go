@@ -91,7 +91,11 @@ func (sc *scratch) abandonForBusyScript(parts []batchPart) {
 func (e *Executor) failBatch(sc *scratch, parts []batchPart, err error) {
 	for i := range parts {
 		part, s := &parts[i], parts[i].session
-		s.cancelAttemptStop(waitKeys) // The error is the blocking command's reply.
+		s.cancelAttemptStop(waitKeys)      // The error is the blocking command's reply.
+		if s.cancelAttemptStop(nextStep) { // It is also the reply of a command whose step has failed.
+			part.plan[part.done].end = s.Out.Len()
+			part.done++
+		}
 		s.clearReplyOverflow()
 		switch {
 		case !part.isMulti:

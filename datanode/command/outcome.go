@@ -29,6 +29,7 @@ const (
 	proceed     stopReason = iota // Nothing stands in the way of the next command.
 	replan                        // The command must be admitted and planned again.
 	overBudget                    // The request has used up its budget of work, and must run again without one.
+	nextStep                      // The command has done a part of its work, and goes on in the next batch (search.go).
 	sendReplies                   // The client must get its earlier replies first.
 	handOff                       // The session must continue on another node.
 
@@ -101,6 +102,7 @@ type requestState struct {
 	gaveUp    Error // The reply to the request, once it has waited for too long.
 
 	long         bool // The request runs without a budget of work.
+	steps        int  // The attempts that have ended with nextStep.
 	ratesCharged bool // An earlier attempt has been charged to the rate limits.
 
 	counters *info.Counters // For INFO in a sharded namespace, once the Router has collected them.

@@ -87,7 +87,7 @@ func (e *Executor) scheduleBatchRetry(parts []batchPart, handle StoreHandle) boo
 	for i := range parts {
 		if !e.noteRefusalAndMayRetry(parts[i].session, handle.Group()) {
 			for i := range parts {
-				parts[i].session.request = requestState{}
+				parts[i].session.request = requestState{steps: parts[i].session.request.steps}
 			}
 			return false
 		}

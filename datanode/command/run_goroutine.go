@@ -42,6 +42,10 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 		case overBudget:
 			s.request.long = true
 			s.request.ratesCharged = true
+		case nextStep:
+			s.request.steps++
+			s.request.ratesCharged = true
+			s.flushBeforeWait()
 		case sendReplies:
 			s.flushBeforeWait()
 		case handOff:

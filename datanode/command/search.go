@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/searchcmd"
 	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/internal/search/index"
+	"github.com/atolldb/atoll/datanode/internal/search/settings"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/acl"
 	"github.com/atolldb/atoll/internal/placement"
@@ -18,18 +19,19 @@ import (
 
 // The executor's side of the search commands.
 //
-// Package searchcmd has the commands, and they run in a batch like any data command. They differ in three ways:
+// Package searchcmd has the commands, and they run in a batch like any data command. They differ in four ways:
 //
-//   - They name no keys, so a token's rules are applied to the prefixes of the index, while the command runs.
+//   - Most name no keys, so a token's rules are applied to the prefixes of the index, while the command runs.
 //   - Their time isn't bounded by their arguments. Like a script, a search command yields the processor, has a time limit,
 //     and ends early if it holds up a role change or a replica's log.
 //   - A query may find that its index is still being built. It then leaves its batch unanswered, waits, and is tried again.
+//   - FT.DROPINDEX DD may take several steps. Each commits a batch, and leaves the command unanswered.
 //
 // limits_index.go applies the quota to index rows.
 
 const (
 	// searchTimeMax is the time limit of a search command that writes, and the largest TIMEOUT.
-	searchTimeMax = time.Minute
+	searchTimeMax = settings.TimeoutMax
 	// backfillWait is how long a query waits for its index. The time between its attempts grows from backfillPollMin to backfillPollMax.
 	backfillWait                     = 5 * time.Second
 	backfillPollMin, backfillPollMax = 5 * time.Millisecond, 100 * time.Millisecond
@@ -72,10 +74,10 @@ type searchHost struct {
 }
 
 func newSearchHost(c *Ctx) *searchHost {
-	h := &searchHost{Ctx: c, began: c.ex.elapsed(), timeout: searchcmd.TimeoutDefault, replyStart: c.Out.Len()}
-	h.meter = search.Meter{Check: h.check, Memory: c.Tx}
+	h := &searchHost{Ctx: c, began: c.ex.elapsed(), timeout: searchTimeMax, replyStart: c.Out.Len()}
+	h.meter = search.Meter{Check: h.check, Clock: h, Memory: c.Tx, MemoryBytes: store.Indexes(c.Tx, c.DB).CommandMemory()}
 	if c.Flags&family.FlagWrite != 0 {
-		h.timeout, h.growth = searchTimeMax, c.Tx.CounterGrowth()
+		h.growth = c.Tx.CounterGrowth()
 	}
 	return h
 }
@@ -109,6 +111,36 @@ func (h *searchHost) SetTimeout(d time.Duration) {
 	if h.timeout = d; d <= 0 || d > searchTimeMax {
 		h.timeout = searchTimeMax
 	}
+}
+
+// StopClock implements search.Meter.Clock. searchTimeMax still applies.
+func (h *searchHost) StopClock() (restart func()) {
+	timeout, stopped := h.timeout, h.ex.elapsed()
+	h.timeout = searchTimeMax
+	return func() { h.timeout = min(timeout+h.ex.elapsed()-stopped, searchTimeMax) }
+}
+
+func (h *searchHost) MayStep() bool { return !h.Session.multi.running && !h.Scripted }
+
+func (h *searchHost) Step(work func()) {
+	if h.Session.conn.hurried.Load() {
+		search.Abort(errClosingSoon)
+	}
+	if h.Session.request.steps > 0 {
+		work()
+	}
+	h.planned.monitored = true // MONITOR shows only the last step.
+	h.Session.stopAttempt(nextStep)
+}
+
+// markPartialFailure turns the error reply at start into MAYBE, if earlier steps of its command may have been committed.
+func (r *requestState) markPartialFailure(out *family.Reply, start int) {
+	if r.steps < 2 || start >= out.Len() || out.Bytes()[start] != '-' { // The first step does no work.
+		return
+	}
+	end := out.Len()
+	out.Raw([]byte("MAYBE some of the documents were deleted, and the command must be sent again: "))
+	out.MoveTailBefore(start+1, end)
 }
 
 // check yields the processor, and decides whether the command must end. Its error ends only the command, and its panic the batch.

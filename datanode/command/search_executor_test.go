@@ -186,7 +186,8 @@ func TestIndexNeedsAllItsPrefixes(t *testing.T) {
 		"FT.CREATE mixed PREFIX 2 own: secret: SCHEMA tags TAG", "+OK", "FT.CREATE all SCHEMA tags TAG", "+OK", "FT.ALIASADD hidden all", "+OK")
 	expect(t, b, s, countAll, totalOf(2), "FT._LIST", "*1\r\n", "FT.CREATE own PREFIX 1 own:a SCHEMA tags TAG", "+OK")
 	for _, name := range []string{"mixed", "all", "hidden"} {
-		for _, form := range []string{"FT.SEARCH % *", "FT.AGGREGATE % *", "FT.INFO %", "FT.EXPLAIN % *", "FT.TAGVALS % tags", "FT.DROPINDEX %"} {
+		for _, form := range []string{"FT.SEARCH % *", "FT.AGGREGATE % *", "FT.INFO %", "FT.EXPLAIN % *", "FT.TAGVALS % tags", "FT.DROPINDEX %",
+			"FT.GET % secret:1", "FT.MGET % secret:1", "FT.ADD % own:1 1 FIELDS a b", "FT.DEL % own:1", "FT.HYBRID % SEARCH * VSIM @v x"} {
 			expect(t, b, s, strings.Replace(form, "%", name, 1), denied)
 		}
 	}
@@ -194,6 +195,7 @@ func TestIndexNeedsAllItsPrefixes(t *testing.T) {
 		"FT.ALIASDEL current", "FT.ALIASUPDATE current own", "FT.CREATE new SCHEMA tags TAG", "FT.CREATE new PREFIX 1 doc: SCHEMA tags TAG"} {
 		expect(t, b, s, line, denied)
 	}
+	expect(t, b, s, "FT.ADD own doc:3 1 FIELDS a b", "-NOPERM", "FT.DEL own doc:1", "-NOPERM", "FT.GET own doc:1", "$-1")
 	expectEval(t, b, s, "return "+luaCallOf("FT.SEARCH all *"), denied)
 	if log := b.Do(t, free, "ACL", "LOG"); !strings.Contains(log, "secret:*") {
 		t.Errorf("ACL LOG is %q", log)

@@ -36,6 +36,7 @@ func (s *Session) finishReplies(start int, flags family.Flags) {
 	if s.Out.Overflowed() {
 		s.replaceOversizedReply(start, flags)
 	}
+	s.request.markPartialFailure(s.Out, start)
 	s.applyReplyMode(start)
 }
 

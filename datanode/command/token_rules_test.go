@@ -321,7 +321,7 @@ func TestKeySpecificationsSuitRules(t *testing.T) {
 			if len(uses) > 2 && !uses[1].Unknown && !slices.Equal(uses[1].Flags, uses[len(uses)-1].Flags) {
 				t.Errorf("%s: the keys after the first need different access", s.Name)
 			}
-			if slices.Contains([]string{"ft.create", "ft.alter", "ft.aliasadd", "ft.aliasupdate", "ft.aliasdel"}, s.Name) {
+			if s.Group == "search" && slices.Contains([]string{"ft.create", "ft.alter", "ft.aliasadd", "ft.aliasupdate", "ft.aliasdel", "set"}, s.Name) {
 				continue // They are exclusive, but change no keys.
 			}
 			categories := reference.CategoriesOf(reference.Command{Spec: s, FullName: s.Name})

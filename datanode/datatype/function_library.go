@@ -69,6 +69,9 @@ type Libraries struct{ space Space }
 
 const libraryForm = 1
 
+// SearchSettingsKey names the one string in the libraries' database that isn't a library. No library can have this name.
+const SearchSettingsKey = "FT.CONFIG"
+
 // Libraries returns the namespace's libraries. Only an exclusive transaction may modify them.
 func (s Space) Libraries() Libraries {
 	return Libraries{Space{Tx: s.Tx, DB: s.Tx.FunctionsDB(), Limits: s.Limits, Buf: s.Buf}}
@@ -77,7 +80,9 @@ func (s Space) Libraries() Libraries {
 // All returns every library, in the order of their names.
 func (l Libraries) All() (list []Library) {
 	for name, row := range l.space.Tx.Keys(l.space.DB, store.KeyBounds{}) {
-		list = append(list, l.read(name, row))
+		if string(name) != SearchSettingsKey {
+			list = append(list, l.read(name, row))
+		}
 	}
 	return list
 }
@@ -173,5 +178,5 @@ func (l Libraries) Put(lib *Library, code []byte) {
 
 // Delete removes a library, and reports whether it was there.
 func (l Libraries) Delete(name string) bool {
-	return l.space.Tx.Delete(l.space.DB, []byte(name))
+	return name != SearchSettingsKey && l.space.Tx.Delete(l.space.DB, []byte(name))
 }

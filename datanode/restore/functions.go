@@ -5,8 +5,10 @@ import (
 	"fmt"
 
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"google.golang.org/grpc/codes"
 )
 
 // functionsToCopy returns the source's function libraries, for a restore into a new namespace. A restore in place keeps
@@ -20,6 +22,10 @@ func (o *restoreJob) functionsToCopy(rows *store.Store) (list []*atollpb.PastFun
 	defer tx.End()
 	from := functionSpace(&tx)
 	for name := range tx.Keys(from.DB, store.KeyBounds{}) {
+		if string(name) == datatype.SearchSettingsKey && o.view.FormatVersion() < search.SettingsFormat {
+			return nil, refuseOwner(codes.Aborted, "the data to restore has settings of FT.CONFIG, which need the cluster's format version %d: "+
+				"upgrade all nodes", search.SettingsFormat)
+		}
 		list = append(list, &atollpb.PastFunction{Name: bytes.Clone(name)})
 	}
 	for _, f := range list {

@@ -1,9 +1,11 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/atolldb/atoll/datanode/internal/search"
+	"github.com/atolldb/atoll/datanode/internal/search/index"
 	"github.com/atolldb/atoll/datanode/store"
 	"google.golang.org/grpc/codes"
 )
@@ -47,6 +49,15 @@ func (o *restoreJob) checkPending(row []byte) error {
 	return nil
 }
 
+// checkDefinition refuses to copy the definition of an index that some of the cluster's nodes may not read.
+func (o *restoreJob) checkDefinition(row, value []byte) error {
+	if !store.IsIndexDefinition(row) || o.view.FormatVersion() >= search.SettingsFormat || index.IsLegacy(value) {
+		return nil
+	}
+	return refuseOwner(codes.Aborted, "the data to restore has search indexes that need the cluster's format version %d: "+
+		"upgrade all nodes, or restore only the keys (--only '*')", search.SettingsFormat)
+}
+
 // eachSourceRow is like Store.EachRow for the job's source, but leaves out the index rows that the job doesn't restore.
 func (o *restoreJob) eachSourceRow(ctx context.Context, rows *store.Store, yield func(db int, row, value []byte) error) error {
 	if err := o.checkIndexes(rows); err != nil {
@@ -56,7 +67,7 @@ func (o *restoreJob) eachSourceRow(ctx context.Context, rows *store.Store, yield
 		if store.IsIndexRow(row) && !o.restoresIndexes() {
 			return nil
 		}
-		if err := o.checkPending(row); err != nil {
+		if err := cmp.Or(o.checkPending(row), o.checkDefinition(row, value)); err != nil {
 			return err
 		}
 		// A database's key rows precede its sub rows and tags, so no row of a refused value reaches the log.

@@ -4,6 +4,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/internal/search/exchange"
 	"github.com/atolldb/atoll/datanode/internal/search/index"
+	"github.com/atolldb/atoll/datanode/internal/search/settings"
 	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/datanode/store"
 )
@@ -12,9 +13,11 @@ import (
 // indexes it writes nothing, because a server that lacks the module refuses even an empty record.
 func (e *Export) writeIndexes(w *rdb.Writer) {
 	var forRedis []*exchange.Index
+	dialect := settings.Load(e.Snapshot).Dialect
 	for db := range store.Databases {
 		for _, stored := range index.Open(e.Snapshot, e.Snapshot.DB(db), new(search.Meter)).Indexes() {
-			x := &exchange.Index{Index: stored.Def, DB: db, Aliases: stored.Aliases}
+			x := &exchange.Index{Index: new(*stored.Def), DB: db, Aliases: stored.Aliases}
+			x.InheritDialect(dialect)
 			w.Aux(rdb.AuxIndex, string(exchange.EncodeAux(x)))
 			if x.FitsModule() {
 				forRedis = append(forRedis, x)

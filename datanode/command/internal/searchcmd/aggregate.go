@@ -11,9 +11,9 @@ import (
 
 func aggregateCommand(c *call) error {
 	ix, text := c.indexForQuery(), c.args.Bytes("query")
-	var options queryOptions
+	options := c.newQueryOptions(ix)
 	var cur *cursor
-	request := aggregate.Request{Meter: c.meter}
+	request := aggregate.Request{Meter: c.meter, RowsMax: c.settings.AggregateResults()}
 	for c.args.More() {
 		switch {
 		case request.Accept(&c.args), c.acceptQueryOption(&options):
@@ -27,7 +27,7 @@ func aggregateCommand(c *call) error {
 	q, dialect := c.parseQuery(text, ix, &options), options.query.Dialect
 	input := aggregate.Input{Index: ix.Def, Numbers: slices.Clone(q.Distances), Arrays: newLoader(ix.Def, rootPath, dialect).allMatches}
 	if request.Scores {
-		input.Numbers = append(input.Numbers, "__score")
+		input.Numbers = append(input.Numbers, aggregate.ScoreField)
 	}
 	if q.Root.Kind == query.Nearest {
 		input.SortBy = q.Root.Vector.Yield

@@ -112,27 +112,32 @@ func (s *rowSource) writePage(out *family.Reply, result *aggregate.Result, from 
 }
 
 func (s *rowSource) writeRow(out *family.Reply, plan *aggregate.Plan, row aggregate.Row) {
-	if out.Proto() >= 3 {
-		out.Map(2)
-		out.SimpleString("extra_attributes")
+	if out.Proto() < 3 {
+		s.writeColumns(out, plan, row)
+		return
 	}
+	out.Map(2)
+	out.SimpleString("extra_attributes")
+	s.writeColumns(out, plan, row)
+	out.SimpleString("values")
+	out.Array(0)
+}
+
+func (s *rowSource) writeColumns(out *family.Reply, plan *aggregate.Plan, row aggregate.Row) {
 	m := beginMap(out)
 	for _, c := range plan.Columns {
-		if v := row.Values[c.Slot]; v.Kind() != expr.KindMissing && !out.Overflowed() {
+		if v := row.Values[c.Slot]; v.Kind() != expr.KindMissing && !c.Hidden && !out.Overflowed() {
 			s.writeValue(m.key(c.Name), v)
 		}
 	}
 	switch {
 	case !plan.LoadAll || !s.loadDocument():
 	case !s.reader.Def.JSON:
-		m.hashFields(s.reader.Def, s.document, func(name []byte) bool { return plan.HasColumn(string(name)) })
+		m.hashFields(s.reader.Def, s.document, func(name, value []byte) ([]byte, bool) { return value, !plan.HasColumn(string(name)) })
 	case !plan.HasColumn(rootPath):
 		m.field(rootPath, s.root.shown(s.document, s.reader.Meter, &s.buffer))
 	}
-	if m.end(); out.Proto() >= 3 {
-		out.SimpleString("values")
-		out.Array(0)
-	}
+	m.end()
 }
 
 func (s *rowSource) writeValue(out *family.Reply, v expr.Value) {

@@ -6,6 +6,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/search/document"
 	"github.com/atolldb/atoll/datanode/internal/search/index"
 	"github.com/atolldb/atoll/datanode/internal/search/schema"
+	"github.com/atolldb/atoll/datanode/internal/search/settings"
 	"github.com/atolldb/atoll/internal/acl"
 )
 
@@ -18,10 +19,11 @@ const (
 // call is one execution of a search command.
 type call struct {
 	*family.Ctx
-	host  Host
-	meter *search.Meter
-	db    *index.Database
-	args  search.Args // The arguments that haven't been read yet.
+	host     Host
+	meter    *search.Meter
+	db       *index.Database
+	settings settings.Settings
+	args     search.Args // The arguments that haven't been read yet.
 }
 
 // onIndexes adapts a search command to family.Spec.Run. The command fails by returning an error or by calling search.Abort, even
@@ -31,6 +33,10 @@ func onIndexes(run func(*call) error) func(*family.Ctx) {
 		host := hostOf(ctx)
 		c := &call{Ctx: ctx, host: host, meter: host.Meter(), args: search.Args{Rest: ctx.Args[1:]}}
 		c.db = index.Open(ctx.Tx, ctx.DB, c.meter)
+		c.settings = settings.Load(ctx.Tx)
+		if c.Flags&family.FlagWrite == 0 {
+			host.SetTimeout(c.settings.Timeout())
+		}
 		if err := document.Catch(func() error { return run(c) }); err != nil {
 			host.Fail(err)
 		}
@@ -67,12 +73,14 @@ func (c *call) indexForQuery() *index.Index {
 }
 
 // authorize aborts unless the client may read all keys that an index covers, and in a write command also write them.
-func (c *call) authorize(def *schema.Index) {
+func (c *call) authorize(def *schema.Index) { c.authorizePrefixes(def.Prefixes...) }
+
+func (c *call) authorizePrefixes(prefixes ...string) {
 	need := acl.Read
 	if c.Flags&family.FlagWrite != 0 {
 		need = acl.ReadWrite
 	}
-	if err := c.host.Authorize(def.Prefixes, need); err != nil {
+	if err := c.host.Authorize(prefixes, need); err != nil {
 		search.Abort(err)
 	}
 }

@@ -12,9 +12,13 @@ import (
 type Host interface {
 	// Meter returns the meter that limits the command's time and memory.
 	Meter() *search.Meter
-	// SetTimeout replaces the default time limit by the command's TIMEOUT argument. Zero stands for the maximum, which also bounds
-	// any other value.
+	// SetTimeout sets the time limit. Zero stands for the maximum, which also bounds any other value.
 	SetTimeout(d time.Duration)
+	// MayStep reports whether the command may take several transactions. It may not within MULTI or a script.
+	MayStep() bool
+	// Step leaves the command unanswered, so that it is called again after the transaction has committed. It calls work, unless
+	// other commands may share the transaction.
+	Step(work func())
 	// Allows reports whether the client's token has the access to all keys with these prefixes.
 	Allows(prefixes []string, need acl.Access) bool
 	// Authorize is like Allows, but returns the error reply for a denial, and adds it to ACL LOG.

@@ -4,11 +4,10 @@ import (
 	"bytes"
 	"cmp"
 	"strconv"
-	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/internal/search"
-	"github.com/atolldb/atoll/datanode/internal/search/index"
+	"github.com/atolldb/atoll/datanode/internal/search/analysis"
 	"github.com/atolldb/atoll/datanode/internal/search/schema"
 	"github.com/atolldb/atoll/internal/acl"
 )
@@ -48,7 +47,7 @@ func tagValsCommand(c *call) error {
 	return nil
 }
 
-// infoCommand implements FT.INFO. Clients read the entries up to num_docs, and the first ones of each nested map, by position.
+// infoCommand implements FT.INFO. Clients read it by position, so each map has the entries of Redis 8.2 in their order, and then Atoll's own.
 func infoCommand(c *call) error {
 	_, ix := c.nextIndex()
 	if ix == nil {
@@ -72,32 +71,35 @@ func infoCommand(c *call) error {
 	for i := range ix.Def.Fields {
 		writeAttribute(c.Out, &ix.Def.Fields[i])
 	}
-	m.int("num_docs", stats.Docs)
 	writeSizes(m, stats)
 	m.int("hash_indexing_failures", stats.Failures)
+	m.zeroDoubles("total_indexing_time")
 	m.int("indexing", indexing)
 	m.double("percent_indexed", progress.Fraction)
+	m.zeroInts("number_of_uses", "cleaning")
+	writeCollectorStats(m.key("gc_stats"))
+	writeCursorStats(m.key("cursor_stats"))
 	if ix.Def.StopWords != nil {
 		m.list("stopwords_list", ix.Def.StopWords)
 	}
-	writeFailures(m.key("Index Errors"), r, stats.Failures, status)
+	writeDialectStats(m.key("dialect_stats"))
+	last, _ := r.LastFailure()
+	writeFailures(m.key("Index Errors"), stats.Failures, cmp.Or(last, noFailure()), status)
+	writeFieldStats(m.key("field statistics"), ix.Def.Fields)
+
 	writeVectorStats(m.key("vector_stats"), r)
+	m.int("index_format", formatOf(ix.Def))
+	m.text("stemming", strconv.FormatBool(analysis.HasStemmer(ix.Def.Language)))
 	m.end()
 	return nil
 }
 
-func writeSizes(m *mapWriter, stats index.Stats) {
-	m.int("num_records", stats.Postings)
-	m.double("records_per_doc_avg", float64(stats.Postings)/float64(max(1, stats.Docs)))
-	m.double("total_index_memory_sz_mb", float64(stats.Bytes)/(1<<20))
-
-	// These describe Redis' structures in memory, which Atoll doesn't have. Clients expect to find them.
-	m.int("max_doc_id", 0)
-	m.int("num_terms", 0)
-	for name := range strings.FieldsSeq("inverted_sz_mb vector_index_sz_mb offset_vectors_sz_mb doc_table_size_mb key_table_size_mb " +
-		"bytes_per_record_avg offsets_per_term_avg offset_bits_per_record_avg") {
-		m.double(name, 0)
+// formatOf returns the cluster's format version whose rules an index follows.
+func formatOf(def *schema.Index) int {
+	if def.Legacy {
+		return search.FormatVersion
 	}
+	return search.SettingsFormat
 }
 
 func writeDefinition(out *family.Reply, def *schema.Index) {
@@ -113,6 +115,10 @@ func writeDefinition(out *family.Reply, def *schema.Index) {
 	m.textIfSet("score_field", def.ScoreField)
 	m.textIfSet("payload_field", def.PayloadField)
 	m.text("indexes_all", strconv.FormatBool(def.IndexAll))
+	m.intIfSet("default_dialect", def.Dialect)
+	if def.NoDefaultLimit {
+		m.text("no_default_limit", "true")
+	}
 	m.end()
 }
 
@@ -171,35 +177,4 @@ func writeVectorOptions(m *mapWriter, v *schema.VectorOptions) {
 	}
 	m.intIfSet("initial_cap", v.Tuning.InitialCapacity)
 	m.intIfSet("block_size", v.Tuning.BlockSize)
-}
-
-func writeFailures(out *family.Reply, r *index.Reader, count int, backfillStatus string) {
-	last, ok := r.LastFailure()
-	if !ok {
-		last = index.Failure{Key: "N/A", Reason: "N/A"}
-	}
-	m := beginMap(out)
-	m.int("indexing failures", count)
-	m.text("last indexing error", last.Reason)
-	m.text("last indexing error key", last.Key)
-	m.text("background indexing status", backfillStatus)
-	m.end()
-}
-
-func writeVectorStats(out *family.Reply, r *index.Reader) {
-	fields := beginMap(out)
-	for i := range r.Def.Fields {
-		if r.Def.Fields[i].Type != schema.Vector {
-			continue
-		}
-		field, rows := r.VectorField(i)
-		info := field.Info(rows)
-		m := beginMap(fields.key(r.Def.Fields[i].Name))
-		m.int("vector_partitions", info.Partitions)
-		m.int("vector_probes", info.Probes)
-		m.double("vector_recall", info.Recall)
-		m.int("vector_backlog", info.Backlog)
-		m.end()
-	}
-	fields.end()
 }

@@ -17,6 +17,7 @@ const keyPath, rootPath = "__key", "$"
 // loader reads one field or JSON path from documents. Values that it returns are not charged to a meter.
 type loader struct {
 	path       string
+	inSchema   bool
 	numeric    bool // The schema declares the field as NUMERIC.
 	allMatches bool // From dialect 3, a JSON path is returned as the array of its matches.
 }
@@ -26,12 +27,13 @@ func newLoader(def *schema.Index, name string, dialect int) loader {
 	l := loader{path: name, allMatches: def.JSON && dialect >= 3}
 	if i := def.FieldNumber(name); i >= 0 {
 		l.path, l.numeric = def.Fields[i].Path, def.Fields[i].Type == schema.Numeric
+		l.inSchema = true
 	}
 	return l
 }
 
 func (l loader) matches(d *document.Document) []jsondoc.Node {
-	if !strings.HasPrefix(l.path, rootPath) {
+	if !l.inSchema && !strings.HasPrefix(l.path, rootPath) {
 		return nil
 	}
 	return d.Select(l.path)
@@ -40,6 +42,7 @@ func (l loader) matches(d *document.Document) []jsondoc.Node {
 // loaded is a value that may still refer to its document. A string is left in text, so that a reply needs no copy of it.
 type loaded struct {
 	isText bool
+	isJSON bool   // The text is that of a JSON array or object.
 	text   []byte // A string, or the digits of an integer, which a float64 may have rounded.
 	other  expr.Value
 }
@@ -73,9 +76,9 @@ func (l loader) first(d *document.Document) loaded {
 	case v.Is(jsondoc.Bool):
 		return loaded{other: expr.Bool(v.True())}
 	case v.Is(jsondoc.Object|jsondoc.Array) && nodes[0].Depth == 0:
-		return loaded{isText: true, text: v} // The root needs no scan for its end.
+		return loaded{isText: true, isJSON: true, text: v} // The root needs no scan for its end.
 	case v.Is(jsondoc.Object | jsondoc.Array | jsondoc.String):
-		return loaded{isText: true, text: d.Text(v)}
+		return loaded{isText: true, isJSON: !v.Is(jsondoc.String), text: d.Text(v)}
 	default:
 		return numberOrText(d.Text(v))
 	}
@@ -122,12 +125,17 @@ func (m *mapWriter) field(name string, v loaded) {
 	}
 }
 
-// hashFields writes the fields of a hash, except those whose names are taken. As in Redis, it also leaves out the fields that hold
-// the document's language, score and payload.
-func (m *mapWriter) hashFields(def *schema.Index, d *document.Document, taken func(name []byte) bool) {
-	for name, value := range d.Fields {
-		special := string(name) == def.LanguageField || string(name) == def.ScoreField || string(name) == def.PayloadField
-		if special && len(name) > 0 || taken(name) {
+// hashFields writes the fields of a hash for which show returns true, with the value that it returns. As in Redis, it leaves out the
+// fields that hold the document's language, score and payload.
+func (m *mapWriter) hashFields(def *schema.Index, d *document.Document, show func(name, value []byte) ([]byte, bool)) {
+	special := def.Special()
+	for name, stored := range d.Fields {
+		isSpecial := string(name) == special.Language || string(name) == special.Score || string(name) == special.Payload
+		if isSpecial && len(name) > 0 {
+			continue
+		}
+		value, isShown := show(name, stored)
+		if !isShown {
 			continue
 		}
 		m.entries++

@@ -1,6 +1,7 @@
 package searchcmd
 
 import (
+	"cmp"
 	"math"
 	"time"
 
@@ -10,16 +11,23 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/search/query"
 )
 
-// queryOptions are the options that FT.SEARCH and FT.AGGREGATE share.
+// queryOptions are the options that FT.SEARCH, FT.AGGREGATE and FT.HYBRID share.
 type queryOptions struct {
 	query   query.Options
 	match   match.Options
 	timeout *time.Duration // Nil without TIMEOUT.
 }
 
+// newQueryOptions returns the defaults of the index and the namespace.
+func (c *call) newQueryOptions(ix *index.Index) queryOptions {
+	return queryOptions{
+		query: query.Options{Meter: c.meter, Dialect: cmp.Or(ix.Def.Dialect, c.settings.Dialect)},
+		match: match.Options{ExpansionsMax: c.settings.Expansions},
+	}
+}
+
 // acceptQueryOption reads the next option if it is one of o, and reports whether it was.
 func (c *call) acceptQueryOption(o *queryOptions) bool {
-	o.query.Meter = c.meter
 	c.meter.Spend(1)
 	switch a := &c.args; {
 	case o.query.Accept(a):
@@ -46,7 +54,6 @@ func (c *call) acceptQueryOption(o *queryOptions) bool {
 
 // parseQuery parses a query, or aborts.
 func (c *call) parseQuery(text []byte, ix *index.Index, o *queryOptions) *query.Query {
-	o.query.Meter = c.meter
 	c.meter.ChargeWorking(len(text))
 	q, err := query.Parse(string(text), ix.Def, o.query)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/internal/search"
+	"github.com/atolldb/atoll/datanode/internal/search/highlight"
 	"github.com/atolldb/atoll/datanode/internal/search/index"
 	"github.com/atolldb/atoll/datanode/internal/search/match"
 	"github.com/atolldb/atoll/datanode/internal/search/query"
@@ -14,16 +15,17 @@ import (
 
 const (
 	resultsDefault = 10
-	resultsMax     = 1_000_000 // Of each number of LIMIT.
 	returnArgsMax  = 3 * schema.FieldsMax
 )
 
 // searchRequest is a parsed FT.SEARCH.
 type searchRequest struct {
-	options queryOptions
-	index   *index.Index
-	query   *query.Query
-	page    match.Page
+	options    queryOptions
+	index      *index.Index
+	query      *query.Query
+	page       match.Page
+	returnsAll bool // There is no LIMIT, and the index has NO_DEFAULT_LIMIT.
+	highlights highlight.Options
 
 	returned                              [][]byte // The arguments of RETURN, or nil for whole documents.
 	noContent, withPayloads, withSortKeys bool
@@ -32,7 +34,18 @@ type searchRequest struct {
 func searchCommand(c *call) error {
 	s := c.parseSearch()
 	w := resultWriter{searchRequest: s, out: c.Out, columns: s.resolveColumns(c.meter), reader: c.db.Read(s.index)}
-	w.write(match.Top(w.reader, s.query, s.options.match, s.page))
+	if !s.highlights.IsEmpty() && !s.noContent {
+		if s.index.Def.JSON && (s.returned == nil || s.options.query.Dialect >= 3) {
+			return search.Error("HIGHLIGHT and SUMMARIZE of JSON documents need RETURN, and DIALECT 1 or 2")
+		}
+		s.options.match.Words = true
+		w.formatter = highlight.NewFormatter(&s.highlights, s.index.Def, c.meter)
+	}
+	total, hits := match.Top(w.reader, s.query, s.options.match, s.page)
+	if s.returnsAll && total > len(hits) {
+		return search.Errorf("The query has %d results, which exceeds the maximum of %d: use LIMIT", total, s.page.Limit)
+	}
+	w.write(total, hits)
 	return nil
 }
 
@@ -52,13 +65,18 @@ func explainLinesCommand(c *call) error {
 
 func (c *call) parseSearch() *searchRequest {
 	a := &c.args
-	s := &searchRequest{index: c.indexForQuery(), page: match.Page{Limit: resultsDefault}}
+	ix, resultsMax := c.indexForQuery(), c.settings.SearchResults()
+	s := &searchRequest{index: ix, options: c.newQueryOptions(ix), page: match.Page{Limit: resultsMax}, returnsAll: ix.Def.NoDefaultLimit}
+	if !s.returnsAll {
+		s.page.Limit = min(resultsDefault, resultsMax)
+	}
 	text := a.Bytes("query")
 	for a.More() {
 		switch {
-		case c.acceptQueryOption(&s.options), s.options.query.AcceptFilter(a):
+		case s.highlights.Accept(a, ix.Def, c.meter), c.acceptQueryOption(&s.options), s.options.query.AcceptFilter(a):
 		case a.Accept("LIMIT"):
-			s.page.Offset, s.page.Limit = parseLimit(a)
+			s.page.Offset, s.page.Limit = parseLimit(a, resultsMax)
+			s.returnsAll = false
 		case a.Accept("SORTBY"):
 			if s.page.SortBy != "" {
 				search.Abort(search.Error("Multiple SORTBY steps are not allowed"))
@@ -84,7 +102,7 @@ func (c *call) parseSearch() *searchRequest {
 	return s
 }
 
-func parseLimit(a *search.Args) (offset, limit int) {
+func parseLimit(a *search.Args, resultsMax int) (offset, limit int) {
 	switch offset, limit = a.Int("LIMIT", 0, math.MaxInt), a.Int("LIMIT", 0, math.MaxInt); {
 	case limit == 0 && offset > 0:
 		search.Abort(search.Error("The `offset` of the LIMIT must be 0 when `num` is 0"))

@@ -7,6 +7,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/internal/search/document"
 	"github.com/atolldb/atoll/datanode/internal/search/expr"
+	"github.com/atolldb/atoll/datanode/internal/search/highlight"
 	"github.com/atolldb/atoll/datanode/internal/search/index"
 	"github.com/atolldb/atoll/datanode/internal/search/match"
 	"github.com/atolldb/atoll/datanode/internal/search/schema"
@@ -16,10 +17,11 @@ import (
 // result is a map of the same parts.
 type resultWriter struct {
 	*searchRequest
-	out     *family.Reply
-	reader  *index.Reader
-	columns []column
-	buffer  []byte
+	out       *family.Reply
+	reader    *index.Reader
+	columns   []column
+	buffer    []byte
+	formatter *highlight.Formatter // Nil without HIGHLIGHT and SUMMARIZE.
 }
 
 func (w *resultWriter) write(total int, hits []match.Hit) {
@@ -85,6 +87,9 @@ func (w *resultWriter) needsDocument() bool {
 }
 
 func (w *resultWriter) writeContent(out *family.Reply, hit *match.Hit, d *document.Document) {
+	if w.formatter != nil && d != nil {
+		w.formatter.Begin(hit, w.index.LanguageOf(d))
+	}
 	m := beginMap(out)
 	for _, c := range w.columns {
 		switch {
@@ -95,20 +100,33 @@ func (w *resultWriter) writeContent(out *family.Reply, hit *match.Hit, d *docume
 		case c.path == keyPath:
 			m.key(c.name).Bulk(hit.Key)
 		case d != nil && !out.Overflowed():
-			m.field(c.name, c.shown(d, w.reader.Meter, &w.buffer))
+			v := c.shown(d, w.reader.Meter, &w.buffer)
+			if w.formatter != nil && v.isText && !v.isJSON {
+				v.text = w.formatter.Format([]byte(c.path), v.text)
+			}
+			m.field(c.name, v)
 		}
 	}
 	if w.returned == nil && d != nil && d.JSON == nil {
-		m.hashFields(w.index.Def, d, func(name []byte) bool {
-			return slices.ContainsFunc(w.columns, func(c column) bool { return c.name == string(name) })
-		})
+		m.hashFields(w.index.Def, d, w.showOtherField)
 	}
 	m.end()
 }
 
+// showOtherField selects and formats the fields of a hash that aren't columns.
+func (w *resultWriter) showOtherField(name, value []byte) ([]byte, bool) {
+	if slices.ContainsFunc(w.columns, func(c column) bool { return c.name == string(name) }) {
+		return nil, false
+	}
+	if w.formatter != nil {
+		value = w.formatter.Format(name, value)
+	}
+	return value, true
+}
+
 func writePayload(out *family.Reply, def *schema.Index, d *document.Document) {
-	if d != nil && def.PayloadField != "" && !def.JSON {
-		if payload, ok := d.Field(def.PayloadField); ok {
+	if field := def.Special().Payload; d != nil && field != "" && !def.JSON {
+		if payload, ok := d.Field(field); ok {
 			out.Bulk(payload)
 			return
 		}

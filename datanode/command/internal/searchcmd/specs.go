@@ -1,7 +1,7 @@
 // Package searchcmd implements the FT commands. It reads their arguments and writes their replies, and leaves the work between to
 // the packages below datanode/internal/search.
 //
-// The commands are data commands like those of package family, and run in their batch's transaction. They name no keys, so the
+// The commands are data commands like those of package family, and run in their batch's transaction. Most name no keys, so the
 // executor can't apply a token's key patterns beforehand. Every command must therefore authorize each index that it uses, which
 // call.nextIndex does. Replies and error texts follow Redis 8.2, because client libraries parse both.
 package searchcmd
@@ -49,6 +49,16 @@ func Specs() []family.Spec {
 			Summary: "Counts the documents that match a query, and returns a page of them."},
 		{Name: "ft.aggregate", Arity: -3, Flags: flagsRead, Since: since, Run: onIndexes(aggregateCommand),
 			Summary: "Groups, sorts and transforms the documents that match a query."},
+		{Name: "ft.hybrid", Arity: -7, Flags: flagsRead, Since: "8.4.0", Run: onIndexes(hybridCommand),
+			Summary: "Ranks documents by a text query and a vector query together."},
+		{Name: "ft.add", Arity: -5, Flags: family.FlagWrite | family.FlagDenyOOM, Keys: family.At("2 RW update"), Since: since, Run: onIndexes(addCommand),
+			Summary: "Writes a hash, in the syntax of RediSearch 1."},
+		{Name: "ft.del", Arity: -3, Flags: family.FlagWrite, Keys: family.At("2 RM delete"), Since: since, Run: onIndexes(delCommand),
+			Summary: "Deletes a key, in the syntax of RediSearch 1."},
+		{Name: "ft.get", Arity: 3, Flags: flagsRead, Since: since, Run: onIndexes(getCommand),
+			Summary: "Returns the fields of an indexed hash."},
+		{Name: "ft.mget", Arity: -3, Flags: flagsRead, Since: since, Run: onIndexes(multiGetCommand),
+			Summary: "Returns the fields of several indexed hashes."},
 		{Name: "ft.cursor", Arity: -2, Since: since, Summary: "Subcommands for the cursors of FT.AGGREGATE.", Subs: []family.Spec{
 			{Name: "read", Arity: -4, Flags: flagsRead, Since: since, Run: onIndexes(cursorReadCommand),
 				Summary: "Returns the next page of an aggregation."},
@@ -63,8 +73,8 @@ func Specs() []family.Spec {
 		{Name: "ft.config", Arity: -2, Since: since, Summary: "Subcommands for the settings of search.", Subs: []family.Spec{
 			{Name: "get", Arity: 3, Flags: flagsRead, Since: since, Run: onIndexes(configGetCommand),
 				Summary: "Returns one setting of search, or with * all of them."},
-			{Name: "set", Arity: 4, Flags: flagsRead, Since: since, Run: onIndexes(configSetCommand),
-				Summary: "Succeeds if a setting already has the value. The settings can't be changed."},
+			{Name: "set", Arity: 4, Flags: flagsRemove, Since: since, Run: onIndexes(configSetCommand),
+				Summary: "Changes a setting of search for the namespace."},
 			family.Help(since),
 		}},
 	})
@@ -80,12 +90,10 @@ func MissingFeature(command string) string {
 		return "synonyms"
 	case "ft.spellcheck", "ft.dictadd", "ft.dictdel", "ft.dictdump":
 		return "spelling correction"
-	case "ft.hybrid":
-		return "FT.HYBRID; FT.AGGREGATE with ADDSCORES can combine text scores and vector distances"
 	case "ft.profile":
 		return "query profiles"
-	case "ft.add", "ft.safeadd", "ft.del", "ft.get", "ft.mget":
-		return "the document commands of RediSearch 1; use HSET, HGETALL and DEL"
+	case "ft.safeadd", "ft.addhash":
+		return "this document command of RediSearch 1; use FT.ADD or HSET"
 	case "vadd", "vcard", "vdim", "vemb", "vgetattr", "vinfo", "vismember", "vlinks", "vrandmember", "vrange", "vrem", "vsetattr", "vsim":
 		return "vector sets; use FT.CREATE with a VECTOR field"
 	}

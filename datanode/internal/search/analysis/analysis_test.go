@@ -21,6 +21,19 @@ func bracketed(terms iter.Seq[[]byte]) string {
 	return b.String()
 }
 
+func tokensOf(text, language string, stop []string) string {
+	return bracketed(func(yield func([]byte) bool) {
+		Tokens([]byte(text), language, NewStopWords(stop))(func(token []byte, _ Span) bool { return yield(token) })
+	})
+}
+
+func TestChineseTokens(t *testing.T) {
+	const want = "<北京><京><redis><是><the1><数据><据库><库><x><コー><ー>"
+	if got := tokensOf("北京Redis是 the ＴＨＥ１，数据\n库\xffx。コー", Chinese, nil); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestTokens(t *testing.T) {
 	for _, c := range []struct {
 		text string
@@ -35,7 +48,7 @@ func TestTokens(t *testing.T) {
 		{"the fox", []string{}, "<the><fox>"},
 		{"the fox", []string{"FOX"}, "<the>"},
 	} {
-		if got := bracketed(Tokens([]byte(c.text), NewStopWords(c.stop))); got != c.want {
+		if got := tokensOf(c.text, schema.DefaultLanguage, c.stop); got != c.want {
 			t.Errorf("%q: got %q, want %q", c.text, got, c.want)
 		}
 	}
@@ -86,10 +99,14 @@ func TestStoredFormat(t *testing.T) {
 			stems = fmt.Appendf(stems, "%s,", NewStemmer(language).Stem([]byte(word)))
 		}
 	}
-	tokens := bracketed(Tokens(characters, StopWords{}))
+	tokens := tokensOf(string(characters), schema.DefaultLanguage, nil)
 	const want = "tokens 6ae2dbf9144f6c90, stems 7af2f358fca1848f"
 	if got := fmt.Sprintf("tokens %.8x, stems %.8x", sha256.Sum256([]byte(tokens)), sha256.Sum256(stems)); got != want {
 		t.Errorf("got %q, want %q", got, want)
+	}
+	const wantChinese = "079b455304b61a90"
+	if got := fmt.Sprintf("%.8x", sha256.Sum256([]byte(tokensOf(string(characters), Chinese, nil)))); got != wantChinese {
+		t.Errorf("Chinese: got %q, want %q", got, wantChinese)
 	}
 }
 
@@ -99,7 +116,7 @@ func FuzzStem(f *testing.F) {
 		f.Add([]byte(word))
 	}
 	f.Fuzz(func(_ *testing.T, text []byte) {
-		for term := range Tokens(text, StopWords{}) {
+		for term := range Tokens(text, schema.DefaultLanguage, StopWords{}) {
 			for language := range algorithms {
 				NewStemmer(language).QueryStem(string(term))
 			}

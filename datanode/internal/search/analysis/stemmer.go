@@ -38,8 +38,17 @@ var algorithms = map[string]func(*snowballstem.Env) bool{
 	"tamil": tamil.Stem, "turkish": turkish.Stem,
 }
 
-// IsLanguage reports whether there is a stemmer for the language, whose name may be in any case.
-func IsLanguage(name string) bool { return algorithms[strings.ToLower(name)] != nil }
+// HasStemmer reports whether there is a stemmer for the language, whose name may be in any case.
+func HasStemmer(language string) bool { return algorithms[strings.ToLower(language)] != nil }
+
+// IsLanguage reports whether Redis has a language of that name, in any case.
+func IsLanguage(name string) bool {
+	switch strings.ToLower(name) {
+	case Chinese, "armenian", "basque", "catalan", "greek", "hindi", "indonesian", "lithuanian", "nepali", "serbian", "yiddish":
+		return true
+	}
+	return HasStemmer(name)
+}
 
 // Stemmer reduces words to their stems with a Snowball algorithm. It isn't safe for concurrent use.
 type Stemmer struct {
@@ -48,7 +57,7 @@ type Stemmer struct {
 	stem      []byte
 }
 
-// NewStemmer returns the stemmer of a language. For an unknown language, it leaves words unchanged.
+// NewStemmer returns the stemmer of a language. If the language has none, it leaves words unchanged.
 func NewStemmer(language string) *Stemmer {
 	return &Stemmer{algorithm: algorithms[strings.ToLower(language)]}
 }

@@ -13,25 +13,38 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/search/schema"
 )
 
-// Tokens yields the words of text in lower case, without its stop words. A word is valid until the next one.
+// Span is the bytes [Start, End) of a text.
+type Span struct{ Start, End int }
+
+// Tokens yields the words of text in lower case, without its stop words, and where they stand. A word is valid until the next one.
 //
 // Spaces, tabs and ASCII punctuation other than the underscore separate words, unless they follow a backslash. As in Redis, other
-// control characters, including line breaks, are dropped and separate nothing.
-func Tokens(text []byte, stop StopWords) iter.Seq[[]byte] {
-	return func(yield func([]byte) bool) {
-		var word, folded []byte
-		for rest := text; len(rest) > 0; {
-			word, rest = cutWord(word[:0], rest)
-			folded = Fold(folded[:0], word)
-			if len(folded) > 0 && !stop.Contains(folded) && !yield(folded) {
-				return
-			}
+// control characters, including line breaks, are dropped and separate nothing. bigrams.go has the rules for Chinese.
+func Tokens(text []byte, language string, stop StopWords) iter.Seq2[[]byte, Span] {
+	return func(yield func([]byte, Span) bool) {
+		if IsChinese(language) {
+			splitChinese(text, stop, yield)
+		} else {
+			splitWords(text, 0, stop, yield)
 		}
 	}
 }
 
-// cutWord appends the text before the first separator to dst, and also returns the text after it.
-func cutWord(dst, text []byte) (word, rest []byte) {
+// splitWords yields the words of text[start:]. It returns false if yield has.
+func splitWords(text []byte, start int, stop StopWords, yield func([]byte, Span) bool) bool {
+	var word, folded []byte
+	for length := 0; start < len(text); start += length + 1 {
+		word, length = cutWord(word[:0], text[start:])
+		folded = Fold(folded[:0], word)
+		if len(folded) > 0 && !stop.Contains(folded) && !yield(folded, Span{start, start + length}) {
+			return false
+		}
+	}
+	return true
+}
+
+// cutWord appends the text before the first separator to dst, and also returns its length in text.
+func cutWord(dst, text []byte) (word []byte, length int) {
 	escaped := false
 	for i, c := range text {
 		if !escaped && c == '\\' {
@@ -39,13 +52,13 @@ func cutWord(dst, text []byte) (word, rest []byte) {
 			continue
 		}
 		if !escaped && (c == ' ' || c == '\t' || IsPunctuation(c)) {
-			return dst, text[i+1:]
+			return dst, i
 		}
 		if escaped = false; c >= ' ' && c != unicode.MaxASCII {
 			dst = append(dst, c)
 		}
 	}
-	return dst, nil
+	return dst, len(text)
 }
 
 // IsPunctuation reports whether c is ASCII punctuation. The underscore counts as a letter.

@@ -2,10 +2,13 @@
 package document
 
 import (
+	"strings"
+
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/internal/jsondoc"
 	"github.com/atolldb/atoll/datanode/internal/jsonpath"
 	"github.com/atolldb/atoll/datanode/internal/search"
+	"github.com/atolldb/atoll/datanode/internal/search/schema"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -26,16 +29,18 @@ type Document struct {
 	buffers datatype.Buffers
 	meter   *search.Meter
 	path    jsonpath.Path
+	legacy  bool // See schema.Index.Legacy.
 }
 
 // Open reads the JSON value or the hash at key. It returns false if the key is missing, has expired or has another type.
-func (d *Document) Open(rows store.IndexRows, m *search.Meter, key []byte, isJSON bool) bool {
+func (d *Document) Open(rows store.IndexRows, m *search.Meter, key []byte, def *schema.Index) bool {
 	d.Close()
+	d.legacy = def.Legacy
 	d.meter = m
 	m.Spend(readSteps)
 	tx, db := rows.ReadKey(key)
 	space := datatype.Space{Tx: tx, DB: db, Buf: &d.buffers}
-	if !isJSON {
+	if !def.JSON {
 		var err error
 		d.hash, err = space.Hash(key)
 		return err == nil && !d.hash.Empty()
@@ -75,7 +80,20 @@ func (d *Document) Fields(yield func(name, value []byte) bool) {
 }
 
 // Select returns the parts of a JSON value that a path matches, until the next call. An invalid path matches nothing.
+//
+// The path $name means the member "$name" if there is one, and otherwise $.name.
 func (d *Document) Select(path string) []jsondoc.Node {
+	nodes := d.selectPath(path)
+	if len(nodes) > 0 || d.legacy {
+		return nodes
+	}
+	if name, ok := strings.CutPrefix(path, "$"); ok && jsonpath.IsLegacy([]byte(path)) {
+		return d.selectPath("$." + name)
+	}
+	return nil
+}
+
+func (d *Document) selectPath(path string) []jsondoc.Node {
 	if d.path.Parse(&d.Evaluator.Scanner, []byte(path)) != nil {
 		return nil
 	}
@@ -102,6 +120,15 @@ func (d *Document) First(path string) ([]byte, bool) {
 		return d.Text(nodes[0].Value), true
 	}
 	return nil, false
+}
+
+// IsBoolean reports whether the first match of a JSON path is true or false.
+func (d *Document) IsBoolean(path string) bool {
+	if d.JSON == nil {
+		return false
+	}
+	nodes := d.Select(path)
+	return len(nodes) > 0 && nodes[0].Value.Is(jsondoc.Bool)
 }
 
 // CheckPath returns an error unless path is a valid JSON path.

@@ -44,20 +44,3 @@ func (x *Index) Includes(command [][]byte) bool {
 	}
 	return part.Equivalent(want)
 }
-
-// KvrocksProbes returns a command for each field of an index of Kvrocks. Its reply is a plan with a "full-scan" if the field has
-// NOINDEX, which FT.INFO doesn't show.
-func KvrocksProbes(x *Index) (commands [][]string) {
-	for _, f := range x.Fields {
-		query := []string{"@" + f.Name + ":[1 2]"}
-		switch f.Type {
-		case schema.Tag:
-			query = []string{"@" + f.Name + ":{x}"}
-		case schema.Vector:
-			const element = "AAAAAAAA" // Any FLOAT64, the only type that Kvrocks has.
-			query = []string{"@" + f.Name + ":[VECTOR_RANGE 1 $v]", "PARAMS", "2", "v", strings.Repeat(element, f.Vector.Dimensions)}
-		}
-		commands = append(commands, append([]string{"FT.EXPLAIN", x.Name}, query...))
-	}
-	return commands
-}

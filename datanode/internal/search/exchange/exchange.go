@@ -16,10 +16,11 @@ var errMalformed = errors.New("the definition is malformed")
 // Index is the definition of an index, with its database and aliases, and the parts that can't be imported.
 type Index struct {
 	*schema.Index
-	DB      int
-	Aliases []string
-	Err     error    // Why the index can't be imported. If it is set, only the name and the database are valid.
-	Lost    []string // The parts of the index that Atoll doesn't have, such as LostSynonyms.
+	DB          int
+	Aliases     []string
+	Err         error    // Why the index can't be imported. If it is set, only the name and the database are valid.
+	Lost        []string // The parts of the index that Atoll doesn't have, such as LostSynonyms.
+	Differences []string // How the imported index behaves differently, although nothing is lost.
 }
 
 // The values of Index.Lost, as an import's report names them.
@@ -48,13 +49,30 @@ func (x *Index) validate(args []string) {
 	}
 }
 
-// Equivalent reports whether two definitions are valid, and differ at most in their aliases and their tuning.
+// Equivalent reports whether two definitions are valid, and differ at most in their aliases, their tuning and the defaults of queries.
 func (x *Index) Equivalent(y *Index) bool {
 	return x.Err == nil && y.Err == nil && slices.Equal(untunedArgs(*x.Index), untunedArgs(*y.Index))
 }
 
+// Satisfies reports whether x is equivalent to want, and has the defaults of queries that want names.
+func (x *Index) Satisfies(want *Index) bool {
+	if want.Dialect != 0 && want.Dialect != x.Dialect {
+		return false
+	}
+	return x.NoDefaultLimit == want.NoDefaultLimit && x.Equivalent(want)
+}
+
+// InheritDialect gives an index the default dialect of its server, so that its queries keep their meaning on another.
+func (x *Index) InheritDialect(dialect int) {
+	if x.Dialect == 0 && dialect > 1 {
+		x.Dialect = dialect
+	}
+}
+
 func untunedArgs(x schema.Index) []string {
 	x.Hints, x.IndexAll, x.Fields = nil, false, slices.Clone(x.Fields)
+	x.Dialect = 0
+	x.NoDefaultLimit = false
 	x.StopWords = slices.Clone(x.StopWords)
 	slices.Sort(x.StopWords)
 	for i := range x.Fields {

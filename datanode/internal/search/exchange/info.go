@@ -25,6 +25,8 @@ func ParseInfo(name string, reply any) *Index {
 		Hints: texts(info["index_options"]), IndexAll: text(rule["indexes_all"]) == "true",
 	}}
 	x.Score = x.number(cmp.Or(text(rule["default_score"]), "0")) // Redis omits a score of 0.
+	x.Dialect = int(x.number(cmp.Or(text(rule["default_dialect"]), "0")))
+	x.NoDefaultLimit = text(rule["no_default_limit"]) == "true"
 	if words, custom := info["stopwords_list"]; custom {
 		x.StopWords = append([]string{}, slices.Sorted(slices.Values(texts(words)))...)
 	}

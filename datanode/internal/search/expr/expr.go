@@ -72,14 +72,22 @@ func (x *Expr) Eval(e *Env, fields []Value) Value {
 }
 
 // Holds reports whether the expression can be computed from the values of x.Fields, and is true. Only m can abort it.
-func (x *Expr) Holds(m *search.Meter, fields []Value) (holds bool) {
+func (x *Expr) Holds(m *search.Meter, fields []Value) bool {
+	m.Spend(x.operands)
+	e := Env{Meter: m, fields: fields}
+	return e.holds(x.root)
+}
+
+func (e *Env) holds(n node) (holds bool) {
+	depth := len(e.stack)
 	err := search.Catch(func() error {
-		holds = x.Eval(&Env{Meter: m}, fields).IsTrue()
+		holds = n(e).IsTrue()
 		return nil
 	})
 	if err != nil && !errors.As(err, new(valueError)) {
 		search.Abort(err)
 	}
+	e.stack = e.stack[:depth]
 	return holds
 }
 

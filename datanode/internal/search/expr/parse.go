@@ -21,11 +21,17 @@ var (
 )
 
 // Parse compiles an expression. Its errors are of type search.Error.
-func Parse(text string) (*Expr, error) {
+func Parse(text string) (*Expr, error) { return parse(text, false) }
+
+// ParseCondition is like Parse, for a condition on documents that may lack some fields. A comparison, or an operand of &&, || or !,
+// is false if it can't be computed.
+func ParseCondition(text string) (*Expr, error) { return parse(text, true) }
+
+func parse(text string, isCondition bool) (*Expr, error) {
 	if len(text) > BytesMax {
 		return nil, search.Errorf("The expression is longer than %d bytes", BytesMax)
 	}
-	p := parser{Expr: &Expr{length: len(text)}, rest: text}
+	p := parser{Expr: &Expr{length: len(text)}, rest: text, isCondition: isCondition}
 	err := search.Catch(func() error {
 		p.skip(0)
 		if p.root = p.expression(levelOr); p.rest != "" {
@@ -43,6 +49,26 @@ type parser struct {
 	*Expr
 	rest  string // It never begins with a space.
 	depth int
+
+	isCondition bool // See ParseCondition.
+}
+
+// predicate returns the node for an expression that is only true or false.
+func (p *parser) predicate(n node) node {
+	if !p.isCondition {
+		return n
+	}
+	return func(e *Env) Value { return Bool(e.holds(n)) }
+}
+
+func (p *parser) combine(o operator, left, right node) node {
+	switch {
+	case o.level < levelComparison:
+		return o.combine(p.predicate(left), p.predicate(right))
+	case o.level == levelComparison:
+		return p.predicate(o.combine(left, right))
+	}
+	return o.combine(left, right)
 }
 
 func (p *parser) skip(n int) { p.rest = strings.TrimLeft(p.rest[n:], spaces) }
@@ -90,7 +116,7 @@ func (p *parser) expression(level int) node {
 		}
 		compared = o.level == levelComparison
 		p.skip(len(o.symbol))
-		left = o.combine(left, p.expression(min(o.level+1, levelPower))) // Only ^ groups from the right.
+		left = p.combine(o, left, p.expression(min(o.level+1, levelPower))) // Only ^ groups from the right.
 	}
 }
 
@@ -104,7 +130,7 @@ func (p *parser) operand() node {
 		return inner
 	}
 	if p.accept("!") {
-		inner := p.expression(levelComparison)
+		inner := p.predicate(p.expression(levelComparison))
 		return func(e *Env) Value { return Bool(!inner(e).IsTrue()) }
 	}
 	if token := p.token(fieldToken); token != "" {

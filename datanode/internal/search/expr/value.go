@@ -25,10 +25,11 @@ const ValueBytes = int(unsafe.Sizeof(Value{}))
 
 // Value is an immutable value of a field or an expression. The zero Value is missing.
 type Value struct {
-	kind   Kind
-	number float64
-	text   string
-	list   *[]Value // A pointer keeps the other kinds small.
+	kind    Kind
+	boolean bool // The value is from JSONBoolean.
+	number  float64
+	text    string
+	list    *[]Value // A pointer keeps the other kinds small.
 }
 
 // Null returns the null value.
@@ -51,6 +52,11 @@ func Bool(b bool) Value {
 	return Number(0)
 }
 
+// JSONBoolean returns the string "true" or "false", which also counts as the number 1 or 0.
+func JSONBoolean(b bool) Value {
+	return Value{kind: KindString, boolean: true, number: Bool(b).number, text: strconv.FormatBool(b)}
+}
+
 // Kind returns the value's type.
 func (v Value) Kind() Kind { return v.kind }
 
@@ -58,7 +64,12 @@ func (v Value) Kind() Kind { return v.kind }
 func (v Value) IsNull() bool { return v.kind <= KindNull }
 
 // IsTrue reports whether the value is a number other than 0, or a string or list that isn't empty.
-func (v Value) IsTrue() bool { return v.number != 0 || v.text != "" || len(v.Elements()) > 0 }
+func (v Value) IsTrue() bool {
+	if v.boolean {
+		return v.number != 0
+	}
+	return v.number != 0 || v.text != "" || len(v.Elements()) > 0
+}
 
 // Elements returns the elements of a list, and nil for other kinds.
 func (v Value) Elements() []Value {
@@ -71,6 +82,9 @@ func (v Value) Elements() []Value {
 // Float returns the value of a number, or of a string that spells one.
 func (v Value) Float() (float64, bool) {
 	const spellingBytesMax = 1024
+	if v.boolean {
+		return v.number, true
+	}
 	if v.kind != KindString {
 		return v.number, v.kind == KindNumber
 	}

@@ -15,9 +15,11 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// definitionVersion is the first byte of a stored definition. It stands for the format of all the index's rows, which includes the
-// analysis of text.
-const definitionVersion = 1
+// The first byte of a stored definition stands for the format of all the index's rows, which includes the analysis of text.
+const (
+	legacyVersion     = 1 // See schema.Index.Legacy.
+	definitionVersion = 2
+)
 
 // Index is a stored definition. It is shared between transactions, and never modified.
 type Index struct {
@@ -35,7 +37,10 @@ type Index struct {
 // newIndex checks the parts of a definition that package schema can't.
 func newIndex(id uint64, def *schema.Index, aliases []string) (ix *Index, err error) {
 	if !analysis.IsLanguage(def.Language) {
-		return nil, search.Errorf("Invalid language: Atoll has no stemmer for '%s'", def.Language)
+		return nil, search.Errorf("Invalid language: Atoll doesn't know '%.100s'", def.Language)
+	}
+	if option := optionSinceFormat5(def); def.Legacy && option != "" {
+		return nil, search.NeedsUpgrade(option)
 	}
 	for _, f := range def.Fields {
 		if def.JSON && document.CheckPath(f.Path) != nil {
@@ -43,10 +48,27 @@ func newIndex(id uint64, def *schema.Index, aliases []string) (ix *Index, err er
 		}
 	}
 	ix = &Index{ID: id, Def: def, Aliases: aliases, prefix: table.Name(id), stopWords: analysis.NewStopWords(def.StopWords)}
-	if def.Filter != "" {
+	switch {
+	case def.Filter == "":
+	case def.Legacy:
 		ix.filter, err = expr.Parse(def.Filter)
+	default:
+		ix.filter, err = expr.ParseCondition(def.Filter)
 	}
 	return ix, err
+}
+
+// optionSinceFormat5 returns an option of the definition that a legacy index can't have, or "".
+func optionSinceFormat5(def *schema.Index) string {
+	switch {
+	case !analysis.HasStemmer(def.Language):
+		return "LANGUAGE " + def.Language
+	case def.Dialect != 0:
+		return "DEFAULT_DIALECT"
+	case def.NoDefaultLimit:
+		return "NO_DEFAULT_LIMIT"
+	}
+	return ""
 }
 
 // Check returns the error with which Create would refuse a definition in any database.
@@ -57,16 +79,24 @@ func Check(def *schema.Index) error {
 
 // encode returns the version, the id, the number of aliases, the aliases and the arguments of FT.CREATE.
 func (ix *Index) encode() []byte {
-	b := appendInt(appendFixed([]byte{definitionVersion}, ix.ID), len(ix.Aliases))
+	version := byte(definitionVersion)
+	if ix.Def.Legacy {
+		version = legacyVersion
+	}
+	b := appendInt(appendFixed([]byte{version}, ix.ID), len(ix.Aliases))
 	for _, s := range slices.Concat(ix.Aliases, ix.Def.Args()) {
 		b = appendString(b, s)
 	}
 	return b
 }
 
+// IsLegacy reports whether a stored definition is that of a legacy index.
+func IsLegacy(definition []byte) bool { return len(definition) > 0 && definition[0] == legacyVersion }
+
 func decodeIndex(d decoder) (*Index, error) {
-	if version := d.int(); version != definitionVersion {
-		return nil, fmt.Errorf("%w: an index has version %d, but this program reads version %d", store.ErrFormat, version, definitionVersion)
+	version := d.int()
+	if version != legacyVersion && version != definitionVersion {
+		return nil, fmt.Errorf("%w: an index has version %d, but this program reads up to version %d", store.ErrFormat, version, definitionVersion)
 	}
 	id := d.fixed()
 	var aliases []string
@@ -81,6 +111,7 @@ func decodeIndex(d decoder) (*Index, error) {
 	if err != nil {
 		return nil, err
 	}
+	def.Legacy = version == legacyVersion
 	return newIndex(id, def, aliases)
 }
 
@@ -107,7 +138,11 @@ func (ix *Index) vectors(t table.Table, field int) (vector.Field, table.Table) {
 }
 
 func (ix *Index) vectorField(field int) vector.Field {
-	return vector.NewField(ix.Def.Fields[field].Vector, ix.ID)
+	f := vector.NewField(ix.Def.Fields[field].Vector, ix.ID)
+	if ix.Def.Legacy {
+		return f.WithCodes()
+	}
+	return f
 }
 
 // catalog is the indexes of a database, from the oldest to the newest.

@@ -39,11 +39,13 @@ type fieldValues struct {
 
 // passesFilter reports whether a document satisfies the index's FILTER.
 func (ix *Index) passesFilter(m *search.Meter, key []byte, doc *document.Document) bool {
-	if ix.filter == nil {
-		return true
-	}
-	values := make([]expr.Value, len(ix.filter.Fields))
-	for i, path := range ix.filter.Fields {
+	return ix.filter == nil || ix.Satisfies(m, ix.filter, key, doc)
+}
+
+// Satisfies reports whether a condition on the fields of a document holds.
+func (ix *Index) Satisfies(m *search.Meter, condition *expr.Expr, key []byte, doc *document.Document) bool {
+	values := make([]expr.Value, len(condition.Fields))
+	for i, path := range condition.Fields {
 		numeric := false
 		if n := ix.Def.FieldNumber(path); n >= 0 {
 			path, numeric = ix.Def.Fields[n].Path, ix.Def.Fields[n].Type == schema.Numeric
@@ -52,20 +54,41 @@ func (ix *Index) passesFilter(m *search.Meter, key []byte, doc *document.Documen
 		if path == "__key" {
 			text, ok = key, true
 		}
-		if x, err := parseNumber(text); numeric && err == nil {
+		x, err := parseNumber(text)
+		switch {
+		case !ok:
+		case numeric && err == nil:
 			values[i] = expr.Number(x)
-		} else if ok {
+		case !ix.Def.Legacy && doc.IsBoolean(path):
+			values[i] = expr.JSONBoolean(string(text) == "true")
+		default:
 			m.ChargeWorking(len(text))
 			values[i] = expr.String(string(text))
 		}
 	}
-	return ix.filter.Holds(m, values)
+	return condition.Holds(m, values)
+}
+
+// LanguageOf returns the language in which a document is indexed.
+func (ix *Index) LanguageOf(doc *document.Document) string {
+	path := ix.Def.Special().Language
+	if path == "" {
+		return ix.Def.Language
+	}
+	isValid := analysis.IsLanguage
+	if ix.Def.Legacy {
+		isValid = analysis.HasStemmer
+	}
+	if name, ok := doc.First(path); ok && len(name) <= schema.NameBytesMax && isValid(string(name)) {
+		return string(name)
+	}
+	return ix.Def.Language
 }
 
 // extract reads the indexed values of a document. As in Redis, an invalid language or score is replaced by the default.
 func (ix *Index) extract(doc *document.Document) (s source, err error) {
 	def, size := ix.Def, 0
-	s = source{fields: make([]fieldValues, len(def.Fields)), language: def.Language, score: def.Score}
+	s = source{fields: make([]fieldValues, len(def.Fields))}
 	for i := range def.Fields {
 		if s.fields[i], err = ix.extractField(doc, i); err != nil {
 			return s, fieldError(&def.Fields[i], err)
@@ -77,18 +100,22 @@ func (ix *Index) extract(doc *document.Document) (s source, err error) {
 			return s, fmt.Errorf("the indexed values exceed %d bytes", ValueBytesMax)
 		}
 	}
-	if def.LanguageField != "" {
-		if name, _ := doc.First(def.LanguageField); len(name) <= schema.NameBytesMax && analysis.IsLanguage(string(name)) {
-			s.language = string(name)
-		}
-	}
-	if def.ScoreField != "" {
-		text, _ := doc.First(def.ScoreField)
-		if x, err := parseNumber(text); err == nil {
-			s.score = x
-		}
-	}
+	s.language = ix.LanguageOf(doc)
+	s.score = ix.scoreOf(doc)
 	return s, nil
+}
+
+func (ix *Index) scoreOf(doc *document.Document) float64 {
+	path := ix.Def.Special().Score
+	if path == "" {
+		return ix.Def.Score
+	}
+	if text, ok := doc.First(path); ok {
+		if x, err := parseNumber(text); err == nil {
+			return x
+		}
+	}
+	return ix.Def.Score
 }
 
 func fieldError(f *schema.Field, err error) error { return fmt.Errorf("field '%s': %w", f.Name, err) }

@@ -103,7 +103,7 @@ func (r *Reader) Number(key []byte) (uint64, bool) {
 
 // Load returns the document at key, or nil. It is valid until the next call of Load or Value.
 func (r *Reader) Load(key []byte) *document.Document {
-	if !r.document.Open(r.rows, r.Meter, key, r.Def.JSON) {
+	if !r.document.Open(r.rows, r.Meter, key, r.Def) {
 		return nil
 	}
 	return &r.document
@@ -139,21 +139,11 @@ func (r *Reader) Value(doc uint64, record *Record, field int) expr.Value {
 // VectorField returns a VECTOR field and its rows.
 func (r *Reader) VectorField(field int) (vector.Field, table.Table) { return r.vectors(r.table, field) }
 
-// Nearest returns the k documents of the filter whose vectors are nearest to blob, which the field's Check must have accepted.
-func (r *Reader) Nearest(field int, blob []byte, k int, filter vector.Filter) []vector.Hit {
-	f, t := r.VectorField(field)
-	return f.Nearest(t, blob, k, r.withoutExpired(field, filter))
-}
-
-// Within is like Nearest, for all documents within a distance.
-func (r *Reader) Within(field int, blob []byte, radius float64, filter vector.Filter) []vector.Hit {
-	f, t := r.VectorField(field)
-	return f.Within(t, blob, radius, r.withoutExpired(field, filter))
-}
-
-func (r *Reader) withoutExpired(field int, filter vector.Filter) vector.Filter {
+// VectorFilter completes the filter for a query of a VECTOR field, so that it leaves out what has expired.
+func (r *Reader) VectorFilter(field int, filter vector.Filter) vector.Filter {
 	r.Require(field)
 	filter.Except = docset.Union(r.Meter, filter.Except, r.hidden(field))
+	filter.Documents = r.Stats().Docs
 	return filter
 }
 

@@ -26,6 +26,9 @@ type entryDecoder[T any] func(m *search.Meter, l *List[T], value decoder) T
 // storeValue is the entryDecoder of a list whose entries are the offsets of the rows' whole values.
 func storeValue(m *search.Meter, l *List[int], value decoder) int { return l.store(m, value) }
 
+// decodeNothing is the entryDecoder of a list whose rows have no values.
+func decodeNothing(*search.Meter, *List[struct{}], decoder) struct{} { return struct{}{} }
+
 // cachedList returns the rows of t from the node's cache.
 func cachedList[T any](t table.Table, decode entryDecoder[T]) *List[T] {
 	build := func() (*List[T], int) { return readList(t, decode) }

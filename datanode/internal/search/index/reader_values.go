@@ -12,7 +12,7 @@ import (
 
 // docsIn returns the documents that name the rows of a list.
 func (r *Reader) docsIn(prefix []byte) []uint64 {
-	return cachedList(r.table.Sub(prefix...), func(*search.Meter, *List[struct{}], decoder) struct{} { return struct{}{} }).Docs
+	return cachedList(r.table.Sub(prefix...), decodeNothing).Docs
 }
 
 // All returns all documents.

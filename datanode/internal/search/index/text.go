@@ -42,6 +42,7 @@ type term struct {
 type textAnalyzer struct {
 	textSize
 	meter    *search.Meter
+	language string
 	stemmer  *analysis.Stemmer
 	terms    map[string]*term // By the name of their posting.
 	name     []byte
@@ -52,7 +53,7 @@ func isIndexedText(f *schema.Field) bool { return f.Type == schema.Text && !f.No
 
 // textPostings returns the sorted postings of a document's words and stems.
 func (ix *Index) textPostings(m *search.Meter, s *source) ([]posting, textSize, error) {
-	a := textAnalyzer{meter: m, stemmer: analysis.NewStemmer(s.language), terms: map[string]*term{}}
+	a := textAnalyzer{meter: m, language: s.language, stemmer: analysis.NewStemmer(s.language), terms: map[string]*term{}}
 	for i := range s.fields {
 		if f := &ix.Def.Fields[i]; isIndexedText(f) {
 			if err := a.addField(f, i, s.fields[i].values, ix.stopWords); err != nil {
@@ -77,7 +78,7 @@ func (a *textAnalyzer) addField(f *schema.Field, field int, values [][]byte, sto
 		if len(value) == 0 && f.IndexEmpty {
 			a.addWord(f, field, nil)
 		}
-		for word := range analysis.Tokens(value, stopWords) {
+		for word := range analysis.Tokens(value, a.language, stopWords) {
 			if len(word) > TermBytesMax {
 				return errTerm
 			}

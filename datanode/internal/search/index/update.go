@@ -78,7 +78,7 @@ func (ix *Index) update(rows store.IndexRows, key []byte, mode updateMode) (done
 	var p plan
 	fits := rows.Fits
 	switch {
-	case !doc.Open(rows, t.Meter, key, ix.Def.JSON):
+	case !doc.Open(rows, t.Meter, key, ix.Def):
 		fits = rows.FitsStep
 	case mode == updateAsFailure:
 		p = failurePlan(key, errMemory)

@@ -78,7 +78,7 @@ func (v *verifier) checkKey(key []byte, due bool) error {
 		return nil
 	}
 	var p plan
-	if v.document.Open(v.rows, v.table.Meter, key, v.Def.JSON) {
+	if v.document.Open(v.rows, v.table.Meter, key, v.Def) {
 		p = v.withFields(stored.fields).plan(v.table.Meter, key, &v.document, new(receipt))
 	}
 	switch {

@@ -2,47 +2,85 @@ package match
 
 import (
 	"iter"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/internal/search/docset"
+	"github.com/atolldb/atoll/datanode/internal/search/index"
 	"github.com/atolldb/atoll/datanode/internal/search/query"
 )
 
 const (
-	// ExpansionsMax is the number of words or tags that a pattern may match. Redis silently stops after 200.
-	ExpansionsMax = 10_000
+	// A pattern with more than narrowTermsMax terms in the whole index is wide. It is expanded only once its candidates are known.
+	narrowTermsMax = 10_000
 	// affixBytesMin is Redis' default MINPREFIX. A shorter prefix, suffix or infix matches nothing.
 	affixBytesMin = 2
 )
 
 type terms = iter.Seq[string]
 
-// expand yields the terms that a Term or a pattern stands for. withPrefix lists the index's terms.
-func (e *evaluator) expand(n *query.Node, withPrefix func(string) terms) terms {
-	return func(yield func(string) bool) {
-		if n.Kind == query.Term {
-			yield(n.Text)
-			return
+// expand returns the terms that a Term or a pattern stands for. withPrefix lists the index's terms. A wide pattern is added to
+// union.wide instead.
+func (e *evaluator) expand(union *clause, n *query.Node, withPrefix func(string) terms) (found []string) {
+	if n.Kind == query.Term {
+		return []string{n.Text}
+	}
+	if len(n.Text) < affixBytesMin && n.Kind != query.Wildcard && n.Kind != query.Fuzzy {
+		return nil
+	}
+	pattern := e.patternOf(n)
+	for term := range withPrefix(pattern.Prefix) {
+		if !pattern.Matches(term) {
+			continue
 		}
-		if len(n.Text) < affixBytesMin && n.Kind != query.Wildcard && n.Kind != query.Fuzzy {
-			return
+		if len(found) == min(narrowTermsMax, e.ExpansionsMax) {
+			union.wide = append(union.wide, n)
+			return nil
 		}
-		prefix, matches := compilePattern(e.Meter, n)
-		count := 0
-		for term := range withPrefix(prefix) {
-			if e.Meter.Spend(1 + len(term)/64); !matches(term) {
-				continue
+		e.Meter.ChargeWorking(len(term))
+		found = append(search.Grow(e.Meter, found, 1), term)
+	}
+	return found
+}
+
+// expandWide adds to a union those terms of a wide pattern that occur in a candidate, within the pattern's fields.
+func (e *evaluator) expandWide(union *clause, n *query.Node, among candidates) {
+	before := len(union.children)
+	checkLimit := func() {
+		if len(union.children)-before == e.ExpansionsMax {
+			search.Abort(search.Errorf("The pattern '%.100s' matches too many terms: the limit is %d", n.Text, e.ExpansionsMax))
+		}
+	}
+	if union.node.Kind == query.Tags {
+		for docs := range e.TagsMatching(union.node.Field, e.patternOf(n)) {
+			if slices.ContainsFunc(docs, among.has) {
+				checkLimit()
+				e.Meter.ChargeWorking(8 * len(docs))
+				e.addTerm(union, slices.Clone(docs))
 			}
-			if count++; count > ExpansionsMax {
-				search.Abort(search.Errorf("The pattern '%.100s' matches too many terms: the limit is %d", n.Text, ExpansionsMax))
-			}
-			if !yield(term) {
-				return
+		}
+		return
+	}
+	for word, postings := range e.TermsMatching(e.patternOf(n)) {
+		for i, doc := range postings.Docs {
+			if among.has(doc) && e.occursIn(union.scope, postings, i) {
+				checkLimit()
+				e.Meter.ChargeWorking(len(word))
+				e.addWord(union, word, false, postings.Clone(e.Meter))
+				break
 			}
 		}
 	}
+}
+
+func (e *evaluator) patternOf(n *query.Node) index.Pattern {
+	prefix, matches := compilePattern(e.Meter, n)
+	return index.Pattern{Prefix: prefix, Matches: func(term string) bool {
+		e.Meter.Spend(1 + len(term)/64)
+		return matches(term)
+	}}
 }
 
 // compilePattern returns a prefix that all matches of a pattern have, and the test for the terms with that prefix.

@@ -7,6 +7,7 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/internal/search/docset"
+	"github.com/atolldb/atoll/datanode/internal/search/index"
 	"github.com/atolldb/atoll/datanode/internal/search/query"
 )
 
@@ -17,6 +18,11 @@ type candidates struct {
 }
 
 func everything() candidates { return candidates{all: true} }
+
+func (c candidates) has(doc uint64) bool {
+	_, found := slices.BinarySearch(c.docs, doc)
+	return c.all || found
+}
 
 // find sets c.docs to the candidates that match c, and returns them.
 func (e *evaluator) find(c *clause, among candidates) []uint64 {
@@ -29,6 +35,9 @@ func (e *evaluator) find(c *clause, among candidates) []uint64 {
 	case query.And:
 		c.docs = e.findInAll(c, among)
 	case query.Or:
+		for _, pattern := range c.wide {
+			e.expandWide(c, pattern, among)
+		}
 		sets := make([][]uint64, len(c.children))
 		for i, child := range c.children {
 			sets[i] = e.find(child, among)
@@ -92,12 +101,20 @@ func (e *evaluator) inScope(c *clause, docs []uint64) (found []uint64) {
 		return docs
 	}
 	for i, posting := range docset.Common(e.Meter, docs, c.list) {
-		for field := range c.postings.Occurrences(posting) {
-			if e.Meter.Spend(1); slices.Contains(c.scope, field) {
-				found = append(search.Grow(e.Meter, found, 1), docs[i])
-				break
-			}
+		if e.occursIn(c.scope, c.postings, posting) {
+			found = append(search.Grow(e.Meter, found, 1), docs[i])
 		}
 	}
 	return found
+}
+
+// occursIn reports whether document i of the postings has their word in a field of the scope.
+func (e *evaluator) occursIn(scope []int, p *index.Postings, i int) bool {
+	for field := range p.Occurrences(i) {
+		e.Meter.Spend(1)
+		if scope == nil || slices.Contains(scope, field) {
+			return true
+		}
+	}
+	return false
 }

@@ -23,10 +23,13 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/search/query"
 )
 
-// Options say how matches are scored.
+// Options say how a query is evaluated.
 type Options struct {
 	Scorer Scorer
 	Scores bool // The caller needs the scores.
+	Words  bool // The caller needs Hit.Words.
+	// ExpansionsMax is the number of terms that a pattern may match in the documents that the rest of the query leaves.
+	ExpansionsMax int
 }
 
 // Result is the matches of a query. It must not be modified.

@@ -13,7 +13,6 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/datanode/internal/search/index"
-	"github.com/atolldb/atoll/datanode/internal/search/match"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 )
 
@@ -164,14 +163,24 @@ func TestEdgesOfTheGeoGrid(t *testing.T) {
 	})
 }
 
-func TestTooManyExpansions(t *testing.T) {
+func TestWidePatterns(t *testing.T) {
 	var words []byte
-	for i := range match.ExpansionsMax {
-		words = fmt.Appendf(words, "zz%d ", i)
+	for i := range 10_100 {
+		words = fmt.Appendf(words, "zz%d,", i)
 	}
 	do := newClient(t)
-	do("HSET", "e", "body", string(words))
-	do.expect(t, [][3]string{{"zz*", "", "1 e"}})
-	do("HSET", "f", "body", "zzz")
-	do.expect(t, [][3]string{{"zz*", "", "The pattern 'zz' matches too many terms: the limit is 10000"}})
+	do("HSET", "e", "body", string(words), "tag", string(words))
+	do("HSET", "f", "title", "zzz", "body", "zz7 far", "tag", "zz7", "n", "7")
+	narrowed := [][3]string{
+		{"@n:[7 7] @body:zz*", "", "1 f"}, {"@title:zz*", "", "1 f"}, {"@n:[7 7] @tag:{zz*|x}", "", "1 f"},
+		{"*zz* far", "SLOP 0 INORDER", "1 f"}, {"far -zz*", "SORTBY n", "2 a c"},
+	}
+	do.expect(t, narrowed)
+	do.expect(t, [][3]string{{"zz*", "", "2 e f"}, {"@tag:{zz*}", "", "2 e f"}})
+	scored := do.search("@n:[7 7] zz7*", "WITHSCORES")
+
+	do("FT.CONFIG", "SET", "MAXEXPANSIONS", "2")
+	do.expect(t, narrowed)
+	const tooMany = "The pattern 'zz' matches too many terms: the limit is 2"
+	do.expect(t, [][3]string{{"zz*", "", tooMany}, {"@tag:{zz*}", "", tooMany}, {"@n:[7 7] zz7*", "WITHSCORES", scored}})
 }

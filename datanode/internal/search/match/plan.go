@@ -17,12 +17,15 @@ type clause struct {
 	kind     query.Kind
 	weight   float64
 	children []*clause
-	cost     int // An upper bound for the number of its matches, or one of the constants below.
+	wide     []*query.Node // The patterns of an Or whose terms aren't among its children before find.
+	cost     int           // An upper bound for the number of its matches, or one of the constants below.
 
 	list      []uint64        // All documents of a Term, Missing or Keys.
 	postings  *index.Postings // Set if the Term is a word or a stem.
 	scope     []int           // The fields in which that word counts, or nil for all.
-	inflected bool            // The word differs from its stem, whose postings usually count it too.
+	text      string          // That word or stem.
+	isStem    bool
+	inflected bool // The word differs from its stem, whose postings usually count it too.
 
 	docs      []uint64  // Its matches among its candidates.
 	distances []float64 // Of these documents, in a vector clause.
@@ -30,7 +33,8 @@ type clause struct {
 
 // An intersection evaluates the clauses of unknown size last, in this order.
 const (
-	rangeCost = math.MaxInt32 - 3 + iota
+	rangeCost = math.MaxInt32 - 4 + iota
+	wideCost
 	vectorCost
 	complementCost
 	optionalCost
@@ -75,6 +79,9 @@ func (c *clause) estimate() (cost int) {
 			cost = min(cost, child.cost)
 		}
 	case query.Or:
+		if c.wide != nil {
+			return wideCost
+		}
 		for _, child := range c.children {
 			cost += min(child.cost, complementCost-cost)
 		}
@@ -91,23 +98,31 @@ func (c *clause) estimate() (cost int) {
 }
 
 func (e *evaluator) planWords(c *clause) {
-	n, scope := c.node, e.requireScope(c.node.Scope)
-	add := func(text string, isStem bool) {
-		if p := e.Term(text, isStem); len(p.Docs) > 0 {
-			term := e.addTerm(c, p.Docs)
-			term.postings, term.scope, term.inflected = p, scope, n.Stem != "" && text != n.Stem
-		}
-	}
+	n := c.node
 	c.kind = query.Or
-	for word := range e.expand(n, e.Terms) {
-		add(word, false)
+	c.scope = e.requireScope(n.Scope)
+	for _, word := range e.expand(c, n, e.Terms) {
+		e.addWord(c, word, false, e.Term(word, false))
 	}
-	if n.Stem != "" {
-		// A word that is its own stem is indexed only as a word.
-		if add(n.Stem, true); n.Stem != n.Text {
-			add(n.Stem, false)
-		}
+	if n.Stem == "" {
+		return
 	}
+	e.addWord(c, n.Stem, true, e.Term(n.Stem, true))
+	if n.Stem != n.Text { // A word that is its own stem is indexed only as a word.
+		e.addWord(c, n.Stem, false, e.Term(n.Stem, false))
+	}
+}
+
+func (e *evaluator) addWord(union *clause, text string, isStem bool, p *index.Postings) {
+	if len(p.Docs) == 0 {
+		return
+	}
+	term := e.addTerm(union, p.Docs)
+	term.postings = p
+	term.scope = union.scope
+	term.text = text
+	term.isStem = isStem
+	term.inflected = union.node.Stem != "" && text != union.node.Stem
 }
 
 // requireScope checks that the fields of a scope are fully indexed. It returns the scope, or nil if it has every TEXT field.
@@ -134,7 +149,7 @@ func (e *evaluator) planTags(c *clause) {
 	field := c.node.Field
 	c.kind = query.Or
 	for _, n := range c.node.Children {
-		for tag := range e.expand(n, func(prefix string) terms { return e.Tags(field, prefix) }) {
+		for _, tag := range e.expand(c, n, func(prefix string) terms { return e.Tags(field, prefix) }) {
 			e.addTerm(c, e.Tag(field, tag))
 		}
 	}

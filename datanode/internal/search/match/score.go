@@ -73,13 +73,18 @@ func (e *evaluator) scores(docs []uint64) []float64 {
 }
 
 func (e *evaluator) needsRecords() bool {
-	return e.Scorer == tfidf || e.Scorer == tfidfDocNorm || e.Def.ScoreField != "" && e.Stats().Scored > 0
+	return e.Scorer == tfidf || e.Scorer == tfidfDocNorm || e.Def.Special().Score != "" && e.Stats().Scored > 0
 }
 
 // scoresDiffer reports whether c may give its matches different scores.
 func (c *clause) scoresDiffer() bool {
-	return c.postings != nil || c.kind == query.Optional || c.kind == query.Or && len(c.children) > 1 ||
-		c.kind != query.Not && slices.ContainsFunc(c.children, (*clause).scoresDiffer)
+	switch {
+	case c.postings != nil, c.wide != nil, c.kind == query.Optional:
+		return true
+	case c.kind == query.Or && len(c.children) > 1:
+		return true
+	}
+	return c.kind != query.Not && slices.ContainsFunc(c.children, (*clause).scoresDiffer)
 }
 
 // add adds the share of c to the scores of documents that all match c.

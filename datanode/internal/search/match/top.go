@@ -30,6 +30,7 @@ type Hit struct {
 	Score     float64   // Set if Options.Scores is.
 	Distances []float64 // One for each name in Query.Distances. NaN stands for none.
 	SortKey   SortKey   // Set if Page.SortBy is.
+	Words     []Word    // Set if Options.Words is.
 }
 
 // Top returns the number of a query's matches, and one page of them.
@@ -207,6 +208,9 @@ func (e *evaluator) describe(hits []Hit, matches []uint64) {
 		for i, distance := range e.distances(name, docs) {
 			byNumber[i].Distances = append(byNumber[i].Distances, distance)
 		}
+	}
+	if e.Words {
+		e.listWords(e.root, docs, byNumber)
 	}
 	if e.Scores {
 		scored := docs

@@ -34,11 +34,15 @@ func (e *evaluator) findVectors(c *clause, among candidates) {
 	if !among.all && (c.kind == query.Within || c.children[0].cost != optionalCost) { // Optional terms pass every document.
 		filter = vector.Filter{Restricted: true, Only: among.docs}
 	}
+	filter = e.VectorFilter(c.node.Field, filter)
+	v := c.node.Vector
+	field, rows := e.VectorField(c.node.Field)
+	field = field.Tuned(v.EFRuntime, v.Epsilon)
 	var hits []vector.Hit
-	if v := c.node.Vector; c.kind == query.Within {
-		hits = e.Within(c.node.Field, v.Blob, v.Radius, filter)
+	if c.kind == query.Within {
+		hits = field.Within(rows, v.Blob, v.Radius, filter)
 	} else {
-		hits = e.Nearest(c.node.Field, v.Blob, min(v.K, math.MaxInt32), filter)
+		hits = field.Nearest(rows, v.Blob, min(v.K, math.MaxInt32), filter)
 	}
 	slices.SortFunc(hits, func(a, b vector.Hit) int {
 		e.Meter.Spend(1)

@@ -10,7 +10,6 @@ import (
 )
 
 const (
-	dialectMax = 4
 	keysMax    = 1 << 20
 	paramBytes = 96 // The memory that a parameter takes in a map, without its name.
 )
@@ -73,8 +72,8 @@ func (o *Options) readDialect(a *search.Args) {
 		fail("Need an argument for DIALECT")
 	}
 	var err error
-	if o.Dialect, err = strconv.Atoi(a.Text("DIALECT")); err != nil || o.Dialect < 1 || o.Dialect > dialectMax {
-		fail("DIALECT requires a non negative integer >=1 and <= %d", dialectMax)
+	if o.Dialect, err = strconv.Atoi(a.Text("DIALECT")); err != nil || o.Dialect < 1 || o.Dialect > schema.DialectMax {
+		fail("DIALECT requires a non negative integer >=1 and <= %d", schema.DialectMax)
 	}
 }
 

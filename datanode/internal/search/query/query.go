@@ -106,6 +106,10 @@ type Vector struct {
 	Radius float64
 	Yield  string // One of Query.Distances, or empty.
 
+	// These raise the effort of the search. They are 0 if the query has none.
+	EFRuntime int
+	Epsilon   float64
+
 	param string
 	hints []hint
 }

@@ -20,18 +20,20 @@ func (p *parser) text() *Node {
 	case p.token.symbol == pattern:
 		n := p.pattern()
 		n.Text = fold(n.Text)
-		return n
+		return p.withChinese(n, n.Text)
 	case p.token.symbol == '%':
-		return p.fuzzy()
+		n := p.fuzzy()
+		return p.withChinese(n, n.Text)
 	case p.token.symbol == quoted && p.token.text != "":
-		return p.phrase(p.next().text)
+		text := p.next().text
+		return p.withChinese(p.phrase(text), text)
 	case p.atStopWord():
 		p.next()
 		return nil
 	}
 	n := p.term()
 	// In dialect 1, a run of words binds more tightly than any operator. Only its first two may be numbers.
-	for p.dialect1 && (p.token.symbol == word && !p.atStopWord() || p.token.symbol == number && n.Kind == Term) {
+	for p.dialect1 && (p.token.symbol == word && !p.atStopWord() || p.token.symbol == number && n.Kind != And) {
 		n = p.join(And, n, p.term())
 	}
 	return n
@@ -54,7 +56,7 @@ func (p *parser) term() *Node {
 		}
 		n.Stem = p.stemmer.QueryStem(n.Text)
 	}
-	return n
+	return p.withChinese(n, n.Text)
 }
 
 // scopeHas reports whether a field in scope has a property. As in Redis, that is assumed if the query names no field.
@@ -66,7 +68,7 @@ func (p *parser) scopeHas(property func(*schema.Field) bool) bool {
 func (p *parser) phrase(text string) *Node {
 	n := p.node(Phrase)
 	n.Slop, n.InOrder = 0, true
-	for w := range analysis.Tokens([]byte(text), p.stopWords) {
+	for w := range analysis.Tokens([]byte(text), schema.DefaultLanguage, p.stopWords) {
 		term := p.node(Term)
 		term.Text = string(w)
 		n.Children = append(n.Children, term)

@@ -1,6 +1,7 @@
 package query
 
 import (
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -8,7 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/search/schema"
 )
 
-// hint is an option that tunes Redis' search of its graphs. It is checked and explained, and has no effect.
+// hint is an option that tunes Redis' search of its graphs. Only EF_RUNTIME and EPSILON have an effect.
 type hint struct{ name, value string }
 
 var hintChecks = map[string]func(value string) bool{
@@ -93,6 +94,12 @@ func (v *Vector) addHint(name, value string) {
 		fail(context + "Parameter was specified twice")
 	}
 	v.hints = append(v.hints, hint{name, value})
+	switch number, _ := parseNumber(value); strings.ToUpper(name) {
+	case "EF_RUNTIME":
+		v.EFRuntime = int(min(number, math.MaxInt32))
+	case "EPSILON":
+		v.Epsilon = number
+	}
 }
 
 func (p *parser) distanceNames() (names []string) {
@@ -110,4 +117,21 @@ func (p *parser) distanceNames() (names []string) {
 		names = append(names, v.Yield)
 	}
 	return names
+}
+
+// WithVector returns the query for the matches of q that also satisfy a vector clause. kind is Nearest or Within. q must have no
+// vector clause, and v must yield its distance.
+func (q *Query) WithVector(kind Kind, field int, v *Vector) *Query {
+	root := &Node{Kind: kind, Weight: 1, Field: field, Vector: v}
+	if kind == Nearest {
+		root.Children = []*Node{q.Root}
+	} else if q.Root.Kind != All {
+		root = &Node{Kind: And, Weight: 1, Slop: AnySlop, Children: []*Node{q.Root, root}}
+	}
+	return &Query{Root: root, Distances: []string{v.Yield}, def: q.def, meter: q.meter}
+}
+
+// HasVector reports whether n is or contains a vector clause.
+func (n *Node) HasVector() bool {
+	return n.Vector != nil || slices.ContainsFunc(n.Children, (*Node).HasVector)
 }

@@ -24,6 +24,8 @@ func (x *Index) Args() []string {
 	}
 	args.addIf(x.SkipInitialScan, "SKIPINITIALSCAN")
 	args.addIf(x.IndexAll, "INDEXALL", "ENABLE")
+	args.addInt("DEFAULT_DIALECT", x.Dialect)
+	args.addIf(x.NoDefaultLimit, "NO_DEFAULT_LIMIT")
 	return x.appendFields(append(args, "SCHEMA"))
 }
 

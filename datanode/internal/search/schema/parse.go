@@ -93,6 +93,10 @@ func (x *Index) parseOption(a *search.Args) {
 		x.StopWords = boundedNames("stop word", a.List(option, StopWordsMax))
 	case "SKIPINITIALSCAN":
 		x.SkipInitialScan = true
+	case "DEFAULT_DIALECT":
+		x.Dialect = a.Int(option, 1, DialectMax)
+	case "NO_DEFAULT_LIMIT":
+		x.NoDefaultLimit = true
 	case "INDEXALL":
 		if x.IndexAll = a.Accept("ENABLE"); !x.IndexAll && !a.Accept("DISABLE") {
 			abortf("Invalid argument for `INDEXALL`, use ENABLE/DISABLE")

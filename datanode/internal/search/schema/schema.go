@@ -2,13 +2,17 @@
 // arguments of FT.CREATE, which are also its stored form.
 package schema
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // The limits of a definition.
 const (
 	FieldsMax     = 1024
 	PrefixesMax   = 1024
 	StopWordsMax  = 1024
+	DialectMax    = 4
 	DimensionsMax = 32768
 	NameBytesMax  = 1024      // Of the name of an index, alias or field, and of a path, prefix or stop word.
 	BytesMax      = 128 << 10 // Of all arguments together.
@@ -31,6 +35,14 @@ type Index struct {
 	SkipInitialScan bool     // Keys that exist already are indexed only when they are next written.
 	Hints           []string // Flags that tune Redis' use of memory, such as NOHL. They have no effect.
 	IndexAll        bool     // It has no effect.
+
+	// These defaults of queries are Atoll's own options. They keep the meaning of queries that were written for another server.
+	Dialect        int  // DEFAULT_DIALECT, or 0 for the tenant's.
+	NoDefaultLimit bool // FT.SEARCH without LIMIT returns all matches.
+
+	// Legacy means that the index was created in the cluster's format version 4, and keeps the rules of that version, which
+	// DESIGN.md lists. It isn't an argument of FT.CREATE.
+	Legacy bool
 
 	Fields []Field // A field's position is its number in the index's rows, so fields are only ever appended.
 }
@@ -79,7 +91,8 @@ type VectorOptions struct {
 	Tuning     Tuning
 }
 
-// Tuning has the attributes that tune Redis' vector indexes. They have no effect, and are 0 if the client didn't give them.
+// Tuning has the attributes that tune Redis' vector indexes. They are 0 if the client didn't give them. Only EFRuntime and
+// Epsilon have an effect.
 type Tuning struct {
 	InitialCapacity, BlockSize   int
 	M, EFConstruction, EFRuntime int
@@ -124,6 +137,17 @@ func (x *Index) KeyType() string {
 		return "JSON"
 	}
 	return "HASH"
+}
+
+// SpecialFields are the hash fields or JSON paths in which a document may have its own language, score and payload. Any may be empty.
+type SpecialFields struct{ Language, Score, Payload string }
+
+// Special returns the special fields. For hashes, the defaults are those that Redis' FT.ADD writes.
+func (x *Index) Special() SpecialFields {
+	if x.JSON || x.Legacy {
+		return SpecialFields{x.LanguageField, x.ScoreField, x.PayloadField}
+	}
+	return SpecialFields{cmp.Or(x.LanguageField, "__language"), cmp.Or(x.ScoreField, "__score"), cmp.Or(x.PayloadField, "__payload")}
 }
 
 // FieldNumber returns the position of the field with the given name, or -1.

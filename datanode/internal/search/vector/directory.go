@@ -168,7 +168,7 @@ func (v *view) probeOrder(yield func(partition int) bool) {
 		page := v.page(len(order))
 		order = search.Grow(v.t.Meter, order, len(page)/v.centroidBytes())
 		for c := range slices.Chunk(page, v.centroidBytes()) {
-			order = append(order, item{r.distance(c), uint64(len(order))})
+			order = append(order, item{key: r.distance(c), number: uint64(len(order))})
 		}
 	}
 	for order.build(); len(order) > 0; {

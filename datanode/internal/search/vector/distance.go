@@ -75,9 +75,9 @@ func (v *view) setTarget(blob []byte) {
 }
 
 // documentDistance returns the distance between the target and the nearest vector of a document, and how many vectors it has read.
-func (v *view) documentDistance(doc uint64, vectorsMax int) (distance float64, vectors int) {
+func (v *view) documentDistance(doc uint64) (distance float64, vectors int) {
 	distance = math.Inf(1)
-	for more := true; more && vectors < vectorsMax; vectors++ {
+	for more := true; more; vectors++ {
 		var blob []byte
 		if blob, more = v.vector(newID(doc, vectors)); blob == nil {
 			break

@@ -8,19 +8,22 @@
 // A client's write holds only its key's lock, so it can't change a partition. It stores or deletes the vector, and names it in a
 // journal. Maintain later brings the partitions up to date, and deletes the journal's row in the same transaction.
 //
+// A FLAT field must be exact, so it takes the simple way.
+//
 // What must hold:
 //
 //   - Writers read nothing. They own the vectors' rows, and never touch a journal row after inserting it. Maintain owns all other rows.
 //   - A vector is named in the journal, or its current code is in a partition. A query reads both, so it sees every committed write.
 //   - Codes and journal rows only propose documents. A result's distance always comes from the document's current vectors, so a stale
 //     code costs a read and does no other harm.
-//   - Nothing is kept in memory between calls. A step that fails to commit, or a new primary, starts again from the rows.
+//   - Only the tuning of queries is kept in memory. A step that fails to commit, or a new primary, starts again from the rows.
 //
 // DESIGN.md has the formats and the trade-offs.
 package vector
 
 import (
 	"encoding/binary"
+	"math"
 
 	"github.com/atolldb/atoll/datanode/internal/search/schema"
 	"github.com/atolldb/atoll/datanode/internal/search/table"
@@ -29,13 +32,14 @@ import (
 
 // Field is a VECTOR field of an index. It is immutable. Its methods take the table that has the field's rows and no others.
 type Field struct {
-	options schema.VectorOptions
-	seed    uint64
-	element element
-	width   int // The dimensions, padded for the kernels.
+	options  schema.VectorOptions
+	seed     uint64
+	element  element
+	width    int // The dimensions, padded for the kernels.
+	hasCodes bool
 
-	partitionMax int // A partition with more vectors is split.
-	surveyMin    int // An HNSW field with fewer vectors probes all partitions.
+	partitionMax  int // A partition with more vectors is split.
+	probeAllBelow int // An HNSW field with fewer vectors probes all partitions.
 }
 
 // NewField returns a field with valid options. The seed chooses the rotation of its codes, and must never change.
@@ -43,9 +47,15 @@ func NewField(o schema.VectorOptions, seed uint64) Field {
 	width := (o.Dimensions + kernel.Width - 1) / kernel.Width * kernel.Width
 	const splitElements = 256 * 2048 // A split holds all vectors of a partition in memory.
 	return Field{
-		options: o, seed: seed, element: elementOf(o.Element), width: width,
-		partitionMax: min(max(splitElements/width, 32), 256), surveyMin: 20_000,
+		options: o, seed: seed, element: elementOf(o.Element), width: width, hasCodes: o.Algorithm != schema.Flat,
+		partitionMax: min(max(splitElements/width, 32), 256), probeAllBelow: 20_000,
 	}
+}
+
+// WithCodes returns a field that maintains codes even if it is FLAT. Atoll 0.3 needs them to answer queries.
+func (f Field) WithCodes() Field {
+	f.hasCodes = true
+	return f
 }
 
 // Add stores the vectors of a document that has none. They must have passed Check. The caller keeps the receipt for Remove.
@@ -56,7 +66,9 @@ func (f Field) Add(t table.Table, doc uint64, blobs [][]byte) (receipt []byte) {
 			blob = append(blob[:len(blob):len(blob)], 0)
 		}
 		t.Insert(id.name(vectorRow), blob)
-		addToJournal(t, id)
+		if f.hasCodes {
+			addToJournal(t, id)
+		}
 	}
 	return binary.AppendUvarint(nil, uint64(len(blobs)))
 }
@@ -77,7 +89,9 @@ func (f Field) Remove(t table.Table, doc uint64, receipt []byte) {
 			size++
 		}
 		t.Delete(id.name(vectorRow), size)
-		addToJournal(t, id)
+		if f.hasCodes {
+			addToJournal(t, id)
+		}
 	}
 }
 
@@ -86,22 +100,35 @@ type Info struct {
 	Vectors    int // The vectors that have a code.
 	Partitions int
 	Probes     int     // The partitions that a query for ten neighbors scans.
-	Recall     float64 // The share of the ten nearest neighbors that these partitions held when it was last measured.
+	Recall     float64 // As measured on this node, for the kind of query with the lowest. It is NaN before the first query.
+	Audits     int     // The queries on which Recall was measured.
 	Backlog    int     // The changes of vectors that Maintain hasn't reached, plus 1 if it has other work left.
 }
 
 // Info returns the state of the field's background work.
 func (f Field) Info(t table.Table) Info {
 	v := f.open(t)
-	info := Info{Vectors: v.vectors, Partitions: v.partitions, Probes: v.probes(), Recall: 1}
-	if info.Probes < info.Partitions {
-		info.Recall = float64(v.measured.recallPermille) / 1000
+	info := Info{Vectors: v.vectors, Partitions: v.partitions, Probes: v.partitions, Recall: 1}
+	if !v.isExact() {
+		info.Recall = math.NaN()
+		for _, kind := range []queryKind{nearestQuery, filteredQuery, rangeQuery} {
+			info.addTuner(v, v.tuner(kind))
+		}
 	}
 	for range v.journal {
 		info.Backlog++
 	}
-	if len(v.due) > 0 || v.needsSurvey() {
+	if len(v.due) > 0 {
 		info.Backlog++
 	}
 	return info
+}
+
+func (info *Info) addTuner(v *view, t *tuner) {
+	recall, audits := t.recall()
+	if audits > 0 && (info.Audits == 0 || recall < info.Recall) {
+		info.Recall = recall
+		info.Audits = audits
+		info.Probes = int(math.Ceil(v.probes(t)))
+	}
 }

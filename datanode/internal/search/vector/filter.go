@@ -12,6 +12,7 @@ type Filter struct {
 	Restricted bool // Only the documents in Only are allowed.
 	Only       []uint64
 	Except     []uint64
+	Documents  int // The number of all documents, or 0 if it is unknown. It only affects the speed.
 }
 
 // matcher applies a Filter to documents in any order.

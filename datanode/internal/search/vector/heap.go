@@ -4,12 +4,13 @@ package vector
 type item struct {
 	key    float64
 	number uint64
+	depth  float64 // Of a candidate: scan.depth after its partition.
 }
 
 func (a item) less(b item) bool { return a.key < b.key || a.key == b.key && a.number < b.number }
 
 // reversed returns an item that sorts in the opposite order. It is its own inverse.
-func (a item) reversed() item { return item{-a.key, ^a.number} }
+func (a item) reversed() item { return item{key: -a.key, number: ^a.number} }
 
 // heap is a binary min-heap once build has been called. Unlike container/heap, it makes no indirect calls or allocations.
 type heap []item

@@ -29,7 +29,7 @@ func (f Field) Maintain(t table.Table) (more, behind bool) {
 			break
 		}
 	}
-	if len(ids) == 0 && len(v.due) == 0 && !v.needsSurvey() {
+	if len(ids) == 0 && len(v.due) == 0 {
 		return false, false
 	}
 
@@ -45,13 +45,9 @@ func (f Field) Maintain(t table.Table) (more, behind bool) {
 		v.journalStart = max(v.journalStart, min(number+1, t.Settled()))
 	}
 	merged := v.rebalance()
-	if !v.needsSurvey() {
-		t.Set(rowName(surveyRow, 0), nil) // The field may have become too small during a survey.
-	} else if !behind || v.surveyOverdue() {
-		v.advanceSurvey()
-	}
+	t.Set(rowName(surveyRow, 0), nil)
 	t.Set(rowName(stateRow, 0), v.encode())
-	return applied < len(ids) || merged || len(v.due) > 0 || v.needsSurvey(), behind
+	return applied < len(ids) || merged || len(v.due) > 0, behind
 }
 
 // apply makes the partitions agree with the current state of some vectors. Neither the order nor the kind of their changes matters.

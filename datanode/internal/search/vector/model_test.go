@@ -122,7 +122,7 @@ func (m *model) check(t table.Table, query []byte, k int, filter Filter) {
 	all, info := m.exact(t, query, filter), m.Info(t)
 	compare := func(got, want []Hit) {
 		m.TB.Helper()
-		if info.Probes < info.Partitions {
+		if m.options.Algorithm == schema.HNSW && info.Vectors >= m.probeAllBelow && info.Partitions > probesMin {
 			want = slices.DeleteFunc(slices.Clone(all), func(h Hit) bool { return !slices.Contains(got, h) })
 		}
 		if !slices.Equal(got, want) {
@@ -159,7 +159,7 @@ func (m *model) randomDocs(oneIn int) (docs []uint64) {
 }
 
 func (m *model) randomQuery(t table.Table) {
-	filter := Filter{m.random.IntN(2) == 0, m.randomDocs(1 << m.random.IntN(10)), m.randomDocs(2 << m.random.IntN(12))}
+	filter := Filter{m.random.IntN(2) == 0, m.randomDocs(1 << m.random.IntN(10)), m.randomDocs(2 << m.random.IntN(12)), modelDocs}
 	m.check(t, m.randomBlob(), m.random.IntN(1<<m.random.IntN(10)), filter)
 }
 
@@ -206,7 +206,7 @@ func TestModel(t *testing.T) {
 		i := slices.Index(elements, element)
 		t.Run(fmt.Sprint(element, "/", metrics[i%3], "/", algorithms[i%2]), func(t *testing.T) {
 			m := newModel(t, algorithms[i%2], element, 1+3*i, metrics[i%3])
-			m.random, m.partitionMax, m.surveyMin = rand.New(rand.NewPCG(seedtest.Seed(t), uint64(i))), 24, 300
+			m.random, m.partitionMax, m.probeAllBelow = rand.New(rand.NewPCG(seedtest.Seed(t), uint64(i))), 24, 300
 			for phase := range phases {
 				for n := range 500 {
 					if m.randomOperation(phase%2 == 1); n%100 == 0 {

@@ -96,7 +96,7 @@ func TestAwkwardVectors(t *testing.T) {
 		for _, metric := range []schema.Metric{schema.L2, schema.Cosine, schema.InnerProduct} {
 			for _, element := range []schema.Element{schema.Float32, schema.Float64} {
 				t.Run(fmt.Sprint(name, "/", metric, "/", element), func(t *testing.T) {
-					m := newModel(t, schema.Flat, element, 5, metric)
+					m := newModel(t, schema.HNSW, element, 5, metric)
 					m.partitionMax = 24
 					m.fill(200, func() []byte { return blob(m) })
 					for range 10 {
@@ -121,7 +121,7 @@ func TestProbesFollowTheData(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	const vectors, queries = 3000, 60
 	m := newModel(t, schema.HNSW, schema.Float32, 48, schema.L2)
-	m.partitionMax, m.surveyMin = 32, 1000
+	m.partitionMax, m.probeAllBelow = 32, 1000
 	var tenth []uint64
 	for doc := range uint64(vectors / 10) {
 		tenth = append(tenth, 10*doc)
@@ -155,7 +155,7 @@ func TestProbesFollowTheData(t *testing.T) {
 }
 
 func TestBacklog(t *testing.T) {
-	m := newModel(t, schema.Flat, schema.Float32, 4, schema.L2)
+	m := newModel(t, schema.HNSW, schema.Float32, 4, schema.L2)
 	m.Write(func(rows table.Table) {
 		for doc := range uint64(backlogMax) {
 			m.set(rows, doc, m.randomBlob())
@@ -176,22 +176,6 @@ func TestBacklog(t *testing.T) {
 			t.Errorf("queries scan the journal's tombstones from %d", start)
 		}
 	})
-}
-
-func TestSurveyWhileBehind(t *testing.T) {
-	m := newModel(t, schema.HNSW, schema.Float32, 4, schema.L2)
-	m.partitionMax, m.surveyMin = 32, 500
-	m.Write(func(rows table.Table) {
-		for doc := range uint64(3 * backlogMax) {
-			m.set(rows, doc, m.normal(0, 1))
-		}
-	})
-	for behind := true; behind; {
-		_, behind = m.step()
-	}
-	if info := m.info(); info.Probes == info.Partitions {
-		t.Errorf("no survey has finished: %+v", info)
-	}
 }
 
 // Pebble answers an ascending seek by stepping over the next rows, unless the store prevents it.
@@ -218,7 +202,7 @@ func TestOneDiskReadForEachVector(t *testing.T) {
 }
 
 func TestQueriesAbort(t *testing.T) {
-	m := newModel(t, schema.Flat, schema.Float32, 4, schema.L2)
+	m := newModel(t, schema.HNSW, schema.Float32, 4, schema.L2)
 	m.fill(500, m.randomBlob)
 	for want, query := range map[search.Error][]byte{
 		"Error parsing vector similarity query: query vector blob size (1) does not match index's expected size (16).": {0},

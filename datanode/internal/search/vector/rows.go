@@ -18,8 +18,9 @@ const (
 	directoryRow rowKind = 'd' // By page: the centroids of consecutive partitions.
 	journalRow   rowKind = 'j' // By table.NewNumber: the id of a vector that was added or removed.
 	locationRow  rowKind = 'l' // By id: the partition that has the vector's entry.
-	surveyRow    rowKind = 's' // Number 0: the survey in progress.
+	surveyRow    rowKind = 's' // Number 0: Atoll 0.3's measurement in progress, which is deleted.
 	tailRow      rowKind = 't' // By partition: its tail.
+	tunerList    rowKind = 'u' // It has no rows. The node caches the field's tuners under its name.
 	vectorRow    rowKind = 'v' // By id: the client's bytes, and a zero byte if the document has a further vector.
 )
 
@@ -58,13 +59,15 @@ type state struct {
 	journalStart uint64 // The journal has only tombstones before this number.
 	partitions   int    // Partitions are numbered from 0, without gaps.
 	vectors      int    // The sum of the partitions' sizes.
-	changes      int    // The journal rows that were applied since the start of the last finished survey.
-	measured     measurement
-	due          []int // The partitions that may need a split, a merge or a compaction.
+	due          []int  // The partitions that may need a split, a merge or a compaction.
+
+	// Only Atoll 0.3 uses these, which may run in the same group: the changes since its last measurement of recall, and its result.
+	changes  int
+	measured [3]int
 }
 
 func (s *state) counts() []*int {
-	return []*int{&s.partitions, &s.vectors, &s.changes, &s.measured.probes, &s.measured.partitions, &s.measured.recallPermille}
+	return []*int{&s.partitions, &s.vectors, &s.changes, &s.measured[0], &s.measured[1], &s.measured[2]}
 }
 
 func (s *state) encode() []byte {
@@ -125,7 +128,7 @@ type view struct {
 	scratch    []float32 // Any method may overwrite it.
 	target     target
 	quantized  rabitq.Query
-	candidates heap // A scan's documents to rerank, by a lower bound for their distance. The scans of a survey share the memory.
+	candidates heap // A scan's documents to rerank, by a lower bound for their distance.
 }
 
 func (f Field) open(t table.Table) *view {

@@ -21,7 +21,7 @@ const recordedRows = "testdata/rows.txt"
 // recordedModel returns a field that has rows of every kind, as amd64 wrote them in format version 4.
 func recordedModel(tb testing.TB) (m *model, names, values [][]byte) {
 	m = newModel(tb, schema.HNSW, schema.Int8, 3, schema.L2)
-	m.partitionMax, m.surveyMin = 24, 20
+	m.partitionMax, m.probeAllBelow = 24, 20
 	write := func(doc uint64, vectors int) {
 		var blobs [][]byte
 		for i := range byte(vectors) {

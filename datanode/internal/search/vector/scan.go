@@ -29,17 +29,20 @@ type scan struct {
 	margin float64
 	filter matcher
 
-	added     []byte              // A copy of the entries in the current partition's tail.
-	best      heap                // The hits, reversed. It is built when it has k of them.
-	seen      map[uint64]struct{} // The documents that were read.
-	readsLeft int                 // Only a survey limits the vectors that it reranks.
+	added []byte             // A copy of the entries in the current partition's tail.
+	best  heap               // The hits, reversed. It is built when it has k of them.
+	seen  map[uint64]float64 // The documents that were read, and the depths at which they were found.
+
+	// depth is the number of partitions that were probed. Each counts with the share of its codes that the filter allows.
+	depth float64
 }
 
-func (v *view) newScan(k int, margin float64, filter Filter) *scan {
+func (v *view) newScan(r request) *scan {
+	s := &scan{view: v, k: r.k, radius: r.radius, margin: r.margin, filter: r.filter.matcher(v.t.Meter), seen: map[uint64]float64{}}
 	if v.options.Dimensions <= fewDimensions {
-		margin = wideMargin
+		s.margin = max(s.margin, wideMargin)
 	}
-	return &scan{view: v, k: k, radius: math.Inf(1), margin: margin, filter: filter.matcher(v.t.Meter), seen: map[uint64]struct{}{}, readsLeft: math.MaxInt}
+	return s
 }
 
 // bound has the coefficients of a lower bound for the distances in one partition. With a code's norm n and its estimated inner product
@@ -78,20 +81,21 @@ func (s *scan) boundFor(c centroid) bound {
 	return b
 }
 
-// probe adds the candidates of a partition, and returns the share of its codes that the filter allows.
-func (s *scan) probe(partition int) float64 {
+// probe adds the candidates of a partition.
+func (s *scan) probe(partition int) {
 	t := s.tail(partition)
 	s.added = append(s.added[:0], t.added...)
 	c, entries := s.codes(t)
 	b := s.boundFor(c)
-	if s.partitions == 1 { // The smallest fields are exact.
-		b.constant = math.Inf(-1)
-	}
+	first := len(s.candidates)
 	allowed := s.estimate(entries, b) + s.estimate(s.added, b)
+	s.depth += float64(allowed*s.entryBytes()) / float64(max(len(entries)+len(s.added), 1))
+	for i := first; i < len(s.candidates); i++ {
+		s.candidates[i].depth = s.depth
+	}
 	if len(s.candidates) >= max(candidatesMax, s.k) {
 		s.rerank()
 	}
-	return float64(allowed*s.entryBytes()) / float64(max(len(entries)+len(s.added), 1))
 }
 
 func (s *scan) estimate(entries []byte, b bound) (allowed int) {
@@ -105,7 +109,7 @@ func (s *scan) estimate(entries []byte, b bound) (allowed int) {
 		allowed++
 		code := rabitq.Code(entries[idBytes:size])
 		if lower := b.at(code.Norm(), s.quantized.Dot(code)); lower <= s.radius {
-			s.candidates = append(s.candidates, item{lower, doc})
+			s.candidates = append(s.candidates, item{key: lower, number: doc})
 		}
 	}
 	s.t.Meter.Spend(allowed / 16)
@@ -114,27 +118,32 @@ func (s *scan) estimate(entries []byte, b bound) (allowed int) {
 
 // rerank reads the candidates in the order of their bounds, until the others can't be within the radius.
 func (s *scan) rerank() {
-	for s.candidates.build(); len(s.candidates) > 0 && s.candidates[0].key <= s.radius && s.readsLeft > 0; {
-		s.read(s.candidates.pop().number)
+	for s.candidates.build(); len(s.candidates) > 0 && s.candidates[0].key <= s.radius; {
+		next := s.candidates.pop()
+		s.read(next.number, next.depth)
 	}
 	s.candidates = s.candidates[:0]
 }
 
-// read considers a document with its exact distance, if it still has a vector.
-func (s *scan) read(doc uint64) {
+// read is like measure, for a document that may be proposed several times.
+func (s *scan) read(doc uint64, depth float64) {
 	if _, ok := s.seen[doc]; ok {
 		return
 	}
 	s.t.Meter.ChargeWorking(seenBytes)
-	distance, vectors := s.documentDistance(doc, s.readsLeft)
-	if s.readsLeft -= max(vectors, 1); vectors > 0 {
+	s.seen[doc] = depth
+	s.measure(doc)
+}
+
+// measure considers a document with its exact distance, if it has a vector.
+func (s *scan) measure(doc uint64) {
+	if distance, vectors := s.documentDistance(doc); vectors > 0 {
 		s.consider(Hit{doc, distance})
 	}
 }
 
 func (s *scan) consider(h Hit) {
-	s.seen[h.Doc] = struct{}{}
-	switch it := (item{h.Distance, h.Doc}).reversed(); {
+	switch it := (item{key: h.Distance, number: h.Doc}).reversed(); {
 	case h.Distance > s.radius:
 	case len(s.best) < s.k:
 		if s.best = append(search.Grow(s.t.Meter, s.best, 1), it); len(s.best) == s.k {

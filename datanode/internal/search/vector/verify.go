@@ -89,7 +89,7 @@ func (v *view) verifyVectors(pending map[vectorID]bool, each func(doc uint64, bl
 		if blobs = append(blobs, slices.Clone(blob)); id != newID(doc, len(blobs)-1) {
 			break
 		}
-		if _, ok := v.location(id); !ok && !pending[id] {
+		if _, ok := v.location(id); v.hasCodes && !ok && !pending[id] {
 			return fmt.Errorf("a vector of document %d has neither a code nor a row in the journal", doc)
 		}
 		if !more {

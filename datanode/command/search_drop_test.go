@@ -1,0 +1,78 @@
+package command_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/internal/search/index"
+	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// manyDocs is more than one transaction of withManyDocs can delete.
+const manyDocs = 5000
+
+func withManyDocs(t *testing.T) (*commandtest.Bench, *command.Session) {
+	o := storetest.Options(t, vfs.NewMem(), "data")
+	o.Indexer = index.Indexer{}
+	o.RunsBytes = 1 << 20
+	b := commandtest.NewOverWithBudget(t, storetest.OpenWith(t, o), o.RunsBytes)
+	s := b.Session(t, commandtest.AWriteSecret)
+	expect(t, b, s, createDocIndex, "+OK")
+	for _, line := range numbered(manyDocs, "HSET doc:# tags a") {
+		expect(t, b, s, line, ":1")
+	}
+	return b, s
+}
+
+func TestDropIndexInSteps(t *testing.T) {
+	b, s := withManyDocs(t)
+	expect(t, b, s, "MULTI", "+OK", "FT.DROPINDEX docs DD", "+QUEUED", "EXEC", "-", countAll, totalOf(manyDocs))
+	monitor, _ := monitorOf(t, b)
+	bound(t, b, &atollpb.Limits{CommandsPerSecond: hard(6)})
+	got := b.Pipeline(t, s, words("INCR n", "FT.DROPINDEX docs DD", "INCR n", "DBSIZE", "FT._LIST")...)
+	if got != ":1\r\n+OK\r\n:2\r\n:1\r\n*0\r\n" {
+		t.Errorf("got %q", got)
+	}
+	if got := pushed(monitor); strings.Count(got, "FT.DROPINDEX") != 1 {
+		t.Errorf("MONITOR shows %q", got)
+	}
+}
+
+func TestInterruptedDropIndex(t *testing.T) {
+	for name, interrupt := range map[string]func(b *commandtest.Bench, on bool){
+		"read-only": func(b *commandtest.Bench, on bool) { settle(t, b, func(a *atollpb.Namespace) { a.ReadOnly = on }) },
+		"loading":   func(b *commandtest.Bench, on bool) { b.Node.SetLoading(on) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			b, s := withManyDocs(t)
+			elapsed, interrupted := b.Env.Elapsed, false
+			b.Env.Elapsed = func() time.Duration {
+				if !interrupted && b.Node.Data.Usage(commandtest.AID).Keys < manyDocs {
+					interrupted = true
+					interrupt(b, true)
+				}
+				return elapsed()
+			}
+			expect(t, b, s, "FT.DROPINDEX docs DD", "-MAYBE some of the documents were deleted")
+			interrupt(b, false)
+			left := int(b.Node.Data.Usage(commandtest.AID).Keys)
+			expect(t, b, s, countAll, totalOf(left), "FT.DROPINDEX docs DD", "+OK", "DBSIZE", ":0")
+		})
+	}
+}
+
+func TestDropIndexStopsAtAFailedCommit(t *testing.T) {
+	b, s := withManyDocs(t)
+	settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
+	b.Node.Data.SetCommitWaiter(stalledReplicas{b.Node.Data.Applied().Index})
+	expect(t, b, s, "FT.DROPINDEX docs DD", "-MAYBE ")
+	if left := b.Node.Data.Usage(commandtest.AID).Keys; left < manyDocs/2 {
+		t.Errorf("only %d keys are left", left)
+	}
+}

@@ -1,0 +1,45 @@
+package exchange
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/atolldb/atoll/datanode/internal/search/schema"
+)
+
+// AdaptFromKvrocks gives an index the defaults that queries have in Kvrocks, and lists in x.Differences what it can't keep.
+func (x *Index) AdaptFromKvrocks() {
+	x.Dialect = 2
+	x.NoDefaultLimit = true
+	x.Differences = []string{
+		"one that FLUSHDB and FLUSHALL drop",
+		"one whose replies count all matches despite LIMIT, and have whole documents without RETURN",
+	}
+	if x.hasMetric(schema.L2) {
+		x.Differences = append(x.Differences, "one with squared L2 distances: square the radius of VECTOR_RANGE")
+	}
+	if x.hasMetric(schema.InnerProduct) {
+		x.Differences = append(x.Differences, "one whose IP distance is 1 minus the product: choose the radius of VECTOR_RANGE again")
+	}
+}
+
+func (x *Index) hasMetric(metric schema.Metric) bool {
+	return slices.ContainsFunc(x.Fields, func(f schema.Field) bool { return f.Vector.Metric == metric })
+}
+
+// KvrocksProbes returns a command for each field of an index of Kvrocks. Its reply is a plan with a "full-scan" if the field has
+// NOINDEX, which FT.INFO doesn't show.
+func KvrocksProbes(x *Index) (commands [][]string) {
+	for _, f := range x.Fields {
+		query := []string{"@" + f.Name + ":[1 2]"}
+		switch f.Type {
+		case schema.Tag:
+			query = []string{"@" + f.Name + ":{x}"}
+		case schema.Vector:
+			const element = "AAAAAAAA" // Any FLOAT64, the only type that Kvrocks has.
+			query = []string{"@" + f.Name + ":[VECTOR_RANGE 1 $v]", "PARAMS", "2", "v", strings.Repeat(element, f.Vector.Dimensions)}
+		}
+		commands = append(commands, append([]string{"FT.EXPLAIN", x.Name}, query...))
+	}
+	return commands
+}
