@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
+	"github.com/atolldb/atoll/datanode/internal/search/analysis"
 	"github.com/atolldb/atoll/datanode/internal/search/exchange"
 )
 
@@ -19,6 +21,17 @@ func (s *Indexes) Names() (names []string) {
 		names = append(names, x.Name)
 	}
 	return names
+}
+
+// Differences yields the name of an index with each way in which it behaves differently after the import.
+func (s *Indexes) Differences(yield func(name, difference string) bool) {
+	for _, x := range s.list {
+		for _, difference := range x.Differences {
+			if !yield(x.Name, difference) {
+				return
+			}
+		}
+	}
 }
 
 func (s *Indexes) aliases() (all []string) {
@@ -59,6 +72,9 @@ func (s *Indexes) add(x *exchange.Index) (losses []string, isNew bool) {
 func lossesOf(x *exchange.Index) []string {
 	if x.Err != nil {
 		return []string{"search index: " + x.Err.Error()}
+	}
+	if !analysis.HasStemmer(x.Language) && !analysis.IsChinese(x.Language) {
+		return append(slices.Clip(x.Lost), "stemming of a search index in "+x.Language)
 	}
 	return x.Lost
 }
@@ -114,13 +130,19 @@ func readIndex(ctx context.Context, c *Conn, name string) (*exchange.Index, erro
 	switch {
 	case err != nil && !Refused(err):
 		return nil, err
-	case isAtoll(server), x.Err != nil: // Atoll hides no option, and has no synonyms.
+	case x.Err != nil:
 		return x, nil
+	case isAtoll(server): // Atoll hides no option, and has no synonyms.
+		return x, inheritDialect(ctx, c, x)
 	case server["kvrocks_version"] != "":
+		x.AdaptFromKvrocks()
 		if err := findUnindexedFields(ctx, c, x); err != nil {
 			return nil, err
 		}
 	default:
+		if err := inheritDialect(ctx, c, x); err != nil {
+			return nil, err
+		}
 		x.Lost = append(x.Lost, "any TEMPORARY or PHONETIC of a search index, since the source's FT.INFO hides them")
 	}
 	synonyms, err := list("synonyms", "FT.SYNDUMP", "FT.SYNUPDATE")
@@ -128,6 +150,22 @@ func readIndex(ctx context.Context, c *Conn, name string) (*exchange.Index, erro
 		x.Lost = append(x.Lost, exchange.LostSynonyms)
 	}
 	return x, err
+}
+
+// inheritDialect gives an index the default dialect of its server.
+func inheritDialect(ctx context.Context, c *Conn, x *exchange.Index) error {
+	reply, err := c.Do(ctx, "FT.CONFIG", "GET", "DEFAULT_DIALECT")
+	if Refused(err) {
+		x.Differences = append(x.Differences, "one with the namespace's default dialect, since the source refuses FT.CONFIG GET")
+		return nil
+	}
+	for _, setting := range listOf(reply) {
+		if pair := listOf(setting); len(pair) == 2 {
+			dialect, _ := strconv.Atoi(fmt.Sprintf("%s", pair[1]))
+			x.InheritDialect(dialect)
+		}
+	}
+	return err
 }
 
 // findUnindexedFields adds to x.Lost if a field of a Kvrocks has NOINDEX, or may have it. The option is not imported, because Kvrocks
@@ -169,7 +207,7 @@ func (t *Target) SetIndexes(ctx context.Context, db int, want *Indexes) error {
 	}
 	var commands []Command
 	for _, old := range present.list {
-		if x := want.find(old.Name); x != nil && x.Equivalent(old) {
+		if x := want.find(old.Name); x != nil && old.Satisfies(x) {
 			for _, alias := range without(old.Aliases, x.Aliases) {
 				commands = append(commands, newCommand(0, "FT.ALIASDEL", alias))
 			}
@@ -178,7 +216,7 @@ func (t *Target) SetIndexes(ctx context.Context, db int, want *Indexes) error {
 		}
 	}
 	for _, x := range want.list {
-		if old := present.find(x.Name); old != nil && x.Equivalent(old) {
+		if old := present.find(x.Name); old != nil && old.Satisfies(x) {
 			commands = append(commands, aliasCommands(db, x.Name, without(x.Aliases, old.Aliases))...)
 		} else if x.Err == nil {
 			commands = append(commands, createCommands(db, x)...)

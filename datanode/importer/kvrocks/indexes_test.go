@@ -2,10 +2,13 @@ package kvrocks_test
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
+	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/datanode/importer/kvrocks"
 )
 
 // Indexes can be queried during the import, and the run that finishes it brings their changes.
@@ -19,7 +22,7 @@ func TestIndexes(t *testing.T) {
 		"FT.CREATE dropped PREFIX 1 x: SCHEMA n NUMERIC", "HSET h:1 t A;b v AAAAAAAA", "HSET h:2 t a v BBBBBBBB", `JSON.SET j:1 $ {"t":"x,y","n":3}`)
 	finds := func(namespace, want, index, query string) {
 		t.Helper()
-		got := w.node.Do(t, w.node.Session(t, secrets[namespace]), "FT.SEARCH", index, query, "NOCONTENT", "PARAMS", "2", "v", "BBBBBBBB", "DIALECT", "2")
+		got := w.node.Do(t, w.node.Session(t, secrets[namespace]), "FT.SEARCH", index, query, "NOCONTENT", "PARAMS", "2", "v", "BBBBBBBB")
 		if want == "" && !strings.HasPrefix(got, "-") || want != "" && got != "*2\r\n:1\r\n$3\r\n"+want+"\r\n" {
 			t.Errorf("%s in %s: got %q, want %q", query, index, got, want)
 		}
@@ -35,4 +38,37 @@ func TestIndexes(t *testing.T) {
 	finds("a", "j:1", "json", "@t:{Y} @n:[3 3]")
 	finds("a", "", "dropped", "*")
 	finds("b", "", "hashes", "*")
+}
+
+func TestQueriesKeepTheirMeaning(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, kvrockstest.Options{})
+	if !w.source.HasCommand(t, "FT.CREATE") {
+		return
+	}
+	w.source.DoLines("ta", "FT.CREATE i PREFIX 1 h: SCHEMA tag TAG n NUMERIC v VECTOR HNSW 6 TYPE FLOAT64 DIM 1 DISTANCE_METRIC L2")
+	for n := range 30 {
+		w.source.DoLines("ta", fmt.Sprintf("HSET h:%d n %[1]d tag %s", n, []string{"red", "green", "blue"}[n%3]))
+	}
+	target := w.target("a")
+	w.adjust = func(s *kvrocks.Source) {
+		s.Target = func(n kvrocks.Namespace) *importer.Target {
+			if n.Name == "a" {
+				return target
+			}
+			return w.target(n.Name)
+		}
+	}
+	w.runToEnd()
+	for query, keys := range map[string]int{"-@tag:{red} @n:[0 4]": 3, "*": 30, "@tag:{red} | @tag:{green} @n:[0 4]": 12} {
+		if got := w.node.Do(t, w.node.Session(t, secrets["a"]), "FT.SEARCH", "i", query); strings.Count(got, "h:") != keys {
+			t.Errorf("%s: got %q, want %d keys", query, got, keys)
+		}
+	}
+	report := importer.ReportOf([]*importer.Target{target})
+	for _, want := range []string{"FLUSHDB", "square the radius"} {
+		if !strings.Contains(fmt.Sprint(report), want) || report.Count(importer.LeftOut) > 0 {
+			t.Errorf("the report is %v, want %q as a conversion", report, want)
+		}
+	}
 }

@@ -20,7 +20,7 @@ type Extras struct {
 	notes     []Left            // everything else that is left out or converted
 
 	indexes    importer.Indexes
-	indexNotes []Left // The indexes, and parts of them, that are left out.
+	indexNotes []Left // The indexes, and parts of them, that are left out or converted.
 }
 
 // ReadExtras asks for the function libraries and search indexes that a connection sees.
@@ -38,12 +38,17 @@ func (e *Extras) addFrom(ctx context.Context, c *importer.Conn) error {
 	for _, name := range slices.Sorted(maps.Keys(libraries)) {
 		e.addLibrary(name, libraries[name])
 	}
-	err = e.indexes.AddFrom(ctx, c, func(kind, name string) {
-		if l := (Left{Key: name, Type: kind}); !slices.Contains(e.indexNotes, l) {
-			e.indexNotes = append(e.indexNotes, l)
-		}
-	})
+	err = e.indexes.AddFrom(ctx, c, func(kind, name string) { e.addIndexNote(Left{Key: name, Type: kind}) })
+	for name, difference := range e.indexes.Differences {
+		e.addIndexNote(Left{Key: name, Type: "search index", As: difference})
+	}
 	return e.recordListingRefused("search indexes", "FT._LIST", err)
+}
+
+func (e *Extras) addIndexNote(l Left) {
+	if !slices.Contains(e.indexNotes, l) {
+		e.indexNotes = append(e.indexNotes, l)
+	}
 }
 
 // addLibrary adds a library, unless an earlier one has its name or one of its functions' names.

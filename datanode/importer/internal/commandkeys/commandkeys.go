@@ -56,7 +56,7 @@ func (t Table) Find(name string, args [][]byte) (keys []int, width int) {
 func (t Table) MayWrite(name string) bool {
 	switch name {
 	case "EVAL", "EVALSHA", "FCALL", "UNFLUSH", "FUNCTION|LOAD", "FUNCTION|DELETE", "FUNCTION|FLUSH", "FUNCTION|RESTORE",
-		"FT.CREATE", "FT.ALTER", "FT.DROP", "FT.DROPINDEX", "FT.ALIASADD", "FT.ALIASUPDATE", "FT.ALIASDEL":
+		"FT.CREATE", "FT.ALTER", "FT.DROP", "FT.DROPINDEX", "FT.ALIASADD", "FT.ALIASUPDATE", "FT.ALIASDEL", "FT.ADD", "FT.DEL":
 		return true
 	}
 	name, subcommand, _ := strings.Cut(name, "|")
