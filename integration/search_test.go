@@ -81,6 +81,43 @@ func TestPendingIndexUpdatesThroughFaults(t *testing.T) {
 	killAndVerifyStores(h.groups...)
 }
 
+// TestLargeDropThroughFaults sends FT.DROPINDEX DD through a replica, and interrupts its steps. The tenant's settings stay too.
+func TestLargeDropThroughFaults(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	cluster.TolerateStalls(t)
+	const batches, batchKeys = 25, 1000
+	const fill = "for i = 1, ARGV[2] do redis.call('HSET', 'doc:' .. ARGV[1] .. ':' .. i .. string.rep('x', 4000), 'n', i) end return 1"
+	h := &searchHistory{recoveryCluster: startRecoveryCluster(t, 2, 2), work: searchtest.Workload{TB: t}}
+	h.connect(h.owner("acme").Primary())
+	h.work.Must("FT.CONFIG", "SET", "DEFAULT_DIALECT", "3")
+	for _, fault := range []func(){func() {}, h.killPrimary, h.move} {
+		h.work.Must("FT.CREATE", "i", "PREFIX", "1", "doc:", "SCHEMA", "n", "NUMERIC")
+		for batch := range batches {
+			h.work.Must("EVAL", fill, "0", fmt.Sprint(batch), fmt.Sprint(batchKeys))
+		}
+		h.work.Must("WAIT", "1", "0")
+		group := h.owner("acme")
+		client := openSession(t, group.Nodes[1-slices.Index(group.Nodes, group.Primary())], h.tokens["acme"])
+		cluster.Must(t, client.Send("FT.DROPINDEX", "i", "DD"))
+		cluster.WaitFor(t, func() bool { return h.work.Must("DBSIZE")[0] != fmt.Sprint(batches*batchKeys) })
+		t.Log("keys before the fault:", h.work.Must("DBSIZE"))
+		fault()
+		reply, err := client.Reply()
+		t.Log(reply, err)
+		h.client("acme")
+		h.connect(h.owner("acme").Primary())
+		if err != nil || strings.HasPrefix(reply[0], "-MAYBE ") {
+			h.work.Do("FT.DROPINDEX", "i", "DD")
+		}
+		got := slices.Concat(h.work.Must("KEYS", "doc:*"), h.work.Do("FT.INFO", "i"), h.work.Must("FT.CONFIG", "GET", "DEFAULT_DIALECT"))
+		if want := []string{"-Unknown index name", "DEFAULT_DIALECT", "3"}; !slices.Equal(got, want) {
+			t.Fatalf("after the reply %q: got %.40q, want %q", reply, got[:min(len(got), 5)], want)
+		}
+	}
+	killAndVerifyStores(h.groups...)
+}
+
 type searchHistory struct {
 	*recoveryCluster
 	work searchtest.Workload

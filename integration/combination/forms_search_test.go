@@ -4,7 +4,8 @@ package combination
 const sharedIndex = "documents"
 
 func createIndex(name, prefix string) []string {
-	return []string{"FT.CREATE", name, "PREFIX", "1", prefix, "SCHEMA", "id", "TAG", "INDEXMISSING"}
+	return []string{"FT.CREATE", name, "PREFIX", "1", prefix, "SCHEMA", "id", "TAG", "INDEXMISSING",
+		"v", "VECTOR", "FLAT", "6", "TYPE", "UINT8", "DIM", "1", "DISTANCE_METRIC", "L2"}
 }
 
 // query finds the hash that the namespace has from the start.
@@ -41,4 +42,17 @@ func newIndex(q *request) {
 		return
 	}
 	q.wrote(q.expect(exec, "1", "OK", "1", q.key("doc")), q.key("doc"), name)
+}
+
+// addedDocument writes a document with FT.ADD, and finds it with FT.HYBRID, in one transaction.
+func addedDocument(q *request) {
+	key, condition := q.key("doc"), "@id:{"+q.id+"}"
+	exec := q.transact(nil, []string{"FT.ADD", sharedIndex, key, "1", "FIELDS", "id", q.id, "v", "1"},
+		[]string{"FT.HYBRID", sharedIndex, "SEARCH", condition, "VSIM", "@v", "1", "FILTER", condition, "LOAD", "1", "@__key"})
+	if exec[0] == refusedInQueue {
+		q.wrote(exec[0], key)
+		return
+	}
+	want := []string{"OK", "total_results", "1", "results", "__key", key}
+	q.wrote(q.expect(exec[:min(len(exec), len(want))], want...), key)
 }

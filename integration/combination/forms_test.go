@@ -34,6 +34,7 @@ func forms() []form {
 		{name: "query", indexed: true, send: query},
 		{name: "indexed write", writes: true, needsConnection: true, indexed: true, send: indexedWrite},
 		{name: "new index", writes: true, needsConnection: true, indexed: true, send: newIndex},
+		{name: "added document", writes: true, needsConnection: true, indexed: true, send: addedDocument},
 		{name: "downsampling", writes: true, needsConnection: true, send: downsample},
 		{name: "label query", writes: true, needsConnection: true, send: labelQuery},
 		{name: "read MULTI", needsConnection: true, send: readTransaction},

@@ -16,6 +16,7 @@ func httpIndexes(k *httpKeys) {
 	k.redis("HSET", "<i>1", "<i>", "<i>red", "n", 1, "v", "\x00\x00\x80\x3f\x00\x00\x00\x3f")
 	k.redis("HSET", "<i>2", "<i>", "blue", "n", 2, "v", "AAAAAAAA")
 	k.redis("HSET", "<i>3", "n", "<i>")
+	k.redis("FT.ALIASADD", "alias", name)
 	list := k.get("/indexes").Want(http.StatusOK, "Ready")
 	form := k.web.Get(httpLink(list, `<i>" \xff`)).Want(http.StatusOK, "2 documents", "1, such as", "FLOAT32")
 	pages := []*webtest.Page{
@@ -23,6 +24,7 @@ func httpIndexes(k *httpKeys) {
 		form.Submit("query", "*=>[KNN 1 @v $vector]", "vector", "<i>").Want(http.StatusUnprocessableEntity, "list of numbers"),
 		form.Submit("query", "red").Want(http.StatusOK, "1 result", "[1, 0.5] (2 × FLOAT32)"),
 		k.get("/indexes/query", "index", "<i>").Want(http.StatusUnprocessableEntity, "Unknown index name"),
+		k.get("/prompt").Submit("command", "FT.SEARCH alias red RETURN 1 title HIGHLIGHT TAGS <i> </i>").Want(http.StatusOK, "<i><i>red</i>"),
 	}
 	for i, page := range pages {
 		for e := range page.Elements() {

@@ -95,6 +95,10 @@ func amplifySyntax() map[string]string {
 		"ft.dropindex":            "index-name DD",
 		"ft.search":               "index-name query SORTBY T WITHSORTKEYS WITHSCORES LIMIT 0 1000000 INKEYS numkeys key [key ...]",
 		"ft.aggregate":            "index-name query LOAD * [APPLY @T AS U ...] WITHCURSOR",
+		"ft.add":                  "index-name key 1 REPLACE PARTIAL FIELDS field value [field value ...]",
+		"ft.get":                  "index-name key",
+		"ft.mget":                 "index-name key [key ...]",
+		"ft.hybrid":               "index-name SEARCH query VSIM @V 1 LOAD * [APPLY @T AS U ...]",
 		"ft.tagvals":              "index-name T",
 		"ft.explain":              "index-name word",
 		"ft.explaincli":           "index-name word",
@@ -221,7 +225,8 @@ func amplifyFixture(t *testing.T, command, group string) ([][]string, bool) {
 		for i := 0; words.Len() < amplifyElement; i++ {
 			fmt.Fprintf(&words, "w%0500d,", i)
 		}
-		return [][]string{{"FT.CREATE", "i", "SCHEMA", largeArg, "TEXT", largeArg, "AS", "T", "TAG"}, {"HSET", "k", largeArg, words.String(), b, "1"}}, true
+		return [][]string{{"FT.CREATE", "i", "SCHEMA", largeArg, "TEXT", largeArg, "AS", "T", "TAG",
+			"V", "VECTOR", "FLAT", "6", "TYPE", "UINT8", "DIM", "1", "DISTANCE_METRIC", "L2"}, {"HSET", "k", largeArg, words.String(), b, "1"}}, true
 	case "timeseries":
 		add := []string{"TS.MADD"}
 		for i := range 5000 {

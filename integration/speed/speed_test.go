@@ -59,6 +59,8 @@ func TestSpeed(t *testing.T) {
 	t.Run("collections", testSpeedCollections)
 	t.Run("bloom", testSpeedBloom)
 	t.Run("queries", testSpeedQueries)
+	t.Run("live data", testSpeedLiveData)
+	t.Run("large index", testSpeedLargeIndex)
 	t.Run("timeseries", testSpeedTimeSeries)
 	t.Run("edits", testSpeedEdits)
 	t.Run("large", testSpeedLarge)

@@ -27,6 +27,9 @@ func TestVectors(t *testing.T) {
 	for _, set := range []vectorSet{{"images", 784, "L2"}, {"clusters", 768, "COSINE"}, {"text", 768, "COSINE"}} {
 		t.Run(set.name, func(t *testing.T) { testVectorRecall(t, set) })
 	}
+	for _, set := range []vectorSet{{"duplicates", 128, "COSINE"}, {"chunks", 384, "COSINE"}} {
+		t.Run(set.name, func(t *testing.T) { testUnlikeQueries(t, set) })
+	}
 	t.Run("writes", testVectorWrites)
 	t.Run("million", testVectorMillion)
 	t.Run("tenants", testVectorTenants)
@@ -43,15 +46,26 @@ func testVectorRecall(t *testing.T, set vectorSet) {
 
 	b.create("flat", "FLAT")
 	b.awaitIndex("flat")
-	b.search("FLAT", "flat", "", 1, 0.99, "")
-	b.search("FLAT, filter of 10%", "flat", "", 10, 0.99, "")
-	b.search("FLAT, filter of 1%", "flat", "", 100, 0.99, "")
+	b.search("FLAT", "flat", "", 1, 0.999, "")
+	b.search("FLAT, filter of 10%", "flat", "", 10, 0.999, "")
+	b.search("FLAT, filter of 1%", "flat", "", 100, 0.999, "")
 	b.do(b.conns[0], "FT.DROPINDEX", "flat")
 
 	b.load("replace half", b.rows("-shifted"), 2)
 	b.search("shifted", "hnsw", "-shifted", 1, 0.93, "")
 	b.search("shifted, filter of 10%", "hnsw", "-shifted", 10, 0.93, "")
 	b.search("shifted, filter of 1%", "hnsw", "-shifted", 100, 0.93, "")
+}
+
+// testUnlikeQueries measures queries from another distribution than the stored vectors.
+func testUnlikeQueries(t *testing.T, set vectorSet) {
+	p := cluster.StartServer(t)
+	b := newVectorBench(t, set, p.RESPAddr, p.PID())
+	b.create("hnsw", "HNSW")
+	b.load("load", b.rows(""), 1)
+	b.search("HNSW", "hnsw", "", 1, 0.9, "")
+	b.search("HNSW, once tuned", "hnsw", "", 1, 0.9, "")
+	b.search("filter of 10%", "hnsw", "", 10, 0.9, "")
 }
 
 // testVectorWrites compares the first 30,000 writes, because RediSearch takes minutes for all of them.
@@ -110,7 +124,7 @@ func testVectorTenants(t *testing.T) {
 		b.awaitIndex("flat")
 		return tenants * vectors
 	})
-	b.measureQueries("FLAT", openRows(t, "tenants.i32", 10), 0.99, "500", func(c *cluster.RawClient, i int) []string {
+	b.measureQueries("FLAT", openRows(t, "tenants.i32", 10), 0.999, "", func(c *cluster.RawClient, i int) []string {
 		b.do(c, "AUTH", secret(i))
 		return b.nearest(c, "flat", "*", queries.row(i))
 	})
@@ -169,4 +183,5 @@ func (b *vectorBench) search(name, index, variant string, every int, recallMin f
 	}
 	answers := openRows(b.t, fmt.Sprintf("%s%s-every-%d.i32", b.name, variant, every), 10)
 	b.measureQueries(name, answers, recallMin, target, func(c *cluster.RawClient, i int) []string { return b.nearest(c, index, filter, queries.row(i)) })
+	b.awaitIndex(index) // It logs the recall that the server reports.
 }

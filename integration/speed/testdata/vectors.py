@@ -55,6 +55,18 @@ def text():
     return unit(random.permutation(a @ basis))
 
 
+def duplicates():
+    """Each vector has 15 near duplicates. The queries are new vectors, which have none."""
+    return unit(np.repeat(normal(1875, 128), 16, axis=0) + 0.1 * normal(30_000, 128)), unit(normal(QUERIES, 128))
+
+
+def chunks():
+    """20 chunks of each document. A query is loosely about three documents, and all queries share an offset."""
+    documents = normal(1500, 384)
+    topics = documents[random.integers(len(documents), size=(QUERIES, 3))].mean(1)
+    return unit(np.repeat(documents, 20, axis=0) + normal(30_000, 384)), unit(topics + 3 * normal(QUERIES, 384) + normal(1, 384))
+
+
 def nearest(base, queries):
     """The sets that are searched by COSINE have unit vectors, so L2 gives their order too."""
     squares = np.einsum("ij,ij->i", base, base) / 2
@@ -96,6 +108,10 @@ def main():
     save("million-queries", queries)
     save("million-every-1", nearest(base, queries))
     save("tenants", np.concatenate([nearest(base[1000 * i:][:1000], queries[i:i + 1]) for i in range(ANSWERS)]))
+    for name, (base, queries) in ("duplicates", duplicates()), ("chunks", chunks()):
+        base = random.permutation(base)
+        save(name, base)
+        save_queries(name, base, queries)
 
 
 main()
