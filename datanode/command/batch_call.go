@@ -76,7 +76,7 @@ func (e *Executor) callBatchCommands(sc *scratch, parts []batchPart) (err error)
 		if err != nil {
 			return part.splitIfSharedTransaction(sc, err)
 		}
-		part.session.batcher.heavy = sc.ctx.since-began > heavyCommandTime*time.Duration(part.done)
+		part.session.batcher.heavy = sc.ctx.since-began > heavyCommandTime*time.Duration(max(part.done, 1))
 		replyBytes += part.session.Out.Len() - part.replyStart
 		if !more {
 			break

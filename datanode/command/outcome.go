@@ -7,6 +7,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/info"
 	"github.com/atolldb/atoll/datanode/command/internal/outage"
+	"github.com/atolldb/atoll/datanode/command/internal/searchcmd"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/retry"
 )
@@ -26,12 +27,13 @@ type outcome struct {
 type stopReason uint8
 
 const (
-	proceed     stopReason = iota // Nothing stands in the way of the next command.
-	replan                        // The command must be admitted and planned again.
-	overBudget                    // The request has used up its budget of work, and must run again without one.
-	nextStep                      // The command has done a part of its work, and goes on in the next batch (search.go).
-	sendReplies                   // The client must get its earlier replies first.
-	handOff                       // The session must continue on another node.
+	proceed      stopReason = iota // Nothing stands in the way of the next command.
+	replan                         // The command must be admitted and planned again.
+	overBudget                     // The request has used up its budget of work, and must run again without one.
+	nextStep                       // The command has done a part of its work, and goes on in the next batch (search_steps.go).
+	abandonSteps                   // Such a command can't go on here, and must fail.
+	sendReplies                    // The client must get its earlier replies first.
+	handOff                        // The session must continue on another node.
 
 	waitPause       // CLIENT PAUSE is in effect (cmd_client_pause.go).
 	waitScript      // A long script holds a lock that the command needs (script_busy.go).
@@ -102,9 +104,9 @@ type requestState struct {
 	gaveUp    Error // The reply to the request, once it has waited for too long.
 
 	long         bool // The request runs without a budget of work.
-	steps        int  // The attempts that have ended with nextStep.
 	ratesCharged bool // An earlier attempt has been charged to the rate limits.
 
+	steps    searchcmd.Steps
 	counters *info.Counters // For INFO in a sharded namespace, once the Router has collected them.
 
 	// blockedSince is when a blocking command began to wait. args are its arguments, with XREAD's $ replaced by the ID

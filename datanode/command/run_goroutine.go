@@ -20,6 +20,9 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 	defer e.endPipeline(s)
 	for len(cmds) > 0 && !s.conn.ending() {
 		last, answered := s.outcome, 0
+		if s.request.interruptsSteps(last.reason) {
+			last.reason = abandonSteps
+		}
 		if s.kind.has(servesReplica) && last.reason.leavesWaitToReplica() {
 			return nil
 		}
@@ -39,15 +42,11 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 			if s.ns.sharded && answered > 0 {
 				e.syncBroadcast(ctx, s)
 			}
-		case overBudget:
-			s.request.long = true
-			s.request.ratesCharged = true
-		case nextStep:
-			s.request.steps++
-			s.request.ratesCharged = true
-			s.flushBeforeWait()
-		case sendReplies:
-			s.flushBeforeWait()
+		case overBudget, nextStep, sendReplies:
+			s.prepareNextAttempt(last.reason)
+		case abandonSteps:
+			s.answerInterruptedSteps()
+			answered = 1
 		case handOff:
 			e.prepareHandoff(s, *last.owner, cmds, len(cmds) < all)
 			return nil
@@ -80,6 +79,20 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 		}
 	}
 	return nil
+}
+
+// prepareNextAttempt handles an outcome after which the request is tried again at once.
+func (s *Session) prepareNextAttempt(reason stopReason) {
+	switch reason {
+	case overBudget:
+		s.request.long = true
+		s.request.ratesCharged = true
+	case nextStep:
+		s.request.ratesCharged = true
+		s.flushBeforeWait()
+	case sendReplies:
+		s.flushBeforeWait()
+	}
 }
 
 // beginPipeline prepares the session for a call of Execute.
@@ -115,6 +128,11 @@ func (e *Executor) attemptBatch(ctx context.Context, s *Session, cmds []redcon.C
 	handle, err := e.node.Acquire(s.auth.grant.NamespaceID)
 	if err != nil {
 		return e.refuseWhileLoading(s, cmds, err)
+	}
+	if s.request.steps.Deleted > 0 && !handle.Primary() {
+		handle.Release()
+		s.stopAttempt(abandonSteps)
+		return 0
 	}
 	plan := e.admit(s, handle, cmds)
 	if len(plan) == 0 {

@@ -25,7 +25,7 @@ import (
 //   - Their time isn't bounded by their arguments. Like a script, a search command yields the processor, has a time limit,
 //     and ends early if it holds up a role change or a replica's log.
 //   - A query may find that its index is still being built. It then leaves its batch unanswered, waits, and is tried again.
-//   - FT.DROPINDEX DD may take several steps. Each commits a batch, and leaves the command unanswered.
+//   - FT.DROPINDEX DD may take several transactions (search_steps.go).
 //
 // limits_index.go applies the quota to index rows.
 
@@ -118,29 +118,6 @@ func (h *searchHost) StopClock() (restart func()) {
 	timeout, stopped := h.timeout, h.ex.elapsed()
 	h.timeout = searchTimeMax
 	return func() { h.timeout = min(timeout+h.ex.elapsed()-stopped, searchTimeMax) }
-}
-
-func (h *searchHost) MayStep() bool { return !h.Session.multi.running && !h.Scripted }
-
-func (h *searchHost) Step(work func()) {
-	if h.Session.conn.hurried.Load() {
-		search.Abort(errClosingSoon)
-	}
-	if h.Session.request.steps > 0 {
-		work()
-	}
-	h.planned.monitored = true // MONITOR shows only the last step.
-	h.Session.stopAttempt(nextStep)
-}
-
-// markPartialFailure turns the error reply at start into MAYBE, if earlier steps of its command may have been committed.
-func (r *requestState) markPartialFailure(out *family.Reply, start int) {
-	if r.steps < 2 || start >= out.Len() || out.Bytes()[start] != '-' { // The first step does no work.
-		return
-	}
-	end := out.Len()
-	out.Raw([]byte("MAYBE some of the documents were deleted, and the command must be sent again: "))
-	out.MoveTailBefore(start+1, end)
 }
 
 // check yields the processor, and decides whether the command must end. Its error ends only the command, and its panic the batch.

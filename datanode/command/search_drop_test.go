@@ -33,10 +33,11 @@ func withManyDocs(t *testing.T) (*commandtest.Bench, *command.Session) {
 func TestDropIndexInSteps(t *testing.T) {
 	b, s := withManyDocs(t)
 	expect(t, b, s, "MULTI", "+OK", "FT.DROPINDEX docs DD", "+QUEUED", "EXEC", "-", countAll, totalOf(manyDocs))
+	expect(t, b, s, "FT.CREATE empty PREFIX 1 x SCHEMA tags TAG", "+OK")
 	monitor, _ := monitorOf(t, b)
-	bound(t, b, &atollpb.Limits{CommandsPerSecond: hard(6)})
-	got := b.Pipeline(t, s, words("INCR n", "FT.DROPINDEX docs DD", "INCR n", "DBSIZE", "FT._LIST")...)
-	if got != ":1\r\n+OK\r\n:2\r\n:1\r\n*0\r\n" {
+	bound(t, b, &atollpb.Limits{CommandsPerSecond: hard(7)})
+	got := b.Pipeline(t, s, words("INCR n", "FT.DROPINDEX docs DD", "FT.DROP empty", "INCR n", "DBSIZE", "FT._LIST")...)
+	if got != ":1\r\n+OK\r\n+OK\r\n:2\r\n:1\r\n*0\r\n" {
 		t.Errorf("got %q", got)
 	}
 	if got := pushed(monitor); strings.Count(got, "FT.DROPINDEX") != 1 {
@@ -44,22 +45,38 @@ func TestDropIndexInSteps(t *testing.T) {
 	}
 }
 
+// afterFirstStep calls f once, between two transactions, when some of the documents are gone.
+func afterFirstStep(b *commandtest.Bench, f func()) {
+	elapsed, called := b.Env.Elapsed, false
+	b.Env.Elapsed = func() time.Duration {
+		if !called && b.Node.Data.Usage(commandtest.AID).Keys < manyDocs {
+			called = true
+			f()
+		}
+		return elapsed()
+	}
+}
+
+func TestDropIndexStaysWithItsIndex(t *testing.T) {
+	for change, want := range map[string]string{"FT.ALIASUPDATE live new": "+OK", "FT.DROPINDEX docs|FT.ALIASADD live new": "-MAYBE only some"} {
+		b, s := withManyDocs(t)
+		expect(t, b, s, "FT.ALIASADD live docs", "+OK", "FT.CREATE new PREFIX 1 new: SCHEMA tags TAG", "+OK", "HSET new:1 tags a", ":1")
+		other := b.Session(t, commandtest.AWriteSecret)
+		afterFirstStep(b, func() { mustRun(t, b, other, strings.Split(change, "|")...) })
+		expect(t, b, s, "FT.DROPINDEX live DD", want, countAll, noDocIndex, "FT.SEARCH new * LIMIT 0 0", totalOf(1))
+	}
+}
+
 func TestInterruptedDropIndex(t *testing.T) {
 	for name, interrupt := range map[string]func(b *commandtest.Bench, on bool){
 		"read-only": func(b *commandtest.Bench, on bool) { settle(t, b, func(a *atollpb.Namespace) { a.ReadOnly = on }) },
+		"demoted":   func(b *commandtest.Bench, on bool) { b.Node.SetReplica(on) },
 		"loading":   func(b *commandtest.Bench, on bool) { b.Node.SetLoading(on) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			b, s := withManyDocs(t)
-			elapsed, interrupted := b.Env.Elapsed, false
-			b.Env.Elapsed = func() time.Duration {
-				if !interrupted && b.Node.Data.Usage(commandtest.AID).Keys < manyDocs {
-					interrupted = true
-					interrupt(b, true)
-				}
-				return elapsed()
-			}
-			expect(t, b, s, "FT.DROPINDEX docs DD", "-MAYBE some of the documents were deleted")
+			afterFirstStep(b, func() { interrupt(b, true) })
+			expect(t, b, s, "FT.DROPINDEX docs DD", "-MAYBE only some")
 			interrupt(b, false)
 			left := int(b.Node.Data.Usage(commandtest.AID).Keys)
 			expect(t, b, s, countAll, totalOf(left), "FT.DROPINDEX docs DD", "+OK", "DBSIZE", ":0")

@@ -181,7 +181,7 @@ func TestSearchCommandsStayOutOfEventLoops(t *testing.T) {
 
 func TestIndexNeedsAllItsPrefixes(t *testing.T) {
 	const denied = "-NOPERM this user has no permissions to access all keys that the index covers"
-	b, s, free := withRules(t, "%R~doc:* ~own:*")
+	b, s, free := withRules(t, "%R~doc:* ~own:* %W~blind:*")
 	expect(t, b, free, createDocIndex, "+OK", "HSET doc:1 tags a", ":1", "HSET doc:2 tags a", ":1", "FT.ALIASADD current docs", "+OK",
 		"FT.CREATE mixed PREFIX 2 own: secret: SCHEMA tags TAG", "+OK", "FT.CREATE all SCHEMA tags TAG", "+OK", "FT.ALIASADD hidden all", "+OK")
 	expect(t, b, s, countAll, totalOf(2), "FT._LIST", "*1\r\n", "FT.CREATE own PREFIX 1 own:a SCHEMA tags TAG", "+OK")
@@ -195,7 +195,8 @@ func TestIndexNeedsAllItsPrefixes(t *testing.T) {
 		"FT.ALIASDEL current", "FT.ALIASUPDATE current own", "FT.CREATE new SCHEMA tags TAG", "FT.CREATE new PREFIX 1 doc: SCHEMA tags TAG"} {
 		expect(t, b, s, line, denied)
 	}
-	expect(t, b, s, "FT.ADD own doc:3 1 FIELDS a b", "-NOPERM", "FT.DEL own doc:1", "-NOPERM", "FT.GET own doc:1", "$-1")
+	expect(t, b, s, "FT.ADD own doc:3 1 FIELDS a b", "-NOPERM", "FT.DEL own doc:1", "-NOPERM", "FT.GET own doc:1", "$-1",
+		"FT.ADD own blind:1 1 REPLACE IF @a==1 FIELDS a b", "-NOPERM")
 	expectEval(t, b, s, "return "+luaCallOf("FT.SEARCH all *"), denied)
 	if log := b.Do(t, free, "ACL", "LOG"); !strings.Contains(log, "secret:*") {
 		t.Errorf("ACL LOG is %q", log)

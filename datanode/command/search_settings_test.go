@@ -63,5 +63,5 @@ func TestSearchInFormat4(t *testing.T) {
 	expect(t, b, s, "FT.CREATE new"+definition, "+OK", "FT.ALTER old SCHEMA ADD n NUMERIC", "+OK",
 		"HSET 1 a 1 l chinese f 北京大学", ":3", "HSET 2 b 1 l chinese f 北京大学", ":3",
 		"FT.SEARCH old 北京大学 LIMIT 0 0", totalOf(1), "FT.SEARCH old 北京 LIMIT 0 0", totalOf(0), "FT.SEARCH new 北京 LIMIT 0 0", totalOf(2),
-		"FT.ADD old 3 0.5 FIELDS a 1", "-The index has the format of Atoll 0.3", "FT.ADD old 3 1 FIELDS a 1", "+OK")
+		"FT.ADD old 3 0.5 FIELDS a 1", "-The index has index_format 4", "FT.ADD old 3 1 FIELDS a 1", "+OK")
 }

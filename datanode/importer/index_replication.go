@@ -55,6 +55,7 @@ func (f *follower) importIndex(ctx context.Context, x *exchange.Index) error {
 	if x.Err != nil || !isNew && len(x.Aliases) == 0 {
 		return nil
 	}
+	x = t.fitFormat(x)
 	commands := createCommands(to.DB, x)
 	switch {
 	case !isNew:

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/internal/search/analysis"
 	"github.com/atolldb/atoll/datanode/internal/search/exchange"
 )
@@ -156,7 +157,7 @@ func readIndex(ctx context.Context, c *Conn, name string) (*exchange.Index, erro
 func inheritDialect(ctx context.Context, c *Conn, x *exchange.Index) error {
 	reply, err := c.Do(ctx, "FT.CONFIG", "GET", "DEFAULT_DIALECT")
 	if Refused(err) {
-		x.Differences = append(x.Differences, "one with the namespace's default dialect, since the source refuses FT.CONFIG GET")
+		x.Differences = append(x.Differences, "an index with the namespace's default dialect, since the source refuses FT.CONFIG GET")
 		return nil
 	}
 	for _, setting := range listOf(reply) {
@@ -205,6 +206,10 @@ func (t *Target) SetIndexes(ctx context.Context, db int, want *Indexes) error {
 	if err != nil {
 		return err
 	}
+	want = &Indexes{slices.Clone(want.list)}
+	for i, x := range want.list {
+		want.list[i] = t.fitFormat(x)
+	}
 	var commands []Command
 	for _, old := range present.list {
 		if x := want.find(old.Name); x != nil && old.Satisfies(x) {
@@ -231,6 +236,22 @@ func (t *Target) SetIndexes(ctx context.Context, db int, want *Indexes) error {
 		}
 	}
 	return nil
+}
+
+// fitFormat returns x without its defaults of queries, and reports that, if the target's cluster can't store them yet.
+func (t *Target) fitFormat(x *exchange.Index) *exchange.Index {
+	hasDefaults := x.Err == nil && (x.Dialect != 0 || x.NoDefaultLimit)
+	if !hasDefaults || t.format != search.FormatVersion {
+		return x
+	}
+	if !t.preparingIndexes {
+		t.ReportSkipped("default dialect and limit of a search index, until the cluster is upgraded", x.Name)
+	}
+	fitted := *x
+	fitted.Index = new(*x.Index)
+	fitted.Dialect = 0
+	fitted.NoDefaultLimit = false
+	return &fitted
 }
 
 // readIndexes returns the namespace's indexes, as far as the token may list them.

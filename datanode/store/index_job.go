@@ -68,6 +68,7 @@ func (x *indexing) observeRow(ks *keyspace, kind byte, key []byte, index uint64)
 	}
 	if kind == kindSchema {
 		x.forgetCatalog(ks)
+		x.live.Remove(&ks.indexes.live) // It would keep the rows of a dropped index, which are deleted by range.
 	} else if end := len(key) - listNameBytes; end > 0 {
 		x.lists.Changed(key[:end], binary.BigEndian.Uint64(key[end:]), index)
 	}

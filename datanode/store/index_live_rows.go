@@ -61,7 +61,7 @@ type rowChange struct {
 
 // liveRowsOf returns the copy of a keyspace, or nil. The caller holds applyState.mu.
 func (x *indexing) liveRowsOf(ks *keyspace) *liveIndexRows {
-	live, ok := ks.indexes.live.Get()
+	live, ok := ks.indexes.live.Peek()
 	if ok && live.generation != ks.ns.cacheGeneration.Load() {
 		x.live.Remove(&ks.indexes.live)
 		return nil

@@ -65,6 +65,7 @@ func (x *txIndexes) openSnapshot(parent *Tx, ks *keyspace) (raise bool) {
 
 	if live := s.indexing.liveRowsOf(ks); live != nil && !parent.opts.background {
 		q.live = live.rows.Copy()
+		ks.indexes.live.Get() // Only queries keep the copy in the cache.
 	}
 
 	f := &ks.indexes.expiry

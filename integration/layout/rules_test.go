@@ -116,7 +116,7 @@ var layers = []layer{
 	{"datanode/lost", []string{"rpc/...", "datanode/internal/recipient", "datanode/internal/save", "datanode/internal/job", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile"}},
 	{"datanode/importer/internal/commandkeys", []string{"datanode/command/family"}},
 	{"datanode/importer/internal/seriesinfo", []string{"datanode/internal/timeseries/..."}},
-	{"datanode/importer", []string{"datanode/importer/internal/seriesinfo", "datanode/internal/timeseries/...", "datanode/importer/internal/commandkeys", "datanode/internal/jsondoc", "datanode/internal/search/analysis", "datanode/internal/search/exchange", "datanode/rdb", "datanode/datatype"}}, // a client of both source and target
+	{"datanode/importer", []string{"datanode/importer/internal/seriesinfo", "datanode/internal/timeseries/...", "datanode/importer/internal/commandkeys", "datanode/internal/jsondoc", "datanode/internal/search", "datanode/internal/search/analysis", "datanode/internal/search/exchange", "datanode/rdb", "datanode/datatype"}}, // a client of both source and target
 	{"datanode/importer/internal/library", []string{"datanode/script"}},
 	{"datanode/importer/scan", []string{"datanode/importer/internal/commandkeys", "datanode/importer/internal/seriesinfo", "datanode/internal/timeseries/...", "datanode/importer", "datanode/importer/internal/library", "datanode/rdb", "datanode/datatype"}},
 	{"datanode/importer/kvrocks", []string{"datanode/importer", "datanode/importer/scan"}},
@@ -173,7 +173,7 @@ var layers = []layer{
 		"rpc/atollpb", "datanode/command/internal/tracking", "datanode/command/family", "datanode/internal/multiplex", "datanode/script", "datanode/tenant", "datanode/store",
 	}},
 	{"datanode/command", []string{
-		"datanode/internal/work", "datanode/internal/readbarrier", "datanode/command/internal/...", "datanode/internal/multiplex", "datanode/internal/refusal", "datanode/internal/search", "datanode/internal/search/index",
+		"datanode/internal/work", "datanode/internal/readbarrier", "datanode/command/internal/...", "datanode/internal/multiplex", "datanode/internal/refusal", "datanode/internal/search", "datanode/internal/search/index", "datanode/internal/search/settings",
 		"rpc/...", "datanode/internal/budget", "datanode/internal/evict", "datanode/rdb", "datanode/command/family", "datanode/command/internal/reference", "datanode/script",
 		"datanode/tenant", "datanode/datatype", "datanode/store", "datanode/replog",
 	}},

@@ -106,7 +106,15 @@ func queryDocument(r *rand.Rand, number int) []string {
 // RediSearch uses one thread and the others use several.
 func testSpeedQueries(t *testing.T) {
 	const fields = "user TAG brand TAG category TAG price NUMERIC"
-	peer := loadQueryServer(t, cluster.StartRediSearch(t), "", fields+" SORTABLE body TEXT")
+	var peer queryServer
+	if *speedBeside == "" {
+		peer = loadQueryServer(t, cluster.StartRediSearch(t), "", fields+" SORTABLE body TEXT")
+	} else {
+		other := cluster.NewProcess(t, "server")
+		other.Program = *speedBeside
+		other.Restart()
+		peer = loadQueryServer(t, other.RESPAddr, strconv.Itoa(other.PID()), fields+" SORTABLE body TEXT")
+	}
 	p := cluster.StartServer(t)
 	atoll := loadQueryServer(t, p.RESPAddr, strconv.Itoa(p.PID()), fields+" SORTABLE body TEXT")
 	var kvrocks queryServer
@@ -114,7 +122,7 @@ func testSpeedQueries(t *testing.T) {
 		o := kvrockstest.Options{Config: map[string]string{"rocksdb.block_cache_size": "1024"}}
 		kvrocks = loadQueryServer(t, kvrockstest.StartReal(t, o).Addr(), "", fields)
 	}
-	w := table(t, "query\twrites\tatoll/s\tredisearch/s\tratio (least-most)\ttarget\tkvrocks/s")
+	w := table(t, "query\twrites\tatoll/s\tpeer/s\tratio (least-most)\ttarget\tkvrocks/s")
 	for _, writes := range []bool{false, true} {
 		for _, load := range queryWorkloads() {
 			t.Run(load.name, func(t *testing.T) {

@@ -6,9 +6,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
+	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/datanode/importer/kvrocks"
+	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
 )
 
 // Indexes can be queried during the import, and the run that finishes it brings their changes.
@@ -50,25 +51,47 @@ func TestQueriesKeepTheirMeaning(t *testing.T) {
 	for n := range 30 {
 		w.source.DoLines("ta", fmt.Sprintf("HSET h:%d n %[1]d tag %s", n, []string{"red", "green", "blue"}[n%3]))
 	}
-	target := w.target("a")
+	report := w.runForReport("a")
+	for query, keys := range map[string]int{"-@tag:{red} @n:[0 4]": 3, "*": 30, "@tag:{red} | @tag:{green} @n:[0 4]": 12} {
+		if got := w.node.Do(t, w.node.Session(t, secrets["a"]), "FT.SEARCH", "i", query); strings.Count(got, "h:") != keys {
+			t.Errorf("%s: got %q, want %d keys", query, got, keys)
+		}
+	}
+	for _, want := range []string{"FLUSHDB", "square the radius"} {
+		if !strings.Contains(fmt.Sprint(report), want) || report.Count(importer.LeftOut) > 0 {
+			t.Errorf("the report is %v, want %q as a conversion", report, want)
+		}
+	}
+}
+
+func TestIndexArrivesDuringAnUpgrade(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, kvrockstest.Options{})
+	if !w.source.HasCommand(t, "FT.CREATE") {
+		return
+	}
+	view := commandtest.FullView(w.node.Node.Views.Revision() + 1)
+	view.Cluster.FormatVersion = 4
+	w.node.InstallView(t, view)
+	w.source.DoLines("ta", "FT.CREATE i PREFIX 1 h: SCHEMA n NUMERIC", "HSET h:1 n 1")
+	report := w.runForReport("a")
+	got := w.node.Do(t, w.node.Session(t, secrets["a"]), "FT.SEARCH", "i", "*")
+	if !strings.Contains(got, "h:1") || report.Count(importer.LeftOut) != 1 {
+		t.Errorf("got %q, and the report is %v", got, report)
+	}
+}
+
+// runForReport is like runToEnd, and returns the report of one namespace.
+func (w *world) runForReport(namespace string) importer.Report {
+	target := w.target(namespace)
 	w.adjust = func(s *kvrocks.Source) {
 		s.Target = func(n kvrocks.Namespace) *importer.Target {
-			if n.Name == "a" {
+			if n.Name == namespace {
 				return target
 			}
 			return w.target(n.Name)
 		}
 	}
 	w.runToEnd()
-	for query, keys := range map[string]int{"-@tag:{red} @n:[0 4]": 3, "*": 30, "@tag:{red} | @tag:{green} @n:[0 4]": 12} {
-		if got := w.node.Do(t, w.node.Session(t, secrets["a"]), "FT.SEARCH", "i", query); strings.Count(got, "h:") != keys {
-			t.Errorf("%s: got %q, want %d keys", query, got, keys)
-		}
-	}
-	report := importer.ReportOf([]*importer.Target{target})
-	for _, want := range []string{"FLUSHDB", "square the radius"} {
-		if !strings.Contains(fmt.Sprint(report), want) || report.Count(importer.LeftOut) > 0 {
-			t.Errorf("the report is %v, want %q as a conversion", report, want)
-		}
-	}
+	return importer.ReportOf([]*importer.Target{target})
 }

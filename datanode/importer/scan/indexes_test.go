@@ -68,7 +68,7 @@ func TestOptionThatKvrocksHides(t *testing.T) {
 	s, _ := finishing(t, func(ctx context.Context) (*importer.Conn, error) { return k.Dial(ctx, "") })
 	err := s.Run(t.Context())
 	report := importer.ReportOf(s.Targets)
-	if err != nil || len(report) != 2 || fmt.Sprint(report[0].Names, report[1].Names) != "[number tag vector] [unknown]" {
+	if err != nil || report.Count(importer.LeftOut) != 4 || fmt.Sprint(report[0].Names, report[1].Names) != "[number tag vector] [unknown]" {
 		t.Errorf("the import ends with %v, and the report is %v", err, report)
 	}
 }

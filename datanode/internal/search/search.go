@@ -10,8 +10,11 @@ const FormatVersion = 4
 // PendingFormat is the cluster's format version from which a write may leave the update of an index to the background job.
 const PendingFormat = 5
 
-// SettingsFormat is the cluster's format version from which a tenant may change settings, and new indexes aren't schema.Index.Legacy.
+// SettingsFormat is the cluster's format version from which a tenant may change settings.
 const SettingsFormat = 5
+
+// IndexFormat is the cluster's format version from which new indexes aren't schema.Index.Legacy.
+const IndexFormat = 5
 
 // Error is a mistake in a request, or a limit that it has reached. Its text is the whole error reply. As in Redis, most texts have
 // no ERR prefix, and client libraries match some of them literally.
@@ -22,7 +25,7 @@ func (e Error) Error() string { return string(e) }
 // Errorf formats an Error.
 func Errorf(format string, args ...any) error { return Error(fmt.Sprintf(format, args...)) }
 
-// NeedsUpgrade returns the error for a feature of SettingsFormat.
+// NeedsUpgrade returns the error for a feature that the cluster's format version doesn't allow yet.
 func NeedsUpgrade(feature string) error {
 	return Errorf("%s can't be used until every node of the cluster runs this version of Atoll: atoll status lists the nodes to upgrade", feature)
 }

@@ -24,8 +24,11 @@ func configGetCommand(c *call) error {
 func configSetCommand(c *call) error {
 	c.args.Accept("SET")
 	changed := c.settings
-	if err := changed.Set(c.nextName("option"), c.nextName("value")); err != nil || changed == c.settings {
-		return c.replyOK(err)
+	if err := changed.Set(c.nextName("option"), c.nextName("value")); err != nil {
+		return err
+	}
+	if changed == c.settings { // Atoll 0.3 allowed this with any key patterns.
+		return c.replyOK(nil)
 	}
 	if c.Format < search.SettingsFormat {
 		return search.NeedsUpgrade("FT.CONFIG SET")

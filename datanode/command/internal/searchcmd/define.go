@@ -17,7 +17,7 @@ func createCommand(c *call) error {
 		return err
 	}
 	c.authorize(def)
-	def.Legacy = c.Format < search.SettingsFormat
+	def.Legacy = c.Format < search.IndexFormat
 	return c.replyOK(c.db.Create(def))
 }
 

@@ -102,7 +102,7 @@ func (c *call) parseAdd(def *schema.Index) (r addRequest) {
 		}
 	}
 	r.pairs = a.Rest
-	if len(r.pairs)%2 != 0 {
+	if len(r.pairs)%2 != 0 || len(r.pairs) == 0 && !r.partial {
 		search.Abort(search.Error("Fields must be specified in FIELD VALUE pairs"))
 	}
 	if language != nil && !analysis.IsLanguage(string(language)) {
@@ -122,13 +122,13 @@ func (r *addRequest) addSpecial(option, field string, value []byte) {
 		return
 	}
 	if field == "" {
-		search.Abort(search.Errorf("The index has the format of Atoll 0.3, and no %s: create it again with that option", option))
+		search.Abort(search.Errorf("The index has index_format 4 and no %s: create it again with that option", option))
 	}
 	r.special = append(r.special, []byte(field), value)
 }
 
 func (c *call) parseCondition(text string) *expr.Expr {
-	condition, err := expr.Parse(text)
+	condition, err := expr.ParseCondition(text)
 	if err != nil {
 		search.Abort(err)
 	}

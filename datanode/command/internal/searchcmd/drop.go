@@ -22,13 +22,38 @@ const (
 	deleteSteps = 32
 )
 
+// Steps is the progress of a drop that takes several transactions. It is reset when an earlier command of the batch is answered.
+type Steps struct {
+	Deleted int // The keys whose deletion may have been committed.
+
+	indexID    uint64 // 0 before the first step.
+	deletedMax int    // Bounds the command if clients keep adding documents.
+}
+
+// indexToDrop is like nextIndex. Once a step has deleted keys, it returns that step's index, whatever the name stands for now.
+func (c *call) indexToDrop() *index.Index {
+	steps := c.host.Steps()
+	if steps == nil || steps.Deleted == 0 {
+		_, ix := c.nextIndex()
+		return ix
+	}
+	c.nextName("index")
+	for _, ix := range c.db.Indexes() {
+		if ix.ID == steps.indexID {
+			c.authorize(ix.Def)
+			return ix
+		}
+	}
+	return nil
+}
+
 func dropIndexCommand(c *call) error {
-	_, ix := c.nextIndex()
+	ix := c.indexToDrop()
 	return c.drop(ix, c.args.Accept("DD"))
 }
 
 func dropCommand(c *call) error {
-	_, ix := c.nextIndex()
+	ix := c.indexToDrop()
 	return c.drop(ix, !c.args.Accept("KEEPDOCS"))
 }
 
@@ -45,8 +70,7 @@ func (c *call) drop(ix *index.Index, withDocuments bool) error {
 		var areAll bool
 		keys, areAll = c.listDocuments(ix)
 		if !areAll {
-			c.host.Step(func() { c.deleteSome(keys) })
-			return nil
+			return c.step(ix, keys)
 		}
 	}
 	c.db.Drop(ix) // It comes first, so that the deletions don't update this index.
@@ -70,22 +94,37 @@ func (c *call) listDocuments(ix *index.Index) (keys [][]byte, areAll bool) {
 		c.meter.ChargeWorking(len(record.Key))
 		keys = append(search.Grow(c.meter, keys, 1), bytes.Clone(record.Key))
 		keyBytes += len(record.Key)
-		if c.host.MayStep() && !rows.Fits(allRows, allRows*keyBytes/len(keys)) {
+		if c.host.Steps() != nil && !rows.Fits(allRows, allRows*keyBytes/len(keys)) {
 			areAll = false
 		}
 	}
 	return keys, areAll
 }
 
-// deleteSome deletes at least one of the keys.
-func (c *call) deleteSome(keys [][]byte) {
+// step deletes some of the keys, and leaves the rest to the next call of the command.
+func (c *call) step(ix *index.Index, keys [][]byte) error {
+	switch steps := c.host.Steps(); {
+	case steps.indexID != ix.ID: // The first step deletes nothing, because its Steps may still be reset.
+		*steps = Steps{indexID: ix.ID, deletedMax: 2 * c.db.Read(ix).Stats().Docs}
+	case steps.Deleted > steps.deletedMax:
+		return search.Error("clients add documents as fast as they are deleted")
+	default:
+		steps.Deleted += c.deleteSome(keys)
+	}
+	c.host.EndStep()
+	return nil
+}
+
+// deleteSome deletes at least one of the keys, and returns their number.
+func (c *call) deleteSome(keys [][]byte) int {
 	space, rows := c.keys(), store.Indexes(c.Tx, c.DB)
-	for _, key := range keys {
+	for i, key := range keys {
 		c.meter.Spend(deleteSteps)
 		space.DeleteKeyAndNotify(key)
 		store.UpdateIndexes(c.Tx)
 		if !rows.FitsStep(0, rows.StepBytes()/4) { // Beyond a full step, index rows would be left to the background job.
-			return
+			return i + 1
 		}
 	}
+	return len(keys)
 }

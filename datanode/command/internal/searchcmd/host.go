@@ -14,11 +14,10 @@ type Host interface {
 	Meter() *search.Meter
 	// SetTimeout sets the time limit. Zero stands for the maximum, which also bounds any other value.
 	SetTimeout(d time.Duration)
-	// MayStep reports whether the command may take several transactions. It may not within MULTI or a script.
-	MayStep() bool
-	// Step leaves the command unanswered, so that it is called again after the transaction has committed. It calls work, unless
-	// other commands may share the transaction.
-	Step(work func())
+	// Steps returns the state that the command keeps between its transactions. It is nil within MULTI or a script, which have only one.
+	Steps() *Steps
+	// EndStep leaves the command unanswered, so that it is called again after the transaction has committed.
+	EndStep()
 	// Allows reports whether the client's token has the access to all keys with these prefixes.
 	Allows(prefixes []string, need acl.Access) bool
 	// Authorize is like Allows, but returns the error reply for a denial, and adds it to ACL LOG.

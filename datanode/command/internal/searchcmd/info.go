@@ -99,7 +99,7 @@ func formatOf(def *schema.Index) int {
 	if def.Legacy {
 		return search.FormatVersion
 	}
-	return search.SettingsFormat
+	return search.IndexFormat
 }
 
 func writeDefinition(out *family.Reply, def *schema.Index) {

@@ -51,7 +51,7 @@ func Specs() []family.Spec {
 			Summary: "Groups, sorts and transforms the documents that match a query."},
 		{Name: "ft.hybrid", Arity: -7, Flags: flagsRead, Since: "8.4.0", Run: onIndexes(hybridCommand),
 			Summary: "Ranks documents by a text query and a vector query together."},
-		{Name: "ft.add", Arity: -5, Flags: family.FlagWrite | family.FlagDenyOOM, Keys: family.At("2 RW update"), Since: since, Run: onIndexes(addCommand),
+		{Name: "ft.add", Arity: -5, Flags: family.FlagWrite | family.FlagDenyOOM, Keys: family.At("2 RW access update"), Since: since, Run: onIndexes(addCommand),
 			Summary: "Writes a hash, in the syntax of RediSearch 1."},
 		{Name: "ft.del", Arity: -3, Flags: family.FlagWrite, Keys: family.At("2 RM delete"), Since: since, Run: onIndexes(delCommand),
 			Summary: "Deletes a key, in the syntax of RediSearch 1."},
@@ -80,7 +80,7 @@ func Specs() []family.Spec {
 	})
 }
 
-// MissingFeature returns the feature that a command of Redis' search or vector sets belongs to, if Atoll lacks it, and otherwise "".
+// MissingFeature returns the feature that a command of Redis' search, vector sets or sketches belongs to, if Atoll lacks it, and otherwise "".
 // These commands have no specs, because clients take an entry in COMMAND INFO for support.
 func MissingFeature(command string) string {
 	switch strings.ToLower(command) {
@@ -96,6 +96,9 @@ func MissingFeature(command string) string {
 		return "this document command of RediSearch 1; use FT.ADD or HSET"
 	case "vadd", "vcard", "vdim", "vemb", "vgetattr", "vinfo", "vismember", "vlinks", "vrandmember", "vrange", "vrem", "vsetattr", "vsim":
 		return "vector sets; use FT.CREATE with a VECTOR field"
+	}
+	if prefix, _, ok := strings.Cut(strings.ToLower(command), "."); ok {
+		return map[string]string{"cf": "cuckoo filters", "cms": "count-min sketches", "topk": "top-k sketches"}[prefix]
 	}
 	return ""
 }

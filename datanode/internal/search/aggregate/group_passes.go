@@ -15,6 +15,9 @@ const (
 	passGroupsMin = 16
 	// passFill is the share of its memory that a pass aims to use.
 	passFill = 0.85
+	// The factors by which a range that didn't fit becomes narrower.
+	shrinkLeast = 1.0 / 2
+	shrinkMost  = 1.0 / 16
 )
 
 // hashRange is the part [from, to) of all groups, whose hashes are spread from 0 to 1.
@@ -40,7 +43,9 @@ func (r *run) groupAndSort(first, second *stage, input *Result) []Row {
 	sorted := sorter{run: r, sorting: *second.sorting}
 	total := 0
 	for part := (hashRange{maphash.MakeSeed(), 0, 1}); part.from < 1; {
-		g, heldBefore, fits := r.newGrouper(first.grouping, part), r.held, true
+		g := r.newGrouper(first.grouping, part)
+		heldBefore := r.held
+		fits := true
 		r.Position = Position{}
 		r.execute(first, input, func(row Row) bool {
 			g.expand(row, 0)
@@ -51,10 +56,10 @@ func (r *run) groupAndSort(first, second *stage, input *Result) []Row {
 		if fits {
 			total += g.offer(second, &sorted, input.width)
 			part.from = part.to
-			width *= max(0.5, passFill*float64(passBytes)/float64(used+1))
+			width *= max(shrinkLeast, passFill*float64(passBytes)/float64(used+1))
 		} else {
 			progress := float64(r.next) / float64(input.length())
-			width *= min(0.5, max(progress, 1.0/16))
+			width *= min(shrinkLeast, max(progress, shrinkMost))
 		}
 		part.to = min(part.from+width, 1)
 		r.held -= used

@@ -15,7 +15,7 @@ func TestBestGroupsInSeveralPasses(t *testing.T) {
 	for _, reducer := range []string{
 		"COUNT 0", "SUM 1 @n", "STDDEV 1 @n", "QUANTILE 2 @n 0.5", "COUNT_DISTINCT 1 @t", "TOLIST 1 @t", "FIRST_VALUE 4 @t BY @n DESC", "RANDOM_SAMPLE 2 @n 5",
 	} {
-		for _, rest := range []string{"SORTBY 2 @x DESC", "FILTER @g%3 APPLY @g*2 AS y SORTBY 1 @x LIMIT 5 7", "SORTBY 1 @x GROUPBY 0 REDUCE SUM 1 @g"} {
+		for _, rest := range []string{"LIMIT 3 4", "SORTBY 2 @x DESC", "FILTER @g%3 APPLY @g*2 AS y SORTBY 1 @x LIMIT 5 7", "SORTBY 1 @x GROUPBY 0 REDUCE SUM 1 @g"} {
 			steps := "APPLY @n%3001 AS g GROUPBY 1 @g REDUCE " + reducer + " AS x " + rest
 			var inOnePass, inSeveral chargedBytes
 			want := new(table).answer(&search.Meter{Memory: &inOnePass}, steps, docs, 100)

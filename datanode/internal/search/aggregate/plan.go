@@ -73,15 +73,11 @@ func (r *Request) Plan(in Input) *Plan {
 	}
 	if in.SortBy != "" {
 		slot := p.fields[in.SortBy].slot
-		p.endWithSort(math.MaxInt, sortKey{slot: slot, descending: in.Descending}, sortKey{slot: slot}) // Ties are in ascending order.
-	}
-	if in.Hybrid && !r.hasLoad {
-		p.load("__key", "__key")
-	} else if in.Hybrid && in.SortBy == ScoreField {
-		p.Columns[p.fields[ScoreField].column].Hidden = true
+		// The direction of the last key orders the ties, so the key is repeated to make that ascending.
+		p.endWithSort(math.MaxInt, sortKey{slot: slot, descending: in.Descending}, sortKey{slot: slot})
 	}
 	if in.Hybrid {
-		r.currentOrder()
+		p.addHybridDefaults(r)
 	}
 	for _, clause := range r.clauses {
 		r.Meter.Spend(FieldsMax)
@@ -89,6 +85,15 @@ func (r *Request) Plan(in Input) *Plan {
 	}
 	p.bytes += r.bytes
 	return p.Plan
+}
+
+func (p *planner) addHybridDefaults(r *Request) {
+	r.currentOrder()
+	if !r.hasLoad {
+		p.load("__key", "__key")
+	} else if p.SortBy == ScoreField {
+		p.Columns[p.fields[ScoreField].column].Hidden = true
+	}
 }
 
 // planner tracks the fields that rows have at the end of the steps so far.
@@ -248,7 +253,10 @@ func (p *planner) order(o *order) {
 			o.keys[i].slot = p.read(key.name, Typed)
 		}
 	}
-	if o.keys != nil {
+	// The first few groups count as sorted by their appearance, so that they too can take several passes.
+	const fewGroups = 10_000
+	takesFewGroups := p.grouped && len(p.lastStage().steps) == 0 && o.offset+o.count <= fewGroups
+	if o.keys != nil || takesFewGroups {
 		p.endWithSort(o.offset+o.count, o.keys...)
 	}
 	p.add(func(r *run, _ Row) bool {

@@ -87,7 +87,7 @@ func (s *sorter) compare(a, b Row) int {
 			return order
 		}
 	}
-	if s.keys[len(s.keys)-1].descending {
+	if len(s.keys) > 0 && s.keys[len(s.keys)-1].descending {
 		return cmp.Compare(b.Doc, a.Doc)
 	}
 	return cmp.Compare(a.Doc, b.Doc)

@@ -36,7 +36,15 @@ func IsWideSeparator(r rune) bool {
 
 func splitChinese(text []byte, stop StopWords, yield func([]byte, Span) bool) {
 	endsWords := func(r rune) bool { return IsUnspaced(r) || IsWideSeparator(r) }
-	yieldWord := func(word []byte, at Span) bool { return yield(bytes.Map(narrow, word), at) }
+	yieldWord := func(word []byte, at Span) bool {
+		before, _ := utf8.DecodeLastRune(text[:at.Start])
+		after, _ := utf8.DecodeRune(text[at.End:])
+		if stop.Contains(word) && !IsUnspaced(before) && !IsUnspaced(after) { // Otherwise it is a part of a word, as in 维生素A.
+			return true
+		}
+		return yield(bytes.Map(narrow, word), at)
+	}
+	keepAll := NewStopWords([]string{})
 	for at, more := 0, true; more && at < len(text); {
 		r, size := utf8.DecodeRune(text[at:])
 		switch {
@@ -48,7 +56,7 @@ func splitChinese(text []byte, stop StopWords, yield func([]byte, Span) bool) {
 			if size < 0 {
 				size = len(text) - at
 			}
-			more = splitWords(text[:at+size], at, stop, yieldWord)
+			more = splitWords(text[:at+size], at, keepAll, yieldWord)
 		}
 		at += size
 	}

@@ -12,14 +12,14 @@ func (x *Index) AdaptFromKvrocks() {
 	x.Dialect = 2
 	x.NoDefaultLimit = true
 	x.Differences = []string{
-		"one that FLUSHDB and FLUSHALL drop",
-		"one whose replies count all matches despite LIMIT, and have whole documents without RETURN",
+		"an index that FLUSHDB and FLUSHALL drop",
+		"an index whose replies count all matches despite LIMIT, and have whole documents without RETURN",
 	}
 	if x.hasMetric(schema.L2) {
-		x.Differences = append(x.Differences, "one with squared L2 distances: square the radius of VECTOR_RANGE")
+		x.Differences = append(x.Differences, "an index with squared L2 distances: square the radius of VECTOR_RANGE")
 	}
 	if x.hasMetric(schema.InnerProduct) {
-		x.Differences = append(x.Differences, "one whose IP distance is 1 minus the product: choose the radius of VECTOR_RANGE again")
+		x.Differences = append(x.Differences, "an index whose IP distance is 1 minus the product: choose the radius of VECTOR_RANGE again")
 	}
 }
 

@@ -6,12 +6,10 @@ package highlight
 
 import (
 	"slices"
-	"unicode/utf8"
 
 	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/internal/search/analysis"
 	"github.com/atolldb/atoll/datanode/internal/search/match"
-	"github.com/atolldb/atoll/datanode/internal/search/query"
 	"github.com/atolldb/atoll/datanode/internal/search/schema"
 )
 
@@ -67,7 +65,7 @@ func (f *Formatter) Format(path, text []byte) []byte {
 	f.findMarks(f.def.Fields[field].Path, text)
 	f.out = f.out[:0]
 	switch {
-	case len(f.marks) == 0 && s.tags != nil:
+	case len(f.marks) == 0 && s.tags != nil: // As in Redis, also with SUMMARIZE.
 		return text
 	case len(f.marks) == 0:
 		f.writeBeginning(text, s.summary)
@@ -91,6 +89,7 @@ func (f *Formatter) wordsIn(path string) (words, stems map[string]*match.Word) {
 			f.meter.Spend(1)
 			switch w := &f.words[i]; {
 			case w.Node.Scope != nil && !slices.Contains(w.Node.Scope, number):
+			case w.Node.IsCharacter && words[w.Text] != nil: // The whole pair is marked.
 			case !w.IsStem:
 				words[w.Text] = w
 			case !field.NoStem:
@@ -127,10 +126,8 @@ func (f *Formatter) findMarks(path string, text []byte) {
 
 // addMark joins the overlapping pairs of Chinese text, and marks only the first character of a pair if the query has just that.
 func (f *Formatter) addMark(m mark) {
-	if n := m.word.Node; n.Kind == query.Prefix && analysis.IsChinese(f.language) {
-		if r, size := utf8.DecodeRuneInString(n.Text); size == len(n.Text) && analysis.IsUnspaced(r) {
-			m.End = m.Start + size
-		}
+	if n := m.word.Node; n.IsCharacter && analysis.IsChinese(f.language) {
+		m.End = m.Start + len(n.Text)
 	}
 	if n := len(f.marks); n > 0 && f.marks[n-1].End >= m.Start {
 		f.marks[n-1].End = max(f.marks[n-1].End, m.End)

@@ -112,10 +112,10 @@ func startsUnspaced(text []byte) bool {
 	return analysis.IsUnspaced(r) || r != utf8.RuneError && analysis.IsWideSeparator(r)
 }
 
-// nextWordStart returns the start of the first word after the offset from, but at most limit. It keeps the start of the text.
+// nextWordStart returns the start of the first word after the offset from, but at most limit. It keeps the first word of the text.
 func nextWordStart(text []byte, from, limit int) int {
 	if from == 0 {
-		return 0
+		return limit - len(bytes.TrimLeft(text[:limit], spaces))
 	}
 	for i := from + 1; i < limit; i++ {
 		if isSeparator(text[i-1]) && !isSeparator(text[i]) || startsUnspaced(text[i:]) {

@@ -29,6 +29,7 @@ func (r *Request) Run(reader *index.Reader, text, filter *query.Query, o match.O
 	}
 	byVector := ranking{r.nearest(reader, filter, o), r.beta, r.vectorName}
 	o.Scores = true
+	o.UnscoredTags = true
 	_, hits := match.Top(reader, text, o, match.Page{Limit: r.window})
 	return r.combine(reader.Meter, ranking{hits, r.alpha, r.textName}, byVector)
 }

@@ -2,6 +2,7 @@ package match
 
 import (
 	"iter"
+	"math"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -35,7 +36,7 @@ func (e *evaluator) expand(union *clause, n *query.Node, withPrefix func(string)
 		if !pattern.Matches(term) {
 			continue
 		}
-		if len(found) == min(narrowTermsMax, e.ExpansionsMax) {
+		if len(found) == min(narrowTermsMax, e.expansionsMax(n)) {
 			union.wide = append(union.wide, n)
 			return nil
 		}
@@ -49,7 +50,7 @@ func (e *evaluator) expand(union *clause, n *query.Node, withPrefix func(string)
 func (e *evaluator) expandWide(union *clause, n *query.Node, among candidates) {
 	before := len(union.children)
 	checkLimit := func() {
-		if len(union.children)-before == e.ExpansionsMax {
+		if len(union.children)-before == e.expansionsMax(n) {
 			search.Abort(search.Errorf("The pattern '%.100s' matches too many terms: the limit is %d", n.Text, e.ExpansionsMax))
 		}
 	}
@@ -73,6 +74,14 @@ func (e *evaluator) expandWide(union *clause, n *query.Node, among candidates) {
 			}
 		}
 	}
+}
+
+// expansionsMax exempts a Chinese character, for which the client hasn't written a pattern.
+func (e *evaluator) expansionsMax(n *query.Node) int {
+	if n.IsCharacter {
+		return math.MaxInt
+	}
+	return e.ExpansionsMax
 }
 
 func (e *evaluator) patternOf(n *query.Node) index.Pattern {

@@ -25,6 +25,8 @@ func TestHighlights(t *testing.T) {
 		{long, "alpha beta gamma", "SUMMARIZE LEN 4 SEPARATOR |", "alpha filler|filler beta gamma filler|filler alpha|"},
 		{long, "alpha beta gamma", "SUMMARIZE FRAGS 1 LEN 0 HIGHLIGHT TAGS [ ]", "[beta] [gamma]... "},
 		{chinese, "天安门 爱", "LANGUAGE chinese HIGHLIGHT TAGS [ ]", "我[爱]北京[天安门]，[天安门]上太阳升。"},
+		{chinese, "北京 北", "LANGUAGE chinese HIGHLIGHT TAGS [ ]", "我爱[北京]天安门，天安门上太阳升。"},
+		{" " + tale, "runs", "SUMMARIZE", tale + "... "},
 		{chinese, "京天", "LANGUAGE chinese SUMMARIZE LEN 2", "北京天安门... "},
 	} {
 		language := "english"

@@ -25,9 +25,10 @@ import (
 
 // Options say how a query is evaluated.
 type Options struct {
-	Scorer Scorer
-	Scores bool // The caller needs the scores.
-	Words  bool // The caller needs Hit.Words.
+	Scorer       Scorer
+	Scores       bool // The caller needs the scores.
+	Words        bool // The caller needs Hit.Words.
+	UnscoredTags bool // Tags add nothing to a score, as in FT.HYBRID.
 	// ExpansionsMax is the number of terms that a pattern may match in the documents that the rest of the query leaves.
 	ExpansionsMax int
 }

@@ -174,9 +174,10 @@ func TestWidePatterns(t *testing.T) {
 	narrowed := [][3]string{
 		{"@n:[7 7] @body:zz*", "", "1 f"}, {"@title:zz*", "", "1 f"}, {"@n:[7 7] @tag:{zz*|x}", "", "1 f"},
 		{"*zz* far", "SLOP 0 INORDER", "1 f"}, {"far -zz*", "SORTBY n", "2 a c"},
+		{"(@n:[7 7]|@n:[8 8]) zz*", "", "1 f"}, {"@body:(zz* zz7) @n:[7 7]", "", "1 f"}, {"zz* -@tag:{zz8}", "", "1 f"},
 	}
 	do.expect(t, narrowed)
-	do.expect(t, [][3]string{{"zz*", "", "2 e f"}, {"@tag:{zz*}", "", "2 e f"}})
+	do.expect(t, [][3]string{{"zz*", "", "2 e f"}, {"@tag:{zz*}", "", "2 e f"}, {"zz7 zz*", "SLOP 0 INORDER", "1 e"}})
 	scored := do.search("@n:[7 7] zz7*", "WITHSCORES")
 
 	do("FT.CONFIG", "SET", "MAXEXPANSIONS", "2")

@@ -2,6 +2,7 @@ package match
 
 import (
 	"math"
+	"slices"
 	"unsafe"
 
 	"github.com/atolldb/atoll/datanode/internal/search/docset"
@@ -27,16 +28,17 @@ type clause struct {
 	isStem    bool
 	inflected bool // The word differs from its stem, whose postings usually count it too.
 
-	docs      []uint64  // Its matches among its candidates.
-	distances []float64 // Of these documents, in a vector clause.
+	docs      []uint64     // Its matches among its candidates.
+	distances []float64    // Of these documents, in a vector clause.
+	byDoc     []childMatch // Of a large Or, once positions are needed. It is sorted by document.
 }
 
 // An intersection evaluates the clauses of unknown size last, in this order.
 const (
 	rangeCost = math.MaxInt32 - 4 + iota
-	wideCost
 	vectorCost
 	complementCost
+	wideCost // The clause is or contains a wide pattern.
 	optionalCost
 )
 
@@ -68,6 +70,9 @@ func (e *evaluator) plan(n *query.Node) *clause {
 		}
 	}
 	c.cost = c.estimate()
+	if c.wide != nil || slices.ContainsFunc(c.children, func(child *clause) bool { return child.cost == wideCost }) {
+		c.cost = max(c.cost, wideCost)
+	}
 	return c
 }
 
@@ -79,9 +84,6 @@ func (c *clause) estimate() (cost int) {
 			cost = min(cost, child.cost)
 		}
 	case query.Or:
-		if c.wide != nil {
-			return wideCost
-		}
 		for _, child := range c.children {
 			cost += min(child.cost, complementCost-cost)
 		}
@@ -147,6 +149,9 @@ func (e *evaluator) requireScope(scope []int) []int {
 
 func (e *evaluator) planTags(c *clause) {
 	field := c.node.Field
+	if e.UnscoredTags {
+		c.weight = 0
+	}
 	c.kind = query.Or
 	for _, n := range c.node.Children {
 		for _, tag := range e.expand(c, n, func(prefix string) terms { return e.Tags(field, prefix) }) {

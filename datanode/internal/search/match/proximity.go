@@ -1,6 +1,7 @@
 package match
 
 import (
+	"cmp"
 	"math"
 	"slices"
 
@@ -47,12 +48,44 @@ func (e *evaluator) appendPositions(positions []int, c *clause, doc uint64) []in
 				}
 			}
 		}
+	} else if c.kind == query.Or && len(c.children) > fewChildren {
+		for _, m := range e.matchingChildren(c, doc) {
+			positions = e.appendPositions(positions, m.child, doc)
+		}
 	} else if c.kind == query.Or || c.kind == query.And && c.matches(doc) {
 		for _, child := range c.children {
 			positions = e.appendPositions(positions, child, doc)
 		}
 	}
 	return positions
+}
+
+// fewChildren is the size up to which it is faster to ask each child of a union than to list their matches.
+const fewChildren = 16
+
+type childMatch struct {
+	doc   uint64
+	child *clause
+}
+
+// matchingChildren returns the children of a union that match a document.
+func (e *evaluator) matchingChildren(c *clause, doc uint64) []childMatch {
+	if c.byDoc == nil {
+		c.byDoc = []childMatch{}
+		for _, child := range c.children {
+			for _, doc := range child.docs {
+				c.byDoc = append(search.Grow(e.Meter, c.byDoc, 1), childMatch{doc, child})
+			}
+		}
+		slices.SortFunc(c.byDoc, func(a, b childMatch) int {
+			e.Meter.Spend(1)
+			return cmp.Compare(a.doc, b.doc)
+		})
+	}
+	compare := func(m childMatch, doc uint64) int { return cmp.Compare(m.doc, doc) }
+	first, _ := slices.BinarySearchFunc(c.byDoc, doc, compare)
+	end, _ := slices.BinarySearchFunc(c.byDoc, doc+1, compare)
+	return c.byDoc[first:end]
 }
 
 func (c *clause) matches(doc uint64) bool {

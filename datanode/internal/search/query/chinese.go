@@ -9,32 +9,40 @@ import (
 )
 
 // withChinese makes a word, pattern or phrase also find documents that are indexed as Chinese (analysis/bigrams.go). text is its
-// source. The original node remains as an alternative if the index may have documents in other languages.
+// source, with its backslashes. It returns nil for a word that is only punctuation.
 func (p *parser) withChinese(n *Node, text string) *Node {
-	isChinese := analysis.IsChinese(cmp.Or(p.Language, p.def.Language))
-	mayHaveChinese := isChinese || analysis.IsChinese(p.def.Language) || p.def.LanguageField != ""
-	if !mayHaveChinese || p.def.Legacy || !splitsDifferently(text) {
+	if !p.mayBeChinese(text) {
 		return n
 	}
 	if n.Kind == Wildcard {
-		if isChinese {
-			fail("A wildcard pattern can't match Chinese text: search for its parts, which are found anywhere in a sentence")
-		}
-		return n
+		fail("A wildcard pattern can't match Chinese text: search for its parts, which are found anywhere in a sentence")
 	}
 	chinese := p.chineseWords(text, n.Kind)
-	if isChinese && n.Kind == Fuzzy { // One edit would match every pair that has one of two characters.
+	switch {
+	case chinese == nil, analysis.IsChinese(p.def.Language) && p.def.LanguageField == "":
+		return chinese
+	case n.Kind == Fuzzy: // One edit would match every pair that has one of two characters.
+		n.Kind = Term
+	}
+	if chinese.Children == nil && chinese.Kind == n.Kind && chinese.Text == n.Text {
 		return chinese
 	}
-	if chinese.Kind == n.Kind && chinese.Text == n.Text && n.Kind != Phrase {
-		return n
-	}
-	if analysis.IsChinese(p.def.Language) && p.def.LanguageField == "" {
-		return chinese
-	}
-	either := p.join(Or, n, chinese)
+	either := p.join(Or, n, chinese) // Documents in other languages have the original as one word.
 	either.closed = true
 	return either
+}
+
+// mayBeChinese reports whether text must be split by the rules for Chinese.
+func (p *parser) mayBeChinese(text string) bool {
+	switch {
+	case p.def.Legacy:
+		return false
+	case analysis.IsChinese(p.Language), analysis.IsChinese(p.def.Language):
+		return splitsDifferently(text)
+	case p.def.LanguageField != "": // The query as a whole decides, so that €100 doesn't find 100 in English text.
+		return strings.ContainsFunc(text, analysis.IsUnspaced) || p.hasUnspaced && splitsDifferently(text)
+	}
+	return false
 }
 
 // splitsDifferently reports whether text may have other tokens in Chinese than in other languages.
@@ -48,13 +56,12 @@ func splitsDifferently(text string) bool {
 // chineseWords returns the condition for the text of a node of the given kind. Outside a phrase, wide punctuation is like a space.
 func (p *parser) chineseWords(text string, kind Kind) (all *Node) {
 	if kind == Phrase {
-		all = p.substring(text, kind)
-	} else {
-		for part := range strings.FieldsFuncSeq(text, analysis.IsWideSeparator) {
-			all = p.join(And, all, p.substring(part, kind))
-		}
+		return p.substring(text, kind)
 	}
-	return cmp.Or(all, p.node(Nothing))
+	for part := range strings.FieldsFuncSeq(text, analysis.IsWideSeparator) {
+		all = p.join(And, all, p.substring(part, kind))
+	}
+	return all
 }
 
 // substring returns the phrase that finds text anywhere in a sentence, or nil if text has no tokens.
@@ -70,6 +77,7 @@ func (p *parser) substring(text string, kind Kind) *Node {
 			term.Kind = kindOfWord(kind, at, len(text))
 		case size == len(token): // The document may have it at the start of a pair.
 			term.Kind = Prefix
+			term.IsCharacter = true
 		}
 		terms = append(terms, term)
 		lastIsCovered = at.End == lastEnd

@@ -24,6 +24,7 @@ func Parse(text string, def *schema.Index, o Options) (q *Query, err error) {
 	}
 	err = search.Catch(func() error {
 		p.countBytes(len(text))
+		p.hasUnspaced = strings.ContainsFunc(text, analysis.IsUnspaced)
 		root := p.query()
 		q = &Query{Root: root, Distances: p.distanceNames(), def: def, meter: o.Meter}
 		return nil
@@ -40,6 +41,8 @@ type parser struct {
 	power     *powers
 	stopWords analysis.StopWords
 	stemmer   *analysis.Stemmer
+
+	hasUnspaced bool // The query has a character of a script without spaces.
 
 	scope   []int // The Scope of new nodes.
 	inField bool  // The current token is in the operand of @field:.

@@ -63,9 +63,10 @@ type Node struct {
 	Field int   // The number of the field that a condition names.
 	Scope []int // The TEXT fields in which words are searched, in ascending order. Nil means all, and an empty list none.
 
-	Text  string // A term or pattern, normalised like the indexed ones.
-	Stem  string // The stem of a Term, or empty if only the term itself matches.
-	Edits int    // The greatest Levenshtein distance of Fuzzy.
+	Text        string // A term or pattern, normalised like the indexed ones.
+	Stem        string // The stem of a Term, or empty if only the term itself matches.
+	IsCharacter bool   // The Prefix stands for one Chinese character, which begins many pairs.
+	Edits       int    // The greatest Levenshtein distance of Fuzzy.
 
 	Slop    int // The number of other words that may stand between those of And or Phrase.
 	InOrder bool

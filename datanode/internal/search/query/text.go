@@ -33,7 +33,7 @@ func (p *parser) text() *Node {
 	}
 	n := p.term()
 	// In dialect 1, a run of words binds more tightly than any operator. Only its first two may be numbers.
-	for p.dialect1 && (p.token.symbol == word && !p.atStopWord() || p.token.symbol == number && n.Kind != And) {
+	for words := 1; p.dialect1 && (p.token.symbol == word && !p.atStopWord() || p.token.symbol == number && words == 1); words++ {
 		n = p.join(And, n, p.term())
 	}
 	return n
@@ -46,7 +46,8 @@ func (p *parser) atStopWord() bool {
 func (p *parser) term() *Node {
 	n := p.node(Term)
 	isNumber := p.token.symbol == number && !p.dialect1
-	n.Text = fold(unescape(p.value()))
+	text := p.value()
+	n.Text = fold(unescape(text))
 	if n.Text == "" && !p.scopeHas(func(f *schema.Field) bool { return f.IndexEmpty }) {
 		fail(emptyNotIndexed)
 	}
@@ -56,7 +57,7 @@ func (p *parser) term() *Node {
 		}
 		n.Stem = p.stemmer.QueryStem(n.Text)
 	}
-	return p.withChinese(n, n.Text)
+	return p.withChinese(n, text)
 }
 
 // scopeHas reports whether a field in scope has a property. As in Redis, that is assumed if the query names no field.

@@ -100,7 +100,7 @@ type Info struct {
 	Vectors    int // The vectors that have a code.
 	Partitions int
 	Probes     int     // The partitions that a query for ten neighbors scans.
-	Recall     float64 // As measured on this node, for the kind of query with the lowest. It is NaN before the first query.
+	Recall     float64 // As measured on this node, for the kind of query with the lowest. It is NaN until one is measured.
 	Audits     int     // The queries on which Recall was measured.
 	Backlog    int     // The changes of vectors that Maintain hasn't reached, plus 1 if it has other work left.
 }
@@ -127,8 +127,9 @@ func (f Field) Info(t table.Table) Info {
 func (info *Info) addTuner(v *view, t *tuner) {
 	recall, audits := t.recall()
 	if audits > 0 && (info.Audits == 0 || recall < info.Recall) {
-		info.Recall = recall
+		info.Recall = math.Round(1000*recall) / 1000
 		info.Audits = audits
-		info.Probes = int(math.Ceil(v.probes(t)))
+		probes, _ := v.probes(t)
+		info.Probes = int(math.Ceil(probes))
 	}
 }

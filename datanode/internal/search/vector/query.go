@@ -111,12 +111,13 @@ func (v *view) answer(r request) []Hit {
 	}
 	r.margin += math.Log2(r.effort)
 	tuner := v.tuner(r.kind)
-	probes := v.probes(tuner) * r.effort
+	probes, isTuned := v.probes(tuner)
+	probes *= r.effort
 	s := v.approximate(r, probes)
 	hits := s.hits()
 	lateness := s.lateness(hits, probes*r.breadth())
 	if len(hits) <= auditHitsMax && tuner.takeAudit(lateness) {
-		return v.audit(tuner, r, probes, lateness, hits)
+		return v.audit(tuner, audit{wasTuned: isTuned, lateness: lateness}, r, probes, hits)
 	}
 	return hits
 }

@@ -45,7 +45,8 @@ const (
 	auditShare  = 25
 	queryProbes = 32
 
-	tunerBytes = 16 << 10
+	suspendedQueries = 100
+	tunerBytes       = 16 << 10
 )
 
 // queryKind tells apart the queries that need different numbers of probes.
@@ -59,6 +60,7 @@ const (
 
 // audit is the result of checking one query.
 type audit struct {
+	wasTuned bool // An earlier audit had chosen its probes. Otherwise its recall says nothing about other queries.
 	recall   float64
 	lateness float64   // See scan.lateness.
 	needs    []float64 // For some of its true neighbors, the share of the partitions that must be probed to find each.
@@ -66,11 +68,12 @@ type audit struct {
 
 // tuner chooses the probes for one kind of queries on one field. It is safe for concurrent use.
 type tuner struct {
-	mu       sync.Mutex
-	audits   []audit // The newest is last.
-	share    float64 // Of the partitions that a query probes.
-	interval int     // The queries between two audits.
-	skipped  int     // The queries since the last audit.
+	mu        sync.Mutex
+	audits    []audit // The newest is last.
+	share     float64 // Of the partitions that a query probes.
+	interval  int     // The queries between two audits.
+	skipped   int     // The queries since the last audit.
+	suspended int     // The queries until audits may resume.
 
 	usualLateness  float64 // The mean of the audits.
 	recentLateness float64
@@ -81,19 +84,30 @@ func (v *view) tuner(kind queryKind) *tuner {
 }
 
 // probes returns the number of partitions that a query for ten neighbors scans.
-func (v *view) probes(t *tuner) float64 {
+func (v *view) probes(t *tuner) (probes float64, isTuned bool) {
 	if v.vectors < v.probeAllBelow {
-		return float64(v.partitions)
+		return float64(v.partitions), true
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return min(max(t.share*float64(v.partitions), probesMin), float64(v.partitions))
+	return min(max(t.share*float64(v.partitions), probesMin), float64(v.partitions)), len(t.audits) > 0
+}
+
+// suspend stops the audits for a while, so that a query whose audit has failed succeeds when it is sent again.
+func (t *tuner) suspend() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.suspended = suspendedQueries
 }
 
 // takeAudit counts a query, and reports whether it must be audited.
 func (t *tuner) takeAudit(lateness float64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if t.suspended > 0 {
+		t.suspended--
+		return false
+	}
 	t.recentLateness += (lateness - t.recentLateness) / latenessQueries
 	if t.skipped < t.interval && t.recentLateness <= latenessFactor*t.usualLateness+latenessSlack {
 		t.skipped++
@@ -111,7 +125,7 @@ func (t *tuner) add(a audit, intervalMax int) {
 	}
 	t.audits = append(t.audits, a)
 	t.interval = min(2*t.interval+1, intervalMax)
-	if len(t.audits) < firstAudits || t.meanRecall(badAudits) < badRecall {
+	if recall, _ := t.meanRecall(badAudits); len(t.audits) < firstAudits || recall < badRecall {
 		t.interval = 0
 	}
 	var needs []float64
@@ -133,16 +147,19 @@ func (t *tuner) add(a audit, intervalMax int) {
 func (t *tuner) recall() (mean float64, audits int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.meanRecall(recallAudits), min(len(t.audits), recallAudits)
+	return t.meanRecall(recallAudits)
 }
 
-// meanRecall returns the mean of the last n audits. The caller holds t.mu.
-func (t *tuner) meanRecall(n int) float64 {
-	recent, sum := t.audits[max(0, len(t.audits)-n):], 0.0
-	for _, a := range recent {
-		sum += a.recall
+// meanRecall returns the mean and the number of the tuned audits among the last n. The caller holds t.mu.
+func (t *tuner) meanRecall(n int) (mean float64, audits int) {
+	sum := 0.0
+	for _, a := range t.audits[max(0, len(t.audits)-n):] {
+		if a.wasTuned {
+			sum += a.recall
+			audits++
+		}
 	}
-	return sum / float64(len(recent))
+	return sum / float64(audits), audits
 }
 
 // lateness returns the share of the hits that the scan has found only after half of its planned probes.
@@ -156,18 +173,26 @@ func (s *scan) lateness(hits []Hit, probes float64) float64 {
 	return float64(late) / float64(max(len(hits), 1))
 }
 
-// audit searches again, records what the ordinary search with the given probes has missed, and returns the better hits.
-func (v *view) audit(t *tuner, r request, probes, lateness float64, found []Hit) []Hit {
+// audit searches again, completes a with what the ordinary search with the given probes has missed, and returns the better hits.
+func (v *view) audit(t *tuner, a audit, r request, probes float64, found []Hit) (best []Hit) {
 	defer v.t.Meter.StopClock()()
+	finished := false
+	defer func() {
+		if !finished { // It has exceeded the command's memory or time.
+			t.suspend()
+		}
+	}()
 	r.margin = max(r.margin, auditMargin)
 	thorough := min(max(auditFactor*probes, auditProbeMin), float64(v.partitions))
 	s := v.approximate(r, thorough)
-	best := s.hits()
-	recall := recallOf(found, best)
-	if recall == 1 { // Among equally distant neighbors, the nearer partitions' are enough.
+	best = s.hits()
+	a.recall = recallOf(found, best)
+	if a.recall == 1 { // Among equally distant neighbors, the nearer partitions' are enough.
 		best = found
 	}
-	t.add(audit{recall, lateness, s.needs(r, best)}, int(auditShare*(thorough+queryProbes)/(probes+queryProbes)))
+	a.needs = s.needs(r, best)
+	t.add(a, int(auditShare*(thorough+queryProbes)/(probes+queryProbes)))
+	finished = true
 	return best
 }
 

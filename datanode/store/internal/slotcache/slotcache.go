@@ -35,6 +35,14 @@ func (s *Slot[T]) Get() (value T, ok bool) {
 	return e.value, true
 }
 
+// Peek is like Get, but doesn't count as a use.
+func (s *Slot[T]) Peek() (value T, ok bool) {
+	if e := s.entry.Load(); e != nil {
+		return e.value, true
+	}
+	return value, false
+}
+
 // Cache is safe for concurrent use.
 type Cache[T any] struct {
 	mu           sync.Mutex
