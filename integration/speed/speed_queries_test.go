@@ -117,6 +117,7 @@ func testSpeedQueries(t *testing.T) {
 	}
 	p := cluster.StartServer(t)
 	atoll := loadQueryServer(t, p.RESPAddr, strconv.Itoa(p.PID()), fields+" SORTABLE body TEXT")
+	awaitIdle(t, p.PID())
 	var kvrocks queryServer
 	if os.Getenv("ATOLL_KVROCKS") != "" {
 		o := kvrockstest.Options{Config: map[string]string{"rocksdb.block_cache_size": "1024"}}

@@ -125,6 +125,6 @@ func (b *vectorBench) measureQueries(name string, answers rowFile, recallMin flo
 		return b.each(func(int) bool { return time.Now().Before(end) }, func(c *cluster.RawClient, i int) { query(c, answers.count+i) })
 	})
 	if recall < recallMin {
-		b.t.Errorf("%s: the recall is %.3f, want at least %.2f", name, recall, recallMin)
+		b.t.Errorf("%s: the recall is %.4f, want at least %.3f", name, recall, recallMin)
 	}
 }

@@ -117,7 +117,7 @@ func (v *view) answer(r request) []Hit {
 	hits := s.hits()
 	lateness := s.lateness(hits, probes*r.breadth())
 	if len(hits) <= auditHitsMax && tuner.takeAudit(lateness) {
-		return v.audit(tuner, audit{wasTuned: isTuned, lateness: lateness}, r, probes, hits)
+		return v.audit(tuner, audit{wasTuned: isTuned, lateness: lateness, cost: s.cost()}, r, probes, hits)
 	}
 	return hits
 }

@@ -34,7 +34,8 @@ type scan struct {
 	seen  map[uint64]float64 // The documents that were read, and the depths at which they were found.
 
 	// depth is the number of partitions that were probed. Each counts with the share of its codes that the filter allows.
-	depth float64
+	depth  float64
+	probed int // The same, without regard to the filter.
 }
 
 func (v *view) newScan(r request) *scan {
@@ -87,6 +88,7 @@ func (s *scan) probe(partition int) {
 	s.added = append(s.added[:0], t.added...)
 	c, entries := s.codes(t)
 	b := s.boundFor(c)
+	s.probed++
 	first := len(s.candidates)
 	allowed := s.estimate(entries, b) + s.estimate(s.added, b)
 	s.depth += float64(allowed*s.entryBytes()) / float64(max(len(entries)+len(s.added), 1))

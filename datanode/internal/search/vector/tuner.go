@@ -31,7 +31,7 @@ const (
 	tuningAudits  = 128 // The most recent audits that determine the probes,
 	recallAudits  = 64  // and that determine the reported recall.
 	auditHitsMax  = 10_000
-	auditMargin   = 4
+	auditMargin   = 3
 	auditFactor   = 8    // An audit probes this many times as much as its query,
 	auditProbeMin = 1024 // and at least this many partitions.
 
@@ -42,7 +42,7 @@ const (
 	latenessSlack   = 0.06
 
 	// In the long run, audits take 1/auditShare of the time. The fixed work of a query counts as queryProbes probes.
-	auditShare  = 25
+	auditShare  = 40
 	queryProbes = 32
 
 	suspendedQueries = 100
@@ -63,6 +63,7 @@ type audit struct {
 	wasTuned bool // An earlier audit had chosen its probes. Otherwise its recall says nothing about other queries.
 	recall   float64
 	lateness float64   // See scan.lateness.
+	cost     int       // Of the ordinary search.
 	needs    []float64 // For some of its true neighbors, the share of the partitions that must be probed to find each.
 }
 
@@ -162,6 +163,9 @@ func (t *tuner) meanRecall(n int) (mean float64, audits int) {
 	return sum / float64(audits), audits
 }
 
+// cost estimates the time that the scan has taken, in probes. Reading a vector takes about as long as one.
+func (s *scan) cost() int { return queryProbes + s.probed + len(s.seen) }
+
 // lateness returns the share of the hits that the scan has found only after half of its planned probes.
 func (s *scan) lateness(hits []Hit, probes float64) float64 {
 	late := 0
@@ -191,7 +195,7 @@ func (v *view) audit(t *tuner, a audit, r request, probes float64, found []Hit) 
 		best = found
 	}
 	a.needs = s.needs(r, best)
-	t.add(a, int(auditShare*(thorough+queryProbes)/(probes+queryProbes)))
+	t.add(a, auditShare*s.cost()/a.cost)
 	finished = true
 	return best
 }
