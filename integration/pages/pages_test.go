@@ -139,6 +139,11 @@ func TestTourAfterReadme(t *testing.T) {
 	t.Parallel()
 	r := newReader(t)
 	r.follow("README.md")
+	cleanUp := regexp.MustCompile("To clean up.*`(rm .*)`").FindStringSubmatch(cluster.ReadText("../../README.md"))
+	if cleanUp == nil {
+		t.Fatal("the README doesn't say how to clean up")
+	}
+	r.do(step{command: cleanUp[1]})
 	r.follow("docs/start.md")
 }
 
@@ -148,7 +153,7 @@ func TestReadme(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"go run ./cmd/atoll server", "go run ./cmd/atoll ns create acme", ".ci/test"} {
+	for _, want := range []string{"go run ./cmd/atoll server", "go run ./cmd/atoll ns create acme --secret a-token-to-try-atoll", ".ci/test"} {
 		if !strings.Contains(string(text), want+"\n") {
 			t.Errorf("the README lacks the command %q", want)
 		}
@@ -254,7 +259,7 @@ func (r *reader) do(s step) {
 		r.obey(s)
 		return
 	}
-	s.command = strings.Replace(s.command, "go run ./cmd/atoll ", "atoll ", 1)
+	s.command = strings.ReplaceAll(s.command, "go run ./cmd/atoll ", "atoll ")
 	if strings.HasPrefix(s.command, "go ") { // the program is already built
 		return
 	}

@@ -38,7 +38,6 @@ func TestPublishedFigures(t *testing.T) {
 	for name, want := range map[string]string{
 		"README.md": replace("README.md", map[string]string{
 			`\| 1 million keys.*\n.*\n`: readmeRows(redis.Rows, valkey.Rows),
-			`\| workload \|` + rows:     applicationsTable(t),
 		}),
 		"docs/performance.md": replace("docs/performance.md", map[string]string{
 			`\| command \|` + rows:         commandsTable(redis.Rows),
