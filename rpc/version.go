@@ -16,7 +16,7 @@ func CheckWire(got uint32) error {
 	return nil
 }
 
-// FormatNewest is the latest format version that this program reads. CONTRIBUTING.md lists what each version adds.
+// FormatNewest is the latest format version that this program reads. CONTRIBUTING.md summarises what each version adds.
 //
 // During a rolling upgrade, a cluster runs two releases. A metadata node stops at a command, command version or
 // snapshot that it doesn't know, and a data node ignores an unknown setting and so doesn't enforce it. The cluster

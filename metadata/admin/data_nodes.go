@@ -110,7 +110,7 @@ func (a *api) checkNodeStopped(ctx context.Context, id string) error {
 	}
 	_, _, refusal := state.DryRun(&raftfsm.RemoveNode{ID: id}, a.Now().UnixMilli())
 	if d := describeNode(state, n, reports); d.Live && (d.Role != "primary" || refusal == nil) {
-		return newProblem(adminapi.CodePrecondition, "node %q is live: stop it first, and remove it once atoll node list no longer shows it as live", id)
+		return newProblem(adminapi.CodePrecondition, "node %q is live: stop it first, and remove it a few seconds later", id)
 	}
 	return nil
 }

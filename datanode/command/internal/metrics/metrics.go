@@ -102,7 +102,7 @@ func New(source func() Source, limit int) *Collector {
 		source: source, labelsMax: limit, labelled: map[uint64]*stats.Totals{}, lost: map[uint64]*stats.Totals{},
 		perName:   perName,
 		commands:  desc("atoll_namespace_commands_total", "Commands that this node executed for its clients, by command family (the group in COMMAND DOCS).", "family"),
-		durations: desc("atoll_namespace_command_duration_seconds", "Command execution time, excluding socket reads and writes. The time of a batch is divided evenly among its commands.", "family"),
+		durations: desc("atoll_namespace_command_duration_seconds", "Command duration, including waits for locks and the commit, and excluding socket reads and writes. The time of a batch is divided evenly among its commands.", "family"),
 		errors:    desc("atoll_namespace_errors_total", "Error replies to this node's clients, by error code. Rare codes are labelled other.", "code"),
 	}
 }
