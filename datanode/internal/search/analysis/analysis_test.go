@@ -28,8 +28,8 @@ func tokensOf(text, language string, stop []string) string {
 }
 
 func TestChineseTokens(t *testing.T) {
-	const want = "<北京><京><redis><是><the1><数据><据库><库><x><コー><ー>"
-	if got := tokensOf("北京Redis是 the ＴＨＥ１，数据\n库\xffx。コー", Chinese, nil); got != want {
+	const want = "<北京><京><redis><是><a><the1><数据><据库><库><x><コー><ー>"
+	if got := tokensOf("北京Redis是 a the ＴＨＥ１，数据\n库\xffx。コー", Chinese, nil); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

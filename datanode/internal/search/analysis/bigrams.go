@@ -37,9 +37,9 @@ func IsWideSeparator(r rune) bool {
 func splitChinese(text []byte, stop StopWords, yield func([]byte, Span) bool) {
 	endsWords := func(r rune) bool { return IsUnspaced(r) || IsWideSeparator(r) }
 	yieldWord := func(word []byte, at Span) bool {
-		before, _ := utf8.DecodeLastRune(text[:at.Start])
-		after, _ := utf8.DecodeRune(text[at.End:])
-		if stop.Contains(word) && !IsUnspaced(before) && !IsUnspaced(after) { // Otherwise it is a part of a word, as in 维生素A.
+		before, _ := utf8.DecodeLastRune(bytes.TrimRightFunc(text[:at.Start], unicode.IsSpace))
+		after, _ := utf8.DecodeRune(bytes.TrimLeftFunc(text[at.End:], unicode.IsSpace))
+		if stop.Contains(word) && !IsUnspaced(before) && !IsUnspaced(after) { // Otherwise it is a part of a word, as in 维生素A or 维生素 A.
 			return true
 		}
 		return yield(bytes.Map(narrow, word), at)

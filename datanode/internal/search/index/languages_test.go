@@ -56,15 +56,16 @@ func TestChineseAmongOtherText(t *testing.T) {
 	t.Parallel()
 	n := newNode(t, 0)
 	n.expect("FT.CREATE i LANGUAGE_FIELD language SCHEMA f TEXT", "OK")
-	n.Must("HSET", "zh", "language", "chinese", "f", "我在北京用Redis数据\n库，２０２４年去上海。维生素C x\\-1型")
+	n.Must("HSET", "zh", "language", "chinese", "f", "我在北京用Redis数据\n库，２０２４年去上海。维生素C x\\-1型 甲肝 A 型号ab\\-cd")
 	n.Must("HSET", "en", "f", "running in 北京 100")
 	n.Must("HSET", "el", "language", "greek", "f", "Καλημέρα running")
 	for query, want := range map[string]string{
 		"北京": "en zh", "redis": "zh", "用redis数": "zh", "用Red*": "zh", "数据库": "zh", "2024年": "zh", "上海　北京": "zh", "上海 -北京": "",
 		`"北京 用"`: "zh", `"上海 北京"`: "", "京北": "", "runs": "en", "καλημέρα running": "el",
 		"上海 ？": "zh", "€100": "", "维生素C": "zh", "维生素A": "", `x\-1型`: "zh", "%北海%": "",
+		"@f:(上海 ？)": "zh", `上海 @f:"😀"`: "", "上海 @f:★": "", "上海 @f:$mark": "", "甲肝A": "zh", `"甲肝 A 型号"`: "zh", `型号ab\-c*`: "zh", `%型号ab\-cd%`: "zh",
 	} {
-		if got := n.keysOf("i", query, "DIALECT", "2"); got != want {
+		if got := n.keysOf("i", query, "PARAMS", "2", "mark", "？", "DIALECT", "2"); got != want {
 			t.Errorf("%s: got %q, want %q", query, got, want)
 		}
 	}

@@ -76,7 +76,9 @@ func (e *evaluator) restrict(docs []uint64, among candidates) []uint64 {
 
 func (e *evaluator) findInAll(c *clause, among candidates) []uint64 {
 	operands := slices.Clone(c.children)
-	slices.SortFunc(operands, func(a, b *clause) int { return cmp.Compare(a.cost, b.cost) })
+	slices.SortFunc(operands, func(a, b *clause) int {
+		return cmp.Or(cmp.Compare(a.cost, b.cost), cmp.Compare(a.firstCost, b.firstCost))
+	})
 	for _, operand := range operands {
 		among = candidates{docs: e.find(operand, among)}
 	}

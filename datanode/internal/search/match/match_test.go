@@ -175,6 +175,7 @@ func TestWidePatterns(t *testing.T) {
 		{"@n:[7 7] @body:zz*", "", "1 f"}, {"@title:zz*", "", "1 f"}, {"@n:[7 7] @tag:{zz*|x}", "", "1 f"},
 		{"*zz* far", "SLOP 0 INORDER", "1 f"}, {"far -zz*", "SORTBY n", "2 a c"},
 		{"(@n:[7 7]|@n:[8 8]) zz*", "", "1 f"}, {"@body:(zz* zz7) @n:[7 7]", "", "1 f"}, {"zz* -@tag:{zz8}", "", "1 f"},
+		{"@tag:{zz*} @body:(far zz*)", "", "1 f"}, {"@body:(far zz*) @tag:{zz*}", "", "1 f"},
 	}
 	do.expect(t, narrowed)
 	do.expect(t, [][3]string{{"zz*", "", "2 e f"}, {"@tag:{zz*}", "", "2 e f"}, {"zz7 zz*", "SLOP 0 INORDER", "1 e"}})

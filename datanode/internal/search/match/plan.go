@@ -20,6 +20,9 @@ type clause struct {
 	children []*clause
 	wide     []*query.Node // The patterns of an Or whose terms aren't among its children before find.
 	cost     int           // An upper bound for the number of its matches, or one of the constants below.
+	// firstCost is the lowest cost among the operands of an intersection, at any depth. Other clauses have their own cost.
+	// Of two clauses with wide patterns, the one that narrows its own pattern must come first.
+	firstCost int
 
 	list      []uint64        // All documents of a Term, Missing or Keys.
 	postings  *index.Postings // Set if the Term is a word or a stem.
@@ -72,6 +75,12 @@ func (e *evaluator) plan(n *query.Node) *clause {
 	c.cost = c.estimate()
 	if c.wide != nil || slices.ContainsFunc(c.children, func(child *clause) bool { return child.cost == wideCost }) {
 		c.cost = max(c.cost, wideCost)
+	}
+	c.firstCost = c.cost
+	if c.kind == query.And {
+		for _, child := range c.children {
+			c.firstCost = min(c.firstCost, child.firstCost)
+		}
 	}
 	return c
 }

@@ -3,13 +3,14 @@ package query
 import (
 	"cmp"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 
 	"github.com/atolldb/atoll/datanode/internal/search/analysis"
 )
 
 // withChinese makes a word, pattern or phrase also find documents that are indexed as Chinese (analysis/bigrams.go). text is its
-// source, with its backslashes. It returns nil for a word that is only punctuation.
+// source, with its backslashes.
 func (p *parser) withChinese(n *Node, text string) *Node {
 	if !p.mayBeChinese(text) {
 		return n
@@ -19,7 +20,9 @@ func (p *parser) withChinese(n *Node, text string) *Node {
 	}
 	chinese := p.chineseWords(text, n.Kind)
 	switch {
-	case chinese == nil, analysis.IsChinese(p.def.Language) && p.def.LanguageField == "":
+	case chinese == nil: // Only symbols, which no Chinese document has as a word.
+		return n
+	case analysis.IsChinese(p.def.Language) && p.def.LanguageField == "":
 		return chinese
 	case n.Kind == Fuzzy: // One edit would match every pair that has one of two characters.
 		n.Kind = Term
@@ -43,6 +46,12 @@ func (p *parser) mayBeChinese(text string) bool {
 		return strings.ContainsFunc(text, analysis.IsUnspaced) || p.hasUnspaced && splitsDifferently(text)
 	}
 	return false
+}
+
+// isChinesePunctuation reports whether a word of the query only separates other words.
+func (p *parser) isChinesePunctuation(word string) bool {
+	isMark := func(r rune) bool { return analysis.IsWideSeparator(r) && !unicode.IsSymbol(r) }
+	return strings.TrimFunc(word, isMark) == "" && p.mayBeChinese(word)
 }
 
 // splitsDifferently reports whether text may have other tokens in Chinese than in other languages.

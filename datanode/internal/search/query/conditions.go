@@ -75,7 +75,8 @@ func (p *parser) tags(name token) *Node {
 // tag parses a pattern, or words that form one tag with single spaces between them.
 func (p *parser) tag() *Node {
 	if p.token.symbol == pattern {
-		return p.pattern()
+		n, _ := p.pattern()
+		return n
 	}
 	text := []byte(unescape(p.value()))
 	for p.atValue() {

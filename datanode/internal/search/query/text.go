@@ -18,12 +18,11 @@ const (
 func (p *parser) text() *Node {
 	switch {
 	case p.token.symbol == pattern:
-		n := p.pattern()
+		n, source := p.pattern()
 		n.Text = fold(n.Text)
-		return p.withChinese(n, n.Text)
+		return p.withChinese(n, source)
 	case p.token.symbol == '%':
-		n := p.fuzzy()
-		return p.withChinese(n, n.Text)
+		return p.fuzzy()
 	case p.token.symbol == quoted && p.token.text != "":
 		text := p.next().text
 		return p.withChinese(p.phrase(text), text)
@@ -40,7 +39,10 @@ func (p *parser) text() *Node {
 }
 
 func (p *parser) atStopWord() bool {
-	return p.token.symbol == word && p.stopWords.Contains([]byte(fold(p.token.text)))
+	if p.token.symbol != word {
+		return false
+	}
+	return p.stopWords.Contains([]byte(fold(p.token.text))) || p.isChinesePunctuation(p.token.text)
 }
 
 func (p *parser) term() *Node {
@@ -84,12 +86,14 @@ func (p *parser) phrase(text string) *Node {
 }
 
 // pattern parses a pattern token. A wildcard keeps its backslashes, which escape its stars and question marks.
-func (p *parser) pattern() *Node {
-	n := p.node(p.token.kind)
-	if n.Text = p.resolve(p.next()); n.Kind != Wildcard {
-		n.Text = unescape(n.Text)
+func (p *parser) pattern() (n *Node, source string) {
+	n = p.node(p.token.kind)
+	source = p.resolve(p.next())
+	n.Text = source
+	if n.Kind != Wildcard {
+		n.Text = unescape(source)
 	}
-	return n
+	return n, source
 }
 
 func (p *parser) fuzzy() *Node {
@@ -97,11 +101,12 @@ func (p *parser) fuzzy() *Node {
 	for n.Edits < editsMax && p.accept('%') {
 		n.Edits++
 	}
-	n.Text = fold(unescape(p.value()))
+	source := p.value()
+	n.Text = fold(unescape(source))
 	for range n.Edits {
 		p.expect('%')
 	}
-	return n
+	return p.withChinese(n, source)
 }
 
 // scoped parses the rest of @first|second:operand.

@@ -35,7 +35,7 @@ type scan struct {
 
 	// depth is the number of partitions that were probed. Each counts with the share of its codes that the filter allows.
 	depth  float64
-	probed int // The same, without regard to the filter.
+	probed int // The number of partitions that were probed, each counted in full.
 }
 
 func (v *view) newScan(r request) *scan {

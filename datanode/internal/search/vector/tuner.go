@@ -94,11 +94,15 @@ func (v *view) probes(t *tuner) (probes float64, isTuned bool) {
 	return min(max(t.share*float64(v.partitions), probesMin), float64(v.partitions)), len(t.audits) > 0
 }
 
-// suspend stops the audits for a while, so that a query whose audit has failed succeeds when it is sent again.
-func (t *tuner) suspend() {
+// suspend stops the audits for a while, so that a query whose audit has failed succeeds when it is sent again. If nothing is known
+// about the queries yet, they probe the share of the partitions that the audit had planned.
+func (t *tuner) suspend(auditedShare float64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.suspended = suspendedQueries
+	if t.share == 0 {
+		t.share = auditedShare
+	}
 }
 
 // takeAudit counts a query, and reports whether it must be audited.
@@ -180,14 +184,14 @@ func (s *scan) lateness(hits []Hit, probes float64) float64 {
 // audit searches again, completes a with what the ordinary search with the given probes has missed, and returns the better hits.
 func (v *view) audit(t *tuner, a audit, r request, probes float64, found []Hit) (best []Hit) {
 	defer v.t.Meter.StopClock()()
+	thorough := min(max(auditFactor*probes, auditProbeMin), float64(v.partitions))
 	finished := false
 	defer func() {
 		if !finished { // It has exceeded the command's memory or time.
-			t.suspend()
+			t.suspend(thorough / float64(v.partitions))
 		}
 	}()
 	r.margin = max(r.margin, auditMargin)
-	thorough := min(max(auditFactor*probes, auditProbeMin), float64(v.partitions))
 	s := v.approximate(r, thorough)
 	best = s.hits()
 	a.recall = recallOf(found, best)

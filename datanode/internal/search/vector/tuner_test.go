@@ -1,10 +1,12 @@
 package vector
 
 import (
+	"errors"
 	"math"
 	"slices"
 	"testing"
 
+	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/internal/search/schema"
 	"github.com/atolldb/atoll/datanode/internal/search/table"
 )
@@ -112,5 +114,29 @@ func TestFlatIsExact(t *testing.T) {
 				m.check(rows, m.newVector(), 10, half)
 			}
 		})
+	}
+}
+
+// failingClock aborts the work that stops it, which is an audit.
+type failingClock struct{ meter *search.Meter }
+
+func (c failingClock) StopClock() (restart func()) {
+	c.meter.Check = func() error { return errors.New("the audit is too large") }
+	return func() { c.meter.Check = nil }
+}
+
+func TestRecallAfterAFailedFirstAudit(t *testing.T) {
+	m := newDuplicates(t)
+	m.Query(func(rows table.Table) {
+		defer func() {
+			if recover() == nil {
+				t.Error("the first audit has not failed")
+			}
+		}()
+		rows.Meter.Clock = failingClock{rows.Meter}
+		m.Nearest(rows, m.newVector(), 10, Filter{})
+	})
+	if recall := m.recall(suspendedQueries/2, m.newVector, nearestIn(m.Field)); recall < 0.9 {
+		t.Errorf("while audits are suspended, the recall is %.2f", recall)
 	}
 }
