@@ -20,7 +20,7 @@ var quotaSetup = []string{
 	"FLUSHALL", "FUNCTION FLUSH", "SELECT 3", "MSET a 1 b 2", "FLUSHDB", "SELECT 0",
 	"SET s 12", "HSET h f v", "ZADD z 1 a 2 b", "RPUSH l a b", "SADD c a b", "PFADD p a", `JSON.SET j $ [[1,2],[3],9,9,"","",true,true]`,
 	"XADD e 1-1 f v", "XADD e 1-2 f v", "XGROUP CREATE e g 0", "XREADGROUP GROUP g first COUNT 1 STREAMS e >",
-	"HSET doc f v g w", "FT.CREATE i PREFIX 1 doc SCHEMA f TAG", "FT.ALIASADD alias i",
+	"HSET doc f v g w", "FT.CREATE i PREFIX 1 doc SCHEMA f TAG", "FT.ALIASADD alias i", "FT.CONFIG SET DEFAULT_DIALECT 1",
 	"TS.CREATE ts", "TS.CREATE sum", "TS.CREATE free", "TS.CREATERULE ts sum AGGREGATION sum 10", "TS.MADD ts 1 1 ts 3 2 ts 5 3", "TDIGEST.CREATE td", "TDIGEST.ADD td 1 2",
 }
 
@@ -39,6 +39,7 @@ var gainLines = []string{
 	"BITOP NOT new K", "BITOP ONE new K", "HSETEXPIRE K 100 new v", "SDIFFSTORE new K", "SINTERSTORE new K", "ZUNIONSTORE new 1 K", "ZDIFFSTORE new 1 K", "SORT K BY nosort GET # GET # GET s STORE new",
 	"GEORADIUSBYMEMBER K a 100 km STORE new", "GEORADIUS K -180 -85 20000 km STORE new", "FUNCTION LOAD LIBRARY", "FLUSHDB", "FLUSHALL",
 	"FT.CREATE new SCHEMA f TEXT", "FT.ALTER i SCHEMA ADD g TEXT", "FT.ALIASADD LONG i", "FT.ALIASUPDATE LONG i", "FT.ALIASDEL alias", "FT.DROPINDEX i", "FT.DROP i",
+	"FT.ADD i doc2 1 FIELDS f LONG", "FT.ADD i doc 0.5 REPLACE PARTIAL FIELDS f LONG", "FT.DEL i doc", "FT.CONFIG SET DEFAULT_DIALECT 2",
 	"TS.CREATE new LABELS a b c d e f", "TS.ALTER ts LABELS a b c d e f", "TS.ADD ts 6 1e-99", "TS.ADD ts 2 1e-99", "TS.ADD ts 20 1", "TS.MADD ts 20 1 ts 30 1 free * 1",
 	"TS.INCRBY ts 1", "TS.DECRBY ts 1", "TS.DEL ts 1 5", "TS.CREATERULE ts free AGGREGATION twa 10", "TS.DELETERULE ts sum", "RENAME sum LONG", "COPY ts new",
 	"TDIGEST.ADD td 3 4 5", "TDIGEST.MERGE new 2 td td", "TDIGEST.RESET td",

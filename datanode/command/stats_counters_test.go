@@ -70,6 +70,7 @@ var lookupLines = []string{
 
 // newerLookupLines maps commands that Redis 7.0 lacks to older commands that do the same lookups.
 var newerLookupLines = map[string]string{
+	"FT.ADD i K 1 FIELDS f v": "HSET K f v", "FT.DEL i K": "DEL K",
 	"HEXPIRE K 100 FIELDS 1 f": "HDEL K f", "HEXPIREAT K 33177117420 FIELDS 1 f": "HDEL K f", "HPEXPIRE K 100 FIELDS 1 f": "HDEL K f",
 	"HPEXPIREAT K 33177117420 FIELDS 1 f": "HDEL K f", "HPERSIST K FIELDS 1 f": "HDEL K f", "HTTL K FIELDS 1 f": "HMGET K f",
 	"HPTTL K FIELDS 1 f": "HMGET K f", "HEXPIRETIME K FIELDS 1 f": "HMGET K f", "HPEXPIRETIME K FIELDS 1 f": "HMGET K f",

@@ -22,7 +22,7 @@ const (
 	deleteSteps = 32
 )
 
-// Steps is the progress of a drop that takes several transactions. It is reset when an earlier command of the batch is answered.
+// Steps is the progress of a drop that takes several transactions. Only the first command of a batch keeps it between them.
 type Steps struct {
 	Deleted int // The keys whose deletion may have been committed.
 
@@ -104,7 +104,7 @@ func (c *call) listDocuments(ix *index.Index) (keys [][]byte, areAll bool) {
 // step deletes some of the keys, and leaves the rest to the next call of the command.
 func (c *call) step(ix *index.Index, keys [][]byte) error {
 	switch steps := c.host.Steps(); {
-	case steps.indexID != ix.ID: // The first step deletes nothing, because its Steps may still be reset.
+	case steps.indexID != ix.ID: // The first step deletes nothing, because its command may not be the first of its batch.
 		*steps = Steps{indexID: ix.ID, deletedMax: 2 * c.db.Read(ix).Stats().Docs}
 	case steps.Deleted > steps.deletedMax:
 		return search.Error("clients add documents as fast as they are deleted")

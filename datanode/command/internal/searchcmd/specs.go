@@ -73,7 +73,7 @@ func Specs() []family.Spec {
 		{Name: "ft.config", Arity: -2, Since: since, Summary: "Subcommands for the settings of search.", Subs: []family.Spec{
 			{Name: "get", Arity: 3, Flags: flagsRead, Since: since, Run: onIndexes(configGetCommand),
 				Summary: "Returns one setting of search, or with * all of them."},
-			{Name: "set", Arity: 4, Flags: flagsRemove, Since: since, Run: onIndexes(configSetCommand),
+			{Name: "set", Arity: 4, Flags: flagsDefine, Since: since, Run: onIndexes(configSetCommand),
 				Summary: "Changes a setting of search for the namespace."},
 			family.Help(since),
 		}},
