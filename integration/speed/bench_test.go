@@ -31,3 +31,11 @@ func TestBench(t *testing.T) {
 		}
 	}
 }
+
+// The workloads of several commands get no error replies, also in pipelines and with several tenants.
+func TestWorkloadsRun(t *testing.T) {
+	needLoadGenerator(t)
+	p := cluster.StartServer(t)
+	bench(p, "--a", p.RESPAddr, "--keys", "10", "--namespaces", "2", "--connections", "4", "--pipelines", "1,3", "--requests", "100", "--rounds", "1",
+		"--workloads", "session,delayed-jobs,feed,sliding-window,job-scripts,task-results,watch,connect,sidekiq,celery")
+}

@@ -38,7 +38,7 @@ func loudLoads() []loudLoad {
 type twoTenants struct{ addr, loud, quiet string }
 
 func startTwoTenants(t *testing.T, program string, args ...string) twoTenants {
-	p, _ := application{}.startAtoll(t, program, certificate{}, args...)
+	p, _ := setup{}.startAtoll(t, program, args...)
 	s := twoTenants{addr: p.RESPAddr, loud: p.CreateNamespace("loud"), quiet: p.CreateNamespace("quiet")}
 	for first := 0; first < 100_000; first += 1000 {
 		add := []any{"ZADD", "large"}

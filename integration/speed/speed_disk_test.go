@@ -28,9 +28,9 @@ const (
 // connections send one command at a time, and draw keys evenly, except in the workload zipf: Zipf 0.99 with 95% reads. A round starts on an
 // idle server, so the rates of writes are those of a burst. Bytes and processor time include the compactions that follow a round.
 //
-// There are three rivals. Kvrocks has the same keys and an equal container (startKvrocksContainer). The floor server answers each request
-// after one direct read of Atoll's files (readFloor). redis-server has no memory limit, and always the keys of the smaller size. The build
-// that -speed.beside names is a fourth rival, in an equal container.
+// There are two rivals. The floor server answers each request after one direct read of Atoll's files (readFloor). redis-server has no memory
+// limit, and always the keys of the smaller size. The build that -speed.beside names is a third rival, in an equal container.
+// TestFigures compares sustained rates with those of Kvrocks.
 //
 // Before the warm-up after a restart is timed, the files are evicted from the page cache.
 func testSpeedDisk(t *testing.T) {
@@ -68,12 +68,6 @@ func testSpeedOnDisk(t *testing.T, image string, keys int, redis diskTarget) {
 	b, atoll := newDiskBench(t, p, keys), diskTarget{addr: server.addr, pid: server.pid, keys: keys}
 	b.fill(atoll)
 	var rivals []diskRival
-	if *speedKvrocks != "" {
-		c := startKvrocksContainer(t, image)
-		rivals = append(rivals, diskRival{"Kvrocks", diskTarget{addr: c.addr, pid: c.pid, keys: keys}, "1"})
-	} else {
-		t.Log("Kvrocks isn't measured: -speed.kvrocks is not set")
-	}
 	if *speedBeside != "" {
 		c, _ := startAtollContainer(t, []string{"--entrypoint", "/other", "-v", *speedBeside + ":/other:ro", image})
 		rivals = append(rivals, diskRival{"the other build", diskTarget{addr: c.addr, pid: c.pid, keys: keys}, "0.95"})

@@ -72,9 +72,9 @@ func queryStorms() []storm {
 	}
 }
 
-// testSpeedBesideQueries measures one namespace's latency while another sends heavy queries, by the method of testSpeedFair.
+// testSpeedBesideQueries measures one namespace's latency while another sends heavy queries, by the method of measureFair.
 //
-//	go test ./integration/speed -run 'TestSpeed$/^neighbours$' -speed -speed.run 2s -v
+//	go test ./integration/speed -run 'TestSpeed$/^neighbours$' -speed -speed.run 1s -v
 func testSpeedBesideQueries(t *testing.T) {
 	var p *cluster.Process
 	onProcessor(t, 0, func() { p = cluster.StartServer(t) })

@@ -32,26 +32,26 @@ var (
 	speedRestartKeys = flag.Int("speed.restart-keys", 5_000_000, "keys of the restarts, of the failover, and of the full sync that cp is compared with")
 	speedNamespaces  = flag.Int("speed.namespaces", 100_000, "namespaces to create")
 	speedRedis       = flag.String("speed.redis", "redis-server", "the program to compare with, such as valkey-server")
-	speedValkey      = flag.String("speed.valkey", "valkey-server", "the program to compare the pipelined lines of the subtest applications with")
+	speedValkey      = flag.String("speed.valkey", "valkey-server", "the Valkey of TestFigures")
 	speedBeside      = flag.String("speed.beside", "", "another build of the program, to be measured in the same run as this one")
 )
 
-func TestSpeed(t *testing.T) {
+// needSpeed skips a test unless speed is to be measured.
+func needSpeed(t *testing.T) {
 	if !*speed {
 		t.Skip("needs -speed: it measures for minutes, and wants the machine for itself")
 	}
 	if programtest.Race() {
 		t.Skip("the race detector is on: it would be measured")
 	}
+}
+
+func TestSpeed(t *testing.T) {
+	needSpeed(t)
 	cluster.NeedProgram(t, "redis-server")
-	t.Run("commands", func(t *testing.T) { testSpeedCommands(t, "commands", speedTargets()) })
-	t.Run("types", func(t *testing.T) { testSpeedCommands(t, "types", speedTypeTargets()) })
-	t.Run("applications", testSpeedApplications)
-	t.Run("workloads", testSpeedWorkloads)
-	t.Run("group-workloads", testSpeedGroupWorkloads)
-	t.Run("table", testSpeedTable)
+	t.Run("commands", func(t *testing.T) { testSpeedCommands(t, speedTargets()) })
+	t.Run("types", func(t *testing.T) { testSpeedCommands(t, speedTypeTargets()) })
 	t.Run("bullmq", testSpeedBullMQ)
-	t.Run("idle", testSpeedIdle)
 	t.Run("parts", testSpeedParts)
 	t.Run("tails", testSpeedTails)
 	t.Run("disk", testSpeedDisk)
@@ -64,7 +64,6 @@ func TestSpeed(t *testing.T) {
 	t.Run("timeseries", testSpeedTimeSeries)
 	t.Run("edits", testSpeedEdits)
 	t.Run("large", testSpeedLarge)
-	t.Run("local", testSpeedLocal)
 	t.Run("rules", testSpeedRules)
 	t.Run("growth", testSpeedGrowth)
 	t.Run("restart", testSpeedRestart)
@@ -75,7 +74,6 @@ func TestSpeed(t *testing.T) {
 	t.Run("dormant", testSpeedIdleTenants)
 	t.Run("console", testSpeedConsole)
 	t.Run("browse", testSpeedBrowse)
-	t.Run("fair", testSpeedFair)
 	t.Run("shares", testSpeedShares)
 	t.Run("pools", testSpeedPools)
 	t.Run("budget", testSpeedBudget)
@@ -140,17 +138,20 @@ func speedTypeTargets() []speedTarget {
 	}
 }
 
+// benchResult is one server's part of a benchLine.
+type benchResult struct {
+	Rate     float64 `json:"commands_per_second"`
+	P50      float64 `json:"p50_us"`
+	P99      float64 `json:"p99_us"`
+	CPU      float64 `json:"cpu_us"` // 0 if unknown, as for a server in a container.
+	Commands int64   `json:"commands"`
+}
+
 // benchLine is a line of `atoll bench --output json`.
 type benchLine struct {
 	Workload string
 	Pipeline int
-	A, B     struct {
-		Rate float64 `json:"commands_per_second"`
-		P99  float64 `json:"p99_us"`
-		CPU  float64 `json:"cpu_us"`
-
-		Commands int64
-	}
+	A, B     benchResult
 	Ratio    struct{ Median, Least, Most float64 }
 	P99Ratio struct{ Median float64 } `json:"p99_ratio"`
 }
@@ -168,13 +169,13 @@ func bench(p *cluster.Process, args ...string) (lines []benchLine) {
 	return lines
 }
 
-// testSpeedCommands compares Atoll with redis-server using `atoll bench`.
+// testSpeedCommands compares Atoll with redis-server in short, alternating rounds of `atoll bench`. TestFigures has sustained rates.
 //
 // Fifty connections send each workload one command at a time, and then 16 at a time. redis-server persists nothing. All values are the
 // same 100 bytes, so Atoll's files compress well, and the default number of keys fits into its caches. One server takes all workloads in
 // turn, so HSET and MSET meet a row cache that is full of the other workloads' rows. LRANGE reads one range that nobody changes, which the
 // row cache has.
-func testSpeedCommands(t *testing.T, subtest string, targets []speedTarget) {
+func testSpeedCommands(t *testing.T, targets []speedTarget) {
 	p := cluster.StartServer(t)
 	redisAddr, _ := cluster.StartRedis(t, *speedRedis)
 	var workloads []string
@@ -199,5 +200,4 @@ func testSpeedCommands(t *testing.T, subtest string, targets []speedTarget) {
 		fmt.Fprintf(w, "%s\t-P %d\t%.0f\t%.0f\t%.2f (%.2f-%.2f)\tat least %.2f\t%.0f\t%.0f\t%.2f\n", l.Workload, l.Pipeline,
 			l.A.Rate, l.B.Rate, l.Ratio.Median, l.Ratio.Least, l.Ratio.Most, least, l.A.P99, l.B.P99, l.P99Ratio.Median)
 	}
-	saveResults(t, subtest, redisAddr, lines)
 }

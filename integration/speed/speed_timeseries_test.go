@@ -113,23 +113,24 @@ func writeSamples(t *testing.T, writers []*sampleWriter, commands, samples int, 
 	return float64(total.Load()) / time.Since(began).Seconds()
 }
 
-// testSpeedTimeSeries needs a -speed.redis with RedisTimeSeries, which persists nothing. If ATOLL_KVROCKS is set, it measures that too.
+// testSpeedTimeSeries needs a -speed.redis with RedisTimeSeries, which persists nothing, or -speed.beside.
+// If ATOLL_KVROCKS is set, it measures that too.
 func testSpeedTimeSeries(t *testing.T) {
 	t.Run("add", testSpeedAddSamples)
 	t.Run("range", testSpeedAggregatedRange)
 	t.Run("size", testSpeedManySeries)
 }
 
-// startTimeSeriesServers returns the addresses of Atoll, Redis and perhaps Kvrocks.
+// startTimeSeriesServers returns the addresses of Atoll, its peer and perhaps Kvrocks.
 func startTimeSeriesServers(t *testing.T) []string {
-	redis, _ := cluster.StartRedis(t, *speedRedis)
-	conn, err := cluster.DialRaw(redis)
+	peer := startPeer(t).addr
+	conn, err := cluster.DialRaw(peer)
 	cluster.Must(t, err)
 	defer conn.Close()
 	if reply, err := conn.Do("TS.CREATE", "probe"); err != nil || reply[0] != "OK" {
 		t.Skipf("needs a -speed.redis with RedisTimeSeries: %q, %v", reply, err)
 	}
-	addrs := []string{cluster.StartServer(t).RESPAddr, redis}
+	addrs := []string{cluster.StartServer(t).RESPAddr, peer}
 	if os.Getenv("ATOLL_KVROCKS") != "" {
 		o := kvrockstest.Options{Config: map[string]string{"rocksdb.block_cache_size": "1024", "rocksdb.write_buffer_size": "64", "workers": "2"}}
 		addrs = append(addrs, kvrockstest.StartReal(t, o).Addr())
@@ -159,7 +160,7 @@ func testSpeedAddSamples(t *testing.T) {
 	for _, addr := range startTimeSeriesServers(t) {
 		writers = append(writers, createSeries(t, addr, "gauge", 10_000, 50))
 	}
-	w := table(t, "pipeline\tsamples in a command\trules\tatoll samples/s\tredis\tratio, target 0.8\tkvrocks\tratio, target 1")
+	w := table(t, "pipeline\tsamples in a command\trules\tatoll samples/s\tpeer\tratio, target 0.8\tkvrocks\tratio, target 1")
 	for _, c := range []struct{ commands, samples, rules int }{{1, 1, 0}, {16, 1, 0}, {1, 10, 0}, {1, 100, 0}, {16, 1, 1}} {
 		if c.rules > 0 {
 			createRules(t, slices.Concat(writers...))
@@ -180,7 +181,7 @@ func testSpeedAggregatedRange(t *testing.T) {
 		writeSamples(t, writers, 1, 1000, func(w *sampleWriter) bool { return w.written < 1_000_000 })
 		conns = append(conns, writers[0].conn)
 	}
-	w := table(t, "aggregator\tatoll ranges/s\tredis\tratio, target 0.7\tkvrocks\tratio")
+	w := table(t, "aggregator\tatoll ranges/s\tpeer\tratio, target 0.7\tkvrocks\tratio")
 	for _, aggregator := range []string{"avg", "max", "sum", "std.p"} {
 		fmt.Fprintf(w, "%s\t%s\n", aggregator, compareRates(len(conns), func(server int) float64 {
 			n, began := 0.0, time.Now()

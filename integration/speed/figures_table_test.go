@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -20,28 +21,28 @@ import (
 
 var (
 	speedCommands = flag.String("speed.commands", ".*", "the commands of the subtest table: a regular expression for the whole name, such as 'z.*|xinfo stream'")
-	speedSizes    = flag.String("speed.sizes", "10,1000,100000", "the numbers of elements in the subtest table, each at least 10")
+	speedSizes    = flag.String("speed.sizes", "10,1000", "the numbers of elements in the subtest table, each at least 10")
 	speedAddr     = flag.String("speed.addr", "", "a running Atoll for the subtests table and bullmq; its keys table:* or bull:speed:* are deleted")
 	speedToken    = flag.String("speed.token", "", "the token for -speed.addr")
 )
 
 const (
 	templateConns = 50
-	// smallSizeMax is the largest size that the floors apply to.
+	// smallSizeMax is the largest size of which a step chooses among several values.
 	smallSizeMax = 1000
 	// smallCopies is the number of values up to that size. It is prime, so that the choice of a value says nothing about the element.
 	smallCopies = 11
 )
 
-// testSpeedTable walks the command table, and compares each data command with redis-server on values that are being changed.
+// measureTable walks the command table, and compares each data command with redis-server on values that are being changed.
 //
 // Fifty connections repeat a step without pipelining. A step is a read after a write, or a write with the command that restores the
 // size, so a ratio is that of the whole step. Each line starts with new values. Up to 1,000 elements, a step chooses one of 11 values,
 // and above that there is one. Steps that remove their key have a value for each connection. With long replies the client can be the
 // limit, and the processor times then say more than the rates.
 //
-//	go test ./integration/speed -run 'TestSpeed$/^table$' -speed -speed.run 100ms -speed.rounds 1 -speed.sizes 10,1000 -v
-func testSpeedTable(t *testing.T) {
+// A round lasts a tenth of -speed.run, so the rates of writes are those of a burst.
+func measureTable(t *testing.T) []tableLine {
 	selected, err := regexp.Compile("(?i)^(" + *speedCommands + ")$")
 	cluster.Must(t, err)
 	walk := walkTable(t)
@@ -61,7 +62,7 @@ func testSpeedTable(t *testing.T) {
 				for _, server := range servers {
 					value.create(t, server)
 				}
-				result := alternate(t, servers, value.workload(t, row.step))
+				result := alternate(t, servers, value.workload(t, row.step), *speedRun/10)
 				lines = append(lines, tableLine{Command: row.command, Step: row.step, Size: size, comparison: result})
 			})
 		}
@@ -73,7 +74,7 @@ func testSpeedTable(t *testing.T) {
 	t.Logf("redis-server 7.0 lacks %d commands: %s", len(walk.lacking), strings.Join(walk.lacking, ", "))
 	t.Logf("%d commands are excluded: %s", len(walk.excluded), strings.Join(walk.excluded, "; "))
 	printTableLines(t, lines)
-	saveResults(t, "table", servers[1].Options().Addr, lines)
+	return lines
 }
 
 // Every data command has a step or is excluded by name. No step gets an error reply or changes the size of its value.
@@ -219,39 +220,26 @@ func (v tableValue) create(t *testing.T, server *redis.Client) {
 
 // tableLine is the result for a command at one size.
 type tableLine struct {
-	Command, Step string
-	Size          int
+	Command string `json:"command"`
+	Step    string `json:"step"`
+	Size    int    `json:"elements"`
 	comparison
 }
 
-// printTableLines prints lines that are sorted by their ratio, and their summary.
 func printTableLines(t *testing.T, lines []tableLine) {
-	summary := table(t, "up to 1,000 elements\tratio\tfloor") // Tables are printed in reverse order.
 	w := table(t, "command\telements\t"+comparisonHead+"\tstep")
-	var ratios []float64
 	for _, line := range lines {
 		fmt.Fprintf(w, "%s\t%d\t%s\t%s\n", line.Command, line.Size, line.cells(), line.Step)
-		if line.Size <= smallSizeMax {
-			ratios = append(ratios, line.Ratio)
-		}
 	}
-	if len(ratios) == 0 {
-		return
-	}
-	middle := median(ratios)
-	twentieth := ratios[(len(ratios)-1)/20]
-	fmt.Fprintf(summary, "median of %d lines\t%.2f\t%s\n", len(ratios), middle, formatFloor(middle, 1))
-	fmt.Fprintf(summary, "worst twentieth (5th percentile)\t%.2f\t%s\n", twentieth, formatFloor(twentieth, 0.6))
 }
 
 // startRivals returns clients of Atoll and of the server that it is compared with, in that order.
 func startRivals(t *testing.T) [2]*redis.Client {
 	atoll := endpoint{addr: *speedAddr}
 	if atoll.addr == "" {
-		_, atoll = application{}.startAtoll(t, *speedProgram, certificate{})
+		_, atoll = setup{}.startAtoll(t, *speedProgram)
 	}
-	peer, _ := application{}.startPeer(t, certificate{})
-	return [2]*redis.Client{clientOf(t, atoll.addr, *speedToken), clientOf(t, peer.addr, "")}
+	return [2]*redis.Client{clientOf(t, atoll.addr, *speedToken), clientOf(t, startPeer(t).addr, "")}
 }
 
 func clientOf(t *testing.T, addr, token string) *redis.Client {
@@ -284,9 +272,9 @@ func runWorkload(t *testing.T, server *redis.Client, load loadgen.Load) *loadgen
 
 // comparison holds the medians of alternating rounds. The arrays have Atoll first.
 type comparison struct {
-	Ratio float64
-	Rate  [2]float64 // Steps per second.
-	CPU   [2]float64 // The server's processor time per step, in microseconds.
+	Ratio float64    `json:"ratio"`
+	Rate  [2]float64 `json:"steps_per_second"`
+	CPU   [2]float64 `json:"cpu_us"` // The server's processor time per step, in microseconds.
 }
 
 const comparisonHead = "ratio\tatoll/s\tpeer/s\tatoll cpu us\tpeer cpu us"
@@ -296,7 +284,7 @@ func (c comparison) cells() string {
 }
 
 // alternate measures a workload on both servers. Each first gets a step per connection that is not counted.
-func alternate(t *testing.T, servers [2]*redis.Client, workload loadgen.Workload) (c comparison) {
+func alternate(t *testing.T, servers [2]*redis.Client, workload loadgen.Workload, duration time.Duration) (c comparison) {
 	for _, server := range servers {
 		runWorkload(t, server, loadgen.Load{Conns: templateConns, Requests: templateConns, Workload: workload})
 	}
@@ -305,7 +293,7 @@ func alternate(t *testing.T, servers [2]*redis.Client, workload loadgen.Workload
 	for round := range *speedRounds {
 		for i := range servers {
 			side := (i + round) % len(servers)
-			result := runWorkload(t, servers[side], loadgen.Load{Conns: templateConns, Duration: *speedRun, Workload: workload, Seed: uint64(round + 1)})
+			result := runWorkload(t, servers[side], loadgen.Load{Conns: templateConns, Duration: duration, Workload: workload, Seed: uint64(round + 1)})
 			rates[side] = append(rates[side], result.Rate())
 			cpus[side] = append(cpus[side], microseconds(result.CPU)/float64(result.Requests))
 		}

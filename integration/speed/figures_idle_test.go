@@ -34,34 +34,34 @@ func idleKinds() []idleKind {
 // idleLine is the resident memory that one idle connection adds, in KiB.
 type idleLine struct {
 	Atoll float64 `json:"atoll_kib"`
-	Rival float64 `json:"rival_kib"`
+	Peer  float64 `json:"peer_kib"`
 }
 
-// testSpeedIdle measures the memory of idle connections, each of which has its own key or channel.
+// measureIdle measures the memory of idle connections, each of which has its own key or channel.
 //
-// The figure is the growth of a new server's resident memory, after the connections have been idle for -speed.rounds times -speed.run. It
+// The figure is the growth of a new server's resident memory, after the connections have been idle for five times -speed.run. It
 // includes garbage that the server has not returned to the kernel by then, and excludes the kernel's memory for the sockets. With
 // -speed.beside, the other build takes the place of redis-server.
-func testSpeedIdle(t *testing.T) {
-	w := table(t, fmt.Sprint(*speedIdleConns, " connections\tatoll KiB each\tpeer KiB each\tratio\ttarget"))
+func measureIdle(t *testing.T) map[string]idleLine {
+	lines := map[string]idleLine{}
+	w := table(t, fmt.Sprint(*speedIdleConns, " connections\tatoll KiB each\tpeer KiB each\tratio"))
 	clientsMax := strconv.Itoa(*speedIdleConns + 100)
 	for _, kind := range idleKinds() {
 		t.Run(kind.name, func(t *testing.T) {
-			a, cert := application{tls: kind.tls}, newCertificate(t)
-			_, atoll := a.startAtoll(t, "", cert, "--max-clients", clientsMax)
+			servers := setup{tls: kind.tls}
+			_, atoll := servers.startAtoll(t, "", "--max-clients", clientsMax)
 			var peer endpoint
 			if *speedBeside != "" {
-				_, peer = a.startAtoll(t, *speedBeside, cert, "--max-clients", clientsMax)
+				_, peer = servers.startAtoll(t, *speedBeside, "--max-clients", clientsMax)
 			} else {
-				peer = a.startRedis(t, *speedRedis, cert, "--maxclients", clientsMax)
+				peer = servers.startRedis(t, *speedRedis, "--maxclients", clientsMax)
 			}
-			l := idleLine{Atoll: kind.measure(t, atoll), Rival: kind.measure(t, peer)}
-			fmt.Fprintf(w, "%s\t%.1f\t%.1f\t%.2f\tat most 2\n", kind.name, l.Atoll, l.Rival, l.Atoll/l.Rival)
-			if *speedBeside == "" {
-				saveResults(t, "idle/"+kind.name, peer.addr, []idleLine{l})
-			}
+			l := idleLine{Atoll: kind.measure(t, atoll), Peer: kind.measure(t, peer)}
+			fmt.Fprintf(w, "%s\t%.1f\t%.1f\t%.2f\n", kind.name, l.Atoll, l.Peer, l.Atoll/l.Peer)
+			lines[kind.name] = l
 		})
 	}
+	return lines
 }
 
 // measure returns the KiB that each connection adds to a server.
@@ -99,6 +99,6 @@ func (k idleKind) measure(t *testing.T, server endpoint) float64 {
 	if k.blocks {
 		cluster.WaitFor(t, func() bool { return info("blocked_clients") == strconv.Itoa(*speedIdleConns) })
 	}
-	time.Sleep(time.Duration(*speedRounds) * *speedRun) // not for ordering: both servers shrink the buffers of idle connections
+	time.Sleep(5 * *speedRun) // not for ordering: both servers shrink the buffers of idle connections
 	return float64(kernelCount(t, pid, "status", "VmRSS:")-before) / float64(*speedIdleConns)
 }

@@ -15,7 +15,7 @@ type fixture struct {
 	finish  string // Commands that follow the last element.
 	length  string // The command that returns the number of elements; empty if there is none.
 
-	private bool // The steps remove the key for a while, so connections can't share it at any size.
+	private bool // The steps of different connections would disturb each other, so each connection has its own value.
 	shared  bool // There is only one value for all connections.
 
 	change string   // The writes that precede each of reads. They don't change the size.
@@ -211,11 +211,14 @@ func streamFixtures() []fixture {
 			},
 			writes: []string{
 				"!" + add, "XADD @ * field value | !XDEL @ <reply>", "XADD @ * field value | !XTRIM @ MAXLEN $n", "!XSETID @ 2-<count>",
-				add + " | XREADGROUP GROUP group worker COUNT 1 STREAMS @ > | !XACK @ group <reply:5>",
 				"!XGROUP CREATE @ g<own> $ | XGROUP DESTROY @ g<own>", "XGROUP CREATE @ g<own> 0 | !XGROUP DESTROY @ g<own>",
 				"!XGROUP CREATECONSUMER @ group c<own> | XGROUP DELCONSUMER @ group c<own>",
 				"XGROUP CREATECONSUMER @ group c<own> | !XGROUP DELCONSUMER @ group c<own>",
 			},
+		},
+		{ // In a shared stream, other connections could trim an entry before it is read, and leave nothing to acknowledge.
+			fill: "XADD @ 1-# field value", finish: "XGROUP CREATE @ group $", length: "XLEN @", private: true,
+			writes: []string{add + " | XREADGROUP GROUP group worker COUNT 1 STREAMS @ > | !XACK @ group <reply:5>"},
 		},
 		{ // Every entry is pending.
 			fill: "XADD @ 1-# field value", finish: "XGROUP CREATE @ group 0; XREADGROUP GROUP group worker STREAMS @ >", length: "XLEN @",

@@ -29,6 +29,9 @@ type storm struct {
 	reply int // total bytes of the pipeline's replies
 }
 
+// stormRuns is the duration of a round, as a multiple of -speed.run. Beside scripts, one request to Redis can take a second.
+const stormRuns = 2
+
 func storms() []storm {
 	set := func(key string, bytes int) string { return respOf("SET", key, strings.Repeat("v", bytes)) }
 	mset := []string{"MSET"}
@@ -56,13 +59,13 @@ func respOf(words ...string) string {
 	return b.String()
 }
 
-// testSpeedFair measures one namespace's latency while another namespace without limits generates heavy load. The server is pinned to one
+// measureFair measures one namespace's latency while another namespace without limits generates heavy load. The server is pinned to one
 // CPU and the clients to another, as if on separate machines, so that they don't compete for CPU time.
 //
 // There are two baselines. The same storm on redis-server shows a server that runs commands sequentially, without tenant isolation. The
 // "floor" shows the latency that the machine itself adds: the storm goes to Atoll, and the quiet client to a separate redis-server that
 // preempts Atoll immediately. The storm runs up to 1.4 times as fast there, since Atoll has no other tenant to yield to.
-func testSpeedFair(t *testing.T) {
+func measureFair(t *testing.T) []fairLine {
 	var p *cluster.Process
 	var redis, apart fairTarget
 	onProcessor(t, 0, func() {
@@ -82,17 +85,20 @@ func testSpeedFair(t *testing.T) {
 		}
 		fmt.Fprintf(w, "%s\t%.0f\t%.0f\t%.0f\t%.1f\t%.0f\t%.0f\t%.1f\t%.0f\t%.0f\t%.0f\t%.1f\tat most 3\n", s.name, here.rate, here.p50, here.p99, here.p99/alone[0].p99,
 			floor.rate, floor.p99, floor.p99/alone[1].p99, there.rate, there.p50, there.p99, there.p99/alone[2].p99)
-		lines = append(lines, fairLine{s.name, here.p99, floor.p99, there.p99})
+		lines = append(lines, fairLine{s.name, here.p99, floor.p99, there.p99, here.rate, there.rate})
 	}
-	saveResults(t, "fair", redis.addr, lines)
+	return lines
 }
 
-// fairLine is the quiet client's p99 beside one storm, in microseconds.
+// fairLine is the quiet client's p99 beside one storm, in microseconds, and the storm's own rate.
 type fairLine struct {
 	Storm string  `json:"storm"`
 	Atoll float64 `json:"atoll_p99_us"`
 	Floor float64 `json:"floor_p99_us"`
-	Rival float64 `json:"rival_p99_us"`
+	Peer  float64 `json:"peer_p99_us"`
+
+	AtollStormRate float64 `json:"atoll_storm_per_second"`
+	PeerStormRate  float64 `json:"peer_storm_per_second"`
 }
 
 // preferRedis raises redis-server's scheduling priority above all processes without a real-time policy.
@@ -139,7 +145,7 @@ func (s *storm) round(t *testing.T, i int, loud, quiet fairTarget) (w weather) {
 		time.Sleep(500 * time.Millisecond) // until all are connected
 		gauge = startFairClient(t, "--fifo", quiet, "-speed.gauge")
 	})
-	time.Sleep(*speedRun)
+	time.Sleep(stormRuns * *speedRun)
 	gauge.end(t, "latencies: %g %g", &w.p50, &w.p99)
 	storm.end(t, "rounds: %g", &w.rate)
 	w.rate *= float64(max(1, bytes.Count(s.send, []byte("SET\r\n"))))
@@ -194,10 +200,10 @@ var (
 	speedGauge = flag.Bool("speed.gauge", false, "be the one that measures beside a storm, until stdin ends")
 )
 
-// TestFairClient is the main function of the processes that testSpeedFair starts.
+// TestFairClient is the main function of the processes that measureFair starts.
 func TestFairClient(t *testing.T) {
 	if *speedStorm < 0 && !*speedGauge {
-		t.Skip("it is a part of TestSpeed/fair")
+		t.Skip("it is a part of TestFigures/fair")
 	}
 	var stopping atomic.Bool
 	var done sync.WaitGroup
