@@ -324,3 +324,24 @@ func TestInterruptedScanKeepsItsCursor(t *testing.T) {
 		t.Errorf("interrupted: %v, got %q", interrupted, got)
 	}
 }
+
+// TestMonitorShowsRetriedExecOnce: an EXEC whose key is locked by a long script is tried again after that script.
+func TestMonitorShowsRetriedExecOnce(t *testing.T) {
+	b := commandtest.New(t)
+	b.Do(t, b.Session(t, commandtest.AdminSecret), "CONFIG", "SET", "busy-reply-threshold", "60000")
+	monitor := newLoopClient(t, b, commandtest.AWriteSecret, "MONITOR")
+	monitor.finishAlone(t, b)
+	scripter := b.Session(t, commandtest.AWriteSecret)
+	done := make(chan string, 1)
+	go func() { done <- b.Do(t, scripter, "EVAL", "for i = 1, 2e7 do end", "1", "n") }()
+	client := b.Session(t, commandtest.AWriteSecret)
+	for len(done) == 0 {
+		b.Pipeline(t, client, []string{"MULTI"}, []string{"INCR", "n"}, []string{"EXEC"})
+		monitor.DrainPushesToReply()
+		if shown := monitor.take(); strings.Count(shown, "EXEC") != 1 {
+			t.Errorf("MONITOR showed %q, want one EXEC", shown)
+			break
+		}
+	}
+	<-done
+}

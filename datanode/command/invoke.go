@@ -63,7 +63,11 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) (refus
 		sc.noteWrite(c, p.cmd)
 	}
 	shown := c.Waited || p.monitored || p.repeated // MONITOR showed a blocked command when it arrived.
-	if !shown && e.sessions.monitors.Active() {
+	if shown || !e.sessions.monitors.Active() {
+		return refusal
+	}
+	retried := p.cmd.Kind == family.KindExec && s.attemptStopped() // MONITOR shows only the attempt that answers.
+	if !retried {
 		e.feedMonitors(s, p.cmd, c.Args)
 	}
 	return refusal
