@@ -39,6 +39,7 @@ const (
 	AccessOp_ACCESS_OP_SLOWLOG           AccessOp = 9  // SlowLog
 	AccessOp_ACCESS_OP_SLOWLOG_ARGUMENTS AccessOp = 10 // SlowLog
 	AccessOp_ACCESS_OP_SHARD_REFUSALS    AccessOp = 11 // RefusedCount; since format version 5. Every data node answers it, for the requests that it has seen
+	AccessOp_ACCESS_OP_HOT_KEYS          AccessOp = 12 // HotKeys; since format version 5. Every data node answers it, for the commands that it executes
 )
 
 // Enum value maps for AccessOp.
@@ -56,6 +57,7 @@ var (
 		9:  "ACCESS_OP_SLOWLOG",
 		10: "ACCESS_OP_SLOWLOG_ARGUMENTS",
 		11: "ACCESS_OP_SHARD_REFUSALS",
+		12: "ACCESS_OP_HOT_KEYS",
 	}
 	AccessOp_value = map[string]int32{
 		"ACCESS_OP_UNSPECIFIED":       0,
@@ -70,6 +72,7 @@ var (
 		"ACCESS_OP_SLOWLOG":           9,
 		"ACCESS_OP_SLOWLOG_ARGUMENTS": 10,
 		"ACCESS_OP_SHARD_REFUSALS":    11,
+		"ACCESS_OP_HOT_KEYS":          12,
 	}
 )
 
@@ -116,12 +119,13 @@ type AccessRequest struct {
 	Type        string                 `protobuf:"bytes,12,opt,name=type,proto3" json:"type,omitempty"`       // only keys of this type are listed and, since format version 4, counted or deleted; empty: all
 	After       string                 `protobuf:"bytes,13,opt,name=after,proto3" json:"after,omitempty"`     // the cursor of the previous result
 	// The following fields are set since format version 4.
-	SignedIn      bool   `protobuf:"varint,14,opt,name=signed_in,json=signedIn,proto3" json:"signed_in,omitempty"` // the caller has signed in with the identity provider, so token_id is their name and not a token's id
-	Tenant        bool   `protobuf:"varint,15,opt,name=tenant,proto3" json:"tenant,omitempty"`                     // the caller's role holds only in certain namespaces
-	Pattern       []byte `protobuf:"bytes,16,opt,name=pattern,proto3" json:"pattern,omitempty"`                    // only keys that match this glob-style pattern are listed, counted or deleted; empty: all
-	Folders       bool   `protobuf:"varint,17,opt,name=folders,proto3" json:"folders,omitempty"`                   // ACCESS_OP_LIST_KEYS lists the keys that have another ':' after the prefix as one folder
-	ShardId       uint64 `protobuf:"varint,18,opt,name=shard_id,json=shardId,proto3" json:"shard_id,omitempty"`    // the request covers only this shard; 0: the whole namespace
-	Admitted      bool   `protobuf:"varint,19,opt,name=admitted,proto3" json:"admitted,omitempty"`                 // the namespace's limits have admitted the same request for another shard
+	SignedIn      bool   `protobuf:"varint,14,opt,name=signed_in,json=signedIn,proto3" json:"signed_in,omitempty"`       // the caller has signed in with the identity provider, so token_id is their name and not a token's id
+	Tenant        bool   `protobuf:"varint,15,opt,name=tenant,proto3" json:"tenant,omitempty"`                           // the caller's role holds only in certain namespaces
+	Pattern       []byte `protobuf:"bytes,16,opt,name=pattern,proto3" json:"pattern,omitempty"`                          // only keys that match this glob-style pattern are listed, counted or deleted; empty: all
+	Folders       bool   `protobuf:"varint,17,opt,name=folders,proto3" json:"folders,omitempty"`                         // ACCESS_OP_LIST_KEYS lists the keys that have another ':' after the prefix as one folder
+	ShardId       uint64 `protobuf:"varint,18,opt,name=shard_id,json=shardId,proto3" json:"shard_id,omitempty"`          // the request covers only this shard; 0: the whole namespace
+	Admitted      bool   `protobuf:"varint,19,opt,name=admitted,proto3" json:"admitted,omitempty"`                       // the namespace's limits have admitted the same request for another shard
+	DurationMs    uint32 `protobuf:"varint,20,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"` // how long ACCESS_OP_HOT_KEYS counts before it answers; since format version 5
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -289,6 +293,13 @@ func (x *AccessRequest) GetAdmitted() bool {
 	return false
 }
 
+func (x *AccessRequest) GetDurationMs() uint32 {
+	if x != nil {
+		return x.DurationMs
+	}
+	return 0
+}
+
 type AccessResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Result        []byte                 `protobuf:"bytes,1,opt,name=result,proto3" json:"result,omitempty"`                              // JSON
@@ -353,7 +364,7 @@ var File_atoll_v1_tenant_data_proto protoreflect.FileDescriptor
 
 const file_atoll_v1_tenant_data_proto_rawDesc = "" +
 	"\n" +
-	"\x1aatoll/v1/tenant_data.proto\x12\batoll.v1\"\x96\x04\n" +
+	"\x1aatoll/v1/tenant_data.proto\x12\batoll.v1\"\xb7\x04\n" +
 	"\rAccessRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1c\n" +
@@ -376,11 +387,13 @@ const file_atoll_v1_tenant_data_proto_rawDesc = "" +
 	"\apattern\x18\x10 \x01(\fR\apattern\x12\x18\n" +
 	"\afolders\x18\x11 \x01(\bR\afolders\x12\x19\n" +
 	"\bshard_id\x18\x12 \x01(\x04R\ashardId\x12\x1a\n" +
-	"\badmitted\x18\x13 \x01(\bR\badmitted\"e\n" +
+	"\badmitted\x18\x13 \x01(\bR\badmitted\x12\x1f\n" +
+	"\vduration_ms\x18\x14 \x01(\rR\n" +
+	"durationMs\"e\n" +
 	"\x0eAccessResponse\x12\x16\n" +
 	"\x06result\x18\x01 \x01(\fR\x06result\x12!\n" +
 	"\fproblem_code\x18\x02 \x01(\tR\vproblemCode\x12\x18\n" +
-	"\aproblem\x18\x03 \x01(\tR\aproblem*\xd0\x02\n" +
+	"\aproblem\x18\x03 \x01(\tR\aproblem*\xe8\x02\n" +
 	"\bAccessOp\x12\x19\n" +
 	"\x15ACCESS_OP_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13ACCESS_OP_LIST_KEYS\x10\x01\x12\x15\n" +
@@ -394,7 +407,8 @@ const file_atoll_v1_tenant_data_proto_rawDesc = "" +
 	"\x11ACCESS_OP_SLOWLOG\x10\t\x12\x1f\n" +
 	"\x1bACCESS_OP_SLOWLOG_ARGUMENTS\x10\n" +
 	"\x12\x1c\n" +
-	"\x18ACCESS_OP_SHARD_REFUSALS\x10\v2I\n" +
+	"\x18ACCESS_OP_SHARD_REFUSALS\x10\v\x12\x16\n" +
+	"\x12ACCESS_OP_HOT_KEYS\x10\f2I\n" +
 	"\n" +
 	"TenantData\x12;\n" +
 	"\x06Access\x12\x17.atoll.v1.AccessRequest\x1a\x18.atoll.v1.AccessResponseB.Z,github.com/atolldb/atoll/rpc/atollpb;atollpbb\x06proto3"
