@@ -475,6 +475,7 @@ type JoinRequest struct {
 	GroupId       uint32 `protobuf:"varint,14,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`                // the group that the node is configured for, or has joined before; 0: that of its invitation, or 1
 	DataRevision  uint64 `protobuf:"varint,15,opt,name=data_revision,json=dataRevision,proto3" json:"data_revision,omitempty"` // the metadata revision that the node's data needs
 	RespTlsAddr   string `protobuf:"bytes,16,opt,name=resp_tls_addr,json=respTlsAddr,proto3" json:"resp_tls_addr,omitempty"`   // see Node; ignored below format version 4
+	Zone          string `protobuf:"bytes,17,opt,name=zone,proto3" json:"zone,omitempty"`                                      // ignored below format version 5
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -617,6 +618,13 @@ func (x *JoinRequest) GetDataRevision() uint64 {
 func (x *JoinRequest) GetRespTlsAddr() string {
 	if x != nil {
 		return x.RespTlsAddr
+	}
+	return ""
+}
+
+func (x *JoinRequest) GetZone() string {
+	if x != nil {
+		return x.Zone
 	}
 	return ""
 }
@@ -2954,6 +2962,9 @@ type NamespaceUse struct {
 	UnshardableWindowMs uint64 `protobuf:"varint,19,opt,name=unshardable_window_ms,json=unshardableWindowMs,proto3" json:"unshardable_window_ms,omitempty"`
 	// Since format version 5: the latest kinds of request that the node has refused because the namespace is sharded; bounded.
 	ShardRefusals []*ShardRefusal `protobuf:"bytes,20,rep,name=shard_refusals,json=shardRefusals,proto3" json:"shard_refusals,omitempty"`
+	// limited_ms is the later of the next two. Both are 0 from an earlier release.
+	ThrottledMs   int64 `protobuf:"varint,21,opt,name=throttled_ms,json=throttledMs,proto3" json:"throttled_ms,omitempty"` // when a limit on a rate last refused or delayed a command
+	ExhaustedMs   int64 `protobuf:"varint,22,opt,name=exhausted_ms,json=exhaustedMs,proto3" json:"exhausted_ms,omitempty"` // when any other limit last refused one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3126,6 +3137,20 @@ func (x *NamespaceUse) GetShardRefusals() []*ShardRefusal {
 		return x.ShardRefusals
 	}
 	return nil
+}
+
+func (x *NamespaceUse) GetThrottledMs() int64 {
+	if x != nil {
+		return x.ThrottledMs
+	}
+	return 0
+}
+
+func (x *NamespaceUse) GetExhaustedMs() int64 {
+	if x != nil {
+		return x.ExhaustedMs
+	}
+	return 0
 }
 
 // ShardRefusal is a kind of request that a sharded namespace has refused. Its texts are escaped for display.
@@ -4319,6 +4344,7 @@ type AddVoterRequest struct {
 	Forwarded     bool                   `protobuf:"varint,6,opt,name=forwarded,proto3" json:"forwarded,omitempty"`                              // forwarded by a metadata node; must not be forwarded again
 	WireVersion   uint32                 `protobuf:"varint,7,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"`       // must equal rpc.WireVersion
 	FormatVersion uint64                 `protobuf:"varint,8,opt,name=format_version,json=formatVersion,proto3" json:"format_version,omitempty"` // the newest that the node can read; 0 means 1. A version below the cluster's is refused
+	Zone          string                 `protobuf:"bytes,9,opt,name=zone,proto3" json:"zone,omitempty"`                                         // ignored below format version 5
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4407,6 +4433,13 @@ func (x *AddVoterRequest) GetFormatVersion() uint64 {
 		return x.FormatVersion
 	}
 	return 0
+}
+
+func (x *AddVoterRequest) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
 }
 
 type AddVoterResponse struct {
@@ -5503,7 +5536,7 @@ var File_atoll_v1_metadata_proto protoreflect.FileDescriptor
 
 const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\n" +
-	"\x17atoll/v1/metadata.proto\x12\batoll.v1\x1a\x18atoll/v1/enrolment.proto\x1a\x14atoll/v1/types.proto\"\x86\x04\n" +
+	"\x17atoll/v1/metadata.proto\x12\batoll.v1\x1a\x18atoll/v1/enrolment.proto\x1a\x14atoll/v1/types.proto\"\x9a\x04\n" +
 	"\vJoinRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -5524,7 +5557,8 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x04boot\x18\r \x01(\tR\x04boot\x12\x19\n" +
 	"\bgroup_id\x18\x0e \x01(\rR\agroupId\x12#\n" +
 	"\rdata_revision\x18\x0f \x01(\x04R\fdataRevision\x12\"\n" +
-	"\rresp_tls_addr\x18\x10 \x01(\tR\vrespTlsAddr\"\xd1\x01\n" +
+	"\rresp_tls_addr\x18\x10 \x01(\tR\vrespTlsAddr\x12\x12\n" +
+	"\x04zone\x18\x11 \x01(\tR\x04zone\"\xd1\x01\n" +
 	"\fLeaseRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
@@ -5770,7 +5804,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\btoken_id\x18\x01 \x01(\tR\atokenId\x12 \n" +
 	"\flast_used_ms\x18\x02 \x01(\x03R\n" +
 	"lastUsedMs\x12 \n" +
-	"\vconnections\x18\x03 \x01(\rR\vconnections\"\xe6\x06\n" +
+	"\vconnections\x18\x03 \x01(\rR\vconnections\"\xac\a\n" +
 	"\fNamespaceUse\x12!\n" +
 	"\fnamespace_id\x18\x01 \x01(\x04R\vnamespaceId\x12\x12\n" +
 	"\x04keys\x18\x02 \x01(\x04R\x04keys\x12\x14\n" +
@@ -5793,7 +5827,9 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x06shards\x18\x11 \x03(\v2\x12.atoll.v1.ShardUseR\x06shards\x121\n" +
 	"\x14unshardable_requests\x18\x12 \x01(\x04R\x13unshardableRequests\x122\n" +
 	"\x15unshardable_window_ms\x18\x13 \x01(\x04R\x13unshardableWindowMs\x12=\n" +
-	"\x0eshard_refusals\x18\x14 \x03(\v2\x16.atoll.v1.ShardRefusalR\rshardRefusals\"Y\n" +
+	"\x0eshard_refusals\x18\x14 \x03(\v2\x16.atoll.v1.ShardRefusalR\rshardRefusals\x12!\n" +
+	"\fthrottled_ms\x18\x15 \x01(\x03R\vthrottledMs\x12!\n" +
+	"\fexhausted_ms\x18\x16 \x01(\x03R\vexhaustedMs\"Y\n" +
 	"\fShardRefusal\x12\x18\n" +
 	"\acommand\x18\x01 \x01(\tR\acommand\x12\x16\n" +
 	"\x06client\x18\x02 \x01(\tR\x06client\x12\x17\n" +
@@ -5900,7 +5936,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\tsilent_ms\x18\x05 \x03(\v2).atoll.v1.ReadIndexResponse.SilentMsEntryR\bsilentMs\x1a;\n" +
 	"\rSilentMsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x93\x02\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xa7\x02\n" +
 	"\x0fAddVoterRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -5910,7 +5946,8 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\vincarnation\x18\x05 \x01(\tR\vincarnation\x12\x1c\n" +
 	"\tforwarded\x18\x06 \x01(\bR\tforwarded\x12!\n" +
 	"\fwire_version\x18\a \x01(\rR\vwireVersion\x12%\n" +
-	"\x0eformat_version\x18\b \x01(\x04R\rformatVersion\"1\n" +
+	"\x0eformat_version\x18\b \x01(\x04R\rformatVersion\x12\x12\n" +
+	"\x04zone\x18\t \x01(\tR\x04zone\"1\n" +
 	"\x10AddVoterResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\"\xa1\x01\n" +

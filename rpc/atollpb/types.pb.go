@@ -2038,6 +2038,7 @@ type Node struct {
 	// The epoch of the data that the node joined with, if that was above the group's because the metadata was restored from an older backup.
 	DataEpoch     uint64 `protobuf:"varint,10,opt,name=data_epoch,json=dataEpoch,proto3" json:"data_epoch,omitempty"`
 	RespTlsAddr   string `protobuf:"bytes,11,opt,name=resp_tls_addr,json=respTlsAddr,proto3" json:"resp_tls_addr,omitempty"` // since format version 4; host:port for clients with TLS, if that isn't resp_addr
+	Zone          string `protobuf:"bytes,12,opt,name=zone,proto3" json:"zone,omitempty"`                                    // since format version 5; empty: none is configured
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2145,6 +2146,13 @@ func (x *Node) GetDataEpoch() uint64 {
 func (x *Node) GetRespTlsAddr() string {
 	if x != nil {
 		return x.RespTlsAddr
+	}
+	return ""
+}
+
+func (x *Node) GetZone() string {
+	if x != nil {
+		return x.Zone
 	}
 	return ""
 }
@@ -2821,6 +2829,7 @@ type MetadataNode struct {
 	ClusterAddr   string                 `protobuf:"bytes,2,opt,name=cluster_addr,json=clusterAddr,proto3" json:"cluster_addr,omitempty"`
 	HttpAddr      string                 `protobuf:"bytes,3,opt,name=http_addr,json=httpAddr,proto3" json:"http_addr,omitempty"`
 	Incarnation   string                 `protobuf:"bytes,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"` // new for each metadata directory
+	Zone          string                 `protobuf:"bytes,5,opt,name=zone,proto3" json:"zone,omitempty"`               // since format version 5; empty: none is configured
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2879,6 +2888,13 @@ func (x *MetadataNode) GetHttpAddr() string {
 func (x *MetadataNode) GetIncarnation() string {
 	if x != nil {
 		return x.Incarnation
+	}
+	return ""
+}
+
+func (x *MetadataNode) GetZone() string {
+	if x != nil {
+		return x.Zone
 	}
 	return ""
 }
@@ -3936,7 +3952,7 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\n" +
 	"incomplete\x18\x04 \x01(\bR\n" +
 	"incomplete\x12\x1b\n" +
-	"\tends_with\x18\x05 \x01(\tR\bendsWith\"\xf7\x02\n" +
+	"\tends_with\x18\x05 \x01(\tR\bendsWith\"\x8b\x03\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\tR\vincarnation\x12\x1b\n" +
@@ -3951,7 +3967,8 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\n" +
 	"data_epoch\x18\n" +
 	" \x01(\x04R\tdataEpoch\x12\"\n" +
-	"\rresp_tls_addr\x18\v \x01(\tR\vrespTlsAddr\"C\n" +
+	"\rresp_tls_addr\x18\v \x01(\tR\vrespTlsAddr\x12\x12\n" +
+	"\x04zone\x18\f \x01(\tR\x04zone\"C\n" +
 	"\n" +
 	"EpochStart\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x1f\n" +
@@ -4011,12 +4028,13 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x11min_data_revision\x18\x11 \x01(\x04R\x0fminDataRevision\":\n" +
 	"\rRestoredGroup\x12\x14\n" +
 	"\x05nodes\x18\x01 \x03(\tR\x05nodes\x12\x13\n" +
-	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\"\x80\x01\n" +
+	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\"\x94\x01\n" +
 	"\fMetadataNode\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fcluster_addr\x18\x02 \x01(\tR\vclusterAddr\x12\x1b\n" +
 	"\thttp_addr\x18\x03 \x01(\tR\bhttpAddr\x12 \n" +
-	"\vincarnation\x18\x04 \x01(\tR\vincarnation\"\xb4\a\n" +
+	"\vincarnation\x18\x04 \x01(\tR\vincarnation\x12\x12\n" +
+	"\x04zone\x18\x05 \x01(\tR\x04zone\"\xb4\a\n" +
 	"\vClusterInfo\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12.\n" +
