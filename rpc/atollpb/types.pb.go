@@ -3568,6 +3568,7 @@ type SignInRule struct {
 	NamespaceLabels  []*Label               `protobuf:"bytes,4,rep,name=namespace_labels,json=namespaceLabels,proto3" json:"namespace_labels,omitempty"` // sorted by key; the role holds in the namespaces that have all of these; empty: a cluster role
 	ModifiedRevision uint64                 `protobuf:"varint,5,opt,name=modified_revision,json=modifiedRevision,proto3" json:"modified_revision,omitempty"`
 	EmailCheck       EmailCheck             `protobuf:"varint,6,opt,name=email_check,json=emailCheck,proto3,enum=atoll.v1.EmailCheck" json:"email_check,omitempty"` // since format version 5; only for a rule with the claim email
+	Issuer           string                 `protobuf:"bytes,7,opt,name=issuer,proto3" json:"issuer,omitempty"`                                                     // since format version 5; the URL of the only issuer whose tokens match; empty: oidc-issuer
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -3642,6 +3643,13 @@ func (x *SignInRule) GetEmailCheck() EmailCheck {
 		return x.EmailCheck
 	}
 	return EmailCheck_EMAIL_CHECK_UNSPECIFIED
+}
+
+func (x *SignInRule) GetIssuer() string {
+	if x != nil {
+		return x.Issuer
+	}
+	return ""
 }
 
 // BackupSchedule sets the destination, interval and retention of backups. Storage credentials are in each node's configuration.
@@ -4102,7 +4110,7 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\n" +
 	"expires_ms\x18\x05 \x01(\x03R\texpiresMs\x12\x14\n" +
 	"\x05rules\x18\x06 \x03(\x04R\x05rules\x12)\n" +
-	"\x10unverified_email\x18\a \x01(\bR\x0funverifiedEmail\"\x8d\x02\n" +
+	"\x10unverified_email\x18\a \x01(\bR\x0funverifiedEmail\"\xa5\x02\n" +
 	"\n" +
 	"SignInRule\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
@@ -4111,7 +4119,8 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x10namespace_labels\x18\x04 \x03(\v2\x0f.atoll.v1.LabelR\x0fnamespaceLabels\x12+\n" +
 	"\x11modified_revision\x18\x05 \x01(\x04R\x10modifiedRevision\x125\n" +
 	"\vemail_check\x18\x06 \x01(\x0e2\x14.atoll.v1.EmailCheckR\n" +
-	"emailCheck\"\xb5\x01\n" +
+	"emailCheck\x12\x16\n" +
+	"\x06issuer\x18\a \x01(\tR\x06issuer\"\xb5\x01\n" +
 	"\x0eBackupSchedule\x12\x14\n" +
 	"\x05place\x18\x01 \x01(\tR\x05place\x12\x19\n" +
 	"\bevery_ms\x18\x02 \x01(\x03R\aeveryMs\x12\x1b\n" +
