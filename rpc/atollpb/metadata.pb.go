@@ -1580,6 +1580,7 @@ type NodeReport struct {
 	TimeMs              int64             `protobuf:"varint,18,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`                                               // Unix milliseconds of the node's clock when it sent this
 	ClusterAddr         string            `protobuf:"bytes,19,opt,name=cluster_addr,json=clusterAddr,proto3" json:"cluster_addr,omitempty"`                                 // the address with which the reporting process registers
 	FormatVersion       uint64            `protobuf:"varint,20,opt,name=format_version,json=formatVersion,proto3" json:"format_version,omitempty"`                          // the newest that the node can read; 0 means 1
+	UpgradeHold         bool              `protobuf:"varint,21,opt,name=upgrade_hold,json=upgradeHold,proto3" json:"upgrade_hold,omitempty"`                                // only an operator may raise the cluster's format version
 	LostKeys            uint64            `protobuf:"varint,30,opt,name=lost_keys,json=lostKeys,proto3" json:"lost_keys,omitempty"`                                         // keys of lost writes that the node retains, and that weren't written back
 	Followers           []*FollowerReport `protobuf:"bytes,31,rep,name=followers,proto3" json:"followers,omitempty"`                                                        // only from a primary
 	Backup              *BackupState      `protobuf:"bytes,33,opt,name=backup,proto3" json:"backup,omitempty"`                                                              // only from a node that makes, or has made, backups
@@ -1767,6 +1768,13 @@ func (x *NodeReport) GetFormatVersion() uint64 {
 		return x.FormatVersion
 	}
 	return 0
+}
+
+func (x *NodeReport) GetUpgradeHold() bool {
+	if x != nil {
+		return x.UpgradeHold
+	}
+	return false
 }
 
 func (x *NodeReport) GetLostKeys() uint64 {
@@ -4195,7 +4203,8 @@ type ReadIndexRequest struct {
 	// While the cluster has an older format version, a metadata node uses these two fields to tell the leader the newest version that it can read.
 	VoterId       string `protobuf:"bytes,2,opt,name=voter_id,json=voterId,proto3" json:"voter_id,omitempty"`
 	FormatVersion uint64 `protobuf:"varint,3,opt,name=format_version,json=formatVersion,proto3" json:"format_version,omitempty"`
-	Contacts      bool   `protobuf:"varint,4,opt,name=contacts,proto3" json:"contacts,omitempty"` // asks for silent_ms in the response
+	Contacts      bool   `protobuf:"varint,4,opt,name=contacts,proto3" json:"contacts,omitempty"`                          // asks for silent_ms in the response
+	UpgradeHold   bool   `protobuf:"varint,5,opt,name=upgrade_hold,json=upgradeHold,proto3" json:"upgrade_hold,omitempty"` // with voter_id; see NodeReport
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4258,6 +4267,13 @@ func (x *ReadIndexRequest) GetContacts() bool {
 	return false
 }
 
+func (x *ReadIndexRequest) GetUpgradeHold() bool {
+	if x != nil {
+		return x.UpgradeHold
+	}
+	return false
+}
+
 type ReadIndexResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -4265,6 +4281,7 @@ type ReadIndexResponse struct {
 	Behind        []*FormatOf            `protobuf:"bytes,3,rep,name=behind,proto3" json:"behind,omitempty"`                                                                                                // the nodes that block a later format version; only for a caller that sent its own version
 	Contacts      bool                   `protobuf:"varint,4,opt,name=contacts,proto3" json:"contacts,omitempty"`                                                                                           // silent_ms was requested, and is complete
 	SilentMs      map[string]int64       `protobuf:"bytes,5,rep,name=silent_ms,json=silentMs,proto3" json:"silent_ms,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by node id, how long each unresponsive metadata node has not answered the leader
+	HeldBy        []string               `protobuf:"bytes,6,rep,name=held_by,json=heldBy,proto3" json:"held_by,omitempty"`                                                                                  // the nodes that have reported upgrade_hold; only for a caller that sent its own version
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4330,6 +4347,13 @@ func (x *ReadIndexResponse) GetContacts() bool {
 func (x *ReadIndexResponse) GetSilentMs() map[string]int64 {
 	if x != nil {
 		return x.SilentMs
+	}
+	return nil
+}
+
+func (x *ReadIndexResponse) GetHeldBy() []string {
+	if x != nil {
+		return x.HeldBy
 	}
 	return nil
 }
@@ -5037,8 +5061,10 @@ func (x *FollowsRequest) GetHealth() bool {
 type FollowsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Follows       bool                   `protobuf:"varint,1,opt,name=follows,proto3" json:"follows,omitempty"`
-	Health        *MetadataHealth        `protobuf:"bytes,2,opt,name=health,proto3" json:"health,omitempty"`          // unset: not asked for, or the node runs an earlier release
-	Unreliable    bool                   `protobuf:"varint,3,opt,name=unreliable,proto3" json:"unreliable,omitempty"` // the node is shutting down, or can't store entries now
+	Health        *MetadataHealth        `protobuf:"bytes,2,opt,name=health,proto3" json:"health,omitempty"`                               // unset: not asked for, or the node runs an earlier release
+	Unreliable    bool                   `protobuf:"varint,3,opt,name=unreliable,proto3" json:"unreliable,omitempty"`                      // the node is shutting down, or can't store entries now
+	Version       string                 `protobuf:"bytes,8,opt,name=version,proto3" json:"version,omitempty"`                             // the node's release, if health was asked for; empty before 0.4.0
+	UpgradeHold   bool                   `protobuf:"varint,9,opt,name=upgrade_hold,json=upgradeHold,proto3" json:"upgrade_hold,omitempty"` // if health was asked for; see NodeReport
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5090,6 +5116,20 @@ func (x *FollowsResponse) GetHealth() *MetadataHealth {
 func (x *FollowsResponse) GetUnreliable() bool {
 	if x != nil {
 		return x.Unreliable
+	}
+	return false
+}
+
+func (x *FollowsResponse) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
+func (x *FollowsResponse) GetUpgradeHold() bool {
+	if x != nil {
+		return x.UpgradeHold
 	}
 	return false
 }
@@ -5647,7 +5687,8 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x05nodes\x18\v \x03(\v2\x0e.atoll.v1.NodeR\x05nodes\x12#\n" +
 	"\rremoved_nodes\x18\f \x03(\tR\fremovedNodes\x12'\n" +
 	"\x06groups\x18\r \x03(\v2\x0f.atoll.v1.GroupR\x06groups\x12%\n" +
-	"\x0eremoved_groups\x18\x0e \x03(\rR\rremovedGroups\"\xf0\t\n" +
+	"\x0eremoved_groups\x18\x0e \x03(\rR\rremovedGroups\"\x93\n" +
+	"\n" +
 	"\n" +
 	"NodeReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
@@ -5672,7 +5713,8 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\asyncing\x18\x11 \x01(\bR\asyncing\x12\x17\n" +
 	"\atime_ms\x18\x12 \x01(\x03R\x06timeMs\x12!\n" +
 	"\fcluster_addr\x18\x13 \x01(\tR\vclusterAddr\x12%\n" +
-	"\x0eformat_version\x18\x14 \x01(\x04R\rformatVersion\x12\x1b\n" +
+	"\x0eformat_version\x18\x14 \x01(\x04R\rformatVersion\x12!\n" +
+	"\fupgrade_hold\x18\x15 \x01(\bR\vupgradeHold\x12\x1b\n" +
 	"\tlost_keys\x18\x1e \x01(\x04R\blostKeys\x126\n" +
 	"\tfollowers\x18\x1f \x03(\v2\x18.atoll.v1.FollowerReportR\tfollowers\x12-\n" +
 	"\x06backup\x18! \x01(\v2\x15.atoll.v1.BackupStateR\x06backup\x12*\n" +
@@ -5921,19 +5963,21 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\acommand\x18\x02 \x01(\fR\acommand\"E\n" +
 	"\x0fProposeResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x16\n" +
-	"\x06result\x18\x02 \x01(\fR\x06result\"\x8f\x01\n" +
+	"\x06result\x18\x02 \x01(\fR\x06result\"\xb2\x01\n" +
 	"\x10ReadIndexRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
 	"\bvoter_id\x18\x02 \x01(\tR\avoterId\x12%\n" +
 	"\x0eformat_version\x18\x03 \x01(\x04R\rformatVersion\x12\x1a\n" +
-	"\bcontacts\x18\x04 \x01(\bR\bcontacts\"\x9d\x02\n" +
+	"\bcontacts\x18\x04 \x01(\bR\bcontacts\x12!\n" +
+	"\fupgrade_hold\x18\x05 \x01(\bR\vupgradeHold\"\xb6\x02\n" +
 	"\x11ReadIndexResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12%\n" +
 	"\x0eformat_version\x18\x02 \x01(\x04R\rformatVersion\x12*\n" +
 	"\x06behind\x18\x03 \x03(\v2\x12.atoll.v1.FormatOfR\x06behind\x12\x1a\n" +
 	"\bcontacts\x18\x04 \x01(\bR\bcontacts\x12F\n" +
-	"\tsilent_ms\x18\x05 \x03(\v2).atoll.v1.ReadIndexResponse.SilentMsEntryR\bsilentMs\x1a;\n" +
+	"\tsilent_ms\x18\x05 \x03(\v2).atoll.v1.ReadIndexResponse.SilentMsEntryR\bsilentMs\x12\x17\n" +
+	"\aheld_by\x18\x06 \x03(\tR\x06heldBy\x1a;\n" +
 	"\rSilentMsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xa7\x02\n" +
@@ -5999,13 +6043,15 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x16\n" +
-	"\x06health\x18\x03 \x01(\bR\x06health\"}\n" +
+	"\x06health\x18\x03 \x01(\bR\x06health\"\xba\x01\n" +
 	"\x0fFollowsResponse\x12\x18\n" +
 	"\afollows\x18\x01 \x01(\bR\afollows\x120\n" +
 	"\x06health\x18\x02 \x01(\v2\x18.atoll.v1.MetadataHealthR\x06health\x12\x1e\n" +
 	"\n" +
 	"unreliable\x18\x03 \x01(\bR\n" +
-	"unreliable\"H\n" +
+	"unreliable\x12\x18\n" +
+	"\aversion\x18\b \x01(\tR\aversion\x12!\n" +
+	"\fupgrade_hold\x18\t \x01(\bR\vupgradeHold\"H\n" +
 	"\fGroupRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
