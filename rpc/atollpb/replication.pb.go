@@ -5773,7 +5773,8 @@ type StoredBackup struct {
 	ClusterId     string `protobuf:"bytes,6,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Files         uint64 `protobuf:"varint,7,opt,name=files,proto3" json:"files,omitempty"`
 	Bytes         uint64 `protobuf:"varint,8,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	NewBytes      uint64 `protobuf:"varint,9,opt,name=new_bytes,json=newBytes,proto3" json:"new_bytes,omitempty"` // bytes that were not in any earlier backup
+	NewBytes      uint64 `protobuf:"varint,9,opt,name=new_bytes,json=newBytes,proto3" json:"new_bytes,omitempty"`      // bytes that were not in any earlier backup
+	MetaKeyId     string `protobuf:"bytes,10,opt,name=meta_key_id,json=metaKeyId,proto3" json:"meta_key_id,omitempty"` // of the key of the backup's metadata snapshot; empty: it has none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5869,6 +5870,13 @@ func (x *StoredBackup) GetNewBytes() uint64 {
 		return x.NewBytes
 	}
 	return 0
+}
+
+func (x *StoredBackup) GetMetaKeyId() string {
+	if x != nil {
+		return x.MetaKeyId
+	}
+	return ""
 }
 
 // StoredLog is a contiguous range of the archived log. Any point in time in the range can be restored, if a backup precedes it.
@@ -6716,7 +6724,7 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x06key_id\x18\b \x01(\tR\x05keyId\":\n" +
 	"\x0eBackupProgress\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\x04R\x04done\x12\x14\n" +
-	"\x05total\x18\x02 \x01(\x04R\x05total\"\xe9\x01\n" +
+	"\x05total\x18\x02 \x01(\x04R\x05total\"\x89\x02\n" +
 	"\fStoredBackup\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
 	"\amade_ms\x18\x02 \x01(\x03R\x06madeMs\x12\x14\n" +
@@ -6727,7 +6735,9 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"cluster_id\x18\x06 \x01(\tR\tclusterId\x12\x14\n" +
 	"\x05files\x18\a \x01(\x04R\x05files\x12\x14\n" +
 	"\x05bytes\x18\b \x01(\x04R\x05bytes\x12\x1b\n" +
-	"\tnew_bytes\x18\t \x01(\x04R\bnewBytes\"c\n" +
+	"\tnew_bytes\x18\t \x01(\x04R\bnewBytes\x12\x1e\n" +
+	"\vmeta_key_id\x18\n" +
+	" \x01(\tR\tmetaKeyId\"c\n" +
 	"\tStoredLog\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\x04R\x05first\x12\x12\n" +
 	"\x04last\x18\x02 \x01(\x04R\x04last\x12\x17\n" +

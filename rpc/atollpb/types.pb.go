@@ -2474,11 +2474,13 @@ type GroupRecord struct {
 	Failover        Failover               `protobuf:"varint,8,opt,name=failover,proto3,enum=atoll.v1.Failover" json:"failover,omitempty"`
 	Nodes           []*GroupNode           `protobuf:"bytes,9,rep,name=nodes,proto3" json:"nodes,omitempty"` // sorted by id
 	// From format version 5 on. See rpc/group.Record.
-	UnverifiedEpoch uint64 `protobuf:"varint,10,opt,name=unverified_epoch,json=unverifiedEpoch,proto3" json:"unverified_epoch,omitempty"`
-	RebootEpoch     uint64 `protobuf:"varint,11,opt,name=reboot_epoch,json=rebootEpoch,proto3" json:"reboot_epoch,omitempty"`
-	Witness         string `protobuf:"bytes,12,opt,name=witness,proto3" json:"witness,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	UnverifiedEpoch  uint64 `protobuf:"varint,10,opt,name=unverified_epoch,json=unverifiedEpoch,proto3" json:"unverified_epoch,omitempty"`
+	RebootEpoch      uint64 `protobuf:"varint,11,opt,name=reboot_epoch,json=rebootEpoch,proto3" json:"reboot_epoch,omitempty"`
+	Witness          string `protobuf:"bytes,12,opt,name=witness,proto3" json:"witness,omitempty"`
+	LoweringToMs     int64  `protobuf:"varint,13,opt,name=lowering_to_ms,json=loweringToMs,proto3" json:"lowering_to_ms,omitempty"`           // the value to which failover_after_ms is being lowered; 0: none
+	LoweringRevision uint64 `protobuf:"varint,14,opt,name=lowering_revision,json=loweringRevision,proto3" json:"lowering_revision,omitempty"` // of that request
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *GroupRecord) Reset() {
@@ -2593,6 +2595,20 @@ func (x *GroupRecord) GetWitness() string {
 		return x.Witness
 	}
 	return ""
+}
+
+func (x *GroupRecord) GetLoweringToMs() int64 {
+	if x != nil {
+		return x.LoweringToMs
+	}
+	return 0
+}
+
+func (x *GroupRecord) GetLoweringRevision() uint64 {
+	if x != nil {
+		return x.LoweringRevision
+	}
+	return 0
 }
 
 type Group struct {
@@ -3654,13 +3670,15 @@ func (x *SignInRule) GetIssuer() string {
 
 // BackupSchedule sets the destination, interval and retention of backups. Storage credentials are in each node's configuration.
 type BackupSchedule struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Place         string                 `protobuf:"bytes,1,opt,name=place,proto3" json:"place,omitempty"` // see package rpc/place
-	EveryMs       int64                  `protobuf:"varint,2,opt,name=every_ms,json=everyMs,proto3" json:"every_ms,omitempty"`
-	KeepLast      uint32                 `protobuf:"varint,3,opt,name=keep_last,json=keepLast,proto3" json:"keep_last,omitempty"`
-	KeepDaily     uint32                 `protobuf:"varint,4,opt,name=keep_daily,json=keepDaily,proto3" json:"keep_daily,omitempty"`
-	KeepWeekly    uint32                 `protobuf:"varint,5,opt,name=keep_weekly,json=keepWeekly,proto3" json:"keep_weekly,omitempty"`
-	SetMs         int64                  `protobuf:"varint,6,opt,name=set_ms,json=setMs,proto3" json:"set_ms,omitempty"` // Unix milliseconds
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Place      string                 `protobuf:"bytes,1,opt,name=place,proto3" json:"place,omitempty"` // see package rpc/place
+	EveryMs    int64                  `protobuf:"varint,2,opt,name=every_ms,json=everyMs,proto3" json:"every_ms,omitempty"`
+	KeepLast   uint32                 `protobuf:"varint,3,opt,name=keep_last,json=keepLast,proto3" json:"keep_last,omitempty"`
+	KeepDaily  uint32                 `protobuf:"varint,4,opt,name=keep_daily,json=keepDaily,proto3" json:"keep_daily,omitempty"`
+	KeepWeekly uint32                 `protobuf:"varint,5,opt,name=keep_weekly,json=keepWeekly,proto3" json:"keep_weekly,omitempty"`
+	SetMs      int64                  `protobuf:"varint,6,opt,name=set_ms,json=setMs,proto3" json:"set_ms,omitempty"` // Unix milliseconds
+	// Since format version 5. The public age key to which a snapshot of the metadata is encrypted for each backup; empty: backups have none.
+	MetaRecipient string `protobuf:"bytes,7,opt,name=meta_recipient,json=metaRecipient,proto3" json:"meta_recipient,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3735,6 +3753,13 @@ func (x *BackupSchedule) GetSetMs() int64 {
 		return x.SetMs
 	}
 	return 0
+}
+
+func (x *BackupSchedule) GetMetaRecipient() string {
+	if x != nil {
+		return x.MetaRecipient
+	}
+	return ""
 }
 
 // Position names a place in a group's log.
@@ -3998,7 +4023,7 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12*\n" +
 	"\aprimary\x18\x02 \x01(\v2\x10.atoll.v1.MemberR\aprimary\x12\x14\n" +
 	"\x05ended\x18\x03 \x01(\bR\x05ended\x12\x16\n" +
-	"\x06opened\x18\x04 \x01(\bR\x06opened\"\xe1\x03\n" +
+	"\x06opened\x18\x04 \x01(\bR\x06opened\"\xb4\x04\n" +
 	"\vGroupRecord\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12*\n" +
 	"\aprimary\x18\x02 \x01(\v2\x10.atoll.v1.MemberR\aprimary\x12+\n" +
@@ -4013,7 +4038,9 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x10unverified_epoch\x18\n" +
 	" \x01(\x04R\x0funverifiedEpoch\x12!\n" +
 	"\freboot_epoch\x18\v \x01(\x04R\vrebootEpoch\x12\x18\n" +
-	"\awitness\x18\f \x01(\tR\awitness\"\x81\x05\n" +
+	"\awitness\x18\f \x01(\tR\awitness\x12$\n" +
+	"\x0elowering_to_ms\x18\r \x01(\x03R\floweringToMs\x12+\n" +
+	"\x11lowering_revision\x18\x0e \x01(\x04R\x10loweringRevision\"\x81\x05\n" +
 	"\x05Group\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x18\n" +
 	"\aprimary\x18\x02 \x01(\tR\aprimary\x12\x1a\n" +
@@ -4120,7 +4147,7 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x11modified_revision\x18\x05 \x01(\x04R\x10modifiedRevision\x125\n" +
 	"\vemail_check\x18\x06 \x01(\x0e2\x14.atoll.v1.EmailCheckR\n" +
 	"emailCheck\x12\x16\n" +
-	"\x06issuer\x18\a \x01(\tR\x06issuer\"\xb5\x01\n" +
+	"\x06issuer\x18\a \x01(\tR\x06issuer\"\xdc\x01\n" +
 	"\x0eBackupSchedule\x12\x14\n" +
 	"\x05place\x18\x01 \x01(\tR\x05place\x12\x19\n" +
 	"\bevery_ms\x18\x02 \x01(\x03R\aeveryMs\x12\x1b\n" +
@@ -4129,7 +4156,8 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"keep_daily\x18\x04 \x01(\rR\tkeepDaily\x12\x1f\n" +
 	"\vkeep_weekly\x18\x05 \x01(\rR\n" +
 	"keepWeekly\x12\x15\n" +
-	"\x06set_ms\x18\x06 \x01(\x03R\x05setMs\"U\n" +
+	"\x06set_ms\x18\x06 \x01(\x03R\x05setMs\x12%\n" +
+	"\x0emeta_recipient\x18\a \x01(\tR\rmetaRecipient\"U\n" +
 	"\bPosition\x12\x1d\n" +
 	"\n" +
 	"history_id\x18\x01 \x01(\tR\thistoryId\x12\x14\n" +
