@@ -4623,10 +4623,12 @@ func (*ChangeVotersResponse) Descriptor() ([]byte, []int) {
 }
 
 type ReportsRequest struct {
-	state        protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId    string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	NamespaceId  uint64                 `protobuf:"varint,2,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`           // include the use of this namespace and of its tokens in the reports; 0: of none
-	NamespaceIds []uint64               `protobuf:"varint,3,rep,packed,name=namespace_ids,json=namespaceIds,proto3" json:"namespace_ids,omitempty"` // include the use of these namespaces, without that of their tokens
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId      string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	NamespaceId    uint64                 `protobuf:"varint,2,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`           // include the use of this namespace and of its tokens in the reports; 0: of none
+	NamespaceIds   []uint64               `protobuf:"varint,3,rep,packed,name=namespace_ids,json=namespaceIds,proto3" json:"namespace_ids,omitempty"` // include the use of these namespaces, without that of their tokens
+	Usage          *UsageQuery            `protobuf:"bytes,20,opt,name=usage,proto3" json:"usage,omitempty"`                                          // since format version 5, as is the next; the response has the answer instead of entries
+	UsageInventory *UsageInventory        `protobuf:"bytes,21,opt,name=usage_inventory,json=usageInventory,proto3" json:"usage_inventory,omitempty"`  // any metadata node answers this, with what the caller lacks
 	// At most one of the next three is set. The response then has its answer instead of entries, unless the leader runs an earlier release.
 	HistoryOf     uint64         `protobuf:"varint,4,opt,name=history_of,json=historyOf,proto3" json:"history_of,omitempty"` // a namespace's id
 	Pressure      *PressureQuery `protobuf:"bytes,5,opt,name=pressure,proto3" json:"pressure,omitempty"`
@@ -4682,6 +4684,20 @@ func (x *ReportsRequest) GetNamespaceId() uint64 {
 func (x *ReportsRequest) GetNamespaceIds() []uint64 {
 	if x != nil {
 		return x.NamespaceIds
+	}
+	return nil
+}
+
+func (x *ReportsRequest) GetUsage() *UsageQuery {
+	if x != nil {
+		return x.Usage
+	}
+	return nil
+}
+
+func (x *ReportsRequest) GetUsageInventory() *UsageInventory {
+	if x != nil {
+		return x.UsageInventory
 	}
 	return nil
 }
@@ -4776,7 +4792,7 @@ func (x *PressureQuery) GetOrder() string {
 	return ""
 }
 
-// UsagePoint is a namespace's usage during one step of its history.
+// UsagePoint is the usage of a namespace, a data node or the cluster during one step of its history.
 type UsagePoint struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	AtMs          int64                  `protobuf:"varint,1,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`                // the start, in Unix milliseconds of the leader's clock
@@ -4786,6 +4802,12 @@ type UsagePoint struct {
 	Bytes         uint64                 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	LatencyP99Ns  uint64                 `protobuf:"varint,6,opt,name=latency_p99_ns,json=latencyP99Ns,proto3" json:"latency_p99_ns,omitempty"`
 	LatencyMeanNs uint64                 `protobuf:"varint,7,opt,name=latency_mean_ns,json=latencyMeanNs,proto3" json:"latency_mean_ns,omitempty"` // 0 from an earlier release
+	// Only of a data node or the cluster.
+	ProcessorMs   uint64 `protobuf:"varint,8,opt,name=processor_ms,json=processorMs,proto3" json:"processor_ms,omitempty"` // used during covered_ms
+	MemoryBytes   uint64 `protobuf:"varint,9,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"` // the highest value, as are the next two
+	DiskBytes     uint64 `protobuf:"varint,10,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`
+	NodesDown     uint32 `protobuf:"varint,11,opt,name=nodes_down,json=nodesDown,proto3" json:"nodes_down,omitempty"`       // data nodes that could not serve clients
+	SizeUnknown   bool   `protobuf:"varint,12,opt,name=size_unknown,json=sizeUnknown,proto3" json:"size_unknown,omitempty"` // keys and bytes are incomplete, because no node of some group has reported its size
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4869,9 +4891,459 @@ func (x *UsagePoint) GetLatencyMeanNs() uint64 {
 	return 0
 }
 
+func (x *UsagePoint) GetProcessorMs() uint64 {
+	if x != nil {
+		return x.ProcessorMs
+	}
+	return 0
+}
+
+func (x *UsagePoint) GetMemoryBytes() uint64 {
+	if x != nil {
+		return x.MemoryBytes
+	}
+	return 0
+}
+
+func (x *UsagePoint) GetDiskBytes() uint64 {
+	if x != nil {
+		return x.DiskBytes
+	}
+	return 0
+}
+
+func (x *UsagePoint) GetNodesDown() uint32 {
+	if x != nil {
+		return x.NodesDown
+	}
+	return 0
+}
+
+func (x *UsagePoint) GetSizeUnknown() bool {
+	if x != nil {
+		return x.SizeUnknown
+	}
+	return false
+}
+
+// UsageQuery asks for the history of a namespace, of a data node or, if it names neither, of the cluster.
+type UsageQuery struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NamespaceId   uint64                 `protobuf:"varint,1,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
+	DataNode      string                 `protobuf:"bytes,2,opt,name=data_node,json=dataNode,proto3" json:"data_node,omitempty"`
+	Period        string                 `protobuf:"bytes,3,opt,name=period,proto3" json:"period,omitempty"` // such as 24h
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UsageQuery) Reset() {
+	*x = UsageQuery{}
+	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UsageQuery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UsageQuery) ProtoMessage() {}
+
+func (x *UsageQuery) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UsageQuery.ProtoReflect.Descriptor instead.
+func (*UsageQuery) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *UsageQuery) GetNamespaceId() uint64 {
+	if x != nil {
+		return x.NamespaceId
+	}
+	return 0
+}
+
+func (x *UsageQuery) GetDataNode() string {
+	if x != nil {
+		return x.DataNode
+	}
+	return ""
+}
+
+func (x *UsageQuery) GetPeriod() string {
+	if x != nil {
+		return x.Period
+	}
+	return ""
+}
+
+type UsageSeries struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Points        []*UsagePoint          `protobuf:"bytes,1,rep,name=points,proto3" json:"points,omitempty"` // oldest first, as are the marks
+	Marks         []*UsageMark           `protobuf:"bytes,2,rep,name=marks,proto3" json:"marks,omitempty"`
+	Warnings      []string               `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"` // why the history may be incomplete, or may not last
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UsageSeries) Reset() {
+	*x = UsageSeries{}
+	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UsageSeries) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UsageSeries) ProtoMessage() {}
+
+func (x *UsageSeries) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UsageSeries.ProtoReflect.Descriptor instead.
+func (*UsageSeries) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *UsageSeries) GetPoints() []*UsagePoint {
+	if x != nil {
+		return x.Points
+	}
+	return nil
+}
+
+func (x *UsageSeries) GetMarks() []*UsageMark {
+	if x != nil {
+		return x.Marks
+	}
+	return nil
+}
+
+func (x *UsageSeries) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+// UsageMark is an event that the charts show.
+type UsageMark struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	AtMs          int64                  `protobuf:"varint,1,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"` // of the metadata change
+	Kind          string                 `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`          // as in the admin API
+	Group         uint32                 `protobuf:"varint,4,opt,name=group,proto3" json:"group,omitempty"`       // whose primary changed, or which a shard has left
+	FromNode      string                 `protobuf:"bytes,5,opt,name=from_node,json=fromNode,proto3" json:"from_node,omitempty"`
+	ToNode        string                 `protobuf:"bytes,6,opt,name=to_node,json=toNode,proto3" json:"to_node,omitempty"`
+	NamespaceId   uint64                 `protobuf:"varint,7,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"` // of a move or a split
+	ToGroup       uint32                 `protobuf:"varint,8,opt,name=to_group,json=toGroup,proto3" json:"to_group,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UsageMark) Reset() {
+	*x = UsageMark{}
+	mi := &file_atoll_v1_metadata_proto_msgTypes[51]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UsageMark) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UsageMark) ProtoMessage() {}
+
+func (x *UsageMark) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_metadata_proto_msgTypes[51]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UsageMark.ProtoReflect.Descriptor instead.
+func (*UsageMark) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{51}
+}
+
+func (x *UsageMark) GetAtMs() int64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
+func (x *UsageMark) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *UsageMark) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *UsageMark) GetGroup() uint32 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
+func (x *UsageMark) GetFromNode() string {
+	if x != nil {
+		return x.FromNode
+	}
+	return ""
+}
+
+func (x *UsageMark) GetToNode() string {
+	if x != nil {
+		return x.ToNode
+	}
+	return ""
+}
+
+func (x *UsageMark) GetNamespaceId() uint64 {
+	if x != nil {
+		return x.NamespaceId
+	}
+	return 0
+}
+
+func (x *UsageMark) GetToGroup() uint32 {
+	if x != nil {
+		return x.ToGroup
+	}
+	return 0
+}
+
+// UsageFrame is what one process has recorded about one step of the history, while it was the metadata leader.
+type UsageFrame struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	AtMs          int64                  `protobuf:"varint,1,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	StepMs        int64                  `protobuf:"varint,2,opt,name=step_ms,json=stepMs,proto3" json:"step_ms,omitempty"`
+	Writer        uint64                 `protobuf:"fixed64,3,opt,name=writer,proto3" json:"writer,omitempty"`                                                                         // a random id of the process
+	UntilMs       int64                  `protobuf:"varint,4,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`                                                         // grows with each version of the frame
+	Points        map[string][]byte      `protobuf:"bytes,5,rep,name=points,proto3" json:"points,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // encoded UsagePoints by subject, so that a query decodes only its own
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UsageFrame) Reset() {
+	*x = UsageFrame{}
+	mi := &file_atoll_v1_metadata_proto_msgTypes[52]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UsageFrame) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UsageFrame) ProtoMessage() {}
+
+func (x *UsageFrame) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_metadata_proto_msgTypes[52]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UsageFrame.ProtoReflect.Descriptor instead.
+func (*UsageFrame) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{52}
+}
+
+func (x *UsageFrame) GetAtMs() int64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
+func (x *UsageFrame) GetStepMs() int64 {
+	if x != nil {
+		return x.StepMs
+	}
+	return 0
+}
+
+func (x *UsageFrame) GetWriter() uint64 {
+	if x != nil {
+		return x.Writer
+	}
+	return 0
+}
+
+func (x *UsageFrame) GetUntilMs() int64 {
+	if x != nil {
+		return x.UntilMs
+	}
+	return 0
+}
+
+func (x *UsageFrame) GetPoints() map[string][]byte {
+	if x != nil {
+		return x.Points
+	}
+	return nil
+}
+
+// UsageInventory says which parts of the history a metadata node has.
+type UsageInventory struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Frames        []*UsageFrame          `protobuf:"bytes,1,rep,name=frames,proto3" json:"frames,omitempty"` // without points
+	MarksDigest   uint64                 `protobuf:"fixed64,2,opt,name=marks_digest,json=marksDigest,proto3" json:"marks_digest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UsageInventory) Reset() {
+	*x = UsageInventory{}
+	mi := &file_atoll_v1_metadata_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UsageInventory) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UsageInventory) ProtoMessage() {}
+
+func (x *UsageInventory) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_metadata_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UsageInventory.ProtoReflect.Descriptor instead.
+func (*UsageInventory) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *UsageInventory) GetFrames() []*UsageFrame {
+	if x != nil {
+		return x.Frames
+	}
+	return nil
+}
+
+func (x *UsageInventory) GetMarksDigest() uint64 {
+	if x != nil {
+		return x.MarksDigest
+	}
+	return 0
+}
+
+// UsageBatch is a part of the history, as it is sent and stored.
+type UsageBatch struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Frames        []*UsageFrame          `protobuf:"bytes,1,rep,name=frames,proto3" json:"frames,omitempty"`
+	Marks         []*UsageMark           `protobuf:"bytes,2,rep,name=marks,proto3" json:"marks,omitempty"`
+	More          bool                   `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"` // the sender has left out frames to bound the message
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UsageBatch) Reset() {
+	*x = UsageBatch{}
+	mi := &file_atoll_v1_metadata_proto_msgTypes[54]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UsageBatch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UsageBatch) ProtoMessage() {}
+
+func (x *UsageBatch) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_metadata_proto_msgTypes[54]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UsageBatch.ProtoReflect.Descriptor instead.
+func (*UsageBatch) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{54}
+}
+
+func (x *UsageBatch) GetFrames() []*UsageFrame {
+	if x != nil {
+		return x.Frames
+	}
+	return nil
+}
+
+func (x *UsageBatch) GetMarks() []*UsageMark {
+	if x != nil {
+		return x.Marks
+	}
+	return nil
+}
+
+func (x *UsageBatch) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
 type ReportsResponse struct {
 	state         protoimpl.MessageState   `protogen:"open.v1"`
 	Entries       []*ReportsResponse_Entry `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
+	Usage         *UsageSeries             `protobuf:"bytes,20,opt,name=usage,proto3" json:"usage,omitempty"` // unset from an earlier release, as is the next
+	UsageBatch    *UsageBatch              `protobuf:"bytes,21,opt,name=usage_batch,json=usageBatch,proto3" json:"usage_batch,omitempty"`
 	History       []*UsagePoint            `protobuf:"bytes,2,rep,name=history,proto3" json:"history,omitempty"`    // oldest first
 	Selected      bool                     `protobuf:"varint,3,opt,name=selected,proto3" json:"selected,omitempty"` // namespace_ids answers pressure or at_limit
 	NamespaceIds  []uint64                 `protobuf:"varint,4,rep,packed,name=namespace_ids,json=namespaceIds,proto3" json:"namespace_ids,omitempty"`
@@ -4881,7 +5353,7 @@ type ReportsResponse struct {
 
 func (x *ReportsResponse) Reset() {
 	*x = ReportsResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4893,7 +5365,7 @@ func (x *ReportsResponse) String() string {
 func (*ReportsResponse) ProtoMessage() {}
 
 func (x *ReportsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4906,12 +5378,26 @@ func (x *ReportsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsResponse.ProtoReflect.Descriptor instead.
 func (*ReportsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{49}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ReportsResponse) GetEntries() []*ReportsResponse_Entry {
 	if x != nil {
 		return x.Entries
+	}
+	return nil
+}
+
+func (x *ReportsResponse) GetUsage() *UsageSeries {
+	if x != nil {
+		return x.Usage
+	}
+	return nil
+}
+
+func (x *ReportsResponse) GetUsageBatch() *UsageBatch {
+	if x != nil {
+		return x.UsageBatch
 	}
 	return nil
 }
@@ -4949,7 +5435,7 @@ type FormatOf struct {
 
 func (x *FormatOf) Reset() {
 	*x = FormatOf{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4961,7 +5447,7 @@ func (x *FormatOf) String() string {
 func (*FormatOf) ProtoMessage() {}
 
 func (x *FormatOf) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4974,7 +5460,7 @@ func (x *FormatOf) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormatOf.ProtoReflect.Descriptor instead.
 func (*FormatOf) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{50}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *FormatOf) GetNodeId() string {
@@ -5009,7 +5495,7 @@ type FollowsRequest struct {
 
 func (x *FollowsRequest) Reset() {
 	*x = FollowsRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[51]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5021,7 +5507,7 @@ func (x *FollowsRequest) String() string {
 func (*FollowsRequest) ProtoMessage() {}
 
 func (x *FollowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[51]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5034,7 +5520,7 @@ func (x *FollowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowsRequest.ProtoReflect.Descriptor instead.
 func (*FollowsRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{51}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *FollowsRequest) GetClusterId() string {
@@ -5071,7 +5557,7 @@ type FollowsResponse struct {
 
 func (x *FollowsResponse) Reset() {
 	*x = FollowsResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[52]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5083,7 +5569,7 @@ func (x *FollowsResponse) String() string {
 func (*FollowsResponse) ProtoMessage() {}
 
 func (x *FollowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[52]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5096,7 +5582,7 @@ func (x *FollowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowsResponse.ProtoReflect.Descriptor instead.
 func (*FollowsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{52}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *FollowsResponse) GetFollows() bool {
@@ -5144,7 +5630,7 @@ type GroupRequest struct {
 
 func (x *GroupRequest) Reset() {
 	*x = GroupRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[53]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5156,7 +5642,7 @@ func (x *GroupRequest) String() string {
 func (*GroupRequest) ProtoMessage() {}
 
 func (x *GroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[53]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5169,7 +5655,7 @@ func (x *GroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRequest.ProtoReflect.Descriptor instead.
 func (*GroupRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{53}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *GroupRequest) GetClusterId() string {
@@ -5201,7 +5687,7 @@ type GroupState struct {
 
 func (x *GroupState) Reset() {
 	*x = GroupState{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[54]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5213,7 +5699,7 @@ func (x *GroupState) String() string {
 func (*GroupState) ProtoMessage() {}
 
 func (x *GroupState) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[54]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5226,7 +5712,7 @@ func (x *GroupState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupState.ProtoReflect.Descriptor instead.
 func (*GroupState) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{54}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *GroupState) GetGroupId() uint32 {
@@ -5283,7 +5769,7 @@ type MemberState struct {
 
 func (x *MemberState) Reset() {
 	*x = MemberState{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[55]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5295,7 +5781,7 @@ func (x *MemberState) String() string {
 func (*MemberState) ProtoMessage() {}
 
 func (x *MemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[55]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5308,7 +5794,7 @@ func (x *MemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberState.ProtoReflect.Descriptor instead.
 func (*MemberState) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{55}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *MemberState) GetNodeId() string {
@@ -5398,7 +5884,7 @@ type ReportsResponse_Entry struct {
 
 func (x *ReportsResponse_Entry) Reset() {
 	*x = ReportsResponse_Entry{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[59]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5410,7 +5896,7 @@ func (x *ReportsResponse_Entry) String() string {
 func (*ReportsResponse_Entry) ProtoMessage() {}
 
 func (x *ReportsResponse_Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[59]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5423,7 +5909,7 @@ func (x *ReportsResponse_Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsResponse_Entry.ProtoReflect.Descriptor instead.
 func (*ReportsResponse_Entry) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{49, 0}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{55, 0}
 }
 
 func (x *ReportsResponse_Entry) GetReport() *NodeReport {
@@ -5460,7 +5946,7 @@ type GroupState_Failover struct {
 
 func (x *GroupState_Failover) Reset() {
 	*x = GroupState_Failover{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[60]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5472,7 +5958,7 @@ func (x *GroupState_Failover) String() string {
 func (*GroupState_Failover) ProtoMessage() {}
 
 func (x *GroupState_Failover) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[60]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5485,7 +5971,7 @@ func (x *GroupState_Failover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupState_Failover.ProtoReflect.Descriptor instead.
 func (*GroupState_Failover) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{54, 0}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{60, 0}
 }
 
 func (x *GroupState_Failover) GetCause() string {
@@ -6002,12 +6488,14 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\bvoter_id\x18\x03 \x01(\tR\avoterId\x12\x14\n" +
 	"\x05actor\x18\x04 \x01(\tR\x05actor\x12\x16\n" +
 	"\x06source\x18\x05 \x01(\tR\x06source\"\x16\n" +
-	"\x14ChangeVotersResponse\"\xe6\x01\n" +
+	"\x14ChangeVotersResponse\"\xd5\x02\n" +
 	"\x0eReportsRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12!\n" +
 	"\fnamespace_id\x18\x02 \x01(\x04R\vnamespaceId\x12#\n" +
-	"\rnamespace_ids\x18\x03 \x03(\x04R\fnamespaceIds\x12\x1d\n" +
+	"\rnamespace_ids\x18\x03 \x03(\x04R\fnamespaceIds\x12*\n" +
+	"\x05usage\x18\x14 \x01(\v2\x14.atoll.v1.UsageQueryR\x05usage\x12A\n" +
+	"\x0fusage_inventory\x18\x15 \x01(\v2\x18.atoll.v1.UsageInventoryR\x0eusageInventory\x12\x1d\n" +
 	"\n" +
 	"history_of\x18\x04 \x01(\x04R\thistoryOf\x123\n" +
 	"\bpressure\x18\x05 \x01(\v2\x17.atoll.v1.PressureQueryR\bpressure\x12\x19\n" +
@@ -6016,7 +6504,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x06search\x18\x01 \x01(\tR\x06search\x12'\n" +
 	"\x06labels\x18\x02 \x03(\v2\x0f.atoll.v1.LabelR\x06labels\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\rR\x05limit\x12\x14\n" +
-	"\x05order\x18\x04 \x01(\tR\x05order\"\xf1\x01\n" +
+	"\x05order\x18\x04 \x01(\tR\x05order\"\x98\x03\n" +
 	"\n" +
 	"UsagePoint\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x12\x1d\n" +
@@ -6026,9 +6514,56 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x04keys\x18\x04 \x01(\x04R\x04keys\x12\x14\n" +
 	"\x05bytes\x18\x05 \x01(\x04R\x05bytes\x12$\n" +
 	"\x0elatency_p99_ns\x18\x06 \x01(\x04R\flatencyP99Ns\x12&\n" +
-	"\x0flatency_mean_ns\x18\a \x01(\x04R\rlatencyMeanNs\"\x8b\x02\n" +
+	"\x0flatency_mean_ns\x18\a \x01(\x04R\rlatencyMeanNs\x12!\n" +
+	"\fprocessor_ms\x18\b \x01(\x04R\vprocessorMs\x12!\n" +
+	"\fmemory_bytes\x18\t \x01(\x04R\vmemoryBytes\x12\x1d\n" +
+	"\n" +
+	"disk_bytes\x18\n" +
+	" \x01(\x04R\tdiskBytes\x12\x1d\n" +
+	"\n" +
+	"nodes_down\x18\v \x01(\rR\tnodesDown\x12!\n" +
+	"\fsize_unknown\x18\f \x01(\bR\vsizeUnknown\"d\n" +
+	"\n" +
+	"UsageQuery\x12!\n" +
+	"\fnamespace_id\x18\x01 \x01(\x04R\vnamespaceId\x12\x1b\n" +
+	"\tdata_node\x18\x02 \x01(\tR\bdataNode\x12\x16\n" +
+	"\x06period\x18\x03 \x01(\tR\x06period\"\x82\x01\n" +
+	"\vUsageSeries\x12,\n" +
+	"\x06points\x18\x01 \x03(\v2\x14.atoll.v1.UsagePointR\x06points\x12)\n" +
+	"\x05marks\x18\x02 \x03(\v2\x13.atoll.v1.UsageMarkR\x05marks\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\xda\x01\n" +
+	"\tUsageMark\x12\x13\n" +
+	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x12\n" +
+	"\x04kind\x18\x03 \x01(\tR\x04kind\x12\x14\n" +
+	"\x05group\x18\x04 \x01(\rR\x05group\x12\x1b\n" +
+	"\tfrom_node\x18\x05 \x01(\tR\bfromNode\x12\x17\n" +
+	"\ato_node\x18\x06 \x01(\tR\x06toNode\x12!\n" +
+	"\fnamespace_id\x18\a \x01(\x04R\vnamespaceId\x12\x19\n" +
+	"\bto_group\x18\b \x01(\rR\atoGroup\"\xe2\x01\n" +
+	"\n" +
+	"UsageFrame\x12\x13\n" +
+	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x12\x17\n" +
+	"\astep_ms\x18\x02 \x01(\x03R\x06stepMs\x12\x16\n" +
+	"\x06writer\x18\x03 \x01(\x06R\x06writer\x12\x19\n" +
+	"\buntil_ms\x18\x04 \x01(\x03R\auntilMs\x128\n" +
+	"\x06points\x18\x05 \x03(\v2 .atoll.v1.UsageFrame.PointsEntryR\x06points\x1a9\n" +
+	"\vPointsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"a\n" +
+	"\x0eUsageInventory\x12,\n" +
+	"\x06frames\x18\x01 \x03(\v2\x14.atoll.v1.UsageFrameR\x06frames\x12!\n" +
+	"\fmarks_digest\x18\x02 \x01(\x06R\vmarksDigest\"y\n" +
+	"\n" +
+	"UsageBatch\x12,\n" +
+	"\x06frames\x18\x01 \x03(\v2\x14.atoll.v1.UsageFrameR\x06frames\x12)\n" +
+	"\x05marks\x18\x02 \x03(\v2\x13.atoll.v1.UsageMarkR\x05marks\x12\x12\n" +
+	"\x04more\x18\x03 \x01(\bR\x04more\"\xef\x02\n" +
 	"\x0fReportsResponse\x129\n" +
-	"\aentries\x18\x01 \x03(\v2\x1f.atoll.v1.ReportsResponse.EntryR\aentries\x12.\n" +
+	"\aentries\x18\x01 \x03(\v2\x1f.atoll.v1.ReportsResponse.EntryR\aentries\x12+\n" +
+	"\x05usage\x18\x14 \x01(\v2\x15.atoll.v1.UsageSeriesR\x05usage\x125\n" +
+	"\vusage_batch\x18\x15 \x01(\v2\x14.atoll.v1.UsageBatchR\n" +
+	"usageBatch\x12.\n" +
 	"\ahistory\x18\x02 \x03(\v2\x14.atoll.v1.UsagePointR\ahistory\x12\x1a\n" +
 	"\bselected\x18\x03 \x01(\bR\bselected\x12#\n" +
 	"\rnamespace_ids\x18\x04 \x03(\x04R\fnamespaceIds\x1aL\n" +
@@ -6178,7 +6713,7 @@ func file_atoll_v1_metadata_proto_rawDescGZIP() []byte {
 }
 
 var file_atoll_v1_metadata_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_atoll_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 61)
+var file_atoll_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
 var file_atoll_v1_metadata_proto_goTypes = []any{
 	(GroupChangeKind)(0),          // 0: atoll.v1.GroupChangeKind
 	(MoveChange)(0),               // 1: atoll.v1.MoveChange
@@ -6237,45 +6772,52 @@ var file_atoll_v1_metadata_proto_goTypes = []any{
 	(*ReportsRequest)(nil),        // 54: atoll.v1.ReportsRequest
 	(*PressureQuery)(nil),         // 55: atoll.v1.PressureQuery
 	(*UsagePoint)(nil),            // 56: atoll.v1.UsagePoint
-	(*ReportsResponse)(nil),       // 57: atoll.v1.ReportsResponse
-	(*FormatOf)(nil),              // 58: atoll.v1.FormatOf
-	(*FollowsRequest)(nil),        // 59: atoll.v1.FollowsRequest
-	(*FollowsResponse)(nil),       // 60: atoll.v1.FollowsResponse
-	(*GroupRequest)(nil),          // 61: atoll.v1.GroupRequest
-	(*GroupState)(nil),            // 62: atoll.v1.GroupState
-	(*MemberState)(nil),           // 63: atoll.v1.MemberState
-	nil,                           // 64: atoll.v1.DataHealth.ImportIdleMsEntry
-	nil,                           // 65: atoll.v1.NamespaceActivity.LatenciesEntry
-	nil,                           // 66: atoll.v1.ReadIndexResponse.SilentMsEntry
-	(*ReportsResponse_Entry)(nil), // 67: atoll.v1.ReportsResponse.Entry
-	(*GroupState_Failover)(nil),   // 68: atoll.v1.GroupState.Failover
-	(*Member)(nil),                // 69: atoll.v1.Member
-	(*Group)(nil),                 // 70: atoll.v1.Group
-	(*Node)(nil),                  // 71: atoll.v1.Node
-	(*MetadataNode)(nil),          // 72: atoll.v1.MetadataNode
-	(*ClusterInfo)(nil),           // 73: atoll.v1.ClusterInfo
-	(*Namespace)(nil),             // 74: atoll.v1.Namespace
-	(*Token)(nil),                 // 75: atoll.v1.Token
-	(*Position)(nil),              // 76: atoll.v1.Position
-	(*Label)(nil),                 // 77: atoll.v1.Label
-	(NodeRole)(0),                 // 78: atoll.v1.NodeRole
+	(*UsageQuery)(nil),            // 57: atoll.v1.UsageQuery
+	(*UsageSeries)(nil),           // 58: atoll.v1.UsageSeries
+	(*UsageMark)(nil),             // 59: atoll.v1.UsageMark
+	(*UsageFrame)(nil),            // 60: atoll.v1.UsageFrame
+	(*UsageInventory)(nil),        // 61: atoll.v1.UsageInventory
+	(*UsageBatch)(nil),            // 62: atoll.v1.UsageBatch
+	(*ReportsResponse)(nil),       // 63: atoll.v1.ReportsResponse
+	(*FormatOf)(nil),              // 64: atoll.v1.FormatOf
+	(*FollowsRequest)(nil),        // 65: atoll.v1.FollowsRequest
+	(*FollowsResponse)(nil),       // 66: atoll.v1.FollowsResponse
+	(*GroupRequest)(nil),          // 67: atoll.v1.GroupRequest
+	(*GroupState)(nil),            // 68: atoll.v1.GroupState
+	(*MemberState)(nil),           // 69: atoll.v1.MemberState
+	nil,                           // 70: atoll.v1.DataHealth.ImportIdleMsEntry
+	nil,                           // 71: atoll.v1.NamespaceActivity.LatenciesEntry
+	nil,                           // 72: atoll.v1.ReadIndexResponse.SilentMsEntry
+	nil,                           // 73: atoll.v1.UsageFrame.PointsEntry
+	(*ReportsResponse_Entry)(nil), // 74: atoll.v1.ReportsResponse.Entry
+	(*GroupState_Failover)(nil),   // 75: atoll.v1.GroupState.Failover
+	(*Member)(nil),                // 76: atoll.v1.Member
+	(*Group)(nil),                 // 77: atoll.v1.Group
+	(*Node)(nil),                  // 78: atoll.v1.Node
+	(*MetadataNode)(nil),          // 79: atoll.v1.MetadataNode
+	(*ClusterInfo)(nil),           // 80: atoll.v1.ClusterInfo
+	(*Namespace)(nil),             // 81: atoll.v1.Namespace
+	(*Token)(nil),                 // 82: atoll.v1.Token
+	(*Position)(nil),              // 83: atoll.v1.Position
+	(*Label)(nil),                 // 84: atoll.v1.Label
+	(NodeRole)(0),                 // 85: atoll.v1.NodeRole
 }
 var file_atoll_v1_metadata_proto_depIdxs = []int32{
-	69, // 0: atoll.v1.LeaseRequest.primary:type_name -> atoll.v1.Member
-	69, // 1: atoll.v1.ChangeGroupRequest.primary:type_name -> atoll.v1.Member
+	76, // 0: atoll.v1.LeaseRequest.primary:type_name -> atoll.v1.Member
+	76, // 1: atoll.v1.ChangeGroupRequest.primary:type_name -> atoll.v1.Member
 	0,  // 2: atoll.v1.ChangeGroupRequest.kind:type_name -> atoll.v1.GroupChangeKind
-	69, // 3: atoll.v1.ChangeGroupRequest.member:type_name -> atoll.v1.Member
+	76, // 3: atoll.v1.ChangeGroupRequest.member:type_name -> atoll.v1.Member
 	1,  // 4: atoll.v1.ChangeMoveRequest.change:type_name -> atoll.v1.MoveChange
-	70, // 5: atoll.v1.JoinResponse.group:type_name -> atoll.v1.Group
-	71, // 6: atoll.v1.JoinResponse.nodes:type_name -> atoll.v1.Node
-	72, // 7: atoll.v1.JoinResponse.metadata_nodes:type_name -> atoll.v1.MetadataNode
-	73, // 8: atoll.v1.ViewFrame.cluster:type_name -> atoll.v1.ClusterInfo
-	74, // 9: atoll.v1.ViewFrame.namespaces:type_name -> atoll.v1.Namespace
-	75, // 10: atoll.v1.ViewFrame.tokens:type_name -> atoll.v1.Token
-	71, // 11: atoll.v1.ViewFrame.nodes:type_name -> atoll.v1.Node
-	70, // 12: atoll.v1.ViewFrame.groups:type_name -> atoll.v1.Group
+	77, // 5: atoll.v1.JoinResponse.group:type_name -> atoll.v1.Group
+	78, // 6: atoll.v1.JoinResponse.nodes:type_name -> atoll.v1.Node
+	79, // 7: atoll.v1.JoinResponse.metadata_nodes:type_name -> atoll.v1.MetadataNode
+	80, // 8: atoll.v1.ViewFrame.cluster:type_name -> atoll.v1.ClusterInfo
+	81, // 9: atoll.v1.ViewFrame.namespaces:type_name -> atoll.v1.Namespace
+	82, // 10: atoll.v1.ViewFrame.tokens:type_name -> atoll.v1.Token
+	78, // 11: atoll.v1.ViewFrame.nodes:type_name -> atoll.v1.Node
+	77, // 12: atoll.v1.ViewFrame.groups:type_name -> atoll.v1.Group
 	2,  // 13: atoll.v1.NodeReport.state:type_name -> atoll.v1.NodeState
-	76, // 14: atoll.v1.NodeReport.written:type_name -> atoll.v1.Position
+	83, // 14: atoll.v1.NodeReport.written:type_name -> atoll.v1.Position
 	31, // 15: atoll.v1.NodeReport.token_uses:type_name -> atoll.v1.TokenUse
 	32, // 16: atoll.v1.NodeReport.namespace_uses:type_name -> atoll.v1.NamespaceUse
 	30, // 17: atoll.v1.NodeReport.followers:type_name -> atoll.v1.FollowerReport
@@ -6287,72 +6829,82 @@ var file_atoll_v1_metadata_proto_depIdxs = []int32{
 	21, // 23: atoll.v1.NodeReport.load:type_name -> atoll.v1.NodeLoad
 	32, // 24: atoll.v1.NodeLoad.busiest:type_name -> atoll.v1.NamespaceUse
 	3,  // 25: atoll.v1.MoveProgress.phase:type_name -> atoll.v1.MovePhase
-	64, // 26: atoll.v1.DataHealth.import_idle_ms:type_name -> atoll.v1.DataHealth.ImportIdleMsEntry
+	70, // 26: atoll.v1.DataHealth.import_idle_ms:type_name -> atoll.v1.DataHealth.ImportIdleMsEntry
 	27, // 27: atoll.v1.DataHealth.certificates:type_name -> atoll.v1.CertificateLife
 	25, // 28: atoll.v1.DataHealth.housekeeping_failures:type_name -> atoll.v1.HousekeepingFailure
 	27, // 29: atoll.v1.MetadataHealth.certificates:type_name -> atoll.v1.CertificateLife
 	35, // 30: atoll.v1.NamespaceUse.activity:type_name -> atoll.v1.NamespaceActivity
 	34, // 31: atoll.v1.NamespaceUse.shards:type_name -> atoll.v1.ShardUse
 	33, // 32: atoll.v1.NamespaceUse.shard_refusals:type_name -> atoll.v1.ShardRefusal
-	65, // 33: atoll.v1.NamespaceActivity.latencies:type_name -> atoll.v1.NamespaceActivity.LatenciesEntry
+	71, // 33: atoll.v1.NamespaceActivity.latencies:type_name -> atoll.v1.NamespaceActivity.LatenciesEntry
 	20, // 34: atoll.v1.ReportRequest.report:type_name -> atoll.v1.NodeReport
 	38, // 35: atoll.v1.ReportResponse.liveness:type_name -> atoll.v1.Liveness
 	4,  // 36: atoll.v1.NamespacesRequest.op:type_name -> atoll.v1.NamespacesOp
 	42, // 37: atoll.v1.NamespacesRequest.flushes:type_name -> atoll.v1.Flushes
 	5,  // 38: atoll.v1.NamespacesResponse.result:type_name -> atoll.v1.NamespacesResult
-	58, // 39: atoll.v1.ReadIndexResponse.behind:type_name -> atoll.v1.FormatOf
-	66, // 40: atoll.v1.ReadIndexResponse.silent_ms:type_name -> atoll.v1.ReadIndexResponse.SilentMsEntry
+	64, // 39: atoll.v1.ReadIndexResponse.behind:type_name -> atoll.v1.FormatOf
+	72, // 40: atoll.v1.ReadIndexResponse.silent_ms:type_name -> atoll.v1.ReadIndexResponse.SilentMsEntry
 	6,  // 41: atoll.v1.ChangeVotersRequest.op:type_name -> atoll.v1.VotersOp
-	55, // 42: atoll.v1.ReportsRequest.pressure:type_name -> atoll.v1.PressureQuery
-	77, // 43: atoll.v1.PressureQuery.labels:type_name -> atoll.v1.Label
-	35, // 44: atoll.v1.UsagePoint.activity:type_name -> atoll.v1.NamespaceActivity
-	67, // 45: atoll.v1.ReportsResponse.entries:type_name -> atoll.v1.ReportsResponse.Entry
-	56, // 46: atoll.v1.ReportsResponse.history:type_name -> atoll.v1.UsagePoint
-	78, // 47: atoll.v1.FormatOf.role:type_name -> atoll.v1.NodeRole
-	26, // 48: atoll.v1.FollowsResponse.health:type_name -> atoll.v1.MetadataHealth
-	63, // 49: atoll.v1.GroupState.members:type_name -> atoll.v1.MemberState
-	68, // 50: atoll.v1.GroupState.last:type_name -> atoll.v1.GroupState.Failover
-	7,  // 51: atoll.v1.MemberState.contact:type_name -> atoll.v1.Contact
-	69, // 52: atoll.v1.MemberState.member:type_name -> atoll.v1.Member
-	76, // 53: atoll.v1.MemberState.written:type_name -> atoll.v1.Position
-	20, // 54: atoll.v1.ReportsResponse.Entry.report:type_name -> atoll.v1.NodeReport
-	8,  // 55: atoll.v1.Metadata.Join:input_type -> atoll.v1.JoinRequest
-	18, // 56: atoll.v1.Metadata.Watch:input_type -> atoll.v1.WatchRequest
-	36, // 57: atoll.v1.Metadata.Report:input_type -> atoll.v1.ReportRequest
-	39, // 58: atoll.v1.Metadata.BeginEpoch:input_type -> atoll.v1.BeginEpochRequest
-	9,  // 59: atoll.v1.Metadata.Lease:input_type -> atoll.v1.LeaseRequest
-	11, // 60: atoll.v1.Metadata.ChangeGroup:input_type -> atoll.v1.ChangeGroupRequest
-	15, // 61: atoll.v1.Metadata.HandOver:input_type -> atoll.v1.HandOverRequest
-	41, // 62: atoll.v1.Metadata.Namespaces:input_type -> atoll.v1.NamespacesRequest
-	13, // 63: atoll.v1.MoveControl.ChangeMove:input_type -> atoll.v1.ChangeMoveRequest
-	46, // 64: atoll.v1.Consensus.Propose:input_type -> atoll.v1.ProposeRequest
-	48, // 65: atoll.v1.Consensus.ReadIndex:input_type -> atoll.v1.ReadIndexRequest
-	50, // 66: atoll.v1.Consensus.AddVoter:input_type -> atoll.v1.AddVoterRequest
-	54, // 67: atoll.v1.Consensus.Reports:input_type -> atoll.v1.ReportsRequest
-	52, // 68: atoll.v1.Consensus.ChangeVoters:input_type -> atoll.v1.ChangeVotersRequest
-	59, // 69: atoll.v1.Consensus.Follows:input_type -> atoll.v1.FollowsRequest
-	61, // 70: atoll.v1.Consensus.Group:input_type -> atoll.v1.GroupRequest
-	17, // 71: atoll.v1.Metadata.Join:output_type -> atoll.v1.JoinResponse
-	19, // 72: atoll.v1.Metadata.Watch:output_type -> atoll.v1.ViewFrame
-	37, // 73: atoll.v1.Metadata.Report:output_type -> atoll.v1.ReportResponse
-	40, // 74: atoll.v1.Metadata.BeginEpoch:output_type -> atoll.v1.BeginEpochResponse
-	10, // 75: atoll.v1.Metadata.Lease:output_type -> atoll.v1.LeaseResponse
-	12, // 76: atoll.v1.Metadata.ChangeGroup:output_type -> atoll.v1.ChangeGroupResponse
-	16, // 77: atoll.v1.Metadata.HandOver:output_type -> atoll.v1.HandOverResponse
-	45, // 78: atoll.v1.Metadata.Namespaces:output_type -> atoll.v1.NamespacesResponse
-	14, // 79: atoll.v1.MoveControl.ChangeMove:output_type -> atoll.v1.ChangeMoveResponse
-	47, // 80: atoll.v1.Consensus.Propose:output_type -> atoll.v1.ProposeResponse
-	49, // 81: atoll.v1.Consensus.ReadIndex:output_type -> atoll.v1.ReadIndexResponse
-	51, // 82: atoll.v1.Consensus.AddVoter:output_type -> atoll.v1.AddVoterResponse
-	57, // 83: atoll.v1.Consensus.Reports:output_type -> atoll.v1.ReportsResponse
-	53, // 84: atoll.v1.Consensus.ChangeVoters:output_type -> atoll.v1.ChangeVotersResponse
-	60, // 85: atoll.v1.Consensus.Follows:output_type -> atoll.v1.FollowsResponse
-	62, // 86: atoll.v1.Consensus.Group:output_type -> atoll.v1.GroupState
-	71, // [71:87] is the sub-list for method output_type
-	55, // [55:71] is the sub-list for method input_type
-	55, // [55:55] is the sub-list for extension type_name
-	55, // [55:55] is the sub-list for extension extendee
-	0,  // [0:55] is the sub-list for field type_name
+	57, // 42: atoll.v1.ReportsRequest.usage:type_name -> atoll.v1.UsageQuery
+	61, // 43: atoll.v1.ReportsRequest.usage_inventory:type_name -> atoll.v1.UsageInventory
+	55, // 44: atoll.v1.ReportsRequest.pressure:type_name -> atoll.v1.PressureQuery
+	84, // 45: atoll.v1.PressureQuery.labels:type_name -> atoll.v1.Label
+	35, // 46: atoll.v1.UsagePoint.activity:type_name -> atoll.v1.NamespaceActivity
+	56, // 47: atoll.v1.UsageSeries.points:type_name -> atoll.v1.UsagePoint
+	59, // 48: atoll.v1.UsageSeries.marks:type_name -> atoll.v1.UsageMark
+	73, // 49: atoll.v1.UsageFrame.points:type_name -> atoll.v1.UsageFrame.PointsEntry
+	60, // 50: atoll.v1.UsageInventory.frames:type_name -> atoll.v1.UsageFrame
+	60, // 51: atoll.v1.UsageBatch.frames:type_name -> atoll.v1.UsageFrame
+	59, // 52: atoll.v1.UsageBatch.marks:type_name -> atoll.v1.UsageMark
+	74, // 53: atoll.v1.ReportsResponse.entries:type_name -> atoll.v1.ReportsResponse.Entry
+	58, // 54: atoll.v1.ReportsResponse.usage:type_name -> atoll.v1.UsageSeries
+	62, // 55: atoll.v1.ReportsResponse.usage_batch:type_name -> atoll.v1.UsageBatch
+	56, // 56: atoll.v1.ReportsResponse.history:type_name -> atoll.v1.UsagePoint
+	85, // 57: atoll.v1.FormatOf.role:type_name -> atoll.v1.NodeRole
+	26, // 58: atoll.v1.FollowsResponse.health:type_name -> atoll.v1.MetadataHealth
+	69, // 59: atoll.v1.GroupState.members:type_name -> atoll.v1.MemberState
+	75, // 60: atoll.v1.GroupState.last:type_name -> atoll.v1.GroupState.Failover
+	7,  // 61: atoll.v1.MemberState.contact:type_name -> atoll.v1.Contact
+	76, // 62: atoll.v1.MemberState.member:type_name -> atoll.v1.Member
+	83, // 63: atoll.v1.MemberState.written:type_name -> atoll.v1.Position
+	20, // 64: atoll.v1.ReportsResponse.Entry.report:type_name -> atoll.v1.NodeReport
+	8,  // 65: atoll.v1.Metadata.Join:input_type -> atoll.v1.JoinRequest
+	18, // 66: atoll.v1.Metadata.Watch:input_type -> atoll.v1.WatchRequest
+	36, // 67: atoll.v1.Metadata.Report:input_type -> atoll.v1.ReportRequest
+	39, // 68: atoll.v1.Metadata.BeginEpoch:input_type -> atoll.v1.BeginEpochRequest
+	9,  // 69: atoll.v1.Metadata.Lease:input_type -> atoll.v1.LeaseRequest
+	11, // 70: atoll.v1.Metadata.ChangeGroup:input_type -> atoll.v1.ChangeGroupRequest
+	15, // 71: atoll.v1.Metadata.HandOver:input_type -> atoll.v1.HandOverRequest
+	41, // 72: atoll.v1.Metadata.Namespaces:input_type -> atoll.v1.NamespacesRequest
+	13, // 73: atoll.v1.MoveControl.ChangeMove:input_type -> atoll.v1.ChangeMoveRequest
+	46, // 74: atoll.v1.Consensus.Propose:input_type -> atoll.v1.ProposeRequest
+	48, // 75: atoll.v1.Consensus.ReadIndex:input_type -> atoll.v1.ReadIndexRequest
+	50, // 76: atoll.v1.Consensus.AddVoter:input_type -> atoll.v1.AddVoterRequest
+	54, // 77: atoll.v1.Consensus.Reports:input_type -> atoll.v1.ReportsRequest
+	52, // 78: atoll.v1.Consensus.ChangeVoters:input_type -> atoll.v1.ChangeVotersRequest
+	65, // 79: atoll.v1.Consensus.Follows:input_type -> atoll.v1.FollowsRequest
+	67, // 80: atoll.v1.Consensus.Group:input_type -> atoll.v1.GroupRequest
+	17, // 81: atoll.v1.Metadata.Join:output_type -> atoll.v1.JoinResponse
+	19, // 82: atoll.v1.Metadata.Watch:output_type -> atoll.v1.ViewFrame
+	37, // 83: atoll.v1.Metadata.Report:output_type -> atoll.v1.ReportResponse
+	40, // 84: atoll.v1.Metadata.BeginEpoch:output_type -> atoll.v1.BeginEpochResponse
+	10, // 85: atoll.v1.Metadata.Lease:output_type -> atoll.v1.LeaseResponse
+	12, // 86: atoll.v1.Metadata.ChangeGroup:output_type -> atoll.v1.ChangeGroupResponse
+	16, // 87: atoll.v1.Metadata.HandOver:output_type -> atoll.v1.HandOverResponse
+	45, // 88: atoll.v1.Metadata.Namespaces:output_type -> atoll.v1.NamespacesResponse
+	14, // 89: atoll.v1.MoveControl.ChangeMove:output_type -> atoll.v1.ChangeMoveResponse
+	47, // 90: atoll.v1.Consensus.Propose:output_type -> atoll.v1.ProposeResponse
+	49, // 91: atoll.v1.Consensus.ReadIndex:output_type -> atoll.v1.ReadIndexResponse
+	51, // 92: atoll.v1.Consensus.AddVoter:output_type -> atoll.v1.AddVoterResponse
+	63, // 93: atoll.v1.Consensus.Reports:output_type -> atoll.v1.ReportsResponse
+	53, // 94: atoll.v1.Consensus.ChangeVoters:output_type -> atoll.v1.ChangeVotersResponse
+	66, // 95: atoll.v1.Consensus.Follows:output_type -> atoll.v1.FollowsResponse
+	68, // 96: atoll.v1.Consensus.Group:output_type -> atoll.v1.GroupState
+	81, // [81:97] is the sub-list for method output_type
+	65, // [65:81] is the sub-list for method input_type
+	65, // [65:65] is the sub-list for extension type_name
+	65, // [65:65] is the sub-list for extension extendee
+	0,  // [0:65] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_metadata_proto_init() }
@@ -6368,7 +6920,7 @@ func file_atoll_v1_metadata_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_metadata_proto_rawDesc), len(file_atoll_v1_metadata_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   61,
+			NumMessages:   68,
 			NumExtensions: 0,
 			NumServices:   3,
 		},
