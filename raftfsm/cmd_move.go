@@ -125,6 +125,19 @@ type RequestMoves struct {
 	BytesPerSecond uint64      // the bound on each copy's rate; 0: the source node's default
 	Force          bool        // accept targets with fewer in-sync members than the source's min_insync
 	Drain          uint32      // a group to mark as draining in the same change, or 0
+	// Since version 2. Unless it is 0, the command is refused with CodeConflict if another move was requested after this
+	// revision. Two plans that don't know of each other would correct the same imbalance twice.
+	PlannedAt uint64
+}
+
+// PlannedAtForCommand returns the value of RequestMoves.PlannedAt for a plan that was made from this state. It is 0 while the
+// command has no such field.
+func (s *State) PlannedAtForCommand() uint64 {
+	const plannedAtFormat = 5
+	if s.Format() < plannedAtFormat {
+		return 0
+	}
+	return s.Revision()
 }
 
 func (c *RequestMoves) encodeOrDecode(f *fields) {
@@ -136,6 +149,24 @@ func (c *RequestMoves) encodeOrDecode(f *fields) {
 	f.u64(&c.BytesPerSecond)
 	f.boolean(&c.Force)
 	enum(f, &c.Drain)
+	if f.version >= 2 {
+		f.u64(&c.PlannedAt)
+	}
+}
+
+// checkPlanIsCurrent enforces PlannedAt.
+func (c *RequestMoves) checkPlanIsCurrent(t *txn) *Error {
+	if c.PlannedAt == 0 || len(c.Moves) == 0 {
+		return nil
+	}
+	for _, state := range []atollpb.MoveState{placement.Queued, placement.Running, placement.Done} {
+		for s := range t.ShardsByMoveState(state) {
+			if s.Placement.Request.Revision > c.PlannedAt {
+				return refuse(CodeConflict, "moves", "a move of %v was requested while this plan was being made: nothing was queued, so try again", s)
+			}
+		}
+	}
+	return nil
 }
 
 func (c *RequestMoves) apply(t *txn) (Result, *Error) {
@@ -143,6 +174,9 @@ func (c *RequestMoves) apply(t *txn) (Result, *Error) {
 		return Result{}, refuse(CodeInvalid, "moves", "moves has %d elements: the maximum is %d", len(c.Moves), MovesMax)
 	}
 	if refusal := validateMoveRate(c.BytesPerSecond); refusal != nil {
+		return Result{}, refusal
+	}
+	if refusal := c.checkPlanIsCurrent(t); refusal != nil {
 		return Result{}, refusal
 	}
 	if c.Drain != 0 {

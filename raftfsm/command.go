@@ -147,7 +147,7 @@ func commandTable() []entry {
 		{42, []uint64{2}, func() Command { return new(ScheduleBackups) }},
 		{43, []uint64{3}, func() Command { return new(CreateGroup) }},
 		{44, []uint64{3}, func() Command { return new(RemoveGroup) }},
-		{47, []uint64{3}, func() Command { return new(RequestMoves) }},
+		{47, []uint64{3, 5}, func() Command { return new(RequestMoves) }},
 		{48, []uint64{3}, func() Command { return new(CancelMoves) }},
 		{49, []uint64{3}, func() Command { return new(OpenMove) }},
 		{50, []uint64{3}, func() Command { return new(AbortMove) }},
