@@ -129,6 +129,7 @@ type Promote struct {
 // Promotion field is absent.
 type PromoteReply struct {
 	Change
+	Target      string `json:"target,omitempty" doc:"in a dry run, the node that would become the primary; group is then unchanged"`
 	LostEntries uint64 `json:"lost_entries,omitempty" doc:"with accept_loss, the number of entries that other nodes reported and the target lacks"`
 	LostUnknown bool   `json:"lost_unknown,omitempty" doc:"other nodes may have written more than they reported, so lost_entries is a lower bound"`
 	Group       Group  `json:"group"`

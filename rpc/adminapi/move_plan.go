@@ -9,7 +9,7 @@ import (
 // PlanMoves is a request to drain a group, or to balance the cluster.
 type PlanMoves struct {
 	GroupSelector  map[string]string `json:"group_selector,omitempty" doc:"only groups with all of these labels receive namespaces, and only they are balanced" example:"{\"disk\":\"nvme\"}"`
-	MovesMax       uint32            `json:"moves_max,omitempty" minimum:"1" maximum:"1024" doc:"the most moves to queue; the default is 1024" example:"100"`
+	MovesMax       uint32            `json:"moves_max,omitempty" minimum:"1" maximum:"1024" doc:"the most moves to queue; in a balance, those that are queued or running already count too; the default is 1024" example:"100"`
 	BytesPerSecond uint64            `json:"bytes_per_second,omitempty" maximum:"9223372036854775807" doc:"the bound on each copy's rate, at least 65536; the default is the source node's"`
 	Force          bool              `json:"force,omitempty" doc:"accept targets with fewer in-sync members than the source's min_insync"`
 }
@@ -18,7 +18,8 @@ type PlanMoves struct {
 type MovePlan struct {
 	Change
 	Moves   []PlannedMove      `json:"moves" doc:"ordered by the id of the namespace, and then by slot; for a drain, this includes the group's moves that were already under way"`
-	Skipped []Skipped          `json:"skipped,omitempty" doc:"the namespaces that a drain has to leave in the group, or the groups that a balance could not include"`
+	Skipped []Skipped          `json:"skipped,omitempty" doc:"the namespaces that a drain has to leave in the group"`
+	Notes   []string           `json:"notes,omitempty" doc:"for a balance, what has restricted the plan, for display"`
 	Deleted []DeletedNamespace `json:"deleted,omitempty" doc:"for a drain, the group's deleted namespaces that can still be undeleted; the group can't be removed until they are purged"`
 }
 
@@ -26,7 +27,7 @@ type MovePlan struct {
 type PlannedMove struct {
 	Move
 	Bytes             uint64 `json:"bytes"`
-	CommandsPerSecond uint64 `json:"commands_per_second"`
+	CommandsPerSecond uint64 `json:"commands_per_second" doc:"the mean of the last hour; 0 if less than ten minutes of it are known"`
 }
 
 // Skipped is a namespace or a group that a plan leaves out.

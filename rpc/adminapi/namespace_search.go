@@ -9,12 +9,18 @@ import (
 // delayed, then those nearest to a limit, then the busiest.
 const SortPressure = "pressure"
 
+// SortBytes puts the largest namespaces first.
+const SortBytes = "bytes"
+
+// SortGroup orders namespaces by their group, and then by name. One with shards in several groups is listed with the lowest.
+const SortGroup = "group"
+
 // NamespaceQuery selects one page of namespaces. The zero value of a field selects the default.
 type NamespaceQuery struct {
 	Search string   // A part of the name.
 	Labels []string // Each has the form key=value.
 	State  string   // Empty for all that are not deleted.
-	Sort   string   // SortPressure or one of LoadSorts, which have only one page, or empty for the order of names.
+	Sort   string   // Empty for the order of names. SortPressure, SortBytes and LoadSorts have only one page.
 	After  string
 	Limit  int
 }

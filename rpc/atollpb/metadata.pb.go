@@ -4629,6 +4629,7 @@ type ReportsRequest struct {
 	NamespaceIds   []uint64               `protobuf:"varint,3,rep,packed,name=namespace_ids,json=namespaceIds,proto3" json:"namespace_ids,omitempty"` // include the use of these namespaces, without that of their tokens
 	Usage          *UsageQuery            `protobuf:"bytes,20,opt,name=usage,proto3" json:"usage,omitempty"`                                          // since format version 5, as is the next; the response has the answer instead of entries
 	UsageInventory *UsageInventory        `protobuf:"bytes,21,opt,name=usage_inventory,json=usageInventory,proto3" json:"usage_inventory,omitempty"`  // any metadata node answers this, with what the caller lacks
+	LoadsOf        []uint64               `protobuf:"varint,10,rep,packed,name=loads_of,json=loadsOf,proto3" json:"loads_of,omitempty"`               // answer with the loads of these namespaces' shards; an earlier release returns none
 	// At most one of the next three is set. The response then has its answer instead of entries, unless the leader runs an earlier release.
 	HistoryOf     uint64         `protobuf:"varint,4,opt,name=history_of,json=historyOf,proto3" json:"history_of,omitempty"` // a namespace's id
 	Pressure      *PressureQuery `protobuf:"bytes,5,opt,name=pressure,proto3" json:"pressure,omitempty"`
@@ -4702,6 +4703,13 @@ func (x *ReportsRequest) GetUsageInventory() *UsageInventory {
 	return nil
 }
 
+func (x *ReportsRequest) GetLoadsOf() []uint64 {
+	if x != nil {
+		return x.LoadsOf
+	}
+	return nil
+}
+
 func (x *ReportsRequest) GetHistoryOf() uint64 {
 	if x != nil {
 		return x.HistoryOf
@@ -4723,6 +4731,75 @@ func (x *ReportsRequest) GetAtLimit() bool {
 	return false
 }
 
+// ShardLoad is the work that a shard has caused on all nodes during the last hour.
+type ShardLoad struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ShardId       uint64                 `protobuf:"varint,1,opt,name=shard_id,json=shardId,proto3" json:"shard_id,omitempty"`
+	Commands      uint64                 `protobuf:"varint,2,opt,name=commands,proto3" json:"commands,omitempty"`
+	ExecutionNs   uint64                 `protobuf:"varint,3,opt,name=execution_ns,json=executionNs,proto3" json:"execution_ns,omitempty"`
+	CoveredMs     uint64                 `protobuf:"varint,4,opt,name=covered_ms,json=coveredMs,proto3" json:"covered_ms,omitempty"` // the part of the hour about which the leader knows
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardLoad) Reset() {
+	*x = ShardLoad{}
+	mi := &file_atoll_v1_metadata_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardLoad) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardLoad) ProtoMessage() {}
+
+func (x *ShardLoad) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_metadata_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardLoad.ProtoReflect.Descriptor instead.
+func (*ShardLoad) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *ShardLoad) GetShardId() uint64 {
+	if x != nil {
+		return x.ShardId
+	}
+	return 0
+}
+
+func (x *ShardLoad) GetCommands() uint64 {
+	if x != nil {
+		return x.Commands
+	}
+	return 0
+}
+
+func (x *ShardLoad) GetExecutionNs() uint64 {
+	if x != nil {
+		return x.ExecutionNs
+	}
+	return 0
+}
+
+func (x *ShardLoad) GetCoveredMs() uint64 {
+	if x != nil {
+		return x.CoveredMs
+	}
+	return 0
+}
+
 // PressureQuery selects the namespaces that need attention the most, in that order.
 type PressureQuery struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4736,7 +4813,7 @@ type PressureQuery struct {
 
 func (x *PressureQuery) Reset() {
 	*x = PressureQuery{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[47]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4748,7 +4825,7 @@ func (x *PressureQuery) String() string {
 func (*PressureQuery) ProtoMessage() {}
 
 func (x *PressureQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[47]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4761,7 +4838,7 @@ func (x *PressureQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PressureQuery.ProtoReflect.Descriptor instead.
 func (*PressureQuery) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{47}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *PressureQuery) GetSearch() string {
@@ -4814,7 +4891,7 @@ type UsagePoint struct {
 
 func (x *UsagePoint) Reset() {
 	*x = UsagePoint{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[48]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4826,7 +4903,7 @@ func (x *UsagePoint) String() string {
 func (*UsagePoint) ProtoMessage() {}
 
 func (x *UsagePoint) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[48]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4839,7 +4916,7 @@ func (x *UsagePoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsagePoint.ProtoReflect.Descriptor instead.
 func (*UsagePoint) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{48}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *UsagePoint) GetAtMs() int64 {
@@ -4938,7 +5015,7 @@ type UsageQuery struct {
 
 func (x *UsageQuery) Reset() {
 	*x = UsageQuery{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4950,7 +5027,7 @@ func (x *UsageQuery) String() string {
 func (*UsageQuery) ProtoMessage() {}
 
 func (x *UsageQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4963,7 +5040,7 @@ func (x *UsageQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageQuery.ProtoReflect.Descriptor instead.
 func (*UsageQuery) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{49}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *UsageQuery) GetNamespaceId() uint64 {
@@ -4998,7 +5075,7 @@ type UsageSeries struct {
 
 func (x *UsageSeries) Reset() {
 	*x = UsageSeries{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5010,7 +5087,7 @@ func (x *UsageSeries) String() string {
 func (*UsageSeries) ProtoMessage() {}
 
 func (x *UsageSeries) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5023,7 +5100,7 @@ func (x *UsageSeries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageSeries.ProtoReflect.Descriptor instead.
 func (*UsageSeries) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{50}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *UsageSeries) GetPoints() []*UsagePoint {
@@ -5064,7 +5141,7 @@ type UsageMark struct {
 
 func (x *UsageMark) Reset() {
 	*x = UsageMark{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[51]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5076,7 +5153,7 @@ func (x *UsageMark) String() string {
 func (*UsageMark) ProtoMessage() {}
 
 func (x *UsageMark) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[51]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5089,7 +5166,7 @@ func (x *UsageMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageMark.ProtoReflect.Descriptor instead.
 func (*UsageMark) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{51}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *UsageMark) GetAtMs() int64 {
@@ -5162,7 +5239,7 @@ type UsageFrame struct {
 
 func (x *UsageFrame) Reset() {
 	*x = UsageFrame{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[52]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5174,7 +5251,7 @@ func (x *UsageFrame) String() string {
 func (*UsageFrame) ProtoMessage() {}
 
 func (x *UsageFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[52]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5187,7 +5264,7 @@ func (x *UsageFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageFrame.ProtoReflect.Descriptor instead.
 func (*UsageFrame) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{52}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *UsageFrame) GetAtMs() int64 {
@@ -5236,7 +5313,7 @@ type UsageInventory struct {
 
 func (x *UsageInventory) Reset() {
 	*x = UsageInventory{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[53]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5248,7 +5325,7 @@ func (x *UsageInventory) String() string {
 func (*UsageInventory) ProtoMessage() {}
 
 func (x *UsageInventory) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[53]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5261,7 +5338,7 @@ func (x *UsageInventory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageInventory.ProtoReflect.Descriptor instead.
 func (*UsageInventory) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{53}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *UsageInventory) GetFrames() []*UsageFrame {
@@ -5290,7 +5367,7 @@ type UsageBatch struct {
 
 func (x *UsageBatch) Reset() {
 	*x = UsageBatch{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[54]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5302,7 +5379,7 @@ func (x *UsageBatch) String() string {
 func (*UsageBatch) ProtoMessage() {}
 
 func (x *UsageBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[54]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5315,7 +5392,7 @@ func (x *UsageBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageBatch.ProtoReflect.Descriptor instead.
 func (*UsageBatch) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{54}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *UsageBatch) GetFrames() []*UsageFrame {
@@ -5347,13 +5424,14 @@ type ReportsResponse struct {
 	History       []*UsagePoint            `protobuf:"bytes,2,rep,name=history,proto3" json:"history,omitempty"`    // oldest first
 	Selected      bool                     `protobuf:"varint,3,opt,name=selected,proto3" json:"selected,omitempty"` // namespace_ids answers pressure or at_limit
 	NamespaceIds  []uint64                 `protobuf:"varint,4,rep,packed,name=namespace_ids,json=namespaceIds,proto3" json:"namespace_ids,omitempty"`
+	Loads         []*ShardLoad             `protobuf:"bytes,10,rep,name=loads,proto3" json:"loads,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReportsResponse) Reset() {
 	*x = ReportsResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[55]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5365,7 +5443,7 @@ func (x *ReportsResponse) String() string {
 func (*ReportsResponse) ProtoMessage() {}
 
 func (x *ReportsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[55]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5378,7 +5456,7 @@ func (x *ReportsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsResponse.ProtoReflect.Descriptor instead.
 func (*ReportsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{55}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ReportsResponse) GetEntries() []*ReportsResponse_Entry {
@@ -5423,6 +5501,13 @@ func (x *ReportsResponse) GetNamespaceIds() []uint64 {
 	return nil
 }
 
+func (x *ReportsResponse) GetLoads() []*ShardLoad {
+	if x != nil {
+		return x.Loads
+	}
+	return nil
+}
+
 // FormatOf is a node that blocks a later format version.
 type FormatOf struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5435,7 +5520,7 @@ type FormatOf struct {
 
 func (x *FormatOf) Reset() {
 	*x = FormatOf{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[56]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5447,7 +5532,7 @@ func (x *FormatOf) String() string {
 func (*FormatOf) ProtoMessage() {}
 
 func (x *FormatOf) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[56]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5460,7 +5545,7 @@ func (x *FormatOf) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormatOf.ProtoReflect.Descriptor instead.
 func (*FormatOf) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{56}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *FormatOf) GetNodeId() string {
@@ -5495,7 +5580,7 @@ type FollowsRequest struct {
 
 func (x *FollowsRequest) Reset() {
 	*x = FollowsRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[57]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5507,7 +5592,7 @@ func (x *FollowsRequest) String() string {
 func (*FollowsRequest) ProtoMessage() {}
 
 func (x *FollowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[57]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5520,7 +5605,7 @@ func (x *FollowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowsRequest.ProtoReflect.Descriptor instead.
 func (*FollowsRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{57}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *FollowsRequest) GetClusterId() string {
@@ -5557,7 +5642,7 @@ type FollowsResponse struct {
 
 func (x *FollowsResponse) Reset() {
 	*x = FollowsResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[58]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5569,7 +5654,7 @@ func (x *FollowsResponse) String() string {
 func (*FollowsResponse) ProtoMessage() {}
 
 func (x *FollowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[58]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5582,7 +5667,7 @@ func (x *FollowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowsResponse.ProtoReflect.Descriptor instead.
 func (*FollowsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{58}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *FollowsResponse) GetFollows() bool {
@@ -5630,7 +5715,7 @@ type GroupRequest struct {
 
 func (x *GroupRequest) Reset() {
 	*x = GroupRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[59]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5642,7 +5727,7 @@ func (x *GroupRequest) String() string {
 func (*GroupRequest) ProtoMessage() {}
 
 func (x *GroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[59]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5655,7 +5740,7 @@ func (x *GroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRequest.ProtoReflect.Descriptor instead.
 func (*GroupRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{59}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *GroupRequest) GetClusterId() string {
@@ -5687,7 +5772,7 @@ type GroupState struct {
 
 func (x *GroupState) Reset() {
 	*x = GroupState{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[60]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5699,7 +5784,7 @@ func (x *GroupState) String() string {
 func (*GroupState) ProtoMessage() {}
 
 func (x *GroupState) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[60]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5712,7 +5797,7 @@ func (x *GroupState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupState.ProtoReflect.Descriptor instead.
 func (*GroupState) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{60}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *GroupState) GetGroupId() uint32 {
@@ -5769,7 +5854,7 @@ type MemberState struct {
 
 func (x *MemberState) Reset() {
 	*x = MemberState{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[61]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5781,7 +5866,7 @@ func (x *MemberState) String() string {
 func (*MemberState) ProtoMessage() {}
 
 func (x *MemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[61]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5794,7 +5879,7 @@ func (x *MemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberState.ProtoReflect.Descriptor instead.
 func (*MemberState) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{61}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *MemberState) GetNodeId() string {
@@ -5884,7 +5969,7 @@ type ReportsResponse_Entry struct {
 
 func (x *ReportsResponse_Entry) Reset() {
 	*x = ReportsResponse_Entry{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[66]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5896,7 +5981,7 @@ func (x *ReportsResponse_Entry) String() string {
 func (*ReportsResponse_Entry) ProtoMessage() {}
 
 func (x *ReportsResponse_Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[66]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5909,7 +5994,7 @@ func (x *ReportsResponse_Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsResponse_Entry.ProtoReflect.Descriptor instead.
 func (*ReportsResponse_Entry) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{55, 0}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{56, 0}
 }
 
 func (x *ReportsResponse_Entry) GetReport() *NodeReport {
@@ -5946,7 +6031,7 @@ type GroupState_Failover struct {
 
 func (x *GroupState_Failover) Reset() {
 	*x = GroupState_Failover{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[67]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5958,7 +6043,7 @@ func (x *GroupState_Failover) String() string {
 func (*GroupState_Failover) ProtoMessage() {}
 
 func (x *GroupState_Failover) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[67]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5971,7 +6056,7 @@ func (x *GroupState_Failover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupState_Failover.ProtoReflect.Descriptor instead.
 func (*GroupState_Failover) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{60, 0}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{61, 0}
 }
 
 func (x *GroupState_Failover) GetCause() string {
@@ -6488,18 +6573,26 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\bvoter_id\x18\x03 \x01(\tR\avoterId\x12\x14\n" +
 	"\x05actor\x18\x04 \x01(\tR\x05actor\x12\x16\n" +
 	"\x06source\x18\x05 \x01(\tR\x06source\"\x16\n" +
-	"\x14ChangeVotersResponse\"\xd5\x02\n" +
+	"\x14ChangeVotersResponse\"\xf0\x02\n" +
 	"\x0eReportsRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12!\n" +
 	"\fnamespace_id\x18\x02 \x01(\x04R\vnamespaceId\x12#\n" +
 	"\rnamespace_ids\x18\x03 \x03(\x04R\fnamespaceIds\x12*\n" +
 	"\x05usage\x18\x14 \x01(\v2\x14.atoll.v1.UsageQueryR\x05usage\x12A\n" +
-	"\x0fusage_inventory\x18\x15 \x01(\v2\x18.atoll.v1.UsageInventoryR\x0eusageInventory\x12\x1d\n" +
+	"\x0fusage_inventory\x18\x15 \x01(\v2\x18.atoll.v1.UsageInventoryR\x0eusageInventory\x12\x19\n" +
+	"\bloads_of\x18\n" +
+	" \x03(\x04R\aloadsOf\x12\x1d\n" +
 	"\n" +
 	"history_of\x18\x04 \x01(\x04R\thistoryOf\x123\n" +
 	"\bpressure\x18\x05 \x01(\v2\x17.atoll.v1.PressureQueryR\bpressure\x12\x19\n" +
-	"\bat_limit\x18\x06 \x01(\bR\aatLimit\"|\n" +
+	"\bat_limit\x18\x06 \x01(\bR\aatLimit\"\x84\x01\n" +
+	"\tShardLoad\x12\x19\n" +
+	"\bshard_id\x18\x01 \x01(\x04R\ashardId\x12\x1a\n" +
+	"\bcommands\x18\x02 \x01(\x04R\bcommands\x12!\n" +
+	"\fexecution_ns\x18\x03 \x01(\x04R\vexecutionNs\x12\x1d\n" +
+	"\n" +
+	"covered_ms\x18\x04 \x01(\x04R\tcoveredMs\"|\n" +
 	"\rPressureQuery\x12\x16\n" +
 	"\x06search\x18\x01 \x01(\tR\x06search\x12'\n" +
 	"\x06labels\x18\x02 \x03(\v2\x0f.atoll.v1.LabelR\x06labels\x12\x14\n" +
@@ -6558,7 +6651,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"UsageBatch\x12,\n" +
 	"\x06frames\x18\x01 \x03(\v2\x14.atoll.v1.UsageFrameR\x06frames\x12)\n" +
 	"\x05marks\x18\x02 \x03(\v2\x13.atoll.v1.UsageMarkR\x05marks\x12\x12\n" +
-	"\x04more\x18\x03 \x01(\bR\x04more\"\xef\x02\n" +
+	"\x04more\x18\x03 \x01(\bR\x04more\"\x9a\x03\n" +
 	"\x0fReportsResponse\x129\n" +
 	"\aentries\x18\x01 \x03(\v2\x1f.atoll.v1.ReportsResponse.EntryR\aentries\x12+\n" +
 	"\x05usage\x18\x14 \x01(\v2\x15.atoll.v1.UsageSeriesR\x05usage\x125\n" +
@@ -6566,7 +6659,9 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"usageBatch\x12.\n" +
 	"\ahistory\x18\x02 \x03(\v2\x14.atoll.v1.UsagePointR\ahistory\x12\x1a\n" +
 	"\bselected\x18\x03 \x01(\bR\bselected\x12#\n" +
-	"\rnamespace_ids\x18\x04 \x03(\x04R\fnamespaceIds\x1aL\n" +
+	"\rnamespace_ids\x18\x04 \x03(\x04R\fnamespaceIds\x12)\n" +
+	"\x05loads\x18\n" +
+	" \x03(\v2\x13.atoll.v1.ShardLoadR\x05loads\x1aL\n" +
 	"\x05Entry\x12,\n" +
 	"\x06report\x18\x01 \x01(\v2\x14.atoll.v1.NodeReportR\x06report\x12\x15\n" +
 	"\x06age_ms\x18\x02 \x01(\x03R\x05ageMs\"r\n" +
@@ -6713,7 +6808,7 @@ func file_atoll_v1_metadata_proto_rawDescGZIP() []byte {
 }
 
 var file_atoll_v1_metadata_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_atoll_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
+var file_atoll_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
 var file_atoll_v1_metadata_proto_goTypes = []any{
 	(GroupChangeKind)(0),          // 0: atoll.v1.GroupChangeKind
 	(MoveChange)(0),               // 1: atoll.v1.MoveChange
@@ -6770,54 +6865,55 @@ var file_atoll_v1_metadata_proto_goTypes = []any{
 	(*ChangeVotersRequest)(nil),   // 52: atoll.v1.ChangeVotersRequest
 	(*ChangeVotersResponse)(nil),  // 53: atoll.v1.ChangeVotersResponse
 	(*ReportsRequest)(nil),        // 54: atoll.v1.ReportsRequest
-	(*PressureQuery)(nil),         // 55: atoll.v1.PressureQuery
-	(*UsagePoint)(nil),            // 56: atoll.v1.UsagePoint
-	(*UsageQuery)(nil),            // 57: atoll.v1.UsageQuery
-	(*UsageSeries)(nil),           // 58: atoll.v1.UsageSeries
-	(*UsageMark)(nil),             // 59: atoll.v1.UsageMark
-	(*UsageFrame)(nil),            // 60: atoll.v1.UsageFrame
-	(*UsageInventory)(nil),        // 61: atoll.v1.UsageInventory
-	(*UsageBatch)(nil),            // 62: atoll.v1.UsageBatch
-	(*ReportsResponse)(nil),       // 63: atoll.v1.ReportsResponse
-	(*FormatOf)(nil),              // 64: atoll.v1.FormatOf
-	(*FollowsRequest)(nil),        // 65: atoll.v1.FollowsRequest
-	(*FollowsResponse)(nil),       // 66: atoll.v1.FollowsResponse
-	(*GroupRequest)(nil),          // 67: atoll.v1.GroupRequest
-	(*GroupState)(nil),            // 68: atoll.v1.GroupState
-	(*MemberState)(nil),           // 69: atoll.v1.MemberState
-	nil,                           // 70: atoll.v1.DataHealth.ImportIdleMsEntry
-	nil,                           // 71: atoll.v1.NamespaceActivity.LatenciesEntry
-	nil,                           // 72: atoll.v1.ReadIndexResponse.SilentMsEntry
-	nil,                           // 73: atoll.v1.UsageFrame.PointsEntry
-	(*ReportsResponse_Entry)(nil), // 74: atoll.v1.ReportsResponse.Entry
-	(*GroupState_Failover)(nil),   // 75: atoll.v1.GroupState.Failover
-	(*Member)(nil),                // 76: atoll.v1.Member
-	(*Group)(nil),                 // 77: atoll.v1.Group
-	(*Node)(nil),                  // 78: atoll.v1.Node
-	(*MetadataNode)(nil),          // 79: atoll.v1.MetadataNode
-	(*ClusterInfo)(nil),           // 80: atoll.v1.ClusterInfo
-	(*Namespace)(nil),             // 81: atoll.v1.Namespace
-	(*Token)(nil),                 // 82: atoll.v1.Token
-	(*Position)(nil),              // 83: atoll.v1.Position
-	(*Label)(nil),                 // 84: atoll.v1.Label
-	(NodeRole)(0),                 // 85: atoll.v1.NodeRole
+	(*ShardLoad)(nil),             // 55: atoll.v1.ShardLoad
+	(*PressureQuery)(nil),         // 56: atoll.v1.PressureQuery
+	(*UsagePoint)(nil),            // 57: atoll.v1.UsagePoint
+	(*UsageQuery)(nil),            // 58: atoll.v1.UsageQuery
+	(*UsageSeries)(nil),           // 59: atoll.v1.UsageSeries
+	(*UsageMark)(nil),             // 60: atoll.v1.UsageMark
+	(*UsageFrame)(nil),            // 61: atoll.v1.UsageFrame
+	(*UsageInventory)(nil),        // 62: atoll.v1.UsageInventory
+	(*UsageBatch)(nil),            // 63: atoll.v1.UsageBatch
+	(*ReportsResponse)(nil),       // 64: atoll.v1.ReportsResponse
+	(*FormatOf)(nil),              // 65: atoll.v1.FormatOf
+	(*FollowsRequest)(nil),        // 66: atoll.v1.FollowsRequest
+	(*FollowsResponse)(nil),       // 67: atoll.v1.FollowsResponse
+	(*GroupRequest)(nil),          // 68: atoll.v1.GroupRequest
+	(*GroupState)(nil),            // 69: atoll.v1.GroupState
+	(*MemberState)(nil),           // 70: atoll.v1.MemberState
+	nil,                           // 71: atoll.v1.DataHealth.ImportIdleMsEntry
+	nil,                           // 72: atoll.v1.NamespaceActivity.LatenciesEntry
+	nil,                           // 73: atoll.v1.ReadIndexResponse.SilentMsEntry
+	nil,                           // 74: atoll.v1.UsageFrame.PointsEntry
+	(*ReportsResponse_Entry)(nil), // 75: atoll.v1.ReportsResponse.Entry
+	(*GroupState_Failover)(nil),   // 76: atoll.v1.GroupState.Failover
+	(*Member)(nil),                // 77: atoll.v1.Member
+	(*Group)(nil),                 // 78: atoll.v1.Group
+	(*Node)(nil),                  // 79: atoll.v1.Node
+	(*MetadataNode)(nil),          // 80: atoll.v1.MetadataNode
+	(*ClusterInfo)(nil),           // 81: atoll.v1.ClusterInfo
+	(*Namespace)(nil),             // 82: atoll.v1.Namespace
+	(*Token)(nil),                 // 83: atoll.v1.Token
+	(*Position)(nil),              // 84: atoll.v1.Position
+	(*Label)(nil),                 // 85: atoll.v1.Label
+	(NodeRole)(0),                 // 86: atoll.v1.NodeRole
 }
 var file_atoll_v1_metadata_proto_depIdxs = []int32{
-	76, // 0: atoll.v1.LeaseRequest.primary:type_name -> atoll.v1.Member
-	76, // 1: atoll.v1.ChangeGroupRequest.primary:type_name -> atoll.v1.Member
+	77, // 0: atoll.v1.LeaseRequest.primary:type_name -> atoll.v1.Member
+	77, // 1: atoll.v1.ChangeGroupRequest.primary:type_name -> atoll.v1.Member
 	0,  // 2: atoll.v1.ChangeGroupRequest.kind:type_name -> atoll.v1.GroupChangeKind
-	76, // 3: atoll.v1.ChangeGroupRequest.member:type_name -> atoll.v1.Member
+	77, // 3: atoll.v1.ChangeGroupRequest.member:type_name -> atoll.v1.Member
 	1,  // 4: atoll.v1.ChangeMoveRequest.change:type_name -> atoll.v1.MoveChange
-	77, // 5: atoll.v1.JoinResponse.group:type_name -> atoll.v1.Group
-	78, // 6: atoll.v1.JoinResponse.nodes:type_name -> atoll.v1.Node
-	79, // 7: atoll.v1.JoinResponse.metadata_nodes:type_name -> atoll.v1.MetadataNode
-	80, // 8: atoll.v1.ViewFrame.cluster:type_name -> atoll.v1.ClusterInfo
-	81, // 9: atoll.v1.ViewFrame.namespaces:type_name -> atoll.v1.Namespace
-	82, // 10: atoll.v1.ViewFrame.tokens:type_name -> atoll.v1.Token
-	78, // 11: atoll.v1.ViewFrame.nodes:type_name -> atoll.v1.Node
-	77, // 12: atoll.v1.ViewFrame.groups:type_name -> atoll.v1.Group
+	78, // 5: atoll.v1.JoinResponse.group:type_name -> atoll.v1.Group
+	79, // 6: atoll.v1.JoinResponse.nodes:type_name -> atoll.v1.Node
+	80, // 7: atoll.v1.JoinResponse.metadata_nodes:type_name -> atoll.v1.MetadataNode
+	81, // 8: atoll.v1.ViewFrame.cluster:type_name -> atoll.v1.ClusterInfo
+	82, // 9: atoll.v1.ViewFrame.namespaces:type_name -> atoll.v1.Namespace
+	83, // 10: atoll.v1.ViewFrame.tokens:type_name -> atoll.v1.Token
+	79, // 11: atoll.v1.ViewFrame.nodes:type_name -> atoll.v1.Node
+	78, // 12: atoll.v1.ViewFrame.groups:type_name -> atoll.v1.Group
 	2,  // 13: atoll.v1.NodeReport.state:type_name -> atoll.v1.NodeState
-	83, // 14: atoll.v1.NodeReport.written:type_name -> atoll.v1.Position
+	84, // 14: atoll.v1.NodeReport.written:type_name -> atoll.v1.Position
 	31, // 15: atoll.v1.NodeReport.token_uses:type_name -> atoll.v1.TokenUse
 	32, // 16: atoll.v1.NodeReport.namespace_uses:type_name -> atoll.v1.NamespaceUse
 	30, // 17: atoll.v1.NodeReport.followers:type_name -> atoll.v1.FollowerReport
@@ -6829,82 +6925,83 @@ var file_atoll_v1_metadata_proto_depIdxs = []int32{
 	21, // 23: atoll.v1.NodeReport.load:type_name -> atoll.v1.NodeLoad
 	32, // 24: atoll.v1.NodeLoad.busiest:type_name -> atoll.v1.NamespaceUse
 	3,  // 25: atoll.v1.MoveProgress.phase:type_name -> atoll.v1.MovePhase
-	70, // 26: atoll.v1.DataHealth.import_idle_ms:type_name -> atoll.v1.DataHealth.ImportIdleMsEntry
+	71, // 26: atoll.v1.DataHealth.import_idle_ms:type_name -> atoll.v1.DataHealth.ImportIdleMsEntry
 	27, // 27: atoll.v1.DataHealth.certificates:type_name -> atoll.v1.CertificateLife
 	25, // 28: atoll.v1.DataHealth.housekeeping_failures:type_name -> atoll.v1.HousekeepingFailure
 	27, // 29: atoll.v1.MetadataHealth.certificates:type_name -> atoll.v1.CertificateLife
 	35, // 30: atoll.v1.NamespaceUse.activity:type_name -> atoll.v1.NamespaceActivity
 	34, // 31: atoll.v1.NamespaceUse.shards:type_name -> atoll.v1.ShardUse
 	33, // 32: atoll.v1.NamespaceUse.shard_refusals:type_name -> atoll.v1.ShardRefusal
-	71, // 33: atoll.v1.NamespaceActivity.latencies:type_name -> atoll.v1.NamespaceActivity.LatenciesEntry
+	72, // 33: atoll.v1.NamespaceActivity.latencies:type_name -> atoll.v1.NamespaceActivity.LatenciesEntry
 	20, // 34: atoll.v1.ReportRequest.report:type_name -> atoll.v1.NodeReport
 	38, // 35: atoll.v1.ReportResponse.liveness:type_name -> atoll.v1.Liveness
 	4,  // 36: atoll.v1.NamespacesRequest.op:type_name -> atoll.v1.NamespacesOp
 	42, // 37: atoll.v1.NamespacesRequest.flushes:type_name -> atoll.v1.Flushes
 	5,  // 38: atoll.v1.NamespacesResponse.result:type_name -> atoll.v1.NamespacesResult
-	64, // 39: atoll.v1.ReadIndexResponse.behind:type_name -> atoll.v1.FormatOf
-	72, // 40: atoll.v1.ReadIndexResponse.silent_ms:type_name -> atoll.v1.ReadIndexResponse.SilentMsEntry
+	65, // 39: atoll.v1.ReadIndexResponse.behind:type_name -> atoll.v1.FormatOf
+	73, // 40: atoll.v1.ReadIndexResponse.silent_ms:type_name -> atoll.v1.ReadIndexResponse.SilentMsEntry
 	6,  // 41: atoll.v1.ChangeVotersRequest.op:type_name -> atoll.v1.VotersOp
-	57, // 42: atoll.v1.ReportsRequest.usage:type_name -> atoll.v1.UsageQuery
-	61, // 43: atoll.v1.ReportsRequest.usage_inventory:type_name -> atoll.v1.UsageInventory
-	55, // 44: atoll.v1.ReportsRequest.pressure:type_name -> atoll.v1.PressureQuery
-	84, // 45: atoll.v1.PressureQuery.labels:type_name -> atoll.v1.Label
+	58, // 42: atoll.v1.ReportsRequest.usage:type_name -> atoll.v1.UsageQuery
+	62, // 43: atoll.v1.ReportsRequest.usage_inventory:type_name -> atoll.v1.UsageInventory
+	56, // 44: atoll.v1.ReportsRequest.pressure:type_name -> atoll.v1.PressureQuery
+	85, // 45: atoll.v1.PressureQuery.labels:type_name -> atoll.v1.Label
 	35, // 46: atoll.v1.UsagePoint.activity:type_name -> atoll.v1.NamespaceActivity
-	56, // 47: atoll.v1.UsageSeries.points:type_name -> atoll.v1.UsagePoint
-	59, // 48: atoll.v1.UsageSeries.marks:type_name -> atoll.v1.UsageMark
-	73, // 49: atoll.v1.UsageFrame.points:type_name -> atoll.v1.UsageFrame.PointsEntry
-	60, // 50: atoll.v1.UsageInventory.frames:type_name -> atoll.v1.UsageFrame
-	60, // 51: atoll.v1.UsageBatch.frames:type_name -> atoll.v1.UsageFrame
-	59, // 52: atoll.v1.UsageBatch.marks:type_name -> atoll.v1.UsageMark
-	74, // 53: atoll.v1.ReportsResponse.entries:type_name -> atoll.v1.ReportsResponse.Entry
-	58, // 54: atoll.v1.ReportsResponse.usage:type_name -> atoll.v1.UsageSeries
-	62, // 55: atoll.v1.ReportsResponse.usage_batch:type_name -> atoll.v1.UsageBatch
-	56, // 56: atoll.v1.ReportsResponse.history:type_name -> atoll.v1.UsagePoint
-	85, // 57: atoll.v1.FormatOf.role:type_name -> atoll.v1.NodeRole
-	26, // 58: atoll.v1.FollowsResponse.health:type_name -> atoll.v1.MetadataHealth
-	69, // 59: atoll.v1.GroupState.members:type_name -> atoll.v1.MemberState
-	75, // 60: atoll.v1.GroupState.last:type_name -> atoll.v1.GroupState.Failover
-	7,  // 61: atoll.v1.MemberState.contact:type_name -> atoll.v1.Contact
-	76, // 62: atoll.v1.MemberState.member:type_name -> atoll.v1.Member
-	83, // 63: atoll.v1.MemberState.written:type_name -> atoll.v1.Position
-	20, // 64: atoll.v1.ReportsResponse.Entry.report:type_name -> atoll.v1.NodeReport
-	8,  // 65: atoll.v1.Metadata.Join:input_type -> atoll.v1.JoinRequest
-	18, // 66: atoll.v1.Metadata.Watch:input_type -> atoll.v1.WatchRequest
-	36, // 67: atoll.v1.Metadata.Report:input_type -> atoll.v1.ReportRequest
-	39, // 68: atoll.v1.Metadata.BeginEpoch:input_type -> atoll.v1.BeginEpochRequest
-	9,  // 69: atoll.v1.Metadata.Lease:input_type -> atoll.v1.LeaseRequest
-	11, // 70: atoll.v1.Metadata.ChangeGroup:input_type -> atoll.v1.ChangeGroupRequest
-	15, // 71: atoll.v1.Metadata.HandOver:input_type -> atoll.v1.HandOverRequest
-	41, // 72: atoll.v1.Metadata.Namespaces:input_type -> atoll.v1.NamespacesRequest
-	13, // 73: atoll.v1.MoveControl.ChangeMove:input_type -> atoll.v1.ChangeMoveRequest
-	46, // 74: atoll.v1.Consensus.Propose:input_type -> atoll.v1.ProposeRequest
-	48, // 75: atoll.v1.Consensus.ReadIndex:input_type -> atoll.v1.ReadIndexRequest
-	50, // 76: atoll.v1.Consensus.AddVoter:input_type -> atoll.v1.AddVoterRequest
-	54, // 77: atoll.v1.Consensus.Reports:input_type -> atoll.v1.ReportsRequest
-	52, // 78: atoll.v1.Consensus.ChangeVoters:input_type -> atoll.v1.ChangeVotersRequest
-	65, // 79: atoll.v1.Consensus.Follows:input_type -> atoll.v1.FollowsRequest
-	67, // 80: atoll.v1.Consensus.Group:input_type -> atoll.v1.GroupRequest
-	17, // 81: atoll.v1.Metadata.Join:output_type -> atoll.v1.JoinResponse
-	19, // 82: atoll.v1.Metadata.Watch:output_type -> atoll.v1.ViewFrame
-	37, // 83: atoll.v1.Metadata.Report:output_type -> atoll.v1.ReportResponse
-	40, // 84: atoll.v1.Metadata.BeginEpoch:output_type -> atoll.v1.BeginEpochResponse
-	10, // 85: atoll.v1.Metadata.Lease:output_type -> atoll.v1.LeaseResponse
-	12, // 86: atoll.v1.Metadata.ChangeGroup:output_type -> atoll.v1.ChangeGroupResponse
-	16, // 87: atoll.v1.Metadata.HandOver:output_type -> atoll.v1.HandOverResponse
-	45, // 88: atoll.v1.Metadata.Namespaces:output_type -> atoll.v1.NamespacesResponse
-	14, // 89: atoll.v1.MoveControl.ChangeMove:output_type -> atoll.v1.ChangeMoveResponse
-	47, // 90: atoll.v1.Consensus.Propose:output_type -> atoll.v1.ProposeResponse
-	49, // 91: atoll.v1.Consensus.ReadIndex:output_type -> atoll.v1.ReadIndexResponse
-	51, // 92: atoll.v1.Consensus.AddVoter:output_type -> atoll.v1.AddVoterResponse
-	63, // 93: atoll.v1.Consensus.Reports:output_type -> atoll.v1.ReportsResponse
-	53, // 94: atoll.v1.Consensus.ChangeVoters:output_type -> atoll.v1.ChangeVotersResponse
-	66, // 95: atoll.v1.Consensus.Follows:output_type -> atoll.v1.FollowsResponse
-	68, // 96: atoll.v1.Consensus.Group:output_type -> atoll.v1.GroupState
-	81, // [81:97] is the sub-list for method output_type
-	65, // [65:81] is the sub-list for method input_type
-	65, // [65:65] is the sub-list for extension type_name
-	65, // [65:65] is the sub-list for extension extendee
-	0,  // [0:65] is the sub-list for field type_name
+	57, // 47: atoll.v1.UsageSeries.points:type_name -> atoll.v1.UsagePoint
+	60, // 48: atoll.v1.UsageSeries.marks:type_name -> atoll.v1.UsageMark
+	74, // 49: atoll.v1.UsageFrame.points:type_name -> atoll.v1.UsageFrame.PointsEntry
+	61, // 50: atoll.v1.UsageInventory.frames:type_name -> atoll.v1.UsageFrame
+	61, // 51: atoll.v1.UsageBatch.frames:type_name -> atoll.v1.UsageFrame
+	60, // 52: atoll.v1.UsageBatch.marks:type_name -> atoll.v1.UsageMark
+	75, // 53: atoll.v1.ReportsResponse.entries:type_name -> atoll.v1.ReportsResponse.Entry
+	59, // 54: atoll.v1.ReportsResponse.usage:type_name -> atoll.v1.UsageSeries
+	63, // 55: atoll.v1.ReportsResponse.usage_batch:type_name -> atoll.v1.UsageBatch
+	57, // 56: atoll.v1.ReportsResponse.history:type_name -> atoll.v1.UsagePoint
+	55, // 57: atoll.v1.ReportsResponse.loads:type_name -> atoll.v1.ShardLoad
+	86, // 58: atoll.v1.FormatOf.role:type_name -> atoll.v1.NodeRole
+	26, // 59: atoll.v1.FollowsResponse.health:type_name -> atoll.v1.MetadataHealth
+	70, // 60: atoll.v1.GroupState.members:type_name -> atoll.v1.MemberState
+	76, // 61: atoll.v1.GroupState.last:type_name -> atoll.v1.GroupState.Failover
+	7,  // 62: atoll.v1.MemberState.contact:type_name -> atoll.v1.Contact
+	77, // 63: atoll.v1.MemberState.member:type_name -> atoll.v1.Member
+	84, // 64: atoll.v1.MemberState.written:type_name -> atoll.v1.Position
+	20, // 65: atoll.v1.ReportsResponse.Entry.report:type_name -> atoll.v1.NodeReport
+	8,  // 66: atoll.v1.Metadata.Join:input_type -> atoll.v1.JoinRequest
+	18, // 67: atoll.v1.Metadata.Watch:input_type -> atoll.v1.WatchRequest
+	36, // 68: atoll.v1.Metadata.Report:input_type -> atoll.v1.ReportRequest
+	39, // 69: atoll.v1.Metadata.BeginEpoch:input_type -> atoll.v1.BeginEpochRequest
+	9,  // 70: atoll.v1.Metadata.Lease:input_type -> atoll.v1.LeaseRequest
+	11, // 71: atoll.v1.Metadata.ChangeGroup:input_type -> atoll.v1.ChangeGroupRequest
+	15, // 72: atoll.v1.Metadata.HandOver:input_type -> atoll.v1.HandOverRequest
+	41, // 73: atoll.v1.Metadata.Namespaces:input_type -> atoll.v1.NamespacesRequest
+	13, // 74: atoll.v1.MoveControl.ChangeMove:input_type -> atoll.v1.ChangeMoveRequest
+	46, // 75: atoll.v1.Consensus.Propose:input_type -> atoll.v1.ProposeRequest
+	48, // 76: atoll.v1.Consensus.ReadIndex:input_type -> atoll.v1.ReadIndexRequest
+	50, // 77: atoll.v1.Consensus.AddVoter:input_type -> atoll.v1.AddVoterRequest
+	54, // 78: atoll.v1.Consensus.Reports:input_type -> atoll.v1.ReportsRequest
+	52, // 79: atoll.v1.Consensus.ChangeVoters:input_type -> atoll.v1.ChangeVotersRequest
+	66, // 80: atoll.v1.Consensus.Follows:input_type -> atoll.v1.FollowsRequest
+	68, // 81: atoll.v1.Consensus.Group:input_type -> atoll.v1.GroupRequest
+	17, // 82: atoll.v1.Metadata.Join:output_type -> atoll.v1.JoinResponse
+	19, // 83: atoll.v1.Metadata.Watch:output_type -> atoll.v1.ViewFrame
+	37, // 84: atoll.v1.Metadata.Report:output_type -> atoll.v1.ReportResponse
+	40, // 85: atoll.v1.Metadata.BeginEpoch:output_type -> atoll.v1.BeginEpochResponse
+	10, // 86: atoll.v1.Metadata.Lease:output_type -> atoll.v1.LeaseResponse
+	12, // 87: atoll.v1.Metadata.ChangeGroup:output_type -> atoll.v1.ChangeGroupResponse
+	16, // 88: atoll.v1.Metadata.HandOver:output_type -> atoll.v1.HandOverResponse
+	45, // 89: atoll.v1.Metadata.Namespaces:output_type -> atoll.v1.NamespacesResponse
+	14, // 90: atoll.v1.MoveControl.ChangeMove:output_type -> atoll.v1.ChangeMoveResponse
+	47, // 91: atoll.v1.Consensus.Propose:output_type -> atoll.v1.ProposeResponse
+	49, // 92: atoll.v1.Consensus.ReadIndex:output_type -> atoll.v1.ReadIndexResponse
+	51, // 93: atoll.v1.Consensus.AddVoter:output_type -> atoll.v1.AddVoterResponse
+	64, // 94: atoll.v1.Consensus.Reports:output_type -> atoll.v1.ReportsResponse
+	53, // 95: atoll.v1.Consensus.ChangeVoters:output_type -> atoll.v1.ChangeVotersResponse
+	67, // 96: atoll.v1.Consensus.Follows:output_type -> atoll.v1.FollowsResponse
+	69, // 97: atoll.v1.Consensus.Group:output_type -> atoll.v1.GroupState
+	82, // [82:98] is the sub-list for method output_type
+	66, // [66:82] is the sub-list for method input_type
+	66, // [66:66] is the sub-list for extension type_name
+	66, // [66:66] is the sub-list for extension extendee
+	0,  // [0:66] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_metadata_proto_init() }
@@ -6920,7 +7017,7 @@ func file_atoll_v1_metadata_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_metadata_proto_rawDesc), len(file_atoll_v1_metadata_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   68,
+			NumMessages:   69,
 			NumExtensions: 0,
 			NumServices:   3,
 		},
