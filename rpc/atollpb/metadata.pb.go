@@ -4281,7 +4281,6 @@ type ReadIndexResponse struct {
 	Behind        []*FormatOf            `protobuf:"bytes,3,rep,name=behind,proto3" json:"behind,omitempty"`                                                                                                // the nodes that block a later format version; only for a caller that sent its own version
 	Contacts      bool                   `protobuf:"varint,4,opt,name=contacts,proto3" json:"contacts,omitempty"`                                                                                           // silent_ms was requested, and is complete
 	SilentMs      map[string]int64       `protobuf:"bytes,5,rep,name=silent_ms,json=silentMs,proto3" json:"silent_ms,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by node id, how long each unresponsive metadata node has not answered the leader
-	HeldBy        []string               `protobuf:"bytes,6,rep,name=held_by,json=heldBy,proto3" json:"held_by,omitempty"`                                                                                  // the nodes that have reported upgrade_hold; only for a caller that sent its own version
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4347,13 +4346,6 @@ func (x *ReadIndexResponse) GetContacts() bool {
 func (x *ReadIndexResponse) GetSilentMs() map[string]int64 {
 	if x != nil {
 		return x.SilentMs
-	}
-	return nil
-}
-
-func (x *ReadIndexResponse) GetHeldBy() []string {
-	if x != nil {
-		return x.HeldBy
 	}
 	return nil
 }
@@ -6541,14 +6533,13 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\bvoter_id\x18\x02 \x01(\tR\avoterId\x12%\n" +
 	"\x0eformat_version\x18\x03 \x01(\x04R\rformatVersion\x12\x1a\n" +
 	"\bcontacts\x18\x04 \x01(\bR\bcontacts\x12!\n" +
-	"\fupgrade_hold\x18\x05 \x01(\bR\vupgradeHold\"\xb6\x02\n" +
+	"\fupgrade_hold\x18\x05 \x01(\bR\vupgradeHold\"\x9d\x02\n" +
 	"\x11ReadIndexResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12%\n" +
 	"\x0eformat_version\x18\x02 \x01(\x04R\rformatVersion\x12*\n" +
 	"\x06behind\x18\x03 \x03(\v2\x12.atoll.v1.FormatOfR\x06behind\x12\x1a\n" +
 	"\bcontacts\x18\x04 \x01(\bR\bcontacts\x12F\n" +
-	"\tsilent_ms\x18\x05 \x03(\v2).atoll.v1.ReadIndexResponse.SilentMsEntryR\bsilentMs\x12\x17\n" +
-	"\aheld_by\x18\x06 \x03(\tR\x06heldBy\x1a;\n" +
+	"\tsilent_ms\x18\x05 \x03(\v2).atoll.v1.ReadIndexResponse.SilentMsEntryR\bsilentMs\x1a;\n" +
 	"\rSilentMsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xa7\x02\n" +
