@@ -2971,7 +2971,7 @@ type NamespaceUse struct {
 	// Since format version 5: the latest kinds of request that the node has refused because the namespace is sharded; bounded.
 	ShardRefusals []*ShardRefusal `protobuf:"bytes,20,rep,name=shard_refusals,json=shardRefusals,proto3" json:"shard_refusals,omitempty"`
 	// limited_ms is the later of the next two. Both are 0 from an earlier release.
-	ThrottledMs   int64 `protobuf:"varint,21,opt,name=throttled_ms,json=throttledMs,proto3" json:"throttled_ms,omitempty"` // when a limit on a rate last refused or delayed a command
+	ThrottledMs   int64 `protobuf:"varint,21,opt,name=throttled_ms,json=throttledMs,proto3" json:"throttled_ms,omitempty"` // when a limit on a rate last refused or delayed a command, if that was after exhausted_ms
 	ExhaustedMs   int64 `protobuf:"varint,22,opt,name=exhausted_ms,json=exhaustedMs,proto3" json:"exhausted_ms,omitempty"` // when any other limit last refused one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5565,7 +5565,8 @@ type FollowsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Term          uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
-	Health        bool                   `protobuf:"varint,3,opt,name=health,proto3" json:"health,omitempty"` // the answer includes the node's health
+	Health        bool                   `protobuf:"varint,3,opt,name=health,proto3" json:"health,omitempty"`     // the answer includes the node's health
+	Founders      bool                   `protobuf:"varint,4,opt,name=founders,proto3" json:"founders,omitempty"` // the answer includes founders
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5621,13 +5622,23 @@ func (x *FollowsRequest) GetHealth() bool {
 	return false
 }
 
+func (x *FollowsRequest) GetFounders() bool {
+	if x != nil {
+		return x.Founders
+	}
+	return false
+}
+
 type FollowsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Follows       bool                   `protobuf:"varint,1,opt,name=follows,proto3" json:"follows,omitempty"`
-	Health        *MetadataHealth        `protobuf:"bytes,2,opt,name=health,proto3" json:"health,omitempty"`                               // unset: not asked for, or the node runs an earlier release
-	Unreliable    bool                   `protobuf:"varint,3,opt,name=unreliable,proto3" json:"unreliable,omitempty"`                      // the node is shutting down, or can't store entries now
-	Version       string                 `protobuf:"bytes,8,opt,name=version,proto3" json:"version,omitempty"`                             // the node's release, if health was asked for; empty before 0.4.0
-	UpgradeHold   bool                   `protobuf:"varint,9,opt,name=upgrade_hold,json=upgradeHold,proto3" json:"upgrade_hold,omitempty"` // if health was asked for; see NodeReport
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Follows    bool                   `protobuf:"varint,1,opt,name=follows,proto3" json:"follows,omitempty"`
+	Health     *MetadataHealth        `protobuf:"bytes,2,opt,name=health,proto3" json:"health,omitempty"`          // unset: not asked for, or the node runs an earlier release
+	Unreliable bool                   `protobuf:"varint,3,opt,name=unreliable,proto3" json:"unreliable,omitempty"` // the node is shutting down, or can't store entries now
+	// How many metadata nodes would found a new cluster after losing their disks, by the settings of this node's next start.
+	// 0: it has no bootstrap-expect, or runs an earlier release.
+	Founders      uint32 `protobuf:"varint,4,opt,name=founders,proto3" json:"founders,omitempty"`
+	Version       string `protobuf:"bytes,8,opt,name=version,proto3" json:"version,omitempty"`                             // the node's release, if health was asked for; empty before 0.4.0
+	UpgradeHold   bool   `protobuf:"varint,9,opt,name=upgrade_hold,json=upgradeHold,proto3" json:"upgrade_hold,omitempty"` // if health was asked for; see NodeReport
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5681,6 +5692,13 @@ func (x *FollowsResponse) GetUnreliable() bool {
 		return x.Unreliable
 	}
 	return false
+}
+
+func (x *FollowsResponse) GetFounders() uint32 {
+	if x != nil {
+		return x.Founders
+	}
+	return 0
 }
 
 func (x *FollowsResponse) GetVersion() string {
@@ -6659,18 +6677,20 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\bFormatOf\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12&\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x12.atoll.v1.NodeRoleR\x04role\x12%\n" +
-	"\x0eformat_version\x18\x03 \x01(\x04R\rformatVersion\"[\n" +
+	"\x0eformat_version\x18\x03 \x01(\x04R\rformatVersion\"w\n" +
 	"\x0eFollowsRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x16\n" +
-	"\x06health\x18\x03 \x01(\bR\x06health\"\xba\x01\n" +
+	"\x06health\x18\x03 \x01(\bR\x06health\x12\x1a\n" +
+	"\bfounders\x18\x04 \x01(\bR\bfounders\"\xd6\x01\n" +
 	"\x0fFollowsResponse\x12\x18\n" +
 	"\afollows\x18\x01 \x01(\bR\afollows\x120\n" +
 	"\x06health\x18\x02 \x01(\v2\x18.atoll.v1.MetadataHealthR\x06health\x12\x1e\n" +
 	"\n" +
 	"unreliable\x18\x03 \x01(\bR\n" +
-	"unreliable\x12\x18\n" +
+	"unreliable\x12\x1a\n" +
+	"\bfounders\x18\x04 \x01(\rR\bfounders\x12\x18\n" +
 	"\aversion\x18\b \x01(\tR\aversion\x12!\n" +
 	"\fupgrade_hold\x18\t \x01(\bR\vupgradeHold\"H\n" +
 	"\fGroupRequest\x12\x1d\n" +
