@@ -181,9 +181,11 @@ func TestRestartedPrimaryShowsOnlyCommitted(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.down(x)
+		c.down(b) // With the entry, b would win the failover, because a member that hasn't restarted wins a tie.
 		last := a.writeLater(t, "k", "not kept")
 		c.down(a) // A clean stop flushes the uncommitted row to Pebble.
 		c.up(a)
+		c.up(b)
 		if n := c.failover(nil, a, b); n != a {
 			t.Fatalf("%s leads", n.id)
 		}
