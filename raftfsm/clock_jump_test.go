@@ -60,6 +60,11 @@ func TestP9RevocationsAreBounded(t *testing.T) {
 	if len(kept) != revocationsMax || kept[0].Names[0] != "1" {
 		t.Errorf("%d revocations are kept, beginning with %v", len(kept), kept[0])
 	}
+	for issuedMs, want := range map[int64]bool{1: true, 2: false} {
+		if m.State().MayHaveDroppedRevocation(issuedMs, 2*revocationLifeMs) != want {
+			t.Errorf("a token of the time %d must be refused: %v", issuedMs, want)
+		}
+	}
 }
 
 func TestP9KeysOfRemovedNodesAreBounded(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// revocationLifeMs is the least time for which a revocation is kept. No token of the provider is accepted for more than a day.
+	// revocationLifeMs is the least time for which a revocation is kept. See MayHaveDroppedRevocation for older tokens.
 	revocationLifeMs = 25 * 60 * 60 * 1000
 	revocationsMax   = 1000
 	// revokedIDsMax bounds the ids in the result of RevokePerson.
@@ -145,4 +145,14 @@ func (t *txn) recordRevocation(who person.Selector) *Error {
 	t.putCluster(cluster)
 	t.details = append(t.details, audit.FieldChange{Record: "person", ID: who.Names[0], Field: "access", After: "revoked"})
 	return nil
+}
+
+// MayHaveDroppedRevocation reports whether a provider's token is so old that its revocation may have made room for another. That can
+// only happen if its issuer's tokens are accepted until their own expiry. The times are Unix milliseconds.
+func (r reader) MayHaveDroppedRevocation(issuedMs, nowMs int64) bool {
+	kept := r.Cluster().GetPersonRevocations()
+	if len(kept) < revocationsMax {
+		return false
+	}
+	return issuedMs+revocationLifeMs < nowMs && issuedMs <= kept[0].RevokedMs
 }

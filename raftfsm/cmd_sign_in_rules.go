@@ -13,7 +13,7 @@ import (
 // The bounds of sign-in rules. The rules are part of the cluster's record, which must fit into one frame of a view.
 const (
 	SignInRulesMax     = 256
-	SignInRuleBytesMax = 1024 // of the keys and values of one rule's claims and labels
+	SignInRuleBytesMax = 1024 // of the keys and values of one rule's claims and labels, and its issuer
 	signInClaimsMax    = 8
 )
 
@@ -28,6 +28,8 @@ type SetSignInRule struct {
 	// Only for a rule with the claim email. Added in version 2 of the command. If the rule exists with the same content and an
 	// unspecified check, a required check leaves it as it is, so that repeating an old command locks nobody out.
 	EmailCheck atollpb.EmailCheck
+	// The URL of the only issuer whose tokens match, or empty for the nodes' oidc-issuer. Added in version 3 of the command.
+	Issuer string
 }
 
 func (c *SetSignInRule) encodeOrDecode(f *fields) {
@@ -41,6 +43,9 @@ func (c *SetSignInRule) encodeOrDecode(f *fields) {
 	list(f, &c.NamespaceLabels, pair)
 	if f.version >= 2 {
 		enum(f, &c.EmailCheck)
+	}
+	if f.version >= 3 {
+		f.str(&c.Issuer)
 	}
 }
 
@@ -57,6 +62,9 @@ func (c *SetSignInRule) validate() *Error {
 	}
 	if size > SignInRuleBytesMax {
 		return refuse(CodeInvalid, "claims", "the rule's claims and labels are %d bytes long: the maximum is %d bytes", size, SignInRuleBytesMax)
+	}
+	if err := validateText("issuer", c.Issuer, SignInRuleBytesMax-size); err != nil {
+		return err
 	}
 	for _, claim := range c.Claims {
 		if claim.Key == "" || claim.Value == "" {
@@ -85,7 +93,7 @@ func (c *SetSignInRule) apply(t *txn) (Result, *Error) {
 	if t.Cluster() == nil {
 		return Result{}, notInitialised()
 	}
-	rule := &atollpb.SignInRule{Name: c.Name, Role: c.Role}
+	rule := &atollpb.SignInRule{Name: c.Name, Role: c.Role, Issuer: c.Issuer}
 	if err := c.validate(); err != nil {
 		return Result{}, err
 	}

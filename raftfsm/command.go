@@ -158,7 +158,7 @@ func commandTable() []entry {
 		{55, []uint64{4}, func() Command { return new(SetMoveRate) }},
 		{56, []uint64{4}, func() Command { return new(ClaimGroup) }},
 		{57, []uint64{4}, func() Command { return new(SettleNamespaces) }},
-		{58, []uint64{4, 5}, func() Command { return new(SetSignInRule) }},
+		{58, []uint64{4, 5, 5}, func() Command { return new(SetSignInRule) }},
 		{59, []uint64{4}, func() Command { return new(RemoveSignInRule) }},
 		{60, []uint64{4}, func() Command { return new(ReserveShardID) }},
 		{61, []uint64{4}, func() Command { return new(RequestReshard) }},

@@ -31,6 +31,7 @@ func drawSignIn(t *rapid.T) Command {
 	case 38, 39:
 		c := ownersRule(name.Draw(t, "rule"))
 		c.Role = rapid.SampledFrom([]atollpb.Role{1, 3, 6}).Draw(t, "role")
+		c.Issuer = rapid.SampledFrom([]string{"", "https://id.example.com"}).Draw(t, "issuer")
 		return c
 	case 40:
 		return &RemoveSignInRule{Name: name.Draw(t, "rule")}
