@@ -78,12 +78,17 @@ func TestScripts(t *testing.T) {
 			if slices.Contains(signInScripts, name) {
 				provider = s.UseProvider()
 			}
+			var variables []string
+			if name == "issuers" {
+				provider, variables = useIssuers(t, s)
+			}
 			s.Start()
 			s.WaitReady()
 			testscript.Run(t, testscript.Params{
 				Files: []string{file}, RequireUniqueNames: true,
 				Setup: func(e *testscript.Env) error {
 					setScript(t, s, e)
+					e.Vars = append(e.Vars, variables...)
 					if scaled {
 						e.Setenv("ATOLL_TIMEOUT_SCALE", strconv.Itoa(cluster.TimeoutScale))
 					}
@@ -304,7 +309,11 @@ func browse(ts *testscript.TestScript, provider *oidctest.Provider, file, email 
 		}
 	}
 	ts.Check(os.Remove(ts.MkAbs(file)))
-	back := provider.LogIn(address, email).String()
+	redirect := provider.LogIn(address, email)
+	if redirect == nil { // The device flow ends at the provider.
+		return
+	}
+	back := redirect.String()
 	fmt.Fprintln(ts.Stdout(), back)
 	get := func(address string) string {
 		resp, err := http.Get(address)

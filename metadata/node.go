@@ -20,7 +20,6 @@ import (
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/metadata/internal/console"
-	"github.com/atolldb/atoll/metadata/internal/signin"
 	"github.com/atolldb/atoll/metadata/internal/witness"
 	"github.com/atolldb/atoll/metadata/watch"
 	"github.com/atolldb/atoll/rpc"
@@ -56,8 +55,9 @@ type Config struct {
 	ConsoleURL string
 	// ClientURL and OwnClientURL are those of admin.Config.
 	ClientURL, OwnClientURL string
-	// SignIn describes the OpenID Connect provider. Its zero value turns sign-in off.
-	SignIn SignInConfig
+	// SignIn describes the default OpenID Connect provider, and Issuers the named ones. Their zero values turn sign-in off.
+	SignIn  SignInConfig
+	Issuers []SignInConfig
 	// TimeoutScale multiplies the election timeouts, and how long the leader waits for data nodes.
 	TimeoutScale rpc.TimeoutScale
 	// FailoverOnRefusal makes a refused connection end a primary's lease, although a firewall may have refused it.
@@ -83,9 +83,6 @@ type Config struct {
 	refusalWindow time.Duration
 }
 
-// SignInConfig describes an OpenID Connect provider, and Atoll as its client.
-type SignInConfig = signin.Config
-
 // Node is a metadata node.
 type Node struct {
 	config    Config
@@ -102,8 +99,7 @@ type Node struct {
 // Open opens the directory and starts Raft. It fails with consensus.ErrForeign on a directory of another
 // node.
 func Open(_ context.Context, c Config) (*Node, error) {
-	c.SignIn.Machine = c.Machine
-	provider, err := signin.New(c.SignIn, time.Now)
+	provider, issuers, err := newProviders(c)
 	if err != nil {
 		return nil, fmt.Errorf("open metadata node: %w", err)
 	}
@@ -146,7 +142,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 		DeleteGrace: c.DeleteGrace, SecretBytesMin: c.SecretBytesMin, Metrics: n.metrics, Diagnose: n.diagnose,
 		TimeoutScale: c.TimeoutScale, Recover: witnesses.Recover,
 		History: n.control.UsageHistory, ByPressure: n.control.NamespacesByPressure, ByLoad: n.control.NamespacesByLoad, Names: n.control.NameIndex(),
-		ClientURL: c.ClientURL, OwnClientURL: c.OwnClientURL, SignIn: provider, ConsoleURL: c.ConsoleURL,
+		ClientURL: c.ClientURL, OwnClientURL: c.OwnClientURL, SignIn: provider, Issuers: issuers, ConsoleURL: c.ConsoleURL,
 		DataConn: func(addr string) (grpc.ClientConnInterface, error) { return raft.Peers().Conn(addr) },
 	})
 	if err != nil {
@@ -154,7 +150,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 	}
 	if c.Console {
 		handler, err = console.New(console.Config{
-			API: handler, URL: c.ConsoleURL, SignIn: provider != nil, Now: time.Now, Log: c.Log,
+			API: handler, URL: c.ConsoleURL, SignIn: provider != nil && provider.OffersSignIn(), Issuers: issuers.NamesForSignIn(), Now: time.Now, Log: c.Log,
 			KnowsHost: func(hostport string) bool { return admin.KnowsHost(hostport, c.HTTPAddr, c.HTTPHosts...) },
 			Secret:    func() []byte { return raft.State().Cluster().GetTokenKey() },
 		})

@@ -72,7 +72,7 @@ func TestBrowserSignIn(t *testing.T) {
 	b.checkAppearance("sign-in-continue")
 
 	// atoll login on a machine without a browser.
-	login := exec.CommandContext(t.Context(), programtest.Path(t), "login", "--no-browser", "--admin-addr", p.HTTPAddr)
+	login := exec.CommandContext(t.Context(), programtest.Path(t), "login", "--no-browser", "--no-device", "--admin-addr", p.HTTPAddr)
 	home := t.TempDir()
 	login.Env = cluster.Environ("HOME="+home, "XDG_CONFIG_HOME="+home)
 	stdin, err := login.StdinPipe()

@@ -61,7 +61,9 @@ func Start(t testing.TB, redirectURIs ...string) *Provider {
 	if os.Getenv("ATOLL_DEX") != "" {
 		return StartDex(t, redirectURIs...)
 	}
-	return StartStandIn(t, redirectURIs...).Provider
+	standIn := StartStandIn(t, redirectURIs...)
+	standIn.OfferDeviceFlow() // Dex announces it too.
+	return standIn.Provider
 }
 
 // Flags returns the flags with which a metadata node uses the provider.

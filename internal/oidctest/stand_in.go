@@ -42,6 +42,7 @@ type StandIn struct {
 	mu        sync.Mutex
 	key       jose.JSONWebKey
 	codes     map[string]url.Values // The parameters of the login for which each unused code was issued.
+	devices   map[string]url.Values // The parameters of each unused device code. Nil while the device flow is off.
 	changes   Claims
 	intercept func(http.ResponseWriter, *http.Request) bool
 }
@@ -136,11 +137,17 @@ func (s *StandIn) signingKey() jose.JSONWebKey {
 
 // Discovery returns the provider's configuration.
 func (s *StandIn) Discovery() Claims {
-	return Claims{
+	configuration := Claims{
 		"issuer": s.Issuer, "authorization_endpoint": s.Issuer + "/auth", "token_endpoint": s.Issuer + "/token", "jwks_uri": s.Issuer + "/keys",
 		"id_token_signing_alg_values_supported": []string{"RS256"}, "token_endpoint_auth_methods_supported": []string{"client_secret_basic", "client_secret_post"},
 		"scopes_supported": []string{"openid", "email", "groups", "profile", "offline_access"},
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.devices != nil {
+		configuration["device_authorization_endpoint"] = s.Issuer + "/device/code"
+	}
+	return configuration
 }
 
 // Token signs a token for the client that is valid for a day, after applying changes to its claims.
@@ -186,11 +193,16 @@ func (s *StandIn) authorize(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (s *StandIn) exchange(w http.ResponseWriter, r *http.Request) {
+// isFromClient reports whether a request has the client's credentials.
+func isFromClient(r *http.Request) bool {
 	id, secret, ok := r.BasicAuth()
 	if !ok {
 		id, secret = r.FormValue("client_id"), r.FormValue("client_secret")
 	}
+	return id == ClientID && secret == ClientSecret
+}
+
+func (s *StandIn) exchange(w http.ResponseWriter, r *http.Request) {
 	code, challenge := r.FormValue("code"), ""
 	if verifier := r.FormValue("code_verifier"); verifier != "" {
 		challenge = oauth2.S256ChallengeFromVerifier(verifier)
@@ -199,8 +211,10 @@ func (s *StandIn) exchange(w http.ResponseWriter, r *http.Request) {
 	login, changes := s.codes[code], s.changes
 	s.mu.Unlock()
 	switch {
-	case id != ClientID || secret != ClientSecret:
+	case !isFromClient(r):
 		writeJSON(w, http.StatusUnauthorized, Claims{"error": "invalid_client"})
+	case r.FormValue("grant_type") == "urn:ietf:params:oauth:grant-type:device_code":
+		s.pollDevice(w, r)
 	case login == nil || login.Get("code_challenge") != challenge:
 		writeJSON(w, http.StatusBadRequest, Claims{"error": "invalid_grant"})
 	case login.Get("redirect_uri") != r.FormValue("redirect_uri"):

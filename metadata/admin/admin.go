@@ -86,7 +86,8 @@ type Config struct {
 	ByPressure func(ctx context.Context, search string, labels []raftfsm.SetLabel, limit int) ([]uint64, error)
 	ByLoad     func(ctx context.Context, sort, search string, labels []raftfsm.SetLabel, limit int) ([]uint64, error)
 	Names      *nameindex.Index
-	SignIn     *signin.Provider // nil: only Atoll's own tokens are accepted
+	SignIn     *signin.Provider // the default issuer, or nil
+	Issuers    signin.Issuers   // the named issuers
 	ConsoleURL string           // where a reverse proxy publishes the console; empty: there is none
 }
 

@@ -154,6 +154,7 @@ type world struct {
 	client  *adminapi.Client
 	lost    lostNode
 	signIn  *signin.Provider // set by startProvider
+	issuers signin.Issuers   // set by startIssuers
 }
 
 // newWorld serves the API of an initialised cluster with two data nodes, n1 the primary.
@@ -196,7 +197,7 @@ func (w *world) serveWith(raft Consensus, controller Control, grace time.Duratio
 			return &atollpb.RecoverResponse{From: "data-1"}, nil
 		},
 		Consensus: raft, Control: controller, HTTPAddr: "admin.example:8379", Version: "test", Log: slog.New(slog.NewTextHandler(io.Discard, nil)),
-		SignIn: w.signIn, DeleteGrace: grace, DataConn: func(string) (grpc.ClientConnInterface, error) { return &w.lost, nil },
+		SignIn: w.signIn, Issuers: w.issuers, DeleteGrace: grace, DataConn: func(string) (grpc.ClientConnInterface, error) { return &w.lost, nil },
 	}
 	// Registering the operations takes longer than most tests, and many servers are replaced before their first request.
 	newHandler := sync.OnceValues(func() (http.Handler, error) { return New(config) })

@@ -14,7 +14,6 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"github.com/atolldb/atoll/internal/person"
 	"github.com/atolldb/atoll/metadata/internal/signin"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -186,9 +185,8 @@ func (l *tokenLabels) madeBy(r *audit.Record, who string) bool {
 // forwarded has the actor token@node, which matches both ids. An email address stands for the person with that name.
 func actorIs(actor, id string) bool {
 	if name, ok := strings.CutPrefix(actor, adminapi.PersonPrefix); ok {
-		wanted, _ := signin.ParsePerson(id)
-		isName := strings.HasPrefix(id, adminapi.PersonPrefix) || strings.Contains(id, "@")
-		return isName && person.SameName(wanted, name)
+		isName := strings.HasPrefix(id, adminapi.PersonPrefix) || strings.ContainsAny(id, "@"+adminapi.IssuerSeparator)
+		return isName && signin.StandsFor(id, name)
 	}
 	token, node := adminapi.SplitActor(actor)
 	return actor == id || node != "" && (token == id || node == id)

@@ -96,7 +96,7 @@ func (a *api) authMiddleware(mux *http.ServeMux) http.Handler {
 			writeProblem(w, newProblem(adminapi.CodeNotFound, "the API has no endpoint at %s", r.URL.Path))
 			return
 		}
-		signingIn := slices.Contains([]string{adminapi.BeginSignInPath, adminapi.FinishSignInPath, adminapi.EndSignInPath}, r.URL.Path)
+		signingIn := isSignInStep(r.URL.Path)
 		if signingIn || secured(r.URL.Path) {
 			read := a.authenticateAndReadBody
 			if signingIn {

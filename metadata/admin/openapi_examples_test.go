@@ -200,7 +200,7 @@ func (w *world) prepare(op *huma.Operation, path string) string {
 		id = strconv.FormatUint(gone.NamespaceID, 10)
 	case op.OperationID == "remove-sign-in-rule":
 		w.setRule(id, "groups=a", "viewer")
-	case strings.HasPrefix(path, "/sign-in/"):
+	case strings.HasPrefix(path, "/sign-in/"), op.OperationID == "set-sign-in-rule":
 		w.prepareSignInExample()
 	case strings.Contains(path, "invites"):
 		made, err := w.client.CreateInvite(w.t.Context(), adminapi.CreateInvite{})

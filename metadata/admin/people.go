@@ -42,16 +42,16 @@ func (a *api) personOf(ctx context.Context, bearer string) (*signedIn, error) {
 	switch {
 	case !isSession && !isJWT, a.findValidToken(a.Consensus.State(), bearer) != nil:
 		return nil, nil
-	case a.SignIn == nil && len(bearer) > adminapi.SecretBytesMax:
+	case len(a.issuers()) == 0 && len(bearer) > adminapi.SecretBytesMax:
 		return nil, badBearer{errSignInOff}
-	case a.SignIn == nil:
+	case len(a.issuers()) == 0:
 		return nil, nil
 	case len(bearer) > adminapi.BearerBytesMax:
 		return nil, badBearer{fmt.Errorf("the bearer token is %d bytes long: the maximum is %d bytes", len(bearer), adminapi.BearerBytesMax)}
 	case isSession && a.Consensus.State().Cluster() == nil:
 		return nil, newProblem(adminapi.CodeUnavailable, "this metadata node has not joined a cluster yet, so the request was not executed")
 	case isSession:
-		session, err := a.SignIn.Open(bearer, sessionSecret(a.Consensus.State()))
+		session, err := a.issuers().Open(bearer, sessionSecret(a.Consensus.State()))
 		if err != nil {
 			return nil, badBearer{err}
 		}
@@ -60,11 +60,14 @@ func (a *api) personOf(ctx context.Context, bearer string) (*signedIn, error) {
 			return badBearer{errors.New("the session has ended, because its sign-in rules were changed or removed")}
 		}}, nil
 	}
-	identity, err := a.SignIn.Verify(ctx, bearer)
+	identity, err := a.issuers().Verify(ctx, bearer)
 	if errors.Is(err, signin.ErrUnavailable) {
 		return nil, a.providerProblem(err)
 	} else if err != nil {
 		return nil, badBearer{fmt.Errorf("the identity provider's token is not valid: %w", err)}
+	}
+	if a.Consensus.State().MayHaveDroppedRevocation(identity.IssuedMs, a.Now().UnixMilli()) {
+		return nil, badBearer{errors.New("the identity provider's token is older than the revocations that the cluster remembers: get a new one")}
 	}
 	a.recordVerifyingIssuer(ctx, a.Consensus.State())
 	rulesIn := func(state *raftfsm.State) []*atollpb.SignInRule { return a.rulesOf(identity, state) }
@@ -80,9 +83,16 @@ func (badBearer) Is(target error) bool { return target == errBadToken }
 // which a data node, or whoever has a backup of the data, could forge an admin's session.
 func sessionSecret(state *raftfsm.State) []byte { return state.Authority().GetKey() }
 
-func noRuleProblem(identity *signin.Identity) *problem {
-	return newProblem(adminapi.CodeForbidden, "no sign-in rule matches %s: an admin can add one with atoll access set. The provider sent these claims: %s",
-		identity.Name, identity.DescribeClaims())
+func noRuleProblem(identity *signin.Identity) error {
+	if identity.ClientErr != nil {
+		return badBearer{fmt.Errorf("the identity provider's token is not valid: %w, and no sign-in rule with the claim azp matches it", identity.ClientErr)}
+	}
+	command := "atoll access set"
+	if issuer := identity.IssuerName(); issuer != "" {
+		command += " --issuer " + issuer
+	}
+	return newProblem(adminapi.CodeForbidden, "no sign-in rule matches %s: an admin can add one with %s. The provider sent these claims: %s",
+		identity.Name, command, identity.DescribeClaims())
 }
 
 // matchingRules returns the sign-in rules that match, by name.

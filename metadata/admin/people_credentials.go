@@ -16,7 +16,7 @@ const credentialsMax = 10_000
 
 // PersonInput names a person.
 type PersonInput struct {
-	Person string `path:"id" maxLength:"1024" doc:"the person's name, their claim sub, or the subject of one of their credentials" example:"ada@example.com"`
+	Person string `path:"id" maxLength:"1024" doc:"the person's name, their claim sub, or the subject of one of their credentials; a name or sub of a named issuer is prefixed with the issuer's name and '~'" example:"ada@example.com"`
 }
 
 func (a *api) getPerson(ctx context.Context, in *PersonInput) (*reply[adminapi.PersonAccess], error) {
@@ -25,7 +25,7 @@ func (a *api) getPerson(ctx context.Context, in *PersonInput) (*reply[adminapi.P
 		return nil, a.explainUpgradePending(ctx, newProblem(adminapi.CodeUpgradePending,
 			"people's tokens and sessions are recorded from format version %d, but the cluster stays at version %d until all of its nodes are upgraded", person.Format, state.Format()))
 	}
-	return &reply[adminapi.PersonAccess]{describeAccess(state, in.Person, a.Now().UnixMilli())}, nil
+	return &reply[adminapi.PersonAccess]{a.describeAccess(state, in.Person, a.Now().UnixMilli())}, nil
 }
 
 type revokePersonInput struct {
@@ -34,13 +34,13 @@ type revokePersonInput struct {
 }
 
 func (a *api) revokePerson(ctx context.Context, in *revokePersonInput) (*reply[adminapi.RevokedPerson], error) {
-	name, subject := signin.ParsePerson(in.Person)
+	name, subject := a.issuers().ParsePerson(in.Person)
 	result, err := a.propose(ctx, &raftfsm.RevokePerson{Name: name, Subject: subject}, in.ChangeParams)
 	if err != nil {
 		return nil, err
 	}
 	before := callerOf(ctx).state
-	out := adminapi.RevokedPerson{PersonAccess: describeAccess(before, in.Person, a.Now().UnixMilli())}
+	out := adminapi.RevokedPerson{PersonAccess: a.describeAccess(before, in.Person, a.Now().UnixMilli())}
 	if result.Revision <= before.Revision() { // This is a retry, and it has not revoked what the person has got since.
 		out.Credentials = []adminapi.Credential{}
 	}
@@ -54,8 +54,8 @@ func (a *api) revokePerson(ctx context.Context, in *revokePersonInput) (*reply[a
 	return &reply[adminapi.RevokedPerson]{out}, nil
 }
 
-func describeAccess(state *raftfsm.State, who string, nowMs int64) adminapi.PersonAccess {
-	name, subject := signin.ParsePerson(who)
+func (a *api) describeAccess(state *raftfsm.State, who string, nowMs int64) adminapi.PersonAccess {
+	name, subject := a.issuers().ParsePerson(who)
 	own, unattributed := state.CredentialsOf(name, subject)
 	out := adminapi.PersonAccess{Person: name}
 	out.Known = len(own.Sessions)+len(own.Tokens)+len(own.Invites) > 0 || auditMentions(state, name)

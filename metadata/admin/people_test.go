@@ -83,11 +83,15 @@ func (w *world) sessionOf(p *oidctest.StandIn, email string) string {
 // prepareSignInExample starts a provider that accepts the example's code.
 func (w *world) prepareSignInExample() {
 	p := w.startProvider()
-	w.setRule("all", "aud="+oidctest.ClientID, "viewer")
+	p.OfferDeviceFlow()
+	w.signIn.Name = "partner"
+	w.signIn, w.issuers = nil, signin.Issuers{w.signIn}
+	w.serve(time.Hour)
+	w.succeeds(w.setRuleOf("partner"))
 	nonce := oauth2.S256ChallengeFromVerifier("nonce " + signInExamples()["finish-sign-in"].request.(adminapi.FinishSignIn).Verifier)
 	p.Intercept(func(out http.ResponseWriter, r *http.Request) bool {
 		out.Header().Set("Content-Type", "application/json")
-		return r.Method == http.MethodPost && json.NewEncoder(out).Encode(oidctest.Claims{"access_token": "a", "id_token": p.Token(oidctest.Claims{"nonce": nonce})}) == nil
+		return r.URL.Path == "/id/token" && json.NewEncoder(out).Encode(oidctest.Claims{"access_token": "a", "id_token": p.Token(oidctest.Claims{"nonce": nonce, "groups": "shop"})}) == nil
 	})
 }
 

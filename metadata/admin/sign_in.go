@@ -41,9 +41,26 @@ func (a *api) registerSignIn(h huma.API, mux *http.ServeMux) {
 	huma.Register(h, step(adminapi.BeginSignInPath, "begin-sign-in", "Get the address at which a browser signs in with the identity provider"), a.beginSignIn)
 	huma.Register(h, step(adminapi.FinishSignInPath, "finish-sign-in", "Exchange the identity provider's code for a session"), a.finishSignIn)
 	huma.Register(h, step(adminapi.EndSignInPath, "end-sign-in", "End a session, and revoke its temporary tokens"), a.endSignIn)
-	mux.HandleFunc("GET "+adminapi.SignInCallbackPath, func(w http.ResponseWriter, _ *http.Request) { // The console serves this page if it is on.
+	deviceStep := func(path, id, summary string) huma.Operation {
+		op := step(path, id, summary)
+		op.Errors = append(op.Errors, http.StatusNotFound)
+		return op
+	}
+	huma.Register(h, deviceStep(adminapi.BeginDeviceSignInPath, "begin-device-sign-in", "Get a code that a person confirms at the identity provider"), a.beginDeviceSignIn)
+	huma.Register(h, deviceStep(adminapi.PollDeviceSignInPath, "poll-device-sign-in", "Get a session, if the person has confirmed the code"), a.pollDeviceSignIn)
+	callback := func(w http.ResponseWriter, _ *http.Request) { // The console serves this page if it is on.
 		writeProblem(w, newProblem(adminapi.CodeNotFound, "this node runs with --console=false: run atoll login --no-browser, and paste the address of this page there"))
-	})
+	}
+	mux.HandleFunc("GET "+adminapi.SignInCallbackPath, callback)
+	mux.HandleFunc("GET "+adminapi.SignInCallbackPath+"/{issuer}", callback)
+}
+
+func isSignInStep(path string) bool {
+	switch path {
+	case adminapi.BeginSignInPath, adminapi.FinishSignInPath, adminapi.EndSignInPath, adminapi.BeginDeviceSignInPath, adminapi.PollDeviceSignInPath:
+		return true
+	}
+	return false
 }
 
 // readSignInBody is authenticateAndReadBody for the steps of a sign-in, whose caller has only an address.
@@ -55,15 +72,19 @@ func readSignInBody(w http.ResponseWriter, r *http.Request) (caller, *problem) {
 type beginSignInInput struct{ Body adminapi.BeginSignIn }
 
 func (a *api) beginSignIn(ctx context.Context, in *beginSignInInput) (*reply[adminapi.BegunSignIn], error) {
-	if a.SignIn == nil {
-		return nil, newProblem(adminapi.CodePrecondition, "%v", errSignInOff)
+	provider, err := a.providerForSignIn(in.Body.Issuer)
+	if err != nil {
+		return nil, err
 	}
 	out := adminapi.BegunSignIn{RedirectURI: in.Body.RedirectURI} // The provider accepts only the addresses that it has been given.
 	if a.ConsoleURL != "" {
 		out.RedirectURI = strings.TrimSuffix(a.ConsoleURL, "/") + adminapi.SignInCallbackPath
 	}
-	var err error
-	if out.URL, out.Verifier, err = a.SignIn.Begin(ctx, out.RedirectURI, in.Body.State); err != nil {
+	if provider.Name != "" {
+		out.RedirectURI += "/" + provider.Name
+	}
+	out.URL, out.Verifier, err = provider.Begin(ctx, out.RedirectURI, in.Body.State)
+	if err != nil {
 		return nil, a.providerProblem(err)
 	}
 	return &reply[adminapi.BegunSignIn]{out}, nil
@@ -72,24 +93,50 @@ func (a *api) beginSignIn(ctx context.Context, in *beginSignInInput) (*reply[adm
 type finishSignInInput struct{ Body adminapi.FinishSignIn }
 
 func (a *api) finishSignIn(ctx context.Context, in *finishSignInInput) (*reply[adminapi.Session], error) {
-	if a.SignIn == nil {
-		return nil, newProblem(adminapi.CodePrecondition, "%v", errSignInOff)
+	provider, err := a.providerForSignIn(adminapi.IssuerOfCallback(in.Body.RedirectURI))
+	if err != nil {
+		return nil, err
+	}
+	code, err := a.issuers().CodeFor(provider, in.Body.Code)
+	if err != nil {
+		return nil, a.signInProblem(ctx, err)
 	}
 	// The rest of the exchanges is reserved for other addresses. Refusing sooner would let one client lock out all who share its proxy.
 	source := callerOf(ctx).source
-	if a.SignIn.Busy() && a.guesses.Exhausted(source, a.Now()) {
+	if provider.Busy() && a.guesses.Exhausted(source, a.Now()) {
 		return nil, newProblem(adminapi.CodeTooMuch, "too many failed sign-ins came from this address: try again later")
 	}
-	identity, err := a.SignIn.Finish(ctx, in.Body.RedirectURI, in.Body.Code, in.Body.Verifier)
-	if errors.Is(err, signin.ErrUnavailable) {
-		return nil, a.providerProblem(err)
-	} else if err != nil {
-		a.logSignInFailure(err)
-		if wait, _ := a.guesses.RecordFailure(source, "", a.Now()); wait > 0 {
-			a.guesses.EndDelay(source) // Only the count matters, because a code can't be guessed.
-		}
-		return nil, newProblem(adminapi.CodeUnauthorized, "the sign-in has failed: %v", err)
+	identity, err := provider.Finish(ctx, in.Body.RedirectURI, code, in.Body.Verifier)
+	if err != nil {
+		return nil, a.signInProblem(ctx, err)
 	}
+	session, err := a.beginSession(ctx, provider, identity)
+	if err != nil {
+		return nil, err
+	}
+	return &reply[adminapi.Session]{*session}, nil
+}
+
+// signInProblem returns the response to a failed step of a sign-in, and counts the failure if the caller has caused it.
+func (a *api) signInProblem(ctx context.Context, err error) *problem {
+	switch {
+	case errors.Is(err, signin.ErrUnavailable):
+		return a.providerProblem(err)
+	case errors.Is(err, signin.ErrNoDeviceFlow):
+		return newProblem(adminapi.CodeNotFound, "%v", err)
+	case errors.Is(err, signin.ErrDeviceFlowRefused):
+		return newProblem(adminapi.CodePrecondition, "%v", err)
+	}
+	a.logSignInFailure(err)
+	source := callerOf(ctx).source
+	if wait, _ := a.guesses.RecordFailure(source, "", a.Now()); wait > 0 {
+		a.guesses.EndDelay(source) // Only the count matters, because a code can't be guessed.
+	}
+	return newProblem(adminapi.CodeUnauthorized, "the sign-in has failed: %v", err)
+}
+
+// beginSession gives a session to a person who has signed in, if a rule matches.
+func (a *api) beginSession(ctx context.Context, provider *signin.Provider, identity *signin.Identity) (*adminapi.Session, error) {
 	state, err := a.Consensus.Read(ctx)
 	if err != nil {
 		return nil, a.toProblem(err)
@@ -106,19 +153,19 @@ func (a *api) finishSignIn(ctx context.Context, in *finishSignInInput) (*reply[a
 		a.Log.Info("a sign-in matches no rule", "person", identity.Name, "sub", identity.Sub(), "claims", identity.DescribeClaims())
 		return nil, noRuleProblem(identity)
 	}
-	session := a.SignIn.NewSession(identity.Person, rules)
+	session := provider.NewSession(identity.Person, rules)
 	if state.Format() >= person.Format {
 		session.SessionID, err = a.recordSession(ctx, identity, session.ExpiresMs, rules)
 		if err != nil {
 			return nil, err
 		}
 	}
-	token, err := a.SignIn.Seal(session, sessionSecret(state))
+	token, err := provider.Seal(session, sessionSecret(state))
 	if err != nil {
 		return nil, a.toProblem(err)
 	}
 	a.Log.Info("a person has signed in", "person", identity.Name, "sub", identity.Sub(), "rules", len(rules))
-	return &reply[adminapi.Session]{adminapi.Session{Token: token, Name: session.Name, ExpiresAt: timeOf(session.ExpiresMs)}}, nil
+	return &adminapi.Session{Token: token, Name: session.Name, ExpiresAt: timeOf(session.ExpiresMs)}, nil
 }
 
 // recordSession stores a new session in the metadata, and returns its id.
@@ -145,7 +192,7 @@ func (a *api) proposeForSession(ctx context.Context, c raftfsm.Command, name str
 type endSignInInput struct{ Body adminapi.EndSignIn }
 
 func (a *api) endSignIn(ctx context.Context, in *endSignInInput) (*reply[adminapi.EndedSignIn], error) {
-	if a.SignIn == nil {
+	if len(a.issuers()) == 0 {
 		return nil, newProblem(adminapi.CodePrecondition, "%v", errSignInOff)
 	}
 	secret := sessionSecret(a.Consensus.State())
@@ -153,7 +200,7 @@ func (a *api) endSignIn(ctx context.Context, in *endSignInInput) (*reply[adminap
 		return nil, noAuthority()
 	}
 	ended := &reply[adminapi.EndedSignIn]{adminapi.EndedSignIn{Ended: true}}
-	session, _ := a.SignIn.Open(in.Body.Token, secret) // A session that can't be opened gives no access.
+	session, _ := a.issuers().Open(in.Body.Token, secret) // A session that can't be opened gives no access.
 	if session == nil {
 		return ended, nil
 	}
@@ -196,10 +243,18 @@ func (a *api) listSignInRules(ctx context.Context, _ *struct{}) (*reply[adminapi
 	if a.SignIn != nil {
 		out.Issuer = a.SignIn.Issuer
 	}
+	out.Issuers = map[string]string{}
+	for _, p := range a.Issuers {
+		out.Issuers[p.Name] = p.Issuer
+	}
 	for _, r := range state.Cluster().GetSignInRules() {
+		issuer, warning := a.describeIssuer(r)
+		if warning != "" {
+			out.Warnings = append(out.Warnings, warning)
+		}
 		out.Rules = append(out.Rules, adminapi.SignInRule{
 			Name: r.Name, Claims: labelsJSON(r.Claims), Role: roleWord(r.Role), NamespaceLabels: labelsJSON(r.NamespaceLabels),
-			AllowUnverifiedEmail: r.EmailCheck == atollpb.EmailCheck_EMAIL_CHECK_WAIVED,
+			AllowUnverifiedEmail: r.EmailCheck == atollpb.EmailCheck_EMAIL_CHECK_WAIVED, Issuer: issuer,
 		})
 		if signin.LacksEmailCheck(r) {
 			out.Warnings = append(out.Warnings, emailWarning(r.Name, a.SignIn.VerifiesEmail(state.Cluster())))
@@ -220,6 +275,9 @@ func (a *api) setSignInRule(ctx context.Context, in *setSignInRuleInput) (*reply
 		return nil, a.toProblem(refusal)
 	}
 	command := &raftfsm.SetSignInRule{Name: in.Body.Name, Claims: labelsOf(in.Body.Claims), Role: role, NamespaceLabels: labelsOf(in.Body.NamespaceLabels)}
+	if p := a.addIssuer(command, in.Body.Issuer); p != nil {
+		return nil, p
+	}
 	if p := addEmailCheck(command, &in.Body, callerOf(ctx).state); p != nil {
 		return nil, p
 	}

@@ -52,6 +52,26 @@ func ParseCommandLineState(state string) (port uint16, ok bool) {
 	return uint16(n), ok && err == nil
 }
 
+// IssuerSeparator follows an issuer's name in the names of its people, and in its authorization codes.
+const IssuerSeparator = "~"
+
+// IssuerOfCallback returns the name of the issuer that a redirect address or its path belongs to, or "" for oidc-issuer.
+func IssuerOfCallback(address string) string {
+	_, name, _ := strings.Cut(address, SignInCallbackPath+"/")
+	return name
+}
+
+// QueryOfCallback returns the query with which a provider has sent a browser back. It prefixes the code with the name of the
+// issuer at whose redirect address it has arrived, so that a node never sends the code to another issuer.
+func QueryOfCallback(address *url.URL) url.Values {
+	query := address.Query()
+	issuer := IssuerOfCallback(address.Path)
+	if issuer != "" && query.Get("code") != "" {
+		query.Set("code", issuer+IssuerSeparator+query.Get("code"))
+	}
+	return query
+}
+
 // CodeOfCallback returns the code in the query with which the identity provider has sent a browser back, or the provider's
 // error.
 func CodeOfCallback(query url.Values) (string, error) {
@@ -72,32 +92,37 @@ type SignInRule struct {
 	NamespaceLabels map[string]string `json:"namespace_labels,omitempty" doc:"for the roles read-only, read-write and owner: the role holds in the namespaces that have all these labels, except the default namespace"`
 
 	AllowUnverifiedEmail bool `json:"allow_unverified_email,omitempty" doc:"let the claim email match although the provider sends no email_verified; an address that the provider calls unverified never matches"`
+
+	Issuer string `json:"issuer,omitempty" maxLength:"1024" doc:"the only issuer whose tokens match, by its name in oidc-issuers or by its URL; absent for oidc-issuer"`
 }
 
 // SignInRuleList has all sign-in rules, ordered by name. There are at most 256.
 type SignInRuleList struct {
 	Revision uint64       `json:"revision"`
-	Issuer   string       `json:"issuer,omitempty" doc:"the identity provider of the node that answers; absent if sign-in is off there"`
+	Issuer   string       `json:"issuer,omitempty" doc:"the oidc-issuer of the node that answers; absent if it has none"`
 	Rules    []SignInRule `json:"rules"`
-	Warnings []string     `json:"warnings,omitempty" doc:"a sentence for each rule that asks for an address, and neither requires nor waives its verification"`
+	Warnings []string     `json:"warnings,omitempty" doc:"a sentence for each rule whose issuer the node doesn't have, or that asks for an address and neither requires nor waives its verification"`
+
+	Issuers map[string]string `json:"issuers,omitempty" doc:"the URLs of the node's named issuers, by name"`
 }
 
 // BeginSignIn is a request to begin the authorization code flow of OpenID Connect.
 type BeginSignIn struct {
 	RedirectURI string `json:"redirect_uri" minLength:"1" maxLength:"512" doc:"the address of the console's page /sign-in/callback; the node's console-url takes precedence"`
 	State       string `json:"state" minLength:"16" maxLength:"128" doc:"a random text, which the client must compare with the state that the browser brings back"`
+	Issuer      string `json:"issuer,omitempty" maxLength:"1024" doc:"the name or URL of an issuer; defaults to oidc-issuer, or else to the only issuer with a client"`
 }
 
 // BegunSignIn is the response to BeginSignIn.
 type BegunSignIn struct {
 	URL         string `json:"url" doc:"the provider's page, to be opened in a browser"`
-	RedirectURI string `json:"redirect_uri" doc:"where the provider sends the browser afterwards"`
+	RedirectURI string `json:"redirect_uri" doc:"where the provider sends the browser afterwards; a named issuer's address ends in its name"`
 	Verifier    string `json:"verifier" doc:"the PKCE verifier; keep it secret until the sign-in is finished"`
 }
 
 // FinishSignIn is a request to exchange the provider's code for a session.
 type FinishSignIn struct {
-	Code        string `json:"code" minLength:"1" maxLength:"4096" doc:"the code that the browser has brought back"`
+	Code        string `json:"code" minLength:"1" maxLength:"4096" doc:"the code that the browser has brought back; if it arrived at /sign-in/callback/NAME, prefixed with that NAME and '~'"`
 	RedirectURI string `json:"redirect_uri" minLength:"1" maxLength:"512" doc:"as in the response to begin-sign-in"`
 	Verifier    string `json:"verifier" minLength:"43" maxLength:"128" doc:"as in the response to begin-sign-in"`
 }
@@ -111,7 +136,7 @@ type Session struct {
 
 // Person describes a caller who has a session or a token of the identity provider.
 type Person struct {
-	Name           string          `json:"name" doc:"the value of the name claim, percent-encoded and shortened where needed"`
+	Name           string          `json:"name" doc:"the value of the name claim, percent-encoded and shortened where needed; prefixed with the issuer's name and '~' if the issuer has a name"`
 	ClusterRole    string          `json:"cluster_role,omitempty" enum:"viewer,operator,admin" doc:"the highest role in the whole cluster, if any"`
 	Rules          []string        `json:"rules" doc:"the names of the sign-in rules that match"`
 	ExpiresAt      time.Time       `json:"expires_at"`

@@ -43,10 +43,11 @@ type Config struct {
 	Secret func() []byte
 	// URL is the address at which a reverse proxy publishes the console. It is empty if there is no proxy.
 	URL string
-	// SignIn offers to sign in with the API's identity provider.
-	SignIn bool
-	Now    func() time.Time
-	Log    *slog.Logger
+	// SignIn offers to sign in with the API's default issuer, and Issuers with those that have these names.
+	SignIn  bool
+	Issuers []string
+	Now     func() time.Time
+	Log     *slog.Logger
 }
 
 // Console is the handler of a metadata node's HTTP listener.

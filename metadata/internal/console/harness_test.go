@@ -121,7 +121,7 @@ func (n *node) interceptAPI(h http.HandlerFunc) {
 
 func (n *node) consoleConfig(externalURL string) Config {
 	return Config{
-		URL: externalURL, SignIn: n.apiConfig.SignIn != nil, Now: n.now, Log: n.logger(),
+		URL: externalURL, SignIn: n.apiConfig.SignIn != nil, Issuers: n.apiConfig.Issuers.NamesForSignIn(), Now: n.now, Log: n.logger(),
 		KnowsHost: func(host string) bool { return admin.KnowsHost(host, "meta.example:8379") },
 		Secret:    func() []byte { return n.raft.State().Cluster().GetTokenKey() },
 		API: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

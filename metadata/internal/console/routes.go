@@ -96,6 +96,7 @@ func (c *Console) registerRoutes() {
 	handle("POST /sign-in", signIn)
 	handle("GET /sign-in/provider", beginProviderSignIn)
 	handle("GET "+adminapi.SignInCallbackPath, finishProviderSignIn)
+	handle("GET "+adminapi.SignInCallbackPath+"/{issuer}", finishProviderSignIn)
 	handle("POST "+adminapi.ConsoleLinksPath, createLink)
 	handle("POST /sign-out", signOut)
 	for _, route := range Routes() {

@@ -20,12 +20,13 @@ type signInPage struct {
 	Next string // The page to go to afterwards, without the base path.
 	Code string // The code of a sign-in link that the user has yet to confirm.
 	Err  error
-	// The link that begins a sign-in with the identity provider, if there is one.
-	ProviderURL string
+
+	Providers []issuerLink
 }
 
 func (r *request) showSignInPage(status int, page signInPage) {
-	r.frame, page.ProviderURL = frame{Title: "Sign in"}, r.console.providerURL(page.Next)
+	r.frame = frame{Title: "Sign in"}
+	page.Providers = r.console.issuerLinks(page.Next)
 	render(r, status, "sign_in", page)
 }
 

@@ -25,13 +25,24 @@ type attempt struct {
 	Expires                      time.Time
 }
 
-// providerURL returns the link that begins a sign-in with the identity provider, or "" if there is none. It leads through
-// the reverse proxy if there is one, because the cookie must be set on the host to which the browser will return.
-func (c *Console) providerURL(next string) string {
-	if !c.config.SignIn {
-		return ""
+// issuerLink begins a sign-in with an issuer. The default issuer has no name.
+type issuerLink struct{ Name, URL string }
+
+func (c *Console) issuerLinks(next string) []issuerLink {
+	var links []issuerLink
+	if c.config.SignIn {
+		links = append(links, issuerLink{URL: c.providerURL("", next)})
 	}
-	link := c.url("sign-in", "provider") + query(url.Values{}, "next", next)
+	for _, name := range c.config.Issuers {
+		links = append(links, issuerLink{Name: name, URL: c.providerURL(name, next)})
+	}
+	return links
+}
+
+// providerURL returns the link that begins a sign-in with an issuer. It leads through the reverse proxy if there is one,
+// because the cookie must be set on the host to which the browser will return.
+func (c *Console) providerURL(issuer, next string) string {
+	link := c.url("sign-in", "provider") + query(url.Values{}, "issuer", issuer, "next", next)
 	if c.external.Host != "" {
 		return c.external.Scheme + "://" + c.external.Host + link
 	}
@@ -48,7 +59,7 @@ func beginProviderSignIn(r *request) {
 	if r.TLS != nil || r.proxiedFromHTTPS() {
 		scheme = "https"
 	}
-	in := adminapi.BeginSignIn{RedirectURI: scheme + "://" + r.Host + adminapi.SignInCallbackPath, State: rand.Text()}
+	in := adminapi.BeginSignIn{RedirectURI: scheme + "://" + r.Host + adminapi.SignInCallbackPath, State: rand.Text(), Issuer: r.FormValue("issuer")}
 	begun, err := r.client("").BeginSignIn(r.Context(), in)
 	if err == nil {
 		err = setCookie(r, attemptCookie, attempt{in.State, begun.Verifier, begun.RedirectURI, []byte(next), r.console.config.Now().Add(attemptLife)}, attemptLife)
@@ -62,7 +73,8 @@ func beginProviderSignIn(r *request) {
 
 // finishProviderSignIn answers the browser that returns from the identity provider.
 func finishProviderSignIn(r *request) {
-	if port, ok := adminapi.ParseCommandLineState(r.FormValue("state")); ok && r.console.config.SignIn {
+	offersSignIn := r.console.config.SignIn || len(r.console.config.Issuers) > 0
+	if port, ok := adminapi.ParseCommandLineState(r.FormValue("state")); ok && offersSignIn {
 		passCodeToCommandLine(r, port)
 		return
 	}
@@ -77,7 +89,8 @@ func finishProviderSignIn(r *request) {
 	}
 	var session adminapi.Session
 	if err == nil {
-		session, err = r.client("").FinishSignIn(r.Context(), adminapi.FinishSignIn{Code: r.FormValue("code"), RedirectURI: a.RedirectURI, Verifier: a.Verifier})
+		code := adminapi.QueryOfCallback(r.URL).Get("code")
+		session, err = r.client("").FinishSignIn(r.Context(), adminapi.FinishSignIn{Code: code, RedirectURI: a.RedirectURI, Verifier: a.Verifier})
 	}
 	if err == nil {
 		err = r.beginSession(session.Token)
@@ -101,9 +114,10 @@ func (r *request) providerRefusal() error {
 // address. The code is useless without the verifier, which only that command has. The person must click or paste, because another
 // user of their machine may have begun the sign-in, and may be listening on the port.
 func passCodeToCommandLine(r *request, port uint16) {
-	page := struct{ Code, Link string }{Code: r.FormValue("code")}
+	answer := adminapi.QueryOfCallback(r.URL)
+	page := struct{ Code, Link string }{Code: answer.Get("code")}
 	if port != 0 {
-		page.Link = fmt.Sprintf("http://127.0.0.1:%d%s%s", port, adminapi.SignInCallbackPath, query(r.URL.Query()))
+		page.Link = fmt.Sprintf("http://127.0.0.1:%d%s%s", port, adminapi.SignInCallbackPath, query(answer))
 	} else if err := r.providerRefusal(); err != nil {
 		r.showSignInPage(statusOf(err), signInPage{Err: err})
 		return

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"path"
 	"strings"
 	"testing"
 	"time"
@@ -22,18 +23,28 @@ import (
 
 // startProvider replaces the node's API and console by ones with sign-in. externalURL is that of a proxy, or empty.
 func (n *node) startProvider(externalURL string) *oidctest.StandIn {
+	return n.startIssuer("", externalURL)
+}
+
+// startIssuer is startProvider for an issuer that may have a name.
+func (n *node) startIssuer(name, externalURL string) *oidctest.StandIn {
 	cert, key, err := mtls.NewAuthority("c1", time.Now())
 	n.must(err)
 	_, err = n.raft.Propose(n.Context(), &raftfsm.SetAuthority{Cert: cert, Key: key}, consensus.ProposeOptions{})
 	n.must(err)
 	server := httptest.NewUnstartedServer(nil)
 	n.url = "http://" + server.Listener.Addr().String()
-	provider := oidctest.StartStandIn(n.T, n.url+adminapi.SignInCallbackPath, "https://ops.example/atoll"+adminapi.SignInCallbackPath)
+	provider := oidctest.StartStandIn(n.T, n.url+path.Join(adminapi.SignInCallbackPath, name), "https://ops.example/atoll"+adminapi.SignInCallbackPath)
 	n.apiConfig.ConsoleURL = externalURL
-	n.apiConfig.SignIn, err = signin.New(signin.Config{
-		Issuer: provider.Issuer, ClientID: oidctest.ClientID, ClientSecret: oidctest.ClientSecret, NameClaim: "email", SessionLife: time.Hour, Timeout: time.Minute,
+	client, err := signin.New(signin.Config{
+		Name: name, Issuer: provider.Issuer, ClientID: oidctest.ClientID, ClientSecret: oidctest.ClientSecret, NameClaim: "email", SessionLife: time.Hour, Timeout: time.Minute,
 	}, n.now)
 	n.must(err)
+	if name == "" {
+		n.apiConfig.SignIn = client
+	} else {
+		n.apiConfig.Issuers = signin.Issuers{client}
+	}
 	n.api, err = admin.New(n.apiConfig)
 	n.must(err)
 	server.Config.Handler = n.console(externalURL)

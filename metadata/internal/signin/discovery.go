@@ -1,12 +1,14 @@
 package signin
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/ecdsa"
 	"crypto/ed25519"
 	"crypto/rsa"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -35,6 +37,8 @@ const (
 // oidc.RemoteKeySet is not used for the keys, because it calls the provider for every token with an unknown key, and
 // otherwise never forgets a key.
 type discovery struct {
+	Issuer      string          `json:"issuer"`
+	DeviceURL   string          `json:"device_authorization_endpoint"`
 	AuthURL     string          `json:"authorization_endpoint"`
 	TokenURL    string          `json:"token_endpoint"`
 	UserInfoURL string          `json:"userinfo_endpoint"`
@@ -113,17 +117,89 @@ func (p *Provider) refetch(ctx context.Context, old *discovery) (*discovery, err
 
 func (p *Provider) fetch(ctx context.Context) (*discovery, error) {
 	d := &discovery{fetched: p.now()}
-	described, err := oidc.NewProvider(oidc.ClientContext(ctx, p.client), p.Issuer)
+	if p.KeysFile != "" {
+		if err := p.readKeysFile(d); err != nil {
+			return nil, fmt.Errorf("read its keys-file: %w", err)
+		}
+		return d, nil
+	}
+	token, err := p.readDiscoveryToken()
+	if err != nil {
+		return nil, fmt.Errorf("read its discovery-token-file: %w", err)
+	}
+	if err := p.get(ctx, strings.TrimSuffix(p.Issuer, "/")+"/.well-known/openid-configuration", token, d); err != nil {
+		return nil, fmt.Errorf("read its configuration: %w", explainDenial(err))
+	}
+	if d.Issuer != p.Issuer {
+		return nil, fmt.Errorf("read its configuration: its issuer %.120q did not match %q", d.Issuer, p.Issuer)
+	}
+	// Kubernetes serves the keys under another host name than the issuer's, and requires the token there too.
+	var set keySet
+	err = p.get(ctx, d.KeysURL, token, &set)
 	if err == nil {
-		err = described.Claims(d)
+		err = d.setKeys(set)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read its configuration: %w", err)
-	}
-	if err := p.fetchKeys(ctx, d); err != nil {
-		return nil, fmt.Errorf("read its keys: %w", err)
+		return nil, fmt.Errorf("read its keys: %w", explainDenial(err))
 	}
 	return d, nil
+}
+
+// CheckFiles returns an error if the provider's keys or its discovery token are in a file that can't be used.
+func (c Config) CheckFiles() error {
+	if c.KeysFile != "" {
+		if err := c.readKeysFile(&discovery{}); err != nil {
+			return fmt.Errorf("keys-file %s: %w", c.KeysFile, err)
+		}
+	}
+	if _, err := c.readDiscoveryToken(); err != nil {
+		return fmt.Errorf("discovery-token-file: %w", err)
+	}
+	return nil
+}
+
+func (c Config) readKeysFile(d *discovery) error {
+	data, err := c.readText(c.KeysFile)
+	if err != nil {
+		return err
+	}
+	var set keySet
+	if json.Unmarshal(data, &set) != nil {
+		return errors.New(`it is not a JSON Web Key Set, which has the form {"keys": [...]}`)
+	}
+	return d.setKeys(set)
+}
+
+// readDiscoveryToken returns "" if discovery needs no token.
+func (c Config) readDiscoveryToken() (string, error) {
+	if c.DiscoveryTokenFile == "" {
+		return "", nil
+	}
+	data, err := c.readText(c.DiscoveryTokenFile)
+	return string(data), err
+}
+
+// readText returns a file's content without a byte-order mark and surrounding white space.
+func (c Config) readText(file string) ([]byte, error) {
+	data, err := c.Machine.ReadFile(file)
+	data = bytes.TrimSpace(bytes.TrimPrefix(data, []byte("\ufeff")))
+	if err == nil && len(data) == 0 {
+		return nil, fmt.Errorf("%s is empty", file)
+	}
+	return data, err
+}
+
+// statusError is an unexpected HTTP status of the provider.
+type statusError int
+
+func (s statusError) Error() string { return fmt.Sprintf("the status is %d", int(s)) }
+
+// explainDenial adds advice to an error of discovery, if the provider requires a credential for that.
+func explainDenial(err error) error {
+	if errors.Is(err, statusError(http.StatusUnauthorized)) || errors.Is(err, statusError(http.StatusForbidden)) {
+		return fmt.Errorf("%w: the issuer needs a valid discovery-token-file, or a keys-file, in oidc-issuers", err)
+	}
+	return err
 }
 
 // get decodes the JSON at one of the provider's endpoints. accessToken may be empty.
@@ -141,16 +217,15 @@ func (p *Provider) get(ctx context.Context, endpoint, accessToken string, out an
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		return fmt.Errorf("the status is %d", response.StatusCode)
+		return statusError(response.StatusCode)
 	}
 	return json.NewDecoder(response.Body).Decode(out)
 }
 
-func (p *Provider) fetchKeys(ctx context.Context, d *discovery) error {
-	var set struct{ Keys []json.RawMessage }
-	if err := p.get(ctx, d.KeysURL, "", &set); err != nil {
-		return err
-	}
+// keySet is a JSON Web Key Set.
+type keySet struct{ Keys []json.RawMessage }
+
+func (d *discovery) setKeys(set keySet) error {
 	for _, text := range set.Keys {
 		var key jose.JSONWebKey
 		if key.UnmarshalJSON(text) != nil || key.Use == "enc" { // RFC 7517, section 5: ignore the keys that aren't understood.

@@ -46,10 +46,7 @@ func (p *Provider) VerifiesEmail(cluster *atollpb.ClusterInfo) bool {
 // LacksEmailCheck reports whether a rule asks for an address, and neither requires nor waives its verification. Such rules
 // were set by release 0.3.0.
 func LacksEmailCheck(rule *atollpb.SignInRule) bool {
-	asksFor := func(name string) bool {
-		return slices.ContainsFunc(rule.Claims, func(c *atollpb.Label) bool { return c.Key == name })
-	}
-	return rule.EmailCheck == atollpb.EmailCheck_EMAIL_CHECK_UNSPECIFIED && asksFor(EmailClaim) && !asksFor(VerifiedClaim)
+	return rule.EmailCheck == atollpb.EmailCheck_EMAIL_CHECK_UNSPECIFIED && asksFor(rule, EmailClaim) && !asksFor(rule, VerifiedClaim)
 }
 
 // ReliesOnUnverifiedEmail reports whether a rule may match the person only as long as Provider.VerifiesEmail is false.

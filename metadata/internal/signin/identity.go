@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"crypto/sha256"
+	"crypto/sha512"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/coreos/go-oidc/v3/oidc"
 
+	"github.com/atolldb/atoll/internal/person"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -21,6 +23,8 @@ const (
 	// nameBytesMax leaves room for adminapi.PersonPrefix in the 64 bytes that the audit log has for a token's id.
 	nameBytesMax  = 59
 	claimDepthMax = 4
+
+	clientClaim = "azp"
 )
 
 // SubjectPrefix begins a subject where Atoll shows it.
@@ -28,7 +32,8 @@ const SubjectPrefix = "subject:"
 
 // Person is somebody whom the provider has vouched for. That may also be a program, such as a CI job.
 type Person struct {
-	// Name is the value of the name claim, as printable ASCII without spaces. Two people may have the same name.
+	// Name is the value of the name claim, as printable ASCII without spaces, after the issuer's name if it has one. Two
+	// people of one issuer may have the same name.
 	Name string
 	// Subject is a hash of the claim sub, which the provider never gives to two people.
 	Subject   [16]byte
@@ -41,22 +46,32 @@ type Person struct {
 type Identity struct {
 	Person
 	UserInfoErr error // Why a sign-in has only the claims of its ID token, although the provider offers user info.
-	claims      claimValues
+	// ClientErr is set for a bearer token that has Atoll's client as its audience, but was issued to another client. Entra gives jobs
+	// such tokens on purpose, while Keycloak gives them to unrelated clients. So only a rule that names the client matches.
+	ClientErr error
+
+	provider *Provider
+	claims   claimValues
 }
 
 // claimValues holds the values of each claim, as text. A list has several, and the names of nested claims are joined by dots.
 type claimValues map[string][]string
 
-func identityOf(token *oidc.IDToken, claims claimValues, nameClaim string) *Identity {
+func (p *Provider) identityOf(token *oidc.IDToken, claims claimValues) *Identity {
 	name := ""
-	if values := claims[nameClaim]; len(values) == 1 {
+	if values := claims[p.NameClaim]; len(values) == 1 {
 		name = values[0]
 	}
-	who := Person{Name: printableName(cmp.Or(name, token.Subject)), Subject: hashSubject(token.Subject), ExpiresMs: token.Expiry.UnixMilli()}
-	return &Identity{Person: who, claims: claims}
+	who := Person{Name: p.personName(cmp.Or(name, token.Subject)), Subject: p.hashSubject(token.Subject), ExpiresMs: token.Expiry.UnixMilli()}
+	return &Identity{Person: who, provider: p, claims: claims}
 }
 
-func hashSubject(sub string) [16]byte {
+// hashSubject uses another hash function for named issuers, so that no claim sub of the default issuer can imitate their input.
+func (c Config) hashSubject(sub string) [16]byte {
+	if c.Name != "" {
+		sum := sha512.Sum512(fmt.Appendf(nil, "%q %q", c.Issuer, sub))
+		return [16]byte(sum[:])
+	}
 	sum := sha256.Sum256([]byte(sub))
 	return [16]byte(sum[:])
 }
@@ -65,17 +80,38 @@ func hashSubject(sub string) [16]byte {
 func (p Person) SubjectText() string { return hex.EncodeToString(p.Subject[:]) }
 
 // ParsePerson returns the name and the subject for which an operator's text may stand. The text is a name or a claim sub, as
-// the provider sends it or as Atoll shows it.
-func ParsePerson(text string) (name, subject string) {
-	bare := strings.TrimPrefix(text, adminapi.PersonPrefix)
-	name = bare
+// the provider sends it or as Atoll shows it. For a named issuer, it begins with that issuer's prefix.
+func (s Issuers) ParsePerson(text string) (name, subject string) {
+	if p := s.namedIn(strings.TrimPrefix(text, adminapi.PersonPrefix)); p != nil {
+		return p.parsePerson(text)
+	}
+	return Config{}.parsePerson(text)
+}
+
+// StandsFor reports whether an operator's text stands for a recorded name, whose issuer the node may no longer have.
+func StandsFor(text, name string) bool {
+	var issuer Config
+	if prefix, _, ok := strings.Cut(name, adminapi.IssuerSeparator); ok && issuerName.MatchString(prefix) {
+		issuer.Name = prefix
+	}
+	wanted, _ := issuer.parsePerson(text)
+	return person.SameName(wanted, name)
+}
+
+// parsePerson is Issuers.ParsePerson for a person of this issuer.
+func (c Config) parsePerson(text string) (name, subject string) {
+	name = strings.TrimPrefix(text, adminapi.PersonPrefix)
+	bare, ok := strings.CutPrefix(name, c.prefix())
+	if !ok {
+		return "", ""
+	}
 	if len(name) > nameBytesMax || strings.ContainsFunc(name, func(r rune) bool { return r <= ' ' || r > '~' }) {
-		name = printableName(name)
+		name = c.personName(bare)
 	}
 	if hash, ok := strings.CutPrefix(text, SubjectPrefix); ok {
 		return name, hash
 	}
-	return name, Person{Subject: hashSubject(bare)}.SubjectText()
+	return name, Person{Subject: c.hashSubject(bare)}.SubjectText()
 }
 
 // Sub returns the claim sub as the provider has sent it.
@@ -132,13 +168,17 @@ func addClaim(claims claimValues, name string, value any, depth int) {
 
 // printableName percent-encodes what could disturb a terminal or a log, or could imitate another name. A name that is too
 // long ends in '~' and a hash of the whole.
-func printableName(name string) string {
+func printableName(name string) string { return Config{}.personName(name) }
+
+// personName is printableName with the issuer's prefix.
+func (c Config) personName(name string) string {
 	var b strings.Builder
-	for _, c := range []byte(name) {
-		if c <= ' ' || c >= '~' || c == '%' {
-			fmt.Fprintf(&b, "%%%02X", c)
+	b.WriteString(c.prefix())
+	for _, char := range []byte(name) {
+		if char <= ' ' || char >= '~' || char == '%' {
+			fmt.Fprintf(&b, "%%%02X", char)
 		} else {
-			b.WriteByte(c)
+			b.WriteByte(char)
 		}
 	}
 	if b.Len() <= nameBytesMax {
@@ -149,20 +189,51 @@ func printableName(name string) string {
 	return b.String()[:nameBytesMax-len(suffix)] + suffix
 }
 
-// Matches reports whether the person has every claim that a rule asks for, and a verified address if the rule requires that.
-// The caller must also check ReliesOnUnverifiedEmail.
+// Matches reports whether the person is from a rule's issuer, has every claim that it asks for, and has a verified address if it
+// requires that. The caller must also check ReliesOnUnverifiedEmail.
 func (i *Identity) Matches(rule *atollpb.SignInRule) bool {
+	if !i.provider.owns(rule) {
+		return false
+	}
+	if i.ClientErr != nil && !asksFor(rule, clientClaim) {
+		return false
+	}
 	if rule.EmailCheck == atollpb.EmailCheck_EMAIL_CHECK_REQUIRED && !i.claims.emailVerified() {
 		return false
 	}
 	for _, claim := range rule.Claims {
-		values := i.claims[claim.Key]
-		if !slices.Contains(values, claim.Value) && !slices.Contains(values, LowerBoolean(claim.Value)) {
+		if !i.claims.has(claim.Key, claim.Value) {
 			return false
 		}
 	}
 	return len(rule.Claims) > 0
 }
+
+func asksFor(rule *atollpb.SignInRule, claim string) bool {
+	return slices.ContainsFunc(rule.Claims, func(c *atollpb.Label) bool { return c.Key == claim })
+}
+
+// has reports whether a claim has a value. Scopes are separated by spaces, both in the claim and in the wanted value.
+func (c claimValues) has(name, wanted string) bool {
+	values := c[name]
+	if slices.Contains(values, wanted) || slices.Contains(values, LowerBoolean(wanted)) {
+		return true
+	}
+	if name != "scope" && name != "scp" {
+		return false
+	}
+	granted := strings.Split(strings.Join(values, " "), " ")
+	scopes := strings.Fields(wanted)
+	for _, scope := range scopes {
+		if !slices.Contains(granted, scope) {
+			return false
+		}
+	}
+	return len(scopes) > 0
+}
+
+// IssuerName returns the name of the person's issuer, or "" for the default issuer.
+func (i *Identity) IssuerName() string { return i.provider.Name }
 
 // LowerBoolean returns true and false as JSON spells them, whatever their case, and any other text as it is.
 func LowerBoolean(text string) string {

@@ -1,5 +1,5 @@
-// Package signin is a metadata node's client of an OpenID Connect provider. It verifies the provider's tokens, carries
-// out the authorization code flow for the console and the command line, and seals the sessions that result from it.
+// Package signin is a metadata node's client of OpenID Connect providers. It verifies their tokens, carries out the
+// authorization code flow and the device flow, and seals the sessions that result. Issuers keeps the providers apart.
 //
 // The nodes store nothing about a sign-in until it is finished, so each step may reach another node:
 //
@@ -49,8 +49,9 @@ const (
 
 // Config describes the provider, and Atoll as its client.
 type Config struct {
-	Issuer       string // The provider's URL, exactly as in its tokens. Empty turns sign-in off.
-	ClientID     string
+	Issuer       string          // The provider's URL, exactly as in its tokens. Empty turns sign-in off.
+	Name         string          // Empty for the default issuer, to which the rules without an issuer belong.
+	ClientID     string          // Empty if the provider only issues bearer tokens.
 	ClientSecret string          // Empty for a public client.
 	Scopes       []string        // Empty: email, profile, and groups if the provider lists that scope. openid is always added.
 	Audiences    []string        // The audiences that a bearer token may have instead of ClientID.
@@ -59,7 +60,14 @@ type Config struct {
 	Machine      machine.Machine // The computer from which the provider is called.
 	SessionLife  time.Duration   // How long a sign-in lasts.
 	Timeout      time.Duration   // Bounds each step that calls the provider.
+
+	UntilExpiry        bool   // A bearer token is accepted until it expires, even if it is older than SessionLife.
+	KeysFile           string // A JSON Web Key Set that replaces discovery. Like the next file, it is read again at each fetch.
+	DiscoveryTokenFile string // A bearer token for the requests for the provider's configuration and keys.
 }
+
+// OffersSignIn reports whether people can get a session from the provider.
+func (c Config) OffersSignIn() bool { return c.ClientID != "" && c.KeysFile == "" }
 
 // CheckIssuer returns an error if the issuer is set, and neither has TLS nor is on a loopback address.
 func (c Config) CheckIssuer() error {
@@ -123,21 +131,27 @@ func New(c Config, now func() time.Time) (*Provider, error) {
 	}, nil
 }
 
-// Verify checks a bearer token of the provider: its signature, issuer, audience and times. It lasts no longer than a
-// session, or else a person could keep access with an ID token that is valid for a day.
+// Verify checks a bearer token of the provider: its signature, issuer, audience and times. Without UntilExpiry it lasts no
+// longer than a session, or else a person could keep access with an ID token that is valid for a day.
 func (p *Provider) Verify(ctx context.Context, jwt string) (*Identity, error) {
 	token, claims, err := p.verify(ctx, jwt, p.Audiences)
 	if err != nil {
 		return nil, err
 	}
 	end := token.IssuedAt.Add(p.SessionLife)
+	if p.UntilExpiry {
+		end = token.Expiry
+	}
 	switch {
 	case token.IssuedAt.IsZero():
 		return nil, errors.New("it has no claim iat")
 	case !end.After(p.now()):
-		return nil, fmt.Errorf("it was issued at %s, and oidc-session-life is %v: get a new one", token.IssuedAt.UTC().Format(time.RFC3339), p.SessionLife)
+		return nil, fmt.Errorf("it was issued at %s, and oidc-session-life is %v: get a new one, or set until-expiry for its issuer in oidc-issuers", token.IssuedAt.UTC().Format(time.RFC3339), p.SessionLife)
 	}
-	identity := identityOf(token, claims, p.NameClaim)
+	identity := p.identityOf(token, claims)
+	if !hasAudience(token, p.Audiences) {
+		identity.ClientErr = p.checkClient(claims)
+	}
 	identity.IssuedMs = token.IssuedAt.UnixMilli()
 	identity.ExpiresMs = min(identity.ExpiresMs, end.UnixMilli())
 	return identity, nil
@@ -159,16 +173,17 @@ func (p *Provider) verify(ctx context.Context, jwt string, others []string) (*oi
 	if expired, ok := errors.AsType[*oidc.TokenExpiredError](err); ok {
 		return nil, nil, fmt.Errorf("it expired at %s", expired.Expiry.UTC().Format(time.RFC3339))
 	}
-	switch party := claims["azp"]; {
+	audiences := others
+	if p.ClientID != "" {
+		audiences = append([]string{p.ClientID}, others...)
+	}
+	switch {
 	case err != nil:
 		err = fmt.Errorf("%.500w", err)
 	case token.Subject == "":
 		err = errors.New("it has no claim sub")
-	case slices.ContainsFunc(token.Audience, func(a string) bool { return slices.Contains(others, a) }):
-	case !slices.Contains(token.Audience, p.ClientID):
-		err = fmt.Errorf("its audience is %.200q, but must be one of %q", fmt.Sprint(token.Audience), append([]string{p.ClientID}, others...))
-	case len(party) > 0 && party[0] != p.ClientID: // Keycloak lists a client in the audience of other clients' tokens.
-		err = fmt.Errorf("it was issued to another client: its claim azp is %.200q, but must be %q", party[0], p.ClientID)
+	case !hasAudience(token, audiences):
+		err = fmt.Errorf("its audience is %.200q, but must be one of %q", fmt.Sprint(token.Audience), audiences)
 	}
 	if err == nil {
 		p.noteClaims(claims)
@@ -176,22 +191,46 @@ func (p *Provider) verify(ctx context.Context, jwt string, others []string) (*oi
 	return token, claims, err
 }
 
-// checkSignature returns the claims of a token that one of the provider's keys has signed. It doesn't call the provider for a
-// token that no key could make valid.
-func (p *Provider) checkSignature(ctx context.Context, jwt string) (claimValues, error) {
+func hasAudience(token *oidc.IDToken, audiences []string) bool {
+	return slices.ContainsFunc(token.Audience, func(a string) bool { return slices.Contains(audiences, a) })
+}
+
+// checkClient returns an error if a token was issued to another client than Atoll's.
+func (p *Provider) checkClient(claims claimValues) error {
+	if party := claims[clientClaim]; len(party) > 0 && party[0] != p.ClientID {
+		return fmt.Errorf("it was issued to another client: its claim azp is %.200q, and not %q", party[0], p.ClientID)
+	}
+	return nil
+}
+
+// parseUnverified returns the payload of a token, and the issuer that it claims.
+func parseUnverified(jwt string) (payload []byte, issuer string, err error) {
 	var accepted []jose.SignatureAlgorithm
 	for _, name := range algorithms() {
 		accepted = append(accepted, jose.SignatureAlgorithm(name))
 	}
 	signed, err := jose.ParseSignedCompact(jwt, accepted)
 	if err != nil {
-		return nil, fmt.Errorf("it is not a JWT that is signed with a public-key algorithm: %.200w", err)
+		return nil, "", fmt.Errorf("it is not a JWT that is signed with a public-key algorithm: %.200w", err)
 	}
-	payload := signed.UnsafePayloadWithoutVerification()
+	payload = signed.UnsafePayloadWithoutVerification()
 	var from struct{ Iss string }
-	_ = json.Unmarshal(payload, &from)                           // After an error the issuer is empty.
-	if from.Iss != p.Issuer && "https://"+from.Iss != p.Issuer { // Google may leave out the scheme.
-		return nil, fmt.Errorf("it is from a different provider: its issuer is %.200q, but oidc-issuer is %q", from.Iss, p.Issuer)
+	_ = json.Unmarshal(payload, &from) // After an error the issuer is empty.
+	return payload, from.Iss, nil
+}
+
+// hasIssuer reports whether a claim iss names the provider. Google may leave out the scheme.
+func (p *Provider) hasIssuer(iss string) bool { return iss == p.Issuer || "https://"+iss == p.Issuer }
+
+// checkSignature returns the claims of a token that one of the provider's keys has signed. It doesn't call the provider for a
+// token that no key could make valid.
+func (p *Provider) checkSignature(ctx context.Context, jwt string) (claimValues, error) {
+	payload, issuer, err := parseUnverified(jwt)
+	if err != nil {
+		return nil, err
+	}
+	if !p.hasIssuer(issuer) {
+		return nil, fmt.Errorf("it is from a different provider: its issuer is %.200q, and not %q", issuer, p.Issuer)
 	}
 	signedBy := func(d *discovery) bool {
 		_, err := d.keys.VerifySignature(ctx, jwt)
@@ -224,17 +263,28 @@ func (p *Provider) Begin(ctx context.Context, redirectURI, state string) (authUR
 // code is then useless even if the provider ignores PKCE.
 func nonceOf(verifier string) string { return oauth2.S256ChallengeFromVerifier("nonce " + verifier) }
 
-// Finish exchanges a code for an ID token, and checks that token. redirectURI and verifier are those of Begin.
-func (p *Provider) Finish(ctx context.Context, redirectURI, code, verifier string) (*Identity, error) {
+// beginExchange applies the limits on exchanges. Unless it fails, the caller must call endExchange.
+func (p *Provider) beginExchange() error {
 	select {
 	case p.exchanges <- struct{}{}:
-		defer func() { <-p.exchanges }()
 	default:
-		return nil, fmt.Errorf("%w: %d sign-ins are waiting for it already", ErrUnavailable, exchangesMax)
+		return fmt.Errorf("%w: %d sign-ins are waiting for it already", ErrUnavailable, exchangesMax)
 	}
 	if !p.exchangeRate.AllowN(p.now(), 1) {
-		return nil, fmt.Errorf("%w: this node exchanges at most %d codes a second", ErrUnavailable, exchangesPerSecond)
+		p.endExchange()
+		return fmt.Errorf("%w: this node exchanges at most %d codes a second", ErrUnavailable, exchangesPerSecond)
 	}
+	return nil
+}
+
+func (p *Provider) endExchange() { <-p.exchanges }
+
+// Finish exchanges a code for an ID token, and checks that token. redirectURI and verifier are those of Begin.
+func (p *Provider) Finish(ctx context.Context, redirectURI, code, verifier string) (*Identity, error) {
+	if err := p.beginExchange(); err != nil {
+		return nil, err
+	}
+	defer p.endExchange()
 	d, err := p.discoverCodeFlow(ctx)
 	if err != nil {
 		return nil, err
@@ -248,21 +298,35 @@ func (p *Provider) Finish(ctx context.Context, redirectURI, code, verifier strin
 		return nil, p.unavailable(err)
 	}
 	jwt, _ := reply.Extra("id_token").(string)
-	token, claims, err := p.verify(ctx, jwt, nil)
-	if err == nil && token.Nonce != nonceOf(verifier) {
+	return p.identify(call, d, grantedTokens{ID: jwt, Access: reply.AccessToken}, nonceOf(verifier))
+}
+
+// grantedTokens is the provider's answer at the end of a sign-in.
+type grantedTokens struct {
+	ID     string `json:"id_token"`
+	Access string `json:"access_token"`
+}
+
+// identify checks the ID token of a sign-in, and adds the user info to its claims. nonce is empty in the device flow, which has none.
+func (p *Provider) identify(ctx context.Context, d *discovery, granted grantedTokens, nonce string) (*Identity, error) {
+	token, claims, err := p.verify(ctx, granted.ID, nil)
+	if err == nil {
+		err = p.checkClient(claims)
+	}
+	if err == nil && nonce != "" && token.Nonce != nonce {
 		err = errors.New("its nonce is not that of this sign-in")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("check the ID token: %w", err)
 	}
 	// Okta sends groups only as user info. Other providers refuse that call, and their ID token has to do.
-	info, infoErr := p.userInfo(call, d, reply.AccessToken)
+	info, infoErr := p.userInfo(ctx, d, granted.Access)
 	if info != nil && !slices.Equal(info["sub"], claims["sub"]) {
 		return nil, errors.New("the provider's user info has another claim sub than its ID token")
 	}
 	p.noteClaims(info)
 	claims.addMissing(info)
-	identity := identityOf(token, claims, p.NameClaim)
+	identity := p.identityOf(token, claims)
 	identity.UserInfoErr = infoErr
 	return identity, nil
 }

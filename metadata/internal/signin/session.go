@@ -45,12 +45,12 @@ func (s *Session) Matches(rule *atollpb.SignInRule) bool {
 	return found
 }
 
-// sessionKey derives the key of sessions. Another issuer or client gives another key, and so ends all sessions.
+// sessionKey derives the key of sessions. Another issuer, client or name gives another key, and so ends the issuer's sessions.
 func (p *Provider) sessionKey(secret []byte) (seal.Key, error) {
 	if len(secret) == 0 {
 		return seal.Key{}, errForeignSession
 	}
-	return seal.NewKey(secret, fmt.Sprintf("atoll sessions %q %q", p.Issuer, p.ClientID))
+	return seal.NewKey(secret, fmt.Sprintf("atoll sessions %q %q%s", p.Issuer, p.ClientID, p.Name))
 }
 
 // Seal returns a session as a bearer token. Whoever knows secret can forge sessions. The layout is compact, because a

@@ -60,8 +60,11 @@ func (c *client) want(what string, err error, text string) {
 }
 
 func (c *client) check(jwt string) error {
-	_, err := c.Verify(c.t.Context(), jwt)
-	return err
+	identity, err := c.Verify(c.t.Context(), jwt)
+	if err != nil {
+		return err
+	}
+	return identity.ClientErr
 }
 
 func (c *client) identity(claims oidctest.Claims) *Identity {

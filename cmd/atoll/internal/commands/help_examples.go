@@ -108,7 +108,8 @@ func examples() map[string]string {
 		"logout":      "atoll logout",
 		"access list": "atoll access list",
 		"access set": "atoll access set admins --claim groups=admins --role admin\n" +
-			"atoll access set shop-team --claim groups=shop --role owner --namespace-label team=shop",
+			"atoll access set shop-team --claim groups=shop --role owner --namespace-label team=shop\n" +
+			"atoll access set deploy --issuer github --claim repository_id=4711 --role operator",
 		"access show":   "atoll access show ada@example.com",
 		"access revoke": "atoll access revoke ada@example.com",
 		"access remove": "atoll access remove shop-team",

@@ -37,7 +37,7 @@ func EnvName(name string) string {
 
 // Config is a complete, checked configuration.
 type Config struct {
-	values       map[string]any    // By key. The types are string, []string, bool, int64 and time.Duration.
+	values       map[string]any    // By key. The types are string, []string, []Issuer, bool, int64 and time.Duration.
 	Source       map[string]string // By key: the flag, variable or file that set the value. Absent for a default.
 	UnknownVars  []string          // ATOLL_ variables that match no key.
 	FileWarnings []string          // Places where YAML drops or changes text of the config file.

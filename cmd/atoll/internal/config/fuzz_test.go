@@ -57,6 +57,8 @@ func FuzzConfig(f *testing.F) {
 				_ = c.Bool(k.Name)
 			case kindAddrs, kindNames:
 				_ = c.List(k.Name)
+			case kindIssuers:
+				c.Issuers()
 			default:
 				_ = c.Text(k.Name)
 			}

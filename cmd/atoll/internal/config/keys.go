@@ -14,6 +14,7 @@ const (
 	kindAddrs    kind = "host:port list" // comma-separated, or a YAML list
 	kindNames    kind = "name list"      // like kindAddrs, with names that have no spaces
 	kindRedisURL kind = "Redis URL"      // redis or rediss, with a host and optionally a port; may be empty
+	kindIssuers  kind = "YAML list"      // of Issuer; a flag or a variable has it as text
 	kindBool     kind = "bool"
 	kindInt      kind = "number"
 	kindSize     kind = "size"     // bytes, with an optional unit such as MiB
@@ -67,7 +68,7 @@ var table = []Key{
 	{Name: "console", Topic: TopicAdmin, Kind: kindBool, Default: "true", Help: "serve the web console on http-addr; --console=false leaves only the admin API"},
 	{Name: "console-url", Topic: TopicAdmin, Kind: kindURL, Help: "address at which a reverse proxy publishes the console, such as https://ops.example.com/atoll/; sets the base path of its pages and a Host header that it accepts, and with https marks its cookies Secure"},
 	{Name: "client-url", Topic: TopicAdmin, Kind: kindRedisURL, Help: "address at which Redis clients reach the cluster, usually a load balancer's, such as redis://atoll.example.com:6379, or with rediss:// for TLS; the console and the admin API show it to tenants; an atoll server without other data nodes defaults to its own address"},
-	{Name: "oidc-issuer", Topic: TopicSignIn, Kind: kindURL, Help: "URL of the OpenID Connect provider, exactly as in its tokens; must be https, except on a loopback address; empty turns sign-in off; all metadata nodes need the same oidc settings"},
+	{Name: "oidc-issuer", Topic: TopicSignIn, Kind: kindURL, Help: "URL of the OpenID Connect provider, exactly as in its tokens; must be https, except on a loopback address; sign-in is off without this key and oidc-issuers; all metadata nodes need the same oidc settings"},
 	{Name: "oidc-client-id", Topic: TopicSignIn, Kind: kindText, Help: "Atoll's client id at the provider; that client's redirect address is the console's address followed by sign-in/callback"},
 	{Name: "oidc-client-secret", Topic: TopicSignIn, Kind: kindText, secret: true, Help: "the client's secret, unless it is a public client; prefer the environment variable or a file"},
 	{Name: "oidc-client-secret-file", Topic: TopicSignIn, Kind: kindText, Help: "file that contains the client's secret; used if oidc-client-secret is not set"},
@@ -76,6 +77,7 @@ var table = []Key{
 	{Name: "oidc-name-claim", Topic: TopicSignIn, Kind: kindText, Default: "email", Help: "claim that names a person in the audit log; a token without it is named by its claim sub"},
 	{Name: "oidc-ca", Topic: TopicSignIn, Kind: kindText, Help: "PEM file of the CAs that verify the provider's certificate; defaults to the system's CAs"},
 	{Name: "oidc-session-life", Topic: TopicSignIn, Kind: kindDuration, Default: "1h", Min: "1m", max: "24h", Help: "how long a sign-in lasts, and so how long a person keeps access after the provider has dropped them"},
+	{Name: IssuersKey, Topic: TopicSignIn, Kind: kindIssuers, Help: "further issuers, such as those of CI jobs; each has a name, an issuer, and audiences or a client-id, and may have until-expiry, keys-file, discovery-token-file, client-secret-file, scopes, name-claim and ca"},
 	{Name: "allow-plaintext", Topic: TopicNode, Common: true, Kind: kindBool, Default: "false", Help: "allow resp-addr, balancer-addr, metrics-addr, and http-addr without a certificate to listen on non-loopback addresses; anyone who can read the network traffic can then read tokens and data"},
 	{Name: "cluster-addr", Topic: TopicCluster, Common: true, Kind: kindAddr, Default: "127.0.0.1:7379", Help: "address to listen on for the other nodes of the cluster"},
 	{Name: ContainerKey, Topic: TopicNode, Kind: kindBool, Default: "false", Help: "container mode, set by Atoll's images: unless the container uses the host network, resp-addr and http-addr default to all interfaces (resp-addr only if resp-tls-addr isn't set either), and only clients inside the container can connect without a token"},
@@ -174,7 +176,7 @@ func NodeKeys(more ...string) []string {
 func MetaKeys() []string {
 	return []string{
 		"http-addr", "http-tls-cert", "http-tls-key", "http-hosts", "console", "console-url", "client-url", "delete-grace", "admin-token-file", "failover-on-refusal",
-		"oidc-issuer", "oidc-client-id", "oidc-client-secret", "oidc-client-secret-file", "oidc-scopes", "oidc-audiences", "oidc-name-claim", "oidc-ca", "oidc-session-life",
+		"oidc-issuer", "oidc-client-id", "oidc-client-secret", "oidc-client-secret-file", "oidc-scopes", "oidc-audiences", "oidc-name-claim", "oidc-ca", "oidc-session-life", IssuersKey,
 	}
 }
 

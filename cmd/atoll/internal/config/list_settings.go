@@ -37,6 +37,8 @@ func (c *Config) displayValue(k Key) string {
 	switch {
 	case k.secret && s != "":
 		return "(set)"
+	case k.Kind == kindIssuers: // Its URLs have no passwords.
+		return s
 	case k.Name == "admin-addr" || strings.Contains(s, "://"): // Any URL may contain a password.
 		return adminapi.ShownAddr(s)
 	}
@@ -48,6 +50,8 @@ func (k Key) format(v any) string {
 	switch v := v.(type) {
 	case []string:
 		return strings.Join(v, ",")
+	case []Issuer:
+		return formatIssuers(v)
 	case time.Duration:
 		return v.String()
 	case int64:

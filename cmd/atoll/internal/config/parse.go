@@ -22,6 +22,8 @@ import (
 // list.
 func (k Key) Parse(raw any) (any, error) {
 	switch k.Kind {
+	case kindIssuers:
+		return parseIssuers(raw)
 	case kindAddrs:
 		return parseList(raw, checkAddr)
 	case kindNames:

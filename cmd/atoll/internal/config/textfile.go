@@ -73,13 +73,19 @@ func (c *Config) ReadSecretFile(name string) (string, error) {
 	if file == "" {
 		return "", nil
 	}
+	secret, err := ReadSecret(file)
+	if err != nil {
+		return "", KeyError(name, err)
+	}
+	return secret, nil
+}
+
+// ReadSecret returns a file's content without surrounding white space. An empty file is an error.
+func ReadSecret(file string) (string, error) {
 	data, err := ReadText(file)
 	secret := strings.TrimSpace(string(data))
 	if err == nil && secret == "" {
 		err = fmt.Errorf("%s is empty", file)
 	}
-	if err != nil {
-		return "", KeyError(name, err)
-	}
-	return secret, nil
+	return secret, err
 }

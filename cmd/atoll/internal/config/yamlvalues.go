@@ -1,6 +1,8 @@
 package config
 
 import (
+	"fmt"
+
 	"go.yaml.in/yaml/v3"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/yamlfile"
@@ -19,7 +21,13 @@ func fileValues(root *yaml.Node) (map[string]any, error) {
 	}
 	for name, node := range nodes {
 		k, _ := FindKey(Hyphenate(name))
-		if list, ok := values[name].([]any); ok {
+		if k.Kind == kindIssuers && yamlfile.Resolve(&node).Kind != yaml.ScalarNode {
+			issuers, err := decodeIssuers(&node)
+			if err != nil {
+				return nil, fmt.Errorf("%s: %w", k.Name, err)
+			}
+			values[name] = formatIssuers(issuers)
+		} else if list, ok := values[name].([]any); ok {
 			for i, element := range yamlfile.Resolve(&node).Content {
 				list[i] = k.scalarValue(element, list[i])
 			}

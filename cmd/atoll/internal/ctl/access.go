@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,47 +22,47 @@ func AccessCommand(p *cli.Program) *cobra.Command {
 
 func accessList(p *cli.Program) *cobra.Command {
 	return adminCommand(p, "list", "List the sign-in rules", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
-		rules, err := a.signInRules(ctx)
+		list, err := a.signInRules(ctx)
 		if err != nil {
 			return err
 		}
-		return a.print(rules, signInRuleTable(rules...))
+		return a.print(list.Rules, signInRuleTable(list.Rules...))
 	})
 }
 
 // signInRules returns the cluster's rules, and warns if they have no effect or accept unverified addresses.
-func (a *adminCall) signInRules(ctx context.Context) ([]adminapi.SignInRule, error) {
+func (a *adminCall) signInRules(ctx context.Context) (adminapi.SignInRuleList, error) {
 	list, err := a.client.SignInRules(ctx)
-	if err == nil && list.Issuer == "" {
+	if err == nil && list.Issuer == "" && len(list.Issuers) == 0 {
 		fmt.Fprintf(a.Stderr, "atoll: sign-in is off at %s: rules have no effect until the metadata nodes have an oidc-issuer\n", a.AdminHost())
 	}
 	for _, warning := range list.Warnings {
 		fmt.Fprintln(a.Stderr, "atoll: warning:", cli.Escape(warning))
 	}
-	return list.Rules, err
+	return list, err
 }
 
 func signInRuleTable(rules ...adminapi.SignInRule) *cli.Table {
-	t := &cli.Table{Header: []string{"NAME", "CLAIMS", "ROLE", "NAMESPACE LABELS"}}
+	t := &cli.Table{Header: []string{"NAME", "CLAIMS", "ROLE", "NAMESPACE LABELS", "ISSUER"}, TerminalColumns: 1}
 	for _, r := range rules {
 		claims := cli.Cell{Piped: labelsText(r.Claims), Terminal: labelsText(r.Claims)}
 		if r.AllowUnverifiedEmail {
 			claims.Terminal += " (may be unverified)"
 		}
-		t.Add(r.Name, claims, r.Role, labelsText(r.NamespaceLabels))
+		t.Add(r.Name, claims, r.Role, labelsText(r.NamespaceLabels), r.Issuer)
 	}
 	return t
 }
 
 func accessSet(p *cli.Program) *cobra.Command {
 	var claims, labels []string
-	var role string
+	var role, issuer string
 	var allowUnverified bool
 	c := adminCommand(p, "set NAME", "Create or replace a sign-in rule", cobra.ExactArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) (err error) {
 		if len(claims) == 0 || role == "" {
 			return errors.New("a rule needs --claim and --role")
 		}
-		rule := adminapi.SignInRule{Name: args[0], Role: role, AllowUnverifiedEmail: allowUnverified}
+		rule := adminapi.SignInRule{Name: args[0], Role: role, AllowUnverifiedEmail: allowUnverified, Issuer: issuer}
 		if rule.Claims, err = parseLabels("--claim", claims); err != nil {
 			return err
 		}
@@ -74,13 +75,14 @@ func accessSet(p *cli.Program) *cobra.Command {
 		}
 		a.warnLagging(change)
 		stored, _ := a.signInRules(ctx) // It fails if the change has ended the caller's own session.
-		if i := slices.IndexFunc(stored, func(r adminapi.SignInRule) bool { return r.Name == rule.Name }); i >= 0 {
-			rule = stored[i]
+		if i := slices.IndexFunc(stored.Rules, func(r adminapi.SignInRule) bool { return r.Name == rule.Name }); i >= 0 {
+			rule = stored.Rules[i]
 		}
 		return a.print(rule, signInRuleTable(rule))
 	})
 	c.Flags().BoolVar(&allowUnverified, "allow-unverified-email", false, "let the claim email match although the provider sends no email_verified; only for a provider at which nobody can choose their address")
 	c.Flags().StringArrayVar(&claims, "claim", nil, "a claim that must have this value, or be a list that contains it, NAME=VALUE; may be repeated for different claims, and all must match")
+	c.Flags().StringVar(&issuer, "issuer", "", "the only issuer whose tokens match, by its name in oidc-issuers or by its URL; defaults to oidc-issuer")
 	c.Flags().StringVar(&role, "role", "", "viewer, operator or admin in the whole cluster; or read-only, read-write or owner, with --namespace-label")
 	c.Flags().StringArrayVar(&labels, "namespace-label", nil, "the role holds in the namespaces that have this label, KEY=VALUE; may be repeated, and all must match")
 	c.Long = c.Short + `.
@@ -160,10 +162,11 @@ That is also what atoll access list -o yaml prints. Every rule is checked before
 
 // planRuleChanges returns the changes that lead to the wanted rules, after the API has validated each new rule.
 func (a *adminCall) planRuleChanges(ctx context.Context, wanted []adminapi.SignInRule, prune bool) ([]ruleChange, error) {
-	existing, err := a.signInRules(ctx)
+	list, err := a.signInRules(ctx)
 	if err != nil {
 		return nil, err
 	}
+	existing := list.Rules
 	caller, err := a.client.Caller(ctx, "")
 	if err != nil {
 		return nil, err
@@ -182,7 +185,7 @@ func (a *adminCall) planRuleChanges(ctx context.Context, wanted []adminapi.SignI
 		if i := slices.IndexFunc(existing, func(r adminapi.SignInRule) bool { return r.Name == rule.Name }); i >= 0 {
 			old = existing[i]
 			action, existing = "update", slices.Delete(existing, i, i+1)
-			if sameRule(old, rule) {
+			if sameRule(old, rule, list.Issuers) {
 				continue
 			}
 		}
@@ -199,7 +202,11 @@ func (a *adminCall) planRuleChanges(ctx context.Context, wanted []adminapi.SignI
 	return append(changes, last...), nil
 }
 
-func sameRule(a, b adminapi.SignInRule) bool {
+// sameRule compares two rules, each of which may give its issuer by name or by URL.
+func sameRule(a, b adminapi.SignInRule, issuerURLs map[string]string) bool {
+	if cmp.Or(issuerURLs[a.Issuer], a.Issuer) != cmp.Or(issuerURLs[b.Issuer], b.Issuer) {
+		return false
+	}
 	if a.Role != b.Role || a.AllowUnverifiedEmail != b.AllowUnverifiedEmail {
 		return false
 	}

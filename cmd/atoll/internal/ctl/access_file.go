@@ -53,6 +53,8 @@ type signInRuleSpec struct {
 	NamespaceLabels map[string]string `yaml:"namespace-labels"`
 
 	AllowUnverifiedEmail bool `yaml:"allow-unverified-email"`
+
+	Issuer string `yaml:"issuer"`
 }
 
 // ruleScalarKind is the yamlfile.Schema of a file of sign-in rules.

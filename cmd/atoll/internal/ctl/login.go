@@ -31,9 +31,17 @@ const (
 	pastedBytesMax = 16 << 10
 )
 
+// loginOptions says where and how a person signs in.
+type loginOptions struct {
+	issuer   string
+	browser  string // The program that opens a URL. Empty if the browser is on another machine.
+	noDevice bool
+}
+
 // LoginCommand builds the "atoll login" command.
 func LoginCommand(p *cli.Program) *cobra.Command {
 	var noBrowser bool
+	var options loginOptions
 	c := p.Command("login", "Sign in with the cluster's identity provider", cobra.NoArgs, []string{config.FileKey, "admin-addr", "ca", "output", "timeout"},
 		func(ctx context.Context, c *config.Config, _ []string) error {
 			client, err := cli.NewAdminClient(c, "")
@@ -41,18 +49,21 @@ func LoginCommand(p *cli.Program) *cobra.Command {
 				return err
 			}
 			defer client.Close()
-			browser := ""
 			if !noBrowser {
-				browser = findBrowser(c)
+				options.browser = findBrowser(c)
 			}
 			a := &adminCall{Config: c, Program: p, client: client}
-			return cli.ExplainUnreachable(ctx, c, a.login(ctx, browser))
+			return cli.ExplainUnreachable(ctx, c, a.login(ctx, options))
 		})
-	c.Flags().BoolVar(&noBrowser, "no-browser", false, "print an address to open on any machine, and read the code that its last page shows from stdin")
+	c.Flags().BoolVar(&noBrowser, "no-browser", false, "print an address to open on any machine")
+	c.Flags().BoolVar(&options.noDevice, "no-device", false, "don't use the provider's device flow: without a browser, read the code that the last page shows from stdin")
+	c.Flags().StringVar(&options.issuer, "issuer", "", "the name of the issuer, if the cluster has several for people; defaults to its oidc-issuer")
 	c.Long = c.Short + `.
 
 The command opens the provider's page in the program that BROWSER names, or in the desktop's browser. If there is
-neither, it works as with --no-browser. The browser must be able to reach the cluster's console.
+neither, or with --no-browser, it uses the provider's device flow: you confirm a short code in a browser on any machine.
+If the provider lacks that flow, you paste a code instead. Except in the device flow, the browser must be able to reach
+the cluster's console.
 
 The other commands then use the session for this --admin-addr, unless --token or ATOLL_TOKEN is set. It is stored below
 atoll/sessions in the user's configuration directory, such as ~/.config. Redis connections still need a token.`
@@ -71,22 +82,18 @@ func findBrowser(c *config.Config) string {
 	return path
 }
 
-// login signs in, stores the session, and says what the person may do. browser is empty if the code is to be pasted.
-func (a *adminCall) login(ctx context.Context, browser string) error {
+// login signs in, stores the session, and says what the person may do.
+func (a *adminCall) login(ctx context.Context, options loginOptions) error {
 	path, err := cli.LoginPath(a.Config)
 	if err != nil {
 		return err
 	}
-	finish, err := a.getCode(ctx, browser)
+	session, err := a.getSession(ctx, options)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, a.Duration("timeout"))
 	defer cancel()
-	session, err := a.client.FinishSignIn(ctx, finish)
-	if err != nil {
-		return err
-	}
 	if err := cli.SaveLogin(path, session); err != nil {
 		return err
 	}
@@ -106,6 +113,22 @@ func (a *adminCall) login(ctx context.Context, browser string) error {
 	return a.print(who, cli.Row([]string{"NAME", "CLUSTER ROLE", "NAMESPACES", "RULES", "EXPIRES"}, who.Name, who.ClusterRole, len(who.Namespaces), who.Rules, who.ExpiresAt))
 }
 
+// getSession chooses the flow. A browser on this machine is preferred to the device flow, which many providers announce although
+// the client isn't set up for it.
+func (a *adminCall) getSession(ctx context.Context, options loginOptions) (none adminapi.Session, err error) {
+	if options.browser == "" && !options.noDevice {
+		session, err := a.signInByDevice(ctx, options.issuer)
+		if !errors.Is(err, errNoDeviceFlow) {
+			return session, err
+		}
+	}
+	finish, err := a.getCode(ctx, options.issuer, options.browser)
+	if err != nil {
+		return none, err
+	}
+	return callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.Session, error) { return a.client.FinishSignIn(ctx, finish) })
+}
+
 // callback is the query with which the provider has sent the browser back.
 type callback struct {
 	query url.Values
@@ -113,7 +136,7 @@ type callback struct {
 }
 
 // getCode takes the person through the provider's pages, and returns the request that finishes the sign-in.
-func (a *adminCall) getCode(ctx context.Context, browser string) (none adminapi.FinishSignIn, err error) {
+func (a *adminCall) getCode(ctx context.Context, issuer, browser string) (none adminapi.FinishSignIn, err error) {
 	returned, state := make(chan callback, 1), adminapi.CommandLineState(0, rand.Text())
 	if browser != "" {
 		listener, err := a.Config.Machine.Listen(ctx, "tcp", "127.0.0.1:0")
@@ -124,7 +147,7 @@ func (a *adminCall) getCode(ctx context.Context, browser string) (none adminapi.
 		defer serveCallback(ctx, listener, state, returned)()
 	}
 	begun, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.BegunSignIn, error) {
-		return a.client.BeginSignIn(ctx, adminapi.BeginSignIn{RedirectURI: a.client.BaseURL() + adminapi.SignInCallbackPath, State: state})
+		return a.client.BeginSignIn(ctx, adminapi.BeginSignIn{RedirectURI: a.client.BaseURL() + adminapi.SignInCallbackPath, State: state, Issuer: issuer})
 	})
 	if cli.HasCode(err, adminapi.CodeNotFound) {
 		return none, fmt.Errorf("%s runs an earlier release, which has no sign-in", a.AdminHost())
@@ -193,7 +216,7 @@ func readPasted(stdin io.Reader, state string) callback {
 	case u.Query().Get("state") != state:
 		return callback{err: errors.New("the address belongs to another sign-in: its state differs")}
 	}
-	return callback{query: u.Query()}
+	return callback{query: adminapi.QueryOfCallback(u)}
 }
 
 // printNamespacesOf lists the namespaces of a person who may not list all namespaces.

@@ -61,7 +61,7 @@ type node struct {
 	invitation *mtls.Invitation // nil unless the node must obtain a certificate with a join token
 	emptied    bool             // This metadata node has lost its directory, and rejoins with a new join token.
 	rejections *rejectionLog
-	signIn     metadata.SignInConfig
+	signIn     issuerConfigs
 	httpCerts  *tlsfiles.Certificates // nil: the admin API is plain text
 }
 
@@ -76,7 +76,7 @@ func (n *node) open(ctx context.Context, meta, data bool) (err error) {
 		return err
 	}
 	if meta {
-		if n.signIn, err = signInConfig(c); err != nil {
+		if n.signIn, err = readIssuers(c); err != nil {
 			return err
 		}
 	}
@@ -183,7 +183,8 @@ func (n *node) openMetadataNode(ctx context.Context) error {
 		ConsoleURL:        n.config.Text("console-url"),
 		ClientURL:         n.config.Text("client-url"),
 		OwnClientURL:      n.lis.clientURL(),
-		SignIn:            n.signIn,
+		SignIn:            n.signIn.defaultIssuer,
+		Issuers:           n.signIn.named,
 		SecretBytesMin:    int(n.config.Int("secret-bytes-min")),
 		Identity:          n.identity, Roles: n.roles,
 		HTTPCertificate: func() *x509.Certificate { return leafOf(n.httpCerts) },
