@@ -98,7 +98,7 @@ api:
   consoleURL: "" # the address at which an Ingress publishes the console
   hosts: [] # names by which the API is called, besides those of the Service
 
-# Sign-in by OpenID Connect, as in docs/security.md#sign-in. It is off while issuer is empty. The client's redirect
+# Sign-in by OpenID Connect, as in docs/security.md#sign-in. It is off without an issuer. The client's redirect
 # address is api.consoleURL followed by sign-in/callback.
 signIn:
   issuer: ""
@@ -109,6 +109,9 @@ signIn:
   audiences: [] # of the tokens of CI jobs, if that isn't clientID
   nameClaim: email
   sessionLife: 1h
+  issuers: [] # the key oidc-issuers: see docs/reference/sign-in.md#several-issuers
+  #  - {name: github, issuer: "https://token.actions.githubusercontent.com", audiences: [atoll]}
+  issuersSecret: "" # a Secret with the files that these issuers name; it is mounted at /etc/atoll/issuers
   # If this is a list, a hook makes it the cluster's sign-in rules, and removes all others. null leaves them to `atoll access`.
   rules: null
   #  - {name: admins, claims: {groups: platform}, role: admin}

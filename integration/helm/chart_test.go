@@ -244,6 +244,10 @@ func TestSignIn(t *testing.T) {
 			t.Errorf("%s has %q, want %q", name, got, want)
 		}
 	}
+	_, env := o.command(t, podOf(named[*appsv1.StatefulSet](t, o, "atoll-meta"), 0))
+	if got := env["ATOLL_OIDC_ISSUERS"]; got != `[{"audiences":["$(ATOLL_CA)"],"issuer":"https://ci.example","name":"ci"}]` {
+		t.Errorf("the issuers are %s", got)
+	}
 	rules, err := json.Marshal(json.RawMessage(named[*corev1.ConfigMap](t, o, "atoll-access").Data["rules.json"]))
 	check(t, err)
 	if want := `[{"claims":{"groups":"no"},"name":"admins","role":"admin"},{"claims":{"groups":"shop"},"name":"shop","namespace_labels":{"team":"shop"},"role":"owner"}]`; string(rules) != want {

@@ -44,6 +44,12 @@
 - {name: ATOLL_CONSOLE_URL, value: {{ replace "$" "$$" . | quote }}}
 {{- end }}
 {{- with $values.signIn }}
+{{- with .issuers }}
+- {name: ATOLL_OIDC_ISSUERS, value: {{ toJson . | replace "$" "$$" | quote }}}
+{{- end }}
+{{- if and .issuers .sessionLife (not .issuer) }}
+- {name: ATOLL_OIDC_SESSION_LIFE, value: {{ quote .sessionLife }}}
+{{- end }}
 {{- if .issuer }}
 {{- range $name, $value := dict "ISSUER" .issuer "CLIENT_ID" .clientID "SCOPES" (join "," .scopes) "AUDIENCES" (join "," .audiences) "NAME_CLAIM" .nameClaim "SESSION_LIFE" .sessionLife }}
 {{- with $value }}

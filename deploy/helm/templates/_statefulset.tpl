@@ -103,6 +103,9 @@ spec:
           {{- if and (ne .role "data") ($values.signIn).issuer ($values.signIn).caSecret }}
           {{- $_ := set $secrets "sign-in-ca" (dict "secretName" $values.signIn.caSecret "items" (list (dict "key" "ca.crt" "path" "ca.crt"))) }}
           {{- end }}
+          {{- if and (ne .role "data") ($values.signIn).issuersSecret }}
+          {{- $_ := set $secrets "issuers" (dict "secretName" $values.signIn.issuersSecret) }}
+          {{- end }}
           {{- $items := list }}
           {{- range get (dict "meta" (list "cluster-secret" "admin-token") "data" (list "cluster-secret") "server" (list "admin-token")) .role }}
           {{- $items = append $items (dict "key" . "path" .) }}

@@ -30,6 +30,8 @@ signIn:
   clientSecret: credentials
   caSecret: certificate
   audiences: [ci, jobs]
+  issuers: [{name: ci, issuer: "https://ci.example", audiences: ["$(ATOLL_CA)"]}]
+  issuersSecret: certificate
   rules:
     - {name: admins, claims: {groups: "no"}, role: admin}
     - {name: shop, claims: {groups: shop}, role: owner, namespace_labels: {team: shop}}
