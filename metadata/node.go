@@ -140,7 +140,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 	handler, err := admin.New(admin.Config{
 		Consensus: explainingConsensus{raft}, Control: n.control, HTTPAddr: c.HTTPAddr, Hosts: c.HTTPHosts, Version: c.Version, Now: time.Now, Log: c.Log,
 		DeleteGrace: c.DeleteGrace, SecretBytesMin: c.SecretBytesMin, Metrics: n.metrics, Diagnose: n.diagnose,
-		TimeoutScale: c.TimeoutScale, Recover: witnesses.Recover,
+		TimeoutScale: c.TimeoutScale, Recover: witnesses.Recover, UsageSeries: n.control.UsageSeries,
 		History: n.control.UsageHistory, ByPressure: n.control.NamespacesByPressure, ByLoad: n.control.NamespacesByLoad, Names: n.control.NameIndex(),
 		ClientURL: c.ClientURL, OwnClientURL: c.OwnClientURL, SignIn: provider, Issuers: issuers, ConsoleURL: c.ConsoleURL,
 		DataConn: func(addr string) (grpc.ClientConnInterface, error) { return raft.Peers().Conn(addr) },

@@ -22,6 +22,7 @@ import (
 func (p *process) hideNewQueries(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	if r, ok := request.(*atollpb.ReportsRequest); ok && p.earlierRelease.Load() {
 		r.HistoryOf, r.Pressure, r.AtLimit = 0, nil, false
+		r.Usage = nil
 	}
 	return handle(ctx, request)
 }

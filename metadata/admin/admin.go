@@ -78,6 +78,8 @@ type Config struct {
 	TimeoutScale rpc.TimeoutScale
 	// Diagnose finds the cluster's problems; nil: the verdict is always unknown.
 	Diagnose func(context.Context, *raftfsm.State) (adminapi.Diagnosis, error)
+	// UsageSeries is that of control.Controller; nil: only History is available.
+	UsageSeries func(context.Context, *atollpb.UsageQuery) (*atollpb.UsageSeries, error)
 	// Recover continues from the newest metadata that any node has; nil: such requests are refused.
 	Recover func(context.Context, *atollpb.RecoverRequest) (*atollpb.RecoverResponse, error)
 	// History, ByPressure, ByLoad and Names are those of control.Controller. Nil: histories are empty, the orders by pressure

@@ -17,6 +17,7 @@ import (
 
 func (a *api) registerCluster(h huma.API) {
 	register(h, http.MethodGet, "/v1/cluster", "get-cluster", "Show the metadata service", a.getCluster)
+	register(h, http.MethodGet, "/v1/cluster/history", "get-cluster-history", "Show the cluster's past usage", a.getClusterHistory)
 	register(h, http.MethodPatch, "/v1/cluster", "update-cluster", "Change the cluster's settings", a.updateCluster)
 	register(h, http.MethodGet, "/v1/problems", "list-problems", "List what is wrong with the cluster, and what to do", a.listProblems)
 }

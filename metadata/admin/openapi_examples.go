@@ -98,6 +98,8 @@ func examples() map[string]example {
 		"list-namespaces":         {nil, adminapi.NamespaceList{Revision: 57, Namespaces: []adminapi.Namespace{r.bare}, Total: 2, Next: r.bare.Name}},
 		"get-namespace":           {nil, r.namespace},
 		"get-history":             {nil, exampleHistory()},
+		"get-node-history":        {nil, exampleHistory()},
+		"get-cluster-history":     {nil, exampleHistory()},
 		"update-namespace":        {exampleUpdateRequest(), adminapi.UpdatedNamespace{Change: change, Namespace: r.bare}},
 		"delete-namespace":        {nil, adminapi.DeletedNamespaceReply{Change: late, Namespace: &r.deleted}},
 		"list-deleted-namespaces": {nil, adminapi.DeletedNamespaceList{Revision: 57, Namespaces: []adminapi.DeletedNamespace{r.deleted}}},

@@ -32,6 +32,9 @@ type Verified struct {
 	Snapshots int    `json:"snapshots"`
 }
 
+// UsageHistoryDir is the subdirectory with the usage history. It is no part of Raft's state, and this package doesn't read it.
+const UsageHistoryDir = "usage-history"
+
 // Verify checks the directory of a stopped metadata node without changing it: the Raft log is opened read-only, and
 // snapshots are read as plain files. It calls report for each problem. An error means that the check itself failed.
 func Verify(ctx context.Context, dir, nodeID string, report func(Finding)) (Verified, error) {
@@ -45,7 +48,7 @@ func Verify(ctx context.Context, dir, nodeID string, report func(Finding)) (Veri
 			continue
 		}
 		switch strings.TrimSuffix(e.Name(), ".tmp") {
-		case identityFile, boltFile, snapshotsDir, reserveFile, committedFile, abandonedDir:
+		case identityFile, boltFile, snapshotsDir, reserveFile, committedFile, abandonedDir, UsageHistoryDir:
 		default:
 			v.addFinding(e.Name(), errors.New("unexpected file or directory"))
 		}

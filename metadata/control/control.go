@@ -13,6 +13,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"log/slog"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -63,7 +64,7 @@ type Config struct {
 	// Machine is the computer that the node runs on. The zero value is the real one.
 	Machine machine.Machine
 	// Dir, if it is set, is where the node stores its retention clock. That keeps a jump of the wall clock from ending the DeleteGrace
-	// of deleted namespaces early.
+	// of deleted namespaces early. The usage history is stored there too.
 	Dir         string
 	DeleteGrace time.Duration
 }
@@ -90,15 +91,18 @@ type Controller struct {
 	log    *slog.Logger
 
 	mu       sync.Mutex
-	term     uint64 // The Raft term in which the fields since, reports, formats and history were filled.
+	term     uint64 // The Raft term in which the fields since, reports and formats were filled.
 	since    time.Time
 	reports  map[string]receivedReport
 	formats  map[string]formatReport // Keyed by metadata node id.
 	reported chan struct{}           // Closed and replaced whenever a report arrives.
 	history  *history.Store
+	recorder *history.Recorder   // Only recordSteps uses or replaces it. Others read its id.
 	rescore  map[uint64]struct{} // Namespaces whose usage has changed since ranker scored them. Nil without a ranking.
 
 	retention *retention.Clock // Only Run uses it. It is nil without Config.Dir.
+
+	archive usageArchive
 
 	ranker ranker
 	names  *nameindex.Index
@@ -136,6 +140,8 @@ func New(config Config) *Controller {
 		config: config, node: config.Node, log: config.Log,
 		reports: map[string]receivedReport{}, reported: make(chan struct{}),
 		history: history.New(history.BytesMax), names: nameindex.New(config.Node),
+		recorder:         history.NewRecorder(),
+		archive:          usageArchive{files: history.NewFiles(config.Machine, filepath.Join(config.Dir, consensus.UsageHistoryDir), config.Log)},
 		leadershipChecks: newBatcher(), failoverCounts: causeCounts{counts: map[Cause]int{}},
 	}
 }
@@ -153,7 +159,6 @@ func (c *Controller) leaderTerm() (uint64, bool) {
 	defer c.mu.Unlock()
 	if c.term != term {
 		c.term, c.since, c.reports, c.formats = term, time.Now(), map[string]receivedReport{}, map[string]formatReport{}
-		c.history = history.New(history.BytesMax)
 	}
 	return term, true
 }

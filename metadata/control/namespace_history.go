@@ -10,8 +10,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// UsageHistory returns the last hour of a namespace's usage as the current leader has seen it, oldest first. It is empty if
-// the leader runs an earlier release.
+// UsageHistory returns the last hour of a namespace's usage, oldest first. It is empty if the leader runs an earlier release.
 func (c *Controller) UsageHistory(ctx context.Context, namespaceID uint64) ([]*atollpb.UsagePoint, error) {
 	response, err := c.requestReportsFromLeader(ctx, &atollpb.ReportsRequest{HistoryOf: namespaceID})
 	return response.GetHistory(), err
@@ -23,20 +22,34 @@ func (c *Controller) localUsageHistory(id uint64) []*atollpb.UsagePoint {
 	if n == nil {
 		return nil
 	}
+	return c.namespacePoints(state, n, history.Period{Span: history.Span, Step: history.Step})
+}
+
+func (c *Controller) namespacePoints(state *raftfsm.State, n *atollpb.Namespace, period history.Period) []*atollpb.UsagePoint {
+	now := time.Now()
+	var recent history.Recent
+	if period.Step == history.Step {
+		c.mu.Lock()
+		recent = history.Recent{Writer: c.recorder.Writer(), Points: c.history.Points(now, c.historyQuery(state, n, now))}
+		c.mu.Unlock()
+	}
+	return c.archive.Points(now, history.SubjectOf(n), period, recent)
+}
+
+// historyQuery returns what the history needs to know about a namespace. The caller must hold mu.
+func (c *Controller) historyQuery(state *raftfsm.State, n *atollpb.Namespace, now time.Time) history.Query {
 	g := state.OwnerGroup(n)
 	var moved time.Time
 	if past := n.Placement.GetPast(); len(past) > 0 {
 		moved = time.UnixMilli(past[len(past)-1].UntilMs)
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	size := c.reportedNamespaceSize(n, g.GetPrimary())
 	if placement.Sharded(n) { // The reports of any group may cover a step.
-		size, moved = c.reportedSizeOfShards(state, n, "", nil), time.Now()
+		size, moved = c.reportedSizeOfShards(state, n, "", nil), now
 	}
-	return c.history.Points(time.Now(), history.Query{
-		ID: id, Created: time.UnixMilli(n.CreatedMs), Primary: g.GetPrimary(), Members: g.GetReplicas(), Size: size, Moved: moved,
-	})
+	return history.Query{
+		ID: n.Id, Created: time.UnixMilli(n.CreatedMs), Primary: g.GetPrimary(), Members: g.GetReplicas(), Size: size, Moved: moved,
+	}
 }
 
 // reportedNamespaceSize returns the size of a namespace that its primary has last reported, or nil if that is unknown. The caller must
@@ -73,8 +86,14 @@ func (c *Controller) reportedSizeOfShards(state *raftfsm.State, n *atollpb.Names
 // mu, and must not have stored the use yet.
 func (c *Controller) addToHistory(state *raftfsm.State, group *atollpb.Group, r *atollpb.NodeReport, use *atollpb.NamespaceUse, now time.Time) {
 	sample := history.Sample{Activity: use.Activity, Size: history.Size{Keys: use.Keys, Bytes: use.Bytes}}
-	// Looking up the namespace is the main cost of a report. A replica's sample needs it only to start a history.
-	if isNew, isPrimary := !c.history.Has(now, use.NamespaceId), r.NodeId == group.GetPrimary(); isNew || isPrimary {
+	// Looking up the namespace is the main cost of a report. A replica's sample needs it only to start a history, and the
+	// owner's only after a change of the metadata.
+	known, found := c.history.Lookup(now, use.NamespaceId)
+	here := history.Placement{Revision: state.Revision(), Group: group.GetId()}
+	isNew, isPrimary := !found, r.NodeId == group.GetPrimary()
+	if isPrimary && known == here && use.Keys > 0 {
+		sample.Owner = true
+	} else if isNew || isPrimary {
 		n := state.Namespace(use.NamespaceId)
 		switch {
 		case n == nil:
@@ -95,6 +114,9 @@ func (c *Controller) addToHistory(state *raftfsm.State, group *atollpb.Group, r 
 			// The target of a move reports the size as zero until its view shows that it is the owner.
 			sample.Owner = isPrimary && placement.Owner(n.Placement) == group.Id &&
 				(use.Keys > 0 || n.Placement.GetPlacedBy() == 0 || r.ViewRevision >= n.ModifiedRevision)
+			if sample.Owner {
+				sample.Placement = here
+			}
 		}
 	}
 	c.history.Add(now, use.NamespaceId, sample)

@@ -44,7 +44,7 @@ func (c *Controller) accumulateUsage(state *raftfsm.State, r *atollpb.NodeReport
 	}
 	if counts {
 		u.activityAt = r.TimeMs
-		c.history.RecordCoverage(now, r.NodeId, r.ActivityMs)
+		c.history.AddReport(now, r, c.silentNodeCount())
 	} else if last.uses != nil {
 		u.activityAt = last.uses.activityAt
 	}

@@ -30,6 +30,7 @@ func (c *Controller) Run(ctx context.Context) {
 	wg.Go(func() { c.runMoves(ctx) })
 	wg.Go(func() { c.runRestoredNamespaceAssignment(ctx) })
 	wg.Go(func() { c.runRanking(ctx) })
+	wg.Go(func() { c.runUsageArchive(ctx) })
 	for ctx.Err() == nil {
 		c.mu.Lock()
 		reported := c.reported

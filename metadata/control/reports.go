@@ -91,7 +91,8 @@ const livenessAgeMax = 100 * time.Millisecond
 
 type timedLiveness struct {
 	*atollpb.Liveness
-	at time.Time
+	at     time.Time
+	silent int // The number of nodes that are not live.
 }
 
 // unavailableNodes lists the data nodes that can't serve clients. This node must be the leader.
@@ -99,22 +100,37 @@ func (c *Controller) unavailableNodes() *atollpb.Liveness {
 	if last := c.lastLiveness.Load(); last != nil && time.Since(last.at) < livenessAgeMax {
 		return last.Liveness
 	}
-	l := &timedLiveness{new(atollpb.Liveness), time.Now()}
+	l := &timedLiveness{Liveness: new(atollpb.Liveness), at: time.Now()}
 	for _, r := range c.localReports(&atollpb.ReportsRequest{}) {
 		// The state LOADING alone says too little, because a node passes through it when its role changes.
 		empty := r.State == atollpb.NodeState_NODE_STATE_LOADING && r.Written == nil
 		if !r.Live || empty || r.State == atollpb.NodeState_NODE_STATE_SYNCING {
 			l.Down = append(l.Down, r.NodeId)
 		}
+		if !r.Live {
+			l.silent++
+		}
 	}
 	c.lastLiveness.Store(l)
 	return l.Liveness
 }
 
-// HandleReports implements the Consensus.Reports RPC, by which followers fetch the leader's reports.
+// silentNodeCount returns how many nodes were not live when unavailableNodes last looked in this term. The caller must hold mu.
+func (c *Controller) silentNodeCount() int {
+	if last := c.lastLiveness.Load(); last != nil && !last.at.Before(c.since) {
+		return last.silent
+	}
+	return 0
+}
+
+// HandleReports implements the Consensus.Reports RPC, by which followers fetch the leader's reports, and all nodes each
+// other's usage history.
 func (c *Controller) HandleReports(_ context.Context, r *atollpb.ReportsRequest) (*atollpb.ReportsResponse, error) {
 	if r.ClusterId != c.node.ClusterID() {
 		return nil, status.Error(codes.FailedPrecondition, consensus.ErrForeign.Error())
+	}
+	if r.UsageInventory != nil {
+		return &atollpb.ReportsResponse{UsageBatch: c.archive.MissingFrom(r.UsageInventory)}, nil
 	}
 	if _, ok := c.leaderTerm(); !ok {
 		return nil, status.Error(codes.Unavailable, consensus.ErrNoLeader.Error())
@@ -125,6 +141,8 @@ func (c *Controller) HandleReports(_ context.Context, r *atollpb.ReportsRequest)
 // buildReportsResponse builds the response to a request on the leader.
 func (c *Controller) buildReportsResponse(r *atollpb.ReportsRequest) *atollpb.ReportsResponse {
 	switch {
+	case r.Usage != nil:
+		return &atollpb.ReportsResponse{Usage: c.localUsageSeries(r.Usage)}
 	case r.HistoryOf != 0:
 		return &atollpb.ReportsResponse{History: c.localUsageHistory(r.HistoryOf)}
 	case r.Pressure != nil:

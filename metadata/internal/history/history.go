@@ -1,4 +1,6 @@
-// Package history keeps the last hour of each active namespace's usage in bounded memory.
+// Package history keeps the past usage of the cluster, its data nodes and its namespaces. A Store holds the last hour of each active
+// namespace in the leader's memory. A Recorder turns each of its steps into frames, which have only the busiest namespaces. Every
+// metadata node keeps 30 days of frames in an Archive, and stores that in Files.
 //
 // Time is divided into steps. A namespace stores a point only for a step in which it ran commands or changed its size,
 // so an idle namespace costs nothing. To tell an idle step from one about which nothing is known, a Store also records
@@ -17,12 +19,11 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/atolldb/atoll/internal/histogram"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 const (
-	// Step is the interval that one point covers, and Span is how far back the history goes.
+	// Step is the interval that one point covers, and Span is how far back a Store goes.
 	Step, Span = 30 * time.Second, time.Hour
 	// BytesMax bounds the memory of all namespaces' points. A namespace that is active all the time takes 8 kB. The map
 	// that finds the histories doesn't shrink, so a few MiB more can remain after a burst of very many active namespaces.
@@ -30,9 +31,7 @@ const (
 
 	steps = int32(Span / Step)
 	// seriesBytes is the memory of a series without its points: the struct, its list element and its slot in the map.
-	seriesBytes = 200
-	// A series' histogram takes at most histogramBytes, and bucketBytes for each bucket that isn't empty.
-	histogramBytes, bucketBytes = 192, 40
+	seriesBytes = 216
 )
 
 // Size is the size of a namespace.
@@ -44,6 +43,14 @@ type Sample struct {
 	Size     Size
 	Owner    bool  // Size is authoritative. Otherwise it is used only until an authoritative size is known.
 	Before   *Size // The authoritative size before this report; nil if it is unknown.
+	// Placement, unless it is zero, is what Lookup returns from now on.
+	Placement Placement
+}
+
+// Placement says that a group owns the whole namespace at a revision of the metadata.
+type Placement struct {
+	Revision uint64
+	Group    uint32
 }
 
 type point struct {
@@ -61,16 +68,35 @@ type series struct {
 	from   int32   // The first step about which the series knows.
 	before Size    // The size before the first point.
 	points []point // Oldest first, and never empty.
-	// The latencies of the last point. Earlier points keep only their mean and p99.
-	latencies histogram.Counts
+	// The latencies of the last point. Its mean and p99 are set when it is read or gets a successor. Nil if there never were any.
+	latencies *buckets
+	placement Placement
 }
 
 func (s *series) last() *point { return &s.points[len(s.points)-1] }
 
+// indexAt returns the index of the last point that is not after step, or 0 if there is none.
+func (s *series) indexAt(step int32) int {
+	i := max(len(s.points)-1, 0)
+	for i > 0 && s.points[i].step > step {
+		i--
+	}
+	return i
+}
+
+// summarizeLatencies sets the mean and the p99 of the last point.
+func (s *series) summarizeLatencies() {
+	if s.latencies != nil {
+		p := s.last()
+		meanNs, p99Ns := s.latencies.summarize(uint64(p.nanos))
+		p.meanNs, p.p99Ns = float32(meanNs), float32(p99Ns)
+	}
+}
+
 func (s *series) bytes() int {
 	n := seriesBytes + cap(s.points)*int(unsafe.Sizeof(point{}))
 	if s.latencies != nil {
-		n += histogramBytes + len(s.latencies)*bucketBytes
+		n += int(unsafe.Sizeof(*s.latencies))
 	}
 	return n
 }
@@ -94,7 +120,8 @@ type Store struct {
 	byID            map[uint64]*list.Element
 	byActivity      list.List // Of *series, the least recently active first.
 	nodes           map[string]*coverage
-	step            int32 // The latest step. It never decreases, even if the clock is set back.
+	pending         map[int32]map[string]*nodeStep // By step and node, until TakeStep.
+	step            int32                          // The latest step. It never decreases, even if the clock is set back.
 	// The last step of any series that was dropped. Up to this step, having no series doesn't prove that a namespace
 	// was idle.
 	dropped int32
@@ -102,10 +129,13 @@ type Store struct {
 
 // New returns an empty Store whose points take at most bytesMax bytes.
 func New(bytesMax int) *Store {
-	return &Store{bytesMax: bytesMax, byID: map[uint64]*list.Element{}, nodes: map[string]*coverage{}}
+	return &Store{bytesMax: bytesMax, byID: map[uint64]*list.Element{}, nodes: map[string]*coverage{}, pending: map[int32]map[string]*nodeStep{}}
 }
 
 func stepOf(t time.Time) int32 { return int32(t.UnixMilli() / Step.Milliseconds()) }
+
+// IsAheadOf reports whether the Store has seen a time that is more than a step after now.
+func (h *Store) IsAheadOf(now time.Time) bool { return h.step > stepOf(now)+1 }
 
 // advance moves to the step of now, and drops what has become older than Span.
 func (h *Store) advance(now time.Time) {
@@ -116,6 +146,7 @@ func (h *Store) advance(now time.Time) {
 	for h.byActivity.Len() > 0 && h.byActivity.Front().Value.(*series).last().step <= h.step-steps {
 		h.dropOldest()
 	}
+	maps.DeleteFunc(h.pending, func(step int32, _ map[string]*nodeStep) bool { return step <= h.step-steps })
 	maps.DeleteFunc(h.nodes, func(_ string, c *coverage) bool {
 		for _, slot := range c {
 			if slot.step > h.step-steps {
@@ -144,10 +175,13 @@ func (h *Store) RecordCoverage(now time.Time, node string, ms uint32) {
 	slot.step, slot.ms = h.step, add(c.atStep(h.step), uint64(ms))
 }
 
-// Has reports whether a namespace has a history. If it has, Add ignores a sample's Before.
-func (h *Store) Has(now time.Time, id uint64) bool {
+// Lookup reports whether a namespace has a history, and returns its last Placement. If it has, Add ignores a sample's Before.
+func (h *Store) Lookup(now time.Time, id uint64) (_ Placement, found bool) {
 	h.advance(now)
-	return h.byID[id] != nil
+	if e := h.byID[id]; e != nil {
+		return e.Value.(*series).placement, true
+	}
+	return Placement{}, false
 }
 
 // Add records a sample. If that exceeds the Store's memory, the least recently active namespaces lose their history.
@@ -172,16 +206,21 @@ func (h *Store) Add(now time.Time, id uint64, in Sample) {
 	h.byActivity.MoveToBack(e)
 	h.bytes -= s.bytes()
 	p, a := s.findOrAppendPoint(h.step), in.Activity
-	s.latencies.Add(a.GetLatencies())
+	if len(a.GetLatencies()) > 0 {
+		if s.latencies == nil {
+			s.latencies = new(buckets)
+		}
+		s.latencies.add(a.Latencies)
+	}
 	h.bytes += s.bytes()
 	p.commands, p.nanos = add(p.commands, a.GetCommands()), p.nanos+float32(a.GetExecutionNs())
 	p.hits, p.misses, p.limited = add(p.hits, a.GetHits()), add(p.misses, a.GetMisses()), add(p.limited, a.GetLimited())
 	p.diskRead, p.logged, p.evicted = p.diskRead+float32(a.GetDiskReadBytes()), p.logged+float32(a.GetLoggedBytes()), add(p.evicted, a.GetEvictedKeys())
-	if len(a.GetLatencies()) > 0 {
-		p.meanNs, p.p99Ns = float32(s.latencies.Mean(time.Duration(p.nanos))), float32(s.latencies.P99())
-	}
 	if in.Owner {
 		p.size = in.Size
+	}
+	if in.Placement != (Placement{}) {
+		s.placement = in.Placement
 	}
 	for h.bytes > h.bytesMax {
 		h.dropOldest()
@@ -194,7 +233,10 @@ func (s *series) findOrAppendPoint(step int32) *point {
 		return s.last()
 	}
 	next := point{step: step, size: s.last().size}
-	s.latencies = nil
+	s.summarizeLatencies()
+	if s.latencies != nil {
+		clear(s.latencies[:])
+	}
 	for len(s.points) > 0 && s.points[0].step <= step-steps {
 		s.before = s.points[0].size
 		s.points = slices.Delete(s.points, 0, 1)
@@ -222,22 +264,36 @@ type Query struct {
 }
 
 // Points returns a namespace's history, oldest first. A step has no point if nothing is known about it.
-func (h *Store) Points(now time.Time, q Query) (out []*atollpb.UsagePoint) {
+func (h *Store) Points(now time.Time, q Query) []*atollpb.UsagePoint {
 	h.advance(now)
+	return h.pointsBetween(q, h.step-steps+1, h.step)
+}
+
+// PointAt returns a namespace's point of one step, or nil if nothing is known about it.
+func (h *Store) PointAt(now time.Time, q Query, start time.Time) *atollpb.UsagePoint {
+	h.advance(now)
+	if points := h.pointsBetween(q, stepOf(start), stepOf(start)); len(points) > 0 {
+		return points[0]
+	}
+	return nil
+}
+
+func (h *Store) pointsBetween(q Query, first, last int32) (out []*atollpb.UsagePoint) {
 	s := &series{from: h.dropped + 1}
 	if e := h.byID[q.ID]; e != nil {
 		s = e.Value.(*series)
+		s.summarizeLatencies()
 	} else if q.Size != nil {
 		s.before = *q.Size
 	} else {
 		return nil
 	}
 	var anyNode []string
-	if !q.Moved.IsZero() && stepOf(q.Moved) > h.step-steps {
+	if !q.Moved.IsZero() && stepOf(q.Moved) >= first {
 		anyNode = slices.Collect(maps.Keys(h.nodes))
 	}
-	size, points := s.before, s.points
-	for step := max(s.from, h.step-steps+1); step <= h.step; step++ {
+	size, points := s.before, s.points[s.indexAt(first):]
+	for step := max(s.from, first); step <= last; step++ {
 		var p point
 		for len(points) > 0 && points[0].step <= step {
 			if size = points[0].size; points[0].step == step {
