@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,15 +15,15 @@ import (
 // The size of a chart's SVG coordinate system. The stylesheet stretches it to the space that there is.
 const chartWidth, chartHeight = 600, 100
 
-// chart is one measure of a namespace's history, ready for an SVG element.
+// chart is one measure of a history, ready for an SVG element.
 type chart struct {
 	Title      string
-	Known      bool   // The hour has at least one value.
+	Known      bool   // The period has at least one value.
 	Latest     string // The present value. It is empty if there is none.
 	Highest    string
 	Top        string // The value at the upper edge.
 	Line, Area string // SVG path data.
-	Values     string // The value of each step of the hour, separated by "|", which the script shows under the pointer.
+	Values     string // The value of each step of the period, separated by "|", which the script shows under the pointer.
 	Alarming   bool
 }
 
@@ -36,11 +37,30 @@ type measure struct {
 	ofCache bool // Only a namespace with an eviction policy has the chart.
 }
 
+func byteCount(v float64) string { return size(uint64(math.Ceil(v))) }
+
+func powerOfTwo(highest float64) float64 { return math.Exp2(math.Ceil(math.Log2(max(highest, 1)))) }
+
+// nodeMeasures returns the charts of a data node.
+func nodeMeasures() []measure {
+	type point = adminapi.HistoryPoint
+	return append(measures(),
+		measure{title: "Processor time", format: executionRate, top: roundUp, value: func(p point) (float64, bool) { return p.ProcessorMsPerSecond, true }},
+		measure{title: "Memory", format: byteCount, top: powerOfTwo, value: func(p point) (float64, bool) { return float64(p.MemoryBytes), p.MemoryBytes > 0 }},
+		measure{title: "Disk space", format: byteCount, top: powerOfTwo, value: func(p point) (float64, bool) { return float64(p.DiskBytes), p.DiskBytes > 0 }},
+	)
+}
+
+// clusterMeasures returns the charts of the cluster.
+func clusterMeasures() []measure {
+	down := func(p adminapi.HistoryPoint) (float64, bool) { return float64(p.NodesDown), true }
+	return slices.Insert(nodeMeasures(), 1, measure{title: "Most data nodes down at once", format: fraction, top: roundUp, alarms: true, value: down})
+}
+
+// measures returns the charts of a namespace.
 func measures() []measure {
 	type point = adminapi.HistoryPoint
-	bytes := func(v float64) string { return size(uint64(math.Ceil(v))) }
-	byteRate := func(v float64) string { return bytes(v) + "/s" }
-	powerOfTwo := func(highest float64) float64 { return math.Exp2(math.Ceil(math.Log2(max(highest, 1)))) }
+	byteRate := func(v float64) string { return byteCount(v) + "/s" }
 	return []measure{
 		{title: "Commands per second", format: fraction, top: roundUp, value: func(p point) (float64, bool) { return p.CommandsPerSecond, true }},
 		{title: "Mean latency", format: latency, top: roundUp, value: func(p point) (float64, bool) { return p.LatencyUs, p.LatencyUs > 0 }},
@@ -48,8 +68,8 @@ func measures() []measure {
 		{title: "Execution time", format: executionRate, top: roundUp, value: func(p point) (float64, bool) { return p.ExecutionMsPerSecond, true }},
 		{title: "Disk reads", format: byteRate, top: powerOfTwo, value: func(p point) (float64, bool) { return p.DiskReadBytesPerSecond, true }},
 		{title: "Logged", format: byteRate, top: powerOfTwo, value: func(p point) (float64, bool) { return p.LoggedBytesPerSecond, true }},
-		{title: "Size", format: bytes, top: powerOfTwo, value: func(p point) (float64, bool) { return float64(p.Bytes), true }},
-		{title: "Keys", format: fraction, top: roundUp, value: func(p point) (float64, bool) { return float64(p.Keys), true }},
+		{title: "Size", format: byteCount, top: powerOfTwo, value: func(p point) (float64, bool) { return float64(p.Bytes), !p.SizeUnknown }},
+		{title: "Keys", format: fraction, top: roundUp, value: func(p point) (float64, bool) { return float64(p.Keys), !p.SizeUnknown }},
 		{
 			title: "Hit ratio", top: func(float64) float64 { return 100 }, format: func(v float64) string { return fraction(v) + "%" },
 			value: func(p point) (float64, bool) {
@@ -79,7 +99,7 @@ func (m measure) buildChart(h adminapi.History) chart {
 		return c
 	}
 	type sample struct {
-		at    time.Duration // Since the start of the hour.
+		at    time.Duration // Since the start of the period.
 		value float64
 	}
 	var runs [][]sample // Consecutive samples.
@@ -116,28 +136,25 @@ func (m measure) buildChart(h adminapi.History) chart {
 }
 
 type activityPage struct {
-	Charts section[[]chart]
-	Step   int64 // In milliseconds.
-	Unused bool  // The namespace has had no keys and no commands.
+	History timeline
+	Unused  bool // The whole last hour was recorded, and the namespace had no keys and no commands in it.
 }
 
 func showActivity(r *request) error {
-	page := activityPage{Unused: true}
-	page.Charts = loadSection(r, func(ctx context.Context) (charts []chart, _ error) {
-		history, err := r.api.UsageHistory(ctx, r.Name)
-		for _, m := range measures() {
-			if !m.ofCache || r.Namespace.Eviction != "" {
-				charts = append(charts, m.buildChart(history))
-			}
-		}
-		for _, p := range history.Points {
-			page.Unused = page.Unused && p.Keys == 0 && p.CommandsPerSecond == 0
-		}
-		page.Step = history.StepMs
-		return charts, err
+	shown := slices.DeleteFunc(measures(), func(m measure) bool { return m.ofCache && r.Namespace.Eviction == "" })
+	history := loadTimeline(r, shown, r.Namespace.CreatedAt, func(ctx context.Context, period string) (adminapi.History, error) {
+		return r.api.NamespaceHistory(ctx, r.Name, period)
 	})
 	r.Title, r.Live = "Activity", true
-	render(r, http.StatusOK, "activity", page)
+	render(r, http.StatusOK, "activity", activityPage{History: history, Unused: history.provesIdleHour()})
+	return nil
+}
+
+func showClusterActivity(r *request) error {
+	history := loadTimeline(r, clusterMeasures(), time.Time{}, r.api.ClusterHistory)
+	r.Title, r.Live = "History", true
+	r.RefreshSlowly = history.Period != history.Periods()[0]
+	render(r, statusOf(history.Err), "cluster-activity", history)
 	return nil
 }
 

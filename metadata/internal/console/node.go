@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -16,6 +17,7 @@ type nodePage struct {
 	Problems section[[]problemRow]
 	Load     *adminapi.NodeLoad // Nil unless the node is live, and has reported it.
 	Disk     *adminapi.DiskUse
+	History  timeline
 }
 
 func showNode(r *request) error {
@@ -29,6 +31,11 @@ func showNode(r *request) error {
 		page.Problems = loadSection(r, func(ctx context.Context) ([]problemRow, error) {
 			v, err := loadVerdict(ctx, r)
 			return slices.DeleteFunc(v.Problems, func(p problemRow) bool { return p.Node != node.ID }), err
+		})
+	})
+	all.Go(func() {
+		page.History = loadTimeline(r, nodeMeasures(), time.Time{}, func(ctx context.Context, period string) (adminapi.History, error) {
+			return r.api.NodeHistory(ctx, node.ID, period)
 		})
 	})
 	page.Member = loadSection(r, func(ctx context.Context) (own adminapi.GroupMember, _ error) {

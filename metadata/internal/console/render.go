@@ -46,7 +46,7 @@ func render[T any](r *request, status int, name string, data T) {
 
 // parseTemplates combines each page's template with the layout and the shared parts.
 func (c *Console) parseTemplates() map[string]*template.Template {
-	shared := template.Must(template.New("layout.html").Funcs(c.templateFuncs()).ParseFS(files, "templates/layout.html", "templates/parts.html"))
+	shared := template.Must(template.New("layout.html").Funcs(c.templateFuncs()).ParseFS(files, "templates/layout.html", "templates/parts.html", "templates/timeline.html"))
 	names, _ := fs.Glob(files, "templates/pages/*.html") // The pattern is valid.
 	pages := map[string]*template.Template{}
 	for _, name := range names {

@@ -33,6 +33,7 @@ func Routes() []Route {
 	return []Route{
 		page("/{$}", "list-problems", "overview", overview),
 		page("/data-nodes/{id}", "get-node", "overview", showNode),
+		page("/history", "get-cluster-history", "cluster-activity", showClusterActivity),
 		page("/namespaces", "list-namespaces", "namespaces", listNamespaces),
 		change("/new-namespace", "create-namespace", "namespaces", createNamespace),
 		change("/deleted-namespaces/{id}/undelete", "undelete-namespace", "namespaces", undeleteNamespace),

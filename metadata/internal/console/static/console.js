@@ -86,6 +86,12 @@ for (const button of document.querySelectorAll("[data-copy]")) {
   });
 }
 
+function ago(ms) {
+  const minutes = Math.round(ms / 60000), hours = Math.floor(minutes / 60);
+  if (hours >= 48) return `${Math.floor(hours / 24)} days ${hours % 24} h ago`;
+  return hours ? `${hours} h ${minutes % 60} min ago` : `${minutes} min ago`;
+}
+
 // A chart shows the value under the pointer in place of the newest one.
 function readChart(event) {
   const chart = event.target.closest?.(".chart");
@@ -96,7 +102,7 @@ function readChart(event) {
   const shown = event.type === "pointermove" && values[i];
   chart.dataset.latest ??= value.textContent;
   value.textContent = shown || chart.dataset.latest;
-  chart.querySelector(".when").textContent = shown ? chart.dataset.times?.split("|")[i] ?? `${Math.round((last - i) * chart.dataset.step / 60000)} min ago` : "";
+  chart.querySelector(".when").textContent = shown ? chart.dataset.times?.split("|")[i] ?? ago((last - i) * chart.dataset.step) : "";
   chart.querySelector(".cursor").setAttribute("d", shown ? `M${600 * i / last} 0V100` : "");
 }
 document.addEventListener("pointermove", readChart);
