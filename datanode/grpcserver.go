@@ -119,7 +119,7 @@ type tenantDataServer struct {
 
 func (s tenantDataServer) Access(ctx context.Context, r *atollpb.AccessRequest) (*atollpb.AccessResponse, error) {
 	var err error
-	if r.GetOp() == atollpb.AccessOp_ACCESS_OP_SHARD_REFUSALS { // Replicas execute requests too.
+	if r.GetOp() == atollpb.AccessOp_ACCESS_OP_SHARD_REFUSALS || r.GetOp() == atollpb.AccessOp_ACCESS_OP_HOT_KEYS { // Replicas execute requests too.
 		err = recipient.Of(r).Check(s.n.identity.ClusterID(), s.n.cfg.NodeID)
 	} else {
 		_, err = s.n.member.PrimaryStore(ctx, r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())

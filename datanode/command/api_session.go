@@ -57,6 +57,9 @@ func (e *Executor) ServeAPIRequest(ctx context.Context, r *atollpb.AccessRequest
 	if r.GetOp() == atollpb.AccessOp_ACCESS_OP_SHARD_REFUSALS { // It reads no data, so any node answers.
 		return &atollpb.AccessResponse{Result: encodeResult(e.stats.listUnshardable(r.GetNamespaceId()))}
 	}
+	if r.GetOp() == atollpb.AccessOp_ACCESS_OP_HOT_KEYS {
+		return accessResponse(hotKeysRequest{e, r}.serve(ctx))
+	}
 	ctx, cancel := context.WithTimeout(ctx, e.limits.TimeoutScale.Scale(apiWait))
 	defer cancel()
 	a := &apiSession{e.newInternalSession(ctx, int(r.GetDb())), r}
@@ -66,7 +69,10 @@ func (e *Executor) ServeAPIRequest(ctx context.Context, r *atollpb.AccessRequest
 		a.s.Out.ChargeTo(nil)
 		a.s.deauthenticate(e.env.Clock())
 	}()
-	result, p := a.serve(split)
+	return accessResponse(a.serve(split))
+}
+
+func accessResponse(result []byte, p *apiProblem) *atollpb.AccessResponse {
 	if p != nil {
 		return &atollpb.AccessResponse{ProblemCode: p.code, Problem: adminapi.Escape(p.text)}
 	}

@@ -21,6 +21,7 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) (refus
 	c.planned = p
 	c.AlsoWritten = nil
 	if p.kind == kindData {
+		p.db = uint8(s.DB)
 		c.Database = s.DB
 		c.DB = c.Tx.DB(s.DB)
 	}

@@ -10,6 +10,7 @@ import (
 type planned struct {
 	cmd           *command
 	flags         family.Flags // The spec's flags, plus those that depend on this call's arguments.
+	db            uint8        // For kindData, the database in which the command was called.
 	refusal       string
 	kind          kind
 	limitsChecked bool           // The command has passed the namespace's limits.

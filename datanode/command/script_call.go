@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/hotkeys"
 	"github.com/atolldb/atoll/datanode/command/internal/longscript"
 	"github.com/atolldb/atoll/datanode/command/internal/monitor"
 	"github.com/atolldb/atoll/datanode/command/internal/permission"
@@ -95,6 +96,7 @@ type scriptCall struct {
 	cost      ScriptCost // The script's share of the rate limits. Counted only if the namespace has limits.
 	trace     monitor.Trace
 	stats     scriptStats
+	hotKeys   *hotkeys.Pending // Nil unless a request for hot keys is in progress.
 }
 
 // ScriptMemoryBytes returns the memory that is reserved for the Lua values of running scripts, in bytes.
@@ -124,6 +126,7 @@ func (c *Ctx) runScript(x *script.Execution) {
 	if c.planned.monitored = c.ex.sessions.monitors.HasMonitorFor(&c.Session.auth.grant); c.planned.monitored {
 		h.traceCommand(c, c.planned.cmd, c.Args)
 	}
+	h.hotKeys = c.ex.stats.hotKeys.For(c.Session.auth.grant.NamespaceID).NewPending()
 	outermost := !c.Session.multi.running
 	if x.Script.Flags&script.AllowOOM != 0 {
 		sc.margin.allow()
@@ -176,6 +179,9 @@ func (h *scriptCall) record(replyBytes int) {
 	c := h.outer
 	h.stats.flush(c)
 	h.trace.Flush(&c.ex.sessions.monitors)
+	if h.hotKeys != nil {
+		h.hotKeys.Flush()
+	}
 	if c.Session.ns.restrictions != nil {
 		c.chargeScript(h.cost, replyBytes)
 	}
@@ -249,6 +255,9 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 		c.since = c.ex.elapsed()
 	}
 	h.stats.add(p, c.since-began)
+	if h.hotKeys != nil {
+		h.hotKeys.Count(&p.cmd.Spec, s.DB, args)
+	}
 	if h.outer.planned.monitored {
 		h.traceCommand(c, p.cmd, args)
 	}

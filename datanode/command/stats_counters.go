@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/internal/config"
 	"github.com/atolldb/atoll/datanode/command/internal/flushaudit"
+	"github.com/atolldb/atoll/datanode/command/internal/hotkeys"
 	"github.com/atolldb/atoll/datanode/command/internal/latency"
 	"github.com/atolldb/atoll/datanode/command/internal/permission"
 	"github.com/atolldb/atoll/datanode/command/internal/slowlog"
@@ -69,6 +70,7 @@ type nodeStats struct {
 	slow       slowlog.Logs
 	denials    permission.Log
 	latency    latency.Monitor
+	hotKeys    hotkeys.Registry
 	flushes    *flushaudit.Recorder
 
 	authFailures atomic.Uint64

@@ -155,6 +155,9 @@ func (n *nodeStats) recordBatch(parts []batchPart, took time.Duration) {
 	for i := range parts {
 		n.recordSessionCommands(&parts[i], each)
 	}
+	if requests := n.hotKeys.For(parts[0].session.auth.grant.NamespaceID); requests != nil {
+		countHotKeys(requests, parts)
+	}
 }
 
 // timingOff is the value of Ctx.slowThreshold if calls are not timed individually.

@@ -51,8 +51,9 @@ var layers = []layer{
 	{"metadata/control", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/internal/history", "metadata/internal/nameindex", "metadata/internal/pressure"}},
 	{"metadata/internal/balance", nil},
 	{"metadata/internal/signin", []string{"rpc/adminapi", "rpc/atollpb"}},
+	{"metadata/internal/tenantaudit", []string{"raftfsm", "rpc/..."}},
 	{"metadata/internal/pastname", []string{"raftfsm", "rpc/..."}},
-	{"metadata/admin", []string{"metadata/internal/pastname", "raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/internal/history", "metadata/internal/nameindex", "metadata/internal/balance", "metadata/internal/signin", "metadata/internal/pressure"}},
+	{"metadata/admin", []string{"metadata/internal/pastname", "metadata/internal/tenantaudit", "raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/internal/history", "metadata/internal/nameindex", "metadata/internal/balance", "metadata/internal/signin", "metadata/internal/pressure"}},
 	{"metadata/internal/witness", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/watch"}},
 	{"metadata/internal/diagnosis", []string{"raftfsm", "rpc/...", "metadata/control"}},
 	{"metadata/internal/console", []string{"rpc/adminapi", "rpc/audit", "rpc/atollpb"}}, // only a client of the admin API
@@ -153,6 +154,7 @@ var layers = []layer{
 	{"datanode/command/internal/browse", []string{"rpc/adminapi", "datanode/internal/timeseries", "datanode/internal/jsondoc", "datanode/datatype", "datanode/store"}},
 	{"datanode/command/internal/config", []string{"rpc", "datanode/internal/budget", "datanode/internal/evict", "rpc/keyevent", "datanode/command/family", "datanode/datatype", "datanode/store"}},
 	{"datanode/command/internal/flushaudit", []string{"rpc/atollpb"}},
+	{"datanode/command/internal/hotkeys", []string{"rpc/adminapi", "datanode/command/family", "datanode/command/internal/browse"}},
 	{"datanode/command/internal/permission", []string{"datanode/command/family"}},
 	{"datanode/command/internal/slowlog", []string{"datanode/command/family"}},
 	{"datanode/command/internal/latency", []string{"datanode/command/family"}},

@@ -56,7 +56,7 @@ type Reader struct {
 
 func (r *Reader) describe(key []byte, row *store.Row) adminapi.Key {
 	return adminapi.Key{
-		Name: name(key), Type: row.Type.Info().APIName, TTLMs: timeToLive(row.ExpireMS, r.Space.Tx.Now()),
+		Name: Name(key), Type: row.Type.Info().APIName, TTLMs: timeToLive(row.ExpireMS, r.Space.Tx.Now()),
 		Bytes: uint64(datatype.DiskBytes(key, row)), Items: uint64(datatype.Items(row)),
 	}
 }
@@ -78,7 +78,7 @@ func (r *Reader) Keys(s Selection, folders bool) (list adminapi.KeyList, err err
 	list.Next, err = r.scanFromCursor(s, listKeysMax, func(key []byte, row *store.Row) (skipTo []byte, more bool) {
 		if i := bytes.IndexByte(key[len(s.Prefix):], adminapi.FolderSeparator); folders && i >= 0 {
 			end := len(s.Prefix) + i
-			list.Folders = append(list.Folders, name(key[:end+1]))
+			list.Folders = append(list.Folders, Name(key[:end+1]))
 			skipTo = append(key[:end:end], adminapi.FolderSeparator+1)
 		} else {
 			list.Keys = append(list.Keys, r.describe(key, row))

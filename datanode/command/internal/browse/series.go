@@ -21,7 +21,7 @@ func (r *Reader) readSeries(key []byte) *adminapi.Series {
 	if r.Rules.AllowsCommand(acl.Lookup("ts.info")) {
 		out.RetentionMs = ts.RetentionMS
 		for _, l := range ts.Labels() {
-			out.Labels = append(out.Labels, adminapi.Entry{Name: name(l.Name), Value: value(l.Value, itemBytesMax)})
+			out.Labels = append(out.Labels, adminapi.Entry{Name: Name(l.Name), Value: value(l.Value, itemBytesMax)})
 		}
 	}
 	first, _ := ts.First()

@@ -29,8 +29,12 @@ func cut(b []byte, n int) []byte {
 	return b[:n]
 }
 
-func name(b []byte) adminapi.Text {
-	part := cut(b, itemBytesMax)
+// NameBytesMax is the length beyond which Name truncates.
+const NameBytesMax = itemBytesMax
+
+// Name returns the name of a key or an item as the API shows it.
+func Name(b []byte) adminapi.Text {
+	part := cut(b, NameBytesMax)
 	return adminapi.Text{Text: adminapi.Escape(string(part)), Bytes: uint64(len(b)), Truncated: len(part) < len(b)}
 }
 

@@ -71,7 +71,7 @@ func (r *Reader) readGroups(out *adminapi.KeyValue, key []byte) error {
 	}
 	read := 0
 	stream.EachGroup(func(g *datatype.Group) bool {
-		group := adminapi.ConsumerGroup{Name: name(g.Name()), Consumers: g.Consumers, Pending: g.GroupInfo.Pending, LastDeliveredID: string(g.Last.AppendText(nil))}
+		group := adminapi.ConsumerGroup{Name: Name(g.Name()), Consumers: g.Consumers, Pending: g.GroupInfo.Pending, LastDeliveredID: string(g.Last.AppendText(nil))}
 		if lag, known := g.Lag(); known {
 			group.Lag = new(uint64(max(lag, 0))) // XGROUP SETID can claim that more entries were read than exist.
 		}
@@ -106,14 +106,14 @@ func (p *page) add(item datatype.Item) bool {
 		p.next = append([]byte{}, p.last...)
 		return false
 	}
-	e := adminapi.Entry{Name: name(item.Name), TTLMs: timeToLive(item.ExpireMS, p.nowMS)}
+	e := adminapi.Entry{Name: Name(item.Name), TTLMs: timeToLive(item.ExpireMS, p.nowMS)}
 	if item.HasValue {
 		e.Value = value(item.Value, itemBytesMax)
 	}
 	for item.Fields.Len() > 0 {
 		field, v := item.Fields.Next(), item.Fields.Next()
 		if read += len(field) + len(v) + 2; len(e.Fields) < fieldsMax {
-			e.Fields = append(e.Fields, adminapi.Entry{Name: name(field), Value: value(v, itemBytesMax)})
+			e.Fields = append(e.Fields, adminapi.Entry{Name: Name(field), Value: value(v, itemBytesMax)})
 		} else {
 			e.More++
 		}
