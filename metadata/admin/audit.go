@@ -22,34 +22,50 @@ import (
 
 func (a *api) registerAudit(h huma.API) {
 	register(h, http.MethodGet, "/v1/audit", "list-audit", "List the last 10,000 audit records, oldest first", a.listAudit)
+	register(h, http.MethodGet, "/v1/namespaces/{name}/audit", "list-namespace-audit", "List a namespace's audit records; an owner gets them redacted and without hashes", a.listNamespaceAudit)
 }
 
 type listAuditInput struct {
-	After     uint64 `query:"after" doc:"return records after this revision"`
-	Before    uint64 `query:"before" doc:"return records before this revision; to page backwards, pass last, and the revision of the previous page's first record"`
-	Limit     int    `query:"limit" minimum:"1" maximum:"1000" default:"100" doc:"maximum number of records in a page"`
-	Last      int    `query:"last" minimum:"1" maximum:"10000" doc:"return only this many records: the newest that match the other parameters"`
+	AuditParams
 	Namespace string `query:"namespace" doc:"return only changes to this namespace and its tokens; a name or an id, which may be that of a deleted namespace"`
-	Actor     string `query:"actor" doc:"return only changes made by this token, node or person; an id, a token's label, or user: and a person's name"`
-	Action    string `query:"action" doc:"return only records with this action" example:"access-data"`
+}
+
+// AuditParams selects a page of audit records.
+type AuditParams struct {
+	After  uint64 `query:"after" doc:"return records after this revision"`
+	Before uint64 `query:"before" doc:"return records before this revision; to page backwards, pass last, and the revision of the previous page's first record"`
+	Limit  int    `query:"limit" minimum:"1" maximum:"1000" default:"100" doc:"maximum number of records in a page"`
+	Last   int    `query:"last" minimum:"1" maximum:"10000" doc:"return only this many records: the newest that match the other parameters"`
+	Actor  string `query:"actor" doc:"return only changes made by this token, node or person; an id, a token's label, or user: and a person's name"`
+	Action string `query:"action" doc:"return only records with this action" example:"access-data"`
 
 	Since time.Time `query:"since" doc:"return only records made at or after this time (RFC 3339)"`
 	Until time.Time `query:"until" doc:"return only records made before this time (RFC 3339)"`
 }
 
 func (a *api) listAudit(ctx context.Context, in *listAuditInput) (*reply[adminapi.AuditList], error) {
-	if !in.Until.IsZero() && !in.Since.Before(in.Until) {
-		return nil, invalidAt("query.until", "until must be later than since")
-	}
 	state := callerOf(ctx).state
 	log, namespaceID, err := auditLogOf(state, in.Namespace)
 	if err != nil {
 		return nil, err
 	}
-	labels := &tokenLabels{state: state}
+	return in.page(ctx, log, namespaceID, &tokenLabels{state: state})
+}
+
+// inPeriod reports whether a record was made between Since and Until. Times can't be searched like revisions, because a new
+// leader's clock may be behind that of the last.
+func (in *AuditParams) inPeriod(r *audit.Record) bool {
+	return !r.At.Before(in.Since) && (in.Until.IsZero() || r.At.Before(in.Until))
+}
+
+// page returns the selected records of a namespace's log, or of the whole log if namespaceID is 0.
+func (in *AuditParams) page(ctx context.Context, log auditLog, namespaceID uint64, labels *tokenLabels) (*reply[adminapi.AuditList], error) {
+	if !in.Until.IsZero() && !in.Since.Before(in.Until) {
+		return nil, invalidAt("query.until", "until must be later than since")
+	}
+	state := callerOf(ctx).state
 	filter := func(r *audit.Record) bool {
-		// Times can't be searched like revisions, because a new leader's clock may be behind that of the last.
-		if r.At.Before(in.Since) || !in.Until.IsZero() && !r.At.Before(in.Until) {
+		if !in.inPeriod(r) {
 			return false
 		}
 		return (in.Action == "" || r.Action == in.Action) && (in.Actor == "" || labels.madeBy(r, in.Actor))
@@ -68,7 +84,9 @@ func (a *api) listAudit(ctx context.Context, in *listAuditInput) (*reply[adminap
 		}
 		after = start
 	}
-	if namespaceID != 0 {
+	if callerOf(ctx).isTenant() { // The filter would reveal the actors and actions of other tenants' records.
+		out.Abridged = abridgedRecords(state, unlistedNamespace, after, before, in.inPeriod)
+	} else if namespaceID != 0 {
 		out.Abridged = abridgedRecords(state, namespaceID, after, before, filter)
 	}
 	for r := range log.Audit(after) {
@@ -141,6 +159,7 @@ func (s auditRecords) AuditBefore(before uint64) iter.Seq[*audit.Record] {
 type tokenLabels struct {
 	state   *raftfsm.State
 	revoked map[string]string // Labels of revoked tokens, read from the audit log on first use.
+	only    map[string]string // If not nil, these are all the labels that the caller may see.
 }
 
 // labelOf returns a token's label, or "" if it has none. A label that would make the token pass for a person doesn't count.
@@ -152,6 +171,9 @@ func (l *tokenLabels) labelOf(id string) string {
 }
 
 func (l *tokenLabels) find(id string) string {
+	if l.only != nil {
+		return l.only[id]
+	}
 	if t := l.state.Token(id); t != nil {
 		return t.Label
 	}

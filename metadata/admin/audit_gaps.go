@@ -13,6 +13,9 @@ import (
 // abridgedMax bounds adminapi.AuditGaps.Abridged.
 const abridgedMax = 100
 
+// unlistedNamespace is an id that no record lists. With it, mayOmitNamespace finds all records that may concern several namespaces.
+const unlistedNamespace = 0
+
 // startOfLast returns the revision after which the last n matching records between two revisions begin, and whether earlier
 // ones match too.
 func startOfLast(log auditLog, after, before uint64, n int, matches func(*audit.Record) bool) (start uint64, earlier bool) {

@@ -185,6 +185,7 @@ func examples() map[string]example {
 		"recover-metadata":     {adminapi.RecoverMetadata{From: "data-1", AcceptLoss: true, DryRun: true}, adminapi.MetadataRecovery{From: "data-1", FromRevision: 42, Revision: 10050}},
 		"transfer-leadership":  {adminapi.Transfer{Target: "meta-2"}, change},
 		"list-audit":           {nil, adminapi.AuditList{Revision: 57, Records: []audit.Record{r.audit}, Next: 57}},
+		"list-namespace-audit": {nil, adminapi.AuditList{Revision: 57, Records: []audit.Record{r.audit}, Next: 57}},
 		"events":               {nil, r.audit},
 		"watch":                {nil, adminapi.StateChange{FromRevision: 56, Revision: 57, Namespaces: []adminapi.Namespace{r.bare}, RemovedTokens: []string{r.token.ID}}},
 		"healthz":              {nil, health},

@@ -18,6 +18,7 @@ func dataExamples() map[string]example {
 		"list-keys":         {nil, adminapi.KeyList{Keys: []adminapi.Key{key}, Databases: []adminapi.Database{{Keys: 850}}, Next: cursor}},
 		"get-key":           {nil, adminapi.KeyValue{Key: key, Entries: []adminapi.Entry{{Name: *text("user"), Value: text("ada")}}}},
 		"list-largest-keys": {nil, adminapi.LargestKeys{Keys: []adminapi.Key{key}, Sampled: 850, Total: 850}},
+		"list-hot-keys":     {nil, adminapi.HotKeys{Keys: []adminapi.HotKey{{Name: key.Name, Reads: 5200, Writes: 40}}, DurationMs: 2000, Total: 9100}},
 		"count-keys":        {nil, adminapi.KeyCount{Count: 850}},
 		"delete-keys":       {adminapi.DeleteKeys{DB: 1, Prefix: "session:", Pattern: "*:cart", Type: adminapi.TypeHash, After: cursor}, adminapi.KeyCount{Count: 850}},
 		"run-command":       {adminapi.RunCommand{DB: 1, Command: "GET greeting"}, adminapi.Reply{Kind: adminapi.ReplyString, Value: text("hello")}},

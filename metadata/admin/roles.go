@@ -59,13 +59,13 @@ func leastTenantRole(operation string) (least atollpb.Role, whileSuspended bool)
 	switch operation {
 	case "get-caller", "get-namespace", "get-history":
 		return atollpb.Role_ROLE_READ_ONLY, true
-	case "list-keys", "get-key", "list-largest-keys", "count-keys", "list-commands", "get-slowlog", "get-slowlog-arguments",
+	case "list-keys", "get-key", "list-largest-keys", "list-hot-keys", "count-keys", "list-commands", "get-slowlog", "get-slowlog-arguments",
 		"run-command": // The data node checks each command against the token's role.
 		return atollpb.Role_ROLE_READ_ONLY, false
 	case "delete-keys":
 		return atollpb.Role_ROLE_READ_WRITE, false
 	// A leaked token is a common reason for a suspension. owners.go has the checks that depend on the request.
-	case "list-tokens", "get-token", "create-token", "update-token", "rotate-token", "revoke-token", "revoke-secret":
+	case "list-tokens", "get-token", "create-token", "update-token", "rotate-token", "revoke-token", "revoke-secret", "list-namespace-audit":
 		return atollpb.Role_ROLE_OWNER, true
 	case "list-flushes", "unflush-namespace", "restore-namespace", "list-namespace-restores", "stop-namespace-restore":
 		return atollpb.Role_ROLE_OWNER, false
@@ -84,7 +84,7 @@ func leastRole(operation string) atollpb.Role {
 	switch operation {
 	case "list-namespaces", "get-namespace", "list-deleted-namespaces", "get-deleted-namespace",
 		"list-tokens", "list-all-tokens", "get-token", "list-nodes", "get-node", "list-groups", "get-group", "get-cluster", "list-problems", "get-authority", "list-audit", "list-invites", "watch", "events",
-		"list-flushes", "list-restores", "list-namespace-restores", "list-moves", "get-move", "get-reshard", "list-backups", "show-backup",
+		"list-flushes", "list-restores", "list-namespace-restores", "list-moves", "get-move", "get-reshard", "list-backups", "show-backup", "list-namespace-audit",
 		"get-caller", "get-history", "get-node-history", "get-cluster-history", "get-slowlog", "list-sign-in-rules", "get-person":
 		return atollpb.Role_ROLE_VIEWER
 	case "create-namespace", "update-namespace", "delete-namespace", "undelete-namespace", "purge-namespace", "unflush-namespace", "restore-namespace", "stop-restore",

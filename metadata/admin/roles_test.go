@@ -73,9 +73,9 @@ func (w *world) probe(secret string, op *huma.Operation, namespace string) strin
 // The rules of the roles, written down independently of the code that enforces them.
 var (
 	tenantStatus  = []string{"get-namespace", "get-history"}
-	tenantData    = []string{"list-keys", "get-key", "list-largest-keys", "count-keys", "list-commands", "run-command", "get-slowlog-arguments"}
+	tenantData    = []string{"list-keys", "get-key", "list-largest-keys", "list-hot-keys", "count-keys", "list-commands", "run-command", "get-slowlog-arguments"}
 	adminReads    = slices.Concat(tenantData, []string{"get-backup", "list-lost-writes"})
-	ownerTokens   = []string{"list-tokens", "get-token", "create-token", "update-token", "rotate-token", "revoke-token", "revoke-secret"}
+	ownerTokens   = []string{"list-tokens", "get-token", "create-token", "update-token", "rotate-token", "revoke-token", "revoke-secret", "list-namespace-audit"}
 	ownerRecovery = []string{"list-flushes", "unflush-namespace", "restore-namespace", "list-namespace-restores", "stop-namespace-restore"}
 	operatorOnly  = []string{
 		"create-namespace", "update-namespace", "delete-namespace", "undelete-namespace", "purge-namespace", "unflush-namespace",

@@ -19,6 +19,7 @@ func (a *api) registerTenantData(h huma.API) {
 	registerAccess(h, http.MethodGet, "/keys", "list-keys", "List a page of a namespace's keys", a.listKeys)
 	registerAccess(h, http.MethodGet, "/keys/value", "get-key", "Show a page of a key's value", a.getKey)
 	registerAccess(h, http.MethodGet, "/keys/largest", "list-largest-keys", "List the largest keys of a sample", a.listLargestKeys)
+	registerAccess(h, http.MethodGet, "/keys/hot", "list-hot-keys", "Count the uses of keys for a while, and list the most used", a.listHotKeys)
 	registerAccess(h, http.MethodGet, "/keys/count", "count-keys", "Count the keys with a prefix or a pattern, in steps", a.countKeys)
 	registerAccess(h, http.MethodPost, "/keys/delete", "delete-keys", "Delete the keys with a prefix or a pattern, in steps", a.deleteKeys)
 	registerAccess(h, http.MethodPost, "/commands", "run-command", "Run a Redis command in a namespace", a.runCommand)

@@ -85,20 +85,11 @@ func access[T any](ctx context.Context, a *api, name, audit string, r *atollpb.A
 	if option := format4Option(r); option != "" && state.Format() < 4 {
 		return nil, newProblem(adminapi.CodeUpgradePending, "%s is not available until every node is upgraded", option)
 	}
-	if len(lineage.Witnesses(state.Cluster())) > 0 {
-		return nil, newProblem(adminapi.CodeUnavailable, "the metadata service is outdated, so the request was not executed: see atoll status")
+	release, err := a.admitAccess(ctx, n, audit)
+	if err != nil {
+		return nil, err
 	}
-	owner := slotOwner{n.Id, callerOf(ctx).isTenant()}
-	if !a.access.acquire(owner) {
-		return nil, newProblem(adminapi.CodeTooMuch, "too many requests for data are in progress (at most %d for a namespace, and %d in total), so this request was not executed: try again later",
-			namespaceRequestsMax, dataRequestsMax)
-	}
-	defer a.access.release(owner)
-	if audit != "" {
-		if err := a.auditDataAccess(ctx, n, audit); err != nil {
-			return nil, err
-		}
-	}
+	defer release()
 	result, p := a.sendToShards(ctx, state, n, r)
 	if p != nil && p.Code() == adminapi.CodeUnavailable { // Nothing has happened, and the namespace may have a new primary.
 		if now, err := a.Consensus.Read(ctx); err == nil {
@@ -117,6 +108,25 @@ func access[T any](ctx context.Context, a *api, name, audit string, r *atollpb.A
 	return &out, nil
 }
 
+// admitAccess takes a slot for a request for a namespace's data, and records the access unless audit is empty.
+func (a *api) admitAccess(ctx context.Context, n *atollpb.Namespace, audit string) (release func(), err error) {
+	if len(lineage.Witnesses(callerOf(ctx).state.Cluster())) > 0 {
+		return nil, newProblem(adminapi.CodeUnavailable, "the metadata service is outdated, so the request was not executed: see atoll status")
+	}
+	owner := slotOwner{n.Id, callerOf(ctx).isTenant()}
+	if !a.access.acquire(owner) {
+		return nil, newProblem(adminapi.CodeTooMuch, "too many requests for data are in progress (at most %d for a namespace, and %d in total), so this request was not executed: try again later",
+			namespaceRequestsMax, dataRequestsMax)
+	}
+	if audit != "" {
+		if err := a.auditDataAccess(ctx, n, audit); err != nil {
+			a.access.release(owner)
+			return nil, err
+		}
+	}
+	return func() { a.access.release(owner) }, nil
+}
+
 // sendToPrimary completes the request, sends it to the node that state names as a shard's primary, and returns the
 // result in JSON.
 func (a *api) sendToPrimary(ctx context.Context, state *raftfsm.State, s placement.Shard, r *atollpb.AccessRequest) ([]byte, *problem) {
@@ -124,18 +134,23 @@ func (a *api) sendToPrimary(ctx context.Context, state *raftfsm.State, s placeme
 	if primary == nil {
 		return nil, newProblem(adminapi.CodeUnavailable, "the namespace has no primary data node, so the request was not executed")
 	}
-	conn, err := a.DataConn(primary.ClusterAddr)
+	return a.sendToNode(ctx, state, primary, s.Namespace, r)
+}
+
+// sendToNode is like sendToPrimary, for any data node.
+func (a *api) sendToNode(ctx context.Context, state *raftfsm.State, to *atollpb.Node, namespace uint64, r *atollpb.AccessRequest) ([]byte, *problem) {
+	conn, err := a.DataConn(to.ClusterAddr)
 	if err != nil {
 		return nil, a.toProblem(err)
 	}
-	r.ClusterId, r.ToNodeId, r.WireVersion, r.Revision = state.Cluster().GetClusterId(), primary.Id, rpc.WireVersion, state.Revision()
-	r.NamespaceId, r.TokenId, r.Source = s.Namespace, callerOf(ctx).tokenID, callerOf(ctx).source
+	r.ClusterId, r.ToNodeId, r.WireVersion, r.Revision = state.Cluster().GetClusterId(), to.Id, rpc.WireVersion, state.Revision()
+	r.NamespaceId, r.TokenId, r.Source = namespace, callerOf(ctx).tokenID, callerOf(ctx).source
 	r.SignedIn, r.Tenant = callerOf(ctx).person != nil, callerOf(ctx).isTenant()
 	var sentTo peer.Peer // gRPC leaves it empty if the request was never sent.
 	got, err := atollpb.NewTenantDataClient(conn).Access(ctx, r, grpc.Peer(&sentTo))
 	node := "the namespace's data node"
 	if !callerOf(ctx).isTenant() {
-		node += " " + strconv.Quote(primary.Id)
+		node += " " + strconv.Quote(to.Id)
 	}
 	switch code := status.Code(err); {
 	case err == nil && got.ProblemCode != "":
@@ -149,6 +164,6 @@ func (a *api) sendToPrimary(ctx context.Context, state *raftfsm.State, s placeme
 	case sentTo.Addr != nil && r.MayWrite && r.Op != atollpb.AccessOp_ACCESS_OP_LIST_COMMANDS:
 		return nil, newProblem(adminapi.CodeIndeterminate, "%s did not answer: the change may or may not have been applied; check the data before you retry", node)
 	}
-	a.Log.Debug("ask a data node for a namespace's data", "node", primary.Id, "err", err)
+	a.Log.Debug("ask a data node for a namespace's data", "node", to.Id, "err", err)
 	return nil, newProblem(adminapi.CodeUnavailable, "%s is down or not answering, so the request was not executed", node)
 }

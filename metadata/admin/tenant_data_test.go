@@ -32,6 +32,7 @@ func (n *lostNode) serveAccess(r *atollpb.AccessRequest, reply *atollpb.AccessRe
 	}
 	operations := []string{
 		"", "list-keys", "get-key", "list-largest-keys", "count-keys", "delete-keys", "", "run-command", "list-commands", "get-slowlog", "get-slowlog-arguments", "",
+		"list-hot-keys",
 	}
 	reply.Result, err = json.Marshal(dataExamples()[operations[r.Op]].response)
 	return err

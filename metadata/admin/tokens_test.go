@@ -328,7 +328,7 @@ func TestRoleOfEveryOperation(t *testing.T) {
 		} `json:"paths"`
 	}
 	w.get("/openapi.json", &doc)
-	confidential := []string{"get-backup", "list-lost-writes", "list-keys", "get-key", "list-largest-keys", "count-keys", "list-commands", "get-slowlog-arguments"}
+	confidential := []string{"get-backup", "list-lost-writes", "list-keys", "get-key", "list-largest-keys", "list-hot-keys", "count-keys", "list-commands", "get-slowlog-arguments"}
 	for path, methods := range doc.Paths {
 		for method, op := range methods {
 			if !secured(path) {

@@ -120,6 +120,9 @@ type AuditFilter struct {
 	Action    string // The kind of change, such as create-namespace.
 
 	Since, Until time.Time // Only records made at or after Since, and before Until.
+
+	// AsOwner uses the operation that a namespace's owners may call too. Namespace must then be a name.
+	AsOwner bool
 }
 
 // Audit returns the audit records that match a filter, oldest first.
@@ -167,6 +170,10 @@ func (c *Client) AuditPage(ctx context.Context, f AuditFilter) (AuditList, error
 		"limit": strconv.Itoa(pageLen), "after": numeral(f.After), "before": numeral(f.Before), "last": numeral(uint64(f.Last)),
 		"namespace": f.Namespace, "actor": f.Actor, "action": f.Action, "since": timestamp(f.Since), "until": timestamp(f.Until),
 	})
+	if f.AsOwner {
+		q.Del("namespace")
+		return call[AuditList](ctx, c, http.MethodGet, namespace(f.Namespace).withSuffix("/audit?"+q.Encode()), nil)
+	}
 	return call[AuditList](ctx, c, http.MethodGet, at("/v1/audit?"+q.Encode()), nil)
 }
 
