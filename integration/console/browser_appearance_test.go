@@ -95,7 +95,7 @@ func TestBrowserAppearance(t *testing.T) {
 	b.signIn(p.AdminToken())
 	paths := strings.Fields("/ /namespaces /new-namespace /backups /backups/schedule /backups/run /access?person=ada /audit /reference /reference?operation=create-namespace /missing")
 	for page := range strings.FieldsSeq("connect slowlog slowlog/arguments keys keys/value?key=user:1 keys/value?key=events keys/value?key=cart keys/largest " +
-		"keys/count?prefix=user: indexes prompt tokens tokens/new recovery restore settings limits edit suspend resume move delete") {
+		"keys/hot?duration_ms=100 audit keys/count?prefix=user: indexes prompt tokens tokens/new recovery restore settings limits edit suspend resume move delete") {
 		paths = append(paths, "/namespaces/acme/"+page)
 	}
 	for _, path := range append(paths, "/namespaces/acme") {

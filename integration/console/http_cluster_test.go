@@ -54,7 +54,7 @@ func TestHTTPWhoSeesKeys(t *testing.T) {
 	const base = "/namespaces/acme"
 	withData := map[string]string{ // The pages that show data, and what they show.
 		"/keys": "private-key", "/keys/value?key=private%2Dkey": "private-value", "/keys/largest": "private-key",
-		"/keys/count?prefix=p": "1 key", "/slowlog/arguments": "private-key private-value",
+		"/keys/count?prefix=p": "1 key", "/slowlog/arguments": "private-key private-value", "/keys/hot?duration_ms=100": "No key was used",
 	}
 	audited := func(token adminapi.CreatedToken) string {
 		records, err := p.Admin().Audit(t.Context(), adminapi.AuditFilter{Actor: token.ID, Namespace: "acme"})
@@ -155,7 +155,7 @@ func TestHTTPDataNodeDown(t *testing.T) {
 	deletion, prompt, restore := b.Get(base+"/keys/delete?prefix=a:"), b.Get(base+"/prompt"), b.Get(base+"/restore")
 	data.Stop()
 
-	for _, path := range []string{"/keys", "/keys/value?key=a:1", "/keys/largest", "/keys/count?prefix=a", "/slowlog", "/prompt"} {
+	for _, path := range []string{"/keys", "/keys/value?key=a:1", "/keys/largest", "/keys/hot", "/keys/count?prefix=a", "/slowlog", "/prompt"} {
 		b.Get(base+path).Want(http.StatusServiceUnavailable, message, "Settings") // The namespace's tabs are still there.
 	}
 	for _, path := range []string{"/", "/namespaces", base, base + "/recovery", base + "/tokens", base + "/settings"} {

@@ -19,6 +19,7 @@ type auditPage struct {
 	adminapi.AuditList // With the newest record first.
 	Filter             adminapi.AuditFilter
 	Since, Until       string // As the user has typed them.
+	URL                string // This page without a filter.
 	Newest, Older      string // The URLs of other pages.
 	Err                error
 }
@@ -32,6 +33,12 @@ func listAudit(r *request) error {
 	page := auditPage{Filter: adminapi.AuditFilter{
 		Namespace: param("namespace"), Actor: param("actor"), Action: param("action"), Before: before, Last: recordsPerPage + 1,
 	}}
+	page.URL = r.console.url("audit")
+	if r.Name != "" {
+		page.URL = r.namespaceURL("audit")
+		page.Filter.Namespace = r.Name
+		page.Filter.AsOwner = true
+	}
 	page.Since, page.Until = param("since"), param("until")
 	var sinceErr, untilErr error
 	page.Filter.Since, sinceErr = r.timeParam("since")

@@ -49,6 +49,7 @@ func Routes() []Route {
 		change(one+"/keys/value/expire", "delete-keys", "keys", expireKey),
 		change(one+"/keys/value/delete", "delete-keys", "keys", deleteKey),
 		page(one+"/keys/largest", "list-largest-keys", "keys", listLargestKeys),
+		page(one+"/keys/hot", "list-hot-keys", "keys", listHotKeys),
 		page(one+"/keys/count", "count-keys", "keys", countKeys),
 		change(one+"/keys/delete", "delete-keys", "keys", deleteKeys),
 		page(one+"/indexes", "run-command", "indexes", listIndexes),
@@ -60,6 +61,7 @@ func Routes() []Route {
 		change(one+"/tokens/{id}/edit", "update-token", "tokens", editToken),
 		change(one+"/tokens/{id}/rotate", "rotate-token", "tokens", rotateToken),
 		change(one+"/tokens/{id}/revoke", "revoke-token", "tokens", revokeToken),
+		page(one+"/audit", "list-namespace-audit", "namespace-audit", listAudit),
 
 		page(one+"/recovery", "list-flushes", "recovery", showRecovery),
 		change(one+"/restore", "restore-namespace", "recovery", restoreNamespace),

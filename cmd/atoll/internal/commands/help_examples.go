@@ -41,6 +41,9 @@ func examples() map[string]string {
 		"ns assign":     "atoll ns assign acme --to 2",
 		"ns restores":   "atoll ns restores\natoll ns restores acme --stop",
 
+		"ns hot-keys":     "atoll ns hot-keys acme --duration 500ms",
+		"ns largest-keys": "atoll ns largest-keys acme\natoll ns largest-keys acme --db 1",
+
 		"token create": "atoll token create acme\natoll token create acme --role read-only --label dashboards --ttl 720h\n" +
 			"atoll token create acme --rules '-@dangerous ~cache:* %R~config:* &events.*' --user web\natoll token create acme --role owner --label web-team\n" +
 			"atoll token create __namespace --role operator --label deploy",

@@ -26,7 +26,7 @@ func auditList(p *cli.Program) *cobra.Command {
 	var filter adminapi.AuditFilter
 	var c *cobra.Command
 	c = adminCommand(p, "list", "List audit records, oldest first", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
-		list, gaps, err := a.client.AuditWithGaps(ctx, filter)
+		list, gaps, err := a.visibleAudit(ctx, filter)
 		if err != nil {
 			return err
 		}
@@ -43,7 +43,8 @@ func auditList(p *cli.Program) *cobra.Command {
 	})
 	c.Long = c.Short + `.
 
-The cluster keeps the last 10,000 records. The exit code is 5 if a filter could have matched records that it no longer has.`
+The cluster keeps the last 10,000 records. The exit code is 5 if a filter could have matched records that it no longer has.
+An owner sees the records of its own namespace.`
 	c.Flags().IntVar(&filter.Last, "last", 50, "show only the newest N records, 1 to 10000; 0 shows all")
 	config.SetBounds(c.Flags(), "last", "0", "10000")
 	c.Flags().Uint64Var(&filter.After, "after", 0, "only records after this revision")
@@ -61,6 +62,23 @@ The cluster keeps the last 10,000 records. The exit code is 5 if a filter could 
 		})
 	}
 	return c
+}
+
+// visibleAudit reads the cluster's audit log or, if the caller may not, that of its namespace.
+func (a *adminCall) visibleAudit(ctx context.Context, filter adminapi.AuditFilter) ([]adminapi.LabelledRecord, adminapi.AuditGaps, error) {
+	list, gaps, err := a.client.AuditWithGaps(ctx, filter)
+	if !cli.HasCode(err, adminapi.CodeForbidden) {
+		return list, gaps, err
+	}
+	if filter.Namespace == "" {
+		caller, callerErr := a.client.Caller(ctx, "")
+		if callerErr != nil || caller.Person != nil {
+			return nil, gaps, fmt.Errorf("%w; as the owner of a namespace, name it with --namespace", err)
+		}
+		filter.Namespace = caller.Token.Namespace
+	}
+	filter.AsOwner = true
+	return a.client.AuditWithGaps(ctx, filter)
 }
 
 // reportAuditGaps says what a filtered list leaves out, and returns an error if no other list can show that.

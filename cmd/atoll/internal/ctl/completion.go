@@ -25,6 +25,7 @@ type lister func(ctx context.Context, c *adminapi.Client, args []string) ([]cobr
 func argumentNames() map[string][]lister {
 	return map[string][]lister{
 		"ns show": {namespaceNames}, "ns update": {namespaceNames}, "ns rename": {namespaceNames}, "ns suspend": {namespaceNames},
+		"ns hot-keys": {namespaceNames}, "ns largest-keys": {namespaceNames},
 		"ns resume": {namespaceNames}, "ns read-only": {namespaceNames, onOffWords}, "ns delete": {namespaceNames},
 		"token create": {namespaceNames}, "token list": {namespaceNames},
 		"token update": {namespaceNames, tokenIDs}, "token rotate": {namespaceNames, tokenIDs}, "token revoke": {namespaceNames, tokenIDs},

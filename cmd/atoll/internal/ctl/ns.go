@@ -23,7 +23,7 @@ import (
 // NamespaceCommand builds the "atoll ns" command.
 func NamespaceCommand(p *cli.Program) *cobra.Command {
 	return cli.Group("ns", "Manage namespaces: each tenant has one, with its own keys", slices.Concat(
-		help.Under("Create and change", nsCreate(p), nsList(p), nsShow(p), nsUpdate(p), nsApply(p), nsRename(p), nsClone(p)),
+		help.Under("Create and change", nsCreate(p), nsList(p), nsShow(p), nsUpdate(p), nsApply(p), nsRename(p), nsClone(p), nsHotKeys(p), nsLargestKeys(p)),
 		help.Under("Restrict and delete", nsSuspend(p), nsResume(p), nsReadOnly(p), nsDelete(p), nsPurge(p)),
 		help.Under("Recover", nsRestore(p), nsRestores(p), nsUndelete(p), nsUnflush(p), nsEndImport(p)),
 		help.Under("Move between groups", nsMove(p), nsReshard(p), nsMoves(p), nsAssign(p)),
