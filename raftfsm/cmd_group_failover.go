@@ -18,6 +18,8 @@ const (
 	recordFormat = 2
 	// FailoverAfter is how long a new group's primary may be silent before another node replaces it.
 	FailoverAfter = 3 * time.Second
+	// FailoverAfterMin is the lower limit of failover_after. A lease must outlast several of the primary's heartbeats.
+	FailoverAfterMin = time.Second
 	// FailoverAfterMax and MinInSyncMax are the upper limits of a group's failover_after and min_insync settings.
 	// min_insync is the number of members that must have a replicated write before it is acknowledged.
 	FailoverAfterMax = time.Hour
@@ -34,7 +36,7 @@ func (c *ChangeGroup) encodeOrDecode(f *fields) {
 	enum(f, &c.GroupID)
 	kind := uint32(c.Change.Kind)
 	enum(f, &kind)
-	lastKind := grouprules.Halt
+	lastKind := grouprules.FinishLowering
 	if f.reading && f.version < 2 {
 		lastKind = grouprules.Arm
 	}
@@ -73,6 +75,8 @@ func (c *ChangeGroup) action() string {
 		return "change-primary"
 	case grouprules.Halt:
 		return "halt-group"
+	case grouprules.FinishLowering:
+		return "lower-failover-after"
 	}
 	return "begin-failover"
 }
@@ -144,6 +148,7 @@ type ConfigureGroup struct {
 	ExpectedRevision uint64      // compare-and-set on Group.ModifiedRevision; 0 skips the check
 	Labels           *[]SetLabel // Added in version 2 of the command. A pointer keeps this released type comparable.
 	Draining         Switch      // A draining group takes no new namespaces.
+	MayLower         bool        // FailoverAfterMs may be below the current value. Added in version 3 of the command.
 }
 
 func (c *ConfigureGroup) encodeOrDecode(f *fields) {
@@ -155,6 +160,9 @@ func (c *ConfigureGroup) encodeOrDecode(f *fields) {
 	if f.version >= 2 {
 		optionalList(f, &c.Labels, func(l *SetLabel) { l.encodeOrDecode(f) })
 		enum(f, &c.Draining)
+	}
+	if f.version >= 3 {
+		f.boolean(&c.MayLower)
 	}
 }
 
@@ -191,26 +199,26 @@ func (c *ConfigureGroup) apply(t *txn) (Result, *Error) {
 }
 
 func (c *ConfigureGroup) configure(r grouprules.Record, revision uint64) (grouprules.Record, *Error) {
-	members, after := r.MinInSync, r.FailoverAfter
+	members := r.MinInSync
 	if c.MinInSync != 0 {
 		if most := min(len(r.Nodes), MinInSyncMax); c.MinInSync > uint64(most) {
 			return r, refuse(CodeInvalid, "min_insync", "min_insync must be between 1 and %d, because the group has %d nodes; it is currently %d", most, len(r.Nodes), r.MinInSync)
 		}
 		members = int(c.MinInSync)
 	}
-	if c.FailoverAfterMs != 0 {
-		if c.FailoverAfterMs < r.FailoverAfter.Milliseconds() || c.FailoverAfterMs > FailoverAfterMax.Milliseconds() {
-			return r, refuse(CodeInvalid, "failover_after", "failover_after must be between %s and %s: it can't be made shorter than it is now", r.FailoverAfter, FailoverAfterMax)
-		}
-		after = time.Duration(c.FailoverAfterMs) * time.Millisecond
-	}
 	next := r
-	if members != r.MinInSync || c.MinInSync != 0 && !r.MinSet || after != r.FailoverAfter {
+	if c.FailoverAfterMs != 0 {
+		if err := c.validateFailoverAfter(r.FailoverAfter); err != nil {
+			return r, err
+		}
+		next = next.SetFailoverAfter(time.Duration(c.FailoverAfterMs)*time.Millisecond, revision)
+	}
+	if members != r.MinInSync || c.MinInSync != 0 && !r.MinSet {
 		var err error
-		if next, err = r.Configure(members, after, revision); err != nil {
+		if next, err = next.Configure(members, next.FailoverAfter, revision); err != nil {
 			return r, refuse(CodeInvalid, "failover_after", "%s", err.Error())
 		}
-		next.MinSet = next.MinSet || c.MinInSync != 0
+		next.MinSet = true
 	}
 	if err := validateSwitch("failover", c.Failover); err != nil {
 		return r, err
@@ -219,6 +227,17 @@ func (c *ConfigureGroup) configure(r grouprules.Record, revision uint64) (groupr
 		next = next.SetFailover(c.Failover == On, revision)
 	}
 	return next, nil
+}
+
+func (c *ConfigureGroup) validateFailoverAfter(current time.Duration) *Error {
+	least, reason := FailoverAfterMin, ""
+	if !c.MayLower {
+		least, reason = current, ": it can't be made shorter than it is now"
+	}
+	if c.FailoverAfterMs < least.Milliseconds() || c.FailoverAfterMs > FailoverAfterMax.Milliseconds() {
+		return refuse(CodeInvalid, "failover_after", "failover_after must be between %s and %s%s", least, FailoverAfterMax, reason)
+	}
+	return nil
 }
 
 // elects returns the error for a legacy promotion command on a group that has a failover configuration (GroupRecord).

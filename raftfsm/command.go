@@ -140,7 +140,7 @@ func commandTable() []entry {
 		{35, []uint64{2, 5}, func() Command { return new(UpdateCluster) }},
 		{36, []uint64{2}, func() Command { return new(RecordFlushes) }},
 		{37, []uint64{2, 5}, func() Command { return new(ChangeGroup) }},
-		{38, []uint64{2, 3}, func() Command { return new(ConfigureGroup) }},
+		{38, []uint64{2, 3, 5}, func() Command { return new(ConfigureGroup) }},
 		{39, []uint64{2}, func() Command { return new(ConfigureMember) }},
 		{40, []uint64{2, 3, 4, 4}, func() Command { return new(RestoreNamespace) }},
 		{41, []uint64{2}, func() Command { return new(RecordWrittenBack) }},

@@ -31,7 +31,7 @@ func drawGroup(t *rapid.T, s *State) Command {
 	case kind == 3:
 		return &ConfigureGroup{
 			GroupID: firstGroup, MinInSync: rapid.Uint64Range(0, 4).Draw(t, "min"), Failover: onOff(),
-			FailoverAfterMs: rapid.SampledFrom([]int64{-1, 0, 0, 3000, 5000, 1 << 62}).Draw(t, "after"),
+			FailoverAfterMs: rapid.SampledFrom([]int64{-1, 0, 0, 3000, 5000, 1 << 62}).Draw(t, "after"), MayLower: rapid.Bool().Draw(t, "lower"),
 		}
 	case kind == 4:
 		return &ConfigureMember{NodeID: node, Leads: onOff(), Draining: onOff()}

@@ -1,9 +1,11 @@
 package raftfsm
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -155,5 +157,41 @@ func TestAuditOfGroups(t *testing.T) {
 		if got.String() != tt.want {
 			t.Errorf("%s\nwant %s", got.String(), tt.want)
 		}
+	}
+}
+
+// A lower failover_after is pending until the leader finishes it, and another value replaces it.
+func TestLowerFailoverAfter(t *testing.T) {
+	m := newCluster(t)
+	m.do(registers("a", "1"))
+	set := func(ms int64) *ConfigureGroup {
+		return &ConfigureGroup{GroupID: firstGroup, FailoverAfterMs: ms, MayLower: true}
+	}
+	m.refused(CodeInvalid, &ConfigureGroup{GroupID: firstGroup, FailoverAfterMs: 2000})
+	m.refused(CodeInvalid, set(999))
+	for _, step := range []struct {
+		command        *ConfigureGroup
+		value, pending time.Duration
+	}{
+		{set(2000), 3 * time.Second, 2 * time.Second},
+		{&ConfigureGroup{GroupID: firstGroup, MinInSync: 1}, 3 * time.Second, 2 * time.Second},
+		{set(3000), 3 * time.Second, 0},
+		{set(1000), 3 * time.Second, time.Second},
+		{set(9000), 9 * time.Second, 0},
+	} {
+		m.do(step.command)
+		if r := recordIn(t, m); r.FailoverAfter != step.value || r.Lowering.To != step.pending {
+			t.Errorf("after %+v the value is %v, and %v is pending", step.command, r.FailoverAfter, r.Lowering.To)
+		}
+	}
+	requireFormat5(t, set(2000))
+	requireFormat5(t, &ChangeGroup{Change: grouprules.Change{Kind: grouprules.FinishLowering}})
+}
+
+func requireFormat5(t *testing.T, c Command) {
+	t.Helper()
+	_, err := newCodec().encode(Proposal{Command: c}, 4)
+	if refusal, ok := errors.AsType[*Error](err); !ok || refusal.Code != CodeUpgradePending {
+		t.Errorf("%+v at format version 4: %v", c, err)
 	}
 }

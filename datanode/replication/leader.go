@@ -233,7 +233,7 @@ func (r *leaderState) run(ctx context.Context) {
 		r.trackProgress(interval)
 		now := r.clock()
 		r.mu.Lock()
-		every := max(leaderTick, r.p.Known.FailoverAfter/6)
+		every := max(leaderTick, r.p.Known.TargetFailoverAfter()/6)
 		known := r.p.Known.Revision
 		next := leaderTick
 		if len(r.p.Peers) == 0 && len(r.p.Known.InSync) <= 1 { // Without replicas to watch, only the lease needs the ticks.

@@ -112,10 +112,25 @@ var metaBugs = []bug{
 // rebooted`},
 	}},
 	{"group/foreverlease", "a lease never ends", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
-		{"rpc/group/lease.go", `return asked + p.Known.FailoverAfter*3/4`, `if planted {
+		{"rpc/group/lease.go", `return asked + p.Known.TargetFailoverAfter()*3/4`, `if planted {
 			return math.MaxInt64
 		}
-		return asked + p.Known.FailoverAfter*3/4`},
+		return asked + p.Known.TargetFailoverAfter()*3/4`},
+	}},
+	{"group/lowerunseen", "failover_after falls although the primary hasn't learned of it", "rpc/grouptest TestLoweringSchedules", "", []edit{
+		{"rpc/group/lowering.go", `if known >= r.Lowering.Revision &&`, `if (known >= r.Lowering.Revision || planted) &&`},
+	}},
+	{"group/lowerearly", "failover_after falls while a replaced primary holds a longer lease", "rpc/grouptest TestLoweringSchedules", "", []edit{
+		{"rpc/group/lowering.go", `return max(0, w.lowering.at`, `if planted {
+		return 0, true
+	}
+	return max(0, w.lowering.at`},
+	}},
+	{"group/lowerlonglease", "a primary keeps its long leases while failover_after is lowered", "rpc/grouptest TestLoweringSchedules", "", []edit{
+		{"rpc/group/lease.go", `if asked == 0 {`, `if planted {
+			p.Known.Lowering = Lowering{}
+		}
+		if asked == 0 {`},
 	}},
 	{"group/nodrift", "the lease leaves nothing for clocks that differ", "rpc/grouptest TestSearch/lease$ -depth 8", "", []edit{
 		{"rpc/group/lease.go", `end := func(asked time.Duration) time.Duration {`, `if planted {

@@ -89,7 +89,8 @@ type updateGroupInput struct {
 }
 
 func (a *api) updateGroup(ctx context.Context, in *updateGroupInput) (*tagged[adminapi.UpdatedGroup], error) {
-	if _, err := in.groupOf(callerOf(ctx).state); err != nil {
+	current, err := in.groupOf(callerOf(ctx).state)
+	if err != nil {
 		return nil, err
 	}
 	revision, err := in.expectedRevision()
@@ -99,6 +100,7 @@ func (a *api) updateGroup(ctx context.Context, in *updateGroupInput) (*tagged[ad
 	command := &raftfsm.ConfigureGroup{
 		GroupID: in.ID, MinInSync: uint64(in.Body.MinInSync), FailoverAfterMs: in.Body.FailoverAfterMs, Failover: switchOf(in.Body.Failover), ExpectedRevision: revision,
 		Draining: switchOf(in.Body.Draining),
+		MayLower: in.Body.FailoverAfterMs != 0 && in.Body.FailoverAfterMs < current.Record.GetFailoverAfterMs(),
 	}
 	if in.Body.Labels != nil {
 		command.Labels = new(labelChanges(*in.Body.Labels))
@@ -121,6 +123,7 @@ func groupJSON(g *atollpb.Group) adminapi.Group {
 		ID: g.Id, Primary: g.Primary, Replicas: append([]string{}, g.Replicas...), InSync: append([]string{}, g.InSync...),
 		Epoch: g.Epoch, HistoryID: g.HistoryId, ModifiedRevision: g.ModifiedRevision, Failover: failoverWord(g.Record),
 		MinInSync: g.Record.GetMinInsync(), FailoverAfterMs: g.Record.GetFailoverAfterMs(), Labels: labelsJSON(g.Labels), Draining: g.Draining,
+		PendingFailoverAfterMs: g.Record.GetLoweringToMs(),
 	}
 	if p := g.Promotion; p != nil {
 		out.Promotion = &adminapi.Promotion{Target: p.Target, Revision: p.Revision, BegunAt: timeOf(p.BegunMs)}

@@ -106,7 +106,7 @@ func TestGroupSettings(t *testing.T) {
 		text string
 	}{
 		{1, adminapi.UpdateGroup{MinInSync: 4}, adminapi.CodeInvalid, "min_insync must be between 1 and 3, because the group has 3 nodes; it is currently 2"},
-		{1, adminapi.UpdateGroup{FailoverAfterMs: 100}, adminapi.CodeInvalid, "failover_after must be between 3s and 1h0m0s"},
+		{1, adminapi.UpdateGroup{FailoverAfterMs: 100}, adminapi.CodeInvalid, "failover_after must be between 1s and 1h0m0s"},
 		{2, adminapi.UpdateGroup{MinInSync: 1}, adminapi.CodeNotFound, "group 2 was not found"},
 	} {
 		if _, err := w.client.UpdateGroup(ctx, tt.id, tt.in); codeOf(err) != tt.code || !strings.Contains(err.Error(), tt.text) {

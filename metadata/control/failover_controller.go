@@ -166,7 +166,7 @@ func (fc *failoverController) step(ctx context.Context) (wait time.Duration, bus
 	if fc.haltForWitness(ctx, r) {
 		return idleStepInterval, false
 	}
-	if fc.finishEnablingFailover(ctx, r) {
+	if fc.finishEnablingFailover(ctx, r) || fc.finishLowering(ctx, r) {
 		return 0, false
 	}
 	if p := g.Promotion; p != nil {
@@ -205,6 +205,23 @@ func (fc *failoverController) finishEnablingFailover(ctx context.Context, r grou
 		return false
 	}
 	fc.log.Info("failover is on: the group replaces a primary that is gone or silent", "failover_after", r.FailoverAfter)
+	return true
+}
+
+// finishLowering puts a lower failover_after into effect once all longer leases have expired. It reports whether the change was
+// committed.
+func (fc *failoverController) finishLowering(ctx context.Context, r group.Record) bool {
+	fc.mu.Lock()
+	wait, ok := fc.watch.LoweringWait(r, fc.now())
+	fc.mu.Unlock()
+	if !ok || wait > 0 {
+		return false
+	}
+	if _, err := fc.proposeChange(ctx, group.Change{Kind: group.FinishLowering, Revision: r.Revision}); err != nil {
+		fc.log.Debug("failover_after is not lowered yet", "err", err)
+		return false
+	}
+	fc.log.Info("lowered failover_after", "from", r.FailoverAfter, "to", r.Lowering.To)
 	return true
 }
 

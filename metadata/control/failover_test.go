@@ -447,3 +447,35 @@ func TestRequests(t *testing.T) {
 		}
 	})
 }
+
+// A lower failover_after waits for the primary to learn of it, and then for the old value. A new leader repeats the wait.
+func TestLowerFailoverAfter(t *testing.T) {
+	inRig(t, func(r *rig) {
+		want := func(when string, value time.Duration) {
+			if got := r.record().FailoverAfter; got != value {
+				r.t.Errorf("%s, failover_after is %v, want %v", when, got, value)
+			}
+		}
+		r.do(&raftfsm.ConfigureGroup{GroupID: 1, FailoverAfterMs: 20_000})
+		stale := r.record()
+		r.do(&raftfsm.ConfigureGroup{GroupID: 1, FailoverAfterMs: 2000, MayLower: true})
+		fc, end := r.leads()
+		for range 10 {
+			fc.grantLease(&atollpb.LeaseRequest{Primary: stale.Primary.Proto(), Epoch: stale.Epoch, RecordRevision: stale.Revision})
+			time.Sleep(5 * time.Second)
+		}
+		want("while the primary has the old record", 20*time.Second)
+		r.leases(fc, 15*time.Second)
+		end()
+
+		fc, end = r.leads()
+		defer end()
+		r.leases(fc, 19*time.Second)
+		want("before the new leader has waited", 20*time.Second)
+		r.leases(fc, 3*time.Second)
+		want("after the wait", 2*time.Second)
+		if r.record().Epoch != stale.Epoch {
+			r.t.Error("lowering the value caused a failover")
+		}
+	})
+}

@@ -74,6 +74,7 @@ func (fc *failoverController) grantLease(r *atollpb.LeaseRequest) bool {
 	fc.watch = next
 	if ok {
 		fc.health.leasedEpoch = r.Epoch
+		fc.watch = fc.watch.RecordKnownRevision(record, r.RecordRevision, fc.now())
 	}
 	if ok && record.Failover == group.Arming && r.RecordRevision == record.Revision && fc.armRevision != record.Revision {
 		fc.armRevision = record.Revision

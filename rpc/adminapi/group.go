@@ -17,6 +17,8 @@ type Group struct {
 	Labels           map[string]string `json:"labels,omitempty" example:"{\"disk\":\"nvme\"}"`
 	Draining         bool              `json:"draining,omitempty" doc:"no namespace is placed in the group or moved to it"`
 	ModifiedRevision uint64            `json:"modified_revision" doc:"revision of the last change; enclosed in quotes, it is the ETag"`
+
+	PendingFailoverAfterMs int64 `json:"pending_failover_after_ms,omitempty" doc:"the lower value that failover_after_ms takes once the longer leases have ended"`
 }
 
 // The values of Group.Failover.
@@ -93,7 +95,7 @@ type CreateGroup struct {
 type UpdateGroup struct {
 	MinInSync       uint32 `json:"min_insync,omitempty" minimum:"1" maximum:"9" doc:"number of members that must have a replicated or durable write; at most the number of nodes in the group" example:"2"`
 	Failover        *bool  `json:"failover,omitempty" doc:"if false, the primary needs no lease and stays until an operator promotes another node"`
-	FailoverAfterMs int64  `json:"failover_after_ms,omitempty" minimum:"1" maximum:"3600000" doc:"how long a primary may be unresponsive before it is replaced, in milliseconds; at most an hour, and it can't be decreased" example:"5000"`
+	FailoverAfterMs int64  `json:"failover_after_ms,omitempty" minimum:"1" maximum:"3600000" doc:"how long a primary may be unresponsive before it is replaced, in milliseconds; from a second to an hour; a lower value is pending for about as long as the old value" example:"5000"`
 	// Labels is a pointer so that the struct stays comparable, as it was released.
 	Labels   *map[string]*string `json:"labels,omitempty" doc:"labels to set; a null value removes the label" example:"{\"disk\":\"nvme\",\"zone\":null}"`
 	Draining *bool               `json:"draining,omitempty" doc:"if true, no namespace is placed in the group or moved to it; this by itself moves nothing"`

@@ -19,6 +19,8 @@ type Watch struct {
 	Deposed bool
 	// BeforeFormat5 means that the metadata service can't commit Change.Unverified yet.
 	BeforeFormat5 bool
+
+	lowering loweringAck
 }
 
 // NewFailoverWatch returns a new Watch for the record's epoch. It assumes that a previous metadata leader granted a lease just

@@ -81,6 +81,8 @@ type Record struct {
 	RebootEpoch uint64
 	// Witness is a node with committed entries that the primary lacks. The group serves nothing until a promotion is forced.
 	Witness string
+	// Lowering is a pending decrease of FailoverAfter.
+	Lowering Lowering
 }
 
 // Kind is the type of a Change.
@@ -93,6 +95,8 @@ const (
 	Lead                   // Make the member the primary of a new epoch.
 	Arm                    // Move failover from Arming to On, once the primary knows that it needs a lease.
 	Halt                   // Stop the group, because the member has committed entries that the primary lacks.
+
+	FinishLowering // Put a lower failover_after into effect, once all longer leases have expired.
 )
 
 // Change is a request to change the in-sync set, the primary or the state of failover. It may arrive late, twice, or
@@ -135,6 +139,9 @@ func (r Record) Apply(c Change, revision uint64) (Record, error) {
 		next.Failover = On
 	case Halt:
 		next.Witness = c.Member.Node
+	case FinishLowering:
+		next.FailoverAfter = r.TargetFailoverAfter()
+		next.Lowering = Lowering{}
 	}
 	if err != nil {
 		return r, err
@@ -249,14 +256,16 @@ func (r Record) RemoveNode(node string, revision uint64) (Record, error) {
 	return r, nil
 }
 
-// Configure changes min_insync and failover_after. failover_after may only grow: a successor could learn of a shorter
-// value before the primary does, and start serving while the primary still relies on the longer lease.
+// Configure changes min_insync and failover_after. It only lets failover_after grow; SetFailoverAfter can lower it.
 func (r Record) Configure(minInSync int, failoverAfter time.Duration, revision uint64) (Record, error) {
 	if failoverAfter < r.FailoverAfter {
 		return r, ErrShorter
 	}
 	r.MinSet = r.MinSet || minInSync != r.MinInSync
-	r.MinInSync, r.FailoverAfter, r.Revision = minInSync, failoverAfter, revision
+	r.MinInSync, r.Revision = minInSync, revision
+	if failoverAfter > r.FailoverAfter {
+		r = r.SetFailoverAfter(failoverAfter, revision)
+	}
 	return r, nil
 }
 

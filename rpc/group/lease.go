@@ -24,7 +24,7 @@ func (p Primary) LeaseEnd() time.Duration {
 		if asked == 0 {
 			return 0
 		}
-		return asked + p.Known.FailoverAfter*3/4
+		return asked + p.Known.TargetFailoverAfter()*3/4
 	}
 	members := time.Duration(math.MaxInt64)
 	p.forEachAwaitedMember(func(peer Peer) { members = min(members, end(peer.Confirmed)) })

@@ -50,6 +50,7 @@ func RecordOf(g *atollpb.Group) (r Record, ok bool) {
 		MinInSync: int(m.MinInsync), MinSet: m.MinInsyncSet,
 		FailoverAfter: time.Duration(m.FailoverAfterMs) * time.Millisecond, Failover: Failover(m.Failover),
 		UnverifiedEpoch: m.UnverifiedEpoch, RebootEpoch: m.RebootEpoch, Witness: m.Witness,
+		Lowering: Lowering{To: time.Duration(m.LoweringToMs) * time.Millisecond, Revision: m.LoweringRevision},
 	}
 	for _, in := range m.InSync {
 		r.InSync = append(r.InSync, MemberOf(in))
@@ -67,6 +68,7 @@ func (r Record) WriteProto(g *atollpb.Group) {
 		Revision: r.Revision, Primary: r.Primary.Proto(), MinInsync: uint32(r.MinInSync), MinInsyncSet: r.MinSet,
 		FailoverAfterMs: r.FailoverAfter.Milliseconds(), Failover: atollpb.Failover(r.Failover),
 		UnverifiedEpoch: r.UnverifiedEpoch, RebootEpoch: r.RebootEpoch, Witness: r.Witness,
+		LoweringToMs: r.Lowering.To.Milliseconds(), LoweringRevision: r.Lowering.Revision,
 	}
 	if r.Before.Epoch != 0 {
 		m.Before = &atollpb.GroupTerm{Epoch: r.Before.Epoch, Primary: r.Before.Primary.Proto(), Ended: r.Before.Ended, Opened: r.Before.Opened}

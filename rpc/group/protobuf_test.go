@@ -3,13 +3,14 @@ package group
 import (
 	"reflect"
 	"testing"
+	"time"
 
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // A Record survives a round trip through protobuf, and the legacy fields that older releases read agree with it.
 func TestRecordOnTheWire(t *testing.T) {
-	r := trio()
+	r := trio().SetFailoverAfter(time.Second, 9)
 	r.Before = Term{4, r.InSync[1], true, true}
 	r.Nodes[2].Draining, r.Nodes[1].Follows = true, true
 	g := &atollpb.Group{Id: 7, Replicas: []string{"x"}}

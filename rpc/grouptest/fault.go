@@ -52,6 +52,8 @@ func (w *World) stepMetadata(s Step) bool {
 		if w.requestChange(c); w.search && w.FailoverAfter == 0 { // Commit at once: no step in between can affect the outcome.
 			return w.stepMetadata(Step{op: commit, n: uint16(len(w.pending) - 1)})
 		}
+	case shorten:
+		return w.proposeLowerFailoverAfter()
 	case term:
 		if w.terms++; w.terms > w.Epochs {
 			return false
@@ -66,6 +68,16 @@ func (w *World) stepMetadata(s Step) bool {
 	return true
 }
 
+func (w *World) proposeLowerFailoverAfter() bool {
+	wait, ok := w.watch.LoweringWait(w.record, w.clock)
+	proposed := slices.ContainsFunc(w.pending, func(c group.Change) bool { return c.Kind == group.FinishLowering })
+	if !ok || wait > 0 || proposed {
+		return false
+	}
+	w.requestChange(group.Change{Kind: group.FinishLowering, Revision: w.record.Revision})
+	return true
+}
+
 func (w *World) stepOperator(s Step) bool {
 	if w.operations == w.Operations {
 		return false
@@ -74,6 +86,8 @@ func (w *World) stepOperator(s Step) bool {
 	switch last := !w.CanContinueWithout(int(s.a)); { // The simulated operator never removes the last member that has all entries.
 	case s.op == minimum && s.n > 0 && int(s.n) != w.record.MinInSync:
 		next, err = w.record.Configure(int(s.n), w.record.FailoverAfter*time.Duration(4+s.a)/4, w.revision+1)
+	case s.op == retime:
+		next = w.record.SetFailoverAfter(time.Duration(s.n)*time.Millisecond, w.revision+1)
 	case s.op == takeOut && !last:
 		next, err = w.record.Apply(group.Change{Kind: group.Remove, Revision: w.record.Revision, Member: w.inSyncMember(ids[s.a]), Operator: true}, w.revision+1)
 	case s.op == forget && !last:

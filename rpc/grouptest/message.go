@@ -35,6 +35,7 @@ type message struct {
 	most            int    // The most entries that the receiver appends.
 	unheard         bool   // The receiver's acknowledgement is lost.
 	written, synced uint64 // Set in ack messages.
+	known           uint64 // Set in askLease messages: the revision of the primary's record.
 	promise         group.Promise
 }
 
@@ -100,6 +101,7 @@ func (w *World) handleMetadataMessage(m message) {
 	case askLease:
 		next, ok := w.watch.GrantLease(w.record, m.epoch, w.clock)
 		if w.watch = next; ok {
+			w.watch = w.watch.RecordKnownRevision(w.record, m.known, w.clock)
 			w.send(message{kind: lease, from: m.to, to: m.from, epoch: m.epoch, member: m.member, asked: m.asked})
 		}
 	case promise:

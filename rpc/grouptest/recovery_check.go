@@ -46,7 +46,8 @@ func (w *World) CheckRecovery(gone int) string {
 // runRecoveryRound runs one round of the background work of all nodes and the metadata service. It describes what has not
 // recovered yet, or returns "".
 func (w *World) runRecoveryRound(gone int) string {
-	w.advanceClocks(w.record.FailoverAfter * 5 / 4) // Long enough for the slowest clock.
+	// Long enough for the slowest clock, and for a wait that began before failover_after was lowered.
+	w.advanceClocks(max(w.record.FailoverAfter, w.FailoverAfter) * 5 / 4)
 	for i := range w.nodes {
 		if i != gone {
 			w.nodes[i].paused = false
@@ -79,6 +80,12 @@ func (w *World) runRecoveryRound(gone int) string {
 			w.Do(Step{op: commit, n: uint16(len(w.pending) - 1)})
 			w.Do(Step{op: learn, a: uint8(at)})
 		}
+	}
+	if w.record.Lowering.To != 0 {
+		if w.Do(Step{op: shorten}) {
+			w.Do(Step{op: commit, n: uint16(len(w.pending) - 1)})
+		}
+		return "failover_after isn't lowered"
 	}
 	return w.checkRecovered(at, gone)
 }

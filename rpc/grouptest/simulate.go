@@ -27,6 +27,9 @@ var weights = [ops]int{
 // similar mix of steps.
 func odds(r *rand.Rand) (w [ops]int, total int) {
 	for o, n := range weights {
+		if n == 0 {
+			continue
+		}
 		w[o] = n * [...]int{1, 4, 4, 4, 12}[r.IntN(5)]
 		total += w[o]
 	}
@@ -63,8 +66,14 @@ func draw(r *rand.Rand) *Setup {
 // was violated.
 func Simulate(seed uint64, length int) *Violation {
 	r := rand.New(rand.NewPCG(seed, 0))
-	v := &Violation{Setup: draw(r)}
+	setup := draw(r)
 	odds, total := odds(r)
+	return simulate(r, setup, odds, total, length)
+}
+
+// simulate runs one random schedule. total is the sum of the odds.
+func simulate(r *rand.Rand, setup *Setup, odds [ops]int, total, length int) *Violation {
+	v := &Violation{Setup: setup}
 	w := New(v.Setup)
 	for tries := 0; len(v.Steps) < length && tries < 20*length; tries++ {
 		s := w.randomStep(r, &odds, total)
@@ -114,6 +123,8 @@ func (w *World) randomStep(r *rand.Rand, odds *[ops]int, total int) Step {
 		s.n = uint16(r.IntN(10) / 9)
 	case pass:
 		s.n = uint16(1 + r.IntN(1<<(1+r.IntN(12))))
+	case retime:
+		s.n = 50 << r.IntN(7)
 	case minimum:
 		s.n = uint16(1 + r.IntN(w.Nodes))
 	}

@@ -44,6 +44,8 @@ const (
 	rollBack             // The copy replaces its node's disk. The node's identity stays the same.
 	lag                  // Primary A changes its mind about whether B is lagging.
 	depose               // The metadata leader deposes the primary.
+	retime               // An operator sets failover_after to N milliseconds.
+	shorten              // The metadata leader proposes to finish lowering failover_after.
 	ops
 )
 
@@ -55,6 +57,7 @@ var opNames = [ops]string{
 	"an operator takes %c out of the set", "an operator removes %c from the group", "message %d of %c to %c arrives", "message %d of %c to %c arrives, and will again", "message %d of %c to %c is lost",
 	"the link of %c and %c changes", "%c stops, or goes on",
 	"the disk of %c is copied", "the copy is put back", "%c changes whether %c is lagging", "the metadata leader deposes the primary",
+	"an operator sets failover_after to %d ms", "the metadata leader proposes the lower failover_after",
 }
 
 // unheard is a flag in the n of a ship step. It means that the acknowledgement is lost.
@@ -82,9 +85,9 @@ func (s Step) String() string {
 		return fmt.Sprintf(name, a, s.n)
 	case deliver, repeat, drop:
 		return fmt.Sprintf(name, s.n, a, b)
-	case commit, pass, minimum:
+	case commit, pass, minimum, retime:
 		return fmt.Sprintf(name, s.n)
-	case choose, term, blackout, rollBack, depose:
+	case choose, term, blackout, rollBack, depose, shorten:
 		return name
 	}
 	return fmt.Sprintf(name, a)
@@ -96,7 +99,7 @@ func (w *World) Do(s Step) bool {
 	case write, ship, fsync, decide, miss, learn, ask, lag:
 		n := &w.nodes[s.a]
 		return n.up && !n.paused && w.stepNode(s, n)
-	case commit, end, lost, choose, switchover, term, minimum, takeOut, forget:
+	case commit, end, lost, choose, switchover, term, minimum, takeOut, forget, retime, shorten:
 		return w.stepMetadata(s)
 	case kill, power, blackout, wipe, start, register, pause:
 		return w.stepFault(s)
@@ -163,7 +166,7 @@ func (w *World) stepNode(s Step, n *node) bool {
 	case lag:
 		return n.toggleLagging(w.nodes[s.b].Member)
 	case ask:
-		w.send(message{kind: askLease, from: int(s.a), to: w.Nodes, epoch: n.lead.Epoch, member: n.Member, asked: n.clock})
+		w.send(message{kind: askLease, from: int(s.a), to: w.Nodes, epoch: n.lead.Epoch, member: n.Member, asked: n.clock, known: n.lead.Known.Revision})
 	}
 	return true
 }

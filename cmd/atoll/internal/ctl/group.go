@@ -149,6 +149,9 @@ func leaderTable(g adminapi.GroupStatus) *cli.Table {
 	if g.Failover == adminapi.FailoverOn {
 		failover += " after " + (time.Duration(g.FailoverAfterMs) * time.Millisecond).String()
 	}
+	if g.PendingFailoverAfterMs != 0 {
+		failover += ", lowering to " + (time.Duration(g.PendingFailoverAfterMs) * time.Millisecond).String()
+	}
 	if len(g.WaitsFor) > 0 {
 		failover += ": waits for " + strings.Join(g.WaitsFor, ", ")
 	}
@@ -256,6 +259,10 @@ func groupUpdate(p *cli.Program) *cobra.Command {
 			return err
 		}
 		a.warnLagging(out.Change)
+		if after != 0 && out.Group.PendingFailoverAfterMs != 0 {
+			old := time.Duration(out.Group.FailoverAfterMs) * time.Millisecond
+			fmt.Fprintf(a.Stderr, "atoll: the lower value takes effect in about %v, once the longer leases have ended: atoll group status shows it\n", old)
+		}
 		if in == (adminapi.UpdateGroup{Labels: in.Labels}) {
 			return a.print(out, groupTable(out.Group))
 		}
@@ -263,9 +270,9 @@ func groupUpdate(p *cli.Program) *cobra.Command {
 	})
 	c.Flags().Uint32Var(&members, "min-insync", 0, "minimum number of in-sync members; with fewer, replicated and durable writes are rejected")
 	c.Flags().StringVar(&failover, "failover", "", "on (a replica is promoted when the primary fails) or off (only group promote changes the primary, which then needs no lease to answer)")
-	config.AddDuration(c.Flags(), &after, "failover-after", 0, "how long a primary may be unreachable before a failover; it can only be increased")
+	config.AddDuration(c.Flags(), &after, "failover-after", 0, "how long a primary may be unreachable before a failover, 1s to 1h; a lower value takes effect once the old one has passed")
 	c.Flags().StringArrayVar(&labels, "label", nil, "set a label, KEY=VALUE, or remove it, KEY-; may be repeated")
 	config.SetBounds(c.Flags(), "min-insync", "1", "9")
-	config.SetBounds(c.Flags(), "failover-after", "1ms", "1h")
+	config.SetBounds(c.Flags(), "failover-after", "1s", "1h")
 	return c
 }
