@@ -27,6 +27,7 @@ func NewBackupKey() (string, error) { return backup.NewKey() }
 func (n *Node) newBackupScheduler() *backupjob.Scheduler {
 	return backupjob.NewScheduler(n.cfg.Backup, backupjob.Node{
 		ID: n.cfg.NodeID, Identity: n.identity, Views: n.views, Member: n.member, Retention: n.retention.Clock, Log: n.cfg.Log,
+		ReadMetaSnapshot: n.meta.ReadMetaSnapshot,
 	})
 }
 

@@ -170,6 +170,7 @@ func (n *Node) Register(s grpc.ServiceRegistrar) {
 	atollpb.RegisterMetadataServer(guarded, &metadataService{node: n})
 	atollpb.RegisterMoveControlServer(guarded, &moveService{node: n})
 	atollpb.RegisterRecoveryServer(guarded, &recoveryService{node: n})
+	atollpb.RegisterMetaSnapshotServer(guarded, &snapshotService{node: n})
 	if n.config.Identity != nil {
 		atollpb.RegisterEnrolmentServer(guarded, &enrolmentService{node: n, lookups: make(chan struct{}, lookupsMax)})
 	}

@@ -20,6 +20,7 @@ func TestScheduleBackups(t *testing.T) {
 	} {
 		m.refused(CodeInvalid, &bad)
 	}
+	requireFormat5(t, &ScheduleBackups{MetaRecipient: "age1"})
 	m.do(&ScheduleBackups{})
 	if got := m.State().Cluster().GetBackups(); got != nil {
 		t.Errorf("after its end there is %v", got)

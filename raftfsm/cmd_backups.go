@@ -24,6 +24,8 @@ type ScheduleBackups struct {
 	KeepLast   uint64
 	KeepDaily  uint64
 	KeepWeekly uint64
+	// MetaRecipient is the public key for the backups' metadata snapshots, or empty. Added in version 2 of the command.
+	MetaRecipient string
 }
 
 func (c *ScheduleBackups) encodeOrDecode(f *fields) {
@@ -32,6 +34,9 @@ func (c *ScheduleBackups) encodeOrDecode(f *fields) {
 	f.u64(&c.KeepLast)
 	f.u64(&c.KeepDaily)
 	f.u64(&c.KeepWeekly)
+	if f.version >= 2 {
+		f.str(&c.MetaRecipient)
+	}
 }
 
 func (c *ScheduleBackups) validate() *Error {
@@ -68,7 +73,7 @@ func (c *ScheduleBackups) apply(t *txn) (Result, *Error) {
 		}
 		cluster.Backups = &atollpb.BackupSchedule{
 			Place: c.Place, EveryMs: c.EveryMs, KeepLast: uint32(c.KeepLast), KeepDaily: uint32(c.KeepDaily), KeepWeekly: uint32(c.KeepWeekly),
-			SetMs: old.GetBackups().GetSetMs(),
+			SetMs: old.GetBackups().GetSetMs(), MetaRecipient: c.MetaRecipient,
 		}
 		if !proto.Equal(cluster.Backups, old.Backups) {
 			cluster.Backups.SetMs = t.timeMs

@@ -144,7 +144,7 @@ func commandTable() []entry {
 		{39, []uint64{2}, func() Command { return new(ConfigureMember) }},
 		{40, []uint64{2, 3, 4, 4}, func() Command { return new(RestoreNamespace) }},
 		{41, []uint64{2}, func() Command { return new(RecordWrittenBack) }},
-		{42, []uint64{2}, func() Command { return new(ScheduleBackups) }},
+		{42, []uint64{2, 5}, func() Command { return new(ScheduleBackups) }},
 		{43, []uint64{3}, func() Command { return new(CreateGroup) }},
 		{44, []uint64{3}, func() Command { return new(RemoveGroup) }},
 		{47, []uint64{3, 5}, func() Command { return new(RequestMoves) }},

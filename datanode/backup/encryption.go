@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"filippo.io/age"
+
+	"github.com/atolldb/atoll/internal/metakey"
 )
 
 // ErrKey is returned for encrypted objects if the key is missing or wrong.
@@ -57,8 +59,7 @@ func ParseKey(text string) (*Key, error) {
 			return nil, err
 		}
 		n, err := io.Copy(io.Discard, r)
-		public := sha256.Sum256([]byte(id.Recipient().String()))
-		return &Key{id, hex.EncodeToString(public[:4]), n}, err
+		return &Key{id, metakey.ID(id.Recipient().String()), n}, err
 	}
 	return nil, nil
 }

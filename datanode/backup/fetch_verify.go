@@ -31,6 +31,7 @@ func (r *Repo) Fetch(ctx context.Context, b Backup, dir string, p *Progress) (*M
 	if err != nil {
 		return nil, err
 	}
+	m.dropMetaSnapshot()
 	mark := filepath.Join(dir, fetchedFile)
 	entries, err := r.Machine.ReadDir(dir)
 	if err != nil {

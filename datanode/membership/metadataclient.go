@@ -127,6 +127,21 @@ func (c *Client) ChangeMove(ctx context.Context, r *atollpb.ChangeMoveRequest) (
 	return reply, err
 }
 
+// snapshotTimeout bounds the download of a metadata snapshot from one node.
+const snapshotTimeout = 2 * time.Minute
+
+// ReadMetaSnapshot calls receive with the stream of one metadata node after another, until a node has sent its whole encrypted snapshot.
+func (c *Client) ReadMetaSnapshot(ctx context.Context, clusterID string, receive func(atollpb.MetaSnapshot_ReadEncryptedClient) error) error {
+	_, err := c.callAnyService(ctx, snapshotTimeout, func(ctx context.Context, p probe) error {
+		stream, err := atollpb.NewMetaSnapshotClient(p).ReadEncrypted(ctx, &atollpb.MetaSnapshotRequest{ClusterId: clusterID})
+		if err != nil {
+			return err
+		}
+		return receive(stream)
+	})
+	return err
+}
+
 // callAnyService is like CallWithOutcomeWithin, for any gRPC service of the metadata nodes.
 func (c *Client) callAnyService(ctx context.Context, each time.Duration, f func(context.Context, probe) error) (maybe bool, err error) {
 	errs := errNoMetadata

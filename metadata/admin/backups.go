@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/atolldb/atoll/internal/metakey"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -56,6 +57,15 @@ func (a *api) scheduleBackups(ctx context.Context, in *scheduleBackupsInput) (*r
 		}
 		if _, err := backupplace.Parse(command.Place); err != nil {
 			return nil, invalidAt("body.place", "%s", err)
+		}
+		command.MetaRecipient = old.GetMetaRecipient()
+		if body.MetaRecipient != nil {
+			command.MetaRecipient = *body.MetaRecipient
+		}
+		if body.MetaRecipient != nil || body.Place != "" {
+			if err := a.checkMetaRecipient(ctx, command.MetaRecipient, command.Place); err != nil {
+				return nil, err
+			}
 		}
 		if body.Place != "" {
 			if err := a.checkBackupDestination(ctx, body.Place, strings.TrimRight(body.Place, "/") != strings.TrimRight(old.GetPlace(), "/")); err != nil {
@@ -192,13 +202,14 @@ func scheduleJSON(s *atollpb.BackupSchedule) *adminapi.BackupSchedule {
 	}
 	return &adminapi.BackupSchedule{
 		Place: s.Place, EveryMs: s.EveryMs, KeepLast: int(s.KeepLast), KeepDaily: int(s.KeepDaily), KeepWeekly: int(s.KeepWeekly), SetAt: timeOf(s.SetMs),
+		MetaKeyID: metakey.ID(s.MetaRecipient),
 	}
 }
 
 func backupJSON(group uint32, b *atollpb.StoredBackup) adminapi.Backup {
 	return adminapi.Backup{
 		Group: group, Name: b.Name, MadeAt: timeOf(b.MadeMs), Index: b.Index, KeyID: b.KeyId,
-		Node: b.NodeId, ClusterID: b.ClusterId, Files: b.Files, Bytes: b.Bytes, NewBytes: b.NewBytes,
+		Node: b.NodeId, ClusterID: b.ClusterId, Files: b.Files, Bytes: b.Bytes, NewBytes: b.NewBytes, MetaKeyID: b.MetaKeyId,
 	}
 }
 

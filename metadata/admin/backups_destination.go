@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/atolldb/atoll/internal/metakey"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -75,15 +76,8 @@ func (a *api) nodesForDestinationTest(ctx context.Context) ([]*atollpb.Node, err
 // testDestinationFromNodes probes a backup destination from all nodes concurrently. It returns the id of a node that sees the
 // cluster's marker file there, and the id of a node that doesn't. Either id may be empty.
 func (a *api) testDestinationFromNodes(ctx context.Context, nodes []*atollpb.Node, destination string) (seeing, blind string, err error) {
-	got, errs := make([]*atollpb.BackupsResponse, len(nodes)), make([]error, len(nodes))
-	var all sync.WaitGroup
-	for i, n := range nodes {
-		all.Go(func() {
-			got[i], errs[i] = a.sendBackupRequest(ctx, n, &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_PROBE, Place: destination})
-		})
-	}
-	all.Wait()
-	if err := cmp.Or(errs...); err != nil {
+	got, err := a.probeDestination(ctx, nodes, destination)
+	if err != nil {
 		return "", "", err
 	}
 	for i, n := range nodes {
@@ -98,4 +92,51 @@ func (a *api) testDestinationFromNodes(ctx context.Context, nodes []*atollpb.Nod
 		}
 	}
 	return seeing, blind, nil
+}
+
+// probeDestination returns each node's answer to a probe, in the order of nodes.
+func (a *api) probeDestination(ctx context.Context, nodes []*atollpb.Node, destination string) ([]*atollpb.BackupsResponse, error) {
+	got, errs := make([]*atollpb.BackupsResponse, len(nodes)), make([]error, len(nodes))
+	var all sync.WaitGroup
+	for i, n := range nodes {
+		all.Go(func() {
+			got[i], errs[i] = a.sendBackupRequest(ctx, n, &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_PROBE, Place: destination})
+		})
+	}
+	all.Wait()
+	return got, cmp.Or(errs...)
+}
+
+// checkMetaRecipient checks that backups may include a metadata snapshot for this public key: they are encrypted, and with another
+// key. An empty recipient asks for no snapshot.
+func (a *api) checkMetaRecipient(ctx context.Context, recipient, destination string) error {
+	if recipient == "" {
+		return nil
+	}
+	if err := metakey.CheckRecipient(recipient); err != nil {
+		return invalidAt("body.meta_recipient", "meta_recipient: %s", err)
+	}
+	// The proposal would be refused too, but only after the destination has been claimed.
+	if format := callerOf(ctx).state.Format(); format < metakey.Format {
+		return a.explainUpgradePending(ctx, newProblem(adminapi.CodeUpgradePending,
+			"a metadata key needs cluster format version %d, but the cluster is at version %d", metakey.Format, format))
+	}
+	nodes, err := a.nodesForDestinationTest(ctx)
+	if err != nil {
+		return err
+	}
+	answers, err := a.probeDestination(ctx, nodes, destination)
+	if err != nil {
+		return err
+	}
+	for i, node := range nodes {
+		switch answers[i].KeyId {
+		case "":
+			return newProblem(adminapi.CodePrecondition, "only encrypted backups can include the metadata service's state, and data node %q has no backup-key", node.Id)
+		case metakey.ID(recipient):
+			return newProblem(adminapi.CodePrecondition, "the metadata key is the backup-key of data node %q, which must not read the cluster's private keys: "+
+				"generate another key with atoll backup key", node.Id)
+		}
+	}
+	return nil
 }

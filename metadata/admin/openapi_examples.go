@@ -150,7 +150,7 @@ func examples() map[string]example {
 		"stop-namespace-restore":  {nil, r.restore},
 
 		"list-backups":     {nil, r.backups},
-		"schedule-backups": {adminapi.ScheduleBackups{Place: r.schedule.Place, EveryMs: r.schedule.EveryMs, KeepLast: 24, KeepDaily: new(7), KeepWeekly: new(4)}, adminapi.ScheduledBackups{Change: change, Schedule: r.schedule}},
+		"schedule-backups": {adminapi.ScheduleBackups{Place: r.schedule.Place, EveryMs: r.schedule.EveryMs, KeepLast: 24, KeepDaily: new(7), KeepWeekly: new(4), MetaRecipient: new("")}, adminapi.ScheduledBackups{Change: change, Schedule: r.schedule}},
 		"run-backup":       {nil, r.backups.State},
 		"show-backup":      {nil, r.backup},
 		"verify-backup":    {nil, r.backups.State},

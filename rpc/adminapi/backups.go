@@ -26,6 +26,7 @@ type BackupSchedule struct {
 	KeepDaily  int       `json:"keep_daily" doc:"number of days for which the last backup of the day is also retained"`
 	KeepWeekly int       `json:"keep_weekly" doc:"number of weeks for which the last backup of the week is also retained"`
 	SetAt      time.Time `json:"set_at"`
+	MetaKeyID  string    `json:"meta_key_id,omitempty" doc:"identifies the metadata key; absent if backups don't include the metadata service's state"`
 }
 
 // BackupState is the status reported by the data node that makes a group's backups.
@@ -68,6 +69,7 @@ type Backup struct {
 	Files     uint64 `json:"files,omitempty"`
 	Bytes     uint64 `json:"bytes,omitempty" doc:"size of the backup's files; absent from a list if the node has not read the backup's manifest yet, can't read it, or runs an earlier release"`
 	NewBytes  uint64 `json:"new_bytes,omitempty" doc:"bytes that were not in any earlier backup"`
+	MetaKeyID string `json:"meta_key_id,omitempty" doc:"identifies the key of the metadata service's state; absent from a list, or if the backup doesn't include that state"`
 }
 
 // BackupLog is a contiguous range of replication log entries in the backup storage.
@@ -88,6 +90,8 @@ type ScheduleBackups struct {
 	KeepDaily  *int   `json:"keep_daily,omitempty" minimum:"0" maximum:"10000" doc:"number of daily backups to retain; initially 7" example:"7"`
 	KeepWeekly *int   `json:"keep_weekly,omitempty" minimum:"0" maximum:"10000" doc:"number of weekly backups to retain; initially 4" example:"4"`
 	Off        bool   `json:"off,omitempty" doc:"stop making backups; existing backups are retained"`
+
+	MetaRecipient *string `json:"meta_recipient,omitempty" doc:"the public half (age1...) of a key other than the data nodes' backup-key, which must be set; each backup then includes the metadata service's state and private keys, encrypted to it; an empty string turns that off"`
 }
 
 // ScheduledBackups is the response to ScheduleBackups.

@@ -230,7 +230,7 @@ func TestCalls(t *testing.T) {
 // Every gRPC method must have an entry in the table of allowed roles. Only Enroll is open to callers without a role.
 func TestEveryMethodHasItsRoles(t *testing.T) {
 	for _, service := range []grpc.ServiceDesc{
-		atollpb.Consensus_ServiceDesc, atollpb.Metadata_ServiceDesc, atollpb.Replication_ServiceDesc, atollpb.Enrolment_ServiceDesc,
+		atollpb.Consensus_ServiceDesc, atollpb.Metadata_ServiceDesc, atollpb.Replication_ServiceDesc, atollpb.Enrolment_ServiceDesc, atollpb.MetaSnapshot_ServiceDesc,
 		atollpb.MoveControl_ServiceDesc, atollpb.Transfer_ServiceDesc, atollpb.PastData_ServiceDesc, atollpb.Recovery_ServiceDesc, atollpb.TenantData_ServiceDesc,
 	} {
 		var names []string

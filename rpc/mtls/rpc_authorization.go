@@ -26,7 +26,7 @@ func mayCall(method string) (roles []Role, open, ok bool) {
 		// Metadata nodes forward these calls.
 		atollpb.Metadata_ChangeGroup_FullMethodName, atollpb.Metadata_HandOver_FullMethodName:
 		return []Role{Data, Meta}, false, true
-	case atollpb.Enrolment_Renew_FullMethodName, atollpb.Recovery_ClaimGroup_FullMethodName,
+	case atollpb.Enrolment_Renew_FullMethodName, atollpb.Recovery_ClaimGroup_FullMethodName, atollpb.MetaSnapshot_ReadEncrypted_FullMethodName,
 		atollpb.Metadata_Join_FullMethodName, atollpb.Metadata_Watch_FullMethodName,
 		atollpb.Metadata_BeginEpoch_FullMethodName, atollpb.Metadata_Namespaces_FullMethodName, atollpb.MoveControl_ChangeMove_FullMethodName,
 		atollpb.Replication_Follow_FullMethodName, atollpb.Replication_Snapshot_FullMethodName,

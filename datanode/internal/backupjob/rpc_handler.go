@@ -105,6 +105,7 @@ func (b *Scheduler) handleBackupRequest(ctx context.Context, r *atollpb.BackupsR
 		return asStatus(err)
 	}
 	one.NodeId, one.ClusterId, one.Files, one.Bytes, one.NewBytes = m.NodeID, m.ClusterID, uint64(len(m.Files)), uint64(m.Bytes), uint64(m.NewBytes)
+	one.MetaKeyId = m.MetaKeyID()
 	return nil
 }
 

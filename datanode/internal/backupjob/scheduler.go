@@ -16,6 +16,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/metakey"
 	"github.com/atolldb/atoll/internal/retention"
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -47,6 +48,7 @@ type Scheduler struct {
 	cfg          Config
 	node         Node
 	verification verification
+	lastSnapshot knownSnapshot // Used only by the goroutine that makes backups.
 
 	mu          sync.Mutex
 	repo        *backup.Repo
@@ -71,6 +73,9 @@ type Node struct {
 	Member    *replication.Member
 	Retention *retention.Clock
 	Log       *slog.Logger
+
+	// ReadMetaSnapshot is the method of membership.Client.
+	ReadMetaSnapshot func(ctx context.Context, clusterID string, receive func(atollpb.MetaSnapshot_ReadEncryptedClient) error) error
 }
 
 // NewScheduler returns a Scheduler. The caller must call Close.
@@ -255,8 +260,8 @@ func (b *Scheduler) newestBackup(ctx context.Context, repo *backup.Repo, s *atol
 	return last, nil
 }
 
-// backupIfDue makes a backup if one was requested, or if the newest backup is too old or has another encryption key. It
-// then prunes old backups. It returns the time of the newest backup.
+// backupIfDue makes a backup if one was requested, or if the newest backup is too old, has another encryption key or lacks the
+// metadata snapshot. It then prunes old backups. It returns the time of the newest backup.
 func (b *Scheduler) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, asked bool) (made time.Time, err error) {
 	repo, err := b.openRepo(s)
 	if err != nil {
@@ -269,7 +274,11 @@ func (b *Scheduler) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, 
 	// An encryption key change forces a backup. Otherwise no single key could read both the last backup and the log
 	// that follows.
 	newKey := last.KeyID != "" && last.KeyID != repo.Key.ID()
-	if !asked && !newKey && time.Since(last.Made) < time.Duration(s.EveryMs)*time.Millisecond {
+	plan := backupPlan{
+		metaKeyID: metakey.ID(s.MetaRecipient),
+		dataIsDue: asked || newKey || time.Since(last.Made) >= time.Duration(s.EveryMs)*time.Millisecond,
+	}
+	if !plan.dataIsDue && !b.lacksMetaSnapshot(ctx, repo, last, plan.metaKeyID) {
 		return last.Made, nil
 	}
 	p := new(backup.Progress)
@@ -281,8 +290,8 @@ func (b *Scheduler) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, 
 		b.progress = nil
 		b.mu.Unlock()
 	}()
-	if last, err = b.backup(ctx, repo, p); err != nil {
-		return made, err
+	if last, err = b.backup(ctx, repo, plan, p); err != nil {
+		return made, err // Nothing is pruned, so backups without the metadata snapshot never displace those that have it.
 	}
 	b.updateStateFor(repo, func(state *atollpb.BackupState) {
 		state.LastMs, state.Error, state.ErrorMs = last.Made.UnixMilli(), "", 0
@@ -306,8 +315,9 @@ func (b *Scheduler) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, 
 	return last.Made, nil
 }
 
-// backup takes a temporary local snapshot and uploads it.
-func (b *Scheduler) backup(ctx context.Context, repo *backup.Repo, p *backup.Progress) (made backup.Backup, err error) {
+// backup takes a temporary local snapshot and uploads it. Data that is due is uploaded even if the metadata snapshot can't be had, but
+// the result is an error then.
+func (b *Scheduler) backup(ctx context.Context, repo *backup.Repo, plan backupPlan, p *backup.Progress) (made backup.Backup, err error) {
 	began := time.Now()
 	temp, err := b.node.Member.SaveTemporary(ctx)
 	if err != nil {
@@ -323,6 +333,11 @@ func (b *Scheduler) backup(ctx context.Context, repo *backup.Repo, p *backup.Pro
 		}
 	})
 	defer stopWatch()
+	snapshotErr := b.addMetaSnapshot(ctx, repo, temp.Dir, plan.metaKeyID)
+	continueWithout := plan.dataIsDue && errors.Is(snapshotErr, errNoMetaSnapshot)
+	if snapshotErr != nil && !continueWithout {
+		return made, snapshotErr
+	}
 	m, made, err := repo.CreateBackup(ctx, temp.Dir, backup.Store{NodeID: b.node.ID, Incarnation: b.node.Identity.Incarnation(), Generation: temp.Generation}, backup.At{
 		MadeMs: temp.Made.UnixMilli(), ClusterID: temp.ClusterID, History: temp.History, Epoch: temp.Epoch, Index: temp.Index,
 	}, p)
@@ -334,5 +349,5 @@ func (b *Scheduler) backup(ctx context.Context, repo *backup.Repo, p *backup.Pro
 	}
 	made.Made = temp.Made
 	b.node.Log.Info("made a backup", "name", made.Name, "index", made.Index, "files", len(m.Files), "bytes", m.Bytes, "new_bytes", m.NewBytes, "took", time.Since(began))
-	return made, nil
+	return made, snapshotErr
 }

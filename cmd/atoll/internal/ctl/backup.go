@@ -12,6 +12,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/datanode"
+	"github.com/atolldb/atoll/internal/metakey"
 	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -50,10 +51,29 @@ func (a *adminCall) showBackup(ctx context.Context, group uint32, name string) (
 	})
 }
 
+const backupScheduleHelp = `.
+
+PLACE is the backup destination: an absolute path that every data node can reach, such as a mounted volume, or
+s3://HOST[:PORT]/BUCKET[/PREFIX] for S3-compatible storage. Use s3+http:// for a server without TLS, and add
+?region=NAME if the storage needs a region. The storage credentials and the encryption key are configured on each data
+node: backup-access-key, backup-secret-key and backup-key.
+
+Every live data node tests the destination first. It is rejected if a node can't write to it, if the nodes don't see
+the same directory or have different backup keys, or if it belongs to another cluster.
+
+One data node of each group makes that group's backups, a replica if there is one. Between backups it archives the
+log, so that any point in time since the oldest backup can be restored.
+
+With --meta-key-file, encrypted backups also include what atoll meta backup saves, for atoll meta restore. The file has
+a second key from atoll backup key, or its public half. Only the public half is sent to the cluster, so data nodes can't
+read the cluster's private keys.`
+
 func backupSchedule(p *cli.Program) *cobra.Command {
 	var in adminapi.ScheduleBackups
 	var every time.Duration
 	var daily, weekly int
+	var metaKeyFile string
+	var metaOff bool
 	var c *cobra.Command
 	c = adminCommand(p, "schedule", "Show or change the backup destination, interval and retention", cobra.NoArgs, []string{"wait"}, func(ctx context.Context, a *adminCall, _ []string) error {
 		if c.Flags().Changed("keep-daily") {
@@ -61,6 +81,16 @@ func backupSchedule(p *cli.Program) *cobra.Command {
 		}
 		if c.Flags().Changed("keep-weekly") {
 			in.KeepWeekly = &weekly
+		}
+		if metaOff {
+			in.MetaRecipient = new("")
+		}
+		if c.Flags().Changed("meta-key-file") {
+			key, err := metakey.ReadFile(a.Config.Machine, metaKeyFile)
+			if err != nil {
+				return fmt.Errorf("--meta-key-file: %w", config.StripPath(err))
+			}
+			in.MetaRecipient = &key.Recipient
 		}
 		if in.EveryMs = every.Milliseconds(); in == (adminapi.ScheduleBackups{}) {
 			all, err := a.client.Backups(ctx)
@@ -76,18 +106,7 @@ func backupSchedule(p *cli.Program) *cobra.Command {
 		a.warnLagging(out.Change)
 		return a.print(out, scheduleTable(out.Schedule))
 	})
-	c.Long = c.Short + `.
-
-PLACE is the backup destination: an absolute path that every data node can reach, such as a mounted volume, or
-s3://HOST[:PORT]/BUCKET[/PREFIX] for S3-compatible storage. Use s3+http:// for a server without TLS, and add
-?region=NAME if the storage needs a region. The storage credentials and the encryption key are configured on each data
-node: backup-access-key, backup-secret-key and backup-key.
-
-Every live data node tests the destination first. It is rejected if a node can't write to it, if the nodes don't see
-the same directory or have different backup keys, or if it belongs to another cluster.
-
-One data node of each group makes that group's backups, a replica if there is one. Between backups it archives the
-log, so that any point in time since the oldest backup can be restored.`
+	c.Long = c.Short + backupScheduleHelp
 	f := c.Flags()
 	f.StringVar(&in.Place, "to", "", "backup destination (PLACE)")
 	config.AddDuration(f, &every, "every", 0, "interval between backups, 1m to 366d (initially 6h)")
@@ -97,15 +116,25 @@ log, so that any point in time since the oldest backup can be restored.`
 	f.IntVar(&daily, "keep-daily", 0, "also retain the last backup of this many days (initially 7)")
 	f.IntVar(&weekly, "keep-weekly", 0, "also retain the last backup of this many weeks (initially 4)")
 	f.BoolVar(&in.Off, "off", false, "stop making backups; existing backups are not deleted")
+	f.StringVar(&metaKeyFile, "meta-key-file", "", "also back up the metadata service and its private keys, encrypted to the key in this file")
+	f.BoolVar(&metaOff, "meta-off", false, "stop backing up the metadata service")
+	c.MarkFlagsMutuallyExclusive("meta-key-file", "meta-off")
+	c.MarkFlagsMutuallyExclusive("meta-key-file", "off")
 	return c
 }
 
 func scheduleTable(s *adminapi.BackupSchedule) *cli.Table {
 	t := &cli.Table{Header: []string{"BACKUPS TO", "EVERY", "KEEP", "DAILY", "WEEKLY"}}
-	if s != nil {
-		every := time.Duration(s.EveryMs) * time.Millisecond
-		t.Add(s.Place, cli.Cell{Piped: every.String(), Terminal: units.FormatDuration(every)}, s.KeepLast, s.KeepDaily, s.KeepWeekly)
+	if s == nil {
+		return t
 	}
+	every := time.Duration(s.EveryMs) * time.Millisecond
+	cells := []any{s.Place, cli.Cell{Piped: every.String(), Terminal: units.FormatDuration(every)}, s.KeepLast, s.KeepDaily, s.KeepWeekly}
+	if s.MetaKeyID != "" {
+		t.Header = append(t.Header, "METADATA KEY")
+		cells = append(cells, s.MetaKeyID)
+	}
+	t.Add(cells...)
 	return t
 }
 
@@ -189,6 +218,9 @@ func backupDetails(b adminapi.Backup) *cli.Table {
 	t.Add("files", b.Files)
 	t.Add("bytes", cli.ByteSize(b.Bytes))
 	t.Add("new bytes", cli.ByteSize(b.NewBytes))
+	if b.MetaKeyID != "" {
+		t.Add("metadata key", b.MetaKeyID)
+	}
 	return t
 }
 

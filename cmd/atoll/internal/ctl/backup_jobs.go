@@ -126,7 +126,11 @@ func (a *adminCall) runBackups(ctx context.Context, groups []uint32) ([]adminapi
 		if i < 0 {
 			return adminapi.Backup{}, fmt.Errorf("the backup taken at %s completed, but is no longer at the destination", units.FormatTime(all.State.LastAt))
 		}
-		return a.showBackup(ctx, group, all.Backups[i].Name)
+		made, err := a.showBackup(ctx, group, all.Backups[i].Name)
+		if err == nil && all.Schedule.MetaKeyID != "" && made.MetaKeyID == "" {
+			err = fmt.Errorf("the backup %s has the data, but lacks the metadata service's state", made.Name)
+		}
+		return made, err
 	})
 }
 

@@ -19,15 +19,16 @@ import (
 // MetaRestoreCommand builds the "atoll meta restore" command.
 func MetaRestoreCommand(p *cli.Program) *cobra.Command {
 	var floor uint64
-	c := p.Command("restore FILE", "Rebuild a lost metadata service from a backup, as one node with a new data directory", cobra.ExactArgs(1),
-		[]string{config.FileKey, "data-dir", "node-id", "cluster-addr", "http-addr", "log-level", "log-format", "output"},
-		func(_ context.Context, c *config.Config, args []string) (err error) {
+	var source metaSource
+	c := p.Command("restore FILE|PLACE", "Rebuild a lost metadata service from a backup, as one node with a new data directory", cobra.ExactArgs(1),
+		storageKeys("data-dir", "node-id", "cluster-addr", "http-addr", "log-level", "log-format"),
+		func(ctx context.Context, c *config.Config, args []string) (err error) {
 			if floor == 0 {
 				return errors.New("--floor is missing: give the highest metadata revision that any data node has seen (view_revision in the output of INFO node), or a number above it")
 			}
-			backup, err := c.Machine.Open(args[0])
+			backup, err := source.open(ctx, p, c, args[0])
 			if err != nil {
-				return fmt.Errorf("backup %s: %w", args[0], config.StripPath(err))
+				return err
 			}
 			defer backup.Close()
 			d, err := datadir.Open(c.Machine, c.Text("data-dir"), c.Text("node-id"))
@@ -65,6 +66,9 @@ func MetaRestoreCommand(p *cli.Program) *cobra.Command {
 Use this only if the metadata service can't be recovered. If a majority of its nodes still have their disks, start them
 instead. If only a minority do, atoll meta salvage makes a backup from one of them that is newer than any other.
 
+FILE comes from atoll meta backup or atoll meta salvage. PLACE is the destination of a backup schedule that has a
+metadata key, and needs both --meta-key-file and the backup key.
+
 The rebuilt service calls the data nodes, and takes them over from any old one. Nodes that have seen the restore reject an
 old metadata node that comes back, but its certificate is still valid, so wipe its directory.
 
@@ -75,6 +79,8 @@ Afterwards, start atoll meta (or atoll server) on the new directory. Point the d
 metadata nodes with --join as in a new cluster. The backup's invitations are dropped. Its admin tokens still work, and a
 new one is written to the data directory.`
 	c.Flags().Uint64Var(&floor, "floor", 0, "the highest revision that was handed out before, or a number above it")
+	c.Flags().StringVar(&source.keyFile, "meta-key-file", "", "file with the secret metadata key of the backups in PLACE")
+	c.Flags().StringVar(&source.at, "at", "", "use the last backup in PLACE up to this time, such as '2 hours ago' (default: the newest)")
 	return c
 }
 

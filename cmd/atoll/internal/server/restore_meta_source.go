@@ -1,0 +1,68 @@
+package server
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/metakey"
+	"github.com/atolldb/atoll/internal/units"
+)
+
+// metaSource holds the flags with which "atoll meta restore" reads a backup destination.
+type metaSource struct {
+	keyFile string
+	at      string
+}
+
+// open returns the plain metadata snapshot from a file or a backup destination.
+func (s metaSource) open(ctx context.Context, p *cli.Program, c *config.Config, name string) (io.ReadCloser, error) {
+	path, err := sourcePath(name)
+	if err != nil {
+		return nil, err
+	}
+	if isDestination(c.Machine, path) {
+		snapshot, err := s.download(ctx, p, c, path)
+		return io.NopCloser(snapshot), err
+	}
+	if s != (metaSource{}) {
+		return nil, fmt.Errorf("%s is not a backup destination with backups, which --meta-key-file and --at need", name)
+	}
+	file, err := c.Machine.Open(name)
+	if err != nil {
+		return nil, fmt.Errorf("backup %s: %w", name, config.StripPath(err))
+	}
+	return file, nil
+}
+
+// download decrypts in memory, so that it leaves no copy of the private keys behind.
+func (s metaSource) download(ctx context.Context, p *cli.Program, c *config.Config, destination string) (io.Reader, error) {
+	if s.keyFile == "" {
+		return nil, errors.New("--meta-key-file is missing: give the key that was given to atoll backup schedule")
+	}
+	key, err := metakey.ReadFile(c.Machine, s.keyFile)
+	if err != nil {
+		return nil, fmt.Errorf("--meta-key-file: %w", config.StripPath(err))
+	}
+	fetch, err := newFetch(c, destination, s.at)
+	if err != nil {
+		return nil, err
+	}
+	snapshot, err := fetch.MetaSnapshot(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", destination, err)
+	}
+	plain, err := key.Decrypt(bytes.NewReader(snapshot.Encrypted), snapshot.KeyID)
+	if err != nil {
+		return nil, fmt.Errorf("backup %s: %w", snapshot.Backup, err)
+	}
+	fmt.Fprintf(p.Stderr, "atoll: using the backup %s, made at %s\n", snapshot.Backup, units.FormatTime(snapshot.Made))
+	if snapshot.Skipped > 0 {
+		fmt.Fprintf(p.Stderr, "atoll: newer backups that lack the metadata service's state: %d\n", snapshot.Skipped)
+	}
+	return plain, nil
+}
