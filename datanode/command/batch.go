@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/internal/position"
-	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/internal/evict"
 	"github.com/atolldb/atoll/datanode/store"
 )
@@ -191,7 +190,7 @@ func (sc *scratch) endBatch(st *namespaceState, err error) {
 			st.counters.CountLookups(&sc.ctx.Looks)
 		}
 		if n := sc.ctx.Limited; n > 0 && !errors.Is(err, errSplit) {
-			st.counters.Add(stats.Limited, uint64(n))
+			st.counters.AddQuotaRefusals(uint64(n))
 		}
 	}
 	if sc.ctx.Tx == nil {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/rdbexport"
-	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -120,7 +119,7 @@ func (c *Ctx) authenticate(name string, secret []byte) bool {
 		return false
 	}
 	if atLimit {
-		st.counters.Add(stats.Limited, 1)
+		st.counters.AddQuotaRefusals(1)
 		st.usage.MarkForReport()
 		c.Fail(errLimitConns)
 		return false

@@ -9,7 +9,6 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/eviction"
-	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/placement"
 )
@@ -148,7 +147,7 @@ func (sc *scratch) checkFinalQuota(s *Session) error {
 		}
 	}
 	if refusal != noRefusal && !sc.fitsMargin(s, need, others.Plus(need)) {
-		st.counters.Add(stats.Limited, 1)
+		st.counters.AddQuotaRefusals(1)
 		return s.ns.shard.explainRefusal(refusal)
 	}
 	s.room.reserved.release() // The batch's reservation replaces it. Otherwise other writers would evict for both.

@@ -152,7 +152,7 @@ func (sc *scratch) checkLimits(s *Session, p *planned, cmd *redcon.Command) {
 	if refusal != "" && p.cmd.Kind != family.KindMulti {
 		triedAgain := sc.crossConnection && s.multi.open && s.multi.running // See batcher_multi.go.
 		if refusal != errNSReadOnly && !triedAgain {
-			s.ns.state.counters.Add(stats.Limited, 1)
+			s.ns.state.countRefusal(refusal)
 		}
 		p.kind, p.refusal = kindRefused, string(s.ns.shard.explainRefusal(refusal))
 	}
@@ -193,6 +193,16 @@ func (r *restrictions) chargeRates(s *Session, cmd *command, c *redcon.Command, 
 		return errLimitIn
 	}
 	return noRefusal
+}
+
+// countRefusal counts a command that a limit has refused.
+func (st *namespaceState) countRefusal(refusal Error) {
+	switch refusal {
+	case errLimitCalls, errLimitIn, errLimitOut:
+		st.counters.Add(stats.Limited, 1)
+	default:
+		st.counters.AddQuotaRefusals(1)
+	}
 }
 
 // paysRatesFor reports whether a command of size bytes is charged to the rate limits now.
@@ -392,7 +402,7 @@ func (e *Executor) checkLimitsBeforeForward(s *Session, plan []planned, cmds []r
 	for i := range cmds {
 		if refusal := s.ns.restrictions.checkCommand(s, plan[i].cmd, &cmds[i], now); refusal != "" {
 			if i == 0 && refusal != errNSReadOnly {
-				s.ns.state.counters.Add(stats.Limited, 1)
+				s.ns.state.countRefusal(refusal)
 			}
 			return cmds[:i], refusal
 		}

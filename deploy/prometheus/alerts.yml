@@ -298,12 +298,12 @@ groups:
           action: 'A client has an old token, or somebody is guessing tokens. Replies to repeated failures are delayed.'
           runbook_url: https://github.com/atolldb/atoll/blob/main/docs/reference/alerts.md#atollwrongtokens
       - alert: AtollNamespaceLimited
-        expr: 'sum by (namespace) (rate(atoll_namespace_limited_total[5m])) > 1'
+        expr: 'sum by (namespace) (rate(atoll_namespace_quota_refusals_total[5m])) > 1'
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: 'limits of {{ $labels.namespace }} refuse or delay {{ $value }} commands a second'
+          summary: 'limits of {{ $labels.namespace }} refuse {{ $value }} commands a second'
           action: 'atoll ns show {{ $labels.namespace }} compares use and limits. Talk to the tenant, or raise the limit with atoll ns update. A tenant that only caches data can get an eviction policy instead.'
           runbook_url: https://github.com/atolldb/atoll/blob/main/docs/reference/alerts.md#atollnamespacelimited
       - alert: AtollErrors

@@ -55,7 +55,7 @@ var layers = []layer{
 	{"metadata/internal/pastname", []string{"raftfsm", "rpc/..."}},
 	{"metadata/admin", []string{"metadata/internal/pastname", "metadata/internal/tenantaudit", "raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/internal/history", "metadata/internal/nameindex", "metadata/internal/balance", "metadata/internal/signin", "metadata/internal/pressure"}},
 	{"metadata/internal/witness", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/watch"}},
-	{"metadata/internal/diagnosis", []string{"raftfsm", "rpc/...", "metadata/control"}},
+	{"metadata/internal/diagnosis", []string{"raftfsm", "rpc/...", "metadata/control", "metadata/internal/pressure"}},
 	{"metadata/internal/console", []string{"rpc/adminapi", "rpc/audit", "rpc/atollpb"}}, // only a client of the admin API
 	{"metadata", []string{"raftfsm", "rpc/...", "metadata/..."}},
 

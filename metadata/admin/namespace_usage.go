@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/atolldb/atoll/internal/hashslot"
 	"github.com/atolldb/atoll/internal/placement"
@@ -69,12 +70,19 @@ func usageJSON(reports []control.Report, id uint64, limits map[string]adminapi.L
 		out.OutBytesPerSecond += use.OutBytesPerSecond
 		out.Load = pressure.AddLoad(out.Load, use)
 		out.Limited += use.Limited
-		if at := timeOf(use.LimitedMs); use.LimitedMs != 0 && (out.LimitedAt == nil || at.After(*out.LimitedAt)) {
-			out.LimitedAt = &at
-		}
+		out.LimitedAt = laterTime(out.LimitedAt, use.LimitedMs)
+		out.ExhaustedAt = laterTime(out.ExhaustedAt, pressure.ExhaustedMs(use))
 		out.OverSoft = append(out.OverSoft, use.OverSoft...)
 	}
 	return out
+}
+
+// laterTime returns the later of two times. Nil and 0 mean never.
+func laterTime(at *time.Time, unixMs int64) *time.Time {
+	if unixMs == 0 || at != nil && at.UnixMilli() >= unixMs {
+		return at
+	}
+	return new(timeOf(unixMs))
 }
 
 // nodeLoadJSON converts a node's load, which may be nil. It leaves out the namespaces that have been deleted since.

@@ -70,6 +70,7 @@ type NamespaceUsage struct {
 	OverSoft          []string `json:"over_soft,omitempty" doc:"names of the soft limits that some live node reports as exceeded"`
 
 	LimitedAt     *time.Time        `json:"limited_at,omitempty" doc:"when a hard limit last refused or delayed a command; absent if that has not happened"`
+	ExhaustedAt   *time.Time        `json:"exhausted_at,omitempty" doc:"like limited_at, but without throttling by the limits on rates and on execution time"`
 	PercentOfHard map[string]uint64 `json:"percent_of_hard,omitempty" doc:"percentage of each hard limit in use, rounded down, by name; connections and rates are limited per node, and the busiest node is reported"`
 
 	Load // Over the last 10 seconds or so.

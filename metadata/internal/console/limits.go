@@ -78,8 +78,13 @@ func nearestLimit(n adminapi.Namespace) (nearest *limitUse) {
 	return nearest
 }
 
-// refusing reports whether a limit has recently refused or delayed a command of the namespace.
+// refusing reports whether a limit other than a rate has recently refused a command of the namespace.
 func refusing(n adminapi.Namespace, now time.Time) bool {
+	return n.Usage != nil && n.Usage.ExhaustedAt != nil && now.Sub(*n.Usage.ExhaustedAt) < refusalShown
+}
+
+// limited reports whether any limit has recently refused or delayed a command of the namespace.
+func limited(n adminapi.Namespace, now time.Time) bool {
 	return n.Usage != nil && n.Usage.LimitedAt != nil && now.Sub(*n.Usage.LimitedAt) < refusalShown
 }
 

@@ -81,6 +81,7 @@ func (c *Console) templateFuncs() template.FuncMap {
 		"labelSearch": labelSearch,
 		"someLabels":  someLabels,
 		"refusing":    func(n adminapi.Namespace) bool { return refusing(n, c.config.Now()) },
+		"limited":     func(n adminapi.Namespace) bool { return limited(n, c.config.Now()) },
 	}
 }
 

@@ -89,6 +89,11 @@ func (c *cluster) limited(name string, use *atollpb.NamespaceUse) {
 	c.n1.NamespaceUses = append(c.n1.NamespaceUses, use)
 }
 
+// throttled makes a namespace that is being throttled, and that a quota last refused some time ago.
+func (c *cluster) throttled(ago time.Duration) {
+	c.limited("busy", &atollpb.NamespaceUse{LimitedMs: c.n1.TimeMs, ThrottledMs: c.n1.TimeMs, ExhaustedMs: c.n1.TimeMs - ago.Milliseconds()})
+}
+
 // dominant makes a namespace with a limit on execution time, which has taken most of the primary for some time.
 func (c *cluster) dominant(since time.Duration, limit uint64) {
 	c.apply(&raftfsm.CreateNamespace{Name: "heavy", Durability: atollpb.Durability_DURABILITY_ASYNC, Limits: []raftfsm.SetLimit{{Kind: raftfsm.LimitExecutionMsPerSecond, Hard: limit}}})
@@ -223,6 +228,8 @@ func findCases() []findCase {
 		{"a full cache", func(c *cluster) { c.cache(&atollpb.NamespaceUse{Keys: 1000}) }, ""},
 		{"a cache that can't make room", func(c *cluster) { c.cache(&atollpb.NamespaceUse{Keys: 1000, LimitedMs: c.n1.TimeMs - 5000}) }, "namespace_at_limit"},
 		{"an old refusal", func(c *cluster) { c.limited("a", &atollpb.NamespaceUse{LimitedMs: c.n1.TimeMs - 120_000}) }, ""},
+		{"throttling", func(c *cluster) { c.throttled(time.Hour) }, ""},
+		{"throttling after a refusal", func(c *cluster) { c.throttled(5 * time.Second) }, "namespace_at_limit"},
 		{"a refusal before the limit was changed", func(c *cluster) {
 			c.began = c.Now
 			c.limited("a", &atollpb.NamespaceUse{LimitedMs: c.n1.TimeMs - 5000})

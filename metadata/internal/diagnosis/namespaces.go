@@ -9,14 +9,15 @@ import (
 
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/metadata/internal/pressure"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 const (
 	// refusalWindow is how long a namespace counts as a problem after one of its commands was rejected by a quota.
-	// Usage alone doesn't show that a tenant is blocked: a write is rejected before it would exceed the byte limit, and
-	// rate limits have no stored amount to compare.
+	// Usage alone doesn't show that a tenant is blocked: a write is rejected before it would exceed the byte limit.
+	// Limits on rates and on execution time don't count, because throttling a tenant is their purpose.
 	refusalWindow = time.Minute
 	// A data import into a namespace counts as abandoned after importAbandonedMin without progress, if no client is
 	// connected to the namespace. Connected clients may only be reading, so after importStallMax it counts as abandoned
@@ -60,8 +61,9 @@ func (f *finder) namespaceUsage() map[uint64]namespaceUse {
 			}
 			sum.connections += uint64(u.Connections)
 			sum.connectionsMax = max(sum.connectionsMax, uint64(u.Connections))
-			// LimitedMs and TimeMs are from the node's clock, so only their difference is used.
-			if at := f.Now.Add(-r.Age - millis(r.TimeMs-u.LimitedMs)); u.LimitedMs != 0 && at.After(sum.refusedAt) {
+			refusedMs := pressure.ExhaustedMs(u)
+			// refusedMs and TimeMs are from the node's clock, so only their difference is used.
+			if at := f.Now.Add(-r.Age - millis(r.TimeMs-refusedMs)); refusedMs != 0 && at.After(sum.refusedAt) {
 				sum.refusedAt = at
 			}
 			all[u.NamespaceId] = sum
@@ -129,11 +131,7 @@ func (f *finder) checkLimits(n *atollpb.Namespace, use namespaceUse) {
 	case f.checkShardLimits(n, use.shards):
 	// A rejection from before the namespace's last change is ignored, because that change may have raised the limit.
 	case ago < refusalWindow && use.refusedAt.UnixMilli() > n.ModifiedMs:
-		what := "refused"
-		if n.Limits.ExecutionMsPerSecond.GetHard() != 0 {
-			what = "refused or delayed"
-		}
-		f.addProblem(namespaceAtLimit, "namespace "+n.Name, "a hard limit "+what+" a command "+rounded(ago)+" ago", action)
+		f.addProblem(namespaceAtLimit, "namespace "+n.Name, "a hard limit refused a command "+rounded(ago)+" ago", action)
 	}
 }
 

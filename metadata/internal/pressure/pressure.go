@@ -127,6 +127,15 @@ func OverSoft(n *atollpb.Namespace, keys, bytes uint64) (names []string) {
 	return names
 }
 
+// ExhaustedMs returns when a limit other than a rate last refused a command, in Unix milliseconds of the node's clock, or 0. An earlier
+// release doesn't report the kind of limit, so all of its refusals count.
+func ExhaustedMs(use *atollpb.NamespaceUse) int64 {
+	if use.ThrottledMs == 0 {
+		return use.LimitedMs
+	}
+	return use.ExhaustedMs
+}
+
 func percent(use uint64, l *atollpb.Limit) uint64 {
 	if l.GetHard() == 0 {
 		return 0

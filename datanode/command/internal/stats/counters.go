@@ -20,6 +20,8 @@ const (
 	OutBytes
 	// Limited counts commands and connections that a hard limit refused or delayed.
 	Limited
+	// QuotaRefusals is the part of Limited that is not due to a limit on a rate or on execution time.
+	QuotaRefusals
 	// Hits counts lookups by reads that found their key.
 	Hits
 	// Misses counts lookups by reads that didn't find their key.
@@ -57,6 +59,7 @@ func Metrics() []Metric {
 		{InBytes, "atoll_namespace_in_bytes_total", "Request bytes received from this node's clients."},
 		{OutBytes, "atoll_namespace_out_bytes_total", "Reply bytes sent to this node's clients."},
 		{Limited, "atoll_namespace_limited_total", "Commands and connections refused or delayed by a hard limit of the namespace."},
+		{QuotaRefusals, "atoll_namespace_quota_refusals_total", "Commands and connections refused by a hard limit on keys, bytes, connections or the size of a value. Throttling doesn't count."},
 		{Hits, "atoll_namespace_keyspace_hits_total", "Key lookups for reads on this node that found the key."},
 		{Misses, "atoll_namespace_keyspace_misses_total", "Key lookups for reads on this node that did not find the key."},
 		{ExpiredKeys, "atoll_namespace_expired_keys_total", "Keys deleted or replaced because they expired. Counted on the primary."},
@@ -103,4 +106,10 @@ func (c *Counts) ErrorReplies() (n uint64) {
 		n += e
 	}
 	return n
+}
+
+// AddQuotaRefusals counts commands or connections that were refused by a limit other than a rate.
+func (ns *Namespace) AddQuotaRefusals(n uint64) {
+	ns.Add(QuotaRefusals, n)
+	ns.Add(Limited, n)
 }

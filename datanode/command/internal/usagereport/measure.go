@@ -18,7 +18,7 @@ func (r *Reporter) measure(st *Namespace, ns *tenant.Namespace, data *store.Stor
 	t := &st.reported
 	commands, in, out := st.Counters.Load(stats.Commands), st.Counters.Load(stats.InBytes), st.Counters.Load(stats.OutBytes)
 	use := &atollpb.NamespaceUse{
-		NamespaceId: st.ID, Keys: keys, Bytes: bytes, Shards: shards, Connections: uint32(st.Connections()), Limited: st.Counters.Load(stats.Limited),
+		NamespaceId: st.ID, Keys: keys, Bytes: bytes, Shards: shards, Connections: uint32(st.Connections()),
 		CommandsPerSecond: perSecond(commands-t.commands, elapsed), InBytesPerSecond: perSecond(in-t.in, elapsed),
 		OutBytesPerSecond: perSecond(out-t.out, elapsed),
 	}
@@ -26,10 +26,8 @@ func (r *Reporter) measure(st *Namespace, ns *tenant.Namespace, data *store.Stor
 	st.measureLoad(use, r.covered)
 	st.measureShards(use, r.covered, now)
 	st.reportUnshardable(use)
-	if use.Limited != t.limited {
-		t.limited, t.limitedMS = use.Limited, now.UnixMilli()
-	}
-	use.LimitedMs = t.limitedMS
+	t.limited.observe(st, now)
+	t.limited.describe(use)
 	large := st.largeValue.Swap(false)
 	if ns == nil || ns.Limits == nil {
 		return use

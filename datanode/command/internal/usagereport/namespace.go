@@ -78,8 +78,7 @@ func (n *Namespace) NoteLargeValue() { n.largeValue.Store(true) }
 type lastReport struct {
 	use               *atollpb.NamespaceUse // Nil if nothing was reported.
 	commands, in, out uint64
-	limited           uint64
-	limitedMS         int64                // When limited was last seen to grow, in Unix milliseconds.
+	limited           limitedCounts
 	logged            map[string]time.Time // The time of the last warning, by the limit's name.
 	activity          activityCounts       // The counters when the namespace was last put into a report.
 	at                int64                // When that was, in Unix milliseconds.

@@ -10,8 +10,7 @@ import (
 // Packed is what the reports must remember of an idle namespace whose Namespace was dropped.
 type Packed struct {
 	tokens      []packedToken
-	limited     uint64
-	limitedMS   int64
+	limited     limitedCounts
 	unshardable *shardrefusal.Tally // Nil if it would be empty.
 }
 
@@ -32,7 +31,7 @@ func (n *Namespace) CanPack() bool {
 // Pack returns the packed form of a namespace without sessions.
 func (n *Namespace) Pack() Packed {
 	n.reported.packed = true
-	p := Packed{limited: n.reported.limited, limitedMS: n.reported.limitedMS}
+	p := Packed{limited: n.reported.limited}
 	n.WithTokens(func(ts *Tokens) {
 		for id, t := range ts.byID {
 			p.tokens = append(p.tokens, packedToken{id, t.lastMS})
@@ -49,7 +48,7 @@ func (n *Namespace) Pack() Packed {
 func (n *Namespace) Unpack(p *Packed) {
 	n.reported = lastReport{
 		commands: n.Counters.Load(stats.Commands), in: n.Counters.Load(stats.InBytes), out: n.Counters.Load(stats.OutBytes),
-		limited: p.limited, limitedMS: p.limitedMS, measured: n.totalWork(),
+		limited: p.limited, measured: n.totalWork(),
 	}
 	n.reported.activity = n.activity()
 	n.WithTokens(func(ts *Tokens) {
@@ -66,7 +65,7 @@ func (n *Namespace) Unpack(p *Packed) {
 
 // describe adds the packed figures to use, and appends those of the tokens that still exist.
 func (p *Packed) describe(use *atollpb.NamespaceUse, tokens []*atollpb.TokenUse, v *tenant.View, clock *shardrefusal.Clock) []*atollpb.TokenUse {
-	use.Limited, use.LimitedMs = p.limited, p.limitedMS
+	p.limited.describe(use)
 	use.UnshardableWindowMs = atLeast0(clock.Window().Milliseconds())
 	if p.unshardable != nil {
 		use.UnshardableRequests = p.unshardable.Total(clock)
