@@ -34,6 +34,7 @@ type Config struct {
 
 	Dir         string // The data directory. It must exist, and no other process may use it.
 	NodeID      string
+	Zone        string // The node's availability zone. It may be empty.
 	Group       uint32 // The group to join. 0 means the data directory's group, else the invitation's, else group 1.
 	Version     string
 	RESPAddr    string // The host:port that is advertised to clients.

@@ -52,7 +52,7 @@ func (n *Node) buildServer() error {
 		Yield: n.yield, Log: n.cfg.Log, LeadingEpoch: n.leadingEpoch, VisibleAcks: n.visibleAcks, ReadBarriers: n.member.ReadBarriers(),
 		OpenRoute: func(ctx context.Context, v *tenant.View, node string, session *atollpb.HandoffSession) (*multiplex.Stream, error) {
 			return n.server.Handoffs.OpenRoute(ctx, v, node, session)
-		}, View: n.views.Current,
+		}, View: n.views.Current, Zone: n.cfg.Zone,
 	})
 	n.relay = relay.New(relay.Config{
 		JoinedGroup: n.groupID, NodeID: n.cfg.NodeID, ClusterID: n.identity.ClusterID, Views: n.views, Conn: n.conns.Get,

@@ -124,14 +124,3 @@ func (n *Node) ensureGroup(ctx context.Context, state *raftfsm.State, r *atollpb
 	}
 	return n.consensus.Read(ctx)
 }
-
-// checkMayAddVoter refuses another voter if the nodes of Config.Expect would no longer be a majority. If they then lost their
-// disks, they would found a second cluster while the others keep the first one running.
-func (n *Node) checkMayAddVoter(nodeID string) error {
-	voters := n.consensus.Status().Voters
-	if n.config.Expect == 0 || len(voters)+1 < 2*n.config.Expect || slices.ContainsFunc(voters, func(v consensus.Voter) bool { return v.ID == nodeID }) {
-		return nil
-	}
-	return fmt.Errorf("metadata node %q has bootstrap-expect %d, which allows at most %d metadata nodes: restart the existing ones without that setting first",
-		n.config.NodeID, n.config.Expect, 2*n.config.Expect-1)
-}

@@ -99,6 +99,7 @@ func (n *Node) voterHealth(ctx context.Context) []diagnosis.Voter {
 	for i, m := range members {
 		v := &voters[i]
 		v.ID = m.ID
+		v.Zone = m.Zone
 		if since, is := silent[m.ID]; is {
 			v.Silent = max(since, time.Millisecond)
 			continue

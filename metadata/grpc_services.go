@@ -44,9 +44,6 @@ func (s *consensusService) ReadIndex(ctx context.Context, r *atollpb.ReadIndexRe
 }
 
 func (s *consensusService) AddVoter(ctx context.Context, r *atollpb.AddVoterRequest) (*atollpb.AddVoterResponse, error) {
-	if err := s.node.checkMayAddVoter(r.GetNodeId()); err != nil {
-		return nil, status.Error(codes.Unavailable, err.Error())
-	}
 	return s.node.consensus.HandleAddVoter(ctx, r)
 }
 
@@ -62,6 +59,9 @@ func (s *consensusService) Follows(ctx context.Context, r *atollpb.FollowsReques
 	answer, err := s.node.consensus.HandleFollows(ctx, r)
 	if err == nil && r.Health {
 		answer.Health = s.node.health()
+	}
+	if err == nil && r.Founders {
+		answer.Founders = uint32(s.node.config.Founders())
 	}
 	return answer, err
 }
@@ -171,6 +171,7 @@ func (s *metadataService) registerNode(ctx context.Context, r *atollpb.JoinReque
 		DataHistoryID: r.DataHistoryId, HasData: r.HasData, NewHistoryID: newID(), BeginEmpty: r.BeginEmpty,
 		DataEpoch: r.DataEpoch, FormatVersion: raft.State().FormatVersionForCommand(r.FormatVersion), Boot: raft.State().BootIDForCommand(r.Boot),
 		Group: raft.State().GroupIDForCommand(r.GroupId), RESPTLSAddr: raft.State().TLSAddrForCommand(r.RespTlsAddr),
+		Zone: raft.State().ZoneForCommand(r.Zone),
 	}, consensus.ProposeOptions{Actor: r.NodeId})
 }
 

@@ -36,6 +36,7 @@ type Config struct {
 	NodeID         string
 	ClusterAddr    string       // advertised host:port of the cluster listener
 	HTTPAddr       string       // advertised host:port of the admin HTTP listener
+	Zone           string       // the node's availability zone; may be empty
 	HTTPHosts      []string     // further host names that the admin API and the console accept
 	RaftListener   net.Listener // from rpc.Mux
 	HTTPListener   net.Listener
@@ -63,9 +64,11 @@ type Config struct {
 	// FailoverOnRefusal makes a refused connection end a primary's lease, although a firewall may have refused it.
 	FailoverOnRefusal bool
 
-	// Expect is the number of metadata nodes that a new cluster must have before it admits its first data node, or 0. The
-	// node then also refuses to let the cluster grow to twice that number.
+	// Expect is the number of metadata nodes that a new cluster must have before it admits its first data node, or 0.
 	Expect int
+	// Founders returns the value that Expect will have at the node's next start. The cluster can't grow to twice that number of
+	// metadata nodes. If it is nil, Expect never changes.
+	Founders func() int
 	// Enrolled, if set, is closed once the process has got its certificate or has founded the cluster. Until then the
 	// node doesn't ask to become a voter.
 	Enrolled <-chan struct{}
@@ -103,9 +106,13 @@ func Open(_ context.Context, c Config) (*Node, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open metadata node: %w", err)
 	}
+	if c.Founders == nil {
+		c.Founders = func() int { return c.Expect }
+	}
 	config := consensus.Config{
 		Dir: c.Dir, NodeID: c.NodeID, ClusterAddr: c.ClusterAddr, HTTPAddr: c.HTTPAddr, Listener: c.RaftListener,
 		Join: c.Join, AdminTokenFile: c.AdminTokenFile, Log: c.Log, TimeoutScale: c.TimeoutScale, Machine: c.Machine,
+		Zone: c.Zone, Founders: c.Founders,
 	}
 	config.DialOptions = []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}
 	if c.Identity != nil {

@@ -33,10 +33,11 @@ type MetadataNode struct {
 	Incarnation string // identity of the node's data directory
 	ClusterAddr string
 	HTTPAddr    string
+	Zone        string // Only SetMetadataNodes encodes it, from version 2 on.
 }
 
 func (n *MetadataNode) record() *atollpb.MetadataNode {
-	return &atollpb.MetadataNode{Id: n.ID, Incarnation: n.Incarnation, ClusterAddr: n.ClusterAddr, HttpAddr: n.HTTPAddr}
+	return &atollpb.MetadataNode{Id: n.ID, Incarnation: n.Incarnation, ClusterAddr: n.ClusterAddr, HttpAddr: n.HTTPAddr, Zone: n.Zone}
 }
 
 func (n *MetadataNode) encodeOrDecode(f *fields) {
@@ -52,6 +53,7 @@ func (n *MetadataNode) validate() *Error {
 		validateID("incarnation", n.Incarnation),
 		validateAddr("cluster_addr", n.ClusterAddr),
 		validateText("http_addr", n.HTTPAddr, AddrBytesMax),
+		validateZone(n.Zone),
 	)
 }
 
@@ -111,7 +113,12 @@ type SetMetadataNodes struct {
 }
 
 func (c *SetMetadataNodes) encodeOrDecode(f *fields) {
-	list(f, &c.Nodes, func(n *MetadataNode) { n.encodeOrDecode(f) })
+	list(f, &c.Nodes, func(n *MetadataNode) {
+		n.encodeOrDecode(f)
+		if f.version >= 2 {
+			f.str(&n.Zone)
+		}
+	})
 	f.u64(&c.ExpectedRevision)
 }
 

@@ -1,9 +1,10 @@
 package raftfsm
 
 import (
-	"bytes"
 	"cmp"
 	"slices"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -39,6 +40,8 @@ type RegisterNode struct {
 	Group uint32
 	// RESPTLSAddr is the address for clients with TLS, if that isn't RESPAddr. Added in version 5 of the command.
 	RESPTLSAddr string
+	// Zone is the node's availability zone, or empty. Added in version 6 of the command.
+	Zone string
 }
 
 func (c *RegisterNode) encodeOrDecode(f *fields) {
@@ -64,6 +67,9 @@ func (c *RegisterNode) encodeOrDecode(f *fields) {
 	if f.version >= 5 {
 		f.str(&c.RESPTLSAddr)
 	}
+	if f.version >= 6 {
+		f.str(&c.Zone)
+	}
 }
 
 func (c *RegisterNode) validate() *Error {
@@ -76,6 +82,7 @@ func (c *RegisterNode) validate() *Error {
 		validateText("version", c.Version, LabelBytesMax),
 		validateText("boot", c.Boot, LabelBytesMax),
 		validateID("new_history_id", c.NewHistoryID),
+		validateZone(c.Zone),
 	)
 }
 
@@ -117,14 +124,14 @@ func (c *RegisterNode) apply(t *txn) (Result, *Error) {
 	}
 	if node == nil {
 		node = &atollpb.Node{Id: c.NodeID, RegisteredRevision: t.index, RegisteredMs: t.timeMs}
-	} else if bytes.Equal(node.KeySha256, key) && node.Incarnation == c.Incarnation && node.RespAddr == c.RESPAddr &&
-		node.RespTlsAddr == c.RESPTLSAddr && node.ClusterAddr == c.ClusterAddr && node.Version == c.Version && node.DataEpoch == newer {
-		return t.result(), nil
 	}
 	node = clone(node)
 	node.Incarnation, node.RespAddr, node.ClusterAddr, node.Version = c.Incarnation, c.RESPAddr, c.ClusterAddr, c.Version
 	node.RespTlsAddr, node.KeySha256, node.DataEpoch = c.RESPTLSAddr, key, newer
-	t.putNode(node)
+	node.Zone = c.Zone
+	if !proto.Equal(node, t.Node(c.NodeID)) {
+		t.putNode(node)
+	}
 	return t.result(), nil
 }
 

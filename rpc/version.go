@@ -29,6 +29,8 @@ const FormatNewest = 5
 const (
 	// FormatTLSAddr lets a data node register a second address, for clients with TLS.
 	FormatTLSAddr = 4
+	// FormatZones lets data nodes and metadata nodes register their zones.
+	FormatZones = 5
 	// FormatClusterPubSub lets data nodes relay the messages of a namespace in cluster mode to other groups.
 	FormatClusterPubSub = 4
 	// FormatMoveResume lets the source of a move continue its copy on a new stream.

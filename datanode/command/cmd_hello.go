@@ -99,7 +99,7 @@ func hello(c *Ctx) {
 	case !c.isPrimary():
 		role = "replica"
 	}
-	c.Out.Map(6 + int(bit(role != "")))
+	c.Out.Map(6 + int(bit(role != "")) + int(bit(c.ex.zone != "")))
 	aggregate.TextField(c.Out, "server", "redis")
 	aggregate.TextField(c.Out, "version", redisVersion)
 	aggregate.IntField(c.Out, "proto", int64(c.Out.Proto()))
@@ -110,4 +110,7 @@ func hello(c *Ctx) {
 	}
 	c.Out.BulkString("modules")
 	c.Out.Array(0)
+	if c.ex.zone != "" {
+		aggregate.TextField(c.Out, "availability_zone", c.ex.zone)
+	}
 }

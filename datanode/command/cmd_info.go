@@ -129,7 +129,7 @@ func (w *infoWriter) storeNamespace() *store.Namespace {
 func (w *infoWriter) server() {
 	w.Server(info.Server{
 		RedisVersion: redisVersion, AtollVersion: w.ex.version, FormatVersion: w.Session.ns.format, Mode: w.Session.ns.redisMode(),
-		RunID: w.facts.Incarnation, Addr: w.facts.RESPAddr, Started: w.ex.started, Now: w.Env.Clock(),
+		RunID: w.facts.Incarnation, Addr: w.facts.RESPAddr, Zone: w.ex.zone, Started: w.ex.started, Now: w.Env.Clock(),
 	})
 }
 

@@ -69,6 +69,7 @@ type Executor struct {
 	requestBudget     func() time.Duration // Returns Limits.LoopBudget, except in tests.
 	started           time.Time
 	version           string
+	zone              string
 }
 
 // Limits are the executor's size limits, timeouts and other settings.
@@ -83,6 +84,7 @@ type Config struct {
 	Env      *Env
 	Limits   Limits
 	Version  string // Atoll's version.
+	Zone     string // The node's availability zone. It may be empty.
 	Shutdown func() // Starts stopping the process and returns at once. If nil, SHUTDOWN is refused.
 	Yield    func() // Yields the processor. Long scripts and eviction call it.
 	Log      *slog.Logger
@@ -106,7 +108,7 @@ func NewExecutor(c Config) *Executor {
 	config.ApplyDefaults(l)
 	e := &Executor{
 		node: c.Node, table: NewTable(c.Specs), sessions: c.Sessions, env: c.Env, limits: *l,
-		log: c.Log, version: c.Version, shutdown: c.Shutdown, started: c.Env.Clock(), budget: budget.New(l.BudgetBytes),
+		log: c.Log, version: c.Version, zone: c.Zone, shutdown: c.Shutdown, started: c.Env.Clock(), budget: budget.New(l.BudgetBytes),
 	}
 	e.beforeRouting, e.afterRouting = prechecks()
 	e.guard = guess.NewGuard()

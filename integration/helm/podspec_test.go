@@ -29,7 +29,7 @@ var implementedFields = anyOf(
 	`POD.containers.(name|image|args|ports.name|ports.containerPort|resources.limits.memory|volumeMounts.(name|mountPath|readOnly))=.*`,
 	`POD.containers.securityContext.(allowPrivilegeEscalation=false|readOnlyRootFilesystem=true|capabilities.drop="ALL")`,
 	`POD.containers.env.(name|value|valueFrom.secretKeyRef.(name|key))=.*`,
-	`POD.containers.env.valueFrom.(fieldRef.fieldPath="metadata.name"|resourceFieldRef.(resource="limits.memory"|divisor="1"))`,
+	`POD.containers.env.valueFrom.(fieldRef.fieldPath="metadata.(name|labels\[.*)"|resourceFieldRef.(resource="limits.memory"|divisor="1"))`,
 	`POD.containers.(livenessProbe|readinessProbe).(httpGet.path|httpGet.port|periodSeconds|timeoutSeconds|failureThreshold)=.*`,
 	`POD.containers.lifecycle.preStop.exec.command=.*`,
 )
@@ -177,8 +177,10 @@ func (o objects) command(t *testing.T, pod *corev1.Pod) (args []string, env map[
 		switch from := v.ValueFrom; {
 		case from == nil:
 			env[v.Name] = expand(t, v.Value, env)
-		case from.FieldRef != nil:
+		case from.FieldRef != nil && from.FieldRef.FieldPath == "metadata.name":
 			env[v.Name] = pod.Name
+		case from.FieldRef != nil:
+			env[v.Name] = pod.Labels[strings.TrimSuffix(strings.TrimPrefix(from.FieldRef.FieldPath, "metadata.labels['"), "']")]
 		case from.ResourceFieldRef != nil:
 			env[v.Name] = fmt.Sprint(container.Resources.Limits.Memory().Value())
 		default:

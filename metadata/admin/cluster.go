@@ -84,7 +84,7 @@ func (a *api) describeCluster(ctx context.Context, state *raftfsm.State) adminap
 	}
 	silent, err := a.Consensus.Silent(ctx) // fails if the leader runs release 0.1.0
 	for _, v := range status.Voters {
-		voter := adminapi.Voter{ID: v.ID, ClusterAddr: v.ClusterAddr, HTTPAddr: v.HTTPAddr}
+		voter := adminapi.Voter{ID: v.ID, ClusterAddr: v.ClusterAddr, HTTPAddr: v.HTTPAddr, Zone: v.Zone}
 		if err == nil {
 			since, is := silent[v.ID]
 			voter.Live, voter.SilentMs = new(!is), since.Milliseconds()

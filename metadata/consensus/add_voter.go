@@ -44,6 +44,9 @@ func (n *Node) HandleAddVoter(ctx context.Context, r *atollpb.AddVoterRequest) (
 	if refusal := n.fsm.State().CheckFormatReadable(r.NodeId, r.FormatVersion); refusal != nil {
 		return nil, status.Error(codes.Unimplemented, refusal.Message)
 	}
+	if err := n.checkFoundersStayMajority(ctx, r.NodeId); err != nil {
+		return nil, voterError(err)
+	}
 	var err error
 	switch {
 	case r.ClusterId == "":
@@ -184,7 +187,12 @@ func (n *Node) checkVoterConflicts(state *raftfsm.State, r *atollpb.AddVoterRequ
 }
 
 func recordOf(r *atollpb.AddVoterRequest) *raftfsm.MetadataNode {
-	return &raftfsm.MetadataNode{ID: r.NodeId, Incarnation: r.Incarnation, ClusterAddr: r.ClusterAddr, HTTPAddr: r.HttpAddr}
+	return &raftfsm.MetadataNode{ID: r.NodeId, Incarnation: r.Incarnation, ClusterAddr: r.ClusterAddr, HTTPAddr: r.HttpAddr, Zone: r.Zone}
+}
+
+// commandNodeOf returns a registered node as SetMetadataNodes lists it.
+func commandNodeOf(m *atollpb.MetadataNode) raftfsm.MetadataNode {
+	return raftfsm.MetadataNode{ID: m.Id, Incarnation: m.Incarnation, ClusterAddr: m.ClusterAddr, HTTPAddr: m.HttpAddr, Zone: m.Zone}
 }
 
 // addVoter adds a voter or updates its addresses. It runs on the leader. The cluster record is updated first, so that
@@ -203,6 +211,10 @@ func (n *Node) addVoter(ctx context.Context, r *atollpb.AddVoterRequest) error {
 	}
 	known := n.hasVoter(r.NodeId, r.ClusterAddr)
 	if !known {
+		// Other nodes may have been added since the request arrived.
+		if err := n.checkFoundersStayMajority(ctx, r.NodeId); err != nil {
+			return err
+		}
 		if err := n.checkVoterHasMoved(ctx, r); err != nil {
 			return err
 		}
@@ -253,7 +265,7 @@ func (n *Node) checkVoterAddressReachable(ctx context.Context, r *atollpb.AddVot
 	return conn.Close()
 }
 
-// publishAddresses writes a metadata node's addresses to the cluster record. It checks the node's format version again, because
+// publishAddresses writes a metadata node's addresses and zone to the cluster record. It checks the node's format version again, because
 // the cluster's version may have been raised since the request arrived.
 func (n *Node) publishAddresses(ctx context.Context, node raftfsm.MetadataNode, format uint64) error {
 	for {
@@ -268,14 +280,14 @@ func (n *Node) publishAddresses(ctx context.Context, node raftfsm.MetadataNode, 
 		if refusal := state.CheckFormatReadable(node.ID, format); refusal != nil {
 			return refusal
 		}
-		if m := metadataNode(cluster, node.ID); m != nil && m.Incarnation == node.Incarnation &&
-			m.ClusterAddr == node.ClusterAddr && m.HttpAddr == node.HTTPAddr {
+		node.Zone = state.ZoneForCommand(node.Zone)
+		if m := metadataNode(cluster, node.ID); m != nil && commandNodeOf(m) == node {
 			return nil
 		}
 		c := &raftfsm.SetMetadataNodes{ExpectedRevision: cluster.ModifiedRevision, Nodes: []raftfsm.MetadataNode{node}}
 		for _, m := range cluster.MetadataNodes {
 			if m.Id != node.ID {
-				c.Nodes = append(c.Nodes, raftfsm.MetadataNode{ID: m.Id, Incarnation: m.Incarnation, ClusterAddr: m.ClusterAddr, HTTPAddr: m.HttpAddr})
+				c.Nodes = append(c.Nodes, commandNodeOf(m))
 			}
 		}
 		_, err = n.Propose(ctx, c, ProposeOptions{Actor: "control"})

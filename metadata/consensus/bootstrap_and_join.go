@@ -171,7 +171,7 @@ func (n *Node) requestJoin(ctx context.Context, addr string) (*atollpb.AddVoterR
 	response, err := atollpb.NewConsensusClient(conn).AddVoter(ctx, &atollpb.AddVoterRequest{
 		ClusterId: n.ClusterID(), NodeId: n.config.NodeID, Incarnation: n.incarnation,
 		ClusterAddr: n.config.ClusterAddr, HttpAddr: n.config.HTTPAddr, WireVersion: rpc.WireVersion,
-		FormatVersion: rpc.FormatNewest,
+		FormatVersion: rpc.FormatNewest, Zone: n.config.Zone,
 	})
 	message := status.Convert(err).Message()
 	switch status.Code(err) {
@@ -245,7 +245,7 @@ func (n *Node) checkNotReplaced(ctx context.Context) error {
 	return nil
 }
 
-// ensureVoter makes sure that this node is a Raft voter, and is registered with its current addresses.
+// ensureVoter makes sure that this node is a Raft voter, and is registered with its current addresses and zone.
 //
 // A follower can't tell from its own state whether its directory was replaced, because it may never catch up. The
 // leader resumes replication where the replacement stopped. If this directory has compacted its log beyond that index,
@@ -257,20 +257,22 @@ func (n *Node) ensureVoter(ctx context.Context, cluster *atollpb.ClusterInfo) er
 	m := metadataNode(cluster, n.config.NodeID)
 	registered := n.hasVoter(n.config.NodeID, n.config.ClusterAddr) && m != nil && m.Incarnation == n.incarnation &&
 		m.ClusterAddr == n.config.ClusterAddr && m.HttpAddr == n.config.HTTPAddr
+	hasZone := m.GetZone() == n.fsm.State().ZoneForCommand(n.config.Zone)
 	if n.raft.State() == raft.Leader {
 		switch {
-		case registered:
+		case registered && hasZone:
 			return nil
 		case m != nil && m.Incarnation != n.incarnation:
 			return n.checkNotReplaced(ctx)
 		}
 		return n.addVoter(ctx, &atollpb.AddVoterRequest{
 			NodeId: n.config.NodeID, Incarnation: n.incarnation, ClusterAddr: n.config.ClusterAddr, HttpAddr: n.config.HTTPAddr,
-			FormatVersion: rpc.FormatNewest,
+			FormatVersion: rpc.FormatNewest, Zone: n.config.Zone,
 		})
 	}
 	_, leader, hasLeader := n.Leader()
-	if registered && (n.admitted || !hasLeader) {
+	upToDate := n.admitted && hasZone
+	if registered && (upToDate || !hasLeader) {
 		return nil
 	}
 	if servers := n.raftVoters(); !hasLeader && len(servers) == 1 && string(servers[0].ID) == n.config.NodeID {

@@ -48,6 +48,7 @@ type Config struct {
 	NodeID         string
 	ClusterAddr    string // advertised host:port of the cluster listener
 	HTTPAddr       string // advertised host:port of the admin HTTP listener
+	Zone           string // the node's availability zone; may be empty
 	Listener       net.Listener
 	Join           []string // cluster addresses of metadata nodes; empty: bootstrap when Dir is new
 	AdminTokenFile string   // written 0600 at bootstrap
@@ -74,6 +75,10 @@ type Config struct {
 
 	// Machine has the node's files. The zero value is the real one.
 	Machine machine.Machine
+
+	// Founders returns how many nodes would found a new cluster after losing their disks, or 0 if this node would take no part
+	// in that. It may be nil.
+	Founders func() int
 }
 
 // Timing holds Raft's timeouts.

@@ -171,7 +171,7 @@ func (n *Node) removeFromNodeList(ctx context.Context, id string, o ProposeOptio
 		c := &raftfsm.SetMetadataNodes{ExpectedRevision: cluster.ModifiedRevision}
 		for _, m := range cluster.MetadataNodes {
 			if m.Id != id {
-				c.Nodes = append(c.Nodes, raftfsm.MetadataNode{ID: m.Id, Incarnation: m.Incarnation, ClusterAddr: m.ClusterAddr, HTTPAddr: m.HttpAddr})
+				c.Nodes = append(c.Nodes, commandNodeOf(m))
 			}
 		}
 		_, err = n.Propose(ctx, c, o)

@@ -16,6 +16,7 @@ import (
 // Voter is a metadata node of the Raft configuration.
 type Voter struct {
 	ID, ClusterAddr, HTTPAddr string // HTTPAddr is empty until the node has published it in the metadata.
+	Zone                      string // Empty if the node has registered none.
 }
 
 // The roles of a node.
@@ -86,6 +87,7 @@ func (n *Node) Status() Status {
 		v := Voter{ID: string(server.ID), ClusterAddr: string(server.Address)}
 		if m := metadataNode(state.Cluster(), v.ID); m != nil {
 			v.HTTPAddr = m.HttpAddr
+			v.Zone = m.Zone
 		}
 		s.Voters = append(s.Voters, v)
 	}

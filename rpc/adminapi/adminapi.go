@@ -54,6 +54,7 @@ type Node struct {
 	Incarnation  string      `json:"incarnation" doc:"identifies the node's data directory; a new or wiped directory gets a new incarnation"`
 	RESPAddr     string      `json:"resp_addr"`
 	RESPTLSAddr  string      `json:"resp_tls_addr,omitempty" doc:"the address that clients with TLS are told, if that isn't resp_addr"`
+	Zone         string      `json:"zone,omitempty" doc:"the availability zone that the node is configured with"`
 	ClusterAddr  string      `json:"cluster_addr"`
 	Version      string      `json:"version"`
 	RegisteredAt time.Time   `json:"registered_at"`
@@ -143,6 +144,7 @@ type Voter struct {
 	ID          string `json:"id"`
 	ClusterAddr string `json:"cluster_addr"`
 	HTTPAddr    string `json:"http_addr,omitempty"`
+	Zone        string `json:"zone,omitempty" doc:"the availability zone that the node is configured with"`
 	Live        *bool  `json:"live,omitempty" doc:"whether the node responds to the leader; absent if the leader doesn't report this"`
 	SilentMs    int64  `json:"silent_ms,omitempty" doc:"milliseconds since the leader last heard from the node, if the node is not live"`
 }

@@ -6,6 +6,11 @@
   valueFrom: {fieldRef: {fieldPath: metadata.name}}
 - name: ATOLL_ADVERTISE_HOST
   value: $(ATOLL_NODE_ID).{{ $domain }}
+{{- /* The variable would override a zone in the config file, even if the label is missing. */}}
+{{- if and $values.zoneLabel (ne .role "server") (not (hasKey $values.config "zone")) (not (hasKey .set.config "zone")) }}
+- name: ATOLL_ZONE
+  valueFrom: {fieldRef: {fieldPath: "metadata.labels['{{ $values.zoneLabel }}']"}}
+{{- end }}
 - {name: ATOLL_CONFIG, value: /etc/atoll/config/atoll.yaml}
 - {name: ATOLL_DATA_DIR, value: /data}
 - {name: ATOLL_CLUSTER_ADDR, value: ":7379"}

@@ -41,6 +41,7 @@ type Input struct {
 // Voter is a metadata node.
 type Voter struct {
 	ID      string
+	Zone    string                  // empty: it has registered none
 	Silent  time.Duration           // how long it has not answered the leader; 0 if it answers, or if unknown
 	Reached bool                    // it answered the request for its health
 	Health  *atollpb.MetadataHealth // nil: it was not reached, or runs an earlier release
@@ -69,6 +70,7 @@ func Find(in Input) []adminapi.ClusterProblem {
 		f.checkHousekeeping(n.Id)
 	}
 	f.checkBackups()
+	f.checkZones()
 	f.checkNamespaces()
 	f.checkShards()
 	f.checkMoves()

@@ -34,6 +34,7 @@ var (
 	minInSyncLow       = Kind{"min_insync_low", adminapi.SeverityWarning}
 	failoverOff        = Kind{"failover_off", adminapi.SeverityWarning}
 	nodeDraining       = Kind{"node_draining", adminapi.SeverityWarning}
+	zoneRisk           = Kind{"zone_risk", adminapi.SeverityWarning}
 	lostWrites         = Kind{"lost_writes", adminapi.SeverityWarning}
 	diskLow            = Kind{"disk_low", adminapi.SeverityWarning}
 	viewBehind         = Kind{"view_behind", adminapi.SeverityWarning}
@@ -68,7 +69,7 @@ func Kinds() []Kind {
 		metadataOutdated, newerData, noPrimary, shardDown, writesRefused, commitsStalled, diskStalled,
 		diskFull, damaged, directoryLost, copiesDiffer, namespaceRefused, namespaceConflict, metadataDiskFull, certificateExpired,
 		notReported,
-		nodeDown, nodeNotServing, nodeUnreachable, metadataNodeDown, tooFewInSync, replicaNotInSync, minInSyncLow, failoverOff, nodeDraining, lostWrites,
+		nodeDown, nodeNotServing, nodeUnreachable, metadataNodeDown, tooFewInSync, replicaNotInSync, minInSyncLow, failoverOff, nodeDraining, zoneRisk, lostWrites,
 		diskLow, viewBehind, clockSkew, backupFailing, backupOverdue, backupDamaged, backupUnprunable, namespaceAtLimit, namespaceDominates,
 		shardAtLimit, shardRefusals, shardLarge, shardBusy, importStalled, housekeepingFailing,
 		moveFailed, reshardFailed, moveBehind, moveBlocked, strayCopy, certificateExpires, authorityRotation, twoMetadataNodes, upgradePending,

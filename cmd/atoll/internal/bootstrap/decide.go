@@ -91,17 +91,19 @@ func (s self) decideNextStep(answers []answer) decision {
 	return s.decideFounder(answers)
 }
 
-// conflictingSetting returns the setting in which a peer contradicts this node, or nil. The lists of peers are compared only
-// between empty nodes, because a cluster's metadata nodes may change later.
+// conflictingSetting returns the setting in which a peer contradicts this node, or nil. The settings for founding are compared only
+// with empty nodes, because a cluster's metadata nodes may change later.
 func (s self) conflictingSetting(a answer) error {
 	switch {
 	case errors.Is(a.err, mtls.ErrOtherSecret):
 		return a.err
-	case a.err != nil || s.expect == 0 || a.GetExpect() == 0:
+	case a.err != nil || a.GetClusterId() != "":
+		return nil
+	case s.expect == 0 || a.GetExpect() == 0:
 		return nil
 	case int(a.GetExpect()) != s.expect:
 		return fmt.Errorf("its bootstrap-expect is %d, and this node's is %d", a.GetExpect(), s.expect)
-	case a.GetClusterId() == "" && !slices.Equal(a.GetPeers(), s.peers):
+	case !slices.Equal(a.GetPeers(), s.peers):
 		return fmt.Errorf("its --join is %s, and this node's is %s", strings.Join(a.GetPeers(), ","), strings.Join(s.peers, ","))
 	}
 	return nil

@@ -25,6 +25,8 @@ func answersOf(words string) (list []answer) {
 			a = answer{addr: id, err: mtls.ErrOtherSecret}
 		case "expect5":
 			a.Expect = 5
+		case "X5":
+			a.ClusterId, a.Expect = "X", 5
 		case "expect0":
 			a.Expect = 0
 		case "list":
@@ -68,6 +70,7 @@ func TestDecide(t *testing.T) {
 		{"a", "", "empty secret secret", "exit", "cluster-secret"},
 		{"a", "", "empty empty expect5", "wait", "its bootstrap-expect is 5, and this node's is 3"},
 		{"a", "", "empty expect5 expect5", "exit", "bootstrap-expect"},
+		{"a", "", "empty X5 X5", "join b,c", ""},
 		{"a", "", "empty empty expect0", "wait", "c has no bootstrap-expect"},
 		{"a", "", "empty list empty", "wait", "its --join is b,d,e"},
 		{"a", "", "empty alias empty", "wait", `a and b both have the node-id "a"`},

@@ -45,6 +45,7 @@ type Config struct {
 
 	Machine machine.Machine // The computer that the paths and addresses refer to.
 	environ []string        // The whole environment, for Getenv.
+	flags   *pflag.FlagSet  // For Reread.
 }
 
 // Getenv is [os.Getenv] for the command's environment. It is for the variables that are not configuration keys.
@@ -89,7 +90,7 @@ func Load(flags *pflag.FlagSet, environ []string) (*Config, error) {
 	if err := merged.Load(confmap.Provider(defaults, "."), nil); err != nil {
 		return nil, fmt.Errorf("read configuration: %w", err)
 	}
-	c := &Config{environ: environ, values: map[string]any{}, Source: map[string]string{}, UnknownVars: unknownVariables(environ)}
+	c := &Config{environ: environ, flags: flags, values: map[string]any{}, Source: map[string]string{}, UnknownVars: unknownVariables(environ)}
 	if name := TrimLineEnds(top.String(FileKey)); name != "" {
 		k, err := c.loadFile(name)
 		if err != nil {

@@ -89,3 +89,11 @@ func ReadSecret(file string) (string, error) {
 	}
 	return secret, err
 }
+
+// Reread returns the values that the same flags and environment would give with the config file's current content.
+func (c *Config) Reread() (*Config, error) {
+	if info, err := os.Stat(c.Text(FileKey)); err == nil && !info.Mode().IsRegular() { // A pipe can be read only once.
+		return c, nil
+	}
+	return Load(c.flags, c.environ)
+}

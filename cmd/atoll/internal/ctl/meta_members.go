@@ -33,6 +33,7 @@ func metaList(p *cli.Program) *cobra.Command {
 			}
 			t.Add(v.ID, role, v.ClusterAddr, v.HTTPAddr, contact)
 		}
+		addZoneColumn(t, c.Voters, func(v adminapi.Voter) string { return v.Zone })
 		return a.print(c.Voters, t)
 	})
 }

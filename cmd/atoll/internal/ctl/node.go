@@ -60,6 +60,7 @@ func nodeTable(list []adminapi.Node, members map[string]adminapi.GroupMember) *c
 		}
 		t.Add(row...)
 	}
+	addZoneColumn(t, list, func(n adminapi.Node) string { return n.Zone })
 	addGroupColumn(t, list, func(n adminapi.Node) uint32 { return n.Group })
 	return t
 }
@@ -111,6 +112,9 @@ func nodeDetails(n adminapi.Node) *cli.Table {
 		t.Add("resp tls address", n.RESPTLSAddr)
 	}
 	t.Add("cluster address", n.ClusterAddr)
+	if n.Zone != "" {
+		t.Add("zone", n.Zone)
+	}
 	t.Add("version", n.Version)
 	t.Add("incarnation", n.Incarnation)
 	t.Add("registered", n.RegisteredAt)

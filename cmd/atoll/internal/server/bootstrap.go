@@ -34,7 +34,7 @@ func clusterSecret(c *config.Config) (*mtls.ClusterSecret, error) {
 		return nil, nil
 	case distinct != len(join):
 		return nil, config.KeyError("join", errors.New("the same address is listed twice"))
-	case expect > 0 && len(join) != expect:
+	case len(join) < expect:
 		return nil, config.KeyError("bootstrap-expect", fmt.Errorf("it is %d, but --join has %d addresses: list all metadata nodes, this one included", expect, len(join)))
 	case len(join) == 0: // Such a node would found a second cluster after it has lost its disk.
 		return nil, config.KeyError("cluster-secret", errors.New("it needs --join with the addresses of the metadata nodes"))
@@ -51,6 +51,32 @@ func clusterSecret(c *config.Config) (*mtls.ClusterSecret, error) {
 	}
 	secret.Machine = c.Machine
 	return secret, nil
+}
+
+// founderCount returns how many empty metadata nodes found a cluster with these settings, or 0 if they never do. All nodes in join
+// take part, even if the list has grown beyond bootstrap-expect.
+func founderCount(c *config.Config) int {
+	if c.Int("bootstrap-expect") == 0 {
+		return 0
+	}
+	return len(c.List("join"))
+}
+
+// foundersAtNextStart is founderCount for the config file as it is now. A running member never founds a cluster, so an edit
+// of the file needs no restart to count.
+func (n *node) foundersAtNextStart() int {
+	if founderCount(n.config) == 0 {
+		return 0
+	}
+	next, err := n.config.Reread()
+	if err == nil && len(next.List("join")) == 0 {
+		err = errors.New("without join, the node would found a cluster by itself after losing its disk")
+	}
+	if err != nil {
+		n.log.Warn("the changed configuration is ignored, and bootstrap-expect still limits the number of metadata nodes", "err", err)
+		return founderCount(n.config)
+	}
+	return founderCount(next)
 }
 
 // firstAdminToken returns the content of admin-token-file, or "" if that key is not set.

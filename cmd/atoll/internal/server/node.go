@@ -167,11 +167,11 @@ func (n *node) openMetadataNode(ctx context.Context) error {
 		enrolled = n.enrolled
 	}
 	n.meta, err = metadata.Open(ctx, metadata.Config{
-		Machine: n.config.Machine, Dir: dir, NodeID: n.dir.NodeID,
+		Machine: n.config.Machine, Dir: dir, NodeID: n.dir.NodeID, Zone: n.config.Text("zone"),
 		ClusterAddr: n.lis.advertised.cluster, HTTPAddr: n.lis.advertised.http,
 		RaftListener: n.mux.RaftListener(), HTTPListener: n.lis.http,
 		Join:   n.config.List("join"),
-		Expect: int(n.config.Int("bootstrap-expect")), Enrolled: enrolled,
+		Expect: founderCount(n.config), Founders: n.foundersAtNextStart, Enrolled: enrolled,
 		AdminTokenFile: filepath.Join(n.dir.Path, datadir.AdminTokenFile),
 		Version:        cli.Version,
 		TimeoutScale:   rpc.TimeoutScale(n.config.Int("timeout-scale")),

@@ -21,6 +21,7 @@ type Server struct {
 	Mode                       string // "standalone" or "cluster".
 	RunID                      string
 	Addr                       string // The address of the client port.
+	Zone                       string
 	Started, Now               time.Time
 }
 
@@ -44,6 +45,7 @@ func (w *Writer) Server(s Server) {
 	w.WriteField("uptime_in_days", up/86400)
 	w.WriteField("hz", 10)
 	w.WriteField("configured_hz", 10)
+	w.WriteField("availability_zone", s.Zone) // Valkey writes it even if it is empty.
 }
 
 // CPU writes the CPU section.

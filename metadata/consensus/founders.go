@@ -1,0 +1,82 @@
+package consensus
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"google.golang.org/grpc"
+
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+const (
+	// The other voters are asked only about a cluster of at least askFoundersFrom nodes. Three founders are a majority of any
+	// smaller one, and a single founder has itself admitted the second voter.
+	askFoundersFrom = 6
+	foundersWait    = time.Second
+)
+
+// checkFoundersStayMajority refuses another voter if the nodes with bootstrap-expect would no longer be a majority. If they then lost
+// their disks, they would found a second cluster while the others keep the first one running.
+//
+// The leader may be a later addition without that setting, so the other voters are asked too. Answers from a majority are enough:
+// they include a founder's, and a cluster is founded only if every founder has the setting.
+func (n *Node) checkFoundersStayMajority(ctx context.Context, nodeID string) error {
+	voters := n.raftVoters()
+	if slices.ContainsFunc(voters, func(v raft.Server) bool { return string(v.ID) == nodeID }) {
+		return nil
+	}
+	size := len(voters) + 1
+	counts := make([]int, len(voters))
+	errs := make([]error, len(voters))
+	var requests sync.WaitGroup
+	for i, voter := range voters {
+		if size >= askFoundersFrom || string(voter.ID) == n.config.NodeID {
+			requests.Go(func() { counts[i], errs[i] = n.foundersOf(ctx, voter) })
+		}
+	}
+	requests.Wait()
+
+	var objecting, silent []string
+	allowed := size
+	for i, voter := range voters {
+		switch {
+		case errs[i] != nil:
+			silent = append(silent, string(voter.ID))
+		case counts[i] > 0 && size >= 2*counts[i]:
+			objecting = append(objecting, string(voter.ID))
+			allowed = min(allowed, 2*counts[i]-1)
+		}
+	}
+	if len(objecting) > 0 {
+		return fmt.Errorf("bootstrap-expect is set on %s, which allows at most %d metadata nodes: delete it from the config file there, "+
+			"which needs no restart, or restart without the flag or variable", strings.Join(objecting, ", "), allowed)
+	}
+	if len(silent) > 0 && 2*len(silent) >= len(voters) {
+		return fmt.Errorf("too many metadata nodes don't answer: %s", strings.Join(silent, ", "))
+	}
+	return nil
+}
+
+// foundersOf returns the result of a voter's Config.Founders.
+func (n *Node) foundersOf(ctx context.Context, voter raft.Server) (int, error) {
+	if string(voter.ID) == n.config.NodeID {
+		if n.config.Founders == nil {
+			return 0, nil
+		}
+		return n.config.Founders(), nil
+	}
+	conn, err := n.peers.Conn(string(voter.Address))
+	if err != nil {
+		return 0, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, foundersWait)
+	defer cancel()
+	answer, err := atollpb.NewConsensusClient(conn).Follows(ctx, &atollpb.FollowsRequest{ClusterId: n.ClusterID(), Founders: true}, grpc.WaitForReady(false))
+	return int(answer.GetFounders()), err
+}
