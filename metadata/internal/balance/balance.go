@@ -1,14 +1,14 @@
 // Package balance plans which shards move to which groups, to drain a group or to even out the cluster. Its
 // functions are pure, and the same input gives the same plan.
 //
-// Each group has a fair share of two resources. Its share of the cluster's bytes is proportional to the size of its
-// disks, and all groups have the same share of the commands per second. A group's utilization is the larger of the two
-// ratios of use to share, so 1 is even.
+// Each group has a fair share of three resources. Its share of the cluster's bytes is proportional to the size of its
+// disks, and all groups have the same share of the commands and of the execution time. A group's utilization is the
+// largest of the ratios of use to share, so 1 is even.
 //
 // Finding the best assignment is bin packing, and moves are expensive, so the planner is greedy. It takes the group with
 // the highest utilization, and picks the one move that most lowers the higher utilization of source and target. A
 // shard moves at most once in a plan, and a move must bring a clear gain, so repeated plans don't move a shard
-// back and forth.
+// back and forth. No move of a balance gathers the shards of a namespace.
 package balance
 
 import (
@@ -24,8 +24,9 @@ const (
 	// load that it moves. It rules out moves that only swap the roles of two groups.
 	gainMin = 0.1
 	// Fair shares are at least this large, so that a nearly empty or idle cluster counts as balanced.
-	fairBytesMin = 1 << 20
-	fairLoadMin  = 100
+	fairBytesMin       = 1 << 20
+	fairLoadMin        = 100
+	fairExecutionNsMin = 50e6
 	// roomFactor is how many times its size a shard needs in free space. For a while, the target has the rows both
 	// in its log and in its tables.
 	roomFactor = 2
@@ -45,11 +46,15 @@ type Group struct {
 
 // Shard is a shard with its usage. Most namespaces consist of one shard.
 type Shard struct {
-	ID     uint64
-	Group  uint32 // The owner, or the target if the shard is moving already.
-	Bytes  uint64
-	Load   uint64 // Commands per second.
-	Pinned bool   // It counts towards its group's usage, but can't be moved.
+	ID          uint64
+	Group       uint32 // The owner, or the target if the shard is moving already.
+	Bytes       uint64
+	Load        uint64 // Commands per second.
+	ExecutionNs uint64 // Per second.
+	Namespace   uint64
+	Siblings    int  // The number of the namespace's other shards.
+	Arriving    bool // It is moving already, so its group's FreeBytes may not reflect it yet.
+	Pinned      bool // It counts towards its group's usage, but can't be moved.
 	// Allows reports whether the shard may move to a group. Nil allows all.
 	Allows func(group uint32) bool
 }
@@ -63,17 +68,32 @@ type Move struct {
 	Reason string
 }
 
+// usage is an amount of each resource.
+type usage struct{ bytes, load, execution float64 }
+
+// with returns the usage after a shard is added (sign 1) or removed (sign -1).
+func (u usage) with(n Shard, sign float64) usage {
+	return usage{u.bytes + sign*float64(n.Bytes), u.load + sign*float64(n.Load), u.execution + sign*float64(n.ExecutionNs)}
+}
+
+func (u usage) dividedBy(fair usage) usage {
+	return usage{u.bytes / fair.bytes, u.load / fair.load, u.execution / fair.execution}
+}
+
+func (u usage) largest() float64 { return max(u.bytes, u.load, u.execution) }
+
 // group is a Group with its usage after the moves that have been planned so far.
 type group struct {
 	Group
-	bytes, load         float64
-	fairBytes, fairLoad float64
-	movable             []Shard
+	used, fair usage
+	diskShare  float64 // Its fraction of all groups' capacity.
+	shards     spread
+	movable    []Shard
 }
 
 // projectedUtilization returns the group's utilization if n were added (sign 1) or removed (sign -1).
 func (g *group) projectedUtilization(n Shard, sign float64) float64 {
-	return max((g.bytes+sign*float64(n.Bytes))/g.fairBytes, (g.load+sign*float64(n.Load))/g.fairLoad)
+	return g.used.with(n, sign).dividedBy(g.fair).largest()
 }
 
 func (g *group) currentUtilization() float64 { return g.projectedUtilization(Shard{}, 0) }
@@ -82,9 +102,15 @@ func (g *group) fits(n Shard) bool {
 	return g.CapacityBytes == 0 || g.FreeBytes/roomFactor >= n.Bytes
 }
 
-// add adds a shard to the group. The source's disk gains nothing, because it keeps its copy for a while.
-func (g *group) add(n Shard) {
-	g.bytes, g.load = g.bytes+float64(n.Bytes), g.load+float64(n.Load)
+// count adds a shard to the group's usage (sign 1), or removes it (sign -1).
+func (g *group) count(n Shard, sign int) {
+	g.used = g.used.with(n, float64(sign))
+	g.shards.count(n, sign)
+}
+
+// receive adds a shard that moves to the group. The source's disk gains nothing, because it keeps its copy for a while.
+func (g *group) receive(n Shard) {
+	g.count(n, 1)
 	g.FreeBytes -= min(g.FreeBytes, roomFactor*n.Bytes)
 }
 
@@ -92,33 +118,43 @@ func (g *group) add(n Shard) {
 // drained count towards the total too. Those of any other group that is not listed are ignored.
 func model(groups []Group, shards []Shard, drained uint32) []*group {
 	var all []*group
-	var bytes, load, capacity float64
+	var total usage
+	var capacity float64
 	byID, sized := map[uint32]*group{}, true
 	for _, g := range groups {
-		byID[g.ID] = &group{Group: g}
+		byID[g.ID] = &group{Group: g, shards: spread{}}
 		all = append(all, byID[g.ID])
-		capacity, sized = capacity+float64(g.CapacityBytes), sized && g.CapacityBytes > 0
+		capacity += float64(g.CapacityBytes)
+		sized = sized && g.CapacityBytes > 0
 	}
 	for _, n := range shards {
 		g := byID[n.Group]
 		if g != nil || n.Group == drained {
-			bytes, load = bytes+float64(n.Bytes), load+float64(n.Load)
+			total = total.with(n, 1)
 		}
 		if g == nil {
 			continue
 		}
-		g.bytes, g.load = g.bytes+float64(n.Bytes), g.load+float64(n.Load)
+		if n.Arriving {
+			g.receive(n)
+		} else {
+			g.count(n, 1)
+		}
 		if !n.Pinned {
 			g.movable = append(g.movable, n)
 		}
 	}
 	for _, g := range all {
-		share := 1 / float64(len(all))
-		g.fairLoad = max(load*share, fairLoadMin)
+		equalShare := 1 / float64(len(all))
+		g.diskShare = equalShare
 		if sized {
-			share = float64(g.CapacityBytes) / capacity
+			g.diskShare = float64(g.CapacityBytes) / capacity
 		}
-		g.fairBytes = max(bytes*share, fairBytesMin)
+		g.fair = usage{
+			bytes:     max(total.bytes*g.diskShare, fairBytesMin),
+			load:      max(total.load*equalShare, fairLoadMin),
+			execution: max(total.execution*equalShare, fairExecutionNsMin),
+		}
 	}
 	return all
 }
@@ -132,9 +168,19 @@ func Drain(source uint32, targets []Group, shards []Shard, movesMax int) []Move 
 	var plan []Move
 	received := map[uint32]int{} // Spreads shards that are empty and idle.
 	for _, n := range leaving {
+		compare := func(a, b *group) int {
+			return cmp.Or(
+				cmp.Compare(float64(a.shards[n.Namespace])/a.diskShare, float64(b.shards[n.Namespace])/b.diskShare),
+				cmp.Compare(a.projectedUtilization(n, 1), b.projectedUtilization(n, 1)),
+				cmp.Compare(received[a.ID], received[b.ID]),
+			)
+		}
 		var best *group
 		for _, g := range all {
-			if g.fits(n) && n.allows(g) && (best == nil || cmp.Or(cmp.Compare(g.projectedUtilization(n, 1), best.projectedUtilization(n, 1)), received[g.ID]-received[best.ID]) < 0) {
+			if !g.fits(n) || !n.allows(g) {
+				continue
+			}
+			if best == nil || compare(g, best) < 0 {
 				best = g
 			}
 		}
@@ -148,10 +194,14 @@ func Drain(source uint32, targets []Group, shards []Shard, movesMax int) []Move 
 		case movesMax == 0:
 			plan = append(plan, Move{n, 0, "the plan has reached its maximum number of moves (--moves-max): drain the group again to move the remaining namespaces"})
 		default:
-			best.add(n)
+			best.receive(n)
 			received[best.ID]++
 			movesMax--
-			plan = append(plan, Move{n, best.ID, fmt.Sprintf("group %d is draining, and group %d is the least used one with room", source, best.ID)})
+			why := "is the least used one with room"
+			if n.Siblings > 0 {
+				why = "has room, and the fewest of the namespace's shards for its size"
+			}
+			plan = append(plan, Move{n, best.ID, fmt.Sprintf("group %d is draining, and group %d %s", source, best.ID, why)})
 		}
 	}
 	return plan
@@ -175,8 +225,8 @@ func Balance(groups []Group, shards []Shard, movesMax int) []Move {
 		n := source.movable[i]
 		plan = append(plan, Move{n, target.ID, reason(source, target)})
 		source.movable = slices.Delete(source.movable, i, i+1)
-		source.bytes, source.load = source.bytes-float64(n.Bytes), source.load-float64(n.Load)
-		target.add(n)
+		source.count(n, -1)
+		target.receive(n)
 	}
 	return plan
 }
@@ -189,10 +239,10 @@ func bestMove(source *group, all []*group) (index int, target *group) {
 	best := before
 	for i, n := range source.movable {
 		left := source.projectedUtilization(n, -1)
-		moved := max(float64(n.Bytes)/source.fairBytes, float64(n.Load)/source.fairLoad)
+		moved := usage{}.with(n, 1).dividedBy(source.fair).largest()
 		tried := 0
 		for _, g := range targets {
-			if !g.fits(n) || !n.allows(g) {
+			if !g.fits(n) || !n.allows(g) || !keepsApart(n, source, g) {
 				continue
 			}
 			if after := max(left, g.projectedUtilization(n, 1)); after < best && before-after >= gainMin*moved {
@@ -207,9 +257,16 @@ func bestMove(source *group, all []*group) (index int, target *group) {
 }
 
 func reason(source, target *group) string {
-	what, from, to := "bytes", source.bytes/source.fairBytes, target.bytes/target.fairBytes
-	if source.load/source.fairLoad > from {
-		what, from, to = "commands", source.load/source.fairLoad, target.load/target.fairLoad
+	describe := func(what string, from, to float64) string {
+		return fmt.Sprintf("group %d has %.0f%% of its share of %s, and group %d has %.0f%%", source.ID, 100*from, what, target.ID, 100*to)
 	}
-	return fmt.Sprintf("group %d has %.0f%% of its share of %s, and group %d has %.0f%%", source.ID, 100*from, what, target.ID, 100*to)
+	from, to := source.used.dividedBy(source.fair), target.used.dividedBy(target.fair)
+	switch from.largest() {
+	case from.bytes:
+		return describe("bytes", from.bytes, to.bytes)
+	case from.load:
+		return describe("commands", from.load, to.load)
+	default:
+		return describe("execution time", from.execution, to.execution)
+	}
 }
