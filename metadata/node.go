@@ -150,6 +150,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 		TimeoutScale: c.TimeoutScale, Recover: witnesses.Recover, UsageSeries: n.control.UsageSeries,
 		History: n.control.UsageHistory, ByPressure: n.control.NamespacesByPressure, ByLoad: n.control.NamespacesByLoad, Names: n.control.NameIndex(),
 		ClientURL: c.ClientURL, OwnClientURL: c.OwnClientURL, SignIn: provider, Issuers: issuers, ConsoleURL: c.ConsoleURL,
+		ShardLoads: n.control.ShardLoads, PlanPromotion: n.control.PlanPromotion,
 		DataConn: func(addr string) (grpc.ClientConnInterface, error) { return raft.Peers().Conn(addr) },
 	})
 	if err != nil {

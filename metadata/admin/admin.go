@@ -80,6 +80,10 @@ type Config struct {
 	Diagnose func(context.Context, *raftfsm.State) (adminapi.Diagnosis, error)
 	// UsageSeries is that of control.Controller; nil: only History is available.
 	UsageSeries func(context.Context, *atollpb.UsageQuery) (*atollpb.UsageSeries, error)
+	// ShardLoads is that of control.Controller; nil: moves are planned by size alone.
+	ShardLoads func(ctx context.Context, namespaceIDs []uint64) ([]*atollpb.ShardLoad, error)
+	// PlanPromotion is that of control.Controller; nil: dry runs of promotions are refused.
+	PlanPromotion func(ctx context.Context, target string, acceptLoss bool, o consensus.ProposeOptions) (raftfsm.Command, error)
 	// Recover continues from the newest metadata that any node has; nil: such requests are refused.
 	Recover func(context.Context, *atollpb.RecoverRequest) (*atollpb.RecoverResponse, error)
 	// History, ByPressure, ByLoad and Names are those of control.Controller. Nil: histories are empty, the orders by pressure

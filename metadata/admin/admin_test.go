@@ -155,6 +155,8 @@ type world struct {
 	lost    lostNode
 	signIn  *signin.Provider // set by startProvider
 	issuers signin.Issuers   // set by startIssuers
+
+	configure func(*Config) // if set, it changes the configuration of the next call of serve
 }
 
 // newWorld serves the API of an initialised cluster with two data nodes, n1 the primary.
@@ -198,6 +200,9 @@ func (w *world) serveWith(raft Consensus, controller Control, grace time.Duratio
 		},
 		Consensus: raft, Control: controller, HTTPAddr: "admin.example:8379", Version: "test", Log: slog.New(slog.NewTextHandler(io.Discard, nil)),
 		SignIn: w.signIn, Issuers: w.issuers, DeleteGrace: grace, DataConn: func(string) (grpc.ClientConnInterface, error) { return &w.lost, nil },
+	}
+	if w.configure != nil {
+		w.configure(&config)
 	}
 	// Registering the operations takes longer than most tests, and many servers are replaced before their first request.
 	newHandler := sync.OnceValues(func() (http.Handler, error) { return New(config) })

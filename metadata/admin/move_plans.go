@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"net/http"
 	"slices"
 
@@ -16,9 +15,6 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
-
-// usagePage is the number of namespaces whose usage is fetched in one call, which keeps the leader's reply small.
-const usagePage = 5000
 
 func (a *api) registerMovePlans(h huma.API) {
 	register(h, http.MethodPost, "/v1/groups/{id}/drain", "drain-group", "Stop placing namespaces in a group, and move its namespaces to other groups", a.drainGroup)
@@ -39,17 +35,13 @@ type drainGroupInput struct {
 
 // movePlan is the planner's input and output.
 type movePlan struct {
-	shards  []balance.Shard
+	*clusterUsage
+	groups   []*atollpb.Group // Those that may receive shards.
+	movesMax int
+
 	command *raftfsm.RequestMoves
 	skipped []adminapi.Skipped
-}
-
-func (a *api) balanceCluster(ctx context.Context, in *PlanInput) (*reply[adminapi.MovePlan], error) {
-	plan, err := a.planMoves(ctx, 0, in)
-	if err != nil {
-		return nil, err
-	}
-	return a.queueMoves(ctx, plan, in)
+	notes   []string
 }
 
 func (a *api) drainGroup(ctx context.Context, in *drainGroupInput) (*reply[adminapi.MovePlan], error) {
@@ -57,9 +49,17 @@ func (a *api) drainGroup(ctx context.Context, in *drainGroupInput) (*reply[admin
 	if err != nil {
 		return nil, err
 	}
-	plan, err := a.planMoves(ctx, g.Id, &in.PlanInput)
+	plan, err := a.newMovePlan(ctx, g.Id, &in.PlanInput)
 	if err != nil {
 		return nil, err
+	}
+	plan.addMoves(balance.Drain(g.Id, plan.servingGroups(), plan.shards, plan.movesMax))
+	for n := range plan.state.ReshardingNamespaces() {
+		for _, s := range raftfsm.ActiveShards(n) {
+			if s.Owner() == g.Id || slices.ContainsFunc(placement.Planned(n.Reshard, s.Slots), func(l placement.Location) bool { return l.Group == g.Id }) {
+				plan.skipped = append(plan.skipped, skippedShard(s, g.Id, "the namespace is being resharded: drain the group afterwards"))
+			}
+		}
 	}
 	if len(plan.command.Moves) == 0 && len(plan.skipped) > 0 && !g.Draining {
 		first := plan.skipped[0]
@@ -68,129 +68,61 @@ func (a *api) drainGroup(ctx context.Context, in *drainGroupInput) (*reply[admin
 	return a.queueMoves(ctx, plan, &in.PlanInput)
 }
 
-// planMoves plans the drain of a group, or the balance of the cluster if drained is 0. It checks the moves, and changes
-// nothing.
-func (a *api) planMoves(ctx context.Context, drained uint32, in *PlanInput) (*movePlan, error) {
+// newMovePlan returns a plan without moves, for the drain of a group, or for a balance if drained is 0.
+func (a *api) newMovePlan(ctx context.Context, drained uint32, in *PlanInput) (*movePlan, error) {
 	state, selector := callerOf(ctx).state, labelsOf(in.Body.GroupSelector)
-	if !slices.ContainsFunc(slices.Collect(state.Groups()), func(g *atollpb.Group) bool { return raftfsm.GroupHasLabels(g, selector) }) {
+	groups := slices.DeleteFunc(slices.Collect(state.Groups()), func(g *atollpb.Group) bool { return !raftfsm.GroupHasLabels(g, selector) })
+	if len(groups) == 0 {
 		return nil, newProblem(adminapi.CodePrecondition, "no group has the labels that group_selector requires: see atoll group list")
 	}
-	reports, err := a.Control.Reports(ctx)
+	usage, err := a.readUsage(ctx, state)
 	if err != nil {
-		return nil, a.toProblem(err)
-	}
-	plan := &movePlan{command: &raftfsm.RequestMoves{BytesPerSecond: in.Body.BytesPerSecond, Force: in.Body.Force, Drain: drained}}
-	if plan.shards, err = a.shardLoads(ctx, state); err != nil {
 		return nil, err
 	}
-	groups, down := plannable(state, reports, selector, drained, in.Body.Force)
-	movesMax := cmp.Or(int(in.Body.MovesMax), raftfsm.MovesMax)
-	var moves []balance.Move
-	if drained == 0 {
-		moves, plan.skipped = balance.Balance(groups, plan.shards, movesMax), down
-	} else {
-		moves = balance.Drain(drained, groups, plan.shards, movesMax)
-	}
-	for _, m := range moves {
-		if m.To == 0 {
-			plan.skipped = append(plan.skipped, skippedShard(state.Shard(placement.ShardID(m.ID)), m.Group, m.Reason))
-		} else {
-			plan.command.Moves = append(plan.command.Moves, raftfsm.MoveOrder{NamespaceID: m.ID, Target: m.To, Reason: m.Reason})
-		}
-	}
-	for n := range state.ReshardingNamespaces() {
-		for _, s := range raftfsm.ActiveShards(n) {
-			if s.Owner() == drained || slices.ContainsFunc(placement.Planned(n.Reshard, s.Slots), func(l placement.Location) bool { return l.Group == drained }) {
-				plan.skipped = append(plan.skipped, skippedShard(s, drained, "the namespace is being resharded: drain the group afterwards"))
-			}
-		}
-	}
-	if !a.isRetry(ctx, in.ChangeParams) {
-		_, err = a.checkMoves(ctx, plan.command)
-	}
-	return plan, err
+	return &movePlan{
+		clusterUsage: usage,
+		groups:       slices.DeleteFunc(groups, func(g *atollpb.Group) bool { return g.Id == drained || g.Draining || raftfsm.Vacant(g) }),
+		movesMax:     cmp.Or(int(in.Body.MovesMax), raftfsm.MovesMax),
+		command:      &raftfsm.RequestMoves{BytesPerSecond: in.Body.BytesPerSecond, Force: in.Body.Force, Drain: drained},
+	}, nil
 }
 
-// plannable returns the groups that take part in a plan, and those that would if their primary were serving.
-func plannable(state *raftfsm.State, reports []control.Report, selector []raftfsm.SetLabel, drained uint32, force bool) (groups []balance.Group, down []adminapi.Skipped) {
-	for g := range state.Groups() {
-		if g.Id == drained || g.Draining || raftfsm.Vacant(g) || !raftfsm.GroupHasLabels(g, selector) {
-			continue
+func (p *movePlan) addMoves(moves []balance.Move) {
+	for _, m := range moves {
+		if m.To == 0 {
+			p.skipped = append(p.skipped, skippedShard(p.state.Shard(placement.ShardID(m.ID)), m.Group, m.Reason))
+		} else {
+			p.command.Moves = append(p.command.Moves, raftfsm.MoveOrder{NamespaceID: m.ID, Target: m.To, Reason: m.Reason})
 		}
-		room := control.RoomOf(g, reports)
+	}
+}
+
+// servingGroups returns the plan's groups whose primary is serving.
+func (p *movePlan) servingGroups() (groups []balance.Group) {
+	for _, g := range p.groups {
+		room := control.RoomOf(g, p.reports)
 		// A group with a full disk refuses writes, but needs its namespaces moved away most of all.
 		if !room.Serving && !room.Full {
-			down = append(down, adminapi.Skipped{Group: g.Id, Reason: fmt.Sprintf("its primary, node %q, is not serving", g.Primary)})
 			continue
 		}
 		groups = append(groups, balance.Group{
 			ID: g.Id, FreeBytes: room.FreeBytes, CapacityBytes: room.CapacityBytes,
 			Accepts: func(source uint32) bool {
-				return !room.Full && placement.CheckGroups(state.Group(source), g, force) == nil
+				return !room.Full && placement.CheckGroups(p.state.Group(source), g, p.command.Force) == nil
 			},
 		})
 	}
-	return groups, down
+	return groups
 }
 
-// shardLoads returns the active shards with their reported usage, ordered by namespace id and slot.
-func (a *api) shardLoads(ctx context.Context, state *raftfsm.State) ([]balance.Shard, error) {
-	var list []balance.Shard
-	var ids []uint64
-	first := map[uint64]int{}                    // The index in list of each namespace's first shard.
-	matching := make(map[string]map[uint32]bool) // The groups that match each selector.
-	for n := range state.AllNamespaces() {
-		if n.State != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
-			continue
-		}
-		var allows func(group uint32) bool
-		if selector := n.Placement.GetSelector(); len(selector) > 0 {
-			key := fmt.Sprint(selector)
-			if matching[key] == nil {
-				matching[key] = make(map[uint32]bool)
-				for g := range state.Groups() {
-					matching[key][g.Id] = raftfsm.MatchesSelector(n, g)
-				}
-			}
-			groups := matching[key]
-			allows = func(group uint32) bool { return groups[group] }
-		}
-		ids, first[n.Id] = append(ids, n.Id), len(list)
-		for _, s := range placement.ActiveShards(n) {
-			one := balance.Shard{ID: uint64(s.ID), Group: s.Owner(), Allows: allows, Pinned: n.Id == state.Cluster().DefaultNamespaceId || placement.Resharding(n)}
-			if isMoving(s.Placement) {
-				one.Group, one.Pinned = s.Placement.Request.Target, true
-			}
-			list = append(list, one)
-		}
-	}
-	for page := range slices.Chunk(ids, usagePage) {
-		reports, err := a.Control.UsesOf(ctx, page)
-		if err != nil {
-			return nil, a.toProblem(err)
-		}
-		for _, r := range reports {
-			for _, use := range r.NamespaceUses {
-				at, found := first[use.NamespaceId]
-				if !found || !r.Live {
-					continue
-				}
-				for i, s := range placement.ActiveShards(state.Namespace(use.NamespaceId)) {
-					if part, owner := control.ShardUseIn(use, s), state.Group(s.Owner()); part != nil && raftfsm.HasMember(owner, r.NodeId) {
-						if list[at+i].Load += part.CommandsPerSecond; r.NodeId == owner.Primary {
-							list[at+i].Bytes = part.Bytes
-						}
-					}
-				}
-			}
-		}
-	}
-	return list, nil
-}
-
-// queueMoves proposes a plan's moves. It builds the response from the state, so that a retry lists the moves of the
+// queueMoves checks and proposes a plan's moves. It builds the response from the state, so that a retry lists the moves of the
 // original request.
 func (a *api) queueMoves(ctx context.Context, plan *movePlan, in *PlanInput) (*reply[adminapi.MovePlan], error) {
+	if !a.isRetry(ctx, in.ChangeParams) {
+		if _, err := a.checkMoves(ctx, plan.command); err != nil {
+			return nil, err
+		}
+	}
 	ctx, result, err := a.proposeOrDryRun(ctx, plan.command, in.ChangeParams, in.TrialParams)
 	if err != nil {
 		return nil, err
@@ -201,7 +133,7 @@ func (a *api) queueMoves(ctx context.Context, plan *movePlan, in *PlanInput) (*r
 	}
 	// A command without moves returns the revision of the previous change, which may be another request for moves.
 	queued := len(plan.command.Moves) > 0 || result.Repeated
-	out := adminapi.MovePlan{Moves: []adminapi.PlannedMove{}, Skipped: append(plan.skipped, plan.unplannedShards(state)...)}
+	out := adminapi.MovePlan{Moves: []adminapi.PlannedMove{}, Notes: plan.notes, Skipped: append(plan.skipped, plan.unplannedShards(state)...)}
 	for _, usage := range plan.shards {
 		s := state.Shard(placement.ShardID(usage.ID))
 		p := s.Placement

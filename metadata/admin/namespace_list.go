@@ -2,7 +2,10 @@ package admin
 
 import (
 	"context"
+	"fmt"
 	"iter"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -22,7 +25,7 @@ type listNamespacesInput struct {
 	State  string   `query:"state" enum:"active,suspended,in-grace,importing" doc:"return only namespaces in this state, or those locked by an import; by default, all that are not deleted"`
 	Usage  bool     `query:"usage" doc:"if true, include each namespace's usage as reported by the live nodes"`
 	Search string   `query:"search" maxLength:"255" doc:"return only namespaces whose name contains this text, ignoring case"`
-	Sort   string   `query:"sort" enum:"name,pressure,execution,disk_read,logged,latency,p99" doc:"name is the default. pressure puts first the namespaces with commands refused or delayed in the last 5 minutes, then those nearest to a hard limit or to using a whole processor, the busiest and the largest. The other orders put first the namespaces with the most execution time, bytes read from the disk, bytes logged, or the highest mean or p99 latency. Every order but name returns a single page, and can't be combined with after or state"`
+	Sort   string   `query:"sort" enum:"name,pressure,execution,disk_read,logged,latency,p99,bytes,group" doc:"name is the default. group orders by the lowest group that has a shard of the namespace, and then by name. pressure puts first the namespaces with commands refused or delayed in the last 5 minutes, then those nearest to a hard limit or to using a whole processor, the busiest and the largest. The other orders put first the namespaces with the most bytes, execution time, bytes read from the disk, bytes logged, or the highest mean or p99 latency. Every order but name and group returns a single page, and can't be combined with after or state"`
 }
 
 func (a *api) listNamespaces(ctx context.Context, in *listNamespacesInput) (*reply[adminapi.NamespaceList], error) {
@@ -34,6 +37,14 @@ func (a *api) listNamespaces(ctx context.Context, in *listNamespacesInput) (*rep
 	state, name := callerOf(ctx).state, func(n adminapi.Namespace) string { return n.Name }
 	var rows iter.Seq[*atollpb.Namespace]
 	switch {
+	case in.Sort == adminapi.SortGroup:
+		found := a.Names.Search(query, "")
+		state = found.State
+		name = groupCursor
+		rows, err = orderByGroup(found.Namespaces, in)
+		if err != nil {
+			return nil, err
+		}
 	case in.Sort != "" && in.Sort != "name":
 		if state, rows, err = a.rankedNamespaces(ctx, in, labels); err != nil {
 			return nil, err
@@ -111,6 +122,33 @@ func (a *api) rankedNamespaces(ctx context.Context, in *listNamespacesInput, lab
 			}
 		}
 	}, nil
+}
+
+// groupCursor returns a namespace's position in the order by group.
+func groupCursor(n adminapi.Namespace) string { return fmt.Sprintf("%d/%s", n.Groups()[0], n.Name) }
+
+// orderByGroup orders namespaces by their lowest group, and omits those up to the request's groupCursor.
+func orderByGroup(byName iter.Seq[*atollpb.Namespace], in *listNamespacesInput) (iter.Seq[*atollpb.Namespace], error) {
+	if in.State == adminapi.StateInGrace {
+		return nil, invalidAt("query.sort", "sort=%s can't be combined with state=%s", in.Sort, in.State)
+	}
+	digits, afterName, _ := strings.Cut(in.After, "/")
+	afterGroup, err := strconv.ParseUint(digits, 10, 32)
+	if err != nil && in.After != "" {
+		return nil, invalidAt("query.after", "with sort=group, the parameter after has the form GROUP/NAME: use the value of next from the previous page")
+	}
+	byGroup := map[uint64][]*atollpb.Namespace{}
+	for n := range byName {
+		group := uint64(slices.Min(raftfsm.OwnerGroupIDs(n)))
+		if group > afterGroup || group == afterGroup && n.Name > afterName {
+			byGroup[group] = append(byGroup[group], n)
+		}
+	}
+	var ordered []*atollpb.Namespace
+	for _, group := range slices.Sorted(maps.Keys(byGroup)) {
+		ordered = append(ordered, byGroup[group]...)
+	}
+	return slices.Values(ordered), nil
 }
 
 // labelFilter parses the key=value label parameters of a list request.

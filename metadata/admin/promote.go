@@ -19,6 +19,7 @@ import (
 type promoteInput struct {
 	GroupInput
 	ChangeParams
+	TrialParams
 	Body adminapi.Promote
 }
 
@@ -33,10 +34,17 @@ func (a *api) promote(ctx context.Context, in *promoteInput) (*reply[adminapi.Pr
 	}
 	o, target, lost := a.proposeOptions(ctx, in.ChangeParams), in.Body.Target, uint64(0)
 	// a retry gets the remembered result, whatever the group's state is now
-	if _, repeated := state.LookupRequest(o.RequestID, o.Digest); !repeated {
+	if _, repeated := state.LookupRequest(o.RequestID, o.Digest); !repeated || in.DryRun {
 		if target, lost, err = a.chooseSuccessor(ctx, g, in.Body); err != nil {
 			return nil, err
 		}
+	}
+	if in.DryRun {
+		if err := a.checkPromotion(ctx, target, in.Body.AcceptLoss); err != nil {
+			return nil, err
+		}
+		change := adminapi.Change{Revision: state.Revision(), DryRun: true}
+		return &reply[adminapi.PromoteReply]{adminapi.PromoteReply{Change: change, Target: target, Group: groupJSON(g), LostEntries: lost, LostUnknown: in.Body.AcceptLoss}}, nil
 	}
 
 	result, err := a.Control.Promote(ctx, target, in.Body.AcceptLoss, o)
@@ -54,6 +62,19 @@ func (a *api) promote(ctx context.Context, in *promoteInput) (*reply[adminapi.Pr
 	out := adminapi.PromoteReply{Group: groupJSON(state.Group(in.ID)), LostEntries: lost, LostUnknown: in.Body.AcceptLoss}
 	out.Change = a.changeResponse(ctx, result, in.ChangeParams)
 	return &reply[adminapi.PromoteReply]{out}, nil
+}
+
+// checkPromotion makes the checks of the controller and of the state machine, and changes nothing.
+func (a *api) checkPromotion(ctx context.Context, target string, acceptLoss bool) error {
+	if a.PlanPromotion == nil {
+		return newProblem(adminapi.CodePrecondition, "this server has no dry run of a promotion")
+	}
+	command, err := a.PlanPromotion(ctx, target, acceptLoss, a.proposeOptions(ctx, ChangeParams{}))
+	if err != nil {
+		return a.toProblem(err)
+	}
+	_, _, err = a.proposeOrDryRun(ctx, command, ChangeParams{}, TrialParams{DryRun: true})
+	return err
 }
 
 // chooseSuccessor chooses the replica to promote, or validates the replica that the request names. It returns that replica

@@ -100,6 +100,8 @@ type Controller struct {
 	recorder *history.Recorder   // Only recordSteps uses or replaces it. Others read its id.
 	rescore  map[uint64]struct{} // Namespaces whose usage has changed since ranker scored them. Nil without a ranking.
 
+	shardRates shardRates // Guarded by mu, and reset in each term.
+
 	retention *retention.Clock // Only Run uses it. It is nil without Config.Dir.
 
 	archive usageArchive
@@ -158,6 +160,7 @@ func (c *Controller) leaderTerm() (uint64, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.term != term {
+		c.shardRates = shardRates{}
 		c.term, c.since, c.reports, c.formats = term, time.Now(), map[string]receivedReport{}, map[string]formatReport{}
 	}
 	return term, true
@@ -272,19 +275,28 @@ func (c *Controller) measureViewLag(ctx context.Context, revision uint64) (lag L
 // Without acceptLoss it begins a planned promotion, which loses no writes, and returns the revision at which the
 // promotion began. With acceptLoss the replica becomes primary at once, and the writes that it lacks are lost.
 func (c *Controller) Promote(ctx context.Context, target string, acceptLoss bool, o consensus.ProposeOptions) (raftfsm.Result, error) {
-	state, err := c.node.Read(ctx)
+	command, err := c.PlanPromotion(ctx, target, acceptLoss, o)
 	if err != nil {
 		return raftfsm.Result{}, err
 	}
+	return c.node.Propose(ctx, command, o)
+}
+
+// PlanPromotion checks a promotion against the nodes' reports, and returns the command that Promote would propose.
+func (c *Controller) PlanPromotion(ctx context.Context, target string, acceptLoss bool, o consensus.ProposeOptions) (raftfsm.Command, error) {
+	state, err := c.node.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
 	reports, err := c.Reports(ctx)
 	if err != nil {
-		return raftfsm.Result{}, err
+		return nil, err
 	}
 	group := state.GroupOfNode(target)
 	_, repeated := state.LookupRequest(o.RequestID, o.Digest) // the state machine answers a retry with the first result
 	if state.Node(target) != nil && group.GetPrimary() != target && !repeated {
 		if err := promotable(group, reports, target, acceptLoss, c.livenessTimeout()); err != nil {
-			return raftfsm.Result{}, err
+			return nil, err
 		}
 	}
 	if acceptLoss {
@@ -293,12 +305,12 @@ func (c *Controller) Promote(ctx context.Context, target string, acceptLoss bool
 		if target == group.GetPrimary() && data != "" {
 			force.KeepPrimary, err = c.waitsForOperator(ctx, group)
 			if err != nil {
-				return raftfsm.Result{}, err
+				return nil, err
 			}
 		}
-		return c.node.Propose(ctx, force, o)
+		return force, nil
 	}
-	return c.node.Propose(ctx, &raftfsm.BeginPromotion{Target: target}, o)
+	return &raftfsm.BeginPromotion{Target: target}, nil
 }
 
 // promotable checks the preconditions of a promotion that depend on reports. The state machine checks the others.

@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/metadata/internal/nameindex"
 	"github.com/atolldb/atoll/metadata/internal/pressure"
 	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -58,17 +59,26 @@ func (c *Controller) NamespacesByPressure(ctx context.Context, search string, la
 	return c.NamespacesByLoad(ctx, "", search, labels, limit)
 }
 
-// loadFormat is the format version from which every leader can order namespaces by their load.
-const loadFormat = 4
+// orderFormat returns the format version from which every leader either knows an order or says that it doesn't.
+func orderFormat(sort string) uint64 {
+	switch sort {
+	case "":
+		return 1
+	case adminapi.SortBytes:
+		return 5
+	default:
+		return 4
+	}
+}
 
-// NamespacesByLoad is like NamespacesByPressure, in the order of one of adminapi.LoadSorts. It omits the namespaces whose figure
-// is 0. If sort is empty, the order is by pressure.
+// NamespacesByLoad is like NamespacesByPressure, in the order of adminapi.SortBytes or one of adminapi.LoadSorts. It omits the
+// namespaces whose figure is 0. If sort is empty, the order is by pressure.
 func (c *Controller) NamespacesByLoad(ctx context.Context, sort, search string, labels []raftfsm.SetLabel, limit int) ([]uint64, error) {
 	query := &atollpb.PressureQuery{Search: search, Limit: uint32(limit), Order: sort}
 	for _, l := range labels {
 		query.Labels = append(query.Labels, &atollpb.Label{Key: l.Key, Value: l.Value})
 	}
-	if sort == "" || c.node.State().Format() >= loadFormat {
+	if c.node.State().Format() >= orderFormat(sort) {
 		response, err := c.requestReportsFromLeader(ctx, &atollpb.ReportsRequest{Pressure: query})
 		if err != nil || response.Selected {
 			return response.GetNamespaceIds(), err

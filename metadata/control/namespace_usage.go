@@ -70,6 +70,9 @@ func (c *Controller) accumulateUsage(state *raftfsm.State, r *atollpb.NodeReport
 		if changed && c.rescore != nil {
 			c.rescore[use.NamespaceId] = struct{}{}
 		}
+		if counts && len(use.Shards) > 0 {
+			c.shardRates.add(use.Shards, time.Duration(r.ActivityMs)*time.Millisecond, now)
+		}
 		use.Activity = nil
 		u.namespaces[use.NamespaceId] = use
 	}

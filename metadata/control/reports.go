@@ -147,6 +147,8 @@ func (c *Controller) buildReportsResponse(r *atollpb.ReportsRequest) *atollpb.Re
 		return &atollpb.ReportsResponse{History: c.localUsageHistory(r.HistoryOf)}
 	case r.Pressure != nil:
 		return &atollpb.ReportsResponse{Selected: true, NamespaceIds: c.localNamespacesByPressure(r.Pressure)}
+	case len(r.LoadsOf) > 0:
+		return &atollpb.ReportsResponse{Loads: c.localShardLoads(r.LoadsOf)}
 	case r.AtLimit:
 		return &atollpb.ReportsResponse{Selected: true, NamespaceIds: c.localNamespacesAtLimit()}
 	}

@@ -24,17 +24,23 @@ func AddLoad(sum adminapi.Load, u *atollpb.NamespaceUse) adminapi.Load {
 	return sum
 }
 
-// TopByLoad returns the ids of the first limit namespaces that match, by one of adminapi.LoadSorts. It omits those whose
-// figure is 0. Its cost grows with the number of namespaces that have any load, and not with that of all namespaces.
+// TopByLoad returns the ids of the first limit namespaces that match, by adminapi.SortBytes or one of adminapi.LoadSorts. It omits
+// those whose figure is 0. An order by load reads only the namespaces that have any load.
 func (r *Ranking) TopByLoad(sort string, limit int, matches func(*atollpb.Namespace) bool) []uint64 {
+	candidates := r.loaded
+	figure := func(s *Score) float64 { return s.load.Figure(sort) }
+	if sort == adminapi.SortBytes {
+		candidates = r.byID
+		figure = func(s *Score) float64 { return float64(s.bytes) }
+	}
 	var scores []*Score
-	for _, s := range r.loaded {
-		if s.load.Figure(sort) > 0 && matches(s.Namespace) {
+	for _, s := range candidates {
+		if figure(s) > 0 && matches(s.Namespace) {
 			scores = append(scores, s)
 		}
 	}
 	slices.SortFunc(scores, func(a, b *Score) int {
-		if c := cmp.Compare(b.load.Figure(sort), a.load.Figure(sort)); c != 0 {
+		if c := cmp.Compare(figure(b), figure(a)); c != 0 {
 			return c
 		}
 		return compare(a, b)
