@@ -20,7 +20,7 @@ func examples() map[string]string {
 			"atoll ns create fast --group-selector disk=nvme --cluster-mode\n" +
 			"atoll ns create large --shards 8\n" +
 			"atoll ns create lab --secret - --role read-only --token-label dashboards --ttl 24h < secret.txt",
-		"ns list":       "atoll ns list\natoll ns list --label env=prod\natoll ns list --state suspended\natoll ns list --deleted\natoll ns list -o yaml",
+		"ns list":       "atoll ns list\natoll ns list --label env=prod\natoll ns list --state suspended --sort size\natoll ns list --deleted\natoll ns list -o yaml",
 		"ns show":       "atoll ns show shop",
 		"ns update":     "atoll ns update shop --durability async --label env- --label team=web --limit keys=none",
 		"ns apply":      "atoll ns apply -f tenants.yaml --dry-run\natoll ns apply -f tenants.yaml --dry-run --exit-code\natoll ns apply -f tenants.yaml --prune --yes",

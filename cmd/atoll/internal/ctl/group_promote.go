@@ -21,6 +21,7 @@ const promotionPoll = 50 * time.Millisecond
 
 func groupPromote(p *cli.Program) *cobra.Command {
 	var in adminapi.Promote
+	var dryRun bool
 	c := adminCommand(p, "promote [[GROUP] NODE]", "Make a replica the primary", cobra.MaximumNArgs(2), nil,
 		func(ctx context.Context, a *adminCall, args []string) error {
 			group, target, err := a.promotionTarget(ctx, args)
@@ -28,6 +29,9 @@ func groupPromote(p *cli.Program) *cobra.Command {
 				return err
 			}
 			in.Target = target
+			if dryRun {
+				return a.printPromotionPlan(ctx, group, in)
+			}
 			begun, err := a.client.Promote(ctx, group, in, cli.WithNewKey())
 			if err != nil {
 				return err
@@ -53,7 +57,19 @@ A node is rejected if a live node is further ahead, or if an unreachable replica
 the writes at risk. --insist promotes the node anyway.`
 	c.Flags().BoolVar(&in.AcceptLoss, "accept-loss", false, "don't wait for the primary, which may be down; writes that the node has not received are lost")
 	c.Flags().BoolVar(&in.Insist, "insist", false, "with --accept-loss: promote even if a live node or an unreachable replica may be further ahead, and lose those writes")
+	c.Flags().BoolVar(&dryRun, "dry-run", false, "check the promotion, print the node that would become the primary, and change nothing")
 	return c
+}
+
+func (a *adminCall) printPromotionPlan(ctx context.Context, group uint32, in adminapi.Promote) error {
+	plan, err := a.client.Promote(ctx, group, in, adminapi.DryRun())
+	if err != nil {
+		return err
+	}
+	if plan.LostUnknown {
+		fmt.Fprintf(a.Stderr, "atoll: writes may be lost: %s lacks %d entries that other nodes have reported, and they may have written more\n", plan.Target, plan.LostEntries)
+	}
+	return a.print(plan, cli.Row([]string{"GROUP", "FROM", "TO"}, group, plan.Group.Primary, plan.Target))
 }
 
 // warnLostEntries warns if the former primary has log entries that the newly promoted primary lacks. It ignores errors,

@@ -84,8 +84,12 @@ func clusterBalance(p *cli.Program) *cobra.Command {
 		})
 	c.Long = c.Short + `.
 
-A group's share of the bytes follows the size of its disks, and all groups have the same share of the commands per
-second. Namespaces leave the groups that are more than 10% above either share. Draining groups take no part.
+A group's share of the bytes follows the size of its disks, and all groups have the same share of the last hour's
+commands and execution time. Namespaces leave the groups that are more than 10% above a share. Draining groups take no
+part.
+
+It is safe to run from a timer. It refuses to plan while sizes are unknown, keeps a namespace's shards apart, and leaves
+a shard alone for a day after its move has ended, even in failure. Moves that are under way count towards --moves-max.
 
 ` + planHelp
 	f.register(c.Flags(), "balance only the groups")
@@ -115,6 +119,11 @@ func (a *adminCall) runMovePlan(ctx context.Context, f planFlags, send func(cont
 	if !a.StructuredOutput() {
 		if err := a.printMovePlan(plan); err != nil {
 			return err
+		}
+	}
+	if a.Terminal() != nil { // A timer may take any text on stderr for a failure.
+		for _, note := range plan.Notes {
+			fmt.Fprintln(a.Stderr, "atoll:", cli.Escape(note))
 		}
 	}
 	if !f.dryRun && !f.noWait {

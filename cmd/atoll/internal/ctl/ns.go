@@ -35,7 +35,6 @@ func namespaceTable(list ...adminapi.Namespace) *cli.Table {
 	for _, n := range list {
 		t.Add(n.Name, n.ID, stateText(n), n.Durability, n.CreatedAt)
 	}
-	addPlacementColumns(t, list)
 	return t
 }
 
@@ -179,13 +178,20 @@ func (a *adminCall) printCreatedNamespace(out adminapi.CreatedNamespace) error {
 func nsList(p *cli.Program) *cobra.Command {
 	var deleted bool
 	var labels []string
-	var state string
+	var state, sort string
 	c := adminCommand(p, "list", "List the namespaces", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
 		if deleted && (len(labels) > 0 || state != "") {
 			return errors.New("--deleted can't be combined with --label or --state")
 		}
+		if deleted && sort != "" {
+			return errors.New("--deleted can't be combined with --sort")
+		}
 		if deleted {
 			return a.listDeletedNamespaces(ctx)
+		}
+		order, err := namespaceOrder(sort)
+		if err != nil {
+			return err
 		}
 		var options []adminapi.Option
 		for _, label := range labels {
@@ -194,8 +200,13 @@ func nsList(p *cli.Program) *cobra.Command {
 		if state != "" {
 			options = append(options, adminapi.WithState(state))
 		}
+		plain := len(options) == 0 && sort == ""
+		sized := sort != "" || a.Terminal() != nil && !a.StructuredOutput()
+		if sized {
+			options = append(options, adminapi.WithUsage())
+		}
 		list, err := a.client.Namespaces(ctx, options...)
-		if cli.HasCode(err, adminapi.CodeForbidden) && len(options) == 0 {
+		if cli.HasCode(err, adminapi.CodeForbidden) && plain {
 			if caller, _ := a.client.Caller(ctx, ""); caller.Person != nil { // After a failure, the first error says more.
 				return a.printNamespacesOf(caller.Person)
 			}
@@ -203,8 +214,12 @@ func nsList(p *cli.Program) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		slices.SortStableFunc(list, order)
 		if a.Text("output") == "yaml" && state != adminapi.StateInGrace {
 			return a.printManifest(ctx, list)
+		}
+		if sized {
+			return a.print(list, sizedNamespaceTable(list))
 		}
 		return a.print(list, namespaceTable(list...))
 	})
@@ -215,6 +230,7 @@ hashes, which restore the same secrets in this cluster and in one restored from 
 apply generates new secrets.`
 	c.Flags().BoolVar(&deleted, "deleted", false, "list deleted namespaces that are in their grace period, or that some node has not purged yet")
 	c.Flags().StringArrayVar(&labels, "label", nil, "only namespaces with this label, KEY=VALUE; may be repeated")
+	c.Flags().StringVar(&sort, "sort", "", "sort by name, group, or size with the largest first; piped output then has groups and sizes too")
 	c.Flags().StringVar(&state, "state", "", "only namespaces in this state: active, importing, suspended or in-grace")
 	return c
 }

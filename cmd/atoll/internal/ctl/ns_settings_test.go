@@ -54,6 +54,7 @@ func TestSettingFlags(t *testing.T) {
 		"ns update acme --limit keys":                     "HARD[:SOFT]",
 		"ns update acme --read-only yes":                  "on nor off",
 		"ns update acme":                                  "nothing to change",
+		"ns list --sort age":                              "name, group or size",
 		"ns list --deleted --state active":                "--deleted",
 		"ns purge x":                                      "not a number",
 		"token update acme tok":                           "nothing to change",

@@ -2,9 +2,6 @@ package ctl
 
 import (
 	"fmt"
-	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/spf13/pflag"
 
@@ -23,24 +20,6 @@ func shardName(namespace string, shard uint64) string {
 		return namespace
 	}
 	return fmt.Sprintf("%s/%d", namespace, shard)
-}
-
-// addPlacementColumns adds the namespaces' groups and numbers of shards to a table on a terminal, unless they are all 1.
-func addPlacementColumns(t *cli.Table, list []adminapi.Namespace) {
-	if !slices.ContainsFunc(list, func(n adminapi.Namespace) bool { return len(n.Shards) > 0 }) {
-		addGroupColumn(t, list, func(n adminapi.Namespace) uint32 { return n.Group })
-		return
-	}
-	const listedMax = 4
-	t.Header, t.TerminalColumns = append(t.Header, "GROUP", "SHARDS"), 2
-	for i, n := range list {
-		groups := n.Groups()
-		text := strings.ReplaceAll(strings.Trim(fmt.Sprint(groups), "[]"), " ", ",")
-		if len(groups) > listedMax {
-			text = fmt.Sprintf("%d groups", len(groups))
-		}
-		t.Rows[i] = append(t.Rows[i], text, strconv.Itoa(max(len(n.Shards), 1)))
-	}
 }
 
 // describeShards adds a row for each shard of a namespace that has several.
