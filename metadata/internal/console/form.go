@@ -34,6 +34,9 @@ type form struct {
 	load func() error
 	// submit makes the change and writes the response, unless it fails.
 	submit func() error
+	// dryRun, if not nil, says what submit would do with the fields' values.
+	dryRun       func() (dryRunResult, error)
+	DryRunResult *dryRunResult
 
 	Key         string // The Idempotency-Key, so that a form that is submitted twice has one effect.
 	NamespaceID string // The id of the namespace that had the name when the form was first shown.
@@ -128,14 +131,21 @@ func (f *form) serve(r *request, failure error) error {
 	}
 	switch {
 	case r.Method == http.MethodPost:
-		if failure = f.handlePost(r, failure); failure == nil {
+		failure = f.handlePost(r, failure)
+		if failure == nil && !f.isDryRunRequest(r) {
 			return nil
 		}
 	case failure != nil:
 		f.Unusable = true
+	case f.HasDryRun():
+		failure = f.showDryRun(r)
+		f.Unusable = failure != nil
 	}
 	if failure != nil {
 		f.showError(failure)
+	}
+	if f.HasDryRun() && f.Confirm != "" && f.field("confirm").Err != nil {
+		f.Err = f.showDryRun(r) // The user is asked to confirm, and must see what.
 	}
 	// After a refusal the user will send another request, which needs another key. If the outcome is unknown, a retry
 	// must have the same key, also if earlier retries have failed for other reasons than their content.
@@ -159,6 +169,9 @@ func (f *form) handlePost(r *request, failure error) error {
 	f.Key = cmp.Or(r.PostFormValue("key"), rand.Text())
 	if err := cmp.Or(failure, r.checkSameNamespace()); err != nil {
 		return err
+	}
+	if f.isDryRunRequest(r) {
+		return f.showDryRun(r)
 	}
 	if f.Confirm != "" && !r.userTypedName(f.Confirm) {
 		return invalid("confirm", fmt.Errorf("the text doesn't match the name %s, so nothing was changed", f.Confirm))
@@ -220,7 +233,11 @@ func (f *form) showError(err error) {
 
 // redirectWithNotice goes to a page that tells the user what a change has done, and which data nodes have not applied it yet.
 func (r *request) redirectWithNotice(to string, change adminapi.Change, format string, args ...any) error {
-	n := notice{Text: fmt.Sprintf(format, args...)}
+	return r.redirectWith(to, change, notice{Text: fmt.Sprintf(format, args...)})
+}
+
+// redirectWith is like redirectWithNotice, for a notice that may be a warning.
+func (r *request) redirectWith(to string, change adminapi.Change, n notice) error {
 	if lag := lagWarning(change); lag != "" {
 		n = notice{Text: n.Text + " " + lag, Warning: true}
 	}

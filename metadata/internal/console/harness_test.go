@@ -74,7 +74,8 @@ func newNode(t *testing.T) *node {
 	}
 	n.apiConfig = admin.Config{
 		Consensus: n.raft, Control: controller, HTTPAddr: addr, Version: "test", Now: n.now, Log: n.logger(), DeleteGrace: time.Hour,
-		DataConn: func(string) (grpc.ClientConnInterface, error) { return nil, net.ErrClosed },
+		PlanPromotion: controller.PlanPromotion,
+		DataConn:      func(string) (grpc.ClientConnInterface, error) { return nil, net.ErrClosed },
 	}
 	n.api, err = admin.New(n.apiConfig)
 	n.must(err)

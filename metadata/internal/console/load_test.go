@@ -31,7 +31,7 @@ func TestListSortsByLoad(t *testing.T) {
 			t.Errorf("%s doesn't mark its column", link)
 		}
 	}
-	if want := []string{"pressure acm", "execution acm", "disk_read acm", "logged acm", "p99 acm"}; !slices.Equal(asked, want) {
+	if want := []string{"pressure acm", "group acm", "bytes acm", "execution acm", "disk_read acm", "logged acm", "p99 acm"}; !slices.Equal(asked, want) {
 		t.Errorf("the API was asked for %q, want %q", asked, want)
 	}
 	b.Get("/namespaces?sort=colour").Want(http.StatusUnprocessableEntity, "sort")

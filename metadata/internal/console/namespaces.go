@@ -19,7 +19,6 @@ const (
 	deletedShown      = 20
 )
 
-// sortByName is the only order that has more pages than one.
 const sortByName = "name"
 
 // namespaceTable is a list of namespaces with their usage.
@@ -28,11 +27,25 @@ type namespaceTable struct {
 	Query, Sort string // The search and the order that have produced it. An empty order is that of the need for attention.
 }
 
-// Headings returns the columns by which all namespaces can be sorted.
+// Headings returns the columns of figures, each with the order that sorts by it, if there is one.
 func (namespaceTable) Headings() []option {
 	return []option{
+		{adminapi.SortGroup, "Group"}, {"", "Keys"}, {adminapi.SortBytes, "Size"}, {"", "Clients"}, {"", "Commands/s"},
 		{adminapi.SortExecution, "Execution time"}, {adminapi.SortDiskRead, "Disk reads"}, {adminapi.SortLogged, "Logged"}, {adminapi.SortP99, "p99 latency"},
 	}
+}
+
+// Paged reports whether the order has more pages than one. The other orders put the highest figures first.
+func (t namespaceTable) Paged() bool { return t.Sort == sortByName || t.Sort == adminapi.SortGroup }
+
+// GroupsOf lists the groups of a namespace's shards, as far as they fit into a cell.
+func (namespaceTable) GroupsOf(n adminapi.Namespace) string {
+	const listedMax = 3
+	groups := n.Groups()
+	if len(groups) > listedMax {
+		return fmt.Sprintf("%d, +%d more", groups[0], len(groups)-1)
+	}
+	return strings.ReplaceAll(strings.Trim(fmt.Sprint(groups), "[]"), " ", ", ")
 }
 
 // SortedBy returns the query of the URL for the same search in another order.
@@ -59,14 +72,15 @@ func listNamespaces(r *request) error {
 			q.Search = strings.TrimSpace(q.Search + " " + word)
 		}
 	}
-	if page.Sort != sortByName {
-		q.Sort, q.After = cmp.Or(page.Sort, adminapi.SortPressure), ""
+	q.Sort = cmp.Or(page.Sort, adminapi.SortPressure)
+	if !page.Paged() {
+		q.After = ""
 	}
 	page.List.Value, page.List.Err = r.api.NamespacePage(r.Context(), q)
 	page.Namespaces = page.List.Value.Namespaces
 	if next := page.List.Value.Next; next != "" {
 		page.Next = r.currentURL("after", next)
-	} else if page.Sort != sortByName && len(page.Namespaces) == namespacesPerPage {
+	} else if !page.Paged() && len(page.Namespaces) == namespacesPerPage {
 		page.Next = r.currentURL("sort", sortByName)
 	}
 	deleted := adminapi.NamespaceQuery{State: adminapi.StateInGrace, Search: q.Search, Labels: q.Labels, Limit: deletedShown}

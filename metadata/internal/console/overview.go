@@ -32,6 +32,7 @@ type groupsSummary struct {
 	Keys, Bytes      uint64    // On the primaries that are live.
 	Partial          bool      // Some primary is not live, so the totals are incomplete.
 	LastBackup       time.Time // The oldest of the groups' newest backups. It is zero if some group has reported none.
+	Several          bool      // The cluster has more than one group.
 	Page             []groupRow
 	Next             string // The URL of the next page.
 }
@@ -90,6 +91,7 @@ func loadGroups(ctx context.Context, r *request, after uint32) (groupsSummary, e
 	}
 	sum.LastBackup = lastBackup(list.Nodes)
 	groups, err := r.api.Groups(ctx)
+	sum.Several = len(groups.Groups) > 1
 	for _, g := range groups.Groups {
 		if g.ID <= after {
 			continue

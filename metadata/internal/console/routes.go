@@ -78,6 +78,11 @@ func Routes() []Route {
 		change(one+"/split", "reshard-namespace", "settings", splitNamespace),
 		change(one+"/delete", "delete-namespace", "settings", deleteNamespace),
 
+		change("/balance", "balance-cluster", "overview", balanceCluster),
+		change("/groups/{id}/drain", "drain-group", "overview", drainGroup),
+		change("/groups/{id}/drain/undo", "update-group", "overview", undoDrain),
+		change("/groups/{id}/promote", "promote", "overview", promoteReplica),
+
 		page("/backups", "list-backups", "backups", listBackups),
 		change("/backups/schedule", "schedule-backups", "backups", scheduleBackups),
 		change("/backups/run", "run-backup", "backups", runBackup),

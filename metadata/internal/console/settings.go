@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -176,7 +175,7 @@ func moveNamespace(r *request) *form {
 		Effects: []string{"The data is copied while clients keep working. At the end, their commands wait briefly for the switch, and open transactions fail."},
 		Fields: []*field{
 			{Name: "to", Label: "Target group"},
-			{Name: "bytes_per_second", Label: "Copy rate per second", Example: "the node's default", Help: "Such as 8MiB. A lower rate disturbs other namespaces less."},
+			copyRateField(),
 		},
 	}
 	var shard adminapi.Shard
@@ -201,11 +200,11 @@ func moveNamespace(r *request) *form {
 		if err != nil {
 			return invalid("to", errors.New("choose a group"))
 		}
-		rate, err := units.ParseSize(cmp.Or(f.value("bytes_per_second"), "0"))
+		rate, err := f.copyRate()
 		if err != nil {
-			return invalid("bytes_per_second", err)
+			return err
 		}
-		moved, err := r.api.MoveNamespace(r.Context(), r.Name, adminapi.MoveNamespace{To: uint32(to), BytesPerSecond: uint64(rate)}, f.requestOptions(adminapi.WithShard(shard.ID))...)
+		moved, err := r.api.MoveNamespace(r.Context(), r.Name, adminapi.MoveNamespace{To: uint32(to), BytesPerSecond: rate}, f.requestOptions(adminapi.WithShard(shard.ID))...)
 		if err != nil {
 			return err
 		}
