@@ -37,6 +37,7 @@ type Config struct {
 	Zone        string // The node's availability zone. It may be empty.
 	Group       uint32 // The group to join. 0 means the data directory's group, else the invitation's, else group 1.
 	Version     string
+	UpgradeHold bool   // Only an operator may raise the cluster's format version.
 	RESPAddr    string // The host:port that is advertised to clients.
 	RESPTLSAddr string // The host:port that is advertised to clients with TLS, if that isn't RESPAddr.
 	ClusterAddr string // The host:port that is advertised to other nodes.

@@ -112,7 +112,7 @@ func (n *Node) buildReport(purges *purgeReport) *atollpb.NodeReport {
 	st := n.member.Status()
 	r := &atollpb.NodeReport{
 		NodeId: n.cfg.NodeID, Incarnation: n.identity.Incarnation(), ClusterAddr: n.cfg.ClusterAddr, State: st.State, QuiescedRevision: st.Quiesced, Syncing: st.Syncing,
-		FormatVersion: rpc.FormatNewest, Note: noteOf(st.Note), LostKeys: n.member.LostKeys(),
+		FormatVersion: rpc.FormatNewest, UpgradeHold: n.cfg.UpgradeHold, Note: noteOf(st.Note), LostKeys: n.member.LostKeys(),
 		Backup: n.backups.State(),
 	}
 	if r.Note == "" && r.LostKeys > 0 {

@@ -104,22 +104,46 @@ func (n *Node) voterHealth(ctx context.Context) []diagnosis.Voter {
 			v.Silent = max(since, time.Millisecond)
 			continue
 		}
-		all.Go(func() { v.Health, v.Reached = n.requestVoterHealth(ctx, m) })
+		all.Go(func() {
+			answer, reached := n.requestVoterHealth(ctx, m)
+			v.Reached = reached
+			v.Health = answer.GetHealth()
+			v.Version = answer.GetVersion()
+			v.UpgradeHold = answer.GetUpgradeHold()
+		})
 	}
 	all.Wait()
 	return voters
 }
 
-func (n *Node) requestVoterHealth(ctx context.Context, v consensus.Voter) (_ *atollpb.MetadataHealth, reached bool) {
+func (n *Node) requestVoterHealth(ctx context.Context, v consensus.Voter) (_ *atollpb.FollowsResponse, reached bool) {
 	if v.ID == n.config.NodeID {
-		return n.health(), true
+		answer := &atollpb.FollowsResponse{}
+		n.addHealth(answer)
+		return answer, true
 	}
 	conn, err := n.consensus.Peers().Conn(v.ClusterAddr)
 	if err != nil {
 		return nil, false
 	}
 	answer, err := atollpb.NewConsensusClient(conn).Follows(ctx, &atollpb.FollowsRequest{ClusterId: n.consensus.ClusterID(), Health: true}, grpc.WaitForReady(false))
-	return answer.GetHealth(), err == nil || status.Code(err) == codes.Unimplemented // the first release answers Unimplemented
+	return answer, err == nil || status.Code(err) == codes.Unimplemented // the first release answers Unimplemented
+}
+
+// addHealth fills in the answer to a request for this node's health.
+func (n *Node) addHealth(answer *atollpb.FollowsResponse) {
+	answer.Health = n.health()
+	answer.Version = n.config.Version
+	answer.UpgradeHold = n.config.UpgradeHold
+}
+
+// voterPrograms asks every metadata node which release it runs.
+func (n *Node) voterPrograms(ctx context.Context) (list []adminapi.NodeProgram) {
+	for _, v := range n.voterHealth(ctx) {
+		live := v.Reached && v.Health.GetStopped() == ""
+		list = append(list, adminapi.NodeProgram{ID: v.ID, Role: "metadata", Version: v.Version, Live: live, Holds: v.UpgradeHold})
+	}
+	return list
 }
 
 // health returns the facts from which the diagnosis derives this node's problems.

@@ -58,7 +58,7 @@ func (s *consensusService) ChangeVoters(ctx context.Context, r *atollpb.ChangeVo
 func (s *consensusService) Follows(ctx context.Context, r *atollpb.FollowsRequest) (*atollpb.FollowsResponse, error) {
 	answer, err := s.node.consensus.HandleFollows(ctx, r)
 	if err == nil && r.Health {
-		answer.Health = s.node.health()
+		s.node.addHealth(answer)
 	}
 	if err == nil && r.Founders {
 		answer.Founders = uint32(s.node.config.Founders())

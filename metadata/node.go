@@ -63,6 +63,8 @@ type Config struct {
 	TimeoutScale rpc.TimeoutScale
 	// FailoverOnRefusal makes a refused connection end a primary's lease, although a firewall may have refused it.
 	FailoverOnRefusal bool
+	// UpgradeHold keeps the cluster from raising its format version until an operator finishes the upgrade.
+	UpgradeHold bool
 
 	// Expect is the number of metadata nodes that a new cluster must have before it admits its first data node, or 0.
 	Expect int
@@ -138,7 +140,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 		control: control.New(control.Config{
 			Node: raft, Log: c.Log, PromotionMax: c.promotion, TimeoutScale: c.TimeoutScale, DialOptions: config.DialOptions, Machine: c.Machine,
 			Dir: c.Dir, DeleteGrace: c.DeleteGrace,
-			FailoverOnRefusal: c.FailoverOnRefusal,
+			FailoverOnRefusal: c.FailoverOnRefusal, UpgradeHold: c.UpgradeHold,
 		}),
 		watch: watch.New(committedSource{raft}, c.Log), metrics: admin.NewMetrics(), refusals: newRefusals(), proofs: newProofs(),
 	}
@@ -147,7 +149,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 	handler, err := admin.New(admin.Config{
 		Consensus: explainingConsensus{raft}, Control: n.control, HTTPAddr: c.HTTPAddr, Hosts: c.HTTPHosts, Version: c.Version, Now: time.Now, Log: c.Log,
 		DeleteGrace: c.DeleteGrace, SecretBytesMin: c.SecretBytesMin, Metrics: n.metrics, Diagnose: n.diagnose,
-		TimeoutScale: c.TimeoutScale, Recover: witnesses.Recover, UsageSeries: n.control.UsageSeries,
+		TimeoutScale: c.TimeoutScale, Recover: witnesses.Recover, VoterPrograms: n.voterPrograms, UsageSeries: n.control.UsageSeries,
 		History: n.control.UsageHistory, ByPressure: n.control.NamespacesByPressure, ByLoad: n.control.NamespacesByLoad, Names: n.control.NameIndex(),
 		ClientURL: c.ClientURL, OwnClientURL: c.OwnClientURL, SignIn: provider, Issuers: issuers, ConsoleURL: c.ConsoleURL,
 		ShardLoads: n.control.ShardLoads, PlanPromotion: n.control.PlanPromotion,

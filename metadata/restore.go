@@ -41,7 +41,7 @@ func Restore(c RestoreConfig) (Restored, error) {
 	})
 }
 
-// SaveConfig configures RestoreSave. Every field but DataNodeID and At is required.
+// SaveConfig configures RestoreSave. Every field but DataNodeID, At and UpgradeHold is required.
 type SaveConfig struct {
 	Dir            string // must exist and be empty
 	NodeID         string
@@ -54,6 +54,7 @@ type SaveConfig struct {
 	Incarnation    string                       // Id of the data node's data directory.
 	DataHistoryID  string                       // Identifies the lineage of the saved replication log.
 	At             time.Time                    // The point in time that the operator chose, which the other groups' data nodes restore too.
+	UpgradeHold    bool                         // The new cluster keeps the save's format version, if that is at least 4.
 	Log            *slog.Logger
 	Machine        machine.Machine // The zero value is the real one.
 }
@@ -67,6 +68,7 @@ func RestoreSave(c SaveConfig) (Restored, error) {
 			Machine: c.Machine,
 		},
 		View: c.View, Floor: c.Floor, DataNodeID: c.DataNodeID, Incarnation: c.Incarnation, DataHistoryID: c.DataHistoryID, At: c.At,
+		UpgradeHold: c.UpgradeHold,
 	})
 }
 

@@ -23,7 +23,7 @@ func (r reader) checkFormat(c Command) *Error {
 }
 
 func upgradePending(needed, format uint64) *Error {
-	return refuse(CodeUpgradePending, "", "this needs cluster format version %d, but the cluster stays at version %d until all of its nodes are upgraded", needed, format)
+	return refuse(CodeUpgradePending, "", "this needs cluster format version %d, but the cluster stays at version %d until its upgrade is finished", needed, format)
 }
 
 // Format returns the cluster's format version, which is 1 if none is recorded.

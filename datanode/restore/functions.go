@@ -24,7 +24,7 @@ func (o *restoreJob) functionsToCopy(rows *store.Store) (list []*atollpb.PastFun
 	for name := range tx.Keys(from.DB, store.KeyBounds{}) {
 		if string(name) == datatype.SearchSettingsKey && o.view.FormatVersion() < search.SettingsFormat {
 			return nil, refuseOwner(codes.Aborted, "the data to restore has settings of FT.CONFIG, which need the cluster's format version %d: "+
-				"upgrade all nodes", search.SettingsFormat)
+				"upgrade all nodes and end any hold with atoll upgrade finish", search.SettingsFormat)
 		}
 		list = append(list, &atollpb.PastFunction{Name: bytes.Clone(name)})
 	}

@@ -44,7 +44,7 @@ func (o *restoreJob) checkPending(row []byte) error {
 	isMarker := store.IsIndexRow(row) && len(row) > 1 && row[1] == store.PendingPrefix
 	if isMarker && o.view.FormatVersion() < search.PendingFormat {
 		return refuseOwner(codes.Aborted, "the data to restore has unfinished updates of search indexes, which need the cluster's format "+
-			"version %d: upgrade all nodes, or restore only the keys (--only '*')", search.PendingFormat)
+			"version %d: upgrade all nodes and end any hold with atoll upgrade finish, or restore only the keys (--only '*')", search.PendingFormat)
 	}
 	return nil
 }
@@ -55,7 +55,7 @@ func (o *restoreJob) checkDefinition(row, value []byte) error {
 		return nil
 	}
 	return refuseOwner(codes.Aborted, "the data to restore has search indexes that need the cluster's format version %d: "+
-		"upgrade all nodes, or restore only the keys (--only '*')", search.IndexFormat)
+		"upgrade all nodes and end any hold with atoll upgrade finish, or restore only the keys (--only '*')", search.IndexFormat)
 }
 
 // eachSourceRow is like Store.EachRow for the job's source, but leaves out the index rows that the job doesn't restore.

@@ -84,6 +84,8 @@ type Config struct {
 	ShardLoads func(ctx context.Context, namespaceIDs []uint64) ([]*atollpb.ShardLoad, error)
 	// PlanPromotion is that of control.Controller; nil: dry runs of promotions are refused.
 	PlanPromotion func(ctx context.Context, target string, acceptLoss bool, o consensus.ProposeOptions) (raftfsm.Command, error)
+	// VoterPrograms asks the metadata nodes for their releases; nil: only data nodes are listed.
+	VoterPrograms func(context.Context) []adminapi.NodeProgram
 	// Recover continues from the newest metadata that any node has; nil: such requests are refused.
 	Recover func(context.Context, *atollpb.RecoverRequest) (*atollpb.RecoverResponse, error)
 	// History, ByPressure, ByLoad and Names are those of control.Controller. Nil: histories are empty, the orders by pressure
@@ -160,7 +162,7 @@ func New(c Config) (http.Handler, error) {
 func (a *api) registerAll(mux *http.ServeMux) *huma.OpenAPI {
 	config := huma.DefaultConfig("Atoll admin API", a.Version)
 	config.DocsPath, config.SchemasPath, config.CreateHooks = "", "", nil
-	config.Transformers = []huma.Transformer{problemTransformer}
+	config.Transformers = []huma.Transformer{problemTransformer, a.explainHold}
 	config.RejectUnknownQueryParameters = true
 	config.Components.SecuritySchemes = map[string]*huma.SecurityScheme{
 		"token": {Type: "http", Scheme: "bearer", Description: "a token of the default namespace with the role viewer, operator or admin, a tenant's own token, a person's session, or a JWT of the identity provider"},
@@ -185,6 +187,7 @@ func (a *api) registerAll(mux *http.ServeMux) *huma.OpenAPI {
 	a.registerInvites(h)
 	a.registerGroups(h)
 	a.registerCluster(h)
+	a.registerUpgrade(h)
 	a.registerAuthority(h)
 	a.registerAudit(h)
 	a.registerMetadataBackup(h)

@@ -176,6 +176,8 @@ func examples() map[string]example {
 
 		"get-caller":           {nil, adminapi.Caller{Token: r.token, Operations: []string{"get-caller", "get-namespace"}}},
 		"list-problems":        {nil, exampleDiagnosis()},
+		"get-upgrade":          {nil, adminapi.Upgrade{FormatVersion: 4, Held: true, Nodes: []adminapi.NodeProgram{{ID: "data-1", Role: "data", Version: "0.4.0", Live: true, Holds: true}}}},
+		"finish-upgrade":       {nil, adminapi.UpdatedCluster{Change: adminapi.Change{Revision: 42}, Cluster: r.cluster}},
 		"get-cluster":          {nil, r.cluster},
 		"update-cluster":       {adminapi.UpdateCluster{DefaultDurability: "local", RequireToken: new(true), DefaultLimits: &map[string]*adminapi.SetLimit{"bytes": {Soft: 8 << 30, Hard: 10 << 30}}}, adminapi.UpdatedCluster{Change: change, Cluster: r.cluster}},
 		"get-authority":        {nil, r.authority},

@@ -23,7 +23,7 @@ func (a *api) getPerson(ctx context.Context, in *PersonInput) (*reply[adminapi.P
 	state := callerOf(ctx).state
 	if state.Format() < person.Format {
 		return nil, a.explainUpgradePending(ctx, newProblem(adminapi.CodeUpgradePending,
-			"people's tokens and sessions are recorded from format version %d, but the cluster stays at version %d until all of its nodes are upgraded", person.Format, state.Format()))
+			"people's tokens and sessions are recorded from format version %d, but the cluster stays at version %d until its upgrade is finished", person.Format, state.Format()))
 	}
 	return &reply[adminapi.PersonAccess]{a.describeAccess(state, in.Person, a.Now().UnixMilli())}, nil
 }

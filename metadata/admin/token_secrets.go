@@ -87,7 +87,7 @@ func checkRules(rules, user string, format uint64) (string, *raftfsm.Error) {
 		return "", invalid("rules", "rules: %v", err)
 	}
 	if rule := acl.FirstAbsent(rules); rule != "" && format < acl.AbsentFormat {
-		return "", &raftfsm.Error{Code: raftfsm.CodeUpgradePending, Field: "rules", Message: "rules: earlier releases don't know the rule " + rule + ": leave it out until all nodes are upgraded"}
+		return "", &raftfsm.Error{Code: raftfsm.CodeUpgradePending, Field: "rules", Message: "rules: earlier releases don't know the rule " + rule + ": leave it out until the cluster's upgrade is finished"}
 	}
 	if err := acl.CheckUser(user); err != nil {
 		return "", invalid("user", "user: %v", err)

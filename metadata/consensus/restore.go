@@ -86,7 +86,7 @@ func (c *Config) checkDirUnused() error {
 	return nil
 }
 
-// SaveConfig configures RestoreSave. Every field but DataNodeID and At is required.
+// SaveConfig configures RestoreSave. Every field but DataNodeID, At and UpgradeHold is required.
 type SaveConfig struct {
 	Config
 	// View is the metadata (namespaces, tokens and settings) that a data node stored in its saved snapshot.
@@ -98,7 +98,12 @@ type SaveConfig struct {
 	DataNodeID, Incarnation, DataHistoryID string
 	// At is the point in time that the operator chose, which the other groups' data nodes restore too.
 	At time.Time
+	// UpgradeHold keeps the save's format version, if that is at least restoredFormatMin.
+	UpgradeHold bool
 }
+
+// restoredFormatMin is the first format version in which data nodes can claim the groups of a restored cluster.
+const restoredFormatMin = 4
 
 // RestoreSave is like Restore, but builds a new cluster with the namespaces and tokens from a data node's saved
 // snapshot. The original cluster may still be running, so the new cluster gets its own id. Neither cluster accepts the
@@ -115,12 +120,16 @@ func RestoreSave(c SaveConfig) (Restored, error) {
 	if err != nil {
 		return Restored{}, err
 	}
+	format := uint64(rpc.FormatNewest)
+	if c.UpgradeHold {
+		format = max(fsm.State().Format(), restoredFormatMin)
+	}
 	id := newID()
 	return c.writeRestoredDir(fsm, id, max(fsm.State().AppliedIndex(), c.Floor)+1, secret, func(node raftfsm.MetadataNode, admin raftfsm.NewToken) raftfsm.Command {
 		return &raftfsm.BeginFromSave{
 			ClusterID: id, MetadataHistoryID: newID(), MetadataNode: node, AdminToken: admin,
 			NodeID: cmp.Or(c.DataNodeID, c.NodeID), Incarnation: c.Incarnation, DataHistoryID: c.DataHistoryID, NewHistoryID: newID(),
-			GraceUntilMs: time.Now().Add(graceMin).UnixMilli(), FormatVersion: rpc.FormatNewest, AtMs: max(c.At.UnixMilli(), 0),
+			GraceUntilMs: time.Now().Add(graceMin).UnixMilli(), FormatVersion: format, AtMs: max(c.At.UnixMilli(), 0),
 		}
 	})
 }

@@ -59,6 +59,8 @@ type Config struct {
 	TimeoutScale rpc.TimeoutScale
 	// FailoverOnRefusal makes a refused connection end a primary's lease, although a firewall may have refused it.
 	FailoverOnRefusal bool
+	// UpgradeHold keeps the cluster from raising its format version by itself, whichever node leads.
+	UpgradeHold bool
 	// DialOptions are used for connections to data nodes. The default is plain text.
 	DialOptions []grpc.DialOption
 	// Machine is the computer that the node runs on. The zero value is the real one.

@@ -31,19 +31,21 @@ type Behind struct {
 // formatReport is the newest format version that a metadata node supports, and when the node reported it.
 type formatReport struct {
 	format uint64
+	holds  bool // See Config.UpgradeHold.
 	at     time.Time
 }
 
 // Behind returns the nodes that block raising the format version, as the leader knows them. If there are none, the
-// cluster has the newest version that this program supports, or will have it within seconds. On a follower, the call
-// also reports this node's version to the leader.
+// cluster has the newest version that this program supports, or will have it within seconds unless the upgrade is held.
+// On a follower, the call also reports this node's version to the leader.
 func (c *Controller) Behind(ctx context.Context) ([]Behind, error) {
 	state := c.node.State()
 	if state.Format() >= rpc.FormatNewest {
 		return nil, nil
 	}
 	if _, ok := c.leaderTerm(); ok {
-		return c.outdatedNodes(state), nil
+		list, _ := c.outdatedNodes(state)
+		return list, nil
 	}
 	leader, _, err := c.node.LeaderClient()
 	if err != nil {
@@ -52,7 +54,9 @@ func (c *Controller) Behind(ctx context.Context) ([]Behind, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.config.TimeoutScale.Scale(formatReportTimeout))
 	defer cancel()
 	id, _, _ := c.node.Leader()
-	r, err := leader.ReadIndex(ctx, &atollpb.ReadIndexRequest{ClusterId: c.node.ClusterID(), VoterId: c.node.NodeID(), FormatVersion: rpc.FormatNewest})
+	r, err := leader.ReadIndex(ctx, &atollpb.ReadIndexRequest{
+		ClusterId: c.node.ClusterID(), VoterId: c.node.NodeID(), FormatVersion: rpc.FormatNewest, UpgradeHold: c.config.UpgradeHold,
+	})
 	if err != nil {
 		return nil, fmt.Errorf("this node's format version could not be reported to the leader: %w: %w", consensus.ErrNoLeader, err)
 	}
@@ -79,9 +83,10 @@ func (c *Controller) HandleReadIndex(ctx context.Context, r *atollpb.ReadIndexRe
 		return response, nil
 	}
 	c.mu.Lock()
-	c.formats[r.VoterId] = formatReport{r.FormatVersion, time.Now()}
+	c.formats[r.VoterId] = formatReport{r.FormatVersion, r.UpgradeHold, time.Now()}
 	c.mu.Unlock()
-	for _, b := range c.outdatedNodes(c.node.State()) {
+	list, _ := c.outdatedNodes(c.node.State())
+	for _, b := range list {
 		response.Behind = append(response.Behind, &atollpb.FormatOf{NodeId: b.NodeID, Role: b.Role, FormatVersion: b.Format})
 	}
 	return response, nil
@@ -89,7 +94,11 @@ func (c *Controller) HandleReadIndex(ctx context.Context, r *atollpb.ReadIndexRe
 
 // outdatedNodes returns the nodes of state that have not recently reported support for the newest format version. This node
 // must be the leader.
-func (c *Controller) outdatedNodes(state *raftfsm.State) (list []Behind) {
+//
+// A hold can't be stored in the metadata, which the earlier release must still read. Instead it arrives in the same report as the
+// node's version. So a node that holds the upgrade is either in the list or sets held, also just after an election.
+func (c *Controller) outdatedNodes(state *raftfsm.State) (list []Behind, held bool) {
+	held = c.config.UpgradeHold
 	add := func(id string, role atollpb.NodeRole, format uint64) {
 		if format < rpc.FormatNewest {
 			list = append(list, Behind{id, role, format})
@@ -107,6 +116,7 @@ func (c *Controller) outdatedNodes(state *raftfsm.State) (list []Behind) {
 	c.mu.Lock()
 	for _, id := range slices.Sorted(maps.Keys(voters)) {
 		t := c.formats[id]
+		held = held || t.holds
 		if time.Since(t.at) > c.livenessTimeout() {
 			t.format = 0
 		}
@@ -114,6 +124,7 @@ func (c *Controller) outdatedNodes(state *raftfsm.State) (list []Behind) {
 	}
 	c.mu.Unlock()
 	for _, r := range c.localReports(&atollpb.ReportsRequest{}) {
+		held = held || r.UpgradeHold
 		switch {
 		case !r.Live || r.State == atollpb.NodeState_NODE_STATE_UNSPECIFIED:
 			add(r.NodeId, atollpb.NodeRole_NODE_ROLE_DATA, 0)
@@ -121,7 +132,7 @@ func (c *Controller) outdatedNodes(state *raftfsm.State) (list []Behind) {
 			add(r.NodeId, atollpb.NodeRole_NODE_ROLE_DATA, max(r.FormatVersion, 1))
 		}
 	}
-	return list
+	return list, held
 }
 
 // runFormatUpgrade raises the cluster's format version once every node supports the newest one. A follower periodically
@@ -144,21 +155,28 @@ func (c *Controller) runFormatUpgrade(ctx context.Context) {
 	}
 }
 
-// raiseFormat proposes the newest format version if every node supports it. The command lists the nodes that were
-// checked, and the state machine refuses the command if another node has registered in the meantime.
+// raiseFormat proposes the newest format version if every node supports it and none holds the upgrade. The command lists the
+// nodes that were checked, and the state machine refuses the command if another node has registered in the meantime.
 func (c *Controller) raiseFormat(ctx context.Context, term uint64, state *raftfsm.State) {
-	list := c.outdatedNodes(state)
+	list, held := c.outdatedNodes(state)
 	c.logOutdatedNodes(state, list)
-	if len(list) > 0 {
+	if len(list) > 0 || held {
 		return
 	}
+	command := RaiseFormatCommand(state)
+	if _, err := c.node.RaiseFormat(ctx, term, command); c.succeededOrLog(ctx, command, err) {
+		c.log.Warn("the cluster's format version is raised: earlier programs can't run its nodes any more", "was", state.Format(), "is", rpc.FormatNewest)
+	}
+}
+
+// RaiseFormatCommand returns the command that raises the format version to the newest. The caller must have checked the nodes
+// after it has read state.
+func RaiseFormatCommand(state *raftfsm.State) *raftfsm.RaiseFormat {
 	command := &raftfsm.RaiseFormat{Version: rpc.FormatNewest, ClusterRevision: state.Cluster().ModifiedRevision}
 	for n := range state.Nodes() {
 		command.Nodes = append(command.Nodes, raftfsm.AskedOf(n))
 	}
-	if _, err := c.node.RaiseFormat(ctx, term, command); c.succeededOrLog(ctx, command, err) {
-		c.log.Warn("the cluster's format version is raised: earlier programs can't run its nodes any more", "was", state.Format(), "is", rpc.FormatNewest)
-	}
+	return command
 }
 
 // logOutdatedNodes periodically logs the nodes that block the format upgrade.

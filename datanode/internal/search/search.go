@@ -27,7 +27,8 @@ func Errorf(format string, args ...any) error { return Error(fmt.Sprintf(format,
 
 // NeedsUpgrade returns the error for a feature that the cluster's format version doesn't allow yet.
 func NeedsUpgrade(feature string) error {
-	return Errorf("%s can't be used until every node of the cluster runs this version of Atoll: atoll status lists the nodes to upgrade", feature)
+	return Errorf("%s can't be used until every node of the cluster runs this version of Atoll, and the upgrade is not held: "+
+		"atoll status lists the nodes to upgrade, and atoll upgrade finish ends a hold", feature)
 }
 
 type abort struct{ err error }

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -79,8 +81,21 @@ func (f *finder) checkAuthority() {
 	f.checkExpiry("", "the certificate authority", cert.NotAfter, authorityNotice, "run atoll tls renew, then atoll tls finish")
 }
 
+func (f *finder) isUpgradeHeld() bool {
+	if f.State.Format() >= rpc.FormatNewest {
+		return false
+	}
+	return slices.ContainsFunc(f.Voters, func(v Voter) bool { return v.UpgradeHold }) ||
+		slices.ContainsFunc(f.Reports, control.Report.GetUpgradeHold)
+}
+
 func (f *finder) checkUpgrade() {
+	held := f.isUpgradeHeld()
 	if len(f.Behind) == 0 {
+		if held {
+			f.addProblem(upgradePending, "", fmt.Sprintf("the upgrade is held at format version %d: all nodes are upgraded, and can still return to the earlier release", f.State.Format()),
+				"run atoll upgrade finish, which can't be undone: newer features are refused until then")
+		}
 		return
 	}
 	var ids []string
@@ -89,6 +104,10 @@ func (f *finder) checkUpgrade() {
 			ids = append(ids, b.NodeID)
 		}
 	}
+	afterwards := "without ATOLL_UPGRADE_HOLD, there is no way back afterwards"
+	if held {
+		afterwards = "the upgrade is held, so run atoll upgrade finish afterwards"
+	}
 	f.addProblem(upgradePending, "", fmt.Sprintf("the cluster stays at format version %d because these nodes are down or run an earlier release: %s", f.State.Format(), strings.Join(ids, ", ")),
-		"upgrade, start or remove these nodes: newer features are refused until then")
+		"upgrade, start or remove these nodes: newer features are refused until then; "+afterwards)
 }

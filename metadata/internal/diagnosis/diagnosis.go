@@ -45,6 +45,9 @@ type Voter struct {
 	Silent  time.Duration           // how long it has not answered the leader; 0 if it answers, or if unknown
 	Reached bool                    // it answered the request for its health
 	Health  *atollpb.MetadataHealth // nil: it was not reached, or runs an earlier release
+
+	Version     string // empty: it was not reached, or runs a release before 0.4.0
+	UpgradeHold bool
 }
 
 // Find returns all problems, the worst first.

@@ -43,6 +43,8 @@ type Config struct {
 	FileWarnings []string          // Places where YAML drops or changes text of the config file.
 	Exposed      []string          // Address keys that BindAllInterfacesInContainer has set to all interfaces.
 
+	UpgradeHold bool // The value of UpgradeHoldVariable.
+
 	Machine machine.Machine // The computer that the paths and addresses refer to.
 	environ []string        // The whole environment, for Getenv.
 	flags   *pflag.FlagSet  // For Reread.
@@ -125,6 +127,9 @@ func Load(flags *pflag.FlagSet, environ []string) (*Config, error) {
 	if err := c.deriveMemorySettings(); err != nil {
 		return nil, c.valueError(MemoryKey, err)
 	}
+	if err := c.readUpgradeHold(); err != nil {
+		return nil, err
+	}
 	return c, nil
 }
 
@@ -152,7 +157,7 @@ func unknownVariables(environ []string) []string {
 	var unknown []string
 	for _, e := range environ {
 		name, _, _ := strings.Cut(e, "=")
-		known := slices.ContainsFunc(table, func(k Key) bool { return EnvName(k.Name) == name })
+		known := name == UpgradeHoldVariable || slices.ContainsFunc(table, func(k Key) bool { return EnvName(k.Name) == name })
 		if strings.HasPrefix(name, envPrefix) && !known && !foreignVariables.MatchString(e) {
 			unknown = append(unknown, name)
 		}
@@ -193,6 +198,9 @@ func (c *Config) loadFile(name string) (*koanf.Koanf, error) {
 	values := map[string]any{}
 	for found, value := range raw {
 		key := Hyphenate(found)
+		if EnvName(key) == UpgradeHoldVariable {
+			return nil, fmt.Errorf("config file %s: the earlier release would refuse %s: set %s in the environment instead", name, found, UpgradeHoldVariable)
+		}
 		if _, ok := FindKey(key); !ok || key == FileKey {
 			return nil, fmt.Errorf("config file %s: unknown key %q", name, found)
 		}

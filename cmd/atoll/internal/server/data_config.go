@@ -28,7 +28,7 @@ func (n *node) openDataNode(ctx context.Context, meta bool) error {
 		join = append([]string{cli.DialableAddr(n.lis.cluster.Addr().String())}, join...)
 	}
 	conf := datanode.Config{
-		Machine: c.Machine, Dir: dir, NodeID: n.dir.NodeID, Version: cli.Version, TimeoutScale: rpc.TimeoutScale(c.Int("timeout-scale")),
+		Machine: c.Machine, Dir: dir, NodeID: n.dir.NodeID, Version: cli.Version, UpgradeHold: c.UpgradeHold, TimeoutScale: rpc.TimeoutScale(c.Int("timeout-scale")),
 		RESPAddr: n.lis.advertised.resp, RESPTLSAddr: n.lis.advertised.respTLS, ClusterAddr: n.lis.advertised.cluster,
 		Zone:         n.config.Text("zone"),
 		RESPListener: n.lis.resp, RESPTLSListener: n.lis.respTLS, RESPSocket: n.lis.respSocket, SentinelListener: n.lis.sentinel, OpenHere: slices.Contains(c.Exposed, "resp-addr"), Join: join, Identity: n.identity,

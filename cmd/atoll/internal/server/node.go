@@ -174,6 +174,7 @@ func (n *node) openMetadataNode(ctx context.Context) error {
 		Expect: founderCount(n.config), Founders: n.foundersAtNextStart, Enrolled: enrolled,
 		AdminTokenFile: filepath.Join(n.dir.Path, datadir.AdminTokenFile),
 		Version:        cli.Version,
+		UpgradeHold:    n.config.UpgradeHold,
 		TimeoutScale:   rpc.TimeoutScale(n.config.Int("timeout-scale")),
 
 		FailoverOnRefusal: n.config.Bool("failover-on-refusal"),

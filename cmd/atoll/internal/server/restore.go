@@ -28,6 +28,7 @@ import (
 // metadata always matches the data. With claim set, it builds only the data directory of a node that joins a cluster.
 type restoreJob struct {
 	machine    machine.Machine
+	hold       bool // See config.Config.UpgradeHold.
 	program    *cli.Program
 	log        *slog.Logger
 	origin     datadir.Origin
@@ -153,7 +154,7 @@ func (r *restoreJob) restoreDirs(ctx context.Context) (restored metadata.Restore
 		return restored, err
 	}
 	restored, err = metadata.RestoreSave(metadata.SaveConfig{
-		Machine: r.machine, Dir: meta, NodeID: r.meta.NodeID, ClusterAddr: r.clusterAddr, HTTPAddr: r.httpAddr,
+		Machine: r.machine, Dir: meta, NodeID: r.meta.NodeID, ClusterAddr: r.clusterAddr, HTTPAddr: r.httpAddr, UpgradeHold: r.hold,
 		AdminTokenFile: filepath.Join(r.meta.Path, datadir.AdminTokenFile), View: r.save.View(), Floor: r.save.IDUpperBound(),
 		DataNodeID: r.data.NodeID, Incarnation: r.save.Incarnation(), DataHistoryID: r.save.HistoryID(), At: at, Log: r.log.With("part", "metadata"),
 	})

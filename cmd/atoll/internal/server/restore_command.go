@@ -37,7 +37,7 @@ func BackupRestoreCommand(p *cli.Program) *cobra.Command {
 			}
 			restrictUmask(c.Machine)
 			r := &restoreJob{
-				machine: c.Machine, program: p, log: newLog(c, p.Stderr), origin: datadir.Origin{PointInTime: when}, acceptLoss: acceptLoss, lossFlag: "--accept-loss",
+				machine: c.Machine, hold: c.UpgradeHold, program: p, log: newLog(c, p.Stderr), origin: datadir.Origin{PointInTime: when}, acceptLoss: acceptLoss, lossFlag: "--accept-loss",
 				clusterAddr: c.Text("cluster-addr"), httpAddr: c.Text("http-addr"),
 			}
 			if r.origin.From, err = sourcePath(args[0]); err != nil {
