@@ -94,6 +94,9 @@ func examples() map[string]string {
 		"meta salvage":  "atoll meta salvage salvaged.snapshot --data-dir /var/lib/atoll",
 		"meta restore":  "atoll meta restore meta.snapshot --data-dir /var/lib/atoll --floor 100000",
 
+		"upgrade next":   "atoll upgrade next --timeout 10m\natoll upgrade next --back",
+		"upgrade finish": "atoll upgrade finish",
+
 		"tls show":   "atoll tls show",
 		"tls renew":  "atoll tls renew --wait 10s",
 		"tls finish": "atoll tls finish\natoll tls finish --force",
