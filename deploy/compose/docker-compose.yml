@@ -49,6 +49,7 @@ x-environment: &environment
   ATOLL_BOOTSTRAP_EXPECT: 3
   ATOLL_CLUSTER_SECRET_FILE: /secrets/cluster-secret
   ATOLL_ALLOW_PLAINTEXT: "true"
+  ATOLL_UPGRADE_HOLD: ${ATOLL_UPGRADE_HOLD:-}
   # Only other containers reach these two.
   ATOLL_METRICS_ADDR: 0.0.0.0:9379
   ATOLL_PROBE_ADDR: 0.0.0.0:9380

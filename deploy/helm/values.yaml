@@ -11,6 +11,9 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: [] # names of Secrets
 
+# Set it together with a new image. `helm rollback` then works until you run `atoll upgrade finish`. It may stay set.
+upgradeHold: false
+
 fullnameOverride: ""
 clusterDomain: cluster.local
 

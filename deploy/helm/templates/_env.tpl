@@ -16,6 +16,9 @@
 - {name: ATOLL_CLUSTER_ADDR, value: ":7379"}
 - {name: ATOLL_PROBE_ADDR, value: ":9380"}
 - {name: ATOLL_SHUTDOWN_DELAY, value: {{ int $values.shutdown.delaySeconds }}s}
+{{- if $values.upgradeHold }}
+- {name: ATOLL_UPGRADE_HOLD, value: "true"}
+{{- end }}
 {{- $metrics := or $values.metrics.enabled $values.metrics.serviceMonitor }}
 {{- $plaintext := or $metrics (and (ne .role "meta") (not $values.clients.tlsSecret)) (and (ne .role "data") (not $values.api.tlsSecret)) }}
 - {name: ATOLL_ALLOW_PLAINTEXT, value: {{ quote $plaintext }}}
