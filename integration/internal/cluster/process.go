@@ -42,6 +42,8 @@ type Process struct {
 	Computer *machinetest.Computer // The node's own simulated computer, or nil for a real process.
 	OnLog    func(line string)     // Gets each line that a simulated node logs. The node waits for it.
 
+	Env []string // Further variables of the node, as NAME=value.
+
 	Launch func(*exec.Cmd) error // If it is not nil, it starts the real process, as in another network namespace.
 
 	Cmd      *Command
@@ -132,6 +134,7 @@ func (p *Process) Start() {
 	if simulated != nil {
 		cmd.Env = append(cmd.Env, "ATOLL_LOOP_BUDGET="+simulated.drawLoopBudget(p).String())
 	}
+	cmd.Env = append(cmd.Env, p.Env...)
 	if p.scaled && p.Program == "" {
 		cmd.Env = append(cmd.Env, "ATOLL_TIMEOUT_SCALE="+strconv.Itoa(TimeoutScale))
 	}
