@@ -14,6 +14,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/backup"
 	"github.com/atolldb/atoll/internal/metakey"
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -100,4 +101,28 @@ func TestMetaSnapshot(t *testing.T) {
 	}
 	_, err = b.repo.Fetch(ctx, newest, t.TempDir(), new(backup.Progress)) // The data doesn't depend on the snapshot.
 	must(err)
+}
+
+// While snapshots fail, the data is backed up on schedule. Removing the metadata key ends the failure.
+func TestScheduleWhileSnapshotsFail(t *testing.T) {
+	const week = 7 * 24 * time.Hour
+	b, place := newScheduler(t), t.TempDir() // It has no backup key, so each snapshot fails.
+	b.assignedUntil = time.Now().Add(week)
+	loop := &backupLoop{backoff: retry.Backoff{Min: week, Max: week}}
+	poll := func(recipient string) {
+		b.logSchedule = &atollpb.BackupSchedule{Place: place, EveryMs: 3_600_000, KeepLast: 1, SetMs: time.Now().UnixMilli(), MetaRecipient: recipient}
+		setCluster(t, b.node.Views, func(cluster *atollpb.ClusterInfo) { cluster.Backups = b.logSchedule })
+		b.pollBackups(t.Context(), loop)
+	}
+	for _, attempt := range []string{"the backup", "the retry"} {
+		loop.next = time.Time{}
+		poll("age1")
+		if wait := time.Until(loop.next).Round(time.Hour); wait != time.Hour || b.State().GetError() == "" {
+			t.Errorf("after %s, the next is in %v, and the state is %v", attempt, wait, b.State())
+		}
+	}
+	poll("")
+	if failure := b.State().GetError(); failure != "" {
+		t.Errorf("without a metadata key, the state has the error %q", failure)
+	}
 }

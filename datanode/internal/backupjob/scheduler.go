@@ -201,38 +201,62 @@ func (b *Scheduler) State() *atollpb.BackupState {
 	return s
 }
 
+// backupLoop is the state of makeBackups between polls.
+type backupLoop struct {
+	backoff         retry.Backoff
+	next            time.Time // Before this time, only a request starts a backup.
+	failedRecipient string    // The metadata key of the last attempt, if only its snapshot failed.
+}
+
 // makeBackups makes a backup whenever one is due or requested, until ctx ends.
 func (b *Scheduler) makeBackups(ctx context.Context) {
-	backoff, next := retry.Backoff{Min: backupRetry, Max: backupRetryMax}, time.Time{}
+	loop := &backupLoop{backoff: retry.Backoff{Min: backupRetry, Max: backupRetryMax}}
 	for range retry.Ticks(ctx, pollInterval) {
-		s := b.assignedSchedule()
-		if s == nil {
-			next = time.Time{}
-			continue
-		}
-		b.mu.Lock()
-		requests, asked, logStarted := b.requests, b.requests > b.requestsServed, proto.Equal(b.logSchedule, s)
-		b.mu.Unlock()
-		// The log upload must start before the backup, so that every time after the backup can be restored.
-		if !logStarted || !asked && time.Now().Before(next) {
-			continue
-		}
-		made, err := b.backupIfDue(ctx, s, asked)
-		switch {
-		case ctx.Err() != nil:
-			return
-		case err != nil && preempted(err):
-			next = time.Now().Add(pollInterval)
-			continue
-		case err != nil:
-			b.reportFailure(s.Place, "the backup failed", err)
-			next = time.Now().Add(backoff.Next())
-		default:
-			backoff.Reset()
-			next = time.Now().Add(min(time.Until(made.Add(time.Duration(s.EveryMs)*time.Millisecond)), time.Minute))
-		}
-		b.updateState(func(*atollpb.BackupState) { b.requestsServed = requests })
+		b.pollBackups(ctx, loop)
 	}
+}
+
+// pollBackups makes at most one backup, and decides when to try again.
+func (b *Scheduler) pollBackups(ctx context.Context, loop *backupLoop) {
+	s := b.assignedSchedule()
+	if s == nil {
+		loop.next = time.Time{}
+		return
+	}
+	if loop.failedRecipient != "" && loop.failedRecipient != s.MetaRecipient { // The operator has replaced or removed the key.
+		loop.failedRecipient = ""
+		loop.next = time.Time{}
+		b.updateState(func(state *atollpb.BackupState) { state.Error, state.ErrorMs = "", 0 })
+	}
+	b.mu.Lock()
+	requests, asked, logStarted := b.requests, b.requests > b.requestsServed, proto.Equal(b.logSchedule, s)
+	b.mu.Unlock()
+	// The log upload must start before the backup, so that every time after the backup can be restored.
+	if !logStarted || !asked && time.Now().Before(loop.next) {
+		return
+	}
+	made, err := b.backupIfDue(ctx, s, asked)
+	untilDue := time.Until(made.Add(time.Duration(s.EveryMs) * time.Millisecond))
+	switch {
+	case ctx.Err() != nil:
+		return
+	case err != nil && preempted(err):
+		loop.next = time.Now().Add(pollInterval)
+		return
+	case errors.Is(err, errNoMetaSnapshot): // The backoff must not delay the next backup of the data.
+		loop.failedRecipient = s.MetaRecipient
+		b.reportFailure(s.Place, "the backup is incomplete", err)
+		loop.next = time.Now().Add(min(untilDue, loop.backoff.Next()))
+	case err != nil:
+		loop.failedRecipient = ""
+		b.reportFailure(s.Place, "the backup failed", err)
+		loop.next = time.Now().Add(loop.backoff.Next())
+	default:
+		loop.failedRecipient = ""
+		loop.backoff.Reset()
+		loop.next = time.Now().Add(min(untilDue, time.Minute))
+	}
+	b.updateState(func(*atollpb.BackupState) { b.requestsServed = requests })
 }
 
 // preempted reports whether the backup's local snapshot had to give way to another snapshot, such as a BGSAVE. The
@@ -261,7 +285,7 @@ func (b *Scheduler) newestBackup(ctx context.Context, repo *backup.Repo, s *atol
 }
 
 // backupIfDue makes a backup if one was requested, or if the newest backup is too old, has another encryption key or lacks the
-// metadata snapshot. It then prunes old backups. It returns the time of the newest backup.
+// metadata snapshot. It then prunes old backups. It returns the time of the newest backup, also with errNoMetaSnapshot.
 func (b *Scheduler) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, asked bool) (made time.Time, err error) {
 	repo, err := b.openRepo(s)
 	if err != nil {
@@ -290,8 +314,12 @@ func (b *Scheduler) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, 
 		b.progress = nil
 		b.mu.Unlock()
 	}()
-	if last, err = b.backup(ctx, repo, plan, p); err != nil {
-		return made, err // Nothing is pruned, so backups without the metadata snapshot never displace those that have it.
+	uploaded, err := b.backup(ctx, repo, plan, p)
+	if !uploaded.Made.IsZero() {
+		last = uploaded
+	}
+	if err != nil {
+		return last.Made, err // Nothing is pruned, so backups without the metadata snapshot never displace those that have it.
 	}
 	b.updateStateFor(repo, func(state *atollpb.BackupState) {
 		state.LastMs, state.Error, state.ErrorMs = last.Made.UnixMilli(), "", 0
