@@ -185,18 +185,12 @@ func withoutPoints(f *atollpb.UsageFrame) *atollpb.UsageFrame {
 	return &atollpb.UsageFrame{AtMs: f.AtMs, StepMs: f.StepMs, Writer: f.Writer, UntilMs: f.UntilMs}
 }
 
-// Recent is what a Store has about a subject. It takes the place of the same writer's frames, which are made from it.
+// Recent is what a Store has about a subject. It counts only for the steps in which the same writer's frames lack the subject.
+// The frames are more exact: a Store assumes that an idle namespace always had its present size, which may have changed under
+// another leader.
 type Recent struct {
 	Writer uint64
 	Points []*atollpb.UsagePoint // Oldest first.
-}
-
-func (r Recent) replaces(f frame) bool {
-	if f.Writer != r.Writer {
-		return false
-	}
-	_, found := slices.BinarySearchFunc(r.Points, f.AtMs, func(p *atollpb.UsagePoint, atMs int64) int { return cmp.Compare(p.AtMs, atMs) })
-	return found
 }
 
 // Points returns a subject's history, oldest first. A step has no point if it was not recorded. Points takes ownership of recent.
@@ -204,21 +198,30 @@ func (a *Archive) Points(now time.Time, subject Subject, period Period, recent R
 	key := subject.key()
 	fromMs, toMs := now.Add(-period.Span).UnixMilli(), now.UnixMilli()
 	var parts []*atollpb.UsagePoint
+	archived := map[int64]bool{} // The steps for which recent's writer has a point in a frame.
 	for _, f := range a.framesOf(period) {
 		if f.AtMs <= fromMs || f.AtMs > toMs {
 			continue
 		}
 		data, recorded := f.Points[key]
-		if !recorded || recent.replaces(f) {
+		if !recorded {
 			continue
 		}
 		p := newPoint()
-		if (proto.UnmarshalOptions{Merge: true}).Unmarshal(data, p) == nil {
-			p.AtMs = f.AtMs
+		if (proto.UnmarshalOptions{Merge: true}).Unmarshal(data, p) != nil {
+			continue
+		}
+		p.AtMs = f.AtMs
+		parts = append(parts, p)
+		if f.Writer == recent.Writer {
+			archived[f.AtMs] = true
+		}
+	}
+	for _, p := range recent.Points {
+		if !archived[p.AtMs] {
 			parts = append(parts, p)
 		}
 	}
-	parts = append(parts, recent.Points...)
 	slices.SortStableFunc(parts, func(a, b *atollpb.UsagePoint) int { return cmp.Compare(a.AtMs, b.AtMs) })
 	for _, p := range parts {
 		if n := len(points); n > 0 && points[n-1].AtMs == p.AtMs {

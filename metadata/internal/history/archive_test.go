@@ -168,3 +168,24 @@ func TestWrongClockNeitherErasesNorBlocks(t *testing.T) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
+
+// A namespace is idle whenever this node leads, and grows in between.
+func TestReturningLeaderKeepsRecordedSizes(t *testing.T) {
+	var a Archive
+	store, recorder := New(BytesMax), NewRecorder()
+	subject := Subject{Namespace: 1}
+	query := Query{ID: 1, Created: at(0), Primary: "a", Size: &Size{Keys: 5}}
+	store.RecordCoverage(at(0), "a", 30_000)
+	a.Merge(at(1), recorder.Record(at(0), map[Subject]*atollpb.UsagePoint{subject: store.PointAt(at(1), query, at(0))}))
+
+	query.Size.Keys = 900
+	store.RecordCoverage(at(10), "a", 1000)
+	hour, _ := PeriodNamed("1h")
+	var got []string
+	for _, p := range a.Points(at(10), subject, hour, Recent{Writer: recorder.Writer(), Points: store.Points(at(10), query)}) {
+		got = append(got, fmt.Sprintf("%dms:%d", p.CoveredMs, p.Keys))
+	}
+	if want := "[30000ms:5 1000ms:900]"; fmt.Sprint(got) != want {
+		t.Errorf("got %v, want %s", got, want)
+	}
+}
