@@ -26,7 +26,7 @@ func auditList(p *cli.Program) *cobra.Command {
 	var filter adminapi.AuditFilter
 	var c *cobra.Command
 	c = adminCommand(p, "list", "List audit records, oldest first", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
-		list, gaps, err := a.visibleAudit(ctx, filter)
+		list, gaps, err := a.visibleAudit(ctx, &filter)
 		if err != nil {
 			return err
 		}
@@ -64,9 +64,9 @@ An owner sees the records of its own namespace.`
 	return c
 }
 
-// visibleAudit reads the cluster's audit log or, if the caller may not, that of its namespace.
-func (a *adminCall) visibleAudit(ctx context.Context, filter adminapi.AuditFilter) ([]adminapi.LabelledRecord, adminapi.AuditGaps, error) {
-	list, gaps, err := a.client.AuditWithGaps(ctx, filter)
+// visibleAudit reads the cluster's audit log or, if the caller may not, that of its namespace. It then narrows filter to the namespace.
+func (a *adminCall) visibleAudit(ctx context.Context, filter *adminapi.AuditFilter) ([]adminapi.LabelledRecord, adminapi.AuditGaps, error) {
+	list, gaps, err := a.client.AuditWithGaps(ctx, *filter)
 	if !cli.HasCode(err, adminapi.CodeForbidden) {
 		return list, gaps, err
 	}
@@ -78,7 +78,7 @@ func (a *adminCall) visibleAudit(ctx context.Context, filter adminapi.AuditFilte
 		filter.Namespace = caller.Token.Namespace
 	}
 	filter.AsOwner = true
-	return a.client.AuditWithGaps(ctx, filter)
+	return a.client.AuditWithGaps(ctx, *filter)
 }
 
 // reportAuditGaps says what a filtered list leaves out, and returns an error if no other list can show that.
@@ -93,7 +93,7 @@ func (a *adminCall) reportAuditGaps(filter adminapi.AuditFilter, gaps adminapi.A
 	if warning == "" {
 		return nil
 	}
-	if filter.Actor != "" {
+	if filter.Actor != "" && !filter.AsOwner {
 		warning += "; atoll access show lists a person's tokens of any age"
 	}
 	return fmt.Errorf("%w: %s", cli.ErrIncomplete, warning)

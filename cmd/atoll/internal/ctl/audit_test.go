@@ -39,6 +39,30 @@ func TestAuditCommands(t *testing.T) {
 	}
 }
 
+// An owner's list is always filtered, so it doesn't show where the cluster's log begins.
+func TestOwnerAuditReportsGaps(t *testing.T) {
+	a := newAPI(t, func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case "/v1/caller":
+			fmt.Fprint(w, `{"token":{"namespace":"acme"}}`)
+		case "/v1/namespaces/acme/audit":
+			fmt.Fprint(w, `{"records":[],"dropped_before":"2026-01-01T00:00:00Z"}`)
+		default:
+			w.WriteHeader(http.StatusForbidden)
+			fmt.Fprintf(w, `{"type":%q,"status":403,"detail":"only for a cluster role"}`, adminapi.ProblemPrefix+adminapi.CodeForbidden)
+		}
+	})
+	for _, line := range []string{"audit list", "audit list --last 0", "audit list --actor app"} {
+		_, stderr, code := a.cli("", strings.Fields(line)...)
+		if code != 5 || !strings.Contains(stderr, "no longer has") {
+			t.Errorf("%s: exit code %d, stderr %q", line, code, stderr)
+		}
+		if strings.Contains(stderr, "access show") {
+			t.Errorf("%s recommends a command that owners may not run: %s", line, stderr)
+		}
+	}
+}
+
 func TestAuditFollow(t *testing.T) {
 	a := newAPI(t, func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w, "event: heartbeat\ndata: {\"revision\":5}\n\n")
