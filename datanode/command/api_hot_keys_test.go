@@ -45,6 +45,7 @@ func TestHotKeys(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		b := newKeysBench(t)
 		restarted := []string{"EVAL", "redis.call('INCR', KEYS[1]) redis.call('SELECT', 2) redis.call('GET', 'other')", "2", "n", "unused"}
+		asOwn, asOther := "AUTH "+commandtest.AWriteSecret, "AUTH "+commandtest.BWriteSecret
 		for _, c := range []struct {
 			pipeline [][]string
 			want     string
@@ -56,6 +57,8 @@ func TestHotKeys(t *testing.T) {
 			{words("COPY a b DB 4", "MOVE c 5"), "0:a=1/0 0:c=0/1 4:b=0/1 5:c=0/1"},
 			{words("SELECT 1", "COPY a b", "RENAME c d"), "1:a=1/0 1:b=0/1 1:c=0/1 1:d=0/1"},
 			{words("ZUNIONSTORE d 2 x y", "SORT l STORE m", "PFCOUNT p"), "0:d=0/1 0:l=1/0 0:m=0/1 0:p=1/0 0:x=1/0 0:y=1/0"},
+			{words("GET a", asOther, "GET foreign", asOwn, "GET b", "RESET"), "0:a=1/0 0:b=1/0"},
+			{words(asOther, "MULTI", "GET foreign", asOwn, "EXEC"), ""},
 			{words("BLPOP q 0.01", "XREAD STREAMS s 0"), "0:q=0/1 0:s=1/0"},
 			{[][]string{{"SET", "a", "1"}, restarted}, "0:a=0/1 0:n=0/1 2:other=1/0"},
 			{[][]string{{"GET", "\xff\x00<b>"}, {"GET", ""}}, `0:=1/0 0:\xff\x00<b>=1/0`},

@@ -80,6 +80,7 @@ func conditions() []condition {
 			failures: append(slices.Clone(lostContact), "-LOADING ", "-API "+adminapi.CodeNoLeader)},
 		{name: "stopped group", losesMessages: true, begin: rollBackReplicas, holds: true, refuses: needsHome,
 			failures: append(slices.Clone(lostContact), "-NSREADONLY ", "-LOADING ")},
+		{name: "counting hot keys", begin: countHotKeys},
 	}
 }
 

@@ -17,6 +17,7 @@ type form struct {
 	writes          bool
 	needsConnection bool // The admin API has no such requests.
 	indexed         bool // The namespace has a search index, and so only one shard.
+	namesNoKey      bool // No argument of the request is a key.
 }
 
 func forms() []form {
@@ -29,9 +30,9 @@ func forms() []form {
 		{name: "script", writes: true, send: func(q *request) { call(q, "EVAL", scriptBody) }},
 		{name: "function", writes: true, send: func(q *request) { call(q, "FCALL", "both") }},
 		{name: "blocking command", writes: true, needsConnection: true, send: blockingCommand},
-		{name: "subscription", needsConnection: true, send: subscription},
+		{name: "subscription", needsConnection: true, namesNoKey: true, send: subscription},
 		{name: "scan", send: scan},
-		{name: "query", indexed: true, send: query},
+		{name: "query", indexed: true, namesNoKey: true, send: query},
 		{name: "indexed write", writes: true, needsConnection: true, indexed: true, send: indexedWrite},
 		{name: "new index", writes: true, needsConnection: true, indexed: true, send: newIndex},
 		{name: "added document", writes: true, needsConnection: true, indexed: true, send: addedDocument},
