@@ -56,14 +56,13 @@ func LoginCommand(p *cli.Program) *cobra.Command {
 			return cli.ExplainUnreachable(ctx, c, a.login(ctx, options))
 		})
 	c.Flags().BoolVar(&noBrowser, "no-browser", false, "print an address to open on any machine")
-	c.Flags().BoolVar(&options.noDevice, "no-device", false, "don't use the provider's device flow: without a browser, read the code that the last page shows from stdin")
+	c.Flags().BoolVar(&options.noDevice, "no-device", false, "don't use the provider's device flow; without a browser, read the code that the last page shows from stdin")
 	c.Flags().StringVar(&options.issuer, "issuer", "", "the name of the issuer, if the cluster has several for people; defaults to its oidc-issuer")
 	c.Long = c.Short + `.
 
 The command opens the provider's page in the program that BROWSER names, or in the desktop's browser. If there is
-neither, or with --no-browser, it uses the provider's device flow: you confirm a short code in a browser on any machine.
-If the provider lacks that flow, you paste a code instead. Except in the device flow, the browser must be able to reach
-the cluster's console.
+neither, it works as with --no-browser. If the provider has the device flow, you confirm a short code on that page.
+Otherwise, or with --no-device, the browser must be able to reach the cluster's console.
 
 The other commands then use the session for this --admin-addr, unless --token or ATOLL_TOKEN is set. It is stored below
 atoll/sessions in the user's configuration directory, such as ~/.config. Redis connections still need a token.`
@@ -113,11 +112,10 @@ func (a *adminCall) login(ctx context.Context, options loginOptions) error {
 	return a.print(who, cli.Row([]string{"NAME", "CLUSTER ROLE", "NAMESPACES", "RULES", "EXPIRES"}, who.Name, who.ClusterRole, len(who.Namespaces), who.Rules, who.ExpiresAt))
 }
 
-// getSession chooses the flow. A browser on this machine is preferred to the device flow, which many providers announce although
-// the client isn't set up for it.
+// getSession uses the device flow if the provider has it, and otherwise the authorization code flow.
 func (a *adminCall) getSession(ctx context.Context, options loginOptions) (none adminapi.Session, err error) {
-	if options.browser == "" && !options.noDevice {
-		session, err := a.signInByDevice(ctx, options.issuer)
+	if !options.noDevice {
+		session, err := a.signInByDevice(ctx, options)
 		if !errors.Is(err, errNoDeviceFlow) {
 			return session, err
 		}
@@ -154,19 +152,12 @@ func (a *adminCall) getCode(ctx context.Context, issuer, browser string) (none a
 	} else if err != nil {
 		return none, err
 	}
-	if !strings.HasPrefix(begun.URL, "https://") && !strings.HasPrefix(begun.URL, "http://") { // A desktop would run a program for other schemes.
-		return none, fmt.Errorf("the server has sent %.100q, which is not the address of a web page", begun.URL)
+	if err := a.showPage(browser, begun.URL); err != nil {
+		return none, err
 	}
 	if browser == "" {
-		fmt.Fprintf(a.Stderr, "Open this address in a browser on any machine:\n\n  %s\n\nThen paste the code that it shows: ", begun.URL)
+		fmt.Fprint(a.Stderr, "Then paste the code that it shows: ")
 		go func() { returned <- readPasted(a.Stdin, state) }() // A read of stdin can't be interrupted, so this may last as long as the process.
-	} else {
-		fmt.Fprintf(a.Stderr, "Continue in your browser. If it doesn't open, go to this address, or use --no-browser:\n\n  %s\n\n", begun.URL)
-		open := exec.Command(browser, begun.URL)
-		if err := open.Start(); err != nil {
-			return none, fmt.Errorf("open the browser: %w; try --no-browser", err)
-		}
-		_ = open.Process.Release() // The browser may outlive this command.
 	}
 	select {
 	case c := <-returned:
@@ -177,6 +168,24 @@ func (a *adminCall) getCode(ctx context.Context, issuer, browser string) (none a
 	case <-ctx.Done():
 		return none, ctx.Err()
 	}
+}
+
+// showPage prints the address of the provider's page, and opens it unless browser is empty.
+func (a *adminCall) showPage(browser, address string) error {
+	if !strings.HasPrefix(address, "https://") && !strings.HasPrefix(address, "http://") { // A desktop would run a program for other schemes.
+		return fmt.Errorf("the server has sent %.100q, which is not the address of a web page", address)
+	}
+	if browser == "" {
+		fmt.Fprintf(a.Stderr, "Open this address in a browser on any machine:\n\n  %s\n\n", cli.Escape(address))
+		return nil
+	}
+	fmt.Fprintf(a.Stderr, "Continue in your browser. If it doesn't open, go to this address, or use --no-browser:\n\n  %s\n\n", cli.Escape(address))
+	open := exec.Command(browser, address)
+	if err := open.Start(); err != nil {
+		return fmt.Errorf("open the browser: %w; try --no-browser", err)
+	}
+	_ = open.Process.Release() // The browser may outlive this command.
+	return nil
 }
 
 // serveCallback waits for the browser to bring back the state, until stop is called.

@@ -20,9 +20,9 @@ const (
 )
 
 // signInByDevice shows a code, and waits until the person has confirmed it at the provider.
-func (a *adminCall) signInByDevice(ctx context.Context, issuer string) (none adminapi.Session, err error) {
+func (a *adminCall) signInByDevice(ctx context.Context, options loginOptions) (none adminapi.Session, err error) {
 	begun, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.BegunDeviceSignIn, error) {
-		return a.client.BeginDeviceSignIn(ctx, adminapi.BeginDeviceSignIn{Issuer: issuer})
+		return a.client.BeginDeviceSignIn(ctx, adminapi.BeginDeviceSignIn{Issuer: options.issuer})
 	})
 	switch {
 	case cli.HasCode(err, adminapi.CodeNotFound):
@@ -32,8 +32,10 @@ func (a *adminCall) signInByDevice(ctx context.Context, issuer string) (none adm
 	case err != nil:
 		return none, err
 	}
-	fmt.Fprintf(a.Stderr, "Open this address in a browser on any machine:\n\n  %s\n\nEnter or confirm the code %s there. If the provider shows an error, try --no-device.\n",
-		cli.Escape(begun.URL), cli.Escape(begun.UserCode))
+	if err := a.showPage(options.browser, begun.URL); err != nil {
+		return none, err
+	}
+	fmt.Fprintf(a.Stderr, "Enter or confirm the code %s there. If the provider shows an error, try --no-device.\n", cli.Escape(begun.UserCode))
 	session, err := pollForSession(ctx, time.Duration(begun.IntervalMs)*time.Millisecond, func() (adminapi.PolledDeviceSignIn, error) {
 		return callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.PolledDeviceSignIn, error) {
 			return a.client.PollDeviceSignIn(ctx, adminapi.PollDeviceSignIn{Issuer: begun.Issuer, DeviceCode: begun.DeviceCode})
