@@ -14,11 +14,16 @@ import (
 
 // NewAdminClient returns a client for the admin API at admin-addr.
 func NewAdminClient(c *config.Config, token string) (*adminapi.Client, error) {
+	return NewAdminClientAt(c, c.Text("admin-addr"), token)
+}
+
+// NewAdminClientAt is like NewAdminClient, for the metadata node at addr.
+func NewAdminClientAt(c *config.Config, addr, token string) (*adminapi.Client, error) {
 	tlsConfig, err := ClientTLS(c)
 	if err != nil {
 		return nil, err
 	}
-	return adminapi.NewClient(c.Text("admin-addr"), token, adminapi.WithTLS(tlsConfig), DialFrom(c.Machine))
+	return adminapi.NewClient(addr, token, adminapi.WithTLS(tlsConfig), DialFrom(c.Machine))
 }
 
 // DialFrom makes an admin API client connect through the machine m.

@@ -186,14 +186,10 @@ func (w *rolloutWatch) voterPrograms(ctx context.Context, dataNodes []adminapi.N
 
 // versionAt asks a metadata node for its release. It sends no token, because the operator has not named this address.
 func (w *rolloutWatch) versionAt(ctx context.Context, addr string) (string, error) {
-	tlsConfig, err := cli.ClientTLS(w.Config)
-	if err != nil {
-		return "", err
-	}
 	if strings.HasPrefix(w.Text("admin-addr"), "https://") {
 		addr = "https://" + addr
 	}
-	client, err := adminapi.NewClient(addr, "", adminapi.WithTLS(tlsConfig), cli.DialFrom(w.Config.Machine))
+	client, err := cli.NewAdminClientAt(w.Config, addr, "")
 	if err != nil {
 		return "", err
 	}
