@@ -44,7 +44,7 @@ func TestZones(t *testing.T) {
 		d.StartAll()
 		untilHealthy(first)
 		for _, kind := range []string{"node", "meta"} {
-			untilOutput(first, `ZONE\n(meta-(1 .* east|2 .* west|3 .* north)\n){3}`, kind, "list")
+			untilOutput(first, `(?s)("id": "meta-(1"[^}]*"east"|2"[^}]*"west"|3"[^}]*"north").*){3}`, kind, "list", "-o", "json")
 		}
 	})
 }

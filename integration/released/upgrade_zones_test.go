@@ -21,8 +21,8 @@ func TestUpgradeWithZones(t *testing.T) {
 	}
 	for kind, want := range map[string]int{"meta": len(m.meta), "node": len(m.data)} {
 		m.meta[0].RetryUntil("listing all zones", func(context.Context) error {
-			out, _, err := m.meta[0].CLI(kind, "list")
-			if err == nil && strings.Count(out, " east\n") != want {
+			out, _, err := m.meta[0].CLI(kind, "list", "-o", "json")
+			if err == nil && strings.Count(out, `"east"`) != want {
 				return errors.New(out)
 			}
 			return err

@@ -97,7 +97,8 @@ func addGroupColumn[T any](t *cli.Table, list []T, group func(T) uint32) {
 	if !slices.ContainsFunc(list, func(element T) bool { return group(element) > 1 }) {
 		return
 	}
-	t.Header, t.TerminalColumns = append(t.Header, "GROUP"), 1
+	t.Header = append(t.Header, "GROUP")
+	t.TerminalColumns++
 	for i, element := range list {
 		cell := "-"
 		if id := group(element); id != 0 {

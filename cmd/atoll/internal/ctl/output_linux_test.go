@@ -128,3 +128,19 @@ func TestConnectHints(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyATerminalGetsTheZoneColumn(t *testing.T) {
+	for _, tt := range []struct{ kind, body string }{
+		{"meta", `{"voters":[{"id":"m1","zone":"east"}]}`},
+		{"node", `{"nodes":[{"id":"n1","group":1,"zone":"east"}]}`},
+		{"node", `{"nodes":[{"id":"n1","group":2,"zone":"east"}]}`},
+	} {
+		a := newAPI(t, answer(200, tt.body))
+		screen, _, _ := a.onTerminal(tt.kind, "list")
+		piped, _, _ := a.cli("", tt.kind, "list")
+		withoutZones, _, _ := newAPI(t, answer(200, strings.ReplaceAll(tt.body, "east", ""))).cli("", tt.kind, "list")
+		if !strings.Contains(screen, "east") || piped != withoutZones {
+			t.Errorf("%s: a terminal gets\n%sand a pipe\n%s", tt.body, screen, piped)
+		}
+	}
+}
