@@ -67,9 +67,9 @@ spread:
   hosts: DoNotSchedule
   zones: ScheduleAnyway # DoNotSchedule needs the zone label on the nodes
 
-# The pod's label that becomes the node's `zone`. Kubernetes copies this one from the host since version 1.35. Set it to ""
-# if all hosts are in one zone on purpose, or `atoll status` warns about that.
-zoneLabel: topology.kubernetes.io/zone
+# The pod's label that becomes the node's `zone`. With hosts in three zones, set it to topology.kubernetes.io/zone, which
+# Kubernetes copies from the host since version 1.35. `atoll status` then warns if the cluster depends on one zone.
+zoneLabel: ""
 
 # Pod Security "restricted". On OpenShift, set the three ids to null.
 podSecurityContext:

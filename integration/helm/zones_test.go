@@ -5,11 +5,11 @@ import "testing"
 func TestZoneComesFromALabel(t *testing.T) {
 	t.Parallel()
 	for values, want := range map[string]string{
-		`{}`:                    "zone-a",
-		`zoneLabel: rack`:       "rack-7",
-		`zoneLabel: ""`:         "",
-		`config: {zone: fixed}`: "",
-		`mode: single`:          "",
+		`{}`:                                     "", // An installation in one zone must stay healthy after an upgrade.
+		`zoneLabel: topology.kubernetes.io/zone`: "zone-a",
+		`zoneLabel: rack`:                        "rack-7",
+		`{zoneLabel: rack, config: {zone: fixed}}`: "",
+		`{zoneLabel: rack, mode: single}`:          "",
 	} {
 		rendered := render(t, "atoll", values)
 		for _, pod := range rendered.nodePods() {
