@@ -254,3 +254,36 @@ func TestUsageReportsActivityOnce(t *testing.T) {
 		t.Errorf("the last report covers %v", got)
 	}
 }
+
+// A new metadata leader learns of the idle namespaces, although the active ones and their tokens could fill every report.
+func TestBusyNodeReportsIdleNamespaces(t *testing.T) {
+	const active, idle = 1050, 50
+	u := newUses(t)
+	u.addNamespaces(active + idle)
+	v := u.b.Node.Views.Current()
+	frame := &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true}
+	var secrets []string
+	for i := range 300 { // The first namespace has more tokens than the rotation has room for.
+		secrets = append(secrets, fmt.Sprint("more", i))
+		frame.Tokens = append(frame.Tokens, commandtest.Token(secrets[i], 1000, secrets[i], atollpb.Role_ROLE_READ_WRITE))
+	}
+	u.b.InstallView(t, frame)
+	for _, secret := range secrets {
+		u.b.Session(t, secret)
+	}
+	for range 20 { // The rates drop to zero.
+		u.collect()
+	}
+	clear(u.spaces)
+	for range 9 {
+		for i := range active {
+			u.b.Session(t, fmt.Sprint("secret", i)) // Changes the usage of the namespace and of the token.
+		}
+		u.collect()
+	}
+	for i := range uint64(active + idle) {
+		if u.spaces[1000+i].GetKeys() != 1 {
+			t.Fatalf("namespace n%d was not reported", i)
+		}
+	}
+}

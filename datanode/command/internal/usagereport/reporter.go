@@ -28,6 +28,8 @@ const (
 	// Each usage report repeats some unchanged namespaces in rotation. steadyStep is their usual number. After a start
 	// or a call of Reporter.ResendAll, the number is catchUpStep until all namespaces were reported.
 	steadyStep, catchUpStep = 200, 1000
+	// changedUsesMax leaves room for the rotation, without which a new leader would never learn of a busy node's idle namespaces.
+	changedUsesMax = usesMax - steadyStep
 	// eventEvery is the minimum interval between two warnings about the same soft limit of a namespace.
 	eventEvery = time.Minute
 )
@@ -80,12 +82,12 @@ func (r *Reporter) Collect(v *tenant.View, data *store.Store, now time.Time) (to
 	r.markChangedRecords(v)
 	marks := slices.DeleteFunc(r.node.Queue.take(), func(st *Namespace) bool { return st.reported.packed })
 	r.sent = nil
-	if len(marks) > usesMax { // Not all may fit, so the heavy ones go first, and then those that have waited longest.
+	if len(marks) > changedUsesMax { // Not all may fit, so the heavy ones go first, and then those that have waited longest.
 		slices.SortStableFunc(marks, func(a, b *Namespace) int {
 			return cmp.Or(cmp.Compare(b.HeavyNanos(), a.HeavyNanos()), cmp.Compare(a.reported.at, b.reported.at))
 		})
 	}
-	limit := usesMax
+	limit := changedUsesMax
 	var loaded []*atollpb.NamespaceUse
 	for _, st := range marks {
 		st.marked.Store(false) // Clear the mark first, so that later activity marks the namespace again.
@@ -104,7 +106,7 @@ func (r *Reporter) Collect(v *tenant.View, data *store.Store, now time.Time) (to
 			loaded = append(loaded, use)
 		}
 		if !again && use.Connections == 0 && len(use.Shards) == 0 {
-			limit = min(limit+1, usesMax+finalUsesMax)
+			limit = min(limit+1, changedUsesMax+finalUsesMax)
 		}
 		if counted := st.activity(); counted != st.reported.activity || !sameUse(use, st.reported.use) {
 			if len(namespaces) < limit {
@@ -151,8 +153,11 @@ func (r *Reporter) appendNextInRotation(v *tenant.View, data *store.Store, token
 	if r.catchingUp {
 		left = catchUpStep
 	}
+	namespacesMax := max(usesMax, len(namespaces)+steadyStep)
+	tokensMax := max(usesMax, len(tokens)+steadyStep)
+	start := r.cursor
 	for ns := range v.NamespacesAfter(r.cursor) {
-		if left == 0 || len(namespaces) >= usesMax || len(tokens) >= usesMax {
+		if left == 0 || len(namespaces) >= namespacesMax || len(tokens) >= tokensMax {
 			return tokens, namespaces
 		}
 		if left--; ns.Sharded() && !ns.Deleted() { // Its shards may have changed without any activity. Empty ones are reported too.
@@ -160,7 +165,9 @@ func (r *Reporter) appendNextInRotation(v *tenant.View, data *store.Store, token
 		}
 		if st, packed := r.node.Find(ns.ID); st != nil {
 			var complete bool
-			if tokens, complete = st.appendTokenUsage(v, tokens, true, usesMax); !complete {
+			tokens, complete = st.appendTokenUsage(v, tokens, true, tokensMax)
+			// If the tokens of the first namespace don't fit, they may never do so. It reports a random part of them in each rotation.
+			if !complete && r.cursor != start {
 				return tokens, namespaces
 			}
 			if st.reported.use != nil && st.reported.at != r.at.UnixMilli() {
