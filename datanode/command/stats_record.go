@@ -25,7 +25,7 @@ func (n *nodeStats) recordSessionCommands(part *batchPart, each time.Duration) {
 	n.countCommands(part.session, part.plan[:part.done], each)
 	part.countShardRefusals()
 	if !part.isMulti { // In a transaction, the requests were counted when they were queued, and EXEC counts the reply.
-		n.countTraffic(part.session, part.cmds[:part.done], part.session.Out.Len()-part.replyStart, part.refusedBytes())
+		n.countTraffic(part.session, part.cmds[:part.done], part.session.Out.Len()-part.replyStart, part.freeReplyBytes())
 	}
 }
 
@@ -93,15 +93,14 @@ func (s *Session) noteExecuted(last *command, executed int) {
 	}
 }
 
-// refusedBytes returns the size of the error replies to refused commands. Only rate limits need this size, so the
-// result is 0 if the namespace has no limits.
-func (part *batchPart) refusedBytes() (n int) {
-	if part.session.ns.restrictions == nil {
+// freeReplyBytes returns the size of the replies that are not charged to the limit on reply bytes, or 0 without that limit.
+func (part *batchPart) freeReplyBytes() (n int) {
+	if r := part.session.ns.restrictions; r == nil || r.limits.OutBytes.Hard == 0 {
 		return 0
 	}
 	from := part.replyStart
 	for i := range part.plan[:part.done] {
-		if p := &part.plan[i]; p.kind == kindRefused {
+		if p := &part.plan[i]; p.hasFreeReply(len(part.cmds[i].Raw), p.end-from) {
 			n += p.end - from
 		}
 		from = part.plan[i].end
@@ -109,10 +108,21 @@ func (part *batchPart) refusedBytes() (n int) {
 	return n
 }
 
+// hasFreeReply reports whether a client gets this reply even while its rates are exhausted. Such replies are not charged, so that
+// a client that reconnects or retries too early doesn't extend its own wait.
+func (p *planned) hasFreeReply(requestBytes, replyBytes int) bool {
+	switch {
+	case p.kind == kindRefused, p.cmd.Kind == family.KindMulti, p.cmd.Kind == family.KindDiscard:
+		return true
+	case p.cmd.isExec():
+		return p.failed && replyBytes == len("-"+errExecAbort+"\r\n")
+	}
+	return p.cmd.exemptFromRateLimits(requestBytes)
+}
+
 // countTraffic counts the bytes of a session's requests and replies, and charges the replies to the rate limit. out is
-// the size of all replies, and refused is the size of the error replies to refused commands. These errors are not
-// charged, so that a client that retries too early doesn't extend its own wait.
-func (n *nodeStats) countTraffic(s *Session, cmds []redcon.Command, out, refused int) {
+// the size of all replies, and free is the part of it that is not charged.
+func (n *nodeStats) countTraffic(s *Session, cmds []redcon.Command, out, free int) {
 	n.countErrors(s)
 	st := s.ns.state
 	if st == nil {
@@ -129,7 +139,7 @@ func (n *nodeStats) countTraffic(s *Session, cmds []redcon.Command, out, refused
 	st.counters.Add(stats.InBytes, uint64(in))
 	st.counters.Add(stats.OutBytes, uint64(out))
 	if r := s.ns.restrictions; r != nil && r.limits.OutBytes.Hard != 0 {
-		st.rates.OutBytes.Charge(max(0, out-refused), r.limits.OutBytes.Hard, n.env.Clock().UnixNano())
+		st.rates.OutBytes.Charge(max(0, out-free), r.limits.OutBytes.Hard, n.env.Clock().UnixNano())
 	}
 }
 
