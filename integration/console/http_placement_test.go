@@ -78,6 +78,38 @@ func TestHTTPPlacementForms(t *testing.T) {
 	g.Await("promoting", func(s adminapi.GroupStatus) bool { return s.Primary == replica && !s.Draining })
 }
 
+// TestHTTPDrainNode drains a server that is both the primary and the metadata leader.
+func TestHTTPDrainNode(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	t.Parallel()
+	cluster.TolerateStalls(t)
+	d := cluster.Declare(t, "server", 3, 0)
+	d.StartAll()
+	first := d.Metas[0]
+	admin, b := first.Admin(), httpSignIn(t, first, first.AdminToken())
+	var group adminapi.GroupStatus
+	awaitInSync := func(members int) {
+		cluster.WaitFor(t, func() bool {
+			group, _ = admin.Group(t.Context(), 1)
+			return len(group.InSync) == members
+		})
+	}
+	awaitInSync(3)
+	id := group.Primary
+	path := "/data-nodes/" + id
+	first.MustCLI("meta", "transfer", id)
+	cluster.WaitFor(t, func() bool { return strings.Contains(b.Get(path+"/drain").Body, "would become the primary") })
+	b.Get(path+"/drain").Want(http.StatusOK, "would become the metadata leader").Submit().WantRedirect(path).Follow().Want(http.StatusOK, "shows it as a replica", "Stop draining")
+	awaitInSync(2)
+	service, err := admin.Cluster(t.Context())
+	cluster.Must(t, err)
+	if group.Primary == id || service.LeaderID == id {
+		t.Errorf("after the drain of %s, the primary is %s and the leader is %s", id, group.Primary, service.LeaderID)
+	}
+	b.Get(path + "/drain/undo").Submit().WantRedirect(path)
+	awaitInSync(3)
+}
+
 func TestBrowserPlacementForms(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -87,6 +119,7 @@ func TestBrowserPlacementForms(t *testing.T) {
 	for name, path := range map[string]string{
 		"groups": "/", "balance": "/balance", "drain": "/groups/1/drain", "undo-drain": "/groups/1/drain/undo",
 		"promote": "/groups/1/promote", "split": "/namespaces/acme/split", "by-size": "/namespaces?sort=bytes",
+		"drain-node": "/data-nodes/" + g.IDs[0] + "/drain", "node-actions": "/data-nodes/" + g.IDs[0],
 	} {
 		b.open(path)
 		b.checkAppearance(name)

@@ -82,6 +82,8 @@ func Routes() []Route {
 		change("/groups/{id}/drain", "drain-group", "overview", drainGroup),
 		change("/groups/{id}/drain/undo", "update-group", "overview", undoDrain),
 		change("/groups/{id}/promote", "promote", "overview", promoteReplica),
+		change("/data-nodes/{id}/drain", "update-node", "overview", drainNode),
+		change("/data-nodes/{id}/drain/undo", "update-node", "overview", undoNodeDrain),
 
 		page("/backups", "list-backups", "backups", listBackups),
 		change("/backups/schedule", "schedule-backups", "backups", scheduleBackups),

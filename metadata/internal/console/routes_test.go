@@ -97,6 +97,8 @@ func newComparison(t *testing.T, route Route) *comparison {
 	switch {
 	case strings.HasPrefix(route.Path, "/access/{id}"):
 		c.id = "acme" // formValues confirms with this name.
+	case strings.HasPrefix(route.Path, "/data-nodes/{id}/drain"):
+		c.id = c.addPrimaryAndReplica()
 	case strings.Contains(route.Path, "/tokens/{id}"):
 		c.id = c.createToken("acme", "read-only").ID
 	case strings.HasPrefix(route.Path, "/deleted-namespaces/{id}"):
