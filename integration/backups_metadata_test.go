@@ -81,7 +81,15 @@ func TestMetadataInScheduledBackups(t *testing.T) {
 		if out := rebuilt.MustCLI("backup", "schedule", "--meta-off"); strings.Contains(out, "METADATA KEY") {
 			t.Errorf("after --meta-off the schedule is:\n%s", out)
 		}
+		requireRestoreReportsSkippedBackup(t, rebuilt, restore("--meta-key-file", writeKeyFile(t, metaKey)))
 	})
+}
+
+// requireRestoreReportsSkippedBackup makes a backup without a snapshot, which the restore command must pass over.
+func requireRestoreReportsSkippedBackup(t *testing.T, meta *cluster.Process, restore []string) {
+	meta.MustCLI("backup", "run")
+	other := cluster.NewProcess(t, "meta")
+	commandFails(other, "the result is incomplete", append(restore, "--data-dir", other.Dir)...)
 }
 
 func writeKeyFile(t *testing.T, key string) string {

@@ -26,7 +26,7 @@ func MetaRestoreCommand(p *cli.Program) *cobra.Command {
 			if floor == 0 {
 				return errors.New("--floor is missing: give the highest metadata revision that any data node has seen (view_revision in the output of INFO node), or a number above it")
 			}
-			backup, err := source.open(ctx, p, c, args[0])
+			backup, skipped, err := source.open(ctx, p, c, args[0])
 			if err != nil {
 				return err
 			}
@@ -51,15 +51,13 @@ func MetaRestoreCommand(p *cli.Program) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(p.Stderr, "atoll: every change after revision %d is lost. Tokens revoked and data nodes removed since then are accepted again, and namespaces created since then are unknown. "+
-				"Namespaces purged since then are back without their data: delete and recreate them. Review ns list, token list and node list first.\n", r.BackupRevision)
-			if len(r.InGrace) > 0 {
-				fmt.Fprintf(p.Stderr, "atoll: these namespaces are deleted in the backup, but may have been undeleted since: %s. Their data is retained until at least %s: "+
-					"use ns undelete for those that you want to keep.\n",
-					namesInGrace(r), r.InGrace[0].PurgeAt.Format(time.DateTime))
+			if err := printRestoredMeta(p, c, r, token); err != nil {
+				return err
 			}
-			t := cli.Row([]string{"CLUSTER", "BACKUP", "GOES ON ABOVE", "NAMESPACES", "TOKENS", "ADMIN TOKEN"}, r.ClusterID, r.BackupRevision, r.Revision, r.Namespaces, r.Tokens, token)
-			return p.Print(c, r, t)
+			if skipped > 0 {
+				return fmt.Errorf("%w: the service is rebuilt, but not from the newest backup (newer backups without its state: %d)", cli.ErrIncomplete, skipped)
+			}
+			return nil
 		})
 	c.Long = c.Short + `.
 
@@ -82,6 +80,18 @@ new one is written to the data directory.`
 	c.Flags().StringVar(&source.keyFile, "meta-key-file", "", "file with the secret metadata key of the backups in PLACE")
 	c.Flags().StringVar(&source.at, "at", "", "use the last backup in PLACE up to this time, such as '2 hours ago' (default: the newest)")
 	return c
+}
+
+func printRestoredMeta(p *cli.Program, c *config.Config, r metadata.Restored, tokenFile string) error {
+	fmt.Fprintf(p.Stderr, "atoll: every change after revision %d is lost. Tokens revoked and data nodes removed since then are accepted again, and namespaces created since then are unknown. "+
+		"Namespaces purged since then are back without their data: delete and recreate them. Review ns list, token list and node list first.\n", r.BackupRevision)
+	if len(r.InGrace) > 0 {
+		fmt.Fprintf(p.Stderr, "atoll: these namespaces are deleted in the backup, but may have been undeleted since: %s. Their data is retained until at least %s: "+
+			"use ns undelete for those that you want to keep.\n",
+			namesInGrace(r), r.InGrace[0].PurgeAt.Format(time.DateTime))
+	}
+	t := cli.Row([]string{"CLUSTER", "BACKUP", "GOES ON ABOVE", "NAMESPACES", "TOKENS", "ADMIN TOKEN"}, r.ClusterID, r.BackupRevision, r.Revision, r.Namespaces, r.Tokens, tokenFile)
+	return p.Print(c, r, t)
 }
 
 // namesInGrace lists, on one line, the restored namespaces that are deleted but can still be undeleted.

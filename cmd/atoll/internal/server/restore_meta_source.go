@@ -19,50 +19,47 @@ type metaSource struct {
 	at      string
 }
 
-// open returns the plain metadata snapshot from a file or a backup destination.
-func (s metaSource) open(ctx context.Context, p *cli.Program, c *config.Config, name string) (io.ReadCloser, error) {
+// open returns the plain metadata snapshot from a file or a backup destination. skipped counts the newer backups that have none.
+func (s metaSource) open(ctx context.Context, p *cli.Program, c *config.Config, name string) (snapshot io.ReadCloser, skipped int, err error) {
 	path, err := sourcePath(name)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	if isDestination(c.Machine, path) {
-		snapshot, err := s.download(ctx, p, c, path)
-		return io.NopCloser(snapshot), err
+		plain, skipped, err := s.download(ctx, p, c, path)
+		return io.NopCloser(plain), skipped, err
 	}
 	if s != (metaSource{}) {
-		return nil, fmt.Errorf("%s is not a backup destination with backups, which --meta-key-file and --at need", name)
+		return nil, 0, fmt.Errorf("%s is not a backup destination with backups, which --meta-key-file and --at need", name)
 	}
 	file, err := c.Machine.Open(name)
 	if err != nil {
-		return nil, fmt.Errorf("backup %s: %w", name, config.StripPath(err))
+		return nil, 0, fmt.Errorf("backup %s: %w", name, config.StripPath(err))
 	}
-	return file, nil
+	return file, 0, nil
 }
 
 // download decrypts in memory, so that it leaves no copy of the private keys behind.
-func (s metaSource) download(ctx context.Context, p *cli.Program, c *config.Config, destination string) (io.Reader, error) {
+func (s metaSource) download(ctx context.Context, p *cli.Program, c *config.Config, destination string) (plain io.Reader, skipped int, err error) {
 	if s.keyFile == "" {
-		return nil, errors.New("--meta-key-file is missing: give the key that was given to atoll backup schedule")
+		return nil, 0, errors.New("--meta-key-file is missing: give the key that was given to atoll backup schedule")
 	}
 	key, err := metakey.ReadFile(c.Machine, s.keyFile)
 	if err != nil {
-		return nil, fmt.Errorf("--meta-key-file: %w", config.StripPath(err))
+		return nil, 0, fmt.Errorf("--meta-key-file: %w", config.StripPath(err))
 	}
 	fetch, err := newFetch(c, destination, s.at)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	snapshot, err := fetch.MetaSnapshot(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", destination, err)
+		return nil, 0, fmt.Errorf("%s: %w", destination, err)
 	}
-	plain, err := key.Decrypt(bytes.NewReader(snapshot.Encrypted), snapshot.KeyID)
+	plain, err = key.Decrypt(bytes.NewReader(snapshot.Encrypted), snapshot.KeyID)
 	if err != nil {
-		return nil, fmt.Errorf("backup %s: %w", snapshot.Backup, err)
+		return nil, 0, fmt.Errorf("backup %s: %w", snapshot.Backup, err)
 	}
 	fmt.Fprintf(p.Stderr, "atoll: using the backup %s, made at %s\n", snapshot.Backup, units.FormatTime(snapshot.Made))
-	if snapshot.Skipped > 0 {
-		fmt.Fprintf(p.Stderr, "atoll: newer backups that lack the metadata service's state: %d\n", snapshot.Skipped)
-	}
-	return plain, nil
+	return plain, snapshot.Skipped, nil
 }
