@@ -237,16 +237,7 @@ func (n *Node) addVoter(ctx context.Context, r *atollpb.AddVoterRequest) error {
 }
 
 // RaiseFormat proposes raising the cluster's format version, if this node is the leader in the given term.
-//
-// Older releases can't decode that command. Even a refused command stays in the Raft log, where it would stop an older
-// metadata node that joins later. So no voter can be added while RaiseFormat runs, and the command is proposed only if
-// a dry run accepts it.
 func (n *Node) RaiseFormat(ctx context.Context, term uint64, c *raftfsm.RaiseFormat) (raftfsm.Result, error) {
-	n.voterMu.Lock()
-	defer n.voterMu.Unlock()
-	if _, _, refusal := n.fsm.State().DryRun(c, time.Now().UnixMilli()); refusal != nil {
-		return raftfsm.Result{}, refusal
-	}
 	return n.ProposeInTerm(ctx, term, c)
 }
 

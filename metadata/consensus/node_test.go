@@ -607,6 +607,10 @@ func TestFormatThatIsNotRaised(t *testing.T) {
 	if !errors.Is(err, &raftfsm.Error{Code: raftfsm.CodeConflict}) {
 		t.Fatal(err)
 	}
+	_, err = r.Propose(t.Context(), &raftfsm.RaiseFormat{Version: rpc.FormatNewest + 1}, ProposeOptions{}) // as atoll upgrade finish does
+	if !errors.Is(err, &raftfsm.Error{Code: raftfsm.CodeConflict}) {
+		t.Fatal(err)
+	}
 	if after := r.Status().LastLogIndex; after != before {
 		t.Errorf("the log went from %d to %d entries", before, after)
 	}

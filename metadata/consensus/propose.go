@@ -107,7 +107,7 @@ func (n *Node) proposeOnce(ctx context.Context, c raftfsm.Command, data []byte) 
 		if n.store.reserve.full.Load() && deferrable(c) {
 			return raftfsm.Outcome{}, ErrNoRoom
 		}
-		return n.proposeLocally(ctx, data)
+		return n.proposeLocally(ctx, c, data)
 	}
 	leader, err := n.leaderClient()
 	if err != nil {
@@ -132,8 +132,28 @@ func (n *Node) proposeOnce(ctx context.Context, c raftfsm.Command, data []byte) 
 	return raftfsm.Outcome{}, fmt.Errorf("%w: %w", ErrIndeterminate, err)
 }
 
-// proposeLocally submits a command to the local Raft instance. It fails if this node is not the leader.
-func (n *Node) proposeLocally(ctx context.Context, data []byte) (raftfsm.Outcome, error) {
+// proposeLocally commits a command, whose encoding is data. It fails if this node is not the leader.
+//
+// The first release can't decode RaiseFormat. Even a refused command stays in the Raft log, where it would stop such a node if it
+// joined later. So no voter can be added while the version is raised, and that command is appended only if a dry run accepts it.
+func (n *Node) proposeLocally(ctx context.Context, c raftfsm.Command, data []byte) (raftfsm.Outcome, error) {
+	raise, ok := c.(*raftfsm.RaiseFormat)
+	if !ok {
+		return n.appendToRaft(ctx, data)
+	}
+	n.voterMu.Lock()
+	defer n.voterMu.Unlock()
+	state := n.fsm.State()
+	if state.Format() < raise.Version { // Otherwise this may be a retry, which must get the first attempt's outcome.
+		if _, _, refusal := state.DryRun(c, time.Now().UnixMilli()); refusal != nil {
+			return raftfsm.Outcome{Refusal: refusal}, nil
+		}
+	}
+	return n.appendToRaft(ctx, data)
+}
+
+// appendToRaft submits an encoded command to the local Raft instance.
+func (n *Node) appendToRaft(ctx context.Context, data []byte) (raftfsm.Outcome, error) {
 	if err := n.store.logFile.checkPresent(); err != nil {
 		return raftfsm.Outcome{}, err
 	}
@@ -203,7 +223,7 @@ func (n *Node) HandlePropose(ctx context.Context, r *atollpb.ProposeRequest) (*a
 	if refusal := checkGrace(p); refusal != nil {
 		return &atollpb.ProposeResponse{Result: raftfsm.EncodeOutcome(raftfsm.Outcome{Refusal: refusal})}, nil
 	}
-	outcome, err := n.proposeLocally(ctx, r.Command)
+	outcome, err := n.proposeLocally(ctx, p.Command, r.Command)
 	switch {
 	case errors.Is(err, errNotHere), errors.Is(err, ErrLost), errors.Is(err, ErrStopped) && !errors.Is(err, ErrIndeterminate):
 		return nil, status.Error(codes.FailedPrecondition, err.Error())
@@ -243,7 +263,7 @@ func (n *Node) ProposeInTerm(ctx context.Context, term uint64, c raftfsm.Command
 	if current, ok := n.ReadyLeaderTerm(); !ok || current != term {
 		return raftfsm.Result{}, ErrNoLeader
 	}
-	outcome, err := n.proposeLocally(ctx, data)
+	outcome, err := n.proposeLocally(ctx, c, data)
 	if errors.Is(err, errNotHere) {
 		return raftfsm.Result{}, ErrNoLeader
 	}

@@ -98,12 +98,9 @@ type SaveConfig struct {
 	DataNodeID, Incarnation, DataHistoryID string
 	// At is the point in time that the operator chose, which the other groups' data nodes restore too.
 	At time.Time
-	// UpgradeHold keeps the save's format version, if that is at least restoredFormatMin.
+	// UpgradeHold keeps the save's format version, if that is at least raftfsm.RestoredFormat.
 	UpgradeHold bool
 }
-
-// restoredFormatMin is the first format version in which data nodes can claim the groups of a restored cluster.
-const restoredFormatMin = 4
 
 // RestoreSave is like Restore, but builds a new cluster with the namespaces and tokens from a data node's saved
 // snapshot. The original cluster may still be running, so the new cluster gets its own id. Neither cluster accepts the
@@ -122,7 +119,7 @@ func RestoreSave(c SaveConfig) (Restored, error) {
 	}
 	format := uint64(rpc.FormatNewest)
 	if c.UpgradeHold {
-		format = max(fsm.State().Format(), restoredFormatMin)
+		format = max(fsm.State().Format(), raftfsm.RestoredFormat)
 	}
 	id := newID()
 	return c.writeRestoredDir(fsm, id, max(fsm.State().AppliedIndex(), c.Floor)+1, secret, func(node raftfsm.MetadataNode, admin raftfsm.NewToken) raftfsm.Command {
