@@ -94,7 +94,7 @@ func examples() map[string]string {
 		"meta salvage":  "atoll meta salvage salvaged.snapshot --data-dir /var/lib/atoll",
 		"meta restore":  "atoll meta restore meta.snapshot --data-dir /var/lib/atoll --floor 100000",
 
-		"upgrade next":   "atoll upgrade next --timeout 10m\natoll upgrade next --back",
+		"upgrade next":   "atoll upgrade next --timeout 10m",
 		"upgrade finish": "atoll upgrade finish",
 
 		"tls show":   "atoll tls show",
