@@ -3,7 +3,6 @@ package simtest
 import (
 	"flag"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"runtime/pprof"
@@ -35,13 +34,15 @@ func runInBubble(t *testing.T, dir string, body func(*testing.T)) {
 		t.Fatal(err)
 	}
 	startProfile(t)
+	// The two goroutines outside the bubble must take no global mutex, as the first use of a sync.Pool or a timer does.
+	// The clock would race ahead while a goroutine inside waited for it.
 	go func() {
-		_, _ = io.Copy(io.Discard, os.Stdin) // An error also means that the parent is gone.
+		_, _ = os.Stdin.Read(make([]byte, 1)) // The parent writes nothing, so any result means that it is gone.
 		os.Exit(1)
 	}()
 	var ticks atomic.Int64
 	results := make(chan string)
-	go supervise(dir, &ticks, results)
+	go supervise(dir, &ticks, time.Tick(*freezeAfter), results)
 
 	now := time.Now()
 	synctest.Test(t, func(*testing.T) {
@@ -77,7 +78,7 @@ func runBody(t *testing.T, body func(*testing.T)) (result string) {
 }
 
 // supervise runs outside the bubble. It ends the process when the result arrives, or when the clock has frozen.
-func supervise(dir string, ticks *atomic.Int64, results <-chan string) {
+func supervise(dir string, ticks *atomic.Int64, checks <-chan time.Time, results <-chan string) {
 	for {
 		before := ticks.Load()
 		select {
@@ -87,7 +88,7 @@ func supervise(dir string, ticks *atomic.Int64, results <-chan string) {
 				abort(err.Error())
 			}
 			os.Exit(0)
-		case <-time.After(*freezeAfter):
+		case <-checks:
 			if ticks.Load() == before {
 				abort(fmt.Sprintf("the simulated clock has stood still for %v: a goroutine spins, or waits for something real", *freezeAfter))
 			}
