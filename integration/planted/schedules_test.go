@@ -54,6 +54,7 @@ var beyondSchedules = []struct{ bugs, reason string }{
 	{"move/history move/resume move/reseal move/conflict move/covers split/origin split/conflict", "no schedule restores the metadata"},
 	{"split/epoch", "no schedule forces a promotion"},
 	{"control/restless", "no schedule turns failover off"},
+	{"group/lowerunseen group/lowerearly group/lowerlonglease", "no schedule lowers failover-after"},
 	{
 		"movenode/stream-replaced movenode/split-ranges movenode/split-garbage",
 		"no seed is known; a batch or a sweep must fall into a short window of the copy",
