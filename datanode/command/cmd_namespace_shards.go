@@ -19,6 +19,7 @@ const (
 	errPinState   = Error("ERR a connection with subscriptions, watched keys, CLIENT TRACKING or MONITOR can't be pinned: use a new connection")
 	errNeedsPin   = Error("ERR the namespace has several shards, and this command covers only one: use atoll import or atoll export of this version, " +
 		"with a token that may run NAMESPACE SHARDS and NAMESPACE PIN")
+	errChangesNeedsPin = Error("ERR the namespace has several shards, and CHANGES covers only one: list them with NAMESPACE SHARDS, and choose one with NAMESPACE PIN")
 )
 
 // namespaceShards implements NAMESPACE SHARDS.
@@ -68,10 +69,13 @@ func (h *Handoff) Group(v *tenant.View) *atollpb.Group {
 // checkPin refuses a command of a sharded namespace that needs a pin and lacks it, or that a pinned client must not use.
 func (c *candidate) checkPin() Error {
 	if c.cmd.transfersShard() {
-		if c.session.place.pinned == 0 {
-			return errNeedsPin
+		switch {
+		case c.session.place.pinned != 0:
+			return noRefusal
+		case c.cmd.Kind == family.KindChanges:
+			return errChangesNeedsPin
 		}
-		return noRefusal
+		return errNeedsPin
 	}
 	if c.session.pinnedByClient() && !c.cmd.allowedWhenPinned() {
 		return Error("ERR " + c.cmd.slots.Name + " is not allowed on a connection that is pinned to a shard")

@@ -22,6 +22,7 @@ func All() []family.Spec {
 		sentinelSpecs(),
 		failoverSpecs(),
 		exportSpecs(),
+		changesSpecs(),
 		scriptSpecs(),
 		functionSpecs(),
 		writableSpecs(),

@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/browse"
+	"github.com/atolldb/atoll/datanode/command/internal/changefeed"
 	"github.com/atolldb/atoll/datanode/command/internal/config"
 	"github.com/atolldb/atoll/datanode/command/internal/eviction"
 	"github.com/atolldb/atoll/datanode/command/internal/exectime"
@@ -44,6 +45,7 @@ type Executor struct {
 	afterRouting      []precheck
 	guard             *guess.Guard
 	exports           rdbexport.Limiter
+	changes           *changefeed.Feed
 	stats             nodeStats
 	tunables          config.Tunables
 	pauses            pause.Pauses
@@ -112,6 +114,7 @@ func NewExecutor(c Config) *Executor {
 	}
 	e.beforeRouting, e.afterRouting = prechecks()
 	e.guard = guess.NewGuard()
+	e.changes = changefeed.New()
 	e.routes.open = c.OpenRoute
 	e.nodeID = sync.OnceValue(func() string { return c.Node.Facts().NodeID })
 	e.groupID = c.GroupID

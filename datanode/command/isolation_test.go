@@ -69,7 +69,7 @@ func TestRepliesDontDependOnNeighbours(t *testing.T) {
 // unrepeatable lists commands that reply at random, return a connection ID (which is a timestamp), or would wait on the frozen clock.
 // UNFLUSH is listed because every step calls it anyway.
 var unrepeatable = []string{
-	"randomkey", "srandmember", "spop", "hrandfield", "zrandmember", "scan", "hscan", "sscan", "zscan", "acl genpass",
+	"randomkey", "srandmember", "spop", "hrandfield", "zrandmember", "scan", "hscan", "sscan", "zscan", "acl genpass", "changes head",
 	"client id", "hello", "lastsave", "client pause", "wait", "waitaof", "monitor", "unflush",
 }
 

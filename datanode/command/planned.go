@@ -52,6 +52,11 @@ func (p *planned) mayBlock(args [][]byte) bool {
 	}
 }
 
+// mostlyWaits reports whether the duration of a standalone command, such as WAIT, says nothing about its tenant's own work.
+func (p *planned) mostlyWaits() bool {
+	return p.flags&family.FlagBlocking != 0 || p.cmd.Kind == family.KindChanges
+}
+
 // needsOwnRound reports whether a routed request can't be sent together with others.
 func (p *planned) needsOwnRound() bool {
 	return p.kind == kindRouted && (p.cmd.Flags&family.FlagInMulti != 0 || !p.cmd.Keys.MayHaveKeys())

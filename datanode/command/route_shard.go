@@ -2,6 +2,7 @@ package command
 
 import (
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/changefeed"
 	"github.com/atolldb/atoll/datanode/command/internal/info"
 	"github.com/atolldb/atoll/datanode/command/internal/slotspan"
 	"github.com/atolldb/atoll/internal/hashslot"
@@ -69,6 +70,9 @@ func (c *candidate) chooseShard() (shard *activeShard, slot int, refusal Error) 
 	switch {
 	case s.place.pinned != 0:
 		shard = s.ns.shards.find(s.place.pinned)
+		if shard == nil && c.cmd.Kind == family.KindChanges {
+			return nil, noSlot, changefeed.ErrSplit
+		}
 		if shard == nil || !shard.local {
 			return nil, noSlot, errPinnedShard
 		}

@@ -17,8 +17,8 @@ func (n *nodeStats) recordSessionCommands(part *batchPart, each time.Duration) {
 		n.countTraffic(part.session, nil, part.session.Out.Len()-part.replyStart, 0)
 		return
 	}
-	if part.done == 1 && part.plan[0].kind == kindStandalone && part.plan[0].flags&family.FlagBlocking != 0 {
-		each = 0 // WAIT and WAITAOF only wait, which doesn't count as execution time.
+	if part.done == 1 && part.plan[0].kind == kindStandalone && part.plan[0].mostlyWaits() {
+		each = 0 // Waiting doesn't count as execution time.
 	}
 	part.took = each * time.Duration(part.done)
 	part.session.forwarded.took = part.took
@@ -196,7 +196,7 @@ func (n *nodeStats) recordDuration(c *Ctx, p *planned) {
 	case p.repeated:
 	case c.waiter != nil: // The blocked client's own session records the sum of all attempts.
 		c.waiter.Call.spent += took
-	case p.kind == kindStandalone && (p.flags&family.FlagBlocking != 0 || p.cmd.isExec()):
+	case p.kind == kindStandalone && (p.mostlyWaits() || p.cmd.isExec()):
 		// Waiting doesn't count as slow, and the commands of EXEC are recorded individually.
 	default:
 		if took = c.Session.accumulateExecTime(took); int64(took) >= c.slowThreshold {

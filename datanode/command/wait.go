@@ -81,6 +81,8 @@ var waitRules = [stopReasons]waitRule{
 	waitForwarded:   {flags: brief | listed | holdsReplies},
 	waitShard:       {flags: listed}, // The Router limits its retries, and a routed session its own waits.
 	waitNextEpoch:   {timeout: (*Executor).HoldTimeout, afterTimeout: errMaybe, atShutdown: errMaybe, flags: holdsReplies | listed},
+	waitLog:         {flags: brief}, // Package changefeed limits this wait.
+	waitChanges:     {flags: closeAtEOF | listed | unblockable},
 }
 
 // scaled returns a timeout that Limits.TimeoutScale multiplies.

@@ -7,7 +7,7 @@ var WaitReasons = map[string]stopReason{
 	"pause": waitPause, "script": waitScript, "subscribers": waitSubscribers, "redirect": waitRedirect, "primary": waitPrimary,
 	"seal": waitSeal, "arrival": waitArrival, "room": waitRoom, "own write": waitOwnWrite, "keys": waitKeys, "execution": waitExecution,
 	"promotion": waitPromotion, "replicas": waitReplicas, "primary call": waitPrimaryCall, "next epoch": waitNextEpoch, "forwarded": waitForwarded,
-	"shard": waitShard, "backfill": waitBackfill, "share": waitShare,
+	"shard": waitShard, "backfill": waitBackfill, "share": waitShare, "log": waitLog, "changes": waitChanges,
 }
 
 const WaitRules = int(stopReasons - waitPause)

@@ -24,6 +24,8 @@ type waitScene struct {
 	*holding
 	b *commandtest.Bench // The client's node.
 	s *command.Session
+
+	cursor string // Replaces $CURSOR in the case's line.
 }
 
 // timedReply is how a wait ends: after which time, and with the beginning of which reply. "" is a closed connection.
@@ -172,6 +174,14 @@ var waitCases = map[string]struct {
 		prepare: func(*testing.T, *waitScene) {},
 		line:    "WAIT 1 7000", timeout: timedReply{7 * time.Second, ":0"}, shutdown: timedReply{0, ":0"},
 	},
+	"log": {
+		prepare: func(_ *testing.T, w *waitScene) { w.b.Node.Data.SetCommitWaiter(new(laggingGroup)) },
+		line:    "CHANGES HEAD", timeout: timedReply{5 * time.Second, "-TRYAGAIN "}, shutdown: timedReply{time.Second, "-TRYAGAIN "}, disconnect: 3 * checkInterval,
+	},
+	"changes": {
+		prepare: func(t *testing.T, w *waitScene) { w.cursor = newFeedReader(t, w.b, commandtest.AReadSecret).cursor },
+		line:    "CHANGES READ $CURSOR BLOCK 7000", timeout: timedReply{7 * time.Second, "*3"}, shutdown: timedReply{0, "*3"},
+	},
 	"primary call": {
 		prepare: func(_ *testing.T, w *waitScene) { w.hand() },
 		line:    "BLPOP l 7", timeout: timedReply{7 * time.Second, "*-1"},
@@ -280,7 +290,7 @@ func testWait(t *testing.T, name, end string) {
 	go func() {
 		defer close(done)
 		w.s.Out.Reset(0)
-		_ = w.b.Executor.Execute(t.Context(), w.s, pipelineOf("SELECT 0", c.line), func() error {
+		_ = w.b.Executor.Execute(t.Context(), w.s, pipelineOf("SELECT 0", strings.ReplaceAll(c.line, "$CURSOR", w.cursor)), func() error {
 			sent <- string(w.s.Out.Bytes())
 			w.s.Out.Reset(0)
 			return nil

@@ -42,7 +42,7 @@ func (e *Edit) Hash() uint64 {
 // reports the whole database. The entries of a move have no edits, because no client of this group made them. So the
 // edits are a namespace's whole history only while it stays in this group.
 func (s *Store) EachChange(e *replog.Entry, yield func(Edit) bool) error {
-	if e.Kind != replog.KindData || e.Subject != 0 || len(e.Payload) <= batchHeader {
+	if !mayHaveEdits(e) {
 		return nil
 	}
 	expired, err := expiredKeyRows(e)

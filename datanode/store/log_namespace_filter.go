@@ -52,9 +52,14 @@ func AppendNamespaceEntry(rec []byte, e *replog.Entry, namespace uint64) ([]byte
 // belongsTo reports whether a Pebble key belongs to the namespace. That includes the store's own metadata rows about
 // the namespace.
 func belongsTo(key []byte, namespace uint64) bool {
+	id, ok := namespaceOfRow(key)
+	return ok && id == namespace
+}
+
+func namespaceOfRow(key []byte) (id uint64, ok bool) {
 	id, rest, ok := decodeNumber(key)
 	if ok && id == 0 && len(rest) > 0 {
 		id, _, ok = decodeNumber(rest[1:])
 	}
-	return ok && id == namespace
+	return id, ok
 }

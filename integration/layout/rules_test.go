@@ -140,6 +140,7 @@ var layers = []layer{
 	{"datanode/command/internal/position", []string{"rpc/atollpb", "datanode/store"}},
 	{"datanode/command/internal/functions", []string{"datanode/command/internal/aggregate", "datanode/command/internal/arg", "datanode/command/internal/reference", "datanode/command/family", "datanode/datatype", "datanode/script", "datanode/store"}},
 	{"datanode/command/internal/rdbexport", []string{"datanode/internal/search/...", "datanode/command/family", "datanode/rdb", "datanode/datatype", "datanode/store"}},
+	{"datanode/command/internal/changefeed", []string{"datanode/command/internal/arg", "datanode/command/family", "datanode/datatype", "datanode/replog", "datanode/store"}},
 	{"datanode/command/internal/topology", []string{"rpc/atollpb"}},
 	{"datanode/command/internal/slotspan", []string{"datanode/command/family"}},
 	{"datanode/command/internal/slotmap", []string{"datanode/command/internal/topology", "datanode/command/family", "datanode/datatype"}},

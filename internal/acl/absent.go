@@ -10,6 +10,7 @@ import (
 const AbsentFormat = 5
 
 // absentNames has the commands, subcommands and categories of Redis, its modules and its relatives that Atoll lacked before AbsentFormat.
+// It also has the commands that Atoll has added since.
 // Denying one is harmless. They are listed so that a mistyped denial is still refused. A name stays here when Atoll gains it.
 var absentNames = strings.Fields(`
 	@array @cms @cuckoo @topk @vectorset
@@ -17,6 +18,7 @@ var absentNames = strings.Fields(`
 	lolwut migrate restore-asking sflush trimslots xcfgset xidmprecord clusterx
 	arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop arring arscan arseek arset
 	backup backup|abort backup|cleanup backup|help backup|list backup|seal backup|start backup|status
+	changes changes|head changes|help changes|read
 	client|import-source
 	cluster|addslots cluster|addslotsrange cluster|bumpepoch cluster|cancelslotmigrations cluster|count-failure-reports
 	cluster|countkeysinslot cluster|delslots cluster|delslotsrange cluster|failover cluster|flushslot cluster|flushslots cluster|forget

@@ -69,7 +69,8 @@ const (
 	// FlagCounts marks a FlagSession command that reports the amount of stored data. On a replica it waits, like a
 	// read, until the session's own writes are applied.
 	FlagCounts
-	// FlagStreams marks a command that sends its reply while it runs. Earlier replies are sent before it starts.
+	// FlagStreams marks a command that sends its reply while it runs, or follows the log. It covers all keys of one shard.
+	// Earlier replies are sent before it starts.
 	FlagStreams
 	// FlagMetaOnly marks a command that doesn't need the values of the members that it names, or of its keys if it names no
 	// members. It is a hint that saves disk reads, and is implied for keys that are overwritten or removed.

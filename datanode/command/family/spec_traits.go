@@ -45,6 +45,7 @@ const (
 	KindMove
 	KindSort // The call's patterns name further keys.
 	KindImportEnd
+	KindChanges // CHANGES HEAD and CHANGES READ.
 )
 
 // Traits are a command's exceptions from the executor's general rules. Unlike Flags, they never depend on the arguments, and

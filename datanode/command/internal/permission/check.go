@@ -52,7 +52,7 @@ func NeedsOf(spec *family.Spec, name string) Needs {
 		n.ownSubcommands = true
 	case "monitor", "slowlog|get":
 		n.allKeys, n.allChannels = acl.Read, true
-	case "sync", "psync":
+	case "sync", "psync", "changes|head", "changes|read":
 		n.allKeys = acl.Read
 	case "import|apply", "import|begin", "import|end", "import|load":
 		n.allKeys = acl.ReadWrite

@@ -32,7 +32,7 @@ func For(command string) string {
 	case "SST", "APPLYBATCH":
 		return "Atoll doesn't read RocksDB's files or batches; use `atoll import`, or pipelined commands"
 	case "POLLUPDATES":
-		return "no command reads the log; use keyspace notifications, or `atoll export` for a snapshot"
+		return "use CHANGES, which names the keys that have changed"
 	case "FT.SEARCHSQL", "FT.EXPLAINSQL":
 		return "use FT.SEARCH and FT.EXPLAIN"
 	case "DEBUG DBSIZE-LIMIT":

@@ -1,0 +1,137 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/changefeed"
+	"github.com/atolldb/atoll/internal/placement"
+)
+
+// CHANGES names the keys that have changed (package changefeed). It is routed like SYNC: it covers one shard, and the node that
+// serves the session's reads answers it. A blocked call is a series of attempts, and each is admitted anew. So it notices a revoked
+// token, new rules, a move and a new primary as any other command does.
+
+const errChangesInterrupted = Error("TRYAGAIN the call was interrupted before it had read the log")
+
+func changesSpecs() []family.Spec {
+	const flags = family.FlagAdmin | family.FlagNoScript | family.FlagNoMulti | family.FlagNetwork | family.FlagStreams
+	return []family.Spec{{
+		Name: "changes", Arity: -2, Scope: family.ScopeTenant, Group: "server", Since: "none", Summary: "Names the keys that have changed.",
+		Subs: []family.Spec{
+			{Name: "head", Arity: 2, Kind: family.KindChanges, Flags: flags, Scope: family.ScopeTenant, Since: "none",
+				Summary: "Returns a cursor for the present, and the id of the epoch.", Run: onSession(changesHead)},
+			// FlagBlocking would make a replica forward the call, and the primary would name changes that the replica doesn't show yet.
+			{Name: "read", Arity: -3, Kind: family.KindChanges, Flags: flags, Scope: family.ScopeTenant, Since: "none",
+				Summary: "Returns the keys and databases that have changed since a cursor.", Run: onSession(changesRead)},
+			family.Help("none"),
+		},
+	}}
+}
+
+// changesHead implements CHANGES HEAD.
+func changesHead(c *Ctx) {
+	var cursor, epoch string
+	err := withChangeSource(c, waitLog, func(ctx context.Context, src *changefeed.Source) (err error) {
+		cursor, err = c.ex.changes.Head(ctx, src)
+		if err != nil {
+			return err
+		}
+		epoch, err = src.EpochID()
+		return err
+	})
+	if err != nil {
+		retryChangesOrFail(c, err)
+		return
+	}
+	c.Out.Array(2)
+	c.Out.BulkString(cursor)
+	c.Out.BulkString(epoch)
+}
+
+// changesRead implements CHANGES READ cursor [COUNT count] [BLOCK milliseconds].
+func changesRead(c *Ctx) {
+	request, err := changefeed.ParseRequest(c.Args[2], c.Args[3:])
+	if err != nil {
+		c.Fail(err)
+		return
+	}
+	state := &c.Session.request
+	reason, left := waitLog, request.Block
+	if request.Block > 0 {
+		reason = waitChanges
+		left -= state.blockedFor(c.Env.Clock())
+	}
+	var page *changefeed.Page
+	err = withChangeSource(c, reason, func(ctx context.Context, src *changefeed.Source) (err error) {
+		page, err = c.ex.changes.Read(ctx, src, request.Cursor, request.Count)
+		if err != nil || !page.Idle() || left <= 0 {
+			return err
+		}
+		if err := sleep(ctx, min(left, changefeed.PollInterval), nil, nil); err != nil {
+			return err
+		}
+		state.args = slices.Clone(c.Args)
+		state.args[2] = []byte(page.Cursor) // The log may soon have dropped the client's cursor.
+		return changefeed.ErrStaleSource
+	})
+	switch by, _ := errors.AsType[*unblocked](err); {
+	case by != nil && by.refusal != noRefusal:
+		c.Fail(by.refusal)
+	case page != nil && (by != nil || errors.Is(err, errShutdown)), err == nil:
+		page.Reply(c.Out)
+	case by != nil:
+		c.Fail(errChangesInterrupted)
+	default:
+		retryChangesOrFail(c, err)
+	}
+}
+
+// withChangeSource calls use with the session's shard, as a wait for the given reason.
+func withChangeSource(c *Ctx, reason stopReason, use func(context.Context, *changefeed.Source) error) error {
+	src, err := changeSource(c)
+	if err != nil {
+		return err
+	}
+	return c.ex.wait(c.ctx, c.Session, reason, 0, func(ctx context.Context) error { return use(ctx, src) })
+}
+
+func changeSource(c *Ctx) (*changefeed.Source, error) {
+	s := c.Session
+	handle, err := c.ex.node.Acquire(s.auth.grant.NamespaceID)
+	if err != nil {
+		return nil, err
+	}
+	defer handle.Release()
+	data := handle.Store()
+	shard := s.namespaceIn(data)
+	src := &changefeed.Source{
+		Store: data, Applied: data.Applied(), Primary: handle.Primary(), Role: data.Role(), History: handle.Group().GetHistoryId(),
+		Secret: handle.View().Cluster().GetTokenKey(), Namespace: s.auth.grant.NamespaceID, Shard: shard.ID(),
+		PlacedBy: s.place.admission.Placement.GetPlacedBy(), Timeout: c.ex.limits.ApplyTimeout,
+	}
+	if handle.Newest().Revision() > s.auth.view.Revision() { // The applied entries may be newer than a revocation of the token.
+		return nil, changefeed.ErrStaleSource
+	}
+	return src, placement.Check(s.place.admission, shard.CopyState())
+}
+
+// retryChangesOrFail ends an attempt at CHANGES that has no result.
+func retryChangesOrFail(c *Ctx, err error) {
+	s := c.Session
+	switch {
+	case errors.Is(err, changefeed.ErrStaleSource):
+		s.stopAttempt(nextStep)
+	case errors.Is(err, placement.ErrSealed), errors.Is(err, placement.ErrNotArrived):
+		s.request.ratesCharged = true
+		s.holdForMove(err)
+	case errors.Is(err, errShutdown):
+		c.Fail(errChangesInterrupted)
+	case errors.Is(err, errClientGone), c.ctx.Err() != nil:
+		s.conn.drop = true
+	default:
+		c.Fail(err)
+	}
+}

@@ -1,0 +1,177 @@
+// Package changefeed implements CHANGES HEAD and CHANGES READ, which name the keys of a shard that have changed since a cursor.
+//
+// The simple way is a queue of keys for each reader. But every write would pay for it, a slow reader would hold memory, and a
+// failover would lose it. The group's log already has the rows of every write, on every member. So a cursor is a position in
+// the log, a call scans from there, and the write path knows nothing of readers. What must hold:
+//
+//   - Every changed key is named at least once, by itself or with its whole database, or the reader gets RESYNC.
+//   - Only applied entries are read, so a reader that fetches a named key from this node sees the change.
+//   - Only committed entries are read, so an ordinary failover loses no cursor's entry. A forced promotion or a power failure
+//     may, and then the entry's checksum doesn't match.
+//   - The entries of a move name no keys, so a cursor is valid for one stay of a shard in a group.
+//   - The log is shared with other tenants, and its positions show how much they write. Cursors are therefore encrypted, of
+//     one length, and different each time. A page ends by the reader's own changes or by time, never by an amount of log.
+//   - Readers retain no log, and hold no lock that a write needs. They scan one at a time, within a share of a processor
+//     (scheduler.go), and those without changes skip what another reader has scanned (summary.go).
+package changefeed
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/retry"
+)
+
+// ErrSplit is the reply on a connection whose pinned shard no longer exists.
+const ErrSplit = family.Error("RESYNC the shard has been split: call NAMESPACE SHARDS, and start again on each new shard")
+
+const (
+	startAgain = ": call CHANGES HEAD, and read all keys again"
+
+	errMalformed   = family.Error("ERR invalid cursor: pass one that CHANGES HEAD or CHANGES READ has returned")
+	errForeign     = family.Error("RESYNC the cursor was altered, or belongs to another namespace or cluster" + startAgain)
+	errMoved       = family.Error("RESYNC the keys have been moved or split since this cursor, or it belongs to another shard" + startAgain)
+	errOutdated    = family.Error("RESYNC the log no longer has the changes since this cursor" + startAgain)
+	errLost        = family.Error("RESYNC writes before this cursor may have been lost by a forced promotion, a power failure or a restore" + startAgain)
+	errUnreadable  = family.Error("RESYNC this node can't read its log" + startAgain)
+	errBehind      = family.Error("TRYAGAIN this replica has not reached the cursor yet")
+	errUncommitted = family.Error("TRYAGAIN the group has not confirmed this node's latest writes yet")
+)
+
+// ErrStaleSource means that the call must be repeated with a new Source.
+var ErrStaleSource = errors.New("the store has changed during the call")
+
+const (
+	// PollInterval is how often a blocked reader looks for changes.
+	PollInterval = 100 * time.Millisecond
+	// scanTimeMax is the time after which a call returns the changes that it has found so far.
+	scanTimeMax = time.Second
+)
+
+// Source is a shard on this node at the beginning of a call. Its store may be closed at any time.
+type Source struct {
+	Store   *store.Store
+	Applied store.Applied // The call covers the log up to this entry.
+	Primary bool          // The view names this node as the primary.
+	Role    store.Role
+	History string // The group's history according to the view.
+
+	Secret    []byte // The cluster's token key.
+	Namespace uint64
+	Shard     uint64
+	PlacedBy  uint64 // The move or split that has brought the shard to this group, or 0.
+
+	Timeout time.Duration // The longest wait for replication.
+}
+
+// Feed serves all readers of a node.
+type Feed struct {
+	scheduler *scheduler
+	summary   summary // Only a step of the scheduler may use it.
+}
+
+// New returns a feed. It has no goroutine, and does nothing between calls.
+func New() *Feed { return &Feed{scheduler: newScheduler()} }
+
+// Head returns a cursor for src.Applied. The error is a family.Error, ErrStaleSource or that of ctx.
+func (f *Feed) Head(ctx context.Context, src *Source) (string, error) {
+	if err := src.awaitCommit(ctx); err != nil {
+		return "", err
+	}
+	leave, err := f.scheduler.enter(ctx, src.Namespace)
+	if err != nil {
+		return "", err
+	}
+	defer leave()
+	at := position{Index: src.Applied.Index}
+	err = f.scheduler.step(ctx, func() (err error) {
+		f.summary.bind(src)
+		at.Issuer = f.summary.issuer
+		at.Sum, err = f.summary.checksum(at.Index)
+		return src.explainLogError(ctx, at.Index, err)
+	})
+	if err != nil {
+		return "", err
+	}
+	return src.sealCursor(at)
+}
+
+// Read returns up to count changes after a cursor. Its errors are those of Head.
+func (f *Feed) Read(ctx context.Context, src *Source, text string, count int) (*Page, error) {
+	from, err := src.openCursor(text)
+	if err != nil {
+		return nil, err
+	}
+	if err := src.awaitCursor(ctx, &from); err != nil {
+		return nil, err
+	}
+	if err := src.awaitCommit(ctx); err != nil {
+		return nil, err
+	}
+	if from.History != hashHistory(src.Applied.History) || from.At.Index > src.Applied.Index {
+		return nil, errLost
+	}
+	leave, err := f.scheduler.enter(ctx, src.Namespace)
+	if err != nil {
+		return nil, err
+	}
+	defer leave()
+	page := &Page{countMax: count}
+	scan := scanner{src: src, summary: &f.summary, at: from.At, page: page}
+	deadline := time.Now().Add(scanTimeMax)
+	for {
+		if err := f.scheduler.step(ctx, func() error { return scan.step(ctx) }); err != nil {
+			return nil, err
+		}
+		if scan.finished() || time.Now().After(deadline) {
+			break
+		}
+	}
+	page.end = scan.atEnd()
+	page.Cursor, err = src.sealCursor(scan.at)
+	return page, err
+}
+
+// awaitCursor waits while this replica is behind the node that has issued a cursor. If it has waited, it returns an error.
+func (s *Source) awaitCursor(ctx context.Context, c *cursor) error {
+	if s.Role == store.Primary || c.History != hashHistory(s.History) || !c.isAheadOf(s.Applied) {
+		return nil
+	}
+	if err := s.await(ctx, errBehind, func() bool { return !c.isAheadOf(s.Store.Applied()) }); err != nil {
+		return err
+	}
+	return ErrStaleSource
+}
+
+// awaitCommit waits until every member that may become the primary has s.Applied and, on a primary, the lease is valid.
+func (s *Source) awaitCommit(ctx context.Context) error {
+	if s.Primary && s.Role == store.Replica { // After a restart, the store may lack entries of the epoch that it still shows.
+		if err := s.await(ctx, errUncommitted, func() bool { return s.Store.Role() != store.Replica }); err != nil {
+			return err
+		}
+		return ErrStaleSource
+	}
+	return s.await(ctx, errUncommitted, func() bool { return s.Store.IsDurable(s.Applied.Index, store.Replicated|store.Seen) })
+}
+
+// await polls a condition, and returns refusal after s.Timeout. Store.WaitDurable can't be interrupted, and would make the
+// primary pace its writes as if a writer were waiting for the replicas.
+func (s *Source) await(ctx context.Context, refusal error, ready func() bool) error {
+	for began := time.Now(); !ready(); {
+		waited := time.Since(began)
+		if waited >= s.Timeout {
+			return refusal
+		}
+		backoff := max(time.Millisecond, waited/4)
+		if !retry.Sleep(ctx, min(backoff, PollInterval, s.Timeout-waited)) {
+			return ctx.Err()
+		}
+		if s.Store.RoleChangeOrClosePending() || s.Store.Role() != s.Role {
+			return ErrStaleSource
+		}
+	}
+	return nil
+}
