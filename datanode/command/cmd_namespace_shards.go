@@ -15,7 +15,7 @@ import (
 // the state that other sessions keep at the namespace's home, such as subscriptions.
 
 const (
-	errPinUnknown = Error("ERR the namespace is not sharded, or has no active shard with that id: if it was resharded meanwhile, start again")
+	errPinUnknown = Error("ERR the namespace has no active shard with that id: if it was resharded meanwhile, start again")
 	errPinState   = Error("ERR a connection with subscriptions, watched keys, CLIENT TRACKING or MONITOR can't be pinned: use a new connection")
 	errNeedsPin   = Error("ERR the namespace has several shards, and this command covers only one: use atoll import or atoll export of this version, " +
 		"with a token that may run NAMESPACE SHARDS and NAMESPACE PIN")
@@ -34,12 +34,13 @@ func namespaceShards(c *Ctx) {
 	}
 }
 
-// namespacePin implements NAMESPACE PIN shard-id. The pin lasts until the session leaves the namespace.
+// namespacePin implements NAMESPACE PIN shard-id. The pin lasts until the session leaves the namespace. With a single
+// shard, it serves to reach the primary through any node.
 func namespacePin(c *Ctx) {
 	s := c.Session
 	id, err := strconv.ParseUint(c.Arg(2), 10, 64)
 	switch {
-	case err != nil || !s.ns.sharded || s.ns.shards.find(placement.ShardID(id)) == nil:
+	case err != nil || s.ns.shards.find(placement.ShardID(id)) == nil:
 		c.Fail(errPinUnknown)
 	case s.Subscribed() || s.boundToNode(false) || s.multi.watchedSpan.HasKeys:
 		c.Fail(errPinState)

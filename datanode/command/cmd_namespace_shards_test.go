@@ -13,7 +13,7 @@ import (
 func TestPinnedConnection(t *testing.T) {
 	const needsPin, foreign = "-ERR the namespace has several shards", "-IMPORTAT 0 CROSSSLOT"
 	b, pin := commandtest.New(t), fmt.Sprint("NAMESPACE PIN ", commandtest.FirstShardID+1)
-	importing(t, b, line("NAMESPACE SHARDS", "*1\r\n*3\r\n"), line(pin, "-ERR the namespace is not sharded"))
+	importing(t, b, line("NAMESPACE SHARDS", "*1\r\n*3\r\n"), line(pin, "-ERR the namespace has no active shard"))
 	b.InstallShards(t, nil, 1, 1)
 	importing(t, b,
 		line("NAMESPACE SHARDS", fmt.Sprintf("*2\r\n*3\r\n:%d\r\n:0\r\n:8191\r\n", commandtest.FirstShardID)),

@@ -1,6 +1,8 @@
 package info
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
 	"strings"
 
@@ -19,11 +21,19 @@ type Namespace struct {
 	Proxied     bool // Another node has handed the caller's connection off to this node.
 }
 
+// uid distinguishes the namespace from those of other clusters, including a cluster that was restored from this one's backups.
+func (n Namespace) uid() string {
+	cluster := n.View.Cluster()
+	sum := sha256.Sum256(fmt.Appendln(nil, cluster.GetClusterId(), cluster.GetMetadataHistoryId(), n.ID))
+	return hex.EncodeToString(sum[:12])
+}
+
 // Namespace writes the Namespace section.
 func (w *Writer) Namespace(n Namespace) {
 	ns, sum := n.View.Namespace(n.ID), n.Stored.Total
 	w.WriteField("namespace", ns.Name)
 	w.WriteField("namespace_id", ns.ID)
+	w.WriteField("namespace_uid", n.uid())
 	w.WriteField("namespace_durability", strings.ToLower(strings.TrimPrefix(ns.Durability.String(), "DURABILITY_")))
 	if ns.Sharded() {
 		w.WriteField("namespace_shards", len(ns.ActiveShards()))
