@@ -25,12 +25,12 @@ func TestImportFromAtoll(t *testing.T) {
 	simulation.Run(t, func(t *testing.T) {
 		groups := cluster.StartGroups(t, 1, 1)
 		meta, entry := groups[0].Meta, groups[0].Nodes[0]
-		copyOf := func(name, source string) (token string) {
+		copyOf := func(name, source string, scan bool) (token string) {
 			token = meta.CreateNamespace(name + "-copy")
-			startImport(t, meta, source, "--into", name+"-copy", "--finish", "--verify", "--resp-addr", entry.RESPAddr).expect(0, "Nothing is missing")
+			startImport(t, meta, source, "--into", name+"-copy", "--finish", "--verify", fmt.Sprint("--scan=", scan), "--resp-addr", entry.RESPAddr).expect(0, "Nothing is missing")
 			return token
 		}
-		for _, n := range []adminapi.CreateNamespace{{Name: "plain", IgnoreSelect: true}, {Name: "sharded", Shards: 4}} {
+		for _, n := range []adminapi.CreateNamespace{{Name: "plain", IgnoreSelect: true}, {Name: "sharded", Shards: 4}, {Name: "scan-plain", IgnoreSelect: true}, {Name: "scan-sharded", Shards: 4}} {
 			token := meta.CreateNamespaceWith(n)
 			var looks atomic.Int64
 			addr := relayCommands(t, entry.RESPAddr, func(cmd redcon.Command) bool {
@@ -42,13 +42,14 @@ func TestImportFromAtoll(t *testing.T) {
 				}
 				return true
 			})
-			answers(entry, copyOf(n.Name, "redis://:"+token+"@"+addr), "DBSIZE", "30")
+			answers(entry, copyOf(n.Name, "redis://:"+token+"@"+addr, strings.HasPrefix(n.Name, "scan")), "DBSIZE", "30")
 		}
 		d := newShardedDestination(t, groups, "clustered", true)
 		for _, key := range []string{"a", "b", "c", "d"} {
 			d.expect(d.ask(key, "SET", key, "v"), "OK")
 		}
-		answers(entry, copyOf(d.name, "redis://:"+d.token+"@"+entry.RESPAddr), "DBSIZE", "4")
+		answers(entry, copyOf(d.name, "redis://:"+d.token+"@"+entry.RESPAddr, false), "DBSIZE", "4")
+		answers(entry, copyOf("scan-"+d.name, "redis://:"+d.token+"@"+entry.RESPAddr, true), "DBSIZE", "4")
 	})
 }
 

@@ -65,6 +65,8 @@ func (f *follower) lastSentAt() time.Time {
 func (f *follower) route(name string, db int, words [][]byte) error {
 	split := f.Routes.To != nil
 	switch {
+	case name == "SET" && len(words) > 1 && isExportCheckpoint(words[1]):
+		return nil
 	case f.Skip[name]:
 		f.queueReportNote(LeftOut, "command "+name+" (--skip)", words)
 		return nil

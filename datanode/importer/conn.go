@@ -45,6 +45,12 @@ func NewConn(c net.Conn) *Conn {
 	return &Conn{Conn: c, R: bufio.NewReaderSize(w, connBuffer), W: bufio.NewWriterSize(w, connBuffer), watchdog: w}
 }
 
+// SetBufferSize replaces the connection's buffers, which must be empty.
+func (c *Conn) SetBufferSize(bytes int) {
+	c.R = bufio.NewReaderSize(c.watchdog, bytes)
+	c.W = bufio.NewWriterSize(c.watchdog, bytes)
+}
+
 func appendWords(b []byte, args ...string) []byte {
 	for _, a := range args {
 		b = redcon.AppendBulkString(b, a)

@@ -109,7 +109,7 @@ func (f *follower) handleRecord(ctx context.Context, rec *rdb.Record, valkey boo
 	switch rec.Kind {
 	case rdb.Key:
 		to, err := f.Routes.forDB(rec.DB)
-		if err != nil {
+		if err != nil || isExportCheckpoint(rec.Name) {
 			return err
 		}
 		if to.Target < 0 {

@@ -127,7 +127,7 @@ func (l *Live) Run(ctx context.Context) error {
 			return l.importStandalone(ctx)
 		}
 		if !busy(err) && ctx.Err() == nil {
-			return unreachable(l.retry.Peer, err)
+			return Unreachable(l.retry.Peer, err)
 		}
 		if err := l.backOff(ctx, err); err != nil {
 			return err

@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"context"
 	"fmt"
 	"net/url"
 	"strconv"
@@ -100,3 +101,29 @@ func parseNote(word string) Note {
 
 // MarkOf extracts the mark (the string from which the source can resume) from a position as IMPORT STATE returns it.
 func MarkOf(position string) string { return parsePosition(position).mark }
+
+// OwnsPosition reports whether a position of the first shard, as IMPORT STATE returns it, was stored by this Target since Open.
+func (t *Target) OwnsPosition(position string) bool {
+	return parsePosition(position).fence == t.firstWriter().given.fence
+}
+
+// Positions returns the positions of a shard's unfinished imports, by their names.
+func Positions(ctx context.Context, conn *Conn) (map[string]string, error) {
+	reply, err := conn.Do(ctx, "IMPORT", "STATE")
+	if err != nil {
+		return nil, err
+	}
+	rows, ok := reply.([]any)
+	if !ok {
+		return nil, fmt.Errorf("unexpected reply %v", reply)
+	}
+	positions := map[string]string{}
+	for _, row := range rows {
+		fields, _ := row.([]any) // The import's name, its position, and whether it keeps the namespace read-only.
+		if len(fields) < 2 {
+			return nil, fmt.Errorf("unexpected reply %v", reply)
+		}
+		positions[fmt.Sprintf("%s", fields[0])] = fmt.Sprintf("%s", fields[1])
+	}
+	return positions, nil
+}

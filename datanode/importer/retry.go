@@ -108,8 +108,8 @@ func (r *Retry) Wait(ctx context.Context, err error) error {
 // Reset records that the server has done useful work.
 func (r *Retry) Reset() { r.since, r.logged = time.Time{}, "" }
 
-// unreachable wraps the error of a first connection so that it isn't retried, since the usual cause is a wrong address.
-func unreachable(peer string, err error) error {
+// Unreachable wraps the error of a first connection so that it isn't retried, since the usual cause is a wrong address.
+func Unreachable(peer string, err error) error {
 	if Permanent(err) {
 		return err
 	}

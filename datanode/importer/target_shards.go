@@ -62,6 +62,24 @@ func askForShards(ctx context.Context, c *Conn, dial func(context.Context) (*Con
 	if Refused(err) || len(listOf(v)) == 1 {
 		return []Shard{{hashslot.All(), dial}}, nil
 	}
+	if err != nil {
+		return nil, err
+	}
+	return parseShards(v, dial)
+}
+
+// PinnedShards asks c for the namespace's shards. Their connections are pinned even if there is only one, and so reach its
+// primary through any node. Releases before 0.4.0 refuse that.
+func PinnedShards(ctx context.Context, c *Conn, dial func(context.Context) (*Conn, error)) (shards []Shard, err error) {
+	v, err := c.Do(ctx, "NAMESPACE", "SHARDS")
+	if err != nil {
+		return nil, err
+	}
+	return parseShards(v, dial)
+}
+
+// parseShards parses a reply to NAMESPACE SHARDS.
+func parseShards(v any, dial func(context.Context) (*Conn, error)) (shards []Shard, err error) {
 	next := int64(0)
 	for _, one := range listOf(v) {
 		row := listOf(one)
@@ -72,10 +90,10 @@ func askForShards(ctx context.Context, c *Conn, dial func(context.Context) (*Con
 		last, _ := row[2].(int64)
 		shards, next = append(shards, Shard{hashslot.Range{First: int(next), Last: int(last)}, pinningDialer(dial, id)}), last+1
 	}
-	if err == nil && next != hashslot.Count {
+	if next != hashslot.Count {
 		return nil, fmt.Errorf("%w: the reply to NAMESPACE SHARDS has no shard for slot %d", respclient.ErrProtocol, next)
 	}
-	return shards, err
+	return shards, nil
 }
 
 func pinningDialer(dial func(context.Context) (*Conn, error), shard int64) func(context.Context) (*Conn, error) {
@@ -101,7 +119,7 @@ func (t *Target) findShards(ctx context.Context) error {
 			reached, err = true, t.createWriters(ctx, c)
 			_ = c.Close()
 		} else if !reached && !busy(err) {
-			err = unreachable(retry.Peer, err)
+			err = Unreachable(retry.Peer, err)
 		}
 		if t.probed = err == nil; !t.probed {
 			if err := retry.Wait(ctx, t.explainConnectionLimit(err)); err != nil {
@@ -127,6 +145,14 @@ func (t *Target) createWriters(ctx context.Context, c *Conn) error {
 	}
 	t.format, err = FormatVersion(ctx, c)
 	return err
+}
+
+// Shards returns the shards that an open Target writes to.
+func (t *Target) Shards() (shards []Shard) {
+	for _, w := range t.writers {
+		shards = append(shards, w.Shard)
+	}
+	return shards
 }
 
 // sharded reports whether the namespace is known to have several shards.

@@ -269,7 +269,9 @@ func (c *comparison) scanKeys(side *inspector, check check) error {
 		}
 		var keys []string
 		for _, k := range listOf(page[1]) {
-			keys = append(keys, string(textOf(k)))
+			if !IsExportKey(textOf(k)) {
+				keys = append(keys, string(textOf(k)))
+			}
 		}
 		if side == c.source {
 			c.sum.Keys += int64(len(keys))

@@ -9,13 +9,16 @@ import (
 	"github.com/atolldb/atoll/datanode/importer/internal/commandkeys"
 )
 
+// An Atoll is scanned if package follow can't read its feed of changes.
+//
 // Atoll shows a tenant constants in place of Redis' counters of writes, because those would reveal the other tenants' activity.
 // It has a version of each shard's data instead. For releases before 0.4.0, writes are inferred from the namespace's statistics.
 
 // unseenAtollWrites is the report's text for a source whose statistics may have missed writes.
 const unseenAtollWrites = "any writes during the last pass, which this release of Atoll may hide (use atoll ns read-only there)"
 
-func (i Info) isAtoll() bool {
+// IsAtoll reports whether the server is an Atoll.
+func (i Info) IsAtoll() bool {
 	_, has := i["atoll_version"]
 	return has
 }

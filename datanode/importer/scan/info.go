@@ -16,7 +16,12 @@ type Info map[string]string
 
 // ReadInfo asks a server for all sections of INFO.
 func ReadInfo(ctx context.Context, c *importer.Conn) (Info, error) {
-	v, err := c.Do(ctx, "INFO", "all")
+	return ReadInfoSections(ctx, c, "all")
+}
+
+// ReadInfoSections asks a server for some sections of INFO.
+func ReadInfoSections(ctx context.Context, c *importer.Conn, sections ...string) (Info, error) {
+	v, err := c.Do(ctx, append([]string{"INFO"}, sections...)...)
 	if err != nil {
 		return nil, fmt.Errorf("INFO: %w", err)
 	}

@@ -15,15 +15,18 @@ func (r *Reader) Prune(ctx context.Context, there *importer.Conn) error {
 		return err
 	}
 	target := Reader{Conn: there, probed: true}
-	return target.walk(ctx, func(keys []string) error {
-		absent, err := r.missingKeys(ctx, keys)
-		for _, key := range absent {
-			if err := r.deleteFromTarget(ctx, key); err != nil {
-				return err
-			}
+	return target.walk(ctx, func(keys []string) error { return r.DeleteMissing(ctx, keys) })
+}
+
+// DeleteMissing deletes from the target those of the keys that the source doesn't have.
+func (r *Reader) DeleteMissing(ctx context.Context, keys []string) error {
+	absent, err := r.missingKeys(ctx, keys)
+	for _, key := range absent {
+		if err := r.deleteFromTarget(ctx, key); err != nil {
+			return err
 		}
-		return err
-	})
+	}
+	return err
 }
 
 // DeleteKeys deletes the keys of the target's database 0 for which match returns true.

@@ -70,10 +70,15 @@ type Reader struct {
 	large     int // the recent average size of a value, in bytes
 	bytes     int // total size of the values in the current batch
 
-	surveying bool                 // See FindUnsupportedKeys.
-	strict    bool                 // A key that can't be read is an error, instead of being left out.
-	garbled   map[dbKey]string     // Keys for which the source has sent a malformed reply, with the error.
-	notBefore map[string]time.Time // When large keys are due again.
+	surveying bool                // See FindUnsupportedKeys.
+	strict    bool                // A key that can't be read is an error, instead of being left out.
+	garbled   map[dbKey]string    // Keys for which the source has sent a malformed reply, with the error.
+	largeKeys map[string]largeKey // The large keys that were read recently.
+}
+
+// NewAtollReader returns a Reader of all types for a server that is known to be an Atoll. Its connection may be pinned to a shard.
+func NewAtollReader(db int, now func() time.Time) *Reader {
+	return &Reader{DB: db, Now: now, Modules: true, Series: true, SortedInts: true, probed: true, defaults: &seriesinfo.Defaults{Known: true}}
 }
 
 const (
@@ -118,12 +123,12 @@ func (r *Reader) detectServerKind(ctx context.Context) error {
 }
 
 // CopyKeys copies the current values of keys to the target, and deletes from the target the keys that don't exist in the
-// source. It ignores keys that another node of a cluster serves.
+// source. It ignores keys that another node of a cluster serves, and those of an export.
 func (r *Reader) CopyKeys(ctx context.Context, keys []string) error {
 	if err := r.detectServerKind(ctx); err != nil {
 		return err
 	}
-	keys, err := r.dropMalformed(ctx, keys)
+	keys, err := r.dropMalformed(ctx, slices.DeleteFunc(slices.Clone(keys), importer.IsExportKey))
 	if err != nil {
 		return err
 	}

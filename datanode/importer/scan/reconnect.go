@@ -1,6 +1,7 @@
 package scan
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -15,6 +16,8 @@ import (
 // Link is a connection to a source that is opened when needed, and opened again after a temporary error. It is for one goroutine.
 type Link struct {
 	Dial func(context.Context) (*importer.Conn, error)
+	// Peer names the server in messages. The default is "the source".
+	Peer string
 	// Patience is how long attempts may fail in a row. 0 means importer.Patience.
 	Patience time.Duration
 	Log      *slog.Logger
@@ -25,7 +28,7 @@ type Link struct {
 // DoWithRetry calls fn until it succeeds, fails with a permanent error, or has kept failing for longer than Patience. fn must be
 // safe to repeat.
 func (l *Link) DoWithRetry(ctx context.Context, fn func(*importer.Conn) error) error {
-	retry := importer.Retry{Peer: "the source", Log: l.Log, Patience: l.Patience}
+	retry := importer.Retry{Peer: cmp.Or(l.Peer, "the source"), Log: l.Log, Patience: l.Patience}
 	for {
 		err := l.Open(ctx)
 		if err == nil {

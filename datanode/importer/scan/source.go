@@ -65,7 +65,10 @@ const (
 var errLayout = errors.New("the primaries of the source cluster have changed during the import: run it again")
 
 // Run performs the import, and returns once the targets are writable for clients.
-func (s *Source) Run(ctx context.Context) error {
+func (s *Source) Run(ctx context.Context) error { return s.withTargets(ctx, s.scanAndFollow) }
+
+// withTargets opens the targets, fills them unless an earlier run has done so, and makes them writable.
+func (s *Source) withTargets(ctx context.Context, fill func(context.Context) error) error {
 	ending := false
 	for _, t := range s.Targets {
 		if err := t.Open(ctx); err != nil {
@@ -79,6 +82,14 @@ func (s *Source) Run(ctx context.Context) error {
 		return s.endImport(ctx)
 	}
 	defer s.close()
+	s.tallies = make([]Tally, len(s.Targets))
+	if err := fill(ctx); err != nil {
+		return err
+	}
+	return s.endImport(ctx)
+}
+
+func (s *Source) scanAndFollow(ctx context.Context) error {
 	if err := s.connect(ctx); err != nil {
 		return err
 	}
@@ -113,29 +124,7 @@ func (s *Source) Run(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := s.runFirstPass(ctx, extras); err != nil {
-		return err
-	}
-	if err := s.followChanges(ctx); err != nil {
-		return err
-	}
-	if err := s.copyLibrariesAndVerify(ctx); err != nil {
-		return err
-	}
-	return s.endImport(ctx)
-}
-
-// runFirstPass empties the targets, and copies the indexes and all keys.
-func (s *Source) runFirstPass(ctx context.Context, extras Extras) error {
-	s.tallies = make([]Tally, len(s.Targets))
-	for _, t := range s.Targets {
-		// Make the stored position random, so that a delayed batch of an earlier attempt can't match it.
-		if err := t.Begin(ctx, importer.Hold, markCopy+" "+rand.Text()); err != nil {
-			return err
-		}
-		t.Replace = true // from here on the target has only keys of this import
-	}
-	if err := s.prepareIndexes(ctx, extras); err != nil {
+	if err := s.emptyTargets(ctx, extras); err != nil {
 		return err
 	}
 	for _, n := range s.nodes {
@@ -143,7 +132,22 @@ func (s *Source) runFirstPass(ctx context.Context, extras Extras) error {
 			return err
 		}
 	}
-	return nil
+	if err := s.followChanges(ctx); err != nil {
+		return err
+	}
+	return s.copyLibrariesAndVerify(ctx)
+}
+
+// emptyTargets locks and empties the targets, and creates the indexes.
+func (s *Source) emptyTargets(ctx context.Context, extras Extras) error {
+	for _, t := range s.Targets {
+		// Make the stored position random, so that a delayed batch of an earlier attempt can't match it.
+		if err := t.Begin(ctx, importer.Hold, markCopy+" "+rand.Text()); err != nil {
+			return err
+		}
+		t.Replace = true // from here on the target has only keys of this import
+	}
+	return s.prepareIndexes(ctx, extras)
 }
 
 // connect finds the servers to read. These first connections are not retried: a wrong address or password ends the import before it has changed anything.

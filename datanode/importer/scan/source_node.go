@@ -59,7 +59,7 @@ func (n *node) info(ctx context.Context) (info Info, err error) {
 		if info, err = ReadInfo(ctx, c); err != nil {
 			return err
 		}
-		n.isAtoll = info.isAtoll()
+		n.isAtoll = info.IsAtoll()
 		n.isKvrocks = info.IsKvrocks()
 		return info.CheckReplicaLink()
 	})
@@ -153,14 +153,7 @@ func (n *node) reader(db int) (*Reader, error) {
 	}
 	series, ints := n.Targets[i].Stores(keytype.TimeSeries), n.Targets[i].Stores(keytype.SortedInt)
 	n.readers[db] = &Reader{Target: &watcher{n.Targets[i], db, n.streams}, DB: to, Modules: n.Targets[i].Stores(keytype.JSON), Series: series, SortedInts: ints, Now: n.Now, Left: func(l Left) error {
-		if n.Left != nil {
-			if err := n.Left(l); err != nil {
-				return err
-			}
-		}
-		n.tallies[i].Add(l)
-		n.tallies[i].FlushToReport(n.Targets[i])
-		return nil
+		return n.ReportLeft(i, l)
 	}}
 	return n.readers[db], nil
 }
@@ -305,7 +298,7 @@ func (n *node) heardAllChanges(info Info) bool {
 		return false
 	case info.IsReplica(): // A full sync replaces its keys without events.
 		return false
-	case info.isAtoll(): // Its statistics show neither a restore, nor the commands that other nodes have received.
+	case info.IsAtoll(): // Its statistics show neither a restore, nor the commands that other nodes have received.
 		return false
 	}
 	return info.hasCommandStats() && info.eventlessChangeFingerprint(n.jsonEvents) == n.silent

@@ -22,6 +22,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/datanode/importer/follow"
 	"github.com/atolldb/atoll/internal/units"
 )
 
@@ -71,7 +72,7 @@ func ImportCommand(p *cli.Program) *cobra.Command {
 SOURCE is redis://[user:password@]host[:port], rediss://... for TLS, or unix:///path. The import acts as a replica: it
 copies all data and then replays every write, until it is interrupted or, with --finish, has caught up. Repeating the
 command resumes the import. Until it has finished, clients can read the namespaces but not write to them. Another
-Atoll is always read as with --scan.
+Atoll is followed by its feed of changed keys, or read as with --scan if that feed is not available.
 
 SOURCE may also be an RDB file, an append-only file, a server's directory, or - for standard input. Files may be
 compressed with gzip, zstd or bzip2. Such an import finishes at the end of the files.
@@ -214,6 +215,11 @@ func importFrom(ctx context.Context, p *cli.Program, c *config.Config, f *import
 
 // importServer imports from a running server, by replication or with SCAN.
 func importServer(ctx context.Context, p *cli.Program, l *importer.Live, f *importFlags, names []string) error {
+	for _, t := range l.Routes.Targets {
+		if err := follow.CheckNoLoop(ctx, l.Source, t); err != nil {
+			return reportImport(ctx, p, err, nil)
+		}
+	}
 	stop := func() {} // ends the import's progress display, before the comparison shows its own
 	if f.verify {
 		check := sync.OnceValue(func() error {
@@ -232,8 +238,7 @@ func importServer(ctx context.Context, p *cli.Program, l *importer.Live, f *impo
 	stop()
 	if errors.Is(err, importer.ErrNeedsScan) {
 		stop = func() {}
-		l.Log.Info("the source is an Atoll, so it is read as with --scan")
-		return importScan(ctx, p, l, f, names)
+		return importAtoll(ctx, p, l, f, names)
 	}
 	s := l.Status()
 	if err == nil || s.Done != (importer.Counts{}) {

@@ -31,7 +31,7 @@ func EndImports(ctx context.Context, c *config.Config, admin *adminapi.Client, n
 	}
 	names := []string{}
 	err = importer.ForEachShard(ctx, dial, func(_ importer.Shard, conn *importer.Conn) error {
-		positions, err := importPositions(ctx, conn)
+		positions, err := importer.Positions(ctx, conn)
 		if err != nil {
 			return fmt.Errorf("list the imports of %s: %w", namespace, err)
 		}
@@ -45,25 +45,4 @@ func EndImports(ctx context.Context, c *config.Config, admin *adminapi.Client, n
 	})
 	slices.Sort(names)
 	return slices.Compact(names), err
-}
-
-// importPositions returns the positions of a shard's unfinished imports, by their names.
-func importPositions(ctx context.Context, conn *importer.Conn) (map[string]string, error) {
-	reply, err := conn.Do(ctx, "IMPORT", "STATE")
-	if err != nil {
-		return nil, err
-	}
-	rows, ok := reply.([]any)
-	if !ok {
-		return nil, fmt.Errorf("unexpected reply %v", reply)
-	}
-	positions := map[string]string{}
-	for _, row := range rows {
-		fields, _ := row.([]any) // The import's name, its position, and whether it keeps the namespace read-only.
-		if len(fields) < 2 {
-			return nil, fmt.Errorf("unexpected reply %v", reply)
-		}
-		positions[fmt.Sprintf("%s", fields[0])] = fmt.Sprintf("%s", fields[1])
-	}
-	return positions, nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/datanode/importer/follow"
 	"github.com/atolldb/atoll/datanode/importer/kvrocks"
 	"github.com/atolldb/atoll/datanode/importer/scan"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -43,12 +44,13 @@ func kvrocksAddress(text string) (address string, ok bool) {
 // kvrocksRun is the state of one run of "atoll import" with a kvrocks:// source.
 type kvrocksRun struct {
 	*cli.Program
-	config *config.Config
-	flags  *importFlags
-	admin  *adminapi.Client
-	token  string // Atoll's admin token
-	source *kvrocks.Source
-	left   leftOut
+	config  *config.Config
+	flags   *importFlags
+	admin   *adminapi.Client
+	token   string // Atoll's admin token
+	source  *kvrocks.Source
+	address importer.Address // of the source
+	left    leftOut
 
 	// These maps are keyed by the namespace's name at the source.
 	only, renamed map[string]string     // from --map, and from --rename
@@ -142,6 +144,7 @@ func (k *kvrocksRun) connect(ctx context.Context, source importer.Address, log *
 	}
 	defer func() { _ = conn.Close() }()
 	server, err := kvrocks.Look(ctx, conn)
+	k.address = source
 	k.source = &kvrocks.Source{
 		Server: server, Admin: source.Password, Replace: k.flags.replace, Finish: k.flags.finish, Log: log, Now: time.Now, Select: k.applySourceChange,
 		Dial: func(ctx context.Context, token string) (*importer.Conn, error) {
@@ -253,8 +256,20 @@ func (k *kvrocksRun) createNamespaces(ctx context.Context, migrations []*migrati
 		if err != nil {
 			return fmt.Errorf("%s: %w. The preceding namespaces were created: repeat the command to continue", m.to, err)
 		}
+		if err := k.checkNoLoop(ctx, m); err != nil {
+			return fmt.Errorf("%s: %w", m.to, err)
+		}
 	}
 	return nil
+}
+
+func (k *kvrocksRun) checkNoLoop(ctx context.Context, m *migration) error {
+	if m.plan == planCreate || m.plan == planLate {
+		return nil
+	}
+	source := k.address
+	source.User, source.Password = "", m.from.Token
+	return follow.CheckNoLoop(ctx, source, m.target)
 }
 
 // applySourceChange handles a change of the source's namespaces or tokens during the import.

@@ -162,7 +162,7 @@ func (m *migration) checkToken(ctx context.Context, made []adminapi.Token) (acce
 func (m *migration) inspectTarget(ctx context.Context) error {
 	begun, ending, hasKeys := false, true, false
 	err := importer.ForEachShard(ctx, m.dial, func(_ importer.Shard, c *importer.Conn) error {
-		positions, err := importPositions(ctx, c)
+		positions, err := importer.Positions(ctx, c)
 		if err != nil {
 			return err
 		}

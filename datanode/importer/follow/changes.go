@@ -1,0 +1,129 @@
+package follow
+
+import (
+	"context"
+	"slices"
+
+	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/datanode/importer/scan"
+)
+
+const (
+	changesPerRead = 10_000
+	postponedMax   = 1000 // For each shard. Further large keys are copied at once.
+)
+
+// largeKeyPolicy says what happens to a large key that changes soon after it was copied.
+type largeKeyPolicy int
+
+const (
+	postponeLarge largeKeyPolicy = iota // See scan.Reader.RereadDue.
+	copyLarge
+)
+
+type dbKey struct {
+	db  int
+	key string
+}
+
+// postponement is a change of a large key that has not been copied.
+type postponement struct {
+	cursor string // Reading from here names the key again.
+	page   uint64 // The value of shard.pages for that cursor.
+	bytes  int
+}
+
+// copyChanges copies one page of every shard's changes. atEnd means that there were no more.
+func (f *Follower) copyChanges(ctx context.Context, policy largeKeyPolicy) (atEnd bool, err error) {
+	began := f.Now()
+	atEnd = true
+	for _, s := range f.shards {
+		shardAtEnd, err := f.copyShardChanges(ctx, s, policy)
+		if err != nil {
+			return false, err
+		}
+		atEnd = atEnd && shardAtEnd
+	}
+	if err := f.settle(ctx); err != nil {
+		return false, err
+	}
+	f.targetRetry.Reset()
+	f.publishProgress()
+	f.nextPoll = f.Now()
+	if atEnd { // Leave a full copy at least half of the time, however many shards there are.
+		f.nextPoll = f.nextPoll.Add(max(pollEvery, f.Now().Sub(began)))
+	}
+	return atEnd, nil
+}
+
+func (f *Follower) copyShardChanges(ctx context.Context, s *shard, policy largeKeyPolicy) (atEnd bool, err error) {
+	began := f.Now()
+	var page changes
+	err = s.read(ctx, func(c *importer.Conn) (err error) {
+		page, err = readChanges(ctx, c, s.cursor, changesPerRead)
+		return err
+	})
+	if err != nil {
+		return false, err
+	}
+	s.queued |= page.whole & f.selected
+	for db, keys := range page.keys {
+		if !f.selected.has(db) {
+			continue
+		}
+		keys = slices.DeleteFunc(keys, func(key string) bool { return s.postpone(f.reader(s, db), key) })
+		if err := f.transfer(ctx, s, db, keys, (*scan.Reader).CopyKeys); err != nil {
+			return false, err
+		}
+	}
+	s.cursor = page.next
+	s.pages++
+	if page.atEnd {
+		s.readUpTo = began
+		if s.incomplete() == 0 {
+			s.resyncs = 0
+		}
+	}
+	return page.atEnd, f.copyPostponed(ctx, s, policy)
+}
+
+// postpone records the change of a large key that was copied recently.
+func (s *shard) postpone(r *scan.Reader, key string) (postponed bool) {
+	if _, known := s.postponed[dbKey{r.DB, key}]; known {
+		return true
+	}
+	if r.RereadDue(key) || len(s.postponed) == postponedMax {
+		return false
+	}
+	s.postponed[dbKey{r.DB, key}] = postponement{cursor: s.cursor, page: s.pages, bytes: r.LargeKeyBytes(key)}
+	return true
+}
+
+func (f *Follower) copyPostponed(ctx context.Context, s *shard, policy largeKeyPolicy) error {
+	var due [databases][]string
+	for k := range s.postponed {
+		if policy == copyLarge || f.reader(s, k.db).RereadDue(k.key) {
+			due[k.db] = append(due[k.db], k.key)
+		}
+	}
+	for db, keys := range due {
+		if err := f.transfer(ctx, s, db, keys, (*scan.Reader).CopyKeys); err != nil {
+			return err
+		}
+		for _, key := range keys {
+			delete(s.postponed, dbKey{db, key})
+		}
+	}
+	return nil
+}
+
+// cursorBeforePostponed returns the newest cursor from which a resumed run would learn of all postponed keys.
+func (s *shard) cursorBeforePostponed() string {
+	oldest := postponement{cursor: s.cursor, page: s.pages}
+	for _, p := range s.postponed {
+		if p.page < oldest.page {
+			oldest = p
+		}
+	}
+	return oldest.cursor
+}

@@ -1,0 +1,121 @@
+package follow
+
+import (
+	"context"
+	"errors"
+
+	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/datanode/importer/scan"
+)
+
+var (
+	// ErrSameNamespace means that an import would empty its own source.
+	ErrSameNamespace = errors.New("the source is the destination namespace itself, so nothing was written: import into another namespace")
+	// ErrExporting means that an import would read what an export of its destination writes.
+	ErrExporting = errors.New("an export of the destination namespace is still writing to the source, so no key was changed: stop or finish that export first")
+)
+
+// exportSilence is how long an export's checkpoint must stay the same for the export to count as stopped. An export that was only
+// stalled ends when it sees the import, because of Follower.RefuseImporting.
+const exportSilence = 6 * commitEvery
+
+// CheckNoLoop returns ErrSameNamespace or ErrExporting if an import from source into the target would form a loop.
+func CheckNoLoop(ctx context.Context, source importer.Address, t *importer.Target) error {
+	link := &scan.Link{Dial: source.Dial, Patience: source.Patience, Log: t.Log}
+	defer link.Close()
+	if err := link.Open(ctx); err != nil {
+		if _, replied := errors.AsType[importer.ReplyError](err); !replied || importer.Permanent(err) {
+			return importer.Unreachable("the source "+source.Host, err)
+		}
+	}
+	from, err := infoOn(ctx, link)
+	if err != nil {
+		return err
+	}
+	stored := ""
+	if !from.IsAtoll() { // No export writes to an Atoll.
+		if stored, err = readExportKey(ctx, link, source); err != nil || stored == "" {
+			return err
+		}
+	}
+	into, err := destinationInfo(ctx, t)
+	switch {
+	case err != nil:
+		return err
+	case sameNamespace(from, into):
+		return ErrSameNamespace
+	case into[uidField] == "" || SourceOf(stored) != into[uidField]:
+		return nil
+	}
+	for range exportSilence / pollEvery {
+		if err := scan.Wait(ctx, pollEvery); err != nil {
+			return err
+		}
+		now, err := readExportKey(ctx, link, source)
+		if err != nil || now == "" {
+			return err
+		}
+		if now != stored {
+			return ErrExporting
+		}
+	}
+	return nil
+}
+
+func destinationInfo(ctx context.Context, t *importer.Target) (scan.Info, error) {
+	info, err := readInfo(ctx, t.Dial)
+	if err == nil {
+		return info, nil
+	}
+	if _, replied := errors.AsType[importer.ReplyError](err); !replied {
+		return nil, importer.Unreachable("Atoll", err)
+	}
+	link := linkTo(t, t.Dial)
+	defer link.Close()
+	return infoOn(ctx, link)
+}
+
+// infoOn returns no fields if the server refuses INFO.
+func infoOn(ctx context.Context, link *scan.Link) (info scan.Info, err error) {
+	err = link.DoWithRetry(ctx, func(c *importer.Conn) error {
+		info, err = scan.ReadInfo(ctx, c)
+		if importer.Refused(err) {
+			return nil
+		}
+		return err
+	})
+	return info, err
+}
+
+func sameNamespace(a, b scan.Info) bool {
+	if a[uidField] != "" && b[uidField] != "" {
+		return a[uidField] == b[uidField]
+	}
+	// Earlier releases don't show a tenant which cluster it is in, so only the same node can be recognized.
+	return a.IsAtoll() && a["namespace_id"] == b["namespace_id"] && a["run_id"] == b["run_id"]
+}
+
+// readExportKey returns the checkpoint of an export to the server, or "" if there is none or it can't be read. In a cluster, it
+// points the link to the node that has the key.
+func readExportKey(ctx context.Context, link *scan.Link, server importer.Address) (stored string, err error) {
+	get := func(c *importer.Conn) error {
+		reply, err := c.Do(ctx, "GET", importer.ExportKey)
+		stored = textOf(reply)
+		return err
+	}
+	err = link.DoWithRetry(ctx, get)
+	if hasCode(err, "MOVED") {
+		primaries, listErr := server.Primaries(ctx)
+		if listErr != nil {
+			return "", listErr
+		}
+		for i := 0; i < len(primaries) && hasCode(err, "MOVED"); i++ {
+			link.Dial = primaries[i].Dial
+			err = link.DoWithRetry(ctx, get)
+		}
+	}
+	if importer.Refused(err) {
+		return "", nil
+	}
+	return stored, err
+}
