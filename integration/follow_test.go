@@ -270,3 +270,22 @@ func TestFollowerWithinRateLimit(t *testing.T) {
 		}
 	})
 }
+
+// A key exists during the prune, and expires before the scan. No deletion is logged while an import holds the namespace.
+func TestFollowerPrunesKeysThatExpire(t *testing.T) {
+	followOnServer(t, func(t *testing.T, server *cluster.Process, n *followedNamespace) {
+		_, err := server.Do(t.Context(), n.source.Password, "IMPORT", "BEGIN", "i", "", "0", "HOLD", "REPLACE")
+		cluster.Must(t, err)
+		expiry := time.Now().Add(time.Minute)
+		n.do(fmt.Sprint("IMPORT APPLY i 0 1 STRICT 0 3 SET a 1 1 5 SET brief new PXAT ", expiry.UnixMilli()))
+		n.target.values["1 brief"] = "old"
+		n.after("a", func() error {
+			time.Sleep(time.Until(expiry) + time.Second)
+			return nil
+		})
+		cluster.Must(t, n.run(func(f *follow.Follower) { f.RefuseImporting = false }))
+		if n.target.values["1 brief"] == "old" {
+			t.Error("the target keeps a value that will never expire")
+		}
+	})
+}

@@ -96,7 +96,7 @@ func TestImportFromTargetOfExport(t *testing.T) {
 	run := startImport(t, server, "redis://"+addr, "--into", "other")
 	run.await("all data is copied")
 	commit(redcon.Command{})
-	mustDo(t, redis, "SET b 1")
+	mustDo(t, redis, "HSET "+importer.ExportKey+":ledger f v", "SET b 1")
 	cluster.WaitFor(t, func() bool { return replyTo(server, other, "GET b") == "1" })
 	answers(server, other, "DBSIZE", "2")
 	start("redis://"+addr, "--into", "acme", "--scan").expect(0, "Nothing is missing")

@@ -65,7 +65,7 @@ func (f *follower) lastSentAt() time.Time {
 func (f *follower) route(name string, db int, words [][]byte) error {
 	split := f.Routes.To != nil
 	switch {
-	case name == "SET" && len(words) > 1 && isExportCheckpoint(words[1]):
+	case writesExportCheckpoint(name, words):
 		return nil
 	case f.Skip[name]:
 		f.queueReportNote(LeftOut, "command "+name+" (--skip)", words)

@@ -3,7 +3,7 @@ package importer
 import "bytes"
 
 // ExportKey is the string key in database 0 in which a live export stores its checkpoint at its target. The names of the
-// export's other keys begin with it. Such keys are not part of the data.
+// export's other keys add a colon or a hash tag to it. Such keys are not part of the data.
 const ExportKey = "__atoll_export__"
 
 // ExportTemporaryPrefix begins the names under which an export builds large values, before it renames them.
@@ -17,5 +17,17 @@ func isExportCheckpoint(key []byte) bool {
 
 // IsExportKey reports whether a key belongs to a live export, and not to the application.
 func IsExportKey[Key string | []byte](key Key) bool {
-	return len(key) >= len(ExportKey) && string(key[:len(ExportKey)]) == ExportKey
+	const end = len(ExportKey)
+	if len(key) < end || string(key[:end]) != ExportKey {
+		return false
+	}
+	return len(key) == end || key[end] == ':' || key[end] == '{'
+}
+
+// writesExportCheckpoint reports whether a command writes a key that an import drops. A deletion is harmless, and may have other keys.
+func writesExportCheckpoint(name string, words [][]byte) bool {
+	if name == "DEL" || name == "UNLINK" {
+		return false
+	}
+	return len(words) > 1 && isExportCheckpoint(words[1])
 }

@@ -72,7 +72,7 @@ type output struct {
 	committedAt time.Time
 }
 
-// readFunc is scan.Reader.CopyKeys or scan.Reader.DeleteMissing.
+// readFunc is scan.Reader.CopyKeys or scan.Reader.CopyUnlessPersistent.
 type readFunc func(*scan.Reader, context.Context, []string) error
 
 func (f *Follower) reader(s *shard, db int) *scan.Reader {
@@ -142,14 +142,6 @@ func (s *shard) readBatch(ctx context.Context, r *scan.Reader, keys []string, re
 }
 
 func (f *Follower) stage(ctx context.Context, s *shard, b batch) error {
-	for _, l := range b.left {
-		if f.Left == nil {
-			return fmt.Errorf("can't copy %.200q (%s)", l.Key, l.Kind())
-		}
-		if err := f.Left(l); err != nil {
-			return err
-		}
-	}
 	f.out.staged = append(f.out.staged, b)
 	f.out.stagedBytes += b.bytes
 	if !s.storedIncomplete.has(b.db) { // A resumed run copies an incomplete database anyway.
@@ -191,6 +183,14 @@ func (f *Follower) write(ctx context.Context, b batch) error {
 	for _, v := range b.values {
 		bytes += len(v.Body)
 		if err := f.Target.Load(ctx, v); err != nil {
+			return err
+		}
+	}
+	for _, l := range b.left {
+		if f.Left == nil {
+			return fmt.Errorf("can't copy %.200q (%s)", l.Key, l.Kind())
+		}
+		if err := f.Left(l); err != nil {
 			return err
 		}
 	}

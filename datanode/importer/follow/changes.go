@@ -3,6 +3,7 @@ package follow
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/datanode/importer/scan"
@@ -37,12 +38,21 @@ type postponement struct {
 func (f *Follower) copyChanges(ctx context.Context, policy largeKeyPolicy) (atEnd bool, err error) {
 	began := f.Now()
 	atEnd = true
-	for _, s := range f.shards {
-		shardAtEnd, err := f.copyShardChanges(ctx, s, policy)
+	for shards := range slices.Chunk(f.shards, shardsAtOnce) {
+		pages, err := readPages(ctx, shards)
 		if err != nil {
 			return false, err
 		}
-		atEnd = atEnd && shardAtEnd
+		for i, s := range shards {
+			if err := f.copyPage(ctx, s, &pages[i], policy); err != nil {
+				return false, err
+			}
+			if pages[i].atEnd {
+				s.markCaughtUp(began)
+			} else {
+				atEnd = false
+			}
+		}
 	}
 	if err := f.settle(ctx); err != nil {
 		return false, err
@@ -56,16 +66,19 @@ func (f *Follower) copyChanges(ctx context.Context, policy largeKeyPolicy) (atEn
 	return atEnd, nil
 }
 
-func (f *Follower) copyShardChanges(ctx context.Context, s *shard, policy largeKeyPolicy) (atEnd bool, err error) {
-	began := f.Now()
-	var page changes
-	err = s.read(ctx, func(c *importer.Conn) (err error) {
-		page, err = readChanges(ctx, c, s.cursor, changesPerRead)
-		return err
+// readPages reads the next page of each shard's feed, without advancing the cursors.
+func readPages(ctx context.Context, shards []*shard) ([]changes, error) {
+	pages := make([]changes, len(shards))
+	err := inParallel(shards, func(i int, s *shard) error {
+		return s.read(ctx, func(c *importer.Conn) (err error) {
+			pages[i], err = readChanges(ctx, c, s.cursor, changesPerRead)
+			return err
+		})
 	})
-	if err != nil {
-		return false, err
-	}
+	return pages, err
+}
+
+func (f *Follower) copyPage(ctx context.Context, s *shard, page *changes, policy largeKeyPolicy) error {
 	s.queued |= page.whole & f.selected
 	for db, keys := range page.keys {
 		if !f.selected.has(db) {
@@ -73,18 +86,19 @@ func (f *Follower) copyShardChanges(ctx context.Context, s *shard, policy largeK
 		}
 		keys = slices.DeleteFunc(keys, func(key string) bool { return s.postpone(f.reader(s, db), key) })
 		if err := f.transfer(ctx, s, db, keys, (*scan.Reader).CopyKeys); err != nil {
-			return false, err
+			return err
 		}
 	}
 	s.cursor = page.next
 	s.pages++
-	if page.atEnd {
-		s.readUpTo = began
-		if s.incomplete() == 0 {
-			s.resyncs = 0
-		}
+	return f.copyPostponed(ctx, s, policy)
+}
+
+func (s *shard) markCaughtUp(upTo time.Time) {
+	s.readUpTo = upTo
+	if s.incomplete() == 0 {
+		s.resyncs = 0
 	}
-	return page.atEnd, f.copyPostponed(ctx, s, policy)
 }
 
 // postpone records the change of a large key that was copied recently.

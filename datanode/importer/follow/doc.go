@@ -3,7 +3,7 @@
 //
 // The command CHANGES names the keys that have changed in a shard, and the Follower copies their present values. It takes a
 // cursor, deletes the target's keys that the source lacks, and scans the source. It reads the feed between the pages of both
-// walks, so changed keys never pile up in memory. One goroutine does everything, so a later read is always written later.
+// walks, so changed keys never pile up in memory. One goroutine copies all values, so a later read is always written later.
 //
 // That would suffice if neither side could lose writes. Since both can, three rules must hold:
 //

@@ -112,10 +112,5 @@ func (f *Follower) drain(ctx context.Context) error {
 }
 
 func (f *Follower) refreshShards(ctx context.Context) error {
-	for _, s := range f.shards {
-		if err := s.refresh(ctx); err != nil {
-			return err
-		}
-	}
-	return nil
+	return inParallel(f.shards, func(_ int, s *shard) error { return s.refresh(ctx) })
 }

@@ -1,12 +1,14 @@
 package follow
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/importer"
@@ -30,6 +32,7 @@ const (
 	// commitEvery is the interval of checkpoints without changes. They keep an idle tenant's cursor within the retained log,
 	// and show that the Follower is alive.
 	commitEvery   = 500 * time.Millisecond
+	shardsAtOnce  = 16 // A page of the feed has up to 1 MiB.
 	resyncsMax    = 3
 	resyncBackoff = time.Second // Grows by this much with each RESYNC in a row.
 )
@@ -37,7 +40,7 @@ const (
 // Follower copies all shards and databases of a namespace to a Target, and follows their changes. Its memory doesn't depend on
 // the number of keys, but it holds each value whole. It doesn't copy functions or index definitions.
 type Follower struct {
-	Dial   Dialer
+	Dial   Dialer // It is called concurrently.
 	Target Target
 	// Finish makes Run return once the writes have stopped and the target has all of them.
 	Finish bool
@@ -50,7 +53,8 @@ type Follower struct {
 	Selected func(db int) bool
 	// Stores, if set, reports whether the target's format version has a type. Keys of other types are left out.
 	Stores func(keytype.Type) bool
-	// Left is called each time a key is left out or converted, and its error ends Run. If it is nil, so does any such key.
+	// Left is called after the Delete or Load of a key that is left out or converted, and its error ends Run.
+	// If it is nil, so does any such key.
 	Left func(scan.Left) error
 	// Patience is how long either side may keep failing. 0 means importer.Patience.
 	Patience time.Duration
@@ -209,15 +213,27 @@ func closeShards(shards []*shard) {
 
 // startShards starts the shards that have no cursor yet.
 func (f *Follower) startShards(ctx context.Context, stored []checkpoint) error {
-	for _, s := range f.shards {
-		if s.cursor != "" {
-			continue
+	return inParallel(f.shards, func(_ int, s *shard) error {
+		switch {
+		case s.cursor != "":
+			return nil
+		case s.resyncs > 0:
+			return s.start(ctx, nil, f.selected)
 		}
-		var positions []position
-		if s.resyncs == 0 {
-			positions = positionsOf(stored, s.slots)
+		return s.start(ctx, positionsOf(stored, s.slots), f.selected)
+	})
+}
+
+// inParallel calls fn for shardsAtOnce shards at a time, and returns the first error. fn may only change its own shard.
+func inParallel(shards []*shard, fn func(i int, s *shard) error) error {
+	for first := 0; first < len(shards); first += shardsAtOnce {
+		var running sync.WaitGroup
+		failures := make([]error, min(shardsAtOnce, len(shards)-first))
+		for i := range failures {
+			running.Go(func() { failures[i] = fn(first+i, shards[first+i]) })
 		}
-		if err := s.start(ctx, positions, f.selected); err != nil {
+		running.Wait()
+		if err := cmp.Or(failures...); err != nil {
 			return err
 		}
 	}

@@ -67,7 +67,7 @@ func (f *Follower) prune(ctx context.Context, db int) error {
 			if !f.shards[i].unpruned.has(db) {
 				continue
 			}
-			if err := f.transfer(ctx, f.shards[i], db, own, (*scan.Reader).DeleteMissing); err != nil {
+			if err := f.transfer(ctx, f.shards[i], db, own, (*scan.Reader).CopyUnlessPersistent); err != nil {
 				return err
 			}
 		}

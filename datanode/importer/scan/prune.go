@@ -15,18 +15,15 @@ func (r *Reader) Prune(ctx context.Context, there *importer.Conn) error {
 		return err
 	}
 	target := Reader{Conn: there, probed: true}
-	return target.walk(ctx, func(keys []string) error { return r.DeleteMissing(ctx, keys) })
-}
-
-// DeleteMissing deletes from the target those of the keys that the source doesn't have.
-func (r *Reader) DeleteMissing(ctx context.Context, keys []string) error {
-	absent, err := r.missingKeys(ctx, keys)
-	for _, key := range absent {
-		if err := r.deleteFromTarget(ctx, key); err != nil {
-			return err
+	return target.walk(ctx, func(keys []string) error {
+		absent, err := r.missingKeys(ctx, keys)
+		for _, key := range absent {
+			if err := r.deleteFromTarget(ctx, key); err != nil {
+				return err
+			}
 		}
-	}
-	return err
+		return err
+	})
 }
 
 // DeleteKeys deletes the keys of the target's database 0 for which match returns true.
@@ -79,4 +76,31 @@ func (r *Reader) PruneTarget(ctx context.Context, t *importer.Target) error {
 		return targetError(err)
 	}
 	return importer.ForEachShard(ctx, t.Dial, func(_ importer.Shard, there *importer.Conn) error { return r.Prune(ctx, there) })
+}
+
+// CopyUnlessPersistent is like CopyKeys, but skips the keys that exist without an expiry. It prunes a target before a scan, which
+// wouldn't list a key that has expired meanwhile, and so would leave its old value there.
+func (r *Reader) CopyUnlessPersistent(ctx context.Context, keys []string) error {
+	var others []string
+	for len(keys) > 0 {
+		commands := make([][]string, r.batchSize(keys))
+		for i := range commands {
+			commands[i] = []string{"PTTL", keys[i]}
+		}
+		err := Pipeline(ctx, r.Conn, commands, func(i int, reply any) error {
+			switch reply {
+			case int64(-1):
+			case int64(-2):
+				return r.deleteFromTarget(ctx, keys[i])
+			default: // CopyKeys also handles errors.
+				others = append(others, keys[i])
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		keys = keys[len(commands):]
+	}
+	return r.CopyKeys(ctx, others)
 }
