@@ -18,7 +18,7 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
-// backgroundImport is an `atoll import` whose output can be read while it runs.
+// backgroundImport is an `atoll import` or an `atoll export --to` whose output can be read while it runs.
 type backgroundImport struct {
 	t    *testing.T
 	cmd  *cluster.Command
@@ -29,7 +29,17 @@ type backgroundImport struct {
 
 func startImport(t *testing.T, server *cluster.Process, args ...string) *backgroundImport {
 	t.Helper()
-	r := &backgroundImport{t: t, cmd: server.Command(append([]string{"import"}, args...)...), path: filepath.Join(t.TempDir(), "output"), done: make(chan struct{})}
+	return startTransfer(t, server, "import", args)
+}
+
+func startExport(t *testing.T, server *cluster.Process, args ...string) *backgroundImport {
+	t.Helper()
+	return startTransfer(t, server, "export", args)
+}
+
+func startTransfer(t *testing.T, server *cluster.Process, verb string, args []string) *backgroundImport {
+	t.Helper()
+	r := &backgroundImport{t: t, cmd: server.Command(append([]string{verb}, args...)...), path: filepath.Join(t.TempDir(), "output"), done: make(chan struct{})}
 	out, err := os.Create(r.path)
 	cluster.Must(t, err)
 	r.cmd.Env = append(r.cmd.Env, "ATOLL_RESP_ADDR="+server.RESPAddr)
@@ -144,6 +154,11 @@ func awaitPosition(t *testing.T, target *redis.Client, text string) {
 // relayCommands starts a proxy that forwards commands to addr, and returns the proxy's address. pass sees each command first. If it
 // returns false, the proxy closes that connection.
 func relayCommands(t *testing.T, addr string, pass func(redcon.Command) bool) string {
+	return relayWith(t, addr, pass, io.Copy)
+}
+
+// relayWith is like relayCommands, and lets copyReplies change the replies.
+func relayWith(t *testing.T, addr string, pass func(redcon.Command) bool, copyReplies func(io.Writer, io.Reader) (int64, error)) string {
 	l, err := cluster.Machine().Listen(t.Context(), "tcp", "127.0.0.1:0")
 	cluster.Must(t, err)
 	var running sync.WaitGroup
@@ -159,7 +174,7 @@ func relayCommands(t *testing.T, addr string, pass func(redcon.Command) bool) st
 		}
 		defer server.Close()
 		running.Go(func() {
-			_, _ = io.Copy(client, server)
+			_, _ = copyReplies(client, server)
 			_ = client.Close()
 		})
 		for in := redcon.NewReader(client); ; {

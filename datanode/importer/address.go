@@ -34,12 +34,21 @@ const dialTimeout = 10 * time.Second
 // ParseAddress parses `redis://[user[:password]@]host[:port]`, `rediss://...` (TLS, with the given configuration),
 // `unix:///path`, or `host[:port]`. Its errors never include the password.
 func ParseAddress(text string, private *tls.Config) (a Address, err error) {
+	return parseAddress(text, private, "source", "all databases are imported; use --map to select databases")
+}
+
+// ParseTargetAddress is ParseAddress with errors that speak of the target of an export.
+func ParseTargetAddress(text string, private *tls.Config) (Address, error) {
+	return parseAddress(text, private, "target", "all databases are exported, and keep their numbers")
+}
+
+func parseAddress(text string, private *tls.Config, side, whyNoDatabase string) (a Address, err error) {
 	if !strings.Contains(text, "://") {
 		text = "redis://" + text
 	}
 	u, err := url.Parse(text)
 	if err != nil { // The error's text would include the password.
-		return a, fmt.Errorf("the source's address is invalid: expected redis://[user:password@]host:port, with special characters percent-encoded")
+		return a, fmt.Errorf("the %s's address is invalid: expected redis://[user:password@]host:port, with special characters percent-encoded", side)
 	}
 	a = Address{Network: "tcp", User: u.User.Username()}
 	a.Password, _ = u.User.Password()
@@ -49,15 +58,15 @@ func ParseAddress(text string, private *tls.Config) (a Address, err error) {
 		a.Network, a.Host = "unix", u.Path
 		return a, nil
 	case u.Scheme != "redis" && u.Scheme != "rediss":
-		return a, fmt.Errorf("the source's address begins with %s://: expected redis://, rediss:// or unix://", u.Scheme)
+		return a, fmt.Errorf("the %s's address begins with %s://: expected redis://, rediss:// or unix://", side, u.Scheme)
 	case u.Hostname() == "":
-		return a, fmt.Errorf("the source's address has no host")
+		return a, fmt.Errorf("the %s's address has no host", side)
 	case db != "" && db != "0" || u.RawQuery != "" || u.Fragment != "":
-		return a, fmt.Errorf("the source's address ends in %q: remove that part, because all databases are imported; use --map to select databases", u.RequestURI())
+		return a, fmt.Errorf("the %s's address ends in %q: remove that part, because %s", side, u.RequestURI(), whyNoDatabase)
 	}
 	port := cmp.Or(u.Port(), "6379")
 	if n, err := strconv.Atoi(port); err != nil || n < 1 || n > 65535 {
-		return a, fmt.Errorf("the source's port %s is invalid: expected 1 to 65535", port)
+		return a, fmt.Errorf("the %s's port %s is invalid: expected 1 to 65535", side, port)
 	}
 	a.Host = net.JoinHostPort(u.Hostname(), port)
 	if u.Scheme == "rediss" {

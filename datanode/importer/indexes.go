@@ -24,6 +24,9 @@ func (s *Indexes) Names() (names []string) {
 	return names
 }
 
+// Definitions returns the indexes, including those that can't be imported.
+func (s *Indexes) Definitions() []*exchange.Index { return s.list }
+
 // Differences yields the name of an index with each way in which it behaves differently after the import.
 func (s *Indexes) Differences(yield func(name, difference string) bool) {
 	for _, x := range s.list {

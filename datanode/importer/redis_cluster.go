@@ -79,6 +79,24 @@ func (a *Address) Primaries(ctx context.Context) ([]Address, error) {
 	return all, err
 }
 
+// Primary is a primary of a Redis Cluster, with its slots.
+type Primary struct {
+	Address Address
+	Slots   []hashslot.Range
+}
+
+// SlotOwners is like Primaries, and also returns their slots. A cluster that serves no slot has none.
+func (a *Address) SlotOwners(ctx context.Context) (all []Primary, err error) {
+	list, err := sourceShardsOf(ctx, a)
+	if errors.Is(err, errNoSourceShards) {
+		return nil, nil
+	}
+	for _, s := range list {
+		all = append(all, Primary{s.address(*a), s.ranges})
+	}
+	return all, err
+}
+
 func parseSourceShards(nodes, host string) (list []sourceShard, err error) {
 	for line := range strings.Lines(nodes) {
 		words := strings.Fields(line)

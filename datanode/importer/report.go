@@ -36,6 +36,9 @@ const (
 	otherKinds     = "other"
 )
 
+// With returns the report with one more item. The name may be empty.
+func (r Report) With(o Outcome, kind, name string) Report { return r.withNote(newNote(o, kind, name)) }
+
 // withNote returns the report with a note added to it.
 func (r Report) withNote(n Note) Report {
 	index := func() int {

@@ -198,7 +198,8 @@ func (in *inspector) digest(sum uint64, parts ...any) uint64 {
 
 func (in *inspector) readString(c *content, key string, from int) {
 	in.queueRequest(func(v any) {
-		if c.value = in.digest(c.value, v); len(textOf(v)) == pageBytes {
+		c.value = in.digest(c.value, textOf(v)) // Kvrocks answers an empty range with a null.
+		if len(textOf(v)) == pageBytes {
 			in.readString(c, key, from+pageBytes)
 		}
 	}, "GETRANGE", key, strconv.Itoa(from), strconv.Itoa(from+pageBytes-1))

@@ -17,12 +17,13 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// destination is a namespace that an import goes to.
+// destination is a namespace that an import goes to, or that a live export reads.
 type destination struct {
 	*config.Config
 	namespace string
 	token     string
 	admin     *adminapi.Client
+	exporting bool                // Temporary tokens are read-only.
 	mu        sync.Mutex          // The shards of a source connect concurrently.
 	temporary *cli.TemporaryToken // Set if dial has created a token.
 	// id is the namespace's id, or 0 before the first login. An import may run for days, so its namespace may be renamed,
@@ -104,7 +105,11 @@ func (d *destination) createToken(ctx context.Context) error {
 			return err
 		}
 	}
-	token, err := cli.NewTemporaryToken(ctx, d.admin, d.namespace, "", cli.LabelImport, cli.TemporaryTTLMax)
+	role, label := "", cli.LabelImport
+	if d.exporting {
+		role, label = "read-only", cli.LabelExport
+	}
+	token, err := cli.NewTemporaryToken(ctx, d.admin, d.namespace, role, label, cli.TemporaryTTLMax)
 	if err == nil {
 		d.token, d.temporary = token.Secret, token
 	}

@@ -86,11 +86,15 @@ func (r exportResult) warnIfModulesNeeded(out io.Writer) {
 func ExportCommand(p *cli.Program) *cobra.Command {
 	var file string
 	var noIndexes bool
+	var live liveExportFlags
 	keys := config.AdminKeys("resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-socket")
-	c := p.Command("export NAMESPACE", "Export a namespace as an RDB file that redis-server can load", cobra.ExactArgs(1), keys,
+	c := p.Command("export NAMESPACE", "Export a namespace as an RDB file, or live into a Redis, Valkey or Kvrocks", cobra.ExactArgs(1), keys,
 		func(ctx context.Context, c *config.Config, args []string) error {
-			if file == "" {
-				return errors.New("--rdb is required: give an output file, or - for stdout")
+			if err := live.check(file); err != nil {
+				return err
+			}
+			if live.to != "" {
+				return exportLive(ctx, p, c, &live, args[0], noIndexes)
 			}
 			token, err := cli.BearerToken(c)
 			if err != nil {
@@ -115,13 +119,16 @@ func ExportCommand(p *cli.Program) *cobra.Command {
 		})
 	c.Flags().StringVar(&file, "rdb", "", "output file, replaced only once the export is complete; - is stdout")
 	c.Flags().BoolVar(&noIndexes, "no-indexes", false, "leave out the search indexes, for a server without RediSearch")
+	live.register(c.Flags())
 	c.Long = c.Short + `.
 
-The file is a snapshot of all databases and functions of the namespace at the start of the export. Writes are not
+The file of --rdb is a snapshot of all databases and functions of the namespace at the start of the export. Writes are not
 blocked. Redis 7.0 and later and Valkey can load it; if hash fields have expiry times, only Redis 7.4 and later can. JSON
 documents, Bloom filters, t-digests and time series need Redis 8, or the modules RedisJSON, RedisBloom and RedisTimeSeries.
 Search indexes need Redis 8 or RediSearch. Redis loads sorted integers as sets. Any node of the group can serve the export,
 including a replica. The shards of a sharded namespace are read from their primaries, one snapshot after the other.
+
+` + liveExportHelp + `
 
 The token may be any token of the namespace, including a read-only one. With an admin token, a temporary token is
 created for the duration of the export.`

@@ -123,32 +123,9 @@ func (f *importFlags) destinations() (names []string, to map[int]importer.Route,
 }
 
 // source parses the source server's address, and looks up its password.
-func (f *importFlags) source(c *config.Config, text string) (a importer.Address, err error) {
-	a, err = importer.ParseAddress(text, nil)
-	if err != nil {
-		return a, err
-	}
-	if f.ca != "" {
-		private, err := cli.TrustCAFile(f.ca)
-		if err != nil {
-			return a, fmt.Errorf("--source-ca: %w", err)
-		}
-		if a, err = importer.ParseAddress(text, private); err != nil {
-			return a, err
-		}
-	}
-	a.Machine = c.Machine
-	if password := config.TrimLineEnds(c.Getenv(sourcePassword)); password != "" {
-		a.Password = password
-	}
-	if f.passwordFile != "" {
-		data, err := config.ReadText(f.passwordFile)
-		if err != nil {
-			return a, fmt.Errorf("--source-password-file: %w", err)
-		}
-		a.Password = strings.TrimRight(string(data), "\r\n")
-	}
-	return a, nil
+func (f *importFlags) source(c *config.Config, text string) (importer.Address, error) {
+	access := serverAccess{side: "source", parse: importer.ParseAddress, ca: f.ca, passwordFile: f.passwordFile, passwordVariable: sourcePassword}
+	return access.address(c, text)
 }
 
 func importFrom(ctx context.Context, p *cli.Program, c *config.Config, f *importFlags, text string) error {

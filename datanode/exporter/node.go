@@ -1,0 +1,210 @@
+package exporter
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/datanode/importer/follow"
+	"github.com/atolldb/atoll/datanode/importer/scan"
+	"github.com/atolldb/atoll/internal/hashslot"
+)
+
+// pageKeys is the COUNT of scans.
+const pageKeys = 1000
+
+// node is a connection to one primary of the target.
+type node struct {
+	address importer.Address
+	slots   []hashslot.Range
+	conn    *importer.Conn
+	db      int       // The database that conn has selected.
+	info    scan.Info // As of the time of connecting.
+
+	stateKey, ledgerKey string
+	state               state
+	stored              string // The text that stateKey is expected to have.
+	hasLedger           bool
+
+	batch []*write
+}
+
+// command is a command and the database that it runs in.
+type command struct {
+	db   int
+	args []string
+}
+
+func inDB(db int, args ...string) command { return command{db, args} }
+
+// exchange sends commands in one pipeline, and returns their replies. An error reply that concerns only its own command is
+// returned among them. After an error, the connection must be closed.
+func (n *node) exchange(ctx context.Context, commands []command) (replies []any, err error) {
+	conn := n.conn
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	for len(commands) > 0 {
+		db := commands[0].db
+		end := slices.IndexFunc(commands, func(c command) bool { return c.db != db })
+		if end < 0 {
+			end = len(commands)
+		}
+		// SELECT is not pipelined: if it failed, the commands after it would change another database.
+		if err := n.selectDB(ctx, db); err != nil {
+			return nil, err
+		}
+		if replies, err = n.pipeline(replies, commands[:end]); err != nil {
+			return nil, err
+		}
+		commands = commands[end:]
+	}
+	return replies, nil
+}
+
+// pipeline appends the commands' replies. It reads while it writes, since a server may stop reading until its replies are read.
+func (n *node) pipeline(replies []any, commands []command) ([]any, error) {
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	writer.Go(func() { // The reader notices a broken connection too.
+		for _, c := range commands {
+			_ = n.conn.Send(c.args...)
+		}
+		_ = n.conn.W.Flush()
+	})
+	for _, c := range commands {
+		reply, err := n.conn.ReadReply()
+		if refusal, ok := errors.AsType[importer.ReplyError](err); ok && concernsOneCommand(refusal) {
+			reply = refusal
+		} else if err != nil {
+			_ = n.conn.Close()
+			return nil, n.explain(c.args[0], err)
+		}
+		replies = append(replies, reply)
+	}
+	return replies, nil
+}
+
+// do runs one command in database 0.
+func (n *node) do(ctx context.Context, args ...string) (any, error) {
+	if err := n.selectDB(ctx, 0); err != nil {
+		return nil, err
+	}
+	reply, err := n.conn.Do(ctx, args...)
+	return reply, n.explain(args[0], err)
+}
+
+// doAll runs commands that must all succeed.
+func (n *node) doAll(ctx context.Context, commands ...command) error {
+	replies, err := n.exchange(ctx, commands)
+	if i, refusal := firstRefusal(replies); refusal != "" {
+		return n.explain(commands[i].args[0], refusal)
+	}
+	return err
+}
+
+// text runs a command whose reply is a string, and returns "" for a null.
+func (n *node) text(ctx context.Context, args ...string) (string, error) {
+	reply, err := n.do(ctx, args...)
+	text, _ := reply.([]byte)
+	return string(text), err
+}
+
+func (n *node) selectDB(ctx context.Context, db int) error {
+	if db == n.db {
+		return nil
+	}
+	_, err := n.conn.Do(ctx, "SELECT", strconv.Itoa(db))
+	if err == nil {
+		n.db = db
+	}
+	return n.explain("SELECT", err)
+}
+
+// scanKeys calls visit with pages of the application's keys. visit may use the node.
+func (n *node) scanKeys(ctx context.Context, db int, visit func(keys []string) error) error {
+	reader := scan.Reader{Conn: n.conn}
+	for cursor := (scan.Cursor{}); !cursor.Done; {
+		if err := n.selectDB(ctx, db); err != nil {
+			return err
+		}
+		var page []string
+		err := reader.VisitNextPage(ctx, &cursor, pageKeys, func(keys []string) error {
+			page = slices.DeleteFunc(keys, importer.IsExportKey)
+			return nil
+		})
+		if err != nil {
+			return n.explain("SCAN", err)
+		}
+		if len(page) == 0 {
+			continue
+		}
+		if err := visit(page); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// explain names the node in a non-nil error, and wraps follow.ErrTargetLost if connecting again may help.
+func (n *node) explain(step string, err error) error {
+	reply, _ := errors.AsType[importer.ReplyError](err)
+	switch {
+	case err == nil:
+		return nil
+	case isFull(reply):
+		return fmt.Errorf("the target %s is full: make room there, and repeat the command to resume (%w)", n.address.Host, err)
+	case isTransient(err):
+		return fmt.Errorf("%w: %s at %s: %w", follow.ErrTargetLost, step, n.address.Host, err)
+	}
+	return fmt.Errorf("%s at the target %s: %w", step, n.address.Host, err)
+}
+
+// firstRefusal returns the first error among replies, or "". TS.MADD reports errors inside its reply.
+func firstRefusal(replies []any) (index int, refusal importer.ReplyError) {
+	for i, reply := range replies {
+		switch reply := reply.(type) {
+		case importer.ReplyError:
+			return i, reply
+		case []any:
+			if _, refusal := firstRefusal(reply); refusal != "" {
+				return i, refusal
+			}
+		}
+	}
+	return 0, ""
+}
+
+func hasCode(reply importer.ReplyError, codes ...string) bool {
+	code, _, _ := strings.Cut(string(reply), " ")
+	return slices.Contains(codes, code)
+}
+
+func isFull(reply importer.ReplyError) bool {
+	return hasCode(reply, "OOM") || strings.Contains(string(reply), "reached max-db-size") || strings.Contains(string(reply), "No space left")
+}
+
+// concernsOneCommand reports whether an error reply is about the command and its arguments, and not about the server's state.
+func concernsOneCommand(reply importer.ReplyError) bool {
+	if isFull(reply) || isTransient(reply) || hasCode(reply, "NOAUTH", "LIMIT", "NSREADONLY") {
+		return false
+	}
+	return !strings.HasPrefix(string(reply), "ERR Protocol error") && !strings.HasPrefix(string(reply), "ERR IO error")
+}
+
+// isTransient reports whether an error comes from a broken connection, a redirection, or a server that can't serve at the moment.
+func isTransient(err error) bool {
+	if reply, ok := errors.AsType[importer.ReplyError](err); ok {
+		return hasCode(reply, "MOVED", "ASK", "REDIRECT", "CLUSTERDOWN") || !importer.Permanent(reply)
+	}
+	if _, ok := errors.AsType[net.Error](err); ok {
+		return !importer.Permanent(err)
+	}
+	causes := []error{follow.ErrTargetLost, io.EOF, io.ErrUnexpectedEOF, importer.ErrSilent}
+	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
+}
