@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/changefeed"
+	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/placement"
 )
 
@@ -91,11 +92,23 @@ func changesRead(c *Ctx) {
 
 // withChangeSource calls use with the session's shard, as a wait for the given reason.
 func withChangeSource(c *Ctx, reason stopReason, use func(context.Context, *changefeed.Source) error) error {
+	s := c.Session
+	ns := s.auth.view.Namespace(s.auth.grant.NamespaceID)
+	wasDrained := s.ns.state.drained.Load() == ns // This must be known before the source fixes the end of the log.
 	src, err := changeSource(c)
 	if err != nil {
 		return err
 	}
-	return c.ex.wait(c.ctx, c.Session, reason, 0, func(ctx context.Context) error { return use(ctx, src) })
+	return c.ex.wait(c.ctx, s, reason, 0, func(ctx context.Context) error {
+		// A write that was admitted before the namespace became read-only may still commit. A reader that stops at the end of the
+		// feed would miss it.
+		if ns.ReadOnly && src.Role == store.Primary && !wasDrained {
+			store.AwaitTransactions(src.Store)
+			s.ns.state.drained.Store(ns)
+			return changefeed.ErrStaleSource
+		}
+		return use(ctx, src)
+	})
 }
 
 func changeSource(c *Ctx) (*changefeed.Source, error) {

@@ -3,8 +3,10 @@ package command_test
 import (
 	"bufio"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -12,6 +14,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/internal/placement"
@@ -218,6 +221,34 @@ func TestChangesWaitsForTheCommit(t *testing.T) {
 		time.AfterFunc(time.Second, func() { group.index.Store(b.Node.Data.Applied().Index) })
 		r.want("0:k")
 	})
+}
+
+func TestChangesWaitsForWritesInFlight(t *testing.T) {
+	running, release := make(chan struct{}), make(chan struct{})
+	markRunning := sync.OnceFunc(func() { close(running) })
+	hang := family.Spec{Name: "hang", Arity: 1, Scope: family.ScopeTenant, Run: func(c *family.Ctx) {
+		markRunning()
+		<-release
+		c.Out.OK()
+	}}
+	b := commandtest.NewWith(t, append(command.All(), hang), command.Limits{ScriptTime: time.Hour})
+	r, writer := newFeedReader(t, b, commandtest.AReadSecret), b.Session(t, commandtest.AWriteSecret)
+	var script sync.WaitGroup
+	defer script.Wait()
+	script.Go(func() {
+		expect(t, b, writer, "EVAL redis.call('HANG');return(redis.call('SET',KEYS[1],'v')) 1 late", "+OK")
+	})
+	<-running
+	settle(t, b, func(a *atollpb.Namespace) { a.ReadOnly = true })
+	reply := make(chan string, 1)
+	go func() { reply <- r.send() }()
+	for len(reply) == 0 && !b.Executor.HasWait("log") {
+		runtime.Gosched()
+	}
+	close(release)
+	if names, _ := r.take(<-reply); !slices.Equal(names, []string{"0:late"}) {
+		t.Errorf("the feed names %q", names)
+	}
 }
 
 // A neighbour writes several times as much as the log retains. Readers that poll or block keep their places, and their replies

@@ -57,6 +57,9 @@ type namespaceState struct {
 	sessions map[*Session]membership
 	admins   int // How many of the sessions are admins.
 	tokens   usagereport.Tokens
+
+	// drained is a read-only record of the namespace whose earlier writes are known to have ended (cmd_changes.go).
+	drained atomic.Pointer[tenant.Namespace]
 }
 
 // namespaceMember records the namespace in which a session counts as a connection.

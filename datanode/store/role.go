@@ -102,6 +102,14 @@ func (s *Store) StopWrites(to Role) {
 	}
 }
 
+// AwaitTransactions returns once every caller that had entered a primary's store before the call has left. It delays no new
+// transaction. The caller must not have entered the store itself.
+func AwaitTransactions(s *Store) {
+	s.replica.mu.Lock() // Calls of awaitReaders must not overlap.
+	defer s.replica.mu.Unlock()
+	s.life.gate.awaitReaders()
+}
+
 // RoleChangeOrClosePending reports whether a role change or Close is waiting for the running transactions to end. New transactions are
 // blocked in the meantime, so a long transaction should abort if it can.
 func (s *Store) RoleChangeOrClosePending() bool {

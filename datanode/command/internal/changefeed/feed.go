@@ -7,7 +7,7 @@
 //   - Every changed key is named at least once, by itself or with its whole database, or the reader gets RESYNC.
 //   - Only applied entries are read, so a reader that fetches a named key from this node sees the change.
 //   - Only committed entries are read, so an ordinary failover loses no cursor's entry. A forced promotion or a power failure
-//     may, and then the entry's checksum doesn't match.
+//     may, and then the entry's checksum doesn't match. The exception is a group that can't commit at all (commit.go).
 //   - The entries of a move name no keys, so a cursor is valid for one stay of a shard in a group.
 //   - The log is shared with other tenants, and its positions show how much they write. Cursors are therefore encrypted, of
 //     one length, and different each time. A page ends by the reader's own changes or by time, never by an amount of log.
@@ -70,6 +70,7 @@ type Source struct {
 // Feed serves all readers of a node.
 type Feed struct {
 	scheduler *scheduler
+	stall     commitStall
 	summary   summary // Only a step of the scheduler may use it.
 }
 
@@ -78,7 +79,7 @@ func New() *Feed { return &Feed{scheduler: newScheduler()} }
 
 // Head returns a cursor for src.Applied. The error is a family.Error, ErrStaleSource or that of ctx.
 func (f *Feed) Head(ctx context.Context, src *Source) (string, error) {
-	if err := src.awaitCommit(ctx); err != nil {
+	if err := f.awaitCommit(ctx, src); err != nil {
 		return "", err
 	}
 	leave, err := f.scheduler.enter(ctx, src.Namespace)
@@ -108,7 +109,7 @@ func (f *Feed) Read(ctx context.Context, src *Source, text string, count int) (*
 	if err := src.awaitCursor(ctx, &from); err != nil {
 		return nil, err
 	}
-	if err := src.awaitCommit(ctx); err != nil {
+	if err := f.awaitCommit(ctx, src); err != nil {
 		return nil, err
 	}
 	if from.History != hashHistory(src.Applied.History) || from.At.Index > src.Applied.Index {
@@ -144,17 +145,6 @@ func (s *Source) awaitCursor(ctx context.Context, c *cursor) error {
 		return err
 	}
 	return ErrStaleSource
-}
-
-// awaitCommit waits until every member that may become the primary has s.Applied and, on a primary, the lease is valid.
-func (s *Source) awaitCommit(ctx context.Context) error {
-	if s.Primary && s.Role == store.Replica { // After a restart, the store may lack entries of the epoch that it still shows.
-		if err := s.await(ctx, errUncommitted, func() bool { return s.Store.Role() != store.Replica }); err != nil {
-			return err
-		}
-		return ErrStaleSource
-	}
-	return s.await(ctx, errUncommitted, func() bool { return s.Store.IsDurable(s.Applied.Index, store.Replicated|store.Seen) })
 }
 
 // await polls a condition, and returns refusal after s.Timeout. Store.WaitDurable can't be interrupted, and would make the
