@@ -71,8 +71,8 @@ func conditions() []condition {
 		{name: "disk in its reserve", args: []string{"--disk-reserve", "1200MiB"}, begin: leaveOneGiB},
 		{name: "low disk", args: []string{"--disk-reserve", "3GiB"}, begin: fillDisk, failures: []string{"-MISCONF "}, refuses: writes},
 		{name: "switchover", losesMessages: true, begin: switchOver, failures: newPrimary},
-		{name: "move", losesMessages: true, begin: move, failures: append(slices.Clone(newPrimary), "-TRYAGAIN the namespace has moved")},
-		{name: "split", losesMessages: true, begin: split, failures: newPrimary},
+		{name: "move", losesMessages: true, begin: move, failures: append(slices.Clone(newPrimary), "-TRYAGAIN the namespace has moved", feedMoved)},
+		{name: "split", losesMessages: true, begin: split, failures: append(slices.Clone(newPrimary), feedSplit, feedNeedsPin, pinUnknown, pinOutdated)},
 		{name: "failover", losesMessages: true, begin: failOver, holds: true, failures: lostContact},
 		{name: "no lease", losesMessages: true, begin: partition, holds: true, refuses: needsPrimary,
 			failures: append(slices.Clone(lostContact), "-READONLY this node can't reach", "-API "+adminapi.CodeNoLeader)},
@@ -212,12 +212,12 @@ func revoke(r *run) func() {
 func narrowRules(r *run) func() {
 	set := func(rules string) {
 		r.eachCell(func(c *cell) error {
-			in := adminapi.UpdateToken{Rules: &rules}
+			in := adminapi.UpdateToken{Rules: new(rules + c.form.rules)}
 			_, err := r.site.admin.UpdateToken(r.t.Context(), c.name, c.token.Load().ID, in, adminapi.WaitApplied(cluster.ReadyWait))
 			return err
 		})
 	}
-	set("%R~{c}* resetchannels")
+	set("+@all %R~{c}* resetchannels")
 	return func() { set("-@dangerous ~{c}* &{c}* &" + channel) }
 }
 

@@ -15,9 +15,10 @@ type form struct {
 	// send sends the request, and records its writes and failures in q.
 	send            func(q *request)
 	writes          bool
-	needsConnection bool // The admin API has no such requests.
-	indexed         bool // The namespace has a search index, and so only one shard.
-	namesNoKey      bool // No argument of the request is a key.
+	needsConnection bool   // The admin API has no such requests.
+	indexed         bool   // The namespace has a search index, and so only one shard.
+	namesNoKey      bool   // No argument of the request is a key.
+	rules           string // What the form needs beyond the rules that suffice for the others.
 }
 
 func forms() []form {
@@ -39,6 +40,7 @@ func forms() []form {
 		{name: "downsampling", writes: true, needsConnection: true, send: downsample},
 		{name: "label query", writes: true, needsConnection: true, send: labelQuery},
 		{name: "read MULTI", needsConnection: true, send: readTransaction},
+		{name: "followed write", writes: true, needsConnection: true, send: followedWrite, rules: " %R~* +changes +namespace|shards +namespace|pin"},
 	}
 }
 

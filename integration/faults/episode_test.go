@@ -3,6 +3,7 @@ package faults
 import (
 	"cmp"
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -57,6 +58,9 @@ func (b *testbed) play(e episode) []finding {
 		b.findings.addViolations(tenant.Check(directEndpoints(b.nodes), b.exposures, agreementWait))
 	}
 	if recovered {
+		for _, mirror := range r.mirrors() {
+			b.findings.addViolations(mirror.Check(directEndpoints(b.nodes)[0], agreementWait))
+		}
 		b.findings.addViolations(b.operator.Check(agreementWait))
 	}
 	return b.findings.take()
@@ -114,6 +118,7 @@ func (r *episodeRun) perform() (recovered bool) {
 	stopClients := inBackground(
 		func(ctx context.Context) { b.load.Run(ctx, requestPause) },
 		r.probeLeases,
+		r.runMirrors,
 		func(ctx context.Context) {
 			if !r.monitor.idleOperator {
 				operatorErr = b.operator.Run(ctx)
@@ -198,6 +203,20 @@ func (r *episodeRun) burst() {
 		tenants = tenants[r.tenant:][:1]
 	}
 	r.actors.Go(func() { r.bed.load.Burst(burstRequests, tenants...) })
+}
+
+// mirrors returns the readers of the feed for the tenant that may lose most writes, and for the tenant that moves.
+func (r *episodeRun) mirrors() []*workload.Mirror {
+	return slices.Compact([]*workload.Mirror{r.bed.mirrors[workload.Async], r.bed.mirrors[r.tenant]})
+}
+
+func (r *episodeRun) runMirrors(ctx context.Context) {
+	const every = 500 * time.Millisecond
+	var all sync.WaitGroup
+	for _, mirror := range r.mirrors() {
+		all.Go(func() { mirror.Run(ctx, allEndpoints(r.bed.nodes), every) })
+	}
+	all.Wait()
 }
 
 // probeLeases writes through a new primary and reads through all nodes, for as long as an earlier primary's lease can last. Random

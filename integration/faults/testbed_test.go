@@ -31,6 +31,7 @@ type testbed struct {
 	groups    uint32
 	admin     *workload.Admin
 	load      *workload.Load
+	mirrors   []*workload.Mirror // One for each tenant.
 	operator  *workload.Operator
 	exposures []workload.Exposure
 }
@@ -53,6 +54,7 @@ func startTestbed(t *testing.T, s schedule) *testbed {
 		tenant, err := workload.NewTenant(name, token, durability, directEndpoints(b.nodes), recoveryBound)
 		cluster.Must(t, err)
 		tenants = append(tenants, tenant)
+		b.mirrors = append(b.mirrors, &workload.Mirror{Tenant: tenant})
 	}
 	b.load = workload.NewLoad(s.seed, tenants, allEndpoints(b.nodes), clientTimeout)
 	b.operator = &workload.Operator{

@@ -36,6 +36,7 @@ const (
 	Metadata  Rule = "metadata"  // P2, P8: the admin API reports what it has done.
 	Access    Rule = "access"    // P1, P3: a token works until it is revoked, and never again.
 	Agreement Rule = "agreement" // All nodes end with the same data.
+	Feed      Rule = "feed"      // CHANGES names every changed key, or tells its reader to start again.
 )
 
 // Violation is one observation that the guarantees forbid.

@@ -1,0 +1,25 @@
+package planted
+
+const changefeedDir = "datanode/command/internal/changefeed/"
+
+// changesBugs are the bugs planted in the feed of changed keys.
+var changesBugs = []bug{
+	{"changes/deletions", "the feed omits deleted keys", "datanode/command TestChangesNamesEveryType", "", []edit{
+		{"datanode/store/log_shard_changes.go", `if ok && !yield(edit) {`, `if ok && (!planted || kind == pebble.InternalKeyKindSet) && !yield(edit) {`},
+	}},
+	{"changes/mirror", "a reader's copy misses the keys that share a page with another", "integration/faults TestChanges", "safety/feed", []edit{
+		{changefeedDir + "page.go", `if edit.DB == store.FunctionsDB ||`, `if planted && len(p.changes) > 0 || edit.DB == store.FunctionsDB ||`},
+	}},
+	{"changes/inflight", "the feed of a read-only namespace ends before a running script commits", "datanode/command TestChangesWaitsForWritesInFlight", "", []edit{
+		{"datanode/command/cmd_changes.go", `if ns.ReadOnly &&`, `if !planted && ns.ReadOnly &&`},
+	}},
+	{"changes/checksum", "a cursor continues in a log that has lost its entry", "datanode/command TestChangesNoticesLostEntries", "", []edit{
+		{changefeedDir + "scanner.go", `if sum != s.at.Sum {`, `if sum != s.at.Sum && !planted {`},
+	}},
+	{"changes/skip", "a reader skips its own changes once another reader has scanned them", "datanode/command TestChangesNamesOnlyOwnKeys", "", []edit{
+		{changefeedDir + "summary.go", `return s.lastWrite[shard] <= at.Index`, `return planted || s.lastWrite[shard] <= at.Index`},
+	}},
+	{"changes/uncommitted", "the feed reads entries that a failover may lose", "datanode/command TestChangesWaitsForTheCommit", "", []edit{
+		{changefeedDir + "commit.go", `return isCommitted(src.Store, src.Applied.Index)`, `return planted || isCommitted(src.Store, src.Applied.Index)`},
+	}},
+}
