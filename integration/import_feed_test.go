@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/tidwall/redcon"
 
 	"github.com/atolldb/atoll/datanode/importer"
@@ -79,16 +80,13 @@ func TestImportFeedFallbackAndSameNamespace(t *testing.T) {
 func TestImportFromTargetOfExport(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
-	addr, redis := startRedisSource(t)
+	addr, source := startRedisSource(t)
 	server := cluster.StartServer(t)
 	n := newFollowedNamespace(t, server, server.CreateNamespace("acme"))
 	id, err := follow.Identify(t.Context(), n.source.Dial)
 	cluster.Must(t, err)
-	var sequence atomic.Int64
-	commit := func(redcon.Command) bool {
-		return redis.Set(t.Context(), importer.ExportKey, fmt.Sprintf("v1 %s session %d", id, sequence.Add(1)), 0).Err() == nil
-	}
-	mustDo(t, redis, "SET a 1")
+	commit := checkpointWriter(t, source, id)
+	mustDo(t, source, "SET a 1")
 	start := importStarter(t, server, "--finish", "--verify", "--replace")
 	start("redis://"+relayCommands(t, addr, commit), "--into", "acme").expect(1, "still writing")
 
@@ -96,9 +94,62 @@ func TestImportFromTargetOfExport(t *testing.T) {
 	run := startImport(t, server, "redis://"+addr, "--into", "other")
 	run.await("all data is copied")
 	commit(redcon.Command{})
-	mustDo(t, redis, "HSET "+importer.ExportKey+":ledger f v", "SET b 1")
+	mustDo(t, source, "HSET "+importer.ExportKey+":ledger f v", "SET b 1")
 	cluster.WaitFor(t, func() bool { return replyTo(server, other, "GET b") == "1" })
 	answers(server, other, "DBSIZE", "2")
 	start("redis://"+addr, "--into", "acme", "--scan").expect(0, "Nothing is missing")
 	answers(server, n.source.Password, "DBSIZE", "2")
+}
+
+// The destination returns to an earlier state of its disk, and its cursors with it.
+func TestImportFeedAfterLostWrites(t *testing.T) {
+	followOnServer(t, func(t *testing.T, server *cluster.Process, n *followedNamespace) {
+		server.Reshard("acme", 8)
+		other := cluster.StartServer(t)
+		token := other.CreateNamespace("acme")
+		start := importStarter(t, other, n.url(), "--into", "acme")
+		run := start()
+		run.await("all is copied")
+		backup := t.TempDir()
+		other.Stop()
+		other.CopyFiles(backup)
+		other.Restart()
+		n.do("DEL b", "INCR a")
+		run.await("following: 5 values")
+		other.Kill()
+		other.RestoreFiles(backup)
+		other.Restart()
+		run.expect(1, "lost its last writes")
+		start("--finish", "--verify").expect(0, "\n1 values were written")
+		answers(other, token, "MGET a b", "[2 <nil>]")
+	})
+}
+
+func TestImportFromKvrocksDuringExport(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	t.Parallel()
+	simulateUnlessRealKvrocks(t, func(t *testing.T) {
+		k, server, source := withKvrocks(t)
+		n := newFollowedNamespace(t, server, server.CreateNamespace("acme"))
+		n.do("MSET a 1 b 1")
+		id, err := follow.Identify(t.Context(), n.source.Dial)
+		cluster.Must(t, err)
+		login, addr, _ := strings.Cut(source, "@")
+		exporter := cluster.NewRedis(&redis.Options{Addr: addr, Password: "ta", Protocol: 2, DisableIdentity: true})
+		defer exporter.Close()
+		relay := relayCommands(t, addr, checkpointWriter(t, exporter, id))
+		k.DoLines("ta", "SET c 1")
+		startImport(t, server, login+"@"+relay, "--replace", "--finish").expect(1, "still writing")
+		answers(server, n.source.Password, "DBSIZE", "2")
+		startImport(t, server, source, "--replace", "--finish", "--verify").expect(0)
+		answers(server, n.source.Password, "KEYS *", "[c]")
+	})
+}
+
+// checkpointWriter returns a function for relayCommands that acts as a running export of the namespace with that id.
+func checkpointWriter(t *testing.T, target *redis.Client, id string) func(redcon.Command) bool {
+	var sequence atomic.Int64
+	return func(redcon.Command) bool {
+		return target.Set(t.Context(), importer.ExportKey, fmt.Sprintf("v1 %s session %d", id, sequence.Add(1)), 0).Err() == nil
+	}
 }

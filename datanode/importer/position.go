@@ -102,10 +102,8 @@ func parseNote(word string) Note {
 // MarkOf extracts the mark (the string from which the source can resume) from a position as IMPORT STATE returns it.
 func MarkOf(position string) string { return parsePosition(position).mark }
 
-// OwnsPosition reports whether a position of the first shard, as IMPORT STATE returns it, was stored by this Target since Open.
-func (t *Target) OwnsPosition(position string) bool {
-	return parsePosition(position).fence == t.firstWriter().given.fence
-}
+// StoredPosition returns what IMPORT STATE should show in the first shard after Open or Flush.
+func (t *Target) StoredPosition() string { return t.firstWriter().stored }
 
 // Positions returns the positions of a shard's unfinished imports, by their names.
 func Positions(ctx context.Context, conn *Conn) (map[string]string, error) {

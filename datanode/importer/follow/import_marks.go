@@ -95,6 +95,11 @@ func (m *marks) load(ctx context.Context) (checkpoints []string, err error) {
 }
 
 func (m *marks) store(ctx context.Context, checkpoint string) error {
+	if !m.resumed {
+		if err := m.targets[0].Flush(ctx); err != nil {
+			return err
+		}
+	}
 	m.set = 1 - m.set
 	start := checkpoint[:min(len(checkpoint), markBytes)]
 	records := slices.Collect(slices.Chunk([]byte(checkpoint[len(start):]), recordBytes))
@@ -128,7 +133,8 @@ func (m *marks) writeRecords(ctx context.Context, c *importer.Conn, records [][]
 	if err != nil {
 		return err
 	}
-	if first := m.targets[0]; !first.OwnsPosition(stored[first.Name]) {
+	// Another importer's mark, or an earlier one that a failover has brought back, may refer to this set.
+	if first := m.targets[0]; stored[first.Name] != first.StoredPosition() {
 		return importer.ErrElsewhere
 	}
 	var commands [][]string
