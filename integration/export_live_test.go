@@ -67,7 +67,8 @@ func TestExportLive(t *testing.T) {
 		"occupied": (*exportCase).occupied, "omissions": (*exportCase).omissions, "full": (*exportCase).full, "evicting": (*exportCase).evicting,
 		"refusing": (*exportCase).refusing, "import": (*exportCase).importLoop, "overtaken": (*exportCase).overtaken, "differing": (*exportCase).differing,
 		"interruptions": (*exportCase).interruptions, "killed": (*exportCase).killedAtEachWrite, "cluster": (*exportCase).redisCluster,
-		"kvrocks": (*exportCase).kvrocksNamespace, "sources": (*exportCase).otherSources,
+		"kvrocks": (*exportCase).kvrocksNamespace, "sources": (*exportCase).otherSources, "restarted": (*exportCase).restartedDuringFinish,
+		"unreadable": (*exportCase).unreadable,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -78,6 +79,7 @@ func TestExportLive(t *testing.T) {
 
 func (c *exportCase) occupied() {
 	mustDo(c.T, c.target, "SET theirs 1", "MOVE theirs 1")
+	cluster.Must(c.T, c.target.FunctionLoad(c.Context(), exportedLibrary).Err())
 	c.export("--dry-run").expect(1, "already has keys")
 	c.export("--dry-run", "--replace").expect(0, "delete the target's other keys")
 	c.export("--finish").expect(1, "already has keys", "--replace")
@@ -90,6 +92,7 @@ func (c *exportCase) occupied() {
 	c.export("--dry-run").expect(0, "would resume")
 	c.export("--finish").expect(0, "0 values were written", "Nothing is missing")
 	answersWith(c.T, c.target, "[a]", "KEYS", "*")
+	answersWith(c.T, c.target, "[]", "FUNCTION", "LIST")
 	answersWith(c.T, c.source, "NSREADONLY", "SET", "a", "2")
 	if strings.Contains(c.target.Info(c.Context(), "commandstats").Val(), "flush") {
 		c.Error("the target was flushed")
@@ -145,12 +148,11 @@ func (c *exportCase) importLoop() {
 	answersWith(c.T, c.target, "[a]", "KEYS", "*")
 }
 
-// overtaken delays a write of a following run until another run has finished, and the application has moved.
-func (c *exportCase) overtaken() {
+// startHeld starts an export, and returns once a write of it is held back on its way to the target.
+func (c *exportCase) startHeld(flag string) (run *backgroundImport, release func()) {
 	var holding atomic.Bool
 	released := make(chan struct{})
-	release := sync.OnceFunc(func() { close(released) })
-	defer release()
+	release = sync.OnceFunc(func() { close(released) })
 	relay := relayCommands(c.T, c.addr, func(cmd redcon.Command) bool {
 		if strings.Contains(string(cmd.Raw), "stale") {
 			holding.Store(true)
@@ -158,14 +160,38 @@ func (c *exportCase) overtaken() {
 		}
 		return true
 	})
-	older := startExport(c.T, c.server, c.name, "--to", "redis://"+relay, "--replace")
+	c.Cleanup(release)
 	mustDo(c.T, c.source, "SET a stale")
+	run = startExport(c.T, c.server, c.name, "--to", "redis://"+relay, flag)
 	cluster.WaitFor(c.T, holding.Load)
+	return run, release
+}
+
+func (c *exportCase) restartedDuringFinish() {
+	finishing, release := c.startHeld("--finish")
+	c.export().expect(1, "is finishing")
+	release()
+	finishing.expect(0, "Nothing is missing")
+}
+
+// unreadable uses a token that may not run DUMP, nor read one type in any other way.
+func (c *exportCase) unreadable() {
+	const token = "the-secret-without-dump"
+	c.server.MustCLI("token", "create", c.name, "--secret", token, "--rules", "~* +@all -dump -lrange")
+	mustDo(c.T, c.source, "RPUSH list a", "XADD stream 1-1 f v", "XGROUP CREATE stream group 0")
+	c.follow("--token", token, "--leave-out").kill()
+	c.export("--finish", "--verify").expect(5, " 0 differ", "unreadable key", `: 1 ("list")`)
+}
+
+// overtaken delays a write of a following run until another run has finished, and the application has moved.
+func (c *exportCase) overtaken() {
+	older, release := c.startHeld("--replace")
 	c.export("--finish").expect(0, "Nothing is missing")
 	mustDo(c.T, c.target, "SET a newer")
 	release()
 	older.expect(0, "has taken over")
 	c.export("--finish").expect(1, "newer writes")
+	c.export("--replace").expect(1, "as after a finished export")
 	answersWith(c.T, c.target, "newer", "GET", "a")
 	answersWith(c.T, c.target, "[a]", "KEYS", "*")
 }

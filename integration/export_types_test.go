@@ -86,9 +86,6 @@ func TestExportEveryType(t *testing.T) {
 	for _, program := range append([]string{"redis-server"}, filepath.SplitList(os.Getenv("ATOLL_EXPORT_SERVERS"))...) {
 		for name, options := range map[string][]string{"with RESTORE": nil, "without RESTORE": {"--rename-command", "RESTORE", ""}} {
 			t.Run(filepath.Base(program)+" "+name, func(t *testing.T) {
-				if options != nil {
-					sizetest.LongOnly(t)
-				}
 				cluster.NeedProgram(t, program)
 				addr, _ := cluster.StartRedis(t, program, options...)
 				checkExportOfEveryType(t, server, source, redisAt(t, addr), addr)
@@ -96,6 +93,7 @@ func TestExportEveryType(t *testing.T) {
 		}
 	}
 	t.Run("like Redis 6.0", func(t *testing.T) {
+		sizetest.LongOnly(t)
 		addr, target := startRedisSource(t, "--rename-command", "PEXPIRETIME", "", "--rename-command", "FCALL", "", "--rename-command", "FUNCTION", "")
 		checkExportOfEveryType(t, server, source, target, imitateRedis6(t, addr))
 	})

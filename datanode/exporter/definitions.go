@@ -219,7 +219,7 @@ func (t *target) libraryChanges(present definitions) (changes []definitionChange
 		changes = append(changes, definitionChange{"function library", name, [][]string{args}})
 	}
 	wanted := t.definitions.libraries
-	prune := t.Replace && !t.definitions.unknown && !t.server.kvrocks // The namespaces of a Kvrocks share their libraries.
+	prune := t.owner.Replace && !t.definitions.unknown && !t.server.kvrocks // The namespaces of a Kvrocks share their libraries.
 	for name := range present.libraries {
 		if _, stays := wanted[name]; !stays && prune {
 			add(name, "FUNCTION", "DELETE", name)
@@ -234,7 +234,7 @@ func (t *target) libraryChanges(present definitions) (changes []definitionChange
 }
 
 func (t *target) indexChanges(present definitions) (changes []definitionChange) {
-	prune := t.Replace && !t.definitions.unknown && !t.NoIndexes
+	prune := t.owner.Replace && !t.definitions.unknown && !t.NoIndexes
 	for _, old := range present.indexes {
 		if prune && t.definitions.index(old.Name) == nil {
 			changes = append(changes, definitionChange{"search index", old.Name, [][]string{{"FT.DROPINDEX", old.Name}}})

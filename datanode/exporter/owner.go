@@ -32,8 +32,10 @@ const fenceWait = 3 * time.Second
 type owner struct {
 	Source string `json:"source"`
 	// Run is greater than that of all earlier runs. It starts from the time, because a finished export leaves no number behind.
-	Run    int64  `json:"run"`
-	Client string `json:"client"` // The name of the run's connections.
+	Run     int64  `json:"run"`
+	Client  string `json:"client"` // The name of the run's connections.
+	Finish  bool   `json:"finish"`
+	Replace bool   `json:"replace"` // This run or an earlier one of the same export has had Config.Replace.
 }
 
 func (t *target) readOwner(ctx context.Context) (found owner, err error) {
@@ -99,6 +101,10 @@ func (t *target) admit(ctx context.Context) (owner, error) {
 		return previous, err
 	case t.opened:
 		return previous, t.readmit(ctx, found, previous)
+	case found == ownExport && previous.Finish && !t.Finish:
+		return previous, t.failIfRunning(ctx, previous)
+	case found == noExport && t.Replace && !t.Finish:
+		return previous, t.failIfFinished(ctx)
 	case found == ownExport, t.Replace:
 		return previous, nil
 	case found == foreignExport:
@@ -108,6 +114,28 @@ func (t *target) admit(ctx context.Context) (owner, error) {
 		return previous, err
 	}
 	return previous, t.checkDefinitionConflicts(ctx)
+}
+
+// failIfRunning keeps a follower that a supervisor has restarted from taking the target back from a finishing run.
+func (t *target) failIfRunning(ctx context.Context, finishing owner) error {
+	clients, err := t.nodeOf(ownerKey).clientsNamed(ctx, finishing.Client)
+	if len(clients) > 0 {
+		return errors.New("another run is finishing this export, so nothing was written: only a run with --finish can take over")
+	}
+	if importer.Refused(err) {
+		return nil
+	}
+	return err
+}
+
+// failIfFinished keeps such a follower from overwriting the application's writes after the export has finished.
+func (t *target) failIfFinished(ctx context.Context) error {
+	source, err := t.readSource(ctx)
+	if err != nil || !source.readOnly {
+		return err
+	}
+	return t.failIfKeys(ctx, errors.New("the namespace is read-only and the target has keys, as after a finished export, so nothing was written: "+
+		"if the application doesn't use the target yet, add --finish to overwrite it"))
 }
 
 // readmit is admit after a lost connection. Replace doesn't apply: the application may have moved to the target meanwhile.
@@ -195,6 +223,8 @@ func (t *target) takeOver(ctx context.Context) error {
 func (t *target) replaceOwner(ctx context.Context, previous owner) error {
 	if !t.opened {
 		t.owner.Run = max(previous.Run+1, time.Now().UnixMicro())
+		t.owner.Finish = t.Finish
+		t.owner.Replace = t.Replace || previous.Replace
 	}
 	text, _ := json.Marshal(t.owner) // Strings and integers can't fail.
 	if _, err := t.nodeOf(ownerKey).do(ctx, "SET", ownerKey, string(text)); err != nil {
@@ -216,14 +246,22 @@ func (t *target) replaceOwner(ctx context.Context, previous owner) error {
 	})
 }
 
-// disconnect closes the connections that have a name.
-func (n *node) disconnect(ctx context.Context, name string) error {
+// clientsNamed returns the ids of the connections that have a name.
+func (n *node) clientsNamed(ctx context.Context, name string) (ids []string, err error) {
 	clients, err := n.text(ctx, "CLIENT", "LIST")
 	for line := range strings.Lines(clients) {
-		fields := strings.Fields(line)
-		if err == nil && slices.Contains(fields, "name="+name) {
-			_, err = n.do(ctx, "CLIENT", "KILL", "ID", strings.TrimPrefix(fields[0], "id="))
+		if fields := strings.Fields(line); slices.Contains(fields, "name="+name) {
+			ids = append(ids, strings.TrimPrefix(fields[0], "id="))
 		}
+	}
+	return ids, err
+}
+
+// disconnect closes the connections that have a name.
+func (n *node) disconnect(ctx context.Context, name string) error {
+	ids, err := n.clientsNamed(ctx, name)
+	for i := 0; i < len(ids) && err == nil; i++ {
+		_, err = n.do(ctx, "CLIENT", "KILL", "ID", ids[i])
 	}
 	return err
 }

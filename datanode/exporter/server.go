@@ -88,7 +88,7 @@ func probeServer(ctx context.Context, conn *importer.Conn, info scan.Info) (s se
 		if row.probe != "" && !has(row.probe) {
 			continue
 		}
-		// Kvrocks' RESTORE knows five types, reads the negative integers of a listpack as positive ones, shifts expiry
+		// Kvrocks' RESTORE knows five types, reads the negative integers of a packed collection as positive ones, shifts expiry
 		// times, and bypasses its search indexes.
 		s.types[kind].restore = !s.kvrocks && !s.before7 && (!row.atollDump || s.atoll)
 		s.types[kind].commands = row.build != nil

@@ -99,6 +99,8 @@ func (s *server) plan(from *importer.Value) *write {
 		if !s.fieldExpiry {
 			w.entry.Lost = []string{lostFieldExpiries}
 		}
+	case kind == keytype.Stream && v.form != rdb.TypeStream7:
+		v.restore = false // The source has refused DUMP, and the reader's own encoding is meant for Atoll.
 	case kind == keytype.TimeSeries:
 		s.planSeries(w)
 	case kind == keytype.String && s.kvrocks && !v.large:
