@@ -223,6 +223,7 @@ func (c *exportCase) interruptions() {
 
 // killedAtEachWrite kills --finish before its first write to the target, then before its second, and so on, and repeats it each time.
 func (c *exportCase) killedAtEachWrite() {
+	sizetest.LongOnly(c.T)
 	mustDo(c.T, c.source, "SET lacking 1", "MOVE lacking 5", "SETRANGE large 4200000 x")
 	mustDo(c.T, c.target, "CONFIG SET proto-max-bulk-len 512mb")
 	cluster.Must(c.T, c.source.FunctionLoad(c.Context(), exportedLibrary).Err())
@@ -248,7 +249,6 @@ func (c *exportCase) killedAtEachWrite() {
 		answersWith(c.T, c.target, "2", "DBSIZE")
 		answersWith(c.T, c.target, "4200001", "STRLEN", "large")
 		answersWith(c.T, c.target, "hi", "FCALL", "hello", "0")
-		step += sizetest.Pick[int64](c.T, 3, 0)
 	}
 }
 

@@ -58,16 +58,15 @@ func fillForExport(t *testing.T, source *redis.Client) {
 	pipe.HSet(ctx, "blanks", "", "", "a", "")
 	pipe.RPush(ctx, "blank elements", "", "a")
 	pipe.Do(ctx, "XADD", "blank entry", "1-1", "", "")
+	pipe.SetRange(ctx, "zeros", 5<<20, "x")
 	pipe.FunctionLoad(ctx, exportedLibrary)
 	noise := make([]byte, 60_000)
-	for i := range 75 {
+	for i := range sizetest.Pick(t, 10, 75) { // Both are too large for a batch, and the second for RESTORE.
 		_, _ = rand.Read(noise)
 		pipe.Append(ctx, "huge}string", string(noise))
-		if sizetest.Long(t) {
-			pipe.RPush(ctx, "huge list", string(noise))
-			pipe.SAdd(ctx, "huge set", string(noise))
-			pipe.Do(ctx, "ZADD", "huge zset", -i, string(noise))
-		}
+		pipe.RPush(ctx, "huge list", string(noise))
+		pipe.SAdd(ctx, "huge set", string(noise))
+		pipe.Do(ctx, "ZADD", "huge zset", -i, string(noise))
 		pipe.HSet(ctx, "huge{}hash", i, string(noise))
 		pipe.Do(ctx, "XADD", "{huge}stream", fmt.Sprint(i+1), "f", string(noise))
 	}
