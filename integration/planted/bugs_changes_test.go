@@ -4,11 +4,11 @@ const changefeedDir = "datanode/command/internal/changefeed/"
 
 // changesBugs are the bugs planted in the feed of changed keys.
 var changesBugs = []bug{
-	{"changes/deletions", "the feed omits deleted keys", "datanode/command TestChangesNamesEveryType", "", []edit{
-		{"datanode/store/log_shard_changes.go", `if ok && !yield(edit) {`, `if ok && (!planted || kind == pebble.InternalKeyKindSet) && !yield(edit) {`},
+	{"changes/databases", "the feed omits swapped and restored databases", "datanode/command TestChangesNamesEveryType", "", []edit{
+		{changefeedDir + "page.go", `|| p.seen[`, `|| planted && edit.Whole || p.seen[`},
 	}},
 	{"changes/mirror", "a reader's copy misses the keys that share a page with another", "integration/faults TestChanges", "safety/feed", []edit{
-		{changefeedDir + "page.go", `if edit.DB == store.FunctionsDB ||`, `if planted && len(p.changes) > 0 || edit.DB == store.FunctionsDB ||`},
+		{changefeedDir + "page.go", `if edit.DB ==`, `if planted && len(p.changes) > 0 || edit.DB ==`},
 	}},
 	{"changes/inflight", "the feed of a read-only namespace ends before a running script commits", "datanode/command TestChangesWaitsForWritesInFlight", "", []edit{
 		{"datanode/command/cmd_changes.go", `if ns.ReadOnly &&`, `if !planted && ns.ReadOnly &&`},
