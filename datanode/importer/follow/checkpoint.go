@@ -72,6 +72,13 @@ func SourceOf(text string) string {
 	return c.source
 }
 
+// isPartialCopy reports whether the checkpoint in the first line of a text was stored during a full copy.
+func isPartialCopy(text string) bool {
+	line, _, _ := strings.Cut(text, "\n")
+	c, _ := parseCheckpoint(line)
+	return slices.ContainsFunc(c.positions, func(p position) bool { return p.incomplete != 0 })
+}
+
 // usableCheckpoints parses the checkpoints of a target's parts, and returns the distinct ones, oldest first. It returns none
 // unless all belong to the source and to one session.
 func usableCheckpoints(texts []string, source string) (all []checkpoint) {

@@ -13,13 +13,19 @@ var (
 	ErrSameNamespace = errors.New("the source is the destination namespace itself, so nothing was written: import into another namespace")
 	// ErrExporting means that an import would read what an export of its destination writes.
 	ErrExporting = errors.New("an export of the destination namespace is still writing to the source, so no key was changed: stop or finish that export first")
+	// errSourceImporting means that the source may be a copy that follows the destination. Emptying one would then empty both.
+	errSourceImporting = errors.New("an unfinished import holds the source, and may be following the destination namespace, so no key was changed: " +
+		"finish that import first, or import into an empty namespace without --replace")
+	// errPartialExport means that an import would replace a namespace by an incomplete copy of itself.
+	errPartialExport = errors.New("the source has only a part of an export of the destination namespace, so no key was changed: " +
+		"resume that export, or delete the source's key " + importer.ExportKey + " to import that part anyway")
 )
 
 // exportSilence is how long an export's checkpoint must stay the same for the export to count as stopped. An export that was only
 // stalled ends when it sees the import, because of Follower.RefuseImporting.
 const exportSilence = 6 * commitEvery
 
-// CheckNoLoop returns ErrSameNamespace or ErrExporting if an import from source into the target would form a loop.
+// CheckNoLoop fails if an import from source would empty a namespace on which that source still depends.
 func CheckNoLoop(ctx context.Context, source importer.Address, t *importer.Target) error {
 	link := &scan.Link{Dial: source.Dial, Patience: source.Patience, Log: t.Log}
 	defer link.Close()
@@ -33,20 +39,39 @@ func CheckNoLoop(ctx context.Context, source importer.Address, t *importer.Targe
 		return err
 	}
 	stored := ""
-	if !from.IsAtoll() { // No export writes to an Atoll.
-		if stored, err = readExportKey(ctx, link, source); err != nil || stored == "" {
+	if !from.IsAtoll() || from["cluster_enabled"] != "1" { // No export writes to an Atoll in cluster mode.
+		stored, err = readExportKey(ctx, link, source)
+		if err != nil {
 			return err
 		}
 	}
+	if stored == "" && !from.IsAtoll() {
+		return nil
+	}
 	into, err := destinationInfo(ctx, t)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+	deletesOriginal := t.Replace && !isImporting(into) // A namespace that an import holds is only a copy.
+	switch {
 	case sameNamespace(from, into):
 		return ErrSameNamespace
+	case deletesOriginal && isImporting(from):
+		return errSourceImporting
 	case into[uidField] == "" || SourceOf(stored) != into[uidField]:
 		return nil
 	}
+	if err := checkExportStopped(ctx, link, source, stored); err != nil {
+		return err
+	}
+	if deletesOriginal && isPartialCopy(stored) {
+		return errPartialExport
+	}
+	return nil
+}
+
+// checkExportStopped returns ErrExporting if the stored checkpoint is replaced within exportSilence.
+func checkExportStopped(ctx context.Context, link *scan.Link, source importer.Address, stored string) error {
 	for range exportSilence / pollEvery {
 		if err := scan.Wait(ctx, pollEvery); err != nil {
 			return err

@@ -149,7 +149,7 @@ func (s *shard) confirm(ctx context.Context, c *importer.Conn) error {
 		return errors.New("the address now leads to another namespace, or to a restored cluster")
 	case info.IsReplica():
 		return errNotPrimary
-	case s.refuseImporting && info["namespace_importing"] == "1":
+	case s.refuseImporting && isImporting(info):
 		return ErrImporting
 	}
 	if s.head != "" && (epoch != s.epoch || !s.conn.confirmed) {
@@ -200,6 +200,8 @@ func (s *shard) trySelect(ctx context.Context, c *importer.Conn, db int) error {
 	}
 	return err
 }
+
+func isImporting(info scan.Info) bool { return info["namespace_importing"] == "1" }
 
 func keysIn(info scan.Info, db int) (keys int64) {
 	_, _ = fmt.Sscanf(info["db"+strconv.Itoa(db)], "keys=%d", &keys) // An empty database has no line.
