@@ -68,7 +68,7 @@ func TestExportLive(t *testing.T) {
 		"refusing": (*exportCase).refusing, "import": (*exportCase).importLoop, "overtaken": (*exportCase).overtaken, "differing": (*exportCase).differing,
 		"interruptions": (*exportCase).interruptions, "killed": (*exportCase).killedAtEachWrite, "cluster": (*exportCase).redisCluster,
 		"kvrocks": (*exportCase).kvrocksNamespace, "sources": (*exportCase).otherSources, "restarted": (*exportCase).restartedDuringFinish,
-		"unreadable": (*exportCase).unreadable,
+		"unreadable": (*exportCase).unreadable, "displaced": (*exportCase).displaced,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -194,6 +194,15 @@ func (c *exportCase) overtaken() {
 	c.export("--replace").expect(1, "as after a finished export")
 	answersWith(c.T, c.target, "newer", "GET", "a")
 	answersWith(c.T, c.target, "[a]", "KEYS", "*")
+}
+
+// displaced gives the target to another namespace's export, which can't close the first export's connections.
+func (c *exportCase) displaced() {
+	mustDo(c.T, c.target, "ACL SETUSER default -client")
+	run := c.follow()
+	c.server.CreateNamespace("newcomer")
+	startExport(c.T, c.server, "newcomer", "--to", "redis://"+c.addr, "--replace")
+	run.expect(1, "another namespace")
 }
 
 func (c *exportCase) differing() {

@@ -46,8 +46,9 @@ func (t *target) readOwner(ctx context.Context) (found owner, err error) {
 	return found, err
 }
 
+// isSupersededBy reports whether other is a newer run of the same export.
 func (t *target) isSupersededBy(other owner) bool {
-	return other != t.owner && other.Run >= t.owner.Run
+	return other != t.owner && other.Source == t.owner.Source && other.Run >= t.owner.Run
 }
 
 func (t *target) checkOwner(ctx context.Context) error {
