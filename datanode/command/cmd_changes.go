@@ -120,8 +120,9 @@ func changeSource(c *Ctx) (*changefeed.Source, error) {
 	defer handle.Release()
 	data := handle.Store()
 	shard := s.namespaceIn(data)
+	applied, databases := shard.DatabaseMap()
 	src := &changefeed.Source{
-		Store: data, Applied: data.Applied(), Primary: handle.Primary(), Role: data.Role(), History: handle.Group().GetHistoryId(),
+		Store: data, Applied: applied, Databases: databases, Primary: handle.Primary(), Role: data.Role(), History: handle.Group().GetHistoryId(),
 		Secret: handle.View().Cluster().GetTokenKey(), Namespace: s.auth.grant.NamespaceID, Shard: shard.ID(),
 		PlacedBy: s.place.admission.Placement.GetPlacedBy(), Timeout: c.ex.limits.ApplyTimeout,
 	}

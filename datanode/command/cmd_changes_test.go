@@ -223,6 +223,29 @@ func TestChangesWaitsForTheCommit(t *testing.T) {
 	})
 }
 
+// A failover may lose a flush or swap that is applied during a call, so the cursor must not pass a key without naming it.
+func TestChangesIgnoresUncommittedFlushAndSwap(t *testing.T) {
+	for _, uncommitted := range []string{"FLUSHDB", "SWAPDB 0 1"} {
+		t.Run(uncommitted, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				b, group := commandtest.New(t), new(laggingGroup)
+				r, writer := newFeedReader(t, b, commandtest.AReadSecret), b.Session(t, commandtest.AWriteSecret)
+				b.Node.Data.SetCommitWaiter(group)
+				expect(t, b, writer, "SET k v", "+OK")
+				written := b.Node.Data.Applied().Index
+				reply := make(chan string, 1)
+				go func() { reply <- r.send() }()
+				time.Sleep(time.Second) // The fake clock advances once the call waits for the commit.
+				expect(t, b, writer, uncommitted, "+OK")
+				group.index.Store(written)
+				if names, _ := r.take(<-reply); !slices.Equal(names, []string{"0:k"}) {
+					t.Errorf("the feed names %q", names)
+				}
+			})
+		})
+	}
+}
+
 func TestChangesWaitsForWritesInFlight(t *testing.T) {
 	running, release := make(chan struct{}), make(chan struct{})
 	markRunning := sync.OnceFunc(func() { close(running) })

@@ -49,6 +49,7 @@ func (s *Store) EachChange(e *replog.Entry, yield func(Edit) bool) error {
 	if err != nil {
 		return err
 	}
+	databaseOf := func(k rowKey) int { return s.Namespace(k.ns).databaseOf(k.ks) }
 	for r := batchrepr.Read(e.Payload); ; {
 		kind, key, _, ok, err := r.Next()
 		if err != nil || !ok {
@@ -58,7 +59,7 @@ func (s *Store) EachChange(e *replog.Entry, yield func(Edit) bool) error {
 		if !good || kind == pebble.InternalKeyKindRangeDelete {
 			continue
 		}
-		c, edited := s.changeOf(k, kind == pebble.InternalKeyKindSet)
+		c, edited := changeOf(k, kind == pebble.InternalKeyKindSet, databaseOf)
 		if !edited || expired[string(key)] && kind != pebble.InternalKeyKindSet {
 			continue
 		}
@@ -90,7 +91,8 @@ func CopySetBy(e *replog.Entry) (c placement.Copy, ok bool, err error) {
 // changeOf returns the change to a key or database that a row in a log entry stands for, if any. set tells a write from a
 // deletion. The deletion of a part of a large value, such as a hash field, is ignored. If a command deleted that part,
 // the key's main row changes too. If the background cleanup deleted it, the key hasn't changed.
-func (s *Store) changeOf(k rowKey, set bool) (c Edit, ok bool) {
+// databaseOf returns -1 for a row whose keyspace belongs to no database.
+func changeOf(k rowKey, set bool, databaseOf func(rowKey) int) (c Edit, ok bool) {
 	switch {
 	case k.ns == 0 && k.kind == sysMapping && set:
 		ns, rest, _ := decodeNumber(k.rest)
@@ -109,7 +111,7 @@ func (s *Store) changeOf(k rowKey, set bool) (c Edit, ok bool) {
 	}
 	c.Namespace, c.DB = k.ns, functionsDB
 	if k.ks != functionsDB {
-		c.DB = s.Namespace(k.ns).databaseOf(k.ks)
+		c.DB = databaseOf(k)
 	}
 	return c, c.DB >= 0
 }

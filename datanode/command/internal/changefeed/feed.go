@@ -11,7 +11,7 @@
 //   - The entries of a move name no keys, so a cursor is valid for one stay of a shard in a group.
 //   - The log is shared with other tenants, and its positions show how much they write. Cursors are therefore encrypted, of
 //     one length, and different each time. A page ends by the reader's own changes or by time, never by an amount of log.
-//   - Readers retain no log, and hold no lock that a write needs. They scan one at a time, within a share of a processor
+//   - Readers retain no log, and scan without a lock that a write needs. They scan one at a time, within a share of a processor
 //     (scheduler.go), and those without changes skip what another reader has scanned (summary.go).
 package changefeed
 
@@ -58,6 +58,10 @@ type Source struct {
 	Primary bool          // The view names this node as the primary.
 	Role    store.Role
 	History string // The group's history according to the view.
+
+	// Databases is as of Applied. With the store's current mapping, a later flush or swap would hide keys, and a failover could
+	// then lose the entry that names their database.
+	Databases store.DatabaseMap
 
 	Secret    []byte // The cluster's token key.
 	Namespace uint64

@@ -57,7 +57,6 @@ func (s *scanner) readEntries() error {
 	if err != nil {
 		return err
 	}
-	shard := s.src.Store.Namespace(s.src.Shard)
 	var entry replog.Entry
 	for bytes := 0; bytes < stepBytes && !s.finished(); {
 		body, err := reader.Next()
@@ -71,7 +70,7 @@ func (s *scanner) readEntries() error {
 		if err := s.summary.add(&entry, sum); err != nil {
 			return err
 		}
-		offset, err := shard.EachChangeFrom(&entry, int(s.at.Offset), s.page.add)
+		offset, err := s.src.Databases.EachChangeFrom(&entry, int(s.at.Offset), s.page.add)
 		if err != nil {
 			return err
 		}
