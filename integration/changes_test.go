@@ -157,7 +157,9 @@ func TestChangesInADegradedGroup(t *testing.T) {
 		client := dialChanges(t, g.Nodes[1-at].RESPAddr, g.CreateNamespace("acme"))
 		cursor := client.head()
 		g.Nodes[at].Kill()
-		cluster.WaitFor(t, func() bool { return len(client.do("CHANGES", "HEAD")) == 2 && client.do("SET", "first", "v")[0] == "OK" })
+		cluster.WaitFor(t, func() bool {
+			return len(client.do("CHANGES", "HEAD")) == 2 && client.do("SET", "first", "v")[0] == "OK"
+		})
 		cluster.WaitFor(t, func() bool { return len(client.do("CHANGES", "HEAD")) == 2 })
 		began := time.Now()
 		client.do("SET", "second", "v")

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/importer"
-	"github.com/atolldb/atoll/datanode/importer/follow"
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/follow"
 )
 
 var errFollowerKilled = errors.New("the test has killed the follower")

@@ -10,8 +10,8 @@ import (
 	"github.com/tidwall/redcon"
 
 	"github.com/atolldb/atoll/datanode/importer"
-	"github.com/atolldb/atoll/datanode/importer/follow"
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/follow"
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 

@@ -31,6 +31,7 @@ type layer struct {
 // layers lists what each package may import, from the bottom up. Every package may also import the top-level
 // internal folder. A package of this module that no row names is a violation by itself.
 var layers = []layer{
+	{"internal/follow", []string{"datanode/importer", "datanode/importer/scan"}},
 	{"internal/placement/...", []string{"rpc/..."}},
 	{"internal/lineage/...", []string{"rpc/..."}},
 	{"internal/retention", []string{"rpc/atomicfile", "rpc/bubbletest", "rpc/seedtest"}},
@@ -115,13 +116,12 @@ var layers = []layer{
 		"rpc/atomicfile", "datanode/internal/generation", "datanode/internal/job", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile",
 	}},
 	{"datanode/lost", []string{"rpc/...", "datanode/internal/recipient", "datanode/internal/save", "datanode/internal/job", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile"}},
-	{"datanode/exporter", []string{"datanode/importer", "datanode/importer/follow", "datanode/importer/scan", "datanode/internal/timeseries/...", "datanode/internal/search/exchange", "datanode/rdb", "datanode/datatype"}},
+	{"datanode/internal/exporter", []string{"datanode/importer", "datanode/importer/scan", "datanode/internal/timeseries/...", "datanode/internal/search/exchange", "datanode/rdb", "datanode/datatype"}},
 	{"datanode/importer/internal/commandkeys", []string{"datanode/command/family"}},
 	{"datanode/importer/internal/seriesinfo", []string{"datanode/internal/timeseries/..."}},
 	{"datanode/importer", []string{"datanode/importer/internal/seriesinfo", "datanode/internal/timeseries/...", "datanode/importer/internal/commandkeys", "datanode/internal/jsondoc", "datanode/internal/search", "datanode/internal/search/analysis", "datanode/internal/search/exchange", "datanode/rdb", "datanode/datatype"}}, // a client of both source and target
 	{"datanode/importer/internal/library", []string{"datanode/script"}},
 	{"datanode/importer/scan", []string{"datanode/importer/internal/commandkeys", "datanode/importer/internal/seriesinfo", "datanode/internal/timeseries/...", "datanode/importer", "datanode/importer/internal/library", "datanode/rdb", "datanode/datatype"}},
-	{"datanode/importer/follow", []string{"datanode/importer", "datanode/importer/scan"}},
 	{"datanode/importer/kvrocks", []string{"datanode/importer", "datanode/importer/scan"}},
 	{"datanode/replication", []string{
 		"datanode/internal/lag", "datanode/internal/readbarrier", "rpc/...", "datanode/internal/recipient", "datanode/lost", "datanode/internal/save", "datanode/internal/generation", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile",
@@ -198,7 +198,7 @@ var layers = []layer{
 	}},
 	{"datanode", []string{"rpc/...", "datanode/..."}},
 
-	{"cmd/...", []string{"cmd/...", "metadata", "datanode", "datanode/exporter", "datanode/importer/...", "datanode/rdb", "rpc/..."}},
+	{"cmd/...", []string{"cmd/...", "metadata", "datanode", "datanode/importer/...", "datanode/rdb", "rpc/..."}},
 	{"integration/...", []string{"integration/...", "cmd/atoll/atolltest", "cmd/atoll/loadgen", "raftfsm", "rpc/...", "metadata/...", "datanode/..."}},
 }
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
-	"github.com/atolldb/atoll/datanode/exporter"
+	"github.com/atolldb/atoll/datanode"
 	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/datanode/importer/scan"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -93,7 +93,7 @@ func exportLive(ctx context.Context, p *cli.Program, c *config.Config, f *liveEx
 			return err
 		}
 	}
-	return l.run(ctx, &exporter.Export{Config: exporter.Config{
+	return l.run(ctx, &datanode.Export{Config: datanode.ExportConfig{
 		Dial: l.source.dial, To: to, Replace: f.replace, LeaveOut: f.leaveOut, NoIndexes: noIndexes, Finish: f.finish, VerifyAtEnd: f.verify,
 		Freeze: func(ctx context.Context) error { return l.setReadOnly(ctx, false) },
 		Log:    slog.New(slog.NewTextHandler(p.Stderr, nil)),
@@ -137,7 +137,7 @@ func (l *liveExport) isReadOnly(ctx context.Context) (bool, error) {
 	return info["namespace_read_only"] == "1", err
 }
 
-func (l *liveExport) run(ctx context.Context, e *exporter.Export) error {
+func (l *liveExport) run(ctx context.Context, e *datanode.Export) error {
 	step, conclude := e.Run, l.concludeRun
 	if l.flags.dryRun {
 		step, conclude = e.DryRun, l.concludeDryRun
@@ -172,14 +172,14 @@ func (l *liveExport) run(ctx context.Context, e *exporter.Export) error {
 var errExportInterrupted = errors.New("the export was interrupted before it finished")
 
 // errIfLeftOut returns cli.ErrIncomplete if the report has omissions.
-func errIfLeftOut(result exporter.Result) error {
+func errIfLeftOut(result datanode.ExportResult) error {
 	if count := result.Report.Count(importer.LeftOut); count > 0 {
 		return fmt.Errorf("%w: %d items are left out, as listed above", cli.ErrIncomplete, count)
 	}
 	return nil
 }
 
-func concludeVerify(result exporter.Result, err error) error {
+func concludeVerify(result datanode.ExportResult, err error) error {
 	if err != nil {
 		return err
 	}
@@ -189,7 +189,7 @@ func concludeVerify(result exporter.Result, err error) error {
 	return errIfLeftOut(result)
 }
 
-func (l *liveExport) concludeDryRun(result exporter.Result, err error) error {
+func (l *liveExport) concludeDryRun(result datanode.ExportResult, err error) error {
 	if err != nil {
 		return err
 	}
@@ -207,7 +207,7 @@ func (l *liveExport) concludeDryRun(result exporter.Result, err error) error {
 	return err
 }
 
-func (l *liveExport) concludeRun(result exporter.Result, err error) error {
+func (l *liveExport) concludeRun(result datanode.ExportResult, err error) error {
 	name := adminapi.Escape(l.source.namespace)
 	if result.AlreadyFinished {
 		fmt.Fprintln(l.Stdout, "The export had finished already.")
@@ -215,7 +215,7 @@ func (l *liveExport) concludeRun(result exporter.Result, err error) error {
 		fmt.Fprintf(l.Stdout, "%d values were written, and %d keys were deleted from the target.\n", result.Values, result.Deleted)
 	}
 	switch {
-	case errors.Is(err, exporter.ErrSuperseded) && !l.flags.finish:
+	case errors.Is(err, datanode.ErrExportSuperseded) && !l.flags.finish:
 		fmt.Fprintf(l.Stdout, "This run has stopped: %v.\n", err)
 		return nil
 	case errors.Is(err, errExportInterrupted) && !l.flags.finish: // This is the normal way to stop.

@@ -22,7 +22,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/datanode/importer"
-	"github.com/atolldb/atoll/datanode/importer/follow"
+	"github.com/atolldb/atoll/internal/follow"
 	"github.com/atolldb/atoll/internal/units"
 )
 

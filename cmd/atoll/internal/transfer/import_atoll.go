@@ -6,7 +6,7 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/datanode/importer"
-	"github.com/atolldb/atoll/datanode/importer/follow"
+	"github.com/atolldb/atoll/internal/follow"
 )
 
 // importAtoll imports from another Atoll by its feed of changes, or by a scan if the feed can't be read.

@@ -15,9 +15,9 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/datanode/importer"
-	"github.com/atolldb/atoll/datanode/importer/follow"
 	"github.com/atolldb/atoll/datanode/importer/kvrocks"
 	"github.com/atolldb/atoll/datanode/importer/scan"
+	"github.com/atolldb/atoll/internal/follow"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/importer"
-	"github.com/atolldb/atoll/datanode/importer/follow"
+	"github.com/atolldb/atoll/internal/follow"
 )
 
 // The export's keys other than the checkpoints. In a cluster, the last two have a hash tag appended.

@@ -12,8 +12,8 @@ import (
 	"sync"
 
 	"github.com/atolldb/atoll/datanode/importer"
-	"github.com/atolldb/atoll/datanode/importer/follow"
 	"github.com/atolldb/atoll/datanode/importer/scan"
+	"github.com/atolldb/atoll/internal/follow"
 	"github.com/atolldb/atoll/internal/hashslot"
 )
 

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/importer"
-	"github.com/atolldb/atoll/datanode/importer/follow"
 	"github.com/atolldb/atoll/datanode/importer/scan"
+	"github.com/atolldb/atoll/internal/follow"
 )
 
 // sourceStatus describes the namespace, across its shards.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/importer"
-	"github.com/atolldb/atoll/datanode/importer/follow"
 	"github.com/atolldb/atoll/datanode/importer/scan"
+	"github.com/atolldb/atoll/internal/follow"
 )
 
 // errDiffers means that a comparison has found a difference.

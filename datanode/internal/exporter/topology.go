@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/importer"
-	"github.com/atolldb/atoll/datanode/importer/follow"
 	"github.com/atolldb/atoll/datanode/importer/scan"
+	"github.com/atolldb/atoll/internal/follow"
 	"github.com/atolldb/atoll/internal/hashslot"
 )
 
