@@ -191,6 +191,7 @@ func (c *exportCase) overtaken() {
 	release()
 	older.expect(0, "has taken over")
 	c.export("--finish").expect(1, "newer writes")
+	c.export("--replace", "--finish").expect(1, "newer writes")
 	c.export("--replace").expect(1, "as after a finished export")
 	answersWith(c.T, c.target, "newer", "GET", "a")
 	answersWith(c.T, c.target, "[a]", "KEYS", "*")

@@ -226,6 +226,7 @@ var bannedImports = []bannedImport{
 	{"datanode", "github.com/hashicorp/raft", "the data plane never links raft", true},
 	{"datanode", "github.com/hashicorp/raft-boltdb", "the data plane never links raft", true},
 	{"metadata", "github.com/cockroachdb/pebble", "the control plane never links Pebble", true},
+	{"metadata", modulePath + "/internal/follow", "it would link the data plane", true},
 	{"raftfsm", "math/rand", "the state machine is deterministic", false},
 	{"raftfsm", "crypto/rand", "the state machine is deterministic", false},
 	{"raftfsm", "net", "the state machine has no network", false},

@@ -180,7 +180,7 @@ func (e *Export) Run(ctx context.Context) (Result, error) {
 			err = e.followAndFinish(ctx, t)
 		}
 		switch {
-		case errors.Is(err, errHasKeys) && e.Finish:
+		case e.Finish && (errors.Is(err, errHasKeys) || errors.Is(err, errLooksFinished)):
 			return e.confirmFinished(ctx, t)
 		case err != nil && ctx.Err() != nil:
 			return e.reportAfterInterrupt(ctx, t)
@@ -282,7 +282,7 @@ func (e *Export) confirmFinished(ctx context.Context, t *target) error {
 		return err
 	}
 	if e.result.Comparison.Different > 0 {
-		return fmt.Errorf("%w. If this export has finished before, those may be the application's newer writes", errHasKeys)
+		return fmt.Errorf("%w. If this export has finished before, the differences may be the application's newer writes", errLooksFinished)
 	}
 	err = t.findMissingDefinitions(ctx, func(noun, name string) {
 		t.definitions.leaveOut(noun+" that is missing or different in the target", name)

@@ -17,6 +17,9 @@ import (
 var (
 	// ErrSuperseded means that a newer run writes to the same target, or has finished the export.
 	ErrSuperseded = errors.New("another run of this export has taken over")
+	// errLooksFinished means that the target's keys may be the application's, because a finished export leaves no trace.
+	errLooksFinished = errors.New("the namespace is read-only and the target has keys, as after a finished export, so nothing was written: " +
+		"to start over, empty the target, or run atoll ns read-only NAME off and use --replace")
 	// errHasKeys means that the target has keys that no unfinished export accounts for.
 	errHasKeys = errors.New("the target already has keys, so nothing was written: use --replace to overwrite them, and to delete those that the namespace lacks")
 	// errForeign means that the target has the keys of an export that this one can't continue.
@@ -104,7 +107,7 @@ func (t *target) admit(ctx context.Context) (owner, error) {
 		return previous, t.readmit(ctx, found, previous)
 	case found == ownExport && previous.Finish && !t.Finish:
 		return previous, t.failIfRunning(ctx, previous)
-	case found == noExport && t.Replace && !t.Finish:
+	case found == noExport && t.Replace:
 		return previous, t.failIfFinished(ctx)
 	case found == ownExport, t.Replace:
 		return previous, nil
@@ -129,14 +132,13 @@ func (t *target) failIfRunning(ctx context.Context, finishing owner) error {
 	return err
 }
 
-// failIfFinished keeps such a follower from overwriting the application's writes after the export has finished.
+// failIfFinished keeps a repeated command from overwriting the application's writes after the export has finished.
 func (t *target) failIfFinished(ctx context.Context) error {
 	source, err := t.readSource(ctx)
 	if err != nil || !source.readOnly {
 		return err
 	}
-	return t.failIfKeys(ctx, errors.New("the namespace is read-only and the target has keys, as after a finished export, so nothing was written: "+
-		"if the application doesn't use the target yet, add --finish to overwrite it"))
+	return t.failIfKeys(ctx, errLooksFinished)
 }
 
 // readmit is admit after a lost connection. Replace doesn't apply: the application may have moved to the target meanwhile.

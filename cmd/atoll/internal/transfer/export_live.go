@@ -115,9 +115,12 @@ func (l *liveExport) setReadOnly(ctx context.Context, dryRun bool) error {
 		option := adminapi.DryRun()
 		if !dryRun {
 			option = cli.WithNewKey()
-			l.frozenAt = time.Now()
 		}
+		asked := time.Now()
 		_, err = l.source.admin.UpdateNamespace(ctx, namespace.Name, adminapi.UpdateNamespace{ReadOnly: new(true)}, option)
+		if err == nil && !dryRun {
+			l.frozenAt = asked
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("--finish can't make the namespace read-only, which needs an admin token: %w", err)
