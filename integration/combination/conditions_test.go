@@ -29,7 +29,7 @@ type condition struct {
 	hangsUp       bool             // Clients disconnect when they have sent half of a request.
 	tokensOnly    bool             // The condition can't happen to a person.
 	losesMessages bool             // Subscribers may miss messages.
-	needsRealTime bool             // The nodes are real processes, because computing takes no time in a simulation.
+	needsRealTime bool             // The nodes are real processes, because a simulation has no other programs, and computing takes no time in it.
 }
 
 // These failures are not error replies of the server.
@@ -81,6 +81,7 @@ func conditions() []condition {
 		{name: "stopped group", losesMessages: true, begin: rollBackReplicas, holds: true, refuses: needsHome,
 			failures: append(slices.Clone(lostContact), "-NSREADONLY ", "-LOADING ")},
 		{name: "counting hot keys", begin: countHotKeys},
+		{name: "exported", needsRealTime: true, begin: finishExport, failures: []string{"-NSREADONLY "}, refuses: writes},
 	}
 }
 
