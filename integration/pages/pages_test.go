@@ -220,8 +220,10 @@ func (r *reader) follow(page string) {
 	if len(steps) == 0 {
 		r.t.Fatalf("%s has no commands", page)
 	}
-	if slices.ContainsFunc(steps, func(s step) bool { return strings.Contains(s.command, "openssl ") }) {
-		cluster.NeedProgram(r.t, "openssl")
+	for _, program := range []string{"openssl", "redis-server"} {
+		if slices.ContainsFunc(steps, func(s step) bool { return strings.Contains(s.command+s.mark, program+" ") }) {
+			cluster.NeedProgram(r.t, program)
+		}
 	}
 	for _, s := range steps {
 		r.do(s)
@@ -264,6 +266,10 @@ func (r *reader) do(s step) {
 		return
 	}
 	command := pagePort.ReplaceAllStringFunc(strings.NewReplacer(r.names...).Replace(s.command), r.port)
+	if line, inBackground := strings.CutSuffix(command, " &"); inBackground {
+		r.start(line)
+		return
+	}
 	if m := startsServer.FindStringSubmatch(command); m != nil && s.output == "" {
 		r.serve(command, m[1])
 		return
@@ -377,8 +383,8 @@ func (r *reader) shell(line string) (string, error) {
 	return string(out), err
 }
 
-// serve starts a server that runs until it is stopped, and waits until it is ready.
-func (r *reader) serve(line, kind string) {
+// start starts a command that runs until it is stopped.
+func (r *reader) start(line string) *serverRun {
 	r.t.Helper()
 	s := &serverRun{line: line, log: fmt.Sprintf("%s.%d.log", r.dir(), time.Now().UnixNano())}
 	log, err := os.Create(s.log)
@@ -393,6 +399,13 @@ func (r *reader) serve(line, kind string) {
 	}
 	r.servers = append(r.servers, s)
 	r.t.Cleanup(func() { _ = s.cmd.Process.Kill() }) // in case the test fails before stopAll
+	return s
+}
+
+// serve starts a server, and waits until it is ready.
+func (r *reader) serve(line, kind string) {
+	r.t.Helper()
+	s := r.start(line)
 	health := []string{"atoll", "health", kind}
 	for _, m := range regexp.MustCompile(`--(resp|http)-addr[= ]\S+`).FindAllString(line, -1) {
 		if kind == "server" || strings.HasPrefix(m, "--resp") == (kind == "data") {
