@@ -92,6 +92,8 @@ func TestSpeed(t *testing.T) {
 	t.Run("builds", testSpeedBuilds)
 	t.Run("sizing", testSpeedSizing)
 	t.Run("import", testSpeedImport)
+	t.Run("export", testSpeedExport)
+	t.Run("feed", testSpeedBesideFeedReaders)
 }
 
 // table returns a writer for rows of tab-separated cells. The aligned table is printed when the test ends.
