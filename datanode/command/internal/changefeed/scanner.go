@@ -51,15 +51,11 @@ func (s *scanner) step(ctx context.Context) error {
 	return s.src.explainLogError(ctx, s.nextIndex(), err)
 }
 
-// readEntries reads about stepBytes of the log. Its buffer doesn't outlive it, so a node holds only one large entry at a time.
+// readEntries reads about stepBytes of the log.
 func (s *scanner) readEntries() error {
-	reader, err := s.src.Store.Log().NewReader(s.nextIndex())
-	if err != nil {
-		return err
-	}
 	var entry replog.Entry
 	for bytes := 0; bytes < stepBytes && !s.finished(); {
-		body, err := reader.Next()
+		body, err := s.summary.readEntry(s.nextIndex())
 		if err != nil {
 			return err
 		}
@@ -70,9 +66,12 @@ func (s *scanner) readEntries() error {
 		if err := s.summary.add(&entry, sum); err != nil {
 			return err
 		}
-		offset, err := s.src.Databases.EachChangeFrom(&entry, int(s.at.Offset), s.page.add)
-		if err != nil {
-			return err
+		offset := 0
+		if s.summary.mayHaveRows(s.src.Shard, entry.Index) {
+			offset, err = s.src.Databases.EachChangeFrom(&entry, int(s.at.Offset), s.page.add)
+			if err != nil {
+				return err
+			}
 		}
 		s.at = position{Index: entry.Index, Sum: sum, Offset: uint32(offset), Issuer: s.at.Issuer}
 		bytes += len(body)

@@ -23,6 +23,10 @@ type summary struct {
 	after, last uint64            // The range is (after, last].
 	lastSum     uint32            // The checksum of the entry last.
 	lastWrite   map[uint64]uint64 // For each shard, the last entry of the range in which it has rows.
+
+	// reader is kept between steps, because most begin where the last one ended. A new reader must seek, and allocate a buffer.
+	reader     *replog.Reader
+	readerNext uint64 // The entry that reader returns next.
 }
 
 // bind empties the summary unless it describes the source's log and epoch.
@@ -49,6 +53,27 @@ func (s *summary) checksum(index uint64) (uint32, error) {
 	}
 	_, err = s.log.NewReader(index + 1)
 	return 0, err
+}
+
+// readEntry returns the body of an applied entry, which is valid until the next call.
+func (s *summary) readEntry(index uint64) (body []byte, err error) {
+	if s.reader == nil || s.readerNext != index {
+		s.reader, err = s.log.NewReader(index)
+		if err != nil {
+			return nil, err
+		}
+	}
+	body, err = s.reader.Next()
+	s.readerNext = index + 1
+	if err != nil || len(body) > stepBytes { // A large buffer must not outlive the step.
+		s.reader = nil
+	}
+	return body, err
+}
+
+// mayHaveRows reports whether an entry that was passed to add may have rows of the shard.
+func (s *summary) mayHaveRows(shard, index uint64) bool {
+	return index <= s.after || index <= s.lastWrite[shard]
 }
 
 // add extends the range by an entry. After a gap, a new range begins.
