@@ -27,7 +27,10 @@ func TestUpgradeHold(t *testing.T) {
 }
 
 func checkUpgradeHeldBy(t *testing.T, holder string) {
-	configure := func(c *Config) { c.UpgradeHold = c.NodeID == holder }
+	configure := func(c *Config) {
+		steady(steadyLease)(c)
+		c.UpgradeHold = c.NodeID == holder
+	}
 	leader := &process{t: t, id: "meta-1", dir: t.TempDir(), addr: porttest.Addr(t), config: configure}
 	_, err := Restore(RestoreConfig{
 		Dir: leader.dir, NodeID: leader.id, ClusterAddr: leader.addr, HTTPAddr: "127.0.0.1:1",
