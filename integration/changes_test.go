@@ -66,7 +66,7 @@ func TestCursorsSurviveFailoversAndRestarts(t *testing.T) {
 				}
 			}
 		}
-		want := " 1"
+		want := []string{" 1"}
 		for i, event := range []func(primary int){
 			func(primary int) { g.Meta.Promote(g.IDs[(primary+1)%3]) },
 			func(primary int) {
@@ -78,14 +78,14 @@ func TestCursorsSurviveFailoversAndRestarts(t *testing.T) {
 		} {
 			key := fmt.Sprint("key", i)
 			dialChanges(t, g.Primary().RESPAddr, token).do("SET", key, "v")
-			want += " 0 " + key
+			want = append(want, " 0 "+key)
 			event(g.AwaitInSync())
 			cluster.WaitFor(t, func() bool { return dialChanges(t, g.Primary().RESPAddr, token).do("WRITABLE")[0] == "OK" })
 			head := dialChanges(t, g.Nodes[g.AwaitInSync()].RESPAddr, token).head()
 			for _, node := range slices.Concat(g.Nodes, c.Groups[1].Nodes) {
 				reader := dialChanges(t, node.RESPAddr, token)
 				reader.do("CHANGES", "READ", head) // A replica waits until it has reached the cursor.
-				reader.block(cursor).want(want)
+				reader.block(cursor).want(strings.Join(want, ""))
 			}
 		}
 	})
