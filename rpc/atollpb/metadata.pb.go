@@ -476,6 +476,7 @@ type JoinRequest struct {
 	DataRevision  uint64 `protobuf:"varint,15,opt,name=data_revision,json=dataRevision,proto3" json:"data_revision,omitempty"` // the metadata revision that the node's data needs
 	RespTlsAddr   string `protobuf:"bytes,16,opt,name=resp_tls_addr,json=respTlsAddr,proto3" json:"resp_tls_addr,omitempty"`   // see Node; ignored below format version 4
 	Zone          string `protobuf:"bytes,17,opt,name=zone,proto3" json:"zone,omitempty"`                                      // ignored below format version 5
+	Region        string `protobuf:"bytes,18,opt,name=region,proto3" json:"region,omitempty"`                                  // since format version 5
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -625,6 +626,13 @@ func (x *JoinRequest) GetRespTlsAddr() string {
 func (x *JoinRequest) GetZone() string {
 	if x != nil {
 		return x.Zone
+	}
+	return ""
+}
+
+func (x *JoinRequest) GetRegion() string {
+	if x != nil {
+		return x.Region
 	}
 	return ""
 }
@@ -4361,6 +4369,7 @@ type AddVoterRequest struct {
 	WireVersion   uint32                 `protobuf:"varint,7,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"`       // must equal rpc.WireVersion
 	FormatVersion uint64                 `protobuf:"varint,8,opt,name=format_version,json=formatVersion,proto3" json:"format_version,omitempty"` // the newest that the node can read; 0 means 1. A version below the cluster's is refused
 	Zone          string                 `protobuf:"bytes,9,opt,name=zone,proto3" json:"zone,omitempty"`                                         // ignored below format version 5
+	Region        string                 `protobuf:"bytes,10,opt,name=region,proto3" json:"region,omitempty"`                                    // since format version 5
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4454,6 +4463,13 @@ func (x *AddVoterRequest) GetFormatVersion() uint64 {
 func (x *AddVoterRequest) GetZone() string {
 	if x != nil {
 		return x.Zone
+	}
+	return ""
+}
+
+func (x *AddVoterRequest) GetRegion() string {
+	if x != nil {
+		return x.Region
 	}
 	return ""
 }
@@ -6157,7 +6173,7 @@ var File_atoll_v1_metadata_proto protoreflect.FileDescriptor
 
 const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\n" +
-	"\x17atoll/v1/metadata.proto\x12\batoll.v1\x1a\x18atoll/v1/enrolment.proto\x1a\x14atoll/v1/types.proto\"\x9a\x04\n" +
+	"\x17atoll/v1/metadata.proto\x12\batoll.v1\x1a\x18atoll/v1/enrolment.proto\x1a\x14atoll/v1/types.proto\"\xb2\x04\n" +
 	"\vJoinRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -6179,7 +6195,8 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\bgroup_id\x18\x0e \x01(\rR\agroupId\x12#\n" +
 	"\rdata_revision\x18\x0f \x01(\x04R\fdataRevision\x12\"\n" +
 	"\rresp_tls_addr\x18\x10 \x01(\tR\vrespTlsAddr\x12\x12\n" +
-	"\x04zone\x18\x11 \x01(\tR\x04zone\"\xd1\x01\n" +
+	"\x04zone\x18\x11 \x01(\tR\x04zone\x12\x16\n" +
+	"\x06region\x18\x12 \x01(\tR\x06region\"\xd1\x01\n" +
 	"\fLeaseRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
@@ -6560,7 +6577,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\tsilent_ms\x18\x05 \x03(\v2).atoll.v1.ReadIndexResponse.SilentMsEntryR\bsilentMs\x1a;\n" +
 	"\rSilentMsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xa7\x02\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xbf\x02\n" +
 	"\x0fAddVoterRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -6571,7 +6588,9 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\tforwarded\x18\x06 \x01(\bR\tforwarded\x12!\n" +
 	"\fwire_version\x18\a \x01(\rR\vwireVersion\x12%\n" +
 	"\x0eformat_version\x18\b \x01(\x04R\rformatVersion\x12\x12\n" +
-	"\x04zone\x18\t \x01(\tR\x04zone\"1\n" +
+	"\x04zone\x18\t \x01(\tR\x04zone\x12\x16\n" +
+	"\x06region\x18\n" +
+	" \x01(\tR\x06region\"1\n" +
 	"\x10AddVoterResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\"\xa1\x01\n" +

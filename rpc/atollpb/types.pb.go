@@ -430,6 +430,7 @@ const (
 	SegmentCause_SEGMENT_CAUSE_RESTORE          SegmentCause = 1
 	SegmentCause_SEGMENT_CAUSE_RECOVERY         SegmentCause = 2
 	SegmentCause_SEGMENT_CAUSE_PARTIAL_RECOVERY SegmentCause = 3 // some nodes could not be asked for their state
+	SegmentCause_SEGMENT_CAUSE_PROMOTION        SegmentCause = 4 // a standby region has continued without the active one
 )
 
 // Enum value maps for SegmentCause.
@@ -439,12 +440,14 @@ var (
 		1: "SEGMENT_CAUSE_RESTORE",
 		2: "SEGMENT_CAUSE_RECOVERY",
 		3: "SEGMENT_CAUSE_PARTIAL_RECOVERY",
+		4: "SEGMENT_CAUSE_PROMOTION",
 	}
 	SegmentCause_value = map[string]int32{
 		"SEGMENT_CAUSE_ELECTION":         0,
 		"SEGMENT_CAUSE_RESTORE":          1,
 		"SEGMENT_CAUSE_RECOVERY":         2,
 		"SEGMENT_CAUSE_PARTIAL_RECOVERY": 3,
+		"SEGMENT_CAUSE_PROMOTION":        4,
 	}
 )
 
@@ -2039,6 +2042,7 @@ type Node struct {
 	DataEpoch     uint64 `protobuf:"varint,10,opt,name=data_epoch,json=dataEpoch,proto3" json:"data_epoch,omitempty"`
 	RespTlsAddr   string `protobuf:"bytes,11,opt,name=resp_tls_addr,json=respTlsAddr,proto3" json:"resp_tls_addr,omitempty"` // since format version 4; host:port for clients with TLS, if that isn't resp_addr
 	Zone          string `protobuf:"bytes,12,opt,name=zone,proto3" json:"zone,omitempty"`                                    // since format version 5; empty: none is configured
+	Region        string `protobuf:"bytes,13,opt,name=region,proto3" json:"region,omitempty"`                                // since format version 5; empty: the first region
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2153,6 +2157,13 @@ func (x *Node) GetRespTlsAddr() string {
 func (x *Node) GetZone() string {
 	if x != nil {
 		return x.Zone
+	}
+	return ""
+}
+
+func (x *Node) GetRegion() string {
+	if x != nil {
+		return x.Region
 	}
 	return ""
 }
@@ -2337,6 +2348,7 @@ type GroupNode struct {
 	Member        *Member                `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
 	Draining      bool                   `protobuf:"varint,2,opt,name=draining,proto3" json:"draining,omitempty"`
 	Follows       bool                   `protobuf:"varint,3,opt,name=follows,proto3" json:"follows,omitempty"` // it becomes the primary only if an operator names it
+	Standby       bool                   `protobuf:"varint,4,opt,name=standby,proto3" json:"standby,omitempty"` // since format version 5; it is in a standby region, and doesn't join the in-sync set
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2388,6 +2400,13 @@ func (x *GroupNode) GetDraining() bool {
 func (x *GroupNode) GetFollows() bool {
 	if x != nil {
 		return x.Follows
+	}
+	return false
+}
+
+func (x *GroupNode) GetStandby() bool {
+	if x != nil {
+		return x.Standby
 	}
 	return false
 }
@@ -2846,6 +2865,7 @@ type MetadataNode struct {
 	HttpAddr      string                 `protobuf:"bytes,3,opt,name=http_addr,json=httpAddr,proto3" json:"http_addr,omitempty"`
 	Incarnation   string                 `protobuf:"bytes,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"` // new for each metadata directory
 	Zone          string                 `protobuf:"bytes,5,opt,name=zone,proto3" json:"zone,omitempty"`               // since format version 5; empty: none is configured
+	Region        string                 `protobuf:"bytes,6,opt,name=region,proto3" json:"region,omitempty"`           // since format version 5; empty: the first region
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2915,6 +2935,13 @@ func (x *MetadataNode) GetZone() string {
 	return ""
 }
 
+func (x *MetadataNode) GetRegion() string {
+	if x != nil {
+		return x.Region
+	}
+	return ""
+}
+
 // ClusterInfo is the one record about the whole cluster.
 type ClusterInfo struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
@@ -2952,6 +2979,8 @@ type ClusterInfo struct {
 	Lineage *Lineage `protobuf:"bytes,19,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	// Since format version 5. The limits of new namespaces, as far as they don't specify their own.
 	DefaultLimits *Limits `protobuf:"bytes,20,opt,name=default_limits,json=defaultLimits,proto3" json:"default_limits,omitempty"`
+	// Since format version 5. Unset: the first region is active, and has no name.
+	Regions       *Regions `protobuf:"bytes,21,opt,name=regions,proto3" json:"regions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3126,6 +3155,119 @@ func (x *ClusterInfo) GetDefaultLimits() *Limits {
 	return nil
 }
 
+func (x *ClusterInfo) GetRegions() *Regions {
+	if x != nil {
+		return x.Regions
+	}
+	return nil
+}
+
+// Regions says which region takes writes. Package internal/region has the rules.
+type Regions struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	First         string                 `protobuf:"bytes,1,opt,name=first,proto3" json:"first,omitempty"`         // the region of the nodes that are configured with none; empty: "default"
+	Active        string                 `protobuf:"bytes,2,opt,name=active,proto3" json:"active,omitempty"`       // empty: the first region
+	Switching     *RegionSwitch          `protobuf:"bytes,3,opt,name=switching,proto3" json:"switching,omitempty"` // set while a planned switch is under way
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Regions) Reset() {
+	*x = Regions{}
+	mi := &file_atoll_v1_types_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Regions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Regions) ProtoMessage() {}
+
+func (x *Regions) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_types_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Regions.ProtoReflect.Descriptor instead.
+func (*Regions) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *Regions) GetFirst() string {
+	if x != nil {
+		return x.First
+	}
+	return ""
+}
+
+func (x *Regions) GetActive() string {
+	if x != nil {
+		return x.Active
+	}
+	return ""
+}
+
+func (x *Regions) GetSwitching() *RegionSwitch {
+	if x != nil {
+		return x.Switching
+	}
+	return nil
+}
+
+// RegionSwitch is a planned change of the active region.
+type RegionSwitch struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Target        string                 `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RegionSwitch) Reset() {
+	*x = RegionSwitch{}
+	mi := &file_atoll_v1_types_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RegionSwitch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RegionSwitch) ProtoMessage() {}
+
+func (x *RegionSwitch) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_types_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RegionSwitch.ProtoReflect.Descriptor instead.
+func (*RegionSwitch) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *RegionSwitch) GetTarget() string {
+	if x != nil {
+		return x.Target
+	}
+	return ""
+}
+
 // Lineage says which changes have led to a state of the metadata. Package internal/lineage has the rules.
 type Lineage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3141,7 +3283,7 @@ type Lineage struct {
 
 func (x *Lineage) Reset() {
 	*x = Lineage{}
-	mi := &file_atoll_v1_types_proto_msgTypes[27]
+	mi := &file_atoll_v1_types_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3153,7 +3295,7 @@ func (x *Lineage) String() string {
 func (*Lineage) ProtoMessage() {}
 
 func (x *Lineage) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[27]
+	mi := &file_atoll_v1_types_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3166,7 +3308,7 @@ func (x *Lineage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lineage.ProtoReflect.Descriptor instead.
 func (*Lineage) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{27}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Lineage) GetBeganRevision() uint64 {
@@ -3225,7 +3367,7 @@ type Segment struct {
 
 func (x *Segment) Reset() {
 	*x = Segment{}
-	mi := &file_atoll_v1_types_proto_msgTypes[28]
+	mi := &file_atoll_v1_types_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3237,7 +3379,7 @@ func (x *Segment) String() string {
 func (*Segment) ProtoMessage() {}
 
 func (x *Segment) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[28]
+	mi := &file_atoll_v1_types_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3250,7 +3392,7 @@ func (x *Segment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Segment.ProtoReflect.Descriptor instead.
 func (*Segment) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{28}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Segment) GetId() uint64 {
@@ -3308,7 +3450,7 @@ type HistoryClaim struct {
 
 func (x *HistoryClaim) Reset() {
 	*x = HistoryClaim{}
-	mi := &file_atoll_v1_types_proto_msgTypes[29]
+	mi := &file_atoll_v1_types_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3320,7 +3462,7 @@ func (x *HistoryClaim) String() string {
 func (*HistoryClaim) ProtoMessage() {}
 
 func (x *HistoryClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[29]
+	mi := &file_atoll_v1_types_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3333,7 +3475,7 @@ func (x *HistoryClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryClaim.ProtoReflect.Descriptor instead.
 func (*HistoryClaim) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{29}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *HistoryClaim) GetClusterId() string {
@@ -3426,7 +3568,7 @@ type PersonRevocation struct {
 
 func (x *PersonRevocation) Reset() {
 	*x = PersonRevocation{}
-	mi := &file_atoll_v1_types_proto_msgTypes[30]
+	mi := &file_atoll_v1_types_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3438,7 +3580,7 @@ func (x *PersonRevocation) String() string {
 func (*PersonRevocation) ProtoMessage() {}
 
 func (x *PersonRevocation) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[30]
+	mi := &file_atoll_v1_types_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3451,7 +3593,7 @@ func (x *PersonRevocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PersonRevocation.ProtoReflect.Descriptor instead.
 func (*PersonRevocation) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{30}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *PersonRevocation) GetNames() []string {
@@ -3498,7 +3640,7 @@ type SignInSession struct {
 
 func (x *SignInSession) Reset() {
 	*x = SignInSession{}
-	mi := &file_atoll_v1_types_proto_msgTypes[31]
+	mi := &file_atoll_v1_types_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3510,7 +3652,7 @@ func (x *SignInSession) String() string {
 func (*SignInSession) ProtoMessage() {}
 
 func (x *SignInSession) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[31]
+	mi := &file_atoll_v1_types_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3523,7 +3665,7 @@ func (x *SignInSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignInSession.ProtoReflect.Descriptor instead.
 func (*SignInSession) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{31}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SignInSession) GetId() string {
@@ -3591,7 +3733,7 @@ type SignInRule struct {
 
 func (x *SignInRule) Reset() {
 	*x = SignInRule{}
-	mi := &file_atoll_v1_types_proto_msgTypes[32]
+	mi := &file_atoll_v1_types_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3603,7 +3745,7 @@ func (x *SignInRule) String() string {
 func (*SignInRule) ProtoMessage() {}
 
 func (x *SignInRule) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[32]
+	mi := &file_atoll_v1_types_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3616,7 +3758,7 @@ func (x *SignInRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignInRule.ProtoReflect.Descriptor instead.
 func (*SignInRule) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{32}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SignInRule) GetName() string {
@@ -3685,7 +3827,7 @@ type BackupSchedule struct {
 
 func (x *BackupSchedule) Reset() {
 	*x = BackupSchedule{}
-	mi := &file_atoll_v1_types_proto_msgTypes[33]
+	mi := &file_atoll_v1_types_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3697,7 +3839,7 @@ func (x *BackupSchedule) String() string {
 func (*BackupSchedule) ProtoMessage() {}
 
 func (x *BackupSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[33]
+	mi := &file_atoll_v1_types_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3710,7 +3852,7 @@ func (x *BackupSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupSchedule.ProtoReflect.Descriptor instead.
 func (*BackupSchedule) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{33}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *BackupSchedule) GetPlace() string {
@@ -3774,7 +3916,7 @@ type Position struct {
 
 func (x *Position) Reset() {
 	*x = Position{}
-	mi := &file_atoll_v1_types_proto_msgTypes[34]
+	mi := &file_atoll_v1_types_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3786,7 +3928,7 @@ func (x *Position) String() string {
 func (*Position) ProtoMessage() {}
 
 func (x *Position) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[34]
+	mi := &file_atoll_v1_types_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3799,7 +3941,7 @@ func (x *Position) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Position.ProtoReflect.Descriptor instead.
 func (*Position) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{34}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Position) GetHistoryId() string {
@@ -3985,7 +4127,7 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\n" +
 	"incomplete\x18\x04 \x01(\bR\n" +
 	"incomplete\x12\x1b\n" +
-	"\tends_with\x18\x05 \x01(\tR\bendsWith\"\x8b\x03\n" +
+	"\tends_with\x18\x05 \x01(\tR\bendsWith\"\xa3\x03\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\tR\vincarnation\x12\x1b\n" +
@@ -4001,7 +4143,8 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"data_epoch\x18\n" +
 	" \x01(\x04R\tdataEpoch\x12\"\n" +
 	"\rresp_tls_addr\x18\v \x01(\tR\vrespTlsAddr\x12\x12\n" +
-	"\x04zone\x18\f \x01(\tR\x04zone\"C\n" +
+	"\x04zone\x18\f \x01(\tR\x04zone\x12\x16\n" +
+	"\x06region\x18\r \x01(\tR\x06region\"C\n" +
 	"\n" +
 	"EpochStart\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x1f\n" +
@@ -4014,11 +4157,12 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x06Member\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\tR\vincarnation\x12\x12\n" +
-	"\x04boot\x18\x03 \x01(\tR\x04boot\"k\n" +
+	"\x04boot\x18\x03 \x01(\tR\x04boot\"\x85\x01\n" +
 	"\tGroupNode\x12(\n" +
 	"\x06member\x18\x01 \x01(\v2\x10.atoll.v1.MemberR\x06member\x12\x1a\n" +
 	"\bdraining\x18\x02 \x01(\bR\bdraining\x12\x18\n" +
-	"\afollows\x18\x03 \x01(\bR\afollows\"{\n" +
+	"\afollows\x18\x03 \x01(\bR\afollows\x12\x18\n" +
+	"\astandby\x18\x04 \x01(\bR\astandby\"{\n" +
 	"\tGroupTerm\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12*\n" +
 	"\aprimary\x18\x02 \x01(\v2\x10.atoll.v1.MemberR\aprimary\x12\x14\n" +
@@ -4063,13 +4207,14 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x11min_data_revision\x18\x11 \x01(\x04R\x0fminDataRevision\":\n" +
 	"\rRestoredGroup\x12\x14\n" +
 	"\x05nodes\x18\x01 \x03(\tR\x05nodes\x12\x13\n" +
-	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\"\x94\x01\n" +
+	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\"\xac\x01\n" +
 	"\fMetadataNode\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fcluster_addr\x18\x02 \x01(\tR\vclusterAddr\x12\x1b\n" +
 	"\thttp_addr\x18\x03 \x01(\tR\bhttpAddr\x12 \n" +
 	"\vincarnation\x18\x04 \x01(\tR\vincarnation\x12\x12\n" +
-	"\x04zone\x18\x05 \x01(\tR\x04zone\"\xb4\a\n" +
+	"\x04zone\x18\x05 \x01(\tR\x04zone\x12\x16\n" +
+	"\x06region\x18\x06 \x01(\tR\x06region\"\xe1\a\n" +
 	"\vClusterInfo\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12.\n" +
@@ -4093,7 +4238,14 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x12person_revocations\x18\x11 \x03(\v2\x1a.atoll.v1.PersonRevocationR\x11personRevocations\x12(\n" +
 	"\x10origins_after_ms\x18\x12 \x01(\x03R\x0eoriginsAfterMs\x12+\n" +
 	"\alineage\x18\x13 \x01(\v2\x11.atoll.v1.LineageR\alineage\x127\n" +
-	"\x0edefault_limits\x18\x14 \x01(\v2\x10.atoll.v1.LimitsR\rdefaultLimits\"\xe4\x01\n" +
+	"\x0edefault_limits\x18\x14 \x01(\v2\x10.atoll.v1.LimitsR\rdefaultLimits\x12+\n" +
+	"\aregions\x18\x15 \x01(\v2\x11.atoll.v1.RegionsR\aregions\"m\n" +
+	"\aRegions\x12\x14\n" +
+	"\x05first\x18\x01 \x01(\tR\x05first\x12\x16\n" +
+	"\x06active\x18\x02 \x01(\tR\x06active\x124\n" +
+	"\tswitching\x18\x03 \x01(\v2\x16.atoll.v1.RegionSwitchR\tswitching\"&\n" +
+	"\fRegionSwitch\x12\x16\n" +
+	"\x06target\x18\x01 \x01(\tR\x06target\"\xe4\x01\n" +
 	"\aLineage\x12%\n" +
 	"\x0ebegan_revision\x18\x01 \x01(\x04R\rbeganRevision\x12\x19\n" +
 	"\bbegan_ms\x18\x02 \x01(\x03R\abeganMs\x12-\n" +
@@ -4210,12 +4362,13 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\bFailover\x12\x10\n" +
 	"\fFAILOVER_OFF\x10\x00\x12\x13\n" +
 	"\x0fFAILOVER_ARMING\x10\x01\x12\x0f\n" +
-	"\vFAILOVER_ON\x10\x02*\x85\x01\n" +
+	"\vFAILOVER_ON\x10\x02*\xa2\x01\n" +
 	"\fSegmentCause\x12\x1a\n" +
 	"\x16SEGMENT_CAUSE_ELECTION\x10\x00\x12\x19\n" +
 	"\x15SEGMENT_CAUSE_RESTORE\x10\x01\x12\x1a\n" +
 	"\x16SEGMENT_CAUSE_RECOVERY\x10\x02\x12\"\n" +
-	"\x1eSEGMENT_CAUSE_PARTIAL_RECOVERY\x10\x03*[\n" +
+	"\x1eSEGMENT_CAUSE_PARTIAL_RECOVERY\x10\x03\x12\x1b\n" +
+	"\x17SEGMENT_CAUSE_PROMOTION\x10\x04*[\n" +
 	"\n" +
 	"EmailCheck\x12\x1b\n" +
 	"\x17EMAIL_CHECK_UNSPECIFIED\x10\x00\x12\x18\n" +
@@ -4235,7 +4388,7 @@ func file_atoll_v1_types_proto_rawDescGZIP() []byte {
 }
 
 var file_atoll_v1_types_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_atoll_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_atoll_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_atoll_v1_types_proto_goTypes = []any{
 	(NamespaceState)(0),       // 0: atoll.v1.NamespaceState
 	(Durability)(0),           // 1: atoll.v1.Durability
@@ -4273,14 +4426,16 @@ var file_atoll_v1_types_proto_goTypes = []any{
 	(*RestoredGroup)(nil),     // 33: atoll.v1.RestoredGroup
 	(*MetadataNode)(nil),      // 34: atoll.v1.MetadataNode
 	(*ClusterInfo)(nil),       // 35: atoll.v1.ClusterInfo
-	(*Lineage)(nil),           // 36: atoll.v1.Lineage
-	(*Segment)(nil),           // 37: atoll.v1.Segment
-	(*HistoryClaim)(nil),      // 38: atoll.v1.HistoryClaim
-	(*PersonRevocation)(nil),  // 39: atoll.v1.PersonRevocation
-	(*SignInSession)(nil),     // 40: atoll.v1.SignInSession
-	(*SignInRule)(nil),        // 41: atoll.v1.SignInRule
-	(*BackupSchedule)(nil),    // 42: atoll.v1.BackupSchedule
-	(*Position)(nil),          // 43: atoll.v1.Position
+	(*Regions)(nil),           // 36: atoll.v1.Regions
+	(*RegionSwitch)(nil),      // 37: atoll.v1.RegionSwitch
+	(*Lineage)(nil),           // 38: atoll.v1.Lineage
+	(*Segment)(nil),           // 39: atoll.v1.Segment
+	(*HistoryClaim)(nil),      // 40: atoll.v1.HistoryClaim
+	(*PersonRevocation)(nil),  // 41: atoll.v1.PersonRevocation
+	(*SignInSession)(nil),     // 42: atoll.v1.SignInSession
+	(*SignInRule)(nil),        // 43: atoll.v1.SignInRule
+	(*BackupSchedule)(nil),    // 44: atoll.v1.BackupSchedule
+	(*Position)(nil),          // 45: atoll.v1.Position
 }
 var file_atoll_v1_types_proto_depIdxs = []int32{
 	9,  // 0: atoll.v1.Limits.keys:type_name -> atoll.v1.Limit
@@ -4329,24 +4484,26 @@ var file_atoll_v1_types_proto_depIdxs = []int32{
 	33, // 43: atoll.v1.Group.restored:type_name -> atoll.v1.RestoredGroup
 	34, // 44: atoll.v1.ClusterInfo.metadata_nodes:type_name -> atoll.v1.MetadataNode
 	1,  // 45: atoll.v1.ClusterInfo.default_durability:type_name -> atoll.v1.Durability
-	42, // 46: atoll.v1.ClusterInfo.backups:type_name -> atoll.v1.BackupSchedule
-	41, // 47: atoll.v1.ClusterInfo.sign_in_rules:type_name -> atoll.v1.SignInRule
-	39, // 48: atoll.v1.ClusterInfo.person_revocations:type_name -> atoll.v1.PersonRevocation
-	36, // 49: atoll.v1.ClusterInfo.lineage:type_name -> atoll.v1.Lineage
+	44, // 46: atoll.v1.ClusterInfo.backups:type_name -> atoll.v1.BackupSchedule
+	43, // 47: atoll.v1.ClusterInfo.sign_in_rules:type_name -> atoll.v1.SignInRule
+	41, // 48: atoll.v1.ClusterInfo.person_revocations:type_name -> atoll.v1.PersonRevocation
+	38, // 49: atoll.v1.ClusterInfo.lineage:type_name -> atoll.v1.Lineage
 	10, // 50: atoll.v1.ClusterInfo.default_limits:type_name -> atoll.v1.Limits
-	37, // 51: atoll.v1.Lineage.segments:type_name -> atoll.v1.Segment
-	38, // 52: atoll.v1.Lineage.witnesses:type_name -> atoll.v1.HistoryClaim
-	7,  // 53: atoll.v1.Segment.cause:type_name -> atoll.v1.SegmentCause
-	37, // 54: atoll.v1.HistoryClaim.segments:type_name -> atoll.v1.Segment
-	11, // 55: atoll.v1.SignInRule.claims:type_name -> atoll.v1.Label
-	3,  // 56: atoll.v1.SignInRule.role:type_name -> atoll.v1.Role
-	11, // 57: atoll.v1.SignInRule.namespace_labels:type_name -> atoll.v1.Label
-	8,  // 58: atoll.v1.SignInRule.email_check:type_name -> atoll.v1.EmailCheck
-	59, // [59:59] is the sub-list for method output_type
-	59, // [59:59] is the sub-list for method input_type
-	59, // [59:59] is the sub-list for extension type_name
-	59, // [59:59] is the sub-list for extension extendee
-	0,  // [0:59] is the sub-list for field type_name
+	36, // 51: atoll.v1.ClusterInfo.regions:type_name -> atoll.v1.Regions
+	37, // 52: atoll.v1.Regions.switching:type_name -> atoll.v1.RegionSwitch
+	39, // 53: atoll.v1.Lineage.segments:type_name -> atoll.v1.Segment
+	40, // 54: atoll.v1.Lineage.witnesses:type_name -> atoll.v1.HistoryClaim
+	7,  // 55: atoll.v1.Segment.cause:type_name -> atoll.v1.SegmentCause
+	39, // 56: atoll.v1.HistoryClaim.segments:type_name -> atoll.v1.Segment
+	11, // 57: atoll.v1.SignInRule.claims:type_name -> atoll.v1.Label
+	3,  // 58: atoll.v1.SignInRule.role:type_name -> atoll.v1.Role
+	11, // 59: atoll.v1.SignInRule.namespace_labels:type_name -> atoll.v1.Label
+	8,  // 60: atoll.v1.SignInRule.email_check:type_name -> atoll.v1.EmailCheck
+	61, // [61:61] is the sub-list for method output_type
+	61, // [61:61] is the sub-list for method input_type
+	61, // [61:61] is the sub-list for extension type_name
+	61, // [61:61] is the sub-list for extension extendee
+	0,  // [0:61] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_types_proto_init() }
@@ -4360,7 +4517,7 @@ func file_atoll_v1_types_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_types_proto_rawDesc), len(file_atoll_v1_types_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   35,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
