@@ -39,7 +39,7 @@ go_test() {
 }
 
 # The packages whose main subject is whole clusters in simulation.
-simulated_packages=(./integration/faults ./integration/histories ./integration/combination)
+simulated_packages=(./integration/faults ./integration/histories ./integration/regions ./integration/combination)
 
 # Runs one stage, and prints the time that it took.
 run_stage() {

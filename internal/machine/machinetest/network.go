@@ -38,7 +38,8 @@ type Network struct {
 
 type link struct {
 	Part
-	busyUntil time.Time // When a slow link will have transmitted the segments that have reserved it.
+	busyUntil time.Time     // When a slow link will have transmitted the segments that have reserved it.
+	delay     time.Duration // Added to the latency.
 }
 
 // NewNetwork returns a network without computers. The seed determines the latencies.
@@ -62,6 +63,14 @@ func (n *Network) Link(from, to *Computer) *Part {
 	return &n.link(from, to).Part
 }
 
+// SetDelay adds to the one-way latency between two computers, as a long distance does.
+func (n *Network) SetDelay(a, b *Computer, delay time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.link(a, b).delay = delay
+	n.link(b, a).delay = delay
+}
+
 func (n *Network) link(from, to *Computer) *link {
 	key := [2]*Computer{from, to}
 	if n.links[key] == nil {
@@ -71,7 +80,7 @@ func (n *Network) link(from, to *Computer) *link {
 }
 
 func (n *Network) latency(l *link) time.Duration {
-	latency := latencyMin + time.Duration(n.random.Int64N(int64(latencyMin)))
+	latency := l.delay + latencyMin + time.Duration(n.random.Int64N(int64(latencyMin)))
 	if l.current() == Slow {
 		latency += slowLinkLatency
 	}
