@@ -35,6 +35,7 @@ type Config struct {
 	Dir         string // The data directory. It must exist, and no other process may use it.
 	NodeID      string
 	Zone        string // The node's availability zone. It may be empty.
+	Region      string // If it is empty, the node is in the cluster's first region.
 	Group       uint32 // The group to join. 0 means the data directory's group, else the invitation's, else group 1.
 	Version     string
 	UpgradeHold bool   // Only an operator may raise the cluster's format version.

@@ -8,6 +8,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replication"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/region"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/mtls"
@@ -21,13 +22,16 @@ func (n *Node) registration() *membership.Registration {
 }
 
 // isRegistered reports whether the view has all that this node registers. A node that has joined below the format version
-// for TLS addresses or zones must join again once the cluster has that version.
+// for TLS addresses, zones or regions must join again once the cluster has that version.
 func (n *Node) isRegistered(v *tenant.View) bool {
 	record := v.Node(n.cfg.NodeID)
 	if v.FormatVersion() >= rpc.FormatTLSAddr && record.GetRespTlsAddr() != n.cfg.RESPTLSAddr {
 		return false
 	}
 	if v.FormatVersion() >= rpc.FormatZones && record.GetZone() != n.cfg.Zone {
+		return false
+	}
+	if v.FormatVersion() >= region.Format && record.GetRegion() != n.cfg.Region {
 		return false
 	}
 	return n.member.IsRegistered(v)
@@ -39,7 +43,7 @@ func (n *Node) joinRequest() *atollpb.JoinRequest {
 		ClusterId: n.identity.ClusterID(), NodeId: n.cfg.NodeID, Incarnation: n.identity.Incarnation(),
 		RespAddr: n.cfg.RESPAddr, RespTlsAddr: n.cfg.RESPTLSAddr, ClusterAddr: n.cfg.ClusterAddr, Version: n.cfg.Version, HasData: n.identity.HasData(),
 		BeginEmpty: n.cfg.BeginEmpty, WireVersion: rpc.WireVersion, FormatVersion: rpc.FormatNewest, Boot: n.member.BootID(),
-		GroupId: cmp.Or(n.identity.LastJoin().GetGroup().GetId(), n.cfg.Group), Zone: n.cfg.Zone,
+		GroupId: cmp.Or(n.identity.LastJoin().GetGroup().GetId(), n.cfg.Group), Zone: n.cfg.Zone, Region: n.cfg.Region,
 	}
 	if s := n.member.Store(); s != nil {
 		r.HasData, r.DataHistoryId = true, cmp.Or(s.Applied().History, s.Log().State().History)

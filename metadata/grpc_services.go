@@ -171,7 +171,7 @@ func (s *metadataService) registerNode(ctx context.Context, r *atollpb.JoinReque
 		DataHistoryID: r.DataHistoryId, HasData: r.HasData, NewHistoryID: newID(), BeginEmpty: r.BeginEmpty,
 		DataEpoch: r.DataEpoch, FormatVersion: raft.State().FormatVersionForCommand(r.FormatVersion), Boot: raft.State().BootIDForCommand(r.Boot),
 		Group: raft.State().GroupIDForCommand(r.GroupId), RESPTLSAddr: raft.State().TLSAddrForCommand(r.RespTlsAddr),
-		Zone: raft.State().ZoneForCommand(r.Zone),
+		Zone: raft.State().ZoneForCommand(r.Zone), Region: raft.State().RegionForCommand(r.NodeId, r.Region),
 	}, consensus.ProposeOptions{Actor: r.NodeId})
 }
 
@@ -389,6 +389,8 @@ func statusError(err error) error {
 	case errors.Is(err, errRevoked): // It matches every refusal with that code.
 		return status.Error(codes.Unauthenticated, err.Error())
 	case refusal != nil && refusal.IsOutdated(): // A data node must keep trying until the recovery.
+		return status.Error(codes.Unavailable, refusal.Message)
+	case refusal != nil && refusal.AwaitsPrimary():
 		return status.Error(codes.Unavailable, refusal.Message)
 	case refusal != nil:
 		return status.Error(codes.FailedPrecondition, refusal.Message)

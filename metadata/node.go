@@ -37,6 +37,7 @@ type Config struct {
 	ClusterAddr    string       // advertised host:port of the cluster listener
 	HTTPAddr       string       // advertised host:port of the admin HTTP listener
 	Zone           string       // the node's availability zone; may be empty
+	Region         string       // empty: the cluster's first region
 	HTTPHosts      []string     // further host names that the admin API and the console accept
 	RaftListener   net.Listener // from rpc.Mux
 	HTTPListener   net.Listener
@@ -114,7 +115,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 	config := consensus.Config{
 		Dir: c.Dir, NodeID: c.NodeID, ClusterAddr: c.ClusterAddr, HTTPAddr: c.HTTPAddr, Listener: c.RaftListener,
 		Join: c.Join, AdminTokenFile: c.AdminTokenFile, Log: c.Log, TimeoutScale: c.TimeoutScale, Machine: c.Machine,
-		Zone: c.Zone, Founders: c.Founders,
+		Zone: c.Zone, Region: c.Region, Founders: c.Founders,
 	}
 	config.DialOptions = []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}
 	if c.Identity != nil {

@@ -34,10 +34,11 @@ type MetadataNode struct {
 	ClusterAddr string
 	HTTPAddr    string
 	Zone        string // Only SetMetadataNodes encodes it, from version 2 on.
+	Region      string // InitCluster and SetMetadataNodes encode it, from version 3 on.
 }
 
 func (n *MetadataNode) record() *atollpb.MetadataNode {
-	return &atollpb.MetadataNode{Id: n.ID, Incarnation: n.Incarnation, ClusterAddr: n.ClusterAddr, HttpAddr: n.HTTPAddr, Zone: n.Zone}
+	return &atollpb.MetadataNode{Id: n.ID, Incarnation: n.Incarnation, ClusterAddr: n.ClusterAddr, HttpAddr: n.HTTPAddr, Zone: n.Zone, Region: n.Region}
 }
 
 func (n *MetadataNode) encodeOrDecode(f *fields) {
@@ -66,6 +67,9 @@ func (c *InitCluster) encodeOrDecode(f *fields) {
 	if f.version >= 2 {
 		f.u64(&c.FormatVersion)
 	}
+	if f.version >= 3 {
+		f.str(&c.MetadataNode.Region)
+	}
 }
 
 func (c *InitCluster) apply(t *txn) (Result, *Error) {
@@ -87,12 +91,19 @@ func (c *InitCluster) apply(t *txn) (Result, *Error) {
 		Durability: atollpb.Durability_DURABILITY_ASYNC,
 	}
 	t.putNamespace(namespace)
-	t.putCluster(&atollpb.ClusterInfo{
+	cluster := &atollpb.ClusterInfo{
 		ClusterId: c.ClusterID, MetadataHistoryId: c.MetadataHistoryID, TokenKey: c.TokenKey,
 		DefaultNamespaceId: t.index, CreatedMs: t.timeMs,
 		MetadataNodes: []*atollpb.MetadataNode{c.MetadataNode.record()},
 		FormatVersion: formatField(c.FormatVersion),
-	})
+	}
+	if c.MetadataNode.Region != "" {
+		cluster.Regions = &atollpb.Regions{First: c.MetadataNode.Region}
+	}
+	t.putCluster(cluster)
+	if err := t.validateRegion(c.MetadataNode.Region); err != nil {
+		return Result{}, err
+	}
 	if err := t.createToken(namespace, c.AdminToken); err != nil {
 		return Result{}, err
 	}
@@ -118,6 +129,9 @@ func (c *SetMetadataNodes) encodeOrDecode(f *fields) {
 		if f.version >= 2 {
 			f.str(&n.Zone)
 		}
+		if f.version >= 3 {
+			f.str(&n.Region)
+		}
 	})
 	f.u64(&c.ExpectedRevision)
 }
@@ -142,6 +156,9 @@ func (c *SetMetadataNodes) apply(t *txn) (Result, *Error) {
 		if err := CheckMetadataNode(cluster, n); err != nil {
 			return Result{}, err
 		}
+		if err := t.admitToRegion(n.ID, n.Region); err != nil {
+			return Result{}, err
+		}
 		nodes = append(nodes, n.record())
 	}
 	slices.SortFunc(nodes, func(a, b *atollpb.MetadataNode) int { return strings.Compare(a.Id, b.Id) })
@@ -151,7 +168,7 @@ func (c *SetMetadataNodes) apply(t *txn) (Result, *Error) {
 	if same {
 		return t.result(), nil
 	}
-	cluster = clone(cluster)
+	cluster = clone(t.Cluster())
 	cluster.MetadataNodes = nodes
 	t.putCluster(cluster)
 	return t.result(), nil

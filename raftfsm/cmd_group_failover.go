@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/atolldb/atoll/internal/region"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	grouprules "github.com/atolldb/atoll/rpc/group"
 )
@@ -201,8 +202,8 @@ func (c *ConfigureGroup) apply(t *txn) (Result, *Error) {
 func (c *ConfigureGroup) configure(r grouprules.Record, revision uint64) (grouprules.Record, *Error) {
 	members := r.MinInSync
 	if c.MinInSync != 0 {
-		if most := min(len(r.Nodes), MinInSyncMax); c.MinInSync > uint64(most) {
-			return r, refuse(CodeInvalid, "min_insync", "min_insync must be between 1 and %d, because the group has %d nodes; it is currently %d", most, len(r.Nodes), r.MinInSync)
+		if most := min(r.ActiveNodeCount(), MinInSyncMax); c.MinInSync > uint64(most) {
+			return r, refuse(CodeInvalid, "min_insync", "min_insync must be between 1 and %d, because the group has %d nodes; it is currently %d", most, r.ActiveNodeCount(), r.MinInSync)
 		}
 		members = int(c.MinInSync)
 	}
@@ -267,6 +268,7 @@ func memberIn(r grouprules.Record, node string) grouprules.Member {
 func (t *txn) registerMember(c *RegisterNode) {
 	group := t.GroupOfNode(c.NodeID)
 	node := grouprules.Node{Member: grouprules.Member{Node: c.NodeID, Incarnation: c.Incarnation, Boot: c.Boot}}
+	node.Standby = region.IsStandby(t.Cluster(), c.Region)
 	r, ok := grouprules.RecordOf(group)
 	switch {
 	case ok:
@@ -296,7 +298,8 @@ func (t *txn) initialFailoverConfig(group *atollpb.Group, primary grouprules.Nod
 	}
 	r = r.Register(primary, t.index)
 	for _, id := range group.Replicas {
-		r = r.Register(grouprules.Node{Member: grouprules.Member{Node: id, Incarnation: t.Node(id).GetIncarnation()}}, t.index)
+		member := grouprules.Member{Node: id, Incarnation: t.Node(id).GetIncarnation()}
+		r = r.Register(grouprules.Node{Member: member, Standby: t.isStandby(id)}, t.index)
 	}
 	return r
 }

@@ -85,6 +85,9 @@ func (c *BeginPromotion) apply(t *txn) (Result, *Error) {
 	if err != nil {
 		return Result{}, err
 	}
+	if t.isStandby(c.Target) {
+		return Result{}, refuse(CodePrecondition, "node", "node %q is in a standby region: see atoll region switch", c.Target)
+	}
 	if group.Promotion != nil {
 		return Result{}, refuse(CodePrecondition, "", "a promotion of node %q is under way", group.Promotion.Target)
 	}

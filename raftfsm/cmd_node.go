@@ -42,6 +42,8 @@ type RegisterNode struct {
 	RESPTLSAddr string
 	// Zone is the node's availability zone, or empty. Added in version 6 of the command.
 	Zone string
+	// Region is the region that the node is configured with, or empty. Added in version 7 of the command.
+	Region string
 }
 
 func (c *RegisterNode) encodeOrDecode(f *fields) {
@@ -69,6 +71,9 @@ func (c *RegisterNode) encodeOrDecode(f *fields) {
 	}
 	if f.version >= 6 {
 		f.str(&c.Zone)
+	}
+	if f.version >= 7 {
+		f.str(&c.Region)
 	}
 }
 
@@ -100,6 +105,12 @@ func (c *RegisterNode) apply(t *txn) (Result, *Error) {
 	if err != nil {
 		return Result{}, err
 	}
+	if err := t.admitToRegion(c.NodeID, c.Region); err != nil {
+		return Result{}, err
+	}
+	if err := t.checkFirstPrimary(group, c); err != nil {
+		return Result{}, err
+	}
 	node := t.Node(c.NodeID)
 	if err := cmp.Or(c.validateRestoredData(group), c.validateData(t, group)); err != nil {
 		return Result{}, err
@@ -129,6 +140,7 @@ func (c *RegisterNode) apply(t *txn) (Result, *Error) {
 	node.Incarnation, node.RespAddr, node.ClusterAddr, node.Version = c.Incarnation, c.RESPAddr, c.ClusterAddr, c.Version
 	node.RespTlsAddr, node.KeySha256, node.DataEpoch = c.RESPTLSAddr, key, newer
 	node.Zone = c.Zone
+	node.Region = c.Region
 	if !proto.Equal(node, t.Node(c.NodeID)) {
 		t.putNode(node)
 	}

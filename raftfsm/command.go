@@ -103,15 +103,15 @@ func (e entry) newestVersion(format uint64) uint64 {
 // clusters have them in their logs, and a node stops when it meets a command that it doesn't know.
 func commandTable() []entry {
 	return []entry{
-		{1, []uint64{1, 2}, func() Command { return new(InitCluster) }},
-		{2, []uint64{1, 5}, func() Command { return new(SetMetadataNodes) }},
+		{1, []uint64{1, 2, 5}, func() Command { return new(InitCluster) }},
+		{2, []uint64{1, 5, 5}, func() Command { return new(SetMetadataNodes) }},
 		{3, createNamespaceFormats(), func() Command { return new(CreateNamespace) }},
 		{4, updateNamespaceFormats(), func() Command { return new(UpdateNamespace) }},
 		{5, []uint64{1, 1}, func() Command { return new(DeleteNamespace) }},
 		{6, []uint64{1, 1, 2, 4, 5}, func() Command { return new(CreateToken) }},
 		{7, []uint64{1, 1}, func() Command { return new(RevokeToken) }},
 		{8, []uint64{1}, func() Command { return new(ReplaceTokens) }},
-		{9, []uint64{1, 1, 2, 3, 4, 5}, func() Command { return new(RegisterNode) }},
+		{9, []uint64{1, 1, 2, 3, 4, 5, 5}, func() Command { return new(RegisterNode) }},
 		{10, []uint64{1}, func() Command { return new(RemoveNode) }},
 		{11, []uint64{1}, func() Command { return new(ReportPurged) }},
 		{12, []uint64{1}, func() Command { return new(DropTombstones) }},

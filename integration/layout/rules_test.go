@@ -34,6 +34,7 @@ var layers = []layer{
 	{"internal/follow", []string{"datanode/importer", "datanode/importer/scan"}},
 	{"internal/placement/...", []string{"rpc/..."}},
 	{"internal/lineage/...", []string{"rpc/..."}},
+	{"internal/region/...", []string{"rpc/..."}},
 	{"internal/retention", []string{"rpc/atomicfile", "rpc/bubbletest", "rpc/seedtest"}},
 	{"internal/setting", []string{"rpc/adminapi", "rpc/atollpb", "rpc/keyevent"}},
 	{"internal/shardcheck", []string{"rpc/adminapi"}},

@@ -35,6 +35,7 @@ const (
 	Restore         = atollpb.SegmentCause_SEGMENT_CAUSE_RESTORE
 	Recovery        = atollpb.SegmentCause_SEGMENT_CAUSE_RECOVERY
 	PartialRecovery = atollpb.SegmentCause_SEGMENT_CAUSE_PARTIAL_RECOVERY
+	Promotion       = atollpb.SegmentCause_SEGMENT_CAUSE_PROMOTION
 )
 
 // Claim names a state of the metadata, and the node that has it. Claims are shared, and must not be changed.

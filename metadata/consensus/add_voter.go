@@ -175,6 +175,9 @@ func invitationFor(state *raftfsm.State, r *atollpb.AddVoterRequest, p mtls.Peer
 // checkVoterConflicts checks the caller against both the cluster record and the Raft configuration, because the two hold
 // different addresses while a voter's address is being changed.
 func (n *Node) checkVoterConflicts(state *raftfsm.State, r *atollpb.AddVoterRequest) error {
+	if err := state.CheckRegion(r.NodeId, r.Region); err != nil {
+		return err
+	}
 	if err := raftfsm.CheckMetadataNode(state.Cluster(), recordOf(r)); err != nil {
 		return err
 	}
@@ -187,12 +190,12 @@ func (n *Node) checkVoterConflicts(state *raftfsm.State, r *atollpb.AddVoterRequ
 }
 
 func recordOf(r *atollpb.AddVoterRequest) *raftfsm.MetadataNode {
-	return &raftfsm.MetadataNode{ID: r.NodeId, Incarnation: r.Incarnation, ClusterAddr: r.ClusterAddr, HTTPAddr: r.HttpAddr, Zone: r.Zone}
+	return &raftfsm.MetadataNode{ID: r.NodeId, Incarnation: r.Incarnation, ClusterAddr: r.ClusterAddr, HTTPAddr: r.HttpAddr, Zone: r.Zone, Region: r.Region}
 }
 
 // commandNodeOf returns a registered node as SetMetadataNodes lists it.
 func commandNodeOf(m *atollpb.MetadataNode) raftfsm.MetadataNode {
-	return raftfsm.MetadataNode{ID: m.Id, Incarnation: m.Incarnation, ClusterAddr: m.ClusterAddr, HTTPAddr: m.HttpAddr, Zone: m.Zone}
+	return raftfsm.MetadataNode{ID: m.Id, Incarnation: m.Incarnation, ClusterAddr: m.ClusterAddr, HTTPAddr: m.HttpAddr, Zone: m.Zone, Region: m.Region}
 }
 
 // addVoter adds a voter or updates its addresses. It runs on the leader. The cluster record is updated first, so that
@@ -272,6 +275,7 @@ func (n *Node) publishAddresses(ctx context.Context, node raftfsm.MetadataNode, 
 			return refusal
 		}
 		node.Zone = state.ZoneForCommand(node.Zone)
+		node.Region = state.RegionForCommand(node.ID, node.Region)
 		if m := metadataNode(cluster, node.ID); m != nil && commandNodeOf(m) == node {
 			return nil
 		}

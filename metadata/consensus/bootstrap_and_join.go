@@ -171,7 +171,7 @@ func (n *Node) requestJoin(ctx context.Context, addr string) (*atollpb.AddVoterR
 	response, err := atollpb.NewConsensusClient(conn).AddVoter(ctx, &atollpb.AddVoterRequest{
 		ClusterId: n.ClusterID(), NodeId: n.config.NodeID, Incarnation: n.incarnation,
 		ClusterAddr: n.config.ClusterAddr, HttpAddr: n.config.HTTPAddr, WireVersion: rpc.WireVersion,
-		FormatVersion: rpc.FormatNewest, Zone: n.config.Zone,
+		FormatVersion: rpc.FormatNewest, Zone: n.config.Zone, Region: n.config.Region,
 	})
 	message := status.Convert(err).Message()
 	switch status.Code(err) {
@@ -197,7 +197,7 @@ func (n *Node) initialiseCluster(ctx context.Context) error {
 	_, err = n.Propose(ctx, &raftfsm.InitCluster{
 		ClusterID: n.ClusterID(), MetadataHistoryID: newID(), TokenKey: key,
 		AdminToken:    raftfsm.NewToken{ID: newID(), Hash: HashSecret(key, secret), Role: atollpb.Role_ROLE_ADMIN, Label: "admin"},
-		MetadataNode:  raftfsm.MetadataNode{ID: n.config.NodeID, Incarnation: n.incarnation, ClusterAddr: n.config.ClusterAddr, HTTPAddr: n.config.HTTPAddr},
+		MetadataNode:  raftfsm.MetadataNode{ID: n.config.NodeID, Incarnation: n.incarnation, ClusterAddr: n.config.ClusterAddr, HTTPAddr: n.config.HTTPAddr, Region: n.config.Region},
 		FormatVersion: rpc.FormatNewest,
 	}, ProposeOptions{Actor: "control"})
 	refusal, refused := errors.AsType[*raftfsm.Error](err)
@@ -245,7 +245,7 @@ func (n *Node) checkNotReplaced(ctx context.Context) error {
 	return nil
 }
 
-// ensureVoter makes sure that this node is a Raft voter, and is registered with its current addresses and zone.
+// ensureVoter makes sure that this node is a Raft voter, and is registered with its current addresses, zone and region.
 //
 // A follower can't tell from its own state whether its directory was replaced, because it may never catch up. The
 // leader resumes replication where the replacement stopped. If this directory has compacted its log beyond that index,
@@ -257,21 +257,22 @@ func (n *Node) ensureVoter(ctx context.Context, cluster *atollpb.ClusterInfo) er
 	m := metadataNode(cluster, n.config.NodeID)
 	registered := n.hasVoter(n.config.NodeID, n.config.ClusterAddr) && m != nil && m.Incarnation == n.incarnation &&
 		m.ClusterAddr == n.config.ClusterAddr && m.HttpAddr == n.config.HTTPAddr
-	hasZone := m.GetZone() == n.fsm.State().ZoneForCommand(n.config.Zone)
+	state := n.fsm.State()
+	hasLocation := m.GetZone() == state.ZoneForCommand(n.config.Zone) && m.GetRegion() == state.RegionForCommand(n.config.NodeID, n.config.Region)
 	if n.raft.State() == raft.Leader {
 		switch {
-		case registered && hasZone:
+		case registered && hasLocation:
 			return nil
 		case m != nil && m.Incarnation != n.incarnation:
 			return n.checkNotReplaced(ctx)
 		}
 		return n.addVoter(ctx, &atollpb.AddVoterRequest{
 			NodeId: n.config.NodeID, Incarnation: n.incarnation, ClusterAddr: n.config.ClusterAddr, HttpAddr: n.config.HTTPAddr,
-			FormatVersion: rpc.FormatNewest, Zone: n.config.Zone,
+			FormatVersion: rpc.FormatNewest, Zone: n.config.Zone, Region: n.config.Region,
 		})
 	}
 	_, leader, hasLeader := n.Leader()
-	upToDate := n.admitted && hasZone
+	upToDate := n.admitted && hasLocation
 	if registered && (upToDate || !hasLeader) {
 		return nil
 	}

@@ -49,6 +49,7 @@ type Config struct {
 	ClusterAddr    string // advertised host:port of the cluster listener
 	HTTPAddr       string // advertised host:port of the admin HTTP listener
 	Zone           string // the node's availability zone; may be empty
+	Region         string // empty: the cluster's first region
 	Listener       net.Listener
 	Join           []string // cluster addresses of metadata nodes; empty: bootstrap when Dir is new
 	AdminTokenFile string   // written 0600 at bootstrap

@@ -12,6 +12,7 @@ var (
 	ErrRevision = errors.New("the group's configuration has changed in the meantime")
 	ErrMember   = errors.New("the node is not registered, or has registered again with another data directory or after a reboot")
 	ErrDraining = errors.New("the node is draining")
+	ErrStandby  = errors.New("the node is in a standby region")
 	ErrPrimary  = errors.New("the primary can't be removed from the in-sync set")
 	ErrFew      = errors.New("the in-sync set would be smaller than min_insync")
 	ErrShorter  = errors.New("failover_after can't be made shorter than it is now")
@@ -31,6 +32,7 @@ type Node struct {
 	Member
 	Draining bool
 	Follows  bool // The node is not chosen as the primary automatically, unless all have restarted and its log is the best.
+	Standby  bool // The node is in a standby region, and doesn't join the in-sync set.
 }
 
 // Failover says whether the primary is replaced automatically. If it is, the primary needs a lease to serve.
@@ -146,6 +148,7 @@ func (r Record) Apply(c Change, revision uint64) (Record, error) {
 	if err != nil {
 		return r, err
 	}
+	next.InSync = next.inSyncWithoutStandbys()
 	next.Revision = revision
 	return next, nil
 }
@@ -154,6 +157,9 @@ func (r Record) Apply(c Change, revision uint64) (Record, error) {
 func (r Record) CheckJoin(m Member) error {
 	for _, n := range r.Nodes {
 		if n.Member == m {
+			if n.Standby {
+				return ErrStandby
+			}
 			if n.Draining {
 				return ErrDraining
 			}
@@ -251,7 +257,7 @@ func (r Record) RemoveNode(node string, revision uint64) (Record, error) {
 	r.Nodes = slices.DeleteFunc(slices.Clone(r.Nodes), func(n Node) bool { return n.Node == node })
 	r.InSync, r.Revision = drop(r.InSync, node), revision
 	if !r.MinSet {
-		r.MinInSync = min(r.MinInSync, max(1, len(r.Nodes)))
+		r.MinInSync = min(r.MinInSync, max(1, r.ActiveNodeCount()))
 	}
 	return r, nil
 }

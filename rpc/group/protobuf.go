@@ -56,7 +56,7 @@ func RecordOf(g *atollpb.Group) (r Record, ok bool) {
 		r.InSync = append(r.InSync, MemberOf(in))
 	}
 	for _, n := range m.Nodes {
-		r.Nodes = append(r.Nodes, Node{MemberOf(n.Member), n.Draining, n.Follows})
+		r.Nodes = append(r.Nodes, Node{MemberOf(n.Member), n.Draining, n.Follows, n.Standby})
 	}
 	return r, true
 }
@@ -80,7 +80,7 @@ func (r Record) WriteProto(g *atollpb.Group) {
 		g.InSync = append(g.InSync, in.Node)
 	}
 	for _, n := range r.Nodes {
-		m.Nodes = append(m.Nodes, &atollpb.GroupNode{Member: n.Proto(), Draining: n.Draining, Follows: n.Follows})
+		m.Nodes = append(m.Nodes, &atollpb.GroupNode{Member: n.Proto(), Draining: n.Draining, Follows: n.Follows, Standby: n.Standby})
 		if n.Node != r.Primary.Node {
 			g.Replicas = append(g.Replicas, n.Node)
 		}

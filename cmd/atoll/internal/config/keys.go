@@ -82,6 +82,7 @@ var table = []Key{
 	{Name: "cluster-addr", Topic: TopicCluster, Common: true, Kind: kindAddr, Default: "127.0.0.1:7379", Help: "address to listen on for the other nodes of the cluster"},
 	{Name: ContainerKey, Topic: TopicNode, Kind: kindBool, Default: "false", Help: "container mode, set by Atoll's images: unless the container uses the host network, resp-addr and http-addr default to all interfaces (resp-addr only if resp-tls-addr isn't set either), and only clients inside the container can connect without a token"},
 	{Name: "advertise-host", Topic: TopicCluster, Common: true, Kind: kindText, Help: "host name or IP address that clients and other nodes use to reach this node; required when an address listens on all interfaces"},
+	{Name: "region", Topic: TopicCluster, Kind: kindID, Help: "region of this node; outside the active region it is a standby, which follows the cluster without delaying it (atoll region list)"},
 	{Name: "zone", Topic: TopicCluster, Kind: kindID, Help: "availability zone or rack of this node, which clients see as availability_zone; atoll status warns if the loss of one zone would stop a group or the metadata service"},
 	{Name: "advertise-resp-addr", Topic: TopicClients, Kind: kindAddr, optional: true, Help: "host:port that Redis clients use to reach this node, if it differs from the listening port, as with a published container port; defaults to advertise-host and the port of resp-addr, or else of resp-tls-addr"},
 	{Name: "advertise-resp-tls-addr", Topic: TopicClients, Kind: kindAddr, optional: true, Help: "like advertise-resp-addr, for the clients of resp-tls-addr; defaults to the advertised host and the port of resp-tls-addr, or to advertise-resp-addr if that has another port than resp-addr"},
@@ -168,7 +169,7 @@ func Keys() []Key { return slices.Clone(table) }
 // NodeKeys returns the keys that every server process takes, followed by more.
 func NodeKeys(more ...string) []string {
 	return append([]string{
-		FileKey, "data-dir", "node-id", "zone", "cluster-addr", "advertise-host", "join", "join-token", "join-token-file",
+		FileKey, "data-dir", "node-id", "zone", "region", "cluster-addr", "advertise-host", "join", "join-token", "join-token-file",
 		"cluster-secret", "cluster-secret-file", "bootstrap-expect", "shutdown-delay", "timeout-scale", "pprof-addr", "probe-addr", "metrics-addr", "allow-plaintext", ContainerKey, "log-level", "log-format",
 	}, more...)
 }

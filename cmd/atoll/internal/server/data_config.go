@@ -31,6 +31,7 @@ func (n *node) openDataNode(ctx context.Context, meta bool) error {
 		Machine: c.Machine, Dir: dir, NodeID: n.dir.NodeID, Version: cli.Version, UpgradeHold: c.UpgradeHold, TimeoutScale: rpc.TimeoutScale(c.Int("timeout-scale")),
 		RESPAddr: n.lis.advertised.resp, RESPTLSAddr: n.lis.advertised.respTLS, ClusterAddr: n.lis.advertised.cluster,
 		Zone:         n.config.Text("zone"),
+		Region:       n.config.Text("region"),
 		RESPListener: n.lis.resp, RESPTLSListener: n.lis.respTLS, RESPSocket: n.lis.respSocket, SentinelListener: n.lis.sentinel, OpenHere: slices.Contains(c.Exposed, "resp-addr"), Join: join, Identity: n.identity,
 		Group: uint32(c.Int("group")), DiscardData: c.Bool("discard-data"), BeginEmpty: c.Bool("begin-empty"), KeepJoining: meta,
 		BalancerListener: n.lis.balancer, BalancerTLSListener: n.lis.balancerTLS, HandoffListener: n.mux.HandoffListener(), TrustedProxies: c.List("trusted-proxies"),

@@ -167,7 +167,7 @@ func (n *node) openMetadataNode(ctx context.Context) error {
 		enrolled = n.enrolled
 	}
 	n.meta, err = metadata.Open(ctx, metadata.Config{
-		Machine: n.config.Machine, Dir: dir, NodeID: n.dir.NodeID, Zone: n.config.Text("zone"),
+		Machine: n.config.Machine, Dir: dir, NodeID: n.dir.NodeID, Zone: n.config.Text("zone"), Region: n.config.Text("region"),
 		ClusterAddr: n.lis.advertised.cluster, HTTPAddr: n.lis.advertised.http,
 		RaftListener: n.mux.RaftListener(), HTTPListener: n.lis.http,
 		Join:   n.config.List("join"),
