@@ -55,6 +55,8 @@ type Node struct {
 	RESPAddr     string      `json:"resp_addr"`
 	RESPTLSAddr  string      `json:"resp_tls_addr,omitempty" doc:"the address that clients with TLS are told, if that isn't resp_addr"`
 	Zone         string      `json:"zone,omitempty" doc:"the availability zone that the node is configured with"`
+	Region       string      `json:"region,omitempty" doc:"absent in a cluster that uses no regions"`
+	Standby      bool        `json:"standby,omitempty" doc:"the node is a replica in a standby region: no write waits for it, and no failover chooses it"`
 	ClusterAddr  string      `json:"cluster_addr"`
 	Version      string      `json:"version"`
 	RegisteredAt time.Time   `json:"registered_at"`
@@ -121,6 +123,8 @@ type Cluster struct {
 	LeaderAddr         string           `json:"leader_addr"`
 	CommitIndex        uint64           `json:"commit_index"`
 	Voters             []Voter          `json:"voters"`
+	NonVoters          []Voter          `json:"non_voters,omitempty" doc:"the metadata nodes of standby regions, which don't count towards a majority"`
+	ActiveRegion       string           `json:"active_region,omitempty" doc:"the region that takes writes; absent in a cluster that uses no regions"`
 	FormatVersion      uint64           `json:"format_version" doc:"version of the data formats that the nodes may exchange; it increases once all nodes run a release that supports a newer one"`
 	DefaultDurability  string           `json:"default_durability" enum:"async,local,replicated,durable" doc:"durability of namespaces that are created without one"`
 	DefaultLimits      map[string]Limit `json:"default_limits,omitempty" doc:"limits that a new namespace gets unless it sets them itself" example:"{\"bytes\":{\"hard\":1073741824}}"`
@@ -145,6 +149,7 @@ type Voter struct {
 	ClusterAddr string `json:"cluster_addr"`
 	HTTPAddr    string `json:"http_addr,omitempty"`
 	Zone        string `json:"zone,omitempty" doc:"the availability zone that the node is configured with"`
+	Region      string `json:"region,omitempty" doc:"absent in a cluster that uses no regions"`
 	Live        *bool  `json:"live,omitempty" doc:"whether the node responds to the leader; absent if the leader doesn't report this"`
 	SilentMs    int64  `json:"silent_ms,omitempty" doc:"milliseconds since the leader last heard from the node, if the node is not live"`
 }

@@ -7,6 +7,7 @@ type Group struct {
 	ID               uint32            `json:"id"`
 	Primary          string            `json:"primary" doc:"id of the primary; empty until the first node joins"`
 	Replicas         []string          `json:"replicas"`
+	Standbys         []string          `json:"standbys,omitempty" doc:"those of the replicas that are in standby regions"`
 	InSync           []string          `json:"in_sync" doc:"the members that a replicated or durable write waits for, including the primary; only they may become the primary"`
 	Epoch            uint64            `json:"epoch" doc:"the revision at which the current primary was appointed"`
 	HistoryID        string            `json:"history_id"`
@@ -20,6 +21,9 @@ type Group struct {
 
 	PendingFailoverAfterMs int64 `json:"pending_failover_after_ms,omitempty" doc:"the lower value that failover_after_ms takes once the longer leases have ended"`
 }
+
+// ActiveReplicaCount returns the number of replicas that may join the in-sync set, which excludes the standbys.
+func (g Group) ActiveReplicaCount() int { return len(g.Replicas) - len(g.Standbys) }
 
 // The values of Group.Failover.
 const (
@@ -62,6 +66,8 @@ type GroupMember struct {
 	Restarted     bool    `json:"restarted,omitempty" doc:"the member's machine was restarted or it lost its disk, so it may be missing writes until the primary adds it again"`
 	NeverLeads    bool    `json:"never_leads,omitempty"`
 	Draining      bool    `json:"draining,omitempty"`
+	Region        string  `json:"region,omitempty" doc:"absent in a cluster that uses no regions"`
+	Standby       bool    `json:"standby,omitempty" doc:"the member is in a standby region, and stays outside the in-sync set"`
 	BehindEntries *uint64 `json:"behind_entries,omitempty" doc:"number of entries in the primary's log that the member hasn't written; absent if either log position is unknown, as are the next two fields"`
 	BehindBytes   *uint64 `json:"behind_bytes,omitempty"`
 	BehindMs      *int64  `json:"behind_ms,omitempty" doc:"age of the oldest entry that the member hasn't written, in milliseconds"`

@@ -67,6 +67,7 @@ func examples() map[string]string {
 		"group drain":       "atoll group drain 2 --dry-run\natoll group drain 2\natoll group drain 2 --undo",
 		"cluster balance":   "atoll cluster balance --dry-run\natoll cluster balance --moves-max 10 --rate 20MiB",
 		"group remove":      "atoll group remove 2",
+		"region list":       "atoll region list",
 		"group list":        "atoll group list",
 		"group status":      "atoll group status\natoll group status 1",
 		"group update":      "atoll group update 1 --min-insync 1 --failover-after 5s\natoll group update 1 --failover off\natoll group update 1 --failover on\natoll group update 2 --label zone=b --label disk-",

@@ -25,7 +25,7 @@ func Tree(p *cli.Program) *cobra.Command {
 		help.Under("Run", server.Command(p), server.DataCommand(p), meta, ctl.ConfigCommand(p)),
 		help.Under("Tenants", ctl.NamespaceCommand(p), ctl.TokenCommand(p), ctl.TopCommand(p)),
 		help.Under("Cluster", ctl.StatusCommand(p), ctl.ConsoleCommand(p), ctl.HealthCommand(p),
-			ctl.NodeCommand(p), ctl.GroupCommand(p), ctl.ClusterCommand(p), ctl.UpgradeCommand(p), ctl.TLSCommand(p), ctl.AuditCommand(p)),
+			ctl.NodeCommand(p), ctl.GroupCommand(p), ctl.RegionCommand(p), ctl.ClusterCommand(p), ctl.UpgradeCommand(p), ctl.TLSCommand(p), ctl.AuditCommand(p)),
 		help.Under("Sign-in", ctl.LoginCommand(p), ctl.LogoutCommand(p), ctl.AccessCommand(p)),
 		help.Under("Data", ctl.RedisCLICommand(p), backup, transfer.ImportCommand(p), transfer.ExportCommand(p), ctl.LostCommand(p)),
 		help.Under("Other", ctl.BenchCommand(p), ctl.DebugCommand(p), manCommand(p), p.VersionCommand()),

@@ -1,0 +1,68 @@
+package ctl
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+func regionList(p *cli.Program) *cobra.Command {
+	c := adminCommand(p, "list", "List the regions, and how far each standby is behind", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
+		list, err := a.client.Regions(ctx)
+		if err != nil {
+			return err
+		}
+		if a.StructuredOutput() {
+			return a.print(list, nil)
+		}
+		return a.printTables(regionTables(list)...)
+	})
+	c.Long = c.Short + `.
+
+LAG is the age of the oldest write that a region lacks, so a promotion would lose about that much. For a group it is the
+lag of its most current node in the region, and for a region the highest lag of any group.`
+	return c
+}
+
+// regionTables shows the regions, each group's copies outside the active region, and the switch in progress.
+func regionTables(list adminapi.RegionList) []*cli.Table {
+	regions := &cli.Table{Header: []string{"REGION", "ROLE", "METADATA NODES", "DATA NODES", "LAG"}}
+	copies := &cli.Table{Header: []string{"STANDBY", "GROUP", "NODES", "STATE", "LAG"}}
+	for _, r := range list.Regions {
+		lag := ""
+		if r.Role != adminapi.RegionActive {
+			lag = lagText(r.LagMs)
+			for _, g := range r.Groups {
+				copies.Add(r.Name, g.ID, g.Nodes, g.State, lagText(g.LagMs))
+			}
+		}
+		regions.Add(r.Name, r.Role, liveCountText(r.MetadataNodes, r.SilentNodes), liveCountText(r.DataNodes, r.SilentNodes), lag)
+	}
+	tables := []*cli.Table{regions}
+	if len(copies.Rows) > 0 {
+		tables = append(tables, copies)
+	}
+	if s := list.Switch; s != nil {
+		switched := fmt.Sprintf("%d of %d", s.SwitchedGroups, s.Groups)
+		tables = append(tables, cli.Row([]string{"SWITCH TO", "BEGUN", "GROUPS SWITCHED", "WAITS FOR"}, s.Target, s.BegunAt, switched, s.WaitsFor))
+	}
+	return tables
+}
+
+func liveCountText(nodes, silent []string) string {
+	live := slices.DeleteFunc(slices.Clone(nodes), func(id string) bool { return slices.Contains(silent, id) })
+	return fmt.Sprintf("%d of %d live", len(live), len(nodes))
+}
+
+// lagText formats a lag in seconds.
+func lagText(ms *int64) string {
+	if ms == nil {
+		return "unknown"
+	}
+	return fmt.Sprintf("%.1fs", float64(*ms)/1000)
+}
