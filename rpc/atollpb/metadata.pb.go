@@ -1577,26 +1577,30 @@ type NodeReport struct {
 	AppliedIndex     uint64                 `protobuf:"varint,8,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
 	PurgedNamespaces []uint64               `protobuf:"varint,9,rep,packed,name=purged_namespaces,json=purgedNamespaces,proto3" json:"purged_namespaces,omitempty"` // purged and flushed to disk, but not yet recorded as such in the view
 	// Set by a primary that has stopped acknowledging writes for the promotion that began at this revision.
-	QuiescedRevision    uint64            `protobuf:"varint,10,opt,name=quiesced_revision,json=quiescedRevision,proto3" json:"quiesced_revision,omitempty"`
-	Keys                uint64            `protobuf:"varint,11,opt,name=keys,proto3" json:"keys,omitempty"`
-	Bytes               uint64            `protobuf:"varint,12,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	Note                string            `protobuf:"bytes,13,opt,name=note,proto3" json:"note,omitempty"`                                                                  // the reason for the state; at most 256 bytes
-	TokenUses           []*TokenUse       `protobuf:"bytes,14,rep,name=token_uses,json=tokenUses,proto3" json:"token_uses,omitempty"`                                       // those that changed since the last report; bounded
-	NamespaceUses       []*NamespaceUse   `protobuf:"bytes,15,rep,name=namespace_uses,json=namespaceUses,proto3" json:"namespace_uses,omitempty"`                           // those that changed since the last report; bounded
-	UsesBegin           bool              `protobuf:"varint,16,opt,name=uses_begin,json=usesBegin,proto3" json:"uses_begin,omitempty"`                                      // set in the first report after the node's start: discard the uses that it reported earlier
-	Syncing             bool              `protobuf:"varint,17,opt,name=syncing,proto3" json:"syncing,omitempty"`                                                           // a full sync is in progress, so the node's data is too old to catch up from the log
-	TimeMs              int64             `protobuf:"varint,18,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`                                               // Unix milliseconds of the node's clock when it sent this
-	ClusterAddr         string            `protobuf:"bytes,19,opt,name=cluster_addr,json=clusterAddr,proto3" json:"cluster_addr,omitempty"`                                 // the address with which the reporting process registers
-	FormatVersion       uint64            `protobuf:"varint,20,opt,name=format_version,json=formatVersion,proto3" json:"format_version,omitempty"`                          // the newest that the node can read; 0 means 1
-	UpgradeHold         bool              `protobuf:"varint,21,opt,name=upgrade_hold,json=upgradeHold,proto3" json:"upgrade_hold,omitempty"`                                // only an operator may raise the cluster's format version
-	LostKeys            uint64            `protobuf:"varint,30,opt,name=lost_keys,json=lostKeys,proto3" json:"lost_keys,omitempty"`                                         // keys of lost writes that the node retains, and that weren't written back
-	Followers           []*FollowerReport `protobuf:"bytes,31,rep,name=followers,proto3" json:"followers,omitempty"`                                                        // only from a primary
-	Backup              *BackupState      `protobuf:"bytes,33,opt,name=backup,proto3" json:"backup,omitempty"`                                                              // only from a node that makes, or has made, backups
-	RestoreWindowMs     int64             `protobuf:"varint,34,opt,name=restore_window_ms,json=restoreWindowMs,proto3" json:"restore_window_ms,omitempty"`                  // the earliest time that its scheduled saves and log can restore, in Unix milliseconds; 0: there is no save, or it isn't reported
-	ImportingNamespaces []uint64          `protobuf:"varint,35,rep,packed,name=importing_namespaces,json=importingNamespaces,proto3" json:"importing_namespaces,omitempty"` // locked by an import, ascending
-	Health              *DataHealth       `protobuf:"bytes,36,opt,name=health,proto3" json:"health,omitempty"`                                                              // unset: the node runs an earlier release
-	Disk                *DiskUse          `protobuf:"bytes,37,opt,name=disk,proto3" json:"disk,omitempty"`                                                                  // unset: not measured yet, or the node runs an earlier release
-	Moves               []*MoveProgress   `protobuf:"bytes,38,rep,name=moves,proto3" json:"moves,omitempty"`                                                                // only from a primary: the open moves of which its group is the source or the target
+	QuiescedRevision uint64            `protobuf:"varint,10,opt,name=quiesced_revision,json=quiescedRevision,proto3" json:"quiesced_revision,omitempty"`
+	Keys             uint64            `protobuf:"varint,11,opt,name=keys,proto3" json:"keys,omitempty"`
+	Bytes            uint64            `protobuf:"varint,12,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Note             string            `protobuf:"bytes,13,opt,name=note,proto3" json:"note,omitempty"`                                         // the reason for the state; at most 256 bytes
+	TokenUses        []*TokenUse       `protobuf:"bytes,14,rep,name=token_uses,json=tokenUses,proto3" json:"token_uses,omitempty"`              // those that changed since the last report; bounded
+	NamespaceUses    []*NamespaceUse   `protobuf:"bytes,15,rep,name=namespace_uses,json=namespaceUses,proto3" json:"namespace_uses,omitempty"`  // those that changed since the last report; bounded
+	UsesBegin        bool              `protobuf:"varint,16,opt,name=uses_begin,json=usesBegin,proto3" json:"uses_begin,omitempty"`             // set in the first report after the node's start: discard the uses that it reported earlier
+	Syncing          bool              `protobuf:"varint,17,opt,name=syncing,proto3" json:"syncing,omitempty"`                                  // a full sync is in progress, so the node's data is too old to catch up from the log
+	TimeMs           int64             `protobuf:"varint,18,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`                      // Unix milliseconds of the node's clock when it sent this
+	ClusterAddr      string            `protobuf:"bytes,19,opt,name=cluster_addr,json=clusterAddr,proto3" json:"cluster_addr,omitempty"`        // the address with which the reporting process registers
+	FormatVersion    uint64            `protobuf:"varint,20,opt,name=format_version,json=formatVersion,proto3" json:"format_version,omitempty"` // the newest that the node can read; 0 means 1
+	UpgradeHold      bool              `protobuf:"varint,21,opt,name=upgrade_hold,json=upgradeHold,proto3" json:"upgrade_hold,omitempty"`       // only an operator may raise the cluster's format version
+	LostKeys         uint64            `protobuf:"varint,30,opt,name=lost_keys,json=lostKeys,proto3" json:"lost_keys,omitempty"`                // keys of lost writes that the node retains, and that weren't written back
+	Followers        []*FollowerReport `protobuf:"bytes,31,rep,name=followers,proto3" json:"followers,omitempty"`                               // only from a primary
+	// Since format version 5. A primary lists every standby of its group, connected or not. A standby lists itself.
+	Standbys []*StandbyReport `protobuf:"bytes,50,rep,name=standbys,proto3" json:"standbys,omitempty"`
+	// Since format version 5, only from a standby: its log has every write up to this time, in Unix milliseconds on the primary's clock. 0: unknown.
+	ReachedMs           int64           `protobuf:"varint,51,opt,name=reached_ms,json=reachedMs,proto3" json:"reached_ms,omitempty"`
+	Backup              *BackupState    `protobuf:"bytes,33,opt,name=backup,proto3" json:"backup,omitempty"`                                                              // only from a node that makes, or has made, backups
+	RestoreWindowMs     int64           `protobuf:"varint,34,opt,name=restore_window_ms,json=restoreWindowMs,proto3" json:"restore_window_ms,omitempty"`                  // the earliest time that its scheduled saves and log can restore, in Unix milliseconds; 0: there is no save, or it isn't reported
+	ImportingNamespaces []uint64        `protobuf:"varint,35,rep,packed,name=importing_namespaces,json=importingNamespaces,proto3" json:"importing_namespaces,omitempty"` // locked by an import, ascending
+	Health              *DataHealth     `protobuf:"bytes,36,opt,name=health,proto3" json:"health,omitempty"`                                                              // unset: the node runs an earlier release
+	Disk                *DiskUse        `protobuf:"bytes,37,opt,name=disk,proto3" json:"disk,omitempty"`                                                                  // unset: not measured yet, or the node runs an earlier release
+	Moves               []*MoveProgress `protobuf:"bytes,38,rep,name=moves,proto3" json:"moves,omitempty"`                                                                // only from a primary: the open moves of which its group is the source or the target
 	// Only from a primary, the first 1,024 by namespace id: the copies that disagree with its view. Those are the namespaces that the group owns but refuses (other
 	// than for the seal of an open move), and the copies that it holds although it isn't the owner, the target of the open move, or able to drop them.
 	StrayCopies        []*CopyReport `protobuf:"bytes,39,rep,name=stray_copies,json=strayCopies,proto3" json:"stray_copies,omitempty"`
@@ -1797,6 +1801,20 @@ func (x *NodeReport) GetFollowers() []*FollowerReport {
 		return x.Followers
 	}
 	return nil
+}
+
+func (x *NodeReport) GetStandbys() []*StandbyReport {
+	if x != nil {
+		return x.Standbys
+	}
+	return nil
+}
+
+func (x *NodeReport) GetReachedMs() int64 {
+	if x != nil {
+		return x.ReachedMs
+	}
+	return 0
 }
 
 func (x *NodeReport) GetBackup() *BackupState {
@@ -2890,6 +2908,75 @@ func (x *FollowerReport) GetMs() int64 {
 	return 0
 }
 
+// StandbyReport says how far a data node in a standby region is behind its primary.
+type StandbyReport struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	LagMs         *int64                 `protobuf:"varint,2,opt,name=lag_ms,json=lagMs,proto3,oneof" json:"lag_ms,omitempty"` // the node has every write that is older than this; absent: it isn't known to have a copy
+	Connected     bool                   `protobuf:"varint,3,opt,name=connected,proto3" json:"connected,omitempty"`
+	LogGone       bool                   `protobuf:"varint,4,opt,name=log_gone,json=logGone,proto3" json:"log_gone,omitempty"` // only from a primary: its log no longer has the entries that the node needs, so a full sync is due
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StandbyReport) Reset() {
+	*x = StandbyReport{}
+	mi := &file_atoll_v1_metadata_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StandbyReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StandbyReport) ProtoMessage() {}
+
+func (x *StandbyReport) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_metadata_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StandbyReport.ProtoReflect.Descriptor instead.
+func (*StandbyReport) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *StandbyReport) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *StandbyReport) GetLagMs() int64 {
+	if x != nil && x.LagMs != nil {
+		return *x.LagMs
+	}
+	return 0
+}
+
+func (x *StandbyReport) GetConnected() bool {
+	if x != nil {
+		return x.Connected
+	}
+	return false
+}
+
+func (x *StandbyReport) GetLogGone() bool {
+	if x != nil {
+		return x.LogGone
+	}
+	return false
+}
+
 // TokenUse is a token's use on one node since that node's start.
 type TokenUse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2902,7 +2989,7 @@ type TokenUse struct {
 
 func (x *TokenUse) Reset() {
 	*x = TokenUse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[23]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2914,7 +3001,7 @@ func (x *TokenUse) String() string {
 func (*TokenUse) ProtoMessage() {}
 
 func (x *TokenUse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[23]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2927,7 +3014,7 @@ func (x *TokenUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
 func (*TokenUse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{23}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TokenUse) GetTokenId() string {
@@ -2987,7 +3074,7 @@ type NamespaceUse struct {
 
 func (x *NamespaceUse) Reset() {
 	*x = NamespaceUse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[24]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2999,7 +3086,7 @@ func (x *NamespaceUse) String() string {
 func (*NamespaceUse) ProtoMessage() {}
 
 func (x *NamespaceUse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[24]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3012,7 +3099,7 @@ func (x *NamespaceUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceUse.ProtoReflect.Descriptor instead.
 func (*NamespaceUse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{24}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *NamespaceUse) GetNamespaceId() uint64 {
@@ -3181,7 +3268,7 @@ type ShardRefusal struct {
 
 func (x *ShardRefusal) Reset() {
 	*x = ShardRefusal{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[25]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3193,7 +3280,7 @@ func (x *ShardRefusal) String() string {
 func (*ShardRefusal) ProtoMessage() {}
 
 func (x *ShardRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[25]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3206,7 +3293,7 @@ func (x *ShardRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardRefusal.ProtoReflect.Descriptor instead.
 func (*ShardRefusal) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{25}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ShardRefusal) GetCommand() string {
@@ -3245,7 +3332,7 @@ type ShardUse struct {
 
 func (x *ShardUse) Reset() {
 	*x = ShardUse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3257,7 +3344,7 @@ func (x *ShardUse) String() string {
 func (*ShardUse) ProtoMessage() {}
 
 func (x *ShardUse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3270,7 +3357,7 @@ func (x *ShardUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardUse.ProtoReflect.Descriptor instead.
 func (*ShardUse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{26}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ShardUse) GetShardId() uint64 {
@@ -3333,7 +3420,7 @@ type NamespaceActivity struct {
 
 func (x *NamespaceActivity) Reset() {
 	*x = NamespaceActivity{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3345,7 +3432,7 @@ func (x *NamespaceActivity) String() string {
 func (*NamespaceActivity) ProtoMessage() {}
 
 func (x *NamespaceActivity) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3358,7 +3445,7 @@ func (x *NamespaceActivity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceActivity.ProtoReflect.Descriptor instead.
 func (*NamespaceActivity) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{27}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *NamespaceActivity) GetCommands() uint64 {
@@ -3435,7 +3522,7 @@ type ReportRequest struct {
 
 func (x *ReportRequest) Reset() {
 	*x = ReportRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3447,7 +3534,7 @@ func (x *ReportRequest) String() string {
 func (*ReportRequest) ProtoMessage() {}
 
 func (x *ReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3460,7 +3547,7 @@ func (x *ReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRequest.ProtoReflect.Descriptor instead.
 func (*ReportRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{28}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ReportRequest) GetClusterId() string {
@@ -3494,7 +3581,7 @@ type ReportResponse struct {
 
 func (x *ReportResponse) Reset() {
 	*x = ReportResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3506,7 +3593,7 @@ func (x *ReportResponse) String() string {
 func (*ReportResponse) ProtoMessage() {}
 
 func (x *ReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3519,7 +3606,7 @@ func (x *ReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportResponse.ProtoReflect.Descriptor instead.
 func (*ReportResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{29}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ReportResponse) GetRevision() uint64 {
@@ -3546,7 +3633,7 @@ type Liveness struct {
 
 func (x *Liveness) Reset() {
 	*x = Liveness{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3558,7 +3645,7 @@ func (x *Liveness) String() string {
 func (*Liveness) ProtoMessage() {}
 
 func (x *Liveness) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3571,7 +3658,7 @@ func (x *Liveness) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Liveness.ProtoReflect.Descriptor instead.
 func (*Liveness) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{30}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Liveness) GetDown() []string {
@@ -3597,7 +3684,7 @@ type BeginEpochRequest struct {
 
 func (x *BeginEpochRequest) Reset() {
 	*x = BeginEpochRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3609,7 +3696,7 @@ func (x *BeginEpochRequest) String() string {
 func (*BeginEpochRequest) ProtoMessage() {}
 
 func (x *BeginEpochRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3622,7 +3709,7 @@ func (x *BeginEpochRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginEpochRequest.ProtoReflect.Descriptor instead.
 func (*BeginEpochRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{31}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *BeginEpochRequest) GetClusterId() string {
@@ -3690,7 +3777,7 @@ type BeginEpochResponse struct {
 
 func (x *BeginEpochResponse) Reset() {
 	*x = BeginEpochResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3702,7 +3789,7 @@ func (x *BeginEpochResponse) String() string {
 func (*BeginEpochResponse) ProtoMessage() {}
 
 func (x *BeginEpochResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3715,7 +3802,7 @@ func (x *BeginEpochResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginEpochResponse.ProtoReflect.Descriptor instead.
 func (*BeginEpochResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{32}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *BeginEpochResponse) GetRevision() uint64 {
@@ -3746,7 +3833,7 @@ type NamespacesRequest struct {
 
 func (x *NamespacesRequest) Reset() {
 	*x = NamespacesRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3758,7 +3845,7 @@ func (x *NamespacesRequest) String() string {
 func (*NamespacesRequest) ProtoMessage() {}
 
 func (x *NamespacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3771,7 +3858,7 @@ func (x *NamespacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespacesRequest.ProtoReflect.Descriptor instead.
 func (*NamespacesRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{33}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *NamespacesRequest) GetClusterId() string {
@@ -3872,7 +3959,7 @@ type Flushes struct {
 
 func (x *Flushes) Reset() {
 	*x = Flushes{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3884,7 +3971,7 @@ func (x *Flushes) String() string {
 func (*Flushes) ProtoMessage() {}
 
 func (x *Flushes) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3897,7 +3984,7 @@ func (x *Flushes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Flushes.ProtoReflect.Descriptor instead.
 func (*Flushes) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{34}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Flushes) GetNamespaceId() uint64 {
@@ -3946,7 +4033,7 @@ type WrittenBack struct {
 
 func (x *WrittenBack) Reset() {
 	*x = WrittenBack{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3958,7 +4045,7 @@ func (x *WrittenBack) String() string {
 func (*WrittenBack) ProtoMessage() {}
 
 func (x *WrittenBack) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3971,7 +4058,7 @@ func (x *WrittenBack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WrittenBack.ProtoReflect.Descriptor instead.
 func (*WrittenBack) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{35}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *WrittenBack) GetCount() uint64 {
@@ -3998,7 +4085,7 @@ type DataAccess struct {
 
 func (x *DataAccess) Reset() {
 	*x = DataAccess{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4010,7 +4097,7 @@ func (x *DataAccess) String() string {
 func (*DataAccess) ProtoMessage() {}
 
 func (x *DataAccess) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4023,7 +4110,7 @@ func (x *DataAccess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataAccess.ProtoReflect.Descriptor instead.
 func (*DataAccess) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{36}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *DataAccess) GetAccess() string {
@@ -4045,7 +4132,7 @@ type NamespacesResponse struct {
 
 func (x *NamespacesResponse) Reset() {
 	*x = NamespacesResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4057,7 +4144,7 @@ func (x *NamespacesResponse) String() string {
 func (*NamespacesResponse) ProtoMessage() {}
 
 func (x *NamespacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4070,7 +4157,7 @@ func (x *NamespacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespacesResponse.ProtoReflect.Descriptor instead.
 func (*NamespacesResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{37}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *NamespacesResponse) GetResult() NamespacesResult {
@@ -4111,7 +4198,7 @@ type ProposeRequest struct {
 
 func (x *ProposeRequest) Reset() {
 	*x = ProposeRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4123,7 +4210,7 @@ func (x *ProposeRequest) String() string {
 func (*ProposeRequest) ProtoMessage() {}
 
 func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4136,7 +4223,7 @@ func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeRequest.ProtoReflect.Descriptor instead.
 func (*ProposeRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{38}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ProposeRequest) GetClusterId() string {
@@ -4163,7 +4250,7 @@ type ProposeResponse struct {
 
 func (x *ProposeResponse) Reset() {
 	*x = ProposeResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4175,7 +4262,7 @@ func (x *ProposeResponse) String() string {
 func (*ProposeResponse) ProtoMessage() {}
 
 func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4188,7 +4275,7 @@ func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeResponse.ProtoReflect.Descriptor instead.
 func (*ProposeResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{39}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ProposeResponse) GetRevision() uint64 {
@@ -4219,7 +4306,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4231,7 +4318,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4244,7 +4331,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{40}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ReadIndexRequest) GetClusterId() string {
@@ -4295,7 +4382,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4307,7 +4394,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4320,7 +4407,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{41}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ReadIndexResponse) GetIndex() uint64 {
@@ -4376,7 +4463,7 @@ type AddVoterRequest struct {
 
 func (x *AddVoterRequest) Reset() {
 	*x = AddVoterRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4388,7 +4475,7 @@ func (x *AddVoterRequest) String() string {
 func (*AddVoterRequest) ProtoMessage() {}
 
 func (x *AddVoterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4401,7 +4488,7 @@ func (x *AddVoterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddVoterRequest.ProtoReflect.Descriptor instead.
 func (*AddVoterRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{42}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *AddVoterRequest) GetClusterId() string {
@@ -4483,7 +4570,7 @@ type AddVoterResponse struct {
 
 func (x *AddVoterResponse) Reset() {
 	*x = AddVoterResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[43]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4495,7 +4582,7 @@ func (x *AddVoterResponse) String() string {
 func (*AddVoterResponse) ProtoMessage() {}
 
 func (x *AddVoterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[43]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4508,7 +4595,7 @@ func (x *AddVoterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddVoterResponse.ProtoReflect.Descriptor instead.
 func (*AddVoterResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{43}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *AddVoterResponse) GetClusterId() string {
@@ -4531,7 +4618,7 @@ type ChangeVotersRequest struct {
 
 func (x *ChangeVotersRequest) Reset() {
 	*x = ChangeVotersRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[44]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4543,7 +4630,7 @@ func (x *ChangeVotersRequest) String() string {
 func (*ChangeVotersRequest) ProtoMessage() {}
 
 func (x *ChangeVotersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[44]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4556,7 +4643,7 @@ func (x *ChangeVotersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeVotersRequest.ProtoReflect.Descriptor instead.
 func (*ChangeVotersRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{44}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ChangeVotersRequest) GetClusterId() string {
@@ -4602,7 +4689,7 @@ type ChangeVotersResponse struct {
 
 func (x *ChangeVotersResponse) Reset() {
 	*x = ChangeVotersResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4614,7 +4701,7 @@ func (x *ChangeVotersResponse) String() string {
 func (*ChangeVotersResponse) ProtoMessage() {}
 
 func (x *ChangeVotersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4627,7 +4714,7 @@ func (x *ChangeVotersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeVotersResponse.ProtoReflect.Descriptor instead.
 func (*ChangeVotersResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{45}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{46}
 }
 
 type ReportsRequest struct {
@@ -4648,7 +4735,7 @@ type ReportsRequest struct {
 
 func (x *ReportsRequest) Reset() {
 	*x = ReportsRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4660,7 +4747,7 @@ func (x *ReportsRequest) String() string {
 func (*ReportsRequest) ProtoMessage() {}
 
 func (x *ReportsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4673,7 +4760,7 @@ func (x *ReportsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsRequest.ProtoReflect.Descriptor instead.
 func (*ReportsRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{46}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ReportsRequest) GetClusterId() string {
@@ -4752,7 +4839,7 @@ type ShardLoad struct {
 
 func (x *ShardLoad) Reset() {
 	*x = ShardLoad{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[47]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4764,7 +4851,7 @@ func (x *ShardLoad) String() string {
 func (*ShardLoad) ProtoMessage() {}
 
 func (x *ShardLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[47]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4777,7 +4864,7 @@ func (x *ShardLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardLoad.ProtoReflect.Descriptor instead.
 func (*ShardLoad) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{47}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ShardLoad) GetShardId() uint64 {
@@ -4821,7 +4908,7 @@ type PressureQuery struct {
 
 func (x *PressureQuery) Reset() {
 	*x = PressureQuery{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[48]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4833,7 +4920,7 @@ func (x *PressureQuery) String() string {
 func (*PressureQuery) ProtoMessage() {}
 
 func (x *PressureQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[48]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4846,7 +4933,7 @@ func (x *PressureQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PressureQuery.ProtoReflect.Descriptor instead.
 func (*PressureQuery) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{48}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *PressureQuery) GetSearch() string {
@@ -4899,7 +4986,7 @@ type UsagePoint struct {
 
 func (x *UsagePoint) Reset() {
 	*x = UsagePoint{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4911,7 +4998,7 @@ func (x *UsagePoint) String() string {
 func (*UsagePoint) ProtoMessage() {}
 
 func (x *UsagePoint) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4924,7 +5011,7 @@ func (x *UsagePoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsagePoint.ProtoReflect.Descriptor instead.
 func (*UsagePoint) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{49}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *UsagePoint) GetAtMs() int64 {
@@ -5023,7 +5110,7 @@ type UsageQuery struct {
 
 func (x *UsageQuery) Reset() {
 	*x = UsageQuery{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5035,7 +5122,7 @@ func (x *UsageQuery) String() string {
 func (*UsageQuery) ProtoMessage() {}
 
 func (x *UsageQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5048,7 +5135,7 @@ func (x *UsageQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageQuery.ProtoReflect.Descriptor instead.
 func (*UsageQuery) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{50}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *UsageQuery) GetNamespaceId() uint64 {
@@ -5083,7 +5170,7 @@ type UsageSeries struct {
 
 func (x *UsageSeries) Reset() {
 	*x = UsageSeries{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[51]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5095,7 +5182,7 @@ func (x *UsageSeries) String() string {
 func (*UsageSeries) ProtoMessage() {}
 
 func (x *UsageSeries) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[51]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5108,7 +5195,7 @@ func (x *UsageSeries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageSeries.ProtoReflect.Descriptor instead.
 func (*UsageSeries) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{51}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *UsageSeries) GetPoints() []*UsagePoint {
@@ -5149,7 +5236,7 @@ type UsageMark struct {
 
 func (x *UsageMark) Reset() {
 	*x = UsageMark{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[52]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5161,7 +5248,7 @@ func (x *UsageMark) String() string {
 func (*UsageMark) ProtoMessage() {}
 
 func (x *UsageMark) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[52]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5174,7 +5261,7 @@ func (x *UsageMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageMark.ProtoReflect.Descriptor instead.
 func (*UsageMark) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{52}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *UsageMark) GetAtMs() int64 {
@@ -5247,7 +5334,7 @@ type UsageFrame struct {
 
 func (x *UsageFrame) Reset() {
 	*x = UsageFrame{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[53]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5259,7 +5346,7 @@ func (x *UsageFrame) String() string {
 func (*UsageFrame) ProtoMessage() {}
 
 func (x *UsageFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[53]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5272,7 +5359,7 @@ func (x *UsageFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageFrame.ProtoReflect.Descriptor instead.
 func (*UsageFrame) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{53}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *UsageFrame) GetAtMs() int64 {
@@ -5321,7 +5408,7 @@ type UsageInventory struct {
 
 func (x *UsageInventory) Reset() {
 	*x = UsageInventory{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[54]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5333,7 +5420,7 @@ func (x *UsageInventory) String() string {
 func (*UsageInventory) ProtoMessage() {}
 
 func (x *UsageInventory) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[54]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5346,7 +5433,7 @@ func (x *UsageInventory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageInventory.ProtoReflect.Descriptor instead.
 func (*UsageInventory) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{54}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *UsageInventory) GetFrames() []*UsageFrame {
@@ -5375,7 +5462,7 @@ type UsageBatch struct {
 
 func (x *UsageBatch) Reset() {
 	*x = UsageBatch{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[55]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5387,7 +5474,7 @@ func (x *UsageBatch) String() string {
 func (*UsageBatch) ProtoMessage() {}
 
 func (x *UsageBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[55]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5400,7 +5487,7 @@ func (x *UsageBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageBatch.ProtoReflect.Descriptor instead.
 func (*UsageBatch) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{55}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *UsageBatch) GetFrames() []*UsageFrame {
@@ -5439,7 +5526,7 @@ type ReportsResponse struct {
 
 func (x *ReportsResponse) Reset() {
 	*x = ReportsResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[56]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5451,7 +5538,7 @@ func (x *ReportsResponse) String() string {
 func (*ReportsResponse) ProtoMessage() {}
 
 func (x *ReportsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[56]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5464,7 +5551,7 @@ func (x *ReportsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsResponse.ProtoReflect.Descriptor instead.
 func (*ReportsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{56}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ReportsResponse) GetEntries() []*ReportsResponse_Entry {
@@ -5528,7 +5615,7 @@ type FormatOf struct {
 
 func (x *FormatOf) Reset() {
 	*x = FormatOf{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[57]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5540,7 +5627,7 @@ func (x *FormatOf) String() string {
 func (*FormatOf) ProtoMessage() {}
 
 func (x *FormatOf) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[57]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5553,7 +5640,7 @@ func (x *FormatOf) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormatOf.ProtoReflect.Descriptor instead.
 func (*FormatOf) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{57}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *FormatOf) GetNodeId() string {
@@ -5589,7 +5676,7 @@ type FollowsRequest struct {
 
 func (x *FollowsRequest) Reset() {
 	*x = FollowsRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[58]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5601,7 +5688,7 @@ func (x *FollowsRequest) String() string {
 func (*FollowsRequest) ProtoMessage() {}
 
 func (x *FollowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[58]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5614,7 +5701,7 @@ func (x *FollowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowsRequest.ProtoReflect.Descriptor instead.
 func (*FollowsRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{58}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *FollowsRequest) GetClusterId() string {
@@ -5661,7 +5748,7 @@ type FollowsResponse struct {
 
 func (x *FollowsResponse) Reset() {
 	*x = FollowsResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[59]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5673,7 +5760,7 @@ func (x *FollowsResponse) String() string {
 func (*FollowsResponse) ProtoMessage() {}
 
 func (x *FollowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[59]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5686,7 +5773,7 @@ func (x *FollowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowsResponse.ProtoReflect.Descriptor instead.
 func (*FollowsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{59}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *FollowsResponse) GetFollows() bool {
@@ -5741,7 +5828,7 @@ type GroupRequest struct {
 
 func (x *GroupRequest) Reset() {
 	*x = GroupRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[60]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5753,7 +5840,7 @@ func (x *GroupRequest) String() string {
 func (*GroupRequest) ProtoMessage() {}
 
 func (x *GroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[60]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5766,7 +5853,7 @@ func (x *GroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRequest.ProtoReflect.Descriptor instead.
 func (*GroupRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{60}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *GroupRequest) GetClusterId() string {
@@ -5798,7 +5885,7 @@ type GroupState struct {
 
 func (x *GroupState) Reset() {
 	*x = GroupState{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[61]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5810,7 +5897,7 @@ func (x *GroupState) String() string {
 func (*GroupState) ProtoMessage() {}
 
 func (x *GroupState) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[61]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5823,7 +5910,7 @@ func (x *GroupState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupState.ProtoReflect.Descriptor instead.
 func (*GroupState) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{61}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *GroupState) GetGroupId() uint32 {
@@ -5880,7 +5967,7 @@ type MemberState struct {
 
 func (x *MemberState) Reset() {
 	*x = MemberState{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[62]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5892,7 +5979,7 @@ func (x *MemberState) String() string {
 func (*MemberState) ProtoMessage() {}
 
 func (x *MemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[62]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5905,7 +5992,7 @@ func (x *MemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberState.ProtoReflect.Descriptor instead.
 func (*MemberState) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{62}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *MemberState) GetNodeId() string {
@@ -5995,7 +6082,7 @@ type ReportsResponse_Entry struct {
 
 func (x *ReportsResponse_Entry) Reset() {
 	*x = ReportsResponse_Entry{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[67]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6007,7 +6094,7 @@ func (x *ReportsResponse_Entry) String() string {
 func (*ReportsResponse_Entry) ProtoMessage() {}
 
 func (x *ReportsResponse_Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[67]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6020,7 +6107,7 @@ func (x *ReportsResponse_Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsResponse_Entry.ProtoReflect.Descriptor instead.
 func (*ReportsResponse_Entry) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{56, 0}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{57, 0}
 }
 
 func (x *ReportsResponse_Entry) GetReport() *NodeReport {
@@ -6057,7 +6144,7 @@ type GroupState_Failover struct {
 
 func (x *GroupState_Failover) Reset() {
 	*x = GroupState_Failover{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[68]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6069,7 +6156,7 @@ func (x *GroupState_Failover) String() string {
 func (*GroupState_Failover) ProtoMessage() {}
 
 func (x *GroupState_Failover) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[68]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6082,7 +6169,7 @@ func (x *GroupState_Failover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupState_Failover.ProtoReflect.Descriptor instead.
 func (*GroupState_Failover) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{61, 0}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{62, 0}
 }
 
 func (x *GroupState_Failover) GetCause() string {
@@ -6285,7 +6372,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x05nodes\x18\v \x03(\v2\x0e.atoll.v1.NodeR\x05nodes\x12#\n" +
 	"\rremoved_nodes\x18\f \x03(\tR\fremovedNodes\x12'\n" +
 	"\x06groups\x18\r \x03(\v2\x0f.atoll.v1.GroupR\x06groups\x12%\n" +
-	"\x0eremoved_groups\x18\x0e \x03(\rR\rremovedGroups\"\x93\n" +
+	"\x0eremoved_groups\x18\x0e \x03(\rR\rremovedGroups\"\xe7\n" +
 	"\n" +
 	"\n" +
 	"NodeReport\x12\x17\n" +
@@ -6314,7 +6401,10 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x0eformat_version\x18\x14 \x01(\x04R\rformatVersion\x12!\n" +
 	"\fupgrade_hold\x18\x15 \x01(\bR\vupgradeHold\x12\x1b\n" +
 	"\tlost_keys\x18\x1e \x01(\x04R\blostKeys\x126\n" +
-	"\tfollowers\x18\x1f \x03(\v2\x18.atoll.v1.FollowerReportR\tfollowers\x12-\n" +
+	"\tfollowers\x18\x1f \x03(\v2\x18.atoll.v1.FollowerReportR\tfollowers\x123\n" +
+	"\bstandbys\x182 \x03(\v2\x17.atoll.v1.StandbyReportR\bstandbys\x12\x1d\n" +
+	"\n" +
+	"reached_ms\x183 \x01(\x03R\treachedMs\x12-\n" +
 	"\x06backup\x18! \x01(\v2\x15.atoll.v1.BackupStateR\x06backup\x12*\n" +
 	"\x11restore_window_ms\x18\" \x01(\x03R\x0frestoreWindowMs\x121\n" +
 	"\x14importing_namespaces\x18# \x03(\x04R\x13importingNamespaces\x12,\n" +
@@ -6439,7 +6529,13 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x18\n" +
 	"\aentries\x18\x02 \x01(\x04R\aentries\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12\x0e\n" +
-	"\x02ms\x18\x04 \x01(\x03R\x02ms\"i\n" +
+	"\x02ms\x18\x04 \x01(\x03R\x02ms\"\x88\x01\n" +
+	"\rStandbyReport\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +
+	"\x06lag_ms\x18\x02 \x01(\x03H\x00R\x05lagMs\x88\x01\x01\x12\x1c\n" +
+	"\tconnected\x18\x03 \x01(\bR\tconnected\x12\x19\n" +
+	"\blog_gone\x18\x04 \x01(\bR\alogGoneB\t\n" +
+	"\a_lag_ms\"i\n" +
 	"\bTokenUse\x12\x19\n" +
 	"\btoken_id\x18\x01 \x01(\tR\atokenId\x12 \n" +
 	"\flast_used_ms\x18\x02 \x01(\x03R\n" +
@@ -6838,7 +6934,7 @@ func file_atoll_v1_metadata_proto_rawDescGZIP() []byte {
 }
 
 var file_atoll_v1_metadata_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_atoll_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
+var file_atoll_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 70)
 var file_atoll_v1_metadata_proto_goTypes = []any{
 	(GroupChangeKind)(0),          // 0: atoll.v1.GroupChangeKind
 	(MoveChange)(0),               // 1: atoll.v1.MoveChange
@@ -6871,167 +6967,169 @@ var file_atoll_v1_metadata_proto_goTypes = []any{
 	(*DiskUse)(nil),               // 28: atoll.v1.DiskUse
 	(*BackupState)(nil),           // 29: atoll.v1.BackupState
 	(*FollowerReport)(nil),        // 30: atoll.v1.FollowerReport
-	(*TokenUse)(nil),              // 31: atoll.v1.TokenUse
-	(*NamespaceUse)(nil),          // 32: atoll.v1.NamespaceUse
-	(*ShardRefusal)(nil),          // 33: atoll.v1.ShardRefusal
-	(*ShardUse)(nil),              // 34: atoll.v1.ShardUse
-	(*NamespaceActivity)(nil),     // 35: atoll.v1.NamespaceActivity
-	(*ReportRequest)(nil),         // 36: atoll.v1.ReportRequest
-	(*ReportResponse)(nil),        // 37: atoll.v1.ReportResponse
-	(*Liveness)(nil),              // 38: atoll.v1.Liveness
-	(*BeginEpochRequest)(nil),     // 39: atoll.v1.BeginEpochRequest
-	(*BeginEpochResponse)(nil),    // 40: atoll.v1.BeginEpochResponse
-	(*NamespacesRequest)(nil),     // 41: atoll.v1.NamespacesRequest
-	(*Flushes)(nil),               // 42: atoll.v1.Flushes
-	(*WrittenBack)(nil),           // 43: atoll.v1.WrittenBack
-	(*DataAccess)(nil),            // 44: atoll.v1.DataAccess
-	(*NamespacesResponse)(nil),    // 45: atoll.v1.NamespacesResponse
-	(*ProposeRequest)(nil),        // 46: atoll.v1.ProposeRequest
-	(*ProposeResponse)(nil),       // 47: atoll.v1.ProposeResponse
-	(*ReadIndexRequest)(nil),      // 48: atoll.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),     // 49: atoll.v1.ReadIndexResponse
-	(*AddVoterRequest)(nil),       // 50: atoll.v1.AddVoterRequest
-	(*AddVoterResponse)(nil),      // 51: atoll.v1.AddVoterResponse
-	(*ChangeVotersRequest)(nil),   // 52: atoll.v1.ChangeVotersRequest
-	(*ChangeVotersResponse)(nil),  // 53: atoll.v1.ChangeVotersResponse
-	(*ReportsRequest)(nil),        // 54: atoll.v1.ReportsRequest
-	(*ShardLoad)(nil),             // 55: atoll.v1.ShardLoad
-	(*PressureQuery)(nil),         // 56: atoll.v1.PressureQuery
-	(*UsagePoint)(nil),            // 57: atoll.v1.UsagePoint
-	(*UsageQuery)(nil),            // 58: atoll.v1.UsageQuery
-	(*UsageSeries)(nil),           // 59: atoll.v1.UsageSeries
-	(*UsageMark)(nil),             // 60: atoll.v1.UsageMark
-	(*UsageFrame)(nil),            // 61: atoll.v1.UsageFrame
-	(*UsageInventory)(nil),        // 62: atoll.v1.UsageInventory
-	(*UsageBatch)(nil),            // 63: atoll.v1.UsageBatch
-	(*ReportsResponse)(nil),       // 64: atoll.v1.ReportsResponse
-	(*FormatOf)(nil),              // 65: atoll.v1.FormatOf
-	(*FollowsRequest)(nil),        // 66: atoll.v1.FollowsRequest
-	(*FollowsResponse)(nil),       // 67: atoll.v1.FollowsResponse
-	(*GroupRequest)(nil),          // 68: atoll.v1.GroupRequest
-	(*GroupState)(nil),            // 69: atoll.v1.GroupState
-	(*MemberState)(nil),           // 70: atoll.v1.MemberState
-	nil,                           // 71: atoll.v1.DataHealth.ImportIdleMsEntry
-	nil,                           // 72: atoll.v1.NamespaceActivity.LatenciesEntry
-	nil,                           // 73: atoll.v1.ReadIndexResponse.SilentMsEntry
-	nil,                           // 74: atoll.v1.UsageFrame.PointsEntry
-	(*ReportsResponse_Entry)(nil), // 75: atoll.v1.ReportsResponse.Entry
-	(*GroupState_Failover)(nil),   // 76: atoll.v1.GroupState.Failover
-	(*Member)(nil),                // 77: atoll.v1.Member
-	(*Group)(nil),                 // 78: atoll.v1.Group
-	(*Node)(nil),                  // 79: atoll.v1.Node
-	(*MetadataNode)(nil),          // 80: atoll.v1.MetadataNode
-	(*ClusterInfo)(nil),           // 81: atoll.v1.ClusterInfo
-	(*Namespace)(nil),             // 82: atoll.v1.Namespace
-	(*Token)(nil),                 // 83: atoll.v1.Token
-	(*Position)(nil),              // 84: atoll.v1.Position
-	(*Label)(nil),                 // 85: atoll.v1.Label
-	(NodeRole)(0),                 // 86: atoll.v1.NodeRole
+	(*StandbyReport)(nil),         // 31: atoll.v1.StandbyReport
+	(*TokenUse)(nil),              // 32: atoll.v1.TokenUse
+	(*NamespaceUse)(nil),          // 33: atoll.v1.NamespaceUse
+	(*ShardRefusal)(nil),          // 34: atoll.v1.ShardRefusal
+	(*ShardUse)(nil),              // 35: atoll.v1.ShardUse
+	(*NamespaceActivity)(nil),     // 36: atoll.v1.NamespaceActivity
+	(*ReportRequest)(nil),         // 37: atoll.v1.ReportRequest
+	(*ReportResponse)(nil),        // 38: atoll.v1.ReportResponse
+	(*Liveness)(nil),              // 39: atoll.v1.Liveness
+	(*BeginEpochRequest)(nil),     // 40: atoll.v1.BeginEpochRequest
+	(*BeginEpochResponse)(nil),    // 41: atoll.v1.BeginEpochResponse
+	(*NamespacesRequest)(nil),     // 42: atoll.v1.NamespacesRequest
+	(*Flushes)(nil),               // 43: atoll.v1.Flushes
+	(*WrittenBack)(nil),           // 44: atoll.v1.WrittenBack
+	(*DataAccess)(nil),            // 45: atoll.v1.DataAccess
+	(*NamespacesResponse)(nil),    // 46: atoll.v1.NamespacesResponse
+	(*ProposeRequest)(nil),        // 47: atoll.v1.ProposeRequest
+	(*ProposeResponse)(nil),       // 48: atoll.v1.ProposeResponse
+	(*ReadIndexRequest)(nil),      // 49: atoll.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),     // 50: atoll.v1.ReadIndexResponse
+	(*AddVoterRequest)(nil),       // 51: atoll.v1.AddVoterRequest
+	(*AddVoterResponse)(nil),      // 52: atoll.v1.AddVoterResponse
+	(*ChangeVotersRequest)(nil),   // 53: atoll.v1.ChangeVotersRequest
+	(*ChangeVotersResponse)(nil),  // 54: atoll.v1.ChangeVotersResponse
+	(*ReportsRequest)(nil),        // 55: atoll.v1.ReportsRequest
+	(*ShardLoad)(nil),             // 56: atoll.v1.ShardLoad
+	(*PressureQuery)(nil),         // 57: atoll.v1.PressureQuery
+	(*UsagePoint)(nil),            // 58: atoll.v1.UsagePoint
+	(*UsageQuery)(nil),            // 59: atoll.v1.UsageQuery
+	(*UsageSeries)(nil),           // 60: atoll.v1.UsageSeries
+	(*UsageMark)(nil),             // 61: atoll.v1.UsageMark
+	(*UsageFrame)(nil),            // 62: atoll.v1.UsageFrame
+	(*UsageInventory)(nil),        // 63: atoll.v1.UsageInventory
+	(*UsageBatch)(nil),            // 64: atoll.v1.UsageBatch
+	(*ReportsResponse)(nil),       // 65: atoll.v1.ReportsResponse
+	(*FormatOf)(nil),              // 66: atoll.v1.FormatOf
+	(*FollowsRequest)(nil),        // 67: atoll.v1.FollowsRequest
+	(*FollowsResponse)(nil),       // 68: atoll.v1.FollowsResponse
+	(*GroupRequest)(nil),          // 69: atoll.v1.GroupRequest
+	(*GroupState)(nil),            // 70: atoll.v1.GroupState
+	(*MemberState)(nil),           // 71: atoll.v1.MemberState
+	nil,                           // 72: atoll.v1.DataHealth.ImportIdleMsEntry
+	nil,                           // 73: atoll.v1.NamespaceActivity.LatenciesEntry
+	nil,                           // 74: atoll.v1.ReadIndexResponse.SilentMsEntry
+	nil,                           // 75: atoll.v1.UsageFrame.PointsEntry
+	(*ReportsResponse_Entry)(nil), // 76: atoll.v1.ReportsResponse.Entry
+	(*GroupState_Failover)(nil),   // 77: atoll.v1.GroupState.Failover
+	(*Member)(nil),                // 78: atoll.v1.Member
+	(*Group)(nil),                 // 79: atoll.v1.Group
+	(*Node)(nil),                  // 80: atoll.v1.Node
+	(*MetadataNode)(nil),          // 81: atoll.v1.MetadataNode
+	(*ClusterInfo)(nil),           // 82: atoll.v1.ClusterInfo
+	(*Namespace)(nil),             // 83: atoll.v1.Namespace
+	(*Token)(nil),                 // 84: atoll.v1.Token
+	(*Position)(nil),              // 85: atoll.v1.Position
+	(*Label)(nil),                 // 86: atoll.v1.Label
+	(NodeRole)(0),                 // 87: atoll.v1.NodeRole
 }
 var file_atoll_v1_metadata_proto_depIdxs = []int32{
-	77, // 0: atoll.v1.LeaseRequest.primary:type_name -> atoll.v1.Member
-	77, // 1: atoll.v1.ChangeGroupRequest.primary:type_name -> atoll.v1.Member
+	78, // 0: atoll.v1.LeaseRequest.primary:type_name -> atoll.v1.Member
+	78, // 1: atoll.v1.ChangeGroupRequest.primary:type_name -> atoll.v1.Member
 	0,  // 2: atoll.v1.ChangeGroupRequest.kind:type_name -> atoll.v1.GroupChangeKind
-	77, // 3: atoll.v1.ChangeGroupRequest.member:type_name -> atoll.v1.Member
+	78, // 3: atoll.v1.ChangeGroupRequest.member:type_name -> atoll.v1.Member
 	1,  // 4: atoll.v1.ChangeMoveRequest.change:type_name -> atoll.v1.MoveChange
-	78, // 5: atoll.v1.JoinResponse.group:type_name -> atoll.v1.Group
-	79, // 6: atoll.v1.JoinResponse.nodes:type_name -> atoll.v1.Node
-	80, // 7: atoll.v1.JoinResponse.metadata_nodes:type_name -> atoll.v1.MetadataNode
-	81, // 8: atoll.v1.ViewFrame.cluster:type_name -> atoll.v1.ClusterInfo
-	82, // 9: atoll.v1.ViewFrame.namespaces:type_name -> atoll.v1.Namespace
-	83, // 10: atoll.v1.ViewFrame.tokens:type_name -> atoll.v1.Token
-	79, // 11: atoll.v1.ViewFrame.nodes:type_name -> atoll.v1.Node
-	78, // 12: atoll.v1.ViewFrame.groups:type_name -> atoll.v1.Group
+	79, // 5: atoll.v1.JoinResponse.group:type_name -> atoll.v1.Group
+	80, // 6: atoll.v1.JoinResponse.nodes:type_name -> atoll.v1.Node
+	81, // 7: atoll.v1.JoinResponse.metadata_nodes:type_name -> atoll.v1.MetadataNode
+	82, // 8: atoll.v1.ViewFrame.cluster:type_name -> atoll.v1.ClusterInfo
+	83, // 9: atoll.v1.ViewFrame.namespaces:type_name -> atoll.v1.Namespace
+	84, // 10: atoll.v1.ViewFrame.tokens:type_name -> atoll.v1.Token
+	80, // 11: atoll.v1.ViewFrame.nodes:type_name -> atoll.v1.Node
+	79, // 12: atoll.v1.ViewFrame.groups:type_name -> atoll.v1.Group
 	2,  // 13: atoll.v1.NodeReport.state:type_name -> atoll.v1.NodeState
-	84, // 14: atoll.v1.NodeReport.written:type_name -> atoll.v1.Position
-	31, // 15: atoll.v1.NodeReport.token_uses:type_name -> atoll.v1.TokenUse
-	32, // 16: atoll.v1.NodeReport.namespace_uses:type_name -> atoll.v1.NamespaceUse
+	85, // 14: atoll.v1.NodeReport.written:type_name -> atoll.v1.Position
+	32, // 15: atoll.v1.NodeReport.token_uses:type_name -> atoll.v1.TokenUse
+	33, // 16: atoll.v1.NodeReport.namespace_uses:type_name -> atoll.v1.NamespaceUse
 	30, // 17: atoll.v1.NodeReport.followers:type_name -> atoll.v1.FollowerReport
-	29, // 18: atoll.v1.NodeReport.backup:type_name -> atoll.v1.BackupState
-	24, // 19: atoll.v1.NodeReport.health:type_name -> atoll.v1.DataHealth
-	28, // 20: atoll.v1.NodeReport.disk:type_name -> atoll.v1.DiskUse
-	22, // 21: atoll.v1.NodeReport.moves:type_name -> atoll.v1.MoveProgress
-	23, // 22: atoll.v1.NodeReport.stray_copies:type_name -> atoll.v1.CopyReport
-	21, // 23: atoll.v1.NodeReport.load:type_name -> atoll.v1.NodeLoad
-	32, // 24: atoll.v1.NodeLoad.busiest:type_name -> atoll.v1.NamespaceUse
-	3,  // 25: atoll.v1.MoveProgress.phase:type_name -> atoll.v1.MovePhase
-	71, // 26: atoll.v1.DataHealth.import_idle_ms:type_name -> atoll.v1.DataHealth.ImportIdleMsEntry
-	27, // 27: atoll.v1.DataHealth.certificates:type_name -> atoll.v1.CertificateLife
-	25, // 28: atoll.v1.DataHealth.housekeeping_failures:type_name -> atoll.v1.HousekeepingFailure
-	27, // 29: atoll.v1.MetadataHealth.certificates:type_name -> atoll.v1.CertificateLife
-	35, // 30: atoll.v1.NamespaceUse.activity:type_name -> atoll.v1.NamespaceActivity
-	34, // 31: atoll.v1.NamespaceUse.shards:type_name -> atoll.v1.ShardUse
-	33, // 32: atoll.v1.NamespaceUse.shard_refusals:type_name -> atoll.v1.ShardRefusal
-	72, // 33: atoll.v1.NamespaceActivity.latencies:type_name -> atoll.v1.NamespaceActivity.LatenciesEntry
-	20, // 34: atoll.v1.ReportRequest.report:type_name -> atoll.v1.NodeReport
-	38, // 35: atoll.v1.ReportResponse.liveness:type_name -> atoll.v1.Liveness
-	4,  // 36: atoll.v1.NamespacesRequest.op:type_name -> atoll.v1.NamespacesOp
-	42, // 37: atoll.v1.NamespacesRequest.flushes:type_name -> atoll.v1.Flushes
-	5,  // 38: atoll.v1.NamespacesResponse.result:type_name -> atoll.v1.NamespacesResult
-	65, // 39: atoll.v1.ReadIndexResponse.behind:type_name -> atoll.v1.FormatOf
-	73, // 40: atoll.v1.ReadIndexResponse.silent_ms:type_name -> atoll.v1.ReadIndexResponse.SilentMsEntry
-	6,  // 41: atoll.v1.ChangeVotersRequest.op:type_name -> atoll.v1.VotersOp
-	58, // 42: atoll.v1.ReportsRequest.usage:type_name -> atoll.v1.UsageQuery
-	62, // 43: atoll.v1.ReportsRequest.usage_inventory:type_name -> atoll.v1.UsageInventory
-	56, // 44: atoll.v1.ReportsRequest.pressure:type_name -> atoll.v1.PressureQuery
-	85, // 45: atoll.v1.PressureQuery.labels:type_name -> atoll.v1.Label
-	35, // 46: atoll.v1.UsagePoint.activity:type_name -> atoll.v1.NamespaceActivity
-	57, // 47: atoll.v1.UsageSeries.points:type_name -> atoll.v1.UsagePoint
-	60, // 48: atoll.v1.UsageSeries.marks:type_name -> atoll.v1.UsageMark
-	74, // 49: atoll.v1.UsageFrame.points:type_name -> atoll.v1.UsageFrame.PointsEntry
-	61, // 50: atoll.v1.UsageInventory.frames:type_name -> atoll.v1.UsageFrame
-	61, // 51: atoll.v1.UsageBatch.frames:type_name -> atoll.v1.UsageFrame
-	60, // 52: atoll.v1.UsageBatch.marks:type_name -> atoll.v1.UsageMark
-	75, // 53: atoll.v1.ReportsResponse.entries:type_name -> atoll.v1.ReportsResponse.Entry
-	59, // 54: atoll.v1.ReportsResponse.usage:type_name -> atoll.v1.UsageSeries
-	63, // 55: atoll.v1.ReportsResponse.usage_batch:type_name -> atoll.v1.UsageBatch
-	57, // 56: atoll.v1.ReportsResponse.history:type_name -> atoll.v1.UsagePoint
-	55, // 57: atoll.v1.ReportsResponse.loads:type_name -> atoll.v1.ShardLoad
-	86, // 58: atoll.v1.FormatOf.role:type_name -> atoll.v1.NodeRole
-	26, // 59: atoll.v1.FollowsResponse.health:type_name -> atoll.v1.MetadataHealth
-	70, // 60: atoll.v1.GroupState.members:type_name -> atoll.v1.MemberState
-	76, // 61: atoll.v1.GroupState.last:type_name -> atoll.v1.GroupState.Failover
-	7,  // 62: atoll.v1.MemberState.contact:type_name -> atoll.v1.Contact
-	77, // 63: atoll.v1.MemberState.member:type_name -> atoll.v1.Member
-	84, // 64: atoll.v1.MemberState.written:type_name -> atoll.v1.Position
-	20, // 65: atoll.v1.ReportsResponse.Entry.report:type_name -> atoll.v1.NodeReport
-	8,  // 66: atoll.v1.Metadata.Join:input_type -> atoll.v1.JoinRequest
-	18, // 67: atoll.v1.Metadata.Watch:input_type -> atoll.v1.WatchRequest
-	36, // 68: atoll.v1.Metadata.Report:input_type -> atoll.v1.ReportRequest
-	39, // 69: atoll.v1.Metadata.BeginEpoch:input_type -> atoll.v1.BeginEpochRequest
-	9,  // 70: atoll.v1.Metadata.Lease:input_type -> atoll.v1.LeaseRequest
-	11, // 71: atoll.v1.Metadata.ChangeGroup:input_type -> atoll.v1.ChangeGroupRequest
-	15, // 72: atoll.v1.Metadata.HandOver:input_type -> atoll.v1.HandOverRequest
-	41, // 73: atoll.v1.Metadata.Namespaces:input_type -> atoll.v1.NamespacesRequest
-	13, // 74: atoll.v1.MoveControl.ChangeMove:input_type -> atoll.v1.ChangeMoveRequest
-	46, // 75: atoll.v1.Consensus.Propose:input_type -> atoll.v1.ProposeRequest
-	48, // 76: atoll.v1.Consensus.ReadIndex:input_type -> atoll.v1.ReadIndexRequest
-	50, // 77: atoll.v1.Consensus.AddVoter:input_type -> atoll.v1.AddVoterRequest
-	54, // 78: atoll.v1.Consensus.Reports:input_type -> atoll.v1.ReportsRequest
-	52, // 79: atoll.v1.Consensus.ChangeVoters:input_type -> atoll.v1.ChangeVotersRequest
-	66, // 80: atoll.v1.Consensus.Follows:input_type -> atoll.v1.FollowsRequest
-	68, // 81: atoll.v1.Consensus.Group:input_type -> atoll.v1.GroupRequest
-	17, // 82: atoll.v1.Metadata.Join:output_type -> atoll.v1.JoinResponse
-	19, // 83: atoll.v1.Metadata.Watch:output_type -> atoll.v1.ViewFrame
-	37, // 84: atoll.v1.Metadata.Report:output_type -> atoll.v1.ReportResponse
-	40, // 85: atoll.v1.Metadata.BeginEpoch:output_type -> atoll.v1.BeginEpochResponse
-	10, // 86: atoll.v1.Metadata.Lease:output_type -> atoll.v1.LeaseResponse
-	12, // 87: atoll.v1.Metadata.ChangeGroup:output_type -> atoll.v1.ChangeGroupResponse
-	16, // 88: atoll.v1.Metadata.HandOver:output_type -> atoll.v1.HandOverResponse
-	45, // 89: atoll.v1.Metadata.Namespaces:output_type -> atoll.v1.NamespacesResponse
-	14, // 90: atoll.v1.MoveControl.ChangeMove:output_type -> atoll.v1.ChangeMoveResponse
-	47, // 91: atoll.v1.Consensus.Propose:output_type -> atoll.v1.ProposeResponse
-	49, // 92: atoll.v1.Consensus.ReadIndex:output_type -> atoll.v1.ReadIndexResponse
-	51, // 93: atoll.v1.Consensus.AddVoter:output_type -> atoll.v1.AddVoterResponse
-	64, // 94: atoll.v1.Consensus.Reports:output_type -> atoll.v1.ReportsResponse
-	53, // 95: atoll.v1.Consensus.ChangeVoters:output_type -> atoll.v1.ChangeVotersResponse
-	67, // 96: atoll.v1.Consensus.Follows:output_type -> atoll.v1.FollowsResponse
-	69, // 97: atoll.v1.Consensus.Group:output_type -> atoll.v1.GroupState
-	82, // [82:98] is the sub-list for method output_type
-	66, // [66:82] is the sub-list for method input_type
-	66, // [66:66] is the sub-list for extension type_name
-	66, // [66:66] is the sub-list for extension extendee
-	0,  // [0:66] is the sub-list for field type_name
+	31, // 18: atoll.v1.NodeReport.standbys:type_name -> atoll.v1.StandbyReport
+	29, // 19: atoll.v1.NodeReport.backup:type_name -> atoll.v1.BackupState
+	24, // 20: atoll.v1.NodeReport.health:type_name -> atoll.v1.DataHealth
+	28, // 21: atoll.v1.NodeReport.disk:type_name -> atoll.v1.DiskUse
+	22, // 22: atoll.v1.NodeReport.moves:type_name -> atoll.v1.MoveProgress
+	23, // 23: atoll.v1.NodeReport.stray_copies:type_name -> atoll.v1.CopyReport
+	21, // 24: atoll.v1.NodeReport.load:type_name -> atoll.v1.NodeLoad
+	33, // 25: atoll.v1.NodeLoad.busiest:type_name -> atoll.v1.NamespaceUse
+	3,  // 26: atoll.v1.MoveProgress.phase:type_name -> atoll.v1.MovePhase
+	72, // 27: atoll.v1.DataHealth.import_idle_ms:type_name -> atoll.v1.DataHealth.ImportIdleMsEntry
+	27, // 28: atoll.v1.DataHealth.certificates:type_name -> atoll.v1.CertificateLife
+	25, // 29: atoll.v1.DataHealth.housekeeping_failures:type_name -> atoll.v1.HousekeepingFailure
+	27, // 30: atoll.v1.MetadataHealth.certificates:type_name -> atoll.v1.CertificateLife
+	36, // 31: atoll.v1.NamespaceUse.activity:type_name -> atoll.v1.NamespaceActivity
+	35, // 32: atoll.v1.NamespaceUse.shards:type_name -> atoll.v1.ShardUse
+	34, // 33: atoll.v1.NamespaceUse.shard_refusals:type_name -> atoll.v1.ShardRefusal
+	73, // 34: atoll.v1.NamespaceActivity.latencies:type_name -> atoll.v1.NamespaceActivity.LatenciesEntry
+	20, // 35: atoll.v1.ReportRequest.report:type_name -> atoll.v1.NodeReport
+	39, // 36: atoll.v1.ReportResponse.liveness:type_name -> atoll.v1.Liveness
+	4,  // 37: atoll.v1.NamespacesRequest.op:type_name -> atoll.v1.NamespacesOp
+	43, // 38: atoll.v1.NamespacesRequest.flushes:type_name -> atoll.v1.Flushes
+	5,  // 39: atoll.v1.NamespacesResponse.result:type_name -> atoll.v1.NamespacesResult
+	66, // 40: atoll.v1.ReadIndexResponse.behind:type_name -> atoll.v1.FormatOf
+	74, // 41: atoll.v1.ReadIndexResponse.silent_ms:type_name -> atoll.v1.ReadIndexResponse.SilentMsEntry
+	6,  // 42: atoll.v1.ChangeVotersRequest.op:type_name -> atoll.v1.VotersOp
+	59, // 43: atoll.v1.ReportsRequest.usage:type_name -> atoll.v1.UsageQuery
+	63, // 44: atoll.v1.ReportsRequest.usage_inventory:type_name -> atoll.v1.UsageInventory
+	57, // 45: atoll.v1.ReportsRequest.pressure:type_name -> atoll.v1.PressureQuery
+	86, // 46: atoll.v1.PressureQuery.labels:type_name -> atoll.v1.Label
+	36, // 47: atoll.v1.UsagePoint.activity:type_name -> atoll.v1.NamespaceActivity
+	58, // 48: atoll.v1.UsageSeries.points:type_name -> atoll.v1.UsagePoint
+	61, // 49: atoll.v1.UsageSeries.marks:type_name -> atoll.v1.UsageMark
+	75, // 50: atoll.v1.UsageFrame.points:type_name -> atoll.v1.UsageFrame.PointsEntry
+	62, // 51: atoll.v1.UsageInventory.frames:type_name -> atoll.v1.UsageFrame
+	62, // 52: atoll.v1.UsageBatch.frames:type_name -> atoll.v1.UsageFrame
+	61, // 53: atoll.v1.UsageBatch.marks:type_name -> atoll.v1.UsageMark
+	76, // 54: atoll.v1.ReportsResponse.entries:type_name -> atoll.v1.ReportsResponse.Entry
+	60, // 55: atoll.v1.ReportsResponse.usage:type_name -> atoll.v1.UsageSeries
+	64, // 56: atoll.v1.ReportsResponse.usage_batch:type_name -> atoll.v1.UsageBatch
+	58, // 57: atoll.v1.ReportsResponse.history:type_name -> atoll.v1.UsagePoint
+	56, // 58: atoll.v1.ReportsResponse.loads:type_name -> atoll.v1.ShardLoad
+	87, // 59: atoll.v1.FormatOf.role:type_name -> atoll.v1.NodeRole
+	26, // 60: atoll.v1.FollowsResponse.health:type_name -> atoll.v1.MetadataHealth
+	71, // 61: atoll.v1.GroupState.members:type_name -> atoll.v1.MemberState
+	77, // 62: atoll.v1.GroupState.last:type_name -> atoll.v1.GroupState.Failover
+	7,  // 63: atoll.v1.MemberState.contact:type_name -> atoll.v1.Contact
+	78, // 64: atoll.v1.MemberState.member:type_name -> atoll.v1.Member
+	85, // 65: atoll.v1.MemberState.written:type_name -> atoll.v1.Position
+	20, // 66: atoll.v1.ReportsResponse.Entry.report:type_name -> atoll.v1.NodeReport
+	8,  // 67: atoll.v1.Metadata.Join:input_type -> atoll.v1.JoinRequest
+	18, // 68: atoll.v1.Metadata.Watch:input_type -> atoll.v1.WatchRequest
+	37, // 69: atoll.v1.Metadata.Report:input_type -> atoll.v1.ReportRequest
+	40, // 70: atoll.v1.Metadata.BeginEpoch:input_type -> atoll.v1.BeginEpochRequest
+	9,  // 71: atoll.v1.Metadata.Lease:input_type -> atoll.v1.LeaseRequest
+	11, // 72: atoll.v1.Metadata.ChangeGroup:input_type -> atoll.v1.ChangeGroupRequest
+	15, // 73: atoll.v1.Metadata.HandOver:input_type -> atoll.v1.HandOverRequest
+	42, // 74: atoll.v1.Metadata.Namespaces:input_type -> atoll.v1.NamespacesRequest
+	13, // 75: atoll.v1.MoveControl.ChangeMove:input_type -> atoll.v1.ChangeMoveRequest
+	47, // 76: atoll.v1.Consensus.Propose:input_type -> atoll.v1.ProposeRequest
+	49, // 77: atoll.v1.Consensus.ReadIndex:input_type -> atoll.v1.ReadIndexRequest
+	51, // 78: atoll.v1.Consensus.AddVoter:input_type -> atoll.v1.AddVoterRequest
+	55, // 79: atoll.v1.Consensus.Reports:input_type -> atoll.v1.ReportsRequest
+	53, // 80: atoll.v1.Consensus.ChangeVoters:input_type -> atoll.v1.ChangeVotersRequest
+	67, // 81: atoll.v1.Consensus.Follows:input_type -> atoll.v1.FollowsRequest
+	69, // 82: atoll.v1.Consensus.Group:input_type -> atoll.v1.GroupRequest
+	17, // 83: atoll.v1.Metadata.Join:output_type -> atoll.v1.JoinResponse
+	19, // 84: atoll.v1.Metadata.Watch:output_type -> atoll.v1.ViewFrame
+	38, // 85: atoll.v1.Metadata.Report:output_type -> atoll.v1.ReportResponse
+	41, // 86: atoll.v1.Metadata.BeginEpoch:output_type -> atoll.v1.BeginEpochResponse
+	10, // 87: atoll.v1.Metadata.Lease:output_type -> atoll.v1.LeaseResponse
+	12, // 88: atoll.v1.Metadata.ChangeGroup:output_type -> atoll.v1.ChangeGroupResponse
+	16, // 89: atoll.v1.Metadata.HandOver:output_type -> atoll.v1.HandOverResponse
+	46, // 90: atoll.v1.Metadata.Namespaces:output_type -> atoll.v1.NamespacesResponse
+	14, // 91: atoll.v1.MoveControl.ChangeMove:output_type -> atoll.v1.ChangeMoveResponse
+	48, // 92: atoll.v1.Consensus.Propose:output_type -> atoll.v1.ProposeResponse
+	50, // 93: atoll.v1.Consensus.ReadIndex:output_type -> atoll.v1.ReadIndexResponse
+	52, // 94: atoll.v1.Consensus.AddVoter:output_type -> atoll.v1.AddVoterResponse
+	65, // 95: atoll.v1.Consensus.Reports:output_type -> atoll.v1.ReportsResponse
+	54, // 96: atoll.v1.Consensus.ChangeVoters:output_type -> atoll.v1.ChangeVotersResponse
+	68, // 97: atoll.v1.Consensus.Follows:output_type -> atoll.v1.FollowsResponse
+	70, // 98: atoll.v1.Consensus.Group:output_type -> atoll.v1.GroupState
+	83, // [83:99] is the sub-list for method output_type
+	67, // [67:83] is the sub-list for method input_type
+	67, // [67:67] is the sub-list for extension type_name
+	67, // [67:67] is the sub-list for extension extendee
+	0,  // [0:67] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_metadata_proto_init() }
@@ -7041,13 +7139,14 @@ func file_atoll_v1_metadata_proto_init() {
 	}
 	file_atoll_v1_enrolment_proto_init()
 	file_atoll_v1_types_proto_init()
+	file_atoll_v1_metadata_proto_msgTypes[23].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_metadata_proto_rawDesc), len(file_atoll_v1_metadata_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   69,
+			NumMessages:   70,
 			NumExtensions: 0,
 			NumServices:   3,
 		},

@@ -653,11 +653,12 @@ type SinkAck struct {
 	ViewRevision uint64                 `protobuf:"varint,4,opt,name=view_revision,json=viewRevision,proto3" json:"view_revision,omitempty"`
 	// The SourceHeartbeat.asked of the last lease request that the sink has granted; 0: none.
 	Asked         int64          `protobuf:"varint,5,opt,name=asked,proto3" json:"asked,omitempty"`
-	Epoch         uint64         `protobuf:"varint,6,opt,name=epoch,proto3" json:"epoch,omitempty"`       // the epoch that the sink follows
-	Loading       bool           `protobuf:"varint,7,opt,name=loading,proto3" json:"loading,omitempty"`   // the sink answers its clients with LOADING
-	Stopping      bool           `protobuf:"varint,8,opt,name=stopping,proto3" json:"stopping,omitempty"` // the sink's process is shutting down
-	Barriers      []*ReadBarrier `protobuf:"bytes,9,rep,name=barriers,proto3" json:"barriers,omitempty"`  // the barriers that the sink has put in force since its last acknowledgement
-	Staged        bool           `protobuf:"varint,10,opt,name=staged,proto3" json:"staged,omitempty"`    // the indexes describe a full sync that isn't installed yet
+	Epoch         uint64         `protobuf:"varint,6,opt,name=epoch,proto3" json:"epoch,omitempty"`                           // the epoch that the sink follows
+	Loading       bool           `protobuf:"varint,7,opt,name=loading,proto3" json:"loading,omitempty"`                       // the sink answers its clients with LOADING
+	Stopping      bool           `protobuf:"varint,8,opt,name=stopping,proto3" json:"stopping,omitempty"`                     // the sink's process is shutting down
+	Barriers      []*ReadBarrier `protobuf:"bytes,9,rep,name=barriers,proto3" json:"barriers,omitempty"`                      // the barriers that the sink has put in force since its last acknowledgement
+	Staged        bool           `protobuf:"varint,10,opt,name=staged,proto3" json:"staged,omitempty"`                        // the indexes describe a full sync that isn't installed yet
+	ReachedMs     int64          `protobuf:"varint,11,opt,name=reached_ms,json=reachedMs,proto3" json:"reached_ms,omitempty"` // see NodeReport; only in a group that spans regions
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -760,6 +761,13 @@ func (x *SinkAck) GetStaged() bool {
 		return x.Staged
 	}
 	return false
+}
+
+func (x *SinkAck) GetReachedMs() int64 {
+	if x != nil {
+		return x.ReachedMs
+	}
+	return 0
 }
 
 // ReadBarrier makes a namespace's reads on a sink wait until the sink has applied an entry. WAIT and WAITAOF cause it.
@@ -1102,16 +1110,19 @@ func (x *LogChunk) GetSync() bool {
 }
 
 type SourceHeartbeat struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	CommitIndex   uint64                 `protobuf:"varint,1,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
-	LastIndex     uint64                 `protobuf:"varint,2,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
-	Epoch         uint64                 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	ViewRevision  uint64                 `protobuf:"varint,4,opt,name=view_revision,json=viewRevision,proto3" json:"view_revision,omitempty"`
-	Compare       *Comparison            `protobuf:"bytes,5,opt,name=compare,proto3" json:"compare,omitempty"` // sent right after the entry that it names
-	Compared      *Compared              `protobuf:"bytes,6,opt,name=compared,proto3" json:"compared,omitempty"`
-	Asked         int64                  `protobuf:"varint,7,opt,name=asked,proto3" json:"asked,omitempty"`      // a lease request: nanoseconds on the source's clock, which the sink sends back
-	Roster        []*RosterEntry         `protobuf:"bytes,8,rep,name=roster,proto3" json:"roster,omitempty"`     // the source first, then its followers; only in periodic heartbeats
-	Barriers      []*ReadBarrier         `protobuf:"bytes,9,rep,name=barriers,proto3" json:"barriers,omitempty"` // sent after the entries that they name
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	CommitIndex  uint64                 `protobuf:"varint,1,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
+	LastIndex    uint64                 `protobuf:"varint,2,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
+	Epoch        uint64                 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	ViewRevision uint64                 `protobuf:"varint,4,opt,name=view_revision,json=viewRevision,proto3" json:"view_revision,omitempty"`
+	Compare      *Comparison            `protobuf:"bytes,5,opt,name=compare,proto3" json:"compare,omitempty"` // sent right after the entry that it names
+	Compared     *Compared              `protobuf:"bytes,6,opt,name=compared,proto3" json:"compared,omitempty"`
+	Asked        int64                  `protobuf:"varint,7,opt,name=asked,proto3" json:"asked,omitempty"`      // a lease request: nanoseconds on the source's clock, which the sink sends back
+	Roster       []*RosterEntry         `protobuf:"bytes,8,rep,name=roster,proto3" json:"roster,omitempty"`     // the source first, then its followers; only in periodic heartbeats
+	Barriers     []*ReadBarrier         `protobuf:"bytes,9,rep,name=barriers,proto3" json:"barriers,omitempty"` // sent after the entries that they name
+	// Since format version 5, in the periodic heartbeats of a group that spans regions.
+	TimeMs        int64           `protobuf:"varint,10,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // Unix milliseconds on the source's clock, read before last_index
+	Progress      []*NodeProgress `protobuf:"bytes,11,rep,name=progress,proto3" json:"progress,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1209,6 +1220,89 @@ func (x *SourceHeartbeat) GetBarriers() []*ReadBarrier {
 	return nil
 }
 
+func (x *SourceHeartbeat) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+func (x *SourceHeartbeat) GetProgress() []*NodeProgress {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
+// NodeProgress is what the primary last knew about the log of one of its group's nodes.
+type NodeProgress struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Incarnation   string                 `protobuf:"bytes,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`                    // the node needs only the entries after this one
+	LagMs         *int64                 `protobuf:"varint,4,opt,name=lag_ms,json=lagMs,proto3,oneof" json:"lag_ms,omitempty"` // see StandbyReport
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeProgress) Reset() {
+	*x = NodeProgress{}
+	mi := &file_atoll_v1_replication_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeProgress) ProtoMessage() {}
+
+func (x *NodeProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_replication_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeProgress.ProtoReflect.Descriptor instead.
+func (*NodeProgress) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *NodeProgress) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *NodeProgress) GetIncarnation() string {
+	if x != nil {
+		return x.Incarnation
+	}
+	return ""
+}
+
+func (x *NodeProgress) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *NodeProgress) GetLagMs() int64 {
+	if x != nil && x.LagMs != nil {
+		return *x.LagMs
+	}
+	return 0
+}
+
 // RosterEntry tells replicas what they need to answer Sentinel clients about another node.
 type RosterEntry struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1222,7 +1316,7 @@ type RosterEntry struct {
 
 func (x *RosterEntry) Reset() {
 	*x = RosterEntry{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[7]
+	mi := &file_atoll_v1_replication_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1234,7 +1328,7 @@ func (x *RosterEntry) String() string {
 func (*RosterEntry) ProtoMessage() {}
 
 func (x *RosterEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[7]
+	mi := &file_atoll_v1_replication_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1247,7 +1341,7 @@ func (x *RosterEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterEntry.ProtoReflect.Descriptor instead.
 func (*RosterEntry) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{7}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RosterEntry) GetNodeId() string {
@@ -1293,7 +1387,7 @@ type Comparison struct {
 
 func (x *Comparison) Reset() {
 	*x = Comparison{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[8]
+	mi := &file_atoll_v1_replication_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1305,7 +1399,7 @@ func (x *Comparison) String() string {
 func (*Comparison) ProtoMessage() {}
 
 func (x *Comparison) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[8]
+	mi := &file_atoll_v1_replication_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1318,7 +1412,7 @@ func (x *Comparison) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Comparison.ProtoReflect.Descriptor instead.
 func (*Comparison) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{8}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Comparison) GetIndex() uint64 {
@@ -1377,7 +1471,7 @@ type Compared struct {
 
 func (x *Compared) Reset() {
 	*x = Compared{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[9]
+	mi := &file_atoll_v1_replication_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1389,7 +1483,7 @@ func (x *Compared) String() string {
 func (*Compared) ProtoMessage() {}
 
 func (x *Compared) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[9]
+	mi := &file_atoll_v1_replication_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1402,7 +1496,7 @@ func (x *Compared) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compared.ProtoReflect.Descriptor instead.
 func (*Compared) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{9}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Compared) GetId() uint64 {
@@ -1456,7 +1550,7 @@ type SourceMessage struct {
 
 func (x *SourceMessage) Reset() {
 	*x = SourceMessage{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[10]
+	mi := &file_atoll_v1_replication_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1468,7 +1562,7 @@ func (x *SourceMessage) String() string {
 func (*SourceMessage) ProtoMessage() {}
 
 func (x *SourceMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[10]
+	mi := &file_atoll_v1_replication_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1481,7 +1575,7 @@ func (x *SourceMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SourceMessage.ProtoReflect.Descriptor instead.
 func (*SourceMessage) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{10}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SourceMessage) GetKind() isSourceMessage_Kind {
@@ -1577,7 +1671,7 @@ type PromiseRequest struct {
 
 func (x *PromiseRequest) Reset() {
 	*x = PromiseRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[11]
+	mi := &file_atoll_v1_replication_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1589,7 +1683,7 @@ func (x *PromiseRequest) String() string {
 func (*PromiseRequest) ProtoMessage() {}
 
 func (x *PromiseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[11]
+	mi := &file_atoll_v1_replication_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1602,7 +1696,7 @@ func (x *PromiseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromiseRequest.ProtoReflect.Descriptor instead.
 func (*PromiseRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{11}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PromiseRequest) GetClusterId() string {
@@ -1663,7 +1757,7 @@ type PromiseResponse struct {
 
 func (x *PromiseResponse) Reset() {
 	*x = PromiseResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[12]
+	mi := &file_atoll_v1_replication_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1675,7 +1769,7 @@ func (x *PromiseResponse) String() string {
 func (*PromiseResponse) ProtoMessage() {}
 
 func (x *PromiseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[12]
+	mi := &file_atoll_v1_replication_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1688,7 +1782,7 @@ func (x *PromiseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromiseResponse.ProtoReflect.Descriptor instead.
 func (*PromiseResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{12}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *PromiseResponse) GetMember() *Member {
@@ -1758,7 +1852,7 @@ type AttendRequest struct {
 
 func (x *AttendRequest) Reset() {
 	*x = AttendRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[13]
+	mi := &file_atoll_v1_replication_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1770,7 +1864,7 @@ func (x *AttendRequest) String() string {
 func (*AttendRequest) ProtoMessage() {}
 
 func (x *AttendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[13]
+	mi := &file_atoll_v1_replication_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1783,7 +1877,7 @@ func (x *AttendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttendRequest.ProtoReflect.Descriptor instead.
 func (*AttendRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{13}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AttendRequest) GetClusterId() string {
@@ -1829,7 +1923,7 @@ type AttendResponse struct {
 
 func (x *AttendResponse) Reset() {
 	*x = AttendResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[14]
+	mi := &file_atoll_v1_replication_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1841,7 +1935,7 @@ func (x *AttendResponse) String() string {
 func (*AttendResponse) ProtoMessage() {}
 
 func (x *AttendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[14]
+	mi := &file_atoll_v1_replication_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1854,7 +1948,7 @@ func (x *AttendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttendResponse.ProtoReflect.Descriptor instead.
 func (*AttendResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{14}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AttendResponse) GetMember() *Member {
@@ -1963,7 +2057,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[15]
+	mi := &file_atoll_v1_replication_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1975,7 +2069,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[15]
+	mi := &file_atoll_v1_replication_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1988,7 +2082,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{15}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SnapshotRequest) GetClusterId() string {
@@ -2051,7 +2145,7 @@ type SnapshotFile struct {
 
 func (x *SnapshotFile) Reset() {
 	*x = SnapshotFile{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[16]
+	mi := &file_atoll_v1_replication_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2063,7 +2157,7 @@ func (x *SnapshotFile) String() string {
 func (*SnapshotFile) ProtoMessage() {}
 
 func (x *SnapshotFile) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[16]
+	mi := &file_atoll_v1_replication_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2076,7 +2170,7 @@ func (x *SnapshotFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFile.ProtoReflect.Descriptor instead.
 func (*SnapshotFile) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{16}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SnapshotFile) GetName() string {
@@ -2116,7 +2210,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[17]
+	mi := &file_atoll_v1_replication_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2128,7 +2222,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[17]
+	mi := &file_atoll_v1_replication_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2141,7 +2235,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{17}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SnapshotHeader) GetSnapshotId() string {
@@ -2212,7 +2306,7 @@ type FileChunk struct {
 
 func (x *FileChunk) Reset() {
 	*x = FileChunk{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[18]
+	mi := &file_atoll_v1_replication_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2224,7 +2318,7 @@ func (x *FileChunk) String() string {
 func (*FileChunk) ProtoMessage() {}
 
 func (x *FileChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[18]
+	mi := &file_atoll_v1_replication_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2237,7 +2331,7 @@ func (x *FileChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileChunk.ProtoReflect.Descriptor instead.
 func (*FileChunk) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{18}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *FileChunk) GetFile() uint32 {
@@ -2277,7 +2371,7 @@ type SnapshotEnd struct {
 
 func (x *SnapshotEnd) Reset() {
 	*x = SnapshotEnd{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[19]
+	mi := &file_atoll_v1_replication_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2289,7 +2383,7 @@ func (x *SnapshotEnd) String() string {
 func (*SnapshotEnd) ProtoMessage() {}
 
 func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[19]
+	mi := &file_atoll_v1_replication_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2302,7 +2396,7 @@ func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{19}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SnapshotEnd) GetFileCrcs() []uint32 {
@@ -2327,7 +2421,7 @@ type SnapshotFrame struct {
 
 func (x *SnapshotFrame) Reset() {
 	*x = SnapshotFrame{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[20]
+	mi := &file_atoll_v1_replication_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2339,7 +2433,7 @@ func (x *SnapshotFrame) String() string {
 func (*SnapshotFrame) ProtoMessage() {}
 
 func (x *SnapshotFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[20]
+	mi := &file_atoll_v1_replication_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2352,7 +2446,7 @@ func (x *SnapshotFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFrame.ProtoReflect.Descriptor instead.
 func (*SnapshotFrame) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{20}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SnapshotFrame) GetKind() isSnapshotFrame_Kind {
@@ -2447,7 +2541,7 @@ type ForwardRequest struct {
 
 func (x *ForwardRequest) Reset() {
 	*x = ForwardRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[21]
+	mi := &file_atoll_v1_replication_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2459,7 +2553,7 @@ func (x *ForwardRequest) String() string {
 func (*ForwardRequest) ProtoMessage() {}
 
 func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[21]
+	mi := &file_atoll_v1_replication_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2472,7 +2566,7 @@ func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardRequest.ProtoReflect.Descriptor instead.
 func (*ForwardRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{21}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ForwardRequest) GetClusterId() string {
@@ -2582,7 +2676,7 @@ type ForwardClient struct {
 
 func (x *ForwardClient) Reset() {
 	*x = ForwardClient{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[22]
+	mi := &file_atoll_v1_replication_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2594,7 +2688,7 @@ func (x *ForwardClient) String() string {
 func (*ForwardClient) ProtoMessage() {}
 
 func (x *ForwardClient) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[22]
+	mi := &file_atoll_v1_replication_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2607,7 +2701,7 @@ func (x *ForwardClient) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardClient.ProtoReflect.Descriptor instead.
 func (*ForwardClient) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{22}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ForwardClient) GetAddr() string {
@@ -2674,7 +2768,7 @@ type ForwardOutcome struct {
 
 func (x *ForwardOutcome) Reset() {
 	*x = ForwardOutcome{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[23]
+	mi := &file_atoll_v1_replication_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2686,7 +2780,7 @@ func (x *ForwardOutcome) String() string {
 func (*ForwardOutcome) ProtoMessage() {}
 
 func (x *ForwardOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[23]
+	mi := &file_atoll_v1_replication_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2699,7 +2793,7 @@ func (x *ForwardOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardOutcome.ProtoReflect.Descriptor instead.
 func (*ForwardOutcome) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{23}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ForwardOutcome) GetTookNs() int64 {
@@ -2751,7 +2845,7 @@ type KeyReport struct {
 
 func (x *KeyReport) Reset() {
 	*x = KeyReport{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[24]
+	mi := &file_atoll_v1_replication_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2763,7 +2857,7 @@ func (x *KeyReport) String() string {
 func (*KeyReport) ProtoMessage() {}
 
 func (x *KeyReport) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[24]
+	mi := &file_atoll_v1_replication_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2776,7 +2870,7 @@ func (x *KeyReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyReport.ProtoReflect.Descriptor instead.
 func (*KeyReport) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{24}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *KeyReport) GetIndex() uint64 {
@@ -2823,7 +2917,7 @@ type SessionCall struct {
 
 func (x *SessionCall) Reset() {
 	*x = SessionCall{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[25]
+	mi := &file_atoll_v1_replication_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2835,7 +2929,7 @@ func (x *SessionCall) String() string {
 func (*SessionCall) ProtoMessage() {}
 
 func (x *SessionCall) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[25]
+	mi := &file_atoll_v1_replication_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2848,7 +2942,7 @@ func (x *SessionCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionCall.ProtoReflect.Descriptor instead.
 func (*SessionCall) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{25}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SessionCall) GetArgs() [][]byte {
@@ -2874,7 +2968,7 @@ type SessionRequest struct {
 
 func (x *SessionRequest) Reset() {
 	*x = SessionRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[26]
+	mi := &file_atoll_v1_replication_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2886,7 +2980,7 @@ func (x *SessionRequest) String() string {
 func (*SessionRequest) ProtoMessage() {}
 
 func (x *SessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[26]
+	mi := &file_atoll_v1_replication_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2899,7 +2993,7 @@ func (x *SessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionRequest.ProtoReflect.Descriptor instead.
 func (*SessionRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{26}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SessionRequest) GetOf() *ForwardRequest {
@@ -2972,7 +3066,7 @@ type SessionResponse struct {
 
 func (x *SessionResponse) Reset() {
 	*x = SessionResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[27]
+	mi := &file_atoll_v1_replication_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2984,7 +3078,7 @@ func (x *SessionResponse) String() string {
 func (*SessionResponse) ProtoMessage() {}
 
 func (x *SessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[27]
+	mi := &file_atoll_v1_replication_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2997,7 +3091,7 @@ func (x *SessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionResponse.ProtoReflect.Descriptor instead.
 func (*SessionResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{27}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SessionResponse) GetReply() []byte {
@@ -3055,7 +3149,7 @@ type ForwardResponse struct {
 
 func (x *ForwardResponse) Reset() {
 	*x = ForwardResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[28]
+	mi := &file_atoll_v1_replication_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3067,7 +3161,7 @@ func (x *ForwardResponse) String() string {
 func (*ForwardResponse) ProtoMessage() {}
 
 func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[28]
+	mi := &file_atoll_v1_replication_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3080,7 +3174,7 @@ func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardResponse.ProtoReflect.Descriptor instead.
 func (*ForwardResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{28}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ForwardResponse) GetReply() []byte {
@@ -3134,7 +3228,7 @@ type PublishedMessage struct {
 
 func (x *PublishedMessage) Reset() {
 	*x = PublishedMessage{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[29]
+	mi := &file_atoll_v1_replication_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3146,7 +3240,7 @@ func (x *PublishedMessage) String() string {
 func (*PublishedMessage) ProtoMessage() {}
 
 func (x *PublishedMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[29]
+	mi := &file_atoll_v1_replication_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3159,7 +3253,7 @@ func (x *PublishedMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishedMessage.ProtoReflect.Descriptor instead.
 func (*PublishedMessage) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{29}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PublishedMessage) GetNamespaceId() uint64 {
@@ -3224,7 +3318,7 @@ type PublishRequest struct {
 
 func (x *PublishRequest) Reset() {
 	*x = PublishRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[30]
+	mi := &file_atoll_v1_replication_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3236,7 +3330,7 @@ func (x *PublishRequest) String() string {
 func (*PublishRequest) ProtoMessage() {}
 
 func (x *PublishRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[30]
+	mi := &file_atoll_v1_replication_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3249,7 +3343,7 @@ func (x *PublishRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishRequest.ProtoReflect.Descriptor instead.
 func (*PublishRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{30}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PublishRequest) GetClusterId() string {
@@ -3295,7 +3389,7 @@ type PublishResponse struct {
 
 func (x *PublishResponse) Reset() {
 	*x = PublishResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[31]
+	mi := &file_atoll_v1_replication_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3307,7 +3401,7 @@ func (x *PublishResponse) String() string {
 func (*PublishResponse) ProtoMessage() {}
 
 func (x *PublishResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[31]
+	mi := &file_atoll_v1_replication_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3320,7 +3414,7 @@ func (x *PublishResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishResponse.ProtoReflect.Descriptor instead.
 func (*PublishResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{31}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{32}
 }
 
 // EditsRequest names an entry of the sender's log.
@@ -3339,7 +3433,7 @@ type EditsRequest struct {
 
 func (x *EditsRequest) Reset() {
 	*x = EditsRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[32]
+	mi := &file_atoll_v1_replication_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3351,7 +3445,7 @@ func (x *EditsRequest) String() string {
 func (*EditsRequest) ProtoMessage() {}
 
 func (x *EditsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[32]
+	mi := &file_atoll_v1_replication_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3364,7 +3458,7 @@ func (x *EditsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditsRequest.ProtoReflect.Descriptor instead.
 func (*EditsRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{32}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *EditsRequest) GetClusterId() string {
@@ -3429,7 +3523,7 @@ type EditsResponse struct {
 
 func (x *EditsResponse) Reset() {
 	*x = EditsResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[33]
+	mi := &file_atoll_v1_replication_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3441,7 +3535,7 @@ func (x *EditsResponse) String() string {
 func (*EditsResponse) ProtoMessage() {}
 
 func (x *EditsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[33]
+	mi := &file_atoll_v1_replication_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3454,7 +3548,7 @@ func (x *EditsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditsResponse.ProtoReflect.Descriptor instead.
 func (*EditsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{33}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *EditsResponse) GetKnown() Known {
@@ -3503,7 +3597,7 @@ type EditedDatabase struct {
 
 func (x *EditedDatabase) Reset() {
 	*x = EditedDatabase{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[34]
+	mi := &file_atoll_v1_replication_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3515,7 +3609,7 @@ func (x *EditedDatabase) String() string {
 func (*EditedDatabase) ProtoMessage() {}
 
 func (x *EditedDatabase) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[34]
+	mi := &file_atoll_v1_replication_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3528,7 +3622,7 @@ func (x *EditedDatabase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditedDatabase.ProtoReflect.Descriptor instead.
 func (*EditedDatabase) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{34}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *EditedDatabase) GetNamespaceId() uint64 {
@@ -3561,7 +3655,7 @@ type PutBackRequest struct {
 
 func (x *PutBackRequest) Reset() {
 	*x = PutBackRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[35]
+	mi := &file_atoll_v1_replication_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3573,7 +3667,7 @@ func (x *PutBackRequest) String() string {
 func (*PutBackRequest) ProtoMessage() {}
 
 func (x *PutBackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[35]
+	mi := &file_atoll_v1_replication_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3586,7 +3680,7 @@ func (x *PutBackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBackRequest.ProtoReflect.Descriptor instead.
 func (*PutBackRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{35}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *PutBackRequest) GetClusterId() string {
@@ -3663,7 +3757,7 @@ type LostValue struct {
 
 func (x *LostValue) Reset() {
 	*x = LostValue{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[36]
+	mi := &file_atoll_v1_replication_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3675,7 +3769,7 @@ func (x *LostValue) String() string {
 func (*LostValue) ProtoMessage() {}
 
 func (x *LostValue) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[36]
+	mi := &file_atoll_v1_replication_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3688,7 +3782,7 @@ func (x *LostValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostValue.ProtoReflect.Descriptor instead.
 func (*LostValue) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{36}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *LostValue) GetNamespaceId() uint64 {
@@ -3772,7 +3866,7 @@ type PutBackResponse struct {
 
 func (x *PutBackResponse) Reset() {
 	*x = PutBackResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[37]
+	mi := &file_atoll_v1_replication_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3784,7 +3878,7 @@ func (x *PutBackResponse) String() string {
 func (*PutBackResponse) ProtoMessage() {}
 
 func (x *PutBackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[37]
+	mi := &file_atoll_v1_replication_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3797,7 +3891,7 @@ func (x *PutBackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBackResponse.ProtoReflect.Descriptor instead.
 func (*PutBackResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{37}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *PutBackResponse) GetResults() []PutBackResult {
@@ -3839,7 +3933,7 @@ type UnflushRequest struct {
 
 func (x *UnflushRequest) Reset() {
 	*x = UnflushRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[38]
+	mi := &file_atoll_v1_replication_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3851,7 +3945,7 @@ func (x *UnflushRequest) String() string {
 func (*UnflushRequest) ProtoMessage() {}
 
 func (x *UnflushRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[38]
+	mi := &file_atoll_v1_replication_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3864,7 +3958,7 @@ func (x *UnflushRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnflushRequest.ProtoReflect.Descriptor instead.
 func (*UnflushRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{38}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *UnflushRequest) GetClusterId() string {
@@ -3941,7 +4035,7 @@ type UnflushResponse struct {
 
 func (x *UnflushResponse) Reset() {
 	*x = UnflushResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[39]
+	mi := &file_atoll_v1_replication_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3953,7 +4047,7 @@ func (x *UnflushResponse) String() string {
 func (*UnflushResponse) ProtoMessage() {}
 
 func (x *UnflushResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[39]
+	mi := &file_atoll_v1_replication_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3966,7 +4060,7 @@ func (x *UnflushResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnflushResponse.ProtoReflect.Descriptor instead.
 func (*UnflushResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{39}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *UnflushResponse) GetFlushed() []*Flushed {
@@ -4005,7 +4099,7 @@ type Flushed struct {
 
 func (x *Flushed) Reset() {
 	*x = Flushed{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[40]
+	mi := &file_atoll_v1_replication_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4017,7 +4111,7 @@ func (x *Flushed) String() string {
 func (*Flushed) ProtoMessage() {}
 
 func (x *Flushed) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[40]
+	mi := &file_atoll_v1_replication_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4030,7 +4124,7 @@ func (x *Flushed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Flushed.ProtoReflect.Descriptor instead.
 func (*Flushed) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{40}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Flushed) GetFlush() uint64 {
@@ -4086,7 +4180,7 @@ type FlushedDatabase struct {
 
 func (x *FlushedDatabase) Reset() {
 	*x = FlushedDatabase{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[41]
+	mi := &file_atoll_v1_replication_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4098,7 +4192,7 @@ func (x *FlushedDatabase) String() string {
 func (*FlushedDatabase) ProtoMessage() {}
 
 func (x *FlushedDatabase) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[41]
+	mi := &file_atoll_v1_replication_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4111,7 +4205,7 @@ func (x *FlushedDatabase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlushedDatabase.ProtoReflect.Descriptor instead.
 func (*FlushedDatabase) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{41}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *FlushedDatabase) GetDb() uint32 {
@@ -4155,7 +4249,7 @@ type LostRequest struct {
 
 func (x *LostRequest) Reset() {
 	*x = LostRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[42]
+	mi := &file_atoll_v1_replication_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4167,7 +4261,7 @@ func (x *LostRequest) String() string {
 func (*LostRequest) ProtoMessage() {}
 
 func (x *LostRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[42]
+	mi := &file_atoll_v1_replication_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4180,7 +4274,7 @@ func (x *LostRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostRequest.ProtoReflect.Descriptor instead.
 func (*LostRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{42}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *LostRequest) GetClusterId() string {
@@ -4281,7 +4375,7 @@ type LostResponse struct {
 
 func (x *LostResponse) Reset() {
 	*x = LostResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[43]
+	mi := &file_atoll_v1_replication_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4293,7 +4387,7 @@ func (x *LostResponse) String() string {
 func (*LostResponse) ProtoMessage() {}
 
 func (x *LostResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[43]
+	mi := &file_atoll_v1_replication_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4306,7 +4400,7 @@ func (x *LostResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostResponse.ProtoReflect.Descriptor instead.
 func (*LostResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{43}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *LostResponse) GetLists() []*LostList {
@@ -4371,7 +4465,7 @@ type LostList struct {
 
 func (x *LostList) Reset() {
 	*x = LostList{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[44]
+	mi := &file_atoll_v1_replication_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4383,7 +4477,7 @@ func (x *LostList) String() string {
 func (*LostList) ProtoMessage() {}
 
 func (x *LostList) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[44]
+	mi := &file_atoll_v1_replication_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4396,7 +4490,7 @@ func (x *LostList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostList.ProtoReflect.Descriptor instead.
 func (*LostList) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{44}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *LostList) GetName() string {
@@ -4486,7 +4580,7 @@ type LostCount struct {
 
 func (x *LostCount) Reset() {
 	*x = LostCount{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[45]
+	mi := &file_atoll_v1_replication_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4498,7 +4592,7 @@ func (x *LostCount) String() string {
 func (*LostCount) ProtoMessage() {}
 
 func (x *LostCount) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[45]
+	mi := &file_atoll_v1_replication_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4511,7 +4605,7 @@ func (x *LostCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostCount.ProtoReflect.Descriptor instead.
 func (*LostCount) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{45}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *LostCount) GetNamespaceId() uint64 {
@@ -4546,7 +4640,7 @@ type LostKey struct {
 
 func (x *LostKey) Reset() {
 	*x = LostKey{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[46]
+	mi := &file_atoll_v1_replication_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4558,7 +4652,7 @@ func (x *LostKey) String() string {
 func (*LostKey) ProtoMessage() {}
 
 func (x *LostKey) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[46]
+	mi := &file_atoll_v1_replication_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4571,7 +4665,7 @@ func (x *LostKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostKey.ProtoReflect.Descriptor instead.
 func (*LostKey) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{46}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *LostKey) GetNamespaceId() uint64 {
@@ -4656,7 +4750,7 @@ type Restored struct {
 
 func (x *Restored) Reset() {
 	*x = Restored{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[47]
+	mi := &file_atoll_v1_replication_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4668,7 +4762,7 @@ func (x *Restored) String() string {
 func (*Restored) ProtoMessage() {}
 
 func (x *Restored) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[47]
+	mi := &file_atoll_v1_replication_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4681,7 +4775,7 @@ func (x *Restored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restored.ProtoReflect.Descriptor instead.
 func (*Restored) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{47}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Restored) GetSource() string {
@@ -4741,7 +4835,7 @@ type RestoreRequest struct {
 
 func (x *RestoreRequest) Reset() {
 	*x = RestoreRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[48]
+	mi := &file_atoll_v1_replication_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4753,7 +4847,7 @@ func (x *RestoreRequest) String() string {
 func (*RestoreRequest) ProtoMessage() {}
 
 func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[48]
+	mi := &file_atoll_v1_replication_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4766,7 +4860,7 @@ func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRequest.ProtoReflect.Descriptor instead.
 func (*RestoreRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{48}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RestoreRequest) GetClusterId() string {
@@ -4945,7 +5039,7 @@ type RestoreSource struct {
 
 func (x *RestoreSource) Reset() {
 	*x = RestoreSource{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[49]
+	mi := &file_atoll_v1_replication_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4957,7 +5051,7 @@ func (x *RestoreSource) String() string {
 func (*RestoreSource) ProtoMessage() {}
 
 func (x *RestoreSource) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[49]
+	mi := &file_atoll_v1_replication_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4970,7 +5064,7 @@ func (x *RestoreSource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSource.ProtoReflect.Descriptor instead.
 func (*RestoreSource) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{49}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RestoreSource) GetShard() uint64 {
@@ -5027,7 +5121,7 @@ type PartFrame struct {
 
 func (x *PartFrame) Reset() {
 	*x = PartFrame{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[50]
+	mi := &file_atoll_v1_replication_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5039,7 +5133,7 @@ func (x *PartFrame) String() string {
 func (*PartFrame) ProtoMessage() {}
 
 func (x *PartFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[50]
+	mi := &file_atoll_v1_replication_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5052,7 +5146,7 @@ func (x *PartFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartFrame.ProtoReflect.Descriptor instead.
 func (*PartFrame) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{50}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *PartFrame) GetProgress() *RestoreResponse {
@@ -5088,7 +5182,7 @@ type PastFrame struct {
 
 func (x *PastFrame) Reset() {
 	*x = PastFrame{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[51]
+	mi := &file_atoll_v1_replication_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5100,7 +5194,7 @@ func (x *PastFrame) String() string {
 func (*PastFrame) ProtoMessage() {}
 
 func (x *PastFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[51]
+	mi := &file_atoll_v1_replication_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5113,7 +5207,7 @@ func (x *PastFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastFrame.ProtoReflect.Descriptor instead.
 func (*PastFrame) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{51}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *PastFrame) GetProgress() *RestoreResponse {
@@ -5150,7 +5244,7 @@ type PastHeader struct {
 
 func (x *PastHeader) Reset() {
 	*x = PastHeader{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[52]
+	mi := &file_atoll_v1_replication_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5162,7 +5256,7 @@ func (x *PastHeader) String() string {
 func (*PastHeader) ProtoMessage() {}
 
 func (x *PastHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[52]
+	mi := &file_atoll_v1_replication_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5175,7 +5269,7 @@ func (x *PastHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastHeader.ProtoReflect.Descriptor instead.
 func (*PastHeader) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{52}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *PastHeader) GetNamespaceId() uint64 {
@@ -5225,7 +5319,7 @@ type PastRow struct {
 
 func (x *PastRow) Reset() {
 	*x = PastRow{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[53]
+	mi := &file_atoll_v1_replication_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5237,7 +5331,7 @@ func (x *PastRow) String() string {
 func (*PastRow) ProtoMessage() {}
 
 func (x *PastRow) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[53]
+	mi := &file_atoll_v1_replication_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5250,7 +5344,7 @@ func (x *PastRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastRow.ProtoReflect.Descriptor instead.
 func (*PastRow) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{53}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *PastRow) GetDb() uint32 {
@@ -5285,7 +5379,7 @@ type PastFunction struct {
 
 func (x *PastFunction) Reset() {
 	*x = PastFunction{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[54]
+	mi := &file_atoll_v1_replication_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5297,7 +5391,7 @@ func (x *PastFunction) String() string {
 func (*PastFunction) ProtoMessage() {}
 
 func (x *PastFunction) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[54]
+	mi := &file_atoll_v1_replication_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5310,7 +5404,7 @@ func (x *PastFunction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastFunction.ProtoReflect.Descriptor instead.
 func (*PastFunction) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{54}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *PastFunction) GetName() []byte {
@@ -5354,7 +5448,7 @@ type RestoreResponse struct {
 
 func (x *RestoreResponse) Reset() {
 	*x = RestoreResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[55]
+	mi := &file_atoll_v1_replication_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5366,7 +5460,7 @@ func (x *RestoreResponse) String() string {
 func (*RestoreResponse) ProtoMessage() {}
 
 func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[55]
+	mi := &file_atoll_v1_replication_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5379,7 +5473,7 @@ func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreResponse.ProtoReflect.Descriptor instead.
 func (*RestoreResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{55}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RestoreResponse) GetId() string {
@@ -5524,7 +5618,7 @@ type BackupsRequest struct {
 
 func (x *BackupsRequest) Reset() {
 	*x = BackupsRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[56]
+	mi := &file_atoll_v1_replication_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5536,7 +5630,7 @@ func (x *BackupsRequest) String() string {
 func (*BackupsRequest) ProtoMessage() {}
 
 func (x *BackupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[56]
+	mi := &file_atoll_v1_replication_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5549,7 +5643,7 @@ func (x *BackupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupsRequest.ProtoReflect.Descriptor instead.
 func (*BackupsRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{56}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *BackupsRequest) GetClusterId() string {
@@ -5624,7 +5718,7 @@ type BackupsResponse struct {
 
 func (x *BackupsResponse) Reset() {
 	*x = BackupsResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[57]
+	mi := &file_atoll_v1_replication_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5636,7 +5730,7 @@ func (x *BackupsResponse) String() string {
 func (*BackupsResponse) ProtoMessage() {}
 
 func (x *BackupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[57]
+	mi := &file_atoll_v1_replication_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5649,7 +5743,7 @@ func (x *BackupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupsResponse.ProtoReflect.Descriptor instead.
 func (*BackupsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{57}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *BackupsResponse) GetState() *BackupState {
@@ -5719,7 +5813,7 @@ type BackupProgress struct {
 
 func (x *BackupProgress) Reset() {
 	*x = BackupProgress{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[58]
+	mi := &file_atoll_v1_replication_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5731,7 +5825,7 @@ func (x *BackupProgress) String() string {
 func (*BackupProgress) ProtoMessage() {}
 
 func (x *BackupProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[58]
+	mi := &file_atoll_v1_replication_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5744,7 +5838,7 @@ func (x *BackupProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupProgress.ProtoReflect.Descriptor instead.
 func (*BackupProgress) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{58}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *BackupProgress) GetDone() uint64 {
@@ -5781,7 +5875,7 @@ type StoredBackup struct {
 
 func (x *StoredBackup) Reset() {
 	*x = StoredBackup{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[59]
+	mi := &file_atoll_v1_replication_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5793,7 +5887,7 @@ func (x *StoredBackup) String() string {
 func (*StoredBackup) ProtoMessage() {}
 
 func (x *StoredBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[59]
+	mi := &file_atoll_v1_replication_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5806,7 +5900,7 @@ func (x *StoredBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredBackup.ProtoReflect.Descriptor instead.
 func (*StoredBackup) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{59}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *StoredBackup) GetName() string {
@@ -5892,7 +5986,7 @@ type StoredLog struct {
 
 func (x *StoredLog) Reset() {
 	*x = StoredLog{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[60]
+	mi := &file_atoll_v1_replication_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5904,7 +5998,7 @@ func (x *StoredLog) String() string {
 func (*StoredLog) ProtoMessage() {}
 
 func (x *StoredLog) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[60]
+	mi := &file_atoll_v1_replication_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5917,7 +6011,7 @@ func (x *StoredLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredLog.ProtoReflect.Descriptor instead.
 func (*StoredLog) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{60}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *StoredLog) GetFirst() uint64 {
@@ -5965,7 +6059,7 @@ type MoveHello struct {
 
 func (x *MoveHello) Reset() {
 	*x = MoveHello{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[61]
+	mi := &file_atoll_v1_replication_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5977,7 +6071,7 @@ func (x *MoveHello) String() string {
 func (*MoveHello) ProtoMessage() {}
 
 func (x *MoveHello) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[61]
+	mi := &file_atoll_v1_replication_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5990,7 +6084,7 @@ func (x *MoveHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveHello.ProtoReflect.Descriptor instead.
 func (*MoveHello) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{61}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *MoveHello) GetClusterId() string {
@@ -6066,7 +6160,7 @@ type MoveFrame struct {
 
 func (x *MoveFrame) Reset() {
 	*x = MoveFrame{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[62]
+	mi := &file_atoll_v1_replication_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6078,7 +6172,7 @@ func (x *MoveFrame) String() string {
 func (*MoveFrame) ProtoMessage() {}
 
 func (x *MoveFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[62]
+	mi := &file_atoll_v1_replication_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6091,7 +6185,7 @@ func (x *MoveFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveFrame.ProtoReflect.Descriptor instead.
 func (*MoveFrame) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{62}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *MoveFrame) GetKind() isMoveFrame_Kind {
@@ -6181,7 +6275,7 @@ type MoveAck struct {
 
 func (x *MoveAck) Reset() {
 	*x = MoveAck{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[63]
+	mi := &file_atoll_v1_replication_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6193,7 +6287,7 @@ func (x *MoveAck) String() string {
 func (*MoveAck) ProtoMessage() {}
 
 func (x *MoveAck) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[63]
+	mi := &file_atoll_v1_replication_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6206,7 +6300,7 @@ func (x *MoveAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveAck.ProtoReflect.Descriptor instead.
 func (*MoveAck) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{63}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *MoveAck) GetBatchesWritten() uint64 {
@@ -6245,7 +6339,7 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\rread_barriers\x18\x10 \x01(\bR\freadBarriers\x12\x1c\n" +
 	"\trestarted\x18\x11 \x01(\bR\trestartedB\x0e\n" +
 	"\f_written_sumB\x0e\n" +
-	"\f_applied_sum\"\xc8\x02\n" +
+	"\f_applied_sum\"\xe7\x02\n" +
 	"\aSinkAck\x12#\n" +
 	"\rwritten_index\x18\x01 \x01(\x04R\fwrittenIndex\x12!\n" +
 	"\fsynced_index\x18\x02 \x01(\x04R\vsyncedIndex\x12#\n" +
@@ -6257,7 +6351,9 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\bstopping\x18\b \x01(\bR\bstopping\x121\n" +
 	"\bbarriers\x18\t \x03(\v2\x15.atoll.v1.ReadBarrierR\bbarriers\x12\x16\n" +
 	"\x06staged\x18\n" +
-	" \x01(\bR\x06staged\"F\n" +
+	" \x01(\bR\x06staged\x12\x1d\n" +
+	"\n" +
+	"reached_ms\x18\v \x01(\x03R\treachedMs\"F\n" +
 	"\vReadBarrier\x12!\n" +
 	"\fnamespace_id\x18\x01 \x01(\x04R\vnamespaceId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\"i\n" +
@@ -6285,7 +6381,7 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\n" +
 	"last_index\x18\x03 \x01(\x04R\tlastIndex\x12\x14\n" +
 	"\x05asked\x18\x04 \x01(\x03R\x05asked\x12\x12\n" +
-	"\x04sync\x18\x05 \x01(\bR\x04sync\"\xe6\x02\n" +
+	"\x04sync\x18\x05 \x01(\bR\x04sync\"\xb3\x03\n" +
 	"\x0fSourceHeartbeat\x12!\n" +
 	"\fcommit_index\x18\x01 \x01(\x04R\vcommitIndex\x12\x1d\n" +
 	"\n" +
@@ -6296,7 +6392,16 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\bcompared\x18\x06 \x01(\v2\x12.atoll.v1.ComparedR\bcompared\x12\x14\n" +
 	"\x05asked\x18\a \x01(\x03R\x05asked\x12-\n" +
 	"\x06roster\x18\b \x03(\v2\x15.atoll.v1.RosterEntryR\x06roster\x121\n" +
-	"\bbarriers\x18\t \x03(\v2\x15.atoll.v1.ReadBarrierR\bbarriers\"\x81\x01\n" +
+	"\bbarriers\x18\t \x03(\v2\x15.atoll.v1.ReadBarrierR\bbarriers\x12\x17\n" +
+	"\atime_ms\x18\n" +
+	" \x01(\x03R\x06timeMs\x122\n" +
+	"\bprogress\x18\v \x03(\v2\x16.atoll.v1.NodeProgressR\bprogress\"\x86\x01\n" +
+	"\fNodeProgress\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\tR\vincarnation\x12\x14\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x1a\n" +
+	"\x06lag_ms\x18\x04 \x01(\x03H\x00R\x05lagMs\x88\x01\x01B\t\n" +
+	"\a_lag_ms\"\x81\x01\n" +
 	"\vRosterEntry\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12#\n" +
 	"\rsentinel_addr\x18\x02 \x01(\tR\fsentinelAddr\x12\x18\n" +
@@ -6849,7 +6954,7 @@ func file_atoll_v1_replication_proto_rawDescGZIP() []byte {
 }
 
 var file_atoll_v1_replication_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_atoll_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 65)
+var file_atoll_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 66)
 var file_atoll_v1_replication_proto_goTypes = []any{
 	(FollowAction)(0),        // 0: atoll.v1.FollowAction
 	(SessionUnblock)(0),      // 1: atoll.v1.SessionUnblock
@@ -6866,182 +6971,184 @@ var file_atoll_v1_replication_proto_goTypes = []any{
 	(*FollowDecision)(nil),   // 12: atoll.v1.FollowDecision
 	(*LogChunk)(nil),         // 13: atoll.v1.LogChunk
 	(*SourceHeartbeat)(nil),  // 14: atoll.v1.SourceHeartbeat
-	(*RosterEntry)(nil),      // 15: atoll.v1.RosterEntry
-	(*Comparison)(nil),       // 16: atoll.v1.Comparison
-	(*Compared)(nil),         // 17: atoll.v1.Compared
-	(*SourceMessage)(nil),    // 18: atoll.v1.SourceMessage
-	(*PromiseRequest)(nil),   // 19: atoll.v1.PromiseRequest
-	(*PromiseResponse)(nil),  // 20: atoll.v1.PromiseResponse
-	(*AttendRequest)(nil),    // 21: atoll.v1.AttendRequest
-	(*AttendResponse)(nil),   // 22: atoll.v1.AttendResponse
-	(*SnapshotRequest)(nil),  // 23: atoll.v1.SnapshotRequest
-	(*SnapshotFile)(nil),     // 24: atoll.v1.SnapshotFile
-	(*SnapshotHeader)(nil),   // 25: atoll.v1.SnapshotHeader
-	(*FileChunk)(nil),        // 26: atoll.v1.FileChunk
-	(*SnapshotEnd)(nil),      // 27: atoll.v1.SnapshotEnd
-	(*SnapshotFrame)(nil),    // 28: atoll.v1.SnapshotFrame
-	(*ForwardRequest)(nil),   // 29: atoll.v1.ForwardRequest
-	(*ForwardClient)(nil),    // 30: atoll.v1.ForwardClient
-	(*ForwardOutcome)(nil),   // 31: atoll.v1.ForwardOutcome
-	(*KeyReport)(nil),        // 32: atoll.v1.KeyReport
-	(*SessionCall)(nil),      // 33: atoll.v1.SessionCall
-	(*SessionRequest)(nil),   // 34: atoll.v1.SessionRequest
-	(*SessionResponse)(nil),  // 35: atoll.v1.SessionResponse
-	(*ForwardResponse)(nil),  // 36: atoll.v1.ForwardResponse
-	(*PublishedMessage)(nil), // 37: atoll.v1.PublishedMessage
-	(*PublishRequest)(nil),   // 38: atoll.v1.PublishRequest
-	(*PublishResponse)(nil),  // 39: atoll.v1.PublishResponse
-	(*EditsRequest)(nil),     // 40: atoll.v1.EditsRequest
-	(*EditsResponse)(nil),    // 41: atoll.v1.EditsResponse
-	(*EditedDatabase)(nil),   // 42: atoll.v1.EditedDatabase
-	(*PutBackRequest)(nil),   // 43: atoll.v1.PutBackRequest
-	(*LostValue)(nil),        // 44: atoll.v1.LostValue
-	(*PutBackResponse)(nil),  // 45: atoll.v1.PutBackResponse
-	(*UnflushRequest)(nil),   // 46: atoll.v1.UnflushRequest
-	(*UnflushResponse)(nil),  // 47: atoll.v1.UnflushResponse
-	(*Flushed)(nil),          // 48: atoll.v1.Flushed
-	(*FlushedDatabase)(nil),  // 49: atoll.v1.FlushedDatabase
-	(*LostRequest)(nil),      // 50: atoll.v1.LostRequest
-	(*LostResponse)(nil),     // 51: atoll.v1.LostResponse
-	(*LostList)(nil),         // 52: atoll.v1.LostList
-	(*LostCount)(nil),        // 53: atoll.v1.LostCount
-	(*LostKey)(nil),          // 54: atoll.v1.LostKey
-	(*Restored)(nil),         // 55: atoll.v1.Restored
-	(*RestoreRequest)(nil),   // 56: atoll.v1.RestoreRequest
-	(*RestoreSource)(nil),    // 57: atoll.v1.RestoreSource
-	(*PartFrame)(nil),        // 58: atoll.v1.PartFrame
-	(*PastFrame)(nil),        // 59: atoll.v1.PastFrame
-	(*PastHeader)(nil),       // 60: atoll.v1.PastHeader
-	(*PastRow)(nil),          // 61: atoll.v1.PastRow
-	(*PastFunction)(nil),     // 62: atoll.v1.PastFunction
-	(*RestoreResponse)(nil),  // 63: atoll.v1.RestoreResponse
-	(*BackupsRequest)(nil),   // 64: atoll.v1.BackupsRequest
-	(*BackupsResponse)(nil),  // 65: atoll.v1.BackupsResponse
-	(*BackupProgress)(nil),   // 66: atoll.v1.BackupProgress
-	(*StoredBackup)(nil),     // 67: atoll.v1.StoredBackup
-	(*StoredLog)(nil),        // 68: atoll.v1.StoredLog
-	(*MoveHello)(nil),        // 69: atoll.v1.MoveHello
-	(*MoveFrame)(nil),        // 70: atoll.v1.MoveFrame
-	(*MoveAck)(nil),          // 71: atoll.v1.MoveAck
-	nil,                      // 72: atoll.v1.PutBackResponse.RefusalsEntry
-	(*Position)(nil),         // 73: atoll.v1.Position
-	(*Member)(nil),           // 74: atoll.v1.Member
-	(*EpochStart)(nil),       // 75: atoll.v1.EpochStart
-	(*Group)(nil),            // 76: atoll.v1.Group
-	(*ViewFrame)(nil),        // 77: atoll.v1.ViewFrame
-	(*HistoryClaim)(nil),     // 78: atoll.v1.HistoryClaim
-	(*Namespace)(nil),        // 79: atoll.v1.Namespace
-	(*BackupState)(nil),      // 80: atoll.v1.BackupState
+	(*NodeProgress)(nil),     // 15: atoll.v1.NodeProgress
+	(*RosterEntry)(nil),      // 16: atoll.v1.RosterEntry
+	(*Comparison)(nil),       // 17: atoll.v1.Comparison
+	(*Compared)(nil),         // 18: atoll.v1.Compared
+	(*SourceMessage)(nil),    // 19: atoll.v1.SourceMessage
+	(*PromiseRequest)(nil),   // 20: atoll.v1.PromiseRequest
+	(*PromiseResponse)(nil),  // 21: atoll.v1.PromiseResponse
+	(*AttendRequest)(nil),    // 22: atoll.v1.AttendRequest
+	(*AttendResponse)(nil),   // 23: atoll.v1.AttendResponse
+	(*SnapshotRequest)(nil),  // 24: atoll.v1.SnapshotRequest
+	(*SnapshotFile)(nil),     // 25: atoll.v1.SnapshotFile
+	(*SnapshotHeader)(nil),   // 26: atoll.v1.SnapshotHeader
+	(*FileChunk)(nil),        // 27: atoll.v1.FileChunk
+	(*SnapshotEnd)(nil),      // 28: atoll.v1.SnapshotEnd
+	(*SnapshotFrame)(nil),    // 29: atoll.v1.SnapshotFrame
+	(*ForwardRequest)(nil),   // 30: atoll.v1.ForwardRequest
+	(*ForwardClient)(nil),    // 31: atoll.v1.ForwardClient
+	(*ForwardOutcome)(nil),   // 32: atoll.v1.ForwardOutcome
+	(*KeyReport)(nil),        // 33: atoll.v1.KeyReport
+	(*SessionCall)(nil),      // 34: atoll.v1.SessionCall
+	(*SessionRequest)(nil),   // 35: atoll.v1.SessionRequest
+	(*SessionResponse)(nil),  // 36: atoll.v1.SessionResponse
+	(*ForwardResponse)(nil),  // 37: atoll.v1.ForwardResponse
+	(*PublishedMessage)(nil), // 38: atoll.v1.PublishedMessage
+	(*PublishRequest)(nil),   // 39: atoll.v1.PublishRequest
+	(*PublishResponse)(nil),  // 40: atoll.v1.PublishResponse
+	(*EditsRequest)(nil),     // 41: atoll.v1.EditsRequest
+	(*EditsResponse)(nil),    // 42: atoll.v1.EditsResponse
+	(*EditedDatabase)(nil),   // 43: atoll.v1.EditedDatabase
+	(*PutBackRequest)(nil),   // 44: atoll.v1.PutBackRequest
+	(*LostValue)(nil),        // 45: atoll.v1.LostValue
+	(*PutBackResponse)(nil),  // 46: atoll.v1.PutBackResponse
+	(*UnflushRequest)(nil),   // 47: atoll.v1.UnflushRequest
+	(*UnflushResponse)(nil),  // 48: atoll.v1.UnflushResponse
+	(*Flushed)(nil),          // 49: atoll.v1.Flushed
+	(*FlushedDatabase)(nil),  // 50: atoll.v1.FlushedDatabase
+	(*LostRequest)(nil),      // 51: atoll.v1.LostRequest
+	(*LostResponse)(nil),     // 52: atoll.v1.LostResponse
+	(*LostList)(nil),         // 53: atoll.v1.LostList
+	(*LostCount)(nil),        // 54: atoll.v1.LostCount
+	(*LostKey)(nil),          // 55: atoll.v1.LostKey
+	(*Restored)(nil),         // 56: atoll.v1.Restored
+	(*RestoreRequest)(nil),   // 57: atoll.v1.RestoreRequest
+	(*RestoreSource)(nil),    // 58: atoll.v1.RestoreSource
+	(*PartFrame)(nil),        // 59: atoll.v1.PartFrame
+	(*PastFrame)(nil),        // 60: atoll.v1.PastFrame
+	(*PastHeader)(nil),       // 61: atoll.v1.PastHeader
+	(*PastRow)(nil),          // 62: atoll.v1.PastRow
+	(*PastFunction)(nil),     // 63: atoll.v1.PastFunction
+	(*RestoreResponse)(nil),  // 64: atoll.v1.RestoreResponse
+	(*BackupsRequest)(nil),   // 65: atoll.v1.BackupsRequest
+	(*BackupsResponse)(nil),  // 66: atoll.v1.BackupsResponse
+	(*BackupProgress)(nil),   // 67: atoll.v1.BackupProgress
+	(*StoredBackup)(nil),     // 68: atoll.v1.StoredBackup
+	(*StoredLog)(nil),        // 69: atoll.v1.StoredLog
+	(*MoveHello)(nil),        // 70: atoll.v1.MoveHello
+	(*MoveFrame)(nil),        // 71: atoll.v1.MoveFrame
+	(*MoveAck)(nil),          // 72: atoll.v1.MoveAck
+	nil,                      // 73: atoll.v1.PutBackResponse.RefusalsEntry
+	(*Position)(nil),         // 74: atoll.v1.Position
+	(*Member)(nil),           // 75: atoll.v1.Member
+	(*EpochStart)(nil),       // 76: atoll.v1.EpochStart
+	(*Group)(nil),            // 77: atoll.v1.Group
+	(*ViewFrame)(nil),        // 78: atoll.v1.ViewFrame
+	(*HistoryClaim)(nil),     // 79: atoll.v1.HistoryClaim
+	(*Namespace)(nil),        // 80: atoll.v1.Namespace
+	(*BackupState)(nil),      // 81: atoll.v1.BackupState
 }
 var file_atoll_v1_replication_proto_depIdxs = []int32{
-	73, // 0: atoll.v1.SinkHello.written:type_name -> atoll.v1.Position
-	74, // 1: atoll.v1.SinkHello.member:type_name -> atoll.v1.Member
-	75, // 2: atoll.v1.SinkHello.epochs:type_name -> atoll.v1.EpochStart
+	74, // 0: atoll.v1.SinkHello.written:type_name -> atoll.v1.Position
+	75, // 1: atoll.v1.SinkHello.member:type_name -> atoll.v1.Member
+	76, // 2: atoll.v1.SinkHello.epochs:type_name -> atoll.v1.EpochStart
 	10, // 3: atoll.v1.SinkAck.barriers:type_name -> atoll.v1.ReadBarrier
 	8,  // 4: atoll.v1.SinkMessage.hello:type_name -> atoll.v1.SinkHello
 	9,  // 5: atoll.v1.SinkMessage.ack:type_name -> atoll.v1.SinkAck
 	0,  // 6: atoll.v1.FollowDecision.action:type_name -> atoll.v1.FollowAction
-	74, // 7: atoll.v1.FollowDecision.source:type_name -> atoll.v1.Member
+	75, // 7: atoll.v1.FollowDecision.source:type_name -> atoll.v1.Member
 	10, // 8: atoll.v1.FollowDecision.barriers:type_name -> atoll.v1.ReadBarrier
-	76, // 9: atoll.v1.FollowDecision.group:type_name -> atoll.v1.Group
-	16, // 10: atoll.v1.SourceHeartbeat.compare:type_name -> atoll.v1.Comparison
-	17, // 11: atoll.v1.SourceHeartbeat.compared:type_name -> atoll.v1.Compared
-	15, // 12: atoll.v1.SourceHeartbeat.roster:type_name -> atoll.v1.RosterEntry
+	77, // 9: atoll.v1.FollowDecision.group:type_name -> atoll.v1.Group
+	17, // 10: atoll.v1.SourceHeartbeat.compare:type_name -> atoll.v1.Comparison
+	18, // 11: atoll.v1.SourceHeartbeat.compared:type_name -> atoll.v1.Compared
+	16, // 12: atoll.v1.SourceHeartbeat.roster:type_name -> atoll.v1.RosterEntry
 	10, // 13: atoll.v1.SourceHeartbeat.barriers:type_name -> atoll.v1.ReadBarrier
-	12, // 14: atoll.v1.SourceMessage.decision:type_name -> atoll.v1.FollowDecision
-	13, // 15: atoll.v1.SourceMessage.log:type_name -> atoll.v1.LogChunk
-	14, // 16: atoll.v1.SourceMessage.heartbeat:type_name -> atoll.v1.SourceHeartbeat
-	77, // 17: atoll.v1.SourceMessage.view:type_name -> atoll.v1.ViewFrame
-	78, // 18: atoll.v1.SourceMessage.claim:type_name -> atoll.v1.HistoryClaim
-	73, // 19: atoll.v1.PromiseRequest.reach:type_name -> atoll.v1.Position
-	74, // 20: atoll.v1.PromiseResponse.member:type_name -> atoll.v1.Member
-	75, // 21: atoll.v1.PromiseResponse.epochs:type_name -> atoll.v1.EpochStart
-	74, // 22: atoll.v1.AttendResponse.member:type_name -> atoll.v1.Member
-	73, // 23: atoll.v1.AttendResponse.written:type_name -> atoll.v1.Position
-	73, // 24: atoll.v1.SnapshotHeader.from:type_name -> atoll.v1.Position
-	24, // 25: atoll.v1.SnapshotHeader.files:type_name -> atoll.v1.SnapshotFile
-	25, // 26: atoll.v1.SnapshotFrame.header:type_name -> atoll.v1.SnapshotHeader
-	77, // 27: atoll.v1.SnapshotFrame.view:type_name -> atoll.v1.ViewFrame
-	26, // 28: atoll.v1.SnapshotFrame.chunk:type_name -> atoll.v1.FileChunk
-	27, // 29: atoll.v1.SnapshotFrame.end:type_name -> atoll.v1.SnapshotEnd
-	30, // 30: atoll.v1.ForwardRequest.client:type_name -> atoll.v1.ForwardClient
-	32, // 31: atoll.v1.ForwardOutcome.keys:type_name -> atoll.v1.KeyReport
-	29, // 32: atoll.v1.SessionRequest.of:type_name -> atoll.v1.ForwardRequest
-	33, // 33: atoll.v1.SessionRequest.calls:type_name -> atoll.v1.SessionCall
-	1,  // 34: atoll.v1.SessionRequest.unblock:type_name -> atoll.v1.SessionUnblock
-	30, // 35: atoll.v1.SessionRequest.client:type_name -> atoll.v1.ForwardClient
-	31, // 36: atoll.v1.SessionResponse.outcome:type_name -> atoll.v1.ForwardOutcome
-	31, // 37: atoll.v1.ForwardResponse.outcome:type_name -> atoll.v1.ForwardOutcome
-	37, // 38: atoll.v1.PublishRequest.messages:type_name -> atoll.v1.PublishedMessage
-	2,  // 39: atoll.v1.EditsResponse.known:type_name -> atoll.v1.Known
-	42, // 40: atoll.v1.EditsResponse.databases:type_name -> atoll.v1.EditedDatabase
-	44, // 41: atoll.v1.PutBackRequest.keys:type_name -> atoll.v1.LostValue
-	3,  // 42: atoll.v1.PutBackResponse.results:type_name -> atoll.v1.PutBackResult
-	72, // 43: atoll.v1.PutBackResponse.refusals:type_name -> atoll.v1.PutBackResponse.RefusalsEntry
-	2,  // 44: atoll.v1.PutBackResponse.known:type_name -> atoll.v1.Known
-	48, // 45: atoll.v1.UnflushResponse.flushed:type_name -> atoll.v1.Flushed
-	49, // 46: atoll.v1.Flushed.databases:type_name -> atoll.v1.FlushedDatabase
-	4,  // 47: atoll.v1.LostRequest.op:type_name -> atoll.v1.LostOp
-	52, // 48: atoll.v1.LostResponse.lists:type_name -> atoll.v1.LostList
-	54, // 49: atoll.v1.LostResponse.keys:type_name -> atoll.v1.LostKey
-	53, // 50: atoll.v1.LostResponse.written_back:type_name -> atoll.v1.LostCount
-	53, // 51: atoll.v1.LostList.namespaces:type_name -> atoll.v1.LostCount
-	5,  // 52: atoll.v1.RestoreRequest.op:type_name -> atoll.v1.RestoreOp
-	57, // 53: atoll.v1.RestoreRequest.sources:type_name -> atoll.v1.RestoreSource
-	57, // 54: atoll.v1.RestoreRequest.part:type_name -> atoll.v1.RestoreSource
-	79, // 55: atoll.v1.RestoreRequest.purged_source:type_name -> atoll.v1.Namespace
-	63, // 56: atoll.v1.PartFrame.progress:type_name -> atoll.v1.RestoreResponse
-	63, // 57: atoll.v1.PastFrame.progress:type_name -> atoll.v1.RestoreResponse
-	60, // 58: atoll.v1.PastFrame.header:type_name -> atoll.v1.PastHeader
-	61, // 59: atoll.v1.PastFrame.rows:type_name -> atoll.v1.PastRow
-	62, // 60: atoll.v1.PastHeader.functions:type_name -> atoll.v1.PastFunction
-	6,  // 61: atoll.v1.RestoreResponse.state:type_name -> atoll.v1.RestoreState
-	63, // 62: atoll.v1.RestoreResponse.of_owners:type_name -> atoll.v1.RestoreResponse
-	79, // 63: atoll.v1.RestoreResponse.source_record:type_name -> atoll.v1.Namespace
-	7,  // 64: atoll.v1.BackupsRequest.op:type_name -> atoll.v1.BackupsOp
-	80, // 65: atoll.v1.BackupsResponse.state:type_name -> atoll.v1.BackupState
-	67, // 66: atoll.v1.BackupsResponse.backups:type_name -> atoll.v1.StoredBackup
-	68, // 67: atoll.v1.BackupsResponse.log:type_name -> atoll.v1.StoredLog
-	66, // 68: atoll.v1.BackupsResponse.run:type_name -> atoll.v1.BackupProgress
-	66, // 69: atoll.v1.BackupsResponse.verify:type_name -> atoll.v1.BackupProgress
-	69, // 70: atoll.v1.MoveFrame.hello:type_name -> atoll.v1.MoveHello
-	11, // 71: atoll.v1.Replication.Follow:input_type -> atoll.v1.SinkMessage
-	23, // 72: atoll.v1.Replication.Snapshot:input_type -> atoll.v1.SnapshotRequest
-	29, // 73: atoll.v1.Replication.Forward:input_type -> atoll.v1.ForwardRequest
-	19, // 74: atoll.v1.Replication.Promise:input_type -> atoll.v1.PromiseRequest
-	21, // 75: atoll.v1.Replication.Attend:input_type -> atoll.v1.AttendRequest
-	34, // 76: atoll.v1.Replication.Session:input_type -> atoll.v1.SessionRequest
-	38, // 77: atoll.v1.Replication.Publish:input_type -> atoll.v1.PublishRequest
-	40, // 78: atoll.v1.Replication.Edits:input_type -> atoll.v1.EditsRequest
-	43, // 79: atoll.v1.Replication.PutBack:input_type -> atoll.v1.PutBackRequest
-	50, // 80: atoll.v1.Replication.Lost:input_type -> atoll.v1.LostRequest
-	46, // 81: atoll.v1.Replication.Unflush:input_type -> atoll.v1.UnflushRequest
-	56, // 82: atoll.v1.Replication.Restore:input_type -> atoll.v1.RestoreRequest
-	64, // 83: atoll.v1.Replication.Backups:input_type -> atoll.v1.BackupsRequest
-	70, // 84: atoll.v1.Transfer.Move:input_type -> atoll.v1.MoveFrame
-	56, // 85: atoll.v1.PastData.ReadPast:input_type -> atoll.v1.RestoreRequest
-	56, // 86: atoll.v1.PastData.RestoreParts:input_type -> atoll.v1.RestoreRequest
-	18, // 87: atoll.v1.Replication.Follow:output_type -> atoll.v1.SourceMessage
-	28, // 88: atoll.v1.Replication.Snapshot:output_type -> atoll.v1.SnapshotFrame
-	36, // 89: atoll.v1.Replication.Forward:output_type -> atoll.v1.ForwardResponse
-	20, // 90: atoll.v1.Replication.Promise:output_type -> atoll.v1.PromiseResponse
-	22, // 91: atoll.v1.Replication.Attend:output_type -> atoll.v1.AttendResponse
-	35, // 92: atoll.v1.Replication.Session:output_type -> atoll.v1.SessionResponse
-	39, // 93: atoll.v1.Replication.Publish:output_type -> atoll.v1.PublishResponse
-	41, // 94: atoll.v1.Replication.Edits:output_type -> atoll.v1.EditsResponse
-	45, // 95: atoll.v1.Replication.PutBack:output_type -> atoll.v1.PutBackResponse
-	51, // 96: atoll.v1.Replication.Lost:output_type -> atoll.v1.LostResponse
-	47, // 97: atoll.v1.Replication.Unflush:output_type -> atoll.v1.UnflushResponse
-	63, // 98: atoll.v1.Replication.Restore:output_type -> atoll.v1.RestoreResponse
-	65, // 99: atoll.v1.Replication.Backups:output_type -> atoll.v1.BackupsResponse
-	71, // 100: atoll.v1.Transfer.Move:output_type -> atoll.v1.MoveAck
-	59, // 101: atoll.v1.PastData.ReadPast:output_type -> atoll.v1.PastFrame
-	58, // 102: atoll.v1.PastData.RestoreParts:output_type -> atoll.v1.PartFrame
-	87, // [87:103] is the sub-list for method output_type
-	71, // [71:87] is the sub-list for method input_type
-	71, // [71:71] is the sub-list for extension type_name
-	71, // [71:71] is the sub-list for extension extendee
-	0,  // [0:71] is the sub-list for field type_name
+	15, // 14: atoll.v1.SourceHeartbeat.progress:type_name -> atoll.v1.NodeProgress
+	12, // 15: atoll.v1.SourceMessage.decision:type_name -> atoll.v1.FollowDecision
+	13, // 16: atoll.v1.SourceMessage.log:type_name -> atoll.v1.LogChunk
+	14, // 17: atoll.v1.SourceMessage.heartbeat:type_name -> atoll.v1.SourceHeartbeat
+	78, // 18: atoll.v1.SourceMessage.view:type_name -> atoll.v1.ViewFrame
+	79, // 19: atoll.v1.SourceMessage.claim:type_name -> atoll.v1.HistoryClaim
+	74, // 20: atoll.v1.PromiseRequest.reach:type_name -> atoll.v1.Position
+	75, // 21: atoll.v1.PromiseResponse.member:type_name -> atoll.v1.Member
+	76, // 22: atoll.v1.PromiseResponse.epochs:type_name -> atoll.v1.EpochStart
+	75, // 23: atoll.v1.AttendResponse.member:type_name -> atoll.v1.Member
+	74, // 24: atoll.v1.AttendResponse.written:type_name -> atoll.v1.Position
+	74, // 25: atoll.v1.SnapshotHeader.from:type_name -> atoll.v1.Position
+	25, // 26: atoll.v1.SnapshotHeader.files:type_name -> atoll.v1.SnapshotFile
+	26, // 27: atoll.v1.SnapshotFrame.header:type_name -> atoll.v1.SnapshotHeader
+	78, // 28: atoll.v1.SnapshotFrame.view:type_name -> atoll.v1.ViewFrame
+	27, // 29: atoll.v1.SnapshotFrame.chunk:type_name -> atoll.v1.FileChunk
+	28, // 30: atoll.v1.SnapshotFrame.end:type_name -> atoll.v1.SnapshotEnd
+	31, // 31: atoll.v1.ForwardRequest.client:type_name -> atoll.v1.ForwardClient
+	33, // 32: atoll.v1.ForwardOutcome.keys:type_name -> atoll.v1.KeyReport
+	30, // 33: atoll.v1.SessionRequest.of:type_name -> atoll.v1.ForwardRequest
+	34, // 34: atoll.v1.SessionRequest.calls:type_name -> atoll.v1.SessionCall
+	1,  // 35: atoll.v1.SessionRequest.unblock:type_name -> atoll.v1.SessionUnblock
+	31, // 36: atoll.v1.SessionRequest.client:type_name -> atoll.v1.ForwardClient
+	32, // 37: atoll.v1.SessionResponse.outcome:type_name -> atoll.v1.ForwardOutcome
+	32, // 38: atoll.v1.ForwardResponse.outcome:type_name -> atoll.v1.ForwardOutcome
+	38, // 39: atoll.v1.PublishRequest.messages:type_name -> atoll.v1.PublishedMessage
+	2,  // 40: atoll.v1.EditsResponse.known:type_name -> atoll.v1.Known
+	43, // 41: atoll.v1.EditsResponse.databases:type_name -> atoll.v1.EditedDatabase
+	45, // 42: atoll.v1.PutBackRequest.keys:type_name -> atoll.v1.LostValue
+	3,  // 43: atoll.v1.PutBackResponse.results:type_name -> atoll.v1.PutBackResult
+	73, // 44: atoll.v1.PutBackResponse.refusals:type_name -> atoll.v1.PutBackResponse.RefusalsEntry
+	2,  // 45: atoll.v1.PutBackResponse.known:type_name -> atoll.v1.Known
+	49, // 46: atoll.v1.UnflushResponse.flushed:type_name -> atoll.v1.Flushed
+	50, // 47: atoll.v1.Flushed.databases:type_name -> atoll.v1.FlushedDatabase
+	4,  // 48: atoll.v1.LostRequest.op:type_name -> atoll.v1.LostOp
+	53, // 49: atoll.v1.LostResponse.lists:type_name -> atoll.v1.LostList
+	55, // 50: atoll.v1.LostResponse.keys:type_name -> atoll.v1.LostKey
+	54, // 51: atoll.v1.LostResponse.written_back:type_name -> atoll.v1.LostCount
+	54, // 52: atoll.v1.LostList.namespaces:type_name -> atoll.v1.LostCount
+	5,  // 53: atoll.v1.RestoreRequest.op:type_name -> atoll.v1.RestoreOp
+	58, // 54: atoll.v1.RestoreRequest.sources:type_name -> atoll.v1.RestoreSource
+	58, // 55: atoll.v1.RestoreRequest.part:type_name -> atoll.v1.RestoreSource
+	80, // 56: atoll.v1.RestoreRequest.purged_source:type_name -> atoll.v1.Namespace
+	64, // 57: atoll.v1.PartFrame.progress:type_name -> atoll.v1.RestoreResponse
+	64, // 58: atoll.v1.PastFrame.progress:type_name -> atoll.v1.RestoreResponse
+	61, // 59: atoll.v1.PastFrame.header:type_name -> atoll.v1.PastHeader
+	62, // 60: atoll.v1.PastFrame.rows:type_name -> atoll.v1.PastRow
+	63, // 61: atoll.v1.PastHeader.functions:type_name -> atoll.v1.PastFunction
+	6,  // 62: atoll.v1.RestoreResponse.state:type_name -> atoll.v1.RestoreState
+	64, // 63: atoll.v1.RestoreResponse.of_owners:type_name -> atoll.v1.RestoreResponse
+	80, // 64: atoll.v1.RestoreResponse.source_record:type_name -> atoll.v1.Namespace
+	7,  // 65: atoll.v1.BackupsRequest.op:type_name -> atoll.v1.BackupsOp
+	81, // 66: atoll.v1.BackupsResponse.state:type_name -> atoll.v1.BackupState
+	68, // 67: atoll.v1.BackupsResponse.backups:type_name -> atoll.v1.StoredBackup
+	69, // 68: atoll.v1.BackupsResponse.log:type_name -> atoll.v1.StoredLog
+	67, // 69: atoll.v1.BackupsResponse.run:type_name -> atoll.v1.BackupProgress
+	67, // 70: atoll.v1.BackupsResponse.verify:type_name -> atoll.v1.BackupProgress
+	70, // 71: atoll.v1.MoveFrame.hello:type_name -> atoll.v1.MoveHello
+	11, // 72: atoll.v1.Replication.Follow:input_type -> atoll.v1.SinkMessage
+	24, // 73: atoll.v1.Replication.Snapshot:input_type -> atoll.v1.SnapshotRequest
+	30, // 74: atoll.v1.Replication.Forward:input_type -> atoll.v1.ForwardRequest
+	20, // 75: atoll.v1.Replication.Promise:input_type -> atoll.v1.PromiseRequest
+	22, // 76: atoll.v1.Replication.Attend:input_type -> atoll.v1.AttendRequest
+	35, // 77: atoll.v1.Replication.Session:input_type -> atoll.v1.SessionRequest
+	39, // 78: atoll.v1.Replication.Publish:input_type -> atoll.v1.PublishRequest
+	41, // 79: atoll.v1.Replication.Edits:input_type -> atoll.v1.EditsRequest
+	44, // 80: atoll.v1.Replication.PutBack:input_type -> atoll.v1.PutBackRequest
+	51, // 81: atoll.v1.Replication.Lost:input_type -> atoll.v1.LostRequest
+	47, // 82: atoll.v1.Replication.Unflush:input_type -> atoll.v1.UnflushRequest
+	57, // 83: atoll.v1.Replication.Restore:input_type -> atoll.v1.RestoreRequest
+	65, // 84: atoll.v1.Replication.Backups:input_type -> atoll.v1.BackupsRequest
+	71, // 85: atoll.v1.Transfer.Move:input_type -> atoll.v1.MoveFrame
+	57, // 86: atoll.v1.PastData.ReadPast:input_type -> atoll.v1.RestoreRequest
+	57, // 87: atoll.v1.PastData.RestoreParts:input_type -> atoll.v1.RestoreRequest
+	19, // 88: atoll.v1.Replication.Follow:output_type -> atoll.v1.SourceMessage
+	29, // 89: atoll.v1.Replication.Snapshot:output_type -> atoll.v1.SnapshotFrame
+	37, // 90: atoll.v1.Replication.Forward:output_type -> atoll.v1.ForwardResponse
+	21, // 91: atoll.v1.Replication.Promise:output_type -> atoll.v1.PromiseResponse
+	23, // 92: atoll.v1.Replication.Attend:output_type -> atoll.v1.AttendResponse
+	36, // 93: atoll.v1.Replication.Session:output_type -> atoll.v1.SessionResponse
+	40, // 94: atoll.v1.Replication.Publish:output_type -> atoll.v1.PublishResponse
+	42, // 95: atoll.v1.Replication.Edits:output_type -> atoll.v1.EditsResponse
+	46, // 96: atoll.v1.Replication.PutBack:output_type -> atoll.v1.PutBackResponse
+	52, // 97: atoll.v1.Replication.Lost:output_type -> atoll.v1.LostResponse
+	48, // 98: atoll.v1.Replication.Unflush:output_type -> atoll.v1.UnflushResponse
+	64, // 99: atoll.v1.Replication.Restore:output_type -> atoll.v1.RestoreResponse
+	66, // 100: atoll.v1.Replication.Backups:output_type -> atoll.v1.BackupsResponse
+	72, // 101: atoll.v1.Transfer.Move:output_type -> atoll.v1.MoveAck
+	60, // 102: atoll.v1.PastData.ReadPast:output_type -> atoll.v1.PastFrame
+	59, // 103: atoll.v1.PastData.RestoreParts:output_type -> atoll.v1.PartFrame
+	88, // [88:104] is the sub-list for method output_type
+	72, // [72:88] is the sub-list for method input_type
+	72, // [72:72] is the sub-list for extension type_name
+	72, // [72:72] is the sub-list for extension extendee
+	0,  // [0:72] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_replication_proto_init() }
@@ -7056,20 +7163,21 @@ func file_atoll_v1_replication_proto_init() {
 		(*SinkMessage_Hello)(nil),
 		(*SinkMessage_Ack)(nil),
 	}
-	file_atoll_v1_replication_proto_msgTypes[10].OneofWrappers = []any{
+	file_atoll_v1_replication_proto_msgTypes[7].OneofWrappers = []any{}
+	file_atoll_v1_replication_proto_msgTypes[11].OneofWrappers = []any{
 		(*SourceMessage_Decision)(nil),
 		(*SourceMessage_Log)(nil),
 		(*SourceMessage_Heartbeat)(nil),
 		(*SourceMessage_View)(nil),
 	}
-	file_atoll_v1_replication_proto_msgTypes[17].OneofWrappers = []any{}
-	file_atoll_v1_replication_proto_msgTypes[20].OneofWrappers = []any{
+	file_atoll_v1_replication_proto_msgTypes[18].OneofWrappers = []any{}
+	file_atoll_v1_replication_proto_msgTypes[21].OneofWrappers = []any{
 		(*SnapshotFrame_Header)(nil),
 		(*SnapshotFrame_View)(nil),
 		(*SnapshotFrame_Chunk)(nil),
 		(*SnapshotFrame_End)(nil),
 	}
-	file_atoll_v1_replication_proto_msgTypes[62].OneofWrappers = []any{
+	file_atoll_v1_replication_proto_msgTypes[63].OneofWrappers = []any{
 		(*MoveFrame_Hello)(nil),
 		(*MoveFrame_Batch)(nil),
 		(*MoveFrame_Sync)(nil),
@@ -7081,7 +7189,7 @@ func file_atoll_v1_replication_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_replication_proto_rawDesc), len(file_atoll_v1_replication_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   65,
+			NumMessages:   66,
 			NumExtensions: 0,
 			NumServices:   3,
 		},
