@@ -824,7 +824,8 @@ type BootstrapResponse struct {
 	ClusterId     string                 `protobuf:"bytes,5,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`  // empty: the node belongs to no cluster
 	LockedOut     bool                   `protobuf:"varint,6,opt,name=locked_out,json=lockedOut,proto3" json:"locked_out,omitempty"` // by the node's local state, the cluster doesn't accept the caller's certificate
 	JoinToken     string                 `protobuf:"bytes,7,opt,name=join_token,json=joinToken,proto3" json:"join_token,omitempty"`
-	Error         string                 `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"` // why the node can't answer or invite now; the caller ignores the other fields
+	Error         string                 `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`   // why the node can't answer or invite now; the caller ignores the other fields
+	Region        string                 `protobuf:"bytes,9,opt,name=region,proto3" json:"region,omitempty"` // the node's setting region
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -915,6 +916,13 @@ func (x *BootstrapResponse) GetError() string {
 	return ""
 }
 
+func (x *BootstrapResponse) GetRegion() string {
+	if x != nil {
+		return x.Region
+	}
+	return ""
+}
+
 var File_atoll_v1_enrolment_proto protoreflect.FileDescriptor
 
 const file_atoll_v1_enrolment_proto_rawDesc = "" +
@@ -987,7 +995,7 @@ const file_atoll_v1_enrolment_proto_rawDesc = "" +
 	"\n" +
 	"key_sha256\x18\x04 \x01(\fR\tkeySha256\x12\x1c\n" +
 	"\tauthority\x18\x05 \x01(\fR\tauthority\x12\x16\n" +
-	"\x06invite\x18\x06 \x01(\bR\x06invite\"\xec\x01\n" +
+	"\x06invite\x18\x06 \x01(\bR\x06invite\"\x84\x02\n" +
 	"\x11BootstrapResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -1000,7 +1008,8 @@ const file_atoll_v1_enrolment_proto_rawDesc = "" +
 	"locked_out\x18\x06 \x01(\bR\tlockedOut\x12\x1d\n" +
 	"\n" +
 	"join_token\x18\a \x01(\tR\tjoinToken\x12\x14\n" +
-	"\x05error\x18\b \x01(\tR\x05error*M\n" +
+	"\x05error\x18\b \x01(\tR\x05error\x12\x16\n" +
+	"\x06region\x18\t \x01(\tR\x06region*M\n" +
 	"\bNodeRole\x12\x19\n" +
 	"\x15NODE_ROLE_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eNODE_ROLE_META\x10\x01\x12\x12\n" +

@@ -5668,8 +5668,9 @@ type FollowsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Term          uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
-	Health        bool                   `protobuf:"varint,3,opt,name=health,proto3" json:"health,omitempty"`     // the answer includes the node's health
-	Founders      bool                   `protobuf:"varint,4,opt,name=founders,proto3" json:"founders,omitempty"` // the answer includes founders
+	Health        bool                   `protobuf:"varint,3,opt,name=health,proto3" json:"health,omitempty"`                            // the answer includes the node's health
+	Founders      bool                   `protobuf:"varint,4,opt,name=founders,proto3" json:"founders,omitempty"`                        // the answer includes founders
+	AwaitIndex    uint64                 `protobuf:"varint,10,opt,name=await_index,json=awaitIndex,proto3" json:"await_index,omitempty"` // the node answers only once it has applied this index of the Raft log
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5730,6 +5731,13 @@ func (x *FollowsRequest) GetFounders() bool {
 		return x.Founders
 	}
 	return false
+}
+
+func (x *FollowsRequest) GetAwaitIndex() uint64 {
+	if x != nil {
+		return x.AwaitIndex
+	}
+	return 0
 }
 
 type FollowsResponse struct {
@@ -6792,13 +6800,16 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\bFormatOf\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12&\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x12.atoll.v1.NodeRoleR\x04role\x12%\n" +
-	"\x0eformat_version\x18\x03 \x01(\x04R\rformatVersion\"w\n" +
+	"\x0eformat_version\x18\x03 \x01(\x04R\rformatVersion\"\x98\x01\n" +
 	"\x0eFollowsRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x16\n" +
 	"\x06health\x18\x03 \x01(\bR\x06health\x12\x1a\n" +
-	"\bfounders\x18\x04 \x01(\bR\bfounders\"\xd6\x01\n" +
+	"\bfounders\x18\x04 \x01(\bR\bfounders\x12\x1f\n" +
+	"\vawait_index\x18\n" +
+	" \x01(\x04R\n" +
+	"awaitIndex\"\xd6\x01\n" +
 	"\x0fFollowsResponse\x12\x18\n" +
 	"\afollows\x18\x01 \x01(\bR\afollows\x120\n" +
 	"\x06health\x18\x02 \x01(\v2\x18.atoll.v1.MetadataHealthR\x06health\x12\x1e\n" +

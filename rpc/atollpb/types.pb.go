@@ -3227,6 +3227,10 @@ func (x *Regions) GetSwitching() *RegionSwitch {
 type RegionSwitch struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Target        string                 `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
+	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"` // when the switch began, or last changed its direction
+	BegunMs       int64                  `protobuf:"varint,3,opt,name=begun_ms,json=begunMs,proto3" json:"begun_ms,omitempty"`
+	TargetVotes   bool                   `protobuf:"varint,4,opt,name=target_votes,json=targetVotes,proto3" json:"target_votes,omitempty"` // the primaries have moved, and the votes in Raft follow them
+	Aborting      bool                   `protobuf:"varint,5,opt,name=aborting,proto3" json:"aborting,omitempty"`                          // the primaries and votes return to the active region
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3266,6 +3270,34 @@ func (x *RegionSwitch) GetTarget() string {
 		return x.Target
 	}
 	return ""
+}
+
+func (x *RegionSwitch) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *RegionSwitch) GetBegunMs() int64 {
+	if x != nil {
+		return x.BegunMs
+	}
+	return 0
+}
+
+func (x *RegionSwitch) GetTargetVotes() bool {
+	if x != nil {
+		return x.TargetVotes
+	}
+	return false
+}
+
+func (x *RegionSwitch) GetAborting() bool {
+	if x != nil {
+		return x.Aborting
+	}
+	return false
 }
 
 // Lineage says which changes have led to a state of the metadata. Package internal/lineage has the rules.
@@ -4243,9 +4275,13 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\aRegions\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\tR\x05first\x12\x16\n" +
 	"\x06active\x18\x02 \x01(\tR\x06active\x124\n" +
-	"\tswitching\x18\x03 \x01(\v2\x16.atoll.v1.RegionSwitchR\tswitching\"&\n" +
+	"\tswitching\x18\x03 \x01(\v2\x16.atoll.v1.RegionSwitchR\tswitching\"\x9c\x01\n" +
 	"\fRegionSwitch\x12\x16\n" +
-	"\x06target\x18\x01 \x01(\tR\x06target\"\xe4\x01\n" +
+	"\x06target\x18\x01 \x01(\tR\x06target\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x19\n" +
+	"\bbegun_ms\x18\x03 \x01(\x03R\abegunMs\x12!\n" +
+	"\ftarget_votes\x18\x04 \x01(\bR\vtargetVotes\x12\x1a\n" +
+	"\baborting\x18\x05 \x01(\bR\baborting\"\xe4\x01\n" +
 	"\aLineage\x12%\n" +
 	"\x0ebegan_revision\x18\x01 \x01(\x04R\rbeganRevision\x12\x19\n" +
 	"\bbegan_ms\x18\x02 \x01(\x03R\abeganMs\x12-\n" +
