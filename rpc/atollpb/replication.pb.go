@@ -2051,6 +2051,7 @@ type SnapshotRequest struct {
 	Have          []uint64               `protobuf:"varint,5,rep,packed,name=have,proto3" json:"have,omitempty"`                              // bytes of each file that the sink has, in the header's order
 	ViewRevision  uint64                 `protobuf:"varint,6,opt,name=view_revision,json=viewRevision,proto3" json:"view_revision,omitempty"` // the sink's
 	WireVersion   uint32                 `protobuf:"varint,7,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"`    // must equal rpc.WireVersion
+	Failback      bool                   `protobuf:"varint,8,opt,name=failback,proto3" json:"failback,omitempty"`                             // the sink returns after the promotion of another region, so it waits for other such sinks
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2132,6 +2133,13 @@ func (x *SnapshotRequest) GetWireVersion() uint32 {
 		return x.WireVersion
 	}
 	return 0
+}
+
+func (x *SnapshotRequest) GetFailback() bool {
+	if x != nil {
+		return x.Failback
+	}
+	return false
 }
 
 type SnapshotFile struct {
@@ -6470,7 +6478,7 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\n" +
 	"witness_of\x18\v \x01(\tR\twitnessOf\x12\x1b\n" +
 	"\tdisk_full\x18\f \x01(\bR\bdiskFull\x12(\n" +
-	"\x10disk_nearly_full\x18\r \x01(\bR\x0ediskNearlyFull\"\xe4\x01\n" +
+	"\x10disk_nearly_full\x18\r \x01(\bR\x0ediskNearlyFull\"\x80\x02\n" +
 	"\x0fSnapshotRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -6481,7 +6489,8 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"snapshotId\x12\x12\n" +
 	"\x04have\x18\x05 \x03(\x04R\x04have\x12#\n" +
 	"\rview_revision\x18\x06 \x01(\x04R\fviewRevision\x12!\n" +
-	"\fwire_version\x18\a \x01(\rR\vwireVersion\"H\n" +
+	"\fwire_version\x18\a \x01(\rR\vwireVersion\x12\x1a\n" +
+	"\bfailback\x18\b \x01(\bR\bfailback\"H\n" +
 	"\fSnapshotFile\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x10\n" +

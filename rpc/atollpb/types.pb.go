@@ -1832,8 +1832,10 @@ type Token struct {
 	Rules            string                 `protobuf:"bytes,10,opt,name=rules,proto3" json:"rules,omitempty"`                            // since format version 4; in Redis' ACL syntax, and narrowing the role; empty: none
 	User             string                 `protobuf:"bytes,11,opt,name=user,proto3" json:"user,omitempty"`                              // since format version 4; the name for AUTH name secret; empty: none
 	Origin           *TokenOrigin           `protobuf:"bytes,12,opt,name=origin,proto3" json:"origin,omitempty"`                          // since format version 5; unset: no person is behind it, but see ClusterInfo.origins_after_ms
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Since format version 5, and only in a cluster with regions: modified_revision before the token was first changed.
+	FirstRevision uint64 `protobuf:"varint,13,opt,name=first_revision,json=firstRevision,proto3" json:"first_revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Token) Reset() {
@@ -1948,6 +1950,13 @@ func (x *Token) GetOrigin() *TokenOrigin {
 		return x.Origin
 	}
 	return nil
+}
+
+func (x *Token) GetFirstRevision() uint64 {
+	if x != nil {
+		return x.FirstRevision
+	}
+	return 0
 }
 
 // TokenOrigin says who was given the secret of a token or an invitation.
@@ -3165,9 +3174,10 @@ func (x *ClusterInfo) GetRegions() *Regions {
 // Regions says which region takes writes. Package internal/region has the rules.
 type Regions struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	First         string                 `protobuf:"bytes,1,opt,name=first,proto3" json:"first,omitempty"`         // the region of the nodes that are configured with none; empty: "default"
-	Active        string                 `protobuf:"bytes,2,opt,name=active,proto3" json:"active,omitempty"`       // empty: the first region
-	Switching     *RegionSwitch          `protobuf:"bytes,3,opt,name=switching,proto3" json:"switching,omitempty"` // set while a planned switch is under way
+	First         string                 `protobuf:"bytes,1,opt,name=first,proto3" json:"first,omitempty"`                                 // the region of the nodes that are configured with none; empty: "default"
+	Active        string                 `protobuf:"bytes,2,opt,name=active,proto3" json:"active,omitempty"`                               // empty: the first region
+	Switching     *RegionSwitch          `protobuf:"bytes,3,opt,name=switching,proto3" json:"switching,omitempty"`                         // set while a planned switch is under way
+	LostChanges   *LostChanges           `protobuf:"bytes,15,opt,name=lost_changes,json=lostChanges,proto3" json:"lost_changes,omitempty"` // unset: no node has returned with changes that a promotion has lost
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3219,6 +3229,13 @@ func (x *Regions) GetActive() string {
 func (x *Regions) GetSwitching() *RegionSwitch {
 	if x != nil {
 		return x.Switching
+	}
+	return nil
+}
+
+func (x *Regions) GetLostChanges() *LostChanges {
+	if x != nil {
+		return x.LostChanges
 	}
 	return nil
 }
@@ -3587,6 +3604,67 @@ func (x *HistoryClaim) GetLeaderRevision() uint64 {
 	return 0
 }
 
+// LostChanges is what nodes have reported about the branches of the metadata that promotions have abandoned.
+type LostChanges struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Reported      []*HistoryClaim        `protobuf:"bytes,1,rep,name=reported,proto3" json:"reported,omitempty"`      // states whose revocations were repeated; oldest first, bounded
+	Changes       []string               `protobuf:"bytes,2,rep,name=changes,proto3" json:"changes,omitempty"`        // descriptions that no operator has dismissed yet; bounded
+	Incomplete    bool                   `protobuf:"varint,3,opt,name=incomplete,proto3" json:"incomplete,omitempty"` // there were more
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LostChanges) Reset() {
+	*x = LostChanges{}
+	mi := &file_atoll_v1_types_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LostChanges) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LostChanges) ProtoMessage() {}
+
+func (x *LostChanges) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_types_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LostChanges.ProtoReflect.Descriptor instead.
+func (*LostChanges) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *LostChanges) GetReported() []*HistoryClaim {
+	if x != nil {
+		return x.Reported
+	}
+	return nil
+}
+
+func (x *LostChanges) GetChanges() []string {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *LostChanges) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
+	}
+	return false
+}
+
 // PersonRevocation invalidates the tokens that the identity provider has issued to a person until a point in time.
 type PersonRevocation struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3600,7 +3678,7 @@ type PersonRevocation struct {
 
 func (x *PersonRevocation) Reset() {
 	*x = PersonRevocation{}
-	mi := &file_atoll_v1_types_proto_msgTypes[32]
+	mi := &file_atoll_v1_types_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3612,7 +3690,7 @@ func (x *PersonRevocation) String() string {
 func (*PersonRevocation) ProtoMessage() {}
 
 func (x *PersonRevocation) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[32]
+	mi := &file_atoll_v1_types_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3625,7 +3703,7 @@ func (x *PersonRevocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PersonRevocation.ProtoReflect.Descriptor instead.
 func (*PersonRevocation) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{32}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *PersonRevocation) GetNames() []string {
@@ -3672,7 +3750,7 @@ type SignInSession struct {
 
 func (x *SignInSession) Reset() {
 	*x = SignInSession{}
-	mi := &file_atoll_v1_types_proto_msgTypes[33]
+	mi := &file_atoll_v1_types_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3684,7 +3762,7 @@ func (x *SignInSession) String() string {
 func (*SignInSession) ProtoMessage() {}
 
 func (x *SignInSession) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[33]
+	mi := &file_atoll_v1_types_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3697,7 +3775,7 @@ func (x *SignInSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignInSession.ProtoReflect.Descriptor instead.
 func (*SignInSession) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{33}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SignInSession) GetId() string {
@@ -3765,7 +3843,7 @@ type SignInRule struct {
 
 func (x *SignInRule) Reset() {
 	*x = SignInRule{}
-	mi := &file_atoll_v1_types_proto_msgTypes[34]
+	mi := &file_atoll_v1_types_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3777,7 +3855,7 @@ func (x *SignInRule) String() string {
 func (*SignInRule) ProtoMessage() {}
 
 func (x *SignInRule) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[34]
+	mi := &file_atoll_v1_types_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3790,7 +3868,7 @@ func (x *SignInRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignInRule.ProtoReflect.Descriptor instead.
 func (*SignInRule) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{34}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SignInRule) GetName() string {
@@ -3859,7 +3937,7 @@ type BackupSchedule struct {
 
 func (x *BackupSchedule) Reset() {
 	*x = BackupSchedule{}
-	mi := &file_atoll_v1_types_proto_msgTypes[35]
+	mi := &file_atoll_v1_types_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3871,7 +3949,7 @@ func (x *BackupSchedule) String() string {
 func (*BackupSchedule) ProtoMessage() {}
 
 func (x *BackupSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[35]
+	mi := &file_atoll_v1_types_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3884,7 +3962,7 @@ func (x *BackupSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupSchedule.ProtoReflect.Descriptor instead.
 func (*BackupSchedule) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{35}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *BackupSchedule) GetPlace() string {
@@ -3948,7 +4026,7 @@ type Position struct {
 
 func (x *Position) Reset() {
 	*x = Position{}
-	mi := &file_atoll_v1_types_proto_msgTypes[36]
+	mi := &file_atoll_v1_types_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3960,7 +4038,7 @@ func (x *Position) String() string {
 func (*Position) ProtoMessage() {}
 
 func (x *Position) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[36]
+	mi := &file_atoll_v1_types_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3973,7 +4051,7 @@ func (x *Position) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Position.ProtoReflect.Descriptor instead.
 func (*Position) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{36}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Position) GetHistoryId() string {
@@ -4134,7 +4212,7 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\tPastOwner\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x1b\n" +
 	"\tplaced_by\x18\x02 \x01(\x04R\bplacedBy\x12\x19\n" +
-	"\buntil_ms\x18\x03 \x01(\x03R\auntilMs\"\xed\x02\n" +
+	"\buntil_ms\x18\x03 \x01(\x03R\auntilMs\"\x94\x03\n" +
 	"\x05Token\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fnamespace_id\x18\x02 \x01(\x04R\vnamespaceId\x12\x12\n" +
@@ -4151,7 +4229,8 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x05rules\x18\n" +
 	" \x01(\tR\x05rules\x12\x12\n" +
 	"\x04user\x18\v \x01(\tR\x04user\x12-\n" +
-	"\x06origin\x18\f \x01(\v2\x15.atoll.v1.TokenOriginR\x06origin\"\x94\x01\n" +
+	"\x06origin\x18\f \x01(\v2\x15.atoll.v1.TokenOriginR\x06origin\x12%\n" +
+	"\x0efirst_revision\x18\r \x01(\x04R\rfirstRevision\"\x94\x01\n" +
 	"\vTokenOrigin\x12\x16\n" +
 	"\x06person\x18\x01 \x01(\tR\x06person\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x16\n" +
@@ -4271,11 +4350,12 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x10origins_after_ms\x18\x12 \x01(\x03R\x0eoriginsAfterMs\x12+\n" +
 	"\alineage\x18\x13 \x01(\v2\x11.atoll.v1.LineageR\alineage\x127\n" +
 	"\x0edefault_limits\x18\x14 \x01(\v2\x10.atoll.v1.LimitsR\rdefaultLimits\x12+\n" +
-	"\aregions\x18\x15 \x01(\v2\x11.atoll.v1.RegionsR\aregions\"m\n" +
+	"\aregions\x18\x15 \x01(\v2\x11.atoll.v1.RegionsR\aregions\"\xa7\x01\n" +
 	"\aRegions\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\tR\x05first\x12\x16\n" +
 	"\x06active\x18\x02 \x01(\tR\x06active\x124\n" +
-	"\tswitching\x18\x03 \x01(\v2\x16.atoll.v1.RegionSwitchR\tswitching\"\x9c\x01\n" +
+	"\tswitching\x18\x03 \x01(\v2\x16.atoll.v1.RegionSwitchR\tswitching\x128\n" +
+	"\flost_changes\x18\x0f \x01(\v2\x15.atoll.v1.LostChangesR\vlostChanges\"\x9c\x01\n" +
 	"\fRegionSwitch\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\tR\x06target\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x19\n" +
@@ -4309,7 +4389,13 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\fcluster_addr\x18\t \x01(\tR\vclusterAddr\x12%\n" +
 	"\x0emetadata_addrs\x18\n" +
 	" \x03(\tR\rmetadataAddrs\x12'\n" +
-	"\x0fleader_revision\x18\v \x01(\x04R\x0eleaderRevision\"\x7f\n" +
+	"\x0fleader_revision\x18\v \x01(\x04R\x0eleaderRevision\"{\n" +
+	"\vLostChanges\x122\n" +
+	"\breported\x18\x01 \x03(\v2\x16.atoll.v1.HistoryClaimR\breported\x12\x18\n" +
+	"\achanges\x18\x02 \x03(\tR\achanges\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x03 \x01(\bR\n" +
+	"incomplete\"\x7f\n" +
 	"\x10PersonRevocation\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12\x1a\n" +
 	"\bsubjects\x18\x02 \x03(\tR\bsubjects\x12\x1d\n" +
@@ -4424,7 +4510,7 @@ func file_atoll_v1_types_proto_rawDescGZIP() []byte {
 }
 
 var file_atoll_v1_types_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_atoll_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_atoll_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_atoll_v1_types_proto_goTypes = []any{
 	(NamespaceState)(0),       // 0: atoll.v1.NamespaceState
 	(Durability)(0),           // 1: atoll.v1.Durability
@@ -4467,11 +4553,12 @@ var file_atoll_v1_types_proto_goTypes = []any{
 	(*Lineage)(nil),           // 38: atoll.v1.Lineage
 	(*Segment)(nil),           // 39: atoll.v1.Segment
 	(*HistoryClaim)(nil),      // 40: atoll.v1.HistoryClaim
-	(*PersonRevocation)(nil),  // 41: atoll.v1.PersonRevocation
-	(*SignInSession)(nil),     // 42: atoll.v1.SignInSession
-	(*SignInRule)(nil),        // 43: atoll.v1.SignInRule
-	(*BackupSchedule)(nil),    // 44: atoll.v1.BackupSchedule
-	(*Position)(nil),          // 45: atoll.v1.Position
+	(*LostChanges)(nil),       // 41: atoll.v1.LostChanges
+	(*PersonRevocation)(nil),  // 42: atoll.v1.PersonRevocation
+	(*SignInSession)(nil),     // 43: atoll.v1.SignInSession
+	(*SignInRule)(nil),        // 44: atoll.v1.SignInRule
+	(*BackupSchedule)(nil),    // 45: atoll.v1.BackupSchedule
+	(*Position)(nil),          // 46: atoll.v1.Position
 }
 var file_atoll_v1_types_proto_depIdxs = []int32{
 	9,  // 0: atoll.v1.Limits.keys:type_name -> atoll.v1.Limit
@@ -4520,26 +4607,28 @@ var file_atoll_v1_types_proto_depIdxs = []int32{
 	33, // 43: atoll.v1.Group.restored:type_name -> atoll.v1.RestoredGroup
 	34, // 44: atoll.v1.ClusterInfo.metadata_nodes:type_name -> atoll.v1.MetadataNode
 	1,  // 45: atoll.v1.ClusterInfo.default_durability:type_name -> atoll.v1.Durability
-	44, // 46: atoll.v1.ClusterInfo.backups:type_name -> atoll.v1.BackupSchedule
-	43, // 47: atoll.v1.ClusterInfo.sign_in_rules:type_name -> atoll.v1.SignInRule
-	41, // 48: atoll.v1.ClusterInfo.person_revocations:type_name -> atoll.v1.PersonRevocation
+	45, // 46: atoll.v1.ClusterInfo.backups:type_name -> atoll.v1.BackupSchedule
+	44, // 47: atoll.v1.ClusterInfo.sign_in_rules:type_name -> atoll.v1.SignInRule
+	42, // 48: atoll.v1.ClusterInfo.person_revocations:type_name -> atoll.v1.PersonRevocation
 	38, // 49: atoll.v1.ClusterInfo.lineage:type_name -> atoll.v1.Lineage
 	10, // 50: atoll.v1.ClusterInfo.default_limits:type_name -> atoll.v1.Limits
 	36, // 51: atoll.v1.ClusterInfo.regions:type_name -> atoll.v1.Regions
 	37, // 52: atoll.v1.Regions.switching:type_name -> atoll.v1.RegionSwitch
-	39, // 53: atoll.v1.Lineage.segments:type_name -> atoll.v1.Segment
-	40, // 54: atoll.v1.Lineage.witnesses:type_name -> atoll.v1.HistoryClaim
-	7,  // 55: atoll.v1.Segment.cause:type_name -> atoll.v1.SegmentCause
-	39, // 56: atoll.v1.HistoryClaim.segments:type_name -> atoll.v1.Segment
-	11, // 57: atoll.v1.SignInRule.claims:type_name -> atoll.v1.Label
-	3,  // 58: atoll.v1.SignInRule.role:type_name -> atoll.v1.Role
-	11, // 59: atoll.v1.SignInRule.namespace_labels:type_name -> atoll.v1.Label
-	8,  // 60: atoll.v1.SignInRule.email_check:type_name -> atoll.v1.EmailCheck
-	61, // [61:61] is the sub-list for method output_type
-	61, // [61:61] is the sub-list for method input_type
-	61, // [61:61] is the sub-list for extension type_name
-	61, // [61:61] is the sub-list for extension extendee
-	0,  // [0:61] is the sub-list for field type_name
+	41, // 53: atoll.v1.Regions.lost_changes:type_name -> atoll.v1.LostChanges
+	39, // 54: atoll.v1.Lineage.segments:type_name -> atoll.v1.Segment
+	40, // 55: atoll.v1.Lineage.witnesses:type_name -> atoll.v1.HistoryClaim
+	7,  // 56: atoll.v1.Segment.cause:type_name -> atoll.v1.SegmentCause
+	39, // 57: atoll.v1.HistoryClaim.segments:type_name -> atoll.v1.Segment
+	40, // 58: atoll.v1.LostChanges.reported:type_name -> atoll.v1.HistoryClaim
+	11, // 59: atoll.v1.SignInRule.claims:type_name -> atoll.v1.Label
+	3,  // 60: atoll.v1.SignInRule.role:type_name -> atoll.v1.Role
+	11, // 61: atoll.v1.SignInRule.namespace_labels:type_name -> atoll.v1.Label
+	8,  // 62: atoll.v1.SignInRule.email_check:type_name -> atoll.v1.EmailCheck
+	63, // [63:63] is the sub-list for method output_type
+	63, // [63:63] is the sub-list for method input_type
+	63, // [63:63] is the sub-list for extension type_name
+	63, // [63:63] is the sub-list for extension extendee
+	0,  // [0:63] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_types_proto_init() }
@@ -4553,7 +4642,7 @@ func file_atoll_v1_types_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_types_proto_rawDesc), len(file_atoll_v1_types_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   37,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
