@@ -1155,18 +1155,19 @@ func (x *Shard) GetPlacement() *Placement {
 // Placement says which group stores a shard. Package internal/placement has the rules.
 type Placement struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Owner         uint32                 `protobuf:"varint,1,opt,name=owner,proto3" json:"owner,omitempty"`                           // the group that serves the namespace; 0 means 1
-	PlacedBy      uint64                 `protobuf:"varint,2,opt,name=placed_by,json=placedBy,proto3" json:"placed_by,omitempty"`     // the move that brought the namespace to its owner; 0: it was created there
-	Request       *MoveRequest           `protobuf:"bytes,3,opt,name=request,proto3" json:"request,omitempty"`                        // the latest move that an operator has asked for; unset: none
-	Move          *Move                  `protobuf:"bytes,4,opt,name=move,proto3" json:"move,omitempty"`                              // the attempt that is in progress; unset: none
-	Stale         []*StaleCopy           `protobuf:"bytes,5,rep,name=stale,proto3" json:"stale,omitempty"`                            // at most one for each group, sorted by group
-	Past          []*PastOwner           `protobuf:"bytes,6,rep,name=past,proto3" json:"past,omitempty"`                              // oldest first, bounded
-	Assignment    *Assignment            `protobuf:"bytes,7,opt,name=assignment,proto3" json:"assignment,omitempty"`                  // set if placed_by is the revision of an operator's assignment, and not of a move
-	Selector      []*Label               `protobuf:"bytes,8,rep,name=selector,proto3" json:"selector,omitempty"`                      // sorted by key; the namespace moves only to groups with all of these labels
-	Restored      *RestoredPlacement     `protobuf:"bytes,9,opt,name=restored,proto3" json:"restored,omitempty"`                      // since format version 4; set in a restored cluster until the groups' copies agree with this record
-	State         ShardState             `protobuf:"varint,10,opt,name=state,proto3,enum=atoll.v1.ShardState" json:"state,omitempty"` // since format version 4, as are the next two
-	RetiredMs     int64                  `protobuf:"varint,11,opt,name=retired_ms,json=retiredMs,proto3" json:"retired_ms,omitempty"` // Unix milliseconds of the switch that retired the shard and activated its children
-	RetiredBy     uint64                 `protobuf:"varint,12,opt,name=retired_by,json=retiredBy,proto3" json:"retired_by,omitempty"` // the attempt that was switched then
+	Owner         uint32                 `protobuf:"varint,1,opt,name=owner,proto3" json:"owner,omitempty"`                                    // the group that serves the namespace; 0 means 1
+	PlacedBy      uint64                 `protobuf:"varint,2,opt,name=placed_by,json=placedBy,proto3" json:"placed_by,omitempty"`              // the move that brought the namespace to its owner; 0: it was created there
+	Request       *MoveRequest           `protobuf:"bytes,3,opt,name=request,proto3" json:"request,omitempty"`                                 // the latest move that an operator has asked for; unset: none
+	Move          *Move                  `protobuf:"bytes,4,opt,name=move,proto3" json:"move,omitempty"`                                       // the attempt that is in progress; unset: none
+	Stale         []*StaleCopy           `protobuf:"bytes,5,rep,name=stale,proto3" json:"stale,omitempty"`                                     // at most one for each group, sorted by group
+	Past          []*PastOwner           `protobuf:"bytes,6,rep,name=past,proto3" json:"past,omitempty"`                                       // oldest first, bounded
+	Assignment    *Assignment            `protobuf:"bytes,7,opt,name=assignment,proto3" json:"assignment,omitempty"`                           // set if placed_by is the revision of an operator's assignment, and not of a move
+	Selector      []*Label               `protobuf:"bytes,8,rep,name=selector,proto3" json:"selector,omitempty"`                               // sorted by key; the namespace moves only to groups with all of these labels
+	Restored      *RestoredPlacement     `protobuf:"bytes,9,opt,name=restored,proto3" json:"restored,omitempty"`                               // since format version 4; set in a restored cluster until the groups' copies agree with this record
+	State         ShardState             `protobuf:"varint,10,opt,name=state,proto3,enum=atoll.v1.ShardState" json:"state,omitempty"`          // since format version 4, as are the next two
+	RetiredMs     int64                  `protobuf:"varint,11,opt,name=retired_ms,json=retiredMs,proto3" json:"retired_ms,omitempty"`          // Unix milliseconds of the switch that retired the shard and activated its children
+	RetiredBy     uint64                 `protobuf:"varint,12,opt,name=retired_by,json=retiredBy,proto3" json:"retired_by,omitempty"`          // the attempt that was switched then
+	DroppedEarly  bool                   `protobuf:"varint,13,opt,name=dropped_early,json=droppedEarly,proto3" json:"dropped_early,omitempty"` // since format version 5; a copy that awaited a standby is gone, so a region may have none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1283,6 +1284,13 @@ func (x *Placement) GetRetiredBy() uint64 {
 		return x.RetiredBy
 	}
 	return 0
+}
+
+func (x *Placement) GetDroppedEarly() bool {
+	if x != nil {
+		return x.DroppedEarly
+	}
+	return false
 }
 
 // RestoredPlacement is what a cluster that was restored from backups remembers of a namespace's moves. The groups' backups end at
@@ -1692,9 +1700,10 @@ func (x *MoveRequest) GetChildren() []*SplitChild {
 type StaleCopy struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
-	Move          uint64                 `protobuf:"varint,2,opt,name=move,proto3" json:"move,omitempty"`                               // the move that has sealed the copy, or the aborted move that was writing it
-	DropAtMs      int64                  `protobuf:"varint,3,opt,name=drop_at_ms,json=dropAtMs,proto3" json:"drop_at_ms,omitempty"`     // Unix milliseconds; the group may drop the copy earlier if its disk is low
-	AnyHistory    bool                   `protobuf:"varint,4,opt,name=any_history,json=anyHistory,proto3" json:"any_history,omitempty"` // listed by an assignment, so it also covers a copy from an earlier metadata history
+	Move          uint64                 `protobuf:"varint,2,opt,name=move,proto3" json:"move,omitempty"`                                        // the move that has sealed the copy, or the aborted move that was writing it
+	DropAtMs      int64                  `protobuf:"varint,3,opt,name=drop_at_ms,json=dropAtMs,proto3" json:"drop_at_ms,omitempty"`              // Unix milliseconds; the group may drop the copy earlier if its disk is low
+	AnyHistory    bool                   `protobuf:"varint,4,opt,name=any_history,json=anyHistory,proto3" json:"any_history,omitempty"`          // listed by an assignment, so it also covers a copy from an earlier metadata history
+	AwaitsStandby bool                   `protobuf:"varint,5,opt,name=awaits_standby,json=awaitsStandby,proto3" json:"awaits_standby,omitempty"` // since format version 5; the copy stays until every region has the copies that replace it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1753,6 +1762,13 @@ func (x *StaleCopy) GetDropAtMs() int64 {
 func (x *StaleCopy) GetAnyHistory() bool {
 	if x != nil {
 		return x.AnyHistory
+	}
+	return false
+}
+
+func (x *StaleCopy) GetAwaitsStandby() bool {
+	if x != nil {
+		return x.AwaitsStandby
 	}
 	return false
 }
@@ -3173,13 +3189,16 @@ func (x *ClusterInfo) GetRegions() *Regions {
 
 // Regions says which region takes writes. Package internal/region has the rules.
 type Regions struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	First         string                 `protobuf:"bytes,1,opt,name=first,proto3" json:"first,omitempty"`                                 // the region of the nodes that are configured with none; empty: "default"
-	Active        string                 `protobuf:"bytes,2,opt,name=active,proto3" json:"active,omitempty"`                               // empty: the first region
-	Switching     *RegionSwitch          `protobuf:"bytes,3,opt,name=switching,proto3" json:"switching,omitempty"`                         // set while a planned switch is under way
-	LostChanges   *LostChanges           `protobuf:"bytes,15,opt,name=lost_changes,json=lostChanges,proto3" json:"lost_changes,omitempty"` // unset: no node has returned with changes that a promotion has lost
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	First       string                 `protobuf:"bytes,1,opt,name=first,proto3" json:"first,omitempty"`                                 // the region of the nodes that are configured with none; empty: "default"
+	Active      string                 `protobuf:"bytes,2,opt,name=active,proto3" json:"active,omitempty"`                               // empty: the first region
+	Switching   *RegionSwitch          `protobuf:"bytes,3,opt,name=switching,proto3" json:"switching,omitempty"`                         // set while a planned switch is under way
+	LostChanges *LostChanges           `protobuf:"bytes,15,opt,name=lost_changes,json=lostChanges,proto3" json:"lost_changes,omitempty"` // unset: no node has returned with changes that a promotion has lost
+	// In the metadata history promoted_history_id, the copies of shards keep naming copy_history_id. See placement.History.
+	PromotedHistoryId string `protobuf:"bytes,20,opt,name=promoted_history_id,json=promotedHistoryId,proto3" json:"promoted_history_id,omitempty"`
+	CopyHistoryId     string `protobuf:"bytes,21,opt,name=copy_history_id,json=copyHistoryId,proto3" json:"copy_history_id,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Regions) Reset() {
@@ -3238,6 +3257,20 @@ func (x *Regions) GetLostChanges() *LostChanges {
 		return x.LostChanges
 	}
 	return nil
+}
+
+func (x *Regions) GetPromotedHistoryId() string {
+	if x != nil {
+		return x.PromotedHistoryId
+	}
+	return ""
+}
+
+func (x *Regions) GetCopyHistoryId() string {
+	if x != nil {
+		return x.CopyHistoryId
+	}
+	return ""
 }
 
 // RegionSwitch is a planned change of the active region.
@@ -4145,7 +4178,7 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"first_slot\x18\x02 \x01(\rR\tfirstSlot\x12\x1b\n" +
 	"\tlast_slot\x18\x03 \x01(\rR\blastSlot\x12\x16\n" +
 	"\x06parent\x18\x04 \x01(\x04R\x06parent\x121\n" +
-	"\tplacement\x18\x05 \x01(\v2\x13.atoll.v1.PlacementR\tplacement\"\xed\x03\n" +
+	"\tplacement\x18\x05 \x01(\v2\x13.atoll.v1.PlacementR\tplacement\"\x92\x04\n" +
 	"\tPlacement\x12\x14\n" +
 	"\x05owner\x18\x01 \x01(\rR\x05owner\x12\x1b\n" +
 	"\tplaced_by\x18\x02 \x01(\x04R\bplacedBy\x12/\n" +
@@ -4163,7 +4196,8 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\n" +
 	"retired_ms\x18\v \x01(\x03R\tretiredMs\x12\x1d\n" +
 	"\n" +
-	"retired_by\x18\f \x01(\x04R\tretiredBy\"X\n" +
+	"retired_by\x18\f \x01(\x04R\tretiredBy\x12#\n" +
+	"\rdropped_early\x18\r \x01(\bR\fdroppedEarly\"X\n" +
 	"\x11RestoredPlacement\x12+\n" +
 	"\x06owners\x18\x01 \x03(\v2\x13.atoll.v1.PastOwnerR\x06owners\x12\x16\n" +
 	"\x06groups\x18\x02 \x03(\rR\x06groups\"-\n" +
@@ -4201,14 +4235,15 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\n" +
 	"changed_ms\x18\v \x01(\x03R\tchangedMs\x12\x19\n" +
 	"\bpause_ms\x18\f \x01(\x03R\apauseMs\x120\n" +
-	"\bchildren\x18\r \x03(\v2\x14.atoll.v1.SplitChildR\bchildren\"t\n" +
+	"\bchildren\x18\r \x03(\v2\x14.atoll.v1.SplitChildR\bchildren\"\x9b\x01\n" +
 	"\tStaleCopy\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x12\n" +
 	"\x04move\x18\x02 \x01(\x04R\x04move\x12\x1c\n" +
 	"\n" +
 	"drop_at_ms\x18\x03 \x01(\x03R\bdropAtMs\x12\x1f\n" +
 	"\vany_history\x18\x04 \x01(\bR\n" +
-	"anyHistory\"Y\n" +
+	"anyHistory\x12%\n" +
+	"\x0eawaits_standby\x18\x05 \x01(\bR\rawaitsStandby\"Y\n" +
 	"\tPastOwner\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x1b\n" +
 	"\tplaced_by\x18\x02 \x01(\x04R\bplacedBy\x12\x19\n" +
@@ -4350,12 +4385,14 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x10origins_after_ms\x18\x12 \x01(\x03R\x0eoriginsAfterMs\x12+\n" +
 	"\alineage\x18\x13 \x01(\v2\x11.atoll.v1.LineageR\alineage\x127\n" +
 	"\x0edefault_limits\x18\x14 \x01(\v2\x10.atoll.v1.LimitsR\rdefaultLimits\x12+\n" +
-	"\aregions\x18\x15 \x01(\v2\x11.atoll.v1.RegionsR\aregions\"\xa7\x01\n" +
+	"\aregions\x18\x15 \x01(\v2\x11.atoll.v1.RegionsR\aregions\"\xff\x01\n" +
 	"\aRegions\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\tR\x05first\x12\x16\n" +
 	"\x06active\x18\x02 \x01(\tR\x06active\x124\n" +
 	"\tswitching\x18\x03 \x01(\v2\x16.atoll.v1.RegionSwitchR\tswitching\x128\n" +
-	"\flost_changes\x18\x0f \x01(\v2\x15.atoll.v1.LostChangesR\vlostChanges\"\x9c\x01\n" +
+	"\flost_changes\x18\x0f \x01(\v2\x15.atoll.v1.LostChangesR\vlostChanges\x12.\n" +
+	"\x13promoted_history_id\x18\x14 \x01(\tR\x11promotedHistoryId\x12&\n" +
+	"\x0fcopy_history_id\x18\x15 \x01(\tR\rcopyHistoryId\"\x9c\x01\n" +
 	"\fRegionSwitch\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\tR\x06target\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x19\n" +
