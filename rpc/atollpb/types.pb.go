@@ -3359,6 +3359,7 @@ type Lineage struct {
 	Term          uint64                 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`                                        // the Raft term of the last segment
 	Witnesses     []*HistoryClaim        `protobuf:"bytes,5,rep,name=witnesses,proto3" json:"witnesses,omitempty"`                               // nodes that have changes which the service lacks; bounded
 	RaftLogId     string                 `protobuf:"bytes,6,opt,name=raft_log_id,json=raftLogId,proto3" json:"raft_log_id,omitempty"`            // after a recovery: the metadata_history_id with which the Raft log began
+	PromotionId   string                 `protobuf:"bytes,10,opt,name=promotion_id,json=promotionId,proto3" json:"promotion_id,omitempty"`       // the id of the Raft log, if the promotion of a region began it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3431,6 +3432,13 @@ func (x *Lineage) GetWitnesses() []*HistoryClaim {
 func (x *Lineage) GetRaftLogId() string {
 	if x != nil {
 		return x.RaftLogId
+	}
+	return ""
+}
+
+func (x *Lineage) GetPromotionId() string {
+	if x != nil {
+		return x.PromotionId
 	}
 	return ""
 }
@@ -3526,6 +3534,7 @@ type HistoryClaim struct {
 	ClusterAddr    string                 `protobuf:"bytes,9,opt,name=cluster_addr,json=clusterAddr,proto3" json:"cluster_addr,omitempty"`            // of the node
 	MetadataAddrs  []string               `protobuf:"bytes,10,rep,name=metadata_addrs,json=metadataAddrs,proto3" json:"metadata_addrs,omitempty"`     // the cluster addresses of the state's metadata nodes
 	LeaderRevision uint64                 `protobuf:"varint,11,opt,name=leader_revision,json=leaderRevision,proto3" json:"leader_revision,omitempty"` // from a metadata follower: the revision of its leader, if that is higher
+	PromotionId    string                 `protobuf:"bytes,15,opt,name=promotion_id,json=promotionId,proto3" json:"promotion_id,omitempty"`           // as in Lineage
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -3635,6 +3644,13 @@ func (x *HistoryClaim) GetLeaderRevision() uint64 {
 		return x.LeaderRevision
 	}
 	return 0
+}
+
+func (x *HistoryClaim) GetPromotionId() string {
+	if x != nil {
+		return x.PromotionId
+	}
+	return ""
 }
 
 // LostChanges is what nodes have reported about the branches of the metadata that promotions have abandoned.
@@ -4398,20 +4414,22 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x19\n" +
 	"\bbegun_ms\x18\x03 \x01(\x03R\abegunMs\x12!\n" +
 	"\ftarget_votes\x18\x04 \x01(\bR\vtargetVotes\x12\x1a\n" +
-	"\baborting\x18\x05 \x01(\bR\baborting\"\xe4\x01\n" +
+	"\baborting\x18\x05 \x01(\bR\baborting\"\x87\x02\n" +
 	"\aLineage\x12%\n" +
 	"\x0ebegan_revision\x18\x01 \x01(\x04R\rbeganRevision\x12\x19\n" +
 	"\bbegan_ms\x18\x02 \x01(\x03R\abeganMs\x12-\n" +
 	"\bsegments\x18\x03 \x03(\v2\x11.atoll.v1.SegmentR\bsegments\x12\x12\n" +
 	"\x04term\x18\x04 \x01(\x04R\x04term\x124\n" +
 	"\twitnesses\x18\x05 \x03(\v2\x16.atoll.v1.HistoryClaimR\twitnesses\x12\x1e\n" +
-	"\vraft_log_id\x18\x06 \x01(\tR\traftLogId\"\xb0\x01\n" +
+	"\vraft_log_id\x18\x06 \x01(\tR\traftLogId\x12!\n" +
+	"\fpromotion_id\x18\n" +
+	" \x01(\tR\vpromotionId\"\xb0\x01\n" +
 	"\aSegment\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12%\n" +
 	"\x0eafter_revision\x18\x02 \x01(\x04R\rafterRevision\x12%\n" +
 	"\x0efirst_revision\x18\x03 \x01(\x04R\rfirstRevision\x12\x19\n" +
 	"\bbegan_ms\x18\x04 \x01(\x03R\abeganMs\x12,\n" +
-	"\x05cause\x18\x05 \x01(\x0e2\x16.atoll.v1.SegmentCauseR\x05cause\"\xf6\x02\n" +
+	"\x05cause\x18\x05 \x01(\x0e2\x16.atoll.v1.SegmentCauseR\x05cause\"\x99\x03\n" +
 	"\fHistoryClaim\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1d\n" +
@@ -4426,7 +4444,8 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\fcluster_addr\x18\t \x01(\tR\vclusterAddr\x12%\n" +
 	"\x0emetadata_addrs\x18\n" +
 	" \x03(\tR\rmetadataAddrs\x12'\n" +
-	"\x0fleader_revision\x18\v \x01(\x04R\x0eleaderRevision\"{\n" +
+	"\x0fleader_revision\x18\v \x01(\x04R\x0eleaderRevision\x12!\n" +
+	"\fpromotion_id\x18\x0f \x01(\tR\vpromotionId\"{\n" +
 	"\vLostChanges\x122\n" +
 	"\breported\x18\x01 \x03(\v2\x16.atoll.v1.HistoryClaimR\breported\x12\x18\n" +
 	"\achanges\x18\x02 \x03(\tR\achanges\x12\x1e\n" +
