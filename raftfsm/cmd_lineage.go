@@ -47,6 +47,12 @@ func (t *txn) beginSegment(cluster *atollpb.ClusterInfo, cause atollpb.SegmentCa
 	if cause != lineage.Election || cluster.Lineage == nil {
 		cluster.Lineage = &atollpb.Lineage{}
 	}
+	switch cause {
+	case lineage.Promotion:
+		cluster.Lineage.PromotionId = cluster.MetadataHistoryId
+	case lineage.Recovery, lineage.PartialRecovery: // The service keeps its Raft log.
+		cluster.Lineage.PromotionId = t.Cluster().GetLineage().GetPromotionId()
+	}
 	if cluster.Lineage.BeganRevision == 0 {
 		cluster.Lineage.BeganRevision = t.index
 		cluster.Lineage.BeganMs = t.timeMs
@@ -139,8 +145,12 @@ func (c *RecordWitness) apply(t *txn) (Result, *Error) {
 	return t.result(), nil
 }
 
-// TakesWitness reports whether the list of witnesses lacks the claim's node, and has room for it.
+// TakesWitness reports whether the list of witnesses lacks the claim's node, and has room for it. A node that a promotion has left
+// behind is never a witness, or the old region could halt the new one.
 func (r reader) TakesWitness(c *atollpb.HistoryClaim) bool {
+	if lineage.Promoted(r.serviceClaim(0), c) {
+		return false
+	}
 	witnesses := lineage.Witnesses(r.Cluster())
 	sameNode := func(w *lineage.Claim) bool { return w.Node == c.Node && w.Voter == c.Voter }
 	return len(witnesses) < witnessesMax && !slices.ContainsFunc(witnesses, sameNode)

@@ -9,7 +9,7 @@
 // part of. A claim is a revision together with those segments, and names exactly one state. One state is an ancestor of
 // another if both put its revision into the same segment. Otherwise they are on different branches.
 //
-// A restore or a recovery leaves a branch on purpose. It begins a new history, above every revision that is known to have
+// A restore, a recovery or a region's promotion leaves a branch on purpose. It begins a new history, above every revision that is known to have
 // been issued. Histories are ordered by the revision at which they began, and a later one supersedes the earlier ones.
 package lineage
 
@@ -49,6 +49,7 @@ func Of(cluster *atollpb.ClusterInfo, revision uint64) *Claim {
 	claim := &Claim{
 		ClusterId: cluster.ClusterId, HistoryId: cluster.MetadataHistoryId, Revision: revision,
 		BeganRevision: cluster.Lineage.GetBeganRevision(), BeganMs: cluster.Lineage.GetBeganMs(), Segments: cluster.Lineage.GetSegments(),
+		PromotionId: cluster.Lineage.GetPromotionId(),
 	}
 	for _, node := range cluster.MetadataNodes {
 		claim.MetadataAddrs = append(claim.MetadataAddrs, node.ClusterAddr)
@@ -65,6 +66,7 @@ func Brief(c *Claim) *Claim {
 		ClusterId: c.ClusterId, HistoryId: c.HistoryId, Revision: c.Revision, BeganRevision: c.BeganRevision, BeganMs: c.BeganMs,
 		Segments: c.Segments[max(0, len(c.Segments)-briefSegments):],
 		Node:     c.Node, Voter: c.Voter, ClusterAddr: c.ClusterAddr, MetadataAddrs: c.MetadataAddrs, LeaderRevision: c.LeaderRevision,
+		PromotionId: c.PromotionId,
 	}
 }
 
@@ -145,6 +147,9 @@ func supersedes(later, earlier *Claim) bool {
 	}
 	if earlier.Revision >= later.BeganRevision {
 		return false
+	}
+	if Promoted(later, earlier) {
+		return true
 	}
 	// A backup that was made on one branch of an accidental fork gives other meanings to the ids of the other branch.
 	fork, known := ForkRevision(later, earlier)
@@ -251,13 +256,18 @@ func SameIDs(a, b *Claim, id uint64) bool {
 	if inA == nil || inB == nil || inA.Id == inB.Id {
 		return true
 	}
-	return id < inA.FirstRevision && inA.Cause == Restore || id < inB.FirstRevision && inB.Cause == Restore // A restore has skipped the id.
+	return skips(inA, id) || skips(inB, id)
+}
+
+// skips reports whether a segment began above an id of its range, without giving it a meaning.
+func skips(s *atollpb.Segment, id uint64) bool {
+	return id < s.FirstRevision && (s.Cause == Restore || s.Cause == Promotion)
 }
 
 // Witnesses returns the nodes that have shown the service to be out of date. While there are any, it refuses changes.
 func Witnesses(cluster *atollpb.ClusterInfo) []*Claim { return cluster.GetLineage().GetWitnesses() }
 
-// RaftLogID returns the id on which metadata nodes must agree to share a Raft log. A restore changes it, and a recovery doesn't.
+// RaftLogID returns the id on which metadata nodes must agree to share a Raft log. A restore or a promotion changes it, and a recovery doesn't.
 func RaftLogID(cluster *atollpb.ClusterInfo) string {
 	return cmp.Or(cluster.GetLineage().GetRaftLogId(), cluster.GetMetadataHistoryId())
 }

@@ -36,6 +36,7 @@ func mayCall(method string) (roles []Role, open, ok bool) {
 		return []Role{Data}, false, true
 	case atollpb.Consensus_Propose_FullMethodName, atollpb.Consensus_ReadIndex_FullMethodName,
 		atollpb.Consensus_AddVoter_FullMethodName, atollpb.Consensus_Reports_FullMethodName,
+		atollpb.Succession_Vote_FullMethodName, atollpb.Succession_Fetch_FullMethodName,
 		atollpb.Consensus_ChangeVoters_FullMethodName, atollpb.Consensus_Follows_FullMethodName, atollpb.Consensus_Group_FullMethodName,
 		atollpb.Replication_Promise_FullMethodName, atollpb.Replication_Attend_FullMethodName, atollpb.Replication_Lost_FullMethodName, atollpb.Replication_Backups_FullMethodName, atollpb.Replication_Unflush_FullMethodName,
 		atollpb.DataHistory_Inspect_FullMethodName, atollpb.MetadataHistory_Inspect_FullMethodName, atollpb.MetadataHistory_Recover_FullMethodName,

@@ -102,6 +102,8 @@ func (g *Gate) compare(peer *lineage.Claim) lineage.Relation {
 // crossesBranches reports whether a method is for finding and repairing forks.
 func crossesBranches(method string) bool {
 	switch method {
+	case atollpb.Succession_Vote_FullMethodName, atollpb.Succession_Fetch_FullMethodName:
+		return true
 	case atollpb.DataHistory_Inspect_FullMethodName, atollpb.MetadataHistory_Inspect_FullMethodName, atollpb.MetadataHistory_Recover_FullMethodName:
 		return true
 	}
@@ -125,6 +127,9 @@ func (g *Gate) refusal(peer *lineage.Claim, relation lineage.Relation) error {
 func Describe(own, peer *lineage.Claim, relation lineage.Relation) string {
 	switch relation {
 	case lineage.Superseded:
+		if lineage.Promoted(own, peer) {
+			return fmt.Sprintf("node %q has metadata from before a region's promotion that node %q has seen", peer.Node, own.Node)
+		}
 		return fmt.Sprintf("node %q has metadata from before a restore or recovery that node %q has seen", peer.Node, own.Node)
 	case lineage.Superseding:
 		return Describe(peer, own, lineage.Superseded)

@@ -11,9 +11,11 @@ import (
 
 // View returns a full view that has only the cluster's record. "a1-10 b12-20" is a state with two segments: a has the revisions
 // 1 to 10, and b has 12 to 20. Later letters have begun later. R and S begin with a restore, V with a recovery, and P with a
-// partial recovery.
+// partial recovery. M and N begin with a promotion.
 func View(state string) *atollpb.ViewFrame {
-	causes := map[rune]atollpb.SegmentCause{'R': lineage.Restore, 'S': lineage.Restore, 'V': lineage.Recovery, 'P': lineage.PartialRecovery}
+	causes := map[rune]atollpb.SegmentCause{
+		'R': lineage.Restore, 'S': lineage.Restore, 'V': lineage.Recovery, 'P': lineage.PartialRecovery, 'M': lineage.Promotion, 'N': lineage.Promotion,
+	}
 	cluster := &atollpb.ClusterInfo{ClusterId: "c", MetadataHistoryId: "first", Lineage: &atollpb.Lineage{BeganRevision: 1}}
 	view := &atollpb.ViewFrame{Full: true, Last: true, Cluster: cluster}
 	for word := range strings.FieldsSeq(state) {
@@ -30,6 +32,14 @@ func View(state string) *atollpb.ViewFrame {
 			cluster.MetadataHistoryId = string(letter)
 			cluster.Lineage.BeganRevision = first
 			cluster.Lineage.BeganMs = segment.BeganMs
+		}
+		switch segment.Cause {
+		case lineage.Promotion:
+			cluster.Lineage.PromotionId = cluster.MetadataHistoryId
+			cluster.Lineage.RaftLogId = cluster.MetadataHistoryId
+		case lineage.Restore:
+			cluster.Lineage.PromotionId = ""
+			cluster.Lineage.RaftLogId = ""
 		}
 		cluster.Lineage.Segments = append(cluster.Lineage.Segments, segment)
 		view.Revision = last
