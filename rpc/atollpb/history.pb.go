@@ -25,7 +25,8 @@ const (
 
 type InspectRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	View          bool                   `protobuf:"varint,1,opt,name=view,proto3" json:"view,omitempty"` // also send the node's metadata, as a full view
+	View          bool                   `protobuf:"varint,1,opt,name=view,proto3" json:"view,omitempty"`           // also send the node's metadata, as a full view
+	Candidacy     bool                   `protobuf:"varint,2,opt,name=candidacy,proto3" json:"candidacy,omitempty"` // also send HeldData.candidacy
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -67,12 +68,20 @@ func (x *InspectRequest) GetView() bool {
 	return false
 }
 
+func (x *InspectRequest) GetCandidacy() bool {
+	if x != nil {
+		return x.Candidacy
+	}
+	return false
+}
+
 // InspectResponse has the claim and the data in the first message, and one frame of the view in each further one.
 type InspectResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Claim         *HistoryClaim          `protobuf:"bytes,1,opt,name=claim,proto3" json:"claim,omitempty"` // with all segments; unset: the node has no metadata
 	Data          *HeldData              `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`   // unset: the node has no data
 	Frame         *ViewFrame             `protobuf:"bytes,3,opt,name=frame,proto3" json:"frame,omitempty"`
+	Fenced        bool                   `protobuf:"varint,4,opt,name=fenced,proto3" json:"fenced,omitempty"` // a DataFence is in force
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -128,6 +137,13 @@ func (x *InspectResponse) GetFrame() *ViewFrame {
 	return nil
 }
 
+func (x *InspectResponse) GetFenced() bool {
+	if x != nil {
+		return x.Fenced
+	}
+	return false
+}
+
 // HeldData describes a data node's store.
 type HeldData struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -135,6 +151,7 @@ type HeldData struct {
 	Written       *Position              `protobuf:"bytes,2,opt,name=written,proto3" json:"written,omitempty"`                             // the end of its log
 	MinRevision   uint64                 `protobuf:"varint,3,opt,name=min_revision,json=minRevision,proto3" json:"min_revision,omitempty"` // the metadata revision that it needs
 	Leading       bool                   `protobuf:"varint,4,opt,name=leading,proto3" json:"leading,omitempty"`                            // the node acts as its group's primary
+	Candidacy     *Candidacy             `protobuf:"bytes,5,opt,name=candidacy,proto3" json:"candidacy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -197,6 +214,203 @@ func (x *HeldData) GetLeading() bool {
 	return false
 }
 
+func (x *HeldData) GetCandidacy() *Candidacy {
+	if x != nil {
+		return x.Candidacy
+	}
+	return nil
+}
+
+// Candidacy has what a region's promotion needs to know in order to make a node its group's primary.
+type Candidacy struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	HistoryId     string                 `protobuf:"bytes,1,opt,name=history_id,json=historyId,proto3" json:"history_id,omitempty"` // of the log, as are the next two
+	Epochs        []*EpochStart          `protobuf:"bytes,2,rep,name=epochs,proto3" json:"epochs,omitempty"`
+	LastIndex     uint64                 `protobuf:"varint,3,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
+	ReachedMs     int64                  `protobuf:"varint,4,opt,name=reached_ms,json=reachedMs,proto3" json:"reached_ms,omitempty"` // see NodeReport
+	Unfit         string                 `protobuf:"bytes,5,opt,name=unfit,proto3" json:"unfit,omitempty"`                           // why the store refuses writes
+	Copies        []*CopyReport          `protobuf:"bytes,6,rep,name=copies,proto3" json:"copies,omitempty"`                         // as of the end of the log
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Candidacy) Reset() {
+	*x = Candidacy{}
+	mi := &file_atoll_v1_history_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Candidacy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Candidacy) ProtoMessage() {}
+
+func (x *Candidacy) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_history_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Candidacy.ProtoReflect.Descriptor instead.
+func (*Candidacy) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_history_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Candidacy) GetHistoryId() string {
+	if x != nil {
+		return x.HistoryId
+	}
+	return ""
+}
+
+func (x *Candidacy) GetEpochs() []*EpochStart {
+	if x != nil {
+		return x.Epochs
+	}
+	return nil
+}
+
+func (x *Candidacy) GetLastIndex() uint64 {
+	if x != nil {
+		return x.LastIndex
+	}
+	return 0
+}
+
+func (x *Candidacy) GetReachedMs() int64 {
+	if x != nil {
+		return x.ReachedMs
+	}
+	return 0
+}
+
+func (x *Candidacy) GetUnfit() string {
+	if x != nil {
+		return x.Unfit
+	}
+	return ""
+}
+
+func (x *Candidacy) GetCopies() []*CopyReport {
+	if x != nil {
+		return x.Copies
+	}
+	return nil
+}
+
+// DataFence makes a data node leave the metadata histories that a region's promotion is about to replace.
+type DataFence struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	BeganRevision uint64                 `protobuf:"varint,1,opt,name=began_revision,json=beganRevision,proto3" json:"began_revision,omitempty"` // of the latest of those histories
+	LogId         string                 `protobuf:"bytes,2,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`                          // the Raft log that the ballot belongs to
+	Ballot        *PromotionBallot       `protobuf:"bytes,3,opt,name=ballot,proto3" json:"ballot,omitempty"`
+	Released      bool                   `protobuf:"varint,4,opt,name=released,proto3" json:"released,omitempty"` // the attempt was given up, and the node continues
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DataFence) Reset() {
+	*x = DataFence{}
+	mi := &file_atoll_v1_history_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DataFence) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DataFence) ProtoMessage() {}
+
+func (x *DataFence) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_history_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DataFence.ProtoReflect.Descriptor instead.
+func (*DataFence) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_history_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *DataFence) GetBeganRevision() uint64 {
+	if x != nil {
+		return x.BeganRevision
+	}
+	return 0
+}
+
+func (x *DataFence) GetLogId() string {
+	if x != nil {
+		return x.LogId
+	}
+	return ""
+}
+
+func (x *DataFence) GetBallot() *PromotionBallot {
+	if x != nil {
+		return x.Ballot
+	}
+	return nil
+}
+
+func (x *DataFence) GetReleased() bool {
+	if x != nil {
+		return x.Released
+	}
+	return false
+}
+
+type DataFenceResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DataFenceResponse) Reset() {
+	*x = DataFenceResponse{}
+	mi := &file_atoll_v1_history_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DataFenceResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DataFenceResponse) ProtoMessage() {}
+
+func (x *DataFenceResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_history_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DataFenceResponse.ProtoReflect.Descriptor instead.
+func (*DataFenceResponse) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_history_proto_rawDescGZIP(), []int{5}
+}
+
 type RecoverRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	From          string                 `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`                                // the id of a node whose branch is to be continued; empty: the original branch
@@ -210,7 +424,7 @@ type RecoverRequest struct {
 
 func (x *RecoverRequest) Reset() {
 	*x = RecoverRequest{}
-	mi := &file_atoll_v1_history_proto_msgTypes[3]
+	mi := &file_atoll_v1_history_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -222,7 +436,7 @@ func (x *RecoverRequest) String() string {
 func (*RecoverRequest) ProtoMessage() {}
 
 func (x *RecoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_history_proto_msgTypes[3]
+	mi := &file_atoll_v1_history_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -235,7 +449,7 @@ func (x *RecoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverRequest.ProtoReflect.Descriptor instead.
 func (*RecoverRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_history_proto_rawDescGZIP(), []int{3}
+	return file_atoll_v1_history_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RecoverRequest) GetFrom() string {
@@ -288,7 +502,7 @@ type RecoverResponse struct {
 
 func (x *RecoverResponse) Reset() {
 	*x = RecoverResponse{}
-	mi := &file_atoll_v1_history_proto_msgTypes[4]
+	mi := &file_atoll_v1_history_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -300,7 +514,7 @@ func (x *RecoverResponse) String() string {
 func (*RecoverResponse) ProtoMessage() {}
 
 func (x *RecoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_history_proto_msgTypes[4]
+	mi := &file_atoll_v1_history_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -313,7 +527,7 @@ func (x *RecoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverResponse.ProtoReflect.Descriptor instead.
 func (*RecoverResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_history_proto_rawDescGZIP(), []int{4}
+	return file_atoll_v1_history_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RecoverResponse) GetRefused() string {
@@ -369,18 +583,37 @@ var File_atoll_v1_history_proto protoreflect.FileDescriptor
 
 const file_atoll_v1_history_proto_rawDesc = "" +
 	"\n" +
-	"\x16atoll/v1/history.proto\x12\batoll.v1\x1a\x17atoll/v1/metadata.proto\x1a\x14atoll/v1/types.proto\"$\n" +
+	"\x16atoll/v1/history.proto\x12\batoll.v1\x1a\x17atoll/v1/metadata.proto\x1a\x19atoll/v1/succession.proto\x1a\x14atoll/v1/types.proto\"B\n" +
 	"\x0eInspectRequest\x12\x12\n" +
-	"\x04view\x18\x01 \x01(\bR\x04view\"\x92\x01\n" +
+	"\x04view\x18\x01 \x01(\bR\x04view\x12\x1c\n" +
+	"\tcandidacy\x18\x02 \x01(\bR\tcandidacy\"\xaa\x01\n" +
 	"\x0fInspectResponse\x12,\n" +
 	"\x05claim\x18\x01 \x01(\v2\x16.atoll.v1.HistoryClaimR\x05claim\x12&\n" +
 	"\x04data\x18\x02 \x01(\v2\x12.atoll.v1.HeldDataR\x04data\x12)\n" +
-	"\x05frame\x18\x03 \x01(\v2\x13.atoll.v1.ViewFrameR\x05frame\"\x9f\x01\n" +
+	"\x05frame\x18\x03 \x01(\v2\x13.atoll.v1.ViewFrameR\x05frame\x12\x16\n" +
+	"\x06fenced\x18\x04 \x01(\bR\x06fenced\"\xd2\x01\n" +
 	"\bHeldData\x12(\n" +
 	"\x06member\x18\x01 \x01(\v2\x10.atoll.v1.MemberR\x06member\x12,\n" +
 	"\awritten\x18\x02 \x01(\v2\x12.atoll.v1.PositionR\awritten\x12!\n" +
 	"\fmin_revision\x18\x03 \x01(\x04R\vminRevision\x12\x18\n" +
-	"\aleading\x18\x04 \x01(\bR\aleading\"\x8c\x01\n" +
+	"\aleading\x18\x04 \x01(\bR\aleading\x121\n" +
+	"\tcandidacy\x18\x05 \x01(\v2\x13.atoll.v1.CandidacyR\tcandidacy\"\xda\x01\n" +
+	"\tCandidacy\x12\x1d\n" +
+	"\n" +
+	"history_id\x18\x01 \x01(\tR\thistoryId\x12,\n" +
+	"\x06epochs\x18\x02 \x03(\v2\x14.atoll.v1.EpochStartR\x06epochs\x12\x1d\n" +
+	"\n" +
+	"last_index\x18\x03 \x01(\x04R\tlastIndex\x12\x1d\n" +
+	"\n" +
+	"reached_ms\x18\x04 \x01(\x03R\treachedMs\x12\x14\n" +
+	"\x05unfit\x18\x05 \x01(\tR\x05unfit\x12,\n" +
+	"\x06copies\x18\x06 \x03(\v2\x14.atoll.v1.CopyReportR\x06copies\"\x98\x01\n" +
+	"\tDataFence\x12%\n" +
+	"\x0ebegan_revision\x18\x01 \x01(\x04R\rbeganRevision\x12\x15\n" +
+	"\x06log_id\x18\x02 \x01(\tR\x05logId\x121\n" +
+	"\x06ballot\x18\x03 \x01(\v2\x19.atoll.v1.PromotionBallotR\x06ballot\x12\x1a\n" +
+	"\breleased\x18\x04 \x01(\bR\breleased\"\x13\n" +
+	"\x11DataFenceResponse\"\x8c\x01\n" +
 	"\x0eRecoverRequest\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\tR\x04from\x12\x1f\n" +
 	"\vaccept_loss\x18\x02 \x01(\bR\n" +
@@ -395,9 +628,10 @@ const file_atoll_v1_history_proto_rawDesc = "" +
 	"\brevision\x18\x04 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05notes\x18\x05 \x03(\tR\x05notes\x12\x16\n" +
 	"\x06losses\x18\x06 \x03(\tR\x06losses\x12\x16\n" +
-	"\x06absent\x18\a \x03(\tR\x06absent2O\n" +
+	"\x06absent\x18\a \x03(\tR\x06absent2\x8a\x01\n" +
 	"\vDataHistory\x12@\n" +
-	"\aInspect\x12\x18.atoll.v1.InspectRequest\x1a\x19.atoll.v1.InspectResponse0\x012\x93\x01\n" +
+	"\aInspect\x12\x18.atoll.v1.InspectRequest\x1a\x19.atoll.v1.InspectResponse0\x01\x129\n" +
+	"\x05Fence\x12\x13.atoll.v1.DataFence\x1a\x1b.atoll.v1.DataFenceResponse2\x93\x01\n" +
 	"\x0fMetadataHistory\x12@\n" +
 	"\aInspect\x12\x18.atoll.v1.InspectRequest\x1a\x19.atoll.v1.InspectResponse0\x01\x12>\n" +
 	"\aRecover\x12\x18.atoll.v1.RecoverRequest\x1a\x19.atoll.v1.RecoverResponseB.Z,github.com/atolldb/atoll/rpc/atollpb;atollpbb\x06proto3"
@@ -414,35 +648,47 @@ func file_atoll_v1_history_proto_rawDescGZIP() []byte {
 	return file_atoll_v1_history_proto_rawDescData
 }
 
-var file_atoll_v1_history_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_atoll_v1_history_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_atoll_v1_history_proto_goTypes = []any{
-	(*InspectRequest)(nil),  // 0: atoll.v1.InspectRequest
-	(*InspectResponse)(nil), // 1: atoll.v1.InspectResponse
-	(*HeldData)(nil),        // 2: atoll.v1.HeldData
-	(*RecoverRequest)(nil),  // 3: atoll.v1.RecoverRequest
-	(*RecoverResponse)(nil), // 4: atoll.v1.RecoverResponse
-	(*HistoryClaim)(nil),    // 5: atoll.v1.HistoryClaim
-	(*ViewFrame)(nil),       // 6: atoll.v1.ViewFrame
-	(*Member)(nil),          // 7: atoll.v1.Member
-	(*Position)(nil),        // 8: atoll.v1.Position
+	(*InspectRequest)(nil),    // 0: atoll.v1.InspectRequest
+	(*InspectResponse)(nil),   // 1: atoll.v1.InspectResponse
+	(*HeldData)(nil),          // 2: atoll.v1.HeldData
+	(*Candidacy)(nil),         // 3: atoll.v1.Candidacy
+	(*DataFence)(nil),         // 4: atoll.v1.DataFence
+	(*DataFenceResponse)(nil), // 5: atoll.v1.DataFenceResponse
+	(*RecoverRequest)(nil),    // 6: atoll.v1.RecoverRequest
+	(*RecoverResponse)(nil),   // 7: atoll.v1.RecoverResponse
+	(*HistoryClaim)(nil),      // 8: atoll.v1.HistoryClaim
+	(*ViewFrame)(nil),         // 9: atoll.v1.ViewFrame
+	(*Member)(nil),            // 10: atoll.v1.Member
+	(*Position)(nil),          // 11: atoll.v1.Position
+	(*EpochStart)(nil),        // 12: atoll.v1.EpochStart
+	(*CopyReport)(nil),        // 13: atoll.v1.CopyReport
+	(*PromotionBallot)(nil),   // 14: atoll.v1.PromotionBallot
 }
 var file_atoll_v1_history_proto_depIdxs = []int32{
-	5, // 0: atoll.v1.InspectResponse.claim:type_name -> atoll.v1.HistoryClaim
-	2, // 1: atoll.v1.InspectResponse.data:type_name -> atoll.v1.HeldData
-	6, // 2: atoll.v1.InspectResponse.frame:type_name -> atoll.v1.ViewFrame
-	7, // 3: atoll.v1.HeldData.member:type_name -> atoll.v1.Member
-	8, // 4: atoll.v1.HeldData.written:type_name -> atoll.v1.Position
-	0, // 5: atoll.v1.DataHistory.Inspect:input_type -> atoll.v1.InspectRequest
-	0, // 6: atoll.v1.MetadataHistory.Inspect:input_type -> atoll.v1.InspectRequest
-	3, // 7: atoll.v1.MetadataHistory.Recover:input_type -> atoll.v1.RecoverRequest
-	1, // 8: atoll.v1.DataHistory.Inspect:output_type -> atoll.v1.InspectResponse
-	1, // 9: atoll.v1.MetadataHistory.Inspect:output_type -> atoll.v1.InspectResponse
-	4, // 10: atoll.v1.MetadataHistory.Recover:output_type -> atoll.v1.RecoverResponse
-	8, // [8:11] is the sub-list for method output_type
-	5, // [5:8] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	8,  // 0: atoll.v1.InspectResponse.claim:type_name -> atoll.v1.HistoryClaim
+	2,  // 1: atoll.v1.InspectResponse.data:type_name -> atoll.v1.HeldData
+	9,  // 2: atoll.v1.InspectResponse.frame:type_name -> atoll.v1.ViewFrame
+	10, // 3: atoll.v1.HeldData.member:type_name -> atoll.v1.Member
+	11, // 4: atoll.v1.HeldData.written:type_name -> atoll.v1.Position
+	3,  // 5: atoll.v1.HeldData.candidacy:type_name -> atoll.v1.Candidacy
+	12, // 6: atoll.v1.Candidacy.epochs:type_name -> atoll.v1.EpochStart
+	13, // 7: atoll.v1.Candidacy.copies:type_name -> atoll.v1.CopyReport
+	14, // 8: atoll.v1.DataFence.ballot:type_name -> atoll.v1.PromotionBallot
+	0,  // 9: atoll.v1.DataHistory.Inspect:input_type -> atoll.v1.InspectRequest
+	4,  // 10: atoll.v1.DataHistory.Fence:input_type -> atoll.v1.DataFence
+	0,  // 11: atoll.v1.MetadataHistory.Inspect:input_type -> atoll.v1.InspectRequest
+	6,  // 12: atoll.v1.MetadataHistory.Recover:input_type -> atoll.v1.RecoverRequest
+	1,  // 13: atoll.v1.DataHistory.Inspect:output_type -> atoll.v1.InspectResponse
+	5,  // 14: atoll.v1.DataHistory.Fence:output_type -> atoll.v1.DataFenceResponse
+	1,  // 15: atoll.v1.MetadataHistory.Inspect:output_type -> atoll.v1.InspectResponse
+	7,  // 16: atoll.v1.MetadataHistory.Recover:output_type -> atoll.v1.RecoverResponse
+	13, // [13:17] is the sub-list for method output_type
+	9,  // [9:13] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_history_proto_init() }
@@ -451,6 +697,7 @@ func file_atoll_v1_history_proto_init() {
 		return
 	}
 	file_atoll_v1_metadata_proto_init()
+	file_atoll_v1_succession_proto_init()
 	file_atoll_v1_types_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -458,7 +705,7 @@ func file_atoll_v1_history_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_history_proto_rawDesc), len(file_atoll_v1_history_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

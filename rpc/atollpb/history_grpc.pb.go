@@ -22,6 +22,7 @@ const _ = grpc.SupportPackageIsVersion9
 
 const (
 	DataHistory_Inspect_FullMethodName = "/atoll.v1.DataHistory/Inspect"
+	DataHistory_Fence_FullMethodName   = "/atoll.v1.DataHistory/Fence"
 )
 
 // DataHistoryClient is the client API for DataHistory service.
@@ -31,6 +32,8 @@ const (
 // DataHistory is a service of the data nodes. Unlike the other services, it answers callers of every branch.
 type DataHistoryClient interface {
 	Inspect(ctx context.Context, in *InspectRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[InspectResponse], error)
+	// Fence stores a fence, unless the node has a later one. It returns once the node's view and log have stopped changing.
+	Fence(ctx context.Context, in *DataFence, opts ...grpc.CallOption) (*DataFenceResponse, error)
 }
 
 type dataHistoryClient struct {
@@ -60,6 +63,16 @@ func (c *dataHistoryClient) Inspect(ctx context.Context, in *InspectRequest, opt
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type DataHistory_InspectClient = grpc.ServerStreamingClient[InspectResponse]
 
+func (c *dataHistoryClient) Fence(ctx context.Context, in *DataFence, opts ...grpc.CallOption) (*DataFenceResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DataFenceResponse)
+	err := c.cc.Invoke(ctx, DataHistory_Fence_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // DataHistoryServer is the server API for DataHistory service.
 // All implementations must embed UnimplementedDataHistoryServer
 // for forward compatibility.
@@ -67,6 +80,8 @@ type DataHistory_InspectClient = grpc.ServerStreamingClient[InspectResponse]
 // DataHistory is a service of the data nodes. Unlike the other services, it answers callers of every branch.
 type DataHistoryServer interface {
 	Inspect(*InspectRequest, grpc.ServerStreamingServer[InspectResponse]) error
+	// Fence stores a fence, unless the node has a later one. It returns once the node's view and log have stopped changing.
+	Fence(context.Context, *DataFence) (*DataFenceResponse, error)
 	mustEmbedUnimplementedDataHistoryServer()
 }
 
@@ -79,6 +94,9 @@ type UnimplementedDataHistoryServer struct{}
 
 func (UnimplementedDataHistoryServer) Inspect(*InspectRequest, grpc.ServerStreamingServer[InspectResponse]) error {
 	return status.Error(codes.Unimplemented, "method Inspect not implemented")
+}
+func (UnimplementedDataHistoryServer) Fence(context.Context, *DataFence) (*DataFenceResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Fence not implemented")
 }
 func (UnimplementedDataHistoryServer) mustEmbedUnimplementedDataHistoryServer() {}
 func (UnimplementedDataHistoryServer) testEmbeddedByValue()                     {}
@@ -112,13 +130,36 @@ func _DataHistory_Inspect_Handler(srv interface{}, stream grpc.ServerStream) err
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type DataHistory_InspectServer = grpc.ServerStreamingServer[InspectResponse]
 
+func _DataHistory_Fence_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DataFence)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DataHistoryServer).Fence(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: DataHistory_Fence_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DataHistoryServer).Fence(ctx, req.(*DataFence))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // DataHistory_ServiceDesc is the grpc.ServiceDesc for DataHistory service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
 var DataHistory_ServiceDesc = grpc.ServiceDesc{
 	ServiceName: "atoll.v1.DataHistory",
 	HandlerType: (*DataHistoryServer)(nil),
-	Methods:     []grpc.MethodDesc{},
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "Fence",
+			Handler:    _DataHistory_Fence_Handler,
+		},
+	},
 	Streams: []grpc.StreamDesc{
 		{
 			StreamName:    "Inspect",

@@ -3193,6 +3193,7 @@ type Regions struct {
 	First       string                 `protobuf:"bytes,1,opt,name=first,proto3" json:"first,omitempty"`                                 // the region of the nodes that are configured with none; empty: "default"
 	Active      string                 `protobuf:"bytes,2,opt,name=active,proto3" json:"active,omitempty"`                               // empty: the first region
 	Switching   *RegionSwitch          `protobuf:"bytes,3,opt,name=switching,proto3" json:"switching,omitempty"`                         // set while a planned switch is under way
+	Promotion   *RegionPromotion       `protobuf:"bytes,10,opt,name=promotion,proto3" json:"promotion,omitempty"`                        // the last one
 	LostChanges *LostChanges           `protobuf:"bytes,15,opt,name=lost_changes,json=lostChanges,proto3" json:"lost_changes,omitempty"` // unset: no node has returned with changes that a promotion has lost
 	// In the metadata history promoted_history_id, the copies of shards keep naming copy_history_id. See placement.History.
 	PromotedHistoryId string `protobuf:"bytes,20,opt,name=promoted_history_id,json=promotedHistoryId,proto3" json:"promoted_history_id,omitempty"`
@@ -3252,6 +3253,13 @@ func (x *Regions) GetSwitching() *RegionSwitch {
 	return nil
 }
 
+func (x *Regions) GetPromotion() *RegionPromotion {
+	if x != nil {
+		return x.Promotion
+	}
+	return nil
+}
+
 func (x *Regions) GetLostChanges() *LostChanges {
 	if x != nil {
 		return x.LostChanges
@@ -3273,6 +3281,159 @@ func (x *Regions) GetCopyHistoryId() string {
 	return ""
 }
 
+// RegionPromotion is the report of a region's promotion. It is stored for an operator whose command was interrupted.
+type RegionPromotion struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Region        string                 `protobuf:"bytes,1,opt,name=region,proto3" json:"region,omitempty"`
+	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"` // at which the new history began
+	AtMs          int64                  `protobuf:"varint,3,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	From          string                 `protobuf:"bytes,4,opt,name=from,proto3" json:"from,omitempty"` // the node whose metadata was continued
+	FromRevision  uint64                 `protobuf:"varint,5,opt,name=from_revision,json=fromRevision,proto3" json:"from_revision,omitempty"`
+	Groups        []*PromotedGroup       `protobuf:"bytes,6,rep,name=groups,proto3" json:"groups,omitempty"` // those that got a primary
+	Notes         []string               `protobuf:"bytes,7,rep,name=notes,proto3" json:"notes,omitempty"`   // bounded, as is the next
+	Losses        []string               `protobuf:"bytes,8,rep,name=losses,proto3" json:"losses,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RegionPromotion) Reset() {
+	*x = RegionPromotion{}
+	mi := &file_atoll_v1_types_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RegionPromotion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RegionPromotion) ProtoMessage() {}
+
+func (x *RegionPromotion) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_types_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RegionPromotion.ProtoReflect.Descriptor instead.
+func (*RegionPromotion) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *RegionPromotion) GetRegion() string {
+	if x != nil {
+		return x.Region
+	}
+	return ""
+}
+
+func (x *RegionPromotion) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *RegionPromotion) GetAtMs() int64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
+func (x *RegionPromotion) GetFrom() string {
+	if x != nil {
+		return x.From
+	}
+	return ""
+}
+
+func (x *RegionPromotion) GetFromRevision() uint64 {
+	if x != nil {
+		return x.FromRevision
+	}
+	return 0
+}
+
+func (x *RegionPromotion) GetGroups() []*PromotedGroup {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+func (x *RegionPromotion) GetNotes() []string {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
+}
+
+func (x *RegionPromotion) GetLosses() []string {
+	if x != nil {
+		return x.Losses
+	}
+	return nil
+}
+
+type PromotedGroup struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint32                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	ReachedMs     int64                  `protobuf:"varint,2,opt,name=reached_ms,json=reachedMs,proto3" json:"reached_ms,omitempty"` // the group has every write up to this time; 0: unknown
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PromotedGroup) Reset() {
+	*x = PromotedGroup{}
+	mi := &file_atoll_v1_types_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PromotedGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PromotedGroup) ProtoMessage() {}
+
+func (x *PromotedGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_types_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PromotedGroup.ProtoReflect.Descriptor instead.
+func (*PromotedGroup) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *PromotedGroup) GetId() uint32 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *PromotedGroup) GetReachedMs() int64 {
+	if x != nil {
+		return x.ReachedMs
+	}
+	return 0
+}
+
 // RegionSwitch is a planned change of the active region.
 type RegionSwitch struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3287,7 +3448,7 @@ type RegionSwitch struct {
 
 func (x *RegionSwitch) Reset() {
 	*x = RegionSwitch{}
-	mi := &file_atoll_v1_types_proto_msgTypes[28]
+	mi := &file_atoll_v1_types_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3299,7 +3460,7 @@ func (x *RegionSwitch) String() string {
 func (*RegionSwitch) ProtoMessage() {}
 
 func (x *RegionSwitch) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[28]
+	mi := &file_atoll_v1_types_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3312,7 +3473,7 @@ func (x *RegionSwitch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionSwitch.ProtoReflect.Descriptor instead.
 func (*RegionSwitch) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{28}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RegionSwitch) GetTarget() string {
@@ -3366,7 +3527,7 @@ type Lineage struct {
 
 func (x *Lineage) Reset() {
 	*x = Lineage{}
-	mi := &file_atoll_v1_types_proto_msgTypes[29]
+	mi := &file_atoll_v1_types_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3378,7 +3539,7 @@ func (x *Lineage) String() string {
 func (*Lineage) ProtoMessage() {}
 
 func (x *Lineage) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[29]
+	mi := &file_atoll_v1_types_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3391,7 +3552,7 @@ func (x *Lineage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lineage.ProtoReflect.Descriptor instead.
 func (*Lineage) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{29}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Lineage) GetBeganRevision() uint64 {
@@ -3457,7 +3618,7 @@ type Segment struct {
 
 func (x *Segment) Reset() {
 	*x = Segment{}
-	mi := &file_atoll_v1_types_proto_msgTypes[30]
+	mi := &file_atoll_v1_types_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3469,7 +3630,7 @@ func (x *Segment) String() string {
 func (*Segment) ProtoMessage() {}
 
 func (x *Segment) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[30]
+	mi := &file_atoll_v1_types_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3482,7 +3643,7 @@ func (x *Segment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Segment.ProtoReflect.Descriptor instead.
 func (*Segment) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{30}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Segment) GetId() uint64 {
@@ -3541,7 +3702,7 @@ type HistoryClaim struct {
 
 func (x *HistoryClaim) Reset() {
 	*x = HistoryClaim{}
-	mi := &file_atoll_v1_types_proto_msgTypes[31]
+	mi := &file_atoll_v1_types_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3553,7 +3714,7 @@ func (x *HistoryClaim) String() string {
 func (*HistoryClaim) ProtoMessage() {}
 
 func (x *HistoryClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[31]
+	mi := &file_atoll_v1_types_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3566,7 +3727,7 @@ func (x *HistoryClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryClaim.ProtoReflect.Descriptor instead.
 func (*HistoryClaim) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{31}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *HistoryClaim) GetClusterId() string {
@@ -3665,7 +3826,7 @@ type LostChanges struct {
 
 func (x *LostChanges) Reset() {
 	*x = LostChanges{}
-	mi := &file_atoll_v1_types_proto_msgTypes[32]
+	mi := &file_atoll_v1_types_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3677,7 +3838,7 @@ func (x *LostChanges) String() string {
 func (*LostChanges) ProtoMessage() {}
 
 func (x *LostChanges) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[32]
+	mi := &file_atoll_v1_types_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3690,7 +3851,7 @@ func (x *LostChanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostChanges.ProtoReflect.Descriptor instead.
 func (*LostChanges) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{32}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *LostChanges) GetReported() []*HistoryClaim {
@@ -3727,7 +3888,7 @@ type PersonRevocation struct {
 
 func (x *PersonRevocation) Reset() {
 	*x = PersonRevocation{}
-	mi := &file_atoll_v1_types_proto_msgTypes[33]
+	mi := &file_atoll_v1_types_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3739,7 +3900,7 @@ func (x *PersonRevocation) String() string {
 func (*PersonRevocation) ProtoMessage() {}
 
 func (x *PersonRevocation) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[33]
+	mi := &file_atoll_v1_types_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3752,7 +3913,7 @@ func (x *PersonRevocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PersonRevocation.ProtoReflect.Descriptor instead.
 func (*PersonRevocation) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{33}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *PersonRevocation) GetNames() []string {
@@ -3799,7 +3960,7 @@ type SignInSession struct {
 
 func (x *SignInSession) Reset() {
 	*x = SignInSession{}
-	mi := &file_atoll_v1_types_proto_msgTypes[34]
+	mi := &file_atoll_v1_types_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3811,7 +3972,7 @@ func (x *SignInSession) String() string {
 func (*SignInSession) ProtoMessage() {}
 
 func (x *SignInSession) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[34]
+	mi := &file_atoll_v1_types_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3824,7 +3985,7 @@ func (x *SignInSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignInSession.ProtoReflect.Descriptor instead.
 func (*SignInSession) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{34}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SignInSession) GetId() string {
@@ -3892,7 +4053,7 @@ type SignInRule struct {
 
 func (x *SignInRule) Reset() {
 	*x = SignInRule{}
-	mi := &file_atoll_v1_types_proto_msgTypes[35]
+	mi := &file_atoll_v1_types_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3904,7 +4065,7 @@ func (x *SignInRule) String() string {
 func (*SignInRule) ProtoMessage() {}
 
 func (x *SignInRule) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[35]
+	mi := &file_atoll_v1_types_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3917,7 +4078,7 @@ func (x *SignInRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignInRule.ProtoReflect.Descriptor instead.
 func (*SignInRule) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{35}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SignInRule) GetName() string {
@@ -3986,7 +4147,7 @@ type BackupSchedule struct {
 
 func (x *BackupSchedule) Reset() {
 	*x = BackupSchedule{}
-	mi := &file_atoll_v1_types_proto_msgTypes[36]
+	mi := &file_atoll_v1_types_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3998,7 +4159,7 @@ func (x *BackupSchedule) String() string {
 func (*BackupSchedule) ProtoMessage() {}
 
 func (x *BackupSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[36]
+	mi := &file_atoll_v1_types_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4011,7 +4172,7 @@ func (x *BackupSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupSchedule.ProtoReflect.Descriptor instead.
 func (*BackupSchedule) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{36}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *BackupSchedule) GetPlace() string {
@@ -4075,7 +4236,7 @@ type Position struct {
 
 func (x *Position) Reset() {
 	*x = Position{}
-	mi := &file_atoll_v1_types_proto_msgTypes[37]
+	mi := &file_atoll_v1_types_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4087,7 +4248,7 @@ func (x *Position) String() string {
 func (*Position) ProtoMessage() {}
 
 func (x *Position) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[37]
+	mi := &file_atoll_v1_types_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4100,7 +4261,7 @@ func (x *Position) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Position.ProtoReflect.Descriptor instead.
 func (*Position) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{37}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Position) GetHistoryId() string {
@@ -4401,14 +4562,29 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x10origins_after_ms\x18\x12 \x01(\x03R\x0eoriginsAfterMs\x12+\n" +
 	"\alineage\x18\x13 \x01(\v2\x11.atoll.v1.LineageR\alineage\x127\n" +
 	"\x0edefault_limits\x18\x14 \x01(\v2\x10.atoll.v1.LimitsR\rdefaultLimits\x12+\n" +
-	"\aregions\x18\x15 \x01(\v2\x11.atoll.v1.RegionsR\aregions\"\xff\x01\n" +
+	"\aregions\x18\x15 \x01(\v2\x11.atoll.v1.RegionsR\aregions\"\xb8\x02\n" +
 	"\aRegions\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\tR\x05first\x12\x16\n" +
 	"\x06active\x18\x02 \x01(\tR\x06active\x124\n" +
-	"\tswitching\x18\x03 \x01(\v2\x16.atoll.v1.RegionSwitchR\tswitching\x128\n" +
+	"\tswitching\x18\x03 \x01(\v2\x16.atoll.v1.RegionSwitchR\tswitching\x127\n" +
+	"\tpromotion\x18\n" +
+	" \x01(\v2\x19.atoll.v1.RegionPromotionR\tpromotion\x128\n" +
 	"\flost_changes\x18\x0f \x01(\v2\x15.atoll.v1.LostChangesR\vlostChanges\x12.\n" +
 	"\x13promoted_history_id\x18\x14 \x01(\tR\x11promotedHistoryId\x12&\n" +
-	"\x0fcopy_history_id\x18\x15 \x01(\tR\rcopyHistoryId\"\x9c\x01\n" +
+	"\x0fcopy_history_id\x18\x15 \x01(\tR\rcopyHistoryId\"\xf2\x01\n" +
+	"\x0fRegionPromotion\x12\x16\n" +
+	"\x06region\x18\x01 \x01(\tR\x06region\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x13\n" +
+	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\x12\x12\n" +
+	"\x04from\x18\x04 \x01(\tR\x04from\x12#\n" +
+	"\rfrom_revision\x18\x05 \x01(\x04R\ffromRevision\x12/\n" +
+	"\x06groups\x18\x06 \x03(\v2\x17.atoll.v1.PromotedGroupR\x06groups\x12\x14\n" +
+	"\x05notes\x18\a \x03(\tR\x05notes\x12\x16\n" +
+	"\x06losses\x18\b \x03(\tR\x06losses\">\n" +
+	"\rPromotedGroup\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\rR\x02id\x12\x1d\n" +
+	"\n" +
+	"reached_ms\x18\x02 \x01(\x03R\treachedMs\"\x9c\x01\n" +
 	"\fRegionSwitch\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\tR\x06target\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x19\n" +
@@ -4566,7 +4742,7 @@ func file_atoll_v1_types_proto_rawDescGZIP() []byte {
 }
 
 var file_atoll_v1_types_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_atoll_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_atoll_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
 var file_atoll_v1_types_proto_goTypes = []any{
 	(NamespaceState)(0),       // 0: atoll.v1.NamespaceState
 	(Durability)(0),           // 1: atoll.v1.Durability
@@ -4605,16 +4781,18 @@ var file_atoll_v1_types_proto_goTypes = []any{
 	(*MetadataNode)(nil),      // 34: atoll.v1.MetadataNode
 	(*ClusterInfo)(nil),       // 35: atoll.v1.ClusterInfo
 	(*Regions)(nil),           // 36: atoll.v1.Regions
-	(*RegionSwitch)(nil),      // 37: atoll.v1.RegionSwitch
-	(*Lineage)(nil),           // 38: atoll.v1.Lineage
-	(*Segment)(nil),           // 39: atoll.v1.Segment
-	(*HistoryClaim)(nil),      // 40: atoll.v1.HistoryClaim
-	(*LostChanges)(nil),       // 41: atoll.v1.LostChanges
-	(*PersonRevocation)(nil),  // 42: atoll.v1.PersonRevocation
-	(*SignInSession)(nil),     // 43: atoll.v1.SignInSession
-	(*SignInRule)(nil),        // 44: atoll.v1.SignInRule
-	(*BackupSchedule)(nil),    // 45: atoll.v1.BackupSchedule
-	(*Position)(nil),          // 46: atoll.v1.Position
+	(*RegionPromotion)(nil),   // 37: atoll.v1.RegionPromotion
+	(*PromotedGroup)(nil),     // 38: atoll.v1.PromotedGroup
+	(*RegionSwitch)(nil),      // 39: atoll.v1.RegionSwitch
+	(*Lineage)(nil),           // 40: atoll.v1.Lineage
+	(*Segment)(nil),           // 41: atoll.v1.Segment
+	(*HistoryClaim)(nil),      // 42: atoll.v1.HistoryClaim
+	(*LostChanges)(nil),       // 43: atoll.v1.LostChanges
+	(*PersonRevocation)(nil),  // 44: atoll.v1.PersonRevocation
+	(*SignInSession)(nil),     // 45: atoll.v1.SignInSession
+	(*SignInRule)(nil),        // 46: atoll.v1.SignInRule
+	(*BackupSchedule)(nil),    // 47: atoll.v1.BackupSchedule
+	(*Position)(nil),          // 48: atoll.v1.Position
 }
 var file_atoll_v1_types_proto_depIdxs = []int32{
 	9,  // 0: atoll.v1.Limits.keys:type_name -> atoll.v1.Limit
@@ -4663,28 +4841,30 @@ var file_atoll_v1_types_proto_depIdxs = []int32{
 	33, // 43: atoll.v1.Group.restored:type_name -> atoll.v1.RestoredGroup
 	34, // 44: atoll.v1.ClusterInfo.metadata_nodes:type_name -> atoll.v1.MetadataNode
 	1,  // 45: atoll.v1.ClusterInfo.default_durability:type_name -> atoll.v1.Durability
-	45, // 46: atoll.v1.ClusterInfo.backups:type_name -> atoll.v1.BackupSchedule
-	44, // 47: atoll.v1.ClusterInfo.sign_in_rules:type_name -> atoll.v1.SignInRule
-	42, // 48: atoll.v1.ClusterInfo.person_revocations:type_name -> atoll.v1.PersonRevocation
-	38, // 49: atoll.v1.ClusterInfo.lineage:type_name -> atoll.v1.Lineage
+	47, // 46: atoll.v1.ClusterInfo.backups:type_name -> atoll.v1.BackupSchedule
+	46, // 47: atoll.v1.ClusterInfo.sign_in_rules:type_name -> atoll.v1.SignInRule
+	44, // 48: atoll.v1.ClusterInfo.person_revocations:type_name -> atoll.v1.PersonRevocation
+	40, // 49: atoll.v1.ClusterInfo.lineage:type_name -> atoll.v1.Lineage
 	10, // 50: atoll.v1.ClusterInfo.default_limits:type_name -> atoll.v1.Limits
 	36, // 51: atoll.v1.ClusterInfo.regions:type_name -> atoll.v1.Regions
-	37, // 52: atoll.v1.Regions.switching:type_name -> atoll.v1.RegionSwitch
-	41, // 53: atoll.v1.Regions.lost_changes:type_name -> atoll.v1.LostChanges
-	39, // 54: atoll.v1.Lineage.segments:type_name -> atoll.v1.Segment
-	40, // 55: atoll.v1.Lineage.witnesses:type_name -> atoll.v1.HistoryClaim
-	7,  // 56: atoll.v1.Segment.cause:type_name -> atoll.v1.SegmentCause
-	39, // 57: atoll.v1.HistoryClaim.segments:type_name -> atoll.v1.Segment
-	40, // 58: atoll.v1.LostChanges.reported:type_name -> atoll.v1.HistoryClaim
-	11, // 59: atoll.v1.SignInRule.claims:type_name -> atoll.v1.Label
-	3,  // 60: atoll.v1.SignInRule.role:type_name -> atoll.v1.Role
-	11, // 61: atoll.v1.SignInRule.namespace_labels:type_name -> atoll.v1.Label
-	8,  // 62: atoll.v1.SignInRule.email_check:type_name -> atoll.v1.EmailCheck
-	63, // [63:63] is the sub-list for method output_type
-	63, // [63:63] is the sub-list for method input_type
-	63, // [63:63] is the sub-list for extension type_name
-	63, // [63:63] is the sub-list for extension extendee
-	0,  // [0:63] is the sub-list for field type_name
+	39, // 52: atoll.v1.Regions.switching:type_name -> atoll.v1.RegionSwitch
+	37, // 53: atoll.v1.Regions.promotion:type_name -> atoll.v1.RegionPromotion
+	43, // 54: atoll.v1.Regions.lost_changes:type_name -> atoll.v1.LostChanges
+	38, // 55: atoll.v1.RegionPromotion.groups:type_name -> atoll.v1.PromotedGroup
+	41, // 56: atoll.v1.Lineage.segments:type_name -> atoll.v1.Segment
+	42, // 57: atoll.v1.Lineage.witnesses:type_name -> atoll.v1.HistoryClaim
+	7,  // 58: atoll.v1.Segment.cause:type_name -> atoll.v1.SegmentCause
+	41, // 59: atoll.v1.HistoryClaim.segments:type_name -> atoll.v1.Segment
+	42, // 60: atoll.v1.LostChanges.reported:type_name -> atoll.v1.HistoryClaim
+	11, // 61: atoll.v1.SignInRule.claims:type_name -> atoll.v1.Label
+	3,  // 62: atoll.v1.SignInRule.role:type_name -> atoll.v1.Role
+	11, // 63: atoll.v1.SignInRule.namespace_labels:type_name -> atoll.v1.Label
+	8,  // 64: atoll.v1.SignInRule.email_check:type_name -> atoll.v1.EmailCheck
+	65, // [65:65] is the sub-list for method output_type
+	65, // [65:65] is the sub-list for method input_type
+	65, // [65:65] is the sub-list for extension type_name
+	65, // [65:65] is the sub-list for extension extendee
+	0,  // [0:65] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_types_proto_init() }
@@ -4698,7 +4878,7 @@ func file_atoll_v1_types_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_types_proto_rawDesc), len(file_atoll_v1_types_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   38,
+			NumMessages:   40,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
