@@ -20,6 +20,8 @@ type Recovery struct {
 	Partial      bool     // A node that could not be asked may have later revisions of that branch.
 	Revoke       []string // The ids of the view's tokens that another branch has revoked.
 	GraceUntilMs int64    // Deleted namespaces can be undeleted at least until this time, in Unix milliseconds.
+	// Promotion means that the view names a new active region, whose metadata nodes begin a new Raft log with the result.
+	Promotion bool
 
 	// For the audit log.
 	TimeMs        int64
@@ -45,9 +47,12 @@ func (s *State) Recover(r Recovery) *State {
 	replaceAll(t, tableGroups, r.View.Groups)
 	t.counts = countNamespaces(t.reader)
 	// These tables refer to the ids and revisions of the service's own branch, or the other branch may have ended their rows.
-	replaceAll[*request](t, tableRequests, nil)
 	replaceAll[*atollpb.Invite](t, tableInvites, nil)
-	replaceAll(t, tableNames, []*NameChange{{AtMs: r.TimeMs}})
+	continuesOwnState := r.ForkRevision == s.revision && r.View.Revision == s.revision
+	if !r.Promotion || !continuesOwnState {
+		replaceAll[*request](t, tableRequests, nil)
+		replaceAll(t, tableNames, []*NameChange{{AtMs: r.TimeMs}})
+	}
 	t.endAllSessions()
 	t.recoverCluster(r)
 	for _, id := range r.Revoke {
@@ -58,14 +63,22 @@ func (s *State) Recover(r Recovery) *State {
 	t.endTemporaryTokens()
 	t.extendGracePeriods(r.GraceUntilMs)
 	t.cancelAllMoves("the metadata was recovered from another node")
-	audits := t.appendAuditRecord(s.audits, &Proposal{Command: recoverMetadata{}, TimeMs: r.TimeMs, Actor: r.Actor, Source: r.Source})
+	audits := t.appendAuditRecord(s.audits, &Proposal{Command: recoverMetadata{promotion: r.Promotion}, TimeMs: r.TimeMs, Actor: r.Actor, Source: r.Source})
 	return &State{reader: t.commit(), revision: r.Revision, applied: r.Revision, audits: audits, revoked: t.revoked, counts: t.counts}
 }
 
 // recoverMetadata names a recovery in the audit log. It is never encoded or applied.
-type recoverMetadata struct{ Command }
+type recoverMetadata struct {
+	Command
+	promotion bool
+}
 
-func (recoverMetadata) action() string { return "recover-metadata" }
+func (c recoverMetadata) action() string {
+	if c.promotion {
+		return "promote-region"
+	}
+	return "recover-metadata"
+}
 
 // replaceAll replaces the rows of a table, without an entry in the audit log.
 func replaceAll[T any](t *txn, table string, rows []T) {
@@ -134,7 +147,12 @@ func (t *txn) recoverCluster(r Recovery) {
 	if r.Partial {
 		cause = lineage.PartialRecovery
 	}
+	logID := lineage.RaftLogID(own)
+	if r.Promotion {
+		cause = lineage.Promotion
+		logID = r.HistoryID
+	}
 	t.beginSegment(cluster, cause, []byte(r.HistoryID))
-	cluster.Lineage.RaftLogId = lineage.RaftLogID(own)
+	cluster.Lineage.RaftLogId = logID
 	t.putCluster(cluster)
 }

@@ -33,6 +33,7 @@ type Views struct {
 
 	installs  atomic.Int32         // The number of running calls of Install.
 	abandoned atomic.Pointer[View] // The content of abandonedDir, or nil.
+	frozen    atomic.Uint64        // The argument of Freeze.
 
 	mu        sync.Mutex // Guards the remaining fields.
 	log       vfs.File   // nil until the first view
@@ -177,6 +178,9 @@ func (s *Views) Install(changes ...*Change) (*View, error) {
 	}
 	if len(fresh) == 0 {
 		return v, nil
+	}
+	if s.isFrozen(v) {
+		return nil, errFrozen
 	}
 	err := s.persist(v, full, fresh)
 	if err != nil && s.deleteBallastIfDiskFull(err) {

@@ -106,6 +106,8 @@ func crossesBranches(method string) bool {
 		return true
 	case atollpb.DataHistory_Inspect_FullMethodName, atollpb.MetadataHistory_Inspect_FullMethodName, atollpb.MetadataHistory_Recover_FullMethodName:
 		return true
+	case atollpb.DataHistory_Fence_FullMethodName:
+		return true
 	}
 	return false
 }
