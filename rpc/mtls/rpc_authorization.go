@@ -23,6 +23,7 @@ func mayCall(method string) (roles []Role, open, ok bool) {
 	case atollpb.Enrolment_Enroll_FullMethodName:
 		return nil, true, true
 	case atollpb.Metadata_Report_FullMethodName, atollpb.Metadata_Lease_FullMethodName,
+		atollpb.DataFailback_Announce_FullMethodName, atollpb.MetadataFailback_Announce_FullMethodName,
 		// Metadata nodes forward these calls.
 		atollpb.Metadata_ChangeGroup_FullMethodName, atollpb.Metadata_HandOver_FullMethodName:
 		return []Role{Data, Meta}, false, true
@@ -32,7 +33,7 @@ func mayCall(method string) (roles []Role, open, ok bool) {
 		atollpb.Replication_Follow_FullMethodName, atollpb.Replication_Snapshot_FullMethodName,
 		atollpb.Replication_Forward_FullMethodName, atollpb.Replication_Session_FullMethodName, atollpb.Replication_Publish_FullMethodName,
 		atollpb.Replication_Edits_FullMethodName, atollpb.Replication_PutBack_FullMethodName, atollpb.PastData_ReadPast_FullMethodName, atollpb.Transfer_Move_FullMethodName,
-		atollpb.PastData_RestoreParts_FullMethodName:
+		atollpb.PastData_RestoreParts_FullMethodName, atollpb.MetadataFailback_ReportBranch_FullMethodName:
 		return []Role{Data}, false, true
 	case atollpb.Consensus_Propose_FullMethodName, atollpb.Consensus_ReadIndex_FullMethodName,
 		atollpb.Consensus_AddVoter_FullMethodName, atollpb.Consensus_Reports_FullMethodName,
@@ -48,7 +49,7 @@ func mayCall(method string) (roles []Role, open, ok bool) {
 
 // servedBy returns the role of the nodes that serve a gRPC method.
 func servedBy(method string) Role {
-	if strings.HasPrefix(method, "/"+atollpb.DataHistory_ServiceDesc.ServiceName+"/") {
+	if strings.HasPrefix(method, "/"+atollpb.DataHistory_ServiceDesc.ServiceName+"/") || method == atollpb.DataFailback_Announce_FullMethodName {
 		return Data
 	}
 	if strings.HasPrefix(method, "/"+atollpb.Replication_ServiceDesc.ServiceName+"/") || method == atollpb.Transfer_Move_FullMethodName ||

@@ -102,6 +102,8 @@ func (g *Gate) compare(peer *lineage.Claim) lineage.Relation {
 // crossesBranches reports whether a method is for finding and repairing forks.
 func crossesBranches(method string) bool {
 	switch method {
+	case atollpb.DataFailback_Announce_FullMethodName, atollpb.MetadataFailback_Announce_FullMethodName:
+		return true
 	case atollpb.Succession_Vote_FullMethodName, atollpb.Succession_Fetch_FullMethodName:
 		return true
 	case atollpb.DataHistory_Inspect_FullMethodName, atollpb.MetadataHistory_Inspect_FullMethodName, atollpb.MetadataHistory_Recover_FullMethodName:
@@ -114,7 +116,11 @@ func crossesBranches(method string) bool {
 
 // adoptsHistory reports whether a data node needs a method in order to leave a superseded history.
 func adoptsHistory(method string) bool {
-	return method == atollpb.Metadata_Watch_FullMethodName || method == atollpb.Metadata_Join_FullMethodName
+	switch method {
+	case atollpb.Metadata_Watch_FullMethodName, atollpb.Metadata_Join_FullMethodName, atollpb.MetadataFailback_ReportBranch_FullMethodName:
+		return true
+	}
+	return false
 }
 
 // answersClient reports whether a stream's messages are replies to a client's commands, which the gate has admitted. Such a reply always
