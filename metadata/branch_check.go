@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync/atomic"
@@ -8,25 +9,36 @@ import (
 	"github.com/atolldb/atoll/internal/lineage"
 	"github.com/atolldb/atoll/internal/lineage/gate"
 	"github.com/atolldb/atoll/metadata/consensus"
+	"github.com/atolldb/atoll/metadata/internal/succession"
 	"github.com/atolldb/atoll/metadata/internal/witness"
 	"github.com/atolldb/atoll/raftfsm"
 )
 
 // branchCheck connects a node's gate to its witness service. Raft needs the gate's dial options before the service can exist.
 type branchCheck struct {
-	gate      gate.Gate
-	witnesses atomic.Pointer[witness.Service]
+	gate       gate.Gate
+	witnesses  atomic.Pointer[witness.Service]
+	succession *succession.Service // Set before witnesses.
+}
+
+func (h *branchCheck) connect(witnesses *witness.Service, successions *succession.Service) {
+	h.succession = successions
+	h.witnesses.Store(witnesses)
 }
 
 func newBranchCheck() *branchCheck {
 	h := new(branchCheck)
 	h.gate.Own = func() *lineage.Claim {
 		if service := h.witnesses.Load(); service != nil {
-			return service.Claim()
+			return cmp.Or(h.succession.RelayedClaim(), service.Claim())
 		}
 		return nil // Without a claim, the gate calls nothing else.
 	}
-	h.gate.Observe = func(peer *lineage.Claim, relation lineage.Relation) { h.witnesses.Load().Observe(peer, relation) }
+	h.gate.Observe = func(peer *lineage.Claim, relation lineage.Relation) {
+		if superseded := h.succession.Observe(peer); !superseded {
+			h.witnesses.Load().Observe(peer, relation)
+		}
+	}
 	h.gate.CatchUp = func(ctx context.Context) (bool, error) { return h.witnesses.Load().CatchUp(ctx) }
 	return h
 }

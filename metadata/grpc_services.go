@@ -77,6 +77,9 @@ type metadataService struct {
 }
 
 func (s *metadataService) Watch(r *atollpb.WatchRequest, stream grpc.ServerStreamingServer[atollpb.ViewFrame]) error {
+	if err := s.node.consensus.CheckNotFenced(); err != nil {
+		return statusError(err)
+	}
 	return s.node.watch.Watch(r, stream)
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/metadata/internal/console"
+	"github.com/atolldb/atoll/metadata/internal/succession"
 	"github.com/atolldb/atoll/metadata/internal/witness"
 	"github.com/atolldb/atoll/metadata/watch"
 	"github.com/atolldb/atoll/rpc"
@@ -100,6 +101,8 @@ type Node struct {
 	refusals  *refusals
 	proofs    *proofs
 	branches  *branchCheck
+
+	succession *succession.Service
 }
 
 // Open opens the directory and starts Raft. It fails with consensus.ErrForeign on a directory of another
@@ -144,9 +147,10 @@ func Open(_ context.Context, c Config) (*Node, error) {
 			FailoverOnRefusal: c.FailoverOnRefusal, UpgradeHold: c.UpgradeHold,
 		}),
 		watch: watch.New(committedSource{raft}, c.Log), metrics: admin.NewMetrics(), refusals: newRefusals(), proofs: newProofs(),
+		succession: succession.New(raft, c.TimeoutScale, c.Log),
 	}
 	witnesses := witness.New(raft, n.control, c.TimeoutScale, c.Log)
-	branches.witnesses.Store(witnesses)
+	branches.connect(witnesses, n.succession)
 	handler, err := admin.New(admin.Config{
 		Consensus: explainingConsensus{raft}, Control: n.control, HTTPAddr: c.HTTPAddr, Hosts: c.HTTPHosts, Version: c.Version, Now: time.Now, Log: c.Log,
 		DeleteGrace: c.DeleteGrace, SecretBytesMin: c.SecretBytesMin, Metrics: n.metrics, Diagnose: n.diagnose,
@@ -177,6 +181,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 func (n *Node) Register(s grpc.ServiceRegistrar) {
 	guarded := n.branches.gate.Guard(s)
 	atollpb.RegisterMetadataHistoryServer(guarded, witness.Server{Service: n.branches.witnesses.Load()})
+	atollpb.RegisterSuccessionServer(guarded, succession.Server{Node: n.consensus})
 	atollpb.RegisterConsensusServer(guarded, &consensusService{node: n})
 	atollpb.RegisterMetadataServer(guarded, &metadataService{node: n})
 	atollpb.RegisterMoveControlServer(guarded, &moveService{node: n})
@@ -204,6 +209,7 @@ func (n *Node) Run(ctx context.Context) error {
 		}
 		errs <- n.consensus.Run(ctx)
 	})
+	wg.Go(func() { n.succession.Run(ctx) })
 	wg.Go(func() { n.control.Run(ctx) })
 	wg.Go(func() { n.branches.witnesses.Load().Run(ctx) })
 	if n.config.Identity != nil {

@@ -40,6 +40,9 @@ func (n *Node) SetStopReserved(reserved bool) { n.consensus.SetStopReserved(rese
 
 // IsAdminToken reports whether this node's state has a valid admin token with this secret. It doesn't ask the leader.
 func (n *Node) IsAdminToken(secret string) bool {
+	if n.consensus.Successor() != nil { // The promoted region may have revoked the token.
+		return false
+	}
 	state := n.consensus.State()
 	token := state.TokenByHash(consensus.HashSecret(state.Cluster().GetTokenKey(), secret))
 	return token.GetRole() == atollpb.Role_ROLE_ADMIN && token.NamespaceId == state.Cluster().GetDefaultNamespaceId() &&

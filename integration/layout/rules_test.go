@@ -45,7 +45,9 @@ var layers = []layer{
 	{"raftfsm/internal/tables", nil},
 	{"raftfsm", []string{"rpc/...", "raftfsm/internal/tables"}},
 
-	{"metadata/consensus", []string{"raftfsm", "rpc/..."}},
+	{"metadata/internal/fence", []string{"rpc/atollpb"}},
+	{"metadata/consensus", []string{"raftfsm", "rpc/...", "metadata/internal/fence"}},
+	{"metadata/internal/succession", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/internal/fence"}},
 	{"metadata/watch", []string{"raftfsm", "rpc/...", "metadata/consensus"}},
 	{"metadata/internal/history", []string{"rpc/..."}},
 	{"metadata/internal/nameindex", []string{"raftfsm", "rpc/..."}},

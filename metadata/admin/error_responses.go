@@ -112,6 +112,7 @@ func (a *api) toProblem(err error) *problem {
 	var own *problem
 	var refusal *raftfsm.Error
 	var disk *consensus.DiskFaultError
+	var fenced *consensus.FencedError
 	switch {
 	case errors.As(err, &own):
 		return own
@@ -122,6 +123,8 @@ func (a *api) toProblem(err error) *problem {
 			"the change may or may not have been applied: check its result, or retry with the same %s", adminapi.IdempotencyKey)
 	case errors.Is(err, consensus.ErrNoRoom):
 		return newProblem(adminapi.CodeUnavailable, "the disk of the metadata service is full, so the request was not executed")
+	case errors.As(err, &fenced):
+		return newProblem(adminapi.CodeNoLeader, "%v, so the request was not executed", fenced)
 	case errors.As(err, &disk):
 		return newProblem(adminapi.CodeNoLeader, "%v, so the request was not executed", disk)
 	case errors.Is(err, consensus.ErrNoLeader):

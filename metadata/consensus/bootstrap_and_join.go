@@ -70,6 +70,9 @@ func (r reasons) logSetupError(log *slog.Logger, err error) {
 // reconcile performs the outstanding steps to make this node a voter of an initialised cluster. Run calls it
 // repeatedly.
 func (n *Node) reconcile(ctx context.Context) error {
+	if err := n.CheckNotFenced(); err != nil {
+		return err
+	}
 	ctx, cancel := context.WithTimeout(ctx, callWait)
 	defer cancel()
 	if n.ClusterID() == "" {
@@ -93,6 +96,9 @@ func (n *Node) reconcile(ctx context.Context) error {
 		if err := n.updateIdentity(func(id *identity) { id.HistoryID = lineage.RaftLogID(cluster) }); err != nil {
 			return err
 		}
+	}
+	if err := n.joinPromotedLog(ctx); err != nil {
+		return err
 	}
 	if err := n.adaptToVoterCount(); err != nil {
 		return err

@@ -30,15 +30,21 @@ type branchTransport struct {
 	stable    raft.StableStore
 	snapshots raft.SnapshotStore
 	admitted  chan raft.RPC
+	closed    chan struct{}
 }
 
-// guardBranch wraps Raft's transport, and starts the tasks that protect this node's committed state until Close.
+// guardBranch wraps Raft's transport for one Raft instance.
 func (n *Node) guardBranch(inner retryingTransport, stable raft.StableStore, snapshots raft.SnapshotStore) *branchTransport {
-	t := &branchTransport{retryingTransport: inner, node: n, stable: stable, snapshots: snapshots, admitted: make(chan raft.RPC)}
+	t := &branchTransport{retryingTransport: inner, node: n, stable: stable, snapshots: snapshots, admitted: make(chan raft.RPC), closed: make(chan struct{})}
 	n.adaptor.logs = n.logs
 	n.wg.Go(t.run)
-	n.wg.Go(n.runCommittedNotes)
 	return t
+}
+
+// Close implements raft.WithClose. The network transport stays open, for the instance that Adopt starts.
+func (t *branchTransport) Close() error {
+	close(t.closed)
+	return nil
 }
 
 func (t *branchTransport) claim() *lineage.Claim { return t.node.ClaimOf(t.node.Committed()) }
@@ -105,6 +111,8 @@ func (t *branchTransport) run() {
 		var call raft.RPC
 		select {
 		case call = <-t.retryingTransport.Consumer():
+		case <-t.closed:
+			return
 		case <-t.node.closing:
 			return
 		}
@@ -113,6 +121,9 @@ func (t *branchTransport) run() {
 		}
 		select {
 		case t.admitted <- call:
+		case <-t.closed:
+			refuseCall(call, errDisconnected)
+			return
 		case <-t.node.closing:
 			return
 		}
@@ -121,15 +132,7 @@ func (t *branchTransport) run() {
 
 // admit reports whether Raft may handle a request. Otherwise it has answered with a refusal.
 func (t *branchTransport) admit(call raft.RPC) bool {
-	var err error
-	switch request := call.Command.(type) {
-	case *raft.AppendEntriesRequest:
-		err = t.checkAppend(request)
-	case *raft.RequestVoteRequest:
-		_, err = t.checkSender(decodeClaim(request.Candidate)) //nolint:staticcheck // Raft no longer reads this field.
-	case *raft.InstallSnapshotRequest:
-		err = t.checkSnapshot(request)
-	}
+	err := t.check(call)
 	if err == nil {
 		return true
 	}
@@ -138,6 +141,22 @@ func (t *branchTransport) admit(call raft.RPC) bool {
 	}
 	refuseCall(call, err)
 	return false
+}
+
+func (t *branchTransport) check(call raft.RPC) error {
+	if err := t.node.CheckNotFenced(); err != nil { // The connections may not be closed yet.
+		return err
+	}
+	switch request := call.Command.(type) {
+	case *raft.AppendEntriesRequest:
+		return t.checkAppend(request)
+	case *raft.RequestVoteRequest:
+		_, err := t.checkSender(decodeClaim(request.Candidate)) //nolint:staticcheck // Raft no longer reads this field.
+		return err
+	case *raft.InstallSnapshotRequest:
+		return t.checkSnapshot(request)
+	}
+	return nil
 }
 
 func (t *branchTransport) checkSender(peer *lineage.Claim) (lineage.Relation, error) {

@@ -105,7 +105,7 @@ func (n *Node) checkVoterHasMoved(ctx context.Context, r *atollpb.AddVoterReques
 // watchForClone returns ErrTaken once another process turns out to have this node's id, or nil when ctx ends.
 func (n *Node) watchForClone(ctx context.Context) error {
 	for retry.Sleep(ctx, n.config.TimeoutScale.Scale(cloneCheckEvery)) {
-		if _, _, hasLeader := n.Leader(); hasLeader {
+		if _, _, hasLeader := n.Leader(); hasLeader || n.CheckNotFenced() != nil {
 			continue
 		}
 		if err := n.checkNotClone(ctx); err != nil {

@@ -17,7 +17,6 @@ import (
 	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
-	"github.com/atolldb/atoll/rpc/atomicfile"
 )
 
 // Raft doesn't store its commit index, so a restarted follower lets any leader overwrite its log. That is safe only if the
@@ -28,7 +27,7 @@ const (
 	committedBytes     = 16
 	committedSyncEvery = time.Second
 
-	abandonedDir = "abandoned" // The states that recoveries have replaced, as metadata backups.
+	abandonedDir = "abandoned" // The states that recoveries and promotions have replaced, as metadata backups.
 )
 
 // branchState is what a node knows about its branch of the metadata, apart from the state machine.
@@ -96,12 +95,7 @@ func (n *Node) loadCommitted(newest restorable) {
 		return
 	}
 	for index := newest.index + 1; index <= binary.LittleEndian.Uint64(note); index++ {
-		var entry raft.Log
-		err := n.logs.GetLog(index, &entry)
-		if err == nil && entry.Type == raft.LogCommand {
-			_, err = newest.fsm.ApplyInTerm(index, entry.Term, entry.Data)
-		}
-		if err != nil {
+		if err := n.replay(newest.fsm, index); err != nil {
 			n.log.Warn("the raft log lacks an entry that was committed", "index", index, "err", err)
 			return
 		}
@@ -171,20 +165,11 @@ func (f *noteFile) flush() error {
 // keepAbandoned writes the committed state to a backup file, before a recovery replaces it.
 func (n *Node) keepAbandoned() error {
 	state := n.Committed()
-	var backup bytes.Buffer
-	if err := state.WriteSnapshot(&backup); err != nil {
-		return err
-	}
-	dir := filepath.Join(n.config.Dir, abandonedDir)
-	path := filepath.Join(dir, fmt.Sprintf("revision-%d.backup", state.Revision()))
-	err := n.config.Machine.MkdirAll(dir, 0o700)
-	if err == nil {
-		err = errors.Join(atomicfile.WriteOn(n.config.Machine, path, backup.Bytes()), atomicfile.SyncDirOn(n.config.Machine, n.config.Dir))
-	}
-	if err != nil {
+	name := fmt.Sprintf("revision-%d.backup", state.Revision())
+	if err := n.writeBackup(abandonedDir, name, state); err != nil {
 		return fmt.Errorf("keep the metadata of revision %d: %w", state.Revision(), err)
 	}
-	n.log.Warn("kept this node's metadata, which a recovery replaces", "file", path)
+	n.log.Warn("kept this node's metadata, which a recovery replaces", "file", filepath.Join(n.config.Dir, abandonedDir, name))
 	return nil
 }
 

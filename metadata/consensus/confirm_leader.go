@@ -96,6 +96,9 @@ func (n *Node) HandleFollows(_ context.Context, r *atollpb.FollowsRequest) (*ato
 	if r.ClusterId != n.ClusterID() {
 		return nil, status.Error(codes.InvalidArgument, ErrForeign.Error())
 	}
+	if n.CheckNotFenced() != nil {
+		return &atollpb.FollowsResponse{Unreliable: true}, nil
+	}
 	stopping := n.stopping.Load() || n.stopReserved.Load()
 	unreliable := stopping || n.store.refused.Load() || n.health.isSuspect()
 	return &atollpb.FollowsResponse{Follows: n.stopError() == nil && n.raft.CurrentTerm() == r.Term, Unreliable: unreliable}, nil

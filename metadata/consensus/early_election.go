@@ -26,7 +26,7 @@ func (n *Node) runEarlyElection() {
 	for {
 		wait := earlyElectionTick
 		if !early && n.raft.State() == raft.Leader { // No election is due until a new leader has been silent for a lease.
-			wait = max(wait, n.lease)
+			wait = max(wait, n.timing.Lease)
 		}
 		select {
 		case <-n.closing:
@@ -39,10 +39,10 @@ func (n *Node) runEarlyElection() {
 		case !early:
 			if usual = n.raft.ReloadableConfig(); n.earlyElectionDue(usual.HeartbeatTimeout) {
 				next := usual
-				next.HeartbeatTimeout, next.ElectionTimeout = n.lease, n.lease
+				next.HeartbeatTimeout, next.ElectionTimeout = n.timing.Lease, n.timing.Lease
 				early = n.raft.ReloadConfig(next) == nil // Lowering the timeout makes a follower check it at once.
 			}
-		case n.raft.State() == raft.Leader, n.raft.State() == raft.Follower && time.Since(n.raft.LastContact()) < n.lease:
+		case n.raft.State() == raft.Leader, n.raft.State() == raft.Follower && time.Since(n.raft.LastContact()) < n.timing.Lease:
 			early = n.raft.ReloadConfig(usual) != nil
 		}
 	}
@@ -52,7 +52,7 @@ func (n *Node) runEarlyElection() {
 func (n *Node) earlyElectionDue(heartbeat time.Duration) bool {
 	_, leader := n.raft.LeaderWithID()
 	silence := time.Since(n.raft.LastContact())
-	if n.raft.State() != raft.Follower || leader == "" || silence < n.lease || heartbeat <= n.lease {
+	if n.raft.State() != raft.Follower || leader == "" || silence < n.timing.Lease || heartbeat <= n.timing.Lease {
 		return false
 	}
 	var others []string
@@ -65,7 +65,7 @@ func (n *Node) earlyElectionDue(heartbeat time.Duration) bool {
 		}
 	}
 	slices.Sort(others)
-	if rank := slices.Index(others, n.config.NodeID); rank < 0 || silence < n.lease+time.Duration(rank)*earlyElectionStagger {
+	if rank := slices.Index(others, n.config.NodeID); rank < 0 || silence < n.timing.Lease+time.Duration(rank)*earlyElectionStagger {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), leaderProbeTimeout)

@@ -34,7 +34,8 @@ func (n *Node) Read(ctx context.Context) (*raftfsm.State, error) {
 			}
 			return n.fsm.State(), nil
 		}
-		if errors.Is(err, ErrStopped) || errors.Is(err, errWithdrawn) {
+		_, fenced := errors.AsType[*FencedError](err)
+		if fenced || errors.Is(err, ErrStopped) || errors.Is(err, errWithdrawn) {
 			return nil, err
 		}
 		if e := n.waitBeforeRetry(ctx, changed); e != nil {
@@ -90,6 +91,7 @@ func (n *Node) awaitRaft(ask func() raft.Future) error {
 	if err := n.checkDisk(); err != nil && n.awaited.Load() > 0 {
 		return err
 	}
+	instance := n.raft.Load()
 	answered := make(chan error, 1)
 	started := n.startRaftCall(func() {
 		n.awaited.Add(1)
@@ -107,6 +109,9 @@ func (n *Node) awaitRaft(ask func() raft.Future) error {
 		case <-n.failed: // Raft may never resolve the future
 			return n.stopError()
 		case <-time.After(stall.Tick):
+			if n.raft.Load() != instance { // Adopt has shut it down.
+				return errNotHere
+			}
 			if err := n.checkDisk(); err != nil {
 				return err
 			}
@@ -156,7 +161,7 @@ func (n *Node) awaitReadyTerm() (uint64, error) {
 // terms.
 func (n *Node) ReadyLeaderTerm() (uint64, bool) {
 	term := n.readyTerm.Load()
-	if term == 0 || n.withdrawn.Load() {
+	if term == 0 || n.isWithdrawn() {
 		return term, false
 	}
 	return term, n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term

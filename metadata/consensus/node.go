@@ -26,20 +26,24 @@ type Node struct {
 	log       *slog.Logger
 	fsm       *raftfsm.FSM
 	adaptor   *adaptor
-	raft      *raft.Raft
+	raft      raftInstance
+	snapshots machineSnapshots
 	store     *disk
 	logs      gapless // The Raft log store, with a cache in front.
 	transport *raft.NetworkTransport
 	stream    *stream
 	peers     *Peers
 	observer  *raft.Observer
-	lease     time.Duration // a leader without a quorum for this long steps down
+	timing    Timing // As chosen at the start.
 	observed  chan raft.Observation
 	silent    sync.Map // Followers that don't answer this leader. Maps a node id to a silence value.
 
 	health    diskHealth
 	withdrawn atomic.Bool  // See runWithdrawal.
 	awaited   atomic.Int64 // The number of calls by awaitRaft that Raft has not answered yet.
+
+	fence    fenceState
+	salvaged atomic.Pointer[Salvaged] // The last result of Salvaged.
 
 	clusterID   atomic.Pointer[string] // empty until a joining node knows it
 	incarnation string                 // identifies the directory; never changes
@@ -105,22 +109,13 @@ func (n *Node) raftTiming() Timing {
 }
 
 func (n *Node) start() error {
-	timing := n.raftTiming()
-	n.lease = timing.Lease
-	rc := n.config.raftConfig(timing)
-	store, has, err := openStore(n.config.Machine, n.config.Dir)
+	n.timing = n.raftTiming()
+	rc := n.config.raftConfig(n.timing)
+	has, err := n.openStores(rc)
 	if err != nil {
 		return err
 	}
-	n.store = store
-	n.health.limit = cmp.Or(n.config.StallMax, n.config.TimeoutScale.Scale(defaultStallMax))
-	store.operations = &n.health.operations
-	store.fatal = n.fail
-	snapshots, err := openSnapshots(n.config.Machine, n.config.Dir, rc.Logger)
-	if err != nil {
-		return fmt.Errorf("open raft snapshots: %w", err)
-	}
-	snapshots.path.operations = &n.health.operations
+	store, snapshots := n.store, n.snapshots
 	n.openTransport(rc)
 	cached, err := raft.NewLogCache(1024, monitoredLog{checkedLog{store}, &n.health})
 	if err != nil {
@@ -146,9 +141,10 @@ func (n *Node) start() error {
 			return fmt.Errorf("bootstrap raft: %w", err)
 		}
 	}
-	if err := storeTerm(stable); err != nil {
+	if err := raiseTerm(stable, 0); err != nil {
 		return err
 	}
+	n.wg.Go(n.runCommittedNotes)
 	n.stream.dialGate.Lock()
 	defer n.stream.dialGate.Unlock()
 	if err := n.startRaft(rc, stable, namedSnapshots{snapshots}); err != nil {
@@ -166,9 +162,35 @@ func (n *Node) start() error {
 	return nil
 }
 
+// openStores opens the log and the snapshots, and returns the indexes that the log contains.
+func (n *Node) openStores(rc *raft.Config) (indexRanges, error) {
+	store, has, err := openStore(n.config.Machine, n.config.Dir)
+	if err != nil {
+		return nil, err
+	}
+	n.store = store
+	n.health.limit = cmp.Or(n.config.StallMax, n.config.TimeoutScale.Scale(defaultStallMax))
+	store.operations = &n.health.operations
+	store.fatal = n.fail
+	replaced, err := n.loadFence()
+	if err != nil {
+		return nil, err
+	}
+	if replaced {
+		has = nil
+	}
+	n.snapshots, err = openSnapshots(n.config.Machine, n.config.Dir, rc.Logger)
+	if err != nil {
+		return nil, fmt.Errorf("open raft snapshots: %w", err)
+	}
+	n.snapshots.path.operations = &n.health.operations
+	return has, nil
+}
+
 func (n *Node) openTransport(rc *raft.Config) {
 	n.stream = newStream(n.config.Listener, n.config.ClusterAddr, n.ClusterID)
 	n.stream.history, n.stream.scale = n.historyID, n.config.TimeoutScale
+	n.stream.setDisconnected(n.isWithdrawn())
 	n.stream.nodeID = n.config.NodeID
 	n.stream.voters = n.votersIfLeader
 	if n.config.DialRaft != nil {
@@ -223,25 +245,27 @@ func (n *Node) startBackgroundTasks() {
 
 // startRaft starts Raft. If the timeouts are lengthened by TimeoutScale, the only voter of a cluster starts an election
 // at once. It has no other leader to wait for, and each start would otherwise take seconds.
-func (n *Node) startRaft(rc *raft.Config, stable raft.StableStore, snapshots raft.SnapshotStore) (err error) {
+func (n *Node) startRaft(rc *raft.Config, stable raft.StableStore, snapshots raft.SnapshotStore) error {
 	transport := n.guardBranch(retryingTransport{pinnedTransport{n.transport}}, stable, snapshots)
-	if n.raft, err = raft.NewRaft(rc, n.adaptor, n.logs, stable, snapshots, transport); err != nil {
+	instance, err := raft.NewRaft(rc, n.adaptor, n.logs, stable, snapshots, transport)
+	if err != nil {
 		return err
 	}
+	n.raft.Store(instance)
 	if n.config.TimeoutScale > 1 && n.identity.Voters <= 1 && !n.identity.Joined {
 		return n.startElectionNow()
 	}
 	return nil
 }
 
-// storeTerm rewrites the current term, to find out whether the store is writable. Raft makes the same write when it
-// starts, but panics if the write fails.
-func storeTerm(stable checkedStable) error {
+// raiseTerm raises the current term to at least floor. It always writes, to find out whether the store is writable. Raft makes the same
+// write when it starts, but panics if the write fails.
+func raiseTerm(stable checkedStable, floor uint64) error {
 	term, err := stable.GetUint64([]byte(termKey))
 	if err != nil && !errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return fmt.Errorf("read raft's term: %w", err)
 	}
-	if err := stable.SetUint64([]byte(termKey), term); err != nil {
+	if err := stable.SetUint64([]byte(termKey), max(term, floor)); err != nil {
 		return fmt.Errorf("store raft's term: %w", err)
 	}
 	return nil
@@ -296,7 +320,7 @@ func (n *Node) Close() error {
 	close(n.closing)
 	n.closeMu.Unlock()
 	var err error
-	if n.raft != nil {
+	if n.raft.Load() != nil {
 		if err = n.stopRaft(); errors.Is(err, ErrStopped) {
 			return err
 		}

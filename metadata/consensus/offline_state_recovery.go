@@ -19,6 +19,13 @@ import (
 // loads the newest snapshot and applies all later log entries. The last entries may never have been committed, which
 // can't be determined without a majority.
 func Salvage(dir string) (*raftfsm.State, error) {
+	staged, err := stagedSnapshot(machine.Machine{}, dir)
+	if err != nil {
+		return nil, err
+	}
+	if staged.index > 0 { // The node stopped while a promotion replaced its log.
+		return staged.fsm.State(), nil
+	}
 	newest, err := newestSnapshot(machine.Machine{}, filepath.Join(dir, snapshotsDir, snapshotsDir))
 	if err != nil {
 		return nil, err

@@ -214,7 +214,7 @@ func (n *Node) HandlePropose(ctx context.Context, r *atollpb.ProposeRequest) (*a
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
-	if n.raft.State() != raft.Leader || n.stopError() != nil || n.withdrawn.Load() {
+	if n.raft.State() != raft.Leader || n.stopError() != nil || n.isWithdrawn() {
 		return nil, status.Error(codes.FailedPrecondition, errNotHere.Error())
 	}
 	if n.store.reserve.full.Load() && deferrable(p.Command) {

@@ -78,6 +78,10 @@ func (n *Node) Status() Status {
 	if s.Err == nil {
 		s.Err = n.store.logFile.checkPresent()
 	}
+	if fenced := n.CheckNotFenced(); fenced != nil && s.Err == nil {
+		s.Err = fenced
+		s.Role = RoleFollower // Raft may go on believing that it leads.
+	}
 	if at := n.raft.LastContact(); s.Role != RoleLeader && !at.IsZero() {
 		s.LastContact = time.Since(at)
 	}
@@ -119,7 +123,7 @@ func metadataNode(c *atollpb.ClusterInfo, id string) *atollpb.MetadataNode {
 
 // Leader returns the leader's id and cluster address; false when this node knows none.
 func (n *Node) Leader() (id, addr string, ok bool) {
-	if n.withdrawn.Load() {
+	if n.isWithdrawn() {
 		return "", "", false
 	}
 	a, i := n.raft.LeaderWithID()

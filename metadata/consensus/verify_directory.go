@@ -48,13 +48,14 @@ func Verify(ctx context.Context, dir, nodeID string, report func(Finding)) (Veri
 			continue
 		}
 		switch strings.TrimSuffix(e.Name(), ".tmp") {
-		case identityFile, boltFile, snapshotsDir, reserveFile, committedFile, abandonedDir, UsageHistoryDir:
+		case identityFile, boltFile, snapshotsDir, reserveFile, committedFile, abandonedDir, promotionDir, stagedDir, UsageHistoryDir:
 		default:
 			v.addFinding(e.Name(), errors.New("unexpected file or directory"))
 		}
 	}
 	v.checkIdentity(nodeID)
 	v.checkSnapshots()
+	v.checkPromotion()
 	if err := retention.Verify(machine.Machine{}, dir); err != nil {
 		v.addFinding(retention.File, err)
 	}
@@ -87,6 +88,17 @@ func (v *verifier) checkIdentity(nodeID string) {
 		v.addFinding(identityFile, err)
 	case id.NodeID != nodeID:
 		v.addFinding(identityFile, fmt.Errorf("it belongs to node %s, but the directory belongs to node %s", id.NodeID, nodeID))
+	}
+}
+
+// checkPromotion reads the files of an unfinished promotion that a start would read.
+func (v *verifier) checkPromotion() {
+	config := Config{Dir: v.dir}
+	if _, err := config.readFence(); err != nil {
+		v.addFinding(filepath.Join(promotionDir, fenceFile), err)
+	}
+	if _, err := stagedSnapshot(config.Machine, v.dir); err != nil {
+		v.addFinding(stagedDir, err)
 	}
 }
 

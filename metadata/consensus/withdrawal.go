@@ -37,8 +37,7 @@ func (n *Node) runWithdrawal(ctx context.Context) {
 		if n.withdrawn.Swap(withdraw) == withdraw {
 			continue
 		}
-		n.stream.setDisconnected(withdraw)
-		n.announceLeaderChange()
+		n.updateConnections()
 		// Log last, because the log may be a file on the same disk.
 		if withdraw {
 			n.log.Error("the metadata node withdraws, and leaves the service to the others until its disk works again", "err", fault)
@@ -56,8 +55,22 @@ func (n *Node) othersAreHealthyMajority(ctx context.Context) bool {
 	return healthy > voters/2
 }
 
-// checkNotWithdrawn returns an error that names this node and wraps errWithdrawn, while the node is withdrawn.
+// isWithdrawn reports whether the node stays out of Raft, because of its disk or because it is fenced.
+func (n *Node) isWithdrawn() bool { return n.withdrawn.Load() || n.CheckNotFenced() != nil }
+
+// updateConnections closes or allows Raft's connections, after the result of isWithdrawn may have changed.
+func (n *Node) updateConnections() {
+	n.fence.connectionsMu.Lock()
+	defer n.fence.connectionsMu.Unlock()
+	n.stream.setDisconnected(n.isWithdrawn())
+	n.announceLeaderChange()
+}
+
+// checkNotWithdrawn returns a *FencedError, or an error that names this node and wraps errWithdrawn, while the node is withdrawn.
 func (n *Node) checkNotWithdrawn() error {
+	if err := n.CheckNotFenced(); err != nil {
+		return err
+	}
 	if !n.withdrawn.Load() {
 		return nil
 	}

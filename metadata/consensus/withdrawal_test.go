@@ -31,7 +31,8 @@ func leaderOfTwo(t *testing.T) *Node {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = instance.Shutdown().Error() })
-	n := &Node{config: r.config, fsm: r.fsm, store: r.store, raft: instance, proposals: make(chan struct{}, 1)}
+	n := &Node{config: r.config, fsm: r.fsm, store: r.store, proposals: make(chan struct{}, 1)}
+	n.raft.Store(instance)
 	n.clusterID.Store(new(r.ClusterID()))
 	alone := raft.Configuration{Servers: []raft.Server{{ID: config.LocalID, Address: addr}}}
 	if err := errors.Join(instance.BootstrapCluster(alone).Error(), n.startElectionNow()); err != nil {

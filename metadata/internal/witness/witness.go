@@ -154,7 +154,8 @@ func (s *Service) beginTerm(ctx context.Context) error {
 }
 
 // nodesToProbe returns the nodes with which no other call may exchange claims. For the leader, those are the data nodes that
-// don't report, perhaps because they follow a superseded service. For a node without a leader, they are the other voters.
+// don't report, perhaps because they follow a superseded service, and the silent metadata nodes of a cluster with regions, which
+// may be on the other side of a promotion. For a node without a leader, they are the other voters.
 func (s *Service) nodesToProbe(ctx context.Context) (list []address) {
 	state := s.node.Committed()
 	if state.Format() < lineage.Format {
@@ -170,6 +171,15 @@ func (s *Service) nodesToProbe(ctx context.Context) (list []address) {
 	for _, r := range reports {
 		if node := state.Node(r.NodeId); node != nil && !r.Live {
 			list = append(list, address{nodeKey{id: node.Id}, node.ClusterAddr})
+		}
+	}
+	if state.Cluster().Regions == nil {
+		return list
+	}
+	silent, _ := s.node.Silent(ctx)
+	for _, at := range voterAddresses(state.Cluster()) {
+		if _, isSilent := silent[at.id]; isSilent {
+			list = append(list, at)
 		}
 	}
 	return list
