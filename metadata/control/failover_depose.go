@@ -120,8 +120,11 @@ func (fc *failoverController) cutOffTogether(r group.Record, m group.Member) int
 	}
 	count := 1
 	for _, n := range r.Nodes {
+		if n.Draining || n.Standby { // It could not join the successor's in-sync set.
+			continue
+		}
 		heartbeat := fc.liveHeartbeat(n.Member)
-		if heartbeat.GetCutOffEpoch() == r.Epoch && !n.Draining && slices.Contains(heartbeat.GetReaches(), m.Node) {
+		if heartbeat.GetCutOffEpoch() == r.Epoch && slices.Contains(heartbeat.GetReaches(), m.Node) {
 			count++
 		}
 	}

@@ -24,9 +24,10 @@ func TestReportsNow(t *testing.T) {
 			return []Report{
 				{&atollpb.NodeReport{NodeId: "a", AppliedIndex: gathered}, age, true},
 				{&atollpb.NodeReport{NodeId: "gone", AppliedIndex: 1}, gone, gone <= LiveMax},
+				{&atollpb.NodeReport{NodeId: "standby"}, gone, gone < time.Minute},
 			}, nil
-		})
-		if err != nil || len(reports) != 2 {
+		}, func(node string) bool { return node != "standby" })
+		if err != nil || len(reports) != 3 {
 			t.Fatal(reports, err)
 		}
 		if reports[0].AppliedIndex < written {

@@ -15,6 +15,7 @@ import (
 )
 
 // Room is a group's disk space. Every member stores all of the group's data, so the smallest disk counts.
+// Standbys are left out, because a full standby must not keep namespaces from being placed.
 type Room struct {
 	Serving       bool   // The primary is live and serving.
 	Full          bool   // A live member's disk is full.
@@ -27,7 +28,7 @@ func RoomOf(g *atollpb.Group, reports []Report) Room {
 	var room Room
 	for _, id := range append([]string{g.Primary}, g.Replicas...) {
 		i, found := slices.BinarySearchFunc(reports, id, func(r Report, id string) int { return strings.Compare(r.NodeId, id) })
-		if !found || !reports[i].Live {
+		if !found || !reports[i].Live || isStandbyReplica(g, id) {
 			continue
 		}
 		r := reports[i]

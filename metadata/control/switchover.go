@@ -159,12 +159,14 @@ func (fc *failoverController) beginAutoSwitchover(ctx context.Context, r group.R
 }
 
 // autoSwitchoverReason returns why the primary should be replaced by a switchover, or "" if it should stay. With
-// failover off, only draining by an operator counts. The caller must hold mu.
+// failover off, only draining by an operator and a standby region count. The caller must hold mu.
 func (fc *failoverController) autoSwitchoverReason(r group.Record) string {
 	heartbeat := fc.liveHeartbeat(r.Primary)
 	switch {
 	case slices.ContainsFunc(r.Nodes, func(n group.Node) bool { return n.Member == r.Primary && n.Draining }):
 		return "it is draining"
+	case r.IsStandby(r.Primary.Node):
+		return "it is in a standby region"
 	case r.Failover == group.Off || heartbeat == nil:
 		return ""
 	case heartbeat.Stopping:
@@ -205,6 +207,9 @@ func (fc *failoverController) bestSuccessor(r group.Record, except string) strin
 
 // isFitToLead reports whether a node is healthy, and may become the primary without an operator. The caller must hold mu.
 func (fc *failoverController) isFitToLead(r group.Record, n group.Node) bool {
+	if n.Standby { // It may still be in the in-sync set, until that can spare it.
+		return false
+	}
 	if n.Draining || n.Follows || !r.MayLead(n.Member) {
 		return false
 	}
