@@ -100,6 +100,7 @@ func (n *Node) voterHealth(ctx context.Context) []diagnosis.Voter {
 		v := &voters[i]
 		v.ID = m.ID
 		v.Zone = m.Zone
+		v.NonVoter = m.NonVoter
 		if since, is := silent[m.ID]; is {
 			v.Silent = max(since, time.Millisecond)
 			continue

@@ -18,6 +18,7 @@ func (n *Node) Metrics() []prometheus.Collector {
 	return slices.Concat(
 		consensus.Metrics(func() *consensus.Node { return n.consensus }),
 		control.Metrics(func() *control.Controller { return n.control }),
+		n.regionMetrics(),
 		[]prometheus.Collector{requests, n.problemMetrics()},
 	)
 }

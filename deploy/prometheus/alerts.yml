@@ -109,7 +109,7 @@ groups:
           action: 'Grow the volume of --data-dir, or remove old saves (data/saves). Below disk-reserve, writes that add data are refused. Reads continue, and so do deletions and atoll ns delete, down to a quarter of the reserve. atoll top --once --sort bytes shows the largest namespaces.'
           runbook_url: https://github.com/atolldb/atoll/blob/main/docs/reference/alerts.md#atolldiskfull
       - alert: AtollReplicaAlone
-        expr: 'atoll_replication_source_up == 0 and atoll_replication_primary == 0'
+        expr: 'atoll_replication_source_up == 0 and atoll_replication_primary == 0 unless on(instance) atoll_replication_standby_connected'
         for: 2m
         labels:
           severity: warning
@@ -126,6 +126,15 @@ groups:
           summary: '{{ $labels.node }} is {{ $value }} entries behind'
           action: 'See whether its disk or CPU is busy. Beyond log-retain and log-retain-age it needs a full sync.'
           runbook_url: https://github.com/atolldb/atoll/blob/main/docs/reference/alerts.md#atollreplicabehind
+      - alert: AtollStandbyBehind
+        expr: 'max by (region) (atoll_region_lag_seconds) > 30'
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'region {{ $labels.region }} is {{ $value | humanizeDuration }} behind, and a promotion would lose those writes'
+          action: 'atoll region list shows the groups. Check the link between the regions, and the disks of the standbys. The active region is not affected.'
+          runbook_url: https://github.com/atolldb/atoll/blob/main/docs/reference/alerts.md#atollstandbybehind
       - alert: AtollFullSyncsBreakOff
         expr: 'increase(atoll_replication_full_syncs_failed_total[1h]) > 5'
         labels:
@@ -431,7 +440,7 @@ groups:
           action: 'atoll status names the namespaces and the missing nodes. Start them, or accept fewer copies with atoll group update --min-insync.'
           runbook_url: https://github.com/atolldb/atoll/blob/main/docs/reference/alerts.md#atollreplicatedwritesrefused
       - alert: AtollProblem
-        expr: 'max by (code) (atoll_problems{code=~"not_reported|node_unreachable|metadata_node_down|too_few_in_sync|replica_not_in_sync|min_insync_low|failover_off|node_draining|zone_risk|disk_low|backup_failing|backup_unprunable|namespace_at_limit|namespace_dominates_node|shard_at_limit|shard_large|shard_busy|import_stalled|housekeeping_failing|move_behind|move_blocked|stray_copy|authority_rotation_open|upgrade_pending"}) > 0'
+        expr: 'max by (code) (atoll_problems{code=~"not_reported|node_unreachable|metadata_node_down|too_few_in_sync|replica_not_in_sync|min_insync_low|failover_off|node_draining|zone_risk|standby_.+|primary_in_standby|region_switch_stuck|disk_low|backup_failing|backup_unprunable|namespace_at_limit|namespace_dominates_node|shard_at_limit|shard_large|shard_busy|import_stalled|housekeeping_failing|move_behind|move_blocked|stray_copy|authority_rotation_open|upgrade_pending"}) > 0'
         for: 15m
         labels:
           severity: warning

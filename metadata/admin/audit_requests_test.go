@@ -21,7 +21,7 @@ import (
 // unaudited lists the operations that change nothing, and show neither tenants' data nor secrets. Every other
 // operation, and so every new one, must leave an audit record.
 var unaudited = []string{
-	"get-caller", "get-cluster", "get-upgrade", "list-problems", "get-authority", "list-audit", "list-namespace-audit", "watch", "events",
+	"get-caller", "get-cluster", "get-upgrade", "list-problems", "list-regions", "get-authority", "list-audit", "list-namespace-audit", "watch", "events",
 	"list-namespaces", "get-namespace", "get-history", "get-node-history", "get-cluster-history", "list-deleted-namespaces", "get-deleted-namespace", "list-commands", "get-slowlog",
 	"list-tokens", "list-all-tokens", "get-token", "list-invites", "list-nodes", "get-node", "list-groups", "get-group",
 	"list-flushes", "list-restores", "list-namespace-restores", "list-moves", "get-move", "get-reshard", "list-backups", "show-backup", "list-sign-in-rules", "get-person",

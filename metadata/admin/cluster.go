@@ -8,6 +8,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/atolldb/atoll/internal/region"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/raftfsm"
@@ -19,6 +20,7 @@ func (a *api) registerCluster(h huma.API) {
 	register(h, http.MethodGet, "/v1/cluster", "get-cluster", "Show the metadata service", a.getCluster)
 	register(h, http.MethodGet, "/v1/cluster/history", "get-cluster-history", "Show the cluster's past usage", a.getClusterHistory)
 	register(h, http.MethodPatch, "/v1/cluster", "update-cluster", "Change the cluster's settings", a.updateCluster)
+	register(h, http.MethodGet, "/v1/regions", "list-regions", "List the regions, and how far each standby is behind", a.listRegions)
 	register(h, http.MethodGet, "/v1/problems", "list-problems", "List what is wrong with the cluster, and what to do", a.listProblems)
 }
 
@@ -84,12 +86,19 @@ func (a *api) describeCluster(ctx context.Context, state *raftfsm.State) adminap
 	}
 	silent, err := a.Consensus.Silent(ctx) // fails if the leader runs release 0.1.0
 	for _, v := range status.Voters {
-		voter := adminapi.Voter{ID: v.ID, ClusterAddr: v.ClusterAddr, HTTPAddr: v.HTTPAddr, Zone: v.Zone}
+		voter := adminapi.Voter{ID: v.ID, ClusterAddr: v.ClusterAddr, HTTPAddr: v.HTTPAddr, Zone: v.Zone, Region: regionField(state, v.Region), NonVoter: v.NonVoter}
 		if err == nil {
 			since, is := silent[v.ID]
 			voter.Live, voter.SilentMs = new(!is), since.Milliseconds()
 		}
-		out.Voters = append(out.Voters, voter)
+		if v.NonVoter {
+			out.NonVoters = append(out.NonVoters, voter)
+		} else {
+			out.Voters = append(out.Voters, voter)
+		}
+	}
+	if slices.ContainsFunc(state.Regions(), func(name string) bool { return name != region.Default }) {
+		out.ActiveRegion = region.Active(state.Cluster())
 	}
 	out.BackupsScheduled = new(state.Cluster().GetBackups() != nil)
 	out.TokenKey = consensus.TokenKeyID(state.Cluster().GetTokenKey())

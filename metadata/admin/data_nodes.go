@@ -73,6 +73,7 @@ func (a *api) readReports(ctx context.Context, read func(context.Context) ([]con
 
 func describeNode(s *raftfsm.State, n *atollpb.Node, reports map[string]control.Report) adminapi.Node {
 	out := nodeJSON(n)
+	out.Region = regionField(s, n.Region)
 	for g := range s.Groups() {
 		switch {
 		case g.Primary == n.Id:
@@ -84,6 +85,7 @@ func describeNode(s *raftfsm.State, n *atollpb.Node, reports map[string]control.
 	for _, member := range s.GroupOfNode(n.Id).GetRecord().GetNodes() {
 		if member.Member.GetNode() == n.Id {
 			out.NeverLeads, out.Draining = member.Follows, member.Draining
+			out.Standby = member.Standby
 		}
 	}
 	// Ignore a report that the node sent from a former data directory. The incarnation is the id of the data directory.

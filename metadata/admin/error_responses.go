@@ -128,7 +128,7 @@ func (a *api) toProblem(err error) *problem {
 	case errors.As(err, &disk):
 		return newProblem(adminapi.CodeNoLeader, "%v, so the request was not executed", disk)
 	case errors.Is(err, consensus.ErrNoLeader):
-		return newProblem(adminapi.CodeNoLeader, "the metadata service has no leader at the moment, so the request was not executed")
+		return a.noLeaderProblem()
 	case errors.Is(err, consensus.ErrTooMuch):
 		return newProblem(adminapi.CodeTooMuch, "too many changes are in progress, so the request was not executed: try again later")
 	case errors.Is(err, raftfsm.ErrCommandTooLarge):

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/metadata/internal/regionstatus"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -29,7 +30,7 @@ func (a *api) getGroup(ctx context.Context, in *GroupInput) (*tagged[adminapi.Gr
 		return nil, a.toProblem(err)
 	}
 	out := adminapi.GroupStatus{
-		Group: groupJSON(g), PrimarySince: primarySince(state, g), Stuck: known.Stuck, Members: membersJSON(g, known, reports), LastFailover: failoverJSON(known.Last),
+		Group: groupJSON(g), PrimarySince: primarySince(state, g), Stuck: known.Stuck, Members: membersJSON(state, g, known, reports), LastFailover: failoverJSON(known.Last),
 	}
 	// The leader's record of the last failover doesn't cover forced promotions, so show whichever is more recent.
 	if forced := forcedPromotion(state, g); forced != nil && (out.LastFailover == nil || !out.LastFailover.NoticedAt.After(forced.NoticedAt)) {
@@ -101,7 +102,7 @@ func (a *api) nodesDelayingFailover(ctx context.Context, state *raftfsm.State, g
 	return ids, nil
 }
 
-func membersJSON(g *atollpb.Group, known *control.GroupState, reports map[string]control.Report) []adminapi.GroupMember {
+func membersJSON(state *raftfsm.State, g *atollpb.Group, known *control.GroupState, reports map[string]control.Report) []adminapi.GroupMember {
 	r, recorded := group.RecordOf(g)
 	list := []adminapi.GroupMember{}
 	for _, id := range slices.Sorted(slices.Values(append([]string{g.Primary}, g.Replicas...))) {
@@ -120,6 +121,11 @@ func membersJSON(g *atollpb.Group, known *control.GroupState, reports map[string
 					m.BehindEntries, m.BehindBytes, m.BehindMs = &f.Entries, &f.Bytes, &f.Ms
 				}
 			}
+		}
+		m.Region = regionField(state, state.Node(id).GetRegion())
+		m.Standby = r.IsStandby(id)
+		if m.Standby {
+			m.BehindMs = regionstatus.Reports(reports).CopyOn(g, id).LagMs
 		}
 		for _, s := range known.Members {
 			if s.NodeId == id {

@@ -123,7 +123,7 @@ func groupJSON(g *atollpb.Group) adminapi.Group {
 		ID: g.Id, Primary: g.Primary, Replicas: append([]string{}, g.Replicas...), InSync: append([]string{}, g.InSync...),
 		Epoch: g.Epoch, HistoryID: g.HistoryId, ModifiedRevision: g.ModifiedRevision, Failover: failoverWord(g.Record),
 		MinInSync: g.Record.GetMinInsync(), FailoverAfterMs: g.Record.GetFailoverAfterMs(), Labels: labelsJSON(g.Labels), Draining: g.Draining,
-		PendingFailoverAfterMs: g.Record.GetLoweringToMs(),
+		PendingFailoverAfterMs: g.Record.GetLoweringToMs(), Standbys: standbysOf(g),
 	}
 	if p := g.Promotion; p != nil {
 		out.Promotion = &adminapi.Promotion{Target: p.Target, Revision: p.Revision, BegunAt: timeOf(p.BegunMs)}

@@ -93,7 +93,12 @@ func (a *api) askForHotKeys(ctx context.Context, nodes []string, namespace uint6
 	state := callerOf(ctx).state
 	answers := make([]nodeHotKeys, len(nodes))
 	var all sync.WaitGroup
+	silent := a.silentStandbys(ctx, state)
 	for i, node := range nodes {
+		if slices.Contains(silent, node) {
+			answers[i] = nodeHotKeys{node: node, problem: newProblem(adminapi.CodeUnavailable, "a standby node doesn't answer")}
+			continue
+		}
 		all.Go(func() {
 			request := &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_HOT_KEYS, DurationMs: durationMs}
 			result, p := a.sendToNode(ctx, state, state.Node(node), namespace, request)

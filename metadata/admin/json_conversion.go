@@ -122,7 +122,7 @@ func tokenJSON(t *atollpb.Token, namespace string) adminapi.Token {
 
 func nodeJSON(n *atollpb.Node) adminapi.Node {
 	return adminapi.Node{
-		ID: n.Id, Incarnation: n.Incarnation, RESPAddr: n.RespAddr, RESPTLSAddr: n.RespTlsAddr, ClusterAddr: n.ClusterAddr, Zone: n.Zone,
+		ID: n.Id, Incarnation: n.Incarnation, RESPAddr: n.RespAddr, RESPTLSAddr: n.RespTlsAddr, ClusterAddr: n.ClusterAddr, Zone: n.Zone, Region: n.Region,
 		Version: n.Version, RegisteredAt: timeOf(n.RegisteredMs),
 	}
 }

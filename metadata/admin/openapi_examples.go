@@ -175,6 +175,7 @@ func examples() map[string]example {
 		"promote":     {adminapi.Promote{Target: "data-2"}, adminapi.PromoteReply{Change: change, Group: r.group}},
 
 		"get-caller":           {nil, adminapi.Caller{Token: r.token, Operations: []string{"get-caller", "get-namespace"}}},
+		"list-regions":         {nil, exampleRegions()},
 		"list-problems":        {nil, exampleDiagnosis()},
 		"get-upgrade":          {nil, adminapi.Upgrade{FormatVersion: 4, Held: true, Nodes: []adminapi.NodeProgram{{ID: "data-1", Role: "data", Version: "0.4.0", Live: true, Holds: true}}}},
 		"finish-upgrade":       {nil, adminapi.UpdatedCluster{Change: adminapi.Change{Revision: 42}, Cluster: r.cluster}},

@@ -100,7 +100,7 @@ func (a *api) chooseSuccessor(ctx context.Context, g *atollpb.Group, in adminapi
 	c := candidates{g, reports}
 	if target = in.Target; target == "" {
 		if target = c.bestReplica(!in.AcceptLoss); target == "" {
-			return "", 0, newProblem(adminapi.CodePrecondition, "group %d has no node that can become primary: %s", g.Id, c.describeInSyncSet())
+			return "", 0, newProblem(adminapi.CodePrecondition, "group %d has no node that can become primary: %s%s", g.Id, c.describeInSyncSet(), c.describeStandbys())
 		}
 	}
 	if target == g.Primary || !slices.Contains(g.Replicas, target) {
@@ -151,6 +151,9 @@ func (c candidates) bestReplica(lossless bool) (best string) {
 	var most group.Position
 	r, recorded := group.RecordOf(c.group)
 	for _, id := range c.group.Replicas {
+		if r.IsStandby(id) { // Only an operator who names it moves a primary to a standby region.
+			continue
+		}
 		at, ok := c.logEnd(id)
 		if !ok || !c.isLive(id) || c.reports[id].State != atollpb.NodeState_NODE_STATE_SERVING || c.reports[id].Syncing {
 			continue
@@ -173,6 +176,9 @@ func (c candidates) checkLosslessPromotion(target string) error {
 	i := slices.IndexFunc(r.Nodes, func(n group.Node) bool { return n.Node == target })
 	if !ok || i >= 0 && r.MayLead(r.Nodes[i].Member) {
 		return nil
+	}
+	if r.IsStandby(target) {
+		return fmt.Errorf("node %q is in a standby region: use atoll region switch or, if the group has lost its other nodes, --accept-loss", target)
 	}
 	return fmt.Errorf("node %q is not in sync, and may lack acknowledged replicated or durable writes: %s", target, c.describeInSyncSet())
 }
@@ -210,6 +216,10 @@ func (c candidates) checkForcedPromotion(target string) error {
 	var better []string
 	for _, id := range append([]string{c.group.Primary}, c.group.Replicas...) {
 		_, ahead := c.entriesAhead(id, target)
+		// No write waits for a standby, so it matters only if it is known to have more than a target that is not in sync.
+		if slices.Contains(standbysOf(c.group), id) && (lossless || !ahead) {
+			continue
+		}
 		mayBeAhead := !c.isLive(id) && !lossless && (slices.Contains(c.group.InSync, id) || c.reports[id].GetWritten() == nil)
 		if id != target && (ahead || mayBeAhead) && (c.isLive(id) || id != c.group.Primary) {
 			better = append(better, id)
@@ -279,4 +289,13 @@ func (c candidates) describeInSyncSet() string {
 		members = append(members, fmt.Sprintf(" %s (%s)", id, state))
 	}
 	return "the in-sync nodes are" + strings.Join(members, ",")
+}
+
+// describeStandbys returns the end of an error message for a group that has only standbys to promote, or "" if it has none.
+func (c candidates) describeStandbys() string {
+	standbys := standbysOf(c.group)
+	if len(standbys) == 0 {
+		return ""
+	}
+	return "; a standby (" + strings.Join(standbys, ", ") + ") is promoted only by name, with --accept-loss"
 }

@@ -83,7 +83,7 @@ func tenantRank(r atollpb.Role) int {
 func leastRole(operation string) atollpb.Role {
 	switch operation {
 	case "list-namespaces", "get-namespace", "list-deleted-namespaces", "get-deleted-namespace",
-		"list-tokens", "list-all-tokens", "get-token", "list-nodes", "get-node", "list-groups", "get-group", "get-cluster", "list-problems", "get-authority", "list-audit", "list-invites", "watch", "events",
+		"list-tokens", "list-all-tokens", "get-token", "list-nodes", "get-node", "list-groups", "get-group", "get-cluster", "list-problems", "list-regions", "get-authority", "list-audit", "list-invites", "watch", "events",
 		"get-upgrade", "list-flushes", "list-restores", "list-namespace-restores", "list-moves", "get-move", "get-reshard", "list-backups", "show-backup", "list-namespace-audit",
 		"get-caller", "get-history", "get-node-history", "get-cluster-history", "get-slowlog", "list-sign-in-rules", "get-person":
 		return atollpb.Role_ROLE_VIEWER

@@ -17,6 +17,8 @@ import (
 type Voter struct {
 	ID, ClusterAddr, HTTPAddr string // HTTPAddr is empty until the node has published it in the metadata.
 	Zone                      string // Empty if the node has registered none.
+	Region                    string
+	NonVoter                  bool // The node only receives the log, as those of a standby region do.
 }
 
 // The roles of a node.

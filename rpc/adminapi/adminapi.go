@@ -5,7 +5,10 @@
 // from the struct tags (doc, enum and others).
 package adminapi
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // BodyBytesMax bounds a request's body.
 const BodyBytesMax = 64 << 10
@@ -55,7 +58,7 @@ type Node struct {
 	RESPAddr     string      `json:"resp_addr"`
 	RESPTLSAddr  string      `json:"resp_tls_addr,omitempty" doc:"the address that clients with TLS are told, if that isn't resp_addr"`
 	Zone         string      `json:"zone,omitempty" doc:"the availability zone that the node is configured with"`
-	Region       string      `json:"region,omitempty" doc:"absent in a cluster that uses no regions"`
+	Region       string      `json:"region,omitempty" doc:"the node's region; absent if that is default"`
 	Standby      bool        `json:"standby,omitempty" doc:"the node is a replica in a standby region: no write waits for it, and no failover chooses it"`
 	ClusterAddr  string      `json:"cluster_addr"`
 	Version      string      `json:"version"`
@@ -136,6 +139,9 @@ type Cluster struct {
 	WaitsFor []BehindNode `json:"waits_for,omitempty" doc:"nodes that block an increase of the format version; requests that need a newer version are refused with upgrade_pending until these nodes are upgraded, started or removed"`
 }
 
+// MetadataNodes returns the voters, and then the non-voters.
+func (c Cluster) MetadataNodes() []Voter { return slices.Concat(c.Voters, c.NonVoters) }
+
 // BehindNode is a node that prevents the cluster from upgrading its format version.
 type BehindNode struct {
 	ID            string `json:"id"`
@@ -149,7 +155,8 @@ type Voter struct {
 	ClusterAddr string `json:"cluster_addr"`
 	HTTPAddr    string `json:"http_addr,omitempty"`
 	Zone        string `json:"zone,omitempty" doc:"the availability zone that the node is configured with"`
-	Region      string `json:"region,omitempty" doc:"absent in a cluster that uses no regions"`
+	Region      string `json:"region,omitempty" doc:"the node's region; absent if that is default"`
+	NonVoter    bool   `json:"non_voter,omitempty" doc:"the node doesn't count towards a majority"`
 	Live        *bool  `json:"live,omitempty" doc:"whether the node responds to the leader; absent if the leader doesn't report this"`
 	SilentMs    int64  `json:"silent_ms,omitempty" doc:"milliseconds since the leader last heard from the node, if the node is not live"`
 }

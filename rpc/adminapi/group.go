@@ -66,11 +66,11 @@ type GroupMember struct {
 	Restarted     bool    `json:"restarted,omitempty" doc:"the member's machine was restarted or it lost its disk, so it may be missing writes until the primary adds it again"`
 	NeverLeads    bool    `json:"never_leads,omitempty"`
 	Draining      bool    `json:"draining,omitempty"`
-	Region        string  `json:"region,omitempty" doc:"absent in a cluster that uses no regions"`
+	Region        string  `json:"region,omitempty" doc:"the node's region; absent if that is default"`
 	Standby       bool    `json:"standby,omitempty" doc:"the member is in a standby region, and stays outside the in-sync set"`
 	BehindEntries *uint64 `json:"behind_entries,omitempty" doc:"number of entries in the primary's log that the member hasn't written; absent if either log position is unknown, as are the next two fields"`
 	BehindBytes   *uint64 `json:"behind_bytes,omitempty"`
-	BehindMs      *int64  `json:"behind_ms,omitempty" doc:"age of the oldest entry that the member hasn't written, in milliseconds"`
+	BehindMs      *int64  `json:"behind_ms,omitempty" doc:"age of the oldest entry that the member hasn't written, in milliseconds; for a standby it is the lag, which is also known while the node is silent"`
 	Note          string  `json:"note,omitempty" doc:"what is wrong with the member"`
 }
 

@@ -14,6 +14,9 @@ type RegionList struct {
 	Regions  []Region      `json:"regions" doc:"the regions, sorted by name"`
 }
 
+// LocationRegion is the ProblemField.Location of a CodeNoLeader problem whose cause may be the loss of another region.
+const LocationRegion = "region"
+
 // The values of Region.Role.
 const (
 	RegionActive  = "active"
@@ -28,11 +31,11 @@ type Region struct {
 	MetadataNodes []string      `json:"metadata_nodes"`
 	DataNodes     []string      `json:"data_nodes"`
 	SilentNodes   []string      `json:"silent_nodes,omitempty" doc:"the nodes that the metadata leader doesn't hear from"`
-	LagMs         *int64        `json:"lag_ms,omitempty" doc:"the highest lag of any group, in milliseconds; absent if that of some group is"`
+	LagMs         *int64        `json:"lag_ms,omitempty" doc:"the highest lag of any group, in milliseconds; absent if the lag of some group is unknown"`
 	Groups        []RegionGroup `json:"groups" doc:"every group that has data, sorted by id"`
 }
 
-// The values of RegionGroup.State, the best first.
+// The values of RegionGroup.State.
 const (
 	RegionGroupPrimary      = "primary"
 	RegionGroupFollowing    = "following"
@@ -46,8 +49,8 @@ const (
 type RegionGroup struct {
 	ID    uint32   `json:"id"`
 	Nodes []string `json:"nodes" doc:"the group's nodes in the region"`
-	State string   `json:"state" enum:"primary,following,disconnected,syncing,unknown,missing" doc:"primary: the group's primary is in the region; following: a node receives the primary's log; disconnected: none does; syncing: a full sync is running or needed; unknown: the primary has not reported; missing: the group has no node in the region"`
-	LagMs *int64   `json:"lag_ms,omitempty" doc:"age of the oldest write that the region lacks, in milliseconds; 0 if it lacks none; absent if that is unknown"`
+	State string   `json:"state" enum:"primary,following,disconnected,syncing,unknown,missing" doc:"primary: the group's primary is in the region; following: a node receives the primary's log; disconnected: none does; syncing: a full sync is running; unknown: there is no current report; missing: the group has no node in the region"`
+	LagMs *int64   `json:"lag_ms,omitempty" doc:"the region has every write that is older than this many milliseconds; absent if it is not known to have a copy"`
 }
 
 // RegionSwitch is the progress of a planned change of the active region.

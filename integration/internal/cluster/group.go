@@ -84,11 +84,14 @@ func (g *Group) Await(what string, ok func(adminapi.GroupStatus) bool) (primary 
 	return primary
 }
 
-// AwaitInSync waits until every node could take over, and returns the index of the primary.
+// AwaitInSync waits until every node but the standbys could take over, and returns the index of the primary.
 func (g *Group) AwaitInSync() int {
 	g.T.Helper()
 	return g.Await("seeing all members in sync", func(s adminapi.GroupStatus) bool {
 		return s.Failover == adminapi.FailoverOn && !slices.ContainsFunc(s.Members, func(m adminapi.GroupMember) bool {
+			if m.Standby {
+				return false
+			}
 			return !m.InSync || m.Restarted || m.State != "serving"
 		})
 	})

@@ -44,6 +44,7 @@ func showNode(r *request) error {
 			switch {
 			case m.ID == node.ID:
 				own = m
+			case m.Standby: // Its lag would hide that of the replicas which writes wait for.
 			case node.Role == "primary" && m.BehindMs != nil && (page.Slowest == nil || *m.BehindMs > *page.Slowest.BehindMs):
 				page.Slowest = &m
 			}

@@ -21,6 +21,7 @@ const (
 type overviewPage struct {
 	Diagnosis  section[verdict]
 	Cluster    section[adminapi.Cluster]
+	Regions    section[adminapi.RegionList] // Empty in a cluster that uses no regions.
 	Groups     section[groupsSummary]
 	Moves      section[adminapi.MoveList]
 	Namespaces section[adminapi.NamespaceList]
@@ -53,7 +54,12 @@ func overview(r *request) error {
 	all.Go(func() {
 		page.Diagnosis = loadSection(r, func(ctx context.Context) (verdict, error) { return loadVerdict(ctx, r) })
 	})
-	all.Go(func() { page.Cluster = loadSection(r, r.api.Cluster) })
+	all.Go(func() {
+		page.Cluster = loadSection(r, r.api.Cluster)
+		if page.Cluster.Value.ActiveRegion != "" {
+			page.Regions = loadSection(r, r.api.Regions)
+		}
+	})
 	all.Go(func() {
 		page.Groups = loadSection(r, func(ctx context.Context) (groupsSummary, error) { return loadGroups(ctx, r, uint32(after)) })
 	})

@@ -28,7 +28,9 @@ func promoteReplica(r *request) *form {
 				continue
 			}
 			label := m.ID + ": " + m.State
-			if !m.InSync {
+			if m.Standby {
+				label += ", standby"
+			} else if !m.InSync {
 				label += ", out of sync"
 			}
 			target.Options = append(target.Options, option{m.ID, label})

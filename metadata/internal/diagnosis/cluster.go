@@ -24,6 +24,9 @@ func (f *finder) checkVoters() {
 		subject := "metadata node " + v.ID
 		restart := "start it or, if it is running, check its network and the volume of its --data-dir: " +
 			"changes and failovers need a majority of the metadata nodes. If it is permanently gone, run atoll meta remove " + v.ID
+		if v.NonVoter {
+			restart = "start it, or check its network: a promotion needs a majority of its region's metadata nodes. If it is permanently gone, run atoll meta remove " + v.ID
+		}
 		switch {
 		case v.Silent > 0:
 			f.addProblem(metadataNodeDown, subject, "has not answered the leader for "+rounded(v.Silent), restart)
@@ -39,10 +42,15 @@ func (f *finder) checkVoters() {
 		}
 		f.checkCertificates(subject, v.Health.GetCertificates())
 	}
-	if len(f.Voters) == 2 {
+	if len(f.votingNodes()) == 2 && !f.isSwitchingRegions() {
 		f.addProblem(twoMetadataNodes, "", "there are two metadata nodes, and the loss of either stops changes and failovers",
 			"add a third (atoll node invite --role meta), or remove one (atoll meta remove)")
 	}
+}
+
+// votingNodes returns the metadata nodes that count towards a majority.
+func (f *finder) votingNodes() []Voter {
+	return slices.DeleteFunc(slices.Clone(f.Voters), func(v Voter) bool { return v.NonVoter })
 }
 
 func (f *finder) checkCertificates(subject string, list []*atollpb.CertificateLife) {

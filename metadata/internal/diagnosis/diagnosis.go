@@ -48,6 +48,7 @@ type Voter struct {
 
 	Version     string // empty: it was not reached, or runs a release before 0.4.0
 	UpgradeHold bool
+	NonVoter    bool // It is in a standby region.
 }
 
 // Find returns all problems, the worst first.
@@ -61,6 +62,7 @@ func Find(in Input) []adminapi.ClusterProblem {
 	if f.checkWitnesses() { // Advice that is derived from outdated metadata could discard the newest data.
 		return f.found
 	}
+	f.checkRegions()
 	f.checkVoters()
 	f.checkAuthority()
 	f.checkUpgrade()
@@ -78,6 +80,7 @@ func Find(in Input) []adminapi.ClusterProblem {
 	f.checkShards()
 	f.checkMoves()
 	f.checkMoveDelays()
+	f.foldStandbyProblems()
 
 	order := map[string]int{}
 	for i, k := range Kinds() {
@@ -111,8 +114,9 @@ func Summarize(problems []adminapi.ClusterProblem) adminapi.Diagnosis {
 
 type finder struct {
 	Input
-	reports map[string]control.Report // by node
-	found   []adminapi.ClusterProblem
+	reports  map[string]control.Report // by node
+	standbys standbyStatus
+	found    []adminapi.ClusterProblem
 }
 
 func (f *finder) addProblem(k Kind, subject, summary, action string) {

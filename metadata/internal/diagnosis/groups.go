@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/atolldb/atoll/internal/region"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -37,7 +38,7 @@ func (f *finder) checkGroup(g *atollpb.Group) {
 	}
 	switch {
 	case r.MinInSync >= 2:
-	case len(r.Nodes) >= 2 && r.MinSet:
+	case r.ActiveNodeCount() >= 2 && r.MinSet:
 		f.addProblem(minInSyncLow, subject, "min-insync is 1, so a replicated or durable write can be acknowledged with a single copy",
 			fmt.Sprintf("atoll group update %d --min-insync 2", g.Id))
 	case replicated != "":
@@ -45,7 +46,7 @@ func (f *finder) checkGroup(g *atollpb.Group) {
 			"add a data node (atoll node invite), or wait until a replica has caught up")
 	}
 	switch {
-	case len(r.Nodes) < 2:
+	case r.ActiveNodeCount() < 2:
 	case r.Failover == group.Off:
 		f.addProblem(failoverOff, subject, "failover is off, so a failed primary is not replaced", fmt.Sprintf("atoll group update %d --failover on", g.Id))
 	case r.Failover == group.Arming:
@@ -62,7 +63,8 @@ func (f *finder) checkGroup(g *atollpb.Group) {
 // checkPrimary reports whether the group has a primary that serves.
 func (f *finder) checkPrimary(subject string, g *atollpb.Group) bool {
 	wait := "wait a few seconds for the failover; if none comes, start the node or see atoll group status"
-	if g.Record.GetFailover() != atollpb.Failover_FAILOVER_ON || len(g.Replicas) == 0 {
+	record, _ := group.RecordOf(g)
+	if g.Record.GetFailover() != atollpb.Failover_FAILOVER_ON || record.ActiveNodeCount() < 2 {
 		wait = "start the node, or promote a replica: atoll group promote"
 	}
 	switch r := f.reports[g.Primary]; {
@@ -168,10 +170,12 @@ func (f *finder) checkReplica(id string, g *atollpb.Group) {
 	r, recorded := group.RecordOf(g)
 	i := slices.IndexFunc(r.Nodes, func(n group.Node) bool { return n.Node == id })
 	switch report := f.reports[id]; {
+	case r.IsStandby(id): // See checkRegionLag.
 	case report.Syncing:
 		f.addProblem(replicaNotInSync, "node "+id, "is in a full sync, and serves out-of-date data meanwhile", "wait for it; its log shows the progress")
 	case report.Health != nil && !report.Health.Following:
 		f.addProblem(replicaNotInSync, "node "+id, "does not receive the primary's log, and serves old data", "check its log, and its network to node "+g.Primary)
+	case f.isSwitchingRegions() && region.Of(f.State.Cluster(), f.State.Node(id).Region) != region.Active(f.State.Cluster()): // It is joining.
 	case recorded && i >= 0 && !r.Nodes[i].Draining && !slices.Contains(r.InSync, r.Nodes[i].Member):
 		f.addProblem(replicaNotInSync, "node "+id, "is not in sync, so it can't take over as the primary", "atoll group status shows its lag; if that grows, check its disk and CPU")
 	}

@@ -60,6 +60,15 @@ var (
 	twoMetadataNodes   = Kind{"two_metadata_nodes", adminapi.SeverityWarning}
 	upgradePending     = Kind{"upgrade_pending", adminapi.SeverityWarning}
 
+	standbyUnreachable = Kind{"standby_unreachable", adminapi.SeverityWarning}
+	standbyLagging     = Kind{"standby_lagging", adminapi.SeverityWarning}
+	standbyLogGone     = Kind{"standby_log_gone", adminapi.SeverityWarning}
+	standbyMissing     = Kind{"standby_missing", adminapi.SeverityWarning}
+	standbyNoMetadata  = Kind{"standby_no_metadata", adminapi.SeverityWarning}
+	standbyFaulty      = Kind{"standby_faulty", adminapi.SeverityWarning}
+	primaryInStandby   = Kind{"primary_in_standby", adminapi.SeverityWarning}
+	regionSwitchStuck  = Kind{"region_switch_stuck", adminapi.SeverityWarning}
+
 	housekeepingFailing = Kind{"housekeeping_failing", adminapi.SeverityWarning}
 )
 
@@ -70,6 +79,7 @@ func Kinds() []Kind {
 		diskFull, damaged, directoryLost, copiesDiffer, namespaceRefused, namespaceConflict, metadataDiskFull, certificateExpired,
 		notReported,
 		nodeDown, nodeNotServing, nodeUnreachable, metadataNodeDown, tooFewInSync, replicaNotInSync, minInSyncLow, failoverOff, nodeDraining, zoneRisk, lostWrites,
+		standbyUnreachable, standbyLagging, standbyLogGone, standbyMissing, standbyNoMetadata, standbyFaulty, primaryInStandby, regionSwitchStuck,
 		diskLow, viewBehind, clockSkew, backupFailing, backupOverdue, backupDamaged, backupUnprunable, namespaceAtLimit, namespaceDominates,
 		shardAtLimit, shardRefusals, shardLarge, shardBusy, importStalled, housekeepingFailing,
 		moveFailed, reshardFailed, moveBehind, moveBlocked, strayCopy, certificateExpires, authorityRotation, twoMetadataNodes, upgradePending,

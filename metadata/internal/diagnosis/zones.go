@@ -28,12 +28,14 @@ type zoneNeed struct {
 // so that a cluster with some zones missing is never called healthy. A cluster without any zones is not checked.
 func (f *finder) checkZones() {
 	var voters []zoneMember
-	for _, v := range f.Voters {
+	for _, v := range f.votingNodes() {
 		voters = append(voters, zoneMember{id: v.ID, zone: v.Zone, available: v.Reached && v.Health.GetStopped() == ""})
 	}
 	all := slices.Clone(voters)
 	for n := range f.State.Nodes() {
-		all = append(all, zoneMember{id: n.Id, zone: n.Zone})
+		if !slices.Contains(f.standbys.nodes, n.Id) {
+			all = append(all, zoneMember{id: n.Id, zone: n.Zone})
+		}
 	}
 	if !slices.ContainsFunc(all, func(m zoneMember) bool { return m.zone != "" }) {
 		return
@@ -58,6 +60,9 @@ func (f *finder) checkGroupZones(g *atollpb.Group) {
 	}
 	var members, leaders []zoneMember
 	for _, n := range record.Nodes {
+		if slices.Contains(f.standbys.nodes, n.Node) {
+			continue
+		}
 		member := zoneMember{id: n.Node, zone: f.State.Node(n.Node).GetZone(), available: record.MayLead(n.Member) && !f.isDown(n.Node)}
 		members = append(members, member)
 		if !n.Follows || n.Node == g.Primary {
@@ -121,9 +126,13 @@ func listMembers(members []zoneMember, matches func(zoneMember) bool) string {
 		}
 	}
 	slices.Sort(ids)
-	ids = slices.Compact(ids) // An atoll server is a member in both its roles.
-	if len(ids) > listedMax {
-		return fmt.Sprintf("%s and %d more", strings.Join(ids[:listedMax], ", "), len(ids)-listedMax)
+	return listSome(slices.Compact(ids)) // An atoll server is a member in both its roles.
+}
+
+// listSome joins at most listedMax items for a message, and counts the rest.
+func listSome(items []string) string {
+	if len(items) > listedMax {
+		return fmt.Sprintf("%s and %d more", strings.Join(items[:listedMax], ", "), len(items)-listedMax)
 	}
-	return strings.Join(ids, ", ")
+	return strings.Join(items, ", ")
 }

@@ -177,5 +177,5 @@ func groupsOrReplicas(ctx context.Context, c *adminapi.Client, args []string) ([
 
 func metadataNodeIDs(ctx context.Context, c *adminapi.Client, _ []string) ([]cobra.Completion, error) {
 	cluster, err := c.Cluster(ctx)
-	return completionsOf(cluster.Voters, err, func(n adminapi.Voter) (string, string) { return n.ID, n.ClusterAddr })
+	return completionsOf(cluster.MetadataNodes(), err, func(n adminapi.Voter) (string, string) { return n.ID, n.ClusterAddr })
 }

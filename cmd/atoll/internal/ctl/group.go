@@ -36,13 +36,23 @@ func groupTable(list ...adminapi.Group) *cli.Table {
 		t.Header, t.TerminalColumns = append(t.Header, "DRAINING", "LABELS"), 2
 	}
 	for _, g := range list {
-		row := []any{g.ID, g.Primary, g.Replicas, g.Epoch, promoting(g)}
+		row := []any{g.ID, g.Primary, replicasCell(g), g.Epoch, promoting(g)}
 		if placed {
 			row = append(row, g.Draining, labelsText(g.Labels))
 		}
 		t.Add(row...)
 	}
 	return t
+}
+
+// replicasCell lists a group's replicas. A terminal shows the standbys apart from the others.
+func replicasCell(g adminapi.Group) cli.Cell {
+	cell := cli.CellOf(g.Replicas)
+	if len(g.Standbys) > 0 {
+		active := slices.DeleteFunc(slices.Clone(g.Replicas), func(id string) bool { return slices.Contains(g.Standbys, id) })
+		cell.Terminal = strings.TrimSpace(cli.JoinCells(active, " (standby: ", g.Standbys, ")").Terminal)
+	}
+	return cell
 }
 
 // promoting returns the node that is being promoted in a group, or "".
@@ -63,7 +73,7 @@ func failoverTable(list []adminapi.Group, nodes []adminapi.Node) *cli.Table {
 				inSync++
 			}
 		}
-		t.Add(g.ID, g.Primary, g.Replicas, inSync, g.Failover)
+		t.Add(g.ID, g.Primary, replicasCell(g), inSync, g.Failover)
 	}
 	return t
 }
@@ -178,6 +188,9 @@ func inSyncText(m adminapi.GroupMember) string {
 
 // behindText formats a member's replication lag, as far as it is known.
 func behindText(m adminapi.GroupMember) cli.Cell {
+	if m.BehindEntries == nil && m.BehindMs != nil { // A silent standby.
+		return cli.CellOf(time.Duration(*m.BehindMs) * time.Millisecond)
+	}
 	if m.BehindEntries == nil || m.Role == "primary" {
 		return cli.Cell{}
 	}
@@ -198,6 +211,7 @@ func noteText(m adminapi.GroupMember) string {
 		text string
 	}{
 		{m.InSync && m.State == "silent", "silent, but still in the in-sync set"},
+		{m.Standby, "standby in region " + regionText(m.Region, false)},
 		{m.Draining, "draining"}, {m.NeverLeads, "never leads"}, {m.Restarted, "its machine was restarted: it may lack writes until it has caught up"}, {m.Note != "", m.Note},
 	} {
 		if n.is {

@@ -120,6 +120,9 @@ func mostUpToDateReplica(nodes []adminapi.Node, group uint32) (adminapi.Node, er
 	if len(candidates) == 0 {
 		return adminapi.Node{}, fmt.Errorf("group %d has no replica that is live and serving", group)
 	}
+	if slices.ContainsFunc(candidates, func(n adminapi.Node) bool { return !n.Standby }) { // A standby is the last resort.
+		candidates = slices.DeleteFunc(candidates, func(n adminapi.Node) bool { return n.Standby })
+	}
 	return slices.MaxFunc(candidates, func(x, y adminapi.Node) int {
 		a, b := x.Report, y.Report
 		return cmp.Or(cmp.Compare(a.Written.Epoch, b.Written.Epoch), cmp.Compare(a.Written.Index, b.Written.Index), cmp.Compare(a.AppliedIndex, b.AppliedIndex))

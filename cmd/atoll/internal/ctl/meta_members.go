@@ -23,18 +23,22 @@ func metaList(p *cli.Program) *cobra.Command {
 		}
 		a.warnTwoVoters(c.Voters)
 		t := &cli.Table{Header: []string{"ID", "ROLE", "CLUSTER", "HTTP", "LAST CONTACT"}}
-		for _, v := range c.Voters {
+		nodes := c.MetadataNodes()
+		for _, v := range nodes {
 			role, contact := "follower", ""
 			switch {
 			case v.ID == c.LeaderID:
 				role = "leader"
 			case v.Live != nil && !*v.Live:
 				role, contact = "silent", (time.Duration(v.SilentMs)*time.Millisecond).Round(time.Second).String()+" ago"
+			case v.NonVoter:
+				role = "non-voter"
 			}
 			t.Add(v.ID, role, v.ClusterAddr, v.HTTPAddr, contact)
 		}
-		addZoneColumn(t, c.Voters, func(v adminapi.Voter) string { return v.Zone })
-		return a.print(c.Voters, t)
+		addRegionColumn(t, nodes, func(v adminapi.Voter) (string, bool) { return v.Region, v.NonVoter })
+		addZoneColumn(t, nodes, func(v adminapi.Voter) string { return v.Zone })
+		return a.print(nodes, t)
 	})
 }
 

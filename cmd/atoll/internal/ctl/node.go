@@ -60,6 +60,7 @@ func nodeTable(list []adminapi.Node, members map[string]adminapi.GroupMember) *c
 		}
 		t.Add(row...)
 	}
+	addRegionColumn(t, list, func(n adminapi.Node) (string, bool) { return n.Region, n.Standby })
 	addZoneColumn(t, list, func(n adminapi.Node) string { return n.Zone })
 	addGroupColumn(t, list, func(n adminapi.Node) uint32 { return n.Group })
 	return t
@@ -112,6 +113,9 @@ func nodeDetails(n adminapi.Node) *cli.Table {
 		t.Add("resp tls address", n.RESPTLSAddr)
 	}
 	t.Add("cluster address", n.ClusterAddr)
+	if n.Region != "" || n.Standby {
+		t.Add("region", regionText(n.Region, n.Standby))
+	}
 	if n.Zone != "" {
 		t.Add("zone", n.Zone)
 	}

@@ -56,9 +56,9 @@ type drain struct {
 
 func (d *drain) mayRetry(err error) bool {
 	if p, ok := errors.AsType[*adminapi.Problem](err); ok {
-		return isTransient(p) || p.Code() == adminapi.CodePrecondition && len(d.group.Replicas) > 0
+		return isTransient(p) || p.Code() == adminapi.CodePrecondition && d.group.ActiveReplicaCount() > 0
 	}
-	return errors.Is(err, errNoSuccessor) && len(d.group.Replicas) > 0
+	return errors.Is(err, errNoSuccessor) && d.group.ActiveReplicaCount() > 0
 }
 
 func (d *drain) run(ctx context.Context, undo bool) error {
@@ -142,7 +142,8 @@ func (d *drain) beginSwitchover(ctx context.Context) (adminapi.PromoteReply, err
 
 // drainMetadataNode drains a node that holds no data, and prints the metadata leader.
 func (d *drain) drainMetadataNode(ctx context.Context, c adminapi.Cluster, undo bool) (err error) {
-	known, others := false, 0
+	known := slices.ContainsFunc(c.NonVoters, func(v adminapi.Voter) bool { return v.ID == d.id })
+	others := 0
 	for _, v := range c.Voters {
 		if v.ID == d.id {
 			known = true

@@ -116,6 +116,10 @@ func (a *adminCall) ensureOtherPrimary(ctx context.Context, d *datadir.Dir, acce
 	if err != nil {
 		return "", fmt.Errorf("nothing was changed: node %q is the primary, and %w: it has the only copy", node.ID, err)
 	}
+	if next.Standby {
+		return "", fmt.Errorf("nothing was changed: node %q is the primary, and only a standby could replace it: "+
+			"run atoll group promote %s --accept-loss, and then this command again", node.ID, next.ID)
+	}
 	if in := a.Terminal(); !acceptLoss && in != nil {
 		err = a.Confirm(in, fmt.Sprintf("Node %s is the primary. Promote %s, whose log ends at entry %d, and lose all later writes?", node.ID, next.ID, next.Report.Written.Index))
 	} else if !acceptLoss {

@@ -24,8 +24,8 @@ func regionList(p *cli.Program) *cobra.Command {
 	})
 	c.Long = c.Short + `.
 
-LAG is the age of the oldest write that a region lacks, so a promotion would lose about that much. For a group it is the
-lag of its most current node in the region, and for a region the highest lag of any group.`
+A region has every write that is older than its LAG, so a promotion would lose at most that much. A group has the lag
+of its most current node in the region, and a region has the highest lag of any group.`
 	return c
 }
 

@@ -26,6 +26,7 @@ type statusResult struct {
 
 	Importing []adminapi.Namespace `json:"importing,omitempty"`
 	Moves     []adminapi.Move      `json:"moves,omitempty"` // queued or running
+	Regions   *adminapi.RegionList `json:"regions,omitempty"`
 }
 
 // StatusCommand builds the "atoll status" command.
@@ -38,7 +39,7 @@ func StatusCommand(p *cli.Program) *cobra.Command {
 		}
 		s, err := a.readStatus(ctx)
 		if cli.HasCode(err, adminapi.CodeNoLeader) {
-			return errors.Join(err, a.printNoLeader())
+			return errors.Join(err, a.printNoLeader(err))
 		}
 		if err != nil {
 			return err
@@ -83,6 +84,13 @@ func (a *adminCall) readStatus(ctx context.Context) (s statusResult, err error) 
 		}
 		s.Moves = slices.DeleteFunc(s.Moves, adminapi.Move.Ended)
 	}
+	if s.Cluster.ActiveRegion != "" {
+		regions, err := a.client.Regions(ctx)
+		if err != nil {
+			return s, err
+		}
+		s.Regions = &regions
+	}
 	s.Diagnosis, err = a.client.Problems(ctx)
 	refusal, refused := errors.AsType[*adminapi.Problem](err)
 	switch {
@@ -110,12 +118,19 @@ func onlyProblem(p adminapi.ClusterProblem) adminapi.Diagnosis {
 
 // printNoLeader prints that the metadata service has no leader. The service can't report this problem itself, since it
 // answers no requests without a leader.
-func (a *adminCall) printNoLeader() error {
-	d := onlyProblem(adminapi.ClusterProblem{
+func (a *adminCall) printNoLeader(cause error) error {
+	problem := adminapi.ClusterProblem{
 		Code: "no_metadata_leader", Severity: adminapi.SeverityCritical,
 		Summary: "the metadata node at " + a.AdminHost() + " has no leader: changes and failovers are impossible, and the state of the data nodes is unknown",
 		Action:  "start a majority of the metadata nodes, and check the network between them; atoll health data --writes checks a data node meanwhile",
-	})
+	}
+	refusal, ok := errors.AsType[*adminapi.Problem](cause)
+	if ok && len(refusal.Errors) > 0 && refusal.Errors[0].Location == adminapi.LocationRegion {
+		problem.Summary = "the metadata node at " + a.AdminHost() + " " + refusal.Errors[0].Message + ": either the other region is down, or the link to it"
+		problem.Action = "run atoll status in the other region, which may still take writes. If that region is lost, " +
+			"atoll region promote --dry-run shows what this one would continue with"
+	}
+	d := onlyProblem(problem)
 	if a.StructuredOutput() {
 		return a.print(d, nil)
 	}
@@ -145,6 +160,9 @@ func (a *adminCall) printStatus(s statusResult) error {
 	a.printDiagnosis(s.Diagnosis)
 	fmt.Fprintln(a.Stdout)
 	tables := []*cli.Table{clusterTable(s.Cluster), failoverTable(s.Groups, s.Nodes), nodeTable(s.Nodes, nil)}
+	if s.Regions != nil {
+		tables = append(tables, regionTables(*s.Regions)...)
+	}
 	if len(s.Cluster.WaitsFor) > 0 {
 		tables = append(tables, upgradeWaitTable(s.Cluster.WaitsFor))
 	}

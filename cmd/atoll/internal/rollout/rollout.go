@@ -15,6 +15,9 @@ import (
 // lagMax is how far a replica may be behind its primary, and still count as caught up.
 const lagMax = time.Second
 
+// standbyLagMax is lagMax for a standby, which is far away.
+const standbyLagMax = 10 * time.Second
+
 // Observation is what the admin API says about a cluster.
 type Observation struct {
 	Cluster adminapi.Cluster
@@ -53,7 +56,7 @@ func (o Observation) Next(goal Goal) (Step, error) {
 	if err := o.checkHealthy(step.Node); err != nil {
 		return Step{}, err
 	}
-	for _, v := range o.Cluster.Voters {
+	for _, v := range o.Cluster.MetadataNodes() {
 		if _, known := versions[v.ID]; !known && step.Node == "" {
 			return Step{}, fmt.Errorf("the release of metadata node %s is unknown, because it can't be asked at %s; no other node is known to be left", v.ID, v.HTTPAddr)
 		}
@@ -78,6 +81,7 @@ type rank int
 
 const (
 	rankDrained rank = iota
+	rankStandby      // A bad release shows first where no write depends on it.
 	rankFollower
 	rankPrimary
 	rankLeader
@@ -98,13 +102,15 @@ func (o Observation) rankOf(id string, goal Goal) rank {
 		return rankLeader
 	case node.Role == "primary":
 		return rankPrimary
+	case node.Standby, slices.ContainsFunc(o.Cluster.NonVoters, func(v adminapi.Voter) bool { return v.ID == id }):
+		return rankStandby
 	}
 	return rankFollower
 }
 
 // checkHealthy returns the first reason not to restart the node next.
 func (o Observation) checkHealthy(next string) error {
-	for _, v := range o.Cluster.Voters {
+	for _, v := range o.Cluster.MetadataNodes() {
 		program, asked := o.Voters[v.ID]
 		silent := v.Live != nil && !*v.Live
 		if silent || asked && !program.Live {
@@ -144,6 +150,10 @@ func checkGroup(g adminapi.GroupStatus, next string) error {
 		case m.Draining && m.ID == next:
 		case m.Draining:
 			return fmt.Errorf("node %s is drained: restart it, or run atoll node drain %[1]s --undo", m.ID)
+		case m.Standby:
+			if m.BehindMs == nil || *m.BehindMs > standbyLagMax.Milliseconds() {
+				return fmt.Errorf("standby node %s is catching up with its primary", m.ID)
+			}
 		case !m.InSync || m.Restarted:
 			return fmt.Errorf("node %s is not in sync", m.ID)
 		case m.ID == g.Primary:
@@ -163,9 +173,10 @@ func (o Observation) interruptions(id string) (list []string) {
 	for _, g := range o.Groups {
 		switch {
 		case g.Primary != id && !slices.Contains(g.Replicas, id):
-		case len(g.Replicas) == 0:
+		case slices.Contains(g.Standbys, id):
+		case g.ActiveReplicaCount() == 0:
 			list = append(list, fmt.Sprintf("group %d has no other node, so %s can't be drained, and its namespaces are unavailable while it is down", g.ID, id))
-		case len(g.Replicas) < int(g.MinInSync):
+		case g.ActiveReplicaCount() < int(g.MinInSync):
 			list = append(list, fmt.Sprintf("group %d refuses replicated and durable writes while %s is down, because min-insync is %d", g.ID, id, g.MinInSync))
 		}
 	}

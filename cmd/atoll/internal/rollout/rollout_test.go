@@ -82,3 +82,26 @@ func TestDrainedNodeOfASmallGroup(t *testing.T) {
 		t.Errorf("got %+v, %v", step, err)
 	}
 }
+
+func TestStandbys(t *testing.T) {
+	o := healthy()
+	o.Cluster.NonVoters = []adminapi.Voter{{ID: "wm"}}
+	o.Voters["wm"] = adminapi.NodeProgram{Version: "old", Live: true}
+	o.Nodes[2].Standby = true
+	o.Groups[0].Standbys = []string{"d3"}
+	o.Groups[0].Members[2] = adminapi.GroupMember{ID: "d3", Standby: true, BehindMs: new(int64(1500))}
+	wantNext := func(node string, warnings int) {
+		t.Helper()
+		step, err := o.Next(Goal{Version: "new"})
+		if step.Node != node || len(step.Warnings) != warnings {
+			t.Errorf("got %+v, %v, want %q with %d warnings", step, err, node, warnings)
+		}
+	}
+	wantNext("d3", 0)
+	o.Nodes[2].Version = "new"
+	wantNext("wm", 0)
+	o.Voters["wm"] = adminapi.NodeProgram{Version: "new", Live: true}
+	wantNext("d2", 1) // The standby doesn't count towards min-insync.
+	o.Groups[0].Members[2].BehindMs = new(int64(60_000))
+	wantNext("", 0)
+}

@@ -138,3 +138,18 @@ tests:
         eval_time: 7h
         exp_samples:
           - {labels: 'ALERTS{alertname="AtollDiskFillingUp",alertstate="firing",instance="filling",severity="warning"}', value: 1}
+  - name: a standby region is cut off, and has no copy of group 3
+    interval: 1m
+    input_series:
+      - {series: 'atoll_region_lag_seconds{region="east",group="1"}', values: '0x10'}
+      - {series: 'atoll_region_lag_seconds{region="west",group="1"}', values: '0+60x10'}
+      - {series: 'atoll_region_lag_seconds{region="west",group="2"}', values: '0+60x10'}
+      - {series: 'atoll_region_lag_seconds{region="west",group="3"}', values: 'NaN NaN NaN NaN NaN NaN'}
+      - {series: 'atoll_replication_source_up{instance="west-1:9379"}', values: '0x10'}
+      - {series: 'atoll_replication_primary{instance="west-1:9379"}', values: '0x10'}
+      - {series: 'atoll_replication_standby_connected{instance="west-1:9379",node="west-1"}', values: '0x10'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertname=~"AtollStandbyBehind|AtollReplicaAlone"}'
+        eval_time: 5m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="AtollStandbyBehind",alertstate="firing",region="west",severity="warning"}', value: 1}
