@@ -43,7 +43,7 @@ func (n *Node) checkExpectedVotersJoined() error {
 	for range n.consensus.State().Nodes() {
 		return nil
 	}
-	if voters := len(n.consensus.Status().Voters); voters < n.config.Expect {
+	if voters := n.consensus.Status().VoterCount(); voters < n.config.Expect {
 		return fmt.Errorf("the cluster has %d metadata nodes, and is waiting until it has the %d that bootstrap-expect specifies", voters, n.config.Expect)
 	}
 	return nil

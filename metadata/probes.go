@@ -13,7 +13,7 @@ import (
 // quorumProbeWait is how long the other metadata nodes have to answer whether they are running.
 const quorumProbeWait = 500 * time.Millisecond
 
-// Ready returns nil if the node is a voter of a complete cluster that has a leader. It uses only local state.
+// Ready returns nil if the node is a member of a complete cluster that has a leader. It uses only local state.
 func (n *Node) Ready() error {
 	s := n.consensus.Status()
 	if err := s.Ready(); err != nil {

@@ -44,7 +44,7 @@ func (n *Node) HandleAddVoter(ctx context.Context, r *atollpb.AddVoterRequest) (
 	if refusal := n.fsm.State().CheckFormatReadable(r.NodeId, r.FormatVersion); refusal != nil {
 		return nil, status.Error(codes.Unimplemented, refusal.Message)
 	}
-	if err := n.checkFoundersStayMajority(ctx, r.NodeId); err != nil {
+	if err := n.checkFoundersStayMajority(ctx, r); err != nil {
 		return nil, voterError(err)
 	}
 	var err error
@@ -181,7 +181,7 @@ func (n *Node) checkVoterConflicts(state *raftfsm.State, r *atollpb.AddVoterRequ
 	if err := raftfsm.CheckMetadataNode(state.Cluster(), recordOf(r)); err != nil {
 		return err
 	}
-	for _, server := range n.raftVoters() {
+	for _, server := range n.raftServers() {
 		if string(server.ID) != r.NodeId && string(server.Address) == r.ClusterAddr {
 			return raftfsm.AddressTaken(r.ClusterAddr, string(server.ID))
 		}
@@ -198,7 +198,7 @@ func commandNodeOf(m *atollpb.MetadataNode) raftfsm.MetadataNode {
 	return raftfsm.MetadataNode{ID: m.Id, Incarnation: m.Incarnation, ClusterAddr: m.ClusterAddr, HTTPAddr: m.HttpAddr, Zone: m.Zone, Region: m.Region}
 }
 
-// addVoter adds a voter or updates its addresses. It runs on the leader. The cluster record is updated first, so that
+// addVoter adds a metadata node or updates its addresses. It runs on the leader. The cluster record is updated first, so that
 // the id is bound to the caller's directory even if the leader dies before the Raft configuration changes.
 func (n *Node) addVoter(ctx context.Context, r *atollpb.AddVoterRequest) error {
 	if r.NodeId == "" || r.ClusterAddr == "" {
@@ -212,10 +212,10 @@ func (n *Node) addVoter(ctx context.Context, r *atollpb.AddVoterRequest) error {
 	if err := n.checkJoiningVoter(ctx, r); err != nil {
 		return err
 	}
-	known := n.hasVoter(r.NodeId, r.ClusterAddr)
+	known := n.hasServer(r.NodeId, r.ClusterAddr)
 	if !known {
 		// Other nodes may have been added since the request arrived.
-		if err := n.checkFoundersStayMajority(ctx, r.NodeId); err != nil {
+		if err := n.checkFoundersStayMajority(ctx, r); err != nil {
 			return err
 		}
 		if err := n.checkVoterHasMoved(ctx, r); err != nil {
@@ -229,7 +229,11 @@ func (n *Node) addVoter(ctx context.Context, r *atollpb.AddVoterRequest) error {
 	if err != nil || known {
 		return err
 	}
-	if err := n.raft.AddVoter(raft.ServerID(r.NodeId), raft.ServerAddress(r.ClusterAddr), 0, voterWait).Error(); err != nil {
+	add := n.raft.AddNonvoter // For a known node, this changes only the address.
+	if n.joinsAsVoter(r) {
+		add = n.raft.AddVoter
+	}
+	if err := add(raft.ServerID(r.NodeId), raft.ServerAddress(r.ClusterAddr), 0, voterWait).Error(); err != nil {
 		return fmt.Errorf("add voter: %w", err)
 	}
 	n.log.Info("metadata node added", "node_id", r.NodeId, "addr", r.ClusterAddr)

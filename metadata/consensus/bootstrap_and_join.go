@@ -106,7 +106,7 @@ func (n *Node) reconcile(ctx context.Context) error {
 	if err := n.ensureVoter(ctx, cluster); err != nil {
 		return err
 	}
-	return n.recoverAdminToken(ctx, cluster)
+	return errors.Join(n.recoverAdminToken(ctx, cluster), n.reconcileSuffrage(ctx))
 }
 
 // Bootstrap makes this node the only voter of a new cluster, although it was opened with Config.Join. The caller must have
@@ -221,7 +221,7 @@ func (n *Node) initialiseCluster(ctx context.Context) error {
 
 // adaptToVoterCount adapts Raft's timeouts to the number of voters, and stores that number for the next start.
 func (n *Node) adaptToVoterCount() error {
-	voters := len(n.raftVoters())
+	voters := len(n.raftServers()) // A switch can give the non-voters a vote at any time.
 	if voters == 0 {
 		return nil
 	}
@@ -251,7 +251,7 @@ func (n *Node) checkNotReplaced(ctx context.Context) error {
 	return nil
 }
 
-// ensureVoter makes sure that this node is a Raft voter, and is registered with its current addresses, zone and region.
+// ensureVoter makes sure that this node is in the Raft configuration, and is registered with its current addresses, zone and region.
 //
 // A follower can't tell from its own state whether its directory was replaced, because it may never catch up. The
 // leader resumes replication where the replacement stopped. If this directory has compacted its log beyond that index,
@@ -261,7 +261,7 @@ func (n *Node) checkNotReplaced(ctx context.Context) error {
 // removed voter again.
 func (n *Node) ensureVoter(ctx context.Context, cluster *atollpb.ClusterInfo) error {
 	m := metadataNode(cluster, n.config.NodeID)
-	registered := n.hasVoter(n.config.NodeID, n.config.ClusterAddr) && m != nil && m.Incarnation == n.incarnation &&
+	registered := n.hasServer(n.config.NodeID, n.config.ClusterAddr) && m != nil && m.Incarnation == n.incarnation &&
 		m.ClusterAddr == n.config.ClusterAddr && m.HttpAddr == n.config.HTTPAddr
 	state := n.fsm.State()
 	hasLocation := m.GetZone() == state.ZoneForCommand(n.config.Zone) && m.GetRegion() == state.RegionForCommand(n.config.NodeID, n.config.Region)
@@ -282,7 +282,7 @@ func (n *Node) ensureVoter(ctx context.Context, cluster *atollpb.ClusterInfo) er
 	if registered && (upToDate || !hasLeader) {
 		return nil
 	}
-	if servers := n.raftVoters(); !hasLeader && len(servers) == 1 && string(servers[0].ID) == n.config.NodeID {
+	if !hasLeader && n.isOnlyVoter() {
 		return nil // The only voter is about to elect itself.
 	}
 	addrs := n.config.Join

@@ -203,6 +203,6 @@ func TestReplacementWithAnOldSnapshotJoins(t *testing.T) {
 	c.ClusterAddr = porttest.Addr(t)
 	r, _ := runVoter(t, c)
 	r.until("the admission", func() bool {
-		return first.hasVoter("meta3", c.ClusterAddr) && metadataNode(r.State().Cluster(), "meta3").GetIncarnation() == id.Incarnation
+		return first.hasServer("meta3", c.ClusterAddr) && metadataNode(r.State().Cluster(), "meta3").GetIncarnation() == id.Incarnation
 	})
 }

@@ -35,7 +35,7 @@ const (
 
 // voterAddress returns a voter's address in the newest Raft configuration, or "" if there is no such voter.
 func (n *Node) voterAddress(id string) string {
-	for _, server := range n.raftVoters() {
+	for _, server := range n.raftServers() {
 		if string(server.ID) == id {
 			return string(server.Address)
 		}
@@ -121,7 +121,7 @@ func (n *Node) watchForClone(ctx context.Context) error {
 // reclaimAddress asks to be registered at this node's address, if a leader has this voter at another one. Such a leader never contacts
 // this node. A voter that was removed asks for nothing.
 func (n *Node) reclaimAddress(ctx context.Context) error {
-	for _, server := range n.raftVoters() {
+	for _, server := range n.raftServers() {
 		if string(server.ID) == n.config.NodeID {
 			continue
 		}
@@ -140,7 +140,7 @@ func (n *Node) votersIfLeader() map[string]string {
 		return nil
 	}
 	voters := map[string]string{}
-	for _, server := range n.raftVoters() {
+	for _, server := range n.raftServers() {
 		voters[string(server.ID)] = string(server.Address)
 	}
 	return voters

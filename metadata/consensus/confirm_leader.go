@@ -32,6 +32,9 @@ func (n *Node) VerifyLeader(ctx context.Context, term uint64) error {
 // SafeToStop returns nil if the other voters that answer before ctx ends are a majority without this node. Voters that
 // are stopping, or can't store entries, don't count.
 func (n *Node) SafeToStop(ctx context.Context) error {
+	if n.isNonVoter(n.config.NodeID) {
+		return nil
+	}
 	others, voters := n.pollVoters(ctx, n.raft.CurrentTerm(), false, func(r *atollpb.FollowsResponse) bool { return r.GetFollows() && !r.GetUnreliable() })
 	if voters > 0 && others <= voters/2 { // A node that knows no voters has not joined yet.
 		return fmt.Errorf("without this node, %d of %d metadata nodes would be left, which is not a quorum", others, voters)
@@ -56,15 +59,14 @@ func (n *Node) pollVoters(ctx context.Context, term uint64, countSelf bool, agre
 	defer wg.Wait()
 	defer cancel()
 	servers := n.raftVoters()
+	request := &atollpb.FollowsRequest{ClusterId: n.ClusterID(), Term: term}
 	asked := 0
 	answers := make(chan bool, len(servers))
 	for _, s := range servers {
-		if s.Suffrage != raft.Voter {
-			continue
-		}
-		if voters++; string(s.ID) != n.config.NodeID {
+		voters++
+		if string(s.ID) != n.config.NodeID {
 			asked++
-			wg.Go(func() { answers <- agree(n.askVoterTerm(ctx, s, term)) })
+			wg.Go(func() { answers <- agree(n.askFollows(ctx, s, request)) })
 		}
 	}
 	for ; asked > 0 && yes <= voters/2; asked-- {
@@ -75,15 +77,15 @@ func (n *Node) pollVoters(ctx context.Context, term uint64, countSelf bool, agre
 	return yes, voters
 }
 
-// askVoterTerm asks a voter whether it is in a term. It returns nil if the call fails, or is answered by another node that
+// askFollows asks a node whether it is in a term. It returns nil if the call fails, or is answered by another node that
 // has taken over the voter's address.
-func (n *Node) askVoterTerm(ctx context.Context, voter raft.Server, term uint64) *atollpb.FollowsResponse {
+func (n *Node) askFollows(ctx context.Context, voter raft.Server, request *atollpb.FollowsRequest) *atollpb.FollowsResponse {
 	conn, err := n.peers.Conn(string(voter.Address))
 	if err != nil {
 		return nil
 	}
 	var from peer.Peer
-	r, err := atollpb.NewConsensusClient(conn).Follows(ctx, &atollpb.FollowsRequest{ClusterId: n.ClusterID(), Term: term}, grpc.Peer(&from))
+	r, err := atollpb.NewConsensusClient(conn).Follows(ctx, request, grpc.Peer(&from))
 	if answered := mtls.PeerOf(peer.NewContext(ctx, &from)); err != nil || answered.HasCertificate() && answered.NodeID != string(voter.ID) {
 		return nil
 	}
@@ -92,12 +94,17 @@ func (n *Node) askVoterTerm(ctx context.Context, voter raft.Server, term uint64)
 
 // HandleFollows implements the Consensus.Follows RPC. Comparing terms is enough: a node that has voted for a later
 // leader has moved to a later term.
-func (n *Node) HandleFollows(_ context.Context, r *atollpb.FollowsRequest) (*atollpb.FollowsResponse, error) {
+func (n *Node) HandleFollows(ctx context.Context, r *atollpb.FollowsRequest) (*atollpb.FollowsResponse, error) {
 	if r.ClusterId != n.ClusterID() {
 		return nil, status.Error(codes.InvalidArgument, ErrForeign.Error())
 	}
 	if n.CheckNotFenced() != nil {
 		return &atollpb.FollowsResponse{Unreliable: true}, nil
+	}
+	if r.AwaitIndex > 0 {
+		if err := n.awaitCurrent(ctx, r.AwaitIndex); err != nil {
+			return nil, status.Error(codes.Unavailable, err.Error())
+		}
 	}
 	stopping := n.stopping.Load() || n.stopReserved.Load()
 	unreliable := stopping || n.store.refused.Load() || n.health.isSuspect()

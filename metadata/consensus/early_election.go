@@ -60,7 +60,7 @@ func (n *Node) earlyElectionDue(heartbeat time.Duration) bool {
 	for _, s := range n.raftVoters() {
 		if s.ID == leader {
 			addr = string(s.Address)
-		} else if s.Suffrage == raft.Voter {
+		} else {
 			others = append(others, string(s.ID))
 		}
 	}

@@ -26,11 +26,11 @@ const (
 //
 // The leader may be a later addition without that setting, so the other voters are asked too. Answers from a majority are enough:
 // they include a founder's, and a cluster is founded only if every founder has the setting.
-func (n *Node) checkFoundersStayMajority(ctx context.Context, nodeID string) error {
-	voters := n.raftVoters()
-	if slices.ContainsFunc(voters, func(v raft.Server) bool { return string(v.ID) == nodeID }) {
+func (n *Node) checkFoundersStayMajority(ctx context.Context, r *atollpb.AddVoterRequest) error {
+	if !n.joinsAsVoter(r) {
 		return nil
 	}
+	voters := n.raftVoters()
 	size := len(voters) + 1
 	counts := make([]int, len(voters))
 	errs := make([]error, len(voters))
@@ -61,6 +61,24 @@ func (n *Node) checkFoundersStayMajority(ctx context.Context, nodeID string) err
 		return fmt.Errorf("too many metadata nodes don't answer: %s", strings.Join(silent, ", "))
 	}
 	return nil
+}
+
+// IndependentFounders returns the voters that would found a second cluster if all voters lost their disks, because they would ask no
+// non-voter first. Voters that don't answer are left out.
+func (n *Node) IndependentFounders(ctx context.Context) []string {
+	voters := n.raftVoters()
+	ids := make([]string, len(voters))
+	var requests sync.WaitGroup
+	for i, voter := range voters {
+		requests.Go(func() {
+			count, err := n.foundersOf(ctx, voter)
+			if err == nil && count > 0 && count <= len(voters) {
+				ids[i] = string(voter.ID)
+			}
+		})
+	}
+	requests.Wait()
+	return slices.DeleteFunc(ids, func(id string) bool { return id == "" })
 }
 
 // foundersOf returns the result of a voter's Config.Founders.

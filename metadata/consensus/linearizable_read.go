@@ -74,13 +74,27 @@ func (n *Node) localReadIndex() (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	if err := n.awaitRaft(n.raft.VerifyLeader); err != nil {
+	if err := n.verifyLeaderForRead(term); err != nil {
 		return 0, err
 	}
 	if n.raft.CurrentTerm() != term { // another node may have led in between
 		return 0, errNotHere
 	}
 	return index, nil
+}
+
+// verifyLeaderForRead returns nil if a majority of the voters still follows this leader. Raft's own check is cheaper, but it counts the
+// heartbeats of non-voters too, so a deposed leader that reaches a standby region would pass it.
+func (n *Node) verifyLeaderForRead(term uint64) error {
+	if !n.hasNonVoters() {
+		err := n.awaitRaft(n.raft.VerifyLeader)
+		if err != nil || !n.hasNonVoters() { // The first one may have been added meanwhile.
+			return err
+		}
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), n.config.TimeoutScale.Scale(voterPollWait))
+	defer cancel()
+	return n.VerifyLeader(ctx, term)
 }
 
 // awaitRaft calls ask and waits for its future. It returns ErrStopped once Close has begun or the node has failed.

@@ -19,6 +19,6 @@ func Metrics(node func() *Node) []prometheus.Collector {
 		of("atoll_raft_revision", "Revision of the metadata state, which is the index of the last change.", func(s Status) float64 { return float64(s.Revision) }),
 		of("atoll_raft_disk_full", "1 while the metadata disk is full. If this node is the leader, it refuses changes.", func(s Status) float64 { return metric.Bool(s.DiskFull) }),
 		of("atoll_raft_last_contact_seconds", "Time since the last contact with the leader. 0 on the leader.", func(s Status) float64 { return s.LastContact.Seconds() }),
-		of("atoll_raft_voters", "Metadata nodes in the latest Raft configuration.", func(s Status) float64 { return float64(len(s.Voters)) }),
+		of("atoll_raft_voters", "Voting metadata nodes in the latest Raft configuration.", func(s Status) float64 { return float64(s.VoterCount()) }),
 	)}
 }

@@ -246,12 +246,15 @@ func (n *Node) startBackgroundTasks() {
 // startRaft starts Raft. If the timeouts are lengthened by TimeoutScale, the only voter of a cluster starts an election
 // at once. It has no other leader to wait for, and each start would otherwise take seconds.
 func (n *Node) startRaft(rc *raft.Config, stable raft.StableStore, snapshots raft.SnapshotStore) error {
-	transport := n.guardBranch(retryingTransport{pinnedTransport{n.transport}}, stable, snapshots)
+	transport := nonVoterTransport{n.guardBranch(retryingTransport{pinnedTransport{n.transport}}, stable, snapshots)}
 	instance, err := raft.NewRaft(rc, n.adaptor, n.logs, stable, snapshots, transport)
 	if err != nil {
 		return err
 	}
 	n.raft.Store(instance)
+	if n.hasNonVoters() && n.isOnlyVoter() { // It has the longer timeouts of a cluster.
+		return n.startElectionNow()
+	}
 	if n.config.TimeoutScale > 1 && n.identity.Voters <= 1 && !n.identity.Joined {
 		return n.startElectionNow()
 	}

@@ -106,10 +106,10 @@ func voterRefusal(code raftfsm.Code, format string, args ...any) *raftfsm.Error 
 func (n *Node) removeVoter(ctx context.Context, id string, o ProposeOptions) error {
 	var target raft.Server
 	var others []raft.Server
-	for _, server := range n.raftVoters() {
+	for _, server := range n.raftServers() {
 		if string(server.ID) == id {
 			target = server
-		} else {
+		} else if !lacksVote(server) {
 			others = append(others, server)
 		}
 	}
@@ -182,6 +182,9 @@ func (n *Node) removeFromNodeList(ctx context.Context, id string, o ProposeOptio
 }
 
 func (n *Node) transferLeadershipLocally(id string) error {
+	if n.isNonVoter(id) {
+		return voterRefusal(raftfsm.CodePrecondition, "metadata node %q has no vote, and can't become the leader: to make a standby region active, see atoll region switch", id)
+	}
 	servers := n.raftVoters()
 	if len(servers) < 2 {
 		return voterRefusal(raftfsm.CodePrecondition, "there is no other metadata node that could become the leader")

@@ -257,7 +257,7 @@ func (n *Node) joinPromotedLog(ctx context.Context) error {
 		return err
 	}
 	var addrs []string
-	for _, server := range n.raftVoters() {
+	for _, server := range n.raftServers() {
 		if server.Suffrage != raft.Voter {
 			continue
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/atolldb/atoll/internal/region"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -63,6 +64,16 @@ func (s Status) Ready() error {
 	return nil
 }
 
+// VoterCount returns the number of metadata nodes that count for a quorum.
+func (s Status) VoterCount() (count int) {
+	for _, v := range s.Voters {
+		if !v.NonVoter {
+			count++
+		}
+	}
+	return count
+}
+
 // Status returns the node's status.
 func (n *Node) Status() Status {
 	state := n.fsm.State()
@@ -89,19 +100,20 @@ func (n *Node) Status() Status {
 	}
 	_, caughtUp := n.ReadyLeaderTerm()
 	s.CatchingUp = s.Role == RoleLeader && !caughtUp
-	for _, server := range n.raftVoters() {
-		v := Voter{ID: string(server.ID), ClusterAddr: string(server.Address)}
+	for _, server := range n.raftServers() {
+		v := Voter{ID: string(server.ID), ClusterAddr: string(server.Address), NonVoter: lacksVote(server)}
 		if m := metadataNode(state.Cluster(), v.ID); m != nil {
 			v.HTTPAddr = m.HttpAddr
 			v.Zone = m.Zone
+			v.Region = region.Of(state.Cluster(), m.Region)
 		}
 		s.Voters = append(s.Voters, v)
 	}
 	return s
 }
 
-// raftVoters returns the voters of Raft's newest configuration.
-func (n *Node) raftVoters() []raft.Server {
+// raftServers returns the voters and non-voters of Raft's newest configuration.
+func (n *Node) raftServers() []raft.Server {
 	future := n.raft.GetConfiguration()
 	if future.Error() != nil {
 		return nil
@@ -109,9 +121,9 @@ func (n *Node) raftVoters() []raft.Server {
 	return future.Configuration().Servers
 }
 
-// hasVoter reports whether Raft's newest configuration has this node id at this address.
-func (n *Node) hasVoter(id, addr string) bool {
-	return slices.ContainsFunc(n.raftVoters(), func(s raft.Server) bool { return string(s.ID) == id && string(s.Address) == addr })
+// hasServer reports whether Raft's newest configuration has this node id at this address.
+func (n *Node) hasServer(id, addr string) bool {
+	return slices.ContainsFunc(n.raftServers(), func(s raft.Server) bool { return string(s.ID) == id && string(s.Address) == addr })
 }
 
 func metadataNode(c *atollpb.ClusterInfo, id string) *atollpb.MetadataNode {
@@ -195,7 +207,7 @@ type silence struct{ since, failed time.Time }
 // that has been replaced since.
 func (n *Node) unresponsiveFollowers() map[string]time.Duration {
 	silent := map[string]time.Duration{}
-	for _, server := range n.raftVoters() {
+	for _, server := range n.raftServers() {
 		if v, ok := n.silent.Load(string(server.ID)); ok {
 			if s := v.(silence); time.Since(s.failed) < 2*peerWait {
 				silent[string(server.ID)] = time.Since(s.since)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/atolldb/atoll/internal/retry"
@@ -81,5 +82,7 @@ func (n *Node) checkNotWithdrawn() error {
 // while it waits for the disk, so it may not know that the others have elected another leader.
 func (n *Node) reachesMajority() bool {
 	voters := len(n.raftVoters())
-	return voters-len(n.unresponsiveFollowers()) > voters/2
+	silent := n.unresponsiveFollowers()
+	maps.DeleteFunc(silent, func(id string, _ time.Duration) bool { return n.isNonVoter(id) })
+	return voters-len(silent) > voters/2
 }

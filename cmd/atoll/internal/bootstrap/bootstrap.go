@@ -19,6 +19,9 @@
 // the only one that knows of a cluster with data. And the nodes of the list stay a majority of the metadata nodes, so
 // that the first cluster can't go on without them.
 //
+// The list may name the metadata nodes of several regions. Those of the standby regions then have no bootstrap-expect, and
+// never found the cluster, but they too must answer and be empty. So a region that is rebuilt joins the one that survived.
+//
 // The secret is only needed to obtain an invitation. A node that has a valid certificate runs whatever its secret is,
 // which lets an operator change the secret one node at a time.
 package bootstrap
@@ -59,6 +62,7 @@ type Config struct {
 	Expect int      // The number of metadata nodes. If it is 0, this node takes no part in founding a cluster.
 
 	NodeID   string
+	Region   string
 	Roles    []mtls.Role
 	Group    uint32
 	Identity *mtls.Identity

@@ -111,9 +111,17 @@ func (s self) conflictingSetting(a answer) error {
 
 // decideFounder decides between peers that have all answered, and that belong to no cluster.
 func (s self) decideFounder(answers []answer) decision {
-	founder, addrs := answers[0], map[string]string{}
+	first := slices.IndexFunc(answers, func(a answer) bool { return a.GetExpect() > 0 })
+	founder := answers[max(first, 0)]
+	addrs := map[string]string{}
 	for _, a := range answers {
-		if a.GetExpect() == 0 {
+		otherRegion := a.GetRegion() != founder.GetRegion()
+		if otherRegion && a.GetExpect() > 0 {
+			return decision{wait: fmt.Errorf("%s and %s both have bootstrap-expect, but the regions %q and %q: set it only in the region that is to be active",
+				founder.addr, a.addr, founder.GetRegion(), a.GetRegion())}
+		}
+		standby := otherRegion && a.GetRegion() != ""
+		if a.GetExpect() == 0 && !standby {
 			return decision{wait: fmt.Errorf("no cluster exists, and none will be created, because %s has no bootstrap-expect", a.addr)}
 		}
 		// Two names may resolve to one node for a while after addresses have changed.
@@ -121,7 +129,7 @@ func (s self) decideFounder(answers []answer) decision {
 			return decision{wait: fmt.Errorf("%s and %s both have the node-id %q", other, a.addr, a.GetNodeId())}
 		}
 		addrs[a.GetNodeId()] = a.addr
-		if a.GetNodeId() < founder.GetNodeId() {
+		if !standby && a.GetNodeId() < founder.GetNodeId() {
 			founder = a
 		}
 	}

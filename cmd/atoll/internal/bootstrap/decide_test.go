@@ -29,6 +29,11 @@ func answersOf(words string) (list []answer) {
 			a.ClusterId, a.Expect = "X", 5
 		case "expect0":
 			a.Expect = 0
+		case "standby":
+			a.Expect = 0
+			a.Region = "west"
+		case "west":
+			a.Region = "west"
 		case "list":
 			a.Peers = []string{"b", "d", "e"}
 		case "alias":
@@ -72,6 +77,13 @@ func TestDecide(t *testing.T) {
 		{"a", "", "empty expect5 expect5", "exit", "bootstrap-expect"},
 		{"a", "", "empty X5 X5", "join b,c", ""},
 		{"a", "", "empty empty expect0", "wait", "c has no bootstrap-expect"},
+		{"a", "", "standby empty empty", "wait", `node "b" at b is about to create`},
+		{"b", "", "standby empty empty", "found", ""},
+		{"a", "", "standby standby standby", "wait", "a has no bootstrap-expect"},
+		{"a", "", "west empty empty", "wait", "set it only in the region that is to be active"},
+		{"a", "", "west west expect0", "wait", "c has no bootstrap-expect"},
+		{"a", "", "west west west", "found", ""},
+		{"a", "", "west down X", "join c", ""},
 		{"a", "", "empty list empty", "wait", "its --join is b,d,e"},
 		{"a", "", "empty alias empty", "wait", `a and b both have the node-id "a"`},
 		{"a", "", "twin empty empty", "wait", "about to create"},

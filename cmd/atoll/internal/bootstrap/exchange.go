@@ -119,7 +119,7 @@ func (n *Node) buildResponse(ctx context.Context, r *atollpb.BootstrapRequest) (
 	}
 	response := &atollpb.BootstrapResponse{
 		NodeId: n.config.NodeID, ProcessId: n.processID, Expect: uint32(n.config.Expect), Peers: n.config.Peers,
-		ClusterId: n.clusterID(), LockedOut: (*meta).LockedOut(r),
+		ClusterId: n.clusterID(), LockedOut: (*meta).LockedOut(r), Region: n.config.Region,
 	}
 	if r.GetInvite() {
 		ctx, cancel := context.WithTimeout(ctx, n.config.TimeoutScale.Scale(askWait))

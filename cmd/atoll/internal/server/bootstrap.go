@@ -117,7 +117,7 @@ func (n *node) startBootstrap(ctx context.Context, meta bool) error {
 	c := n.config
 	b := bootstrap.Config{
 		Secret: n.secret, Peers: c.List("join"), Expect: int(c.Int("bootstrap-expect")),
-		NodeID: n.dir.NodeID, Roles: n.roles, Identity: n.identity,
+		NodeID: n.dir.NodeID, Region: c.Text("region"), Roles: n.roles, Identity: n.identity,
 		TimeoutScale: rpc.TimeoutScale(c.Int("timeout-scale")), Log: n.log,
 	}
 	if slices.Contains(n.roles, mtls.Data) {
