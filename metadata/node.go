@@ -20,6 +20,7 @@ import (
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/metadata/internal/console"
+	"github.com/atolldb/atoll/metadata/internal/regionswitch"
 	"github.com/atolldb/atoll/metadata/internal/succession"
 	"github.com/atolldb/atoll/metadata/internal/witness"
 	"github.com/atolldb/atoll/metadata/watch"
@@ -151,13 +152,14 @@ func Open(_ context.Context, c Config) (*Node, error) {
 	}
 	witnesses := witness.New(raft, n.control, c.TimeoutScale, c.Log)
 	branches.connect(witnesses, n.succession)
+	switches := regionswitch.Observer{Node: raft, Control: n.control}
 	handler, err := admin.New(admin.Config{
 		Consensus: explainingConsensus{raft}, Control: n.control, HTTPAddr: c.HTTPAddr, Hosts: c.HTTPHosts, Version: c.Version, Now: time.Now, Log: c.Log,
 		DeleteGrace: c.DeleteGrace, SecretBytesMin: c.SecretBytesMin, Metrics: n.metrics, Diagnose: n.diagnose,
 		TimeoutScale: c.TimeoutScale, Recover: witnesses.Recover, VoterPrograms: n.voterPrograms, UsageSeries: n.control.UsageSeries,
 		History: n.control.UsageHistory, ByPressure: n.control.NamespacesByPressure, ByLoad: n.control.NamespacesByLoad, Names: n.control.NameIndex(),
 		ClientURL: c.ClientURL, OwnClientURL: c.OwnClientURL, SignIn: provider, Issuers: issuers, ConsoleURL: c.ConsoleURL,
-		ShardLoads: n.control.ShardLoads, PlanPromotion: n.control.PlanPromotion,
+		ShardLoads: n.control.ShardLoads, PlanPromotion: n.control.PlanPromotion, CheckSwitch: switches.Check, DescribeSwitch: switches.Describe,
 		DataConn: func(addr string) (grpc.ClientConnInterface, error) { return raft.Peers().Conn(addr) },
 	})
 	if err != nil {
@@ -210,6 +212,7 @@ func (n *Node) Run(ctx context.Context) error {
 		errs <- n.consensus.Run(ctx)
 	})
 	wg.Go(func() { n.succession.Run(ctx) })
+	wg.Go(func() { regionswitch.Run(ctx, n.consensus, n.control, n.config.Log) })
 	wg.Go(func() { n.control.Run(ctx) })
 	wg.Go(func() { n.branches.witnesses.Load().Run(ctx) })
 	if n.config.Identity != nil {

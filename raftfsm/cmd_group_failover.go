@@ -97,6 +97,9 @@ func (c *ChangeGroup) apply(t *txn) (Result, *Error) {
 	if next.Revision == r.Revision {
 		return t.result(), nil
 	}
+	if t.Cluster().Regions.GetSwitching() != nil { // The second member may be in the other region, which is about to leave the set.
+		next.MinInSync = r.MinInSync
+	}
 	group = clone(group)
 	if c.Change.Kind == grouprules.Lead {
 		group.Promotion = nil

@@ -84,6 +84,9 @@ type Config struct {
 	ShardLoads func(ctx context.Context, namespaceIDs []uint64) ([]*atollpb.ShardLoad, error)
 	// PlanPromotion is that of control.Controller; nil: dry runs of promotions are refused.
 	PlanPromotion func(ctx context.Context, target string, acceptLoss bool, o consensus.ProposeOptions) (raftfsm.Command, error)
+	// CheckSwitch and DescribeSwitch are those of regionswitch.Observer; nil: the nodes' health isn't checked, and no progress is shown.
+	CheckSwitch    func(ctx context.Context, target string) (warnings []string, err error)
+	DescribeSwitch func(context.Context, *raftfsm.State) (*adminapi.RegionSwitch, error)
 	// VoterPrograms asks the metadata nodes for their releases; nil: only data nodes are listed.
 	VoterPrograms func(context.Context) []adminapi.NodeProgram
 	// Recover continues from the newest metadata that any node has; nil: such requests are refused.
@@ -188,6 +191,7 @@ func (a *api) registerAll(mux *http.ServeMux) *huma.OpenAPI {
 	a.registerGroups(h)
 	a.registerCluster(h)
 	a.registerUpgrade(h)
+	a.registerRegionSwitch(h)
 	a.registerAuthority(h)
 	a.registerAudit(h)
 	a.registerMetadataBackup(h)

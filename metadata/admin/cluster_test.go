@@ -19,7 +19,8 @@ func TestUpgradePending(t *testing.T) {
 	_, err := w.client.UpdateCluster(ctx, adminapi.UpdateCluster{RequireToken: &on})
 	_, suspended := w.client.UpdateNamespace(ctx, raftfsm.DefaultNamespace, adminapi.UpdateNamespace{Suspended: &on})
 	_, tried := w.client.UpdateNamespace(ctx, raftfsm.DefaultNamespace, adminapi.UpdateNamespace{Suspended: &on}, adminapi.DryRun())
-	for what, err := range map[string]error{"a setting": err, "a suspension": suspended, "a dry run": tried} {
+	_, switched := w.client.SwitchRegion(ctx, "west")
+	for what, err := range map[string]error{"a setting": err, "a region switch": switched, "a suspension": suspended, "a dry run": tried} {
 		if codeOf(err) != adminapi.CodeUpgradePending || !strings.HasSuffix(err.Error(), "it waits for m2, n1") {
 			t.Errorf("%s: %v", what, err)
 		}

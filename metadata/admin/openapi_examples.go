@@ -178,6 +178,8 @@ func examples() map[string]example {
 		"list-regions":         {nil, exampleRegions()},
 		"list-problems":        {nil, exampleDiagnosis()},
 		"get-upgrade":          {nil, adminapi.Upgrade{FormatVersion: 4, Held: true, Nodes: []adminapi.NodeProgram{{ID: "data-1", Role: "data", Version: "0.4.0", Live: true, Holds: true}}}},
+		"switch-region":        {nil, adminapi.RegionSwitchReply{Change: change, Active: "east"}},
+		"abort-region-switch":  {nil, adminapi.RegionSwitchReply{Change: change, Active: "east"}},
 		"finish-upgrade":       {nil, adminapi.UpdatedCluster{Change: adminapi.Change{Revision: 42}, Cluster: r.cluster}},
 		"get-cluster":          {nil, r.cluster},
 		"update-cluster":       {adminapi.UpdateCluster{DefaultDurability: "local", RequireToken: new(true), DefaultLimits: &map[string]*adminapi.SetLimit{"bytes": {Soft: 8 << 30, Hard: 10 << 30}}}, adminapi.UpdatedCluster{Change: change, Cluster: r.cluster}},

@@ -202,6 +202,8 @@ func (w *world) prepare(op *huma.Operation, path string) string {
 		w.setRule(id, "groups=a", "viewer")
 	case strings.HasPrefix(path, "/sign-in/"), op.OperationID == "set-sign-in-rule":
 		w.prepareSignInExample()
+	case strings.HasSuffix(path, "/switch"):
+		w.must(&raftfsm.RegisterNode{NodeID: "far", Incarnation: "i1", RESPAddr: "127.0.0.1:3", ClusterAddr: "127.0.0.1:4", NewHistoryID: "h1", FormatVersion: rpc.FormatNewest, Region: "acme"})
 	case strings.Contains(path, "invites"):
 		made, err := w.client.CreateInvite(w.t.Context(), adminapi.CreateInvite{})
 		if err != nil {

@@ -32,7 +32,8 @@ func (a *api) describeRegions(ctx context.Context, state *raftfsm.State) (admina
 		return out, newProblem(adminapi.CodeUnavailable, "%v", err)
 	}
 	out.Regions = regionstatus.Describe(state, reports, slices.Collect(maps.Keys(silent)))
-	return out, nil
+	out.Switch, err = a.describeSwitch(ctx, state)
+	return out, err
 }
 
 // regionField returns the value of a node's field region. It omits the default, so that a cluster without regions shows none.

@@ -257,10 +257,7 @@ func (n *Node) joinPromotedLog(ctx context.Context) error {
 		return err
 	}
 	var addrs []string
-	for _, server := range n.raftServers() {
-		if server.Suffrage != raft.Voter {
-			continue
-		}
+	for _, server := range n.raftVoters() {
 		if string(server.ID) == n.config.NodeID && string(server.Address) == n.config.ClusterAddr {
 			return nil // An election is due.
 		}

@@ -71,6 +71,9 @@ func (d MoveDelays) Reason(s raftfsm.Shard, reports []Report) (why string, kind 
 // queuedReason makes the checks of moveScheduler.planCommands.
 func (d MoveDelays) queuedReason(s raftfsm.Shard, reports []Report) (string, MoveDelayKind) {
 	request := s.Placement.Request
+	if d.state.Cluster().GetRegions().GetSwitching() != nil {
+		return "is queued until the region switch has ended", MoveWaits
+	}
 	if len(d.running) >= movesRunningMax {
 		return fmt.Sprintf("is queued: %d moves are running in the cluster, which is the maximum", len(d.running)), MoveWaits
 	}

@@ -98,6 +98,9 @@ func (s *moveScheduler) planCommands(state *raftfsm.State, reports func(ids []ui
 				commands = append(commands, &raftfsm.AbortMove{MoveRef: shard.MoveRef(), Reason: raftfsm.MoveReason(why)})
 			}
 		} else {
+			if state.Cluster().GetRegions().GetSwitching() != nil { // The switchovers would abort the attempt.
+				break
+			}
 			if len(running) >= movesRunningMax || examined == raftfsm.MovesMax {
 				break
 			}

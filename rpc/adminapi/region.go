@@ -57,6 +57,8 @@ type RegionGroup struct {
 type RegionSwitch struct {
 	Target         string    `json:"target" doc:"the region that becomes active"`
 	BegunAt        time.Time `json:"begun_at"`
+	Aborting       bool      `json:"aborting,omitempty" doc:"the switch is being reversed; the other fields then describe the way back to the active region"`
+	Step           string    `json:"step" enum:"in_sync,primaries,voters,finish" doc:"in_sync: nodes join the in-sync sets; primaries: the groups switch over; voters: the votes in Raft move; finish: the other region leaves the sets"`
 	Groups         int       `json:"groups" doc:"number of groups that have a primary"`
 	SwitchedGroups int       `json:"switched_groups" doc:"number of groups whose primary is in the target region"`
 	WaitsFor       string    `json:"waits_for" doc:"what must happen next"`

@@ -10,5 +10,6 @@ import (
 func RegionCommand(p *cli.Program) *cobra.Command {
 	return cli.Group("region", "Inspect standby regions, and change the active region",
 		regionList(p),
+		regionSwitch(p),
 	)
 }

@@ -48,8 +48,12 @@ func regionTables(list adminapi.RegionList) []*cli.Table {
 		tables = append(tables, copies)
 	}
 	if s := list.Switch; s != nil {
+		target := s.Target
+		if s.Aborting {
+			target += " (aborting)"
+		}
 		switched := fmt.Sprintf("%d of %d", s.SwitchedGroups, s.Groups)
-		tables = append(tables, cli.Row([]string{"SWITCH TO", "BEGUN", "GROUPS SWITCHED", "WAITS FOR"}, s.Target, s.BegunAt, switched, s.WaitsFor))
+		tables = append(tables, cli.Row([]string{"SWITCH TO", "BEGUN", "GROUPS SWITCHED", "WAITS FOR"}, target, s.BegunAt, switched, s.WaitsFor))
 	}
 	return tables
 }
