@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/internal/standby"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -42,7 +43,11 @@ func (n *Node) Facts() command.Facts {
 	f.Written = command.Position{History: applied.History, Epoch: log.LastEpoch, Index: log.Last}
 	f.SyncedIndex, f.CommitIndex, f.AppliedIndex = log.SyncedIndex, log.Committed, applied.Index
 	v := n.views.Current()
+	f.Standbys = n.member.Standbys()
 	for _, k := range n.member.Followers() {
+		if v != nil && standby.Is(v.Group(n.member.GroupID()), k.NodeID) {
+			continue // Clients read from the listed replicas, and pass their number to WAIT.
+		}
 		follower := command.FollowerFacts{NodeID: k.NodeID, AppliedIndex: k.Applied, LagSeconds: int64(time.Since(k.Heard).Seconds()), Copying: k.Applied == 0 && log.Last > 0}
 		if v != nil {
 			follower.RESPAddr = v.Node(k.NodeID).GetRespAddr()

@@ -137,6 +137,7 @@ func (n *Node) openViewAndStore() error {
 		n.seeds = append(n.seeds, m.GetClusterAddr())
 	}
 	n.meta = membership.NewClient(n.conns, n.views, n.seeds)
+	n.meta.SetRegion(n.cfg.Region)
 	n.member = replication.NewMember(replication.Config{
 		FS: machinefs.New(n.cfg.Machine), Dir: n.cfg.Dir, JoinedGroup: n.groupID, NodeID: n.cfg.NodeID, Incarnation: n.identity.Incarnation(),
 		ClusterAddr: n.cfg.ClusterAddr, ClusterID: n.identity.ClusterID, SentinelAddr: n.cfg.sentinelAddr(),
@@ -297,7 +298,7 @@ func (n *Node) joinAndReplicate(ctx context.Context, start func(string, func(con
 	if before {
 		start("watch", n.watchMetadata)
 	}
-	reply, err := registration.JoinWithRetry(ctx, before)
+	reply, err := n.joinAtStart(ctx, registration, before)
 	if err != nil || ctx.Err() != nil {
 		return err
 	}
@@ -355,7 +356,7 @@ func (n *Node) awaitView(ctx context.Context, revision uint64) {
 func (n *Node) watchMetadata(ctx context.Context) error {
 	w := &tenant.Watcher{
 		Views: n.views, NodeID: n.cfg.NodeID, Incarnation: n.identity.Incarnation(), ClusterID: n.identity.ClusterID(),
-		Seeds: n.seeds, Newer: n.trust.Newer, Dial: n.conns.Dial, Log: n.cfg.Log,
+		Seeds: n.seeds, Region: n.cfg.Region, Newer: n.trust.Newer, Dial: n.conns.Dial, Log: n.cfg.Log,
 	}
 	return w.Run(ctx)
 }

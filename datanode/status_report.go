@@ -53,6 +53,7 @@ func (r *reportSource) Report() *atollpb.NodeReport {
 	}
 	report := r.n.buildReport(&r.purges)
 	report.Moves, report.StrayCopies, report.StrayCopiesPending = r.n.moves.Report()
+	r.n.reportStandbys(report)
 	report.Health = r.n.healthFacts()
 	if s := r.n.member.Store(); s != nil {
 		report.Health.ImportIdleMs = r.imports.idleTimes(r.n.lockingImports(s), time.Now())

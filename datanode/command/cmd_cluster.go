@@ -56,7 +56,7 @@ func clusterCommand(c *Ctx) {
 // slotMap returns the shards of the session's namespace.
 func (c *Ctx) slotMap() *slotmap.Map {
 	s, v, status := c.Session, c.handle.View(), topologyStatus(c.ex.node.Facts(), c.ex.disconnector.IsLeaseLost())
-	m := slotmap.New(s.ns.shards.of.ActiveShards(), func(group uint32) *topology.Group { return status.Describe(v.Group(group), v.Node, s.Peer.TLS) })
+	m := slotmap.New(s.ns.shards.of.ActiveShards(), func(group uint32) *topology.Group { return status.DescribeIn(v, v.Group(group), s.Peer.TLS) })
 	if s.onNonOwnerShard(c.handle) {
 		m.Outsider = topology.NewNode(v.Node(status.NodeID), s.Peer.TLS)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/topology"
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/standby"
 )
 
 func failoverSpecs() []family.Spec {
@@ -74,7 +75,7 @@ func (c *Ctx) setSwitchoverTarget(call *Switchover, address string) Error {
 		switch {
 		case !handle.Primary():
 			return "ERR FAILOVER is not valid when server is a replica."
-		case len(replicas) == 0:
+		case len(standby.ActiveReplicas(handle.Group())) == 0:
 			return "ERR FAILOVER requires connected replicas."
 		}
 		return ""
@@ -82,6 +83,9 @@ func (c *Ctx) setSwitchoverTarget(call *Switchover, address string) Error {
 	at := slices.IndexFunc(replicas, func(id string) bool { return topology.HasClientAddress(handle.View().Node(id), address) })
 	if at < 0 {
 		return "ERR FAILOVER target HOST and PORT is not a replica."
+	}
+	if standby.Is(handle.Group(), replicas[at]) {
+		return "ERR FAILOVER target is in a standby region: use atoll region switch"
 	}
 	call.To = replicas[at]
 	return ""

@@ -221,6 +221,7 @@ func (w *infoWriter) replication() {
 		r.Replica.PrimaryHost, r.Replica.PrimaryPort = w.primaryAddress()
 	}
 	w.Replication(r, w.handle.Store())
+	w.Standbys(f.NodeID, f.Standbys)
 }
 
 func (w *infoWriter) node() {

@@ -64,7 +64,7 @@ func (c *Ctx) sentinelGroup() *topology.Group {
 	if grant := c.Session.Grant(); grant.TokenID != "" {
 		group = v.GroupOf(grant.NamespaceID)
 	}
-	return c.ex.announcer.Announce(v).Describe(group, v.Node, c.Session.Peer.TLS)
+	return c.ex.announcer.Announce(v).DescribeIn(v, group, c.Session.Peer.TLS)
 }
 
 // noteMasterName records the name under which a client has asked for the primary.

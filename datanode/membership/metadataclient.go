@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/metaroute"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/grpc"
@@ -19,9 +20,10 @@ import (
 // Client calls the metadata service. It tries the node that answered last, and then the others. It is safe for
 // concurrent use.
 type Client struct {
-	conns *Conns
-	views *tenant.Views
-	seeds []string
+	conns  *Conns
+	views  *tenant.Views
+	seeds  []string
+	router metaroute.Router
 
 	mu      sync.Mutex
 	last    string
@@ -32,6 +34,17 @@ type Client struct {
 // NewClient returns a client that calls the metadata nodes listed in the view, and the seed addresses.
 func NewClient(conns *Conns, views *tenant.Views, seeds []string) *Client {
 	return &Client{conns: conns, views: views, seeds: seeds, removed: make(chan struct{})}
+}
+
+// SetRegion makes the client prefer the metadata nodes of a region. It must be called before the first call.
+func (c *Client) SetRegion(name string) { c.router.Region = name }
+
+// cluster returns the cluster's record, or nil if there is no view yet.
+func (c *Client) cluster() *atollpb.ClusterInfo {
+	if v := c.views.Current(); v != nil {
+		return v.Cluster()
+	}
+	return nil
 }
 
 var errNoMetadata = errors.New("no metadata node answered")
@@ -59,14 +72,17 @@ func (c *Client) skipAddress(addr, next string) {
 
 func (c *Client) addresses() []string {
 	c.mu.Lock()
-	list := []string{c.last} // It is empty before the first call, and then removed below.
+	last := c.last // It is empty before the first call, and then removed below.
 	c.mu.Unlock()
-	if v := c.views.Current(); v != nil {
-		for _, n := range v.Cluster().GetMetadataNodes() {
-			list = append(list, n.GetClusterAddr())
-		}
+	cluster := c.cluster()
+	var list []string
+	for _, n := range cluster.GetMetadataNodes() {
+		list = append(list, n.GetClusterAddr())
 	}
-	list = append(list, c.seeds...)
+	list = c.router.Round(cluster, append(list, c.seeds...))
+	if !c.router.IsLastResort(cluster, last) {
+		list = slices.Insert(list, 0, last)
+	}
 	seen := make(map[string]bool)
 	return slices.DeleteFunc(list, func(a string) bool {
 		dup := seen[a] || a == ""
@@ -155,6 +171,7 @@ func (c *Client) callAnyService(ctx context.Context, each time.Duration, f func(
 		p := probe{conn, new(bool)}
 		err = f(attempt, p)
 		cancel()
+		c.router.Record(c.cluster(), addr, !tryNextNode(err))
 		if err == nil {
 			c.mu.Lock()
 			c.last = addr

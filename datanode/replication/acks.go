@@ -1,6 +1,9 @@
 package replication
 
-// Acks counts the group's currently connected replicas that have written and fsynced a log entry.
+import "github.com/atolldb/atoll/datanode/internal/standby"
+
+// Acks counts the group's currently connected replicas that have written and fsynced a log entry. Standbys don't count, because
+// no failover chooses them.
 type Acks struct {
 	Primary bool // Whether this node is the primary. If not, only Changed is set.
 	Written int
@@ -33,7 +36,11 @@ func (m *Member) countAcks(index uint64, counts streamFilter) Acks {
 	log := o.store.Log().State()
 	index = min(index, log.Last)
 	a.LocalSynced = log.SyncedIndex >= index
-	for _, id := range m.placement().Group.GetReplicas() {
+	g := m.placement().Group
+	for _, id := range g.GetReplicas() {
+		if standby.Is(g, id) {
+			continue
+		}
 		written, synced := o.hasAcknowledged(id, index, counts)
 		if written {
 			a.Written++

@@ -29,10 +29,11 @@ import (
 // A difference doesn't show which copy is right, so nothing is replaced. The replica reports the difference until a
 // complete pass over all rows finds none, and an operator decides what to do.
 const (
-	compareBytes    = 1 << 20 // Target size of a range, if the configured rate allows at least one such range per second.
-	compareEveryMin = 50 * time.Millisecond
-	compareWaitMax  = time.Minute // How long the primary waits for a lagging follower before it starts the next range.
-	compareTries    = 50          // Attempts to take a snapshot while all of the log is applied.
+	compareBytes          = 1 << 20 // Target size of a range, if the configured rate allows at least one such range per second.
+	compareEveryMin       = 50 * time.Millisecond
+	compareWaitMax        = time.Minute // How long the primary waits for a lagging follower before it starts the next range.
+	standbyCompareWaitMax = time.Second // The same for a standby, whose link must not hold up the comparison of the others.
+	compareTries          = 50          // Attempts to take a snapshot while all of the log is applied.
 	// Assumed bytes per row. A range is also limited by row count, because small rows cost more per byte.
 	comparedRow = 128
 )
@@ -47,6 +48,15 @@ type comparison struct {
 	result  *atollpb.Compared
 	began   time.Time
 	sent    atomic.Bool // Whether the request was sent to at least one follower.
+}
+
+// waitsFor reports whether the next comparison must wait for a follower.
+func (c *comparison) waitsFor(k *followerState) bool {
+	limit := compareWaitMax
+	if k.standby.Load() {
+		limit = standbyCompareWaitMax
+	}
+	return k.compared.Load() != c && time.Since(c.began) < limit
 }
 
 // comparer runs on the primary, and periodically has the replicas compare the checksum of a key range with the
@@ -85,7 +95,7 @@ func (c *comparer) compareNextRange(ctx context.Context) {
 	s, last := o.store, o.comparing.Load()
 	idle := len(o.followers) == 0
 	for k := range o.followers {
-		idle = idle || last != nil && k.compared.Load() != last && time.Since(last.began) < compareWaitMax
+		idle = idle || last != nil && last.waitsFor(k)
 	}
 	o.mu.Unlock()
 	if s == nil || idle || s.FirstCorruption() != nil {

@@ -7,6 +7,7 @@
 //     follow_decision.go decides whether a replica can continue, must truncate its log, or needs a full sync.
 //   - A replica: follower.go connects to the primary, and follower_stream.go appends and applies its entries.
 //   - WAIT: acks.go counts the replicas that have an entry, and read_barriers.go makes their reads wait for it.
+//   - Other regions: standbys.go.
 //   - Full sync: fullsync_source.go sends a checkpoint, and the other fullsync files download and install it.
 //   - Failover: vote.go, fence.go, liveness_stream.go, shutdown_switchover.go and the demoted files.
 //   - Faults short of a crash: leader_progress.go, stalled_disk.go, primary_link.go and older_disk.go.

@@ -35,6 +35,9 @@ type receiver struct {
 	barriers   readbarrier.Indexes // The read barriers that have been received, and are not in force yet.
 
 	comparer *followerComparer
+
+	logTimeMS int64        // The primary's time that the log has reached. Only receiveMessages uses it.
+	reachedMS atomic.Int64 // The copy of logTimeMS for acknowledgements.
 }
 
 type viewNeed struct{ index, revision uint64 }
@@ -103,6 +106,7 @@ func (in *receiver) receiveMessages(cancel context.CancelFunc, acks chan<- struc
 		switch k := msg.GetKind().(type) {
 		case *atollpb.SourceMessage_Log:
 			err = u.feed(k.Log.GetData(), in.appendAndTrackRevision)
+			in.markReached()
 			in.advanceCommit(k.Log.GetCommitIndex())
 			in.grantLease(k.Log.GetAsked())
 			if k.Log.GetSync() {
@@ -113,6 +117,7 @@ func (in *receiver) receiveMessages(cancel context.CancelFunc, acks chan<- struc
 				in.f.m.updateStatus(func(s *Status) { s.CaughtUp = s.Heard })
 			}
 			in.f.m.recordReplicaList(k.Heartbeat.GetRoster())
+			in.receiveProgress(k.Heartbeat)
 			in.receiveBarriers(k.Heartbeat.GetBarriers())
 			in.handleComparison(k.Heartbeat)
 			in.grantLease(k.Heartbeat.GetAsked())
@@ -177,6 +182,7 @@ func (in *receiver) appendAndTrackRevision(rec []byte) error {
 	default:
 		return localError(err)
 	}
+	in.logTimeMS = replog.BodyTimeMS(body)
 	revision := replog.BodyMinRevision(body)
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -336,6 +342,7 @@ func (in *receiver) acknowledge(ctx context.Context, acks <-chan struct{}, prima
 			a.Barriers = in.confirmBarriers()
 		}
 		a.Loading = in.f.m.Store() == nil || in.f.m.BlockedReason() != nil
+		a.ReachedMs = in.reachedMS.Load()
 		a.Stopping = in.f.m.isStopping()
 		a.ViewRevision = in.f.m.cfg.Views.Revision()
 		if err := in.stream.Send(&atollpb.SinkMessage{Kind: &atollpb.SinkMessage_Ack{Ack: a}}); err != nil {

@@ -37,6 +37,10 @@ func (r *leaderState) trackProgress(tick time.Duration) {
 	defer r.mu.Unlock()
 	r.recomputeCommitIndex()
 	r.p = r.lag.Advance(tick, r.p, max(r.lastDurable, r.p.Began))
+	if r.m.standbys.InUse() {
+		r.p = r.lag.AdmitDistant(r.p)
+		r.recomputeCommitIndex()
+	}
 
 	var excess time.Duration
 	awaitedAt := time.Duration(r.progress.awaitedAt.Load())

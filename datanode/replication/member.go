@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/generation"
 	"github.com/atolldb/atoll/datanode/internal/readbarrier"
 	"github.com/atolldb/atoll/datanode/internal/save"
+	"github.com/atolldb/atoll/datanode/internal/standby"
 	"github.com/atolldb/atoll/datanode/lost"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -128,6 +129,8 @@ type Member struct {
 
 	differences differences
 	barriers    readbarrier.Set
+	standbys    standby.Table
+	standbyFile standby.File
 
 	mu     sync.Mutex
 	status Status
@@ -153,6 +156,7 @@ func NewMember(c Config) *Member {
 	m.status = Status{State: atollpb.NodeState_NODE_STATE_LOADING, Note: "starting"}
 	m.stopping, m.announceStop = context.WithCancel(context.Background())
 	m.source = newSource(m)
+	m.initStandbys()
 	m.saves = save.NewManager(save.Config{
 		FS: c.FS, Dir: c.Dir, NodeID: c.NodeID, ClusterID: c.ClusterID, Views: c.Views, Options: c.Options,
 		Store: m.Store, Blocked: func() bool { return m.BlockedReason() != nil }, Retain: c.SavesKept,
@@ -219,6 +223,9 @@ func (m *Member) Open() error {
 	}
 	if err := m.saves.Recover(); err != nil {
 		return fmt.Errorf("recover the saves: %w", err)
+	}
+	if err := m.standbyFile.Load(&m.standbys); err != nil {
+		m.cfg.Logger.Warn("the stored progress of the standbys is unusable, so an absent one may need a full sync", "err", err)
 	}
 	n, err := m.disk.Current()
 	if err != nil {
@@ -289,6 +296,7 @@ func (m *Member) Run(ctx context.Context) error {
 	m.background.Go(func() { m.saves.RunSchedule(ctx) })
 	m.background.Go(func() { (&comparer{m: m}).run(ctx, m.cfg.ComparePerSecond) })
 	m.background.Go(func() { m.watchPrimaryLink(ctx) })
+	m.background.Go(func() { m.maintainStandbys(ctx) })
 	backoff := retry.Backoff{Min: retryMin, Max: retryMax}
 	var failing outage.Teller
 	for {

@@ -94,6 +94,7 @@ func Metrics(member func() *Member) []prometheus.Collector {
 	}
 	return []prometheus.Collector{
 		saveMetrics(member),
+		standbyMetrics(member),
 		metric.New(nil, func(emit func(*metricSample, ...string)) {
 			m := member()
 			s := m.Store()

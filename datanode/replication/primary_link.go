@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/atolldb/atoll/datanode/internal/standby"
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -31,7 +32,7 @@ type cutOffState struct {
 //
 // A primary that only its replicas can't reach keeps its lease, and refuses guaranteed writes. Replacing it loses its latest other
 // writes, so the metadata leader must know that the replicas would do better. A stream can also be silent because the replica is busy.
-// So a replica that hears nothing probes all nodes of its group.
+// So a replica that hears nothing probes all nodes of its group. Standbys take no part, since they can't replace the primary.
 func (m *Member) watchPrimaryLink(ctx context.Context) {
 	every := m.cfg.TimeoutScale.Scale(linkProbeEvery)
 	var epoch uint64
@@ -41,6 +42,7 @@ func (m *Member) watchPrimaryLink(ctx context.Context) {
 		next = time.Now().Add(every)
 		g := m.placement().Group
 		silent := g.GetRecord() != nil && g.GetPrimary() != m.cfg.NodeID && m.cfg.Now().Sub(m.Status().Heard) > every
+		silent = silent && !standby.Is(g, m.cfg.NodeID)
 		var reached []string
 		if silent {
 			reached = m.probeNodes(ctx, g, every)
@@ -68,7 +70,7 @@ func (m *Member) watchPrimaryLink(ctx context.Context) {
 func (m *Member) probeNodes(ctx context.Context, g *atollpb.Group, timeout time.Duration) []string {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	nodes := append([]string{g.GetPrimary()}, g.GetReplicas()...)
+	nodes := append([]string{g.GetPrimary()}, standby.ActiveReplicas(g)...)
 	var probes sync.WaitGroup
 	for i, id := range nodes {
 		probes.Go(func() {

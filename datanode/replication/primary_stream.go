@@ -75,6 +75,7 @@ type followerState struct {
 	staged   bool                       // Whether ack describes a full sync that isn't installed yet.
 	compared atomic.Pointer[comparison] // The last comparison that is finished or skipped for this follower.
 	barriers followerBarriers
+	standby  atomic.Bool // As of the last periodic heartbeat.
 }
 
 // FollowerStatus describes one follower.
@@ -338,6 +339,7 @@ func (k *followerState) receiveAcks(m *Member, stream followStream) {
 			k.barriers.confirmed.RaiseAll(a.GetBarriers())
 			k.ack.WrittenIndex, k.ack.SyncedIndex = a.GetWrittenIndex(), a.GetSyncedIndex()
 			k.ack.AppliedIndex, k.ack.ViewRevision = a.GetAppliedIndex(), a.GetViewRevision()
+			k.ack.ReachedMs = a.GetReachedMs()
 			k.ack.Loading, k.ack.Stopping, k.heard = a.GetLoading(), a.GetStopping(), m.cfg.Now()
 			k.mu.Unlock()
 			if r != nil {
@@ -371,6 +373,7 @@ type sender struct {
 	buf         []byte
 	comparison  *comparison // The last comparison whose request was sent.
 	sentAt      time.Time   // When the last chunk was sent.
+	beatAt      time.Time   // When the last periodic heartbeat was sent.
 	sentCommit  uint64      // The last commit index that was sent.
 	lastBarrier uint64      // The highest index of a read barrier that was sent.
 }
@@ -380,6 +383,7 @@ func (m *Member) streamLog(ctx context.Context, f *sender) error {
 	if err != nil {
 		return status.Errorf(codes.FailedPrecondition, "read the log: %v", err)
 	}
+	f.updateStandby(m)
 	beat := time.NewTicker(heartbeatEvery)
 	defer beat.Stop()
 	for {
@@ -461,6 +465,12 @@ func (m *Member) sendRemainingEntries(ctx context.Context, f *sender, r *replog.
 		if eof {
 			return nil
 		}
+		// A standby behind a narrow link may not reach the end for a long time, and still needs views and its lag.
+		if f.follower.standby.Load() && time.Since(f.beatAt) >= heartbeatEvery {
+			if err := f.sendViewAndHeartbeat(m); err != nil {
+				return err
+			}
+		}
 	}
 }
 
@@ -523,7 +533,11 @@ func (f *sender) sendViewAndHeartbeat(m *Member) error {
 	if err := f.sendView(m, m.cfg.Views.Revision()); err != nil {
 		return err
 	}
-	return f.sendHeartbeat(m, &atollpb.SourceHeartbeat{Roster: m.Roster()})
+	f.beatAt = time.Now()
+	f.updateStandby(m)
+	h := &atollpb.SourceHeartbeat{Roster: m.Roster()}
+	m.addProgress(h)
+	return f.sendHeartbeat(m, h)
 }
 
 func (f *sender) sendHeartbeat(m *Member, h *atollpb.SourceHeartbeat) error {

@@ -15,6 +15,8 @@ import (
 
 const (
 	chunkInterval = time.Millisecond
+	// standbyChunkInterval applies to a standby, even while clients wait for other replicas.
+	standbyChunkInterval = 10 * time.Millisecond
 	// unpacedFor is how long the stream stays unpaced after a reply has waited for replicas.
 	unpacedFor = time.Second
 )
@@ -43,10 +45,16 @@ func (m *Member) BeginForwarding() (end func()) {
 
 // collectEntries delays the sender's next chunk if the stream is busy and nobody waits for it.
 func (p *pacing) collectEntries(ctx context.Context, f *sender) {
-	if f.acked() >= f.next-1 || p.isAwaited() {
+	if f.acked() >= f.next-1 {
 		return
 	}
-	left := chunkInterval - time.Since(f.sentAt)
+	interval := chunkInterval
+	if f.follower.standby.Load() {
+		interval = standbyChunkInterval
+	} else if p.isAwaited() {
+		return
+	}
+	left := interval - time.Since(f.sentAt)
 	if left <= 0 {
 		return
 	}

@@ -5,11 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/standby"
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
 )
+
+// standbyReadyLagMax is the lag up to which a standby is ready. It covers a failover in the active region.
+const standbyReadyLagMax = 30 * time.Second
 
 // ProbeState is what a node knows locally about its place in its group. It answers the process's HTTP probes.
 type ProbeState struct {
@@ -22,6 +27,8 @@ type ProbeState struct {
 	leaseExpired  bool
 	hearsPrimary  bool // The node is the primary, or has recently heard from it.
 	hearsMetadata bool
+	syncing       bool
+	standby       *standby.Status // Nil unless the node is a standby, or its region is the target of a switch.
 }
 
 // ProbeState returns the node's current state. It doesn't use the disk or the network.
@@ -32,6 +39,10 @@ func (m *Member) ProbeState() ProbeState {
 	s.record, s.hasRecord = group.RecordOf(p.Group)
 	s.Primary = p.Group.GetPrimary() == m.cfg.NodeID && (!s.hasRecord || m.leader.Load() != nil)
 	s.hearsPrimary = s.Primary || st.SourceUp && m.cfg.Now().Sub(st.Heard) < silence
+	s.syncing = st.Syncing
+	if m.isOutsideActiveRegion() && !s.inSync() {
+		s.standby = new(m.ownStandbyStatus())
+	}
 	return s
 }
 
@@ -44,8 +55,20 @@ func (s ProbeState) Ready() error {
 		return errors.New("cut off: this replica can reach neither its primary nor the metadata service")
 	case s.node(s.self.Node).Draining:
 		return errors.New("draining: atoll node drain was run for this node; restart the node, or repeat that command with --undo")
+	case s.standby != nil:
+		return s.standbyReady()
 	case s.hasRecord && !s.Primary && !slices.Contains(s.record.InSync, s.self):
 		return errors.New("catching up: this replica is not in sync")
+	}
+	return nil
+}
+
+func (s ProbeState) standbyReady() error {
+	switch {
+	case s.syncing || !s.standby.HasCopy:
+		return errors.New("catching up: this standby has no current copy yet")
+	case s.standby.Lag > standbyReadyLagMax:
+		return fmt.Errorf("catching up: this standby is more than %s behind its primary", standbyReadyLagMax)
 	}
 	return nil
 }

@@ -196,6 +196,9 @@ func BodyIndex(body []byte) uint64 { return binary.LittleEndian.Uint64(body[9:])
 // BodyEpoch reads the epoch of a body without decoding the rest.
 func BodyEpoch(body []byte) uint64 { return binary.LittleEndian.Uint64(body[1:]) }
 
+// BodyTimeMS reads the time of a body without decoding the rest.
+func BodyTimeMS(body []byte) int64 { return int64(binary.LittleEndian.Uint64(body[33:])) }
+
 func bodyCommitIndex(body []byte) uint64 { return binary.LittleEndian.Uint64(body[25:]) }
 
 // BodyWhole reports whether a body is long enough for its fixed fields, and within MaxBody.

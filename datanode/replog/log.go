@@ -27,6 +27,9 @@ type Options struct {
 	Now          func() time.Time
 	Retention    *retention.Clock // If it is not nil, it keeps a jump of Now from ending RetainAge early.
 	Logger       *slog.Logger
+	// NeededAfter, if not nil, returns the index after which absent replicas need a log that begins at first. It has the effect of a
+	// yielding Pin. It is called with the log's lock held.
+	NeededAfter func(first uint64) uint64
 }
 
 // Start is the position of an empty log. Its first entry follows the entry with this Index and Epoch. Sum is the

@@ -54,3 +54,38 @@ func TestPinHoldsWithinItsBound(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+func TestRetentionForStandbysYields(t *testing.T) {
+	for _, connected := range []bool{false, true} {
+		must := func(err error) {
+			t.Helper()
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		options := Options{FS: vfs.NewMem(), Dir: "log", SegmentBytes: 1000, RetainBytes: 2000, RetainAge: time.Hour, Now: time.Now}
+		if !connected {
+			options.NeededAfter = func(uint64) uint64 { return 0 }
+		}
+		must(options.FS.MkdirAll("log", 0o755))
+		l, err := Create(options, Start{})
+		must(err)
+		if connected {
+			pin, err := l.Pin(0)
+			must(err)
+			pin.SetYielding(true)
+		}
+		for i := range uint64(12) {
+			must(l.Append(append(AppendHeader(nil, &Entry{Kind: KindData, Epoch: 1, Index: i + 1}), make([]byte, 400)...)))
+		}
+		must(l.Sync())
+		for _, scarce := range []bool{false, true} {
+			l.SetFreeBytes(100_000, scarce)
+			must(l.ApplyRetention(12))
+			if first := l.State().First; (first > 1) != scarce {
+				t.Errorf("connected %t, low disk %t: the log begins at %d", connected, scarce, first)
+			}
+		}
+		must(l.Close())
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 
 	"github.com/atolldb/atoll/datanode/diskfile"
 )
@@ -22,8 +23,9 @@ const scarceSegmentBytes = 4 << 20
 
 // Pin keeps the entries after an index from being dropped, within bounds. Every pin must be released.
 type Pin struct {
-	log   *Log
-	after uint64
+	log      *Log
+	after    uint64
+	yielding bool
 }
 
 // Pin keeps every entry after index until the pin is released or moved. It fails with ErrGone if one
@@ -44,6 +46,13 @@ func (p *Pin) Advance(index uint64) {
 	p.log.mu.Lock()
 	defer p.log.mu.Unlock()
 	p.after = max(p.after, index)
+}
+
+// SetYielding sets whether the pin is ignored as soon as disk space is low. Other pins hold until writes are refused.
+func (p *Pin) SetYielding(yielding bool) {
+	p.log.mu.Lock()
+	defer p.log.mu.Unlock()
+	p.yielding = yielding
 }
 
 // Release ends the pin. It may be called more than once.
@@ -179,10 +188,23 @@ func (l *Log) droppableLocked(i int, floor uint64) bool {
 		pinnedMax = min(pinnedMax, int64(limit))
 	}
 	if size <= pinnedMax {
-		for p := range l.pins {
-			floor = min(floor, p.after)
-		}
+		floor = min(floor, l.pinnedAfterLocked(s.firstIndex))
 	}
 	oldest := l.opts.Retention.Trusted(l.opts.Now(), l.opts.RetainAge).Add(-l.opts.RetainAge).UnixMilli()
 	return s.last <= floor && (size > l.opts.RetainBytes || s.writtenMS < oldest || l.scarce.Load())
+}
+
+// pinnedAfterLocked returns the index after which a log that begins at first is pinned. l.mu must be held.
+func (l *Log) pinnedAfterLocked(first uint64) uint64 {
+	after := uint64(math.MaxUint64)
+	scarce := l.scarce.Load()
+	for p := range l.pins {
+		if !p.yielding || !scarce {
+			after = min(after, p.after)
+		}
+	}
+	if l.opts.NeededAfter != nil && !scarce {
+		after = min(after, l.opts.NeededAfter(first))
+	}
+	return after
 }

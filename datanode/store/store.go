@@ -52,6 +52,8 @@ type Options struct {
 	SegmentBytes int64 // The size of a log segment file.
 	RetainBytes  int64 // The limit on the size of old log segments that are retained.
 	RetainAge    time.Duration
+	// LogNeededAfter is replog.Options.NeededAfter. It may be nil.
+	LogNeededAfter func(first uint64) uint64
 	// ReserveBytes is the free disk space below which the disk counts as full. disk_space.go lists what is refused then.
 	ReserveBytes uint64
 	SyncEvery    time.Duration
@@ -181,7 +183,7 @@ func Create(opts Options, start replog.Start) (*Store, error) {
 func (o *Options) logOptions() replog.Options {
 	return replog.Options{
 		FS: o.FS, Dir: o.FS.PathJoin(o.Dir, logDir), SegmentBytes: o.SegmentBytes, RetainBytes: o.RetainBytes,
-		RetainAge: o.RetainAge, Now: o.Now, Retention: o.Retention, Logger: o.Logger,
+		RetainAge: o.RetainAge, Now: o.Now, Retention: o.Retention, Logger: o.Logger, NeededAfter: o.LogNeededAfter,
 	}
 }
 

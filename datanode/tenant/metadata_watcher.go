@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/metaroute"
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -37,11 +38,15 @@ type Watcher struct {
 	ClusterID string
 	// Seeds are cluster addresses of metadata nodes. They are tried in addition to the addresses in the view.
 	Seeds []string
+	// Region is the node's configured region, whose metadata nodes it prefers.
+	Region string
 	// Newer, if set, returns the highest revision that other nodes are known to have, and further addresses of metadata nodes.
 	Newer func() (revision uint64, addresses []string)
 	// Dial opens a connection to a cluster address.
 	Dial func(address string) (*grpc.ClientConn, error)
 	Log  *slog.Logger
+
+	router *metaroute.Router
 }
 
 // Run follows one metadata node at a time until ctx ends, and then returns nil. Whenever a stream ends, it moves on to
@@ -50,6 +55,7 @@ type Watcher struct {
 func (w *Watcher) Run(ctx context.Context) error {
 	backoff := retry.Backoff{Min: watchBackoffMin, Max: watchBackoffMax}
 	var ended outage.Teller
+	w.router = &metaroute.Router{Region: w.Region}
 	for next := 0; ctx.Err() == nil; next++ {
 		addresses := w.addresses()
 		if len(addresses) == 0 {
@@ -63,6 +69,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 		if w.Views.DiskError() != nil {
 			return fmt.Errorf("watch metadata: %w", err)
 		}
+		w.router.Record(w.cluster(), address, progress)
 		if progress {
 			backoff.Reset()
 		}
@@ -80,21 +87,34 @@ func (w *Watcher) Run(ctx context.Context) error {
 	return nil
 }
 
-// addresses returns the metadata addresses in the view, followed by the seeds, without duplicates.
+// addresses returns the router's choice of the metadata addresses in the view and the seeds, and then those that are known to have
+// newer metadata. There are no duplicates.
 func (w *Watcher) addresses() []string {
+	cluster := w.cluster()
 	var list []string
-	if v := w.Views.Current(); v != nil {
-		for _, m := range v.Cluster().GetMetadataNodes() {
-			list = append(list, m.GetClusterAddr())
-		}
+	for _, m := range cluster.GetMetadataNodes() {
+		list = append(list, m.GetClusterAddr())
 	}
+	list = w.router.Round(cluster, appendMissing(list, w.Seeds))
 	_, learned := w.newer()
-	for _, s := range slices.Concat(w.Seeds, learned) {
+	return appendMissing(list, learned)
+}
+
+func appendMissing(list, more []string) []string {
+	for _, s := range more {
 		if !slices.Contains(list, s) {
 			list = append(list, s)
 		}
 	}
 	return list
+}
+
+// cluster returns the cluster's record, or nil if there is no view yet.
+func (w *Watcher) cluster() *atollpb.ClusterInfo {
+	if v := w.Views.Current(); v != nil {
+		return v.Cluster()
+	}
+	return nil
 }
 
 func (w *Watcher) newer() (revision uint64, addresses []string) {
@@ -129,7 +149,7 @@ func (w *Watcher) installFromStream(ctx context.Context, address string) (progre
 		for range frames {
 		}
 	}()
-	return w.installFrames(frames, failed)
+	return w.installFrames(address, frames, failed)
 }
 
 func (w *Watcher) request() *atollpb.WatchRequest {
@@ -158,7 +178,7 @@ func receive(ctx context.Context, stream grpc.ServerStreamingClient[atollpb.View
 }
 
 // installFrames assembles changes, and installs all that have arrived with one fsync.
-func (w *Watcher) installFrames(frames <-chan *atollpb.ViewFrame, failed <-chan error) (progress bool, err error) {
+func (w *Watcher) installFrames(address string, frames <-chan *atollpb.ViewFrame, failed <-chan error) (progress bool, err error) {
 	var a Assembler
 	var expected uint64 // The revision that other nodes had at the previous heartbeat.
 	silence := time.NewTimer(watchSilenceMax)
@@ -200,6 +220,9 @@ func (w *Watcher) installFrames(frames <-chan *atollpb.ViewFrame, failed <-chan 
 		if idle {
 			if w.Views.Revision() < expected {
 				return progress, errors.New("watch: other nodes have newer metadata than this metadata node")
+			}
+			if w.router.IsLastResort(w.cluster(), address) {
+				return progress, errors.New("watch: looking for a metadata node in this node's region")
 			}
 			expected, _ = w.newer()
 		}

@@ -168,7 +168,7 @@ func TestWatcherEndsWhenTheDiskFails(t *testing.T) {
 	}
 	views.broken = errors.New("disk")
 	w := &Watcher{Views: views, Log: slog.New(slog.DiscardHandler)}
-	if _, err := w.installFrames(frames, nil); !errors.Is(err, views.broken) {
+	if _, err := w.installFrames("", frames, nil); !errors.Is(err, views.broken) {
 		t.Errorf("got %v", err)
 	}
 }

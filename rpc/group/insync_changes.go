@@ -36,15 +36,30 @@ func (p *Primary) beginAddingReplicas() {
 	})
 	written, _ := p.ReplicatedIndexes()
 	needs := max(written, p.Began)
-	for _, peer := range p.Peers {
-		if !peer.keepsUp() || peer.Confirmed == 0 || peer.Written < needs {
-			continue
-		}
-		if p.needsAcksFrom(peer.Member) || p.Known.CheckJoin(peer.Member) != nil {
-			continue
-		}
-		p.Asked = append(p.Asked, Ask{Member: peer.Member, Needs: needs})
+	for _, a := range p.Asked { // After AwaitDistant, written may be below entries that were acknowledged.
+		needs = max(needs, a.Needs)
 	}
+	for _, peer := range p.Peers {
+		if peer.Written >= needs && p.mayAdd(peer) {
+			p.Asked = append(p.Asked, Ask{Member: peer.Member, Needs: needs})
+		}
+	}
+}
+
+func (p *Primary) mayAdd(peer Peer) bool {
+	if !peer.keepsUp() || peer.Confirmed == 0 {
+		return false
+	}
+	return !p.needsAcksFrom(peer.Member) && p.Known.CheckJoin(peer.Member) == nil
+}
+
+// AwaitDistant begins to add a replica that trails the in-sync set. Under load, a replica in another region always does so by a round
+// trip. Replies wait until it has closed the gap, so the caller must know that the gap is short.
+func (p Primary) AwaitDistant(peer Peer) Primary {
+	if peer.Written >= p.Began && p.mayAdd(peer) {
+		p.Asked = append(slices.Clone(p.Asked), Ask{Member: peer.Member, Needs: p.Last})
+	}
+	return p
 }
 
 func (p *Primary) needsAcksFrom(m Member) bool {

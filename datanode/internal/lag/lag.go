@@ -9,6 +9,8 @@
 //
 // If all replicas are slow, none can be removed. Writes that don't wait for them would then bury those that do under a growing
 // backlog, so the Tracker also says how far to slow them down.
+//
+// Standbys are left out of these comparisons: a slow one must not slow down writes, and a fast one can't replace a member.
 package lag
 
 import (
@@ -21,6 +23,9 @@ import (
 
 const (
 	lagMax = 2 * time.Second
+
+	// distantGapMax is how far a replica in another region may trail when the primary begins to wait for it.
+	distantGapMax = 500 * time.Millisecond
 
 	probationMin = 10 * time.Second
 	probationMax = 10 * time.Minute
@@ -78,11 +83,22 @@ func (t *Tracker) Advance(step time.Duration, p group.Primary, syncRequested uin
 	return p
 }
 
+// AdmitDistant begins to add the replicas that trail the primary by little more than a round trip between regions. Call it after Advance.
+func (t *Tracker) AdmitDistant(p group.Primary) group.Primary {
+	for _, peer := range p.Peers {
+		if t.AgeAfter(peer.Written) <= t.Scale.Scale(distantGapMax) {
+			p = p.AwaitDistant(peer)
+		}
+	}
+	return p
+}
+
 func (t *Tracker) recordProgress(p group.Primary, syncRequested uint64) {
 	t.appended.record(t.now, p.Last)
 	written, synced := []uint64{p.Last}, []uint64{p.Synced}
 	for _, peer := range p.Peers {
-		if !peer.Silent {
+		isStandby := p.Known.IsStandby(peer.Member.Node) && !isAwaited(p, peer.Member)
+		if !peer.Silent && !isStandby {
 			written = append(written, peer.Written)
 			synced = append(synced, peer.Synced)
 		}

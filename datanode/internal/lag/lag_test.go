@@ -154,3 +154,36 @@ func TestProbationIsWaived(t *testing.T) {
 		})
 	}
 }
+
+func TestStandbysDoNotSlowDownWrites(t *testing.T) {
+	m := newModel(t)
+	m.primary.Known.MinInSync = 1
+	m.primary.Known = m.primary.Known.MarkStandbys(func(node string) bool { return node != "a" }, 1)
+	m.run(10*time.Second, slow, slow)
+	if excess := m.tracker.ExcessBacklog(); excess != 0 {
+		t.Errorf("slow standbys cause a backlog of %s", excess)
+	}
+}
+
+func TestAdmitDistant(t *testing.T) {
+	for _, standby := range []bool{true, false} {
+		m := newModel(t)
+		p := m.primary
+		p.Known.InSync = p.Known.InSync[:1]
+		p.Known.Nodes[1].Standby = standby
+		near, far := p.Peers[0].Member, p.Peers[1].Member
+		for range 30 {
+			p = m.tracker.Advance(step, p.RecordLocalWrite(p.Last+10, p.Last+10), 0)
+		}
+		p = m.tracker.AdmitDistant(p.RecordAck(near, 280, 280, 1).RecordAck(far, 100, 100, 1))
+		// A replica that is merely ahead of the new one still lacks acknowledged entries.
+		p, change, ask := p.RecordAck(far, 290, 290, 1).NextInSyncChange()
+		want := []group.Ask{{Member: near, Needs: 300}}
+		if standby {
+			want = nil
+		}
+		if ask || !slices.Equal(p.Asked, want) {
+			t.Errorf("standby %t: awaits %+v, and requests %+v", standby, p.Asked, change)
+		}
+	}
+}

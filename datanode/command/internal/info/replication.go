@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/atolldb/atoll/datanode/internal/standby"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -87,4 +88,26 @@ func (w *Writer) writeReplica(r Replica) {
 	w.WriteBoolField("slave_read_only", r.ReadOnly)
 	w.WriteField("replica_announced", 1)
 	w.WriteField("connected_slaves", 0)
+}
+
+// Standbys adds a standby's own lag to the Replication section, or for an admin a line for each of a primary's standbys. The lag is in
+// whole seconds, or -1 without a copy.
+func (w *Writer) Standbys(self string, list []standby.Status) {
+	for i, s := range list {
+		lag := int64(-1)
+		if s.HasCopy {
+			lag = int64(s.Lag.Seconds())
+		}
+		state := "absent"
+		if s.Connected {
+			state = "online"
+		} else if s.LogGone {
+			state = "needs_full_sync"
+		}
+		if s.NodeID == self {
+			w.WriteField("standby_lag_seconds", lag)
+		} else if w.Admin {
+			fmt.Fprintf(w, "standby%d:node=%s,state=%s,lag=%d\r\n", i, s.NodeID, state, lag)
+		}
+	}
 }

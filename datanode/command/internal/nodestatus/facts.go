@@ -4,6 +4,7 @@ package nodestatus
 import (
 	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/standby"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -35,8 +36,10 @@ type Facts struct {
 	Syncing bool
 	// LagSeconds is how long ago a replica last heard from its primary.
 	LagSeconds int64
-	// Followers are the replicas that follow this node.
+	// Followers are the replicas that follow this node, except for standbys.
 	Followers []FollowerFacts
+	// Standbys has all standbys of the group on its primary, and only the node itself on a standby.
+	Standbys []standby.Status
 	// Roster lists the primary, followed by the replicas that are connected to it. A replica returns the last list that
 	// it received from a primary, which is empty if that primary runs an earlier release.
 	Roster []*atollpb.RosterEntry

@@ -54,7 +54,7 @@ func addressesOf(v *tenant.View, group *atollpb.Group, status *topology.Status) 
 	primary := v.Node(group.GetPrimary())
 	p := addresses{primary: topology.ClientAddress(primary, false)}
 	p.tls = map[string]string{p.primary: topology.ClientAddress(primary, true)}
-	for _, n := range status.Describe(group, v.Node, false).Replicas {
+	for _, n := range status.DescribeIn(v, group, false).Replicas {
 		p.tls[n.Address()] = topology.ClientAddress(v.Node(n.ID), true)
 		p.replicas = append(p.replicas, n.Address())
 		if n.Down() {

@@ -14,6 +14,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/standby"
+	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -121,6 +123,11 @@ func (s *Status) Describe(group *atollpb.Group, nodes func(id string) *atollpb.N
 		s.setOtherGroupHealth(g, group)
 	}
 	return g
+}
+
+// DescribeIn is Describe for a group of the view v, without the standbys of other regions.
+func (s *Status) DescribeIn(v *tenant.View, group *atollpb.Group, tls bool) *Group {
+	return s.Describe(group, standby.AdvertisedNodes(v, group, s.NodeID), tls)
 }
 
 // setOtherGroupHealth sets the health of the nodes of a group that this node doesn't belong to. The view is trusted however
