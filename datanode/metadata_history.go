@@ -14,7 +14,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-var errDataPredatesRecovery = errors.New("the metadata was recovered, and this node is waiting for its group's data")
+var errDataPredatesRecovery = errors.New("the metadata was recovered or a region was promoted, and this node is waiting for its group's data")
 
 // openGate sets up the check of other nodes' metadata, and the connections whose calls pass it.
 func (n *Node) openGate() {

@@ -13,6 +13,7 @@ import (
 	"github.com/atolldb/atoll/datanode/backup"
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/adoption"
 	"github.com/atolldb/atoll/datanode/internal/backupjob"
 	"github.com/atolldb/atoll/datanode/internal/forward"
 	"github.com/atolldb/atoll/datanode/internal/machinefs"
@@ -54,6 +55,7 @@ type Node struct {
 	member   *replication.Member
 	trust    *viewtrust.Monitor
 	gate     *gate.Gate
+	adopter  *adoption.Adopter
 
 	// The parts that serve clients.
 	server        *resp.Server
@@ -132,6 +134,9 @@ func (n *Node) openViewAndStore() error {
 		return err
 	}
 	n.views.ReserveDiskSpace()
+	if err := n.openAdopter(); err != nil {
+		return err
+	}
 	n.seeds = slices.Clone(n.cfg.Join)
 	for _, m := range n.identity.LastJoin().GetMetadataNodes() {
 		n.seeds = append(n.seeds, m.GetClusterAddr())
@@ -243,6 +248,7 @@ func (n *Node) Register(s grpc.ServiceRegistrar) {
 	s = n.gate.Guard(s)
 	atollpb.RegisterDataHistoryServer(s, historyServer{n: n})
 	atollpb.RegisterReplicationServer(s, &replicationServer{n: n})
+	atollpb.RegisterDataFailbackServer(s, failbackServer{gate: n.gate})
 	atollpb.RegisterTransferServer(s, transferServer{n: n})
 	atollpb.RegisterPastDataServer(s, pastDataServer{n: n})
 	atollpb.RegisterTenantDataServer(s, tenantDataServer{n: n})
@@ -265,12 +271,15 @@ func (n *Node) run(ctx context.Context) error {
 	}
 	if !n.cfg.KeepJoining {
 		start("cluster membership", n.meta.AwaitRemoval)
+		start("cluster membership", n.adopter.AwaitFailure)
 	}
 	if n.cfg.Identity != nil {
 		start("disconnect removed nodes", unfailing(n.disconnectRemovedNodes))
 	}
 	start("serve RESP", n.server.Run)
 	start("save the retention clock", unfailing(n.saveRetentionClock))
+	start("follow a promoted region", unfailing(n.adopter.Run))
+	start("announce promotions", unfailing(n.announcePromotions))
 	start("relay", n.relay.Run)
 	start("watch the disk", unfailing(n.watchDisk))
 	start("measure disk use", unfailing(n.measureDisk))

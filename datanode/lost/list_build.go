@@ -58,7 +58,7 @@ type tail struct {
 // readDivergedTail reads the log of s after fork, the last entry shared with the primary, and finds the last change of each key.
 func (m *Manager) readDivergedTail(ctx context.Context, s *store.Store, fork Position) (t tail, err error) {
 	t = tail{fork: fork, last: s.Log().State().Last, lastChange: make(map[keyID]uint64)}
-	if t.moves, err = movesOf(ctx, s, m.cfg.Views.Current(), fork.Index, t.last); err != nil {
+	if t.moves, err = movesOf(ctx, s, m.viewOfRows(s), fork.Index, t.last); err != nil {
 		return t, err
 	}
 	t.truncated = t.moves.arrived
@@ -117,6 +117,7 @@ func (m *Manager) buildList(ctx context.Context, s *store.Store, t tail, saved, 
 			return failed == nil
 		})
 		about.PlacedBy = m.moveIDsByNamespace(from, w.counts)
+		about.AbandonedShards = m.abandonedShards(s, w.counts)
 		return errors.Join(err, failed)
 	})
 	if err = errors.Join(err, broken); err != nil {
@@ -237,7 +238,7 @@ func (m *Manager) formatKeyCounts(about Summary) string {
 	const most = 8
 	var b strings.Builder
 	v := m.cfg.Views.Current()
-	counts := countsByNamespace(v, about.Namespaces)
+	counts := countsByNamespace(v, &about)
 	for i, n := range counts {
 		if i == most {
 			fmt.Fprintf(&b, " and %d more", len(counts)-most)

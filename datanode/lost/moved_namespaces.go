@@ -34,6 +34,9 @@ type listedNamespace struct {
 
 // hasMoved reports whether a shard has been moved, assigned or split since the list's writes were lost.
 func hasMoved(v *tenant.View, about *Summary, shard uint64) bool {
+	if about.AbandonedShards[shard] != 0 {
+		return true
+	}
 	s, n := v.Shard(placement.ShardID(shard))
 	return n != nil && (s.Placement.GetPlacedBy() != about.PlacedBy[shard] || !s.IsActive())
 }

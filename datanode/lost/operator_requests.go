@@ -199,7 +199,7 @@ func (w *listWalk) walkList(name string, from int, done bool) (err error) {
 
 func (w *listWalk) processKey(i int) error {
 	k, err := w.list.Key(i, false)
-	if ns := w.request.GetNamespaceId(); err != nil || ns != 0 && ns != namespaceOf(w.view, k.Namespace) {
+	if ns := w.request.GetNamespaceId(); err != nil || ns != 0 && ns != w.list.About.namespaceOf(w.view, k.Namespace) {
 		return err
 	}
 	w.out.LookedAt++
@@ -244,7 +244,7 @@ func (w *listWalk) responseFull() bool {
 // addKeyToResponse adds key i to the response. refused is the reason why the key was not written, if any.
 func (w *listWalk) addKeyToResponse(i int, k Key, refused string) *atollpb.LostKey {
 	out := &atollpb.LostKey{
-		NamespaceId: namespaceOf(w.view, k.Namespace), Db: uint32(k.DB), Key: shownKey(k.Name), What: k.What.String(), Type: typeName(k), Bytes: k.Bytes,
+		NamespaceId: w.list.About.namespaceOf(w.view, k.Namespace), Db: uint32(k.DB), Key: shownKey(k.Name), What: k.What.String(), Type: typeName(k), Bytes: k.Bytes,
 		TimeMs: k.TimeMS, State: w.list.State(i).String(), Refused: refused,
 	}
 	w.size += len(out.GetKey()) + len(refused) + 64
@@ -355,7 +355,7 @@ func (w *listWalk) recordResults(batch []int, got *atollpb.PutBackResponse) erro
 
 // unknownReason returns the reason why a key in the state Unknown was not written back.
 func (w *listWalk) unknownReason(k Key) string {
-	if s, _ := w.view.Shard(placement.ShardID(k.Namespace)); !s.IsActive() {
+	if s, _ := w.view.Shard(placement.ShardID(k.Namespace)); !s.IsActive() || w.list.About.AbandonedShards[k.Namespace] != 0 {
 		return errSplit.Error()
 	}
 	if hasMoved(w.view, &w.list.About, k.Namespace) {
@@ -385,7 +385,7 @@ func (m *Manager) describeList(name string, l *List) *atollpb.LostList {
 		Name: name, MadeMs: l.About.MadeMs, Reason: l.About.Reason, Keys: l.About.Keys, Bytes: l.About.Bytes, Unchanged: uint64(l.Count(Unchanged)),
 		Changed: uint64(l.Count(Changed)), Unknown: uint64(l.Count(Unknown)), Restored: uint64(l.Count(Restored)),
 	}
-	for _, n := range countsByNamespace(m.cfg.Views.Current(), l.About.Namespaces) {
+	for _, n := range countsByNamespace(m.cfg.Views.Current(), &l.About) {
 		out.Namespaces = append(out.Namespaces, &atollpb.LostCount{NamespaceId: n.ID, Keys: n.Keys})
 	}
 	if l.About.Save != "" {

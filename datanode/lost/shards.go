@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/failback"
 	"github.com/atolldb/atoll/internal/hashslot"
 	"github.com/atolldb/atoll/internal/placement"
 )
@@ -26,11 +27,35 @@ func namespaceOf(v *tenant.View, shard uint64) uint64 {
 	return cmp.Or(s.Namespace, shard)
 }
 
+// namespaceOf is like the function of that name, for one of the list's shards.
+func (s *Summary) namespaceOf(v *tenant.View, shard uint64) uint64 {
+	return cmp.Or(s.AbandonedShards[shard], namespaceOf(v, shard))
+}
+
+// viewOfRows returns the view under which s was written. After a promotion, the current one lacks the last moves and splits.
+func (m *Manager) viewOfRows(s *store.Store) *tenant.View {
+	return m.cfg.Views.ForData(m.cfg.NodeID, s.Applied().MinRevision)
+}
+
+// abandonedShards returns the value of Summary.AbandonedShards for a list of keys from s.
+func (m *Manager) abandonedShards(s *store.Store, listed map[uint64]uint64) map[uint64]uint64 {
+	written := m.viewOfRows(s)
+	current := m.cfg.Views.Current()
+	namespaces := map[uint64]uint64{}
+	for shard := range listed {
+		id := namespaceOf(written, shard)
+		if id != shard && failback.WasAbandoned(current.Cluster(), shard) {
+			namespaces[shard] = id
+		}
+	}
+	return namespaces
+}
+
 // countsByNamespace adds up the keys of each namespace's shards. Those with the most keys come first.
-func countsByNamespace(v *tenant.View, shards []Namespace) (list []Namespace) {
+func countsByNamespace(v *tenant.View, about *Summary) (list []Namespace) {
 	keys := map[uint64]uint64{}
-	for _, s := range shards {
-		keys[namespaceOf(v, s.ID)] += s.Keys
+	for _, s := range about.Namespaces {
+		keys[about.namespaceOf(v, s.ID)] += s.Keys
 	}
 	for id, n := range keys {
 		list = append(list, Namespace{id, n})
@@ -41,7 +66,7 @@ func countsByNamespace(v *tenant.View, shards []Namespace) (list []Namespace) {
 
 // destination returns the shard that a key is written to.
 func (w *listWalk) destination(k Key) placement.Shard {
-	id := namespaceOf(w.view, k.Namespace)
+	id := w.list.About.namespaceOf(w.view, k.Namespace)
 	if w.copiesToOtherNamespace() {
 		id = w.request.GetIntoNamespaceId()
 	}

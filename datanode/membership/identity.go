@@ -24,9 +24,10 @@ type record struct {
 	Incarnation string          `json:"incarnation"` // Changes whenever the data directory starts out empty.
 	ClusterID   string          `json:"cluster_id,omitempty"`
 	HasData     bool            `json:"has_data,omitempty"`
-	Joined      json.RawMessage `json:"joined,omitempty"`  // The last JoinResponse.
-	Removed     bool            `json:"removed,omitempty"` // The cluster has refused the node since that join.
-	Checksum    string          `json:"checksum"`          // CRC-32C in hex, computed with this field empty.
+	Joined      json.RawMessage `json:"joined,omitempty"`    // The last JoinResponse.
+	Removed     bool            `json:"removed,omitempty"`   // The cluster has refused the node since that join.
+	Successor   []byte          `json:"successor,omitempty"` // The HistoryClaim of a promotion that has replaced the view.
+	Checksum    string          `json:"checksum"`            // CRC-32C in hex, computed with this field empty.
 }
 
 const identityFormat = 1

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/failback"
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -111,6 +112,7 @@ func (r *Registration) JoinWithRetry(ctx context.Context, impatient bool) (*atol
 //     another process runs on a copy of this data directory. In the second case one of the two processes must exit.
 //   - The view lacks the node's boot ID or TLS address. The cluster records them only once all nodes run a release that
 //     reports them.
+//   - The promotion of another region has lost the node's last join.
 func (r *Registration) KeepRegistered(ctx context.Context) error {
 	for v := range r.Views.Updates(ctx) {
 		if ctx.Err() != nil || v == nil || v.Revision() < r.Identity.LastJoin().GetRevision() {
@@ -118,7 +120,8 @@ func (r *Registration) KeepRegistered(ctx context.Context) error {
 		}
 		at := v.Node(r.Identity.NodeID())
 		moved := at.GetClusterAddr() != r.ClusterAddr
-		if at.GetIncarnation() == r.Identity.Incarnation() && (moved || !r.Enlisted(v)) {
+		outdated := at.GetIncarnation() == r.Identity.Incarnation() && (moved || !r.Enlisted(v))
+		if outdated || failback.WasAbandoned(v.Cluster(), r.Identity.LastJoin().GetRevision()) {
 			r.Log.Warn("this node's registration is out of date; joining again", "addr", at.GetClusterAddr())
 			if _, err := r.JoinWithRetry(ctx, false); err != nil {
 				return err

@@ -187,6 +187,7 @@ func (f *follower) downloadSnapshot(ctx context.Context, client atollpb.Replicat
 			r.Have = append(r.Have, f.downloadedBytes(file))
 		}
 	}
+	r.Failback = f.m.isFailingBack()
 	r.ViewRevision = f.m.cfg.Views.Revision()
 	began := f.m.cfg.Now()
 	stream, err := client.Snapshot(ctx, r)

@@ -211,6 +211,13 @@ func (m *Member) ServeSnapshot(r *atollpb.SnapshotRequest, stream snapshotStream
 		case <-ctx.Done():
 		}
 	}()
+	if r.GetFailback() {
+		release, err := m.source.awaitFailbackTurn(ctx, stream)
+		if err != nil {
+			return err
+		}
+		defer release()
+	}
 	c, err := m.source.openCheckpoint(ctx, s, r.GetSnapshotId())
 	if err != nil {
 		return status.Errorf(codes.Unavailable, "make a checkpoint: %v", err)

@@ -109,6 +109,9 @@ func (m *Member) checkNotWitness(ctx context.Context, g *atollpb.Group) error {
 		return nil
 	}
 	own := s.Log().EpochSummary()
+	if predatesPromotion(own, g) {
+		return nil
+	}
 	shared, dropped := r.DroppedAfter(own)
 	committed := m.lastCommitted(s)
 	if !dropped || committed <= shared {

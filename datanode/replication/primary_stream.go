@@ -45,6 +45,7 @@ type source struct {
 	followers   map[*followerState]struct{}
 	checkpoints map[string]*checkpoint
 	making      chan struct{} // A semaphore that is held while a checkpoint is being made.
+	failingBack chan struct{} // A semaphore: see awaitFailbackTurn.
 	closed      bool
 	acked       broadcast.Signal // Wakes the waiters on Acks.Changed.
 	promoted    broadcast.Signal // Wakes the calls that wait for this node to become the primary.
@@ -87,7 +88,8 @@ type FollowerStatus struct {
 }
 
 func newSource(m *Member) *source {
-	return &source{m: m, followers: make(map[*followerState]struct{}), checkpoints: make(map[string]*checkpoint), making: make(chan struct{}, 1), ackedByDisk: make(map[string]uint64), logLimiters: make(map[string]*outage.Teller)}
+	return &source{m: m, followers: make(map[*followerState]struct{}), checkpoints: make(map[string]*checkpoint), making: make(chan struct{}, 1),
+		failingBack: make(chan struct{}, 1), ackedByDisk: make(map[string]uint64), logLimiters: make(map[string]*outage.Teller)}
 }
 
 var (

@@ -70,6 +70,9 @@ func (w *Watcher) Run(ctx context.Context) error {
 			return fmt.Errorf("watch metadata: %w", err)
 		}
 		w.router.Record(w.cluster(), address, progress)
+		if errors.Is(err, errHistoryRefused) { // Each attempt downloads a full view.
+			progress = false
+		}
 		if progress {
 			backoff.Reset()
 		}

@@ -97,6 +97,7 @@ type Token struct {
 	replacedBy       string               // The id of the token that replaces this token.
 	rules            *tokenRules          // Nil for most tokens.
 	origin           *atollpb.TokenOrigin // Kept for a cluster that is restored from this view. May be nil.
+	firstRevision    uint64               // Kept for a promotion that continues this view.
 }
 
 // tokenRules holds a token's rules. They are compiled on first use, and shared by all views that have the token.
@@ -216,6 +217,7 @@ func fromToken(m *atollpb.Token) *Token {
 		ID: m.GetId(), NamespaceID: m.GetNamespaceId(), Role: m.GetRole(),
 		Label: m.GetLabel(), ExpiresMS: m.GetExpiresMs(), CreatedMS: m.GetCreatedMs(),
 		ModifiedRevision: m.GetModifiedRevision(), replacedBy: m.GetReplacedBy(), User: m.GetUser(), origin: m.GetOrigin(),
+		firstRevision: m.GetFirstRevision(),
 	}
 	if text := m.GetRules(); text != "" {
 		t.rules = &tokenRules{text: text}
@@ -229,7 +231,7 @@ func (t *Token) proto() *atollpb.Token {
 	m := &atollpb.Token{
 		Id: t.ID, NamespaceId: t.NamespaceID, Hash: t.hash[:], Role: t.Role, Label: t.Label,
 		ExpiresMs: t.ExpiresMS, CreatedMs: t.CreatedMS, ModifiedRevision: t.ModifiedRevision,
-		ReplacedBy: t.replacedBy, User: t.User, Origin: t.origin,
+		ReplacedBy: t.replacedBy, User: t.User, Origin: t.origin, FirstRevision: t.firstRevision,
 	}
 	if t.rules != nil {
 		m.Rules = t.rules.text

@@ -15,6 +15,8 @@ const abandonedDir = "view.abandoned"
 
 var errOtherBranch = errors.New("the update belongs to another branch or an earlier history of the metadata")
 
+var errHistoryRefused = errors.New("the new history is not installed")
+
 // Claim names the view's state, without a node. It returns nil if v is nil.
 func (v *View) Claim() *atollpb.HistoryClaim {
 	if v == nil {
@@ -44,7 +46,27 @@ func (v *View) checkBranch(c *Change) error {
 	return nil
 }
 
-// keepAbandoned stores old, if a recovery replaces it with a view of another branch. Only old says whose rows the node has.
+// GuardHistory makes Install fail if check refuses a view of another history. check runs with the lock of s held.
+func (s *Views) GuardHistory(check func(old, next *View) error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.historyGuard = check
+}
+
+func (s *Views) checkHistoryGuard(old, next *View) error {
+	if s.historyGuard == nil || old == nil {
+		return nil
+	}
+	if old.cluster.GetMetadataHistoryId() == next.cluster.GetMetadataHistoryId() {
+		return nil
+	}
+	if err := s.historyGuard(old, next); err != nil {
+		return fmt.Errorf("%w: %w", errHistoryRefused, err)
+	}
+	return nil
+}
+
+// keepAbandoned stores old, if a recovery or a promotion replaces it with a view of another branch. Only old says whose rows the node has.
 func (s *Views) keepAbandoned(old, next *View) error {
 	if old == nil || old.cluster.GetMetadataHistoryId() == next.cluster.GetMetadataHistoryId() {
 		return nil

@@ -35,17 +35,18 @@ type Views struct {
 	abandoned atomic.Pointer[View] // The content of abandonedDir, or nil.
 	frozen    atomic.Uint64        // The argument of Freeze.
 
-	mu        sync.Mutex // Guards the remaining fields.
-	log       vfs.File   // nil until the first view
-	logBytes  int64
-	baseBytes int64
-	reserves  bool      // Whether ReserveDiskSpace was called.
-	reserved  int64     // The known size of the reserve file, in bytes.
-	ring      []*Change // Recent consecutive deltas, ending at the current view.
-	ringItems int
-	history   history
-	broken    error // The error of a failed write. The files' content is then unknown, and the process must exit.
-	buf       []byte
+	mu           sync.Mutex // Guards the remaining fields.
+	log          vfs.File   // nil until the first view
+	logBytes     int64
+	baseBytes    int64
+	reserves     bool      // Whether ReserveDiskSpace was called.
+	reserved     int64     // The known size of the reserve file, in bytes.
+	ring         []*Change // Recent consecutive deltas, ending at the current view.
+	ringItems    int
+	history      history
+	broken       error // The error of a failed write. The files' content is then unknown, and the process must exit.
+	buf          []byte
+	historyGuard func(old, next *View) error // See GuardHistory. May be nil.
 }
 
 type viewState struct {
@@ -181,6 +182,9 @@ func (s *Views) Install(changes ...*Change) (*View, error) {
 	}
 	if s.isFrozen(v) {
 		return nil, errFrozen
+	}
+	if err := s.checkHistoryGuard(old.view, v); err != nil {
+		return nil, fmt.Errorf("apply metadata revision %d: %w", v.revision, err)
 	}
 	err := s.persist(v, full, fresh)
 	if err != nil && s.deleteBallastIfDiskFull(err) {

@@ -33,13 +33,16 @@ type Monitor struct {
 	// Joined is closed once the metadata service has admitted this process. The claim in its answer covers everything that an earlier
 	// process may have confirmed.
 	Joined <-chan struct{}
+	// OnSuccessor, if set, is called when Successor has a new claim. It must not block, or call the Monitor.
+	OnSuccessor func()
 
 	latest atomic.Pointer[verdict] // Stored only while mu is held.
 
-	mu       sync.Mutex
-	required uint64         // The highest revision that was heard of before the node joined.
-	newest   uint64         // The highest revision that was heard of.
-	rival    *lineage.Claim // The last claim that prevailed over the view.
+	mu        sync.Mutex
+	required  uint64         // The highest revision that was heard of before the node joined.
+	newest    uint64         // The highest revision that was heard of.
+	rival     *lineage.Claim // The last claim that prevailed over the view.
+	successor *lineage.Claim // The newest promoted history that was heard of.
 }
 
 type verdict struct {
@@ -74,6 +77,9 @@ func (m *Monitor) judge(v *tenant.View) *verdict {
 }
 
 func (m *Monitor) refusal(v *tenant.View, own *lineage.Claim) error {
+	if lineage.Promoted(m.successor, own) {
+		return errPromoted
+	}
 	for _, witness := range lineage.Witnesses(v.Cluster()) {
 		if !lineage.Prevails(own, witness) {
 			return errForked
@@ -116,6 +122,7 @@ func (m *Monitor) Observe(peer *lineage.Claim, relation lineage.Relation) {
 			m.Log.Warn("stopped serving with this node's metadata", "reason", gate.Describe(own, peer, relation))
 		}
 		m.rival = peer
+		m.noteSuccessor(own, peer)
 		m.latest.Store(nil)
 	default:
 		m.newest = max(m.newest, peer.Revision, peer.LeaderRevision)
@@ -145,7 +152,7 @@ func (m *Monitor) Newer() (revision uint64, addresses []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	revision = m.newest
-	for _, peer := range append(slices.Clone(lineage.Witnesses(v.Cluster())), m.rival) {
+	for _, peer := range append(slices.Clone(lineage.Witnesses(v.Cluster())), m.rival, m.successor) {
 		if yieldsTo(own, peer) != nil {
 			revision = max(revision, own.Revision+1)
 			addresses = append(addresses, peer.MetadataAddrs...)

@@ -1,0 +1,33 @@
+// Package failback has what data nodes and metadata nodes share for the return of a region after the promotion of another.
+//
+// A promotion begins a new history of the metadata without asking the active region, which may only have been cut off. That
+// region's changes after the fork are the abandoned branch. Each of its nodes returns in these steps:
+//
+//  1. It hears of the new history, stops serving, and stores that fact. Ordinary calls use only some of the links between the
+//     regions, and would tell only the nodes at their ends. So every node that knows of the promotion announces it.
+//  2. It reports its metadata. The service repeats the branch's revocations, and lists its other changes for the operator. The node
+//     accepts no token before it has that result, or a token that it has seen revoked would work again (guarantee P3).
+//  3. A data node then follows its group's primary as after a failover: it preserves the writes that only it has, and takes a full
+//     sync if it has applied any. Group.min_data_revision keeps it from serving its old rows meanwhile.
+//
+// Each step can be repeated, so a node that crashes begins again with what is on its disk.
+package failback
+
+import (
+	"slices"
+
+	"github.com/atolldb/atoll/internal/lineage"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// WasAbandoned reports whether a promotion has skipped a revision, an epoch or an id. Only an abandoned branch can have issued it.
+func WasAbandoned(cluster *atollpb.ClusterInfo, revision uint64) bool {
+	return slices.ContainsFunc(cluster.GetLineage().GetSegments(), func(s *atollpb.Segment) bool {
+		return s.Cause == lineage.Promotion && s.AfterRevision < revision && revision < s.FirstRevision
+	})
+}
+
+// HasLostChanges reports whether a promotion has replaced the history of former, and current lacks some of its changes.
+func HasLostChanges(current, former *lineage.Claim) bool {
+	return lineage.Promoted(current, former) && !lineage.Contains(current, former)
+}
