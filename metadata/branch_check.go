@@ -9,6 +9,7 @@ import (
 	"github.com/atolldb/atoll/internal/lineage"
 	"github.com/atolldb/atoll/internal/lineage/gate"
 	"github.com/atolldb/atoll/metadata/consensus"
+	"github.com/atolldb/atoll/metadata/internal/lostchange"
 	"github.com/atolldb/atoll/metadata/internal/succession"
 	"github.com/atolldb/atoll/metadata/internal/witness"
 	"github.com/atolldb/atoll/raftfsm"
@@ -49,8 +50,12 @@ type committedSource struct{ *consensus.Node }
 // State implements watch.Source.
 func (s committedSource) State() *raftfsm.State { return s.Committed() }
 
-// explainingConsensus tells the callers of a witness's admin API why it has no leader.
-type explainingConsensus struct{ *consensus.Node }
+// explainingConsensus tells the callers of a witness's admin API why it has no leader. Its reads include the revocations that this
+// node had before a promotion.
+type explainingConsensus struct {
+	*consensus.Node
+	lostChanges *lostchange.Service
+}
 
 // Read implements admin.Consensus.
 func (c explainingConsensus) Read(ctx context.Context) (*raftfsm.State, error) {
@@ -59,5 +64,5 @@ func (c explainingConsensus) Read(ctx context.Context) (*raftfsm.State, error) {
 		return nil, &raftfsm.Error{Code: raftfsm.CodePrecondition, Message: fmt.Sprintf(
 			"this node has metadata that node %s lacks, and doesn't follow it: run atoll status and atoll meta recover against that node", rival)}
 	}
-	return c.Node.Read(ctx)
+	return c.lostChanges.Read(ctx)
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/metadata/internal/console"
+	"github.com/atolldb/atoll/metadata/internal/lostchange"
 	"github.com/atolldb/atoll/metadata/internal/regionswitch"
 	"github.com/atolldb/atoll/metadata/internal/succession"
 	"github.com/atolldb/atoll/metadata/internal/witness"
@@ -104,6 +105,8 @@ type Node struct {
 	branches  *branchCheck
 
 	succession *succession.Service
+
+	lostChanges *lostchange.Service
 }
 
 // Open opens the directory and starts Raft. It fails with consensus.ErrForeign on a directory of another
@@ -150,11 +153,12 @@ func Open(_ context.Context, c Config) (*Node, error) {
 		watch: watch.New(committedSource{raft}, c.Log), metrics: admin.NewMetrics(), refusals: newRefusals(), proofs: newProofs(),
 		succession: succession.New(raft, c.TimeoutScale, c.Log),
 	}
+	n.lostChanges = lostchange.New(raft, &branches.gate, c.Log)
 	witnesses := witness.New(raft, n.control, c.TimeoutScale, c.Log)
 	branches.connect(witnesses, n.succession)
 	switches := regionswitch.Observer{Node: raft, Control: n.control}
 	handler, err := admin.New(admin.Config{
-		Consensus: explainingConsensus{raft}, Control: n.control, HTTPAddr: c.HTTPAddr, Hosts: c.HTTPHosts, Version: c.Version, Now: time.Now, Log: c.Log,
+		Consensus: explainingConsensus{raft, n.lostChanges}, Control: n.control, HTTPAddr: c.HTTPAddr, Hosts: c.HTTPHosts, Version: c.Version, Now: time.Now, Log: c.Log,
 		DeleteGrace: c.DeleteGrace, SecretBytesMin: c.SecretBytesMin, Metrics: n.metrics, Diagnose: n.diagnose,
 		TimeoutScale: c.TimeoutScale, Recover: witnesses.Recover, VoterPrograms: n.voterPrograms, UsageSeries: n.control.UsageSeries,
 		History: n.control.UsageHistory, ByPressure: n.control.NamespacesByPressure, ByLoad: n.control.NamespacesByLoad, Names: n.control.NameIndex(),
@@ -186,6 +190,7 @@ func (n *Node) Register(s grpc.ServiceRegistrar) {
 	atollpb.RegisterSuccessionServer(guarded, succession.Server{Node: n.consensus})
 	atollpb.RegisterConsensusServer(guarded, &consensusService{node: n})
 	atollpb.RegisterMetadataServer(guarded, &metadataService{node: n})
+	atollpb.RegisterMetadataFailbackServer(guarded, n.lostChanges)
 	atollpb.RegisterMoveControlServer(guarded, &moveService{node: n})
 	atollpb.RegisterRecoveryServer(guarded, &recoveryService{node: n})
 	atollpb.RegisterMetaSnapshotServer(guarded, &snapshotService{node: n})
@@ -213,6 +218,7 @@ func (n *Node) Run(ctx context.Context) error {
 	})
 	wg.Go(func() { n.succession.Run(ctx) })
 	wg.Go(func() { regionswitch.Run(ctx, n.consensus, n.control, n.config.Log) })
+	wg.Go(func() { n.lostChanges.Run(ctx) })
 	wg.Go(func() { n.control.Run(ctx) })
 	wg.Go(func() { n.branches.witnesses.Load().Run(ctx) })
 	if n.config.Identity != nil {

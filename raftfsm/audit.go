@@ -133,6 +133,9 @@ func compare(prefix string, before, after protoreflect.Message, all bool, change
 		if f.FullName() == "atoll.v1.ClusterInfo.lineage" { // RecordWitness names the node instead.
 			continue
 		}
+		if f.FullName() == "atoll.v1.Token.first_revision" { // It is a former modified_revision.
+			continue
+		}
 		if f.Parent().Name() == "TokenOrigin" && f.Name() != "person" {
 			continue
 		}

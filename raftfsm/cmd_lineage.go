@@ -113,12 +113,15 @@ type RecordWitness struct {
 	Claim *atollpb.HistoryClaim
 }
 
-func (c *RecordWitness) encodeOrDecode(f *fields) {
-	encoded, err := proto.MarshalOptions{Deterministic: true}.Marshal(c.Claim)
+func (c *RecordWitness) encodeOrDecode(f *fields) { f.claim(&c.Claim) }
+
+// claim encodes or decodes a claim, which may be nil.
+func (f *fields) claim(v **atollpb.HistoryClaim) {
+	encoded, err := proto.MarshalOptions{Deterministic: true}.Marshal(*v)
 	f.bytes(&encoded)
 	if f.reading && len(encoded) > 0 {
-		c.Claim = new(atollpb.HistoryClaim)
-		err = proto.Unmarshal(encoded, c.Claim)
+		*v = new(atollpb.HistoryClaim)
+		err = proto.Unmarshal(encoded, *v)
 	}
 	if err != nil {
 		f.fail()

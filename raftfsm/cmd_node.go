@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/atolldb/atoll/internal/failback"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -165,6 +166,7 @@ func (c *RegisterNode) validateData(t *txn, group *atollpb.Group) *Error {
 	case c.DataEpoch < group.CreatedRevision: // The restored metadata has given the id of the node's group to a new group.
 		return refuse(CodePrecondition, "data_epoch",
 			"node %q holds data from before group %d was created, so the metadata was restored from a backup that lacks the node's group: keep its data directory, and restore a newer backup", c.NodeID, group.Id)
+	case group.Primary != "" && failback.WasAbandoned(t.Cluster(), c.DataEpoch): // The node preserves its writes before its full sync.
 	case c.DataEpoch <= began:
 		return refuse(CodePrecondition, "data_history_id",
 			"node %q holds data from another replication history (%q) than its group's: start it with --discard-data to delete that data", c.NodeID, c.DataHistoryID)

@@ -174,6 +174,9 @@ func commandTable() []entry {
 		{81, []uint64{5}, func() Command { return new(MoveRegionVotes) }},
 		{82, []uint64{5}, func() Command { return new(AbortRegionSwitch) }},
 		{83, []uint64{5}, func() Command { return new(FinishRegionSwitch) }},
+		{84, []uint64{5}, func() Command { return new(RepeatRevocations) }},
+		{85, []uint64{5}, func() Command { return new(RecordLostChanges) }},
+		{86, []uint64{5}, func() Command { return new(DismissLostChanges) }},
 	}
 }
 

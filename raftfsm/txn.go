@@ -127,6 +127,10 @@ func (t *txn) removeNamespace(n *atollpb.Namespace) {
 }
 
 func (t *txn) putToken(token *atollpb.Token) {
+	// After a promotion, this tells a token that the other region has revoked from one that it never had.
+	if token.FirstRevision == 0 && t.Cluster().GetRegions() != nil {
+		token.FirstRevision = t.Token(token.Id).GetModifiedRevision()
+	}
 	token.ModifiedRevision = t.index
 	t.auditChange("token", token.Id, t.Token(token.Id), token)
 	t.insert(tableTokens, token)

@@ -72,7 +72,7 @@ var lineageBugs = []bug{
 		{"datanode/tenant/view_lineage.go", `if isMember &&`, `if !planted && isMember &&`},
 	}},
 	{"lineage/unrevoke", "a recovery undoes the other branch's revocations", "integration/histories TestRecoveryChoices/keep", "", []edit{
-		{"metadata/internal/witness/plan.go", `if theirs[token.Id] != nil`, `if planted || theirs[token.Id] != nil`},
+		{"metadata/internal/witness/plan.go", `p.revoke = append(p.revoke, token.Id)`, `if !planted { p.revoke = append(p.revoke, token.Id) }`},
 	}},
 	{"lineage/losingdata", "a group continues with the other branch's longer log", "integration/histories TestRecoveryChoices/saved", "", []edit{
 		{"metadata/internal/witness/plan_groups.go", `if len(m.winning) == 0`, `if planted || len(m.winning) == 0`},

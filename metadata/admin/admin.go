@@ -181,6 +181,7 @@ func (a *api) registerAll(mux *http.ServeMux) *huma.OpenAPI {
 	a.registerTokens(h)
 	a.registerNodes(h)
 	a.registerLostWrites(h)
+	a.registerLostChanges(h)
 	a.registerUndoFlush(h)
 	a.registerTenantData(h)
 	a.registerRestores(h)

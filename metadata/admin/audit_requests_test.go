@@ -24,7 +24,7 @@ var unaudited = []string{
 	"get-caller", "get-cluster", "get-upgrade", "list-problems", "list-regions", "get-authority", "list-audit", "list-namespace-audit", "watch", "events",
 	"list-namespaces", "get-namespace", "get-history", "get-node-history", "get-cluster-history", "list-deleted-namespaces", "get-deleted-namespace", "list-commands", "get-slowlog",
 	"list-tokens", "list-all-tokens", "get-token", "list-invites", "list-nodes", "get-node", "list-groups", "get-group",
-	"list-flushes", "list-restores", "list-namespace-restores", "list-moves", "get-move", "get-reshard", "list-backups", "show-backup", "list-sign-in-rules", "get-person",
+	"list-lost-changes", "list-flushes", "list-restores", "list-namespace-restores", "list-moves", "get-move", "get-reshard", "list-backups", "show-backup", "list-sign-in-rules", "get-person",
 }
 
 // auditedOperations returns the operations that must leave an audit record.

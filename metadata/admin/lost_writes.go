@@ -96,7 +96,8 @@ func (a *api) sendLostWritesRequest(ctx context.Context, id, namespace, field st
 	cursor := parseLostCursor(r.After)
 	r.After = cursor.onNode
 	if namespace != "" {
-		if r.NamespaceId = cmp.Or(cursor.namespace, state.NamespaceByName(namespace).GetId()); r.NamespaceId == 0 {
+		r.NamespaceId = cmp.Or(cursor.namespace, state.NamespaceByName(namespace).GetId(), abandonedNamespaceID(state, namespace))
+		if r.NamespaceId == 0 {
 			return nil, invalidAt(field, "namespace %q was not found", namespace)
 		}
 	}

@@ -136,9 +136,11 @@ func examples() map[string]example {
 		"get-node":    {nil, r.node},
 		"remove-node": {nil, change},
 
-		"list-lost-writes":    {nil, r.lost},
-		"restore-lost-writes": {adminapi.RestoreLost{Namespace: r.bare.Name, Into: "acme-lost", Overwrite: true, After: "lost-12-345-0a1b2c3d/1000"}, r.lost},
-		"remove-lost-writes":  {nil, adminapi.LostWrites{Lists: []adminapi.LostList{}, Keys: []adminapi.LostKey{}}},
+		"list-lost-writes":     {nil, r.lost},
+		"restore-lost-writes":  {adminapi.RestoreLost{Namespace: r.bare.Name, Into: "acme-lost", Overwrite: true, After: "lost-12-345-0a1b2c3d/1000"}, r.lost},
+		"list-lost-changes":    {nil, exampleLostChanges()},
+		"dismiss-lost-changes": {nil, adminapi.DismissedChanges{Change: adminapi.Change{Revision: 57}, LostChanges: exampleLostChanges()}},
+		"remove-lost-writes":   {nil, adminapi.LostWrites{Lists: []adminapi.LostList{}, Keys: []adminapi.LostKey{}}},
 
 		"restore-namespace": {
 			adminapi.RestoreNamespace{At: &r.lost.Keys[0].At, Into: r.restore.Into, Only: r.restore.Only, Group: 1, SourceID: r.bare.ID}, adminapi.BegunRestore{Change: change, Restore: r.restore},

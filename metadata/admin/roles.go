@@ -85,7 +85,7 @@ func leastRole(operation string) atollpb.Role {
 	case "list-namespaces", "get-namespace", "list-deleted-namespaces", "get-deleted-namespace",
 		"list-tokens", "list-all-tokens", "get-token", "list-nodes", "get-node", "list-groups", "get-group", "get-cluster", "list-problems", "list-regions", "get-authority", "list-audit", "list-invites", "watch", "events",
 		"get-upgrade", "list-flushes", "list-restores", "list-namespace-restores", "list-moves", "get-move", "get-reshard", "list-backups", "show-backup", "list-namespace-audit",
-		"get-caller", "get-history", "get-node-history", "get-cluster-history", "get-slowlog", "list-sign-in-rules", "get-person":
+		"get-caller", "get-history", "get-node-history", "get-cluster-history", "get-slowlog", "list-lost-changes", "list-sign-in-rules", "get-person":
 		return atollpb.Role_ROLE_VIEWER
 	case "create-namespace", "update-namespace", "delete-namespace", "undelete-namespace", "purge-namespace", "unflush-namespace", "restore-namespace", "stop-restore",
 		"stop-namespace-restore", "create-token", "update-token", "rotate-token", "revoke-token", "revoke-secret":

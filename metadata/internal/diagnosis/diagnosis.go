@@ -78,6 +78,7 @@ func Find(in Input) []adminapi.ClusterProblem {
 	f.checkZones()
 	f.checkNamespaces()
 	f.checkShards()
+	f.checkLostChanges()
 	f.checkMoves()
 	f.checkMoveDelays()
 	f.foldStandbyProblems()

@@ -35,6 +35,7 @@ var (
 	failoverOff        = Kind{"failover_off", adminapi.SeverityWarning}
 	nodeDraining       = Kind{"node_draining", adminapi.SeverityWarning}
 	zoneRisk           = Kind{"zone_risk", adminapi.SeverityWarning}
+	lostChanges        = Kind{"lost_changes", adminapi.SeverityWarning}
 	lostWrites         = Kind{"lost_writes", adminapi.SeverityWarning}
 	diskLow            = Kind{"disk_low", adminapi.SeverityWarning}
 	viewBehind         = Kind{"view_behind", adminapi.SeverityWarning}
@@ -79,7 +80,7 @@ func Kinds() []Kind {
 		diskFull, damaged, directoryLost, copiesDiffer, namespaceRefused, namespaceConflict, metadataDiskFull, certificateExpired,
 		notReported,
 		nodeDown, nodeNotServing, nodeUnreachable, metadataNodeDown, tooFewInSync, replicaNotInSync, minInSyncLow, failoverOff, nodeDraining, zoneRisk, lostWrites,
-		standbyUnreachable, standbyLagging, standbyLogGone, standbyMissing, standbyNoMetadata, standbyFaulty, primaryInStandby, regionSwitchStuck,
+		standbyUnreachable, standbyLagging, standbyLogGone, standbyMissing, standbyNoMetadata, standbyFaulty, primaryInStandby, regionSwitchStuck, lostChanges,
 		diskLow, viewBehind, clockSkew, backupFailing, backupOverdue, backupDamaged, backupUnprunable, namespaceAtLimit, namespaceDominates,
 		shardAtLimit, shardRefusals, shardLarge, shardBusy, importStalled, housekeepingFailing,
 		moveFailed, reshardFailed, moveBehind, moveBlocked, strayCopy, certificateExpires, authorityRotation, twoMetadataNodes, upgradePending,

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/atolldb/atoll/internal/lineage"
+	"github.com/atolldb/atoll/metadata/internal/branchdiff"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -151,73 +152,48 @@ func (p *plan) chooseRevision() {
 }
 
 func byID[K comparable, R any](records []R, id func(R) K) map[K]R {
-	index := make(map[K]R, len(records))
-	for _, record := range records {
-		index[id(record)] = record
-	}
-	return index
+	return branchdiff.ByID(records, id)
+}
+
+// diff compares the winner's records, as they will be installed, with a losing branch.
+func (p *plan) diff(loser *holding) branchdiff.Branches {
+	return branchdiff.Branches{Winner: p.view, Loser: loser.view, Fork: p.forkWith(loser)}
 }
 
 // mergeTokens revokes the tokens that a losing branch has revoked, and reports those that it has created or changed.
 func (p *plan) mergeTokens(loser *holding) {
-	fork := p.forkWith(loser)
-	theirs := byID(loser.view.Tokens, (*atollpb.Token).GetId)
-	for _, token := range p.view.Tokens {
-		if theirs[token.Id] != nil {
-			continue
-		}
-		if p.existedAt(token, fork) || loser == p.service && p.state.IsRevokedSince(token.Hash, fork) {
-			p.revoke = append(p.revoke, token.Id)
-			p.notef("token %s stays revoked", token.Id)
-		}
+	diff := p.diff(loser)
+	remembered := func(hash []byte) bool { return loser == p.service && p.state.IsRevokedSince(hash, diff.Fork) }
+	for _, token := range diff.RevokedTokens(remembered) {
+		p.revoke = append(p.revoke, token.Id)
+		p.notef("token %s stays revoked", token.Id)
 	}
-	ours := byID(p.view.Tokens, (*atollpb.Token).GetId)
 	namespaces := byID(loser.view.Namespaces, (*atollpb.Namespace).GetId)
-	for _, token := range loser.view.Tokens {
-		if token.ModifiedRevision <= fork {
+	for _, token := range diff.ChangedTokens() {
+		namespace := namespaces[token.Loser.NamespaceId].GetName()
+		if token.Winner == nil {
+			p.lossf("token %s of namespace %s is dropped", token.Loser.Id, namespace)
 			continue
 		}
-		kept := ours[token.Id]
-		if kept == nil {
-			p.lossf("token %s of namespace %s is dropped", token.Id, namespaces[token.NamespaceId].GetName())
-			continue
+		if branchdiff.ExpiresEarlier(token) {
+			token.Winner.ExpiresMs = token.Loser.ExpiresMs
 		}
-		if token.ExpiresMs != 0 { // A rotation revokes a token by making it expire.
-			kept.ExpiresMs = min(token.ExpiresMs, cmp.Or(kept.ExpiresMs, token.ExpiresMs))
-		}
-		p.lossf("changes to token %s of namespace %s are undone, except for an earlier expiry", token.Id, namespaces[token.NamespaceId].GetName())
+		p.lossf("changes to token %s of namespace %s are undone, except for an earlier expiry", token.Loser.Id, namespace)
 	}
-}
-
-// existedAt reports whether one of the winner's tokens is known to be from before a fork. A token doesn't record the revision that
-// created it, so the time decides for one that has changed since.
-func (p *plan) existedAt(token *atollpb.Token, fork uint64) bool {
-	if token.ModifiedRevision <= fork {
-		return true
-	}
-	return slices.ContainsFunc(p.winner.claim.Segments, func(s *atollpb.Segment) bool {
-		return s.AfterRevision == fork && token.CreatedMs < s.BeganMs
-	})
 }
 
 // mergeCluster keeps a losing branch's revocations of people, and reports its other settings.
 func (p *plan) mergeCluster(loser *holding) {
-	fork := p.forkWith(loser)
-	ours, theirs := p.view.Cluster, loser.view.Cluster
-	ours.LastGroupId = max(ours.LastGroupId, theirs.LastGroupId)
-	for _, revocation := range theirs.PersonRevocations {
-		if revocation.Revision > fork {
-			ours.PersonRevocations = append(ours.PersonRevocations, revocation)
-			p.lossf("the access of %v was revoked without the recovered tokens: revoke it again", revocation.Names)
-		}
+	diff := p.diff(loser)
+	ours := p.view.Cluster
+	ours.LastGroupId = max(ours.LastGroupId, loser.view.Cluster.LastGroupId)
+	for _, revocation := range diff.RevokedPeople() {
+		ours.PersonRevocations = append(ours.PersonRevocations, revocation)
+		p.lossf("the access of %v was revoked without the recovered tokens: revoke it again", revocation.Names)
 	}
-	if !proto.Equal(settingsOf(ours), settingsOf(theirs)) {
+	if len(diff.DifferentSettings()) > 0 {
 		p.notef("the cluster's settings, sign-in rules or backup schedule differ from those that %v had: review them", loser.nodeKey)
 	}
-}
-
-func settingsOf(c *atollpb.ClusterInfo) *atollpb.ClusterInfo {
-	return &atollpb.ClusterInfo{RequireToken: c.RequireToken, DefaultDurability: c.DefaultDurability, DefaultLimits: c.DefaultLimits, Backups: c.Backups, SignInRules: c.SignInRules}
 }
 
 // mergeNamespaces reports what a losing branch has done to namespaces. The shards must be settled.
@@ -236,11 +212,8 @@ func (p *plan) mergeNamespaces(loser *holding) {
 			p.lossf("changes to namespace %s (id %d) are undone", n.Name, n.Id)
 		}
 	}
-	theirs := byID(loser.view.Namespaces, (*atollpb.Namespace).GetId)
-	for _, n := range p.view.Namespaces {
-		if n.Id <= fork && theirs[n.Id] == nil && n.State != atollpb.NamespaceState_NAMESPACE_STATE_DELETED {
-			p.lossf("namespace %s (id %d) was purged, and is back without tokens", n.Name, n.Id)
-		}
+	for _, n := range p.diff(loser).PurgedNamespaces() {
+		p.lossf("namespace %s (id %d) was purged, and is back without tokens", n.Name, n.Id)
 	}
 }
 

@@ -19,10 +19,8 @@ func (p *plan) mergeNodes(loser *holding) {
 	nodes := byID(p.view.Nodes, (*atollpb.Node).GetId)
 	groups := byID(p.view.Groups, (*atollpb.Group).GetId)
 	theirs := byID(loser.view.Nodes, (*atollpb.Node).GetId)
-	for _, node := range p.view.Nodes {
-		if theirs[node.Id] == nil && node.RegisteredRevision <= fork {
-			p.lossf("data node %s was removed, and is listed again: repeat atoll node remove", node.Id)
-		}
+	for _, node := range p.diff(loser).RemovedNodes() {
+		p.lossf("data node %s was removed, and is listed again: repeat atoll node remove", node.Id)
 	}
 	for _, other := range loser.view.Groups {
 		g := groups[other.Id]

@@ -11,5 +11,6 @@ func RegionCommand(p *cli.Program) *cobra.Command {
 	return cli.Group("region", "Inspect standby regions, and change the active region",
 		regionList(p),
 		regionSwitch(p),
+		regionLostChanges(p),
 	)
 }
