@@ -250,6 +250,7 @@ func (n *Node) Register(s grpc.ServiceRegistrar) {
 	atollpb.RegisterReplicationServer(s, &replicationServer{n: n})
 	atollpb.RegisterDataFailbackServer(s, failbackServer{gate: n.gate})
 	atollpb.RegisterTransferServer(s, transferServer{n: n})
+	atollpb.RegisterArrivalsServer(s, move.ArrivalsServer{Worker: n.moves})
 	atollpb.RegisterPastDataServer(s, pastDataServer{n: n})
 	atollpb.RegisterTenantDataServer(s, tenantDataServer{n: n})
 }

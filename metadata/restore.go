@@ -14,12 +14,13 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// RestoreConfig configures Restore. Every field is required.
+// RestoreConfig configures Restore. Every field but Region is required.
 type RestoreConfig struct {
 	Dir            string // must exist and be empty
 	NodeID         string
 	ClusterAddr    string // advertised host:port; a later start may change it
 	HTTPAddr       string
+	Region         string // the node's region, which becomes the active one
 	AdminTokenFile string // file to which a new admin token is written
 	Backup         io.Reader
 	Floor          uint64 // at or above every revision that the cluster ever issued
@@ -35,19 +36,20 @@ func Restore(c RestoreConfig) (Restored, error) {
 	return consensus.Restore(consensus.RestoreConfig{
 		Config: consensus.Config{
 			Dir: c.Dir, NodeID: c.NodeID, ClusterAddr: c.ClusterAddr, HTTPAddr: c.HTTPAddr, AdminTokenFile: c.AdminTokenFile, Log: c.Log,
-			Machine: c.Machine,
+			Machine: c.Machine, Region: c.Region,
 		},
 		Backup: c.Backup, Floor: c.Floor,
 	})
 }
 
-// SaveConfig configures RestoreSave. Every field but DataNodeID, At and UpgradeHold is required.
+// SaveConfig configures RestoreSave. Every field but DataNodeID, Region, At and UpgradeHold is required.
 type SaveConfig struct {
 	Dir            string // must exist and be empty
 	NodeID         string
 	DataNodeID     string // the data node that holds the saved data; empty means NodeID
 	ClusterAddr    string // advertised host:port
 	HTTPAddr       string
+	Region         string                       // the node's region, which becomes the active one
 	AdminTokenFile string                       // file to which a new admin token is written
 	View           iter.Seq[*atollpb.ViewFrame] // The metadata stored in the data node's saved snapshot.
 	Floor          uint64                       // At least the highest revision in the saved snapshot.
@@ -65,7 +67,7 @@ func RestoreSave(c SaveConfig) (Restored, error) {
 	return consensus.RestoreSave(consensus.SaveConfig{
 		Config: consensus.Config{
 			Dir: c.Dir, NodeID: c.NodeID, ClusterAddr: c.ClusterAddr, HTTPAddr: c.HTTPAddr, AdminTokenFile: c.AdminTokenFile, Log: c.Log,
-			Machine: c.Machine,
+			Machine: c.Machine, Region: c.Region,
 		},
 		View: c.View, Floor: c.Floor, DataNodeID: c.DataNodeID, Incarnation: c.Incarnation, DataHistoryID: c.DataHistoryID, At: c.At,
 		UpgradeHold: c.UpgradeHold,

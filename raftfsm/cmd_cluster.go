@@ -34,7 +34,7 @@ type MetadataNode struct {
 	ClusterAddr string
 	HTTPAddr    string
 	Zone        string // Only SetMetadataNodes encodes it, from version 2 on.
-	Region      string // InitCluster and SetMetadataNodes encode it, from version 3 on.
+	Region      string // Commands encode it from format version 5 on.
 }
 
 func (n *MetadataNode) record() *atollpb.MetadataNode {
@@ -97,9 +97,7 @@ func (c *InitCluster) apply(t *txn) (Result, *Error) {
 		MetadataNodes: []*atollpb.MetadataNode{c.MetadataNode.record()},
 		FormatVersion: formatField(c.FormatVersion),
 	}
-	if c.MetadataNode.Region != "" {
-		cluster.Regions = &atollpb.Regions{First: c.MetadataNode.Region}
-	}
+	cluster.Regions = foundingRegions(c.MetadataNode.Region)
 	t.putCluster(cluster)
 	if err := t.validateRegion(c.MetadataNode.Region); err != nil {
 		return Result{}, err

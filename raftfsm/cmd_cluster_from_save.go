@@ -98,6 +98,9 @@ func (c *BeginFromSave) encodeOrDecode(f *fields) {
 	if f.version >= 4 {
 		f.i64(&c.AtMs)
 	}
+	if f.version >= 5 {
+		f.str(&c.MetadataNode.Region)
+	}
 }
 
 func (c *BeginFromSave) validate() *Error {
@@ -147,7 +150,11 @@ func (c *BeginFromSave) apply(t *txn) (Result, *Error) {
 	// must not be mixed.
 	cluster.Backups = nil
 	cluster.Authorities = nil // the new cluster creates its own authority
+	cluster.Regions = foundingRegions(c.MetadataNode.Region)
 	t.putCluster(cluster)
+	if err := t.validateRegion(c.MetadataNode.Region); err != nil {
+		return Result{}, err
+	}
 	t.keepEventBroadcast(formerFormat)
 	saved := t.adaptRestoredGroups(c.DataHistoryID, c.AtMs)
 	// As after a forced promotion, the primary keeps its data, and its log gets a new history id. The primary is named

@@ -27,6 +27,9 @@ func (c *RestoreCluster) encodeOrDecode(f *fields) {
 	if f.version >= 2 {
 		f.i64(&c.GraceUntilMs)
 	}
+	if f.version >= 3 {
+		f.str(&c.MetadataNode.Region)
+	}
 }
 
 func (c *RestoreCluster) apply(t *txn) (Result, *Error) {
@@ -46,6 +49,10 @@ func (c *RestoreCluster) apply(t *txn) (Result, *Error) {
 	if c.AdminToken.Role != atollpb.Role_ROLE_ADMIN {
 		return Result{}, refuse(CodeInvalid, "role", "the token of a restore takes the role admin")
 	}
+	regions, refusal := t.restoredRegions(c.MetadataNode.Region)
+	if refusal != nil {
+		return Result{}, refusal
+	}
 	if err := t.createToken(t.Namespace(cluster.DefaultNamespaceId), c.AdminToken); err != nil {
 		return Result{}, err
 	}
@@ -58,6 +65,7 @@ func (c *RestoreCluster) apply(t *txn) (Result, *Error) {
 	cluster.MetadataHistoryId = c.MetadataHistoryID
 	cluster.MetadataNodes = []*atollpb.MetadataNode{c.MetadataNode.record()}
 	cluster.LastGroupIdUnsure = t.Format() >= GroupsFormat
+	cluster.Regions = regions
 	t.putCluster(cluster)
 	t.extendGracePeriods(c.GraceUntilMs)
 	t.cancelAllMoves("the metadata was restored from a backup")

@@ -164,6 +164,7 @@ func (c *ChangeMove) apply(t *txn) (Result, *Error) {
 		next, err = placement.Switch(p, c.MoveID, placement.Caller{Group: c.GroupID, Epoch: c.Epoch}, c.DropAtMs, t.revisionAndTime())
 		if err == nil && next != p {
 			next.Request.PauseMs = c.PauseMs
+			next = t.holdForStandbys(next, s.Owner())
 		}
 	case aborts:
 		if m := p.GetMove(); m.GetId() == c.MoveID && (m == nil || !placement.Involves(p.Request, c.GroupID)) && c.GroupID != placement.Owner(p) {

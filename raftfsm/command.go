@@ -170,6 +170,7 @@ func commandTable() []entry {
 		{67, []uint64{5}, func() Command { return new(RecordVerifyingIssuer) }},
 		{68, []uint64{5}, func() Command { return new(BeginTerm) }},
 		{69, []uint64{5}, func() Command { return new(RecordWitness) }},
+		{70, []uint64{5}, func() Command { return new(ConfirmArrivals) }},
 		{80, []uint64{5}, func() Command { return new(BeginRegionSwitch) }},
 		{81, []uint64{5}, func() Command { return new(MoveRegionVotes) }},
 		{82, []uint64{5}, func() Command { return new(AbortRegionSwitch) }},

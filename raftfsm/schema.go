@@ -31,6 +31,7 @@ const (
 	indexGrace     = "grace"     // Deleted namespaces that can still be undeleted, by id.
 	indexDue       = "due"       // Deleted namespaces that can still be undeleted, by purge time.
 	indexMove      = "move"      // Namespaces by the state and revision of each shard's requested move.
+	indexArrival   = "arrival"   // Namespaces with a move that a region has not confirmed, by id.
 	indexShard     = "shard"     // Namespaces by the id of each shard but the root shard.
 	indexReshard   = "reshard"   // Namespaces whose reshard is in progress, by id.
 	indexSharded   = "sharded"   // Active namespaces with several shards, by id.
@@ -96,6 +97,7 @@ func newDB() *tables.DB {
 			partialIndex(indexReshard, namespaceID, placement.Resharding),
 			partialIndex(indexSharded, namespaceID, func(n ns) bool { return isActive(n) && placement.Sharded(n) }),
 			partialIndex(indexDue, func(n ns) string { return idKey(uint64(n.PurgeAtMs)) + idKey(n.Id) }, inGrace),
+			partialIndex(indexArrival, namespaceID, awaitsArrivals),
 			shardIndex(indexMove, moveKey),
 			shardIndex(indexShard, shardIDKey),
 		},

@@ -82,6 +82,9 @@ func Drop(a Admission, c Copy, nowMs int64, diskLow bool) (next Copy, due *atoll
 	if s == nil || serves(a.Placement, a.Group) || a.Placement.GetMove().GetTarget() == a.Group {
 		return c, nil
 	}
+	if s.AwaitsStandby && !diskLow {
+		return c, nil
+	}
 	// The grace period is for a copy that has been served, and not for the rows of an aborted attempt.
 	if nowMs < s.DropAtMs && !diskLow && c.Phase == Complete && c.Move != s.Move {
 		return c, nil

@@ -109,7 +109,11 @@ func Open(p *atollpb.Placement, sourceEpoch, targetEpoch uint64, at Moment) (*at
 	if p.GetRequest().GetState() != Queued {
 		return nil, errors.New("no move is queued")
 	}
+	if AwaitsStandby(p) {
+		return nil, errAwaitsStandby
+	}
 	next := clone(p)
+	overrideHold(next, p.Request.Target)
 	next.Move = &atollpb.Move{Id: at.Revision, Target: p.Request.Target, SourceEpoch: sourceEpoch, TargetEpoch: targetEpoch, BegunMs: at.TimeMs}
 	next.Request.Attempts++
 	setState(next, Running, at)
@@ -222,6 +226,7 @@ func Unlist(p *atollpb.Placement, group uint32, move uint64) *atollpb.Placement 
 		return p
 	}
 	next := clone(p)
+	overrideHold(next, group)
 	unlist(next, group)
 	return next
 }

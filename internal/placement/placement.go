@@ -91,7 +91,7 @@ func (c Copy) CheckWritable() error {
 type Admission struct {
 	Group     uint32 // The group of the node that executes the command.
 	Revision  uint64
-	History   string             // The ID of the view's metadata history.
+	History   string             // The result of History for the view.
 	Placement *atollpb.Placement // May be nil.
 	Origin    Origin             // Shard.Origin. Only Begin and Adopt need it.
 }

@@ -97,6 +97,9 @@ func (w *splitWorld) deliver(a shardAsk) {
 		w.change(s, Unlist(s.Placement, a.by.Group, a.move), nil)
 	default:
 		p, err := Switch(s.Placement, a.move, a.by, 0, w.moment())
+		if w.hasStandby && p != s.Placement {
+			p = Hold(p, s.Owner())
+		}
 		w.change(s, p, err)
 	}
 }
@@ -177,7 +180,7 @@ func (w *splitWorld) reconcile(g *splitGroup, s Shard) {
 }
 
 func (w *splitWorld) drop(g *splitGroup, s Shard) {
-	if c, due := Drop(g.view.admission(g.id, s), g.primary[s.ID].Copy, 0, true); due != nil {
+	if c, due := Drop(g.view.admission(g.id, s), g.primary[s.ID].Copy, w.nowMs, !w.hasStandby); due != nil {
 		if g.commit(s.ID, c); g.replicated[s.ID].Copy == c {
 			w.send(g, s, due.Move, true)
 		}

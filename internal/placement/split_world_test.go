@@ -90,6 +90,9 @@ type splitWorld struct {
 	sealLost bool   // A failover has lost a seal, and the groups have not settled since.
 	schedule []string
 
+	hasStandby bool // Switches hold the source's copy, and no disk is low.
+	nowMs      int64
+
 	// Messages stay deliverable.
 	ends     map[stream]writes
 	arrivals map[stream]bool

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/atolldb/atoll/internal/metakey"
+	"github.com/atolldb/atoll/internal/region"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -60,7 +61,9 @@ func (a *api) nodesForDestinationTest(ctx context.Context) ([]*atollpb.Node, err
 	if err != nil {
 		return nil, a.toProblem(err)
 	}
-	nodes := slices.Collect(callerOf(ctx).state.Nodes())
+	state := callerOf(ctx).state
+	isStandby := func(n *atollpb.Node) bool { return region.IsStandby(state.Cluster(), n.Region) }
+	nodes := slices.DeleteFunc(slices.Collect(state.Nodes()), isStandby) // Standbys make no backups.
 	if len(nodes) == 0 {
 		return nil, newProblem(adminapi.CodePrecondition, "the cluster has no data node yet that could test the backup destination")
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/atolldb/atoll/internal/region"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -69,6 +70,9 @@ func Restore(c RestoreConfig) (Restored, error) {
 		return Restored{}, err
 	}
 	backup := fsm.State()
+	if backup.Format() < region.Format { // The node names its region when it registers after the upgrade.
+		c.Region = ""
+	}
 	return c.writeRestoredDir(fsm, backup.Cluster().ClusterId, max(backup.AppliedIndex(), c.Floor)+1, secret,
 		func(node raftfsm.MetadataNode, admin raftfsm.NewToken) raftfsm.Command {
 			admin.Label = "admin of the restore"
@@ -167,7 +171,7 @@ func (c *Config) writeRestoredDir(fsm *raftfsm.FSM, clusterID string, index uint
 func (c *Config) applyFirstCommand(fsm *raftfsm.FSM, id identity, index uint64, secret string, command firstCommand) error {
 	data, err := fsm.Encode(raftfsm.Proposal{
 		Command: command(
-			raftfsm.MetadataNode{ID: c.NodeID, Incarnation: id.Incarnation, ClusterAddr: c.ClusterAddr, HTTPAddr: c.HTTPAddr},
+			raftfsm.MetadataNode{ID: c.NodeID, Incarnation: id.Incarnation, ClusterAddr: c.ClusterAddr, HTTPAddr: c.HTTPAddr, Region: c.Region},
 			raftfsm.NewToken{ID: newID(), Hash: HashSecret(fsm.State().Cluster().TokenKey, secret), Role: atollpb.Role_ROLE_ADMIN, Label: "admin"}),
 		Actor: "restore", TimeMs: time.Now().UnixMilli(),
 	})

@@ -55,7 +55,7 @@ func reportedCopy(p *atollpb.Placement, r *atollpb.CopyReport) placement.Copy {
 
 // CopiesOfShard gathers the copies of a shard.
 func CopiesOfShard(state *raftfsm.State, reports []Report, s raftfsm.Shard) Copies {
-	p, history := s.Placement, state.Cluster().GetMetadataHistoryId()
+	p, history := s.Placement, placement.History(state.Cluster())
 	c := Copies{ByGroup: placement.LeftBehind(p, history), Orphans: orphansOf(state, reports, s)}
 	c.HasChildren = hasChildren(state, s, c.Orphans)
 	for g := range state.Groups() {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/region"
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
@@ -65,12 +66,14 @@ func ReportsByGroup(state *raftfsm.State, reports []Report) map[uint32][]Report 
 
 // BackupNode returns the data node that should make a group's backups, given that group's reports, or nil if no node
 // can. It prefers the node that makes them already, which can continue its uploads; then an in-sync replica, which has
-// fewer clients; then the primary; then any other replica.
+// fewer clients; then the primary; then any other replica. It never chooses a standby replica, whose log may lag without bound.
 func BackupNode(state *raftfsm.State, reports []Report) *atollpb.Node {
 	rank := func(r Report) int {
 		group := state.GroupOfNode(r.NodeId)
 		switch {
 		case !r.Live || r.State != atollpb.NodeState_NODE_STATE_SERVING && r.State != atollpb.NodeState_NODE_STATE_READ_ONLY || r.Syncing:
+			return 0
+		case group.GetPrimary() != r.NodeId && region.IsStandby(state.Cluster(), state.Node(r.NodeId).GetRegion()):
 			return 0
 		case r.Backup.GetTends():
 			return 4

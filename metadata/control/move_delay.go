@@ -74,6 +74,9 @@ func (d MoveDelays) queuedReason(s raftfsm.Shard, reports []Report) (string, Mov
 	if d.state.Cluster().GetRegions().GetSwitching() != nil {
 		return "is queued until the region switch has ended", MoveWaits
 	}
+	if placement.AwaitsStandby(s.Placement) {
+		return "is waiting until every standby region has received its previous move (a move with --force doesn't wait)", MoveWaits
+	}
 	if len(d.running) >= movesRunningMax {
 		return fmt.Sprintf("is queued: %d moves are running in the cluster, which is the maximum", len(d.running)), MoveWaits
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/group"
 )
 
 // The bounds of the move controller. Config.TimeoutScale multiplies moveStallMax and moveBlockedMax.
@@ -104,7 +105,7 @@ func (s *moveScheduler) planCommands(state *raftfsm.State, reports func(ids []ui
 			if len(running) >= movesRunningMax || examined == raftfsm.MovesMax {
 				break
 			}
-			if busyGroup(running, request) != 0 {
+			if busyGroup(running, request) != 0 || placement.AwaitsStandby(shard.Placement) {
 				continue
 			}
 			examined++
@@ -229,7 +230,11 @@ func CheckShardMove(state *raftfsm.State, reports []Report, shard raftfsm.Shard,
 
 // checkRoom returns an error that wraps errFull unless all members of a group can take size more bytes of the named data.
 func checkRoom(target *atollpb.Group, reports []Report, size uint64, data string) error {
+	record, _ := group.RecordOf(target)
 	for _, node := range append([]string{target.Primary}, target.Replicas...) {
+		if record.IsStandby(node) { // A standby never delays the active region.
+			continue
+		}
 		report := find(reports, node)
 		if report.GetHealth().GetDiskFull() || report.State == atollpb.NodeState_NODE_STATE_READ_ONLY {
 			return fmt.Errorf("group %d is %w: node %q refuses writes", target.Id, errFull, node)

@@ -28,6 +28,7 @@ func (c *Controller) Run(ctx context.Context) {
 	wg.Go(func() { c.runFailover(ctx) })
 	wg.Go(func() { c.runBackupAssignment(ctx) })
 	wg.Go(func() { c.runMoves(ctx) })
+	wg.Go(func() { c.runArrivalConfirmation(ctx) })
 	wg.Go(func() { c.runRestoredNamespaceAssignment(ctx) })
 	wg.Go(func() { c.runRanking(ctx) })
 	wg.Go(func() { c.runUsageArchive(ctx) })

@@ -41,7 +41,7 @@ func mayCall(method string) (roles []Role, open, ok bool) {
 		atollpb.Consensus_ChangeVoters_FullMethodName, atollpb.Consensus_Follows_FullMethodName, atollpb.Consensus_Group_FullMethodName,
 		atollpb.Replication_Promise_FullMethodName, atollpb.Replication_Attend_FullMethodName, atollpb.Replication_Lost_FullMethodName, atollpb.Replication_Backups_FullMethodName, atollpb.Replication_Unflush_FullMethodName,
 		atollpb.DataHistory_Inspect_FullMethodName, atollpb.MetadataHistory_Inspect_FullMethodName, atollpb.MetadataHistory_Recover_FullMethodName,
-		atollpb.Replication_Restore_FullMethodName, atollpb.TenantData_Access_FullMethodName, atollpb.DataHistory_Fence_FullMethodName:
+		atollpb.Replication_Restore_FullMethodName, atollpb.Arrivals_Confirm_FullMethodName, atollpb.TenantData_Access_FullMethodName, atollpb.DataHistory_Fence_FullMethodName:
 		return []Role{Meta}, false, true
 	}
 	return nil, false, false
@@ -50,6 +50,9 @@ func mayCall(method string) (roles []Role, open, ok bool) {
 // servedBy returns the role of the nodes that serve a gRPC method.
 func servedBy(method string) Role {
 	if strings.HasPrefix(method, "/"+atollpb.DataHistory_ServiceDesc.ServiceName+"/") || method == atollpb.DataFailback_Announce_FullMethodName {
+		return Data
+	}
+	if method == atollpb.Arrivals_Confirm_FullMethodName {
 		return Data
 	}
 	if strings.HasPrefix(method, "/"+atollpb.Replication_ServiceDesc.ServiceName+"/") || method == atollpb.Transfer_Move_FullMethodName ||

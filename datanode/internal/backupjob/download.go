@@ -141,11 +141,23 @@ func (f *Fetch) download(ctx context.Context, repo *backup.Repo, b backup.Backup
 
 func (f *Fetch) findBackup(ctx context.Context, repo *backup.Repo) (backup.Backup, error) {
 	if f.At.IsZero() {
-		return repo.Find(ctx, f.Name)
+		return f.findNamedOrNewest(ctx, repo)
 	}
 	b, ok, err := newestBefore(ctx, repo, f.At)
 	if err == nil && !ok {
 		err = fmt.Errorf("%w: no backup was made at or before %s", backup.ErrNotFound, f.At.UTC().Format(time.RFC3339))
+	}
+	return b, err
+}
+
+func (f *Fetch) findNamedOrNewest(ctx context.Context, repo *backup.Repo) (backup.Backup, error) {
+	newest, err := repo.Find(ctx, f.Name)
+	if err != nil || f.Name != "" {
+		return newest, err
+	}
+	b, ok, err := newestBefore(ctx, repo, time.UnixMilli(math.MaxInt64))
+	if err == nil && !ok {
+		err = fmt.Errorf("%w: all backups are of a region that another has replaced: fetch one by its name, such as %s", backup.ErrNotFound, newest.Name)
 	}
 	return b, err
 }

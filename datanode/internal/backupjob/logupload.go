@@ -50,7 +50,11 @@ func (b *Scheduler) shipLog(ctx context.Context) {
 			}
 			w = newLogWriter(b.node, repo, rows)
 		}
-		gap, err := w.uploadViewsAndEntries(ctx)
+		gap := false
+		err := b.checkPromotions(ctx, w.repo)
+		if err == nil {
+			gap, err = w.uploadViewsAndEntries(ctx)
+		}
 		if ctx.Err() != nil {
 			return
 		}

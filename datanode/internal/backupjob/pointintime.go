@@ -3,6 +3,7 @@ package backupjob
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/backup"
@@ -32,15 +33,22 @@ func (b *Scheduler) backupBefore(ctx context.Context, group uint32, at time.Time
 	return repo, found, err
 }
 
-// newestBefore returns the newest backup in repo that was made no later than the given time.
+// newestBefore returns the newest backup in repo that was made no later than the given time, and that no promotion had abandoned by then.
 func newestBefore(ctx context.Context, repo *backup.Repo, at time.Time) (b backup.Backup, ok bool, err error) {
 	list, err := repo.List(ctx)
-	for _, one := range list {
-		if !one.Made.After(at) {
-			b, ok = one, true
+	for _, one := range slices.Backward(list) {
+		if one.Made.After(at) {
+			continue
+		}
+		abandoned, err := repo.IsAbandoned(ctx, one, at)
+		if err != nil {
+			return b, false, err
+		}
+		if !abandoned {
+			return one, true, nil
 		}
 	}
-	return b, ok, err
+	return b, false, err
 }
 
 // HasBackupBefore reports whether a group has a backup from which a restore to the given time can start.

@@ -140,6 +140,8 @@ func asStatus(err error) error {
 	code := codes.Unavailable
 	if _, damaged := errors.AsType[*backup.Damaged](err); damaged || errors.Is(err, backup.ErrKey) || errors.Is(err, backup.ErrOwned) || errors.Is(err, backup.ErrUnclaimed) {
 		code = codes.FailedPrecondition
+	} else if errors.Is(err, backup.ErrPromoted) {
+		code = codes.FailedPrecondition
 	} else if errors.Is(err, backup.ErrNotFound) {
 		code = codes.NotFound
 	}

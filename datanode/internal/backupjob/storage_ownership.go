@@ -65,6 +65,9 @@ func (b *Scheduler) checkDestinationOwner(ctx context.Context, repo *backup.Repo
 			err = repo.CheckMayWrite(ctx)
 		}
 	}
+	if err == nil {
+		err = b.checkPromotions(ctx, repo)
+	}
 	return withDestination(s.Place, err)
 }
 

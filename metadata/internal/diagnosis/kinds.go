@@ -56,6 +56,7 @@ var (
 	moveBehind         = Kind{"move_behind", adminapi.SeverityWarning}
 	moveBlocked        = Kind{"move_blocked", adminapi.SeverityWarning}
 	strayCopy          = Kind{"stray_copy", adminapi.SeverityWarning}
+	standbyLacksShard  = Kind{"standby_lacks_shard", adminapi.SeverityWarning}
 	certificateExpires = Kind{"certificate_expires", adminapi.SeverityWarning}
 	authorityRotation  = Kind{"authority_rotation_open", adminapi.SeverityWarning}
 	twoMetadataNodes   = Kind{"two_metadata_nodes", adminapi.SeverityWarning}
@@ -83,6 +84,6 @@ func Kinds() []Kind {
 		standbyUnreachable, standbyLagging, standbyLogGone, standbyMissing, standbyNoMetadata, standbyFaulty, primaryInStandby, regionSwitchStuck, lostChanges,
 		diskLow, viewBehind, clockSkew, backupFailing, backupOverdue, backupDamaged, backupUnprunable, namespaceAtLimit, namespaceDominates,
 		shardAtLimit, shardRefusals, shardLarge, shardBusy, importStalled, housekeepingFailing,
-		moveFailed, reshardFailed, moveBehind, moveBlocked, strayCopy, certificateExpires, authorityRotation, twoMetadataNodes, upgradePending,
+		moveFailed, reshardFailed, moveBehind, moveBlocked, strayCopy, standbyLacksShard, certificateExpires, authorityRotation, twoMetadataNodes, upgradePending,
 	}
 }

@@ -12,6 +12,7 @@ import (
 )
 
 func (f *finder) checkMoves() {
+	f.checkCopiesDroppedEarly()
 	for s := range f.State.ShardsByMoveState(placement.Failed) {
 		switch r := s.Placement.Request; {
 		case s.Tenant.State != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE:

@@ -61,10 +61,12 @@ func newPlan(state *raftfsm.State, found *survey, r *atollpb.RecoverRequest) (*p
 		p.mergeNodes(loser)
 	}
 	p.reportService()
+	p.settleRegions()
 	for _, g := range p.view.Groups {
 		if err := p.settleGroup(g); err != nil {
 			return nil, err
 		}
+		p.markStandbys(g)
 	}
 	if err := p.settleShards(); err != nil {
 		return nil, err

@@ -161,7 +161,7 @@ func (p *plan) settleGroup(g *atollpb.Group) error {
 		p.foreignAbove[g.Id] = fork
 		return nil
 	}
-	primary := p.choosePrimary(g, candidates)
+	primary := p.choosePrimary(g, p.activeFirst(candidates))
 	if slices.Contains(m.losing, primary) {
 		p.foreignAbove[g.Id] = p.forkWith(primary)
 		p.keptData[g.Id] = primary

@@ -28,7 +28,8 @@ import (
 // metadata always matches the data. With claim set, it builds only the data directory of a node that joins a cluster.
 type restoreJob struct {
 	machine    machine.Machine
-	hold       bool // See config.Config.UpgradeHold.
+	region     string // Of the new cluster's first nodes.
+	hold       bool   // See config.Config.UpgradeHold.
 	program    *cli.Program
 	log        *slog.Logger
 	origin     datadir.Origin
@@ -154,7 +155,7 @@ func (r *restoreJob) restoreDirs(ctx context.Context) (restored metadata.Restore
 		return restored, err
 	}
 	restored, err = metadata.RestoreSave(metadata.SaveConfig{
-		Machine: r.machine, Dir: meta, NodeID: r.meta.NodeID, ClusterAddr: r.clusterAddr, HTTPAddr: r.httpAddr, UpgradeHold: r.hold,
+		Machine: r.machine, Dir: meta, NodeID: r.meta.NodeID, ClusterAddr: r.clusterAddr, HTTPAddr: r.httpAddr, UpgradeHold: r.hold, Region: r.region,
 		AdminTokenFile: filepath.Join(r.meta.Path, datadir.AdminTokenFile), View: r.save.View(), Floor: r.save.IDUpperBound(),
 		DataNodeID: r.data.NodeID, Incarnation: r.save.Incarnation(), DataHistoryID: r.save.HistoryID(), At: at, Log: r.log.With("part", "metadata"),
 	})

@@ -24,7 +24,7 @@ func BackupRestoreCommand(p *cli.Program) *cobra.Command {
 	var metaDir, metaID, when string
 	var acceptLoss, dryRun bool
 	c := p.Command("restore PLACE|SAVE", "Restore a backup into the data directories of a new cluster's first metadata node and data node", cobra.ExactArgs(1),
-		storageKeys("data-dir", "node-id", "log-level", "log-format"),
+		storageKeys("data-dir", "node-id", "region", "log-level", "log-format"),
 		func(ctx context.Context, c *config.Config, args []string) (err error) {
 			if dryRun {
 				return printPlan(ctx, p, c, args[0], when)
@@ -37,6 +37,7 @@ func BackupRestoreCommand(p *cli.Program) *cobra.Command {
 			}
 			restrictUmask(c.Machine)
 			r := &restoreJob{
+				region:  c.Text("region"),
 				machine: c.Machine, hold: c.UpgradeHold, program: p, log: newLog(c, p.Stderr), origin: datadir.Origin{PointInTime: when}, acceptLoss: acceptLoss, lossFlag: "--accept-loss",
 				clusterAddr: c.Text("cluster-addr"), httpAddr: c.Text("http-addr"),
 			}

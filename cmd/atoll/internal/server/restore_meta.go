@@ -21,7 +21,7 @@ func MetaRestoreCommand(p *cli.Program) *cobra.Command {
 	var floor uint64
 	var source metaSource
 	c := p.Command("restore FILE|PLACE", "Rebuild a lost metadata service from a backup, as one node with a new data directory", cobra.ExactArgs(1),
-		storageKeys("data-dir", "node-id", "cluster-addr", "http-addr", "log-level", "log-format"),
+		storageKeys("data-dir", "node-id", "cluster-addr", "http-addr", "region", "log-level", "log-format"),
 		func(ctx context.Context, c *config.Config, args []string) (err error) {
 			if floor == 0 {
 				return errors.New("--floor is missing: give the highest metadata revision that any data node has seen (view_revision in the output of INFO node), or a number above it")
@@ -46,7 +46,7 @@ func MetaRestoreCommand(p *cli.Program) *cobra.Command {
 			token := filepath.Join(d.Path, datadir.AdminTokenFile)
 			r, err := metadata.Restore(metadata.RestoreConfig{
 				Machine: c.Machine, Dir: dir, NodeID: d.NodeID, ClusterAddr: c.Text("cluster-addr"), HTTPAddr: c.Text("http-addr"),
-				AdminTokenFile: token, Backup: backup, Floor: floor, Log: newLog(c, p.Stderr),
+				AdminTokenFile: token, Region: c.Text("region"), Backup: backup, Floor: floor, Log: newLog(c, p.Stderr),
 			})
 			if err != nil {
 				return err
@@ -72,6 +72,9 @@ old metadata node that comes back, but its certificate is still valid, so wipe i
 
 --floor must be at least the highest revision that any data node has seen (view_revision in INFO node). New ids and
 revisions start above it, so none is reused.
+
+If the cluster has several regions, --region must name the one that this node is in. It becomes the active region. The
+groups keep their primaries, so use atoll group promote for each group whose primary is in another region.
 
 Afterwards, start atoll meta (or atoll server) on the new directory. Point the data nodes' --join at it, and add other
 metadata nodes with --join as in a new cluster. The backup's invitations are dropped. Its admin tokens still work, and a

@@ -32,6 +32,7 @@ func (n *node) openRestoreSource(ctx context.Context, meta bool) (*restoreJob, e
 		return nil, nil
 	}
 	r := &restoreJob{
+		region:  c.Text("region"),
 		machine: c.Machine, hold: c.UpgradeHold, program: n.program, log: n.log, origin: datadir.Origin{From: from, PointInTime: c.Text("from-at")},
 		acceptLoss: c.Bool("from-accept-loss"), lossFlag: "--from-accept-loss",
 	}

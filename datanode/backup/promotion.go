@@ -1,0 +1,108 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/replog"
+)
+
+// After a standby region has been promoted, the former region may go on with the same schedule, and the same cluster id. The archived log
+// copes with that as with a failover, because the promoted region has the higher epochs. But backups are ordered by time. Those of the
+// former region would count as the newest, and would displace the others in Prune.
+//
+// So the promoted region stores a marker before anything else, and a node that doesn't know the marker's revision stops writing.
+// The backups that the former region has made until then stay, and can be restored by name.
+const promotionsDir = "promotions/" // REVISION-TIME, in hex
+
+// ErrPromoted means that another region has been promoted, and has taken the destination over.
+var ErrPromoted = errors.New("another region of this cluster was promoted, and makes the backups now")
+
+// Promotion identifies the promotion of a standby region. The zero value means none.
+type Promotion struct {
+	Revision uint64 // All earlier epochs and revisions are lower.
+	AtMS     int64  // Unix milliseconds
+}
+
+func (p Promotion) name() string { return fmt.Sprintf("%s%x-%x", promotionsDir, p.Revision, p.AtMS) }
+
+func (r *Repo) listPromotions(ctx context.Context) ([]Promotion, error) {
+	list, err := listObjects(ctx, r, promotionsDir, func(o Object) (p Promotion, ok bool) {
+		plain, _ := cutSuffix(o.Name)
+		_, err := fmt.Sscanf(plain, promotionsDir+"%x-%x", &p.Revision, &p.AtMS)
+		return p, err == nil && p.name() == plain
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list the markers of promotions: %w", err)
+	}
+	return list, nil
+}
+
+// MarkPromotion stores the marker of the latest promotion that a writer knows, if there is one, and reports whether the marker is new. It
+// returns ErrPromoted if the destination has a marker above the revision of the writer's metadata.
+func (r *Repo) MarkPromotion(ctx context.Context, latest Promotion, revision uint64) (isNew bool, err error) {
+	stored, err := r.listPromotions(ctx)
+	if err != nil {
+		return false, err
+	}
+	isNew = latest != Promotion{}
+	for _, p := range stored {
+		if p.Revision > revision {
+			return false, fmt.Errorf("%w (since %s)", ErrPromoted, time.UnixMilli(p.AtMS).UTC().Format(time.RFC3339))
+		}
+		isNew = isNew && p != latest
+	}
+	if !isNew {
+		return false, nil
+	}
+	data := []byte(latest.name())
+	_, err = r.writeIfAbsent(ctx, latest.name()+r.Key.suffix(), int64(len(data)), content(data))
+	return err == nil, err
+}
+
+// IsAbandoned reports whether a backup ends with an entry that a promotion at or before the given time went without. It is false if the
+// manifest or the archived log can't tell.
+func (r *Repo) IsAbandoned(ctx context.Context, b Backup, at time.Time) (bool, error) {
+	promotions, err := r.listPromotions(ctx)
+	var epoch uint64
+	for _, p := range promotions {
+		if p.AtMS <= at.UnixMilli() {
+			epoch = max(epoch, p.Revision)
+		}
+	}
+	if err != nil || epoch == 0 {
+		return false, err
+	}
+	manifest, err := r.Manifest(ctx, b)
+	if err != nil || manifest.Epoch >= epoch {
+		return false, ignoreUnreadable(err)
+	}
+	parts, err := r.listLogParts(ctx)
+	if err != nil {
+		return false, err
+	}
+	for _, p := range parts {
+		if p.epoch >= epoch && p.last <= b.Index {
+			return true, nil
+		}
+	}
+	var entry replog.Entry
+	errRead := errors.New("the entry is read")
+	err = r.ReadEntries(ctx, b.Index-1, func(body []byte) error { return cmp.Or(entry.Decode(body), errRead) })
+	if errors.Is(err, errRead) {
+		return entry.Epoch != manifest.Epoch, nil
+	}
+	return false, ignoreUnreadable(err)
+}
+
+// ignoreUnreadable returns nil for a permanent error about one object. A restore that needs the object reports it.
+func ignoreUnreadable(err error) error {
+	switch {
+	case isDamaged(err), errors.Is(err, ErrKey), errors.Is(err, ErrNotFound), errors.Is(err, replog.ErrGone):
+		return nil
+	}
+	return err
+}
