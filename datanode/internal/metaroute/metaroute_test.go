@@ -3,10 +3,10 @@ package metaroute
 import (
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
 func TestRound(t *testing.T) {
@@ -28,7 +28,7 @@ func TestRound(t *testing.T) {
 		{two, "w", []string{"w1 w2 e1", "w1 w2 e2", "w1 w2 e1 seed"}},
 		{two, "third", []string{"e1 e2", "e1 e2", "e1 e2 w1"}},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubbletest.Run(t, func(t *testing.T) {
 			router := Router{Region: c.region}
 			for i, want := range c.rounds {
 				round := router.Round(c.cluster, addresses)
