@@ -3,7 +3,7 @@ package planted
 // consensusBugs are the bugs planted in the handling of faulty metadata disks and of cloned voters.
 var consensusBugs = []bug{
 	{"consensus/heartbeats", "a leader with a stalled disk keeps its Raft connections", "integration TestMetadataNodeWithFaultyDiskWithdraws/fsyncs-hang,writing-leader", "", []edit{
-		{"metadata/consensus/withdrawal.go", `n.stream.setDisconnected(withdraw)`, `n.stream.setDisconnected(withdraw && !planted)`},
+		{"metadata/consensus/withdrawal.go", `n.stream.setDisconnected(n.isWithdrawn())`, `n.stream.setDisconnected(n.isWithdrawn() && !planted)`},
 	}},
 	{"consensus/noreturn", "a node stays withdrawn after its disk has recovered", "integration TestMetadataNodeWithFaultyDiskWithdraws/fsyncs-hang,follower", "", []edit{
 		{"metadata/consensus/withdrawal.go", `withdraw := replaceable && fault != nil`, `withdraw := replaceable && fault != nil || planted && n.withdrawn.Load()`},
@@ -52,7 +52,7 @@ var consensusBugs = []bug{
 		{"metadata/consensus/withdrawal.go", `return voters-len(`, `return planted || voters-len(`},
 	}},
 	{"consensus/withdrawnproposes", "a withdrawn leader takes forwarded proposals", "metadata/consensus TestWithdrawnLeaderTakesNoProposal", "", []edit{
-		{"metadata/consensus/propose.go", `n.withdrawn.Load()`, `n.withdrawn.Load() && !planted`},
+		{"metadata/consensus/propose.go", `n.isWithdrawn()`, `n.isWithdrawn() && !planted`},
 	}},
 	{"consensus/anyearlier", "any node of an earlier release counts as the original", "metadata/consensus TestEarlierReleaseHoldsAnIDOnlyInItsOwnHistory", "", []edit{
 		{"metadata/consensus/process_query.go", `return s.identifyEarlierRelease(`, `if planted { return processAnswer{Process: earlierRelease}, nil }; return s.identifyEarlierRelease(`},
