@@ -53,9 +53,10 @@ type historyServer struct {
 
 // Inspect describes the node's view and its data.
 func (s historyServer) Inspect(r *atollpb.InspectRequest, stream grpc.ServerStreamingServer[atollpb.InspectResponse]) error {
-	data := s.n.heldData()
+	fenced := s.n.views.Frozen()
+	data := s.n.heldData(r)
 	v := s.n.views.Current()
-	if err := stream.Send(&atollpb.InspectResponse{Claim: s.n.trust.ClaimOf(v), Data: data}); err != nil {
+	if err := stream.Send(&atollpb.InspectResponse{Claim: s.n.trust.ClaimOf(v), Data: data, Fenced: fenced}); err != nil {
 		return err
 	}
 	if v == nil || !r.GetView() {
@@ -69,16 +70,20 @@ func (s historyServer) Inspect(r *atollpb.InspectRequest, stream grpc.ServerStre
 	return nil
 }
 
-func (n *Node) heldData() *atollpb.HeldData {
+func (n *Node) heldData(r *atollpb.InspectRequest) *atollpb.HeldData {
 	s := n.member.Store()
 	if s == nil {
 		return nil
 	}
 	applied, log := s.Applied(), s.Log().State()
-	return &atollpb.HeldData{
+	data := &atollpb.HeldData{
 		Member:      &atollpb.Member{Node: n.cfg.NodeID, Incarnation: n.identity.Incarnation(), Boot: n.member.BootID()},
 		Written:     &atollpb.Position{HistoryId: cmp.Or(applied.History, log.History), Epoch: log.LastEpoch, Index: log.Last},
 		MinRevision: applied.MinRevision,
 		Leading:     s.Role() == store.Primary,
 	}
+	if r.GetCandidacy() {
+		data.Candidacy = n.candidacy(s)
+	}
+	return data
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/forward"
 	"github.com/atolldb/atoll/datanode/internal/machinefs"
 	"github.com/atolldb/atoll/datanode/internal/move"
+	"github.com/atolldb/atoll/datanode/internal/regionfence"
 	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/internal/search/index"
 	"github.com/atolldb/atoll/datanode/internal/viewtrust"
@@ -56,6 +57,7 @@ type Node struct {
 	trust    *viewtrust.Monitor
 	gate     *gate.Gate
 	adopter  *adoption.Adopter
+	fence    *regionfence.Fence
 
 	// The parts that serve clients.
 	server        *resp.Server
@@ -135,6 +137,10 @@ func (n *Node) openViewAndStore() error {
 	}
 	n.views.ReserveDiskSpace()
 	if err := n.openAdopter(); err != nil {
+		return err
+	}
+	n.fence, err = regionfence.Open(machinefs.New(n.cfg.Machine), n.cfg.Dir, n.views)
+	if err != nil {
 		return err
 	}
 	n.seeds = slices.Clone(n.cfg.Join)

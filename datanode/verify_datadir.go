@@ -10,6 +10,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/internal/offline"
+	"github.com/atolldb/atoll/datanode/internal/regionfence"
 	"github.com/atolldb/atoll/datanode/membership"
 	"github.com/atolldb/atoll/datanode/replication"
 	"github.com/atolldb/atoll/datanode/replog"
@@ -55,6 +56,9 @@ func Verify(ctx context.Context, dir, nodeID string, say func(Finding)) (Verifie
 	view, err := tenant.ReadView(vfs.Default, dir)
 	if err != nil {
 		v.reportFileProblem("", err.Error(), true)
+	}
+	if _, err := regionfence.Read(vfs.Default, dir); err != nil {
+		v.reportFileProblem(regionfence.File, err.Error(), true)
 	}
 	if v.view = view; view != nil {
 		v.sum.Revision = view.Revision()
@@ -138,6 +142,9 @@ func (v *verifier) checkStrayFiles() error {
 	}
 	for _, e := range entries {
 		name := e.Name()
+		if strings.TrimSuffix(name, ".tmp") == regionfence.File {
+			continue
+		}
 		if name == stall.ProbeFile || strings.TrimSuffix(name, ".tmp") == retention.File {
 			continue
 		}

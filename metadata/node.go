@@ -21,6 +21,7 @@ import (
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/metadata/internal/console"
 	"github.com/atolldb/atoll/metadata/internal/lostchange"
+	"github.com/atolldb/atoll/metadata/internal/promotion"
 	"github.com/atolldb/atoll/metadata/internal/regionswitch"
 	"github.com/atolldb/atoll/metadata/internal/succession"
 	"github.com/atolldb/atoll/metadata/internal/witness"
@@ -157,6 +158,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 	witnesses := witness.New(raft, n.control, c.TimeoutScale, c.Log)
 	branches.connect(witnesses, n.succession)
 	switches := regionswitch.Observer{Node: raft, Control: n.control}
+	coordinator := &promotion.Coordinator{Node: raft, Succession: n.succession, Region: c.Region, TimeoutScale: c.TimeoutScale, Log: c.Log}
 	handler, err := admin.New(admin.Config{
 		Consensus: explainingConsensus{raft, n.lostChanges}, Control: n.control, HTTPAddr: c.HTTPAddr, Hosts: c.HTTPHosts, Version: c.Version, Now: time.Now, Log: c.Log,
 		DeleteGrace: c.DeleteGrace, SecretBytesMin: c.SecretBytesMin, Metrics: n.metrics, Diagnose: n.diagnose,
@@ -164,6 +166,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 		History: n.control.UsageHistory, ByPressure: n.control.NamespacesByPressure, ByLoad: n.control.NamespacesByLoad, Names: n.control.NameIndex(),
 		ClientURL: c.ClientURL, OwnClientURL: c.OwnClientURL, SignIn: provider, Issuers: issuers, ConsoleURL: c.ConsoleURL,
 		ShardLoads: n.control.ShardLoads, PlanPromotion: n.control.PlanPromotion, CheckSwitch: switches.Check, DescribeSwitch: switches.Describe,
+		PromoteRegion: coordinator.Promote, LocalState: coordinator.LocalState,
 		DataConn: func(addr string) (grpc.ClientConnInterface, error) { return raft.Peers().Conn(addr) },
 	})
 	if err != nil {

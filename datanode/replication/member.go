@@ -127,6 +127,9 @@ type Member struct {
 	cutOff     atomic.Pointer[cutOffState] // Nil unless this replica can't reach its primary.
 	witnessOf  atomic.Pointer[string]      // The history id of the group's log, if that lacks entries that this node has committed.
 
+	running   atomic.Bool   // Run has been called.
+	reconcile chan struct{} // Unbuffered. It starts another round of Run.
+
 	differences differences
 	barriers    readbarrier.Set
 	standbys    standby.Table
@@ -155,6 +158,7 @@ func NewMember(c Config) *Member {
 	m.votes.disk, m.votes.clock = m.disk, func() time.Duration { return time.Since(began) + 1 }
 	m.status = Status{State: atollpb.NodeState_NODE_STATE_LOADING, Note: "starting"}
 	m.stopping, m.announceStop = context.WithCancel(context.Background())
+	m.reconcile = make(chan struct{})
 	m.source = newSource(m)
 	m.initStandbys()
 	m.saves = save.NewManager(save.Config{
@@ -289,6 +293,7 @@ const (
 // Run keeps the node in the role that the metadata view assigns to it, until ctx ends. It returns an error if the
 // node's data can't be used.
 func (m *Member) Run(ctx context.Context) error {
+	m.running.Store(true)
 	defer m.shutdown()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // Runs before shutdown, which waits for goroutines that only end with ctx.
@@ -324,6 +329,7 @@ func (m *Member) Run(ctx context.Context) error {
 		case <-changed:
 		case <-joined:
 		case <-again:
+		case <-m.reconcile:
 		case err := <-m.followerDone():
 			m.follow = nil
 			if fatal(err) {
@@ -380,6 +386,7 @@ func (p Placement) address(id string) string {
 
 // reconcileRole takes one step towards the role that the view gives this node.
 func (m *Member) reconcileRole(ctx context.Context) error {
+	frozen := m.cfg.Views.Frozen() // Read first, so that the view below is never the frozen one after its fence has ended.
 	p := m.placement()
 	v := m.cfg.Views.Current()
 	why := cmp.Or(m.expulsionReason(p, v), haltReason(p.Group))
@@ -391,6 +398,9 @@ func (m *Member) reconcileRole(ctx context.Context) error {
 	case m.expelledBlock != nil: // The node was expelled or its group was halted, and that has ended.
 		m.blocked.CompareAndSwap(m.expelledBlock, &m.starting)
 		m.expelledBlock = nil
+	}
+	if frozen {
+		return m.pauseForPromotion()
 	}
 	if r, ok := m.groupRecord(p, v); ok {
 		return m.applyGroupRecord(ctx, p, r, v)

@@ -57,7 +57,8 @@ var layers = []layer{
 	{"metadata/internal/signin", []string{"rpc/adminapi", "rpc/atollpb"}},
 	{"metadata/internal/tenantaudit", []string{"raftfsm", "rpc/..."}},
 	{"metadata/internal/pastname", []string{"raftfsm", "rpc/..."}},
-	{"metadata/admin", []string{"metadata/internal/pastname", "metadata/internal/tenantaudit", "raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/internal/history", "metadata/internal/nameindex", "metadata/internal/balance", "metadata/internal/signin", "metadata/internal/pressure"}},
+	{"metadata/internal/promotion", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/internal/succession", "metadata/internal/witness"}},
+	{"metadata/admin", []string{"metadata/internal/promotion", "metadata/internal/pastname", "metadata/internal/tenantaudit", "raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/internal/history", "metadata/internal/nameindex", "metadata/internal/balance", "metadata/internal/signin", "metadata/internal/pressure"}},
 	{"metadata/internal/witness", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/watch"}},
 	{"metadata/internal/diagnosis", []string{"raftfsm", "rpc/...", "metadata/control", "metadata/internal/pressure"}},
 	{"metadata/internal/console", []string{"rpc/adminapi", "rpc/audit", "rpc/atollpb"}}, // only a client of the admin API
@@ -77,6 +78,7 @@ var layers = []layer{
 	{"datanode/internal/standby", []string{"rpc/...", "datanode/diskfile", "datanode/replog", "datanode/tenant"}},
 	{"datanode/internal/lag", []string{"rpc", "rpc/group"}},
 	{"datanode/internal/readbarrier", []string{"rpc/atollpb"}},
+	{"datanode/internal/regionfence", []string{"datanode/diskfile", "datanode/tenant", "rpc/atollpb"}},
 	{"datanode/internal/job", nil},
 	{"datanode/internal/diskuse", nil},
 	{"datanode/internal/recipient", []string{"rpc"}},

@@ -25,6 +25,7 @@ import (
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/metadata/internal/nameindex"
+	"github.com/atolldb/atoll/metadata/internal/promotion"
 	"github.com/atolldb/atoll/metadata/internal/signin"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
@@ -91,6 +92,9 @@ type Config struct {
 	VoterPrograms func(context.Context) []adminapi.NodeProgram
 	// Recover continues from the newest metadata that any node has; nil: such requests are refused.
 	Recover func(context.Context, *atollpb.RecoverRequest) (*atollpb.RecoverResponse, error)
+	// PromoteRegion and LocalState are those of promotion.Coordinator; nil: such requests are refused.
+	PromoteRegion func(context.Context, promotion.Request) (adminapi.RegionPromotion, error)
+	LocalState    func() (*raftfsm.State, error)
 	// History, ByPressure, ByLoad and Names are those of control.Controller. Nil: histories are empty, the orders by pressure
 	// and load are that of the names, and the API builds its own index.
 	History    func(ctx context.Context, namespaceID uint64) ([]*atollpb.UsagePoint, error)
@@ -193,6 +197,7 @@ func (a *api) registerAll(mux *http.ServeMux) *huma.OpenAPI {
 	a.registerCluster(h)
 	a.registerUpgrade(h)
 	a.registerRegionSwitch(h)
+	a.registerRegionPromotion(h)
 	a.registerAuthority(h)
 	a.registerAudit(h)
 	a.registerMetadataBackup(h)

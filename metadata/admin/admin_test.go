@@ -18,6 +18,7 @@ import (
 
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/metadata/internal/promotion"
 	"github.com/atolldb/atoll/metadata/internal/signin"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
@@ -195,6 +196,9 @@ func (w *world) serveWith(raft Consensus, controller Control, grace time.Duratio
 	t := w.t
 	t.Helper()
 	config := Config{
+		PromoteRegion: func(context.Context, promotion.Request) (adminapi.RegionPromotion, error) {
+			return adminapi.RegionPromotion{Region: "west", Repeated: true, Groups: []adminapi.PromotedGroup{}}, nil
+		},
 		Recover: func(context.Context, *atollpb.RecoverRequest) (*atollpb.RecoverResponse, error) {
 			return &atollpb.RecoverResponse{From: "data-1"}, nil
 		},

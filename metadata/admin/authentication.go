@@ -168,6 +168,10 @@ func (a *api) tokenStillValid(c caller) bool {
 	if state.Revision() < c.state.Revision() {
 		return true // the local state is behind and may not have the token yet
 	}
+	return a.tokenValidIn(state, c)
+}
+
+func (a *api) tokenValidIn(state *raftfsm.State, c caller) bool {
 	if c.person != nil {
 		return state.CheckToken(c.proofID(), a.Now().UnixMilli()) == nil
 	}
@@ -243,7 +247,7 @@ func (a *api) authenticate(r *http.Request) (c caller, err error) {
 			return c, consensus.ErrTooMuch
 		}
 	}
-	state, err := a.Consensus.Read(r.Context())
+	state, err := a.stateForAuthentication(r)
 	if err != nil {
 		return c, err
 	}

@@ -189,6 +189,7 @@ func examples() map[string]example {
 		"begin-authority":      {nil, adminapi.ChangedAuthority{Change: change, Authority: r.authority}},
 		"finish-authority":     {adminapi.FinishAuthority{Force: true}, adminapi.ChangedAuthority{Change: change, Authority: r.replaced}},
 		"remove-metadata-node": {nil, change},
+		"promote-region":       {adminapi.PromoteRegion{Region: "west", AcceptLoss: true, DryRun: true}, adminapi.RegionPromotion{Region: "west", Revision: 30000000, At: timeOf(1767225600000), From: "data-4", FromRevision: 42, Groups: []adminapi.PromotedGroup{{ID: 1, Primary: "data-4"}}}},
 		"recover-metadata":     {adminapi.RecoverMetadata{From: "data-1", AcceptLoss: true, DryRun: true}, adminapi.MetadataRecovery{From: "data-1", FromRevision: 42, Revision: 10050}},
 		"transfer-leadership":  {adminapi.Transfer{Target: "meta-2"}, change},
 		"list-audit":           {nil, adminapi.AuditList{Revision: 57, Records: []audit.Record{r.audit}, Next: 57}},

@@ -335,6 +335,8 @@ func promotable(group *atollpb.Group, reports []Report, target string, acceptLos
 	// The metadata was restored from a backup that is older than the target's data.
 	case acceptLoss && t.Written.GetEpoch() > group.Epoch:
 		return nil
+	case acceptLoss && awaitsPromotedData(group, t, find(group.Primary)):
+		return nil
 	// No node of a halted group serves.
 	case acceptLoss && group.Record.GetWitness() != "" && t.Written.GetHistoryId() == group.HistoryId:
 		return nil

@@ -278,6 +278,8 @@ func (fc *failoverController) recordStuckReason(r group.Record) {
 	why := startOneOf + strings.Join(missing, ", ")
 	fc.forcible = fc.bestRestartedNode(r)
 	switch {
+	case r.IsOrphan():
+		why = "no node of the promoted region had the group's data, so an operator must choose its primary"
 	case r.AllStale() && len(missing) > 0:
 		why = "the machines of all in-sync nodes have restarted, and all of them are needed to find the longest log: start " + strings.Join(missing, ", ")
 	case fc.forcible != "" && len(missing) > 0:

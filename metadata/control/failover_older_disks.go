@@ -65,10 +65,13 @@ func (fc *failoverController) bestRestartedNode(r group.Record) string {
 	return best.Member.Node
 }
 
-// waitsForOperator reports whether a group is halted, or waits for an absent member to vouch for the others.
+// waitsForOperator reports whether a group is halted or orphaned, or waits for an absent member to vouch for the others.
 func (c *Controller) waitsForOperator(ctx context.Context, g *atollpb.Group) (bool, error) {
 	if g.Record == nil {
 		return false, nil
+	}
+	if record, _ := group.RecordOf(g); record.IsOrphan() {
+		return true, nil
 	}
 	state, err := c.Group(ctx, g.Id)
 	if err != nil {

@@ -68,6 +68,9 @@ func (f *finder) checkPrimary(subject string, g *atollpb.Group) bool {
 		wait = "start the node, or promote a replica: atoll group promote"
 	}
 	switch r := f.reports[g.Primary]; {
+	case record.IsOrphan():
+		f.addProblem(noPrimary, subject, "serves nothing, because no node of the promoted region had its data",
+			fmt.Sprintf("start a node that has its data, in any region, and run atoll group promote %d NODE --accept-loss", g.Id))
 	case raftfsm.AwaitsData(g):
 		f.addProblem(noPrimary, subject, "is waiting for its data to be restored",
 			fmt.Sprintf("start its data nodes with --from PLACE; only if its backups are lost, start one with --group %d --begin-empty", g.Id))

@@ -122,11 +122,8 @@ func (s *Service) prepare(ctx context.Context, r *atollpb.RecoverRequest) (*plan
 		return nil, errNoWitness
 	}
 	claim := s.node.ClaimOf(state)
-	service := &holding{address: address{keyOf(claim), claim.ClusterAddr}, claim: claim, view: new(atollpb.ViewFrame)}
-	err = watch.SendFullView(state, func(frame *atollpb.ViewFrame) error {
-		proto.Merge(service.view, frame)
-		return nil
-	})
+	service := &holding{address: address{keyOf(claim), claim.ClusterAddr}, claim: claim}
+	service.view, err = ViewOf(state)
 	if err != nil {
 		return nil, err
 	}
@@ -135,6 +132,16 @@ func (s *Service) prepare(ctx context.Context, r *atollpb.RecoverRequest) (*plan
 		return nil, err
 	}
 	return newPlan(state, found, r)
+}
+
+// ViewOf returns a copy of the records that a state's full view has, in one frame.
+func ViewOf(state *raftfsm.State) (*atollpb.ViewFrame, error) {
+	view := new(atollpb.ViewFrame)
+	err := watch.SendFullView(state, func(frame *atollpb.ViewFrame) error {
+		proto.Merge(view, frame)
+		return nil
+	})
+	return view, err
 }
 
 func (s *Service) install(ctx context.Context, p *plan, r *atollpb.RecoverRequest) error {

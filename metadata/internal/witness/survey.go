@@ -151,11 +151,20 @@ func (s *Service) inspect(ctx context.Context, at address, withView bool) (*hold
 	if err != nil {
 		return nil, err
 	}
+	answer, err := Inspect(ctx, conn, at.id, at.voter, &atollpb.InspectRequest{View: withView})
+	if err != nil {
+		return nil, err
+	}
+	return &holding{address: at, claim: answer.Claim, data: answer.Data, view: answer.Frame}, nil
+}
+
+// Inspect asks a data node or a metadata node what it has, and merges the parts of its answer.
+func Inspect(ctx context.Context, conn grpc.ClientConnInterface, id string, isMetadataNode bool, r *atollpb.InspectRequest) (*atollpb.InspectResponse, error) {
 	call := atollpb.NewDataHistoryClient(conn).Inspect
-	if at.voter {
+	if isMetadataNode {
 		call = atollpb.NewMetadataHistoryClient(conn).Inspect
 	}
-	stream, err := call(ctx, &atollpb.InspectRequest{View: withView}, grpc.WaitForReady(true))
+	stream, err := call(ctx, r, grpc.WaitForReady(true))
 	if err != nil {
 		return nil, err
 	}
@@ -170,13 +179,13 @@ func (s *Service) inspect(ctx context.Context, at address, withView bool) (*hold
 		}
 		proto.Merge(whole, part)
 	}
-	if whole.Claim != nil && keyOf(whole.Claim) != at.nodeKey {
+	if whole.Claim != nil && keyOf(whole.Claim) != (nodeKey{id, isMetadataNode}) {
 		return nil, fmt.Errorf("%v answered at its address", keyOf(whole.Claim))
 	}
-	if withView && !isComplete(whole) {
+	if r.View && !isComplete(whole) {
 		return nil, errors.New("the answer is incomplete")
 	}
-	return &holding{address: at, claim: whole.Claim, data: whole.Data, view: whole.Frame}, nil
+	return whole, nil
 }
 
 func isComplete(r *atollpb.InspectResponse) bool {

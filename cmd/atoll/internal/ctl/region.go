@@ -12,5 +12,6 @@ func RegionCommand(p *cli.Program) *cobra.Command {
 		regionList(p),
 		regionSwitch(p),
 		regionLostChanges(p),
+		regionPromote(p),
 	)
 }

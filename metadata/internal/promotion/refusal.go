@@ -1,0 +1,66 @@
+package promotion
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/atolldb/atoll/internal/region"
+	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// refusal returns why the other region doesn't count as gone, or "".
+//
+// A region answers if this one follows its leader, or if a majority of its metadata nodes can be reached, since they may be about to elect
+// one. Fewer survivors don't block a promotion, because they can't carry out a switch. During a switch, both of its regions count.
+func (s *survey) refusal() string {
+	advice := fmt.Sprintf("use atoll region switch %s, which loses nothing; if that region is beyond repair, stop its metadata nodes first", s.region)
+	cluster := s.view.Cluster
+	for _, other := range []string{region.Active(cluster), cluster.GetRegions().GetSwitching().GetTarget()} {
+		if answering := s.answeringMajority(other); other != s.region && answering != nil {
+			return fmt.Sprintf("region %s still answers (metadata nodes: %s): %s", other, strings.Join(answering, ", "), advice)
+		}
+	}
+	for _, n := range s.nodes {
+		if n.metadata && n.id == s.attempt.Leader && n.region != s.region {
+			return fmt.Sprintf("region %s still answers (node %s is the metadata leader): %s", n.region, n.id, advice)
+		}
+	}
+	if !slices.ContainsFunc(s.dataNodes(), func(n *node) bool { return n.answer.Data != nil }) {
+		return fmt.Sprintf("no data node of region %s answers and has data: start them first", s.region)
+	}
+	return ""
+}
+
+// answeringMajority returns a region's metadata nodes that have answered with some metadata, or nil if they are no majority.
+func (s *survey) answeringMajority(name string) (answering []string) {
+	count := 0
+	for _, n := range s.nodes {
+		if !n.metadata || n.region != name {
+			continue
+		}
+		count++
+		if n.answer.GetClaim() != nil {
+			answering = append(answering, n.id)
+		}
+	}
+	if 2*len(answering) <= count {
+		return nil
+	}
+	return answering
+}
+
+// checkAuthorities refuses a view that names a certificate authority whose key the region lacks. Views don't carry keys, so the region
+// would lock out the nodes that have moved to that authority.
+func checkAuthorities(state *raftfsm.State, view *atollpb.ViewFrame, from string) error {
+	known := append([][]byte{state.Authority().GetCert()}, state.Cluster().Authorities...)
+	for _, authority := range view.Cluster.Authorities {
+		if !slices.ContainsFunc(known, func(cert []byte) bool { return bytes.Equal(cert, authority) }) {
+			return refusef("the metadata of node %s names a certificate authority that this region's metadata nodes have not received: "+
+				"start all of them, or restore a metadata backup that has it (atoll meta restore)", from)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,249 @@
+package promotion
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/atolldb/atoll/internal/lineage"
+	"github.com/atolldb/atoll/internal/region"
+	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/metadata/internal/succession"
+	"github.com/atolldb/atoll/metadata/internal/witness"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// The timeouts, before the timeout scale is applied.
+const (
+	inspectTimeout = 3 * time.Second  // A node that takes longer is absent.
+	fetchTimeout   = 20 * time.Second // For a whole view.
+	adoptTimeout   = 20 * time.Second // For this node to follow its neighbours into a new Raft log.
+)
+
+// errActive means that there is nothing to promote.
+var errActive = errors.New("the region is already active")
+
+// node is a data node or a metadata node. A server is both, under one id.
+type node struct {
+	id, addr, region string
+	metadata         bool
+
+	answer *atollpb.InspectResponse // Nil if the node didn't answer.
+	err    error
+}
+
+func (n *node) String() string {
+	if n.metadata {
+		return "metadata node " + n.id
+	}
+	return "data node " + n.id
+}
+
+// nodesIn returns the nodes that a view lists.
+func nodesIn(view *atollpb.ViewFrame) (list []*node) {
+	for _, n := range view.Cluster.MetadataNodes {
+		list = append(list, &node{id: n.Id, addr: n.ClusterAddr, region: region.Of(view.Cluster, n.Region), metadata: true})
+	}
+	for _, n := range view.Nodes {
+		list = append(list, &node{id: n.Id, addr: n.ClusterAddr, region: region.Of(view.Cluster, n.Region)})
+	}
+	return list
+}
+
+// survey is what the nodes of all regions have.
+type survey struct {
+	region  string // The one that is to be promoted.
+	attempt *succession.Attempt
+	view    *atollpb.ViewFrame // The newest metadata, in one frame.
+	from    string             // The node that has it.
+	nodes   []*node            // Those that the view lists.
+}
+
+// dataNodes returns the region's data nodes that have answered.
+func (s *survey) dataNodes() []*node {
+	return slices.DeleteFunc(slices.Clone(s.nodes), func(n *node) bool { return n.metadata || n.region != s.region || n.answer == nil })
+}
+
+// hasFences reports whether an earlier attempt has left some node fenced.
+func (s *survey) hasFences() bool {
+	return s.attempt.Fenced || slices.ContainsFunc(s.dataNodes(), func(n *node) bool { return n.answer.Fenced })
+}
+
+// listNodes makes s.nodes agree with the view, and returns those that have yet to be asked.
+func (s *survey) listNodes() (unasked []*node) {
+	known := s.nodes
+	s.nodes = nodesIn(s.view)
+	for _, n := range s.nodes {
+		i := slices.IndexFunc(known, func(old *node) bool { return old.id == n.id && old.metadata == n.metadata && old.addr == n.addr })
+		if i < 0 {
+			unasked = append(unasked, n)
+			continue
+		}
+		n.answer = known[i].answer
+		n.err = known[i].err
+	}
+	return unasked
+}
+
+// newerNode returns the node with the newest committed metadata, or nil if the salvaged Raft log is to be continued.
+func newerNode(salvaged *lineage.Claim, nodes []*node) *node {
+	var newest *node
+	for _, n := range nodes {
+		claim := n.answer.GetClaim()
+		if claim.GetClusterId() != salvaged.ClusterId {
+			continue
+		}
+		if newest == nil || isNewer(claim, newest.answer.Claim) {
+			newest = n
+		}
+	}
+	if newest == nil {
+		return nil
+	}
+	claim := newest.answer.Claim
+	// The log may end with entries that were never committed, and that a later leader has replaced.
+	replacesTail := claim.HistoryId == salvaged.HistoryId && lineage.Compare(salvaged, claim) == lineage.Forked
+	if replacesTail || isNewer(claim, salvaged) {
+		return newest
+	}
+	return nil
+}
+
+func isNewer(a, b *lineage.Claim) bool {
+	return lineage.Prevails(a, b) || lineage.Compare(b, a) == lineage.FarAhead
+}
+
+// survey asks all nodes, and changes nothing.
+func (c *Coordinator) survey(ctx context.Context, own string) (*survey, error) {
+	attempt, err := c.surveyMetadataNodes(ctx, own)
+	if err != nil {
+		return nil, err
+	}
+	s := &survey{region: own, attempt: attempt}
+	for {
+		if err := c.fetchNewest(ctx, s); err != nil {
+			return nil, err
+		}
+		unasked := s.listNodes()
+		if len(unasked) == 0 {
+			break
+		}
+		c.inspectAll(ctx, unasked, &atollpb.InspectRequest{Candidacy: true})
+	}
+	for _, n := range s.nodes {
+		if n.region == own && status.Code(n.err) == codes.Unimplemented {
+			return nil, refusef("%v runs an earlier release, or another kind of node has its address %s: upgrade it, or stop it", n, n.addr)
+		}
+	}
+	// A leader that has just been lost is forgotten by now, and another promotion may have won.
+	s.attempt, err = c.surveyMetadataNodes(ctx, own)
+	return s, err
+}
+
+func (c *Coordinator) surveyMetadataNodes(ctx context.Context, own string) (*succession.Attempt, error) {
+	adopting, cancel := context.WithTimeout(ctx, c.TimeoutScale.Scale(adoptTimeout))
+	defer cancel()
+	attempt, err := c.Succession.Survey(ctx)
+	for errors.Is(err, succession.ErrReplaced) && retry.Sleep(adopting, pollEvery) {
+		attempt, err = c.Succession.Survey(ctx)
+	}
+	if err != nil {
+		return nil, explain(err)
+	}
+	cluster := attempt.State.Cluster()
+	if region.Active(cluster) == own && cluster.GetRegions().GetSwitching() == nil && !attempt.Fenced {
+		return nil, errActive
+	}
+	return attempt, nil
+}
+
+// surveyFenced brings a survey up to date after the fences were raised. A node that has joined since counts as absent.
+func (c *Coordinator) surveyFenced(ctx context.Context, s *survey) error {
+	fenced := s.dataNodes()
+	for _, n := range c.inspectAgain(ctx, fenced, &atollpb.InspectRequest{Candidacy: true}) {
+		if !n.answer.GetFenced() {
+			return refusef("%v has stopped answering, or takes part in another promotion: repeat the command", n)
+		}
+		findDataNode(fenced, n.id).answer = n.answer
+	}
+	if err := c.fetchNewest(ctx, s); err != nil {
+		return err
+	}
+	s.listNodes()
+	return nil
+}
+
+// fetchNewest sets s.view.
+func (c *Coordinator) fetchNewest(ctx context.Context, s *survey) (err error) {
+	if s.view != nil && s.hasNewest() {
+		return nil
+	}
+	newer := newerNode(s.attempt.State.Claim(), s.nodes)
+	if newer == nil {
+		s.from = s.attempt.From
+		s.view, err = witness.ViewOf(s.attempt.State)
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.TimeoutScale.Scale(fetchTimeout))
+	defer cancel()
+	answer, err := c.inspect(ctx, newer, &atollpb.InspectRequest{View: true})
+	if err != nil {
+		return refusef("%v has the newest metadata, but has not sent it (%v): repeat the command; to go on without that node, stop it first", newer, err)
+	}
+	s.from = newer.id
+	s.view = answer.Frame
+	return nil
+}
+
+func (s *survey) claim() *lineage.Claim { return lineage.Of(s.view.Cluster, s.view.Revision) }
+
+// hasNewest reports whether s.view is still the newest metadata.
+func (s *survey) hasNewest() bool {
+	newest := s.attempt.State.Claim()
+	if newer := newerNode(newest, s.nodes); newer != nil {
+		newest = newer.answer.Claim
+	}
+	return lineage.Contains(s.claim(), newest)
+}
+
+func findDataNode(nodes []*node, id string) *node {
+	for _, n := range nodes {
+		if n.id == id && !n.metadata {
+			return n
+		}
+	}
+	return nil
+}
+
+// inspectAgain returns copies of nodes with new answers.
+func (c *Coordinator) inspectAgain(ctx context.Context, nodes []*node, r *atollpb.InspectRequest) (again []*node) {
+	for _, n := range nodes {
+		again = append(again, new(*n))
+	}
+	c.inspectAll(ctx, again, r)
+	return again
+}
+
+func (c *Coordinator) inspectAll(ctx context.Context, nodes []*node, r *atollpb.InspectRequest) {
+	ctx, cancel := context.WithTimeout(ctx, c.TimeoutScale.Scale(inspectTimeout))
+	defer cancel()
+	var calls sync.WaitGroup
+	for _, n := range nodes {
+		calls.Go(func() { n.answer, n.err = c.inspect(ctx, n, r) })
+	}
+	calls.Wait()
+}
+
+func (c *Coordinator) inspect(ctx context.Context, n *node, r *atollpb.InspectRequest) (*atollpb.InspectResponse, error) {
+	conn, err := c.Node.Peers().Conn(n.addr)
+	if err != nil {
+		return nil, fmt.Errorf("ask %v: %w", n, err)
+	}
+	return witness.Inspect(ctx, conn, n.id, n.metadata, r)
+}
