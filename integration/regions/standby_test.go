@@ -197,3 +197,41 @@ func TestStandbyOutageNeedsNoFullSync(t *testing.T) {
 		awaitReplyMatch(standby, token, "third", "GET", "mark")
 	})
 }
+
+// A standby has entries that the only active node loses in a power cut. That must not halt the group.
+func TestStandbyAheadAfterPowerCut(t *testing.T) {
+	simulation.Run(t, func(t *testing.T) {
+		r := cluster.StartRegions(t, cluster.Shape{Groups: []int{1}})
+		token := r.Metas[0].CreateNamespaceWith(adminapi.CreateNamespace{Name: "acme", Durability: "async"})
+		primary, standby := r.East.Data()[0], r.West.Data()[0]
+		for i := range 3 {
+			expectReplyMatch(primary, token, "OK", "SET", "key", strings.Repeat("x", 100_000))
+			awaitReplyMatch(standby, token, "^100000$", "STRLEN", "key")
+			primary.CutPower()
+			primary.Start()
+			value := fmt.Sprint("after-", i)
+			awaitReplyMatch(primary, token, "OK", "SET", "key", value)
+			awaitReplyMatch(standby, token, value, "GETRANGE", "key", 0, 9)
+		}
+	})
+}
+
+func TestStandbyRemembersReachedTime(t *testing.T) {
+	simulation.Run(t, func(t *testing.T) {
+		r := cluster.StartRegions(t, cluster.Shape{Groups: []int{1}})
+		time.Sleep(time.Minute) // The last entry is now much older than the last heartbeat.
+		r.East.Kill()
+		lostAt := time.Now()
+		time.Sleep(30 * time.Second)
+		standby := r.West.Data()[0]
+		standby.CutPower()
+		standby.Start()
+		awaitReplyMatch(standby, standby.AdminToken(), "", "DBSIZE")
+		plan, err := r.West.Metas[0].Admin().PromoteRegion(t.Context(), adminapi.PromoteRegion{DryRun: true})
+		cluster.Must(t, err)
+		reached := plan.Groups[0].ReachedAt
+		if reached == nil || reached.After(lostAt) || lostAt.Sub(*reached) > time.Second {
+			t.Errorf("the standby has reached %v, and the primary was lost at %v", reached, lostAt)
+		}
+	})
+}
