@@ -153,10 +153,14 @@ func (s *settlement) listOtherCopies(shard Shard) {
 			continue
 		}
 		listed := StaleIn(next, group)
-		if !Covers(listed, s.history, c) {
-			next = Discard(next, []uint32{group}, listed.GetDropAtMs(), s.at)
-		}
+		dropAtMs := listed.GetDropAtMs()
 		mayBeNeeded := c.Phase == Complete && overlapsAny(shard, s.unserved)
+		if mayBeNeeded { // An assignment refuses a discarded copy that has no grace period.
+			dropAtMs = s.at.TimeMs + undoneGrace.Milliseconds()
+		}
+		if !Covers(listed, s.history, c) {
+			next = Discard(next, []uint32{group}, dropAtMs, s.at)
+		}
 		if mayBeNeeded || listed.GetAwaitsStandby() {
 			next = Hold(next, group)
 		}

@@ -31,7 +31,7 @@ func (f *planFlags) register(flags *pflag.FlagSet, selectorHelp string) {
 	flags.Uint32Var(&f.in.MovesMax, "moves-max", 0, "most moves to queue (default: 1024)")
 	config.SetBounds(flags, "moves-max", "1", "1024")
 	flags.StringVar(&f.rate, "rate", "", "most bytes that each move copies per second, such as 20MiB; at least 64KiB (default: the source node's)")
-	flags.BoolVar(&f.in.Force, "force", false, "accept targets with fewer in-sync members than the source's min-insync")
+	flags.BoolVar(&f.in.Force, "force", false, "accept targets with fewer in-sync members than the source's min-insync, and don't wait for standby regions")
 	flags.BoolVar(&f.noWait, "no-wait", false, "return once the moves are queued")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "print the plan and change nothing")
 }

@@ -47,7 +47,7 @@ The shards of a sharded namespace move one by one, so each form of the command t
 	addShardFlag(c.Flags(), &f.shard)
 	c.Flags().Uint32Var(&f.to, "to", 0, "id of the target group")
 	c.Flags().StringVar(&f.rate, "rate", "", "most bytes to copy per second, such as 20MiB; at least 64KiB, or 0 for the default, which is the source node's")
-	c.Flags().BoolVar(&f.force, "force", false, "accept a target with fewer in-sync members than the source's min-insync")
+	c.Flags().BoolVar(&f.force, "force", false, "accept a target with fewer in-sync members than the source's min-insync, and don't wait for standby regions")
 	c.Flags().BoolVar(&f.noWait, "no-wait", false, "return once the move is queued")
 	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "check the request and change nothing")
 	c.Flags().BoolVar(&f.cancel, "cancel", false, "cancel the namespace's move, or dismiss a failed one")
