@@ -48,7 +48,7 @@ func TestBackupsFollowASwitch(t *testing.T) {
 	simulation.Run(t, func(t *testing.T) {
 		c := startMovingRegions(t)
 		place := c.scheduleBackups()
-		c.east.MustCLI("region", "switch", "west")
+		c.succeed(c.east, "region", "switch", "west")
 		c.west.MustCLI("backup", "run")
 		c.West.Groups[0][0].WaitLog("made a backup")
 		c.East.Kill()
@@ -120,7 +120,7 @@ func TestMetadataRestoreInTheStandbyRegion(t *testing.T) {
 			"--cluster-addr", c.west.ClusterAddr, "--http-addr", c.west.HTTPAddr,
 		}
 		c.awaitOutput(c.west, "and east was active: give --region", restore...)
-		c.west.MustCLI(append(restore, "--region", "west")...)
+		c.succeed(c.west, append(restore, "--region", "west")...)
 		c.west.Start()
 		for _, group := range []string{"1", "2"} {
 			c.west.RetryUntil("promoting a node", func(context.Context) error {

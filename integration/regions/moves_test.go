@@ -102,7 +102,13 @@ func (c *movingRegions) move(to string) { c.east.MustCLI("ns", "move", "mover", 
 func (c *movingRegions) promoteWest() string {
 	c.t.Helper()
 	c.awaitOutput(c.west, "west-data-2", "region", "promote", "--dry-run")
-	stdout, stderr, err := c.west.CLI("region", "promote", "--accept-loss")
+	return c.succeed(c.west, "region", "promote", "--accept-loss")
+}
+
+// succeed runs a command that may print notes, and returns all of its output.
+func (c *movingRegions) succeed(p *cluster.Process, args ...string) string {
+	c.t.Helper()
+	stdout, stderr, err := p.CLI(args...)
 	if err != nil {
 		c.t.Fatalf("%v: %s%s", err, stdout, stderr)
 	}

@@ -34,9 +34,9 @@ func (r Rollback) String() string {
 	switched := time.UnixMilli(r.SwitchedMs).UTC().Format(time.RFC3339)
 	switch r.Kind {
 	case MoveUndone:
-		return fmt.Sprintf("%s returns to group %d, and loses all writes since %s: its move had not reached this region", subject, r.Group, switched)
+		return fmt.Sprintf("%s returns to group %d, and loses at least its writes since %s: its move had not reached this region", subject, r.Group, switched)
 	case SplitUndone:
-		return fmt.Sprintf("%s returns to one shard in group %d, and loses all writes since %s: a part of its split had not reached this region", subject, r.Group, switched)
+		return fmt.Sprintf("%s returns to one shard in group %d, and loses at least its writes since %s: a part of its split had not reached this region", subject, r.Group, switched)
 	case NoCopy:
 		return fmt.Sprintf("%s is not served, because this region has no copy from any of its owners: see atoll status", subject)
 	}
