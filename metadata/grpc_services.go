@@ -133,6 +133,9 @@ func (s *metadataService) Join(ctx context.Context, r *atollpb.JoinRequest) (*at
 			return nil, status.Error(codes.Unavailable, "the cluster is not initialised")
 		}
 	}
+	if err := s.node.lostChanges.AwaitStandbysAsked(ctx); err != nil {
+		return nil, statusError(err)
+	}
 	if err := s.node.checkExpectedVotersJoined(); err != nil {
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}

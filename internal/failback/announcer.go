@@ -18,6 +18,8 @@ import (
 const (
 	announceEvery   = 500 * time.Millisecond
 	announceTimeout = 2 * time.Second
+	// askTimeout is all that a broken link may add to the restart of a region.
+	askTimeout = time.Second
 )
 
 // Knowledge is what a node knows about the cluster. It is zero if the node has no metadata.
@@ -83,6 +85,22 @@ func (a Announcer) Run(ctx context.Context) {
 			}
 		}
 	}
+}
+
+// AskStandbys sends an empty announcement to the metadata nodes of the standby regions. If one was promoted, the gate sees that in its answer.
+func (a Announcer) AskStandbys(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	cluster := a.Knowledge().Cluster
+	var calls sync.WaitGroup
+	for _, node := range cluster.GetMetadataNodes() {
+		if region.IsStandby(cluster, node.Region) {
+			calls.Go(func() {
+				_ = a.announce(ctx, recipient{addr: node.ClusterAddr, metadata: true}, nil) // The active region must start without it.
+			})
+		}
+	}
+	calls.Wait()
 }
 
 func (a Announcer) announce(ctx context.Context, to recipient, promoted *lineage.Claim) error {

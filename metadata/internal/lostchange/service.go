@@ -38,6 +38,7 @@ type Service struct {
 	gate *gate.Gate
 	log  *slog.Logger
 
+	asked        chan struct{}          // Closed once this process has asked the standby regions.
 	receiving    chan struct{}          // A semaphore for the reports of data nodes.
 	reportingOwn chan struct{}          // A semaphore for the report of this node's former states.
 	reportedTo   atomic.Pointer[string] // The id of the Raft log that has those states' revocations.
@@ -45,7 +46,10 @@ type Service struct {
 
 // New returns a Service. Call Run to start its background work.
 func New(node *consensus.Node, g *gate.Gate, log *slog.Logger) *Service {
-	return &Service{node: node, gate: g, log: log, receiving: make(chan struct{}, reportsMax), reportingOwn: make(chan struct{}, 1)}
+	return &Service{
+		node: node, gate: g, log: log,
+		asked: make(chan struct{}), receiving: make(chan struct{}, reportsMax), reportingOwn: make(chan struct{}, 1),
+	}
 }
 
 // Run announces promotions, and reports this node's former states, until ctx ends.
@@ -53,7 +57,10 @@ func (s *Service) Run(ctx context.Context) {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	conn := func(addr string) (grpc.ClientConnInterface, error) { return s.node.Peers().Conn(addr) }
-	tasks.Go(func() { failback.Announcer{Knowledge: s.knowledge, Conn: conn}.Run(ctx) })
+	announcer := failback.Announcer{Knowledge: s.knowledge, Conn: conn}
+	announcer.AskStandbys(ctx)
+	close(s.asked)
+	tasks.Go(func() { announcer.Run(ctx) })
 	var failures outage.Teller
 	for range retry.Ticks(ctx, checkEvery) {
 		if !s.owesReport(s.node.State()) {
@@ -66,6 +73,17 @@ func (s *Service) Run(ctx context.Context) {
 		if tell, times := failures.RecordFailure(time.Now(), err.Error()); tell {
 			s.log.Warn("can't report this node's metadata from before the promotion yet; retrying", "err", err, "times", times)
 		}
+	}
+}
+
+// AwaitStandbysAsked delays a data node's join until this process has asked whether another region was promoted. A region that restarts
+// would otherwise choose primaries faster than the news arrives, take writes that are lost at once, and need full syncs.
+func (s *Service) AwaitStandbysAsked(ctx context.Context) error {
+	select {
+	case <-s.asked:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
 	}
 }
 
