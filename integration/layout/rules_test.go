@@ -33,6 +33,7 @@ type layer struct {
 var layers = []layer{
 	{"internal/follow", []string{"datanode/importer", "datanode/importer/scan"}},
 	{"internal/placement/...", []string{"rpc/..."}},
+	{"internal/failback", []string{"rpc/atollpb"}},
 	{"internal/lineage/...", []string{"rpc/..."}},
 	{"internal/region/...", []string{"rpc/..."}},
 	{"internal/retention", []string{"rpc/atomicfile", "rpc/bubbletest", "rpc/seedtest"}},
@@ -59,7 +60,9 @@ var layers = []layer{
 	{"metadata/internal/pastname", []string{"raftfsm", "rpc/..."}},
 	{"metadata/internal/promotion", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/internal/succession", "metadata/internal/witness"}},
 	{"metadata/admin", []string{"metadata/internal/promotion", "metadata/internal/pastname", "metadata/internal/tenantaudit", "raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/internal/history", "metadata/internal/nameindex", "metadata/internal/balance", "metadata/internal/signin", "metadata/internal/pressure"}},
-	{"metadata/internal/witness", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/watch"}},
+	{"metadata/internal/branchdiff", []string{"rpc/atollpb"}},
+	{"metadata/internal/lostchange", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/internal/branchdiff", "metadata/watch"}},
+	{"metadata/internal/witness", []string{"metadata/internal/branchdiff", "raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/watch"}},
 	{"metadata/internal/diagnosis", []string{"raftfsm", "rpc/...", "metadata/control", "metadata/internal/pressure"}},
 	{"metadata/internal/console", []string{"rpc/adminapi", "rpc/audit", "rpc/atollpb"}}, // only a client of the admin API
 	{"metadata", []string{"raftfsm", "rpc/...", "metadata/..."}},
@@ -118,6 +121,7 @@ var layers = []layer{
 	{"datanode/tenant", []string{"datanode/internal/metaroute", "rpc/...", "datanode/diskfile"}},
 	{"datanode/internal/viewtrust", []string{"rpc/atollpb", "datanode/tenant"}},
 	{"datanode/membership", []string{"datanode/internal/metaroute", "rpc/...", "datanode/tenant"}},
+	{"datanode/internal/adoption", []string{"rpc/...", "datanode/internal/viewtrust", "datanode/membership", "datanode/tenant"}},
 	{"datanode/relay", []string{"rpc/...", "datanode/internal/recipient", "datanode/tenant"}},
 	{"datanode/internal/save", []string{
 		"rpc/atomicfile", "datanode/internal/generation", "datanode/internal/job", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile",

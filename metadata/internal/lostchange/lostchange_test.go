@@ -60,6 +60,7 @@ func newBranch(t *testing.T, state, active string) branch {
 		})
 	}
 	view.Tokens = []*atollpb.Token{{Id: "web", NamespaceId: shopID, Hash: newToken("web").Hash, Role: atollpb.Role_ROLE_READ_WRITE, ModifiedRevision: 3}}
+	view.Groups = []*atollpb.Group{{Id: 1, Primary: "d1"}}
 	fsm, err := raftfsm.FromView(slices.Values([]*atollpb.ViewFrame{view}))
 	must(t, err)
 	return branch{fsm, t}
