@@ -2,14 +2,12 @@ package regions
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
-	"github.com/atolldb/atoll/internal/sampletest"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -21,10 +19,7 @@ func simulateSwitch(t *testing.T, name string, shape cluster.Shape, body func(sw
 }
 
 func TestSwitchUnderWrites(t *testing.T) {
-	switches := 20
-	if sizetest.Quick(t) {
-		switches = 2
-	}
+	switches := sizetest.Pick(t, 2, 20)
 	simulateSwitch(t, "two-groups", cluster.Shape{Groups: []int{2, 2}, Metas: 3}, func(b switchBed) { b.switchUnderWrites(switches) })
 	simulateSwitch(t, "one-server", cluster.Shape{Groups: []int{1}, Servers: true}, func(b switchBed) { b.switchUnderWrites(2) })
 	simulateSwitch(t, "failover-off", cluster.Shape{Groups: []int{3}, Metas: 3, Servers: true}, func(b switchBed) {
@@ -87,12 +82,13 @@ var switchFaults = map[string]func(b switchBed, leader *cluster.Process){
 }
 
 func TestSwitchContinuesAfterAFault(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	for fault, inject := range switchFaults {
-		for _, moment := range sampletest.Cases(t, 1, slices.Sorted(maps.Keys(switchMoments))) {
+		for moment, line := range switchMoments {
 			simulateSwitch(t, fault+","+moment, cluster.Shape{Groups: []int{2}, Metas: 3}, func(b switchBed) {
 				stop := b.countUp(b.East.Groups[0][0], 1, "replicated")
 				b.Metas[0].MustCLI("region", "switch", "west", "--no-wait")
-				inject(b, b.awaitLine(switchMoments[moment]))
+				inject(b, b.awaitLine(line))
 				admin := b.West.Metas[slices.IndexFunc(b.West.Metas, (*cluster.Process).Running)].Admin()
 				cluster.WaitFor(b.t, func() bool {
 					list, _ := admin.Regions(b.t.Context())
@@ -108,7 +104,8 @@ func TestSwitchContinuesAfterAFault(t *testing.T) {
 }
 
 func TestSwitchIsAborted(t *testing.T) {
-	for _, moment := range sampletest.Cases(t, 1, []string{"in-sync", "primaries", "voters", "promote", "transfer"}) {
+	sizetest.MediumOrLong(t)
+	for _, moment := range []string{"in-sync", "primaries", "voters", "promote", "transfer"} {
 		simulateSwitch(t, moment, cluster.Shape{Groups: []int{2}, Metas: 3}, func(b switchBed) {
 			stop := b.countUp(b.East.Groups[0][0], 1, "async")
 			b.Metas[0].MustCLI("region", "switch", "west", "--no-wait")
