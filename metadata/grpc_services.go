@@ -60,9 +60,6 @@ func (s *consensusService) Follows(ctx context.Context, r *atollpb.FollowsReques
 	if err == nil && r.Health {
 		s.node.addHealth(answer)
 	}
-	if err == nil && r.Founders {
-		answer.Founders = uint32(s.node.config.Founders())
-	}
 	return answer, err
 }
 

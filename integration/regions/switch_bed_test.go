@@ -134,3 +134,12 @@ func (b switchBed) requireRefusal(want string, args ...string) {
 		b.t.Fatalf("%v changed the roles from %v to %v", args, before, after)
 	}
 }
+
+// mustSwitch runs atoll region switch. Unlike MustCLI, it allows progress and warnings on stderr.
+func mustSwitch(p *cluster.Process, args ...string) {
+	p.T.Helper()
+	_, stderr, err := p.CLI(append([]string{"region", "switch"}, args...)...)
+	if err != nil {
+		p.T.Fatalf("atoll region switch %v: %v\n%s", args, err, stderr)
+	}
+}

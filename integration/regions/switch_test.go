@@ -3,6 +3,7 @@ package regions
 import (
 	"context"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -41,6 +42,9 @@ func (b switchBed) switchUnderWrites(switches int) {
 		stdout, stderr, err := b.Metas[0].CLI("region", "switch", target.Name)
 		b.t.Logf("switch %d took %v:\n%s%s", i+1, time.Since(began), stderr, stdout)
 		cluster.Must(b.t, err)
+		if warned := strings.Contains(stderr, "second cluster"); warned != (target == b.West) {
+			b.t.Error("exactly a switch away from the founders must warn of bootstrap-expect")
+		}
 		b.requireActive(target)
 	}
 	for _, stop := range stops {
@@ -74,6 +78,13 @@ var switchFaults = map[string]func(b switchBed, leader *cluster.Process){
 		time.Sleep(6 * time.Second)
 		b.Heal()
 	},
+	"target-data-killed": func(b switchBed, _ *cluster.Process) { // A primary in west fails over to east.
+		for _, p := range b.West.Data() {
+			p.Kill()
+		}
+		time.Sleep(6 * time.Second)
+		b.West.Start()
+	},
 	"target-rebooted": func(b switchBed, _ *cluster.Process) {
 		b.West.Groups[0][0].CutPower()
 		time.Sleep(5 * time.Second)
@@ -84,10 +95,13 @@ var switchFaults = map[string]func(b switchBed, leader *cluster.Process){
 func TestSwitchContinuesAfterAFault(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	for fault, inject := range switchFaults {
+		if fault != "leader-killed" && !sizetest.Long(t) {
+			continue
+		}
 		for moment, line := range switchMoments {
 			simulateSwitch(t, fault+","+moment, cluster.Shape{Groups: []int{2}, Metas: 3}, func(b switchBed) {
 				stop := b.countUp(b.East.Groups[0][0], 1, "replicated")
-				b.Metas[0].MustCLI("region", "switch", "west", "--no-wait")
+				mustSwitch(b.Metas[0], "west", "--no-wait")
 				inject(b, b.awaitLine(line))
 				admin := b.West.Metas[slices.IndexFunc(b.West.Metas, (*cluster.Process).Running)].Admin()
 				cluster.WaitFor(b.t, func() bool {
@@ -108,8 +122,8 @@ func TestSwitchIsAborted(t *testing.T) {
 	for _, moment := range []string{"in-sync", "primaries", "voters", "promote", "transfer"} {
 		simulateSwitch(t, moment, cluster.Shape{Groups: []int{2}, Metas: 3}, func(b switchBed) {
 			stop := b.countUp(b.East.Groups[0][0], 1, "async")
-			b.Metas[0].MustCLI("region", "switch", "west", "--no-wait")
-			b.awaitLine(switchMoments[moment]).MustCLI("region", "switch", "west", "--abort")
+			mustSwitch(b.Metas[0], "west", "--no-wait")
+			mustSwitch(b.awaitLine(switchMoments[moment]), "west", "--abort")
 			b.requireActive(b.East)
 			stop()
 		})
@@ -121,7 +135,7 @@ func TestSwitchIsStuckWithoutTheLink(t *testing.T) {
 		b := startSwitchBed(t, cluster.Shape{Groups: []int{1, 1}})
 		meta := b.Metas[0]
 		stop := b.countUp(b.East.Groups[0][0], 1, "replicated")
-		meta.MustCLI("region", "switch", "west", "--no-wait")
+		mustSwitch(meta, "west", "--no-wait")
 		b.Cut()
 		meta.MustCLI("ns", "move", "replicated1", "--to", "2", "--no-wait")
 		owner := func() uint32 {
@@ -134,7 +148,7 @@ func TestSwitchIsStuckWithoutTheLink(t *testing.T) {
 		if owner() != 1 {
 			t.Error("a move began during the switch")
 		}
-		meta.MustCLI("region", "switch", "west", "--abort")
+		mustSwitch(meta, "west", "--abort")
 		b.requireActive(b.East)
 		cluster.WaitFor(t, func() bool { return owner() == 2 })
 		stop()
@@ -146,10 +160,10 @@ func TestSwitchRefusals(t *testing.T) {
 		b := startSwitchBed(t, cluster.Shape{Groups: []int{2}, Metas: 3})
 		b.requireRefusal(`region "north" was not found`, "north")
 		b.requireRefusal("no switch is in progress", "east", "--abort")
-		b.Metas[0].MustCLI("region", "switch", "east")
+		mustSwitch(b.Metas[0], "east")
 
 		b.West.Metas[0].Kill()
-		b.Metas[0].MustCLI("region", "switch", "west", "--dry-run")
+		mustSwitch(b.Metas[0], "west", "--dry-run")
 		b.West.Metas[1].Kill()
 		b.requireRefusal("too few current metadata nodes", "west")
 		b.West.Start()
@@ -169,7 +183,7 @@ func TestSwitchRefusals(t *testing.T) {
 		north.Start()
 		north.WaitReady()
 		b.West.Kill() // A third region holds nothing back.
-		b.Metas[0].MustCLI("region", "switch", "north")
+		mustSwitch(b.Metas[0], "north")
 	})
 }
 
@@ -213,12 +227,12 @@ func TestRebuiltRegionFoundsNoSecondCluster(t *testing.T) {
 		if err != nil || begun.Active != "east" || len(begun.Warnings) > 0 {
 			t.Fatalf("the switch began with %+v, %v", begun, err)
 		}
-		west.MustCLI("region", "switch", "west")
+		mustSwitch(west, "west")
 
 		east.Kill()
 		east.Wipe()
 		d.StartAll()
 		cluster.Must(t, east.Redis(token).Get(t.Context(), "key").Err())
-		east.MustCLI("region", "switch", "east")
+		mustSwitch(east, "east")
 	})
 }

@@ -108,5 +108,9 @@ func (n *Node) HandleFollows(ctx context.Context, r *atollpb.FollowsRequest) (*a
 	}
 	stopping := n.stopping.Load() || n.stopReserved.Load()
 	unreliable := stopping || n.store.refused.Load() || n.health.isSuspect()
-	return &atollpb.FollowsResponse{Follows: n.stopError() == nil && n.raft.CurrentTerm() == r.Term, Unreliable: unreliable}, nil
+	answer := &atollpb.FollowsResponse{Follows: n.stopError() == nil && n.raft.CurrentTerm() == r.Term, Unreliable: unreliable}
+	if r.Founders {
+		answer.Founders = uint32(n.ownFounders())
+	}
+	return answer, nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/grpc"
 
+	"github.com/atolldb/atoll/internal/region"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -78,16 +79,34 @@ func (n *Node) IndependentFounders(ctx context.Context) []string {
 		})
 	}
 	requests.Wait()
+	slices.Sort(ids)
 	return slices.DeleteFunc(ids, func(id string) bool { return id == "" })
 }
 
-// foundersOf returns the result of a voter's Config.Founders.
+// ownFounders returns the result of Config.Founders, or 0 if Config.Join lists only nodes of other regions. A standby that has the
+// founders' settings is not a founder.
+func (n *Node) ownFounders() int {
+	if n.config.Founders == nil {
+		return 0
+	}
+	cluster := n.fsm.State().Cluster()
+	own := region.Of(cluster, metadataNode(cluster, n.config.NodeID).GetRegion())
+	elsewhere := 0
+	for _, m := range cluster.GetMetadataNodes() {
+		if region.Of(cluster, m.Region) != own && slices.Contains(n.config.Join, m.ClusterAddr) {
+			elsewhere++
+		}
+	}
+	if elsewhere > 0 && elsewhere == len(n.config.Join) {
+		return 0
+	}
+	return n.config.Founders()
+}
+
+// foundersOf returns the result of a voter's ownFounders.
 func (n *Node) foundersOf(ctx context.Context, voter raft.Server) (int, error) {
 	if string(voter.ID) == n.config.NodeID {
-		if n.config.Founders == nil {
-			return 0, nil
-		}
-		return n.config.Founders(), nil
+		return n.ownFounders(), nil
 	}
 	conn, err := n.peers.Conn(string(voter.Address))
 	if err != nil {

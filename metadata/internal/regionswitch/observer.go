@@ -15,7 +15,9 @@ import (
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/metadata/internal/suffrage"
 	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
 )
 
@@ -26,6 +28,7 @@ const checkWait = 2 * time.Second
 type Observer struct {
 	Node    *consensus.Node
 	Control *control.Controller
+	Scale   rpc.TimeoutScale // Multiplies checkWait.
 }
 
 // observeGroups returns the groups that have or had nodes.
@@ -78,19 +81,26 @@ func (o Observer) Describe(ctx context.Context, state *raftfsm.State) (*adminapi
 // Check returns a *raftfsm.Error if a standby region can't take over now. Otherwise it returns the ways in which the cluster would be
 // less safe afterwards.
 func (o Observer) Check(ctx context.Context, target string) (warnings []string, err error) {
-	deadline := time.Now().Add(checkWait)
+	servers := o.Node.Suffrage(ctx, target)
+	began := time.Now()
 	for {
-		servers := o.Node.Suffrage(ctx, target)
+		elapsed := time.Since(began)
 		groups, err := o.observeGroups(ctx, o.Node.State(), target)
 		if err != nil {
 			return nil, err
+		}
+		for _, g := range groups { // An earlier heartbeat may be that of a node which has just failed.
+			g.leaderView.Members = slices.DeleteFunc(g.leaderView.Members, func(m *atollpb.MemberState) bool { return m.ToldMs >= elapsed.Milliseconds() })
 		}
 		obstacles := append(voterObstacles(servers, target), groupObstacles(groups)...)
 		if len(obstacles) == 0 {
 			return o.warnings(ctx, servers, target), nil
 		}
-		if time.Now().After(deadline) || !retry.Sleep(ctx, roundInterval) {
+		if elapsed > o.Scale.Scale(checkWait) || !retry.Sleep(ctx, roundInterval) {
 			return nil, &raftfsm.Error{Code: raftfsm.CodePrecondition, Message: fmt.Sprintf("region %s can't become active: %s", target, summarize(obstacles))}
+		}
+		if !suffrage.HasCurrentMajority(servers) {
+			servers = o.Node.Suffrage(ctx, target)
 		}
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,6 +19,8 @@ const (
 	switchPoll = 200 * time.Millisecond
 	// switchStallMax is how long the command waits for a switch that doesn't advance, unless --timeout is longer.
 	switchStallMax = time.Minute
+	// switchQuietMax is how long a step may take before the command says why. Shorter obstacles are normal, as after a change of the leader.
+	switchQuietMax = 5 * time.Second
 )
 
 // switchRequest is one run of "atoll region switch".
@@ -86,8 +90,7 @@ func (r switchRequest) run(ctx context.Context, a *adminCall) error {
 // await prints the progress until the switch has ended. It ignores transient errors, since the metadata leader changes on the way.
 func (r switchRequest) await(ctx context.Context, a *adminCall) (adminapi.RegionList, error) {
 	stallMax := max(switchStallMax, a.Duration("timeout"))
-	advancedAt := time.Now()
-	printed := map[string]bool{}
+	progress := switchProgress{out: a.Stderr, advancedAt: time.Now()}
 	for {
 		list, err := callWithTimeout(ctx, a, a.client.Regions)
 		problem, answered := errors.AsType[*adminapi.Problem](err)
@@ -97,12 +100,10 @@ func (r switchRequest) await(ctx context.Context, a *adminCall) (adminapi.Region
 		case err != nil:
 		case list.Switch == nil || list.Switch.Target != r.target:
 			return list, nil
-		case !printed[list.Switch.WaitsFor]:
-			printed[list.Switch.WaitsFor] = true
-			advancedAt = time.Now()
-			fmt.Fprintf(a.Stderr, "atoll: waiting: %s\n", list.Switch.WaitsFor)
+		default:
+			progress.show(list.Switch)
 		}
-		if time.Since(advancedAt) < stallMax && retry.Sleep(ctx, switchPoll) {
+		if time.Since(progress.advancedAt) < stallMax && retry.Sleep(ctx, switchPoll) {
 			continue
 		}
 		if err != nil {
@@ -113,5 +114,37 @@ func (r switchRequest) await(ctx context.Context, a *adminCall) (adminapi.Region
 			advice = "or leave out --abort to complete the switch instead"
 		}
 		return list, fmt.Errorf("the switch is still in progress: %s; repeat the command to keep waiting, %s", list.Switch.WaitsFor, advice)
+	}
+}
+
+type switchStep struct{ name, description string }
+
+var switchSteps = []switchStep{
+	{adminapi.SwitchStepInSync, "adding nodes to the in-sync sets"},
+	{adminapi.SwitchStepPrimaries, "moving the primaries"},
+	{adminapi.SwitchStepVoters, "moving the metadata service"},
+	{adminapi.SwitchStepFinish, "making the other region a standby"},
+}
+
+// switchProgress prints each step of a switch once, and the reasons for delays.
+type switchProgress struct {
+	out        io.Writer
+	steps      int // The number of steps that are printed.
+	reason     string
+	advancedAt time.Time
+	printedAt  time.Time
+}
+
+func (p *switchProgress) show(s *adminapi.RegionSwitch) {
+	current := slices.IndexFunc(switchSteps, func(step switchStep) bool { return step.name == s.Step })
+	for ; p.steps <= current; p.steps++ {
+		fmt.Fprintf(p.out, "atoll: %s\n", switchSteps[p.steps].description)
+		p.advancedAt = time.Now()
+		p.printedAt = time.Now()
+	}
+	if s.WaitsFor != p.reason && time.Since(p.printedAt) > switchQuietMax {
+		fmt.Fprintf(p.out, "atoll: waiting, because %s\n", s.WaitsFor)
+		p.reason = s.WaitsFor
+		p.printedAt = time.Now()
 	}
 }
