@@ -47,7 +47,8 @@ var layers = []layer{
 	{"raftfsm", []string{"rpc/...", "raftfsm/internal/tables"}},
 
 	{"metadata/internal/fence", []string{"rpc/atollpb"}},
-	{"metadata/consensus", []string{"raftfsm", "rpc/...", "metadata/internal/fence"}},
+	{"metadata/internal/suffrage", nil},
+	{"metadata/consensus", []string{"metadata/internal/suffrage", "raftfsm", "rpc/...", "metadata/internal/fence"}},
 	{"metadata/internal/succession", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/internal/fence"}},
 	{"metadata/watch", []string{"raftfsm", "rpc/...", "metadata/consensus"}},
 	{"metadata/internal/history", []string{"rpc/..."}},
@@ -63,6 +64,7 @@ var layers = []layer{
 	{"metadata/internal/branchdiff", []string{"rpc/atollpb"}},
 	{"metadata/internal/lostchange", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/internal/branchdiff", "metadata/watch"}},
 	{"metadata/internal/witness", []string{"metadata/internal/branchdiff", "raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/watch"}},
+	{"metadata/internal/regionswitch", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/internal/suffrage"}},
 	{"metadata/internal/diagnosis", []string{"raftfsm", "rpc/...", "metadata/control", "metadata/internal/pressure"}},
 	{"metadata/internal/console", []string{"rpc/adminapi", "rpc/audit", "rpc/atollpb"}}, // only a client of the admin API
 	{"metadata", []string{"raftfsm", "rpc/...", "metadata/..."}},
