@@ -167,7 +167,7 @@ func (n *Node) CheckNotFenced() error {
 
 // LogID returns the id of this node's Raft log, or "" if it is unknown.
 func (n *Node) LogID() string {
-	return cmp.Or(lineage.RaftLogID(n.Committed().Cluster()), n.historyID())
+	return cmp.Or(lineage.RaftLogID(n.newestKnownState().Cluster()), n.historyID())
 }
 
 // Vote describes this node to the coordinator of a promotion.
@@ -234,7 +234,7 @@ func (n *Node) Successor() *atollpb.HistoryClaim { return n.fence.successor.Load
 func (n *Node) Supersede(claim *atollpb.HistoryClaim) (news bool) {
 	n.fence.successorMu.Lock()
 	defer n.fence.successorMu.Unlock()
-	if !lineage.Promoted(claim, cmp.Or(n.Successor(), n.newestKnownClaim())) {
+	if !lineage.Promoted(claim, cmp.Or(n.Successor(), n.newestKnownState().Claim())) {
 		return false
 	}
 	n.fence.successor.Store(lineage.Brief(claim))
@@ -242,13 +242,13 @@ func (n *Node) Supersede(claim *atollpb.HistoryClaim) (news bool) {
 	return true
 }
 
-// newestKnownClaim returns the claim of the committed state. A restarted node that has lost its note of that state uses what it has salvaged.
-func (n *Node) newestKnownClaim() *lineage.Claim {
-	claim := n.Committed().Claim()
-	if salvaged := n.salvaged.Load(); claim == nil && salvaged != nil {
-		return salvaged.State.Claim()
+// newestKnownState returns the committed state. A restarted node that has lost its note of that state uses what it has salvaged.
+func (n *Node) newestKnownState() *raftfsm.State {
+	state := n.Committed()
+	if salvaged := n.salvaged.Load(); state.Cluster() == nil && salvaged != nil {
+		return salvaged.State
 	}
-	return claim
+	return state
 }
 
 // StoreSuccessor makes the effect of Supersede durable.

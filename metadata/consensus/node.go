@@ -152,6 +152,9 @@ func (n *Node) start() error {
 	}
 	store.raftRunning.Store(true)
 	n.registerObserver()
+	if existing && n.LogID() == "" { // The node stopped right after it had joined, so only its short log has the id.
+		_, _ = n.Salvaged() // A log without the cluster's record fits every history.
+	}
 	if existing { // A new node has no certificate to ask with.
 		if err := n.checkNotClone(context.Background()); err != nil {
 			n.stream.setDisconnected(true)
@@ -189,7 +192,8 @@ func (n *Node) openStores(rc *raft.Config) (indexRanges, error) {
 
 func (n *Node) openTransport(rc *raft.Config) {
 	n.stream = newStream(n.config.Listener, n.config.ClusterAddr, n.ClusterID)
-	n.stream.history, n.stream.scale = n.historyID, n.config.TimeoutScale
+	n.stream.history = n.LogID
+	n.stream.scale = n.config.TimeoutScale
 	n.stream.setDisconnected(n.isWithdrawn())
 	n.stream.nodeID = n.config.NodeID
 	n.stream.voters = n.votersIfLeader

@@ -94,7 +94,7 @@ func (n *Node) Adopt(meta *raft.SnapshotMeta, state *raftfsm.State) error {
 	n.fence.mu.Lock()
 	defer n.fence.mu.Unlock()
 	claim := state.Claim()
-	if claim.PromotionId != n.Successor().GetPromotionId() || !lineage.Promoted(claim, n.newestKnownClaim()) {
+	if claim.PromotionId != n.Successor().GetPromotionId() || !lineage.Promoted(claim, n.newestKnownState().Claim()) {
 		return fmt.Errorf("raft log %s doesn't succeed this node's", claim.PromotionId)
 	}
 	if !n.fence.staged.Load() {
