@@ -258,10 +258,11 @@ func (n *Node) joinPromotedLog(ctx context.Context) error {
 	}
 	var addrs []string
 	for _, server := range n.raftVoters() {
-		if string(server.ID) == n.config.NodeID && string(server.Address) == n.config.ClusterAddr {
+		if string(server.ID) != n.config.NodeID {
+			addrs = append(addrs, string(server.Address))
+		} else if string(server.Address) == n.config.ClusterAddr {
 			return nil // An election is due.
 		}
-		addrs = append(addrs, string(server.Address))
 	}
 	_, err = n.requestJoinFromAny(ctx, addrs)
 	return err

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -81,9 +82,17 @@ func promotedFrom(state *raftfsm.State, logID string, revision uint64) *raftfsm.
 	return state.Recover(raftfsm.Recovery{View: proto.CloneOf(view), ForkRevision: state.Revision(), Revision: revision, HistoryID: logID, Promotion: true})
 }
 
+// quickElectionConfig is for tests that start Raft many times. An only voter can't miss these timeouts.
+func quickElectionConfig(t *testing.T, dir string) Config {
+	const timeout = 20 * time.Millisecond
+	c := testConfig(t, dir)
+	c.Timing = &Timing{Heartbeat: timeout, Election: timeout, Lease: timeout, Commit: timeout}
+	return c
+}
+
 // runBeforePromotion returns a node with the namespaces "kept" and "lost", and a promoted state that has only the first.
 func runBeforePromotion(t *testing.T, disk *hookedDisk) (*running, *raftfsm.State) {
-	c := testConfig(t, t.TempDir())
+	c := quickElectionConfig(t, t.TempDir())
 	c.Machine = machine.Simulated(disk)
 	r := run(t, c)
 	r.ready()
@@ -179,7 +188,7 @@ func TestCrashAtEachStepOfAdoption(t *testing.T) {
 			}
 		})
 		r.must(err)
-		restarted := run(t, testConfig(t, dir))
+		restarted := run(t, quickElectionConfig(t, dir))
 		if restarted.LogID() != "promoted" {
 			fenced++
 			restarted.checkFenced()
