@@ -157,7 +157,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 	n.lostChanges = lostchange.New(raft, &branches.gate, c.Log)
 	witnesses := witness.New(raft, n.control, c.TimeoutScale, c.Log)
 	branches.connect(witnesses, n.succession)
-	coordinator := &promotion.Coordinator{Node: raft, Succession: n.succession, Region: c.Region, TimeoutScale: c.TimeoutScale, Log: c.Log}
+	coordinator := &promotion.Coordinator{Node: raft, Control: n.control, Succession: n.succession, Region: c.Region, TimeoutScale: c.TimeoutScale, Log: c.Log}
 	switches := regionswitch.Observer{Node: raft, Control: n.control, Scale: c.TimeoutScale}
 	handler, err := admin.New(admin.Config{
 		Consensus: explainingConsensus{raft, n.lostChanges}, Control: n.control, HTTPAddr: c.HTTPAddr, Hosts: c.HTTPHosts, Version: c.Version, Now: time.Now, Log: c.Log,

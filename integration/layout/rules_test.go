@@ -59,7 +59,7 @@ var layers = []layer{
 	{"metadata/internal/signin", []string{"rpc/adminapi", "rpc/atollpb"}},
 	{"metadata/internal/tenantaudit", []string{"raftfsm", "rpc/..."}},
 	{"metadata/internal/pastname", []string{"raftfsm", "rpc/..."}},
-	{"metadata/internal/promotion", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/internal/succession", "metadata/internal/witness"}},
+	{"metadata/internal/promotion", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/internal/succession", "metadata/internal/witness"}},
 	{"metadata/admin", []string{"metadata/internal/promotion", "metadata/internal/pastname", "metadata/internal/tenantaudit", "raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/internal/history", "metadata/internal/nameindex", "metadata/internal/balance", "metadata/internal/signin", "metadata/internal/pressure"}},
 	{"metadata/internal/branchdiff", []string{"rpc/atollpb"}},
 	{"metadata/internal/lostchange", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/internal/branchdiff", "metadata/watch"}},

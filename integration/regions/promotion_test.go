@@ -12,6 +12,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/machine/machinetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -82,7 +83,7 @@ func TestPromotionRefusals(t *testing.T) {
 	})
 	simulatePromotion(t, "a data node with a full disk", promotionSmall, func(b *promotionBed) {
 		b.Cut()
-		disk := b.West.Data()[0].Computer.Disk
+		disk := &b.West.Data()[0].Computer.Disk
 		b.at("fenced the metadata nodes", func() { disk.SetUsedPercent(100) })
 		b.run(b.West.Metas[0], promoteCommand, 1, "west-data-1", "no space")
 		disk.SetUsedPercent(0)
@@ -133,12 +134,13 @@ func TestPromotionTakesTheNewest(t *testing.T) {
 		b.requireWrites(b.West, 0, "first")
 		absent.Start()
 		b.await(absent, b.tokens[0], "first", "GET", "k")
-		b.run(west, "lost show west-data-2", 0, "tenant1")
+		awaitPrinted(west, "lost show west-data-2", "tenant1")
 	})
 }
 
 // The link breaks while the entries of a large transaction are on their way.
 func TestPromotionTearsNoTransaction(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	const script = `for i = 1, 40 do redis.call('SET', 'part' .. i, string.rep('x', 500000)) end return 1`
 	for _, delay := range []time.Duration{100 * time.Millisecond, 300 * time.Millisecond, 3 * time.Second} {
 		simulatePromotion(t, delay.String(), promotionSmall, func(b *promotionBed) {
@@ -159,6 +161,7 @@ func TestPromotionTearsNoTransaction(t *testing.T) {
 }
 
 func TestPromotionAfterACrash(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	for _, step := range []string{"surveyed the nodes", "fenced the metadata nodes", "fenced the data nodes", "made the plan", "began the new history"} {
 		for _, victim := range []string{"west-meta-1", "west-data-1"} {
 			simulatePromotion(t, victim+" "+step, promotionLarge, func(b *promotionBed) {
@@ -191,7 +194,9 @@ func TestPromotionFence(t *testing.T) {
 		b.West.Start()
 		b.Heal()
 		b.set(0, "second")
-		late := b.Metas[0].CreateNamespace("late")
+		time.Sleep(30 * time.Second) // A newer view would end a stream before its entries.
+		created := strings.Fields(b.Metas[0].MustCLI("ns", "create", "late", "--wait", "0s"))
+		late := created[len(created)-1]
 		time.Sleep(30 * time.Second) // Nodes without a fence would catch up.
 		for _, p := range b.West.Data() {
 			b.await(p, b.tokens[0], "first", "GET", "k")
@@ -201,11 +206,13 @@ func TestPromotionFence(t *testing.T) {
 		}
 		b.run(b.West.Metas[1], promoteCommand, 1, "still answers", "was undone")
 		b.set(0, "third", b.West.Data()...)
+		b.await(b.West.Data()[0], late, "PONG", "PING")
 		b.West.WaitReady()
 	})
 }
 
 func TestTwoPromotionsAtOnce(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	for _, second := range []int{0, 1} {
 		for _, step := range []string{"surveyed the nodes", "at once"} {
 			simulatePromotion(t, fmt.Sprint(second, " ", step), promotionLarge, func(b *promotionBed) {
@@ -245,7 +252,8 @@ func TestPromotionWithoutAStandby(t *testing.T) {
 				p = b.West.Groups[1][0]
 			}
 			p.Start()
-			b.await(p, b.tokens[1], "waiting for its group's data", "GET", "k")
+			awaitPrinted(west, "node show "+returning, "waiting for its group's data")
+			b.await(p, b.tokens[1], "LOADING", "GET", "k")
 			b.run(west, "status", 1, "atoll group promote 2 NODE --accept-loss")
 			p.RetryUntil("the forced promotion", func(context.Context) error {
 				if _, stderr, err := west.CLI("group", "promote", "2", returning, "--accept-loss"); err != nil {
@@ -259,6 +267,7 @@ func TestPromotionWithoutAStandby(t *testing.T) {
 }
 
 func TestPromotionAmidASwitch(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	for moment, line := range switchMoments {
 		for _, name := range []string{"east", "west"} {
 			simulatePromotion(t, name+" "+moment, promotionLarge, func(b *promotionBed) {
@@ -279,4 +288,52 @@ func TestPromotionAmidASwitch(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestPromotionCorners(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	simulatePromotion(t, "the new primary is lost at once", cluster.Shape{Groups: []int{3}}, func(b *promotionBed) {
+		west, chosen := b.West.Metas[0], b.West.Data()[0]
+		b.East.Kill()
+		b.at("made the plan", func() { go chosen.Signal(os.Kill) })
+		b.run(west, promoteCommand, 5, "west-data-1 has not begun to lead")
+		b.run(west, "group promote 1 west-data-2 --accept-loss --insist", 0)
+		b.await(b.West.Data()[1], b.tokens[0], "first", "GETSET", "k", "first")
+	})
+	simulatePromotion(t, "amid a full sync", promotionSmall, func(b *promotionBed) {
+		syncing := b.West.Data()[0]
+		syncing.Kill()
+		syncing.Wipe()
+		cut := make(chan struct{})
+		b.at("a full sync is needed", func() {
+			b.Cut()
+			close(cut)
+		})
+		syncing.Start()
+		<-cut
+		b.run(b.West.Metas[0], promoteCommand, 0, "has not finished its first full sync")
+		b.requireWrites(b.West, 0, "first")
+	})
+	simulatePromotion(t, "one region after another", promotionSmall, func(b *promotionBed) {
+		north := b.DeclareRegion("north", promotionSmall)
+		north.Start()
+		north.WaitReady()
+		active := b.East
+		for _, next := range []*cluster.Region{b.West, north, b.East} {
+			value := "from " + active.Name
+			b.await(active.Data()[0], b.tokens[0], "first", "GET", "k")
+			for _, p := range active.Data() {
+				_, _ = p.Do(b.T.Context(), b.tokens[0], "SET", "mark", value) // One of them is the primary.
+			}
+			for _, p := range next.Data() {
+				b.await(p, b.tokens[0], value, "GET", "mark")
+			}
+			next.WaitReady()
+			active.Kill()
+			b.run(next.Metas[0], promoteCommand, 0)
+			b.requireWrites(next, 0, "first")
+			active.Start()
+			active = next
+		}
+	})
 }

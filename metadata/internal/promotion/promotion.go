@@ -29,6 +29,7 @@ import (
 	"github.com/atolldb/atoll/internal/lineage"
 	"github.com/atolldb/atoll/internal/region"
 	"github.com/atolldb/atoll/metadata/consensus"
+	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/metadata/internal/succession"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
@@ -41,6 +42,7 @@ const promoteTimeout = 80 * time.Second
 // Coordinator runs the promotions that a metadata node is asked for.
 type Coordinator struct {
 	Node         *consensus.Node
+	Control      *control.Controller
 	Succession   *succession.Service
 	Region       string // As the node is configured.
 	TimeoutScale rpc.TimeoutScale

@@ -9,6 +9,7 @@ import (
 	"github.com/atolldb/atoll/internal/region"
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/metadata/consensus"
+	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -75,11 +76,11 @@ func lastingProblem(g *atollpb.Group, nodes []*node) string {
 }
 
 // pendingProblem returns what a group with a primary is still waiting for, or "".
-func pendingProblem(g *atollpb.Group, nodes []*node) string {
+func pendingProblem(g *atollpb.Group, nodes []*node, reports []control.Report) string {
 	record, _ := group.RecordOf(g)
 	members := membersOf(g, nodes)
 	primary := findDataNode(members, g.Primary)
-	if primary == nil || !primary.leads(record) {
+	if primary == nil || !primary.leads(record) || !primary.serves(g, reports) {
 		return fmt.Sprintf("takes no writes yet, because node %s has not begun to lead it: see atoll status", g.Primary)
 	}
 	if len(record.InSync) < min(record.MinInSync, len(members)) {
@@ -95,8 +96,19 @@ func (n *node) leads(record group.Record) bool {
 	return data.GetLeading() && data.Written.GetEpoch() >= record.Epoch && n.answer.Claim.GetRevision() >= record.Revision
 }
 
+// serves reports whether a node has the new epoch, and reports to the new leader. A restarted node does that only once it has joined, and
+// until then it pauses at each change of the metadata.
+func (n *node) serves(g *atollpb.Group, reports []control.Report) bool {
+	if n.answer.GetData().GetMinRevision() < g.MinDataRevision {
+		return false
+	}
+	return slices.ContainsFunc(reports, func(r control.Report) bool {
+		return r.NodeId == n.id && r.ViewRevision >= g.MinDataRevision && r.State != atollpb.NodeState_NODE_STATE_LOADING
+	})
+}
+
 // progress is like report, but includes what the groups and nodes are still waiting for.
-func progress(state *raftfsm.State, nodes []*node) (out adminapi.RegionPromotion, settled bool) {
+func progress(state *raftfsm.State, nodes []*node, reports []control.Report) (out adminapi.RegionPromotion, settled bool) {
 	out = report(state, nodes)
 	settled = true
 	for i, described := range out.Groups {
@@ -104,13 +116,13 @@ func progress(state *raftfsm.State, nodes []*node) (out adminapi.RegionPromotion
 			continue
 		}
 		g := state.Group(described.ID)
-		if problem := pendingProblem(g, nodes); problem != "" {
+		if problem := pendingProblem(g, nodes, reports); problem != "" {
 			out.Groups[i].Problem = problem
 			settled = false
 			continue
 		}
 		for _, n := range membersOf(g, nodes) {
-			if n.answer.Data != nil && n.answer.Data.MinRevision < g.MinDataRevision {
+			if n.answer.Data != nil && !n.serves(g, reports) {
 				out.Notes = append(out.Notes, fmt.Sprintf("%v serves again when it has caught up with node %s", n, g.Primary))
 				settled = false
 			}
@@ -125,7 +137,8 @@ func (c *Coordinator) awaitGroups(ctx context.Context, nodes []*node) adminapi.R
 	defer cancel()
 	for {
 		answers := c.inspectAgain(ctx, nodes, &atollpb.InspectRequest{Candidacy: true})
-		out, settled := progress(c.Node.State(), answers)
+		reports, _ := c.Control.Reports(ctx) // Without them no node counts as serving, and the next round asks again.
+		out, settled := progress(c.Node.State(), answers, reports)
 		if settled || !retry.Sleep(waiting, pollEvery) {
 			return out
 		}
