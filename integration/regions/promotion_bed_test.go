@@ -76,6 +76,16 @@ func (b *promotionBed) run(p *cluster.Process, command string, code int, wants .
 	}
 }
 
+func (b *promotionBed) awaitOutput(p *cluster.Process, command, want string) {
+	b.T.Helper()
+	p.RetryUntil("printing "+want, func(context.Context) error {
+		if stdout, stderr, _ := p.CLI(strings.Fields(command)...); !strings.Contains(stdout, want) {
+			return fmt.Errorf("got %s%s", stdout, stderr)
+		}
+		return nil
+	})
+}
+
 // await repeats a command until its reply or its error contains want.
 func (b *promotionBed) await(p *cluster.Process, token, want string, args ...any) {
 	b.T.Helper()

@@ -134,7 +134,7 @@ func TestPromotionTakesTheNewest(t *testing.T) {
 		b.requireWrites(b.West, 0, "first")
 		absent.Start()
 		b.await(absent, b.tokens[0], "first", "GET", "k")
-		awaitPrinted(west, "lost show west-data-2", "tenant1")
+		b.awaitOutput(west, "lost show west-data-2", "tenant1")
 	})
 }
 
@@ -162,14 +162,14 @@ func TestPromotionTearsNoTransaction(t *testing.T) {
 
 func TestPromotionAfterACrash(t *testing.T) {
 	sizetest.MediumOrLong(t)
-	for _, step := range []string{"surveyed the nodes", "fenced the metadata nodes", "fenced the data nodes", "made the plan", "began the new history"} {
+	for _, step := range []string{"surveyed the nodes", "fenced the metadata nodes", "fenced the data nodes", "made the plan", "STEP_ACCEPT", "began the new history"} {
 		for _, victim := range []string{"west-meta-1", "west-data-1"} {
 			simulatePromotion(t, victim+" "+step, promotionLarge, func(b *promotionBed) {
 				nodes := b.West.All()
 				p := nodes[slices.IndexFunc(nodes, func(p *cluster.Process) bool { return p.Computer.Name == victim })]
 				cluster.Must(b.T, p.Computer.Disk.SyncAll())
 				b.East.Kill()
-				b.at("region promotion: "+step, func() { go p.Signal(os.Kill) })
+				b.at(step, func() { go p.Signal(os.Kill) })
 				if _, _, err := b.West.Metas[0].CLI(strings.Fields(promoteCommand)...); err == nil {
 					b.T.Fatal("the command has reported a success")
 				}
@@ -190,23 +190,16 @@ func TestPromotionFence(t *testing.T) {
 		b.at("fenced the data nodes", func() { go coordinator.Signal(os.Kill) })
 		b.run(coordinator, promoteCommand, 1, "repeat the command")
 		coordinator.Kill()
-		b.West.Data()[0].CutPower()
 		b.West.Start()
 		b.Heal()
 		b.set(0, "second")
-		time.Sleep(30 * time.Second) // A newer view would end a stream before its entries.
-		created := strings.Fields(b.Metas[0].MustCLI("ns", "create", "late", "--wait", "0s"))
-		late := created[len(created)-1]
 		time.Sleep(30 * time.Second) // Nodes without a fence would catch up.
-		for _, p := range b.West.Data() {
-			b.await(p, b.tokens[0], "first", "GET", "k")
-			if _, err := p.Do(b.T.Context(), late, "PING"); err == nil {
-				b.T.Errorf("%s has a newer view", p.Computer.Name)
-			}
-		}
+		b.await(b.West.Data()[1], b.tokens[0], "first", "GET", "k")
+		b.West.Data()[0].CutPower()
+		b.West.Start()
+		b.run(b.Metas[0], "ns create late --wait 10s", 0, "not yet applied by west-data-1, west-data-2")
 		b.run(b.West.Metas[1], promoteCommand, 1, "still answers", "was undone")
 		b.set(0, "third", b.West.Data()...)
-		b.await(b.West.Data()[0], late, "PONG", "PING")
 		b.West.WaitReady()
 	})
 }
@@ -252,9 +245,9 @@ func TestPromotionWithoutAStandby(t *testing.T) {
 				p = b.West.Groups[1][0]
 			}
 			p.Start()
-			awaitPrinted(west, "node show "+returning, "waiting for its group's data")
+			b.awaitOutput(west, "node show "+returning, "waiting for its group's data")
 			b.await(p, b.tokens[1], "LOADING", "GET", "k")
-			b.run(west, "status", 1, "atoll group promote 2 NODE --accept-loss")
+			b.run(west, "status", 0, "atoll group promote 2 NODE --accept-loss")
 			p.RetryUntil("the forced promotion", func(context.Context) error {
 				if _, stderr, err := west.CLI("group", "promote", "2", returning, "--accept-loss"); err != nil {
 					return fmt.Errorf("%w: %s", err, stderr)
