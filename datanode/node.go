@@ -50,7 +50,6 @@ type Node struct {
 	identity *membership.Identity
 	conns    *membership.Conns
 	meta     *membership.Client
-	seeds    []string      // Cluster addresses of metadata nodes.
 	joined   chan struct{} // Closed when this process has joined the cluster.
 	views    *tenant.Views
 	member   *replication.Member
@@ -143,11 +142,7 @@ func (n *Node) openViewAndStore() error {
 	if err != nil {
 		return err
 	}
-	n.seeds = slices.Clone(n.cfg.Join)
-	for _, m := range n.identity.LastJoin().GetMetadataNodes() {
-		n.seeds = append(n.seeds, m.GetClusterAddr())
-	}
-	n.meta = membership.NewClient(n.conns, n.views, n.seeds)
+	n.meta = membership.NewClient(n.conns, n.views, n.seeds())
 	n.meta.SetRegion(n.cfg.Region)
 	n.member = replication.NewMember(replication.Config{
 		FS: machinefs.New(n.cfg.Machine), Dir: n.cfg.Dir, JoinedGroup: n.groupID, NodeID: n.cfg.NodeID, Incarnation: n.identity.Incarnation(),
@@ -159,6 +154,15 @@ func (n *Node) openViewAndStore() error {
 		AutoSavesEvery: n.cfg.AutoSavesEvery, AutoSavesKept: n.cfg.AutoSavesKept, Lost: n.lostWriteCallbacks(),
 	})
 	return n.member.Open()
+}
+
+// seeds returns the cluster addresses of the metadata nodes that are known without a view.
+func (n *Node) seeds() []string {
+	list := slices.Clone(n.cfg.Join)
+	for _, m := range n.identity.LastJoin().GetMetadataNodes() {
+		list = append(list, m.GetClusterAddr())
+	}
+	return list
 }
 
 func (n *Node) storeOptions(dir string) store.Options {
@@ -372,7 +376,7 @@ func (n *Node) awaitView(ctx context.Context, revision uint64) {
 func (n *Node) watchMetadata(ctx context.Context) error {
 	w := &tenant.Watcher{
 		Views: n.views, NodeID: n.cfg.NodeID, Incarnation: n.identity.Incarnation(), ClusterID: n.identity.ClusterID(),
-		Seeds: n.seeds, Region: n.cfg.Region, Newer: n.trust.Newer, Dial: n.conns.Dial, Log: n.cfg.Log,
+		Seeds: n.seeds(), Region: n.cfg.Region, Newer: n.trust.Newer, Dial: n.conns.Dial, Log: n.cfg.Log,
 	}
 	return w.Run(ctx)
 }
