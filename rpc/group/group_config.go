@@ -128,7 +128,7 @@ func (r Record) Apply(c Change, revision uint64) (Record, error) {
 		err = r.CheckJoin(c.Member)
 		next.InSync = with(r.InSync, c.Member)
 		if !r.MinSet {
-			next.MinInSync = max(r.MinInSync, min(2, len(next.InSync)))
+			next.MinInSync = max(r.MinInSync, min(2, next.activeMemberCount()))
 		}
 	case Remove:
 		next.InSync, err = r.inSyncWithout(c.Member, c.Operator)

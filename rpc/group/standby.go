@@ -43,3 +43,13 @@ func (r Record) inSyncWithoutStandbys() []Member {
 	}
 	return r.InSync
 }
+
+// activeMemberCount returns the size of the in-sync set without its standbys. If they raised min_insync, they could never leave.
+func (r Record) activeMemberCount() (count int) {
+	for _, m := range r.InSync {
+		if !r.IsStandby(m.Node) {
+			count++
+		}
+	}
+	return count
+}
