@@ -432,7 +432,7 @@ func TestOpenAPI(t *testing.T) {
 	for _, methods := range doc.Paths {
 		operations += len(methods)
 	}
-	if want := 100; operations != want {
+	if want := 105; operations != want {
 		t.Errorf("%d operations are described, want %d", operations, want)
 	}
 }

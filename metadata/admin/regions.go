@@ -83,7 +83,14 @@ func (a *api) noLeaderProblem() *problem {
 }
 
 func (a *api) regionalCauseOfNoLeader() string {
-	cluster := a.Consensus.State().Cluster()
+	if a.LocalState == nil {
+		return ""
+	}
+	state, err := a.LocalState() // After a restart without a leader, Raft has not applied the node's log.
+	if err != nil {
+		return ""
+	}
+	cluster := state.Cluster()
 	if cluster.GetRegions().GetSwitching() != nil {
 		return "has no leader during a switch of regions"
 	}

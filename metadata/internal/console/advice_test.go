@@ -16,7 +16,8 @@ import (
 const withoutForm = `metadata_outdated no_primary shard_down replicated_writes_refused disk_full data_damaged directory_lost copies_differ namespace_refused metadata_disk_full
 	certificate_expired not_reported node_down node_not_serving node_unreachable metadata_node_down too_few_in_sync replica_not_in_sync
 	min_insync_low failover_off node_draining lost_writes lost_changes disk_low view_behind clock_skew import_stalled housekeeping_failing stray_copy standby_lacks_shard certificate_expires
-	authority_rotation_open two_metadata_nodes upgrade_pending reshard_failed shard_refusals newer_data commits_stalled disk_stalled zone_risk`
+	authority_rotation_open two_metadata_nodes upgrade_pending reshard_failed shard_refusals newer_data commits_stalled disk_stalled zone_risk
+	standby_unreachable standby_lagging standby_log_gone standby_missing standby_no_metadata standby_faulty primary_in_standby region_switch_stuck`
 
 func (n *node) fakeProblem(code, subject string) {
 	reply, err := json.Marshal(adminapi.Diagnosis{Verdict: "warning", Problems: []adminapi.ClusterProblem{{Code: code, Subject: subject}}})

@@ -21,7 +21,7 @@ const (
 // standbyStatus is what checkRegions has found, for the checks of single nodes.
 type standbyStatus struct {
 	nodes       []string // All nodes of standby regions, except primaries and voters.
-	unreachable []string // The nodes that a problem standby_unreachable covers.
+	unreachable []string // The nodes of regions that are reported as unreachable.
 }
 
 func (f *finder) isSwitchingRegions() bool {
@@ -29,8 +29,10 @@ func (f *finder) isSwitchingRegions() bool {
 }
 
 func (f *finder) checkRegions() {
-	f.checkRegionSwitch()
 	for _, r := range regionstatus.Describe(f.State, f.reports, nil) {
+		if r.Role == adminapi.RegionTarget {
+			f.checkRegionSwitch(r)
+		}
 		if r.Role != adminapi.RegionStandby {
 			continue
 		}
@@ -64,10 +66,14 @@ func (f *finder) isRegionReachable(r adminapi.Region) bool {
 	return slices.ContainsFunc(f.Voters, func(v Voter) bool { return v.Reached && slices.Contains(r.MetadataNodes, v.ID) })
 }
 
-func (f *finder) checkRegionSwitch() {
+func (f *finder) checkRegionSwitch(target adminapi.Region) {
 	switching := f.State.Cluster().GetRegions().GetSwitching()
 	age := f.Now.Sub(time.UnixMilli(switching.GetBegunMs()))
-	if switching == nil || age <= f.TimeoutScale.Scale(regionSwitchMax) {
+	cause := "the switch to it has not ended after " + rounded(age)
+	if !f.isRegionReachable(target) {
+		cause = "the switch to it can't continue, because none of its nodes answers"
+		f.standbys.unreachable = slices.Concat(f.standbys.unreachable, target.MetadataNodes, target.DataNodes)
+	} else if age <= f.TimeoutScale.Scale(regionSwitchMax) {
 		return
 	}
 	action := "atoll region list shows what it waits for"
@@ -75,7 +81,7 @@ func (f *finder) checkRegionSwitch() {
 		action += "; to reverse it, run atoll region switch " + switching.Target + " --abort"
 	}
 	f.addProblem(regionSwitchStuck, "region "+switching.Target,
-		"the switch to it has not ended after "+rounded(age)+", so replicated writes may wait for both regions, and no move begins", action)
+		cause+"; meanwhile replicated writes may wait for both regions, and no move begins", action)
 }
 
 // checkRegionIsComplete reports what a standby region lacks for a promotion, and the primaries that don't belong there.

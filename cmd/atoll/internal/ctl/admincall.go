@@ -133,6 +133,8 @@ func (a *adminCall) addAdvice(err error) error {
 	switch {
 	case errors.Is(err, adminapi.ErrMaybe) && a.sentKey != "":
 		return fmt.Errorf("%w; repeat the command with --idempotency-key %s to apply the change exactly once and see its result", err, a.sentKey)
+	case regionalCause(err) != "":
+		return fmt.Errorf("%w; if the other region is lost, see atoll region promote --dry-run", err)
 	case cli.HasCode(err, adminapi.CodeUnauthorized) && a.Text("token") == "" && !cli.HasLogin(a.Config):
 		return fmt.Errorf("%w; the token was read from %s: use --token or %s to give another", err, cli.AdminTokenPath(a.Config), config.EnvName("token"))
 	}

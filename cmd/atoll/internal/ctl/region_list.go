@@ -2,6 +2,7 @@ package ctl
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -69,4 +70,18 @@ func lagText(ms *int64) string {
 		return "unknown"
 	}
 	return fmt.Sprintf("%.1fs", float64(*ms)/1000)
+}
+
+// regionalCause returns why a metadata node has no leader, if that may be the loss of another region, and otherwise "".
+func regionalCause(err error) string {
+	refusal, ok := errors.AsType[*adminapi.Problem](err)
+	if !ok || refusal.Code() != adminapi.CodeNoLeader {
+		return ""
+	}
+	for _, field := range refusal.Errors {
+		if field.Location == adminapi.LocationRegion {
+			return field.Message
+		}
+	}
+	return ""
 }

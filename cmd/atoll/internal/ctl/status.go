@@ -124,9 +124,8 @@ func (a *adminCall) printNoLeader(cause error) error {
 		Summary: "the metadata node at " + a.AdminHost() + " has no leader: changes and failovers are impossible, and the state of the data nodes is unknown",
 		Action:  "start a majority of the metadata nodes, and check the network between them; atoll health data --writes checks a data node meanwhile",
 	}
-	refusal, ok := errors.AsType[*adminapi.Problem](cause)
-	if ok && len(refusal.Errors) > 0 && refusal.Errors[0].Location == adminapi.LocationRegion {
-		problem.Summary = "the metadata node at " + a.AdminHost() + " " + refusal.Errors[0].Message + ": either the other region is down, or the link to it"
+	if regional := regionalCause(cause); regional != "" {
+		problem.Summary = "the metadata node at " + a.AdminHost() + " " + regional + ": either the other region is down, or the link to it"
 		problem.Action = "run atoll status in the other region, which may still take writes. If that region is lost, " +
 			"atoll region promote --dry-run shows what this one would continue with"
 	}
