@@ -57,7 +57,11 @@ func newCell(r *run, f form, via route) *cell {
 		_, err := c.operate(args...)
 		cluster.Must(r.t, err)
 	}
-	for _, node := range []*cluster.Process{r.site.primary, r.site.replicas[0]} {
+	nodes := []*cluster.Process{r.site.primary, r.site.replicas[0]}
+	if via.standby {
+		nodes = append(nodes, r.site.west.Groups[0][0])
+	}
+	for _, node := range nodes {
 		c.subscribe(node)
 		// A scan on a replica must find the data.
 		node.RetryUntil("having the namespace's data", func(context.Context) error {
@@ -151,7 +155,11 @@ func (c *cell) operate(args ...string) ([]string, error) {
 	if c.route.routed && (args[0] == "WRITABLE" || slices.Equal(args, []string{"INFO", "clients"})) { // These describe one node.
 		commands = [][]string{{"NAMESPACE", "PIN", fmt.Sprint(c.shards[1].ID)}, args}
 	}
-	replies, err := c.send(s.home.Nodes[slices.Index(s.home.IDs, status.Primary)].RESPAddr, commands...)
+	primary, err := s.admin.Node(c.run.t.Context(), status.Primary)
+	if err != nil {
+		return nil, err
+	}
+	replies, err := c.send(primary.RESPAddr, commands...)
 	if err != nil {
 		return nil, err
 	}

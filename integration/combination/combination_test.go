@@ -32,6 +32,9 @@ func TestCombinations(t *testing.T) {
 	for _, c := range conditions() {
 		play := func(t *testing.T) {
 			r := &run{t: t, site: startSite(t, c.args...), condition: c}
+			if c.needsStandby || slices.ContainsFunc(choices[c.name], func(chosen formAndRoute) bool { return chosen.route.standby }) {
+				r.site.addStandby(t)
+			}
 			for _, chosen := range choices[c.name] {
 				r.cells = append(r.cells, newCell(r, chosen.form, chosen.route))
 			}
@@ -60,6 +63,9 @@ type selection map[string][]formAndRoute
 func possibleRoutes(c condition, f form) []route {
 	return slices.DeleteFunc(routes(), func(r route) bool {
 		if r.api && f.needsConnection {
+			return true
+		}
+		if r.standby && c.activeOnly {
 			return true
 		}
 		return r.person && c.tokensOnly || r.sharded && f.indexed
@@ -91,7 +97,7 @@ func everyPair() selection {
 				cells[c.name] = append(cells[c.name], formAndRoute{forms()[0], r})
 			}
 		}
-		if !c.tokensOnly { // A condition with fewer routes would make the rotation skip some pairs.
+		if !c.tokensOnly && !c.activeOnly { // A condition with fewer routes would make the rotation skip some pairs.
 			rotation++
 		}
 	}

@@ -28,6 +28,8 @@ type condition struct {
 	holds         bool             // Requests may get no reply until the condition has ended.
 	hangsUp       bool             // Clients disconnect when they have sent half of a request.
 	tokensOnly    bool             // The condition can't happen to a person.
+	needsStandby  bool             // The site has a standby region, whatever the routes are.
+	activeOnly    bool             // No route leads through the standby region.
 	losesMessages bool             // Subscribers may miss messages.
 	needsRealTime bool             // The nodes are real processes, because a simulation has no other programs, and computing takes no time in it.
 }
@@ -47,7 +49,8 @@ const notApplied = "-ERR this replica has not applied "
 
 func conditions() []condition {
 	writes := func(c *cell) bool { return c.form.writes }
-	needsPrimary := func(c *cell) bool { return c.form.writes || c.form.name != "subscription" && c.route.name != "replica" }
+	readsLocally := func(c *cell) bool { return c.route.name == "replica" || c.route.name == "standby" }
+	needsPrimary := func(c *cell) bool { return c.form.writes || c.form.name != "subscription" && !readsLocally(c) }
 	// A routed client subscribes in the group other.
 	needsHome := func(c *cell) bool { return c.form.name != "subscription" || !c.route.routed }
 	// What a client may see when another node becomes its namespace's primary.
@@ -76,10 +79,15 @@ func conditions() []condition {
 		{name: "failover", losesMessages: true, begin: failOver, holds: true, failures: lostContact},
 		{name: "no lease", losesMessages: true, begin: partition, holds: true, refuses: needsPrimary,
 			failures: append(slices.Clone(lostContact), "-READONLY this node can't reach", "-API "+adminapi.CodeNoLeader)},
-		{name: "outdated metadata", losesMessages: true, begin: rollBackMetadata, refuses: func(c *cell) bool { return c.route.api },
+		{name: "outdated metadata", activeOnly: true, losesMessages: true, begin: rollBackMetadata, refuses: func(c *cell) bool { return c.route.api },
 			failures: append(slices.Clone(lostContact), "-LOADING ", "-API "+adminapi.CodeNoLeader)},
-		{name: "stopped group", losesMessages: true, begin: rollBackReplicas, holds: true, refuses: needsHome,
+		{name: "stopped group", activeOnly: true, losesMessages: true, begin: rollBackReplicas, holds: true, refuses: needsHome,
 			failures: append(slices.Clone(lostContact), "-NSREADONLY ", "-LOADING ")},
+		{name: "region switch", needsStandby: true, losesMessages: true, begin: switchRegions, failures: newPrimary},
+		{name: "standby cut off", needsStandby: true, activeOnly: true, begin: cutOffStandby},
+		{name: "link between regions cut", needsStandby: true, losesMessages: true, begin: cutOffStandby, holds: true,
+			refuses:  func(c *cell) bool { return c.route.standby && c.form.writes },
+			failures: append(slices.Clone(lostContact), "-READONLY this node can't reach", "-API "+adminapi.CodeNoLeader)},
 		{name: "counting hot keys", begin: countHotKeys},
 		{name: "exported", needsRealTime: true, begin: finishExport, failures: []string{"-NSREADONLY "}, refuses: writes},
 	}

@@ -18,6 +18,7 @@ type route struct {
 	person      bool // The requests come from a person of the identity provider, instead of a token.
 	sharded     bool // The namespace has shardCount shards, and the requests' keys are in the second.
 	routed      bool // The first shard, and so a plain client's session, is in the group other.
+	standby     bool // The address is in the standby region.
 }
 
 const shardCount = 4
@@ -35,6 +36,9 @@ func routes() []route {
 		{name: "routed", addr: func(s *site) string { return s.other.Nodes[0].RESPAddr }, sharded: true, routed: true},
 		{name: "routed person", addr: func(s *site) string { return s.home.Meta.HTTPAddr }, api: true, person: true, sharded: true, routed: true},
 		{name: "sharded cluster", addr: func(s *site) string { return s.primary.RESPAddr }, clusterMode: true, sharded: true},
+		{name: "standby", addr: func(s *site) string { return s.west.Groups[0][0].RESPAddr }, standby: true},
+		{name: "routed standby", addr: func(s *site) string { return s.west.Groups[0][1].RESPAddr }, standby: true, sharded: true, routed: true},
+		{name: "standby API", addr: func(s *site) string { return s.west.Metas[0].HTTPAddr }, standby: true, api: true},
 	}
 }
 
@@ -46,6 +50,7 @@ type site struct {
 	// primary and replicas are the nodes of home, by their roles at the start.
 	primary  *cluster.Process
 	replicas []*cluster.Process
+	west     *cluster.Region // Nil unless the condition or a route needs a standby.
 }
 
 // startSite starts a site. The nodes of the group home get the flags args.

@@ -142,6 +142,7 @@ func TestDocumentedMetricsExist(t *testing.T) {
 	m.server.UseLongLease()
 	m.server.MustCLI("backup", "schedule", "--to", place)
 	m.server.MustCLI("ns", "create", "sharded", "--shards", "2")
+	m.server.StartDataNode("--region", "west").WaitReady()
 	told := map[string]string{}
 	for _, line := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\| (\\w+) ").FindAllStringSubmatch(cluster.ReadText("../../docs/reference/metrics.md"), -1) {
 		told[line[1]] = line[2]
@@ -191,7 +192,7 @@ func TestDashboardCoversOperations(t *testing.T) {
 	all := strings.Join(readPanels(t), "\n")
 	for _, name := range []string{
 		"atoll_problems", "atoll_group_in_sync_members", "atoll_group_failovers_total", "atoll_backup_age_seconds", "atoll_disk_used_bytes",
-		"atoll_group_free_bytes", "atoll_control_moves", "atoll_handoff_failed_total",
+		"atoll_group_free_bytes", "atoll_control_moves", "atoll_handoff_failed_total", "atoll_region_lag_seconds",
 	} {
 		if !strings.Contains(all, name) {
 			t.Errorf("no panel shows %s", name)
