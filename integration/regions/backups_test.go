@@ -37,6 +37,16 @@ func (c *movingRegions) awaitArchives(meta *cluster.Process) {
 	}
 }
 
+func (c *movingRegions) awaitSuccess(p *cluster.Process, args ...string) {
+	c.t.Helper()
+	p.RetryUntil("accepting "+strings.Join(args, " "), func(context.Context) error {
+		if _, stderr, err := p.CLI(args...); err != nil {
+			return fmt.Errorf("%w: %s", err, stderr)
+		}
+		return nil
+	})
+}
+
 // fillAndNoteTime returns a point in time at which the keys have the value.
 func (c *movingRegions) fillAndNoteTime(in *cluster.Region, value string) string {
 	c.fill(in, value)
@@ -60,7 +70,7 @@ func TestBackupsFollowASwitch(t *testing.T) {
 			p := cluster.StartServer(t, append(flags, "--from", place)...)
 			c.requireValue(p, "switched")
 			node := p.StartDataNode("--group", "2", "--from", place)
-			c.awaitOutput(p, "mover", "ns", "move", "mover", "--to", "2", "--dry-run")
+			c.awaitSuccess(p, "ns", "move", "mover", "--to", "2", "--dry-run")
 			p.MustCLI("ns", "move", "mover", "--to", "2")
 			c.requireValue(node, "switched")
 			if list := p.MustCLI("region", "list"); strings.Contains(list, "west") {
@@ -123,13 +133,7 @@ func TestMetadataRestoreInTheStandbyRegion(t *testing.T) {
 		c.succeed(c.west, append(restore, "--region", "west")...)
 		c.west.Start()
 		for _, group := range []string{"1", "2"} {
-			c.west.RetryUntil("promoting a node", func(context.Context) error {
-				_, stderr, err := c.west.CLI("group", "promote", group, "west-data-"+group, "--accept-loss")
-				if err != nil {
-					return fmt.Errorf("%w: %s", err, stderr)
-				}
-				return nil
-			})
+			c.awaitSuccess(c.west, "group", "promote", group, "west-data-"+group, "--accept-loss")
 		}
 		c.requireValue(c.West.Groups[0][0], "first")
 		c.fill(c.West, "restored")
