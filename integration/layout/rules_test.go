@@ -60,12 +60,13 @@ var layers = []layer{
 	{"metadata/internal/tenantaudit", []string{"raftfsm", "rpc/..."}},
 	{"metadata/internal/pastname", []string{"raftfsm", "rpc/..."}},
 	{"metadata/internal/promotion", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/internal/succession", "metadata/internal/witness"}},
-	{"metadata/admin", []string{"metadata/internal/promotion", "metadata/internal/pastname", "metadata/internal/tenantaudit", "raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/internal/history", "metadata/internal/nameindex", "metadata/internal/balance", "metadata/internal/signin", "metadata/internal/pressure"}},
+	{"metadata/admin", []string{"metadata/internal/regionstatus", "metadata/internal/promotion", "metadata/internal/pastname", "metadata/internal/tenantaudit", "raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/internal/history", "metadata/internal/nameindex", "metadata/internal/balance", "metadata/internal/signin", "metadata/internal/pressure"}},
 	{"metadata/internal/branchdiff", []string{"rpc/atollpb"}},
 	{"metadata/internal/lostchange", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/internal/branchdiff", "metadata/watch"}},
 	{"metadata/internal/witness", []string{"metadata/internal/branchdiff", "raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/watch"}},
 	{"metadata/internal/regionswitch", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/internal/suffrage"}},
-	{"metadata/internal/diagnosis", []string{"raftfsm", "rpc/...", "metadata/control", "metadata/internal/pressure"}},
+	{"metadata/internal/regionstatus", []string{"raftfsm", "rpc/...", "metadata/control"}},
+	{"metadata/internal/diagnosis", []string{"metadata/internal/regionstatus", "raftfsm", "rpc/...", "metadata/control", "metadata/internal/pressure"}},
 	{"metadata/internal/console", []string{"rpc/adminapi", "rpc/audit", "rpc/atollpb"}}, // only a client of the admin API
 	{"metadata", []string{"raftfsm", "rpc/...", "metadata/..."}},
 

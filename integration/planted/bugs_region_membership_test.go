@@ -6,7 +6,7 @@ var regionMembershipBugs = []bug{
 		{"rpc/group/group_config.go", `if n.Standby {`, `if !planted && n.Standby {`},
 	}},
 	{"region/staysinset", "a standby stays in a set that can spare it", "raftfsm TestStandbyStaysOutOfTheInSyncSet", "", []edit{
-		{"rpc/group/standby.go", `if !r.IsStandby(m.Node) {`, `if planted || !r.IsStandby(m.Node) {`},
+		{"rpc/group/standby.go", "if !r.IsStandby(m.Node) {\n\t\t\tcontinue", "if planted || !r.IsStandby(m.Node) {\n\t\t\tcontinue"},
 	}},
 	{"region/leavesearly", "a standby leaves a set that needs it for min_insync", "raftfsm TestStandbyStaysOutOfTheInSyncSet", "", []edit{
 		{"rpc/group/standby.go", `r.inSyncWithout(m, false)`, `r.inSyncWithout(m, planted)`},
