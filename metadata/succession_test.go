@@ -16,8 +16,9 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
+// startEastAndWest adds a standby region to a cluster whose first region has no name.
 func startEastAndWest(t *testing.T) (east *process, west []*process) {
-	east = newProcessWith(t, "east", func(c *Config) { c.Region = "east" })
+	east = newProcessWith(t, "east", func(*Config) {})
 	east.ready()
 	for i := range 3 {
 		p := newProcessWith(t, fmt.Sprint("west", i), func(c *Config) { c.Region = "west" }, east.addr)
@@ -42,7 +43,7 @@ func (p *process) prepareWest(logID string) (*succession.Attempt, *raftfsm.State
 		proto.Merge(view, frame)
 		return nil
 	})
-	view.Cluster.Regions.Active = "west"
+	view.Cluster.Regions = &atollpb.Regions{Active: "west"}
 	return attempt, attempt.State.Recover(raftfsm.Recovery{
 		View: view, ForkRevision: view.Revision, Revision: lineage.PromotionRevision(attempt.Highest, 1, 2), HistoryID: logID, Promotion: true,
 	})

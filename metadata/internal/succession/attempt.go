@@ -123,8 +123,15 @@ func (a *Attempt) collect(ctx context.Context, step atollpb.SuccessionStep) erro
 	}
 }
 
-// compareLogs orders logs as a Raft election does. A longer log of an earlier term may lack committed entries.
+// compareLogs orders logs as a Raft election does. A longer log of an earlier term may lack committed entries. Terms don't count
+// if one node has missed a recovery, because the abandoned branch can have higher ones.
 func compareLogs(a, b *atollpb.SuccessionVote) int {
+	switch lineage.Compare(a.Claim, b.Claim) {
+	case lineage.Superseded:
+		return 1
+	case lineage.Superseding:
+		return -1
+	}
 	return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.LastIndex, b.LastIndex))
 }
 
@@ -208,7 +215,8 @@ func (a *Attempt) poll(ctx context.Context, step atollpb.SuccessionStep, state *
 
 // checkAnswer returns nil if a member has agreed to a step.
 func (a *Attempt) checkAnswer(member *atollpb.MetadataNode, answer answer, step atollpb.SuccessionStep) error {
-	vote, node := answer.vote, a.service.node
+	vote := answer.vote
+	node := a.service.node
 	switch {
 	case answer.err != nil:
 		return answer.err

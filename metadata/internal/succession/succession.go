@@ -1,7 +1,7 @@
 // Package succession moves the metadata nodes to the Raft log that a region's promotion begins.
 //
 // The metadata nodes of that region first agree on the log's first state (see Attempt, and package fence). Until a majority has stored that
-// state, no claim names it. So whoever meets a claim of a promoted history knows that the promotion has taken effect.
+// state, no claim names it. So a node that meets a claim of a promoted history knows that the promotion has taken effect.
 //
 // From there on all nodes do the same, whether they are the coordinator, its peers, or nodes of another region that return months later.
 // A node that meets such a claim stops at once, and stores that fact. It then starts in the new log: from the state that it has accepted, or
@@ -140,11 +140,12 @@ func (s *Service) learnFromPeers(ctx context.Context) {
 		return
 	}
 	salvaged, err := s.node.Salvaged()
-	if err != nil || salvaged.State.Cluster().Regions == nil {
+	if err != nil || len(salvaged.State.Regions()) < 2 {
 		return
 	}
 	for answer := range s.askAll(ctx, salvaged.State.Claim().MetadataAddrs, &atollpb.SuccessionRequest{}, nil) {
-		record, logID := answer.vote.GetFence(), answer.vote.GetLogId()
+		record := answer.vote.GetFence()
+		logID := answer.vote.GetLogId()
 		err := s.node.TakeStep(&atollpb.SuccessionRequest{Step: fence.Void, LogId: logID, Ballot: record.GetVoid()}, nil)
 		if err == nil && record.GetReleased() {
 			err = s.node.TakeStep(&atollpb.SuccessionRequest{Step: fence.Release, LogId: logID, Ballot: record.Promised}, nil)
