@@ -105,8 +105,7 @@ type Node struct {
 	proofs    *proofs
 	branches  *branchCheck
 
-	succession *succession.Service
-
+	succession  *succession.Service
 	lostChanges *lostchange.Service
 }
 

@@ -41,6 +41,9 @@ func (n *Node) HandleAddVoter(ctx context.Context, r *atollpb.AddVoterRequest) (
 	if r.ClusterId != "" && r.ClusterId != own {
 		return nil, status.Errorf(codes.FailedPrecondition, "metadata node %q %v (%s), not to this one (%s)", r.NodeId, ErrForeign, r.ClusterId, own)
 	}
+	if err := n.CheckNotFenced(); err != nil { // The local state may be from before a promotion, and must cause no final refusal.
+		return nil, status.Error(codes.Unavailable, err.Error())
+	}
 	if refusal := n.fsm.State().CheckFormatReadable(r.NodeId, r.FormatVersion); refusal != nil {
 		return nil, status.Error(codes.Unimplemented, refusal.Message)
 	}

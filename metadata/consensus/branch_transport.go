@@ -20,6 +20,9 @@ const claimPrefix = "\x00claim"
 // higher terms than the recovery's snapshot.
 var errSnapshotTerm = errors.New("this node has a snapshot of a later term")
 
+// errNeedsSnapshot refuses an append in a way that makes the leader send its snapshot.
+var errNeedsSnapshot = errors.New("the entries are older than this node's snapshot")
+
 // branchTransport is to Raft what package gate is to gRPC. A majority with older disks elects a leader that lacks committed
 // entries, and may reuse their terms. This transport refuses that leader, so that it can't overwrite them.
 //
@@ -180,6 +183,9 @@ func (t *branchTransport) checkAppend(r *raft.AppendEntriesRequest) error {
 		return err
 	}
 	t.node.adaptor.branch.leaderRevision.Store(leader.Revision)
+	if t.precedesAdoptedSnapshot(r) {
+		return t.explainRefusal(r.Term, errNeedsSnapshot)
+	}
 	// A new leader's claim shows no fork until it has committed a change.
 	committed := t.node.Committed().Revision()
 	for _, entry := range r.Entries {
@@ -195,6 +201,20 @@ func (t *branchTransport) checkAppend(r *raft.AppendEntriesRequest) error {
 		}
 	}
 	return nil
+}
+
+// precedesAdoptedSnapshot reports whether an append begins below the snapshot with which this node has entered a promoted log. The leader
+// doesn't know of that snapshot. After Raft's own refusal, it would search its whole log backwards, with a round trip for each entry.
+func (t *branchTransport) precedesAdoptedSnapshot(r *raft.AppendEntriesRequest) bool {
+	state := t.node.State()
+	if state.Cluster().GetLineage().GetPromotionId() == "" {
+		return false
+	}
+	if r.PrevLogEntry == 0 || r.PrevLogEntry >= state.AppliedIndex() {
+		return false
+	}
+	last, err := t.node.logs.LastIndex()
+	return err == nil && last == 0
 }
 
 func (t *branchTransport) checkSnapshot(r *raft.InstallSnapshotRequest) error {
@@ -240,6 +260,8 @@ func refuseCall(call raft.RPC, err error) {
 	deposed, isDeposed := errors.AsType[deposedError](err)
 	_, isSnapshot := call.Command.(*raft.InstallSnapshotRequest)
 	switch {
+	case errors.Is(err, errNeedsSnapshot): // The leader continues at index 1, which no promoted log has.
+		call.Respond(&raft.AppendEntriesResponse{LastLog: 0, NoRetryBackoff: true}, nil)
 	case !isDeposed:
 		call.Respond(struct{}{}, err)
 	case isSnapshot:

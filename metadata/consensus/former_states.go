@@ -17,7 +17,7 @@ import (
 
 // For each Raft log that a promotion has replaced, abandonedDir has files that are named by the log's id and these suffixes.
 const (
-	committedSuffix  = "-committed.backup"
+	committedSuffix  = "-committed.backup" // What the node knew to be committed. Only operators read it.
 	salvagedSuffix   = "-salvaged.backup"
 	unreportedSuffix = ".unreported" // An empty file, until MarkReported.
 )
@@ -81,9 +81,8 @@ func (n *Node) replay(fsm *raftfsm.FSM, index uint64) error {
 
 // FormerState is what a node had of a Raft log that a promotion has replaced.
 type FormerState struct {
-	LogID     string
-	Committed *raftfsm.State // What the node knew to be committed. It equals Salvaged if the node had lost that knowledge.
-	Salvaged  *raftfsm.State // The result of the whole log. A follower may not have heard of the last commits.
+	LogID    string
+	Salvaged *raftfsm.State // The result of the whole log. A follower may not have heard of the last commits.
 }
 
 // keepFormerState writes what the current log has to backup files, which are never deleted.
@@ -121,15 +120,11 @@ func (n *Node) FormerStates() ([]FormerState, error) {
 		if !unreported || logID == n.LogID() {
 			continue
 		}
-		committed, err := n.readBackup(abandonedDir, logID+committedSuffix)
-		if err != nil {
-			return nil, err
-		}
 		salvaged, err := n.readBackup(abandonedDir, logID+salvagedSuffix)
 		if err != nil {
 			return nil, err
 		}
-		states = append(states, FormerState{LogID: logID, Committed: committed, Salvaged: salvaged})
+		states = append(states, FormerState{LogID: logID, Salvaged: salvaged})
 	}
 	return states, nil
 }

@@ -123,7 +123,7 @@ func (n *Node) awaitRaft(ask func() raft.Future) error {
 		case <-n.failed: // Raft may never resolve the future
 			return n.stopError()
 		case <-time.After(stall.Tick):
-			if n.raft.Load() != instance { // Adopt has shut it down.
+			if instance.State() == raft.Shutdown || n.raft.Load() != instance { // See retireRaft.
 				return errNotHere
 			}
 			if err := n.checkDisk(); err != nil {

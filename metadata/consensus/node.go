@@ -102,7 +102,7 @@ func (n *Node) raftTiming() Timing {
 	switch {
 	case n.config.Timing != nil:
 		return *n.config.Timing
-	case n.identity.Voters > 1 || n.identity.Joined:
+	case !n.isLoneFounder():
 		return clusterTiming().scaled(n.config.TimeoutScale)
 	}
 	return fastTiming().scaled(n.config.TimeoutScale)
@@ -115,7 +115,8 @@ func (n *Node) start() error {
 	if err != nil {
 		return err
 	}
-	store, snapshots := n.store, n.snapshots
+	store := n.store
+	snapshots := n.snapshots
 	n.openTransport(rc)
 	cached, err := raft.NewLogCache(1024, monitoredLog{checkedLog{store}, &n.health})
 	if err != nil {
@@ -259,10 +260,17 @@ func (n *Node) startRaft(rc *raft.Config, stable raft.StableStore, snapshots raf
 	if n.hasNonVoters() && n.isOnlyVoter() { // It has the longer timeouts of a cluster.
 		return n.startElectionNow()
 	}
-	if n.config.TimeoutScale > 1 && n.identity.Voters <= 1 && !n.identity.Joined {
+	if n.config.TimeoutScale > 1 && n.isLoneFounder() {
 		return n.startElectionNow()
 	}
 	return nil
+}
+
+// isLoneFounder reports whether the identity file says that this node has founded its cluster, and is the only metadata node.
+func (n *Node) isLoneFounder() bool {
+	n.identityMu.Lock()
+	defer n.identityMu.Unlock()
+	return n.identity.Voters <= 1 && !n.identity.Joined
 }
 
 // raiseTerm raises the current term to at least floor. It always writes, to find out whether the store is writable. Raft makes the same

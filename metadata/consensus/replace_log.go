@@ -153,7 +153,7 @@ func (n *Node) stage(meta *raft.SnapshotMeta, state *raftfsm.State) error {
 // stagedSnapshot returns the snapshot of an unfinished replacement. Its index is 0 if there is none.
 func stagedSnapshot(m machine.Machine, dir string) (restorable, error) {
 	staged, err := newestSnapshot(m, filepath.Join(dir, stagedDir, snapshotsDir, snapshotsDir))
-	if err = errors.Join(err, staged.broken); err != nil {
+	if err := errors.Join(err, staged.broken); err != nil {
 		return staged, fmt.Errorf("read the promoted metadata in %s: %w", filepath.Join(dir, stagedDir), err)
 	}
 	return staged, nil
@@ -161,12 +161,14 @@ func stagedSnapshot(m machine.Machine, dir string) (restorable, error) {
 
 // installStaged is step 4. It does nothing unless a snapshot is staged.
 func (n *Node) installStaged(logs raft.LogStore) (installed bool, err error) {
-	m, dir := n.config.Machine, n.config.Dir
+	m := n.config.Machine
+	dir := n.config.Dir
 	staged, err := stagedSnapshot(m, dir)
 	if err != nil || staged.index == 0 {
 		return false, err
 	}
-	from, to := filepath.Join(dir, stagedDir, snapshotsDir), filepath.Join(dir, snapshotsDir)
+	from := filepath.Join(dir, stagedDir, snapshotsDir)
+	to := filepath.Join(dir, snapshotsDir)
 	for _, step := range []func() error{
 		// A crash may have come before the snapshot's directories were durable.
 		func() error { return syncDirs(m, filepath.Join(from, snapshotsDir), from, filepath.Dir(from), dir) },
@@ -186,7 +188,8 @@ func (n *Node) installStaged(logs raft.LogStore) (installed bool, err error) {
 
 // removeStagedDir makes the end of step 4 durable. Otherwise a power cut could repeat that step, and empty the new log.
 func (n *Node) removeStagedDir() error {
-	m, dir := n.config.Machine, filepath.Join(n.config.Dir, stagedDir)
+	m := n.config.Machine
+	dir := filepath.Join(n.config.Dir, stagedDir)
 	err := syncDirs(m, dir, n.config.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
