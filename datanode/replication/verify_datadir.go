@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/diskfile"
 	"github.com/atolldb/atoll/datanode/internal/generation"
 	"github.com/atolldb/atoll/datanode/internal/save"
+	"github.com/atolldb/atoll/datanode/internal/standby"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -25,7 +26,7 @@ type VerifyConfig struct {
 	Check   store.Check
 }
 
-// Verify checks the files CURRENT and primary.json and the current store of a stopped node, without changing them. It
+// Verify checks the files CURRENT, primary.json and standbys.json and the current store of a stopped node, without changing them. It
 // skips the stores of unfinished full syncs, which the node discards if they are damaged. Findings go to c.Check. An
 // error means that the check itself failed.
 func Verify(ctx context.Context, c VerifyConfig) (store.Verified, error) {
@@ -41,6 +42,10 @@ func Verify(ctx context.Context, c VerifyConfig) (store.Verified, error) {
 		}
 	} else if !errors.Is(err, os.ErrNotExist) {
 		say(d.Path(legacyFile), err.Error(), false)
+	}
+	progress := standby.File{FS: c.FS, Dir: c.Dir}
+	if err := progress.Load(new(standby.Table)); err != nil {
+		say(d.Path(standby.FileName), fmt.Sprintf("%v; the node starts without this file, and an absent standby may then need a full sync", err), false)
 	}
 	names, err := c.FS.List(d.Path(generation.StoresDir))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -80,7 +85,7 @@ func Verify(ctx context.Context, c VerifyConfig) (store.Verified, error) {
 // and snapshots.
 func Owns(name string) bool {
 	switch strings.TrimSuffix(name, ".tmp") {
-	case generation.StoresDir, generation.CheckpointsDir, generation.CurrentFile, legacyFile, voteFile, leaderFile:
+	case generation.StoresDir, generation.CheckpointsDir, generation.CurrentFile, legacyFile, voteFile, leaderFile, standby.FileName:
 		return true
 	}
 	return save.Owns(strings.TrimSuffix(name, ".tmp"))

@@ -12,10 +12,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-const (
-	fileName   = "standbys.json"
-	fileFormat = 1
-)
+// FileName is the name of the table's file in the data directory.
+const FileName = "standbys.json"
+
+const fileFormat = 1
 
 type sealedState struct {
 	Format   int             `json:"format"`
@@ -33,26 +33,26 @@ type File struct {
 
 // Load fills the table from the file, if that exists. After an error the table is unchanged.
 func (f *File) Load(t *Table) error {
-	content, err := diskfile.Read(f.FS, f.FS.PathJoin(f.Dir, fileName))
+	content, err := diskfile.Read(f.FS, f.FS.PathJoin(f.Dir, FileName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("read %s: %w", fileName, err)
+		return fmt.Errorf("read %s: %w", FileName, err)
 	}
 	var sealed sealedState
 	if err := json.Unmarshal(content, &sealed); err != nil {
-		return fmt.Errorf("parse %s: %w", fileName, err)
+		return fmt.Errorf("parse %s: %w", FileName, err)
 	}
 	if sealed.Format != fileFormat {
-		return fmt.Errorf("%s has format %d, this program reads format %d", fileName, sealed.Format, fileFormat)
+		return fmt.Errorf("%s has format %d, this program reads format %d", FileName, sealed.Format, fileFormat)
 	}
 	if replog.Checksum(sealed.State) != sealed.Checksum {
-		return fmt.Errorf("the checksum of %s doesn't match", fileName)
+		return fmt.Errorf("the checksum of %s doesn't match", FileName)
 	}
 	var loaded state
 	if err := json.Unmarshal(sealed.State, &loaded); err != nil {
-		return fmt.Errorf("parse %s: %w", fileName, err)
+		return fmt.Errorf("parse %s: %w", FileName, err)
 	}
 	f.stored = sealed.State
 	t.mu.Lock()
@@ -76,8 +76,8 @@ func (f *File) Save(t *Table) error {
 	if err != nil {
 		return err
 	}
-	if err := diskfile.Write(f.FS, f.FS.PathJoin(f.Dir, fileName), content); err != nil {
-		return fmt.Errorf("write %s: %w", fileName, err)
+	if err := diskfile.Write(f.FS, f.FS.PathJoin(f.Dir, FileName), content); err != nil {
+		return fmt.Errorf("write %s: %w", FileName, err)
 	}
 	f.stored = encoded
 	return nil

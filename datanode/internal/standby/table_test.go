@@ -74,7 +74,7 @@ func TestFile(t *testing.T) {
 	}
 	file := File{FS: vfs.NewMem(), Dir: "/"}
 	must(file.Save(&Table{}))
-	if _, err := file.FS.Stat(fileName); err == nil {
+	if _, err := file.FS.Stat(FileName); err == nil {
 		t.Error("a group in one region has a file")
 	}
 	table := newTable("a")
@@ -86,9 +86,9 @@ func TestFile(t *testing.T) {
 	if loaded.NeededAfter(1) != 777 || loaded.Mark() != table.Mark() || loaded.Status("c", at(60), 1, 0).Lag != time.Minute {
 		t.Errorf("loaded %+v", loaded.state)
 	}
-	content, err := diskfile.Read(file.FS, fileName)
+	content, err := diskfile.Read(file.FS, FileName)
 	must(err)
-	must(diskfile.Write(file.FS, "/"+fileName, bytes.Replace(content, []byte("777"), []byte("778"), 1)))
+	must(diskfile.Write(file.FS, "/"+FileName, bytes.Replace(content, []byte("777"), []byte("778"), 1)))
 	if file.Load(&loaded) == nil {
 		t.Error("a damaged file was loaded")
 	}
