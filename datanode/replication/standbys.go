@@ -96,6 +96,11 @@ func (m *Member) addProgress(h *atollpb.SourceHeartbeat) {
 	}
 	m.source.collectProgress()
 	now := m.cfg.Now()
+	// Without a lease, a successor may be taking writes that this log lacks.
+	leader := m.leader.Load()
+	if leader == nil || int64(leader.clock()) >= leader.leaseEnd.Load() {
+		return
+	}
 	h.TimeMs = now.UnixMilli()
 	h.Progress = m.standbys.Progress(now)
 }

@@ -20,6 +20,9 @@ var regionDataBugs = []bug{
 	{"region/stagedlag", "an unfinished full sync counts as a current copy", "datanode/internal/standby TestLag", "", []edit{
 		{"datanode/internal/standby/table.go", `case a.Staged:`, `case !planted && a.Staged:`},
 	}},
+	{"region/deposedlag", "a deposed primary tells its standby that it is current", "integration/regions TestStandbyOfDeposedPrimaryLags", "", []edit{
+		{"datanode/replication/standbys.go", `|| int64(leader.clock())`, `|| !planted && int64(leader.clock())`},
+	}},
 	{"region/farmetadata", "active data nodes call a standby region during an election", "datanode/internal/metaroute TestRound", "", []edit{
 		{"datanode/internal/metaroute/metaroute.go", `if overdue ||`, `if planted || overdue ||`},
 	}},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -232,6 +233,31 @@ func TestStandbyRemembersReachedTime(t *testing.T) {
 		reached := plan.Groups[0].ReachedAt
 		if reached == nil || reached.After(lostAt) || lostAt.Sub(*reached) > time.Second {
 			t.Errorf("the standby has reached %v, and the primary was lost at %v", reached, lostAt)
+		}
+	})
+}
+
+// The standby hears only from a primary that was replaced, and so lacks the successor's writes.
+func TestStandbyOfDeposedPrimaryLags(t *testing.T) {
+	simulation.Run(t, func(t *testing.T) {
+		r := cluster.StartRegions(t, cluster.Shape{Groups: []int{3}})
+		deposed := r.East.Data()[eastPrimaryIndex(r)]
+		admin := deposed.AdminToken()
+		time.Sleep(10 * time.Second) // Failover is armed by now.
+		others := slices.DeleteFunc(r.East.All(), func(p *cluster.Process) bool { return p == deposed })
+		cluster.SetLinks(others, append(r.West.All(), deposed), machinetest.Hangs)
+		awaitReplyMatch(others[1], admin, "OK", "SET", "key", "missed")
+		missedAt := time.Now()
+		time.Sleep(20 * time.Second)
+		expectReplyMatch(r.West.Data()[0], admin, `standby_lag_seconds:[2-9]\d`, "INFO", "replication")
+
+		r.East.Kill()
+		time.Sleep(30 * time.Second)
+		plan, err := r.West.Metas[0].Admin().PromoteRegion(t.Context(), adminapi.PromoteRegion{DryRun: true})
+		cluster.Must(t, err)
+		reached := plan.Groups[0].ReachedAt
+		if reached == nil || reached.After(missedAt) {
+			t.Errorf("the standby has reached %v, but lacks a write of %v", reached, missedAt)
 		}
 	})
 }
