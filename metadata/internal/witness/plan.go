@@ -153,10 +153,6 @@ func (p *plan) chooseRevision() {
 	}
 }
 
-func byID[K comparable, R any](records []R, id func(R) K) map[K]R {
-	return branchdiff.ByID(records, id)
-}
-
 // diff compares the winner's records, as they will be installed, with a losing branch.
 func (p *plan) diff(loser *holding) branchdiff.Branches {
 	return branchdiff.Branches{Winner: p.view, Loser: loser.view, Fork: p.forkWith(loser)}
@@ -170,7 +166,7 @@ func (p *plan) mergeTokens(loser *holding) {
 		p.revoke = append(p.revoke, token.Id)
 		p.notef("token %s stays revoked", token.Id)
 	}
-	namespaces := byID(loser.view.Namespaces, (*atollpb.Namespace).GetId)
+	namespaces := branchdiff.ByID(loser.view.Namespaces, (*atollpb.Namespace).GetId)
 	for _, token := range diff.ChangedTokens() {
 		namespace := namespaces[token.Loser.NamespaceId].GetName()
 		if token.Winner == nil {
@@ -222,7 +218,7 @@ func (p *plan) mergeNamespaces(loser *holding) {
 // reportService reports what a view can't bring back, because it belongs to the running service.
 func (p *plan) reportService() {
 	service := p.state.Cluster()
-	voters := byID(service.MetadataNodes, (*atollpb.MetadataNode).GetId)
+	voters := branchdiff.ByID(service.MetadataNodes, (*atollpb.MetadataNode).GetId)
 	for _, node := range p.view.Cluster.MetadataNodes {
 		if voters[node.Id] == nil {
 			p.lossf("metadata node %s is no member of this service: add it again with an empty directory", node.Id)

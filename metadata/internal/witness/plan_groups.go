@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/atolldb/atoll/internal/lineage"
+	"github.com/atolldb/atoll/metadata/internal/branchdiff"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
@@ -16,9 +17,9 @@ import (
 // mergeNodes keeps the groups and data nodes that have joined on a losing branch.
 func (p *plan) mergeNodes(loser *holding) {
 	fork := p.forkWith(loser)
-	nodes := byID(p.view.Nodes, (*atollpb.Node).GetId)
-	groups := byID(p.view.Groups, (*atollpb.Group).GetId)
-	theirs := byID(loser.view.Nodes, (*atollpb.Node).GetId)
+	nodes := branchdiff.ByID(p.view.Nodes, (*atollpb.Node).GetId)
+	groups := branchdiff.ByID(p.view.Groups, (*atollpb.Group).GetId)
+	theirs := branchdiff.ByID(loser.view.Nodes, (*atollpb.Node).GetId)
 	for _, node := range p.diff(loser).RemovedNodes() {
 		p.lossf("data node %s was removed, and is listed again: repeat atoll node remove", node.Id)
 	}
@@ -109,7 +110,7 @@ func (p *plan) hasDroppedEntries(g *atollpb.Group, node *holding) bool {
 	}
 	log := group.Log{History: end.GetHistoryId(), Epochs: ours.Epochs[:i+1], Last: end.GetIndex()}
 	for _, loser := range p.losers {
-		other := byID(loser.view.Groups, (*atollpb.Group).GetId)[g.Id]
+		other := branchdiff.ByID(loser.view.Groups, (*atollpb.Group).GetId)[g.Id]
 		if other == nil || max(end.GetEpoch(), node.data.MinRevision) > p.forkWith(loser) {
 			continue
 		}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/internal/lineage"
+	"github.com/atolldb/atoll/metadata/internal/branchdiff"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
@@ -26,7 +27,7 @@ func (p *plan) mayHaveOwnWrites(g *atollpb.Group, node, primary *holding) bool {
 	if i < 0 {
 		return true
 	}
-	other := byID(p.losers[i].view.Groups, (*atollpb.Group).GetId)[g.Id]
+	other := branchdiff.ByID(p.losers[i].view.Groups, (*atollpb.Group).GetId)[g.Id]
 	if other == nil {
 		return true
 	}

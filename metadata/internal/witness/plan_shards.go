@@ -11,6 +11,7 @@ import (
 
 	"github.com/atolldb/atoll/internal/lineage"
 	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/metadata/internal/branchdiff"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -147,7 +148,7 @@ func (p *plan) returnToPastOwner(n *atollpb.Namespace, shard placement.Shard) (r
 // settleChildren handles the shards that a losing branch's splits have made. Their copies name their namespace by its id.
 func (p *plan) settleChildren(loser *holding) error {
 	fork := p.forkWith(loser)
-	namespaces := byID(p.view.Namespaces, (*atollpb.Namespace).GetId)
+	namespaces := branchdiff.ByID(p.view.Namespaces, (*atollpb.Namespace).GetId)
 	shards := shardsByID(p.view)
 	for _, theirs := range loser.view.Namespaces {
 		ours := namespaces[theirs.Id]
