@@ -62,7 +62,7 @@ var layers = []layer{
 	{"metadata/internal/promotion", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/internal/succession", "metadata/internal/witness"}},
 	{"metadata/admin", []string{"metadata/internal/regionstatus", "metadata/internal/promotion", "metadata/internal/pastname", "metadata/internal/tenantaudit", "raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/internal/history", "metadata/internal/nameindex", "metadata/internal/balance", "metadata/internal/signin", "metadata/internal/pressure"}},
 	{"metadata/internal/branchdiff", []string{"rpc/atollpb"}},
-	{"metadata/internal/lostchange", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/internal/branchdiff", "metadata/watch"}},
+	{"metadata/internal/lostchange", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/internal/branchdiff", "metadata/internal/witness"}},
 	{"metadata/internal/witness", []string{"metadata/internal/branchdiff", "raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/watch"}},
 	{"metadata/internal/regionswitch", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/internal/suffrage"}},
 	{"metadata/internal/regionstatus", []string{"raftfsm", "rpc/...", "metadata/control"}},

@@ -12,12 +12,10 @@ import (
 	"log/slog"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/atolldb/atoll/internal/lineage"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/internal/branchdiff"
-	"github.com/atolldb/atoll/metadata/watch"
+	"github.com/atolldb/atoll/metadata/internal/witness"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -46,18 +44,9 @@ func isReported(state *raftfsm.State, branch *lineage.Claim) bool {
 	return reportedUpTo(state, branch) >= branch.Revision
 }
 
-func viewOf(state *raftfsm.State) (*atollpb.ViewFrame, error) {
-	view := new(atollpb.ViewFrame)
-	err := watch.SendFullView(state, func(frame *atollpb.ViewFrame) error {
-		proto.Merge(view, frame)
-		return nil
-	})
-	return view, err
-}
-
 // merge returns a revision that has the revocations of the abandoned view.
 func (m merger) merge(ctx context.Context, state *raftfsm.State, abandoned *atollpb.ViewFrame) (revision uint64, err error) {
-	current, err := viewOf(state)
+	current, err := witness.ViewOf(state)
 	if err != nil {
 		return 0, err
 	}
@@ -85,6 +74,9 @@ func (m merger) merge(ctx context.Context, state *raftfsm.State, abandoned *atol
 		if err := m.record(ctx, inRegion(abandoned, change)); err != nil {
 			return 0, err
 		}
+	}
+	if err := m.record(ctx, p.lostTokens...); err != nil {
+		return 0, err
 	}
 	result, err := m.propose(ctx, &raftfsm.RecordLostChanges{Reported: lineage.Brief(claim)}, m.options())
 	return result.Revision, err

@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/internal/lineage/lineagetest"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/internal/branchdiff"
+	"github.com/atolldb/atoll/metadata/internal/witness"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -90,7 +91,7 @@ func (b branch) do(commands ...raftfsm.Command) {
 
 // mergeUpTo merges another branch, but crashes after a number of commands.
 func (b branch) mergeUpTo(other branch, commands int) error {
-	view, err := viewOf(other.State())
+	view, err := witness.ViewOf(other.State())
 	must(b.t, err)
 	propose := func(ctx context.Context, c raftfsm.Command, o consensus.ProposeOptions) (raftfsm.Result, error) {
 		if commands == 0 {
@@ -209,7 +210,7 @@ func TestOnlyTheListIsBounded(t *testing.T) {
 	for i := range tokensPerCommand + 1 {
 		east.do(&raftfsm.CreateToken{NamespaceID: shopID, Token: newToken(fmt.Sprint("t", i))})
 	}
-	view, err := viewOf(east.State())
+	view, err := witness.ViewOf(east.State())
 	must(t, err)
 	_, west := fork(t)
 	west.Install(east.State().Recover(raftfsm.Recovery{View: view, ForkRevision: view.Revision, Revision: 9000, HistoryID: "M", Promotion: true}))
@@ -218,6 +219,27 @@ func TestOnlyTheListIsBounded(t *testing.T) {
 	left := len(slices.Collect(west.State().AllTokens()))
 	if left > 0 || len(west.lost().Changes) != raftfsm.LostChangesMax || !west.lost().Incomplete {
 		t.Errorf("%d tokens are left, %d changes listed, incomplete: %v", left, len(west.lost().Changes), west.lost().Incomplete)
+	}
+}
+
+func TestNewTokensDoNotCrowdOutLostRestrictions(t *testing.T) {
+	for want, restriction := range map[string]raftfsm.Command{
+		"token web of namespace shop was revoked": revoke,
+		"for: rules":      &raftfsm.UpdateToken{TokenRef: web, SetRules: true, Rules: "+get"},
+		"eve was revoked": &raftfsm.RevokePerson{Name: "eve"},
+	} {
+		east, west := fork(t)
+		for i := range raftfsm.LostChangesMax {
+			east.do(&raftfsm.CreateToken{NamespaceID: shopID, Token: newToken(fmt.Sprint("t", i))})
+		}
+		east.do(restriction)
+		west.merge(east)
+		if !strings.Contains(strings.Join(west.lost().Changes, "\n"), want) {
+			t.Errorf("%q is not listed", want)
+		}
+		if !west.lost().Incomplete {
+			t.Error("the list counts as complete")
+		}
 	}
 }
 

@@ -23,6 +23,9 @@ type plan struct {
 	tokens  []raftfsm.TokenEnd
 	people  []*atollpb.PersonRevocation
 	changes []string // Those that need an operator most come first, because the stored list is bounded.
+	// lostTokens describes the tokens that only the abandoned branch has. They are listed last, because there can be very many, and
+	// their loss gives nobody access.
+	lostTokens []string
 }
 
 // newPlan compares the branches. The loser's changes up to the revision reported are already dealt with.
@@ -167,7 +170,8 @@ func (p *plan) compareTokens() {
 	}
 	for _, token := range p.recent.ChangedTokens() {
 		if token.Winner == nil {
-			p.describe("%s was created or changed; it doesn't exist now", name(token.Loser))
+			change := name(token.Loser) + " was created or changed; it doesn't exist now"
+			p.lostTokens = append(p.lostTokens, inRegion(p.all.Loser, change))
 			continue
 		}
 		ignored := []string{"modified_revision", "first_revision", "replaced_by"}

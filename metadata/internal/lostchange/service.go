@@ -18,6 +18,7 @@ import (
 	"github.com/atolldb/atoll/internal/lineage/gate"
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/metadata/consensus"
+	"github.com/atolldb/atoll/metadata/internal/witness"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/outage"
@@ -154,7 +155,7 @@ func (s *Service) reportState(ctx context.Context, state, former *raftfsm.State)
 	if former.Cluster() == nil || isReported(state, former.Claim()) {
 		return nil
 	}
-	view, err := viewOf(former)
+	view, err := witness.ViewOf(former)
 	if err != nil {
 		return err
 	}
