@@ -47,10 +47,15 @@ func (a *api) promoteRegion(ctx context.Context, in *promoteRegionInput) (*reply
 	if err != nil {
 		return nil, a.toProblem(err)
 	}
-	if out.Repeated { // Otherwise the new history begins with the audit record.
-		if _, err := a.auditRequest(ctx, "repeat-region-promotion", onCluster(ctx, "region", out.Region)); err != nil {
-			return nil, err
-		}
+	switch {
+	case !out.Repeated: // The new history begins with the audit record.
+	case in.Body.DryRun:
+		_, err = a.checkTokenAgain(ctx)
+	default:
+		_, err = a.auditRequest(ctx, "repeat-region-promotion", onCluster(ctx, "region", out.Region))
+	}
+	if err != nil {
+		return nil, err
 	}
 	return &reply[adminapi.RegionPromotion]{out}, nil
 }
