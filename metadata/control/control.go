@@ -297,7 +297,7 @@ func (c *Controller) PlanPromotion(ctx context.Context, target string, acceptLos
 	group := state.GroupOfNode(target)
 	_, repeated := state.LookupRequest(o.RequestID, o.Digest) // the state machine answers a retry with the first result
 	if state.Node(target) != nil && group.GetPrimary() != target && !repeated {
-		if err := promotable(group, reports, target, acceptLoss, c.livenessTimeout()); err != nil {
+		if err := promotable(state.Cluster(), group, reports, target, acceptLoss, c.livenessTimeout()); err != nil {
 			return nil, err
 		}
 	}
@@ -316,7 +316,7 @@ func (c *Controller) PlanPromotion(ctx context.Context, target string, acceptLos
 }
 
 // promotable checks the preconditions of a promotion that depend on reports. The state machine checks the others.
-func promotable(group *atollpb.Group, reports []Report, target string, acceptLoss bool, liveMax time.Duration) error {
+func promotable(cluster *atollpb.ClusterInfo, group *atollpb.Group, reports []Report, target string, acceptLoss bool, liveMax time.Duration) error {
 	refuse := func(format string, args ...any) error {
 		return &raftfsm.Error{Code: raftfsm.CodePrecondition, Field: "node", Message: fmt.Sprintf(format, args...)}
 	}
@@ -335,6 +335,8 @@ func promotable(group *atollpb.Group, reports []Report, target string, acceptLos
 	// The metadata was restored from a backup that is older than the target's data.
 	case acceptLoss && t.Written.GetEpoch() > group.Epoch:
 		return nil
+	case wasSetAside(cluster, group, t.Written):
+		return refuse("node %q holds data from before the metadata was recovered, whose ids may now belong to other namespaces: it can't be promoted", target)
 	case acceptLoss && awaitsPromotedData(group, t, find(group.Primary)):
 		return nil
 	// No node of a halted group serves.
