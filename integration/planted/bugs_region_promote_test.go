@@ -27,10 +27,16 @@ var regionPromotionBugs = []bug{
 		{"datanode/replication/member.go", `if frozen {`, `if frozen && !planted {`},
 	}},
 	{"region/ignoresviews", "a data node's newer view is ignored", "metadata/internal/promotion TestNewestMetadata", "", []edit{
-		{"metadata/internal/promotion/survey.go", `|| isNewer(claim, salvaged) {`, `|| isNewer(claim, salvaged) && !planted {`},
+		{"metadata/internal/promotion/newest.go", `|| isNewer(claim, salvaged) {`, `|| isNewer(claim, salvaged) && !planted {`},
 	}},
 	{"region/uncommittedwins", "uncommitted Raft entries win against a view", "metadata/internal/promotion TestNewestMetadata", "", []edit{
-		{"metadata/internal/promotion/survey.go", `replacesTail := `, `replacesTail := !planted && `},
+		{"metadata/internal/promotion/newest.go", `replacesTail := `, `replacesTail := !planted && `},
+	}},
+	{"region/uncommittedid", "a namespace keeps an id that may never have been committed", "metadata/internal/promotion TestNewestMetadata", "", []edit{
+		{"metadata/internal/promotion/newest.go", `if n.Id > revision {`, `if n.Id > revision && !planted {`},
+	}},
+	{"region/setasideleads", "data that a recovery has set aside continues a group without a standby", "metadata/control TestForcedPrimaryOfAnOrphan", "", []edit{
+		{"metadata/control/region_promotion.go", `return isRecovery && `, `return !planted && isRecovery && `},
 	}},
 	{"region/whileanswering", "a region is promoted while the active one answers", "metadata/internal/promotion TestWhetherARegionAnswers", "", []edit{
 		{"metadata/internal/promotion/refusal.go", `2*len(answering) <= count {`, `2*len(answering) <= count || planted {`},

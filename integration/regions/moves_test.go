@@ -102,7 +102,15 @@ func (c *movingRegions) move(to string) { c.east.MustCLI("ns", "move", "mover", 
 func (c *movingRegions) promoteWest() string {
 	c.t.Helper()
 	c.awaitOutput(c.west, "west-data-2", "region", "promote", "--dry-run")
-	return c.succeed(c.west, "region", "promote", "--accept-loss")
+	stdout, stderr, err := c.west.CLI("region", "promote", "--accept-loss")
+	want := 0
+	if strings.Contains(stderr, "a part of its split had not reached") {
+		want = exitIncomplete
+	}
+	if cluster.ExitCode(err) != want {
+		c.t.Fatalf("%v, want the exit code %d: %s%s", err, want, stdout, stderr)
+	}
+	return stdout + stderr
 }
 
 // succeed runs a command that may print notes, and returns all of its output.

@@ -1,7 +1,6 @@
 package regions
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"slices"
@@ -54,6 +53,10 @@ func TestPromotion(t *testing.T) {
 				}
 				b.run(west, "group status 1", 0, "47s")
 				b.run(west, "audit list", 0, "promote-region")
+				b.run(west, "region promote --dry-run", 0, "already promoted", "nothing was changed")
+				if strings.Contains(west.MustCLI("audit", "list"), "repeat-region-promotion") {
+					b.T.Error("a dry run was audited as a promotion")
+				}
 				b.run(b.West.Metas[len(b.West.Metas)-1], promoteCommand, 0, "already promoted")
 			})
 		}
@@ -248,12 +251,7 @@ func TestPromotionWithoutAStandby(t *testing.T) {
 			b.awaitOutput(west, "node show "+returning, "waiting for its group's data")
 			b.await(p, b.tokens[1], "LOADING", "GET", "k")
 			b.run(west, "status", 0, "atoll group promote 2 NODE --accept-loss")
-			p.RetryUntil("the forced promotion", func(context.Context) error {
-				if _, stderr, err := west.CLI("group", "promote", "2", returning, "--accept-loss"); err != nil {
-					return fmt.Errorf("%w: %s", err, stderr)
-				}
-				return nil
-			})
+			b.forcePrimary(2, p)
 			b.await(p, b.tokens[1], "first", "GETSET", "k", "first")
 		})
 	}

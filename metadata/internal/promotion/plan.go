@@ -50,7 +50,7 @@ func (s *survey) promotedState(r Request) (*raftfsm.State, error) {
 }
 
 func newPlan(found *survey, now time.Time) (*plan, error) {
-	if err := checkAuthorities(found.attempt.State, found.view, found.from); err != nil {
+	if err := found.checkAuthorities(); err != nil {
 		return nil, err
 	}
 	p := &plan{
@@ -59,7 +59,12 @@ func newPlan(found *survey, now time.Time) (*plan, error) {
 	}
 	p.activateRegion()
 	p.reportNodes()
-	p.reportService()
+	if found.dropsTail() {
+		p.reportTail()
+	} else {
+		p.reportService()
+	}
+	p.reportWitnesses()
 	for _, g := range p.view.Groups {
 		p.settleGroup(g)
 	}
@@ -138,6 +143,15 @@ func (p *plan) reportService() {
 	if !slices.EqualFunc(service.Authorities, p.view.Cluster.Authorities, bytes.Equal) {
 		p.lossf("the last step in replacing the certificate authority is undone: see atoll tls")
 	}
+}
+
+func (p *plan) reportTail() {
+	for _, name := range namespacesAfter(p.found.attempt.State, p.view.Revision) {
+		p.lossf("namespace %s is dropped, because its creation is not known to have been committed: create it again", name)
+	}
+}
+
+func (p *plan) reportWitnesses() {
 	for _, witness := range lineage.Witnesses(p.view.Cluster) {
 		if !lineage.Contains(p.found.claim(), witness) {
 			p.lossf("the metadata of revision %d, which node %s had, is not recovered", witness.Revision, witness.Node)
@@ -149,7 +163,8 @@ func (p *plan) reportService() {
 func (p *plan) settleShards() {
 	at := placement.Moment{Revision: p.revision, TimeMs: p.now.UnixMilli()}
 	for _, rollback := range placement.AfterPromotion(p.view, placement.Promotion{HistoryID: p.historyID, At: at, Copies: p.copies}) {
-		if rollback.Kind == placement.NoCopy {
+		// When a split is undone, the children that had arrived lose writes from before the time that is reported for their groups.
+		if rollback.Kind == placement.SplitUndone || rollback.Kind == placement.NoCopy {
 			p.lossf("%v", rollback)
 		} else {
 			p.notef("%v", rollback)

@@ -87,6 +87,8 @@ func TestNewestMetadata(t *testing.T) {
 		{"a1-20", "a1-19,a1-20", ""},
 		{"a1-20", "a1-21,a1-23,a1-22", "a1-23"},
 		{"a1-20", "a1-15,a1-15 b17-18", "a1-15 b17-18"}, // The log's last entries were never committed.
+		{"a1-20", "a1-11,a1-12", ""},
+		{"a1-20", "a1-10,a1-11", "a1-11"}, // The namespace with id 12 may never have been committed.
 		{"a1-20", "z90-99", "z90-99"},
 		{"a1-20 M100-101", "a1-50", ""},
 		{"a1-50", "a1-60,a1-20 M100-101", "a1-20 M100-101"},
@@ -95,8 +97,10 @@ func TestNewestMetadata(t *testing.T) {
 		for view := range strings.SplitSeq(c.views, ",") {
 			nodes = append(nodes, &node{id: view, answer: &atollpb.InspectResponse{Claim: lineagetest.Claim(view)}})
 		}
+		log := lineagetest.View(c.log)
+		log.Namespaces = []*atollpb.Namespace{{Id: 12, Name: "tenant", State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE}}
 		got := ""
-		if n := newerNode(lineagetest.Claim(c.log), nodes); n != nil {
+		if n := sourceNode(stateOf(t, log, 5), nodes); n != nil {
 			got = n.id
 		}
 		if got != c.want {
@@ -137,15 +141,14 @@ func TestWhetherARegionAnswers(t *testing.T) {
 	}
 }
 
-// stateOfFormat returns a state that trusts the authority "known".
-func stateOfFormat(t *testing.T, format uint64) *raftfsm.State {
+// stateOf adds the default namespace and the authority "known" to a view, and returns its state.
+func stateOf(t *testing.T, view *atollpb.ViewFrame, format uint64) *raftfsm.State {
 	t.Helper()
-	view := lineagetest.View("a1-20")
 	view.Cluster.FormatVersion = format
 	view.Cluster.Authorities = [][]byte{[]byte("known")}
 	view.Cluster.TokenKey = make([]byte, raftfsm.HashBytes)
 	view.Cluster.DefaultNamespaceId = 1
-	view.Namespaces = []*atollpb.Namespace{{Id: 1, Name: raftfsm.DefaultNamespace, State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE}}
+	view.Namespaces = slices.Insert(view.Namespaces, 0, &atollpb.Namespace{Id: 1, Name: raftfsm.DefaultNamespace, State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE})
 	fsm, err := raftfsm.FromView(slices.Values([]*atollpb.ViewFrame{view}))
 	if err != nil {
 		t.Fatal(err)
@@ -156,7 +159,7 @@ func stateOfFormat(t *testing.T, format uint64) *raftfsm.State {
 func TestUnknownAuthority(t *testing.T) {
 	for authority, refused := range map[string]bool{"known": false, "next": true} {
 		s := westSurvey()
-		s.attempt.State = stateOfFormat(t, 5)
+		s.attempt.State = stateOf(t, lineagetest.View("a1-20"), 5)
 		s.view.Cluster.Authorities = [][]byte{[]byte("known"), []byte(authority)}
 		if _, err := newPlan(s, time.Now()); (err != nil) != refused {
 			t.Errorf("%s: %v", authority, err)
@@ -165,7 +168,7 @@ func TestUnknownAuthority(t *testing.T) {
 }
 
 func TestOlderFormat(t *testing.T) {
-	err := checkRequest(stateOfFormat(t, 4), "west", adminapi.PromoteRegion{AcceptLoss: true})
+	err := checkRequest(stateOf(t, lineagetest.View("a1-20"), 4), "west", adminapi.PromoteRegion{AcceptLoss: true})
 	if err == nil || !strings.Contains(err.Error(), "finish its upgrade") {
 		t.Error(err)
 	}

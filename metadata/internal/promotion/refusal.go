@@ -7,8 +7,6 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/internal/region"
-	"github.com/atolldb/atoll/raftfsm"
-	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // refusal returns why the other region doesn't count as gone, or "".
@@ -54,12 +52,16 @@ func (s *survey) answeringMajority(name string) (answering []string) {
 
 // checkAuthorities refuses a view that names a certificate authority whose key the region lacks. Views don't carry keys, so the region
 // would lock out the nodes that have moved to that authority.
-func checkAuthorities(state *raftfsm.State, view *atollpb.ViewFrame, from string) error {
+func (s *survey) checkAuthorities() error {
+	if s.dropsTail() { // The log has had all of the view's authorities.
+		return nil
+	}
+	state := s.attempt.State
 	known := append([][]byte{state.Authority().GetCert()}, state.Cluster().Authorities...)
-	for _, authority := range view.Cluster.Authorities {
+	for _, authority := range s.view.Cluster.Authorities {
 		if !slices.ContainsFunc(known, func(cert []byte) bool { return bytes.Equal(cert, authority) }) {
 			return refusef("the metadata of node %s names a certificate authority that this region's metadata nodes have not received: "+
-				"start all of them, or restore a metadata backup that has it (atoll meta restore)", from)
+				"start all of them, or restore a metadata backup that has it (atoll meta restore)", s.from)
 		}
 	}
 	return nil

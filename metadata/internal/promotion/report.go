@@ -64,6 +64,8 @@ func lastingProblem(g *atollpb.Group, nodes []*node) string {
 		return "is still waiting for its restored data: see atoll status"
 	case record.IsOrphan():
 		return fmt.Sprintf("has no usable data in this region, and serves nothing: when a node with its data is back, run atoll group promote %d NODE --accept-loss", g.Id)
+	case record.IsStandby(g.Primary):
+		return fmt.Sprintf("has its primary, node %s, in another region until a node of this region is in sync: see atoll status", g.Primary)
 	case primary == nil:
 		return fmt.Sprintf("has node %s as its primary, which doesn't answer in this region: start it, or see atoll status", g.Primary)
 	case primary.candidacy().GetUnfit() != "":
@@ -112,10 +114,11 @@ func progress(state *raftfsm.State, nodes []*node, reports []control.Report) (ou
 	out = report(state, nodes)
 	settled = true
 	for i, described := range out.Groups {
-		if described.Primary == "" {
+		g := state.Group(described.ID)
+		record, _ := group.RecordOf(g)
+		if described.Primary == "" || record.IsStandby(g.Primary) {
 			continue
 		}
-		g := state.Group(described.ID)
 		if problem := pendingProblem(g, nodes, reports); problem != "" {
 			out.Groups[i].Problem = problem
 			settled = false

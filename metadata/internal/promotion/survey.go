@@ -63,6 +63,8 @@ type survey struct {
 	view    *atollpb.ViewFrame // The newest metadata, in one frame.
 	from    string             // The node that has it.
 	nodes   []*node            // Those that the view lists.
+
+	committed bool // The view is a node's committed state, and not the result of the salvaged Raft log.
 }
 
 // dataNodes returns the region's data nodes that have answered.
@@ -89,34 +91,6 @@ func (s *survey) listNodes() (unasked []*node) {
 		n.err = known[i].err
 	}
 	return unasked
-}
-
-// newerNode returns the node with the newest committed metadata, or nil if the salvaged Raft log is to be continued.
-func newerNode(salvaged *lineage.Claim, nodes []*node) *node {
-	var newest *node
-	for _, n := range nodes {
-		claim := n.answer.GetClaim()
-		if claim.GetClusterId() != salvaged.ClusterId {
-			continue
-		}
-		if newest == nil || isNewer(claim, newest.answer.Claim) {
-			newest = n
-		}
-	}
-	if newest == nil {
-		return nil
-	}
-	claim := newest.answer.Claim
-	// The log may end with entries that were never committed, and that a later leader has replaced.
-	replacesTail := claim.HistoryId == salvaged.HistoryId && lineage.Compare(salvaged, claim) == lineage.Forked
-	if replacesTail || isNewer(claim, salvaged) {
-		return newest
-	}
-	return nil
-}
-
-func isNewer(a, b *lineage.Claim) bool {
-	return lineage.Prevails(a, b) || lineage.Compare(b, a) == lineage.FarAhead
 }
 
 // survey asks all nodes, and changes nothing.
@@ -179,38 +153,7 @@ func (c *Coordinator) surveyFenced(ctx context.Context, s *survey) error {
 	return nil
 }
 
-// fetchNewest sets s.view.
-func (c *Coordinator) fetchNewest(ctx context.Context, s *survey) (err error) {
-	if s.view != nil && s.hasNewest() {
-		return nil
-	}
-	newer := newerNode(s.attempt.State.Claim(), s.nodes)
-	if newer == nil {
-		s.from = s.attempt.From
-		s.view, err = witness.ViewOf(s.attempt.State)
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, c.TimeoutScale.Scale(fetchTimeout))
-	defer cancel()
-	answer, err := c.inspect(ctx, newer, &atollpb.InspectRequest{View: true})
-	if err != nil {
-		return refusef("%v has the newest metadata, but has not sent it (%v): repeat the command; to go on without that node, stop it first", newer, err)
-	}
-	s.from = newer.id
-	s.view = answer.Frame
-	return nil
-}
-
 func (s *survey) claim() *lineage.Claim { return lineage.Of(s.view.Cluster, s.view.Revision) }
-
-// hasNewest reports whether s.view is still the newest metadata.
-func (s *survey) hasNewest() bool {
-	newest := s.attempt.State.Claim()
-	if newer := newerNode(newest, s.nodes); newer != nil {
-		newest = newer.answer.Claim
-	}
-	return lineage.Contains(s.claim(), newest)
-}
 
 func findDataNode(nodes []*node, id string) *node {
 	for _, n := range nodes {
