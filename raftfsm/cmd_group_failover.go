@@ -205,8 +205,8 @@ func (c *ConfigureGroup) apply(t *txn) (Result, *Error) {
 func (c *ConfigureGroup) configure(r grouprules.Record, revision uint64) (grouprules.Record, *Error) {
 	members := r.MinInSync
 	if c.MinInSync != 0 {
-		if most := min(r.ActiveNodeCount(), MinInSyncMax); c.MinInSync > uint64(most) {
-			return r, refuse(CodeInvalid, "min_insync", "min_insync must be between 1 and %d, because the group has %d nodes; it is currently %d", most, r.ActiveNodeCount(), r.MinInSync)
+		if err := c.validateMinInSync(r); err != nil {
+			return r, err
 		}
 		members = int(c.MinInSync)
 	}
@@ -231,6 +231,20 @@ func (c *ConfigureGroup) configure(r grouprules.Record, revision uint64) (groupr
 		next = next.SetFailover(c.Failover == On, revision)
 	}
 	return next, nil
+}
+
+func (c *ConfigureGroup) validateMinInSync(r grouprules.Record) *Error {
+	count := r.ActiveNodeCount()
+	most := min(count, MinInSyncMax)
+	nodes := "nodes"
+	if count < len(r.Nodes) {
+		nodes = "nodes in the active region"
+		most = max(most, 1) // The primary may be a standby that was promoted by force.
+	}
+	if c.MinInSync <= uint64(most) {
+		return nil
+	}
+	return refuse(CodeInvalid, "min_insync", "min_insync must be between 1 and %d, because the group has %d %s; it is currently %d", most, count, nodes, r.MinInSync)
 }
 
 func (c *ConfigureGroup) validateFailoverAfter(current time.Duration) *Error {

@@ -11,7 +11,7 @@ import (
 )
 
 // BeginRegionSwitch starts a planned change of the active region, which lets the target's nodes join the in-sync sets. It also resumes a
-// switch that is being aborted. It is only audited if the region is active or being switched to.
+// switch that is being aborted. If the region is active or being switched to, its only effect is an audit record.
 type BeginRegionSwitch struct {
 	Target string
 }
@@ -56,8 +56,8 @@ func (t *txn) putSwitch(switching *atollpb.RegionSwitch) {
 	t.putCluster(cluster)
 }
 
-// AbortRegionSwitch reverses a switch. Both regions stay in the in-sync sets until the primaries have returned. It is only audited if the
-// region is a standby, or its switch is being reversed already.
+// AbortRegionSwitch reverses a switch. Both regions stay in the in-sync sets until the primaries have returned. If the region is a
+// standby, or its switch is being reversed already, the command's only effect is an audit record.
 type AbortRegionSwitch struct {
 	Target string
 }
@@ -138,7 +138,7 @@ func (c *FinishRegionSwitch) apply(t *txn) (Result, *Error) {
 		if i := slices.IndexFunc(needed, record.IsStandby); i >= 0 {
 			return Result{}, refuse(CodePrecondition, "group", "group %d still depends on node %q", group.Id, needed[i])
 		}
-		if !record.MinSet && record.MinInSync == 1 && len(record.InSync) > 1 { // ChangeGroup has put this off.
+		if !record.MinSet && record.MinInSync == 1 && len(record.InSync) > 1 { // ChangeGroup doesn't raise min_insync during a switch.
 			record.MinInSync = 2
 			record.Revision = t.index
 			t.putFailoverConfig(group, record)

@@ -84,16 +84,30 @@ func TestStandbyStaysOutOfTheInSyncSet(t *testing.T) {
 			}
 		}
 	}
+}
 
-	m.do(&ForcePromotion{Target: "b", NewHistoryID: "h2"})
-	m.do(change(grouprules.Add, "a"))
-	m.do(change(grouprules.Lead, "a"))
-	if got := m.State().Group(1).InSync; !slices.Equal(got, []string{"a", "b"}) {
-		t.Errorf("while min_insync needs the standby, the set is %v", got)
-	}
-	m.do(registrationInRegion(m.State(), "c", ""))
-	m.do(change(grouprules.Add, "c"))
-	if got := m.State().Group(1).InSync; !slices.Equal(got, []string{"a", "c"}) {
-		t.Errorf("with two active nodes, the set is %v", got)
+func TestStandbyLeavesASetThatCanSpareIt(t *testing.T) {
+	for name, spare := range map[string]func(switchingGroup){
+		"an active node returns":   func(g switchingGroup) { g.changeMember(grouprules.Add, "b") },
+		"min-insync is lowered":    func(g switchingGroup) { g.do(&ConfigureGroup{GroupID: 1, MinInSync: 1}) },
+		"the lost node is removed": func(g switchingGroup) { g.do(&RemoveNode{ID: "b"}) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := switchingGroup{machine: clusterOf(t, region.Format), test: t}
+			g.do(registrationInRegion(g.State(), "a", ""))
+			g.do(registrationInRegion(g.State(), "b", ""))
+			g.do(registrationInRegion(g.State(), "x", "west"))
+			g.changeMember(grouprules.Add, "b")
+			g.do(&ForcePromotion{Target: "x", NewHistoryID: "h2"})
+			g.changeMember(grouprules.Add, "a")
+			g.changeMember(grouprules.Lead, "a")
+			if got := g.State().Group(1).InSync; !slices.Equal(got, []string{"a", "x"}) {
+				t.Fatalf("while min_insync needs the standby, the set is %v", got)
+			}
+			spare(g)
+			if got := g.State().Group(1).InSync; slices.Contains(got, "x") {
+				t.Errorf("the set is still %v", got)
+			}
+		})
 	}
 }

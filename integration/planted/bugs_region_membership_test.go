@@ -5,10 +5,10 @@ var regionMembershipBugs = []bug{
 	{"region/joinsset", "a standby joins the in-sync set", "raftfsm TestStandbyStaysOutOfTheInSyncSet", "", []edit{
 		{"rpc/group/group_config.go", `if n.Standby {`, `if !planted && n.Standby {`},
 	}},
-	{"region/staysinset", "a standby stays in a set that can spare it", "raftfsm TestStandbyStaysOutOfTheInSyncSet", "", []edit{
+	{"region/staysinset", "a standby stays in a set that can spare it", "raftfsm TestStandbyLeavesASetThatCanSpareIt", "", []edit{
 		{"rpc/group/standby.go", "if !r.IsStandby(m.Node) {\n\t\t\tcontinue", "if planted || !r.IsStandby(m.Node) {\n\t\t\tcontinue"},
 	}},
-	{"region/leavesearly", "a standby leaves a set that needs it for min_insync", "raftfsm TestStandbyStaysOutOfTheInSyncSet", "", []edit{
+	{"region/leavesearly", "a standby leaves a set that needs it for min_insync", "raftfsm TestStandbyLeavesASetThatCanSpareIt", "", []edit{
 		{"rpc/group/standby.go", `r.inSyncWithout(m, false)`, `r.inSyncWithout(m, planted)`},
 	}},
 	{"region/firstprimary", "a standby becomes a new group's primary", "raftfsm TestRegionsOfRegistrations", "", []edit{

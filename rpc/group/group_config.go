@@ -259,6 +259,7 @@ func (r Record) RemoveNode(node string, revision uint64) (Record, error) {
 	if !r.MinSet {
 		r.MinInSync = min(r.MinInSync, max(1, r.ActiveNodeCount()))
 	}
+	r.InSync = r.inSyncWithoutStandbys()
 	return r, nil
 }
 
@@ -268,7 +269,9 @@ func (r Record) Configure(minInSync int, failoverAfter time.Duration, revision u
 		return r, ErrShorter
 	}
 	r.MinSet = r.MinSet || minInSync != r.MinInSync
-	r.MinInSync, r.Revision = minInSync, revision
+	r.MinInSync = minInSync
+	r.InSync = r.inSyncWithoutStandbys()
+	r.Revision = revision
 	if failoverAfter > r.FailoverAfter {
 		r = r.SetFailoverAfter(failoverAfter, revision)
 	}

@@ -7,10 +7,10 @@ func (r Record) IsStandby(node string) bool {
 	return slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.Node == node && n.Standby })
 }
 
-// ActiveNodeCount returns the number of nodes that can be in the in-sync set.
+// ActiveNodeCount returns the number of nodes that are not standbys.
 func (r Record) ActiveNodeCount() (count int) {
 	for _, n := range r.Nodes {
-		if !n.Standby || r.inSync(n.Node) {
+		if !n.Standby {
 			count++
 		}
 	}
