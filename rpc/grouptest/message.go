@@ -109,7 +109,7 @@ func (w *World) handleMetadataMessage(m message) {
 	case askToJoin:
 		n := &w.nodes[m.from]
 		if m.member == n.Member { // Ignore requests from an earlier boot or disk of the node.
-			w.commitRecord(w.record.Register(group.Node{Member: m.member}, w.revision+1))
+			w.commitRecord(w.record.Register(group.Node{Member: m.member, Standby: w.isStandby(n.Node)}, w.revision+1))
 			if n.up && !n.process.Joined {
 				n.process.Joined = true
 				n.process.JoinEpoch = w.record.Epoch

@@ -25,6 +25,7 @@ func (w *World) CheckRecovery(gone int) string {
 			}
 		}
 	}
+	w.activateStandbysIfNeeded(gone)
 	why := ""
 	for range 12 {
 		if why = w.runRecoveryRound(gone); why == "" || w.CheckInvariants() != "" {

@@ -105,7 +105,7 @@ func (w *World) randomStep(r *rand.Rand, odds *[ops]int, total int) Step {
 		s.a = w.preferPrimary(r, s.a)
 	case ship:
 		s.a, s.n = w.preferPrimary(r, s.a), [...]uint16{0, 1, 2, 100, 100}[r.IntN(5)]
-	case decide, miss, ask, lag:
+	case decide, miss, ask, lag, awaitDistant:
 		s.a = w.preferPrimary(r, s.a)
 	case link:
 		s.b = uint8(r.IntN(w.Nodes + 1))
@@ -123,6 +123,8 @@ func (w *World) randomStep(r *rand.Rand, odds *[ops]int, total int) Step {
 		s.n = uint16(r.IntN(10) / 9)
 	case pass:
 		s.n = uint16(1 + r.IntN(1<<(1+r.IntN(12))))
+	case setStandbys:
+		s.n = uint16(r.IntN(2) * r.IntN(1<<w.Nodes)) // Often none, as during a switch.
 	case retime:
 		s.n = 50 << r.IntN(7)
 	case minimum:

@@ -46,6 +46,9 @@ const (
 	depose               // The metadata leader deposes the primary.
 	retime               // An operator sets failover_after to N milliseconds.
 	shorten              // The metadata leader proposes to finish lowering failover_after.
+
+	setStandbys  // The nodes in the bit set N become the standbys.
+	awaitDistant // Primary A begins to wait for B, which may trail it.
 	ops
 )
 
@@ -58,6 +61,7 @@ var opNames = [ops]string{
 	"the link of %c and %c changes", "%c stops, or goes on",
 	"the disk of %c is copied", "the copy is put back", "%c changes whether %c is lagging", "the metadata leader deposes the primary",
 	"an operator sets failover_after to %d ms", "the metadata leader proposes the lower failover_after",
+	"the standbys become %05b (EDCBA)", "%c waits for the distant %c",
 }
 
 // unheard is a flag in the n of a ship step. It means that the acknowledgement is lost.
@@ -79,13 +83,13 @@ func (s Step) String() string {
 		return fmt.Sprintf(name, a, [...]string{"", "async", "replicated", "durable"}[s.n])
 	case ship:
 		return fmt.Sprintf(name, a, s.n&^unheard, b)
-	case miss, link, lag:
+	case miss, link, lag, awaitDistant:
 		return fmt.Sprintf(name, a, b)
 	case power:
 		return fmt.Sprintf(name, a, s.n)
 	case deliver, repeat, drop:
 		return fmt.Sprintf(name, s.n, a, b)
-	case commit, pass, minimum, retime:
+	case commit, pass, minimum, retime, setStandbys:
 		return fmt.Sprintf(name, s.n)
 	case choose, term, blackout, rollBack, depose, shorten:
 		return name
@@ -96,13 +100,15 @@ func (s Step) String() string {
 // Do executes a step and reports whether it had an effect.
 func (w *World) Do(s Step) bool {
 	switch s.op {
-	case write, ship, fsync, decide, miss, learn, ask, lag:
+	case write, ship, fsync, decide, miss, learn, ask, lag, awaitDistant:
 		n := &w.nodes[s.a]
 		return n.up && !n.paused && w.stepNode(s, n)
 	case commit, end, lost, choose, switchover, term, minimum, takeOut, forget, retime, shorten:
 		return w.stepMetadata(s)
 	case kill, power, blackout, wipe, start, register, pause:
 		return w.stepFault(s)
+	case setStandbys:
+		return w.setStandbys(s.n)
 	case copyDisk:
 		return w.copyDisk(&w.nodes[s.a])
 	case rollBack:
@@ -165,6 +171,8 @@ func (w *World) stepNode(s Step, n *node) bool {
 		return s.a != s.b && w.markUnresponsive(n, ids[s.b])
 	case lag:
 		return n.toggleLagging(w.nodes[s.b].Member)
+	case awaitDistant:
+		return n.awaitDistant(w.nodes[s.b].Member)
 	case ask:
 		w.send(message{kind: askLease, from: int(s.a), to: w.Nodes, epoch: n.lead.Epoch, member: n.Member, asked: n.clock, known: n.lead.Known.Revision})
 	}

@@ -61,6 +61,7 @@ type World struct {
 	clock    time.Duration // The metadata leader's clock.
 	net      []message     // Messages in flight. The slice is not shared with other Worlds.
 	cut      uint32        // Bit set of the links that are down.
+	standbys uint16        // Bit set of the nodes that are in a standby region.
 
 	required []requiredEntry // The entries, by index, that were acknowledged or visible and must not be lost.
 	// The first epoch after the whole in-sync set last lost power. From earlier epochs, only `durable` entries must
@@ -152,6 +153,7 @@ func (w *World) copyFrom(from *World) {
 
 // commitRecord makes r the group's current record.
 func (w *World) commitRecord(r group.Record) {
+	w.checkStandbys(r)
 	if r.Epoch != w.record.Epoch {
 		w.watch = r.NewFailoverWatch(w.clock)
 	}
