@@ -70,7 +70,8 @@ func (a *api) silentStandbys(ctx context.Context, state *raftfsm.State) (ids []s
 	return slices.DeleteFunc(ids, func(id string) bool { return reports[id].Live })
 }
 
-// noLeaderProblem says so if the cause may be the loss of another region. It names none, because the caller is not authenticated.
+// noLeaderProblem returns the error for a missing leader, with a hint if another region may be lost. It names no region, because the
+// caller is not authenticated.
 func (a *api) noLeaderProblem() *problem {
 	const detail = "the metadata service has no leader at the moment, so the request was not executed"
 	cause := a.regionalCauseOfNoLeader()

@@ -29,9 +29,10 @@ func (f *finder) isSwitchingRegions() bool {
 }
 
 func (f *finder) checkRegions() {
+	var target adminapi.Region // It stays empty if all of its nodes have been removed.
 	for _, r := range regionstatus.Describe(f.State, f.reports, nil) {
 		if r.Role == adminapi.RegionTarget {
-			f.checkRegionSwitch(r)
+			target = r
 		}
 		if r.Role != adminapi.RegionStandby {
 			continue
@@ -51,6 +52,9 @@ func (f *finder) checkRegions() {
 		}
 		f.addProblem(standbyUnreachable, "region "+r.Name, summary,
 			"check the link between the regions, and that its nodes run: they catch up by themselves. If the region is permanently gone, run atoll node remove and atoll meta remove")
+	}
+	if f.isSwitchingRegions() {
+		f.checkRegionSwitch(target)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/group"
 )
 
 // twoRegions adds the healthy standby region west to a cluster. It has the data nodes w1 and w2, and the metadata node wm.
@@ -102,6 +103,11 @@ func TestRegionProblems(t *testing.T) {
 		{"a third region without data", func(c *twoRegions) { c.addNonVoter("xm", "north") }, "standby_missing", "group 1"},
 		{"a switch", func(c *twoRegions) { c.beginSwitch(time.Second) }, "", ""},
 		{"cut off in a switch", func(c *twoRegions) { c.beginSwitch(time.Second); c.cutOff() }, "region_switch_stuck", "none of its nodes"},
+		{"a switch to a region whose nodes were removed", func(c *twoRegions) {
+			c.addStandby("x1", "north")
+			c.apply(&raftfsm.BeginRegionSwitch{Target: "north"})
+			c.apply(&raftfsm.RemoveNode{ID: "x1"})
+		}, "region_switch_stuck", "none of its nodes"},
 		{"a stuck switch", func(c *twoRegions) { c.beginSwitch(time.Hour) }, "region_switch_stuck", "1h0m0s"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -148,5 +154,15 @@ func TestLagOfARegion(t *testing.T) {
 		if west.Groups[0].State != tt.state || lagMs != tt.lagMs {
 			t.Errorf("%s: %s and %d ms behind, want %s and %d ms", tt.name, west.Groups[0].State, lagMs, tt.state, tt.lagMs)
 		}
+	}
+}
+
+func TestOrphanHasItsPrimaryInNoRegion(t *testing.T) {
+	record, _ := group.RecordOf(newCluster(t).State.Group(1))
+	orphan := &atollpb.Group{}
+	record.Orphan(100).WriteProto(orphan)
+	got := regionstatus.Reports{}.CopyOn(orphan, orphan.Primary)
+	if got.State != "unknown" || got.LagMs != nil {
+		t.Errorf("the former primary's copy is %+v", got)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/group"
 )
 
 // Reports has the data nodes' latest reports, by node id.
@@ -117,6 +118,10 @@ func compareLags(a, b *int64) int {
 // CopyOn returns the state of a member's copy.
 func (r Reports) CopyOn(g *atollpb.Group, node string) Copy {
 	if node == g.Primary {
+		record, _ := group.RecordOf(g)
+		if record.IsOrphan() { // The record still names the former primary.
+			return Copy{State: adminapi.RegionGroupUnknown}
+		}
 		return Copy{State: adminapi.RegionGroupPrimary, LagMs: new(int64)}
 	}
 	own := r[node]

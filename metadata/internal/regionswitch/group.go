@@ -31,7 +31,7 @@ func (g observedGroup) inDestination(id string) bool {
 
 func (g observedGroup) hasSwitched() bool { return g.inDestination(g.record.Primary.Node) }
 
-// hasArrived reports whether the end of the switch takes nothing from the group. Its health then doesn't matter.
+// hasArrived reports whether the primary and the whole in-sync set are in the destination. The group's health then doesn't matter.
 func (g observedGroup) hasArrived() bool {
 	isElsewhere := func(m group.Member) bool { return !g.inDestination(m.Node) }
 	return g.hasSwitched() && !slices.ContainsFunc(g.record.InSync, isElsewhere)
@@ -89,7 +89,7 @@ func (g observedGroup) successors() (ids []string) {
 	return ids
 }
 
-// obstacle returns why the group can't do with the destination's nodes alone now, or "".
+// obstacle returns why the group can't run on the destination's nodes alone yet, or "".
 func (g observedGroup) obstacle() string {
 	switch {
 	case g.hasArrived():
