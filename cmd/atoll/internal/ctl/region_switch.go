@@ -130,6 +130,7 @@ var switchSteps = []switchStep{
 type switchProgress struct {
 	out        io.Writer
 	steps      int // The number of steps that are printed.
+	switched   int // The highest number of switched groups so far.
 	reason     string
 	advancedAt time.Time
 	printedAt  time.Time
@@ -141,6 +142,10 @@ func (p *switchProgress) show(s *adminapi.RegionSwitch) {
 		fmt.Fprintf(p.out, "atoll: %s\n", switchSteps[p.steps].description)
 		p.advancedAt = time.Now()
 		p.printedAt = time.Now()
+	}
+	if s.SwitchedGroups > p.switched {
+		p.switched = s.SwitchedGroups
+		p.advancedAt = time.Now()
 	}
 	if s.WaitsFor != p.reason && time.Since(p.printedAt) > switchQuietMax {
 		fmt.Fprintf(p.out, "atoll: waiting, because %s\n", s.WaitsFor)
