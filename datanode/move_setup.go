@@ -11,7 +11,7 @@ func (n *Node) newMoveWorker() *move.Worker {
 	return move.NewWorker(move.Config{
 		NodeID: n.cfg.NodeID, ClusterID: n.identity.ClusterID, GroupID: n.member.GroupID, Views: n.views, Store: n.member.Store,
 		Conn: n.conns.Get, Change: n.meta.ChangeMove, BytesPerSecond: n.cfg.SyncRateBytes, TimeoutScale: n.cfg.TimeoutScale,
-		Now: time.Now, Retention: n.retention.Clock,
+		Now: time.Now, Retention: n.retention.Clock, PreserveUndoneSplit: n.member.PreserveUndoneSplit,
 		Log: n.cfg.Log, Restoring: func(namespace uint64) bool { return n.restores.Writes(namespace) },
 	})
 }

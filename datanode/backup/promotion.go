@@ -63,7 +63,7 @@ func (r *Repo) MarkPromotion(ctx context.Context, latest Promotion, revision uin
 	return err == nil, err
 }
 
-// IsAbandoned reports whether a backup ends with an entry that a promotion at or before the given time went without. It is false if the
+// IsAbandoned reports whether a backup's last entry was lost in a promotion at or before the given time. It is false if the
 // manifest or the archived log can't tell.
 func (r *Repo) IsAbandoned(ctx context.Context, b Backup, at time.Time) (bool, error) {
 	promotions, err := r.listPromotions(ctx)

@@ -15,4 +15,5 @@
 // node's, list_build.go builds a list, mark_changed_keys.go marks the keys that the cluster has changed since, and
 // operator_requests.go answers the operator. changed_keys_stream.go and writeback.go hold the primary's side.
 // moved_namespaces.go deals with namespaces that leave or enter the group, and shards.go with sharded ones.
+// undone_splits.go lists the writes that are lost when the promotion of a region undoes a split.
 package lost

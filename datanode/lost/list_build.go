@@ -117,7 +117,7 @@ func (m *Manager) buildList(ctx context.Context, s *store.Store, t tail, saved, 
 			return failed == nil
 		})
 		about.PlacedBy = m.moveIDsByNamespace(from, w.counts)
-		about.AbandonedShards = m.abandonedShards(s, w.counts)
+		about.AbandonedShards = m.abandonedShards(s, from, w.counts)
 		return errors.Join(err, failed)
 	})
 	if err = errors.Join(err, broken); err != nil {

@@ -79,7 +79,8 @@ type Summary struct {
 	// PlacedBy has, by namespace, the move that had brought it to the group when the writes were lost. It omits namespaces
 	// that had never moved. Since cluster format version 4.
 	PlacedBy map[uint64]uint64 `json:"placed_by,omitempty"`
-	// AbandonedShards has the namespace of each shard that only an abandoned branch of the metadata knew. Since cluster format version 5.
+	// AbandonedShards has the namespace of each shard that only an abandoned branch of the metadata knew, or whose split a promotion
+	// has undone. Since cluster format version 5.
 	AbandonedShards map[uint64]uint64 `json:"abandoned_shards,omitempty"`
 
 	unacknowledged uint64 // The number of keys in that state. It is not stored, and only set for a new list.

@@ -56,6 +56,7 @@ type Manager struct {
 	cfg       Config
 	lists     lists
 	refresher job.Runner
+	undone    undoneSplits
 	tidied    time.Time // When RunMaintenance last did its work. Only RunMaintenance uses it.
 
 	counting sync.Mutex // Keeps an older count from replacing a newer one, and guards listing.
@@ -82,11 +83,18 @@ type keyCounts struct{ lost, unacknowledged int64 }
 
 // NewManager returns a Manager. The caller calls RunMaintenance periodically, and Close at the end.
 func NewManager(c Config) *Manager {
-	return &Manager{cfg: c, lists: lists{markedMoved: make(map[listedNamespace]bool)}}
+	return &Manager{
+		cfg:    c,
+		lists:  lists{markedMoved: make(map[listedNamespace]bool)},
+		undone: undoneSplits{preserved: map[string]bool{}, retryAt: map[string]time.Time{}},
+	}
 }
 
-// Close cancels the background check for listed keys that clients have changed, and waits for it.
-func (m *Manager) Close() { m.refresher.Close() }
+// Close cancels the background jobs, and waits for them.
+func (m *Manager) Close() {
+	m.refresher.Close()
+	m.undone.Close()
+}
 
 // DivergedSaves returns the number of snapshots that preserve data which only this node had.
 func (m *Manager) DivergedSaves() int64 { return m.diverged.Load() }

@@ -98,11 +98,17 @@ func movesOf(ctx context.Context, s *store.Store, v *tenant.View, after, last ui
 			t.deletedAt[e.Subject] = e.Index
 		case changed && c.SealedBy == 0 && v != nil:
 			s, _ := v.Shard(placement.ShardID(e.Subject))
-			t.arrived = t.arrived || wasPlacedBy(s.Placement, c.Move)
+			t.arrived = t.arrived || wasPlacedBy(s.Placement, c.Move) || mayBeUndone(v, e, c.Move)
 		}
 		return true, err
 	})
 	return t, err
+}
+
+// mayBeUndone reports whether a move's lost arrival is from before a promotion. A promotion removes the moves that it undoes from the
+// metadata, so v can't tell whether this one was switched.
+func mayBeUndone(v *tenant.View, arrival *replog.Entry, move uint64) bool {
+	return move != 0 && arrival.Epoch < v.Cluster().GetRegions().GetPromotion().GetRevision()
 }
 
 // wasPlacedBy reports whether a move has made its target the owner of a shard. p may be nil.

@@ -7,6 +7,7 @@ import (
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"google.golang.org/protobuf/proto"
 )
 
 // listedID is the namespace that the fixture writes to.
@@ -54,6 +55,23 @@ func TestTailWithArrival(t *testing.T) {
 		if must(t, err); found.truncated != wantSave {
 			t.Errorf("placed by %d: the save is kept: %t", placedBy, found.truncated)
 		}
+	}
+}
+
+// The namespace has left and returned, and a promotion has undone both moves. Only the returned copy has the earlier lost writes.
+func TestTailWithUndoneArrival(t *testing.T) {
+	k, found := newForkedFixture(t, vfs.NewMem())
+	k.arrive(10)
+	cluster := proto.CloneOf(k.Views.Current().Cluster())
+	cluster.Regions = &atollpb.Regions{Promotion: &atollpb.RegionPromotion{Revision: 1000}}
+	tenanttest.Install(t, k.Views, &atollpb.ViewFrame{
+		Full: true, Last: true, Revision: 1000, Cluster: cluster,
+		Namespaces: []*atollpb.Namespace{{Id: listedID, Name: "__namespace", State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE}},
+	})
+	found, err := k.m.readDivergedTail(t.Context(), k.Store, found.fork)
+	must(t, err)
+	if !found.truncated {
+		t.Errorf("no save is kept, and %d of %d lost keys are listed", len(found.lastChange), faultLost)
 	}
 }
 

@@ -217,6 +217,8 @@ func (w *listWalk) processKey(i int) error {
 // preview returns the beginning of a key's lost value as text, or in parentheses why it isn't shown.
 func (w *listWalk) preview(i int, k Key) (string, error) {
 	switch {
+	case k.Bytes == 0 && w.list.About.Save == "":
+		return "(not kept)", nil
 	case k.Bytes == 0:
 		return "(only in the save)", nil
 	case k.Bytes > previewValueMax:
@@ -264,7 +266,11 @@ func (w *listWalk) queueWriteBack(i int, k Key) error {
 		w.addKeyToResponse(i, k, "the lost write emptied the database or swapped it with another one, and can't be written back: repeat that operation manually if you still want it")
 		return nil
 	case k.DB == store.FunctionsDB, k.What == Written && k.Bytes == 0:
-		w.addKeyToResponse(i, k, "its value is not in the list of lost writes: get it from the save "+w.list.About.Save)
+		reason := "its value is not in the list of lost writes"
+		if w.list.About.Save != "" {
+			reason += ": get it from the save " + w.list.About.Save
+		}
+		w.addKeyToResponse(i, k, reason)
 		return nil
 	}
 	group := w.destination(k).Owner()

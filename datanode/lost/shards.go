@@ -37,8 +37,8 @@ func (m *Manager) viewOfRows(s *store.Store) *tenant.View {
 	return m.cfg.Views.ForData(m.cfg.NodeID, s.Applied().MinRevision)
 }
 
-// abandonedShards returns the value of Summary.AbandonedShards for a list of keys from s.
-func (m *Manager) abandonedShards(s *store.Store, listed map[uint64]uint64) map[uint64]uint64 {
+// abandonedShards returns the value of Summary.AbandonedShards for a list of keys from s. saved is s with its whole log applied.
+func (m *Manager) abandonedShards(s, saved *store.Store, listed map[uint64]uint64) map[uint64]uint64 {
 	written := m.viewOfRows(s)
 	current := m.cfg.Views.Current()
 	namespaces := map[uint64]uint64{}
@@ -47,8 +47,21 @@ func (m *Manager) abandonedShards(s *store.Store, listed map[uint64]uint64) map[
 		if id != shard && failback.WasAbandoned(current.Cluster(), shard) {
 			namespaces[shard] = id
 		}
+		if c := saved.CopyState(shard); isUndoneChild(current, shard, c) {
+			namespaces[shard] = c.Origin.Namespace
+		}
 	}
 	return namespaces
+}
+
+// isUndoneChild reports whether a promotion has undone the split that made a shard. The shard's record is removed once the promoted
+// region has dropped its copies.
+func isUndoneChild(v *tenant.View, shard uint64, c placement.Copy) bool {
+	if c.Origin.Namespace == 0 || c.Move >= v.Cluster().GetRegions().GetPromotion().GetRevision() {
+		return false
+	}
+	s, n := v.Shard(placement.ShardID(shard))
+	return n == nil || s.Placement.GetState() == placement.Unused
 }
 
 // countsByNamespace adds up the keys of each namespace's shards. Those with the most keys come first.

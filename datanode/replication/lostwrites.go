@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/lost"
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/grpc"
 )
@@ -22,6 +24,11 @@ func (m *Member) UnacknowledgedKeys() uint64 { return m.lost.UnacknowledgedKeys(
 
 // DivergedSaves returns the number of snapshots that preserve data which only this node had, as after a failover.
 func (m *Member) DivergedSaves() int64 { return m.lost.DivergedSaves() }
+
+// PreserveUndoneSplit is lost.Manager.PreserveUndoneSplit.
+func (m *Member) PreserveUndoneSplit(s *store.Store, n *tenant.Namespace, split uint64) (done bool) {
+	return m.lost.PreserveUndoneSplit(s, n, split)
+}
 
 // HandleLostWrites answers an operator's request about the writes that a failover has lost and this node has preserved.
 func (m *Member) HandleLostWrites(ctx context.Context, r *atollpb.LostRequest) (*atollpb.LostResponse, error) {

@@ -19,6 +19,9 @@ var regionMoveBugs = []bug{
 	{"region/undosplit", "a split stays although a child is missing", promotionSimulator, "nobody serves", []edit{
 		{"internal/placement/promotion_settle.go", `if !canUndo ||`, `if planted || !canUndo ||`},
 	}},
+	{"region/undonewrites", "the children of an undone split are dropped with their writes", "integration/regions TestWritesOfAnUndoneSplitAreKept", "", []edit{
+		{"datanode/internal/move/worker.go", `c); split != 0 {`, `c); split != 0 && !planted {`},
+	}},
 	{"region/relist", "a copy stays whose drop the standby lacks", promotionSimulator, "", []edit{
 		{"internal/placement/promotion_settle.go", `if !Covers(listed, s.history, c) {`, `if !Covers(listed, s.history, c) && !planted {`},
 	}},

@@ -197,11 +197,7 @@ func TestPromotionWithOneGroupBehind(t *testing.T) {
 				c.fill(c.East, "second")
 				test.change(c)
 				c.fill(c.East, "third")
-				c.passGrace()
-				c.Cut()
-				c.East.Kill()
-
-				output := c.promoteWest()
+				output := c.loseEast()
 				t.Log(output)
 				if !strings.Contains(output, test.report) || strings.Contains(output, "mover") != (test.report != "") {
 					t.Errorf("the promotion doesn't report %q", test.report)

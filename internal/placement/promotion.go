@@ -22,14 +22,15 @@ import (
 //   - A shard returns to its last owner that has the copy which it served. That copy has a prefix of the shard's writes. The copy of an
 //     attempt that was never switched isn't used, because it may have writes that a failover of its source has lost since.
 //   - A split is undone if one of its children has not arrived. Filling only that child from the parent would take as long as a copy, and
-//     would tear the parent's last transactions if its log ends before the seal.
+//     would tear the parent's last transactions if its log ends before the seal. The primaries list the writes to the other children as
+//     lost writes, and then drop those copies.
 //   - All other copies are listed as stale.
 //
 // The result is a record in which the missing moves were aborted. It knows how every move in the logs has ended, unlike restored metadata.
 // Copies therefore keep naming the former history, and the primaries clear seals, write missing ones and drop copies as they always do.
 
-// undoneGrace is how long a group keeps the children of a split that a promotion has undone.
-const undoneGrace = 24 * time.Hour
+// unservedGrace is the least time for which a group keeps an outdated copy of a shard that no group serves after a promotion.
+const unservedGrace = 24 * time.Hour
 
 // Promotion is what AfterPromotion needs to know.
 type Promotion struct {
@@ -70,6 +71,15 @@ func AfterPromotion(view *atollpb.ViewFrame, p Promotion) (rollbacks []Rollback)
 		}
 	}
 	return rollbacks
+}
+
+// UndoneSplit returns the id of the split that a promotion has undone, if c is a copy of one of its descendants that clients may have
+// written to. Otherwise it returns 0. p is the placement of the shard that c is a copy of.
+func UndoneSplit(p *atollpb.Placement, c Copy) uint64 {
+	if p.GetState() != Unused || c.Phase != Complete || c.Move < p.PlacedBy {
+		return 0
+	}
+	return p.PlacedBy
 }
 
 // inventory is the copies of the groups that have a primary in the promoted region.

@@ -103,23 +103,23 @@ func (s *settlement) settleSplit(parent Shard, lastOwner int) {
 		}
 		return
 	}
-	s.abandon(children)
+	s.abandon(children, parent.Placement.RetiredBy)
 	s.returnToOwner(parent, lastOwner, SplitUndone)
 	if s.namespace.Reshard != nil {
 		EndReshard(s.namespace, Cancelled, reasonUndone, s.at)
 	}
 }
 
-// abandon makes shards and their descendants unused.
-func (s *settlement) abandon(shards []Shard) {
+// abandon makes shards and their descendants unused. Their records name the undone split, for UndoneSplit.
+func (s *settlement) abandon(shards []Shard, split uint64) {
 	for _, shard := range shards {
-		s.abandon(s.childrenOf(shard.ID))
+		s.abandon(s.childrenOf(shard.ID), split)
 		groups := []uint32{shard.Owner()}
 		for _, stale := range shard.Placement.Stale {
 			groups = append(groups, stale.Group)
 		}
-		unused := &atollpb.Placement{Owner: shard.Owner(), State: Unused}
-		SetPlacement(s.namespace, shard.ID, Discard(unused, groups, s.at.TimeMs+undoneGrace.Milliseconds(), s.at))
+		unused := &atollpb.Placement{Owner: shard.Owner(), State: Unused, PlacedBy: split}
+		SetPlacement(s.namespace, shard.ID, Discard(unused, groups, 0, s.at))
 	}
 }
 
@@ -156,7 +156,7 @@ func (s *settlement) listOtherCopies(shard Shard) {
 		dropAtMs := listed.GetDropAtMs()
 		mayBeNeeded := c.Phase == Complete && overlapsAny(shard, s.unserved)
 		if mayBeNeeded { // An assignment refuses a discarded copy that has no grace period.
-			dropAtMs = s.at.TimeMs + undoneGrace.Milliseconds()
+			dropAtMs = s.at.TimeMs + unservedGrace.Milliseconds()
 		}
 		if !Covers(listed, s.history, c) {
 			next = Discard(next, []uint32{group}, dropAtMs, s.at)

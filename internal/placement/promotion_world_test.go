@@ -173,7 +173,7 @@ func (w *regionWorld) simulate() string {
 		}
 	}
 	w.release(w.ask())
-	w.nowMs = undoneGrace.Milliseconds()
+	w.nowMs = unservedGrace.Milliseconds()
 	return w.finish()
 }
 

@@ -23,7 +23,7 @@ func (b *Scheduler) checkPromotions(ctx context.Context, repo *backup.Repo) erro
 	return err
 }
 
-// usesRegions spares the other clusters a request to the storage.
+// usesRegions reports whether the cluster names any region. Other clusters have no markers, and skip the request to the storage.
 func usesRegions(view *tenant.View) bool {
 	if view == nil {
 		return false

@@ -138,11 +138,11 @@ func asStatus(err error) error {
 		return nil
 	}
 	code := codes.Unavailable
-	if _, damaged := errors.AsType[*backup.Damaged](err); damaged || errors.Is(err, backup.ErrKey) || errors.Is(err, backup.ErrOwned) || errors.Is(err, backup.ErrUnclaimed) {
+	_, damaged := errors.AsType[*backup.Damaged](err)
+	switch {
+	case damaged, errors.Is(err, backup.ErrKey), errors.Is(err, backup.ErrOwned), errors.Is(err, backup.ErrUnclaimed), errors.Is(err, backup.ErrPromoted):
 		code = codes.FailedPrecondition
-	} else if errors.Is(err, backup.ErrPromoted) {
-		code = codes.FailedPrecondition
-	} else if errors.Is(err, backup.ErrNotFound) {
+	case errors.Is(err, backup.ErrNotFound):
 		code = codes.NotFound
 	}
 	return status.Error(code, err.Error())

@@ -37,6 +37,9 @@ type Config struct {
 	Change func(context.Context, *atollpb.ChangeMoveRequest) (*atollpb.ChangeMoveResponse, error)
 	// Restoring, if not nil, reports whether a restore on this node writes to a namespace.
 	Restoring func(namespace uint64) bool
+	// PreserveUndoneSplit reports whether the writes to the children of a split that a promotion has undone are listed as lost writes.
+	// If not, it starts that. It doesn't block.
+	PreserveUndoneSplit func(s *store.Store, n *tenant.Namespace, split uint64) (done bool)
 	// BytesPerSecond bounds a move whose request has no bound of its own. 0 means no bound.
 	BytesPerSecond int64
 	TimeoutScale   rpc.TimeoutScale
@@ -287,6 +290,12 @@ func (w *Worker) reconcileCopy(ctx context.Context, id placement.ShardID) (again
 	}
 	if p.store.WasPurged(uint64(id)) { // Another branch of the metadata has used the id, and deleted its rows.
 		next = c
+	}
+	if split := placement.UndoneSplit(a.Placement, c); split != 0 {
+		_, namespace := p.view.Shard(id)
+		if !w.cfg.PreserveUndoneSplit(p.store, namespace, split) {
+			return true, nil
+		}
 	}
 	// An unchanged copy may come from an attempt that failed before its entry was fsynced.
 	if next == c {
