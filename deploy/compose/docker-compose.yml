@@ -80,6 +80,29 @@ x-data-environment: &data-environment
   ATOLL_SHUTDOWN_DELAY: 1s # longer than HAProxy takes to notice that a node is not ready
   ATOLL_ADMIN_ADDR: meta-1:8379 # for the operator's commands in these containers, which also need ATOLL_TOKEN
 
+# The profile "regions" adds the standby region west. The other nodes are in the region "default".
+x-west-meta: &west-meta
+  <<: *meta
+  profiles: [regions]
+  environment:
+    <<: *meta-environment
+    ATOLL_REGION: west
+    ATOLL_JOIN: &both-regions west-meta-1:7379,west-meta-2:7379,west-meta-3:7379,meta-1:7379,meta-2:7379,meta-3:7379
+    ATOLL_BOOTSTRAP_EXPECT: 0 # Only the first region starts a cluster.
+    ATOLL_HTTP_HOSTS: west-haproxy
+    ATOLL_CLIENT_URL: redis://127.0.0.1:${WEST_HAPROXY_PORT:-6377}
+
+x-west-data: &west-data
+  <<: *data
+  profiles: [regions]
+  environment:
+    <<: *data-environment
+    ATOLL_REGION: west
+    ATOLL_JOIN: *both-regions
+    ATOLL_BOOTSTRAP_EXPECT: 0
+    ATOLL_TRUSTED_PROXIES: west-haproxy
+    ATOLL_ADMIN_ADDR: west-meta-1:8379
+
 services:
   secrets: # generates the cluster secret and the first admin token, unless the volume has them
     image: ${ATOLL_IMAGE:-atoll:dev}
@@ -87,11 +110,11 @@ services:
     command: [cluster, secret, /data/cluster-secret, /data/admin-token]
     volumes: ["secrets:/data"]
 
-  haproxy:
+  haproxy: &haproxy
     image: ${HAPROXY_IMAGE:-haproxy:2.6}
     restart: unless-stopped
     stop_signal: SIGTERM
-    labels: {atoll.config: "2"} # Raise it when haproxy.cfg changes, so that compose recreates the container.
+    labels: {atoll.config: "3"} # Raise it when haproxy.cfg changes, so that compose recreates the container.
     networks: [atoll]
     entrypoint: [haproxy, -W, -db, -f, /haproxy.cfg]
     volumes: ["./haproxy.cfg:/haproxy.cfg:ro"]
@@ -183,6 +206,36 @@ services:
     volumes: ["data-7:/data", *secrets, *backup-volume, *backup-directory]
     ports: ["127.0.0.1:${ATOLL_RESP_PORT_7:-6385}:6379"]
 
+  west-haproxy:
+    <<: *haproxy
+    profiles: [regions]
+    environment: {NODE_PREFIX: west-}
+    ports: ["127.0.0.1:${WEST_HAPROXY_PORT:-6377}:6379"]
+  west-meta-1:
+    <<: *west-meta
+    command: [meta, --node-id, west-meta-1, --advertise-host, west-meta-1]
+    volumes: ["west-meta-1:/data", *secrets]
+  west-meta-2:
+    <<: *west-meta
+    command: [meta, --node-id, west-meta-2, --advertise-host, west-meta-2]
+    volumes: ["west-meta-2:/data", *secrets]
+  west-meta-3:
+    <<: *west-meta
+    command: [meta, --node-id, west-meta-3, --advertise-host, west-meta-3]
+    volumes: ["west-meta-3:/data", *secrets]
+  west-data-1:
+    <<: *west-data
+    command: [data, --node-id, west-data-1, --advertise-host, west-data-1]
+    volumes: ["west-data-1:/data", *secrets, *backup-volume, *backup-directory]
+  west-data-2:
+    <<: *west-data
+    command: [data, --node-id, west-data-2, --advertise-host, west-data-2]
+    volumes: ["west-data-2:/data", *secrets, *backup-volume, *backup-directory]
+  west-data-3:
+    <<: *west-data
+    command: [data, --node-id, west-data-3, --advertise-host, west-data-3]
+    volumes: ["west-data-3:/data", *secrets, *backup-volume, *backup-directory]
+
   restore: # run by ./restore: fills the empty volumes of meta-1 and data-1
     <<: *atoll
     profiles: [restore]
@@ -229,3 +282,9 @@ volumes:
   data-5:
   data-6:
   data-7:
+  west-meta-1:
+  west-meta-2:
+  west-meta-3:
+  west-data-1:
+  west-data-2:
+  west-data-3:

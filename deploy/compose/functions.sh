@@ -132,11 +132,11 @@ start() {
 	compose up -d
 	containers=$(compose ps -q | xargs docker inspect -f '{{index .Config.Labels "com.docker.compose.service"}} {{.Name}} {{.State.Status}}')
 	# Nodes that a profile has added get the same image and volumes. A stopped one may have been removed, and would rejoin.
-	more=$(awk '$1 ~ /^data-[4-7]$/ && $3 != "exited" { print $1 }' <<<"$containers")
+	more=$(awk '$1 ~ /^(data-[4-7]|west-.*)$/ && $3 != "exited" { print $1 }' <<<"$containers")
 	# shellcheck disable=SC2086
 	[ -z "$more" ] || compose up -d --no-deps $more
 	for node in data-1 data-2 data-3 $more; do
-		await "$node" health data --writes
+		[[ $node != *data-* ]] || await "$node" health data --writes
 	done
 	await meta-1 health server --resp-addr haproxy:6379 --http-addr haproxy:6379
 }

@@ -29,15 +29,16 @@ var nodeServices = []string{"data-1", "data-2", "data-3", "meta-1", "meta-2", "m
 
 // composed is a docker-compose project that belongs to one test.
 type composed struct {
-	t       *testing.T
-	project string
-	dir     string // a copy of deploy/compose, since the scripts write backups and .env there
-	file    string
-	dns     string   // a second compose file, which keeps the containers' DNS queries on this machine
-	ports   []string // loopback RESP ports of data-1 to data-7
-	proxy   string   // HAProxy's address
-	env     []string
-	began   time.Time // when up was first called
+	t         *testing.T
+	project   string
+	dir       string // a copy of deploy/compose, since the scripts write backups and .env there
+	file      string
+	dns       string   // a second compose file, which keeps the containers' DNS queries on this machine
+	ports     []string // loopback RESP ports of data-1 to data-7
+	proxy     string   // HAProxy's address
+	westProxy string   // the same for the profile regions
+	env       []string
+	began     time.Time // when up was first called
 }
 
 // newComposed builds Atoll's image and prepares a project, without starting it.
@@ -63,9 +64,10 @@ func newComposed(t *testing.T) *composed {
 	}
 	port("ATOLL_HTTP_PORT")
 	c.proxy = "127.0.0.1:" + port("HAPROXY_PORT")
+	c.westProxy = "127.0.0.1:" + port("WEST_HAPROXY_PORT")
 	var dns strings.Builder
 	dns.WriteString("services:\n")
-	for _, service := range slices.Concat(nodeServices, []string{"haproxy", "data-4", "data-5", "data-6", "data-7"}) {
+	for _, service := range slices.Concat(nodeServices, westServices, []string{"haproxy", "data-4", "data-5", "data-6", "data-7"}) {
 		fmt.Fprintf(&dns, "  %s: {dns: 127.0.0.1}\n", service)
 	}
 	cluster.Must(t, os.WriteFile(c.dns, []byte(dns.String()), 0o644))
@@ -77,7 +79,7 @@ func newComposed(t *testing.T) *composed {
 		if t.Failed() {
 			t.Log(c.compose("logs", "--no-color", "--tail=40"))
 		}
-		c.compose("--profile", "grow", "--profile", "groups", "down", "-v", "--timeout", "1")
+		c.compose("--profile", "grow", "--profile", "groups", "--profile", "regions", "down", "-v", "--timeout", "1")
 		_ = exec.Command("docker", "rmi", "-f", c.project+":haproxy").Run() // The image may not exist.
 	})
 	return c
