@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/region"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -43,8 +44,15 @@ func (n *Node) checkExpectedVotersJoined() error {
 	for range n.consensus.State().Nodes() {
 		return nil
 	}
-	if voters := n.consensus.Status().VoterCount(); voters < n.config.Expect {
-		return fmt.Errorf("the cluster has %d metadata nodes, and is waiting until it has the %d that bootstrap-expect specifies", voters, n.config.Expect)
+	joined := 0
+	for _, m := range n.consensus.Status().Voters {
+		standby := region.IsStandby(n.consensus.State().Cluster(), m.Region)
+		if !m.NonVoter || standby && slices.Contains(n.config.Join, m.ClusterAddr) { // Expect includes the standbys in Join.
+			joined++
+		}
+	}
+	if joined < n.config.Expect {
+		return fmt.Errorf("the cluster has %d metadata nodes, and is waiting until it has the %d that bootstrap-expect specifies", joined, n.config.Expect)
 	}
 	return nil
 }

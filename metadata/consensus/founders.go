@@ -46,6 +46,7 @@ func (n *Node) checkFoundersStayMajority(ctx context.Context, r *atollpb.AddVote
 	var objecting, silent []string
 	allowed := size
 	for i, voter := range voters {
+		counts[i] = n.withoutStandbys(voter, counts[i])
 		switch {
 		case errs[i] != nil:
 			silent = append(silent, string(voter.ID))
@@ -89,18 +90,37 @@ func (n *Node) ownFounders() int {
 	if n.config.Founders == nil {
 		return 0
 	}
-	cluster := n.fsm.State().Cluster()
-	own := region.Of(cluster, metadataNode(cluster, n.config.NodeID).GetRegion())
-	elsewhere := 0
-	for _, m := range cluster.GetMetadataNodes() {
-		if region.Of(cluster, m.Region) != own && slices.Contains(n.config.Join, m.ClusterAddr) {
-			elsewhere++
-		}
-	}
-	if elsewhere > 0 && elsewhere == len(n.config.Join) {
+	_, listed := n.countOtherRegions()
+	if listed > 0 && listed == len(n.config.Join) {
 		return 0
 	}
 	return n.config.Founders()
+}
+
+// withoutStandbys reduces a voter's count of founders to those of this region, since only they count towards a majority. Another voter's
+// join list is unknown, so it is assumed to have all standbys, but three founders at least (see askFoundersFrom).
+func (n *Node) withoutStandbys(voter raft.Server, founders int) int {
+	all, listed := n.countOtherRegions()
+	if string(voter.ID) == n.config.NodeID {
+		return max(founders-listed, min(founders, 1))
+	}
+	return max(founders-all, min(founders, askFoundersFrom/2))
+}
+
+// countOtherRegions counts the metadata nodes outside this node's region, and those of them that Config.Join lists.
+func (n *Node) countOtherRegions() (all, listed int) {
+	cluster := n.fsm.State().Cluster()
+	own := region.Of(cluster, metadataNode(cluster, n.config.NodeID).GetRegion())
+	for _, m := range cluster.GetMetadataNodes() {
+		if region.Of(cluster, m.Region) == own {
+			continue
+		}
+		all++
+		if slices.Contains(n.config.Join, m.ClusterAddr) {
+			listed++
+		}
+	}
+	return all, listed
 }
 
 // foundersOf returns the result of a voter's ownFounders.

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -65,5 +67,25 @@ func TestAbsentNonVotersStopNothing(t *testing.T) {
 	}
 	if err := leader.RemoveVoter(t.Context(), "west1", ProposeOptions{}); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestListedStandbysAllowNoMoreVoters(t *testing.T) {
+	t.Parallel()
+	leader, _ := runVoter(t, voterConfig(t, "east1"))
+	leader.ready()
+	standby, _ := addMember(t, leader, "west1", "west")
+	c := voterConfig(t, "east2", leader.config.ClusterAddr, standby.config.ClusterAddr)
+	c.Founders = func() int { return len(c.Join) }
+	r, _ := runVoter(t, c)
+	r.until("its vote", func() bool { return len(r.raftVoters()) == 2 && len(r.State().Cluster().GetMetadataNodes()) == 3 })
+	err := r.checkFoundersStayMajority(t.Context(), &atollpb.AddVoterRequest{NodeId: "east3"})
+	if err == nil || !strings.Contains(err.Error(), "at most 1 ") {
+		t.Errorf("another voter: %v", err)
+	}
+	for reported, want := range map[int]int{0: 0, 3: 3, 4: 3, 6: 5} {
+		if got := r.withoutStandbys(raft.Server{ID: "east1"}, reported); got != want {
+			t.Errorf("a peer's %d founders count as %d, want %d", reported, got, want)
+		}
 	}
 }
