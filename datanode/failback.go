@@ -5,7 +5,6 @@ import (
 
 	"github.com/atolldb/atoll/datanode/internal/adoption"
 	"github.com/atolldb/atoll/internal/failback"
-	"github.com/atolldb/atoll/internal/lineage/gate"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -30,11 +29,13 @@ func (n *Node) announcePromotions(ctx context.Context) {
 // failbackServer implements atollpb.DataFailbackServer.
 type failbackServer struct {
 	atollpb.UnimplementedDataFailbackServer
-	gate *gate.Gate
+	n *Node
 }
 
 // Announce stops the node if a promotion has replaced its view.
 func (s failbackServer) Announce(_ context.Context, r *atollpb.AnnounceRequest) (*atollpb.AnnounceResponse, error) {
-	failback.Receive(s.gate, r)
+	if v := s.n.views.Current(); v != nil {
+		failback.Receive(s.n.gate, v.Cluster(), r)
+	}
 	return &atollpb.AnnounceResponse{}, nil
 }

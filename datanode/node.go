@@ -258,7 +258,7 @@ func (n *Node) Register(s grpc.ServiceRegistrar) {
 	s = n.gate.Guard(s)
 	atollpb.RegisterDataHistoryServer(s, historyServer{n: n})
 	atollpb.RegisterReplicationServer(s, &replicationServer{n: n})
-	atollpb.RegisterDataFailbackServer(s, failbackServer{gate: n.gate})
+	atollpb.RegisterDataFailbackServer(s, failbackServer{n: n})
 	atollpb.RegisterTransferServer(s, transferServer{n: n})
 	atollpb.RegisterArrivalsServer(s, move.ArrivalsServer{Worker: n.moves})
 	atollpb.RegisterPastDataServer(s, pastDataServer{n: n})

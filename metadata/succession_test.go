@@ -116,3 +116,14 @@ func TestMinorityCannotPrepare(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestDataNodeFencesNoClusterWithoutRegions(t *testing.T) {
+	t.Parallel()
+	p := newProcessWith(t, "only", func(*Config) {})
+	p.ready()
+	claim := &lineage.Claim{ClusterId: p.node.ClusterID(), HistoryId: "false", PromotionId: "false", BeganRevision: 1000, Revision: 1000}
+	p.node.succession.Observe(claim)
+	if err := p.node.consensus.CheckNotFenced(); err != nil {
+		t.Error(err)
+	}
+}

@@ -118,11 +118,12 @@ func (a Announcer) announce(ctx context.Context, to recipient, promoted *lineage
 	return err
 }
 
-// Receive treats an announcement like a call from a node of the promoted history. It ignores any other claim.
-func Receive(g *gate.Gate, r *atollpb.AnnounceRequest) {
+// Receive treats an announcement like a call from a node of the promoted history. It ignores any other claim. The gate has
+// not checked the origin of an announced claim, so even one that names a metadata node must be plausible.
+func Receive(g *gate.Gate, cluster *atollpb.ClusterInfo, r *atollpb.AnnounceRequest) {
 	own := g.Own()
 	promoted := lineage.Brief(r.GetPromoted())
-	if lineage.Promoted(promoted, own) {
+	if lineage.Promoted(promoted, own) && IsPlausible(cluster, promoted) {
 		g.Observe(promoted, lineage.Compare(own, promoted))
 	}
 }

@@ -17,8 +17,26 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/internal/lineage"
+	"github.com/atolldb/atoll/internal/region"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
+
+// revisionLeadMax is how far above a node's history a plausible promoted one can be. It allows for thousands of missed promotions.
+const revisionLeadMax = 1 << 40
+
+// IsPlausible reports whether a node with this cluster record should believe a promotion that no metadata node vouches for.
+//
+// Believing it stops the node durably, and the way out of a false claim is a real promotion above the claim's revision. So there must
+// be room above that revision, and a cluster whose metadata nodes are all in one region believes no such claim.
+func IsPlausible(cluster *atollpb.ClusterInfo, promoted *lineage.Claim) bool {
+	revision := promoted.GetRevision()
+	if revision < promoted.GetBeganRevision() || revision > cluster.GetLineage().GetBeganRevision()+revisionLeadMax {
+		return false
+	}
+	return slices.ContainsFunc(cluster.GetMetadataNodes(), func(m *atollpb.MetadataNode) bool {
+		return region.Of(cluster, m.Region) != region.Active(cluster)
+	})
+}
 
 // WasAbandoned reports whether a promotion has skipped a revision, an epoch or an id. Only an abandoned branch can have issued it.
 func WasAbandoned(cluster *atollpb.ClusterInfo, revision uint64) bool {

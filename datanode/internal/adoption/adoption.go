@@ -92,9 +92,11 @@ func offer[T any](ch chan<- T, value T) {
 	}
 }
 
+// observe takes a claim that needs no check of its plausibility: a stored one, or that of a view from the metadata service.
 func (a *Adopter) observe(claim *lineage.Claim) {
 	own := a.cfg.Trust.Claim()
 	if lineage.Promoted(claim, own) {
+		claim.Voter = true
 		a.cfg.Trust.Observe(claim, lineage.Compare(own, claim))
 	}
 }

@@ -9,6 +9,9 @@ import (
 	"github.com/atolldb/atoll/datanode/membership"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/datanode/tenant/tenanttest"
+	"github.com/atolldb/atoll/internal/failback"
+	"github.com/atolldb/atoll/internal/lineage"
+	"github.com/atolldb/atoll/internal/lineage/gate"
 	"github.com/atolldb/atoll/internal/lineage/lineagetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -77,5 +80,34 @@ func TestRestartDoesNotResume(t *testing.T) {
 	}
 	if !open(t, dir, lineagetest.View(promoted)).serves() {
 		t.Error("the node doesn't serve the new view")
+	}
+}
+
+func TestOnlyPlausibleClaimsStopDurably(t *testing.T) {
+	for _, c := range []struct {
+		name, secondRegion, claim string
+		voter, announced, stops   bool
+	}{
+		{name: "one region", claim: promoted},
+		{name: "one region, announced", claim: promoted, voter: true, announced: true},
+		{name: "one region, from a metadata node", claim: promoted, voter: true, stops: true},
+		{name: "two regions", secondRegion: "west", claim: promoted, stops: true},
+		{name: "two regions, announced", secondRegion: "west", claim: promoted, announced: true, stops: true},
+		{name: "no room above it", secondRegion: "west", claim: "a1-10 M50-18446744073709551615"},
+		{name: "ends before it begins", secondRegion: "west", claim: "a1-10 M90-60"},
+	} {
+		view := lineagetest.View("a1-20")
+		view.Cluster.MetadataNodes = []*atollpb.MetadataNode{{Id: "m1"}, {Id: "m2", Region: c.secondRegion}}
+		trust := open(t, t.TempDir(), view).cfg.Trust
+		claim := lineagetest.Claim(c.claim)
+		claim.Voter = c.voter
+		if c.announced {
+			failback.Receive(&gate.Gate{Own: trust.Claim, Observe: trust.Observe}, view.Cluster, &atollpb.AnnounceRequest{Promoted: claim})
+		} else {
+			trust.Observe(claim, lineage.Superseding)
+		}
+		if (trust.Successor() != nil) != c.stops {
+			t.Errorf("%s: the successor is %v", c.name, trust.Successor())
+		}
 	}
 }

@@ -220,6 +220,9 @@ func (s *Service) Receive(ctx context.Context, in Inbound, take func(*tenant.Vie
 		if err := readMessage(in, &request); err != nil {
 			return err
 		}
+		if request.GetClaim().GetVoter() {
+			return errors.New("the request describes the metadata of a metadata node")
+		}
 		v, err := s.awaitView(ctx, request.GetMinRevision())
 		if s.cfg.Gate != nil {
 			err = errors.Join(err, s.cfg.Gate.Admit(ctx, request.GetClaim()))

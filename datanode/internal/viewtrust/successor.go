@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/atolldb/atoll/internal/failback"
 	"github.com/atolldb/atoll/internal/lineage"
 )
 
@@ -24,6 +25,9 @@ func (m *Monitor) Successor() *lineage.Claim {
 // noteSuccessor remembers peer if it has the newest promoted history so far. The caller holds m.mu.
 func (m *Monitor) noteSuccessor(own, peer *lineage.Claim) {
 	if !lineage.Promoted(peer, own) || peer.Revision <= m.successor.GetRevision() {
+		return
+	}
+	if !peer.Voter && !failback.IsPlausible(m.View().Cluster(), peer) {
 		return
 	}
 	if peer.HistoryId == m.successor.GetHistoryId() && slices.Equal(peer.MetadataAddrs, m.successor.GetMetadataAddrs()) {

@@ -169,7 +169,7 @@ func (s *Service) mergerFor(nodeID string) merger {
 
 // Announce stops the node if a promotion has replaced its state.
 func (s *Service) Announce(_ context.Context, r *atollpb.AnnounceRequest) (*atollpb.AnnounceResponse, error) {
-	failback.Receive(s.gate, r)
+	failback.Receive(s.gate, s.node.Committed().Cluster(), r)
 	return &atollpb.AnnounceResponse{}, nil
 }
 

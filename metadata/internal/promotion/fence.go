@@ -38,7 +38,7 @@ func (c *Coordinator) giveUp(ctx context.Context, found *survey, reason error) e
 		return fmt.Errorf("%w: %w; undo the attempt: %w", consensus.ErrIndeterminate, reason, err)
 	}
 	if err := c.sendFence(ctx, found.dataNodes(), release); err != nil {
-		return refusef("%v; a node may stay fenced until the command is repeated: %v", reason, err)
+		return refusef("%v; a node may stay fenced until its region's metadata nodes reach it: %v", reason, err)
 	}
 	return reason
 }

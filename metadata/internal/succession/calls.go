@@ -146,7 +146,7 @@ func (s *Service) askAll(ctx context.Context, addrs []string, r *atollpb.Success
 			calls.Go(func() {
 				vote, err := s.ask(ctx, addr, r, state)
 				s.Observe(vote.GetClaim())
-				s.Observe(vote.GetFence().GetSuccessor())
+				s.Observe(vouchedFor(vote.GetFence().GetSuccessor()))
 				answers <- answer{addr, vote, explain(err)}
 			})
 		}
@@ -156,6 +156,15 @@ func (s *Service) askAll(ctx context.Context, addrs []string, r *atollpb.Success
 			}
 		}
 	}
+}
+
+// vouchedFor returns a copy of a claim that a metadata node has believed, marked as a metadata node's. It returns nil for nil.
+func vouchedFor(claim *lineage.Claim) *lineage.Claim {
+	claim = lineage.Brief(claim)
+	if claim != nil {
+		claim.Voter = true
+	}
+	return claim
 }
 
 // explain words the error of a call for an operator.

@@ -18,6 +18,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/atolldb/atoll/internal/failback"
 	"github.com/atolldb/atoll/internal/lineage"
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/metadata/consensus"
@@ -46,7 +47,7 @@ func New(node *consensus.Node, scale rpc.TimeoutScale, log *slog.Logger) *Servic
 
 // Observe is told the claim of each peer, and reports whether a promotion has superseded this node. It doesn't block.
 func (s *Service) Observe(peer *lineage.Claim) (superseded bool) {
-	if peer.GetPromotionId() != "" && s.node.Supersede(peer) {
+	if s.believes(peer) && s.node.Supersede(peer) {
 		s.newest.Store(peer)
 		select {
 		case s.wake <- struct{}{}:
@@ -63,14 +64,21 @@ func (s *Service) Observe(peer *lineage.Claim) (superseded bool) {
 	return true
 }
 
+// believes reports whether a claim is evidence of a promotion. The gate lets only metadata nodes set Voter.
+func (s *Service) believes(peer *lineage.Claim) bool {
+	if peer.GetPromotionId() == "" {
+		return false
+	}
+	return peer.Voter || failback.IsPlausible(s.node.Committed().Cluster(), peer)
+}
+
 // RelayedClaim returns the claim that a superseded node shows in place of its own, and otherwise nil. It names the promoted history, so that
 // the rest of the old region stops too, even if none of its metadata nodes can reach the new one.
 func (s *Service) RelayedClaim() *lineage.Claim {
-	claim := lineage.Brief(s.node.Successor())
+	claim := vouchedFor(s.node.Successor())
 	if claim != nil {
 		claim.Node = s.node.NodeID()
 		claim.ClusterAddr = s.node.Joiner().ClusterAddr
-		claim.Voter = true
 	}
 	return claim
 }
@@ -84,6 +92,7 @@ func (s *Service) Run(ctx context.Context) {
 			s.learnFromPeers(ctx)
 		}
 	})
+	polling.Go(func() { s.repeatReleases(ctx) })
 	logged := ""
 	for ctx.Err() == nil {
 		err := s.adopt(ctx)
