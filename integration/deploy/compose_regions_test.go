@@ -38,6 +38,7 @@ func TestComposeRegions(t *testing.T) {
 	write("without a standby", east)
 	c.compose("--profile", "regions", "up", "-d")
 	c.serving(6)
+	c.up() // It also waits for the standby's nodes.
 	write("through the standby", west)
 	inWest("region switch west")
 	write("after a switch", east)
