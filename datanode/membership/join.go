@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"time"
 
@@ -56,7 +57,20 @@ func (r *Registration) Join(ctx context.Context) (reply *atollpb.JoinResponse, e
 		return nil, status.Errorf(codes.FailedPrecondition,
 			"this node is set to join group %d, but the metadata service has put it in group %d: metadata nodes of an earlier release ignore the requested group, so upgrade the cluster, and remove this node (atoll node remove) before it joins again", want, got)
 	}
+	if ignoresRegion(request, reply) {
+		return nil, status.Errorf(codes.FailedPrecondition,
+			"a new node can have a region only from format version 5 on, and this one was registered without: start it without --region, or run atoll node remove %s and finish the upgrade first", request.NodeId)
+	}
 	return reply, err
+}
+
+// ignoresRegion reports whether a new replica was registered without its region, as a metadata node of an older release does.
+// A standby would then join the in-sync set.
+func ignoresRegion(request *atollpb.JoinRequest, reply *atollpb.JoinResponse) bool {
+	if request.GetRegion() == "" || request.HasData || reply.GetGroup().GetPrimary() == request.NodeId {
+		return false
+	}
+	return slices.ContainsFunc(reply.GetNodes(), func(n *atollpb.Node) bool { return n.Id == request.NodeId && n.Region == "" })
 }
 
 // JoinWithRetry retries Join until it succeeds, and stores the response in the identity. It returns nil, nil if ctx ends, or

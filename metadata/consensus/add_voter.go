@@ -68,7 +68,7 @@ func (n *Node) HandleAddVoter(ctx context.Context, r *atollpb.AddVoterRequest) (
 	if err != nil {
 		return nil, voterError(err)
 	}
-	return &atollpb.AddVoterResponse{ClusterId: own}, nil
+	return &atollpb.AddVoterResponse{ClusterId: own, RegionChecked: true}, nil
 }
 
 func (n *Node) forwardAddVoter(ctx context.Context, r *atollpb.AddVoterRequest) (*atollpb.AddVoterResponse, error) {

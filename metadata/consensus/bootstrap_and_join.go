@@ -146,6 +146,9 @@ func (n *Node) learnClusterID(ctx context.Context) error {
 	if response == nil {
 		return err
 	}
+	if n.config.Region != "" && !response.RegionChecked { // A standby would become a voter.
+		return errors.New("a new node can have a region only from format version 5 on, and a metadata node runs an earlier release: finish the upgrade first")
+	}
 	return n.updateIdentity(func(id *identity) { id.ClusterID = response.ClusterId })
 }
 

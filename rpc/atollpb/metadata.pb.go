@@ -4564,6 +4564,7 @@ func (x *AddVoterRequest) GetRegion() string {
 type AddVoterResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	RegionChecked bool                   `protobuf:"varint,2,opt,name=region_checked,json=regionChecked,proto3" json:"region_checked,omitempty"` // false from an earlier release, which ignores the request's region
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4603,6 +4604,13 @@ func (x *AddVoterResponse) GetClusterId() string {
 		return x.ClusterId
 	}
 	return ""
+}
+
+func (x *AddVoterResponse) GetRegionChecked() bool {
+	if x != nil {
+		return x.RegionChecked
+	}
+	return false
 }
 
 type ChangeVotersRequest struct {
@@ -6694,10 +6702,11 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x0eformat_version\x18\b \x01(\x04R\rformatVersion\x12\x12\n" +
 	"\x04zone\x18\t \x01(\tR\x04zone\x12\x16\n" +
 	"\x06region\x18\n" +
-	" \x01(\tR\x06region\"1\n" +
+	" \x01(\tR\x06region\"X\n" +
 	"\x10AddVoterResponse\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x01 \x01(\tR\tclusterId\"\xa1\x01\n" +
+	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12%\n" +
+	"\x0eregion_checked\x18\x02 \x01(\bR\rregionChecked\"\xa1\x01\n" +
 	"\x13ChangeVotersRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\"\n" +
