@@ -203,6 +203,11 @@ func checkClaim(p Peer, message any) error {
 			return nil
 		}
 		claimed = m.GetHello().GetNodeId()
+	case *atollpb.FetchStateRequest:
+		if m.GetJoiner() == nil {
+			return nil
+		}
+		claimed = m.GetJoiner().GetNodeId()
 	case interface{ GetPrimary() *atollpb.Member }:
 		claimed = m.GetPrimary().GetNode()
 	case interface{ GetNodeId() string }:
