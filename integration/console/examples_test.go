@@ -157,7 +157,7 @@ func TestCurlLines(t *testing.T) {
 	for path, item := range doc.Paths {
 		for method, op := range item {
 			prefix, _, _ := strings.Cut(path, "{")
-			out, err := runExample(t, dir, []string{"ID=1"}, "sh", "-c", `curl() { echo "$@"; }; `+line(op.OperationID))
+			out, err := runExample(t, dir, []string{"ID=1", "NAME=west"}, "sh", "-c", `curl() { echo "$@"; }; `+line(op.OperationID))
 			if err != nil || !strings.Contains(out, "http://"+p.HTTPAddr+prefix) || method != "get" && !strings.HasPrefix(out, "-X "+strings.ToUpper(method)) ||
 				strings.Contains(out, `"force"`) || strings.Contains(out, `"after"`) {
 				t.Errorf("%s %s: %s%v", method, path, out, err)

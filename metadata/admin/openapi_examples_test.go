@@ -224,7 +224,12 @@ func (w *world) sendAs(bearer string, op *huma.Operation, path string) (int, []b
 	w.t.Helper()
 	var body io.Reader
 	if op.RequestBody != nil {
-		data, err := json.Marshal(op.RequestBody.Content["application/json"].Example)
+		example := op.RequestBody.Content["application/json"].Example
+		if promotion, ok := example.(adminapi.PromoteRegion); ok { // The example is a dry run, so that it is safe to paste.
+			promotion.DryRun = false
+			example = promotion
+		}
+		data, err := json.Marshal(example)
 		if err != nil {
 			w.t.Fatal(err)
 		}
