@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -107,6 +108,9 @@ func (b *testbed) awaitHealth() error {
 // acuteProblems leaves out the problems that record a past event until an operator has dealt with it.
 func acuteProblems(d adminapi.Diagnosis) []adminapi.ClusterProblem {
 	return slices.DeleteFunc(d.Problems, func(p adminapi.ClusterProblem) bool {
+		if p.Code == "shard_refusals" { // A mirror may learn of its tenant's first split from such a refusal.
+			return strings.Contains(p.Summary, ": CHANGES ")
+		}
 		return slices.Contains([]string{"lost_writes", "move_failed", "reshard_failed"}, p.Code)
 	})
 }
