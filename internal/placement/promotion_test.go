@@ -2,6 +2,7 @@ package placement
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/atolldb/atoll/internal/hashslot"
@@ -59,10 +60,11 @@ func TestPromotionWithMissingOrForeignCopies(t *testing.T) {
 		}
 		rollbacks := AfterPromotion(view, promotion)
 		p := view.Namespaces[0].Placement
-		got := fmt.Sprintf("group %d, %d listed, %d held", p.Owner, len(p.Stale), len(HeldCopies(p)))
+		parts := []string{fmt.Sprintf("group %d, %d listed, %d held", p.Owner, len(p.Stale), len(HeldCopies(p)))}
 		for _, rollback := range rollbacks {
-			got += ", " + string(rollback.Kind)
+			parts = append(parts, string(rollback.Kind))
 		}
+		got := strings.Join(parts, ", ")
 		if got != c.want {
 			t.Errorf("%s: got %s, want %s", name, got, c.want)
 		}
