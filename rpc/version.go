@@ -23,7 +23,7 @@ func CheckWire(got uint32) error {
 // therefore has a format version: nothing that needs a later version is written, and requests for such features are
 // rejected. Once every node has told the leader that it reads a later version, raftfsm.RaiseFormat raises the cluster's
 // version. This can't be undone, because the earlier release may be unable to read what is written afterwards.
-const FormatNewest = 5
+const FormatNewest = 6
 
 // The format versions that features of both the metadata nodes and the data nodes need.
 const (

@@ -14,7 +14,7 @@ import (
 )
 
 // Version is the release number that nodes report to each other and to operators.
-const Version = "0.4.0"
+const Version = "0.5.0"
 
 // BuildInfo is what the version command prints as JSON.
 type BuildInfo struct {
