@@ -126,8 +126,9 @@ var layers = []layer{
 	{"datanode/membership", []string{"datanode/internal/metaroute", "rpc/...", "datanode/tenant"}},
 	{"datanode/internal/adoption", []string{"rpc/...", "datanode/internal/viewtrust", "datanode/membership", "datanode/tenant"}},
 	{"datanode/relay", []string{"rpc/...", "datanode/internal/recipient", "datanode/tenant"}},
+	{"datanode/internal/timeline", []string{"rpc/...", "datanode/tenant"}},
 	{"datanode/internal/save", []string{
-		"rpc/atomicfile", "datanode/internal/generation", "datanode/internal/job", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile",
+		"datanode/internal/timeline", "rpc/atomicfile", "datanode/internal/generation", "datanode/internal/job", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile",
 	}},
 	{"datanode/lost", []string{"rpc/...", "datanode/internal/recipient", "datanode/internal/save", "datanode/internal/job", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile"}},
 	{"datanode/internal/exporter", []string{"datanode/importer", "datanode/importer/scan", "datanode/internal/timeseries/...", "datanode/internal/search/exchange", "datanode/rdb", "datanode/datatype"}},
@@ -207,6 +208,7 @@ var layers = []layer{
 	{"datanode/internal/move", []string{"rpc/...", "datanode/internal/recipient", "datanode/tenant", "datanode/store", "datanode/replog"}},
 	{"datanode/restore", []string{"rpc/...", "datanode/internal/search", "datanode/internal/search/index", "datanode/internal/refusal", "datanode/internal/save", "datanode/internal/job", "datanode/datatype", "datanode/store", "datanode/tenant"}},
 	{"datanode/internal/backupjob", []string{
+		"datanode/internal/timeline",
 		"rpc/...", "datanode/internal/recipient", "datanode/backup", "datanode/internal/job", "datanode/internal/machinefs", "datanode/internal/offline", "datanode/internal/save", "datanode/membership",
 		"datanode/replication", "datanode/tenant", "datanode/store", "datanode/replog",
 	}},

@@ -1,13 +1,10 @@
 package save
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"slices"
-	"strconv"
+	"math"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/diskfile"
@@ -66,6 +63,9 @@ type logEnd struct {
 	epoch, index uint64
 }
 
+// unknownLogEnd returns an end that no log reaches, so that a replay is complete only if it passes the target time.
+func unknownLogEnd() *logEnd { return &logEnd{math.MaxUint64, math.MaxUint64} }
+
 func logEndOf(s *store.Store) *logEnd {
 	at := s.Applied()
 	return &logEnd{at.Epoch, at.Index}
@@ -73,168 +73,6 @@ func logEndOf(s *store.Store) *logEnd {
 
 func (m *Manager) restorePath(elem ...string) string {
 	return m.disk.Path(append([]string{generation.CheckpointsDir, restoreDir}, elem...)...)
-}
-
-// FindPointInTime finds a save and a log from which the data at the given time can be rebuilt. The zero time means now. It returns
-// ErrNotRestorable, whose text says how far back this node can restore, or ErrDamage if the suitable saves are damaged.
-func (m *Manager) FindPointInTime(ctx context.Context, at time.Time) (*PointInTime, error) {
-	s, err := m.storeToSave()
-	if err != nil {
-		return nil, err
-	}
-	p := &PointInTime{m: m, targetMS: at.UnixMilli(), end: logEndOf(s)}
-	if at.IsZero() {
-		return p, nil
-	}
-	if at.After(m.cfg.Now()) {
-		return nil, fmt.Errorf("%w: it is in the future", ErrNotRestorable)
-	}
-	list, err := m.restoreCandidates(m.disk.NumberOf(s))
-	if err != nil {
-		return nil, err
-	}
-	var damaged error
-	for i := range list {
-		c := &list[i]
-		if c.made.After(at) {
-			continue
-		}
-		switch ok, err := p.useCandidate(ctx, c); {
-		case errors.Is(err, ErrDamage): // An older save may still work.
-			damaged = errors.Join(damaged, err)
-		case err != nil && !errors.Is(err, os.ErrNotExist): // ErrNotExist means that the save was pruned just now.
-			return nil, errors.Join(err, p.Close())
-		case ok:
-			return p, nil
-		}
-	}
-	if damaged != nil {
-		return nil, errors.Join(damaged, p.Close())
-	}
-	for _, c := range slices.Backward(list) {
-		if ok, err := p.useCandidate(ctx, &c); ok && err == nil {
-			// Round up, so that the printed time is inside the window.
-			begins := c.made.Add(time.Second - 1).Truncate(time.Second)
-			return nil, errors.Join(fmt.Errorf("%w: the restore window is from %s to now", ErrNotRestorable, begins.UTC().Format(time.RFC3339)), p.Close())
-		}
-	}
-	return nil, errors.Join(fmt.Errorf("%w: this node has no scheduled save yet from which its log can be replayed", ErrNotRestorable), p.Close())
-}
-
-// candidate is a possible starting point of a restore: a save, and a generation whose log may continue that save. A
-// generation is a store with its own log, and each full sync begins a new generation.
-type candidate struct {
-	dir        string
-	made       time.Time
-	generation uint64
-	current    bool // Whether the generation is the current one, whose log reaches the present.
-}
-
-// restoreCandidates lists the possible starting points of a restore, newest first. Each pairs a save with a log. A node has
-// several logs, because each full sync begins a new generation of the store. A scheduled save is paired with its own
-// generation's log. A save from SAVE or BGSAVE doesn't record its generation, so it is paired with every log.
-func (m *Manager) restoreCandidates(current uint64) ([]candidate, error) {
-	scheduled, err := m.disk.scheduledSaves()
-	if err != nil {
-		return nil, err
-	}
-	if !slices.ContainsFunc(scheduled, func(a ScheduledSet) bool { return a.Generation == current }) {
-		scheduled = append(scheduled, ScheduledSet{Generation: current})
-	}
-	names, err := m.disk.requestedSaves()
-	if err != nil {
-		return nil, err
-	}
-	var list []candidate
-	for _, g := range scheduled {
-		for _, s := range g.Saves {
-			list = append(list, candidate{s.Dir, s.Made, g.Generation, g.Generation == current})
-		}
-		for _, name := range names {
-			made, _, err := parseSaveName(name)
-			if err != nil {
-				return nil, err
-			}
-			list = append(list, candidate{m.disk.Path(RequestedDir, name), made, g.Generation, g.Generation == current})
-		}
-	}
-	slices.SortStableFunc(list, func(a, b candidate) int {
-		return cmp.Or(b.made.Compare(a.made), cmp.Compare(b.generation, a.generation))
-	})
-	return list, nil
-}
-
-// useCandidate makes c the starting point of p, and reports whether its save and log reach the target time.
-func (p *PointInTime) useCandidate(ctx context.Context, c *candidate) (ok bool, err error) {
-	if p.save, err = Open(p.m.cfg.FS, c.dir); err != nil {
-		return false, err
-	}
-	if err := p.linkLog(c); err != nil {
-		return false, err
-	}
-	log, err := replog.OpenFiles(p.m.cfg.FS, p.m.restorePath(restoreLogDir))
-	if err != nil {
-		return false, err
-	}
-	starts, err := log.EpochStarts(ctx)
-	if err != nil {
-		return false, err
-	}
-	// An epoch has one primary, so equal epochs at an index mean the same entry.
-	if epochOf(starts, p.save.man.To) != p.save.man.Epoch {
-		return false, nil
-	}
-	p.read = log.ReadEntries
-	if c.current {
-		return true, nil
-	}
-	// This log is old: a full sync has replaced it. If it ends before the target time, entries may be missing.
-	err = p.read.replay(ctx, p.save.man, p.targetMS, func(*replog.Entry) error { return nil })
-	return errors.Is(err, errAfterTarget), ignoreAfterTarget(err)
-}
-
-// linkLog hard-links the candidate's log segments into the working directory, so that log retention can't delete them.
-// It reads the store's own directory first, and autosaves/ second. Retention links a segment into autosaves/ before
-// removing it from the store's directory, so this order misses no segment.
-func (p *PointInTime) linkLog(c *candidate) error {
-	fs, to := p.m.cfg.FS, p.m.restorePath(restoreLogDir)
-	if err := errors.Join(fs.RemoveAll(to), fs.MkdirAll(to, 0o700)); err != nil {
-		return err
-	}
-	dirs := []string{p.m.disk.Path(scheduledDir, strconv.FormatUint(c.generation, 10), scheduledLogDir)}
-	if c.current {
-		dirs = slices.Insert(dirs, 0, fs.PathJoin(p.m.disk.StorePath(c.generation), "log"))
-	}
-	for _, dir := range dirs {
-		names, err := fs.List(dir)
-		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			return err
-		}
-		for _, name := range names {
-			if fs.PathBase(name) != name || !replog.IsSegment(name) {
-				continue
-			}
-			link := fs.PathJoin(to, name)
-			if !missing(fs, link) {
-				continue
-			}
-			// ErrNotExist means that retention removed the segment after linking it into autosaves/.
-			if err := fs.Link(fs.PathJoin(dir, name), link); err != nil && !errors.Is(err, os.ErrNotExist) {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// epochOf returns the epoch of the entry at index, or 0 if it isn't known. starts lists the first entry of each epoch.
-func epochOf(starts []replog.EpochStart, index uint64) uint64 {
-	for _, t := range slices.Backward(starts) {
-		if t.Index <= index {
-			return t.Epoch
-		}
-	}
-	return 0
 }
 
 // View returns the save's metadata view, or the current view if the target time is now.
@@ -344,10 +182,29 @@ func (p *PointInTime) replayLog(ctx context.Context, namespace uint64, progress 
 	if err == nil && (epoch < p.end.epoch || a.last < p.end.index) {
 		return fmt.Errorf("%w: the log ends earlier, at %s, and later entries are missing or not stored yet", ErrNotRestorable, time.UnixMilli(p.reachedMS).UTC().Format(time.RFC3339))
 	}
+	if errors.Is(err, replog.ErrGone) {
+		return fmt.Errorf("%w: %w", ErrNotRestorable, err)
+	}
+	if err == nil {
+		err = p.checkOwnLogHas(a.last)
+	}
 	if err := ignoreAfterTarget(err); err != nil {
 		return fmt.Errorf("entry %d: %w", a.last+1, err)
 	}
 	return p.store.ApplyTo(ctx, a.reader, a.last)
+}
+
+// checkOwnLogHas refuses a replay that has gone beyond the node's own log. After a data directory was replaced by an older copy, the
+// archived log may have more entries of the same epoch.
+func (p *PointInTime) checkOwnLogHas(index uint64) error {
+	s := p.m.cfg.Store()
+	if s == nil {
+		return errNotServing
+	}
+	if index > s.Log().State().Last {
+		return fmt.Errorf("%w: the archived log has writes that the group no longer has", ErrNotRestorable)
+	}
+	return nil
 }
 
 // applier appends the entries of another log to a store and applies them in batches, as a replica does.

@@ -3,7 +3,6 @@ package save
 import (
 	"errors"
 	"fmt"
-	"math"
 
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
@@ -11,7 +10,7 @@ import (
 
 // MarkFromOtherGroup tells p that its backup is another group's. The node's own log then says nothing about where that group's
 // log ends, so Open fails unless the archived log continues past the target time.
-func (p *PointInTime) MarkFromOtherGroup() { p.end = &logEnd{math.MaxUint64, math.MaxUint64} }
+func (p *PointInTime) MarkFromOtherGroup() { p.end = unknownLogEnd() }
 
 // NewEmptyPointInTime returns a PointInTime and its store, which is empty and writable. The caller fills the store with the rows that
 // another group sends, and must not call Open.

@@ -1,0 +1,27 @@
+package save
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/atolldb/atoll/datanode/internal/timeline"
+	"github.com/atolldb/atoll/datanode/replog"
+)
+
+// UntilFork returns a reader for a replay to targetMS, in Unix milliseconds, onto a kept save that ends at saveIndex. It stops at the
+// first entry after the save that the group has abandoned. That is a gap (replog.ErrGone), unless the entry that the group has
+// kept instead is known to be later than the target time.
+func (r LogReader) UntilFork(kept *timeline.Timeline, saveIndex uint64, targetMS int64) LogReader {
+	return func(ctx context.Context, after uint64, take func(body []byte) error) error {
+		return r(ctx, after, func(body []byte) error {
+			index := replog.BodyIndex(body)
+			if index <= saveIndex || kept.Status(replog.BodyEpoch(body), index) != timeline.Abandoned {
+				return take(body)
+			}
+			if kept.PromotedAfter(index, targetMS) {
+				return errAfterTarget
+			}
+			return fmt.Errorf("%w: from entry %d on, it has writes that were lost at a change of primary", replog.ErrGone, index)
+		})
+	}
+}
