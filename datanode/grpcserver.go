@@ -136,11 +136,14 @@ type pastDataServer struct {
 	n *Node
 }
 
-// ReadPast sends a namespace's data of a past time to the primary of another group.
+// ReadPast sends a namespace's data of a past time to the primary of another group, or from a replica to its primary.
 func (s pastDataServer) ReadPast(r *atollpb.RestoreRequest, stream grpc.ServerStreamingServer[atollpb.PastFrame]) error {
-	store, err := s.n.member.PrimaryStore(stream.Context(), r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
-	if err != nil {
+	if err := recipient.Of(r).Check(s.n.identity.ClusterID(), s.n.cfg.NodeID); err != nil {
 		return err
+	}
+	store, err := s.n.member.PrimaryStore(stream.Context(), r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
+	if err != nil { // This node is not the primary.
+		return s.n.restores.StreamSourceRows(nil, r, stream)
 	}
 	return s.n.restores.StreamSourceRows(store, r, stream)
 }

@@ -7,7 +7,7 @@
 //
 // The job runs in the group that owns the target. If another group served the source at that time, that group's primary
 // rebuilds the data and sends it (send.go and receive.go). If that group is down or gone, the job reads its backups.
-// placement.go has the checks.
+// placement.go has the checks. If a primary's own log doesn't cover the time, one of its replicas sends the data (replica_source.go).
 //
 // If the source or the target has several shards, one job coordinates such jobs in all groups: see shards_coordinator.go.
 //

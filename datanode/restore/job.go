@@ -23,7 +23,7 @@ const progressEvery = 4 << 20 // The bytes of rows that are copied between updat
 // restoreJob is one restore.
 type restoreJob struct {
 	jobs    *Jobs
-	store   *store.Store // The primary's live store.
+	store   *store.Store // The primary's live store. It is nil on a replica that provides the source.
 	group   uint32       // The ID of this node's group.
 	view    *tenant.View
 	request *atollpb.RestoreRequest
@@ -32,6 +32,7 @@ type restoreJob struct {
 	at      time.Time     // The time to restore to. The zero value means now.
 
 	pointInTime *save.PointInTime
+	replica     string            // The node of this group that provides the source, if this node can't.
 	source      placement.ShardID // The shard to copy from.
 	placedBy    uint64            // The move that had brought the source to its group at that time, or 0.
 	unrecorded  bool              // The metadata can't tell for sure which group that was.
@@ -68,7 +69,10 @@ func (o *restoreJob) findSource(ctx context.Context) error {
 			save.ErrNotRestorable, o.sourceGroup()))
 	}
 	pointInTime, err := o.jobs.cfg.Past(ctx, o.at)
-	if errors.Is(err, save.ErrNotRestorable) {
+	if errors.Is(err, save.ErrNotRestorable) && o.store != nil {
+		if offer, ok := o.askReplicas(ctx); ok {
+			return o.useReplica(offer)
+		}
 		return o.requireCoveringBackup(ctx, err)
 	}
 	if err != nil {
@@ -291,11 +295,7 @@ func (o *restoreJob) restoreFrom(ctx context.Context, rows *store.Store) (err er
 	if err := o.checkLimits(rows); err != nil {
 		return err
 	}
-	size := uint64(had.Bytes)
-	if !o.hasRemoteSource() { // A remote source has sent only the rows to restore.
-		size = o.targetShare(size)
-	}
-	if err := o.pointInTime.CheckDiskSpace(size); err != nil {
+	if err := o.pointInTime.CheckDiskSpace(o.bytesToRestore(rows)); err != nil {
 		return err
 	}
 	o.setStep("copy the rows")
@@ -311,6 +311,15 @@ func (o *restoreJob) restoreFrom(ctx context.Context, rows *store.Store) (err er
 	}
 	o.setStep("change places")
 	return o.commitStaged(o.staged, nil)
+}
+
+// bytesToRestore estimates how many of the source's bytes in the temporary store go to the target.
+func (o *restoreJob) bytesToRestore(rows *store.Store) uint64 {
+	size := uint64(rows.Shard(o.source).Counters().Bytes)
+	if o.hasRemoteSource() { // It has sent only the rows to restore.
+		return size
+	}
+	return o.targetShare(size)
 }
 
 func (o *restoreJob) setStep(name string) {

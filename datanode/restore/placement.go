@@ -21,13 +21,16 @@ import (
 // sourceGroup returns the group whose past the job reads.
 func (o *restoreJob) sourceGroup() uint32 { return cmp.Or(o.request.GetSourceGroup(), o.group) }
 
-// isSourceOnly reports whether this node only provides the source, for a target in another group.
+// isSourceOnly reports whether this node only provides the source, for a target on another node.
 func (o *restoreJob) isSourceOnly() bool {
 	return o.request.GetSourceGroup() == o.group && o.request.GetOp() == atollpb.RestoreOp_RESTORE_OP_CHECK
 }
 
-// hasRemoteSource reports whether the primary of another group provides the source.
+// hasRemoteSource reports whether a replica, or the primary of another group, provides the source.
 func (o *restoreJob) hasRemoteSource() bool {
+	if o.replica != "" {
+		return true
+	}
 	return o.sourceGroup() != o.group && !o.request.GetSourceBackups()
 }
 

@@ -58,8 +58,11 @@ func (o *restoreJob) receiveSourceRows(ctx context.Context) (rows *store.Store, 
 	return rows, o.loadRows(stream, header, rows)
 }
 
-// openSourceStream opens the stream from the primary of the source's group.
+// openSourceStream opens the stream from the node that provides the source.
 func (o *restoreJob) openSourceStream(ctx context.Context) (pastStream, error) {
+	if o.replica != "" {
+		return o.callReplica(ctx, o.replica, atollpb.RestoreOp_RESTORE_OP_CHECK)
+	}
 	r := proto.CloneOf(o.request)
 	r.Op = atollpb.RestoreOp_RESTORE_OP_CHECK
 	client, err := o.dialPrimary(o.sourceGroup(), r)
@@ -75,11 +78,16 @@ func (o *restoreJob) dialPrimary(group uint32, r *atollpb.RestoreRequest) (atoll
 	if primary == nil {
 		return nil, errors.New("that group has no primary")
 	}
-	conn, err := o.jobs.cfg.Conn(primary.GetClusterAddr())
+	return o.dial(primary, r)
+}
+
+// dial returns a client of a node, and addresses r to that node.
+func (o *restoreJob) dial(node *atollpb.Node, r *atollpb.RestoreRequest) (atollpb.PastDataClient, error) {
+	conn, err := o.jobs.cfg.Conn(node.GetClusterAddr())
 	if err != nil {
 		return nil, err
 	}
-	r.ToNodeId = primary.GetId()
+	r.ToNodeId = node.GetId()
 	return atollpb.NewPastDataClient(conn), nil
 }
 

@@ -19,17 +19,23 @@ const (
 	sendProgressEvery = 250 * time.Millisecond
 )
 
-// StreamSourceRows streams a namespace's data of a past time to the primary of another group, which is restoring it. s is the store
-// that this node serves as the primary. Send counts as this node's one restore, because it needs the same temporary
+// StreamSourceRows streams a namespace's data of a past time to a primary that is restoring it. s is the store
+// that this node serves as the primary, or nil on a replica. Sending counts as this node's one restore, because it needs the same temporary
 // store. It returns gRPC status errors.
 func (j *Jobs) StreamSourceRows(s *store.Store, r *atollpb.RestoreRequest, stream grpc.ServerStreamingServer[atollpb.PastFrame]) error {
+	if s == nil && r.GetAtMs() == 0 {
+		return status.Error(codes.FailedPrecondition, "this node is not the primary, so it has only past data")
+	}
+	if r.GetOp() == atollpb.RestoreOp_RESTORE_OP_SHOW {
+		return j.offerSource(r, stream)
+	}
 	if r.GetOp() != atollpb.RestoreOp_RESTORE_OP_CHECK || r.GetSourceGroup() != j.cfg.Group() || r.GetSourceBackups() || r.GetTargetId() == 0 {
 		return status.Errorf(codes.InvalidArgument, "invalid request: expected a request for point-in-time data of group %d", j.cfg.Group())
 	}
 	// The job hands its frames to this goroutine, so that a receiver that has stopped reading can't block Close.
 	frames := make(chan *atollpb.PastFrame)
 	o, result, err := j.startForPeer(stream.Context(), s, r, func(o *restoreJob, ctx context.Context) error {
-		j.cfg.Logger.Info("sending a namespace's past to another group", "namespace", r.GetSource(), "at", o.at.UTC(), "into_id", r.GetTargetId(), "token_id", r.GetTokenId())
+		j.cfg.Logger.Info("sending a namespace's past to another node", "namespace", r.GetSource(), "at", o.at.UTC(), "into_id", r.GetTargetId(), "token_id", r.GetTokenId())
 		return o.withSourceStore(ctx, func(ctx context.Context, rows *store.Store) error { return o.sendRows(ctx, rows, frames) })
 	})
 	for tick := time.Tick(sendProgressEvery); err == nil; {
@@ -60,7 +66,7 @@ func (o *restoreJob) sendRows(ctx context.Context, rows *store.Store, frames cha
 	}
 	had := rows.Shard(o.source).Counters()
 	frame, size := &atollpb.PastFrame{Header: &atollpb.PastHeader{
-		NamespaceId: uint64(o.source), Keys: uint64(had.Keys), Bytes: o.targetShare(uint64(had.Bytes)), Versions: rows.Applied().Versions, Functions: functions,
+		NamespaceId: uint64(o.source), Keys: uint64(had.Keys), Bytes: o.bytesToRestore(rows), Versions: rows.Applied().Versions, Functions: functions,
 	}}, 0
 	limiter := rate.NewLimiter(rate.Inf, frameBytes)
 	if bound := o.jobs.cfg.BytesPerSecond; bound > 0 {
