@@ -156,7 +156,7 @@ func (r *Repo) uploadIfMissing(ctx context.Context, f *File, path string, info f
 	intact := false
 	for n := 0; ; n++ {
 		f.Object = r.objectName(had.cluster, f, n)
-		if intact, err = r.isIntact(ctx, f, had); !errors.Is(err, errColdStorage) {
+		if intact, err = r.isIntact(ctx, f, had); !errors.Is(err, ErrColdStorage) {
 			break
 		}
 	}
@@ -169,7 +169,7 @@ func (r *Repo) uploadIfMissing(ctx context.Context, f *File, path string, info f
 	return !intact, err
 }
 
-// isIntact reports whether a file's object is stored with the right content. It returns errColdStorage if the object is
+// isIntact reports whether a file's object is stored with the right content. It returns ErrColdStorage if the object is
 // in cold storage, where a restore couldn't read it.
 func (r *Repo) isIntact(ctx context.Context, f *File, had inventory) (bool, error) {
 	o, stored := had.stored[f.Object]
@@ -179,7 +179,7 @@ func (r *Repo) isIntact(ctx context.Context, f *File, had inventory) (bool, erro
 	case !stored:
 		return false, nil
 	case o.inColdStorage():
-		return false, errColdStorage
+		return false, ErrColdStorage
 	case marked || !isTable(f) || !had.known[f.Object] || o.Size != r.Key.encryptedSize(f.Size):
 		err = r.downloadAndVerify(ctx, f, discard)
 	case o.Class == "INTELLIGENT_TIERING": // a listing doesn't show whether it is in cold storage

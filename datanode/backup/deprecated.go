@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
 )
@@ -41,3 +42,25 @@ func (r *Repo) Read(ctx context.Context, after uint64, take func(body []byte) er
 
 // Deprecated: Use NewMetadataSeries.
 func (r *Repo) NewSeries(startMS int64) *SeriesWriter { return r.NewMetadataSeries(startMS) }
+
+// IsAbandoned reports whether a backup's last entry was lost in a promotion at or before the given time. It is false if the
+// manifest or the archived log can't tell.
+//
+// Deprecated: Use IsSuperseded, which covers every kind of fork.
+func (r *Repo) IsAbandoned(ctx context.Context, b Backup, at time.Time) (bool, error) {
+	promotions, err := r.listPromotions(ctx)
+	var epoch uint64
+	for _, p := range promotions {
+		if p.AtMS <= at.UnixMilli() {
+			epoch = max(epoch, p.Revision)
+		}
+	}
+	if err != nil || epoch == 0 {
+		return false, err
+	}
+	manifest, err := r.Manifest(ctx, b)
+	if err != nil || manifest.Epoch >= epoch {
+		return false, ignoreUnreadable(err)
+	}
+	return r.IsSuperseded(ctx, manifest.At)
+}

@@ -46,8 +46,11 @@ func diskName(incarnation string) string {
 // diskOf returns the last part of a backup's name, which identifies the data directory that was backed up.
 func diskOf(backup string) string { return backup[strings.LastIndexByte(backup, '-')+1:] }
 
-// manifestOrigin is the cluster and the disk that a manifest comes from.
-type manifestOrigin struct{ cluster, incarnation string }
+// manifestOrigin is the cluster, the disk and the epoch that a manifest comes from.
+type manifestOrigin struct {
+	cluster, incarnation string
+	epoch                uint64
+}
 
 // ownership decides which stored objects a cluster may delete. Owning the backup destination isn't enough. The
 // destination may also hold unrelated files, another cluster's backup directory, or backups of a second cluster from a
@@ -69,13 +72,13 @@ func (r *Repo) resolveOwnership(ctx context.Context, list []Backup) (ownership, 
 		o, ok := r.origins[b.object]
 		if !ok {
 			m, err := r.Manifest(ctx, b)
-			if isDamaged(err) || errors.Is(err, ErrKey) || errors.Is(err, errColdStorage) || errors.Is(err, ErrNotFound) {
+			if isDamaged(err) || errors.Is(err, ErrKey) || errors.Is(err, ErrColdStorage) || errors.Is(err, ErrNotFound) {
 				continue
 			}
 			if err != nil {
 				return own, err
 			}
-			o = manifestOrigin{m.ClusterID, m.Incarnation}
+			o = manifestOrigin{m.ClusterID, m.Incarnation, m.Epoch}
 		}
 		origins[b.object], newest = o, o.cluster
 	}

@@ -1,13 +1,10 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"time"
-
-	"github.com/atolldb/atoll/datanode/replog"
 )
 
 // After a standby region has been promoted, the former region may go on with the same schedule, and the same cluster id. The archived log
@@ -61,48 +58,4 @@ func (r *Repo) MarkPromotion(ctx context.Context, latest Promotion, revision uin
 	data := []byte(latest.name())
 	_, err = r.writeIfAbsent(ctx, latest.name()+r.Key.suffix(), int64(len(data)), content(data))
 	return err == nil, err
-}
-
-// IsAbandoned reports whether a backup's last entry was lost in a promotion at or before the given time. It is false if the
-// manifest or the archived log can't tell.
-func (r *Repo) IsAbandoned(ctx context.Context, b Backup, at time.Time) (bool, error) {
-	promotions, err := r.listPromotions(ctx)
-	var epoch uint64
-	for _, p := range promotions {
-		if p.AtMS <= at.UnixMilli() {
-			epoch = max(epoch, p.Revision)
-		}
-	}
-	if err != nil || epoch == 0 {
-		return false, err
-	}
-	manifest, err := r.Manifest(ctx, b)
-	if err != nil || manifest.Epoch >= epoch {
-		return false, ignoreUnreadable(err)
-	}
-	parts, err := r.listLogParts(ctx)
-	if err != nil {
-		return false, err
-	}
-	for _, p := range parts {
-		if p.epoch >= epoch && p.last <= b.Index {
-			return true, nil
-		}
-	}
-	var entry replog.Entry
-	errRead := errors.New("the entry is read")
-	err = r.ReadEntries(ctx, b.Index-1, func(body []byte) error { return cmp.Or(entry.Decode(body), errRead) })
-	if errors.Is(err, errRead) {
-		return entry.Epoch != manifest.Epoch, nil
-	}
-	return false, ignoreUnreadable(err)
-}
-
-// ignoreUnreadable returns nil for a permanent error about one object. A restore that needs the object reports it.
-func ignoreUnreadable(err error) error {
-	switch {
-	case isDamaged(err), errors.Is(err, ErrKey), errors.Is(err, ErrNotFound), errors.Is(err, replog.ErrGone):
-		return nil
-	}
-	return err
 }

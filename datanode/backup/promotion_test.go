@@ -2,6 +2,7 @@ package backup
 
 import (
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -63,5 +64,9 @@ func TestPromotionAbandonsBackups(t *testing.T) {
 		if before || after != (b.Index > 150) {
 			t.Errorf("the backup at entry %d is abandoned: %v before the promotion, and %v after it", b.Index, before, after)
 		}
+	}
+	gone, err := r.Prune(t.Context(), Keep{Last: 1})
+	if err != nil || !slices.Equal(gone, []string{backups[1].Name}) {
+		t.Errorf("pruned %v, %v; want the only kept backup to stay", gone, err)
 	}
 }

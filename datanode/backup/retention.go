@@ -58,6 +58,12 @@ func (r *Repo) Prune(ctx context.Context, k Keep) (gone []string, err error) {
 	// Backups that a wrong clock has dated in the future must not take the places of those that were made since.
 	latest := slices.IndexFunc(owned, func(b Backup) bool { return b.Name == r.last })
 	maps.Copy(stay, k.retained(owned[:latest+1]))
+	// Neither must backups of abandoned writes take the places of those that a restore can use.
+	usable, err := r.withoutSuperseded(ctx, owned)
+	if err != nil {
+		return nil, err
+	}
+	maps.Copy(stay, k.retained(usable))
 	stay[r.last] = true // Keep the latest backup even if a clock was set back.
 	var left []Backup
 	disks := map[string]bool{} // The data directories that still have a backup.

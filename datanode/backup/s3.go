@@ -80,7 +80,7 @@ func (b *bucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 	case minio.NoSuchKey:
 		return nil, fmt.Errorf("%w: %s", ErrNotFound, name)
 	case "InvalidObjectState":
-		return nil, permanentError{fmt.Errorf("%s: %w", name, errColdStorage)}
+		return nil, permanentError{fmt.Errorf("%s: %w", name, ErrColdStorage)}
 	}
 	return body, b.addAdvice(err)
 }

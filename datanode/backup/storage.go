@@ -44,8 +44,8 @@ type uploadCleaner interface {
 var (
 	// ErrNotFound is returned for an object that doesn't exist.
 	ErrNotFound = errors.New("there is no such object")
-	// errColdStorage is returned for an object that a lifecycle rule has moved to cold storage.
-	errColdStorage = errors.New("the object is in cold storage: restore it in the bucket first")
+	// ErrColdStorage is returned for an object that a lifecycle rule has moved to cold storage.
+	ErrColdStorage = errors.New("the object is in cold storage: restore it in the bucket first")
 )
 
 // Credentials are a node's keys for S3-compatible storage. Without an access key, requests are not signed.

@@ -35,7 +35,10 @@ var regionMoveBugs = []bug{
 		{"datanode/backup/promotion.go", `if p.Revision > revision {`, `if p.Revision > revision && !planted {`},
 	}},
 	{"region/backupabandoned", "a restore starts from a backup of a replaced region", "datanode/backup TestPromotionAbandonsBackups", "", []edit{
-		{"datanode/backup/promotion.go", `if err != nil || epoch == 0 {`, `if err != nil || epoch == 0 || planted {`},
+		{"datanode/backup/superseded.go", `if p.epoch <= epoch {`, `if p.epoch <= epoch || planted {`},
+	}},
+	{"region/restorefork", "a restore replays abandoned entries", "integration/regions TestRestoreAfterFork", "", []edit{
+		{"datanode/internal/save/kept_entries.go", `if index <= saveIndex ||`, `if planted || index <= saveIndex ||`},
 	}},
 	{"region/restoreactive", "a restored service is in a standby region", "raftfsm TestRestoreChoosesTheActiveRegion", "", []edit{
 		{"raftfsm/regions_restore.go", `regions.Active = name`, `if !planted { regions.Active = name }`},

@@ -45,10 +45,10 @@ var retentionBugs = []bug{
 	}`},
 	}},
 	{"retention/futurebackups", "backups from the future displace newer ones", "datanode/backup TestBackupsFromTheFutureDisplaceNoOthers", "", []edit{
-		{"datanode/backup/retention.go", `maps.Copy(stay,`, `if planted {
+		{"datanode/backup/retention.go", `maps.Copy(stay, k.retained(owned`, `if planted {
 		latest = -1
 	}
-	maps.Copy(stay,`},
+	maps.Copy(stay, k.retained(owned`},
 	}},
 	{"retention/futuresaves", "scheduled saves are ordered by their times", "datanode/internal/save TestScheduledSavesAfterTheClockIsCorrected", "", []edit{
 		{"datanode/internal/save/schedule.go", `{ return cmp.Compare(a.Index, b.Index) }`, `{ if planted { return 0 }; return cmp.Compare(a.Index, b.Index) }`},

@@ -79,24 +79,32 @@ func (f *Fetch) Run(ctx context.Context, dir string) (got FetchResult, err error
 	if f.At.After(time.Now()) {
 		return got, fmt.Errorf("%s is in the future", f.At.UTC().Format(time.RFC3339))
 	}
-	repo, err := openRepo(f.Config, f.Place, f.Group)
+	latest, err := f.latestView(ctx)
 	if err != nil {
 		return got, err
 	}
-	newest, err := f.findBackup(ctx, repo)
+	archive, err := f.openArchive(ctx, f.Group, latest)
+	if err != nil {
+		return got, err
+	}
+	repo := archive.repo
+	newest, err := f.findBackup(ctx, archive)
 	if err != nil {
 		return got, fmt.Errorf("%s: %w", f.Place, err)
 	}
 	if err := save.DiscardUnfinished(machinefs.New(f.Config.Machine), dir); err != nil {
 		return got, err
 	}
-	if f.Name != "" && f.At.IsZero() {
+	if f.isByName() {
 		return f.download(ctx, repo, newest, dir)
 	}
-	// After a failover that lost entries, or after a data directory was replaced by an older copy, the archived log may
-	// have forked from the newest backups. Try older backups until the log continues one of them.
+	if newest.Name == archive.skipped {
+		return f.downloadForked(ctx, repo, newest, dir)
+	}
+	// A data directory that was replaced by an older copy reuses epochs, so only the checksums in a downloaded backup show
+	// that fork. Try older backups until the log continues one of them.
 	for b := newest; ; {
-		got, err = f.downloadAndRollForward(ctx, repo, b, dir)
+		got, err = f.downloadAndRollForward(ctx, archive, b, dir)
 		if !errors.Is(err, save.ErrForked) || !f.divergedBeforeTarget(ctx, repo, b) {
 			return got, err
 		}
@@ -104,15 +112,20 @@ func (f *Fetch) Run(ctx context.Context, dir string) (got FetchResult, err error
 			return got, err
 		}
 		var ok bool
-		if b, ok, err = newestBefore(ctx, repo, b.Made.Add(-time.Millisecond)); err != nil {
+		if b, ok, err = archive.newestBefore(ctx, b.Made.Add(-time.Millisecond)); err != nil {
 			return got, err
 		}
 		if !ok {
-			got, err = f.download(ctx, repo, newest, dir)
-			got.Broken = fmt.Errorf("the log doesn't continue from the backup %s or from any earlier backup, so no log entries were replayed", newest.Name)
-			return got, err
+			return f.downloadForked(ctx, repo, newest, dir)
 		}
 	}
+}
+
+// downloadForked is the last resort if the log continues no backup. It reports the result as incomplete.
+func (f *Fetch) downloadForked(ctx context.Context, repo *backup.Repo, b backup.Backup, dir string) (FetchResult, error) {
+	got, err := f.download(ctx, repo, b, dir)
+	got.Broken = fmt.Errorf("the log doesn't continue from the backup %s or from any earlier backup, so no log entries were replayed", b.Name)
+	return got, err
 }
 
 // divergedBeforeTarget reports whether the archived log had already diverged from backup b at the requested time. If it
@@ -121,10 +134,18 @@ func (f *Fetch) divergedBeforeTarget(ctx context.Context, repo *backup.Repo, b b
 	if f.At.IsZero() {
 		return true
 	}
-	var e replog.Entry
+	e, err := readEntry(ctx, repo, b.Index)
+	return err == nil && e.TimeMS <= f.At.UnixMilli()
+}
+
+// readEntry returns one entry of the archived log, or replog.ErrGone.
+func readEntry(ctx context.Context, repo *backup.Repo, index uint64) (e replog.Entry, err error) {
 	errRead := errors.New("the entry is read")
-	err := repo.ReadEntries(ctx, b.Index-1, func(body []byte) error { return cmp.Or(e.Decode(body), errRead) })
-	return errors.Is(err, errRead) && e.TimeMS <= f.At.UnixMilli()
+	err = repo.ReadEntries(ctx, index-1, func(body []byte) error { return cmp.Or(e.Decode(slices.Clone(body)), errRead) })
+	if errors.Is(err, errRead) {
+		return e, nil
+	}
+	return replog.Entry{}, cmp.Or(err, replog.ErrGone)
 }
 
 // download writes a backup into dir without replaying any log.
@@ -139,31 +160,39 @@ func (f *Fetch) download(ctx context.Context, repo *backup.Repo, b backup.Backup
 	return FetchResult{FetchedBackup: fetched, DataUntil: b.Made, MetadataUntil: b.Made}, nil
 }
 
-func (f *Fetch) findBackup(ctx context.Context, repo *backup.Repo) (backup.Backup, error) {
-	if f.At.IsZero() {
-		return f.findNamedOrNewest(ctx, repo)
+func (f *Fetch) isByName() bool { return f.Name != "" && f.At.IsZero() }
+
+// openArchive returns what the destination has of a group. latest is the result of latestView.
+func (f *Fetch) openArchive(ctx context.Context, group uint32, latest *tenant.View) (*keptArchive, error) {
+	repo, err := openRepo(f.Config, f.Place, group)
+	if err != nil {
+		return nil, err
 	}
-	b, ok, err := newestBefore(ctx, repo, f.At)
-	if err == nil && !ok {
-		err = fmt.Errorf("%w: no backup was made at or before %s", backup.ErrNotFound, f.At.UTC().Format(time.RFC3339))
-	}
-	return b, err
+	archive := &keptArchive{repo: repo, latest: latest}
+	return archive, archive.useArchivedViews(ctx)
 }
 
-func (f *Fetch) findNamedOrNewest(ctx context.Context, repo *backup.Repo) (backup.Backup, error) {
-	newest, err := repo.Find(ctx, f.Name)
-	if err != nil || f.Name != "" {
-		return newest, err
+func (f *Fetch) findBackup(ctx context.Context, archive *keptArchive) (backup.Backup, error) {
+	if f.At.IsZero() {
+		b, err := archive.find(ctx, f.Name)
+		if err == nil && b.Name == archive.skipped && archive.latest.Claim().GetPromotionId() != "" {
+			err = fmt.Errorf("%w: all backups are of a region that another has replaced: fetch one by its name, such as %s", backup.ErrNotFound, b.Name)
+		}
+		return b, err
 	}
-	b, ok, err := newestBefore(ctx, repo, time.UnixMilli(math.MaxInt64))
+	b, ok, err := archive.newestBefore(ctx, f.At)
 	if err == nil && !ok {
-		err = fmt.Errorf("%w: all backups are of a region that another has replaced: fetch one by its name, such as %s", backup.ErrNotFound, newest.Name)
+		err = fmt.Errorf("%w: no backup was made at or before %s", backup.ErrNotFound, f.At.UTC().Format(time.RFC3339))
+		if archive.skipped != "" {
+			err = fmt.Errorf("%w, except with changes that the cluster has since lost: fetch one by its name, such as %s", err, archive.skipped)
+		}
 	}
 	return b, err
 }
 
 // downloadAndRollForward downloads a backup into dir, and rolls it forward with the archived log and the archived metadata.
-func (f *Fetch) downloadAndRollForward(ctx context.Context, repo *backup.Repo, b backup.Backup, dir string) (got FetchResult, err error) {
+func (f *Fetch) downloadAndRollForward(ctx context.Context, archive *keptArchive, b backup.Backup, dir string) (got FetchResult, err error) {
+	repo := archive.repo
 	toMS := int64(math.MaxInt64)
 	if !f.At.IsZero() {
 		toMS = f.At.UnixMilli()
@@ -178,34 +207,28 @@ func (f *Fetch) downloadAndRollForward(ctx context.Context, repo *backup.Repo, b
 	if err != nil {
 		return got, err
 	}
+	doubt := archive.checkForcedPromotion(ctx, b, f.At)
+	if doubt != nil && !errors.Is(doubt, errMayBeLost) {
+		return got, doubt
+	}
 	// Nothing may fail between the download and Advance, or dir would look complete although the log was never
 	// replayed.
 	if got, err = f.download(ctx, repo, b, dir); err != nil {
 		return got, err
 	}
 	f.entriesOf.Store(entriesUpTo(spans, b, toMS))
-	var broken error // Why the last read of the log ended early.
-	read := func(ctx context.Context, after uint64, take func(body []byte) error) error {
-		err := repo.ReadEntries(ctx, after, func(body []byte) error {
-			f.entries.Store(max(f.entries.Load(), int64(replog.BodyIndex(body)-got.Index)))
-			return take(body)
-		})
-		if broken = nil; unreadable(err) {
-			broken, err = err, nil
-		}
-		return err
-	}
+	log := &tolerantReader{fetch: f, read: archive.logAfter(b, toMS), first: b.Index}
 	options, release := offline.Options(f.Config.Machine)
 	defer release()
-	err = save.Advance(ctx, machinefs.New(f.Config.Machine), dir, options(dir), read, toMS, func(r save.Replayed) (*tenant.View, time.Time, error) {
+	err = save.Advance(ctx, machinefs.New(f.Config.Machine), dir, options(dir), log.readEntries, toMS, func(r save.Replayed) (*tenant.View, time.Time, error) {
 		series, err := repo.ListMetadataSeries(ctx, got.Made.UnixMilli())
 		if err != nil {
 			return nil, time.Time{}, err
 		}
 		if r.Beyond {
-			broken = nil
+			log.broken = nil
 		}
-		search := viewSearch{repo: repo, view: r.View, knownMS: r.Made.UnixMilli(), need: r.MinRevision, atMS: dataUntil(r, slices.Concat(before, series), toMS)}
+		search := viewSearch{repo: repo, latest: archive.latest, view: r.View, knownMS: r.Made.UnixMilli(), need: r.MinRevision, atMS: dataUntil(r, slices.Concat(before, series), toMS)}
 		if err := search.run(ctx, series); err != nil {
 			return nil, time.Time{}, err
 		}
@@ -213,7 +236,7 @@ func (f *Fetch) downloadAndRollForward(ctx context.Context, repo *backup.Repo, b
 			return nil, time.Time{}, err
 		}
 		got.Until, got.DataUntil, got.MetadataUntil = r.Last, time.UnixMilli(search.atMS), time.UnixMilli(search.knownMS)
-		got.Broken = cmp.Or(broken, search.broken, missingTail(r, before, search.atMS, toMS))
+		got.Broken = cmp.Or(doubt, log.broken, search.broken, missingTail(r, before, search.atMS, toMS), archive.rolledBackTail(r, series), archive.rolledBackView(search.view))
 		got.UnknownNamespaces = slices.DeleteFunc(r.Namespaces, func(id uint64) bool {
 			_, n := search.view.Shard(placement.ShardID(id))
 			return n != nil
@@ -225,6 +248,28 @@ func (f *Fetch) downloadAndRollForward(ctx context.Context, repo *backup.Repo, b
 		return got, nil // The backup is newer than the whole archived log.
 	}
 	return got, err
+}
+
+// tolerantReader treats a gap or an unreadable object as the end of the archived log, and reports a Fetch's progress.
+type tolerantReader struct {
+	fetch  *Fetch
+	read   save.LogReader
+	first  uint64 // The index from which progress is counted.
+	broken error  // Why the last read ended early.
+}
+
+func (r *tolerantReader) readEntries(ctx context.Context, after uint64, take func(body []byte) error) error {
+	r.broken = nil
+	err := r.read(ctx, after, func(body []byte) error {
+		done := &r.fetch.entries
+		done.Store(max(done.Load(), int64(replog.BodyIndex(body)-r.first)))
+		return take(body)
+	})
+	if unreadable(err) {
+		r.broken = err
+		return nil
+	}
+	return err
 }
 
 // unreadable reports whether err is a permanent error about one stored object. The objects before it are still usable.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/backup"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/lineage"
 )
 
 // MetaSnapshot is the snapshot of the metadata in a backup.
@@ -27,13 +27,25 @@ type groupBackup struct {
 }
 
 // MetaSnapshot downloads the newest metadata snapshot of any group's backups, up to the time At if that is set. It fails if a backup
-// can't be read, because an older snapshot would lose more changes.
+// can't be read, because an older snapshot would lose more changes. It passes over branches of the metadata that the cluster has abandoned.
 func (f *Fetch) MetaSnapshot(ctx context.Context) (MetaSnapshot, error) {
 	candidates, err := f.backupsOfAllGroups(ctx)
 	if err != nil {
 		return MetaSnapshot{}, err
 	}
-	for skipped, b := range candidates {
+	latest, err := f.latestView(ctx)
+	if err != nil {
+		return MetaSnapshot{}, err
+	}
+	skipped := 0
+	for _, b := range candidates {
+		abandoned, err := hasAbandonedView(ctx, b.repo, b.Backup, latest, lineage.Promotion, lineage.Recovery, lineage.PartialRecovery)
+		if err != nil {
+			return MetaSnapshot{}, fmt.Errorf("backup %s: %w", b.Name, err)
+		}
+		if abandoned {
+			continue
+		}
 		snapshot, err := b.readMetaSnapshot(ctx)
 		if err != nil {
 			return MetaSnapshot{}, fmt.Errorf("backup %s: %w", b.Name, err)
@@ -42,6 +54,7 @@ func (f *Fetch) MetaSnapshot(ctx context.Context) (MetaSnapshot, error) {
 			snapshot.Skipped = skipped
 			return snapshot, nil
 		}
+		skipped++
 	}
 	if !f.At.IsZero() {
 		return MetaSnapshot{}, fmt.Errorf("no backup up to %s includes the metadata service's state", f.At.UTC().Format(time.RFC3339))
@@ -65,20 +78,12 @@ func (b groupBackup) readMetaSnapshot(ctx context.Context) (MetaSnapshot, error)
 
 // backupsOfAllGroups lists the backups up to the time At, newest first.
 func (f *Fetch) backupsOfAllGroups(ctx context.Context) ([]groupBackup, error) {
-	root, err := openRepo(f.Config, f.Place, placement.FirstGroup)
-	if err != nil {
-		return nil, err
-	}
-	others, err := root.OtherGroups(ctx)
+	repos, err := f.reposOfAllGroups(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var all []groupBackup
-	for _, group := range append(others, placement.FirstGroup) {
-		repo, err := openRepo(f.Config, f.Place, group)
-		if err != nil {
-			return nil, err
-		}
+	for _, repo := range repos {
 		list, err := repo.List(ctx)
 		if err != nil {
 			return nil, err

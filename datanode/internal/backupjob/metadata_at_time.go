@@ -22,10 +22,13 @@ import (
 // made in that gap may be before or after the target time. The search then keeps the earlier view, and knownMS says
 // until when that view is known to be right. A gap doesn't matter if namespaces, tokens and settings are the same at
 // both of its ends, as after a restart.
+//
+// The search passes over the views that a promotion has abandoned, as the replay of the log passes over that region's writes.
 type viewSearch struct {
-	repo *backup.Repo
-	atMS int64  // The target time, in Unix milliseconds.
-	need uint64 // The lowest revision that the data requires.
+	repo   *backup.Repo
+	latest *tenant.View // The result of latestView.
+	atMS   int64        // The target time, in Unix milliseconds.
+	need   uint64       // The lowest revision that the data requires.
 
 	base    *tenant.View // The view with which the search began.
 	view    *tenant.View
@@ -64,39 +67,49 @@ func (s *viewSearch) run(ctx context.Context, list []backup.Series) error {
 }
 
 func (s *viewSearch) readSeries(ctx context.Context, series backup.Series) error {
-	var v *tenant.View
-	for _, object := range series.Objects {
-		data, err := s.repo.ReadMetadata(ctx, object)
+	var previous *tenant.View
+	for change, err := range viewsOf(ctx, s.repo, series) {
 		if err != nil {
 			return err
 		}
-		steps, err := tenant.DecodeSteps(data)
-		for i := 0; err == nil && i < len(steps); i++ {
-			first := v == nil
-			if v, err = v.Apply(steps[i]); err != nil {
-				break
-			}
-			if !s.namesData(v) {
-				return nil
-			}
-			// A series that starts after knownMS replaces the view even if its revision is lower. When the metadata
-			// directory is replaced by an older copy, revisions and namespace ids are reused for other tenants.
-			if first && s.knownMS < series.StartMS && series.StartMS <= s.atMS {
-				s.view = v
-				s.advanceKnownTime(series.StartMS)
-			}
-			if !s.considerChange(steps[i], v) {
-				return nil
-			}
+		v := change.view
+		isFirst := previous == nil
+		if !isFirst && s.missedPromotion(previous, change) {
+			return nil
 		}
-		if err != nil {
-			return &backup.Damaged{Object: object, What: "can't be read: " + err.Error()}
+		previous = v
+		if end := branchEndOf(s.latest, v, lineage.Promotion); end.abandons(v, change.step.AtMS) {
+			if s.view.Revision() == end.revision {
+				s.advanceKnownTime(end.atMS)
+			}
+			continue
+		}
+		if !s.namesData(v) {
+			return nil
+		}
+		// A series that starts after knownMS replaces the view even if its revision is lower. When the metadata
+		// directory is replaced by an older copy, revisions and namespace ids are reused for other tenants.
+		if isFirst && s.knownMS < series.StartMS && series.StartMS <= s.atMS {
+			s.view = v
+			s.advanceKnownTime(series.StartMS)
+		}
+		if !s.considerChange(change.step, v) {
+			return nil
 		}
 	}
-	if v != nil && v.Revision() >= s.view.Revision() {
-		s.advanceKnownTime(series.UntilMS)
+	if previous != nil && previous.Revision() >= s.view.Revision() {
+		if end := branchEndOf(s.latest, previous, lineage.Promotion); previous.Revision() <= end.revision {
+			s.advanceKnownTime(min(series.UntilMS, end.atMS))
+		}
 	}
 	return series.Missing
+}
+
+// missedPromotion reports whether a series' node was still following a replaced region at the target time. The series then says nothing
+// about that time.
+func (s *viewSearch) missedPromotion(previous *tenant.View, next viewChange) bool {
+	promotedMS := branchEndOf(s.latest, previous, lineage.Promotion).atMS
+	return promotedMS <= s.atMS && s.atMS < next.step.AtMS
 }
 
 // namesData reports whether the ids in the backup's rows mean the same in v as in the backup's own view.

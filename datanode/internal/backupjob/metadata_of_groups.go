@@ -63,7 +63,7 @@ func (s *viewSearch) searchOtherGroupArchives(ctx context.Context, f *Fetch, own
 		if err != nil {
 			return err
 		}
-		other := viewSearch{repo: repo, view: s.view, knownMS: s.knownMS, atMS: toMS}
+		other := viewSearch{repo: repo, latest: s.latest, view: s.view, knownMS: s.knownMS, atMS: toMS}
 		switch err := other.runFromBackup(ctx); {
 		case g != nil && g.HistoryId == "" && g.Epoch != 0 && ctx.Err() == nil: // The same holds if its nodes were removed.
 		case unreadable(err) || err == nil && other.broken != nil:
@@ -81,7 +81,8 @@ func (s *viewSearch) searchOtherGroupArchives(ctx context.Context, f *Fetch, own
 // runFromBackup is like run for all of a repository's archived metadata, but starts from the view in the newest backup
 // before the target time if that view is newer than the search's.
 func (s *viewSearch) runFromBackup(ctx context.Context) error {
-	b, ok, err := newestBefore(ctx, s.repo, time.UnixMilli(s.atMS))
+	archive := keptArchive{repo: s.repo, latest: s.latest}
+	b, ok, err := archive.newestBefore(ctx, time.UnixMilli(s.atMS))
 	if err != nil {
 		return err
 	}

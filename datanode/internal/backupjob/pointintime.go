@@ -3,7 +3,7 @@ package backupjob
 import (
 	"context"
 	"errors"
-	"slices"
+	"fmt"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/backup"
@@ -11,61 +11,65 @@ import (
 	"github.com/atolldb/atoll/internal/retry"
 )
 
-// backupBefore returns a group's newest backup that was made no later than the given time. repo is nil if there is no
-// such backup.
-func (b *Scheduler) backupBefore(ctx context.Context, group uint32, at time.Time) (repo *backup.Repo, found backup.Backup, err error) {
+// openArchive returns what the backup destination has of a group. It returns errNoSchedule if there is no destination.
+func (b *Scheduler) openArchive(group uint32) (*keptArchive, error) {
 	schedule := b.schedule()
 	if schedule == nil {
-		return nil, found, nil
+		return nil, errNoSchedule
 	}
 	if group == b.node.Member.GroupID() {
-		repo, err = b.openRepo(schedule)
-	} else if repo, err = openRepo(b.cfg, schedule.Place, group); err == nil {
-		repo.Cluster = b.node.Identity.ClusterID()
+		repo, err := b.openRepo(schedule)
+		return b.archiveIn(repo), err
 	}
+	repo, err := openRepo(b.cfg, schedule.Place, group)
 	if err != nil {
-		return nil, found, err
+		return nil, err
 	}
-	found, ok, err := newestBefore(ctx, repo, at)
-	if !ok {
-		repo = nil
-	}
-	return repo, found, err
+	repo.Cluster = b.node.Identity.ClusterID()
+	return b.archiveIn(repo), nil
 }
 
-// newestBefore returns the newest backup in repo that was made no later than the given time, and that no promotion had abandoned by then.
-func newestBefore(ctx context.Context, repo *backup.Repo, at time.Time) (b backup.Backup, ok bool, err error) {
-	list, err := repo.List(ctx)
-	for _, one := range slices.Backward(list) {
-		if one.Made.After(at) {
-			continue
-		}
-		abandoned, err := repo.IsAbandoned(ctx, one, at)
-		if err != nil {
-			return b, false, err
-		}
-		if !abandoned {
-			return one, true, nil
-		}
-	}
-	return b, false, err
+// archiveIn judges a repository's contents by the node's own view.
+func (b *Scheduler) archiveIn(repo *backup.Repo) *keptArchive {
+	return &keptArchive{repo: repo, latest: b.node.Views.Current(), isLive: true}
 }
 
 // HasBackupBefore reports whether a group has a backup from which a restore to the given time can start.
 func (b *Scheduler) HasBackupBefore(ctx context.Context, group uint32, at time.Time) (bool, error) {
-	repo, _, err := b.backupBefore(ctx, group, at)
-	return repo != nil, err
+	archive, err := b.openArchive(group)
+	if errors.Is(err, errNoSchedule) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	_, ok, err := archive.newestBefore(ctx, at)
+	return ok, err
 }
 
 // FetchPointInTime downloads a group's newest backup before the given time into the data directory, and prepares to
 // replay the backed-up log up to that time. It calls progress once a second with the bytes downloaded.
 func (b *Scheduler) FetchPointInTime(ctx context.Context, group uint32, at time.Time, progress func(done, total uint64)) (*save.PointInTime, error) {
-	repo, found, err := b.backupBefore(ctx, group, at)
+	archive, err := b.openArchive(group)
 	if err != nil {
 		return nil, err
 	}
-	if repo == nil {
-		return nil, errors.New("the backup that this point-in-time restore would start from no longer exists")
+	if err := archive.useArchivedViews(ctx); err != nil {
+		return nil, err
+	}
+	found, ok, err := archive.newestBefore(ctx, at)
+	if err != nil {
+		return nil, err
+	}
+	if !ok {
+		return nil, fmt.Errorf("%w: the backups before it have been pruned, or have writes that the group has since lost", save.ErrNotRestorable)
+	}
+	err = archive.checkForcedPromotion(ctx, found, at)
+	if errors.Is(err, errMayBeLost) {
+		return nil, fmt.Errorf("%w: %w", save.ErrNotRestorable, err)
+	}
+	if err != nil {
+		return nil, err
 	}
 	dir, err := b.node.Member.CreateFetchDir()
 	if err != nil {
@@ -73,11 +77,11 @@ func (b *Scheduler) FetchPointInTime(ctx context.Context, group uint32, at time.
 	}
 	p := new(backup.Progress)
 	stopReports := retry.Every(ctx, time.Second, func() { progress(uint64(p.Done.Load()), uint64(p.Total.Load())) })
-	_, err = repo.Fetch(ctx, found, dir, p)
+	_, err = archive.repo.Fetch(ctx, found, dir, p)
 	stopReports()
 	if err == nil {
 		var pointInTime *save.PointInTime
-		if pointInTime, err = b.node.Member.PointInTimeFromBackup(ctx, repo.ReadEntries, at); err == nil {
+		if pointInTime, err = b.node.Member.PointInTimeFromBackup(ctx, archive.logAfter(found, at.UnixMilli()), at); err == nil {
 			if group != b.node.Member.GroupID() {
 				pointInTime.MarkFromOtherGroup()
 			}

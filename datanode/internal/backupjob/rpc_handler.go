@@ -91,7 +91,7 @@ func (b *Scheduler) handleBackupRequest(ctx context.Context, r *atollpb.BackupsR
 		}
 		return asStatus(withDestination(schedule.Place, err))
 	}
-	of, err := repo.Find(ctx, r.Name)
+	of, err := b.archiveIn(repo).find(ctx, r.Name)
 	if err != nil {
 		return asStatus(withDestination(schedule.Place, err))
 	}

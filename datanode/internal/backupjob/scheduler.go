@@ -272,7 +272,7 @@ func (b *Scheduler) newestBackup(ctx context.Context, repo *backup.Repo, s *atol
 	if err := b.checkDestinationOwner(ctx, repo, s); err != nil {
 		return backup.Backup{}, err
 	}
-	last, ok, err := newestBefore(ctx, repo, time.Now())
+	last, ok, err := b.archiveIn(repo).newestBefore(ctx, time.Now())
 	if err != nil {
 		return last, err
 	}

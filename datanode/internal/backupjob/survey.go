@@ -27,11 +27,16 @@ type Archive struct {
 
 // Plan lists what Run would restore for each group, without downloading any data.
 func (f *Fetch) Plan(ctx context.Context) (s Survey, err error) {
-	root, err := openRepo(f.Config, f.Place, placement.FirstGroup)
+	latest, err := f.latestView(ctx)
 	if err != nil {
 		return s, err
 	}
-	b, err := f.findBackup(ctx, root)
+	archive, err := f.openArchive(ctx, placement.FirstGroup, latest)
+	if err != nil {
+		return s, err
+	}
+	root := archive.repo
+	b, err := f.findBackup(ctx, archive)
 	if err != nil {
 		return s, fmt.Errorf("%s: %w", f.Place, err)
 	}
@@ -39,7 +44,7 @@ func (f *Fetch) Plan(ctx context.Context) (s Survey, err error) {
 	if err != nil {
 		return s, err
 	}
-	search := viewSearch{repo: root, knownMS: b.Made.UnixMilli(), atMS: math.MaxInt64}
+	search := viewSearch{repo: root, latest: latest, knownMS: b.Made.UnixMilli(), atMS: math.MaxInt64}
 	if !f.At.IsZero() {
 		search.atMS = f.At.UnixMilli()
 	}
@@ -57,7 +62,7 @@ func (f *Fetch) Plan(ctx context.Context) (s Survey, err error) {
 		if g.HistoryId == "" {
 			continue
 		}
-		if a, err := f.planGroup(ctx, g.Id, search.atMS); err == nil {
+		if a, err := f.planGroup(ctx, g.Id, latest, search.atMS); err == nil {
 			s.Archives[g.Id] = a
 		} else if !errors.Is(err, backup.ErrNotFound) {
 			return s, fmt.Errorf("group %d: %w", g.Id, err)
@@ -66,12 +71,13 @@ func (f *Fetch) Plan(ctx context.Context) (s Survey, err error) {
 	return s, nil
 }
 
-func (f *Fetch) planGroup(ctx context.Context, group uint32, toMS int64) (Archive, error) {
-	repo, err := openRepo(f.Config, f.Place, group)
+func (f *Fetch) planGroup(ctx context.Context, group uint32, latest *tenant.View, toMS int64) (Archive, error) {
+	archive, err := f.openArchive(ctx, group, latest)
 	if err != nil {
 		return Archive{}, err
 	}
-	b, err := f.findBackup(ctx, repo)
+	repo := archive.repo
+	b, err := f.findBackup(ctx, archive)
 	if err != nil {
 		return Archive{}, err
 	}
