@@ -40,6 +40,8 @@ type streamDump struct {
 	info   StreamInfo
 	groups []byte // the rest of the dump, from its groups on
 
+	activeTimes []byte // The part of the trailer that belongs to the remaining consumers.
+
 	bytes      int // The size of all rows, not counting the key.
 	spillBytes int // The same, with the key counted in each row.
 	entries    uint64
@@ -59,6 +61,7 @@ func (d *Dump) readStream(key int, to *Stream) (bytes int, err error) {
 	s := streamDump{r: d.newReader(), form: d.form, key: key, to: to}
 	if to != nil {
 		to.Create()
+		s.activeTimes = d.activeTimes()
 	}
 	err = s.read()
 	return s.bytes, err
@@ -99,7 +102,8 @@ func (s *streamDump) visit(p rdb.StreamPart) {
 		s.readSortedName(&s.consumerName, p.Text)
 		if g.to != nil {
 			g.owner = g.to.addConsumer(s.consumerName.text)
-			g.owner.SeenMS, g.owner.active = p.MS, p.ActiveMS+1
+			g.owner.SeenMS = p.MS
+			g.owner.active = s.nextActiveTime(p.ActiveMS) + 1
 		}
 	case rdb.StreamOwnedList:
 		// The consumer's rows are charged here rather than at StreamConsumer, because the decoder has now checked the

@@ -75,7 +75,7 @@ var typeTable = [keytype.End]operations{
 	keytype.Stream: {
 		check: checkStream, encoding: spreadEncoding("stream"), items: collectionItems, browse: Space.browseStream,
 		copy: Space.copyRows, copyPadding: noPadding,
-		dump: (*dumpWriter).writeStream, export: (*dumpWriter).writeStream,
+		dump: (*dumpWriter).writeStreamWithActiveTimes, export: (*dumpWriter).writeStream,
 		restore: restoreItems((*Dump).restoreStream), size: (*Dump).totalItemBytes,
 		needsSplit: (*Dump).isBodyLarge, split: (*splitter).splitStream, preview: (*preview).addStream,
 	},

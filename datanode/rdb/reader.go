@@ -93,6 +93,7 @@ type Reader struct {
 	name          []byte
 	text          []byte // what take returns
 	content       []byte
+	activeTimes   []byte // The AuxActiveTimes fields since the last key.
 	args          [][]byte
 	shared        templates
 	lost, changed string   // Record.Lost and Record.Changed for the current value
@@ -239,9 +240,7 @@ func (r *Reader) readRecord(rec *Record) bool {
 		}
 		r.db = int(n)
 	case opAux:
-		rec.Kind, rec.Name = Aux, r.readString(&r.name)
-		rec.Value = r.readString(&r.content)
-		return true
+		return r.readAux(rec)
 	case OpFunction:
 		rec.Kind, rec.Value = Function, r.readString(&r.content)
 		return true
@@ -260,6 +259,7 @@ func (r *Reader) readRecord(rec *Record) bool {
 		r.raw, r.keeps = r.raw[:0], true
 		r.lost, r.changed, r.module = rec.Lost, "", 0
 		rec.Form, rec.What = r.readRawValue(op)
+		r.appendActiveTimes(op)
 		rec.Lost, rec.Changed, rec.Module = r.lost, r.changed, r.module
 		if r.drops && rec.What == "" {
 			rec.What = fmt.Sprintf("value above %d bytes", r.keepMax)

@@ -57,8 +57,12 @@ func (r *Reader) appendGroup(ctx context.Context, b []byte, key string, g map[st
 		}
 	}
 	idle := map[string]int64{}
+	inactive := map[string]int64{}
 	for _, c := range consumers {
 		idle[nameOf(c)], _ = c["idle"].(int64)
+		if ms, ok := c["inactive"].(int64); ok { // Redis has it from 7.2 on.
+			inactive[nameOf(c)] = ms
+		}
 	}
 	owned := map[string][]streamID{}
 	b = appendText(b, name)
@@ -77,7 +81,13 @@ func (r *Reader) appendGroup(ctx context.Context, b []byte, key string, g map[st
 	for _, name := range slices.Sorted(maps.Keys(idle)) {
 		seen := r.canonicalTimestamp(r.Now().UnixMilli() - idle[name])
 		b = binary.LittleEndian.AppendUint64(appendText(b, name), seen)
-		b = binary.LittleEndian.AppendUint64(b, seen)
+		active := seen
+		if ms, known := inactive[name]; ms < 0 { // The consumer has never got an entry.
+			active = r.canonicalTimestamp(-1)
+		} else if known {
+			active = r.canonicalTimestamp(r.Now().UnixMilli() - ms)
+		}
+		b = binary.LittleEndian.AppendUint64(b, active)
 		b = rdb.AppendLength(b, uint64(len(owned[name])))
 		for _, id := range owned[name] {
 			b = append(b, id.raw()...)

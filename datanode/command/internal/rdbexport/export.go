@@ -112,6 +112,13 @@ func (e *Export) writeAuxAndFunctions(w *rdb.Writer) {
 func (e *Export) writeDatabase(w *rdb.Writer, db int) {
 	e.space.DB = e.Snapshot.DB(db)
 	for key, row := range e.Snapshot.SnapshotKeys(e.space.DB) {
+		if row.Type == store.TypeStream {
+			e.space.EncodeActiveTimes(key, func(part []byte) bool {
+				e.Snapshot.ReleaseBudget() // The write may wait for the client.
+				w.Aux(rdb.AuxActiveTimes, string(part))
+				return w.Err() == nil
+			})
+		}
 		head := false
 		e.space.EncodeRDBValue(key, func(form byte, part []byte) bool {
 			if !head {
