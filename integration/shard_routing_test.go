@@ -102,6 +102,7 @@ func routeEverything(t *testing.T) {
 		"commands": routeCommands, "transactions": routeTransactions, "scripts": routeScripts, "blocking": routeBlocking,
 		"tracking": routeTracking, "large": routeLargePipelines, "limits": routeAtLimits, "move": routeAcrossMove, "api": routeAdminAPI,
 		"api-limits": routeAdminAPIAtRateLimit, "subscribers": countHomeSubscribers, "patterns": listKeysOfOneSlot,
+		"denials": mergeDenials, "slow-log": mergeSlowLogs, "statistics": resetStatisticsOfAllGroups,
 	} {
 		t.Run(name, func(t *testing.T) { test(newRoutedNamespace(t, groups, name)) })
 	}

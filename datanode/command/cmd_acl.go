@@ -28,7 +28,7 @@ func aclSpec() family.Spec {
 			sub("getuser", 3, shown, "6.0.0", "Describes a token.", aclGetUser),
 			sub("list", 2, shown, "6.0.0", "Lists the namespace's tokens as ACL rules.", aclList),
 			sub("load", 2, shown, "6.0.0", "Refused: Atoll has no ACL file.", noFile),
-			sub("log", -2, shown, "6.0.0", "Lists the namespace's recent denials and failed authentications on this node, or clears the list.", aclLog),
+			sub("log", -2, shown, "6.0.0", "Lists the namespace's recent denials and failed authentications, or clears the list.", aclLog),
 			sub("save", 2, shown, "6.0.0", "Refused: Atoll has no ACL file.", noFile),
 			sub("setuser", -3, shown, "6.0.0", "Refused: tokens are created with `atoll token`.", tokens),
 			sub("users", 2, shown, "6.0.0", "Lists the user names or ids of the namespace's tokens.", aclUsers),

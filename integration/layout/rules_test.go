@@ -190,6 +190,7 @@ var layers = []layer{
 	{"datanode/command/internal/tracking", []string{"rpc/atollpb", "datanode/command/internal/aggregate", "datanode/command/internal/arg", "datanode/command/internal/push", "datanode/command/family", "datanode/datatype", "datanode/store"}},
 	{"datanode/command/internal/route", []string{
 		"rpc/atollpb", "datanode/command/internal/tracking", "datanode/command/family", "datanode/internal/multiplex", "datanode/script", "datanode/tenant", "datanode/store",
+		"datanode/command/internal/permission",
 	}},
 	{"datanode/command", []string{
 		"datanode/internal/standby", "datanode/internal/work", "datanode/internal/readbarrier", "datanode/command/internal/...", "datanode/internal/multiplex", "datanode/internal/refusal", "datanode/internal/search", "datanode/internal/search/index", "datanode/internal/search/settings",

@@ -17,9 +17,9 @@ const (
 	userBytesMax   = 128
 	clientBytesMax = 1024
 
-	// As in Redis, a denial that repeats one of the newest groupEntries entries within groupMS only increments its count.
+	// As in Redis, a denial that repeats one of the newest groupEntries entries within GroupMS only increments its count.
 	groupEntries = 10
-	groupMS      = 60_000
+	GroupMS      = 60_000
 )
 
 // AdminScope takes the place of a namespace's id for the denials that belong to no namespace. Whoever reads or resets it
@@ -69,7 +69,7 @@ func (l *Log) Add(scope uint64, e Event, nowMS int64) {
 		l.logs[scope] = log
 	}
 	for i := len(log.entries) - 1; i >= max(0, len(log.entries)-groupEntries); i-- {
-		if old := log.entries[i]; old.Denial == e.Denial && old.Context == e.Context && old.User == e.User && nowMS-old.updatedMS <= groupMS {
+		if old := log.entries[i]; old.Denial == e.Denial && old.Context == e.Context && old.User == e.User && nowMS-old.updatedMS <= GroupMS {
 			old.Event, old.count, old.updatedMS = e, old.count+1, nowMS
 			log.entries = append(slices.Delete(log.entries, i, i+1), old)
 			return

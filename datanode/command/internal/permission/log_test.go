@@ -14,11 +14,11 @@ func TestLogGroupsRecentEvents(t *testing.T) {
 	var l Log
 	l.Add(1, keyEvent(0), 0)
 	l.Add(1, keyEvent(1), 1)
-	l.Add(1, keyEvent(0), groupMS)
+	l.Add(1, keyEvent(0), GroupMS)
 	if list := l.list(1); len(list) != 2 || list[0].Object != "0" || list[0].count != 2 || list[0].createdMS != 0 || list[0].id != 0 {
 		t.Errorf("after a repetition: %+v", list)
 	}
-	l.Add(1, keyEvent(1), groupMS+2)
+	l.Add(1, keyEvent(1), GroupMS+2)
 	if list := l.list(1); len(list) != 3 || list[0].count != 1 || list[0].id != 2 {
 		t.Errorf("after a late repetition: %+v", list)
 	}

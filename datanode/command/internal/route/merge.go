@@ -122,6 +122,10 @@ func minimum(_ *round, c *call) ([]byte, error) {
 	return combine(c, func(a, b int64) int64 { return min(a, b) })
 }
 
+func maximum(_ *round, c *call) ([]byte, error) {
+	return combine(c, func(a, b int64) int64 { return max(a, b) })
+}
+
 // combine merges replies that are integers, or arrays of integers element by element.
 func combine(c *call, f func(a, b int64) int64) (reply []byte, _ error) {
 	result := Integers(c.done[0].reply)

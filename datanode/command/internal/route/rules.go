@@ -13,6 +13,8 @@ import (
 type Rule struct {
 	target  target
 	keyStep int // For byKey, the number of arguments that belong to each key.
+	// arguments, unless nil, returns the command that the parts send instead of the client's.
+	arguments func(args [][]byte) [][]byte
 	// merge returns the reply to a call. Unless the rule is bestEffort, all parts have succeeded.
 	merge func(*round, *call) ([]byte, error)
 	// bestEffort sends the other parts at once if a group can't be reached.
@@ -61,6 +63,20 @@ func RuleFor(command string) *Rule {
 		return &Rule{target: cursorShard, merge: replaceCursor}
 	case "script|kill", "function|kill":
 		return &Rule{target: everyGroup, merge: takeSuccess, bestEffort: true}
+	case "acl|log":
+		return &Rule{target: everyGroup, arguments: askForAllDenials, merge: mergeDenials}
+	case "slowlog|get":
+		return &Rule{target: everyGroup, merge: mergeSlowCalls}
+	case "slowlog|len":
+		return &Rule{target: everyGroup, merge: sum}
+	case "slowlog|reset", "config|resetstat":
+		return &Rule{target: everyGroup, merge: takeFirst}
+	case "latency|latest":
+		return &Rule{target: everyGroup, merge: mergeLatestSpikes}
+	case "latency|history":
+		return &Rule{target: everyGroup, merge: mergeSpikes}
+	case "latency|reset":
+		return &Rule{target: everyGroup, merge: maximum}
 	case "wait", "waitaof":
 		return &Rule{target: writtenGroups, merge: minimum}
 	}

@@ -175,6 +175,8 @@ func (o *round) argumentsOf(p *part) (args [][]byte, changed bool, err error) {
 		}
 		eval := bytes.Replace(bytes.ToLower(c.Args[0]), []byte("sha"), nil, 1)
 		return append([][]byte{eval, []byte(source)}, c.Args[2:]...), true, nil
+	case c.Rule != nil && c.Rule.arguments != nil:
+		return c.Rule.arguments(c.Args), true, nil
 	default:
 		return c.Args, false, nil
 	}
