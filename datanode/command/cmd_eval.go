@@ -202,6 +202,10 @@ func scriptFlush(c *Ctx) {
 // scriptDebug implements SCRIPT DEBUG. There is no debugger, but redis-cli ignores this command's reply. So it replies
 // OK, and the next script gets the error instead.
 func scriptDebug(c *Ctx) {
+	if c.Session.multi.running {
+		c.Out.Error("ERR SCRIPT DEBUG must be called outside a pipeline")
+		return
+	}
 	switch {
 	case is(c.Args[2], "yes"), is(c.Args[2], "sync"), is(c.Args[2], "no"):
 		c.Session.script.debug = !is(c.Args[2], "no")
