@@ -64,6 +64,11 @@ var sessionChanges = map[string]func(*stateCase){
 	"client settings": (*stateCase).changeClientSettings,
 	"tracking":        (*stateCase).changeTracking,
 	"BCAST":           (*stateCase).changeBroadcast,
+
+	"tracking in MULTI": (*stateCase).changeTrackingInTransaction,
+	"BCAST in MULTI":    (*stateCase).changeBroadcastInTransaction,
+	"replies in MULTI":  (*stateCase).changeRepliesInTransaction,
+	"own messages":      (*stateCase).publishToItself,
 }
 
 func TestCopiedSessionFields(t *testing.T) {
@@ -96,31 +101,37 @@ type stateRoute struct {
 	lead string
 }
 
+// startStateRoutes starts a cluster that has a route of every kind.
+func startStateRoutes(t *testing.T) (meta *cluster.Process, routes []stateRoute) {
+	first := cluster.StartBalancedGroup(t, 2)
+	second := first.Meta.AddGroup(t, 1, nil)
+	at := first.AwaitInSync()
+	primary, replica := first.Nodes[at], first.Nodes[1-at]
+	first.CreateNamespace("plain")
+	first.CreateNamespace("neighbour")
+	n := newRoutedNamespace(t, []*cluster.Group{first, second}, "sharded")
+	home, other := n.home.Primary(), n.other.Primary()
+	far, beside := n.tags.Replace("{far}"), n.tags.Replace("{beside}")
+	return first.Meta, []stateRoute{
+		{"primary", "plain", primary.RESPAddr, "", primary, ""},
+		{"replica", "plain", replica.RESPAddr, "", primary, ""},
+		{"handoff", "plain", second.Nodes[0].RESPAddr, "", primary, ""},
+		{"balancer", "plain", replica.BalancerAddr, "", primary, ""},
+		{"local shard", "sharded", home.RESPAddr, beside, home, "EXISTS " + far},
+		{"remote shard", "sharded", home.RESPAddr, far, other, ""},
+		{"handoff and shard", "sharded", other.RESPAddr, far, other, ""},
+	}
+}
+
 // TestSessionState changes each part of a session's state after the session has used a route, and then uses the route again.
 func TestSessionState(t *testing.T) {
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
-		first := cluster.StartBalancedGroup(t, 2)
-		second := first.Meta.AddGroup(t, 1, nil)
-		at := first.AwaitInSync()
-		primary, replica := first.Nodes[at], first.Nodes[1-at]
-		first.CreateNamespace("plain")
-		first.CreateNamespace("neighbour")
-		n := newRoutedNamespace(t, []*cluster.Group{first, second}, "sharded")
-		home, other := n.home.Primary(), n.other.Primary()
-		far, beside := n.tags.Replace("{far}"), n.tags.Replace("{beside}")
-		for _, route := range []stateRoute{
-			{"primary", "plain", primary.RESPAddr, "", primary, ""},
-			{"replica", "plain", replica.RESPAddr, "", primary, ""},
-			{"handoff", "plain", second.Nodes[0].RESPAddr, "", primary, ""},
-			{"balancer", "plain", replica.BalancerAddr, "", primary, ""},
-			{"local shard", "sharded", home.RESPAddr, beside, home, "EXISTS " + far},
-			{"remote shard", "sharded", home.RESPAddr, far, other, ""},
-			{"handoff and shard", "sharded", other.RESPAddr, far, other, ""},
-		} {
+		meta, routes := startStateRoutes(t)
+		for _, route := range routes {
 			for name, change := range sessionChanges {
 				t.Run(route.name+"/"+name, func(t *testing.T) {
-					c := &stateCase{stateRoute: route, t: t, meta: first.Meta, key: route.tag + t.Name()}
+					c := &stateCase{stateRoute: route, t: t, meta: meta, key: route.tag + t.Name()}
 					c.token = c.newToken(adminapi.CreateToken{})
 					c.session = c.open()
 					c.expect("DBSIZE", "", writeScript, "OK")

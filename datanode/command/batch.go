@@ -51,7 +51,7 @@ func (b *batch) begin(mayWait bool) bool {
 	sc.tx.SetEvictionTracker(tracker)
 	sc.ctx.Tx = &sc.tx
 	b.onlyFrees = locks.Frees
-	if sc.changes.Listen(&s.ns.state.tracking, &sc.tx) {
+	if sc.changes.Listen(&s.ns.state.tracking, &sc.tx, b.parts[0].isMulti && s.multi.switchesTracking()) {
 		sc.ctx.changes = &sc.changes
 	}
 	return true

@@ -133,7 +133,9 @@ func (e *Executor) callTransaction(sc *scratch, part *batchPart, room int, other
 		panic("command: a transaction has reached a shard that doesn't have its slot") // Its writes would be lost.
 	}
 	sc.work.Start(e.budgetFor(s.multi.called == len(part.plan)))
-	s.Out.Array(len(part.plan))
+	if !s.RepliesSuppressed() {
+		s.Out.Array(len(part.plan))
+	}
 	for i := range part.plan {
 		part.plan[i].repeated = i < s.multi.called
 		answered, err := e.answerCommand(sc, part, i, others)
@@ -204,6 +206,7 @@ func (e *Executor) answerCommand(sc *scratch, part *batchPart, i int, others boo
 			return false, Error(p.refusal)
 		}
 	}
+	start := s.Out.Len()
 	switch p.kind {
 	case kindRefused:
 		(&candidate{ex: e, session: s, cmd: p.cmd, args: cmd.Args}).logRefusal(sc, p.refusal)
@@ -219,6 +222,9 @@ func (e *Executor) answerCommand(sc *scratch, part *batchPart, i int, others boo
 		if err != nil || s.outcome.reason == waitBackfill || s.outcome.reason == nextStep {
 			return false, err
 		}
+	}
+	if part.isMulti && s.RepliesSuppressed() {
+		s.suppressQueuedReply(p, start)
 	}
 	part.done = i + 1
 	p.end = s.Out.Len()

@@ -69,6 +69,7 @@ func (part *batchPart) undo() {
 	s := part.session
 	if part.isMulti {
 		s.multi.saves = false
+		s.multi.undone = true
 		s.restoreSettings(s.multi.before)
 		s.restoreSubscriptions()
 	}

@@ -115,6 +115,9 @@ func (s *Session) endsBatch(p *planned) bool {
 	if s.ns.sharded && s.request.gaveUp != noRefusal { // The next command's shard may be available.
 		return true
 	}
+	if p.flags&family.FlagScript != 0 && s.Subscribed() { // The messages that the script sends its own client precede the next reply.
+		return true
+	}
 	return s.output.mode == replySkipping
 }
 

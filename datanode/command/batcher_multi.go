@@ -98,7 +98,7 @@ func (part *batchPart) skipTransaction() {
 func (part *batchPart) finishTransaction(n *nodeStats) {
 	s := part.session
 	part.plan[0] = part.exec
-	part.plan[0].failed = s.Out.Len() > part.replyStart && s.Out.Bytes()[part.replyStart] == '-'
+	part.plan[0].failed = s.hasErrorAt(part.replyStart)
 	exec := batchPart{session: s, cmds: part.offered[:1], plan: part.plan[:1], replyStart: part.replyStart, done: 1}
 	n.recordSessionCommands(&exec, part.took)
 	part.answered = 1

@@ -311,7 +311,7 @@ func clientReply(c *Ctx) {
 		c.Session.output.mode = replyOff
 	case is(c.Args[2], "skip"):
 		if c.Session.output.mode != replyOff {
-			c.Session.output.mode = replySkip
+			c.Session.output.skipNext = true
 		}
 	default:
 		c.Fail(family.ErrSyntax)

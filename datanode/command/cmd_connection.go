@@ -127,6 +127,7 @@ func (c *Ctx) authenticate(name string, secret []byte) bool {
 	if g.NamespaceID != c.Session.auth.grant.NamespaceID {
 		c.Session.selectDB(0)
 	}
+	c.Session.saveGrantForUndo()
 	c.ex.applyGrant(c.Session, v, g)
 	c.Session.ns.countConnection()
 	// When a newer view arrives, the node closes the sessions whose tokens were revoked. That scan may have missed this

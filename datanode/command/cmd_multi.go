@@ -133,6 +133,7 @@ func (e *Executor) executeMulti(s *Session, handle StoreHandle) {
 			return
 		}
 		e.runBatchTx(s.scratch.get(), part[:], handle, t.watched.Len() > 0 || usesData(part[0].plan))
+		e.restoreGrantIfUndone(s, handle)
 		s.scratch.get().tx.ThrottleForExpiry(nil)
 	}
 }

@@ -92,7 +92,8 @@ func (c *Ctx) admitSubscriptions(h *pubsub.Hub, kind pubsub.Kind, names [][]byte
 // confirmSubscription sends the confirmation of a subscribe or an unsubscribe. If that has changed the subscriptions while EXEC is
 // running, confirmSubscription also records it, so that it can be undone.
 func (s *Session) confirmSubscription(change pubsub.Change, changed bool) {
-	s.pubsub.WriteConfirmation(s.Out, s.RepliesSuppressed(), change)
+	outOfBand := s.RepliesSuppressed() && !s.multi.running // A transaction keeps the confirmation among its replies.
+	s.pubsub.WriteConfirmation(s.Out, outOfBand, change)
 	if t := &s.multi; changed && t.running {
 		t.subscriptionChanges = append(t.subscriptionChanges, change)
 	}
@@ -152,9 +153,9 @@ func (s *Session) dropMessages() {
 	}
 }
 
-// publish implements PUBLISH, SPUBLISH and MPUBLISH, and replies with the number of deliveries on this node. As in Redis, a client
-// that is subscribed to the channel gets its own message before the reply. Inside MULTI or a script, the message is
-// sent after the commit, and so after the reply.
+// publish implements PUBLISH, SPUBLISH and MPUBLISH, and replies with the number of deliveries on this node. As in Redis 7.4, a client
+// that is subscribed to the channel gets its own message after the reply. Inside MULTI or a script, the message is
+// sent after the commit.
 func publish(c *Ctx) {
 	if refusal := pubsub.CheckPublish(c.Args[1], len(c.Args)-2); refusal != "" {
 		c.Fail(refusal)
@@ -165,6 +166,9 @@ func publish(c *Ctx) {
 		receivers += publishMessage(c, &Message{Namespace: c.Session.auth.grant.NamespaceID, Channel: c.Args[1], Payload: payload, Shard: c.Spec.Kind == family.KindShardPublish})
 	}
 	c.Out.Int(int64(receivers))
+	if c.Session.Subscribed() {
+		c.Session.drainPushesIfAllowed()
+	}
 }
 
 func publishMessage(c *Ctx, m *Message) (receivers int) {
@@ -181,11 +185,7 @@ func publishMessage(c *Ctx, m *Message) (receivers int) {
 		}
 		return c.subscribers().ReceiverCount(m)
 	}
-	n := c.ex.Publish(m)
-	if c.Session.Subscribed() {
-		c.Session.drainPushesIfAllowed()
-	}
-	return n
+	return c.ex.Publish(m)
 }
 
 // SetSubscribeBarrier registers a callback that keeps a PUBLISH from overtaking SUBSCRIBE commands that the namespace's other

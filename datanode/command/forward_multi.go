@@ -84,6 +84,7 @@ func (e *Executor) finishForwardedExec(s *Session, exec *planned, resp []byte) {
 	t.running = true
 	t.before = s.settings()
 	e.executeMulti(s, handle)
+	s.tracking.InvalidateAfterLateSwitch(t.before.tracking)
 }
 
 // arrayElements splits a RESP array into its encoded elements. ok is false for any other reply, including the null array.

@@ -129,6 +129,7 @@ func (e *Executor) resolveUnconfirmed(ctx context.Context, s *Session, start int
 		s.multi = d.multi
 		d.part.failMulti(refusal)
 		s.multi = transaction{}
+		s.resetClientCaching(nil)
 	} else {
 		e.replaceReplies(s.scratch.get(), &d.part, refusal)
 	}

@@ -154,15 +154,20 @@ func loopback(a net.Addr) bool {
 
 // clientInfoState holds the session's properties that other goroutines read, for example for CLIENT LIST.
 type clientInfoState struct {
-	mu              sync.Mutex
+	mu sync.Mutex
+	clientAttributes
+	grant          tenant.Grant
+	namespace      string // The namespace's name.
+	shards         *shardMap
+	revision       uint64    // Of the view that shards comes from.
+	anonymousSince time.Time // Since when the session has been unauthenticated.
+	db, proto      int
+}
+
+// clientAttributes are what a client has declared about itself.
+type clientAttributes struct {
 	name            string
 	libName, libVer string
-	grant           tenant.Grant
-	namespace       string // The namespace's name.
-	shards          *shardMap
-	revision        uint64    // Of the view that shards comes from.
-	anonymousSince  time.Time // Since when the session has been unauthenticated.
-	db, proto       int
 	noEvict         bool
 	redirect        bool // The client has sent CLIENT CAPA redirect.
 }

@@ -8,7 +8,7 @@ import (
 
 // outputState controls how the replies in Session.Out reach the client.
 type outputState struct {
-	mode     replyMode
+	replySettings
 	bytesMax int          // The most that Out may hold; 0 is unlimited.
 	flush    func() error // Sends the buffered replies. Execute sets it.
 	// flushed is the length of Out after the last flush in this pipeline. It is 0 unless the flush function leaves the
@@ -17,14 +17,22 @@ type outputState struct {
 	overflowed bool // A reply was too large, and that has not been logged yet.
 }
 
-// replyMode is the mode set by CLIENT REPLY.
+// replySettings is the state of CLIENT REPLY.
+type replySettings struct {
+	mode     replyMode
+	skipNext bool // The current request has called CLIENT REPLY SKIP.
+	// filtered is true if the current request is a transaction that has discarded its suppressed replies itself.
+	filtered bool
+}
+
+// replyMode says whether the current command gets a reply. A handoff sends its value.
 type replyMode uint8
 
 const (
 	replyOn replyMode = iota
 	replyOff
-	replySkip     // The next command gets no reply.
-	replySkipping // The current command gets no reply.
+	_
+	replySkipping // Only the current command gets no reply.
 )
 
 // RepliesSuppressed reports whether CLIENT REPLY currently suppresses replies.
@@ -42,16 +50,33 @@ func (s *Session) finishReplies(start int, flags family.Flags) {
 
 // applyReplyMode discards the replies after offset start if CLIENT REPLY suppresses them, and advances the SKIP mode.
 func (s *Session) applyReplyMode(start int) {
-	switch s.output.mode {
-	case replyOff:
+	replies := &s.output.replySettings
+	if s.RepliesSuppressed() && !replies.filtered {
 		s.Out.Truncate(start)
-	case replySkipping:
-		s.Out.Truncate(start)
-		s.output.mode = replyOn
-	case replySkip:
-		s.Out.Truncate(start)
-		s.output.mode = replySkipping
 	}
+	switch {
+	case replies.mode == replyOff:
+		*replies = replySettings{mode: replyOff}
+	case replies.skipNext:
+		*replies = replySettings{mode: replySkipping}
+	default:
+		*replies = replySettings{}
+	}
+}
+
+// suppressQueuedReply discards the reply to a transaction's command, which begins at offset start. As in Redis, CLIENT REPLY takes
+// effect in the middle of EXEC's array, which then has fewer elements than it announces. Subscriptions are confirmed in any mode.
+func (s *Session) suppressQueuedReply(p *planned, start int) {
+	const subscription = family.FlagPubSub | family.FlagSubscribed
+	s.output.filtered = true
+	if p.flags&subscription != subscription || p.failed {
+		s.Out.Truncate(start)
+	}
+}
+
+// hasErrorAt reports whether an error reply begins at offset start.
+func (s *Session) hasErrorAt(start int) bool {
+	return s.Out.Len() > start && s.Out.Bytes()[start] == '-'
 }
 
 // flushBeforeWait sends the buffered replies before a command begins to wait. The caller must have released its

@@ -62,6 +62,9 @@ func (c *routeClient) execute(ctx context.Context, handle StoreHandle, cmds []re
 		} else if err != nil {
 			return c.refuse(first, Error(ErrorText(err)))
 		}
+		if s.multi.switchesTracking() { // The routed session doesn't get the commands that say which reads are tracked.
+			settings.Tracking = settings.Tracking.ForAllReads()
+		}
 	case first.mayBlock(cmds[0].Args):
 		s.request.mayBlock = true
 		settings.Blocked = s.request.blockedFor(e.env.Clock())
@@ -230,7 +233,9 @@ func (c *routeClient) Answer(i int, reply []byte, err error) {
 		s.conn.drop = v.GroupOf(s.ns.state.id).GetPrimary() == e.nodeID()
 		return
 	}
-	s.push.DrainAndPause(s.Out)
+	if s.tracking.Mode() != nil || !s.Subscribed() { // Invalidations precede the reply, but the messages that the round publishes follow it.
+		s.push.DrainAndPause(s.Out)
+	}
 	start := s.Out.Len()
 	s.Out.TakeErrorFlag()
 	if err != nil {
@@ -266,9 +271,6 @@ func endsConnection(reply []byte) bool {
 func (c *routeClient) writeReply(p *planned, args [][]byte, reply []byte) {
 	switch s := c.s; {
 	case s.isExec(p):
-		if s.multi.switchesTracking() { // The routed session has tracked by the former mode.
-			defer s.tracking.InvalidateAll()
-		}
 		c.ex.finishForwardedExec(s, p, reply)
 	case p.flags&family.FlagWatch != 0 && reply[0] != '-':
 		s.noteRemoteWatch(args)

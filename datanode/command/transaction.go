@@ -8,8 +8,8 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/command/internal/slotspan"
-	"github.com/atolldb/atoll/datanode/command/internal/tracking"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/tidwall/redcon"
 )
 
@@ -40,9 +40,11 @@ type transaction struct {
 	// command: the primary's reply, or nil if the replica must execute the command itself.
 	primaryReplies [][]byte
 	saves          bool // The transaction has a BGSAVE. The save starts after the commit, so that it includes all of the writes.
-	// subscriptionChanges and before are used to undo the transaction's changes to the session if it fails.
+	// The remaining fields are used to undo the transaction's changes to the session if it fails.
 	subscriptionChanges []pubsub.Change
 	before              connSettings
+	formerGrant         *tenant.Grant // The grant that an AUTH in the transaction has replaced, or nil.
+	undone              bool          // The last attempt has failed.
 }
 
 // chunk hands out short slices of a longer one, so that queueing a command rarely allocates. Its length is the part in use.
@@ -66,27 +68,6 @@ func (c *chunk[T]) take(n int) []T {
 
 // committedOnPrimary reports whether the primary has already committed the transaction, so that this replica can't refuse it.
 func (t *transaction) committedOnPrimary() bool { return t.primaryReplies != nil }
-
-// connSettings holds the settings that a client can change for its connection, apart from its token and its
-// subscriptions.
-type connSettings struct {
-	db, proto int
-	replies   replyMode
-	name      string
-	tracking  *tracking.Mode
-}
-
-func (s *Session) settings() connSettings {
-	return connSettings{s.DB, s.Out.Proto(), s.output.mode, s.Name(), s.tracking.Mode()}
-}
-
-func (s *Session) restoreSettings(to connSettings) {
-	s.selectDB(to.db)
-	s.setProto(to.proto)
-	s.output.mode = to.replies
-	s.info.setName(to.name)
-	s.setTracking(to.tracking)
-}
 
 // queueGrowthMax limits the unused room for commands that a transaction reserves beyond what append would.
 const queueGrowthMax = 16 << 10

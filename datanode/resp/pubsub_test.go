@@ -27,16 +27,30 @@ var pubsubMany = flag.Int("pubsub.subscribers", 0, "connections that TestManySub
 // TestConversations compares the messages that connections receive from each other with those of redis-server. To
 // record Redis' answers: go test ./datanode/resp -run TestConversations/redis -rewrite
 func TestConversations(t *testing.T) {
-	for _, name := range []string{"pubsub", "events", "tracking"} {
+	for _, name := range []string{"pubsub", "events", "tracking", "own_messages"} {
 		file := "testdata/conversation/" + name
 		t.Run("redis/"+name, func(t *testing.T) {
-			compare.Conversations(t, file, compare.RedisDial(t))
+			dial := compare.RedisDial(t)
+			if name == "own_messages" {
+				skipBeforeRedis72(t, compare.NewConn(dial()))
+			}
+			compare.Conversations(t, file, dial)
 		})
 		t.Run("atoll/"+name, func(t *testing.T) {
 			r := start(t, true, Limits{})
 			r.takeSettings(t)
 			compare.Conversations(t, file, func() net.Conn { return r.dial(t).Conn })
 		})
+	}
+}
+
+func skipBeforeRedis72(t *testing.T, c compare.Conn) {
+	replies, err := c.Do([]string{"CLIENT", "NO-TOUCH", "OFF"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if replies[0].Kind == '-' {
+		t.Skip("the redis-server is older than 7.2")
 	}
 }
 

@@ -56,12 +56,12 @@ const changesRetainBytes = 64 << 10
 func (c *Changes) Bytes() int { return cap(c.names) }
 
 // Listen makes a batch's transaction in ns report the keys that it changes, if a client of the namespace has tracking on,
-// either on this node or on the replica that forwarded the command. If Listen returns true, the batch must call
-// EndCommand after each command. The caller holds the batch's locks.
-func (c *Changes) Listen(ns *Namespace, tx *store.Tx) bool {
+// either on this node or on the replica that forwarded the command. mayEnable says that the batch itself may turn tracking on.
+// If Listen returns true, the batch must call EndCommand after each command. The caller holds the batch's locks.
+func (c *Changes) Listen(ns *Namespace, tx *store.Tx, mayEnable bool) bool {
 	if c.Report != nil {
 		c.Report.reset()
-	} else if ns.sessions.Load() == 0 {
+	} else if ns.sessions.Load() == 0 && !mayEnable {
 		return false
 	}
 	if c.listener == nil {

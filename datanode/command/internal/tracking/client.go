@@ -77,6 +77,18 @@ func (c *Client) Reset() *Mode {
 // InvalidateAll tells the client to drop its whole cache, if it has tracking on.
 func (c *Client) InvalidateAll() { c.Invalidate(nil) }
 
+// InvalidateAfterLateSwitch is called after a transaction that another node has executed while this client still had the mode former.
+// All of its reads are tracked. That isn't enough if the transaction has switched to or from BCAST, or has ended NOLOOP.
+func (c *Client) InvalidateAfterLateSwitch(former *Mode) {
+	mode := c.Mode()
+	if mode == nil || mode == former {
+		return
+	}
+	if mode.Broadcast || former != nil && (former.Broadcast || former.NoLoop) {
+		c.InvalidateAll()
+	}
+}
+
 // Invalidate is like InvalidateAll, for the given keys unless they are nil. Any goroutine may call both.
 func (c *Client) Invalidate(keys [][]byte) {
 	if t := c.tracker.Load(); t != nil {

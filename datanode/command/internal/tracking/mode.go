@@ -48,6 +48,17 @@ func (m *Mode) TracksRead(caching bool) bool {
 	return m != nil && !m.Broadcast && (!m.OptIn || caching) && !(m.OptOut && caching)
 }
 
+// ForAllReads returns a mode that tracks every read, or m itself if that is BCAST. m may be nil.
+func (m *Mode) ForAllReads() *Mode {
+	switch {
+	case m == nil:
+		return new(Mode)
+	case m.Broadcast:
+		return m
+	}
+	return &Mode{NoLoop: m.NoLoop}
+}
+
 // RedirectID returns the ID of the client to which invalidations are redirected, 0 if they aren't redirected, and -1 if
 // tracking is off.
 func (m *Mode) RedirectID() int64 {
