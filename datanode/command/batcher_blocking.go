@@ -77,7 +77,7 @@ func (b *Batcher) offerBlocked(s *Session, cmds []redcon.Command) Verdict {
 		return Refused
 	}
 	s.stopAttempt(proceed)
-	call.finishReply(start)
+	call.finishReply(b.ex, start)
 	b.ex.finishAttempt(context.Background(), s, cmds, 1)
 	part := b.nextPart(len(b.groups))
 	part.session = s

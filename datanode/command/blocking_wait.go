@@ -55,7 +55,7 @@ func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 		e.removeWaiter(s)
 		return 0
 	}
-	w.Call.finishReply(start)
+	w.Call.finishReply(e, start)
 	return 1
 }
 
@@ -79,7 +79,10 @@ func (p *Suspension) sleep(ctx context.Context, e *Executor, s *Session, w *wait
 }
 
 // finishReply is called when the command has its reply, which begins at offset start.
-func (c *blockedCall) finishReply(start int) {
+func (c *blockedCall) finishReply(e *Executor, start int) {
+	if c.session.hasErrorAt(start) {
+		e.stats.countLateFailure(c.session, c.cmd)
+	}
 	c.session.resetClientCaching(c.cmd)
 	c.session.finishReplies(start, c.cmd.Flags)
 }

@@ -88,7 +88,9 @@ func (e *Executor) executeOnPrimary(ctx context.Context, s *Session, cmds []redc
 			return 0
 		}
 		e.chargeScriptCost(s, r.scriptCost())
+		start := s.Out.Len()
 		e.writePrimaryReply(s, p, cmds[0].Args, group, &r, err)
+		p.failed = s.hasErrorAt(start)
 		e.failWaitIfWritesLost(s, p, part.replyStart)
 		tracked.afterReply()
 	}
@@ -218,9 +220,7 @@ func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *a
 			e.finishForwardedExec(s, p, r.RESP)
 			return
 		}
-		s.Out.TakeErrorFlag()
 		s.Out.RawReply(r.RESP)
-		p.failed = s.Out.TakeErrorFlag()
 	case s.conn.closed.Load() || s.conn.hurried.Load() && !exec && p.cmd.Flags&family.FlagBlocking != 0:
 		s.conn.drop = true // The client has to reconnect and send the command again.
 	case isOverBudget(err):

@@ -14,6 +14,9 @@ import (
 // reply bytes. each is the time charged to each command.
 func (n *nodeStats) recordSessionCommands(part *batchPart, each time.Duration) {
 	if part.done == 1 && part.plan[0].retried {
+		if part.plan[0].failed {
+			n.countLateFailure(part.session, part.plan[0].cmd)
+		}
 		n.countTraffic(part.session, nil, part.session.Out.Len()-part.replyStart, 0)
 		return
 	}
@@ -73,6 +76,11 @@ func (n *nodeStats) countCalls(s *Session, cmd *command, calls, failed int, took
 	if ns != nil && cmd.Flags&family.FlagExclusive != 0 && calls > failed {
 		n.recordFlushes(s, cmd, calls-failed)
 	}
+}
+
+// countLateFailure counts the error of a command whose call was counted when it blocked.
+func (n *nodeStats) countLateFailure(s *Session, cmd *command) {
+	n.counters.CountFailed(s.usageCounters(), cmd.statsID())
 }
 
 // countRejected counts calls of a command that were refused before execution.

@@ -40,6 +40,17 @@ func (n *Node) CountCalls(ns *Namespace, cmd CommandID, calls, failed int, took 
 	}
 }
 
+// CountFailed counts the failure of a call that CountCalls has already counted. ns may be nil.
+func (n *Node) CountFailed(ns *Namespace, cmd CommandID) {
+	n.commands[cmd.Index].Failed.Add(1)
+	if ns == nil {
+		return
+	}
+	if c := n.commandCounters(ns, cmd.Index); c != nil {
+		c.Failed.Add(1)
+	}
+}
+
 // CountRejected counts calls of a command that were refused before execution. If ns is nil, they count only for the
 // node.
 func (n *Node) CountRejected(ns *Namespace, cmd CommandID, calls int) {
