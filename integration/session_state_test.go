@@ -68,6 +68,7 @@ var sessionChanges = map[string]func(*stateCase){
 	"tracking in MULTI": (*stateCase).changeTrackingInTransaction,
 	"BCAST in MULTI":    (*stateCase).changeBroadcastInTransaction,
 	"replies in MULTI":  (*stateCase).changeRepliesInTransaction,
+	"slow MULTI":        (*stateCase).changeTrackingInSlowTransaction,
 	"own messages":      (*stateCase).publishToItself,
 }
 

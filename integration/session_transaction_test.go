@@ -145,6 +145,17 @@ func (c *stateCase) changeBroadcastInTransaction() {
 	c.expectInvalidation(listener, ":a2")
 }
 
+// A subscriber gets messages while it waits for a slow reply. An invalidation must still follow the value that it concerns.
+func (c *stateCase) changeTrackingInSlowTransaction() {
+	c.expect("HELLO 3", "", "SUBSCRIBE other", "subscribe")
+	c.queue("CLIENT TRACKING ON BCAST", "GET <key>", "SET <key> w")
+	openSession(c.t, c.executor, c.meta.AdminToken()).expect("CLIENT PAUSE 300 WRITE", "OK")
+	c.expect("EXEC", "OK v OK")
+	if got := c.session.read(); !strings.HasPrefix(got, "invalidate") {
+		c.t.Fatalf("got %q, want an invalidation", got)
+	}
+}
+
 // publishToItself checks that a request's reply precedes the message that it has published.
 func (c *stateCase) publishToItself() {
 	c.expect("HELLO 3", "", "SUBSCRIBE own", "subscribe")

@@ -235,6 +235,8 @@ func (c *routeClient) Answer(i int, reply []byte, err error) {
 	}
 	if s.tracking.Mode() != nil || !s.Subscribed() { // Invalidations precede the reply, but the messages that the round publishes follow it.
 		s.push.DrainAndPause(s.Out)
+	} else {
+		s.push.PauseDelivery() // A wait may have resumed it.
 	}
 	start := s.Out.Len()
 	s.Out.TakeErrorFlag()

@@ -179,6 +179,15 @@ func (c *Client) DrainOldestAndPause(out *family.Reply, n int) {
 	}
 }
 
+// PauseDelivery keeps all messages in the queue until ResumeDelivery.
+func (c *Client) PauseDelivery() {
+	if q := c.Queue(); q != nil {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		q.held = true
+	}
+}
+
 // ResumeDelivery lets queued messages be sent again. All replies of the connection must have been sent.
 func (c *Client) ResumeDelivery() {
 	if q := c.Queue(); q != nil {
