@@ -132,7 +132,12 @@ func (e *Executor) executeMulti(s *Session, handle StoreHandle) {
 			part[0].failMulti(refusal)
 			return
 		}
-		e.runBatchTx(s.scratch.get(), part[:], handle, t.watched.Len() > 0 || usesData(part[0].plan))
+		t.undone = false
+		data := t.watched.Len() > 0 || usesData(part[0].plan)
+		e.runBatchTx(s.scratch.get(), part[:], handle, data)
+		if t.undone && !data && t.switchesTracking() { // Tracking may have been off meanwhile. A failed batch with data invalidates by itself.
+			s.tracking.InvalidateAll()
+		}
 		e.restoreGrantIfUndone(s, handle)
 		s.scratch.get().tx.ThrottleForExpiry(nil)
 	}

@@ -105,7 +105,7 @@ func (sc *scratch) deferUnconfirmed(parts []batchPart, handle StoreHandle, err e
 	}
 	s.unconfirmed = &unconfirmedBatch{
 		pendingEntry{handle.Store(), position.In(handle.Store(), sc.tx.LogIndex()), s.ns.durability},
-		parts[0], transaction{before: s.multi.before, subscriptionChanges: s.multi.subscriptionChanges},
+		parts[0], transaction{before: s.multi.before, subscriptionChanges: s.multi.subscriptionChanges, formerGrant: s.multi.formerGrant},
 	}
 	return true
 }
@@ -128,6 +128,7 @@ func (e *Executor) resolveUnconfirmed(ctx context.Context, s *Session, start int
 	if refusal := waitRules[waitNextEpoch].refusal(err); d.part.isMulti {
 		s.multi = d.multi
 		d.part.failMulti(refusal)
+		e.restoreGrantAfterWait(s)
 		s.multi = transaction{}
 		s.resetClientCaching(nil)
 	} else {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -70,5 +71,31 @@ func TestRefusedTransactionRestoresTheSession(t *testing.T) {
 		if after := state(); after != before {
 			t.Errorf("%s has changed the session from %q to %q", change, before, after)
 		}
+	}
+}
+
+// The keys that a namespace's last tracking client has read are forgotten when it turns tracking off.
+func TestRefusedTransactionLeavesNoStaleCache(t *testing.T) {
+	refused := "SUBSCRIBE " + strings.Repeat("c", pubsub.ChannelBytesMax+1)
+	for _, other := range []string{"PING", "GET other"} {
+		b := commandtest.New(t)
+		s := b.Session(t, commandtest.AWriteSecret)
+		got := pipelineOutput(t, b, s, "HELLO 3;CLIENT TRACKING ON;GET k;MULTI;CLIENT TRACKING OFF;"+other+";"+refused+";EXEC;SET k 1")
+		if !strings.Contains(got, "-EXECABORT") || !strings.Contains(got, "invalidate") {
+			t.Errorf("with %s: got %q", other, got)
+		}
+	}
+}
+
+func TestUnconfirmedTransactionRestoresTheToken(t *testing.T) {
+	b := replicated(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	before := b.Do(t, s, "ACL", "WHOAMI")
+	defer endEpochOnce(t, b, tooFew{}).Wait()
+	if got := pipelineOutput(t, b, s, "MULTI;SET k v;AUTH "+commandtest.AReadSecret+";EXEC"); !strings.HasPrefix(got, "+OK -MAYBE") {
+		t.Fatalf("got %q", got)
+	}
+	if after := b.Do(t, s, "ACL", "WHOAMI"); after != before {
+		t.Errorf("the user has changed from %q to %q", before, after)
 	}
 }

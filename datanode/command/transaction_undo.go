@@ -50,7 +50,6 @@ func (s *Session) restoreSettings(to connSettings) {
 func (s *Session) saveGrantForUndo() {
 	if s.multi.running && s.multi.formerGrant == nil {
 		s.multi.formerGrant = new(s.auth.grant)
-		s.multi.undone = false
 	}
 }
 
@@ -61,8 +60,27 @@ func (e *Executor) restoreGrantIfUndone(s *Session, handle StoreHandle) {
 		return
 	}
 	s.multi.formerGrant = nil
-	e.applyGrant(s, handle.View(), *former)
+	grant, valid := handle.View().RenewGrant(*former, e.env.NowMS())
+	if !valid {
+		s.conn.closing = true
+		return
+	}
+	e.applyGrant(s, handle.View(), grant)
 	if !s.CredentialsValid(handle.Newest(), e.env.NowMS()) { // The scan for revoked tokens may have seen only the other token.
 		s.conn.closing = true
 	}
+}
+
+// restoreGrantAfterWait is restoreGrantIfUndone for a caller that holds no store handle.
+func (e *Executor) restoreGrantAfterWait(s *Session) {
+	if s.multi.formerGrant == nil {
+		return
+	}
+	handle, err := e.node.Acquire(s.auth.grant.NamespaceID)
+	if err != nil {
+		s.conn.closing = true
+		return
+	}
+	defer handle.Release()
+	e.restoreGrantIfUndone(s, handle)
 }
