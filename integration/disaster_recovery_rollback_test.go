@@ -27,17 +27,22 @@ func TestArchivedLogAheadOfRollback(t *testing.T) {
 				for range restarts {
 					b.copyDirectory()() // A copied directory begins a new epoch.
 				}
+				var moments []time.Time
 				for i := range 10 {
 					retryForReply(b.Process, b.acme, fmt.Sprint("SET abandoned ", i), "OK")
+					moments = append(moments, cluster.MomentBetween())
 				}
 				b.fetchAt(cluster.MomentBetween())
 				b.Stop()
 				live("kept")
-				at := cluster.MomentBetween().Format(time.RFC3339Nano)
+				moments = append(moments, cluster.MomentBetween())
 				b.WaitLog("the archived log is ahead")
 
-				if _, stderr, _ := b.CLI("ns", "restore", "acme", "--at", at); !strings.Contains(stderr, "can't be restored") {
-					t.Errorf("ns restore prints %q", stderr)
+				for i, at := range moments {
+					_, stderr, err := b.CLI("ns", "restore", "acme", "--at", at.Format(time.RFC3339Nano))
+					if !strings.Contains(stderr, "can't be restored") {
+						t.Fatalf("the restore to moment %d ends with %v, and prints %q", i, err, stderr)
+					}
 				}
 				if f := b.fetch(); f.code != 5 {
 					t.Errorf("the fetch of the newest data ends with %+v", f)

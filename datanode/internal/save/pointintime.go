@@ -44,6 +44,9 @@ const (
 // ErrNotRestorable means that the data of the requested point in time can't be restored.
 var ErrNotRestorable = errors.New("this point in time can't be restored")
 
+// errRolledBack means that a replay has applied archived entries that the node's own log lacks.
+var errRolledBack = fmt.Errorf("%w: the archived log has writes that the group no longer has", ErrNotRestorable)
+
 // PointInTime is a prepared restore of the data at a target time. The caller must call Close. Only one may exist at a
 // time, because all use the same directory.
 type PointInTime struct {
@@ -163,7 +166,8 @@ func (p *PointInTime) replayLog(ctx context.Context, namespace uint64, progress 
 	if err != nil {
 		return err
 	}
-	if p.end == nil {
+	isOwnBackup := p.end == nil
+	if isOwnBackup {
 		s, err := p.m.storeToSave()
 		if err != nil {
 			return err
@@ -185,26 +189,41 @@ func (p *PointInTime) replayLog(ctx context.Context, namespace uint64, progress 
 	if errors.Is(err, replog.ErrGone) {
 		return fmt.Errorf("%w: %w", ErrNotRestorable, err)
 	}
-	if err == nil {
-		err = p.checkOwnLogHas(a.last)
-	}
 	if err := ignoreAfterTarget(err); err != nil {
 		return fmt.Errorf("entry %d: %w", a.last+1, err)
+	}
+	if isOwnBackup {
+		if err := p.checkOwnLogHas(ctx, a.last); err != nil {
+			return err
+		}
 	}
 	return p.store.ApplyTo(ctx, a.reader, a.last)
 }
 
-// checkOwnLogHas refuses a replay that has gone beyond the node's own log. After a data directory was replaced by an older copy, the
-// archived log may have more entries of the same epoch.
-func (p *PointInTime) checkOwnLogHas(index uint64) error {
+// checkOwnLogHas refuses an archived entry if the node's own log ends before its index, or has another entry there. Epochs don't show
+// that fork, because a data directory that was replaced by an older copy reuses them.
+func (p *PointInTime) checkOwnLogHas(ctx context.Context, index uint64) error {
 	s := p.m.cfg.Store()
 	if s == nil {
 		return errNotServing
 	}
 	if index > s.Log().State().Last {
-		return fmt.Errorf("%w: the archived log has writes that the group no longer has", ErrNotRestorable)
+		return errRolledBack
 	}
-	return nil
+	own, err := s.Log().EntryChecksum(index)
+	if err != nil || own == nil { // A trimmed entry leaves nothing to compare.
+		return err
+	}
+	err = p.read(ctx, index-1, func(body []byte) error {
+		if replog.Checksum(body) != *own {
+			return errRolledBack
+		}
+		return errAfterTarget
+	})
+	if errors.Is(err, replog.ErrGone) { // The archived log may begin just after the save.
+		return nil
+	}
+	return ignoreAfterTarget(err)
 }
 
 // applier appends the entries of another log to a store and applies them in batches, as a replica does.
