@@ -1,7 +1,6 @@
 package backupjob
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -31,23 +30,34 @@ func (f *Fetch) latestView(ctx context.Context) (latest *tenant.View, err error)
 		return latest, nil
 	}
 	all, err := f.seriesOfAllGroups(ctx)
-	if err != nil || len(all) == 0 {
+	if err != nil {
 		return nil, err
 	}
-	last := slices.MaxFunc(all, func(a, b *groupSeries) int { return compareEnds(a.Series, b.Series) })
-	highest := slices.MaxFunc(all, func(a, b *groupSeries) int {
-		return cmp.Or(compareLastEpochs(a.Series, b.Series), compareEnds(a.Series, b.Series))
-	})
-	for _, series := range slices.Compact([]*groupSeries{last, highest}) {
-		view, err := lastViewOf(ctx, series.repo, series.Series)
-		if err != nil {
-			return nil, err
-		}
-		if latest == nil || view != nil && succeeds(view, latest) {
-			latest = view
+	slices.SortStableFunc(all, func(a, b *groupSeries) int { return compareEnds(a.Series, b.Series) })
+	all, latest, err = trimUnreadable(ctx, all)
+	if err != nil || latest == nil {
+		return nil, err
+	}
+	lastEpoch := lastLogEnd(all[len(all)-1].Series).Epoch
+	higher := slices.DeleteFunc(all, func(s *groupSeries) bool { return lastLogEnd(s.Series).Epoch <= lastEpoch })
+	slices.SortStableFunc(higher, func(a, b *groupSeries) int { return compareLastEpochs(a.Series, b.Series) })
+	_, highest, err := trimUnreadable(ctx, higher)
+	if highest != nil && succeeds(highest, latest) {
+		latest = highest
+	}
+	return latest, err
+}
+
+// trimUnreadable removes the series without a readable view from the end of a list, such as those with a newer encryption key. It also
+// returns the last view of the remaining list, or nil if that is empty.
+func trimUnreadable(ctx context.Context, list []*groupSeries) (rest []*groupSeries, last *tenant.View, err error) {
+	for i, series := range slices.Backward(list) {
+		last, err = lastViewOf(ctx, series.repo, series.Series)
+		if err != nil || last != nil {
+			return list[:i+1], last, err
 		}
 	}
-	return latest, nil
+	return nil, nil, nil
 }
 
 // succeeds reports whether a view is known to descend from another, or to have replaced it.
