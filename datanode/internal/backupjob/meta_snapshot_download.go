@@ -56,6 +56,9 @@ func (f *Fetch) MetaSnapshot(ctx context.Context) (MetaSnapshot, error) {
 		}
 		skipped++
 	}
+	if skipped < len(candidates) {
+		return MetaSnapshot{}, errors.New("the backups either lack the metadata service's state, or have one that a promotion or a recovery has abandoned")
+	}
 	if !f.At.IsZero() {
 		return MetaSnapshot{}, fmt.Errorf("no backup up to %s includes the metadata service's state", f.At.UTC().Format(time.RFC3339))
 	}
