@@ -226,7 +226,7 @@ func (tx *Tx) End() {
 	tx.release()
 	tx.closeSnapshot()
 	tx.store, tx.ns, tx.changes.listener = nil, nil, nil
-	tx.access = txAccess{rows: tx.access.rows[:0]}
+	tx.access = txAccess{rows: tx.access.rows[:0], held: tx.access.held[:0]}
 }
 
 // releaseReservations returns what the transaction has taken of its namespace's memory and of the commit queue.

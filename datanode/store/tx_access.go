@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/atolldb/atoll/datanode/internal/evict"
 )
@@ -13,7 +14,17 @@ type txAccess struct {
 	recording bool
 	rows      []int32 // The rows of tx.keys that the current command has used.
 	evicts    bool    // The transaction's deletions are evictions.
+	held      []heldAccess
 }
+
+// heldAccess is an access that the tracker doesn't know of yet.
+type heldAccess struct {
+	hash      uint64
+	hasExpiry bool
+}
+
+// heldAccessesMax is the number of held accesses at which they are recorded anyway.
+const heldAccessesMax = 1024
 
 // SetEvictionTracker makes commits report the namespace's new and deleted keys to t, or to no tracker if t is nil.
 func (n *Namespace) SetEvictionTracker(t *evict.Tracker) { n.tracker.Store(t) }
@@ -28,15 +39,43 @@ func (tx *Tx) BeginAccessTracking() { tx.access.recording = tx.access.tracker !=
 // EndAccessTracking records one access to each key that was used since BeginAccessTracking and that exists now. A miss therefore leaves
 // no record.
 func (tx *Tx) EndAccessTracking() {
+	HoldAccesses(tx)
+	RecordAccesses(tx)
+}
+
+// HoldAccesses is like Tx.EndAccessTracking, but leaves the recording to RecordAccesses, so that a discarded transaction doesn't count.
+func HoldAccesses(tx *Tx) {
 	a := &tx.access
 	for _, i := range a.rows {
 		if p := &tx.keys.rows[i]; p.accessed {
 			if p.accessed = false; p.exists {
-				a.tracker.Touch(p.hash, p.hasExpiry(), tx.clock)
+				a.held = append(a.held, heldAccess{p.hash, p.hasExpiry()})
 			}
+		}
+		if len(a.held) >= heldAccessesMax {
+			RecordAccesses(tx)
 		}
 	}
 	a.recording, a.rows = false, a.rows[:0]
+}
+
+// RecordAccesses reports the held accesses to the tracker. It must precede the commit.
+func RecordAccesses(tx *Tx) {
+	a := &tx.access
+	for _, held := range a.held {
+		a.tracker.Touch(held.hash, held.hasExpiry, tx.clock)
+	}
+	a.held = a.held[:0]
+}
+
+// peekTrackedKey returns the main row of a key, after it has brought the tracker's record of that key up to date.
+func (tx *Tx) peekTrackedKey(db DB, key []byte) *txRow {
+	p := tx.peekKeyRow(db, key)
+	if slices.ContainsFunc(tx.access.held, func(held heldAccess) bool { return held.hash == p.hash }) {
+		tx.opts.Work.RequireUnlimited() // The records can't be undone.
+		RecordAccesses(tx)
+	}
+	return p
 }
 
 // noteAccess adds the main row of a key to the current command's accesses.
@@ -86,7 +125,7 @@ func (tx *Tx) IdleSeconds(db DB, key []byte) (seconds int64, ok bool) {
 	if t == nil {
 		return 0, true
 	}
-	return t.IdleSeconds(tx.peekKeyRow(db, key).hash, tx.clock), t.Policy().Order != evict.LFU
+	return t.IdleSeconds(tx.peekTrackedKey(db, key).hash, tx.clock), t.Policy().Order != evict.LFU
 }
 
 // Frequency returns how often a key is accessed, on the scale of Redis' OBJECT FREQ. ok is false unless the namespace's
@@ -96,14 +135,14 @@ func (tx *Tx) Frequency(db DB, key []byte) (frequency int64, ok bool) {
 	if t == nil || t.Policy().Order != evict.LFU {
 		return 0, false
 	}
-	return t.Frequency(tx.peekKeyRow(db, key).hash), true
+	return t.Frequency(tx.peekTrackedKey(db, key).hash), true
 }
 
 // SetIdleSeconds sets what IdleSeconds returns for a key, if that has a meaning under the namespace's eviction policy. It must be the
 // command's last use of the key.
 func (tx *Tx) SetIdleSeconds(db DB, key []byte, seconds int64) {
 	if t := tx.access.tracker; t != nil && t.Policy().Order != evict.LFU {
-		if p := tx.peekKeyRow(db, key); p.exists {
+		if p := tx.peekTrackedKey(db, key); p.exists {
 			p.accessed = false
 			t.SetIdleSeconds(p.hash, p.hasExpiry(), seconds, tx.clock)
 		}
@@ -113,7 +152,7 @@ func (tx *Tx) SetIdleSeconds(db DB, key []byte, seconds int64) {
 // SetFrequency is like SetIdleSeconds, for Frequency.
 func (tx *Tx) SetFrequency(db DB, key []byte, frequency int64) {
 	if t := tx.access.tracker; t != nil && t.Policy().Order == evict.LFU {
-		if p := tx.peekKeyRow(db, key); p.exists {
+		if p := tx.peekTrackedKey(db, key); p.exists {
 			p.accessed = false
 			t.SetFrequency(p.hash, p.hasExpiry(), frequency, tx.clock)
 		}
