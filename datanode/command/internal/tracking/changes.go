@@ -11,6 +11,7 @@ type Changes struct {
 	listener store.Listener // The method add, which is allocated only once.
 	names    []byte
 	list     []keyChange
+	held     heldChanges
 	all      bool   // Any key may have changed.
 	index    uint64 // The log entry that a replica is applying; 0 for the changes of a local batch.
 }
@@ -53,7 +54,7 @@ func (c *Changes) reset() {
 const changesRetainBytes = 64 << 10
 
 // Bytes returns the memory of the buffer of keys.
-func (c *Changes) Bytes() int { return cap(c.names) }
+func (c *Changes) Bytes() int { return cap(c.names) + cap(c.held.names) }
 
 // Listen makes a batch's transaction in ns report the keys that it changes, if a client of the namespace has tracking on,
 // either on this node or on the replica that forwarded the command. If Listen returns true, the batch must call
@@ -68,6 +69,7 @@ func (c *Changes) Listen(ns *Namespace, tx *store.Tx) bool {
 		c.listener = c.add
 	}
 	c.reset() // A call that panicked may have left keys behind, even of another namespace.
+	c.held.reset()
 	c.of = ns
 	tx.SetListener(c.listener)
 	return true
@@ -81,6 +83,7 @@ type Command struct {
 	Writes   bool
 	Scripted bool // A script has called the command.
 	Served   bool // It is a blocked client's command, executed in the batch that has written its key.
+	MayHold  bool // The client neither tracks keys nor receives invalidations, so those of its writes may wait for SendHeld.
 	// Applied is the store's last applied log entry. It is needed only if there is a Report.
 	Applied uint64
 }
@@ -96,6 +99,12 @@ func (c *Changes) EndCommand(client *Client, cmd *Command) {
 	if c.Report != nil {
 		c.Report.record(c, cmd)
 	}
+	onlyWrites := cmd.Writes || len(c.list) == 0 // A read lists the keys that it has found expired.
+	if cmd.MayHold && c.Report == nil && onlyWrites && c.tryHold() {
+		c.reset()
+		return
+	}
+	c.SendHeld()
 	t := client.tracker.Load()
 	if (len(c.list) > 0 || c.all) && c.of.ClientCount() > 0 {
 		if cmd.Writes {

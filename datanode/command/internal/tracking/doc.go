@@ -15,7 +15,7 @@
 //
 //   - A batch records its own reads (Changes.EndCommand). If it got the lock before a writer, the writer finds the
 //     record. Otherwise it has read the new value.
-//   - A batch sends the invalidations for a write right after the command, before the commit. No
+//   - A batch sends the invalidations for a write before the commit, and before its next command of a tracking client. No
 //     other batch can read the key until then. If the commit fails, the needless invalidation only costs the client a
 //     read.
 //   - Once a batch has its locks, it writes the session's queued invalidations before its replies. Invalidations caused
