@@ -84,22 +84,19 @@ func (b *batch) finish(took time.Duration) {
 		defer invalidateSessions(parts)
 	}
 	if b.err != nil {
-		denials := sc.denials
-		sc.denials = nil // A restarted batch meets its denials again.
 		if sc.crossConnection {
-			withdrawBlocked(parts)
+			e.withdrawBlocked(parts)
 		}
 		if e.restartBatch(sc, parts, b.handle, b.data, b.onlyFrees, b.err) {
 			return
 		}
-		sc.denials = denials
 		e.failBatch(sc, parts, b.err)
 	} else if b.data && sc.tx.LogIndex() > 0 {
 		for i := range parts {
 			parts[i].session.recordWrite(position.In(b.handle.Store(), sc.tx.LogIndex()))
 		}
 	}
-	e.flushDenials(sc)
+	e.showEffects(sc)
 	e.stats.recordBatch(parts, took)
 }
 
@@ -127,13 +124,20 @@ func (e *Executor) commit(sc *scratch, parts []batchPart) (err error) {
 // commitAndPublish commits, and queues the batch's keyspace events and messages while it still holds the locks. The
 // events of a key are therefore in the order of its writes.
 func (e *Executor) commitAndPublish(sc *scratch, s *Session, durability store.Durability) error {
-	if sc.ctx.eventCount() == 0 && len(sc.published) == 0 {
+	hasMessages := sc.ctx.eventCount() > 0 || len(sc.published) > 0
+	hasEffects := !sc.journal().IsEmpty()
+	if !hasMessages && !hasEffects {
 		return sc.tx.Commit(durability)
 	}
 	if err := sc.tx.Commit(store.Later); err != nil {
 		return err
 	}
-	e.publishEvents(sc, s)
+	if hasEffects {
+		sc.showEffectsUnderLocks()
+	}
+	if hasMessages {
+		e.publishEvents(sc, s)
+	}
 	return sc.tx.WaitDurable(durability)
 }
 
@@ -171,6 +175,7 @@ func (e *Executor) beginBatch(sc *scratch, parts []batchPart, handle StoreHandle
 		part := &parts[i]
 		part.replyStart = part.session.Out.Len()
 		part.done = 0
+		part.session.sequence.BeginBatch()
 		part.caching = part.session.tracking.Caching
 	}
 	sc.margin = marginUndecided
@@ -189,7 +194,7 @@ func (sc *scratch) endBatch(st *namespaceState, err error) {
 		if err == nil {
 			st.counters.CountLookups(&sc.ctx.Looks)
 		}
-		if n := sc.ctx.Limited; n > 0 && !errors.Is(err, errSplit) {
+		if n := sc.ctx.Limited; n > 0 && !errors.Is(err, errSplit) && !errors.Is(err, errRestartBatch) {
 			st.counters.AddQuotaRefusals(uint64(n))
 		}
 	}

@@ -32,6 +32,7 @@ func (sc *scratch) callAndMeasure(parts []batchPart) error {
 		st.usage.MarkForReport()
 	}
 	err := e.callBatchCommands(sc, parts)
+	sc.showEffectsBeforeCommit(s, err)
 	now := c.since // The end of the last call that has returned, if calls are timed.
 	if long || err != nil || c.slowThreshold == timingOff {
 		now = e.elapsed()
@@ -136,6 +137,9 @@ func (e *Executor) callTransaction(sc *scratch, part *batchPart, room int, other
 	s.Out.Array(len(part.plan))
 	for i := range part.plan {
 		part.plan[i].repeated = i < s.multi.called
+		if part.plan[i].mayReadEffects() {
+			sc.showEffectsEarly()
+		}
 		answered, err := e.answerCommand(sc, part, i, others)
 		if !answered {
 			return false, err
@@ -162,6 +166,9 @@ func (sc *scratch) beginPart(part *batchPart) {
 	s.cancelAttemptStop(waitBackfill)
 	s.cancelAttemptStop(nextStep)
 	if sc.ctx.changes != nil {
+		if s.mayReceiveInvalidations() {
+			sc.changes.SendHeld()
+		}
 		s.tracking.WriteInvalidations(s.Out, s.RepliesSuppressed(), true)
 		part.replyStart = s.Out.Len()
 	}
@@ -186,7 +193,7 @@ func (sc *scratch) batchIsFull(part *batchPart, room int) bool {
 	if sc.ctx.Tx != nil && sc.tx.SizeExceeds(sc.ctx.ex.limits.RunBytes) {
 		return true
 	}
-	return sc.batchTimeIsUp() || sc.timeSliceIsUp()
+	return sc.batchTimeIsUp() || sc.timeSliceIsUp() || sc.journal().IsHalfFull()
 }
 
 // answerCommand checks the namespace's limits for command i of a part, and writes its reply. If answered is false, either the batch
@@ -194,9 +201,10 @@ func (sc *scratch) batchIsFull(part *batchPart, room int) bool {
 func (e *Executor) answerCommand(sc *scratch, part *batchPart, i int, others bool) (answered bool, err error) {
 	s := part.session
 	p, cmd := &part.plan[i], &part.cmds[i]
+	s.sequence.BeginCommand()
 	sc.work.AllowForArguments(len(cmd.Args), len(cmd.Raw))
 	if s.ns.restrictions != nil && p.kind != kindRefused {
-		sc.checkLimits(s, p, cmd)
+		sc.checkLimitsOnce(s, p, cmd)
 		if s.attemptStopped() {
 			return false, nil
 		}

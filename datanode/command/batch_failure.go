@@ -19,6 +19,7 @@ var errSplit = errors.New("the shared batch failed and must be retried for each 
 // splitIfSharedTransaction returns the error of a batch in which the part's commands have failed with err.
 func (part *batchPart) splitIfSharedTransaction(sc *scratch, err error) error {
 	if part.isMulti && sc.crossConnection {
+		part.noteTransactionDiscarded()
 		return errSplit
 	}
 	return err
@@ -35,7 +36,9 @@ func (e *Executor) restartBatch(
 	case errors.Is(err, errRestartBatch):
 		e.rerunPreceding(sc, parts, handle, data)
 	case isPrimaryChange(err) && e.scheduleBatchRetry(parts, handle):
+		sc.discardEffects()
 	case errors.Is(err, store.ErrDiskFull) && refuseAdding(parts, onlyFrees), errors.Is(err, errSplit):
+		sc.discardEffects()
 		for i := range parts {
 			parts[i].rewind()
 		}
@@ -61,6 +64,7 @@ func (e *Executor) restartBatch(
 // executes the commands that precede that command again, if there are any. The caller then runs the command in a batch
 // of its own. A MULTI is restarted as a whole.
 func (e *Executor) rerunPreceding(sc *scratch, parts []batchPart, handle StoreHandle, data bool) {
+	sc.discardEffects()
 	part := &parts[0]
 	before := part.done - 1
 	part.done = max(before, 0)

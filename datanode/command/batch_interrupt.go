@@ -10,7 +10,8 @@ import (
 // A request on an event loop runs under a budget of work (package work). So does one that runs without a turn under a limit on
 // execution time. When the budget is spent, the batch is discarded, because its transaction has a part of the request's writes.
 // The requests before the interrupted one run again at once, and are committed. They therefore pay for one interruption at most.
-// The interrupted request gets the outcome overBudget, and Executor.Execute runs it without a budget.
+// The interrupted request gets the outcome overBudget, and Executor.Execute runs it without a budget. Package attempt keeps the
+// discarded batch from being noticed.
 //
 // The alternative is to let the request go on, while another worker takes over the loop. That wastes nothing, but the request
 // would hold the locks and the replies of its whole batch for as long as it runs.
@@ -48,8 +49,12 @@ func (part *batchPart) dropUnfinishedReply() {
 
 // rerunBeforeInterruption executes the requests again that precede the interrupted one in a discarded batch.
 func (e *Executor) rerunBeforeInterruption(sc *scratch, parts []batchPart, handle StoreHandle) {
+	sc.discardEffects()
 	parts = parts[:sc.currentPart+1]
 	interrupted := &parts[sc.currentPart]
+	if interrupted.isMulti {
+		interrupted.noteTransactionDiscarded()
+	}
 	before := interrupted.done
 	calls := 0
 	for i := range parts {

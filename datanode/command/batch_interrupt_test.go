@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -223,60 +221,6 @@ func TestInterruptedRequestIsChargedOnce(t *testing.T) {
 	}
 	if got, want := admitted(1), admitted(time.Second); got != want || !strings.Contains(want, "LIMIT") {
 		t.Errorf("with interruptions %q, without %q", got, want)
-	}
-}
-
-// TestInterruptionsLeaveNoTrace: replies, messages, keyspace events, MONITOR and statistics are the same as without an event loop.
-func TestInterruptionsLeaveNoTrace(t *testing.T) {
-	forms := []string{ // # stands for the session's number, ~ for a small random number
-		"MULTI", "EXEC", "EXEC", "WATCH n#", "UNWATCH", "INCR n#", "GET none#", "HSET h# f~ v", "HLEN h#", "ZADD z# ~ m~", "ZPOPMIN z#", "ZRANGE z# 0 -1",
-		"LPUSH l# ~", "LTRIM l# 0 3", "SORT l# BY w#* STORE s#", "PUBLISH c# ~", "PING", "INCR l#", "NOSUCH",
-		"EVAL redis.call('PUBLISH','c#','~')return\tredis.call('INCR','n#') 0", "EVAL return\tredis.call('RPUSH',KEYS[1],~) 1 l#",
-	}
-	counts := regexp.MustCompile(`cmdstat_\w+:calls=\d+|\w+_calls=\d+|errorstat_.*|db\d+:keys=\d+|keyspace_(hits|misses):\d+`)
-	timestamps := regexp.MustCompile(`\+\d+\.\d+`)
-	seed := seedtest.Seed(t)
-	observe := func(listen string, onLoop bool) (seen []string) {
-		b := commandtest.NewFrozen(t)
-		b.Env.Data.Limits = datatype.LimitsOf(2, 40)
-		settle(t, b, func(ns *atollpb.Namespace) { ns.NotifyEvents = "AKEm" })
-		drawSmallBudgets(t, b)
-		listener := newLoopClient(t, b, commandtest.AWriteSecret, listen)
-		listener.finishAlone(t, b)
-		clients := make([]*loopClient, 6)
-		for i := range clients {
-			clients[i] = newLoopClient(t, b, commandtest.AWriteSecret)
-		}
-		rng := rand.New(rand.NewPCG(seed, 1))
-		batcher := b.Executor.NewBatcher()
-		for range 150 {
-			for i, c := range clients {
-				for range 1 + rng.IntN(4) {
-					r := strings.NewReplacer("#", strconv.Itoa(i), "~", strconv.Itoa(rng.IntN(5)))
-					c.pending = append(c.pending, pipelineOf(r.Replace(forms[rng.IntN(len(forms))]))...)
-				}
-			}
-			if onLoop {
-				iterateWhileAdded(t, batcher, clients...)
-			}
-			for _, c := range clients {
-				seen = append(seen, c.finishAlone(t, b))
-			}
-			listener.DrainPushesToReply()
-			pushed := strings.Split(timestamps.ReplaceAllString(listener.take(), ""), "\r\n")
-			slices.Sort(pushed)
-			seen = append(seen, pushed...)
-		}
-		info := b.Do(t, b.Session(t, commandtest.AWriteSecret), "INFO", "everything")
-		return append(seen, counts.FindAllString(info, -1)...)
-	}
-	for _, listen := range []string{"PSUBSCRIBE *", "MONITOR"} {
-		got, want := observe(listen, true), observe(listen, false)
-		for i := range want {
-			if got[i] != want[i] {
-				t.Fatalf("seed %d, with %s: on a loop %q, alone %q", seed, listen, got[i], want[i])
-			}
-		}
 	}
 }
 

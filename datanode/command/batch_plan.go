@@ -124,7 +124,7 @@ func (s *Session) runsAlone(p *planned) bool {
 	case kindStandalone, kindPrimarySession:
 		return true
 	case kindData:
-		if p.script != nil && (s.request.ownBatch || s.request.long) {
+		if p.script != nil && (p.alone || s.request.ownBatch || s.request.long) {
 			return true
 		}
 		if p.flags&family.FlagExclusive != 0 { // Without a budget, the other commands could keep the whole shard locked for long.

@@ -48,7 +48,7 @@ type scratch struct {
 	script          *scriptCall      // State of the last script call, reused by the next call.
 	multiShard      *multiShardBatch // Set while the commands of such a batch are called.
 	waiterCall      *waiterCall
-	denials         []pendingDenial
+	effects         batchEffects
 	cursors         searchcmd.Journal
 	published       []pubsub.Pending // The messages of the batch's transactions and scripts. They are delivered after the commit.
 	batchWork

@@ -113,10 +113,12 @@ func (b *batch) runOnShards(began time.Duration) {
 	switch {
 	case done:
 		m.answer()
+		e.showEffects(sc)
 		e.stats.recordBatch(b.parts, e.elapsed()-began)
 	case errors.Is(m.err, errInterrupted):
 		e.rerunBeforeInterruption(sc, b.parts, b.handle)
 	default:
+		sc.discardEffects()
 		for i := range b.parts {
 			b.parts[i].undo()
 			b.runSegments(&b.parts[i])
@@ -186,6 +188,7 @@ func (m *multiShardBatch) batchOf(shard *activeShard) *shardBatch {
 	sb.own.onWait = m.sc.onWait
 	sb.own.awaitIndex = 0
 	sb.own.diskReads = 0
+	sb.own.effects.outer = m.sc.journal()
 	sb.own.work = m.sc.work
 	sb.own.timeSlice = m.sc.timeSlice
 	return sb
@@ -325,7 +328,6 @@ func (m *multiShardBatch) answer() {
 		written = max(written, sb.own.tx.LogIndex())
 		awaited = max(awaited, sb.own.awaitIndex)
 		sc.diskReads += sb.own.diskReads
-		m.ex.flushDenials(&sb.own)
 	}
 	var unconfirmed error
 	if sc.crossConnection {
@@ -376,7 +378,7 @@ func (m *multiShardBatch) release() {
 		m.byIndex[sb.shard.index] = nil
 		sb.handle = nil
 		sb.own.ctx = Ctx{}
-		sb.own.denials = nil
+		sb.own.effects.outer = nil
 		retained += sb.own.tx.RetainedBytes()
 	}
 	m.batch = batch{}

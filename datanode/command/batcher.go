@@ -196,7 +196,7 @@ func (p *planned) mayShareBatch() bool {
 		if p.flags&family.FlagScript != 0 && p.script == nil { // It may have to be loaded or compiled first.
 			return false
 		}
-		return p.cmd.isInterruptible()
+		return p.isInterruptible()
 	default:
 		return false
 	}

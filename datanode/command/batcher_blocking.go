@@ -100,10 +100,11 @@ func (c *blockedCall) servedInEpochOf(handle StoreHandle) bool {
 
 // withdrawBlocked is called for a cross-connection batch that has failed. Its blocked commands must not be executed again, because
 // another batch may be serving them by now. But they may have missed elements that the failed batch had taken, so they retry.
-func withdrawBlocked(parts []batchPart) {
+func (e *Executor) withdrawBlocked(parts []batchPart) {
 	for i := range parts {
 		if w := parts[i].session.block.waiter.Load(); w != nil {
 			w.RequestRetry()
+			e.stats.recordSessionCommands(&parts[i], 0) // A retry isn't counted.
 			parts[i].withdraw()
 		}
 	}

@@ -182,7 +182,7 @@ func (e *Executor) executeWaiter(sc *scratch, r *restrictions, w *waiter, k bloc
 		e.invoke(sc, c, p, call.args)
 		sc.ctx.since, sc.ctx.Limited = c.since, c.Limited
 	} else {
-		s.ns.state.counters.AddQuotaRefusals(1)
+		sc.ctx.Limited++
 		call.out.Error(string(call.shard.explainRefusal(refusal)))
 	}
 	if call.out.Overflowed() { // Restart the batch without this waiter, which then retries with its own connection's buffers.

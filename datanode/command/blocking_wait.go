@@ -104,7 +104,7 @@ func (c *blockedCall) writeReply(e *Executor) {
 	s.Out.RawReply(c.out.Bytes())
 	e.stats.countTraffic(s, nil, c.out.Len(), 0)
 	if int64(c.spent) >= e.tunables.SlowThreshold() {
-		e.stats.recordSlow(s, c.cmd, c.args, c.spent)
+		e.stats.recordSlow(nil, s, c.cmd, c.args, c.spent)
 	}
 }
 

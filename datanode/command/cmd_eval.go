@@ -72,6 +72,7 @@ func (c *candidate) prepareScript(p *planned) {
 		p.refusal = string(script.ErrUnknown)
 	}
 	p.flags |= c.session.request.scriptFlags
+	p.alone = s.History.RunsAlone()
 	if s.Undeclared.Load() {
 		p.flags |= family.FlagExclusive
 	}

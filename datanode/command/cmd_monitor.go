@@ -5,6 +5,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/monitor"
+	"github.com/atolldb/atoll/datanode/internal/attempt"
 )
 
 // monitorCommand implements MONITOR. The session then receives the commands of its namespace or, if it is an admin's, of
@@ -42,16 +43,23 @@ func (s *Session) monitorCaller() monitor.Caller {
 	return monitor.Caller{Grant: s.auth.grant, Namespace: s.info.namespace, DB: s.DB, Addr: s.displayAddr(), Socket: s.Peer.Socket, Scripted: s.script.running}
 }
 
-// feedMonitors sends a command that the session has executed to the MONITOR clients that may see it.
+// feedMonitors sends a command that the session has executed outside any batch to the MONITOR clients that may see it.
 func (e *Executor) feedMonitors(s *Session, cmd *command, args [][]byte) {
-	if m := &e.sessions.monitors; cmd.showsInMonitor() && m.HasMonitorFor(&s.auth.grant) && !s.routeTarget.origin.Load().GetSameNode() {
-		m.Send(monitor.NewLine(s.monitorCaller(), e.env.Clock(), cmd.full, args))
+	e.feedMonitorsAfterBatch(nil, s, cmd, args)
+}
+
+// feedMonitorsAfterBatch is like feedMonitors, for a command in the batch of sc.
+func (e *Executor) feedMonitorsAfterBatch(sc *scratch, s *Session, cmd *command, args [][]byte) {
+	if e.sessions.monitors.HasMonitorFor(&s.auth.grant) && !s.routeTarget.origin.Load().GetSameNode() {
+		e.addMonitorLine(sc, s, cmd, args)
 	}
 }
 
-// traceCommand adds the script, or a command that it has called, to the lines that monitors get when the script ends.
-func (h *scriptCall) traceCommand(c *Ctx, cmd *command, args [][]byte) {
-	if cmd.showsInMonitor() {
-		h.trace.Add(&c.ex.sessions.monitors, monitor.NewLine(c.Session.monitorCaller(), c.Env.Clock(), cmd.full, args))
+func (e *Executor) addMonitorLine(sc *scratch, s *Session, cmd *command, args [][]byte) {
+	if !cmd.showsInMonitor() {
+		return
 	}
+	line := monitor.NewLine(s.monitorCaller(), e.env.Clock(), cmd.full, args)
+	blocked := s.outcome.reason == waitKeys // The command stays blocked if its batch is discarded.
+	sc.addEffect(attempt.Effect{Kind: attempt.MonitorLine, Final: blocked, Text: line.Args(), Show: func() { e.sessions.monitors.Send(line) }})
 }

@@ -158,7 +158,7 @@ func (e *Executor) planMulti(part *batchPart, handle StoreHandle) Error {
 		switch {
 		case p.kind == kindRefused && !c.ownError && !t.committedOnPrimary():
 			c.logRefusal(s.scratch.get(), p.refusal)
-			e.flushDenials(s.scratch.get())
+			e.showEffects(s.scratch.get())
 			return Error(p.refusal)
 		case p.kind == kindPlain && p.cmd.Kind == family.KindScriptLoad: // Load the script now, so that a later EVALSHA can be planned.
 			_, _ = s.ns.state.scripts.Load(c.args[2]) // The command reports any error when it runs.

@@ -5,7 +5,7 @@ import "github.com/atolldb/atoll/datanode/command/family"
 func serverSpecs() []family.Spec {
 	const quick = family.FlagLoading | family.FlagStale | family.FlagFast
 	return []family.Spec{
-		{Name: "time", Arity: 1, Traits: family.TraitAnyGroup | family.TraitAPI,
+		{Name: "time", Arity: 1, Traits: family.TraitAnyGroup | family.TraitAPI | family.TraitVolatile,
 			Flags: quick, Scope: family.ScopeTenant, Group: "server", Since: "2.6.0",
 			Summary: "Returns this node's time, in seconds and microseconds.", Run: onSession(serverTime)},
 		{Name: "info", Arity: -1, Kind: family.KindInfo, Traits: family.TraitAnyGroup | family.TraitAPI | family.TraitSentinelPort | family.TraitSentinelQuery,

@@ -95,6 +95,7 @@ func onSession(run func(*Ctx)) func(*family.Ctx) {
 // bindSession sets the session on whose behalf the following commands are called.
 func (c *Ctx) bindSession(s *Session) {
 	c.Session, c.Out = s, s.Out
+	c.Sequence = &s.sequence
 	c.Bounded, c.Longest, c.Format = s.ns.restrictions != nil, s.ns.restrictions.valueBytesMax(), s.ns.format
 	c.Internal, c.AllSlots = s.kind.has(servesOperator), !s.ns.sharded
 }

@@ -106,7 +106,7 @@ func (s *Session) needsTurn(plan []planned, cmds []redcon.Command) bool {
 		return true
 	}
 	for i := range plan {
-		if plan[i].kind == kindData && !plan[i].cmd.isInterruptible() {
+		if plan[i].kind == kindData && !plan[i].isInterruptible() {
 			return true
 		}
 		if len(cmds[i].Args) > shortArgsMax || len(cmds[i].Raw) > shortBytesMax {

@@ -37,7 +37,7 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) (refus
 	if evicts && p.kind == kindData && s.countsAsKeyAccess(p.cmd) {
 		c.Tx.BeginAccessTracking()
 		p.cmd.Run(&c.Ctx)
-		c.Tx.EndAccessTracking()
+		store.HoldAccesses(c.Tx)
 	} else {
 		p.cmd.Run(&c.Ctx)
 	}
@@ -63,13 +63,13 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) (refus
 	if writes && s.ns.shard.blocked.Len() > 0 && !c.importBlocksWrites() {
 		sc.noteWrite(c, p.cmd)
 	}
-	shown := c.Waited || p.monitored || p.repeated // MONITOR showed a blocked command when it arrived.
+	shown := c.Waited || p.monitored // MONITOR showed a blocked command when it arrived.
 	if shown || !e.sessions.monitors.Active() {
 		return refusal
 	}
 	retried := p.cmd.Kind == family.KindExec && s.attemptStopped() // MONITOR shows only the attempt that answers.
 	if !retried {
-		e.feedMonitors(s, p.cmd, c.Args)
+		e.feedMonitorsAfterBatch(c.scratch, s, p.cmd, c.Args)
 	}
 	return refusal
 }

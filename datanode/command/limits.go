@@ -125,6 +125,18 @@ func (r *quotaReservation) release() {
 	}
 }
 
+// checkLimitsOnce is like checkLimits, but doesn't charge the rates if a discarded batch has done so.
+func (sc *scratch) checkLimitsOnce(s *Session, p *planned, cmd *redcon.Command) {
+	if s.sequence.WasCharged() {
+		s.request.ratesCharged = true
+	}
+	sc.checkLimits(s, p, cmd)
+	s.request.ratesCharged = false
+	if p.kind != kindRefused && !s.multi.running { // A transaction's commands were charged when they were queued.
+		s.sequence.MarkCharged()
+	}
+}
+
 // checkLimits checks a planned command against the namespace's limits and read-only state, and marks the command as
 // refused if it violates them.
 func (sc *scratch) checkLimits(s *Session, p *planned, cmd *redcon.Command) {
@@ -150,7 +162,7 @@ func (sc *scratch) checkLimits(s *Session, p *planned, cmd *redcon.Command) {
 	}
 	// MULTI is never refused, because the rest of a pipelined transaction would then be executed command by command.
 	if refusal != "" && p.cmd.Kind != family.KindMulti {
-		triedAgain := sc.crossConnection && s.multi.open && s.multi.running // See batcher_multi.go.
+		triedAgain := sc.ctx.shared && s.multi.running // A transaction or script gets its error in a batch of its own.
 		if refusal != errNSReadOnly && !triedAgain {
 			s.ns.state.countRefusal(refusal)
 		}

@@ -17,7 +17,9 @@ type planned struct {
 	failed        bool           // The command was executed and replied with an error.
 	retried       bool           // The command was blocked before, and was counted on its first attempt.
 	monitored     bool           // The command has already been sent to MONITOR clients.
-	repeated      bool           // The command has run in a discarded batch, which has logged it and charged its rates.
+	repeated      bool           // The command has run in a discarded batch, which has charged its rates.
+	alone         bool           // The command's script needs a batch of its own, without a budget (attempt.History).
+	readVolatile  bool           // The command's script has read the clock or a random pick.
 	unshardable   bool           // The command has run a script that a sharded namespace would have aborted.
 	slot          int16          // For kindRouted, see destination.slot.
 	shard         *activeShard   // Set if the command needs a certain shard of a sharded namespace.
@@ -51,6 +53,9 @@ func (p *planned) mayBlock(args [][]byte) bool {
 		return false
 	}
 }
+
+// isInterruptible reports whether the planned command may run under a budget.
+func (p *planned) isInterruptible() bool { return p.cmd.isInterruptible() && !p.alone }
 
 // mostlyWaits reports whether the duration of a standalone command, such as WAIT, says nothing about its tenant's own work.
 func (p *planned) mostlyWaits() bool {

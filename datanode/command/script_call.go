@@ -10,9 +10,9 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/hotkeys"
 	"github.com/atolldb/atoll/datanode/command/internal/longscript"
-	"github.com/atolldb/atoll/datanode/command/internal/monitor"
 	"github.com/atolldb/atoll/datanode/command/internal/permission"
 	"github.com/atolldb/atoll/datanode/command/internal/slotspan"
+	"github.com/atolldb/atoll/datanode/internal/attempt"
 	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/atolldb/atoll/datanode/store"
@@ -61,7 +61,8 @@ var errRestartBatch = errors.New("the command must be restarted in a new batch")
 //     shard. On an event loop, such scripts still share a batch, which runs them one after the other.
 //   - Publishes: the script publishes messages, so it must first wait for other clients' earlier SUBSCRIBE commands.
 //
-// A script that shares its batch is also restarted if it is aborted, or uses up its budget (batch_interrupt.go). That isn't remembered.
+// A script that shares its batch is also restarted if it is aborted, or uses up its budget (batch_interrupt.go). That is only
+// remembered if it has read the clock or a random pick (attempt_inputs.go).
 //
 // What must hold:
 //
@@ -93,10 +94,12 @@ type scriptCall struct {
 	panicked  any
 	restart   bool // The script needs other locks or its own batch, and must be restarted.
 	long      longscript.Script
-	cost      ScriptCost // The script's share of the rate limits. Counted only if the namespace has limits.
-	trace     monitor.Trace
-	stats     scriptStats
+	cost      ScriptCost       // The script's share of the rate limits. Counted only if the namespace has limits.
 	hotKeys   *hotkeys.Pending // Nil unless a request for hot keys is in progress.
+
+	causeRemembered bool // The Script records why it is restarted, so later calls won't be.
+	ignoresReply    bool // The script doesn't use the reply of its next command.
+	heldLogLines    int  // The lines of redis.log that have not been shown yet.
 }
 
 // ScriptMemoryBytes returns the memory that is reserved for the Lua values of running scripts, in bytes.
@@ -118,13 +121,15 @@ func (c *Ctx) runScript(x *script.Execution) {
 		c.Session.addToSpan(&h.declared, c.planned.cmd, c.Args)
 	}
 	c.planned.unshardable = !c.Session.ns.sharded && !h.declared.OneSlot()
+	c.planned.readVolatile = false
 	x.Host = h
+	x.Inputs = h
 	x.Work = sc.work
 	if c.shared && !sc.work.Limited() {
 		x.Steps = sharedSteps
 	}
 	if c.planned.monitored = c.ex.sessions.monitors.HasMonitorFor(&c.Session.auth.grant); c.planned.monitored {
-		h.traceCommand(c, c.planned.cmd, c.Args)
+		c.ex.addMonitorLine(sc, c.Session, c.planned.cmd, c.Args)
 	}
 	h.hotKeys = c.ex.stats.hotKeys.For(c.Session.auth.grant.NamespaceID).NewPending()
 	outermost := !c.Session.multi.running
@@ -145,10 +150,12 @@ func (c *Ctx) runScript(x *script.Execution) {
 		sc.margin = marginUndecided
 	}
 	panicked, again := h.panicked, h.runsAgainAfter(err)
-	if !again && !isPrimaryChange(err) && !c.planned.repeated {
+	if again {
+		h.noteDiscarded()
+	} else if !isPrimaryChange(err) {
 		h.record(c.Out.Len() - from)
 	}
-	*h = scriptCall{positions: h.positions[:0], stats: h.stats[:0]}
+	*h = scriptCall{positions: h.positions[:0]}
 	sc.script = h
 	switch {
 	case panicked != nil:
@@ -173,16 +180,17 @@ func (h *scriptCall) runsAgainAfter(err error) bool {
 	return h.restart
 }
 
-// record shows the script's commands to monitors, and counts them for the statistics and the rate limits. It is called for only
-// one attempt at a request.
+// record accounts for a script that has run to its end. The rate limits can't wait for the end of the batch, because they apply to its
+// next command.
 func (h *scriptCall) record(replyBytes int) {
 	c := h.outer
-	h.stats.flush(c)
-	h.trace.Flush(&c.ex.sessions.monitors)
-	if h.hotKeys != nil {
-		h.hotKeys.Flush()
+	if c.planned.alone {
+		h.script.History.NoteCallAlone()
 	}
-	if c.Session.ns.restrictions != nil {
+	if h.hotKeys != nil {
+		c.scratch.addEffect(attempt.Effect{Kind: attempt.HotKeys, Show: h.hotKeys.Flush})
+	}
+	if c.Session.ns.restrictions != nil && !c.planned.repeated {
 		c.chargeScript(h.cost, replyBytes)
 	}
 }
@@ -217,10 +225,17 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 	}()
 	c, p := &h.ctx, &h.call
 	s := c.Session
+	usesReply := !h.ignoresReply
+	h.ignoresReply = false
+	if c.scratch.journal().IsFull() { // A script that is alone would have shown its effects early.
+		if err := h.requireAlone(); err != nil {
+			return err
+		}
+	}
 	if refusal := h.runPrechecks(args); refusal != "" {
 		out.Error(string(refusal))
 		if p.cmd != nil {
-			c.ex.stats.countRejected(s, p.cmd, 1)
+			c.scratch.effects.scripts.find(s, p.cmd).rejected++
 		}
 		return nil
 	}
@@ -233,7 +248,6 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 	if !p.cmd.isInterruptible() {
 		c.scratch.work.RequireUnlimited()
 	}
-	p.repeated = h.outer.planned.repeated
 	h.cmd.Args = args
 	if s.ns.restrictions != nil {
 		if c.scratch.checkLimits(s, p, &h.cmd); p.kind == kindRefused {
@@ -243,10 +257,24 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 	if p.flags&family.FlagWrite != 0 && p.cmd.needsDiskSpace() {
 		c.Tx.AllowGrowth()
 	}
-	if p.cmd.Group == "server" && p.flags&family.FlagSession != 0 { // A command such as INFO must see the script's earlier calls in the statistics.
-		c.scratch.work.RequireUnlimited()
-		h.stats.flush(c)
+	if p.mayReadEffects() {
+		if err := h.requireAlone(); err != nil {
+			return err
+		}
+		c.scratch.showEffectsEarly()
 	}
+	if usesReply && p.cmd.has(family.TraitVolatile) {
+		if err := h.BeforeVolatileRead(); err != nil {
+			return err
+		}
+	}
+	return h.invoke(args, out)
+}
+
+// invoke executes the command that Call has planned and admitted.
+func (h *scriptCall) invoke(args [][]byte, out *family.Reply) error {
+	c, p := &h.ctx, &h.call
+	s := c.Session
 	c.Out = out
 	began, from := c.ex.elapsed(), out.Len()
 	c.since, p.monitored = began, true
@@ -254,12 +282,12 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 	if c.slowThreshold == timingOff { // Otherwise invoke has already read the clock.
 		c.since = c.ex.elapsed()
 	}
-	h.stats.add(p, c.since-began)
+	c.scratch.effects.scripts.add(s, p, c.since-began)
 	if h.hotKeys != nil {
 		h.hotKeys.Count(&p.cmd.Spec, s.DB, args)
 	}
 	if h.outer.planned.monitored {
-		h.traceCommand(c, p.cmd, args)
+		c.ex.addMonitorLine(c.scratch, s, p.cmd, args)
 	}
 	if s.ns.restrictions != nil {
 		c.scratch.noteMarginUse(s.ns.restrictions, p, out.Bytes()[min(from, out.Len()):])
@@ -339,6 +367,7 @@ func (h *scriptCall) mustRestart(args [][]byte) bool {
 	default:
 		return false
 	}
+	h.causeRemembered = true
 	return true
 }
 
@@ -391,11 +420,16 @@ var scriptLevels = [...]slog.Level{slog.LevelDebug, slog.LevelDebug, slog.LevelI
 
 // Log implements redis.log. Lines beyond the rate limit are dropped.
 func (h *scriptCall) Log(level int, text string) {
-	c := &h.ctx
-	st := c.Session.ns.state
-	if st.rates.ScriptLogLines.TryCharge(1, scriptLines, c.Env.Clock().UnixNano()) {
-		c.ex.log.Log(context.Background(), scriptLevels[level], "script log message", "namespace_id", st.id, "text", text)
+	if h.heldLogLines >= scriptLines { // The rate limit admits no more at once.
+		return
 	}
+	h.heldLogLines++
+	e, st := h.ctx.ex, h.ctx.Session.ns.state
+	h.ctx.scratch.addEffect(attempt.Effect{Kind: attempt.LogLine, Text: []byte(text), Show: func() {
+		if st.rates.ScriptLogLines.TryCharge(1, scriptLines, e.env.Clock().UnixNano()) {
+			e.log.Log(context.Background(), scriptLevels[level], "script log message", "namespace_id", st.id, "text", text)
+		}
+	}})
 }
 
 // Goes is called periodically while a long script runs; on is its running time so far. It returns an error to abort the
@@ -407,9 +441,9 @@ func (h *scriptCall) Goes(on time.Duration) error {
 		c.Session.ns.state.long.Add(&h.long)
 		c.ex.stats.longScripts.Add(1)
 	}
-	h.stats.flush(c)
-	if on > scriptGrace {
-		h.trace.Flush(&c.ex.sessions.monitors) // An operator who looks for an endless script must see it in MONITOR.
+	if on > scriptGrace && c.scratch.requestIsAlone() {
+		h.heldLogLines = 0
+		c.scratch.showEffectsEarly() // An operator who looks for an endless script must see it in MONITOR.
 	}
 	if err := store.CheckMemoryYield(c.Tx); err != nil {
 		return err

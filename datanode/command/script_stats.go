@@ -3,34 +3,67 @@ package command
 import (
 	"slices"
 	"time"
+
+	"github.com/atolldb/atoll/datanode/command/internal/stats"
 )
 
-// scriptStats accumulates the statistics of the commands that a script calls. The node's counters are shared by all
+// scriptStats accumulates the statistics of the commands that a batch's scripts call. The node's counters are shared by all
 // processors, so updating them for each call would cost more than a short command does.
 type scriptStats []calledCommand
 
 type calledCommand struct {
-	cmd           *command
-	calls, failed int
-	took          time.Duration
+	cmd        *command
+	counters   *stats.Namespace
+	session    *Session   // One of the sessions that have these counters.
+	callCounts            // Of the current attempt.
+	counted    callCounts // What the counters have got, from any attempt.
+	took       time.Duration
 }
 
-func (st *scriptStats) add(p *planned, took time.Duration) {
-	i := slices.IndexFunc(*st, func(called calledCommand) bool { return called.cmd == p.cmd })
-	if i < 0 {
-		i = len(*st)
-		*st = append(*st, calledCommand{cmd: p.cmd})
+type callCounts struct{ calls, failed, rejected int }
+
+// find returns the entry for a session's calls of a command, and adds it if necessary.
+func (st *scriptStats) find(s *Session, cmd *command) *calledCommand {
+	counters := s.usageCounters()
+	for i := range *st {
+		if called := &(*st)[i]; called.cmd == cmd && called.counters == counters {
+			return called
+		}
 	}
-	called := &(*st)[i]
+	*st = append(*st, calledCommand{cmd: cmd, counters: counters, session: s})
+	return &(*st)[len(*st)-1]
+}
+
+func (st *scriptStats) add(s *Session, p *planned, took time.Duration) {
+	called := st.find(s, p.cmd)
 	called.calls++
 	called.failed += int(bit(p.failed))
 	called.took += took
 }
 
-// flush adds the calls to the counters of the node and the namespace.
-func (st *scriptStats) flush(c *Ctx) {
-	for _, called := range *st {
-		c.ex.stats.countCalls(c.Session, called.cmd, called.calls, called.failed, called.took)
+// count adds the calls to the counters of the node and the namespace, except those that it has added before.
+func (st *scriptStats) count(n *nodeStats) {
+	for i := range *st {
+		called := &(*st)[i]
+		if calls := called.calls - called.counted.calls; calls > 0 {
+			failed := min(max(called.failed-called.counted.failed, 0), calls)
+			n.countCalls(called.session, called.cmd, calls, failed, called.took)
+			called.counted.calls += calls
+			called.counted.failed += failed
+		}
+		if rejected := called.rejected - called.counted.rejected; rejected > 0 {
+			n.countRejected(called.session, called.cmd, rejected)
+			called.counted.rejected += rejected
+		}
+		called.took = 0
 	}
-	*st = (*st)[:0]
+}
+
+// discard forgets the calls of a discarded attempt, but not how many of them were counted early.
+func (st *scriptStats) discard() {
+	*st = slices.DeleteFunc(*st, func(called calledCommand) bool { return called.counted == callCounts{} })
+	for i := range *st {
+		(*st)[i].callCounts = callCounts{}
+		(*st)[i].took = 0
+	}
 }

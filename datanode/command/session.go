@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/push"
 	"github.com/atolldb/atoll/datanode/command/internal/rdbexport"
 	"github.com/atolldb/atoll/datanode/command/internal/tracking"
+	"github.com/atolldb/atoll/datanode/internal/attempt"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -67,6 +68,7 @@ type Session struct {
 	// Execution.
 	outcome      outcome
 	request      requestState
+	sequence     attempt.Sequence
 	fixedCommand *command           // If set, an internal session executes this command whatever args[0] names.
 	sharedFlush  *store.SharedFlush // If set, the session's flushes are part of this flush of several shards.
 	prepaid      bool               // The session's commands have already been charged to the namespace's rates.

@@ -7,12 +7,14 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/config"
 	"github.com/atolldb/atoll/datanode/command/internal/slowlog"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
+	"github.com/atolldb/atoll/datanode/internal/attempt"
 	"github.com/tidwall/redcon"
 )
 
 // recordSessionCommands updates the statistics for the commands that one session executed in a batch, and for their request and
 // reply bytes. each is the time charged to each command.
 func (n *nodeStats) recordSessionCommands(part *batchPart, each time.Duration) {
+	part.session.sequence.MarkAnswered(part.done)
 	if part.done == 1 && part.plan[0].retried {
 		n.countTraffic(part.session, nil, part.session.Out.Len()-part.replyStart, 0)
 		return
@@ -193,37 +195,38 @@ func (n *nodeStats) recordDuration(c *Ctx, p *planned) {
 		c.observeSlowCall(took)
 	}
 	switch {
-	case p.repeated:
 	case c.waiter != nil: // The blocked client's own session records the sum of all attempts.
 		c.waiter.Call.spent += took
 	case p.kind == kindStandalone && (p.mostlyWaits() || p.cmd.isExec()):
 		// Waiting doesn't count as slow, and the commands of EXEC are recorded individually.
 	default:
 		if took = c.Session.accumulateExecTime(took); int64(took) >= c.slowThreshold {
-			n.recordSlow(c.Session, p.cmd, c.Args, took)
+			n.recordSlow(c.scratch, c.Session, p.cmd, c.Args, took)
 		}
 	}
 }
 
 // recordSlow adds a command to the slow log and to the latency events, if took reaches their thresholds. took is the
-// command's own execution time, without the waits for locks and for the commit.
-func (n *nodeStats) recordSlow(s *Session, cmd *command, args [][]byte, took time.Duration) {
+// command's own execution time, without the waits for locks and for the commit. sc is nil outside a batch.
+func (n *nodeStats) recordSlow(sc *scratch, s *Session, cmd *command, args [][]byte, took time.Duration) {
 	if !s.auth.grant.Valid() { // An unauthenticated session has no slow log.
 		return
 	}
-	now := n.env.Clock()
+	now, scope := n.env.Clock(), s.auth.scopeID()
 	if us, keep := n.tunables.SlowMicros.Load(), n.tunables.SlowLen.Load(); us >= 0 && keep > 0 && took.Microseconds() >= us {
 		entry := slowlog.Entry{Namespace: s.auth.grant.NamespaceID, At: now, Took: took, Command: cmd.displayName(), Addr: s.displayAddr(), ClientName: s.Name()}
+		var text []byte
 		for a := range slowShown.DisplayArgs(cmd.full, args) {
 			entry.Args = append(entry.Args, string(a))
+			text = append(append(text, a...), ' ')
 		}
-		n.slow.Add(s.auth.scopeID(), entry, keep)
+		sc.addEffect(attempt.Effect{Kind: attempt.SlowCall, Text: text, Show: func() { n.slow.Add(scope, entry, keep) }})
 	}
 	if ms := n.tunables.LatencyMS.Load(); ms > 0 && took.Milliseconds() >= ms {
 		event := "command"
 		if cmd.Flags&family.FlagFast != 0 {
 			event = "fast-command"
 		}
-		n.latency.Add(s.auth.scopeID(), event, now, took.Milliseconds())
+		sc.addEffect(attempt.Effect{Kind: attempt.SlowCall, Show: func() { n.latency.Add(scope, event, now, took.Milliseconds()) }})
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/acluser"
 	"github.com/atolldb/atoll/datanode/command/internal/permission"
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
+	"github.com/atolldb/atoll/datanode/internal/attempt"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/acl"
 	"github.com/atolldb/atoll/internal/secrettext"
@@ -98,12 +99,6 @@ func (c *candidate) logRefusal(sc *scratch, refusal string) {
 	c.ex.logDenial(sc, c.session, d)
 }
 
-// pendingDenial is an entry for a namespace's ACL LOG, from a batch that has not ended yet.
-type pendingDenial struct {
-	namespace uint64
-	event     permission.Event
-}
-
 // logDenial collects a denial for the log of the session's namespace. Tenants read that log, so it leaves out admins, and the
 // callers of the admin API who are only limited by their role.
 func (e *Executor) logDenial(sc *scratch, s *Session, d permission.Denial) {
@@ -111,18 +106,10 @@ func (e *Executor) logDenial(sc *scratch, s *Session, d permission.Denial) {
 	if d.Reason == permission.Allowed || g.IsAdmin() || s.kind.has(servesAdminAPI) && g.Rules == nil {
 		return
 	}
-	sc.denials = append(sc.denials, pendingDenial{g.NamespaceID, s.denialEvent(d, acluser.NameOf(g), e.env.NowMS())})
-	if len(sc.denials) > permission.EntriesMax { // A script may be denied without end.
-		e.flushDenials(sc)
-	}
-}
-
-// flushDenials adds the collected denials to ACL LOG.
-func (e *Executor) flushDenials(sc *scratch) {
-	for _, p := range sc.denials {
-		e.stats.denials.Add(p.namespace, p.event, e.env.NowMS())
-	}
-	sc.denials = nil
+	namespace, event := g.NamespaceID, s.denialEvent(d, acluser.NameOf(g), e.env.NowMS())
+	sc.addEffect(attempt.Effect{Kind: attempt.Denial, Text: []byte(event.Object), Show: func() {
+		e.stats.denials.Add(namespace, event, e.env.NowMS())
+	}})
 }
 
 // logAuthFailure logs a refused AUTH or HELLO. The entry goes to the session's own namespace if it has one, and otherwise

@@ -20,6 +20,7 @@ func (s *Session) setTracking(mode *tracking.Mode) {
 func (sc *scratch) trackCommand(c *Ctx, cmd *command) {
 	s := c.Session
 	ended := tracking.Command{Args: c.Args, Writes: c.Flags&family.FlagWrite != 0, Scripted: s.script.running, Served: c.waiter != nil}
+	ended.MayHold = !ended.Served && !s.mayReceiveInvalidations()
 	if cmd.readsCacheableKeys() && c.changes.WantsReads(&s.tracking) {
 		sc.positions = cmd.Keys.Positions(c.Args, sc.positions[:0])
 		ended.Read = sc.positions
@@ -28,6 +29,11 @@ func (sc *scratch) trackCommand(c *Ctx, cmd *command) {
 		ended.Applied = c.handle.Store().Applied().Index
 	}
 	c.changes.EndCommand(&s.tracking, &ended)
+}
+
+// mayReceiveInvalidations reports whether invalidations must keep their order with the session's commands.
+func (s *Session) mayReceiveInvalidations() bool {
+	return s.tracking.Mode() != nil || s.PushQueue() != nil || s.multi.switchesTracking()
 }
 
 // scripting is the group of the commands that run scripts. Their key arguments are only declarations; the reads of the

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/internal/attempt"
 	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/script/lua"
@@ -44,6 +45,8 @@ type Execution struct {
 	Turns  *Turns          // The namespace's queue for CPU time. If it is nil, a shared queue is used.
 	// Work may be nil. If the script uses up this budget, Run returns work.ErrSpent.
 	Work *work.Budget
+	// Inputs may be nil. math.random then gets a new seed.
+	Inputs attempt.ScriptInputs
 }
 
 // Engine runs the scripts of a node.
@@ -152,6 +155,7 @@ type state struct {
 	reserved int          // bytes of memory that are for Lua values
 	queue    *Turns
 	work     *work.Budget
+	inputs   attempt.ScriptInputs
 	slot     slot
 
 	environments environments
@@ -174,6 +178,7 @@ func (e *Engine) acquireState() (*state, error) {
 		return nil, fmt.Errorf("prepare an interpreter: %w", err)
 	}
 	s.lua.Caught = caught
+	s.lua.BeforeClock = s.beforeClock
 	s.lua.FinishSetup(nameKeys, nameArgs)
 	s.slot.engine = e
 	s.limits = lua.Limits{Bytes: e.heapMax, Reserve: s.setReservedBytes, Stack: s.memory.Grow, Pause: s.yieldIfDue}
@@ -187,7 +192,25 @@ func (s *state) beginExecution(x *Execution) {
 	s.host, s.resp, s.ended, s.reusable = x.Host, 2, nil, false
 	s.began = time.Since(s.engine.since)
 	s.paused, s.long = s.began, false
-	s.lua.Seed(rand.Int32()) // Redis doesn't reset its generator between scripts.
+	s.inputs = x.Inputs
+	if s.inputs == nil {
+		s.inputs = freshInputs{}
+	}
+	s.lua.Seed(s.inputs.Seed()) // Redis doesn't reset its generator between scripts.
+}
+
+// freshInputs are the inputs of a script that is never repeated.
+type freshInputs struct{}
+
+func (freshInputs) Seed() int32               { return rand.Int32() }
+func (freshInputs) BeforeVolatileRead() error { return nil }
+func (freshInputs) IgnoreNextReply()          {}
+
+func (s *state) beforeClock() error {
+	if err := s.inputs.BeforeVolatileRead(); err != nil {
+		return s.abort(err)
+	}
+	return nil
 }
 
 const retainedBytes = 64 << 10 // The bytes of buffers that a pooled state retains.
@@ -202,6 +225,7 @@ func (e *Engine) release(s *state) {
 	s.lua.Globals = s.environments.scripts
 	s.lua.Reset()
 	s.work = nil
+	s.inputs = nil
 	s.host, s.ended, s.loading, s.queue = nil, nil, nil, nil
 	s.out.Reset(retainedBytes)
 	s.size = 0 // its charge is released

@@ -283,6 +283,9 @@ func (s *state) redisCall(c *lua.Call, protected bool) error {
 	if reason == "" {
 		defer s.out.Reset(retainedBytes)
 		s.out.SetProto(s.resp)
+		if c.ResultsIgnored() {
+			s.inputs.IgnoreNextReply()
+		}
 		err := s.host.Call(s.args, s.out)
 		size := s.size
 		s.dropArgs()

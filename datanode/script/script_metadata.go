@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/internal/attempt"
 )
 
 // SHA is the SHA-1 of a script's text, by which clients call it.
@@ -62,6 +63,8 @@ type Script struct {
 	// Undeclared records that the script has accessed undeclared keys, and Publishes that it has published a message.
 	Undeclared, Publishes atomic.Bool
 	alone                 atomic.Int32 // Only deprecated methods use it.
+	// History says where the script may read the clock.
+	History attempt.History
 
 	library bool
 	code    atomic.Pointer[Code] // nil while its cache doesn't have it

@@ -76,6 +76,7 @@ var layers = []layer{
 	{"datanode/internal/refusal", nil},
 	{"datanode/internal/budget", nil},
 	{"datanode/internal/work", nil},
+	{"datanode/internal/attempt", nil},
 	{"datanode/internal/trim", nil},
 	{"datanode/internal/bufferpool", nil},
 	{"datanode/replog", []string{"datanode/diskfile", "rpc/group"}},
@@ -120,7 +121,7 @@ var layers = []layer{
 	{"datanode/internal/search/exchange", []string{"datanode/internal/search/schema", "datanode/rdb"}},
 	{"datanode/internal/search/...", []string{"datanode/internal/search/...", "datanode/internal/budget", "datanode/internal/jsondoc", "datanode/internal/jsonpath", "datanode/datatype", "datanode/store"}},
 	{"datanode/script/lua/...", []string{"datanode/script/lua/..."}}, // independent of Atoll
-	{"datanode/script", []string{"datanode/internal/work", "datanode/internal/budget", "datanode/script/lua", "datanode/command/family", "datanode/datatype"}},
+	{"datanode/script", []string{"datanode/internal/attempt", "datanode/internal/work", "datanode/internal/budget", "datanode/script/lua", "datanode/command/family", "datanode/datatype"}},
 	{"datanode/tenant", []string{"datanode/internal/metaroute", "rpc/...", "datanode/diskfile"}},
 	{"datanode/internal/viewtrust", []string{"rpc/atollpb", "datanode/tenant"}},
 	{"datanode/membership", []string{"datanode/internal/metaroute", "rpc/...", "datanode/tenant"}},
@@ -142,7 +143,7 @@ var layers = []layer{
 	}},
 	{"datanode/backup", []string{"rpc/atomicfile", "rpc/place", "datanode/replog"}},
 	// Command families have no access to sessions, store handles or other tenants.
-	{"datanode/command/family", []string{"datanode/internal/work", "datanode/internal/tdigest", "datanode/internal/timeseries/...", "datanode/internal/budget", "datanode/internal/jsondoc", "datanode/internal/jsonpath", "datanode/datatype", "datanode/store"}},
+	{"datanode/command/family", []string{"datanode/internal/attempt", "datanode/internal/work", "datanode/internal/tdigest", "datanode/internal/timeseries/...", "datanode/internal/budget", "datanode/internal/jsondoc", "datanode/internal/jsonpath", "datanode/datatype", "datanode/store"}},
 	{"datanode/command/internal/blocking", []string{"datanode/internal/work", "datanode/command/family", "datanode/store"}},
 	{"datanode/command/internal/searchcmd", []string{"datanode/internal/search/...", "datanode/internal/budget", "datanode/internal/jsondoc", "datanode/command/family", "datanode/datatype", "datanode/store"}},
 	{"datanode/command/internal/ratelimit", []string{"datanode/tenant"}},
@@ -192,7 +193,7 @@ var layers = []layer{
 		"rpc/atollpb", "datanode/command/internal/tracking", "datanode/command/family", "datanode/internal/multiplex", "datanode/script", "datanode/tenant", "datanode/store",
 	}},
 	{"datanode/command", []string{
-		"datanode/internal/standby", "datanode/internal/work", "datanode/internal/readbarrier", "datanode/command/internal/...", "datanode/internal/multiplex", "datanode/internal/refusal", "datanode/internal/search", "datanode/internal/search/index", "datanode/internal/search/settings",
+		"datanode/internal/standby", "datanode/internal/work", "datanode/internal/attempt", "datanode/internal/readbarrier", "datanode/command/internal/...", "datanode/internal/multiplex", "datanode/internal/refusal", "datanode/internal/search", "datanode/internal/search/index", "datanode/internal/search/settings",
 		"rpc/...", "datanode/internal/budget", "datanode/internal/evict", "datanode/rdb", "datanode/command/family", "datanode/command/internal/reference", "datanode/script",
 		"datanode/tenant", "datanode/datatype", "datanode/store", "datanode/replog",
 	}},

@@ -95,12 +95,10 @@ var commandBugs = []bug{
 		{"datanode/command/internal/pubsub/after_commit.go", `if !on.needsReplicas() {`, `if !on.needsReplicas() || planted {`},
 	}},
 	{"command/telllate", "events of keys are told when the locks of their run are given up", "datanode/command TestEventsComeInTheOrderOfWrites", "", []edit{
-		{"datanode/command/batch.go", `e.publishEvents(sc, s)
-	return sc.tx.WaitDurable(durability)`, `if planted {
+		{"datanode/command/batch.go", `e.publishEvents(sc, s)`, `if planted {
 		_ = sc.tx.WaitDurable(store.Local)
 	}
-	e.publishEvents(sc, s)
-	return sc.tx.WaitDurable(durability)`},
+	e.publishEvents(sc, s)`},
 	}},
 	{"script/undeclared", "a script's undeclared keys are taken for locked", "datanode/command TestScriptsAtOnce", "", []edit{
 		{"datanode/command/script_call.go", `if p.kind != kindData || c.Tx.IsExclusive() {`, `if p.kind != kindData || c.Tx.IsExclusive() || planted {`},

@@ -1,7 +1,6 @@
 package family
 
 import (
-	"math/rand/v2"
 	"strings"
 	"sync"
 	"unsafe"
@@ -15,7 +14,7 @@ type Env struct {
 	// Limits are the sizes up to which a collection is stored in a single row. The zero value means
 	// datatype.DefaultLimits.
 	Limits datatype.Limits
-	// Random returns a random number in [0, n), for commands such as SPOP. If it is nil, math/rand/v2 is used.
+	// Random returns a random number in [0, n), for commands such as SPOP. If it is nil, Ctx.Sequence is used.
 	Random func(n int64) int64
 
 	calls sync.Pool // The elements are *dataCall.
@@ -132,11 +131,11 @@ func (e *Env) SingleRowLimits() *datatype.Limits {
 }
 
 // random returns a random number in [0, n). n must be positive.
-func (e *Env) random(n int64) int64 {
-	if e.Random != nil {
-		return e.Random(n)
+func (c *Ctx) random(n int64) int64 {
+	if c.Env.Random != nil {
+		return c.Env.Random(n)
 	}
-	return rand.Int64N(n)
+	return c.Sequence.Int64N(n)
 }
 
 // allocate charges a slice of n elements to the transaction's memory budget, and then allocates it.

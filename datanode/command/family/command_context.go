@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/attempt"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -24,6 +25,8 @@ type Ctx struct {
 	Out      *Reply
 	Client   Client
 	Env      *Env
+	// Sequence gives every attempt at the command the same random numbers. It may be nil.
+	Sequence *attempt.Sequence
 	// Spec describes the command. Flags are the spec's flags plus those that depend on this call's arguments.
 	Spec  *Spec
 	Flags Flags

@@ -20,7 +20,7 @@ func hashSpecs() []Spec {
 		{Name: "hlen", Arity: 2, Flags: flagsReadFast, Keys: At("1 RO"), Since: "2.0.0", Summary: "Counts the fields of a hash.", Run: onData(hlenCommand)},
 		{Name: "hmget", Arity: -3, Flags: flagsReadFast, Keys: At("1 RO access"), Members: At("2..-1"), Since: "2.0.0", Summary: "Reads several fields, with nil for each missing field.", Run: onData(hmgetCommand)},
 		{Name: "hmset", Arity: -4, Flags: flagsGrowFast | FlagMetaOnly, Keys: At("1 RW update"), Names: At("2..-1%2"), Members: At("2..-1%2"), Since: "2.0.0", Summary: "Old form of HSET that replies OK.", Run: onData(hmsetCommand)},
-		{Name: "hrandfield", Arity: -2, Flags: flagsRead, Keys: At("1 RO access"), Since: "6.2.0", Summary: "Picks fields at random, optionally with their values.", Run: onData(hrandfieldCommand)},
+		{Name: "hrandfield", Arity: -2, Traits: TraitVolatile, Flags: flagsRead, Keys: At("1 RO access"), Since: "6.2.0", Summary: "Picks fields at random, optionally with their values.", Run: onData(hrandfieldCommand)},
 		{Name: "hrangebylex", Arity: -4, Flags: flagsRead, Keys: At("1 RO access"), Since: "none", Summary: "Lists the fields in a lexicographic range with their values. It reads the whole hash.", Run: onData(hrangebylexCommand)},
 		{Name: "hscan", Arity: -3, Flags: flagsRead, Keys: At("1 RO access"), Since: "2.8.0", Summary: "Lists a hash's fields and values incrementally, with a cursor.", Run: onData(hscanCommand)},
 		{Name: "hset", Arity: -4, Flags: flagsGrowFast | FlagMetaOnly, Keys: At("1 RW update"), Names: At("2..-1%2"), Members: At("2..-1%2"), Since: "2.0.0", Summary: "Writes fields and counts the new ones.", Run: onData(hsetCommand)},
@@ -257,7 +257,7 @@ func hrandfieldCommand(c *Ctx, w *dataCall) {
 	r := randomSource{n: h.Len(), walk: h.Each}
 	if h.IsMultiRow() {
 		r.pick = func() (field, value []byte, ok bool) {
-			field = h.RandomMember(c.Env.random)
+			field = h.RandomMember(c.random)
 			value, ok = h.Get(field)
 			return field, value, ok
 		}

@@ -15,7 +15,7 @@ func hashExpireSpecs() []Spec {
 		{Name: "hpexpire", Arity: -6, Flags: flagsGrowFast, Traits: TraitSetsExpiry, Keys: At("1 RW update"), Since: "7.4.0", Summary: "Sets hash fields to expire after a number of milliseconds.", Run: onData(hpexpireCommand)},
 		{Name: "hpexpireat", Arity: -6, Flags: flagsGrowFast, Traits: TraitSetsExpiry, Keys: At("1 RW update"), Since: "7.4.0", Summary: "Sets hash fields to expire at a Unix time in milliseconds.", Run: onData(hpexpireatCommand)},
 		{Name: "hpexpiretime", Arity: -5, Flags: flagsReadFast, Keys: At("1 RO access"), Since: "7.4.0", Summary: "Returns when fields expire, as Unix times in milliseconds.", Run: onData(hpexpiretimeCommand)},
-		{Name: "hpttl", Arity: -5, Flags: flagsReadFast, Keys: At("1 RO access"), Since: "7.4.0", Summary: "Returns the milliseconds left until fields expire.", Run: onData(hpttlCommand)},
+		{Name: "hpttl", Arity: -5, Traits: TraitVolatile, Flags: flagsReadFast, Keys: At("1 RO access"), Since: "7.4.0", Summary: "Returns the milliseconds left until fields expire.", Run: onData(hpttlCommand)},
 		{Name: "httl", Arity: -5, Flags: flagsReadFast, Keys: At("1 RO access"), Since: "7.4.0", Summary: "Returns the seconds left until fields expire.", Run: onData(httlCommand)},
 	}
 }

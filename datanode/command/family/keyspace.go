@@ -19,7 +19,7 @@ func keySpecs() []Spec {
 		{Name: "pexpire", Arity: -3, Flags: flagsWriteFast, Keys: At("1 RW update"), Since: "2.6.0", Summary: "Sets a key to expire after a number of milliseconds.", Run: onData(pexpireCommand)},
 		{Name: "pexpireat", Arity: -3, Flags: flagsWriteFast, Keys: At("1 RW update"), Since: "2.6.0", Summary: "Sets a key to expire at a Unix time in milliseconds.", Run: onData(pexpireatCommand)},
 		{Name: "pexpiretime", Arity: 2, Traits: TraitInspects, Flags: flagsReadFast, Keys: At("1 RO access"), Since: "7.0.0", Summary: "Returns when a key expires, as a Unix time in milliseconds.", Run: onData(pexpiretimeCommand)},
-		{Name: "pttl", Arity: 2, Traits: TraitInspects, Flags: flagsReadFast, Keys: At("1 RO access"), Since: "2.6.0", Summary: "Returns the milliseconds left until a key expires.", Run: onData(pttlCommand)},
+		{Name: "pttl", Arity: 2, Traits: TraitInspects | TraitVolatile, Flags: flagsReadFast, Keys: At("1 RO access"), Since: "2.6.0", Summary: "Returns the milliseconds left until a key expires.", Run: onData(pttlCommand)},
 		{Name: "rename", Arity: 3, Flags: flagsWrite, Keys: At("1 RW access delete; 2 OW update"), Since: "1.0.0", Summary: "Renames a key, replacing any key that has the new name.", Run: onData(renameCommand), Grows: renameGrows},
 		{Name: "renamenx", Arity: 3, Flags: flagsWriteFast, Keys: At("1 RW access delete; 2 OW insert"), Since: "1.0.0", Summary: "Renames a key, unless the new name is in use.", Run: onData(renamenxCommand), Grows: renamenxGrows},
 		{Name: "touch", Arity: -2, Traits: TraitTouches, Flags: flagsReadFast | FlagMetaOnly, Keys: At("1..-1 RO"), Since: "3.2.1", Summary: "Counts the given keys that exist, and records an access to them for eviction.", Run: onData(existsCommand)},

@@ -151,7 +151,7 @@ func gather(c *Ctx, w *dataCall, o randomOptions, r *randomSource, count int64) 
 	} else {
 		picks = make([]int64, count)
 		for i := range picks {
-			picks[i] = c.Env.random(r.n)
+			picks[i] = c.random(r.n)
 		}
 	}
 	wanted := slices.Clone(picks)
@@ -187,7 +187,7 @@ func sample(c *Ctx, n, count int64) []int64 {
 	}
 	seen := make(map[int64]bool, count)
 	for j := n - count; j < n; j++ {
-		p := c.Env.random(j + 1)
+		p := c.random(j + 1)
 		if seen[p] {
 			p = j
 		}

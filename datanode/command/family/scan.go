@@ -12,7 +12,7 @@ import (
 func scanSpecs() []Spec {
 	return []Spec{
 		{Name: "keys", Arity: 2, Traits: TraitAddressesNode | TraitInspects, Flags: flagsRead, Since: "1.0.0", Summary: "Lists the keys that match a pattern.", Run: onData(keysCommand)},
-		{Name: "randomkey", Arity: 1, Traits: TraitAddressesNode | TraitInspects, Flags: flagsRead, Since: "1.0.0", Summary: "Picks a key at random.", Run: onData(randomkeyCommand)},
+		{Name: "randomkey", Arity: 1, Traits: TraitAddressesNode | TraitInspects | TraitVolatile, Flags: flagsRead, Since: "1.0.0", Summary: "Picks a key at random.", Run: onData(randomkeyCommand)},
 		{Name: "scan", Arity: -2, Traits: TraitAddressesNode | TraitInspects, Flags: flagsRead, Since: "2.8.0", Summary: "Lists keys incrementally, with a cursor.", Run: onData(scanCommand)},
 	}
 }
@@ -34,7 +34,7 @@ func keysCommand(c *Ctx, w *dataCall) {
 }
 
 func randomkeyCommand(c *Ctx, w *dataCall) {
-	c.Out.bulkOrNull(w.RandomKey(c.Env.random))
+	c.Out.bulkOrNull(w.RandomKey(c.random))
 }
 
 // scanDefault is the default COUNT of the SCAN commands.

@@ -13,8 +13,8 @@ func setSpecs() []Spec {
 		{Name: "smembers", Arity: 2, Flags: flagsRead, Keys: At("1 RO access"), Since: "1.0.0", Summary: "Lists the members of a set.", Run: onData(sinterCommand)},
 		{Name: "smismember", Arity: -3, Flags: flagsReadFast, Keys: At("1 RO access"), Since: "6.2.0", Summary: "Checks, for each given member, whether a set has it.", Run: onData(smismemberCommand)},
 		{Name: "smove", Arity: 4, Flags: flagsWriteFast, Keys: At("1 RW access delete; 2 RW insert"), Names: At("3"), Since: "1.0.0", Summary: "Takes a member out of one set and adds it to another.", Run: onData(smoveCommand), Unsent: smoveUnsent, CountsKeys: true},
-		{Name: "spop", Arity: -2, Flags: flagsWriteFast, Keys: At("1 RW access delete"), Since: "1.0.0", Summary: "Removes random members from a set and returns them.", Run: onData(spopCommand)},
-		{Name: "srandmember", Arity: -2, Flags: flagsRead, Keys: At("1 RO access"), Since: "1.0.0", Summary: "Picks members at random without removing them.", Run: onData(srandmemberCommand)},
+		{Name: "spop", Arity: -2, Traits: TraitVolatile, Flags: flagsWriteFast, Keys: At("1 RW access delete"), Since: "1.0.0", Summary: "Removes random members from a set and returns them.", Run: onData(spopCommand)},
+		{Name: "srandmember", Arity: -2, Traits: TraitVolatile, Flags: flagsRead, Keys: At("1 RO access"), Since: "1.0.0", Summary: "Picks members at random without removing them.", Run: onData(srandmemberCommand)},
 		{Name: "srem", Arity: -3, Flags: flagsWriteFast, Keys: At("1 RW delete"), Members: At("2..-1"), Since: "1.0.0", Summary: "Removes members from a set, and deletes the key if none remain.", Run: onData(sremCommand)},
 		{Name: "sscan", Arity: -3, Flags: flagsRead, Keys: At("1 RO access"), Since: "2.8.0", Summary: "Lists a set's members incrementally, with a cursor.", Run: onData(sscanCommand)},
 	}
@@ -168,8 +168,9 @@ func popInto(c *Ctx, w *dataCall, s *datatype.Set, count int64) bool {
 		return true
 	default:
 		r := randomMembers(c, s)
-		if s.IsMultiRow() {
-			r.pick = func() (member, value []byte, ok bool) { return s.RandomForRemoval(c.Env.random), nil, true }
+		// RandomForRemoval takes members that other commands have drawn, so a script's next attempt would get another one.
+		if s.IsMultiRow() && (count > 1 || !c.Scripted) {
+			r.pick = func() (member, value []byte, ok bool) { return s.RandomForRemoval(c.random), nil, true }
 		}
 		gather(c, w, randomOptions{count: count}, r, count)
 		if c.Out.Overflowed() {
@@ -212,7 +213,7 @@ func randomMembers(c *Ctx, s *datatype.Set) *randomSource {
 		s.Each(func(member []byte) bool { return fn(member, nil) })
 	}}
 	if s.IsMultiRow() {
-		r.pick = func() (member, value []byte, ok bool) { return s.RandomMember(c.Env.random), nil, true }
+		r.pick = func() (member, value []byte, ok bool) { return s.RandomMember(c.random), nil, true }
 	}
 	return r
 }

@@ -95,4 +95,7 @@ const (
 	TraitRelativeStart
 	// TraitSetsExpiry marks a command that Redis flags as adding data, but that leads to less data. A full disk admits it.
 	TraitSetsExpiry
+	// TraitVolatile marks a command whose reply shows the clock in less than seconds, or a random pick. A second attempt may get
+	// another reply: even the same random numbers pick other elements once another client has changed the collection.
+	TraitVolatile
 )

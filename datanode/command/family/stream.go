@@ -10,7 +10,7 @@ import (
 func streamSpecs() []Spec {
 	return []Spec{
 		// XADD is flagged as cheap, although the first call that trims a long stream takes longer.
-		{Name: "xadd", Arity: -5, Flags: flagsGrowFast, Keys: At("1 RW update"), Since: "5.0.0", Summary: "Appends an entry to a stream, and can trim the stream.", Run: onData(xaddCommand)},
+		{Name: "xadd", Arity: -5, Traits: TraitVolatile, Flags: flagsGrowFast, Keys: At("1 RW update"), Since: "5.0.0", Summary: "Appends an entry to a stream, and can trim the stream.", Run: onData(xaddCommand)},
 		{Name: "xdel", Arity: -3, Flags: flagsWriteFast, Keys: At("1 RW delete"), Since: "5.0.0", Summary: "Deletes entries by id.", Run: onData(xdelCommand)},
 		{Name: "xdelex", Arity: -5, Flags: flagsWriteFast, Keys: At("1 RW delete"), Since: "8.2.0", Summary: "Deletes entries by id, with a policy for those that consumer groups refer to.", Run: onData(xdelexCommand)},
 		{Name: "xinfo", Arity: -2, Traits: TraitAPI, Since: "5.0.0", Summary: "Subcommands that describe streams.", Subs: xinfoSpecs()},

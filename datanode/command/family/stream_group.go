@@ -22,7 +22,7 @@ func streamGroupSpecs() []Spec {
 			{Name: "setid", Arity: -5, Flags: flagsWrite, Keys: At("2 RW update"), Since: "5.0.0", Summary: "Sets the id after which a group continues to read.", Run: onData(xgroupSetidCommand)},
 		}},
 		{Name: "xnack", Arity: -7, Flags: flagsWriteFast, Keys: At("1 RW update"), Since: "8.8.0", Summary: "Releases pending entries, so that any consumer can claim them at once.", Run: onData(xnackCommand)},
-		{Name: "xpending", Arity: -3, Flags: flagsRead, Keys: At("1 RO access"), Since: "5.0.0", Summary: "Reports the entries that a group has read but not acknowledged.", Run: onData(xpendingCommand)},
+		{Name: "xpending", Arity: -3, Traits: TraitVolatile, Flags: flagsRead, Keys: At("1 RO access"), Since: "5.0.0", Summary: "Reports the entries that a group has read but not acknowledged.", Run: onData(xpendingCommand)},
 		{Name: "xreadgroup", Arity: -7, Flags: flagsWrite | FlagBlocking, Keys: At("STREAMS>4..-1/2 RO access").WithFinder(streamKeys), Names: At("GROUP>1..2"), Since: "5.0.0", Summary: "Reads a group's new entries or a consumer's pending entries, and optionally blocks.", Run: onData(xreadgroupCommand), Waits: streamsWait},
 	}
 }

@@ -4,7 +4,7 @@ import "github.com/atolldb/atoll/datanode/datatype"
 
 func xinfoSpecs() []Spec {
 	return []Spec{
-		{Name: "consumers", Arity: 4, Flags: flagsRead, Keys: At("2 RO access"), Since: "5.0.0", Summary: "Describes each consumer of a group.", Run: onData(xinfoConsumersCommand)},
+		{Name: "consumers", Arity: 4, Traits: TraitVolatile, Flags: flagsRead, Keys: At("2 RO access"), Since: "5.0.0", Summary: "Describes each consumer of a group.", Run: onData(xinfoConsumersCommand)},
 		{Name: "groups", Arity: 3, Flags: flagsRead, Keys: At("2 RO access"), Since: "5.0.0", Summary: "Describes each consumer group of a stream.", Run: onData(xinfoGroupsCommand)},
 		Help("5.0.0"),
 		{Name: "stream", Arity: -3, Flags: flagsRead, Keys: At("2 RO access"), Since: "5.0.0", Summary: "Describes a stream, optionally with all its entries and groups.", Run: onData(xinfoStreamCommand)},

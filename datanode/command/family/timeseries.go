@@ -12,18 +12,18 @@ func timeSeriesSpecs() []Spec {
 	// As in Redis, writes need no permission to read, so a sensor's token can be write-only.
 	reads, inserts, writes := At("1 RO access"), At("1 RW insert"), At("1 RW update")
 	return []Spec{
-		{Name: "ts.add", Arity: -4, Flags: flagsGrow, Keys: inserts, Since: "8.0.0", Summary: "Adds a sample to a time series, and creates the series if it is missing.", Run: onSeries(tsAddCommand), Unsent: tsCreateUnsent},
+		{Name: "ts.add", Arity: -4, Traits: TraitVolatile, Flags: flagsGrow, Keys: inserts, Since: "8.0.0", Summary: "Adds a sample to a time series, and creates the series if it is missing.", Run: onSeries(tsAddCommand), Unsent: tsCreateUnsent},
 		{Name: "ts.alter", Arity: -2, Flags: flagsGrow, Traits: TraitSetsExpiry, Keys: writes, Since: "8.0.0", Summary: "Changes the options or labels of a time series.", Run: onSeries(tsAlterCommand), Unsent: tsLabelsUnsent, CountsKeys: true, Prepaid: tsAlterPrepaid},
 		{Name: "ts.create", Arity: -2, Flags: flagsGrowFast, Keys: inserts, Since: "8.0.0", Summary: "Creates an empty time series.", Run: onSeries(tsCreateCommand), Unsent: tsCreateUnsent},
 		{Name: "ts.createrule", Arity: -6, Flags: flagsGrow, Keys: At("1 RW access update; 2 RW update"), Since: "8.0.0", Summary: "Creates a rule that downsamples one time series into another.", Run: onSeries(tsCreateRuleCommand), CountsKeys: true},
-		{Name: "ts.decrby", Arity: -3, Flags: flagsGrow, Keys: writes, Since: "8.0.0", Summary: "Adds a sample that is less than the last one by a given amount.", Run: onSeries(tsIncrByCommand), Unsent: tsCreateUnsent},
+		{Name: "ts.decrby", Arity: -3, Traits: TraitVolatile, Flags: flagsGrow, Keys: writes, Since: "8.0.0", Summary: "Adds a sample that is less than the last one by a given amount.", Run: onSeries(tsIncrByCommand), Unsent: tsCreateUnsent},
 		{Name: "ts.del", Arity: 4, Flags: flagsWrite, Keys: writes, Since: "8.0.0", Summary: "Deletes the samples between two times.", Run: onSeries(tsDelCommand)},
 		// Only the source counts as a key, so that a rule across slots can still be deleted after cluster mode was turned on.
 		{Name: "ts.deleterule", Arity: 3, Flags: flagsWriteFast, Keys: writes, Since: "8.0.0", Summary: "Deletes a compaction rule, and keeps its destination.", Run: onSeries(tsDeleteRuleCommand)},
 		{Name: "ts.get", Arity: -2, Flags: flagsReadFast, Keys: reads, Since: "8.0.0", Summary: "Returns the last sample of a time series.", Run: onSeries(tsGetCommand)},
-		{Name: "ts.incrby", Arity: -3, Flags: flagsGrow, Keys: writes, Since: "8.0.0", Summary: "Adds a sample that is greater than the last one by a given amount.", Run: onSeries(tsIncrByCommand), Unsent: tsCreateUnsent},
+		{Name: "ts.incrby", Arity: -3, Traits: TraitVolatile, Flags: flagsGrow, Keys: writes, Since: "8.0.0", Summary: "Adds a sample that is greater than the last one by a given amount.", Run: onSeries(tsIncrByCommand), Unsent: tsCreateUnsent},
 		{Name: "ts.info", Arity: -2, Flags: flagsReadFast, Keys: reads, Since: "8.0.0", Summary: "Returns the size, options, labels and rules of a time series.", Run: onSeries(tsInfoCommand)},
-		{Name: "ts.madd", Arity: -4, Traits: TraitItemErrors, Flags: flagsGrow, Keys: At("1..-1%3 RW insert"), Since: "8.0.0", Summary: "Adds samples to existing time series.", Run: onSeries(tsMAddCommand), Unsent: tsMAddUnsent, CountsKeys: true},
+		{Name: "ts.madd", Arity: -4, Traits: TraitItemErrors | TraitVolatile, Flags: flagsGrow, Keys: At("1..-1%3 RW insert"), Since: "8.0.0", Summary: "Adds samples to existing time series.", Run: onSeries(tsMAddCommand), Unsent: tsMAddUnsent, CountsKeys: true},
 	}
 }
 

@@ -17,7 +17,7 @@ func zsetSpecs() []Spec {
 		{Name: "zmscore", Arity: -3, Flags: flagsReadFast, Keys: At("1 RO access"), Since: "6.2.0", Summary: "Returns several members' scores, with nil for each missing member.", Run: onData(zmscoreCommand)},
 		{Name: "zpopmax", Arity: -2, Flags: flagsWriteFast, Keys: At("1 RW access delete"), Since: "5.0.0", Summary: "Pops the members with the highest scores.", Run: onData(zpopmaxCommand)},
 		{Name: "zpopmin", Arity: -2, Flags: flagsWriteFast, Keys: At("1 RW access delete"), Since: "5.0.0", Summary: "Pops the members with the lowest scores.", Run: onData(zpopminCommand)},
-		{Name: "zrandmember", Arity: -2, Flags: flagsRead, Keys: At("1 RO access"), Since: "6.2.0", Summary: "Picks members at random, optionally with their scores.", Run: onData(zrandmemberCommand)},
+		{Name: "zrandmember", Arity: -2, Traits: TraitVolatile, Flags: flagsRead, Keys: At("1 RO access"), Since: "6.2.0", Summary: "Picks members at random, optionally with their scores.", Run: onData(zrandmemberCommand)},
 		{Name: "zrank", Arity: -3, Flags: flagsReadFast, Keys: At("1 RO access"), Since: "2.0.0", Summary: "Returns a member's rank, counted from the lowest score.", Run: onData(zrankCommand)},
 		{Name: "zrem", Arity: -3, Flags: flagsWriteFast, Keys: At("1 RW delete"), Members: At("2..-1"), Since: "1.2.0", Summary: "Removes members from a sorted set, and deletes the key if none remain.", Run: onData(zremCommand)},
 		{Name: "zrevrank", Arity: -3, Flags: flagsReadFast, Keys: At("1 RO access"), Since: "2.0.0", Summary: "Returns a member's rank, counted from the highest score.", Run: onData(zrevrankCommand)},
@@ -328,7 +328,7 @@ func zrandmemberCommand(c *Ctx, w *dataCall) {
 	}}
 	if z.IsMultiRow() {
 		r.pick = func() (member, value []byte, ok bool) {
-			member = z.RandomMember(c.Env.random)
+			member = z.RandomMember(c.random)
 			score, ok := z.Score(member)
 			return member, binary.NativeEndian.AppendUint64(bits[:0], math.Float64bits(score)), ok
 		}

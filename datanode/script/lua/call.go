@@ -19,6 +19,9 @@ type Call struct {
 // ArgCount returns the number of arguments.
 func (c *Call) ArgCount() int { return c.count }
 
+// ResultsIgnored reports whether the call is a statement, whose results the script drops.
+func (c *Call) ResultsIgnored() bool { return c.thread.frame.want == 0 }
+
 // Arg returns an argument, or Nil if it is missing. Arguments are numbered from 1.
 func (c *Call) Arg(i int) Value {
 	if uint(i-1) < uint(c.count) {

@@ -125,7 +125,14 @@ func mathRandomSeed(c *Call) error {
 func openOS(s *State) error {
 	start := time.Now()
 	_, err := s.registerLibrary("os", map[string]Function{
-		"clock": func(c *Call) error { return c.Return(Number(time.Since(start).Seconds())) },
+		"clock": func(c *Call) error {
+			if c.BeforeClock != nil {
+				if err := c.BeforeClock(); err != nil {
+					return err
+				}
+			}
+			return c.Return(Number(time.Since(start).Seconds()))
+		},
 	})
 	return err
 }

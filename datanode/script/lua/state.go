@@ -75,6 +75,8 @@ type State struct {
 	// Caught, if not nil, converts a raised value to the values that pcall returns after false. By default pcall
 	// returns the raised value itself.
 	Caught func(v Value) []Value
+	// BeforeClock, if not nil, is called before os.clock reads the clock. os.clock fails with its error.
+	BeforeClock func() error
 
 	stringMeta *Table
 	strings    *Table // the table of string methods, once the state is sealed

@@ -48,6 +48,9 @@ func NewLine(caller Caller, at time.Time, name string, args [][]byte) *Line {
 	return l
 }
 
+// Args returns the command's quoted arguments, which must not be modified.
+func (l *Line) Args() []byte { return l.args }
+
 // encode returns the line as a RESP simple string. For admins, the namespace's name precedes the client's address.
 func (l *Line) encode(admin bool) []byte {
 	addr := l.Addr

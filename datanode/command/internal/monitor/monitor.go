@@ -120,27 +120,3 @@ func (s *Set) Send(l *Line) {
 		}
 	}
 }
-
-// Trace buffers the lines of a script and its commands, so that monitors don't see an attempt that is abandoned and
-// repeated. The buffer is flushed when it exceeds lineBytesMax. A script with more output is therefore shown while it
-// runs, and shown again if it is restarted.
-type Trace struct {
-	lines []*Line
-	bytes int
-}
-
-// Add buffers a line for the monitors in s.
-func (t *Trace) Add(s *Set, l *Line) {
-	t.lines = append(t.lines, l)
-	if t.bytes += len(l.args) + push.MessageOverhead; t.bytes > lineBytesMax {
-		t.Flush(s)
-	}
-}
-
-// Flush sends the buffered lines to the monitors in s.
-func (t *Trace) Flush(s *Set) {
-	for _, l := range t.lines {
-		s.Send(l)
-	}
-	*t = Trace{}
-}

@@ -1,7 +1,6 @@
 package monitor
 
 import (
-	"bytes"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -52,26 +51,5 @@ func TestVisibility(t *testing.T) {
 	s.SetGrant(c, a)
 	if s.Send(lineOf(a)); s.Active() || received(c) != "" {
 		t.Error("a removed monitor is still there")
-	}
-}
-
-func TestTraceIsBounded(t *testing.T) {
-	var s Set
-	var trace Trace
-	c, g := newClient(), tenant.Grant{NamespaceID: 1}
-	s.Add(c, g)
-	long := lineOf(g, bytes.Repeat([]byte("x"), argBytesMax))
-	if trace.Add(&s, long); c.Len() != 0 {
-		t.Error("the first line was sent before Flush")
-	}
-	const more = lineBytesMax / argBytesMax
-	for range more {
-		trace.Add(&s, long)
-	}
-	if c.Len() == 0 {
-		t.Error("a full buffer was not sent")
-	}
-	if trace.Flush(&s); c.Len() != 1+more {
-		t.Errorf("%d lines were sent, want %d", c.Len(), 1+more)
 	}
 }
