@@ -17,8 +17,14 @@ func (h *scriptCall) IgnoreNextReply() { h.ignoresReply = true }
 
 // BeforeVolatileRead implements attempt.ScriptInputs.
 func (h *scriptCall) BeforeVolatileRead() error {
+	if h.outer.planned.readVolatile {
+		return nil
+	}
+	if err := h.requireRoom(); err != nil {
+		return err
+	}
 	history := &h.script.History
-	if !h.outer.planned.readVolatile && !history.MayReadInAnyBatch() {
+	if !history.MayReadInAnyBatch() {
 		if err := h.requireAlone(); err != nil {
 			return err
 		}
@@ -51,12 +57,16 @@ func (h *scriptCall) noteDiscarded() {
 	}
 }
 
-// noteTransactionDiscarded is like scriptCall.noteDiscarded, for the scripts of a transaction that a later command has ended. They
-// may have used most of its budget or its quota.
-func (part *batchPart) noteTransactionDiscarded() {
-	for i := range part.plan {
-		if p := &part.plan[i]; p.readVolatile && p.script != nil {
+// noteDiscardedScripts is like scriptCall.noteDiscarded, for scripts that had ended when their request got its batch discarded. They
+// may have used most of its budget or its quota, or have written keys that blocked clients wait for.
+func (sc *scratch) noteDiscardedScripts(s *Session, plan []planned, wasAlone bool) {
+	for i := range plan {
+		switch p := &plan[i]; {
+		case !p.readVolatile || p.script == nil:
+		case !wasAlone:
 			p.script.History.NoteDiscarded()
+		case s.outcome.reason == waitRoom:
+			sc.noteShortage(s, &p.script.History)
 		}
 	}
 }

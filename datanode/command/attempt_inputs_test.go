@@ -13,11 +13,15 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// newCoinBench returns a bench whose clocks advance by a random step at each reading. Its collections have the members 0 and 1, and
-// so has database 1 as keys.
-func newCoinBench(t *testing.T) *commandtest.Bench {
+// newCoinClock returns a clock that advances by a random step at each reading.
+func newCoinClock() func() time.Time {
 	began, passed := time.Now(), new(atomic.Int64)
-	clock := func() time.Time { return began.Add(time.Duration(passed.Add(rand.Int64N(2e6)))) }
+	return func() time.Time { return began.Add(time.Duration(passed.Add(rand.Int64N(2e6)))) }
+}
+
+// newCoinBench returns a bench with such a clock. Its collections have the members 0 and 1, and so has database 1 as keys.
+func newCoinBench(t *testing.T) *commandtest.Bench {
+	clock := newCoinClock()
 	b := commandtest.NewClocked(t, clock)
 	b.Env.Clock = clock
 	expect(t, b, b.Session(t, commandtest.AWriteSecret), "SADD set 0 1", ":2", "HSET hash 0 v 1 v", ":2", "ZADD zset 0 0 1 1", ":2",
@@ -54,7 +58,12 @@ func expectFairCoin(t *testing.T, b *commandtest.Bench, request string, width in
 			heads += strings.Count(replies, "heads")
 		}
 	}
-	if math.Abs(float64(heads-requests/2)) > 3*math.Sqrt(requests) {
+	expectHalf(t, heads, requests)
+}
+
+func expectHalf(t *testing.T, heads, requests int) {
+	t.Helper()
+	if math.Abs(float64(heads-requests/2)) > 3*math.Sqrt(float64(requests)) {
 		t.Errorf("%d of %d requests had the costly outcome, want half", heads, requests)
 	}
 }
@@ -157,4 +166,37 @@ func TestScriptsThatStayOnTheLoop(t *testing.T) {
 			t.Errorf("%q stayed on the loop: %v", script, stayed)
 		}
 	}
+}
+
+// TestServingBlockedClientsKeepsFrequencies: the script is cheap, but one outcome serves clients whose commands use up the budget.
+func TestServingBlockedClientsKeepsFrequencies(t *testing.T) {
+	const calls = 600
+	b := newCoinBench(t)
+	b.Executor.SetRequestBudget(func() time.Duration { return 20 * time.Microsecond })
+	batcher := b.Executor.NewBatcher()
+	writer := newLoopClient(t, b, commandtest.AWriteSecret)
+	var waiters []*loopClient
+	for range 30 {
+		waiters = append(waiters, newLoopClient(t, b, commandtest.AWriteSecret))
+	}
+	heads, blocked := 0, false
+	for range calls {
+		for i := 0; !blocked && i < len(waiters); i++ {
+			waiters[i].pending = pipelineOf("XREAD BLOCK 0 STREAMS s $")
+			blockInLoop(t, batcher, waiters[i])
+		}
+		writer.pending = pipelineOf("EVAL if(redis.call('TIME')[2]%2==1)then\tredis.call('XADD','s','*','f','v')return'heads'end 1 s")
+		iterateWhileAdded(t, batcher, writer)
+		blocked = !strings.Contains(writer.finishAlone(t, b), "heads")
+		if blocked {
+			continue
+		}
+		heads++
+		for _, w := range waiters {
+			<-w.woken
+			iterate(t, batcher, w)
+			w.finishAlone(t, b)
+		}
+	}
+	expectHalf(t, heads, calls)
 }

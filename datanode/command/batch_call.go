@@ -75,6 +75,7 @@ func (e *Executor) callBatchCommands(sc *scratch, parts []batchPart) (err error)
 		began := sc.ctx.since
 		more, err := e.callSessionCommands(sc, part, e.limits.RunBytes-replyBytes, len(parts) > 1 || part.isMulti && sc.crossConnection)
 		if err != nil {
+			sc.noteDiscardedScripts(part.session, part.plan[:part.done], !sc.ctx.shared)
 			return part.splitIfSharedTransaction(sc, err)
 		}
 		part.session.batcher.heavy = sc.ctx.since-began > heavyCommandTime*time.Duration(max(part.done, 1))

@@ -19,7 +19,6 @@ var errSplit = errors.New("the shared batch failed and must be retried for each 
 // splitIfSharedTransaction returns the error of a batch in which the part's commands have failed with err.
 func (part *batchPart) splitIfSharedTransaction(sc *scratch, err error) error {
 	if part.isMulti && sc.crossConnection {
-		part.noteTransactionDiscarded()
 		return errSplit
 	}
 	return err

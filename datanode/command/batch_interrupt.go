@@ -52,10 +52,12 @@ func (e *Executor) rerunBeforeInterruption(sc *scratch, parts []batchPart, handl
 	sc.discardEffects()
 	parts = parts[:sc.currentPart+1]
 	interrupted := &parts[sc.currentPart]
-	if interrupted.isMulti {
-		interrupted.noteTransactionDiscarded()
-	}
 	before := interrupted.done
+	request := interrupted.plan[before:]
+	if !interrupted.isMulti && len(request) > 1 {
+		request = request[:1]
+	}
+	sc.noteDiscardedScripts(interrupted.session, request, false)
 	calls := 0
 	for i := range parts {
 		calls += parts[i].done

@@ -146,6 +146,9 @@ func (c *Ctx) runScript(x *script.Execution) {
 		if err == nil && h.panicked == nil && !h.restart {
 			err = sc.checkFinalQuota(c.Session)
 			h.restart = errors.Is(err, errRestartBatch)
+			if h.restart && c.planned.readVolatile {
+				h.causeRemembered = sc.noteShortage(c.Session, &h.script.History)
+			}
 		}
 		sc.margin = marginUndecided
 	}

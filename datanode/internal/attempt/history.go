@@ -13,6 +13,8 @@ const callsAlone = 100_000
 type History struct {
 	hasRead   atomic.Bool
 	aloneLeft atomic.Int32
+	// The most quota that a call has lacked.
+	keys, bytes atomic.Int64
 }
 
 // RunsAlone reports whether the script's next call should be planned to run alone.
@@ -30,6 +32,18 @@ func (h *History) NoteDiscarded() { h.aloneLeft.Store(callsAlone) }
 
 // NoteCallAlone counts a call for which RunsAlone was true.
 func (h *History) NoteCallAlone() { h.aloneLeft.Add(-1) }
+
+// Shortage returns the quota that should be free before a call reads a volatile input.
+func (h *History) Shortage() (keys, bytes int64) { return h.keys.Load(), h.bytes.Load() }
+
+// NoteShortage records that a call has lacked quota after it had read a volatile input. If concurrent calls overwrite a larger amount,
+// the next shortage restores it.
+func (h *History) NoteShortage(keys, bytes int64) (raised bool) {
+	oldKeys, oldBytes := h.Shortage()
+	h.keys.Store(max(keys, oldKeys))
+	h.bytes.Store(max(bytes, oldBytes))
+	return keys > oldKeys || bytes > oldBytes
+}
 
 // ScriptInputs is how the interpreter gets a script's inputs, and reports their use to the executor.
 type ScriptInputs interface {
