@@ -118,8 +118,9 @@ func (s *Service) record(ctx context.Context, claim *lineage.Claim) error {
 	return err
 }
 
+// isEarlierVoter reports whether a metadata node is known to run a release that lacks the command RecordWitness.
 func isEarlierVoter(b control.Behind) bool {
-	return b.Role == atollpb.NodeRole_NODE_ROLE_META && b.Format != 0
+	return b.Role == atollpb.NodeRole_NODE_ROLE_META && b.Format != 0 && b.Format < lineage.Format
 }
 
 // runTerms gives each of this node's terms as the leader a segment at once. Until then, a voter with entries that the leader
