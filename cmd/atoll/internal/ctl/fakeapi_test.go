@@ -84,7 +84,7 @@ func run(ctx context.Context, args, environ []string, stdin io.Reader, stdout, s
 		root := cli.NewRoot(p,
 			cli.Group("meta", "", MetaSubcommands(p)...), NamespaceCommand(p), TokenCommand(p), AccessCommand(p), NodeCommand(p),
 			GroupCommand(p), BackupCommand(p), ClusterCommand(p), TLSCommand(p), AuditCommand(p), TopCommand(p),
-			StatusCommand(p), DebugCommand(p), RedisCLICommand(p), ConfigCommand(p), ConsoleCommand(p),
+			StatusCommand(p), DebugCommand(p), RedisCLICommand(p), ConfigCommand(p), ConsoleCommand(p), UpgradeCommand(p),
 		)
 		AddCompletions(p, root)
 		return root

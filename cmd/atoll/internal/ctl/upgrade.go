@@ -37,15 +37,24 @@ release until you run upgrade finish. Without a hold, the upgrade finishes by it
 
 func upgradeFinish(p *cli.Program) *cobra.Command {
 	c := adminCommand(p, "finish", "Finish a held upgrade, which can't be undone", cobra.NoArgs, []string{"wait"}, func(ctx context.Context, a *adminCall, _ []string) error {
-		out, err := a.client.FinishUpgrade(ctx, a.requestOptions()...)
+		earlierRelease := &adminapi.Problem{
+			Type:   adminapi.ProblemPrefix + adminapi.CodeUpgradePending,
+			Detail: "the upgrade can't be finished, because the metadata node at " + a.AdminHost() + " runs an earlier release: see atoll upgrade next",
+		}
+		var out adminapi.UpdatedCluster
+		before, err := a.client.Upgrade(ctx)
+		if err == nil {
+			out, err = a.client.FinishUpgrade(ctx, a.requestOptions()...)
+		}
 		if cli.HasCode(err, adminapi.CodeNotFound) {
-			return &adminapi.Problem{
-				Type:   adminapi.ProblemPrefix + adminapi.CodeUpgradePending,
-				Detail: "the upgrade can't be finished, because the metadata node at " + a.AdminHost() + " runs an earlier release: see atoll upgrade next",
-			}
+			return earlierRelease
 		}
 		if err != nil {
 			return err
+		}
+		// A node of an earlier release reports success if the cluster has the newest version that this node knows.
+		if format := out.Cluster.FormatVersion; format < rpc.FormatNewest && format == before.FormatVersion {
+			return earlierRelease
 		}
 		a.warnLagging(out.Change)
 		return a.print(out, clusterTable(out.Cluster))
