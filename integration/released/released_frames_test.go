@@ -97,6 +97,9 @@ func writeFrames(t *testing.T, r release) {
 	dir := t.TempDir()
 	t.Setenv("FRAMES_DIR", dir)
 	talk(t, r, program)
+	if r.format >= 5 {
+		writeRegions(t, r, program, t.TempDir())
+	}
 	names, err := filepath.Glob(filepath.Join(dir, "[0-9]*"))
 	cluster.Must(t, err)
 	var frames []frame

@@ -20,7 +20,21 @@ type release struct {
 	format uint64 // the format version that it writes
 }
 
-var releases = []release{{"c6888c0", 1}, {"8e4d95e", 2}, {"e8a7e5d5", 3}, {"9f582190", 4}}
+var releases = []release{{"c6888c0", 1}, {"8e4d95e", 2}, {"e8a7e5d5", 3}, {"9f582190", 4}, {"affa9b4e", 5}}
+
+func lastRelease() release { return releases[len(releases)-1] }
+
+// releaseOf returns the release that writes a format version.
+func releaseOf(format uint64) release { return releases[format-1] }
+
+// forEachWayBack runs a test for each release to which a node can return, one after the other.
+func forEachWayBack(t *testing.T, test func(*testing.T, release)) {
+	for _, r := range releases {
+		if r.format >= 4 {
+			t.Run(r.commit, func(t *testing.T) { test(t, r) })
+		}
+	}
+}
 
 func forEachRelease(t *testing.T, test func(*testing.T, release)) {
 	for _, r := range releases {

@@ -52,16 +52,18 @@ func secretOf(namespace string) string { return "the-secret-of-" + namespace }
 // releasedDatabases are the numbered databases that the released data uses.
 var releasedDatabases = []int{0, 3}
 
-// releasedForms lists the kinds of stored data that are recorded from a release, each with the function that opens it.
-var releasedForms = []struct {
+// storedForm is a kind of stored data that is recorded from a release, with the function that opens it.
+type storedForm struct {
 	name string
 	open func(t *testing.T, r release, program, dir string) []string
-}{
-	{"stopped", openServer},
-	{"killed", openServer},
-	{"save", openSave},
-	{"backup", openBackup},
-	{"cluster", openCluster},
+}
+
+func (r release) forms() []storedForm {
+	forms := []storedForm{{"stopped", openServer}, {"killed", openServer}, {"save", openSave}, {"backup", openBackup}, {"cluster", openCluster}}
+	if r.format >= 5 {
+		forms = append(forms, []storedForm{{"regions", openRegions}, {"history", openHistory}, {"export", openExport}, {"held", openHeld}}...)
+	}
+	return forms
 }
 
 // TestReleasedData opens what the released program has stored, and compares every namespace, token, audit record and key with
@@ -69,9 +71,9 @@ var releasedForms = []struct {
 func TestReleasedData(t *testing.T) { forEachRelease(t, checkReleasedData) }
 
 func checkReleasedData(t *testing.T, r release) {
-	for _, form := range releasedForms {
+	for _, form := range r.forms() {
 		t.Run(form.name, func(t *testing.T) {
-			if r != releases[len(releases)-1] || form.name != "killed" {
+			if r != lastRelease() || form.name != "killed" {
 				sizetest.MediumOrLong(t)
 			}
 			t.Parallel()
@@ -96,11 +98,20 @@ func checkReleasedData(t *testing.T, r release) {
 	}
 }
 
+// serverIn prepares a server with a data directory, without starting it.
+func serverIn(t *testing.T, program, dir string, args ...string) *cluster.Process {
+	t.Helper()
+	p := cluster.NewProcess(t, "server", args...)
+	p.Program = program
+	p.Dir = dir
+	p.TokenDir = dir
+	return p
+}
+
 // openServer starts a server on the data directory, and reads all that it has.
 func openServer(t *testing.T, r release, program, dir string) []string {
 	t.Helper()
-	p := cluster.NewProcess(t, "server")
-	p.Program, p.Dir, p.TokenDir = program, filepath.Join(dir, "server"), filepath.Join(dir, "server")
+	p := serverIn(t, program, filepath.Join(dir, "server"))
 	sound(p)
 	p.Restart()
 	lines := append(metadataOf(t, r, p, "/v1/audit"), keysOf(t, r, p)...)
@@ -199,6 +210,12 @@ func metadataOf(t *testing.T, r release, p *cluster.Process, more ...string) []s
 	for _, name := range r.namespaces() {
 		paths = append(paths, "/v1/namespaces/"+name+"/tokens")
 	}
+	return responsesOf(t, p, paths...)
+}
+
+// responsesOf returns one line for each value that the admin API returns for the paths.
+func responsesOf(t *testing.T, p *cluster.Process, paths ...string) []string {
+	t.Helper()
 	var lines []string
 	for _, path := range paths {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+p.HTTPAddr+path, nil)
@@ -245,8 +262,22 @@ func flatten(lines []string, at string, v any) []string {
 // keysOf returns lines that describe the type, expiry and content of every key.
 func keysOf(t *testing.T, r release, p *cluster.Process) []string {
 	t.Helper()
+	lines := keysIn(t, p, r.namespaces()...)
+	if r.format >= 4 {
+		lines = append(lines, format4Answers(t, p)...)
+	}
+	if r.format >= 5 {
+		lines = append(lines, format5Answers(t, p)...)
+	}
+	slices.Sort(lines)
+	return lines
+}
+
+// keysIn is like keysOf for the keys of some namespaces.
+func keysIn(t *testing.T, p *cluster.Process, namespaces ...string) []string {
+	t.Helper()
 	var lines []string
-	for _, name := range r.namespaces() {
+	for _, name := range namespaces {
 		for _, db := range releasedDatabases {
 			reader := &keyReader{t: t, c: p.Redis(secretOf(name), func(o *redis.Options) { o.DB, o.Protocol = db, 2 })}
 			p.RetryUntil("serving", func(ctx context.Context) error { return reader.c.Ping(ctx).Err() })
@@ -261,9 +292,6 @@ func keysOf(t *testing.T, r release, p *cluster.Process) []string {
 			cluster.Must(t, keys.Err())
 			lines = append(lines, reader.lines...)
 		}
-	}
-	if r.format >= 4 {
-		lines = append(lines, format4Answers(t, p)...)
 	}
 	slices.Sort(lines)
 	return lines

@@ -41,22 +41,51 @@ func TestWriteReleased(t *testing.T) {
 	t.Run("surface", func(t *testing.T) { writeSurface(t, r) })
 }
 
-// writeData makes an archive of each form of stored data.
+// writeData makes an archive of each form of stored data. Each writer makes the directories of its forms below out.
 func writeData(t *testing.T, r release) {
 	t.Helper()
-	old, out := r.build(t), t.TempDir()
-	writeServer(t, r, old, out)
-	writeCluster(t, r, old, filepath.Join(out, "cluster"))
-	for _, form := range releasedForms {
-		dir, copied := filepath.Join(out, form.name), t.TempDir()
-		copyDir(t, dir, copied)
-		begun := time.Now()
-		lines := withoutRecordsSince(t, form.open(t, r, old, copied), begun)
-		cluster.Must(t, os.WriteFile(filepath.Join(dir, contentsFile), []byte(strings.Join(lines, "\n")+"\n"), 0o600))
-		data := pack(t, dir)
-		cluster.Must(t, os.WriteFile(r.file(form.name+".tgz"), data, 0o644))
-		t.Logf("%s: %d bytes, %d lines", form.name, len(data), len(lines))
+	old := r.build(t)
+	record := func(name string, write func(t *testing.T, r release, old, out string)) {
+		t.Run(name, func(t *testing.T) {
+			out := t.TempDir()
+			write(t, r, old, out)
+			for _, form := range r.forms() {
+				dir := filepath.Join(out, form.name)
+				if _, err := os.Stat(dir); err == nil {
+					writeArchive(t, r, form, old, dir)
+				}
+			}
+		})
 	}
+	record("server", writeServer)
+	record("cluster", writeCluster)
+	if r.format >= 5 {
+		record("regions", writeRegions)
+		record("history", writeHistory)
+		record("export", writeExport)
+		record("held", writeHeld)
+	}
+}
+
+// writeArchive packs a directory, together with what the released program reads from a copy of it.
+func writeArchive(t *testing.T, r release, form storedForm, old, dir string) {
+	t.Helper()
+	copied := t.TempDir()
+	copyDir(t, dir, copied)
+	begun := time.Now()
+	lines := withoutRecordsSince(t, form.open(t, r, old, copied), begun)
+	lines = slices.DeleteFunc(lines, func(line string) bool { return isModifiedSince(line, begun) })
+	cluster.Must(t, os.WriteFile(filepath.Join(dir, contentsFile), []byte(strings.Join(lines, "\n")+"\n"), 0o600))
+	data := pack(t, dir)
+	cluster.Must(t, os.WriteFile(r.file(form.name+".tgz"), data, 0o644))
+	t.Logf("%s: %d bytes, %d lines", form.name, len(data), len(lines))
+}
+
+// isModifiedSince reports whether a line has the time of a change since begun. Starting from a save changes a sharded namespace's record.
+func isModifiedSince(line string, begun time.Time) bool {
+	_, text, _ := strings.Cut(line, ".modified_at = ")
+	at, err := time.Parse(time.RFC3339, text)
+	return err == nil && !at.Before(begun)
 }
 
 // withoutRecordsSince drops the audit records written since begun, which come from opening the data.
@@ -149,7 +178,7 @@ func writeCluster(t *testing.T, r release, old, out string) {
 	}
 	for i, name := range names {
 		nodes[i].Stop()
-		copyDir(t, nodes[i].Dir, filepath.Join(out, name))
+		copyDir(t, nodes[i].Dir, filepath.Join(out, "cluster", name))
 	}
 }
 
@@ -182,6 +211,9 @@ func fillMetadata(t *testing.T, r release, p *cluster.Process) {
 	}
 	if r.format >= 4 {
 		fillFormat4Metadata(p)
+	}
+	if r.format >= 5 {
+		fillFormat5Metadata(p)
 	}
 	p.MustCLI("token", "revoke", "acme", p.CreateToken("acme", "a-token-that-is-revoked"))
 }
@@ -217,6 +249,9 @@ func fillKeys(t *testing.T, r release, p *cluster.Process) {
 				fillFormat4Types(do)
 			}
 		}
+	}
+	if r.format >= 5 {
+		fillFormat5Keys(t, p)
 	}
 	// Wait until the key with a TTL of 1 ms has expired.
 	cluster.WaitFor(t, func() bool { return p.Redis(secretOf("acme")).Exists(ctx, "brief").Val() == 0 })

@@ -2,6 +2,7 @@ package released
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"slices"
 	"strconv"
@@ -12,25 +13,30 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
+var upgradeKeys = flag.Int("upgrade.keys", 500_000, "the number of keys in TestUpgradeThenFullSync")
+
 // loadedTenant is a namespace whose keys are key:0, key:1 and so on.
 type loadedTenant struct {
 	name, token string
 	keys        int
 }
 
-// The last release stores 500,000 keys in 17 namespaces. After the upgrade, a new replica has them all from its first answer (P1).
+// A release stores 500,000 keys in 17 namespaces. After the upgrade, a new replica has them all from its first answer (P1).
 func TestUpgradeThenFullSync(t *testing.T) {
 	if !*upgrades {
 		t.Skip("needs -upgrade: it builds the released program")
 	}
-	const namespaces, keys = 17, 500_000
-	r := releases[len(releases)-1]
+	forEachWayBack(t, upgradeThenFullSync)
+}
+
+func upgradeThenFullSync(t *testing.T, r release) {
+	const namespaces = 17
 	old := r.build(t)
 	m := newMixed(t, old, r.format)
 	var tenants []loadedTenant
 	for i := range namespaces {
 		name := fmt.Sprintf("tenant-%02d", i)
-		tenant := loadedTenant{name: name, token: m.create(m.meta[0], name).Token.Secret, keys: keys/namespaces + i}
+		tenant := loadedTenant{name: name, token: m.create(m.meta[0], name).Token.Secret, keys: *upgradeKeys/namespaces + i}
 		tenant.load(t, m.data[0])
 		tenants = append(tenants, tenant)
 	}

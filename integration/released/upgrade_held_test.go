@@ -18,14 +18,21 @@ import (
 	"github.com/atolldb/atoll/internal/retry"
 )
 
-// TestUpgradeHeld follows the manual under writes: from the last release to this program, back, forward again, and to the finish.
+// TestUpgradeHeld follows the manual under writes: from a release to this program, back, forward again, and to the finish.
 func TestUpgradeHeld(t *testing.T) {
 	if !*upgrades {
 		t.Skip("needs -upgrade: it builds the released program")
 	}
-	r := releases[len(releases)-1]
+	forEachWayBack(t, upgradeHeld)
+}
+
+func upgradeHeld(t *testing.T, r release) {
 	old := r.build(t)
-	for name, kinds := range map[string]string{"single": "server", "servers": "server server server", "separate": "meta meta meta data data data"} {
+	shapes := map[string]string{"single": "server", "servers": "server server server", "separate": "meta meta meta data data data"}
+	if r.format >= 5 {
+		shapes["regions"] = "server server server meta@west data@west"
+	}
+	for name, kinds := range shapes {
 		t.Run(name, func(t *testing.T) {
 			h := startHeld(t, r, old, strings.Fields(kinds))
 			meta, data := h.meta[0], h.data[0]
@@ -35,11 +42,13 @@ func TestUpgradeHeld(t *testing.T) {
 			meta.MustCLI("backup", "run")
 
 			h.rollAll("")
-			h.fill()
-			requireHeld(meta, data)
+			h.fill(r)
+			requireHeld(meta, data, r.format)
 			wantKeys := keysOf(t, r, data)
 			wantMetadata := slices.DeleteFunc(metadataOf(t, r, meta), changesWithUse)
-			wantMetadata = slices.DeleteFunc(wantMetadata, isNewResponseField)
+			if r.format < 5 {
+				wantMetadata = slices.DeleteFunc(wantMetadata, isNewResponseField)
+			}
 			h.restoreWithRelease(destination, wantKeys)
 
 			for _, program := range []string{old, ""} {
@@ -53,14 +62,14 @@ func TestUpgradeHeld(t *testing.T) {
 				meta.MustCLI("backup", "verify", "latest")
 				meta.MustCLI("backup", "run")
 			}
-			requireHeld(meta, data)
+			requireHeld(meta, data, r.format)
 			finishHeld(meta, data)
 			stopAndCheckWrites()
 		})
 	}
 }
 
-// isNewResponseField reports whether a line of metadataOf has a field that the last release's API doesn't show.
+// isNewResponseField reports whether a line of metadataOf has a field that the API of 0.3.0 doesn't show.
 func isNewResponseField(line string) bool {
 	return strings.Contains(line, "/tokens.tokens[") && strings.Contains(line, ".namespace_id = ")
 }
@@ -73,13 +82,18 @@ type heldCluster struct {
 	nodes   map[string]*cluster.Process
 }
 
+// startHeld starts a node of each kind. The kind of a standby ends with @ and its region.
 func startHeld(t *testing.T, r release, old string, kinds []string) *heldCluster {
 	h := &heldCluster{mixed: &mixed{t: t}, release: r, old: old, nodes: map[string]*cluster.Process{}}
-	for i, kind := range kinds {
+	for i, node := range kinds {
+		kind, region, isStandby := strings.Cut(node, "@")
 		id := fmt.Sprint(kind, "-", i)
 		p := cluster.NewProcess(t, kind, "--node-id", id, "--timeout-scale", "3")
 		p.Program = old
 		p.Env = []string{holdVariable}
+		if isStandby {
+			p.Args = append(p.Args, "--region", region)
+		}
 		if i > 0 {
 			p.Args = append(p.Args, "--join", h.meta[0].ClusterAddr)
 			p.TokenDir = h.meta[0].Dir
@@ -99,15 +113,6 @@ func startHeld(t *testing.T, r release, old string, kinds []string) *heldCluster
 	h.token = h.meta[0].CreateNamespace("tenant")
 	h.meta[0].MustCLI("ns", "update", "tenant", "--durability", "replicated")
 	return h
-}
-
-// fill stores every kind of record and key.
-func (h *heldCluster) fill() {
-	fillMetadata(h.t, h.release, h.meta[0])
-	fillKeys(h.t, h.release, h.data[0])
-	fillExpiringSeries(h.t, h.data[0])
-	h.meta[0].Reshard(shardedNamespace, 2)
-	h.meta[0].MustCLI("ns", "clone", "acme", "copy")
 }
 
 // rollAll restarts each node once with a program. Nothing but "upgrade next" waits for a restarted node.
@@ -131,7 +136,7 @@ func (h *heldCluster) rollAll(program string) {
 		} else {
 			p.Stop()
 		}
-		h.verifyWithBoth(p)
+		verifyWithBoth(p, h.old)
 		p.Program = program
 		p.Start()
 	}
@@ -142,12 +147,12 @@ func (h *heldCluster) rollAll(program string) {
 }
 
 // verifyWithBoth requires that neither program finds an unknown file, or a row that it would have written differently.
-func (h *heldCluster) verifyWithBoth(p *cluster.Process) {
-	for _, program := range []string{h.old, programtest.Path(h.t)} {
+func verifyWithBoth(p *cluster.Process, old string) {
+	for _, program := range []string{old, programtest.Path(p.T)} {
 		verify := exec.Command(program, "debug", "verify", "--data-dir", p.Dir)
 		verify.Env = cluster.Environ()
 		if out, err := verify.CombinedOutput(); err != nil {
-			h.t.Errorf("%s debug verify, after the program %q: %v\n%s", program, p.Program, err, out)
+			p.T.Errorf("%s debug verify, after the program %q: %v\n%s", program, p.Program, err, out)
 		}
 	}
 }
@@ -166,6 +171,9 @@ func (h *heldCluster) restoreWithRelease(destination string, wantKeys []string) 
 	h.meta[0].MustCLI("meta", "backup", snapshot)
 	// The restored node is never started, because it would contact the cluster's data nodes.
 	restore := exec.Command(h.old, "meta", "restore", snapshot, "--node-id", "rebuilt", "--data-dir", h.t.TempDir(), "--floor", "100000")
+	if h.release.format >= 5 {
+		restore.Args = append(restore.Args, "--region", "default")
+	}
 	restore.Env = cluster.Environ()
 	if out, err := restore.CombinedOutput(); err != nil {
 		h.t.Errorf("meta restore: %v\n%s", err, out)
@@ -216,16 +224,17 @@ func (h *heldCluster) startWrites() (stopAndCheck func()) {
 	}
 }
 
-// writeDerivedRows sets a new key, and changes values whose derived rows the other program has written. Only indexes of format
+// writeDerivedRows sets a new key, and changes values whose derived rows the other program has written. Only indexes since format
 // version 5 read the fields __language and __score.
 func writeDerivedRows(ctx context.Context, c *redis.Client, key string, i int) error {
 	_, err := c.TxPipelined(ctx, func(tx redis.Pipeliner) error {
 		tx.Set(ctx, key, i, 0)
-		tx.HSet(ctx, fmt.Sprint("doc:", i%700), "title", fmt.Sprint("running 数据库 ", i), "tag", i%7, "n", i, "v", embedding(byte(i)),
+		tx.HSet(ctx, fmt.Sprint("doc:", i%700), "title", fmt.Sprint("running 数据库 İzmir i\u0307zmir ", i), "tag", i%7, "n", i, "v", embedding(byte(i)),
 			"__language", "chinese", "__score", 0.5)
 		tx.Del(ctx, fmt.Sprint("doc:", i*13%2000))
 		tx.Do(ctx, "TS.ADD", "samples", i, 1)
 		tx.Do(ctx, "XADD", "events", "MAXLEN", "~", 200, "*", "n", i)
+		tx.Eval(ctx, "return redis.call('INCR', KEYS[1])", []string{"counted"})
 		tx.Set(ctx, fmt.Sprint("brief:", i), i, time.Second)
 		return nil
 	})

@@ -10,12 +10,13 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
-// TestUpgradeWithRegions names the first region together with the new program, and tries to add a standby before, during and after the upgrade.
+// TestUpgradeWithRegions begins with a release that has no regions. It names the first region together with the new program, and tries
+// to add a standby before, during and after the upgrade.
 func TestUpgradeWithRegions(t *testing.T) {
 	if !*upgrades {
 		t.Skip("needs -upgrade: it builds the released program")
 	}
-	r := releases[len(releases)-1]
+	r := releaseOf(4)
 	m := newMixed(t, r.build(t), r.format)
 	meta := m.meta[0]
 	upgrade := func(nodes []*cluster.Process) {

@@ -9,12 +9,15 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
-// Until the format version is raised, every node can return to the last release, with all that the current program has stored.
+// Until the format version is raised, every node can return to the earlier release, with all that the current program has stored.
 func TestUpgradeAndReturn(t *testing.T) {
 	if !*upgrades {
 		t.Skip("needs -upgrade: it builds the released program")
 	}
-	r := releases[len(releases)-1]
+	forEachWayBack(t, upgradeAndReturn)
+}
+
+func upgradeAndReturn(t *testing.T, r release) {
 	old := r.build(t)
 	m := newMixed(t, old, r.format)
 	meta := m.meta[0]
@@ -26,11 +29,7 @@ func TestUpgradeAndReturn(t *testing.T) {
 	m.waitsFor(meta, "meta-2")
 
 	meta.MustCLI("ns", "update", "tenant", "--durability", "replicated") // At async, killing the primary may lose its last writes.
-	fillMetadata(t, r, meta)
-	fillKeys(t, r, m.data[0])
-	fillExpiringSeries(t, m.data[0])
-	meta.Reshard(shardedNamespace, 2)
-	meta.MustCLI("ns", "clone", "acme", "copy")
+	m.fill(r)
 	wantMetadata := slices.DeleteFunc(metadataOf(t, r, m.meta[2]), changesWithUse)
 	wantKeys := keysOf(t, r, m.data[0])
 
@@ -58,6 +57,21 @@ func TestUpgradeAndReturn(t *testing.T) {
 		m.upgrade(p)
 	}
 	m.finish(old)
+}
+
+// fill stores every kind of record and key that a release knows, and uses the features that store more at later format versions.
+func (m *mixed) fill(r release) {
+	meta, data := m.meta[0], m.data[0]
+	fillMetadata(m.t, r, meta)
+	fillKeys(m.t, r, data)
+	if r.format < 5 { // Otherwise fillKeys has written it.
+		fillExpiringSeries(m.t, data)
+	}
+	for _, name := range []string{"acme", shardedNamespace} {
+		mustDo(data, name, "SCRIPT", "LOAD", "return 1")
+	}
+	meta.Reshard(shardedNamespace, 2)
+	meta.MustCLI("ns", "clone", "acme", "copy")
 }
 
 // fillExpiringSeries writes a series whose rule's bucket outlasts its retention. From format version 5 on, such a rule stores more.

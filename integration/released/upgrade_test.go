@@ -161,7 +161,9 @@ func (m *mixed) waitsFor(at *cluster.Process, want ...string) {
 			m.t.Errorf("atoll status doesn't name %s:\n%s", id, status)
 		}
 	}
-	m.refusesUntilUpgraded(at, want, "ns update tenant --broadcast-events on")
+	if m.format < 5 {
+		m.refusesUntilUpgraded(at, want, "ns update tenant --broadcast-events on")
+	}
 	if m.format < 4 {
 		m.refusesUntilUpgraded(at, want, "ns move tenant --rate 1MiB")
 		m.refusesShards(at, want)
@@ -211,18 +213,23 @@ func (m *mixed) lead(id string) {
 	})
 }
 
-// finish requires that the cluster reaches the latest format version, that every data node has every acknowledged write, and that nodes of
-// the released program can no longer join.
-func (m *mixed) finish(old string) {
-	m.t.Helper()
-	first := m.meta[0]
-	first.RetryUntil("at the latest format version", func(ctx context.Context) error {
-		c, err := first.Admin().Cluster(ctx)
+func awaitNewestFormat(meta *cluster.Process) {
+	meta.T.Helper()
+	meta.RetryUntil("at the latest format version", func(ctx context.Context) error {
+		c, err := meta.Admin().Cluster(ctx)
 		if err == nil && (c.FormatVersion != rpc.FormatNewest || len(c.WaitsFor) > 0) {
 			err = fmt.Errorf("format version %d, waiting for %v", c.FormatVersion, c.WaitsFor)
 		}
 		return err
 	})
+}
+
+// finish requires that the cluster reaches the latest format version, that every data node has every acknowledged write, and that nodes of
+// the released program can no longer join.
+func (m *mixed) finish(old string) {
+	m.t.Helper()
+	first := m.meta[0]
+	awaitNewestFormat(first)
 	m.check()
 	m.data[0].RetryUntil("functions can be loaded", func(ctx context.Context) error {
 		_, err := m.data[0].Do(ctx, m.token, "FUNCTION", "LOAD", "REPLACE", functionsCode)

@@ -13,7 +13,7 @@ func TestUpgradeWithZones(t *testing.T) {
 	if !*upgrades {
 		t.Skip("needs -upgrade: it builds the released program")
 	}
-	r := releases[len(releases)-1]
+	r := releaseOf(4)
 	m := newMixed(t, r.build(t), r.format)
 	for _, p := range slices.Concat(m.data, m.meta) {
 		p.Args = append(p.Args, "--zone", "east")
