@@ -1,0 +1,24 @@
+package released
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
+)
+
+// The saves and logs that 0.4.0 has kept after a failback include an abandoned log that reaches past the recorded moment. A restore to
+// that moment must never return its data.
+func TestRestoreAfterAReleasedFailback(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	t.Parallel()
+	dir := t.TempDir()
+	cluster.Must(t, unpack(releaseOf(5).file("regions.tgz"), dir))
+	east, _ := startRegions(t, "", dir)
+	restoreMoment(east, dir, "then")
+	got, err := east.Do(t.Context(), secretOf("then"), "MGET", "k", "order", "common", "later")
+	if want := "[promoted 1 1 <nil>]"; err != nil || fmt.Sprint(got) != want {
+		t.Errorf("the restore gives %v, want %s: %v", got, want, err)
+	}
+}
