@@ -194,6 +194,7 @@ type HandoffSession struct {
 	Routed        *RouteOrigin          `protobuf:"bytes,23,opt,name=routed,proto3" json:"routed,omitempty"`                                                                                                             // since format version 4, as is the next; set if the stream starts a routed session
 	RoutedWrites  map[uint32]uint64     `protobuf:"bytes,24,rep,name=routed_writes,json=routedWrites,proto3" json:"routed_writes,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // for WAIT: the groups that the session has sent writes to, and their epochs then
 	PinnedShard   uint64                `protobuf:"varint,25,opt,name=pinned_shard,json=pinnedShard,proto3" json:"pinned_shard,omitempty"`                                                                               // since format version 4; the shard that the client has chosen with NAMESPACE PIN
+	Scripts       *HandoffScripts       `protobuf:"bytes,26,opt,name=scripts,proto3" json:"scripts,omitempty"`                                                                                                           // since format version 6; if absent, the session may have left scripts behind
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -401,6 +402,13 @@ func (x *HandoffSession) GetPinnedShard() uint64 {
 		return x.PinnedShard
 	}
 	return 0
+}
+
+func (x *HandoffSession) GetScripts() *HandoffScripts {
+	if x != nil {
+		return x.Scripts
+	}
+	return nil
 }
 
 // HandoffWrites are the log positions from which WAIT learns whether a failover has lost a session's writes.
@@ -1196,7 +1204,7 @@ var File_atoll_v1_handoff_proto protoreflect.FileDescriptor
 
 const file_atoll_v1_handoff_proto_rawDesc = "" +
 	"\n" +
-	"\x16atoll/v1/handoff.proto\x12\batoll.v1\x1a\x14atoll/v1/types.proto\"\xf5\x01\n" +
+	"\x16atoll/v1/handoff.proto\x12\batoll.v1\x1a\x16atoll/v1/scripts.proto\x1a\x14atoll/v1/types.proto\"\xf5\x01\n" +
 	"\x0eHandoffRequest\x12!\n" +
 	"\fwire_version\x18\x01 \x01(\rR\vwireVersion\x12\x1d\n" +
 	"\n" +
@@ -1205,7 +1213,7 @@ const file_atoll_v1_handoff_proto_rawDesc = "" +
 	"to_node_id\x18\x03 \x01(\tR\btoNodeId\x12!\n" +
 	"\fmin_revision\x18\x04 \x01(\x04R\vminRevision\x122\n" +
 	"\asession\x18\x05 \x01(\v2\x18.atoll.v1.HandoffSessionR\asession\x12,\n" +
-	"\x05claim\x18\x06 \x01(\v2\x16.atoll.v1.HistoryClaimR\x05claim\"\xb5\a\n" +
+	"\x05claim\x18\x06 \x01(\v2\x16.atoll.v1.HistoryClaimR\x05claim\"\xe9\a\n" +
 	"\x0eHandoffSession\x12\x19\n" +
 	"\btoken_id\x18\x01 \x01(\tR\atokenId\x12\x1d\n" +
 	"\n" +
@@ -1239,7 +1247,8 @@ const file_atoll_v1_handoff_proto_rawDesc = "" +
 	"\x06writes\x18\x16 \x01(\v2\x17.atoll.v1.HandoffWritesR\x06writes\x12-\n" +
 	"\x06routed\x18\x17 \x01(\v2\x15.atoll.v1.RouteOriginR\x06routed\x12O\n" +
 	"\rrouted_writes\x18\x18 \x03(\v2*.atoll.v1.HandoffSession.RoutedWritesEntryR\froutedWrites\x12!\n" +
-	"\fpinned_shard\x18\x19 \x01(\x04R\vpinnedShard\x1a?\n" +
+	"\fpinned_shard\x18\x19 \x01(\x04R\vpinnedShard\x122\n" +
+	"\ascripts\x18\x1a \x01(\v2\x18.atoll.v1.HandoffScriptsR\ascripts\x1a?\n" +
 	"\x11RoutedWritesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x8f\x01\n" +
@@ -1344,8 +1353,9 @@ var file_atoll_v1_handoff_proto_goTypes = []any{
 	(*RouteNotice)(nil),          // 13: atoll.v1.RouteNotice
 	nil,                          // 14: atoll.v1.HandoffSession.RoutedWritesEntry
 	(*HistoryClaim)(nil),         // 15: atoll.v1.HistoryClaim
-	(*Position)(nil),             // 16: atoll.v1.Position
-	(Role)(0),                    // 17: atoll.v1.Role
+	(*HandoffScripts)(nil),       // 16: atoll.v1.HandoffScripts
+	(*Position)(nil),             // 17: atoll.v1.Position
+	(Role)(0),                    // 18: atoll.v1.Role
 }
 var file_atoll_v1_handoff_proto_depIdxs = []int32{
 	2,  // 0: atoll.v1.HandoffRequest.session:type_name -> atoll.v1.HandoffSession
@@ -1355,18 +1365,19 @@ var file_atoll_v1_handoff_proto_depIdxs = []int32{
 	3,  // 4: atoll.v1.HandoffSession.writes:type_name -> atoll.v1.HandoffWrites
 	6,  // 5: atoll.v1.HandoffSession.routed:type_name -> atoll.v1.RouteOrigin
 	14, // 6: atoll.v1.HandoffSession.routed_writes:type_name -> atoll.v1.HandoffSession.RoutedWritesEntry
-	16, // 7: atoll.v1.HandoffWrites.last:type_name -> atoll.v1.Position
-	16, // 8: atoll.v1.HandoffWrites.previous_epoch:type_name -> atoll.v1.Position
-	10, // 9: atoll.v1.RouteOrigin.api:type_name -> atoll.v1.RouteAPIGrant
-	7,  // 10: atoll.v1.RouteOrigin.subscribers:type_name -> atoll.v1.SubscriberQuery
-	9,  // 11: atoll.v1.SubscriberReport.topics:type_name -> atoll.v1.SubscriberTopic
-	17, // 12: atoll.v1.RouteAPIGrant.role:type_name -> atoll.v1.Role
-	12, // 13: atoll.v1.RouteSettings.tracking:type_name -> atoll.v1.RouteTracking
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	16, // 7: atoll.v1.HandoffSession.scripts:type_name -> atoll.v1.HandoffScripts
+	17, // 8: atoll.v1.HandoffWrites.last:type_name -> atoll.v1.Position
+	17, // 9: atoll.v1.HandoffWrites.previous_epoch:type_name -> atoll.v1.Position
+	10, // 10: atoll.v1.RouteOrigin.api:type_name -> atoll.v1.RouteAPIGrant
+	7,  // 11: atoll.v1.RouteOrigin.subscribers:type_name -> atoll.v1.SubscriberQuery
+	9,  // 12: atoll.v1.SubscriberReport.topics:type_name -> atoll.v1.SubscriberTopic
+	18, // 13: atoll.v1.RouteAPIGrant.role:type_name -> atoll.v1.Role
+	12, // 14: atoll.v1.RouteSettings.tracking:type_name -> atoll.v1.RouteTracking
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_handoff_proto_init() }
@@ -1374,6 +1385,7 @@ func file_atoll_v1_handoff_proto_init() {
 	if File_atoll_v1_handoff_proto != nil {
 		return
 	}
+	file_atoll_v1_scripts_proto_init()
 	file_atoll_v1_types_proto_init()
 	file_atoll_v1_handoff_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
