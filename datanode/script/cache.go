@@ -6,9 +6,11 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/internal/budget"
+	"github.com/atolldb/atoll/datanode/internal/scriptcopy"
 )
 
 const (
@@ -18,6 +20,8 @@ const (
 	cacheScripts = 10_000
 	// recentMax is the number of evicted scripts whose metadata a cache remembers.
 	recentMax = 16
+	// loadedNow takes the place of a timestamp for a script that a client of this node is sending.
+	loadedNow = 0
 )
 
 var (
@@ -43,6 +47,8 @@ type Cache struct {
 	//
 	// Deprecated: Leave it nil, and add the cache to Memory.Retainers.
 	Reclaim func(bytes int, refused *budget.Error) bool
+	// Clock, if not nil, orders loads and flushes against those on other nodes.
+	Clock func() time.Time
 
 	mu        sync.Mutex
 	by        map[SHA]*Script
@@ -51,16 +57,37 @@ type Cache struct {
 	evictable int       // of those in used
 	index     int       // the last size passed to SetIndexBytes
 	closed    bool
+	state     scriptcopy.State
+	timestamp int64 // the latest that the cache has issued or seen
 	// recent holds the metadata of the last scripts that were evicted or didn't fit. A script is looked up several
 	// times before each call runs. Without this list, every lookup would recompile it and reset its hints, such as
 	// Script.Undeclared.
 	recent []*Script
 }
 
-// Find returns a cached script, or nil.
+// Find returns a cached script that a client has named by its SHA, or nil.
 func (c *Cache) Find(sha SHA) *Script {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	s := c.use(sha)
+	if s != nil {
+		c.state.UsedBySHA = true
+	}
+	return s
+}
+
+// findCode returns a cached script and its code, or nil for both.
+func (c *Cache) findCode(sha SHA) (*Script, *Code) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if s := c.use(sha); s != nil {
+		return s, s.code.Load()
+	}
+	return nil, nil
+}
+
+// use returns a cached script or nil, and makes it the most recently used. The caller holds c.mu.
+func (c *Cache) use(sha SHA) *Script {
 	s := c.by[sha]
 	if s != nil && s.element != nil {
 		c.used.MoveToFront(s.element)
@@ -96,17 +123,18 @@ func (c *Cache) insertCompiled(s *Script, code *Code, err error) (*Script, error
 	if err != nil {
 		return nil, err
 	}
-	s, _ = c.insert(s, code, false) // If it doesn't fit, Code compiles it again for each call.
+	s, _ = c.insert(s, code, false, loadedNow) // If it doesn't fit, Code compiles it again for each call.
 	return s, nil
 }
 
-// findCachedOrRecent returns a cached or recent script, or nil.
+// findCachedOrRecent returns a cached or recent script whose source the caller has, or nil.
 func (c *Cache) findCachedOrRecent(sha SHA) *Script {
-	if s := c.Find(sha); s != nil {
-		return s
-	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if s := c.use(sha); s != nil {
+		s.loaded = c.nextTimestamp()
+		return s
+	}
 	if i := slices.IndexFunc(c.recent, func(s *Script) bool { return s.SHA == sha }); i >= 0 {
 		return c.recent[i]
 	}
@@ -116,18 +144,18 @@ func (c *Cache) findCachedOrRecent(sha SHA) *Script {
 // Load compiles a script and caches it until Flush, or until the namespace must yield memory to a smaller one. It returns an
 // error if the script is invalid or there is no memory for it.
 func (c *Cache) Load(source []byte) (*Script, error) {
-	var code *Code
-	s := c.Find(Sum(source))
-	if s != nil {
-		code = s.code.Load()
-	}
+	return c.load(source, true, loadedNow)
+}
+
+func (c *Cache) load(source []byte, pin bool, loaded int64) (*Script, error) {
+	s, code := c.findCode(Sum(source))
 	if code == nil {
 		var err error
 		if s, code, err = compileScript(source, c.Memory); err != nil {
 			return nil, err
 		}
 	}
-	if s, err := c.insert(s, code, true); err == nil {
+	if s, err := c.insert(s, code, pin, loaded); err == nil {
 		return s, nil
 	}
 	return nil, errNoRoom
@@ -139,10 +167,8 @@ func (c *Cache) Code(s *Script, source func() []byte) (*Code, error) {
 	if code := s.code.Load(); code != nil {
 		return code, nil
 	}
-	if again := c.Find(s.SHA); again != nil {
-		if code := again.code.Load(); code != nil {
-			return code, nil
-		}
+	if _, code := c.findCode(s.SHA); code != nil {
+		return code, nil
 	}
 	if source == nil {
 		return nil, ErrUnknown
@@ -155,18 +181,18 @@ func (c *Cache) Code(s *Script, source func() []byte) (*Code, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, _ = c.insert(s, code, false) // it can run without being cached
+	_, _ = c.insert(s, code, false, loadedNow) // it can run without being cached
 	return code, nil
 }
 
 // insert caches a script and returns it, or returns the copy that another client has cached meanwhile.
-func (c *Cache) insert(s *Script, code *Code, pin bool) (*Script, error) {
+func (c *Cache) insert(s *Script, code *Code, pin bool, loaded int64) (*Script, error) {
 	class := budget.Cached
 	if pin {
 		class = budget.Pinned
 	}
 	for {
-		cached, err := c.tryInsert(s, code, pin)
+		cached, err := c.tryInsert(s, code, pin, loaded)
 		if !c.reclaimForRetry(code.bytes, class, err) {
 			return cached, err
 		}
@@ -183,10 +209,14 @@ func (c *Cache) reclaimForRetry(bytes int, class budget.Class, err error) bool {
 }
 
 // tryInsert tries once to cache a script, without reclaiming memory. If pin is set, the script is not in the LRU list.
-func (c *Cache) tryInsert(s *Script, code *Code, pin bool) (*Script, error) {
+func (c *Cache) tryInsert(s *Script, code *Code, pin bool, loaded int64) (*Script, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if loaded != loadedNow && loaded <= c.state.Flushed {
+		return s, nil
+	}
 	if cached := c.by[s.SHA]; cached != nil {
+		c.recordLoad(cached, pin, loaded)
 		if pin && cached.element != nil {
 			c.removeFromLRU(cached)
 		}
@@ -200,6 +230,7 @@ func (c *Cache) tryInsert(s *Script, code *Code, pin bool) (*Script, error) {
 		c.by = make(map[SHA]*Script)
 	}
 	c.by[s.SHA] = s
+	c.recordLoad(s, pin, loaded)
 	s.code.Store(code)
 	c.addBytes(code.bytes)
 	if !pin {
@@ -322,14 +353,32 @@ func (c *Cache) trySetIndexBytes(bytes int) (more int, err error) {
 	return more, nil
 }
 
-// Flush forgets all scripts.
+// Flush forgets all scripts, and keeps Import from adding any that were loaded earlier.
 func (c *Cache) Flush() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.state.Flushed = c.recordChange()
+	c.removeLoadedUntil(c.timestamp)
+}
+
+// Clear forgets all scripts. Unlike Flush, it has no effect on those of other nodes.
+func (c *Cache) Clear() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.removeLoadedUntil(c.timestamp)
+}
+
+func (c *Cache) removeLoadedUntil(timestamp int64) {
 	for _, s := range c.by {
-		c.remove(s)
+		if s.loaded <= timestamp {
+			c.remove(s)
+		}
 	}
-	c.by, c.recent = nil, nil
+	c.recent = nil
+	if len(c.by) == 0 {
+		c.by = nil
+		c.state.UsedBySHA = false
+	}
 }
 
 // Close empties the cache and releases its memory charge. A closed cache accepts no scripts, so commands that are still
@@ -338,7 +387,7 @@ func (c *Cache) Close() {
 	c.mu.Lock()
 	c.closed = true
 	c.mu.Unlock()
-	c.Flush()
+	c.Clear()
 	_, _ = c.trySetIndexBytes(0) // shrinking never fails
 }
 

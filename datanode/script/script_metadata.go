@@ -66,6 +66,9 @@ type Script struct {
 	library bool
 	code    atomic.Pointer[Code] // nil while its cache doesn't have it
 	element *list.Element        // in its cache's list of evictable scripts, and guarded by that cache's lock
+	// loaded is the timestamp at which a client last sent the source to any node, and changed the version of the cache that has
+	// recorded a load. The cache's lock guards both.
+	loaded, changed int64
 }
 
 // Text returns the script's source. ok is false if its cache has evicted it.

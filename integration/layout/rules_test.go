@@ -120,7 +120,9 @@ var layers = []layer{
 	{"datanode/internal/search/exchange", []string{"datanode/internal/search/schema", "datanode/rdb"}},
 	{"datanode/internal/search/...", []string{"datanode/internal/search/...", "datanode/internal/budget", "datanode/internal/jsondoc", "datanode/internal/jsonpath", "datanode/datatype", "datanode/store"}},
 	{"datanode/script/lua/...", []string{"datanode/script/lua/..."}}, // independent of Atoll
-	{"datanode/script", []string{"datanode/internal/work", "datanode/internal/budget", "datanode/script/lua", "datanode/command/family", "datanode/datatype"}},
+	{"datanode/internal/scriptcopy", nil},
+	{"datanode/internal/scriptsync", []string{"rpc/...", "datanode/internal/recipient", "datanode/internal/scriptcopy", "datanode/script", "datanode/tenant"}},
+	{"datanode/script", []string{"datanode/internal/scriptcopy", "datanode/internal/work", "datanode/internal/budget", "datanode/script/lua", "datanode/command/family", "datanode/datatype"}},
 	{"datanode/tenant", []string{"datanode/internal/metaroute", "rpc/...", "datanode/diskfile"}},
 	{"datanode/internal/viewtrust", []string{"rpc/atollpb", "datanode/tenant"}},
 	{"datanode/membership", []string{"datanode/internal/metaroute", "rpc/...", "datanode/tenant"}},
@@ -192,7 +194,7 @@ var layers = []layer{
 		"rpc/atollpb", "datanode/command/internal/tracking", "datanode/command/family", "datanode/internal/multiplex", "datanode/script", "datanode/tenant", "datanode/store",
 	}},
 	{"datanode/command", []string{
-		"datanode/internal/standby", "datanode/internal/work", "datanode/internal/readbarrier", "datanode/command/internal/...", "datanode/internal/multiplex", "datanode/internal/refusal", "datanode/internal/search", "datanode/internal/search/index", "datanode/internal/search/settings",
+		"datanode/internal/standby", "datanode/internal/work", "datanode/internal/readbarrier", "datanode/internal/scriptsync", "datanode/command/internal/...", "datanode/internal/multiplex", "datanode/internal/refusal", "datanode/internal/search", "datanode/internal/search/index", "datanode/internal/search/settings",
 		"rpc/...", "datanode/internal/budget", "datanode/internal/evict", "datanode/rdb", "datanode/command/family", "datanode/command/internal/reference", "datanode/script",
 		"datanode/tenant", "datanode/datatype", "datanode/store", "datanode/replog",
 	}},
