@@ -19,6 +19,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/machinefs"
 	"github.com/atolldb/atoll/datanode/internal/move"
 	"github.com/atolldb/atoll/datanode/internal/regionfence"
+	"github.com/atolldb/atoll/datanode/internal/scriptsync"
 	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/internal/search/index"
 	"github.com/atolldb/atoll/datanode/internal/viewtrust"
@@ -64,6 +65,7 @@ type Node struct {
 	executor      *command.Executor
 	forwardClient *forward.Client
 	forwardServer *forward.Server
+	scripts       *scriptsync.Syncer
 	relay         *relay.Relay
 	liveness      membership.Liveness
 
@@ -261,6 +263,7 @@ func (n *Node) Register(s grpc.ServiceRegistrar) {
 	atollpb.RegisterDataFailbackServer(s, failbackServer{n: n})
 	atollpb.RegisterTransferServer(s, transferServer{n: n})
 	atollpb.RegisterArrivalsServer(s, move.ArrivalsServer{Worker: n.moves})
+	atollpb.RegisterScriptsServer(s, scriptsync.Server{Syncer: n.scripts})
 	atollpb.RegisterPastDataServer(s, pastDataServer{n: n})
 	atollpb.RegisterTenantDataServer(s, tenantDataServer{n: n})
 }
@@ -292,6 +295,7 @@ func (n *Node) run(ctx context.Context) error {
 	start("follow a promoted region", unfailing(n.adopter.Run))
 	start("announce promotions", unfailing(n.announcePromotions))
 	start("relay", n.relay.Run)
+	start("copy cached scripts", unfailing(n.scripts.Run))
 	start("watch the disk", unfailing(n.watchDisk))
 	start("measure disk use", unfailing(n.measureDisk))
 	start("cancel calls to former primaries", unfailing(n.forwardClient.Run))
@@ -302,6 +306,7 @@ func (n *Node) run(ctx context.Context) error {
 	if err := context.Cause(ctx); err != nil && !errors.Is(err, context.Canceled) {
 		return err
 	}
+	n.scripts.Linger()
 	return nil
 }
 

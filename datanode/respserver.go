@@ -13,6 +13,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/handoff"
 	"github.com/atolldb/atoll/datanode/internal/multiplex"
 	"github.com/atolldb/atoll/datanode/internal/proxyproto"
+	"github.com/atolldb/atoll/datanode/internal/scriptsync"
 	"github.com/atolldb/atoll/datanode/relay"
 	"github.com/atolldb/atoll/datanode/resp"
 	"github.com/atolldb/atoll/datanode/store"
@@ -47,12 +48,15 @@ func (n *Node) buildServer() error {
 	limits := n.cfg.Run
 	limits.BulkBytes, limits.Threads, limits.BudgetBytes = serverLimits.Reader.BulkBytes, serverLimits.Threads, n.cfg.RunsBytes
 	limits.TimeoutScale, limits.EvictionBytes = n.cfg.TimeoutScale, n.cfg.EvictionBytes
+	n.scripts = scriptsync.New(scriptsync.Config{
+		NodeID: n.cfg.NodeID, GroupID: n.member.GroupID, Views: n.views, Conn: n.conns.Get, TimeoutScale: n.cfg.TimeoutScale, Log: n.cfg.Log,
+	})
 	ex := command.NewExecutor(command.Config{
 		Node: n, GroupID: n.member.GroupID, Sessions: sessions, Specs: command.All(), Env: env, Limits: limits, Version: n.cfg.Version, Shutdown: n.cfg.Shutdown,
 		Yield: n.yield, Log: n.cfg.Log, LeadingEpoch: n.leadingEpoch, VisibleAcks: n.visibleAcks, ReadBarriers: n.member.ReadBarriers(),
 		OpenRoute: func(ctx context.Context, v *tenant.View, node string, session *atollpb.HandoffSession) (*multiplex.Stream, error) {
 			return n.server.Handoffs.OpenRoute(ctx, v, node, session)
-		}, View: n.views.Current, Zone: n.cfg.Zone,
+		}, View: n.views.Current, Zone: n.cfg.Zone, ScriptSync: n.scripts,
 	})
 	n.relay = relay.New(relay.Config{
 		JoinedGroup: n.groupID, NodeID: n.cfg.NodeID, ClusterID: n.identity.ClusterID, Views: n.views, Conn: n.conns.Get,

@@ -39,6 +39,11 @@ func (e *Executor) admit(s *Session, handle StoreHandle, cmds []redcon.Command) 
 	if !e.admitSession(s, handle, cmds[0].Args) {
 		return nil
 	}
+	cmds = cmds[:e.countBeforeScriptWait(s, handle, cmds)]
+	if len(cmds) == 0 {
+		e.stopForScripts(s)
+		return nil
+	}
 	s.push.DrainAndPause(s.Out) // Messages that have already arrived go before the replies.
 	part := &s.scratch.get().parts[0]
 	part.plan = e.plan(part.plan[:0], &s.scratch.get().candidate, s, handle, cmds, e.limits.RunCommands)

@@ -94,9 +94,13 @@ func (e *Executor) WakeOnPrimaryChange(v *tenant.View, all bool) {
 	if !all && epoch == e.followedEpoch {
 		return
 	}
+	demoted := epoch != e.followedEpoch && v.Group(e.groupID()).GetPrimary() != e.nodeID()
 	e.followedEpoch = epoch
 	for _, st := range e.stats.namespaces.activeStates() {
 		e.wakeFollowers(v, st)
+		if demoted {
+			e.wakeOnFormerPrimary(st)
+		}
 	}
 }
 

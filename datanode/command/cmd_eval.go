@@ -27,21 +27,22 @@ func scriptSpecs() []family.Spec {
 	sub := func(name string, arity int, since, summary string, more family.Flags, run func(*Ctx)) family.Spec {
 		return family.Spec{Name: name, Arity: arity, Flags: about | more, Scope: family.ScopeTenant, Since: since, Summary: summary, Run: onSession(run)}
 	}
+	usesCache := func(s family.Spec) family.Spec { return withTraits(family.TraitScriptCache, s) }
 	return []family.Spec{
 		withKind(family.KindEval, spec("eval", "2.6.0", "Runs a Lua script.", "2# RW access update", 0)),
-		withKind(family.KindEvalSHA, spec("evalsha", "2.6.0", "Runs a cached script, identified by its SHA-1.", "2# RW access update", 0)),
+		usesCache(withKind(family.KindEvalSHA, spec("evalsha", "2.6.0", "Runs a cached script, identified by its SHA-1.", "2# RW access update", 0))),
 		withKind(family.KindEval, spec("eval_ro", "7.0.0", "Runs a Lua script that may not write.", "2# RO access", family.FlagReadOnly)),
-		withKind(family.KindEvalSHA, spec("evalsha_ro", "7.0.0", "Runs a cached script that may not write, identified by its SHA-1.", "2# RO access", family.FlagReadOnly)),
+		usesCache(withKind(family.KindEvalSHA, spec("evalsha_ro", "7.0.0", "Runs a cached script that may not write, identified by its SHA-1.", "2# RO access", family.FlagReadOnly))),
 		{Name: "script", Arity: -2, Traits: family.TraitAnyGroup | family.TraitAPI,
 			Scope: family.ScopeTenant, Group: "scripting", Since: "2.6.0", Summary: "Subcommands that cache, check and kill scripts.", Subs: []family.Spec{
 				withTraits(family.TraitNoAPI,
 					sub("debug", 3, "3.2.0", "Makes the next script fail if debugging is turned on, because Atoll has no debugger.", 0, scriptDebug)),
-				sub("exists", -3, "2.6.0", "Checks which of the given scripts are cached on this node.", 0, scriptExists),
-				withKind(family.KindScriptFlush, sub("flush", -2, "2.6.0", "Clears the namespace's script cache.", family.FlagShared, scriptFlush)),
+				usesCache(sub("exists", -3, "2.6.0", "Checks which of the given scripts are cached on this node.", 0, scriptExists)),
+				usesCache(withKind(family.KindScriptFlush, sub("flush", -2, "2.6.0", "Clears the namespace's script cache.", family.FlagShared, scriptFlush))),
 				withTraits(family.TraitNoRateLimit,
 					sub("kill", 2, "2.6.0", "Aborts the longest-running script and discards its writes.", family.FlagShared, killLongest(false))),
-				withKind(family.KindScriptLoad, sub("load", 3, "2.6.0", "Caches a script without running it.", family.FlagStale, scriptLoad)),
-				sub("show", 3, "none", "Returns the source of a script that is cached on this node, as in Valkey.", family.FlagPaid, scriptShow),
+				usesCache(withKind(family.KindScriptLoad, sub("load", 3, "2.6.0", "Caches a script without running it.", family.FlagStale, scriptLoad))),
+				usesCache(sub("show", 3, "none", "Returns the source of a script that is cached on this node, as in Valkey.", family.FlagPaid, scriptShow)),
 				family.Help("5.0.0"),
 			}},
 	}
@@ -167,7 +168,9 @@ func scriptLoad(c *Ctx) {
 		c.Fail(err)
 		return
 	}
-	c.Out.BulkString(s.SHA.String())
+	if !c.repeatOnSuccessor() {
+		c.Out.BulkString(s.SHA.String())
+	}
 }
 
 func scriptExists(c *Ctx) {
@@ -195,8 +198,10 @@ func scriptFlush(c *Ctx) {
 		c.Fail(errFlushMode)
 		return
 	}
-	c.Session.ns.state.scripts.Flush()
-	c.Out.OK()
+	c.ex.flushScripts(c.Session)
+	if !c.repeatOnSuccessor() {
+		c.Out.OK()
+	}
 }
 
 // scriptDebug implements SCRIPT DEBUG. There is no debugger, but redis-cli ignores this command's reply. So it replies

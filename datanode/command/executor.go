@@ -20,6 +20,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/sentinel"
 	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/internal/readbarrier"
+	"github.com/atolldb/atoll/datanode/internal/scriptsync"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/placement"
@@ -52,6 +53,7 @@ type Executor struct {
 	announcer         *sentinel.Announcer[*pubsub.Hub]
 	disconnector      sentinel.Disconnector
 	scripts           *script.Engine
+	scriptSync        *scriptsync.Syncer
 	multiShard        sync.Pool // Of *multiShardBatch.
 	budget            *budget.Node
 	shares            exectime.Shares
@@ -102,6 +104,8 @@ type Config struct {
 	VisibleAcks func(w readbarrier.Writes, request bool) Acks
 	// ReadBarriers are the barriers that this node has received as a replica. It may be nil.
 	ReadBarriers *readbarrier.Set
+	// ScriptSync copies cached scripts between nodes. It may be nil.
+	ScriptSync *scriptsync.Syncer
 }
 
 // NewExecutor returns an executor for the commands in c.Specs. Limits that are zero get their defaults.
@@ -146,6 +150,10 @@ func NewExecutor(c Config) *Executor {
 	e.initPushes()
 	e.stats.init(len(e.table.list), &c, &e.tunables, e.started)
 	e.stats.namespaces.init(e)
+	if c.ScriptSync != nil {
+		e.scriptSync = c.ScriptSync
+		e.scriptSync.Attach(nodeScripts{&e.stats.namespaces})
+	}
 	return e
 }
 

@@ -126,7 +126,7 @@ func (e *Executor) prepareHandoff(s *Session, grant tenant.Grant, cmds []redcon.
 	if w := s.block.waiter.Load(); w != nil {
 		cmds[0].Args = w.Call.args
 	}
-	if s.boundToNode(false) || s.pubsub.Bytes() > pubsub.HandoffBytesMax || s.replconf.FunctionsOnly {
+	if s.boundToNode(false) || s.pubsub.Bytes() > pubsub.HandoffBytesMax || s.replconf.FunctionsOnly || e.losesScripts(s, &grant) {
 		e.stats.handoffs.closed.Add(1)
 		// Clients send a pipeline again if its connection closes, which is only safe if none of it has run.
 		if partial && !s.multi.open && !s.RepliesSuppressed() {
@@ -137,7 +137,11 @@ func (e *Executor) prepareHandoff(s *Session, grant tenant.Grant, cmds []redcon.
 		s.conn.closing = true
 		return
 	}
+	if s.multi.open && e.isOnFormerPrimary(s) { // A switchover aborts no transaction.
+		s.multi.resent = true
+	}
 	state := s.handoffSnapshot()
+	state.Scripts = e.scriptsForHandoff(s, &grant)
 	if state.Subscriptions = s.takeSubscriptions(); !s.handoff.proxied() {
 		state.ProxyTokenId = grant.TokenID
 	}
@@ -205,6 +209,7 @@ func (e *Executor) CancelHandoff(s *Session, v *tenant.View, h *Handoff) []redco
 	if !e.renewGrant(s, v, e.env.NowMS()) || e.resumeSubscriptions(s, v, h.Session.GetSubscriptions()) != nil {
 		s.conn.closing = true
 	}
+	e.fetchScriptsIfArrived(s)
 	if h.Session.GetMulti() == atollpb.HandoffMulti_HANDOFF_MULTI_QUEUED {
 		return h.Commands[len(s.multi.cmds):]
 	}
@@ -271,6 +276,7 @@ func (e *Executor) ResumeAfterHandoff(s *Session, v *tenant.View, state *atollpb
 	if s.handoff.proxied() {
 		e.stats.handoffs.received.Add(1)
 	}
+	e.resumeScripts(s, state.GetScripts())
 	return e.resumeSubscriptions(s, v, state.GetSubscriptions())
 }
 

@@ -81,7 +81,7 @@ func (e *Executor) namespaceState(id uint64) *namespaceState { return e.stats.na
 // newNamespaceState returns an empty state. code is that of the namespace's previous state, or nil.
 func (e *Executor) newNamespaceState(id uint64, code *compiledCode) *namespaceState {
 	if code == nil {
-		code = e.newCompiledCode()
+		code = e.newCompiledCode(id)
 	}
 	made := &namespaceState{id: id, compiledCode: code, routedExclusive: make(chan struct{}, 1)}
 	made.execution = exectime.Meter{Counters: &made.counters, Clock: e.elapsed, Processors: e.stats.processors, Shares: &e.shares}

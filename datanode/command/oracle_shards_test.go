@@ -39,9 +39,9 @@ func TestOracleWithShards(t *testing.T) {
 					if total++; total%splitEvery != 0 || shards == 16 {
 						return
 					}
-					// Watched keys count as changed after a split, and the script cache stays with the former home.
+					// Watched keys count as changed after a split.
 					shards, splits = shards+1, splits+1
-					reset := [][]string{{"DBSIZE"}, {"UNWATCH"}, {"SCRIPT", "FLUSH"}}
+					reset := [][]string{{"DBSIZE"}, {"UNWATCH"}}
 					err := reshard(shards)
 					_, errAtoll := conn.Do(reset...)
 					_, errRedis := redis.Conn.Do(reset...)

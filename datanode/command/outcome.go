@@ -41,7 +41,7 @@ const (
 	waitRedirect    // The node is about to become the primary, so MOVED would be wrong (admission.go).
 	waitPrimary     // The group is changing its primary (primary_change_retry.go).
 	waitSeal        // The namespace is sealed for a move (placement.go).
-	waitArrival     // The namespace's data has not arrived on this node (placement.go).
+	waitArrival     // The namespace's data or scripts have not arrived on this node (placement.go).
 	waitRoom        // Keys must be evicted or expired first (eviction_wait.go).
 	waitOwnWrite    // This replica has not applied a write that it has forwarded, or that WAIT has counted (session_last_write.go).
 	waitExecution   // The namespace has passed its limit on execution time (execution_time.go).

@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/command/internal/slotspan"
 	"github.com/atolldb/atoll/datanode/command/internal/topology"
+	"github.com/atolldb/atoll/datanode/internal/scriptsync"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/placement"
 )
@@ -37,7 +38,7 @@ import (
 //   - On a primary, commands that a replica has forwarded are refused and never held. The replica holds them.
 //   - State that describes the former copy doesn't survive a move, even if the namespace has come back since: positions
 //     in the log are forgotten, watched keys count as changed, and connections that would miss messages are closed.
-//     Subscribers follow their namespace (pubsub_move.go).
+//     Subscribers and scripts follow their namespace (pubsub_move.go, script_handoff.go).
 
 const (
 	errSealed     = Error("TRYAGAIN the namespace is being moved to another group, nothing was executed")
@@ -111,6 +112,9 @@ func (e *Executor) followShards(s *Session, v *tenant.View, was *shardMap) {
 	}
 	if moved {
 		s.writes = sessionWrites{}
+		if v.FormatVersion() < scriptsync.Format && !ns.ClusterMode && s.kind.has(servesClient) {
+			s.scripts.maybeLost = true // Also if the namespace has come back.
+		}
 		subscribes := s.hasOwnerOnlySubscriptions(ns)
 		s.conn.closing = s.conn.closing || s.boundToNode(ns.ClusterMode) || subscribes && !leaves
 		s.handoff.mustRelocate.Store(subscribes)
@@ -133,7 +137,7 @@ func (e *Executor) incomingMoveID(ns *tenant.Namespace) (move uint64) {
 	return move
 }
 
-// prepareForIncomingMove forgets the scripts and the pause from a namespace's last stay in this group, and begins to retain its
+// prepareForIncomingMove forgets the pause from a namespace's last stay in this group, and begins to retain its
 // messages. It acts once for each move. A session calls it before it executes a command under a new placement. ns may be
 // nil.
 func (e *Executor) prepareForIncomingMove(st *namespaceState, ns *tenant.Namespace) {
@@ -141,8 +145,10 @@ func (e *Executor) prepareForIncomingMove(st *namespaceState, ns *tenant.Namespa
 		st.hub.RetainForMove(e.incomingMoveID(ns), func() {
 			// Clients of a sharded namespace may have been using this node all along.
 			if from, _ := st.shardMapOf(ns, e.groupID()).formerHome(); !ns.Sharded() || !ns.ClusterMode && from != e.groupID() {
-				st.scripts.Flush()
 				e.pauses.Clear(st.id)
+				if !ns.ClusterMode && !e.copiesScripts(e.view()) { // No transfer tells whether they were flushed in the meantime.
+					st.scripts.Clear()
+				}
 			}
 		})
 	}
@@ -273,8 +279,9 @@ func (e *Executor) handleNamespaceMove(v *tenant.View, st *namespaceState) {
 	if (!now.first.local || !now.home().local && !ns.ClusterMode) && e.pauses.Any() {
 		e.pauses.Clear(st.id) // Paused sessions follow too.
 	}
+	hasScripts := !ns.ClusterMode && st.scripts.State().UsedBySHA
 	for _, s := range st.orderedSessions() {
-		e.notifyOfMove(s, now, v.Revision())
+		e.notifyOfMove(s, now, v.Revision(), hasScripts)
 	}
 	if ns.Sharded() {
 		e.wakeFollowers(v, st)
@@ -288,7 +295,8 @@ func (e *Executor) handleNamespaceMove(v *tenant.View, st *namespaceState) {
 }
 
 // notifyOfMove wakes or closes a listening session that has not seen the shard map now, which comes from the view of that revision.
-func (e *Executor) notifyOfMove(s *Session, now *shardMap, revision uint64) {
+// If hasScripts is true, it wakes an idle session too.
+func (e *Executor) notifyOfMove(s *Session, now *shardMap, revision uint64, hasScripts bool) {
 	ns := now.of
 	s.info.mu.Lock()
 	was, older := s.info.shards, s.info.grant.NamespaceID == ns.ID && s.info.revision <= revision
@@ -301,7 +309,7 @@ func (e *Executor) notifyOfMove(s *Session, now *shardMap, revision uint64) {
 		e.log.Debug("session ended: its namespace has moved", "session", s.ID)
 		e.stats.handoffs.closed.Add(1)
 		s.Close()
-	case bound || subscribes || s.pubsub.Count(pubsub.Shard) > 0: // followShards decides what becomes of the session.
+	case bound || subscribes || hasScripts || s.pubsub.Count(pubsub.Shard) > 0: // followShards decides what becomes of the session.
 		s.handoff.mustRelocate.Store(true)
 		s.push.Notify()
 	}

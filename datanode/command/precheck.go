@@ -66,6 +66,9 @@ func (e *Executor) runPrechecks(c *candidate) string {
 			return refusal
 		}
 	}
+	if c.session.scripts.maybeLost {
+		return c.checkLostScripts()
+	}
 	return ""
 }
 

@@ -11,11 +11,15 @@ import (
 
 const errMessagesMissed = Error("TRYAGAIN the namespace has moved to another node, and this connection's subscriptions could not be transferred: reconnect and subscribe again")
 
-// RequestRelocationCheck makes a session that follows the primary check at once whether it is on the right node.
+// RequestRelocationCheck makes a session that follows the primary, or relies on scripts, check at once whether it is on the right node.
 func (s *Session) RequestRelocationCheck() {
-	if s.followsPrimary(&s.auth.grant) {
+	if s.followsWhileIdle() {
 		s.handoff.mustRelocate.Store(true)
 	}
+}
+
+func (s *Session) followsWhileIdle() bool {
+	return s.followsPrimary(&s.auth.grant) || s.usesScriptsBySHA()
 }
 
 // MustRelocate reports whether the session must follow its namespace without waiting for a command. The caller must then
@@ -28,9 +32,13 @@ func (e *Executor) Relocate(s *Session, v *tenant.View) {
 		s.conn.closing = true
 	}
 	s.handoff.mustRelocate.Store(false)
+	s.collectScriptTransfer()
 	switch passing := s.handoff.subscriptions != nil; {
 	case s.conn.closing:
-	case (passing || s.Subscribed() || s.followsPrimary(&s.auth.grant)) && e.belongsElsewhere(s, v, &s.auth.grant):
+	case s.scripts.lost:
+		e.stats.handoffs.closed.Add(1)
+		s.conn.closing = true
+	case (passing || s.Subscribed() || s.followsWhileIdle()) && e.belongsElsewhere(s, v, &s.auth.grant), e.followsScriptsToPrimary(s):
 		e.prepareHandoff(s, s.auth.grant, nil, false)
 	case passing: // The namespace has moved again, so the session has missed a placement.
 		e.stats.handoffs.closed.Add(1)

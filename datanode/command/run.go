@@ -100,6 +100,9 @@ func (b *Batcher) offerPart(part *batchPart, cmds []redcon.Command, preloads int
 // planAndAdmit plans the leading commands that form one batch, and reports whether they may run now.
 func (b *Batcher) planAndAdmit(part *batchPart, c *candidate, cmds []redcon.Command) bool {
 	s := part.session
+	if b.ex.countBeforeScriptWait(s, b.handle, cmds) < len(cmds) {
+		return false
+	}
 	part.cmds = cmds
 	part.plan = b.ex.plan(part.plan[:0], c, s, b.handle, cmds, len(cmds))
 	if b.ex.countRunnableOrDelay(s, b.handle, part.plan, cmds) < len(part.plan) {

@@ -61,6 +61,7 @@ type Session struct {
 	// Groups.
 	place       placeState
 	handoff     handoffState
+	scripts     sessionScripts
 	route       routeState
 	routeTarget routeTargetState
 

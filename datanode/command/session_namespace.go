@@ -124,6 +124,7 @@ func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 		tracked = s.tracking.Reset()
 		s.unwatch()
 		s.route.reset()
+		s.scripts.reset()
 		s.ns.state = s.member.pin(&e.stats.namespaces, g.NamespaceID)
 		s.writes.clearReadBarrier()
 	} else if g.TokenID != s.auth.grant.TokenID {

@@ -21,6 +21,7 @@ type client struct {
 	conn   *cluster.RawClient
 	broken string // If it isn't empty, every read fails with this, until the next request.
 	hungUp bool   // The client has closed the connection on purpose.
+	sha    string // Of the script that was loaded on this connection, or empty.
 }
 
 func (c *cell) newClient() *client {
@@ -57,6 +58,7 @@ func (c *client) connect() []string {
 		return []string{closed}
 	}
 	c.broken = ""
+	c.sha = ""
 	return c.do([]string{"AUTH", c.cell.token.Load().Secret})
 }
 

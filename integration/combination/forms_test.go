@@ -41,6 +41,7 @@ func forms() []form {
 		{name: "label query", writes: true, needsConnection: true, send: labelQuery},
 		{name: "read MULTI", needsConnection: true, send: readTransaction},
 		{name: "followed write", writes: true, needsConnection: true, send: followedWrite, rules: " %R~* +changes +namespace|shards +namespace|pin"},
+		{name: "loaded script", writes: true, needsConnection: true, send: loadedScript},
 	}
 }
 
@@ -96,6 +97,24 @@ func transaction(q *request, publishes bool, before ...[]string) {
 	failure := q.expect(exec, "1", anyNumber, "1")
 	q.publishes = publishes
 	q.wrote(failure, a, b)
+}
+
+// loadedScript calls a script by its SHA in a transaction. Like Redisson, the client loads it again only after a disconnect.
+func loadedScript(q *request) {
+	if q.client.sha == "" {
+		reply := q.client.do([]string{"SCRIPT", "LOAD", "return redis.call('rpush', KEYS[1], 'x') -- " + q.id})
+		if q.expect(reply, reply[0]) != "" {
+			return
+		}
+		q.client.sha = reply[0]
+	}
+	a, b := q.key("a"), q.key("b")
+	exec := q.transact(nil, push(a), []string{"EVALSHA", q.client.sha, "1", b})
+	if exec[0] == refusedInQueue {
+		q.wrote(exec[0], a, b)
+		return
+	}
+	q.wrote(q.expect(exec, "1", "1"), a, b)
 }
 
 func readTransaction(q *request) {

@@ -1,12 +1,10 @@
 package movetest
 
 import (
-	"crypto/sha1" //nolint:gosec // Redis names scripts by their SHA-1.
 	"errors"
 	"fmt"
 	"hash/fnv"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"testing"
 
@@ -36,8 +34,7 @@ type movingConn struct {
 	rng     *rand.Rand
 
 	inMulti, watching bool
-	mayLag            bool     // The session may still be on a node that hasn't seen the last switch.
-	scripts           []string // The texts that may be in the script cache.
+	mayLag            bool // The session may still be on a node that hasn't seen the last switch.
 }
 
 // DialMovingNamespace returns a connection to group 1's node, for a new namespace. Before a command, with a chance of one in oneIn,
@@ -103,65 +100,27 @@ func (m *movingConn) trackSessionState(args []string, reply compare.Value) {
 		m.watching = false
 	case name == "EXEC" && m.inMulti, name == "DISCARD" && reply.Text == "OK", name == "RESET" && reply.Text == "RESET":
 		m.inMulti, m.watching = false, false
-	case (name == "EVAL" || name == "EVAL_RO") && len(args) > 1:
-		m.scripts = append(m.scripts, args[1])
-	case name == "SCRIPT" && len(args) == 3 && strings.EqualFold(args[1], "LOAD"):
-		m.scripts = append(m.scripts, args[2])
 	}
 }
 
-// move moves the namespace. The script cache stays behind, so move loads its scripts again, as a client does after
-// NOSCRIPT.
+// move moves the namespace.
 func (m *movingConn) move() error {
-	loads, err := m.scriptReloadCommands()
-	if err != nil {
-		return err
-	}
 	m.owner = 1 + (m.owner+m.rng.Uint32N(groups-1))%groups
 	if err := m.cluster.move(m.t.Context(), m.name, m.owner); err != nil {
 		return err
 	}
 	m.mayLag = true
-	if len(loads) > 0 {
-		_, err = m.send(loads...)
-	}
-	return err
+	return nil
 }
 
-// send sends commands of one kind. Until the source sees the switch, it answers MULTI and SCRIPT itself, so that the move
-// would come after them instead of before. DBSIZE waits for the new owner.
+// send sends commands of one kind. Until the source sees the switch, it answers MULTI itself, so that the move
+// would come after it instead of before. DBSIZE waits for the new owner.
 func (m *movingConn) send(commands ...[]string) ([]compare.Value, error) {
-	if name := strings.ToUpper(commands[0][0]); m.mayLag && (name == "MULTI" || name == "SCRIPT") {
+	if m.mayLag && strings.EqualFold(commands[0][0], "MULTI") {
 		if r, err := m.conn.Do([]string{"DBSIZE"}); err != nil || r[0].Kind != ':' {
 			return nil, errors.Join(err, fmt.Errorf("DBSIZE after a move: %v", r))
 		}
 		m.mayLag = false
 	}
 	return m.conn.Do(commands...)
-}
-
-// scriptReloadCommands returns the commands that load the scripts which are in the cache now, and forgets the other scripts.
-func (m *movingConn) scriptReloadCommands() (loads [][]string, err error) {
-	if len(m.scripts) == 0 {
-		return nil, nil
-	}
-	slices.Sort(m.scripts)
-	texts, exists := slices.Compact(m.scripts), []string{"SCRIPT", "EXISTS"}
-	for _, text := range texts {
-		exists = append(exists, fmt.Sprintf("%x", sha1.Sum([]byte(text)))) //nolint:gosec // As above.
-	}
-	replies, err := m.conn.Do(exists)
-	if err != nil {
-		return nil, err
-	}
-	if len(replies[0].List) != len(texts) {
-		return nil, fmt.Errorf("SCRIPT EXISTS: %v", replies[0])
-	}
-	m.scripts = nil
-	for i, text := range texts {
-		if replies[0].List[i].Text == "1" {
-			m.scripts, loads = append(m.scripts, text), append(loads, []string{"SCRIPT", "LOAD", text})
-		}
-	}
-	return loads, nil
 }

@@ -95,4 +95,6 @@ const (
 	TraitRelativeStart
 	// TraitSetsExpiry marks a command that Redis flags as adding data, but that leads to less data. A full disk admits it.
 	TraitSetsExpiry
+	// TraitScriptCache marks a command that must wait for cached scripts that are on their way from another node.
+	TraitScriptCache
 )
