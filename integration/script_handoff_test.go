@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -221,6 +223,37 @@ func TestScriptsLoadedAfterSwitchover(t *testing.T) {
 		pool.expectCall(pool.sibling, "new", "new")
 		pool.load(pool.loader, "old")
 		pool.expectCall(added, "old", "old")
+	})
+}
+
+// One connection keeps loading new scripts, and another calls each of them at once.
+func TestScriptsLoadedDuringChanges(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	t.Parallel()
+	simulation.Run(t, func(t *testing.T) {
+		s := startScriptSite(t)
+		s.addPool("balanced", s.others[1].BalancerAddr)
+		s.addPool("replica", s.others[1].RESPAddr)
+		s.addPool("proxied", s.Groups[1].Nodes[1].RESPAddr)
+		var stopped atomic.Bool
+		var clients sync.WaitGroup
+		defer clients.Wait()
+		defer stopped.Store(true)
+		for _, pool := range s.pools {
+			clients.Go(func() {
+				for i := 0; !stopped.Load(); i++ {
+					label := fmt.Sprint("script-", i)
+					pool.load(pool.loader, label)
+					pool.sibling.expect("EVALSHA "+pool.sha(label)+" 1 k", label)
+					cluster.Pace()
+				}
+			})
+		}
+		s.promote(s.others[0])
+		s.moveAll(2)
+		s.moveAll(1)
+		s.promote(s.primary)
+		s.splitAll(2, 2)
 	})
 }
 

@@ -4,7 +4,7 @@ package planted
 var balancerBugs = []bug{
 	{"balancer/stays", "a session stays on a former primary", "integration TestP12PoolBehindHAProxy", "", []edit{
 		{"datanode/command/balancer.go", `return s.place.foreign || s.followsPrimary(`, `return s.place.foreign || !planted && s.followsPrimary(`},
-		{"datanode/command/pubsub_move.go", `s.Subscribed() || s.followsPrimary(`, `s.Subscribed() || !planted && s.followsPrimary(`},
+		{"datanode/command/pubsub_move.go", `s.Subscribed() || s.followsWhileIdle(`, `s.Subscribed() || !planted && s.followsWhileIdle(`},
 	}},
 	{"balancer/role", "a read runs on a store that checks no lease", "datanode/command TestP12NoReadWithoutThePrimaryRole", "", []edit{
 		{"datanode/command/balancer.go", `handle.Store().Role() != store.Primary)`, `handle.Store().Role() != store.Primary && !planted)`},
