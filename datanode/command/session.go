@@ -62,6 +62,7 @@ type Session struct {
 	// Groups.
 	place       placeState
 	handoff     handoffState
+	scripts     sessionScripts
 	route       routeState
 	routeTarget routeTargetState
 

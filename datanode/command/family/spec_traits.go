@@ -98,4 +98,6 @@ const (
 	// TraitVolatile marks a command whose reply shows the clock in less than seconds, or a random pick. A second attempt may get
 	// another reply: even the same random numbers pick other elements once another client has changed the collection.
 	TraitVolatile
+	// TraitScriptCache marks a command that must wait for cached scripts that are on their way from another node.
+	TraitScriptCache
 )
