@@ -706,7 +706,8 @@ const (
 //
 // PastData is the service of the data nodes for restores across groups. Since format version 4.
 type PastDataClient interface {
-	// ReadPast streams the data that a namespace had in this primary's group at a point in time. The primary of another group calls it.
+	// ReadPast streams the data that a namespace had in this node's group at a point in time. The primary of another group calls it.
+	// Since format version 6, a primary also calls its replicas, and first asks with the operation SHOW whether they have that time.
 	ReadPast(ctx context.Context, in *RestoreRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[PastFrame], error)
 	// RestoreParts carries out this group's parts of a restore of several shards. The coordinating primary sends RESTORE_OP_BEGIN for
 	// each part, then RESTORE_OP_CHECK and RESTORE_OP_COMMIT.
@@ -759,7 +760,8 @@ type PastData_RestorePartsClient = grpc.BidiStreamingClient[RestoreRequest, Part
 //
 // PastData is the service of the data nodes for restores across groups. Since format version 4.
 type PastDataServer interface {
-	// ReadPast streams the data that a namespace had in this primary's group at a point in time. The primary of another group calls it.
+	// ReadPast streams the data that a namespace had in this node's group at a point in time. The primary of another group calls it.
+	// Since format version 6, a primary also calls its replicas, and first asks with the operation SHOW whether they have that time.
 	ReadPast(*RestoreRequest, grpc.ServerStreamingServer[PastFrame]) error
 	// RestoreParts carries out this group's parts of a restore of several shards. The coordinating primary sends RESTORE_OP_BEGIN for
 	// each part, then RESTORE_OP_CHECK and RESTORE_OP_COMMIT.
