@@ -15,9 +15,19 @@ import (
 // packageStateDir holds the data directories of the Debian package's services.
 const packageStateDir = "/var/lib/atoll"
 
+// ErrEmptyToken keeps a command that was meant to run with a tenant's token from running with the admin's.
+var ErrEmptyToken = errors.New("--token is empty: give a value, or leave the flag out")
+
+func hasEmptyTokenFlag(c *config.Config) bool {
+	return c.Source["token"] == "--token" && strings.TrimSpace(c.Text("token")) == ""
+}
+
 // AdminToken returns the admin token: the "token" setting, or else the contents of AdminTokenPath. It is for Redis
 // connections; the admin API takes BearerToken.
 func AdminToken(c *config.Config) (string, error) {
+	if hasEmptyTokenFlag(c) {
+		return "", ErrEmptyToken
+	}
 	if t := c.Text("token"); t != "" {
 		return t, nil
 	}

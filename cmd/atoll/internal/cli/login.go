@@ -89,7 +89,7 @@ func ReadLogin(path string) (session adminapi.Session, err error) {
 // BearerToken returns the credential for the admin API: the "token" setting, or else the session of atoll login, or else
 // AdminToken. An expired session is an error, so that a person doesn't go on as the admin token without noticing.
 func BearerToken(c *config.Config) (string, error) {
-	if c.Text("token") != "" || !HasLogin(c) {
+	if c.Text("token") != "" || hasEmptyTokenFlag(c) || !HasLogin(c) {
 		return AdminToken(c)
 	}
 	path, _ := LoginPath(c) // HasLogin has checked it.

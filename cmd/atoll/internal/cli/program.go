@@ -127,6 +127,9 @@ func (p *Program) Command(use, short string, args cobra.PositionalArgs, keys []s
 	c := &cobra.Command{
 		Use: use, Short: short, Args: withUsage(args),
 		RunE: func(c *cobra.Command, args []string) error {
+			if err := checkRestrictingFlags(c.Flags()); err != nil {
+				return err
+			}
 			conf, err := p.LoadConfig(c.Flags())
 			if err != nil {
 				return err

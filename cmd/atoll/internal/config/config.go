@@ -124,6 +124,7 @@ func Load(flags *pflag.FlagSet, environ []string) (*Config, error) {
 			return nil, c.valueError(k.Name, err)
 		}
 	}
+	c.warnOfEmptyIssuerValues(merged.String(IssuersKey))
 	if err := c.deriveMemorySettings(); err != nil {
 		return nil, c.valueError(MemoryKey, err)
 	}

@@ -43,12 +43,26 @@ func formatIssuers(issuers []Issuer) string {
 	return string(text)
 }
 
+func parseIssuerText(text string) ([]*yaml.Node, error) {
+	return yamlfile.Parse([]byte(text), func([]string) yamlfile.Kind { return yamlfile.Word })
+}
+
+// warnOfEmptyIssuerValues covers a list that is given as text, which the checks of the config file don't look into.
+func (c *Config) warnOfEmptyIssuerValues(text string) {
+	if _, err := parseIssuerText(text); err != nil {
+		c.FileWarnings = append(c.FileWarnings, c.valueError(IssuersKey, err).Error())
+	}
+}
+
 func parseIssuers(raw any) ([]Issuer, error) {
 	text, ok := raw.(string)
 	if !ok {
 		return nil, errNoIssuerList
 	}
-	documents, err := yamlfile.Parse([]byte(text), func([]string) yamlfile.Kind { return yamlfile.Word })
+	documents, err := parseIssuerText(text)
+	if errors.Is(err, yamlfile.ErrEmpty) { // Load warns, as it does for a config file.
+		err = nil
+	}
 	if err != nil || len(documents) == 0 {
 		return nil, err
 	}

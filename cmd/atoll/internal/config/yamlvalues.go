@@ -55,10 +55,12 @@ func (k Key) scalarValue(node *yaml.Node, guessed any) any {
 // scalarKind is the yamlfile.Schema of a config file.
 func scalarKind(keys []string) yamlfile.Kind {
 	switch k, _ := FindKey(keys[0]); {
+	case len(keys) > 1: // A key of an issuer.
+		return yamlfile.Word
 	case k.secret:
-		return yamlfile.Text
+		return yamlfile.Text | yamlfile.MayBeBlank
 	case k.Kind == kindInt, k.Kind == kindSize:
 		return yamlfile.Number
 	}
-	return yamlfile.Word
+	return yamlfile.Word | yamlfile.MayBeBlank
 }

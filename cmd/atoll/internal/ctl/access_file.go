@@ -59,10 +59,13 @@ type signInRuleSpec struct {
 
 // ruleScalarKind is the yamlfile.Schema of a file of sign-in rules.
 func ruleScalarKind(keys []string) yamlfile.Kind {
-	if len(keys) > 1 { // A claim or a label.
-		return yamlfile.Text
+	switch {
+	case len(keys) == 1:
+		return yamlfile.Word
+	case keys[0] == "namespace-labels":
+		return yamlfile.Text | yamlfile.MayBeBlank
 	}
-	return yamlfile.Word
+	return yamlfile.Text
 }
 
 // UnmarshalYAML accepts underscores in keys, and spells the claims' booleans as a provider does.
@@ -79,9 +82,6 @@ func (s *signInRuleSpec) UnmarshalYAML(n *yaml.Node) error {
 	}
 	for name, node := range typed.Claims {
 		value := yamlfile.Resolve(&node)
-		if yamlfile.IsNull(value) {
-			return fmt.Errorf("line %d: the claim %s has no value", value.Line, name)
-		}
 		// The claims email_verified and phone_number_verified are booleans, so YAML's yes and no are too.
 		isBoolean := value.ShortTag() == "!!bool" || name == "email_verified" || name == "phone_number_verified"
 		var on bool

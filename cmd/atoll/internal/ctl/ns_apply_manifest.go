@@ -96,9 +96,6 @@ func (d *limitSpecs) UnmarshalYAML(n *yaml.Node) error {
 		if _, twice := (*d)[name]; twice {
 			return fmt.Errorf("line %d: limit %s is set twice", value.Line, name)
 		}
-		if value.ShortTag() == "!!null" {
-			value.Value = "none"
-		}
 		// Accept 1e+06 and 2048.0, which template engines write. Reject a number such as 1.000, whose point may be a
 		// thousands separator.
 		if f, err := strconv.ParseFloat(value.Value, 64); err == nil && value.ShortTag() == "!!float" &&
@@ -212,7 +209,7 @@ func nilIfEmpty(text string) *string {
 func specOf(n adminapi.Namespace, tokens []adminapi.Token, now time.Time) namespaceSpec {
 	scalars, labels, limits, list := map[string]string{}, n.Labels, limitSpecs{}, []tokenSpec{}
 	for s := range setting.All() {
-		if s.IsScalar() {
+		if s.IsScalar() && (s.Kind == setting.Text || s.Value(&n) != "") {
 			scalars[s.Name] = s.Value(&n)
 		}
 	}

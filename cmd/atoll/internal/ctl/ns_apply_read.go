@@ -110,11 +110,15 @@ func (d *manifest) read(file string, data []byte) error {
 
 // manifestScalarKind is the yamlfile.Schema of a manifest.
 func manifestScalarKind(keys []string) yamlfile.Kind {
-	if slices.Contains(keys, "labels") || slices.Contains(keys, "group-selector") {
-		return yamlfile.Text
+	if len(keys) > 2 && (keys[1] == "labels" || keys[1] == "group-selector") {
+		return yamlfile.Text | yamlfile.MayBeBlank
 	}
 	switch keys[len(keys)-1] {
-	case "rules", "label", "user", "secret-file":
+	case "label", "user":
+		return yamlfile.Text | yamlfile.MayBeBlank
+	case "notify-events":
+		return yamlfile.Word | yamlfile.MayBeBlank
+	case "rules", "secret-file", "labels", "group-selector":
 		return yamlfile.Text
 	case "group", "shards":
 		return yamlfile.Number

@@ -50,21 +50,17 @@ func (d *namespaceSpec) UnmarshalYAML(n *yaml.Node) error {
 	return err
 }
 
-// decodeScalar reads the value of a scalar setting. A null, like an empty word, leaves the setting unchanged.
+// decodeScalar reads the value of a scalar setting.
 func (d *namespaceSpec) decodeScalar(s setting.Setting, n *yaml.Node) error {
 	if s.Kind == setting.Switch {
-		var on *bool
+		var on bool
 		err := n.Decode(&on)
-		if on != nil {
-			d.scalars[s.Name] = strconv.FormatBool(*on)
-		}
+		d.scalars[s.Name] = strconv.FormatBool(on)
 		return err
 	}
-	var text *string
+	var text string
 	err := n.Decode(&text)
-	if text != nil && (*text != "" || s.Kind == setting.Text) {
-		d.scalars[s.Name] = *text
-	}
+	d.scalars[s.Name] = text
 	return err
 }
 

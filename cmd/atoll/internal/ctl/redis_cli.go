@@ -40,6 +40,9 @@ func RedisCLICommand(p *cli.Program) *cobra.Command {
 				return inNamespace(ctx, p, c, &namespace, client, session)
 			}
 			token, err := cli.AdminToken(c) // After any other error, no token is sent.
+			if errors.Is(err, cli.ErrEmptyToken) {
+				return err
+			}
 			if errors.Is(err, cli.ErrLoginNotForRedis) || cli.IsOnlyForAPI(token) {
 				return fmt.Errorf("%w, or give --namespace for a temporary one", cli.ErrLoginNotForRedis)
 			}

@@ -3,7 +3,6 @@ package ctl
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"os/signal"
 	"syscall"
@@ -39,9 +38,6 @@ func (f *namespaceFlags) register(flags *pflag.FlagSet) {
 func (f *namespaceFlags) check() error {
 	if f.name != "" {
 		return nil
-	}
-	if f.flags.Changed("namespace") {
-		return errors.New("--namespace is empty: expected the name of a namespace")
 	}
 	for _, name := range []string{"write", "ttl"} {
 		if f.flags.Changed(name) {

@@ -126,6 +126,7 @@ func tokenUpdate(p *cli.Program) *cobra.Command {
 	c.Flags().StringVar(&label, "label", "", "description of the token, at most 128 bytes")
 	c.Flags().StringVar(&expires, "expires", "", "when it expires: a duration from now, a time (RFC 3339), or never")
 	c.Flags().StringVar(&rules, "rules", "", "rules in Redis' ACL syntax, which replace all present ones, also for open sessions; '' removes them")
+	cli.AllowEmpty(c.Flags(), "rules")
 	c.Flags().StringVar(&user, "user", "", "user name for AUTH name secret; '' removes it")
 	return c
 }

@@ -1,6 +1,7 @@
 package yamlfile
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -39,6 +40,7 @@ type checker struct {
 	aliased  map[*yaml.Node]bool
 	visited  map[visit]bool // Keeps nested and cyclic aliases from multiplying the work.
 	problems []error
+	empty    []error // The problems that wrap ErrEmpty.
 }
 
 type visit struct {
@@ -46,7 +48,7 @@ type visit struct {
 	key  string
 }
 
-// check returns an error for each place where YAML drops or changes what was typed.
+// check returns an error for each place where YAML drops or changes what was typed, and then for each empty value.
 func check(data []byte, roots []*yaml.Node, schema Schema) []error {
 	c := checker{schema: schema, aliased: map[*yaml.Node]bool{}, visited: map[visit]bool{}}
 	for _, line := range lineBreak.Split(string(data), -1) {
@@ -58,7 +60,7 @@ func check(data []byte, roots []*yaml.Node, schema Schema) []error {
 	for _, root := range roots {
 		c.walk(root, nil)
 	}
-	return c.problems
+	return append(c.problems, c.empty...)
 }
 
 func (c *checker) findAliases(n *yaml.Node) {
@@ -85,10 +87,11 @@ func (c *checker) walk(n *yaml.Node, keys []string) {
 	case n.Kind == yaml.MappingNode:
 		c.walkMapping(n, keys)
 	case n.Kind == yaml.ScalarNode && len(keys) > 0:
-		c.report(n, here.key, c.checkScalar(n, c.schema(keys)))
+		c.report(n, here.key, c.checkScalar(n, c.schema(keys)&^MayBeBlank))
 	default:
 		for _, element := range n.Content {
 			c.walk(element, keys)
+			c.checkNotEmpty(element, "an element of "+cmp.Or(here.key, "the list"), Word)
 		}
 	}
 }
@@ -107,8 +110,23 @@ func (c *checker) walkMapping(n *yaml.Node, keys []string) {
 			c.report(key, key.Value, errNoColon)
 		default:
 			c.report(key, key.Value, c.checkScalar(key, Word))
-			c.walk(value, append(slices.Clip(keys), name))
+			path := append(slices.Clip(keys), name)
+			c.walk(value, path)
+			c.checkNotEmpty(value, key.Value, c.schema(path))
 		}
+	}
+}
+
+func (c *checker) checkNotEmpty(n *yaml.Node, name string, kind Kind) {
+	value := Resolve(n)
+	isBlank := value.Kind == yaml.ScalarNode && strings.TrimSpace(value.Value) == ""
+	advice := "give one, or leave it out"
+	if kind&MayBeBlank != 0 {
+		isBlank = false
+		advice = `an empty value is written as ""`
+	}
+	if isBlank || IsNull(value) {
+		c.empty = append(c.empty, fmt.Errorf("line %d: %s: %w: %s", n.Line, name, ErrEmpty, advice))
 	}
 }
 

@@ -30,6 +30,13 @@ const (
 	Number             // A whole number.
 )
 
+// MayBeBlank is added to the Kind of a key for which "" is a value of its own. No key may be null, and no element of a list blank.
+const MayBeBlank Kind = 1 << 8
+
+// ErrEmpty reports what a template leaves for an unset variable. It would be read as an absent key, and so as a default.
+// Parse returns it only if the file has no other problem.
+var ErrEmpty = errors.New("it has no value")
+
 // Schema returns the kind of the scalar that the keys lead to. The keys have hyphens in place of underscores.
 type Schema func(keys []string) Kind
 
