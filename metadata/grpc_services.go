@@ -232,6 +232,7 @@ func (s *metadataService) Namespaces(ctx context.Context, r *atollpb.NamespacesR
 	if r.ClusterId != raft.ClusterID() {
 		return nil, status.Errorf(codes.FailedPrecondition, "node %q %v", r.NodeId, consensus.ErrForeign)
 	}
+	before := raft.State().Revision()
 	result, err := s.proposeNamespacesRequest(ctx, r)
 	if refusal, ok := errors.AsType[*raftfsm.Error](err); ok && isResult(refusal.Code) {
 		return &atollpb.NamespacesResponse{Result: namespacesResult(refusal.Code), Message: refusal.Message}, nil
@@ -243,6 +244,12 @@ func (s *metadataService) Namespaces(ctx context.Context, r *atollpb.NamespacesR
 	wait := min(time.Duration(r.WaitAppliedMs)*time.Millisecond, waitAppliedMax)
 	if wait > 0 {
 		response.LaggingNodes = s.node.control.WaitApplied(ctx, result.Revision, wait).Nodes
+	}
+	// The data node reports a lag to its client, unless it has added a namespace. That is only right if access has ended.
+	if len(response.LaggingNodes) > 0 && r.Op != atollpb.NamespacesOp_NAMESPACES_OP_ADD {
+		if raft.WaitApplied(ctx, result.Revision) == nil && !raft.Feed().NarrowedAccess(result, before) {
+			response.LaggingNodes = nil
+		}
 	}
 	return response, nil
 }

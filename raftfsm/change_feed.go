@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"slices"
 	"sort"
 	"sync"
 
@@ -25,6 +26,8 @@ type Feed struct {
 	sizes   []int
 	bytes   int
 	changed broadcast.Signal
+
+	narrowing []uint64 // The revisions above base that have ended or narrowed access, ascending.
 }
 
 func newFeed() *Feed { return new(Feed) }
@@ -49,6 +52,25 @@ func (f *Feed) Changed() <-chan struct{} {
 	return f.changed.Next()
 }
 
+// NarrowedAccess reports whether a command has ended or narrowed any client's access. The local state must include the result, and
+// before is a revision from before the proposal. It returns true for the retry of a change that the feed has dropped.
+func (f *Feed) NarrowedAccess(result Result, before uint64) bool {
+	if !result.Repeated && result.Revision <= before { // The command has changed nothing.
+		return false
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	_, found := slices.BinarySearch(f.narrowing, result.Revision)
+	return found || result.Revision <= f.base
+}
+
+func (f *Feed) noteNarrowing(revision uint64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	dropped, _ := slices.BinarySearch(f.narrowing, f.base)
+	f.narrowing = append(f.narrowing[dropped:], revision)
+}
+
 func (f *Feed) append(delta *atollpb.ViewFrame) {
 	size := proto.Size(delta)
 	f.mu.Lock()
@@ -69,5 +91,6 @@ func (f *Feed) reset(revision uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.base, f.deltas, f.sizes, f.bytes = revision, nil, nil, 0
+	f.narrowing = nil
 	f.changed.Wake()
 }

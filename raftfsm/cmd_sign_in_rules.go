@@ -197,5 +197,5 @@ func compareRule(r *atollpb.SignInRule, name string) int { return strings.Compar
 // covers none. No rule covers the default namespace, whose tokens give access to the whole cluster.
 func RuleCovers(rule *atollpb.SignInRule, n *atollpb.Namespace) bool {
 	return len(rule.NamespaceLabels) > 0 && n.GetState() == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE && n.Name != DefaultNamespace &&
-		!slices.ContainsFunc(rule.NamespaceLabels, func(l *atollpb.Label) bool { return !hasLabel(n.Labels, l.Key, l.Value) })
+		hasAllLabels(n.Labels, rule.NamespaceLabels)
 }

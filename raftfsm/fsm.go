@@ -75,6 +75,9 @@ func (f *FSM) ApplyInTerm(index, term uint64, data []byte) (Outcome, error) {
 	if c, ok := p.Command.(interface{ unaudited() bool }); !ok || !c.unaudited() || len(t.delta.RemovedTokens) > 0 {
 		next.audits = t.appendAuditRecord(state.audits, &p)
 	}
+	if t.narrowsAccess() { // A reader of the new state must find the note.
+		f.feed.noteNarrowing(index)
+	}
 	next.revision, next.revoked, next.counts = index, t.revoked, t.counts
 	next.reader = t.commit()
 	f.state.Store(&next)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/namespacecmd"
@@ -57,6 +58,10 @@ func changeNamespace(op NamespaceOp) func(*Ctx) {
 		call.Client = c.Session.Peer.Remote
 		result, failure := c.sendNamespaceRequest(call)
 		failure = cmp.Or(failure, namespacecmd.Refusal(op, result))
+		if failure == "" && op != NamespaceAdd && len(result.Lagging) > 0 {
+			failure = Error("MAYBE the change is committed, but " + strings.Join(result.Lagging, ", ") +
+				" may accept the old tokens until they receive it: repeat the command if their region is promoted before then")
+		}
 		if failure != "" {
 			c.Fail(failure)
 			return

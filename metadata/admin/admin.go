@@ -332,6 +332,7 @@ func (a *api) changeResponse(ctx context.Context, result raftfsm.Result, p Chang
 	if callerOf(ctx).dryRun != nil {
 		return adminapi.Change{Revision: callerOf(ctx).state.Revision(), DryRun: true}
 	}
+	change.NarrowsAccess = a.narrowedAccess(ctx, result, callerOf(ctx).state)
 	if p.Wait == "" {
 		return change
 	}
@@ -341,6 +342,14 @@ func (a *api) changeResponse(ctx context.Context, result raftfsm.Result, p Chang
 		hideNodeNames(&change)
 	}
 	return change
+}
+
+// narrowedAccess reports whether a command that was proposed after the state before has ended or narrowed access, or may have.
+func (a *api) narrowedAccess(ctx context.Context, result raftfsm.Result, before *raftfsm.State) bool {
+	if _, err := a.stateAt(ctx, result.Revision); err != nil {
+		return true
+	}
+	return a.Consensus.Feed().NarrowedAccess(result, before.Revision())
 }
 
 // stateAt returns a metadata state at or after the given revision. In a dry run it returns the simulated state instead.

@@ -89,7 +89,7 @@ func exampleUpdateRequest() adminapi.UpdateNamespace {
 func examples() map[string]example {
 	r := newExampleRecords()
 	change := adminapi.Change{Revision: 57}
-	late := adminapi.Change{Revision: 57, LaggingNodes: []string{"data-2"}, UnreachableNodes: []string{"data-2"}}
+	late := adminapi.Change{Revision: 57, LaggingNodes: []string{"data-2"}, UnreachableNodes: []string{"data-2"}, NarrowsAccess: true}
 	created := adminapi.CreatedNamespace{Change: change, Namespace: r.bare, Token: &r.created}
 	move, cancelled := exampleMove(adminapi.MoveQueued), exampleMove(adminapi.MoveCancelled)
 	health := adminapi.Health{Status: "ok"}

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/danielgtaylor/huma/v2"
 
@@ -21,6 +22,9 @@ import (
 
 // signInBodyBytesMax bounds the body of a sign-in's requests, which anybody may send.
 const signInBodyBytesMax = 16 << 10
+
+// signOutWait is how long the end of a session waits for the data nodes to apply the revocation of its temporary tokens.
+const signOutWait = 5 * time.Second
 
 var errSignInOff = errors.New("sign-in is off, because this metadata node has no oidc-issuer: use one of Atoll's tokens")
 
@@ -177,16 +181,18 @@ func (a *api) recordSession(ctx context.Context, who *signin.Identity, expiresMs
 	for _, rule := range rules {
 		command.Rules = append(command.Rules, rule.ModifiedRevision)
 	}
-	return command.ID, a.proposeForSession(ctx, command, who.Name)
+	_, err := a.proposeForSession(ctx, command, who.Name)
+	return command.ID, err
 }
 
 // proposeForSession proposes an idempotent command without a request id, so that sign-ins can't displace those of other callers.
-func (a *api) proposeForSession(ctx context.Context, c raftfsm.Command, name string) error {
+func (a *api) proposeForSession(ctx context.Context, c raftfsm.Command, name string) (raftfsm.Result, error) {
 	options := consensus.ProposeOptions{Again: true, Actor: adminapi.PersonPrefix + name, Source: callerOf(ctx).source}
-	if _, err := a.Consensus.Propose(ctx, c, options); err != nil {
-		return a.writeErrorToProblem(err)
+	result, err := a.Consensus.Propose(ctx, c, options)
+	if err != nil {
+		return result, a.writeErrorToProblem(err)
 	}
-	return nil
+	return result, nil
 }
 
 type endSignInInput struct{ Body adminapi.EndSignIn }
@@ -216,8 +222,14 @@ func (a *api) endSignIn(ctx context.Context, in *endSignInInput) (*reply[adminap
 	if err != nil {
 		return nil, a.toProblem(err)
 	}
-	if isOpen := state.CheckSignIn(raftfsm.SignInGrant{SessionID: session.SessionID}) == nil; isOpen {
-		err = a.proposeForSession(ctx, &raftfsm.EndSession{ID: session.SessionID}, session.Name)
+	if state.CheckSignIn(raftfsm.SignInGrant{SessionID: session.SessionID}) != nil {
+		return ended, nil
+	}
+	result, err := a.proposeForSession(ctx, &raftfsm.EndSession{ID: session.SessionID}, session.Name)
+	if err == nil && a.narrowedAccess(ctx, result, state) {
+		lag := a.Control.WaitApplied(ctx, result.Revision, signOutWait)
+		ended.Body.Revocation = &adminapi.Change{Revision: result.Revision, NarrowsAccess: true, LaggingNodes: lag.Nodes, UnreachableNodes: lag.Unreachable}
+		hideNodeNames(ended.Body.Revocation)
 	}
 	return ended, err
 }

@@ -42,6 +42,7 @@ type Change struct {
 	DryRun           bool     `json:"dry_run,omitempty" doc:"the request was a dry run, so nothing was changed"`
 	LaggingNodes     []string `json:"lagging_nodes,omitempty" doc:"with wait=applied, the registered nodes that did not apply the revision in time"`
 	UnreachableNodes []string `json:"unreachable_nodes,omitempty" doc:"the nodes in lagging_nodes that have not reported recently; the request did not wait for them"`
+	NarrowsAccess    bool     `json:"narrows_access,omitempty" doc:"the change ends or narrows access, so it is complete only if wait=applied gives no lagging_nodes; a retry with the same Idempotency-Key waits again"`
 }
 
 // Position is a place in a group's log.

@@ -168,6 +168,8 @@ type EndSignIn struct {
 // EndedSignIn is the response to EndSignIn.
 type EndedSignIn struct {
 	Ended bool `json:"ended" doc:"false for a session that was begun before the cluster had format version 5, and so stays valid until it expires"`
+
+	Revocation *Change `json:"revocation,omitempty" doc:"the revocation of the session's temporary tokens, as with wait=applied; absent if it had none"`
 }
 
 // EndSignIn ends a session, and revokes its temporary tokens. It also succeeds for a session that is no longer valid.

@@ -258,5 +258,9 @@ func lagWarning(change adminapi.Change) string {
 	if len(nodes) > namesMax {
 		names += fmt.Sprintf(" and %d more", len(nodes)-namesMax)
 	}
-	return "The change is stored, but these data nodes have not applied it yet: " + names + "."
+	warning := "The change is stored, but these data nodes have not applied it yet: " + names + "."
+	if change.NarrowsAccess {
+		warning += " They still allow the access that it ends. If their region is promoted before they have it, make the change again."
+	}
+	return warning
 }

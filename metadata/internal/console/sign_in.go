@@ -98,11 +98,12 @@ func (c *Console) sameOriginURL(pathAndQuery string) string {
 
 // signOut ends the session. This node also refuses copies of its cookie from now on. A person's session ends on all nodes.
 func signOut(r *request) {
+	var ended adminapi.EndedSignIn
 	var endErr error
 	if s, err := r.session(); err == nil {
 		r.console.signedOut.put(s.ID, true, r.console.config.Now(), s.Expires)
 		if token := string(s.Token); strings.HasPrefix(token, adminapi.SessionPrefix) {
-			_, endErr = r.client("").EndSignIn(r.Context(), adminapi.EndSignIn{Token: token})
+			ended, endErr = r.client("").EndSignIn(r.Context(), adminapi.EndSignIn{Token: token})
 		}
 	}
 	if err := setCookie(r, sessionCookie, session{}, -time.Second); err != nil {
@@ -112,6 +113,11 @@ func signOut(r *request) {
 	if endErr != nil {
 		status := statusOf(endErr)
 		r.showSignInPage(status, signInPage{Err: problem(status, "This browser is signed out, but copies of the session stay valid until it expires: %v", endErr)})
+		return
+	}
+	if ended.Revocation != nil && len(ended.Revocation.LaggingNodes) > 0 {
+		const warning = "You are signed out, but some data nodes accept the session's temporary tokens until they receive the change."
+		r.showSignInPage(http.StatusOK, signInPage{Err: problem(http.StatusOK, warning)})
 		return
 	}
 	r.redirect(r.console.url("sign-in"))

@@ -15,7 +15,7 @@ const (
 )
 
 var (
-	// ErrNotApplied means that a revocation is committed, but some data nodes have not applied it.
+	// ErrNotApplied means that a change that ends or narrows access is committed, but some data nodes have not applied it.
 	ErrNotApplied = errors.New("the change is committed, but not all data nodes have applied it yet")
 	// ErrIncomplete means that the command finished, but left something out.
 	ErrIncomplete = errors.New("the result is incomplete")

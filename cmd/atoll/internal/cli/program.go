@@ -43,6 +43,7 @@ type Program struct {
 	Environ        []string
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
+	Changes        Changes
 	screen         *screen // nil unless stderr is a terminal
 }
 
@@ -140,7 +141,7 @@ func (p *Program) Command(use, short string, args cobra.PositionalArgs, keys []s
 				}
 			}
 			conf.BindAllInterfacesInContainer(config.NetworkDevicesDir)
-			return f(namepin.NewContext(c.Context()), conf, args)
+			return p.Changes.conclude(f(namepin.NewContext(c.Context()), conf, args))
 		},
 	}
 	config.AddFlags(c.Flags(), keys)

@@ -58,7 +58,7 @@ func accessSet(p *cli.Program) *cobra.Command {
 	var claims, labels []string
 	var role, issuer string
 	var allowUnverified bool
-	c := adminCommand(p, "set NAME", "Create or replace a sign-in rule", cobra.ExactArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) (err error) {
+	c := adminCommand(p, "set NAME", "Create or replace a sign-in rule", cobra.ExactArgs(1), []string{"wait"}, func(ctx context.Context, a *adminCall, args []string) (err error) {
 		if len(claims) == 0 || role == "" {
 			return errors.New("a rule needs --claim and --role")
 		}
@@ -69,7 +69,7 @@ func accessSet(p *cli.Program) *cobra.Command {
 		if rule.NamespaceLabels, err = parseLabels("--namespace-label", labels); err != nil {
 			return err
 		}
-		change, err := a.client.SetSignInRule(ctx, rule, cli.WithNewKey(), adminapi.WaitApplied(cli.TemporaryWait))
+		change, err := a.client.SetSignInRule(ctx, rule, a.requestOptions()...)
 		if err != nil {
 			return err
 		}

@@ -47,8 +47,8 @@ func accessRevoke(p *cli.Program) *cobra.Command {
 				return err
 			}
 			fmt.Fprintf(a.Stderr, "atoll: %s can sign in again, unless the identity provider or the sign-in rules refuse that\n", cli.Escape(out.Person))
-			if len(out.LaggingNodes) > 0 {
-				return fmt.Errorf("%w: %s may accept the tokens until they receive the revocation", cli.ErrNotApplied, strings.Join(out.LaggingNodes, ", "))
+			if err := cli.CheckApplied(out.Change, "the tokens"); err != nil {
+				return err
 			}
 			if !out.Known {
 				return fmt.Errorf("%w: the cluster has no record of %s, so only the provider's tokens with that name were revoked: check the spelling", cli.ErrIncomplete, out.Person)

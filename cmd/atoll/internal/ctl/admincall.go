@@ -49,7 +49,8 @@ func adminCommand(p *cli.Program, use, short string, args cobra.PositionalArgs, 
 // untimedAdminCommand is adminCommand without the overall timeout, for commands that poll, stream or prompt.
 func untimedAdminCommand(p *cli.Program, use, short string, args cobra.PositionalArgs, keys []string,
 	f func(context.Context, *adminCall, []string) error) *cobra.Command {
-	c := p.Command(use, short, args, config.AdminKeys(keys...), func(ctx context.Context, c *config.Config, args []string) error {
+	var command *cobra.Command
+	command = p.Command(use, short, args, config.AdminKeys(keys...), func(ctx context.Context, c *config.Config, args []string) error {
 		// Warn first, since a mistyped variable may be the cause of a later error.
 		for _, name := range c.UnknownVars {
 			fmt.Fprintf(p.Stderr, "atoll: %s: this environment variable is not a known setting, see docs/reference/configuration.md\n", name)
@@ -63,10 +64,15 @@ func untimedAdminCommand(p *cli.Program, use, short string, args cobra.Positiona
 			return err
 		}
 		defer client.Close()
-		return cli.ExplainUnreachable(ctx, c, cli.ExplainEndedLogin(c, f(ctx, &adminCall{Config: c, client: client, Program: p}, args)))
+		call := &adminCall{Config: c, client: client, Program: p}
+		err = f(ctx, call, args)
+		// With the key, a repetition has no second effect. A command without that flag, such as ns apply, is idempotent by itself.
+		_ = command.Flags().Set("idempotency-key", call.sentKey)
+		p.Changes.RepeatWith(cli.CommandLine(command, args)...)
+		return cli.ExplainUnreachable(ctx, c, cli.ExplainEndedLogin(c, err))
 	})
-	c.PreRunE = func(c *cobra.Command, args []string) error { return checkUTF8(c.Flags(), args) }
-	return c
+	command.PreRunE = func(c *cobra.Command, args []string) error { return checkUTF8(c.Flags(), args) }
+	return command
 }
 
 // checkUTF8 rejects arguments and flags that are not valid UTF-8, since the JSON encoder would silently alter them.
@@ -157,8 +163,9 @@ func laggingLiveNodes(c adminapi.Change) []string {
 	return slices.DeleteFunc(slices.Clone(c.LaggingNodes), func(id string) bool { return slices.Contains(c.UnreachableNodes, id) })
 }
 
-// warnLagging warns about the nodes that did not apply a change before --wait ran out.
+// warnLagging warns about the nodes that did not apply a change before --wait ran out, and notes it for the exit code.
 func (a *adminCall) warnLagging(c adminapi.Change) {
+	a.Changes.Note(c)
 	if late := laggingLiveNodes(c); len(late) > 0 {
 		fmt.Fprintf(a.Stderr, "atoll: not yet applied by %s: the change is committed, and they will catch up\n", strings.Join(late, ", "))
 	}

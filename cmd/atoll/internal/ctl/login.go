@@ -257,7 +257,7 @@ func LogoutCommand(p *cli.Program) *cobra.Command {
 			if err != nil || !session.ExpiresAt.After(time.Now()) {
 				return err
 			}
-			recorded, err := endSession(ctx, c, session.Token)
+			recorded, err := endSession(ctx, p, c, session.Token)
 			if err != nil {
 				return fmt.Errorf("%w: the session is deleted here, but its copies and temporary tokens stay valid until it expires: %w", cli.ErrIncomplete, err)
 			}
@@ -269,12 +269,12 @@ func LogoutCommand(p *cli.Program) *cobra.Command {
 	c.Long = c.Short + `.
 
 That also ends its copies, and the temporary tokens of commands that are still running with it. If the cluster can't be
-reached, only the stored session is deleted, and the exit code is 5.`
+reached, only the stored session is deleted, and the exit code is 5. It is 4 if a data node may still accept such a token.`
 	return c
 }
 
 // endSession asks the cluster to end a session. recorded is false if the cluster has no record of it that it could remove.
-func endSession(ctx context.Context, c *config.Config, token string) (recorded bool, err error) {
+func endSession(ctx context.Context, p *cli.Program, c *config.Config, token string) (recorded bool, err error) {
 	client, err := cli.NewAdminClient(c, "")
 	if err != nil {
 		return false, err
@@ -285,6 +285,9 @@ func endSession(ctx context.Context, c *config.Config, token string) (recorded b
 	out, err := client.EndSignIn(ctx, adminapi.EndSignIn{Token: token})
 	if cli.HasCode(err, adminapi.CodeNotFound) { // The node runs an earlier release.
 		return false, nil
+	}
+	if out.Revocation != nil {
+		p.Changes.Note(*out.Revocation)
 	}
 	return out.Ended, err
 }

@@ -168,8 +168,11 @@ func tokenRevoke(p *cli.Program) *cobra.Command {
 			if err := a.print(out, t); err != nil {
 				return err
 			}
-			if len(out.LaggingNodes) > 0 {
-				return fmt.Errorf("revoke the token: %w: %s may accept it until they receive the revocation", cli.ErrNotApplied, strings.Join(out.LaggingNodes, ", "))
+			if args[1] != out.ID {
+				args[1] = "-" // The error quotes the command line, which must not have the secret.
+			}
+			if err := cli.CheckApplied(out.Change, "it"); err != nil {
+				return fmt.Errorf("revoke the token: %w", err)
 			}
 			return nil
 		})

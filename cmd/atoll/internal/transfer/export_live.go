@@ -112,13 +112,16 @@ func (l *liveExport) setReadOnly(ctx context.Context, dryRun bool) error {
 	defer l.source.mu.Unlock()
 	namespace, err := l.source.lookUpNamespace(ctx)
 	if err == nil && !namespace.ReadOnly {
-		option := adminapi.DryRun()
+		options := []adminapi.Option{adminapi.DryRun()}
 		if !dryRun {
-			option = cli.WithNewKey()
+			options = []adminapi.Option{cli.WithNewKey(), adminapi.WaitApplied(cli.TemporaryWait)}
 		}
 		asked := time.Now()
-		_, err = l.source.admin.UpdateNamespace(ctx, namespace.Name, adminapi.UpdateNamespace{ReadOnly: new(true)}, option)
+		var updated adminapi.UpdatedNamespace
+		updated, err = l.source.admin.UpdateNamespace(ctx, namespace.Name, adminapi.UpdateNamespace{ReadOnly: new(true)}, options...)
 		if err == nil && !dryRun {
+			l.Changes.Note(updated.Change)
+			l.Changes.RepeatWith("atoll", "ns", "update", namespace.Name, "--read-only")
 			l.frozenAt = asked
 		}
 	}

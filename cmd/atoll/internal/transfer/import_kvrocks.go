@@ -249,7 +249,7 @@ func (k *kvrocksRun) shouldImportDefault(ctx context.Context, m *migration) (boo
 // from there.
 func (k *kvrocksRun) createNamespaces(ctx context.Context, migrations []*migration) error {
 	for _, m := range migrations {
-		secret, err := m.ensureNamespaceAndToken(ctx)
+		secret, err := m.ensureNamespaceAndToken(ctx, &k.Changes)
 		if secret != "" {
 			fmt.Fprintf(k.Stdout, "The new token of %s, shown only now: %s\n", m.to, secret)
 		}

@@ -212,7 +212,7 @@ func printMigrations(p *cli.Program, c *config.Config, migrations []*migration) 
 }
 
 // ensureNamespaceAndToken creates or updates the namespace and its token, and returns the secret if it has generated one. It is safe to repeat.
-func (m *migration) ensureNamespaceAndToken(ctx context.Context) (generated string, err error) {
+func (m *migration) ensureNamespaceAndToken(ctx context.Context, changes *cli.Changes) (generated string, err error) {
 	creation, wait := m.createRequest(), adminapi.WaitApplied(cli.TemporaryWait)
 	var token *adminapi.CreatedToken
 	switch {
@@ -238,18 +238,21 @@ func (m *migration) ensureNamespaceAndToken(ctx context.Context) (generated stri
 		_, err = m.admin.UpdateNamespace(ctx, m.to, adminapi.UpdateNamespace{IgnoreSelect: new(true)}, cli.WithNewKey())
 	}
 	if err == nil && (m.needsToken || m.plan == planContinue) {
-		err = m.revokeReplacedTokens(ctx)
+		err = m.revokeReplacedTokens(ctx, changes)
 	}
 	return generated, err
 }
 
 // revokeReplacedTokens revokes all imported tokens except the newest. The older tokens have been replaced in Kvrocks, and no
 // longer work there either.
-func (m *migration) revokeReplacedTokens(ctx context.Context) error {
+func (m *migration) revokeReplacedTokens(ctx context.Context, changes *cli.Changes) error {
 	tokens, err := m.importedTokens(ctx)
 	for i := 0; i < len(tokens)-1 && err == nil; i++ {
 		if tokens[i].ReplacedBy == "" { // A token that the user has rotated expires by itself.
-			_, err = m.admin.RevokeToken(ctx, m.to, tokens[i].ID, cli.WithNewKey(), adminapi.WaitApplied(cli.TemporaryWait))
+			var change adminapi.Change
+			change, err = m.admin.RevokeToken(ctx, m.to, tokens[i].ID, cli.WithNewKey(), adminapi.WaitApplied(cli.TemporaryWait))
+			changes.Note(change)
+			changes.RepeatWith("atoll", "token", "revoke", m.to, tokens[i].ID)
 		}
 	}
 	return err
