@@ -109,15 +109,19 @@ func (c *cluster) runJob(t *testing.T, job *batchv1.Job) {
 	if unknown := unknownFields(t, job.Spec); len(unknown) > 0 {
 		t.Fatalf("%s has fields that the runner doesn't implement: %q", job.Name, unknown)
 	}
-	for retries := int32(0); ; retries++ {
+	var failures int32
+	for retries := 0; ; retries++ {
 		pod := c.start(t, c.objects, podOfJob(job))
 		<-pod.exited.Done()
 		t.Logf("%s exited with code %s:\n%s", job.Name, pod.exitCode, pod.log())
 		if pod.exitCode == "0" {
 			return
 		}
+		if !ignoresExitCode(job, pod.exitCode) {
+			failures++
+		}
 		backoff := 10 * time.Second << retries
-		if retries == *job.Spec.BackoffLimit || backoff > patience/2 {
+		if failures > *job.Spec.BackoffLimit || backoff > patience/2 {
 			t.Fatalf("%s keeps failing", job.Name)
 		}
 		time.Sleep(backoff)

@@ -19,6 +19,7 @@ import (
 // Where it implements only some values of a field, these are listed.
 var implementedFields = anyOf(
 	`(serviceName|replicas|backoffLimit)=.*`, `podManagementPolicy="Parallel"`,
+	`podFailurePolicy.rules.(action="Ignore"|onExitCodes.operator="In"|onExitCodes.values=\d+)`,
 	`(selector.matchLabels|template.metadata.labels|template.metadata.annotations)\..*`,
 	`volumeClaimTemplates.(apiVersion|kind|metadata.name)=.*`,
 	`POD.(automountServiceAccountToken|enableServiceLinks)=false`, `POD.restartPolicy="Never"`, `POD.terminationGracePeriodSeconds=.*`,

@@ -22,6 +22,11 @@ metadata:
 spec:
   {{- /* The command fails until the cluster is up. Six retries span ten minutes, and each failed pod keeps its log. */}}
   backoffLimit: 6
+  {{- /* Exit code 4 means that the change is committed, and some data node lacks it. The next pod finds nothing to change, and succeeds. */}}
+  podFailurePolicy:
+    rules:
+      - action: Ignore
+        onExitCodes: {operator: In, values: [4]}
   {{- /* A pod whose Secret is missing never starts, and so never fails. */}}
   activeDeadlineSeconds: 900
   template:
