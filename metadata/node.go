@@ -23,6 +23,7 @@ import (
 	"github.com/atolldb/atoll/metadata/internal/lostchange"
 	"github.com/atolldb/atoll/metadata/internal/promotion"
 	"github.com/atolldb/atoll/metadata/internal/regionswitch"
+	"github.com/atolldb/atoll/metadata/internal/signin"
 	"github.com/atolldb/atoll/metadata/internal/succession"
 	"github.com/atolldb/atoll/metadata/internal/witness"
 	"github.com/atolldb/atoll/metadata/watch"
@@ -104,6 +105,7 @@ type Node struct {
 	refusals  *refusals
 	proofs    *proofs
 	branches  *branchCheck
+	issuers   signin.Issuers // Includes the default issuer.
 
 	succession  *succession.Service
 	lostChanges *lostchange.Service
@@ -144,7 +146,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 		return nil, fmt.Errorf("open metadata node: %w", err)
 	}
 	n := &Node{
-		config: c, consensus: raft, branches: branches,
+		config: c, consensus: raft, branches: branches, issuers: issuers.WithDefault(provider),
 		control: control.New(control.Config{
 			Node: raft, Log: c.Log, PromotionMax: c.promotion, TimeoutScale: c.TimeoutScale, DialOptions: config.DialOptions, Machine: c.Machine,
 			Dir: c.Dir, DeleteGrace: c.DeleteGrace,
@@ -221,6 +223,7 @@ func (n *Node) Run(ctx context.Context) error {
 	wg.Go(func() { n.succession.Run(ctx) })
 	wg.Go(func() { regionswitch.Run(ctx, n.consensus, n.control, n.config.Log) })
 	wg.Go(func() { n.lostChanges.Run(ctx) })
+	wg.Go(func() { n.endStaleSignIns(ctx) })
 	wg.Go(func() { n.control.Run(ctx) })
 	wg.Go(func() { n.branches.witnesses.Load().Run(ctx) })
 	if n.config.Identity != nil {

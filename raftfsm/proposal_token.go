@@ -47,6 +47,8 @@ type SignInGrant struct {
 	Subject   string // see atollpb.TokenOrigin
 	SessionID string // empty for a token of the provider, and for a session that is not recorded
 	IssuedMs  int64  // when the provider issued its token, in Unix milliseconds; 0 for a session
+
+	Fingerprint string // identifies the issuer's settings; it must be empty below format version 6
 }
 
 // No token id has a colon.
@@ -62,7 +64,11 @@ func (g SignInGrant) ID() string {
 	if g.Person == "" {
 		return id
 	}
-	return id + " " + fmt.Sprintf(grantPersonFormat, g.Person, g.Subject, g.SessionID, g.IssuedMs)
+	id += " " + fmt.Sprintf(grantPersonFormat, g.Person, g.Subject, g.SessionID, g.IssuedMs)
+	if g.Fingerprint != "" {
+		id += " " + g.Fingerprint
+	}
+	return id
 }
 
 // parseGrant is the inverse of SignInGrant.ID.
@@ -70,7 +76,9 @@ func parseGrant(id string) (g SignInGrant, ok bool) {
 	rule, who, named := strings.Cut(id, " ")
 	_, err := fmt.Sscanf(rule, grantFormat, &g.Rule, &g.NamespaceID, &g.ExpiresMs)
 	if err == nil && named {
-		_, err = fmt.Sscanf(who, grantPersonFormat, &g.Person, &g.Subject, &g.SessionID, &g.IssuedMs)
+		rest := strings.NewReader(who)
+		_, err = fmt.Fscanf(rest, grantPersonFormat, &g.Person, &g.Subject, &g.SessionID, &g.IssuedMs)
+		g.Fingerprint = strings.TrimSpace(who[len(who)-rest.Len():])
 	}
 	return g, err == nil
 }

@@ -106,6 +106,9 @@ func (c *caller) identifyPerson() error {
 	c.grant = raftfsm.SignInGrant{
 		ExpiresMs: c.person.ExpiresMs, Person: c.person.Name, Subject: c.person.SubjectText(), SessionID: c.person.SessionID, IssuedMs: c.person.IssuedMs,
 	}
+	if c.state.Format() >= signin.FingerprintFormat {
+		c.grant.Fingerprint = c.person.Fingerprint
+	}
 	if refusal := c.state.CheckSignIn(c.grant); refusal != nil {
 		return badBearer{errors.New(refusal.Message)}
 	}

@@ -178,6 +178,9 @@ func (a *api) recordSession(ctx context.Context, who *signin.Identity, expiresMs
 		ID: "ses_" + strings.ToLower(rand.Text()), Person: who.Name, Subject: who.SubjectText(), ExpiresMs: expiresMs,
 		UnverifiedEmail: slices.ContainsFunc(rules, who.ReliesOnUnverifiedEmail),
 	}
+	if a.Consensus.State().Format() >= signin.FingerprintFormat {
+		command.ID += "-" + who.Fingerprint
+	}
 	for _, rule := range rules {
 		command.Rules = append(command.Rules, rule.ModifiedRevision)
 	}

@@ -11,12 +11,7 @@ import (
 )
 
 // issuers returns the default issuer and the named ones.
-func (a *api) issuers() signin.Issuers {
-	if a.SignIn == nil {
-		return a.Issuers
-	}
-	return append(signin.Issuers{a.SignIn}, a.Issuers...)
-}
+func (a *api) issuers() signin.Issuers { return a.Issuers.WithDefault(a.SignIn) }
 
 func (a *api) providerForSignIn(issuer string) (*signin.Provider, error) {
 	if len(a.issuers()) == 0 {

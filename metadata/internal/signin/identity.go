@@ -36,10 +36,11 @@ type Person struct {
 	// people of one issuer may have the same name.
 	Name string
 	// Subject is a hash of the claim sub, which the provider never gives to two people.
-	Subject   [16]byte
-	ExpiresMs int64  // Unix milliseconds.
-	IssuedMs  int64  // When the provider issued a bearer token, in Unix milliseconds. 0 in a session.
-	SessionID string // Empty unless the person has a session that the cluster has recorded.
+	Subject     [16]byte
+	ExpiresMs   int64  // Unix milliseconds.
+	IssuedMs    int64  // When the provider issued a bearer token, in Unix milliseconds. 0 in a session.
+	SessionID   string // Empty unless the person has a session that the cluster has recorded.
+	Fingerprint string // Of the settings under which the person was admitted. See Issuers.Admits.
 }
 
 // Identity is the content of a valid token of the provider.
@@ -63,6 +64,7 @@ func (p *Provider) identityOf(token *oidc.IDToken, claims claimValues) *Identity
 		name = values[0]
 	}
 	who := Person{Name: p.personName(cmp.Or(name, token.Subject)), Subject: p.hashSubject(token.Subject), ExpiresMs: token.Expiry.UnixMilli()}
+	who.Fingerprint = p.fingerprintFor(token.Audience)
 	return &Identity{Person: who, provider: p, claims: claims}
 }
 
@@ -90,12 +92,16 @@ func (s Issuers) ParsePerson(text string) (name, subject string) {
 
 // StandsFor reports whether an operator's text stands for a recorded name, whose issuer the node may no longer have.
 func StandsFor(text, name string) bool {
-	var issuer Config
-	if prefix, _, ok := strings.Cut(name, adminapi.IssuerSeparator); ok && issuerName.MatchString(prefix) {
-		issuer.Name = prefix
-	}
-	wanted, _ := issuer.parsePerson(text)
+	wanted, _ := Config{Name: issuerOfPerson(name)}.parsePerson(text)
 	return person.SameName(wanted, name)
+}
+
+// issuerOfPerson returns the name of the issuer in a person's recorded name.
+func issuerOfPerson(name string) string {
+	if prefix, _, ok := strings.Cut(name, adminapi.IssuerSeparator); ok && issuerName.MatchString(prefix) {
+		return prefix
+	}
+	return ""
 }
 
 // parsePerson is Issuers.ParsePerson for a person of this issuer.

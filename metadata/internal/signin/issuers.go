@@ -34,6 +34,14 @@ var issuerName = regexp.MustCompile(`^[a-z][a-z0-9-]{0,19}$`)
 // The providers share no lock, cache or limit, so one that is down doesn't delay the others.
 type Issuers []*Provider
 
+// WithDefault returns the named issuers s after the default issuer, which may be nil.
+func (s Issuers) WithDefault(p *Provider) Issuers {
+	if p == nil {
+		return s
+	}
+	return append(Issuers{p}, s...)
+}
+
 // CheckIssuers returns an error unless each issuer is usable and distinct from the others. The default issuer may be off.
 func CheckIssuers(defaultIssuer Config, named []Config) error {
 	if len(named) > issuersMax {

@@ -47,6 +47,9 @@ const (
 	exchangeBurst      = 100
 )
 
+// clockLeadMax is how far in the future a bearer token may be dated.
+const clockLeadMax = time.Minute
+
 // Config describes the provider, and Atoll as its client.
 type Config struct {
 	Issuer       string          // The provider's URL, exactly as in its tokens. Empty turns sign-in off.
@@ -103,7 +106,8 @@ type Provider struct {
 	fetchRate *rate.Limiter
 	failedMs  atomic.Int64 // When a fetch last failed, in Unix milliseconds.
 
-	verifies atomic.Bool // The provider has announced or sent VerifiedClaim since this node started.
+	verifies   atomic.Bool // The provider has announced or sent VerifiedClaim since this node started.
+	clockLeads atomic.Bool // It has sent a token from the future since then.
 
 	exchanges    chan struct{} // Semaphore.
 	exchangeRate *rate.Limiter
@@ -145,6 +149,8 @@ func (p *Provider) Verify(ctx context.Context, jwt string) (*Identity, error) {
 	switch {
 	case token.IssuedAt.IsZero():
 		return nil, errors.New("it has no claim iat")
+	case token.IssuedAt.Unix() > p.now().Add(clockLeadMax).Unix():
+		return nil, fmt.Errorf("its claim iat is in the future, at %s: check the clocks of the provider and of this node", token.IssuedAt.UTC().Format(time.RFC3339))
 	case !end.After(p.now()):
 		return nil, fmt.Errorf("it was issued at %s, and oidc-session-life is %v: get a new one, or set until-expiry for its issuer in oidc-issuers", token.IssuedAt.UTC().Format(time.RFC3339), p.SessionLife)
 	}
@@ -152,9 +158,21 @@ func (p *Provider) Verify(ctx context.Context, jwt string) (*Identity, error) {
 	if !hasAudience(token, p.Audiences) {
 		identity.ClientErr = p.checkClient(claims)
 	}
-	identity.IssuedMs = token.IssuedAt.UnixMilli()
+	identity.IssuedMs = p.earliestIssue(token.IssuedAt).UnixMilli()
 	identity.ExpiresMs = min(identity.ExpiresMs, end.UnixMilli())
 	return identity, nil
+}
+
+// earliestIssue returns the earliest time, by this node's clock, at which a token with this claim iat may have been issued. A provider
+// whose clock is ahead would otherwise date its tokens past the revocation that should end them.
+func (p *Provider) earliestIssue(iat time.Time) time.Time {
+	if iat.Sub(p.now()) > time.Second { // The claim may be rounded up.
+		p.clockLeads.Store(true)
+	}
+	if p.clockLeads.Load() {
+		return iat.Add(-clockLeadMax)
+	}
+	return iat
 }
 
 // algorithms are the signature algorithms with a public key. "none" and HMAC must never be among them.

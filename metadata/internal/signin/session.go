@@ -82,6 +82,7 @@ func (p *Provider) Open(token string, secret []byte) (*Session, error) {
 		return nil, err
 	}
 	s := &Session{}
+	s.Fingerprint = p.fingerprint(p.ClientID)
 	sealed := strings.TrimPrefix(token, adminapi.SessionPrefix)
 	plain, ok := key.Open(recordedSessionFormat, sealed)
 	if ok { // Only Seal can have written the bytes, so they have its layout.
