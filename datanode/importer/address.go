@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/secrettext"
 )
 
 // Address is a server's client address, and the credentials to use there.
@@ -47,7 +48,7 @@ func parseAddress(text string, private *tls.Config, side, whyNoDatabase string) 
 		text = "redis://" + text
 	}
 	u, err := url.Parse(text)
-	if err != nil { // The error's text would include the password.
+	if err != nil || secrettext.HasStrayAt(text) { // The error's text would include the password.
 		return a, fmt.Errorf("the %s's address is invalid: expected redis://[user:password@]host:port, with special characters percent-encoded", side)
 	}
 	a = Address{Network: "tcp", User: u.User.Username()}
@@ -61,12 +62,14 @@ func parseAddress(text string, private *tls.Config, side, whyNoDatabase string) 
 		return a, fmt.Errorf("the %s's address begins with %s://: expected redis://, rediss:// or unix://", side, u.Scheme)
 	case u.Hostname() == "":
 		return a, fmt.Errorf("the %s's address has no host", side)
-	case db != "" && db != "0" || u.RawQuery != "" || u.Fragment != "":
-		return a, fmt.Errorf("the %s's address ends in %q: remove that part, because %s", side, u.RequestURI(), whyNoDatabase)
+	case u.RawQuery != "" || u.Fragment != "" || strings.Trim(db, "0123456789") != "":
+		return a, fmt.Errorf("the %s's address goes on after its host and port: remove that part, and put a password before the host", side)
+	case db != "" && db != "0":
+		return a, fmt.Errorf("the %s's address ends in %q: remove that part, because %s", side, u.Path, whyNoDatabase)
 	}
 	port := cmp.Or(u.Port(), "6379")
 	if n, err := strconv.Atoi(port); err != nil || n < 1 || n > 65535 {
-		return a, fmt.Errorf("the %s's port %s is invalid: expected 1 to 65535", side, port)
+		return a, fmt.Errorf("the %s's port is invalid: expected 1 to 65535", side)
 	}
 	a.Host = net.JoinHostPort(u.Hostname(), port)
 	if u.Scheme == "rediss" {

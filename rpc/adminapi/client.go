@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/internal/namepin"
+	"github.com/atolldb/atoll/internal/secrettext"
 )
 
 // replyBytesMax limits the size of a response that the client reads.
@@ -44,26 +45,7 @@ func WithTLS(c *tls.Config) ClientOption {
 
 // ShownAddr returns an address (host:port or a URL) for display. It masks the parts that may be secret: the user, the
 // password and the query.
-func ShownAddr(addr string) string {
-	scheme, rest, ok := strings.Cut(addr, "://")
-	if !ok {
-		scheme, rest = "", addr
-	} else {
-		scheme += "://"
-	}
-	rest, _, asked := strings.Cut(rest, "?")
-	if asked {
-		rest += "?" + hiddenPart
-	}
-	// A password may contain an unescaped slash, so everything before the last @ is masked.
-	if i := strings.LastIndexByte(rest, '@'); i >= 0 {
-		rest = hiddenPart + rest[i:]
-	}
-	return scheme + rest
-}
-
-// hiddenPart replaces the masked parts of an address.
-const hiddenPart = "xxxxx"
+func ShownAddr(addr string) string { return secrettext.MaskAddress(addr) }
 
 // NewClient returns a client for a metadata node's HTTP address (host:port or a URL). Only the health checks work with
 // an empty token. User information and a query in the URL are ignored.
@@ -75,8 +57,8 @@ func NewClient(addr, token string, options ...ClientOption) (*Client, error) {
 	if err != nil || u.Host == "" {
 		return nil, fmt.Errorf("admin address %q must be host:port or a URL", ShownAddr(addr))
 	}
-	if strings.Contains(u.Path, "@") { // Otherwise part of the password would be resolved as a host name and appear in errors.
-		return nil, fmt.Errorf("admin address %q: a '/' in a password must be written as %%2F", ShownAddr(addr))
+	if secrettext.HasStrayAt(addr) { // Otherwise part of the password would be resolved as a host name and appear in errors.
+		return nil, fmt.Errorf("admin address %q: a '/' in a password must be written as %%2F, '?' as %%3F and '#' as %%23", ShownAddr(addr))
 	}
 	u.User, u.RawQuery, u.Fragment = nil, "", "" // Request errors quote the URL.
 	if strings.ContainsFunc(token, func(r rune) bool { return r < ' ' || r == 0x7f }) {

@@ -6,11 +6,17 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"regexp"
 	"strings"
+
+	"github.com/atolldb/atoll/internal/secrettext"
 )
 
 // ErrInvalid is returned for a string that is not a valid backup destination.
 var ErrInvalid = errors.New("not a backup destination")
+
+// atInPrefix matches a URL that has a valid host and bucket, so that a later @ belongs to the prefix and not to credentials.
+var atInPrefix = regexp.MustCompile(`^[^/]+//([^/:?#]+/[\w.-]+|[^/?#]+[\d\]]/[a-z0-9._-]{3,})/`)
 
 // Place is a backup destination: a directory or an S3 bucket.
 type Place struct {
@@ -37,7 +43,7 @@ func Parse(text string) (p Place, err error) {
 		return refuse("it is not a URL")
 	case u.Scheme != "s3" && u.Scheme != "s3+http":
 		return refuse(fmt.Sprintf("the URL scheme %q is not supported", u.Scheme))
-	case u.User != nil:
+	case u.User != nil, secrettext.HasStrayAt(text) && !atInPrefix.MatchString(text):
 		return refuse("credentials belong in each node's configuration, not in the URL")
 	case u.Host == "":
 		return refuse("it has no host")

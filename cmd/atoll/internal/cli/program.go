@@ -5,6 +5,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -18,6 +19,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/help"
 	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/internal/namepin"
+	"github.com/atolldb/atoll/internal/secrettext"
 )
 
 // Execute runs one command line against the command tree, and returns the process's exit code. An error is printed as
@@ -32,7 +34,7 @@ func Execute(ctx context.Context, m machine.Machine, tree func(*Program) *cobra.
 	root.SetArgs(args)
 	c, err := root.ExecuteContextC(ctx)
 	if err != nil {
-		fmt.Fprintln(p.Stderr, "atoll: "+errorText(err, c.Flags()))
+		fmt.Fprintln(p.Stderr, "atoll: "+secrettext.HidePasswords(errorText(err, c.Flags()), slices.Concat(args, environ)...))
 	}
 	return exitCode(err)
 }
@@ -107,6 +109,9 @@ func UnknownCommand(c *cobra.Command, args []string) error {
 
 // flagError reports a mistyped subcommand in preference to the unknown flag that results from it.
 func flagError(c *cobra.Command, err error) error {
+	if text, _, hasValue := strings.Cut(err.Error(), "="); hasValue && !strings.HasPrefix(text, "invalid argument") {
+		err = errors.New(text) // The message quotes a mistyped flag, such as -token=SECRET.
+	}
 	if !c.HasSubCommands() {
 		return err
 	}

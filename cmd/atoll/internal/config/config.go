@@ -121,7 +121,7 @@ func Load(flags *pflag.FlagSet, environ []string) (*Config, error) {
 			return nil, c.valueError(k.Name, errors.New("the value looks like a token's secret or a join token, which must not be used for this setting"))
 		}
 		if c.values[k.Name], err = k.parseFromFile(merged.Get(k.Name)); err != nil {
-			return nil, c.valueError(k.Name, err)
+			return nil, c.valueError(k.Name, errors.New(secrettext.HidePasswords(err.Error(), merged.String(k.Name))))
 		}
 	}
 	c.warnOfEmptyIssuerValues(merged.String(IssuersKey))
@@ -203,7 +203,7 @@ func (c *Config) loadFile(name string) (*koanf.Koanf, error) {
 			return nil, fmt.Errorf("config file %s: the earlier release would refuse %s: set %s in the environment instead", name, found, UpgradeHoldVariable)
 		}
 		if _, ok := FindKey(key); !ok || key == FileKey {
-			return nil, fmt.Errorf("config file %s: unknown key %q", name, found)
+			return nil, fmt.Errorf("config file %s: unknown key %q", name, yamlfile.ShownKey(found))
 		}
 		if _, twice := values[key]; twice {
 			return nil, fmt.Errorf("config file %s: %s is set twice, with hyphens and with underscores", name, key)
@@ -242,7 +242,7 @@ func (c *Config) StructuredOutput() bool { return c.Text("output") != "table" }
 
 // AdminHost returns host and port of the admin API.
 func (c *Config) AdminHost() string {
-	addr := c.Text("admin-addr")
+	addr := strings.Replace(secrettext.MaskAddress(c.Text("admin-addr")), secrettext.Mask+"@", "", 1)
 	if u, err := url.Parse(addr); err == nil && u.Host != "" {
 		return u.Host
 	}

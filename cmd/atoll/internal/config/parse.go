@@ -88,7 +88,7 @@ func (k Key) Parse(raw any) (any, error) {
 }
 
 func checkAddr(s string) error {
-	if _, port, err := net.SplitHostPort(s); err != nil || port == "" {
+	if _, port, err := net.SplitHostPort(s); err != nil || port == "" || strings.Contains(s, "@") {
 		return fmt.Errorf("%q is not host:port", adminapi.ShownAddr(s))
 	}
 	return nil

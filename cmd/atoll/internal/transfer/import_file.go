@@ -23,6 +23,9 @@ func filePath(text string) string {
 	if err == nil || isFile || text == importer.Stdin {
 		return text
 	}
+	if user, rest, _ := strings.Cut(text, ":"); !strings.Contains(user, "/") && strings.Contains(rest, "@") { // A password may have a slash.
+		return ""
+	}
 	if host, db, _ := strings.Cut(text, "/"); !strings.ContainsRune(text, os.PathSeparator) || db == "0" && strings.Contains(host, ":") {
 		return ""
 	}

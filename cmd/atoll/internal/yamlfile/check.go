@@ -107,7 +107,7 @@ func (c *checker) walkMapping(n *yaml.Node, keys []string) {
 		case IsNull(key):
 			c.report(key, key.Value, errNullKey)
 		case n.Style&yaml.FlowStyle != 0 && IsNull(value) && c.lacksColon(key):
-			c.report(key, key.Value, errNoColon)
+			c.report(key, ShownKey(key.Value), errNoColon)
 		default:
 			c.report(key, key.Value, c.checkScalar(key, Word))
 			path := append(slices.Clip(keys), name)

@@ -2,6 +2,7 @@ package yamlfile
 
 import (
 	"errors"
+	"fmt"
 	"regexp"
 	"strings"
 
@@ -9,6 +10,7 @@ import (
 )
 
 var (
+	unknownAnchor    = regexp.MustCompile(`unknown anchor '(.*)' referenced`)
 	yamlTypeMismatch = regexp.MustCompile("^(line [0-9]+: )?cannot unmarshal !!([a-z]+)(?: (`.*`))? into (.*)$")
 	yamlUnknown      = regexp.MustCompile(`^(line [0-9]+: )?field (.*) not found in type .*$`)
 )
@@ -23,6 +25,9 @@ func describeError(err error) error {
 	for i, line := range wrong.Errors {
 		if m := yamlTypeMismatch.FindStringSubmatch(line); m != nil {
 			found := strings.TrimSpace(yamlKind(m[2]) + " " + strings.ReplaceAll(m[3], "`", `"`))
+			if goKind(m[4]) == "a mapping" { // The text may be key:secret, or a secret's file that was given by mistake.
+				found = yamlKind(m[2])
+			}
 			line = m[1] + found + " was found where " + goKind(m[4]) + " is expected"
 		} else if m := yamlUnknown.FindStringSubmatch(line); m != nil {
 			line = m[1] + `unknown key "` + m[2] + `"`
@@ -58,4 +63,22 @@ func goKind(name string) string {
 		return "a number"
 	}
 	return "a mapping"
+}
+
+// ShownKey returns a key for a message. Without a space after the colon, a key includes its value, which may be a secret.
+func ShownKey(key string) string {
+	if name, _, hasValue := strings.Cut(key, ":"); hasValue {
+		return name + ":..."
+	}
+	return key
+}
+
+// hideAnchor gives the line of an unknown anchor in place of its name, which may be a secret that begins with a star.
+func hideAnchor(err error, data []byte) error {
+	match := unknownAnchor.FindStringSubmatch(err.Error())
+	if match == nil {
+		return err
+	}
+	before, _, _ := strings.Cut(string(data), "*"+match[1])
+	return fmt.Errorf("line %d: unknown anchor", len(lineBreak.Split(before, -1)))
 }

@@ -92,7 +92,7 @@ func parseDocuments(data []byte) ([]*yaml.Node, error) {
 		case errors.Is(err, io.EOF):
 			return roots, nil
 		case err != nil && needsQuotes.MatchString(err.Error()):
-			return roots, fmt.Errorf("%w: a value that begins with one of & * ! %% @ > | must be in quotes, and lines are indented with spaces, not tabs", err)
+			return roots, fmt.Errorf("%w: a value that begins with one of & * ! %% @ > | must be in quotes, and lines are indented with spaces, not tabs", hideAnchor(err, data))
 		case err != nil:
 			return roots, err
 		}
