@@ -28,7 +28,7 @@ func TestNarrowedAccessWhileCutOff(t *testing.T) {
 			{"ns apply --yes -f " + file("namespaces: [{name: a, tokens: [{label: web}]}]"), 0},
 			{"ns apply --yes -f " + file("namespaces: [{name: a, tokens: [{label: web, rules: -get}]}, {name: b}]"), 4},
 			{"ns apply --yes -f " + file("namespaces: [{name: a, tokens: [{label: web, rules: +@all}]}]"), 0},
-			{"token create a", 0}, {"ns suspend a", 4}, {"ns resume a", 0}, {"ns update a --read-only", 4}, {"ns update a --label a=b", 0}, {"ns delete a", 4},
+			{"token create a", 0}, {"ns suspend a", 4}, {"ns resume a", 0}, {"ns update a --read-only on", 4}, {"ns update a --label a=b", 0}, {"ns delete a", 4},
 			{"access set a --claim a=b --role admin", 0}, {"access set a --claim a=b --role operator", 4},
 			{"access apply -f " + file("[{name: a, claims: {a: b}, role: viewer}, {name: b, claims: {a: b}, role: viewer}]"), 4},
 			{"access remove b", 4}, {"cluster update --require-token on", 4},
@@ -50,7 +50,7 @@ func TestNarrowedAccessWhileCutOff(t *testing.T) {
 		}
 	})
 
-	// The command that the error names ends the old token in the promoted region, and makes the printed secret work there.
+	// The command that the error names ends the old token in the promoted region, and makes no second token where it has run.
 	simulatePromotion(t, "rotation", cluster.Shape{Groups: []int{2}}, func(b *promotionBed) {
 		east, west := b.Metas[0], b.West.Metas[0]
 		tokens, err := east.Admin().Tokens(b.T.Context(), "tenant1")
@@ -63,10 +63,10 @@ func TestNarrowedAccessWhileCutOff(t *testing.T) {
 		}
 		secret := strings.Fields(stdout)[7]
 		b.run(east, repeat, 4, secret)
+		b.await(b.Groups[0].Primary(), secret, "first", "GET", "k")
 		b.East.Kill()
 		b.run(west, promoteCommand, 0)
-		b.run(west, repeat, 4, secret) // Now the east lacks the change.
+		b.run(west, repeat, 4) // Now the east lacks the change.
 		b.await(b.West.Data()[0], b.tokens[0], "WRONGPASS", "GET", "k")
-		b.await(b.West.Data()[0], secret, "first", "GET", "k")
 	})
 }

@@ -61,15 +61,16 @@ func TestEmptyFlagsWidenNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	for command, flags := range map[string]string{
-		"token create a":                         "role rules ttl token",
-		"ns create a":                            "role rules ttl",
-		"ns undelete 7":                          "role rules ttl",
-		"ns restore a --yes":                     "role rules ttl into only at",
-		"token update a b --label c":             "expires",
-		"token rotate a b":                       "overlap",
-		"access set a --claim a=b --role viewer": "issuer claim namespace-label",
-		"node invite":                            "role for ttl",
-		"cluster update --default-limit keys=1":  "require-token",
+		"token create a": "role rules ttl token",
+		"ns create a":    "role rules ttl",
+		"ns undelete 7":  "role rules ttl",
+		"ns restore a --yes --at 2026-01-01T00:00:00Z": "role rules ttl into only at",
+		"token update a b --label c":                   "expires",
+		"token rotate a b":                             "overlap",
+		"access set a --claim a=b --role viewer":       "issuer claim namespace-label",
+		"ns update a --label a=b":                      "read-only limit",
+		"node invite":                                  "role for ttl",
+		"cluster update --default-limit keys=1":        "require-token",
 	} {
 		for flag := range strings.FieldsSeq(flags) {
 			for _, value := range []string{"", " "} {

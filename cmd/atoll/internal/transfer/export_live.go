@@ -121,7 +121,7 @@ func (l *liveExport) setReadOnly(ctx context.Context, dryRun bool) error {
 		updated, err = l.source.admin.UpdateNamespace(ctx, namespace.Name, adminapi.UpdateNamespace{ReadOnly: new(true)}, options...)
 		if err == nil && !dryRun {
 			l.Changes.Note(updated.Change)
-			l.Changes.RepeatWith("atoll", "ns", "update", namespace.Name, "--read-only")
+			l.Changes.RepeatWith("atoll", "ns", "update", namespace.Name, "--read-only", "on")
 			l.frozenAt = asked
 		}
 	}
