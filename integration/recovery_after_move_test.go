@@ -167,7 +167,9 @@ func TestRestoreAcrossGroupsInterrupted(t *testing.T) {
 func (c *recoveryCluster) removeSecondGroup(namespace string) {
 	n, err := c.meta.Admin().Namespace(c.Context(), namespace)
 	cluster.Must(c.T, err)
-	c.succeed("ns", "delete", namespace, "--yes")
+	if _, stderr, err := c.meta.CLI("ns", "delete", namespace, "--yes"); cluster.ExitCode(err) != 4 {
+		c.Fatalf("the deletion must report the node that is down: %v, %s", err, stderr)
+	}
 	c.succeed("ns", "purge", fmt.Sprint(n.ID), "--yes")
 	c.meta.RetryUntil("removing the node", func(ctx context.Context) error { // It must have been silent for a while.
 		_, err := c.meta.Admin().RemoveNode(ctx, c.groups[1].IDs[0])

@@ -10,7 +10,7 @@ import (
 )
 
 // restrictingFlags restrict what a command grants, trusts or overwrites. An unset shell variable must not lift that restriction.
-var restrictingFlags = []string{"role", "rules", "expires", "issuer", "for", "require-token", "namespace", "into", "only", "at", "source-ca", "target-ca"}
+var restrictingFlags = []string{"role", "rules", "expires", "issuer", "for", "require-token", "read-only", "namespace", "into", "only", "at", "source-ca", "target-ca"}
 
 const mayBeEmpty = "may-be-empty"
 

@@ -28,7 +28,6 @@ func TestEmptyValuesInFiles(t *testing.T) {
 		command, file    string
 		keys, mayBeBlank []string
 	}{
-		{"ns", "%s: %s", []string{"namespaces"}, nil},
 		{"ns", "%s:\n- name: a\n- %s", []string{"namespaces"}, nil},
 		{"ns", "namespaces:\n- %s: %s", specKeys(), []string{"notify-events"}},
 		{"ns", "namespaces:\n- %s:\n  - %s", []string{"tokens"}, nil},
@@ -81,5 +80,13 @@ func TestEmptyFlagsWidenNothing(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+func TestPruneRefusesAnyListWithoutValue(t *testing.T) {
+	a := newAPI(t, answer(200, `{}`))
+	_, stderr, code := a.cli("namespaces:\n---\nnamespaces: [{name: a}]", "ns", "apply", "-f", "-", "--prune", "--yes")
+	if code != 1 || !strings.Contains(stderr, "has no list of namespaces") {
+		t.Errorf("exit code %d, %s", code, stderr)
 	}
 }

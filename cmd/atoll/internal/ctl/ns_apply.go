@@ -120,8 +120,8 @@ func (a *adminCall) planApply(ctx context.Context, f applyFlags) ([]applyStep, e
 	if err != nil {
 		return nil, err
 	}
-	if f.prune && want.Namespaces == nil {
-		return nil, fmt.Errorf("%s has no list of namespaces, so --prune would delete them all: write namespaces: [] if you mean that", f.file)
+	if f.prune && (want.Namespaces == nil || want.nullListFile != "") {
+		return nil, fmt.Errorf("%s has no list of namespaces, so --prune would delete them all: write namespaces: [] if you mean that", cmp.Or(want.nullListFile, f.file))
 	}
 	if err := want.loadSecrets(a.Environ); err != nil {
 		return nil, err

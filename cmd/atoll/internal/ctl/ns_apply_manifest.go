@@ -22,6 +22,8 @@ import (
 // manifest is the file format that "atoll ns apply" reads and "atoll ns list -o yaml" prints.
 type manifest struct {
 	Namespaces []namespaceSpec `yaml:"namespaces"`
+
+	nullListFile string // A file in which the key namespaces has no value, if there is one.
 }
 
 // namespaceSpec is the desired state of a namespace. A nil field is left unchanged. Labels and limits, if present,

@@ -87,6 +87,9 @@ func (d *manifest) read(file string, data []byte) error {
 		}
 		root := node.Content
 		for i := 0; i < len(root); i += 2 {
+			if root[i].Value == "namespaces" && doc.Namespaces == nil {
+				d.nullListFile = file
+			}
 			if _, ok := doc.Rest[root[i].Value]; ok && !strings.HasPrefix(config.Hyphenate(root[i].Value), "x-") {
 				return fmt.Errorf("line %d: unknown key %q", root[i].Line, root[i].Value)
 			}
@@ -114,6 +117,8 @@ func manifestScalarKind(keys []string) yamlfile.Kind {
 		return yamlfile.Text | yamlfile.MayBeBlank
 	}
 	switch keys[len(keys)-1] {
+	case "namespaces": // A template that loops over no tenants leaves it null, which only --prune refuses.
+		return yamlfile.Word | yamlfile.MayBeNull
 	case "label", "user":
 		return yamlfile.Text | yamlfile.MayBeBlank
 	case "notify-events":

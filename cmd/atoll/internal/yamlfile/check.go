@@ -87,7 +87,7 @@ func (c *checker) walk(n *yaml.Node, keys []string) {
 	case n.Kind == yaml.MappingNode:
 		c.walkMapping(n, keys)
 	case n.Kind == yaml.ScalarNode && len(keys) > 0:
-		c.report(n, here.key, c.checkScalar(n, c.schema(keys)&^MayBeBlank))
+		c.report(n, here.key, c.checkScalar(n, c.schema(keys)&^(MayBeBlank|MayBeNull)))
 	default:
 		for _, element := range n.Content {
 			c.walk(element, keys)
@@ -119,6 +119,9 @@ func (c *checker) walkMapping(n *yaml.Node, keys []string) {
 
 func (c *checker) checkNotEmpty(n *yaml.Node, name string, kind Kind) {
 	value := Resolve(n)
+	if IsNull(value) && kind&MayBeNull != 0 {
+		return
+	}
 	isBlank := value.Kind == yaml.ScalarNode && strings.TrimSpace(value.Value) == ""
 	advice := "give one, or leave it out"
 	if kind&MayBeBlank != 0 {

@@ -30,8 +30,11 @@ const (
 	Number             // A whole number.
 )
 
-// MayBeBlank is added to the Kind of a key for which "" is a value of its own. No key may be null, and no element of a list blank.
-const MayBeBlank Kind = 1 << 8
+// Flags of a Kind, which allow a key to be empty. The elements of a list never may.
+const (
+	MayBeBlank Kind = 1 << 8 // "" is a value of its own.
+	MayBeNull  Kind = 1 << 9 // The reader decides what null means.
+)
 
 // ErrEmpty reports what a template leaves for an unset variable. It would be read as an absent key, and so as a default.
 // Parse returns it only if the file has no other problem.

@@ -11,7 +11,7 @@ import (
 )
 
 func testSchema(keys []string) Kind {
-	return map[string]Kind{"word": Word, "number": Number}[keys[len(keys)-1]]
+	return map[string]Kind{"word": Word, "number": Number, "optional": MayBeNull}[keys[len(keys)-1]]
 }
 
 func TestParse(t *testing.T) {
@@ -26,10 +26,11 @@ func TestParse(t *testing.T) {
 		errNullKey: {"null: a", "~: a"},
 		errOctal:   {"number: 010", "x-n: &n 0100\nnumber: *n"},
 		errPoint:   {"number: 2.5", "number: 1.000"},
+		ErrEmpty:   {"text: # none", "text: {a: , b: null}", `{"a": ""}`, "optional: [a, ~]", "x-a: &a ''\ntext: *a"},
 		nil: {
 			"", "text: '&a b'", "text: &a 'b'", "text: &a b\nc: *a", "text: &a b\n---\nc: *a", "x-unused: &a b", "word: &a b", "text: &a {b: c}", "text: a &b !c d#e",
-			"text: !!str 5", "text: a # 5", "text: a #note", "text: # none", "text: {a: , b: null}", "text: >\n  &a #5", "text: 010", "a: &a [*a]",
-			"number: 1e+06", "number: 2048.0", "number: 04", "number: 1.5GiB", `{"a": "\/\\/\ud83d\ude00", "b": null}`,
+			"text: !!str 5", "text: a # 5", "text: a #note", "text: >\n  &a #5", "text: 010", "a: &a [*a]",
+			"number: 1e+06", "number: 2048.0", "number: 04", "number: 1.5GiB", `{"a": "\/\\/\ud83d\ude00", "optional": null}`, "optional: # none",
 		},
 	} {
 		for _, file := range files {
