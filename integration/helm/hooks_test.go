@@ -28,7 +28,10 @@ func TestHooksAcceptLaggingNodes(t *testing.T) {
 	for _, name := range []string{"atoll-tenants", "atoll-access"} {
 		job := named[*batchv1.Job](t, o, name)
 		if !ignoresExitCode(job, "4") || ignoresExitCode(job, "1") {
-			t.Errorf("%s has the policy %v", name, job.Spec.PodFailurePolicy)
+			t.Fatalf("%s has the policy %v", name, job.Spec.PodFailurePolicy)
+		}
+		if job.Spec.PodFailurePolicy.Rules[0].OnPodConditions == nil {
+			t.Errorf("%s lacks onPodConditions, which Kubernetes 1.26.0 requires", name)
 		}
 	}
 }

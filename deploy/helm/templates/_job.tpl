@@ -27,6 +27,8 @@ spec:
     rules:
       - action: Ignore
         onExitCodes: {operator: In, values: [4]}
+        {{- /* The schemas of Kubernetes 1.26 to 1.28 require this field in their early patch releases. */}}
+        onPodConditions: []
   {{- /* A pod whose Secret is missing never starts, and so never fails. */}}
   activeDeadlineSeconds: 900
   template:
