@@ -325,3 +325,20 @@ func (c *exportCase) redisCluster() {
 		answersWith(c.T, n, "[]", "KEYS", "__atoll*")
 	}
 }
+
+func TestExportFinishesWhileANodeIsDown(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	t.Parallel()
+	server := cluster.StartServer(t)
+	c := newExportCase(t, server, "acme")
+	server.AddGroup(t, 1, nil).Nodes[0].Kill()
+	_, stderr, err := server.CLI("export", "acme", "--to", "redis://"+c.addr, "--finish", "--resp-addr", server.RESPAddr)
+	_, repeat, named := strings.Cut(stderr, "safe to repeat: atoll ")
+	if cluster.ExitCode(err) != 4 || !named {
+		t.Fatalf("%v: %s", err, stderr)
+	}
+	c.awaitValue(c.target, "a", "1")
+	if _, stderr, err := server.CLI(strings.Fields(repeat)...); cluster.ExitCode(err) != 4 {
+		t.Errorf("%s must report the node again: %v, %s", repeat, err, stderr)
+	}
+}

@@ -46,7 +46,10 @@ func shownValues(f *pflag.Flag) []string {
 func shellLine(words []string) string {
 	quoted := slices.Clone(words)
 	for i, word := range words {
-		if !plainWord.MatchString(word) {
+		switch {
+		case strings.ContainsAny(word, "\r\n"): // An error is printed on one line.
+			quoted[i] = "$'" + strings.NewReplacer(`\`, `\\`, "'", `\'`, "\r", `\r`, "\n", `\n`).Replace(word) + "'"
+		case !plainWord.MatchString(word):
 			quoted[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 		}
 	}

@@ -35,6 +35,17 @@ func (c *Changes) RepeatWith(words ...string) {
 	c.repeat = append(c.repeat, shellLine(words))
 }
 
+// ExplainUnchecked adds a warning to the error of a command that has failed before the change that waits for the data nodes.
+// The next run can't give that warning, because it finds the earlier changes made.
+func (c *Changes) ExplainUnchecked(err error) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.narrowed {
+		return err
+	}
+	return fmt.Errorf("%w; changes that end access are committed, and may not have reached all data nodes: apply the file again after a region's promotion", err)
+}
+
 // conclude returns the result of a command whose own result is err. Another failure keeps its exit code.
 func (c *Changes) conclude(err error) error {
 	c.mu.Lock()
@@ -51,7 +62,11 @@ func (c *Changes) conclude(err error) error {
 	if len(c.repeat) == 0 {
 		return err
 	}
-	return fmt.Errorf("%w; if their region is promoted before then, run this there, which is safe to repeat: %s", err, strings.Join(c.repeat, "; "))
+	commands := strings.Join(c.repeat, "; ")
+	if !strings.Contains(commands, " --idempotency-key=") {
+		err = fmt.Errorf("%w; a second run in this region doesn't check them again", err)
+	}
+	return fmt.Errorf("%w; if their region is promoted without the change, run this with that region's --admin-addr; it is safe to repeat: %s", err, commands)
 }
 
 // CheckApplied returns ErrNotApplied if some data nodes lack a change. ended names what they may still accept. Revocations call it

@@ -139,7 +139,8 @@ func accessApply(p *cli.Program) *cobra.Command {
 				out, err = a.client.SetSignInRule(ctx, change.Rule, options...)
 			}
 			if err != nil {
-				return fmt.Errorf("%s the rule %s, after %d of %d changes: %w", change.Action, change.Rule.Name, i, len(changes), err)
+				err = fmt.Errorf("%s the rule %s, after %d of %d changes: %w", change.Action, change.Rule.Name, i, len(changes), err)
+				return a.Changes.ExplainUnchecked(err)
 			}
 			a.warnLagging(out)
 			t.Add(change.Action, change.Rule.Name)

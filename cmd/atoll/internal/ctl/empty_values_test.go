@@ -90,3 +90,11 @@ func TestPruneRefusesAnyListWithoutValue(t *testing.T) {
 		t.Errorf("exit code %d, %s", code, stderr)
 	}
 }
+
+func TestUnsetTimeIsNotNever(t *testing.T) {
+	a := newAPI(t, answer(200, `{}`))
+	_, stderr, code := a.cli("namespaces: [{name: a, tokens: [{label: b, expires-at: 0001-01-01T00:00:00Z}]}]", "ns", "apply", "-f", "-", "--dry-run")
+	if code != 1 || !strings.Contains(stderr, "expected a time") {
+		t.Errorf("exit code %d, %s", code, stderr)
+	}
+}

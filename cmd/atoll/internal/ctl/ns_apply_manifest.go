@@ -145,7 +145,7 @@ func (d *expirySpec) UnmarshalYAML(n *yaml.Node) error {
 	if err != nil {
 		at, err = time.Parse("2006-01-02T15:04:05-0700", text)
 	}
-	if err != nil {
+	if err != nil || at.IsZero() { // Programs write the zero time for an unset variable, and it would mean never.
 		return fmt.Errorf("line %d: expires-at %q: expected a time such as 2030-01-01T00:00:00Z, or never", n.Line, n.Value)
 	}
 	d.Time = at

@@ -157,7 +157,7 @@ func (a *adminCall) applySteps(ctx context.Context, steps []applyStep) error {
 	for _, part := range [][]applyStep{steps[:firstDelete], steps[firstDelete:last], steps[last:]} {
 		n, err := forEachParallel(part, func(s applyStep) error { return a.applyStep(ctx, s, s.Name == steps[last].Name) })
 		if done += n; err != nil {
-			return fmt.Errorf("%w; %d of %d namespaces were changed", err, done, len(steps))
+			return a.Changes.ExplainUnchecked(fmt.Errorf("%w; %d of %d namespaces were changed", err, done, len(steps)))
 		}
 	}
 	return nil
@@ -181,6 +181,9 @@ func (a *adminCall) applyStep(ctx context.Context, s applyStep, wait bool) error
 		change, err := a.sendWithRetries(ctx, c, options...)
 		if err != nil {
 			return s.wrapError(err)
+		}
+		if s.create != nil { // Nobody has had access to a new namespace.
+			change.NarrowsAccess = false
 		}
 		a.warnLagging(change)
 	}

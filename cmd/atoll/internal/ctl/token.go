@@ -164,12 +164,12 @@ func tokenRevoke(p *cli.Program) *cobra.Command {
 				return err
 			}
 			a.warnLagging(out.Change)
+			if args[1] != out.ID {
+				args[1] = "-" // The error quotes the command line, which must not have the secret.
+			}
 			t := cli.Row([]string{"REVOKED", "REVISION"}, out.ID, out.Revision)
 			if err := a.print(out, t); err != nil {
 				return err
-			}
-			if args[1] != out.ID {
-				args[1] = "-" // The error quotes the command line, which must not have the secret.
 			}
 			if err := cli.CheckApplied(out.Change, "it"); err != nil {
 				return fmt.Errorf("revoke the token: %w", err)

@@ -112,16 +112,17 @@ func (l *liveExport) setReadOnly(ctx context.Context, dryRun bool) error {
 	defer l.source.mu.Unlock()
 	namespace, err := l.source.lookUpNamespace(ctx)
 	if err == nil && !namespace.ReadOnly {
+		key := cli.NewIdempotencyKey()
 		options := []adminapi.Option{adminapi.DryRun()}
 		if !dryRun {
-			options = []adminapi.Option{cli.WithNewKey(), adminapi.WaitApplied(cli.TemporaryWait)}
+			options = []adminapi.Option{adminapi.WithIdempotencyKey(key), adminapi.WaitApplied(cli.TemporaryWait)}
 		}
 		asked := time.Now()
 		var updated adminapi.UpdatedNamespace
 		updated, err = l.source.admin.UpdateNamespace(ctx, namespace.Name, adminapi.UpdateNamespace{ReadOnly: new(true)}, options...)
 		if err == nil && !dryRun {
 			l.Changes.Note(updated.Change)
-			l.Changes.RepeatWith("atoll", "ns", "update", namespace.Name, "--read-only", "on")
+			l.Changes.RepeatWith("atoll", "ns", "read-only", namespace.Name, "on", "--idempotency-key="+key)
 			l.frozenAt = asked
 		}
 	}

@@ -26,7 +26,7 @@ func describeError(err error) error {
 		if m := yamlTypeMismatch.FindStringSubmatch(line); m != nil {
 			found := strings.TrimSpace(yamlKind(m[2]) + " " + strings.ReplaceAll(m[3], "`", `"`))
 			if goKind(m[4]) == "a mapping" { // The text may be key:secret, or a secret's file that was given by mistake.
-				found = yamlKind(m[2])
+				found = strings.Replace(yamlKind(m[2]), "the value", "a single value", 1)
 			}
 			line = m[1] + found + " was found where " + goKind(m[4]) + " is expected"
 		} else if m := yamlUnknown.FindStringSubmatch(line); m != nil {
