@@ -5,6 +5,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -18,6 +19,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/help"
 	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/internal/namepin"
+	"github.com/atolldb/atoll/internal/secrettext"
 )
 
 // Execute runs one command line against the command tree, and returns the process's exit code. An error is printed as
@@ -32,7 +34,7 @@ func Execute(ctx context.Context, m machine.Machine, tree func(*Program) *cobra.
 	root.SetArgs(args)
 	c, err := root.ExecuteContextC(ctx)
 	if err != nil {
-		fmt.Fprintln(p.Stderr, "atoll: "+errorText(err, c.Flags()))
+		fmt.Fprintln(p.Stderr, "atoll: "+secrettext.HidePasswords(errorText(err, c.Flags()), slices.Concat(args, environ)...))
 	}
 	return exitCode(err)
 }
@@ -43,6 +45,7 @@ type Program struct {
 	Environ        []string
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
+	Changes        Changes
 	screen         *screen // nil unless stderr is a terminal
 }
 
@@ -106,6 +109,9 @@ func UnknownCommand(c *cobra.Command, args []string) error {
 
 // flagError reports a mistyped subcommand in preference to the unknown flag that results from it.
 func flagError(c *cobra.Command, err error) error {
+	if text, _, hasValue := strings.Cut(err.Error(), "="); hasValue && !strings.HasPrefix(text, "invalid argument") {
+		err = errors.New(text) // The message quotes a mistyped flag, such as -token=SECRET.
+	}
 	if !c.HasSubCommands() {
 		return err
 	}
@@ -127,6 +133,9 @@ func (p *Program) Command(use, short string, args cobra.PositionalArgs, keys []s
 	c := &cobra.Command{
 		Use: use, Short: short, Args: withUsage(args),
 		RunE: func(c *cobra.Command, args []string) error {
+			if err := checkRestrictingFlags(c.Flags()); err != nil {
+				return err
+			}
 			conf, err := p.LoadConfig(c.Flags())
 			if err != nil {
 				return err
@@ -137,7 +146,7 @@ func (p *Program) Command(use, short string, args cobra.PositionalArgs, keys []s
 				}
 			}
 			conf.BindAllInterfacesInContainer(config.NetworkDevicesDir)
-			return f(namepin.NewContext(c.Context()), conf, args)
+			return p.Changes.conclude(f(namepin.NewContext(c.Context()), conf, args))
 		},
 	}
 	config.AddFlags(c.Flags(), keys)

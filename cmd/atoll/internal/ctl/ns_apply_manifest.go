@@ -22,6 +22,8 @@ import (
 // manifest is the file format that "atoll ns apply" reads and "atoll ns list -o yaml" prints.
 type manifest struct {
 	Namespaces []namespaceSpec `yaml:"namespaces"`
+
+	nullListFile string // A file in which the key namespaces has no value, if there is one.
 }
 
 // namespaceSpec is the desired state of a namespace. A nil field is left unchanged. Labels and limits, if present,
@@ -96,9 +98,6 @@ func (d *limitSpecs) UnmarshalYAML(n *yaml.Node) error {
 		if _, twice := (*d)[name]; twice {
 			return fmt.Errorf("line %d: limit %s is set twice", value.Line, name)
 		}
-		if value.ShortTag() == "!!null" {
-			value.Value = "none"
-		}
 		// Accept 1e+06 and 2048.0, which template engines write. Reject a number such as 1.000, whose point may be a
 		// thousands separator.
 		if f, err := strconv.ParseFloat(value.Value, 64); err == nil && value.ShortTag() == "!!float" &&
@@ -146,7 +145,7 @@ func (d *expirySpec) UnmarshalYAML(n *yaml.Node) error {
 	if err != nil {
 		at, err = time.Parse("2006-01-02T15:04:05-0700", text)
 	}
-	if err != nil {
+	if err != nil || at.IsZero() { // Programs write the zero time for an unset variable, and it would mean never.
 		return fmt.Errorf("line %d: expires-at %q: expected a time such as 2030-01-01T00:00:00Z, or never", n.Line, n.Value)
 	}
 	d.Time = at
@@ -212,7 +211,7 @@ func nilIfEmpty(text string) *string {
 func specOf(n adminapi.Namespace, tokens []adminapi.Token, now time.Time) namespaceSpec {
 	scalars, labels, limits, list := map[string]string{}, n.Labels, limitSpecs{}, []tokenSpec{}
 	for s := range setting.All() {
-		if s.IsScalar() {
+		if s.IsScalar() && (s.Kind == setting.Text || s.Value(&n) != "") {
 			scalars[s.Name] = s.Value(&n)
 		}
 	}

@@ -126,6 +126,7 @@ func tokenUpdate(p *cli.Program) *cobra.Command {
 	c.Flags().StringVar(&label, "label", "", "description of the token, at most 128 bytes")
 	c.Flags().StringVar(&expires, "expires", "", "when it expires: a duration from now, a time (RFC 3339), or never")
 	c.Flags().StringVar(&rules, "rules", "", "rules in Redis' ACL syntax, which replace all present ones, also for open sessions; '' removes them")
+	cli.AllowEmpty(c.Flags(), "rules")
 	c.Flags().StringVar(&user, "user", "", "user name for AUTH name secret; '' removes it")
 	return c
 }
@@ -163,12 +164,15 @@ func tokenRevoke(p *cli.Program) *cobra.Command {
 				return err
 			}
 			a.warnLagging(out.Change)
+			if args[1] != out.ID {
+				args[1] = "-" // The error quotes the command line, which must not have the secret.
+			}
 			t := cli.Row([]string{"REVOKED", "REVISION"}, out.ID, out.Revision)
 			if err := a.print(out, t); err != nil {
 				return err
 			}
-			if len(out.LaggingNodes) > 0 {
-				return fmt.Errorf("revoke the token: %w: %s may accept it until they receive the revocation", cli.ErrNotApplied, strings.Join(out.LaggingNodes, ", "))
+			if err := cli.CheckApplied(out.Change, "it"); err != nil {
+				return fmt.Errorf("revoke the token: %w", err)
 			}
 			return nil
 		})

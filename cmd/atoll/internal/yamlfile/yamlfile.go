@@ -30,6 +30,16 @@ const (
 	Number             // A whole number.
 )
 
+// Flags of a Kind, which allow a key to be empty. The elements of a list never may.
+const (
+	MayBeBlank Kind = 1 << 8 // "" is a value of its own.
+	MayBeNull  Kind = 1 << 9 // The reader decides what null means.
+)
+
+// ErrEmpty reports what a template leaves for an unset variable. It would be read as an absent key, and so as a default.
+// Parse returns it only if the file has no other problem.
+var ErrEmpty = errors.New("it has no value")
+
 // Schema returns the kind of the scalar that the keys lead to. The keys have hyphens in place of underscores.
 type Schema func(keys []string) Kind
 
@@ -85,7 +95,7 @@ func parseDocuments(data []byte) ([]*yaml.Node, error) {
 		case errors.Is(err, io.EOF):
 			return roots, nil
 		case err != nil && needsQuotes.MatchString(err.Error()):
-			return roots, fmt.Errorf("%w: a value that begins with one of & * ! %% @ > | must be in quotes, and lines are indented with spaces, not tabs", err)
+			return roots, fmt.Errorf("%w: a value that begins with one of & * ! %% @ > | must be in quotes, and lines are indented with spaces, not tabs", hideAnchor(err, data))
 		case err != nil:
 			return roots, err
 		}
