@@ -51,11 +51,11 @@ func (o *restoreJob) checkPending(row []byte) error {
 
 // checkDefinition refuses to copy the definition of an index that some of the cluster's nodes may not read.
 func (o *restoreJob) checkDefinition(row, value []byte) error {
-	if !store.IsIndexDefinition(row) || o.view.FormatVersion() >= search.IndexFormat || index.IsLegacy(value) {
+	if !store.IsIndexDefinition(row) || o.view.FormatVersion() >= index.FormatOf(value) {
 		return nil
 	}
 	return refuseOwner(codes.Aborted, "the data to restore has search indexes that need the cluster's format version %d: "+
-		"upgrade all nodes and end any hold with atoll upgrade finish, or restore only the keys (--only '*')", search.IndexFormat)
+		"upgrade all nodes and end any hold with atoll upgrade finish, or restore only the keys (--only '*')", index.FormatOf(value))
 }
 
 // eachSourceRow is like Store.EachRow for the job's source, but leaves out the index rows that the job doesn't restore.

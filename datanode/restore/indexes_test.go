@@ -48,3 +48,18 @@ func TestPendingUpdatesAreNotRestoredBelowTheirFormatVersion(t *testing.T) {
 		}
 	}
 }
+
+// Nodes of an earlier release can't load such a definition.
+func TestFoldingIndexesAreNotRestoredBelowTheirFormatVersion(t *testing.T) {
+	for _, c := range []struct {
+		version byte
+		format  uint64
+		refused bool
+	}{{1, 4, false}, {2, 4, true}, {2, 5, false}, {3, 5, true}, {3, 6, false}} {
+		const definitionKind = 0x09
+		o := &restoreJob{view: viewAtFormat(t, c.format)}
+		if err := o.checkDefinition([]byte{definitionKind}, []byte{c.version}); (err != nil) != c.refused {
+			t.Errorf("%+v: the error is %v", c, err)
+		}
+	}
+}

@@ -16,6 +16,9 @@ const SettingsFormat = 5
 // IndexFormat is the cluster's format version from which new indexes aren't schema.Index.Legacy.
 const IndexFormat = 5
 
+// FoldingFormat is the cluster's format version from which new indexes aren't schema.Index.LowerCaseOnly.
+const FoldingFormat = 6
+
 // Error is a mistake in a request, or a limit that it has reached. Its text is the whole error reply. As in Redis, most texts have
 // no ERR prefix, and client libraries match some of them literally.
 type Error string

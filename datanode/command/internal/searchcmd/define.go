@@ -17,7 +17,7 @@ func createCommand(c *call) error {
 		return err
 	}
 	c.authorize(def)
-	def.Legacy = c.Format < search.IndexFormat
+	def.SetFormat(c.Format)
 	return c.replyOK(c.db.Create(def))
 }
 

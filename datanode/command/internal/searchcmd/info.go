@@ -38,8 +38,8 @@ func tagValsCommand(c *call) error {
 	}
 	r, start, count := c.db.Read(ix), c.Out.Len(), 0
 	for tag := range r.Tags(field, "") {
-		if len(r.Tag(field, tag)) > 0 { // Otherwise its documents have expired.
-			c.Out.BulkString(tag)
+		if docs := r.Tag(field, tag); len(docs) > 0 { // Otherwise its documents have expired.
+			c.Out.BulkString(r.Spelling(field, tag, docs[0]))
 			count++
 		}
 	}
@@ -88,18 +88,10 @@ func infoCommand(c *call) error {
 	writeFieldStats(m.key("field statistics"), ix.Def.Fields)
 
 	writeVectorStats(m.key("vector_stats"), r)
-	m.int("index_format", formatOf(ix.Def))
+	m.int("index_format", int(ix.Def.Format()))
 	m.text("stemming", strconv.FormatBool(analysis.HasStemmer(ix.Def.Language)))
 	m.end()
 	return nil
-}
-
-// formatOf returns the cluster's format version whose rules an index follows.
-func formatOf(def *schema.Index) int {
-	if def.Legacy {
-		return search.FormatVersion
-	}
-	return search.IndexFormat
 }
 
 func writeDefinition(out *family.Reply, def *schema.Index) {

@@ -23,7 +23,8 @@ func bracketed(terms iter.Seq[[]byte]) string {
 
 func tokensOf(text, language string, stop []string) string {
 	return bracketed(func(yield func([]byte) bool) {
-		Tokens([]byte(text), language, NewStopWords(stop))(func(token []byte, _ Span) bool { return yield(token) })
+		a := New(&schema.Index{StopWords: stop, LowerCaseOnly: true})
+		a.Tokens([]byte(text), language)(func(token []byte, _ Span) bool { return yield(token) })
 	})
 }
 
@@ -73,7 +74,7 @@ func TestTags(t *testing.T) {
 }
 
 func TestStem(t *testing.T) {
-	s := NewStemmer("English")
+	s := Analyzer{}.Stemmer("English")
 	for term, want := range map[string]string{
 		"running": "run", "cities": "citi", "hello": "", "cry": "", "\xffrunning": "", strings.Repeat("running", 20): "",
 	} {
@@ -96,7 +97,7 @@ func TestStoredFormat(t *testing.T) {
 	}
 	for _, language := range slices.Sorted(maps.Keys(algorithms)) {
 		for word := range strings.FieldsSeq(sampleWords) {
-			stems = fmt.Appendf(stems, "%s,", NewStemmer(language).Stem([]byte(word)))
+			stems = fmt.Appendf(stems, "%s,", Analyzer{lowerCaseOnly: true}.Stemmer(language).Stem([]byte(word)))
 		}
 	}
 	tokens := tokensOf(string(characters), schema.DefaultLanguage, nil)
@@ -116,9 +117,9 @@ func FuzzStem(f *testing.F) {
 		f.Add([]byte(word))
 	}
 	f.Fuzz(func(_ *testing.T, text []byte) {
-		for term := range Tokens(text, schema.DefaultLanguage, StopWords{}) {
+		for term := range (Analyzer{}).Tokens(text, schema.DefaultLanguage) {
 			for language := range algorithms {
-				NewStemmer(language).QueryStem(string(term))
+				Analyzer{}.Stemmer(language).QueryStem(string(term))
 			}
 		}
 	})

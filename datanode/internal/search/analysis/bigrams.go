@@ -34,17 +34,17 @@ func IsWideSeparator(r rune) bool {
 	return r > unicode.MaxASCII && unicode.In(r, unicode.Space, unicode.Punct, unicode.Symbol)
 }
 
-func splitChinese(text []byte, stop StopWords, yield func([]byte, Span) bool) {
+func (a Analyzer) splitChinese(text []byte, yield func([]byte, Span) bool) {
 	endsWords := func(r rune) bool { return IsUnspaced(r) || IsWideSeparator(r) }
 	yieldWord := func(word []byte, at Span) bool {
 		before, _ := utf8.DecodeLastRune(bytes.TrimRightFunc(text[:at.Start], unicode.IsSpace))
 		after, _ := utf8.DecodeRune(bytes.TrimLeftFunc(text[at.End:], unicode.IsSpace))
-		if stop.Contains(word) && !IsUnspaced(before) && !IsUnspaced(after) { // Otherwise it is a part of a word, as in 维生素A or 维生素 A.
+		if a.IsStopWord(word) && !IsUnspaced(before) && !IsUnspaced(after) { // Otherwise it is a part of a word, as in 维生素A or 维生素 A.
 			return true
 		}
 		return yield(bytes.Map(narrow, word), at)
 	}
-	keepAll := NewStopWords([]string{})
+	keepAll := a.WithoutStopWords()
 	for at, more := 0, true; more && at < len(text); {
 		r, size := utf8.DecodeRune(text[at:])
 		switch {
@@ -56,7 +56,7 @@ func splitChinese(text []byte, stop StopWords, yield func([]byte, Span) bool) {
 			if size < 0 {
 				size = len(text) - at
 			}
-			more = splitWords(text[:at+size], at, keepAll, yieldWord)
+			more = keepAll.splitWords(text[:at+size], at, yieldWord)
 		}
 		at += size
 	}

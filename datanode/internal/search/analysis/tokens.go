@@ -8,7 +8,6 @@ import (
 	"bytes"
 	"iter"
 	"unicode"
-	"unicode/utf8"
 
 	"github.com/atolldb/atoll/datanode/internal/search/schema"
 )
@@ -16,27 +15,27 @@ import (
 // Span is the bytes [Start, End) of a text.
 type Span struct{ Start, End int }
 
-// Tokens yields the words of text in lower case, without its stop words, and where they stand. A word is valid until the next one.
+// Tokens yields the folded words of text, without its stop words, and where they stand. A word is valid until the next one.
 //
 // Spaces, tabs and ASCII punctuation other than the underscore separate words, unless they follow a backslash. As in Redis, other
 // control characters, including line breaks, are dropped and separate nothing. bigrams.go has the rules for Chinese.
-func Tokens(text []byte, language string, stop StopWords) iter.Seq2[[]byte, Span] {
+func (a Analyzer) Tokens(text []byte, language string) iter.Seq2[[]byte, Span] {
 	return func(yield func([]byte, Span) bool) {
 		if IsChinese(language) {
-			splitChinese(text, stop, yield)
+			a.splitChinese(text, yield)
 		} else {
-			splitWords(text, 0, stop, yield)
+			a.splitWords(text, 0, yield)
 		}
 	}
 }
 
 // splitWords yields the words of text[start:]. It returns false if yield has.
-func splitWords(text []byte, start int, stop StopWords, yield func([]byte, Span) bool) bool {
+func (a Analyzer) splitWords(text []byte, start int, yield func([]byte, Span) bool) bool {
 	var word, folded []byte
 	for length := 0; start < len(text); start += length + 1 {
 		word, length = cutWord(word[:0], text[start:])
-		folded = Fold(folded[:0], word)
-		if len(folded) > 0 && !stop.Contains(folded) && !yield(folded, Span{start, start + length}) {
+		folded = a.Fold(folded[:0], word)
+		if len(folded) > 0 && !a.IsStopWord(folded) && !yield(folded, Span{start, start + length}) {
 			return false
 		}
 	}
@@ -66,28 +65,11 @@ func IsPunctuation(c byte) bool {
 	return '!' <= c && c <= '/' || ':' <= c && c <= '@' || '[' <= c && c <= '`' && c != '_' || '{' <= c && c <= '~'
 }
 
-// Fold appends s in lower case to dst, which must not overlap it. Bytes that aren't UTF-8 are copied.
-func Fold(dst, s []byte) []byte {
-	for len(s) > 0 {
-		r, size := utf8.DecodeRune(s)
-		switch {
-		case size > 1:
-			dst = utf8.AppendRune(dst, unicode.ToLower(r))
-		case 'A' <= r && r <= 'Z':
-			dst = append(dst, s[0]+'a'-'A')
-		default:
-			dst = append(dst, s[0])
-		}
-		s = s[size:]
-	}
-	return dst
-}
-
 // Tags yields the tags in a value of the field f, including repeated ones. A tag is valid until the next one. White space around
-// a tag is removed only if the field has a separator.
+// a tag is removed only if the field has a separator. Unless the field is CASESENSITIVE, a tag is in lower case, but not yet folded.
 func Tags(value []byte, f *schema.Field) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
-		var folded []byte
+		var lowered []byte
 		for rest, more := value, true; more; {
 			tag := rest
 			if more = false; f.Separator != 0 {
@@ -95,8 +77,8 @@ func Tags(value []byte, f *schema.Field) iter.Seq[[]byte] {
 				tag = bytes.Trim(tag, " \t\n\v\f\r")
 			}
 			if !f.CaseSensitive {
-				folded = Fold(folded[:0], tag)
-				tag = folded
+				lowered = Lower(lowered[:0], tag)
+				tag = lowered
 			}
 			if (len(tag) > 0 || f.IndexEmpty) && !yield(tag) {
 				return

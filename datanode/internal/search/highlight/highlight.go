@@ -15,11 +15,11 @@ import (
 
 // Formatter applies Options to the results of one query.
 type Formatter struct {
-	options   *Options
-	def       *schema.Index
-	meter     *search.Meter
-	stopWords analysis.StopWords
-	byPath    map[string]int // The TEXT fields that have a style.
+	options  *Options
+	def      *schema.Index
+	meter    *search.Meter
+	analyzer analysis.Analyzer
+	byPath   map[string]int // The TEXT fields that have a style.
 
 	// These describe the current document.
 	words    []match.Word
@@ -40,7 +40,7 @@ type mark struct {
 
 // NewFormatter returns a Formatter for the documents of an index.
 func NewFormatter(o *Options, def *schema.Index, m *search.Meter) *Formatter {
-	f := &Formatter{options: o, def: def, meter: m, stopWords: analysis.NewStopWords(def.StopWords), byPath: map[string]int{}}
+	f := &Formatter{options: o, def: def, meter: m, analyzer: analysis.New(def), byPath: map[string]int{}}
 	for i, field := range slices.Backward(def.Fields) {
 		if field.Type == schema.Text && o.fields[i].or(o.all) != (style{}) {
 			f.byPath[field.Path] = i
@@ -104,13 +104,13 @@ func (f *Formatter) wordsIn(path string) (words, stems map[string]*match.Word) {
 func (f *Formatter) findMarks(path string, text []byte) {
 	const stemSteps = 8
 	words, stems := f.wordsIn(path)
-	stemmer := analysis.NewStemmer(f.language)
+	stemmer := f.analyzer.Stemmer(f.language)
 	f.marks = f.marks[:0]
 	if len(words)+len(stems) == 0 {
 		return
 	}
 	number := 0
-	for token, at := range analysis.Tokens(text, f.language, f.stopWords) {
+	for token, at := range f.analyzer.Tokens(text, f.language) {
 		f.meter.Spend(1)
 		number++
 		word := words[string(token)]

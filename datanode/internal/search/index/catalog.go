@@ -16,9 +16,10 @@ import (
 )
 
 // The first byte of a stored definition stands for the format of all the index's rows, which includes the analysis of text.
+// It is the index's schema.Index.Format, less versionOffset.
 const (
-	legacyVersion     = 1 // See schema.Index.Legacy.
-	definitionVersion = 2
+	versionOffset = search.FormatVersion - 1
+	versionNewest = search.FoldingFormat - versionOffset
 )
 
 // Index is a stored definition. It is shared between transactions, and never modified.
@@ -29,7 +30,7 @@ type Index struct {
 	Aliases []string
 
 	prefix      []byte
-	stopWords   analysis.StopWords
+	analyzer    analysis.Analyzer
 	filter      *expr.Expr
 	storedBytes int // Set by Load.
 }
@@ -47,7 +48,7 @@ func newIndex(id uint64, def *schema.Index, aliases []string) (ix *Index, err er
 			return nil, search.Errorf("Invalid JSONPath '%s' in attribute '%s' in index '%s'", f.Path, f.Name, def.Name)
 		}
 	}
-	ix = &Index{ID: id, Def: def, Aliases: aliases, prefix: table.Name(id), stopWords: analysis.NewStopWords(def.StopWords)}
+	ix = &Index{ID: id, Def: def, Aliases: aliases, prefix: table.Name(id), analyzer: analysis.New(def)}
 	switch {
 	case def.Filter == "":
 	case def.Legacy:
@@ -79,10 +80,7 @@ func Check(def *schema.Index) error {
 
 // encode returns the version, the id, the number of aliases, the aliases and the arguments of FT.CREATE.
 func (ix *Index) encode() []byte {
-	version := byte(definitionVersion)
-	if ix.Def.Legacy {
-		version = legacyVersion
-	}
+	version := byte(ix.Def.Format() - versionOffset)
 	b := appendInt(appendFixed([]byte{version}, ix.ID), len(ix.Aliases))
 	for _, s := range slices.Concat(ix.Aliases, ix.Def.Args()) {
 		b = appendString(b, s)
@@ -90,13 +88,18 @@ func (ix *Index) encode() []byte {
 	return b
 }
 
-// IsLegacy reports whether a stored definition is that of a legacy index.
-func IsLegacy(definition []byte) bool { return len(definition) > 0 && definition[0] == legacyVersion }
+// FormatOf returns the cluster's format version that a stored definition needs.
+func FormatOf(definition []byte) uint64 {
+	if len(definition) == 0 {
+		return search.FormatVersion
+	}
+	return uint64(definition[0]) + versionOffset
+}
 
 func decodeIndex(d decoder) (*Index, error) {
 	version := d.int()
-	if version != legacyVersion && version != definitionVersion {
-		return nil, fmt.Errorf("%w: an index has version %d, but this program reads up to version %d", store.ErrFormat, version, definitionVersion)
+	if version < 1 || version > versionNewest {
+		return nil, fmt.Errorf("%w: an index has version %d, but this program reads up to version %d", store.ErrFormat, version, versionNewest)
 	}
 	id := d.fixed()
 	var aliases []string
@@ -111,7 +114,7 @@ func decodeIndex(d decoder) (*Index, error) {
 	if err != nil {
 		return nil, err
 	}
-	def.Legacy = version == legacyVersion
+	def.SetFormat(uint64(version + versionOffset))
 	return newIndex(id, def, aliases)
 }
 

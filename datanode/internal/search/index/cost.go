@@ -53,7 +53,7 @@ func (c *cost) addReplacement(w written, postings []posting) {
 		}
 		if len(postings) == 0 || !bytes.Equal(postings[0].name, name) {
 			c.addPosting(len(name))
-		} else if size == 0 { // The row stays as it is.
+		} else if size == 0 && len(postings[0].value) == 0 { // The row stays as it is.
 			c.rows--
 			c.bytes -= postingBytes + len(name)
 		}

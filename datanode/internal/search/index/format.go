@@ -23,7 +23,7 @@ const (
 	rowNumber   = 'n' // field | number or geohash (8) | document -> nothing.
 	rowStem     = 'r' // term | document -> occurrences (text.go).
 	rowStats    = 's' // stripe (8) -> a share of Stats.
-	rowTag      = 't' // field | term | document -> nothing.
+	rowTag      = 't' // field | term | document -> the tag in lower case, if that differs from the term.
 	rowVector   = 'v' // field | a row of package vector.
 	rowWord     = 'w' // term | document -> occurrences.
 )

@@ -20,29 +20,35 @@ var (
 type posting struct{ name, value []byte }
 
 func sortPostings(list []posting) []posting {
-	slices.SortFunc(list, func(a, b posting) int { return bytes.Compare(a.name, b.name) })
+	slices.SortFunc(list, func(a, b posting) int {
+		if order := bytes.Compare(a.name, b.name); order != 0 {
+			return order
+		}
+		return bytes.Compare(a.value, b.value) // Of several spellings of a tag, every node must keep the same.
+	})
 	return slices.CompactFunc(list, func(a, b posting) bool { return bytes.Equal(a.name, b.name) })
 }
 
-// postingList collects postings without values.
+// postingList collects the postings of fields other than TEXT.
 type postingList struct {
-	meter *search.Meter
-	list  []posting
+	meter    *search.Meter
+	analyzer analysis.Analyzer
+	list     []posting
 }
 
-func (l *postingList) add(name []byte) error {
+func (l *postingList) add(name, value []byte) error {
 	if len(l.list) == PostingsMax {
 		return errPostings
 	}
 	l.meter.Spend(1)
-	l.meter.ChargeWorking(len(name))
-	l.list = append(search.Grow(l.meter, l.list, 1), posting{name: bytes.Clone(name)})
+	l.meter.ChargeWorking(len(name) + len(value))
+	l.list = append(search.Grow(l.meter, l.list, 1), posting{name: bytes.Clone(name), value: bytes.Clone(value)})
 	return nil
 }
 
 // valuePostings returns the sorted postings of a document's tags, numbers, positions and missing fields.
 func (ix *Index) valuePostings(m *search.Meter, s *source) ([]posting, error) {
-	l := postingList{meter: m}
+	l := postingList{meter: m, analyzer: ix.analyzer}
 	for i, field := range s.fields {
 		if err := l.addField(&ix.Def.Fields[i], i, field); err != nil {
 			return nil, fieldError(&ix.Def.Fields[i], err)
@@ -54,7 +60,7 @@ func (ix *Index) valuePostings(m *search.Meter, s *source) ([]posting, error) {
 func (l *postingList) addField(f *schema.Field, number int, field fieldValues) (err error) {
 	name := make([]byte, 0, 96)
 	if !field.present && f.IndexMissing {
-		return l.add(appendField(name, rowMissing, number))
+		return l.add(appendField(name, rowMissing, number), nil)
 	}
 	for _, value := range field.values {
 		switch {
@@ -73,11 +79,20 @@ func (l *postingList) addField(f *schema.Field, number int, field fieldValues) (
 }
 
 func (l *postingList) addTags(prefix []byte, f *schema.Field, value []byte) error {
+	var folded []byte
 	for tag := range analysis.Tags(value, f) {
+		var spelling []byte
+		if !f.CaseSensitive && len(tag) <= TermBytesMax {
+			folded = l.analyzer.Fold(folded[:0], tag)
+			if !bytes.Equal(folded, tag) {
+				spelling = tag
+				tag = folded
+			}
+		}
 		if len(tag) > TermBytesMax {
 			return errTerm
 		}
-		if err := l.add(appendTerm(prefix, tag)); err != nil {
+		if err := l.add(appendTerm(prefix, tag), spelling); err != nil {
 			return err
 		}
 	}
@@ -89,7 +104,7 @@ func (l *postingList) addNumber(prefix []byte, f *schema.Field, value []byte, pa
 	if err != nil || f.NoIndex {
 		return err
 	}
-	return l.add(appendFixed(prefix, orderedBits(x)))
+	return l.add(appendFixed(prefix, orderedBits(x)), nil)
 }
 
 // written lists a document's postings in order, each with its name and the size of its value.
@@ -120,7 +135,7 @@ func (w written) replace(t table.Table, doc uint64, postings []posting) written 
 			t.Delete(row(name), size)
 			continue
 		}
-		if size > 0 {
+		if size > 0 || len(postings[0].value) > 0 {
 			t.Replace(row(name), postings[0].value, size)
 		}
 		postings = postings[1:]

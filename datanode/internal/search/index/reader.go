@@ -131,7 +131,7 @@ func (r *Reader) Value(doc uint64, record *Record, field int) expr.Value {
 		data = loaded.values[0]
 	}
 	if f.Sortable && !f.Unnormalized && f.Type != schema.Geo {
-		data = analysis.Fold(nil, data)
+		data = analysis.Lower(nil, data)
 	}
 	return expr.String(string(data))
 }

@@ -1,6 +1,7 @@
 package index
 
 import (
+	"cmp"
 	"iter"
 	"math"
 
@@ -21,10 +22,19 @@ func (r *Reader) All() []uint64 {
 	return docset.Subtract(r.Meter, r.docsIn([]byte{rowRecord}), r.findExpired().docs)
 }
 
-// Tag returns the documents that have a tag, which must be in the form that analysis.Tags yields.
+// Tag returns the documents that have a tag, which must be folded unless the field is CASESENSITIVE.
 func (r *Reader) Tag(field int, tag string) []uint64 {
 	r.Require(field)
 	return docset.Subtract(r.Meter, r.docsIn(appendTerm(appendField(nil, rowTag, field), []byte(tag))), r.hidden(field))
+}
+
+// Spelling returns a tag as one of its documents has it: in lower case, but not folded.
+func (r *Reader) Spelling(field int, tag string, doc uint64) string {
+	if r.Def.LowerCaseOnly || r.Def.Fields[field].CaseSensitive {
+		return tag
+	}
+	spelling, _ := r.table.Get(appendFixed(appendTerm(appendField(nil, rowTag, field), []byte(tag)), doc))
+	return cmp.Or(string(spelling), tag)
 }
 
 // Tags yields the field's tags that have a prefix, in order. All documents with such a tag may have expired.

@@ -53,10 +53,10 @@ func isIndexedText(f *schema.Field) bool { return f.Type == schema.Text && !f.No
 
 // textPostings returns the sorted postings of a document's words and stems.
 func (ix *Index) textPostings(m *search.Meter, s *source) ([]posting, textSize, error) {
-	a := textAnalyzer{meter: m, language: s.language, stemmer: analysis.NewStemmer(s.language), terms: map[string]*term{}}
+	a := textAnalyzer{meter: m, language: s.language, stemmer: ix.analyzer.Stemmer(s.language), terms: map[string]*term{}}
 	for i := range s.fields {
 		if f := &ix.Def.Fields[i]; isIndexedText(f) {
-			if err := a.addField(f, i, s.fields[i].values, ix.stopWords); err != nil {
+			if err := a.addField(f, i, s.fields[i].values, ix.analyzer); err != nil {
 				return nil, textSize{}, fieldError(f, err)
 			}
 		}
@@ -70,7 +70,7 @@ func (ix *Index) textPostings(m *search.Meter, s *source) ([]posting, textSize, 
 	return sortPostings(list), a.textSize, nil
 }
 
-func (a *textAnalyzer) addField(f *schema.Field, field int, values [][]byte, stopWords analysis.StopWords) error {
+func (a *textAnalyzer) addField(f *schema.Field, field int, values [][]byte, rules analysis.Analyzer) error {
 	for i, value := range values {
 		if i > 0 {
 			a.position += valueGap - 1
@@ -78,7 +78,7 @@ func (a *textAnalyzer) addField(f *schema.Field, field int, values [][]byte, sto
 		if len(value) == 0 && f.IndexEmpty {
 			a.addWord(f, field, nil)
 		}
-		for word := range analysis.Tokens(value, a.language, stopWords) {
+		for word := range rules.Tokens(value, a.language) {
 			if len(word) > TermBytesMax {
 				return errTerm
 			}

@@ -6,8 +6,10 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+	"unsafe"
 
 	"github.com/atolldb/atoll/datanode/internal/search"
+	"github.com/atolldb/atoll/datanode/internal/search/analysis"
 	"github.com/atolldb/atoll/datanode/internal/search/docset"
 	"github.com/atolldb/atoll/datanode/internal/search/index"
 	"github.com/atolldb/atoll/datanode/internal/search/query"
@@ -24,7 +26,31 @@ type terms = iter.Seq[string]
 
 // expand returns the terms that a Term or a pattern stands for. withPrefix lists the index's terms. A wide pattern is added to
 // union.wide instead.
-func (e *evaluator) expand(union *clause, n *query.Node, withPrefix func(string) terms) (found []string) {
+func (e *evaluator) expand(union *clause, n *query.Node, withPrefix func(string) terms) []string {
+	found := e.expandSpelling(union, n, withPrefix)
+	isCaseSensitive := union.node.Kind == query.Tags && e.Def.Fields[union.node.Field].CaseSensitive
+	if !e.Def.LowerCaseOnly || isCaseSensitive {
+		return found
+	}
+	// The client may have lowered a document's word by other rules than such an index has.
+	lowered := analysis.SimplyLowered(n.Text)
+	if lowered == n.Text {
+		return found
+	}
+	e.Meter.ChargeWorking(int(unsafe.Sizeof(*n)) + len(lowered))
+	other := *n
+	other.Text = lowered
+	first := found
+	for _, term := range e.expandSpelling(union, &other, withPrefix) {
+		if _, repeated := slices.BinarySearch(first, term); !repeated {
+			found = append(search.Grow(e.Meter, found, 1), term)
+		}
+	}
+	return found
+}
+
+// expandSpelling is like expand for exactly the text of n. Its result is sorted.
+func (e *evaluator) expandSpelling(union *clause, n *query.Node, withPrefix func(string) terms) (found []string) {
 	if n.Kind == query.Term {
 		return []string{n.Text}
 	}

@@ -77,7 +77,7 @@ func (p *parser) chineseWords(text string, kind Kind) (all *Node) {
 func (p *parser) substring(text string, kind Kind) *Node {
 	var terms []*Node
 	lastEnd, lastIsCovered := 0, false
-	for token, at := range analysis.Tokens([]byte(text), analysis.Chinese, p.stopWords) {
+	for token, at := range p.analyzer.Tokens([]byte(text), analysis.Chinese) {
 		term := p.node(Term)
 		term.Text = string(token)
 		first, size := utf8.DecodeRune(token)

@@ -64,7 +64,7 @@ func (p *parser) tags(name token) *Node {
 			fail(emptyNotIndexed)
 		}
 		if tag.Scope = nil; !f.CaseSensitive {
-			tag.Text = fold(tag.Text)
+			tag.Text = p.fold(tag.Text)
 		}
 		n.Children = append(n.Children, tag)
 	}

@@ -220,5 +220,3 @@ func unescape(s string) string {
 	}
 	return b.String()
 }
-
-func fold(s string) string { return string(analysis.Fold(make([]byte, 0, 32), []byte(s))) }

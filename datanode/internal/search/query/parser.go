@@ -19,8 +19,9 @@ func Parse(text string, def *schema.Index, o Options) (q *Query, err error) {
 	if p.dialect1 {
 		p.power = &dialect1Powers
 	}
-	if p.stopWords = analysis.NewStopWords(def.StopWords); o.NoStopWords {
-		p.stopWords = analysis.NewStopWords([]string{})
+	p.analyzer = analysis.New(def)
+	if o.NoStopWords {
+		p.analyzer = p.analyzer.WithoutStopWords()
 	}
 	err = search.Catch(func() error {
 		p.countBytes(len(text))
@@ -37,10 +38,10 @@ func Parse(text string, def *schema.Index, o Options) (q *Query, err error) {
 type parser struct {
 	Options
 	lexer
-	def       *schema.Index
-	power     *powers
-	stopWords analysis.StopWords
-	stemmer   *analysis.Stemmer
+	def      *schema.Index
+	power    *powers
+	analyzer analysis.Analyzer
+	stemmer  *analysis.Stemmer
 
 	hasUnspaced bool // The query has a character of a script without spaces.
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/atolldb/atoll/datanode/internal/search/analysis"
 	"github.com/atolldb/atoll/datanode/internal/search/schema"
 )
 
@@ -19,7 +18,7 @@ func (p *parser) text() *Node {
 	switch {
 	case p.token.symbol == pattern:
 		n, source := p.pattern()
-		n.Text = fold(n.Text)
+		n.Text = p.fold(n.Text)
 		return p.withChinese(n, source)
 	case p.token.symbol == '%':
 		return p.fuzzy()
@@ -38,24 +37,28 @@ func (p *parser) text() *Node {
 	return n
 }
 
+func (p *parser) fold(s string) string {
+	return string(p.analyzer.Fold(make([]byte, 0, 32), []byte(s)))
+}
+
 func (p *parser) atStopWord() bool {
 	if p.token.symbol != word {
 		return false
 	}
-	return p.stopWords.Contains([]byte(fold(p.token.text))) || p.isChinesePunctuation(p.token.text)
+	return p.analyzer.IsStopWord([]byte(p.fold(p.token.text))) || p.isChinesePunctuation(p.token.text)
 }
 
 func (p *parser) term() *Node {
 	n := p.node(Term)
 	isNumber := p.token.symbol == number && !p.dialect1
 	text := p.value()
-	n.Text = fold(unescape(text))
+	n.Text = p.fold(unescape(text))
 	if n.Text == "" && !p.scopeHas(func(f *schema.Field) bool { return f.IndexEmpty }) {
 		fail(emptyNotIndexed)
 	}
 	if !p.Verbatim && !isNumber && p.scopeHas(func(f *schema.Field) bool { return !f.NoStem }) {
 		if p.stemmer == nil {
-			p.stemmer = analysis.NewStemmer(cmp.Or(p.Language, p.def.Language))
+			p.stemmer = p.analyzer.Stemmer(cmp.Or(p.Language, p.def.Language))
 		}
 		n.Stem = p.stemmer.QueryStem(n.Text)
 	}
@@ -71,7 +74,7 @@ func (p *parser) scopeHas(property func(*schema.Field) bool) bool {
 func (p *parser) phrase(text string) *Node {
 	n := p.node(Phrase)
 	n.Slop, n.InOrder = 0, true
-	for w := range analysis.Tokens([]byte(text), schema.DefaultLanguage, p.stopWords) {
+	for w := range p.analyzer.Tokens([]byte(text), schema.DefaultLanguage) {
 		term := p.node(Term)
 		term.Text = string(w)
 		n.Children = append(n.Children, term)
@@ -102,7 +105,7 @@ func (p *parser) fuzzy() *Node {
 		n.Edits++
 	}
 	source := p.value()
-	n.Text = fold(unescape(source))
+	n.Text = p.fold(unescape(source))
 	for range n.Edits {
 		p.expect('%')
 	}

@@ -5,6 +5,8 @@ package schema
 import (
 	"cmp"
 	"slices"
+
+	"github.com/atolldb/atoll/datanode/internal/search"
 )
 
 // The limits of a definition.
@@ -43,6 +45,9 @@ type Index struct {
 	// Legacy means that the index was created in the cluster's format version 4, and keeps the rules of that version, which
 	// DESIGN.md lists. It isn't an argument of FT.CREATE.
 	Legacy bool
+	// LowerCaseOnly means that the index was created before format version 6, so its terms are in lower case instead of folded.
+	// It isn't an argument either.
+	LowerCaseOnly bool
 
 	Fields []Field // A field's position is its number in the index's rows, so fields are only ever appended.
 }
@@ -130,6 +135,23 @@ const (
 	InnerProduct Metric = "IP"     // One minus the inner product.
 	Cosine       Metric = "COSINE" // One minus the cosine of the angle.
 )
+
+// Format returns the cluster's format version whose rules the index follows.
+func (x *Index) Format() uint64 {
+	switch {
+	case x.Legacy:
+		return search.FormatVersion
+	case x.LowerCaseOnly:
+		return search.IndexFormat
+	}
+	return search.FoldingFormat
+}
+
+// SetFormat gives a new definition the rules of a cluster's format version.
+func (x *Index) SetFormat(format uint64) {
+	x.Legacy = format < search.IndexFormat
+	x.LowerCaseOnly = format < search.FoldingFormat
+}
 
 // KeyType returns the type of the documents, as FT.CREATE spells it.
 func (x *Index) KeyType() string {
