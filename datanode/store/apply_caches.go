@@ -65,6 +65,9 @@ func (s *Store) observeBatchRows(payload []byte, index uint64, timeMS int64) err
 			if isSub(k.kind) {
 				s.updateRangeCache(key, value, set)
 			}
+			if len(ns.loggedKeyspaces) > 0 {
+				s.indexing.logChangedKey(ns, &k, index)
+			}
 		}
 		switch {
 		case !good:

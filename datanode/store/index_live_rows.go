@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/store/internal/liverows"
+	"github.com/atolldb/atoll/datanode/internal/liverows"
 	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
 )
 
@@ -117,35 +117,11 @@ func (r IndexRows) scanLiveRows(own ownWrites, rest liverows.Range, yield func(k
 			live.Apply(p.key, p.value, p.exists)
 		})
 	}
-	for !rest.IsEmpty() {
-		part, rows, covered := live.Next(rest, r.reverse)
-		stored := rest
-		if covered && r.reverse {
-			stored.From = part.To
-			rest.To = part.From
-		} else if covered {
-			stored.To = part.From
-			rest.From = part.To
-		}
-		if !r.scanStoredRows(own, stored, yield) || !covered {
-			return
-		}
-		for i := range rows {
-			if r.reverse {
-				i = len(rows) - 1 - i
-			}
-			if !yield(rows[i].Key, rows[i].Value) {
-				return
-			}
-		}
-	}
+	live.Scan(rest, r.reverse, func(span liverows.Range) bool { return r.scanStoredRows(own, span, yield) }, yield)
 }
 
 // scanStoredRows scans a range that the copy lacks, and adds it if it has many tombstones. It returns false if yield has.
 func (r IndexRows) scanStoredRows(own ownWrites, span liverows.Range, yield func(key, value []byte) bool) (more bool) {
-	if span.IsEmpty() {
-		return true
-	}
 	from := r.reader()
 	defer func(outer int) { from.reader.skipped = outer }(from.reader.skipped) // An enclosing scan has its own count.
 	from.reader.skipped = 0

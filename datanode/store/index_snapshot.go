@@ -2,13 +2,10 @@ package store
 
 import (
 	"bytes"
-	"encoding/binary"
-	"iter"
-	"math"
 	"sync"
 
+	"github.com/atolldb/atoll/datanode/internal/liverows"
 	"github.com/atolldb/atoll/datanode/store/internal/listcache"
-	"github.com/atolldb/atoll/datanode/store/internal/liverows"
 	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
 	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
 )
@@ -21,7 +18,7 @@ type indexSnapshot struct {
 	spills  int // The parent's txSpill.count when the snapshot was opened.
 	// The keyspace of the first query has no row in its expiry index before expiryFrom.
 	keyspace   *keyspace
-	expiryFrom int64
+	expiryFrom expiryPosition
 	live       liverows.Map // That keyspace's liveIndexRows.
 }
 
@@ -68,15 +65,8 @@ func (x *txIndexes) openSnapshot(parent *Tx, ks *keyspace) (raise bool) {
 		ks.indexes.live.Get() // Only queries keep the copy in the cache.
 	}
 
-	f := &ks.indexes.expiry
-	if ks.expires.Load() == 0 && ks.timed.Load() == 0 {
-		f.ms = math.MaxInt64
-	}
-	q.keyspace, q.expiryFrom = ks, f.ms
-	if raise = f.ms <= parent.now && !f.raising; raise {
-		f.raising, f.earliestAdded = true, math.MaxInt64
-	}
-	return raise
+	q.keyspace = ks
+	return q.readExpiryFloor()
 }
 
 func (x *txIndexes) closeSnapshot() {
@@ -166,64 +156,4 @@ func (r IndexRows) wroteRowsWith(prefix []byte) bool {
 	key := r.rowKey(kindIndex, prefix)
 	row := r.tx.orderedWrites(&r.tx.others).Seek(key, writeindex.Search{States: writeindex.Written | writeindex.Deleted})
 	return row != nil && bytes.HasPrefix(row.Key, key)
-}
-
-// expiryFloor is a lower bound for the times in a keyspace's expiry index. It lets queries skip the tombstones at the start of
-// that index. The sweeper's cursor can't do that, because it doesn't move on replicas, and may be ahead of a snapshot.
-// applyState.mu guards the fields.
-type expiryFloor struct {
-	ms            int64
-	raising       bool  // A query is looking for the first row in its snapshot.
-	earliestAdded int64 // The earliest time among the rows that were added after that snapshot.
-}
-
-func (f *expiryFloor) rowAdded(ms int64) {
-	f.ms, f.earliestAdded = min(f.ms, ms), min(f.earliestAdded, ms)
-}
-
-// expiryLookaheadMS bounds the search for the first row, because the tombstones of changed expiry times lie in the future.
-const expiryLookaheadMS = 1000
-
-func (q *indexSnapshot) raiseExpiryFloor() {
-	defer func() {
-		f, mu := &q.keyspace.indexes.expiry, &q.tx.store.applier.mu
-		mu.Lock()
-		defer mu.Unlock()
-		f.ms, f.raising = min(q.expiryFrom, f.earliestAdded), false
-	}()
-	first := q.tx.now + expiryLookaheadMS
-	for ms := range q.expiries(q.keyspace, first) {
-		first = ms
-		break
-	}
-	q.expiryFrom = first
-}
-
-// expiries yields the time and the key of each row of the expiry index before end.
-func (q *indexSnapshot) expiries(ks *keyspace, end int64) iter.Seq2[int64, []byte] {
-	return func(yield func(int64, []byte) bool) {
-		from := int64(0)
-		if ks == q.keyspace {
-			from = q.expiryFrom
-		}
-		if from >= end {
-			return
-		}
-		lower, upper := appendExpiryRow(nil, ks.prefix, from, nil), appendExpiryRow(nil, ks.prefix, end, nil)
-		for k := range q.tx.scan(ownWrites{}, lower, upper, false) {
-			if !yield(int64(binary.BigEndian.Uint64(k[len(ks.prefix)+1:])), k[len(lower):]) {
-				return
-			}
-		}
-	}
-}
-
-// DueKeys yields the keys of a snapshot that have expired, or have expired fields, and that the sweeper hasn't reached yet. They are
-// still in the indexes. The transaction may have replaced some of them.
-func (r IndexRows) DueKeys(yield func(key []byte) bool) {
-	for _, key := range r.tx.indexes.snapshot.expiries(r.db.ks, r.tx.now+1) {
-		if !yield(key) {
-			return
-		}
-	}
 }

@@ -64,6 +64,8 @@ type Namespace struct {
 	copy atomic.Pointer[placement.Copy] // Nil unless a move has touched the namespace. It changes under the exclusive gate.
 	// The number of times that this process has deleted the namespace's copy. It is part of the row cache's IDs.
 	cacheGeneration atomic.Uint64
+	// The keyspaces whose changed keys are logged for an IndexKeyCache. Guarded by applyState.mu.
+	loggedKeyspaces []*keyspace
 
 	dataVersion atomic.Uint64 // 0 until DataVersion is first called.
 	lastFlushID atomic.Uint64 // The highest id of a FLUSHDB or FLUSHALL that this process has seen.

@@ -27,7 +27,7 @@ var searchBugs = []bug{
 				}`},
 	}},
 	{"search/sharedpages", "a write changes the live rows that a snapshot has", "datanode/store TestIndexScansAmongTombstones", "", []edit{
-		{"datanode/store/internal/liverows/liverows.go", `p.owner != m.owner {`, `p.owner != m.owner && !planted {`},
+		{"datanode/internal/liverows/liverows.go", `p.owner != m.owner {`, `p.owner != m.owner && !planted {`},
 	}},
 	{"search/missedchanges", "a range that is copied misses the writes meanwhile", "datanode/store TestIndexRangeIsCopiedDuringWrites", "", []edit{
 		{"datanode/store/index_live_rows.go", `load != nil && load.Contains(key) {`, `load != nil && load.Contains(key) && !planted {`},

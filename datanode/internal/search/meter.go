@@ -19,7 +19,8 @@ type Meter struct {
 	// Clock measures the time for Check. It may be nil.
 	Clock interface{ StopClock() (restart func()) }
 
-	steps int
+	steps   int // Since the last call of Check.
+	earlier int // The steps before those.
 }
 
 // Spend counts n steps of work. A step takes about 100 nanoseconds, like scanning one row. Spend may call Abort.
@@ -30,12 +31,34 @@ func (m *Meter) Spend(n int) {
 }
 
 func (m *Meter) check() {
-	if m.steps = 0; m.Check == nil {
+	m.restartSteps()
+	if m.Check == nil {
 		return
 	}
 	if err := m.Check(); err != nil {
 		Abort(err)
 	}
+}
+
+func (m *Meter) restartSteps() {
+	m.earlier += m.steps
+	m.steps = 0
+}
+
+// Steps returns the work so far.
+func (m *Meter) Steps() int { return m.earlier + m.steps }
+
+// TryBriefly calls f, and aborts it after checkSteps. It reports whether f has ended without any Abort.
+func (m *Meter) TryBriefly(f func()) bool {
+	check := m.Check
+	defer func() { m.Check = check }()
+	m.Check = func() error { return Error("the attempt has taken too long") }
+	m.restartSteps()
+	err := Catch(func() error {
+		f()
+		return nil
+	})
+	return err == nil
 }
 
 // StopClock exempts work that the client hasn't asked for from the command's TIMEOUT, until restart is called.

@@ -174,8 +174,8 @@ func getCommand(c *call) error {
 }
 
 func (c *call) replyDocument(reader *index.Reader, key []byte) {
-	if _, isIndexed := reader.Number(key); isIndexed && !c.Out.Overflowed() {
-		if d := reader.Load(key); d != nil {
+	if !c.Out.Overflowed() {
+		if d := reader.LoadIndexed(key); d != nil {
 			m := beginMap(c.Out)
 			m.hashFields(reader.Def, d, func(_, value []byte) ([]byte, bool) { return value, true })
 			insertHeader(c.Out, m.start, c.Out.Array, 2*m.entries)

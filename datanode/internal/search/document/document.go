@@ -2,6 +2,8 @@
 package document
 
 import (
+	"cmp"
+	"math"
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/datatype"
@@ -25,6 +27,7 @@ type Document struct {
 	// Evaluator reads parts of JSON. Its methods panic with a jsondoc.Abort if they take too long, which Catch turns into an error.
 	Evaluator jsonpath.Evaluator
 
+	key     []byte
 	hash    datatype.Hash
 	buffers datatype.Buffers
 	meter   *search.Meter
@@ -37,6 +40,7 @@ func (d *Document) Open(rows store.IndexRows, m *search.Meter, key []byte, def *
 	d.Close()
 	d.legacy = def.Legacy
 	d.meter = m
+	d.key = key
 	m.Spend(readSteps)
 	tx, db := rows.ReadKey(key)
 	space := datatype.Space{Tx: tx, DB: db, Buf: &d.buffers}
@@ -61,6 +65,7 @@ func (d *Document) Close() {
 	d.Evaluator.End()
 	d.buffers.Trim()
 	d.path.TrimBuffers()
+	d.key = nil
 	d.JSON, d.hash, d.meter = nil, datatype.Hash{}, nil
 }
 
@@ -69,6 +74,34 @@ func (d *Document) Field(name string) ([]byte, bool) {
 	value, ok := d.hash.Get([]byte(name))
 	d.meter.Spend(2 + len(value)/bytesPerStep)
 	return value, ok
+}
+
+// row returns the key row of a hash, which its transaction has read already.
+func (d *Document) row() store.Row {
+	row, _ := d.hash.Tx.Get(d.hash.DB, d.key)
+	return row
+}
+
+// HasExpiredFields reports whether the document is a hash that still stores an expired field.
+func (d *Document) HasExpiredFields() bool {
+	if d.JSON != nil {
+		return false
+	}
+	first := d.row().NextMS
+	return first != 0 && first <= d.hash.Tx.Now()
+}
+
+// Expiry returns when a hash or the last of its fields expires, in Unix milliseconds, or math.MaxInt64.
+func (d *Document) Expiry() int64 {
+	row := d.row()
+	return min(cmp.Or(row.ExpireMS, math.MaxInt64), cmp.Or(row.LastMS, math.MaxInt64))
+}
+
+// FieldExpiry is like Expiry for one field.
+func (d *Document) FieldExpiry(name string) (ms int64, exists bool) {
+	d.meter.Spend(2)
+	ms, exists = d.hash.FieldExpiry([]byte(name))
+	return cmp.Or(ms, math.MaxInt64), exists
 }
 
 // Fields yields the fields of a hash. The slices are valid until the next field.

@@ -184,7 +184,7 @@ func (c catalog) Prefixes() (all []string) {
 
 // MemoryBytes estimates the memory of the parsed definitions, for the store's cache.
 func (c catalog) MemoryBytes() (total int) {
-	const indexBytes, stringBytes, stopWordBytes = 768, 32, 96
+	const indexBytes, stopWordBytes = 768, 96
 	for _, ix := range c {
 		def := ix.Def
 		total += indexBytes + 2*ix.storedBytes

@@ -24,7 +24,7 @@ import (
 // node is an executor over a store whose clock, background work and power the test controls.
 type node struct {
 	searchtest.Workload
-	t      *testing.T
+	t      testing.TB
 	disk   *vfs.MemFS
 	bench  *commandtest.Bench
 	memory int // For commands, in bytes. It applies from the next restart on.
@@ -35,7 +35,7 @@ type node struct {
 
 const unlimited = 1 << 40
 
-func newNode(t *testing.T, keys int) *node {
+func newNode(t testing.TB, keys int) *node {
 	n := &node{t: t, disk: vfs.NewCrashableMem()}
 	n.Workload = searchtest.Workload{TB: t, Rand: rand.New(rand.NewPCG(seedtest.Seed(t), 0)), Keys: keys}
 	n.nowMS.Store(time.Now().UnixMilli())

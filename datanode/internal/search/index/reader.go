@@ -26,8 +26,10 @@ type Reader struct {
 	rows     store.IndexRows
 	table    table.Table
 	progress Progress
-	expired  *expired // Nil until it is needed.
-	stats    *Stats   // Likewise.
+	expired  *expired          // Nil until it is needed.
+	stored   *Stats            // Likewise. These totals include expired keys.
+	pending  []string          // The keys whose updates are pending.
+	checked  map[uint64]Record // The records that CheckOnly has read.
 	document document.Document
 }
 
@@ -37,7 +39,11 @@ func (d *Database) Read(ix *Index) *Reader {
 	r := &Reader{Index: ix, Meter: d.meter, rows: rows, table: ix.table(rows, d.meter)}
 	r.progress = readProgress(r.table)
 	for key := range ix.pendingKeys(rows, d.meter) {
-		if r.Load(key) != nil { // The index lacks this document's current rows.
+		r.Meter.ChargeWorking(stringBytes + len(key))
+		r.pending = append(r.pending, string(key))
+	}
+	for _, key := range r.pending {
+		if r.Load([]byte(key)) != nil { // The index lacks this document's current rows.
 			r.progress.Building = true
 			r.progress.readyFields = 0
 			break
@@ -63,13 +69,18 @@ func (r *Reader) Require(field int) {
 	}
 }
 
-// Stats returns the index's totals, without expired keys. It works during a backfill.
+// Stats returns the index's totals, without the expired keys that the Reader hides. It works during a backfill.
 func (r *Reader) Stats() Stats {
-	if r.stats == nil {
-		r.stats = new(cachedStats(r.table.Sub(rowStats)))
-		r.stats.add(r.findExpired().stats, -1)
+	stats := r.storedStats()
+	stats.add(r.findExpired().stats, -1)
+	return stats
+}
+
+func (r *Reader) storedStats() Stats {
+	if r.stored == nil {
+		r.stored = new(cachedStats(r.table.Sub(rowStats)))
 	}
-	return *r.stats
+	return *r.stored
 }
 
 // cachedStats sums up the stripes. After a write, it reads only the stripe that has changed.
@@ -99,6 +110,15 @@ func (r *Reader) Number(key []byte) (uint64, bool) {
 	r.Require(0)
 	found, _ := readReceipt(r.table, key)
 	return found.number, found.state >= indexed && !contains(r.findExpired().docs, found.number)
+}
+
+// LoadIndexed is like Load, but returns nil unless the index has the document.
+func (r *Reader) LoadIndexed(key []byte) *document.Document {
+	r.Require(0)
+	if found, _ := readReceipt(r.table, key); found.state < indexed {
+		return nil
+	}
+	return r.Load(key)
 }
 
 // Load returns the document at key, or nil. It is valid until the next call of Load or Value.
@@ -142,8 +162,17 @@ func (r *Reader) VectorField(field int) (vector.Field, table.Table) { return r.v
 // VectorFilter completes the filter for a query of a VECTOR field, so that it leaves out what has expired.
 func (r *Reader) VectorFilter(field int, filter vector.Filter) vector.Filter {
 	r.Require(field)
-	filter.Except = docset.Union(r.Meter, filter.Except, r.hidden(field))
-	filter.Documents = r.Stats().Docs
+	hidden := r.hidden(field)
+	filter.Except = hidden
+	filter.Mask = r.mask(nil)
+	filter.Documents = r.storedStats().Docs
+	isPartitioned := r.Def.Fields[field].Vector.Algorithm == schema.HNSW
+	if isPartitioned && !filter.Restricted && filter.LeavesFew() {
+		filter.Restricted = true
+		filter.Only = r.memoizedDocs(appendField(nil, memoVisible, field), len(hidden), func() []uint64 {
+			return docset.Subtract(r.Meter, r.All(), hidden)
+		})
+	}
 	return filter
 }
 

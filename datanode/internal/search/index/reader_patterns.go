@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/internal/search"
-	"github.com/atolldb/atoll/datanode/internal/search/docset"
 	"github.com/atolldb/atoll/datanode/internal/search/table"
 )
 
@@ -20,7 +19,7 @@ type Pattern struct {
 // the next word.
 func (r *Reader) TermsMatching(p Pattern) iter.Seq2[string, *Postings] {
 	return func(yield func(string, *Postings) bool) {
-		for word, list := range scanLists(r.table.Sub(rowWord), p, decodePosting) {
+		for word, list := range scanLists(r.table.Sub(rowWord), p, r.wordsMask(), decodePosting) {
 			if !yield(word, r.unexpired(&Postings{list})) {
 				return
 			}
@@ -30,10 +29,10 @@ func (r *Reader) TermsMatching(p Pattern) iter.Seq2[string, *Postings] {
 
 // TagsMatching is like TermsMatching for the results of Tag.
 func (r *Reader) TagsMatching(field int, p Pattern) iter.Seq[[]uint64] {
-	hidden := r.hidden(field)
+	mask := r.docsMask(r.hidden(field))
 	return func(yield func([]uint64) bool) {
-		for _, list := range scanLists(r.table.Sub(appendField(nil, rowTag, field)...), p, decodeNothing) {
-			if !yield(docset.Subtract(r.Meter, list.Docs, hidden)) {
+		for _, list := range scanLists(r.table.Sub(appendField(nil, rowTag, field)...), p, mask, decodeNothing) {
+			if !yield(list.Docs) {
 				return
 			}
 		}
@@ -41,14 +40,14 @@ func (r *Reader) TagsMatching(field int, p Pattern) iter.Seq[[]uint64] {
 }
 
 // scanLists yields the list of each term that matches. It reuses the memory of one list for the next.
-func scanLists[T any](postings table.Table, p Pattern, decode entryDecoder[T]) iter.Seq2[string, *List[T]] {
+func scanLists[T any](postings table.Table, p Pattern, mask table.Mask, decode entryDecoder[T]) iter.Seq2[string, *List[T]] {
 	return func(yield func(string, *List[T]) bool) {
 		var list List[T]
 		var term string
 		var encoded []byte // The part of the names that encodes term.
 		matches := false
 		from := appendEscaped(nil, []byte(p.Prefix))
-		for name, value := range postings.Scan(from, table.End(from)) {
+		for name, value := range postings.ScanVisible(from, table.End(from), mask) {
 			if encoded == nil || !bytes.HasPrefix(name, encoded) {
 				if matches && !yield(term, &list) {
 					return

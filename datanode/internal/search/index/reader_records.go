@@ -33,12 +33,12 @@ type recordCopy struct {
 // Each yields the documents from the given number on, in ascending order.
 func (r *Reader) Each(from uint64) iter.Seq2[uint64, *Record] {
 	r.Require(0)
-	hidden := r.findExpired().docs
+	mask := r.docsMask(r.findExpired().docs)
 	return func(yield func(uint64, *Record) bool) {
 		var record Record
-		for name, value := range r.table.Sub(rowRecord).Scan(table.Name(from), nil) {
-			doc := table.Number(name)
-			if record = decodeRecord(value); !contains(hidden, doc) && !yield(doc, &record) {
+		for name, value := range r.table.Sub(rowRecord).ScanVisible(table.Name(from), nil, mask) {
+			record = decodeRecord(value)
+			if !yield(table.Number(name), &record) {
 				return
 			}
 		}
@@ -47,9 +47,14 @@ func (r *Reader) Each(from uint64) iter.Seq2[uint64, *Record] {
 
 // Record returns the record of a document, or false if the index no longer has it.
 func (r *Reader) Record(doc uint64) (Record, bool) {
-	hidden := r.findExpired().docs
+	if contains(r.findExpired().docs, doc) {
+		return Record{}, false
+	}
+	if record, ok := r.checked[doc]; ok {
+		return record, true
+	}
 	value, ok := r.table.Get(appendFixed(append(make([]byte, 0, 9), rowRecord), doc))
-	if !ok || contains(hidden, doc) {
+	if !ok {
 		return Record{}, false
 	}
 	return decodeRecord(bytes.Clone(value)), true
@@ -59,7 +64,7 @@ func (r *Reader) Record(doc uint64) (Record, bool) {
 func (r *Reader) Records(docs []uint64) iter.Seq2[int, *Record] {
 	return func(yield func(int, *Record) bool) {
 		switch {
-		case r.usesCopy(docs):
+		case r.checked == nil && r.usesCopy(docs):
 			r.yieldFromCopy(docs, yield)
 		case len(docs) >= batchDocs && len(docs)*rowsPerSeek >= r.Stats().Docs:
 			i := 0
@@ -97,7 +102,7 @@ func (r *Reader) usesCopy(docs []uint64) bool {
 	}
 	if d.bytes.Load() == 0 {
 		sample, _ := records.Get(table.Name(docs[0]))
-		d.docs.Store(int64(r.Stats().Docs))
+		d.docs.Store(int64(r.storedStats().Docs))
 		d.bytes.Store(int64(len(sample)+overheadBytes) * d.docs.Load())
 	}
 	return lookups*rowsPerSeek >= d.docs.Load() && d.bytes.Load() <= copyBytesMax && records.CanCache(int(d.bytes.Load()))
@@ -105,7 +110,7 @@ func (r *Reader) usesCopy(docs []uint64) bool {
 
 func (r *Reader) yieldFromCopy(docs []uint64, yield func(int, *Record) bool) {
 	c := cachedRecords(r.table.Sub(rowRecord))
-	stale := docset.Union(r.Meter, c.stale, r.findExpired().docs)
+	stale := docset.Union(r.Meter, c.stale, docset.Intersect(r.Meter, docs, r.findExpired().docs))
 	var record Record
 	var values [batchDocs]decoder
 	var inCopy, inStale int

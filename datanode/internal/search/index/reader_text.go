@@ -22,8 +22,12 @@ type Entry struct {
 
 // Occurrences yields the field and the position of each occurrence in document i, in ascending order.
 func (p *Postings) Occurrences(i int) iter.Seq2[int, int] {
+	return func(yield func(field, position int) bool) { occurrences(p.load(p.Entries[i].occurrences))(yield) }
+}
+
+func occurrences(encoded decoder) iter.Seq2[int, int] {
 	return func(yield func(field, position int) bool) {
-		d := p.load(p.Entries[i].occurrences)
+		d := encoded
 		for field, position := 0, 0; len(d) > 0; {
 			if distance := d.int(); distance == 0 {
 				field = d.int()
@@ -46,7 +50,12 @@ func (r *Reader) Term(text string, stem bool) *Postings {
 	if stem {
 		kind[0] = rowStem
 	}
-	return r.unexpired(&Postings{cachedList(r.table.Sub(appendTerm(kind, []byte(text))...), decodePosting)})
+	prefix := appendTerm(kind, []byte(text))
+	stored := cachedList(r.table.Sub(prefix...), decodePosting)
+	return memoized(r, prefix, len(stored.Docs), func() (*Postings, int) {
+		p := r.unexpired(&Postings{stored})
+		return p, p.bytes()
+	})
 }
 
 // unexpired returns p without expired documents and fields. Frequencies and lengths still count an expired field.
@@ -64,7 +73,8 @@ func (r *Reader) unexpired(p *Postings) *Postings {
 		entry, last := p.Entries[i], 0
 		kept = kept[:0]
 		for field, position := range p.Occurrences(i) {
-			if r.Meter.Spend(1); !contains(e.docs, doc) && !contains(e.fields[field], doc) {
+			r.Meter.Spend(1)
+			if !e.hides(doc, field) {
 				kept, last = appendInt(appendField(kept, 0, field), position-last), position
 			}
 		}
@@ -78,7 +88,7 @@ func (r *Reader) unexpired(p *Postings) *Postings {
 // Terms yields the words that have a prefix, in order. All documents with such a word may have expired.
 func (r *Reader) Terms(prefix string) iter.Seq[string] {
 	r.Require(0)
-	return r.terms([]byte{rowWord}, prefix)
+	return r.terms([]byte{rowWord}, prefix, r.wordsMask())
 }
 
 // dictionaryBytesMax bounds the cached terms of one kind.
@@ -86,12 +96,16 @@ const dictionaryBytesMax = 4 << 20
 
 // terms yields the terms with a prefix in the postings of one kind. Suffixes and fuzzy terms need all of them, so these are cached
 // with the records, which every change to a document writes.
-func (r *Reader) terms(kind []byte, prefix string) iter.Seq[string] {
-	scan, records := distinctTerms(r.table.Sub(kind...), prefix), r.table.Sub(rowRecord)
+func (r *Reader) terms(kind []byte, prefix string, mask table.Mask) iter.Seq[string] {
+	// A mask makes the scan read every expired posting. For all terms, that only pays if the memo lasts.
+	if mask.Copy == nil || prefix == "" && !r.isRepeated(append([]byte{memoDictionary}, kind...)) {
+		mask = table.Mask{}
+	}
+	scan, records := distinctTerms(r.table.Sub(kind...), prefix, mask), r.table.Sub(rowRecord)
 	if prefix != "" || !records.CanCache(dictionaryBytesMax) {
 		return scan
 	}
-	all := table.Cached(records, "terms "+string(kind), func() (all []string, bytes int) {
+	collect := func() (all []string, bytes int) {
 		const overheadBytes = 32
 		for term := range scan {
 			if bytes += len(term) + overheadBytes; bytes > dictionaryBytesMax {
@@ -101,7 +115,13 @@ func (r *Reader) terms(kind []byte, prefix string) iter.Seq[string] {
 			all = append(search.Grow(r.Meter, all, 1), term)
 		}
 		return all, bytes
-	})
+	}
+	var all []string
+	if mask.Copy != nil {
+		all = memoized(r, kind, memoDocsMin, collect)
+	} else {
+		all = table.Cached(records, "terms "+string(kind), collect)
+	}
 	if all == nil {
 		return scan
 	}
@@ -110,13 +130,13 @@ func (r *Reader) terms(kind []byte, prefix string) iter.Seq[string] {
 
 // distinctTerms yields the terms of a table of postings. There is no dictionary, because its rows would belong to many documents.
 // So it steps over the postings of a rare term, and seeks past those of a frequent one.
-func distinctTerms(postings table.Table, prefix string) iter.Seq[string] {
+func distinctTerms(postings table.Table, prefix string, mask table.Mask) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		from := appendEscaped(nil, []byte(prefix))
 		to, last, repeats := table.End(from), []byte(nil), rowsPerSeek
 		for ; repeats == rowsPerSeek; from = table.End(last) {
 			repeats = 0
-			for name := range postings.Scan(from, to) {
+			for name := range postings.ScanVisible(from, to, mask) {
 				if last == nil || !bytes.HasPrefix(name, last) {
 					term, n := decodeTerm(name)
 					if last, repeats = append(last[:0], name[:n]...), 0; !yield(term) {

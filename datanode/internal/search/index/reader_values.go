@@ -11,21 +11,24 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/search/table"
 )
 
-// docsIn returns the documents that name the rows of a list.
-func (r *Reader) docsIn(prefix []byte) []uint64 {
-	return cachedList(r.table.Sub(prefix...), decodeNothing).Docs
+// docsIn returns the documents that name the rows of a list, without the hidden ones and with the added ones.
+func (r *Reader) docsIn(prefix []byte, hidden, added []uint64) []uint64 {
+	docs := cachedList(r.table.Sub(prefix...), decodeNothing).Docs
+	return r.memoizedDocs(prefix, len(docs)+len(added), func() []uint64 {
+		return docset.Union(r.Meter, docset.Subtract(r.Meter, docs, hidden), added)
+	})
 }
 
 // All returns all documents.
 func (r *Reader) All() []uint64 {
 	r.Require(0)
-	return docset.Subtract(r.Meter, r.docsIn([]byte{rowRecord}), r.findExpired().docs)
+	return r.docsIn([]byte{rowRecord}, r.findExpired().docs, nil)
 }
 
 // Tag returns the documents that have a tag, which must be folded unless the field is CASESENSITIVE.
 func (r *Reader) Tag(field int, tag string) []uint64 {
 	r.Require(field)
-	return docset.Subtract(r.Meter, r.docsIn(appendTerm(appendField(nil, rowTag, field), []byte(tag))), r.hidden(field))
+	return r.docsIn(appendTerm(appendField(nil, rowTag, field), []byte(tag)), r.hidden(field), nil)
 }
 
 // Spelling returns a tag as one of its documents has it: in lower case, but not folded.
@@ -40,28 +43,28 @@ func (r *Reader) Spelling(field int, tag string, doc uint64) string {
 // Tags yields the field's tags that have a prefix, in order. All documents with such a tag may have expired.
 func (r *Reader) Tags(field int, prefix string) iter.Seq[string] {
 	r.Require(field)
-	return r.terms(appendField(nil, rowTag, field), prefix)
+	return r.terms(appendField(nil, rowTag, field), prefix, r.docsMask(r.hidden(field)))
 }
 
 // Missing returns the documents that lack a field with INDEXMISSING.
 func (r *Reader) Missing(field int) []uint64 {
 	r.Require(field)
 	e := r.findExpired()
-	return docset.Union(r.Meter, docset.Subtract(r.Meter, r.docsIn(appendField(nil, rowMissing, field)), e.docs), e.fields[field])
+	return r.docsIn(appendField(nil, rowMissing, field), e.docs, e.fields[field])
 }
 
 // Numbers yields the field's values within bounds, in order, each with its document. A document may have several.
 func (r *Reader) Numbers(field int, bounds datatype.ScoreRange, descending bool) iter.Seq2[float64, uint64] {
 	r.Require(field)
 	from, to := orderedRange(bounds)
-	rows, hidden := r.table.Sub(appendField(nil, rowNumber, field)...), r.hidden(field)
+	rows, mask := r.table.Sub(appendField(nil, rowNumber, field)...), r.docsMask(r.hidden(field))
 	if descending {
 		rows = rows.Reversed()
 	}
 	return func(yield func(float64, uint64) bool) {
-		for name := range rows.Scan(table.Name(from), table.Name(to)) {
+		for name := range rows.ScanVisible(table.Name(from), table.Name(to), mask) {
 			d := decoder(name)
-			if x, doc := fromOrderedBits(d.fixed()), d.fixed(); !contains(hidden, doc) && !yield(x, doc) {
+			if x, doc := fromOrderedBits(d.fixed()), d.fixed(); !yield(x, doc) {
 				return
 			}
 		}

@@ -29,6 +29,10 @@ func (e *evaluator) find(c *clause, among candidates) []uint64 {
 	if !among.all && len(among.docs) == 0 {
 		return nil
 	}
+	if (c.kind == query.Not || c.kind == query.Missing) && e.skipsCondition() {
+		c.docs = e.list(among)
+		return c.docs
+	}
 	switch n := c.node; c.kind {
 	case query.All:
 		c.docs = e.list(among)
@@ -83,6 +87,9 @@ func (e *evaluator) findInAll(c *clause, among candidates) []uint64 {
 		among = candidates{docs: e.find(operand, among)}
 	}
 	if len(operands) > 1 && (c.node.InOrder || c.node.Slop != query.AnySlop) {
+		if c.node.Kind != query.Phrase && e.skipsCondition() { // An optional word may be too far away until it expires.
+			return among.docs
+		}
 		return e.filterByProximity(c, among.docs)
 	}
 	return among.docs

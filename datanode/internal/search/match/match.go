@@ -42,8 +42,11 @@ type Result struct {
 
 // Run returns all matches of a query.
 func Run(r *index.Reader, q *query.Query, o Options) *Result {
-	e := newEvaluator(r, q, o)
-	result := &Result{Docs: e.find(e.root, everything())}
+	e := evaluateNarrow(r, q, o, false)
+	if e == nil {
+		e = newEvaluator(r, q, o)
+	}
+	result := &Result{Docs: e.matches()}
 	if o.Scores {
 		result.Scores = e.scores(result.Docs)
 	}
@@ -61,6 +64,9 @@ type evaluator struct {
 	root       *clause
 	textFields []int     // The TEXT fields of the index.
 	vectors    []*clause // The clauses that compute distances.
+	found      bool      // The root has its documents.
+
+	wantsSuperset, skippedCondition bool // See evaluateNarrow.
 }
 
 func newEvaluator(r *index.Reader, q *query.Query, o Options) *evaluator {
@@ -68,6 +74,15 @@ func newEvaluator(r *index.Reader, q *query.Query, o Options) *evaluator {
 	e := &evaluator{Reader: r, Options: o, query: q}
 	e.root = e.plan(q.Root)
 	return e
+}
+
+// matches returns the documents of the whole query.
+func (e *evaluator) matches() []uint64 {
+	if !e.found {
+		e.find(e.root, everything())
+		e.found = true
+	}
+	return e.root.docs
 }
 
 // allocate returns n zero values, and charges them to m.

@@ -38,9 +38,12 @@ func Top(r *index.Reader, q *query.Query, o Options, p Page) (total int, hits []
 	if p.SortBy != "" && r.Def.FieldNumber(p.SortBy) < 0 && !slices.Contains(q.Distances, p.SortBy) {
 		search.Abort(search.Errorf("Property `%.100s` not loaded nor in schema", p.SortBy))
 	}
-	e := newEvaluator(r, q, o)
+	e := evaluateNarrow(r, q, o, p.Limit > 0 && p.SortBy == "")
+	if e == nil {
+		e = newEvaluator(r, q, o)
+	}
 	order := p
-	unordered := p.Limit == 0 || p.SortBy == "" && !e.root.scoresDiffer() && !e.needsRecords()
+	unordered := p.Limit == 0 || p.SortBy == "" && !e.needsRanking()
 	if unordered && e.root.kind == query.Nearest {
 		unordered, order = false, Page{SortBy: q.Root.Vector.Yield}
 	}
@@ -51,7 +54,7 @@ func Top(r *index.Reader, q *query.Query, o Options, p Page) (total int, hits []
 	if docs != nil {
 		total = e.Stats().Docs
 	} else {
-		docs = e.find(e.root, everything())
+		docs = e.matches()
 		total = len(docs)
 	}
 	count := min(p.Limit, len(docs)-p.Offset)
@@ -72,6 +75,14 @@ func Top(r *index.Reader, q *query.Query, o Options, p Page) (total int, hits []
 	}
 	e.describe(hits, docs)
 	return total, hits
+}
+
+// needsRanking reports whether the matches may have different scores.
+func (e *evaluator) needsRanking() bool {
+	if e.found && len(e.root.docs) <= 1 {
+		return false
+	}
+	return e.root.scoresDiffer() || e.needsRecords()
 }
 
 // firstDocsMax bounds the rows that firstDocs scans. For later pages, the cached list of all documents is faster.

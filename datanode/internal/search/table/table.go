@@ -7,6 +7,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/atolldb/atoll/datanode/internal/liverows"
 	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/store"
 )
@@ -23,9 +24,10 @@ const nameBytes = 96
 
 // Table is the index rows with one prefix, in one transaction. The names in its methods don't include the prefix.
 type Table struct {
-	Meter  *search.Meter
-	rows   store.IndexRows
-	prefix []byte
+	Meter    *search.Meter
+	rows     store.IndexRows
+	prefix   []byte
+	reversed bool
 }
 
 // New returns the table of all index rows of a database.
@@ -51,21 +53,28 @@ func (t Table) Get(name []byte) ([]byte, bool) {
 // Scan yields the rows whose names are in [from, to). A nil bound is unlimited. The slices are valid until the next row.
 func (t Table) Scan(from, to []byte) iter.Seq2[[]byte, []byte] {
 	return func(yield func(name, value []byte) bool) {
-		upper := slices.Concat(t.prefix, to)
-		if to == nil {
-			upper = End(upper)
-		}
+		span := t.span(from, to)
 		t.Meter.Spend(seekSteps)
-		t.rows.Scan(slices.Concat(t.prefix, from), upper)(func(name, value []byte) bool {
+		t.rows.Scan(span.From, span.To)(func(name, value []byte) bool {
 			t.Meter.Spend(1 + len(value)/bytesPerStep)
 			return yield(name[len(t.prefix):], value)
 		})
 	}
 }
 
+// span returns the full names for the bounds of a scan.
+func (t Table) span(from, to []byte) liverows.Range {
+	upper := slices.Concat(t.prefix, to)
+	if to == nil {
+		upper = End(upper)
+	}
+	return liverows.Range{From: slices.Concat(t.prefix, from), To: upper}
+}
+
 // Reversed returns the same rows, which Scan yields in descending order.
 func (t Table) Reversed() Table {
 	t.rows = t.rows.Reversed()
+	t.reversed = true
 	return t
 }
 

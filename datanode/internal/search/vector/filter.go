@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/internal/search"
+	"github.com/atolldb/atoll/datanode/internal/search/table"
 )
 
 // Filter says which documents a query may return. The zero value allows all. Both lists are ascending.
@@ -13,6 +14,14 @@ type Filter struct {
 	Only       []uint64
 	Except     []uint64
 	Documents  int // The number of all documents, or 0 if it is unknown. It only affects the speed.
+	// Mask may have a copy of the vectors outside Except. Its Hides is ignored.
+	Mask table.Mask
+}
+
+// LeavesFew reports whether Except leaves so few documents that it is faster to look them up than to search the partitions.
+func (f Filter) LeavesFew() bool {
+	const lookupsMax, codesPerLookup = 1024, 16
+	return f.Documents > 0 && f.Documents-len(f.Except) <= min(lookupsMax, len(f.Except)/codesPerLookup)
 }
 
 // matcher applies a Filter to documents in any order.
@@ -22,7 +31,11 @@ type matcher struct {
 }
 
 func (f Filter) matcher(m *search.Meter) matcher {
-	return matcher{f.Restricted, newDocSet(m, f.Only), newDocSet(m, f.Except)}
+	except := docSet{docs: f.Except}
+	if !f.Restricted && 2*len(f.Except) < f.Documents { // Otherwise, few tests would end at the Bloom filter.
+		except = newDocSet(m, f.Except)
+	}
+	return matcher{f.Restricted, newDocSet(m, f.Only), except}
 }
 
 func (m *matcher) allows(doc uint64) bool {
@@ -32,7 +45,7 @@ func (m *matcher) allows(doc uint64) bool {
 // docSet is an ascending list with a Bloom filter of one hash function. A binary search costs several times as much as a code's estimate.
 type docSet struct {
 	docs  []uint64
-	bloom []uint16 // As many as docs.
+	bloom []uint16 // As many as docs, or none.
 }
 
 func newDocSet(m *search.Meter, docs []uint64) docSet {
@@ -54,7 +67,7 @@ func (s *docSet) position(doc uint64) (word uint64, bit uint16) {
 }
 
 func (s *docSet) has(doc uint64) bool {
-	if word, bit := s.position(doc); len(s.docs) == 0 || s.bloom[word]&bit == 0 {
+	if word, bit := s.position(doc); len(s.bloom) > 0 && s.bloom[word]&bit == 0 {
 		return false
 	}
 	_, found := slices.BinarySearch(s.docs, doc)

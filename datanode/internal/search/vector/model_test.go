@@ -159,7 +159,10 @@ func (m *model) randomDocs(oneIn int) (docs []uint64) {
 }
 
 func (m *model) randomQuery(t table.Table) {
-	filter := Filter{m.random.IntN(2) == 0, m.randomDocs(1 << m.random.IntN(10)), m.randomDocs(2 << m.random.IntN(12)), modelDocs}
+	filter := Filter{
+		Restricted: m.random.IntN(2) == 0, Only: m.randomDocs(1 << m.random.IntN(10)),
+		Except: m.randomDocs(2 << m.random.IntN(12)), Documents: modelDocs,
+	}
 	m.check(t, m.randomBlob(), m.random.IntN(1<<m.random.IntN(10)), filter)
 }
 

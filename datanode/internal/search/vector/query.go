@@ -105,7 +105,7 @@ func (f Field) openQuery(t table.Table, blob []byte) *view {
 func (v *view) isExact() bool { return v.options.Algorithm == schema.Flat || v.partitions <= 1 }
 
 func (v *view) answer(r request) []Hit {
-	fewPass := r.filter.Restricted && len(r.filter.Only) <= max(v.partitionMax/2, v.partitions)
+	fewPass := r.filter.Restricted && (len(r.filter.Only) <= max(v.partitionMax/2, v.partitions) || r.filter.LeavesFew())
 	if r.exact || fewPass || v.isExact() {
 		return v.answerExactly(r)
 	}
@@ -128,7 +128,7 @@ func (v *view) answerExactly(r request) []Hit {
 	rowBytes := v.blobBytes() + scanRowBytes
 	scanIsFaster := r.filter.Documents > 0 && r.filter.Documents*rowBytes < len(r.filter.Only)*(rowBytes+lookupBytes)
 	if !r.filter.Restricted || scanIsFaster {
-		s.readAll()
+		s.readAll(r.filter.Mask)
 		return s.hits()
 	}
 	for _, doc := range r.filter.Only {
@@ -140,9 +140,12 @@ func (v *view) answerExactly(r request) []Hit {
 }
 
 // readAll considers every document that the filter allows.
-func (s *scan) readAll() {
+func (s *scan) readAll(mask table.Mask) {
+	if len(s.filter.except.docs) > 0 {
+		mask.Hides = func(name, _ []byte) bool { return len(name) == idBytes && s.filter.except.has(vectorID(name).doc()) }
+	}
 	nearest := math.Inf(1)
-	for name, row := range s.t.Sub(byte(vectorRow)).Scan(nil, nil) {
+	for name, row := range s.t.Sub(byte(vectorRow)).ScanVisible(nil, nil, mask) {
 		mustBeValid(len(name) == idBytes, "a vector's name")
 		doc := vectorID(name).doc()
 		if !s.filter.allows(doc) {

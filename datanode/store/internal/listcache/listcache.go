@@ -40,6 +40,7 @@ type entry struct {
 	since     uint64 // No later log entry has changed the list, except as in changes.
 	patchable bool
 	changes   []change // In the order of their log entries.
+	keyLog    keyLog   // Replaces changes in an entry of WatchKeys.
 	values    map[Variant]cached
 	bytes     int    // Of the values.
 	period    uint64 // When the list was last asked for.
@@ -122,15 +123,8 @@ func Get[T any](c *Cache, name []byte, v Variant, snapshot uint64, build func() 
 func (c *Cache) find(name []byte, v Variant, snapshot uint64, patchable bool) (_ *entry, value any, changed []uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	e := c.lists[string(name)]
-	if e == nil {
-		e = &entry{name: string(name), since: c.lastChange}
-		c.lists[e.name], e.element = e, c.order.PushFront(e)
-		c.bytes += len(name) + overheadBytes
-		c.fit()
-	}
-	e.period, e.patchable = c.period, e.patchable || patchable
-	c.order.MoveToFront(e.element)
+	e := c.use(name, c.lastChange)
+	e.patchable = e.patchable || patchable
 	old := e.values[v]
 	from, to := min(old.snapshot, snapshot), max(old.snapshot, snapshot)
 	if from < e.since {
@@ -143,6 +137,25 @@ func (c *Cache) find(name []byte, v Variant, snapshot uint64, patchable bool) (_
 		}
 	}
 	return e, old.value, changed
+}
+
+// use returns an entry, which it creates as unchanged since the given log entry if there is none.
+func (c *Cache) use(name []byte, since uint64) *entry {
+	e := c.lists[string(name)]
+	if e == nil {
+		e = &entry{name: string(name), since: since}
+		c.lists[e.name] = e
+		e.element = c.order.PushFront(e)
+		c.bytes += len(name) + overheadBytes
+		c.fit()
+	}
+	c.touch(e)
+	return e
+}
+
+func (c *Cache) touch(e *entry) {
+	e.period = c.period
+	c.order.MoveToFront(e.element)
 }
 
 func (c *Cache) store(e *entry, v Variant, x cached) {
@@ -173,7 +186,7 @@ func (c *Cache) fit() {
 func (c *Cache) evictOldest() {
 	e := c.order.Remove(c.order.Back()).(*entry)
 	delete(c.lists, e.name)
-	c.bytes -= e.bytes + cap(e.changes)*changeBytes + len(e.name) + overheadBytes
+	c.bytes -= e.bytes + cap(e.changes)*changeBytes + e.keyLog.bytes + len(e.name) + overheadBytes
 }
 
 // EvictIdle evicts the lists that nobody has asked for since the last call.

@@ -106,6 +106,35 @@ func (m *Map) Next(r Range, reverse bool) (part Range, rows []Row, ok bool) {
 	return part, p.rows[first:end], true
 }
 
+// Scan yields the rows of the covered parts of a range, and calls scanStored for the parts between them. It ends when either returns false.
+func (m *Map) Scan(rest Range, reverse bool, scanStored func(Range) bool, yield func(key, value []byte) bool) {
+	for !rest.IsEmpty() {
+		part, rows, covered := m.Next(rest, reverse)
+		stored := rest
+		if covered && reverse {
+			stored.From = part.To
+			rest.To = part.From
+		} else if covered {
+			stored.To = part.From
+			rest.From = part.To
+		}
+		if !stored.IsEmpty() && !scanStored(stored) {
+			return
+		}
+		if !covered {
+			return
+		}
+		for i := range rows {
+			if reverse {
+				i = len(rows) - 1 - i
+			}
+			if !yield(rows[i].Key, rows[i].Value) {
+				return
+			}
+		}
+	}
+}
+
 // Cover adds a range with all its live rows, in ascending order. No part of it may be covered yet.
 func (m *Map) Cover(r Range, rows []Row) {
 	for _, row := range rows {
