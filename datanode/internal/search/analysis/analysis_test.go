@@ -74,7 +74,7 @@ func TestTags(t *testing.T) {
 }
 
 func TestStem(t *testing.T) {
-	s := Analyzer{}.Stemmer("English")
+	s := NewStemmer("English")
 	for term, want := range map[string]string{
 		"running": "run", "cities": "citi", "hello": "", "cry": "", "\xffrunning": "", strings.Repeat("running", 20): "",
 	} {
@@ -97,7 +97,7 @@ func TestStoredFormat(t *testing.T) {
 	}
 	for _, language := range slices.Sorted(maps.Keys(algorithms)) {
 		for word := range strings.FieldsSeq(sampleWords) {
-			stems = fmt.Appendf(stems, "%s,", Analyzer{lowerCaseOnly: true}.Stemmer(language).Stem([]byte(word)))
+			stems = fmt.Appendf(stems, "%s,", NewStemmer(language).Stem([]byte(word)))
 		}
 	}
 	tokens := tokensOf(string(characters), schema.DefaultLanguage, nil)
@@ -119,7 +119,7 @@ func FuzzStem(f *testing.F) {
 	f.Fuzz(func(_ *testing.T, text []byte) {
 		for term := range (Analyzer{}).Tokens(text, schema.DefaultLanguage) {
 			for language := range algorithms {
-				Analyzer{}.Stemmer(language).QueryStem(string(term))
+				NewStemmer(language).QueryStem(string(term))
 			}
 		}
 	})

@@ -12,8 +12,8 @@ import (
 // Python to i and a combining dot. Python raises ß to SS, and lowers Σ to ς at the end of a word. Lowering each character would give
 // these spellings different terms.
 //
-// So a term is Unicode's full case folding (CaseFolding.txt), in which I, ı, İ and i with a combining dot also all become i. Every
-// library raises ı to I, and a Turkish locale lowers I to ı.
+// So a term is Unicode's full case folding (CaseFolding.txt), in which İ and i with a combining dot also become i. The dotless ı
+// stays a letter of its own, although its capital is I, because it tells Turkish words apart.
 
 const (
 	combiningDot = '\u0307'
@@ -32,7 +32,9 @@ func (a Analyzer) Fold(dst, s []byte) []byte {
 		switch {
 		case size == 1:
 			dst = append(dst, lowerByte(s[0]))
-		case r == combiningDot && len(dst) > start && dst[len(dst)-1] == 'i':
+		case r == combiningDot && len(dst) > start && dst[len(dst)-1] == 'i': // The dot is dropped.
+		case r == 'ı':
+			dst = append(dst, s[:size]...)
 		default:
 			dst = appendFolded(dst, r)
 		}

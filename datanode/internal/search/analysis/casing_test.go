@@ -24,7 +24,11 @@ func TestAllCasesOfACharacterHaveOneTerm(t *testing.T) {
 		}
 		for _, word := range []string{string(r), "a" + string(r), string(r) + "\u0307a"} {
 			for i, change := range mappings {
-				if other := change(word); fold(other) != fold(word) {
+				other := change(word)
+				if strings.Contains(other, "ı") != strings.Contains(word, "ı") { // Only Turkish rules pair ı with I.
+					continue
+				}
+				if fold(other) != fold(word) {
 					t.Errorf("mapping %d: %+q has the term %+q, but %+q has %+q", i, word, fold(word), other, fold(other))
 				}
 			}
@@ -40,13 +44,27 @@ func TestFoldKeepsOtherDifferences(t *testing.T) {
 	}
 }
 
+// Only İ gets a term that Unicode's case folding tells apart from it.
+func TestFoldJoinsNoOtherLetters(t *testing.T) {
+	standard := cases.Fold()
+	for r := range unicode.MaxRune {
+		word := string(r)
+		if r == 'İ' || lowerRecent(r) != r || strings.EqualFold(fold(word), word) {
+			continue
+		}
+		if got, want := fold(word), standard.String(word); got != want {
+			t.Errorf("%+q has the term %+q, want %+q", word, got, want)
+		}
+	}
+}
+
 // Like TestStoredFormat, this guards the terms of stored indexes.
 func TestStoredFolding(t *testing.T) {
 	var terms []byte
 	for r := range unicode.MaxRune {
 		terms = Analyzer{}.Fold(terms, []byte("i"+string(r)))
 	}
-	const want = "1222717af2be3da2"
+	const want = "295562f827e330d3"
 	if got := fmt.Sprintf("%.8x", sha256.Sum256(terms)); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -58,9 +76,9 @@ func TestFoldingKeepsStems(t *testing.T) {
 		"turkish": `kitaplarımızdan kitabı kızları kızın atı kapısında kapının tarihler tarihi masadaki arabanınki ışıklar ışığı evlerimiz
 			okulları çocukların yılında sınıfta öğrencisi insanları istanbulda dünyanın kadınlar şarkıları hastaydı almıştır ilişkileri`,
 	} {
-		unfolded, folded := Analyzer{lowerCaseOnly: true}.Stemmer(name), Analyzer{}.Stemmer(name)
+		stemmer := NewStemmer(name)
 		for word := range strings.FieldsSeq(words) {
-			if got, want := string(folded.Stem([]byte(fold(word)))), fold(string(unfolded.Stem([]byte(word)))); got != want {
+			if got, want := string(stemmer.Stem([]byte(fold(word)))), fold(string(stemmer.Stem([]byte(word)))); got != want {
 				t.Errorf("%s: got %q, want %q", word, got, want)
 			}
 		}

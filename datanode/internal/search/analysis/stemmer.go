@@ -1,7 +1,6 @@
 package analysis
 
 import (
-	"cmp"
 	"strings"
 	"unicode/utf8"
 
@@ -53,22 +52,20 @@ func IsLanguage(name string) bool {
 
 // Stemmer reduces words to their stems with a Snowball algorithm. It isn't safe for concurrent use.
 type Stemmer struct {
-	algorithm     func(*snowballstem.Env) bool
-	env           snowballstem.Env
-	stem          []byte
-	needsDotlessI bool // The algorithm tells ı from i, but the terms don't.
+	algorithm func(*snowballstem.Env) bool
+	env       snowballstem.Env
+	stem      []byte
 }
 
-// Stemmer returns the stemmer of a language. If the language has none, it leaves words unchanged.
-func (a Analyzer) Stemmer(language string) *Stemmer {
-	language = strings.ToLower(language)
-	return &Stemmer{algorithm: algorithms[language], needsDotlessI: language == "turkish" && !a.lowerCaseOnly}
+// NewStemmer returns the stemmer of a language. If the language has none, it leaves words unchanged.
+func NewStemmer(language string) *Stemmer {
+	return &Stemmer{algorithm: algorithms[strings.ToLower(language)]}
 }
 
 // Stem returns the stem that is indexed beside a document's term, or nil if the term is short or is its own stem. The result is
 // valid until the next call.
 func (s *Stemmer) Stem(term []byte) []byte {
-	if len(term) < stemBytesMin && len(s.unfold(string(term))) < stemBytesMin {
+	if len(term) < stemBytesMin {
 		return nil
 	}
 	stem := s.QueryStem(string(term))
@@ -84,19 +81,9 @@ func (s *Stemmer) QueryStem(term string) string {
 	if s.algorithm == nil || len(term) > stemBytesMax || !utf8.ValidString(term) {
 		return term
 	}
-	s.env.SetCurrent(s.unfold(term))
-	s.algorithm(&s.env)
-	stem := cmp.Or(s.env.Current(), term)
-	if s.needsDotlessI {
-		return strings.ReplaceAll(stem, "ı", "i")
+	s.env.SetCurrent(term)
+	if s.algorithm(&s.env); s.env.Current() == "" {
+		return term
 	}
-	return stem
-}
-
-// unfold returns a term as the algorithm expects it.
-func (s *Stemmer) unfold(term string) string {
-	if s.needsDotlessI {
-		return restoreDotlessI(term)
-	}
-	return term
+	return s.env.Current()
 }

@@ -104,7 +104,7 @@ func (f *Formatter) wordsIn(path string) (words, stems map[string]*match.Word) {
 func (f *Formatter) findMarks(path string, text []byte) {
 	const stemSteps = 8
 	words, stems := f.wordsIn(path)
-	stemmer := f.analyzer.Stemmer(f.language)
+	stemmer := analysis.NewStemmer(f.language)
 	f.marks = f.marks[:0]
 	if len(words)+len(stems) == 0 {
 		return

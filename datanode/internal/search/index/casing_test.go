@@ -2,6 +2,7 @@ package index_test
 
 import (
 	"fmt"
+	"maps"
 	"strings"
 	"testing"
 	"unicode"
@@ -13,13 +14,14 @@ import (
 )
 
 // spellings returns a word as libraries change its case: Go and C# map single characters, and Python, JavaScript and Java use
-// Unicode's full mappings.
+// Unicode's full mappings. It leaves out those that exchange ı and I, which only Turkish rules pair.
 func spellings(word string) map[string]bool {
 	all := map[string]bool{word: true, strings.ToLower(word): true, strings.ToUpper(word): true, cases.Fold().String(word): true}
 	for _, locale := range []language.Tag{language.Und, language.Turkish} {
 		all[cases.Lower(locale).String(word)] = true
 		all[cases.Upper(locale).String(word)] = true
 	}
+	maps.DeleteFunc(all, func(other string, _ bool) bool { return strings.Count(other, "ı") != strings.Count(word, "ı") })
 	return all
 }
 
@@ -65,6 +67,21 @@ func TestEverySpellingFindsAWord(t *testing.T) {
 		}
 	}
 	n.verify()
+}
+
+func TestDotlessIIsAnotherLetter(t *testing.T) {
+	t.Parallel()
+	n := newNode(t, 0)
+	n.expect("FT.CREATE english SCHEMA text TEXT tag TAG", "OK")
+	n.expect("FT.CREATE turkish LANGUAGE turkish SCHEMA text TEXT tag TAG", "OK")
+	words := []string{"sık", "sik", "kır", "kir", "ıs"} // The last one is no stop word.
+	for _, word := range words {
+		n.Must("HSET", word, "text", word+" end", "tag", word)
+	}
+	for _, word := range words {
+		n.expectFoundAs("english", word, word)
+		n.expectFoundAs("turkish", word, word)
+	}
 }
 
 func TestFoldingLeavesRepliesReadable(t *testing.T) {

@@ -53,7 +53,7 @@ func isIndexedText(f *schema.Field) bool { return f.Type == schema.Text && !f.No
 
 // textPostings returns the sorted postings of a document's words and stems.
 func (ix *Index) textPostings(m *search.Meter, s *source) ([]posting, textSize, error) {
-	a := textAnalyzer{meter: m, language: s.language, stemmer: ix.analyzer.Stemmer(s.language), terms: map[string]*term{}}
+	a := textAnalyzer{meter: m, language: s.language, stemmer: analysis.NewStemmer(s.language), terms: map[string]*term{}}
 	for i := range s.fields {
 		if f := &ix.Def.Fields[i]; isIndexedText(f) {
 			if err := a.addField(f, i, s.fields[i].values, ix.analyzer); err != nil {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/atolldb/atoll/datanode/internal/search/analysis"
 	"github.com/atolldb/atoll/datanode/internal/search/schema"
 )
 
@@ -58,7 +59,7 @@ func (p *parser) term() *Node {
 	}
 	if !p.Verbatim && !isNumber && p.scopeHas(func(f *schema.Field) bool { return !f.NoStem }) {
 		if p.stemmer == nil {
-			p.stemmer = p.analyzer.Stemmer(cmp.Or(p.Language, p.def.Language))
+			p.stemmer = analysis.NewStemmer(cmp.Or(p.Language, p.def.Language))
 		}
 		n.Stem = p.stemmer.QueryStem(n.Text)
 	}
