@@ -513,3 +513,10 @@ func (s *Store) ForgetLiveIndexRows(namespace uint64) (bytes int) {
 	s.indexing.live.Remove(&ks.indexes.live)
 	return bytes
 }
+
+// LoggedKeyspaces returns the number of keyspaces whose changed keys are logged.
+func (n *Namespace) LoggedKeyspaces() int {
+	n.store.applier.mu.Lock()
+	defer n.store.applier.mu.Unlock()
+	return len(n.loggedKeyspaces)
+}

@@ -63,6 +63,14 @@ func (c IndexKeyCache[T]) Uncommitted() (keys []string, ok bool) {
 	return keys, true
 }
 
+// endKeyLog is called when a namespace forgets a keyspace, whose prefix may come back with a move. The caller holds applyState.mu.
+func (x *indexing) endKeyLog(ks *keyspace) {
+	if i := slices.Index(ks.ns.loggedKeyspaces, ks); i >= 0 {
+		ks.ns.loggedKeyspaces = slices.Delete(ks.ns.loggedKeyspaces, i, i+1)
+		x.lists.UnwatchKeys(ks.prefix)
+	}
+}
+
 // logChangedKey is called for each row that a log entry changes in a namespace with loggedKeyspaces.
 func (x *indexing) logChangedKey(n *Namespace, k *rowKey, index uint64) {
 	i := slices.IndexFunc(n.loggedKeyspaces, func(ks *keyspace) bool { return bytes.Equal(ks.prefix, k.prefix) })

@@ -104,6 +104,7 @@ func (n *Namespace) observeDroppedKeyspace(number uint64, value []byte, set bool
 			ks.scheduleBackgroundWork() // Keys may have expired while no database used the keyspace.
 		default:
 			ks.cancelBackgroundWork()
+			n.store.indexing.endKeyLog(ks)
 			delete(n.spaces, number)
 		}
 		return

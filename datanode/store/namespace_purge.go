@@ -27,6 +27,7 @@ func (n *Namespace) forgetData() {
 		ks.garbage.Store(0)
 		ks.dropped.Store(false)
 		ks.cancelBackgroundWork()
+		n.store.indexing.endKeyLog(ks)
 	}
 	clear(n.spaces)
 	clear(n.imports)

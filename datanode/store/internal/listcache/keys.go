@@ -34,6 +34,16 @@ func (c *Cache) WatchKeys(name []byte, since uint64) (bytesMax int) {
 	return c.limit / 3
 }
 
+// UnwatchKeys removes an entry of WatchKeys, if it exists.
+func (c *Cache) UnwatchKeys(name []byte) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e := c.lists[string(name)]; e != nil {
+		c.evict(e)
+		c.fit()
+	}
+}
+
 // KeyChanged is like Changed for an entry of WatchKeys. It returns false if the entry has been evicted.
 func (c *Cache) KeyChanged(name, key []byte, index uint64) (watched bool) {
 	c.mu.Lock()

@@ -183,8 +183,10 @@ func (c *Cache) fit() {
 	c.loan.Resize(c.bytes)
 }
 
-func (c *Cache) evictOldest() {
-	e := c.order.Remove(c.order.Back()).(*entry)
+func (c *Cache) evictOldest() { c.evict(c.order.Back().Value.(*entry)) }
+
+func (c *Cache) evict(e *entry) {
+	c.order.Remove(e.element)
 	delete(c.lists, e.name)
 	c.bytes -= e.bytes + cap(e.changes)*changeBytes + e.keyLog.bytes + len(e.name) + overheadBytes
 }
