@@ -19,8 +19,9 @@ type Meter struct {
 	// Clock measures the time for Check. It may be nil.
 	Clock interface{ StopClock() (restart func()) }
 
-	steps   int // Since the last call of Check.
-	earlier int // The steps before those.
+	steps   int  // Since the last call of Check.
+	earlier int  // The steps before those.
+	brief   bool // TryBriefly is running, so the next check aborts.
 }
 
 // Spend counts n steps of work. A step takes about 100 nanoseconds, like scanning one row. Spend may call Abort.
@@ -32,6 +33,9 @@ func (m *Meter) Spend(n int) {
 
 func (m *Meter) check() {
 	m.restartSteps()
+	if m.brief {
+		Abort(Error("the attempt has taken too long"))
+	}
 	if m.Check == nil {
 		return
 	}
@@ -50,9 +54,8 @@ func (m *Meter) Steps() int { return m.earlier + m.steps }
 
 // TryBriefly calls f, and aborts it after checkSteps. It reports whether f has ended without any Abort.
 func (m *Meter) TryBriefly(f func()) bool {
-	check := m.Check
-	defer func() { m.Check = check }()
-	m.Check = func() error { return Error("the attempt has taken too long") }
+	m.brief = true
+	defer func() { m.brief = false }()
 	m.restartSteps()
 	err := Catch(func() error {
 		f()
@@ -61,12 +64,18 @@ func (m *Meter) TryBriefly(f func()) bool {
 	return err == nil
 }
 
-// StopClock exempts work that the client hasn't asked for from the command's TIMEOUT, until restart is called.
+// StopClock exempts work that the client hasn't asked for from the command's TIMEOUT and from TryBriefly, until restart is called.
 func (m *Meter) StopClock() (restart func()) {
-	if m.Clock == nil {
-		return func() {}
+	wasBrief := m.brief
+	m.brief = false
+	restartClock := func() {}
+	if m.Clock != nil {
+		restartClock = m.Clock.StopClock()
 	}
-	return m.Clock.StopClock()
+	return func() {
+		m.brief = wasBrief
+		restartClock()
+	}
 }
 
 // ChargeWorking must be called before the command allocates n bytes. They count until the command ends.
