@@ -176,6 +176,27 @@ func TestExpiredDataAddsLittleWork(t *testing.T) {
 	}
 }
 
+// A search for a rare word needs no cache, and doesn't patch the set that another query has cached.
+func TestRareWordIgnoresBacklog(t *testing.T) {
+	t.Parallel()
+	for _, b := range []backlog{backlogs[0], backlogs[4]} {
+		clean, n := newBacklog(t, b, 0), newBacklog(t, b, 4000)
+		s := n.bench.Node.Data
+		n.expect("HPEXPIRE doc:9 15 FIELDS 1 rest", "1")
+		n.nowMS.Add(10)
+		base, want := clean.work(clean.bench.Node.Data, "needle", asSearch)
+		if steps, got := n.work(s, "needle", asSearch); steps > 3*base || got != want {
+			t.Errorf("%s: the first query returns %q in %d steps, and without expired data %q in %d", b.name, got, steps, want, base)
+		}
+		n.work(s, "needle", withScores)
+		n.nowMS.Add(10)
+		clean.expectSameWork(s, "needle", asSearch)
+		n.work(s, "needle", withScores)
+		n.Must(b.write("doc:7", "hay", 7)...)
+		clean.expectSameWork(s, "needle", asSearch)
+	}
+}
+
 // A query that needs all expired documents reads only those that have changed since the last one.
 func TestExpiredDocumentsAreReadOnce(t *testing.T) {
 	t.Parallel()
@@ -218,6 +239,23 @@ func TestExpiredDocumentsAfterDiscardedWrite(t *testing.T) {
 	in.Leave()
 	n.expect("FT.SEARCH i * NOCONTENT", "1 doc:0")
 	n.expect("FT.SEARCH i common NOCONTENT", "1 doc:0")
+}
+
+func TestExpiredDocumentsFollowTheirDatabase(t *testing.T) {
+	t.Parallel()
+	n := newBacklog(t, backlogs[0], 400)
+	n.nowMS.Add(10)
+	n.expect("FT.SEARCH i * NOCONTENT", "1 doc:0")
+	n.expect("SWAPDB 0 1", "OK")
+	n.expect("SELECT 1", "OK")
+	n.Must(backlogs[0].write("doc:7", "hay", 7)...)
+	n.expect("FT.SEARCH i * LIMIT 0 0", "2")
+	n.expect("SWAPDB 0 1", "OK")
+	n.expect("SELECT 0", "OK")
+	n.expect("FLUSHDB", "OK")
+	n.expect("FT.CREATE i SCHEMA text TEXT", "OK")
+	n.Must(backlogs[0].write("doc:8", "hay", 8)...)
+	n.expect("FT.SEARCH i * NOCONTENT", "1 doc:8")
 }
 
 // A hash is in the expiry index only under its earliest time.

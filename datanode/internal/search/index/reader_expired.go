@@ -29,6 +29,9 @@ import (
 // fewKeys is the number of keys that a query reads rather than try to avoid it.
 const fewKeys = 8
 
+// smallSetKeys is the size of the largest cached set that is cheap to patch. A patch copies the set.
+const smallSetKeys = 256
+
 // findExpired returns what the Reader's methods leave out.
 func (r *Reader) findExpired() *expired {
 	if r.expired == nil && !r.findExpiredCheaply() {
@@ -39,7 +42,7 @@ func (r *Reader) findExpired() *expired {
 	return r.expired
 }
 
-// findExpiredCheaply sets r.expired if that needs at most fewKeys keys, and reports whether it has.
+// findExpiredCheaply sets r.expired if that needs at most fewKeys keys and no pass over a large set, and reports whether it has.
 func (r *Reader) findExpiredCheaply() bool {
 	none, many := r.rows.EstimateDueKeys()
 	if none && len(r.pending) == 0 {
@@ -50,9 +53,13 @@ func (r *Reader) findExpiredCheaply() bool {
 	if many && u.bytesMax == 0 { // There is no cached set to patch.
 		return false
 	}
+	isLarge := len(u.old.keys) > smallSetKeys
+	if len(u.changed) > fewKeys || isLarge && !u.old.validity.includes(r.now()) {
+		return false
+	}
 	var keys [][]byte
 	for key := range u.keys {
-		if len(keys) == fewKeys {
+		if len(keys) == fewKeys || isLarge && r.Def.Covers(key) {
 			return false
 		}
 		r.Meter.ChargeWorking(len(key))
