@@ -19,7 +19,9 @@ type Meter struct {
 	// Clock measures the time for Check. It may be nil.
 	Clock interface{ StopClock() (restart func()) }
 
-	steps int
+	steps   int  // Since the last call of Check.
+	earlier int  // The steps before those.
+	brief   bool // TryBriefly is running, so the next check aborts.
 }
 
 // Spend counts n steps of work. A step takes about 100 nanoseconds, like scanning one row. Spend may call Abort.
@@ -30,7 +32,11 @@ func (m *Meter) Spend(n int) {
 }
 
 func (m *Meter) check() {
-	if m.steps = 0; m.Check == nil {
+	m.restartSteps()
+	if m.brief {
+		Abort(Error("the attempt has taken too long"))
+	}
+	if m.Check == nil {
 		return
 	}
 	if err := m.Check(); err != nil {
@@ -38,12 +44,38 @@ func (m *Meter) check() {
 	}
 }
 
-// StopClock exempts work that the client hasn't asked for from the command's TIMEOUT, until restart is called.
+func (m *Meter) restartSteps() {
+	m.earlier += m.steps
+	m.steps = 0
+}
+
+// Steps returns the work so far.
+func (m *Meter) Steps() int { return m.earlier + m.steps }
+
+// TryBriefly calls f, and aborts it after checkSteps. It reports whether f has ended without any Abort.
+func (m *Meter) TryBriefly(f func()) bool {
+	m.brief = true
+	defer func() { m.brief = false }()
+	m.restartSteps()
+	err := Catch(func() error {
+		f()
+		return nil
+	})
+	return err == nil
+}
+
+// StopClock exempts work that the client hasn't asked for from the command's TIMEOUT and from TryBriefly, until restart is called.
 func (m *Meter) StopClock() (restart func()) {
-	if m.Clock == nil {
-		return func() {}
+	wasBrief := m.brief
+	m.brief = false
+	restartClock := func() {}
+	if m.Clock != nil {
+		restartClock = m.Clock.StopClock()
 	}
-	return m.Clock.StopClock()
+	return func() {
+		m.brief = wasBrief
+		restartClock()
+	}
 }
 
 // ChargeWorking must be called before the command allocates n bytes. They count until the command ends.

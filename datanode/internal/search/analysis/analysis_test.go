@@ -23,7 +23,8 @@ func bracketed(terms iter.Seq[[]byte]) string {
 
 func tokensOf(text, language string, stop []string) string {
 	return bracketed(func(yield func([]byte) bool) {
-		Tokens([]byte(text), language, NewStopWords(stop))(func(token []byte, _ Span) bool { return yield(token) })
+		a := New(&schema.Index{StopWords: stop, LowerCaseOnly: true})
+		a.Tokens([]byte(text), language)(func(token []byte, _ Span) bool { return yield(token) })
 	})
 }
 
@@ -116,7 +117,7 @@ func FuzzStem(f *testing.F) {
 		f.Add([]byte(word))
 	}
 	f.Fuzz(func(_ *testing.T, text []byte) {
-		for term := range Tokens(text, schema.DefaultLanguage, StopWords{}) {
+		for term := range (Analyzer{}).Tokens(text, schema.DefaultLanguage) {
 			for language := range algorithms {
 				NewStemmer(language).QueryStem(string(term))
 			}
