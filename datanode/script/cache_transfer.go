@@ -103,4 +103,8 @@ func (c *Cache) ImportFlush(flushed int64) {
 	c.recordChange()
 	c.state.Flushed = flushed
 	c.removeLoadedUntil(flushed)
+	// EVAL renews a cached script without a new version. The other node has dropped its copy, and must receive it again.
+	for _, s := range c.by {
+		s.changed = c.state.Changed
+	}
 }

@@ -92,3 +92,22 @@ func TestMergedCacheKeepsItsBounds(t *testing.T) {
 		t.Errorf("a budget of %d bytes holds %d: %v", memory, bytes, err)
 	}
 }
+
+// A client sends a script to one node again, before that node hears of another's flush.
+func TestScriptThatSurvivesFlushIsCopiedAgain(t *testing.T) {
+	now, source := time.Now(), []byte("return 1")
+	clock := func() time.Time {
+		now = now.Add(time.Second)
+		return now
+	}
+	from, to := &Cache{Clock: clock}, &Cache{Clock: clock}
+	from.GetOrCompile(source)
+	known := from.State().Version
+	mergeCache(to, from, scriptcopy.Version{})
+	to.Flush()
+	from.GetOrCompile(source)
+	from.ImportFlush(to.State().Flushed)
+	if _, err := mergeCache(to, from, known); err != nil || !to.Has(Sum(source)) {
+		t.Errorf("the script was not copied: %v", err)
+	}
+}
