@@ -171,12 +171,21 @@ func (e *Executor) countBeforeScriptWait(s *Session, handle StoreHandle, cmds []
 		e.fetchScriptsIfArrived(s)
 	}
 	leaves := s.handoff.proxied() && !handle.Primary() && e.isOnFormerPrimary(s)
-	if !leaves && !e.scriptSync.Pending(s.auth.grant.NamespaceID) {
-		if s.scripts.former != nil {
-			s.collectScriptTransfer()
+	if leaves || !e.scriptSync.Idle() {
+		// Pending takes a lock of the whole node and may compare two full views, so other commands don't call it.
+		n := e.countBeforeCacheUse(s, cmds)
+		if n < len(cmds) && (leaves || e.scriptSync.Pending(s.auth.grant.NamespaceID)) {
+			return n
 		}
-		return len(cmds)
 	}
+	if s.scripts.former != nil {
+		s.collectScriptTransfer()
+	}
+	return len(cmds)
+}
+
+// countBeforeCacheUse returns the number of commands before the first that would have to wait for scripts.
+func (e *Executor) countBeforeCacheUse(s *Session, cmds []redcon.Command) int {
 	if s.kind.has(secondSession) || !s.auth.grant.Valid() || s.request.gaveUp != noRefusal {
 		return len(cmds)
 	}

@@ -72,9 +72,11 @@ func (s *Syncer) startNext() *Transfer {
 	if t := s.startFirst(allNamespaces); t != nil {
 		return t
 	}
-	for namespace := range s.awaited {
-		if t := s.startFirst(namespace); t != nil {
-			return t
+	for _, preferred := range []map[uint64]bool{s.awaited, s.connected} {
+		for namespace := range preferred {
+			if t := s.startFirst(namespace); t != nil {
+				return t
+			}
 		}
 	}
 	for namespace := range s.pending {
@@ -158,6 +160,7 @@ func (s *Syncer) dequeue(t *Transfer) {
 	if len(s.pending[t.namespace]) == 0 {
 		delete(s.pending, t.namespace)
 		delete(s.awaited, t.namespace)
+		delete(s.connected, t.namespace)
 	}
 	s.unfinished.Add(-1)
 }

@@ -2,6 +2,7 @@ package scriptsync
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -95,13 +96,26 @@ func (s *Syncer) checkRecipient(request *atollpb.ScriptsRequest) error {
 func (s *Syncer) awaitSettled(ctx context.Context, namespace, revision uint64) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.TimeoutScale.Scale(settleTimeout))
 	defer cancel()
-	if _, err := s.cfg.Views.Wait(ctx, revision); err != nil {
+	if !s.awaitView(ctx, revision) {
 		return
 	}
-	s.followView()
-	for ctx.Err() == nil && s.hasTransferBefore(namespace, revision) {
+	for ctx.Err() == nil && s.Pending(namespace) && s.hasTransferBefore(namespace, revision) {
 		time.Sleep(settlePoll)
 	}
+}
+
+// awaitView waits until the view has a revision. After a timeout it doesn't wait again until the view changes, because a node that has lost
+// the metadata service would otherwise delay its successor once for each namespace.
+func (s *Syncer) awaitView(ctx context.Context, revision uint64) (reached bool) {
+	current := s.cfg.Views.Revision()
+	if current == s.stalledAt.Load() {
+		return current >= revision
+	}
+	_, err := s.cfg.Views.Wait(ctx, revision)
+	if errors.Is(err, context.DeadlineExceeded) {
+		s.stalledAt.Store(current)
+	}
+	return err == nil
 }
 
 func (s *Syncer) hasTransferBefore(namespace, revision uint64) bool {

@@ -70,14 +70,16 @@ type Syncer struct {
 	seen       atomic.Pointer[tenant.View] // The last view whose transfers were queued. Only a holder of mu changes it.
 	unfinished atomic.Int64                // The number of transfers in pending.
 	neededAt   atomic.Pointer[time.Time]   // When another node last fetched scripts, or got a reason to.
+	stalledAt  atomic.Uint64               // The revision at which a wait for a newer view has last timed out.
 	queued     chan struct{}               // Wakes a worker.
 	flushed    chan struct{}               // Wakes announceFlushes.
 
-	mu       sync.Mutex
-	pending  map[uint64][]*Transfer        // Queued and running transfers, by namespace.
-	awaited  map[uint64]bool               // The namespaces in pending that have active clients.
-	receipts map[uint64]map[string]receipt // By namespace and node.
-	flushes  map[uint64]int64              // The timestamps that haven't been announced yet, by namespace.
+	mu        sync.Mutex
+	pending   map[uint64][]*Transfer        // Queued and running transfers, by namespace.
+	awaited   map[uint64]bool               // The namespaces in pending for which a command or another node waits.
+	connected map[uint64]bool               // The namespaces in pending whose sessions have arrived.
+	receipts  map[uint64]map[string]receipt // By namespace and node.
+	flushes   map[uint64]int64              // The timestamps that haven't been announced yet, by namespace.
 }
 
 // receipt records the transfers of one namespace from one node.
@@ -89,13 +91,14 @@ type receipt struct {
 // New returns a Syncer. Call Attach before any other method.
 func New(c Config) *Syncer {
 	s := &Syncer{
-		cfg:      c,
-		queued:   make(chan struct{}, workers),
-		flushed:  make(chan struct{}, 1),
-		pending:  make(map[uint64][]*Transfer),
-		awaited:  make(map[uint64]bool),
-		receipts: make(map[uint64]map[string]receipt),
-		flushes:  make(map[uint64]int64),
+		cfg:       c,
+		queued:    make(chan struct{}, workers),
+		flushed:   make(chan struct{}, 1),
+		pending:   make(map[uint64][]*Transfer),
+		awaited:   make(map[uint64]bool),
+		connected: make(map[uint64]bool),
+		receipts:  make(map[uint64]map[string]receipt),
+		flushes:   make(map[uint64]int64),
 	}
 	s.seen.Store(c.Views.Current())
 	return s
@@ -117,16 +120,15 @@ func (s *Syncer) Run(ctx context.Context) {
 	}
 }
 
+// Idle reports, without taking a lock, that Pending is false for all namespaces. s may be nil.
+func (s *Syncer) Idle() bool {
+	return s == nil || s.seen.Load() == s.cfg.Views.Current() && s.unfinished.Load() == 0
+}
+
 // Pending reports whether scripts of a namespace are on their way to this node, as of the current view. If so, they are fetched before
-// those of idle namespaces. s may be nil.
+// those of other namespaces.
 func (s *Syncer) Pending(namespace uint64) bool {
-	if s == nil {
-		return false
-	}
 	s.followView()
-	if s.unfinished.Load() == 0 {
-		return false
-	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.pending[namespace]) > 0 {
@@ -161,7 +163,7 @@ func (s *Syncer) Require(offer *atollpb.ScriptsVersion) *Transfer {
 	if s.receipts[wanted.namespace][wanted.node].merged.Includes(wanted.version) {
 		return nil
 	}
-	s.awaited[wanted.namespace] = true
+	s.connected[wanted.namespace] = true
 	return s.enqueue(wanted)
 }
 

@@ -42,10 +42,10 @@ func (s *Syncer) followView() {
 // followSwitchover makes a new primary fetch all scripts of its predecessor. After a failover it doesn't try, because commands would
 // wait for a node that has failed. That node's sessions either end with it, or arrive and name its caches.
 func (s *Syncer) followSwitchover(was, is *atollpb.Group) {
-	previous := is.GetRecord().GetBefore()
-	if was.GetEpoch() == is.GetEpoch() || was.GetPromotion() == nil && !previous.GetEnded() {
+	if !isSwitchover(was, is) {
 		return
 	}
+	previous := is.GetRecord().GetBefore()
 	predecessor := was.GetPrimary()
 	if previous.GetEpoch() > was.GetEpoch() { // This node has skipped the views of an epoch.
 		predecessor = previous.GetPrimary().GetNode()
@@ -58,6 +58,18 @@ func (s *Syncer) followSwitchover(was, is *atollpb.Group) {
 			s.enqueue(order{namespace: allNamespaces, node: predecessor, revision: is.GetEpoch()})
 		}
 	}
+}
+
+// isSwitchover reports whether a group has a new epoch, to which the former primary has agreed.
+func isSwitchover(was, is *atollpb.Group) bool {
+	previous := is.GetRecord().GetBefore()
+	switch {
+	case was.GetEpoch() == is.GetEpoch():
+		return false
+	case was.GetPromotion() != nil:
+		return is.GetRecord() == nil || previous.GetEnded()
+	}
+	return previous.GetOpened() // Only the former primary's own answer sets Opened. A crash sets Ended too.
 }
 
 // formerOwners returns the groups from which a group takes over clients between two records of a namespace. Plain clients are served by
