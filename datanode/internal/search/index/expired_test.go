@@ -88,6 +88,7 @@ func newBacklog(t testing.TB, b backlog, expiring int) *node {
 	}
 	n.Must(b.write("doc:0", "needle", 0)...)
 	n.paused.Store(true)
+	n.restartWith(n.withDefaultCache) // This ends a running step of the index job, whose commit would keep a query from caching its lists.
 	return n
 }
 
