@@ -158,7 +158,7 @@ func TestSubscriptionsEndWithTheNamespace(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	expect(t, b, other, "PUBLISH c m", ":0\r\n", "SPUBLISH c m", ":0\r\n", "PUBSUB NUMPAT", ":0\r\n")
-	expect(t, b, s, "SUBSCRIBE c", frame(">", "subscribe", "c", 1), "PUBLISH c b", frame(">", "message", "c", "b")+":1\r\n", "RESET", "+RESET\r\n", "AUTH "+commandtest.BWriteSecret, "+OK\r\n", "PUBLISH c m", ":0\r\n")
+	expect(t, b, s, "SUBSCRIBE c", frame(">", "subscribe", "c", 1), "PUBLISH c b", ":1\r\n"+frame(">", "message", "c", "b"), "RESET", "+RESET\r\n", "AUTH "+commandtest.BWriteSecret, "+OK\r\n", "PUBLISH c m", ":0\r\n")
 	if got := pushed(s); got != "" {
 		t.Errorf("got %q", got)
 	}

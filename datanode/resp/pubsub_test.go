@@ -280,7 +280,7 @@ func TestPausedPublisherListens(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 	other.say("CLIENT UNPAUSE\r\n", 1)
-	if got := s.say("", 8); !strings.HasSuffix(got, "\r\nown\r\n:1\r\n") {
+	if got := s.say("", 8); got != ":1\r\n>3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$3\r\nown\r\n" {
 		t.Errorf("got %q", got)
 	}
 }

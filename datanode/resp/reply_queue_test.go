@@ -63,7 +63,7 @@ func TestPipelineThatIsReadAtItsEnd(t *testing.T) {
 	})
 }
 
-// A client whose command sends it a message reads the message before the reply, even if both were queued.
+// A client whose command sends it a message reads the message right after the reply, even if both were queued.
 func TestMessagesBetweenWaitingReplies(t *testing.T) {
 	r := start(t, true, Limits{})
 	c := r.dial(t)
@@ -81,7 +81,7 @@ func TestMessagesBetweenWaitingReplies(t *testing.T) {
 	}
 	for i := range times {
 		n := fmt.Sprint(i)
-		want := fmt.Sprintf(">3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$%d\r\n%s\r\n:1\r\n$10000\r\n%s\r\n", len(n), n, long)
+		want := fmt.Sprintf(":1\r\n>3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$%d\r\n%s\r\n$10000\r\n%s\r\n", len(n), n, long)
 		b := make([]byte, len(want))
 		if _, err := io.ReadFull(c.r, b); err != nil || string(b) != want {
 			t.Fatalf("%d: got %.80q, then %v", i, b, err)
