@@ -9,8 +9,11 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 )
 
-// restrictingFlags restrict what a command grants, trusts or overwrites. An unset shell variable must not lift that restriction.
-var restrictingFlags = []string{"role", "rules", "expires", "issuer", "for", "require-token", "read-only", "namespace", "into", "only", "at", "source-ca", "target-ca"}
+// restrictingFlags restrict what a command grants, trusts, chooses or overwrites. An unset shell variable must not lift that restriction.
+var restrictingFlags = []string{
+	"role", "rules", "expires", "issuer", "for", "require-token", "read-only", "namespace", "into", "only", "at", "source-ca", "target-ca",
+	"durability", "name",
+}
 
 const mayBeEmpty = "may-be-empty"
 

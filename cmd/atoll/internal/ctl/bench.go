@@ -124,11 +124,19 @@ of round trips as one command. sidekiq and celery send what those libraries do, 
 	return c
 }
 
+// isBenchAddress reports whether an address has neither a scheme nor credentials. A socket's path may have an @.
+func isBenchAddress(address string) bool {
+	_, afterColon, _ := strings.Cut(address, ":")
+	return !strings.HasPrefix(afterColon, "//") && !strings.Contains(afterColon, "@")
+}
+
 // check validates the flags before anything is written to a server.
 func (f *benchFlags) check() error {
 	switch {
 	case f.a == "":
 		return errors.New("--a: the server address is empty")
+	case !isBenchAddress(f.a), !isBenchAddress(f.b): // It may have a password, so the error doesn't quote it.
+		return errors.New("--a and --b take host:port or the path of a unix socket, not a URL: give the password with --a-token or --b-token")
 	case f.rounds < 1:
 		return fmt.Errorf("--rounds is %d: it must be at least 1", f.rounds)
 	case f.namespaces < 1:

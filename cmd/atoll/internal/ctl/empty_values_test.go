@@ -61,7 +61,7 @@ func TestEmptyFlagsWidenNothing(t *testing.T) {
 	}
 	for command, flags := range map[string]string{
 		"token create a": "role rules ttl token",
-		"ns create a":    "role rules ttl",
+		"ns create a":    "role rules ttl durability",
 		"ns undelete 7":  "role rules ttl",
 		"ns restore a --yes --at 2026-01-01T00:00:00Z": "role rules ttl into only at",
 		"token update a b --label c":                   "expires",
