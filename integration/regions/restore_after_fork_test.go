@@ -151,7 +151,6 @@ func (b *forkBed) fork(winnerArchives bool) {
 	b.settle()
 	b.heal()
 	b.do(b.loser, "GET", "d")
-	b.settle()
 	b.leadAgain()
 	if !winnerArchives {
 		b.winner.Kill()

@@ -118,7 +118,7 @@ func (w Watch) ChoosePrimary(r Record, target string, now time.Duration) (next W
 		best = w.Promises[i]
 	}
 	w.Proposed = true
-	c = Change{Kind: Lead, Revision: r.Revision, Member: best.Member, Log: best.Log, Ended: ended}
+	c = Change{Kind: Lead, Revision: r.Revision, Member: best.Member, Log: r.withEarlierEpochs(best.Log), Ended: ended}
 	c.Opened = stopped && w.Promises[at].Opened
 	c.Unverified = !verified && !w.BeforeFormat5
 	return w, c, true

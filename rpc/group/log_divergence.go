@@ -1,5 +1,7 @@
 package group
 
+import "slices"
+
 // Position identifies a log entry. History is the id of the log's lineage, like a replication id in Redis. Two entries
 // with the same history, epoch and index are identical. Entries of different histories are never identical.
 type Position struct {
@@ -45,6 +47,20 @@ func (l Log) withEpoch(epoch uint64) []EpochStart {
 		kept--
 	}
 	return append(l.Epochs[:kept:kept], EpochStart{epoch, l.Last + 1})
+}
+
+// withEarlierEpochs completes the log of a new primary with the epochs that the record lists before it. A full sync or retention has
+// removed them from the log, but restores need them to recognize abandoned entries.
+func (r Record) withEarlierEpochs(l Log) Log {
+	if l.History != r.History || len(l.Epochs) == 0 {
+		return l
+	}
+	first := l.Epochs[0]
+	shared := slices.IndexFunc(r.Epochs, func(s EpochStart) bool { return s.Epoch == first.Epoch && s.Index <= first.Index })
+	if shared > 0 {
+		l.Epochs = slices.Concat(r.Epochs[:shared+1], l.Epochs[1:])
+	}
+	return l
 }
 
 // Fork returns the last index up to which two logs are identical. known is false if that can't be determined, because

@@ -1,6 +1,9 @@
 package group
 
-import "testing"
+import (
+	"slices"
+	"testing"
+)
 
 // logOf returns a log with the given last index and epoch starts.
 func logOf(last uint64, starts ...EpochStart) Log {
@@ -64,5 +67,22 @@ func TestEpochsOfANewPrimary(t *testing.T) {
 	}
 	if got := l.End(); got != (Position{"h", 3, 6}) {
 		t.Errorf("the log ends at %v", got)
+	}
+}
+
+func TestNewPrimaryKeepsEarlierEpochs(t *testing.T) {
+	r := Record{History: "h", Epochs: []EpochStart{{1, 1}, {3, 4}, {5, 20}}}
+	for name, c := range map[string]struct {
+		log  Log
+		want []EpochStart
+	}{
+		"after a full sync":       {logOf(30, EpochStart{5, 25}), []EpochStart{{1, 1}, {3, 4}, {5, 20}, {9, 31}}},
+		"without the last epoch":  {logOf(30, EpochStart{3, 9}), []EpochStart{{1, 1}, {3, 4}, {9, 31}}},
+		"with an unlisted epoch":  {logOf(30, EpochStart{4, 9}), []EpochStart{{4, 9}, {9, 31}}},
+		"an epoch that is reused": {logOf(10, EpochStart{5, 8}), []EpochStart{{5, 8}, {9, 11}}},
+	} {
+		if got := r.PromoteStandby(Promise{Member: a, Log: c.log}, 9).Epochs; !slices.Equal(got, c.want) {
+			t.Errorf("%s: the epochs are %v, want %v", name, got, c.want)
+		}
 	}
 }

@@ -16,7 +16,7 @@ func (r Record) PromoteStandby(p Promise, revision uint64) Record {
 	r = r.Register(node, revision).Orphan(revision)
 	r.Primary = p.Member
 	r.InSync = []Member{p.Member}
-	r.Epochs = p.Log.withEpoch(revision)
+	r.Epochs = r.withEarlierEpochs(p.Log).withEpoch(revision)
 	return r
 }
 

@@ -5,8 +5,8 @@
 // sync has replaced. Their times don't give them away, because a region that is cut off goes on writing. So whatever chooses data by
 // time must check its position.
 //
-// The metadata has what that takes: a group's record lists the index at which each epoch starts. But the list is copied from each new
-// primary's log, and reaches back no further than that log. Earlier views have the earlier epochs, and Extend joins their lists.
+// The metadata has what that takes: a group's record lists the index at which each epoch starts. But the list is bounded, and releases
+// before 0.5.0 cut it to what each new primary's log had. Earlier views have the earlier epochs, and Extend joins their lists.
 // A forced promotion doesn't record where the log forked, so what precedes it may remain unknown.
 package timeline
 
