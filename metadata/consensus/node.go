@@ -117,7 +117,8 @@ func (n *Node) start() error {
 	}
 	store := n.store
 	snapshots := n.snapshots
-	n.openTransport(rc)
+	admitPeers := n.openTransport(rc)
+	defer admitPeers()
 	cached, err := raft.NewLogCache(1024, monitoredLog{checkedLog{store}, &n.health})
 	if err != nil {
 		return fmt.Errorf("make raft log cache: %w", err)
@@ -156,6 +157,7 @@ func (n *Node) start() error {
 	if existing && n.LogID() == "" { // The node stopped right after it had joined, so only its short log has the id.
 		_, _ = n.Salvaged() // A log without the cluster's record fits every history.
 	}
+	admitPeers()
 	if existing { // A new node has no certificate to ask with.
 		if err := n.checkNotClone(context.Background()); err != nil {
 			n.stream.setDisconnected(true)
@@ -191,9 +193,15 @@ func (n *Node) openStores(rc *raft.Config) (indexRanges, error) {
 	return has, nil
 }
 
-func (n *Node) openTransport(rc *raft.Config) {
+// openTransport holds back handshakes until admitPeers is called. A node that doesn't know its log's id yet would accept the leader of a
+// promoted region, whose snapshot would replace this node's metadata without a backup.
+func (n *Node) openTransport(rc *raft.Config) (admitPeers func()) {
+	logIDKnown := make(chan struct{})
 	n.stream = newStream(n.config.Listener, n.config.ClusterAddr, n.ClusterID)
-	n.stream.history = n.LogID
+	n.stream.history = func() string {
+		<-logIDKnown
+		return n.LogID()
+	}
 	n.stream.scale = n.config.TimeoutScale
 	n.stream.setDisconnected(n.isWithdrawn())
 	n.stream.nodeID = n.config.NodeID
@@ -205,6 +213,7 @@ func (n *Node) openTransport(rc *raft.Config) {
 		Stream: n.stream, MaxPool: 3, MaxRPCsInFlight: 1, Timeout: peerWait, Logger: rc.Logger,
 		MsgpackUseNewTimeFormat: true,
 	})
+	return sync.OnceFunc(func() { close(logIDKnown) })
 }
 
 func (n *Node) registerObserver() {
