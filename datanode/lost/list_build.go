@@ -166,7 +166,7 @@ func (m *Manager) addKey(w *Writer, from *store.Store, e *replog.Entry, edit sto
 // preserveAsList stores the writes that only this node has as a list of keys and values. It returns false if no list
 // can be built, for example because the last entry shared with the primary is unknown. The caller then keeps a snapshot
 // of all data instead.
-func (m *Manager) preserveAsList(ctx context.Context, s *store.Store, suffix, reason string) (listed bool, err error) {
+func (m *Manager) preserveAsList(ctx context.Context, s *store.Store, suffix, reason string, primaryEpoch uint64) (listed bool, err error) {
 	saved, name := divergedPrefix+suffix, lostPrefix+suffix
 	m.setListSource(saved)
 	defer m.setListSource("")
@@ -185,6 +185,7 @@ func (m *Manager) preserveAsList(ctx context.Context, s *store.Store, suffix, re
 	if err != nil || !ok {
 		return false, err
 	}
+	m.cfg.Saves.RecordFork(s, fork.Index, fork.Sum, primaryEpoch)
 	t, err := m.readDivergedTail(ctx, s, fork)
 	if err != nil || len(t.lastChange) == 0 && t.truncated {
 		return false, err

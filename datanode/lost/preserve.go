@@ -50,7 +50,7 @@ func (m *Manager) PreserveDivergedData(ctx context.Context, s *store.Store, d *a
 	if sum := EntryChecksum(ctx, s, last); sum != nil {
 		suffix += fmt.Sprintf("%08x", *sum)
 	}
-	if listed, err := m.preserveAsList(ctx, s, suffix, d.GetReason()); err != nil {
+	if listed, err := m.preserveAsList(ctx, s, suffix, d.GetReason(), d.GetEpoch()); err != nil {
 		return fmt.Errorf("preserve the writes that only this node has: %w", err)
 	} else if listed {
 		return nil

@@ -216,13 +216,13 @@ func TestRestoreAfterFork(t *testing.T) {
 	t.Parallel()
 	const all = 4
 	for _, kind := range []struct {
-		name               string
-		start              func(*forkBed, cluster.Shape)
-		inSaves, inBackups int // The number of moments that can be restored without the winner's log.
+		name  string
+		start func(*forkBed, cluster.Shape)
+		known int // The number of moments that can be restored without the winner's log.
 	}{
-		{"promotion", forkByPromotion, 3, 3},
-		{"failover", forkByFailover, 1, 1},
-		{"force", forkByForce, 0, 1},
+		{"promotion", forkByPromotion, 3},
+		{"failover", forkByFailover, 1},
+		{"force", forkByForce, 1},
 	} {
 		run := func(source string, withBackups bool, body func(*forkBed)) {
 			t.Run(kind.name+" from "+source, func(t *testing.T) {
@@ -249,7 +249,7 @@ func TestRestoreAfterFork(t *testing.T) {
 			b.meta.Reshard("shop", 2)
 			b.checkRestores(all)
 			b.winner.Kill()
-			b.checkRestores(kind.inSaves)
+			b.checkRestores(kind.known)
 		})
 		run("backups", true, func(b *forkBed) {
 			b.fork(true)
@@ -258,8 +258,8 @@ func TestRestoreAfterFork(t *testing.T) {
 		})
 		run("backups with a gap", true, func(b *forkBed) {
 			b.fork(false)
-			b.checkFetches(kind.inBackups)
-			b.checkRestores(kind.inBackups)
+			b.checkFetches(kind.known)
+			b.checkRestores(kind.known)
 		})
 	}
 }

@@ -25,3 +25,15 @@ func (r LogReader) UntilFork(kept *timeline.Timeline, saveIndex uint64, targetMS
 		})
 	}
 }
+
+// through returns a reader that has a gap (replog.ErrGone) after the entry last.
+func (r LogReader) through(last uint64) LogReader {
+	return func(ctx context.Context, after uint64, take func(body []byte) error) error {
+		return r(ctx, after, func(body []byte) error {
+			if replog.BodyIndex(body) > last {
+				return replog.ErrGone
+			}
+			return take(body)
+		})
+	}
+}

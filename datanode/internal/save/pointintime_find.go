@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/internal/timeline"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/tenant"
 )
 
 // FindPointInTime finds a save and a log from which the data at the given time can be rebuilt. The zero time means now. It returns
@@ -67,7 +67,7 @@ func (m *Manager) FindPointInTime(ctx context.Context, at time.Time) (*PointInTi
 			return nil, errors.Join(fmt.Errorf("%w: the restore window is from %s to now", ErrNotRestorable, begins.UTC().Format(time.RFC3339)), p.Close())
 		}
 	}
-	return nil, errors.Join(fmt.Errorf("%w: this node has no scheduled save yet from which its log can be replayed", ErrNotRestorable), p.Close())
+	return nil, errors.Join(fmt.Errorf("%w: this node has no scheduled save yet from which its log can be replayed to that time", ErrNotRestorable), p.Close())
 }
 
 // checkFollowsGroup fails unless the node has applied the start of its group's present epoch. Until then, even its current log may have
@@ -155,7 +155,7 @@ func (p *PointInTime) useCandidate(ctx context.Context, c *candidate, all []cand
 		return false, err
 	}
 	if !c.current {
-		return p.useReplacedLog(ctx, all)
+		return p.useReplacedLog(ctx, c.generation, all)
 	}
 	if *p.end == *unknownLogEnd() { // A later epoch shows that the log passes the target time, without reading it.
 		return starts[len(starts)-1].TimeMS > p.targetMS, nil
@@ -165,31 +165,42 @@ func (p *PointInTime) useCandidate(ctx context.Context, c *candidate, all []cand
 
 // useReplacedLog reports whether p's log, which a full sync has replaced, is known to have all kept entries up to the target time. It
 // may end too early, and a fork is a common reason for a full sync.
-func (p *PointInTime) useReplacedLog(ctx context.Context, all []candidate) (ok bool, err error) {
+func (p *PointInTime) useReplacedLog(ctx context.Context, generation uint64, all []candidate) (ok bool, err error) {
 	man := p.save.man
 	view := p.m.cfg.Views.Current()
-	groupID := timeline.GroupWithHistory(view, man.History)
-	if view.Group(groupID).GetHistoryId() != man.History { // Equal epochs prove nothing across a forced promotion.
-		return false, nil
-	}
-	kept := timeline.Current(view, groupID)
-	for _, c := range all {
-		if !kept.BeginsAfter(man.Epoch) {
-			break
+	g := view.Group(timeline.GroupWithHistory(view, man.History))
+	if g.GetHistoryId() == man.History {
+		kept := p.m.timelineSince(man.Epoch, view, g.GetId(), all)
+		if kept.Status(man.Epoch, man.To) != timeline.Kept {
+			return false, nil
 		}
-		if other, err := Open(p.m.cfg.FS, c.dir); err == nil { // A pruned or damaged save only leaves the timeline shorter.
-			kept.Extend(timeline.Archived(other.view, groupID))
+		p.read = p.read.UntilFork(&kept, man.To, p.targetMS)
+	} else { // Equal epochs prove nothing across a forced promotion.
+		last, err := p.m.lastKeptIndex(ctx, generation, g)
+		if err != nil {
+			return false, err
 		}
+		p.read = p.read.through(last)
 	}
-	if kept.Status(man.Epoch, man.To) != timeline.Kept {
-		return false, nil
-	}
-	p.read = p.read.UntilFork(&kept, man.To, p.targetMS)
 	err = p.read.replay(ctx, man, p.targetMS, func(*replog.Entry) error { return nil })
 	if errors.Is(err, replog.ErrGone) {
 		return false, nil
 	}
 	return errors.Is(err, errAfterTarget), ignoreAfterTarget(err)
+}
+
+// timelineSince returns a group's timeline, which the saves' views extend back to an epoch if they can.
+func (m *Manager) timelineSince(epoch uint64, view *tenant.View, groupID uint32, saves []candidate) timeline.Timeline {
+	kept := timeline.Current(view, groupID)
+	for _, c := range saves {
+		if !kept.BeginsAfter(epoch) {
+			break
+		}
+		if save, err := Open(m.cfg.FS, c.dir); err == nil { // A pruned or damaged save only leaves the timeline shorter.
+			kept.Extend(timeline.Archived(save.view, groupID))
+		}
+	}
+	return kept
 }
 
 // linkLog hard-links the candidate's log segments into the working directory, so that log retention can't delete them.
@@ -200,7 +211,7 @@ func (p *PointInTime) linkLog(c *candidate) error {
 	if err := errors.Join(fs.RemoveAll(to), fs.MkdirAll(to, 0o700)); err != nil {
 		return err
 	}
-	dirs := []string{p.m.disk.Path(scheduledDir, strconv.FormatUint(c.generation, 10), scheduledLogDir)}
+	dirs := []string{p.m.disk.scheduledPath(c.generation, scheduledLogDir)}
 	if c.current {
 		dirs = slices.Insert(dirs, 0, fs.PathJoin(p.m.disk.StorePath(c.generation), "log"))
 	}

@@ -24,6 +24,7 @@ import (
 //
 //	autosaves/GENERATION/TIME-INDEX/      a save in the usual format
 //	autosaves/GENERATION/log/NUMBER.log   the log since the oldest save
+//	autosaves/GENERATION/fork.json        where that log has forked from the group's, if it has
 //
 // A new generation gets a save at once. When the disk runs low on space, the saves and their log are removed, oldest
 // first. This happens before the store shortens the log that it retains for replicas, and long before the store refuses
