@@ -31,7 +31,11 @@ func (part *batchPart) changesOnlySession() bool {
 		return false
 	}
 	for i := range part.plan {
-		if kind := part.plan[i].kind; kind != kindQueue && kind != kindRefused {
+		p := &part.plan[i]
+		if p.kind != kindQueue && p.kind != kindRefused {
+			return false
+		}
+		if p.kind == kindQueue && p.cmd.Traits&family.TraitReplyMode != 0 { // Its EXEC needs a goroutine: see holdsQueuedReplies.
 			return false
 		}
 	}

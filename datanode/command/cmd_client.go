@@ -49,7 +49,7 @@ func clientSpecs() []family.Spec {
 				sub("no-evict", 3, "7.0.0", "Sets whether the connection is exempt from eviction when memory is low.", clientNoEvict))),
 			withTraits(family.TraitSentinelQuery,
 				sub("no-touch", 3, "7.2.0", "Sets whether the connection's commands count as accesses to their keys, for eviction.", clientNoTouch)),
-			sub("reply", 3, "3.2.0", "Controls whether the server replies to this connection's commands.", clientReply),
+			withTraits(family.TraitReplyMode, sub("reply", 3, "3.2.0", "Controls whether the server replies to this connection's commands.", clientReply)),
 			withKind(family.KindTracking, withTraits(family.TraitSentinelQuery|family.TraitNoPin|family.TraitSwitchesTracking,
 				sub("tracking", -3, "6.0.0", "Turns invalidation messages for client-side caching on or off.", clientTracking))),
 			sub("trackinginfo", 2, "6.2.0", "Returns the connection's CLIENT TRACKING settings.", clientTrackingInfo),

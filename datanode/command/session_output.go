@@ -82,10 +82,16 @@ func (s *Session) hasErrorAt(start int) bool {
 // flushBeforeWait sends the buffered replies before a command begins to wait. The caller must have released its
 // StoreHandle, because a slow client would otherwise delay a change of the node's role.
 func (s *Session) flushBeforeWait() {
-	if s.Out.Len() > s.output.flushed && s.output.flush() != nil {
+	if s.Out.Len() > s.output.flushed && !s.holdsQueuedReplies() && s.output.flush() != nil {
 		s.conn.drop = true
 	}
 	s.output.flushed = s.Out.Len()
+}
+
+// holdsQueuedReplies reports whether the buffered replies must be sent together with EXEC's, because the transaction has CLIENT REPLY.
+// Such a client can't count its replies. Redisson takes whatever one read returns as all of them, and Redis sends them in one write.
+func (s *Session) holdsQueuedReplies() bool {
+	return s.multi.traits&family.TraitReplyMode != 0 && !s.RepliesSuppressed() && s.PushQueue() == nil
 }
 
 // flushUpTo sends the buffered replies before offset end, and returns how far the remaining replies have moved towards the
@@ -93,6 +99,9 @@ func (s *Session) flushBeforeWait() {
 // replies.
 func (s *Session) flushUpTo(end int) (moved int) {
 	if end <= s.output.flushed || s.PushQueue() != nil || s.Out.Overflowed() {
+		return 0
+	}
+	if s.RepliesSuppressed() { // A transaction may have just turned them off: see holdsQueuedReplies.
 		return 0
 	}
 	rest := bytes.Clone(s.Out.Bytes()[end:])

@@ -100,4 +100,6 @@ const (
 	TraitVolatile
 	// TraitScriptCache marks a command that must wait for cached scripts that are on their way from another node.
 	TraitScriptCache
+	// TraitReplyMode marks CLIENT REPLY.
+	TraitReplyMode
 )
