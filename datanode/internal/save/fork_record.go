@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/atolldb/atoll/datanode/diskfile"
+	"github.com/atolldb/atoll/datanode/internal/timeline"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -40,8 +41,12 @@ func (m *Manager) RecordFork(s *store.Store, index uint64, sum uint32, primaryEp
 	if primaryEpoch <= s.Log().State().LastEpoch || missing(m.cfg.FS, m.disk.scheduledPath(generation, scheduledLogDir)) {
 		return
 	}
-	if view := m.cfg.Views.Current(); view == nil || view.FormatVersion() < forkFormat {
+	view := m.cfg.Views.Current()
+	if view == nil || view.FormatVersion() < forkFormat {
 		return
+	}
+	if view.Group(timeline.GroupWithHistory(view, s.Applied().History)).GetEpoch() != primaryEpoch {
+		return // The caller may have compared the log with another primary's.
 	}
 	if err := m.disk.writeFork(generation, &forkRecord{Index: index, Sum: sum, PrimaryEpoch: primaryEpoch}); err != nil {
 		m.cfg.Logger.Warn("can't record where the log has forked, so restores may not use this node's earlier saves", "err", err)
