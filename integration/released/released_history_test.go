@@ -38,7 +38,7 @@ func restoreMoment(p *cluster.Process, dir, into string) {
 func awaitScheduledSave(t *testing.T, p *cluster.Process) {
 	t.Helper()
 	cluster.WaitFor(t, func() bool {
-		saves, err := filepath.Glob(filepath.Join(p.Dir, "data", "autosaves", "*", "*"))
+		saves, err := filepath.Glob(filepath.Join(p.Dir, "data", "autosaves", "*", "*Z-*"))
 		return err == nil && len(saves) > 0
 	})
 	time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second))) // The restore window begins at a whole second.

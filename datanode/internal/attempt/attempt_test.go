@@ -2,6 +2,7 @@ package attempt
 
 import (
 	"strconv"
+	"strings"
 	"testing"
 )
 
@@ -34,10 +35,10 @@ func TestScriptReturnsToSharedBatches(t *testing.T) {
 
 func TestEarlyEffectsAreShownOnce(t *testing.T) {
 	var j Journal
-	shown := ""
+	var shown strings.Builder
 	add := func(texts ...string) {
 		for _, text := range texts {
-			j.Add(Effect{Text: []byte(text), Show: func() { shown += text }})
+			j.Add(Effect{Text: []byte(text), Show: func() { shown.WriteString(text) }})
 		}
 	}
 	add("a", "a")
@@ -48,8 +49,8 @@ func TestEarlyEffectsAreShownOnce(t *testing.T) {
 	j.Show()
 	add("b")
 	j.Show()
-	if shown != "aabab" {
-		t.Errorf("%q was shown", shown)
+	if shown.String() != "aabab" {
+		t.Errorf("%q was shown", shown.String())
 	}
 }
 

@@ -33,7 +33,7 @@ func irregularWords() (words []string) {
 		}
 		word := fmt.Sprintf("%cx%dx%c", r, r, r)
 		for other := range spellings(word) {
-			if strings.ToLower(other) != strings.ToLower(word) {
+			if strings.ToLower(other) != strings.ToLower(word) { //nolint:staticcheck // The test is about where lower-casing and folding differ.
 				words = append(words, word)
 				break
 			}
