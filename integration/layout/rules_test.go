@@ -131,6 +131,7 @@ var layers = []layer{
 	{"datanode/relay", []string{"rpc/...", "datanode/internal/recipient", "datanode/tenant"}},
 	{"datanode/internal/timeline", []string{"rpc/...", "datanode/tenant"}},
 	{"datanode/internal/save", []string{
+		"rpc/atollpb", "rpc/group",
 		"datanode/internal/timeline", "rpc/atomicfile", "datanode/internal/generation", "datanode/internal/job", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile",
 	}},
 	{"datanode/lost", []string{"rpc/...", "datanode/internal/recipient", "datanode/internal/save", "datanode/internal/job", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile"}},
