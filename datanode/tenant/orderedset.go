@@ -11,6 +11,8 @@ const chunkItems = 512
 
 // index is a persistent (copy-on-write) ordered set of pointers, stored as a slice of sorted chunks. It needs eight
 // bytes per item, where a persistent radix tree needs hundreds. The zero value is empty.
+//
+// Its larger operations are functions, because every package that mentions View compiles the methods again.
 type index[T any] struct {
 	chunks [][]*T // Chunks are never empty, and never modified once they are part of an index.
 	len    int
@@ -76,7 +78,7 @@ func (x index[T]) all() iter.Seq[*T] {
 
 // withChanges returns a new index without the removed items, and with the changed items inserted or replaced. It only copies
 // the list of chunks and the affected chunks. If changed has equal items, the last one wins.
-func (x index[T]) withChanges(changed, removed []*T, compare func(a, b *T) int) index[T] {
+func withChanges[T any](x index[T], changed, removed []*T, compare func(a, b *T) int) index[T] {
 	if len(changed)+len(removed) == 0 {
 		return x
 	}
@@ -94,7 +96,7 @@ func (x index[T]) withChanges(changed, removed []*T, compare func(a, b *T) int) 
 			c = mergeChunk(c, put[:p], drop[:d], compare)
 			put, drop = put[p:], drop[d:]
 		}
-		out.appendChunk(c)
+		appendChunk(&out, c)
 	}
 	return out
 }
@@ -144,7 +146,7 @@ func mergeChunk[T any](c, put, drop []*T, compare func(a, b *T) int) []*T {
 }
 
 // appendChunk adds a chunk at the end, and splits it if it is too long.
-func (x *index[T]) appendChunk(c []*T) {
+func appendChunk[T any](x *index[T], c []*T) {
 	x.len += len(c)
 	last := len(x.chunks) - 1
 	switch {
@@ -163,7 +165,7 @@ func (x *index[T]) appendChunk(c []*T) {
 }
 
 // differences yields the items that are in only one of x and y, by identity. It skips the chunks that they share.
-func (x index[T]) differences(y index[T], compare func(a, b *T) int) iter.Seq[*T] {
+func differences[T any](x, y index[T], compare func(a, b *T) int) iter.Seq[*T] {
 	return func(yield func(*T) bool) {
 		if x.sharesStorage(y) {
 			return

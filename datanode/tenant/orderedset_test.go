@@ -46,7 +46,7 @@ func TestIndexEqualsMap(t *testing.T) {
 		for _, v := range changed { // A change overrides a removal, and the last change of a key wins.
 			next.want[v.key] = v.value
 		}
-		next.x = now.x.withChanges(changed, removed, compareItem)
+		next.x = withChanges(now.x, changed, removed, compareItem)
 		checkIndex(t, step, next.x, next.want)
 		now = next
 		if earlier = append(earlier, next); len(earlier) > 20 {
@@ -92,7 +92,7 @@ func BenchmarkIndexUpdate(b *testing.B) {
 	for range 100_000 {
 		all = append(all, &item{key: rng.Int()})
 	}
-	x := index[item]{}.withChanges(all, nil, compareItem)
+	x := withChanges(index[item]{}, all, nil, compareItem)
 	for _, n := range []int{1, 40, 1000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
 			changed := make([]*item, n)
@@ -100,7 +100,7 @@ func BenchmarkIndexUpdate(b *testing.B) {
 				changed[i] = &item{key: rng.Int()}
 			}
 			for b.Loop() {
-				x.withChanges(changed, nil, compareItem)
+				withChanges(x, changed, nil, compareItem)
 			}
 		})
 	}

@@ -100,7 +100,7 @@ func (v *View) changeShards(c *Change) {
 	for _, n := range c.namespaces {
 		changed, removed = appendIndexedShards(changed, n), appendIndexedShards(removed, v.Namespace(n.ID))
 	}
-	v.shards = v.shards.withChanges(changed, removed, func(a, b *placement.Shard) int { return cmp.Compare(a.ID, b.ID) })
+	v.shards = withChanges(v.shards, changed, removed, func(a, b *placement.Shard) int { return cmp.Compare(a.ID, b.ID) })
 }
 
 // appendIndexedShards appends all shards but the root shard. n may be nil.

@@ -118,7 +118,7 @@ func (v *View) NamespacesAfter(id uint64) iter.Seq[*Namespace] {
 // DifferingNamespaces yields the records that only one of two views has, so both records of a namespace that has changed. It
 // doesn't visit the parts that the views share. A view that was received in full shares nothing with older ones.
 func (v *View) DifferingNamespaces(other *View) iter.Seq[*Namespace] {
-	return v.byID.differences(other.byID, compareID)
+	return differences(v.byID, other.byID, compareID)
 }
 
 // Tombstones yields the deleted namespaces in the order of their ids.

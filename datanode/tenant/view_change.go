@@ -242,9 +242,9 @@ func (v *View) changeNamespaces(c *Change) {
 			named = append(named, n)
 		}
 	}
-	v.byID = v.byID.withChanges(c.namespaces, gone, compareID)
-	v.byName = v.byName.withChanges(named, unnamed, compareName)
-	v.deleted = v.deleted.withChanges(deleted, undeleted, compareID)
+	v.byID = withChanges(v.byID, c.namespaces, gone, compareID)
+	v.byName = withChanges(v.byName, named, unnamed, compareName)
+	v.deleted = withChanges(v.deleted, deleted, undeleted, compareID)
 }
 
 // changeTokens applies the added and removed tokens of c to a view that isn't published yet.
@@ -261,9 +261,9 @@ func (v *View) changeTokens(c *Change) {
 			stale = append(stale, old)
 		}
 	}
-	v.tokens = v.tokens.withChanges(c.tokens, gone, compareToken)
-	v.byHash = v.byHash.withChanges(c.tokens, stale, compareHash)
-	v.byOwner = v.byOwner.withChanges(c.tokens, stale, compareOwner)
+	v.tokens = withChanges(v.tokens, c.tokens, gone, compareToken)
+	v.byHash = withChanges(v.byHash, c.tokens, stale, compareHash)
+	v.byOwner = withChanges(v.byOwner, c.tokens, stale, compareOwner)
 }
 
 // View returns the view that a full change describes, or nil for a delta.
