@@ -9,8 +9,6 @@ import (
 
 	"github.com/atolldb/atoll/datanode/store/internal/compaction"
 	"github.com/atolldb/atoll/datanode/store/writebuffer"
-	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
-	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -100,8 +98,8 @@ type tableWriter struct {
 	rangeDeletes   []span                // Range deletions that aren't written to an sstable yet, in key order.
 	starts         [][]byte              // Start keys of the range deletions that the writer hasn't reached yet.
 	paths          []string
-	current        *sstable.Writer // Writes the last file in paths. It is nil between two sstables.
-	closing        []chan error    // The results of the sstables that are being closed, oldest first.
+	current        sstableWriter // Writes the last file in paths. It is nil between two sstables.
+	closing        []chan error  // The results of the sstables that are being closed, oldest first.
 	rows           int
 	writeBackBytes int // The interval of write-backs.
 }
@@ -120,7 +118,7 @@ func (t *tableWriter) set(r writebuffer.Row) error {
 		if err := t.ctx.Err(); err != nil {
 			return err
 		}
-		full = t.splitter.targetBytes > 0 && t.current != nil && t.current.Raw().EstimatedSize() >= t.splitter.targetBytes
+		full = t.splitter.targetBytes > 0 && t.current != nil && t.current.EstimatedSize() >= t.splitter.targetBytes
 	}
 	if t.gaps != nil && t.gaps.GapBefore(r.Key, len(r.Key)+len(r.Value)) {
 		full = true
@@ -180,7 +178,7 @@ func (t *tableWriter) openTable() error {
 	}
 	t.paths = append(t.paths, path)
 	f = vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: t.writeBackBytes})
-	t.current = sstable.NewWriter(objstorageprovider.NewFileWritable(f), t.s.lsm.tableOptions)
+	t.current = t.s.db.NewTableWriter(f)
 	return nil
 }
 

@@ -8,7 +8,6 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/yield"
 	"github.com/atolldb/atoll/datanode/store/internal/pebblecheck"
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/sstable"
 )
 
 const (
@@ -28,14 +27,14 @@ const pebbleFormat pebble.FormatMajorVersion = 24
 
 // pebbleState holds the settings with which Pebble is opened, and the state that flushes need to write sstables for it.
 type pebbleState struct {
-	create  bool // Pebble's files don't exist yet.
-	offline bool // The store is only inspected, so Pebble must not compact.
+	create  bool                                // Pebble's files don't exist yet.
+	offline bool                                // The store is only inspected, so Pebble must not compact.
+	open    func(*logFirstFS) (database, error) // Calls openDatabase with the caches of the Options.
 
 	// Set by openPebble.
-	manifest     *pebblecheck.ManifestSyncs
-	fs           *logFirstFS
-	tableOptions sstable.WriterOptions
-	opened       atomic.Bool
+	manifest *pebblecheck.ManifestSyncs
+	fs       *logFirstFS
+	opened   atomic.Bool
 
 	lastErrorLog atomic.Int64 // When onBackgroundError last logged, in Unix seconds.
 	replay       replayCanceler
@@ -62,11 +61,23 @@ func (s *Store) openPebble(fs *logFirstFS) error {
 		return err
 	}
 	s.lsm.manifest, fs.manifest = syncs, syncs
+	db, err := s.lsm.open(fs)
+	if err != nil {
+		return err
+	}
+	s.db = db
+	s.lsm.fs = fs
+	s.lsm.opened.Store(true)
+	return nil
+}
+
+// openDatabase opens Pebble for s. As a method, it would make the types of the caches part of Store (see pebble_interfaces.go).
+func openDatabase(s *Store, fs *logFirstFS, blocks *pebble.Cache, files *pebble.FileCache) (database, error) {
 	o := &pebble.Options{
 		FS:         fs,
 		Comparer:   comparer(),
-		Cache:      s.opts.BlockCache,
-		FileCache:  s.opts.FileCache,
+		Cache:      blocks,
+		FileCache:  files,
 		DisableWAL: true,
 		// Fail if an existing store has lost the file that names its MANIFEST. Pebble would otherwise start an empty
 		// database and delete all sstables.
@@ -107,13 +118,11 @@ func (s *Store) openPebble(fs *logFirstFS) error {
 	o.EnsureDefaults()
 	db, err := pebble.Open(fs.dir, o)
 	if err != nil {
-		return fmt.Errorf("open pebble (this program reads formats up to %s): %w", pebbleFormat, err)
+		return nil, fmt.Errorf("open pebble (this program reads formats up to %s): %w", pebbleFormat, err)
 	}
-	s.db, s.lsm.fs = db, fs
-	s.lsm.tableOptions = o.MakeWriterOptions(0, db.TableFormat())
-	s.lsm.tableOptions.DisableValueBlocks = true // This matches the span policy above.
-	s.lsm.opened.Store(true)
-	return nil
+	tableOptions := o.MakeWriterOptions(0, db.TableFormat())
+	tableOptions.DisableValueBlocks = true // This matches the span policy above.
+	return &pebbleDB{DB: db, tableOptions: tableOptions}, nil
 }
 
 // onBackgroundError reports the failure of a flush or compaction that will be retried. It logs at most one message every

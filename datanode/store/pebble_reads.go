@@ -43,7 +43,7 @@ func (r *pebbleReads) waitedForDiskSince(began readStart) bool {
 
 // pointReader reads single rows from Pebble. Once it has an iterator, it doesn't see later flushes.
 type pointReader struct {
-	iter    *pebble.Iterator
+	iter    iterator
 	counted uint64 // The part of fileBytes(iter) that was reported.
 	bound   []byte // The buffer for the upper bound of a seek, which later transactions reuse.
 	large   bool   // The last row that iter found took much of a block.
@@ -76,14 +76,14 @@ func (r *pointReader) read(ns *Namespace, key []byte, several bool, f func(value
 }
 
 // fileBytes returns the size of the blocks that an iterator has read from sstables, because the block cache lacked them.
-func fileBytes(it *pebble.Iterator) uint64 {
+func fileBytes(it iterator) uint64 {
 	stats := it.Stats().InternalStats
 	return stats.BlockBytes - stats.BlockBytesInCache
 }
 
 // reportFileBytes reports what an iterator has read beyond the bytes in counted, and updates counted. n is nil in the
 // store's own scans, which count for no namespace.
-func (n *Namespace) reportFileBytes(it *pebble.Iterator, counted *uint64) {
+func (n *Namespace) reportFileBytes(it iterator, counted *uint64) {
 	if n == nil {
 		return
 	}
@@ -134,7 +134,7 @@ func (s *Store) readPebble(key []byte, f func(value []byte)) (read uint64) {
 }
 
 // newPointIterator returns an iterator for seekRow. It panics with a Damage if it fails.
-func (s *Store) newPointIterator() *pebble.Iterator {
+func (s *Store) newPointIterator() iterator {
 	it, err := s.db.NewIter(&pebble.IterOptions{UseL6Filters: s.reads.bottom.areUseful()})
 	if err != nil {
 		panicOnReadError("open iterator", err)
@@ -143,7 +143,7 @@ func (s *Store) newPointIterator() *pebble.Iterator {
 }
 
 // seekRow is like readPebble, but uses an iterator, which is faster for several rows.
-func (s *Store) seekRow(it *pebble.Iterator, key []byte, f func(value []byte)) {
+func (s *Store) seekRow(it iterator, key []byte, f func(value []byte)) {
 	exists := it.SeekPrefixGE(key) && bytes.Equal(it.Key(), key)
 	if err := it.Error(); err != nil {
 		panicOnReadError("seek row", err)

@@ -190,7 +190,7 @@ func (v *snapshot) rangeDeleted(key []byte, layer int) bool {
 
 // pebbleCursor adapts a Pebble iterator to the cursor interface.
 type pebbleCursor struct {
-	it           *pebble.Iterator
+	it           iterator
 	reverse      bool
 	ok           bool
 	err          error // The error that ended the scan early, or nil.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math"
 	"runtime"
 	"sync"
@@ -20,96 +19,14 @@ import (
 	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
 	"github.com/atolldb/atoll/datanode/store/writebuffer"
 	"github.com/atolldb/atoll/internal/broadcast"
-	"github.com/atolldb/atoll/internal/retention"
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/vfs"
 )
-
-// Options configures a store. Every field must be set, unless its comment says what nil or zero means.
-type Options struct {
-	FS  vfs.FS
-	Dir string // The directory that holds pebble/, log/ and manifest.synced.
-	// BlockCache is Pebble's block cache. All stores that a node opens share it. The range cache borrows up to a quarter of it.
-	BlockCache *pebble.Cache
-	// FileCache holds the open sstables. All stores that a node opens share it. If it is nil, the store has its own.
-	FileCache *pebble.FileCache
-	// DirectReadsAbove is the total size of the sstables, in bytes, above which point reads bypass the kernel's page cache.
-	// If it is 0, they never do.
-	DirectReadsAbove int64
-	// RowCacheBytes is the memory for the store's own caches. It is divided as follows:
-	//
-	//   - 1/4 for row metadata, which lets overwrites avoid a read, and which can take about as much again from the values;
-	//   - 1/16 for a Bloom filter of all keys, which takes twice that while it is rebuilt;
-	//   - 1/32 for the indexes of sorted set ranks and of tombstone ranges;
-	//   - the rest for the values of hot rows.
-	RowCacheBytes int
-	// WriteBufferBytes is the size at which a write buffer, the store's equivalent of a memtable, is flushed to Pebble.
-	// A second buffer of this size takes the new writes during the flush.
-	WriteBufferBytes int
-	// RunsBytes limits the memory that all transactions together may hold for rows and results. One transaction may use
-	// three quarters of it. If it is 0, only the size of a transaction's writes is limited.
-	RunsBytes    int
-	SegmentBytes int64 // The size of a log segment file.
-	RetainBytes  int64 // The limit on the size of old log segments that are retained.
-	RetainAge    time.Duration
-	// LogNeededAfter is replog.Options.NeededAfter. It may be nil.
-	LogNeededAfter func(first uint64) uint64
-	// ReserveBytes is the free disk space below which the disk counts as full. disk_space.go lists what is refused then.
-	ReserveBytes uint64
-	SyncEvery    time.Duration
-	Now          func() time.Time
-	Logger       *slog.Logger
-	// Fatal must end the process. It is called when the state on disk is unknown, as after a failed fsync.
-	Fatal func(error)
-	// Yield gives up the CPU to other goroutines. Long-running work calls it every few hundred microseconds. If it is
-	// nil, runtime.Gosched is used.
-	Yield func()
-	// Expired, if not nil, is called after a commit with the number of expired keys and hash fields that the
-	// transaction has removed or replaced.
-	Expired func(namespace uint64, keys, fields int)
-	// DiskUsed, if not nil, is told the bytes that a namespace's transactions and preloads have read from sstables because the block
-	// cache lacked them, and the bytes of rows that its transactions have appended to the log. It must not block.
-	DiskUsed func(namespace uint64, read, logged uint64)
-	// Swept, if not nil, is called with the expired or evicted keys that were deleted in the background, while their
-	// locks are still held. The keys are only valid during the call.
-	Swept func(Swept)
-	// Listeners, if not nil, is called before a replica applies a log entry, and returns two functions. The first
-	// returns the Listener to notify of a namespace's changed keys. It is nil if no client is listening. The second is
-	// called after the last notification, while the keys are still locked.
-	Listeners func() (of func(namespace uint64) Listener, done func())
-	// Paused, if not nil, reports whether the background deletion should leave a namespace's expired keys in place for
-	// now. Reads treat these keys as missing in any case.
-	Paused func(namespace uint64) bool
-	// FlushGrace, if not nil, returns how long the data that FLUSHDB removes is kept so that it can be recovered. Zero
-	// means that it isn't kept.
-	FlushGrace func() time.Duration
-	// Retention, if not nil, keeps a jump of Now from ending grace periods and RetainAge early.
-	Retention *retention.Clock
-	// PrimaryTime, if not nil, is told the time of an entry that a replica is about to apply, unless the previous entry had the
-	// same second. It must not block.
-	PrimaryTime func(*Store, time.Time)
-	// FlushesByTime, if not nil, reports whether the ID of a new FLUSHDB or FLUSHALL is based on the current time.
-	// Otherwise the ID comes from a counter, as in older releases.
-	FlushesByTime func() bool
-	// DropFields removes expired fields from the hash at key, as many as fit into one transaction. It reports whether
-	// it has removed all of them. It may be nil only if the store never holds hashes with expiring fields.
-	DropFields func(tx *Tx, db DB, key []byte) bool
-	// CountFields, if not nil, returns the number of fields of the hash that the Row describes.
-	CountFields func(Row) int
-	// Indexer keeps the search indexes up to date. It may be nil only if no transaction writes to a database with an index.
-	Indexer Indexer
-	// DefersIndexUpdates, if not nil, reports whether an update that doesn't fit into its transaction may be left to the Indexer's job.
-	DefersIndexUpdates func() bool
-
-	// WriteDelay, if set, returns how long to delay a transaction of the given size whose reply doesn't wait for replicas.
-	WriteDelay func(bytes int) time.Duration
-}
 
 // Store holds a node's data: a Pebble database, its replicated log, and the in-memory state that is derived from the
 // rows. A node that installs a snapshot replaces its Store, and each Store is called a generation.
 type Store struct {
-	opts  Options
-	db    *pebble.DB
+	opts  settings
+	db    database
 	log   *replog.Log
 	lsm   pebbleState
 	reads pebbleReads
@@ -170,7 +87,7 @@ func Create(opts Options, start replog.Start) (*Store, error) {
 			return nil, fmt.Errorf("create store: %w", err)
 		}
 	}
-	l, err := replog.Create(opts.logOptions(), start)
+	l, err := replog.Create(settingsOf(opts).logOptions(), start)
 	if err != nil {
 		return nil, err
 	}
@@ -178,13 +95,6 @@ func Create(opts Options, start replog.Start) (*Store, error) {
 		return nil, fmt.Errorf("create store: %w", err)
 	}
 	return open(opts, openOptions{create: true})
-}
-
-func (o *Options) logOptions() replog.Options {
-	return replog.Options{
-		FS: o.FS, Dir: o.FS.PathJoin(o.Dir, logDir), SegmentBytes: o.SegmentBytes, RetainBytes: o.RetainBytes,
-		RetainAge: o.RetainAge, Now: o.Now, Retention: o.Retention, Logger: o.Logger, NeededAfter: o.LogNeededAfter,
-	}
 }
 
 // Open opens an existing store in the Replica role. It replays the log on top of Pebble's data, so that every write
@@ -211,7 +121,8 @@ func newStore(opts Options) *Store {
 	if opts.Yield == nil {
 		opts.Yield = runtime.Gosched
 	}
-	s := &Store{opts: opts, syncWake: newSignal()}
+	s := &Store{opts: *settingsOf(opts), syncWake: newSignal()}
+	s.lsm.open = func(fs *logFirstFS) (database, error) { return openDatabase(s, fs, opts.BlockCache, opts.FileCache) }
 	s.sweeper.wake, s.removed.wake = newSignal(), newSignal()
 	s.flusher.wake, s.flusher.done, s.flusher.sem = newSignal(), newSignal(), make(chan struct{}, 1)
 	s.committer.admission = make(chan struct{}, 1)

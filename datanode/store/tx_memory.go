@@ -25,7 +25,7 @@ func largeTxMax() int { return max(4, 2*runtime.GOMAXPROCS(0)) }
 // threshold is lowered so that largeTxMax transactions of this size fit into a quarter of RunsBytes.
 const hugeBytes = 32 << 20
 
-func (o *Options) hugeTxThresholdBytes() int {
+func (o *settings) hugeTxThresholdBytes() int {
 	if o.RunsBytes == 0 {
 		return hugeBytes
 	}
@@ -67,7 +67,7 @@ func (tx *Tx) reserveRowMemory(n int) {
 }
 
 // txBytesMax returns the memory limit for one transaction, or 0 if the node has no configured memory limit.
-func (o *Options) txBytesMax() int { return o.RunsBytes / 4 * 3 }
+func (o *settings) txBytesMax() int { return o.RunsBytes / 4 * 3 }
 
 func errTxMemory(most int) error {
 	return fmt.Errorf("%w: this node's memory limits one batch of commands to %d bytes", ErrTooLarge, most)

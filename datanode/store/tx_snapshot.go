@@ -5,7 +5,6 @@ import (
 
 	"github.com/atolldb/atoll/datanode/store/fence"
 	"github.com/cespare/xxhash/v2"
-	"github.com/cockroachdb/pebble/v2"
 )
 
 // txSnapshot is the point-in-time view of a snapshot transaction. Such a transaction must not use the store's caches or
@@ -135,8 +134,8 @@ func (v *txSnapshot) get(tx *Tx, key []byte) (value []byte, exists bool) {
 	return value, exists
 }
 
-func (v *txSnapshot) cloneIterator() *pebble.Iterator {
-	it, err := v.pebble.it.Clone(pebble.CloneOptions{})
+func (v *txSnapshot) cloneIterator() iterator {
+	it, err := v.pebble.it.Clone()
 	if err != nil {
 		panicOnReadError("open iterator", err)
 	}
