@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"golang.org/x/oauth2"
+
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 // Atoll's confidential client, and the password of every user.
@@ -52,8 +54,9 @@ func users() []user {
 
 // Provider is a running provider.
 type Provider struct {
-	Issuer string
-	t      testing.TB
+	Issuer  string
+	t       testing.TB
+	machine machine.Machine // The browser of LogIn runs there.
 }
 
 // Start starts Dex if ATOLL_DEX is set, and the stand-in otherwise. The client may use these redirect addresses.
@@ -82,7 +85,8 @@ func (p *Provider) must(err error) {
 // the provider to which the browser is sent, without going there, or nil if the provider shows a page instead.
 func (p *Provider) LogIn(authURL, email string) *url.URL {
 	p.t.Helper()
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, CheckRedirect: func(r *http.Request, _ []*http.Request) error {
+	transport := &http.Transport{DialContext: p.machine.Dial, DisableKeepAlives: true}
+	client := &http.Client{Transport: transport, CheckRedirect: func(r *http.Request, _ []*http.Request) error {
 		if !strings.HasPrefix(r.URL.String(), p.Issuer+"/") {
 			return http.ErrUseLastResponse
 		}

@@ -49,7 +49,12 @@ type StandIn struct {
 
 // StartStandIn starts a stand-in. The client may use these redirect addresses.
 func StartStandIn(t testing.TB, redirectURIs ...string) *StandIn {
-	s := StartStandInOn(t, machine.Machine{}, redirectURIs...)
+	return StartRSAStandInOn(t, machine.Machine{}, redirectURIs...)
+}
+
+// StartRSAStandInOn is StartStandIn on a machine, which may be simulated. All such stand-ins of a process have the same RSA key.
+func StartRSAStandInOn(t testing.TB, m machine.Machine, redirectURIs ...string) *StandIn {
+	s := StartStandInOn(t, m, redirectURIs...)
 	key, err := firstKey()
 	s.must(err)
 	s.mu.Lock()
@@ -72,7 +77,7 @@ func StartStandInOn(t testing.TB, m machine.Machine, redirectURIs ...string) *St
 		server.CloseClientConnections() // This ends the requests that hang.
 		server.Close()
 	})
-	s.Provider = &Provider{Issuer: server.URL + "/id", t: t}
+	s.Provider = &Provider{Issuer: server.URL + "/id", t: t, machine: m}
 	s.RotateKey()
 	s.mux.HandleFunc("GET /id/.well-known/openid-configuration", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, http.StatusOK, s.Discovery()) })
 	s.mux.HandleFunc("GET /id/keys", func(w http.ResponseWriter, _ *http.Request) {

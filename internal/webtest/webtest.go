@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	"golang.org/x/net/html"
+
+	"github.com/atolldb/atoll/internal/machine"
 )
 
 // Client visits one server.
@@ -26,9 +28,12 @@ type Client struct {
 }
 
 // NewClient returns a client without cookies. base is the server's scheme and host.
-func NewClient(t testing.TB, base string) *Client {
+func NewClient(t testing.TB, base string) *Client { return NewClientOn(t, machine.Machine{}, base) }
+
+// NewClientOn is NewClient on a machine, which may be simulated.
+func NewClientOn(t testing.TB, m machine.Machine, base string) *Client {
 	jar, _ := cookiejar.New(nil) // It can't fail without options.
-	transport := &http.Transport{}
+	transport := &http.Transport{DialContext: m.Dial}
 	t.Cleanup(transport.CloseIdleConnections)
 	return &Client{Jar: jar, t: t, base: base, transport: transport}
 }
