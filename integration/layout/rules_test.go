@@ -46,6 +46,7 @@ var layers = []layer{
 	{"raftfsm/internal/tables", nil},
 	{"raftfsm", []string{"rpc/...", "raftfsm/internal/tables"}},
 
+	{"metadata/internal/hosttest", []string{"rpc", "rpc/porttest"}},
 	{"metadata/internal/fence", []string{"rpc/atollpb"}},
 	{"metadata/internal/suffrage", nil},
 	{"metadata/consensus", []string{"metadata/internal/suffrage", "raftfsm", "rpc/...", "metadata/internal/fence"}},
