@@ -16,10 +16,10 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/metadata/internal/hosttest"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
-	"github.com/atolldb/atoll/rpc/porttest"
 )
 
 // joinService serves the calls that a joining node makes.
@@ -46,20 +46,18 @@ func voterConfig(t *testing.T, id string, join ...string) Config {
 		silence = time.Hour
 	}
 	return Config{
-		Dir: dir, NodeID: id, ClusterAddr: porttest.Addr(t), HTTPAddr: "127.0.0.1:1", Join: join,
+		Dir: dir, NodeID: id, ClusterAddr: hosttest.Addr(t), HTTPAddr: "127.0.0.1:1", Join: join,
 		AdminTokenFile: filepath.Join(dir, "admin-token"), Log: slog.New(slog.DiscardHandler), TrailingLogs: 1,
 		Timing:       &Timing{Heartbeat: silence, Election: silence, Lease: lease, Commit: 10 * time.Millisecond},
 		TimeoutScale: 2, // makes the first node start its election at once
+		Machine:      hosttest.Machine(), DialRaft: hosttest.DialRaft, DialOptions: hosttest.DialOptions(),
 	}
 }
 
 // runVoter runs a node that serves Raft and gRPC at its cluster address. stop frees the address, and may be called again.
 func runVoter(t *testing.T, c Config) (r *running, stop func()) {
 	t.Helper()
-	l, err := net.Listen("tcp", c.ClusterAddr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := hosttest.Listen(t, c.ClusterAddr)
 	mux := rpc.Split(l)
 	c.Listener = mux.RaftListener()
 	r = run(t, c)
@@ -131,7 +129,7 @@ func removedVoter(t *testing.T, drop func([]byte) bool) (first *running, removed
 	var filter atomic.Bool
 	addr := removed.ClusterAddr
 	c.DialRaft = func(ctx context.Context, to string) (net.Conn, error) {
-		conn, err := rpc.DialRaft(ctx, to)
+		conn, err := hosttest.DialRaft(ctx, to)
 		if err != nil || to != addr {
 			return conn, err
 		}
@@ -160,49 +158,53 @@ func removedVoter(t *testing.T, drop func([]byte) bool) (first *running, removed
 // snapshot again and again. The old directory's own state never shows the replacement, but it must still exit.
 func TestReplacedDirectoryThatCannotCatchUp(t *testing.T) {
 	t.Parallel()
-	var dropped, restored atomic.Bool
-	first, old := removedVoter(t, func(b []byte) bool {
-		if restored.Load() || !bytes.Contains(b, []byte("late0")) {
-			return false
-		}
-		dropped.Store(true)
-		return true
-	})
-	replacement := old
-	replacement.Dir = t.TempDir()
-	_, stop := runVoter(t, replacement)
-	first.until("the entries after the snapshot", dropped.Load)
-	stop()
-	restored.Store(true)
+	simulate(t, func(t *testing.T) {
+		var dropped, restored atomic.Bool
+		first, old := removedVoter(t, func(b []byte) bool {
+			if restored.Load() || !bytes.Contains(b, []byte("late0")) {
+				return false
+			}
+			dropped.Store(true)
+			return true
+		})
+		replacement := old
+		replacement.Dir = t.TempDir()
+		_, stop := runVoter(t, replacement)
+		first.until("the entries after the snapshot", dropped.Load)
+		stop()
+		restored.Store(true)
 
-	r, _ := runVoter(t, old)
-	select {
-	case err := <-r.ran:
-		r.ran <- nil
-		if !errors.Is(err, ErrTaken) {
-			t.Fatalf("the old directory: %v", err)
+		r, _ := runVoter(t, old)
+		select {
+		case err := <-r.ran:
+			r.ran <- nil
+			if !errors.Is(err, ErrTaken) {
+				t.Fatalf("the old directory: %v", err)
+			}
+		case <-time.After(time.Minute):
+			t.Fatalf("the old directory is still a voter: %+v", r.Status())
 		}
-	case <-time.After(time.Minute):
-		t.Fatalf("the old directory is still a voter: %+v", r.Status())
-	}
+	})
 }
 
 // Raft makes a last attempt to replicate to a removed voter, which can deliver an old snapshot to the replacement before
 // that is a voter. The replacement's state then shows its predecessor, and no more entries arrive. It must still join.
 func TestReplacementWithAnOldSnapshotJoins(t *testing.T) {
 	t.Parallel()
-	first, c := removedVoter(t, func([]byte) bool { return true })
-	id, err := openIdentity(&c)
-	if err != nil {
-		t.Fatal(err)
-	}
-	id.Incarnation = newID() // turns the old directory into a replacement that holds an old snapshot
-	if err := id.save(machine.Machine{}, c.Dir); err != nil {
-		t.Fatal(err)
-	}
-	c.ClusterAddr = porttest.Addr(t)
-	r, _ := runVoter(t, c)
-	r.until("the admission", func() bool {
-		return first.hasServer("meta3", c.ClusterAddr) && metadataNode(r.State().Cluster(), "meta3").GetIncarnation() == id.Incarnation
+	simulate(t, func(t *testing.T) {
+		first, c := removedVoter(t, func([]byte) bool { return true })
+		id, err := openIdentity(&c)
+		if err != nil {
+			t.Fatal(err)
+		}
+		id.Incarnation = newID() // turns the old directory into a replacement that holds an old snapshot
+		if err := id.save(machine.Machine{}, c.Dir); err != nil {
+			t.Fatal(err)
+		}
+		c.ClusterAddr = hosttest.Addr(t)
+		r, _ := runVoter(t, c)
+		r.until("the admission", func() bool {
+			return first.hasServer("meta3", c.ClusterAddr) && metadataNode(r.State().Cluster(), "meta3").GetIncarnation() == id.Incarnation
+		})
 	})
 }

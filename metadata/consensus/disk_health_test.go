@@ -67,24 +67,26 @@ func TestHangingOperationIsAFault(t *testing.T) {
 
 func TestWriteBehindTheDiskReserveIsTimed(t *testing.T) {
 	t.Parallel()
-	health := &diskHealth{}
-	d, _ := diskOf(t, &badStore{})
-	d.operations = &health.operations
-	d.mu.Lock() // as the disk reserve does while it is written
-	done := make(chan error)
-	go func() { done <- d.StoreLog(&raft.Log{}) }()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	health.operations.Run(ctx, func(longest time.Duration) {
-		health.recordTick(longest)
-		if longest > 0 {
-			cancel()
+	simulate(t, func(t *testing.T) {
+		health := &diskHealth{}
+		d, _ := diskOf(t, &badStore{})
+		d.operations = &health.operations
+		d.mu.Lock() // as the disk reserve does while it is written
+		done := make(chan error)
+		go func() { done <- d.StoreLog(&raft.Log{}) }()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		health.operations.Run(ctx, func(longest time.Duration) {
+			health.recordTick(longest)
+			if longest > 0 {
+				cancel()
+			}
+		})
+		d.mu.Unlock()
+		if err := <-done; err != nil || health.fault() == nil {
+			t.Errorf("the write returned %v, and the fault is %v", err, health.fault())
 		}
 	})
-	d.mu.Unlock()
-	if err := <-done; err != nil || health.fault() == nil {
-		t.Errorf("the write returned %v, and the fault is %v", err, health.fault())
-	}
 }
 
 func TestUnreadableEntryIsAFaultUntilItIsRead(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/metadata/internal/hosttest"
 	"github.com/atolldb/atoll/rpc"
 )
 
@@ -42,51 +43,53 @@ func logRanges(t *testing.T, dir string) indexRanges {
 // start removes that gap. A gap above the snapshot is damage.
 func TestHolesInTheLog(t *testing.T) {
 	t.Parallel()
-	dir, logs := usedDirectory(t)
-	newest, err := newestSnapshot(machine.Machine{}, filepath.Join(dir, snapshotsDir, snapshotsDir))
-	if err != nil || newest.index == 0 {
-		t.Fatal(newest, err)
-	}
-	at, last := newest.index, uint64(0)
-	for index := range logs {
-		last = max(last, index)
-	}
-	want, err := Salvage(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cut(t, dir, at-2, at)
-	if has := logRanges(t, dir); len(has) != 2 {
-		t.Fatalf("the log has %v: there is no hole", has)
-	}
-	if _, found := check(t, dir); len(found) > 0 {
-		t.Errorf("a hole below the snapshot is found: %+v", found)
-	}
-	if state, err := Salvage(dir); err != nil || state.Revision() != want.Revision() {
-		t.Errorf("salvaged with a hole: %v, %v", state, err)
-	}
-	r := run(t, testConfig(t, dir))
-	r.ready()
-	if got := r.State().NamespaceByName("ns39"); got == nil {
-		t.Error("the last namespace is lost")
-	}
-	if err := r.stop(); err != nil {
-		t.Fatal(err)
-	}
-	if has := logRanges(t, dir); len(has) != 1 || has[0].first != at+1 || has[0].last < last {
-		t.Errorf("after a start the log has %v, the snapshot ends at %d, the log ended at %d", has, at, last)
-	}
+	simulate(t, func(t *testing.T) {
+		dir, logs := usedDirectory(t)
+		newest, err := newestSnapshot(machine.Machine{}, filepath.Join(dir, snapshotsDir, snapshotsDir))
+		if err != nil || newest.index == 0 {
+			t.Fatal(newest, err)
+		}
+		at, last := newest.index, uint64(0)
+		for index := range logs {
+			last = max(last, index)
+		}
+		want, err := Salvage(dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		cut(t, dir, at-2, at)
+		if has := logRanges(t, dir); len(has) != 2 {
+			t.Fatalf("the log has %v: there is no hole", has)
+		}
+		if _, found := check(t, dir); len(found) > 0 {
+			t.Errorf("a hole below the snapshot is found: %+v", found)
+		}
+		if state, err := Salvage(dir); err != nil || state.Revision() != want.Revision() {
+			t.Errorf("salvaged with a hole: %v, %v", state, err)
+		}
+		r := run(t, testConfig(t, dir))
+		r.ready()
+		if got := r.State().NamespaceByName("ns39"); got == nil {
+			t.Error("the last namespace is lost")
+		}
+		if err := r.stop(); err != nil {
+			t.Fatal(err)
+		}
+		if has := logRanges(t, dir); len(has) != 1 || has[0].first != at+1 || has[0].last < last {
+			t.Errorf("after a start the log has %v, the snapshot ends at %d, the log ended at %d", has, at, last)
+		}
 
-	cut(t, dir, at+3, at+4)
-	if _, found := check(t, dir); !slices.ContainsFunc(found, func(f Finding) bool { return strings.Contains(f.What, "lacks entries") }) {
-		t.Errorf("a hole above the snapshot: found %+v", found)
-	}
-	if _, err := Salvage(dir); !errors.Is(err, ErrDamage) {
-		t.Errorf("salvaged with a hole above the snapshot: %v", err)
-	}
-	if n, err := Open(testConfig(t, dir)); !errors.Is(err, ErrDamage) {
-		t.Errorf("opened with a hole above the snapshot: %v, %v", n, err)
-	}
+		cut(t, dir, at+3, at+4)
+		if _, found := check(t, dir); !slices.ContainsFunc(found, func(f Finding) bool { return strings.Contains(f.What, "lacks entries") }) {
+			t.Errorf("a hole above the snapshot: found %+v", found)
+		}
+		if _, err := Salvage(dir); !errors.Is(err, ErrDamage) {
+			t.Errorf("salvaged with a hole above the snapshot: %v", err)
+		}
+		if n, err := Open(testConfig(t, dir)); !errors.Is(err, ErrDamage) {
+			t.Errorf("opened with a hole above the snapshot: %v, %v", n, err)
+		}
+	})
 }
 
 // Iteration ends even at the highest possible index, which a damaged key may hold.
@@ -133,12 +136,10 @@ func follow(t *testing.T, dir string) *leader {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := hosttest.Listen(t, "127.0.0.1:0")
 	mux := rpc.Split(l)
 	stream := newStream(mux.RaftListener(), "127.0.0.1:1", func() string { return "c1" })
+	stream.connect = hosttest.DialRaft
 	le := &leader{t, retryingTransport{pinnedTransport{raft.NewNetworkTransport(stream, 1, 10*time.Second, nil)}}, n}
 	t.Cleanup(func() {
 		if err := errors.Join(le.transport.Close(), mux.Close()); err != nil && !errors.Is(err, net.ErrClosed) {
@@ -191,56 +192,60 @@ func (l *leader) close() {
 // A follower that has caught up from a snapshot has a log without gaps, and can restart whenever it was stopped.
 func TestCaughtUpBySnapshot(t *testing.T) {
 	t.Parallel()
-	state, at := backupOf(t)
-	for _, entries := range []uint64{0, 3} { // entries after the snapshot when the follower stops
-		dir := t.TempDir()
-		l := follow(t, dir)
-		if !l.append(0, 1, 1, 20) {
-			t.Fatal("it takes no entries")
+	simulate(t, func(t *testing.T) {
+		state, at := backupOf(t)
+		for _, entries := range []uint64{0, 3} { // entries after the snapshot when the follower stops
+			dir := t.TempDir()
+			l := follow(t, dir)
+			if !l.append(0, 1, 1, 20) {
+				t.Fatal("it takes no entries")
+			}
+			l.install(state, 2, at)
+			if entries > 0 && !l.append(2, 2, at+1, at+entries) {
+				t.Fatal("it takes no entries behind the snapshot")
+			}
+			l.close()
+			var want indexRanges // no entry from before the snapshot may remain, since a leader would replicate it
+			if entries > 0 {
+				want = indexRanges{{at + 1, at + entries}}
+			}
+			if has := logRanges(t, dir); !slices.Equal(has, want) {
+				t.Errorf("%d entries behind a snapshot at %d: the log has %v, not %v", entries, at, has, want)
+			}
+			if _, found := check(t, dir); len(found) > 0 {
+				t.Errorf("%d entries behind the snapshot: found %+v", entries, found)
+			}
+			l = follow(t, dir)
+			if l.follower.State().NamespaceByName("acme") == nil || !l.append(2, 2, at+entries+1, at+entries+5) {
+				t.Errorf("%d entries behind the snapshot: it doesn't go on after a start", entries)
+			}
+			l.close()
+			if has := logRanges(t, dir); len(has) != 1 || has[0] != (indexRange{at + 1, at + entries + 5}) {
+				t.Errorf("%d entries behind a snapshot at %d: after a start the log has %v", entries, at, has)
+			}
 		}
-		l.install(state, 2, at)
-		if entries > 0 && !l.append(2, 2, at+1, at+entries) {
-			t.Fatal("it takes no entries behind the snapshot")
-		}
-		l.close()
-		var want indexRanges // no entry from before the snapshot may remain, since a leader would replicate it
-		if entries > 0 {
-			want = indexRanges{{at + 1, at + entries}}
-		}
-		if has := logRanges(t, dir); !slices.Equal(has, want) {
-			t.Errorf("%d entries behind a snapshot at %d: the log has %v, not %v", entries, at, has, want)
-		}
-		if _, found := check(t, dir); len(found) > 0 {
-			t.Errorf("%d entries behind the snapshot: found %+v", entries, found)
-		}
-		l = follow(t, dir)
-		if l.follower.State().NamespaceByName("acme") == nil || !l.append(2, 2, at+entries+1, at+entries+5) {
-			t.Errorf("%d entries behind the snapshot: it doesn't go on after a start", entries)
-		}
-		l.close()
-		if has := logRanges(t, dir); len(has) != 1 || has[0] != (indexRange{at + 1, at + entries + 5}) {
-			t.Errorf("%d entries behind a snapshot at %d: after a start the log has %v", entries, at, has)
-		}
-	}
+	})
 }
 
 // When a follower installs a snapshot, it keeps the later entries that it has acknowledged.
 func TestSnapshotBelowTheEndOfTheLog(t *testing.T) {
 	t.Parallel()
-	state, at := backupOf(t)
-	dir := t.TempDir()
-	l := follow(t, dir)
-	if !l.append(0, 1, 1, at+10) {
-		t.Fatal("it takes no entries")
-	}
-	l.install(state, 1, at)
-	if !l.append(1, 1, at+11, at+12) {
-		t.Error("it takes no entry behind its last one")
-	}
-	l.close()
-	if has := logRanges(t, dir); len(has) != 1 || has[0].last != at+12 {
-		t.Errorf("the log has %v", has)
-	}
+	simulate(t, func(t *testing.T) {
+		state, at := backupOf(t)
+		dir := t.TempDir()
+		l := follow(t, dir)
+		if !l.append(0, 1, 1, at+10) {
+			t.Fatal("it takes no entries")
+		}
+		l.install(state, 1, at)
+		if !l.append(1, 1, at+11, at+12) {
+			t.Error("it takes no entry behind its last one")
+		}
+		l.close()
+		if has := logRanges(t, dir); len(has) != 1 || has[0].last != at+12 {
+			t.Errorf("the log has %v", has)
+		}
+	})
 }
 
 // A former leader holds entries that were never committed. If a snapshot ends among them, Raft rejects all later
@@ -248,27 +253,29 @@ func TestSnapshotBelowTheEndOfTheLog(t *testing.T) {
 // restart.
 func TestSnapshotAmongUncommittedEntries(t *testing.T) {
 	t.Parallel()
-	state, at := backupOf(t)
-	for _, beyond := range []uint64{0, 3} {
-		dir := t.TempDir()
-		l := follow(t, dir)
-		if !l.append(0, 1, 1, at+beyond) {
-			t.Fatal("it takes no entries")
+	simulate(t, func(t *testing.T) {
+		state, at := backupOf(t)
+		for _, beyond := range []uint64{0, 3} {
+			dir := t.TempDir()
+			l := follow(t, dir)
+			if !l.append(0, 1, 1, at+beyond) {
+				t.Fatal("it takes no entries")
+			}
+			l.install(state, 2, at)
+			if err := l.follower.stopError(); !errors.Is(err, errDiverged) {
+				t.Errorf("%d entries beyond: it has stopped with %v", beyond, err)
+			}
+			l.close()
+			l = follow(t, dir)
+			if !l.append(2, 2, at+1, at+5) {
+				t.Errorf("%d entries beyond: it doesn't go on after a start", beyond)
+			}
+			l.close()
+			if has := logRanges(t, dir); len(has) != 1 || has[0] != (indexRange{at + 1, at + 5}) {
+				t.Errorf("%d entries beyond: the log has %v", beyond, has)
+			}
 		}
-		l.install(state, 2, at)
-		if err := l.follower.stopError(); !errors.Is(err, errDiverged) {
-			t.Errorf("%d entries beyond: it has stopped with %v", beyond, err)
-		}
-		l.close()
-		l = follow(t, dir)
-		if !l.append(2, 2, at+1, at+5) {
-			t.Errorf("%d entries beyond: it doesn't go on after a start", beyond)
-		}
-		l.close()
-		if has := logRanges(t, dir); len(has) != 1 || has[0] != (indexRange{at + 1, at + 5}) {
-			t.Errorf("%d entries beyond: the log has %v", beyond, has)
-		}
-	}
+	})
 }
 
 // A failed append may leave entries in the file. The next append replaces all of them.

@@ -25,15 +25,17 @@ func acceptAsEarlierRelease(conn net.Conn, status byte) {
 
 func TestEarlierReleaseHoldsAnIDOnlyInItsOwnHistory(t *testing.T) {
 	t.Parallel()
-	for status, holds := range map[byte]bool{handshakeAccept: true, handshakeRefuse: false, handshakeRestored: false} {
-		s := newStream(nil, "new:1", func() string { return "c1" })
-		s.connect = func(context.Context, string) (net.Conn, error) {
-			dialed, accepted := net.Pipe()
-			go acceptAsEarlierRelease(accepted, status)
-			return dialed, nil
+	simulate(t, func(t *testing.T) {
+		for status, holds := range map[byte]bool{handshakeAccept: true, handshakeRefuse: false, handshakeRestored: false} {
+			s := newStream(nil, "new:1", func() string { return "c1" })
+			s.connect = func(context.Context, string) (net.Conn, error) {
+				dialed, accepted := net.Pipe()
+				go acceptAsEarlierRelease(accepted, status)
+				return dialed, nil
+			}
+			if _, err := s.queryProcess(t.Context(), "meta1", "old:1"); (err == nil) != holds {
+				t.Errorf("a node that answers Raft with status %d: %v", status, err)
+			}
 		}
-		if _, err := s.queryProcess(t.Context(), "meta1", "old:1"); (err == nil) != holds {
-			t.Errorf("a node that answers Raft with status %d: %v", status, err)
-		}
-	}
+	})
 }

@@ -15,13 +15,15 @@ import (
 
 	"github.com/atolldb/atoll/internal/lineage"
 	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/internal/stall"
 	"github.com/atolldb/atoll/metadata/internal/fence"
+	"github.com/atolldb/atoll/metadata/internal/hosttest"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// hookedDisk is the real disk, with a hook that runs before each change and may fail it.
+// hookedDisk is a disk with a hook that runs before each change and may fail it.
 type hookedDisk struct {
 	machine.Host
 	mu   sync.Mutex
@@ -57,7 +59,7 @@ func (d *hookedDisk) OpenFile(name string, flag int, perm fs.FileMode) (machine.
 	}
 	var file machine.File
 	err := d.Access(kind, name, func() (err error) {
-		file, err = os.OpenFile(name, flag, perm)
+		file, err = hosttest.WithInstantDisk().OpenFile(name, flag, perm)
 		return err
 	})
 	return file, err
@@ -136,105 +138,112 @@ func (r *running) checkAdopted() {
 
 func TestFenceSurvivesRestart(t *testing.T) {
 	t.Parallel()
-	r, _ := runBeforePromotion(t, new(hookedDisk))
-	request := &atollpb.SuccessionRequest{Step: fence.Promise, LogId: "another", Ballot: &fence.Ballot{Round: 1, Node: "meta1"}}
-	r.must(r.TakeStep(request, nil))
-	r.must(r.CheckNotFenced())
-	request.LogId = r.LogID()
-	r.must(r.TakeStep(request, nil))
-	r.checkFenced()
-	dir := r.config.Dir
-	r.must(r.stop())
+	simulate(t, func(t *testing.T) {
+		r, _ := runBeforePromotion(t, new(hookedDisk))
+		request := &atollpb.SuccessionRequest{Step: fence.Promise, LogId: "another", Ballot: &fence.Ballot{Round: 1, Node: "meta1"}}
+		r.must(r.TakeStep(request, nil))
+		r.must(r.CheckNotFenced())
+		request.LogId = r.LogID()
+		r.must(r.TakeStep(request, nil))
+		r.checkFenced()
+		dir := r.config.Dir
+		r.must(r.stop())
 
-	r = run(t, testConfig(t, dir))
-	r.checkFenced()
-	salvaged, err := r.Salvaged()
-	r.must(err)
-	if salvaged.State.NamespaceByName("lost") == nil || !r.stream.isDisconnected() {
-		t.Error("the node has lost the end of its log, or makes Raft connections")
-	}
-	request.Step = fence.Release
-	r.must(r.TakeStep(request, nil))
-	r.ready()
-	r.must(r.stop())
+		r = run(t, testConfig(t, dir))
+		r.checkFenced()
+		salvaged, err := r.Salvaged()
+		r.must(err)
+		if salvaged.State.NamespaceByName("lost") == nil || !r.stream.isDisconnected() {
+			t.Error("the node has lost the end of its log, or makes Raft connections")
+		}
+		request.Step = fence.Release
+		r.must(r.TakeStep(request, nil))
+		r.ready()
+		r.must(r.stop())
 
-	r.must(os.Truncate(filepath.Join(dir, promotionDir, fenceFile), 10))
-	if _, err := Open(testConfig(t, dir)); !errors.Is(err, ErrDamage) {
-		t.Errorf("a start with a damaged fence: %v", err)
-	}
+		r.must(os.Truncate(filepath.Join(dir, promotionDir, fenceFile), 10))
+		if _, err := Open(testConfig(t, dir)); !errors.Is(err, ErrDamage) {
+			t.Errorf("a start with a damaged fence: %v", err)
+		}
+	})
 }
 
 func TestCrashAtEachStepOfAdoption(t *testing.T) {
 	t.Parallel()
-	disk := new(hookedDisk)
-	r, promoted := runBeforePromotion(t, disk)
-	r.Supersede(promoted.Claim())
-	r.must(r.StoreSuccessor())
-	var crashed []string
-	disk.setHook(func() error {
-		crashed = append(crashed, t.TempDir())
-		return os.CopyFS(crashed[len(crashed)-1], os.DirFS(r.config.Dir))
-	})
-	r.must(r.Adopt(FirstSnapshot(promoted), promoted))
-	disk.setHook(nil)
-	r.checkAdopted()
-	r.must(r.stop())
-
-	fenced := 0
-	for step, dir := range crashed {
-		_, err := Verify(t.Context(), dir, "meta1", func(f Finding) {
-			if filepath.Base(f.File) != "admin-token" {
-				t.Errorf("step %d: %v", step, f)
-			}
+	simulate(t, func(t *testing.T) {
+		disk := new(hookedDisk)
+		r, promoted := runBeforePromotion(t, disk)
+		r.Supersede(promoted.Claim())
+		r.must(r.StoreSuccessor())
+		var crashed []string
+		disk.setHook(func() error {
+			crashed = append(crashed, t.TempDir())
+			return os.CopyFS(crashed[len(crashed)-1], os.DirFS(r.config.Dir))
 		})
-		r.must(err)
-		restarted := run(t, quickElectionConfig(t, dir))
-		if restarted.LogID() != "promoted" {
-			fenced++
-			restarted.checkFenced()
-			restarted.must(restarted.Adopt(FirstSnapshot(promoted), promoted))
+		r.must(r.Adopt(FirstSnapshot(promoted), promoted))
+		disk.setHook(nil)
+		r.checkAdopted()
+		r.must(r.stop())
+
+		fenced := 0
+		for step, dir := range crashed {
+			_, err := Verify(t.Context(), dir, "meta1", func(f Finding) {
+				if filepath.Base(f.File) != "admin-token" {
+					t.Errorf("step %d: %v", step, f)
+				}
+			})
+			r.must(err)
+			restarted := run(t, quickElectionConfig(t, dir))
+			if restarted.LogID() != "promoted" {
+				fenced++
+				restarted.checkFenced()
+				restarted.must(restarted.Adopt(FirstSnapshot(promoted), promoted))
+			}
+			restarted.checkAdopted()
+			restarted.must(restarted.stop())
 		}
-		restarted.checkAdopted()
-		restarted.must(restarted.stop())
-	}
-	if fenced == 0 || fenced == len(crashed) {
-		t.Errorf("%d of %d crashes came before the commit point", fenced, len(crashed))
-	}
+		if fenced == 0 || fenced == len(crashed) {
+			t.Errorf("%d of %d crashes came before the commit point", fenced, len(crashed))
+		}
+	})
 }
 
 func TestFullDiskAtEachStepOfAdoption(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
-	for step := 0; ; step++ {
-		disk := new(hookedDisk)
-		r, promoted := runBeforePromotion(t, disk)
-		left := step
-		disk.setHook(func() error {
-			left--
-			// Raft's own start is left out: a node that can't store its term stops, as at any other time.
-			if left >= 0 || r.State().Revision() >= promoted.Revision() || r.stagedDirIsGone() {
-				return nil
+	simulate(t, func(t *testing.T) {
+		for step := 0; ; step++ {
+			disk := new(hookedDisk)
+			r, promoted := runBeforePromotion(t, disk)
+			left := step
+			disk.setHook(func() error {
+				left--
+				// Raft's own start is left out: a node that can't store its term stops, as at any other time.
+				if left >= 0 || r.State().Revision() >= promoted.Revision() || r.stagedDirIsGone() {
+					return nil
+				}
+				return syscall.ENOSPC
+			})
+			r.Supersede(promoted.Claim())
+			err := r.StoreSuccessor()
+			if err == nil {
+				err = r.Adopt(FirstSnapshot(promoted), promoted)
 			}
-			return syscall.ENOSPC
-		})
-		r.Supersede(promoted.Claim())
-		err := r.StoreSuccessor()
-		if err == nil {
-			err = r.Adopt(FirstSnapshot(promoted), promoted)
+			disk.setHook(nil)
+			if err == nil {
+				return
+			}
+			if !errors.Is(err, syscall.ENOSPC) {
+				t.Fatalf("step %d: %v", step, err)
+			}
+			r.checkFenced()
+			r.store.refillReserve()
+			r.must(r.StoreSuccessor())
+			r.must(r.Adopt(FirstSnapshot(promoted), promoted))
+			r.checkAdopted()
+			r.must(r.stop())
 		}
-		disk.setHook(nil)
-		if err == nil {
-			return
-		}
-		if !errors.Is(err, syscall.ENOSPC) {
-			t.Fatalf("step %d: %v", step, err)
-		}
-		r.checkFenced()
-		r.store.refillReserve()
-		r.must(r.StoreSuccessor())
-		r.must(r.Adopt(FirstSnapshot(promoted), promoted))
-		r.checkAdopted()
-		r.must(r.stop())
-	}
+	})
 }
 
 func (r *running) stagedDirIsGone() bool {
@@ -245,33 +254,35 @@ func (r *running) stagedDirIsGone() bool {
 // The old log's indexes may have passed the new beginning. None of its entries may be applied after the snapshot.
 func TestAdoptionBelowTheOldLog(t *testing.T) {
 	t.Parallel()
-	r := run(t, testConfig(t, t.TempDir()))
-	r.ready()
-	r.must(r.createNamespace("kept"))
-	promoted := promotedFrom(r.State(), "promoted", r.State().Revision()+1)
-	r.must(r.createNamespace("other"))
-	r.must(r.createNamespace("lost"))
-	old := r.ClaimOf(r.State())
-	if r.Adopt(FirstSnapshot(promoted), promoted) == nil {
-		t.Fatal("a node that isn't superseded has left its log")
-	}
-	r.Supersede(promoted.Claim())
-	r.must(r.Adopt(FirstSnapshot(promoted), promoted))
-	r.checkAdopted()
+	simulate(t, func(t *testing.T) {
+		r := run(t, testConfig(t, t.TempDir()))
+		r.ready()
+		r.must(r.createNamespace("kept"))
+		promoted := promotedFrom(r.State(), "promoted", r.State().Revision()+1)
+		r.must(r.createNamespace("other"))
+		r.must(r.createNamespace("lost"))
+		old := r.ClaimOf(r.State())
+		if r.Adopt(FirstSnapshot(promoted), promoted) == nil {
+			t.Fatal("a node that isn't superseded has left its log")
+		}
+		r.Supersede(promoted.Claim())
+		r.must(r.Adopt(FirstSnapshot(promoted), promoted))
+		r.checkAdopted()
 
-	old.Voter = false
-	_, err := r.Propose(t.Context(), &raftfsm.RecordWitness{Claim: old}, ProposeOptions{})
-	r.must(err)
-	if lineage.Compare(r.State().Claim(), old) != lineage.Forked || len(lineage.Witnesses(r.State().Cluster())) > 0 {
-		t.Error("an old data node that has passed the beginning must be forked, but no witness")
-	}
-	r.must(r.MarkReported(old.HistoryId))
-	if former, err := r.FormerStates(); err != nil || len(former) > 0 {
-		t.Errorf("after the report: %v, %v", former, err)
-	}
-	joiner := r.Joiner()
-	joiner.Incarnation = "another"
-	if _, _, err := r.OpenSnapshot(joiner); err == nil {
-		t.Error("another directory may take a voter's place")
-	}
+		old.Voter = false
+		_, err := r.Propose(t.Context(), &raftfsm.RecordWitness{Claim: old}, ProposeOptions{})
+		r.must(err)
+		if lineage.Compare(r.State().Claim(), old) != lineage.Forked || len(lineage.Witnesses(r.State().Cluster())) > 0 {
+			t.Error("an old data node that has passed the beginning must be forked, but no witness")
+		}
+		r.must(r.MarkReported(old.HistoryId))
+		if former, err := r.FormerStates(); err != nil || len(former) > 0 {
+			t.Errorf("after the report: %v, %v", former, err)
+		}
+		joiner := r.Joiner()
+		joiner.Incarnation = "another"
+		if _, _, err := r.OpenSnapshot(joiner); err == nil {
+			t.Error("another directory may take a voter's place")
+		}
+	})
 }

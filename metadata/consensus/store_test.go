@@ -145,59 +145,61 @@ func (f *lostMeta) Sync() error { f.disk = f.dirty; return nil }
 // still refers to. A power cut then loses durable entries, unless the meta page was rewritten first.
 func TestMetaPageThatNeverCameToTheDisk(t *testing.T) {
 	t.Parallel()
-	dir, _ := usedDirectory(t)
-	path := filepath.Join(dir, boltFile)
-	store, _, err := openStore(machine.Machine{}, dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	read := func() []byte {
-		b, err := os.ReadFile(path)
+	simulate(t, func(t *testing.T) {
+		dir, _ := usedDirectory(t)
+		path := filepath.Join(dir, boltFile)
+		store, _, err := openStore(machine.Machine{}, dir)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return b
-	}
-	change := func(index uint64) {
-		if err := (checkedLog{store}).StoreLog(&raft.Log{Index: index, Data: make([]byte, 9000)}); err != nil {
+		read := func() []byte {
+			b, err := os.ReadFile(path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return b
+		}
+		change := func(index uint64) {
+			if err := (checkedLog{store}).StoreLog(&raft.Log{Index: index, Data: make([]byte, 9000)}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		change(1000)
+		before := read()
+		change(1001) // its meta page doesn't reach the disk
+		f, err := os.Open(path)
+		if err != nil {
 			t.Fatal(err)
 		}
-	}
-	change(1000)
-	before := read()
-	change(1001) // its meta page doesn't reach the disk
-	f, err := os.Open(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	meta, _, err := newestMeta(f)
-	if err != nil {
-		t.Fatal(err)
-	}
-	lost := &lostMeta{File: f, disk: read()}
-	copy(lost.disk[meta.at:], before[meta.at:meta.at+meta.pageSize])
-	metas := 2 * meta.pageSize
-	old := bytes.Clone(lost.disk[:metas])
-	if err := rewriteMeta(lost); err != nil {
-		t.Fatal(err)
-	}
-	change(1002) // the power is cut before its meta page is written
-	if err := store.Close(); err != nil {
-		t.Fatal(err)
-	}
-	for _, disk := range []struct {
-		metas []byte
-		valid bool
-	}{{old, false}, {lost.disk[:metas], true}} {
-		name := filepath.Join(t.TempDir(), boltFile)
-		if err := os.WriteFile(name, append(bytes.Clone(disk.metas), read()[metas:]...), 0o600); err != nil {
+		defer f.Close()
+		meta, _, err := newestMeta(f)
+		if err != nil {
 			t.Fatal(err)
 		}
-		broken, last := error(nil), uint64(0)
-		_, err := readBolt(name, func(l *raft.Log, e error) bool { broken, last = e, l.Index; return e == nil })
-		if err = errors.Join(err, broken); (err == nil && last == 1001) != disk.valid {
-			t.Errorf("whole %v: the log ends at %d, %v", disk.valid, last, err)
+		lost := &lostMeta{File: f, disk: read()}
+		copy(lost.disk[meta.at:], before[meta.at:meta.at+meta.pageSize])
+		metas := 2 * meta.pageSize
+		old := bytes.Clone(lost.disk[:metas])
+		if err := rewriteMeta(lost); err != nil {
+			t.Fatal(err)
 		}
-	}
+		change(1002) // the power is cut before its meta page is written
+		if err := store.Close(); err != nil {
+			t.Fatal(err)
+		}
+		for _, disk := range []struct {
+			metas []byte
+			valid bool
+		}{{old, false}, {lost.disk[:metas], true}} {
+			name := filepath.Join(t.TempDir(), boltFile)
+			if err := os.WriteFile(name, append(bytes.Clone(disk.metas), read()[metas:]...), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			broken, last := error(nil), uint64(0)
+			_, err := readBolt(name, func(l *raft.Log, e error) bool { broken, last = e, l.Index; return e == nil })
+			if err = errors.Join(err, broken); (err == nil && last == 1001) != disk.valid {
+				t.Errorf("whole %v: the log ends at %d, %v", disk.valid, last, err)
+			}
+		}
+	})
 }

@@ -49,33 +49,37 @@ func leaderOfTwo(t *testing.T) *Node {
 
 func TestStalledLeaderThatIsCutOffIsNotCurrent(t *testing.T) {
 	t.Parallel()
-	n := leaderOfTwo(t)
-	n.health.recordTick(time.Minute)
-	if !n.Follows() {
-		t.Error("a leader that reaches a majority doesn't count as current")
-	}
-	n.silent.Store("meta2", silence{since: time.Now(), failed: time.Now()})
-	if n.Follows() {
-		t.Error("a leader that reaches no majority counts as current")
-	}
+	simulate(t, func(t *testing.T) {
+		n := leaderOfTwo(t)
+		n.health.recordTick(time.Minute)
+		if !n.Follows() {
+			t.Error("a leader that reaches a majority doesn't count as current")
+		}
+		n.silent.Store("meta2", silence{since: time.Now(), failed: time.Now()})
+		if n.Follows() {
+			t.Error("a leader that reaches no majority counts as current")
+		}
+	})
 }
 
 func TestWithdrawnLeaderTakesNoProposal(t *testing.T) {
 	t.Parallel()
-	n := leaderOfTwo(t)
-	n.withdrawn.Store(true)
-	command := &raftfsm.CreateNamespace{Name: "shop"}
-	if _, err := n.Propose(t.Context(), command, ProposeOptions{}); !errors.Is(err, errWithdrawn) {
-		t.Errorf("its own proposal: %v", err)
-	}
-	data, err := n.fsm.Encode(raftfsm.Proposal{Command: command})
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := withCallWait(t.Context())
-	defer cancel()
-	_, err = n.HandlePropose(ctx, &atollpb.ProposeRequest{ClusterId: n.ClusterID(), Command: data})
-	if status.Code(err) != codes.FailedPrecondition {
-		t.Errorf("a forwarded proposal: %v", err)
-	}
+	simulate(t, func(t *testing.T) {
+		n := leaderOfTwo(t)
+		n.withdrawn.Store(true)
+		command := &raftfsm.CreateNamespace{Name: "shop"}
+		if _, err := n.Propose(t.Context(), command, ProposeOptions{}); !errors.Is(err, errWithdrawn) {
+			t.Errorf("its own proposal: %v", err)
+		}
+		data, err := n.fsm.Encode(raftfsm.Proposal{Command: command})
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := withCallWait(t.Context())
+		defer cancel()
+		_, err = n.HandlePropose(ctx, &atollpb.ProposeRequest{ClusterId: n.ClusterID(), Command: data})
+		if status.Code(err) != codes.FailedPrecondition {
+			t.Errorf("a forwarded proposal: %v", err)
+		}
+	})
 }
