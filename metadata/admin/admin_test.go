@@ -8,7 +8,6 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"sync"
 	"testing"
@@ -18,12 +17,14 @@ import (
 
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/metadata/internal/hosttest"
 	"github.com/atolldb/atoll/metadata/internal/promotion"
 	"github.com/atolldb/atoll/metadata/internal/signin"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
 const adminSecret = "atoll_test-admin-secret"
@@ -160,6 +161,17 @@ type world struct {
 	configure func(*Config) // if set, it changes the configuration of the next call of serve
 }
 
+// simulate runs body on a simulated network and in simulated time. The test must not be parallel, and body can't have subtests.
+func simulate(t *testing.T, body func(*testing.T)) {
+	t.Helper()
+	now := time.Now()
+	bubbletest.Run(t, func(t *testing.T) {
+		time.Sleep(time.Until(now)) // A bubble begins in the year 2000.
+		hosttest.Begin(t)
+		body(t)
+	})
+}
+
 // newWorld serves the API of an initialised cluster with two data nodes, n1 the primary.
 func newWorld(t *testing.T) *world { return newWorldOf(t, rpc.FormatNewest) }
 
@@ -218,15 +230,13 @@ func (w *world) serveWith(raft Consensus, controller Control, grace time.Duratio
 		}
 		handler.ServeHTTP(out, r)
 	})
-	server := httptest.NewServer(w.handler)
-	t.Cleanup(server.Close)
-	w.url = server.URL
+	w.url = hosttest.Serve(t, w.handler)
 	w.client = w.clientFor(adminSecret)
 }
 
 func (w *world) clientFor(token string) *adminapi.Client {
 	w.t.Helper()
-	c, err := adminapi.NewClient(w.url, token)
+	c, err := adminapi.NewClient(w.url, token, hosttest.Connect)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -298,169 +308,173 @@ func codeOf(err error) string {
 }
 
 func TestRefusals(t *testing.T) {
-	long := strings.Repeat("n", raftfsm.NameBytesMax+1)
-	tests := []struct {
-		name         string
-		method, path string
-		body         string
-		header       string
-		status       int
-		detail       string // a substring that names the field and its bound
-	}{
-		{"no such path", "GET", "/v1/nothing", "", "", 404, "/v1/nothing"},
-		{"token that is dots", "DELETE", "/v1/namespaces/acme/tokens/..", "", "", 404, "/v1/namespaces/acme/tokens/.."},
-		{"token that is escaped dots", "DELETE", "/v1/namespaces/acme/tokens/%2e%2e", "", "", 404, "no endpoint at"},
-		{"token that is a dot", "DELETE", "/v1/namespaces/acme/.", "", "", 404, "no endpoint at"},
-		{"doubled slash", "DELETE", "/v1//namespaces/acme", "", "", 404, "no endpoint at"},
-		{"dots before the API", "DELETE", "/x/../v1/namespaces/acme", "", "", 404, "no endpoint at"},
-		{"slash at the end", "DELETE", "/v1/namespaces/acme/", "", "", 404, "no endpoint at"},
-		{"no such method", "PUT", "/v1/namespaces", "", "", 405, "PUT"},
-		{"no token", "GET", "/v1/namespaces", "", "Authorization: ", 401, "Bearer"},
-		{"basic authentication", "GET", "/v1/namespaces", "", "Authorization: Basic eDp5", 401, "Bearer"},
-		{"unknown token", "GET", "/v1/namespaces", "", "Authorization: Bearer nope", 401, "unknown"},
-		{"endless token", "GET", "/v1/namespaces", "", "Authorization: Bearer " + strings.Repeat("x", 513), 401, "Bearer"},
-		{"foreign host", "GET", "/v1/namespaces", "", "Host: evil.example", 421, "evil.example"},
-		{"foreign host of a public path", "GET", "/healthz", "", "Host: evil.example:80", 421, "evil.example"},
-		{"not JSON", "POST", "/v1/namespaces", "{", "", 400, "body"},
-		{"not JSON in a list", "POST", "/v1/namespaces", "[x", "", 400, "body"},
-		{"list without an end", "POST", "/v1/namespaces", strings.Repeat("[", 60000), "", 400, "body"},
-		{"deep body", "POST", "/v1/namespaces", `{"name":` + strings.Repeat("[", 5000) + strings.Repeat("]", 5000) + "}", "", 422, "body.name"},
-		{"key that is no text", "POST", "/v1/namespaces", `{1:2}`, "", 400, "body"},
-		{"value that is no JSON", "POST", "/v1/namespaces", `{"name":x,"name":x}`, "", 400, "body"},
-		{"brackets that don't match", "POST", "/v1/namespaces", `{"name":[}`, "", 400, "body"},
-		{"key twice in a list", "POST", "/v1/namespaces", `{"name":[{"a":1,"a":2}]}`, "", 422, "body.name.a: the key appears twice"},
-		{"wrong content type", "POST", "/v1/namespaces", "name=x", "Content-Type: text/plain", 415, "application/json"},
-		{"oversized body", "POST", "/v1/namespaces", `{"name":"` + strings.Repeat("x", adminapi.BodyBytesMax) + `"}`, "", 413, "65536 bytes"},
-		{"name that is not UTF-8", "POST", "/v1/namespaces", "{\"name\":\"x\xff\"}", "", 400, "not valid UTF-8"},
-		{"name with half a pair", "POST", "/v1/namespaces", `{"name":"x\ud800"}`, "", 422, "name contains U+FFFD"},
-		{"label with half a pair", "POST", "/v1/namespaces/acme/tokens", `{"label":"x\ud800"}`, "", 422, "label contains U+FFFD"},
-		{"secret with half a pair", "POST", "/v1/namespaces/acme/tokens", `{"secret":"0123456789abcdef\ud800"}`, "", 422, "secret contains U+FFFD"},
-		{"key twice", "POST", "/v1/namespaces", `{"name":"x","name":"y"}`, "", 422, "body.name: the key appears twice"},
-		{"key twice within", "POST", "/v1/namespaces", `{"name":"x","token":{"label":"a","label":"b"}}`, "", 422, "body.token.label: the key appears twice"},
-		{"key of another case", "POST", "/v1/namespaces", `{"Name":"x"}`, "", 422, "body.Name"},
-		{"no content type", "POST", "/v1/namespaces", `{"name":"x"}`, "Content-Type: ", 415, "application/json"},
-		{"no name", "POST", "/v1/namespaces", `{}`, "", 422, "name"},
-		{"empty name", "POST", "/v1/namespaces", `{"name":""}`, "", 422, "1 to 255 bytes"},
-		{"long name", "POST", "/v1/namespaces", `{"name":"` + long + `"}`, "", 422, "1 to 255 bytes"},
-		{"name with a space", "POST", "/v1/namespaces", `{"name":"a b"}`, "", 422, "space"},
-		{"reserved name", "POST", "/v1/namespaces", `{"name":"__x"}`, "", 422, "reserved"},
-		{"name of a wrong type", "POST", "/v1/namespaces", `{"name":1}`, "", 422, "body.name"},
-		{"unknown field", "POST", "/v1/namespaces", `{"name":"x","nmae":"y"}`, "", 422, "body.nmae"},
-		{"null for a text", "POST", "/v1/namespaces", `{"name":"x","durability":null}`, "", 422, "body.durability: null is not allowed"},
-		{"null for a time", "PATCH", "/v1/namespaces/acme/tokens/tok", `{"expires_at":null}`, "", 422, "body.expires_at: null"},
-		{"null within a limit", "PATCH", "/v1/namespaces/acme", `{"limits":{"keys":{"hard":null}}}`, "", 422, "body.limits.keys.hard: null"},
-		{"empty durability", "PATCH", "/v1/namespaces/acme", `{"durability":""}`, "", 422, "body.durability"},
-		{"number with an exponent", "PATCH", "/v1/namespaces/acme", `{"limits":{"keys":{"hard":1e3}}}`, "", 422, "body.limits.keys.hard: the value must be an integer"},
-		{"body of a deletion", "DELETE", "/v1/namespaces/acme", `{"now":true}`, "", 422, "body: this operation doesn't accept a request body"},
-		{"condition that isn't read", "POST", "/v1/namespaces", `{"name":"x"}`, `If-Match: "1"`, 422, "header.If-Match"},
-		{"parameter twice", "GET", "/v1/namespaces?limit=1&limit=2", "", "", 422, "query.limit: the parameter is given more than once"},
-		{"refusal that is asked for", "POST", "/v1/namespaces?dry_run=true", `{"name":"acme"}`, "", 409, `"acme" exists`},
-		{"switch without a value", "DELETE", "/v1/namespaces/acme?dry_run&now=true", "", "", 422, "query.dry_run: the parameter has no value"},
-		{"switch with an empty value", "DELETE", "/v1/namespaces/acme?dry_run=", "", "", 422, "query.dry_run: the parameter has no value"},
-		{"query that can't be read", "DELETE", "/v1/namespaces/acme?dry_run=true%", "", "", 422, "query: the query string is malformed"},
-		{"unknown profile", "GET", "/v1/pprof/nothing", "", "", 404, `no pprof profile named "nothing"`},
-		{"unknown parameter", "GET", "/v1/namespaces?lmit=1", "", "", 422, "query.lmit"},
-		{"page too long", "GET", "/v1/namespaces?limit=1001", "", "", 422, "query.limit: expected number <= 1000"},
-		{"unknown durability", "POST", "/v1/namespaces", `{"name":"x","durability":"paper"}`, "", 422, "use async, local, replicated or durable"},
-		{"short secret", "POST", "/v1/namespaces/acme/tokens", `{"secret":"short"}`, "", 422, "16 to 512 bytes"},
-		{"long secret", "POST", "/v1/namespaces/acme/tokens", `{"secret":"` + strings.Repeat("s", 513) + `"}`, "", 422, "16 to 512 bytes"},
-		{"secret with a line end", "POST", "/v1/namespaces/acme/tokens", `{"secret":"0123456789abcdef\n"}`, "", 422, "control character"},
-		{"unknown role", "POST", "/v1/namespaces/acme/tokens", `{"role":"king"}`, "", 422, "read-only, read-write, owner, viewer, operator or admin"},
-		{"admin of a tenant", "POST", "/v1/namespaces/acme/tokens", `{"role":"admin"}`, "", 422, "tokens of the default namespace"},
-		{"long label", "POST", "/v1/namespaces/acme/tokens", `{"label":"` + strings.Repeat("l", 129) + `"}`, "", 422, "the maximum is 128 bytes"},
-		{"expired token", "POST", "/v1/namespaces/acme/tokens", `{"expires_at":"2001-01-01T00:00:00Z"}`, "", 422, "not in the future"},
-		{"no date", "POST", "/v1/namespaces/acme/tokens", `{"expires_at":"tomorrow"}`, "", 422, "body.expires_at"},
-		{"token of nobody", "POST", "/v1/namespaces/nobody/tokens", `{}`, "", 404, `"nobody" was not found`},
-		{"duplicate name", "POST", "/v1/namespaces", `{"name":"acme"}`, "", 409, `"acme" exists`},
-		{"delete the default", "DELETE", "/v1/namespaces/__namespace", "", "", 403, "default namespace"},
-		{"the default by its other name", "DELETE", "/v1/namespaces/default", "", "", 403, "default namespace"},
-		{"delete the unknown", "DELETE", "/v1/namespaces/nobody", "", "", 404, `"nobody" was not found`},
-		{"stale change", "PATCH", "/v1/namespaces/acme", `{"durability":"local"}`, `If-Match: "1"`, 412, "changed by another request at revision"},
-		{"wait for what", "DELETE", "/v1/namespaces/acme?wait=forever", "", "", 422, "query.wait"},
-		{"wait for ever", "DELETE", "/v1/namespaces/acme?wait=applied&wait_ms=60001", "", "", 422, "query.wait_ms"},
-		{"long key", "DELETE", "/v1/namespaces/acme", "", "Idempotency-Key: " + strings.Repeat("k", 129), 400, "16 to 128 bytes"},
-		{"short key", "DELETE", "/v1/namespaces/acme", "", "Idempotency-Key: " + strings.Repeat("k", 15), 400, "16 to 128 bytes"},
-		{"revoke another's token", "DELETE", "/v1/namespaces/acme/tokens/root", "", "", 404, "no such token"},
-		{"revoke the last admin", "DELETE", "/v1/namespaces/__namespace/tokens/root", "", "", 409, "last admin token"},
-		{"unknown node", "GET", "/v1/nodes/n9", "", "", 404, `"n9" was not found`},
-		{"remove the primary", "DELETE", "/v1/nodes/n1", "", "", 409, "promote another node first"},
-		{"unknown group", "POST", "/v1/groups/7/promote", `{"target":"n2"}`, "", 404, "group 7"},
-		{"no group", "POST", "/v1/groups/x/promote", `{"target":"n2"}`, "", 422, "path.id"},
-		{"promote the primary", "POST", "/v1/groups/1/promote", `{"target":"n1"}`, "", 409, "primary already"},
-		{"promote nobody", "POST", "/v1/groups/1/promote", `{"target":"n9"}`, "", 404, `"n9" was not found`},
-	}
-	w := newWorld(t)
-	w.must(&raftfsm.CreateNamespace{Name: "acme"})
-	revision := w.fsm.State().Revision()
-	for _, tt := range tests {
-		t.Run(tt.name, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		long := strings.Repeat("n", raftfsm.NameBytesMax+1)
+		tests := []struct {
+			name         string
+			method, path string
+			body         string
+			header       string
+			status       int
+			detail       string // a substring that names the field and its bound
+		}{
+			{"no such path", "GET", "/v1/nothing", "", "", 404, "/v1/nothing"},
+			{"token that is dots", "DELETE", "/v1/namespaces/acme/tokens/..", "", "", 404, "/v1/namespaces/acme/tokens/.."},
+			{"token that is escaped dots", "DELETE", "/v1/namespaces/acme/tokens/%2e%2e", "", "", 404, "no endpoint at"},
+			{"token that is a dot", "DELETE", "/v1/namespaces/acme/.", "", "", 404, "no endpoint at"},
+			{"doubled slash", "DELETE", "/v1//namespaces/acme", "", "", 404, "no endpoint at"},
+			{"dots before the API", "DELETE", "/x/../v1/namespaces/acme", "", "", 404, "no endpoint at"},
+			{"slash at the end", "DELETE", "/v1/namespaces/acme/", "", "", 404, "no endpoint at"},
+			{"no such method", "PUT", "/v1/namespaces", "", "", 405, "PUT"},
+			{"no token", "GET", "/v1/namespaces", "", "Authorization: ", 401, "Bearer"},
+			{"basic authentication", "GET", "/v1/namespaces", "", "Authorization: Basic eDp5", 401, "Bearer"},
+			{"unknown token", "GET", "/v1/namespaces", "", "Authorization: Bearer nope", 401, "unknown"},
+			{"endless token", "GET", "/v1/namespaces", "", "Authorization: Bearer " + strings.Repeat("x", 513), 401, "Bearer"},
+			{"foreign host", "GET", "/v1/namespaces", "", "Host: evil.example", 421, "evil.example"},
+			{"foreign host of a public path", "GET", "/healthz", "", "Host: evil.example:80", 421, "evil.example"},
+			{"not JSON", "POST", "/v1/namespaces", "{", "", 400, "body"},
+			{"not JSON in a list", "POST", "/v1/namespaces", "[x", "", 400, "body"},
+			{"list without an end", "POST", "/v1/namespaces", strings.Repeat("[", 60000), "", 400, "body"},
+			{"deep body", "POST", "/v1/namespaces", `{"name":` + strings.Repeat("[", 5000) + strings.Repeat("]", 5000) + "}", "", 422, "body.name"},
+			{"key that is no text", "POST", "/v1/namespaces", `{1:2}`, "", 400, "body"},
+			{"value that is no JSON", "POST", "/v1/namespaces", `{"name":x,"name":x}`, "", 400, "body"},
+			{"brackets that don't match", "POST", "/v1/namespaces", `{"name":[}`, "", 400, "body"},
+			{"key twice in a list", "POST", "/v1/namespaces", `{"name":[{"a":1,"a":2}]}`, "", 422, "body.name.a: the key appears twice"},
+			{"wrong content type", "POST", "/v1/namespaces", "name=x", "Content-Type: text/plain", 415, "application/json"},
+			{"oversized body", "POST", "/v1/namespaces", `{"name":"` + strings.Repeat("x", adminapi.BodyBytesMax) + `"}`, "", 413, "65536 bytes"},
+			{"name that is not UTF-8", "POST", "/v1/namespaces", "{\"name\":\"x\xff\"}", "", 400, "not valid UTF-8"},
+			{"name with half a pair", "POST", "/v1/namespaces", `{"name":"x\ud800"}`, "", 422, "name contains U+FFFD"},
+			{"label with half a pair", "POST", "/v1/namespaces/acme/tokens", `{"label":"x\ud800"}`, "", 422, "label contains U+FFFD"},
+			{"secret with half a pair", "POST", "/v1/namespaces/acme/tokens", `{"secret":"0123456789abcdef\ud800"}`, "", 422, "secret contains U+FFFD"},
+			{"key twice", "POST", "/v1/namespaces", `{"name":"x","name":"y"}`, "", 422, "body.name: the key appears twice"},
+			{"key twice within", "POST", "/v1/namespaces", `{"name":"x","token":{"label":"a","label":"b"}}`, "", 422, "body.token.label: the key appears twice"},
+			{"key of another case", "POST", "/v1/namespaces", `{"Name":"x"}`, "", 422, "body.Name"},
+			{"no content type", "POST", "/v1/namespaces", `{"name":"x"}`, "Content-Type: ", 415, "application/json"},
+			{"no name", "POST", "/v1/namespaces", `{}`, "", 422, "name"},
+			{"empty name", "POST", "/v1/namespaces", `{"name":""}`, "", 422, "1 to 255 bytes"},
+			{"long name", "POST", "/v1/namespaces", `{"name":"` + long + `"}`, "", 422, "1 to 255 bytes"},
+			{"name with a space", "POST", "/v1/namespaces", `{"name":"a b"}`, "", 422, "space"},
+			{"reserved name", "POST", "/v1/namespaces", `{"name":"__x"}`, "", 422, "reserved"},
+			{"name of a wrong type", "POST", "/v1/namespaces", `{"name":1}`, "", 422, "body.name"},
+			{"unknown field", "POST", "/v1/namespaces", `{"name":"x","nmae":"y"}`, "", 422, "body.nmae"},
+			{"null for a text", "POST", "/v1/namespaces", `{"name":"x","durability":null}`, "", 422, "body.durability: null is not allowed"},
+			{"null for a time", "PATCH", "/v1/namespaces/acme/tokens/tok", `{"expires_at":null}`, "", 422, "body.expires_at: null"},
+			{"null within a limit", "PATCH", "/v1/namespaces/acme", `{"limits":{"keys":{"hard":null}}}`, "", 422, "body.limits.keys.hard: null"},
+			{"empty durability", "PATCH", "/v1/namespaces/acme", `{"durability":""}`, "", 422, "body.durability"},
+			{"number with an exponent", "PATCH", "/v1/namespaces/acme", `{"limits":{"keys":{"hard":1e3}}}`, "", 422, "body.limits.keys.hard: the value must be an integer"},
+			{"body of a deletion", "DELETE", "/v1/namespaces/acme", `{"now":true}`, "", 422, "body: this operation doesn't accept a request body"},
+			{"condition that isn't read", "POST", "/v1/namespaces", `{"name":"x"}`, `If-Match: "1"`, 422, "header.If-Match"},
+			{"parameter twice", "GET", "/v1/namespaces?limit=1&limit=2", "", "", 422, "query.limit: the parameter is given more than once"},
+			{"refusal that is asked for", "POST", "/v1/namespaces?dry_run=true", `{"name":"acme"}`, "", 409, `"acme" exists`},
+			{"switch without a value", "DELETE", "/v1/namespaces/acme?dry_run&now=true", "", "", 422, "query.dry_run: the parameter has no value"},
+			{"switch with an empty value", "DELETE", "/v1/namespaces/acme?dry_run=", "", "", 422, "query.dry_run: the parameter has no value"},
+			{"query that can't be read", "DELETE", "/v1/namespaces/acme?dry_run=true%", "", "", 422, "query: the query string is malformed"},
+			{"unknown profile", "GET", "/v1/pprof/nothing", "", "", 404, `no pprof profile named "nothing"`},
+			{"unknown parameter", "GET", "/v1/namespaces?lmit=1", "", "", 422, "query.lmit"},
+			{"page too long", "GET", "/v1/namespaces?limit=1001", "", "", 422, "query.limit: expected number <= 1000"},
+			{"unknown durability", "POST", "/v1/namespaces", `{"name":"x","durability":"paper"}`, "", 422, "use async, local, replicated or durable"},
+			{"short secret", "POST", "/v1/namespaces/acme/tokens", `{"secret":"short"}`, "", 422, "16 to 512 bytes"},
+			{"long secret", "POST", "/v1/namespaces/acme/tokens", `{"secret":"` + strings.Repeat("s", 513) + `"}`, "", 422, "16 to 512 bytes"},
+			{"secret with a line end", "POST", "/v1/namespaces/acme/tokens", `{"secret":"0123456789abcdef\n"}`, "", 422, "control character"},
+			{"unknown role", "POST", "/v1/namespaces/acme/tokens", `{"role":"king"}`, "", 422, "read-only, read-write, owner, viewer, operator or admin"},
+			{"admin of a tenant", "POST", "/v1/namespaces/acme/tokens", `{"role":"admin"}`, "", 422, "tokens of the default namespace"},
+			{"long label", "POST", "/v1/namespaces/acme/tokens", `{"label":"` + strings.Repeat("l", 129) + `"}`, "", 422, "the maximum is 128 bytes"},
+			{"expired token", "POST", "/v1/namespaces/acme/tokens", `{"expires_at":"2001-01-01T00:00:00Z"}`, "", 422, "not in the future"},
+			{"no date", "POST", "/v1/namespaces/acme/tokens", `{"expires_at":"tomorrow"}`, "", 422, "body.expires_at"},
+			{"token of nobody", "POST", "/v1/namespaces/nobody/tokens", `{}`, "", 404, `"nobody" was not found`},
+			{"duplicate name", "POST", "/v1/namespaces", `{"name":"acme"}`, "", 409, `"acme" exists`},
+			{"delete the default", "DELETE", "/v1/namespaces/__namespace", "", "", 403, "default namespace"},
+			{"the default by its other name", "DELETE", "/v1/namespaces/default", "", "", 403, "default namespace"},
+			{"delete the unknown", "DELETE", "/v1/namespaces/nobody", "", "", 404, `"nobody" was not found`},
+			{"stale change", "PATCH", "/v1/namespaces/acme", `{"durability":"local"}`, `If-Match: "1"`, 412, "changed by another request at revision"},
+			{"wait for what", "DELETE", "/v1/namespaces/acme?wait=forever", "", "", 422, "query.wait"},
+			{"wait for ever", "DELETE", "/v1/namespaces/acme?wait=applied&wait_ms=60001", "", "", 422, "query.wait_ms"},
+			{"long key", "DELETE", "/v1/namespaces/acme", "", "Idempotency-Key: " + strings.Repeat("k", 129), 400, "16 to 128 bytes"},
+			{"short key", "DELETE", "/v1/namespaces/acme", "", "Idempotency-Key: " + strings.Repeat("k", 15), 400, "16 to 128 bytes"},
+			{"revoke another's token", "DELETE", "/v1/namespaces/acme/tokens/root", "", "", 404, "no such token"},
+			{"revoke the last admin", "DELETE", "/v1/namespaces/__namespace/tokens/root", "", "", 409, "last admin token"},
+			{"unknown node", "GET", "/v1/nodes/n9", "", "", 404, `"n9" was not found`},
+			{"remove the primary", "DELETE", "/v1/nodes/n1", "", "", 409, "promote another node first"},
+			{"unknown group", "POST", "/v1/groups/7/promote", `{"target":"n2"}`, "", 404, "group 7"},
+			{"no group", "POST", "/v1/groups/x/promote", `{"target":"n2"}`, "", 422, "path.id"},
+			{"promote the primary", "POST", "/v1/groups/1/promote", `{"target":"n1"}`, "", 409, "primary already"},
+			{"promote nobody", "POST", "/v1/groups/1/promote", `{"target":"n9"}`, "", 404, `"n9" was not found`},
+		}
+		w := newWorld(t)
+		w.must(&raftfsm.CreateNamespace{Name: "acme"})
+		revision := w.fsm.State().Revision()
+		for _, tt := range tests {
 			var headers []string
 			if tt.header != "" {
 				headers = append(headers, tt.header)
 			}
 			resp, p := w.request(tt.method, tt.path, tt.body, headers...)
 			if resp.StatusCode != tt.status {
-				t.Errorf("status %d, want %d (%s)", resp.StatusCode, tt.status, p.Detail)
+				t.Errorf("%s: status %d, want %d (%s)", tt.name, resp.StatusCode, tt.status, p.Detail)
 			}
 			if !strings.Contains(p.Detail, tt.detail) {
-				t.Errorf("detail %q, want %q in it", p.Detail, tt.detail)
+				t.Errorf("%s: detail %q, want %q in it", tt.name, p.Detail, tt.detail)
 			}
 			if p.Code() == "" {
-				t.Errorf("type %q", p.Type)
+				t.Errorf("%s: type %q", tt.name, p.Type)
 			}
 			if tt.status == 401 && resp.Header.Get("WWW-Authenticate") == "" {
-				t.Error("no WWW-Authenticate header")
+				t.Errorf("%s: no WWW-Authenticate header", tt.name)
 			}
-		})
-	}
-	if got := w.fsm.State().Revision(); got != revision {
-		t.Errorf("a refused request changed the state: revision %d, was %d", got, revision)
-	}
+		}
+		if got := w.fsm.State().Revision(); got != revision {
+			t.Errorf("a refused request changed the state: revision %d, was %d", got, revision)
+		}
+	})
 }
 
 // TestProblemLocations checks which part of the request an error response points at.
 func TestProblemLocations(t *testing.T) {
-	w := newWorld(t)
-	w.must(&raftfsm.CreateNamespace{Name: "acme"})
-	for _, tt := range []struct{ path, body, header, want string }{
-		{"/v1/namespaces/acme/tokens", `{"expires_at":"2001-01-01T00:00:00Z"}`, "", "body.expires_at"},
-		{"/v1/namespaces/acme/tokens", `{"label":"\u0007"}`, "", "body.label"},
-		{"/v1/namespaces", `{"name":"x","token":{"label":"\u0007"}}`, "", "body.token.label"},
-		{"/v1/namespaces", `{"name":"x","token":{"role":"admin"}}`, "", "body.token.role"},
-		{"/v1/namespaces", `{"name":"x","token":{"role":"king"}}`, "", "body.token.role"},
-		{"/v1/namespaces", `{"name":"x","token":{"expires_at":"2001-01-01T00:00:00Z"}}`, "", "body.token.expires_at"},
-		{"/v1/namespaces", `{"name":"a b"}`, "", "body.name"},
-		{"/v1/namespaces", `{"name":"acme"}`, "", "body.name"},
-		{"/v1/namespaces", `{"name":"x","token":{"secret":"` + adminSecret + `"}}`, "", "body.token.secret"},
-		{"/v1/namespaces", `{"name":"x"}`, "Idempotency-Key: " + strings.Repeat("\u00fc", 100), "header.Idempotency-Key"},
-	} {
-		headers := []string{}
-		if tt.header != "" {
-			headers = append(headers, tt.header)
+	simulate(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.must(&raftfsm.CreateNamespace{Name: "acme"})
+		for _, tt := range []struct{ path, body, header, want string }{
+			{"/v1/namespaces/acme/tokens", `{"expires_at":"2001-01-01T00:00:00Z"}`, "", "body.expires_at"},
+			{"/v1/namespaces/acme/tokens", `{"label":"\u0007"}`, "", "body.label"},
+			{"/v1/namespaces", `{"name":"x","token":{"label":"\u0007"}}`, "", "body.token.label"},
+			{"/v1/namespaces", `{"name":"x","token":{"role":"admin"}}`, "", "body.token.role"},
+			{"/v1/namespaces", `{"name":"x","token":{"role":"king"}}`, "", "body.token.role"},
+			{"/v1/namespaces", `{"name":"x","token":{"expires_at":"2001-01-01T00:00:00Z"}}`, "", "body.token.expires_at"},
+			{"/v1/namespaces", `{"name":"a b"}`, "", "body.name"},
+			{"/v1/namespaces", `{"name":"acme"}`, "", "body.name"},
+			{"/v1/namespaces", `{"name":"x","token":{"secret":"` + adminSecret + `"}}`, "", "body.token.secret"},
+			{"/v1/namespaces", `{"name":"x"}`, "Idempotency-Key: " + strings.Repeat("\u00fc", 100), "header.Idempotency-Key"},
+		} {
+			headers := []string{}
+			if tt.header != "" {
+				headers = append(headers, tt.header)
+			}
+			_, p := w.request("POST", tt.path, tt.body, headers...)
+			if len(p.Errors) != 1 || p.Errors[0].Location != tt.want {
+				t.Errorf("%s: %+v, want %s", tt.body, p, tt.want)
+			}
 		}
-		_, p := w.request("POST", tt.path, tt.body, headers...)
-		if len(p.Errors) != 1 || p.Errors[0].Location != tt.want {
-			t.Errorf("%s: %+v, want %s", tt.body, p, tt.want)
-		}
-	}
+	})
 }
 
 // TestSecretsAreNotEchoed sends a secret in requests that are refused.
 func TestSecretsAreNotEchoed(t *testing.T) {
-	w := newWorld(t)
-	w.must(&raftfsm.CreateNamespace{Name: "acme"})
-	const secret = "a-secret-of-somebody"
-	for _, body := range []string{
-		`{"secret":"` + secret + `","label":7}`,
-		`{"secret":"` + secret + `","role":"king"}`,
-		`{"secret":"` + secret + `"`,
-		`{"secret":["` + secret + `"]}`,
-	} {
-		_, p := w.request("POST", "/v1/namespaces/acme/tokens", body)
-		if data, _ := json.Marshal(p); p.Status < 400 || strings.Contains(string(data), secret) {
-			t.Errorf("body %s was answered %s", body, data)
+	simulate(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.must(&raftfsm.CreateNamespace{Name: "acme"})
+		const secret = "a-secret-of-somebody"
+		for _, body := range []string{
+			`{"secret":"` + secret + `","label":7}`,
+			`{"secret":"` + secret + `","role":"king"}`,
+			`{"secret":"` + secret + `"`,
+			`{"secret":["` + secret + `"]}`,
+		} {
+			_, p := w.request("POST", "/v1/namespaces/acme/tokens", body)
+			if data, _ := json.Marshal(p); p.Status < 400 || strings.Contains(string(data), secret) {
+				t.Errorf("body %s was answered %s", body, data)
+			}
 		}
-	}
+	})
 }
 
 // TestP8HonestErrors checks that a failed proposal is reported as indeterminate exactly if its outcome is unknown.
@@ -482,39 +496,47 @@ func TestP8HonestErrors(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.err.Error(), func(t *testing.T) {
-			w := newWorld(t)
-			w.before = tt.err
-			resp, p := w.request("POST", "/v1/namespaces", `{"name":"x"}`)
-			if resp.StatusCode != tt.status || p.Code() != tt.code {
-				t.Errorf("answered %d %s (%s), want %d %s", resp.StatusCode, p.Code(), p.Detail, tt.status, tt.code)
-			}
+			simulate(t, func(t *testing.T) {
+				w := newWorld(t)
+				w.before = tt.err
+				resp, p := w.request("POST", "/v1/namespaces", `{"name":"x"}`)
+				if resp.StatusCode != tt.status || p.Code() != tt.code {
+					t.Errorf("answered %d %s (%s), want %d %s", resp.StatusCode, p.Code(), p.Detail, tt.status, tt.code)
+				}
+			})
 		})
 	}
 	t.Run("done on the leader, and this node can't read it", func(t *testing.T) {
-		w := newWorld(t)
-		w.behind, w.readAfter = w.fsm.State(), consensus.ErrNoLeader
-		resp, p := w.request("POST", "/v1/namespaces", `{"name":"x"}`)
-		if resp.StatusCode != 504 || p.Code() != adminapi.CodeIndeterminate {
-			t.Errorf("a change that happened was answered %d %s (%s)", resp.StatusCode, p.Code(), p.Detail)
-		}
+		simulate(t, func(t *testing.T) {
+			w := newWorld(t)
+			w.behind, w.readAfter = w.fsm.State(), consensus.ErrNoLeader
+			resp, p := w.request("POST", "/v1/namespaces", `{"name":"x"}`)
+			if resp.StatusCode != 504 || p.Code() != adminapi.CodeIndeterminate {
+				t.Errorf("a change that happened was answered %d %s (%s)", resp.StatusCode, p.Code(), p.Detail)
+			}
+		})
 	})
 	t.Run("a metadata node is removed, and this node can't read", func(t *testing.T) {
-		w := newWorld(t)
-		w.readAfter = consensus.ErrNoLeader
-		resp, p := w.request("DELETE", "/v1/metadata-nodes/m2", "")
-		if resp.StatusCode != 504 || p.Code() != adminapi.CodeIndeterminate {
-			t.Errorf("a removal that happened was answered %d %s (%s)", resp.StatusCode, p.Code(), p.Detail)
-		}
+		simulate(t, func(t *testing.T) {
+			w := newWorld(t)
+			w.readAfter = consensus.ErrNoLeader
+			resp, p := w.request("DELETE", "/v1/metadata-nodes/m2", "")
+			if resp.StatusCode != 504 || p.Code() != adminapi.CodeIndeterminate {
+				t.Errorf("a removal that happened was answered %d %s (%s)", resp.StatusCode, p.Code(), p.Detail)
+			}
+		})
 	})
 }
 
 // Many clients send the charset without the parameter's name, as a widely copied Java example does.
 func TestContentTypes(t *testing.T) {
-	w := newWorld(t)
-	for i, name := range []string{"application/json", "application/json; charset=utf-8", "application/json; utf-8", "Application/JSON", "application/vnd.x+json"} {
-		resp, p := w.request("POST", "/v1/namespaces", fmt.Sprintf(`{"name":"n%d"}`, i), "Content-Type: "+name)
-		if resp.StatusCode != http.StatusOK {
-			t.Errorf("%s: %d %s", name, resp.StatusCode, p.Detail)
+	simulate(t, func(t *testing.T) {
+		w := newWorld(t)
+		for i, name := range []string{"application/json", "application/json; charset=utf-8", "application/json; utf-8", "Application/JSON", "application/vnd.x+json"} {
+			resp, p := w.request("POST", "/v1/namespaces", fmt.Sprintf(`{"name":"n%d"}`, i), "Content-Type: "+name)
+			if resp.StatusCode != http.StatusOK {
+				t.Errorf("%s: %d %s", name, resp.StatusCode, p.Detail)
+			}
 		}
-	}
+	})
 }

@@ -51,37 +51,39 @@ func (w *world) ownerAuditHistory() string {
 }
 
 func TestP6OwnerAudit(t *testing.T) {
-	w := newWorld(t)
-	owner := w.ownerAuditHistory()
-	read := func(token, actor string) (list adminapi.AuditList, text string) {
-		list, err := w.clientFor(token).AuditPage(t.Context(), adminapi.AuditFilter{Namespace: "acme", AsOwner: true, Actor: actor})
-		w.succeeds(err)
-		encoded, _ := json.Marshal(list)
-		return list, string(encoded)
-	}
-	list, text := read(owner, "")
-	if strings.Contains(text, "hidden") || !strings.Contains(text, "own:3") {
-		t.Errorf("the owner sees %s", text)
-	}
-	var got []string
-	for _, r := range list.Records {
-		got = append(got, strings.TrimSpace(r.Action+" "+r.Actor+" "+r.Source+r.Hash+r.Previous))
-	}
-	want := "restore-namespace operator, create-token cluster, create-token " + owner + " own:1, revoke-token " + owner + " own:2, " +
-		"record-flushes cluster, record-flushes cluster, restore-namespace operator, access-data person, update-namespace operator"
-	if strings.Join(got, ", ") != want {
-		t.Errorf("got %q, want %s", got, want)
-	}
-	for actor, want := range map[string]int{owner: 2, "app": 1, "hidden-4": 0, "hidden-token": 0, "hidden-node": 0, "hidden@example.com": 0} {
-		if list, text := read(owner, actor); len(list.Records) != want {
-			t.Errorf("by %s, want %d records: %s", actor, want, text)
+	simulate(t, func(t *testing.T) {
+		w := newWorld(t)
+		owner := w.ownerAuditHistory()
+		read := func(token, actor string) (list adminapi.AuditList, text string) {
+			list, err := w.clientFor(token).AuditPage(t.Context(), adminapi.AuditFilter{Namespace: "acme", AsOwner: true, Actor: actor})
+			w.succeeds(err)
+			encoded, _ := json.Marshal(list)
+			return list, string(encoded)
 		}
-	}
-	if _, text := read(adminSecret, ""); !strings.Contains(text, "hidden-team") {
-		t.Errorf("an admin sees only %s", text)
-	}
-	w.overflowAuditLog()
-	if list, text := read(owner, ""); list.DroppedBefore == nil {
-		t.Errorf("the owner isn't told about dropped records: %s", text)
-	}
+		list, text := read(owner, "")
+		if strings.Contains(text, "hidden") || !strings.Contains(text, "own:3") {
+			t.Errorf("the owner sees %s", text)
+		}
+		var got []string
+		for _, r := range list.Records {
+			got = append(got, strings.TrimSpace(r.Action+" "+r.Actor+" "+r.Source+r.Hash+r.Previous))
+		}
+		want := "restore-namespace operator, create-token cluster, create-token " + owner + " own:1, revoke-token " + owner + " own:2, " +
+			"record-flushes cluster, record-flushes cluster, restore-namespace operator, access-data person, update-namespace operator"
+		if strings.Join(got, ", ") != want {
+			t.Errorf("got %q, want %s", got, want)
+		}
+		for actor, want := range map[string]int{owner: 2, "app": 1, "hidden-4": 0, "hidden-token": 0, "hidden-node": 0, "hidden@example.com": 0} {
+			if list, text := read(owner, actor); len(list.Records) != want {
+				t.Errorf("by %s, want %d records: %s", actor, want, text)
+			}
+		}
+		if _, text := read(adminSecret, ""); !strings.Contains(text, "hidden-team") {
+			t.Errorf("an admin sees only %s", text)
+		}
+		w.overflowAuditLog()
+		if list, text := read(owner, ""); list.DroppedBefore == nil {
+			t.Errorf("the owner isn't told about dropped records: %s", text)
+		}
+	})
 }

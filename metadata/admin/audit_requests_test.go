@@ -60,16 +60,18 @@ func (w *world) prepareAudited(op *huma.Operation) string {
 }
 
 func TestEveryOperationIsAudited(t *testing.T) {
-	for _, op := range sampletest.Cases(t, 6, auditedOperations(t)) {
-		w := newWorld(t)
-		path := w.prepareAudited(op)
-		before := w.State().Revision()
-		status, body := w.send(op, path)
-		records := slices.Collect(w.State().Audit(before))
-		if status != http.StatusOK || len(records) == 0 || records[0].Actor != "root" || records[0].Source == "" {
-			t.Errorf("%s left the audit records %+v, and answered %d %.200q; if it only shows metadata, add it to unaudited", op.OperationID, records, status, body)
+	simulate(t, func(t *testing.T) {
+		for _, op := range sampletest.Cases(t, 6, auditedOperations(t)) {
+			w := newWorld(t)
+			path := w.prepareAudited(op)
+			before := w.State().Revision()
+			status, body := w.send(op, path)
+			records := slices.Collect(w.State().Audit(before))
+			if status != http.StatusOK || len(records) == 0 || records[0].Actor != "root" || records[0].Source == "" {
+				t.Errorf("%s left the audit records %+v, and answered %d %.200q; if it only shows metadata, add it to unaudited", op.OperationID, records, status, body)
+			}
 		}
-	}
+	})
 }
 
 // lateRevoker revokes the token root just before the first proposal, when the request has passed all other checks.
@@ -97,76 +99,82 @@ func (r *lateRevoker) revoke() {
 
 // No operation changes or shows anything if its token is revoked while it runs.
 func TestP3EveryOperationChecksItsTokenLast(t *testing.T) {
-	for _, op := range sampletest.Cases(t, 6, auditedOperations(t)) {
-		w := newWorld(t)
-		path := w.prepareAudited(op)
-		w.addToken("default", atollpb.Role_ROLE_ADMIN)
-		late := &lateRevoker{world: w}
-		w.serveWith(late, late, time.Hour)
-		status, body := w.send(op, path)
-		if status != http.StatusUnauthorized || w.State().Revision() != late.revision || len(w.voters) > 0 {
-			t.Errorf("%s answered %d %.200q, and the revision went from %d to %d", op.OperationID, status, body, late.revision, w.State().Revision())
+	simulate(t, func(t *testing.T) {
+		for _, op := range sampletest.Cases(t, 6, auditedOperations(t)) {
+			w := newWorld(t)
+			path := w.prepareAudited(op)
+			w.addToken("default", atollpb.Role_ROLE_ADMIN)
+			late := &lateRevoker{world: w}
+			w.serveWith(late, late, time.Hour)
+			status, body := w.send(op, path)
+			if status != http.StatusUnauthorized || w.State().Revision() != late.revision || len(w.voters) > 0 {
+				t.Errorf("%s answered %d %.200q, and the revision went from %d to %d", op.OperationID, status, body, late.revision, w.State().Revision())
+			}
 		}
-	}
+	})
 }
 
 // An operation that only its audit record takes through Raft keeps working in a cluster that can't store the record yet.
 func TestUnrecordedDuringAnUpgrade(t *testing.T) {
-	w := newWorldOf(t, raftfsm.RequestAuditFormat-1)
-	w.must(&raftfsm.CreateNamespace{Name: "acme"})
-	if _, err := w.client.UndoFlush(t.Context(), "acme", adminapi.Unflush{Flush: 7}); err != nil {
-		t.Error(err)
-	}
-	if _, err := w.client.RestoreNamespace(t.Context(), "acme", adminapi.RestoreNamespace{Into: "copy"}); err != nil {
-		t.Error(err)
-	}
-	if out := serveAs(w.handler, adminSecret, http.MethodGet, adminapi.BackupPath); out.Code != http.StatusOK {
-		t.Errorf("the backup: %d %s", out.Code, out.Body)
-	}
+	simulate(t, func(t *testing.T) {
+		w := newWorldOf(t, raftfsm.RequestAuditFormat-1)
+		w.must(&raftfsm.CreateNamespace{Name: "acme"})
+		if _, err := w.client.UndoFlush(t.Context(), "acme", adminapi.Unflush{Flush: 7}); err != nil {
+			t.Error(err)
+		}
+		if _, err := w.client.RestoreNamespace(t.Context(), "acme", adminapi.RestoreNamespace{Into: "copy"}); err != nil {
+			t.Error(err)
+		}
+		if out := serveAs(w.handler, adminSecret, http.MethodGet, adminapi.BackupPath); out.Code != http.StatusOK {
+			t.Errorf("the backup: %d %s", out.Code, out.Body)
+		}
+	})
 }
 
 // The audit log of a namespace shows everything that was done with its data, also under an earlier name.
 func TestAuditOfANamespacesData(t *testing.T) {
-	w, ctx := newWorld(t), t.Context()
-	id := w.must(&raftfsm.CreateNamespace{Name: "acme"}).NamespaceID
-	w.lost.answer = &atollpb.LostResponse{Keys: []*atollpb.LostKey{{NamespaceId: id, Key: "k"}}}
-	beforeRename := time.Now().Truncate(time.Millisecond)
-	for _, step := range []struct {
-		want string
-		do   func() error
-	}{
-		{"unflush-namespace flush 7", func() error { _, err := w.client.UndoFlush(ctx, "acme", adminapi.Unflush{Flush: 7}); return err }},
-		{"access-data access read lost values", func() error {
-			serveAs(w.handler, adminSecret, http.MethodGet, "/v1/nodes/n1/lost?values=true")
-			return nil
-		}},
-		{"restore-namespace copied_to clone", func() error {
-			_, err := w.client.RestoreNamespace(ctx, "acme", adminapi.RestoreNamespace{Into: "clone"})
-			return err
-		}},
-		{"restore-lost-writes copied_to clone", func() error {
-			_, err := w.client.RestoreLostWrites(ctx, "n1", adminapi.RestoreLost{Namespace: "acme", Into: "clone"})
-			return err
-		}},
-		{"restore-namespace copied_to earlier", func() error {
-			w.must(&raftfsm.UpdateNamespace{ID: id, Name: "renamed"})
-			_, err := w.client.RestoreNamespace(ctx, "acme", adminapi.RestoreNamespace{Into: "earlier", At: &beforeRename})
-			return err
-		}},
-	} {
-		if err := step.do(); err != nil {
-			t.Fatalf("%s: %v", step.want, err)
+	simulate(t, func(t *testing.T) {
+		w, ctx := newWorld(t), t.Context()
+		id := w.must(&raftfsm.CreateNamespace{Name: "acme"}).NamespaceID
+		w.lost.answer = &atollpb.LostResponse{Keys: []*atollpb.LostKey{{NamespaceId: id, Key: "k"}}}
+		beforeRename := time.Now().Truncate(time.Millisecond)
+		for _, step := range []struct {
+			want string
+			do   func() error
+		}{
+			{"unflush-namespace flush 7", func() error { _, err := w.client.UndoFlush(ctx, "acme", adminapi.Unflush{Flush: 7}); return err }},
+			{"access-data access read lost values", func() error {
+				serveAs(w.handler, adminSecret, http.MethodGet, "/v1/nodes/n1/lost?values=true")
+				return nil
+			}},
+			{"restore-namespace copied_to clone", func() error {
+				_, err := w.client.RestoreNamespace(ctx, "acme", adminapi.RestoreNamespace{Into: "clone"})
+				return err
+			}},
+			{"restore-lost-writes copied_to clone", func() error {
+				_, err := w.client.RestoreLostWrites(ctx, "n1", adminapi.RestoreLost{Namespace: "acme", Into: "clone"})
+				return err
+			}},
+			{"restore-namespace copied_to earlier", func() error {
+				w.must(&raftfsm.UpdateNamespace{ID: id, Name: "renamed"})
+				_, err := w.client.RestoreNamespace(ctx, "acme", adminapi.RestoreNamespace{Into: "earlier", At: &beforeRename})
+				return err
+			}},
+		} {
+			if err := step.do(); err != nil {
+				t.Fatalf("%s: %v", step.want, err)
+			}
+			records := w.State().NamespaceAudit(id)
+			last := records[len(records)-1]
+			var got []string
+			for _, c := range last.Changes {
+				got = append(got, strings.Join([]string{last.Action, c.Field, c.After}, " "))
+			}
+			if !slices.Contains(got, step.want) {
+				t.Errorf("the last record has %q, want %q", got, step.want)
+			}
 		}
-		records := w.State().NamespaceAudit(id)
-		last := records[len(records)-1]
-		var got []string
-		for _, c := range last.Changes {
-			got = append(got, strings.Join([]string{last.Action, c.Field, c.After}, " "))
-		}
-		if !slices.Contains(got, step.want) {
-			t.Errorf("the last record has %q, want %q", got, step.want)
-		}
-	}
+	})
 }
 
 // revokingRecorder revokes the token root as soon as the response begins.
@@ -189,15 +197,17 @@ func (r *revokingRecorder) Write(p []byte) (int, error) {
 }
 
 func TestP3RevocationEndsADownload(t *testing.T) {
-	w := newWorld(t)
-	w.addToken("default", atollpb.Role_ROLE_ADMIN)
-	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://localhost"+adminapi.BackupPath, http.NoBody)
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.Header.Set("Authorization", "Bearer "+adminSecret)
-	out := &revokingRecorder{discard: discard{header: http.Header{}}, late: &lateRevoker{world: w}}
-	if w.handler.ServeHTTP(out, r); out.late.revision == 0 || out.written > 0 {
-		t.Errorf("%d bytes were sent after the revocation at revision %d", out.written, out.late.revision)
-	}
+	simulate(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.addToken("default", atollpb.Role_ROLE_ADMIN)
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://localhost"+adminapi.BackupPath, http.NoBody)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Header.Set("Authorization", "Bearer "+adminSecret)
+		out := &revokingRecorder{discard: discard{header: http.Header{}}, late: &lateRevoker{world: w}}
+		if w.handler.ServeHTTP(out, r); out.late.revision == 0 || out.written > 0 {
+			t.Errorf("%d bytes were sent after the revocation at revision %d", out.written, out.late.revision)
+		}
+	})
 }

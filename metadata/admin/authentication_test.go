@@ -5,23 +5,21 @@ import (
 	"net/http/httptest"
 	"testing"
 	"time"
-
-	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
 // The reply to a wrong token is delayed more with each failure from the same address. Valid tokens and other addresses
 // are not delayed.
 func TestGuessesAreSlowedDown(t *testing.T) {
-	w := newWorld(t)
-	ask := func(from, token string) (status int, took time.Duration) {
-		r := httptest.NewRequest(http.MethodGet, "http://localhost/v1/cluster", nil)
-		r.RemoteAddr = from
-		r.Header.Set("Authorization", "Bearer "+token)
-		rec, begin := httptest.NewRecorder(), time.Now()
-		w.handler.ServeHTTP(rec, r)
-		return rec.Code, time.Since(begin)
-	}
-	bubbletest.Run(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		w := newWorld(t)
+		ask := func(from, token string) (status int, took time.Duration) {
+			r := httptest.NewRequest(http.MethodGet, "http://localhost/v1/cluster", nil)
+			r.RemoteAddr = from
+			r.Header.Set("Authorization", "Bearer "+token)
+			rec, begin := httptest.NewRecorder(), time.Now()
+			w.handler.ServeHTTP(rec, r)
+			return rec.Code, time.Since(begin)
+		}
 		var last time.Duration
 		for i := range 25 {
 			status, took := ask("192.0.2.1:1", "a wrong token")

@@ -68,113 +68,121 @@ func TestPromotionKeepsWhatIsThere(t *testing.T) {
 		{name: "insisting alone", n1: 9, n2: 9, n3: 9, in: adminapi.Promote{Target: "n2", Insist: true}, refused: "insist requires accept_loss"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			w := newTrio(t, tt.n1, tt.n2, tt.n3)
-			for i := range w.reports {
-				w.reports[i].Live = !strings.Contains(tt.silent, w.reports[i].NodeId)
-			}
-			before := w.State().Revision()
-			out, err := w.client.Promote(t.Context(), 1, tt.in)
-			if tt.refused != "" {
-				if err == nil || !strings.Contains(err.Error(), tt.refused) || w.State().Revision() != before {
-					t.Errorf("%v\nwant %s", err, tt.refused)
+			simulate(t, func(t *testing.T) {
+				w := newTrio(t, tt.n1, tt.n2, tt.n3)
+				for i := range w.reports {
+					w.reports[i].Live = !strings.Contains(tt.silent, w.reports[i].NodeId)
 				}
-				return
-			}
-			got := out.Group.Primary
-			if p := out.Group.Promotion; p != nil {
-				got = p.Target
-			}
-			if err != nil || got != tt.primary || out.LostEntries != tt.lost || out.LostUnknown != tt.in.AcceptLoss {
-				t.Errorf("%+v, %v", out, err)
-			}
+				before := w.State().Revision()
+				out, err := w.client.Promote(t.Context(), 1, tt.in)
+				if tt.refused != "" {
+					if err == nil || !strings.Contains(err.Error(), tt.refused) || w.State().Revision() != before {
+						t.Errorf("%v\nwant %s", err, tt.refused)
+					}
+					return
+				}
+				got := out.Group.Primary
+				if p := out.Group.Promotion; p != nil {
+					got = p.Target
+				}
+				if err != nil || got != tt.primary || out.LostEntries != tt.lost || out.LostUnknown != tt.in.AcceptLoss {
+					t.Errorf("%+v, %v", out, err)
+				}
+			})
 		})
 	}
 }
 
 // An invalid group setting is refused with the reason, and changes nothing.
 func TestGroupSettings(t *testing.T) {
-	w, ctx := newTrio(t, 9, 9, 9), t.Context()
-	seen, err := w.client.Group(ctx, 1)
-	if err != nil || seen.MinInSync != 2 || seen.Failover != "waiting" || len(seen.WaitsFor) != 1 || seen.WaitsFor[0] != "n1" {
-		t.Errorf("%+v, %v", seen, err)
-	}
-	before := w.State().Revision()
-	for _, tt := range []struct {
-		id   uint32
-		in   adminapi.UpdateGroup
-		code string
-		text string
-	}{
-		{1, adminapi.UpdateGroup{MinInSync: 4}, adminapi.CodeInvalid, "min_insync must be between 1 and 3, because the group has 3 nodes; it is currently 2"},
-		{1, adminapi.UpdateGroup{FailoverAfterMs: 100}, adminapi.CodeInvalid, "failover_after must be between 1s and 1h0m0s"},
-		{2, adminapi.UpdateGroup{MinInSync: 1}, adminapi.CodeNotFound, "group 2 was not found"},
-	} {
-		if _, err := w.client.UpdateGroup(ctx, tt.id, tt.in); codeOf(err) != tt.code || !strings.Contains(err.Error(), tt.text) {
-			t.Errorf("%+v: %v", tt.in, err)
+	simulate(t, func(t *testing.T) {
+		w, ctx := newTrio(t, 9, 9, 9), t.Context()
+		seen, err := w.client.Group(ctx, 1)
+		if err != nil || seen.MinInSync != 2 || seen.Failover != "waiting" || len(seen.WaitsFor) != 1 || seen.WaitsFor[0] != "n1" {
+			t.Errorf("%+v, %v", seen, err)
 		}
-	}
-	if _, err := w.client.UpdateGroup(ctx, 1, adminapi.UpdateGroup{MinInSync: 1}, adminapi.WithIfMatch(seen.ModifiedRevision-1)); codeOf(err) != adminapi.CodeMismatch {
-		t.Errorf("with a revision of before: %v", err)
-	}
-	if w.State().Revision() != before {
-		t.Error("a refused change has changed something")
-	}
-	out, err := w.client.UpdateGroup(ctx, 1, adminapi.UpdateGroup{MinInSync: 3, Failover: new(false), FailoverAfterMs: 5000}, adminapi.WithIfMatch(seen.ModifiedRevision))
-	if err != nil || out.Group.MinInSync != 3 || out.Group.Failover != "off" || out.Group.FailoverAfterMs != 5000 {
-		t.Errorf("%+v, %v", out, err)
-	}
+		before := w.State().Revision()
+		for _, tt := range []struct {
+			id   uint32
+			in   adminapi.UpdateGroup
+			code string
+			text string
+		}{
+			{1, adminapi.UpdateGroup{MinInSync: 4}, adminapi.CodeInvalid, "min_insync must be between 1 and 3, because the group has 3 nodes; it is currently 2"},
+			{1, adminapi.UpdateGroup{FailoverAfterMs: 100}, adminapi.CodeInvalid, "failover_after must be between 1s and 1h0m0s"},
+			{2, adminapi.UpdateGroup{MinInSync: 1}, adminapi.CodeNotFound, "group 2 was not found"},
+		} {
+			if _, err := w.client.UpdateGroup(ctx, tt.id, tt.in); codeOf(err) != tt.code || !strings.Contains(err.Error(), tt.text) {
+				t.Errorf("%+v: %v", tt.in, err)
+			}
+		}
+		if _, err := w.client.UpdateGroup(ctx, 1, adminapi.UpdateGroup{MinInSync: 1}, adminapi.WithIfMatch(seen.ModifiedRevision-1)); codeOf(err) != adminapi.CodeMismatch {
+			t.Errorf("with a revision of before: %v", err)
+		}
+		if w.State().Revision() != before {
+			t.Error("a refused change has changed something")
+		}
+		out, err := w.client.UpdateGroup(ctx, 1, adminapi.UpdateGroup{MinInSync: 3, Failover: new(false), FailoverAfterMs: 5000}, adminapi.WithIfMatch(seen.ModifiedRevision))
+		if err != nil || out.Group.MinInSync != 3 || out.Group.Failover != "off" || out.Group.FailoverAfterMs != 5000 {
+			t.Errorf("%+v, %v", out, err)
+		}
+	})
 }
 
 // A group's status combines its record with the leader's in-memory state.
 func TestGroupStatus(t *testing.T) {
-	w, ctx := newTrio(t, 150, 143, 9), t.Context()
-	w.reports[2].Live = false
-	w.reports[0].Followers = []*atollpb.FollowerReport{{NodeId: "n2", Entries: 6, Bytes: 4096, Ms: 30}}
-	w.group = &control.GroupState{
-		GroupId: 1, Stuck: "nobody", Members: []*atollpb.MemberState{{NodeId: "n2", Unfit: "its disk is full"}},
-		Last: &atollpb.GroupState_Failover{Cause: "gone", From: "n2", To: "n1", NoticedMs: time.Now().UnixMilli(), PromisedUs: 1500, DecidedUs: 7000, Lost: 3},
-	}
-	for _, in := range []adminapi.UpdateNode{{NeverLeads: new(true)}, {Draining: new(true)}} {
-		if _, err := w.client.UpdateNode(ctx, "n3", in); err != nil {
-			t.Error(err)
+	simulate(t, func(t *testing.T) {
+		w, ctx := newTrio(t, 150, 143, 9), t.Context()
+		w.reports[2].Live = false
+		w.reports[0].Followers = []*atollpb.FollowerReport{{NodeId: "n2", Entries: 6, Bytes: 4096, Ms: 30}}
+		w.group = &control.GroupState{
+			GroupId: 1, Stuck: "nobody", Members: []*atollpb.MemberState{{NodeId: "n2", Unfit: "its disk is full"}},
+			Last: &atollpb.GroupState_Failover{Cause: "gone", From: "n2", To: "n1", NoticedMs: time.Now().UnixMilli(), PromisedUs: 1500, DecidedUs: 7000, Lost: 3},
 		}
-	}
-	out, err := w.client.Group(ctx, 1)
-	if err != nil || len(out.Members) != 3 || out.Stuck != "nobody" || out.PrimarySince == nil {
-		t.Fatalf("%+v, %v", out, err)
-	}
-	n1, n2, n3 := out.Members[0], out.Members[1], out.Members[2]
-	if n1.Role != "primary" || !n1.InSync || *n1.BehindEntries != 0 || *n2.BehindEntries != 6 || *n2.BehindBytes != 4096 || *n2.BehindMs != 30 || n2.Note != "its disk is full" {
-		t.Errorf("n1 is %+v, n2 is %+v", n1, n2)
-	}
-	if n3.InSync || n3.State != "silent" || !n3.NeverLeads || !n3.Draining || n3.BehindEntries != nil {
-		t.Errorf("n3 is %+v", n3)
-	}
-	if f := out.LastFailover; f == nil || f.PromisedMs != 1.5 || f.DecidedMs != 7 || f.LostEntries != 3 {
-		t.Errorf("the last failover is %+v", f)
-	}
-	if node, err := w.client.Node(ctx, "n3"); err != nil || !node.NeverLeads || !node.Draining {
-		t.Errorf("n3 alone is %+v, %v", node, err)
-	}
+		for _, in := range []adminapi.UpdateNode{{NeverLeads: new(true)}, {Draining: new(true)}} {
+			if _, err := w.client.UpdateNode(ctx, "n3", in); err != nil {
+				t.Error(err)
+			}
+		}
+		out, err := w.client.Group(ctx, 1)
+		if err != nil || len(out.Members) != 3 || out.Stuck != "nobody" || out.PrimarySince == nil {
+			t.Fatalf("%+v, %v", out, err)
+		}
+		n1, n2, n3 := out.Members[0], out.Members[1], out.Members[2]
+		if n1.Role != "primary" || !n1.InSync || *n1.BehindEntries != 0 || *n2.BehindEntries != 6 || *n2.BehindBytes != 4096 || *n2.BehindMs != 30 || n2.Note != "its disk is full" {
+			t.Errorf("n1 is %+v, n2 is %+v", n1, n2)
+		}
+		if n3.InSync || n3.State != "silent" || !n3.NeverLeads || !n3.Draining || n3.BehindEntries != nil {
+			t.Errorf("n3 is %+v", n3)
+		}
+		if f := out.LastFailover; f == nil || f.PromisedMs != 1.5 || f.DecidedMs != 7 || f.LostEntries != 3 {
+			t.Errorf("the last failover is %+v", f)
+		}
+		if node, err := w.client.Node(ctx, "n3"); err != nil || !node.NeverLeads || !node.Draining {
+			t.Errorf("n3 alone is %+v, %v", node, err)
+		}
+	})
 }
 
 // If only two nodes are in sync, a drained node stays in the set. The reply counts the namespaces whose writes would
 // block while that node is down.
 func TestDrainTellsWhatWaits(t *testing.T) {
-	w, ctx := newTrio(t, 9, 9, 9), t.Context()
-	for _, tt := range []struct {
-		make string
-		want uint64
-	}{{"async", 0}, {"durable", 1}, {"replicated", 2}} {
-		w.must(&raftfsm.CreateNamespace{Name: tt.make, Durability: must(durabilityOf("", tt.make))})
-		if out, err := w.client.UpdateNode(ctx, "n2", adminapi.UpdateNode{Draining: new(true)}); err != nil || out.HoldsUp != tt.want {
-			t.Errorf("with one that is %s: %+v, %v", tt.make, out, err)
+	simulate(t, func(t *testing.T) {
+		w, ctx := newTrio(t, 9, 9, 9), t.Context()
+		for _, tt := range []struct {
+			make string
+			want uint64
+		}{{"async", 0}, {"durable", 1}, {"replicated", 2}} {
+			w.must(&raftfsm.CreateNamespace{Name: tt.make, Durability: must(durabilityOf("", tt.make))})
+			if out, err := w.client.UpdateNode(ctx, "n2", adminapi.UpdateNode{Draining: new(true)}); err != nil || out.HoldsUp != tt.want {
+				t.Errorf("with one that is %s: %+v, %v", tt.make, out, err)
+			}
 		}
-	}
-	w.addInSync("n3")
-	if out, err := w.client.UpdateNode(ctx, "n2", adminapi.UpdateNode{Draining: new(true)}); err != nil || out.HoldsUp != 0 {
-		t.Errorf("with a third node: %+v, %v", out, err)
-	}
+		w.addInSync("n3")
+		if out, err := w.client.UpdateNode(ctx, "n2", adminapi.UpdateNode{Draining: new(true)}); err != nil || out.HoldsUp != 0 {
+			t.Errorf("with a third node: %+v, %v", out, err)
+		}
+	})
 }
 
 func must[T any](v T, _ *raftfsm.Error) T { return v }

@@ -9,21 +9,23 @@ import (
 )
 
 func TestRefusedHotKeysAreNotSent(t *testing.T) {
-	w := newWorldOf(t, hotKeysFormat-1)
-	w.lost.access = func(r *atollpb.AccessRequest) (bool, error) {
-		t.Errorf("sent %v", r)
-		return true, nil
-	}
-	for duration, want := range map[time.Duration]string{
-		adminapi.HotKeysDurationMin - time.Millisecond: adminapi.CodeInvalid,
-		adminapi.HotKeysDurationMin:                    adminapi.CodeUpgradePending,
-		adminapi.HotKeysDurationMax:                    adminapi.CodeUpgradePending,
-		adminapi.HotKeysDurationMax + time.Millisecond: adminapi.CodeInvalid,
-	} {
-		if _, err := w.client.HotKeys(t.Context(), "default", duration); codeOf(err) != want {
-			t.Errorf("%v: %v", duration, err)
+	simulate(t, func(t *testing.T) {
+		w := newWorldOf(t, hotKeysFormat-1)
+		w.lost.access = func(r *atollpb.AccessRequest) (bool, error) {
+			t.Errorf("sent %v", r)
+			return true, nil
 		}
-	}
+		for duration, want := range map[time.Duration]string{
+			adminapi.HotKeysDurationMin - time.Millisecond: adminapi.CodeInvalid,
+			adminapi.HotKeysDurationMin:                    adminapi.CodeUpgradePending,
+			adminapi.HotKeysDurationMax:                    adminapi.CodeUpgradePending,
+			adminapi.HotKeysDurationMax + time.Millisecond: adminapi.CodeInvalid,
+		} {
+			if _, err := w.client.HotKeys(t.Context(), "default", duration); codeOf(err) != want {
+				t.Errorf("%v: %v", duration, err)
+			}
+		}
+	})
 }
 
 func TestMergeHotKeys(t *testing.T) {

@@ -75,78 +75,82 @@ func (n *lostNode) Invoke(_ context.Context, _ string, args, reply any, options 
 // The API forwards a request to the named node with namespace ids, and translates the ids in the response back to
 // names.
 func TestLostWrites(t *testing.T) {
-	w := newWorld(t)
-	w.must(&raftfsm.RegisterNode{NodeID: "data-2", Incarnation: "i1", RESPAddr: "127.0.0.1:1", ClusterAddr: "127.0.0.1:2", Version: "1", NewHistoryID: "h1", FormatVersion: rpc.FormatNewest})
-	w.must(&raftfsm.CreateNamespace{Name: "acme"})
-	id := w.State().NamespaceByName("acme").Id
-	w.lost.answer = &atollpb.LostResponse{
-		Lists: []*atollpb.LostList{{MadeMs: 5, Keys: 3, Changed: 1, Namespaces: []*atollpb.LostCount{{NamespaceId: id, Keys: 2}, {NamespaceId: 99, Keys: 1}}}},
-		Keys:  []*atollpb.LostKey{{NamespaceId: id, Key: "k", What: "written", State: "changed"}}, Restored: 2, Next: "l/3",
-		WrittenBack: []*atollpb.LostCount{{NamespaceId: id, Keys: 2}},
-	}
-	got, err := w.client.RestoreLostWrites(t.Context(), "data-2", adminapi.RestoreLost{Namespace: "acme", After: "l/1", Overwrite: true})
-	if err != nil || got.Restored != 2 || got.Next != fmt.Sprint(id, ",0,l/3") || got.Keys[0].Namespace != "acme" || got.Lists[0].Namespaces[1].Name != "id:99" {
-		t.Errorf("%+v, %v", got, err)
-	}
-	if r := w.lost.asked; r.Op != atollpb.LostOp_LOST_OP_RESTORE || r.NamespaceId != id || r.After != "l/1" || !r.Overwrite || r.ToNodeId != "data-2" {
-		t.Errorf("asked %v", r)
-	}
-	if last, err := w.client.Audit(t.Context(), adminapi.AuditFilter{Last: 1, Namespace: "acme"}); err != nil || len(last) != 1 || last[0].Action != "record-written-back" ||
-		last[0].Actor != "root" || !strings.Contains(fmt.Sprint(last[0].Changes), "count  2") {
-		t.Errorf("the audit has %+v, %v", last, err)
-	}
-	w.lost.answer.WrittenBack = nil
-	for name, f := range map[string]func() error{
-		"nobody":  func() error { _, err := w.client.LostWrites(t.Context(), "nobody", "", "", 1); return err },
-		"strange": func() error { _, err := w.client.LostWrites(t.Context(), "data-2", "strange", "", 1); return err },
-	} {
-		if err := f(); err == nil || !strings.Contains(err.Error(), name) {
-			t.Errorf("%s: %v", name, err)
+	simulate(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.must(&raftfsm.RegisterNode{NodeID: "data-2", Incarnation: "i1", RESPAddr: "127.0.0.1:1", ClusterAddr: "127.0.0.1:2", Version: "1", NewHistoryID: "h1", FormatVersion: rpc.FormatNewest})
+		w.must(&raftfsm.CreateNamespace{Name: "acme"})
+		id := w.State().NamespaceByName("acme").Id
+		w.lost.answer = &atollpb.LostResponse{
+			Lists: []*atollpb.LostList{{MadeMs: 5, Keys: 3, Changed: 1, Namespaces: []*atollpb.LostCount{{NamespaceId: id, Keys: 2}, {NamespaceId: 99, Keys: 1}}}},
+			Keys:  []*atollpb.LostKey{{NamespaceId: id, Key: "k", What: "written", State: "changed"}}, Restored: 2, Next: "l/3",
+			WrittenBack: []*atollpb.LostCount{{NamespaceId: id, Keys: 2}},
 		}
-	}
-	w.lost.err = status.Error(codes.Unavailable, "it is away")
-	if _, err := w.client.RemoveLostWrites(t.Context(), "data-2"); err == nil || !strings.Contains(err.Error(), "it is away") {
-		t.Errorf("a node that is away: %v", err)
-	}
-	w.lost.answer, w.lost.err = nil, status.Error(codes.Unimplemented, "what?")
-	if got, err := w.client.LostWrites(t.Context(), "data-2", "", "", 1); err != nil || len(got.Lists) != 0 {
-		t.Errorf("a node of an earlier version: %+v, %v", got, err)
-	}
+		got, err := w.client.RestoreLostWrites(t.Context(), "data-2", adminapi.RestoreLost{Namespace: "acme", After: "l/1", Overwrite: true})
+		if err != nil || got.Restored != 2 || got.Next != fmt.Sprint(id, ",0,l/3") || got.Keys[0].Namespace != "acme" || got.Lists[0].Namespaces[1].Name != "id:99" {
+			t.Errorf("%+v, %v", got, err)
+		}
+		if r := w.lost.asked; r.Op != atollpb.LostOp_LOST_OP_RESTORE || r.NamespaceId != id || r.After != "l/1" || !r.Overwrite || r.ToNodeId != "data-2" {
+			t.Errorf("asked %v", r)
+		}
+		if last, err := w.client.Audit(t.Context(), adminapi.AuditFilter{Last: 1, Namespace: "acme"}); err != nil || len(last) != 1 || last[0].Action != "record-written-back" ||
+			last[0].Actor != "root" || !strings.Contains(fmt.Sprint(last[0].Changes), "count  2") {
+			t.Errorf("the audit has %+v, %v", last, err)
+		}
+		w.lost.answer.WrittenBack = nil
+		for name, f := range map[string]func() error{
+			"nobody":  func() error { _, err := w.client.LostWrites(t.Context(), "nobody", "", "", 1); return err },
+			"strange": func() error { _, err := w.client.LostWrites(t.Context(), "data-2", "strange", "", 1); return err },
+		} {
+			if err := f(); err == nil || !strings.Contains(err.Error(), name) {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+		w.lost.err = status.Error(codes.Unavailable, "it is away")
+		if _, err := w.client.RemoveLostWrites(t.Context(), "data-2"); err == nil || !strings.Contains(err.Error(), "it is away") {
+			t.Errorf("a node that is away: %v", err)
+		}
+		w.lost.answer, w.lost.err = nil, status.Error(codes.Unimplemented, "what?")
+		if got, err := w.client.LostWrites(t.Context(), "data-2", "", "", 1); err != nil || len(got.Lists) != 0 {
+			t.Errorf("a node of an earlier version: %+v, %v", got, err)
+		}
+	})
 }
 
 // A restore takes many requests. If its namespaces are renamed in between, and others take their names, it stays with the
 // namespaces that it began with.
 func TestLostWritesAcrossRename(t *testing.T) {
-	w := newWorldOf(t, lostCursorFormat)
-	w.must(&raftfsm.RegisterNode{NodeID: "data-2", Incarnation: "i1", RESPAddr: "127.0.0.1:1", ClusterAddr: "127.0.0.1:2", Version: "1", NewHistoryID: "h1", FormatVersion: rpc.FormatNewest})
-	w.must(&raftfsm.CreateNamespace{Name: "acme"})
-	w.must(&raftfsm.CreateNamespace{Name: "copy"})
-	from, into := w.State().NamespaceByName("acme").Id, w.State().NamespaceByName("copy").Id
-	w.lost.answer = &atollpb.LostResponse{Next: "lost-1/3"}
-	in := adminapi.RestoreLost{Namespace: "acme", Into: "copy"}
-	nextPage := func(when string) {
-		t.Helper()
-		page, err := w.client.RestoreLostWrites(t.Context(), "data-2", in)
-		if r := w.lost.asked; err != nil || r.NamespaceId != from || r.IntoNamespaceId != into || in.After != "" && r.After != "lost-1/3" {
-			t.Errorf("%s: %v; asked %v, want namespace %d into %d", when, err, r, from, into)
+	simulate(t, func(t *testing.T) {
+		w := newWorldOf(t, lostCursorFormat)
+		w.must(&raftfsm.RegisterNode{NodeID: "data-2", Incarnation: "i1", RESPAddr: "127.0.0.1:1", ClusterAddr: "127.0.0.1:2", Version: "1", NewHistoryID: "h1", FormatVersion: rpc.FormatNewest})
+		w.must(&raftfsm.CreateNamespace{Name: "acme"})
+		w.must(&raftfsm.CreateNamespace{Name: "copy"})
+		from, into := w.State().NamespaceByName("acme").Id, w.State().NamespaceByName("copy").Id
+		w.lost.answer = &atollpb.LostResponse{Next: "lost-1/3"}
+		in := adminapi.RestoreLost{Namespace: "acme", Into: "copy"}
+		nextPage := func(when string) {
+			t.Helper()
+			page, err := w.client.RestoreLostWrites(t.Context(), "data-2", in)
+			if r := w.lost.asked; err != nil || r.NamespaceId != from || r.IntoNamespaceId != into || in.After != "" && r.After != "lost-1/3" {
+				t.Errorf("%s: %v; asked %v, want namespace %d into %d", when, err, r, from, into)
+			}
+			if err == nil {
+				in.After = page.Next
+			}
 		}
-		if err == nil {
-			in.After = page.Next
+		nextPage("at first")
+		for _, name := range []string{"acme", "copy"} {
+			if _, err := w.client.UpdateNamespace(t.Context(), name, adminapi.UpdateNamespace{Name: name + "-renamed"}); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	nextPage("at first")
-	for _, name := range []string{"acme", "copy"} {
-		if _, err := w.client.UpdateNamespace(t.Context(), name, adminapi.UpdateNamespace{Name: name + "-renamed"}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	nextPage("after the renames")
-	w.must(&raftfsm.CreateNamespace{Name: "acme"})
-	w.must(&raftfsm.CreateNamespace{Name: "copy"})
-	nextPage("after the names were reused")
+		nextPage("after the renames")
+		w.must(&raftfsm.CreateNamespace{Name: "acme"})
+		w.must(&raftfsm.CreateNamespace{Name: "copy"})
+		nextPage("after the names were reused")
 
-	w.lost.answer.Next = ""
-	if nextPage("at the end"); in.After != "" {
-		t.Errorf("the last page has the cursor %q", in.After)
-	}
+		w.lost.answer.Next = ""
+		if nextPage("at the end"); in.After != "" {
+			t.Errorf("the last page has the cursor %q", in.After)
+		}
+	})
 }

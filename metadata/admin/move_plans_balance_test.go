@@ -74,24 +74,26 @@ func (w *unevenWorld) completeMove(name string) {
 }
 
 func TestBalanceNeedsAllSizes(t *testing.T) {
-	for want, harm := range map[string]func(*unevenWorld){
-		`"p2", is not reporting`:     func(w *unevenWorld) { w.target.Live = false },
-		`"p2", has not reported to`:  func(w *unevenWorld) { w.target.State = atollpb.NodeState_NODE_STATE_UNSPECIFIED },
-		`"p2", is not serving`:       func(w *unevenWorld) { w.target.State = atollpb.NodeState_NODE_STATE_LOADING },
-		"that it has not listed yet": func(w *unevenWorld) { w.source.NamespaceUses = w.source.NamespaceUses[1:] },
-		"the size of shard":          func(w *unevenWorld) { w.createWithShards(adminapi.CreateNamespace{Name: "new", Shards: 2}) },
-		`the size of namespace "a"`: func(w *unevenWorld) {
-			w.target.ViewRevision = w.State().Revision()
-			w.completeMove("a")
-		},
-	} {
-		w := newUnevenWorld(t, 5)
-		harm(w)
-		w.refusedWith(want, func() error {
-			_, err := w.client.Balance(t.Context(), adminapi.PlanMoves{})
-			return err
-		})
-	}
+	simulate(t, func(t *testing.T) {
+		for want, harm := range map[string]func(*unevenWorld){
+			`"p2", is not reporting`:     func(w *unevenWorld) { w.target.Live = false },
+			`"p2", has not reported to`:  func(w *unevenWorld) { w.target.State = atollpb.NodeState_NODE_STATE_UNSPECIFIED },
+			`"p2", is not serving`:       func(w *unevenWorld) { w.target.State = atollpb.NodeState_NODE_STATE_LOADING },
+			"that it has not listed yet": func(w *unevenWorld) { w.source.NamespaceUses = w.source.NamespaceUses[1:] },
+			"the size of shard":          func(w *unevenWorld) { w.createWithShards(adminapi.CreateNamespace{Name: "new", Shards: 2}) },
+			`the size of namespace "a"`: func(w *unevenWorld) {
+				w.target.ViewRevision = w.State().Revision()
+				w.completeMove("a")
+			},
+		} {
+			w := newUnevenWorld(t, 5)
+			harm(w)
+			w.refusedWith(want, func() error {
+				_, err := w.client.Balance(t.Context(), adminapi.PlanMoves{})
+				return err
+			})
+		}
+	})
 }
 
 func TestBalancePinsForADay(t *testing.T) {
@@ -107,77 +109,85 @@ func TestBalancePinsForADay(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newUnevenWorld(t, 4)
-			move(w)
-			instead := "b"
-			if name == "done" {
-				instead = ""
-			}
-			w.ahead = 23 * time.Hour
-			w.wantPlan(adminapi.PlanMoves{MovesMax: 1}, instead, "less than a day ago: 1", adminapi.DryRun())
-			w.ahead = 25 * time.Hour
-			w.wantPlan(adminapi.PlanMoves{MovesMax: 1}, "a", "")
+			simulate(t, func(t *testing.T) {
+				w := newUnevenWorld(t, 4)
+				move(w)
+				instead := "b"
+				if name == "done" {
+					instead = ""
+				}
+				w.ahead = 23 * time.Hour
+				w.wantPlan(adminapi.PlanMoves{MovesMax: 1}, instead, "less than a day ago: 1", adminapi.DryRun())
+				w.ahead = 25 * time.Hour
+				w.wantPlan(adminapi.PlanMoves{MovesMax: 1}, "a", "")
+			})
 		})
 	}
 }
 
 func TestBalanceUsesTheLastHour(t *testing.T) {
-	w := newUnevenWorld(t, 5)
-	w.source.Bytes = 0
-	for _, use := range w.source.NamespaceUses {
-		use.Bytes = 0
-		use.CommandsPerSecond = 1e6
-	}
-	for _, tt := range []struct {
-		minutes, commands, executionNs uint64 // Of c, and of d.
-		names, text                    string
-	}{
-		{9, 1e9, 1e12, "", "sizes alone"},
-		{60, 3600, 1e9, "", ""},
-		{60, 1e9, 0, "c", "share of commands"},
-		{10, 1, 1e12, "c", "share of execution time"},
-	} {
-		w.loads = nil
-		for _, use := range w.source.NamespaceUses[2:] {
-			w.loads = append(w.loads, &atollpb.ShardLoad{ShardId: use.NamespaceId, Commands: tt.commands, ExecutionNs: tt.executionNs, CoveredMs: tt.minutes * 60_000})
+	simulate(t, func(t *testing.T) {
+		w := newUnevenWorld(t, 5)
+		w.source.Bytes = 0
+		for _, use := range w.source.NamespaceUses {
+			use.Bytes = 0
+			use.CommandsPerSecond = 1e6
 		}
-		w.wantPlan(adminapi.PlanMoves{}, tt.names, tt.text, adminapi.DryRun())
-	}
+		for _, tt := range []struct {
+			minutes, commands, executionNs uint64 // Of c, and of d.
+			names, text                    string
+		}{
+			{9, 1e9, 1e12, "", "sizes alone"},
+			{60, 3600, 1e9, "", ""},
+			{60, 1e9, 0, "c", "share of commands"},
+			{10, 1, 1e12, "c", "share of execution time"},
+		} {
+			w.loads = nil
+			for _, use := range w.source.NamespaceUses[2:] {
+				w.loads = append(w.loads, &atollpb.ShardLoad{ShardId: use.NamespaceId, Commands: tt.commands, ExecutionNs: tt.executionNs, CoveredMs: tt.minutes * 60_000})
+			}
+			w.wantPlan(adminapi.PlanMoves{}, tt.names, tt.text, adminapi.DryRun())
+		}
+	})
 }
 
 func TestOverlappingBalances(t *testing.T) {
-	w := newUnevenWorld(t, 5)
-	w.whilePlanning = func() { w.requestMove("d") }
-	w.wantPlan(adminapi.PlanMoves{MovesMax: 1}, "", "maximum of 1: 1", adminapi.WithIdempotencyKey("the-overtaken-request"))
-	key := adminapi.WithIdempotencyKey("the-same-key-twice")
-	w.wantPlan(adminapi.PlanMoves{}, "a", "", key)
-	w.wantPlan(adminapi.PlanMoves{}, "", "")
-	w.target.Live = false
-	w.wantPlan(adminapi.PlanMoves{}, "a", "", key)
+	simulate(t, func(t *testing.T) {
+		w := newUnevenWorld(t, 5)
+		w.whilePlanning = func() { w.requestMove("d") }
+		w.wantPlan(adminapi.PlanMoves{MovesMax: 1}, "", "maximum of 1: 1", adminapi.WithIdempotencyKey("the-overtaken-request"))
+		key := adminapi.WithIdempotencyKey("the-same-key-twice")
+		w.wantPlan(adminapi.PlanMoves{}, "a", "", key)
+		w.wantPlan(adminapi.PlanMoves{}, "", "")
+		w.target.Live = false
+		w.wantPlan(adminapi.PlanMoves{}, "a", "", key)
+	})
 }
 
 func TestPagesInTheOrderOfGroups(t *testing.T) {
-	w := newUnevenWorld(t, 5)
-	w.completeMove("a")
-	w.completeMove("c")
-	var names []string
-	query := adminapi.NamespaceQuery{Sort: adminapi.SortGroup, Limit: 2}
-	for range 3 {
-		page, err := w.client.NamespacePage(t.Context(), query)
-		if err != nil {
-			t.Fatal(err)
+	simulate(t, func(t *testing.T) {
+		w := newUnevenWorld(t, 5)
+		w.completeMove("a")
+		w.completeMove("c")
+		var names []string
+		query := adminapi.NamespaceQuery{Sort: adminapi.SortGroup, Limit: 2}
+		for range 3 {
+			page, err := w.client.NamespacePage(t.Context(), query)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, n := range page.Namespaces {
+				names = append(names, n.Name)
+			}
+			query.After = page.Next
 		}
-		for _, n := range page.Namespaces {
-			names = append(names, n.Name)
+		if !slices.Equal(names, []string{raftfsm.DefaultNamespace, "b", "d", "a", "c"}) || query.After != "" {
+			t.Errorf("got %v, and then %q", names, query.After)
 		}
-		query.After = page.Next
-	}
-	if !slices.Equal(names, []string{raftfsm.DefaultNamespace, "b", "d", "a", "c"}) || query.After != "" {
-		t.Errorf("got %v, and then %q", names, query.After)
-	}
-	query.After = "b"
-	w.refusedWith("GROUP/NAME", func() error {
-		_, err := w.client.NamespacePage(t.Context(), query)
-		return err
+		query.After = "b"
+		w.refusedWith("GROUP/NAME", func() error {
+			_, err := w.client.NamespacePage(t.Context(), query)
+			return err
+		})
 	})
 }

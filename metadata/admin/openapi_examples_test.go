@@ -128,37 +128,39 @@ func TestExamplesAreChecked(t *testing.T) {
 // TestExamplesAreAccepted sends each example request to a prepared API, and checks the response against the OpenAPI
 // document.
 func TestExamplesAreAccepted(t *testing.T) {
-	doc := (&api{}).registerAll(http.NewServeMux())
-	var operations []*huma.Operation
-	for _, path := range slices.Sorted(maps.Keys(doc.Paths)) {
-		item := doc.Paths[path]
-		operations = append(operations, item.Get, item.Post, item.Patch, item.Delete)
-	}
-	operations = slices.DeleteFunc(operations, func(op *huma.Operation) bool {
-		return op == nil || op.OperationID == "watch" || op.OperationID == "events" // streams never end
+	simulate(t, func(t *testing.T) {
+		doc := (&api{}).registerAll(http.NewServeMux())
+		var operations []*huma.Operation
+		for _, path := range slices.Sorted(maps.Keys(doc.Paths)) {
+			item := doc.Paths[path]
+			operations = append(operations, item.Get, item.Post, item.Patch, item.Delete)
+		}
+		operations = slices.DeleteFunc(operations, func(op *huma.Operation) bool {
+			return op == nil || op.OperationID == "watch" || op.OperationID == "events" // streams never end
+		})
+		if len(operations) < 30 {
+			t.Errorf("there are only %d operations", len(operations))
+		}
+		for _, op := range sampletest.Cases(t, 10, operations) {
+			w := newWorld(t)
+			status, data := w.send(op, w.prepare(op, op.Path))
+			if status != http.StatusOK {
+				t.Errorf("%s was answered %d %s", op.OperationID, status, data)
+				continue
+			}
+			media := op.Responses["200"].Content["application/json"]
+			if media == nil {
+				continue
+			}
+			var v any
+			if err := json.Unmarshal(data, &v); err != nil {
+				t.Errorf("%s was answered %s: %v", op.OperationID, data, err)
+			}
+			for _, err := range schemaErrors(doc, media.Schema, huma.ModeReadFromServer, v) {
+				t.Errorf("%s was answered %s: %v", op.OperationID, data, err)
+			}
+		}
 	})
-	if len(operations) < 30 {
-		t.Errorf("there are only %d operations", len(operations))
-	}
-	for _, op := range sampletest.Cases(t, 10, operations) {
-		w := newWorld(t)
-		status, data := w.send(op, w.prepare(op, op.Path))
-		if status != http.StatusOK {
-			t.Errorf("%s was answered %d %s", op.OperationID, status, data)
-			continue
-		}
-		media := op.Responses["200"].Content["application/json"]
-		if media == nil {
-			continue
-		}
-		var v any
-		if err := json.Unmarshal(data, &v); err != nil {
-			t.Errorf("%s was answered %s: %v", op.OperationID, data, err)
-		}
-		for _, err := range schemaErrors(doc, media.Schema, huma.ModeReadFromServer, v) {
-			t.Errorf("%s was answered %s: %v", op.OperationID, data, err)
-		}
-	}
 }
 
 // prepare creates the resources that an operation needs, and returns its path with their names filled in.

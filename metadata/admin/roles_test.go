@@ -111,37 +111,39 @@ func (c roleCase) may(op *huma.Operation, namespace string) bool {
 // TestP6EveryOperationWithEveryRole calls each operation of the OpenAPI document with each kind of token, on its own
 // namespace, on foreign ones and on a missing one. get-caller must predict each outcome.
 func TestP6EveryOperationWithEveryRole(t *testing.T) {
-	w, operations := newWorld(t), securedOperations()
-	w.must(&raftfsm.CreateNamespace{Name: "other"})
-	w.must(&raftfsm.UpdateNamespace{ID: w.must(&raftfsm.CreateNamespace{Name: "suspended"}).NamespaceID, Suspended: raftfsm.On})
-	for _, c := range sampletest.Cases(t, 2, []roleCase{
-		{atollpb.Role_ROLE_READ_WRITE, "rules"},
-		{atollpb.Role_ROLE_READ_ONLY, "acme"}, {atollpb.Role_ROLE_READ_WRITE, "acme"}, {atollpb.Role_ROLE_READ_WRITE, "suspended"},
-		{atollpb.Role_ROLE_OWNER, "acme"}, {atollpb.Role_ROLE_OWNER, "suspended"},
-		{atollpb.Role_ROLE_READ_ONLY, "default"}, {atollpb.Role_ROLE_READ_WRITE, "default"},
-		{atollpb.Role_ROLE_VIEWER, "default"}, {atollpb.Role_ROLE_OPERATOR, "default"}, {atollpb.Role_ROLE_ADMIN, "default"},
-	}) {
-		secret := w.addToken(c.home, c.role)
-		if c.home == "rules" { // The data node applies them. They grant no operation.
-			w.must(&raftfsm.UpdateToken{TokenRef: raftfsm.TokenRef{ID: secret}, SetRules: true, Rules: "+@all ~* &*"})
-		}
-		for _, namespace := range []string{"acme", "ACME", "rules", "other", "suspended", "missing", "default", raftfsm.DefaultNamespace, anyNamespace} {
-			w.serve(0) // with a full bucket
-			caller, err := w.clientFor(secret).Caller(t.Context(), namespace)
-			if err != nil || caller.Token.ID != secret || caller.Token.Namespace != fullName(c.home) || !slices.IsSorted(caller.Operations) {
-				t.Fatalf("%s: %+v, %v", secret, caller, err)
+	simulate(t, func(t *testing.T) {
+		w, operations := newWorld(t), securedOperations()
+		w.must(&raftfsm.CreateNamespace{Name: "other"})
+		w.must(&raftfsm.UpdateNamespace{ID: w.must(&raftfsm.CreateNamespace{Name: "suspended"}).NamespaceID, Suspended: raftfsm.On})
+		for _, c := range sampletest.Cases(t, 2, []roleCase{
+			{atollpb.Role_ROLE_READ_WRITE, "rules"},
+			{atollpb.Role_ROLE_READ_ONLY, "acme"}, {atollpb.Role_ROLE_READ_WRITE, "acme"}, {atollpb.Role_ROLE_READ_WRITE, "suspended"},
+			{atollpb.Role_ROLE_OWNER, "acme"}, {atollpb.Role_ROLE_OWNER, "suspended"},
+			{atollpb.Role_ROLE_READ_ONLY, "default"}, {atollpb.Role_ROLE_READ_WRITE, "default"},
+			{atollpb.Role_ROLE_VIEWER, "default"}, {atollpb.Role_ROLE_OPERATOR, "default"}, {atollpb.Role_ROLE_ADMIN, "default"},
+		}) {
+			secret := w.addToken(c.home, c.role)
+			if c.home == "rules" { // The data node applies them. They grant no operation.
+				w.must(&raftfsm.UpdateToken{TokenRef: raftfsm.TokenRef{ID: secret}, SetRules: true, Rules: "+@all ~* &*"})
 			}
-			for _, op := range operations {
-				refusal, want := w.probe(secret, op, namespace), c.may(op, namespace)
-				if listed := slices.Contains(caller.Operations, op.OperationID); (refusal == "") != want || listed != want {
-					t.Errorf("%s with %s on %s: want allowed %v, but listed is %v, and the refusal %q", op.OperationID, secret, namespace, want, listed, refusal)
+			for _, namespace := range []string{"acme", "ACME", "rules", "other", "suspended", "missing", "default", raftfsm.DefaultNamespace, anyNamespace} {
+				w.serve(0) // with a full bucket
+				caller, err := w.clientFor(secret).Caller(t.Context(), namespace)
+				if err != nil || caller.Token.ID != secret || caller.Token.Namespace != fullName(c.home) || !slices.IsSorted(caller.Operations) {
+					t.Fatalf("%s: %+v, %v", secret, caller, err)
 				}
-				if rank(c.role) == 0 && fullName(namespace) != fullName(c.home) && refusal != w.probe(secret, op, "missing") {
-					t.Errorf("%s with %s tells %s from a missing namespace: %s", op.OperationID, secret, namespace, refusal)
+				for _, op := range operations {
+					refusal, want := w.probe(secret, op, namespace), c.may(op, namespace)
+					if listed := slices.Contains(caller.Operations, op.OperationID); (refusal == "") != want || listed != want {
+						t.Errorf("%s with %s on %s: want allowed %v, but listed is %v, and the refusal %q", op.OperationID, secret, namespace, want, listed, refusal)
+					}
+					if rank(c.role) == 0 && fullName(namespace) != fullName(c.home) && refusal != w.probe(secret, op, "missing") {
+						t.Errorf("%s with %s tells %s from a missing namespace: %s", op.OperationID, secret, namespace, refusal)
+					}
 				}
 			}
 		}
-	}
+	})
 }
 
 func TestDescriptionsOfRoles(t *testing.T) {
@@ -158,62 +160,68 @@ func TestDescriptionsOfRoles(t *testing.T) {
 }
 
 func TestTenantOutsideOfOperations(t *testing.T) {
-	w := newWorld(t)
-	secret := w.addToken("acme", atollpb.Role_ROLE_READ_WRITE)
-	for path, want := range map[string]int{
-		"/v1/pprof/heap": 403, "/v1/pprof/cmdline": 403, "/v1/pprof/missing": 403, "/v1/watch": 403, "/v1/events": 403,
-		"/v1/namespaces/acme/../default": 404, "/v1/namespaces/acme%2Ftokens": 403, "/v1/namespaces/default/nothing": 404,
-		"/v1/namespaces/missing/nothing": 404, "/v1/namespaces/%61cme": 200,
-	} {
-		if out := serveAs(w.handler, secret, http.MethodGet, path); out.Code != want {
-			t.Errorf("%s: %d %s, want %d", path, out.Code, out.Body, want)
+	simulate(t, func(t *testing.T) {
+		w := newWorld(t)
+		secret := w.addToken("acme", atollpb.Role_ROLE_READ_WRITE)
+		for path, want := range map[string]int{
+			"/v1/pprof/heap": 403, "/v1/pprof/cmdline": 403, "/v1/pprof/missing": 403, "/v1/watch": 403, "/v1/events": 403,
+			"/v1/namespaces/acme/../default": 404, "/v1/namespaces/acme%2Ftokens": 403, "/v1/namespaces/default/nothing": 404,
+			"/v1/namespaces/missing/nothing": 404, "/v1/namespaces/%61cme": 200,
+		} {
+			if out := serveAs(w.handler, secret, http.MethodGet, path); out.Code != want {
+				t.Errorf("%s: %d %s, want %d", path, out.Code, out.Body, want)
+			}
 		}
-	}
+	})
 }
 
 func TestTenantSeesNothingOfTheOperator(t *testing.T) {
-	w := newWorld(t)
-	disk := []raftfsm.SetLabel{{Key: "disk", Value: "nvme"}}
-	w.must(&raftfsm.ConfigureGroup{GroupID: 1, Labels: &disk})
-	w.must(&raftfsm.CreateNamespace{Name: "acme", Labels: []raftfsm.SetLabel{{Key: "pays", Value: "late"}}, GroupSelector: disk, Group: 1})
-	if _, err := w.client.UpdateNamespace(t.Context(), "acme", adminapi.UpdateNamespace{Limits: map[string]*adminapi.SetLimit{"keys": {Hard: 7}}}); err != nil {
-		t.Fatal(err)
-	}
-	secret := w.addToken("acme", atollpb.Role_ROLE_READ_ONLY)
-	out := serveAs(w.handler, secret, http.MethodGet, "/v1/namespaces/acme")
-	var n adminapi.Namespace
-	if err := json.Unmarshal(out.Body.Bytes(), &n); err != nil || n.Name != "acme" || n.Limits["keys"].Hard != 7 {
-		t.Fatalf("%s: %v", out.Body, err)
-	}
-	if n.Labels != nil || n.Group != 0 || n.GroupSelector != nil || n.ModifiedRevision != 0 || out.Header().Get("ETag") != "" {
-		t.Errorf("a tenant sees %s, and the headers %v", out.Body, out.Header())
-	}
-	if tenantView(&adminapi.Namespace{Move: &adminapi.Move{}}).Move != nil {
-		t.Error("a tenant sees its move")
-	}
-	caller, err := w.clientFor(secret).Caller(t.Context(), "")
-	if err != nil || !slices.Contains(caller.Operations, "get-namespace") || caller.Token.ModifiedRevision != 0 {
-		t.Errorf("%+v, %v", caller, err)
-	}
+	simulate(t, func(t *testing.T) {
+		w := newWorld(t)
+		disk := []raftfsm.SetLabel{{Key: "disk", Value: "nvme"}}
+		w.must(&raftfsm.ConfigureGroup{GroupID: 1, Labels: &disk})
+		w.must(&raftfsm.CreateNamespace{Name: "acme", Labels: []raftfsm.SetLabel{{Key: "pays", Value: "late"}}, GroupSelector: disk, Group: 1})
+		if _, err := w.client.UpdateNamespace(t.Context(), "acme", adminapi.UpdateNamespace{Limits: map[string]*adminapi.SetLimit{"keys": {Hard: 7}}}); err != nil {
+			t.Fatal(err)
+		}
+		secret := w.addToken("acme", atollpb.Role_ROLE_READ_ONLY)
+		out := serveAs(w.handler, secret, http.MethodGet, "/v1/namespaces/acme")
+		var n adminapi.Namespace
+		if err := json.Unmarshal(out.Body.Bytes(), &n); err != nil || n.Name != "acme" || n.Limits["keys"].Hard != 7 {
+			t.Fatalf("%s: %v", out.Body, err)
+		}
+		if n.Labels != nil || n.Group != 0 || n.GroupSelector != nil || n.ModifiedRevision != 0 || out.Header().Get("ETag") != "" {
+			t.Errorf("a tenant sees %s, and the headers %v", out.Body, out.Header())
+		}
+		if tenantView(&adminapi.Namespace{Move: &adminapi.Move{}}).Move != nil {
+			t.Error("a tenant sees its move")
+		}
+		caller, err := w.clientFor(secret).Caller(t.Context(), "")
+		if err != nil || !slices.Contains(caller.Operations, "get-namespace") || caller.Token.ModifiedRevision != 0 {
+			t.Errorf("%+v, %v", caller, err)
+		}
+	})
 }
 
 // A token follows its namespace through a rename, and doesn't reach the next namespace that takes the old name.
 func TestTenantAfterRenameAndDeletion(t *testing.T) {
-	w := newWorld(t)
-	tenant := w.clientFor(w.addToken("acme", atollpb.Role_ROLE_READ_WRITE))
-	id := lookUp(w.fsm.State(), "acme").Id
-	w.must(&raftfsm.UpdateNamespace{ID: id, Name: "renamed"})
-	w.must(&raftfsm.CreateNamespace{Name: "acme"})
-	if _, err := tenant.Namespace(t.Context(), "acme"); codeOf(err) != adminapi.CodeForbidden {
-		t.Errorf("the old name: %v", err)
-	}
-	if _, err := tenant.Namespace(t.Context(), "renamed"); err != nil {
-		t.Errorf("the new name: %v", err)
-	}
-	w.must(&raftfsm.DeleteNamespace{ID: id, PurgeAtMs: time.Now().Add(time.Hour).UnixMilli()})
-	if _, err := tenant.Caller(t.Context(), ""); codeOf(err) != adminapi.CodeUnauthorized {
-		t.Errorf("after the deletion: %v", err)
-	}
+	simulate(t, func(t *testing.T) {
+		w := newWorld(t)
+		tenant := w.clientFor(w.addToken("acme", atollpb.Role_ROLE_READ_WRITE))
+		id := lookUp(w.fsm.State(), "acme").Id
+		w.must(&raftfsm.UpdateNamespace{ID: id, Name: "renamed"})
+		w.must(&raftfsm.CreateNamespace{Name: "acme"})
+		if _, err := tenant.Namespace(t.Context(), "acme"); codeOf(err) != adminapi.CodeForbidden {
+			t.Errorf("the old name: %v", err)
+		}
+		if _, err := tenant.Namespace(t.Context(), "renamed"); err != nil {
+			t.Errorf("the new name: %v", err)
+		}
+		w.must(&raftfsm.DeleteNamespace{ID: id, PurgeAtMs: time.Now().Add(time.Hour).UnixMilli()})
+		if _, err := tenant.Caller(t.Context(), ""); codeOf(err) != adminapi.CodeUnauthorized {
+			t.Errorf("after the deletion: %v", err)
+		}
+	})
 }
 
 func TestTenantsDontDisplaceLastUses(t *testing.T) {

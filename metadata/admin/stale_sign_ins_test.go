@@ -10,37 +10,39 @@ import (
 )
 
 func TestP3SignInsEndWithTheirIssuer(t *testing.T) {
-	for _, format := range []uint64{signin.FingerprintFormat - 1, signin.FingerprintFormat} {
-		w := newWorldOf(t, format)
-		w.setTeam("acme", "shop")
-		for _, issuer := range w.startIssuers() {
-			w.succeeds(w.setRuleOf(issuer.name))
-			for _, bearer := range w.bobsBearers(issuer) {
-				w.tokenBy(bearer, "acme", adminapi.CreateToken{Label: temptoken.LabelCLI, ExpiresAt: new(time.Now().Add(time.Hour))})
-			}
-		}
-		recorded := format >= signin.FingerprintFormat
-		for i, original := range w.issuers.WithDefault(w.signIn) {
-			for name, c := range map[string]struct {
-				change func(*signin.Config)
-				ends   bool
-			}{
-				"a further audience": {func(c *signin.Config) { c.Audiences = []string{"more"} }, false},
-				"another name":       {func(c *signin.Config) { c.Name = "other" }, true},
-				"another URL":        {func(c *signin.Config) { c.Issuer += "/other" }, recorded || original.Name != ""},
-				"another client":     {func(c *signin.Config) { c.ClientID = "other" }, recorded},
-			} {
-				issuers := w.issuers.WithDefault(w.signIn)
-				issuers[i] = &signin.Provider{Config: original.Config}
-				c.change(&issuers[i].Config)
-				want := 0
-				if c.ends {
-					want = 5 // Two sessions and three tokens.
-				}
-				if got := len(w.State().StaleSignIns(issuers.Admits)); got != want {
-					t.Errorf("format %d: %s for the issuer %q ends %d, want %d", format, name, original.Name, got, want)
+	simulate(t, func(t *testing.T) {
+		for _, format := range []uint64{signin.FingerprintFormat - 1, signin.FingerprintFormat} {
+			w := newWorldOf(t, format)
+			w.setTeam("acme", "shop")
+			for _, issuer := range w.startIssuers() {
+				w.succeeds(w.setRuleOf(issuer.name))
+				for _, bearer := range w.bobsBearers(issuer) {
+					w.tokenBy(bearer, "acme", adminapi.CreateToken{Label: temptoken.LabelCLI, ExpiresAt: new(time.Now().Add(time.Hour))})
 				}
 			}
+			recorded := format >= signin.FingerprintFormat
+			for i, original := range w.issuers.WithDefault(w.signIn) {
+				for name, c := range map[string]struct {
+					change func(*signin.Config)
+					ends   bool
+				}{
+					"a further audience": {func(c *signin.Config) { c.Audiences = []string{"more"} }, false},
+					"another name":       {func(c *signin.Config) { c.Name = "other" }, true},
+					"another URL":        {func(c *signin.Config) { c.Issuer += "/other" }, recorded || original.Name != ""},
+					"another client":     {func(c *signin.Config) { c.ClientID = "other" }, recorded},
+				} {
+					issuers := w.issuers.WithDefault(w.signIn)
+					issuers[i] = &signin.Provider{Config: original.Config}
+					c.change(&issuers[i].Config)
+					want := 0
+					if c.ends {
+						want = 5 // Two sessions and three tokens.
+					}
+					if got := len(w.State().StaleSignIns(issuers.Admits)); got != want {
+						t.Errorf("format %d: %s for the issuer %q ends %d, want %d", format, name, original.Name, got, want)
+					}
+				}
+			}
 		}
-	}
+	})
 }

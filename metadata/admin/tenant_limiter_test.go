@@ -28,50 +28,54 @@ func (w *world) handlerWith(c Consensus, now func() time.Time) http.Handler {
 }
 
 func TestP9TenantRate(t *testing.T) {
-	w, now := newWorld(t), time.Now()
-	h := w.handlerWith(w, func() time.Time { return now })
-	reader, writer := w.addToken("acme", atollpb.Role_ROLE_READ_ONLY), w.addToken("acme", atollpb.Role_ROLE_READ_WRITE)
-	expect := func(secret string, want int) {
-		t.Helper()
-		w.reads = 0
-		for range 2 * tenantBurst {
-			out := serveAs(h, secret, http.MethodGet, "/v1/caller")
-			if out.Code != 200 && (out.Code != 429 || out.Header().Get("Retry-After") == "" || !strings.Contains(out.Body.String(), "50 API requests a second")) {
-				t.Fatalf("%d %s", out.Code, out.Body)
+	simulate(t, func(t *testing.T) {
+		w, now := newWorld(t), time.Now()
+		h := w.handlerWith(w, func() time.Time { return now })
+		reader, writer := w.addToken("acme", atollpb.Role_ROLE_READ_ONLY), w.addToken("acme", atollpb.Role_ROLE_READ_WRITE)
+		expect := func(secret string, want int) {
+			t.Helper()
+			w.reads = 0
+			for range 2 * tenantBurst {
+				out := serveAs(h, secret, http.MethodGet, "/v1/caller")
+				if out.Code != 200 && (out.Code != 429 || out.Header().Get("Retry-After") == "" || !strings.Contains(out.Body.String(), "50 API requests a second")) {
+					t.Fatalf("%d %s", out.Code, out.Body)
+				}
+			}
+			if w.reads != want {
+				t.Errorf("%s caused %d linearizable reads, want %d", secret, w.reads, want)
 			}
 		}
-		if w.reads != want {
-			t.Errorf("%s caused %d linearizable reads, want %d", secret, w.reads, want)
-		}
-	}
-	expect(reader, tenantBurst)
-	expect(writer, 0)
-	expect(w.addToken("other", atollpb.Role_ROLE_READ_ONLY), tenantBurst)
-	expect(w.addToken("default", atollpb.Role_ROLE_READ_WRITE), tenantBurst)
-	expect(adminSecret, 2*tenantBurst)
-	now = now.Add(time.Second)
-	expect(writer, tenantRequestsPerSecond)
+		expect(reader, tenantBurst)
+		expect(writer, 0)
+		expect(w.addToken("other", atollpb.Role_ROLE_READ_ONLY), tenantBurst)
+		expect(w.addToken("default", atollpb.Role_ROLE_READ_WRITE), tenantBurst)
+		expect(adminSecret, 2*tenantBurst)
+		now = now.Add(time.Second)
+		expect(writer, tenantRequestsPerSecond)
 
-	// A follower that doesn't have a token yet must read first, but the limit holds there too.
-	w.role, w.behind = "follower", w.fsm.State()
-	if out := serveAs(h, w.addToken("acme", atollpb.Role_ROLE_READ_ONLY), http.MethodGet, "/v1/caller"); out.Code != 429 {
-		t.Errorf("a new token at a follower: %d", out.Code)
-	}
+		// A follower that doesn't have a token yet must read first, but the limit holds there too.
+		w.role, w.behind = "follower", w.fsm.State()
+		if out := serveAs(h, w.addToken("acme", atollpb.Role_ROLE_READ_ONLY), http.MethodGet, "/v1/caller"); out.Code != 429 {
+			t.Errorf("a new token at a follower: %d", out.Code)
+		}
+	})
 }
 
 // The holder of an expired token must not be able to use up the namespace's requests.
 func TestExpiredTenantTokenIsNotCounted(t *testing.T) {
-	w, now := newWorld(t), time.Now().Add(time.Hour)
-	id := w.must(&raftfsm.CreateNamespace{Name: "acme"}).NamespaceID
-	w.must(&raftfsm.CreateToken{NamespaceID: id, Token: raftfsm.NewToken{
-		ID: "t", Hash: consensus.HashSecret(w.fsm.State().Cluster().TokenKey, "expired"), Role: atollpb.Role_ROLE_READ_ONLY, ExpiresMs: now.UnixMilli(),
-	}})
-	a := &api{Config: Config{Consensus: w, Now: func() time.Time { return now }}}
-	r := httptest.NewRequest(http.MethodGet, "/v1/caller", nil)
-	r.Header.Set("Authorization", "Bearer expired")
-	if _, err := a.authenticate(r); err == nil || len(a.tenants.loads) > 0 || w.reads > 0 {
-		t.Errorf("%v, with %d tenants counted and %d reads", err, len(a.tenants.loads), w.reads)
-	}
+	simulate(t, func(t *testing.T) {
+		w, now := newWorld(t), time.Now().Add(time.Hour)
+		id := w.must(&raftfsm.CreateNamespace{Name: "acme"}).NamespaceID
+		w.must(&raftfsm.CreateToken{NamespaceID: id, Token: raftfsm.NewToken{
+			ID: "t", Hash: consensus.HashSecret(w.fsm.State().Cluster().TokenKey, "expired"), Role: atollpb.Role_ROLE_READ_ONLY, ExpiresMs: now.UnixMilli(),
+		}})
+		a := &api{Config: Config{Consensus: w, Now: func() time.Time { return now }}}
+		r := httptest.NewRequest(http.MethodGet, "/v1/caller", nil)
+		r.Header.Set("Authorization", "Bearer expired")
+		if _, err := a.authenticate(r); err == nil || len(a.tenants.loads) > 0 || w.reads > 0 {
+			t.Errorf("%v, with %d tenants counted and %d reads", err, len(a.tenants.loads), w.reads)
+		}
+	})
 }
 
 // stalled is a Consensus whose reads and proposals wait until resume is closed.
@@ -94,9 +98,9 @@ func (s stalled) Propose(ctx context.Context, c raftfsm.Command, o consensus.Pro
 }
 
 func TestP9TenantRequestsInFlight(t *testing.T) {
-	w := newWorld(t)
-	secret := w.addToken("acme", atollpb.Role_ROLE_READ_ONLY)
-	bubbletest.Run(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		w := newWorld(t)
+		secret := w.addToken("acme", atollpb.Role_ROLE_READ_ONLY)
 		slow := stalled{w, make(chan struct{})}
 		h := w.handlerWith(slow, nil)
 		var requests sync.WaitGroup

@@ -25,18 +25,20 @@ func (n *lostNode) unflush(r *atollpb.UnflushRequest, reply any) error {
 
 // Requests about flushes go to the primary, and its refusal reaches the caller.
 func TestUnflush(t *testing.T) {
-	w := newWorld(t)
-	w.must(&raftfsm.RegisterNode{NodeID: "data-2", Incarnation: "i1", RESPAddr: "127.0.0.1:1", ClusterAddr: "127.0.0.1:2", Version: "1", NewHistoryID: "h1", FormatVersion: rpc.FormatNewest})
-	w.must(&raftfsm.CreateNamespace{Name: "acme"})
-	w.serve(time.Hour)
-	list, err := w.client.UndoableFlushes(t.Context(), "acme")
-	if err != nil || len(list.Flushes) != 1 || list.Flushes[0].ID != 7 || list.Flushes[0].Databases[0] != (adminapi.FlushedDatabase{DB: 3, Keys: 5, Bytes: 60}) {
-		t.Fatalf("%+v, %v", list, err)
-	}
-	if _, err := w.client.UndoFlush(t.Context(), "acme", adminapi.Unflush{Flush: 7}); err != nil {
-		t.Error(err)
-	}
-	if _, err := w.client.UndoFlush(t.Context(), "acme", adminapi.Unflush{Flush: 8}); codeOf(err) != adminapi.CodePrecondition {
-		t.Errorf("a flush that is gone: %v", err)
-	}
+	simulate(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.must(&raftfsm.RegisterNode{NodeID: "data-2", Incarnation: "i1", RESPAddr: "127.0.0.1:1", ClusterAddr: "127.0.0.1:2", Version: "1", NewHistoryID: "h1", FormatVersion: rpc.FormatNewest})
+		w.must(&raftfsm.CreateNamespace{Name: "acme"})
+		w.serve(time.Hour)
+		list, err := w.client.UndoableFlushes(t.Context(), "acme")
+		if err != nil || len(list.Flushes) != 1 || list.Flushes[0].ID != 7 || list.Flushes[0].Databases[0] != (adminapi.FlushedDatabase{DB: 3, Keys: 5, Bytes: 60}) {
+			t.Fatalf("%+v, %v", list, err)
+		}
+		if _, err := w.client.UndoFlush(t.Context(), "acme", adminapi.Unflush{Flush: 7}); err != nil {
+			t.Error(err)
+		}
+		if _, err := w.client.UndoFlush(t.Context(), "acme", adminapi.Unflush{Flush: 8}); codeOf(err) != adminapi.CodePrecondition {
+			t.Errorf("a flush that is gone: %v", err)
+		}
+	})
 }

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/metadata/internal/hosttest"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -60,6 +61,17 @@ type fake struct {
 	frozen   chan struct{} // closed: the machine is cut off
 	server   *grpc.Server
 	listener *bufconn.Listener
+}
+
+// simulate runs body on a simulated network and in simulated time. The test must not be parallel, and body can't have subtests.
+func simulate(t *testing.T, body func(*testing.T)) {
+	t.Helper()
+	now := time.Now()
+	bubbletest.Run(t, func(t *testing.T) {
+		time.Sleep(time.Until(now)) // A bubble begins in the year 2000.
+		hosttest.Begin(t)
+		body(t)
+	})
 }
 
 // inRig runs a test on a group of three in-sync nodes, with node a as the primary and failover enabled.

@@ -52,32 +52,34 @@ func (l *usageLeader) report(node string, begin bool, uses ...*atollpb.Namespace
 
 // Every scrape of the metrics asks for the namespaces at a limit. That must not make the leader score each report.
 func TestRankingIsUpdatedOnlyWhileItIsWatched(t *testing.T) {
-	l := newUsageLeader(t)
-	id := l.do(&raftfsm.CreateNamespace{Name: "a", Limits: []raftfsm.SetLimit{{Kind: raftfsm.LimitKeys, Hard: 10}}})
-	// scored reports a number of keys, and returns whether the ranking has them after the next tick at now.
-	scored := func(keys uint64, now time.Time) bool {
-		l.report("n1", false, &atollpb.NamespaceUse{NamespaceId: id, Keys: keys})
-		l.maintainRanking(now)
-		return slices.Contains(l.ranker.ranking.AtLimit(), id) == (keys == 10)
-	}
-	l.report("n1", true)
-	l.localNamespacesAtLimit()
-	if scored(10, time.Now()) {
-		t.Error("the diagnosis has started updates in the background")
-	}
-	if got := l.localNamespacesAtLimit(); !slices.Equal(got, []uint64{id}) {
-		t.Errorf("%v are at a limit, want %d", got, id)
-	}
-	l.localNamespacesByPressure(&atollpb.PressureQuery{Limit: 1})
-	if !scored(1, l.ranker.orderedAt) {
-		t.Error("the ranking is not updated while it is watched")
-	}
-	if scored(10, time.Now().Add(rankingWarmMax)) {
-		t.Error("the updates in the background don't end")
-	}
-	l.maintainRanking(time.Now().Add(rankingIdleMax))
-	l.report("n1", false, &atollpb.NamespaceUse{NamespaceId: id, Keys: 2})
-	if l.ranker.ranking != nil || l.rescore != nil {
-		t.Error("an unused ranking stays in memory")
-	}
+	simulate(t, func(t *testing.T) {
+		l := newUsageLeader(t)
+		id := l.do(&raftfsm.CreateNamespace{Name: "a", Limits: []raftfsm.SetLimit{{Kind: raftfsm.LimitKeys, Hard: 10}}})
+		// scored reports a number of keys, and returns whether the ranking has them after the next tick at now.
+		scored := func(keys uint64, now time.Time) bool {
+			l.report("n1", false, &atollpb.NamespaceUse{NamespaceId: id, Keys: keys})
+			l.maintainRanking(now)
+			return slices.Contains(l.ranker.ranking.AtLimit(), id) == (keys == 10)
+		}
+		l.report("n1", true)
+		l.localNamespacesAtLimit()
+		if scored(10, time.Now()) {
+			t.Error("the diagnosis has started updates in the background")
+		}
+		if got := l.localNamespacesAtLimit(); !slices.Equal(got, []uint64{id}) {
+			t.Errorf("%v are at a limit, want %d", got, id)
+		}
+		l.localNamespacesByPressure(&atollpb.PressureQuery{Limit: 1})
+		if !scored(1, l.ranker.orderedAt) {
+			t.Error("the ranking is not updated while it is watched")
+		}
+		if scored(10, time.Now().Add(rankingWarmMax)) {
+			t.Error("the updates in the background don't end")
+		}
+		l.maintainRanking(time.Now().Add(rankingIdleMax))
+		l.report("n1", false, &atollpb.NamespaceUse{NamespaceId: id, Keys: 2})
+		if l.ranker.ranking != nil || l.rescore != nil {
+			t.Error("an unused ranking stays in memory")
+		}
+	})
 }

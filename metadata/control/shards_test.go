@@ -28,30 +28,32 @@ func TestShardsAreSpreadByRoom(t *testing.T) {
 }
 
 func TestHistoryAndPressureOfShards(t *testing.T) {
-	l := newUsageLeader(t)
-	l.do(&raftfsm.CreateGroup{ID: 2})
-	l.register("p2", 2)
-	a, b := l.do(&raftfsm.ReserveShardID{}), l.do(&raftfsm.ReserveShardID{})
-	limits := []raftfsm.SetLimit{{Kind: raftfsm.LimitKeys, Soft: 49, Hard: 100}}
-	id := l.do(&raftfsm.CreateNamespace{Name: "wide", Limits: limits, Shards: []raftfsm.NewShard{{ID: placement.ShardID(a), Group: 1}, {ID: placement.ShardID(b), Group: 2}}})
-	other := l.do(&raftfsm.CreateNamespace{Name: "other", Limits: limits})
-	report := func(node string, shards ...*atollpb.ShardUse) []*atollpb.UsagePoint {
-		l.report(node, false, &atollpb.NamespaceUse{NamespaceId: id, Shards: shards, Activity: &atollpb.NamespaceActivity{Commands: 1}})
-		l.report("n1", false, &atollpb.NamespaceUse{NamespaceId: other, Keys: 90})
-		return l.localUsageHistory(id)
-	}
-	if points := report("n1", &atollpb.ShardUse{ShardId: a, Keys: 2}, &atollpb.ShardUse{ShardId: b, Keys: 7}); points != nil {
-		t.Errorf("the history has a part of the namespace: %v", points)
-	}
-	if points := report("p2", &atollpb.ShardUse{ShardId: b, Keys: 48}); len(points) == 0 || points[len(points)-1].Keys != 50 {
-		t.Errorf("the history is %v, want 50 keys", points)
-	}
-	if got := l.localNamespacesByPressure(&atollpb.PressureQuery{Limit: 2}); !slices.Equal(got, []uint64{id, other}) {
-		t.Errorf("the order is %v, want the namespace with a nearly full shard first", got)
-	}
-	var log strings.Builder
-	l.log = slog.New(slog.NewTextHandler(&log, nil))
-	if l.logSoftLimits(); !strings.Contains(log.String(), "limit=keys keys=50") {
-		t.Errorf("the log has %q", &log)
-	}
+	simulate(t, func(t *testing.T) {
+		l := newUsageLeader(t)
+		l.do(&raftfsm.CreateGroup{ID: 2})
+		l.register("p2", 2)
+		a, b := l.do(&raftfsm.ReserveShardID{}), l.do(&raftfsm.ReserveShardID{})
+		limits := []raftfsm.SetLimit{{Kind: raftfsm.LimitKeys, Soft: 49, Hard: 100}}
+		id := l.do(&raftfsm.CreateNamespace{Name: "wide", Limits: limits, Shards: []raftfsm.NewShard{{ID: placement.ShardID(a), Group: 1}, {ID: placement.ShardID(b), Group: 2}}})
+		other := l.do(&raftfsm.CreateNamespace{Name: "other", Limits: limits})
+		report := func(node string, shards ...*atollpb.ShardUse) []*atollpb.UsagePoint {
+			l.report(node, false, &atollpb.NamespaceUse{NamespaceId: id, Shards: shards, Activity: &atollpb.NamespaceActivity{Commands: 1}})
+			l.report("n1", false, &atollpb.NamespaceUse{NamespaceId: other, Keys: 90})
+			return l.localUsageHistory(id)
+		}
+		if points := report("n1", &atollpb.ShardUse{ShardId: a, Keys: 2}, &atollpb.ShardUse{ShardId: b, Keys: 7}); points != nil {
+			t.Errorf("the history has a part of the namespace: %v", points)
+		}
+		if points := report("p2", &atollpb.ShardUse{ShardId: b, Keys: 48}); len(points) == 0 || points[len(points)-1].Keys != 50 {
+			t.Errorf("the history is %v, want 50 keys", points)
+		}
+		if got := l.localNamespacesByPressure(&atollpb.PressureQuery{Limit: 2}); !slices.Equal(got, []uint64{id, other}) {
+			t.Errorf("the order is %v, want the namespace with a nearly full shard first", got)
+		}
+		var log strings.Builder
+		l.log = slog.New(slog.NewTextHandler(&log, nil))
+		if l.logSoftLimits(); !strings.Contains(log.String(), "limit=keys keys=50") {
+			t.Errorf("the log has %q", &log)
+		}
+	})
 }

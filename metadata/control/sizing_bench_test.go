@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"log/slog"
-	"net"
 	"path/filepath"
 	"runtime"
 	"sync"
@@ -17,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/atolldb/atoll/metadata/consensus"
+	"github.com/atolldb/atoll/metadata/internal/hosttest"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -112,12 +112,11 @@ func heapBytes() int64 {
 
 // sizingLeader returns the Controller of a new cluster of one voter, and its term. The Controller doesn't run.
 func sizingLeader(b testing.TB) (*Controller, uint64) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	must(b, err)
+	listener := hosttest.Listen(b, "127.0.0.1:0")
 	dir, log := b.TempDir(), slog.New(slog.DiscardHandler)
 	node, err := consensus.Open(consensus.Config{
 		Dir: dir, NodeID: "meta", ClusterAddr: listener.Addr().String(), HTTPAddr: listener.Addr().String(), Listener: listener,
-		AdminTokenFile: filepath.Join(dir, "admin-token"), Log: log, TimeoutScale: 10,
+		AdminTokenFile: filepath.Join(dir, "admin-token"), Log: log, TimeoutScale: 10, Machine: hosttest.WithInstantDisk(),
 	})
 	must(b, err)
 	ctx, stop := context.WithCancel(context.Background())

@@ -26,55 +26,57 @@ func (n *node) fakeProblem(code, subject string) {
 }
 
 func TestEveryKindOfProblemLinksToItsForms(t *testing.T) {
-	t.Parallel()
-	n := newNode(t)
-	n.createNamespace("a?b")
-	_, err := n.admin.CreateGroup(t.Context(), adminapi.CreateGroup{})
-	n.must(err)
-	admin, viewer := n.signIn(""), n.signIn(n.createToken("default", "viewer").Secret)
-	unknown := remedies()
-	for _, kind := range diagnosis.Kinds() {
-		forms := unknown[kind.Code]
-		delete(unknown, kind.Code)
-		if slices.Contains(strings.Fields(withoutForm), kind.Code) == (len(forms) > 0) {
-			t.Errorf("%s must be either in remedies or in withoutForm", kind.Code)
+	simulate(t, func(t *testing.T) {
+		n := newNode(t)
+		n.createNamespace("a?b")
+		_, err := n.admin.CreateGroup(t.Context(), adminapi.CreateGroup{})
+		n.must(err)
+		admin, viewer := n.signIn(""), n.signIn(n.createToken("default", "viewer").Secret)
+		unknown := remedies()
+		for _, kind := range diagnosis.Kinds() {
+			forms := unknown[kind.Code]
+			delete(unknown, kind.Code)
+			if slices.Contains(strings.Fields(withoutForm), kind.Code) == (len(forms) > 0) {
+				t.Errorf("%s must be either in remedies or in withoutForm", kind.Code)
+			}
+			if len(forms) == 0 {
+				continue
+			}
+			subject := "namespace a?b"
+			if strings.HasPrefix(kind.Code, "backup") {
+				subject = "backups of group 2"
+			}
+			n.fakeProblem(kind.Code, subject)
+			links := linksIn(admin.Get("/").ByID("verdict"), "button")
+			if len(links) != len(forms) {
+				t.Errorf("%s: an admin gets the links %v, want %v", kind.Code, links, forms)
+			}
+			for _, link := range links {
+				admin.Get(link).Want(http.StatusOK).Form()
+			}
+			if links := linksIn(viewer.Get("/").ByID("verdict"), "button"); links != nil {
+				t.Errorf("%s: a viewer gets the links %v", kind.Code, links)
+			}
 		}
-		if len(forms) == 0 {
-			continue
+		for code := range unknown {
+			t.Errorf("there is no kind of problem with the code %s", code)
 		}
-		subject := "namespace a?b"
-		if strings.HasPrefix(kind.Code, "backup") {
-			subject = "backups of group 2"
-		}
-		n.fakeProblem(kind.Code, subject)
-		links := linksIn(admin.Get("/").ByID("verdict"), "button")
-		if len(links) != len(forms) {
-			t.Errorf("%s: an admin gets the links %v, want %v", kind.Code, links, forms)
-		}
-		for _, link := range links {
-			admin.Get(link).Want(http.StatusOK).Form()
-		}
-		if links := linksIn(viewer.Get("/").ByID("verdict"), "button"); links != nil {
-			t.Errorf("%s: a viewer gets the links %v", kind.Code, links)
-		}
-	}
-	for code := range unknown {
-		t.Errorf("there is no kind of problem with the code %s", code)
-	}
+	})
 }
 
 func TestAdviceDependsOnTheNamespace(t *testing.T) {
-	t.Parallel()
-	n := newNode(t)
-	operator := n.signIn(n.createToken("default", "operator").Secret)
-	for subject, want := range map[string][]string{
-		"namespace acme":                        {"/namespaces/acme/limits"},
-		"namespace " + raftfsm.DefaultNamespace: nil, // Only an admin may change it.
-		"":                                      nil, // The entry that counts the problems that are not listed.
-	} {
-		n.fakeProblem("namespace_at_limit", subject)
-		if got := linksIn(operator.Get("/").ByID("verdict"), "button"); !slices.Equal(got, want) {
-			t.Errorf("%q: got %v, want %v", subject, got, want)
+	simulate(t, func(t *testing.T) {
+		n := newNode(t)
+		operator := n.signIn(n.createToken("default", "operator").Secret)
+		for subject, want := range map[string][]string{
+			"namespace acme":                        {"/namespaces/acme/limits"},
+			"namespace " + raftfsm.DefaultNamespace: nil, // Only an admin may change it.
+			"":                                      nil, // The entry that counts the problems that are not listed.
+		} {
+			n.fakeProblem("namespace_at_limit", subject)
+			if got := linksIn(operator.Get("/").ByID("verdict"), "button"); !slices.Equal(got, want) {
+				t.Errorf("%q: got %v, want %v", subject, got, want)
+			}
 		}
-	}
+	})
 }

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -24,10 +23,23 @@ import (
 	"github.com/atolldb/atoll/metadata/admin"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/metadata/internal/hosttest"
 	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
 func TestMain(m *testing.M) { maintest.Run(m) }
+
+// simulate runs body on a simulated network and in simulated time. The test must not be parallel, and body can't have subtests.
+func simulate(t *testing.T, body func(*testing.T)) {
+	t.Helper()
+	now := time.Now()
+	bubbletest.Run(t, func(t *testing.T) {
+		time.Sleep(time.Until(now)) // A bubble begins in the year 2000.
+		hosttest.Begin(t)
+		body(t)
+	})
+}
 
 // node is a console in front of the real admin API and a Raft group of one voter. There are no data nodes, so the API
 // answers requests for keys with the status 503.
@@ -48,12 +60,15 @@ type node struct {
 
 func newNode(t *testing.T) *node {
 	n, dir := &node{T: t}, t.TempDir()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	n.must(err)
+	l := hosttest.Listen(t, "127.0.0.1:0")
 	addr, tokenFile := l.Addr().String(), filepath.Join(dir, "admin-token")
-	n.raft, err = consensus.Open(consensus.Config{Dir: dir, NodeID: "m1", ClusterAddr: addr, HTTPAddr: addr, Listener: l, AdminTokenFile: tokenFile, Log: n.logger()})
+	var err error
+	n.raft, err = consensus.Open(consensus.Config{
+		Dir: dir, NodeID: "m1", ClusterAddr: addr, HTTPAddr: addr, Listener: l, AdminTokenFile: tokenFile, Log: n.logger(),
+		Machine: hosttest.WithInstantDisk(), DialRaft: hosttest.DialRaft, DialOptions: hosttest.DialOptions(),
+	})
 	n.must(err)
-	controller := control.New(control.Config{Node: n.raft, Log: n.logger()})
+	controller := control.New(control.Config{Node: n.raft, Log: n.logger(), Machine: hosttest.WithInstantDisk()})
 	ctx, stop := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { controller.Run(ctx) })
@@ -144,17 +159,13 @@ func (n *node) console(externalURL string) *Console {
 }
 
 // serve returns the URL of a new server.
-func (n *node) serve(h http.Handler) string {
-	server := httptest.NewServer(h)
-	n.Cleanup(server.Close)
-	return server.URL
-}
+func (n *node) serve(h http.Handler) string { return hosttest.Serve(n, h) }
 
 func (n *node) apiClient(token string) *adminapi.Client {
 	return adminapi.NewClientWithTransport(handlerTransport{handler: n.api, remoteAddr: "127.0.0.1:1"}, token)
 }
 
-func (n *node) visitor() *webtest.Client { return webtest.NewClient(n, n.url) }
+func (n *node) visitor() *webtest.Client { return webtest.NewClientOn(n, hosttest.Machine(), n.url) }
 
 // signIn returns a browser with a session. An empty token means the admin's.
 func (n *node) signIn(token string) *webtest.Client {

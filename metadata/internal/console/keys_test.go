@@ -50,26 +50,27 @@ func TestBreadcrumbIsBounded(t *testing.T) {
 }
 
 func TestKeysAreListedBelowFormat4(t *testing.T) {
-	t.Parallel()
-	n := newNode(t)
-	n.createNamespace("acme")
-	b := n.signIn("")
-	n.interceptAPI(func(w http.ResponseWriter, r *http.Request) {
-		switch q := r.URL.Query(); {
-		case !strings.HasSuffix(r.URL.Path, "/keys"):
-			n.api.ServeHTTP(w, r)
-		case q.Has("folders") || q.Has("pattern"):
-			w.Header().Set("Content-Type", "application/problem+json")
-			w.WriteHeader(http.StatusConflict)
-			json.NewEncoder(w).Encode(adminapi.Problem{Type: adminapi.ProblemPrefix + adminapi.CodeUpgradePending, Status: http.StatusConflict, Detail: "not upgraded"})
-		default:
-			json.NewEncoder(w).Encode(adminapi.KeyList{Keys: []adminapi.Key{{Name: adminapi.Text{Text: "user:1", Bytes: 6}}}})
+	simulate(t, func(t *testing.T) {
+		n := newNode(t)
+		n.createNamespace("acme")
+		b := n.signIn("")
+		n.interceptAPI(func(w http.ResponseWriter, r *http.Request) {
+			switch q := r.URL.Query(); {
+			case !strings.HasSuffix(r.URL.Path, "/keys"):
+				n.api.ServeHTTP(w, r)
+			case q.Has("folders") || q.Has("pattern"):
+				w.Header().Set("Content-Type", "application/problem+json")
+				w.WriteHeader(http.StatusConflict)
+				json.NewEncoder(w).Encode(adminapi.Problem{Type: adminapi.ProblemPrefix + adminapi.CodeUpgradePending, Status: http.StatusConflict, Detail: "not upgraded"})
+			default:
+				json.NewEncoder(w).Encode(adminapi.KeyList{Keys: []adminapi.Key{{Name: adminapi.Text{Text: "user:1", Bytes: 6}}}})
+			}
+		})
+		for _, search := range []string{"", "user:", "user:*"} {
+			if p := b.Get("/namespaces/acme/keys?prefix="+search).Want(http.StatusOK, "user:1"); strings.Contains(p.Body, "Flat list") {
+				t.Errorf("%q offers a choice of views", search)
+			}
 		}
+		b.Get("/namespaces/acme/keys?prefix=*:1").Want(http.StatusConflict, "Not upgraded")
 	})
-	for _, search := range []string{"", "user:", "user:*"} {
-		if p := b.Get("/namespaces/acme/keys?prefix="+search).Want(http.StatusOK, "user:1"); strings.Contains(p.Body, "Flat list") {
-			t.Errorf("%q offers a choice of views", search)
-		}
-	}
-	b.Get("/namespaces/acme/keys?prefix=*:1").Want(http.StatusConflict, "Not upgraded")
 }

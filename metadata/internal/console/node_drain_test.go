@@ -21,18 +21,19 @@ func (n *node) addPrimaryAndReplica() (replica string) {
 }
 
 func TestNodeDrainFormRefusesAndWarns(t *testing.T) {
-	t.Parallel()
-	n := newNode(t)
-	n.addPrimaryAndReplica()
-	b := n.signIn("")
-	b.Get("/data-nodes/n9/drain").Want(http.StatusNotFound)
-	n.unchanged("draining a primary without a successor", func() {
-		const refusal = "no node that can become primary"
-		b.Get("/data-nodes/n1/drain").Want(http.StatusOK, refusal).Submit().Want(http.StatusConflict, refusal)
+	simulate(t, func(t *testing.T) {
+		n := newNode(t)
+		n.addPrimaryAndReplica()
+		b := n.signIn("")
+		b.Get("/data-nodes/n9/drain").Want(http.StatusNotFound)
+		n.unchanged("draining a primary without a successor", func() {
+			const refusal = "no node that can become primary"
+			b.Get("/data-nodes/n1/drain").Want(http.StatusOK, refusal).Submit().Want(http.StatusConflict, refusal)
+		})
+		n.fakeReplies(map[string]string{
+			"/v1/groups/1": `{"primary":"n1","min_insync":2,"members":[{"id":"n1","in_sync":true},{"id":"n2","in_sync":true},{"id":"n3"}]}`,
+			"/v1/cluster":  `{"voters":[{"id":"n1"},{"id":"n2"},{"id":"n3","live":false}]}`,
+		})
+		b.Get("/data-nodes/n2/drain").Want(http.StatusOK, "writes are refused", "no majority")
 	})
-	n.fakeReplies(map[string]string{
-		"/v1/groups/1": `{"primary":"n1","min_insync":2,"members":[{"id":"n1","in_sync":true},{"id":"n2","in_sync":true},{"id":"n3"}]}`,
-		"/v1/cluster":  `{"voters":[{"id":"n1"},{"id":"n2"},{"id":"n3","live":false}]}`,
-	})
-	b.Get("/data-nodes/n2/drain").Want(http.StatusOK, "writes are refused", "no majority")
 }

@@ -9,25 +9,27 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/internal/webtest"
+	"github.com/atolldb/atoll/metadata/internal/hosttest"
 )
 
 func TestCurlUsesTheConsolesAddress(t *testing.T) {
-	t.Parallel()
-	n := newNode(t)
-	const page = "/reference?operation=get-namespace"
-	n.signIn("").Get(page).Want(http.StatusOK, `curl "`+n.url+`/v1/namespaces/acme"`)
-	n.signIn("").Get(page, "X-Forwarded-Proto", "https").Want(http.StatusOK, `curl "https://127.0.0.1:`)
-	n.signIn(n.createNamespace("$(a)!`b`").Token.Secret).Get(page).Want(http.StatusOK, `/v1/namespaces/%24%28a%29%21%60b%60"`)
+	simulate(t, func(t *testing.T) {
+		n := newNode(t)
+		const page = "/reference?operation=get-namespace"
+		n.signIn("").Get(page).Want(http.StatusOK, `curl "`+n.url+`/v1/namespaces/acme"`)
+		n.signIn("").Get(page, "X-Forwarded-Proto", "https").Want(http.StatusOK, `curl "https://127.0.0.1:`)
+		n.signIn(n.createNamespace("$(a)!`b`").Token.Secret).Get(page).Want(http.StatusOK, `/v1/namespaces/%24%28a%29%21%60b%60"`)
 
-	b := webtest.NewClient(t, n.serve(n.console("http://proxy.example")))
-	session := b.Get("/sign-in").Submit("token", n.adminToken).Header.Get("Set-Cookie")
-	b.Get(page).Want(http.StatusOK, `curl "http://proxy.example/v1/`)
-	r, w := httptest.NewRequest(http.MethodGet, "http://proxy.example/atoll"+page, nil), httptest.NewRecorder()
-	r.Header.Set("Cookie", session)
-	n.console("http://proxy.example/atoll/").ServeHTTP(w, r)
-	if body := w.Body.String(); !strings.Contains(body, "http://proxy.example/atoll/v1/") {
-		t.Errorf("behind a proxy that passes its host on: %d %s", w.Code, body)
-	}
+		b := webtest.NewClientOn(t, hosttest.Machine(), n.serve(n.console("http://proxy.example")))
+		session := b.Get("/sign-in").Submit("token", n.adminToken).Header.Get("Set-Cookie")
+		b.Get(page).Want(http.StatusOK, `curl "http://proxy.example/v1/`)
+		r, w := httptest.NewRequest(http.MethodGet, "http://proxy.example/atoll"+page, nil), httptest.NewRecorder()
+		r.Header.Set("Cookie", session)
+		n.console("http://proxy.example/atoll/").ServeHTTP(w, r)
+		if body := w.Body.String(); !strings.Contains(body, "http://proxy.example/atoll/v1/") {
+			t.Errorf("behind a proxy that passes its host on: %d %s", w.Code, body)
+		}
+	})
 }
 
 func TestCurlQuotesTheBody(t *testing.T) {

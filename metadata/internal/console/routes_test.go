@@ -37,23 +37,24 @@ func TestRoutesMatchAPI(t *testing.T) {
 	}
 	for _, route := range sampletest.Cases(t, 3, Routes()) {
 		t.Run(route.Path, func(t *testing.T) {
-			t.Parallel()
-			c := newComparison(t, route)
-			// Allowed changes come last, because they may delete or suspend what the other requests need.
-			var changes []func()
-			for _, u := range c.users {
-				changes = append(changes, c.compare(u)...)
-			}
-			for _, change := range changes {
-				change()
-			}
-			want, ok := callsInstead[route.Path]
-			if !ok {
-				want = route.Operation
-			}
-			if !c.called[want] {
-				t.Errorf("the route never calls %s, only %v; if its form needs other values, add them to formValues", want, c.called)
-			}
+			simulate(t, func(t *testing.T) {
+				c := newComparison(t, route)
+				// Allowed changes come last, because they may delete or suspend what the other requests need.
+				var changes []func()
+				for _, u := range c.users {
+					changes = append(changes, c.compare(u)...)
+				}
+				for _, change := range changes {
+					change()
+				}
+				want, ok := callsInstead[route.Path]
+				if !ok {
+					want = route.Operation
+				}
+				if !c.called[want] {
+					t.Errorf("the route never calls %s, only %v; if its form needs other values, add them to formValues", want, c.called)
+				}
+			})
 		})
 	}
 }

@@ -69,69 +69,71 @@ func (n *node) addTwoGroups() {
 // TestEverySetting takes each row of the table through the form for a new namespace, the form that changes it, and the
 // settings page.
 func TestEverySetting(t *testing.T) {
-	t.Parallel()
-	n := newNode(t)
-	n.addTwoGroups()
-	b := n.signIn("")
-	squeeze := func(text string) string { return strings.Join(strings.Fields(text), "") }
-	for s := range setting.All() {
-		c := caseOf(s)
-		check := func(name string, want bool) {
-			t.Helper()
-			page := webtest.Text(b.Get("/namespaces/" + name + "/settings").Want(http.StatusOK).ByID("settings"))
-			if c.isSet(n.namespace(name)) != want || strings.Contains(squeeze(page), squeeze(c.shown)) != want {
-				t.Errorf("%s: want it set: %t; the namespace is %+v, and the page says %q", name, want, n.namespace(name), page)
+	simulate(t, func(t *testing.T) {
+		n := newNode(t)
+		n.addTwoGroups()
+		b := n.signIn("")
+		squeeze := func(text string) string { return strings.Join(strings.Fields(text), "") }
+		for s := range setting.All() {
+			c := caseOf(s)
+			check := func(name string, want bool) {
+				t.Helper()
+				page := webtest.Text(b.Get("/namespaces/" + name + "/settings").Want(http.StatusOK).ByID("settings"))
+				if c.isSet(n.namespace(name)) != want || strings.Contains(squeeze(page), squeeze(c.shown)) != want {
+					t.Errorf("%s: want it set: %t; the namespace is %+v, and the page says %q", name, want, n.namespace(name), page)
+				}
+			}
+			if s.SettableAtCreation() {
+				b.Get("/new-namespace").Submit(append(c.fields, "name", "new-"+s.Name)...).Want(http.StatusOK, "Namespace created")
+				check("new-"+s.Name, true)
+			}
+			if c.form == "" {
+				continue
+			}
+			n.createNamespace(s.Name)
+			check(s.Name, false)
+			base := "/namespaces/" + s.Name + "/"
+			p := b.Get(base + c.form).Submit(c.fields...)
+			if p.Status == http.StatusUnprocessableEntity {
+				p = p.Submit("confirm", s.Name)
+			}
+			p.Want(http.StatusSeeOther)
+			check(s.Name, true)
+			n.unchanged("saving the form with "+s.Name+" as it is shown", func() { b.Get(base + "edit").Submit().Want(http.StatusSeeOther) })
+			if c.form == "edit" {
+				_, defaults := b.Get("/namespaces/default/edit").Form()
+				b.Get(base+"edit").Submit(s.JSONName(), defaults.Get(s.JSONName())).Want(http.StatusSeeOther)
+				check(s.Name, false)
 			}
 		}
-		if s.SettableAtCreation() {
-			b.Get("/new-namespace").Submit(append(c.fields, "name", "new-"+s.Name)...).Want(http.StatusOK, "Namespace created")
-			check("new-"+s.Name, true)
-		}
-		if c.form == "" {
-			continue
-		}
-		n.createNamespace(s.Name)
-		check(s.Name, false)
-		base := "/namespaces/" + s.Name + "/"
-		p := b.Get(base + c.form).Submit(c.fields...)
-		if p.Status == http.StatusUnprocessableEntity {
-			p = p.Submit("confirm", s.Name)
-		}
-		p.Want(http.StatusSeeOther)
-		check(s.Name, true)
-		n.unchanged("saving the form with "+s.Name+" as it is shown", func() { b.Get(base + "edit").Submit().Want(http.StatusSeeOther) })
-		if c.form == "edit" {
-			_, defaults := b.Get("/namespaces/default/edit").Form()
-			b.Get(base+"edit").Submit(s.JSONName(), defaults.Get(s.JSONName())).Want(http.StatusSeeOther)
-			check(s.Name, false)
-		}
-	}
+	})
 }
 
 // During an upgrade, the form must neither name settings that the cluster would refuse, nor reset those that the node
 // which showed the form didn't know.
 func TestSettingsFormDuringAnUpgrade(t *testing.T) {
-	t.Parallel()
-	n := newNode(t)
-	n.createNamespace("acme")
-	b := n.signIn("")
-	b.Get("/namespaces/acme/edit").Submit("notify_events", "xE").Want(http.StatusSeeOther)
-	var sent []byte
-	n.interceptAPI(func(w http.ResponseWriter, r *http.Request) {
-		switch {
-		case r.URL.Path == "/v1/cluster":
-			_, _ = io.WriteString(w, `{"format_version":1}`)
-		case r.Method == http.MethodPatch:
-			sent, _ = io.ReadAll(r.Body)
-			_, _ = io.WriteString(w, `{}`)
-		default:
-			n.api.ServeHTTP(w, r)
+	simulate(t, func(t *testing.T) {
+		n := newNode(t)
+		n.createNamespace("acme")
+		b := n.signIn("")
+		b.Get("/namespaces/acme/edit").Submit("notify_events", "xE").Want(http.StatusSeeOther)
+		var sent []byte
+		n.interceptAPI(func(w http.ResponseWriter, r *http.Request) {
+			switch {
+			case r.URL.Path == "/v1/cluster":
+				_, _ = io.WriteString(w, `{"format_version":1}`)
+			case r.Method == http.MethodPatch:
+				sent, _ = io.ReadAll(r.Body)
+				_, _ = io.WriteString(w, `{}`)
+			default:
+				n.api.ServeHTTP(w, r)
+			}
+		})
+		action, values := b.Get("/namespaces/acme/edit").Form("cluster_mode", "true")
+		values.Del("notify_events")
+		b.Post(action, values).Want(http.StatusSeeOther)
+		if want := `{"durability":"async","read_only":false,"cluster_mode":true}`; strings.TrimSpace(string(sent)) != want {
+			t.Errorf("the console sent %s, want %s", sent, want)
 		}
 	})
-	action, values := b.Get("/namespaces/acme/edit").Form("cluster_mode", "true")
-	values.Del("notify_events")
-	b.Post(action, values).Want(http.StatusSeeOther)
-	if want := `{"durability":"async","read_only":false,"cluster_mode":true}`; strings.TrimSpace(string(sent)) != want {
-		t.Errorf("the console sent %s, want %s", sent, want)
-	}
 }

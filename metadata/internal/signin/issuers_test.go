@@ -70,38 +70,44 @@ func TestCheckIssuers(t *testing.T) {
 }
 
 func TestIssuerWithoutClient(t *testing.T) {
-	c := newClient(t)
-	c.ClientID = ""
-	for audience, want := range map[string]string{"ci": "", "": "its audience", oidctest.ClientID: "its audience"} {
-		c.want(audience, c.check(c.standIn.Token(oidctest.Claims{"aud": audience})), want)
-	}
+	simulate(t, func(t *testing.T) {
+		c := newClient(t)
+		c.ClientID = ""
+		for audience, want := range map[string]string{"ci": "", "": "its audience", oidctest.ClientID: "its audience"} {
+			c.want(audience, c.check(c.standIn.Token(oidctest.Claims{"aud": audience})), want)
+		}
+	})
 }
 
 func TestUntilExpiry(t *testing.T) {
-	c := newClient(t)
-	claims := oidctest.Claims{"exp": c.clock.Add(48 * time.Hour).Unix()}
-	c.clock = c.clock.Add(47 * time.Hour)
-	c.want("by default", c.check(c.standIn.Token(claims)), "until-expiry")
-	c.UntilExpiry = true
-	if got := c.identity(claims).ExpiresMs / 1000; got != claims["exp"] {
-		t.Errorf("the access ends at %d, want %d", got, claims["exp"])
-	}
-	c.clock = c.clock.Add(time.Hour + time.Second)
-	c.want("after its expiry", c.check(c.standIn.Token(claims)), "it expired at")
+	simulate(t, func(t *testing.T) {
+		c := newClient(t)
+		claims := oidctest.Claims{"exp": c.clock.Add(48 * time.Hour).Unix()}
+		c.clock = c.clock.Add(47 * time.Hour)
+		c.want("by default", c.check(c.standIn.Token(claims)), "until-expiry")
+		c.UntilExpiry = true
+		if got := c.identity(claims).ExpiresMs / 1000; got != claims["exp"] {
+			t.Errorf("the access ends at %d, want %d", got, claims["exp"])
+		}
+		c.clock = c.clock.Add(time.Hour + time.Second)
+		c.want("after its expiry", c.check(c.standIn.Token(claims)), "it expired at")
+	})
 }
 
 func TestScopes(t *testing.T) {
-	c := newClient(t)
-	for _, claims := range []oidctest.Claims{{"scope": "read write x"}, {"scp": "read write x"}, {"scp": []string{"read", "write", "x"}}} {
-		for name := range claims {
-			who := c.identity(claims)
-			for value, want := range map[string]bool{"write": true, "read write x": true, "x read": true, "writ": false, "read admin": false, " ": false} {
-				if who.Matches(rule(name+"="+value)) != want {
-					t.Errorf("%q must match %v: %v", value, claims, want)
+	simulate(t, func(t *testing.T) {
+		c := newClient(t)
+		for _, claims := range []oidctest.Claims{{"scope": "read write x"}, {"scp": "read write x"}, {"scp": []string{"read", "write", "x"}}} {
+			for name := range claims {
+				who := c.identity(claims)
+				for value, want := range map[string]bool{"write": true, "read write x": true, "x read": true, "writ": false, "read admin": false, " ": false} {
+					if who.Matches(rule(name+"="+value)) != want {
+						t.Errorf("%q must match %v: %v", value, claims, want)
+					}
 				}
 			}
 		}
-	}
+	})
 }
 
 func (c *client) writeFile(name, text string) {
@@ -111,44 +117,48 @@ func (c *client) writeFile(name, text string) {
 }
 
 func TestKeysFile(t *testing.T) {
-	c := newClient(t)
-	c.KeysFile = filepath.Join(t.TempDir(), "keys")
-	c.want("a missing file", c.CheckFiles(), "keys-file")
-	for range 2 {
-		withdrawn := c.standIn.Token()
-		c.standIn.RotateKey()
-		keys := httptest.NewRecorder()
-		c.standIn.ServeHTTP(keys, httptest.NewRequest(http.MethodGet, "/id/keys", nil))
-		c.writeFile(c.KeysFile, keys.Body.String())
-		c.want("the file's key", c.check(c.standIn.Token()), "")
-		c.want("another key", c.check(withdrawn), "its signature")
-		c.clock = c.clock.Add(keysLife)
-	}
-	c.writeFile(c.KeysFile, `{"keys":[`)
-	c.want("a damaged file at the start", c.CheckFiles(), "not a JSON Web Key Set")
-	c.want("a damaged file later", c.check(c.standIn.Token()), "")
-	if n := c.standIn.Requests.Load(); n != 2 {
-		t.Errorf("the provider has had %d requests, but the test made only 2", n)
-	}
+	simulate(t, func(t *testing.T) {
+		c := newClient(t)
+		c.KeysFile = filepath.Join(t.TempDir(), "keys")
+		c.want("a missing file", c.CheckFiles(), "keys-file")
+		for range 2 {
+			withdrawn := c.standIn.Token()
+			c.standIn.RotateKey()
+			keys := httptest.NewRecorder()
+			c.standIn.ServeHTTP(keys, httptest.NewRequest(http.MethodGet, "/id/keys", nil))
+			c.writeFile(c.KeysFile, keys.Body.String())
+			c.want("the file's key", c.check(c.standIn.Token()), "")
+			c.want("another key", c.check(withdrawn), "its signature")
+			c.clock = c.clock.Add(keysLife)
+		}
+		c.writeFile(c.KeysFile, `{"keys":[`)
+		c.want("a damaged file at the start", c.CheckFiles(), "not a JSON Web Key Set")
+		c.want("a damaged file later", c.check(c.standIn.Token()), "")
+		if n := c.standIn.Requests.Load(); n != 2 {
+			t.Errorf("the provider has had %d requests, but the test made only 2", n)
+		}
+	})
 }
 
 func TestDiscoveryToken(t *testing.T) {
-	c := newClient(t)
-	for _, token := range []string{"first", "rotated"} {
-		c.clock = c.clock.Add(keysLife)
-		c.standIn.RotateKey()
-		c.standIn.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
-			denied := r.Header.Get("Authorization") != "Bearer "+token
-			if denied {
-				w.WriteHeader(http.StatusForbidden)
+	simulate(t, func(t *testing.T) {
+		c := newClient(t)
+		for _, token := range []string{"first", "rotated"} {
+			c.clock = c.clock.Add(keysLife)
+			c.standIn.RotateKey()
+			c.standIn.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
+				denied := r.Header.Get("Authorization") != "Bearer "+token
+				if denied {
+					w.WriteHeader(http.StatusForbidden)
+				}
+				return denied
+			})
+			c.want("without "+token, c.check(c.standIn.Token()), ErrUnavailable.Error()+": read its configuration: the status is 403: the issuer needs a valid discovery-token-file")
+			if c.DiscoveryTokenFile == "" {
+				c.DiscoveryTokenFile = filepath.Join(t.TempDir(), "token")
 			}
-			return denied
-		})
-		c.want("without "+token, c.check(c.standIn.Token()), ErrUnavailable.Error()+": read its configuration: the status is 403: the issuer needs a valid discovery-token-file")
-		if c.DiscoveryTokenFile == "" {
-			c.DiscoveryTokenFile = filepath.Join(t.TempDir(), "token")
+			c.writeFile(c.DiscoveryTokenFile, token+"\n")
+			c.want("with "+token, c.check(c.standIn.Token()), "")
 		}
-		c.writeFile(c.DiscoveryTokenFile, token+"\n")
-		c.want("with "+token, c.check(c.standIn.Token()), "")
-	}
+	})
 }
