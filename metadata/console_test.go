@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/internal/webtest"
+	"github.com/atolldb/atoll/metadata/internal/hosttest"
 )
 
 func (p *process) consoleURL() string { return "http://" + p.node.config.HTTPAddr }
@@ -19,7 +20,7 @@ func (p *process) signIn() *webtest.Client {
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	b := webtest.NewClient(p.t, p.consoleURL())
+	b := webtest.NewClientOn(p.t, hosttest.Machine(), p.consoleURL())
 	b.Get("/sign-in").Submit("token", string(token)).WantRedirect("/")
 	return b
 }
@@ -33,53 +34,57 @@ func withConsole(config func(*Config)) func(*Config) {
 
 func TestConsoleSessionWorksOnEveryNode(t *testing.T) {
 	t.Parallel()
-	ps := newClusterWith(t, withConsole(steady(steadyLease)), withConsole(steady(1000*steadyLease)))
-	b := ps[0].signIn()
-	// Behind a load balancer, a form and its repetition may each reach another node.
-	action, values := b.Get("/new-namespace").Form("name", "acme")
-	first := b.WithBaseURL(ps[1].consoleURL()).Post(action, values).Want(http.StatusOK, "Namespace created")
-	secret := webtest.Text(first.ByID("secret"))
-	b.WithBaseURL(ps[2].consoleURL()).Post(action, values).Want(http.StatusOK, secret)
+	simulate(t, func(t *testing.T) {
+		ps := newClusterWith(t, withConsole(steady(steadyLease)), withConsole(steady(1000*steadyLease)))
+		b := ps[0].signIn()
+		// Behind a load balancer, a form and its repetition may each reach another node.
+		action, values := b.Get("/new-namespace").Form("name", "acme")
+		first := b.WithBaseURL(ps[1].consoleURL()).Post(action, values).Want(http.StatusOK, "Namespace created")
+		secret := webtest.Text(first.ByID("secret"))
+		b.WithBaseURL(ps[2].consoleURL()).Post(action, values).Want(http.StatusOK, secret)
 
-	tenant := webtest.NewClient(t, ps[2].consoleURL())
-	tenant.Get("/sign-in").Submit("token", secret).Follow().WantRedirect("/namespaces/acme")
-	b.Get("/namespaces/acme/delete").Submit("confirm", "acme").WantRedirect("/namespaces")
-	for _, p := range ps {
-		tenant.WithBaseURL(p.consoleURL()).Get("/").WantRedirect("/sign-in")
-	}
+		tenant := webtest.NewClientOn(t, hosttest.Machine(), ps[2].consoleURL())
+		tenant.Get("/sign-in").Submit("token", secret).Follow().WantRedirect("/namespaces/acme")
+		b.Get("/namespaces/acme/delete").Submit("confirm", "acme").WantRedirect("/namespaces")
+		for _, p := range ps {
+			tenant.WithBaseURL(p.consoleURL()).Get("/").WantRedirect("/sign-in")
+		}
+	})
 }
 
 func TestConsoleWithoutLeader(t *testing.T) {
 	t.Parallel()
-	first := newProcessWith(t, "meta1", withConsole(steady(steadyLease)))
-	first.ready()
-	second := newProcessWith(t, "meta2", steady(steadyLease), first.addr)
-	settled(first, 2)
-	settled(second, 2)
-	b, api := first.signIn(), first.adminOf(first)
-	defer api.Close()
-	form := b.Get("/new-namespace")
-	second.stop()
+	simulate(t, func(t *testing.T) {
+		first := newProcessWith(t, "meta1", withConsole(steady(steadyLease)))
+		first.ready()
+		second := newProcessWith(t, "meta2", steady(steadyLease), first.addr)
+		settled(first, 2)
+		settled(second, 2)
+		b, api := first.signIn(), first.adminOf(first)
+		defer api.Close()
+		form := b.Get("/new-namespace")
+		second.stop()
 
-	// Each request waits some seconds for a leader, so they run at the same time.
-	const message = "leader"
-	var reading sync.WaitGroup
-	defer reading.Wait()
-	reading.Go(func() {
-		t.Run("page", func(t *testing.T) {
-			tab := webtest.NewClient(t, first.consoleURL())
-			tab.Jar = b.Jar
-			tab.Get("/namespaces").Want(http.StatusServiceUnavailable, message) // The user is not signed out.
+		// Each request waits some seconds for a leader, so they run at the same time.
+		const message = "leader"
+		var reading sync.WaitGroup
+		defer reading.Wait()
+		reading.Go(func() {
+			t.Run("page", func(t *testing.T) {
+				tab := webtest.NewClientOn(t, hosttest.Machine(), first.consoleURL())
+				tab.Jar = b.Jar
+				tab.Get("/namespaces").Want(http.StatusServiceUnavailable, message) // The user is not signed out.
+			})
 		})
-	})
-	failed := form.Submit("name", "acme", "labels", "env=prod").Want(http.StatusServiceUnavailable, message)
-	reading.Wait()
+		failed := form.Submit("name", "acme", "labels", "env=prod").Want(http.StatusServiceUnavailable, message)
+		reading.Wait()
 
-	second.start()
-	first.until("a leader", func() bool { _, err := api.Cluster(t.Context()); return err == nil })
-	b.Get("/namespaces/acme").Want(http.StatusNotFound)
-	failed.Submit().Want(http.StatusOK, "Namespace created")
-	if n, err := api.Namespace(t.Context(), "acme"); err != nil || n.Labels["env"] != "prod" {
-		t.Errorf("the form has lost its values: %+v, %v", n, err)
-	}
+		second.start()
+		first.until("a leader", func() bool { _, err := api.Cluster(t.Context()); return err == nil })
+		b.Get("/namespaces/acme").Want(http.StatusNotFound)
+		failed.Submit().Want(http.StatusOK, "Namespace created")
+		if n, err := api.Namespace(t.Context(), "acme"); err != nil || n.Labels["env"] != "prod" {
+			t.Errorf("the form has lost its values: %+v, %v", n, err)
+		}
+	})
 }

@@ -11,13 +11,24 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/atolldb/atoll/internal/simtest"
+	"github.com/atolldb/atoll/metadata/consensus"
+	"github.com/atolldb/atoll/metadata/internal/hosttest"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/mtls"
-	"github.com/atolldb/atoll/rpc/porttest"
 )
+
+// simulate runs body on a simulated computer and in simulated time, under the rules of simtest.Run.
+func simulate(t *testing.T, body func(*testing.T)) {
+	t.Helper()
+	simtest.Run(t, func(t *testing.T) {
+		hosttest.CheckLeaks(t)
+		hosttest.Begin(t)
+		body(t)
+	})
+}
 
 // process is one metadata node with its listeners, as cmd builds it.
 type process struct {
@@ -48,7 +59,7 @@ func newProcess(t testing.TB, id string, join ...string) *process {
 
 func newProcessWith(t testing.TB, id string, config func(*Config), join ...string) *process {
 	t.Helper()
-	p := &process{t: t, id: id, dir: t.TempDir(), addr: porttest.Addr(t), join: join, config: config}
+	p := &process{t: t, id: id, dir: t.TempDir(), addr: hosttest.Addr(t), join: join, config: config}
 	p.start()
 	t.Cleanup(p.stop)
 	return p
@@ -56,16 +67,10 @@ func newProcessWith(t testing.TB, id string, config func(*Config), join ...strin
 
 func (p *process) start() {
 	p.t.Helper()
-	l, err := net.Listen("tcp", p.addr)
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	h, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		p.t.Fatal(err)
-	}
+	l := hosttest.Listen(p.t, p.addr)
+	h := hosttest.Listen(p.t, "127.0.0.1:0")
 	var opened atomic.Pointer[Node]
-	options, dial := []grpc.ServerOption{}, []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}
+	options, dial := []grpc.ServerOption{}, hosttest.DialOptions()
 	if p.identity == nil {
 		p.mux = rpc.Split(l)
 	} else {
@@ -85,7 +90,7 @@ func (p *process) start() {
 		Dir: p.dir, NodeID: p.id, ClusterAddr: p.addr, HTTPAddr: h.Addr().String(),
 		RaftListener: p.mux.RaftListener(), HTTPListener: h, Join: p.join,
 		AdminTokenFile: filepath.Join(p.dir, "admin-token"), Version: "test", Log: slog.New(slog.DiscardHandler),
-		TimeoutScale: 4,
+		TimeoutScale: 4, Machine: hosttest.Machine(),
 	}
 	if p.identity != nil {
 		c.Identity, c.Roles = p.identity, []mtls.Role{mtls.Meta}
@@ -93,6 +98,10 @@ func (p *process) start() {
 	if p.config != nil {
 		p.config(&c)
 	}
+	if p.identity == nil {
+		dialInPlainText(&c)
+	}
+	var err error
 	p.node, err = Open(p.t.Context(), c)
 	if err != nil {
 		p.t.Fatal(err)
@@ -108,6 +117,18 @@ func (p *process) start() {
 	p.conn, err = grpc.NewClient("passthrough:///"+p.addr, dial...)
 	if err != nil {
 		p.t.Fatal(err)
+	}
+}
+
+// dialInPlainText makes a node without an identity connect from the test's computer.
+func dialInPlainText(c *Config) {
+	tune := c.tune
+	c.tune = func(c *consensus.Config) {
+		c.DialRaft = hosttest.DialRaft
+		c.DialOptions = hosttest.DialOptions()
+		if tune != nil {
+			tune(c)
+		}
 	}
 }
 

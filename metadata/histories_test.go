@@ -2,7 +2,6 @@ package metadata
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	crand "crypto/rand"
 	"encoding/json"
@@ -21,11 +20,12 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/metadata/internal/hosttest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
-var historyRounds = flag.Int("histories.rounds", 0, "changes of the leader that TestP2HTTPHistories makes, every other one by a kill; 0: by the test tier")
+var historyRounds = flag.Int("histories.rounds", 8, "changes of the leader that TestP2HTTPHistories makes, every other one by a kill")
 
 // The errors of a connection that loses requests and replies.
 var (
@@ -84,7 +84,7 @@ type workload struct {
 
 func newWorkload(t *testing.T) *workload {
 	seed := seedtest.Seed(t)
-	transport := &http.Transport{MaxIdleConnsPerHost: 16}
+	transport := &http.Transport{DialContext: hosttest.Machine().Dial, MaxIdleConnsPerHost: 16}
 	t.Cleanup(transport.CloseIdleConnections)
 	network := &lossy{base: transport, random: rand.New(rand.NewPCG(seed, 0))}
 	s := &workload{t: t, nodes: newCluster(t), network: network, http: &http.Client{Transport: network}, begin: time.Now(), stop: make(chan struct{})}
@@ -386,43 +386,46 @@ func (s *workload) changeLeader(kill bool) {
 // The guarantees of If-Match and Idempotency-Key hold despite lost requests and replies, retries on other nodes,
 // leadership transfers, and leaders that are killed and restart from a snapshot.
 func TestP2HTTPHistories(t *testing.T) {
+	sizetest.LongOnly(t) // The seed doesn't fix the order of goroutines.
 	t.Parallel()
-	s := newWorkload(t)
-	for _, name := range []string{"register0", "register1", "register2", "keyed"} {
-		for made := false; !made; {
-			var out adminapi.CreatedNamespace
-			r := s.ask(http.MethodPost, "/v1/namespaces", nil, adminapi.CreateNamespace{Name: name}, &out)
-			made = !r.nothing && r.outcome != unknown
-		}
-	}
-	var clients sync.WaitGroup
-	for client := range 4 {
-		clients.Go(func() { s.settings(client) })
-	}
-	for client := range 3 {
-		clients.Go(func() { s.keyed(4 + client) })
-	}
-	for round := range cmp.Or(*historyRounds, sizetest.Pick(t, 2, 8)) {
-		time.Sleep(400 * time.Millisecond) // lets the clients work between two changes; nothing depends on the duration
-		s.changeLeader(round%2 == 1)
-	}
-	time.Sleep(400 * time.Millisecond)
-	close(s.stop)
-	clients.Wait()
-
-	outcomes := map[string]int{}
-	for _, part := range s.history.parts {
-		for _, o := range part {
-			switch op := o.Input.(type) {
-			case registerChange:
-				outcomes[fmt.Sprintf("setting %v (read %v)", op.outcome, op.set == "")]++
-			case keyedRequest:
-				outcomes[fmt.Sprintf("key %v (repeated %v, read %v)", op.outcome, op.repeated, op.read)]++
+	simulate(t, func(t *testing.T) {
+		s := newWorkload(t)
+		for _, name := range []string{"register0", "register1", "register2", "keyed"} {
+			for made := false; !made; {
+				var out adminapi.CreatedNamespace
+				r := s.ask(http.MethodPost, "/v1/namespaces", nil, adminapi.CreateNamespace{Name: name}, &out)
+				made = !r.nothing && r.outcome != unknown
 			}
 		}
-	}
-	t.Logf("%v in %v", outcomes, s.now())
-	if wrong := s.history.check(); wrong != "" {
-		t.Fatal(wrong)
-	}
+		var clients sync.WaitGroup
+		for client := range 4 {
+			clients.Go(func() { s.settings(client) })
+		}
+		for client := range 3 {
+			clients.Go(func() { s.keyed(4 + client) })
+		}
+		for round := range *historyRounds {
+			time.Sleep(400 * time.Millisecond) // lets the clients work between two changes; nothing depends on the duration
+			s.changeLeader(round%2 == 1)
+		}
+		time.Sleep(400 * time.Millisecond)
+		close(s.stop)
+		clients.Wait()
+
+		outcomes := map[string]int{}
+		for _, part := range s.history.parts {
+			for _, o := range part {
+				switch op := o.Input.(type) {
+				case registerChange:
+					outcomes[fmt.Sprintf("setting %v (read %v)", op.outcome, op.set == "")]++
+				case keyedRequest:
+					outcomes[fmt.Sprintf("key %v (repeated %v, read %v)", op.outcome, op.repeated, op.read)]++
+				}
+			}
+		}
+		t.Logf("%v in %v", outcomes, s.now())
+		if wrong := s.history.check(); wrong != "" {
+			t.Fatal(wrong)
+		}
+	})
 }

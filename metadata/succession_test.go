@@ -60,70 +60,78 @@ func (p *process) acceptAlone(attempt *succession.Attempt, state *raftfsm.State)
 
 func TestLaterAttemptFinishesAnEarlierOne(t *testing.T) {
 	t.Parallel()
-	east, west := startEastAndWest(t)
-	east.stop()
-	first, firstState := west[0].prepareWest("first")
-	west[2].acceptAlone(first, firstState)
-	west[2].restart()
-	second, secondState := west[1].prepareWest("second")
-	if err := first.Commit(t.Context(), firstState); !errors.Is(err, succession.ErrOutbid) {
-		t.Fatalf("the outbid attempt: %v", err)
-	}
-	if second.Commit(t.Context(), secondState) == nil {
-		t.Fatal("a second state has won")
-	}
-	if err := second.Commit(t.Context(), second.Pending); err != nil {
-		t.Fatal(err)
-	}
-	east.start()
-	for _, p := range append(west, east) {
-		p.until("the promoted log", func() bool { return p.node.consensus.LogID() == "first" })
-		p.ready()
-		if _, err := p.node.consensus.Propose(t.Context(), &raftfsm.CreateNamespace{Name: p.id}, consensus.ProposeOptions{}); err != nil {
-			t.Error(err)
+	simulate(t, func(t *testing.T) {
+		east, west := startEastAndWest(t)
+		east.stop()
+		first, firstState := west[0].prepareWest("first")
+		west[2].acceptAlone(first, firstState)
+		west[2].restart()
+		second, secondState := west[1].prepareWest("second")
+		if err := first.Commit(t.Context(), firstState); !errors.Is(err, succession.ErrOutbid) {
+			t.Fatalf("the outbid attempt: %v", err)
 		}
-	}
+		if second.Commit(t.Context(), secondState) == nil {
+			t.Fatal("a second state has won")
+		}
+		if err := second.Commit(t.Context(), second.Pending); err != nil {
+			t.Fatal(err)
+		}
+		east.start()
+		for _, p := range append(west, east) {
+			p.until("the promoted log", func() bool { return p.node.consensus.LogID() == "first" })
+			p.ready()
+			if _, err := p.node.consensus.Propose(t.Context(), &raftfsm.CreateNamespace{Name: p.id}, consensus.ProposeOptions{}); err != nil {
+				t.Error(err)
+			}
+		}
+	})
 }
 
 func TestAbandonedAttemptFreesAnAbsentNode(t *testing.T) {
 	t.Parallel()
-	_, west := startEastAndWest(t)
-	west[2].acceptAlone(west[2].prepareWest("stale"))
-	west[2].stop()
-	attempt, _ := west[0].prepareWest("refused")
-	if err := attempt.Abandon(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	west[2].start()
-	for _, p := range west {
-		p.ready()
-	}
-	survey, err := west[2].node.succession.Survey(t.Context())
-	if err != nil || survey.Pending != nil || survey.Fenced {
-		t.Errorf("survey %+v, %v", survey, err)
-	}
+	simulate(t, func(t *testing.T) {
+		_, west := startEastAndWest(t)
+		west[2].acceptAlone(west[2].prepareWest("stale"))
+		west[2].stop()
+		attempt, _ := west[0].prepareWest("refused")
+		if err := attempt.Abandon(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		west[2].start()
+		for _, p := range west {
+			p.ready()
+		}
+		survey, err := west[2].node.succession.Survey(t.Context())
+		if err != nil || survey.Pending != nil || survey.Fenced {
+			t.Errorf("survey %+v, %v", survey, err)
+		}
+	})
 }
 
 func TestMinorityCannotPrepare(t *testing.T) {
 	t.Parallel()
-	_, west := startEastAndWest(t)
-	west[1].stop()
-	west[2].stop()
-	if _, err := west[0].node.succession.Prepare(t.Context()); !errors.Is(err, succession.ErrNoMajority) {
-		t.Errorf("prepare: %v", err)
-	}
-	if err := west[0].node.consensus.CheckNotFenced(); err != nil {
-		t.Error(err)
-	}
+	simulate(t, func(t *testing.T) {
+		_, west := startEastAndWest(t)
+		west[1].stop()
+		west[2].stop()
+		if _, err := west[0].node.succession.Prepare(t.Context()); !errors.Is(err, succession.ErrNoMajority) {
+			t.Errorf("prepare: %v", err)
+		}
+		if err := west[0].node.consensus.CheckNotFenced(); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 func TestDataNodeFencesNoClusterWithoutRegions(t *testing.T) {
 	t.Parallel()
-	p := newProcessWith(t, "only", func(*Config) {})
-	p.ready()
-	claim := &lineage.Claim{ClusterId: p.node.ClusterID(), HistoryId: "false", PromotionId: "false", BeganRevision: 1000, Revision: 1000}
-	p.node.succession.Observe(claim)
-	if err := p.node.consensus.CheckNotFenced(); err != nil {
-		t.Error(err)
-	}
+	simulate(t, func(t *testing.T) {
+		p := newProcessWith(t, "only", func(*Config) {})
+		p.ready()
+		claim := &lineage.Claim{ClusterId: p.node.ClusterID(), HistoryId: "false", PromotionId: "false", BeganRevision: 1000, Revision: 1000}
+		p.node.succession.Observe(claim)
+		if err := p.node.consensus.CheckNotFenced(); err != nil {
+			t.Error(err)
+		}
+	})
 }

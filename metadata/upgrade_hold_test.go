@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/metadata/internal/hosttest"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/adminapi"
-	"github.com/atolldb/atoll/rpc/porttest"
 )
 
 // Any one node holds the upgrade, and a follower can finish it.
@@ -21,7 +21,7 @@ func TestUpgradeHold(t *testing.T) {
 	for _, holder := range []string{"meta-1", "meta-2", "n1"} {
 		t.Run(holder, func(t *testing.T) {
 			t.Parallel()
-			checkUpgradeHeldBy(t, holder)
+			simulate(t, func(t *testing.T) { checkUpgradeHeldBy(t, holder) })
 		})
 	}
 }
@@ -31,7 +31,7 @@ func checkUpgradeHeldBy(t *testing.T, holder string) {
 		steady(steadyLease)(c)
 		c.UpgradeHold = c.NodeID == holder
 	}
-	leader := &process{t: t, id: "meta-1", dir: t.TempDir(), addr: porttest.Addr(t), config: configure}
+	leader := &process{t: t, id: "meta-1", dir: t.TempDir(), addr: hosttest.Addr(t), config: configure}
 	_, err := Restore(RestoreConfig{
 		Dir: leader.dir, NodeID: leader.id, ClusterAddr: leader.addr, HTTPAddr: "127.0.0.1:1",
 		AdminTokenFile: filepath.Join(leader.dir, "admin-token"), Backup: backupOf(t, 1, "n1"), Floor: 100, Log: slog.New(slog.DiscardHandler),
@@ -48,7 +48,7 @@ func checkUpgradeHeldBy(t *testing.T, holder string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	client, err := adminapi.NewClient(follower.node.config.HTTPAddr, strings.TrimSpace(string(secret)))
+	client, err := adminapi.NewClient(follower.node.config.HTTPAddr, strings.TrimSpace(string(secret)), hosttest.Connect)
 	if err != nil {
 		t.Fatal(err)
 	}

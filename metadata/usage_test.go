@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/atolldb/atoll/metadata/consensus"
+	"github.com/atolldb/atoll/metadata/internal/hosttest"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -49,7 +50,7 @@ func newUsageRig(t *testing.T) *usageRig {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r.client, err = adminapi.NewClient(ps[1].node.config.HTTPAddr, strings.TrimSpace(string(token))); err != nil {
+	if r.client, err = adminapi.NewClient(ps[1].node.config.HTTPAddr, strings.TrimSpace(string(token)), hosttest.Connect); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(r.client.Close)
@@ -109,111 +110,117 @@ func (r *usageRig) atLimit(want ...string) {
 
 func TestNamespacesByPressure(t *testing.T) {
 	t.Parallel()
-	r := newUsageRig(t)
-	hardKeys := func(n uint64) []raftfsm.SetLimit { return []raftfsm.SetLimit{{Kind: raftfsm.LimitKeys, Hard: n}} }
-	prod := []raftfsm.SetLabel{{Key: "env", Value: "prod"}}
-	id := map[string]uint64{}
-	for _, c := range []*raftfsm.CreateNamespace{
-		{Name: "busy", Labels: prod}, {Name: "cache", Limits: hardKeys(100), Eviction: atollpb.EvictionPolicy_EVICTION_POLICY_ALLKEYS_LRU},
-		{Name: "Empty", Labels: prod}, {Name: "full", Limits: hardKeys(100)}, {Name: "half", Limits: hardKeys(100), Labels: prod},
-		{Name: "large"}, {Name: "refused", Limits: hardKeys(100)}, {Name: "soft"},
-	} {
-		id[c.Name] = r.propose(c)
-	}
-	r.order(adminapi.NamespaceQuery{Limit: 3}, "Empty "+raftfsm.DefaultNamespace+" busy")
-	r.atLimit()
-	now := time.Now()
-	r.report(r.primary,
-		&atollpb.NamespaceUse{NamespaceId: id["cache"], Keys: 100, Bytes: 10}, &atollpb.NamespaceUse{NamespaceId: id["full"], Keys: 99},
-		&atollpb.NamespaceUse{NamespaceId: id["half"], Keys: 50}, &atollpb.NamespaceUse{NamespaceId: id["soft"], OverSoft: []string{"keys"}},
-		&atollpb.NamespaceUse{NamespaceId: id["large"], Bytes: 1000, Limited: 1, LimitedMs: now.Add(-6 * time.Minute).UnixMilli()})
-	r.report(r.replica,
-		&atollpb.NamespaceUse{NamespaceId: id["busy"], CommandsPerSecond: 5}, &atollpb.NamespaceUse{NamespaceId: id["half"], Keys: 100},
-		&atollpb.NamespaceUse{NamespaceId: id["refused"], Limited: 1, LimitedMs: now.Add(time.Minute).UnixMilli()})
-	r.order(adminapi.NamespaceQuery{}, "refused full soft half busy large cache Empty "+raftfsm.DefaultNamespace)
-	r.order(adminapi.NamespaceQuery{Limit: 2}, "refused full")
-	r.order(adminapi.NamespaceQuery{Labels: []string{"env=prod"}}, "half busy Empty")
-	r.order(adminapi.NamespaceQuery{Labels: []string{"env=prod"}, Search: "Y"}, "busy Empty")
-	r.order(adminapi.NamespaceQuery{Search: "zzz"}, "")
-	r.atLimit("full", "refused")
+	simulate(t, func(t *testing.T) {
+		r := newUsageRig(t)
+		hardKeys := func(n uint64) []raftfsm.SetLimit { return []raftfsm.SetLimit{{Kind: raftfsm.LimitKeys, Hard: n}} }
+		prod := []raftfsm.SetLabel{{Key: "env", Value: "prod"}}
+		id := map[string]uint64{}
+		for _, c := range []*raftfsm.CreateNamespace{
+			{Name: "busy", Labels: prod}, {Name: "cache", Limits: hardKeys(100), Eviction: atollpb.EvictionPolicy_EVICTION_POLICY_ALLKEYS_LRU},
+			{Name: "Empty", Labels: prod}, {Name: "full", Limits: hardKeys(100)}, {Name: "half", Limits: hardKeys(100), Labels: prod},
+			{Name: "large"}, {Name: "refused", Limits: hardKeys(100)}, {Name: "soft"},
+		} {
+			id[c.Name] = r.propose(c)
+		}
+		r.order(adminapi.NamespaceQuery{Limit: 3}, "Empty "+raftfsm.DefaultNamespace+" busy")
+		r.atLimit()
+		now := time.Now()
+		r.report(r.primary,
+			&atollpb.NamespaceUse{NamespaceId: id["cache"], Keys: 100, Bytes: 10}, &atollpb.NamespaceUse{NamespaceId: id["full"], Keys: 99},
+			&atollpb.NamespaceUse{NamespaceId: id["half"], Keys: 50}, &atollpb.NamespaceUse{NamespaceId: id["soft"], OverSoft: []string{"keys"}},
+			&atollpb.NamespaceUse{NamespaceId: id["large"], Bytes: 1000, Limited: 1, LimitedMs: now.Add(-6 * time.Minute).UnixMilli()})
+		r.report(r.replica,
+			&atollpb.NamespaceUse{NamespaceId: id["busy"], CommandsPerSecond: 5}, &atollpb.NamespaceUse{NamespaceId: id["half"], Keys: 100},
+			&atollpb.NamespaceUse{NamespaceId: id["refused"], Limited: 1, LimitedMs: now.Add(time.Minute).UnixMilli()})
+		r.order(adminapi.NamespaceQuery{}, "refused full soft half busy large cache Empty "+raftfsm.DefaultNamespace)
+		r.order(adminapi.NamespaceQuery{Limit: 2}, "refused full")
+		r.order(adminapi.NamespaceQuery{Labels: []string{"env=prod"}}, "half busy Empty")
+		r.order(adminapi.NamespaceQuery{Labels: []string{"env=prod"}, Search: "Y"}, "busy Empty")
+		r.order(adminapi.NamespaceQuery{Search: "zzz"}, "")
+		r.atLimit("full", "refused")
 
-	// Changes of the metadata count without a report.
-	r.propose(&raftfsm.UpdateNamespace{ID: id["half"], Limits: hardKeys(50), Name: "tight"})
-	r.propose(&raftfsm.DeleteNamespace{ID: id["refused"]})
-	r.order(adminapi.NamespaceQuery{Limit: 3}, "tight full soft")
-	r.atLimit("full", "tight")
+		// Changes of the metadata count without a report.
+		r.propose(&raftfsm.UpdateNamespace{ID: id["half"], Limits: hardKeys(50), Name: "tight"})
+		r.propose(&raftfsm.DeleteNamespace{ID: id["refused"]})
+		r.order(adminapi.NamespaceQuery{Limit: 3}, "tight full soft")
+		r.atLimit("full", "tight")
 
-	r.primary.report.UsesBegin = true // A restart voids the node's earlier reports.
-	r.report(r.primary)
-	r.order(adminapi.NamespaceQuery{Limit: 2}, "busy Empty")
-	r.atLimit()
-	if _, err := r.client.NamespacePage(t.Context(), adminapi.NamespaceQuery{Sort: adminapi.SortPressure, After: "a"}); err == nil || !strings.Contains(err.Error(), "after") {
-		t.Errorf("a second page by pressure: %v", err)
-	}
+		r.primary.report.UsesBegin = true // A restart voids the node's earlier reports.
+		r.report(r.primary)
+		r.order(adminapi.NamespaceQuery{Limit: 2}, "busy Empty")
+		r.atLimit()
+		if _, err := r.client.NamespacePage(t.Context(), adminapi.NamespaceQuery{Sort: adminapi.SortPressure, After: "a"}); err == nil || !strings.Contains(err.Error(), "after") {
+			t.Errorf("a second page by pressure: %v", err)
+		}
+	})
 }
 
 func TestHistoryCountsEachReportOnce(t *testing.T) {
 	t.Parallel()
-	r := newUsageRig(t)
-	id := r.propose(&raftfsm.CreateNamespace{Name: "a"})
-	use := func(keys, hits uint64) *atollpb.NamespaceUse {
-		return &atollpb.NamespaceUse{NamespaceId: id, Keys: keys, Activity: &atollpb.NamespaceActivity{Commands: hits, Hits: hits, ExecutionNs: 2000 * hits}}
-	}
-	r.report(r.primary, use(3, 1))
-	r.primary.reports(r.leader) // The same report arrives twice.
-	r.report(r.primary, &atollpb.NamespaceUse{NamespaceId: id, Keys: 3})
-	r.primary.report.UsesBegin = true
-	r.report(r.primary, use(4, 10))
-	r.primary.reports(r.leader)
-	r.primary.report.UsesBegin = false
-	r.report(r.replica, use(9, 100))
-	var h adminapi.History
-	r.leader.until("the points of all reports", func() bool {
-		r.report(r.primary) // in case a new step has begun
-		var err error
-		h, err = r.client.UsageHistory(t.Context(), "a")
-		return err != nil || len(h.Points) > 0
-	})
-	hits := uint64(0)
-	for _, p := range h.Points {
-		if hits += p.Hits; p.Hits > 0 && (p.LatencyUs != 2 || p.CommandsPerSecond == 0 || p.CommandsPerSecond > float64(p.Hits)) {
-			t.Errorf("the point %+v", p)
+	simulate(t, func(t *testing.T) {
+		r := newUsageRig(t)
+		id := r.propose(&raftfsm.CreateNamespace{Name: "a"})
+		use := func(keys, hits uint64) *atollpb.NamespaceUse {
+			return &atollpb.NamespaceUse{NamespaceId: id, Keys: keys, Activity: &atollpb.NamespaceActivity{Commands: hits, Hits: hits, ExecutionNs: 2000 * hits}}
 		}
-	}
-	if hits != 111 || h.Points[len(h.Points)-1].Keys != 4 {
-		t.Errorf("%d hits in %+v", hits, h.Points)
-	}
-	r.leader.earlierRelease.Store(true)
-	if h, err := r.client.UsageHistory(t.Context(), "a"); err != nil || len(h.Points) != 0 {
-		t.Errorf("from an earlier release: %+v, %v", h, err)
-	}
+		r.report(r.primary, use(3, 1))
+		r.primary.reports(r.leader) // The same report arrives twice.
+		r.report(r.primary, &atollpb.NamespaceUse{NamespaceId: id, Keys: 3})
+		r.primary.report.UsesBegin = true
+		r.report(r.primary, use(4, 10))
+		r.primary.reports(r.leader)
+		r.primary.report.UsesBegin = false
+		r.report(r.replica, use(9, 100))
+		var h adminapi.History
+		r.leader.until("the points of all reports", func() bool {
+			r.report(r.primary) // in case a new step has begun
+			var err error
+			h, err = r.client.UsageHistory(t.Context(), "a")
+			return err != nil || len(h.Points) > 0
+		})
+		hits := uint64(0)
+		for _, p := range h.Points {
+			if hits += p.Hits; p.Hits > 0 && (p.LatencyUs != 2 || p.CommandsPerSecond == 0 || p.CommandsPerSecond > float64(p.Hits)) {
+				t.Errorf("the point %+v", p)
+			}
+		}
+		if hits != 111 || h.Points[len(h.Points)-1].Keys != 4 {
+			t.Errorf("%d hits in %+v", hits, h.Points)
+		}
+		r.leader.earlierRelease.Store(true)
+		if h, err := r.client.UsageHistory(t.Context(), "a"); err != nil || len(h.Points) != 0 {
+			t.Errorf("from an earlier release: %+v, %v", h, err)
+		}
+	})
 }
 
 func TestNamespacesByLoad(t *testing.T) {
 	t.Parallel()
-	r := newUsageRig(t)
-	a, b, c := r.propose(&raftfsm.CreateNamespace{Name: "a"}), r.propose(&raftfsm.CreateNamespace{Name: "b"}), r.propose(&raftfsm.CreateNamespace{Name: "c"})
-	heavy := &atollpb.NamespaceUse{NamespaceId: c, CommandsPerSecond: 2, ExecutionNsPerSecond: 600e6, LatencyMeanNs: 300e6, LatencyP99Ns: 400e6}
-	r.primary.report.Load = &atollpb.NodeLoad{Processors: 2, Busiest: []*atollpb.NamespaceUse{heavy, {NamespaceId: 9999}}}
-	r.report(r.primary, heavy,
-		&atollpb.NamespaceUse{NamespaceId: a, CommandsPerSecond: 9000, ExecutionNsPerSecond: 9e6, LatencyMeanNs: 1000, LatencyP99Ns: 900e6, DiskReadBytesPerSecond: 5},
-		&atollpb.NamespaceUse{NamespaceId: b, DiskReadBytesPerSecond: 3, LoggedBytesPerSecond: 1})
-	r.report(r.replica,
-		&atollpb.NamespaceUse{NamespaceId: b, DiskReadBytesPerSecond: 3},
-		&atollpb.NamespaceUse{NamespaceId: c, ExecutionNsPerSecond: 200e6, LatencyMeanNs: 100e6, LatencyP99Ns: 100e6})
-	for sort, want := range map[string]string{
-		adminapi.SortPressure: "c a", adminapi.SortExecution: "c a", adminapi.SortDiskRead: "b a", adminapi.SortLogged: "b " + raftfsm.DefaultNamespace,
-		adminapi.SortLatency: "c a", adminapi.SortP99: "a c",
-	} {
-		r.order(adminapi.NamespaceQuery{Sort: sort, Limit: 2}, want)
-	}
-	r.order(adminapi.NamespaceQuery{Sort: adminapi.SortExecution, Search: "b"}, "b")
-	n, err := r.client.Namespace(t.Context(), "c")
-	if want := (adminapi.Load{ExecutionMsPerSecond: 800, LatencyUs: 200_000, LatencyP99Us: 400_000}); err != nil || n.Usage.Load != want {
-		t.Errorf("the load on both nodes is %+v, %v; want %+v", n.Usage, err, want)
-	}
-	node, err := r.client.Node(t.Context(), "n1")
-	if err != nil || len(node.Report.Load.Busiest) != 1 || node.Report.Load.Busiest[0].Namespace != "c" || node.Report.Load.Busiest[0].ExecutionMsPerSecond != 600 {
-		t.Errorf("the node's report is %+v, %v", node.Report, err)
-	}
+	simulate(t, func(t *testing.T) {
+		r := newUsageRig(t)
+		a, b, c := r.propose(&raftfsm.CreateNamespace{Name: "a"}), r.propose(&raftfsm.CreateNamespace{Name: "b"}), r.propose(&raftfsm.CreateNamespace{Name: "c"})
+		heavy := &atollpb.NamespaceUse{NamespaceId: c, CommandsPerSecond: 2, ExecutionNsPerSecond: 600e6, LatencyMeanNs: 300e6, LatencyP99Ns: 400e6}
+		r.primary.report.Load = &atollpb.NodeLoad{Processors: 2, Busiest: []*atollpb.NamespaceUse{heavy, {NamespaceId: 9999}}}
+		r.report(r.primary, heavy,
+			&atollpb.NamespaceUse{NamespaceId: a, CommandsPerSecond: 9000, ExecutionNsPerSecond: 9e6, LatencyMeanNs: 1000, LatencyP99Ns: 900e6, DiskReadBytesPerSecond: 5},
+			&atollpb.NamespaceUse{NamespaceId: b, DiskReadBytesPerSecond: 3, LoggedBytesPerSecond: 1})
+		r.report(r.replica,
+			&atollpb.NamespaceUse{NamespaceId: b, DiskReadBytesPerSecond: 3},
+			&atollpb.NamespaceUse{NamespaceId: c, ExecutionNsPerSecond: 200e6, LatencyMeanNs: 100e6, LatencyP99Ns: 100e6})
+		for sort, want := range map[string]string{
+			adminapi.SortPressure: "c a", adminapi.SortExecution: "c a", adminapi.SortDiskRead: "b a", adminapi.SortLogged: "b " + raftfsm.DefaultNamespace,
+			adminapi.SortLatency: "c a", adminapi.SortP99: "a c",
+		} {
+			r.order(adminapi.NamespaceQuery{Sort: sort, Limit: 2}, want)
+		}
+		r.order(adminapi.NamespaceQuery{Sort: adminapi.SortExecution, Search: "b"}, "b")
+		n, err := r.client.Namespace(t.Context(), "c")
+		if want := (adminapi.Load{ExecutionMsPerSecond: 800, LatencyUs: 200_000, LatencyP99Us: 400_000}); err != nil || n.Usage.Load != want {
+			t.Errorf("the load on both nodes is %+v, %v; want %+v", n.Usage, err, want)
+		}
+		node, err := r.client.Node(t.Context(), "n1")
+		if err != nil || len(node.Report.Load.Busiest) != 1 || node.Report.Load.Busiest[0].Namespace != "c" || node.Report.Load.Busiest[0].ExecutionMsPerSecond != 600 {
+			t.Errorf("the node's report is %+v, %v", node.Report, err)
+		}
+	})
 }
