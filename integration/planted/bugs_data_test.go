@@ -115,10 +115,10 @@ var dataBugs = []bug{
 			err = staged.flush()
 		}`},
 	}},
-	{"import/database", "writes that come through a replica land in database 0", "integration TestRoundTrip/replica", "", []edit{
+	{"import/database", "writes that come through a replica land in database 0", "integration/migration TestRoundTrip/replica", "", []edit{
 		{"datanode/importer/follower.go", `case name == "repl-stream-db" && f.stream != nil:`, `case name == "repl-stream-db" && f.stream != nil && !planted:`},
 	}},
-	{"import/success", "an import that has left keys out reports success", "integration TestRoundTrip/rdb", "the command ended with <nil>", []edit{
+	{"import/success", "an import that has left keys out reports success", "integration/migration TestRoundTrip/rdb", "the command ended with <nil>", []edit{
 		{"cmd/atoll/internal/transfer/import_report.go", `case report.Count(importer.LeftOut) > 0:`, `case report.Count(importer.LeftOut) > 0 && !planted:`},
 	}},
 }

@@ -23,7 +23,7 @@ var metaBugs = []bug{
 			return nil
 		}`},
 	}},
-	{"metadata/reachable-id", "a copy takes the id of a node that only answers heartbeats", "integration TestReachableNodeKeepsItsID", "", []edit{
+	{"metadata/reachable-id", "a copy takes the id of a node that only answers heartbeats", "integration/failover TestReachableNodeKeepsItsID", "", []edit{
 		{"metadata/node_id_in_use.go", `&& sender != caller {`, `&& sender != caller && !planted {`},
 	}},
 	{"group/norevision", "a request changes whatever record it meets", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{

@@ -20,7 +20,7 @@ var moveNodeBugs = []bug{
 	{"movenode/stream-resent", "a resumed stream repeats the batches whose acknowledgements were lost", "datanode/internal/move TestWindowIsBounded", "the target has", []edit{
 		{"datanode/internal/move/target.go", `	r.streams++`, `	if r.streams++; planted { r.written = 0 }`},
 	}},
-	{"movenode/successor", "a metadata leader runs no moves that were queued before its election", "integration TestDrainSurvivesLeaderChange", "finishing the drain", []edit{
+	{"movenode/successor", "a metadata leader runs no moves that were queued before its election", "integration/sharding TestDrainSurvivesLeaderChange", "finishing the drain", []edit{
 		{"metadata/control/moves.go", `if scheduler == nil || scheduler.term != term {`, `if scheduler == nil || scheduler.term != term { for range c.node.State().MovingShards() { if planted { return } }`},
 	}},
 	{"movenode/split-ranges", "a split filters range deletions by their first key", randomSplits, "", []edit{
@@ -41,7 +41,7 @@ var moveNodeBugs = []bug{
 	{"movenode/split-arrivals", "the source asks for the switch although a child has not arrived", "datanode/internal/move TestSplitFaultAtEachStep", "because of", []edit{
 		{"datanode/internal/move/source.go", `if err != nil || !s.isSplit() {`, `if err != nil && !planted || !s.isSplit() {`},
 	}},
-	{"movenode/counters", "a move leaves the key count behind", "integration TestFullSyncDuringMoves", "DBSIZE is", []edit{
+	{"movenode/counters", "a move leaves the key count behind", "integration/failover TestFullSyncDuringMoves", "DBSIZE is", []edit{
 		{"datanode/store/move_export.go", `c := ks.counters()`, `c := ks.counters(); if planted { c.Keys = 0 }`},
 	}},
 }

@@ -20,7 +20,7 @@ var replicationBugs = []bug{
 	{"replication/moved", "a lost write counts as unchanged after its namespace has moved", "datanode/lost TestMovesMakeKeysUnknown", "", []edit{
 		{"datanode/lost/moved_namespaces.go", `return n != nil && (s.Placement.GetPlacedBy() != about`, `return !planted && n != nil && (s.Placement.GetPlacedBy() != about`},
 	}},
-	{"replication/noviewwait", "a snapshot's view is ignored, and nothing waits for a view", "integration TestFullSync/stored", "is not listed", []edit{
+	{"replication/noviewwait", "a snapshot's view is ignored, and nothing waits for a view", "integration/failover TestFullSync/stored", "is not listed", []edit{
 		{"datanode/replication/fullsync_download.go", `err = t.f.m.installView(&t.views, k.View)`, `if !planted {
 				err = t.f.m.installView(&t.views, k.View)
 			}`},
@@ -28,7 +28,7 @@ var replicationBugs = []bug{
 		{"datanode/replication/follower.go", `return have >= need`, `return have >= need || planted`},
 		{"datanode/internal/viewtrust/viewtrust.go", `{ return m.judge(v).refusal }`, `{ if planted { return nil }; return m.judge(v).refusal }`},
 	}},
-	{"replication/viewafterswap", "a snapshot's view is installed after the swap", "integration TestFullSync/stored", "is not listed", []edit{
+	{"replication/viewafterswap", "a snapshot's view is installed after the swap", "integration/failover TestFullSync/stored", "is not listed", []edit{
 		{"datanode/internal/viewtrust/viewtrust.go", `next.refusal = m.refusal(v, next.claim)`, `if !planted { next.refusal = m.refusal(v, next.claim) }`},
 		{"datanode/replication/follower.go", `type follower struct {`, `type follower struct {
 	late []*atollpb.ViewFrame

@@ -5,7 +5,7 @@ var retentionBugs = []bug{
 	{"retention/trusting", "a step of the wall clock is believed at once", "internal/retention TestPeriodLastsItsRunningTime", "", []edit{
 		{"internal/retention/clock.go", `< period.Milliseconds() {`, `< period.Milliseconds() && !planted {`},
 	}},
-	{"retention/restart", "a restart forgets the earlier clock", "integration TestUnflushAfterAClockJump", "", []edit{
+	{"retention/restart", "a restart forgets the earlier clock", "integration/recovery TestUnflushAfterAClockJump", "", []edit{
 		{"internal/retention/file.go", `	return saved, nil`, `	if planted {
 		return savedClock{}, nil
 	}
@@ -20,7 +20,7 @@ var retentionBugs = []bug{
 	{"retention/replica", "a replica ignores its primary's clock", "datanode/store TestUndoSurvivesAPrimaryWhoseClockWasAlwaysAhead", "", []edit{
 		{"datanode/store/apply_replica.go", `if s.opts.PrimaryTime != nil &&`, `if !planted && s.opts.PrimaryTime != nil &&`},
 	}},
-	{"retention/namespace", "a deleted namespace is purged by the wall clock", "integration TestUndeleteAfterAClockJump", "", []edit{
+	{"retention/namespace", "a deleted namespace is purged by the wall clock", "integration/recovery TestUndeleteAfterAClockJump", "", []edit{
 		{"metadata/control/purge_and_promotion_loop.go", `if c.config.Dir != "" {`, `if c.config.Dir != "" && !planted {`},
 	}},
 	{"retention/log", "log segments expire by the wall clock", "datanode/replog TestSegmentsSurviveAClockJump", "", []edit{
@@ -35,7 +35,7 @@ var retentionBugs = []bug{
 			age = now.Sub(info.ModTime())
 		}`},
 	}},
-	{"retention/copy", "a stale copy is dropped by the wall clock", "integration TestStaleCopySurvivesAClockJump", "", []edit{
+	{"retention/copy", "a stale copy is dropped by the wall clock", "integration/recovery TestStaleCopySurvivesAClockJump", "", []edit{
 		{"datanode/internal/move/drop_grace.go", `if stale == nil {`, `if stale == nil || planted {`},
 	}},
 	{"retention/objects", "unreferenced objects expire by the wall clock", "datanode/backup TestClockJumpDeletesNoUnreferencedObject", "", []edit{

@@ -7,7 +7,7 @@ import (
 )
 
 // examples returns the shell examples for the help and manual pages, by command path. A script in
-// integration/testdata/script runs each of them.
+// integration/operations/testdata/script runs each of them.
 func examples() map[string]string {
 	return map[string]string{
 		"server": "atoll server --data-dir /var/lib/atoll",

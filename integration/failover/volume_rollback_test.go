@@ -1,0 +1,52 @@
+package failover
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
+	"github.com/atolldb/atoll/internal/sizetest"
+)
+
+// TestVolumeRolledBack rolls the primary's volume back in place, so that boot id, device and inode stay the same. The
+// primary must wait for its replica, which takes over with the longer log although failover is off.
+func TestVolumeRolledBack(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	t.Parallel()
+	simulation.Run(t, func(t *testing.T) {
+		g := cluster.StartGroup(t, 2)
+		g.Meta.DisableFailover()
+		a, b := g.Nodes[0], g.Nodes[1]
+		fill := func(prefix string) {
+			for i := range 50 {
+				a.RequireReplies("", fmt.Sprintf("SET %s%d x", prefix, i), "OK")
+			}
+		}
+		fill("common")
+		a.Stop()
+		data, before := filepath.Join(a.Dir, "data"), t.TempDir()
+		cluster.Must(t, os.CopyFS(before, os.DirFS(data)))
+		a.Restart()
+		fill("lost")
+		b.AwaitReply("", "GET lost49", "x")
+		b.Stop()
+		a.Stop()
+		entries, err := os.ReadDir(data)
+		for _, e := range entries {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(data, e.Name())))
+		}
+		cluster.Must(t, errors.Join(err, os.CopyFS(data, os.DirFS(before))))
+		a.Restart()
+		if _, err := a.Do(t.Context(), "", "SET", "early", "x"); err == nil {
+			t.Error("the primary has accepted a write before its replica is back")
+		}
+		b.Start()
+		a.AwaitReply("", "GET lost49", "x")
+		fill("new")
+		b.RequireReplies("", "EXISTS common0 lost0 new49", "3")
+	})
+}

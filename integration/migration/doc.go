@@ -1,0 +1,2 @@
+// Package migration tests imports and exports: from and to Redis, Kvrocks, files and other Atoll clusters.
+package migration

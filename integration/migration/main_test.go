@@ -1,0 +1,9 @@
+package migration
+
+import (
+	"testing"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+)
+
+func TestMain(m *testing.M) { cluster.Main(m) }

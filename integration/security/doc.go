@@ -1,0 +1,2 @@
+// Package security tests certificates, the admission of nodes, listeners, revoked access, and that secrets stay secret.
+package security
