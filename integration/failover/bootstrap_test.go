@@ -28,6 +28,7 @@ func TestBootstrap(t *testing.T) {
 	})
 	t.Run("real processes", func(t *testing.T) {
 		sizetest.MediumOrLong(t)
+		cluster.TolerateStalls(t)
 		servers(t)
 	})
 }
@@ -223,25 +224,27 @@ func TestBootstrapRefusesDifferingSettings(t *testing.T) {
 // TestBootstrapRefusesBadSettings checks the settings that a node refuses before it creates its directory.
 func TestBootstrapRefusesBadSettings(t *testing.T) {
 	t.Parallel()
-	short := filepath.Join(t.TempDir(), "short")
-	cluster.Must(t, os.WriteFile(short, []byte("secret\n"), 0o600))
-	for _, c := range []struct{ flag, value, want string }{
-		{"--bootstrap-expect", "2", "--bootstrap-expect (ATOLL_BOOTSTRAP_EXPECT): 2 is even"},
-		{"--bootstrap-expect", "5", "it is 5, but --join has 3 addresses"},
-		{"--cluster-secret", "short", "--cluster-secret (ATOLL_CLUSTER_SECRET): the secret has 5 bytes: expected 32 to 512"},
-		{"--join", "127.0.0.1:1,127.0.0.1:1,127.0.0.1:2", "--join (ATOLL_JOIN): the same address is listed twice"},
-		{"--node-id", "", "it needs --node-id"},
-		{"--admin-token-file", short, "--admin-token-file (ATOLL_ADMIN_TOKEN_FILE): the token has 6 bytes: expected 16 to 512"},
-		{"--admin-token-file", os.DevNull, "is empty"},
-	} {
-		p := cluster.Declare(t, "meta", 3, 0).Metas[0]
-		p.SetFlag(c.flag, c.value)
-		p.Start()
-		p.WaitFailure(c.want)
-		if _, err := os.Stat(p.Dir); err == nil {
-			t.Errorf("%s %s: the data directory was created", c.flag, c.value)
+	simulation.Run(t, func(t *testing.T) {
+		short := filepath.Join(t.TempDir(), "short")
+		cluster.Must(t, os.WriteFile(short, []byte("secret\n"), 0o600))
+		for _, c := range []struct{ flag, value, want string }{
+			{"--bootstrap-expect", "2", "--bootstrap-expect (ATOLL_BOOTSTRAP_EXPECT): 2 is even"},
+			{"--bootstrap-expect", "5", "it is 5, but --join has 3 addresses"},
+			{"--cluster-secret", "short", "--cluster-secret (ATOLL_CLUSTER_SECRET): the secret has 5 bytes: expected 32 to 512"},
+			{"--join", "127.0.0.1:1,127.0.0.1:1,127.0.0.1:2", "--join (ATOLL_JOIN): the same address is listed twice"},
+			{"--node-id", "", "it needs --node-id"},
+			{"--admin-token-file", short, "--admin-token-file (ATOLL_ADMIN_TOKEN_FILE): the token has 6 bytes: expected 16 to 512"},
+			{"--admin-token-file", os.DevNull, "is empty"},
+		} {
+			p := cluster.Declare(t, "meta", 3, 0).Metas[0]
+			p.SetFlag(c.flag, c.value)
+			p.Start()
+			p.WaitFailure(c.want)
+			if _, err := os.Stat(p.Dir); err == nil {
+				t.Errorf("%s %s: the data directory was created", c.flag, c.value)
+			}
 		}
-	}
+	})
 }
 
 // TestSecretFilesAsEditorsSaveThem gives each node the same secret in another encoding.

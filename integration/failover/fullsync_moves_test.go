@@ -22,7 +22,7 @@ import (
 // others have shards and are being split. From each node's first reply that isn't LOADING, all 17 namespaces are listed and every token
 // works, whichever groups have its keys at that moment. .ci/long runs it with 500,000 keys.
 func TestFullSyncDuringMoves(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, fullSyncDuringMoves)
 }

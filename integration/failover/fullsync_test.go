@@ -228,24 +228,30 @@ func (in *syncCase) check(during func()) {
 // the right values. The subtests inject different failures during the sync.
 func TestFullSync(t *testing.T) {
 	t.Parallel()
-	t.Run("real processes", testPlainSync)
-	t.Run("cut at any step", testCutSync)
-	t.Run("real process killed at any step", func(t *testing.T) { // A simulated node is killed only while it waits.
-		sizetest.LongOnly(t)
-		testKilledSync(t)
+	t.Run("real processes", func(t *testing.T) {
+		sizetest.MediumOrLong(t)
+		cluster.TolerateStalls(t)
+		testPlainSync(t)
 	})
 	for name, body := range map[string]func(*testing.T){
 		"plain":                          testPlainSync,
 		"metadata stops during the sync": testSyncWithoutMetadata,
 		"stored view is old and metadata is down": testSyncWithOldView,
 		"namespaces change during the sync":       testChangesDuringSync,
-		"killed at any step":                      testKilledSync,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			simulation.Run(t, body)
 		})
 	}
+}
+
+// TestFullSyncIsInterrupted is TestFullSync with faults at every step of the sync.
+func TestFullSyncIsInterrupted(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	t.Run("cut", testCutSync)
+	t.Run("killed", func(t *testing.T) { simulation.RunBoth(t, testKilledSync) }) // A simulated node is killed only while it waits.
 }
 
 func testPlainSync(t *testing.T) {
@@ -297,7 +303,6 @@ func testKilledSync(t *testing.T) {
 // testCutSync puts a proxy in front of the primary's cluster port. The proxy breaks each connection after a growing number of bytes,
 // from a few to more than the whole sync. It needs a second IP address, and therefore real processes.
 func testCutSync(t *testing.T) {
-	sizetest.MediumOrLong(t)
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.2:0") // macOS has only one loopback address by default.
 	cluster.Need(t, "127.0.0.2", err)

@@ -131,7 +131,7 @@ func TestCopyOfAVoter(t *testing.T) {
 }
 
 func TestCopyOfARealServer(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	c := startWithVoterCopy(t, "server")
 	c.requireCloneExits()

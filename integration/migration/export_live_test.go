@@ -62,6 +62,7 @@ func (c *exportCase) setMany(valueAndOptions string) {
 func TestExportLive(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
+	cluster.TolerateStalls(t)
 	server := cluster.StartServer(t)
 	for name, run := range map[string]func(*exportCase){
 		"occupied": (*exportCase).occupied, "omissions": (*exportCase).omissions, "full": (*exportCase).full, "evicting": (*exportCase).evicting,
@@ -327,7 +328,7 @@ func (c *exportCase) redisCluster() {
 }
 
 func TestExportFinishesWhileANodeIsDown(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	server := cluster.StartServer(t)
 	c := newExportCase(t, server, "acme")

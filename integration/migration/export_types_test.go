@@ -61,7 +61,7 @@ func fillForExport(t *testing.T, source *redis.Client) {
 	pipe.SetRange(ctx, "zeros", 5<<20, "x")
 	pipe.FunctionLoad(ctx, exportedLibrary)
 	noise := make([]byte, 60_000)
-	for i := range sizetest.Pick(t, 10, 75) { // Both are too large for a batch, and the second for RESTORE.
+	for i := range 75 { // Both are too large for a batch, and the second for RESTORE.
 		_, _ = rand.Read(noise)
 		pipe.Append(ctx, "huge}string", string(noise))
 		pipe.RPush(ctx, "huge list", string(noise))
@@ -77,7 +77,7 @@ func fillForExport(t *testing.T, source *redis.Client) {
 
 // TestExportEveryType exports into real servers. ATOLL_EXPORT_SERVERS lists further programs that start as redis-server does.
 func TestExportEveryType(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	server := cluster.StartServer(t)
 	source := server.Redis(server.CreateNamespace("acme"))
@@ -92,7 +92,6 @@ func TestExportEveryType(t *testing.T) {
 		}
 	}
 	t.Run("like Redis 6.0", func(t *testing.T) {
-		sizetest.LongOnly(t)
 		addr, target := startRedisSource(t, "--rename-command", "PEXPIRETIME", "", "--rename-command", "FCALL", "", "--rename-command", "FUNCTION", "")
 		checkExportOfEveryType(t, server, source, target, imitateRedis6(t, addr))
 	})
@@ -105,7 +104,6 @@ func TestExportEveryType(t *testing.T) {
 		checkExportOfEveryType(t, server, source, server.Redis(token), ":"+token+"@"+server.RESPAddr, keytype.JSON, keytype.Bloom, keytype.TimeSeries, keytype.TDigest, keytype.SortedInt)
 	})
 	t.Run("Redis Cluster", func(t *testing.T) {
-		sizetest.LongOnly(t)
 		addr := startRedisCluster(t)[1].Options().Addr
 		target := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{addr}})
 		defer target.Close()

@@ -57,6 +57,7 @@ func TestImportFromAtoll(t *testing.T) {
 func TestRedisReplicaOfAtoll(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
+	cluster.TolerateStalls(t)
 	server, dir := cluster.StartServer(t), t.TempDir()
 	token := server.CreateNamespace("acme")
 	server.Answers(token, "SET a 1", "OK")

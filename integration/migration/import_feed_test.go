@@ -78,7 +78,7 @@ func TestImportFeedFallbackAndSameNamespace(t *testing.T) {
 }
 
 func TestImportFromTargetOfExport(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	addr, source := startRedisSource(t)
 	server := cluster.StartServer(t)

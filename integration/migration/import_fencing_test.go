@@ -15,7 +15,7 @@ import (
 // TestImportFencesLateBatch kills an importer while one of its batches is in flight. The batch reaches the node after the next importer
 // has read the import position, just before that importer sends the same commands.
 func TestImportFencesLateBatch(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	addr, source := startRedisSource(t)
 	server := cluster.StartServer(t)

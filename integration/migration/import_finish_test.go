@@ -19,7 +19,7 @@ import (
 // TestImportExitCodes checks that an import says "Nothing is missing" only if it has copied everything, and that each
 // other outcome has its exit code.
 func TestImportExitCodes(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	addr, source := startRedisSource(t)
 	server := cluster.StartServer(t)

@@ -210,7 +210,7 @@ func TestKvrocksCluster(t *testing.T) {
 
 // TestScanRedisCluster checks that --scan imports all nodes of a Redis Cluster into one namespace.
 func TestScanRedisCluster(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	nodes, server := startRedisCluster(t), cluster.StartServer(t)
 	for i, key := range []string{"b", "c", "a"} {

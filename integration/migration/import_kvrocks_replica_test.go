@@ -43,7 +43,7 @@ func awaitKvrocksReply(server *cluster.Process, addr, token, want string, comman
 // TestKvrocksReplica imports from a replica. A replica that has lost its primary looks idle, and the import must not
 // finish with its stale data.
 func TestKvrocksReplica(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	primary, replica, server := kvrocksPair(t, "yes")
 	source := "kvrocks://:admin@" + replica.Addr()
 	run := startImport(t, server, source)
@@ -68,7 +68,7 @@ func TestKvrocksReplica(t *testing.T) {
 
 // By default a Kvrocks replica has the keys of its primary's namespaces, but doesn't list those namespaces.
 func TestKvrocksReplicaWithoutNamespaces(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	_, replica, server := kvrocksPair(t, "no")
 	source := "kvrocks://:admin@" + replica.Addr()
 	startImport(t, server, source, "--finish", "--verify").expect(1, "repl-namespace-enabled", "--map")

@@ -130,7 +130,7 @@ func TestSeriesFromKvrocks(t *testing.T) {
 
 // An open bucket whose samples have expired is reported, doesn't stop the import, and can be corrected as docs/reference/kvrocks.md says.
 func TestKvrocksBucketLongerThanRetention(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	k := kvrockstest.StartReal(t, kvrockstest.Options{Password: "admin"})
 	if !k.HasCommand(t, "TS.CREATERULE") {

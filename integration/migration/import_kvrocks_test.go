@@ -91,7 +91,7 @@ func gatePolls(t *testing.T, addr string, gate *sync.Mutex) string {
 // TestFromKvrocks imports 17 namespaces with --finish --verify while clients write, a namespace is added and a token is replaced. A comparison that shares no
 // code with the import finds no difference, and a new node lists every namespace in its first answer.
 func TestFromKvrocks(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	k, server := kvrockstest.Start(t, kvrockstest.Options{Password: "admin"}), cluster.StartServer(t)
 	each, tokens := *kvrocksKeys/kvrocksTenants+1, map[string]string{}

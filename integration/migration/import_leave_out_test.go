@@ -27,7 +27,7 @@ func TestKvrocksKeyOutgrowsLimit(t *testing.T) {
 // TestImportLeavesOutRefusedCommand checks that --leave-out gets past a command of the replication stream that exceeds the
 // limit on values, and that a full namespace still stops the import.
 func TestImportLeavesOutRefusedCommand(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	addr, source := startRedisSource(t)
 	server := cluster.StartServer(t)

@@ -16,7 +16,6 @@ import (
 
 // startRedisWithModules skips the test unless redis-server has time series and t-digests.
 func startRedisWithModules(t *testing.T) *redis.Client {
-	sizetest.MediumOrLong(t)
 	_, c := startRedisSource(t, "--enable-debug-command", "yes")
 	for _, command := range []string{"TS.CREATE", "TDIGEST.CREATE"} {
 		cluster.Need(t, "redis-modules", c.Do(t.Context(), "COMMAND", "GETKEYS", command, "k").Err())
@@ -26,6 +25,7 @@ func startRedisWithModules(t *testing.T) *redis.Client {
 
 // Series of a Redis Cluster arrive under writes, although the importer is killed, and their rules go on as at the source.
 func TestImportSeriesOfCluster(t *testing.T) {
+	sizetest.LongOnly(t)
 	startRedisWithModules(t)
 	addr, groups := startRedisCluster(t)[0].Options().Addr, cluster.StartGroups(t, 1, 1)
 	source := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{addr}, ReadTimeout: cluster.ReadyWait})
@@ -93,6 +93,7 @@ func TestImportSeriesOfCluster(t *testing.T) {
 
 // An estimate doesn't stop an import, but is named and changes the exit code.
 func TestImportReportsEstimates(t *testing.T) {
+	sizetest.LongOnly(t)
 	source, groups := startRedisWithModules(t), cluster.StartGroups(t, 1, 1)
 	mustDo(t, source, "TDIGEST.CREATE inner", "TDIGEST.ADD inner 5", "TDIGEST.CREATE extreme", "TDIGEST.ADD extreme 5", "DEBUG RELOAD",
 		"TDIGEST.ADD inner 1 9", "TDIGEST.ADD extreme 7 9",

@@ -17,7 +17,7 @@ import (
 // TestImportOfStreams follows a redis-server under a random load of stream commands. The source refuses those that are newer than it is,
 // so the test covers the most with Redis 8.8 or later in PATH.
 func TestImportOfStreams(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	addr, source := startRedisSource(t, "--stream-node-max-entries", "7")
 	server := cluster.StartServer(t)
@@ -28,7 +28,7 @@ func TestImportOfStreams(t *testing.T) {
 	defer t.Log(load.accepted)
 	run := start()
 	// Most entries are deleted soon, so the servers are compared after each round.
-	for round := range sizetest.Pick(t, 4, 20) {
+	for round := range 20 {
 		if round > 0 {
 			load.send(t, source, 1000)
 		}

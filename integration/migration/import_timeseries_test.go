@@ -18,7 +18,6 @@ import (
 
 // startRedisWithSeries starts a Redis, and skips the test unless that has the time series of Redis 8.6 or later.
 func startRedisWithSeries(t *testing.T, options ...string) *redis.Client {
-	sizetest.MediumOrLong(t)
 	_, c := startRedisSource(t, append(options, "--notify-keyspace-events", "EA")...)
 	if c.Do(t.Context(), "TS.ADD", "probe", 1, "nan").Err() != nil {
 		t.Skip("redis-server lacks the module RedisTimeSeries, or its NaN samples")
@@ -85,6 +84,7 @@ func sameSeries(t *testing.T, want, got *redis.Client) {
 // Series go from Redis to Atoll under writes, and on to another Redis and another namespace. All then get the same
 // further writes, so the open buckets and the state of Redis' encoder must have survived each step.
 func TestTimeSeriesThereAndBack(t *testing.T) {
+	sizetest.LongOnly(t)
 	for _, c := range []struct {
 		name          string
 		shards        uint32
@@ -139,6 +139,7 @@ func newSeriesDestination(t *testing.T, groups []*cluster.Group, name string, sh
 
 // The source's defaults apply to the series that its stream creates. Rules that don't arrive change the exit code.
 func TestTimeSeriesDefaultsAndLostRules(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	source := startRedisWithSeries(t)
 	d, target := newSeriesDestination(t, cluster.StartGroups(t, 1), "acme", 4)

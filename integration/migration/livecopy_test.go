@@ -29,7 +29,7 @@ var (
 // A later rescan would repair what an earlier fault has broken. So the writers also create keys that are never
 // written again, and those are compared between the faults.
 func TestExportsAmidFaults(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	cluster.NeedProgram(t, "redis-server")
 	t.Parallel()
 	for round := range uint64(*liveCopyRounds) {
@@ -43,7 +43,7 @@ func TestExportsAmidFaults(t *testing.T) {
 
 // TestImportsAmidFaults does the same with imports into other Atoll clusters.
 func TestImportsAmidFaults(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	for round := range uint64(*liveCopyRounds) {
 		t.Run(fmt.Sprint("round=", round), func(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 // An import connects again after its namespace was renamed, and after another namespace has taken the name. Its data,
 // its settings and the revocation of its token must all go to the first namespace.
 func TestRenameDuringImport(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	cluster.NeedProgram(t, "redis-server")
 	t.Parallel()
 	t.Run("with its token", func(t *testing.T) { renameDuringImport(t, false) })

@@ -38,7 +38,7 @@ func TestRoundTrip(t *testing.T) {
 	if redisHasModules(t) {
 		inRedis = []string{"json", "bloom"}
 	}
-	inMediumTier := []string{"replica", "rdb", "export"} // Only rdb has the oversized key there.
+	inMediumTier := []string{"replica", "rdb", "kvrocks", "export"} // Only rdb has the oversized key there.
 	for _, way := range []struct {
 		name    string
 		run     func(*trip)
@@ -64,6 +64,7 @@ func TestRoundTrip(t *testing.T) {
 						sizetest.LongOnly(t)
 					}
 					t.Parallel()
+					cluster.TolerateStalls(t)
 					g := &dataset.Generator{Rand: rand.New(rand.NewPCG(seed, round)), Modules: way.modules, Edits: way.name != "kvrocks"}
 					way.run(newTrip(t, g, oversized))
 				})

@@ -67,29 +67,33 @@ func TestNamespaceCommandIsAudited(t *testing.T) {
 func TestShutdownCommand(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
-	s := cluster.StartServer(t)
-	token := s.CreateNamespace("tenant")
-	cluster.OpenSession(t, s, token).Expect("SET k v", "OK", "SHUTDOWN", "admin permission required")
-	if _, err := s.Do(t.Context(), s.AdminToken(), "SHUTDOWN", "NOSAVE"); err == nil {
-		t.Error("SHUTDOWN was answered")
-	}
-	cluster.WaitFor(t, func() bool { return !s.Running() })
-	cluster.Must(t, s.ExitErr)
-	s.Restart()
-	cluster.AnswersWith(t, s.Redis(token), "v", "GET", "k")
+	simulation.Run(t, func(t *testing.T) {
+		s := cluster.StartServer(t)
+		token := s.CreateNamespace("tenant")
+		cluster.OpenSession(t, s, token).Expect("SET k v", "OK", "SHUTDOWN", "admin permission required")
+		if _, err := s.Do(t.Context(), s.AdminToken(), "SHUTDOWN", "NOSAVE"); err == nil {
+			t.Error("SHUTDOWN was answered")
+		}
+		cluster.WaitFor(t, func() bool { return !s.Running() })
+		cluster.Must(t, s.ExitErr)
+		s.Restart()
+		cluster.AnswersWith(t, s.Redis(token), "v", "GET", "k")
+	})
 }
 
-// TestSlowLogOfAProcess checks that a client library can parse an entry of the slow log.
-func TestSlowLogOfAProcess(t *testing.T) {
+// TestSlowLogEntryIsParsed checks that a client library can parse an entry of the slow log.
+func TestSlowLogEntryIsParsed(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
-	s := cluster.StartServer(t)
-	admin := s.AdminToken()
-	cluster.OpenSession(t, s, admin).Expect("CONFIG SET slowlog-log-slower-than 5000", "OK", "DEBUG SLEEP 0.02", "OK")
-	log, err := s.Redis(admin).SlowLogGet(t.Context(), -1).Result()
-	cluster.Must(t, err)
-	slept := slices.IndexFunc(log, func(e redis.SlowLog) bool { return len(e.Args) == 3 && e.Args[0] == "DEBUG" })
-	if slept < 0 || log[slept].Duration < 20*time.Millisecond {
-		t.Errorf("the slow log is %v", log)
-	}
+	simulation.Run(t, func(t *testing.T) {
+		s := cluster.StartServer(t)
+		admin := s.AdminToken()
+		cluster.OpenSession(t, s, admin).Expect("CONFIG SET slowlog-log-slower-than 5000", "OK", "DEBUG SLEEP 0.02", "OK")
+		log, err := s.Redis(admin).SlowLogGet(t.Context(), -1).Result()
+		cluster.Must(t, err)
+		slept := slices.IndexFunc(log, func(e redis.SlowLog) bool { return len(e.Args) == 3 && e.Args[0] == "DEBUG" })
+		if slept < 0 || log[slept].Duration < 20*time.Millisecond {
+			t.Errorf("the slow log is %v", log)
+		}
+	})
 }

@@ -14,6 +14,7 @@ import (
 func TestBundle(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
+	cluster.TolerateStalls(t)
 	addrs := porttest.Addrs(t, 2)
 	s := cluster.StartServer(t, "--pprof-addr", addrs[0], "--metrics-addr", addrs[1])
 	const canary = "a-value-that-no-bundle-may-hold"

@@ -32,11 +32,8 @@ import (
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// quickScripts are the transcripts that the quick tier runs. The medium tier runs all except longScripts.
-var (
-	quickScripts = []string{"audit", "backup"}
-	longScripts  = []string{"bench", "cluster", "group", "meta", "shards", "tls"}
-)
+// longScripts are the transcripts that only the long tier runs.
+var longScripts = []string{"bench", "cluster", "group", "meta", "shards", "tls"}
 
 // clusterScripts are the transcripts that start further nodes, and so need timeouts that outlast a busy machine's stalls.
 var clusterScripts = []string{"api", "cluster", "group", "meta", "shards", "tls"}
@@ -58,15 +55,13 @@ var signInScripts = []string{"api", "login"}
 //
 // The servers of signInScripts have an identity provider, which is Dex if ATOLL_DEX is set.
 func TestScripts(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	for _, file := range scriptFiles(t) {
 		name := strings.TrimSuffix(filepath.Base(file), ".txtar")
 		t.Run(name, func(t *testing.T) {
 			if slices.Contains(longScripts, name) {
 				sizetest.LongOnly(t)
-			}
-			if !slices.Contains(quickScripts, name) {
-				sizetest.MediumOrLong(t)
 			}
 			t.Parallel()
 			scaled := slices.Contains(clusterScripts, name)
@@ -441,25 +436,27 @@ func TestEveryVerbIsInATranscript(t *testing.T) {
 // TestEveryOperationIsInATranscript checks that api.txtar calls every operation in the server's OpenAPI description.
 func TestEveryOperationIsInATranscript(t *testing.T) {
 	t.Parallel()
-	s := cluster.StartServer(t)
-	description, err := cluster.HTTPGet(t.Context(), "http://"+s.HTTPAddr+"/openapi.json")
-	cluster.Must(t, err)
-	var doc struct {
-		Paths map[string]map[string]any `json:"paths"`
-	}
-	cluster.Must(t, json.Unmarshal([]byte(description), &doc))
 	text, err := os.ReadFile("testdata/script/api.txtar")
 	cluster.Must(t, err)
-	for path, methods := range doc.Paths {
-		for method := range methods {
-			segments := regexp.MustCompile(`\{\w+\}`).ReplaceAllString(path, `[^/? ]+`)
-			line := regexp.MustCompile(`(?m)^(until )?api ` + strings.ToUpper(method) + ` ` + segments + `([? ].*)?$`)
-			if !line.Match(text) {
-				t.Errorf("%s %s is sent by no transcript", strings.ToUpper(method), path)
+	simulation.Run(t, func(t *testing.T) {
+		s := cluster.StartServer(t)
+		description, err := cluster.HTTPGet(t.Context(), "http://"+s.HTTPAddr+"/openapi.json")
+		cluster.Must(t, err)
+		var doc struct {
+			Paths map[string]map[string]any `json:"paths"`
+		}
+		cluster.Must(t, json.Unmarshal([]byte(description), &doc))
+		for path, methods := range doc.Paths {
+			for method := range methods {
+				segments := regexp.MustCompile(`\{\w+\}`).ReplaceAllString(path, `[^/? ]+`)
+				line := regexp.MustCompile(`(?m)^(until )?api ` + strings.ToUpper(method) + ` ` + segments + `([? ].*)?$`)
+				if !line.Match(text) {
+					t.Errorf("%s %s is sent by no transcript", strings.ToUpper(method), path)
+				}
 			}
 		}
-	}
-	if len(doc.Paths) < 20 {
-		t.Errorf("only %d paths were found", len(doc.Paths))
-	}
+		if len(doc.Paths) < 20 {
+			t.Errorf("only %d paths were found", len(doc.Paths))
+		}
+	})
 }

@@ -87,73 +87,75 @@ func operatorCommand(p *cluster.Process, args ...string) *exec.Cmd {
 func TestApplyInAPipeline(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
-	s, dir := cluster.StartServer(t), t.TempDir()
-	const fromFile, fromEnv = "existing-secret-in-a-file", "existing-secret-in-a-variable"
-	write := func(name, text string) {
-		cluster.Must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
-	}
-	apply := func(args ...string) (stdout, stderr string, code int) {
-		var out, errs strings.Builder
-		cmd := operatorCommand(s, append([]string{"ns", "apply", "-f", filepath.Join(dir, "tenants.yaml")}, args...)...)
-		cmd.Env, cmd.Stdout, cmd.Stderr = append(cmd.Env, "SHOP_SECRET="+fromEnv), &out, &errs
-		code = cluster.ExitCode(cmd.Run())
-		if strings.Contains(out.String()+errs.String()+s.Log(), "existing-secret") {
-			t.Errorf("%v: a secret was printed or logged: %s %s", args, &out, &errs)
+	simulation.Run(t, func(t *testing.T) {
+		s, dir := cluster.StartServer(t), t.TempDir()
+		const fromFile, fromEnv = "existing-secret-in-a-file", "existing-secret-in-a-variable"
+		write := func(name, text string) {
+			cluster.Must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 		}
-		return out.String(), errs.String(), code
-	}
-	write("web.secret", "\ufeff"+fromFile+"\r\n")
-	write("tenants.yaml", "namespaces:\n- name: acme\n  tokens: [{label: web, secret-file: web.secret}, {label: jobs, ttl: 90d}, {label: reports}]\n"+
-		"- name: shop\n  tokens: [{label: web, secret_env: SHOP_SECRET}]\n")
-	if _, stderr, code := apply("--dry-run", "--exit-code"); code != 6 {
-		t.Errorf("a dry run with a difference: exit code %d, %s", code, stderr)
-	}
-	stdout, stderr, code := apply("--yes", "-o", "json")
-	var steps []struct {
-		Applied bool
-		Tokens  []adminapi.CreatedToken
-	}
-	if err := json.Unmarshal([]byte(stdout), &steps); err != nil || code != 0 || len(steps) != 2 || !steps[0].Applied || len(steps[0].Tokens) != 3 {
-		t.Fatalf("%v, exit code %d, %s %s", err, code, stdout, stderr)
-	}
-	jobs := steps[0].Tokens[1]
-	if jobs.Label != "jobs" || jobs.ExpiresAt == nil || int(jobs.ExpiresAt.Sub(jobs.CreatedAt).Hours()/24+0.5) != 90 {
-		t.Errorf("the token with a ttl is %+v", jobs.Token)
-	}
-	for secret, name := range map[string]string{fromFile: "acme", fromEnv: "shop", jobs.Secret: "acme"} {
-		if _, err := s.Do(t.Context(), secret, "AUTH", name, secret); err != nil {
-			t.Errorf("a token of %s: %v", name, err)
+		apply := func(args ...string) (stdout, stderr string, code int) {
+			var out, errs strings.Builder
+			cmd := s.Command(append([]string{"ns", "apply", "-f", filepath.Join(dir, "tenants.yaml")}, args...)...)
+			cmd.Env, cmd.Stdout, cmd.Stderr = append(cmd.Env, "SHOP_SECRET="+fromEnv), &out, &errs
+			code = cluster.ExitCode(cmd.Run())
+			if strings.Contains(out.String()+errs.String()+s.Log(), "existing-secret") {
+				t.Errorf("%v: a secret was printed or logged: %s %s", args, &out, &errs)
+			}
+			return out.String(), errs.String(), code
 		}
-	}
-	if stdout, stderr, code := apply("--dry-run", "--exit-code"); code != 0 || stdout != "nothing to do\n" {
-		t.Errorf("a dry run without a difference: exit code %d, %s %s", code, stdout, stderr)
-	}
+		write("web.secret", "\ufeff"+fromFile+"\r\n")
+		write("tenants.yaml", "namespaces:\n- name: acme\n  tokens: [{label: web, secret-file: web.secret}, {label: jobs, ttl: 90d}, {label: reports}]\n"+
+			"- name: shop\n  tokens: [{label: web, secret_env: SHOP_SECRET}]\n")
+		if _, stderr, code := apply("--dry-run", "--exit-code"); code != 6 {
+			t.Errorf("a dry run with a difference: exit code %d, %s", code, stderr)
+		}
+		stdout, stderr, code := apply("--yes", "-o", "json")
+		var steps []struct {
+			Applied bool
+			Tokens  []adminapi.CreatedToken
+		}
+		if err := json.Unmarshal([]byte(stdout), &steps); err != nil || code != 0 || len(steps) != 2 || !steps[0].Applied || len(steps[0].Tokens) != 3 {
+			t.Fatalf("%v, exit code %d, %s %s", err, code, stdout, stderr)
+		}
+		jobs := steps[0].Tokens[1]
+		if jobs.Label != "jobs" || jobs.ExpiresAt == nil || int(jobs.ExpiresAt.Sub(jobs.CreatedAt).Hours()/24+0.5) != 90 {
+			t.Errorf("the token with a ttl is %+v", jobs.Token)
+		}
+		for secret, name := range map[string]string{fromFile: "acme", fromEnv: "shop", jobs.Secret: "acme"} {
+			if _, err := s.Do(t.Context(), secret, "AUTH", name, secret); err != nil {
+				t.Errorf("a token of %s: %v", name, err)
+			}
+		}
+		if stdout, stderr, code := apply("--dry-run", "--exit-code"); code != 0 || stdout != "nothing to do\n" {
+			t.Errorf("a dry run without a difference: exit code %d, %s %s", code, stdout, stderr)
+		}
 
-	s.MustCLI("token", "revoke", "shop", steps[1].Tokens[0].ID)
-	write("other.secret", "existing-secret-that-changed")
-	write("short.secret", "existing-secret")
-	for _, tt := range [][2]string{
-		{"{name: shop, tokens: [{label: web, secret-env: SHOP_SECRET}]}", `token "web": its secret was revoked`},
-		{"{name: acme, tokens: [{label: web, secret-file: other.secret}]}", `token "web" exists with another secret`},
-		{"{name: acme, tokens: [{label: jobs, secret-file: web.secret}]}", `token "jobs" exists with another secret`},
-		{"{name: acme, tokens: [{label: web, secret-env: SHOP_SECRET}]}", `token "web" exists with another secret`},
-		{"{name: new, tokens: [{label: web, secret-file: short.secret}]}", "nothing was changed"},
-		{"{name: new, tokens: [{label: web, secret-file: web.secret}]}", "nothing was changed"},
-		{"{name: new, tokens: [{label: a, secret-file: other.secret}, {label: b, secret-file: other.secret}]}", "the same secret"},
-		{"{name: new, tokens: [{label: web, secret-file: missing}]}", "missing"},
-		{"{name: new, tokens: [{label: web, secret-env: UNSET}]}", "UNSET is not set"},
-		{"{name: new, tokens: [{label: web, secret-env: existing-secret-by-mistake}]}", "name of an environment variable"},
-		{"{name: new, tokens: [{label: web, secret: existing-secret-inline}]}", "secret-file or secret-env"},
-	} {
-		write("tenants.yaml", "namespaces: ["+tt[0]+"]")
-		if _, stderr, code := apply("--yes"); code != 1 || !strings.Contains(stderr, tt[1]) {
-			t.Errorf("%s: exit code %d, stderr %q, want %q", tt[0], code, stderr, tt[1])
+		s.MustCLI("token", "revoke", "shop", steps[1].Tokens[0].ID)
+		write("other.secret", "existing-secret-that-changed")
+		write("short.secret", "existing-secret")
+		for _, tt := range [][2]string{
+			{"{name: shop, tokens: [{label: web, secret-env: SHOP_SECRET}]}", `token "web": its secret was revoked`},
+			{"{name: acme, tokens: [{label: web, secret-file: other.secret}]}", `token "web" exists with another secret`},
+			{"{name: acme, tokens: [{label: jobs, secret-file: web.secret}]}", `token "jobs" exists with another secret`},
+			{"{name: acme, tokens: [{label: web, secret-env: SHOP_SECRET}]}", `token "web" exists with another secret`},
+			{"{name: new, tokens: [{label: web, secret-file: short.secret}]}", "nothing was changed"},
+			{"{name: new, tokens: [{label: web, secret-file: web.secret}]}", "nothing was changed"},
+			{"{name: new, tokens: [{label: a, secret-file: other.secret}, {label: b, secret-file: other.secret}]}", "the same secret"},
+			{"{name: new, tokens: [{label: web, secret-file: missing}]}", "missing"},
+			{"{name: new, tokens: [{label: web, secret-env: UNSET}]}", "UNSET is not set"},
+			{"{name: new, tokens: [{label: web, secret-env: existing-secret-by-mistake}]}", "name of an environment variable"},
+			{"{name: new, tokens: [{label: web, secret: existing-secret-inline}]}", "secret-file or secret-env"},
+		} {
+			write("tenants.yaml", "namespaces: ["+tt[0]+"]")
+			if _, stderr, code := apply("--yes"); code != 1 || !strings.Contains(stderr, tt[1]) {
+				t.Errorf("%s: exit code %d, stderr %q, want %q", tt[0], code, stderr, tt[1])
+			}
 		}
-	}
-	write("tenants.yaml", "namespaces: [{name: new, tokens: [{label: old, secret-file: short.secret, allow-short: true}, {label: made}]}]")
-	if stdout, stderr, _ := apply("--yes"); !regexp.MustCompile(`\ntoken of new: \S+ read-write atoll_\S+\n    label: "made"\n`).MatchString(stdout) {
-		t.Errorf("the new token's label is missing: %s %s", stdout, stderr)
-	}
+		write("tenants.yaml", "namespaces: [{name: new, tokens: [{label: old, secret-file: short.secret, allow-short: true}, {label: made}]}]")
+		if stdout, stderr, _ := apply("--yes"); !regexp.MustCompile(`\ntoken of new: \S+ read-write atoll_\S+\n    label: "made"\n`).MatchString(stdout) {
+			t.Errorf("the new token's label is missing: %s %s", stdout, stderr)
+		}
+	})
 }
 
 // An expired token still owns its secret. Applying a file with that secret changes nothing, and a new ttl doesn't
@@ -184,7 +186,7 @@ func TestApplyWithAnExpiredSecret(t *testing.T) {
 // A session survives SIGPIPE, which a broken connection raises, and SIGHUP under nohup. A closed stdout ends the
 // session and revokes its token.
 func TestCLIInANamespaceSurvivesSignals(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	s := cluster.StartServer(t)
 	s.CreateNamespace("acme")
@@ -223,6 +225,7 @@ func TestCLIInANamespaceSurvivesSignals(t *testing.T) {
 func TestCLIInANamespace(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
+	cluster.TolerateStalls(t)
 	s := cluster.StartServer(t)
 	if _, err := s.Do(t.Context(), s.CreateNamespace("acme"), "SET", "k", "of acme"); err != nil {
 		t.Fatal(err)
@@ -292,18 +295,20 @@ func TestCLIInANamespace(t *testing.T) {
 func TestAuditNamesActorsByLabel(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
-	s := cluster.StartServer(t)
-	made, err := s.Admin().CreateToken(t.Context(), "__namespace", adminapi.CreateToken{Role: "operator", Label: "deploy"})
-	cluster.Must(t, err)
-	s.MustCLI("ns", "create", "acme", "--token", made.Token.Secret)
-	for _, state := range []string{"valid", "revoked"} {
-		out := s.MustCLI("audit", "list", "--actor", "deploy", "-o", "json")
-		if strings.Count(out, `"action"`) != 1 || !strings.Contains(out, fmt.Sprintf(`%q: "deploy"`, made.Token.ID)) {
-			t.Errorf("with a %s token: %s", state, out)
+	simulation.Run(t, func(t *testing.T) {
+		s := cluster.StartServer(t)
+		made, err := s.Admin().CreateToken(t.Context(), "__namespace", adminapi.CreateToken{Role: "operator", Label: "deploy"})
+		cluster.Must(t, err)
+		s.MustCLI("ns", "create", "acme", "--token", made.Token.Secret)
+		for _, state := range []string{"valid", "revoked"} {
+			out := s.MustCLI("audit", "list", "--actor", "deploy", "-o", "json")
+			if strings.Count(out, `"action"`) != 1 || !strings.Contains(out, fmt.Sprintf(`%q: "deploy"`, made.Token.ID)) {
+				t.Errorf("with a %s token: %s", state, out)
+			}
+			if state == "valid" {
+				s.MustCLI("token", "revoke", "__namespace", made.Token.ID)
+			}
 		}
-		if state == "valid" {
-			s.MustCLI("token", "revoke", "__namespace", made.Token.ID)
-		}
-	}
-	s.MustCLI("audit", "verify")
+		s.MustCLI("audit", "verify")
+	})
 }

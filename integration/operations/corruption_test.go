@@ -1,7 +1,6 @@
 package operations
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -24,12 +23,12 @@ import (
 // Each round corrupts one file in a killed server's directory, and starts the server. For more rounds:
 //
 //	ATOLL_LONG=1 go test ./integration/operations -run TestDamagedDirectory -damage.rounds 200 -v -timeout 60m
-var damageRounds = flag.Int("damage.rounds", 0, "broken files in TestDamagedDirectory; 0 chooses by the tier")
+var damageRounds = flag.Int("damage.rounds", 6, "broken files in TestDamagedDirectory")
 
 // TestDamagedDirectory corrupts random files. The server must either refuse to start, in which case `debug verify`
 // finds the damage, or accept every token and answer each read with the right value or an error.
 func TestDamagedDirectory(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	server := cluster.StartServer(t, "--write-buffer", "1MiB", "--log-segment", "1MiB")
 	tokens := map[string]string{"acme": server.CreateNamespace("acme"), "globex": server.CreateNamespace("globex")}
@@ -57,7 +56,7 @@ func TestDamagedDirectory(t *testing.T) {
 	slices.Sort(names)
 	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
-	rounds := cmp.Or(*damageRounds, sizetest.Pick(t, 2, 6))
+	rounds := *damageRounds
 	refused := 0
 	for round := range rounds {
 		path := names[rng.IntN(len(names))]

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/programtest"
 	"github.com/atolldb/atoll/internal/sizetest"
 )
@@ -26,38 +27,40 @@ func TestLostDirectory(t *testing.T) {
 	for part, healthy := range map[string]string{"": "", "data": "meta", "meta": "data"} {
 		t.Run("all/"+part, func(t *testing.T) {
 			t.Parallel()
-			s := cluster.StartServer(t, "--auto-saves-every", "0s") // A save would flush the key to an sstable that the test may remove.
-			ctx := t.Context()
-			if _, err := s.Do(ctx, "", "SET", "k", "v"); err != nil {
-				t.Fatal(err)
-			}
-			token := s.AdminToken()
-			// RemoveAll fails if the server creates a file concurrently, so retry it.
-			s.RetryUntil("without "+part, func(context.Context) error { return os.RemoveAll(filepath.Join(s.Dir, part)) })
-			for _, kind := range []string{"data", "meta"} {
-				isHealthy := func() bool {
-					_, _, err := s.CLI("health", kind, "--resp-addr", s.RESPAddr, "--http-addr", s.HTTPAddr)
-					return err == nil
+			simulation.Run(t, func(t *testing.T) {
+				s := cluster.StartServer(t, "--auto-saves-every", "0s") // A save would flush the key to an sstable that the test may remove.
+				ctx := t.Context()
+				if _, err := s.Do(ctx, "", "SET", "k", "v"); err != nil {
+					t.Fatal(err)
 				}
-				if kind == healthy {
-					if !isHealthy() {
-						t.Errorf("the %s node isn't healthy", kind)
+				token := s.AdminToken()
+				// RemoveAll fails if the server creates a file concurrently, so retry it.
+				s.RetryUntil("without "+part, func(context.Context) error { return os.RemoveAll(filepath.Join(s.Dir, part)) })
+				for _, kind := range []string{"data", "meta"} {
+					isHealthy := func() bool {
+						_, _, err := s.CLI("health", kind, "--resp-addr", s.RESPAddr, "--http-addr", s.HTTPAddr)
+						return err == nil
 					}
-					continue
+					if kind == healthy {
+						if !isHealthy() {
+							t.Errorf("the %s node isn't healthy", kind)
+						}
+						continue
+					}
+					cluster.WaitFor(t, func() bool { return !isHealthy() })
+					s.WaitLog(filepath.Join(s.Dir, kind))
 				}
-				cluster.WaitFor(t, func() bool { return !isHealthy() })
-				s.WaitLog(filepath.Join(s.Dir, kind))
-			}
-			if _, err := s.Do(ctx, "", "SET", "k", "w"); healthy != "data" && (err == nil || !strings.Contains(err.Error(), "MISCONF the node's data directory")) {
-				t.Errorf("SET: %v", err)
-			}
-			if got, err := s.Do(ctx, "", "GET", "k"); err != nil || got == nil {
-				t.Errorf("GET: %v, %v", got, err)
-			}
-			if _, stderr, err := s.CLI("ns", "create", "n", "--token", token); healthy != "meta" && (err == nil || !strings.Contains(stderr, "the request was not executed")) {
-				t.Errorf("ns create: %v, %s", err, stderr)
-			}
-			s.Stop()
+				if _, err := s.Do(ctx, "", "SET", "k", "w"); healthy != "data" && (err == nil || !strings.Contains(err.Error(), "MISCONF the node's data directory")) {
+					t.Errorf("SET: %v", err)
+				}
+				if got, err := s.Do(ctx, "", "GET", "k"); err != nil || got == nil {
+					t.Errorf("GET: %v, %v", got, err)
+				}
+				if _, stderr, err := s.CLI("ns", "create", "n", "--token", token); healthy != "meta" && (err == nil || !strings.Contains(stderr, "the request was not executed")) {
+					t.Errorf("ns create: %v, %s", err, stderr)
+				}
+				s.Stop()
+			})
 		})
 	}
 }
@@ -68,7 +71,7 @@ func TestLostDirectory(t *testing.T) {
 // It is not parallel: if another test forks while the script is open for writing, running the script fails with
 // ETXTBSY.
 func TestIgnoredSignal(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	s := cluster.NewProcess(t, "server", "--drain-wait", "10m")
 	s.Program = filepath.Join(t.TempDir(), "atoll")
 	cluster.Must(t, os.WriteFile(s.Program, fmt.Appendf(nil, "#!/bin/sh\ntrap '' INT\nexec '%s' \"$@\"\n", programtest.Path(t)), 0o700))
@@ -98,7 +101,7 @@ func TestIgnoredSignal(t *testing.T) {
 	}
 }
 
-// TestFilesArePrivate checks that only the owner can read the files of a node and of its saves.
+// TestFilesArePrivate checks that only the owner can read the files of a node and of its saves. A simulated process has no umask.
 func TestFilesArePrivate(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()

@@ -133,7 +133,7 @@ func TestKillDuringEviction(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
 	// A simulated node is killed only while it waits, whereas a real one may be in the middle of a step.
-	simulation.RunBoth(t, sizetest.LongOnly, func(t *testing.T) {
+	simulation.RunBoth(t, func(t *testing.T) {
 		if !cluster.Simulated() {
 			cluster.TolerateStalls(t)
 		}

@@ -1,7 +1,6 @@
 package operations
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -28,7 +27,7 @@ import (
 // For more rounds:
 //
 //	ATOLL_LONG=1 go test ./integration/operations -run TestKill9 -kill9.rounds 200 -v -timeout 60m
-var kill9Rounds = flag.Int("kill9.rounds", 0, "kills in TestKill9; 0 chooses by the tier")
+var kill9Rounds = flag.Int("kill9.rounds", 10, "kills in TestKill9")
 
 const (
 	kill9Clients = 8
@@ -40,12 +39,13 @@ const (
 // data with a model: every acknowledged write must be there, and nothing else except each client's one command in flight. Every few rounds
 // `debug verify` checks the directory before the restart.
 func TestKill9(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	server := cluster.StartServer(t, "--write-buffer", "1MiB", "--log-segment", "1MiB", "--log-retain", "2MiB")
 	clients := kill9Tenants(t, server, rng)
-	rounds := cmp.Or(*kill9Rounds, sizetest.Pick(t, 2, 10))
+	rounds := *kill9Rounds
 	var worst, sum time.Duration
 	checks, total := 0, 0
 	for round := range rounds {

@@ -133,6 +133,7 @@ func TestStoppingNodesDontCount(t *testing.T) {
 func TestProbesWhileOpening(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
+	cluster.TolerateStalls(t)
 	d := cluster.Declare(t, "meta", 1, 1)
 	d.StartAll()
 	p := d.Data[0]

@@ -15,11 +15,13 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/programtest"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // TestServerLifecycle starts, uses, stops and restarts a server.
 func TestServerLifecycle(t *testing.T) {
 	t.Parallel()
+	cluster.TolerateStalls(t)
 	s := cluster.StartServer(t)
 	info, err := os.Stat(filepath.Join(s.Dir, "admin-token"))
 	if err != nil || info.Mode().Perm() != 0o600 {
@@ -58,6 +60,7 @@ func TestServerLifecycle(t *testing.T) {
 
 // TestRefusedStarts checks that an invalid start prints one clear line, exits with an error, and damages nothing.
 func TestRefusedStarts(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	s := cluster.StartServer(t)
 	foreign := t.TempDir()
@@ -110,6 +113,7 @@ func TestRefusedStarts(t *testing.T) {
 
 // TestSecondSignal delays a stop with a client that has sent half a command, and then sends a second signal.
 func TestSecondSignal(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	s := cluster.StartServer(t, "--drain-wait", "10m")
 	conn, err := net.Dial("tcp", s.RESPAddr)

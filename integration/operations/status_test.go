@@ -147,28 +147,30 @@ func TestStatusOfBackups(t *testing.T) {
 func TestStatusOfDisks(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
-	metrics := porttest.Addr(t)
-	s := cluster.StartServer(t, "--node-id", "one", "--metrics-addr", metrics)
-	const written = 8 << 20
-	c := s.Redis("")
-	for range written >> 16 { // Like a queue: many bytes are written, but little data remains.
-		cluster.Must(t, c.Set(t.Context(), "k", strings.Repeat("v", 1<<16), 0).Err())
-	}
-	row := regexp.MustCompile(`DISK +DATA +LOG +SAVES +LOST WRITES +OTHER +FREE +CAPACITY\none +(\d+) +(\d+) +\d+ +0 +\d+ +[1-9]\d* +[1-9]\d*\n`)
-	s.RetryUntil("showing the log as the largest part", func(context.Context) error {
-		out, _, err := s.CLI("status")
-		if m := row.FindStringSubmatch(out); m != nil {
-			data, _ := strconv.Atoi(m[1])
-			if log, _ := strconv.Atoi(m[2]); log >= written && data > 0 && data < written/2 {
-				return nil
-			}
+	simulation.Run(t, func(t *testing.T) {
+		metrics := porttest.Addr(t)
+		s := cluster.StartServer(t, "--node-id", "one", "--metrics-addr", metrics)
+		const written = 8 << 20
+		c := s.Redis("")
+		for range written >> 16 { // Like a queue: many bytes are written, but little data remains.
+			cluster.Must(t, c.Set(t.Context(), "k", strings.Repeat("v", 1<<16), 0).Err())
 		}
-		return fmt.Errorf("%v: %s", err, out)
-	})
-	s.WantMetric(metrics, `atoll_disk_used_bytes\{part="log"\} [1-9].*e\+0[67]`)
+		row := regexp.MustCompile(`DISK +DATA +LOG +SAVES +LOST WRITES +OTHER +FREE +CAPACITY\none +(\d+) +(\d+) +\d+ +0 +\d+ +[1-9]\d* +[1-9]\d*\n`)
+		s.RetryUntil("showing the log as the largest part", func(context.Context) error {
+			out, _, err := s.CLI("status")
+			if m := row.FindStringSubmatch(out); m != nil {
+				data, _ := strconv.Atoi(m[1])
+				if log, _ := strconv.Atoi(m[2]); log >= written && data > 0 && data < written/2 {
+					return nil
+				}
+			}
+			return fmt.Errorf("%v: %s", err, out)
+		})
+		s.WantMetric(metrics, `atoll_disk_used_bytes\{part="log"\} [1-9].*e\+0[67]`)
 
-	s.Stop()
-	s.Args = append(s.Args, "--disk-reserve", "1TiB") // No test machine has this much free space.
-	s.Restart()
-	s.AwaitStatusProblem(`disk_full \(critical\) node one`)
+		s.Stop()
+		s.Args = append(s.Args, "--disk-reserve", "1TiB") // No test machine has this much free space.
+		s.Restart()
+		s.AwaitStatusProblem(`disk_full \(critical\) node one`)
+	})
 }

@@ -59,13 +59,14 @@ func (b *browsed) as(p *cluster.Process, role string) *browsed {
 
 func TestRunCommand(t *testing.T) {
 	t.Parallel()
-	p := cluster.StartServer(t)
-	for name, test := range map[string]func(*browsed, *cluster.Process){
-		"replies": runReplies, "every": runEveryCommand, "roles": runWithRoles, "limits": runWithLimits, "audit": runAudited, "slow": runSlowly,
-		"times": runTimed,
-	} {
-		t.Run(name, func(t *testing.T) { test(newBrowsed(t, p, name), p) })
-	}
+	simulation.Run(t, func(t *testing.T) {
+		p := cluster.StartServer(t)
+		for name, test := range map[string]func(*browsed, *cluster.Process){
+			"replies": runReplies, "every": runEveryCommand, "roles": runWithRoles, "limits": runWithLimits, "audit": runAudited, "slow": runSlowly,
+		} {
+			t.Run(name, func(t *testing.T) { test(newBrowsed(t, p, name), p) })
+		}
+	})
 }
 
 func runReplies(b *browsed, _ *cluster.Process) {
@@ -220,7 +221,12 @@ func runSlowly(b *browsed, p *cluster.Process) {
 }
 
 // The usage history reports latency and execution time. This needs a real process, because both are zero in a simulation.
-func runTimed(b *browsed, p *cluster.Process) {
+func TestUsageHistoryHasTimes(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	t.Parallel()
+	cluster.TolerateStalls(t)
+	p := cluster.StartServer(t)
+	b := newBrowsed(t, p, "acme")
 	b.fill("k", 2)
 	history := func(ctx context.Context) (adminapi.History, error) { return b.api.UsageHistory(ctx, b.name) }
 	cluster.AwaitAccepted(p, "having the command's time", history, func(h adminapi.History) bool {

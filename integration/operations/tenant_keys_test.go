@@ -15,6 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -79,12 +80,14 @@ func (b *browsed) stat(name string) int {
 
 func TestBrowseKeys(t *testing.T) {
 	t.Parallel()
-	p := cluster.StartServer(t)
-	for name, test := range map[string]func(*browsed){
-		"types": browseTypes, "collections": browseCollections, "text": browseText, "hostile": browseHostile, "bounds": browseBounds, "traces": browseTraces,
-	} {
-		t.Run(name, func(t *testing.T) { test(newBrowsed(t, p, name)) })
-	}
+	simulation.Run(t, func(t *testing.T) {
+		p := cluster.StartServer(t)
+		for name, test := range map[string]func(*browsed){
+			"types": browseTypes, "collections": browseCollections, "text": browseText, "hostile": browseHostile, "bounds": browseBounds, "traces": browseTraces,
+		} {
+			t.Run(name, func(t *testing.T) { test(newBrowsed(t, p, name)) })
+		}
+	})
 }
 
 func browseTypes(b *browsed) {

@@ -94,7 +94,7 @@ func TestRestoreAfterMove(t *testing.T) {
 func TestOwnerServesItself(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
-	simulation.RunBoth(t, sizetest.LongOnly, func(t *testing.T) {
+	simulation.RunBoth(t, func(t *testing.T) {
 		if !cluster.Simulated() {
 			cluster.TolerateStalls(t)
 		}

@@ -15,7 +15,6 @@ import (
 	"github.com/atolldb/atoll/datanode"
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
-	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -23,7 +22,7 @@ import (
 // with its old certificate, so the certificate authority is back.
 func TestMetadataInScheduledBackups(t *testing.T) {
 	t.Parallel()
-	simulation.RunBoth(t, sizetest.LongOnly, func(t *testing.T) {
+	simulation.RunBoth(t, func(t *testing.T) {
 		place, backupKey, metaKey := t.TempDir(), cluster.NewBackupKey(t), cluster.NewBackupKey(t)
 		meta := cluster.NewProcess(t, "meta")
 		meta.Restart()

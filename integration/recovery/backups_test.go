@@ -23,7 +23,7 @@ import (
 func TestBackups(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
-	simulation.RunBoth(t, sizetest.LongOnly, func(t *testing.T) {
+	simulation.RunBoth(t, func(t *testing.T) {
 		store := s3mem.New()
 		cluster.Must(t, store.CreateBucket("backups"))
 		listener, err := cluster.Machine().Listen(t.Context(), "tcp", "127.0.0.1:0")

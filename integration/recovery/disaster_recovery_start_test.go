@@ -32,33 +32,40 @@ func lostCluster(t *testing.T) (b *cluster.BackedUp, late string, at time.Time) 
 // `atoll server --from` starts a server directly from a backup destination.
 func TestServerFromBackups(t *testing.T) {
 	t.Parallel()
-	simulation.RunBoth(t, sizetest.MediumOrLong, func(t *testing.T) {
-		b, late, at := lostCluster(t)
-		from := append([]string{"--from", b.Place}, b.Keys...)
-		p := cluster.NewProcess(t, "server", from...)
-		refuses(p, t, "backup-key", "--from", b.Place)
-		refuses(p, t, "nothing was restored: --from-accept-loss", append(from, "--from-at", "now")...)
-		if code := cluster.ExitCode(p.ExitErr); code != 5 {
-			t.Errorf("the exit code of an incomplete restore is %d", code)
-		}
-		p.Restart()
-		wantKeys(t, p, late, "first", "second")
-		p.WaitLog("has no backup schedule")
-		p.Answers(late, "SET third v", "OK")
-		p.Stop()
-		if _, err := os.Stat(filepath.Join(p.Dir, "fetching")); err == nil {
-			t.Error("the fetched save is left in the data directory")
-		}
-		moment := []string{"--from-at", at.Format(time.RFC3339Nano)}
-		refuses(p, t, "another point in time", append(from, moment...)...)
-		p.Restart() // It now uses its own data, and ignores --from.
-		wantKeys(t, p, late, "first", "second", "third")
-		p.WaitLog("has no backup schedule")
-		p.Kill()
-
-		wantKeys(t, cluster.StartServer(t, append(from, moment...)...), late, "first")
-		wantKeys(t, cluster.StartServer(t, append(from, "--from-at", "now", "--from-accept-loss")...), late, "first", "second")
+	t.Run("simulation", func(t *testing.T) { simulation.Run(t, checkServerFromBackups) })
+	t.Run("real processes", func(t *testing.T) {
+		sizetest.MediumOrLong(t)
+		cluster.TolerateStalls(t)
+		checkServerFromBackups(t)
 	})
+}
+
+func checkServerFromBackups(t *testing.T) {
+	b, late, at := lostCluster(t)
+	from := append([]string{"--from", b.Place}, b.Keys...)
+	p := cluster.NewProcess(t, "server", from...)
+	refuses(p, t, "backup-key", "--from", b.Place)
+	refuses(p, t, "nothing was restored: --from-accept-loss", append(from, "--from-at", "now")...)
+	if code := cluster.ExitCode(p.ExitErr); code != 5 {
+		t.Errorf("the exit code of an incomplete restore is %d", code)
+	}
+	p.Restart()
+	wantKeys(t, p, late, "first", "second")
+	p.WaitLog("has no backup schedule")
+	p.Answers(late, "SET third v", "OK")
+	p.Stop()
+	if _, err := os.Stat(filepath.Join(p.Dir, "fetching")); err == nil {
+		t.Error("the fetched save is left in the data directory")
+	}
+	moment := []string{"--from-at", at.Format(time.RFC3339Nano)}
+	refuses(p, t, "another point in time", append(from, moment...)...)
+	p.Restart() // It now uses its own data, and ignores --from.
+	wantKeys(t, p, late, "first", "second", "third")
+	p.WaitLog("has no backup schedule")
+	p.Kill()
+
+	wantKeys(t, cluster.StartServer(t, append(from, moment...)...), late, "first")
+	wantKeys(t, cluster.StartServer(t, append(from, "--from-at", "now", "--from-accept-loss")...), late, "first", "second")
 }
 
 // `atoll backup restore` writes the directories of a metadata node and of a data node. Until the restored data node

@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
@@ -56,15 +57,17 @@ func TestCloneLargeValues(t *testing.T) {
 func TestRestoreWakesBlockedClient(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
-	p, ctx := cluster.StartServer(t), t.Context()
-	token := p.CreateNamespace("queue")
-	c := p.Redis(token)
-	cluster.Must(t, p.Redis(p.CreateNamespace("full")).RPush(ctx, "jobs", "one").Err())
-	popped := make(chan *redis.StringSliceCmd, 1)
-	go func() { popped <- p.Redis(token).BLPop(ctx, time.Minute, "jobs") }()
-	cluster.WaitFor(t, func() bool { return strings.Contains(c.Info(ctx, "clients").Val(), "blocked_clients:1") })
-	p.MustCLI("ns", "clone", "full", "queue")
-	if got, err := (<-popped).Result(); err != nil || got[1] != "one" {
-		t.Errorf("BLPOP answers %q, %v", got, err)
-	}
+	simulation.Run(t, func(t *testing.T) {
+		p, ctx := cluster.StartServer(t), t.Context()
+		token := p.CreateNamespace("queue")
+		c := p.Redis(token)
+		cluster.Must(t, p.Redis(p.CreateNamespace("full")).RPush(ctx, "jobs", "one").Err())
+		popped := make(chan *redis.StringSliceCmd, 1)
+		go func() { popped <- p.Redis(token).BLPop(ctx, time.Minute, "jobs") }()
+		cluster.WaitFor(t, func() bool { return strings.Contains(c.Info(ctx, "clients").Val(), "blocked_clients:1") })
+		p.MustCLI("ns", "clone", "full", "queue")
+		if got, err := (<-popped).Result(); err != nil || got[1] != "one" {
+			t.Errorf("BLPOP answers %q, %v", got, err)
+		}
+	})
 }

@@ -18,7 +18,7 @@ import (
 func TestRestore(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
-	simulation.RunBoth(t, sizetest.LongOnly, func(t *testing.T) {
+	simulation.RunBoth(t, func(t *testing.T) {
 		first := cluster.NewProcess(t, "meta")
 		first.Restart()
 		voters := first.JoinVoters(3)

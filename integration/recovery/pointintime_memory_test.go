@@ -11,12 +11,14 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 var restoreMemory = flag.String("restore.memory", "", "path of an atoll program, best one built with cgo, for TestRestoreStaysWithinMemory")
 
 // Restoring a million keys doesn't take a node beyond its --memory.
 func TestRestoreStaysWithinMemory(t *testing.T) {
+	sizetest.LongOnly(t)
 	if *restoreMemory == "" {
 		t.Skip("it takes a minute: give -restore.memory")
 	}

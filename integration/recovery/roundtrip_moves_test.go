@@ -20,20 +20,20 @@ import (
 
 var (
 	roundTripRounds = flag.Int("roundtrip.rounds", 1, "clusters of TestRoundTripWithMoves")
-	historySteps    = flag.Int("roundtrip.steps", 44, "steps of each history of TestRoundTripWithMoves in the long tier")
+	historySteps    = flag.Int("roundtrip.steps", 44, "steps of each history of TestRoundTripWithMoves")
 )
 
 // TestRoundTripWithMoves takes a namespace through a random history of writes, moves, splits, failovers that lose writes, and
 // recovery commands. After each step the namespace must have the model's data. A recovery command may leave something
 // undone only if it exits non-zero and names the reason. -roundtrip.rounds sets the number of histories.
 func TestRoundTripWithMoves(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	for round := range uint64(*roundTripRounds) {
 		t.Run(fmt.Sprint("round=", round), func(t *testing.T) {
 			t.Parallel()
 			simulation.Run(t, func(t *testing.T) {
-				newMoveHistory(t, rand.New(rand.NewPCG(seedtest.Seed(t), round))).play(sizetest.Pick(t, 24, *historySteps))
+				newMoveHistory(t, rand.New(rand.NewPCG(seedtest.Seed(t), round))).play(*historySteps)
 			})
 		})
 	}

@@ -177,62 +177,64 @@ func refuses(p *cluster.Process, t *testing.T, why string, args ...string) {
 func TestSaveIsChecked(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
-	s := cluster.StartServer(t)
-	ctx := t.Context()
-	acme := s.CreateNamespace("acme")
-	_, err := s.Do(ctx, acme, "SET", "k", strings.Repeat("v", 5000))
-	cluster.Must(t, err)
-	if _, err := s.Do(ctx, acme, "BGSAVE"); err == nil || !strings.Contains(err.Error(), "admin permission") {
-		t.Errorf("a tenant saves: %v", err)
-	}
-	s.RequireReplies(s.AdminToken(), "SAVE", "OK")
-	dir := cluster.Save(t, s)
-	p := cluster.NewProcess(t, "server")
-	nothing := func() {
-		t.Helper()
-		if _, err := os.Stat(p.Dir); !errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("it has made %s: %v", p.Dir, err)
-		}
-	}
-	refuses(p, t, "there is no", "--from", t.TempDir())
-	refuses(p, t, "give one of them", "--from", dir, "--join", s.ClusterAddr)
-	nothing()
-	tables, err := filepath.Glob(filepath.Join(dir, "pebble", "*.sst"))
-	cluster.Must(t, err)
-	for _, path := range []string{filepath.Join(dir, "save.json"), filepath.Join(dir, "view.base"), tables[len(tables)-1]} {
-		data, err := os.ReadFile(path)
+	simulation.RunBoth(t, func(t *testing.T) {
+		s := cluster.StartServer(t)
+		ctx := t.Context()
+		acme := s.CreateNamespace("acme")
+		_, err := s.Do(ctx, acme, "SET", "k", strings.Repeat("v", 5000))
 		cluster.Must(t, err)
-		bad := append([]byte(nil), data...)
-		bad[len(bad)/3] ^= 4
-		cluster.Must(t, os.Remove(path)) // The sstable is a hard link to the node's own file.
-		cluster.Must(t, os.WriteFile(path, bad, 0o600))
-		refuses(p, t, filepath.Base(path), "--from", dir)
-		cluster.Must(t, os.Remove(path))
-		refuses(p, t, filepath.Base(path), "--from", dir)
-		cluster.Must(t, os.WriteFile(path, data, 0o600))
+		if _, err := s.Do(ctx, acme, "BGSAVE"); err == nil || !strings.Contains(err.Error(), "admin permission") {
+			t.Errorf("a tenant saves: %v", err)
+		}
+		s.RequireReplies(s.AdminToken(), "SAVE", "OK")
+		dir := cluster.Save(t, s)
+		p := cluster.NewProcess(t, "server")
+		nothing := func() {
+			t.Helper()
+			if _, err := os.Stat(p.Dir); !errors.Is(err, fs.ErrNotExist) {
+				t.Errorf("it has made %s: %v", p.Dir, err)
+			}
+		}
+		refuses(p, t, "there is no", "--from", t.TempDir())
+		refuses(p, t, "give one of them", "--from", dir, "--join", s.ClusterAddr)
 		nothing()
-	}
-	s.Stop()
-	refuses(s, t, "already holds a node's data", "--from", dir)
+		tables, err := filepath.Glob(filepath.Join(dir, "pebble", "*.sst"))
+		cluster.Must(t, err)
+		for _, path := range []string{filepath.Join(dir, "save.json"), filepath.Join(dir, "view.base"), tables[len(tables)-1]} {
+			data, err := os.ReadFile(path)
+			cluster.Must(t, err)
+			bad := append([]byte(nil), data...)
+			bad[len(bad)/3] ^= 4
+			cluster.Must(t, os.Remove(path)) // The sstable is a hard link to the node's own file.
+			cluster.Must(t, os.WriteFile(path, bad, 0o600))
+			refuses(p, t, filepath.Base(path), "--from", dir)
+			cluster.Must(t, os.Remove(path))
+			refuses(p, t, filepath.Base(path), "--from", dir)
+			cluster.Must(t, os.WriteFile(path, data, 0o600))
+			nothing()
+		}
+		s.Stop()
+		refuses(s, t, "already holds a node's data", "--from", dir)
 
-	// Whenever the server is killed, its next start either begins the restore again or finds it complete.
-	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
-	for range 8 {
-		p.Args = []string{"--from", dir}
-		p.Start()
-		time.Sleep(time.Duration(rng.IntN(150)) * time.Millisecond) // Kill it at a random step.
-		p.Kill()
-	}
-	p.Restart()
-	p.RequireReplies(acme, "STRLEN k", "5000")
-	p.Stop()
-	// Without --from, a half-finished restore is refused.
-	cluster.Must(t, os.WriteFile(filepath.Join(p.Dir, "RESTORING"), nil, 0o600))
-	cluster.Must(t, os.RemoveAll(filepath.Join(p.Dir, "meta")))
-	refuses(p, t, "was interrupted")
-	if out, _, err := p.CLI("debug", "verify", "--data-dir", p.Dir); err == nil || !strings.Contains(out, "was interrupted") {
-		t.Errorf("debug verify: %v\n%s", err, out)
-	}
-	p.Restart()
-	p.RequireReplies(acme, "STRLEN k", "5000")
+		// Whenever the server is killed, its next start either begins the restore again or finds it complete.
+		rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
+		for range 8 {
+			p.Args = []string{"--from", dir}
+			p.Start()
+			time.Sleep(time.Duration(rng.IntN(150)) * time.Millisecond) // Kill it at a random step.
+			p.Kill()
+		}
+		p.Restart()
+		p.RequireReplies(acme, "STRLEN k", "5000")
+		p.Stop()
+		// Without --from, a half-finished restore is refused.
+		cluster.Must(t, os.WriteFile(filepath.Join(p.Dir, "RESTORING"), nil, 0o600))
+		cluster.Must(t, os.RemoveAll(filepath.Join(p.Dir, "meta")))
+		refuses(p, t, "was interrupted")
+		if out, _, err := p.CLI("debug", "verify", "--data-dir", p.Dir); err == nil || !strings.Contains(out, "was interrupted") {
+			t.Errorf("debug verify: %v\n%s", err, out)
+		}
+		p.Restart()
+		p.RequireReplies(acme, "STRLEN k", "5000")
+	})
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/programtest"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -89,31 +90,34 @@ func TestIdleConnectionsDontUseUpFiles(t *testing.T) {
 
 func TestTenantLeavesConnectionsToOthers(t *testing.T) {
 	t.Parallel()
-	addr := porttest.Addrs(t, 1)[0]
-	p := cluster.StartServer(t, "--max-clients", "32", "--balancer-addr", addr)
-	greedy := p.CreateNamespace("greedy")
-	connect := func(token string) string {
-		c, err := cluster.DialRaw(addr)
-		cluster.Must(t, err)
-		t.Cleanup(c.Close)
-		reply, err := c.Do("AUTH", token)
-		return fmt.Sprint(reply, err)
-	}
-	neighbour := p.CreateNamespace("neighbour")
-	for i := range 40 {
-		if got := connect(greedy); strings.Contains(got, "LIMIT connections") != (i >= 28) {
-			t.Fatalf("connection %d of a tenant got %s, and the tenant may have 28", i+1, got)
+	simulation.Run(t, func(t *testing.T) {
+		addr := porttest.Addrs(t, 1)[0]
+		p := cluster.StartServer(t, "--max-clients", "32", "--balancer-addr", addr)
+		greedy := p.CreateNamespace("greedy")
+		connect := func(token string) string {
+			c, err := cluster.DialRaw(addr)
+			cluster.Must(t, err)
+			t.Cleanup(c.Close)
+			reply, err := c.Do("AUTH", token)
+			return fmt.Sprint(reply, err)
 		}
-	}
-	for range 4 {
-		if got := connect(neighbour); !strings.Contains(got, "OK") {
-			t.Errorf("the neighbour got %s", got)
+		neighbour := p.CreateNamespace("neighbour")
+		for i := range 40 {
+			if got := connect(greedy); strings.Contains(got, "LIMIT connections") != (i >= 28) {
+				t.Fatalf("connection %d of a tenant got %s, and the tenant may have 28", i+1, got)
+			}
 		}
-	}
+		for range 4 {
+			if got := connect(neighbour); !strings.Contains(got, "OK") {
+				t.Errorf("the neighbour got %s", got)
+			}
+		}
+	})
 }
 
 // A viewer opens event streams until it gets no more. An admin can still connect, and revoke the viewer's token.
 func TestStreamsLeaveConnectionsToAdmins(t *testing.T) {
+	sizetest.LongOnly(t)
 	const files = 512
 	p := startWithFiles(t, files, "--timeout-scale", fmt.Sprint(cluster.TimeoutScale))
 	viewer, err := p.Admin().CreateToken(t.Context(), "default", adminapi.CreateToken{Role: "viewer"})

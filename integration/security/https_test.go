@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
@@ -17,46 +18,48 @@ import (
 func TestAdminAPIOverTLS(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
-	cert, key := cluster.SelfSigned(t, t.TempDir())
-	old := filepath.Join(t.TempDir(), "old.crt")
-	cluster.Must(t, os.WriteFile(old, []byte(cluster.ReadText(cert)), 0o600))
-	s := cluster.NewProcess(t, "server", "--http-tls-cert", cert, "--http-tls-key", key)
-	s.Start()
-	s.RetryUntil("healthy", func(context.Context) error {
-		_, stderr, err := s.CLI("health", "server", "--http-addr", s.HTTPAddr, "--http-tls-cert", cert, "--resp-addr", s.RESPAddr)
-		if err != nil {
-			return fmt.Errorf("%w: %s", err, stderr)
+	simulation.Run(t, func(t *testing.T) {
+		cert, key := cluster.SelfSigned(t, t.TempDir())
+		old := filepath.Join(t.TempDir(), "old.crt")
+		cluster.Must(t, os.WriteFile(old, []byte(cluster.ReadText(cert)), 0o600))
+		s := cluster.NewProcess(t, "server", "--http-tls-cert", cert, "--http-tls-key", key)
+		s.Start()
+		s.RetryUntil("healthy", func(context.Context) error {
+			_, stderr, err := s.CLI("health", "server", "--http-addr", s.HTTPAddr, "--http-tls-cert", cert, "--resp-addr", s.RESPAddr)
+			if err != nil {
+				return fmt.Errorf("%w: %s", err, stderr)
+			}
+			return nil
+		})
+		list := []string{"ns", "list", "--admin-addr", "https://" + s.HTTPAddr, "--ca"}
+		if out := s.MustCLI(append(list, cert)...); !strings.Contains(out, "__namespace") {
+			t.Errorf("ns list printed %q", out)
 		}
-		return nil
-	})
-	list := []string{"ns", "list", "--admin-addr", "https://" + s.HTTPAddr, "--ca"}
-	if out := s.MustCLI(append(list, cert)...); !strings.Contains(out, "__namespace") {
-		t.Errorf("ns list printed %q", out)
-	}
-	if _, stderr, err := s.CLI("ns", "list", "--admin-addr", "https://"+s.HTTPAddr); err == nil || !strings.Contains(stderr, "certificate") {
-		t.Errorf("a certificate of nobody: %v, %q", err, stderr)
-	}
-	if _, stderr, err := s.CLI("ns", "list"); err == nil || !strings.Contains(stderr, "HTTP") {
-		t.Errorf("in plain text: %v, %q", err, stderr)
-	}
-	if _, stderr, err := s.CLI(append(list, key)...); err == nil || !strings.Contains(stderr, "holds no certificate") {
-		t.Errorf("a CA that is none: %v, %q", err, stderr)
-	}
+		if _, stderr, err := s.CLI("ns", "list", "--admin-addr", "https://"+s.HTTPAddr); err == nil || !strings.Contains(stderr, "certificate") {
+			t.Errorf("a certificate of nobody: %v, %q", err, stderr)
+		}
+		if _, stderr, err := s.CLI("ns", "list"); err == nil || !strings.Contains(stderr, "HTTP") {
+			t.Errorf("in plain text: %v, %q", err, stderr)
+		}
+		if _, stderr, err := s.CLI(append(list, key)...); err == nil || !strings.Contains(stderr, "holds no certificate") {
+			t.Errorf("a CA that is none: %v, %q", err, stderr)
+		}
 
-	cluster.SelfSigned(t, filepath.Dir(cert))
-	s.Signal(syscall.SIGHUP)
-	s.WaitLog("SIGHUP")
-	s.RetryUntil("showing the new certificate", func(context.Context) error {
-		_, stderr, err := s.CLI(append(list, cert)...)
-		if err != nil {
-			return fmt.Errorf("%w: %s", err, stderr)
+		cluster.SelfSigned(t, filepath.Dir(cert))
+		s.Signal(syscall.SIGHUP)
+		s.WaitLog("SIGHUP")
+		s.RetryUntil("showing the new certificate", func(context.Context) error {
+			_, stderr, err := s.CLI(append(list, cert)...)
+			if err != nil {
+				return fmt.Errorf("%w: %s", err, stderr)
+			}
+			return nil
+		})
+		if _, _, err := s.CLI(append(list, old)...); err == nil {
+			t.Error("the old certificate is still shown")
 		}
-		return nil
+		s.Stop()
 	})
-	if _, _, err := s.CLI(append(list, old)...); err == nil {
-		t.Error("the old certificate is still shown")
-	}
-	s.Stop()
 }
 
 // A plaintext listener on a non-loopback address requires --allow-plaintext.

@@ -18,6 +18,7 @@ import (
 func TestTLSAndSocketAlone(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
+	cluster.TolerateStalls(t)
 	cluster.NeedProgram(t, "redis-cli")
 	dir, err := os.MkdirTemp("", "atoll-edge-") // The path of t.TempDir may be too long for a socket.
 	cluster.Must(t, err)

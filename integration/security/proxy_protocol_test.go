@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
@@ -36,6 +37,7 @@ func dialBalancer(t *testing.T, addr string, conf *tls.Config) (*redis.Conn, str
 func TestBehindHAProxy(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
+	cluster.TolerateStalls(t)
 	cluster.NeedProgram(t, "haproxy")
 	cert, key := cluster.SelfSigned(t, t.TempDir())
 	conf := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "127.0.0.1"}
@@ -62,7 +64,7 @@ func TestBehindHAProxy(t *testing.T) {
 }
 
 func TestHAProxyThatIsNotTrusted(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	cluster.NeedProgram(t, "haproxy")
 	s := cluster.StartServer(t)
@@ -80,10 +82,12 @@ func TestHAProxyThatIsNotTrusted(t *testing.T) {
 
 func TestInvalidTrustedProxyFailsTheStart(t *testing.T) {
 	t.Parallel()
-	s := cluster.NewProcess(t, "server", "--trusted-proxies", "192.0.2.7,192.0.2.0/33")
-	s.Start()
-	s.WaitFailure(`"192.0.2.0/33" is not an IP address`)
-	if names, _ := filepath.Glob(filepath.Join(s.Dir, "data", "*")); len(names) > 0 {
-		t.Errorf("the data node has created %v", names)
-	}
+	simulation.Run(t, func(t *testing.T) {
+		s := cluster.NewProcess(t, "server", "--trusted-proxies", "192.0.2.7,192.0.2.0/33")
+		s.Start()
+		s.WaitFailure(`"192.0.2.0/33" is not an IP address`)
+		if names, _ := filepath.Glob(filepath.Join(s.Dir, "data", "*")); len(names) > 0 {
+			t.Errorf("the data node has created %v", names)
+		}
+	})
 }

@@ -14,6 +14,7 @@ import (
 // address, so the test joins by 0.0.0.0, which also stays on this machine.
 func TestNodesBypassTheProxy(t *testing.T) {
 	sizetest.MediumOrLong(t)
+	cluster.TolerateStalls(t)
 	proxy, err := net.Listen("tcp", "127.0.0.1:0")
 	cluster.Must(t, err)
 	defer proxy.Close()

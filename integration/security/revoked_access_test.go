@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"fmt"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -21,35 +20,37 @@ import (
 // A request whose token is revoked between its headers and its body has no effect.
 func TestP3RevokedDuringARequest(t *testing.T) {
 	t.Parallel()
-	s, ctx := cluster.StartServer(t), t.Context()
-	leaked, err := s.Admin().CreateToken(ctx, "default", adminapi.CreateToken{Role: "admin"})
-	cluster.Must(t, err)
-	conn, err := net.Dial("tcp", s.HTTPAddr)
-	cluster.Must(t, err)
-	defer conn.Close()
-	const body = `{"role": "admin", "label": "second"}`
-	_, err = fmt.Fprintf(conn, "POST /v1/namespaces/default/tokens HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer %s\r\n"+
-		"Content-Type: application/json\r\nContent-Length: %d\r\nExpect: 100-continue\r\n\r\n", leaked.Token.Secret, len(body))
-	cluster.Must(t, err)
-	responses := bufio.NewReader(conn)
-	expect := func(status int) {
-		t.Helper()
-		response, err := http.ReadResponse(responses, nil)
+	simulation.Run(t, func(t *testing.T) {
+		s, ctx := cluster.StartServer(t), t.Context()
+		leaked, err := s.Admin().CreateToken(ctx, "default", adminapi.CreateToken{Role: "admin"})
 		cluster.Must(t, err)
-		defer response.Body.Close()
-		if response.StatusCode != status {
-			t.Errorf("the status is %d, want %d", response.StatusCode, status)
+		conn, err := cluster.Dial(ctx, "tcp", s.HTTPAddr)
+		cluster.Must(t, err)
+		defer conn.Close()
+		const body = `{"role": "admin", "label": "second"}`
+		_, err = fmt.Fprintf(conn, "POST /v1/namespaces/default/tokens HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer %s\r\n"+
+			"Content-Type: application/json\r\nContent-Length: %d\r\nExpect: 100-continue\r\n\r\n", leaked.Token.Secret, len(body))
+		cluster.Must(t, err)
+		responses := bufio.NewReader(conn)
+		expect := func(status int) {
+			t.Helper()
+			response, err := http.ReadResponse(responses, nil)
+			cluster.Must(t, err)
+			defer response.Body.Close()
+			if response.StatusCode != status {
+				t.Errorf("the status is %d, want %d", response.StatusCode, status)
+			}
 		}
-	}
-	expect(http.StatusContinue) // The server has accepted the token, and asks for the body.
-	_, err = s.Admin().RevokeToken(ctx, "default", leaked.Token.ID)
-	cluster.Must(t, err)
-	_, err = fmt.Fprint(conn, body)
-	cluster.Must(t, err)
-	expect(http.StatusUnauthorized)
-	if tokens, err := s.Admin().Tokens(ctx, "default"); err != nil || len(tokens) != 1 {
-		t.Errorf("the default namespace has the tokens %+v, %v", tokens, err)
-	}
+		expect(http.StatusContinue) // The server has accepted the token, and asks for the body.
+		_, err = s.Admin().RevokeToken(ctx, "default", leaked.Token.ID)
+		cluster.Must(t, err)
+		_, err = fmt.Fprint(conn, body)
+		cluster.Must(t, err)
+		expect(http.StatusUnauthorized)
+		if tokens, err := s.Admin().Tokens(ctx, "default"); err != nil || len(tokens) != 1 {
+			t.Errorf("the default namespace has the tokens %+v, %v", tokens, err)
+		}
+	})
 }
 
 // pauseAndRemove removes a data node while its process is paused, which is how the cluster sees a cut-off node.

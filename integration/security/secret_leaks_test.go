@@ -112,6 +112,7 @@ func useSecrets(t *testing.T, s *cluster.Process, secrets canaries) (tenant stri
 func TestNoSecretLeaks(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
+	cluster.TolerateStalls(t)
 	ports := porttest.Addrs(t, 2)
 	s := cluster.StartServer(t, "--log-level", "debug", "--metrics-addr", ports[0], "--pprof-addr", ports[1])
 	ctx, secrets := context.Background(), canaries{}

@@ -21,29 +21,32 @@ import (
 // loadEndlessLibrary would stop the clock of a simulation.
 const loadEndlessLibrary = `FUNCTION LOAD "#!lua name=endless\nwhile true do end"`
 
+// beyondSilence is longer than a replica waits for an unresponsive primary.
+const beyondSilence = 7 * time.Second
+
 // TestSlowForwardedWrites checks that a replica waits for a forwarded write for as long as the primary is alive.
 func TestSlowForwardedWrites(t *testing.T) {
 	t.Parallel()
-	const beyondSilence = 7 * time.Second // Longer than a replica waits for an unresponsive primary.
-	t.Run("pause", func(t *testing.T) {
-		simulation.Run(t, func(t *testing.T) {
-			primary, replica, token := cluster.StartPair(t)
-			primary.RequireReplies(token, fmt.Sprintf("CLIENT PAUSE %d WRITE", beyondSilence.Milliseconds()), "OK")
-			cluster.OpenSession(t, replica, token).Expect("MULTI", "OK", "INCRBY n 42", "QUEUED", "EXEC", "42")
-		})
+	simulation.Run(t, func(t *testing.T) {
+		primary, replica, token := cluster.StartPair(t)
+		primary.RequireReplies(token, fmt.Sprintf("CLIENT PAUSE %d WRITE", beyondSilence.Milliseconds()), "OK")
+		cluster.OpenSession(t, replica, token).Expect("MULTI", "OK", "INCRBY n 42", "QUEUED", "EXEC", "42")
 	})
-	t.Run("script", func(t *testing.T) { // Computing takes no simulated time.
-		sizetest.LongOnly(t)
-		_, replica, token := cluster.StartPair(t)
-		cluster.OpenSession(t, replica, token).Expect(loadEndlessLibrary, "FUNCTION LOAD timeout")
-		const script = `local function now() local t = redis.call('TIME') return t[1] + t[2] / 1e6 end
-			local over = now() + ARGV[1]
-			while now() < over do for i = 1, 1e5 do end end
-			return redis.call('INCR', KEYS[1])`
-		if n, err := replica.Redis(token).Eval(t.Context(), script, []string{"n"}, beyondSilence.Seconds()).Int(); n != 1 || err != nil {
-			t.Errorf("a long script: %d, %v", n, err)
-		}
-	})
+}
+
+// TestSlowForwardedScripts does the same with scripts. The processes are real, because computing takes no simulated time.
+func TestSlowForwardedScripts(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	_, replica, token := cluster.StartPair(t)
+	cluster.OpenSession(t, replica, token).Expect(loadEndlessLibrary, "FUNCTION LOAD timeout")
+	const script = `local function now() local t = redis.call('TIME') return t[1] + t[2] / 1e6 end
+		local over = now() + ARGV[1]
+		while now() < over do for i = 1, 1e5 do end end
+		return redis.call('INCR', KEYS[1])`
+	if n, err := replica.Redis(token).Eval(t.Context(), script, []string{"n"}, beyondSilence.Seconds()).Int(); n != 1 || err != nil {
+		t.Errorf("a long script: %d, %v", n, err)
+	}
 }
 
 // TestForwardingToAPausedPrimary checks that, before any failover, a write that a paused primary may have executed

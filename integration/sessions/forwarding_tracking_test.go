@@ -150,23 +150,25 @@ func TestTrackingOfForwardedCommands(t *testing.T) {
 func TestTrackingRedirectQuits(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
-	p := cluster.StartServer(t)
-	token := p.CreateNamespace("acme")
-	writer := dialPushed(t, p, token)
-	for _, subscribes := range []bool{true, false, true, false} {
-		target, c := dialPushed(t, p, token), dialPushed(t, p, token)
-		id := target.run("CLIENT ID")
-		if subscribes {
-			cluster.Must(t, target.Send("SUBSCRIBE", "__redis__:invalidate"))
+	simulation.Run(t, func(t *testing.T) {
+		p := cluster.StartServer(t)
+		token := p.CreateNamespace("acme")
+		writer := dialPushed(t, p, token)
+		for _, subscribes := range []bool{true, false, true, false} {
+			target, c := dialPushed(t, p, token), dialPushed(t, p, token)
+			id := target.run("CLIENT ID")
+			if subscribes {
+				cluster.Must(t, target.Send("SUBSCRIBE", "__redis__:invalidate"))
+			}
+			c.run("CLIENT TRACKING ON REDIRECT "+id, "GET k")
+			target.run("QUIT")
+			writer.run("SET k 1")
+			c.run("PING")
+			if !slices.Equal(c.pushes, []string{"tracking-redir-broken " + id}) {
+				t.Errorf("the tracking client got %q", c.pushes)
+			}
 		}
-		c.run("CLIENT TRACKING ON REDIRECT "+id, "GET k")
-		target.run("QUIT")
-		writer.run("SET k 1")
-		c.run("PING")
-		if !slices.Equal(c.pushes, []string{"tracking-redir-broken " + id}) {
-			t.Errorf("the tracking client got %q", c.pushes)
-		}
-	}
+	})
 }
 
 // TestReplicaShowsItsForwardedWrites: after a write through a replica, no connection of that node reads the old value,
@@ -175,7 +177,7 @@ func TestReplicaShowsItsForwardedWrites(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
 	// Applying a write takes no simulated time, so only a real replica can still be busy with it when the read arrives.
-	simulation.RunBoth(t, sizetest.LongOnly, func(t *testing.T) {
+	simulation.RunBoth(t, func(t *testing.T) {
 		_, replica, token := cluster.StartPair(t)
 		writer, reader, caching := dialPushed(t, replica, token), dialPushed(t, replica, token), dialPushed(t, replica, token)
 		caching.run("CLIENT TRACKING ON")

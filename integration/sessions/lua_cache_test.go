@@ -72,38 +72,42 @@ func TestScriptCacheOfAReplica(t *testing.T) {
 func TestLoadedScriptsOutliveOneOffScripts(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
-	p := cluster.StartServer(t, "--memory", "256MiB")
-	ctx, c := t.Context(), p.Redis(p.CreateNamespace("acme"))
-	sha := c.ScriptLoad(ctx, "return 'loaded'").Val()
-	_, err := c.Pipelined(ctx, func(pipe redis.Pipeliner) error {
-		for i := range 10_100 {
-			pipe.Eval(ctx, fmt.Sprint("return ", i), nil)
+	simulation.Run(t, func(t *testing.T) {
+		p := cluster.StartServer(t, "--memory", "256MiB")
+		ctx, c := t.Context(), p.Redis(p.CreateNamespace("acme"))
+		sha := c.ScriptLoad(ctx, "return 'loaded'").Val()
+		_, err := c.Pipelined(ctx, func(pipe redis.Pipeliner) error {
+			for i := range 10_100 {
+				pipe.Eval(ctx, fmt.Sprint("return ", i), nil)
+			}
+			return nil
+		})
+		cluster.Must(t, err)
+		for i := 0; err == nil && i < 100; i++ {
+			err = c.ScriptLoad(ctx, fmt.Sprint("return ", i, " --", strings.Repeat("x", 1<<20))).Err()
 		}
-		return nil
+		wantErrorCode(t, "SCRIPT LOAD of 100 MiB", err, "LIMIT memory")
+		if got, err := c.EvalSha(ctx, sha, nil).Text(); got != "loaded" {
+			t.Errorf("the first script: %q, %v", got, err)
+		}
 	})
-	cluster.Must(t, err)
-	for i := 0; err == nil && i < 100; i++ {
-		err = c.ScriptLoad(ctx, fmt.Sprint("return ", i, " --", strings.Repeat("x", 1<<20))).Err()
-	}
-	wantErrorCode(t, "SCRIPT LOAD of 100 MiB", err, "LIMIT memory")
-	if got, err := c.EvalSha(ctx, sha, nil).Text(); got != "loaded" {
-		t.Errorf("the first script: %q, %v", got, err)
-	}
 }
 
 // A reply that references one string or table so often that it becomes huge is refused, and the script's writes are discarded.
 func TestScriptReplyIsBounded(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
-	p := cluster.StartServer(t, "--memory", "256MiB")
-	ctx, c := t.Context(), p.Redis(p.CreateNamespace("acme"))
-	for _, text := range []string{
-		"local s,t=('x'):rep(1e6),{} for i=1,1000 do t[i]=s end return t",
-		"local t={('x'):rep(1e3)} for i=1,20 do t={t,t} end return t",
-	} {
-		err := c.Eval(ctx, "redis.call('SET',KEYS[1],1) "+text, []string{"k"}).Err()
-		if wantErrorCode(t, text, err, "LIMIT"); c.Exists(ctx, "k").Val() != 0 {
-			t.Errorf("%s: the script's write was kept", text)
+	simulation.Run(t, func(t *testing.T) {
+		p := cluster.StartServer(t, "--memory", "256MiB")
+		ctx, c := t.Context(), p.Redis(p.CreateNamespace("acme"))
+		for _, text := range []string{
+			"local s,t=('x'):rep(1e6),{} for i=1,1000 do t[i]=s end return t",
+			"local t={('x'):rep(1e3)} for i=1,20 do t={t,t} end return t",
+		} {
+			err := c.Eval(ctx, "redis.call('SET',KEYS[1],1) "+text, []string{"k"}).Err()
+			if wantErrorCode(t, text, err, "LIMIT"); c.Exists(ctx, "k").Val() != 0 {
+				t.Errorf("%s: the script's write was kept", text)
+			}
 		}
-	}
+	})
 }

@@ -61,7 +61,7 @@ func TestScriptsAsInRedis(t *testing.T) {
 
 // TestScriptExpectationsHoldForRedis checks the expectations about MONITOR and SLOWLOG against redis-server.
 func TestScriptExpectationsHoldForRedis(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	socket := compare.RedisDial(t, "--slowlog-log-slower-than", "0")().RemoteAddr()
 	checkScriptIsShown(t, "unix", socket.String(), "")

@@ -17,6 +17,7 @@ import (
 // is not parallel.
 func TestRunawayScripts(t *testing.T) {
 	sizetest.MediumOrLong(t)
+	cluster.TolerateStalls(t)
 	s := cluster.StartServer(t, "--script-time=2s", "--client-memory=64MiB")
 	loud, quiet := s.CreateNamespace("loud"), s.CreateNamespace("quiet")
 	ctx, stop := context.WithCancel(t.Context())

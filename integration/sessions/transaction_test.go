@@ -2,7 +2,6 @@ package sessions
 
 import (
 	"io"
-	"math/rand/v2"
 	"net"
 	"regexp"
 	"slices"
@@ -14,7 +13,6 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
-	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
 // sessionCommands change a session. Semicolons separate the commands of a pipeline.
@@ -71,7 +69,7 @@ func exchangeUntilQuit(t *testing.T, conn net.Conn, pipeline string) string {
 
 // TestOracleSessionTransactions compares transactions that change their session with a redis-server, on every route.
 func TestOracleSessionTransactions(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	cluster.TolerateStalls(t)
 	dialRedis := compare.RedisDial(t)
@@ -80,10 +78,6 @@ func TestOracleSessionTransactions(t *testing.T) {
 		commands = slices.Concat(commands, sessionCommandsOf72)
 	}
 	singles, pairs := sessionTransactions(commands)
-	if !sizetest.Long(t) {
-		rand.New(rand.NewPCG(seedtest.Seed(t), 0)).Shuffle(len(pairs), func(i, k int) { pairs[i], pairs[k] = pairs[k], pairs[i] })
-		pairs = pairs[:50]
-	}
 	meta, routes := startStateRoutes(t)
 	for _, route := range routes {
 		t.Run(route.name, func(t *testing.T) {

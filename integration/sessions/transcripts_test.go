@@ -1,7 +1,6 @@
 package sessions
 
 import (
-	"cmp"
 	"flag"
 	"path/filepath"
 	"slices"
@@ -26,7 +25,9 @@ func simulateWithTranscripts(t *testing.T, body func(*testing.T)) {
 // TestTranscripts runs the command transcripts, which contain the replies of a real Redis, against a whole node over TCP. Each file gets
 // its own namespace.
 func TestTranscripts(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
+	cluster.TolerateStalls(t)
 	s := cluster.StartServer(t)
 	transcripts(t, s, s)
 }
@@ -102,14 +103,13 @@ func TestTranscriptsThroughAnotherGroup(t *testing.T) {
 	})
 }
 
-var moveOneIn = flag.Int("transcripts.move-one-in", 0, "TestTranscriptsWithMoves moves the namespace before one in this many commands; 0 chooses by the tier")
+var moveOneIn = flag.Int("transcripts.move-one-in", 20, "TestTranscriptsWithMoves moves the namespace before one in this many commands")
 
 func TestTranscriptsWithMoves(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulateWithTranscripts(t, func(t *testing.T) {
 		c, seed := movetest.Start(t), seedtest.Seed(t)
-		oneIn := cmp.Or(*moveOneIn, sizetest.Pick(t, 100, 20))
-		allTranscripts(t, func(t *testing.T) compare.Conn { return c.DialMovingNamespace(t, seed, oneIn) })
+		allTranscripts(t, func(t *testing.T) compare.Conn { return c.DialMovingNamespace(t, seed, *moveOneIn) })
 	})
 }

@@ -1,12 +1,16 @@
 package simulation
 
-import "testing"
+import (
+	"testing"
 
-// RunBoth runs body in simulation, and then with real processes in the tiers that realTiers doesn't skip.
-func RunBoth(t *testing.T, realTiers func(testing.TB), body func(*testing.T)) {
+	"github.com/atolldb/atoll/internal/sizetest"
+)
+
+// RunBoth runs body in simulation. The long tier then also runs it with real processes.
+func RunBoth(t *testing.T, body func(*testing.T)) {
 	t.Run("simulation", func(t *testing.T) { Run(t, body) })
 	t.Run("real processes", func(t *testing.T) {
-		realTiers(t)
+		sizetest.LongOnly(t)
 		body(t)
 	})
 }
