@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -60,7 +61,11 @@ func (p *Process) CLIPrints(pattern string, args ...string) []string {
 // AwaitOutput waits until a command prints a match of a pattern, and returns the groups of the match.
 func (p *Process) AwaitOutput(pattern string, args ...string) (groups []string) {
 	p.T.Helper()
+	began := time.Now()
 	p.RetryUntil(fmt.Sprintf("%v prints %s", args, pattern), func(context.Context) error {
+		if Simulated() { // A command costs more than the simulated time between two, so a long wait has fewer of them.
+			time.Sleep(min(time.Since(began)/4, 500*time.Millisecond))
+		}
 		stdout, stderr, err := p.CLI(args...)
 		groups = regexp.MustCompile(pattern).FindStringSubmatch(stdout)
 		if err == nil && groups == nil {

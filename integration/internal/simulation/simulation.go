@@ -28,6 +28,7 @@ func RunWithSeed(t *testing.T, seed uint64, body func(*testing.T)) {
 func run(t *testing.T, seed func(testing.TB) uint64, body func(*testing.T)) {
 	t.Helper()
 	simtest.Run(t, func(t *testing.T) {
+		useHugePages()
 		rpc.SizeBuffers()
 		cluster.BeginSimulation(atolltest.Main, seed(t), simtest.Log(t))
 		body(t)
