@@ -223,6 +223,7 @@ func TestBootstrapRefusesDifferingSettings(t *testing.T) {
 
 // TestBootstrapRefusesBadSettings checks the settings that a node refuses before it creates its directory.
 func TestBootstrapRefusesBadSettings(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		short := filepath.Join(t.TempDir(), "short")

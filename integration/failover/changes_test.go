@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/machine/machinetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -54,6 +55,7 @@ func (c changesClient) want(text string) {
 }
 
 func TestCursorsSurviveFailoversAndRestarts(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	simulation.Run(t, func(t *testing.T) {
 		c := cluster.Start(t, cluster.Shape{Groups: []int{3, 1}})
 		g := c.Groups[0]
@@ -93,6 +95,7 @@ func TestCursorsSurviveFailoversAndRestarts(t *testing.T) {
 
 // Readers are blocked on every port of every node while their namespace gets a new primary, moves, is split, and loses its token.
 func TestBlockedChangesOnEveryRoute(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	simulation.Run(t, func(t *testing.T) {
 		c := cluster.Start(t, cluster.Shape{Groups: []int{2, 1}})
 		g, admin := c.Groups[0], c.Metas[0].Admin()
@@ -151,6 +154,7 @@ func TestBlockedChangesOnEveryRoute(t *testing.T) {
 
 // A group of two can't commit without one of its members, but its tenants must still be able to leave.
 func TestChangesInADegradedGroup(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	simulation.Run(t, func(t *testing.T) {
 		g := cluster.Start(t, cluster.Shape{Groups: []int{2}}).Groups[0]
 		at := g.AwaitInSync()
@@ -199,6 +203,7 @@ func TestCursorsAfterAPowerCut(t *testing.T) {
 }
 
 func TestCursorsAfterAForcedPromotion(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	simulation.Run(t, func(t *testing.T) {
 		g := cluster.Start(t, cluster.Shape{Groups: []int{3}}).Groups[0]
 		token := g.CreateNamespace("acme")

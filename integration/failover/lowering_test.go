@@ -7,11 +7,13 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // One command lowers failover-after, although the primary dies before it learns the value, and the metadata leader restarts.
 func TestLowerFailoverAfter(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		g := cluster.StartGroup(t, 3)

@@ -124,6 +124,7 @@ func TestCopyOfAVoter(t *testing.T) {
 	for _, kind := range []string{"meta", "server"} {
 		for name, run := range voterCopyCases {
 			t.Run(kind+","+name, func(t *testing.T) {
+				cluster.LongOnlyExcept(t, "server,clone-of-follower", "meta,moved-and-original-returns")
 				simulation.Run(t, func(t *testing.T) { run(startWithVoterCopy(t, kind)) })
 			})
 		}
@@ -143,6 +144,7 @@ func TestCopyOfARealServer(t *testing.T) {
 }
 
 func TestCopyOfASingleServer(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		original := cluster.StartServer(t)

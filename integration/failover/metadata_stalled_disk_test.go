@@ -58,6 +58,7 @@ func TestMetadataNodeWithFaultyDiskWithdraws(t *testing.T) {
 	for _, fault := range metadataDiskFaults {
 		for _, role := range []string{"idle-leader", "writing-leader", "follower"} {
 			t.Run(fault.name+","+role, func(t *testing.T) {
+				cluster.LongOnlyExcept(t, "fsyncs-hang,writing-leader", "reads-fail,follower")
 				simulation.Run(t, func(t *testing.T) {
 					c := cluster.Start(t, cluster.Shape{Metas: 3, Groups: []int{1}})
 					victim := c.Metas[0]
@@ -120,6 +121,7 @@ func TestStalledMetadataLeaderStaysWithoutASuccessor(t *testing.T) {
 	t.Parallel()
 	for _, row := range []struct{ voters, stalled, killed int }{{1, 1, 0}, {3, 3, 0}, {3, 2, 0}, {3, 1, 1}} {
 		t.Run(fmt.Sprintf("voters=%d,stalled=%d,killed=%d", row.voters, row.stalled, row.killed), func(t *testing.T) {
+			cluster.LongOnlyExcept(t, "voters=3,stalled=2,killed=0")
 			simulation.Run(t, func(t *testing.T) {
 				c := cluster.Start(t, cluster.Shape{Metas: row.voters, Groups: []int{2}})
 				leader := c.Metas[0]

@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -50,6 +51,7 @@ func sendAfterAuth(t *testing.T, node *cluster.Process, token, commands string) 
 // TestCountedReplicaShowsTheWrite stops one member of a group that can't do without it. The other replica then receives writes, but
 // can't apply them.
 func TestCountedReplicaShowsTheWrite(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		g := cluster.StartGroup(t, 3)

@@ -72,6 +72,7 @@ func TestExportLive(t *testing.T) {
 		"unreadable": (*exportCase).unreadable, "displaced": (*exportCase).displaced,
 	} {
 		t.Run(name, func(t *testing.T) {
+			cluster.LongOnlyExcept(t, "occupied", "omissions", "interruptions")
 			t.Parallel()
 			run(newExportCase(t, server, name, "--databases", "2", "--proto-max-bulk-len", "1mb"))
 		})

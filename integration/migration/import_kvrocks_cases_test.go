@@ -164,7 +164,6 @@ func TestKvrocksWithoutPassword(t *testing.T) {
 // TestKvrocksVerify checks, with kvrocks:// and redis:// addresses, that --verify accepts converted types and finds
 // each kind of difference.
 func TestKvrocksVerify(t *testing.T) {
-	sizetest.MediumOrLong(t)
 	t.Parallel()
 	simulateUnlessRealKvrocks(t, func(t *testing.T) {
 		k, server, source := withKvrocks(t)

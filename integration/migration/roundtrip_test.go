@@ -38,7 +38,7 @@ func TestRoundTrip(t *testing.T) {
 	if redisHasModules(t) {
 		inRedis = []string{"json", "bloom"}
 	}
-	inMediumTier := []string{"replica", "rdb", "kvrocks", "export"} // Only rdb has the oversized key there.
+	inMediumTier := []string{"replica", "kvrocks"} // Without the oversized key.
 	for _, way := range []struct {
 		name    string
 		run     func(*trip)
@@ -60,7 +60,7 @@ func TestRoundTrip(t *testing.T) {
 					continue
 				}
 				t.Run(fmt.Sprintf("%s/round=%d/oversized=%t", way.name, round, oversized), func(t *testing.T) {
-					if !slices.Contains(inMediumTier, way.name) || oversized != (way.name == "rdb") {
+					if !slices.Contains(inMediumTier, way.name) || oversized {
 						sizetest.LongOnly(t)
 					}
 					t.Parallel()

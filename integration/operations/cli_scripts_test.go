@@ -32,8 +32,8 @@ import (
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// longScripts are the transcripts that only the long tier runs.
-var longScripts = []string{"bench", "cluster", "group", "meta", "shards", "tls"}
+// mediumScripts are the transcripts that the medium tier runs. Each line starts the program, so the others are left to the long tier.
+var mediumScripts = []string{"api", "audit", "await", "backup", "cli", "config", "issuers", "man"}
 
 // clusterScripts are the transcripts that start further nodes, and so need timeouts that outlast a busy machine's stalls.
 var clusterScripts = []string{"api", "cluster", "group", "meta", "shards", "tls"}
@@ -60,9 +60,7 @@ func TestScripts(t *testing.T) {
 	for _, file := range scriptFiles(t) {
 		name := strings.TrimSuffix(filepath.Base(file), ".txtar")
 		t.Run(name, func(t *testing.T) {
-			if slices.Contains(longScripts, name) {
-				sizetest.LongOnly(t)
-			}
+			cluster.LongOnlyExcept(t, mediumScripts...)
 			t.Parallel()
 			scaled := slices.Contains(clusterScripts, name)
 			if scaled {

@@ -20,7 +20,6 @@ import (
 // TestSettings limits, suspends, renames, deletes and undeletes a namespace with the CLI, while its clients are
 // connected to a primary and to a replica.
 func TestSettings(t *testing.T) {
-	sizetest.MediumOrLong(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		s := cluster.StartServer(t)

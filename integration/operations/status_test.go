@@ -86,7 +86,6 @@ func TestStatusOfMetadataNodes(t *testing.T) {
 }
 
 func TestStatusOfTenants(t *testing.T) {
-	sizetest.MediumOrLong(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		s, ctx := cluster.StartServer(t), t.Context()

@@ -58,6 +58,7 @@ func (b *browsed) as(p *cluster.Process, role string) *browsed {
 }
 
 func TestRunCommand(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		p := cluster.StartServer(t)

@@ -79,6 +79,7 @@ func (b *browsed) stat(name string) int {
 }
 
 func TestBrowseKeys(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		p := cluster.StartServer(t)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -52,6 +53,7 @@ func awaitMisses(meta *cluster.Process, node string, want uint64) {
 }
 
 func TestHistoryOutlastsLeaders(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		c := cluster.Start(t, cluster.Shape{Groups: []int{1}, Metas: 3})
@@ -87,6 +89,7 @@ func TestHistoryOutlastsLeaders(t *testing.T) {
 }
 
 func TestHistoryOnABadDisk(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		g := cluster.Start(t, cluster.Shape{Groups: []int{1}}).Groups[0]
@@ -122,6 +125,7 @@ func TestHistoryOnABadDisk(t *testing.T) {
 }
 
 func TestHistoryMarks(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		groups := cluster.StartGroups(t, 3, 1)

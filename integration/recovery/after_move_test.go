@@ -45,6 +45,7 @@ func TestLostWritesAfterMove(t *testing.T) {
 
 // A restore finds the data in whichever group had the namespace then: in its saves, and in its backups once it is gone.
 func TestRestoreAfterMove(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		c := startRecoveryCluster(t, 1, 1)

@@ -15,12 +15,14 @@ import (
 	"github.com/atolldb/atoll/datanode"
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // TestMetadataInScheduledBackups loses the metadata service, and rebuilds it from the backup destination. The data node rejoins
 // with its old certificate, so the certificate authority is back.
 func TestMetadataInScheduledBackups(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	simulation.RunBoth(t, func(t *testing.T) {
 		place, backupKey, metaKey := t.TempDir(), cluster.NewBackupKey(t), cluster.NewBackupKey(t)

@@ -86,7 +86,7 @@ func (c *backedUpGroups) servesAllOfMover(p *cluster.Process) {
 
 // The target's backup has a part of the namespace, which the restored cluster must neither serve nor trip over.
 func TestBackupWhileCopying(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		c := startBackedUpGroups(t)
@@ -117,7 +117,7 @@ func TestBackupWhileCopying(t *testing.T) {
 // Between the arrival and the switch both groups have the whole namespace, and neither save says which one went on to
 // serve it. Each refuses the namespace until the operator assigns it.
 func TestSavesBeforeTheSwitch(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		c := startBackedUpGroups(t)

@@ -14,7 +14,7 @@ import (
 // After a rollback of the data directory, the archived log is ahead of the group's, and so lacks what the group writes. No restore may
 // pass its abandoned end off as the group's data.
 func TestArchivedLogAheadOfRollback(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	for name, restarts := range map[string]int{"the same epoch": 0, "a higher epoch": 2} {
 		t.Run(name, func(t *testing.T) {

@@ -86,7 +86,7 @@ func TestFetchHasTheMetadataOfTheMoment(t *testing.T) {
 
 // A node that takes over the backups also archives the metadata changes from the period when no node made backups.
 func TestNewBackupNodeStoresMissedMetadata(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		b := cluster.StartBackedUp(t)
@@ -199,7 +199,7 @@ func TestLogOfAnotherHistory(t *testing.T) {
 // The cluster is lost after a rollback of its data directory, and before its next backup. The archived log continues an
 // older backup than the newest, and the two histories have given the same id to different namespaces.
 func TestNewestBackupOfAnotherHistory(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		b := cluster.StartBackedUp(t)

@@ -12,7 +12,6 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/machine/machinetest"
-	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -67,7 +66,6 @@ func checkLostValues(t *testing.T, meta, primary *cluster.Process, acme string) 
 // back, `atoll lost show` lists exactly the lost writes, and `atoll lost restore` restores the keys that haven't
 // changed since.
 func TestLostWrites(t *testing.T) {
-	sizetest.MediumOrLong(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		g := cluster.StartGroup(t, 0)

@@ -28,10 +28,12 @@ func TestRestoreResolvesNamesAsOfItsTime(t *testing.T) {
 		c := startRecoveryCluster(t, 1, 1)
 		fates := map[string][]string{
 			"deleted":  {"ns delete NAME"},
-			"purged":   {"ns delete NAME --now --yes"},
-			"renamed":  {"ns rename NAME NAME-b"},
 			"returned": {"ns rename NAME NAME-b", "ns rename NAME-a NAME"},
-			"replaced": {"ns delete NAME --now --yes", "ns create NAME"},
+		}
+		if sizetest.Long(t) {
+			fates["purged"] = []string{"ns delete NAME --now --yes"}
+			fates["renamed"] = []string{"ns rename NAME NAME-b"}
+			fates["replaced"] = []string{"ns delete NAME --now --yes", "ns create NAME"}
 		}
 		type restore struct {
 			name, fate, at string

@@ -110,11 +110,11 @@ func TestRestoreAnyMoment(t *testing.T) {
 				cluster.Must(t, other[db].Set(t.Context(), fmt.Sprint("k", rnd.IntN(100)), rnd.Uint64(), 0).Err())
 			}
 		}
-		send(sizetest.Pick(t, 150, 600))
+		send(sizetest.Pick(t, 100, 600))
 		s.Answers(s.AdminToken(), "SAVE", "OK")
-		send(sizetest.Pick(t, 150, 600))
+		send(sizetest.Pick(t, 100, 600))
 		others := stateOf(t, other)
-		for i := range sizetest.Pick(t, 2, *restoreMoments) {
+		for i := range sizetest.Pick(t, 1, *restoreMoments) {
 			last := rnd.IntN(len(sent))
 			name := fmt.Sprintf("copy-%d", i)
 			s.MustCLI("ns", "restore", "acme", "--at", sent[last].after, "--into", name, "--secret", "the-secret-of-"+name)

@@ -60,6 +60,7 @@ func TestStaleCopySurvivesAClockJump(t *testing.T) {
 }
 
 func TestUndeleteAfterAClockJump(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		server := cluster.StartServer(t, "--delete-grace", "40s")

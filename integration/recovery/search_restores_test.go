@@ -79,6 +79,7 @@ func TestRestoresOfIndexes(t *testing.T) {
 }
 
 func TestReshardWithIndexes(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		c := startRecoveryCluster(t, 1, 1)

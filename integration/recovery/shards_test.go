@@ -125,7 +125,7 @@ func TestRestoreAndUnflushShards(t *testing.T) {
 
 // A restore whose last part is stopped or loses its group changes no shard. It excludes a reshard, and the reverse.
 func TestRestoreShardsInterrupted(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		c := startRecoveryCluster(t, 1, 1)
@@ -190,14 +190,14 @@ func byHalf(values ...string) func(key string) string {
 
 // A cluster comes back from backups that end before, during and after a split.
 func TestLostClusterAroundSplit(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		c := startBackedUpGroups(t)
 		client := c.nodes[0].Redis(c.tokens["mover"])
 		cluster.Must(t, client.FunctionLoad(t.Context(), calledLibrary).Err())
 		setSpreadKeys(t, client, "before")
-		cluster.Must(t, client.Set(t.Context(), "ballast", strings.Repeat("x", sizetest.Pick(t, 2<<20, 8<<20)), 0).Err())
+		cluster.Must(t, client.Set(t.Context(), "ballast", strings.Repeat("x", 8<<20), 0).Err())
 		c.meta.MustCLI("backup", "run")
 		before := c.archivedBy(2)
 		c.meta.AwaitOutput("mover", "ns", "reshard", "mover", "--shards", "2", "--yes", "--rate", "64KiB", "--no-wait")

@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -20,6 +21,7 @@ func (c *recoveryCluster) expectWords(namespace, command, want string) {
 
 // A rule's open bucket and the index of labels last through a move, a restore and a split. No shard gets half of a rule.
 func TestRulesAndLabelsThroughRecovery(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		c := startRecoveryCluster(t, 1, 1)

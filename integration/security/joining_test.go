@@ -17,7 +17,6 @@ import (
 
 // TestJoining checks which nodes may join a cluster. A node that is refused exits with one line that says why.
 func TestJoining(t *testing.T) {
-	sizetest.MediumOrLong(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		server, other := cluster.StartServer(t), cluster.StartServer(t)

@@ -185,7 +185,7 @@ func (g *balancedGroup) testShutdown(t *testing.T) {
 
 // TestP12PoolBehindHAProxy reads each write on the other connections of a pool, through switchovers and a failover.
 func TestP12PoolBehindHAProxy(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	cluster.NeedProgram(t, "haproxy")
 	cluster.TolerateStalls(t)
@@ -222,10 +222,10 @@ func TestP12PoolBehindHAProxy(t *testing.T) {
 		})
 	}
 	work := func() {
-		enough := rounds.Load() + sizetest.Pick[int64](t, 100, 300)
+		enough := rounds.Load() + 300
 		cluster.WaitFor(t, func() bool { return rounds.Load() > enough || ctx.Err() != nil })
 	}
-	for range sizetest.Pick(t, 3, 12) {
+	for range 12 {
 		work()
 		g.switchOver()
 		// A node shows its sessions each other's writes, so only a connection that has come later can reveal that the pool has
@@ -241,15 +241,13 @@ func TestP12PoolBehindHAProxy(t *testing.T) {
 		late.Close()
 	}
 	work()
-	if sizetest.Long(t) {
-		killed.Store(true)
-		old := g.AwaitInSync()
-		g.KillPrimary(old)
-		work()
-		g.Nodes[old].Restart()
-		g.switchOver()
-		work()
-	}
+	killed.Store(true)
+	old := g.AwaitInSync()
+	g.KillPrimary(old)
+	work()
+	g.Nodes[old].Restart()
+	g.switchOver()
+	work()
 	stop()
 	running.Wait()
 

@@ -26,6 +26,7 @@ const beyondSilence = 7 * time.Second
 
 // TestSlowForwardedWrites checks that a replica waits for a forwarded write for as long as the primary is alive.
 func TestSlowForwardedWrites(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		primary, replica, token := cluster.StartPair(t)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -28,6 +29,7 @@ func hotKeysDuring(t *testing.T, api *adminapi.Client, name string, duration tim
 }
 
 func TestHotKeysInCluster(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		groups := cluster.StartGroups(t, 2, 2)

@@ -101,16 +101,15 @@ func (p *scriptPool) expectCall(s cluster.Session, label, want string) {
 // scriptChange changes the node that executes a namespace's commands.
 type scriptChange struct {
 	first, second func(*scriptSite)
-	quick         bool // The quick tier has the case.
 	regions       bool // The cluster has a standby region.
 	stopsPrimary  bool
 }
 
 func scriptChanges() map[string]scriptChange {
 	return map[string]scriptChange{
-		"move": {quick: true, first: func(s *scriptSite) { s.moveAll(2) }, second: func(s *scriptSite) { s.moveAll(1) }},
+		"move": {first: func(s *scriptSite) { s.moveAll(2) }, second: func(s *scriptSite) { s.moveAll(1) }},
 		"switchover": {
-			quick: true, first: func(s *scriptSite) { s.promote(s.others[0]) }, second: func(s *scriptSite) { s.promote(s.primary) },
+			first: func(s *scriptSite) { s.promote(s.others[0]) }, second: func(s *scriptSite) { s.promote(s.primary) },
 		},
 		"split away":     {first: func(s *scriptSite) { s.splitAll(2, 2) }, second: func(s *scriptSite) { s.splitAll(4, 1) }},
 		"split in place": {first: func(s *scriptSite) { s.splitAll(2, 1, 2) }, second: func(s *scriptSite) { s.promote(s.others[1]) }},
@@ -155,12 +154,11 @@ func (s *scriptSite) restoreAll() {
 
 // On every route, all connections of a pool keep the scripts that one of them has loaded, and none that one has flushed.
 func TestScriptsFollowTheirNamespace(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	for name, change := range scriptChanges() {
 		t.Run(name, func(t *testing.T) {
-			if !change.quick {
-				sizetest.MediumOrLong(t)
-			}
+			cluster.LongOnlyExcept(t, "move", "switchover")
 			t.Parallel()
 			simulation.Run(t, func(t *testing.T) { testScriptChange(t, change) })
 		})
@@ -228,7 +226,7 @@ func TestScriptsLoadedAfterSwitchover(t *testing.T) {
 
 // One connection keeps loading new scripts, and another calls each of them at once.
 func TestScriptsLoadedDuringChanges(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		s := startScriptSite(t)
@@ -259,7 +257,7 @@ func TestScriptsLoadedDuringChanges(t *testing.T) {
 
 // No session carries these scripts: their clients have gone, or are in cluster mode.
 func TestScriptsFollowWithoutSessions(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		s := startScriptSite(t)
@@ -319,6 +317,7 @@ func TestLostScriptsCloseConnections(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
+			cluster.LongOnlyExcept(t, "crash")
 			t.Parallel()
 			simulation.Run(t, func(t *testing.T) { test(startScriptSite(t)) })
 		})

@@ -106,7 +106,12 @@ func routeEverything(t *testing.T) {
 		"api-limits": routeAdminAPIAtRateLimit, "subscribers": countHomeSubscribers, "patterns": listKeysOfOneSlot,
 		"denials": mergeDenials, "slow-log": mergeSlowLogs, "statistics": resetStatisticsOfAllGroups,
 	} {
-		t.Run(name, func(t *testing.T) { test(newRoutedNamespace(t, groups, name)) })
+		t.Run(name, func(t *testing.T) {
+			if !cluster.Simulated() {
+				cluster.LongOnlyExcept(t, "commands", "scripts", "blocking")
+			}
+			test(newRoutedNamespace(t, groups, name))
+		})
 	}
 	for _, g := range groups { // No routed session outlives its client.
 		cluster.OpenSession(t, g.Nodes[0], g.Meta.AdminToken()).Await("INFO clients", "connected_clients:1\r")

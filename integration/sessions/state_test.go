@@ -11,6 +11,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -126,6 +127,7 @@ func startStateRoutes(t *testing.T) (meta *cluster.Process, routes []stateRoute)
 
 // TestSessionState changes each part of a session's state after the session has used a route, and then uses the route again.
 func TestSessionState(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		meta, routes := startStateRoutes(t)

@@ -58,7 +58,7 @@ func moveWithClients(t *testing.T, groups []*cluster.Group) {
 // TestConnectionsOutlastMoves keeps the same connections through moves among three groups. Their node is in turn the
 // owner, the source and neither.
 func TestConnectionsOutlastMoves(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		groups := cluster.StartGroups(t, 1, 1, 1)
@@ -122,7 +122,7 @@ func TestSlowSubscriberAtAMove(t *testing.T) {
 
 // A blocked command's timeout doesn't start again in the new group, so it ends although the namespace keeps moving.
 func TestBlockedCommandTimesOutDuringMoves(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		groups := cluster.StartGroups(t, 1, 1)

@@ -130,7 +130,7 @@ func TestAssignBeginsEmpty(t *testing.T) {
 // Metadata from before a move names the source as the owner. The source must refuse its stale copy, and the target must
 // keep the current one, until the operator assigns the namespace.
 func TestAssignAfterRestoredMetadata(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		c := loseMetadata(t, moveToSecondGroup, 0, time.Hour)

@@ -125,7 +125,7 @@ func TestMoveSurvivesKills(t *testing.T) {
 		groups := startGroupsInSync(t, 2, 2)
 		token := groups[0].Meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "acme", Group: 1, Durability: "replicated"})
 		untilSet(groups[0].Primary(), token, "ballast", strings.Repeat("0123456789", 100_000))
-		for _, step := range []string{"copying", "arrived", "switched"} {
+		for _, step := range sizetest.Pick(t, []string{"arrived"}, []string{"copying", "arrived", "switched"}) {
 			for i, from := range groups { // Group 1 is first the source, and then the target.
 				to := groups[1-i]
 				t.Logf("killing the primary of group 1 in a move to group %d: %s", to.ID, step)

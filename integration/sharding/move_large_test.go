@@ -122,6 +122,7 @@ func TestBrokenConnectionResumesAMove(t *testing.T) {
 
 // Both moves have one revision, and the first namespace's name goes to the second.
 func TestRenameDuringMove(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		groups := cluster.StartGroups(t, 1, 1)

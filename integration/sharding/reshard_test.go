@@ -92,6 +92,7 @@ func TestAssignChildren(t *testing.T) {
 	t.Parallel()
 	for name, grace := range map[string]time.Duration{"the parent is sealed": time.Hour, "the parent is dropped": 0} {
 		t.Run(name, func(t *testing.T) {
+			cluster.LongOnlyExcept(t, "the_parent_is_sealed")
 			simulation.Run(t, func(t *testing.T) {
 				c := loseMetadata(t, splitTwice, 0, grace)
 				c.meta.AwaitOutput(`(?s)namespace_refused \(critical\) namespace acme: has children.*atoll ns assign acme --children`, "status")
