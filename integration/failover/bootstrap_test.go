@@ -21,15 +21,14 @@ func TestBootstrap(t *testing.T) {
 	t.Run("nodes", func(t *testing.T) {
 		simulation.Run(t, func(t *testing.T) { checkBootstrap(t, cluster.Declare(t, "meta", 3, 3)) })
 	})
-	servers := func(t *testing.T) { checkBootstrap(t, cluster.Declare(t, "server", 3, 0)) }
 	t.Run("servers", func(t *testing.T) {
 		sizetest.LongOnly(t)
-		simulation.Run(t, servers)
-	})
-	t.Run("real processes", func(t *testing.T) {
-		sizetest.MediumOrLong(t)
-		cluster.TolerateStalls(t)
-		servers(t)
+		simulation.RunBoth(t, func(t *testing.T) {
+			if !cluster.Simulated() {
+				cluster.TolerateStalls(t)
+			}
+			checkBootstrap(t, cluster.Declare(t, "server", 3, 0))
+		})
 	})
 }
 
@@ -156,7 +155,7 @@ func filesOf(t *testing.T, dir string) map[string]string {
 // TestBootstrapRefusesForeignDirectory starts nodes of one cluster with the peer list of another that has the same
 // secret.
 func TestBootstrapRefusesForeignDirectory(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		d, other := cluster.Declare(t, "meta", 1, 0), cluster.Declare(t, "meta", 1, 1)
@@ -192,7 +191,7 @@ func TestBootstrapRefusesForeignDirectory(t *testing.T) {
 // TestBootstrapRefusesDifferingSettings starts one of three nodes with a setting that differs. That node must exit, and
 // the others must form the cluster once it is corrected.
 func TestBootstrapRefusesDifferingSettings(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		d := cluster.Declare(t, "meta", 3, 0)

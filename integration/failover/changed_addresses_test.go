@@ -45,7 +45,7 @@ func redirect(t *testing.T, from, to string, copyReplies func(io.Writer, io.Read
 // TestVoterAtAnothersAddressCountsOnce leads the addresses of dead metadata nodes to a live one. Its answers must not
 // count for the dead ones.
 func TestVoterAtAnothersAddressCountsOnce(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		d := cluster.Declare(t, "meta", 5, 0)

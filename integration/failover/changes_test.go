@@ -95,7 +95,7 @@ func TestCursorsSurviveFailoversAndRestarts(t *testing.T) {
 
 // Readers are blocked on every port of every node while their namespace gets a new primary, moves, is split, and loses its token.
 func TestBlockedChangesOnEveryRoute(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	simulation.Run(t, func(t *testing.T) {
 		c := cluster.Start(t, cluster.Shape{Groups: []int{2, 1}})
 		g, admin := c.Groups[0], c.Metas[0].Admin()
@@ -203,7 +203,7 @@ func TestCursorsAfterAPowerCut(t *testing.T) {
 }
 
 func TestCursorsAfterAForcedPromotion(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	simulation.Run(t, func(t *testing.T) {
 		g := cluster.Start(t, cluster.Shape{Groups: []int{3}}).Groups[0]
 		token := g.CreateNamespace("acme")

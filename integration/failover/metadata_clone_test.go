@@ -124,7 +124,7 @@ func TestCopyOfAVoter(t *testing.T) {
 	for _, kind := range []string{"meta", "server"} {
 		for name, run := range voterCopyCases {
 			t.Run(kind+","+name, func(t *testing.T) {
-				cluster.LongOnlyExcept(t, "server,clone-of-follower", "meta,moved-and-original-returns")
+				cluster.LongOnlyExcept(t, "server,clone-of-follower")
 				simulation.Run(t, func(t *testing.T) { run(startWithVoterCopy(t, kind)) })
 			})
 		}

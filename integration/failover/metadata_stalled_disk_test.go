@@ -58,7 +58,7 @@ func TestMetadataNodeWithFaultyDiskWithdraws(t *testing.T) {
 	for _, fault := range metadataDiskFaults {
 		for _, role := range []string{"idle-leader", "writing-leader", "follower"} {
 			t.Run(fault.name+","+role, func(t *testing.T) {
-				cluster.LongOnlyExcept(t, "fsyncs-hang,writing-leader", "reads-fail,follower")
+				cluster.LongOnlyExcept(t, "fsyncs-hang,writing-leader")
 				simulation.Run(t, func(t *testing.T) {
 					c := cluster.Start(t, cluster.Shape{Metas: 3, Groups: []int{1}})
 					victim := c.Metas[0]

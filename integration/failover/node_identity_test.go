@@ -73,7 +73,7 @@ func TestReachableNodeKeepsItsID(t *testing.T) {
 // metadata service is up or down, and exits once the service reports the original. A node that restarts at another address isn't mistaken
 // for a copy. If a copy has replaced a paused node, the original exits when it resumes.
 func TestCopyOfADataDirectory(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		const refusal = "stop it before you start a copy of its data directory"

@@ -14,7 +14,7 @@ import (
 
 // Promoting a replica that lacks replicated writes is refused while the replica that has them is unresponsive.
 func TestPromoteBesideASilentReplica(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		g := cluster.StartGroup(t, 3)

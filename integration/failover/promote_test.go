@@ -93,7 +93,7 @@ func TestPromoteWithoutThePrimary(t *testing.T) {
 // TestPromoteAfterPrimaryExits runs with failover off. `atoll group promote` replaces a primary whose process has
 // exited, and loses no replicated write.
 func TestPromoteAfterPrimaryExits(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		g := cluster.StartGroup(t, 3)

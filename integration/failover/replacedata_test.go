@@ -80,7 +80,7 @@ func TestReplaceData(t *testing.T) {
 // TestReplaceDataOfAServer replaces the data of a node whose metadata service is in the same process, and so can't be
 // asked. The operator starts the node, and then promotes the replica.
 func TestReplaceDataOfAServer(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		server := cluster.StartServer(t, "--node-id", "first")

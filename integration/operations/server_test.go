@@ -60,7 +60,7 @@ func TestServerLifecycle(t *testing.T) {
 
 // TestRefusedStarts checks that an invalid start prints one clear line, exits with an error, and damages nothing.
 func TestRefusedStarts(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	s := cluster.StartServer(t)
 	foreign := t.TempDir()

@@ -112,7 +112,7 @@ func TestStatusOfTenants(t *testing.T) {
 }
 
 func TestStatusOfBackups(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		place := filepath.Join(t.TempDir(), "place")

@@ -53,7 +53,7 @@ func awaitMisses(meta *cluster.Process, node string, want uint64) {
 }
 
 func TestHistoryOutlastsLeaders(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		c := cluster.Start(t, cluster.Shape{Groups: []int{1}, Metas: 3})
@@ -89,7 +89,7 @@ func TestHistoryOutlastsLeaders(t *testing.T) {
 }
 
 func TestHistoryOnABadDisk(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		g := cluster.Start(t, cluster.Shape{Groups: []int{1}}).Groups[0]

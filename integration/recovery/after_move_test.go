@@ -19,7 +19,7 @@ import (
 
 // Group 1's log doesn't show what clients did in group 2, so no lost write counts as unchanged after a move.
 func TestLostWritesAfterMove(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		c := startRecoveryCluster(t, 2, 1)
@@ -138,7 +138,7 @@ func TestOwnerServesItself(t *testing.T) {
 
 // A transfer between two groups that is stopped or breaks changes nothing, and leaves both free for the next restore.
 func TestRestoreAcrossGroupsInterrupted(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		c := startRecoveryCluster(t, 1, 1)

@@ -88,7 +88,7 @@ func TestBackupWithoutTheKey(t *testing.T) {
 // A new key works with the same destination. A new backup is made at once, because the log that is encrypted with the
 // new key needs a base backup that this key can read.
 func TestBackupWithANewKey(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		p, place := cluster.StartServer(t), t.TempDir()

@@ -25,7 +25,7 @@ func (c *backedUpGroups) mixed(first, second string) string {
 
 // Restores find the group that had a namespace at the time, also if it moved between the ends of the groups' archives.
 func TestRestoreAcrossMove(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		c := startBackedUpGroups(t)

@@ -170,7 +170,7 @@ func TestFetchReportsWhatIsMissing(t *testing.T) {
 // After a rollback of the data directory, log indexes are reused for other entries. The archived log of the first history
 // must not be applied to a backup of the second.
 func TestLogOfAnotherHistory(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		b := cluster.StartBackedUp(t)

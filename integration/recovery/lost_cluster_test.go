@@ -145,7 +145,7 @@ func TestLostClusterComesBack(t *testing.T) {
 
 // A drained group is stopped and removed as the manual says, without a critical problem or a failed backup.
 func TestStopDrainedGroup(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		metrics := porttest.Addr(t)

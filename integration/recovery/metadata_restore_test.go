@@ -87,7 +87,7 @@ func TestRestore(t *testing.T) {
 // TestRestoreFromBeforeAForcedPromotion restores metadata that doesn't know the data nodes' history. The nodes may join
 // and keep their data, even with --discard-data. The group continues once the operator promotes one of them.
 func TestRestoreFromBeforeAForcedPromotion(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		g := cluster.StartGroup(t, 0)

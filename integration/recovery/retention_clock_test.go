@@ -38,7 +38,7 @@ func TestUnflushAfterAClockJump(t *testing.T) {
 }
 
 func TestStaleCopySurvivesAClockJump(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		const dropped = "dropped a stale copy"

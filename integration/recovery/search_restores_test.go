@@ -98,7 +98,7 @@ func TestReshardWithIndexes(t *testing.T) {
 
 // The list of lost writes has documents, and neither index rows nor definitions. A document that is written back is indexed again.
 func TestLostWritesOfDocuments(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		c := startRecoveryCluster(t, 2, 1)

@@ -50,7 +50,7 @@ func TestP12FrozenPrimary(t *testing.T) {
 
 // A TLS client enters through one group, and follows its namespace into another, and there through a switchover.
 func TestBalancedTLSClientFollowsAMove(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		groups := cluster.StartGroups(t, 1, 2)

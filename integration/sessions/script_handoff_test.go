@@ -158,7 +158,7 @@ func TestScriptsFollowTheirNamespace(t *testing.T) {
 	t.Parallel()
 	for name, change := range scriptChanges() {
 		t.Run(name, func(t *testing.T) {
-			cluster.LongOnlyExcept(t, "move", "switchover")
+			cluster.LongOnlyExcept(t, "move")
 			t.Parallel()
 			simulation.Run(t, func(t *testing.T) { testScriptChange(t, change) })
 		})
@@ -209,7 +209,7 @@ func testScriptChange(t *testing.T, change scriptChange) {
 
 // After a switchover, a proxy's old connections are on the former primary, and its new ones on the successor.
 func TestScriptsLoadedAfterSwitchover(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		s := startScriptSite(t)

@@ -23,7 +23,9 @@ var balanceHours = flag.Int("balance.hours", 0, "simulated hours of TestBalanceF
 // Two timers run a balance at the same instants. The first round evens out the bytes and the second the load. Nothing moves after
 // that: neither after an election nor, with -balance.hours 26, when the pins have expired.
 func TestBalanceFromATimer(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	if *balanceHours == 0 {
+		sizetest.LongOnly(t)
+	}
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		c := cluster.Start(t, cluster.Shape{Metas: sizetest.Pick(t, 1, 3), Groups: []int{1, 1}})

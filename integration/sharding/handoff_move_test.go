@@ -98,7 +98,7 @@ func TestConnectionsOutlastMoves(t *testing.T) {
 
 // A subscriber's connection is in the middle of a message when the session leaves: first the owner, then a remote node.
 func TestSlowSubscriberAtAMove(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		groups := cluster.StartGroups(t, 1, 1)

@@ -111,7 +111,7 @@ func TestAssignAfterLostSeal(t *testing.T) {
 }
 
 func TestAssignBeginsEmpty(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		c := loseMetadata(t, moveToSecondGroup, 2, 0)

@@ -20,7 +20,7 @@ import (
 // A primary drops stale copies while its in-sync replica is down, and is then replaced by that replica. The copies must
 // still be listed, so that the new primary drops them too.
 func TestDropSurvivesFailover(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		source := cluster.StartGroup(t, 2, "--delete-grace", "0")

@@ -48,7 +48,7 @@ func TestUndeleteWithinGracePeriod(t *testing.T) {
 // A namespace is deleted during its second reshard, so it has retired, active and pending shards. Once its tombstone is
 // gone, no node has rows of any of them.
 func TestDeleteDuringSplitFreesAllShards(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		first := cluster.StartGroup(t, 1, "--delete-grace", "1h")

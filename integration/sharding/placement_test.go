@@ -66,7 +66,7 @@ func TestOperateShards(t *testing.T) {
 
 // The console's overview adds up the primaries' reports, so those must leave out retained copies.
 func TestNodeTotalsCountEachKeyOnce(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		first := cluster.StartGroups(t, 1, 1)[0]
