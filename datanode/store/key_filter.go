@@ -246,7 +246,7 @@ const filterPartBytes = 16 << 20
 
 // fillFilterFrom does one part of fillFilter's scan. It returns the first key of the next part, or nil at the end.
 func (s *Store) fillFilterFrom(ctx context.Context, b *filterBits, from []byte) (members int64, next []byte, err error) {
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: from})
+	it, err := s.db.NewIter(pebble.IterOptions{LowerBound: from})
 	if err != nil {
 		return 0, nil, fmt.Errorf("scan rows: %w", err)
 	}

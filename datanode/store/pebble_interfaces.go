@@ -18,7 +18,8 @@ import (
 // database is the part of pebble.DB that the store uses.
 type database interface {
 	Get(key []byte) ([]byte, io.Closer, error)
-	NewIter(*pebble.IterOptions) (iterator, error)
+	// NewIter takes the options by value, because a pointer that is passed through an interface would be allocated.
+	NewIter(pebble.IterOptions) (iterator, error)
 	NewSnapshot() io.Closer
 	// NewTableWriter returns a writer of an sstable for Ingest. Closing it closes f.
 	NewTableWriter(f vfs.File) sstableWriter
@@ -71,8 +72,8 @@ type pebbleDB struct {
 	tableOptions sstable.WriterOptions
 }
 
-func (db *pebbleDB) NewIter(o *pebble.IterOptions) (iterator, error) {
-	return wrapIterator(db.DB.NewIter(o))
+func (db *pebbleDB) NewIter(o pebble.IterOptions) (iterator, error) {
+	return wrapIterator(db.DB.NewIter(&o))
 }
 
 func (db *pebbleDB) NewSnapshot() io.Closer { return db.DB.NewSnapshot() }

@@ -135,7 +135,7 @@ func (s *Store) readPebble(key []byte, f func(value []byte)) (read uint64) {
 
 // newPointIterator returns an iterator for seekRow. It panics with a Damage if it fails.
 func (s *Store) newPointIterator() iterator {
-	it, err := s.db.NewIter(&pebble.IterOptions{UseL6Filters: s.reads.bottom.areUseful()})
+	it, err := s.db.NewIter(pebble.IterOptions{UseL6Filters: s.reads.bottom.areUseful()})
 	if err != nil {
 		panicOnReadError("open iterator", err)
 	}

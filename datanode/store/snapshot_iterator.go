@@ -53,7 +53,7 @@ func (s *Store) openSnapshot() (*snapshot, error) {
 		for _, b := range *l {
 			v.views = append(v.views, b.View())
 		}
-		it, err := s.db.NewIter(nil)
+		it, err := s.db.NewIter(pebble.IterOptions{})
 		if err != nil {
 			l.unpin()
 			return nil, err

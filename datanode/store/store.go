@@ -237,7 +237,7 @@ func (s *Store) openFiles(what openOptions) (err error) {
 // loadSystemRows loads the node's own rows from Pebble: the flushed position, the counters and the state of keyspaces
 // and namespaces.
 func (s *Store) loadSystemRows() error {
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{0}, UpperBound: []byte{1}})
+	it, err := s.db.NewIter(pebble.IterOptions{LowerBound: []byte{0}, UpperBound: []byte{1}})
 	if err != nil {
 		return err
 	}

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
 )
 
 // surveyBatch is the number of keyspaces that one pass of the sweeper surveys.
@@ -32,7 +34,7 @@ func (s *Store) surveyLoadedKeyspaces() {
 }
 
 func (s *Store) survey(batch []*keyspace) error {
-	it, err := s.db.NewIter(nil)
+	it, err := s.db.NewIter(pebble.IterOptions{})
 	if err != nil {
 		return err
 	}

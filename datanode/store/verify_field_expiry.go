@@ -20,7 +20,7 @@ func (a *keyspaceAudit) checkFieldExpiries(key []byte, r Row) {
 	members := appendSubPrefix(nil, a.ks.prefix, kindMember, key, r.Version)
 	n := len(prefix)
 	at := append(prefix[:n:n], TimeAt)
-	it, err := a.v.store.db.NewIter(&pebble.IterOptions{LowerBound: at, UpperBound: prefixEnd(at)})
+	it, err := a.v.store.db.NewIter(pebble.IterOptions{LowerBound: at, UpperBound: prefixEnd(at)})
 	if err != nil {
 		return
 	}

@@ -54,7 +54,7 @@ func (v *verifier) reportNamespace(id uint64, format string, args ...any) {
 // verifySystemRows checks that the node's own rows are well-formed. loadSystemRows has already decoded those that the store
 // needs.
 func (v *verifier) verifySystemRows() error {
-	it, err := v.store.db.NewIter(&pebble.IterOptions{LowerBound: []byte{0}, UpperBound: []byte{1}})
+	it, err := v.store.db.NewIter(pebble.IterOptions{LowerBound: []byte{0}, UpperBound: []byte{1}})
 	if err != nil {
 		return fmt.Errorf("read system rows: %w", err)
 	}
@@ -92,7 +92,7 @@ func (v *verifier) verifySystemRows() error {
 // nextNamespace returns the lowest namespace ID, not less than id, that has rows. After a read error, it picks the next
 // ID among the namespaces that the caller of Verify expects or that the scan has already found.
 func (v *verifier) nextNamespace(id uint64) (next uint64, ok bool) {
-	it, err := v.store.db.NewIter(&pebble.IterOptions{LowerBound: appendNumber(nil, id)})
+	it, err := v.store.db.NewIter(pebble.IterOptions{LowerBound: appendNumber(nil, id)})
 	if err == nil {
 		if it.First() {
 			next, _, ok = decodeNumber(it.Key())
@@ -146,7 +146,7 @@ func (v *verifier) verifyNamespace(id uint64) error {
 // verifyRange checks the rows of a namespace in [lower, upper). broken is the read error that ended the scan early, and
 // err is a failure of the check itself.
 func (v *verifier) verifyRange(n *Namespace, lower, upper []byte) (rows uint64, broken, err error) {
-	it, err := v.store.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+	it, err := v.store.db.NewIter(pebble.IterOptions{LowerBound: lower, UpperBound: upper})
 	if err != nil {
 		return 0, nil, fmt.Errorf("read rows: %w", err)
 	}
@@ -449,7 +449,7 @@ func (a *keyspaceAudit) sumSubRows(kind byte, key []byte, version uint64) (rows,
 func (a *keyspaceAudit) subRows(kind byte, key []byte, version uint64) iter.Seq2[[]byte, []byte] {
 	return func(yield func(name, value []byte) bool) {
 		prefix := appendSubPrefix(nil, a.ks.prefix, kind, key, version)
-		it, err := a.v.store.db.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)})
+		it, err := a.v.store.db.NewIter(pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)})
 		if err != nil {
 			return
 		}
