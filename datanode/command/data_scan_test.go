@@ -294,7 +294,7 @@ func TestScanOfLongNames(t *testing.T) {
 // TestPicksAmongOwnRows: in a set that the same transaction has created, picking a few random members isn't much slower than picking half
 // of them, which takes a single pass.
 func TestPicksAmongOwnRows(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	const members = 60_000
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)

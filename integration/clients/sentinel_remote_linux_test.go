@@ -39,7 +39,7 @@ var handshakes = map[string][]string{
 // TestSentinelFromAnotherMachine checks that clients without a Sentinel password connect to a primary on another machine, and switch to the
 // new primary when the old one is partitioned from the cluster.
 func TestSentinelFromAnotherMachine(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	cluster.NeedProgram(t, "redis-server")
 	if !inOwnNetwork(t) {

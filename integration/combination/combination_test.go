@@ -22,13 +22,14 @@ const (
 	// The client that sends all the time pauses for racePause after each request, and sends at most raceRequests.
 	racePause    = 25 * time.Millisecond
 	raceRequests = 100
+	// cellsPerCondition applies below the long tier.
+	cellsPerCondition = 2
 )
 
+var quickConditions = []string{"at the quota", "token revoked", "failover"}
+
 func TestCombinations(t *testing.T) {
-	choices := sizetest.Pick(t, everyPair(), everyCell())
-	if sizetest.Quick(t) {
-		choices = everyValue()
-	}
+	choices := sizetest.Pick(t, everyValue(), everyCell())
 	for _, c := range conditions() {
 		play := func(t *testing.T) {
 			r := &run{t: t, site: startSite(t, c.args...), condition: c}
@@ -41,6 +42,9 @@ func TestCombinations(t *testing.T) {
 			r.play()
 		}
 		t.Run(c.name, func(t *testing.T) {
+			if !slices.Contains(quickConditions, c.name) {
+				sizetest.MediumOrLong(t)
+			}
 			t.Parallel()
 			if c.needsRealTime {
 				cluster.TolerateStalls(t)
@@ -84,60 +88,43 @@ func everyCell() selection {
 	return cells
 }
 
-// everyPair gives each condition all forms and all routes, and pairs them differently from one condition to the next.
-func everyPair() selection {
-	cells, rotation := selection{}, 0
-	for _, c := range conditions() {
-		for i, f := range forms() {
-			possible := possibleRoutes(c, f)
-			cells[c.name] = append(cells[c.name], formAndRoute{f, possible[(i+rotation)%len(possible)]})
-		}
-		for _, r := range possibleRoutes(c, forms()[0]) {
-			if !slices.ContainsFunc(cells[c.name], func(cell formAndRoute) bool { return cell.route.name == r.name }) {
-				cells[c.name] = append(cells[c.name], formAndRoute{forms()[0], r})
-			}
-		}
-		if !c.tokensOnly && !c.activeOnly { // A condition with fewer routes would make the rotation skip some pairs.
-			rotation++
-		}
-	}
-	return cells
-}
-
-// everyValue gives each condition one cell, with the next form and the least used route.
+// everyValue gives each condition cellsPerCondition cells, each with the next form and the least used route.
 func everyValue() selection {
-	cells, uses := selection{}, map[string]int{}
-	for i, c := range conditions() {
-		f := forms()[i%len(forms())]
-		r := slices.MinFunc(possibleRoutes(c, f), func(a, b route) int { return uses[a.name] - uses[b.name] })
-		uses[r.name]++
-		cells[c.name] = []formAndRoute{{f, r}}
+	cells, uses, next := selection{}, map[string]int{}, 0
+	for _, c := range conditions() {
+		for range cellsPerCondition {
+			f := forms()[next%len(forms())]
+			next++
+			r := slices.MinFunc(possibleRoutes(c, f), func(a, b route) int { return uses[a.name] - uses[b.name] })
+			uses[r.name]++
+			cells[c.name] = append(cells[c.name], formAndRoute{f, r})
+		}
 	}
 	return cells
 }
 
-// coverage counts the distinct values and pairs of values.
-func (s selection) coverage() (values, pairs int) {
-	seenValues, seenPairs := map[string]bool{}, map[[2]string]bool{}
+// countValues counts the distinct conditions, forms and routes.
+func (s selection) countValues() int {
+	seen := map[string]bool{}
 	for condition, cells := range s {
 		for _, cell := range cells {
-			names := []string{condition, "form " + cell.form.name, "route " + cell.route.name}
-			for i, name := range names {
-				seenValues[name] = true
-				seenPairs[[2]string{name, names[(i+1)%len(names)]}] = true
-			}
+			seen[condition] = true
+			seen["form "+cell.form.name] = true
+			seen["route "+cell.route.name] = true
 		}
 	}
-	return len(seenValues), len(seenPairs)
+	return len(seen)
 }
 
 func TestCoverageOfTiers(t *testing.T) {
-	allValues, allPairs := everyCell().coverage()
-	if values, _ := everyValue().coverage(); values != allValues {
-		t.Errorf("the quick tier covers %d of %d values", values, allValues)
+	medium := everyValue()
+	if values, all := medium.countValues(), everyCell().countValues(); values != all {
+		t.Errorf("the medium tier covers %d of %d values", values, all)
 	}
-	if _, pairs := everyPair().coverage(); pairs != allPairs {
-		t.Errorf("the medium tier covers %d of %d pairs", pairs, allPairs)
+	for _, name := range quickConditions {
+		if medium[name] == nil {
+			t.Errorf("the quick tier names the unknown condition %q", name)
+		}
 	}
 }
 

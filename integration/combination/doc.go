@@ -13,5 +13,6 @@
 //   - A client that is gone consumes nothing.
 //   - The request works again once the condition has ended, on the same connection if that is still open.
 //
-// The quick tier runs enough cells to cover every value, and the medium tier every pair of values. The long tier runs all cells.
+// The medium tier runs enough cells to cover every form, condition and route, and the quick tier those of three conditions. The long
+// tier runs all cells. After adding a condition, run its cells: ATOLL_LONG=1 go test ./integration/combination -run TestCombinations/NAME
 package combination

@@ -36,6 +36,7 @@ func httpWantKeys(t *testing.T, p *cluster.Process, token string, want int64) {
 }
 
 func TestHTTPConsoleSwitchedOff(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	p := cluster.StartServer(t, "--console=false")
 	b := webtest.NewClient(t, "http://"+p.HTTPAddr)
 	for _, path := range []string{"/", "/sign-in", "/namespaces", "/static/console.css"} {
@@ -47,6 +48,7 @@ func TestHTTPConsoleSwitchedOff(t *testing.T) {
 }
 
 func TestHTTPWhoSeesKeys(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	p := cluster.StartServer(t, "--log-level", "debug")
 	owner, rival := p.CreateNamespace("acme"), p.CreateNamespace("rival")
 	cluster.Must(t, p.Redis(p.AdminToken()).ConfigSet(t.Context(), "slowlog-log-slower-than", "0").Err())

@@ -8,9 +8,11 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 func TestHTTPHotKeysAndAuditOfOwner(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	p := cluster.StartServer(t)
 	client := p.Redis(p.CreateNamespace("acme"))
 	ctx, cancel := context.WithCancel(t.Context())

@@ -17,7 +17,7 @@ import (
 
 var (
 	firstSeed   = flag.Uint64("seed", 1, "the seed of TestCells, and the first seed of TestSchedules")
-	seedCount   = flag.Uint64("seeds", 0, "the number of seeds of TestSchedules; 0 lets the tier decide")
+	seedCount   = flag.Uint64("seeds", 0, "the number of seeds of TestSchedules; 0 means 100 in the long tier")
 	chosenCells = flag.String("cells", "", "a pattern for the cells of TestCells, such as '*,primary,fsync|disk-*'; empty lets the tier decide")
 	strict      = flag.Bool("strict", false, "fail at known failures too")
 )
@@ -100,8 +100,8 @@ func TestChanges(t *testing.T) {
 func TestSchedules(t *testing.T) {
 	count := *seedCount
 	if count == 0 {
-		sizetest.MediumOrLong(t)
-		count = sizetest.Pick(t, uint64(len(themes)), 100)
+		sizetest.LongOnly(t)
+		count = 100
 	}
 	cells := allCells()
 	tally := newTally(t)

@@ -44,7 +44,7 @@ func (s *scenario) longestWritePause(via *node, during func()) (longest time.Dur
 
 // TestWritesResume checks the times that guarantee P13 states, and that status names the node.
 func TestWritesResume(t *testing.T) {
-	for _, tt := range []struct {
+	for row, tt := range []struct {
 		cells   pattern
 		within  time.Duration
 		problem string
@@ -59,7 +59,7 @@ func TestWritesResume(t *testing.T) {
 		{cells: "nodes,primary,group-links,slow,lasting", within: 6 * time.Second, stays: true},
 	} {
 		for i, c := range tt.cells.filter(allCells()) {
-			runScenario(t, c.String(), c.layout, i == 0, func(s *scenario) {
+			runScenario(t, c.String(), c.layout, i == 0 && row%3 == 0, func(s *scenario) {
 				if c.layout == servers {
 					cluster.Must(s.t, s.placeLeader(strings.Contains(c.String(), "leading-primary")))
 				}

@@ -19,7 +19,22 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-func TestMain(m *testing.M) { cluster.Main(m) }
+func TestMain(m *testing.M) {
+	simulation.Main(m, simulation.Tiers{
+		Medium: []string{
+			"TestAdviceRestoresDurableWrites/same_metadata",
+			"TestEarlierServicesReturn/one_restore",
+			"TestInterruptedRecovery/adopting",
+			"TestNoFalseAlarm/one_older_disk",
+			"TestRecoveryChoices/keep_the_service's_branch",
+			"TestReusedIDs/no_move",
+			"TestReusedIDs/twin_split",
+			"TestRollback/folder_of_a_single_server",
+			"TestRollback/running_witnesses",
+			"TestRollbackOfAMajority/all_voters",
+		},
+	})
+}
 
 // run runs a case in the simulation and, in the long tier, also with real processes if it asks for that.
 func run(t *testing.T, name string, withProcesses bool, body func(*testing.T)) {

@@ -131,7 +131,7 @@ func TestNoFalseAlarm(t *testing.T) {
 
 // A data node with an older disk reaches only a metadata node that lags. It must stop as soon as it hears of newer metadata.
 func TestOlderViewIsNotServed(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	run(t, "lagging follower", false, func(t *testing.T) {
 		b := start(t, cluster.Shape{Groups: []int{2}, Metas: 3})
@@ -161,7 +161,7 @@ func TestOlderViewIsNotServed(t *testing.T) {
 
 // The other branch has changed no metadata, and has only taken a write of a tenant that both branches know.
 func TestRecoveryReportsWritesOfTheOtherBranch(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	run(t, "one write", false, func(t *testing.T) {
 		r := rollback{shape: threeServers, older: "meta-1", down: "meta-2", late: "meta-3"}

@@ -15,7 +15,7 @@ var keepLogs = flag.String("logs", "", "directory for the processes' logs, which
 // apart reports whether the test is running in its own namespaces; see sandbox.Enter.
 func apart(t *testing.T) bool {
 	t.Helper()
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	return sandbox.Enter(t, func() string { return buildProgram(t) })
 }
 

@@ -14,7 +14,6 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/workload"
 	"github.com/atolldb/atoll/internal/retry"
-	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	auditlog "github.com/atolldb/atoll/rpc/audit"
 )
@@ -56,7 +55,7 @@ type disturbance func(round int, tenants []*workload.Tenant) (lostPages bool)
 
 // rounds runs at least one round, and more until -duration is over.
 func (c *cluster) rounds(disturb disturbance) {
-	*duration = cmp.Or(*duration, sizetest.Pick(c.t, 4*time.Second, 36*time.Second))
+	*duration = cmp.Or(*duration, 36*time.Second)
 	*longest = cmp.Or(*longest, min(30*time.Second, *duration/4))
 	began := time.Now()
 	for number := 0; number == 0 || time.Since(began) < *duration; number++ {
@@ -154,8 +153,7 @@ func (c *cluster) underLoad(number int, tenants []*workload.Tenant, operator *wo
 	}
 	defer stop()
 	lastChange := c.watchPrimary(ctx, &working)
-	pause := sizetest.Pick(c.t, 5*time.Millisecond, time.Millisecond)
-	working.Go(func() { load.Run(ctx, pause) })
+	working.Go(func() { load.Run(ctx, time.Millisecond) })
 	working.Go(func() {
 		if err := operator.Run(ctx); err != nil {
 			c.t.Error(err)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -82,6 +83,7 @@ func TestBackupsFollowASwitch(t *testing.T) {
 
 // Both regions run during a partition, and both reach the destination.
 func TestBackupsAcrossAPromotion(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		c := startMovingRegions(t)

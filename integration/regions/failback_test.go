@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/machine/machinetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -269,6 +270,7 @@ func TestFailbackOfLostRecords(t *testing.T) {
 }
 
 func TestFailbackSyncsOneNodeAtATime(t *testing.T) {
+	sizetest.LongOnly(t)
 	runFailback(t, "slow", cluster.Shape{Groups: []int{2}, Args: []string{"--sync-rate", "64KiB"}}, func(b *failbackBed) {
 		b.Cut()
 		b.promote()

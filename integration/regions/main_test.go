@@ -3,7 +3,42 @@ package regions
 import (
 	"testing"
 
-	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
 )
 
-func TestMain(m *testing.M) { cluster.Main(m) }
+func TestMain(m *testing.M) {
+	simulation.Main(m, simulation.Tiers{
+		Quick: []string{
+			"TestFailbackWithoutLoss/killed",
+			"TestPromotion/servers_killed",
+			"TestPromotionTakesTheNewest/view_and_log",
+			"TestStandbyIsHiddenFromActiveClients",
+			"TestSwitchUnderWrites/one-server",
+		},
+		Medium: []string{
+			"TestFailbackAfterEvents/split",
+			"TestFailbackAfterPartition/separate",
+			"TestFailbackKeepsRevocations/data_nodes",
+			"TestFailbackOfLostRecords/purge",
+			"TestFailbackStopsOverAnyLink/meta-data",
+			"TestNarrowedAccessWhileCutOff/commands",
+			"TestPromotion/separate_cut",
+			"TestPromotionAfterACrash/west-meta-1_made_the_plan",
+			"TestPromotionAmidASwitch/west_promote",
+			"TestPromotionCorners/amid_a_full_sync",
+			"TestPromotionRefusals/nothing_changes",
+			"TestPromotionTearsNoTransaction/100ms",
+			"TestPromotionWithOneGroupBehind/open_move",
+			"TestPromotionWithoutAStandby/west-data-2",
+			"TestRestoreAfterFork/failover_from_backups_with_a_gap",
+			"TestRestoreAfterFork/promotion_from_saves",
+			"TestStandbyDelaysNothing/1",
+			"TestStandbyServesWhileCut/servers=false",
+			"TestStatusOfAStandby/separate",
+			"TestSuccession/restarted_standby/1",
+			"TestSwitchContinuesAfterAFault/leader-killed,transfer",
+			"TestSwitchIsAborted/primaries",
+			"TestWritesOfAnUndoneSplitAreKept/group_1_behind",
+		},
+	})
+}

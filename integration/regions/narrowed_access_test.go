@@ -8,11 +8,9 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 func TestNarrowedAccessWhileCutOff(t *testing.T) {
-	sizetest.MediumOrLong(t)
 	simulatePromotion(t, "commands", cluster.Shape{Groups: []int{2}}, func(b *promotionBed) {
 		east, data := b.Metas[0], b.Groups[0].Primary()
 		file := func(text string) string {

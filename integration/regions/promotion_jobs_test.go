@@ -9,6 +9,7 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/machine/machinetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // One child has arrived, so its writes are in the log that both regions share. Only the old region has those of the other.
@@ -75,6 +76,7 @@ func TestPromotionAmidRestore(t *testing.T) {
 
 // The promoted region has the first copy of an import, but not its last batches.
 func TestPromotionAmidImport(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		c := startMovingRegions(t)

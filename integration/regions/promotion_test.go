@@ -143,7 +143,6 @@ func TestPromotionTakesTheNewest(t *testing.T) {
 
 // The link breaks while the entries of a large transaction are on their way.
 func TestPromotionTearsNoTransaction(t *testing.T) {
-	sizetest.MediumOrLong(t)
 	const script = `for i = 1, 40 do redis.call('SET', 'part' .. i, string.rep('x', 500000)) end return 1`
 	for _, delay := range []time.Duration{100 * time.Millisecond, 300 * time.Millisecond, 3 * time.Second} {
 		simulatePromotion(t, delay.String(), promotionSmall, func(b *promotionBed) {
@@ -164,7 +163,6 @@ func TestPromotionTearsNoTransaction(t *testing.T) {
 }
 
 func TestPromotionAfterACrash(t *testing.T) {
-	sizetest.MediumOrLong(t)
 	for _, step := range []string{"surveyed the nodes", "fenced the metadata nodes", "fenced the data nodes", "made the plan", "STEP_ACCEPT", "began the new history"} {
 		for _, victim := range []string{"west-meta-1", "west-data-1"} {
 			simulatePromotion(t, victim+" "+step, promotionLarge, func(b *promotionBed) {
@@ -187,6 +185,7 @@ func TestPromotionAfterACrash(t *testing.T) {
 
 // The coordinator crashes, and the other region returns.
 func TestPromotionFence(t *testing.T) {
+	sizetest.LongOnly(t)
 	simulatePromotion(t, "holds until it is lifted", promotionLarge, func(b *promotionBed) {
 		coordinator := b.West.Metas[0]
 		b.Cut()
@@ -208,7 +207,7 @@ func TestPromotionFence(t *testing.T) {
 }
 
 func TestTwoPromotionsAtOnce(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	for _, second := range []int{0, 1} {
 		for _, step := range []string{"surveyed the nodes", "at once"} {
 			simulatePromotion(t, fmt.Sprint(second, " ", step), promotionLarge, func(b *promotionBed) {
@@ -258,7 +257,6 @@ func TestPromotionWithoutAStandby(t *testing.T) {
 }
 
 func TestPromotionAmidASwitch(t *testing.T) {
-	sizetest.MediumOrLong(t)
 	for moment, line := range switchMoments {
 		for _, name := range []string{"east", "west"} {
 			simulatePromotion(t, name+" "+moment, promotionLarge, func(b *promotionBed) {
@@ -282,7 +280,6 @@ func TestPromotionAmidASwitch(t *testing.T) {
 }
 
 func TestPromotionCorners(t *testing.T) {
-	sizetest.MediumOrLong(t)
 	simulatePromotion(t, "the new primary is lost at once", cluster.Shape{Groups: []int{3}}, func(b *promotionBed) {
 		west, chosen := b.West.Metas[0], b.West.Data()[0]
 		b.East.Kill()

@@ -13,7 +13,6 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/machine/machinetest"
-	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -226,7 +225,6 @@ func TestRestoreAfterFork(t *testing.T) {
 	} {
 		run := func(source string, withBackups bool, body func(*forkBed)) {
 			t.Run(kind.name+" from "+source, func(t *testing.T) {
-				sizetest.MediumOrLong(t)
 				t.Parallel()
 				simulation.Run(t, func(t *testing.T) {
 					b := &forkBed{t: t}
@@ -266,7 +264,6 @@ func TestRestoreAfterFork(t *testing.T) {
 
 // The former region makes the last backup, because the promoted one is lost before it has made any.
 func TestNewestBackupAfterPromotion(t *testing.T) {
-	sizetest.MediumOrLong(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		operator := cluster.NewProcess(t, "meta")

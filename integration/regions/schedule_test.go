@@ -19,7 +19,7 @@ import (
 
 var (
 	firstSeed = flag.Uint64("seed", 1, "the first seed of TestSchedules")
-	seedCount = flag.Uint64("seeds", 0, "the number of seeds of TestSchedules; 0 lets the tier decide")
+	seedCount = flag.Uint64("seeds", 0, "the number of seeds of TestSchedules; 0 means 25 in the long tier")
 )
 
 const (
@@ -77,8 +77,8 @@ var scheduleEpisodes = []struct {
 func TestSchedules(t *testing.T) {
 	count := *seedCount
 	if count == 0 {
-		sizetest.MediumOrLong(t)
-		count = sizetest.Pick(t, uint64(len(scheduleShapes)), 25)
+		sizetest.LongOnly(t)
+		count = 25
 	}
 	for i := range count {
 		seed := *firstSeed + i

@@ -9,6 +9,7 @@ import (
 	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/lineage/lineagetest"
 	"github.com/atolldb/atoll/internal/machine/machinetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 func TestFalseClaimOfAPromotion(t *testing.T) {
@@ -41,6 +42,7 @@ func TestFalseClaimOfAPromotion(t *testing.T) {
 }
 
 func TestMissedRelease(t *testing.T) {
+	sizetest.LongOnly(t)
 	simulatePromotion(t, "is repeated after a switch", cluster.Shape{Groups: []int{3}}, func(b *promotionBed) {
 		west := b.West.Metas[0]
 		absent := b.West.Data()[2:]

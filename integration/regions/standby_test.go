@@ -12,6 +12,7 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/machine/machinetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -153,6 +154,7 @@ func TestStandbyServesWhileCut(t *testing.T) {
 }
 
 func TestStandbyOutageNeedsNoFullSync(t *testing.T) {
+	sizetest.LongOnly(t)
 	simulation.Run(t, func(t *testing.T) {
 		r := cluster.StartRegions(t, cluster.Shape{Groups: []int{2}, Args: []string{"--log-retain", "1MiB", "--log-segment", "1MiB", "--disk-reserve", "64MiB"}})
 		r.Delay(standbyRoundTrip)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
@@ -90,6 +91,7 @@ func checkStatusOfAStandby(t *testing.T, shape cluster.Shape) {
 
 // The durations are simulated, so they don't depend on the machine.
 func TestCutOffStandbyDelaysNoOperator(t *testing.T) {
+	sizetest.LongOnly(t)
 	simulation.Run(t, func(t *testing.T) {
 		r := cluster.StartRegions(t, cluster.Shape{Groups: []int{3, 1}, Metas: 3})
 		east := r.East.Metas[0]

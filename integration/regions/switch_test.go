@@ -93,11 +93,7 @@ var switchFaults = map[string]func(b switchBed, leader *cluster.Process){
 }
 
 func TestSwitchContinuesAfterAFault(t *testing.T) {
-	sizetest.MediumOrLong(t)
 	for fault, inject := range switchFaults {
-		if fault != "leader-killed" && !sizetest.Long(t) {
-			continue
-		}
 		for moment, line := range switchMoments {
 			simulateSwitch(t, fault+","+moment, cluster.Shape{Groups: []int{2}, Metas: 3}, func(b switchBed) {
 				stop := b.countUp(b.East.Groups[0][0], 1, "replicated")
@@ -118,7 +114,6 @@ func TestSwitchContinuesAfterAFault(t *testing.T) {
 }
 
 func TestSwitchIsAborted(t *testing.T) {
-	sizetest.MediumOrLong(t)
 	for _, moment := range []string{"in-sync", "primaries", "voters", "promote", "transfer"} {
 		simulateSwitch(t, moment, cluster.Shape{Groups: []int{2}, Metas: 3}, func(b switchBed) {
 			stop := b.countUp(b.East.Groups[0][0], 1, "async")
@@ -131,6 +126,7 @@ func TestSwitchIsAborted(t *testing.T) {
 }
 
 func TestSwitchIsStuckWithoutTheLink(t *testing.T) {
+	sizetest.LongOnly(t)
 	simulation.Run(t, func(t *testing.T) {
 		b := startSwitchBed(t, cluster.Shape{Groups: []int{1, 1}})
 		meta := b.Metas[0]

@@ -34,6 +34,7 @@ func TestBench(t *testing.T) {
 
 // The workloads of several commands get no error replies, also in pipelines and with several tenants.
 func TestWorkloadsRun(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	needLoadGenerator(t)
 	p := cluster.StartServer(t)
 	bench(p, "--a", p.RESPAddr, "--keys", "10", "--namespaces", "2", "--connections", "4", "--pipelines", "1,3", "--requests", "100", "--rounds", "1",

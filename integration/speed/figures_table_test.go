@@ -17,6 +17,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/loadgen"
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 var (
@@ -79,6 +80,7 @@ func measureTable(t *testing.T) []tableLine {
 
 // Every data command has a step or is excluded by name. No step gets an error reply or changes the size of its value.
 func TestTableSteps(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	walk := walkTable(t)
 	needLoadGenerator(t)
 	server := clientOf(t, cluster.StartServer(t).RESPAddr, "")

@@ -262,6 +262,7 @@ func testSpeedPools(t *testing.T) {
 
 // At max-clients, only a valid token of a smaller tenant closes a connection.
 func TestConnectionsYieldOnlyToSmallerTenants(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	const refusal = "max number of clients"
 	p := cluster.StartServer(t, "--max-clients", "8")
 	large, small := poolTenant{t, p, p.CreateNamespace("large")}, poolTenant{t, p, p.CreateNamespace("small")}

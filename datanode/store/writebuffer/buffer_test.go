@@ -127,6 +127,7 @@ func runModel(t *testing.T, rng *rand.Rand, deletesRanges bool) {
 
 // TestWalksOfOldViews checks that a short scan of an old view doesn't step over the many rows that were later written outside its range.
 func TestWalksOfOldViews(t *testing.T) {
+	sizetest.LongOnly(t)
 	b := writebuffer.NewMemory(64 << 20).New(0)
 	add := func(format string, rows int) {
 		var e batch

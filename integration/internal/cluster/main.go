@@ -14,13 +14,13 @@ import (
 	"github.com/redis/go-redis/v9/logging"
 )
 
-// Main is the TestMain of every package that uses the harness.
-func Main(m *testing.M) {
+// Main is the TestMain of every package that uses the harness. It returns the result of m.Run.
+func Main(m *testing.M) int {
 	logging.Disable() // go-redis logs every failed dial, and the tests poll nodes that are down.
 
 	// The tests wait more than they compute, so two run per processor. An explicit -parallel overrides this.
 	if err := flag.Set("test.parallel", strconv.Itoa(2*runtime.GOMAXPROCS(0))); err != nil {
 		panic(err)
 	}
-	m.Run()
+	return m.Run()
 }

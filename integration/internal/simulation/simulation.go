@@ -27,6 +27,9 @@ func RunWithSeed(t *testing.T, seed uint64, body func(*testing.T)) {
 
 func run(t *testing.T, seed func(testing.TB) uint64, body func(*testing.T)) {
 	t.Helper()
+	if selection != nil {
+		selection.skipIfLater(t)
+	}
 	simtest.Run(t, func(t *testing.T) {
 		useHugePages()
 		rpc.SizeBuffers()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 const (
@@ -81,6 +82,7 @@ func (n *node) finishPending() {
 }
 
 func TestKeyInManyIndexesCanBeChanged(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	for _, d := range largeDocuments() {
 		for name, c := range map[string]struct {
 			commands     []string
