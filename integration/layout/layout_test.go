@@ -30,6 +30,7 @@ var rules = []struct {
 	{"mentions", checkMentions},
 	{"test names", checkTestNames},
 	{"module", checkModule},
+	{"real clock", checkRealClock},
 }
 
 // readRepository parses the repository once for all tests, which must not change the result.
