@@ -12,8 +12,9 @@ export ATOLL_REQUIRE=redis-server,redis-cli,redis-benchmark,python3-redis,python
 # Random tests draw the same numbers in every CI run. Runs by hand draw new ones.
 export RAPID_SEED=${RAPID_SEED:-1}
 
-# The release's build settings, so that the stages share Go's build cache.
-export CGO_ENABLED=0 GOFLAGS="$(go env GOFLAGS) -trimpath"
+# The release's build settings. With -trimpath, all clones share Go's caches. Debug information is a tenth of the compiler's work,
+# and stack traces don't need it.
+export CGO_ENABLED=0 GOFLAGS="$(go env GOFLAGS) -trimpath -gcflags=all=-dwarf=false"
 
 stage_install() {
   local known missing=() as_root=()
@@ -32,7 +33,7 @@ stage_install() {
 # Many tests wait more than they compute, so more of them run at once than there are processors.
 packages_at_once=$(($(nproc) + 1))
 
-# Runs go test without cached results, which know nothing of the other programs that a test starts.
+# Runs go test without cached results and without budgets.
 # Tests have small heaps, and would spend a fifth of their time collecting garbage. The servers that they start don't inherit GOGC.
 go_test() {
   GOGC=300 go test -count=1 -vet=off -timeout 30m -p "$packages_at_once" -parallel "$(($(nproc) * 2))" "$@"
@@ -41,14 +42,31 @@ go_test() {
 # The packages whose main subject is whole clusters in simulation.
 simulated_packages=(./integration/faults ./integration/histories ./integration/regions ./integration/combination)
 
-# Runs one stage, and prints the time that it took.
+# Runs one step of a stage. If it fails, the stage continues, and fails at its end.
+check() {
+  "$@" || stage_status=$?
+}
+
+# Runs one stage in a subshell, prints the time that it took, and adds it to $failed if it fails.
 run_stage() {
   local TIMEFORMAT="--- $1: %0Rs elapsed, CPU %0Us user and %0Ss system"
   printf '\n=== %s (%ds)\n' "$1" "$SECONDS"
-  time "stage_$1"
+  set +e # As the condition of an if, the subshell would ignore set -e.
+  time (
+    set -e
+    stage_status=0
+    "stage_$1"
+    exit "$stage_status"
+  )
+  local status=$?
+  set -e
+  if ((status != 0)); then
+    printf 'the stage %s failed with status %d\n' "$1" "$status"
+    failed+=("$1")
+  fi
 }
 
-# Runs the stages given as arguments, or all of $stages in their order, and stops at the first failure.
+# Runs the stages given as arguments, or all of $stages in their order, and names those that have failed.
 run_stages() {
   (($#)) || set -- "${stages[@]}"
   for stage; do
@@ -57,8 +75,14 @@ run_stages() {
       exit 2
     fi
   done
+  trap 'exit 130' INT # Otherwise Ctrl-C might end only one stage.
+  local failed=()
   for stage; do
     run_stage "$stage"
   done
+  if ((${#failed[@]})); then
+    printf '\nfailed after %ds: %s\n' "$SECONDS" "${failed[*]}"
+    exit 1
+  fi
   printf '\npassed after %ds: %s\n' "$SECONDS" "$*"
 }

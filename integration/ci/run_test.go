@@ -7,35 +7,37 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// stub stands in for the programs that .ci/run calls. It prints its command line to stderr. The call that matches the pattern $FAIL
-// exits with status 7, and the one that matches $HANG hangs.
+// stub stands in for the programs that .ci/run calls. It prints its command line to stderr. A call that matches the pattern $FAIL
+// exits with status 7, and one that matches $PRINT prints a line to stdout.
 const stub = `#!/usr/bin/env bash
+shopt -s extglob
 call="${ATOLL_MEDIUM:+medium }${0##*/} $*"
 echo "called: $call" >&2
 case $call in
 $FAIL) exit 7 ;;
-$HANG) exec sleep 1h ;;
-"go install"*) cp "$0" "$GOBIN/golangci-lint" ;;
-"medium go list ./...") printf '%s\n' m/a/twice m/b/twice m/once ;;
+$PRINT) echo a.go ;;
+"go install"*) install -D "$0" "$GOBIN/golangci-lint" ;;
 esac
 `
 
 // runWithStubs runs .ci/run, and returns its output and its exit status.
-func runWithStubs(t *testing.T, fail, hang string, stages ...string) (string, int) {
+func runWithStubs(t *testing.T, fail, printing string, stages ...string) (string, int) {
 	t.Helper()
 	if runtime.GOOS != "linux" {
 		t.Skip(".ci/run needs Linux")
 	}
 	dir := t.TempDir()
-	for _, name := range []string{"go", "gofmt", "git", "dpkg-query", "apt-get", "sudo", "renice"} {
+	for _, name := range []string{"go", "gofmt", "git", "dpkg-query", "apt-get", "sudo"} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(stub), 0o700); err != nil {
 			t.Fatal(err)
 		}
 	}
 	cmd := exec.CommandContext(t.Context(), "bash", append([]string{filepath.Join(root, ".ci/run")}, stages...)...)
-	cmd.Env = []string{"PATH=" + dir + ":" + os.Getenv("PATH"), "HOME=" + dir, "FAIL=" + fail, "HANG=" + hang}
+	cmd.Env = []string{"PATH=" + dir + ":" + os.Getenv("PATH"), "HOME=" + dir, "FAIL=" + fail, "PRINT=" + printing}
 	out, err := cmd.CombinedOutput()
 	if cmd.ProcessState == nil {
 		t.Fatal(err)
@@ -56,19 +58,30 @@ func TestRunHasEveryStageOnce(t *testing.T) {
 }
 
 func TestRunReportsFailures(t *testing.T) {
-	for _, tt := range []struct{ stage, fail, hang string }{
-		{"build", "go list -export -test -deps -tags simulation ./...", ""},
+	sizetest.MediumOrLong(t)
+	const runtests = "go run ./integration/internal/runtests"
+	for _, tt := range []struct{ stages, fail, printing string }{
+		{"install", "apt-get update*", ""},
+		{"format", "go mod tidy*", ""}, // The stage's last step succeeds.
+		{"format", "", "gofmt*"},
+		{"layout", runtests + " ./integration/layout*", ""},
 		{"vet", "go vet*", ""},
-		{"lint", "golangci-lint*", ""},
-		{"chart", "go test*90m*", ""},
-		{"test", "medium go test*/1/ m/a/twice m/once", "go vet*"}, // The script must end the stages in the background.
-		{"test", "medium go test*/2/ m/b/twice", ""},
-		{"race", "go test*-race*./integration/faults*", ""},
+		{"vet", "go fix*", ""},
+		{"vet", "", "go fix*"},
+		{"lint", "go install*", ""},
+		{"lint", "golangci-lint*simulation*", ""},
+		{"quick", runtests, ""},
+		{"test", "medium " + runtests, ""},
+		{"race", runtests + "*./integration/faults*-race", ""},
+		{"chart", "go test*", ""},
+		{"format vet test chart", "@(gofmt|go vet|medium go|go test)*", ""},
 	} {
-		out, status := runWithStubs(t, tt.fail, tt.hang)
-		last := out[max(0, strings.LastIndex(out, "\n=== ")):]
-		if status != 7 || !strings.HasPrefix(last, "\n=== "+tt.stage+" ") || !strings.Contains(last, "called: ") {
-			t.Errorf("exit status %d, want 7, and the output of the stage %s at the end:\n%s", status, tt.stage, out)
+		out, status := runWithStubs(t, tt.fail, tt.printing)
+		if status != 1 || !strings.HasSuffix(out, "s: "+tt.stages+"\n") || !strings.Contains(out, "\nfailed after ") {
+			t.Errorf("exit status %d, want 1, and %q as the failed stages:\n%s", status, tt.stages, out)
+		}
+		if ran := strings.Count(out, "\n--- "); ran != len(listedStages(t, ".ci/run")) {
+			t.Errorf("only %d stages ran after the failure of %s:\n%s", ran, tt.stages, out)
 		}
 	}
 }

@@ -8,13 +8,16 @@
 //
 // Go's test cache doesn't know what a child process depends on, but it does record the files that a test stats. Path
 // therefore stats every source file of the program, so that a cached pass is not reused after one of them changed.
+// It also records the package's testdata, which other programs of the test may read.
 package programtest
 
 import (
 	"bytes"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -24,6 +27,10 @@ import (
 )
 
 const mainPackage = "github.com/atolldb/atoll/cmd/atoll"
+
+// ChecksumVariable is set by .ci/test to a checksum that covers the program's sources. Path then doesn't stat them, because a
+// directory's modification time also changes when a test in it is edited.
+const ChecksumVariable = "ATOLL_INPUTS_CHECKSUM"
 
 // sourcesTemplate makes `go list` print the module's files that a package is built from, and then the package's
 // directory, whose modification time reveals added files.
@@ -73,10 +80,8 @@ func build() (string, error) {
 		return "", err
 	}
 	sources := strings.Split(list, "\n")
-	for _, name := range sources {
-		if _, err := os.Stat(name); err != nil {
-			return "", err
-		}
+	if err := recordInputs(sources); err != nil {
+		return "", err
 	}
 
 	// The last line is the main package's directory. Locking it makes concurrent test packages wait for a single link.
@@ -101,6 +106,21 @@ func build() (string, error) {
 		}
 	}
 	return "", fmt.Errorf("the build cache doesn't keep executables: build %s and set ATOLL_PROGRAM", mainPackage)
+}
+
+// recordInputs makes Go's test cache depend on the sources and on testdata.
+func recordInputs(sources []string) error {
+	// The cache records the size and the time of each file in a directory that is read. A package may have no testdata.
+	_ = filepath.WalkDir(filepath.Join(packageDir, "testdata"), func(string, fs.DirEntry, error) error { return nil })
+	if os.Getenv(ChecksumVariable) != "" {
+		return nil
+	}
+	for _, name := range sources {
+		if _, err := os.Stat(name); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func runGo(args ...string) (string, error) {

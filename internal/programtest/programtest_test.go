@@ -42,6 +42,7 @@ func TestCachedPassIsNotReused(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Setenv("ATOLL_PROGRAM", "")
 	t.Setenv("ATOLL_RACE", "")
+	t.Setenv(ChecksumVariable, "")
 	root := t.TempDir()
 	write := func(name, text string) {
 		path := filepath.Join(root, name)

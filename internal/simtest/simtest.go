@@ -17,6 +17,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -105,9 +106,10 @@ func runChild(t *testing.T, dir string) (output []byte, err error) {
 
 var progressLine = regexp.MustCompile(`(?m)^=== (PAUSE|CONT) .*\n`)
 
-// registerInputs reads the environment variables that change what a body does, because Go's test cache doesn't see the reads of the
-// child. For the same reason, a test opens its files in testdata before it calls Run.
+// registerInputs reads the environment variables that change what a body does, and lists the package's testdata, because Go's test
+// cache doesn't see the reads of the child. For the same reason, a test opens any other files of the repository before it calls Run.
 func registerInputs() {
+	_ = filepath.WalkDir(filepath.Join(packageDir, "testdata"), func(string, fs.DirEntry, error) error { return nil }) // It may be missing.
 	for _, name := range []string{"ATOLL_MEDIUM", "ATOLL_LONG", "ATOLL_REQUIRE", "RAPID_SEED", profileVariable} {
 		_ = os.Getenv(name)
 	}

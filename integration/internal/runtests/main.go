@@ -1,0 +1,176 @@
+// Command runtests is the program behind .ci/test. It runs the tests of `go test`, and adds three things:
+//
+//   - It keeps the linked test binaries, because linking takes almost as long as the quick tier (binaries.go).
+//   - It tells Go's test cache about the inputs of other programs that tests start (inputs.go).
+//   - It measures each package's processor time (meter.go), and fails if one exceeds its budget (budget.go).
+//
+// It sets no flag that changes how the product is compiled, so it shares Go's build cache with `go run` and `go test`.
+//
+// The arguments are package patterns, by default ./..., followed by flags of go test. It must run in the module's root.
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/atolldb/atoll/internal/simtest"
+)
+
+func main() {
+	began := time.Now()
+	err := run(parseArgs(os.Args[1:]))
+	elapsed := int(time.Since(began).Seconds())
+	if err != nil {
+		fmt.Fprintf(os.Stderr, "%v\nfailed after %ds\n", err, elapsed)
+		os.Exit(1)
+	}
+	fmt.Printf("passed after %ds\n", elapsed)
+}
+
+// request is the command line.
+type request struct {
+	patterns []string
+	flags    []string // Of go test.
+}
+
+func parseArgs(args []string) request {
+	firstFlag := slices.IndexFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "-") })
+	if firstFlag < 0 {
+		firstFlag = len(args)
+	}
+	r := request{patterns: args[:firstFlag], flags: args[firstFlag:]}
+	if len(r.patterns) == 0 {
+		r.patterns = []string{"./..."}
+	}
+	return r
+}
+
+func (r request) race() bool { return slices.Contains(r.flags, "-race") }
+
+// buildFlags returns the flags that choose what is compiled. The tag only concerns tests: with it and simtest.LinkerFlag, a test
+// binary runs its simulations itself.
+func (r request) buildFlags() []string {
+	if r.race() {
+		return []string{"-race", "-tags=pebblegozstd," + simtest.BuildTag} // Like a release, and so without the C version of zstd.
+	}
+	return []string{"-tags=" + simtest.BuildTag}
+}
+
+// testFlags returns the flags of go test that the command line may override.
+func (r request) testFlags() []string {
+	linker := "-ldflags=-s " + simtest.LinkerFlag
+	if runtime.GOOS == "linux" {
+		linker += " -linkmode=internal" // With cgo, Go would call the system's linker too.
+	}
+	// Many tests wait more than they compute, so more of them run at once than there are processors.
+	processors := runtime.GOMAXPROCS(0)
+	return append(r.buildFlags(), linker, "-vet=off", "-timeout=30m", "-p="+strconv.Itoa(processors+2), "-parallel="+strconv.Itoa(2*processors))
+}
+
+func run(r request) error {
+	budgets, err := loadBudgets(r)
+	if err != nil {
+		return err
+	}
+	env := testEnviron(r)
+	packages, err := compile(r, env)
+	if err != nil {
+		return err
+	}
+	settings, err := buildSettings(r, env)
+	if err != nil {
+		return err
+	}
+	binaries, err := lockBinaries(settings)
+	if err != nil {
+		return err
+	}
+	defer binaries.Close()
+
+	// The dearest packages start first, so that none of them is left running alone at the end.
+	slices.SortStableFunc(packages, func(a, b string) int { return cmp.Compare(budgets.of(b), budgets.of(a)) })
+	costs := map[string]time.Duration{}
+	var failures []error
+	for _, b := range splitIntoBatches(packages, budgets.exceededLastTime) {
+		cmd := exec.Command("go", b.args(r, binaries.Name())...)
+		cmd.Env = env
+		cmd.Stdout = os.Stdout
+		cmd.Stderr = os.Stderr
+		if err := runMetered(cmd, b.packages, costs); err != nil {
+			failures = append(failures, fmt.Errorf("go test: %w", err))
+		}
+	}
+	budgets.printDearest(os.Stdout, costs)
+	return errors.Join(append(failures, budgets.check(costs))...)
+}
+
+// compile fills Go's build cache, so that the compiler doesn't compete with the tests. It returns the folders of the packages that
+// have tests, with the reference package. go test reports what doesn't compile.
+func compile(r request, env []string) (folders []string, err error) {
+	// An error includes a pattern that names no package.
+	const format = `{{if and .Match (not .ForTest) (or .TestGoFiles .XTestGoFiles .Error)}}{{.ImportPath}}{{end}}`
+	args := slices.Concat([]string{"list", "-e", "-export", "-test", "-f", format, "-p=" + strconv.Itoa(runtime.GOMAXPROCS(0))},
+		r.buildFlags(), r.patterns, []string{"./" + referencePackage})
+	cmd := exec.Command("go", args...)
+	cmd.Env = append(slices.Clip(env), "GOMAXPROCS=1") // One thread for each package takes less processor time.
+	cmd.Stderr = os.Stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("go list: %w", err)
+	}
+	for _, name := range strings.Fields(string(out)) {
+		folders = append(folders, strings.TrimPrefix(name, modulePath+"/"))
+	}
+	if len(folders) == 1 && !slices.Contains(r.patterns, "./"+referencePackage) {
+		return nil, fmt.Errorf("no tests match %s", strings.Join(r.patterns, " "))
+	}
+	return folders, nil
+}
+
+const modulePath = "github.com/atolldb/atoll"
+
+// batch is one call of go test.
+type batch struct {
+	// number names the folder of the binaries. A binary is named after the last element of its package's path, so packages with
+	// equal names get different numbers.
+	number   int
+	uncached bool
+	packages []string
+}
+
+// splitIntoBatches keeps the order of the packages within each batch.
+func splitIntoBatches(packages []string, uncached func(folder string) bool) (batches []batch) {
+	seen := map[string]int{}
+	for _, folder := range packages {
+		name := path.Base(folder)
+		seen[name]++
+		want := batch{number: seen[name], uncached: uncached(folder)}
+		i := slices.IndexFunc(batches, func(b batch) bool { return b.number == want.number && b.uncached == want.uncached })
+		if i < 0 {
+			i = len(batches)
+			batches = append(batches, want)
+		}
+		batches[i].packages = append(batches[i].packages, folder)
+	}
+	return batches
+}
+
+func (b batch) args(r request, binaries string) []string {
+	args := append([]string{"test", fmt.Sprintf("-o=%s/%d/", binaries, b.number)}, r.testFlags()...)
+	if b.uncached {
+		args = append(args, "-count=1")
+	}
+	for _, folder := range b.packages {
+		args = append(args, "./"+folder)
+	}
+	return append(args, r.flags...)
+}
