@@ -15,6 +15,7 @@ import (
 
 // Tiers chooses the simulations that run below the long tier, in a package that has many. It lists full names, as go test prints
 // them. Of a test with a listed case, the other cases are left to the long tier. A test without one runs from the medium tier on.
+// With -run, all simulations that it names run in any tier.
 type Tiers struct {
 	Quick, Medium []string
 }
@@ -34,8 +35,7 @@ type selector struct {
 func Main(m *testing.M, tiers Tiers) {
 	selection = &selector{tiers: tiers, reached: map[string]bool{}}
 	status := cluster.Main(m)
-	isSet := func(name string) bool { return flag.Lookup(name).Value.String() != "" }
-	if status != 0 || slices.ContainsFunc([]string{"test.run", "test.skip", "test.list"}, isSet) {
+	if status != 0 || isFlagSet("test.run") || isFlagSet("test.skip") || isFlagSet("test.list") {
 		return
 	}
 	if missing := selection.missing(); len(missing) > 0 {
@@ -44,9 +44,14 @@ func Main(m *testing.M, tiers Tiers) {
 	}
 }
 
+func isFlagSet(name string) bool { return flag.Lookup(name).Value.String() != "" }
+
 // skipIfLater skips a simulation that belongs to a later tier.
 func (s *selector) skipIfLater(t *testing.T) {
 	t.Helper()
+	if isFlagSet("test.run") {
+		return
+	}
 	quick := sizetest.Quick(t)
 	s.mu.Lock()
 	s.reached[t.Name()] = true
