@@ -39,9 +39,6 @@ go_test() {
   GOGC=300 go test -count=1 -vet=off -timeout 30m -p "$packages_at_once" -parallel "$(($(nproc) * 2))" "$@"
 }
 
-# The packages whose main subject is whole clusters in simulation.
-simulated_packages=(./integration/faults ./integration/histories ./integration/regions ./integration/combination)
-
 # Runs one step of a stage. If it fails, the stage continues, and fails at its end.
 check() {
   "$@" || stage_status=$?

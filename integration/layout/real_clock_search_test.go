@@ -37,7 +37,6 @@ type declaration struct {
 	folder   string
 	imports  map[string]string // The paths of the file's imports, by their names there.
 	receiver string            // The type of a method.
-
 }
 
 // fullName has the form NAME or TYPE.METHOD.
@@ -68,8 +67,8 @@ type testCode struct {
 	byName  map[declarationKey][]*declaration
 	methods map[declarationKey][]*declaration // By their type.
 
-	// ignoresTables treats composite literals as simulated. That is assumed for a test that starts a simulation, because the rows
-	// of its tables are functions that it passes there.
+	// ignoresTables treats the functions in composite literals as simulated. That is assumed for a test that starts a simulation,
+	// because it passes the rows of its tables there.
 	ignoresTables bool
 	uses          map[*declaration]*uses // Filled by usesOf.
 
@@ -265,8 +264,10 @@ func (c testCode) walkRealParts(d *declaration, visit func(ast.Node)) {
 		if n == nil || simulated[n] {
 			return false
 		}
-		if _, isTable := n.(*ast.CompositeLit); isTable && c.ignoresTables {
-			return false
+		if table, ok := n.(*ast.CompositeLit); ok && c.ignoresTables {
+			for _, element := range table.Elts {
+				simulated[functionIn(element)] = true
+			}
 		}
 		if subtest, ok := n.(*ast.FuncLit); ok && c.skipsInGate(d, subtest.Body) {
 			return false
@@ -282,6 +283,17 @@ func (c testCode) walkRealParts(d *declaration, visit func(ast.Node)) {
 		visit(n)
 		return true
 	})
+}
+
+// functionIn returns the value of a composite literal's element if it may be a function, and otherwise nil.
+func functionIn(element ast.Expr) ast.Node {
+	switch e := element.(type) {
+	case *ast.KeyValueExpr:
+		return functionIn(e.Value)
+	case *ast.FuncLit, *ast.Ident, *ast.SelectorExpr:
+		return e
+	}
+	return nil
 }
 
 // simulatesLastArgument reports whether d is a function whose last parameter is a function that it uses only in simulations.

@@ -86,6 +86,8 @@ func (*Node) Wait() { time.Sleep(1) }
 			func run(t *testing.T, f func()) { f(); bubbletest.Run(t, func(*testing.T) { f() }) }`, "", "(time.Sleep)"},
 		{"table of simulations", `func TestA(t *testing.T) {
 			for _, row := range []func(){func() { clock.Sleep(1) }} { bubbletest.Run(t, func(*testing.T) { row() }) } }`, "", ""},
+		{"call in a table of simulations", `func TestA(t *testing.T) {
+			_ = bed{c: exec.Command("a")}; bubbletest.Run(t, body) }`, "", "(exec.Command)"},
 		{"long tier", "func TestA(t *testing.T) { sizetest.LongOnly(t); clock.Sleep(1) }", "", ""},
 		{"long tier by a helper", "func TestA(t *testing.T) { setUp(t); clock.Sleep(1) }\nfunc setUp(t *testing.T) { sizetest.LongOnly(t) }", "", ""},
 		{"sometimes in the long tier", "func TestA(t *testing.T) { if big { sizetest.LongOnly(t) }; clock.Sleep(1) }", "", "(time.Sleep)"},

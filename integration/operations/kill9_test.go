@@ -39,7 +39,7 @@ const (
 // data with a model: every acknowledged write must be there, and nothing else except each client's one command in flight. Every few rounds
 // `debug verify` checks the directory before the restart.
 func TestKill9(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 1))

@@ -34,12 +34,13 @@ func TestGoAPI(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
 	loader := &apiLoader{files: token.NewFileSet(), checked: make(map[string]*types.Package)}
+	compared := sizetest.Pick(t, []release{lastRelease()}, releases[:]) // The last release has the names of the earlier ones.
 	var apis []*apidiff.Module
-	for _, r := range releases {
+	for _, r := range compared {
 		apis = append(apis, loader.load(t, r.source(t)))
 	}
 	current, latest := loader.load(t, "../.."), apis[len(apis)-1]
-	for i, r := range releases {
+	for i, r := range compared {
 		contradictions := incompatible(apis[i], latest, current)
 		for name, change := range incompatible(apis[i], current, current) {
 			_, conflicts := contradictions[name]

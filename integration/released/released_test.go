@@ -73,7 +73,10 @@ func TestReleasedData(t *testing.T) { forEachRelease(t, checkReleasedData) }
 func checkReleasedData(t *testing.T, r release) {
 	for _, form := range r.forms() {
 		t.Run(form.name, func(t *testing.T) {
-			if r != lastRelease() || form.name != "killed" {
+			switch isLast, isKilled := r == lastRelease(), form.name == "killed"; {
+			case !isLast && !isKilled:
+				sizetest.LongOnly(t)
+			case !isLast || !isKilled:
 				sizetest.MediumOrLong(t)
 			}
 			t.Parallel()

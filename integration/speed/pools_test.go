@@ -246,7 +246,10 @@ func (pool sharedPool) measure(t *testing.T, fillers int) time.Duration {
 func TestLargestHolderYields(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	for _, pool := range sharedPools() {
-		t.Run(pool.name, func(t *testing.T) { pool.measure(t, 2) })
+		t.Run(pool.name, func(t *testing.T) {
+			cluster.LongOnlyExcept(t, "idle_connections", "cursors", "loaded_scripts", "unread_replies")
+			pool.measure(t, 2)
+		})
 	}
 }
 

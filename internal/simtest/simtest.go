@@ -110,7 +110,7 @@ var progressLine = regexp.MustCompile(`(?m)^=== (PAUSE|CONT) .*\n`)
 // cache doesn't see the reads of the child. For the same reason, a test opens any other files of the repository before it calls Run.
 func registerInputs() {
 	_ = filepath.WalkDir(filepath.Join(packageDir, "testdata"), func(string, fs.DirEntry, error) error { return nil }) // It may be missing.
-	for _, name := range []string{"ATOLL_MEDIUM", "ATOLL_LONG", "ATOLL_REQUIRE", "RAPID_SEED", profileVariable} {
+	for _, name := range []string{"ATOLL_MEDIUM", "ATOLL_LONG", "ATOLL_REQUIRE", "ATOLL_KVROCKS", "ATOLL_DEX", "RAPID_SEED", profileVariable} {
 		_ = os.Getenv(name)
 	}
 }

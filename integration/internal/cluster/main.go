@@ -7,6 +7,8 @@ package cluster
 
 import (
 	"flag"
+	"fmt"
+	"os"
 	"runtime"
 	"strconv"
 	"testing"
@@ -14,13 +16,24 @@ import (
 	"github.com/redis/go-redis/v9/logging"
 )
 
-// Main is the TestMain of every package that uses the harness. It returns the result of m.Run.
-func Main(m *testing.M) int {
+// Main is the TestMain of every package that uses the harness.
+func Main(m *testing.M) {
 	logging.Disable() // go-redis logs every failed dial, and the tests poll nodes that are down.
 
 	// The tests wait more than they compute, so two run per processor. An explicit -parallel overrides this.
 	if err := flag.Set("test.parallel", strconv.Itoa(2*runtime.GOMAXPROCS(0))); err != nil {
 		panic(err)
 	}
-	return m.Run()
+	if m.Run() != 0 || HasTestFilter() {
+		return
+	}
+	if missing := missingCases(); len(missing) > 0 {
+		fmt.Fprintln(os.Stderr, "FAIL: these cases should run below the long tier, but no subtest has their names:", missing)
+		os.Exit(1)
+	}
+}
+
+// HasTestFilter reports whether -run or -skip chooses among the tests.
+func HasTestFilter() bool {
+	return flag.Lookup("test.run").Value.String() != "" || flag.Lookup("test.skip").Value.String() != ""
 }

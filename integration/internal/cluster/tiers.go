@@ -1,18 +1,48 @@
 package cluster
 
 import (
-	"path"
 	"slices"
+	"strings"
+	"sync"
 	"testing"
 
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// LongOnlyExcept leaves a case of a table to the long tier, unless its subtest has one of the names. The names have underscores
-// for spaces, as in the output of `go test`.
+// namedCases records for each case that LongOnlyExcept was given whether a subtest has had that name.
+var namedCases = struct {
+	sync.Mutex
+	found map[string]bool
+}{found: map[string]bool{}}
+
+// LongOnlyExcept leaves a case of a table to the long tier, unless its subtest's name ends with one of the names. The names have
+// underscores for spaces, as in the output of `go test`. Main fails if one of them matches no subtest.
 func LongOnlyExcept(t *testing.T, names ...string) {
 	t.Helper()
-	if !slices.Contains(names, path.Base(t.Name())) {
+	test, _, _ := strings.Cut(t.Name(), "/")
+	listed := false
+	namedCases.Lock()
+	for _, name := range names {
+		matches := strings.HasSuffix(t.Name(), "/"+name)
+		key := test + "/" + name
+		namedCases.found[key] = namedCases.found[key] || matches
+		listed = listed || matches
+	}
+	namedCases.Unlock()
+	if !listed {
 		sizetest.LongOnly(t)
 	}
+}
+
+// missingCases returns the names that have matched no subtest.
+func missingCases() (names []string) {
+	namedCases.Lock()
+	defer namedCases.Unlock()
+	for name, found := range namedCases.found {
+		if !found {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
 }

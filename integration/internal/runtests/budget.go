@@ -2,11 +2,13 @@ package main
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"maps"
-	"net/url"
+	"math"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -24,7 +26,7 @@ const (
 	// referencePackage does a fixed amount of work. Its processor time is the unit of the budgets, so that they hold on any machine.
 	referencePackage = "integration/internal/runtests/reference"
 
-	dearestPrinted = 10
+	packagesPrinted = 10
 )
 
 // budgetColumns names the columns of budgetFile that follow the package.
@@ -34,12 +36,15 @@ var budgetColumns = []string{"quick", "medium", "race"}
 type budgets struct {
 	column    string             // Empty if this kind of run has no budgets.
 	multiples map[string]float64 // By folder.
-	// markers is a directory with a file for each package that has exceeded its budget. The tests of such a package have passed,
-	// so the next run would otherwise take them from Go's test cache, and succeed.
-	markers string
+
+	// measured has the last multiple of each package, and is stored in measuredFile. The tests of a package that exceeds its budget
+	// have passed, so without this record the next run would take them from Go's test cache, and succeed.
+	measured     map[string]float64
+	measuredFile string
 }
 
-func loadBudgets(r request) (b budgets, err error) {
+// loadBudgets reads the budgets, and the last measurements from dir.
+func loadBudgets(r request, dir string) (b budgets, err error) {
 	b.column = budgetColumn(r)
 	if b.column == "" {
 		return b, nil
@@ -52,26 +57,32 @@ func loadBudgets(r request) (b budgets, err error) {
 	if err != nil {
 		return b, fmt.Errorf("%s: %w", budgetFile, err)
 	}
-	b.markers, err = cacheDir("over-budget-" + b.column)
-	return b, err
+	b.measured = map[string]float64{}
+	b.measuredFile = filepath.Join(dir, b.column+".json")
+	text, err = os.ReadFile(b.measuredFile)
+	if errors.Is(err, fs.ErrNotExist) {
+		return b, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(text, &b.measured)
+	}
+	if err != nil {
+		return b, fmt.Errorf("read %s, which you may delete: %w", b.measuredFile, err)
+	}
+	return b, nil
 }
 
 // budgetColumn returns "" for the long tier, and for flags that may change how much the tests do.
 func budgetColumn(r request) string {
-	isOn := func(variable string) bool {
-		on, _ := strconv.ParseBool(os.Getenv(variable)) // The tests report a bad value.
-		return on
-	}
 	changesWork := func(flag string) bool { return !slices.Contains([]string{"-race", "-v", "-count=1"}, flag) }
+	tier := currentTier()
 	switch {
-	case isOn("ATOLL_LONG"), isOn("ATOLL_MEDIUM") && r.race(), slices.ContainsFunc(r.flags, changesWork):
+	case tier == "long", tier == "medium" && r.race(), slices.ContainsFunc(r.flags, changesWork):
 		return ""
 	case r.race():
 		return "race"
-	case isOn("ATOLL_MEDIUM"):
-		return "medium"
 	}
-	return "quick"
+	return tier
 }
 
 // parseBudgets returns one column of budgetFile. It omits the packages that have "-" there.
@@ -110,24 +121,27 @@ func (b budgets) of(folder string) float64 {
 	return cmp.Or(b.multiples[folder], b.multiples[defaultRow])
 }
 
-func (b budgets) marker(folder string) string {
-	return filepath.Join(b.markers, url.PathEscape(folder))
-}
+// isExceeded reports whether a package's last measurement is above its budget.
+func (b budgets) isExceeded(folder string) bool { return b.measured[folder] > b.of(folder) }
 
-func (b budgets) exceededLastTime(folder string) bool {
-	if b.column == "" {
-		return false
+// sortForRun puts the reference package first, so that an interrupted run has a unit. The packages with the largest budgets follow,
+// so that none of them is left running alone at the end.
+func (b budgets) sortForRun(folders []string) {
+	weight := func(folder string) float64 {
+		if folder == referencePackage {
+			return math.Inf(1)
+		}
+		return b.of(folder)
 	}
-	_, err := os.Stat(b.marker(folder))
-	return err == nil
+	slices.SortStableFunc(folders, func(x, y string) int { return cmp.Compare(weight(y), weight(x)) })
 }
 
-// dearestFirst returns the measured packages.
-func dearestFirst(costs map[string]time.Duration) []string {
+// byCost returns the measured packages, the most expensive first.
+func byCost(costs map[string]time.Duration) []string {
 	return slices.SortedFunc(maps.Keys(costs), func(a, b string) int { return cmp.Or(cmp.Compare(costs[b], costs[a]), cmp.Compare(a, b)) })
 }
 
-func (b budgets) printDearest(out io.Writer, costs map[string]time.Duration) {
+func (b budgets) printMostExpensive(out io.Writer, costs map[string]time.Duration) {
 	unit := costs[referencePackage]
 	if unit == 0 {
 		fmt.Fprintln(out, "\nNo budget was checked, because the reference package was not measured. That needs Linux, and no -run.")
@@ -137,11 +151,11 @@ func (b budgets) printDearest(out io.Writer, costs map[string]time.Duration) {
 	for _, cost := range costs {
 		total += cost
 	}
-	fmt.Fprintf(out, "\nThe tests that ran took %.0f s of processor time, and the reference package %.1f s. The dearest packages:\n", total.Seconds(), unit.Seconds())
+	fmt.Fprintf(out, "\nThe tests that ran took %.0f s of processor time, and the reference package %.1f s. The most expensive packages:\n", total.Seconds(), unit.Seconds())
 	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(table, "seconds\tmultiple\tbudget\t  package")
-	folders := dearestFirst(costs)
-	for _, folder := range folders[:min(len(folders), dearestPrinted)] {
+	folders := byCost(costs)
+	for _, folder := range folders[:min(len(folders), packagesPrinted)] {
 		budget := "-"
 		if b.column != "" {
 			budget = fmt.Sprint(b.of(folder))
@@ -154,7 +168,26 @@ func (b budgets) printDearest(out io.Writer, costs map[string]time.Duration) {
 	}
 }
 
-// check returns an error for each package that has exceeded its budget, and updates the markers.
+// record stores the multiples of the packages that have run. Those of an interrupted run may be too low, and so only raise a record.
+func (b budgets) record(costs map[string]time.Duration, interrupted bool) error {
+	unit := costs[referencePackage]
+	if b.column == "" || unit == 0 {
+		return nil
+	}
+	for folder, cost := range costs {
+		multiple := float64(cost) / float64(unit)
+		if !interrupted || multiple > b.measured[folder] {
+			b.measured[folder] = multiple
+		}
+	}
+	text, err := json.MarshalIndent(b.measured, "", "\t")
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(b.measuredFile, text, 0o644)
+}
+
+// check returns an error for each package that has run, and has exceeded its budget.
 func (b budgets) check(costs map[string]time.Duration) error {
 	unit := costs[referencePackage]
 	if b.column == "" || unit == 0 && runtime.GOOS != "linux" {
@@ -164,15 +197,11 @@ func (b budgets) check(costs map[string]time.Duration) error {
 		return fmt.Errorf("check the budgets: found no process of %s in /proc", referencePackage)
 	}
 	var failures []error
-	for _, folder := range dearestFirst(costs) {
-		multiple := float64(costs[folder]) / float64(unit)
-		if multiple <= b.of(folder) {
-			failures = append(failures, os.RemoveAll(b.marker(folder)))
-			continue
+	for _, folder := range byCost(costs) {
+		if multiple := float64(costs[folder]) / float64(unit); multiple > b.of(folder) {
+			failures = append(failures, fmt.Errorf("%s took %.1f times the processor time of the reference package, and its %s budget in %s is %v: "+
+				"make its tests cheaper, or move some to a later tier", folder, multiple, b.column, budgetFile, b.of(folder)))
 		}
-		exceeded := fmt.Errorf("%s took %.1f times the processor time of the reference package, and its %s budget in %s is %v: make its tests cheaper, or move some to a later tier",
-			folder, multiple, b.column, budgetFile, b.of(folder))
-		failures = append(failures, exceeded, os.WriteFile(b.marker(folder), nil, 0o644))
 	}
 	return errors.Join(failures...)
 }

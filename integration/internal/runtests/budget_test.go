@@ -65,34 +65,55 @@ func TestBudgetColumn(t *testing.T) {
 }
 
 func TestExceededBudgetIsRememberedUntilItIsMet(t *testing.T) {
-	b := budgets{column: "quick", multiples: map[string]float64{defaultRow: 2, "a/dear": 5}, markers: t.TempDir()}
+	t.Setenv("ATOLL_MEDIUM", "")
+	t.Setenv("ATOLL_LONG", "")
+	t.Chdir(t.TempDir())
+	load := func(text string) budgets {
+		module{t: t, dir: "."}.write(budgetFile, text)
+		b, err := loadBudgets(request{}, ".")
+		if err != nil {
+			t.Fatal(err)
+		}
+		return b
+	}
+	const usual = "* 2 2 2\na/large 5 - -"
+	type costs = map[string]time.Duration
 	for _, run := range []struct {
-		costs    map[string]time.Duration
-		failure  string
-		exceeded bool
+		costs       costs
+		interrupted bool
+		failure     string
+		exceeded    bool
 	}{
-		{map[string]time.Duration{referencePackage: 10, "a/dear": 50, "a/new": 20}, "", false},
-		{map[string]time.Duration{referencePackage: 10, "a/dear": 50, "a/new": 21}, "a/new took 2.1 times", true},
-		{map[string]time.Duration{referencePackage: 10, "a/dear": 51}, "a/dear took 5.1 times", true},
-		{map[string]time.Duration{referencePackage: 20, "a/new": 21}, "", false},
+		{costs{referencePackage: 10, "a/large": 50, "a/new": 20}, false, "", false},
+		{costs{referencePackage: 10, "a/large": 50, "a/new": 21}, true, "a/new took 2.1 times", true},
+		{costs{referencePackage: 10, "a/large": 51}, false, "a/large took 5.1 times", true},
+		{costs{referencePackage: 10, "a/new": 1}, true, "", true},
+		{costs{referencePackage: 20, "a/new": 21}, false, "", false},
 	} {
+		b := load(usual)
+		if err := b.record(run.costs, run.interrupted); err != nil {
+			t.Fatal(err)
+		}
 		err := b.check(run.costs)
 		if (err != nil) != (run.failure != "") || !strings.Contains(fmt.Sprint(err), run.failure) {
 			t.Errorf("%v: got %v, want %q", run.costs, err, run.failure)
 		}
-		if got := b.exceededLastTime("a/new"); got != run.exceeded {
-			t.Errorf("%v: exceededLastTime is %t", run.costs, got)
+		if got := load(usual).isExceeded("a/new"); got != run.exceeded {
+			t.Errorf("%v: isExceeded is %t", run.costs, got)
 		}
+	}
+	if !load("* 1 1 1").isExceeded("a/new") {
+		t.Error("a lower budget doesn't apply to the last measurement")
 	}
 }
 
-func TestPrintDearest(t *testing.T) {
+func TestPrintMostExpensive(t *testing.T) {
 	costs := map[string]time.Duration{referencePackage: 2 * time.Second}
 	for i := range 12 {
 		costs[fmt.Sprint("p", i)] = time.Duration(10+i) * time.Second
 	}
 	var out strings.Builder
-	budgets{column: "quick", multiples: map[string]float64{defaultRow: 30}}.printDearest(&out, costs)
+	budgets{column: "quick", multiples: map[string]float64{defaultRow: 30}}.printMostExpensive(&out, costs)
 	rows := strings.Split(strings.TrimSpace(out.String()), "\n")[2:]
 	if len(rows) != 10 || strings.Join(strings.Fields(rows[0]), " ") != "21.0 10.5 30 p11" || !strings.HasSuffix(rows[9], " p2") {
 		t.Errorf("printed:\n%s", &out)

@@ -10,11 +10,12 @@
 package main
 
 import (
-	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path"
 	"runtime"
 	"slices"
@@ -65,6 +66,24 @@ func (r request) buildFlags() []string {
 	return []string{"-tags=" + simtest.BuildTag}
 }
 
+// timeouts differ on purpose. Go's test cache keeps one list of inputs for each binary and its flags, so the results of two tiers
+// with equal flags would replace each other.
+var timeouts = map[string]string{"quick": "20m", "medium": "30m", "long": "2h"}
+
+func currentTier() string {
+	isOn := func(variable string) bool {
+		on, _ := strconv.ParseBool(os.Getenv(variable)) // The tests report a bad value.
+		return on
+	}
+	switch {
+	case isOn("ATOLL_LONG"):
+		return "long"
+	case isOn("ATOLL_MEDIUM"):
+		return "medium"
+	}
+	return "quick"
+}
+
 // testFlags returns the flags of go test that the command line may override.
 func (r request) testFlags() []string {
 	linker := "-ldflags=-s " + simtest.LinkerFlag
@@ -73,19 +92,11 @@ func (r request) testFlags() []string {
 	}
 	// Many tests wait more than they compute, so more of them run at once than there are processors.
 	processors := runtime.GOMAXPROCS(0)
-	return append(r.buildFlags(), linker, "-vet=off", "-timeout=30m", "-p="+strconv.Itoa(processors+2), "-parallel="+strconv.Itoa(2*processors))
+	return append(r.buildFlags(), linker, "-vet=off", "-timeout="+timeouts[currentTier()], "-p="+strconv.Itoa(processors+2), "-parallel="+strconv.Itoa(2*processors))
 }
 
 func run(r request) error {
-	budgets, err := loadBudgets(r)
-	if err != nil {
-		return err
-	}
 	env := testEnviron(r)
-	packages, err := compile(r, env)
-	if err != nil {
-		return err
-	}
 	settings, err := buildSettings(r, env)
 	if err != nil {
 		return err
@@ -95,12 +106,22 @@ func run(r request) error {
 		return err
 	}
 	defer binaries.Close()
+	budgets, err := loadBudgets(r, binaries.Name())
+	if err != nil {
+		return err
+	}
+	packages, err := compile(r, env)
+	if err != nil {
+		return err
+	}
+	budgets.sortForRun(packages)
 
-	// The dearest packages start first, so that none of them is left running alone at the end.
-	slices.SortStableFunc(packages, func(a, b string) int { return cmp.Compare(budgets.of(b), budgets.of(a)) })
+	// Ctrl-C also reaches go test. This process stays to record the costs, because the finished packages are cached by then.
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	defer stop()
 	costs := map[string]time.Duration{}
 	var failures []error
-	for _, b := range splitIntoBatches(packages, budgets.exceededLastTime) {
+	for _, b := range splitIntoBatches(packages, budgets.isExceeded) {
 		cmd := exec.Command("go", b.args(r, binaries.Name())...)
 		cmd.Env = env
 		cmd.Stdout = os.Stdout
@@ -108,9 +129,12 @@ func run(r request) error {
 		if err := runMetered(cmd, b.packages, costs); err != nil {
 			failures = append(failures, fmt.Errorf("go test: %w", err))
 		}
+		if ctx.Err() != nil {
+			return errors.Join(context.Cause(ctx), budgets.record(costs, true))
+		}
 	}
-	budgets.printDearest(os.Stdout, costs)
-	return errors.Join(append(failures, budgets.check(costs))...)
+	budgets.printMostExpensive(os.Stdout, costs)
+	return errors.Join(append(failures, budgets.record(costs, false), budgets.check(costs))...)
 }
 
 // compile fills Go's build cache, so that the compiler doesn't compete with the tests. It returns the folders of the packages that

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 
@@ -106,12 +107,16 @@ func TestReruns(t *testing.T) {
 	m.write("go.mod", "module "+modulePath+"\n\ngo 1.26\n")
 	m.write(budgetFile, "* 1 1 1")
 	m.writeTest(referencePackage, `os.Getenv("`+runVariable+`"); burn(1000)`)
-	m.writeTest("plain", "")
+	m.writeTest("plain", `if os.Getenv("ATOLL_MEDIUM") == "1" { os.Getenv("ANOTHER") }`)
 	m.writeTest("outside", `if err := exec.Command("tool").Run(); err != nil { t.Fatal(err) }`)
 
 	const passed, failed = `error: <nil>`, `error: exit status 1`
 	m.expect("the first run", passed)
 	m.expect("nothing has changed", passed, `plain\s+\(cached\)`, `outside\s+\(cached\)`, `reference\s+\d`)
+	medium := m
+	medium.env = append(slices.Clip(m.env), "ATOLL_MEDIUM=1")
+	medium.expect("another tier", passed, `plain\s+\d`)
+	m.expect("the first tier again", passed, `plain\s+\(cached\)`)
 	m.writeTest("plain", "t.Log(`"+m.dir+"`)")
 	m.expect("a test has changed", passed, `plain\s+\d`, `outside\s+\(cached\)`)
 	m.write("script", "exit 7")
@@ -121,8 +126,8 @@ func TestReruns(t *testing.T) {
 	m.expect("the program has changed", failed, `exit status 8`)
 	installed.write("tool", "#!/bin/sh\n")
 	m.writeTest("plain", "burn(3000)")
-	m.expect("a package is too dear", failed, `plain took \S+ times`)
-	m.expect("it is still too dear", failed, `plain took \S+ times`)
+	m.expect("a package is too expensive", failed, `plain took \S+ times`)
+	m.expect("it is still too expensive", failed, `plain took \S+ times`)
 	m.write(budgetFile, "* 1 1 1\nplain 50 - -")
 	m.expect("its budget is raised", passed)
 	m.expect("it is cached again", passed, `plain\s+\(cached\)`)

@@ -27,8 +27,8 @@ func RunWithSeed(t *testing.T, seed uint64, body func(*testing.T)) {
 
 func run(t *testing.T, seed func(testing.TB) uint64, body func(*testing.T)) {
 	t.Helper()
-	if selection != nil {
-		selection.skipIfLater(t)
+	if packageTiers != nil && !cluster.HasTestFilter() {
+		packageTiers.skipIfLater(t)
 	}
 	simtest.Run(t, func(t *testing.T) {
 		useHugePages()

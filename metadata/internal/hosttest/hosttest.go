@@ -68,9 +68,18 @@ func Machine() machine.Machine {
 	return host.process.Machine()
 }
 
+// requireSimulation leaves the real network to benchmarks.
+func requireSimulation(tb testing.TB) {
+	tb.Helper()
+	if _, isTest := tb.(*testing.T); isTest && simulated.Load() == nil {
+		tb.Fatal("this test would use the real network and clock: run it inside its package's simulate")
+	}
+}
+
 // Addr returns an address on which nothing listens, and which no other call returns.
 func Addr(tb testing.TB) string {
 	tb.Helper()
+	requireSimulation(tb)
 	host := simulated.Load()
 	if host == nil {
 		return porttest.Addr(tb)
@@ -81,6 +90,7 @@ func Addr(tb testing.TB) string {
 // Listen listens on addr, whose port may be 0. The caller closes the listener.
 func Listen(tb testing.TB, addr string) net.Listener {
 	tb.Helper()
+	requireSimulation(tb)
 	listener, err := Machine().Listen(tb.Context(), "tcp", addr)
 	if err != nil {
 		tb.Fatal(err)

@@ -6,6 +6,7 @@ import (
 	"os"
 	"strconv"
 	"testing"
+	"time"
 )
 
 // TestFixedWork does what most tests do: it allocates, hashes, sorts, parses, and passes values between goroutines. A change of its
@@ -34,4 +35,5 @@ func TestFixedWork(t *testing.T) {
 			t.Errorf("decoded %d of %d keys: %v", len(got), keys, err)
 		}
 	}
+	time.Sleep(500 * time.Millisecond) // The processor time is sampled five times a second.
 }
