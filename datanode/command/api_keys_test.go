@@ -14,6 +14,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/internal/keytype"
 	"github.com/atolldb/atoll/internal/keytype/keytypetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/seedtest"
@@ -96,6 +97,7 @@ func (b *keysBench) value(key string) adminapi.KeyValue {
 
 // The names consist of the separator, its neighbours in byte order, and the lowest and highest bytes.
 func TestFoldersAndPatternsMatchAModel(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	for _, clusterMode := range []bool{false, true} {
 		b, view, random := newKeysBench(t), commandtest.FullView(1000), rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 		types := map[string]string{}
@@ -151,6 +153,7 @@ func TestFoldersAndPatternsMatchAModel(t *testing.T) {
 
 // A page examines 10,000 keys, so the number of pages tells whether a scan has sought past the others.
 func TestListsSeek(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	b := newKeysBench(t)
 	b.fill("big:", 10_100)
 	b.fill("old:", 10_100, "EX", "1")

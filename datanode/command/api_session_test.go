@@ -14,6 +14,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
@@ -87,6 +88,7 @@ func TestAPIRequestsStopWaiting(t *testing.T) {
 }
 
 func TestP9APIRequestsAreBounded(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	b := commandtest.NewWith(t, command.All(), command.Limits{BudgetBytes: 16 << 20})
 	b.Do(t, b.Session(t, commandtest.AWriteSecret), "SET", "k", strings.Repeat("v", 1<<20))
 	if got := runForAPI(t.Context(), b, commandtest.AID, false, "MGET"+strings.Repeat(" k", 20), func() {}); !strings.Contains(got, "LIMIT") {
@@ -243,6 +245,7 @@ func TestP8ScriptCannotFakeARefusal(t *testing.T) {
 }
 
 func TestAPIStepIsBoundedOverExpiredKeys(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	bubbletest.Run(t, apiStepIsBoundedOverExpiredKeys) // With real timers, the sweeper might delete them first.
 }
 

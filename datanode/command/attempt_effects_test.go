@@ -15,6 +15,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
@@ -86,6 +87,7 @@ func (o *observer) expectSameAs(t *testing.T, reference *observer) {
 
 // TestInterruptionsLeaveNoTrace: replies and all that an observer sees are the same as without an event loop.
 func TestInterruptionsLeaveNoTrace(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	forms := []string{ // # stands for the session's number, ~ for a small random number
 		"MULTI", "EXEC", "EXEC", "WATCH n#", "UNWATCH", "INCR n#", "GET none#", "HSET h# f~ v", "HLEN h#", "ZADD z# ~ m~", "ZPOPMIN z#", "ZRANGE z# 0 -1",
 		"LPUSH l# ~", "LTRIM l# 0 3", "SORT l# BY w#* STORE s#", "PUBLISH c# ~", "PING", "INCR l#", "NOSUCH",
@@ -128,6 +130,7 @@ func TestInterruptionsLeaveNoTrace(t *testing.T) {
 
 // TestRestartsLeaveNoTrace compares the first call of a script, which is restarted, with a later call, which isn't.
 func TestRestartsLeaveNoTrace(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	bodies := map[string]string{
 		"short":        "redis.log(2,'x')redis.call('SET','k',1)redis.pcall('GET')redis.pcall('ECHO',1)",
 		"many lines":   "redis.log(2,'x')for\ti=1,900\tdo\tredis.call('SET','k',('v'):rep(200)..i)end",

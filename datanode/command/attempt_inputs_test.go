@@ -70,6 +70,7 @@ func expectHalf(t *testing.T, heads, requests int) {
 
 // TestDiscardedAttemptsKeepFrequencies: a script tosses a coin, and only one side gets its attempt discarded.
 func TestDiscardedAttemptsKeepFrequencies(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	inputs := []struct {
 		name, toss string
 		isClock    bool

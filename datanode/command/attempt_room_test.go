@@ -6,10 +6,12 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // TestEvictionKeepsClockFrequencies: the clock decides whether a script needs room, in a cache that other writes keep full.
 func TestEvictionKeepsClockFrequencies(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	const toss = "EVAL if(redis.call('TIME')[2]%2==1)then\tredis.call('SET',KEYS[1],1)redis.call('SET',KEYS[2],1)return'heads'end 2 a@ b@"
 	for name, request := range map[string]string{"script": toss, "transaction": "MULTI;" + toss + ";EXEC"} {
 		for _, onLoop := range []bool{false, true} {

@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/tidwall/redcon"
@@ -68,6 +69,7 @@ func newPackingBench(t *testing.T) *commandtest.Bench {
 
 // TestCostDecidesWhereARequestRuns: the same request stays on the loop for small values, and leaves it for large ones.
 func TestCostDecidesWhereARequestRuns(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	requests := []string{ // # stands for the number of elements.
 		"HGETALL hash", "SMEMBERS set", "LRANGE list 0 -1", "ZRANGEBYSCORE zset -inf +inf", "LPOS list none", "SORT list", "SORT list BY w*",
 		"SUNIONSTORE union set set", "ZRANGESTORE range zset 0 -1", "COPY hash copy", "DUMP hash", "HSCAN hash 0 COUNT #", "KEYS *", "XRANGE stream - +",
@@ -271,6 +273,7 @@ func TestInterruptedScanKeepsItsCursor(t *testing.T) {
 
 // TestMonitorShowsRetriedExecOnce: an EXEC whose key is locked by a long script is tried again after that script.
 func TestMonitorShowsRetriedExecOnce(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	b := commandtest.New(t)
 	b.Do(t, b.Session(t, commandtest.AdminSecret), "CONFIG", "SET", "busy-reply-threshold", "60000")
 	monitor := newLoopClient(t, b, commandtest.AWriteSecret, "MONITOR")

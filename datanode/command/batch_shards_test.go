@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/tidwall/redcon"
 	"pgregory.net/rapid"
@@ -78,6 +79,7 @@ func TestShardsKeepAnEarlierCommit(t *testing.T) {
 
 // Namespace a has four shards, and namespace b one.
 func TestShardsAnswerLikeOneNamespace(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	b := commandtest.NewFrozen(t)
 	b.InstallShards(t, nil, 1, 1, 1, 1)
 	sharded, whole := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)

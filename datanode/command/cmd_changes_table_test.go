@@ -157,6 +157,7 @@ func TestChangesNamesEveryWrite(t *testing.T) {
 
 // TestChangesNamesEveryType takes a small and a large value of each type through the changes that all types share.
 func TestChangesNamesEveryType(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	for _, sample := range keytypetest.Samples(t) {
 		t.Run(sample.Key, func(t *testing.T) {
 			a := newFeedAudit(t, datatype.DefaultLimits)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/tidwall/redcon"
 )
@@ -193,6 +194,7 @@ func TestScriptsInSharedBatch(t *testing.T) {
 // TestScriptWords: a script's later commands don't overwrite the arguments of its earlier writes, even when a value is large enough to be
 // stored without a copy.
 func TestScriptWords(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	const script = `for _, size in ipairs({10, 5000, 3000000}) do

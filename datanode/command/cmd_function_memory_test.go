@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -56,6 +57,7 @@ func TestFunctionChangesRollBack(t *testing.T) {
 }
 
 func TestFunctionRestoreIsBounded(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	b := newScriptBench(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	described := "\nredis.register_function{function_name='d', callback=function() end, description='x'..d}"

@@ -48,6 +48,7 @@ func bloomCount(t *testing.T, c compare.Conn, name, key string, from, to int) (o
 // A filter finds all its items, and others at about the requested rate. A full non-scaling filter is a little above that
 // rate, because its number of hash functions is rounded up. The items are fixed, so the results are too.
 func TestBloomFalsePositiveRate(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	items := sizetest.Pick(t, 10_000, 100_000)
 	for _, rate := range sizetest.Pick(t, []float64{0.1}, []float64{0.1, 0.01, 0.001}) {
 		probes := int(1000 / rate)
@@ -85,6 +86,7 @@ func craftedBloom(n int, bytes uint64, hashes uint32) datatype.BloomHeader {
 }
 
 func TestBloomOwnLimits(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	m := newMemoryServer(t, datatype.DefaultLimits)
 	b, s := m.bench, m.session
 	tooLarge := fmt.Sprintf("-ERR the Bloom filter would be too large: its limit is %d bytes", datatype.BloomBytesMax)
@@ -276,6 +278,7 @@ func TestBloomAddStoresFewRows(t *testing.T) {
 
 // Filters keep their bits through scaling, copies under long keys and a restart, and the store's check accepts them.
 func TestBloomSurvivesAndVerifies(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	const items = 5000
 	options := storetest.Options(t, vfs.NewMem(), "data")
 	long := strings.Repeat("k", 20_000)

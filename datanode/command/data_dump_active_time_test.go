@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/rdb"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // streamWithActiveTimes returns a dump of Redis 7.2 with two groups. The first consumer of each was never active.
@@ -26,6 +27,7 @@ func streamWithActiveTimes(consumers uint64) string {
 }
 
 func TestDumpAndExportKeepActiveTimes(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	for _, consumers := range []uint64{0, 1, 3, 2500} {
 		b := commandtest.New(t)
 		s := b.Session(t, commandtest.AWriteSecret)

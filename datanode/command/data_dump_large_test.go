@@ -77,6 +77,7 @@ func TestRestoreMemory(t *testing.T) {
 
 // A dump that is split into commands produces the same value as RESTORE, for every dump encoding.
 func TestSplitEqualsRestore(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	b := commandtest.NewFrozen(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	dumps := slices.Concat(olderDumps(), streamDumps())

@@ -14,6 +14,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -21,6 +22,7 @@ import (
 )
 
 func TestJSONIsDurable(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	text := `"` + strings.Repeat("0123456789", 150) + `"`
 	m := checkDurable(t, [][]string{
 		{"JSON.SET", "inline", "$", `{"n":1}`},

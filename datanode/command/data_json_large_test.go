@@ -21,6 +21,7 @@ func jsonArray(n int, element func(i int) string) string {
 
 // Ordinary filters stay within the limit on work, which is linear in the size of the document.
 func TestJSONFiltersTakeLinearWork(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	const n = 10_000
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)

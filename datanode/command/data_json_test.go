@@ -46,6 +46,7 @@ func nestedArrays(depth int) string { return strings.Repeat("[", depth) + string
 
 // Every bound has an error that names it, and the document stays as it was.
 func TestJSONBounds(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	document := fmt.Sprintf(`{"deep":%s,"list":[%s0],"text":"%s"}`, nestedArrays(126), strings.Repeat("0,", 5000), strings.Repeat("a", 50_000))

@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -24,6 +25,7 @@ func redis8(t *testing.T, options ...string) func() compare.Conn {
 }
 
 func TestTranscripts8(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	runTranscripts(t, "testdata/transcript8", datatype.LimitsOf(1, 40), func(t *testing.T) compare.Conn { return redis8(t)() })
 }

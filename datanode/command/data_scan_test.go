@@ -247,6 +247,7 @@ func TestRandomCountIsBounded(t *testing.T) {
 
 // A crafted pattern can cost its full length for each byte of a name. Matching is bounded, so that other clients don't have to wait.
 func TestPatternsAreBounded(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	long, bad := strings.Repeat("a", 60_000), "*["+strings.Repeat("b", 1<<20)

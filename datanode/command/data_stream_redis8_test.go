@@ -14,6 +14,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/datatype/datatypetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
@@ -144,6 +145,7 @@ func TestStreamClaimsInAFullNamespace(t *testing.T) {
 
 // A command that would check too many references is refused, and changes nothing. An approximate trim stops instead.
 func TestStreamReferenceChecksAreBounded(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	const n = 1100
@@ -217,6 +219,7 @@ func TestBlockedStreamReadersPollAlone(t *testing.T) {
 
 // Beside many pending entries, few XADDs walk past them, and yet the acknowledged entries behind them are removed.
 func TestStreamAddTrimsPastPendingEntriesRarely(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	const pending, adds = 5000, 1000
 	c := newMemoryServer(t, datatype.DefaultLimits)
 	fill := [][]string{{"XGROUP", "CREATE", "s", "g", "0", "MKSTREAM"}, {"XGROUP", "CREATE", "s", "h", "9999"}}

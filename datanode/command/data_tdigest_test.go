@@ -13,6 +13,7 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype/datatypetest"
 	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -110,6 +111,7 @@ func TestTDigestEventsAndTracking(t *testing.T) {
 
 // A compression writes a digest with many rows and a long key under a new version.
 func TestTDigestWithLongKey(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	m, key := newMemoryServer(t, datatype.DefaultLimits), strings.Repeat("k", 20_000)
 	expect(t, m.bench, m.session, "TDIGEST.CREATE "+key+" COMPRESSION 1000", "+OK", tdigestAdd(key, 6000), "+OK", tdigestAdd(key, 6000), "+OK",
 		"TDIGEST.RANK "+key+" inf", "*1\r\n:12000\r\n", tdigestAdd(key, 4000), "+OK", "TDIGEST.RESET "+key, "+OK", "TDIGEST.RANK "+key+" 1", "*1\r\n:-2")
@@ -119,6 +121,7 @@ func TestTDigestWithLongKey(t *testing.T) {
 }
 
 func TestTDigestAddLogsFewBytes(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	for _, compression := range []string{"100", "1000"} {
 		const adds = 6500
 		var total atomic.Uint64

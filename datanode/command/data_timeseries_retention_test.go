@@ -64,6 +64,7 @@ func TestDailySumOfAnHourlySeries(t *testing.T) {
 // TestRetentionDoesNotChangeBuckets repeats each accepted write on a twin without retention. Their destinations must stay equal.
 // A rule that has been upgraded is in the same state as one that has been imported.
 func TestRetentionDoesNotChangeBuckets(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	steps := sizetest.Pick(t, 500, 4000)
 	for i, aggregator := range sampletest.Cases(t, 2, line("sum avg min max range count countnan countall first last std.p std.s var.p var.s twa")) {
 		for name, upgradeAt := range map[string]int{"new": 0, "upgraded": 100, "old": steps} {

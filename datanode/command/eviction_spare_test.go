@@ -10,6 +10,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
@@ -56,6 +57,7 @@ func TestFewCandidatesStayWhileThereIsRoom(t *testing.T) {
 
 // The newest key isn't evicted for spare room, even if it expires first or the policy picks at random.
 func TestNewKeysAreNotEvictedForSpareRoom(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	for _, policy := range append(volatilePolicies, "allkeys-random") {
 		runCache(t, policy, 400, 0, func(t *testing.T, b *commandtest.Bench, s *command.Session) {
 			setMany(t, b, s, "k", 0, 401, "v", "EX", "1000")
@@ -69,6 +71,7 @@ func TestNewKeysAreNotEvictedForSpareRoom(t *testing.T) {
 
 // If the candidates take few of the bytes, the spare room costs few of them.
 func TestSpareRoomCostsFewCandidates(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	for _, policy := range volatilePolicies {
 		runCache(t, policy, 0, 1<<20, func(t *testing.T, b *commandtest.Bench, s *command.Session) {
 			setMany(t, b, s, "k", 0, 1030, strings.Repeat("v", 1000))

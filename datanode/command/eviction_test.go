@@ -124,6 +124,7 @@ func TestEvictionOrder(t *testing.T) {
 // Larger caches rank by a threshold. Hot keys that are neighbours must survive a stream of new keys, with the names in
 // memory and without.
 func TestEvictionKeepsHotKeys(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	for _, policy := range []string{"allkeys-lru", "allkeys-lfu", "volatile-lru", "volatile-lfu"} {
 		for _, memory := range []int{1 << 20, 70 << 10} {
 			b := commandtest.NewWith(t, command.All(), command.Limits{EvictionBytes: memory, EvictTimeout: time.Hour})

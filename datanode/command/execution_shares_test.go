@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
@@ -69,6 +70,7 @@ func measureRounds(loads ...*repeatedLoad) (rounds []float64) {
 
 // A tenant with 16 connections gets the processors that the other tenant leaves, and is unrestricted once it is alone.
 func TestFairSharesWithoutLimits(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	forms := map[string][][]string{
 		"read":        heavyForms["read"],
 		"transaction": words("MULTI", "HEAVY k 343", "EXEC"),

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // Once expired keys have been waiting for a second, writers delete more of them than they add.
@@ -27,6 +29,7 @@ func TestWritersKeepUpWithExpiry(t *testing.T) {
 }
 
 func TestScansAmongExpiredKeys(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	const expired = 5000
 	runUnswept(t, "strings", func(t *testing.T, n *unswept) {
 		b, s := n.Bench, n.s

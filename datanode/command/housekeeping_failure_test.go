@@ -12,6 +12,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -63,6 +64,7 @@ func expectFailures(t *testing.T, b *commandtest.Bench, count int) {
 }
 
 func TestExpirySkipsFailingKeys(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	withFailingKeys(t, func(t *testing.T, b *commandtest.Bench, s *command.Session, x *failingIndexer) {
 		long := strings.Repeat("k", 2000)
 		mustRun(t, b, s, numbered(300, "SET #bad v PX #", "SET #good v PX #")...)
@@ -87,6 +89,7 @@ func TestExpirySkipsFailingKeys(t *testing.T) {
 }
 
 func TestEvictionSkipsFailingKeys(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	for _, policy := range []string{"allkeys-lru", "volatile-lfu", "allkeys-random", "volatile-ttl"} {
 		for _, limit := range []int{10, 400} {
 			t.Run(fmt.Sprint(policy, limit), func(t *testing.T) {
@@ -114,6 +117,7 @@ func TestCacheOfOnlyFailingKeys(t *testing.T) {
 
 // A member is part of its row's name, so deleting a set row by row could exceed any transaction.
 func TestSweepOfLongMembersIsSmall(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	bubbletest.Run(t, func(t *testing.T) {
 		var logged atomic.Uint64
 		o := storetest.Options(t, vfs.NewMem(), "data")

@@ -39,6 +39,7 @@ var grows = map[string]string{
 
 // TestNothingGrowsInAFullNamespace calls every write command in a namespace that is over its hard limits.
 func TestNothingGrowsInAFullNamespace(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	for name, limits := range map[string]*atollpb.Limits{"bytes": {Bytes: hard(1)}, "value bytes": {ValueBytes: hard(1000)}} {
 		t.Run(name, func(t *testing.T) {
 			b := commandtest.NewFrozen(t)

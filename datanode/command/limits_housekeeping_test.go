@@ -8,6 +8,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -50,6 +51,7 @@ func mustTransact(t *testing.T, b *commandtest.Bench, s *command.Session, lines 
 
 // All versions of the value together are several times as large as the memory. In a row, @ stands for a long string.
 func TestRewritesOfOneValueNeedMemoryForOne(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	const memory = 4 << 20
 	for _, c := range []struct{ create, rewrite, check string }{
 		{`JSON.SET k $ {"a":[],"b":"@"}`, "JSON.ARRAPPEND k .a 1", "JSON.GET k"},
@@ -88,6 +90,7 @@ func TestRewritesOfOneValueNeedMemoryForOne(t *testing.T) {
 
 // One command deletes values that together are larger than the memory. It repeats its last argument for each of them.
 func TestDeletionsNeedNoMemoryForValues(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	const memory = 2 << 20
 	for _, c := range []struct{ create, remove, argument string }{
 		{"SET k# @", "DEL", "k#"},
@@ -125,6 +128,7 @@ func fillStream(t *testing.T, b *commandtest.Bench, s *command.Session, entries 
 
 // After an outage, each write of a transaction trims its whole key.
 func TestTrimsDoNotFailATransaction(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	for _, c := range []struct {
 		fill         func(*testing.T, *commandtest.Bench, *command.Session, int)
 		keys, rows   int
@@ -149,6 +153,7 @@ func TestTrimsDoNotFailATransaction(t *testing.T) {
 }
 
 func TestPostponedRetentionIsInvisible(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	const keys = 4000
 	b, s := withTxMemory(t, 16<<20)
 	fillSeries(t, b, s, 20)
@@ -169,6 +174,7 @@ func TestPostponedRetentionIsInvisible(t *testing.T) {
 
 // The copy is larger than the memory, so it must be committed in steps. The trim must stay in force across these steps.
 func TestLargeValueAfterATrim(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	b, s := withTxMemory(t, 16<<20)
 	fillSeries(t, b, s, 600)
 	mustRun(t, b, s, numbered(200, "RPUSH list "+strings.Repeat("v", 100_000))...)
@@ -178,6 +184,7 @@ func TestLargeValueAfterATrim(t *testing.T) {
 
 // A deletion in the source removes the destination's last sample, which moves the destination's retention back.
 func TestPostponedRetentionOfADestination(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	const keys = 3000 // Their trims spend the transaction's budget.
 	b, s := withTxMemory(t, 16<<20)
 	fillSeries(t, b, s, 20)

@@ -14,6 +14,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/search/index"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -142,6 +143,7 @@ func TestBackfillEvictsInACache(t *testing.T) {
 
 // A cache evicts for the index rows that a write adds, and counts those that a victim frees. So it stays nearly full.
 func TestEvictionCountsIndexRows(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	const limit = 300_000
 	b, s := newCache(t, "allkeys-lru", 0, limit)
 	expect(t, b, s, createMixedIndex, "+OK")
@@ -170,6 +172,7 @@ func TestDroppedIndexMakesRoomAtOnce(t *testing.T) {
 
 // The documents' index rows together exceed what one transaction may hold.
 func TestLargeDocumentsExpireInSeveralBatches(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	bubbletest.Run(t, func(t *testing.T) {
 		o := storetest.Options(t, vfs.NewMem(), "data")
 		o.RunsBytes, o.Indexer = 2<<20, index.Indexer{}
@@ -225,6 +228,7 @@ func withCrowdedDocument(t *testing.T, disk vfs.FS) (*commandtest.Bench, *comman
 
 // The fake clock stands still, so the background job doesn't get to delete the rows.
 func TestPendingDeletionMakesRoomAtOnce(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	for policy, removal := range map[string]string{"noeviction": "DEL doc:large", "volatile-ttl": "EXPIRE doc:large 10"} {
 		bubbletest.Run(t, func(t *testing.T) {
 			b, s := withCrowdedDocument(t, storetest.NewSizedDisk(vfs.NewMem(), 1<<30))
@@ -236,6 +240,7 @@ func TestPendingDeletionMakesRoomAtOnce(t *testing.T) {
 }
 
 func TestPendingUpdateOnAFullDisk(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	bubbletest.Run(t, func(t *testing.T) {
 		disk := storetest.NewSizedDisk(vfs.NewMem(), 1<<30)
 		b, s := withCrowdedDocument(t, disk)
@@ -251,6 +256,7 @@ func TestPendingUpdateOnAFullDisk(t *testing.T) {
 
 // The quota admits the rows that the write adds itself, but not those that it leaves to the job.
 func TestPendingUpdatePausesAtTheQuota(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	bubbletest.Run(t, func(t *testing.T) {
 		b, s := withCrowdedDocument(t, storetest.NewSizedDisk(vfs.NewMem(), 1<<30))
 		const count = "FT.SEARCH i40 * LIMIT 0 0"
@@ -273,6 +279,7 @@ func TestPendingUpdatePausesAtTheQuota(t *testing.T) {
 }
 
 func TestDocumentShrinksBeyondTheQuota(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	bubbletest.Run(t, func(t *testing.T) {
 		b, s := withCrowdedDocument(t, storetest.NewSizedDisk(vfs.NewMem(), 1<<30))
 		mustRun(t, b, s, "HSET doc:large tags a")

@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/internal/sampletest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -72,6 +73,7 @@ func TestRequestIsJudgedAsAWhole(t *testing.T) {
 
 // However often requests use the margin, the namespace never exceeds its limits by more.
 func TestMarginIsBounded(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	const write = "return redis.call('set', KEYS[1], ARGV[1])"
 	for name, call := range map[string][]string{
 		"removal":   {"EVAL", "redis.call('lpop', 'k') " + write, "1"},

@@ -9,11 +9,13 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // Each kind of allocation is charged: beyond the namespace's share the command is refused, writes nothing, and leaves nothing charged.
 func TestBudgetRefuses(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	b := commandtest.NewWith(t, command.All(), command.Limits{BudgetBytes: 4 << 20})
 	settle(t, b, func(a *atollpb.Namespace) { a.NotifyEvents = "Km" })
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -86,6 +88,7 @@ func TestOversizedReplyWritesNothing(t *testing.T) {
 
 // Messages that wait for replicas are bounded for each namespace, and charged to it.
 func TestWaitingMessagesAreCharged(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	b := commandtest.New(t)
 	settle(t, b, func(a *atollpb.Namespace) {
 		a.Durability, a.NotifyEvents = atollpb.Durability_DURABILITY_REPLICATED, "EA"

@@ -10,10 +10,12 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/internal/multiplex"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 func TestRoutingChangesNothing(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	for name, tt := range map[string]struct {
 		groups           []uint32 // The owners of the shards.
 		cluster, replica bool

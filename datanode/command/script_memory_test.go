@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/script"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // scriptBudget is the node's memory budget in these tests. A namespace may hold 12 MiB of it, and retain 3 MiB.
@@ -37,6 +38,7 @@ func shaOf(text string) string { return script.Sum([]byte(text)).String() }
 
 // All memory that a script makes the server hold is charged before it is allocated. Over the budget, the script fails and writes nothing.
 func TestScriptMemoryIsCharged(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	b := newScriptBench(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	b.Do(t, s, "SADD", "large", strings.Repeat("x", 1000))
@@ -105,6 +107,7 @@ func TestScriptLogAndHeaderCopyLittle(t *testing.T) {
 
 // SCRIPT LOAD keeps a script until SCRIPT FLUSH, or says that there is no room. EVAL runs a script whether or not it can be cached.
 func TestLoadedScriptsStay(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	b := newScriptBench(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	expect(t, b, s, "EVAL return(1) 0", ":1", "SCRIPT LOAD return(1)", "$40", "SCRIPT LOAD return(2)", "$40")

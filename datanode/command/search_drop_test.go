@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/internal/search/index"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -31,6 +32,7 @@ func withManyDocs(t *testing.T) (*commandtest.Bench, *command.Session) {
 }
 
 func TestDropIndexInSteps(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	b, s := withManyDocs(t)
 	expect(t, b, s, "MULTI", "+OK", "FT.DROPINDEX docs DD", "+QUEUED", "EXEC", "-", countAll, totalOf(manyDocs))
 	expect(t, b, s, "FT.CREATE empty PREFIX 1 x SCHEMA tags TAG", "+OK")
@@ -58,6 +60,7 @@ func afterFirstStep(b *commandtest.Bench, f func()) {
 }
 
 func TestDropIndexStaysWithItsIndex(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	for change, want := range map[string]string{"FT.ALIASUPDATE live new": "+OK", "FT.DROPINDEX docs|FT.ALIASADD live new": "-MAYBE only some"} {
 		b, s := withManyDocs(t)
 		expect(t, b, s, "FT.ALIASADD live docs", "+OK", "FT.CREATE new PREFIX 1 new: SCHEMA tags TAG", "+OK", "HSET new:1 tags a", ":1")
@@ -68,6 +71,7 @@ func TestDropIndexStaysWithItsIndex(t *testing.T) {
 }
 
 func TestInterruptedDropIndex(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	for name, interrupt := range map[string]func(b *commandtest.Bench, on bool){
 		"read-only": func(b *commandtest.Bench, on bool) { settle(t, b, func(a *atollpb.Namespace) { a.ReadOnly = on }) },
 		"demoted":   func(b *commandtest.Bench, on bool) { b.Node.SetReplica(on) },
@@ -85,6 +89,7 @@ func TestInterruptedDropIndex(t *testing.T) {
 }
 
 func TestDropIndexStopsAtAFailedCommit(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	b, s := withManyDocs(t)
 	settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
 	b.Node.Data.SetCommitWaiter(stalledReplicas{b.Node.Data.Applied().Index})

@@ -12,6 +12,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
@@ -159,6 +160,7 @@ func TestQueryCountsAsExecutionTime(t *testing.T) {
 }
 
 func TestQueryIsChargedToTheMemoryBudget(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	b := commandtest.NewWith(t, command.All(), command.Limits{BudgetBytes: 8 << 20})
 	s := b.Session(t, commandtest.AWriteSecret)
 	expect(t, b, s, createDocIndex, "+OK")

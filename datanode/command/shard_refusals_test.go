@@ -13,6 +13,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/route"
 	"github.com/atolldb/atoll/internal/shardcheck"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
@@ -56,6 +57,7 @@ func requestsOfEveryCommand(specs []family.Spec, prefix ...string) (requests [][
 
 // The dry run counts exactly the requests that shards refuse, and these appear in the report for status and in INFO.
 func TestDryRunPredictsRefusals(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	bubbletest.Run(t, func(t *testing.T) {
 		single, sharded := newUses(t), newUses(t)
 		sharded.b.InstallShards(t, nil, 1, 1, 1, 1)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -195,6 +196,7 @@ func TestUsageForgetsNamespaces(t *testing.T) {
 
 // With many namespaces and tokens, each report is bounded, and together the reports cover all of them.
 func TestUsageIsBounded(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	const n = 2500
 	u := newUses(t)
 	u.addNamespaces(n)
@@ -214,6 +216,7 @@ func TestUsageIsBounded(t *testing.T) {
 
 // Each command is in the activity of exactly one report, also if more namespaces are active than fit in a report.
 func TestUsageReportsActivityOnce(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	const namespaces, rounds = 1200, 3
 	u := newUses(t)
 	u.addNamespaces(namespaces)
@@ -257,6 +260,7 @@ func TestUsageReportsActivityOnce(t *testing.T) {
 
 // A new metadata leader learns of the idle namespaces, although the active ones and their tokens could fill every report.
 func TestBusyNodeReportsIdleNamespaces(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	const active, idle = 1050, 50
 	u := newUses(t)
 	u.addNamespaces(active + idle)

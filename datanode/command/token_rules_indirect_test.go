@@ -10,6 +10,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/tidwall/redcon"
@@ -117,6 +118,7 @@ func TestRulesAndImportedScriptOnReplica(t *testing.T) {
 
 // Each key takes 40 steps for each of its bytes, which is allowed until the call has used its budget.
 func TestRulesBoundTheMatchingOfACall(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	b, s, free := withRules(t, "~*"+strings.Repeat("a", 38)+"b")
 	key := strings.Repeat("a", 4000) + "b"
 	expect(t, b, s, "EXISTS "+key, ":0")

@@ -9,6 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/internal/sampletest"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // smallEdits change or read a small part of a large row, in the notation of longTransactions. LONG stands for
@@ -30,6 +31,7 @@ var smallEdits = []struct{ name, fill, step string }{
 
 // A transaction of many small changes has the same effect as its commands one by one, and doesn't hold a copy of the row for each change.
 func TestSmallEditsReuseMemory(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	const steps = 1500
 	texts := strings.NewReplacer("LONG", strings.Repeat("v", 3000), "SHORT", strings.Repeat("v", 1900))
 	for _, c := range sampletest.Cases(t, 3, smallEdits) {

@@ -254,6 +254,7 @@ func TestPromiseP1RunsOfOlderViews(t *testing.T) {
 // A large deletion takes several entries. If a crash or a failover interrupts it after any of them, the store is consistent,
 // and the next primary finishes the deletion.
 func TestRemovalEndsBetweenSteps(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	for what, remove := range removals {
 		t.Run(what, func(t *testing.T) {
 			primary := spillStore(t, vfs.NewMem())

@@ -48,6 +48,7 @@ const (
 // The test catches these seeded bugs: using Pebble's Excise on an unchecked sstable, skipping the MANIFEST check, not
 // verifying log records when they are read, decoding a row after its read failed, and skipping sstables in Verify.
 func TestDamage(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	const disksMin, harmsPerDiskMax = 2, 100 // Two disks, because only every other one records the log's last fsync.
 	total := cmp.Or(*harms, sizetest.Pick(t, 20, 200))
 	perDisk := min(harmsPerDiskMax, (total+disksMin-1)/disksMin)

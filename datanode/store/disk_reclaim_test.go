@@ -27,6 +27,7 @@ func noise(rng *rand.Rand, n int) string {
 
 // The disk space of deleted rows is freed soon, even without further writes, and the neighbouring namespace keeps its rows.
 func TestRemovedRowsGiveSpaceBack(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	t.Parallel()
 	keys, rng := sizetest.Pick(t, 600, 2000), rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	name := func(i int) []byte { return fmt.Appendf(nil, "k%06d", i) }
@@ -99,6 +100,7 @@ func TestManySmallRangesGiveSpaceBack(t *testing.T) {
 
 // A small tenant that trims 30% gets the space back, but not while the store is busy. Trimming 4% doesn't justify a compaction.
 func TestIdleStoreGivesSpaceBack(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	const rows, rowBytes = 1000, 1000
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	bubbletest.Run(t, func(t *testing.T) {
@@ -160,6 +162,7 @@ func TestIdleStoreDoesNotCompactADrainedQueue(t *testing.T) {
 // A cache whose keys increase over time deletes old rows that no later sstable overlaps. Their space is freed although new writes have
 // replaced the deleted bytes.
 func TestCacheOfOrderedKeysGivesSpaceBack(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	const live, turnovers, valueBytes = 256, 12, 4 << 10
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	name := func(i int) []byte { return fmt.Appendf(nil, "k%06d", i) }

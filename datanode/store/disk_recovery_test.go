@@ -11,6 +11,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -75,6 +76,7 @@ func fillDisk(t *testing.T, s *store.Store, name func(int) string) (keys []strin
 
 // The tenant that fills the disk is refused, and its neighbour isn't. Once a tenth of the data is gone, it can write again.
 func TestFullDiskRecovers(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	orders := map[string]func(int) string{
 		"ordered":   func(i int) string { return fmt.Sprintf("%08d", i) },
 		"scattered": func(i int) string { return fmt.Sprintf("%08x", uint32(i)*2654435761) },
@@ -185,6 +187,7 @@ func TestWhoseGrowthCounts(t *testing.T) {
 }
 
 func TestStuckReaderDoesNotKeepTheDiskFull(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	bubbletest.Run(t, func(t *testing.T) {
 		o := storetest.Options(t, &smallDisk{FS: vfs.NewMem()}, "data")
 		o.ReserveBytes = smallDiskBytes / 4

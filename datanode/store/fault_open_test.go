@@ -83,6 +83,7 @@ func (l *faultRun) runOpen(b *crashedStore) {
 // TestPowerCutsAtOpen cuts the power at every fsync of Open, which moves Pebble's marker files and replays the log. The next
 // Open must still find all data.
 func TestPowerCutsAtOpen(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 1))
 	b := newCrashedStore(t, rng.Uint64(), false)
 	o := storetest.Options(t, nil, b.dir)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
@@ -87,6 +88,7 @@ func TestFlushSyncsLogBeforeManifest(t *testing.T) {
 
 // A flush of large rows waits for the disk less often than one of small rows, unless clients wait for fsyncs.
 func TestWriteBackOfLargeRows(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	const total = 6 << 20
 	waits := func(size int, before func(*store.Store) error) int64 {
 		var n atomic.Int64

@@ -21,6 +21,7 @@ import (
 // against using Pebble's Excise, which mistakes a read error at the edge of the range for the end of the sstable, and so
 // loses the preceding namespace's rows.
 func TestPurgeSparesItsNeighbours(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	rng, step := rand.New(rand.NewPCG(seedtest.Seed(t), 0)), sizetest.Pick[int32](t, 16, 1)
 	for k := rng.Int32N(step); purgeWithFailingRead(t, rng, k); k += step {
 	}

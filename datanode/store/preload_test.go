@@ -11,6 +11,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 const otherTenant = tenant + 1
@@ -197,6 +198,7 @@ func TestPreloadsAreServedRoundRobin(t *testing.T) {
 
 // A large value is preloaded once, and doesn't push other rows out of the table. A Preload holds a bounded number of keys.
 func TestPreloadMemoryIsBounded(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	const keys = 100
 	large := strings.Repeat("v", 200<<10)
 	s, _ := storetest.OpenCold(t, func(s *store.Store) {
@@ -226,6 +228,7 @@ func TestPreloadMemoryIsBounded(t *testing.T) {
 
 // A tenant whose rows are in memory or in the block cache stops preloading until it waits for the disk. Other tenants aren't affected.
 func TestCachedTenantIsNotPreloaded(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	s, _ := openCold(t, 3)
 	ns := s.Namespace(tenant)
 	for i, cached := range []func(){
@@ -249,6 +252,7 @@ func TestCachedTenantIsNotPreloaded(t *testing.T) {
 
 // A tenant keeps preloading if one in a hundred of its lookups waits for the disk. These waits would otherwise block an event loop.
 func TestMostlyCachedTenantIsPreloaded(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	const waits = 200
 	s, _ := openCold(t, waits)
 	for i := range waits {

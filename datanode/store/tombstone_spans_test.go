@@ -127,6 +127,7 @@ func TestTombstoneSpans(t *testing.T) {
 // A scan from one end of a collection doesn't step over the same tombstones again, even when few rows remain. It still finds
 // rows that are later inserted at that end, and rows whose deletion was aborted.
 func TestScansSkipTombstonesOnce(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	for _, reverse := range []bool{false, true} {
 		o := storetest.Options(t, vfs.NewMem(), "data")
 		o.WriteBufferBytes = 16 << 20 // Large, so that tombstones stay in the write buffer.

@@ -152,6 +152,7 @@ func TestDroppedVersionIsSwept(t *testing.T) {
 // A transaction sees its own spilled rows in lookups, in rank queries, and in scans during which it spills. Its memory
 // doesn't grow with the spilled rows.
 func TestTxSeesSpilledRows(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	s := spillStore(t, vfs.NewMem())
 	rows := sizetest.Pick(t, 20_000, 50_000) // with their scores, more than a transaction holds before it spills
 	name := func(i int) []byte { return fmt.Appendf(nil, "%06d%0100d", i, 0) }

@@ -90,6 +90,7 @@ var stepsOfLongTransactions = map[string]struct {
 // The last steps of a long transaction examine about as many rows as earlier ones. The collection's key is so long that
 // the cache of tombstone spans doesn't help.
 func TestStepsOfLongTransactionsCostTheSame(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	const n = 2400
 	key := fmt.Appendf(nil, "key%0600d", 0)
 	for name, c := range stepsOfLongTransactions {

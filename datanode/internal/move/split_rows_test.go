@@ -31,6 +31,7 @@ var randomSplits = flag.Int("splits", 0, "rounds of TestSplitUnderRandomCommands
 // parent's store. Each child must end with exactly the parent's rows of its slots. A power cut during the copy, or after
 // it, must leave stores that pass the offline check, which recounts the rows.
 func TestSplitUnderRandomCommands(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	seed := seedtest.Seed(t)
 	for round := range max(*randomSplits, sizetest.Pick(t, 3, 15)) {
 		t.Run(fmt.Sprint(round), func(t *testing.T) {

@@ -151,7 +151,7 @@ func compile(r request, env []string) (folders []string, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("go list: %w", err)
 	}
-	for _, name := range strings.Fields(string(out)) {
+	for name := range strings.FieldsSeq(string(out)) {
 		folders = append(folders, strings.TrimPrefix(name, modulePath+"/"))
 	}
 	if len(folders) == 1 && !slices.Contains(r.patterns, "./"+referencePackage) {

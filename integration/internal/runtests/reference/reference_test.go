@@ -7,13 +7,19 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"github.com/atolldb/atoll/internal/race"
 )
 
 // TestFixedWork does what most tests do: it allocates, hashes, sorts, parses, and passes values between goroutines. A change of its
 // cost changes every budget.
 func TestFixedWork(t *testing.T) {
 	t.Log("run", os.Getenv("ATOLL_TEST_RUN")) // The variable differs in each run of .ci/test, so Go never reuses this result.
-	const rounds, keys = 300, 10_000
+	const keys = 10_000
+	rounds := 300
+	if race.Enabled {
+		rounds = 50 // The race detector makes each round several times as expensive.
+	}
 	want := map[string]int{}
 	for i := range keys {
 		want["key:"+strconv.Itoa(i)] = i
