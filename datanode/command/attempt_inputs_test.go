@@ -103,9 +103,6 @@ func TestDiscardedAttemptsKeepFrequencies(t *testing.T) {
 		{"undeclared key", "redis.call('MGET',1,2,3,4,5,6,7,8,9)", "EVAL %s--@" + keys, 1, true, false},
 		{"message", "redis.call('PUBLISH','c','m')", "EVAL %s--@" + keys, 1, false, false},
 	}
-	if sizetest.Quick(t) {
-		causes = causes[:1]
-	}
 	for _, input := range inputs {
 		for _, cause := range causes {
 			if input.isClock && !cause.keepsClock { // These causes arise once for each script, and the clock is then read again.

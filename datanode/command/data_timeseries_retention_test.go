@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
-	"github.com/atolldb/atoll/internal/sampletest"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
@@ -66,7 +65,7 @@ func TestDailySumOfAnHourlySeries(t *testing.T) {
 func TestRetentionDoesNotChangeBuckets(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	steps := sizetest.Pick(t, 500, 4000)
-	for i, aggregator := range sampletest.Cases(t, 2, line("sum avg min max range count countnan countall first last std.p std.s var.p var.s twa")) {
+	for i, aggregator := range line("sum avg min max range count countnan countall first last std.p std.s var.p var.s twa") {
 		for name, upgradeAt := range map[string]int{"new": 0, "upgraded": 100, "old": steps} {
 			t.Run(aggregator+" "+name, func(t *testing.T) {
 				b := commandtest.New(t)

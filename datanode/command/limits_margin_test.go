@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
-	"github.com/atolldb/atoll/internal/sampletest"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -80,7 +79,7 @@ func TestMarginIsBounded(t *testing.T) {
 		"allow-oom": {"EVAL", "#!lua flags=allow-oom\n" + write, "1"},
 		"function":  {"FCALL", "write", "1"},
 	} {
-		for _, c := range sampletest.Cases(t, 1, []struct {
+		for _, c := range []struct {
 			limits *atollpb.Limits
 			want   int // The number of writes that fit.
 		}{
@@ -88,7 +87,7 @@ func TestMarginIsBounded(t *testing.T) {
 			{&atollpb.Limits{Keys: hard(200)}, 219},
 			{&atollpb.Limits{Bytes: hard(1 << 20)}, (1<<20 + 256<<10) / 50_000},
 			{&atollpb.Limits{Bytes: hard(5_010_000)}, 110},
-		}) {
+		} {
 			b := commandtest.New(t)
 			s := b.Session(t, commandtest.AWriteSecret)
 			b.Do(t, s, "FUNCTION", "LOAD", "#!lua name=l\nredis.register_function{function_name='write', flags={'allow-oom'}, callback=function(KEYS, ARGV) "+write+" end}")

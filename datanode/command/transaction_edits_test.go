@@ -8,7 +8,6 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/internal/sampletest"
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
@@ -34,7 +33,7 @@ func TestSmallEditsReuseMemory(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	const steps = 1500
 	texts := strings.NewReplacer("LONG", strings.Repeat("v", 3000), "SHORT", strings.Repeat("v", 1900))
-	for _, c := range sampletest.Cases(t, 3, smallEdits) {
+	for _, c := range smallEdits {
 		t.Run(c.name, func(t *testing.T) {
 			size := 0
 			txSize := family.Spec{Name: "txsize", Arity: 1, Flags: family.FlagReadOnly, Scope: family.ScopeTenant, Run: func(c *family.Ctx) {

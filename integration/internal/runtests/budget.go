@@ -36,6 +36,7 @@ var budgetColumns = []string{"quick", "medium", "race"}
 type budgets struct {
 	column    string             // Empty if this kind of run has no budgets.
 	multiples map[string]float64 // By folder.
+	omitted   map[string]bool    // The packages that this kind of run doesn't even compile, unless they are named.
 
 	// measured has the last multiple of each package, and is stored in measuredFile. The tests of a package that exceeds its budget
 	// have passed, so without this record the next run would take them from Go's test cache, and succeed.
@@ -53,7 +54,7 @@ func loadBudgets(r request, dir string) (b budgets, err error) {
 	if err != nil {
 		return b, err
 	}
-	b.multiples, err = parseBudgets(string(text), b.column)
+	b.multiples, b.omitted, err = parseBudgets(string(text), b.column)
 	if err != nil {
 		return b, fmt.Errorf("%s: %w", budgetFile, err)
 	}
@@ -85,9 +86,10 @@ func budgetColumn(r request) string {
 	return tier
 }
 
-// parseBudgets returns one column of budgetFile. It omits the packages that have "-" there.
-func parseBudgets(text, column string) (map[string]float64, error) {
-	multiples := map[string]float64{}
+// parseBudgets returns one column of budgetFile. A package with "-" there is in neither result.
+func parseBudgets(text, column string) (multiples map[string]float64, omitted map[string]bool, err error) {
+	multiples = map[string]float64{}
+	omitted = map[string]bool{}
 	for i, line := range strings.Split(text, "\n") {
 		line, _, _ = strings.Cut(line, "#")
 		fields := strings.Fields(line)
@@ -95,25 +97,29 @@ func parseBudgets(text, column string) (map[string]float64, error) {
 			continue
 		}
 		if len(fields) != 1+len(budgetColumns) {
-			return nil, fmt.Errorf("line %d: want a package and its budgets for %s", i+1, strings.Join(budgetColumns, ", "))
+			return nil, nil, fmt.Errorf("line %d: want a package and its budgets for %s", i+1, strings.Join(budgetColumns, ", "))
 		}
 		field := fields[1+slices.Index(budgetColumns, column)]
 		if field == "-" {
 			continue
 		}
+		if field == "omit" && column == "quick" {
+			omitted[fields[0]] = true
+			continue
+		}
 		multiple, err := strconv.ParseUint(field, 10, 16)
 		if err != nil || multiple == 0 {
-			return nil, fmt.Errorf("line %d: the budget %q is not a whole number from 1 to 65535", i+1, field)
+			return nil, nil, fmt.Errorf("line %d: the budget %q is not a whole number from 1 to 65535", i+1, field)
 		}
 		if multiples[fields[0]] != 0 {
-			return nil, fmt.Errorf("line %d: %s has a budget already", i+1, fields[0])
+			return nil, nil, fmt.Errorf("line %d: %s has a budget already", i+1, fields[0])
 		}
 		multiples[fields[0]] = float64(multiple)
 	}
 	if multiples[defaultRow] == 0 {
-		return nil, fmt.Errorf("the row %s has no budget for %s", defaultRow, column)
+		return nil, nil, fmt.Errorf("the row %s has no budget for %s", defaultRow, column)
 	}
-	return multiples, nil
+	return multiples, omitted, nil
 }
 
 // of returns a package's budget, or 0 if there are none.

@@ -17,7 +17,7 @@ func TestBudgetFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, column := range budgetColumns {
-		multiples, err := parseBudgets(string(text), column)
+		multiples, _, err := parseBudgets(string(text), column)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -32,13 +32,14 @@ func TestBudgetFile(t *testing.T) {
 func TestParseBudgets(t *testing.T) {
 	for text, want := range map[string]string{
 		"# A comment.\r\n* 1 2 3\r\n\r\na\t4 5 6 # Another.\r\nb 7 - -": "map[*:2 a:5]",
-		"* 1 2":            "line 1: want a package and its budgets for quick, medium, race",
-		"* 1 2 3\na 1 x 1": `line 2: the budget "x" is not`,
-		"* 1 0 3":          `line 1: the budget "0" is not`,
-		"* 1 2 3\n* 1 2 3": "line 2: * has a budget already",
-		"a 1 2 3":          "the row * has no budget for medium",
+		"* 1 2":               "line 1: want a package and its budgets for quick, medium, race",
+		"* 1 2 3\na 1 x 1":    `line 2: the budget "x" is not`,
+		"* 1 2 3\na 1 omit 1": `line 2: the budget "omit" is not`,
+		"* 1 0 3":             `line 1: the budget "0" is not`,
+		"* 1 2 3\n* 1 2 3":    "line 2: * has a budget already",
+		"a 1 2 3":             "the row * has no budget for medium",
 	} {
-		multiples, err := parseBudgets(text, "medium")
+		multiples, _, err := parseBudgets(text, "medium")
 		if got := fmt.Sprint(multiples, err); !strings.Contains(got, want) {
 			t.Errorf("%q: got %s, want %s", text, got, want)
 		}

@@ -87,8 +87,8 @@ func currentTier() string {
 // testFlags returns the flags of go test that the command line may override.
 func (r request) testFlags() []string {
 	linker := "-ldflags=-s " + simtest.LinkerFlag
-	if runtime.GOOS == "linux" {
-		linker += " -linkmode=internal" // With cgo, Go would call the system's linker too.
+	if r.race() && runtime.GOOS == "linux" {
+		linker += " -linkmode=internal" // Go's own linker is faster than the system's, but can't link the C version of zstd.
 	}
 	// Many tests wait more than they compute, so more of them run at once than there are processors.
 	processors := runtime.GOMAXPROCS(0)
@@ -110,8 +110,11 @@ func run(r request) error {
 	if err != nil {
 		return err
 	}
-	packages, err := compile(r, env)
+	packages, err := choosePackages(r, env, budgets)
 	if err != nil {
+		return err
+	}
+	if err := compile(r, env, packages); err != nil {
 		return err
 	}
 	budgets.sortForRun(packages)
@@ -137,27 +140,59 @@ func run(r request) error {
 	return errors.Join(append(failures, budgets.record(costs, false), budgets.check(costs))...)
 }
 
-// compile fills Go's build cache, so that the compiler doesn't compete with the tests. It returns the folders of the packages that
-// have tests, with the reference package. go test reports what doesn't compile.
-func compile(r request, env []string) (folders []string, err error) {
-	// An error includes a pattern that names no package.
-	const format = `{{if and .Match (not .ForTest) (or .TestGoFiles .XTestGoFiles .Error)}}{{.ImportPath}}{{end}}`
-	args := slices.Concat([]string{"list", "-e", "-export", "-test", "-f", format, "-p=" + strconv.Itoa(runtime.GOMAXPROCS(0))},
-		r.buildFlags(), r.patterns, []string{"./" + referencePackage})
-	cmd := exec.Command("go", args...)
-	cmd.Env = append(slices.Clip(env), "GOMAXPROCS=1") // One thread for each package takes less processor time.
+// choosePackages returns the folders of the packages whose tests run, with the reference package.
+func choosePackages(r request, env []string, b budgets) (folders []string, err error) {
+	// An error includes a pattern that names no package. go test reports it.
+	const format = `{{if or .TestGoFiles .XTestGoFiles .Error}}{{.ImportPath}}{{end}}`
+	out, err := goList(env, slices.Concat([]string{"-f", format}, r.buildFlags(), r.patterns))
+	if err != nil {
+		return nil, err
+	}
+	var omitted []string
+	for name := range strings.FieldsSeq(out) {
+		folder := strings.TrimPrefix(name, modulePath+"/")
+		if b.omitted[folder] && !slices.Contains(r.patterns, "./"+folder) {
+			omitted = append(omitted, folder)
+		} else {
+			folders = append(folders, folder)
+		}
+	}
+	if len(omitted) > 0 {
+		fmt.Printf("%s leaves these packages to a later tier: %s\n", budgetFile, strings.Join(omitted, " "))
+	}
+	if len(folders) == 0 {
+		return nil, fmt.Errorf("no tests match %s", strings.Join(r.patterns, " "))
+	}
+	if !slices.Contains(folders, referencePackage) {
+		folders = append(folders, referencePackage)
+	}
+	return folders, nil
+}
+
+// compile fills Go's build cache, so that the compiler doesn't compete with the tests. go test reports what doesn't compile.
+func compile(r request, env, folders []string) error {
+	args := append(r.buildFlags(), "-export", "-test", "-p="+strconv.Itoa(runtime.GOMAXPROCS(0)))
+	env = append(slices.Clip(env), "GOMAXPROCS=1") // One thread for each package takes less processor time.
+	_, err := goList(env, append(args, asPatterns(folders)...))
+	return err
+}
+
+func goList(env, args []string) (string, error) {
+	cmd := exec.Command("go", append([]string{"list", "-e"}, args...)...)
+	cmd.Env = env
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return nil, fmt.Errorf("go list: %w", err)
+		return "", fmt.Errorf("go list: %w", err)
 	}
-	for name := range strings.FieldsSeq(string(out)) {
-		folders = append(folders, strings.TrimPrefix(name, modulePath+"/"))
+	return string(out), nil
+}
+
+func asPatterns(folders []string) (patterns []string) {
+	for _, folder := range folders {
+		patterns = append(patterns, "./"+folder)
 	}
-	if len(folders) == 1 && !slices.Contains(r.patterns, "./"+referencePackage) {
-		return nil, fmt.Errorf("no tests match %s", strings.Join(r.patterns, " "))
-	}
-	return folders, nil
+	return patterns
 }
 
 const modulePath = "github.com/atolldb/atoll"
@@ -193,8 +228,5 @@ func (b batch) args(r request, binaries string) []string {
 	if b.uncached {
 		args = append(args, "-count=1")
 	}
-	for _, folder := range b.packages {
-		args = append(args, "./"+folder)
-	}
-	return append(args, r.flags...)
+	return slices.Concat(args, asPatterns(b.packages), r.flags)
 }

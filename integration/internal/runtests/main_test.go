@@ -133,4 +133,7 @@ func TestReruns(t *testing.T) {
 	m.expect("it is cached again", passed, `plain\s+\(cached\)`)
 	m.write("plain/b_test.go", "not Go")
 	m.expect("a test doesn't compile", failed, `b_test.go:1`)
+	m.write(budgetFile, "* 1 1 1\nplain omit - -")
+	m.expect("its package is omitted", passed, `later tier: plain`)
+	medium.expect("the next tier has it", failed, `b_test.go:1`)
 }
