@@ -166,6 +166,7 @@ func TestListsSeek(t *testing.T) {
 }
 
 func TestCostlyPatternDeletesNothing(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	b := newKeysBench(t)
 	match := strings.Repeat("a", 1000) + "b"
 	b.do("MSET", "0"+match, "v", strings.Repeat("a", 100_000), "v")

@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/timeseries"
 	"github.com/atolldb/atoll/datanode/internal/timeseries/chunk"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -53,6 +54,7 @@ func TestSeriesOverviewOfExtremes(t *testing.T) {
 
 // A large series is covered from end to end, but not read in full.
 func TestSeriesOverviewIsBounded(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	b := newKeysBench(t)
 	var tx store.Tx
 	var ts timeseries.Series

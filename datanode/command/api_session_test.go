@@ -264,6 +264,7 @@ func apiStepIsBoundedOverExpiredKeys(t *testing.T) {
 }
 
 func TestAPIPageIsBoundedOverExpiredFields(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	bubbletest.Run(t, apiPageIsBoundedOverExpiredFields) // With real timers, the sweeper might delete them first.
 }
 

@@ -168,6 +168,7 @@ func TestScriptsThatStayOnTheLoop(t *testing.T) {
 
 // TestServingBlockedClientsKeepsFrequencies: the script is cheap, but one outcome serves clients whose commands use up the budget.
 func TestServingBlockedClientsKeepsFrequencies(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	const calls = 600
 	b := newCoinBench(t)
 	b.Executor.SetRequestBudget(func() time.Duration { return 20 * time.Microsecond })

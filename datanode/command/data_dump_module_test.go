@@ -13,6 +13,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/refusal"
 	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -130,6 +131,7 @@ func TestDumpModules(t *testing.T) {
 
 // A malformed value, or one beyond a limit, is refused, and the key keeps its value.
 func TestRestoreBadModules(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	const bad, deep, large = "-ERR Bad data format", "limit is 127 nested", "limit is 67108864 bytes"
 	cbor := func(data string) string { return moduleValue(rdb.ModuleJSON, 4, stringItem(data)) }
 	filter := func(items ...string) string { return moduleValue(rdb.ModuleBloom, 4, items...) }

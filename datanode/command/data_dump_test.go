@@ -59,6 +59,7 @@ func TestRestoreTooLarge(t *testing.T) {
 // TestDamagedDumps flips bits in dumps of all types, truncates some, and recomputes the checksums. A restored value must be consistent, and
 // a refused dump must change nothing.
 func TestDamagedDumps(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	b := commandtest.New(t)
 	b.Env.Data.Limits = datatype.LimitsOf(8, 200)
 	s := b.Session(t, commandtest.AWriteSecret)

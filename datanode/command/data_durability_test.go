@@ -40,6 +40,7 @@ func TestJSONIsDurable(t *testing.T) {
 }
 
 func TestBloomIsDurable(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	items := numberedItems(120)
 	m := checkDurable(t, [][]string{
 		{"BF.RESERVE", "inline", "0.01", "2"},

@@ -9,6 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -60,6 +61,7 @@ func TestDamagedSortedIntsAreNotRestored(t *testing.T) {
 
 // HRANGEBYLEX needs memory for the fields up to the end of its page, and not for the whole range.
 func TestHRangeByLexMemory(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	b := commandtest.NewWith(t, command.All(), command.Limits{BudgetBytes: 4 << 20})
 	s := b.Session(t, commandtest.AWriteSecret)
 	for i := range 200 {

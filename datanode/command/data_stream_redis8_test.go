@@ -181,6 +181,7 @@ func TestStreamReferenceChecksAreBounded(t *testing.T) {
 
 // CLAIM examines a bounded number of pending entries, which its keys share, and starts with the lowest ids.
 func TestStreamClaimScanIsBounded(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	b := commandtest.NewFrozen(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	expect(t, b, s, "XADD s 1 f v", "$3", "XADD s 2 f v", "$3", "XADD s 3 f v", "$3", "XGROUP CREATE s g 0", "+OK", "XGROUP CREATE empty g 0 MKSTREAM", "+OK",

@@ -8,6 +8,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/datatype/datatypetest"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // Covers stream behavior in which Redis 7.2 differs from 7.0, the version that the transcripts are compared with. A read creates its
@@ -149,6 +150,7 @@ func TestStreamGivenIDs(t *testing.T) {
 
 // Runs the stream commands on a stream that is far larger than a Redis stream node, with a large entry and many pending entries.
 func TestLargeStreams(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	const n = 3000

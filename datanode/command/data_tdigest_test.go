@@ -28,6 +28,7 @@ func tdigestAdd(key string, n int) string {
 }
 
 func TestTDigestIsDurable(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	m := checkDurable(t, [][]string{
 		line("TDIGEST.CREATE inline"), line("TDIGEST.ADD inline 1 2"), line("TDIGEST.CREATE spread"),
 		line(tdigestAdd("spread", 100)), // Fills the first piece.

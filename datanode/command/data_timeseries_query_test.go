@@ -14,6 +14,7 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -92,6 +93,7 @@ func TestSeriesQueryIsChargedToTheMemoryBudget(t *testing.T) {
 
 // TestSeriesQueryWorkIsBounded uses a clock on which every query times out that does enough work to look at it.
 func TestSeriesQueryWorkIsBounded(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	const timeout = "-LIMIT time: the query has run for longer than 1m0s"
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)

@@ -28,6 +28,7 @@ func slowGauge(ms float64) float64 {
 }
 
 func TestSeriesIsDurable(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	var writes [][]string
 	for _, text := range []string{
 		"SET inline v", // A series is always spread.

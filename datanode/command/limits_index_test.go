@@ -68,6 +68,7 @@ func TestConcurrentIndexedWritesStayWithinTheQuota(t *testing.T) {
 
 // Commands that are allowed in a full namespace may add index rows only within the margin.
 func TestIndexRowsOfARename(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	b, s := withDocIndex(t)
 	expect(t, b, s, taggedDoc("small", 100), ":1", taggedDoc("large", 30_000), ":1")
 	bound(t, b, &atollpb.Limits{Bytes: hard(uint64(bytesOfA(b)))})

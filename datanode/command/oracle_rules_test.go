@@ -122,6 +122,7 @@ func sameDenial(v compare.Value) string {
 // TestRulesAsRedis compares ACL DRYRUN with redis-server's, for random rules and a random call of every command that both
 // have and that the role allows. redis-server also gets the rules as ACL LIST shows them, and must answer the same again.
 func TestRulesAsRedis(t *testing.T) {
+	sizetest.MediumOrLong(t)
 	redis := compare.Redis(t)()
 	b, _, free := withRules(t, "")
 	atoll := &memoryServer{tb: t, bench: b, session: free}

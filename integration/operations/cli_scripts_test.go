@@ -33,7 +33,7 @@ import (
 )
 
 // mediumScripts are the transcripts that the medium tier runs. Each line starts the program, so the others are left to the long tier.
-var mediumScripts = []string{"api", "await", "config", "issuers", "man", "ns", "token"}
+var mediumScripts = []string{"await", "config", "issuers", "man", "ns", "token"}
 
 // clusterScripts are the transcripts that start further nodes, and so need timeouts that outlast a busy machine's stalls.
 var clusterScripts = []string{"api", "cluster", "group", "meta", "shards", "tls"}

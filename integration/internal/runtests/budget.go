@@ -150,7 +150,7 @@ func byCost(costs map[string]time.Duration) []string {
 func (b budgets) printMostExpensive(out io.Writer, costs map[string]time.Duration) {
 	unit := costs[referencePackage]
 	if unit == 0 {
-		fmt.Fprintln(out, "\nNo budget was checked, because the reference package was not measured. That needs Linux, and no -run.")
+		fmt.Fprintln(out, "\nNo budget was checked: that needs Linux, and a run without -run.")
 		return
 	}
 	var total time.Duration
