@@ -13,13 +13,11 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/internal/sampletest"
-	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // TestRepliesDontDependOnNeighbours sends every command to two nodes with the same clock. On one of them another tenant is busy. A reply that
 // differs shows a counter that namespaces share.
 func TestRepliesDontDependOnNeighbours(t *testing.T) {
-	sizetest.MediumOrLong(t)
 	// These fields are random, or depend on real time.
 	ids := regexp.MustCompile(`\b(id|age|idle)=-?\d+|^\$\d+|uptime_in_\w+:\d+|rdb_last_save_time:\d+|expired_\w+:\d+|FULLRESYNC \w+`)
 	commands := sampletest.Cases(t, 60, leaves())
