@@ -87,7 +87,6 @@ func TestLostWrites(t *testing.T) {
 		a.AwaitReply(shop, "GET taken", "newer")
 		a.WaitLog("this node has writes that the cluster lost")
 		a.WaitLog("acme=8 shop=2")
-		meta.AwaitOutput("acme", "lost", "show", "data-1") // The service's connection to the node may be in a backoff of up to a second.
 		want := []string{
 			"acme changed string written changed", "acme hash hash written unchanged", "acme list list written unchanged", "acme removed  removed unchanged",
 			"acme set set written unchanged", "acme stream stream written unchanged", "acme timed string written unchanged", "acme zset zset written unchanged",

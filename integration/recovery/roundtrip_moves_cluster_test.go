@@ -138,8 +138,6 @@ func (c *recoveryCluster) loseWrites(write func(*redis.Client)) (node string) {
 	primary.Start()
 	c.awaitReplica(g, primary)
 	awaitScheduledSaves(primary, saves+1) // The full sync has begun a new log, which needs a save of its own.
-	// The service's connection to the node may be in a backoff of up to a second.
-	c.meta.AwaitOutput("", "lost", "show", g.IDs[at])
 	return g.IDs[at]
 }
 
