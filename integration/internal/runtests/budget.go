@@ -2,15 +2,12 @@ package main
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"maps"
 	"math"
 	"os"
-	"path/filepath"
 	"runtime"
 	"slices"
 	"strconv"
@@ -37,15 +34,9 @@ type budgets struct {
 	column    string             // Empty if this kind of run has no budgets.
 	multiples map[string]float64 // By folder.
 	omitted   map[string]bool    // The packages that this kind of run doesn't even compile, unless they are named.
-
-	// measured has the last multiple of each package, and is stored in measuredFile. The tests of a package that exceeds its budget
-	// have passed, so without this record the next run would take them from Go's test cache, and succeed.
-	measured     map[string]float64
-	measuredFile string
 }
 
-// loadBudgets reads the budgets, and the last measurements from dir.
-func loadBudgets(r request, dir string) (b budgets, err error) {
+func loadBudgets(r request) (b budgets, err error) {
 	b.column = budgetColumn(r)
 	if b.column == "" {
 		return b, nil
@@ -57,18 +48,6 @@ func loadBudgets(r request, dir string) (b budgets, err error) {
 	b.multiples, b.omitted, err = parseBudgets(string(text), b.column)
 	if err != nil {
 		return b, fmt.Errorf("%s: %w", budgetFile, err)
-	}
-	b.measured = map[string]float64{}
-	b.measuredFile = filepath.Join(dir, b.column+".json")
-	text, err = os.ReadFile(b.measuredFile)
-	if errors.Is(err, fs.ErrNotExist) {
-		return b, nil
-	}
-	if err == nil {
-		err = json.Unmarshal(text, &b.measured)
-	}
-	if err != nil {
-		return b, fmt.Errorf("read %s, which you may delete: %w", b.measuredFile, err)
 	}
 	return b, nil
 }
@@ -90,6 +69,7 @@ func budgetColumn(r request) string {
 func parseBudgets(text, column string) (multiples map[string]float64, omitted map[string]bool, err error) {
 	multiples = map[string]float64{}
 	omitted = map[string]bool{}
+	seen := map[string]bool{}
 	for i, line := range strings.Split(text, "\n") {
 		line, _, _ = strings.Cut(line, "#")
 		fields := strings.Fields(line)
@@ -99,6 +79,10 @@ func parseBudgets(text, column string) (multiples map[string]float64, omitted ma
 		if len(fields) != 1+len(budgetColumns) {
 			return nil, nil, fmt.Errorf("line %d: want a package and its budgets for %s", i+1, strings.Join(budgetColumns, ", "))
 		}
+		if seen[fields[0]] {
+			return nil, nil, fmt.Errorf("line %d: %s has a budget already", i+1, fields[0])
+		}
+		seen[fields[0]] = true
 		field := fields[1+slices.Index(budgetColumns, column)]
 		if field == "-" {
 			continue
@@ -110,9 +94,6 @@ func parseBudgets(text, column string) (multiples map[string]float64, omitted ma
 		multiple, err := strconv.ParseUint(field, 10, 16)
 		if err != nil || multiple == 0 {
 			return nil, nil, fmt.Errorf("line %d: the budget %q is not a whole number from 1 to 65535", i+1, field)
-		}
-		if multiples[fields[0]] != 0 {
-			return nil, nil, fmt.Errorf("line %d: %s has a budget already", i+1, fields[0])
 		}
 		multiples[fields[0]] = float64(multiple)
 	}
@@ -126,9 +107,6 @@ func parseBudgets(text, column string) (multiples map[string]float64, omitted ma
 func (b budgets) of(folder string) float64 {
 	return cmp.Or(b.multiples[folder], b.multiples[defaultRow])
 }
-
-// isExceeded reports whether a package's last measurement is above its budget.
-func (b budgets) isExceeded(folder string) bool { return b.measured[folder] > b.of(folder) }
 
 // sortForRun puts the reference package first, so that an interrupted run has a unit. The packages with the largest budgets follow,
 // so that none of them is left running alone at the end.
@@ -149,48 +127,34 @@ func byCost(costs map[string]time.Duration) []string {
 
 func (b budgets) printMostExpensive(out io.Writer, costs map[string]time.Duration) {
 	unit := costs[referencePackage]
-	if unit == 0 {
-		fmt.Fprintln(out, "\nNo budget was checked: that needs Linux, and a run without -run.")
+	if len(costs) == 0 {
+		fmt.Fprintln(out, "\nNo processor time was measured: that needs Linux, and a test that isn't cached or very short.")
 		return
 	}
 	var total time.Duration
 	for _, cost := range costs {
 		total += cost
 	}
-	fmt.Fprintf(out, "\nThe tests that ran took %.0f s of processor time, and the reference package %.1f s. The most expensive packages:\n", total.Seconds(), unit.Seconds())
+	fmt.Fprintf(out, "\nThe tests that ran took %.0f s of processor time", total.Seconds())
+	if unit > 0 {
+		fmt.Fprintf(out, ", and the reference package %.1f s", unit.Seconds())
+	}
+	fmt.Fprintln(out, ". The most expensive packages:")
 	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(table, "seconds\tmultiple\tbudget\t  package")
 	folders := byCost(costs)
 	for _, folder := range folders[:min(len(folders), packagesPrinted)] {
-		budget := "-"
-		if b.column != "" {
+		multiple, budget := "-", "-"
+		if b.column != "" && unit > 0 {
+			multiple = fmt.Sprintf("%.1f", float64(costs[folder])/float64(unit))
 			budget = fmt.Sprint(b.of(folder))
 		}
-		fmt.Fprintf(table, "%.1f\t%.1f\t%s\t  %s\n", costs[folder].Seconds(), float64(costs[folder])/float64(unit), budget, folder)
+		fmt.Fprintf(table, "%.1f\t%s\t%s\t  %s\n", costs[folder].Seconds(), multiple, budget, folder)
 	}
 	_ = table.Flush() // There is no other place to report an error.
 	if b.column == "" {
 		fmt.Fprintln(out, "No budget applies to this tier or these flags.")
 	}
-}
-
-// record stores the multiples of the packages that have run. Those of an interrupted run may be too low, and so only raise a record.
-func (b budgets) record(costs map[string]time.Duration, interrupted bool) error {
-	unit := costs[referencePackage]
-	if b.column == "" || unit == 0 {
-		return nil
-	}
-	for folder, cost := range costs {
-		multiple := float64(cost) / float64(unit)
-		if !interrupted || multiple > b.measured[folder] {
-			b.measured[folder] = multiple
-		}
-	}
-	text, err := json.MarshalIndent(b.measured, "", "\t")
-	if err != nil {
-		return err
-	}
-	return os.WriteFile(b.measuredFile, text, 0o644)
 }
 
 // check returns an error for each package that has run, and has exceeded its budget.

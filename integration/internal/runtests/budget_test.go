@@ -37,6 +37,7 @@ func TestParseBudgets(t *testing.T) {
 		"* 1 2 3\na 1 omit 1": `line 2: the budget "omit" is not`,
 		"* 1 0 3":             `line 1: the budget "0" is not`,
 		"* 1 2 3\n* 1 2 3":    "line 2: * has a budget already",
+		"a omit - -\na 1 2 3": "line 2: a has a budget already",
 		"a 1 2 3":             "the row * has no budget for medium",
 	} {
 		multiples, _, err := parseBudgets(text, "medium")
@@ -66,18 +67,8 @@ func TestBudgetColumn(t *testing.T) {
 }
 
 func TestExceededBudgetIsRememberedUntilItIsMet(t *testing.T) {
-	t.Setenv("ATOLL_MEDIUM", "")
-	t.Setenv("ATOLL_LONG", "")
-	t.Chdir(t.TempDir())
-	load := func(text string) budgets {
-		module{t: t, dir: "."}.write(budgetFile, text)
-		b, err := loadBudgets(request{}, ".")
-		if err != nil {
-			t.Fatal(err)
-		}
-		return b
-	}
-	const usual = "* 2 2 2\na/large 5 - -"
+	b := budgets{column: "quick", multiples: map[string]float64{defaultRow: 2, "a/large": 5}}
+	measured := measurements{dir: t.TempDir(), column: b.column}
 	type costs = map[string]time.Duration
 	for _, run := range []struct {
 		costs       costs
@@ -91,20 +82,20 @@ func TestExceededBudgetIsRememberedUntilItIsMet(t *testing.T) {
 		{costs{referencePackage: 10, "a/new": 1}, true, "", true},
 		{costs{referencePackage: 20, "a/new": 21}, false, "", false},
 	} {
-		b := load(usual)
-		if err := b.record(run.costs, run.interrupted); err != nil {
+		if err := measured.record(run.costs, run.interrupted); err != nil {
 			t.Fatal(err)
 		}
 		err := b.check(run.costs)
 		if (err != nil) != (run.failure != "") || !strings.Contains(fmt.Sprint(err), run.failure) {
 			t.Errorf("%v: got %v, want %q", run.costs, err, run.failure)
 		}
-		if got := load(usual).isExceeded("a/new"); got != run.exceeded {
-			t.Errorf("%v: isExceeded is %t", run.costs, got)
+		if got := measured.last("a/new") > b.of("a/new"); got != run.exceeded {
+			t.Errorf("%v: the record exceeds the budget: %t", run.costs, got)
 		}
 	}
-	if !load("* 1 1 1").isExceeded("a/new") {
-		t.Error("a lower budget doesn't apply to the last measurement")
+	module{t: t, dir: "/"}.write(measured.file("a/new"), "")
+	if got := measured.last("a/new"); got <= b.of("a/new") {
+		t.Errorf("a truncated record counts as %v, which is within the budget", got)
 	}
 }
 

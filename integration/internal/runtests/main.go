@@ -7,6 +7,7 @@
 // It sets no flag that changes how the product is compiled, so it shares Go's build cache with `go run` and `go test`.
 //
 // The arguments are package patterns, by default ./..., followed by flags of go test. It must run in the module's root.
+// In the quick tier, a pattern with "..." leaves out the packages that .ci/budgets marks with "omit".
 package main
 
 import (
@@ -21,6 +22,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/atolldb/atoll/internal/simtest"
@@ -56,6 +58,14 @@ func parseArgs(args []string) request {
 }
 
 func (r request) race() bool { return slices.Contains(r.flags, "-race") }
+
+// names reports whether a pattern is the package's own folder or import path.
+func (r request) names(folder string) bool {
+	return slices.ContainsFunc(r.patterns, func(pattern string) bool {
+		pattern = path.Clean(pattern)
+		return pattern == folder || strings.HasSuffix(pattern, "/"+folder)
+	})
+}
 
 // buildFlags returns the flags that choose what is compiled. The tag only concerns tests: with it and simtest.LinkerFlag, a test
 // binary runs its simulations itself.
@@ -106,7 +116,7 @@ func run(r request) error {
 		return err
 	}
 	defer binaries.Close()
-	budgets, err := loadBudgets(r, binaries.Name())
+	budgets, err := loadBudgets(r)
 	if err != nil {
 		return err
 	}
@@ -114,18 +124,26 @@ func run(r request) error {
 	if err != nil {
 		return err
 	}
-	if err := compile(r, env, packages); err != nil {
+	measured := measurements{column: budgets.column}
+	measured.dir, err = cacheDir("measurements")
+	if err != nil {
 		return err
 	}
+	measured.buildIDs, err = compile(r, env, packages)
+	if err != nil {
+		return err
+	}
+	wasOverBudget := func(folder string) bool { return measured.last(folder) > budgets.of(folder) }
 	budgets.sortForRun(packages)
 
-	// Ctrl-C also reaches go test. This process stays to record the costs, because the finished packages are cached by then.
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	// After a signal, this process stays to record the costs, because the finished packages are cached by then.
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	costs := map[string]time.Duration{}
 	var failures []error
-	for _, b := range splitIntoBatches(packages, budgets.isExceeded) {
-		cmd := exec.Command("go", b.args(r, binaries.Name())...)
+	for _, b := range splitIntoBatches(packages, wasOverBudget) {
+		cmd := exec.CommandContext(ctx, "go", b.args(r, binaries.Name())...)
+		cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 		cmd.Env = env
 		cmd.Stdout = os.Stdout
 		cmd.Stderr = os.Stderr
@@ -133,14 +151,15 @@ func run(r request) error {
 			failures = append(failures, fmt.Errorf("go test: %w", err))
 		}
 		if ctx.Err() != nil {
-			return errors.Join(context.Cause(ctx), budgets.record(costs, true))
+			return errors.Join(context.Cause(ctx), measured.record(costs, true))
 		}
 	}
 	budgets.printMostExpensive(os.Stdout, costs)
-	return errors.Join(append(failures, budgets.record(costs, false), budgets.check(costs))...)
+	return errors.Join(append(failures, measured.record(costs, len(failures) > 0), budgets.check(costs))...)
 }
 
-// choosePackages returns the folders of the packages whose tests run, with the reference package.
+// choosePackages returns the folders of the packages whose tests run. It adds the reference package only if budgets apply,
+// because that package would refuse the flags of other packages' tests.
 func choosePackages(r request, env []string, b budgets) (folders []string, err error) {
 	// An error includes a pattern that names no package. go test reports it.
 	const format = `{{if or .TestGoFiles .XTestGoFiles .Error}}{{.ImportPath}}{{end}}`
@@ -151,7 +170,7 @@ func choosePackages(r request, env []string, b budgets) (folders []string, err e
 	var omitted []string
 	for name := range strings.FieldsSeq(out) {
 		folder := strings.TrimPrefix(name, modulePath+"/")
-		if b.omitted[folder] && !slices.Contains(r.patterns, "./"+folder) {
+		if b.omitted[folder] && !r.names(folder) {
 			omitted = append(omitted, folder)
 		} else {
 			folders = append(folders, folder)
@@ -163,18 +182,28 @@ func choosePackages(r request, env []string, b budgets) (folders []string, err e
 	if len(folders) == 0 {
 		return nil, fmt.Errorf("no tests match %s", strings.Join(r.patterns, " "))
 	}
-	if !slices.Contains(folders, referencePackage) {
+	if b.column != "" && !slices.Contains(folders, referencePackage) {
 		folders = append(folders, referencePackage)
 	}
 	return folders, nil
 }
 
 // compile fills Go's build cache, so that the compiler doesn't compete with the tests. go test reports what doesn't compile.
-func compile(r request, env, folders []string) error {
-	args := append(r.buildFlags(), "-export", "-test", "-p="+strconv.Itoa(runtime.GOMAXPROCS(0)))
+// It returns the build id of each folder's tests.
+func compile(r request, env, folders []string) (buildIDs map[string]string, err error) {
+	args := append(r.buildFlags(), "-export", "-test", "-f={{.ImportPath}} {{.BuildID}}", "-p="+strconv.Itoa(runtime.GOMAXPROCS(0)))
 	env = append(slices.Clip(env), "GOMAXPROCS=1") // One thread for each package takes less processor time.
-	_, err := goList(env, append(args, asPatterns(folders)...))
-	return err
+	out, err := goList(env, append(args, asPatterns(folders)...))
+	if err != nil {
+		return nil, err
+	}
+	buildIDs = map[string]string{}
+	for line := range strings.SplitSeq(out, "\n") {
+		if name, id, isTest := strings.Cut(line, ".test "); isTest {
+			buildIDs[strings.TrimPrefix(name, modulePath+"/")] = id
+		}
+	}
+	return buildIDs, nil
 }
 
 func goList(env, args []string) (string, error) {

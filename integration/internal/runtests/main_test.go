@@ -47,6 +47,12 @@ type module struct {
 	dir     string
 	program string
 	env     []string
+	args    []string
+}
+
+func (m module) withArgs(args ...string) module {
+	m.args = args
+	return m
 }
 
 func (m module) write(name, text string) {
@@ -72,7 +78,7 @@ func (m module) writeTest(folder, body string) {
 // expect runs the program, and matches its output and its error against regular expressions.
 func (m module) expect(step string, patterns ...string) {
 	m.t.Helper()
-	cmd := exec.CommandContext(m.t.Context(), m.program)
+	cmd := exec.CommandContext(m.t.Context(), m.program, m.args...)
 	cmd.Dir = m.dir
 	cmd.Env = m.env
 	out, err := cmd.CombinedOutput()
@@ -128,12 +134,23 @@ func TestReruns(t *testing.T) {
 	m.writeTest("plain", "burn(3000)")
 	m.expect("a package is too expensive", failed, `plain took \S+ times`)
 	m.expect("it is still too expensive", failed, `plain took \S+ times`)
+	m.writeTest("plain", "burn(400)")
+	m.expect("another version of it is cheap", passed)
+	m.writeTest("plain", "burn(3000)")
+	m.expect("the expensive version is back", failed, `plain took \S+ times`)
 	m.write(budgetFile, "* 1 1 1\nplain 50 - -")
 	m.expect("its budget is raised", passed)
 	m.expect("it is cached again", passed, `plain\s+\(cached\)`)
+	m.write(budgetFile, "* 1 1 1")
+	m.expect("its budget is lowered", failed, `plain took \S+ times`)
+	m.write("outside/b_test.go", `package outside; import "flag"; var _ = flag.Bool("own", false, "")`)
+	m.withArgs("./outside", "-own").expect("a package has its own flag", passed)
 	m.write("plain/b_test.go", "not Go")
 	m.expect("a test doesn't compile", failed, `b_test.go:1`)
 	m.write(budgetFile, "* 1 1 1\nplain omit - -")
 	m.expect("its package is omitted", passed, `later tier: plain`)
+	for _, pattern := range []string{"./plain", "./plain/", modulePath + "/plain", m.dir + "/plain"} {
+		m.withArgs("./outside", pattern).expect("it is named as "+pattern, failed, `b_test.go:1`)
+	}
 	medium.expect("the next tier has it", failed, `b_test.go:1`)
 }
