@@ -2,17 +2,32 @@ package metadata
 
 import (
 	"context"
+	"slices"
+	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/atolldb/atoll/metadata/consensus"
+	"github.com/atolldb/atoll/rpc"
 )
+
+// redialTimeout limits how long a request waits for a node that was unreachable before, and is silent now.
+const redialTimeout = 500 * time.Millisecond
 
 // dataConnections connects the admin API to data nodes.
 type dataConnections struct {
 	shared  *consensus.Peers
-	options []grpc.DialOption // The options with which shared dials.
+	options []grpc.DialOption // For the connections of single calls.
+}
+
+// newDataConnections takes the options with which shared dials.
+func newDataConnections(shared *consensus.Peers, options []grpc.DialOption, scale rpc.TimeoutScale) dataConnections {
+	timeout := scale.Scale(redialTimeout)
+	params := grpc.ConnectParams{MinConnectTimeout: timeout, Backoff: backoff.DefaultConfig}
+	params.Backoff.BaseDelay = timeout // gRPC allows an attempt the longer of the two times.
+	return dataConnections{shared: shared, options: append(slices.Clip(options), grpc.WithConnectParams(params))}
 }
 
 func (d dataConnections) get(addr string) (grpc.ClientConnInterface, error) {
@@ -27,7 +42,7 @@ func (d dataConnections) get(addr string) (grpc.ClientConnInterface, error) {
 //
 // After a failed attempt to connect, gRPC answers every call with that attempt's error until its backoff ends. The admin API doesn't
 // retry, so it would report a node as down that has restarted and serves clients. Waiting for the shared connection instead would
-// delay each request to a node that is down.
+// delay the requests to a node whose port refuses connections.
 type dataConn struct {
 	*grpc.ClientConn
 	addr    string

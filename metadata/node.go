@@ -168,7 +168,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 		ClientURL: c.ClientURL, OwnClientURL: c.OwnClientURL, SignIn: provider, Issuers: issuers, ConsoleURL: c.ConsoleURL,
 		ShardLoads: n.control.ShardLoads, PlanPromotion: n.control.PlanPromotion, CheckSwitch: switches.Check, DescribeSwitch: switches.Describe,
 		PromoteRegion: coordinator.Promote, LocalState: coordinator.LocalState,
-		DataConn: dataConnections{shared: raft.Peers(), options: config.DialOptions}.get,
+		DataConn: newDataConnections(raft.Peers(), config.DialOptions, c.TimeoutScale).get,
 	})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("make the admin API: %w", err), raft.Close())

@@ -6,6 +6,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
+	"github.com/atolldb/atoll/internal/machine/machinetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -24,16 +25,19 @@ func TestRequestsReachARestartedNode(t *testing.T) {
 			"restores":    func() error { return errorOf(admin.NamespaceRestores(ctx, "acme")) },
 			"keys":        func() error { return errorOf(admin.Keys(ctx, "acme", adminapi.KeyQuery{})) },
 		}
-		// A backoff can't end just in time after each of these outages.
-		for _, outage := range []time.Duration{3000 * time.Millisecond, 3300 * time.Millisecond, 3600 * time.Millisecond} {
-			node.Kill()
+		requireErrors := func(state string, within time.Duration) {
 			for name, request := range requests {
 				began := time.Now()
 				err := request()
-				if took := time.Since(began); err == nil || took > 100*time.Millisecond {
-					t.Errorf("%s while the node is down: got %v after %v, want an error at once", name, err, took)
+				if took := time.Since(began); err == nil || took > within {
+					t.Errorf("%s while the node is %s: got %v after %v, want an error within %v", name, state, err, took, within)
 				}
 			}
+		}
+		// The outages differ in length, so that at least one restart falls within a backoff.
+		for _, outage := range []time.Duration{3000 * time.Millisecond, 3300 * time.Millisecond, 3600 * time.Millisecond} {
+			node.Kill()
+			requireErrors("down", 100*time.Millisecond)
 			time.Sleep(outage)
 			node.Start()
 			node.AwaitReply(token, "SET k v", "OK")
@@ -43,6 +47,10 @@ func TestRequestsReachARestartedNode(t *testing.T) {
 				}
 			}
 		}
+		node.Kill()
+		requireErrors("down", 100*time.Millisecond)
+		g.Meta.LinkTo(node).Set(machinetest.Hangs)
+		requireErrors("silent", 600*time.Millisecond)
 	})
 }
 
