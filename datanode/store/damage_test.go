@@ -25,7 +25,7 @@ import (
 
 // harms is the number of disks with random damage. For a long run:
 //
-//	go test ./datanode/store -run TestDamage$ -harms 20000 -timeout 1h
+//	ATOLL_LONG=1 go test ./datanode/store -run TestDamage$ -harms 20000 -timeout 1h
 var harms = flag.Int("harms", 0, "randomly damaged disks in TestDamage (0: the default of the test tier)")
 
 // harm is a way to damage a file.

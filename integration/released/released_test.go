@@ -73,7 +73,9 @@ func TestReleasedData(t *testing.T) { forEachRelease(t, checkReleasedData) }
 func checkReleasedData(t *testing.T, r release) {
 	for _, form := range r.forms() {
 		t.Run(form.name, func(t *testing.T) {
-			switch isLast, isKilled := r == lastRelease(), form.name == "killed"; {
+			isLast := r == lastRelease()
+			isKilled := form.name == "killed"
+			switch {
 			case !isLast && !isKilled:
 				sizetest.LongOnly(t)
 			case !isLast || !isKilled:

@@ -24,7 +24,7 @@ func Main(m *testing.M) {
 	if err := flag.Set("test.parallel", strconv.Itoa(2*runtime.GOMAXPROCS(0))); err != nil {
 		panic(err)
 	}
-	if m.Run() != 0 || HasTestFilter() {
+	if m.Run() != 0 || HasTestFilter() || flag.Lookup("test.list").Value.String() != "" {
 		return
 	}
 	if missing := missingCases(); len(missing) > 0 {

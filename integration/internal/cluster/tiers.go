@@ -9,7 +9,7 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// namedCases records for each case that LongOnlyExcept was given whether a subtest has had that name.
+// namedCases records for each case that RecordCase was given whether a subtest has had that name.
 var namedCases = struct {
 	sync.Mutex
 	found map[string]bool
@@ -21,17 +21,21 @@ func LongOnlyExcept(t *testing.T, names ...string) {
 	t.Helper()
 	test, _, _ := strings.Cut(t.Name(), "/")
 	listed := false
-	namedCases.Lock()
 	for _, name := range names {
 		matches := strings.HasSuffix(t.Name(), "/"+name)
-		key := test + "/" + name
-		namedCases.found[key] = namedCases.found[key] || matches
+		RecordCase(test+"/"+name, matches)
 		listed = listed || matches
 	}
-	namedCases.Unlock()
 	if !listed {
 		sizetest.LongOnly(t)
 	}
+}
+
+// RecordCase makes Main fail unless some call reports the named test as found.
+func RecordCase(name string, found bool) {
+	namedCases.Lock()
+	defer namedCases.Unlock()
+	namedCases.found[name] = namedCases.found[name] || found
 }
 
 // missingCases returns the names that have matched no subtest.

@@ -19,15 +19,19 @@ type Tiers struct {
 // packageTiers is nil unless the package's TestMain calls Main.
 var packageTiers *Tiers
 
-// Main is like cluster.Main, and applies the tiers to each call of Run.
+// Main is like cluster.Main, and applies the tiers to each call of Run. It fails if a simulation of the quick tier is missing.
 func Main(m *testing.M, tiers Tiers) {
 	packageTiers = &tiers
+	for _, name := range tiers.Quick {
+		cluster.RecordCase(name, false)
+	}
 	cluster.Main(m)
 }
 
 // skipIfLater skips a simulation that belongs to a later tier.
 func (tiers *Tiers) skipIfLater(t *testing.T) {
 	t.Helper()
+	cluster.RecordCase(t.Name(), true)
 	test, _, _ := strings.Cut(t.Name(), "/")
 	var cases []string
 	for _, name := range slices.Concat(tiers.Quick, tiers.Medium) {
