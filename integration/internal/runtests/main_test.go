@@ -66,13 +66,14 @@ func (m module) write(name, text string) {
 	}
 }
 
-// writeTest gives a package one test, which may call burn to use milliseconds of processor time.
+// writeTest gives a package one test, which may call burn to use milliseconds of processor time. The test logs the
+// module's directory, so that Go's test cache has no result for it from an earlier module.
 func (m module) writeTest(folder, body string) {
 	m.write(folder+"/a_test.go", fmt.Sprintf(`package %s
 		import ("os"; "os/exec"; "syscall"; "testing")
 		var _, _ = os.Getenv, exec.Command
 		func burn(ms int64) { for u := new(syscall.Rusage); u.Utime.Nano()+u.Stime.Nano() < ms*1e6; { syscall.Getrusage(0, u) } }
-		func TestA(t *testing.T) { %s }`, path.Base(folder), body))
+		func TestA(t *testing.T) { t.Log(%q); %s }`, path.Base(folder), m.dir, body))
 }
 
 // expect runs the program, and matches its output and its error against regular expressions.
@@ -123,7 +124,7 @@ func TestReruns(t *testing.T) {
 	medium.env = append(slices.Clip(m.env), "ATOLL_MEDIUM=1")
 	medium.expect("another tier", passed, `plain\s+\d`)
 	m.expect("the first tier again", passed, `plain\s+\(cached\)`)
-	m.writeTest("plain", "t.Log(`"+m.dir+"`)")
+	m.writeTest("plain", `t.Log("changed")`)
 	m.expect("a test has changed", passed, `plain\s+\d`, `outside\s+\(cached\)`)
 	m.write("script", "exit 7")
 	m.expect("a file that the program reads has changed", failed, `exit status 7`, `plain\s+\(cached\)`)
