@@ -160,6 +160,8 @@ func TestKillDuringEviction(t *testing.T) {
 				before := cluster.InfoField(t, c, "evicted_keys")
 				cluster.WaitFor(t, func() bool { return cluster.InfoField(t, c, "evicted_keys") > before+sizetest.Pick[int64](t, 50, 500) })
 			}
+			group, _, err := g.Meta.FirstGroupAndNodes(t.Context())
+			cluster.Must(t, err)
 			node.Kill()
 			stop()
 			wg.Wait()
@@ -170,6 +172,8 @@ func TestKillDuringEviction(t *testing.T) {
 				g.Await("seeing another primary", func(s adminapi.GroupStatus) bool { return s.Primary != g.IDs[primary] })
 			}
 			node.Restart()
+			// Until the next epoch begins, the group's status still names the killed primary, with all members in sync.
+			g.Await("seeing a new epoch", func(s adminapi.GroupStatus) bool { return s.Epoch > group.Epoch })
 			primary = g.AwaitInSync()
 		}
 
