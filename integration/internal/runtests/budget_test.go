@@ -93,7 +93,7 @@ func TestExceededBudgetIsRememberedUntilItIsMet(t *testing.T) {
 			t.Errorf("%v: the record exceeds the budget: %t", run.costs, got)
 		}
 	}
-	module{t: t, dir: "/"}.write(measured.file("a/new"), "")
+	module{t: t, dir: "/"}.write(measured.file("a/new", ""), "")
 	if got := measured.last("a/new"); got <= b.of("a/new") {
 		t.Errorf("a truncated record counts as %v, which is within the budget", got)
 	}

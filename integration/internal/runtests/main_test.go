@@ -135,6 +135,8 @@ func TestReruns(t *testing.T) {
 	m.writeTest("plain", "burn(3000)")
 	m.expect("a package is too expensive", failed, `plain took \S+ times`)
 	m.expect("it is still too expensive", failed, `plain took \S+ times`)
+	m.writeTest("plain", "burn(3000) }; func Unused() {") // The linker drops the second function.
+	m.expect("only unused code has changed", failed, `plain took \S+ times`)
 	m.writeTest("plain", "burn(400)")
 	m.expect("another version of it is cheap", passed)
 	m.writeTest("plain", "burn(3000)")

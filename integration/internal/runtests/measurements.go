@@ -22,14 +22,21 @@ type measurements struct {
 	buildIDs map[string]string // By folder.
 }
 
-func (m measurements) file(folder string) string {
-	sum := sha256.Sum256([]byte(folder + " " + m.buildIDs[folder]))
+// latestBuild is the build id of a second record, which has a package's latest measurement. It applies to a build without a record:
+// a change to unused code gives a new build id, but the same binary, whose result Go takes from its cache.
+const latestBuild = "latest"
+
+func (m measurements) file(folder, buildID string) string {
+	sum := sha256.Sum256([]byte(folder + " " + buildID))
 	return filepath.Join(m.dir, fmt.Sprintf("%s-%x", m.column, sum[:16]))
 }
 
 // last returns 0 if the package was never measured. An unreadable record exceeds every budget, so that it is measured again.
 func (m measurements) last(folder string) float64 {
-	text, err := os.ReadFile(m.file(folder))
+	text, err := os.ReadFile(m.file(folder, m.buildIDs[folder]))
+	if errors.Is(err, fs.ErrNotExist) {
+		text, err = os.ReadFile(m.file(folder, latestBuild))
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0
 	}
@@ -55,8 +62,10 @@ func (m measurements) record(costs map[string]time.Duration, partial bool) error
 		if partial && multiple <= m.last(folder) {
 			continue
 		}
-		if err := os.WriteFile(m.file(folder), fmt.Append(nil, multiple), 0o644); err != nil {
-			return fmt.Errorf("record the processor time of %s: %w", folder, err)
+		for _, buildID := range []string{m.buildIDs[folder], latestBuild} {
+			if err := os.WriteFile(m.file(folder, buildID), fmt.Append(nil, multiple), 0o644); err != nil {
+				return fmt.Errorf("record the processor time of %s: %w", folder, err)
+			}
 		}
 	}
 	return nil
