@@ -137,7 +137,11 @@ func run(r request) error {
 	budgets.sortForRun(packages)
 
 	// After a signal, this process stays to record the costs, because the finished packages are cached by then.
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	signals := []os.Signal{os.Interrupt, syscall.SIGTERM}
+	if !signal.Ignored(syscall.SIGHUP) { // A handler would undo nohup.
+		signals = append(signals, syscall.SIGHUP)
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), signals...)
 	defer stop()
 	costs := map[string]time.Duration{}
 	var failures []error
