@@ -38,7 +38,7 @@ func (d dataConnections) get(addr string) (grpc.ClientConnInterface, error) {
 	return dataConn{ClientConn: conn, addr: addr, options: d.options}, nil
 }
 
-// dataConn is a shared connection whose unary calls fail only if the node is unreachable now.
+// dataConn is a shared connection whose unary calls don't fail because of an earlier attempt to connect.
 //
 // After a failed attempt to connect, gRPC answers every call with that attempt's error until its backoff ends. The admin API doesn't
 // retry, so it would report a node as down that has restarted and serves clients. Waiting for the shared connection instead would
