@@ -328,6 +328,31 @@ func TestPrimaryStops(t *testing.T) {
 	})
 }
 
+// Disks that fill at the same moment are reported up to two seconds apart. A node that is late to report must not count as having room.
+func TestDisksFillTogether(t *testing.T) {
+	inRig(t, func(r *rig) {
+		fc, end := r.leads()
+		defer end()
+		setFull := func(id string, full bool) { r.nodes[id].is(func() { r.nodes[id].diskFull = full }) }
+		r.leases(fc, 5*time.Second)
+		epoch := r.record().Epoch
+		setFull("a", true)
+		r.leases(fc, 2*time.Second)
+		setFull("b", true)
+		setFull("c", true)
+		r.leases(fc, 10*time.Second)
+		if r.record().Epoch != epoch {
+			t.Fatalf("the group has switched over to %s", r.primary())
+		}
+
+		setFull("c", false)
+		r.leases(fc, 2*time.Second)
+		if r.primary() != "c" {
+			t.Errorf("the primary is %s, although only c has room", r.primary())
+		}
+	})
+}
+
 // If the target of a switchover doesn't catch up, the primary resumes quickly, and the reason is reported.
 func TestTargetStopsHalfWay(t *testing.T) {
 	inRig(t, func(r *rig) {

@@ -23,6 +23,7 @@ type liveness struct {
 	last    *atollpb.AttendResponse
 	lastAt  time.Time
 	slowAt  time.Time // When a heartbeat last reported a slow disk.
+	fullAt  time.Time // When the heartbeats last began to report a full disk.
 
 	promiseRefusal string // The reason why the node refused the last request for a promise, or "".
 
@@ -159,6 +160,9 @@ func (fc *failoverController) heartbeatReceived(id string, l *nodeConn, heartbea
 	a.setContact(atollpb.Contact_CONTACT_ANSWERS)
 	if heartbeat.DiskWaitMs > 0 {
 		a.slowAt = time.Now()
+	}
+	if heartbeat.DiskFull && !before.GetDiskFull() {
+		a.fullAt = time.Now()
 	}
 	a.last, a.lastAt, a.conn = heartbeat, time.Now(), l
 	if changed {

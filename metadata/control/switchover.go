@@ -15,6 +15,10 @@ import (
 // for the target to receive the rest of the log.
 const catchUpTimeout = time.Second
 
+// diskReportLag is how much later another node may report a disk that has filled at the same moment. A node measures its disk once a
+// second, and sends a heartbeat once a second.
+const diskReportLag = 2500 * time.Millisecond
+
 // stepSwitchover advances the group's pending switchover. The primary keeps taking writes until the target is ready to
 // lead. acted is false if there is nothing to do but wait, and busy is true if the step must be retried.
 func (fc *failoverController) stepSwitchover(ctx context.Context, r group.Record, p *atollpb.Promotion) (acted, busy bool) {
@@ -171,10 +175,16 @@ func (fc *failoverController) autoSwitchoverReason(r group.Record) string {
 		return ""
 	case heartbeat.Stopping:
 		return "its process is shutting down"
-	case heartbeat.DiskFull && fc.hasSuccessorWithRoom(r): // Otherwise nodes with equal disks would switch over repeatedly.
+	case heartbeat.DiskFull && fc.switchoverGainsRoom(r):
 		return "its disk is full"
 	}
 	return heartbeat.Unfit
+}
+
+// switchoverGainsRoom reports whether a successor still has room, after it has had time to report that its disk has filled with the
+// primary's. Without this check, nodes with equal disks would switch over repeatedly. The caller must hold mu.
+func (fc *failoverController) switchoverGainsRoom(r group.Record) bool {
+	return time.Since(fc.nodes[r.Primary.Node].fullAt) >= diskReportLag && fc.hasSuccessorWithRoom(r)
 }
 
 // hasSuccessorWithRoom reports whether a node whose disk isn't nearly full could take over. The caller must hold mu.
