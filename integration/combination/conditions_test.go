@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/machine/machinetest"
@@ -74,6 +75,7 @@ func conditions() []condition {
 		{name: "disk in its reserve", args: []string{"--disk-reserve", "1200MiB"}, begin: leaveOneGiB},
 		{name: "low disk", args: []string{"--disk-reserve", "3GiB"}, begin: fillDisk, failures: []string{"-MISCONF "}, refuses: writes},
 		{name: "switchover", losesMessages: true, begin: switchOver, failures: newPrimary},
+		{name: "switchovers in a row", losesMessages: true, begin: switchOverRepeatedly, failures: newPrimary},
 		{name: "move", losesMessages: true, begin: move, failures: append(slices.Clone(newPrimary), "-TRYAGAIN the namespace has moved", feedMoved)},
 		{name: "split", losesMessages: true, begin: split, failures: append(slices.Clone(newPrimary), feedSplit, feedNeedsPin, pinUnknown, pinOutdated)},
 		{name: "failover", losesMessages: true, begin: failOver, holds: true, failures: lostContact},
@@ -274,6 +276,25 @@ func leaveOneGiB(r *run) func() {
 func switchOver(r *run) func() {
 	r.site.home.Meta.Promote(r.site.idOf(r.site.replicas[0]))
 	return func() { r.site.home.Meta.Promote(r.site.idOf(r.site.replicas[1])) }
+}
+
+// switchOverRepeatedly asks for each switchover as soon as the one before is recorded. RetryUntil would pause for too long.
+func switchOverRepeatedly(r *run) func() {
+	targets := []*cluster.Process{r.site.replicas[0], r.site.replicas[1], r.site.primary}
+	for _, target := range slices.Repeat(targets, 3) {
+		deadline := time.Now().Add(cluster.ReadyWait)
+		for {
+			_, err := r.site.admin.Promote(r.t.Context(), 1, adminapi.Promote{Target: r.site.idOf(target)})
+			if err == nil {
+				break
+			}
+			if time.Now().After(deadline) {
+				r.t.Fatalf("a switchover: %v", err)
+			}
+			time.Sleep(time.Millisecond)
+		}
+	}
+	return nil
 }
 
 func move(r *run) func() {

@@ -65,6 +65,7 @@ type failoverController struct {
 	stuck                 string
 	forcible              string // See GroupState.Forcible.
 	health                primaryHealth
+	epochChangedAt        time.Time         // When the epoch began; zero if that was before this controller's first step.
 	plannedRevision       uint64            // Revision at which the pending switchover began.
 	plannedAt             time.Time         // When this controller first saw the pending switchover.
 	failed                map[uint64]string // Why recent switchovers failed, keyed by the revision at which they began.
@@ -148,6 +149,9 @@ func (fc *failoverController) refreshFailoverConfig() (*atollpb.Group, group.Rec
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	if fc.watch.Epoch != r.Epoch {
+		if fc.watch.Epoch != 0 {
+			fc.epochChangedAt = time.Now()
+		}
 		fc.watch, fc.stuck = r.NewFailoverWatch(fc.now()), ""
 		fc.forcible = ""
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/atolldb/atoll/rpc/group"
 )
 
@@ -313,6 +314,21 @@ func TestSwitchover(t *testing.T) {
 	})
 }
 
+func TestSwitchoverWaitsForANewPrimary(t *testing.T) {
+	inRig(t, func(r *rig) {
+		fc, end := r.leads()
+		defer end()
+		r.leases(fc, 5*time.Second)
+		r.do(&raftfsm.BeginPromotion{Target: "b"})
+		r.until("the next primary", func() bool { return r.primary() == "b" })
+		r.do(&raftfsm.BeginPromotion{Target: "c"})
+		took := r.until("the third primary", func() bool { return r.primary() == "c" })
+		if took < epochAgeMin-time.Millisecond || took > time.Second {
+			t.Errorf("the second switchover took %v", took)
+		}
+	})
+}
+
 // A primary that is shutting down switches over to the best node that is not shutting down too.
 func TestPrimaryStops(t *testing.T) {
 	inRig(t, func(r *rig) {
@@ -321,6 +337,7 @@ func TestPrimaryStops(t *testing.T) {
 		r.nodes["c"].is(func() { r.nodes["c"].log.Last = 11 })
 		r.leases(fc, 5*time.Second)
 		r.nodes["c"].is(func() { r.nodes["c"].stopping = true })
+		bubbletest.Wait()
 		r.nodes["a"].is(func() { r.nodes["a"].stopping = true })
 		if took := r.until("the next primary", func() bool { return r.primary() == "b" }); took > 10*time.Millisecond {
 			t.Errorf("it took %v", took)

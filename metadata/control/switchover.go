@@ -15,6 +15,10 @@ import (
 // for the target to receive the rest of the log.
 const catchUpTimeout = time.Second
 
+// epochAgeMin is how long a new primary has to begin serving, before a switchover may stop it. The successor of a primary that has never
+// served must wait for earlier leases to expire, so clients would see a pause of seconds and errors, as at a failover.
+const epochAgeMin = 200 * time.Millisecond
+
 // diskReportLag is how much later another node may report a disk that has filled at the same moment. A node measures its disk once a
 // second, and sends a heartbeat once a second.
 const diskReportLag = 2500 * time.Millisecond
@@ -28,12 +32,15 @@ func (fc *failoverController) stepSwitchover(ctx context.Context, r group.Record
 		fc.plannedRevision, fc.plannedAt = p.Revision, time.Now()
 	}
 	since := fc.plannedAt
+	epochAge := time.Since(fc.epochChangedAt)
 	why, unknown := fc.switchoverBlocker(r, p.Target), fc.firstContactPending(r.Primary.Node) || fc.firstContactPending(p.Target)
 	replaces := r.Failover != group.On && fc.watch.Gone && r.MayLead(memberOf(r, p.Target)) && fc.liveHeartbeat(memberOf(r, p.Target)) != nil
 	fc.mu.Unlock()
 	switch {
 	case failed: // The failover logic now gives the primary a new epoch, which also clears the promotion.
 		return false, false
+	case why == "" && epochAge < epochAgeMin:
+		return true, true
 	case why == "":
 		return true, !fc.switchOver(ctx, r, p)
 	case replaces:
