@@ -15,7 +15,11 @@ func TestRestoreAfterAReleasedFailback(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	cluster.Must(t, unpack(releaseOf(5).file("regions.tgz"), dir))
-	east, _ := startRegions(t, "", dir)
+	east, west := startRegions(t, "", dir)
+	// Only the west has the moment. It is asked once the upgrade has finished, and answers once it has applied the present epoch.
+	awaitNewestFormat(east)
+	mustDo(east, "acme", "SET", "upgraded", "yes")
+	awaitValue(west, "acme", "upgraded", "yes")
 	restoreMoment(east, dir, "then")
 	got, err := east.Do(t.Context(), secretOf("then"), "MGET", "k", "order", "common", "later")
 	if want := "[promoted 1 1 <nil>]"; err != nil || fmt.Sprint(got) != want {
