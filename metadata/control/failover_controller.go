@@ -141,13 +141,13 @@ func (fc *failoverController) resetLeaseTimer() {
 // configuration. If the epoch has changed, it resets fc.watch, the in-memory failover state. The caller must not hold
 // mu.
 func (fc *failoverController) refreshFailoverConfig() (*atollpb.Group, group.Record, bool) {
+	fc.mu.Lock() // Before reading the state, or a delayed caller could reset fc.watch to an earlier epoch.
+	defer fc.mu.Unlock()
 	g := fc.state().Group(fc.id)
 	r, ok := group.RecordOf(g)
 	if !ok {
 		return g, r, false
 	}
-	fc.mu.Lock()
-	defer fc.mu.Unlock()
 	if fc.watch.Epoch != r.Epoch {
 		if fc.watch.Epoch != 0 {
 			fc.epochChangedAt = time.Now()
