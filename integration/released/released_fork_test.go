@@ -16,7 +16,8 @@ func TestRestoreAfterAReleasedFailback(t *testing.T) {
 	dir := t.TempDir()
 	cluster.Must(t, unpack(releaseOf(5).file("regions.tgz"), dir))
 	east, west := startRegions(t, "", dir)
-	// Only the west has the moment. It is asked once the upgrade has finished, and answers once it has applied the present epoch.
+	// Only the west has the log of that time. The primary asks it only in format version 6, and it answers only after it has applied
+	// the current epoch.
 	awaitNewestFormat(east)
 	mustDo(east, "acme", "SET", "upgraded", "yes")
 	awaitValue(west, "acme", "upgraded", "yes")

@@ -323,7 +323,7 @@ func TestSwitchoverWaitsForANewPrimary(t *testing.T) {
 		r.until("the next primary", func() bool { return r.primary() == "b" })
 		r.do(&raftfsm.BeginPromotion{Target: "c"})
 		took := r.until("the third primary", func() bool { return r.primary() == "c" })
-		if took < epochAgeMin-time.Millisecond || took > time.Second {
+		if (took - epochAgeMin).Abs() > 10*time.Millisecond {
 			t.Errorf("the second switchover took %v", took)
 		}
 	})
@@ -343,6 +343,25 @@ func TestPrimaryStops(t *testing.T) {
 			t.Errorf("it took %v", took)
 		}
 	})
+}
+
+func TestPrimaryDiskFills(t *testing.T) {
+	for unfit, limit := range map[string]time.Duration{"": 4 * time.Second, "its disk is full": 500 * time.Millisecond} {
+		inRig(t, func(r *rig) {
+			fc, end := r.leads()
+			defer end()
+			r.leases(fc, 5*time.Second)
+			primary := r.nodes["a"]
+			primary.is(func() {
+				primary.diskFull = true
+				primary.unfit = unfit
+			})
+			r.leases(fc, limit)
+			if r.primary() == "a" {
+				t.Errorf("unfit %q: the primary wasn't replaced within %v", unfit, limit)
+			}
+		})
+	}
 }
 
 // Disks that fill at the same moment are reported up to two seconds apart. A node that is late to report must not count as having room.

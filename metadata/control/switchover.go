@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
@@ -15,8 +16,8 @@ import (
 // for the target to receive the rest of the log.
 const catchUpTimeout = time.Second
 
-// epochAgeMin is how long a new primary has to begin serving, before a switchover may stop it. The successor of a primary that has never
-// served must wait for earlier leases to expire, so clients would see a pause of seconds and errors, as at a failover.
+// epochAgeMin is the time that a new primary gets to begin serving before a switchover may stop it. If it needs longer, nothing is
+// lost, but its successor must wait for earlier leases to expire. Clients then see a pause of seconds and errors, as at a failover.
 const epochAgeMin = 200 * time.Millisecond
 
 // diskReportLag is how much later another node may report a disk that has filled at the same moment. A node measures its disk once a
@@ -32,15 +33,16 @@ func (fc *failoverController) stepSwitchover(ctx context.Context, r group.Record
 		fc.plannedRevision, fc.plannedAt = p.Revision, time.Now()
 	}
 	since := fc.plannedAt
-	epochAge := time.Since(fc.epochChangedAt)
+	delay := fc.scale.Scale(epochAgeMin) - time.Since(fc.epochChangedAt)
 	why, unknown := fc.switchoverBlocker(r, p.Target), fc.firstContactPending(r.Primary.Node) || fc.firstContactPending(p.Target)
 	replaces := r.Failover != group.On && fc.watch.Gone && r.MayLead(memberOf(r, p.Target)) && fc.liveHeartbeat(memberOf(r, p.Target)) != nil
 	fc.mu.Unlock()
 	switch {
 	case failed: // The failover logic now gives the primary a new epoch, which also clears the promotion.
 		return false, false
-	case why == "" && epochAge < epochAgeMin:
-		return true, true
+	case why == "" && delay > 0:
+		retry.Sleep(ctx, delay)
+		return true, false
 	case why == "":
 		return true, !fc.switchOver(ctx, r, p)
 	case replaces:
@@ -188,8 +190,9 @@ func (fc *failoverController) autoSwitchoverReason(r group.Record) string {
 	return heartbeat.Unfit
 }
 
-// switchoverGainsRoom reports whether a successor still has room, after it has had time to report that its disk has filled with the
-// primary's. Without this check, nodes with equal disks would switch over repeatedly. The caller must hold mu.
+// switchoverGainsRoom reports whether a successor has room, so that nodes with equal disks don't switch over repeatedly. It returns
+// false until the primary's disk has been full for diskReportLag, because the other nodes' reports may be late. A primary that refuses
+// all writes is unfit, and is replaced without that delay. The caller must hold mu.
 func (fc *failoverController) switchoverGainsRoom(r group.Record) bool {
 	return time.Since(fc.nodes[r.Primary.Node].fullAt) >= diskReportLag && fc.hasSuccessorWithRoom(r)
 }
