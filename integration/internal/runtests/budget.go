@@ -128,7 +128,7 @@ func byCost(costs map[string]time.Duration) []string {
 func (b budgets) printMostExpensive(out io.Writer, costs map[string]time.Duration) {
 	unit := costs[referencePackage]
 	if len(costs) == 0 {
-		fmt.Fprintln(out, "\nNo processor time was measured: that needs Linux, and a test that isn't cached or very short.")
+		fmt.Fprintln(out, "\nNo processor time was measured: the tests were cached or very short, or this isn't Linux.")
 		return
 	}
 	var total time.Duration
