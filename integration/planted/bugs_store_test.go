@@ -107,7 +107,7 @@ var storeBugs = []bug{
 		{"datanode/store/disk_reclaim.go", `import (`, `import (
 	"github.com/cockroachdb/pebble/v2"`},
 		{"datanode/store/disk_reclaim.go", `if err := s.compactRange(ctx, r.span, always); err != nil {`, `if planted {
-		if err := s.db.Excise(ctx, pebble.KeyRange{Start: r.from, End: r.to}); err != nil {
+		if err := s.db.(*pebbleDB).Excise(ctx, pebble.KeyRange{Start: r.from, End: r.to}); err != nil {
 			return err
 		}
 	}
