@@ -19,6 +19,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -411,9 +412,10 @@ func TestDamageOfRunningStore(t *testing.T) {
 }
 
 // A purge loses no rows of neighbouring namespaces, even if the adjacent block of their shared sstable is corrupt.
+// The fake clock keeps the sweeper from finding the damage before the purge.
 func TestPurgeBesideDamage(t *testing.T) {
 	for _, beside := range []uint64{7, 9} {
-		t.Run(fmt.Sprint(beside), func(t *testing.T) {
+		bubbletest.Run(t, func(t *testing.T) {
 			fs := vfs.NewMem()
 			o := closedStoreWithRows(t, fs, 7, 8, 9)
 			corruptRow(t, fs, beside)
@@ -429,7 +431,7 @@ func TestPurgeBesideDamage(t *testing.T) {
 			for _, ns := range []uint64{7, 9} {
 				v, err := readKey(s, ns, 0, "k")
 				if broken := errors.Is(err, store.ErrDamage); broken != (ns == beside) || !broken && len(v.data) != 64<<10 {
-					t.Errorf("the row of %d reads as %d bytes, %v", ns, len(v.data), err)
+					t.Errorf("with damage in %d, the row of %d reads as %d bytes, %v", beside, ns, len(v.data), err)
 				}
 			}
 		})

@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -114,7 +115,10 @@ func TestAppendsAreIngestedAtBottomLevel(t *testing.T) {
 }
 
 // A flush succeeds even if an existing sstable is corrupt in the key range of the new rows. Otherwise a replica would stall.
-func TestFlushWithDamagedTable(t *testing.T) {
+// The fake clock keeps the sweeper from finding the damage first.
+func TestFlushWithDamagedTable(t *testing.T) { bubbletest.Run(t, testFlushWithDamagedTable) }
+
+func testFlushWithDamagedTable(t *testing.T) {
 	fs := vfs.NewMem()
 	o := closedStoreWithRows(t, fs, 7, 8, 9)
 	corruptRow(t, fs, 8)
