@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
@@ -262,9 +263,12 @@ func TestVerifyFindsWrongRows(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			fs := vfs.NewMem()
 			o := storetest.Options(t, fs, "data")
+			o.Now = func() time.Time { return time.UnixMilli(1 << 39) } // Before the fields of fill expire.
 			s, err := store.Create(o, replog.Start{})
 			if err == nil {
-				err = errors.Join(s.BeginEpoch(1, "history", 0), fill(s, ns), s.Close())
+				err = errors.Join(s.BeginEpoch(1, "history", 0), fill(s, ns))
+				s.Sweep(t.Context(), new(store.Tx)) // A slow machine sweeps anyway, which must change nothing.
+				err = errors.Join(err, s.Close())
 			}
 			if err != nil {
 				t.Fatal(err)
