@@ -294,6 +294,8 @@ func switchOverRepeatedly(r *run) func() {
 			time.Sleep(time.Millisecond)
 		}
 	}
+	last := r.site.idOf(r.site.primary)
+	r.site.home.Await("finishing the last switchover", func(s adminapi.GroupStatus) bool { return s.Primary == last })
 	return nil
 }
 
