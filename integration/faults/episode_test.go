@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
@@ -29,6 +30,9 @@ const (
 // blackouts cut the power of a whole group, which only durable writes survive.
 const blackouts pattern = "*,group|all,power"
 
+// rollbacks give a node the files that it had at the start of the episode.
+const rollbacks pattern = "*,*,files,older*"
+
 // episodeRun is one run of an episode.
 //
 // An episode begins and ends with a healthy cluster whose history has been checked. A finding can thus be blamed on the few faults of
@@ -41,6 +45,10 @@ type episodeRun struct {
 	shardsBefore []adminapi.Shard
 	actors       sync.WaitGroup // The change, the faults and their bursts.
 	exposuresMu  sync.Mutex
+	stopOperator func() error
+
+	olderVoterAt time.Time   // When a metadata node has started from older files. It is zero if none has.
+	recovering   atomic.Bool // It is set from the start of `meta recover` until the cluster is healthy.
 }
 
 // play runs an episode, and returns what the checks have found.
@@ -86,7 +94,7 @@ func (r *episodeRun) prepare() {
 	if r.has(needsColdReads) {
 		b.writeColdKeys()
 	}
-	if r.has("*,*,files,older*") {
+	if r.has(rollbacks) {
 		for _, n := range b.nodes {
 			n.olderFiles = b.t.TempDir()
 			n.CopyFiles(n.olderFiles)
@@ -114,33 +122,39 @@ func (r *episodeRun) perform() (recovered bool) {
 	stopMonitor := inBackground(r.monitor.checkProgress, r.monitor.checkHonesty, r.checkRedundancy)
 	defer stopMonitor()
 	defer b.load.Close() // It waits for the last requests, while the monitor still watches them.
-	var operatorErr error
-	stopClients := inBackground(
-		func(ctx context.Context) { b.load.Run(ctx, requestPause) },
-		r.probeLeases,
-		r.runMirrors,
-		func(ctx context.Context) {
-			if !r.monitor.idleOperator {
-				operatorErr = b.operator.Run(ctx)
-			}
-		})
+	stopClients := inBackground(func(ctx context.Context) { b.load.Run(ctx, requestPause) }, r.probeLeases, r.runMirrors)
+	r.startOperator()
 	time.Sleep(leadIn)
 	r.burst()
 	time.Sleep(stepPause)
 	r.startActors()
 	r.actors.Wait()
 
-	err := b.awaitHealth()
+	err := r.awaitRecovery()
 	if err == nil {
 		err = b.load.DoEach(recoveryBound)
 	}
 	r.monitor.draining.Store(true)
 	stopClients()
+	operatorErr := r.stopOperator()
 	err = cmp.Or(err, operatorErr)
 	if err != nil {
 		b.findings.addf(recovery, "%v", err)
 	}
 	return err == nil
+}
+
+func (r *episodeRun) startOperator() {
+	var err error
+	stop := inBackground(func(ctx context.Context) {
+		if !r.monitor.idleOperator {
+			err = r.bed.operator.Run(ctx)
+		}
+	})
+	r.stopOperator = func() error {
+		stop()
+		return err
+	}
 }
 
 func (r *episodeRun) startActors() {
@@ -289,6 +303,9 @@ func (r *episodeRun) inject(c cell, in *injection, length time.Duration) {
 		}
 	}
 	cluster.Logf("repairing %s: %v", in.victim.id, c)
+	if rollbacks.matches(c) && in.victim.Kind != "data" {
+		r.olderVoterAt = time.Now()
+	}
 	repair()
 	r.actors.Go(stopPressure)
 	if blackouts.matches(c) {

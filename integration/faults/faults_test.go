@@ -138,6 +138,9 @@ func simulate(t *testing.T, s schedule, tally tally, selection string) {
 		for _, tenant := range b.load.Tenants {
 			t.Log(tenant.Summary())
 		}
+		if b.recoveries > 0 {
+			t.Logf("meta recover was needed in %d of the episodes", b.recoveries)
+		}
 	})
 }
 

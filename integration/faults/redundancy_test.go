@@ -17,7 +17,7 @@ func (r *episodeRun) checkRedundancy(ctx context.Context) {
 		_ = r.bed.admin.Try(ctx, func(ctx context.Context, client *adminapi.Client) error { // The service may be down.
 			list, err := client.Groups(ctx)
 			for _, g := range list.Groups {
-				if len(g.InSync) < int(g.MinInSync) {
+				if len(g.InSync) < int(g.MinInSync) && !r.recovering.Load() { // A recovery makes one node the primary by force.
 					r.bed.findings.addf(redundancy, "group %d has only %v in sync", g.ID, g.InSync)
 				}
 			}

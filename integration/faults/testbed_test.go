@@ -35,6 +35,8 @@ type testbed struct {
 	mirrors   []*workload.Mirror // One for each tenant.
 	operator  *workload.Operator
 	exposures []workload.Exposure
+
+	recoveries int // The number of times that an episode has run `meta recover`.
 }
 
 // startTestbed starts the cluster of a schedule, with a tenant of each durability.
@@ -90,19 +92,19 @@ func (b *testbed) addNode(p *cluster.Process) {
 }
 
 // awaitHealth waits until every node could take over and no move is under way.
-func (b *testbed) awaitHealth() error {
-	return b.admin.Retry(recoveryBound, func(ctx context.Context, client *adminapi.Client) error {
-		for id := range b.groups {
-			if err := workload.CheckInSync(ctx, client, id+1); err != nil {
-				return err
-			}
+func (b *testbed) awaitHealth() error { return b.admin.Retry(recoveryBound, b.checkHealth) }
+
+func (b *testbed) checkHealth(ctx context.Context, client *adminapi.Client) error {
+	for id := range b.groups {
+		if err := workload.CheckInSync(ctx, client, id+1); err != nil {
+			return err
 		}
-		diagnosis, err := client.Problems(ctx)
-		if problems := acuteProblems(diagnosis); err != nil || len(problems) > 0 {
-			return cmp.Or(err, fmt.Errorf("status reports %v", problems))
-		}
-		return workload.CheckNoMoves(ctx, client)
-	})
+	}
+	diagnosis, err := client.Problems(ctx)
+	if problems := acuteProblems(diagnosis); err != nil || len(problems) > 0 {
+		return cmp.Or(err, fmt.Errorf("status reports %v", problems))
+	}
+	return workload.CheckNoMoves(ctx, client)
 }
 
 // acuteProblems leaves out the problems that record a past event until an operator has dealt with it.

@@ -58,6 +58,13 @@ const FailoverAfter = 3 * time.Second
 type Exposure struct {
 	From, To time.Time
 	Survives Durability
+
+	// Forked is set if a second branch of the metadata existed in the period (P14). Its primary may have lacked earlier writes.
+	Forked bool
+}
+
+func (e Exposure) overlaps(o operation) bool {
+	return !o.end.Before(e.From) && !o.call.After(e.To)
 }
 
 // outcome is what the client was told.
@@ -110,6 +117,11 @@ func (h history) mayLose(o operation) bool {
 		durability = max(durability, Replicated)
 	}
 	return slices.ContainsFunc(h.exposures, func(e Exposure) bool {
-		return durability < e.Survives && !o.end.Before(e.From) && !o.call.After(e.To)
+		return durability < e.Survives && e.overlaps(o)
 	})
+}
+
+// mayBeOnLostBranch reports whether a branch that was discarded later may have served an operation.
+func (h history) mayBeOnLostBranch(o operation) bool {
+	return slices.ContainsFunc(h.exposures, func(e Exposure) bool { return e.Forked && e.overlaps(o) })
 }

@@ -38,6 +38,8 @@ type Operator struct {
 	namespaces []*namespace
 	tokens     []*token
 	found      violations
+	stale      []staleAnswer
+	abandoning atomic.Bool
 
 	mu       sync.Mutex
 	progress Progress
@@ -46,9 +48,23 @@ type Operator struct {
 type namespace struct {
 	name    string
 	deleted bool
+	unknown bool // After a recovery, it may exist or not.
+}
+
+// staleAnswer is a violation that a second branch of the metadata would explain.
+type staleAnswer struct {
+	at time.Time
+	Violation
+}
+
+func (o *Operator) addStale(rule Rule, format string, args ...any) {
+	now := time.Now()
+	text := fmt.Sprintf("at %s: ", now.Format(time.StampMilli)) + fmt.Sprintf(format, args...)
+	o.stale = append(o.stale, staleAnswer{now, Violation{rule, text}})
 }
 
 type token struct {
+	namespace  *namespace
 	id, secret string
 	revoked    bool
 	lagging    []string // The nodes that have not confirmed the token's last change.
@@ -68,7 +84,12 @@ func (o *Operator) Run(ctx context.Context) error {
 	const tokensProbed = 2
 	cycle := []func() error{o.createNamespace, o.createToken, o.revokeToken, o.createNamespace, o.createToken, o.deleteNamespace}
 	for ; ctx.Err() == nil; o.steps++ {
-		if err := cycle[o.steps%len(cycle)](); err != nil {
+		err := cycle[o.steps%len(cycle)]()
+		if err != nil && o.abandoning.Load() {
+			o.forgetLatest()
+			return nil
+		}
+		if err != nil {
 			return err
 		}
 		for _, t := range o.tokens[max(0, len(o.tokens)-tokensProbed):] {
@@ -81,7 +102,7 @@ func (o *Operator) Run(ctx context.Context) error {
 				err := t.probe(e, probeTimeout)
 				_, isUnaware := o.Unaware.Load(e.Node)
 				if errors.Is(err, errWrongAccess) && !wasUnaware && !isUnaware {
-					o.found.addf(Access, "at %s: %v", time.Now().Format(time.StampMilli), err)
+					o.addStale(Access, "%v", err)
 				}
 			}
 		}
@@ -112,7 +133,7 @@ type changeRequest func(context.Context, *adminapi.Client, ...adminapi.Option) (
 // change retries a request with one idempotency key until it succeeds.
 func (o *Operator) change(what string, request changeRequest) (change adminapi.Change, err error) {
 	var doubtful, refused bool
-	err = o.Admin.Retry(o.Limit, func(ctx context.Context, client *adminapi.Client) (err error) {
+	attempt := func(ctx context.Context, client *adminapi.Client) (err error) {
 		var sends atomic.Int32
 		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { sends.Add(1) }})
 		change, err = request(ctx, client, adminapi.WithIdempotencyKey("the request to "+what), adminapi.WaitApplied(time.Second))
@@ -130,6 +151,13 @@ func (o *Operator) change(what string, request changeRequest) (change adminapi.C
 			o.progress.LastSuccess = time.Now()
 		}
 		return err
+	}
+	_ = Within(o.Limit, func() error { // The last attempt's error is in err.
+		err = o.Admin.Try(context.Background(), attempt)
+		if o.abandoning.Load() {
+			return nil
+		}
+		return err
 	})
 	if err != nil {
 		return change, fmt.Errorf("%s: %w", what, err)
@@ -138,7 +166,7 @@ func (o *Operator) change(what string, request changeRequest) (change adminapi.C
 		o.found.addf(Metadata, "a request to %s was refused, and took effect", what)
 	}
 	if change.Revision <= o.revision {
-		o.found.addf(Metadata, "the request to %s got the revision %d after %d", what, change.Revision, o.revision)
+		o.addStale(Metadata, "the request to %s got the revision %d after %d", what, change.Revision, o.revision)
 	}
 	o.revision = change.Revision
 	return change, nil
@@ -159,7 +187,7 @@ func (o *Operator) createNamespace() error {
 // createToken also writes a key with the token, so that the namespace's deletion has rows to purge.
 func (o *Operator) createToken() error {
 	n := o.latest()
-	t := &token{secret: "the-secret-of-" + n.name}
+	t := &token{namespace: n, secret: "the-secret-of-" + n.name}
 	change, err := o.change("create "+t.secret, func(ctx context.Context, client *adminapi.Client, options ...adminapi.Option) (adminapi.Change, error) {
 		reply, err := client.CreateToken(ctx, n.name, adminapi.CreateToken{Secret: t.secret}, options...)
 		t.id = reply.Token.ID
@@ -204,6 +232,9 @@ func (o *Operator) deleteNamespace() error {
 // the time limit to catch up, whereas a metadata node's first answer counts.
 func (o *Operator) Check(limit time.Duration) []Violation {
 	found := slices.Clone(o.found)
+	for _, answer := range o.stale {
+		found = append(found, answer.Violation)
+	}
 	for i, client := range o.Admin.Clients {
 		var names []string
 		one := Admin{Clients: []*adminapi.Client{client}}
@@ -244,7 +275,8 @@ func (o *Operator) checkDataNode(e Endpoint, timeout time.Duration) error {
 
 func (o *Operator) compareNames(names []string) error {
 	for _, n := range o.namespaces {
-		if listed := slices.Contains(names, n.name); listed == n.deleted {
+		listed := slices.Contains(names, n.name)
+		if listed == n.deleted && !n.unknown {
 			return fmt.Errorf("the namespace %s is listed: %t, deleted: %t", n.name, listed, n.deleted)
 		}
 	}

@@ -111,6 +111,9 @@ func (r *register) locateWrite(o operation) position {
 		if !r.mayLose(o) {
 			r.found.addf(Loss, "lost: %v", o)
 		}
+		if r.mayBeOnLostBranch(o) {
+			return anywhere
+		}
 		return position{saw: reported}
 	}
 	if reported != offset || !strings.HasPrefix(r.final, o.text) {
@@ -150,7 +153,7 @@ func (r *register) locateRead(o operation) position {
 	if len(rest) > 0 && !r.mayLose(o) && !mayDiverge {
 		r.found.addf(Loss, "%v has read %v, which was lost", o, rest)
 	}
-	if o.action == readLocal {
+	if o.action == readLocal || r.mayBeOnLostBranch(o) {
 		return anywhere
 	}
 	return position{saw: prefix, left: prefix}

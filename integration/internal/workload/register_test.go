@@ -76,3 +76,35 @@ func TestRegister(t *testing.T) {
 		}
 	}
 }
+
+// In each history, a discarded branch may have served the second and third operations.
+func TestRegisterAcrossAFork(t *testing.T) {
+	add := func(id string, length int) operation { return operation{action: appendWord, id: id, length: length} }
+	read := func(text string) operation { return operation{action: readCurrent, text: text} }
+	a := add("a", 2)
+	for _, tt := range []struct {
+		name     string
+		history  history
+		reported bool // The recovery has warned of lost writes.
+		final    string
+		want     Rule
+	}{
+		{"a stale read", sequence(a, read("")), false, "a;", ""},
+		{"a reported loss", sequence(a, add("b", 2), read("b;")), true, "a;", ""},
+		{"a silent loss", sequence(a, add("b", 2)), false, "a;", Loss},
+		{"a write from before the fork is lost", sequence(a), true, "", Loss},
+		{"a stale read after the recovery", sequence(a, read(""), read(""), read("")), true, "a;", Order},
+	} {
+		exposure := Exposure{From: second(2), To: second(5), Forked: true}
+		if tt.reported {
+			exposure.Survives = Durable + 1
+		}
+		tt.history.durability = Durable
+		tt.history.exposures = []Exposure{exposure}
+		found := tt.history.checkRegister("", tt.final)
+		other := slices.ContainsFunc(found, func(v Violation) bool { return v.Rule != tt.want })
+		if other || tt.want != "" && len(found) == 0 {
+			t.Errorf("%s: found %v, want %q", tt.name, found, tt.want)
+		}
+	}
+}
