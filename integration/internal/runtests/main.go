@@ -165,14 +165,18 @@ func run(r request) error {
 // choosePackages returns the folders of the packages whose tests run. It adds the reference package only if budgets apply,
 // because that package would refuse the flags of other packages' tests.
 func choosePackages(r request, env []string, b budgets) (folders []string, err error) {
-	// An error includes a pattern that names no package. go test reports it.
-	const format = `{{if or .TestGoFiles .XTestGoFiles .Error}}{{.ImportPath}}{{end}}`
+	// A package with an error stays in the list, so that go test reports it.
+	const format = `{{if or .TestGoFiles .XTestGoFiles .Error}}{{.ImportPath}} {{.Dir}}{{end}}`
 	out, err := goList(env, slices.Concat([]string{"-f", format}, r.buildFlags(), r.patterns))
 	if err != nil {
 		return nil, err
 	}
 	var omitted []string
-	for name := range strings.FieldsSeq(out) {
+	for line := range strings.Lines(out) {
+		name, dir, _ := strings.Cut(strings.TrimSpace(line), " ")
+		if dir == "" {
+			return nil, fmt.Errorf("there is no package %s: name a folder, as in ./datanode/store", name)
+		}
 		folder := strings.TrimPrefix(name, modulePath+"/")
 		if b.omitted[folder] && !r.names(folder) {
 			omitted = append(omitted, folder)

@@ -148,6 +148,9 @@ func TestReruns(t *testing.T) {
 	m.expect("its budget is lowered", failed, `plain took \S+ times`)
 	m.write("outside/b_test.go", `package outside; import "flag"; var _ = flag.Bool("own", false, "")`)
 	m.withArgs("./outside", "-own").expect("a package has its own flag", passed)
+	for _, pattern := range []string{"./plane", "./plane/...", "plain"} {
+		m.withArgs("./outside", pattern).expect("a package is misspelled", failed, `^there is no package `+regexp.QuoteMeta(pattern))
+	}
 	m.write("plain/b_test.go", "not Go")
 	m.expect("a test doesn't compile", failed, `b_test.go:1`)
 	m.write(budgetFile, "* 1 1 1\nplain omit - -")
