@@ -47,7 +47,8 @@ type episodeRun struct {
 	exposuresMu  sync.Mutex
 	stopOperator func() error
 
-	olderVoterAt time.Time   // When a metadata node has started from older files. It is zero if none has.
+	olderVoterAt time.Time   // The earliest time at which a metadata node may have started from older files, or zero.
+	voterFaulted atomic.Bool // Another fault has hit a metadata node or its links.
 	recovering   atomic.Bool // It is set from the start of `meta recover` until the cluster is healthy.
 }
 
@@ -279,6 +280,10 @@ func (r *episodeRun) inject(c cell, in *injection, length time.Duration) {
 	if !c.harm.link {
 		in.victim.harmed.Store(true)
 	}
+	isVoter := in.victim.Kind != "data"
+	if isVoter && !rollbacks.matches(c) {
+		r.voterFaulted.Store(true)
+	}
 	r.monitor.faulty.Add(1)
 	defer r.monitor.faulty.Add(-1)
 	if !c.harm.answers {
@@ -303,7 +308,7 @@ func (r *episodeRun) inject(c cell, in *injection, length time.Duration) {
 		}
 	}
 	cluster.Logf("repairing %s: %v", in.victim.id, c)
-	if rollbacks.matches(c) && in.victim.Kind != "data" {
+	if isVoter && rollbacks.matches(c) {
 		r.olderVoterAt = time.Now()
 	}
 	repair()

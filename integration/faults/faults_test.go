@@ -140,6 +140,8 @@ func simulate(t *testing.T, s schedule, tally tally, selection string) {
 		}
 		if b.recoveries > 0 {
 			t.Logf("meta recover was needed in %d of the episodes", b.recoveries)
+		} else if s.mustFork {
+			t.Error("the metadata has not forked")
 		}
 	})
 }

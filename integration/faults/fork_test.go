@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/integration/internal/workload"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -21,7 +20,7 @@ import (
 // entries. Atoll then stops and asks for `meta recover` (P14). In any other episode, the cluster must recover without an operator.
 func (r *episodeRun) awaitRecovery() error {
 	b := r.bed
-	if r.olderVoterAt.IsZero() || len(r.faults) == 1 {
+	if r.olderVoterAt.IsZero() || !r.voterFaulted.Load() {
 		return b.awaitHealth()
 	}
 	var outdated *adminapi.Client // Of a node whose status asks for the recovery.
@@ -49,51 +48,78 @@ func (r *episodeRun) recoverMetadata(client *adminapi.Client) error {
 	if err := r.stopOperator(); err != nil {
 		return err
 	}
-	r.recovering.Store(true)
-	defer r.recovering.Store(false)
-	var result adminapi.MetadataRecovery
-	err := workload.Within(recoveryBound, func() (err error) { // It is refused while a node that it needs is starting.
-		result, err = client.RecoverMetadata(context.Background(), adminapi.RecoverMetadata{})
+	ctx, cancel := context.WithTimeout(context.Background(), recoveryBound)
+	defer cancel()
+	err := workload.Within(recoveryBound, func() error { // A node may still be starting.
+		_, err := recoverWithAllNodes(ctx, client, adminapi.RecoverMetadata{DryRun: true})
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("meta recover: %w", err)
+		return err
+	}
+	r.recovering.Store(true)
+	defer r.recovering.Store(false)
+	began := time.Now()
+	result, err := recoverWithAllNodes(ctx, client, adminapi.RecoverMetadata{})
+	if err != nil {
+		return err
 	}
 	cluster.Logf("recovered the metadata: %+v", result)
 	b.recoveries++
-	exposure := workload.Exposure{From: r.olderVoterAt, To: time.Now(), Forked: true}
-	if warnsOfLostWrites(result) {
-		exposure.Survives = workload.Durable + 1 // No durability protects a write of the discarded branch.
+	b.exposures = append(b.exposures, workload.Exposure{From: r.olderVoterAt, To: time.Now(), Forked: true})
+	if namesLostWrites(result.Losses) {
+		r.permitAnyLoss(r.olderVoterAt)
+	} else if namesLostWrites(result.Notes) { // The note is about writes during the recovery.
+		r.permitAnyLoss(began)
 	}
-	b.exposures = append(b.exposures, exposure)
 	b.operator.Recovered(r.olderVoterAt, result.Losses)
 	r.startOperator()
 	return b.awaitHealth()
 }
 
-func warnsOfLostWrites(result adminapi.MetadataRecovery) bool {
-	lines := slices.Concat(result.Losses, result.Notes)
+func recoverWithAllNodes(ctx context.Context, client *adminapi.Client, request adminapi.RecoverMetadata) (adminapi.MetadataRecovery, error) {
+	result, err := client.RecoverMetadata(ctx, request)
+	if err != nil {
+		return result, fmt.Errorf("meta recover: %w", err)
+	}
+	if len(result.Absent) > 0 {
+		return result, fmt.Errorf("meta recover has not reached %v", result.Absent)
+	}
+	return result, nil
+}
+
+func namesLostWrites(lines []string) bool {
 	return slices.ContainsFunc(lines, func(line string) bool { return strings.Contains(line, "lost_writes") })
+}
+
+// permitAnyLoss records that the writes from a time until now may be lost, whatever their durability.
+func (r *episodeRun) permitAnyLoss(from time.Time) {
+	r.bed.exposures = append(r.bed.exposures, workload.Exposure{From: from, To: time.Now(), Survives: workload.Durable + 1})
 }
 
 // TestForks makes the forks that random schedules make only rarely. One voter misses changes. When it returns, a second one gets older
 // files, and the third, which is the witness, is away.
 func TestForks(t *testing.T) {
-	sizetest.LongOnly(t)
+	sizetest.MediumOrLong(t)
 	const lag = 8 * time.Second
 	all := allCells()
 	faultOf := func(p pattern, delay, length time.Duration) fault {
 		return fault{cell: p.filter(all)[0], seed: *firstSeed, delay: delay, length: length}
 	}
-	for _, tt := range []struct {
+	cases := []struct {
 		older, witness role
 		away           time.Duration
 	}{
-		{leader, primary, 6 * time.Second},
 		{leader, primary, 20 * time.Second},
-		{primary, leader, 6 * time.Second},
+		{leader, primary, 8 * time.Second},
 		{primary, leader, 20 * time.Second},
-	} {
+		{primary, leader, 8 * time.Second},
+	}
+	if !sizetest.Long(t) {
+		cases = cases[:1]
+	}
+	tally := newTally(t)
+	for _, tt := range cases {
 		t.Run(fmt.Sprintf("older-%s,away-%v", tt.older, tt.away), func(t *testing.T) {
 			t.Parallel()
 			e := episode{seed: *firstSeed, change: noChange, faults: []fault{
@@ -101,20 +127,8 @@ func TestForks(t *testing.T) {
 				faultOf(pattern("servers,"+tt.older+",files,older,brief"), lag-briefTime, briefTime),
 				faultOf(pattern("servers,"+tt.witness+",process,fails,lasting"), lag-briefTime, tt.away),
 			}}
-			simulation.Run(t, func(t *testing.T) {
-				b := startTestbed(t, schedule{seed: *firstSeed, layout: servers, groups: 1})
-				findings := b.play(e)
-				if len(findings) == 0 {
-					b.checkStores()
-					findings = b.findings.take()
-				}
-				for _, found := range findings {
-					t.Errorf("%s: %s", found.check, found.text)
-				}
-				if b.recoveries != 1 {
-					t.Errorf("the episode has needed %d recoveries, want 1", b.recoveries)
-				}
-			})
+			s := schedule{seed: *firstSeed, layout: servers, groups: 1, episodes: []episode{e}, mustFork: true}
+			simulate(t, s, tally, "-run TestForks")
 		})
 	}
 }

@@ -16,6 +16,7 @@ type schedule struct {
 	groups   int
 	args     []string // Further flags of the data nodes.
 	episodes []episode
+	mustFork bool // It is an error if no episode needs `meta recover`.
 }
 
 // episode is a change, and the faults that strike during it. Either may be missing.

@@ -64,9 +64,9 @@ func (o *Operator) addStale(rule Rule, format string, args ...any) {
 }
 
 type token struct {
-	namespace  *namespace
 	id, secret string
 	revoked    bool
+	unknown    bool     // After a recovery, it may work or not.
 	lagging    []string // The nodes that have not confirmed the token's last change.
 }
 
@@ -85,8 +85,7 @@ func (o *Operator) Run(ctx context.Context) error {
 	cycle := []func() error{o.createNamespace, o.createToken, o.revokeToken, o.createNamespace, o.createToken, o.deleteNamespace}
 	for ; ctx.Err() == nil; o.steps++ {
 		err := cycle[o.steps%len(cycle)]()
-		if err != nil && o.abandoning.Load() {
-			o.forgetLatest()
+		if errors.Is(err, errAbandoned) {
 			return nil
 		}
 		if err != nil {
@@ -122,7 +121,7 @@ func (t *token) probe(e Endpoint, timeout time.Duration) error {
 	} else if errorCode(err) != "WRONGPASS" {
 		return err
 	}
-	if accepted == t.revoked {
+	if accepted == t.revoked && !t.unknown {
 		return fmt.Errorf("%w: %v accepts %s: %t, revoked: %t", errWrongAccess, e, t.secret, accepted, t.revoked)
 	}
 	return nil
@@ -152,13 +151,18 @@ func (o *Operator) change(what string, request changeRequest) (change adminapi.C
 		}
 		return err
 	}
-	_ = Within(o.Limit, func() error { // The last attempt's error is in err.
-		err = o.Admin.Try(context.Background(), attempt)
-		if o.abandoning.Load() {
+	abandoned := false
+	err = Within(o.Limit, func() error {
+		err := o.Admin.Try(context.Background(), attempt)
+		abandoned = err != nil && o.abandoning.Load()
+		if abandoned {
 			return nil
 		}
 		return err
 	})
+	if abandoned {
+		return change, errAbandoned
+	}
 	if err != nil {
 		return change, fmt.Errorf("%s: %w", what, err)
 	}
@@ -181,13 +185,14 @@ func (o *Operator) createNamespace() error {
 		reply, err := client.CreateNamespace(ctx, adminapi.CreateNamespace{Name: name}, options...)
 		return reply.Change, err
 	})
+	o.latest().unknown = errors.Is(err, errAbandoned)
 	return err
 }
 
 // createToken also writes a key with the token, so that the namespace's deletion has rows to purge.
 func (o *Operator) createToken() error {
 	n := o.latest()
-	t := &token{namespace: n, secret: "the-secret-of-" + n.name}
+	t := &token{secret: "the-secret-of-" + n.name}
 	change, err := o.change("create "+t.secret, func(ctx context.Context, client *adminapi.Client, options ...adminapi.Option) (adminapi.Change, error) {
 		reply, err := client.CreateToken(ctx, n.name, adminapi.CreateToken{Secret: t.secret}, options...)
 		t.id = reply.Token.ID
@@ -211,6 +216,7 @@ func (o *Operator) revokeToken() error {
 		return client.RevokeToken(ctx, o.latest().name, t.id, options...)
 	})
 	t.revoked = true
+	t.unknown = errors.Is(err, errAbandoned)
 	t.lagging = change.LaggingNodes
 	return err
 }
@@ -222,8 +228,10 @@ func (o *Operator) deleteNamespace() error {
 		return reply.Change, err
 	})
 	n.deleted = true
+	n.unknown = errors.Is(err, errAbandoned)
 	t := o.tokens[len(o.tokens)-1]
 	t.revoked = true
+	t.unknown = n.unknown
 	t.lagging = change.LaggingNodes
 	return err
 }

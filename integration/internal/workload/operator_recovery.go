@@ -1,33 +1,35 @@
 package workload
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"time"
 )
 
+// errAbandoned is the result of a change that Abandon has ended. It may have taken effect or not.
+var errAbandoned = errors.New("the change was abandoned")
+
 // Abandon makes Run return instead of retrying a change. Call it before a recovery of the metadata, which forgets idempotency keys.
 // It may be called during Run.
 func (o *Operator) Abandon() { o.abandoning.Store(true) }
 
-// forgetLatest stops checking the namespace of an abandoned change, which may have taken effect or not.
-func (o *Operator) forgetLatest() {
-	n := o.latest()
-	n.unknown = true
-	o.tokens = slices.DeleteFunc(o.tokens, func(t *token) bool { return t.namespace == n })
-}
-
 // Recovered prepares for the next Run after a recovery has discarded a branch of the metadata that began at forked or later. Every
-// change must have survived, unless the recovery's losses name its namespace. A revocation must have survived even then (P3).
+// change must have survived, unless the recovery lists it as a loss. A revocation must have survived in any case (P3).
 func (o *Operator) Recovered(forked time.Time, losses []string) {
 	o.stale = slices.DeleteFunc(o.stale, func(answer staleAnswer) bool { return !answer.at.Before(forked) })
+	listed := func(prefix string) bool {
+		return slices.ContainsFunc(losses, func(loss string) bool { return strings.HasPrefix(loss, prefix) })
+	}
 	for _, n := range o.namespaces {
-		named := slices.ContainsFunc(losses, func(loss string) bool { return strings.Contains(loss, "namespace "+n.name+" ") })
-		if !named {
-			continue
+		if listed("namespace "+n.name+" ") || listed("changes to namespace "+n.name+" ") {
+			n.unknown = true
 		}
-		n.unknown = true
-		o.tokens = slices.DeleteFunc(o.tokens, func(t *token) bool { return t.namespace == n && !t.revoked })
+	}
+	for _, t := range o.tokens {
+		if !t.revoked && listed("token "+t.id+" ") {
+			t.unknown = true
+		}
 	}
 	o.steps = 0 // The cycle begins with a new namespace.
 	o.abandoning.Store(false)

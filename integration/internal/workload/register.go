@@ -124,7 +124,7 @@ func (r *register) locateWrite(o operation) position {
 
 // locateDeclined handles a compareAndSet that found another text. The expected text was read earlier, so it must have grown.
 func (r *register) locateDeclined(o operation) position {
-	if r.mayLose(o) || !strings.HasPrefix(r.final, o.text) {
+	if r.mayLose(o) || r.mayBeOnLostBranch(o) || !strings.HasPrefix(r.final, o.text) {
 		return anywhere
 	}
 	if r.final == o.text {

@@ -90,6 +90,7 @@ func TestRegisterAcrossAFork(t *testing.T) {
 		want     Rule
 	}{
 		{"a stale read", sequence(a, read("")), false, "a;", ""},
+		{"a replacement that a stale text stopped", sequence(a, operation{action: compareAndSet, id: "x", text: "a;", declined: true}), false, "a;", ""},
 		{"a reported loss", sequence(a, add("b", 2), read("b;")), true, "a;", ""},
 		{"a silent loss", sequence(a, add("b", 2)), false, "a;", Loss},
 		{"a write from before the fork is lost", sequence(a), true, "", Loss},
