@@ -344,3 +344,13 @@ func TestNewKeysAreNotRead(t *testing.T) {
 		t.Errorf("%d keys are counted", n)
 	}
 }
+
+// The tests of preloads count and block all reads of the disk, so the sweeper must have none left to make.
+func TestSweeperDoesNotReadAColdStore(t *testing.T) {
+	s, disk := openCold(t, store.LoadersMax)
+	before := disk.Reads.Load()
+	s.Sweep(t.Context(), new(store.Tx))
+	if reads := disk.Reads.Load() - before; reads != 0 {
+		t.Errorf("a sweep has made %d disk reads", reads)
+	}
+}

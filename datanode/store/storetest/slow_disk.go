@@ -46,7 +46,18 @@ func OpenCold(tb testing.TB, fill func(*store.Store)) (*store.Store, *SlowDisk) 
 	if err != nil {
 		tb.Fatal(err)
 	}
-	return promote(tb, s, 2), disk
+	promote(tb, s, 2)
+	finishStartupReads(tb, s)
+	return s, disk
+}
+
+// finishStartupReads completes the reads that a store makes in the background after Open. A test would otherwise count or block them
+// along with its own.
+func finishStartupReads(tb testing.TB, s *store.Store) {
+	s.Sweep(tb.Context(), new(store.Tx)) // The first pass surveys the keyspaces.
+	for !s.Metrics().Table.InitialStatsCollectionComplete {
+		time.Sleep(time.Millisecond)
+	}
 }
 
 // AdvanceClock sets the clock of the disk's store, which otherwise stands still, to the current time.
