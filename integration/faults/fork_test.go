@@ -3,6 +3,7 @@ package faults
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -77,8 +78,16 @@ func (r *episodeRun) recoverMetadata(client *adminapi.Client) error {
 	return b.awaitHealth()
 }
 
+// otherBranch finds the node whose branch the service lacks, in the refusal that leaves the choice to the operator.
+var otherBranch = regexp.MustCompile(`it is unknown which .* node (\S+) has revision`)
+
 func recoverWithAllNodes(ctx context.Context, client *adminapi.Client, request adminapi.RecoverMetadata) (adminapi.MetadataRecovery, error) {
 	result, err := client.RecoverMetadata(ctx, request)
+	if other := otherBranch.FindStringSubmatch(fmt.Sprint(err)); other != nil {
+		// No episode puts a newer disk back, so the running service is the branch from the older disk.
+		request.From = other[1]
+		result, err = client.RecoverMetadata(ctx, request)
+	}
 	if err != nil {
 		return result, fmt.Errorf("meta recover: %w", err)
 	}

@@ -26,6 +26,7 @@ func TestMain(m *testing.M) {
 			"TestEarlierServicesReturn/one_restore",
 			"TestInterruptedRecovery/adopting",
 			"TestNoFalseAlarm/one_older_disk",
+			"TestOlderDiskCommitsADiscardedEntry/a_token",
 			"TestRecoveryChoices/keep_the_service's_branch",
 			"TestReusedIDs/no_move",
 			"TestReusedIDs/twin_split",

@@ -173,3 +173,56 @@ func TestRecoveryReportsWritesOfTheOtherBranch(t *testing.T) {
 		f.checkRecovered([]string{"revoked"})
 	})
 }
+
+// A leader stops with an entry that it can't commit, and the others continue without that entry. Then one of them gets an older
+// disk, and commits it with the former leader. That branch continues the common segment, although it is not the original.
+// The recovery can't tell, and must leave the choice to the operator.
+func TestOlderDiskCommitsADiscardedEntry(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	t.Parallel()
+	run(t, "a token", false, func(t *testing.T) {
+		b := start(t, threeVoters)
+		b.writeOwners(b.createTenants("common", 1, "local"))
+		b.command("meta transfer meta-3", 0)
+		b.createTenants("settled", 1, "local")
+		b.copyFiles("meta-2")
+
+		followers := b.nodes("meta-1 meta-2")
+		for _, p := range followers {
+			p.Computer.Disk.Writes.Set(machinetest.Fails)
+		}
+		_, _, err := b.Metas[2].CLI("token", "create", "common0", "--secret", secretOf("revoked"))
+		if err == nil {
+			t.Fatal("a leader without a majority has created a token")
+		}
+		b.kill("meta-1 meta-2 meta-3")
+		for _, p := range followers {
+			p.Computer.Disk.Writes.Set(machinetest.Works)
+			p.Start()
+		}
+
+		lost := b.createTenants("lost", 8, "local")
+		b.writeOwners(lost)
+		await(b.Data[0], "common0", "SET durable yes", "OK")
+		token := b.admin.CreateToken("common0", secretOf("revoked"))
+		b.command("token revoke common0 "+token+" --wait 10s", 0)
+		b.command("ns list", 0) // meta-1 has applied all changes.
+		time.Sleep(time.Millisecond)
+
+		b.kill("meta-1 meta-2 data-1")
+		b.putBack("meta-2", "")
+		b.start("meta-2 meta-3")
+		b.admin = b.Metas[2]
+		b.createTenants("other", 1, "local")
+		b.start("data-1")
+		b.awaitProblems(outdated)
+		b.requireExit("meta recover", 1, "it is unknown which", "data node data-1 has revision")
+		b.start("meta-1")
+		b.Metas[0].WaitLog("atoll runs")
+		b.requireExit("meta recover", 1, "it is unknown which", "the running service has revision")
+		b.requireExit("meta recover --dry-run --from-node meta-3", 0, "namespace lost0 ")
+		b.requireExit("meta recover --from-node meta-1", 5, "namespace other0 ", "of namespace common0 is dropped")
+		f := &fork{testbed: b, lost: lost}
+		f.checkRecovered([]string{"revoked", "other0"})
+	})
+}

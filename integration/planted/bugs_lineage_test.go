@@ -72,7 +72,10 @@ var lineageBugs = []bug{
 		{"datanode/tenant/view_lineage.go", `if isMember &&`, `if !planted && isMember &&`},
 	}},
 	{"lineage/unrevoke", "a recovery undoes the other branch's revocations", "integration/histories TestRecoveryChoices/keep", "", []edit{
-		{"metadata/internal/witness/plan.go", `p.revoke = append(p.revoke, token.Id)`, `if !planted { p.revoke = append(p.revoke, token.Id) }`},
+		{"metadata/internal/witness/plan.go", `range diff.RevokedTokens(remembered) {`, `range diff.RevokedTokens(remembered) { if planted { continue }`},
+	}},
+	{"lineage/discarded", "a recovery takes a discarded entry for the original branch", "integration/histories TestOlderDiskCommitsADiscardedEntry", "", []edit{
+		{"metadata/internal/witness/plan_winner.go", `if v.isServiceBranch(a) &&`, `if !planted && v.isServiceBranch(a) &&`},
 	}},
 	{"lineage/losingdata", "a group continues with the other branch's longer log", "integration/histories TestRecoveryChoices/saved", "", []edit{
 		{"metadata/internal/witness/plan_groups.go", `if len(m.winning) == 0`, `if planted || len(m.winning) == 0`},

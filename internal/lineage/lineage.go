@@ -227,7 +227,8 @@ func Contains(a, b *Claim) bool {
 }
 
 // Prevails reports whether a is known to be newer than b. Of two branches, that is the original one, and not the one that
-// grew from an older disk, however long that has become.
+// grew from an older disk, however long that has become. The claims are misleading if an older disk has helped to commit an
+// entry that the original had discarded, so a recovery also checks which nodes have each branch.
 func Prevails(a, b *Claim) bool {
 	if a.HistoryId != b.HistoryId {
 		if beganLater(a, b) {
@@ -242,7 +243,7 @@ func Prevails(a, b *Claim) bool {
 	if a.Revision == fork || b.Revision == fork {
 		return a.Revision > b.Revision
 	}
-	// Only the original can have continued the common segment. If neither did, the leaders' clocks must decide.
+	// A restart ends a segment, so the original is the one that has continued it. If neither did, the leaders' clocks must decide.
 	nextA, nextB := segmentAt(a, fork+1), segmentAt(b, fork+1)
 	return cmp.Or(cmp.Compare(nextA.GetAfterRevision(), nextB.GetAfterRevision()), cmp.Compare(nextA.GetBeganMs(), nextB.GetBeganMs())) < 0
 }

@@ -81,7 +81,8 @@ func (m *Monitor) refusal(v *tenant.View, own *lineage.Claim) error {
 		return errPromoted
 	}
 	for _, witness := range lineage.Witnesses(v.Cluster()) {
-		if !lineage.Prevails(own, witness) {
+		// A metadata node may have the original branch even if the claims say otherwise (see lineage.Prevails).
+		if witness.Voter || !lineage.Prevails(own, witness) {
 			return errForked
 		}
 	}

@@ -97,6 +97,35 @@ func (b Branches) ChangedNamespaces() []Pair[*atollpb.Namespace] {
 	return changed(b.Winner.Namespaces, b.Loser.Namespaces, (*atollpb.Namespace).GetId, b.Fork)
 }
 
+// DeletedNamespaces returns the winner's namespaces that the loser is known to have deleted. It leaves out a namespace that the winner
+// may have undeleted, while its grace period has merely expired in the loser.
+func (b Branches) DeletedNamespaces() (deleted []*atollpb.Namespace) {
+	gone := b.PurgedNamespaces()
+	for _, n := range b.ChangedNamespaces() {
+		if n.Winner == nil || n.Winner.Id > b.Fork {
+			continue
+		}
+		switch n.Loser.State {
+		case atollpb.NamespaceState_NAMESPACE_STATE_IN_GRACE:
+			deleted = append(deleted, n.Winner)
+		case atollpb.NamespaceState_NAMESPACE_STATE_DELETED:
+			gone = append(gone, n.Winner)
+		}
+	}
+	hadToken := map[uint64]bool{} // A deleted namespace has no tokens, so these were active at the fork.
+	for _, token := range b.Winner.Tokens {
+		if b.existedAtFork(token) {
+			hadToken[token.NamespaceId] = true
+		}
+	}
+	for _, n := range gone {
+		if n.ModifiedRevision <= b.Fork || hadToken[n.Id] {
+			deleted = append(deleted, n)
+		}
+	}
+	return deleted
+}
+
 // PurgedNamespaces returns the winner's namespaces of which the loser has not even a tombstone left.
 func (b Branches) PurgedNamespaces() []*atollpb.Namespace {
 	return removed(b.Winner.Namespaces, b.Loser.Namespaces, (*atollpb.Namespace).GetId, func(n *atollpb.Namespace) bool {

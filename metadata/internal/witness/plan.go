@@ -2,7 +2,6 @@ package witness
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -91,32 +90,6 @@ func (p *plan) forkWith(node *holding) uint64 {
 	return fork
 }
 
-func (p *plan) chooseWinner(from string) error {
-	candidates := slices.Clone(p.heads)
-	if from != "" {
-		node := cmp.Or(p.nodes[nodeKey{id: from}], p.nodes[nodeKey{from, true}])
-		if node == nil || node.claim == nil {
-			return fmt.Errorf("node %q is unknown, doesn't answer, or has no metadata", from)
-		}
-		candidates = slices.DeleteFunc(candidates, func(head *holding) bool { return !lineage.Contains(head.claim, node.claim) })
-	}
-	for _, head := range candidates {
-		unbeaten := func(other *holding) bool { return other != head && !lineage.Prevails(head.claim, other.claim) }
-		if !slices.ContainsFunc(candidates, unbeaten) {
-			p.winner = head
-		}
-	}
-	if p.winner == nil {
-		return fmt.Errorf("it is unknown which of %d branches of the metadata is the original: compare them with --dry-run --from-node NODE, and choose one", len(p.heads))
-	}
-	restoredElsewhere := lineage.RaftLogID(p.winner.view.Cluster) != lineage.RaftLogID(p.state.Cluster())
-	if restoredElsewhere && from == "" {
-		return fmt.Errorf("a restore has replaced this metadata service: stop its nodes, or give --from-node %s if the restored service is gone for good", p.winner.id)
-	}
-	p.losers = slices.DeleteFunc(slices.Clone(p.heads), func(head *holding) bool { return head == p.winner })
-	return nil
-}
-
 func (p *plan) checkAbsentNodes() error {
 	for _, key := range p.keys() {
 		if p.nodes[key] == nil {
@@ -166,6 +139,7 @@ func (p *plan) mergeTokens(loser *holding) {
 		p.revoke = append(p.revoke, token.Id)
 		p.notef("token %s stays revoked", token.Id)
 	}
+	p.revokeTokensOfDeleted(diff)
 	namespaces := branchdiff.ByID(loser.view.Namespaces, (*atollpb.Namespace).GetId)
 	for _, token := range diff.ChangedTokens() {
 		namespace := namespaces[token.Loser.NamespaceId].GetName()
@@ -177,6 +151,24 @@ func (p *plan) mergeTokens(loser *holding) {
 			token.Winner.ExpiresMs = token.Loser.ExpiresMs
 		}
 		p.lossf("changes to token %s of namespace %s are undone, except for an earlier expiry", token.Loser.Id, namespace)
+	}
+}
+
+// revokeTokensOfDeleted revokes the tokens that a losing branch never knew, of the namespaces that it has deleted. The deletion
+// was meant to end all access.
+func (p *plan) revokeTokensOfDeleted(diff branchdiff.Branches) {
+	deleted := branchdiff.ByID(diff.DeletedNamespaces(), (*atollpb.Namespace).GetId)
+	revoked := map[string]bool{}
+	for _, id := range p.revoke {
+		revoked[id] = true
+	}
+	for _, token := range p.view.Tokens {
+		namespace := deleted[token.NamespaceId]
+		if namespace == nil || revoked[token.Id] {
+			continue
+		}
+		p.revoke = append(p.revoke, token.Id)
+		p.lossf("token %s of namespace %s is revoked, because another branch has deleted the namespace", token.Id, namespace.Name)
 	}
 }
 

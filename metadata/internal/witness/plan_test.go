@@ -77,6 +77,49 @@ func TestChangedTokenStaysRevoked(t *testing.T) {
 	}
 }
 
+// The losing branch no longer has namespace 5, to which the winner has added a token.
+func TestTokensOfADeletedNamespaceAreRevoked(t *testing.T) {
+	const active = atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE
+	inGrace := &atollpb.Namespace{Id: 5, ModifiedRevision: 14, State: atollpb.NamespaceState_NAMESPACE_STATE_IN_GRACE}
+	tombstone := &atollpb.Namespace{Id: 5, ModifiedRevision: 14, State: atollpb.NamespaceState_NAMESPACE_STATE_DELETED}
+	for _, c := range []struct {
+		name     string
+		loser    *atollpb.Namespace // Nil if it is purged.
+		modified uint64             // The winner's last change of the namespace.
+		oldToken bool
+		revoked  []string
+	}{
+		{name: "in its grace period", loser: inGrace, modified: 13, revoked: []string{"new"}},
+		{name: "a tombstone", loser: tombstone, modified: 5, revoked: []string{"new"}},
+		{name: "purged", modified: 5, revoked: []string{"new"}},
+		{name: "changed by the winner", loser: tombstone, modified: 13, oldToken: true, revoked: []string{"old", "new"}},
+		{name: "perhaps undeleted by the winner", loser: tombstone, modified: 13},
+	} {
+		p := planFor(holder("witness", original, 0), holder("service", regrown, 0))
+		p.view.Namespaces = []*atollpb.Namespace{{Id: 5, ModifiedRevision: c.modified, State: active}, {Id: 6, State: active}, {Id: 12, State: active}}
+		p.view.Tokens = []*atollpb.Token{
+			{Id: "new", NamespaceId: 5, ModifiedRevision: 15},
+			{Id: "of a changed namespace", NamespaceId: 6, ModifiedRevision: 16},
+			{Id: "of a reused id", NamespaceId: 12, ModifiedRevision: 17},
+		}
+		if c.oldToken {
+			p.view.Tokens = append(p.view.Tokens, &atollpb.Token{Id: "old", NamespaceId: 5, ModifiedRevision: 5})
+		}
+		loser := p.losers[0]
+		loser.view.Namespaces = []*atollpb.Namespace{
+			{Id: 6, ModifiedRevision: 15, State: active},
+			{Id: 12, ModifiedRevision: 16, State: inGrace.State},
+		}
+		if c.loser != nil {
+			loser.view.Namespaces = append(loser.view.Namespaces, c.loser)
+		}
+		p.mergeTokens(loser)
+		if !slices.Equal(p.revoke, c.revoked) || len(p.losses) != min(1, len(c.revoked)) {
+			t.Errorf("%s: the tokens %q are revoked, and the losses are %q", c.name, p.revoke, p.losses)
+		}
+	}
+}
+
 // The losing branch has split a common namespace into a shard whose id is a namespace of the winner.
 func TestCommonKeysAreDroppedOnlyOnRequest(t *testing.T) {
 	for _, acceptLoss := range []bool{false, true} {
