@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/internal/connlimit"
+	"github.com/atolldb/atoll/internal/lineage"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -121,6 +122,7 @@ func (a *api) authMiddleware(mux *http.ServeMux) http.Handler {
 // authenticateAndReadBody authenticates a request under /v1 and then reads its body. Authentication comes first, so that a client
 // without a token can't make this node read a body. The returned caller must be released, also after a problem.
 func (a *api) authenticateAndReadBody(w http.ResponseWriter, r *http.Request) (caller, *problem) {
+	atArrival := a.Consensus.State().Cluster()
 	c, err := a.authenticate(r)
 	if errors.Is(err, errBadToken) {
 		return c, a.invalidTokenProblem(w, r, err)
@@ -137,11 +139,24 @@ func (a *api) authenticateAndReadBody(w http.ResponseWriter, r *http.Request) (c
 	} else if err != nil {
 		return c, a.toProblem(err)
 	}
-	if p := checkIdempotencyKey(r.Header.Get(adminapi.IdempotencyKey)); p != nil {
+	key := r.Header.Get(adminapi.IdempotencyKey)
+	if p := checkIdempotencyKey(key); p != nil {
 		return c, p
+	}
+	if key != "" && a.recoveredSince(atArrival) {
+		return c, newProblem(adminapi.CodeUnavailable,
+			"the metadata was recovered while the request waited, so it was not executed: repeat it, unless an earlier attempt has made the change")
 	}
 	c.body, c.digest = body, digestOf(r, body, c.uniqueID())
 	return c, nil
+}
+
+// recoveredSince reports whether a recovery has replaced the local state. A recovery forgets idempotency keys. A request that has
+// waited for it may be an attempt that its client has given up and repeated. It would then run for a second time, and could
+// create a secret again that has been revoked since.
+func (a *api) recoveredSince(earlier *atollpb.ClusterInfo) bool {
+	current := a.Consensus.State().Cluster()
+	return earlier.GetMetadataHistoryId() != current.GetMetadataHistoryId() && lineage.RaftLogID(earlier) == lineage.RaftLogID(current)
 }
 
 // checkAgain authenticates a caller again, with the local state. A person's rules are evaluated anew, because the one that
