@@ -191,9 +191,9 @@ func TestOlderDiskCommitsADiscardedEntry(t *testing.T) {
 		for _, p := range followers {
 			p.Computer.Disk.Writes.Set(machinetest.Fails)
 		}
-		_, _, err := b.Metas[2].CLI("token", "create", "common0", "--secret", secretOf("revoked"))
-		if err == nil {
-			t.Fatal("a leader without a majority has created a token")
+		_, stderr, _ := b.Metas[2].CLI("token", "create", "common0", "--secret", secretOf("revoked"))
+		if !strings.Contains(stderr, "may or may not") {
+			t.Fatalf("a leader without a majority answers the token's creation with %q", stderr)
 		}
 		b.kill("meta-1 meta-2 meta-3")
 		for _, p := range followers {
@@ -220,7 +220,7 @@ func TestOlderDiskCommitsADiscardedEntry(t *testing.T) {
 		b.start("meta-1")
 		b.Metas[0].WaitLog("atoll runs")
 		b.requireExit("meta recover", 1, "it is unknown which", "the running service has revision")
-		b.requireExit("meta recover --dry-run --from-node meta-3", 0, "namespace lost0 ")
+		b.requireExit("meta recover --dry-run --from-node service", 0, "namespace lost0 ")
 		b.requireExit("meta recover --from-node meta-1", 5, "namespace other0 ", "of namespace common0 is dropped")
 		f := &fork{testbed: b, lost: lost}
 		f.checkRecovered([]string{"revoked", "other0"})

@@ -228,7 +228,7 @@ func Contains(a, b *Claim) bool {
 
 // Prevails reports whether a is known to be newer than b. Of two branches, that is the original one, and not the one that
 // grew from an older disk, however long that has become. The claims are misleading if an older disk has helped to commit an
-// entry that the original had discarded, so a recovery also checks which nodes have each branch.
+// entry that the original had discarded, so a recovery may leave the choice to the operator.
 func Prevails(a, b *Claim) bool {
 	if a.HistoryId != b.HistoryId {
 		if beganLater(a, b) {

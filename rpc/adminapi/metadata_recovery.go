@@ -7,7 +7,7 @@ import (
 
 // RecoverMetadata is the request to continue from the newest metadata that any node has.
 type RecoverMetadata struct {
-	From       string `json:"from,omitempty" doc:"The id of a node whose branch of the metadata is continued. The default is the original branch, and not the one that grew from an older disk."`
+	From       string `json:"from,omitempty" doc:"The id of a node whose branch of the metadata is continued, or service for the branch of the running service. The default is the original branch, and not the one that grew from an older disk."`
 	AcceptLoss bool   `json:"accept_loss,omitempty" doc:"Go on without nodes that don't answer, although they may have the newest metadata or data."`
 	DryRun     bool   `json:"dry_run,omitempty" doc:"Change nothing, and only report what would happen."`
 }

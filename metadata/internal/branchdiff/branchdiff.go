@@ -98,21 +98,16 @@ func (b Branches) ChangedNamespaces() []Pair[*atollpb.Namespace] {
 }
 
 // DeletedNamespaces returns the winner's namespaces that the loser is known to have deleted. It leaves out a namespace that the winner
-// may have undeleted, while its grace period has merely expired in the loser.
+// may have undeleted, and that the loser has merely kept deleted.
 func (b Branches) DeletedNamespaces() (deleted []*atollpb.Namespace) {
 	gone := b.PurgedNamespaces()
 	for _, n := range b.ChangedNamespaces() {
-		if n.Winner == nil || n.Winner.Id > b.Fork {
-			continue
-		}
-		switch n.Loser.State {
-		case atollpb.NamespaceState_NAMESPACE_STATE_IN_GRACE:
-			deleted = append(deleted, n.Winner)
-		case atollpb.NamespaceState_NAMESPACE_STATE_DELETED:
+		isCommon := n.Winner != nil && n.Winner.Id <= b.Fork
+		if isCommon && n.Loser.State != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
 			gone = append(gone, n.Winner)
 		}
 	}
-	hadToken := map[uint64]bool{} // A deleted namespace has no tokens, so these were active at the fork.
+	hadToken := map[uint64]bool{} // A deleted namespace has no tokens, so one with an old token was active at the fork.
 	for _, token := range b.Winner.Tokens {
 		if b.existedAtFork(token) {
 			hadToken[token.NamespaceId] = true

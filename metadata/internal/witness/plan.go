@@ -134,7 +134,7 @@ func (p *plan) diff(loser *holding) branchdiff.Branches {
 // mergeTokens revokes the tokens that a losing branch has revoked, and reports those that it has created or changed.
 func (p *plan) mergeTokens(loser *holding) {
 	diff := p.diff(loser)
-	remembered := func(hash []byte) bool { return loser == p.service && p.state.IsRevokedSince(hash, diff.Fork) }
+	remembered := func(hash []byte) bool { return p.isServiceBranch(loser) && p.state.IsRevokedSince(hash, diff.Fork) }
 	for _, token := range diff.RevokedTokens(remembered) {
 		p.revoke = append(p.revoke, token.Id)
 		p.notef("token %s stays revoked", token.Id)
@@ -154,8 +154,8 @@ func (p *plan) mergeTokens(loser *holding) {
 	}
 }
 
-// revokeTokensOfDeleted revokes the tokens that a losing branch never knew, of the namespaces that it has deleted. The deletion
-// was meant to end all access.
+// revokeTokensOfDeleted revokes the remaining tokens of the namespaces that a losing branch has deleted. The deletion was meant
+// to end all access.
 func (p *plan) revokeTokensOfDeleted(diff branchdiff.Branches) {
 	deleted := branchdiff.ByID(diff.DeletedNamespaces(), (*atollpb.Namespace).GetId)
 	revoked := map[string]bool{}

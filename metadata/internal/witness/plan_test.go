@@ -27,7 +27,7 @@ func holder(id, state string, epoch uint64) *holding {
 
 func planFor(winner, loser *holding, others ...*holding) *plan {
 	p := &plan{
-		survey: &survey{nodes: map[nodeKey]*holding{}}, winner: winner, losers: []*holding{loser}, view: winner.view,
+		survey: &survey{service: winner, nodes: map[nodeKey]*holding{}}, winner: winner, losers: []*holding{loser}, view: winner.view,
 		issuedMax: 100, lastID: 100, revision: 200,
 		foreignAbove: map[uint32]uint64{}, dataRevision: map[uint32]uint64{}, keptData: map[uint32]*holding{},
 	}
@@ -89,7 +89,7 @@ func TestTokensOfADeletedNamespaceAreRevoked(t *testing.T) {
 		oldToken bool
 		revoked  []string
 	}{
-		{name: "in its grace period", loser: inGrace, modified: 13, revoked: []string{"new"}},
+		{name: "in its grace period", loser: inGrace, modified: 5, revoked: []string{"new"}},
 		{name: "a tombstone", loser: tombstone, modified: 5, revoked: []string{"new"}},
 		{name: "purged", modified: 5, revoked: []string{"new"}},
 		{name: "changed by the winner", loser: tombstone, modified: 13, oldToken: true, revoked: []string{"old", "new"}},

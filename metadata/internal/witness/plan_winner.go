@@ -9,6 +9,9 @@ import (
 	"github.com/atolldb/atoll/internal/lineage"
 )
 
+// serviceName names the running service's branch. On servers no node's id may do so, because their data nodes can have another one.
+const serviceName = "service"
+
 // chooseWinner chooses the branch to continue: that of the node with the id from, or the original one if from is empty.
 func (p *plan) chooseWinner(from string) error {
 	candidates := slices.Clone(p.heads)
@@ -37,9 +40,12 @@ func (p *plan) chooseWinner(from string) error {
 }
 
 // nodeNamed returns the node with an id, or nil. Of a server, that is the data node, unless only the metadata node has changes
-// that the service lacks.
+// that the service lacks. serviceName is the leader, unless a node that answers has that id.
 func (v *survey) nodeNamed(id string) *holding {
 	data, metadata := v.nodes[nodeKey{id: id}], v.nodes[nodeKey{id, true}]
+	if id == serviceName && data == nil && metadata == nil {
+		return v.service
+	}
 	if v.differsFromService(metadata) && !v.differsFromService(data) {
 		return metadata
 	}
@@ -65,35 +71,20 @@ func (v *survey) unknownOriginalError() error {
 		}
 		branches = append(branches, fmt.Sprintf("%s has revision %d", holder, head.claim.Revision))
 	}
-	return fmt.Errorf("it is unknown which of %d branches of the metadata is the original (%s): compare them with --dry-run --from-node NODE, and choose one",
-		len(v.heads), strings.Join(branches, ", "))
+	return fmt.Errorf("it is unknown which of %d branches of the metadata is the original (%s): compare them with --dry-run --from-node NODE or --from-node %s, and choose one",
+		len(v.heads), strings.Join(branches, ", "), serviceName)
 }
 
 // prevails reports whether head a is known to be newer than head b.
-func (v *survey) prevails(a, b *holding) bool {
-	if v.isServiceBranch(a) && v.mayPrecedeService(b) {
-		return false
-	}
-	return lineage.Prevails(a.claim, b.claim)
-}
-
-// mayPrecedeService reports whether another branch may be the original, even if the claims favor the service.
 //
 // The claims favor the branch whose first change was proposed first. That change may have been committed last: a former leader
 // keeps an entry that the next term has discarded, and commits it once a voter with an older disk follows it. The claims then look
-// as if the original disks had been put back after a rollback. But one older disk leaves the other branch on the rest of its
-// majority, and that branch has never met a witness.
-func (v *survey) mayPrecedeService(head *holding) bool {
-	if head.claim.HistoryId != v.service.claim.HistoryId || len(lineage.Witnesses(head.view.Cluster)) > 0 {
+// as if the original disks had been put back after a rollback. So the service's branch is known to be the original only if the
+// other branch has recorded a witness.
+func (v *survey) prevails(a, b *holding) bool {
+	mayBeOriginal := a.claim.HistoryId == b.claim.HistoryId && len(lineage.Witnesses(b.view.Cluster)) == 0
+	if v.isServiceBranch(a) && mayBeOriginal {
 		return false
 	}
-	for key, node := range v.nodes {
-		if !key.voter {
-			continue
-		}
-		if node == nil || v.differsFromService(node) && lineage.Contains(head.claim, node.claim) {
-			return true
-		}
-	}
-	return false
+	return lineage.Prevails(a.claim, b.claim)
 }

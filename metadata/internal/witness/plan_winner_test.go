@@ -8,38 +8,24 @@ import (
 )
 
 func TestWhichBranchPrevails(t *testing.T) {
-	const absent = ""
 	for _, c := range []struct {
 		name           string
-		service, other string // The other branch is on a data node.
-		voter          string // The state of a further metadata node.
-		hasWitness     bool   // The other branch has recorded one.
+		service, other string
+		hasWitness     bool // The other branch has recorded one.
 		want           string
 	}{
-		{name: "older disks", service: regrown, other: original, voter: regrown, want: "other"},
-		{name: "older disks, and a current voter", service: regrown, other: original, voter: original, want: "other"},
-		{name: "older disks, and an absent voter", service: regrown, other: original, voter: absent, want: "other"},
-		{name: "a discarded entry", service: "a1-11 c13-15", other: "a1-10 b12-20", voter: "a1-10 b12-20", want: "neither"},
-		{name: "a discarded entry, without an election", service: "a1-13", other: "a1-10 b12-20", voter: "a1-10 b12-18", want: "neither"},
-		{name: "a discarded first entry of a term", service: "a1-10 b12-12 d14-15", other: "a1-10 c12-20", voter: "a1-10 c12-20", want: "neither"},
-		{name: "a discarded entry, and an absent voter", service: "a1-11 c13-15", other: "a1-10 b12-20", voter: absent, want: "neither"},
-		{name: "all disks are put back", service: original, other: regrown, voter: original, want: "service"},
-		{name: "all disks are put back, and one lags", service: original, other: regrown, voter: "a1-8", want: "service"},
-		{name: "one disk is put back before the alarm", service: original, other: regrown, voter: regrown, want: "neither"},
-		{name: "one disk is put back after the alarm", service: original, other: regrown, voter: regrown, hasWitness: true, want: "service"},
-		{name: "an absent voter after the alarm", service: original, other: regrown, voter: absent, hasWitness: true, want: "service"},
-		{name: "a restore with a low floor", service: "a1-10 R21-30", other: "a1-25", voter: "a1-25", want: "service"},
+		{name: "older disks", service: regrown, other: original, want: "other"},
+		{name: "a discarded entry", service: "a1-11 c13-15", other: "a1-10 b12-20", want: "neither"},
+		{name: "a discarded entry, without an election", service: "a1-13", other: "a1-10 b12-20", want: "neither"},
+		{name: "a discarded first entry of a term", service: "a1-10 b12-12 d14-15", other: "a1-10 c12-20", want: "neither"},
+		{name: "the disks are put back after the alarm", service: original, other: regrown, hasWitness: true, want: "service"},
+		{name: "a restore with a low floor", service: "a1-10 R21-30", other: "a1-25", want: "service"},
 	} {
 		service, other := holder("service", c.service, 0), holder("other", c.other, 0)
-		service.voter = true
 		if c.hasWitness {
 			other.view.Cluster.Lineage.Witnesses = []*lineage.Claim{service.claim}
 		}
-		voter := nodeKey{id: "voter", voter: true}
-		found := &survey{service: service, nodes: map[nodeKey]*holding{service.nodeKey: service, other.nodeKey: other, voter: nil}}
-		if c.voter != absent {
-			found.nodes[voter] = holder(voter.id, c.voter, 0)
-		}
+		found := &survey{service: service}
 		follower := holder("follower", c.service, 0) // It has answered after a further change.
 		follower.claim.Revision++
 		for _, head := range []*holding{service, follower} {

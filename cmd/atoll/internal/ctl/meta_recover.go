@@ -49,8 +49,9 @@ Use this when atoll status reports metadata_outdated: the metadata service has s
 still has what it lost. Start all nodes first. None needs a restart afterwards.
 
 The original branch of the metadata is continued. Tokens that the service has revoked since stay revoked. Its other changes
-are undone and listed, and the exit code is then 5. To keep those instead, give the metadata leader's id as --from-node.`
-	c.Flags().StringVar(&in.From, "from-node", "", "continue the branch that this node has (default: the original branch)")
+are undone and listed, and the exit code is then 5. To keep those instead, give --from-node service. If it is unknown which
+branch is the original, the command refuses, and lists the branches to choose from.`
+	c.Flags().StringVar(&in.From, "from-node", "", "continue the branch that this node has, or \"service\" for that of the running service (default: the original branch)")
 	c.Flags().BoolVar(&in.AcceptLoss, "accept-loss", false, "go on without nodes that don't answer, although they may have the newest metadata or data")
 	c.Flags().BoolVar(&in.DryRun, "dry-run", false, "change nothing, and show what would happen")
 	return c
