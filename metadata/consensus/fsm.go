@@ -74,7 +74,7 @@ func (a *adaptor) wakeWaiters() {
 
 // waitApplied blocks until the state has applied the log up to index. The index must not be above that of the newest command,
 // because other kinds of log entries never reach the state machine.
-func (a *adaptor) waitApplied(ctx context.Context, index uint64) error {
+func (a *adaptor) waitApplied(ctx context.Context, index uint64, closing <-chan struct{}) error {
 	a.mu.Lock()
 	a.waiters++
 	a.mu.Unlock()
@@ -95,6 +95,8 @@ func (a *adaptor) waitApplied(ctx context.Context, index uint64) error {
 		}
 		select {
 		case <-applied:
+		case <-closing:
+			return ErrStopped
 		case <-ctx.Done():
 			return ctx.Err()
 		}

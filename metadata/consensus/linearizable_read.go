@@ -29,7 +29,7 @@ func (n *Node) Read(ctx context.Context) (*raftfsm.State, error) {
 		changed := n.LeaderChanged()
 		index, err := n.readIndex(ctx)
 		if err == nil {
-			if err := n.adaptor.waitApplied(ctx, index); err != nil {
+			if err := n.WaitApplied(ctx, index); err != nil {
 				return nil, fmt.Errorf("%w: %w", ErrNoLeader, err)
 			}
 			return n.fsm.State(), nil

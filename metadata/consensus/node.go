@@ -479,7 +479,7 @@ func (n *Node) updateIdentity(change func(*identity)) error {
 	return nil
 }
 
-// WaitApplied blocks until this node has applied the Raft log up to the given revision.
+// WaitApplied blocks until this node has applied the Raft log up to the given revision. It returns ErrStopped once Close has begun.
 func (n *Node) WaitApplied(ctx context.Context, revision uint64) error {
-	return n.adaptor.waitApplied(ctx, revision)
+	return n.adaptor.waitApplied(ctx, revision, n.closing)
 }
