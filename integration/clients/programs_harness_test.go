@@ -85,6 +85,16 @@ func (w *worker) wait() {
 	}
 }
 
+// kill ends the worker and its children, and requires that it was still running.
+func (w *worker) kill() {
+	w.t.Helper()
+	cluster.Must(w.t, w.cmd.Cancel())
+	err := w.cmd.Wait()
+	if w.cmd.ProcessState.Exited() {
+		w.t.Errorf("the worker had already ended, with the error %v", err)
+	}
+}
+
 // stop sends SIGTERM and requires a clean exit.
 func (w *worker) stop() {
 	w.t.Helper()

@@ -62,7 +62,7 @@ func TestPrograms(t *testing.T) {
 		// The schedule starts last, because on a slow machine its tasks would pile up in front of the others.
 		beat := startWorker(t, env, append(celery, "beat", "--pidfile=", "--schedule", filepath.Join(t.TempDir(), "schedule"))...)
 		runProgram(t, env, python, "-c", "import celery_tasks; celery_tasks.await_ticks()")
-		beat.stop()
+		beat.kill() // After SIGTERM, it sometimes fails in closing its own schedule file.
 		w.stop()
 	})
 	t.Run("rq", func(t *testing.T) {
