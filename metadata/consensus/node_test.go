@@ -685,13 +685,14 @@ func TestOnlyVoterLeadsAtOnce(t *testing.T) {
 // A read that waits for an entry must not outlive the node, which applies nothing more.
 func TestWaitAppliedEndsWithTheNode(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		n := run(t, testConfig(t, t.TempDir()))
-		n.ready()
+		r := run(t, testConfig(t, t.TempDir()))
+		r.ready()
+		n := r.Node // stop clears the field.
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		ended := make(chan error, 1)
 		go func() { ended <- n.WaitApplied(ctx, 1000) }()
-		if err := n.stop(); err != nil {
+		if err := r.stop(); err != nil {
 			t.Fatal(err)
 		}
 		if err := <-ended; !errors.Is(err, ErrStopped) {
