@@ -207,6 +207,7 @@ func TestOlderDiskCommitsADiscardedEntry(t *testing.T) {
 		token := b.admin.CreateToken("common0", secretOf("revoked"))
 		b.command("token revoke common0 "+token+" --wait 10s", 0)
 		b.command("ns list", 0) // meta-1 has applied all changes.
+		// The simulated clock advances only when all goroutines wait, so meta-1 has then noted its committed revision.
 		time.Sleep(time.Millisecond)
 
 		b.kill("meta-1 meta-2 data-1")
