@@ -16,7 +16,7 @@ const (
 	// Unauthenticated connections may together hold 1/anonymousShare of the memory limit.
 	anonymousShare = 8
 	// Evicted connections keep their memory until their running command ends. While such connections fill the memory, a
-	// connection of another namespace may still grow to 1/bystanderShare of the limit.
+	// connection of another namespace may still grow to an equal share of the limit, and always to 1/bystanderShare of it.
 	bystanderShare = 16
 	// A connection that holds more than shrinkBytes frees its unused buffers after being idle for shrinkAfter.
 	shrinkAfter = 2 * time.Second
@@ -150,10 +150,7 @@ func (s *Server) chargeAndEvict(c *conn, size int, anonymous bool) (evicted []ev
 	m.updateScarce(bound)
 	switch namespace, spared := c.session.NamespaceID(); {
 	case !grown:
-	case m.lingering > 0 && m.total+m.lingering > bound && size > shrinkBytes && !spared && (m.lingeringIn[namespace] > 0 || size > bound/bystanderShare):
-		// Evicting a connection that is executing frees nothing at once, so evicting other connections could go on
-		// until none is left. Evict the growing connection instead. This spares connections with minimal buffers, and
-		// ordinary commands of other namespaces.
+	case !spared && m.refusesGrowth(namespace, size, bound):
 		evicted = append(evicted, s.evict(c))
 	case m.total+s.unchargedBytes() > bound || m.anonymous > bound/anonymousShare:
 		evicted = s.evictUntilBelowLimit()
@@ -168,6 +165,20 @@ func (s *Server) chargeAndEvict(c *conn, size int, anonymous bool) (evicted []ev
 		return evicted, errEvicted
 	}
 	return evicted, nil
+}
+
+// refusesGrowth reports whether a namespace's connection that grows to size must be evicted, because evicted connections still
+// hold the memory. Evicting a connection that is executing frees nothing at once, so evicting others instead could go on until
+// none is left.
+func (m *memoryAccount) refusesGrowth(namespace uint64, size, limit int) bool {
+	if m.lingering == 0 || m.total+m.lingering <= limit || size <= shrinkBytes {
+		return false
+	}
+	if m.lingeringIn[namespace] > 0 {
+		return true
+	}
+	shares := min(len(m.lingeringIn)+1, bystanderShare)
+	return size > limit/shares
 }
 
 // set replaces c's entry in the account: the size of its buffers and of its unsent replies.

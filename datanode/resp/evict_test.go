@@ -100,6 +100,35 @@ func TestEvictionWhileWaitingForLock(t *testing.T) {
 	}
 }
 
+// While the evicted connections of other namespaces still hold the memory, a tenant gets an equal share of the limit.
+func TestEqualShareBesideEvictedConnections(t *testing.T) {
+	const bound = 48 << 20
+	for _, tt := range []struct{ namespaces, share int }{
+		{1, bound / 2},
+		{2, bound / 3},
+		{100, bound / bystanderShare},
+	} {
+		r := start(t, false, Limits{MemoryBytes: bound})
+		addEvicted := func(bytes int) {
+			m := &r.server.memory
+			m.mu.Lock()
+			defer m.mu.Unlock()
+			for i := range uint64(tt.namespaces) {
+				m.addEvictedBytes(commandtest.BID+i, bytes/tt.namespaces)
+			}
+		}
+		addEvicted(bound)
+		c := r.holder(t, commandtest.AWriteSecret, 0)
+		if err := r.server.chargeConn(c, tt.share, false); err != nil {
+			t.Errorf("beside %d namespaces, %d bytes are refused: %v", tt.namespaces, tt.share, err)
+		}
+		if err := r.server.chargeConn(c, tt.share+1, false); err == nil {
+			t.Errorf("beside %d namespaces, a connection gets more than %d bytes", tt.namespaces, tt.share)
+		}
+		addEvicted(-bound)
+	}
+}
+
 // holder returns an inactive connection that has size bytes in the memory account.
 func (r *rig) holder(t *testing.T, secret string, size int) *conn {
 	t.Helper()
