@@ -16,7 +16,7 @@ const (
 	loopEvents = 128
 	// An iteration stops reading once it has iterationCommands commands, which take a few milliseconds to execute.
 	iterationCommands = 4096
-	// lateAfter is how long an iteration may execute before another worker goroutine takes over the event loop. The
+	// lateAfter is how long an iteration may read, or execute, before another worker goroutine takes over the event loop. The
 	// value exceeds the usual wait of a runnable thread for a CPU, because an extra worker would only prolong such a
 	// wait.
 	lateAfter = 20 * time.Millisecond

@@ -287,6 +287,22 @@ func iterateOver(t *testing.T, conns []*conn) <-chan struct{} {
 	return ended
 }
 
+// An iteration can also stall before it executes anything. Here it does so while it closes a connection.
+func TestStallBeforeExecution(t *testing.T) {
+	r := start(t, false, Limits{Threads: 1})
+	leaving, other := r.as(t, commandtest.AWriteSecret), r.as(t, commandtest.BWriteSecret)
+	stuck := r.conn(leaving)
+	r.parkAgain(t, 2, leaving, other)
+	until(t, "idle connection", func() bool { return stuck.state.Load() == stateIdle })
+	stuck.mu.Lock()
+	defer stuck.mu.Unlock()
+	_ = leaving.Close()
+	until(t, "iteration", func() bool { return stuck.state.Load() != stateIdle })
+	if got := other.say("INCR n\r\n", 1); got != ":1\r\n" {
+		t.Errorf("got %q", got)
+	}
+}
+
 // If the helper stalls too, a third worker helps with the same iteration. One namespace that stalls both its read and
 // its write batch delays no other namespace.
 func TestStuckHelper(t *testing.T) {

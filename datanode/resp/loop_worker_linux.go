@@ -150,7 +150,8 @@ func (w *worker) takeOverBatches(stuck *worker) {
 func (w *worker) iterate() {
 	now := time.Now()
 	w.loop.lastIteration.Store(int64(now.Sub(w.loop.server.started)))
-	ready := w.batcher.Begin()
+	ready := w.batcher.Begin() // Another worker would wait for the store too, so the stall timer starts afterwards.
+	w.armStallTimer()
 	w.commands = 0
 	read := 0 // Number of connections that have been read.
 	for i, c := range w.claimed {
@@ -172,10 +173,12 @@ func (w *worker) iterate() {
 	w.loop.writeReplies(w.pushed, &w.io, now)
 	clear(w.pushed)
 	w.pushed = w.pushed[:0]
+	if len(w.conns) > 0 {
+		w.execute()
+	} else {
+		w.alarm.Stop()
+	}
 	if ready {
-		if len(w.conns) > 0 {
-			w.execute()
-		}
 		w.batcher.End()
 	}
 	clear(w.conns)
@@ -191,7 +194,7 @@ func (w *worker) execute() {
 	w.mu.Lock()
 	w.open, w.of = true, w
 	w.mu.Unlock()
-	w.armStallTimer()
+	w.armStallTimer() // It may have fired while the worker was reading.
 	w.executeUnstartedBatches(w)
 	w.alarm.Stop()
 	w.mu.Lock()
