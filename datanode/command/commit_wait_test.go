@@ -1,8 +1,10 @@
 package command_test
 
 import (
+	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
@@ -78,5 +80,52 @@ func testWritesWaitForMembers(t *testing.T) {
 		if reply := <-got; reply != want {
 			t.Errorf("the members come: %v, and the reply is %q", come, reply)
 		}
+	}
+}
+
+// On a former or future primary, a read of an uncommitted write waits without a store handle, so it delays no change of the role.
+func TestUncommittedReadsAreRetried(t *testing.T) {
+	for request, want := range map[string]string{
+		"GET k":            "$1\r\nv\r\n",
+		"PING;GET k;PING":  "+PONG\r\n$1\r\nv\r\n+PONG\r\n",
+		"KEYS *":           "*1\r\n$1\r\nk\r\n",
+		"MULTI;GET k;EXEC": "+OK\r\n+QUEUED\r\n*1\r\n$1\r\nv\r\n",
+		"EVAL_RO return(redis.call('GET',KEYS[1])) 1 k": "$1\r\nv\r\n",
+	} {
+		t.Run(request, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) { testUncommittedRead(t, request, want) })
+		})
+	}
+}
+
+func testUncommittedRead(t *testing.T, request, want string) {
+	var commands [][]string
+	for line := range strings.SplitSeq(request, ";") {
+		commands = append(commands, strings.Fields(line))
+	}
+	b := commandtest.NewWith(t, command.All(), command.Limits{HoldTimeout: 10 * time.Second})
+	settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
+	group := new(laggingGroup)
+	b.Node.Data.SetCommitWaiter(group)
+	s := b.Session(t, commandtest.AWriteSecret)
+	expect(t, b, s, "SET k v", "+OK")
+	b.Node.Data.StopWrites(store.Replica)
+	b.Node.SetReplica(true)
+
+	got := make(chan string, 1)
+	go func() { got <- b.Pipeline(t, s, commands...) }()
+	time.Sleep(time.Second)
+	synctest.Wait()
+	if handles := b.Node.OpenHandleCount(); len(got) > 0 || handles > 0 {
+		t.Errorf("before the commit, there are %d replies and %d store handles", len(got), handles)
+	}
+	group.index.Store(b.Node.Data.Applied().Index)
+	if reply := <-got; reply != want {
+		t.Errorf("after the commit: got %q, want %q", reply, want)
+	}
+
+	group.index.Store(0)
+	if reply := b.Pipeline(t, s, commands...); !strings.Contains(reply, "TRYAGAIN the command would read a write") {
+		t.Errorf("without a commit: got %q", reply)
 	}
 }

@@ -68,6 +68,7 @@ var failures = []struct {
 	{store.ErrNotPrimary, errPromotion}, // Only a node that its view names as the primary tries to commit.
 	{store.ErrQuiesced, errPromotion},
 	{store.ErrPrimaryUnconfirmed, errPrimaryUnconfirmed},
+	{store.ErrUncommitted, errReadUnconfirmed},
 	{store.ErrDiskFull, errDiskFull},
 	{store.ErrLost, errLost},
 	// The namespace's data was deleted. This lasts if a metadata backup has brought the namespace back.

@@ -37,7 +37,8 @@ const (
 
 // isPrimaryChange reports whether err means that a batch was refused because of a switchover or failover.
 func isPrimaryChange(err error) bool {
-	return errors.Is(err, store.ErrQuiesced) || errors.Is(err, store.ErrNotPrimary) || errors.Is(err, store.ErrPrimaryUnconfirmed)
+	return errors.Is(err, store.ErrQuiesced) || errors.Is(err, store.ErrNotPrimary) || errors.Is(err, store.ErrPrimaryUnconfirmed) ||
+		errors.Is(err, store.ErrUncommitted)
 }
 
 // canFollowNextPrimary reports whether the session's commands can continue on the next primary if this node steps down.

@@ -109,9 +109,6 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	if err := s.Log().LeadWithReplicas(); err != nil {
 		return prepareLogError(err)
 	}
-	if err := m.applyRemainingEntries(ctx, s); err != nil {
-		return err
-	}
 	unconfirmed := !first && len(r.Nodes) == 1 && !m.votes.sinceStart().Joined
 	if unconfirmed {
 		p = p.ResumeUnconfirmed(log, note)
@@ -122,6 +119,12 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 		return err
 	}
 	if err := m.votes.recordFollowing(r.Epoch, self); err != nil {
+		return err
+	}
+	// The remaining entries may be uncommitted, and the promotion can still fail. The waiter hides them until then. After a
+	// restart, the vote that was just recorded installs the same waiter.
+	s.SetCommitWaiter(demotedWaiter{s, m.cfg.TimeoutScale})
+	if err := m.applyRemainingEntries(ctx, s); err != nil {
 		return err
 	}
 	now := newLeaderState(m, s, p)

@@ -251,6 +251,26 @@ func TestPromiseP1RunsOfOlderViews(t *testing.T) {
 	}
 }
 
+// A node that is about to lead applies uncommitted entries. A reader that waits for their commit must learn that it delays it.
+func TestUncommittedEntryAnnouncesRoleChange(t *testing.T) {
+	primary := storetest.Open(t)
+	f := follow(t, primary)
+	if err := f.Log().LeadWithReplicas(); err != nil {
+		t.Fatal(err)
+	}
+	set(t, primary, 7, "k")
+	f.needs = 5 // The applier waits for all readers.
+	var applier sync.WaitGroup
+	readHolding(f.Store, 8, func(*store.Tx) {
+		applier.Go(func() { f.applyNext(1) })
+		eventually(t, "the announcement", f.RoleChangeOrClosePending)
+	})
+	applier.Wait()
+	if f.RoleChangeOrClosePending() {
+		t.Error("the announcement outlasts the entry")
+	}
+}
+
 // A large deletion takes several entries. If a crash or a failover interrupts it after any of them, the store is consistent,
 // and the next primary finishes the deletion.
 func TestRemovalEndsBetweenSteps(t *testing.T) {

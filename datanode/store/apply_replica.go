@@ -57,7 +57,8 @@ func (s *Store) AppendFromPrimary(rec []byte) error {
 // Invariants:
 //
 //   - Entries are applied one at a time, in log order, and only up to the commit index, which is first recorded on disk
-//     (see package replog). Later entries may still be truncated, so no reader may see them.
+//     (see package replog). Later entries may still be truncated, so no reader may see them. A node that is about to
+//     lead must apply those too. Reads at the level Replicated or above then depend on their commit.
 //   - A reader sees all rows of a transaction or none. All locks of an entry are therefore held until all of its rows
 //     are applied.
 //   - If an entry needs a newer revision of the cluster metadata than all earlier entries, the applier first waits for
@@ -130,6 +131,12 @@ func (s *Store) applyNext(r *replog.Reader) error {
 	st := s.applied.Load()
 	if e.Index != st.Index+1 {
 		return fmt.Errorf("apply entry %d after %d: %w", e.Index, st.Index, replog.ErrOrder)
+	}
+	if e.Index > s.log.CommitIndexGivenLast(e.Index) {
+		s.waiter.inherited.Store(e.Index)
+		// This is part of a promotion, so a reader that waits for a commit must give up.
+		s.life.stopping.Add(1)
+		defer s.life.stopping.Add(-1)
 	}
 	switch {
 	case s.life.ctx == nil: // Open is replaying the log, so there are no readers to lock out.

@@ -27,8 +27,7 @@ type CommitWaiter interface {
 type commitWaiters struct {
 	current atomic.Pointer[CommitWaiter] // Nil if replies don't wait for a group.
 	next    atomic.Pointer[CommitWaiter] // Replaces current when the store becomes a primary.
-	// inherited is the index of the last log entry at the time the store became a primary, or 0 if that entry was
-	// already committed.
+	// inherited is the index of an earlier primary's last entry that was applied before it was committed, or 0.
 	inherited atomic.Uint64
 }
 
@@ -150,6 +149,16 @@ func (tx *Tx) readDependency() uint64 {
 		seen = max(seen, stripes[h].lastWrite)
 	}
 	return seen
+}
+
+// dependsOnNextPrimary reports whether the transaction may have read an uncommitted entry on a node that isn't the primary. It
+// must not wait inside the store then: this node may be the next primary, and its promotion waits for the transaction.
+func (tx *Tx) dependsOnNextPrimary() bool {
+	if tx.dependsOn == 0 || tx.store.Role() == Primary {
+		return false
+	}
+	waiter := tx.store.waiter.current.Load()
+	return waiter != nil && !(*waiter).Kept(tx.dependsOn, tx.durability|Seen)
 }
 
 func storeMax(v *atomic.Uint64, to uint64) {

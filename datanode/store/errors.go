@@ -15,6 +15,9 @@ var (
 	// ErrPrimaryUnconfirmed is returned by Commit while the node can't be sure that it is still the primary, because it
 	// has no lease or hasn't yet heard from enough replicas. Nothing was written.
 	ErrPrimaryUnconfirmed = errors.New("this node can't confirm that it is still the primary of its group")
+	// ErrUncommitted is returned by Commit on a former or future primary, for a read that may have seen a write which the
+	// group can still lose. The caller must discard the result, and may try again.
+	ErrUncommitted = errors.New("the transaction has read a write that is not committed")
 	// ErrDiskFull is returned by Commit when free disk space is below Options.ReserveBytes. Nothing was written.
 	ErrDiskFull = errors.New("the disk is full")
 	// ErrMaybe is returned by Commit when the write may or may not have happened.

@@ -7,7 +7,7 @@ package store
 //
 // After ErrMaybe the outcome is unknown. After ErrNotPrimary, ErrPrimaryUnconfirmed, ErrQuiesced, ErrDiskFull, ErrLost,
 // ErrReadOnly, ErrTooLarge, ErrPurged, ErrImporting, ErrClosed, placement.ErrSealed, placement.ErrNotArrived or a
-// *budget.Error, the writes have not taken effect.
+// *budget.Error, the writes have not taken effect. After ErrUncommitted, what was read must not be used.
 func (tx *Tx) Commit(d Durability) error {
 	switch {
 	case tx.queue.inSet:
@@ -59,6 +59,9 @@ func (tx *Tx) commitUnchanged(d Durability) error {
 	}
 	tx.publishTombstoneSpans()
 	tx.dependsOn = tx.readDependency()
+	if tx.dependsOnNextPrimary() {
+		return ErrUncommitted
+	}
 	return tx.WaitDurable(d)
 }
 
