@@ -143,7 +143,7 @@ func (a *api) authenticateAndReadBody(w http.ResponseWriter, r *http.Request) (c
 	if p := checkIdempotencyKey(key); p != nil {
 		return c, p
 	}
-	if key != "" && a.recoveredSince(atArrival) {
+	if key != "" && recoveredBetween(atArrival, a.Consensus.State().Cluster()) {
 		return c, newProblem(adminapi.CodeUnavailable,
 			"the metadata was recovered while the request waited, so it was not executed: repeat it, unless an earlier attempt has made the change")
 	}
@@ -151,11 +151,13 @@ func (a *api) authenticateAndReadBody(w http.ResponseWriter, r *http.Request) (c
 	return c, nil
 }
 
-// recoveredSince reports whether a recovery has replaced the local state. A recovery forgets idempotency keys. A request that has
+// recoveredBetween reports whether a recovery may have replaced the local state. A recovery forgets idempotency keys. A request that has
 // waited for it may be an attempt that its client has given up and repeated. It would then run for a second time, and could
 // create a secret again that has been revoked since.
-func (a *api) recoveredSince(earlier *atollpb.ClusterInfo) bool {
-	current := a.Consensus.State().Cluster()
+func recoveredBetween(earlier, current *atollpb.ClusterInfo) bool {
+	if earlier == nil { // A recovery leaves a snapshot, so a node that has started without one had seen no recovery.
+		return current.GetMetadataHistoryId() != lineage.RaftLogID(current)
+	}
 	return earlier.GetMetadataHistoryId() != current.GetMetadataHistoryId() && lineage.RaftLogID(earlier) == lineage.RaftLogID(current)
 }
 

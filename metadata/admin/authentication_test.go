@@ -72,5 +72,8 @@ func TestRequestThatWaitsForARecovery(t *testing.T) {
 		if w.fsm.State().Revision() == before {
 			t.Error("the attempt after the recovery was not executed")
 		}
+		if !recoveredBetween(nil, recovered.Cluster()) || recoveredBetween(nil, w.fsm.State().Cluster()) {
+			t.Error("a node that had no state when the request arrived misjudges whether there was a recovery")
+		}
 	})
 }
