@@ -202,8 +202,14 @@ func (p *plan) mergeNamespaces(loser *holding) {
 			p.lossf("changes to namespace %s (id %d) are undone", n.Name, n.Id)
 		}
 	}
-	for _, n := range p.diff(loser).PurgedNamespaces() {
-		p.lossf("namespace %s (id %d) was purged, and is back without tokens", n.Name, n.Id)
+	diff := p.diff(loser)
+	revoked := branchdiff.ByID(diff.DeletedNamespaces(), (*atollpb.Namespace).GetId)
+	for _, n := range diff.PurgedNamespaces() {
+		tokens := "without tokens"
+		if revoked[n.Id] == nil {
+			tokens = "with any tokens that the continued branch has added: review them"
+		}
+		p.lossf("namespace %s (id %d) was purged, and is back %s", n.Name, n.Id, tokens)
 	}
 }
 

@@ -166,7 +166,7 @@ func (p *plan) settleChildren(loser *holding) error {
 			}
 			if !p.acceptLoss {
 				return fmt.Errorf("group %d has keys of namespace %s in shard %d, whose id both branches use: give --from-node %s to keep them, or --accept-loss",
-					child.Owner(), ours.Name, child.ID, loser.id)
+					child.Owner(), ours.Name, child.ID, p.nameOf(loser))
 			}
 			p.lossf("group %d drops the keys that namespace %s has in shard %d", child.Owner(), ours.Name, child.ID)
 		}

@@ -2,6 +2,7 @@ package witness
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/atolldb/atoll/internal/lineage"
@@ -94,6 +95,7 @@ func TestTokensOfADeletedNamespaceAreRevoked(t *testing.T) {
 		{name: "purged", modified: 5, revoked: []string{"new"}},
 		{name: "changed by the winner", loser: tombstone, modified: 13, oldToken: true, revoked: []string{"old", "new"}},
 		{name: "perhaps undeleted by the winner", loser: tombstone, modified: 13},
+		{name: "purged, and perhaps undeleted", modified: 13},
 	} {
 		p := planFor(holder("witness", original, 0), holder("service", regrown, 0))
 		p.view.Namespaces = []*atollpb.Namespace{{Id: 5, ModifiedRevision: c.modified, State: active}, {Id: 6, State: active}, {Id: 12, State: active}}
@@ -117,6 +119,11 @@ func TestTokensOfADeletedNamespaceAreRevoked(t *testing.T) {
 		if !slices.Equal(p.revoke, c.revoked) || len(p.losses) != min(1, len(c.revoked)) {
 			t.Errorf("%s: the tokens %q are revoked, and the losses are %q", c.name, p.revoke, p.losses)
 		}
+		p.mergeNamespaces(loser)
+		report := strings.Join(p.losses, "\n")
+		if strings.Contains(report, "without tokens") != (c.loser == nil && c.revoked != nil) {
+			t.Errorf("%s: the tokens %q are revoked, and the report is:\n%s", c.name, p.revoke, report)
+		}
 	}
 }
 
@@ -124,6 +131,8 @@ func TestTokensOfADeletedNamespaceAreRevoked(t *testing.T) {
 func TestCommonKeysAreDroppedOnlyOnRequest(t *testing.T) {
 	for _, acceptLoss := range []bool{false, true} {
 		p := planFor(holder("witness", original, 0), holder("service", regrown, 0))
+		p.service = p.losers[0]
+		p.service.id = "a server"
 		p.acceptLoss = acceptLoss
 		p.foreignAbove[1] = 10
 		p.view.Namespaces = []*atollpb.Namespace{{Id: 5}, {Id: 15, Placement: &atollpb.Placement{Owner: 2}}}
@@ -133,6 +142,9 @@ func TestCommonKeysAreDroppedOnlyOnRequest(t *testing.T) {
 		err := p.settleShards()
 		if (err == nil) != acceptLoss || (len(p.losses) > 0) != acceptLoss {
 			t.Errorf("with acceptLoss %v: %v, and the losses are %q", acceptLoss, err, p.losses)
+		}
+		if err != nil && !strings.Contains(err.Error(), "--from-node service ") {
+			t.Errorf("the advice doesn't name the service's branch: %v", err)
 		}
 	}
 }

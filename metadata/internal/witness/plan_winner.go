@@ -9,7 +9,7 @@ import (
 	"github.com/atolldb/atoll/internal/lineage"
 )
 
-// serviceName names the running service's branch. On servers no node's id may do so, because their data nodes can have another one.
+// serviceName names the running service's branch. A server's id can't always select it, because its data node may have another branch.
 const serviceName = "service"
 
 // chooseWinner chooses the branch to continue: that of the node with the id from, or the original one if from is empty.
@@ -50,6 +50,14 @@ func (v *survey) nodeNamed(id string) *holding {
 		return metadata
 	}
 	return cmp.Or(data, metadata)
+}
+
+// nameOf returns the value of --from-node that selects a head.
+func (v *survey) nameOf(head *holding) string {
+	if v.isServiceBranch(head) {
+		return serviceName
+	}
+	return head.id
 }
 
 // differsFromService reports whether a node, which may be nil, has changes that the service lacks.
