@@ -81,8 +81,9 @@ func (m *Monitor) refusal(v *tenant.View, own *lineage.Claim) error {
 		return errPromoted
 	}
 	for _, witness := range lineage.Witnesses(v.Cluster()) {
-		// A metadata node may have the original branch even if the claims say otherwise (see lineage.Prevails).
-		if witness.Voter || !lineage.Prevails(own, witness) {
+		// The witness may have the original branch even if the claims say otherwise (see lineage.Prevails).
+		mayBeOriginal := witness.Voter || witness.HistoryId == own.HistoryId
+		if mayBeOriginal || !lineage.Prevails(own, witness) {
 			return errForked
 		}
 	}

@@ -18,7 +18,8 @@ func TestViewWithAWitness(t *testing.T) {
 	}{
 		{view: restarted, witness: continued, want: errForked},
 		{view: restarted, witness: continued, isMetadataNode: true, want: errForked},
-		{view: continued, witness: restarted},
+		{view: continued, witness: restarted, want: errForked},
+		{view: "a1-10 R21-30", witness: "a1-25"},
 		{view: continued, witness: restarted, isMetadataNode: true, want: errForked},
 	} {
 		witness := lineagetest.Claim(c.witness)
