@@ -16,10 +16,21 @@ type demotedWaiter struct {
 	scale rpc.TimeoutScale
 }
 
+// mayHaveAppliedUncommitted reports whether this node has led an epoch, or prepared to, and s has applied no entry of a later
+// one. A replica applies such an entry only once it is committed, and with it all earlier entries.
+func (m *Member) mayHaveAppliedUncommitted(s *store.Store) bool {
+	_, vote, _, _ := m.votes.state()
+	if vote.Source.Node == m.cfg.NodeID {
+		return true
+	}
+	led, err := m.readLeaderState()
+	return err != nil || led.Epoch != 0 && s.Applied().Epoch <= led.Epoch
+}
+
 // Kept implements store.CommitWaiter. It reports whether a reply that depends on the entry may be sent: either the
 // entry is committed, or the durability level needs no replicas.
 func (d demotedWaiter) Kept(index uint64, level store.Durability) bool {
-	return level&^store.Seen < store.Replicated || index <= d.store.Log().Committed()
+	return level&^store.Seen < store.Replicated || index <= d.store.Log().CommitIndexGivenLast(index)
 }
 
 // Takes implements store.CommitWaiter. A former primary accepts no writes.

@@ -62,5 +62,14 @@ func TestFailedPromotionShowsOnlyCommitted(t *testing.T) {
 		c.down(b)
 		c.up(b)
 		expectHidden("after a restart")
+
+		// The next primary has the entry too, but can't commit it yet.
+		must(t, b.member.votes.recordFollowing(c.record().Epoch+1, group.Member{Node: "a", Incarnation: "1", Boot: "1"}))
+		c.down(b)
+		c.up(b)
+		expectHidden("after a restart as a replica")
+		if committed := b.member.lastCommitted(b.member.Store()); committed >= last {
+			t.Errorf("b would testify that entry %d is committed", committed)
+		}
 	})
 }

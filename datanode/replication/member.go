@@ -256,8 +256,7 @@ func (m *Member) Open() error {
 	if err := errors.Join(m.legacyClearBootID(s), m.votes.open(&m.cfg, s.Log().State().Torn)); err != nil {
 		return err
 	}
-	// This node was the last primary that it knows of, so its store may have applied uncommitted entries.
-	if m.votes.vote.Source.Node == m.cfg.NodeID {
+	if m.mayHaveAppliedUncommitted(s) {
 		s.SetCommitWaiter(demotedWaiter{s, m.cfg.TimeoutScale})
 	}
 	return m.removeOldGenerations()

@@ -129,8 +129,7 @@ func (m *Member) checkNotWitness(ctx context.Context, g *atollpb.Group) error {
 func (m *Member) lastCommitted(s *store.Store) uint64 {
 	log := s.Log().State()
 	committed := min(log.Committed, log.Last)
-	_, vote, _, _ := m.votes.state()
-	if vote.Source.Node == m.cfg.NodeID || m.blocked.Load() == &m.uncommitted {
+	if m.mayHaveAppliedUncommitted(s) || m.blocked.Load() == &m.uncommitted {
 		return committed
 	}
 	// After a restart, the log knows only the commit index in its last entry. A replica applies committed entries only.

@@ -121,8 +121,8 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	if err := m.votes.recordFollowing(r.Epoch, self); err != nil {
 		return err
 	}
-	// The remaining entries may be uncommitted, and the promotion can still fail. The waiter hides them until then. After a
-	// restart, the vote that was just recorded installs the same waiter.
+	// The remaining entries may be uncommitted, and the promotion can still fail. The waiter hides them until they are
+	// committed. After a restart, the state that was just persisted installs the same waiter.
 	s.SetCommitWaiter(demotedWaiter{s, m.cfg.TimeoutScale})
 	if err := m.applyRemainingEntries(ctx, s); err != nil {
 		return err

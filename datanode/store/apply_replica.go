@@ -134,7 +134,7 @@ func (s *Store) applyNext(r *replog.Reader) error {
 	}
 	if e.Index > s.log.CommitIndexGivenLast(e.Index) {
 		s.waiter.inherited.Store(e.Index)
-		// This is part of a promotion, so a reader that waits for a commit must give up.
+		// If the store has readers, this is part of a promotion. A reader that waits for a commit must give up.
 		s.life.stopping.Add(1)
 		defer s.life.stopping.Add(-1)
 	}

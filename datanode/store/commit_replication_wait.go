@@ -100,6 +100,7 @@ func (w *commitWaiters) quorumReachable(d Durability) (now, soon bool) {
 // At levels below Replicated, the store doesn't track which entry last wrote each key. So when the level rises to
 // Replicated or above, all later reads wait for the replication of the last entry applied at that time. A concurrent
 // write isn't missed: either it is already applied, or recordReplicatedWrite sees the new level.
+// Every namespace of a reopened store begins at Async, so this also covers the writes of the previous process.
 func (n *Namespace) SetDurability(d Durability, revision uint64) {
 	if Durability(n.durabilityPublished.Load()) == d {
 		return

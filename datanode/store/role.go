@@ -110,7 +110,7 @@ func AwaitTransactions(s *Store) {
 	s.life.gate.awaitReaders()
 }
 
-// RoleChangeOrClosePending reports whether a role change or Close is waiting for the running transactions to end. New transactions are
+// RoleChangeOrClosePending reports whether a role change or Close is waiting for the running transactions to end. New transactions may be
 // blocked in the meantime, so a long transaction should abort if it can.
 func (s *Store) RoleChangeOrClosePending() bool {
 	return s.life.stopping.Load() > 0 || s.life.closing.Load()
