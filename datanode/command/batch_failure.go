@@ -34,7 +34,7 @@ func (e *Executor) restartBatch(
 		e.rerunBeforeInterruption(sc, parts, handle)
 	case errors.Is(err, errRestartBatch):
 		e.rerunPreceding(sc, parts, handle, data)
-	case isPrimaryChange(err) && e.scheduleBatchRetry(parts, handle):
+	case isPrimaryChange(err) && e.scheduleBatchRetry(parts, handle, err):
 		sc.discardEffects()
 	case errors.Is(err, store.ErrDiskFull) && refuseAdding(parts, onlyFrees), errors.Is(err, errSplit):
 		sc.discardEffects()

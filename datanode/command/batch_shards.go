@@ -361,7 +361,7 @@ func (m *multiShardBatch) waitDurable(written, awaited uint64) error {
 	case written == 0 && errors.Is(err, store.ErrMaybe):
 		return errReadUnconfirmed
 	case written == 0 && isPrimaryChange(err):
-		m.ex.scheduleBatchRetry(m.parts, m.handle) // If so, no reply is left to replace.
+		m.ex.scheduleBatchRetry(m.parts, m.handle, err) // If so, no reply is left to replace.
 	case endedByEpochChange(m.handle, err):
 		s.unconfirmed = &unconfirmedBatch{pendingEntry: pendingEntry{st, position.In(st, written), level}, part: m.parts[0]}
 		return nil

@@ -103,7 +103,8 @@ func testUncommittedRead(t *testing.T, request, want string) {
 	for line := range strings.SplitSeq(request, ";") {
 		commands = append(commands, strings.Fields(line))
 	}
-	b := commandtest.NewWith(t, command.All(), command.Limits{HoldTimeout: 10 * time.Second})
+	const holdTimeout = 10 * time.Second
+	b := commandtest.NewWith(t, command.All(), command.Limits{HoldTimeout: holdTimeout})
 	settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
 	group := new(laggingGroup)
 	b.Node.Data.SetCommitWaiter(group)
@@ -111,6 +112,18 @@ func testUncommittedRead(t *testing.T, request, want string) {
 	expect(t, b, s, "SET k v", "+OK")
 	b.Node.Data.StopWrites(store.Replica)
 	b.Node.SetReplica(true)
+
+	batcher, parked := b.Executor.NewBatcher(), b.Session(t, commandtest.AWriteSecret)
+	parked.Out.Truncate(0) // The reply to AUTH.
+	if !batcher.Begin() || !added(batcher, parked, pipelineOf("GET k")) {
+		t.Fatal("the read doesn't join a batch")
+	}
+	unanswered := 0
+	batcher.Execute(new(command.BatchScratch), nil, func(r command.BatchResult) { unanswered += len(r.Rests[0]) })
+	batcher.End()
+	if unanswered != 1 || parked.Out.Len() > 0 {
+		t.Errorf("an event loop leaves %d commands to retry, and replies %q", unanswered, parked.Out.Bytes())
+	}
 
 	got := make(chan string, 1)
 	go func() { got <- b.Pipeline(t, s, commands...) }()
@@ -125,7 +138,11 @@ func testUncommittedRead(t *testing.T, request, want string) {
 	}
 
 	group.index.Store(0)
-	if reply := b.Pipeline(t, s, commands...); !strings.Contains(reply, "TRYAGAIN the command would read a write") {
-		t.Errorf("without a commit: got %q", reply)
+	for range 2 { // The first timeout must not count as an outage, after which commands fail at once.
+		began := time.Now()
+		reply := b.Pipeline(t, s, commands...)
+		if waited := time.Since(began); waited < holdTimeout || !strings.Contains(reply, "TRYAGAIN the command would read a write") {
+			t.Errorf("without a commit: got %q after %v", reply, waited)
+		}
 	}
 }

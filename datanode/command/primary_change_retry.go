@@ -72,6 +72,13 @@ func (e *Executor) noteRefusalAndMayRetry(s *Session, g *atollpb.Group) bool {
 	return !givesUp
 }
 
+// mayRetryRead is like noteRefusalAndMayRetry, for a read of this node's uncommitted data. That is no outage of the group.
+func (e *Executor) mayRetryRead(s *Session, g *atollpb.Group) bool {
+	s.request.refusedBy = outage.TermOf(g)
+	_, givesUp := e.waitLimitReached(s, waitPrimary, s.request.waited(e.env.Clock()))
+	return !givesUp
+}
+
 // noPrimaryError returns the error for a command that has waited for group g's primary in vain. READONLY makes clients try
 // another node, which doesn't help during a failover. So it is only used if no failover will come, or if this node would not
 // hear of it.
@@ -84,9 +91,13 @@ func (e *Executor) noPrimaryError(g *atollpb.Group) Error {
 
 // scheduleBatchRetry undoes a refused batch and schedules its commands for a retry. It returns false if any of its sessions has
 // already waited too long.
-func (e *Executor) scheduleBatchRetry(parts []batchPart, handle StoreHandle) bool {
+func (e *Executor) scheduleBatchRetry(parts []batchPart, handle StoreHandle, refusal error) bool {
+	mayRetry := e.noteRefusalAndMayRetry
+	if errors.Is(refusal, store.ErrUncommitted) {
+		mayRetry = e.mayRetryRead
+	}
 	for i := range parts {
-		if !e.noteRefusalAndMayRetry(parts[i].session, handle.Group()) {
+		if !mayRetry(parts[i].session, handle.Group()) {
 			for i := range parts {
 				parts[i].session.request = requestState{steps: parts[i].session.request.steps}
 			}
