@@ -100,7 +100,7 @@ func TestEvictionWhileWaitingForLock(t *testing.T) {
 	}
 }
 
-// While the evicted connections of other namespaces still hold the memory, a tenant gets an equal share of the limit.
+// While the evicted connections of other namespaces still hold the memory, a connection gets an equal share of the limit.
 func TestEqualShareBesideEvictedConnections(t *testing.T) {
 	const bound = 48 << 20
 	for _, tt := range []struct{ namespaces, share int }{

@@ -48,7 +48,7 @@ const (
 //     requeued. The same holds while it awaits the replies of other shards.
 //   - Replies that must wait for an fsync or for replicas go to a commitWaiter.
 //   - If an iteration stalls anyway, a timer starts another worker. The new worker executes the batches that the
-//     stalled worker has not started, and then polls. The loop's admission bounds how many namespaces can cause that.
+//     stalled worker has not started, and then polls. The loop's admission bounds how many namespaces can stall in a batch.
 //
 // Epoll is edge-triggered, so an event is reported only once. A connection may become idle only after its socket and
 // its buffer have been drained (loop.releaseConn).

@@ -291,13 +291,21 @@ func iterateOver(t *testing.T, conns []*conn) <-chan struct{} {
 func TestStallBeforeExecution(t *testing.T) {
 	r := start(t, false, Limits{Threads: 1})
 	leaving, other := r.as(t, commandtest.AWriteSecret), r.as(t, commandtest.BWriteSecret)
-	stuck := r.conn(leaving)
+	stuck, next := r.conn(leaving), r.conn(other)
 	r.parkAgain(t, 2, leaving, other)
-	until(t, "idle connection", func() bool { return stuck.state.Load() == stateIdle })
+	r.held(t) // The connections must not share an iteration.
+	_ = leaving.Close()
+	until(t, "hang-up", stuck.peerClosed)
 	stuck.mu.Lock()
 	defer stuck.mu.Unlock()
-	_ = leaving.Close()
-	until(t, "iteration", func() bool { return stuck.state.Load() != stateIdle })
+	l := stuck.loop
+	l.requeue(stuck)
+	until(t, "iteration", func() bool {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		return len(l.requeued) == 0
+	})
+	l.requeue(next)
 	if got := other.say("INCR n\r\n", 1); got != ":1\r\n" {
 		t.Errorf("got %q", got)
 	}
