@@ -4,7 +4,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
@@ -128,7 +127,7 @@ func testUncommittedRead(t *testing.T, request, want string) {
 	got := make(chan string, 1)
 	go func() { got <- b.Pipeline(t, s, commands...) }()
 	time.Sleep(time.Second)
-	synctest.Wait()
+	bubbletest.Wait()
 	if handles := b.Node.OpenHandleCount(); len(got) > 0 || handles > 0 {
 		t.Errorf("before the commit, there are %d replies and %d store handles", len(got), handles)
 	}
