@@ -89,7 +89,7 @@ func checkReleasedData(t *testing.T, r release) {
 			if len(want) < 10 {
 				t.Fatalf("only %d lines are expected", len(want))
 			}
-			for _, line := range withoutMigrationStamps(want, got) {
+			for _, line := range withoutMigrationStamps(withoutOpeningRevisions(want), got) {
 				if !slices.Contains(got, line) && !(strings.Contains(line, "/v1/deleted-namespaces") && time.Now().After(releasedGraceEnds)) {
 					t.Errorf("gone: %s", line)
 				}
@@ -101,6 +101,18 @@ func checkReleasedData(t *testing.T, r release) {
 			}
 		})
 	}
+}
+
+// withoutOpeningRevisions drops the revision of the sharded namespace if the release changed it when it opened the data. writeArchive has
+// then left out the time. Such a revision was never stored, and advances again when the restored shards are settled.
+func withoutOpeningRevisions(want []string) []string {
+	return slices.DeleteFunc(slices.Clone(want), func(line string) bool {
+		record, _, isRevision := strings.Cut(line, ".modified_revision = ")
+		if !isRevision || !slices.Contains(want, record+".name = "+shardedNamespace) {
+			return false
+		}
+		return !slices.ContainsFunc(want, func(other string) bool { return strings.HasPrefix(other, record+".modified_at = ") })
+	})
 }
 
 // serverIn prepares a server with a data directory, without starting it.
@@ -131,6 +143,15 @@ func openSave(t *testing.T, r release, program, dir string) []string {
 	p := cluster.NewProcess(t, "server", "--from", filepath.Join(dir, "save"))
 	p.Program = program
 	p.Restart()
+	if r.format >= 4 && program == "" {
+		p.RetryUntil("settling the restored shards", func(context.Context) error {
+			isSettlement := func(line string) bool { return strings.HasSuffix(line, ".action = settle-namespaces") }
+			if !slices.ContainsFunc(responsesOf(t, p, "/v1/audit"), isSettlement) {
+				return errors.New("the audit log has no such record")
+			}
+			return nil
+		})
+	}
 	lines := append(metadataOf(t, r, p), keysOf(t, r, p)...)
 	checkEviction(t, r, p)
 	checkEventBroadcast(r, p)
