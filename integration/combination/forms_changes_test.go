@@ -13,7 +13,7 @@ const (
 	feedMoved    = "-RESYNC the keys have been moved or split"
 	feedSplit    = "-RESYNC the shard has been split"
 	feedNeedsPin = "-ERR the namespace has several shards, and CHANGES"
-	pinUnknown   = "-ERR the namespace is not sharded, or has no active shard"
+	pinUnknown   = "-ERR the namespace has no active shard with that id"
 	pinOutdated  = "-TRYAGAIN the shard has been split"
 )
 
