@@ -177,6 +177,14 @@ func TestKillDuringEviction(t *testing.T) {
 			primary = g.AwaitInSync()
 		}
 
+		// A former primary stays in the in-sync set of two while it rolls back or takes a full sync, and may answer LOADING until then.
+		replica := g.Nodes[1-primary].Redis(tokens[0])
+		g.Meta.RetryUntil("applying a write of the new epoch on the replica", func(ctx context.Context) error {
+			if err := replica.Set(ctx, "last", "v", 0).Err(); err != nil {
+				return err
+			}
+			return replica.Get(ctx, "last").Err()
+		})
 		for i, token := range tokens {
 			a, b := g.Nodes[primary].Redis(token), g.Nodes[1-primary].Redis(token)
 			g.Meta.RetryUntil(fmt.Sprint("having equal copies of cache ", i), func(ctx context.Context) error {
