@@ -54,7 +54,7 @@ func TestIdleMinute(t *testing.T) {
 		for _, block := range slices.Sorted(maps.Keys(withMany)) {
 			// The factor allows for deeper searches. The constant allows for chance, and is half a walk over one kind of tenant.
 			// A walk runs in both groups. A block that only one runs shows a difference in state, such as a flush.
-			if withFew[block] > 0 && withMany[block] > 4*withFew[block]+many/len(idleTenants())/2 {
+			if withFew[block] > 0 && withMany[block] > 4*withFew[block]+many/len(idleTenants())/2+boundedRuns(block) {
 				minutesGrown[block]++
 			}
 			if minutesGrown[block] == minute {
@@ -67,6 +67,18 @@ func TestIdleMinute(t *testing.T) {
 		}
 	}
 	t.Errorf("work grows from %d to %d idle namespaces:\n%s", few, many, strings.Join(walks, "\n"))
+}
+
+// boundedRuns returns how often a block may run in a minute because of a bounded state in which the two groups can differ.
+//
+// The usage recorder tracks 1,000 namespaces at each resolution, and drops those of the other resolutions again at each step.
+// How far these sets differ depends on the time of day at which the namespaces were used. A walk would also show in its caller.
+func boundedRuns(block string) int {
+	if !strings.Contains(block, "/metadata/internal/history/recorder.go:") {
+		return 0
+	}
+	const steps, resolutions, tracked = 6, 3, 1000
+	return steps * resolutions * (resolutions - 1) * tracked
 }
 
 func sumOfCounts(counts map[string]int) (sum int) {
