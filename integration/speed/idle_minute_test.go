@@ -77,7 +77,7 @@ func boundedRuns(block string) int {
 	if !strings.Contains(block, "/metadata/internal/history/recorder.go:") {
 		return 0
 	}
-	const steps, resolutions, tracked = 6, 3, 1000
+	const steps, resolutions, tracked = 2, 3, 1000
 	return steps * resolutions * (resolutions - 1) * tracked
 }
 
