@@ -145,3 +145,22 @@ func testUncommittedRead(t *testing.T, request, want string) {
 		}
 	}
 }
+
+// While the group's primary can't take its role, its uncommitted reads share the timeout of that outage with the writes.
+func TestUncommittedReadDuringAnOutage(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		const holdTimeout = 10 * time.Second
+		b := commandtest.NewWith(t, command.All(), command.Limits{HoldTimeout: holdTimeout})
+		settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
+		b.Node.Data.SetCommitWaiter(new(laggingGroup))
+		s := b.Session(t, commandtest.AWriteSecret)
+		expect(t, b, s, "SET k v", "+OK")
+		b.Node.Data.StopWrites(store.Quiesced)
+
+		began := time.Now()
+		expect(t, b, s, "GET k", "-TRYAGAIN", "SET k w", "-TRYAGAIN", "GET k", "-TRYAGAIN")
+		if waited := time.Since(began); waited != holdTimeout {
+			t.Errorf("the commands have waited for %v in total, want %v", waited, holdTimeout)
+		}
+	})
+}

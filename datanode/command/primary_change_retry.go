@@ -72,7 +72,7 @@ func (e *Executor) noteRefusalAndMayRetry(s *Session, g *atollpb.Group) bool {
 	return !givesUp
 }
 
-// mayRetryRead is like noteRefusalAndMayRetry, for a read of this node's uncommitted data. That is no outage of the group.
+// mayRetryRead is like noteRefusalAndMayRetry, for a read of a replica's uncommitted data. That is no outage of the group.
 func (e *Executor) mayRetryRead(s *Session, g *atollpb.Group) bool {
 	s.request.refusedBy = outage.TermOf(g)
 	_, givesUp := e.waitLimitReached(s, waitPrimary, s.request.waited(e.env.Clock()))
@@ -93,7 +93,7 @@ func (e *Executor) noPrimaryError(g *atollpb.Group) Error {
 // already waited too long.
 func (e *Executor) scheduleBatchRetry(parts []batchPart, handle StoreHandle, refusal error) bool {
 	mayRetry := e.noteRefusalAndMayRetry
-	if errors.Is(refusal, store.ErrUncommitted) {
+	if errors.Is(refusal, store.ErrUncommitted) && !handle.Primary() {
 		mayRetry = e.mayRetryRead
 	}
 	for i := range parts {
