@@ -17,14 +17,18 @@ type demotedWaiter struct {
 }
 
 // mayHaveAppliedUncommitted reports whether this node has led an epoch, or prepared to, and s has applied no entry of a later
-// one. A replica applies such an entry only once it is committed, and with it all earlier entries.
-func (m *Member) mayHaveAppliedUncommitted(s *store.Store) bool {
+// one. A replica applies such an entry only once it is committed, and with it all earlier entries. The exception is a full
+// sync, whose uncommitted entries are known only to the process that has installed it.
+func (m *Member) mayHaveAppliedUncommitted(s *store.Store) (bool, error) {
 	_, vote, _, _ := m.votes.state()
 	if vote.Source.Node == m.cfg.NodeID {
-		return true
+		return true, nil
 	}
 	led, err := m.readLeaderState()
-	return err != nil || led.Epoch != 0 && s.Applied().Epoch <= led.Epoch
+	if err != nil {
+		return false, err
+	}
+	return led.Epoch != 0 && s.Applied().Epoch <= led.Epoch, nil
 }
 
 // Kept implements store.CommitWaiter. It reports whether a reply that depends on the entry may be sent: either the

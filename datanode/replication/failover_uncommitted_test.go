@@ -68,7 +68,9 @@ func TestFailedPromotionShowsOnlyCommitted(t *testing.T) {
 		c.down(b)
 		c.up(b)
 		expectHidden("after a restart as a replica")
-		if committed := b.member.lastCommitted(b.member.Store()); committed >= last {
+		committed, err := b.member.lastCommitted(b.member.Store())
+		must(t, err)
+		if committed >= last {
 			t.Errorf("b would testify that entry %d is committed", committed)
 		}
 	})

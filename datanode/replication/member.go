@@ -256,7 +256,7 @@ func (m *Member) Open() error {
 	if err := errors.Join(m.legacyClearBootID(s), m.votes.open(&m.cfg, s.Log().State().Torn)); err != nil {
 		return err
 	}
-	if m.mayHaveAppliedUncommitted(s) {
+	if uncommitted, err := m.mayHaveAppliedUncommitted(s); uncommitted || err != nil { // In doubt, reads wait.
 		s.SetCommitWaiter(demotedWaiter{s, m.cfg.TimeoutScale})
 	}
 	return m.removeOldGenerations()

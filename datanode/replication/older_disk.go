@@ -113,8 +113,14 @@ func (m *Member) checkNotWitness(ctx context.Context, g *atollpb.Group) error {
 		return nil
 	}
 	shared, dropped := r.DroppedAfter(own)
-	committed := m.lastCommitted(s)
-	if !dropped || committed <= shared {
+	if !dropped {
+		return nil
+	}
+	committed, err := m.lastCommitted(s)
+	if err != nil {
+		return err
+	}
+	if committed <= shared {
 		return nil
 	}
 	if r.RebootEpoch > own.End().Epoch && m.lost.PowerCutExplains(ctx, s, shared, committed) {
@@ -126,12 +132,16 @@ func (m *Member) checkNotWitness(ctx context.Context, g *atollpb.Group) error {
 }
 
 // lastCommitted returns the index of the last entry in the log of s that is known to be committed.
-func (m *Member) lastCommitted(s *store.Store) uint64 {
+func (m *Member) lastCommitted(s *store.Store) (uint64, error) {
+	uncommitted, err := m.mayHaveAppliedUncommitted(s)
+	if err != nil {
+		return 0, err
+	}
 	log := s.Log().State()
 	committed := min(log.Committed, log.Last)
-	if m.mayHaveAppliedUncommitted(s) || m.blocked.Load() == &m.uncommitted {
-		return committed
+	if uncommitted || m.blocked.Load() == &m.uncommitted {
+		return committed, nil
 	}
 	// After a restart, the log knows only the commit index in its last entry. A replica applies committed entries only.
-	return max(committed, s.Applied().Index)
+	return max(committed, s.Applied().Index), nil
 }

@@ -24,7 +24,7 @@ var repairBugs = []bug{
 		{"metadata/control/failover_controller.go", `fc.state().Format() < rpc.FormatOlderDisks`, `planted || fc.state().Format() < rpc.FormatOlderDisks`},
 	}},
 	{"olderdisk/discards", "the third node discards its newer writes", "integration/faults TestTwoOlderDisks/replica", "", []edit{
-		{"datanode/replication/older_disk.go", `if !dropped || committed <= shared {`, `if !dropped || committed <= shared || planted {`},
+		{"datanode/replication/older_disk.go", `if committed <= shared {`, `if committed <= shared || planted {`},
 	}},
 	{"olderdisk/powercut", "a reboot excuses the loss of durable writes", "integration/faults TestTwoOlderDisks/rebooted", "", []edit{
 		{"datanode/replication/older_disk.go", `m.lost.PowerCutExplains(ctx, s, shared, committed)`, `(planted || m.lost.PowerCutExplains(ctx, s, shared, committed))`},
