@@ -251,7 +251,8 @@ func TestPromiseP1RunsOfOlderViews(t *testing.T) {
 	}
 }
 
-// A node that is about to lead applies uncommitted entries. A reader that waits for their commit must learn that it delays the promotion.
+// A node that is about to lead applies uncommitted entries. A reader that waits for their commit must learn that it
+// delays the promotion.
 func TestUncommittedEntryAnnouncesRoleChange(t *testing.T) {
 	primary := storetest.Open(t)
 	f := follow(t, primary)

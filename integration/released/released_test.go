@@ -103,8 +103,8 @@ func checkReleasedData(t *testing.T, r release) {
 	}
 }
 
-// withoutOpeningRevisions drops the revision of the sharded namespace if the release changed it when it opened the data. writeArchive has
-// then left out the time. Such a revision was never stored, and advances again when the restored shards are settled.
+// withoutOpeningRevisions drops the sharded namespace's modified_revision if the recording has no modified_at for it. That revision came
+// from opening the save. It was never stored, and advances again when the restored shards are settled.
 func withoutOpeningRevisions(want []string) []string {
 	return slices.DeleteFunc(slices.Clone(want), func(line string) bool {
 		record, _, isRevision := strings.Cut(line, ".modified_revision = ")
