@@ -17,8 +17,8 @@ type demotedWaiter struct {
 }
 
 // mayHaveAppliedUncommitted reports whether this node has led an epoch, or prepared to, and s has applied no entry of a later
-// one. A replica applies such an entry only once it is committed, and with it all earlier entries. The exception is a full
-// sync, whose uncommitted entries are known only to the process that has installed it.
+// one. A replica applies an entry of a later epoch only once it is committed, and with it all earlier entries. A full sync
+// can also install uncommitted entries, which this function doesn't detect.
 func (m *Member) mayHaveAppliedUncommitted(s *store.Store) (bool, error) {
 	_, vote, _, _ := m.votes.state()
 	if vote.Source.Node == m.cfg.NodeID {

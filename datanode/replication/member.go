@@ -256,7 +256,8 @@ func (m *Member) Open() error {
 	if err := errors.Join(m.legacyClearBootID(s), m.votes.open(&m.cfg, s.Log().State().Torn)); err != nil {
 		return err
 	}
-	if uncommitted, err := m.mayHaveAppliedUncommitted(s); uncommitted || err != nil { // In doubt, reads wait.
+	uncommitted, err := m.mayHaveAppliedUncommitted(s)
+	if uncommitted || err != nil { // In doubt, reads wait.
 		s.SetCommitWaiter(demotedWaiter{s, m.cfg.TimeoutScale})
 	}
 	return m.removeOldGenerations()
@@ -392,7 +393,10 @@ func (m *Member) reconcileRole(ctx context.Context) error {
 	switch {
 	case why != "":
 		m.stopServing(why)
-		_ = m.checkNotWitness(ctx, p.Group) // This node may have even more than the witness that has halted the group.
+		// This node may have even more than the witness that has halted the group.
+		if err := m.checkNotWitness(ctx, p.Group); !errors.Is(err, errWitness) {
+			return err
+		}
 		return nil
 	case m.expelledBlock != nil: // The node was expelled or its group was halted, and that has ended.
 		m.blocked.CompareAndSwap(m.expelledBlock, &m.starting)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
@@ -15,31 +16,38 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
+// restartPossibleWitness returns a restarted replica whose primary is down, and the record of a next epoch that lacks the
+// replica's committed write. The replica can't read its leader state file while unreadable is set.
+func restartPossibleWitness(t *testing.T, unreadable *atomic.Bool) (*node, group.Record) {
+	c, nodes := newGroup(t, "a", "b")
+	a, b := nodes[0], nodes[1]
+	_, err := a.write("k", "v", store.Replicated)
+	must(t, err)
+	eventually(t, "b to show it", func() bool { got, err := b.read("k", store.Replicated); return err == nil && got == "v" })
+	c.down(b)
+	c.down(a)
+	b.fs = errorfs.Wrap(b.mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if unreadable.Load() && filepath.Base(op.Path) == leaderFile {
+			return errorfs.ErrInjected
+		}
+		return nil
+	}))
+	c.up(b)
+
+	own := b.member.Store().Log().EpochSummary()
+	record := c.record()
+	record.Epoch++
+	record.UnverifiedEpoch = record.Epoch
+	record.Epochs = slices.Concat(own.Epochs, []group.EpochStart{{Epoch: record.Epoch, Index: own.Last}})
+	return b, record
+}
+
 // A replica that can't tell which of its entries are committed must not discard any.
 func TestWitnessWithUnreadableLeaderState(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		c, nodes := newGroup(t, "a", "b")
-		a, b := nodes[0], nodes[1]
-		_, err := a.write("k", "v", store.Replicated)
-		must(t, err)
-		eventually(t, "b to show it", func() bool { got, err := b.read("k", store.Replicated); return err == nil && got == "v" })
-		c.down(b)
-		c.down(a)
 		var unreadable atomic.Bool
-		b.fs = errorfs.Wrap(b.mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
-			if unreadable.Load() && filepath.Base(op.Path) == leaderFile {
-				return errorfs.ErrInjected
-			}
-			return nil
-		}))
-		c.up(b)
-
-		// The next epoch has begun on a disk that lacks the write.
-		own := b.member.Store().Log().EpochSummary()
-		record, rolledBack := c.record(), new(atollpb.Group)
-		record.Epoch++
-		record.UnverifiedEpoch = record.Epoch
-		record.Epochs = slices.Concat(own.Epochs, []group.EpochStart{{Epoch: record.Epoch, Index: own.Last}})
+		b, record := restartPossibleWitness(t, &unreadable)
+		rolledBack := new(atollpb.Group)
 		record.WriteProto(rolledBack)
 
 		unreadable.Store(true)
@@ -50,5 +58,24 @@ func TestWitnessWithUnreadableLeaderState(t *testing.T) {
 		if err := b.member.checkNotWitness(t.Context(), rolledBack); !errors.Is(err, errWitness) {
 			t.Errorf("afterwards: got %v, want errWitness", err)
 		}
+	})
+}
+
+// A halted group gets no further views, so a node must repeat a failed check by itself. It may be the best witness.
+func TestWitnessOfAHaltedGroupRetries(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		var unreadable atomic.Bool
+		b, record := restartPossibleWitness(t, &unreadable)
+		isWitness := func() bool { return b.member.witnessOf.Load() != nil }
+
+		unreadable.Store(true)
+		record.Witness = "c"
+		b.c.change(func() { b.c.put(record) }, b)
+		time.Sleep(time.Minute)
+		if isWitness() {
+			t.Fatal("b has become a witness without its leader state")
+		}
+		unreadable.Store(false)
+		eventually(t, "b to become a witness", isWitness)
 	})
 }
