@@ -72,8 +72,9 @@ func (e *Executor) noteRefusalAndMayRetry(s *Session, g *atollpb.Group) bool {
 	return !givesUp
 }
 
-// mayRetryRead is like noteRefusalAndMayRetry, for a read of a replica's uncommitted data. That is no outage of the group.
-func (e *Executor) mayRetryRead(s *Session, g *atollpb.Group) bool {
+// noteReadRefusalAndMayRetry is like noteRefusalAndMayRetry, for a read of a replica's uncommitted data. That is no outage of
+// the group.
+func (e *Executor) noteReadRefusalAndMayRetry(s *Session, g *atollpb.Group) bool {
 	s.request.refusedBy = outage.TermOf(g)
 	_, givesUp := e.waitLimitReached(s, waitPrimary, s.request.waited(e.env.Clock()))
 	return !givesUp
@@ -94,7 +95,7 @@ func (e *Executor) noPrimaryError(g *atollpb.Group) Error {
 func (e *Executor) scheduleBatchRetry(parts []batchPart, handle StoreHandle, refusal error) bool {
 	mayRetry := e.noteRefusalAndMayRetry
 	if errors.Is(refusal, store.ErrUncommitted) && !handle.Primary() {
-		mayRetry = e.mayRetryRead
+		mayRetry = e.noteReadRefusalAndMayRetry
 	}
 	for i := range parts {
 		if !mayRetry(parts[i].session, handle.Group()) {
