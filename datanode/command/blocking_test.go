@@ -25,10 +25,16 @@ type waiters struct {
 	session []*command.Session
 }
 
-// wait sends a command on a new session with the given token, and returns once the command blocks.
+// wait sends a command on a new session with the given token, and returns once the command blocks and its batch has ended.
+// The session counts as blocked earlier, while that batch may still have reserved other waiters.
 func (w *waiters) wait(secret string, line string) {
 	w.t.Helper()
 	s := w.b.Session(w.t, secret)
+	var asleep atomic.Bool
+	s.OnBlockingWait(func() func() {
+		asleep.Store(true)
+		return func() {}
+	})
 	reply := make(chan string, 1)
 	var call sync.WaitGroup
 	call.Go(func() { reply <- w.b.Do(w.t, s, strings.Fields(line)...) })
@@ -39,7 +45,7 @@ func (w *waiters) wait(secret string, line string) {
 	})
 	w.n++
 	w.blocked(w.n)
-	for !s.Waiting() && len(reply) == 0 { // a session counts as blocked before its batch has ended
+	for !asleep.Load() && len(reply) == 0 {
 		time.Sleep(100 * time.Microsecond)
 	}
 	w.replies, w.session = append(w.replies, reply), append(w.session, s)
