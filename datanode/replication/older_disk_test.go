@@ -61,7 +61,7 @@ func TestWitnessWithUnreadableLeaderState(t *testing.T) {
 	})
 }
 
-// A halted group gets no further views, so a node must repeat a failed check by itself. It may be the best witness.
+// A halted group may get no further view, so a node must repeat a failed check by itself. It may have the most committed entries.
 func TestWitnessOfAHaltedGroupRetries(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		var unreadable atomic.Bool
@@ -71,7 +71,7 @@ func TestWitnessOfAHaltedGroupRetries(t *testing.T) {
 		unreadable.Store(true)
 		record.Witness = "c"
 		b.c.change(func() { b.c.put(record) }, b)
-		time.Sleep(time.Minute)
+		time.Sleep(time.Minute) // On the fake clock: the check that the view has caused fails meanwhile.
 		if isWitness() {
 			t.Fatal("b has become a witness without its leader state")
 		}

@@ -24,8 +24,8 @@
 //   - The other keys that a waiter writes, such as BLMOVE's destination, are locked too. A batch looks for such waiters
 //     when it plans its locks (AppendDestinationLocks), and can't serve one that arrives later. That waiter retries its own
 //     command and keeps its place: no other client that takes elements is served before it.
-//   - A batch never waits for another one. It passes over a waiter that another batch has reserved for a different key, and
-//     that waiter retries its own command unless it is served. So a consumer of several streams can be overtaken.
+//   - A batch doesn't wait for a waiter that another batch has claimed for a different key, but goes on to the next one. The
+//     skipped waiter retries its own command unless it is served. So a consumer of several streams can be overtaken.
 //   - A client stops waiting only while no batch is serving it. A timeout, CLIENT UNBLOCK or a closed connection
 //     doesn't interrupt a claimed waiter. If the batch then fails, a timeout or a closed connection takes effect.
 //   - A waiter's arguments may point into its connection's buffer, so the connection's goroutine waits until no batch uses
