@@ -25,8 +25,8 @@ type waiters struct {
 	session []*command.Session
 }
 
-// wait sends a command on a new session with the given token, and returns once the command blocks and its batch has ended.
-// The session counts as blocked earlier, while that batch may still have reserved other waiters.
+// wait sends a command on a new session with the given token, and returns once the command's batch has ended and CLIENT UNBLOCK can
+// end its wait. The session counts as blocked earlier, while that batch may still hold claims on other waiters.
 func (w *waiters) wait(secret string, line string) {
 	w.t.Helper()
 	s := w.b.Session(w.t, secret)
@@ -45,7 +45,7 @@ func (w *waiters) wait(secret string, line string) {
 	})
 	w.n++
 	w.blocked(w.n)
-	for !asleep.Load() && len(reply) == 0 {
+	for (!asleep.Load() || !s.Waiting()) && len(reply) == 0 {
 		time.Sleep(100 * time.Microsecond)
 	}
 	w.replies, w.session = append(w.replies, reply), append(w.session, s)
