@@ -393,7 +393,7 @@ func (m *Member) reconcileRole(ctx context.Context) error {
 	switch {
 	case why != "":
 		m.stopServing(why)
-		// This node may have even more than the witness that has halted the group.
+		// This node may have even more committed entries than the witness that has halted the group.
 		if err := m.checkNotWitness(ctx, p.Group); !errors.Is(err, errWitness) {
 			return err
 		}

@@ -25,7 +25,7 @@
 //     when it plans its locks (AppendDestinationLocks), and can't serve one that arrives later. That waiter retries its own
 //     command and keeps its place: no other client that takes elements is served before it.
 //   - A batch doesn't wait for a waiter that another batch has claimed for a different key, but goes on to the next one. The
-//     skipped waiter retries its own command unless it is served. So a consumer of several streams can be overtaken.
+//     skipped waiter retries its own command unless it is served. So a client that is blocked on several keys can be overtaken.
 //   - A client stops waiting only while no batch is serving it. A timeout, CLIENT UNBLOCK or a closed connection
 //     doesn't interrupt a claimed waiter. If the batch then fails, a timeout or a closed connection takes effect.
 //   - A waiter's arguments may point into its connection's buffer, so the connection's goroutine waits until no batch uses
