@@ -21,7 +21,7 @@ type Waiter[C any] struct {
 	in           *Queues[C]
 	order        uint64
 	on           family.On
-	takes        bool // The command removes elements, so no later waiter may overtake it.
+	takes        bool // The command removes elements, so later waiters stay behind it while it retries.
 	bytes        int
 	keys         []Key           // Sorted by name, without duplicates.
 	destinations []Key           // Other keys that the command writes, such as BLMOVE's destination.
