@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/compare"
-	"github.com/atolldb/atoll/datanode/importer/internal/library"
+	"github.com/atolldb/atoll/datanode/internal/library"
 )
 
 const header = "#!lua name=l\n"
