@@ -40,7 +40,7 @@ func ParseAddress(text string, private *tls.Config) (a Address, err error) {
 
 // ParseTargetAddress is ParseAddress with errors that speak of the target of an export.
 func ParseTargetAddress(text string, private *tls.Config) (Address, error) {
-	return parseAddress(text, private, "target", "all databases are exported, and keep their numbers")
+	return parseAddress(text, private, "target", "databases keep their numbers; use --map to give them others")
 }
 
 func parseAddress(text string, private *tls.Config, side, whyNoDatabase string) (a Address, err error) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -19,10 +20,12 @@ func Refused(err error) bool {
 	return replied && Permanent(err)
 }
 
-// UnknownCommand reports whether err says that the server has no command of that name.
+// UnknownCommand reports whether err says that the server has no command of that name. Hosted services have their own words for that.
 func UnknownCommand(err error) bool {
-	e, ok := errors.AsType[ReplyError](err)
-	return ok && strings.HasPrefix(strings.ToLower(string(e)), "err unknown command")
+	e, _ := errors.AsType[ReplyError](err)
+	text := strings.ToLower(string(e))
+	prefixes := []string{"err unknown command", "err command is not available", "err unsupported command"}
+	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(text, prefix) })
 }
 
 // InCluster reports whether the server at c is a node of a cluster. info holds the fields of its INFO, and is nil if it

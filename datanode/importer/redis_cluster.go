@@ -66,7 +66,32 @@ func sourceShardsOf(ctx context.Context, a *Address) ([]sourceShard, error) {
 		return nil, err
 	}
 	host, _, _ := net.SplitHostPort(a.Host)
-	return parseSourceShards(string(textOf(v)), host)
+	list, err := parseSourceShards(string(textOf(v)), host)
+	if err != nil || !slices.ContainsFunc(list, func(s sourceShard) bool { return s.name != "" }) {
+		return list, err
+	}
+	return list, preferHostnames(ctx, c, list)
+}
+
+// preferHostnames gives the shards their announced host names as addresses, if the cluster tells its clients to use those. Only
+// CLUSTER SLOTS shows that preference.
+func preferHostnames(ctx context.Context, c *Conn, list []sourceShard) error {
+	ranges, err := c.Do(ctx, "CLUSTER", "SLOTS")
+	if Refused(err) {
+		return nil
+	}
+	endpoints := map[string]bool{}
+	for _, slots := range listOf(ranges) {
+		if fields := listOf(slots); len(fields) > 2 && len(listOf(fields[2])) > 0 {
+			endpoints[string(textOf(listOf(fields[2])[0]))] = true
+		}
+	}
+	for i, s := range list {
+		if _, port, err := net.SplitHostPort(s.addr); err == nil && s.name != "" && endpoints[s.name] {
+			list[i].addr = net.JoinHostPort(s.name, port)
+		}
+	}
+	return err
 }
 
 // Primaries returns the addresses of all primaries in this server's Redis Cluster, sorted by their first slot.

@@ -139,7 +139,15 @@ func (c *exportCase) refusing() {
 	c.export().expect(1, "min-replicas-to-write")
 	mustDo(c.T, c.target, "CONFIG SET min-replicas-to-write 0", "ACL SETUSER default -restore")
 	mustDo(c.T, c.source, "RPUSH long "+strings.Repeat("x", 2<<20))
-	c.export().expect(1, `"long"`, "proto-max-bulk-len")
+	run := c.follow()
+	mustDo(c.T, c.source, "SET a 2")
+	c.awaitValue(c.target, "a", "2")
+	run.interrupt()
+	run.expect(5, `"long"`, "proto-max-bulk-len")
+	c.export("--finish").expect(1, `"long"`, "proto-max-bulk-len", "--leave-out")
+	mustDo(c.T, c.source, "SET a 3")
+	mustDo(c.T, c.target, "CONFIG SET proto-max-bulk-len 512mb")
+	c.export("--finish", "--verify").expect(0, "2 keys are compared, 0 differ")
 }
 
 func (c *exportCase) importLoop() {
@@ -212,7 +220,8 @@ func (c *exportCase) differing() {
 	mustDo(c.T, c.source, "MSET b 1 c 1")
 	c.follow().kill()
 	mustDo(c.T, c.target, "SET a 2", "DEL b", "EXPIRE c 100000", "SET d 1")
-	c.export("--finish", "--verify").expect(1, "4 differ", "different value", "is missing", "different expiry", "namespace doesn't", "stays read-only")
+	c.export("--finish", "--verify").expect(1, "4 differ", "different value", "is missing", "different expiry", "namespace doesn't", "accepts writes again")
+	mustDo(c.T, c.source, "SET e 1")
 	c.export("--finish", "--verify").expect(0, " 0 differ")
 }
 

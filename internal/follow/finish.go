@@ -51,6 +51,11 @@ func (f *Follower) tryFinish(ctx context.Context) (done bool, err error) {
 			f.ending.deferrals++
 			return false, nil
 		}
+		if f.Ready != nil {
+			if ready, err := f.Ready(ctx); !ready || err != nil {
+				return false, err
+			}
+		}
 		if err := f.Freeze(ctx); err != nil {
 			return false, err
 		}

@@ -23,6 +23,8 @@ var (
 	ErrImporting = errors.New("an import holds the namespace: finish it, or run atoll ns end-import NAME")
 	// ErrResyncs means that a shard's cursor was lost during each of several copies in a row.
 	ErrResyncs = errors.New("the copy can't catch up: the source must retain more of its log, or stop moving the namespace")
+	// ErrSourceChanged means that the source no longer has the result of Identify with which the run began.
+	ErrSourceChanged = errors.New("the address now leads to another namespace, or to a restored cluster")
 	// errResync means that a shard must be copied again.
 	errResync = errors.New("the feed can't be continued")
 )
@@ -47,6 +49,10 @@ type Follower struct {
 	// Freeze makes the namespace read-only. With Finish, it is called once, when the target has caught up. If it is nil, the
 	// Follower waits until the namespace is read-only or has had no writes for a second.
 	Freeze func(context.Context) error
+	// Ready, if set, is called before Freeze. The Follower goes on following, and asks again, until it returns true.
+	Ready func(context.Context) (bool, error)
+	// Again, if set, names keys that are copied although they may not have changed. It is called until it has succeeded once.
+	Again func(ctx context.Context, visit func(db int, keys []string) error) error
 	// RefuseImporting ends Run when an import holds the source, before the target sees that the import has emptied it.
 	RefuseImporting bool
 	// Selected, if set, chooses the databases to copy. It must be the same when a run resumes.
@@ -134,6 +140,9 @@ func (f *Follower) follow(ctx context.Context) error {
 	if err := f.commit(ctx); err != nil {
 		return err
 	}
+	if err := f.copyAgain(ctx); err != nil {
+		return err
+	}
 	for announced := false; ; {
 		if err := f.copyDatabases(ctx); err != nil {
 			return err
@@ -158,6 +167,27 @@ func (f *Follower) follow(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+func (f *Follower) copyAgain(ctx context.Context) error {
+	if f.Again == nil {
+		return nil
+	}
+	err := f.Again(ctx, func(db int, keys []string) error {
+		for i, own := range f.divideByShard(keys) {
+			if err := f.transfer(ctx, f.shards[i], db, own, (*scan.Reader).CopyKeys); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err == nil {
+		err = f.settle(ctx)
+	}
+	if err == nil {
+		f.Again = nil
+	}
+	return err
 }
 
 // complete reports whether no database needs a full copy.

@@ -3,6 +3,8 @@ package follow
 import (
 	"context"
 	"errors"
+	"fmt"
+	"strconv"
 
 	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/datanode/importer/scan"
@@ -38,14 +40,11 @@ func CheckNoLoop(ctx context.Context, source importer.Address, t *importer.Targe
 	if err != nil {
 		return err
 	}
-	stored := ""
-	if !from.IsAtoll() || from["cluster_enabled"] != "1" { // No export writes to an Atoll in cluster mode.
-		stored, err = readExportKey(ctx, link, source)
-		if err != nil {
-			return err
-		}
+	exports, err := findExports(ctx, link, source, from)
+	if err != nil {
+		return err
 	}
-	if stored == "" && !from.IsAtoll() {
+	if len(exports) == 0 && !from.IsAtoll() {
 		return nil
 	}
 	into, err := destinationInfo(ctx, t)
@@ -58,25 +57,53 @@ func CheckNoLoop(ctx context.Context, source importer.Address, t *importer.Targe
 		return ErrSameNamespace
 	case deletesOriginal && isImporting(from):
 		return errSourceImporting
-	case into[uidField] == "" || SourceOf(stored) != into[uidField]:
-		return nil
 	}
-	if err := checkExportStopped(ctx, link, source, stored); err != nil {
-		return err
-	}
-	if deletesOriginal && isPartialCopy(stored) {
-		return errPartialExport
+	for db, stored := range exports {
+		if into[uidField] == "" || SourceOf(stored) != into[uidField] {
+			continue
+		}
+		if err := checkExportStopped(ctx, link, source, db, stored); err != nil {
+			return err
+		}
+		if deletesOriginal && isPartialCopy(stored) {
+			return errPartialExport
+		}
 	}
 	return nil
 }
 
+// findExports returns the checkpoints of the unfinished exports to a server, by the databases that hold them.
+func findExports(ctx context.Context, link *scan.Link, server importer.Address, info scan.Info) (map[int]string, error) {
+	if info.IsAtoll() && info["cluster_enabled"] == "1" { // No export writes to an Atoll in cluster mode.
+		return nil, nil
+	}
+	candidates := []int{0}
+	for field := range info {
+		var db int
+		if _, err := fmt.Sscanf(field, "db%d", &db); err == nil && db > 0 {
+			candidates = append(candidates, db)
+		}
+	}
+	exports := map[int]string{}
+	for _, db := range candidates {
+		stored, err := readExportKey(ctx, link, server, db)
+		if err != nil {
+			return nil, err
+		}
+		if stored != "" {
+			exports[db] = stored
+		}
+	}
+	return exports, nil
+}
+
 // checkExportStopped returns ErrExporting if the stored checkpoint is replaced within exportSilence.
-func checkExportStopped(ctx context.Context, link *scan.Link, source importer.Address, stored string) error {
+func checkExportStopped(ctx context.Context, link *scan.Link, source importer.Address, db int, stored string) error {
 	for range exportSilence / pollEvery {
 		if err := scan.Wait(ctx, pollEvery); err != nil {
 			return err
 		}
-		now, err := readExportKey(ctx, link, source)
+		now, err := readExportKey(ctx, link, source, db)
 		if err != nil || now == "" {
 			return err
 		}
@@ -122,8 +149,16 @@ func sameNamespace(a, b scan.Info) bool {
 
 // readExportKey returns the checkpoint of an export to the server, or "" if there is none or it can't be read. In a cluster, it
 // points the link to the node that has the key.
-func readExportKey(ctx context.Context, link *scan.Link, server importer.Address) (stored string, err error) {
+func readExportKey(ctx context.Context, link *scan.Link, server importer.Address, db int) (stored string, err error) {
+	if db != 0 {
+		defer link.Close() // The link's next user expects database 0.
+	}
 	get := func(c *importer.Conn) error {
+		if db != 0 {
+			if _, err := c.Do(ctx, "SELECT", strconv.Itoa(db)); err != nil {
+				return err
+			}
+		}
 		reply, err := c.Do(ctx, "GET", importer.ExportKey)
 		stored = textOf(reply)
 		return err

@@ -2,7 +2,6 @@ package follow
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"time"
@@ -146,7 +145,7 @@ func (s *shard) confirm(ctx context.Context, c *importer.Conn) error {
 	case err != nil:
 		return err
 	case info[uidField] != s.source:
-		return errors.New("the address now leads to another namespace, or to a restored cluster")
+		return ErrSourceChanged
 	case info.IsReplica():
 		return errNotPrimary
 	case s.refuseImporting && isImporting(info):

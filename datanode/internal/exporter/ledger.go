@@ -12,7 +12,7 @@ import (
 	"github.com/atolldb/atoll/datanode/importer/scan"
 )
 
-// dbKey is a key in a database.
+// dbKey is a key in a database of the namespace.
 type dbKey struct {
 	db  int
 	key string
@@ -26,6 +26,8 @@ type entry struct {
 	Lost      []string `json:"lost,omitempty"`    // The parts that are missing.
 	Converted string   `json:"converted,omitempty"`
 	Rules     []rule   `json:"rules,omitempty"` // To be created at the end.
+	// Unaccepted means that a run without Config.LeaveOut has recorded the losses.
+	Unaccepted bool `json:"unaccepted,omitempty"`
 }
 
 func (e entry) isEmpty() bool { return len(e.losses()) == 0 && e.Converted == "" && len(e.Rules) == 0 }
@@ -35,6 +37,12 @@ func (e entry) losses() []string {
 		return []string{e.Omitted}
 	}
 	return e.Lost
+}
+
+func (e *entry) lose(part string) {
+	if !slices.Contains(e.Lost, part) {
+		e.Lost = append(e.Lost, part)
+	}
 }
 
 func (e entry) addTo(report importer.Report, key string) importer.Report {
@@ -54,14 +62,14 @@ func (n *node) updateLedger(ctx context.Context, writes []*write) error {
 	for _, w := range writes {
 		if !w.entry.isEmpty() {
 			text, _ := json.Marshal(w.entry) // Strings and integers can't fail.
-			commands = append(commands, inDB(0, "HSET", n.ledgerKey, w.ledgerField(), string(text)))
+			commands = append(commands, n.atHome("HSET", n.ledgerKey, w.ledgerField(), string(text)))
 		} else if n.hasLedger {
 			intact = append(intact, w.ledgerField())
 		}
 	}
 	n.hasLedger = n.hasLedger || len(commands) > 0
 	if len(intact) > 0 {
-		commands = append(commands, command{0, append([]string{"HDEL", n.ledgerKey}, intact...)})
+		commands = append(commands, command{n.home, append([]string{"HDEL", n.ledgerKey}, intact...)})
 	}
 	return n.doAll(ctx, commands...)
 }
@@ -82,7 +90,7 @@ func (n *node) scanLedger(ctx context.Context, visit func(page []write) error) e
 			number, key, _ := strings.Cut(pair[0], " ")
 			db, err := strconv.Atoi(number)
 			w := write{dbKey: dbKey{db, key}}
-			if err != nil || json.Unmarshal([]byte(pair[len(pair)-1]), &w.entry) != nil {
+			if err != nil || db < 0 || db >= databasesMax || json.Unmarshal([]byte(pair[len(pair)-1]), &w.entry) != nil {
 				return fmt.Errorf("the key %s at the target is damaged: delete %s there, and repeat the command", n.ledgerKey, n.stateKey)
 			}
 			page = append(page, w)
@@ -94,20 +102,61 @@ func (n *node) scanLedger(ctx context.Context, visit func(page []write) error) e
 	return nil
 }
 
-// readReport adds up the ledgers and the evictions.
-func (t *target) readReport(ctx context.Context) (report importer.Report, err error) {
-	evicted := int64(0)
+func allEntries(entry) bool          { return true }
+func unacceptedEntries(e entry) bool { return e.Unaccepted }
+
+// readLedgers adds up the selected entries of all ledgers.
+func (t *target) readLedgers(ctx context.Context, selected func(entry) bool) (report importer.Report, err error) {
 	for _, n := range t.nodes {
-		evicted += n.state.Evicted
 		err := n.scanLedger(ctx, func(page []write) error {
 			for _, w := range page {
-				report = w.entry.addTo(report, w.key)
+				if selected(w.entry) {
+					report = w.entry.addTo(report, w.key)
+				}
 			}
 			return nil
 		})
 		if err != nil {
 			return nil, err
 		}
+	}
+	return report, nil
+}
+
+// visitUnaccepted calls visit with the keys that were left out without Config.LeaveOut. A new run copies them again, since the target may
+// take them now.
+func (t *target) visitUnaccepted(ctx context.Context, visit func(db int, keys []string) error) error {
+	for _, n := range t.nodes {
+		err := n.scanLedger(ctx, func(page []write) (err error) {
+			var keys [databasesMax][]string
+			for _, w := range page {
+				if w.entry.Unaccepted {
+					keys[w.db] = append(keys[w.db], w.key)
+				}
+			}
+			for db := 0; db < databasesMax && err == nil; db++ {
+				if len(keys[db]) > 0 {
+					err = visit(db, keys[db])
+				}
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readReport adds up the ledgers and the evictions.
+func (t *target) readReport(ctx context.Context) (importer.Report, error) {
+	report, err := t.readLedgers(ctx, allEntries)
+	if err != nil {
+		return nil, err
+	}
+	evicted := int64(0)
+	for _, n := range t.nodes {
+		evicted += n.state.Evicted
 	}
 	if evicted > 0 {
 		report = append(report, importer.Note{Outcome: importer.LeftOut, Kind: "key that the target has evicted", Count: evicted})
@@ -133,8 +182,8 @@ func (t *target) Keys(ctx context.Context, db int, visit func(keys []string) err
 			}
 			return visit(keys)
 		})
-		if err == nil && db < t.server.databases {
-			err = n.scanKeys(ctx, db, visit)
+		if to := t.server.routes[db]; err == nil && to != nowhere {
+			err = n.scanKeys(ctx, to, visit)
 		}
 		if err != nil {
 			return err

@@ -26,7 +26,12 @@ type node struct {
 	slots   []hashslot.Range
 	conn    *importer.Conn
 	db      int       // The database that conn has selected.
+	home    int       // The database of the export's own keys.
 	info    scan.Info // As of the time of connecting.
+	// guard, if set, begins each transaction of a transactionFence.
+	guard func(context.Context) error
+	// replicas is the number of online replicas when they were last counted, and confirmed that of those known to have all writes.
+	replicas, confirmed int
 
 	stateKey, ledgerKey string
 	state               state
@@ -36,7 +41,7 @@ type node struct {
 	batch []*write
 }
 
-// command is a command and the database that it runs in.
+// command is a command and the target's database that it runs in.
 type command struct {
 	db   int
 	args []string
@@ -44,27 +49,42 @@ type command struct {
 
 func inDB(db int, args ...string) command { return command{db, args} }
 
+func (n *node) atHome(args ...string) command { return command{n.home, args} }
+
+func (n *node) closeOnCancel(ctx context.Context) (stop func() bool) {
+	conn := n.conn
+	return context.AfterFunc(ctx, func() { _ = conn.Close() })
+}
+
 // exchange sends commands in one pipeline, and returns their replies. An error reply that concerns only its own command is
 // returned among them. After an error, the connection must be closed.
 func (n *node) exchange(ctx context.Context, commands []command) (replies []any, err error) {
-	conn := n.conn
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	defer n.closeOnCancel(ctx)()
 	for len(commands) > 0 {
 		db := commands[0].db
 		end := slices.IndexFunc(commands, func(c command) bool { return c.db != db })
 		if end < 0 {
 			end = len(commands)
 		}
-		// SELECT is not pipelined: if it failed, the commands after it would change another database.
-		if err := n.selectDB(ctx, db); err != nil {
-			return nil, err
-		}
-		if replies, err = n.pipeline(replies, commands[:end]); err != nil {
+		if replies, err = n.exchangeInDB(ctx, replies, commands[:end]); err != nil {
 			return nil, err
 		}
 		commands = commands[end:]
 	}
 	return replies, nil
+}
+
+// exchangeInDB appends the replies of commands that all run in the same database.
+func (n *node) exchangeInDB(ctx context.Context, replies []any, commands []command) ([]any, error) {
+	if n.guard != nil {
+		results, err := n.transact(ctx, commands)
+		return append(replies, results...), err
+	}
+	// SELECT is not pipelined: if it failed, the commands after it would change another database.
+	if err := n.selectDB(ctx, commands[0].db); err != nil {
+		return nil, err
+	}
+	return n.pipeline(replies, commands)
 }
 
 // pipeline appends the commands' replies. It reads while it writes, since a server may stop reading until its replies are read.
@@ -90,9 +110,9 @@ func (n *node) pipeline(replies []any, commands []command) ([]any, error) {
 	return replies, nil
 }
 
-// do runs one command in database 0.
+// do runs one command in the database of the export's own keys.
 func (n *node) do(ctx context.Context, args ...string) (any, error) {
-	if err := n.selectDB(ctx, 0); err != nil {
+	if err := n.selectDB(ctx, n.home); err != nil {
 		return nil, err
 	}
 	reply, err := n.conn.Do(ctx, args...)
@@ -158,7 +178,7 @@ func (n *node) explain(step string, err error) error {
 	case err == nil:
 		return nil
 	case isFull(reply):
-		return fmt.Errorf("the target %s is full: make room there, and repeat the command to resume (%w)", n.address.Host, err)
+		return fmt.Errorf("the target %s %w (%w)", n.address.Host, errFull, err)
 	case isTransient(err):
 		return fmt.Errorf("%w: %s at %s: %w", follow.ErrTargetLost, step, n.address.Host, err)
 	}

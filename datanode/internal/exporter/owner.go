@@ -7,11 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/importer"
-	"github.com/atolldb/atoll/datanode/importer/scan"
 )
 
 var (
@@ -28,30 +26,42 @@ var (
 	errStateGone = errors.New("the export's checkpoint is gone from the target, whose keys may now be in use: if they aren't, repeat the command with --replace")
 )
 
-// fenceWait is how long a new run waits for its predecessor's last batch if it can't close that run's connections.
-const fenceWait = 3 * time.Second
-
 // owner is the content of the owner key.
 type owner struct {
-	Source string `json:"source"`
+	identity
 	// Run is greater than that of all earlier runs. It starts from the time, because a finished export leaves no number behind.
 	Run     int64  `json:"run"`
 	Client  string `json:"client"` // The name of the run's connections.
 	Finish  bool   `json:"finish"`
 	Replace bool   `json:"replace"` // This run or an earlier one of the same export has had Config.Replace.
+	// Unnamed means that the run's connections have no name, and Watches that it has a transactionFence.
+	Unnamed bool `json:"unnamed,omitempty"`
+	Watches bool `json:"watches,omitempty"`
+	// Unfenced means that a late batch may have overwritten a key since the export began.
+	Unfenced bool `json:"unfenced,omitempty"`
 }
 
-func (t *target) readOwner(ctx context.Context) (found owner, err error) {
+func newClientName() string { return "atoll-export-" + rand.Text() }
+
+func (t *target) readOwner(ctx context.Context) (owner, error) {
 	text, err := t.nodeOf(ownerKey).text(ctx, "GET", ownerKey)
-	if json.Unmarshal([]byte(text), &found) != nil {
-		return owner{}, err
-	}
-	return found, err
+	return decodeOwner([]byte(text)), err
 }
+
+func decodeOwner(text []byte) (found owner) {
+	if json.Unmarshal(text, &found) != nil {
+		return owner{}
+	}
+	return found
+}
+
+// replaces reports whether this run or an earlier one of the same export has had Config.Replace.
+func (t *target) replaces() bool { return t.Replace || t.replacedBefore }
 
 // isSupersededBy reports whether other is a newer run of the same export.
 func (t *target) isSupersededBy(other owner) bool {
-	return other != t.owner && other.Source == t.owner.Source && other.Run >= t.owner.Run
+	sameExport := other.continues(t.owner.identity) || t.owner.continues(other.identity)
+	return sameExport && other.Client != t.owner.Client && other.Run >= t.owner.Run
 }
 
 func (t *target) checkOwner(ctx context.Context) error {
@@ -79,57 +89,79 @@ func (t *target) readOccupant(ctx context.Context) (occupant, owner, error) {
 		return noExport, owner{}, err
 	}
 	previous, err := t.readOwner(ctx)
-	var sources []string
+	var found []identity
 	if previous.Run != 0 {
-		sources = append(sources, previous.Source)
+		found = append(found, previous.identity)
 	}
 	for _, n := range t.nodes {
 		if n.stored != "" {
-			sources = append(sources, n.state.Source)
+			found = append(found, n.state.identity)
 		}
 	}
 	switch {
-	case len(sources) == 0:
+	case len(found) == 0:
 		return noExport, previous, err
-	case slices.ContainsFunc(sources, func(source string) bool { return source != t.owner.Source }):
+	case slices.ContainsFunc(found, func(other identity) bool { return !t.owner.continues(other) }):
 		return foreignExport, previous, err
 	}
 	return ownExport, previous, err
 }
 
-// admit decides whether this run may write to the target, and returns the present owner. It writes nothing.
-func (t *target) admit(ctx context.Context) (owner, error) {
+// admit decides whether this run may write to the target, and returns what it holds. It writes nothing.
+func (t *target) admit(ctx context.Context) (occupant, owner, error) {
 	found, previous, err := t.readOccupant(ctx)
-	switch {
-	case err != nil:
-		return previous, err
-	case t.opened:
-		return previous, t.readmit(ctx, found, previous)
-	case found == ownExport && previous.Finish && !t.Finish:
-		return previous, t.failIfRunning(ctx, previous)
-	case found == noExport && t.Replace:
-		return previous, t.failIfFinished(ctx)
-	case found == ownExport, t.Replace:
-		return previous, nil
-	case found == foreignExport:
-		return previous, errForeign
+	if err != nil {
+		return found, previous, err
 	}
-	if err := t.failIfKeys(ctx, errHasKeys); err != nil {
-		return previous, err
+	if t.opened {
+		return found, previous, t.readmit(ctx, found, previous)
 	}
-	return previous, t.checkDefinitionConflicts(ctx)
+	t.replacedBefore = found == ownExport && previous.Replace
+	if err := t.failIfOverlapping(ctx, previous); err != nil {
+		return found, previous, err
+	}
+	return found, previous, t.admitNewRun(ctx, found, previous)
 }
 
-// failIfRunning keeps a follower that a supervisor has restarted from taking the target back from a finishing run.
-func (t *target) failIfRunning(ctx context.Context, finishing owner) error {
-	clients, err := t.nodeOf(ownerKey).clientsNamed(ctx, finishing.Client)
-	if len(clients) > 0 {
-		return errors.New("another run is finishing this export, so nothing was written: only a run with --finish can take over")
-	}
-	if importer.Refused(err) {
+func (t *target) admitNewRun(ctx context.Context, found occupant, previous owner) error {
+	switch {
+	case found == ownExport && previous.Finish && !t.Finish:
+		return t.failIfFinishing(ctx, previous)
+	case found == noExport && t.Replace:
+		return t.failIfFinished(ctx)
+	case found == ownExport, t.Replace:
 		return nil
+	case found == foreignExport:
+		return errForeign
 	}
-	return err
+	if err := t.failIfKeys(ctx, errHasKeys); err != nil {
+		return err
+	}
+	return t.checkDefinitionConflicts(ctx)
+}
+
+// failIfOverlapping keeps the export out of the databases of another one. Config.Replace may only displace an export of exactly the same
+// databases, or change the databases of the namespace's own export.
+func (t *target) failIfOverlapping(ctx context.Context, atHome owner) error {
+	n := t.nodeOf(ownerKey)
+	ours := t.owner.Databases
+	for db := range t.server.databases {
+		if err := n.selectDB(ctx, db); err != nil {
+			return err
+		}
+		reply, err := n.conn.Do(ctx, "GET", ownerKey)
+		if err != nil {
+			return n.explain("GET", err)
+		}
+		text, _ := reply.([]byte)
+		other := decodeOwner(text)
+		displaceable := db == n.home && (slices.Equal(other.Databases.targets(), ours.targets()) || t.owner.isSameNamespace(atHome.identity))
+		if other.Run != 0 && other.Databases.overlaps(ours) && !displaceable {
+			return fmt.Errorf("another export is unfinished in the target's databases %v, so nothing was written: use --map to give each namespace its own, "+
+				"or stop that export and delete the keys %s* in database %d", other.Databases.targets(), importer.ExportKey, db)
+		}
+	}
+	return nil
 }
 
 // failIfFinished keeps a repeated command from overwriting the application's writes after the export has finished.
@@ -168,12 +200,24 @@ func (t *target) readmit(ctx context.Context, found occupant, previous owner) er
 }
 
 func (t *target) failIfKeys(ctx context.Context, failure error) error {
-	return t.eachNode(func(n *node) (err error) {
-		for db := 0; db < t.server.databases && err == nil; db++ {
-			err = n.scanKeys(ctx, db, func([]string) error { return failure })
+	for _, db := range t.server.routes.all() {
+		if err := t.scanKeys(ctx, db, func(*node, []string) error { return failure }); err != nil {
+			return err
 		}
-		return err
-	})
+	}
+	return nil
+}
+
+// isFinishedByAnother reports whether the target shows that a newer run is finishing the export, or may have finished it.
+func (t *target) isFinishedByAnother(ctx context.Context) bool {
+	if t.connect(ctx) != nil {
+		return false
+	}
+	found, previous, err := t.readOccupant(ctx)
+	if err == nil && found == noExport {
+		return errors.Is(t.failIfKeys(ctx, errHasKeys), errHasKeys)
+	}
+	return err == nil && previous.Finish && t.isSupersededBy(previous)
 }
 
 // Open implements follow.Target.
@@ -192,79 +236,70 @@ func (t *target) Open(ctx context.Context) (checkpoints []string, err error) {
 
 // takeOver makes this run the target's only writer, and leaves a valid state on every node.
 func (t *target) takeOver(ctx context.Context) error {
-	if t.owner.Client == "" {
-		t.owner.Client = "atoll-export-" + rand.Text()
+	if err := t.nameConnections(ctx); err != nil {
+		return err
 	}
-	for _, n := range t.nodes { // The name precedes the check of the owner, so that a successor finds every connection that passed it.
-		if _, err := n.do(ctx, "CLIENT", "SETNAME", t.owner.Client); isTransient(err) {
-			return err
-		}
-	}
-	previous, err := t.admit(ctx)
-	if err == nil && previous != t.owner {
-		err = t.replaceOwner(ctx, previous)
-	}
+	_, previous, err := t.admit(ctx)
 	if err != nil {
+		return err
+	}
+	if err := t.replaceOwner(ctx, previous); err != nil {
+		return err
+	}
+	if err := t.eachNode(func(n *node) error { return t.removeLeftovers(ctx, n) }); err != nil {
 		return err
 	}
 	resume := t.isResumable()
 	if resume && t.Replace && !t.LeaveOut && !t.opened { // This is the way to copy what is missing, once the target can take it.
-		report, err := t.readReport(ctx)
+		report, err := t.readLedgers(ctx, func(e entry) bool { return !e.Unaccepted })
 		if err != nil {
 			return err
 		}
-		resume = report.Count(importer.LeftOut) == 0
+		resume = report.Count(importer.LeftOut) == 0 && !slices.ContainsFunc(t.nodes, func(n *node) bool { return n.state.Evicted > 0 })
 	}
 	if !resume {
-		if err := t.startOver(ctx); err != nil {
-			return err
-		}
+		return t.startOver(ctx)
 	}
-	return t.eachNode(func(n *node) error { return t.removeLeftovers(ctx, n) })
+	for _, n := range t.nodes {
+		n.state.identity = t.owner.identity
+	}
+	return nil
 }
 
+// replaceOwner writes the owner key, and fences all earlier connections. It closes those of the previous run before the write too, since
+// that run's name would be lost if this run died right after it.
 func (t *target) replaceOwner(ctx context.Context, previous owner) error {
 	if !t.opened {
 		t.owner.Run = max(previous.Run+1, time.Now().UnixMicro())
 		t.owner.Finish = t.Finish
-		t.owner.Replace = t.Replace || previous.Replace
+		t.owner.Replace = t.replaces()
+		t.owner.Unnamed = t.fence != killFence
+		t.owner.Watches = t.fence == transactionFence
+	}
+	fenced := t.canFence(previous)
+	t.owner.Unfenced = t.owner.Unfenced || previous.Unfenced || !fenced
+	if err := t.disconnectPredecessor(ctx, previous); err != nil {
+		return err
+	}
+	if t.Finish {
+		if err := t.startHeartbeat(ctx); err != nil {
+			return err
+		}
 	}
 	text, _ := json.Marshal(t.owner) // Strings and integers can't fail.
 	if _, err := t.nodeOf(ownerKey).do(ctx, "SET", ownerKey, string(text)); err != nil {
 		return err
 	}
-	if previous.Client == "" || previous.Client == t.owner.Client {
-		return nil
+	if err := t.disconnectPredecessor(ctx, previous); err != nil {
+		return err
 	}
-	return t.eachNode(func(n *node) error {
-		err := n.disconnect(ctx, previous.Client)
-		if importer.Refused(err) {
-			t.Log.Warn("can't close the connections of the earlier run: make sure that it has stopped", "err", err)
-			err = scan.Wait(ctx, fenceWait)
-		}
-		if err != nil {
+	if !fenced {
+		if err := t.awaitLateBatches(ctx); err != nil {
 			return err
 		}
-		return n.readState(ctx) // The earlier run may have written since admit.
-	})
-}
-
-// clientsNamed returns the ids of the connections that have a name.
-func (n *node) clientsNamed(ctx context.Context, name string) (ids []string, err error) {
-	clients, err := n.text(ctx, "CLIENT", "LIST")
-	for line := range strings.Lines(clients) {
-		if fields := strings.Fields(line); slices.Contains(fields, "name="+name) {
-			ids = append(ids, strings.TrimPrefix(fields[0], "id="))
-		}
 	}
-	return ids, err
-}
-
-// disconnect closes the connections that have a name.
-func (n *node) disconnect(ctx context.Context, name string) error {
-	ids, err := n.clientsNamed(ctx, name)
-	for i := 0; i < len(ids) && err == nil; i++ {
-		_, err = n.do(ctx, "CLIENT", "KILL", "ID", ids[i])
+	if t.fence == transactionFence {
+		t.nodes[0].guard = t.watchOwner
 	}
-	return err
+	return t.eachNode(func(n *node) error { return n.readState(ctx) }) // An earlier connection may have written since admit.
 }

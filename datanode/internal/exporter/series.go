@@ -1,13 +1,14 @@
 package exporter
 
 import (
-	"context"
+	"cmp"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/datanode/internal/timeseries"
+	"github.com/atolldb/atoll/datanode/internal/timeseries/aggregate"
 	"github.com/atolldb/atoll/datanode/internal/timeseries/rdbformat"
 )
 
@@ -15,35 +16,58 @@ import (
 const (
 	lostOpenBucket = "open bucket of a time series' compaction rule, which no command restores"
 	lostIgnore     = "IGNORE of a time series, which Kvrocks lacks"
+	lostTWA        = "compaction rule with TWA, which Kvrocks lacks"
 )
+
+// roundingError is the relative difference that the order of additions explains.
+const roundingError = 1e-12
 
 // samplesPerCommand bounds a TS.MADD, which repeats the key for each sample.
 const samplesPerCommand = 256
-
-// rule is a compaction rule. Rules are created at the end, because replacing either of a rule's keys would drop it.
-type rule struct {
-	Destination []byte `json:"destination"`
-	Function    string `json:"function"`
-	BucketMS    int64  `json:"bucket_ms"`
-	AlignMS     int64  `json:"align_ms"`
-}
 
 // planSeries moves the rules from a dump to its ledger entry.
 func (s *server) planSeries(w *write) {
 	w.value.body = rdbformat.Rewrite(w.value.body, func(series *rdbformat.Reader) bool {
 		for _, r := range series.Rules {
-			w.entry.Rules = append(w.entry.Rules, rule{slices.Clone(r.Destination), r.Func.String(), r.Duration, r.Align})
-			if r.Start != timeseries.NoBucket {
-				w.entry.Lost = []string{lostOpenBucket}
-			}
+			s.planRule(&w.entry, series, r)
 		}
 		if s.kvrocks && ignoresSamples(series.Options) {
-			w.entry.Lost = append(w.entry.Lost, lostIgnore)
+			w.entry.lose(lostIgnore)
 		}
 		w.value.linked = len(series.Rules) > 0 || series.Source != nil
 		series.Links = timeseries.Links{}
 		return w.value.linked
 	})
+}
+
+func (s *server) planRule(e *entry, series *rdbformat.Reader, r timeseries.Rule) {
+	denied := s.firstDenied("TS.CREATERULE")
+	if s.kvrocks {
+		denied = cmp.Or(denied, s.firstDenied("TS.DEL"))
+	}
+	switch {
+	case denied != "":
+		e.lose(deniedKind("compaction rule", denied))
+		return
+	case s.kvrocks && r.Func == aggregate.TWA:
+		e.lose(lostTWA)
+		return
+	case s.kvrocks && !replayRestores(series, r), !s.kvrocks && r.Start != timeseries.NoBucket:
+		e.lose(lostOpenBucket)
+	}
+	e.Rules = append(e.Rules, rule{slices.Clone(r.Destination), r.Func.String(), r.Duration, r.Align})
+}
+
+// replayRestores reports whether a rule's open bucket is the aggregate of the samples that the series has in it. It isn't if some of
+// them have expired, or are older than the rule.
+func replayRestores(series *rdbformat.Reader, r timeseries.Rule) bool {
+	rebuilt := []timeseries.Rule{{Func: r.Func, Buckets: r.Buckets, Start: timeseries.NoBucket}}
+	rdbformat.RebuildBuckets(rebuilt, series.Last.Time, series.Samples)
+	if rebuilt[0].Start != r.Start || r.Start == timeseries.NoBucket {
+		return rebuilt[0].Start == r.Start
+	}
+	want, got := r.State.Result(r.Func), rebuilt[0].State.Result(r.Func)
+	return cmp.Compare(want, got) == 0 || math.Abs(want-got) <= roundingError*math.Abs(want)
 }
 
 func ignoresSamples(o timeseries.Options) bool { return o.IgnoreMS != 0 || o.IgnoreValue != 0 }
@@ -58,6 +82,14 @@ func (s *server) buildSeries(v *value, key string, emit emitFunc) error {
 	if err := emit(createSeries(key, series.Header)...); err != nil {
 		return err
 	}
+	if err := addSamples(series, key, emit); err != nil || s.kvrocks || !ignoresSamples(series.Options) {
+		return err
+	}
+	// IGNORE is set last, since it could drop some of the samples.
+	return emit("TS.ALTER", key, "IGNORE", decimal(series.IgnoreMS), floatText(series.IgnoreValue))
+}
+
+func addSamples(series *rdbformat.Reader, key string, emit emitFunc) error {
 	for batch := range series.Samples {
 		for samples := range slices.Chunk(batch, samplesPerCommand) {
 			args := []string{"TS.MADD"}
@@ -69,11 +101,7 @@ func (s *server) buildSeries(v *value, key string, emit emitFunc) error {
 			}
 		}
 	}
-	if series.Err != nil || s.kvrocks || !ignoresSamples(series.Options) {
-		return series.Err
-	}
-	// IGNORE is set last, since it could drop some of the samples.
-	return emit("TS.ALTER", key, "IGNORE", decimal(series.IgnoreMS), floatText(series.IgnoreValue))
+	return series.Err
 }
 
 func createSeries(key string, h rdbformat.Header) []string {
@@ -92,34 +120,4 @@ func createSeries(key string, h rdbformat.Header) []string {
 		args = append(args, string(label.Name), string(label.Value))
 	}
 	return args
-}
-
-// createRules creates the rules that the ledgers hold, and returns those that the target refuses.
-func (t *target) createRules(ctx context.Context) (report importer.Report, err error) {
-	for _, n := range t.nodes {
-		err := n.scanLedger(ctx, func(page []write) error {
-			var commands []command
-			for _, w := range page {
-				for _, r := range w.entry.Rules {
-					if t.nodeOf(string(r.Destination)) != n {
-						report = report.With(importer.LeftOut, "compaction rule between two slots", w.key)
-						continue
-					}
-					commands = append(commands, inDB(w.db, "TS.CREATERULE", w.key, string(r.Destination), "AGGREGATION", r.Function, decimal(r.BucketMS), decimal(r.AlignMS)))
-				}
-			}
-			replies, err := n.exchange(ctx, commands)
-			for i, reply := range replies {
-				// An interrupted run may have created the rule already.
-				if refusal, ok := reply.(importer.ReplyError); ok && !strings.Contains(string(refusal), "already has a src rule") {
-					report = report.With(importer.LeftOut, "compaction rule refused with "+string(refusal), commands[i].args[1])
-				}
-			}
-			return err
-		})
-		if err != nil {
-			return nil, err
-		}
-	}
-	return report, nil
 }

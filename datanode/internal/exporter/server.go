@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -22,10 +23,19 @@ type server struct {
 	atoll     bool
 	before7   bool // Redis before 7.0 reads an older RDB version, and its streams have no counters.
 	databases int
+	routes    routes
+	mapped    bool // The routes are from Config.Databases.
 
 	fieldExpiry, functions, search bool
+	serverAlias                    bool // Its functions may call "redis" also "server".
 
 	types [keytype.End]support
+
+	// denied has the error for each of the rights that the target denies. See probeRights.
+	denied      map[string]error
+	rightsKnown bool
+
+	mirrorsBits, bitOrderKnown bool // See probeBitOrder.
 }
 
 // support says how the target takes the values of a type.
@@ -44,6 +54,12 @@ func (t *target) inspect(ctx context.Context) error {
 	}
 	if err == nil {
 		t.server, err = probeServer(ctx, conn, info)
+	}
+	if err == nil {
+		err = t.routeDatabases(ctx, conn)
+	}
+	if err == nil {
+		t.fence, err = chooseFence(ctx, conn, t.clustered)
 	}
 	if err != nil {
 		return fmt.Errorf("inspect the target: %w", err)
@@ -74,9 +90,10 @@ func probeServer(ctx context.Context, conn *importer.Conn, info scan.Info) (s se
 	if n, err := strconv.Atoi(major); err == nil && !s.kvrocks {
 		s.before7 = n < 7
 	}
+	s.serverAlias = s.atoll || info["valkey_version"] != ""
 	has := func(name string) (found bool) {
 		if err == nil {
-			found, err = importer.HasCommand(ctx, conn, name)
+			found, err = hasCommand(ctx, conn, name)
 		}
 		return found
 	}
@@ -93,25 +110,51 @@ func probeServer(ctx context.Context, conn *importer.Conn, info scan.Info) (s se
 		s.types[kind].restore = !s.kvrocks && !s.before7 && (!row.atollDump || s.atoll)
 		s.types[kind].commands = row.build != nil
 	}
-	if err == nil {
-		s.databases, err = countDatabases(ctx, conn)
-	}
 	return s, err
 }
 
-// countDatabases returns how many of a namespace's databases the server has. Kvrocks accepts any SELECT, and ignores it.
-func countDatabases(ctx context.Context, conn *importer.Conn) (int, error) {
+// hasCommand sends a command without the arguments that it needs. Hosted servers have many ways to say that they lack a command, so
+// only the refusals that imply its existence count.
+func hasCommand(ctx context.Context, conn *importer.Conn, name string) (bool, error) {
+	_, err := conn.Do(ctx, name)
+	if !importer.Refused(err) {
+		return false, err
+	}
+	reply, _ := errors.AsType[importer.ReplyError](err)
+	return hasCode(reply, "NOPERM") || strings.Contains(strings.ToLower(string(reply)), "wrong number of arguments"), nil
+}
+
+// routeDatabases decides where each database goes. It leaves conn in database 0.
+func (t *target) routeDatabases(ctx context.Context, conn *importer.Conn) (err error) {
+	s := &t.server
+	s.mapped = t.Databases != nil
+	highest := slices.Max(mappingOf(t.Databases).targets())
+	if s.databases, err = countDatabases(ctx, conn, max(databasesMax, highest+1)); err != nil {
+		return err
+	}
+	if s.mapped && highest >= s.databases {
+		return fmt.Errorf("--map names database %d, but the target's last is %d", highest, s.databases-1)
+	}
+	s.routes = newRoutes(t.Databases, s.databases)
+	if s.databases > 1 {
+		_, err = conn.Do(ctx, "SELECT", "0")
+	}
+	return err
+}
+
+// countDatabases returns how many databases the server has, up to most. Kvrocks accepts any SELECT, and ignores it.
+func countDatabases(ctx context.Context, conn *importer.Conn, most int) (int, error) {
 	if _, err := conn.Do(ctx, "SELECT", "-1"); !importer.Refused(err) {
 		return 1, err
 	}
-	for db := 1; db < databasesMax; db++ {
+	for db := 1; db < most; db++ {
 		if _, err := conn.Do(ctx, "SELECT", strconv.Itoa(db)); importer.Refused(err) {
 			return db, nil
 		} else if err != nil {
 			return 0, err
 		}
 	}
-	return databasesMax, nil
+	return most, nil
 }
 
 func (t *target) warnIfEvicting() {

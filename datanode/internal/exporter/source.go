@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
-	"time"
 
 	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/datanode/importer/scan"
@@ -52,6 +50,15 @@ func (c *Config) retrySource(ctx context.Context, step func() error) error {
 	}
 }
 
+// awaitSource is readSource with retries.
+func (c *Config) awaitSource(ctx context.Context) (status sourceStatus, err error) {
+	err = c.retrySource(ctx, func() (err error) {
+		status, err = c.readSource(ctx)
+		return err
+	})
+	return status, err
+}
+
 func (c *Config) readSource(ctx context.Context) (sourceStatus, error) {
 	status := sourceStatus{readOnly: true}
 	err := c.eachShard(ctx, func(_ importer.Shard, conn *importer.Conn) error {
@@ -94,73 +101,4 @@ func (t *target) checkAtollTarget(ctx context.Context, info scan.Info) error {
 		}
 		return err
 	})
-}
-
-func selectSourceDB(ctx context.Context, conn *importer.Conn, db int) (err error) {
-	if db != 0 {
-		_, err = conn.Do(ctx, "SELECT", strconv.Itoa(db))
-	}
-	return err
-}
-
-// scanSource calls visit with pages of the keys in a connection's database.
-func scanSource(ctx context.Context, conn *importer.Conn, visit func(keys []string) error) (err error) {
-	reader := scan.NewAtollReader(0, time.Now)
-	reader.Conn = conn
-	for cursor := (scan.Cursor{}); !cursor.Done && err == nil; {
-		err = reader.VisitNextPage(ctx, &cursor, pageKeys, func(keys []string) error {
-			return visit(slices.DeleteFunc(keys, importer.IsExportKey))
-		})
-	}
-	return err
-}
-
-// planner is a scan.Target that only plans the writes.
-type planner struct {
-	server *server
-	visit  func(*write)
-}
-
-func (p planner) Load(_ context.Context, v *importer.Value) error {
-	p.visit(p.server.plan(v))
-	return nil
-}
-
-func (p planner) Apply(context.Context, bool, ...importer.Command) error { return nil }
-
-// planningReader returns a reader of the source that passes the plan for each existing key to visit.
-func (s *server) planningReader(conn *importer.Conn, db int, visit func(*write)) *scan.Reader {
-	left := func(left scan.Left) error {
-		if w := unreadable(left); w != nil {
-			visit(w)
-		}
-		return nil
-	}
-	reader := scan.NewAtollReader(db, time.Now)
-	reader.Conn = conn
-	reader.Target = planner{s, visit}
-	reader.Left = left
-	return reader
-}
-
-// survey reads every value of the source, and adds to the result what the target wouldn't get unchanged.
-func (e *Export) survey(ctx context.Context, t *target) error {
-	source, err := t.readSource(ctx)
-	e.beginStep("checking", source.keys)
-	for db := 0; db < databasesMax && err == nil; db++ {
-		if !source.hasKeys[db] {
-			continue
-		}
-		err = t.eachShard(ctx, func(_ importer.Shard, conn *importer.Conn) error {
-			if err := selectSourceDB(ctx, conn, db); err != nil {
-				return err
-			}
-			reader := t.server.planningReader(conn, db, func(w *write) {
-				e.result.Keys = e.stepKeys.Add(1)
-				e.result.Report = w.entry.addTo(e.result.Report, w.key)
-			})
-			return scanSource(ctx, conn, func(keys []string) error { return reader.CopyKeys(ctx, keys) })
-		})
-	}
-	return err
 }

@@ -3,7 +3,6 @@ package exporter
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -12,35 +11,48 @@ import (
 
 	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/internal/follow"
+	"github.com/atolldb/atoll/internal/hashslot"
 )
 
-// The export's keys other than the checkpoints. In a cluster, the last two have a hash tag appended.
+// The export's keys other than the checkpoints. In a cluster, the ledger has a hash tag appended.
 const (
-	ownerKey     = importer.ExportKey + ":owner"
-	ledgerKey    = importer.ExportKey + ":ledger"
-	temporaryKey = importer.ExportTemporaryPrefix
+	ownerKey        = importer.ExportKey + ":owner"
+	heartbeatKey    = importer.ExportKey + ":heartbeat"
+	ledgerKey       = importer.ExportKey + ":ledger"
+	temporaryPrefix = importer.ExportTemporaryPrefix
 )
 
 const (
 	stateVersion = 1
-	// evictionsEvery is how often the target's count of evicted keys is read.
-	evictionsEvery = time.Second
-	// replicaWaitMS bounds the wait for the target's replicas at the end.
-	replicaWaitMS = "1000"
+	// mappedVersion is that of an export with Config.Databases, which earlier releases must not take for their own.
+	mappedVersion = 2
+	// countersEvery is how often the target's evicted keys and replicas are counted.
+	countersEvery = time.Second
 )
 
 // state is the content of a node's checkpoint key: the follower's checkpoint, and the other fields as a second line.
 type state struct {
 	checkpoint string
 
-	Version int    `json:"version"`
-	Source  string `json:"source"` // See follow.Identify.
-	Layout  uint64 `json:"layout"`
+	Version int `json:"version"`
+	identity
+	Layout uint64 `json:"layout"`
 	// Evicted counts the keys that the node has evicted since the copy began. Counter is the last evicted_keys that the
 	// process with the run_id Process has reported.
 	Evicted int64  `json:"evicted"`
 	Counter int64  `json:"counter"`
 	Process string `json:"process"`
+	// Replicas is the highest number of replicas that this process has had lately, and ReplicasSeen when it last had them, in Unix seconds.
+	Replicas     int   `json:"replicas,omitempty"`
+	ReplicasSeen int64 `json:"replicas_seen,omitempty"`
+	// Building is the temporary key of the last large value, which may be left over.
+	Building *temporary `json:"building,omitempty"`
+}
+
+// temporary locates a temporary key in the target.
+type temporary struct {
+	DB   int `json:"db"`
+	Slot int `json:"slot"`
 }
 
 func (s state) encode() string {
@@ -51,7 +63,7 @@ func (s state) encode() string {
 // decodeState returns the zero value for a text that this version didn't write.
 func decodeState(text string) (s state) {
 	checkpoint, fields, _ := strings.Cut(text, "\n")
-	if json.Unmarshal([]byte(fields), &s) != nil || s.Version != stateVersion {
+	if json.Unmarshal([]byte(fields), &s) != nil || s.Version != stateVersion && s.Version != mappedVersion {
 		return state{}
 	}
 	s.checkpoint = checkpoint
@@ -68,7 +80,17 @@ func (n *node) readState(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	return n.countEvictions(ctx)
+	return n.readCounters(ctx)
+}
+
+func (n *node) readCounters(ctx context.Context) error {
+	if n.state.Process != n.info["run_id"] {
+		n.state.Replicas = 0
+	}
+	if err := n.countEvictions(ctx); err != nil {
+		return err
+	}
+	return n.countReplicas(ctx)
 }
 
 // countEvictions updates the state's count. All evictions of an unknown process count, since their time is unknown.
@@ -115,73 +137,93 @@ func (t *target) Commit(ctx context.Context, checkpoint string) error {
 	if err := t.flush(ctx); err != nil {
 		return err
 	}
-	countEvictions := time.Since(t.evictionsRead) >= evictionsEvery
-	if countEvictions {
-		t.evictionsRead = time.Now()
+	readCounters := time.Since(t.countersRead) >= countersEvery
+	if readCounters {
+		t.countersRead = time.Now()
 	}
 	return t.eachNode(func(n *node) error {
 		err := n.checkState(ctx)
-		if err == nil && countEvictions {
-			err = n.countEvictions(ctx)
+		if err == nil && readCounters {
+			err = n.readCounters(ctx)
 		}
 		if err != nil {
 			return err
 		}
 		n.state.checkpoint = checkpoint
-		n.stored = n.state.encode()
-		reply, err := n.do(ctx, "SET", n.stateKey, n.stored, "XX")
-		if err == nil && reply == nil {
-			return n.lostKey(ctx, n.stateKey)
-		}
-		return err
+		return n.updateState(ctx)
 	})
+}
+
+// updateState stores the state, unless its key is gone.
+func (n *node) updateState(ctx context.Context) error {
+	n.stored = n.state.encode()
+	reply, err := n.do(ctx, "SET", n.stateKey, n.stored, "XX")
+	if err == nil && reply == nil {
+		return n.lostKey(ctx, n.stateKey)
+	}
+	return err
+}
+
+// amendState stores a change of the state between two checkpoints.
+func (n *node) amendState(ctx context.Context, change func(*state)) error {
+	if err := n.checkState(ctx); err != nil {
+		return err
+	}
+	change(&n.state)
+	return n.updateState(ctx)
 }
 
 // isResumable reports whether every node has a checkpoint of this namespace for its present slots.
 func (t *target) isResumable() bool {
 	return !slices.ContainsFunc(t.nodes, func(n *node) bool {
-		return n.state.checkpoint == "" || n.state.Source != t.owner.Source || n.state.Layout != t.layout
+		return n.state.checkpoint == "" || n.state.Source != t.owner.Source || n.state.Databases != t.owner.Databases || n.state.Layout != t.layout
 	})
 }
 
 // startOver discards the checkpoints and the ledgers, so that all keys are copied.
 func (t *target) startOver(ctx context.Context) error {
 	return t.eachNode(func(n *node) error {
-		n.state = state{Version: stateVersion, Source: t.owner.Source, Layout: t.layout, Counter: n.state.Counter, Process: n.state.Process}
+		n.state.checkpoint = ""
+		n.state.Version = stateVersion
+		if t.server.mapped {
+			n.state.Version = mappedVersion
+		}
+		n.state.identity = t.owner.identity
+		n.state.Layout = t.layout
+		n.state.Evicted = 0
 		n.stored = n.state.encode()
 		n.hasLedger = false
-		if _, err := n.do(ctx, "SET", n.stateKey, n.stored); err != nil {
+		if err := n.doAll(ctx, n.atHome("SET", n.stateKey, n.stored)); err != nil {
 			return err
 		}
-		_, err := n.do(ctx, "DEL", n.ledgerKey)
-		return err
+		return n.doAll(ctx, n.atHome("DEL", n.ledgerKey))
 	})
 }
 
-// removeLeftovers deletes half-built values, and the keys of an earlier division of the slots. It tries every possible name,
-// which unlike a scan takes the same time for any number of keys.
+// removeLeftovers deletes half-built values, and the keys of an earlier division of the slots. In a cluster it tries every possible
+// name, which unlike a scan takes the same time for any number of keys.
 func (t *target) removeLeftovers(ctx context.Context, n *node) error {
-	slots := []int{0}
-	if t.clustered {
-		slots = nil
-		for slot, owner := range t.owners {
-			if owner == n {
-				slots = append(slots, slot)
-			}
+	var commands []command
+	if !t.clustered {
+		for _, db := range t.server.routes.all() {
+			commands = append(commands, inDB(db, "DEL", temporaryPrefix)) // The name in earlier releases.
+		}
+		if last := n.state.Building; last != nil && hashslot.All().Contains(last.Slot) {
+			commands = append(commands, inDB(last.DB, "DEL", t.temporaryKey(last.Slot)))
 		}
 	}
-	var commands []command
-	for db := range t.server.databases {
-		for _, slot := range slots {
-			args := []string{"DEL", t.inSlot(temporaryKey, slot), t.inSlot(importer.ExportKey, slot), t.inSlot(ledgerKey, slot)}
-			args = slices.DeleteFunc(args, func(key string) bool { return key == n.stateKey || key == n.ledgerKey })
-			commands = append(commands, command{db, args})
+	for slot, owner := range t.owners {
+		if owner != n {
+			continue
 		}
+		args := []string{"DEL", t.temporaryKey(slot), t.inSlot(importer.ExportKey, slot), t.inSlot(ledgerKey, slot)}
+		args = slices.DeleteFunc(args, func(key string) bool { return key == n.stateKey || key == n.ledgerKey })
+		commands = append(commands, n.atHome(args...))
 	}
 	return n.doAll(ctx, commands...)
 }
 
-// confirm checks that the target still has everything that this run has written, and gives its replicas time to receive it.
+// confirm checks that the target still has everything that this run has written.
 func (t *target) confirm(ctx context.Context) error {
 	if err := t.checkOwner(ctx); err != nil {
 		return err
@@ -190,15 +232,6 @@ func (t *target) confirm(ctx context.Context) error {
 		return err
 	}
 	return t.eachNode(func(n *node) error {
-		if replicas, _ := strconv.ParseInt(n.info["connected_slaves"], 10, 64); replicas > 0 && !t.server.kvrocks {
-			reply, err := n.do(ctx, "WAIT", n.info["connected_slaves"], replicaWaitMS)
-			if errors.Is(err, follow.ErrTargetLost) {
-				return err
-			}
-			if confirmed, _ := reply.(int64); confirmed < replicas {
-				t.Log.Warn("not all replicas of the target have confirmed the last writes", "target", n.address.Host)
-			}
-		}
 		if err := n.checkState(ctx); err != nil {
 			return err
 		}
@@ -206,17 +239,18 @@ func (t *target) confirm(ctx context.Context) error {
 	})
 }
 
-// removeState deletes the export's keys, in the order that the package comment explains.
+// removeState deletes the export's keys, in the order that the package comment explains. Each has a command of its own, since a proxy may
+// hide shards.
 func (t *target) removeState(ctx context.Context) error {
 	t.opened = false // After an error the keys may be gone, so the next attempt begins as a new run does.
-	if !t.clustered {
-		return t.nodes[0].doAll(ctx, inDB(0, "DEL", importer.ExportKey, ledgerKey, ownerKey))
-	}
+	t.stopHeartbeat()
 	err := t.eachNode(func(n *node) error {
-		return n.doAll(ctx, inDB(0, "DEL", n.stateKey), inDB(0, "DEL", n.ledgerKey))
+		return n.doAll(ctx, n.atHome("DEL", n.stateKey), n.atHome("DEL", n.ledgerKey))
 	})
-	if err != nil {
-		return err
+	for _, key := range []string{heartbeatKey, ownerKey} {
+		if n := t.nodeOf(key); err == nil {
+			err = n.doAll(ctx, n.atHome("DEL", key))
+		}
 	}
-	return t.nodeOf(ownerKey).doAll(ctx, inDB(0, "DEL", ownerKey))
+	return err
 }

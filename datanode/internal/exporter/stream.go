@@ -12,16 +12,26 @@ import (
 )
 
 func (s *server) buildStream(v *value, key string, emit emitFunc) error {
-	if s.types[keytype.Stream].restore && v.form == rdb.TypeStream7 {
-		return v.split(key, func(form byte, groups []byte) error { return emit("RESTORE", key, "0", payload(form, groups)) }, emit)
-	}
 	b := streamBuilder{key: key, emit: emit, before7: s.before7}
-	return v.split(key, b.readGroups, func(args ...string) error {
-		if args[0] == "XADD" {
-			return b.addEntry(args)
-		}
-		return b.finish(args)
-	})
+	var err error
+	if s.types[keytype.Stream].restore && s.denied["RESTORE"] == nil && v.form == rdb.TypeStream7 {
+		err = v.split(key, b.restoreGroups, emit)
+	} else {
+		err = v.split(key, b.readGroups, func(args ...string) error {
+			if args[0] == "XADD" {
+				return b.addEntry(args)
+			}
+			return b.finish(args)
+		})
+	}
+	if s.before7 || s.kvrocks {
+		return err
+	}
+	// Newer versions of Redis lower a group's count of read entries to the stream's count of added ones, which is only right after XSETID.
+	for i := 0; i < len(b.counts) && err == nil; i++ {
+		err = emit(b.counts[i]...)
+	}
+	return err
 }
 
 // streamBuilder creates a stream without RESTORE. XCLAIM can only make an existing entry pending, so a pending entry that was
@@ -34,6 +44,8 @@ type streamBuilder struct {
 	afterEntries [][]string          // The commands that create the groups, and delete the placeholders.
 	pending      []datatype.StreamID // The pending entries that haven't been added yet, in ascending order.
 	hasEntries   bool
+	counts       [][]string // The commands that set the groups' counts of read entries.
+	mostRead     int64      // The highest of those counts.
 }
 
 func idText(id datatype.StreamID) string { return string(id.AppendText(nil)) }
@@ -56,6 +68,8 @@ func (b *streamBuilder) readGroups(form byte, body []byte) error {
 				args = append(args, "ENTRIESREAD", decimal(int64(part.Count)))
 			}
 			b.queue(args...)
+			b.counts = append(b.counts, []string{"XGROUP", "SETID", b.key, group, idText(id), "ENTRIESREAD", decimal(int64(part.Count))})
+			b.mostRead = max(b.mostRead, int64(part.Count))
 		case rdb.StreamPending:
 			deliveries[part.ID] = part
 			b.pending = append(b.pending, id)
@@ -74,6 +88,17 @@ func (b *streamBuilder) readGroups(form byte, body []byte) error {
 	slices.SortFunc(b.pending, datatype.StreamID.Compare)
 	b.pending = slices.Compact(b.pending)
 	return decoder.Err
+}
+
+// restoreGroups restores the dump of the stream without its entries. It raises that dump's count of added entries, which is zero,
+// because a server may refuse a group that has read more.
+func (b *streamBuilder) restoreGroups(form byte, body []byte) error {
+	const addedAt = 8 // After the numbers of nodes and entries, and three ids, which are all zero.
+	if err := b.readGroups(form, body); err != nil {
+		return err
+	}
+	raised := rdb.AppendLength(slices.Clone(body[:addedAt]), uint64(b.mostRead))
+	return b.emit("RESTORE", b.key, "0", payload(form, append(raised, body[addedAt+1:]...)))
 }
 
 // addEntry emits an XADD, after the placeholders that precede its entry.

@@ -1,7 +1,6 @@
 package exporter
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -13,7 +12,6 @@ import (
 
 	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/datanode/importer/scan"
-	"github.com/atolldb/atoll/internal/hashslot"
 )
 
 const (
@@ -24,6 +22,8 @@ const (
 	argOverhead = 24
 	// breaksMax is how often in a row the same large value may break the connection.
 	breaksMax = 5
+	// warningsMax bounds the kinds of losses that a run logs. A refusal's text may differ for each key.
+	warningsMax = 64
 )
 
 // These errors stop the encoding of a value.
@@ -37,11 +37,18 @@ type target struct {
 	*Config
 	topology
 	server      server
-	definitions definitions
+	definitions exportedDefinitions
+	shared      *sharedLibraries
+	trials      map[string]importer.ReplyError // The refusal of each definition that was tried, or "". See trialKey.
 
-	owner         owner
-	opened        bool // This run has become the owner.
-	evictionsRead time.Time
+	owner          owner
+	fence          fence
+	opened         bool  // This run has become the owner.
+	replacedBefore bool  // An earlier run of this export has had Config.Replace.
+	deadRun        int64 // A finishing run that is known to have died.
+	stopHeartbeat  func()
+	countersRead   time.Time
+	warned         map[string]bool // The kinds of losses that this run has logged.
 
 	batched    map[dbKey]bool // A batch has a key only once, so its writes may be reordered and repeated.
 	batchBytes int
@@ -50,6 +57,15 @@ type target struct {
 
 	breaking dbKey // The large value during which the connection last broke.
 	breaks   int
+	// fatalBytes is the size of an argument at which the target closes the connection, or 0 if it hasn't yet.
+	fatalBytes int
+}
+
+func newTarget(c *Config, shared *sharedLibraries) *target {
+	return &target{
+		Config: c, shared: shared, owner: owner{Client: newClientName()}, stopHeartbeat: func() {},
+		trials: map[string]importer.ReplyError{}, warned: map[string]bool{}, batched: map[dbKey]bool{},
+	}
 }
 
 // write replaces or deletes one key.
@@ -57,6 +73,8 @@ type write struct {
 	dbKey
 	entry entry
 	value *value // Nil if the key is deleted.
+	// untouchable means that the target refuses even to delete the key, so that only the ledger is written.
+	untouchable bool
 
 	commands []command
 	refused  string // The name of the first command that the target has refused.
@@ -68,7 +86,7 @@ type write struct {
 func (t *target) Load(ctx context.Context, v *importer.Value) error {
 	w := t.server.plan(v)
 	if w.value != nil && !w.value.isSentAlone() {
-		w.value.body = bytes.Clone(w.value.body)
+		w.value = w.value.clone()
 	}
 	return t.add(ctx, w)
 }
@@ -86,14 +104,24 @@ func unreadable(left scan.Left) *write {
 	return &write{dbKey: dbKey{left.DB, left.Key}, entry: entry{Omitted: left.Kind()}}
 }
 
-func errLeftOut(name, kind string) error {
-	return fmt.Errorf("can't export %.200q (%s): repeat the command with --leave-out to skip and count such items", name, kind)
+// warnLeftOut logs the first loss of each kind.
+func (t *target) warnLeftOut(kind, name string) {
+	if t.warned[kind] || len(t.warned) == warningsMax {
+		return
+	}
+	t.warned[kind] = true
+	message := "left out"
+	if !t.LeaveOut {
+		message += ", so --finish will need --leave-out"
+	}
+	t.Log.Warn(message, "kind", kind, "first", fmt.Sprintf("%.200s", name))
 }
 
 // add puts a write into the batch of its node, or sends it at once if it is large.
 func (t *target) add(ctx context.Context, w *write) error {
-	if losses := w.entry.losses(); len(losses) > 0 && !t.LeaveOut {
-		return errLeftOut(w.key, losses[0])
+	for _, kind := range w.entry.losses() {
+		w.entry.Unaccepted = !t.LeaveOut
+		t.warnLeftOut(kind, w.key)
 	}
 	size, err := t.collectCommands(w)
 	alone := errors.Is(err, errTooLargeForBatch)
@@ -119,16 +147,17 @@ func (t *target) add(ctx context.Context, w *write) error {
 
 // collectCommands gives a write the commands that change its key in place. The size of a compressed value only shows here.
 func (t *target) collectCommands(w *write) (size int, err error) {
+	db := t.server.routes[w.db]
 	switch {
-	case w.db >= t.server.databases:
+	case db == nowhere, w.untouchable:
 		return 0, nil
 	case w.value == nil:
-		return w.addCommand([]string{"DEL", w.key}), nil
+		return w.addCommand(db, []string{"DEL", w.key}), nil
 	case w.value.isSentAlone():
 		return 0, errTooLargeForBatch
 	}
 	err = t.server.encode(w.value, w.key, w.key, func(args ...string) error {
-		size += w.addCommand(args)
+		size += w.addCommand(db, args)
 		if size > batchedBytesMax {
 			return errTooLargeForBatch
 		}
@@ -137,8 +166,12 @@ func (t *target) collectCommands(w *write) (size int, err error) {
 	return size, err
 }
 
-func (w *write) addCommand(args []string) (size int) {
-	w.commands = append(w.commands, command{w.db, args})
+func (w *write) addCommand(db int, args []string) (size int) {
+	w.commands = append(w.commands, command{db, args})
+	return sizeOf(args)
+}
+
+func sizeOf(args []string) (size int) {
 	for _, arg := range args {
 		size += len(arg) + argOverhead
 	}
@@ -151,7 +184,11 @@ func (t *target) flush(ctx context.Context) error {
 		return err
 	}
 	for len(t.batched) > 0 {
-		err := t.eachNode(func(n *node) error {
+		bitmaps, err := t.takeBitmaps(ctx)
+		if err != nil {
+			return err
+		}
+		err = t.eachNode(func(n *node) error {
 			if err := n.send(ctx, n.batch...); err != nil {
 				return err
 			}
@@ -176,6 +213,11 @@ func (t *target) flush(ctx context.Context) error {
 		}
 		clear(t.batched)
 		t.batchBytes = 0
+		for _, w := range bitmaps {
+			if err := t.sendAlone(ctx, w); err != nil {
+				return err
+			}
+		}
 		for _, w := range refused {
 			if err := t.handleRefusal(ctx, w); err != nil {
 				return err
@@ -208,18 +250,19 @@ func (n *node) send(ctx context.Context, writes ...*write) error {
 	return nil
 }
 
-// handleRefusal tries the commands of a type in place of RESTORE, which a server may lack, deny, or have for another version of
-// the encoding. Otherwise it leaves the key out.
+// handleRefusal tries the commands of a type in place of RESTORE, which a server may have for another version of the
+// encoding. Otherwise it leaves the key out.
 func (t *target) handleRefusal(ctx context.Context, w *write) error {
 	next := &write{dbKey: w.dbKey}
 	switch {
-	case w.refused == "RESTORE" && t.server.types[w.value.kind].commands:
+	case w.refused == "RESTORE" && t.server.types[w.value.kind].commands && !hasCode(w.refusal, "NOPERM"): // The user may not write that key.
 		t.server.types[w.value.kind].restore = false
 		w.value.restore = false
 		next.value = w.value
 		next.entry = w.entry
-	case w.value == nil, hasCode(w.refusal, "NOPERM"):
-		return t.nodeOf(w.key).explain(fmt.Sprintf("%s %.200q", w.refused, w.key), w.refusal)
+	case w.value == nil:
+		next.untouchable = true
+		next.entry.Omitted = cmp.Or(w.entry.Omitted, "deletion refused with "+string(w.refusal))
 	case w.refused == "RENAME" && w.value.hasFieldExpiries() && strings.Contains(string(w.refusal), "no such key"):
 		// All fields have expired, so the key is deleted.
 	default:
@@ -227,64 +270,6 @@ func (t *target) handleRefusal(ctx context.Context, w *write) error {
 		next.entry.Omitted = fmt.Sprintf("%s refused with %s", w.value.kind.Info().Noun, reason)
 	}
 	return t.add(ctx, next)
-}
-
-// sendAlone sends a large value. If that takes several commands, they build it under a temporary name in the same slot, so
-// that the target keeps the old value until the new one is complete.
-func (t *target) sendAlone(ctx context.Context, w *write) error {
-	n := t.nodeOf(w.key)
-	temporary := t.inSlot(temporaryKey, hashslot.Of([]byte(w.key)))
-	size := 0
-	send := func() error {
-		size = 0
-		err := t.checkOwner(ctx)
-		if err == nil {
-			err = n.send(ctx, w)
-		}
-		if err == nil && w.refusal != "" {
-			return errRefused
-		}
-		return err
-	}
-	err := t.server.encode(w.value, w.key, temporary, func(args ...string) error {
-		if size >= batchBytesMax || args[0] == "RENAME" { // A value that lacks a part must not be renamed.
-			if err := send(); err != nil {
-				return err
-			}
-		}
-		size += w.addCommand(args)
-		return nil
-	})
-	if err == nil {
-		err = send()
-	}
-	switch {
-	case errors.Is(err, errRefused):
-		if err := n.doAll(ctx, inDB(w.db, "DEL", temporary)); err != nil {
-			return err
-		}
-		return t.handleRefusal(ctx, w)
-	case err != nil:
-		return t.limitBreaks(w.dbKey, err)
-	case t.breaking == w.dbKey:
-		t.breaks = 0
-	}
-	t.written++
-	return n.updateLedger(ctx, []*write{w})
-}
-
-// limitBreaks makes an error permanent if the same value keeps causing it. Redis closes a connection that sends too much.
-func (t *target) limitBreaks(key dbKey, err error) error {
-	if t.breaking != key {
-		t.breaking = key
-		t.breaks = 0
-	}
-	t.breaks++
-	keepsBreaking := t.breaks >= breaksMax && isTransient(err)
-	if !keepsBreaking && !strings.Contains(err.Error(), "ERR Protocol error") {
-		return err
-	}
-	return fmt.Errorf("the target closes the connection when it gets the value of %.200q: raise its proto-max-bulk-len and client-query-buffer-limit (%s)", key.key, err.Error())
 }
 
 func decimal(n int64) string { return strconv.FormatInt(n, 10) }

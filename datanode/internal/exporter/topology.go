@@ -56,6 +56,20 @@ func (t *topology) inSlot(name string, slot int) string {
 	return name + slotTags()[slot]
 }
 
+// temporaryKey returns the name under which a large value of a slot is built. It has a hash tag also outside a cluster, because a
+// proxy may hide shards, and then refuses a RENAME between slots.
+func (*topology) temporaryKey(slot int) string { return temporaryPrefix + slotTags()[slot] }
+
+// scanKeys calls visit with pages of the application's keys in a database of all nodes. visit may use the node.
+func (t *topology) scanKeys(ctx context.Context, db int, visit func(n *node, keys []string) error) error {
+	for _, n := range t.nodes {
+		if err := n.scanKeys(ctx, db, func(keys []string) error { return visit(n, keys) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (t *topology) nodeOf(key string) *node {
 	if !t.clustered {
 		return t.nodes[0]
@@ -82,8 +96,9 @@ func (t *topology) close() {
 }
 
 // connect replaces the connections. It writes nothing.
-func (t *topology) connect(ctx context.Context, seed importer.Address) (err error) {
+func (t *target) connect(ctx context.Context) (err error) {
 	t.close()
+	seed := t.To
 	primaries := []importer.Primary{{Address: seed, Slots: []hashslot.Range{hashslot.All()}}}
 	if t.clustered {
 		if primaries, err = t.findPrimaries(ctx, seed); err != nil {
@@ -92,7 +107,7 @@ func (t *topology) connect(ctx context.Context, seed importer.Address) (err erro
 	}
 	t.layout = layoutOf(primaries)
 	for _, primary := range primaries {
-		n := &node{address: primary.Address, slots: primary.Slots}
+		n := &node{address: primary.Address, slots: primary.Slots, home: t.server.routes.home()}
 		if n.conn, err = n.address.Dial(ctx); err != nil {
 			return n.explain("connect", err)
 		}
@@ -179,13 +194,23 @@ func (t *topology) checkLayout(ctx context.Context) error {
 	})
 }
 
+// retry calls a step of the plan, which reads both sides, and repeats it on new connections if either is unavailable.
+func (t *target) retry(ctx context.Context, step func(context.Context) error) error {
+	if len(t.nodes) > 0 {
+		if err := step(ctx); !isTransient(err) {
+			return err
+		}
+	}
+	return t.reconnect(ctx, step)
+}
+
 // reconnect connects and calls then, until both succeed, one fails for good, or the target's patience ends.
 func (t *target) reconnect(ctx context.Context, then func(context.Context) error) error {
 	patience := cmp.Or(t.To.Patience, importer.Patience)
 	since := time.Now()
 	logged := ""
 	for {
-		err := t.connect(ctx, t.To)
+		err := t.connect(ctx)
 		if err == nil {
 			err = then(ctx)
 		}

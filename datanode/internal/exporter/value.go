@@ -29,20 +29,26 @@ type encoding struct {
 	atollDump bool   // Only Atoll can restore the type's dump.
 	// build emits commands that create the value at a key that doesn't exist. It is nil if only RESTORE can.
 	build func(s *server, v *value, key string, emit emitFunc) error
+	// commands are those that build may emit, unless the export needs them anyway.
+	commands []string
 }
 
 var encodings = [keytype.End]encoding{
-	keytype.String:     {build: (*server).buildFromPieces},
-	keytype.Hash:       {build: (*server).buildFromPieces},
-	keytype.ZSet:       {build: (*server).buildFromPieces},
-	keytype.List:       {build: (*server).buildFromPieces},
-	keytype.Set:        {build: (*server).buildFromPieces},
-	keytype.Stream:     {probe: "XADD", build: (*server).buildStream},
-	keytype.JSON:       {probe: "JSON.SET", build: (*server).buildFromPieces},
-	keytype.Bloom:      {probe: "BF.LOADCHUNK", build: (*server).buildFromPieces}, // The filters of Kvrocks and Valkey hash differently.
-	keytype.TimeSeries: {probe: "TS.MADD", build: (*server).buildSeries},
+	keytype.String: {build: (*server).buildString, commands: []string{"APPEND"}},
+	keytype.Hash:   {build: (*server).buildFromPieces, commands: []string{"HPEXPIREAT"}},
+	keytype.ZSet:   {build: (*server).buildFromPieces, commands: []string{"ZADD"}},
+	keytype.List:   {build: (*server).buildFromPieces, commands: []string{"RPUSH"}},
+	keytype.Set:    {build: (*server).buildFromPieces, commands: []string{"SADD"}},
+	keytype.Stream: {
+		probe: "XADD", build: (*server).buildStream,
+		commands: []string{"XADD", "XDEL", "XSETID", "XGROUP CREATE", "XGROUP CREATECONSUMER", "XGROUP SETID", "XCLAIM", "XREADGROUP"},
+	},
+	keytype.JSON: {probe: "JSON.SET", build: (*server).buildFromPieces, commands: []string{"JSON.SET"}},
+	// The filters of Kvrocks and Valkey hash differently.
+	keytype.Bloom:      {probe: "BF.LOADCHUNK", build: (*server).buildFromPieces, commands: []string{"BF.LOADCHUNK"}},
+	keytype.TimeSeries: {probe: "TS.MADD", build: (*server).buildSeries, commands: []string{"TS.CREATE", "TS.MADD", "TS.ALTER"}},
 	keytype.TDigest:    {probe: "TDIGEST.ADD"},
-	keytype.SortedInt:  {probe: "SIADD", atollDump: true, build: (*server).buildFromPieces},
+	keytype.SortedInt:  {probe: "SIADD", atollDump: true, build: (*server).buildFromPieces, commands: []string{"SIADD", "SADD"}},
 }
 
 // value is a dump of the source.
@@ -54,6 +60,15 @@ type value struct {
 	large    bool // It is too large for one command.
 	restore  bool // It is sent as one RESTORE.
 	linked   bool // It is a time series at either end of a compaction rule.
+	// mayBeBitmap means that the target has yet to be asked whether it has a bitmap at the key, and bitmap that it has.
+	mayBeBitmap, bitmap bool
+}
+
+// clone returns a value that doesn't refer to the reader's buffer.
+func (v *value) clone() *value {
+	clone := *v
+	clone.body = bytes.Clone(v.body)
+	return &clone
 }
 
 func (v *value) isSentAlone() bool { return v.large || len(v.body) > batchedBytesMax }
@@ -79,7 +94,9 @@ func (s *server) plan(from *importer.Value) *write {
 	switch {
 	case err != nil:
 		w.entry.Omitted = "value of a type that this version of the program doesn't know"
-	case from.DB >= s.databases:
+	case s.routes[from.DB] == nowhere && s.mapped:
+		w.entry.Omitted = fmt.Sprintf("key in database %d, which --map doesn't name", from.DB)
+	case s.routes[from.DB] == nowhere:
 		w.entry.Omitted = fmt.Sprintf("key in database %d, which the target lacks", from.DB)
 	case takes.restore || takes.commands:
 	case kind == keytype.SortedInt:
@@ -103,11 +120,14 @@ func (s *server) plan(from *importer.Value) *write {
 		v.restore = false // The source has refused DUMP, and the reader's own encoding is meant for Atoll.
 	case kind == keytype.TimeSeries:
 		s.planSeries(w)
-	case kind == keytype.String && s.kvrocks && !v.large:
+	case kind == keytype.String && s.kvrocks:
 		if text, _ := v.text(); isHyperLogLog(text) { // Encoding reports a malformed dump.
 			w.entry.Lost = []string{lostHyperLogLog}
+		} else {
+			s.planBitmap(w, text)
 		}
 	}
+	s.avoidDenied(w)
 	return w
 }
 
@@ -121,7 +141,7 @@ func (s *server) encode(v *value, key, scratch string, emit emitFunc) (err error
 	switch {
 	case v.restore:
 		return emit("RESTORE", key, decimal(v.expireMS), payload(v.form, v.body), "REPLACE", "ABSTTL")
-	case v.kind == keytype.String && (!v.large || s.kvrocks): // Kvrocks rewrites the whole string for each APPEND.
+	case v.kind == keytype.String && !v.bitmap && (!v.large || s.kvrocks): // Kvrocks rewrites the whole string for each APPEND.
 		var text []byte
 		if text, err = v.text(); err == nil {
 			err = emit("SET", key, string(text))
@@ -171,6 +191,13 @@ func (v *value) split(key string, head func(form byte, body []byte) error, emit 
 		}
 		return emit(args...)
 	})
+}
+
+func (s *server) buildString(v *value, key string, emit emitFunc) error {
+	if v.bitmap {
+		return s.buildBitmap(v, key, emit)
+	}
+	return s.buildFromPieces(v, key, emit)
 }
 
 // buildFromPieces serves the types whose pieces begin with a mere placeholder.

@@ -1,6 +1,7 @@
 package exporter
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/datanode/importer/scan"
+	"github.com/atolldb/atoll/internal/keytype"
 )
 
 const (
@@ -27,6 +29,8 @@ type Comparison struct {
 	LeftOut int64
 	// First describes the first differences.
 	First []string
+
+	missing int64 // The differences in which the target lacks the key.
 }
 
 func (c *Comparison) addDifference(subject, what string) {
@@ -41,27 +45,22 @@ type verifier struct {
 	*target
 	export     *Export
 	result     *Comparison
-	db         int
-	source     sourceStatus
-	unfinished bool // The export is still following, so the target lags, and has no compaction rules.
-	shards     []sourceShard
-	comparer   *importer.KeyComparer
+	source     *sourceDB
+	unfinished bool // The export is still following, so the target lags, and may have no compaction rules.
 	suspects   map[string]importer.Mismatch
 }
 
-type sourceShard struct {
-	importer.Shard
-	conn *importer.Conn
-}
-
 // compareKeys compares all keys of both sides. The target must be connected.
-func (e *Export) compareKeys(ctx context.Context, t *target, unfinished bool) error {
+func (e *Export) compareKeys(ctx context.Context, unfinished bool) error {
+	t := e.target
 	source, err := t.readSource(ctx)
 	e.beginStep("comparing", source.keys)
 	result := &Comparison{}
 	for db := 0; db < databasesMax && err == nil; db++ {
-		v := verifier{target: t, export: e, result: result, db: db, source: source, unfinished: unfinished}
-		err = v.compareDatabase(ctx)
+		err = t.withDatabase(ctx, source, db, func(d *sourceDB) error {
+			v := verifier{target: t, export: e, result: result, source: d, unfinished: unfinished, suspects: map[string]importer.Mismatch{}}
+			return v.compareDatabase(ctx)
+		})
 	}
 	if err == nil {
 		e.result.Comparison = result
@@ -69,71 +68,40 @@ func (e *Export) compareKeys(ctx context.Context, t *target, unfinished bool) er
 	return err
 }
 
+// targetDB returns the target's number of the database.
+func (v *verifier) targetDB() int { return v.server.routes[v.source.db] }
+
 func (v *verifier) compareDatabase(ctx context.Context) error {
-	v.comparer = importer.NewKeyComparer(v.server.kvrocks)
-	v.suspects = map[string]importer.Mismatch{}
-	defer func() {
-		for _, shard := range v.shards {
-			_ = shard.conn.Close()
-		}
-	}()
-	if err := v.connectShards(ctx); err != nil {
+	err := v.source.scan(ctx, func(keys []string) error {
+		v.result.Keys = v.export.stepKeys.Add(int64(len(keys)))
+		return v.comparePage(ctx, keys)
+	})
+	if err == nil && v.targetDB() != nowhere {
+		err = v.scanKeys(ctx, v.targetDB(), func(_ *node, keys []string) error { return v.findExtraKeys(ctx, keys) })
+	}
+	if err != nil {
 		return err
-	}
-	for _, shard := range v.shards {
-		err := scanSource(ctx, shard.conn, func(keys []string) error {
-			v.result.Keys = v.export.stepKeys.Add(int64(len(keys)))
-			return v.comparePage(ctx, keys)
-		})
-		if err != nil {
-			return err
-		}
-	}
-	for i := 0; i < len(v.nodes) && v.db < v.server.databases; i++ {
-		if err := v.nodes[i].scanKeys(ctx, v.db, func(keys []string) error { return v.findExtraKeys(ctx, keys) }); err != nil {
-			return err
-		}
 	}
 	return v.settleSuspects(ctx)
 }
 
-// connectShards skips an empty database, which a namespace that ignores SELECT would answer for with the keys of database 0.
-func (v *verifier) connectShards(ctx context.Context) error {
-	if v.db > 0 && !v.source.hasKeys[v.db] {
-		return nil
-	}
-	shards, err := v.listShards(ctx)
-	for i := 0; i < len(shards) && err == nil; i++ {
-		var conn *importer.Conn
-		if conn, err = shards[i].Dial(ctx); err == nil {
-			v.shards = append(v.shards, sourceShard{shards[i], conn})
-			err = selectSourceDB(ctx, conn, v.db)
-		}
-	}
-	return err
-}
-
 // findExtraKeys compares those of the target's keys that the source lacks. The others have been compared already.
 func (v *verifier) findExtraKeys(ctx context.Context, keys []string) error {
-	if len(v.shards) == 0 {
+	if len(v.source.shards) == 0 {
 		for _, key := range keys {
 			v.report(key, importer.KeyExtra)
 		}
+		return nil
 	}
-	for _, shard := range v.shards {
-		absent, err := v.comparer.Absent(ctx, shard.conn, shard.OwnKeys(keys))
-		if err == nil {
-			err = v.comparePage(ctx, absent)
-		}
-		if err != nil {
-			return err
-		}
+	absent, err := v.source.absent(ctx, keys)
+	if err != nil {
+		return err
 	}
-	return nil
+	return v.comparePage(ctx, absent)
 }
 
 func (v *verifier) comparePage(ctx context.Context, keys []string) error {
-	if v.db >= v.server.databases {
+	if v.targetDB() == nowhere {
 		v.result.LeftOut += int64(len(keys))
 		return nil
 	}
@@ -144,19 +112,19 @@ func (v *verifier) comparePage(ctx context.Context, keys []string) error {
 }
 
 func (v *verifier) findSuspects(ctx context.Context, keys []string) error {
-	for _, shard := range v.shards {
+	for _, shard := range v.source.shards {
 		byNode := map[*node][]string{}
 		for _, key := range shard.OwnKeys(keys) {
 			n := v.nodeOf(key)
 			byNode[n] = append(byNode[n], key)
 		}
 		for n, keys := range byNode {
-			if err := n.selectDB(ctx, v.db); err != nil {
+			if err := n.selectDB(ctx, v.targetDB()); err != nil {
 				return err
 			}
-			found, err := v.comparer.Compare(ctx, shard.conn, n.conn, keys)
+			found, err := v.source.comparer.Compare(ctx, shard.conn, n.conn, keys)
 			if err == nil && len(found) > 0 {
-				err = v.dropExpected(ctx, shard.conn, n, found)
+				err = v.dropExpected(ctx, n, found)
 			}
 			if err != nil {
 				return err
@@ -167,21 +135,29 @@ func (v *verifier) findSuspects(ctx context.Context, keys []string) error {
 	return nil
 }
 
-// dropExpected removes the differences that the export's report accounts for.
-func (v *verifier) dropExpected(ctx context.Context, source *importer.Conn, n *node, found map[string]importer.Mismatch) error {
-	reader := v.server.planningReader(source, v.db, func(w *write) {
-		if w.entry.explains(found[w.key]) {
+// dropExpected removes the differences that the export's report accounts for, and those that only come from a bitmap's type.
+func (v *verifier) dropExpected(ctx context.Context, n *node, found map[string]importer.Mismatch) (failure error) {
+	err := v.source.plan(ctx, slices.Collect(maps.Keys(found)), func(w *write) {
+		equal := false
+		switch mismatch := found[w.key]; {
+		case w.entry.explains(mismatch):
 			v.result.LeftOut++
-			delete(found, w.key)
-		} else if found[w.key] == importer.OptionsDiffer && w.value != nil && w.value.linked && v.unfinished {
+			equal = true
+		case w.value == nil:
+		case mismatch == importer.OptionsDiffer:
+			equal = w.value.linked && v.unfinished
+		case mismatch == importer.ValuesDiffer && w.value.kind == keytype.String && v.server.kvrocks && failure == nil:
+			equal, failure = v.hasEqualBitmap(ctx, n, w)
+		}
+		if equal {
 			delete(found, w.key)
 		}
 	})
-	if err := reader.CopyKeys(ctx, slices.Collect(maps.Keys(found))); err != nil || !n.hasLedger {
+	if err := cmp.Or(err, failure); err != nil || !n.hasLedger {
 		return err
 	}
 	for key, mismatch := range found { // Only the ledger knows the values that the target has refused.
-		text, err := n.text(ctx, "HGET", n.ledgerKey, dbKey{v.db, key}.ledgerField())
+		text, err := n.text(ctx, "HGET", n.ledgerKey, dbKey{v.source.db, key}.ledgerField())
 		if err != nil {
 			return err
 		}
@@ -232,5 +208,8 @@ func (v *verifier) settleSuspects(ctx context.Context) error {
 }
 
 func (v *verifier) report(key string, mismatch importer.Mismatch) {
-	v.result.addDifference(fmt.Sprintf("%.200q in database %d", key, v.db), string(mismatch))
+	if mismatch == importer.KeyMissing {
+		v.result.missing++
+	}
+	v.result.addDifference(fmt.Sprintf("%.200q in database %d", key, v.source.db), string(mismatch))
 }

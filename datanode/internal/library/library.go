@@ -1,8 +1,9 @@
-// Package library checks a source's function libraries before they are imported, and converts those that use Kvrocks' form of
+// Package library checks and converts function libraries for imports and exports. Kvrocks has its own form of
 // redis.register_function.
 package library
 
 import (
+	"fmt"
 	"runtime"
 	"strings"
 	"time"
@@ -48,6 +49,40 @@ func Prepare(code string) (prepared string, functions []string, err error) {
 		return code, nil, err
 	}
 	return converted, functions, nil
+}
+
+// Original undoes the conversion of Prepare.
+func Original(code string) string {
+	header, body, _ := strings.Cut(code, "\n")
+	if body, converted := strings.CutPrefix(body, adapter); converted {
+		return header + "\n" + body
+	}
+	return code
+}
+
+// renamer puts a prefix before the name of each function that a library registers, in either form of the call. Like adapter, it
+// has no line break. Servers allow no metatable while a library loads, so it copies the members of "redis" one by one.
+const renamer = `local redis = {log = redis.log, LOG_DEBUG = redis.LOG_DEBUG, LOG_VERBOSE = redis.LOG_VERBOSE, LOG_NOTICE = redis.LOG_NOTICE, ` +
+	`LOG_WARNING = redis.LOG_WARNING, REDIS_VERSION = redis.REDIS_VERSION, REDIS_VERSION_NUM = redis.REDIS_VERSION_NUM, ` +
+	`register_function = function(first, ...) if ... then return redis.register_function(%[1]q .. first, ...) end ` +
+	`first.function_name = %[1]q .. first.function_name return redis.register_function(first) end} `
+
+// Renamed returns a copy of a library that can be loaded beside the library itself, to learn whether a server accepts it. The copy
+// has the given name, which also begins the names of its functions. Its functions can't be called. serverAlias says whether the
+// server has the global "server" beside "redis", as Valkey does.
+func Renamed(code, name string, serverAlias bool) string {
+	header, body, _ := strings.Cut(code, "\n")
+	words := strings.Fields(header)
+	for i, word := range words {
+		if strings.HasPrefix(strings.ToLower(word), "name=") {
+			words[i] = word[:len("name=")] + name
+		}
+	}
+	prelude := fmt.Sprintf(renamer, name)
+	if serverAlias {
+		prelude += "local server = redis "
+	}
+	return strings.Join(words, " ") + "\n" + prelude + "; " + body
 }
 
 // host serves a library's top-level code, which can't call commands.

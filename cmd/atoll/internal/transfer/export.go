@@ -85,22 +85,21 @@ func (r exportResult) warnIfModulesNeeded(out io.Writer) {
 // ExportCommand builds the "atoll export" command.
 func ExportCommand(p *cli.Program) *cobra.Command {
 	var file string
-	var noIndexes bool
 	var live liveExportFlags
 	keys := config.AdminKeys("resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-socket")
-	c := p.Command("export NAMESPACE", "Export a namespace as an RDB file, or live into a Redis, Valkey or Kvrocks", cobra.ExactArgs(1), keys,
+	c := p.Command("export [NAMESPACE...]", "Export a namespace as an RDB file, or live into a Redis, Valkey or Kvrocks", cobra.ArbitraryArgs, keys,
 		func(ctx context.Context, c *config.Config, args []string) error {
-			if err := live.check(file); err != nil {
+			if err := live.check(file, args); err != nil {
 				return err
 			}
 			if live.to != "" {
-				return exportLive(ctx, p, c, &live, args[0], noIndexes)
+				return exportLive(ctx, p, c, &live, args)
 			}
 			token, err := cli.BearerToken(c)
 			if err != nil {
 				return err
 			}
-			e := &export{Program: p, Config: c, namespace: args[0], token: token, noIndexes: noIndexes}
+			e := &export{Program: p, Config: c, namespace: args[0], token: token, noIndexes: live.noIndexes}
 			defer e.revokeTemporaryToken(ctx)
 			if file == "-" {
 				done, err := e.writeTo(ctx, p.Stdout)
@@ -118,7 +117,7 @@ func ExportCommand(p *cli.Program) *cobra.Command {
 			return p.Print(c, done, t)
 		})
 	c.Flags().StringVar(&file, "rdb", "", "output file, replaced only once the export is complete; - is stdout")
-	c.Flags().BoolVar(&noIndexes, "no-indexes", false, "leave out the search indexes, for a server without RediSearch")
+	c.Flags().BoolVar(&live.noIndexes, "no-indexes", false, "leave out the search indexes, for a server without RediSearch")
 	live.register(c.Flags())
 	c.Long = c.Short + `.
 

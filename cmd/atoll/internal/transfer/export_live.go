@@ -1,12 +1,12 @@
 package transfer
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -15,44 +15,57 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/datanode"
 	"github.com/atolldb/atoll/datanode/importer"
-	"github.com/atolldb/atoll/datanode/importer/scan"
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // targetPassword is the environment variable with the password of an export's target.
 const targetPassword = "ATOLL_TARGET_PASSWORD"
 
+// newNamespacesEvery is how often an export of all namespaces looks for new ones.
+const newNamespacesEvery = 5 * time.Second
+
 const liveExportHelp = `With --to, the export copies the namespace into a running Redis, Valkey, Kvrocks or Redis Cluster, and then follows its
 changes until it is interrupted. Repeating the command resumes it, and takes over from a run that is still following.
 --finish catches up, makes the namespace read-only, and copies the last changes, the functions and the search indexes. It
-needs an admin token, unless the namespace is read-only already. The exit code is 5 if anything was left out.`
+needs an admin token, unless the namespace is read-only already. The exit code is 5 if anything was left out.
+
+--to kvrocks://[:password@]host[:port], with the server's requirepass, exports the named namespaces, or all of them, into
+those of the same name. --map and --rename undo an import that had them: give the same values.`
 
 // liveExportFlags are the flags of "atoll export --to".
 type liveExportFlags struct {
-	to, ca, passwordFile                      string
+	to                                        string
+	access                                    serverAccess
+	routes, renames                           []string
 	replace, finish, leaveOut, verify, dryRun bool
+	noIndexes                                 bool // It applies to --rdb too.
 }
 
 func (f *liveExportFlags) register(flags *pflag.FlagSet) {
-	flags.StringVar(&f.to, "to", "", "instead of --rdb: copy into this server, and follow: redis://[user:password@]host[:port], rediss://... or unix:///path")
+	flags.StringVar(&f.to, "to", "", "instead of --rdb: copy into this server, and follow: redis://[user:password@]host[:port], rediss://..., unix:///path or kvrocks://...")
+	flags.StringSliceVar(&f.routes, "map", nil, "with --to: map the target's databases to namespaces, as for import, such as 0=acme,1=beta; its other databases are left alone")
+	flags.StringArrayVar(&f.renames, "rename", nil, "kvrocks:// only: export the namespace NEW into the target's namespace OLD (OLD=NEW, repeatable)")
 	flags.BoolVar(&f.finish, "finish", false, "with --to: catch up, make the namespace read-only, and complete the target")
 	flags.BoolVar(&f.replace, "replace", false, "with --to: overwrite the target's keys, and delete those that the namespace lacks")
 	flags.BoolVar(&f.leaveOut, "leave-out", false, "with --to: skip and count what the target can't hold")
-	flags.BoolVar(&f.dryRun, "dry-run", false, "with --to: print what would be left out or would stop the export, and change nothing")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "with --to: print what would be deleted, would be left out or would stop the export, and change nothing")
 	flags.BoolVar(&f.verify, "verify", false, "with --to: compare the namespace with the target key by key; with --finish: export first, and finish only if nothing differs")
-	flags.StringVar(&f.passwordFile, "target-password-file", "", "file with the target's password (default: the password in the address, or "+targetPassword+")")
-	flags.StringVar(&f.ca, "target-ca", "", "PEM file of the CAs that verify the target's certificate (default: the system's CAs)")
+	f.access.register(flags, "target", targetPassword)
 }
 
 // check refuses flags that contradict each other. file is the value of --rdb.
-func (f *liveExportFlags) check(file string) error {
+func (f *liveExportFlags) check(file string, names []string) error {
+	needsTo := f.replace || f.finish || f.leaveOut || f.verify || f.dryRun || len(f.routes)+len(f.renames) > 0 || f.access.isSet()
 	switch {
-	case f.to == "" && *f != (liveExportFlags{}):
-		return errors.New("--finish, --replace, --leave-out, --dry-run, --verify and the --target flags work only with --to")
+	case f.to == "" && needsTo:
+		return errors.New("--finish, --replace, --leave-out, --dry-run, --verify, --map, --rename and the --target flags work only with --to")
 	case f.to == "" && file == "":
 		return errors.New("--rdb is required: give an output file, or - for stdout; or give --to with the address of a server")
 	case f.to != "" && file != "":
 		return errors.New("give either --rdb or --to")
+	case file != "" && len(names) != 1:
+		return errors.New("--rdb takes one namespace: give its name")
 	case f.dryRun && f.verify && !f.finish:
 		return errors.New("give either --dry-run or --verify: neither changes anything")
 	}
@@ -62,184 +75,185 @@ func (f *liveExportFlags) check(file string) error {
 // liveExport is one run of "atoll export --to".
 type liveExport struct {
 	*cli.Program
-	flags     *liveExportFlags
-	source    *destination
-	frozenAt  time.Time // When this run asked to make the namespace read-only.
-	mayUpdate bool      // The admin API has accepted the token.
+	config *config.Config
+	flags  *liveExportFlags
+	names  []string // The arguments.
+	admin  *adminapi.Client
+	token  string
+	log    *slog.Logger
+	// defaultSource is only used to find out whether the default namespace has keys.
+	defaultSource *destination
+
+	to      importer.Address
+	kvrocks bool // The address is a kvrocks:// URL.
+	several bool // The output names the namespace of each line.
+
+	mu         sync.Mutex
+	namespaces []*exportedNamespace
 }
 
-func exportLive(ctx context.Context, p *cli.Program, c *config.Config, f *liveExportFlags, name string, noIndexes bool) error {
+// exportedNamespace is the export of one namespace.
+type exportedNamespace struct {
+	exportRoute
+	source  *destination
+	export  *datanode.Export
+	freezer *freezer
+}
+
+func exportLive(ctx context.Context, p *cli.Program, c *config.Config, f *liveExportFlags, names []string) (err error) {
+	l := &liveExport{Program: p, config: c, flags: f, names: names, log: slog.New(slog.NewTextHandler(p.Stderr, nil))}
 	text := f.to
 	if address, ok := kvrocksAddress(text); ok {
 		text = address
+		l.kvrocks = true
 	}
-	access := serverAccess{side: "target", parse: importer.ParseTargetAddress, ca: f.ca, passwordFile: f.passwordFile, passwordVariable: targetPassword}
-	to, err := access.address(c, text)
-	if err != nil {
+	if l.to, err = f.access.address(c, text, importer.ParseTargetAddress); err != nil {
 		return err
 	}
-	admin, token, err := cli.ConnectAdmin(c)
-	if err != nil {
+	if l.admin, l.token, err = cli.ConnectAdmin(c); err != nil {
 		return err
 	}
-	defer admin.Close()
-	if cli.IsOnlyForAPI(token) {
+	l.defaultSource = l.newSource(defaultNamespace)
+	defer l.close(ctx)
+	if cli.IsOnlyForAPI(l.token) {
 		fmt.Fprintln(p.Stderr, "atoll: this export uses a sign-in, and may fail once that has expired: set --token for a long export")
 	}
-	l := &liveExport{Program: p, flags: f, source: &destination{Config: c, namespace: name, token: token, admin: admin, exporting: true}}
-	defer l.source.close(ctx)
-	if f.finish {
-		if err := l.setReadOnly(ctx, true); err != nil { // A missing right should show before hours of copying.
+	routes, err := l.chooseRoutes(ctx)
+	if err != nil {
+		return err
+	}
+	l.several = len(routes) > 1 || l.exportsAll()
+	set := l.add(routes)
+	for i := 0; i < len(routes) && f.finish; i++ {
+		if err := l.namespaces[i].freezer.checkRight(ctx); err != nil { // A missing right should show before hours of copying.
 			return err
 		}
 	}
-	return l.run(ctx, &datanode.Export{Config: datanode.ExportConfig{
-		Dial: l.source.dial, To: to, Replace: f.replace, LeaveOut: f.leaveOut, NoIndexes: noIndexes, Finish: f.finish, VerifyAtEnd: f.verify,
-		Freeze: func(ctx context.Context) error { return l.setReadOnly(ctx, false) },
-		Log:    slog.New(slog.NewTextHandler(p.Stderr, nil)),
-	}})
+	return l.run(ctx, set)
 }
 
-// setReadOnly makes the namespace read-only, or only checks that the token may. The follower waits for the primaries to apply it.
-func (l *liveExport) setReadOnly(ctx context.Context, dryRun bool) error {
-	if !l.mayUpdate {
-		readOnly, err := l.isReadOnly(ctx)
-		if err != nil || readOnly {
-			return err
-		}
+func (l *liveExport) close(ctx context.Context) {
+	for _, n := range l.namespaces {
+		n.source.close(ctx)
 	}
-	l.source.mu.Lock()
-	defer l.source.mu.Unlock()
-	namespace, err := l.source.lookUpNamespace(ctx)
-	if err == nil && !namespace.ReadOnly {
-		key := cli.NewIdempotencyKey()
-		options := []adminapi.Option{adminapi.DryRun()}
-		if !dryRun {
-			options = []adminapi.Option{adminapi.WithIdempotencyKey(key), adminapi.WaitApplied(cli.TemporaryWait)}
-		}
-		asked := time.Now()
-		var updated adminapi.UpdatedNamespace
-		updated, err = l.source.admin.UpdateNamespace(ctx, namespace.Name, adminapi.UpdateNamespace{ReadOnly: new(true)}, options...)
-		if err == nil && !dryRun {
-			l.Changes.Note(updated.Change)
-			l.Changes.RepeatWith("atoll", "ns", "read-only", namespace.Name, "on", "--idempotency-key="+key)
-			l.frozenAt = asked
-		}
-	}
-	if err != nil {
-		return fmt.Errorf("--finish can't make the namespace read-only, which needs an admin token: %w", err)
-	}
-	l.mayUpdate = true
-	return nil
+	l.defaultSource.close(ctx)
+	l.admin.Close()
 }
 
-// isReadOnly asks a data node, so that a tenant needs no admin API to finish the export of a read-only namespace.
-func (l *liveExport) isReadOnly(ctx context.Context) (bool, error) {
-	conn, err := l.source.dial(ctx)
-	if err != nil {
-		return false, fmt.Errorf("connect to the namespace: %w", err)
-	}
-	defer func() { _ = conn.Close() }()
-	info, err := scan.ReadInfo(ctx, conn)
-	return info["namespace_read_only"] == "1", err
+func (l *liveExport) newSource(name string) *destination {
+	return &destination{Config: l.config, namespace: name, token: l.token, admin: l.admin, exporting: true}
 }
 
-func (l *liveExport) run(ctx context.Context, e *datanode.Export) error {
-	step, conclude := e.Run, l.concludeRun
-	if l.flags.dryRun {
-		step, conclude = e.DryRun, l.concludeDryRun
-	} else if l.flags.verify && !l.flags.finish {
-		step, conclude = e.Verify, concludeVerify
+// add makes the exports for routes.
+func (l *liveExport) add(routes []exportRoute) (set datanode.ExportSet) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	f := l.flags
+	for _, route := range routes {
+		n := &exportedNamespace{exportRoute: route, source: l.newSource(route.name)}
+		n.freezer = &freezer{source: n.source, changes: &l.Changes}
+		n.export = &datanode.Export{Config: datanode.ExportConfig{
+			Dial: n.source.dial, To: route.to, Create: route.create, Databases: route.databases,
+			Replace: f.replace, LeaveOut: f.leaveOut, NoIndexes: f.noIndexes, VerifyAtEnd: f.verify,
+			Finish: f.finish, Freeze: n.freezer.freeze, Unfreeze: n.freezer.unfreeze, Log: l.log,
+		}}
+		if l.several {
+			n.export.Name = adminapi.Escape(route.name)
+			n.export.Log = l.log.With("namespace", route.name)
+		}
+		l.namespaces = append(l.namespaces, n)
+		set = append(set, n.export)
 	}
-	stopProgress := l.LogProgress(ctx, func() cli.Progress {
-		now := e.Progress()
-		return cli.Progress{Text: now.Text, Done: now.Done, Total: now.Total}
-	})
-	result, err := step(ctx)
+	return set
+}
+
+func (l *liveExport) run(ctx context.Context, set datanode.ExportSet) error {
+	step, conclude := set.Run, l.concludeRun
+	switch {
+	case l.flags.dryRun:
+		step, conclude = set.DryRun, l.concludeDryRun
+	case l.flags.verify && !l.flags.finish:
+		step, conclude = set.Verify, l.concludeVerify
+	case l.exportsAll() && !l.flags.finish:
+		step = func(ctx context.Context) error { return l.followAll(ctx, set) }
+	}
+	stopProgress := l.LogProgress(ctx, l.progress)
+	err := step(ctx)
 	stopProgress()
-	if c := result.Comparison; c != nil {
-		for _, line := range c.First {
-			fmt.Fprintln(l.Stdout, line)
-		}
-		fmt.Fprintf(l.Stdout, "%d keys are compared, %d differ.\n", c.Keys, c.Different)
-	}
-	slices.SortFunc(result.Report, func(a, b importer.Note) int {
-		return cmp.Or(cmp.Compare(a.Outcome, b.Outcome), cmp.Compare(a.Kind, b.Kind))
-	})
-	for _, note := range result.Report {
-		fmt.Fprintln(l.Stdout, noteLine(note))
-	}
 	if ctx.Err() != nil && errors.Is(err, context.Cause(ctx)) {
 		err = errExportInterrupted
 	}
-	return conclude(result, err)
-}
-
-// errExportInterrupted is the result of an export that a signal has stopped.
-var errExportInterrupted = errors.New("the export was interrupted before it finished")
-
-// errIfLeftOut returns cli.ErrIncomplete if the report has omissions.
-func errIfLeftOut(result datanode.ExportResult) error {
-	if count := result.Report.Count(importer.LeftOut); count > 0 {
-		return fmt.Errorf("%w: %d items are left out, as listed above", cli.ErrIncomplete, count)
+	for _, n := range l.namespaces {
+		l.printFindings(n)
 	}
-	return nil
+	return conclude(ctx, err)
 }
 
-func concludeVerify(result datanode.ExportResult, err error) error {
+// followAll follows the namespaces of a set, and those that are created meanwhile.
+func (l *liveExport) followAll(interruptible context.Context, set datanode.ExportSet) error {
+	ctx, cancel := context.WithCancel(interruptible)
+	var running sync.WaitGroup
+	var failures []error
+	running.Go(func() {
+		for range retry.Ticks(ctx, newNamespacesEvery) {
+			routes, err := l.findNewRoutes(ctx)
+			if err != nil && ctx.Err() == nil {
+				l.log.Warn("can't look for new namespaces", "err", err)
+			}
+			for _, route := range routes {
+				late := l.add([]exportRoute{route})
+				running.Go(func() {
+					if err := late.Run(ctx); !errors.Is(err, context.Cause(ctx)) && !errors.Is(err, datanode.ErrExportSuperseded) {
+						l.log.Error("the export of a new namespace has stopped", "err", err)
+						l.mu.Lock()
+						defer l.mu.Unlock()
+						failures = append(failures, err)
+					}
+				})
+			}
+		}
+	})
+	err := set.Run(interruptible)
+	cancel()
+	running.Wait()
+	if len(failures) > 0 && (errors.Is(err, context.Cause(interruptible)) || errors.Is(err, datanode.ErrExportSuperseded)) {
+		err = nil
+	}
+	return errors.Join(append(failures, err)...)
+}
+
+// findNewRoutes returns the routes of the namespaces that an export of all namespaces doesn't have yet.
+func (l *liveExport) findNewRoutes(ctx context.Context) ([]exportRoute, error) {
+	list, err := l.listNamespaces(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if count := result.Comparison.LeftOut; count > 0 {
-		return fmt.Errorf("%w: the target can't hold %d keys, or parts of them: --dry-run lists them", cli.ErrIncomplete, count)
-	}
-	return errIfLeftOut(result)
+	l.mu.Lock()
+	list = slices.DeleteFunc(list, func(listed adminapi.Namespace) bool {
+		return slices.ContainsFunc(l.namespaces, func(n *exportedNamespace) bool { return n.id == listed.ID })
+	})
+	l.mu.Unlock()
+	return l.routeListed(ctx, list)
 }
 
-func (l *liveExport) concludeDryRun(result datanode.ExportResult, err error) error {
-	if err != nil {
-		return err
+func (l *liveExport) progress() cli.Progress {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.namespaces) == 1 {
+		now := l.namespaces[0].export.Progress()
+		return cli.Progress{Text: now.Text, Done: now.Done, Total: now.Total}
 	}
-	plan := "copy them all"
-	if result.Resumes {
-		plan = "resume"
-	} else if l.flags.replace {
-		plan += ", and delete the target's other keys"
+	var following int
+	var lag time.Duration
+	other := ""
+	for _, n := range l.namespaces {
+		now := n.export.Progress()
+		if now.Following {
+			following++
+			lag = max(lag, now.Lag)
+		} else {
+			other = fmt.Sprintf("; %s: %s", n.export.Name, now.Text)
+		}
 	}
-	fmt.Fprintf(l.Stdout, "The target is %s. The namespace has %d keys, and the export would %s. Nothing was changed.\n", adminapi.Escape(result.Target), result.Keys, plan)
-	err = errIfLeftOut(result)
-	if err != nil && !l.flags.leaveOut {
-		return fmt.Errorf("%w, so the export needs --leave-out", err)
-	}
-	return err
-}
-
-func (l *liveExport) concludeRun(result datanode.ExportResult, err error) error {
-	name := adminapi.Escape(l.source.namespace)
-	if result.AlreadyFinished {
-		fmt.Fprintln(l.Stdout, "The export had finished already.")
-	} else if err == nil || result.Values+result.Deleted > 0 {
-		fmt.Fprintf(l.Stdout, "%d values were written, and %d keys were deleted from the target.\n", result.Values, result.Deleted)
-	}
-	switch {
-	case errors.Is(err, datanode.ErrExportSuperseded) && !l.flags.finish:
-		fmt.Fprintf(l.Stdout, "This run has stopped: %v.\n", err)
-		return nil
-	case errors.Is(err, errExportInterrupted) && !l.flags.finish: // This is the normal way to stop.
-		fmt.Fprintln(l.Stdout, "The export is not finished: repeat the command to resume it, and add --finish to complete it.")
-		return errIfLeftOut(result)
-	case err != nil && !l.frozenAt.IsZero():
-		fmt.Fprintf(l.Stdout, "The export is not finished, and %s stays read-only. Repeat the command, or allow writes again: atoll ns read-only %[1]s off\n", name)
-		return err
-	case err != nil:
-		return err
-	case !l.frozenAt.IsZero():
-		fmt.Fprintf(l.Stdout, "Writes were stopped for %s before the target was complete.\n", time.Since(l.frozenAt).Round(time.Millisecond))
-	}
-	if err := errIfLeftOut(result); err != nil {
-		fmt.Fprintf(l.Stdout, "The rest is exported, and %s stays read-only.\n", name)
-		return err
-	}
-	fmt.Fprintf(l.Stdout, "Nothing is missing, and %s stays read-only: point the application at the target.\n", name)
-	return nil
+	return cli.Progress{Text: fmt.Sprintf("following: %d of %d namespaces, at most %s behind%s", following, len(l.namespaces), lag.Round(time.Millisecond), other)}
 }

@@ -28,7 +28,8 @@ import (
 
 // importFlags are the flags of the "atoll import" command.
 type importFlags struct {
-	into, ca, passwordFile, spoolDir, spoolMax      string
+	into, spoolDir, spoolMax                        string
+	access                                          serverAccess
 	routes, skip, renames, newTokens                []string
 	replace, finish, leaveOut, verify, scan, dryRun bool
 }
@@ -43,8 +44,7 @@ func (f *importFlags) register(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.verify, "verify", false, "compare the source with the namespaces key by key, and list the first differences; with --finish: import first, and make the namespaces writable only if nothing differs")
 	flags.BoolVar(&f.leaveOut, "leave-out", false, "skip values that can't be imported, and list the first of them")
 	flags.StringSliceVar(&f.skip, "skip", nil, "commands to skip in the source's replication stream")
-	flags.StringVar(&f.passwordFile, "source-password-file", "", "file with the source's password (default: the password in the address, or "+sourcePassword+")")
-	flags.StringVar(&f.ca, "source-ca", "", "PEM file of the CAs that verify the source's certificate (default: the system's CAs)")
+	f.access.register(flags, "source", sourcePassword)
 	flags.StringVar(&f.spoolDir, "spool-dir", os.TempDir(), "directory that buffers the source's writes during the initial copy, and standard input")
 	flags.StringVar(&f.spoolMax, "spool-max", "16GiB", "maximum size of that buffer; the import fails if it is exceeded")
 	flags.StringArrayVar(&f.renames, "rename", nil, "kvrocks:// only: import the namespace OLD as NEW; all others keep their names (OLD=NEW, repeatable)")
@@ -97,9 +97,14 @@ func (f *importFlags) destinations() (names []string, to map[int]importer.Route,
 	if f.into != "" {
 		return []string{f.into}, nil, nil
 	}
+	return parseDatabaseMap(f.routes)
+}
+
+// parseDatabaseMap reads the values of --map. It returns the namespaces, and the place in them of each database of the other server.
+func parseDatabaseMap(routes []string) (names []string, to map[int]importer.Route, err error) {
 	to = make(map[int]importer.Route)
 	taken := make(map[importer.Route]bool)
-	for _, route := range f.routes {
+	for _, route := range routes {
 		from, name, _ := strings.Cut(route, "=")
 		name, number, given := strings.Cut(name, "/")
 		db, err := strconv.Atoi(from)
@@ -124,8 +129,7 @@ func (f *importFlags) destinations() (names []string, to map[int]importer.Route,
 
 // source parses the source server's address, and looks up its password.
 func (f *importFlags) source(c *config.Config, text string) (importer.Address, error) {
-	access := serverAccess{side: "source", parse: importer.ParseAddress, ca: f.ca, passwordFile: f.passwordFile, passwordVariable: sourcePassword}
-	return access.address(c, text)
+	return f.access.address(c, text, importer.ParseAddress)
 }
 
 func importFrom(ctx context.Context, p *cli.Program, c *config.Config, f *importFlags, text string) error {

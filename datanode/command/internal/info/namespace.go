@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/placement"
 )
 
 // Namespace holds what the Namespace section shows of the caller's namespace.
@@ -28,12 +29,22 @@ func (n Namespace) uid() string {
 	return hex.EncodeToString(sum[:12])
 }
 
+// origin is like uid, but stays the same when a region is promoted. It includes the time of creation, because the promoted region
+// may give the id of a namespace that it never learned of to another.
+func (n Namespace) origin() string {
+	cluster := n.View.Cluster()
+	sum := sha256.Sum256(fmt.Appendln(nil, cluster.GetClusterId(), placement.History(cluster), n.ID, n.View.Namespace(n.ID).CreatedMS))
+	return hex.EncodeToString(sum[:12])
+}
+
 // Namespace writes the Namespace section.
 func (w *Writer) Namespace(n Namespace) {
 	ns, sum := n.View.Namespace(n.ID), n.Stored.Total
 	w.WriteField("namespace", ns.Name)
 	w.WriteField("namespace_id", ns.ID)
 	w.WriteField("namespace_uid", n.uid())
+	w.WriteField("namespace_origin", n.origin())
+	w.WriteField("namespace_history_began_ms", n.View.Cluster().GetLineage().GetBeganMs())
 	w.WriteField("namespace_durability", strings.ToLower(strings.TrimPrefix(ns.Durability.String(), "DURABILITY_")))
 	if ns.Sharded() {
 		w.WriteField("namespace_shards", len(ns.ActiveShards()))

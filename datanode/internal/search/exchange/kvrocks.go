@@ -23,6 +23,44 @@ func (x *Index) AdaptFromKvrocks() {
 	}
 }
 
+// AdaptToKvrocks undoes AdaptFromKvrocks, removes the options that Kvrocks has no need for, and returns how the index behaves
+// differently there.
+func (x *Index) AdaptToKvrocks() (differences []string) {
+	x.StopWords = nil // Kvrocks has no text fields.
+	splits := false
+	for i := range x.Fields {
+		f := &x.Fields[i]
+		f.Sortable = false // It sorts by any field.
+		if f.Type == schema.Tag && f.Separator == 0 {
+			f.Separator = ','
+			splits = true
+		}
+	}
+	if splits {
+		differences = append(differences, "an index that splits tags at commas")
+	}
+	if x.hasMetric(schema.L2) || x.hasMetric(schema.InnerProduct) {
+		differences = append(differences, "an index with Kvrocks' L2 and IP distances: choose the radius of VECTOR_RANGE again")
+	}
+	return differences
+}
+
+// KvrocksArgs returns the arguments of FT.CREATE for Kvrocks, which has no AS, and takes a field's name for its JSON path.
+func (x *Index) KvrocksArgs() []string {
+	plain := *x.Index
+	plain.Fields = slices.Clone(x.Fields)
+	for i, f := range plain.Fields {
+		if x.JSON && f.Path == "$."+f.Name {
+			plain.Fields[i].Path = f.Name
+		}
+	}
+	args := plain.Args()
+	if !slices.Equal(x.Prefixes, []string{""}) {
+		return args
+	}
+	return slices.Insert(args, 3, "PREFIX", "1", "") // After the name and ON.
+}
+
 func (x *Index) hasMetric(metric schema.Metric) bool {
 	return slices.ContainsFunc(x.Fields, func(f schema.Field) bool { return f.Vector.Metric == metric })
 }

@@ -1,0 +1,229 @@
+package exporter
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/internal/follow"
+	"github.com/atolldb/atoll/internal/keytype"
+)
+
+// namesShown is the number of keys that a line of the plan names.
+const namesShown = 5
+
+// purpose says what a plan is made for. A dry run reads more, because it must report on what a run would only meet later.
+type purpose int
+
+const (
+	dryRun purpose = iota
+	realRun
+)
+
+// plan is what an export has found out before its first write.
+type plan struct {
+	own        bool // The target holds an unfinished run of this export.
+	overwrites bool // It doesn't, and has keys.
+	finished   bool // It has keys, the namespace is read-only, and the run is to finish: it may be a repeat.
+	// keys lists the keys that wouldn't arrive unchanged, as far as they have been read. types has the types of those that were read.
+	keys  importer.Report
+	types [keytype.End]bool
+}
+
+// makePlan checks everything that can be checked without a write, and returns the error with which the export is refused.
+func (e *Export) makePlan(ctx context.Context, why purpose) error {
+	t := e.target
+	e.plan = plan{}
+	e.result.Harms = nil
+	source, err := t.awaitSource(ctx)
+	if err != nil {
+		return err
+	}
+	refusal := follow.ErrImporting
+	if !source.importing {
+		refusal = t.reconnect(ctx, func(ctx context.Context) error { return e.checkTarget(ctx, source) })
+	}
+	if why == realRun && refusal != nil {
+		return refusal
+	}
+	if why == dryRun || e.needsSurvey() {
+		err = e.survey(ctx)
+	} else if e.plan.own && e.Finish && !e.LeaveOut {
+		err = e.surveyUnaccepted(ctx)
+	}
+	if err == nil && refusal == nil {
+		err = e.checkRightsToVerify()
+	}
+	if err == nil && refusal == nil && (e.plan.overwrites || why == dryRun && e.plan.own) {
+		err = t.retry(ctx, e.countDeletions)
+	}
+	if why == dryRun {
+		e.result.Report = e.plannedReport()
+		e.result.Unchecked = t.listUnchecked()
+		return errors.Join(refusal, err)
+	}
+	if err != nil {
+		return err
+	}
+	return e.refuseLosses()
+}
+
+// checkTarget decides whether the export may write to the target, and what it can do there.
+func (e *Export) checkTarget(ctx context.Context, source sourceStatus) error {
+	t := e.target
+	t.warnIfEvicting()
+	if err := t.probeRights(ctx, byQueueing); err != nil {
+		return err
+	}
+	if e.Create == nil {
+		if err := e.checkOccupant(ctx, source); err != nil {
+			return err
+		}
+	}
+	if err := t.checkPrimary(ctx); err != nil || e.plan.finished {
+		return err
+	}
+	changes, err := t.planDefinitions(ctx, overwrite)
+	e.result.Harms = changes.harms()
+	return err
+}
+
+func (e *Export) checkOccupant(ctx context.Context, source sourceStatus) error {
+	t := e.target
+	found, _, err := t.admit(ctx)
+	if e.Finish && source.readOnly && (errors.Is(err, errHasKeys) || errors.Is(err, errLooksFinished)) {
+		e.plan.finished = true
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	e.plan.own = found == ownExport
+	e.result.Resumes = t.isResumable()
+	if e.plan.own {
+		return nil
+	}
+	err = t.failIfKeys(ctx, errHasKeys)
+	e.plan.overwrites = errors.Is(err, errHasKeys)
+	if e.plan.overwrites {
+		return nil
+	}
+	return err
+}
+
+// needsSurvey reports whether a run must read all values before it begins. Otherwise it learns of them while it copies.
+func (e *Export) needsSurvey() bool {
+	switch {
+	case e.plan.finished:
+		return false
+	case e.VerifyAtEnd && e.target.server.deniesReads():
+		return true
+	}
+	return !e.plan.own && e.mustBeComplete()
+}
+
+// mustBeComplete reports whether the run is refused if anything would be left out. A run that only follows goes on, because an
+// incomplete way back is better than none.
+func (e *Export) mustBeComplete() bool {
+	return !e.LeaveOut && !e.plan.finished && (e.Finish || e.plan.overwrites)
+}
+
+func (e *Export) plannedReport() importer.Report {
+	return slices.Concat(e.plan.keys, e.target.definitions.report)
+}
+
+// refuseLosses fails if the plan leaves something out, and the run may not.
+func (e *Export) refuseLosses() error {
+	if !e.mustBeComplete() {
+		return nil
+	}
+	if err := e.refuseLeftOut(e.plannedReport()); err != nil || !e.Finish {
+		return err
+	}
+	return e.refuseUnconfirmed()
+}
+
+// refuseLeftOut fails if a report has omissions, and then makes it the export's result.
+func (e *Export) refuseLeftOut(report importer.Report) error {
+	i := slices.IndexFunc(report, func(n importer.Note) bool { return n.Outcome == importer.LeftOut })
+	if i < 0 || e.LeaveOut {
+		return nil
+	}
+	e.result.Report = report
+	name := slices.Concat(report[i].Names, []string{""})[0]
+	return fmt.Errorf("can't export %.200q (%s): repeat the command with --leave-out to skip and count such items", name, report[i].Kind)
+}
+
+// rehearse finds out what only a write can show. It writes under reserved names alone.
+func (e *Export) rehearse(ctx context.Context) error {
+	t := e.target
+	if e.plan.finished {
+		return t.retry(ctx, e.confirmFinished)
+	}
+	if e.Create != nil {
+		to, err := e.Create(ctx)
+		if err != nil {
+			return err
+		}
+		e.To = to
+		e.Create = nil
+		if err := e.makePlan(ctx, realRun); err != nil { // Kvrocks keeps the keys of a deleted namespace.
+			return err
+		}
+	}
+	if !t.server.rightsKnown {
+		if err := t.retry(ctx, func(ctx context.Context) error { return t.probeRights(ctx, byRunning) }); err != nil {
+			return err
+		}
+		if err := e.makePlan(ctx, realRun); err != nil {
+			return err
+		}
+	}
+	try := func() error { return t.retry(ctx, t.tryDefinitions) }
+	var err error
+	if e.plan.own {
+		err = t.withRoom(ctx, try)
+	} else {
+		err = try()
+	}
+	if err != nil {
+		return err
+	}
+	return e.refuseLosses()
+}
+
+// begin announces the plan.
+func (e *Export) begin(ctx context.Context) error {
+	if e.ending.done {
+		return nil
+	}
+	for _, harm := range e.result.Harms {
+		e.Log.Warn("the export " + harm)
+	}
+	for _, note := range e.target.definitions.report {
+		e.target.warnLeftOut(note.Kind, strings.Join(note.Names, ", "))
+	}
+	if e.Begin == nil {
+		return nil
+	}
+	return e.Begin(ctx)
+}
+
+// listUnchecked names what a plan doesn't know until the run has written something.
+func (t *target) listUnchecked() []string {
+	list := []string{"whether the target has room for the keys, and accepts each value"}
+	if !t.server.rightsKnown {
+		list = append(list, "which commands the target's user may run, because the target refuses MULTI")
+	}
+	if t.fence == noFence {
+		list = append(list, "whether a write on a broken connection arrives late, because the target refuses both CLIENT KILL and transactions: "+
+			"after a broken connection, --finish compares all keys")
+	}
+	if t.server.kvrocks {
+		list = append(list, "which strings are bitmaps: only those that the target has as bitmaps stay bitmaps")
+	}
+	return append(list, t.definitions.unchecked...)
+}
