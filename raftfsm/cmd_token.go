@@ -18,9 +18,10 @@ type NewToken struct {
 	Rules string // in Redis' ACL syntax; the proposer has parsed them
 	User  string
 
-	// These two are set while a command is applied, and are never encoded.
+	// These are set while a command is applied, and are never encoded.
 	endsWith string // see atollpb.TokenOrigin
 	fromHash bool   // see CreateToken
+	exempt   bool   // see atollpb.Token
 }
 
 func (n *NewToken) encodeOrDecode(f *fields) {
@@ -97,6 +98,9 @@ func (t *txn) createToken(namespace *atollpb.Namespace, n NewToken) *Error {
 	if err := validateRules(n.Role, n.Rules, n.User); err != nil {
 		return err
 	}
+	if n.exempt && n.Role != atollpb.Role_ROLE_READ_ONLY {
+		return refuse(CodeInvalid, "exempt", "only a token with the role read-only can be exempt, because writes always count towards the namespace's limits")
+	}
 	if n.ExpiresMs != 0 && n.ExpiresMs <= t.timeMs {
 		return refuse(CodeInvalid, "expires_at", "expires_at is not in the future")
 	}
@@ -111,7 +115,7 @@ func (t *txn) createToken(namespace *atollpb.Namespace, n NewToken) *Error {
 	}
 	t.putToken(&atollpb.Token{
 		Id: n.ID, NamespaceId: namespace.Id, Hash: n.Hash, Role: n.Role, Label: n.Label,
-		ExpiresMs: n.ExpiresMs, CreatedMs: t.timeMs, Rules: n.Rules, User: n.User, Origin: origin,
+		ExpiresMs: n.ExpiresMs, CreatedMs: t.timeMs, Rules: n.Rules, User: n.User, Origin: origin, Exempt: n.exempt,
 	})
 	return nil
 }
@@ -138,7 +142,10 @@ type CreateToken struct {
 	// command, as is the next field.
 	Temporary bool
 	FromHash  bool // The caller has given the hash, so somebody else may have the secret.
-	first     bool // The command was decoded from its version 1, which has no role numbered above admin.
+	// Exempt frees the token's reads from the namespace's limits. The proposer must check that the caller may grant that. Added
+	// in version 6 of the command.
+	Exempt bool
+	first  bool // The command was decoded from its version 1, which has no role numbered above admin.
 }
 
 func (c *CreateToken) encodeOrDecode(f *fields) {
@@ -153,6 +160,9 @@ func (c *CreateToken) encodeOrDecode(f *fields) {
 	if f.version >= 5 {
 		f.boolean(&c.Temporary)
 		f.boolean(&c.FromHash)
+	}
+	if f.version >= 6 {
+		f.boolean(&c.Exempt)
 	}
 	if f.reading { // encoding must not write to c, which other goroutines may be reading
 		c.first = f.version < 2
@@ -176,6 +186,7 @@ func (c *CreateToken) apply(t *txn) (Result, *Error) {
 	}
 	token := c.Token
 	token.fromHash = c.FromHash
+	token.exempt = c.Exempt
 	if c.Temporary {
 		token.endsWith = t.authorizedBy
 		token.ExpiresMs = t.limitExpiry(token.ExpiresMs, token.endsWith)

@@ -7,8 +7,8 @@ import (
 // OverlapMsMax limits how long an old token stays valid after it has been rotated: 90 days.
 const OverlapMsMax = 90 * 24 * 60 * 60 * 1000
 
-// RotateToken replaces a token with a new token. The new token inherits the role, expiry, rules and user name, and also
-// the label unless the command gives a label. The old token expires after OverlapMs, or at its own expiry if that is earlier. An
+// RotateToken replaces a token with a new token. The new token inherits the role, expiry, rules, user name and exemption, and
+// also the label unless the command gives a label. The old token expires after OverlapMs, or at its own expiry if that is earlier. An
 // OverlapMs of 0 revokes the old token at once.
 type RotateToken struct {
 	TokenRef
@@ -38,6 +38,7 @@ func (c *RotateToken) apply(t *txn) (Result, *Error) {
 	next := c.Token
 	next.Role, next.ExpiresMs, next.Rules, next.User = old.Role, old.ExpiresMs, old.Rules, old.User
 	next.endsWith = old.Origin.GetEndsWith()
+	next.exempt = old.Exempt
 	if next.Label == "" {
 		next.Label = old.Label
 	}

@@ -108,7 +108,7 @@ func commandTable() []entry {
 		{3, createNamespaceFormats(), func() Command { return new(CreateNamespace) }},
 		{4, updateNamespaceFormats(), func() Command { return new(UpdateNamespace) }},
 		{5, []uint64{1, 1}, func() Command { return new(DeleteNamespace) }},
-		{6, []uint64{1, 1, 2, 4, 5}, func() Command { return new(CreateToken) }},
+		{6, []uint64{1, 1, 2, 4, 5, 6}, func() Command { return new(CreateToken) }},
 		{7, []uint64{1, 1}, func() Command { return new(RevokeToken) }},
 		{8, []uint64{1}, func() Command { return new(ReplaceTokens) }},
 		{9, []uint64{1, 1, 2, 3, 4, 5, 5}, func() Command { return new(RegisterNode) }},

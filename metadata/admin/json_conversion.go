@@ -112,7 +112,7 @@ func labelsJSON(labels []*atollpb.Label) map[string]string {
 func tokenJSON(t *atollpb.Token, namespace string) adminapi.Token {
 	out := adminapi.Token{
 		ID: t.Id, Namespace: namespace, NamespaceID: t.NamespaceId, Role: roleWord(t.Role), Rules: t.Rules, User: t.User, Label: t.Label, CreatedAt: timeOf(t.CreatedMs),
-		ReplacedBy: t.ReplacedBy, ModifiedRevision: t.ModifiedRevision, Temporary: t.Origin.GetEndsWith() != "",
+		ReplacedBy: t.ReplacedBy, ModifiedRevision: t.ModifiedRevision, Temporary: t.Origin.GetEndsWith() != "", Exempt: t.Exempt,
 	}
 	if t.ExpiresMs != 0 {
 		out.ExpiresAt = new(timeOf(t.ExpiresMs))

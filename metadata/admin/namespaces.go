@@ -70,6 +70,9 @@ func (a *api) buildInitialToken(ctx context.Context, in *adminapi.CreateToken, p
 	if refusal == nil && in.ID != "" {
 		refusal = invalid("id", "id can't be set for a token that is created with its namespace: create the token separately")
 	}
+	if refusal == nil && in.Exempt {
+		refusal = invalid("exempt", "exempt can't be set for a token that is created with its namespace: create the token separately")
+	}
 	if refusal != nil {
 		refusal.Field = "token." + refusal.Field
 		return pendingToken{}, a.toProblem(refusal)

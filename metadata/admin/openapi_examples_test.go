@@ -21,7 +21,7 @@ import (
 )
 
 // notShown are fields of requests that nobody should copy from an example.
-var notShown = []string{"missing_shards", "partial", "secret", "hash", "id", "allow_short", "allow_unverified_email", "accept_loss", "insist", "off", "children"}
+var notShown = []string{"missing_shards", "partial", "secret", "hash", "id", "allow_short", "exempt", "allow_unverified_email", "accept_loss", "insist", "off", "children"}
 
 // TestExamples checks that each body has an example that matches its schema, and that request examples show every
 // field.

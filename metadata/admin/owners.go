@@ -67,6 +67,24 @@ func checkOwnerChoosesSecret(ctx context.Context, in *adminapi.CreateToken) *pro
 	return forbiddenAt("body.secret", "an owner can't choose a token's secret, hash or id: omit them, and they are generated")
 }
 
+// checkOwnerGrantsExemption refuses a token that the namespace's limits wouldn't bind.
+func checkOwnerGrantsExemption(ctx context.Context, in *adminapi.CreateToken) *problem {
+	if !callerOf(ctx).isTenant() || !in.Exempt {
+		return nil
+	}
+	return forbiddenAt("body.exempt", "an owner can't create a token that is exempt from the namespace's limits: ask an operator")
+}
+
+// checkOwnerChangesToken refuses to rotate or update an exempt token. A rotation would give the owner an exempt secret, and an
+// update could extend or widen what an operator has granted.
+func checkOwnerChangesToken(ctx context.Context, id string) *problem {
+	c := callerOf(ctx)
+	if !c.isTenant() || !c.state.Token(id).GetExempt() {
+		return nil
+	}
+	return newProblem(adminapi.CodeForbidden, "an owner can't rotate or update a token that is exempt from the namespace's limits: revoke it, or ask an operator")
+}
+
 // checkOwnerRestore checks a request to restore the caller's namespace. The data node checks the namespace's state.
 func (a *api) checkOwnerRestore(ctx context.Context, in *adminapi.RestoreNamespace) *problem {
 	c := callerOf(ctx)

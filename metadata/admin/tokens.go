@@ -42,6 +42,9 @@ func (a *api) createToken(ctx context.Context, in *createTokenInput) (*reply[adm
 	if p := checkOwnerChoosesSecret(ctx, &in.Body); p != nil {
 		return nil, p
 	}
+	if p := checkOwnerGrantsExemption(ctx, &in.Body); p != nil {
+		return nil, p
+	}
 	made, refusal := a.newToken(ctx, &in.Body, in.ChangeParams)
 	if refusal != nil {
 		return nil, a.toProblem(refusal)
@@ -53,7 +56,7 @@ func (a *api) createToken(ctx context.Context, in *createTokenInput) (*reply[adm
 	// Set Restore, which rejects revoked secrets, whenever the caller chooses the token id. The same Idempotency-Key
 	// and token id always derive the same secret. Once the state machine has forgotten the request, repeating it could
 	// otherwise revive a revoked secret.
-	command := &raftfsm.CreateToken{NamespaceID: id, Token: made.NewToken, Restore: in.Body.ID != ""}
+	command := &raftfsm.CreateToken{NamespaceID: id, Token: made.NewToken, Restore: in.Body.ID != "", Exempt: in.Body.Exempt}
 	caller := callerOf(ctx)
 	temporary := temptoken.Is(in.Body.Label, a.Now(), in.Body.ExpiresAt)
 	if caller.state.Format() >= person.Format {

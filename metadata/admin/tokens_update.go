@@ -20,6 +20,9 @@ func (a *api) rotateToken(ctx context.Context, in *rotateTokenInput) (*reply[adm
 	if err != nil {
 		return nil, err
 	}
+	if p := checkOwnerChangesToken(ctx, ref.ID); p != nil {
+		return nil, p
+	}
 	next := &adminapi.CreateToken{Secret: in.Body.Secret, Label: in.Body.Label}
 	if p := checkOwnerChoosesSecret(ctx, next); p != nil {
 		return nil, p
@@ -53,6 +56,9 @@ func (a *api) updateToken(ctx context.Context, in *updateTokenInput) (*tagged[ad
 	ref, err := a.tokenRef(ctx, &in.TokenInput, in.ChangeParams, in.MatchParams)
 	if err != nil {
 		return nil, err
+	}
+	if p := checkOwnerChangesToken(ctx, ref.ID); p != nil {
+		return nil, p
 	}
 	command, refusal := updateTokenCommand(ref, &in.Body, callerOf(ctx).state.Format())
 	if refusal != nil {

@@ -27,6 +27,7 @@ type Token struct {
 	Hash             string     `json:"hash,omitempty" doc:"hash with which the token can be recreated in a cluster that has the same token_key; included only for admins, when the tokens of all namespaces are listed"`
 
 	Person    string `json:"person,omitempty" doc:"the person who created the token, directly or through other tokens; included only when tokens are listed or shown, and not for tenants" example:"ada@example.com"`
+	Exempt    bool   `json:"exempt,omitempty" doc:"the token's reads spend none of the namespace's limits, and count neither in its usage nor as accesses to keys"`
 	Temporary bool   `json:"temporary,omitempty" doc:"the command line created the token for its own use, and it ends with the token, session or sign-in rule that was used for that"`
 }
 
@@ -49,6 +50,8 @@ type CreateToken struct {
 	ExpiresAt *time.Time `json:"expires_at,omitempty" doc:"when the token expires, before the year 10000 (UTC); if absent, it never expires"`
 	// AllowShort is for migrating a short secret that clients already use with another server.
 	AllowShort bool `json:"allow_short,omitempty" doc:"allow a secret shorter than secret-bytes-min; for admins only"`
+	// Exempt is for an operator's tool that reads a whole namespace.
+	Exempt bool `json:"exempt,omitempty" doc:"the token's reads spend none of the namespace's limits, and count neither in its usage nor as accesses to keys; requires the role read-only and cluster format version 6; for admins and operators only; not allowed for a token that is created with a namespace"`
 }
 
 // CreatedToken is a new token with its secret.
@@ -63,7 +66,7 @@ type CreatedTokenReply struct {
 	Token CreatedToken `json:"token"`
 }
 
-// RotateToken is a request to replace a token with a new one that has the same role, expiry, rules and user name.
+// RotateToken is a request to replace a token with a new one that has the same role, expiry, rules, user name and exemption.
 type RotateToken struct {
 	OverlapMs int64  `json:"overlap_ms,omitempty" minimum:"0" maximum:"7776000000" doc:"milliseconds for which the old token stays valid, at most 90 days; 0 ends it immediately" example:"3600000"`
 	Secret    string `json:"secret,omitempty" doc:"the new secret, with the same rules as when a token is created"`

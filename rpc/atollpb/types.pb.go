@@ -1850,6 +1850,8 @@ type Token struct {
 	Origin           *TokenOrigin           `protobuf:"bytes,12,opt,name=origin,proto3" json:"origin,omitempty"`                          // since format version 5; unset: no person is behind it, but see ClusterInfo.origins_after_ms
 	// Since format version 5, and only in a cluster with regions: modified_revision before the token was first changed.
 	FirstRevision uint64 `protobuf:"varint,13,opt,name=first_revision,json=firstRevision,proto3" json:"first_revision,omitempty"`
+	// Since format version 6, and only with the role read-only: its reads spend none of the namespace's limits, and are no accesses.
+	Exempt        bool `protobuf:"varint,14,opt,name=exempt,proto3" json:"exempt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1973,6 +1975,13 @@ func (x *Token) GetFirstRevision() uint64 {
 		return x.FirstRevision
 	}
 	return 0
+}
+
+func (x *Token) GetExempt() bool {
+	if x != nil {
+		return x.Exempt
+	}
+	return false
 }
 
 // TokenOrigin says who was given the secret of a token or an invitation.
@@ -4424,7 +4433,7 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\tPastOwner\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x1b\n" +
 	"\tplaced_by\x18\x02 \x01(\x04R\bplacedBy\x12\x19\n" +
-	"\buntil_ms\x18\x03 \x01(\x03R\auntilMs\"\x94\x03\n" +
+	"\buntil_ms\x18\x03 \x01(\x03R\auntilMs\"\xac\x03\n" +
 	"\x05Token\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fnamespace_id\x18\x02 \x01(\x04R\vnamespaceId\x12\x12\n" +
@@ -4442,7 +4451,8 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	" \x01(\tR\x05rules\x12\x12\n" +
 	"\x04user\x18\v \x01(\tR\x04user\x12-\n" +
 	"\x06origin\x18\f \x01(\v2\x15.atoll.v1.TokenOriginR\x06origin\x12%\n" +
-	"\x0efirst_revision\x18\r \x01(\x04R\rfirstRevision\"\x94\x01\n" +
+	"\x0efirst_revision\x18\r \x01(\x04R\rfirstRevision\x12\x16\n" +
+	"\x06exempt\x18\x0e \x01(\bR\x06exempt\"\x94\x01\n" +
 	"\vTokenOrigin\x12\x16\n" +
 	"\x06person\x18\x01 \x01(\tR\x06person\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x16\n" +
