@@ -80,7 +80,7 @@ func (h hotKeysRequest) callerRules(view *tenant.View) (*acl.Rules, *apiProblem)
 func countHotKeys(requests hotkeys.Requests, parts []batchPart) {
 	for i := range parts {
 		part := &parts[i]
-		if part.session.kind.has(servesOperator) {
+		if part.session.kind.has(servesOperator) || part.session.isExempt() {
 			continue
 		}
 		for j := range part.done {

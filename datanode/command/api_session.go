@@ -28,7 +28,8 @@ import (
 //     never be renewed by the token or sent to another node, because an admin's token would yield an admin's grant. So
 //     the session only runs on the owner's primary, and admitAPI checks it before each batch. For a person who has
 //     signed in, the grant has their name in place of a token, and no rules.
-//   - It counts towards the namespace's usage and rates like a client, though not as a connection.
+//   - It counts towards the namespace's usage and rates like a client, though not as a connection. An admin's reads of keys
+//     are exempt (exemption.go).
 //   - It waits at most apiWait for the view, a pause, a move or a change of the primary.
 
 const (
@@ -94,9 +95,10 @@ func (a *apiSession) serve(split func([]byte) ([]string, bool)) ([]byte, *apiPro
 	if requests.Add(1) > apiRequestsMax && !a.r.GetAdmitted() && !a.exemptFromLimit() {
 		return nil, &apiProblem{adminapi.CodeTooMuch, fmt.Sprintf("the namespace already has %d admin API requests in progress, so this one was not executed: try again later", apiRequestsMax)}
 	}
-	switch op := a.r.GetOp(); op {
-	case atollpb.AccessOp_ACCESS_OP_LIST_KEYS, atollpb.AccessOp_ACCESS_OP_GET_KEY, atollpb.AccessOp_ACCESS_OP_LARGEST_KEYS, atollpb.AccessOp_ACCESS_OP_COUNT_KEYS:
+	if readsKeys(a.r.GetOp()) {
 		return a.readKeys()
+	}
+	switch op := a.r.GetOp(); op {
 	case atollpb.AccessOp_ACCESS_OP_DELETE_KEYS:
 		return a.deleteKeys()
 	case atollpb.AccessOp_ACCESS_OP_NAME_COMMAND, atollpb.AccessOp_ACCESS_OP_RUN_COMMAND:
@@ -116,6 +118,27 @@ func (a *apiSession) callerIsTenant() bool {
 	}
 	g, _ := a.s.auth.view.TokenGrant(a.r.GetTokenId(), 0) // The time 0 ignores the token's expiry, which admitAPI checks.
 	return !g.IsAdmin() && g.NamespaceID == a.r.GetNamespaceId()
+}
+
+// readsKeys reports whether the operation belongs to the key browser, and only reads.
+func readsKeys(op atollpb.AccessOp) bool {
+	switch op {
+	case atollpb.AccessOp_ACCESS_OP_LIST_KEYS, atollpb.AccessOp_ACCESS_OP_GET_KEY, atollpb.AccessOp_ACCESS_OP_LARGEST_KEYS, atollpb.AccessOp_ACCESS_OP_COUNT_KEYS:
+		return true
+	}
+	return false
+}
+
+// browsesForAdmin reports whether the request reads keys for one of the cluster's admins.
+func (a *apiSession) browsesForAdmin(v *tenant.View) bool {
+	if !readsKeys(a.r.GetOp()) {
+		return false
+	}
+	if a.r.GetSignedIn() {
+		return !a.r.GetTenant()
+	}
+	g, _ := v.TokenGrant(a.r.GetTokenId(), 0) // The time 0 ignores the token's expiry, which admitAPI checks.
+	return g.IsAdmin()
 }
 
 // checkRules applies the token's rules to the requests that the prechecks of single commands don't cover. Package browse
@@ -178,6 +201,10 @@ func (a *apiSession) open() *apiProblem {
 			if p := a.ex.checkPrimaryForAPI(handle, a.s, g.NamespaceID); p != nil {
 				return p
 			}
+			if a.browsesForAdmin(handle.View()) {
+				g.Role = atollpb.Role_ROLE_READ_ONLY
+				g.Exempt = true
+			}
 			a.ex.applyAPIGrant(a.s, handle.View(), g)
 			a.s.Out.ChargeTo(a.s.MemoryAccount())
 			if a.s.DB != 0 && (a.s.ns.ignoreSelect || a.s.apiInClusterMode()) {
@@ -202,6 +229,7 @@ func (e *Executor) applyAPIGrant(s *Session, v *tenant.View, g tenant.Grant) {
 		g.Rules = new(acl.Rules)
 	default:
 		g.User, g.Rules = t.User, t.Rules()
+		g.Exempt = (g.Exempt || t.Exempt) && !g.MayWrite()
 	}
 	e.applyGrant(s, v, g)
 }

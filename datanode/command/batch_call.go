@@ -23,12 +23,13 @@ func (sc *scratch) callAndMeasure(parts []batchPart) error {
 	if st == nil {
 		return e.callBatchCommands(sc, parts)
 	}
+	execution := s.ns.execution // A command of the batch may change the session's token.
 	if !c.crossConnection && s.takesTurns() {
 		sc.timing.endBy = c.since + limitedBatchMax
 	}
 	long := sc.work == nil && !s.kind.has(ignoresExecutionLimit) && usesData(parts[0].plan)
 	if long {
-		st.execution.Begin(c.since)
+		execution.Begin(c.since)
 		st.usage.MarkForReport()
 	}
 	err := e.callBatchCommands(sc, parts)
@@ -39,18 +40,18 @@ func (sc *scratch) callAndMeasure(parts []batchPart) error {
 	}
 	took, calls := now-sc.timing.began, -sc.timing.slowCalls
 	if long {
-		st.execution.End(now)
+		execution.End(now)
 	} else {
-		st.addExecutionTime(s.kind, took, now)
+		addExecutionTime(execution, s.kind, took, now)
 	}
 	for i := range parts {
 		calls += parts[i].done
 	}
-	if s.ns.sharded {
+	if s.ns.sharded && !s.isExempt() {
 		sc.countShardLoad(s, calls+sc.timing.slowCalls, took)
 	}
 	if calls > 0 {
-		st.execution.Observe((took-sc.timing.slowTime)/time.Duration(calls), calls)
+		execution.Observe((took-sc.timing.slowTime)/time.Duration(calls), calls)
 	}
 	if err == nil && !c.crossConnection { // The next batch needn't wait for the commit. After an error, this one may run again.
 		sc.endTurn(&parts[0], took)

@@ -93,6 +93,7 @@ type batchGroup struct {
 	tenant *namespaceState
 	ns     *store.Namespace // The shard. It is nil if the parts may be for any of the tenant's shards (batch_shards.go).
 	kind   groupKind
+	exempt bool // The sessions are exempt (exemption.go).
 	parts  []batchPart
 	// commands is the total number of commands in the parts.
 	commands   int
@@ -100,8 +101,8 @@ type batchGroup struct {
 	level      store.Durability
 }
 
-func (g *batchGroup) isFor(tenant *namespaceState, ns *store.Namespace, kind groupKind) bool {
-	return g.tenant == tenant && g.ns == ns && g.kind == kind
+func (g *batchGroup) isFor(s *Session, ns *store.Namespace, kind groupKind) bool {
+	return g.tenant == s.ns.state && g.ns == ns && g.kind == kind && g.exempt == s.isExempt()
 }
 
 type groupKind uint8
@@ -232,7 +233,7 @@ func (b *Batcher) add(part *batchPart, kind groupKind) *batchGroup {
 		ns = s.namespaceIn(b.handle.Store())
 	}
 	i := len(b.groups) - 1
-	for i >= 0 && !b.groups[i].isFor(s.ns.state, ns, kind) {
+	for i >= 0 && !b.groups[i].isFor(s, ns, kind) {
 		i--
 	}
 	if i >= 0 {
@@ -244,6 +245,7 @@ func (b *Batcher) add(part *batchPart, kind groupKind) *batchGroup {
 		b.groups[i].tenant = s.ns.state
 		b.groups[i].ns = ns
 		b.groups[i].kind = kind
+		b.groups[i].exempt = s.isExempt()
 	}
 	g := &b.groups[i]
 	g.parts = g.parts[:len(g.parts)+1]

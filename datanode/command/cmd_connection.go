@@ -101,6 +101,10 @@ func (c *Ctx) authenticate(name string, secret []byte) bool {
 		c.Fail(errOtherNamespace)
 		return false
 	}
+	if c.Session.multi.running && g.Exempt != c.Session.isExempt() {
+		c.Fail(errExemptionInMulti)
+		return false
+	}
 	if refusal := c.Session.checkNewRules(&g); refusal != "" {
 		c.Fail(refusal)
 		return false
@@ -113,7 +117,7 @@ func (c *Ctx) authenticate(name string, secret []byte) bool {
 		return false
 	}
 	st := c.ex.namespaceState(g.NamespaceID)
-	atLimit := !st.join(c.Session, &g, c.ex.connectionsMax(v, g.NamespaceID))
+	atLimit := !st.join(c.Session, &g, c.ex.connectionsMax(v, &g))
 	if !c.admitClient(g.NamespaceID, atLimit) {
 		c.Session.leaveNamespace()
 		return false
@@ -129,7 +133,7 @@ func (c *Ctx) authenticate(name string, secret []byte) bool {
 	}
 	c.Session.saveGrantForUndo()
 	c.ex.applyGrant(c.Session, v, g)
-	c.Session.ns.countConnection()
+	c.Session.countConnection()
 	// When a newer view arrives, the node closes the sessions whose tokens were revoked. That scan may have missed this
 	// session, so check the newest view here. Don't acquire a second store handle for this: a promotion or demotion
 	// would block the second handle while it waits for the first.

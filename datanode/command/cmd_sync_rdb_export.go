@@ -117,9 +117,9 @@ func (c *Ctx) export(partial bool) {
 			log.Warn("an export has ended early", "bytes", x.Bytes(), "err", err)
 		}
 	}()
-	s.ns.state.execution.SetLimit(s.ns.restrictions.executionLimit())
-	s.ns.state.execution.Begin(c.ex.elapsed())
-	defer func() { s.ns.state.execution.End(c.ex.elapsed()) }()
+	s.ns.execution.SetLimit(s.ns.restrictions.executionLimit())
+	s.ns.execution.Begin(c.ex.elapsed())
+	defer func() { s.ns.execution.End(c.ex.elapsed()) }()
 	s.ns.state.usage.MarkForReport()
 	if err = x.Run(); err == nil {
 		done = true
@@ -176,7 +176,7 @@ func (c *Ctx) beginSnapshot(tx *store.Tx, namespace uint64, link *rdbexport.Link
 // newRDBExportClient returns the session's connection for an export of the snapshot tx.
 func (c *Ctx) newRDBExportClient(tx *store.Tx) rdbexport.Client {
 	s := c.Session
-	execution := &s.ns.state.execution
+	execution := s.ns.execution
 	// An export's time counts as execution time, except between a call of pause and that of its result.
 	pause := func() (resume func()) {
 		execution.End(c.ex.elapsed())
@@ -225,7 +225,7 @@ func (c *Ctx) newRDBExportClient(tx *store.Tx) rdbexport.Client {
 func (c *Ctx) queueExport(tx *store.Tx) bool {
 	w := c.Session.conn.beginWait(c.ctx, proceed)
 	var turn exectime.Turn
-	c.Session.ns.state.execution.Wait(w.ctx, tx.StoreDone(), &turn)
+	c.Session.ns.execution.Wait(w.ctx, tx.StoreDone(), &turn)
 	defer turn.End() // An export holds no turn while it runs, because it also waits for its client.
 	_ = c.Session.conn.endWait(w, nil)
 	return turn.Held()

@@ -98,6 +98,7 @@ func (c *Ctx) bindSession(s *Session) {
 	c.Sequence = &s.sequence
 	c.Bounded, c.Longest, c.Format = s.ns.restrictions != nil, s.ns.restrictions.valueBytesMax(), s.ns.format
 	c.Internal, c.AllSlots = s.kind.has(servesOperator), !s.ns.sharded
+	c.Exempt = s.isExempt()
 }
 
 // Fail writes err as the command's only reply. ErrorText determines the text.

@@ -42,7 +42,7 @@ func (e *Executor) executeStandalone(ctx context.Context, s *Session, handle Sto
 	e.failWaitIfWritesLost(s, p, part.replyStart)
 	p.end = s.Out.Len()
 	now := e.elapsed()
-	s.ns.state.measureStandalone(s.kind, p, now-began, now)
+	measureStandalone(s.ns.execution, s.kind, p, now-began, now)
 	e.stats.recordSessionCommands(&part, now-began)
 }
 

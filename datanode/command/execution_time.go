@@ -56,7 +56,7 @@ func (s *Session) takesTurns() bool {
 	if s.batcher.planning || s.turn.diskBound != nil {
 		return false
 	}
-	return s.ns.state != nil && s.ns.state.execution.Contended()
+	return s.ns.execution != nil && s.ns.execution.Contended()
 }
 
 // sessionTurn is a session's turn, and what its last batch on a goroutine says about its need for the next one.
@@ -99,7 +99,7 @@ func (s *Session) needsTurn(plan []planned, cmds []redcon.Command) bool {
 	if s.request.long || s.isExec(&plan[0]) {
 		return true
 	}
-	if s.turn.cutShort && s.ns.state.execution.Contended() {
+	if s.turn.cutShort && s.ns.execution.Contended() {
 		return true
 	}
 	if s.fixedCommand != nil { // Its results are outside the reply buffer, so it can't be undone.
@@ -132,12 +132,12 @@ func (s *Session) runsWithoutTurn() bool {
 
 // addExecutionTime counts work that has ended at now. An operator's request adds no debt: the limit doesn't slow it down, so its debt
 // would stop the tenant's clients for many times its duration.
-func (st *namespaceState) addExecutionTime(by sessionKind, took, now time.Duration) {
+func addExecutionTime(execution *exectime.Meter, by sessionKind, took, now time.Duration) {
 	if by.has(ignoresExecutionLimit) {
-		st.counters.Add(stats.ExecutionNanos, uint64(max(took, 0)))
+		execution.Counters.Add(stats.ExecutionNanos, uint64(max(took, 0)))
 		return
 	}
-	st.execution.Add(took, now)
+	execution.Add(took, now)
 }
 
 // batchTimeIsUp reports whether a pipeline's batch must end because its session takes turns.
@@ -148,19 +148,19 @@ func (sc *scratch) batchTimeIsUp() bool {
 // observeSlowCall records the latency of a call that took at least ownLatencyMin. The calls of a script, and those that serve
 // blocked clients, are part of another command.
 func (c *Ctx) observeSlowCall(took time.Duration) {
-	if st := c.Session.ns.state; st != nil && c.scratch != nil && !c.Scripted && c.waiter == nil {
-		st.execution.Observe(took, 1)
+	if execution := c.Session.ns.execution; execution != nil && c.scratch != nil && !c.Scripted && c.waiter == nil {
+		execution.Observe(took, 1)
 		c.scratch.timing.slowCalls++
 		c.scratch.timing.slowTime += took
 	}
 }
 
 // measureStandalone counts the time of a command that has run outside a batch. EXEC's batch has counted itself, and a command
-// that waits for another process does little else. st is nil before the session has authenticated.
-func (st *namespaceState) measureStandalone(by sessionKind, p *planned, took, now time.Duration) {
-	if st != nil && p.kind == kindStandalone && p.flags&family.FlagNetwork == 0 && !p.cmd.isExec() {
-		st.addExecutionTime(by, took, now)
-		st.execution.Observe(took, 1)
+// that waits for another process does little else. execution is nil before the session has authenticated.
+func measureStandalone(execution *exectime.Meter, by sessionKind, p *planned, took, now time.Duration) {
+	if execution != nil && p.kind == kindStandalone && p.flags&family.FlagNetwork == 0 && !p.cmd.isExec() {
+		addExecutionTime(execution, by, took, now)
+		execution.Observe(took, 1)
 	}
 }
 
@@ -196,13 +196,13 @@ func (e *Executor) delayForExecutionLimit(s *Session, handle StoreHandle, plan [
 	case s.passesExecutionLimit():
 		return len(plan)
 	}
-	st := s.ns.state
+	st, execution := s.ns.state, s.ns.execution
 	var turn *exectime.Turn
 	if !s.batcher.planning && s.needsTurn(plan, cmds) {
 		turn = &s.turn.Turn
 	}
-	st.execution.SetLimit(s.ns.restrictions.executionLimit())
-	verdict := st.execution.Admit(turn)
+	execution.SetLimit(s.ns.restrictions.executionLimit())
+	verdict := execution.Admit(turn)
 	if verdict == exectime.Admitted {
 		return len(plan)
 	}
@@ -210,7 +210,7 @@ func (e *Executor) delayForExecutionLimit(s *Session, handle StoreHandle, plan [
 		return free
 	}
 	// A tenant in debt must be able to find and close the connections that cause it.
-	if plan[0].cmd.has(family.TraitUrgent) && st.execution.AdmitUrgent() {
+	if plan[0].cmd.has(family.TraitUrgent) && execution.AdmitUrgent() {
 		return 1
 	}
 	reason := waitExecution
@@ -230,7 +230,7 @@ func (e *Executor) delayForExecutionLimit(s *Session, handle StoreHandle, plan [
 	}
 	s.outcome = outcome{reason: reason, until: func(ctx context.Context) error {
 		began := e.elapsed()
-		st.execution.Wait(ctx, changed, &s.turn.Turn)
+		execution.Wait(ctx, changed, &s.turn.Turn)
 		if reason == waitExecution && e.elapsed()-began >= limitedWaitMin {
 			st.countAsDelayed(&s.request)
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/command/internal/rdbexport"
 	"github.com/atolldb/atoll/datanode/command/internal/sentinel"
+	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/internal/readbarrier"
 	"github.com/atolldb/atoll/datanode/internal/scriptsync"
@@ -57,6 +58,7 @@ type Executor struct {
 	multiShard        sync.Pool // Of *multiShardBatch.
 	budget            *budget.Node
 	shares            exectime.Shares
+	exemptExecution   exectime.Meter // Of all exempt sessions (exemption.go). It has no limit.
 	cursors           cursorTables
 	longCursors       browse.Cursors
 	eviction          *eviction.Worker
@@ -150,6 +152,7 @@ func NewExecutor(c Config) *Executor {
 	e.initPushes()
 	e.stats.init(len(e.table.list), &c, &e.tunables, e.started)
 	e.stats.namespaces.init(e)
+	e.exemptExecution = exectime.Meter{Counters: new(stats.Namespace), Clock: e.elapsed, Processors: e.stats.processors, Shares: &e.shares}
 	if c.ScriptSync != nil {
 		e.scriptSync = c.ScriptSync
 		e.scriptSync.Attach(nodeScripts{&e.stats.namespaces})

@@ -34,11 +34,11 @@ type Handoff struct {
 	// Commands have not been executed. Their arguments may point into the connection's buffer.
 	Commands []redcon.Command
 
-	namespace *namespaceState
+	proxies *atomic.Int64 // The namespace's counter that includes the connection.
 }
 
 // Release stops counting the connection among its namespace's proxies. Call it once, when the connection ends.
-func (h *Handoff) Release() { h.namespace.proxies.Add(-1) }
+func (h *Handoff) Release() { h.proxies.Add(-1) }
 
 // handoffState is a session's part in handoffs.
 type handoffState struct {
@@ -104,7 +104,7 @@ func (c *Ctx) routeAuth(v *tenant.View, g tenant.Grant) bool {
 		return true
 	case stays:
 		c.Fail(errHandoffBound)
-	case c.ex.proxiesAtLimit(v, g.NamespaceID):
+	case c.ex.proxiesAtLimit(v, &g):
 		c.Fail(errLimitConns)
 	default:
 		s.handOffTo(g)
@@ -114,9 +114,9 @@ func (c *Ctx) routeAuth(v *tenant.View, g tenant.Grant) bool {
 
 // proxiesAtLimit reports whether this node proxies as many of a namespace's connections as the namespace may have. The
 // owner's check is not enough: a connection whose AUTH the owner has refused stays a proxy here.
-func (e *Executor) proxiesAtLimit(v *tenant.View, namespace uint64) bool {
-	limit := e.connectionsMax(v, namespace)
-	return limit != 0 && uint64(e.namespaceState(namespace).proxies.Load()) >= limit
+func (e *Executor) proxiesAtLimit(v *tenant.View, g *tenant.Grant) bool {
+	limit := e.connectionsMax(v, g)
+	return limit != 0 && uint64(e.namespaceState(g.NamespaceID).proxyCounter(g).Load()) >= limit
 }
 
 // prepareHandoff records the session's state and its unexecuted commands for TakeHandoff. If the session can't travel,
@@ -152,8 +152,9 @@ func (e *Executor) prepareHandoff(s *Session, grant tenant.Grant, cmds []redcon.
 		state.Queued = uint32(len(s.multi.cmds)) + s.handoff.requeue
 		cmds = slices.Concat(s.multi.cmds, cmds)
 	}
-	s.handoff.ready = &Handoff{Grant: grant, Session: state, Commands: cmds, namespace: e.namespaceState(grant.NamespaceID)}
-	s.handoff.ready.namespace.proxies.Add(1)
+	proxies := e.namespaceState(grant.NamespaceID).proxyCounter(&grant)
+	proxies.Add(1)
+	s.handoff.ready = &Handoff{Grant: grant, Session: state, Commands: cmds, proxies: proxies}
 }
 
 // handoffSnapshot returns the state that the next node needs. The rights of an admin, or of a local client without a token,
@@ -253,7 +254,7 @@ func (e *Executor) ResumeAfterHandoff(s *Session, v *tenant.View, state *atollpb
 		}
 		s.place.pinned = placement.ShardID(state.GetPinnedShard())
 		e.applyGrant(s, v, g)
-		s.ns.countConnection()
+		s.countConnection()
 		e.restoreWritePositions(s, state.GetWrites())
 		s.route.written = state.GetRoutedWrites()
 	}

@@ -32,18 +32,19 @@ type namespaceState struct {
 	root        shardState
 	otherShards sync.Map // Maps a placement.ShardID to its *shardState.
 
-	rates       ratelimit.Namespace
-	delayed     atomic.Int64 // The number of sessions that wait for anything other than keys.
-	proxies     atomic.Int64 // The number of connections that this node hands off, or has handed off, to the owner.
-	forwarded   position.Forwarded
-	long        longscript.List
-	scriptTurns script.Turns
-	hub         pubsub.Hub
-	delivering  sync.RWMutex // Shared by calls of publishAtHome, and locked by a subscriber that leaves this node.
-	masterNames sentinel.Names
-	notify      notifyGate
-	tracking    tracking.Namespace
-	mapVersion  atomic.Uint64 // The last shardMap.version that handleNamespaceMove has seen.
+	rates         ratelimit.Namespace
+	delayed       atomic.Int64 // The number of sessions that wait for anything other than keys.
+	proxies       atomic.Int64 // The number of connections that this node hands off, or has handed off, to the owner.
+	exemptProxies atomic.Int64 // Such connections with an exempt token, which proxies leaves out.
+	forwarded     position.Forwarded
+	long          longscript.List
+	scriptTurns   script.Turns
+	hub           pubsub.Hub
+	delivering    sync.RWMutex // Shared by calls of publishAtHome, and locked by a subscriber that leaves this node.
+	masterNames   sentinel.Names
+	notify        notifyGate
+	tracking      tracking.Namespace
+	mapVersion    atomic.Uint64 // The last shardMap.version that handleNamespaceMove has seen.
 
 	routeVersion    atomic.Uint64 // The last route.MapVersion that invalidateIfRoutesChanged has seen.
 	routedExclusive chan struct{} // Holds a value while a session flushes all shards, or changes their functions.
@@ -56,6 +57,7 @@ type namespaceState struct {
 	mu       sync.Mutex
 	sessions map[*Session]membership
 	admins   int // How many of the sessions are admins.
+	exempt   int // How many of the sessions are exempt.
 	tokens   usagereport.Tokens
 
 	// drained is a read-only record of the namespace whose earlier writes are known to have ended (cmd_changes.go).
@@ -71,8 +73,9 @@ type namespaceMember struct {
 
 // membership describes the credentials with which a session has entered a namespace.
 type membership struct {
-	token string // The token's ID, or empty for none.
-	admin bool
+	token  string // The token's ID, or empty for none.
+	admin  bool
+	exempt bool
 }
 
 // namespaceState returns the state of a namespace, and makes it active.
@@ -94,8 +97,10 @@ func (e *Executor) newNamespaceState(id uint64, code *compiledCode) *namespaceSt
 
 // connectionsMax returns how many connections a namespace may have on this node, or 0 if only max-clients limits them.
 // Without a limit of its own, a tenant leaves an eighth of max-clients to the other tenants, if there are any.
-func (e *Executor) connectionsMax(v *tenant.View, namespace uint64) uint64 {
-	if limit := v.Namespace(namespace).ConnectionsMax(); limit != 0 {
+// That also bounds exempt connections, which the namespace's own limit doesn't.
+func (e *Executor) connectionsMax(v *tenant.View, g *tenant.Grant) uint64 {
+	namespace := g.NamespaceID
+	if limit := v.Namespace(namespace).ConnectionsMax(); limit != 0 && !g.Exempt {
 		return limit
 	}
 	if tenants := v.NamespaceCount() - 1; tenants < 2 || namespace == v.Cluster().GetDefaultNamespaceId() { // Admins are in the default namespace.
@@ -105,11 +110,19 @@ func (e *Executor) connectionsMax(v *tenant.View, namespace uint64) uint64 {
 	return all - all/8
 }
 
+// proxyCounter returns the counter for a proxied connection with the grant g.
+func (st *namespaceState) proxyCounter(g *tenant.Grant) *atomic.Int64 {
+	if g.Exempt {
+		return &st.exemptProxies
+	}
+	return &st.proxies
+}
+
 // join adds the session to a namespace's connections, and removes it from its previous namespace. It returns
 // false if the namespace already has limit connections; 0 means no limit. Forwarded and internal sessions are not
 // counted.
 func (st *namespaceState) join(s *Session, g *tenant.Grant, limit uint64) bool {
-	as := membership{g.TokenID, g.IsAdmin()}
+	as := membership{g.TokenID, g.IsAdmin(), g.Exempt}
 	if !s.kind.has(servesClient) || (s.member.of == st && s.member.as == as) {
 		return true
 	}
@@ -126,16 +139,21 @@ func (st *namespaceState) join(s *Session, g *tenant.Grant, limit uint64) bool {
 
 // addSession registers a session with the namespace. It returns false if the namespace already has limit connections. A
 // session that is already registered keeps its slot even if it changes its token, so no other session can take the slot
-// in between.
+// in between. An exempt session has no such slot.
 func (st *namespaceState) addSession(s *Session, as membership, limit uint64) bool {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	was, in := st.sessions[s]
-	switch {
-	case in:
-		st.removeSession(s, was)
-	case limit != 0 && uint64(len(st.sessions)) >= limit:
+	taken := len(st.sessions)
+	if !as.exempt {
+		taken -= st.exempt
+	}
+	keepsSlot := in && (as.exempt || !was.exempt)
+	if !keepsSlot && limit != 0 && uint64(taken) >= limit {
 		return false
+	}
+	if in {
+		st.removeSession(s, was)
 	}
 	if st.sessions == nil {
 		st.sessions = make(map[*Session]membership)
@@ -143,6 +161,9 @@ func (st *namespaceState) addSession(s *Session, as membership, limit uint64) bo
 	st.sessions[s] = as
 	if as.admin {
 		st.admins++
+	}
+	if as.exempt {
+		st.exempt++
 	}
 	st.tokens.AddSession(as.token, s.activity.lastActiveMS.Load())
 	return true
@@ -167,21 +188,24 @@ func (st *namespaceState) removeSession(s *Session, as membership) {
 	if as.admin {
 		st.admins--
 	}
+	if as.exempt {
+		st.exempt--
+	}
 	st.tokens.RemoveSession(as.token, s.activity.lastActiveMS.Load())
 }
 
-// sessionCount returns the current number of the namespace's sessions.
+// sessionCount returns the current number of the namespace's sessions that are not exempt.
 func (st *namespaceState) sessionCount() int {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	return len(st.sessions)
+	return len(st.sessions) - st.exempt
 }
 
-// tenantSessionCount returns the number of the namespace's sessions that are not admins.
+// tenantSessionCount returns the number of the namespace's sessions that are neither admins nor exempt.
 func (st *namespaceState) tenantSessionCount() int {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	return len(st.sessions) - st.admins
+	return len(st.sessions) - st.admins - st.exempt
 }
 
 // orderedSessions returns the namespace's sessions in the order in which they were opened.

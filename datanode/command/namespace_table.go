@@ -231,7 +231,7 @@ func (t *namespaceTable) forget(st *namespaceState) {
 // isBusy reports whether the namespace has users, or something that ends by itself. now is in Unix nanoseconds.
 func (st *namespaceState) isBusy(now int64) bool {
 	switch {
-	case st.activity.pins.Load() > 0, st.proxies.Load() > 0:
+	case st.activity.pins.Load() > 0, st.proxies.Load() > 0, st.exemptProxies.Load() > 0:
 	case st.usage.AwaitsReport():
 	case st.hub.IsRetaining(), !st.hub.Unused():
 	case st.rates.InDebt(now), !st.execution.IsRested():

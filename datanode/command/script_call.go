@@ -131,7 +131,10 @@ func (c *Ctx) runScript(x *script.Execution) {
 	if c.planned.monitored = c.ex.sessions.monitors.HasMonitorFor(&c.Session.auth.grant); c.planned.monitored {
 		c.ex.addMonitorLine(sc, c.Session, c.planned.cmd, c.Args)
 	}
-	h.hotKeys = c.ex.stats.hotKeys.For(c.Session.auth.grant.NamespaceID).NewPending()
+	h.hotKeys = nil
+	if !c.Session.isExempt() {
+		h.hotKeys = c.ex.stats.hotKeys.For(c.Session.auth.grant.NamespaceID).NewPending()
+	}
 	outermost := !c.Session.multi.running
 	if x.Script.Flags&script.AllowOOM != 0 {
 		sc.margin.allow()

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/exectime"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/command/internal/tracking"
 	"github.com/atolldb/atoll/datanode/store"
@@ -23,7 +24,8 @@ type boundNamespace struct {
 	data         *store.Namespace // Use Session.namespaceIn, which notices a new store.
 	store        *store.Store     // The store that data belongs to.
 	durability   store.Durability
-	restrictions *restrictions           // Nil if the namespace has no limits and is writable.
+	restrictions *restrictions           // Nil if the namespace has no limits and is writable, or if the session is exempt.
+	execution    *exectime.Meter         // The namespace's meter, or that of the node's exempt sessions.
 	notify       keyevent.Classes        // The keyspace events to publish; 0 for none.
 	wantsEvent   func(event string) bool // Reports whether an event is in notify.
 	ignoreSelect bool
@@ -50,8 +52,8 @@ func (b *boundNamespace) homePlacement() *atollpb.Placement {
 
 // countConnection increments the namespace's connection counter, unless this connection was last counted in the same
 // namespace.
-func (b *boundNamespace) countConnection() {
-	if b.countedIn != b.state.id {
+func (s *Session) countConnection() {
+	if b := &s.ns; b.countedIn != b.state.id && !s.isExempt() {
 		b.countedIn = b.state.id
 		b.state.counters.Add(stats.Connections, 1)
 	}
@@ -95,7 +97,7 @@ func (e *Executor) renewGrant(s *Session, v *tenant.View, nowMS int64) bool {
 		}
 		if g, ok := v.AnonymousGrant(); ok && s.Peer.Loopback {
 			e.applyGrant(s, v, g)
-			s.ns.countConnection()
+			s.countConnection()
 		}
 		return true
 	}
@@ -138,10 +140,15 @@ func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 		e.warnOfInvalidRules(v.Token(g.TokenID))
 	}
 	s.auth.grant, s.auth.view = g, v
+	s.ns.execution = &s.ns.state.execution
+	if g.Exempt {
+		s.ns.execution = &e.exemptExecution
+	}
 	ns := v.Namespace(g.NamespaceID)
 	s.ns.configure(ns)
 	s.ns.format, s.ns.clusterMode = v.FormatVersion(), s.usesClusterMode(ns)
 	e.applyPlacement(s, v, ns, entered)
+	s.bindRestrictions()
 	e.sessions.shareGrant(s, g, ns.Name)
 	if tracked != nil { // Tracking goes on, but the client's cache holds keys of the old namespace.
 		s.setTracking(tracked)
@@ -203,6 +210,7 @@ func (s *Session) deauthenticate(now time.Time) {
 	}
 	s.info.grant, s.info.namespace = tenant.Grant{}, ""
 	s.auth.grant, s.auth.view, s.ns.data, s.ns.store, s.ns.state, s.ns.restrictions = tenant.Grant{}, nil, nil, nil, nil, nil
+	s.ns.execution = nil
 	s.writes.clearReadBarrier()
 	s.ns.shards, s.ns.shard, s.ns.sharded = nil, nil, false
 	s.ns.clusterMode, s.replicaReads, s.place.foreign = false, false, false

@@ -13,7 +13,7 @@ import (
 // countShardRefusals counts the part's requests that shards have refused or, in a namespace with one shard, would have refused.
 func (part *batchPart) countShardRefusals() {
 	s := part.session
-	if s.ns.state == nil || s.kind.has(servesOperator) || s.multi.committedOnPrimary() {
+	if s.ns.state == nil || s.kind.has(servesOperator) || s.isExempt() || s.multi.committedOnPrimary() {
 		return
 	}
 	if part.isMulti && !s.ns.sharded {

@@ -148,7 +148,8 @@ func (s *Session) bindShard(shard *activeShard) {
 	if s.ns.shard == nil || s.ns.shard.ID != shard.ID {
 		s.ns.data, s.ns.store = nil, nil
 	}
-	s.ns.shard, s.ns.restrictions, s.place.admission.Placement = shard, shard.restrictions, shard.Placement
+	s.ns.shard, s.place.admission.Placement = shard, shard.Placement
+	s.bindRestrictions()
 }
 
 // tenantOf returns the ID of the namespace that a shard belongs to. The store's callbacks name shards. If the view, which may be

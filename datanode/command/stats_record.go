@@ -62,7 +62,7 @@ func (n *nodeStats) countCommands(s *Session, plan []planned, each time.Duration
 // usageCounters returns the counters of the session's namespace, or nil if the session's commands don't count there.
 // If a replica has forwarded a command, the replica counts it for the namespace.
 func (s *Session) usageCounters() *stats.Namespace {
-	if s.ns.state == nil || !s.kind.has(countsTowardsUsage) {
+	if s.ns.state == nil || !s.countsInUsage() {
 		return nil
 	}
 	return &s.ns.state.counters
@@ -95,7 +95,7 @@ func (s *Session) noteExecuted(last *command, executed int) {
 	if executed == 0 {
 		return
 	}
-	if s.ns.state != nil && !s.kind.has(servesRouter) {
+	if s.ns.state != nil && !s.kind.has(servesRouter) && !s.isExempt() {
 		s.ns.state.counters.Add(stats.Commands, uint64(executed))
 	}
 	if s.activity.lastCommand.Load() != last {
@@ -139,7 +139,7 @@ func (n *nodeStats) countTraffic(s *Session, cmds []redcon.Command, out, free in
 		return
 	}
 	st.usage.MarkForReport()
-	if !s.kind.has(countsTowardsUsage) {
+	if !s.countsInUsage() {
 		return
 	}
 	in := 0

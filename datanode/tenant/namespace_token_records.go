@@ -93,6 +93,7 @@ type Token struct {
 	CreatedMS        int64
 	ModifiedRevision uint64
 	User             string // The name for AUTH name secret, or "".
+	Exempt           bool   // See Grant.Exempt.
 	hash             [hashBytes]byte
 	replacedBy       string               // The id of the token that replaces this token.
 	rules            *tokenRules          // Nil for most tokens.
@@ -217,7 +218,7 @@ func fromToken(m *atollpb.Token) *Token {
 		ID: m.GetId(), NamespaceID: m.GetNamespaceId(), Role: m.GetRole(),
 		Label: m.GetLabel(), ExpiresMS: m.GetExpiresMs(), CreatedMS: m.GetCreatedMs(),
 		ModifiedRevision: m.GetModifiedRevision(), replacedBy: m.GetReplacedBy(), User: m.GetUser(), origin: m.GetOrigin(),
-		firstRevision: m.GetFirstRevision(),
+		firstRevision: m.GetFirstRevision(), Exempt: m.GetExempt(),
 	}
 	if text := m.GetRules(); text != "" {
 		t.rules = &tokenRules{text: text}
@@ -231,7 +232,7 @@ func (t *Token) proto() *atollpb.Token {
 	m := &atollpb.Token{
 		Id: t.ID, NamespaceId: t.NamespaceID, Hash: t.hash[:], Role: t.Role, Label: t.Label,
 		ExpiresMs: t.ExpiresMS, CreatedMs: t.CreatedMS, ModifiedRevision: t.ModifiedRevision,
-		ReplacedBy: t.replacedBy, User: t.User, Origin: t.origin, FirstRevision: t.firstRevision,
+		ReplacedBy: t.replacedBy, User: t.User, Origin: t.origin, FirstRevision: t.firstRevision, Exempt: t.Exempt,
 	}
 	if t.rules != nil {
 		m.Rules = t.rules.text

@@ -17,6 +17,9 @@ type Grant struct {
 	// User is the token's user name, or "" if it has none.
 	User string
 	Role atollpb.Role
+	// Exempt means that the session reads for an operator. Its commands spend none of the namespace's limits, and count neither in
+	// its usage nor as accesses to keys. Such a session can't write.
+	Exempt bool
 	// Rules narrow the role. They are nil if the token has none.
 	Rules *acl.Rules
 	// ExpiresMS is the token's expiry in Unix milliseconds, or 0 if it never expires.

@@ -236,6 +236,7 @@ func (v *View) RenewGrant(g Grant, nowMS int64) (renewed Grant, ok bool) {
 
 func (v *View) grantForToken(t *Token) Grant {
 	g := Grant{NamespaceID: t.NamespaceID, TokenID: t.ID, User: t.User, Role: t.Role, Rules: t.Rules(), ExpiresMS: t.ExpiresMS, hash: t.hash}
+	g.Exempt = t.Exempt && !g.MayWrite()
 	if g.Role == atollpb.Role_ROLE_ADMIN && t.NamespaceID != v.cluster.GetDefaultNamespaceId() {
 		g.Role = atollpb.Role_ROLE_READ_ONLY // Admin tokens exist only in the default namespace.
 	}

@@ -95,7 +95,7 @@ func onData(run func(*Ctx, *dataCall)) func(*Ctx) {
 		}
 		w.Space = datatype.Space{Tx: c.Tx, DB: c.DB, Limits: env.SingleRowLimits(), Buf: &w.buffers, Events: c.Events, Longest: c.Longest, Format: c.Format}
 		if c.Spec.Flags&FlagReadOnly != 0 {
-			w.Looks = &c.Looks
+			w.Looks = c.countedLookups()
 		}
 		run(c, w)
 		c.Tx.ReuseReplacedValues()
@@ -106,11 +106,19 @@ func onData(run func(*Ctx, *dataCall)) func(*Ctx) {
 	}
 }
 
+// countedLookups returns the counts of hits and misses, or nil if the client's lookups don't count.
+func (c *Ctx) countedLookups() *datatype.Lookups {
+	if c.Exempt {
+		return nil
+	}
+	return &c.Looks
+}
+
 // spaceWithHitStats returns a Space whose lookups count as keyspace hits and misses. A write command uses it for the keys that it
 // reads.
 func (w *dataCall) spaceWithHitStats(c *Ctx) datatype.Space {
 	s := w.Space
-	s.Looks = &c.Looks
+	s.Looks = c.countedLookups()
 	return s
 }
 

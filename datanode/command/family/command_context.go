@@ -58,6 +58,8 @@ type Ctx struct {
 
 	// Looks counts the keyspace hits and misses of all commands of the batch.
 	Looks datatype.Lookups
+	// Exempt is true if the client reads for an operator. Its lookups count neither as hits nor as misses.
+	Exempt bool
 	// Events collects the batch's keyspace events. It is nil if the namespace has notifications off.
 	Events *datatype.Events
 	// Limited counts the operations that a limit of the namespace has refused.

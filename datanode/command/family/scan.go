@@ -193,7 +193,9 @@ func (o *scanOptions) scanKeys(c *Ctx, w *dataCall, after []byte) (last []byte) 
 		}
 		match := o.Match(key)
 		if match && o.hasType { // Redis looks the key up to check its type, which counts as a hit.
-			c.Looks.Hits++
+			if looks := c.countedLookups(); looks != nil {
+				looks.Hits++
+			}
 			match = strings.EqualFold(row.Type.Name(), o.ofType)
 		}
 		if o.Tired || match && !c.collectForReply(w, key) {
