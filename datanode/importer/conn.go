@@ -33,7 +33,11 @@ type Conn struct {
 	R *bufio.Reader
 	W *bufio.Writer
 
-	watchdog *watchdog
+	// OnReply, if set, is called for each reply that Do or Pipeline reads, with its command.
+	OnReply func(command []string)
+
+	watchdog     *watchdog
+	askedNoTouch bool
 }
 
 // connBuffer is large, since values are copied through it.
@@ -64,13 +68,28 @@ func (c *Conn) Send(args ...string) error {
 	return err
 }
 
-// Do sends a command, and returns its reply. The context bounds both.
-func (c *Conn) Do(ctx context.Context, args ...string) (any, error) {
-	defer c.bindToContext(ctx)()
-	if err := errors.Join(c.Send(args...), c.W.Flush()); err != nil {
-		return nil, err
+// Do sends a command, and returns its reply. It waits while a rate limit refuses the command. The context bounds all of that.
+func (c *Conn) Do(ctx context.Context, args ...string) (reply any, err error) {
+	read := func(int) (any, error) { return c.ReadReply() }
+	err = c.Pipeline(ctx, [][]string{args}, read, func(_ int, v any, err error) error {
+		reply = v
+		return err
+	})
+	return reply, err
+}
+
+// StopTouching asks the server not to count the connection's reads as accesses for eviction. Only its first call sends a command, and
+// a refusal is no error.
+func (c *Conn) StopTouching(ctx context.Context) error {
+	if c.askedNoTouch {
+		return nil
 	}
-	return c.ReadReply()
+	_, err := c.Do(ctx, "CLIENT", "NO-TOUCH", "ON")
+	if err != nil && !Refused(err) {
+		return err
+	}
+	c.askedNoTouch = true
+	return nil
 }
 
 // bindToContext makes the connection's reads and writes fail when ctx ends, until stop is called.

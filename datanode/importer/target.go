@@ -40,6 +40,8 @@ type Target struct {
 type Config struct {
 	// Dial connects to any data node, and authenticates with a token that may write to the namespace.
 	Dial func(context.Context) (*Conn, error)
+	// ReaderDial, if set, takes the place of Dial for a comparison. Its token only needs to read.
+	ReaderDial func(context.Context) (*Conn, error)
 	// Name distinguishes concurrent imports into one namespace, such as those from the shards of a Redis Cluster. It
 	// has 1 to 128 bytes.
 	Name string
@@ -56,6 +58,14 @@ type Config struct {
 	// stays silent, for which Dial must set its own timeout.
 	Patience time.Duration
 	Log      *slog.Logger
+}
+
+// DialReader opens a connection for a comparison, which reads all keys of the namespace.
+func (c *Config) DialReader(ctx context.Context) (*Conn, error) {
+	if c.ReaderDial != nil {
+		return c.ReaderDial(ctx)
+	}
+	return c.Dial(ctx)
 }
 
 // Counts holds the amounts that were imported.

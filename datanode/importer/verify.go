@@ -60,6 +60,11 @@ func (l *Live) Verify(ctx context.Context, tell func(Difference)) (Verified, err
 	if err != nil {
 		return c.sum, err
 	}
+	if info["atoll_version"] != "" {
+		if err := c.source.conn.StopTouching(ctx); err != nil {
+			return c.sum, fmt.Errorf("the source: %w", err)
+		}
+	}
 	for i, t := range l.Routes.Targets {
 		if err := c.connectShards(t); err != nil {
 			return c.sum, err
@@ -99,7 +104,7 @@ type shardInspector struct {
 }
 
 func (c *comparison) connectShards(t *Target) error {
-	shards, err := ListShards(c.ctx, t.Dial)
+	shards, err := ListShards(c.ctx, t.DialReader)
 	c.targets = make([]shardInspector, len(shards))
 	for i := 0; i < len(shards) && err == nil; i++ {
 		c.targets[i].Shard = shards[i]

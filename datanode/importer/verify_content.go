@@ -12,7 +12,6 @@ import (
 
 	"github.com/atolldb/atoll/datanode/internal/timeseries"
 	"github.com/atolldb/atoll/internal/keytype"
-	"github.com/atolldb/atoll/internal/respclient"
 )
 
 // content is a fingerprint of a key's value. DUMP payloads can't be compared, because their encodings differ between
@@ -65,31 +64,44 @@ func (in *inspector) queueRequest(take func(reply any), args ...string) {
 func (in *inspector) sendQueued(ctx context.Context) error {
 	// Small enough that a write never blocks on a server that is waiting for its replies to be read.
 	const pipelineBytes = 64 << 10
-	defer in.conn.bindToContext(ctx)()
+	read := func(int) (any, error) { return in.conn.ReadReply() }
 	for len(in.queue) > 0 {
-		var text []byte
-		n := 0
-		for ; n < len(in.queue) && len(text) < pipelineBytes && (n == 0 || !in.queue[n-1].large); n++ {
-			text = respclient.AppendCommand(text, in.queue[n].args...)
-		}
-		sent := in.queue[:n]
-		in.queue = in.queue[n:]
-		if _, err := in.conn.W.Write(text); err != nil {
-			return err
-		}
-		if err := in.conn.W.Flush(); err != nil {
-			return err
-		}
-		for _, r := range sent {
-			v, err := in.conn.ReadReply()
-			// These errors mean that the key changed while it was read. The key then differs, and is compared again.
-			if err != nil && !isReply(err, "WRONGTYPE", "NOGROUP", "ERR no such key", "ERR not found", "Existing key has wrong Redis type",
-				"ERR WRONGTYPE", "ERR TSDB: the key", "ERR T-Digest: key") {
-				return fmt.Errorf("%.100q: %w", r.args[:min(len(r.args), 3)], err)
+		var commands [][]string
+		size := 0
+		for _, r := range in.queue {
+			commands = append(commands, r.args)
+			size += commandBytes(r.args)
+			if r.large || size >= pipelineBytes {
+				break
 			}
-			r.take(v)
+		}
+		sent := in.queue[:len(commands)]
+		in.queue = in.queue[len(commands):]
+		err := in.conn.Pipeline(ctx, commands, read, func(i int, reply any, err error) error { return sent[i].handleReply(reply, err) })
+		if err != nil {
+			return err
 		}
 	}
+	return nil
+}
+
+// commandBytes estimates the size of a command in RESP.
+func commandBytes(args []string) int {
+	const framingBytes = 8
+	size := framingBytes
+	for _, arg := range args {
+		size += framingBytes + len(arg)
+	}
+	return size
+}
+
+func (r request) handleReply(reply any, err error) error {
+	// These errors mean that the key changed while it was read. The key then differs, and is compared again.
+	if err != nil && !isReply(err, "WRONGTYPE", "NOGROUP", "ERR no such key", "ERR not found", "Existing key has wrong Redis type",
+		"ERR WRONGTYPE", "ERR TSDB: the key", "ERR T-Digest: key") {
+		return fmt.Errorf("%.100q: %w", r.args[:min(len(r.args), 3)], err)
+	}
+	r.take(reply)
 	return nil
 }
 

@@ -120,9 +120,6 @@ func (s *shard) readBatch(ctx context.Context, r *scan.Reader, keys []string, re
 	r.Target, r.Left = b, b.addLeft
 	defer func() { r.Target, r.Left = nil, nil }() // Otherwise every reader would retain its last batch.
 	err := s.read(ctx, func(c *importer.Conn) error {
-		if b.keys > 0 { // The last attempt may have exceeded a rate limit of the namespace.
-			s.batchKeys = max(1, b.keys/4)
-		}
 		keys = keys[:min(len(keys), s.batchKeys)]
 		*b = batch{db: r.DB, keys: len(keys)}
 		selected, err := s.selectDB(ctx, c, r.DB)

@@ -92,7 +92,7 @@ type comparer struct {
 // CompareDatabase compares the source's database number db with the target's database number to. The connection source must already
 // have selected db. If the source is a cluster node, keys that belong to other nodes are ignored.
 func (c *Comparison) CompareDatabase(ctx context.Context, source *importer.Conn, db int, t *importer.Target, to int) error {
-	shards, err := importer.ListShards(ctx, t.Dial)
+	shards, err := importer.ListShards(ctx, t.DialReader)
 	if err != nil {
 		return err
 	}

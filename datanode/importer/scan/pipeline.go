@@ -3,16 +3,16 @@ package scan
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/atolldb/atoll/datanode/importer"
 )
 
-// Pipeline sends all commands in one batch, and calls fn with each reply. An error reply is passed to fn as a value. If
-// Pipeline returns an error, the connection must be closed.
+// Pipeline sends independent commands in one batch, and calls fn with each reply. An error reply is passed to fn as a value, except
+// that the refusal of a rate limit is waited for. If Pipeline returns an error, the connection must be closed.
 func Pipeline(ctx context.Context, c *importer.Conn, commands [][]string, fn func(i int, v any) error) error {
-	return pipeline(ctx, c, commands, func(i int) error {
-		v, err := reply(c)
+	read := func(int) (any, error) { return c.ReadReply() }
+	return c.Pipeline(ctx, commands, read, func(i int, v any, err error) error {
+		v, err = refusalAsValue(v, err)
 		if err != nil {
 			return err
 		}
@@ -20,31 +20,10 @@ func Pipeline(ctx context.Context, c *importer.Conn, commands [][]string, fn fun
 	})
 }
 
-// reply reads a reply. An error reply is returned as a value.
-func reply(c *importer.Conn) (any, error) {
-	v, err := c.ReadReply()
+// refusalAsValue returns an error reply as the value.
+func refusalAsValue(v any, err error) (any, error) {
 	if e, ok := errors.AsType[importer.ReplyError](err); ok {
 		return e, nil
 	}
 	return v, err
-}
-
-// pipeline sends commands at once, and calls read to take each reply from the connection.
-func pipeline(ctx context.Context, c *importer.Conn, commands [][]string, read func(i int) error) error {
-	ended := context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })
-	defer ended()
-	for _, words := range commands {
-		if err := c.Send(words...); err != nil {
-			return err
-		}
-	}
-	if err := c.W.Flush(); err != nil {
-		return err
-	}
-	for i := range commands {
-		if err := read(i); err != nil {
-			return err
-		}
-	}
-	return nil
 }

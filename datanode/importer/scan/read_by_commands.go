@@ -120,15 +120,23 @@ func (r *Reader) copySimpleValues(ctx context.Context, keys []typed) (changed []
 	var refusal error
 	var hashes []*hash // They wait for the expiries of their fields.
 	held := 0          // bytes of hashes
-	err = pipeline(ctx, r.Conn, commands, func(i int) (err error) {
+	read := func(i int) (any, error) {
+		if i%2 == 0 {
+			return readItems(r.Conn)
+		}
+		return r.Conn.ReadReply()
+	}
+	err = r.Conn.Pipeline(ctx, commands, read, func(i int, reply any, err error) error {
 		k, t := keys[i/2], plainTypes[keys[i/2].kind]
 		if i%2 == 0 {
-			if items, refusal = readItems(r.Conn); refusal != nil && !importer.Refused(refusal) {
+			items, _ = reply.([]string)
+			refusal = err
+			if refusal != nil && !importer.Refused(refusal) {
 				return r.handleCommandError(ctx, t.command, k.key, refusal)
 			}
 			return nil
 		}
-		expiry, err := reply(r.Conn)
+		expiry, err := refusalAsValue(reply, err)
 		switch {
 		case err != nil:
 			return r.handleCommandError(ctx, r.expiryCommand(), k.key, err)

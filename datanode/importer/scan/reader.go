@@ -60,6 +60,7 @@ type Reader struct {
 
 	probed  bool
 	kvrocks bool
+	atoll   bool
 	// The source is a Kvrocks server whose clients may have used BITFIELD. This is always assumed for a replica.
 	bitfields     bool
 	noPending     bool // the source has no XPENDING
@@ -78,7 +79,7 @@ type Reader struct {
 
 // NewAtollReader returns a Reader of all types for a server that is known to be an Atoll. Its connection may be pinned to a shard.
 func NewAtollReader(db int, now func() time.Time) *Reader {
-	return &Reader{DB: db, Now: now, Modules: true, Series: true, SortedInts: true, probed: true, defaults: &seriesinfo.Defaults{Known: true}}
+	return &Reader{DB: db, Now: now, Modules: true, Series: true, SortedInts: true, probed: true, atoll: true, defaults: &seriesinfo.Defaults{Known: true}}
 }
 
 const (
@@ -118,6 +119,7 @@ func (r *Reader) detectServerKind(ctx context.Context) error {
 		return err
 	}
 	r.probed, r.kvrocks, r.Relative = true, info.IsKvrocks(), r.Relative || err != nil && !elsewhere(err)
+	r.atoll = info.IsAtoll()
 	r.bitfields = r.kvrocks && (info.callCount("bitfield") > 0 || info.IsReplica())
 	return nil
 }
@@ -127,6 +129,11 @@ func (r *Reader) detectServerKind(ctx context.Context) error {
 func (r *Reader) CopyKeys(ctx context.Context, keys []string) error {
 	if err := r.detectServerKind(ctx); err != nil {
 		return err
+	}
+	if r.atoll {
+		if err := r.Conn.StopTouching(ctx); err != nil {
+			return err
+		}
 	}
 	keys, err := r.dropMalformed(ctx, slices.DeleteFunc(slices.Clone(keys), importer.IsExportKey))
 	if err != nil {

@@ -72,8 +72,9 @@ func (r *Reader) dropMalformed(ctx context.Context, keys []string) (others []str
 
 // pipelineKeys is like Pipeline, for commands whose first argument is a key. An error from reading a reply is attributed to that key.
 func (r *Reader) pipelineKeys(ctx context.Context, commands [][]string, fn func(i int, v any) error) error {
-	return pipeline(ctx, r.Conn, commands, func(i int) error {
-		v, err := reply(r.Conn)
+	read := func(int) (any, error) { return r.Conn.ReadReply() }
+	return r.Conn.Pipeline(ctx, commands, read, func(i int, v any, err error) error {
+		v, err = refusalAsValue(v, err)
 		if err != nil {
 			return r.handleCommandError(ctx, commands[i][0], commands[i][1], err)
 		}
