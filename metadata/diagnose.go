@@ -81,11 +81,31 @@ func (n *Node) reportsWithUsage(ctx context.Context, state *raftfsm.State) ([]co
 			uses[r.NodeId] = append(uses[r.NodeId], r.NamespaceUses...)
 		}
 	}
+	tokenUses, err := n.tokenUsesByNode(ctx, diagnosis.ExportedNamespaces(state))
+	if err != nil {
+		return nil, err
+	}
 	for i, r := range reports {
 		reports[i].NodeReport = proto.CloneOf(r.NodeReport) // on the leader, the original is shared with the controller
 		reports[i].NamespaceUses = uses[r.NodeId]
+		reports[i].TokenUses = tokenUses[r.NodeId]
 	}
 	return reports, nil
+}
+
+// tokenUsesByNode returns what each data node has reported about the tokens of the namespaces.
+func (n *Node) tokenUsesByNode(ctx context.Context, namespaces []uint64) (map[string][]*atollpb.TokenUse, error) {
+	uses := map[string][]*atollpb.TokenUse{}
+	for _, id := range namespaces {
+		reports, err := n.control.Uses(ctx, id)
+		if err != nil {
+			return nil, err
+		}
+		for _, r := range reports {
+			uses[r.NodeId] = append(uses[r.NodeId], r.TokenUses...)
+		}
+	}
+	return uses, nil
 }
 
 // voterHealth asks every metadata node for its health.

@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"encoding/binary"
 
+	"github.com/atolldb/atoll/internal/exportwatch"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/raftfsm/internal/tables"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -37,6 +38,7 @@ const (
 	indexSharded   = "sharded"   // Active namespaces with several shards, by id.
 	indexHash      = "hash"      // of tokens
 	indexTemporary = "temporary" // Temporary tokens, by id.
+	indexExport    = "export"    // The watch tokens of live exports, by id.
 	indexNamespace = "namespace" // of tokens
 	indexRevision  = "revision"  // of requests
 	indexSubject   = "subject"   // Audit records, by each namespace and token that they change.
@@ -106,6 +108,7 @@ func newDB() *tables.DB {
 			fullIndex(indexHash, func(t token) string { return string(t.Hash) }),
 			fullIndex(indexNamespace, func(t token) string { return idKey(t.NamespaceId) + t.Id }),
 			partialIndex(indexTemporary, token.GetId, func(t token) bool { return t.Origin.GetEndsWith() != "" }),
+			partialIndex(indexExport, token.GetId, func(t token) bool { return exportwatch.Is(t.Label, t.Rules) }),
 		},
 		tableRequests: {
 			fullIndex(indexID, func(r *request) string { return r.id }),

@@ -155,6 +155,11 @@ func (r reader) AllTokens() iter.Seq[*atollpb.Token] {
 	return all[*atollpb.Token](r, tableTokens, indexID)
 }
 
+// ExportWatchTokens iterates by id over the tokens that stand for live exports (package exportwatch).
+func (r reader) ExportWatchTokens() iter.Seq[*atollpb.Token] {
+	return all[*atollpb.Token](r, tableTokens, indexExport)
+}
+
 // TokensAfter iterates, by id, over all tokens whose id is greater than after.
 func (r reader) TokensAfter(after string) iter.Seq[*atollpb.Token] {
 	return tables.Above[*atollpb.Token](r.db, tableTokens, indexID, after)

@@ -28,7 +28,7 @@ const listedMax = 20
 type Input struct {
 	Now     time.Time
 	State   *raftfsm.State
-	Reports []control.Report               // of every data node, with usage for the namespaces that Watched returns, and the sharded ones
+	Reports []control.Report               // of every data node, with usage for the namespaces that Watched returns, and the sharded ones, and with the token uses of ExportedNamespaces
 	Groups  map[uint32]*control.GroupState // a group is missing if the leader could not be asked about it
 	Voters  []Voter
 	Behind  []control.Behind // nodes that keep the cluster from raising its format version
@@ -77,6 +77,7 @@ func Find(in Input) []adminapi.ClusterProblem {
 	f.checkBackups()
 	f.checkZones()
 	f.checkNamespaces()
+	f.checkExports()
 	f.checkShards()
 	f.checkLostChanges()
 	f.checkMoves()
