@@ -40,7 +40,9 @@ type Config struct {
 	Freeze func(context.Context) error
 	// VerifyAtEnd lets an export finish only if a comparison finds no difference.
 	VerifyAtEnd bool
-	Log         *slog.Logger
+	// BeforeWriting, if set, is called once Run has passed its checks.
+	BeforeWriting func(context.Context)
+	Log           *slog.Logger
 }
 
 // Result says what an export has done. After an error, it has what was known by then.
@@ -175,6 +177,9 @@ func (e *Export) Run(ctx context.Context) (Result, error) {
 		err := e.check(ctx, t)
 		if report := t.definitions.report; err == nil && len(report) > 0 && !e.LeaveOut {
 			return errLeftOut(slices.Concat(report[0].Names, []string{""})[0], report[0].Kind)
+		}
+		if err == nil && e.BeforeWriting != nil {
+			e.BeforeWriting(ctx)
 		}
 		if err == nil {
 			err = e.followAndFinish(ctx, t)

@@ -42,6 +42,29 @@ func NewTemporaryToken(ctx context.Context, admin *adminapi.Client, namespace, r
 	return &TemporaryToken{reply.Token, admin}, nil
 }
 
+// NewReaderToken is NewTemporaryToken for a command that only reads. The token is exempt from the namespace's limits if possible.
+func NewReaderToken(ctx context.Context, admin *adminapi.Client, namespace, label string) (*TemporaryToken, error) {
+	request := adminapi.CreateToken{Role: "read-only", Label: label, ExpiresAt: new(time.Now().Add(TemporaryTTLMax))}
+	token, err := CreateExemptIfAllowed(ctx, admin, namespace, request)
+	if err != nil {
+		return nil, err
+	}
+	return &TemporaryToken{token, admin}, nil
+}
+
+// CreateExemptIfAllowed creates a read-only token, and waits for the data nodes to apply it. The token is exempt from the namespace's
+// limits, unless the caller may not grant that, or the cluster doesn't support it yet.
+func CreateExemptIfAllowed(ctx context.Context, admin *adminapi.Client, namespace string, request adminapi.CreateToken) (adminapi.CreatedToken, error) {
+	request.Exempt = true
+	reply, err := admin.CreateToken(ctx, namespace, request, WithNewKey(), adminapi.WaitApplied(TemporaryWait))
+	// An earlier release calls the unknown field invalid.
+	if HasCode(err, adminapi.CodeForbidden) || HasCode(err, adminapi.CodeUpgradePending) || HasCode(err, adminapi.CodeInvalid) {
+		request.Exempt = false
+		reply, err = admin.CreateToken(ctx, namespace, request, WithNewKey(), adminapi.WaitApplied(TemporaryWait))
+	}
+	return reply.Token, err
+}
+
 // Revoke revokes the token, even if ctx has ended. It then removes the namespace's expired temporary tokens, which
 // killed CLI commands have left behind.
 func (t *TemporaryToken) Revoke(ctx context.Context) error {

@@ -14,6 +14,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/internal/exportwatch"
 	"github.com/atolldb/atoll/internal/setting"
 	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -59,6 +60,7 @@ func (d *namespaceSpec) tokens() []tokenSpec {
 type tokenSpec struct {
 	ID      string      `yaml:"id,omitempty"`
 	Role    string      `yaml:"role,omitempty"`
+	Exempt  bool        `yaml:"exempt,omitempty"`
 	Label   *string     `yaml:"label,omitempty"`
 	Rules   *string     `yaml:"rules,omitempty"`
 	User    *string     `yaml:"user,omitempty"`
@@ -189,10 +191,10 @@ func expiryOf(t adminapi.Token) expirySpec {
 	return expirySpec{*t.ExpiresAt}
 }
 
-// isTenantToken reports whether a token belongs in a manifest. That excludes admin API tokens, and the temporary tokens
-// that CLI commands create for their own use.
+// isTenantToken reports whether a token belongs in a manifest. That excludes admin API tokens, and the tokens that CLI
+// commands create for their own use.
 func isTenantToken(t adminapi.Token) bool {
-	return isTenantRole(t.Role) && !cli.IsTemporary(t)
+	return isTenantRole(t.Role) && !cli.IsTemporary(t) && !exportwatch.Is(t.Label, t.Rules)
 }
 
 func isTenantRole(role string) bool {
@@ -223,7 +225,7 @@ func specOf(n adminapi.Namespace, tokens []adminapi.Token, now time.Time) namesp
 	}
 	for _, t := range tokens {
 		if isTenantToken(t) && !cli.Expired(t, now) {
-			list = append(list, tokenSpec{ID: t.ID, Role: t.Role, Label: &t.Label, Rules: nilIfEmpty(t.Rules), User: nilIfEmpty(t.User), Expires: new(expiryOf(t)), Hash: t.Hash})
+			list = append(list, tokenSpec{ID: t.ID, Role: t.Role, Exempt: t.Exempt, Label: &t.Label, Rules: nilIfEmpty(t.Rules), User: nilIfEmpty(t.User), Expires: new(expiryOf(t)), Hash: t.Hash})
 		}
 	}
 	var shards *int

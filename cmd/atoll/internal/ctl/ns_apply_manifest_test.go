@@ -99,7 +99,7 @@ func TestEverySettingIsDeclared(t *testing.T) {
 	}
 
 	blank := adminapi.Namespace{Name: n.Name, State: adminapi.StateActive, Durability: "async"}
-	existing.byNamespace[n.Name] = []adminapi.Token{{ID: token.ID, Role: token.Role}}
+	existing.byNamespace[n.Name] = []adminapi.Token{{ID: token.ID, Role: token.Role, Exempt: token.Exempt}}
 	steps, err := diffNamespaces(d, []adminapi.Namespace{blank}, existing)
 	if err != nil || len(steps) != 1 || steps[0].update == nil || len(steps[0].tokens) != 1 || steps[0].tokens[0].update == nil {
 		t.Fatalf("%+v, %v", steps, err)

@@ -90,6 +90,9 @@ func (t *tokenSpec) describeRestrictions(s *applyStep, create *adminapi.CreateTo
 	if t.Rules != nil {
 		s.addChangef("token %s rules: %q", t.name(), strings.Join(strings.Fields(create.Rules), " "))
 	}
+	if create.Exempt {
+		s.addChangef("token %s is exempt from the namespace's limits", t.name())
+	}
 	if create.User != "" {
 		s.addChangef("token %s user: %q", t.name(), create.User)
 	}
@@ -105,7 +108,7 @@ func (t *tokenSpec) matches(have adminapi.Token, now time.Time) bool {
 }
 
 func (t *tokenSpec) createRequest(now time.Time) *adminapi.CreateToken {
-	c := &adminapi.CreateToken{ID: t.ID, Hash: t.Hash, Role: t.Role, Secret: t.secret, AllowShort: t.AllowShort}
+	c := &adminapi.CreateToken{ID: t.ID, Hash: t.Hash, Role: t.Role, Exempt: t.Exempt, Secret: t.secret, AllowShort: t.AllowShort}
 	if c.Secret != "" && c.ID == "" {
 		c.ID = newTokenID()
 	}
@@ -136,6 +139,9 @@ func (t *tokenSpec) expiryFromTTL(now time.Time) expirySpec {
 func (t *tokenSpec) addUpdate(s *applyStep, have adminapi.Token, now time.Time) error {
 	if t.Role != "" && t.Role != have.Role {
 		return fmt.Errorf("token %s is %s, and its role can't be changed: declare a new token instead", have.ID, have.Role)
+	}
+	if t.Exempt && !have.Exempt {
+		return fmt.Errorf("token %s isn't exempt, and that can't be changed: declare a new token instead", have.ID)
 	}
 	if have.ReplacedBy != "" {
 		return nil

@@ -24,12 +24,14 @@ func TokenCommand(p *cli.Program) *cobra.Command {
 
 func tokenCreate(p *cli.Program) *cobra.Command {
 	var flags tokenFlags
+	var exempt bool
 	c := adminCommand(p, "create NAMESPACE", "Create a token; its secret is shown only once", cobra.ExactArgs(1), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
 			in, err := flags.tokenRequest(a)
 			if err != nil {
 				return err
 			}
+			in.Exempt = exempt
 			out, err := a.client.CreateToken(ctx, args[0], in, a.requestOptions()...)
 			if err != nil {
 				return err
@@ -39,6 +41,7 @@ func tokenCreate(p *cli.Program) *cobra.Command {
 			return a.print(out, secretTable(out.Token))
 		})
 	flags.register(c.Flags(), "label")
+	c.Flags().BoolVar(&exempt, "exempt", false, "with --role read-only, for an operator's tool: its reads spend none of the namespace's limits, and don't count as accesses")
 	return c
 }
 
@@ -82,7 +85,11 @@ func tokenTable(list []adminapi.Token) *cli.Table {
 		t.Header, t.TerminalColumns = append(t.Header, "USER", "RULES"), 2
 	}
 	for _, token := range list {
-		row := []any{token.ID, token.Role, token.Label, token.CreatedAt, timeOr(token.LastUsedAt, ""), token.Connections,
+		role := token.Role
+		if token.Exempt {
+			role += ",exempt"
+		}
+		row := []any{token.ID, role, token.Label, token.CreatedAt, timeOr(token.LastUsedAt, ""), token.Connections,
 			timeOr(token.ExpiresAt, "never"), token.ReplacedBy, token.User, token.Rules}
 		t.Add(row[:len(t.Header)]...)
 	}

@@ -23,12 +23,18 @@ type destination struct {
 	namespace string
 	token     string
 	admin     *adminapi.Client
-	exporting bool                // Temporary tokens are read-only.
+	exporting bool                // The connections only read. See dialReader.
+	ofImport  bool                // The connections read for the comparison of an import.
 	mu        sync.Mutex          // The shards of a source connect concurrently.
 	temporary *cli.TemporaryToken // Set if dial has created a token.
 	// id is the namespace's id, or 0 before the first login. An import may run for days, so its namespace may be renamed,
 	// and another one may take the name.
 	id uint64
+
+	dialed    bool         // A reader has begun its first connection.
+	hasAdmin  bool         // admin has an admin's token, although token is the tenant's.
+	comparing *destination // Made by dialComparer.
+	watch     exportWatch
 }
 
 // connectAdmin is cli.ConnectAdmin for an import, which may run for longer than a sign-in lasts.
@@ -54,8 +60,19 @@ func (d *destination) dialWithoutAuth(ctx context.Context) (*importer.Conn, erro
 // dial connects to a data node and authenticates in the namespace. An admin token is valid only in the default
 // namespace, so for any other namespace dial creates a temporary token.
 func (d *destination) dial(ctx context.Context) (*importer.Conn, error) {
+	if d.exporting {
+		return d.dialReader(ctx)
+	}
+	return d.dialAndLogIn(ctx)
+}
+
+func (d *destination) dialAndLogIn(ctx context.Context) (*importer.Conn, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if d.exporting && !d.dialed && d.temporary == nil {
+		d.dialed = true
+		d.adoptToken(exemptTokenForDefault(ctx, d.admin, d.namespace, d.token, d.tokenLabel()))
+	}
 	for made := false; ; made = true {
 		if !cli.IsOnlyForAPI(d.token) {
 			c, err := d.dialWithoutAuth(ctx)
@@ -99,21 +116,35 @@ func (d *destination) login(ctx context.Context, c *importer.Conn) error {
 	return nil
 }
 
-func (d *destination) createToken(ctx context.Context) error {
+func (d *destination) createToken(ctx context.Context) (err error) {
 	if d.id != 0 {
 		if _, err := d.lookUpNamespace(ctx); err != nil {
 			return err
 		}
 	}
-	role, label := "", cli.LabelImport
+	var token *cli.TemporaryToken
 	if d.exporting {
-		role, label = "read-only", cli.LabelExport
+		token, err = cli.NewReaderToken(ctx, d.admin, d.namespace, d.tokenLabel())
+	} else {
+		token, err = cli.NewTemporaryToken(ctx, d.admin, d.namespace, "", d.tokenLabel(), cli.TemporaryTTLMax)
 	}
-	token, err := cli.NewTemporaryToken(ctx, d.admin, d.namespace, role, label, cli.TemporaryTTLMax)
-	if err == nil {
-		d.token, d.temporary = token.Secret, token
-	}
+	d.adoptToken(token)
 	return err
+}
+
+func (d *destination) tokenLabel() string {
+	if d.exporting && !d.ofImport {
+		return cli.LabelExport
+	}
+	return cli.LabelImport
+}
+
+// adoptToken makes later connections use the token, unless it is nil.
+func (d *destination) adoptToken(token *cli.TemporaryToken) {
+	if token != nil {
+		d.token = token.Secret
+		d.temporary = token
+	}
 }
 
 // lookUpNamespace finds the namespace of the first login in the admin API, and updates its name. It must not run concurrently with
@@ -137,6 +168,10 @@ func (d *destination) lookUpNamespace(ctx context.Context) (adminapi.Namespace, 
 }
 
 func (d *destination) close(ctx context.Context) {
+	d.watch.stop()
+	if d.comparing != nil {
+		d.comparing.close(ctx)
+	}
 	if d.temporary != nil {
 		_ = d.temporary.Revoke(ctx) // If this fails, the token expires.
 	}

@@ -285,7 +285,26 @@ func (e *export) dial(ctx context.Context) (*importer.Conn, error) {
 		if err := e.createTemporaryToken(ctx); err != nil {
 			return nil, err
 		}
+	} else if isDefaultNamespace(e.namespace) && !e.loggedIn {
+		e.tryExemptToken(ctx)
 	}
+	return dialWhenAdmitted(ctx, e.dialAndLogIn)
+}
+
+// tryExemptToken replaces an admin token for an export of the default namespace.
+func (e *export) tryExemptToken(ctx context.Context) {
+	admin, err := cli.NewAdminClient(e.Config, e.token)
+	if err != nil {
+		return
+	}
+	e.admin = admin
+	e.tempToken = exemptTokenForDefault(ctx, admin, e.namespace, e.token, cli.LabelExport)
+	if e.tempToken != nil {
+		e.token = e.tempToken.Secret
+	}
+}
+
+func (e *export) dialAndLogIn(ctx context.Context) (*importer.Conn, error) {
 	for {
 		raw, err := cli.DialTrusted(ctx, e.Config)
 		if err != nil {
@@ -314,7 +333,7 @@ func (e *export) createTemporaryToken(ctx context.Context) (err error) {
 	if e.admin, err = cli.NewAdminClient(e.Config, e.token); err != nil {
 		return err
 	}
-	if e.tempToken, err = cli.NewTemporaryToken(ctx, e.admin, e.namespace, "read-only", cli.LabelExport, cli.TemporaryTTLMax); err != nil {
+	if e.tempToken, err = cli.NewReaderToken(ctx, e.admin, e.namespace, cli.LabelExport); err != nil {
 		return fmt.Errorf("the token doesn't belong to %s, and using it as an admin token to create a temporary token for that namespace failed: %w", e.namespace, err)
 	}
 	e.token = e.tempToken.Secret

@@ -8,7 +8,6 @@ import (
 	"io"
 	"strings"
 
-	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/datanode/rdb"
 )
@@ -44,13 +43,13 @@ func (j *rdbJoiner) requestFile(ctx context.Context, c *importer.Conn) (io.Reade
 	if _, err := c.Do(ctx, options...); err != nil {
 		return nil, err
 	}
-	line, err := cli.AskRESP(c, c.R, "SYNC")
+	line, err := sendSync(ctx, c)
 	if err != nil {
 		return nil, err
 	}
 	mark, marked := strings.CutPrefix(line, "$EOF:")
 	if !marked {
-		return nil, errors.New(strings.TrimPrefix(line, "-"))
+		return nil, fmt.Errorf("unexpected reply to SYNC: %.100q", line)
 	}
 	header, version := make([]byte, rdbHeaderBytes), 0
 	if _, err = io.ReadFull(c.R, header); err == nil {
@@ -67,6 +66,19 @@ func (j *rdbJoiner) requestFile(ctx context.Context, c *importer.Conn) (io.Reade
 	}
 	j.mark, j.held = []byte(mark), nil
 	return io.MultiReader(bytes.NewReader(header), io.TeeReader(c.R, j)), nil
+}
+
+// sendSync sends SYNC, and returns the line that precedes the file.
+func sendSync(ctx context.Context, c *importer.Conn) (line string, err error) {
+	read := func(int) (_ any, err error) {
+		line, err = c.ReadLine()
+		if refusal, refused := strings.CutPrefix(line, "-"); refused && err == nil {
+			return nil, importer.ReplyError(refusal)
+		}
+		return nil, err
+	}
+	err = c.Pipeline(ctx, [][]string{{"SYNC"}}, read, func(_ int, _ any, err error) error { return err })
+	return line, err
 }
 
 func (j *rdbJoiner) Write(b []byte) (int, error) {

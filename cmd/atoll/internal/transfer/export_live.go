@@ -95,8 +95,9 @@ func exportLive(ctx context.Context, p *cli.Program, c *config.Config, f *liveEx
 	}
 	return l.run(ctx, &datanode.Export{Config: datanode.ExportConfig{
 		Dial: l.source.dial, To: to, Replace: f.replace, LeaveOut: f.leaveOut, NoIndexes: noIndexes, Finish: f.finish, VerifyAtEnd: f.verify,
-		Freeze: func(ctx context.Context) error { return l.setReadOnly(ctx, false) },
-		Log:    slog.New(slog.NewTextHandler(p.Stderr, nil)),
+		Freeze:        func(ctx context.Context) error { return l.setReadOnly(ctx, false) },
+		BeforeWriting: func(ctx context.Context) { l.warn(l.source.watchExport(ctx, to.Host)) },
+		Log:           slog.New(slog.NewTextHandler(p.Stderr, nil)),
 	}})
 }
 
@@ -172,7 +173,17 @@ func (l *liveExport) run(ctx context.Context, e *datanode.Export) error {
 	if ctx.Err() != nil && errors.Is(err, context.Cause(ctx)) {
 		err = errExportInterrupted
 	}
+	onPurpose := err == nil || errors.Is(err, errExportInterrupted) || errors.Is(err, datanode.ErrExportSuperseded)
+	if writes := !l.flags.dryRun && (l.flags.finish || !l.flags.verify); writes && onPurpose {
+		l.warn(l.source.unwatchExport(ctx, e.To.Host))
+	}
 	return conclude(result, err)
+}
+
+func (l *liveExport) warn(err error) {
+	if err != nil {
+		fmt.Fprintln(l.Stderr, "atoll:", err)
+	}
 }
 
 // errExportInterrupted is the result of an export that a signal has stopped.

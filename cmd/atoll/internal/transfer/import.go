@@ -171,7 +171,7 @@ func importFrom(ctx context.Context, p *cli.Program, c *config.Config, f *import
 		d := &destination{Config: c, namespace: name, token: token, admin: admin}
 		defer d.close(ctx)
 		destinations = append(destinations, d)
-		l.Routes.Targets = append(l.Routes.Targets, &importer.Target{Config: importer.Config{Dial: d.dial, Name: "live", Replace: f.replace, Refused: left.handlerFor(name), Log: log}})
+		l.Routes.Targets = append(l.Routes.Targets, &importer.Target{Config: importer.Config{Dial: d.dial, ReaderDial: d.dialComparer, Name: "live", Replace: f.replace, Refused: left.handlerFor(name), Log: log}})
 	}
 	server := &source
 	switch {

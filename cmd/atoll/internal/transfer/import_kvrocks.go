@@ -220,11 +220,11 @@ func (k *kvrocksRun) selectNamespaces(ctx context.Context, server *kvrocks.Serve
 
 func (k *kvrocksRun) newMigration(n kvrocks.Namespace, to string) *migration {
 	m := &migration{from: n, to: to, newToken: slices.Contains(k.flags.newTokens, n.Name)}
-	m.destination = &destination{Config: k.config, namespace: to, token: n.Token, admin: k.admin}
+	m.destination = &destination{Config: k.config, namespace: to, token: n.Token, admin: k.admin, hasAdmin: true}
 	if m.newToken || n.Token == "" || to == kvrocks.Default {
 		m.token = k.token
 	}
-	m.target = &importer.Target{Config: importer.Config{Name: kvrocksImport, Dial: m.dial, Refused: k.left.handlerFor(to), Log: k.source.Log}}
+	m.target = &importer.Target{Config: importer.Config{Name: kvrocksImport, Dial: m.dial, ReaderDial: m.dialComparer, Refused: k.left.handlerFor(to), Log: k.source.Log}}
 	k.known[n.Name] = m
 	return m
 }
