@@ -91,6 +91,7 @@ func conditions() []condition {
 			refuses:  func(c *cell) bool { return c.route.standby && c.form.writes },
 			failures: append(slices.Clone(lostContact), "-READONLY this node can't reach", "-API "+adminapi.CodeNoLeader)},
 		{name: "counting hot keys", begin: countHotKeys},
+		{name: "read by an operator", begin: dumpBeyondTheLimit},
 		{name: "exported", needsRealTime: true, begin: finishExport, failures: []string{"-NSREADONLY "}, refuses: writes},
 	}
 }
