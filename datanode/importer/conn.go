@@ -33,11 +33,16 @@ type Conn struct {
 	R *bufio.Reader
 	W *bufio.Writer
 
-	// OnReply, if set, is called for each reply that Do or Pipeline reads, with its command.
-	OnReply func(command []string)
+	// Observer may be nil.
+	Observer ReplyObserver
 
 	watchdog     *watchdog
 	askedNoTouch bool
+}
+
+// ReplyObserver is told of each reply that Do or Pipeline reads.
+type ReplyObserver interface {
+	NoteReply(command []string)
 }
 
 // connBuffer is large, since values are copied through it.

@@ -85,8 +85,8 @@ func (p *pipeline) runRound(window int) (answered, refused int, err error) {
 			}
 			return 0, 0, err
 		}
-		if p.conn.OnReply != nil {
-			p.conn.OnReply(p.commands[i])
+		if p.conn.Observer != nil {
+			p.conn.Observer.NoteReply(p.commands[i])
 		}
 		if isRateLimit(err) {
 			refused++

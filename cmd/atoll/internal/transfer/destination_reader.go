@@ -25,7 +25,7 @@ func (d *destination) dialReader(ctx context.Context) (*importer.Conn, error) {
 		_ = c.Close()
 		return nil, err
 	}
-	c.OnReply = d.watch.noteReply
+	c.Observer = &d.watch
 	return c, nil
 }
 

@@ -28,8 +28,8 @@ type exportWatch struct {
 	stopHeartbeat func()
 }
 
-// noteReply counts the reads of keys and of the feed as progress. An export that can't reach its target only repeats the other commands.
-func (w *exportWatch) noteReply(command []string) {
+// NoteReply counts the reads of keys and of the feed as progress. An export that can't reach its target only repeats the other commands.
+func (w *exportWatch) NoteReply(command []string) {
 	switch command[0] {
 	case "AUTH", "CLIENT", "INFO", "NAMESPACE", "PING":
 	default:
