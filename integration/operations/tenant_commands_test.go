@@ -54,7 +54,7 @@ func (b *browsed) as(p *cluster.Process, role string) *browsed {
 	api, err := cluster.NewAdminClient(p.HTTPAddr, made.Token.Secret)
 	cluster.Must(b.T, err)
 	b.Cleanup(api.Close)
-	return &browsed{b.T, b.name, api, b.redis}
+	return &browsed{b.T, b.name, api, b.redis, b.own}
 }
 
 func TestRunCommand(t *testing.T) {
@@ -152,7 +152,7 @@ func runWithRoles(b *browsed, p *cluster.Process) {
 	}
 
 	// In the default namespace too, an admin gets only a tenant's view.
-	home := &browsed{b.T, "default", b.api, nil}
+	home := &browsed{T: b.T, name: "default", api: b.api}
 	home.expect("SET home 1", "status OK")
 	if clients := showReply(home.run("CLIENT LIST")); clients != "string " {
 		b.Errorf("CLIENT LIST shows %s", clients)
@@ -178,10 +178,12 @@ func runWithLimits(b *browsed, _ *cluster.Process) {
 	cluster.Must(b.T, remove())
 	// One reply exhausts this rate for most of a minute.
 	b.update(adminapi.UpdateNamespace{Limits: map[string]*adminapi.SetLimit{"commands_per_second": nil, "out_bytes_per_second": {Hard: 1}}})
-	_, err := b.api.LargestKeys(b.Context(), b.name, 0)
+	_, err := b.own.LargestKeys(b.Context(), b.name, 0)
 	cluster.Must(b.T, err)
-	_, err = b.api.Keys(b.Context(), b.name, adminapi.KeyQuery{})
+	_, err = b.own.Keys(b.Context(), b.name, adminapi.KeyQuery{})
 	cluster.WantProblem(b.T, err, adminapi.CodeTooMuch, "limit of reply bytes per second")
+	_, err = b.api.Keys(b.Context(), b.name, adminapi.KeyQuery{}) // An admin's reads are exempt.
+	cluster.Must(b.T, err)
 	_, err = b.api.SlowLog(b.Context(), b.name)
 	cluster.Must(b.T, err)
 }
@@ -241,7 +243,7 @@ func TestBrowseAcrossGroups(t *testing.T) {
 	simulation.Run(t, func(t *testing.T) {
 		groups := cluster.StartGroups(t, 1, 1)
 		meta := groups[0].Meta
-		b := &browsed{t, "acme", meta.Admin(), groups[0].Primary().Redis(groups[0].CreateNamespace("acme"))}
+		b := &browsed{T: t, name: "acme", api: meta.Admin(), redis: groups[0].Primary().Redis(groups[0].CreateNamespace("acme"))}
 		tenant := b.as(meta, "read-write")
 		b.fill("k", 60)
 		first, err := b.api.Keys(t.Context(), b.name, adminapi.KeyQuery{})

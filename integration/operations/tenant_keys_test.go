@@ -26,10 +26,15 @@ type browsed struct {
 	name  string
 	api   *adminapi.Client
 	redis *redis.Client
+	own   *adminapi.Client // With the tenant's token, unlike api.
 }
 
 func newBrowsed(t *testing.T, p *cluster.Process, name string) *browsed {
-	return &browsed{t, name, p.Admin(), p.Redis(p.CreateNamespace(name))}
+	token := p.CreateNamespace(name)
+	own, err := cluster.NewAdminClient(p.HTTPAddr, token)
+	cluster.Must(t, err)
+	t.Cleanup(own.Close)
+	return &browsed{t, name, p.Admin(), p.Redis(token), own}
 }
 
 func (b *browsed) do(args ...any) any {
@@ -288,7 +293,8 @@ func browseBounds(b *browsed) {
 	}
 }
 
-// Browsing counts as commands, but leaves the hit ratio and the clients' cursors alone. Polling leaves no trace.
+// A tenant's browsing counts as commands, but leaves the hit ratio and the clients' cursors alone. Polling leaves no trace, and neither
+// does an admin's browsing.
 func browseTraces(b *browsed) {
 	b.fill("k", 100)
 	_, cursor, err := b.redis.Scan(b.Context(), 0, "", 1).Result()
@@ -297,9 +303,11 @@ func browseTraces(b *browsed) {
 		return map[string]int{"commands": b.stat("total_commands_processed"), "hits": b.stat("keyspace_hits"), "misses": b.stat("keyspace_misses")}
 	}
 	want := stats()
-	b.keys(adminapi.KeyQuery{Type: "string"})
-	b.value("k000001")
-	_, _ = b.api.KeyValue(b.Context(), b.name, 0, "missing", "")
+	for _, api := range []*adminapi.Client{b.api, b.own} {
+		cluster.BrowseKeys(b.T, api, b.name, adminapi.KeyQuery{Type: "string"})
+		cluster.BrowseValue(b.T, api, b.name, "k000001")
+		_, _ = api.KeyValue(b.Context(), b.name, 0, "missing", "")
+	}
 	_, err = b.api.SlowLog(b.Context(), b.name)
 	cluster.Must(b.T, err)
 	_, err = b.api.Commands(b.Context(), b.name)
