@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"strconv"
+	"sync"
 )
 
 // replyRate is a limit on reply bytes per second that the requests of a cell stay below.
@@ -18,7 +19,10 @@ func dumpBeyondTheLimit(r *run) func() {
 	})
 	lift := limit("out_bytes_per_second", replyRate)(r)
 	dir := r.t.TempDir()
+	var turn sync.Mutex // A node bounds its concurrent exports.
 	r.eachCell(func(c *cell) error {
+		turn.Lock()
+		defer turn.Unlock()
 		entry := r.site.primary.RESPAddr
 		if !c.route.api {
 			entry = c.route.addr(r.site)
