@@ -123,16 +123,18 @@ func routeAdminAPIAtRateLimit(n *routedNamespace) {
 	n.open().Await(n.tags.Replace("MSET {near}a 1 {far}a 1"), "OK")
 	n.cli("ns", "reshard", n.name, "--shards", "16")
 	n.cli("ns", "update", n.name, "--limit", "commands_per_second=1", "--wait", "60s")
-	admin := n.meta.Admin()
+	tenant, err := cluster.NewAdminClient(n.meta.HTTPAddr, n.token) // An admin's reads are exempt.
+	cluster.Must(n.t, err)
+	defer tenant.Close()
 	n.meta.RetryUntil("listing the keys", func(ctx context.Context) error {
-		page, err := admin.Keys(ctx, n.name, adminapi.KeyQuery{})
+		page, err := tenant.Keys(ctx, n.name, adminapi.KeyQuery{})
 		if err == nil && len(page.Keys) != 2 {
 			n.t.Errorf("got %+v", page)
 		}
 		return err
 	})
 	cluster.WaitFor(n.t, func() bool {
-		_, err := admin.Keys(n.t.Context(), n.name, adminapi.KeyQuery{})
+		_, err := tenant.Keys(n.t.Context(), n.name, adminapi.KeyQuery{})
 		return err != nil && strings.Contains(err.Error(), "limit of commands per second")
 	})
 }
