@@ -33,7 +33,16 @@ type Conn struct {
 	R *bufio.Reader
 	W *bufio.Writer
 
-	watchdog *watchdog
+	// Observer may be nil.
+	Observer ReplyObserver
+
+	watchdog     *watchdog
+	askedNoTouch bool
+}
+
+// ReplyObserver is told of each reply that Do or Pipeline reads.
+type ReplyObserver interface {
+	NoteReply(command []string)
 }
 
 // connBuffer is large, since values are copied through it.
@@ -64,13 +73,28 @@ func (c *Conn) Send(args ...string) error {
 	return err
 }
 
-// Do sends a command, and returns its reply. The context bounds both.
-func (c *Conn) Do(ctx context.Context, args ...string) (any, error) {
-	defer c.bindToContext(ctx)()
-	if err := errors.Join(c.Send(args...), c.W.Flush()); err != nil {
-		return nil, err
+// Do sends a command, and returns its reply. It waits while a rate limit refuses the command. The context bounds all of that.
+func (c *Conn) Do(ctx context.Context, args ...string) (reply any, err error) {
+	read := func(int) (any, error) { return c.ReadReply() }
+	err = c.Pipeline(ctx, [][]string{args}, read, func(_ int, v any, err error) error {
+		reply = v
+		return err
+	})
+	return reply, err
+}
+
+// StopTouching asks the server not to count the connection's reads as accesses for eviction. Only its first call sends a command, and
+// a refusal is no error.
+func (c *Conn) StopTouching(ctx context.Context) error {
+	if c.askedNoTouch {
+		return nil
 	}
-	return c.ReadReply()
+	_, err := c.Do(ctx, "CLIENT", "NO-TOUCH", "ON")
+	if err != nil && !Refused(err) {
+		return err
+	}
+	c.askedNoTouch = true
+	return nil
 }
 
 // bindToContext makes the connection's reads and writes fail when ctx ends, until stop is called.

@@ -39,8 +39,8 @@ type Config struct {
 	// while anything would be missing.
 	LeaveOut  bool
 	NoIndexes bool
-	// Begin, if set, is called once when the plans of all namespaces are accepted, before the first key is written.
-	Begin func(context.Context) error
+	// BeforeWriting, if set, is called once when the plans of all namespaces are accepted.
+	BeforeWriting func(context.Context)
 	// Finish ends the export once the target has caught up. Freeze must then make the namespace read-only, and be safe to repeat.
 	// Unfreeze, if set, is called if the export then fails before the target is complete.
 	Finish           bool

@@ -206,10 +206,10 @@ func (e *Export) begin(ctx context.Context) error {
 	for _, note := range e.target.definitions.report {
 		e.target.warnLeftOut(note.Kind, strings.Join(note.Names, ", "))
 	}
-	if e.Begin == nil {
-		return nil
+	if e.BeforeWriting != nil {
+		e.BeforeWriting(ctx)
 	}
-	return e.Begin(ctx)
+	return nil
 }
 
 // listUnchecked names what a plan doesn't know until the run has written something.

@@ -156,6 +156,7 @@ func (l *liveExport) add(routes []exportRoute) (set datanode.ExportSet) {
 			Dial: n.source.dial, To: route.to, Create: route.create, Databases: route.databases,
 			Replace: f.replace, LeaveOut: f.leaveOut, NoIndexes: f.noIndexes, VerifyAtEnd: f.verify,
 			Finish: f.finish, Freeze: n.freezer.freeze, Unfreeze: n.freezer.unfreeze, Log: l.log,
+			BeforeWriting: func(ctx context.Context) { l.warn(n.source.watchExport(ctx, n.targetName())) },
 		}}
 		if l.several {
 			n.export.Name = adminapi.Escape(route.name)
@@ -183,10 +184,21 @@ func (l *liveExport) run(ctx context.Context, set datanode.ExportSet) error {
 	if ctx.Err() != nil && errors.Is(err, context.Cause(ctx)) {
 		err = errExportInterrupted
 	}
+	writes := !l.flags.dryRun && (l.flags.finish || !l.flags.verify)
+	endedOnPurpose := err == nil || ctx.Err() != nil || errors.Is(err, datanode.ErrExportSuperseded)
 	for _, n := range l.namespaces {
+		if writes && endedOnPurpose {
+			l.warn(n.source.unwatchExport(ctx, n.targetName()))
+		}
 		l.printFindings(n)
 	}
 	return conclude(ctx, err)
+}
+
+func (l *liveExport) warn(err error) {
+	if err != nil {
+		fmt.Fprintln(l.Stderr, "atoll:", err)
+	}
 }
 
 // followAll follows the namespaces of a set, and those that are created meanwhile.

@@ -92,8 +92,12 @@ func (l *liveExport) concludeDryRun(_ context.Context, err error) error {
 		} else if l.flags.replace && n.create == nil {
 			plan += ", and delete the target's other keys"
 		}
+		place := n.describePlace()
+		if n.create != nil {
+			place += ", which the export creates"
+		}
 		l.printAbout(n, "The target is %s%s. The namespace has %d keys, and the export would %s. Nothing was changed.",
-			adminapi.Escape(result.Target), n.describePlace(), result.Keys, plan)
+			adminapi.Escape(result.Target), place, result.Keys, plan)
 	}
 	err = l.errIfLeftOut()
 	if err != nil && !l.flags.leaveOut {

@@ -29,14 +29,14 @@ func (r exportRoute) describePlace() string {
 	if r.into != "" {
 		text = ", namespace " + adminapi.Escape(r.into)
 	}
-	if r.create != nil {
-		text += ", which the export creates"
-	}
 	for _, db := range slices.Sorted(maps.Values(r.databases)) {
 		text += fmt.Sprint(", database ", db)
 	}
 	return text
 }
+
+// targetName names the target in atoll status.
+func (r exportRoute) targetName() string { return r.to.Host + r.describePlace() }
 
 // exportsAll reports whether the command names no namespace.
 func (l *liveExport) exportsAll() bool { return len(l.names) == 0 && len(l.flags.routes) == 0 }
