@@ -18,8 +18,8 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/hashslot"
-	"github.com/atolldb/atoll/internal/porttest"
 	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/porttest"
 )
 
 // TestExportToUnusualTargets has the targets that are shared, full, hosted or replaced.
