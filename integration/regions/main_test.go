@@ -16,6 +16,7 @@ func TestMain(m *testing.M) {
 			"TestSwitchUnderWrites/one-server",
 		},
 		Medium: []string{
+			"TestExportAfterPromotion/running",
 			"TestFailbackAfterEvents/split",
 			"TestFailbackAfterPartition/separate",
 			"TestFailbackKeepsRevocations/data_nodes",

@@ -31,7 +31,7 @@ const (
 const fenceWait = 3 * time.Second
 
 // chooseFence writes nothing.
-func chooseFence(ctx context.Context, conn *importer.Conn, clustered bool) (fence, error) {
+func (t *target) chooseFence(ctx context.Context, conn *importer.Conn) (fence, error) {
 	n := &node{conn: conn}
 	name := newClientName()
 	_, err := n.do(ctx, "CLIENT", "SETNAME", name)
@@ -47,7 +47,7 @@ func chooseFence(ctx context.Context, conn *importer.Conn, clustered bool) (fenc
 		return killFence, nil
 	case isTransient(err):
 		return noFence, err
-	case clustered:
+	case t.clustered, t.server.kvrocks: // In a transaction of Kvrocks, some commands don't see the writes before them.
 		return noFence, nil
 	}
 	var reply any

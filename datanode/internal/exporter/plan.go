@@ -219,7 +219,7 @@ func (t *target) listUnchecked() []string {
 		list = append(list, "which commands the target's user may run, because the target refuses MULTI")
 	}
 	if t.fence == noFence {
-		list = append(list, "whether a write on a broken connection arrives late, because the target refuses both CLIENT KILL and transactions: "+
+		list = append(list, "whether a write on a broken connection arrives late, because the target refuses CLIENT KILL, and has no usable transactions: "+
 			"after a broken connection, --finish compares all keys")
 	}
 	if t.server.kvrocks {

@@ -59,7 +59,7 @@ func (t *target) inspect(ctx context.Context) error {
 		err = t.routeDatabases(ctx, conn)
 	}
 	if err == nil {
-		t.fence, err = chooseFence(ctx, conn, t.clustered)
+		t.fence, err = t.chooseFence(ctx, conn)
 	}
 	if err != nil {
 		return fmt.Errorf("inspect the target: %w", err)

@@ -12,12 +12,13 @@ import (
 
 // freezer makes a namespace read-only for the end of its export, and undoes that if the export fails.
 type freezer struct {
-	source  *destination
-	changes *cli.Changes
+	source *destination
 
 	mayUpdate bool      // The admin API has accepted the token.
 	frozenAt  time.Time // When this run asked to make the namespace read-only. It is zero again once that is undone.
 	unfrozen  bool
+	change    adminapi.Change // The change that has made it read-only.
+	repeat    []string        // The command that repeats that change, or nil if there was none.
 }
 
 // checkRight fails unless the namespace is read-only, or the token may make it so.
@@ -36,8 +37,8 @@ func (f *freezer) freeze(ctx context.Context) error {
 		updated, err := f.source.admin.UpdateNamespace(ctx, name, adminapi.UpdateNamespace{ReadOnly: new(true)},
 			adminapi.WithIdempotencyKey(key), adminapi.WaitApplied(cli.TemporaryWait))
 		if err == nil {
-			f.changes.Note(updated.Change)
-			f.changes.RepeatWith("atoll", "ns", "read-only", name, "on", "--idempotency-key="+key)
+			f.change = updated.Change
+			f.repeat = []string{"atoll", "ns", "read-only", name, "on", "--idempotency-key=" + key}
 		}
 		return err
 	})
@@ -95,4 +96,12 @@ func (f *freezer) unfreeze(ctx context.Context) error {
 	f.frozenAt = time.Time{}
 	f.unfrozen = true
 	return nil
+}
+
+// noteChange lets the exit code show if a data node lacks the change, unless that was undone.
+func (f *freezer) noteChange(changes *cli.Changes) {
+	if f.repeat != nil && !f.unfrozen {
+		changes.Note(f.change)
+		changes.RepeatWith(f.repeat...)
+	}
 }

@@ -151,7 +151,7 @@ func (l *liveExport) add(routes []exportRoute) (set datanode.ExportSet) {
 	f := l.flags
 	for _, route := range routes {
 		n := &exportedNamespace{exportRoute: route, source: l.newSource(route.name)}
-		n.freezer = &freezer{source: n.source, changes: &l.Changes}
+		n.freezer = &freezer{source: n.source}
 		n.export = &datanode.Export{Config: datanode.ExportConfig{
 			Dial: n.source.dial, To: route.to, Create: route.create, Databases: route.databases,
 			Replace: f.replace, LeaveOut: f.leaveOut, NoIndexes: f.noIndexes, VerifyAtEnd: f.verify,
@@ -190,6 +190,7 @@ func (l *liveExport) run(ctx context.Context, set datanode.ExportSet) error {
 		if writes && endedOnPurpose {
 			l.warn(n.source.unwatchExport(ctx, n.targetName()))
 		}
+		n.freezer.noteChange(&l.Changes)
 		l.printFindings(n)
 	}
 	return conclude(ctx, err)
