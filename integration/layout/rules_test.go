@@ -136,7 +136,7 @@ var layers = []layer{
 		"datanode/internal/timeline", "rpc/atomicfile", "datanode/internal/generation", "datanode/internal/job", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile",
 	}},
 	{"datanode/lost", []string{"rpc/...", "datanode/internal/recipient", "datanode/internal/save", "datanode/internal/job", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile"}},
-	{"datanode/internal/exporter", []string{"datanode/importer", "datanode/importer/scan", "datanode/internal/timeseries/...", "datanode/internal/search/exchange", "datanode/rdb", "datanode/datatype"}},
+	{"datanode/internal/exporter", []string{"datanode/internal/library", "datanode/importer", "datanode/importer/scan", "datanode/internal/timeseries/...", "datanode/internal/search/exchange", "datanode/rdb", "datanode/datatype"}},
 	{"datanode/importer/internal/commandkeys", []string{"datanode/command/family"}},
 	{"datanode/importer/internal/seriesinfo", []string{"datanode/internal/timeseries/..."}},
 	{"datanode/importer", []string{"datanode/importer/internal/seriesinfo", "datanode/internal/timeseries/...", "datanode/importer/internal/commandkeys", "datanode/internal/jsondoc", "datanode/internal/search", "datanode/internal/search/analysis", "datanode/internal/search/exchange", "datanode/rdb", "datanode/datatype"}}, // a client of both source and target

@@ -16,7 +16,6 @@ import (
 	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/sizetest"
-	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
 // harmBed is a namespace, and a target with an older state of it. An export has something to create, to replace and to delete there.
@@ -162,19 +161,10 @@ func (b *harmBed) deny(names ...string) func(redcon.Command) bool {
 	return func(redcon.Command) bool { return true }
 }
 
-// sample returns all cases in the long tier, and otherwise two.
-func sample[T any](t *testing.T, cases []T) []T {
-	if sizetest.Long(t) {
-		return cases
-	}
-	rand.New(rand.NewPCG(seedtest.Seed(t), 0)).Shuffle(len(cases), func(i, j int) { cases[i], cases[j] = cases[j], cases[i] })
-	return cases[:2]
-}
-
 // TestExportWithEachCommandDenied requires that an export either does without a command, or is refused before it has changed either side.
 // The dry run must agree.
 func TestExportWithEachCommandDenied(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	for _, product := range []string{"Redis", "Kvrocks"} {
 		t.Run(product, func(t *testing.T) {
@@ -191,7 +181,7 @@ func TestExportWithEachCommandDenied(t *testing.T) {
 					cases = append(cases, []string{name})
 				}
 			}
-			for _, names := range sample(t, cases) {
+			for _, names := range cases {
 				b.checkDenied(names)
 			}
 		})
@@ -230,7 +220,7 @@ func (b *harmBed) checkDenied(names []string) {
 // TestExportCutAtEachStep ends an export at each command that it sends outside a transaction, in turn by an interrupt and by closing the
 // connection. Everything in the target must then be old or new, and the namespace writable unless the target is complete.
 func TestExportCutAtEachStep(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	for _, product := range []string{"Redis", "Kvrocks"} {
 		t.Run(product, func(t *testing.T) {
@@ -244,7 +234,7 @@ func TestExportCutAtEachStep(t *testing.T) {
 					steps = append(steps, i)
 				}
 			}
-			for _, step := range sample(t, steps) {
+			for _, step := range steps {
 				b.checkCut(step, sent[step], false)
 				b.checkCut(step, sent[step], true)
 			}
@@ -263,7 +253,7 @@ func (b *harmBed) checkCut(step int, name string, interrupt bool) {
 		}
 		close(reached)
 		<-resume
-		return false
+		return interrupt
 	})
 	select {
 	case <-reached:

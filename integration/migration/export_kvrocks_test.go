@@ -166,3 +166,51 @@ func TestKvrocksExportsAllOrNone(t *testing.T) {
 		t.Errorf("a trial is left over: %s", libraries)
 	}
 }
+
+// TestKvrocksExportStaysWhereItIs has an unfinished export in a namespace of another name.
+func TestKvrocksExportStaysWhereItIs(t *testing.T) {
+	k := startWayBackBed(t, 1)
+	asRedis := "redis://:admin@" + k.kvrocks.Addr()
+	source := k.server.Redis(k.server.CreateNamespace("old"))
+	k.server.CreateNamespace("other")
+	mustDo(t, source, "SET a 1")
+	following := startExport(t, k.server, "old", "--to", asRedis)
+	following.await(exportFollows)
+	following.kill()
+	startExport(t, k.server, "other", "--to", asRedis, "--replace", "--finish").expect(1, "without a namespace other")
+	mustDo(t, source, "SET a 2")
+	k.export("old", "--finish").expect(0, "Nothing is missing", "!new namespace")
+	cluster.AnswersWith(t, databaseClient(t, k.kvrocks.Addr(), "admin", 0), "2", "GET", "a")
+}
+
+// TestKvrocksTenantsMoveOneByOne adds and finishes single namespaces beside an export of all.
+func TestKvrocksTenantsMoveOneByOne(t *testing.T) {
+	k := startWayBackBed(t, 2)
+	startImport(t, k.server, k.url, "--finish", "--map", "t0=t0").expect(0)
+	following := k.export("--replace")
+	following.await(exportFollows)
+	k.server.CreateNamespace("t1")
+	late := k.server.Redis(k.server.CreateNamespace("late"))
+	following.await("t1: the target already has keys")
+	cluster.AnswersWith(t, k.old(1), "2", "EXISTS", "name", "gone")
+	cluster.WaitFor(t, func() bool {
+		stdout, _, _ := k.server.CLI("status")
+		return strings.Contains(stdout, "namespace t1")
+	})
+	k.server.MustCLI("ns", "delete", "t1", "--yes")
+	following.await("new namespace late")
+	copied := databaseClient(t, k.kvrocks.Addr(), fmt.Sprintf("%s", k.kvrocks.DoLines("admin", "NAMESPACE GET late")), 0)
+	requireFollowed := func(value string) {
+		mustDo(t, late, "SET a "+value)
+		cluster.WaitFor(t, func() bool { return copied.Get(t.Context(), "a").Val() == value })
+	}
+	k.export("t0", "--finish").expect(0, "Nothing is missing")
+	requireFollowed("beside")
+	following.kill()
+	mustDo(t, k.old(0), "SET name moved")
+	following = k.export("--replace")
+	requireFollowed("again")
+	following.interrupt()
+	following.expect(5, "t0: Left out: namespace that is read-only")
+	cluster.AnswersWith(t, k.old(0), "moved", "GET", "name")
+}

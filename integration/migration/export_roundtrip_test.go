@@ -197,7 +197,7 @@ const shopToken = "the-token-of-the-shop"
 
 // TestWayBack moves a server into Atoll and back. From then on, it must answer as a control server that never moved.
 func TestWayBack(t *testing.T) {
-	sizetest.MediumOrLong(t)
+	sizetest.LongOnly(t)
 	t.Parallel()
 	for product, old := range oldServers {
 		t.Run(product, func(t *testing.T) {

@@ -33,6 +33,7 @@ func TestExportToUnusualTargets(t *testing.T) {
 		"unexportable": (*exportCase).unexportable, "patterns": (*exportCase).keyPatterns, "definitions": (*exportCase).repeatAddsDefinitions,
 		"late-killed": func(c *exportCase) { c.lateBatch() }, "late-watched": func(c *exportCase) { c.lateBatch("-client") },
 		"late-unfenced": func(c *exportCase) { c.lateBatch("-client", "-multi") }, "supervised": (*exportCase).supervisedWithoutClient,
+		"outrun":   (*exportCase).finishedByAnother,
 		"promoted": (*exportCase).replicaPromoted, "sentinel": (*exportCase).replacedBySentinel, "sharded": (*exportCase).shardedProxy,
 		"hostnames": (*exportCase).announcedHostnames, "certificate": (*exportCase).clientCertificate, "hosted": (*exportCase).hostedRefusals,
 	} {
@@ -46,27 +47,29 @@ func TestExportToUnusualTargets(t *testing.T) {
 
 func (c *exportCase) sideBySide() {
 	shop, blog, other := c.target, databaseClient(c.T, c.addr, "", 1), databaseClient(c.T, c.addr, "", 2)
-	mustDo(c.T, shop, "MSET cart 1 old 1")
-	mustDo(c.T, blog, "MSET post 1 old 1")
+	mustDo(c.T, shop, "MSET cart 1 old 1 version 1")
+	mustDo(c.T, blog, "MSET post 1 old 1 version 1")
 	mustDo(c.T, other, "SET theirs 1")
 	cluster.Must(c.T, c.target.FunctionLoad(c.Context(), exportedLibrary).Err())
 	newShop, newBlog := c.server.Redis(c.server.CreateNamespace("shop")), c.server.Redis(c.server.CreateNamespace("blog"))
 	url, routes := "redis://"+c.addr, "--map=0=shop,1=blog"
 	startImport(c.T, c.server, url, routes, "--finish").expect(0)
-	mustDo(c.T, newShop, "DEL old", "FUNCTION FLUSH")
+	mustDo(c.T, newShop, "DEL old version", "FUNCTION FLUSH")
 	mustDo(c.T, newBlog, "DEL old")
 	export := func(args ...string) *backgroundImport {
 		return startExport(c.T, c.server, append(args, "--to", url)...)
 	}
-	export("blog", "--replace").expect(1, "--map 1=NAME")
-	export(routes, "--replace", "--dry-run").expect(0, "blog: The export deletes 1 of the 2 keys in database 1", "!database 2")
+	for _, name := range []string{"blog", "shop"} {
+		export(name, "--replace", "--finish").expect(1, "databases [0 1 2]", "--map")
+	}
+	export(routes, "--replace", "--dry-run").expect(0, "blog: The export deletes 1 of the 3 keys in database 1", "!database 2")
 	export("blog", "--map=16=blog").expect(1, "database 16")
 	first, second := export("shop", routes, "--replace"), export("blog", routes, "--replace")
 	first.await(exportFollows)
 	second.await(exportFollows)
 	c.export("--replace").expect(1, "another export is unfinished")
 	startImport(c.T, c.server, url, "--map=1=blog", "--replace").expect(1, "is still writing")
-	mustDo(c.T, newBlog, "SET post 2")
+	mustDo(c.T, newBlog, "SET post 2", "DEL version")
 	export(routes, "--finish", "--verify").expect(0, "Nothing is missing")
 	first.expect(0, "has taken over")
 	second.expect(0, "has taken over")
@@ -134,6 +137,7 @@ func (c *exportCase) repeatAddsDefinitions() {
 	mustDo(c.T, c.target, "ACL SETUSER default -function|load")
 	c.export("--replace", "--finish", "--leave-out").expect(5, `refuses FUNCTION LOAD: 1 ("greetings")`)
 	mustDo(c.T, c.target, "ACL SETUSER default +function|load", "SET a newer")
+	c.export("--replace", "--finish", "--dry-run").expect(1, "newer writes", "!were added")
 	c.export("--replace", "--finish").expect(1, "1 missing definitions were added", "newer writes")
 	cluster.AnswersWith(c.T, c.target, "hi", "FCALL", "hello", "0")
 	cluster.AnswersWith(c.T, c.target, "1", "FCALL", "former", "0")
@@ -222,6 +226,25 @@ func (c *exportCase) supervisedWithoutClient() {
 	c.restartedDuringFinish()
 }
 
+// finishedByAnother cuts a run off from the target after it has stopped the writes. It must not allow them again after another run has finished.
+func (c *exportCase) finishedByAnother() {
+	var cut atomic.Bool
+	mustDo(c.T, c.target, "ACL SETUSER first on >secret ~* +@all")
+	c.addr = relayCommands(c.T, c.addr, func(cmd redcon.Command) bool {
+		if string(cmd.Args[0]) == "GETRANGE" && string(cmd.Args[1]) == "a" { // The comparison has begun.
+			cut.Store(true)
+			return false
+		}
+		return !cut.Load() || string(cmd.Args[0]) != "AUTH"
+	})
+	first := startExport(c.T, c.server, c.name, "--to", "redis://first:secret@"+c.addr, "--finish", "--verify")
+	first.await("trying again")
+	c.export("--finish").expect(0, "Nothing is missing")
+	first.interrupt()
+	first.expect(1, "stays read-only")
+	cluster.AnswersWith(c.T, c.source, "NSREADONLY", "SET", "a", "2")
+}
+
 func (c *exportCase) startReplica() (addr string) {
 	addr, replica := startRedisSource(c.T, append([]string{"--replicaof"}, strings.Split(c.addr, ":")...)...)
 	cluster.WaitFor(c.T, func() bool { return strings.Contains(c.target.Info(c.Context(), "replication").Val(), "state=online") })
@@ -258,7 +281,7 @@ func (c *exportCase) replacedBySentinel() {
 	cluster.WaitFor(c.T, func() bool {
 		return c.target.PubSubNumSub(c.Context(), "__sentinel__:hello").Val()["__sentinel__:hello"] == 1
 	})
-	c.export("--dry-run").expect(0)
+	c.export("--finish", "--dry-run").expect(0)
 	cluster.WaitFor(c.T, func() bool { return sentinel.Do(c.Context(), "SENTINEL", "FAILOVER", "main").Err() == nil })
 	cluster.WaitFor(c.T, func() bool {
 		return strings.Contains(redisAt(c.T, replica).Info(c.Context(), "replication").Val(), "role:master")

@@ -51,8 +51,8 @@ type Follower struct {
 	Freeze func(context.Context) error
 	// Ready, if set, is called before Freeze. The Follower goes on following, and asks again, until it returns true.
 	Ready func(context.Context) (bool, error)
-	// Again, if set, names keys that are copied although they may not have changed. It is called until it has succeeded once.
-	Again func(ctx context.Context, visit func(db int, keys []string) error) error
+	// RetryKeys, if set, names keys that are copied although they may not have changed. It is called until it has succeeded once.
+	RetryKeys func(ctx context.Context, visit func(db int, keys []string) error) error
 	// RefuseImporting ends Run when an import holds the source, before the target sees that the import has emptied it.
 	RefuseImporting bool
 	// Selected, if set, chooses the databases to copy. It must be the same when a run resumes.
@@ -140,7 +140,7 @@ func (f *Follower) follow(ctx context.Context) error {
 	if err := f.commit(ctx); err != nil {
 		return err
 	}
-	if err := f.copyAgain(ctx); err != nil {
+	if err := f.copyRetryKeys(ctx); err != nil {
 		return err
 	}
 	for announced := false; ; {
@@ -169,11 +169,11 @@ func (f *Follower) follow(ctx context.Context) error {
 	}
 }
 
-func (f *Follower) copyAgain(ctx context.Context) error {
-	if f.Again == nil {
+func (f *Follower) copyRetryKeys(ctx context.Context) error {
+	if f.RetryKeys == nil {
 		return nil
 	}
-	err := f.Again(ctx, func(db int, keys []string) error {
+	err := f.RetryKeys(ctx, func(db int, keys []string) error {
 		for i, own := range f.divideByShard(keys) {
 			if err := f.transfer(ctx, f.shards[i], db, own, (*scan.Reader).CopyKeys); err != nil {
 				return err
@@ -185,7 +185,7 @@ func (f *Follower) copyAgain(ctx context.Context) error {
 		err = f.settle(ctx)
 	}
 	if err == nil {
-		f.Again = nil
+		f.RetryKeys = nil
 	}
 	return err
 }

@@ -22,17 +22,17 @@ type change struct {
 	node       *node
 	noun, name string
 	commands   [][]string // The first refusal ends them.
-	harm       string     // What is lost by the change, such as "replaces". It is empty if nothing is.
+	effect     string     // What is lost by the change, such as "replaces". It is empty if nothing is.
 	// trial creates the definition under target.trialName, and undo deletes that. Both are nil for a change that needs no trial.
 	trial, undo []string
 }
 
 type changes []change
 
-func (list changes) harms() (lines []string) {
+func (list changes) overwrites() (lines []string) {
 	for _, c := range list {
-		line := fmt.Sprintf("%s the %s %.200q", c.harm, c.noun, c.name)
-		if c.harm != "" && !slices.Contains(lines, line) {
+		line := fmt.Sprintf("%s the %s %.200q", c.effect, c.noun, c.name)
+		if c.effect != "" && !slices.Contains(lines, line) {
 			lines = append(lines, line)
 		}
 	}
@@ -94,7 +94,7 @@ func (t *target) isRefused(c change) bool {
 	denied := t.server.firstDenied(names...)
 	refusal := t.trials[trialKey(c)]
 	switch {
-	case denied != "" && c.harm == harmDeletes:
+	case denied != "" && c.effect == effectDeletes:
 		t.definitions.note(importer.LeftOut, deniedKind("deletion of a "+c.noun, denied), c.name)
 	case denied != "":
 		t.leaveOut(c, deniedKind(c.noun, denied))
@@ -105,8 +105,8 @@ func (t *target) isRefused(c change) bool {
 }
 
 const (
-	harmDeletes  = "deletes"
-	harmReplaces = "replaces"
+	effectDeletes  = "deletes"
+	effectReplaces = "replaces"
 )
 
 func trialKey(c change) string { return strings.Join(c.trial, "\x00") }
@@ -126,6 +126,9 @@ func (t *target) runTrials(ctx context.Context, mode changeMode) error {
 	for _, c := range list {
 		if _, tried := t.trials[trialKey(c)]; c.trial == nil || tried {
 			continue
+		}
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
 		}
 		if _, err := c.node.define(ctx, c.undo); err != nil { // An interrupted run may have left its trial.
 			return err
@@ -172,7 +175,8 @@ func (t *target) copyDefinitions(ctx context.Context, mode changeMode) (made int
 			return made, err
 		}
 		applied, err := t.applyChanges(ctx, list)
-		if made += applied; err != nil {
+		made += applied
+		if err != nil {
 			return made, err
 		}
 	}

@@ -54,8 +54,8 @@ type Config struct {
 type Result struct {
 	Target  string // A description, such as "Redis 7.0.15".
 	Resumes bool   // The target has checkpoints from which the export continues.
-	// Harms lists what the export deletes or replaces in the target, apart from the keys that the namespace has too.
-	Harms []string
+	// Overwrites lists what the export deletes or replaces in the target, apart from the keys that the namespace has too.
+	Overwrites []string
 	// Unchecked lists what a dry run can't find out.
 	Unchecked []string
 	// AlreadyFinished means that the target equalled the read-only namespace, so that no key was written.
@@ -77,6 +77,8 @@ type Export struct {
 	target *target
 	plan   plan
 	ending ending
+	// oneOfSeveral means that its Set has other exports, which one that has finished must not keep from being followed.
+	oneOfSeveral bool
 
 	progress atomic.Pointer[func() Progress]
 	stepKeys atomic.Int64
@@ -127,12 +129,18 @@ func (e *Export) beginStep(name string, keys int64) {
 	}))
 }
 
+func (e *Export) showStopped() {
+	e.progress.Store(new(func() Progress { return Progress{Text: "stopped"} }))
+}
+
 // inspect finds out what both sides are, and reads the namespace's definitions.
 func (e *Export) inspect(ctx context.Context) error {
 	t := e.target
-	if err := t.identify(ctx); err != nil {
+	source, err := t.readIdentity(ctx)
+	if err != nil {
 		return fmt.Errorf("connect to the namespace: %w", err)
 	}
+	t.owner.identity = source
 	if err := follow.Probe(ctx, e.Dial); err != nil {
 		return err
 	}
@@ -176,7 +184,7 @@ func (e *Export) verify(ctx context.Context) error {
 func (e *Export) follow(ctx context.Context, ready func(context.Context) (bool, error)) error {
 	t := e.target
 	for {
-		err := t.withRoom(ctx, func() error { return e.newFollower(ctx, ready).Run(ctx) })
+		err := t.retryIfFull(ctx, func() error { return e.newFollower(ctx, ready).Run(ctx) })
 		if !errors.Is(err, follow.ErrSourceChanged) {
 			return err
 		}
@@ -189,7 +197,7 @@ func (e *Export) follow(ctx context.Context, ready func(context.Context) (bool, 
 func (e *Export) newFollower(ctx context.Context, ready func(context.Context) (bool, error)) *follow.Follower {
 	t := e.target
 	follower := &follow.Follower{
-		Dial: e.Dial, Target: t, Finish: e.Finish, Ready: ready, Freeze: e.Freeze, Again: t.visitUnaccepted, RefuseImporting: true, Log: e.Log, Now: time.Now,
+		Dial: e.Dial, Target: t, Finish: e.Finish, Ready: ready, Freeze: e.Freeze, RetryKeys: t.visitRetryKeys, RefuseImporting: true, Log: e.Log, Now: time.Now,
 	}
 	follower.Left = func(left scan.Left) error {
 		if w := unreadable(left); w != nil {

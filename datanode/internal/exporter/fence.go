@@ -17,14 +17,15 @@ import (
 // for any time, and would then overwrite newer values. The connection may be this run's own, or that of an earlier run.
 type fence int
 
+// The owner key stores these numbers.
 const (
-	// noFence can only wait a moment, and leaves it to a comparison at the end to find the damage.
-	noFence fence = iota
 	// killFence names all connections of a run, and closes the old ones before it writes on a new one.
-	killFence
+	killFence fence = iota
 	// transactionFence sends each batch as a transaction that watches the owner key, which every new connection writes first. It
 	// costs a round trip, and needs a server that accepts keys of several slots in one transaction.
 	transactionFence
+	// noFence can only wait a moment, and leaves it to a comparison at the end to find the damage.
+	noFence
 )
 
 // fenceWait is how long noFence waits for a late batch.
@@ -52,9 +53,11 @@ func (t *target) chooseFence(ctx context.Context, conn *importer.Conn) (fence, e
 	}
 	var reply any
 	for _, args := range [][]string{{"WATCH", ownerKey}, {"MULTI"}, {"EXISTS", "a"}, {"EXISTS", "b"}, {"EXEC"}} { // The keys are in three slots.
-		if reply, err = n.do(ctx, args...); isTransient(err) {
+		reply, err = n.do(ctx, args...)
+		if isTransient(err) {
 			return noFence, err
-		} else if err != nil {
+		}
+		if err != nil {
 			return noFence, nil
 		}
 	}
@@ -82,7 +85,7 @@ func (t *target) nameConnections(ctx context.Context) error {
 
 // canFence reports whether this run can stop the batches of a run that has owned the target, which may be this run itself.
 func (t *target) canFence(previous owner) bool {
-	return previous.Run == 0 || previous.Watches || t.fence == killFence && !previous.Unnamed
+	return previous.Run == 0 || previous.Fence == transactionFence || previous.Fence == killFence && t.fence == killFence
 }
 
 // disconnectPredecessor closes the connections of an earlier run, if it can.

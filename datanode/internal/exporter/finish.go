@@ -10,8 +10,12 @@ import (
 	"github.com/atolldb/atoll/datanode/importer"
 )
 
-// errStaysReadOnly means that a failed export could not undo Config.Freeze.
-var errStaysReadOnly = errors.New("the namespace can't be made writable again")
+var (
+	// errStaysReadOnly means that a failed export could not undo Config.Freeze.
+	errStaysReadOnly = errors.New("the namespace can't be made writable again")
+	// errDiffersAfterFinish is errLooksFinished for a target that has some of the namespace's keys.
+	errDiffersAfterFinish = fmt.Errorf("%w. If this export has finished before, the differences may be the application's newer writes", errLooksFinished)
+)
 
 // ending is the state of an export's last steps.
 type ending struct {
@@ -68,7 +72,7 @@ func (e *Export) checkCanFinish(ctx context.Context) error {
 	if err := t.tryDefinitions(ctx); err != nil || e.LeaveOut {
 		return err
 	}
-	keys, err := t.readLedgers(ctx, unacceptedEntries)
+	keys, err := t.readLedgers(ctx, needsLeaveOut)
 	if err != nil {
 		return err
 	}
@@ -177,7 +181,7 @@ func (e *Export) confirmFinished(ctx context.Context) error {
 	}
 	if comparison.Different > 0 {
 		e.result.Report = t.definitions.report
-		return fmt.Errorf("%w. If this export has finished before, the differences may be the application's newer writes", errLooksFinished)
+		return errDiffersAfterFinish
 	}
 	if err := e.survey(ctx); err != nil {
 		return err
@@ -186,4 +190,12 @@ func (e *Export) confirmFinished(ctx context.Context) error {
 	e.result.Report = e.plannedReport()
 	e.ending.done = true
 	return nil
+}
+
+// dryRunFinished returns the error that confirmFinished would.
+func (e *Export) dryRunFinished(ctx context.Context) error {
+	if err := e.compareKeys(ctx, false); err != nil || e.result.Comparison.Different == 0 {
+		return err
+	}
+	return errDiffersAfterFinish
 }

@@ -1,6 +1,7 @@
 package exporter
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -64,21 +65,29 @@ func (t *target) failIfFinishing(ctx context.Context, finishing owner) error {
 	}
 	n := t.nodeOf(heartbeatKey)
 	first, err := n.text(ctx, "GET", heartbeatKey)
+	if err == nil && first == "" && t.fence == killFence { // Release 0.4.0 has no heartbeat.
+		if connections, err := n.clientsNamed(ctx, finishing.Client); err != nil || len(connections) > 0 {
+			return cmp.Or(err, errBeingFinished)
+		}
+	}
 	for waited := time.Duration(0); waited < heartbeatSilence && err == nil; waited += retryEvery {
 		if err := scan.Wait(ctx, retryEvery); err != nil {
 			return err
 		}
 		var now string
-		if now, err = n.text(ctx, "GET", heartbeatKey); err == nil && now != first {
+		now, err = n.text(ctx, "GET", heartbeatKey)
+		if err == nil && now != first {
 			return errBeingFinished
 		}
 	}
 	if err != nil {
 		return err
 	}
-	if found, err := t.readOwner(ctx); err != nil {
+	found, err := t.readOwner(ctx)
+	if err != nil {
 		return err
-	} else if found != finishing {
+	}
+	if found != finishing {
 		return errBeingFinished
 	}
 	t.deadRun = finishing.Run

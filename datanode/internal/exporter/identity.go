@@ -42,11 +42,6 @@ func (c *Config) readIdentity(ctx context.Context) (identity, error) {
 	return identity{Source: info["namespace_uid"], Origin: info["namespace_origin"], HistoryMS: began, Databases: mappingOf(c.Databases)}, err
 }
 
-func (t *target) identify(ctx context.Context) (err error) {
-	t.owner.identity, err = t.readIdentity(ctx)
-	return err
-}
-
 // followPromotion handles the error with which the follower has found another namespace at its address. If that is the same
 // namespace in a promoted region, the export adopts it. The checkpoints don't fit it, so all keys are copied again.
 func (t *target) followPromotion(ctx context.Context, cause error) error {

@@ -85,7 +85,7 @@ func (t *target) indexChanges(present definitions, mode changeMode) (list change
 		if old.Name == t.trialName() {
 			list = append(list, drop)
 		} else if prune && d.index(old.Name) == nil {
-			drop.harm = harmDeletes
+			drop.effect = effectDeletes
 			list = append(list, drop)
 		}
 	}
@@ -122,7 +122,7 @@ func (t *target) createIndex(index *exchange.Index, exists bool) change {
 		trial: create(&exchange.Index{Index: &trial}), undo: []string{"FT.DROPINDEX", trial.Name},
 	}
 	if exists {
-		c.harm = harmReplaces
+		c.effect = effectReplaces
 		c.commands = slices.Insert(c.commands, 0, []string{"FT.DROPINDEX", index.Name})
 	}
 	return c

@@ -26,8 +26,8 @@ type entry struct {
 	Lost      []string `json:"lost,omitempty"`    // The parts that are missing.
 	Converted string   `json:"converted,omitempty"`
 	Rules     []rule   `json:"rules,omitempty"` // To be created at the end.
-	// Unaccepted means that a run without Config.LeaveOut has recorded the losses.
-	Unaccepted bool `json:"unaccepted,omitempty"`
+	// NeedsLeaveOut means that a run without Config.LeaveOut has recorded the losses.
+	NeedsLeaveOut bool `json:"needs_leave_out,omitempty"`
 }
 
 func (e entry) isEmpty() bool { return len(e.losses()) == 0 && e.Converted == "" && len(e.Rules) == 0 }
@@ -102,8 +102,8 @@ func (n *node) scanLedger(ctx context.Context, visit func(page []write) error) e
 	return nil
 }
 
-func allEntries(entry) bool          { return true }
-func unacceptedEntries(e entry) bool { return e.Unaccepted }
+func allEntries(entry) bool      { return true }
+func needsLeaveOut(e entry) bool { return e.NeedsLeaveOut }
 
 // readLedgers adds up the selected entries of all ledgers.
 func (t *target) readLedgers(ctx context.Context, selected func(entry) bool) (report importer.Report, err error) {
@@ -123,14 +123,14 @@ func (t *target) readLedgers(ctx context.Context, selected func(entry) bool) (re
 	return report, nil
 }
 
-// visitUnaccepted calls visit with the keys that were left out without Config.LeaveOut. A new run copies them again, since the target may
+// visitRetryKeys calls visit with the keys that were left out without Config.LeaveOut. A new run copies them again, since the target may
 // take them now.
-func (t *target) visitUnaccepted(ctx context.Context, visit func(db int, keys []string) error) error {
+func (t *target) visitRetryKeys(ctx context.Context, visit func(db int, keys []string) error) error {
 	for _, n := range t.nodes {
 		err := n.scanLedger(ctx, func(page []write) (err error) {
 			var keys [databasesMax][]string
 			for _, w := range page {
-				if w.entry.Unaccepted {
+				if w.entry.NeedsLeaveOut {
 					keys[w.db] = append(keys[w.db], w.key)
 				}
 			}

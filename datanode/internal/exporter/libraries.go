@@ -82,7 +82,7 @@ func (t *target) libraryChanges(present definitions, mode changeMode) (list chan
 		case name == t.trialName():
 			list = append(list, change{noun: nounLibrary, name: name, commands: [][]string{{"FUNCTION", "DELETE", name}}})
 		case prune:
-			list = append(list, change{noun: nounLibrary, name: name, harm: harmDeletes, commands: [][]string{{"FUNCTION", "DELETE", name}}})
+			list = append(list, change{noun: nounLibrary, name: name, effect: effectDeletes, commands: [][]string{{"FUNCTION", "DELETE", name}}})
 		default:
 			staying[name] = present.libraries[name]
 		}
@@ -112,9 +112,9 @@ func (t *target) loadLibrary(name, code string, exists bool) change {
 		undo:  []string{"FUNCTION", "DELETE", t.trialName()},
 	}
 	if exists && t.sharesLibraries() {
-		c.harm = harmReplaces + ", for all users of the server,"
+		c.effect = effectReplaces + ", for all users of the server,"
 	} else if exists {
-		c.harm = harmReplaces
+		c.effect = effectReplaces
 	}
 	return c
 }

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/datanode/importer/scan"
@@ -17,8 +18,11 @@ import (
 	"github.com/atolldb/atoll/internal/hashslot"
 )
 
-// pageKeys is the COUNT of scans.
-const pageKeys = 1000
+const (
+	// pageKeys is the COUNT of scans.
+	pageKeys       = 1000
+	interruptGrace = 3 * time.Second
+)
 
 // node is a connection to one primary of the target.
 type node struct {
@@ -51,9 +55,22 @@ func inDB(db int, args ...string) command { return command{db, args} }
 
 func (n *node) atHome(args ...string) command { return command{n.home, args} }
 
-func (n *node) closeOnCancel(ctx context.Context) (stop func() bool) {
+// closeOnCancel closes the connection if ctx ends, and stop isn't called within interruptGrace. Commands that delete a key or a definition
+// and create it again must not be parted by an interrupt.
+func (n *node) closeOnCancel(ctx context.Context) (stop func()) {
 	conn := n.conn
-	return context.AfterFunc(ctx, func() { _ = conn.Close() })
+	stopped := make(chan struct{})
+	unregister := context.AfterFunc(ctx, func() {
+		select {
+		case <-stopped:
+		case <-time.After(interruptGrace):
+			_ = conn.Close()
+		}
+	})
+	return func() {
+		unregister()
+		close(stopped)
+	}
 }
 
 // exchange sends commands in one pipeline, and returns their replies. An error reply that concerns only its own command is

@@ -16,7 +16,7 @@ var (
 	// ErrSuperseded means that a newer run writes to the same target, or has finished the export.
 	ErrSuperseded = errors.New("another run of this export has taken over")
 	// errLooksFinished means that the target's keys may be the application's, because a finished export leaves no trace.
-	errLooksFinished = errors.New("the namespace is read-only and the target has keys, as after a finished export, so nothing was written: " +
+	errLooksFinished = errors.New("the namespace is read-only and the target has keys, as after a finished export, so no key was written: " +
 		"to start over, empty the target, or run atoll ns read-only NAME off and use --replace")
 	// errHasKeys means that the target has keys that no unfinished export accounts for.
 	errHasKeys = errors.New("the target already has keys, so nothing was written: use --replace to overwrite them, and to delete those that the namespace lacks")
@@ -34,9 +34,7 @@ type owner struct {
 	Client  string `json:"client"` // The name of the run's connections.
 	Finish  bool   `json:"finish"`
 	Replace bool   `json:"replace"` // This run or an earlier one of the same export has had Config.Replace.
-	// Unnamed means that the run's connections have no name, and Watches that it has a transactionFence.
-	Unnamed bool `json:"unnamed,omitempty"`
-	Watches bool `json:"watches,omitempty"`
+	Fence   fence  `json:"fence,omitempty"`
 	// Unfenced means that a late batch may have overwritten a key since the export began.
 	Unfenced bool `json:"unfenced,omitempty"`
 }
@@ -251,7 +249,7 @@ func (t *target) takeOver(ctx context.Context) error {
 	}
 	resume := t.isResumable()
 	if resume && t.Replace && !t.LeaveOut && !t.opened { // This is the way to copy what is missing, once the target can take it.
-		report, err := t.readLedgers(ctx, func(e entry) bool { return !e.Unaccepted })
+		report, err := t.readLedgers(ctx, func(e entry) bool { return !e.NeedsLeaveOut })
 		if err != nil {
 			return err
 		}
@@ -273,8 +271,7 @@ func (t *target) replaceOwner(ctx context.Context, previous owner) error {
 		t.owner.Run = max(previous.Run+1, time.Now().UnixMicro())
 		t.owner.Finish = t.Finish
 		t.owner.Replace = t.replaces()
-		t.owner.Unnamed = t.fence != killFence
-		t.owner.Watches = t.fence == transactionFence
+		t.owner.Fence = t.fence
 	}
 	fenced := t.canFence(previous)
 	t.owner.Unfenced = t.owner.Unfenced || previous.Unfenced || !fenced
@@ -286,8 +283,7 @@ func (t *target) replaceOwner(ctx context.Context, previous owner) error {
 			return err
 		}
 	}
-	text, _ := json.Marshal(t.owner) // Strings and integers can't fail.
-	if _, err := t.nodeOf(ownerKey).do(ctx, "SET", ownerKey, string(text)); err != nil {
+	if err := t.writeOwner(ctx, previous); err != nil {
 		return err
 	}
 	if err := t.disconnectPredecessor(ctx, previous); err != nil {
@@ -302,4 +298,19 @@ func (t *target) replaceOwner(ctx context.Context, previous owner) error {
 		t.nodes[0].guard = t.watchOwner
 	}
 	return t.eachNode(func(n *node) error { return n.readState(ctx) }) // An earlier connection may have written since admit.
+}
+
+// writeOwner doesn't create the key if it has existed, so that a late write can't make a finished export look unfinished.
+func (t *target) writeOwner(ctx context.Context, previous owner) error {
+	text, _ := json.Marshal(t.owner) // Strings and integers can't fail.
+	args := []string{"SET", ownerKey, string(text)}
+	if previous.Run != 0 {
+		args = append(args, "XX")
+	}
+	n := t.nodeOf(ownerKey)
+	reply, err := n.do(ctx, args...)
+	if err == nil && reply == nil {
+		return n.lostKey(ctx, ownerKey)
+	}
+	return err
 }

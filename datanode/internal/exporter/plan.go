@@ -27,7 +27,7 @@ const (
 type plan struct {
 	own        bool // The target holds an unfinished run of this export.
 	overwrites bool // It doesn't, and has keys.
-	finished   bool // It has keys, the namespace is read-only, and the run is to finish: it may be a repeat.
+	finished   bool // It doesn't, has keys, and the namespace is read-only: the export may have finished.
 	// keys lists the keys that wouldn't arrive unchanged, as far as they have been read. types has the types of those that were read.
 	keys  importer.Report
 	types [keytype.End]bool
@@ -37,7 +37,7 @@ type plan struct {
 func (e *Export) makePlan(ctx context.Context, why purpose) error {
 	t := e.target
 	e.plan = plan{}
-	e.result.Harms = nil
+	e.result.Overwrites = nil
 	source, err := t.awaitSource(ctx)
 	if err != nil {
 		return err
@@ -52,7 +52,7 @@ func (e *Export) makePlan(ctx context.Context, why purpose) error {
 	if why == dryRun || e.needsSurvey() {
 		err = e.survey(ctx)
 	} else if e.plan.own && e.Finish && !e.LeaveOut {
-		err = e.surveyUnaccepted(ctx)
+		err = e.surveyRetryKeys(ctx)
 	}
 	if err == nil && refusal == nil {
 		err = e.checkRightsToVerify()
@@ -60,7 +60,11 @@ func (e *Export) makePlan(ctx context.Context, why purpose) error {
 	if err == nil && refusal == nil && (e.plan.overwrites || why == dryRun && e.plan.own) {
 		err = t.retry(ctx, e.countDeletions)
 	}
+	if err == nil && why == dryRun && e.plan.finished && e.Finish {
+		err = t.retry(ctx, e.dryRunFinished)
+	}
 	if why == dryRun {
+		e.result.AlreadyFinished = e.plan.finished
 		e.result.Report = e.plannedReport()
 		e.result.Unchecked = t.listUnchecked()
 		return errors.Join(refusal, err)
@@ -87,14 +91,14 @@ func (e *Export) checkTarget(ctx context.Context, source sourceStatus) error {
 		return err
 	}
 	changes, err := t.planDefinitions(ctx, overwrite)
-	e.result.Harms = changes.harms()
+	e.result.Overwrites = changes.overwrites()
 	return err
 }
 
 func (e *Export) checkOccupant(ctx context.Context, source sourceStatus) error {
 	t := e.target
 	found, _, err := t.admit(ctx)
-	if e.Finish && source.readOnly && (errors.Is(err, errHasKeys) || errors.Is(err, errLooksFinished)) {
+	if (e.Finish || e.oneOfSeveral) && source.readOnly && (errors.Is(err, errHasKeys) || errors.Is(err, errLooksFinished)) {
 		e.plan.finished = true
 		return nil
 	}
@@ -157,11 +161,18 @@ func (e *Export) refuseLeftOut(report importer.Report) error {
 	return fmt.Errorf("can't export %.200q (%s): repeat the command with --leave-out to skip and count such items", name, report[i].Kind)
 }
 
-// rehearse finds out what only a write can show. It writes under reserved names alone.
-func (e *Export) rehearse(ctx context.Context) error {
+// tryWrites finds out what only a write can show. It writes under reserved names alone.
+func (e *Export) tryWrites(ctx context.Context) error {
 	t := e.target
-	if e.plan.finished {
+	if e.plan.finished && e.Finish {
 		return t.retry(ctx, e.confirmFinished)
+	}
+	if e.plan.finished {
+		const kind = "namespace that is read-only, and whose target has keys, as after a finished export"
+		e.Log.Warn("not followed", "kind", kind)
+		e.result.Report = e.result.Report.With(importer.LeftOut, kind, e.Name)
+		e.ending.done = true
+		return nil
 	}
 	if e.Create != nil {
 		to, err := e.Create(ctx)
@@ -185,7 +196,7 @@ func (e *Export) rehearse(ctx context.Context) error {
 	try := func() error { return t.retry(ctx, t.tryDefinitions) }
 	var err error
 	if e.plan.own {
-		err = t.withRoom(ctx, try)
+		err = t.retryIfFull(ctx, try)
 	} else {
 		err = try()
 	}
@@ -200,8 +211,8 @@ func (e *Export) begin(ctx context.Context) error {
 	if e.ending.done {
 		return nil
 	}
-	for _, harm := range e.result.Harms {
-		e.Log.Warn("the export " + harm)
+	for _, line := range e.result.Overwrites {
+		e.Log.Warn("the export " + line)
 	}
 	for _, note := range e.target.definitions.report {
 		e.target.warnLeftOut(note.Kind, strings.Join(note.Names, ", "))

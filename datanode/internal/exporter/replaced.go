@@ -96,7 +96,7 @@ func (e *Export) refuseUnconfirmed() error {
 
 // checkPrimary fails if the Sentinels of the target announce another primary.
 func (t *target) checkPrimary(ctx context.Context) error {
-	if t.clustered {
+	if t.clustered || !t.Finish { // A run that goes on following notices when the primary is demoted.
 		return nil
 	}
 	n := t.nodes[0]
@@ -116,7 +116,7 @@ func (t *target) checkPrimary(ctx context.Context) error {
 	if err != nil || announced == "" || n.mayHaveAddress(announced) {
 		return err
 	}
-	return fmt.Errorf("the Sentinels of the target %s announce %q as the primary: repeat the command with that address", n.address.Host, announced)
+	return fmt.Errorf("the Sentinels of the target %s announce %q as the primary: repeat the command with that address. If it is the same server, connect its replicas first", n.address.Host, announced)
 }
 
 // mayHaveAddress allows for a server that the export reaches under another name than its Sentinels do, as long as it has replicas.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/datanode/importer/scan"
+	"github.com/atolldb/atoll/internal/follow"
 )
 
 // errFull means that the target refuses writes for lack of memory or disk space.
@@ -18,9 +19,9 @@ const roomAttemptsMax = 3
 // lengthCommands has the command that measures a value, by the name of its type.
 var lengthCommands = map[string]string{"string": "STRLEN", "list": "LLEN", "set": "SCARD", "zset": "ZCARD", "hash": "HLEN", "stream": "XLEN"}
 
-// withRoom repeats a step that has found the target full, if room can be made. A full target refuses the export's own keys too, so the
+// retryIfFull repeats a step that has found the target full, if room can be made. A full target refuses the export's own keys too, so the
 // follower would never get to the deletions in the feed.
-func (t *target) withRoom(ctx context.Context, step func() error) error {
+func (t *target) retryIfFull(ctx context.Context, step func() error) error {
 	for attempt := 0; ; attempt++ {
 		failure := step()
 		if !errors.Is(failure, errFull) || attempt == roomAttemptsMax {
@@ -47,6 +48,9 @@ func (t *target) makeRoom(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if source.importing {
+		return follow.ErrImporting
+	}
 	for from, to := range t.server.routes.all() {
 		err := t.withDatabase(ctx, source, from, func(d *sourceDB) error {
 			return t.scanKeys(ctx, to, func(n *node, keys []string) error {
@@ -64,17 +68,14 @@ func (t *target) makeRoom(ctx context.Context) error {
 	return nil
 }
 
+// deleteOutdated deletes the checkpoint again afterwards, since another run may still be following, and may have begun a new copy.
 func (t *target) deleteOutdated(ctx context.Context, n *node, db int, keys []string) error {
-	var commands []command
-	if n.stored != "" {
-		commands = append(commands, n.atHome("DEL", n.stateKey))
-		n.stored = ""
-	}
+	commands := []command{n.atHome("DEL", n.stateKey)}
 	for _, key := range keys {
 		commands = append(commands, inDB(db, "DEL", key))
 	}
 	t.deleted += int64(len(keys))
-	return n.doAll(ctx, commands...)
+	return n.doAll(ctx, append(commands, commands[0])...)
 }
 
 // findOutdated returns those of a node's keys that makeRoom deletes. The node must have selected their database.

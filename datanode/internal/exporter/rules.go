@@ -39,7 +39,8 @@ func (t *target) createRules(ctx context.Context) (report importer.Report, err e
 						report = report.With(importer.LeftOut, "compaction rule between two slots", w.key)
 					}
 				}
-				if w.entry.Rules = possible; len(possible) > 0 {
+				w.entry.Rules = possible
+				if len(possible) > 0 {
 					sources = append(sources, w)
 				}
 			}

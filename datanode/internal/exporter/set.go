@@ -68,9 +68,11 @@ func (s Set) open() (closeAll func()) {
 	shared := newSharedLibraries()
 	for _, e := range s {
 		e.target = newTarget(&e.Config, shared)
+		e.oneOfSeveral = len(s) > 1
 	}
 	return func() {
 		for _, e := range s {
+			e.showStopped()
 			e.target.stopHeartbeat()
 			e.target.close()
 			e.result.Values = e.target.written
@@ -82,7 +84,7 @@ func (s Set) open() (closeAll func()) {
 // prepare takes all steps that come before the first harm.
 func (s Set) prepare(ctx context.Context) error {
 	plan := func(e *Export, ctx context.Context) error { return e.makePlan(ctx, realRun) }
-	for _, step := range []func(*Export, context.Context) error{(*Export).inspect, plan, (*Export).rehearse, (*Export).begin} {
+	for _, step := range []func(*Export, context.Context) error{(*Export).inspect, plan, (*Export).tryWrites, (*Export).begin} {
 		if err := s.each(ctx, step); err != nil {
 			return err
 		}
@@ -92,6 +94,10 @@ func (s Set) prepare(ctx context.Context) error {
 
 // follow lets the other namespaces go on if one fails, since each of them is someone's way back.
 func (s Set) follow(ctx context.Context) error {
+	s = s.pending()
+	if len(s) == 0 {
+		return errLooksFinished
+	}
 	failures := make([]error, len(s))
 	var running sync.WaitGroup
 	for i, e := range s {
@@ -101,8 +107,8 @@ func (s Set) follow(ctx context.Context) error {
 				return
 			}
 			e.ending.failure = failures[i]
-			e.progress.Store(new(func() Progress { return Progress{Text: "stopped"} }))
-			if len(s) > 1 && !errors.Is(failures[i], ErrSuperseded) {
+			e.showStopped()
+			if e.Name != "" && !errors.Is(failures[i], ErrSuperseded) {
 				e.Log.Error("the export of this namespace has stopped", "err", failures[i])
 			}
 		})
@@ -126,7 +132,7 @@ func (s Set) finish(ctx context.Context) error {
 // completeWithRetries reports in complete whether the target has everything, even if some of the export's own keys remain.
 func (s Set) completeWithRetries(ctx context.Context) (complete bool, err error) {
 	for attempt := 1; ; attempt++ {
-		pending := Set(slices.DeleteFunc(slices.Clone(s), func(e *Export) bool { return e.ending.done }))
+		pending := s.pending()
 		err = pending.together(ctx, func(e *Export, ctx context.Context) error { return e.complete(ctx, pending) })
 		if err == nil {
 			err = pending.together(ctx, (*Export).confirm)
@@ -143,6 +149,11 @@ func (s Set) completeWithRetries(ctx context.Context) (complete bool, err error)
 			return complete, err
 		}
 	}
+}
+
+// pending returns the exports that haven't finished.
+func (s Set) pending() Set {
+	return slices.DeleteFunc(slices.Clone(s), func(e *Export) bool { return e.ending.done })
 }
 
 func (s Set) allReady() bool {

@@ -13,6 +13,7 @@ import (
 
 // sourceStatus describes the namespace, across its shards.
 type sourceStatus struct {
+	name                string
 	readOnly, importing bool
 	keys                int64
 	hasKeys             [databasesMax]bool
@@ -63,6 +64,7 @@ func (c *Config) readSource(ctx context.Context) (sourceStatus, error) {
 	status := sourceStatus{readOnly: true}
 	err := c.eachShard(ctx, func(_ importer.Shard, conn *importer.Conn) error {
 		info, err := scan.ReadInfo(ctx, conn)
+		status.name = info["namespace"]
 		status.readOnly = status.readOnly && info["namespace_read_only"] == "1"
 		status.importing = status.importing || info["namespace_importing"] == "1"
 		status.keys += info.EstimatedKeyCount()

@@ -2,8 +2,9 @@ package exporter
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"maps"
+	"slices"
 )
 
 // survey reads every value of the namespace, and records in the plan what the target wouldn't get unchanged.
@@ -22,8 +23,8 @@ func (e *Export) survey(ctx context.Context) error {
 	})
 }
 
-// surveyUnaccepted is survey for the keys that an earlier run has left out without Config.LeaveOut.
-func (e *Export) surveyUnaccepted(ctx context.Context) error {
+// surveyRetryKeys is survey for the keys that an earlier run has left out without Config.LeaveOut.
+func (e *Export) surveyRetryKeys(ctx context.Context) error {
 	t := e.target
 	return t.retry(ctx, func(ctx context.Context) error {
 		e.plan.keys = nil
@@ -31,7 +32,7 @@ func (e *Export) surveyUnaccepted(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		return t.visitUnaccepted(ctx, func(db int, keys []string) error {
+		return t.visitRetryKeys(ctx, func(db int, keys []string) error {
 			return t.withDatabase(ctx, source, db, func(d *sourceDB) error { return e.surveyKeys(ctx, d, keys) })
 		})
 	})
@@ -58,10 +59,25 @@ func (e *Export) surveyKeys(ctx context.Context, d *sourceDB, keys []string) err
 	return err
 }
 
-// surplus counts the keys of a target's database that the namespace lacks.
+// surplus counts the keys of a target's database that a database of the namespace lacks.
 type surplus struct {
 	keys, absent int64
 	names        []string
+}
+
+func (e *Export) countSurplus(ctx context.Context, source sourceStatus, from, to int) (found surplus, err error) {
+	t := e.target
+	err = t.withDatabase(ctx, source, from, func(d *sourceDB) error {
+		return t.scanKeys(ctx, to, func(_ *node, keys []string) error {
+			absent, err := d.absent(ctx, keys)
+			e.stepKeys.Add(int64(len(keys)))
+			found.keys += int64(len(keys))
+			found.absent += int64(len(absent))
+			found.names = append(found.names, absent[:min(len(absent), namesShown-len(found.names))]...)
+			return err
+		})
+	})
+	return found, err
 }
 
 // countDeletions adds to the plan how many keys the export deletes in each database.
@@ -72,64 +88,48 @@ func (e *Export) countDeletions(ctx context.Context) error {
 		return err
 	}
 	e.beginStep("counting the target's keys", 0)
-	var harms []string
+	var lines []string
+	used := map[int]surplus{}
 	for from, to := range t.server.routes.all() {
-		var found surplus
-		err := t.withDatabase(ctx, source, from, func(d *sourceDB) error {
-			return t.scanKeys(ctx, to, func(_ *node, keys []string) error {
-				absent, err := d.absent(ctx, keys)
-				e.stepKeys.Add(int64(len(keys)))
-				found.keys += int64(len(keys))
-				found.absent += int64(len(absent))
-				found.names = append(found.names, absent[:min(len(absent), namesShown-len(found.names))]...)
-				return err
-			})
-		})
-		if err == nil && from == 0 && found.absent > 0 && found.absent == found.keys {
-			err = t.refuseWrongDatabase(ctx, source)
-		}
+		found, err := e.countSurplus(ctx, source, from, to)
 		if err != nil {
 			return err
 		}
+		if found.keys > 0 {
+			used[to] = found
+		}
 		if found.absent > 0 {
-			harms = append(harms, fmt.Sprintf("deletes %d of the %d keys in database %d, such as %.60q", found.absent, found.keys, to, found.names))
+			lines = append(lines, fmt.Sprintf("deletes %d of the %d keys in database %d, such as %.60q", found.absent, found.keys, to, found.names))
 		}
 	}
-	e.result.Harms = append(harms, e.result.Harms...)
+	if err := e.refuseSharedServer(ctx, source, used); err != nil {
+		return err
+	}
+	e.result.Overwrites = append(lines, e.result.Overwrites...)
 	return nil
 }
 
-// errPageSeen ends a scan after its first page.
-var errPageSeen = errors.New("one page is enough")
-
-// refuseWrongDatabase is called if the target's database 0 has keys, but none of the namespace's. If another database has those, the
-// namespace was imported from there, and database 0 belongs to someone else.
-func (t *target) refuseWrongDatabase(ctx context.Context, source sourceStatus) error {
-	if t.Databases != nil {
+// refuseSharedServer asks for Config.Databases if the target uses several databases, and the namespace doesn't use all of those. Such a
+// server was probably imported into several namespaces, so the keys that the export would delete are someone else's.
+func (e *Export) refuseSharedServer(ctx context.Context, source sourceStatus, used map[int]surplus) error {
+	numbers := slices.Sorted(maps.Keys(used))
+	isUnused := func(db int) bool { return !source.hasKeys[db] }
+	if e.Databases != nil || e.plan.own || len(numbers) < 2 || !slices.ContainsFunc(numbers, isUnused) {
 		return nil
 	}
-	return t.withDatabase(ctx, source, 0, func(d *sourceDB) error {
-		for db := 1; db < t.server.databases; db++ {
-			if source.hasKeys[db] {
-				continue
-			}
-			matches := false
-			err := t.scanKeys(ctx, db, func(_ *node, keys []string) error {
-				absent, err := d.absent(ctx, keys)
-				if err != nil {
-					return err
-				}
-				matches = len(absent) < len(keys)
-				return errPageSeen
-			})
-			if err != nil && !errors.Is(err, errPageSeen) {
+	for _, db := range numbers {
+		found := used[db]
+		if isUnused(db) { // Nothing is lost if its keys have only moved to database 0.
+			var err error
+			found, err = e.countSurplus(ctx, source, 0, db)
+			if err != nil {
 				return err
 			}
-			if matches {
-				return fmt.Errorf("the target has the namespace's keys in database %d, and only other keys in database 0, so nothing was written: "+
-					"give --map %[1]d=NAME to return them there, or --map 0=NAME to replace database 0", db)
-			}
 		}
-		return nil
-	})
+		if found.absent > 0 {
+			return fmt.Errorf("the target has keys in the databases %v, which the namespace doesn't all use, so nothing was written: "+
+				"give the --map of the import, or name each database to replace, as in --map %d=%s,%d=%[3]s/1", numbers, numbers[0], source.name, numbers[1])
+		}
+	}
+	return nil
 }

@@ -120,7 +120,7 @@ func (t *target) warnLeftOut(kind, name string) {
 // add puts a write into the batch of its node, or sends it at once if it is large.
 func (t *target) add(ctx context.Context, w *write) error {
 	for _, kind := range w.entry.losses() {
-		w.entry.Unaccepted = !t.LeaveOut
+		w.entry.NeedsLeaveOut = !t.LeaveOut
 		t.warnLeftOut(kind, w.key)
 	}
 	size, err := t.collectCommands(w)

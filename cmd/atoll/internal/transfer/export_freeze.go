@@ -76,13 +76,17 @@ func (f *freezer) isReadOnly(ctx context.Context) (bool, error) {
 	return info["namespace_read_only"] == "1", err
 }
 
-// unfreeze leaves alone a namespace that someone else has made read-only.
+// unfreeze leaves alone a namespace that someone else has made read-only. It also does so once a newer run has revoked this run's watch
+// token, because that run may have finished while this one can't reach the target.
 func (f *freezer) unfreeze(ctx context.Context) error {
 	if f.frozenAt.IsZero() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
+	if f.source.watch.token.ID != "" && f.source.isWatchTokenRevoked(ctx) {
+		return nil
+	}
 	f.source.mu.Lock()
 	defer f.source.mu.Unlock()
 	namespace, err := f.source.lookUpNamespace(ctx)

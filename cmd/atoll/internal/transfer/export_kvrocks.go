@@ -6,11 +6,13 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/datanode/importer/scan"
+	"github.com/atolldb/atoll/internal/follow"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -20,8 +22,7 @@ type kvrocksTarget struct {
 	// namespaces or can get some, and the password is its requirepass.
 	tokens map[string]string
 	// unlisted means that the password is the requirepass of a Kvrocks that doesn't list its namespaces.
-	unlisted         bool
-	defaultHasExport bool
+	unlisted bool
 }
 
 func lookAtKvrocks(ctx context.Context, to importer.Address) (k kvrocksTarget, err error) {
@@ -56,9 +57,44 @@ func lookAtKvrocks(ctx context.Context, to importer.Address) (k kvrocksTarget, e
 		token, _ := pair[len(pair)-1].([]byte)
 		k.tokens[string(name)] = string(token)
 	}
-	exists, err := conn.Do(ctx, "EXISTS", importer.ExportKey)
-	k.defaultHasExport = exists == int64(1)
-	return k, err
+	return k, nil
+}
+
+// inNamespace returns the address of the Kvrocks' namespace that has a token.
+func (l *liveExport) inNamespace(token string) importer.Address {
+	to := l.to
+	to.User = ""
+	to.Password = token
+	return to
+}
+
+// findExport returns the first of a Kvrocks' namespaces that holds an unfinished export of source, or "". It takes their tokens by name.
+func (l *liveExport) findExport(ctx context.Context, source *destination, tokens map[string]string) (string, error) {
+	identity, err := follow.Identify(ctx, source.dial)
+	if err != nil {
+		return "", fmt.Errorf("connect to the namespace: %w", err)
+	}
+	for _, name := range slices.Sorted(maps.Keys(tokens)) {
+		checkpoint, err := readCheckpoint(ctx, l.inNamespace(tokens[name]))
+		if err != nil {
+			return "", fmt.Errorf("inspect the target's namespace %s: %w", adminapi.Escape(name), err)
+		}
+		if identity != "" && follow.SourceOf(checkpoint) == identity {
+			return name, nil
+		}
+	}
+	return "", nil
+}
+
+func readCheckpoint(ctx context.Context, to importer.Address) (string, error) {
+	conn, err := to.Dial(ctx)
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = conn.Close() }()
+	reply, err := conn.Do(ctx, "GET", importer.ExportKey)
+	text, _ := reply.([]byte)
+	return string(text), err
 }
 
 // locate gives each route its address. The requirepass of a Kvrocks logs in to its default namespace, which is rarely the one that
@@ -72,29 +108,51 @@ func (l *liveExport) locate(ctx context.Context, routes []exportRoute) error {
 		return l.locateByPassword(routes, target)
 	}
 	sources := map[string]string{}
+	for _, n := range l.namespaces {
+		sources[n.into] = n.name
+	}
 	for i := range routes {
 		r := &routes[i]
-		r.into = cmp.Or(r.into, r.name)
-		token, exists := target.tokens[r.into]
-		switch {
-		case exists:
-		case l.kvrocks:
-			token = l.to.Password
-			r.create = func(ctx context.Context) (importer.Address, error) { return l.createInKvrocks(ctx, r.into) }
-		case l.flags.replace && len(target.tokens) > 1 && !target.defaultHasExport:
-			return fmt.Errorf("the target is a Kvrocks without a namespace %s, so nothing was written: give its address as kvrocks:// to create that, "+
-				"and add --map %s=%[1]s to replace its default namespace instead", adminapi.Escape(r.name), defaultNamespace)
-		default:
-			r.into = defaultNamespace
-			token = l.to.Password
+		if err := l.chooseNamespace(ctx, r, target.tokens); err != nil {
+			return err
 		}
 		if other, taken := sources[r.into]; taken && r.databases == nil {
 			return fmt.Errorf("the namespaces %s and %s would both go into %s", adminapi.Escape(other), adminapi.Escape(r.name), adminapi.Escape(r.into))
 		}
 		sources[r.into] = r.name
-		r.to = l.to
-		r.to.User = ""
-		r.to.Password = token
+		r.to = l.inNamespace(cmp.Or(target.tokens[r.into], l.to.Password))
+	}
+	return nil
+}
+
+// chooseNamespace decides what becomes of a route whose namespace the Kvrocks may lack. An unfinished export stays where it is, also
+// after the namespace was renamed.
+func (l *liveExport) chooseNamespace(ctx context.Context, r *exportRoute, tokens map[string]string) error {
+	named := r.into != ""
+	r.into = cmp.Or(r.into, r.name)
+	if _, exists := tokens[r.into]; exists {
+		return nil
+	}
+	unfinished := ""
+	if !named {
+		source := l.newSource(r.name)
+		defer source.close(ctx)
+		var err error
+		if unfinished, err = l.findExport(ctx, source, tokens); err != nil {
+			return err
+		}
+	}
+	switch {
+	case unfinished != "":
+		r.into = unfinished
+	case l.kvrocks:
+		into := r.into
+		r.create = func(ctx context.Context) (importer.Address, error) { return l.createInKvrocks(ctx, into) }
+	case l.flags.replace && len(tokens) > 1:
+		return fmt.Errorf("the target is a Kvrocks without a namespace %s, so nothing was written: give its address as kvrocks:// to create that, "+
+			"and add --map %s=%[1]s to replace its default namespace instead", adminapi.Escape(r.name), defaultNamespace)
+	default:
+		r.into = defaultNamespace
 	}
 	return nil
 }
@@ -105,7 +163,7 @@ func (l *liveExport) locateByPassword(routes []exportRoute, target kvrocksTarget
 	switch {
 	case target.unlisted && (l.kvrocks || l.flags.replace) && routes[0].into != defaultNamespace:
 		return fmt.Errorf("the target is a Kvrocks that refuses NAMESPACE GET, so nothing was written: give the token of its namespace as the password, "+
-			"or use kvrocks:// with --map %s=NAME for its default namespace", defaultNamespace)
+			"or use kvrocks:// with --map %s=%s for its default namespace", defaultNamespace, adminapi.Escape(routes[0].name))
 	case routes[0].databases == nil && (len(routes) > 1 || choosesNamespace || l.exportsAll() && routes[0].name != defaultNamespace):
 		return errors.New("the target can take only one namespace at this address: give a Kvrocks' requirepass as the password, " +
 			"or give each namespace a database of a Redis with --map")
@@ -118,14 +176,12 @@ func (l *liveExport) locateByPassword(routes []exportRoute, target kvrocksTarget
 
 // createInKvrocks adds a namespace with a new token, since Atoll has only the hashes of its own.
 func (l *liveExport) createInKvrocks(ctx context.Context, name string) (importer.Address, error) {
-	to := l.to
-	conn, err := to.Dial(ctx)
+	to := l.inNamespace(rand.Text())
+	conn, err := l.to.Dial(ctx)
 	if err != nil {
 		return to, fmt.Errorf("connect to the target: %w", err)
 	}
 	defer func() { _ = conn.Close() }()
-	to.User = ""
-	to.Password = rand.Text()
 	if _, err := conn.Do(ctx, "NAMESPACE", "ADD", name, to.Password); err != nil {
 		return to, fmt.Errorf("create the namespace in the target: %w", err)
 	}

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -15,15 +15,11 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/datanode"
 	"github.com/atolldb/atoll/datanode/importer"
-	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // targetPassword is the environment variable with the password of an export's target.
 const targetPassword = "ATOLL_TARGET_PASSWORD"
-
-// newNamespacesEvery is how often an export of all namespaces looks for new ones.
-const newNamespacesEvery = 5 * time.Second
 
 const liveExportHelp = `With --to, the export copies the namespace into a running Redis, Valkey, Kvrocks or Redis Cluster, and then follows its
 changes until it is interrupted. Repeating the command resumes it, and takes over from a run that is still following.
@@ -88,7 +84,9 @@ type liveExport struct {
 	kvrocks bool // The address is a kvrocks:// URL.
 	several bool // The output names the namespace of each line.
 
-	mu         sync.Mutex
+	begun atomic.Bool // The plans are accepted.
+
+	mu         sync.Mutex // Only the goroutine of the command adds namespaces, so it reads them without the lock.
 	namespaces []*exportedNamespace
 }
 
@@ -98,6 +96,8 @@ type exportedNamespace struct {
 	source  *destination
 	export  *datanode.Export
 	freezer *freezer
+
+	watchOnce sync.Once
 }
 
 func exportLive(ctx context.Context, p *cli.Program, c *config.Config, f *liveExportFlags, names []string) (err error) {
@@ -123,7 +123,10 @@ func exportLive(ctx context.Context, p *cli.Program, c *config.Config, f *liveEx
 		return err
 	}
 	l.several = len(routes) > 1 || l.exportsAll()
-	set := l.add(routes)
+	var set datanode.ExportSet
+	for _, route := range routes {
+		set = append(set, l.add(route).export)
+	}
 	for i := 0; i < len(routes) && f.finish; i++ {
 		if err := l.namespaces[i].freezer.checkRight(ctx); err != nil { // A missing right should show before hours of copying.
 			return err
@@ -144,28 +147,25 @@ func (l *liveExport) newSource(name string) *destination {
 	return &destination{Config: l.config, namespace: name, token: l.token, admin: l.admin, exporting: true}
 }
 
-// add makes the exports for routes.
-func (l *liveExport) add(routes []exportRoute) (set datanode.ExportSet) {
+// add makes the export for a route.
+func (l *liveExport) add(route exportRoute) *exportedNamespace {
+	f := l.flags
+	n := &exportedNamespace{exportRoute: route, source: l.newSource(route.name)}
+	n.freezer = &freezer{source: n.source}
+	n.export = &datanode.Export{Config: datanode.ExportConfig{
+		Dial: n.source.dial, To: route.to, Create: route.create, Databases: route.databases,
+		Replace: f.replace, LeaveOut: f.leaveOut, NoIndexes: f.noIndexes, VerifyAtEnd: f.verify,
+		Finish: f.finish, Freeze: n.freezer.freeze, Unfreeze: n.freezer.unfreeze, Log: l.log,
+		BeforeWriting: func(ctx context.Context) { l.watch(ctx, n) },
+	}}
+	if l.several {
+		n.export.Name = adminapi.Escape(route.name)
+		n.export.Log = l.log.With("namespace", route.name)
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	f := l.flags
-	for _, route := range routes {
-		n := &exportedNamespace{exportRoute: route, source: l.newSource(route.name)}
-		n.freezer = &freezer{source: n.source}
-		n.export = &datanode.Export{Config: datanode.ExportConfig{
-			Dial: n.source.dial, To: route.to, Create: route.create, Databases: route.databases,
-			Replace: f.replace, LeaveOut: f.leaveOut, NoIndexes: f.noIndexes, VerifyAtEnd: f.verify,
-			Finish: f.finish, Freeze: n.freezer.freeze, Unfreeze: n.freezer.unfreeze, Log: l.log,
-			BeforeWriting: func(ctx context.Context) { l.warn(n.source.watchExport(ctx, n.targetName())) },
-		}}
-		if l.several {
-			n.export.Name = adminapi.Escape(route.name)
-			n.export.Log = l.log.With("namespace", route.name)
-		}
-		l.namespaces = append(l.namespaces, n)
-		set = append(set, n.export)
-	}
-	return set
+	l.namespaces = append(l.namespaces, n)
+	return n
 }
 
 func (l *liveExport) run(ctx context.Context, set datanode.ExportSet) error {
@@ -196,57 +196,16 @@ func (l *liveExport) run(ctx context.Context, set datanode.ExportSet) error {
 	return conclude(ctx, err)
 }
 
+// watch makes atoll status report it if a namespace's export doesn't advance.
+func (l *liveExport) watch(ctx context.Context, n *exportedNamespace) {
+	l.begun.Store(true)
+	n.watchOnce.Do(func() { l.warn(n.source.watchExport(ctx, n.targetName())) })
+}
+
 func (l *liveExport) warn(err error) {
 	if err != nil {
 		fmt.Fprintln(l.Stderr, "atoll:", err)
 	}
-}
-
-// followAll follows the namespaces of a set, and those that are created meanwhile.
-func (l *liveExport) followAll(interruptible context.Context, set datanode.ExportSet) error {
-	ctx, cancel := context.WithCancel(interruptible)
-	var running sync.WaitGroup
-	var failures []error
-	running.Go(func() {
-		for range retry.Ticks(ctx, newNamespacesEvery) {
-			routes, err := l.findNewRoutes(ctx)
-			if err != nil && ctx.Err() == nil {
-				l.log.Warn("can't look for new namespaces", "err", err)
-			}
-			for _, route := range routes {
-				late := l.add([]exportRoute{route})
-				running.Go(func() {
-					if err := late.Run(ctx); !errors.Is(err, context.Cause(ctx)) && !errors.Is(err, datanode.ErrExportSuperseded) {
-						l.log.Error("the export of a new namespace has stopped", "err", err)
-						l.mu.Lock()
-						defer l.mu.Unlock()
-						failures = append(failures, err)
-					}
-				})
-			}
-		}
-	})
-	err := set.Run(interruptible)
-	cancel()
-	running.Wait()
-	if len(failures) > 0 && (errors.Is(err, context.Cause(interruptible)) || errors.Is(err, datanode.ErrExportSuperseded)) {
-		err = nil
-	}
-	return errors.Join(append(failures, err)...)
-}
-
-// findNewRoutes returns the routes of the namespaces that an export of all namespaces doesn't have yet.
-func (l *liveExport) findNewRoutes(ctx context.Context) ([]exportRoute, error) {
-	list, err := l.listNamespaces(ctx)
-	if err != nil {
-		return nil, err
-	}
-	l.mu.Lock()
-	list = slices.DeleteFunc(list, func(listed adminapi.Namespace) bool {
-		return slices.ContainsFunc(l.namespaces, func(n *exportedNamespace) bool { return n.id == listed.ID })
-	})
-	l.mu.Unlock()
-	return l.routeListed(ctx, list)
 }
 
 func (l *liveExport) progress() cli.Progress {

@@ -76,8 +76,8 @@ func (l *liveExport) concludeDryRun(_ context.Context, err error) error {
 	var unchecked []string
 	for _, n := range l.namespaces {
 		result := n.export.Result()
-		for _, harm := range result.Harms {
-			l.printAbout(n, "The export %s.", harm)
+		for _, line := range result.Overwrites {
+			l.printAbout(n, "The export %s.", line)
 		}
 		unchecked = append(unchecked, result.Unchecked...)
 	}
@@ -87,9 +87,12 @@ func (l *liveExport) concludeDryRun(_ context.Context, err error) error {
 	for _, n := range l.namespaces {
 		result := n.export.Result()
 		plan := "copy them all"
-		if result.Resumes {
+		switch {
+		case result.AlreadyFinished:
+			plan = "write none of them, as it seems to have finished"
+		case result.Resumes:
 			plan = "resume"
-		} else if l.flags.replace && n.create == nil {
+		case l.flags.replace && n.create == nil:
 			plan += ", and delete the target's other keys"
 		}
 		place := n.describePlace()

@@ -153,8 +153,7 @@ func (l *liveExport) routeListed(ctx context.Context, list []adminapi.Namespace)
 		if i := slices.IndexFunc(renamed, func(r exportRoute) bool { return r.name == n.Name }); i >= 0 {
 			route = renamed[i]
 		} else if n.Name == defaultNamespace {
-			takenByAnother := slices.ContainsFunc(renamed, func(r exportRoute) bool { return r.into == defaultNamespace })
-			if used, err := l.usesDefault(ctx, takenByAnother); err != nil {
+			if used, err := l.usesDefault(ctx); err != nil {
 				return nil, err
 			} else if !used {
 				continue
@@ -170,15 +169,15 @@ func (l *liveExport) routeListed(ctx context.Context, list []adminapi.Namespace)
 }
 
 // usesDefault reports whether the default namespace has keys, or an unfinished export in the target's default namespace.
-func (l *liveExport) usesDefault(ctx context.Context, takenByAnother bool) (used bool, err error) {
+func (l *liveExport) usesDefault(ctx context.Context) (used bool, err error) {
 	err = importer.ForEachShard(ctx, l.defaultSource.dial, func(_ importer.Shard, c *importer.Conn) error {
 		keys, _, err := countKeys(ctx, c)
 		used = used || keys > 0
 		return err
 	})
-	if err != nil || used || takenByAnother {
+	if err != nil || used {
 		return used, err
 	}
-	target, err := lookAtKvrocks(ctx, l.to)
-	return target.defaultHasExport, err
+	unfinished, err := l.findExport(ctx, l.defaultSource, map[string]string{defaultNamespace: l.to.Password})
+	return unfinished != "", err
 }
