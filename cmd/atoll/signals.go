@@ -8,19 +8,23 @@ import (
 	"os/signal"
 	"syscall"
 	"time"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 )
 
 // untilSignal returns a context that is cancelled by the first SIGINT or SIGTERM. A second signal kills the process at
-// once, which is safe because every acknowledged write is in the log. Restoring the default handler would not be
+// once, apart from cli.DelayExit. That is safe because every acknowledged write is in the log. Restoring the default handler would not be
 // enough, since a shell makes its background processes ignore SIGINT.
 func untilSignal(stderr io.Writer) context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
+	ctx, awaitDelays := cli.WithExitDelays(ctx)
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
 	go func() { // This goroutine lives as long as the process.
 		<-signals
 		cancel()
 		s := <-signals
+		awaitDelays()
 		fmt.Fprintf(stderr, "atoll: received a second signal (%v): exiting immediately\n", s)
 		end(s.(syscall.Signal))
 	}()

@@ -78,7 +78,7 @@ func typeStories(t *testing.T) (all []story) {
 
 // ruleStories has a series with a rule of each function, whose samples fill several chunks and end within a bucket.
 func ruleStories(rng *rand.Rand) (all []story) {
-	for _, function := range strings.Fields("sum avg min max range count first last std.p std.s var.p var.s") {
+	for function := range strings.FieldsSeq("sum avg min max range count first last std.p std.s var.p var.s") {
 		at := 0
 		samples := func(count int) (lines []string) {
 			for range count {
@@ -138,6 +138,11 @@ func definitionStories() []story {
 			during:  commands("FT.ALTER $KEY SCHEMA ADD $.b AS b NUMERIC"),
 			instead: commands("FT.DROPINDEX $KEY", createJSON+" b NUMERIC"),
 			after:   append(queries, []string{"FT.SEARCH", "$KEY", "@b:[2 2]", "RETURN", "1", "b"}),
+		},
+		{
+			name: "anyprefix", only: "Kvrocks", after: commands("HSET $KEY rare b", "FT.SEARCH $KEY @rare:{b} RETURN 1 rare"),
+			during:  commands("FT.CREATE $KEY ON HASH SCHEMA rare TAG"),
+			instead: [][]string{{"FT.CREATE", "$KEY", "ON", "HASH", "PREFIX", "1", "", "SCHEMA", "rare", "TAG"}},
 		},
 		{
 			name: "hashindex", only: "Kvrocks", before: commands("HSET $KEY:1 n 1 c red"),

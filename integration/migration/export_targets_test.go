@@ -8,10 +8,12 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/tidwall/redcon"
@@ -33,7 +35,7 @@ func TestExportToUnusualTargets(t *testing.T) {
 		"unexportable": (*exportCase).unexportable, "patterns": (*exportCase).keyPatterns, "definitions": (*exportCase).repeatAddsDefinitions,
 		"late-killed": func(c *exportCase) { c.lateBatch() }, "late-watched": func(c *exportCase) { c.lateBatch("-client") },
 		"late-unfenced": func(c *exportCase) { c.lateBatch("-client", "-multi") }, "supervised": (*exportCase).supervisedWithoutClient,
-		"outrun":   (*exportCase).finishedByAnother,
+		"outrun": (*exportCase).finishedByAnother, "signals": (*exportCase).signalsDuringFinish, "select": (*exportCase).selectDenied,
 		"promoted": (*exportCase).replicaPromoted, "sentinel": (*exportCase).replacedBySentinel, "sharded": (*exportCase).shardedProxy,
 		"hostnames": (*exportCase).announcedHostnames, "certificate": (*exportCase).clientCertificate, "hosted": (*exportCase).hostedRefusals,
 	} {
@@ -125,7 +127,9 @@ func (c *exportCase) keyPatterns() {
 	run := c.follow()
 	mustDo(c.T, c.source, "SET forbidden 1", "SET a 2")
 	c.awaitValue(c.target, "a", "2")
+	cluster.WaitFor(c.T, func() bool { return c.target.Exists(c.Context(), "__atoll_export__:ledger").Val() == 1 })
 	run.kill()
+	c.export("--dry-run").expect(5, `"forbidden"`)
 	c.export("--finish").expect(1, `"forbidden"`, "NOPERM", "!accepts writes again")
 	mustDo(c.T, c.target, "ACL SETUSER exporter ~*")
 	c.export("--finish", "--verify").expect(0, "2 keys are compared, 0 differ")
@@ -243,6 +247,39 @@ func (c *exportCase) finishedByAnother() {
 	first.interrupt()
 	first.expect(1, "stays read-only")
 	cluster.AnswersWith(c.T, c.source, "NSREADONLY", "SET", "a", "2")
+}
+
+// signalsDuringFinish ends a run whose target hangs after the writes were stopped.
+func (c *exportCase) signalsDuringFinish() {
+	cases := [][]os.Signal{{syscall.SIGINT, syscall.SIGTERM}, {syscall.SIGHUP}}
+	if signal.Ignored(syscall.SIGHUP) { // The export would inherit that.
+		cases = cases[:1]
+	}
+	for _, signals := range cases {
+		var comparing atomic.Bool
+		relay := relayCommands(c.T, c.addr, func(cmd redcon.Command) bool {
+			if comparing.Load() || string(cmd.Args[0]) == "GETRANGE" && string(cmd.Args[1]) == "a" {
+				comparing.Store(true)
+				<-c.Context().Done()
+			}
+			return true
+		})
+		run := startExport(c.T, c.server, c.name, "--to", "redis://"+relay, "--finish", "--verify")
+		cluster.WaitFor(c.T, comparing.Load)
+		cluster.AnswersWith(c.T, c.source, "NSREADONLY", "SET", "a", "2")
+		for _, s := range signals {
+			cluster.Must(c.T, run.cmd.Signal(s))
+		}
+		<-run.done
+		mustDo(c.T, c.source, "SET a 2")
+	}
+}
+
+func (c *exportCase) selectDenied() {
+	mustDo(c.T, c.source, "MOVE a 3")
+	mustDo(c.T, c.target, "ACL SETUSER default -select")
+	c.export("--dry-run").expect(5, "key in database 3, because the target refuses SELECT")
+	c.export("--map", "1="+c.name).expect(1, "NOPERM")
 }
 
 func (c *exportCase) startReplica() (addr string) {

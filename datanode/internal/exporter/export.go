@@ -16,8 +16,8 @@ import (
 // errDiffers means that a comparison has found a difference.
 var errDiffers = errors.New("the namespace and the target differ")
 
-// cleanUpWait bounds each step after an interrupt or a failure.
-const cleanUpWait = 10 * time.Second
+// reportWait bounds reading the report after an interrupt.
+const reportWait = 10 * time.Second
 
 // Config describes the export of one namespace.
 type Config struct {
@@ -41,6 +41,8 @@ type Config struct {
 	NoIndexes bool
 	// BeforeWriting, if set, is called once when the plans of all namespaces are accepted.
 	BeforeWriting func(context.Context)
+	// AfterFailure, if set, is called when the export stops following while the others of its Set may go on.
+	AfterFailure func()
 	// Finish ends the export once the target has caught up. Freeze must then make the namespace read-only, and be safe to repeat.
 	// Unfreeze, if set, is called if the export then fails before the target is complete.
 	Finish           bool
@@ -160,19 +162,24 @@ func (e *Export) verify(ctx context.Context) error {
 		return errors.New("the target has no such namespace")
 	}
 	t := e.target
+	var keys importer.Report
 	err := t.reconnect(ctx, func(ctx context.Context) error {
 		found, _, err := t.readOccupant(ctx)
 		if err == nil {
 			err = e.compareKeys(ctx, found == ownExport)
 		}
-		if err != nil || found == ownExport { // An unfinished export hasn't copied the definitions yet.
+		if err != nil {
+			return err
+		}
+		if found == ownExport { // It hasn't copied the definitions yet.
+			keys, err = t.readLedgers(ctx, allEntries)
 			return err
 		}
 		return t.findMissingDefinitions(ctx, func(noun, name string) {
 			e.result.Comparison.addDifference(fmt.Sprintf("%s %q", noun, name), "it is missing or different in the target")
 		})
 	})
-	e.result.Report = t.definitions.report
+	e.result.Report = append(keys, t.definitions.report...)
 	if err == nil && e.result.Comparison.Different > 0 {
 		return errDiffers
 	}
@@ -225,7 +232,7 @@ func (e *Export) reportAfterInterrupt(ctx context.Context) error {
 	case e.ending.failure != nil, !t.opened:
 		return e.ending.failure
 	}
-	ctx, cancel := context.WithTimeout(ctx, cleanUpWait)
+	ctx, cancel := context.WithTimeout(ctx, reportWait)
 	defer cancel()
 	err := t.connect(ctx)
 	if err == nil {

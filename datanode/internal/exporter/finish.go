@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/importer"
 )
@@ -16,6 +17,9 @@ var (
 	// errDiffersAfterFinish is errLooksFinished for a target that has some of the namespace's keys.
 	errDiffersAfterFinish = fmt.Errorf("%w. If this export has finished before, the differences may be the application's newer writes", errLooksFinished)
 )
+
+// ownerCheckWait bounds how long a failed run keeps the writes stopped to ask the target for its owner.
+const ownerCheckWait = 2 * time.Second
 
 // ending is the state of an export's last steps.
 type ending struct {
@@ -143,7 +147,7 @@ func (e *Export) unfreeze(ctx context.Context) error {
 	if e.Unfreeze == nil || e.ending.done || !e.ending.ready.Load() {
 		return nil
 	}
-	check, cancel := context.WithTimeout(ctx, cleanUpWait)
+	check, cancel := context.WithTimeout(ctx, ownerCheckWait)
 	defer cancel()
 	if e.target.isFinishedByAnother(check) {
 		return nil

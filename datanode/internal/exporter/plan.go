@@ -42,6 +42,9 @@ func (e *Export) makePlan(ctx context.Context, why purpose) error {
 	if err != nil {
 		return err
 	}
+	if source.readOnly && why == realRun && !e.Finish {
+		e.Log.Warn("the namespace is read-only; if a --finish was killed, repeat that or run: atoll ns read-only " + source.name + " off")
+	}
 	refusal := follow.ErrImporting
 	if !source.importing {
 		refusal = t.reconnect(ctx, func(ctx context.Context) error { return e.checkTarget(ctx, source) })
@@ -53,6 +56,9 @@ func (e *Export) makePlan(ctx context.Context, why purpose) error {
 		err = e.survey(ctx)
 	} else if e.plan.own && e.Finish && !e.LeaveOut {
 		err = e.surveyRetryKeys(ctx)
+	}
+	if err == nil && why == dryRun && e.plan.own {
+		err = t.retry(ctx, e.addRefusedKeys)
 	}
 	if err == nil && refusal == nil {
 		err = e.checkRightsToVerify()

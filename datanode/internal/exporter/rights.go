@@ -96,6 +96,11 @@ func isDenial(err error) bool {
 	return hasCode(reply, "NOPERM") || importer.UnknownCommand(err)
 }
 
+// deniesKey reports whether the user may run a command, but not on its key.
+func deniesKey(reply importer.ReplyError) bool {
+	return hasCode(reply, "NOPERM") && strings.Contains(string(reply), "to access")
+}
+
 // probeRights records the commands that any node denies, and fails if the export can't do without one of them. If the target refuses
 // MULTI, byQueueing leaves the rights unknown.
 func (t *target) probeRights(ctx context.Context, method probeMethod) error {
@@ -138,7 +143,9 @@ func (t *target) probeNode(ctx context.Context, primary *node, method probeMetho
 			continue
 		}
 		_, err := n.do(ctx, r.args(key)...)
+		reply, _ := errors.AsType[importer.ReplyError](err)
 		switch {
+		case hasCode(reply, "MOVED") && r.need == toDefine: // Some versions of RediSearch declare an index's name as a key.
 		case isTransient(err):
 			return false, err
 		case isDenial(err) && r.need == always:

@@ -18,13 +18,14 @@ const databasesMax = 16
 
 // server says what the target can store. All nodes of a cluster are assumed to be alike.
 type server struct {
-	product   string // Such as "Redis 7.0.15".
-	kvrocks   bool
-	atoll     bool
-	before7   bool // Redis before 7.0 reads an older RDB version, and its streams have no counters.
-	databases int
-	routes    routes
-	mapped    bool // The routes are from Config.Databases.
+	product      string // Such as "Redis 7.0.15".
+	kvrocks      bool
+	atoll        bool
+	before7      bool // Redis before 7.0 reads an older RDB version, and its streams have no counters.
+	databases    int
+	routes       routes
+	deniesSelect bool // It may have more databases.
+	mapped       bool // The routes are from Config.Databases.
 
 	fieldExpiry, functions, search bool
 	serverAlias                    bool // Its functions may call "redis" also "server".
@@ -132,14 +133,19 @@ func (t *target) routeDatabases(ctx context.Context, conn *importer.Conn) (err e
 	if s.databases, err = countDatabases(ctx, conn, max(databasesMax, highest+1)); err != nil {
 		return err
 	}
+	_, refusal := conn.Do(ctx, "SELECT", "0")
+	if refusal != nil && !importer.Refused(refusal) {
+		return refusal
+	}
+	s.deniesSelect = isDenial(refusal)
+	if s.mapped && highest >= s.databases && s.deniesSelect {
+		return fmt.Errorf("--map names database %d: %w", highest, refusal)
+	}
 	if s.mapped && highest >= s.databases {
 		return fmt.Errorf("--map names database %d, but the target's last is %d", highest, s.databases-1)
 	}
 	s.routes = newRoutes(t.Databases, s.databases)
-	if s.databases > 1 {
-		_, err = conn.Do(ctx, "SELECT", "0")
-	}
-	return err
+	return nil
 }
 
 // countDatabases returns how many databases the server has, up to most. Kvrocks accepts any SELECT, and ignores it.

@@ -108,6 +108,9 @@ func (s Set) follow(ctx context.Context) error {
 			}
 			e.ending.failure = failures[i]
 			e.showStopped()
+			if e.AfterFailure != nil {
+				e.AfterFailure()
+			}
 			if e.Name != "" && !errors.Is(failures[i], ErrSuperseded) {
 				e.Log.Error("the export of this namespace has stopped", "err", failures[i])
 			}

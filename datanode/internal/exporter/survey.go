@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 )
 
 // survey reads every value of the namespace, and records in the plan what the target wouldn't get unchanged.
@@ -36,6 +37,13 @@ func (e *Export) surveyRetryKeys(ctx context.Context) error {
 			return t.withDatabase(ctx, source, db, func(d *sourceDB) error { return e.surveyKeys(ctx, d, keys) })
 		})
 	})
+}
+
+// addRefusedKeys adds to the plan the keys that the target has refused in an earlier run. No survey finds those.
+func (e *Export) addRefusedKeys(ctx context.Context) error {
+	refused, err := e.target.readLedgers(ctx, func(recorded entry) bool { return strings.Contains(recorded.Omitted, refusedWith) })
+	e.plan.keys = append(e.plan.keys, refused...)
+	return err
 }
 
 func (e *Export) surveyKeys(ctx context.Context, d *sourceDB, keys []string) error {

@@ -26,6 +26,9 @@ const (
 	warningsMax = 64
 )
 
+// refusedWith comes before the target's reply in an omission's text.
+const refusedWith = " refused with "
+
 // These errors stop the encoding of a value.
 var (
 	errRefused          = errors.New("the target has refused a part of the value")
@@ -255,19 +258,19 @@ func (n *node) send(ctx context.Context, writes ...*write) error {
 func (t *target) handleRefusal(ctx context.Context, w *write) error {
 	next := &write{dbKey: w.dbKey}
 	switch {
-	case w.refused == "RESTORE" && t.server.types[w.value.kind].commands && !hasCode(w.refusal, "NOPERM"): // The user may not write that key.
+	case w.refused == "RESTORE" && t.server.types[w.value.kind].commands && !deniesKey(w.refusal):
 		t.server.types[w.value.kind].restore = false
 		w.value.restore = false
 		next.value = w.value
 		next.entry = w.entry
 	case w.value == nil:
 		next.untouchable = true
-		next.entry.Omitted = cmp.Or(w.entry.Omitted, "deletion refused with "+string(w.refusal))
+		next.entry.Omitted = cmp.Or(w.entry.Omitted, "deletion"+refusedWith+string(w.refusal))
 	case w.refused == "RENAME" && w.value.hasFieldExpiries() && strings.Contains(string(w.refusal), "no such key"):
 		// All fields have expired, so the key is deleted.
 	default:
 		reason, _, _ := strings.Cut(string(w.refusal), ", with args beginning")
-		next.entry.Omitted = fmt.Sprintf("%s refused with %s", w.value.kind.Info().Noun, reason)
+		next.entry.Omitted = w.value.kind.Info().Noun + refusedWith + reason
 	}
 	return t.add(ctx, next)
 }

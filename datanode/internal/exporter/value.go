@@ -96,6 +96,8 @@ func (s *server) plan(from *importer.Value) *write {
 		w.entry.Omitted = "value of a type that this version of the program doesn't know"
 	case s.routes[from.DB] == nowhere && s.mapped:
 		w.entry.Omitted = fmt.Sprintf("key in database %d, which --map doesn't name", from.DB)
+	case s.routes[from.DB] == nowhere && s.deniesSelect:
+		w.entry.Omitted = deniedKind(fmt.Sprint("key in database ", from.DB), "SELECT")
 	case s.routes[from.DB] == nowhere:
 		w.entry.Omitted = fmt.Sprintf("key in database %d, which the target lacks", from.DB)
 	case takes.restore || takes.commands:

@@ -45,3 +45,25 @@ register('fail', function() error('here') end)`)
 		}
 	}
 }
+
+func TestOriginalUndoesPrepare(t *testing.T) {
+	const code = "#!lua name=flagged\nredis.register_function('f', function() return 1 end, {'no-writes'})"
+	prepared, _, err := library.Prepare(code)
+	if err != nil || prepared == code || library.Original(prepared) != code || library.Original(code) != code {
+		t.Errorf("%v: %q becomes %q", err, prepared, library.Original(prepared))
+	}
+}
+
+func TestRenamed(t *testing.T) {
+	for _, body := range []string{
+		"redis.register_function('f', function() return 1 end)",
+		"server.register_function{function_name='f', callback=function() return 1 end}",
+		"(redis.register_function)('f', function() return 1 end)",
+	} {
+		renamed := library.Renamed("#!lua  name=lib\r\n"+body, "trial_", true)
+		_, functions, err := library.Prepare(renamed)
+		if err != nil || len(functions) != 1 || functions[0] != "trial_f" || !strings.HasPrefix(renamed, "#!lua name=trial_\n") {
+			t.Errorf("%s has the functions %q: %v", renamed, functions, err)
+		}
+	}
+}

@@ -54,12 +54,13 @@ func (f *finder) checkExports() {
 	for token := range f.State.ExportWatchTokens() {
 		n := f.State.Namespace(token.NamespaceId)
 		if f.reportIsCurrent(f.State.OwnerGroup(n).GetPrimary()) { // Otherwise the use is unknown, and the group has a problem.
-			f.checkExport(n.Name, token, uses[token.Id])
+			f.checkExport(n, token, uses[token.Id])
 		}
 	}
 }
 
-func (f *finder) checkExport(name string, token *atollpb.Token, use tokenUse) {
+func (f *finder) checkExport(n *atollpb.Namespace, token *atollpb.Token, use tokenUse) {
+	name := n.Name
 	lastAt := use.lastAt
 	if lastAt.IsZero() { // A node forgets the uses of tokens when it restarts.
 		lastAt = time.UnixMilli(token.CreatedMs)
@@ -67,6 +68,9 @@ func (f *finder) checkExport(name string, token *atollpb.Token, use tokenUse) {
 	idle := f.Now.Sub(lastAt)
 	export := "has a live export to " + adminapi.Escape(exportwatch.Target(token.Label))
 	action := fmt.Sprintf("run the export again to resume it, or give it up with atoll token revoke %s %s", name, token.Id)
+	if n.ReadOnly {
+		action = fmt.Sprintf("the namespace refuses writes, perhaps since a --finish was killed: repeat that, or run atoll ns read-only %s off and then ", name) + action
+	}
 	switch {
 	case !use.connected && idle >= exportStoppedMin:
 		f.addProblem(importStalled, "namespace "+name, export+" that has stopped: no exporter is connected, so the target falls behind", action)

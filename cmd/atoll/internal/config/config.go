@@ -150,7 +150,7 @@ func KeyError(key string, err error) error {
 // foreignVariables matches the ATOLL_ variables that are neither configuration keys nor typos. Some belong to "atoll
 // import", the tests or deploy/compose/docker-compose.yml. Docker and Kubernetes set the others for a service named
 // atoll.
-var foreignVariables = regexp.MustCompile(`^ATOLL_(SOURCE_PASSWORD|REQUIRE|KVROCKS|S3|IMAGE|JOIN_DIR|BACKUP_DIR|HTTP_PORT|RESP_(PORT|ADVERTISE)_\d+|(\w+_)?(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT_\d+_(TCP|UDP)(_\w+)?))=|^ATOLL_\w*PORT=(tcp|udp)://`)
+var foreignVariables = regexp.MustCompile(`^ATOLL_((SOURCE|TARGET)_PASSWORD|REQUIRE|KVROCKS|S3|IMAGE|JOIN_DIR|BACKUP_DIR|HTTP_PORT|RESP_(PORT|ADVERTISE)_\d+|(\w+_)?(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT_\d+_(TCP|UDP)(_\w+)?))=|^ATOLL_\w*PORT=(tcp|udp)://`)
 
 // unknownVariables returns the ATOLL_ variables that are neither keys nor foreignVariables. They may be typos, so
 // commands warn about them.

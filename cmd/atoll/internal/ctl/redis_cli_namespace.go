@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"os/signal"
-	"syscall"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -13,7 +11,6 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/cmd/atoll/prompt"
-	"github.com/atolldb/atoll/internal/machine"
 	"github.com/atolldb/atoll/internal/units"
 )
 
@@ -47,20 +44,6 @@ func (f *namespaceFlags) check() error {
 	return nil
 }
 
-// untilHangup lets the process clean up when its terminal or output pipe is closed, instead of being killed by the
-// signal. SIGHUP cancels the returned context, unless SIGHUP is already ignored, as under nohup. SIGPIPE is ignored,
-// since a broken connection raises it too. The failed write returns an error instead.
-func untilHangup(ctx context.Context, m machine.Machine) (context.Context, context.CancelFunc) {
-	if !m.IsReal() { // A simulated process has no terminal and no pipes.
-		return context.WithCancel(ctx)
-	}
-	signal.Ignore(syscall.SIGPIPE)
-	if signal.Ignored(syscall.SIGHUP) {
-		return context.WithCancel(ctx)
-	}
-	return signal.NotifyContext(ctx, syscall.SIGHUP)
-}
-
 // inNamespace runs a session with a temporary token of the namespace, and revokes the token when the session ends or a signal arrives.
 func inNamespace(ctx context.Context, p *cli.Program, c *config.Config, f *namespaceFlags, client *prompt.Client, session func(context.Context) error) error {
 	admin, _, err := cli.ConnectAdmin(c)
@@ -68,7 +51,7 @@ func inNamespace(ctx context.Context, p *cli.Program, c *config.Config, f *names
 		return err
 	}
 	defer admin.Close()
-	ctx, stop := untilHangup(ctx, p.Machine)
+	ctx, stop := cli.UntilHangup(ctx, p.Machine)
 	defer stop()
 	role := "read-only"
 	if f.write {

@@ -3,6 +3,7 @@ package transfer
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
@@ -10,15 +11,21 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
+// freezeWait bounds a request that makes a namespace read-only, or undoes that.
+const freezeWait = time.Minute
+
 // freezer makes a namespace read-only for the end of its export, and undoes that if the export fails.
 type freezer struct {
 	source *destination
+	log    *slog.Logger
 
-	mayUpdate bool      // The admin API has accepted the token.
-	frozenAt  time.Time // When this run asked to make the namespace read-only. It is zero again once that is undone.
-	unfrozen  bool
-	change    adminapi.Change // The change that has made it read-only.
-	repeat    []string        // The command that repeats that change, or nil if there was none.
+	mayUpdate   bool      // The admin API has accepted the token.
+	frozenAt    time.Time // When this run asked to make the namespace read-only. It is zero again once that is undone.
+	unfrozen    bool
+	wasReadOnly bool            // The namespace was read-only before this run.
+	allowExit   func()          // See cli.DelayExit. It is nil until the run has asked to make the namespace read-only.
+	change      adminapi.Change // The change that has made it read-only.
+	repeat      []string        // The command that repeats that change, or nil if there was none.
 }
 
 // checkRight fails unless the namespace is read-only, or the token may make it so.
@@ -33,7 +40,14 @@ func (f *freezer) checkRight(ctx context.Context) error {
 func (f *freezer) freeze(ctx context.Context) error {
 	return f.ifWritable(ctx, func(name string) error {
 		key := cli.NewIdempotencyKey()
+		f.log.Info("stopping the writes; if this process is killed, repeat the command or run: atoll ns read-only " + name + " off")
+		if f.allowExit == nil {
+			f.allowExit = cli.DelayExit(ctx)
+		}
 		f.frozenAt = time.Now() // A request that fails may still take effect.
+		// An abandoned request could arrive after the one that undoes it.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), freezeWait)
+		defer cancel()
 		updated, err := f.source.admin.UpdateNamespace(ctx, name, adminapi.UpdateNamespace{ReadOnly: new(true)},
 			adminapi.WithIdempotencyKey(key), adminapi.WaitApplied(cli.TemporaryWait))
 		if err == nil {
@@ -48,6 +62,7 @@ func (f *freezer) freeze(ctx context.Context) error {
 func (f *freezer) ifWritable(ctx context.Context, update func(name string) error) error {
 	if !f.mayUpdate {
 		readOnly, err := f.isReadOnly(ctx)
+		f.wasReadOnly = readOnly
 		if err != nil || readOnly {
 			return err
 		}
@@ -82,7 +97,8 @@ func (f *freezer) unfreeze(ctx context.Context) error {
 	if f.frozenAt.IsZero() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer f.allowExit()
+	ctx, cancel := context.WithTimeout(ctx, freezeWait)
 	defer cancel()
 	if f.source.watch.token.ID != "" && f.source.isWatchTokenRevoked(ctx) {
 		return nil

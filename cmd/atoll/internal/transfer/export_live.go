@@ -127,12 +127,29 @@ func exportLive(ctx context.Context, p *cli.Program, c *config.Config, f *liveEx
 	for _, route := range routes {
 		set = append(set, l.add(route).export)
 	}
-	for i := 0; i < len(routes) && f.finish; i++ {
-		if err := l.namespaces[i].freezer.checkRight(ctx); err != nil { // A missing right should show before hours of copying.
+	if f.finish {
+		var stop func()
+		ctx, stop = cli.UntilHangup(ctx, c.Machine) // A closed terminal must not leave the namespaces read-only.
+		defer stop()
+		if err := l.checkRightsToFinish(ctx); err != nil {
 			return err
 		}
 	}
 	return l.run(ctx, set)
+}
+
+// checkRightsToFinish lets a missing right show before hours of copying.
+func (l *liveExport) checkRightsToFinish(ctx context.Context) error {
+	for _, n := range l.namespaces {
+		err := n.freezer.checkRight(ctx)
+		if err != nil && l.several {
+			return fmt.Errorf("%s: %w", n.export.Name, err)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (l *liveExport) close(ctx context.Context) {
@@ -151,12 +168,12 @@ func (l *liveExport) newSource(name string) *destination {
 func (l *liveExport) add(route exportRoute) *exportedNamespace {
 	f := l.flags
 	n := &exportedNamespace{exportRoute: route, source: l.newSource(route.name)}
-	n.freezer = &freezer{source: n.source}
+	n.freezer = &freezer{source: n.source, log: l.log}
 	n.export = &datanode.Export{Config: datanode.ExportConfig{
 		Dial: n.source.dial, To: route.to, Create: route.create, Databases: route.databases,
 		Replace: f.replace, LeaveOut: f.leaveOut, NoIndexes: f.noIndexes, VerifyAtEnd: f.verify,
 		Finish: f.finish, Freeze: n.freezer.freeze, Unfreeze: n.freezer.unfreeze, Log: l.log,
-		BeforeWriting: func(ctx context.Context) { l.watch(ctx, n) },
+		BeforeWriting: func(ctx context.Context) { l.watch(ctx, n) }, AfterFailure: n.source.watch.stop,
 	}}
 	if l.several {
 		n.export.Name = adminapi.Escape(route.name)
@@ -185,7 +202,8 @@ func (l *liveExport) run(ctx context.Context, set datanode.ExportSet) error {
 		err = errExportInterrupted
 	}
 	writes := !l.flags.dryRun && (l.flags.finish || !l.flags.verify)
-	endedOnPurpose := err == nil || ctx.Err() != nil || errors.Is(err, datanode.ErrExportSuperseded)
+	// Whoever interrupts --finish gives up the switch, and not the way back, whose following run this one has ended.
+	endedOnPurpose := err == nil || ctx.Err() != nil && !l.flags.finish || errors.Is(err, datanode.ErrExportSuperseded)
 	for _, n := range l.namespaces {
 		if writes && endedOnPurpose {
 			l.warn(n.source.unwatchExport(ctx, n.targetName()))

@@ -104,7 +104,7 @@ func (l *liveExport) concludeDryRun(_ context.Context, err error) error {
 	}
 	err = l.errIfLeftOut()
 	if err != nil && !l.flags.leaveOut {
-		return fmt.Errorf("%w, so the export needs --leave-out", err)
+		return fmt.Errorf("%w, so the export needs --leave-out to finish", err)
 	}
 	return err
 }
@@ -120,6 +120,9 @@ func (l *liveExport) concludeRun(ctx context.Context, err error) error {
 		return l.errIfLeftOut()
 	case err != nil:
 		l.printReadOnlyStates()
+		if l.flags.finish && l.begun.Load() && !errors.Is(err, datanode.ErrExportSuperseded) {
+			fmt.Fprintln(l.Stdout, "This run no longer keeps the target current. To go on following, repeat the command without --finish and --verify.")
+		}
 		return err
 	}
 	return l.concludeFinish(ctx)
@@ -146,6 +149,8 @@ func (l *liveExport) printReadOnlyStates() {
 			fmt.Fprintf(l.Stdout, "The export is not finished, and %s accepts writes again.\n", name)
 		} else if !n.freezer.frozenAt.IsZero() {
 			fmt.Fprintf(l.Stdout, "The export is not finished, and %s stays read-only. Repeat the command, or allow writes again: atoll ns read-only %[1]s off\n", name)
+		} else if n.freezer.wasReadOnly {
+			fmt.Fprintf(l.Stdout, "%s was read-only before this run, and stays so.\n", name)
 		}
 	}
 }
