@@ -178,6 +178,8 @@ func TestKvrocksExportStaysWhereItIs(t *testing.T) {
 	following.await(exportFollows)
 	following.kill()
 	startExport(t, k.server, "other", "--to", asRedis, "--replace", "--finish").expect(1, "without a namespace other")
+	k.kvrocks.DoLines("admin", "SET surplus 1")
+	k.export("old", "--finish", "--verify").expect(1, "1 differ")
 	mustDo(t, source, "SET a 2")
 	k.export("old", "--finish").expect(0, "Nothing is missing", "!new namespace")
 	cluster.AnswersWith(t, databaseClient(t, k.kvrocks.Addr(), "admin", 0), "2", "GET", "a")

@@ -35,6 +35,7 @@ func TestExportToUnusualTargets(t *testing.T) {
 		"unexportable": (*exportCase).unexportable, "patterns": (*exportCase).keyPatterns, "definitions": (*exportCase).repeatAddsDefinitions,
 		"late-killed": func(c *exportCase) { c.lateBatch() }, "late-watched": func(c *exportCase) { c.lateBatch("-client") },
 		"late-unfenced": func(c *exportCase) { c.lateBatch("-client", "-multi") }, "supervised": (*exportCase).supervisedWithoutClient,
+		"late-room": (*exportCase).finishedWhileMakingRoom, "demoted": (*exportCase).takenOverByAFollower,
 		"outrun": (*exportCase).finishedByAnother, "signals": (*exportCase).signalsDuringFinish, "select": (*exportCase).selectDenied,
 		"promoted": (*exportCase).replicaPromoted, "sentinel": (*exportCase).replacedBySentinel, "sharded": (*exportCase).shardedProxy,
 		"hostnames": (*exportCase).announcedHostnames, "certificate": (*exportCase).clientCertificate, "hosted": (*exportCase).hostedRefusals,
@@ -63,6 +64,11 @@ func (c *exportCase) sideBySide() {
 	}
 	for _, name := range []string{"blog", "shop"} {
 		export(name, "--replace", "--finish").expect(1, "databases [0 1 2]", "--map")
+	}
+	mustDo(c.T, newShop, "MSET x 1 y 1", "MOVE x 1", "MOVE y 2")
+	export("shop", "--replace", "--finish").expect(1, "databases [0 1 2]", "--map")
+	for db := 1; db <= 2; db++ {
+		mustDo(c.T, databaseClient(c.T, c.server.RESPAddr, newShop.Options().Password, db), "FLUSHDB")
 	}
 	export(routes, "--replace", "--dry-run").expect(0, "blog: The export deletes 1 of the 3 keys in database 1", "!database 2")
 	export("blog", "--map=16=blog").expect(1, "database 16")
@@ -273,6 +279,54 @@ func (c *exportCase) signalsDuringFinish() {
 		<-run.done
 		mustDo(c.T, c.source, "SET a 2")
 	}
+}
+
+// holdOnce returns a relay to the target that holds back the first command that matches.
+func (c *exportCase) holdOnce(matches func(redcon.Command) bool) (relay string, held *atomic.Bool, release func()) {
+	held = new(atomic.Bool)
+	released := make(chan struct{})
+	release = sync.OnceFunc(func() { close(released) })
+	relay = relayCommands(c.T, c.addr, func(cmd redcon.Command) bool {
+		if matches(cmd) && held.CompareAndSwap(false, true) {
+			<-released
+		}
+		return true
+	})
+	c.Cleanup(release)
+	return relay, held, release
+}
+
+// finishedWhileMakingRoom delays a run's search for outdated keys until the application has moved. No run can close its connection.
+func (c *exportCase) finishedWhileMakingRoom() {
+	mustDo(c.T, c.target, "ACL SETUSER default -client")
+	c.setMany(strings.Repeat("x", 30_000))
+	c.overfill()
+	relay, held, release := c.holdOnce(func(cmd redcon.Command) bool { return string(cmd.Args[0]) == "SCAN" && string(cmd.Args[3]) != "1" })
+	older := startExport(c.T, c.server, c.name, "--to", "redis://"+relay)
+	cluster.WaitFor(c.T, held.Load)
+	mustDo(c.T, c.target, "CONFIG SET maxmemory 0")
+	c.export("--finish").expect(0, "Nothing is missing")
+	mustDo(c.T, c.target, "SET order paid")
+	release()
+	older.expect(0, "has taken over")
+	cluster.AnswersWith(c.T, c.target, "paid", "GET", "order")
+}
+
+// takenOverByAFollower keeps a finishing run's heartbeat from the target, so that a supervised run takes it for dead.
+func (c *exportCase) takenOverByAFollower() {
+	var held *atomic.Bool
+	var release func()
+	c.addr = relayCommands(c.T, c.addr, func(cmd redcon.Command) bool {
+		return len(cmd.Args) != 4 || string(cmd.Args[1]) != "__atoll_export__:heartbeat"
+	})
+	c.addr, held, release = c.holdOnce(func(cmd redcon.Command) bool { return string(cmd.Args[0]) == "GETRANGE" && string(cmd.Args[1]) == "a" })
+	finishing := c.export("--finish", "--verify")
+	cluster.WaitFor(c.T, held.Load)
+	c.follow()
+	release()
+	finishing.expect(1, "has taken over", "accepts writes again")
+	mustDo(c.T, c.source, "SET a 2")
+	c.awaitValue(c.target, "a", "2")
 }
 
 func (c *exportCase) selectDenied() {

@@ -189,6 +189,9 @@ func (t *target) applyChanges(ctx context.Context, pending changes) (made int64,
 		var refused changes
 		var refusals []importer.ReplyError
 		for _, c := range pending {
+			if ctx.Err() != nil {
+				return made, context.Cause(ctx)
+			}
 			refusal, err := c.node.define(ctx, c.commands...)
 			if err != nil {
 				return made, err

@@ -47,6 +47,8 @@ type Config struct {
 	// Unfreeze, if set, is called if the export then fails before the target is complete.
 	Finish           bool
 	Freeze, Unfreeze func(context.Context) error
+	// HasSuccessor, if set, reports whether a newer run has begun, and may have finished. It is only called if the target can't tell.
+	HasSuccessor func(context.Context) bool
 	// VerifyAtEnd lets an export finish only if a comparison finds no difference.
 	VerifyAtEnd bool
 	Log         *slog.Logger
@@ -79,7 +81,7 @@ type Export struct {
 	target *target
 	plan   plan
 	ending ending
-	// oneOfSeveral means that its Set has other exports, which one that has finished must not keep from being followed.
+	// oneOfSeveral means that its Set has other exports, which go on if this one has finished.
 	oneOfSeveral bool
 
 	progress atomic.Pointer[func() Progress]

@@ -14,7 +14,7 @@ import (
 var (
 	// errStaysReadOnly means that a failed export could not undo Config.Freeze.
 	errStaysReadOnly = errors.New("the namespace can't be made writable again")
-	// errDiffersAfterFinish is errLooksFinished for a target that has some of the namespace's keys.
+	// errDiffersAfterFinish adds to errLooksFinished the likely cause of differences.
 	errDiffersAfterFinish = fmt.Errorf("%w. If this export has finished before, the differences may be the application's newer writes", errLooksFinished)
 )
 
@@ -149,7 +149,11 @@ func (e *Export) unfreeze(ctx context.Context) error {
 	}
 	check, cancel := context.WithTimeout(ctx, ownerCheckWait)
 	defer cancel()
-	if e.target.isFinishedByAnother(check) {
+	finished, err := e.target.isFinishedByAnother(check)
+	if err != nil {
+		finished = e.HasSuccessor != nil && e.HasSuccessor(ctx)
+	}
+	if finished {
 		return nil
 	}
 	if err := e.Unfreeze(ctx); err != nil {
@@ -196,7 +200,7 @@ func (e *Export) confirmFinished(ctx context.Context) error {
 	return nil
 }
 
-// dryRunFinished returns the error that confirmFinished would.
+// dryRunFinished fails if confirmFinished would find a difference.
 func (e *Export) dryRunFinished(ctx context.Context) error {
 	if err := e.compareKeys(ctx, false); err != nil || e.result.Comparison.Different == 0 {
 		return err

@@ -2,6 +2,7 @@ package exporter
 
 import (
 	"context"
+	"fmt"
 	"strconv"
 
 	"github.com/atolldb/atoll/datanode/importer"
@@ -40,6 +41,30 @@ func (c *Config) readIdentity(ctx context.Context) (identity, error) {
 	}
 	began, _ := strconv.ParseInt(info["namespace_history_began_ms"], 10, 64)
 	return identity{Source: info["namespace_uid"], Origin: info["namespace_origin"], HistoryMS: began, Databases: mappingOf(c.Databases)}, err
+}
+
+// FindUnfinished returns the index of the first of several targets that holds an unfinished export of the namespace, or -1. It ignores
+// Config.To.
+func (c *Config) FindUnfinished(ctx context.Context, targets []importer.Address) (int, error) {
+	source, err := c.readIdentity(ctx)
+	if err != nil {
+		return -1, fmt.Errorf("connect to the namespace: %w", err)
+	}
+	for i, to := range targets {
+		conn, err := to.Dial(ctx)
+		if err != nil {
+			return -1, fmt.Errorf("connect to the target: %w", err)
+		}
+		text, err := (&node{address: to, conn: conn}).text(ctx, "GET", ownerKey)
+		_ = conn.Close()
+		if err != nil {
+			return -1, err
+		}
+		if found := decodeOwner([]byte(text)); found.Run != 0 && source.isSameNamespace(found.identity) {
+			return i, nil
+		}
+	}
+	return -1, nil
 }
 
 // followPromotion handles the error with which the follower has found another namespace at its address. If that is the same

@@ -20,7 +20,8 @@ import (
 
 const (
 	// pageKeys is the COUNT of scans.
-	pageKeys       = 1000
+	pageKeys = 1000
+	// interruptGrace is how long the commands under way may take after an interrupt.
 	interruptGrace = 3 * time.Second
 )
 

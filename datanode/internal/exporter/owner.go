@@ -207,15 +207,19 @@ func (t *target) failIfKeys(ctx context.Context, failure error) error {
 }
 
 // isFinishedByAnother reports whether the target shows that a newer run is finishing the export, or may have finished it.
-func (t *target) isFinishedByAnother(ctx context.Context) bool {
-	if t.connect(ctx) != nil {
-		return false
+func (t *target) isFinishedByAnother(ctx context.Context) (bool, error) {
+	if err := t.connect(ctx); err != nil {
+		return false, err
 	}
 	found, previous, err := t.readOccupant(ctx)
-	if err == nil && found == noExport {
-		return errors.Is(t.failIfKeys(ctx, errHasKeys), errHasKeys)
+	if err != nil || found != noExport {
+		return previous.Finish && t.isSupersededBy(previous), err
 	}
-	return err == nil && previous.Finish && t.isSupersededBy(previous)
+	err = t.failIfKeys(ctx, errHasKeys)
+	if errors.Is(err, errHasKeys) {
+		return true, nil
+	}
+	return false, err
 }
 
 // Open implements follow.Target.

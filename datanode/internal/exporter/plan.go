@@ -15,6 +15,9 @@ import (
 // namesShown is the number of keys that a line of the plan names.
 const namesShown = 5
 
+// lostNamespace is the kind of a namespace that a Set doesn't follow.
+const lostNamespace = "namespace that is read-only, and whose target has keys, as after a finished export"
+
 // purpose says what a plan is made for. A dry run reads more, because it must report on what a run would only meet later.
 type purpose int
 
@@ -142,6 +145,9 @@ func (e *Export) mustBeComplete() bool {
 }
 
 func (e *Export) plannedReport() importer.Report {
+	if e.plan.finished && !e.Finish {
+		return importer.Report{}.With(importer.LeftOut, lostNamespace, e.Name)
+	}
 	return slices.Concat(e.plan.keys, e.target.definitions.report)
 }
 
@@ -174,9 +180,8 @@ func (e *Export) tryWrites(ctx context.Context) error {
 		return t.retry(ctx, e.confirmFinished)
 	}
 	if e.plan.finished {
-		const kind = "namespace that is read-only, and whose target has keys, as after a finished export"
-		e.Log.Warn("not followed", "kind", kind)
-		e.result.Report = e.result.Report.With(importer.LeftOut, kind, e.Name)
+		e.Log.Warn("not followed", "kind", lostNamespace)
+		e.result.Report = e.plannedReport()
 		e.ending.done = true
 		return nil
 	}

@@ -41,7 +41,11 @@ func (t *target) retryIfFull(ctx context.Context, step func() error) error {
 // makeRoom deletes the keys that the namespace lacks, or whose values have shrunk to half or less. These reads of the namespace are
 // not confirmed as those of the follower are, so the checkpoints are deleted first.
 func (t *target) makeRoom(ctx context.Context) error {
-	if _, _, err := t.admit(ctx); err != nil {
+	if err := t.nameConnections(ctx); err != nil {
+		return err
+	}
+	_, admitted, err := t.admit(ctx)
+	if err != nil {
 		return err
 	}
 	source, err := t.readSource(ctx)
@@ -58,6 +62,9 @@ func (t *target) makeRoom(ctx context.Context) error {
 				if err != nil || len(outdated) == 0 {
 					return err
 				}
+				if err := t.failIfOwnerChanged(ctx, admitted); err != nil {
+					return err
+				}
 				return t.deleteOutdated(ctx, n, to, outdated)
 			})
 		})
@@ -66,6 +73,15 @@ func (t *target) makeRoom(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// failIfOwnerChanged stops a long scan once another run has begun. That run may finish, and the keys are then the application's.
+func (t *target) failIfOwnerChanged(ctx context.Context, admitted owner) error {
+	now, err := t.readOwner(ctx)
+	if err == nil && now != admitted {
+		return ErrSuperseded
+	}
+	return err
 }
 
 // deleteOutdated deletes the checkpoint again afterwards, since another run may still be following, and may have begun a new copy.

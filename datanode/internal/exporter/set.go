@@ -129,7 +129,7 @@ func (s Set) finish(ctx context.Context) error {
 	for _, e := range s {
 		e.target.stopHeartbeat()
 	}
-	return errors.Join(err, s.each(context.WithoutCancel(ctx), (*Export).unfreeze))
+	return errors.Join(err, s.eachAtMost(context.WithoutCancel(ctx), len(s), (*Export).unfreeze))
 }
 
 // completeWithRetries reports in complete whether the target has everything, even if some of the export's own keys remain.
@@ -165,9 +165,13 @@ func (s Set) allReady() bool {
 
 // each calls step for every export, and returns all errors.
 func (s Set) each(ctx context.Context, step func(*Export, context.Context) error) error {
+	return s.eachAtMost(ctx, stepsAtOnce, step)
+}
+
+func (s Set) eachAtMost(ctx context.Context, atOnce int, step func(*Export, context.Context) error) error {
 	failures := make([]error, len(s))
 	var running errgroup.Group
-	running.SetLimit(stepsAtOnce)
+	running.SetLimit(atOnce)
 	for i, e := range s {
 		running.Go(func() error {
 			failures[i] = step(e, ctx)

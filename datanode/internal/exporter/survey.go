@@ -42,7 +42,10 @@ func (e *Export) surveyRetryKeys(ctx context.Context) error {
 // addRefusedKeys adds to the plan the keys that the target has refused in an earlier run. No survey finds those.
 func (e *Export) addRefusedKeys(ctx context.Context) error {
 	refused, err := e.target.readLedgers(ctx, func(recorded entry) bool { return strings.Contains(recorded.Omitted, refusedWith) })
-	e.plan.keys = append(e.plan.keys, refused...)
+	for _, note := range refused {
+		note.Kind = "as of the last run, " + note.Kind
+		e.plan.keys = append(e.plan.keys, note)
+	}
 	return err
 }
 
@@ -117,12 +120,13 @@ func (e *Export) countDeletions(ctx context.Context) error {
 	return nil
 }
 
-// refuseSharedServer asks for Config.Databases if the target uses several databases, and the namespace doesn't use all of those. Such a
+// refuseSharedServer asks for Config.Databases if the target uses several databases, and has none of the namespace's keys in one of those. Such a
 // server was probably imported into several namespaces, so the keys that the export would delete are someone else's.
 func (e *Export) refuseSharedServer(ctx context.Context, source sourceStatus, used map[int]surplus) error {
 	numbers := slices.Sorted(maps.Keys(used))
 	isUnused := func(db int) bool { return !source.hasKeys[db] }
-	if e.Databases != nil || e.plan.own || len(numbers) < 2 || !slices.ContainsFunc(numbers, isUnused) {
+	isForeign := func(db int) bool { return used[db].absent == used[db].keys }
+	if e.Databases != nil || e.plan.own || len(numbers) < 2 || !slices.ContainsFunc(numbers, isForeign) {
 		return nil
 	}
 	for _, db := range numbers {
@@ -135,8 +139,8 @@ func (e *Export) refuseSharedServer(ctx context.Context, source sourceStatus, us
 			}
 		}
 		if found.absent > 0 {
-			return fmt.Errorf("the target has keys in the databases %v, which the namespace doesn't all use, so nothing was written: "+
-				"give the --map of the import, or name each database to replace, as in --map %d=%s,%d=%[3]s/1", numbers, numbers[0], source.name, numbers[1])
+			return fmt.Errorf("the target has keys in the databases %v, and some of those seem to belong to others, so nothing was written: "+
+				"give the --map of the import, or a --map that names each database to replace", numbers)
 		}
 	}
 	return nil

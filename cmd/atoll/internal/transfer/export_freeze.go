@@ -91,8 +91,7 @@ func (f *freezer) isReadOnly(ctx context.Context) (bool, error) {
 	return info["namespace_read_only"] == "1", err
 }
 
-// unfreeze leaves alone a namespace that someone else has made read-only. It also does so once a newer run has revoked this run's watch
-// token, because that run may have finished while this one can't reach the target.
+// unfreeze leaves alone a namespace that someone else has made read-only.
 func (f *freezer) unfreeze(ctx context.Context) error {
 	if f.frozenAt.IsZero() {
 		return nil
@@ -100,9 +99,6 @@ func (f *freezer) unfreeze(ctx context.Context) error {
 	defer f.allowExit()
 	ctx, cancel := context.WithTimeout(ctx, freezeWait)
 	defer cancel()
-	if f.source.watch.token.ID != "" && f.source.isWatchTokenRevoked(ctx) {
-		return nil
-	}
 	f.source.mu.Lock()
 	defer f.source.mu.Unlock()
 	namespace, err := f.source.lookUpNamespace(ctx)
@@ -116,6 +112,13 @@ func (f *freezer) unfreeze(ctx context.Context) error {
 	f.frozenAt = time.Time{}
 	f.unfrozen = true
 	return nil
+}
+
+// hasSuccessor relies on each run revoking the watch tokens of the earlier ones.
+func (f *freezer) hasSuccessor(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, accessWait)
+	defer cancel()
+	return f.source.watch.token.ID != "" && f.source.isWatchTokenRevoked(ctx)
 }
 
 // noteChange lets the exit code show if a data node lacks the change, unless that was undone.

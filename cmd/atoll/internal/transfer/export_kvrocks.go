@@ -10,9 +10,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/atolldb/atoll/datanode"
 	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/datanode/importer/scan"
-	"github.com/atolldb/atoll/internal/follow"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -70,31 +70,17 @@ func (l *liveExport) inNamespace(token string) importer.Address {
 
 // findExport returns the first of a Kvrocks' namespaces that holds an unfinished export of source, or "". It takes their tokens by name.
 func (l *liveExport) findExport(ctx context.Context, source *destination, tokens map[string]string) (string, error) {
-	identity, err := follow.Identify(ctx, source.dial)
-	if err != nil {
-		return "", fmt.Errorf("connect to the namespace: %w", err)
+	names := slices.Sorted(maps.Keys(tokens))
+	var targets []importer.Address
+	for _, name := range names {
+		targets = append(targets, l.inNamespace(tokens[name]))
 	}
-	for _, name := range slices.Sorted(maps.Keys(tokens)) {
-		checkpoint, err := readCheckpoint(ctx, l.inNamespace(tokens[name]))
-		if err != nil {
-			return "", fmt.Errorf("inspect the target's namespace %s: %w", adminapi.Escape(name), err)
-		}
-		if identity != "" && follow.SourceOf(checkpoint) == identity {
-			return name, nil
-		}
-	}
-	return "", nil
-}
-
-func readCheckpoint(ctx context.Context, to importer.Address) (string, error) {
-	conn, err := to.Dial(ctx)
-	if err != nil {
+	export := datanode.ExportConfig{Dial: source.dial}
+	i, err := export.FindUnfinished(ctx, targets)
+	if i < 0 {
 		return "", err
 	}
-	defer func() { _ = conn.Close() }()
-	reply, err := conn.Do(ctx, "GET", importer.ExportKey)
-	text, _ := reply.([]byte)
-	return string(text), err
+	return names[i], nil
 }
 
 // locate gives each route its address. The requirepass of a Kvrocks logs in to its default namespace, which is rarely the one that
@@ -116,7 +102,7 @@ func (l *liveExport) locate(ctx context.Context, routes []exportRoute) error {
 		if err := l.chooseNamespace(ctx, r, target.tokens); err != nil {
 			return err
 		}
-		if other, taken := sources[r.into]; taken && r.databases == nil {
+		if other, taken := sources[r.into]; taken && other != r.name && r.databases == nil { // A name may be used again.
 			return fmt.Errorf("the namespaces %s and %s would both go into %s", adminapi.Escape(other), adminapi.Escape(r.name), adminapi.Escape(r.into))
 		}
 		sources[r.into] = r.name

@@ -172,7 +172,7 @@ func (l *liveExport) add(route exportRoute) *exportedNamespace {
 	n.export = &datanode.Export{Config: datanode.ExportConfig{
 		Dial: n.source.dial, To: route.to, Create: route.create, Databases: route.databases,
 		Replace: f.replace, LeaveOut: f.leaveOut, NoIndexes: f.noIndexes, VerifyAtEnd: f.verify,
-		Finish: f.finish, Freeze: n.freezer.freeze, Unfreeze: n.freezer.unfreeze, Log: l.log,
+		Finish: f.finish, Freeze: n.freezer.freeze, Unfreeze: n.freezer.unfreeze, HasSuccessor: n.freezer.hasSuccessor, Log: l.log,
 		BeforeWriting: func(ctx context.Context) { l.watch(ctx, n) }, AfterFailure: n.source.watch.stop,
 	}}
 	if l.several {
@@ -202,8 +202,9 @@ func (l *liveExport) run(ctx context.Context, set datanode.ExportSet) error {
 		err = errExportInterrupted
 	}
 	writes := !l.flags.dryRun && (l.flags.finish || !l.flags.verify)
-	// Whoever interrupts --finish gives up the switch, and not the way back, whose following run this one has ended.
-	endedOnPurpose := err == nil || ctx.Err() != nil && !l.flags.finish || errors.Is(err, datanode.ErrExportSuperseded)
+	// A --finish that doesn't succeed has ended the following run, so status must go on reporting the export.
+	stoppedFollowing := !l.flags.finish && (ctx.Err() != nil || errors.Is(err, datanode.ErrExportSuperseded))
+	endedOnPurpose := err == nil || stoppedFollowing
 	for _, n := range l.namespaces {
 		if writes && endedOnPurpose {
 			l.warn(n.source.unwatchExport(ctx, n.targetName()))

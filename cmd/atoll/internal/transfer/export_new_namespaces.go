@@ -49,8 +49,7 @@ func (l *liveExport) addNewNamespaces(ctx context.Context) (added []*exportedNam
 	}
 	routes, err := l.findNewRoutes(ctx)
 	if err != nil {
-		l.log.Warn("can't export new namespaces", "err", err)
-		return nil
+		l.log.Warn("can't export a new namespace", "err", err)
 	}
 	for _, route := range routes {
 		added = append(added, l.add(route))
@@ -70,7 +69,8 @@ func (l *liveExport) followNew(ctx context.Context, n *exportedNamespace) error 
 	return err
 }
 
-// findNewRoutes returns the routes of the namespaces that an export of all namespaces doesn't have yet.
+// findNewRoutes returns the routes of the namespaces that an export of all namespaces doesn't have yet. An error about one
+// doesn't keep the others from being returned.
 func (l *liveExport) findNewRoutes(ctx context.Context) ([]exportRoute, error) {
 	list, err := l.listNamespaces(ctx)
 	if err != nil {
@@ -79,5 +79,13 @@ func (l *liveExport) findNewRoutes(ctx context.Context) ([]exportRoute, error) {
 	list = slices.DeleteFunc(list, func(listed adminapi.Namespace) bool {
 		return slices.ContainsFunc(l.namespaces, func(n *exportedNamespace) bool { return n.id == listed.ID })
 	})
-	return l.routeListed(ctx, list)
+	var routes []exportRoute
+	for _, listed := range list {
+		route, failure := l.routeListed(ctx, []adminapi.Namespace{listed})
+		if failure == nil {
+			routes = append(routes, route...)
+		}
+		err = errors.Join(err, failure)
+	}
+	return routes, err
 }

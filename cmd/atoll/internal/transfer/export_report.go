@@ -120,7 +120,7 @@ func (l *liveExport) concludeRun(ctx context.Context, err error) error {
 		return l.errIfLeftOut()
 	case err != nil:
 		l.printReadOnlyStates()
-		if l.flags.finish && l.begun.Load() && !errors.Is(err, datanode.ErrExportSuperseded) {
+		if l.flags.finish && l.begun.Load() && (l.several || !errors.Is(err, datanode.ErrExportSuperseded)) {
 			fmt.Fprintln(l.Stdout, "This run no longer keeps the target current. To go on following, repeat the command without --finish and --verify.")
 		}
 		return err
