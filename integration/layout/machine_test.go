@@ -69,7 +69,7 @@ var machineExceptions = []machineException{
 		{"rpc/grpc.go", "grpc.NewClient"},
 	}},
 	{"It reads or changes a setting of the whole process, and only on the real machine.", []directUse{
-		{"cmd/atoll/internal/ctl/redis_cli_namespace.go", "signal.Ignore signal.Ignored signal.NotifyContext"},
+		{"cmd/atoll/internal/cli/signals.go", "signal.Ignore signal.Ignored signal.NotifyContext"},
 		{"cmd/atoll/internal/idlegc/idlegc.go", "debug.FreeOSMemory debug.SetGCPercent debug.SetMemoryLimit"},
 		{"cmd/atoll/internal/server/commands.go", "syscall.Umask daemon.SdNotify"},
 		{"cmd/atoll/internal/server/memorylimit.go", "memlimit.FromCgroup memlimit.FromSystem debug.SetMemoryLimit"},
