@@ -47,12 +47,12 @@ func TestImportLoopWithExportToAtoll(t *testing.T) {
 
 func TestImportLoopWithPartialExport(t *testing.T) {
 	followOnServer(t, func(t *testing.T, server *cluster.Process, n *followedNamespace) {
-		n.do("MOVE a 1")
-		copied := newFollowedNamespace(t, server, server.CreateNamespaceWith(adminapi.CreateNamespace{Name: "copy", IgnoreSelect: true}))
-		startExport(t, server, "acme", "--to", copied.url()).expect(1, "--leave-out")
+		copied := newFollowedNamespace(t, server, server.CreateNamespace("copy"))
+		server.MustCLI("ns", "update", "copy", "--limit", "keys=3", "--wait", "10s") // The export's own keys count too.
+		startExport(t, server, "acme", "--to", copied.url()).expect(1, "LIMIT")
 		back := importStarter(t, server, copied.url(), "--into", "acme", "--replace", "--finish")
 		back().expect(1, "only a part of an export")
-		server.Answers(n.source.Password, "DBSIZE", "3")
+		server.Answers(n.source.Password, "DBSIZE", "4")
 		copied.do("DEL " + importer.ExportKey)
 		back().expect(0)
 	})

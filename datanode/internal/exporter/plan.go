@@ -55,7 +55,7 @@ func (e *Export) makePlan(ctx context.Context, why purpose) error {
 	if why == realRun && refusal != nil {
 		return refusal
 	}
-	if why == dryRun || e.needsSurvey() {
+	if why == dryRun || e.needsSurvey(source) {
 		err = e.survey(ctx)
 	} else if e.plan.own && e.Finish && !e.LeaveOut {
 		err = e.surveyRetryKeys(ctx)
@@ -128,12 +128,14 @@ func (e *Export) checkOccupant(ctx context.Context, source sourceStatus) error {
 }
 
 // needsSurvey reports whether a run must read all values before it begins. Otherwise it learns of them while it copies.
-func (e *Export) needsSurvey() bool {
+func (e *Export) needsSurvey(source sourceStatus) bool {
 	switch {
 	case e.plan.finished:
 		return false
 	case e.VerifyAtEnd && e.target.server.deniesReads():
 		return true
+	case source.readOnly && !e.plan.overwrites: // Nothing can be harmed, and the tenant is waiting.
+		return false
 	}
 	return !e.plan.own && e.mustBeComplete()
 }

@@ -129,7 +129,7 @@ func examples() map[string]string {
 		"status": "atoll status\natoll status -o json",
 		"export": "atoll export acme --rdb acme.rdb\natoll export acme --rdb - --token the-secret-of-acme\n" +
 			"atoll export acme --to redis://redis.example.com:6379 --dry-run\natoll export acme --to redis://redis.example.com:6379 --finish --verify\n" +
-			"atoll export --to redis://redis.example.com:6379 --map 0=acme,1=beta --replace\natoll export --to kvrocks://kvrocks.example.com:6666 --replace",
+			"atoll export --to redis://redis.example.com:6379 --map 0=acme,1=beta --dry-run",
 		"health": "atoll health\natoll health data --resp-addr 127.0.0.1:6379\natoll health --writes",
 		"top":    "atoll top --once --sort keys\natoll top --once --sort disk_read\natoll top --every 500ms",
 		"cli":    "atoll cli SET greeting hello\natoll cli --token the-secret-of-acme DBSIZE\natoll cli --namespace acme DBSIZE\natoll cli < commands.txt",
