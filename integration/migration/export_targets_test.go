@@ -35,7 +35,8 @@ func TestExportToUnusualTargets(t *testing.T) {
 		"unexportable": (*exportCase).unexportable, "patterns": (*exportCase).keyPatterns, "definitions": (*exportCase).repeatAddsDefinitions,
 		"late-killed": func(c *exportCase) { c.lateBatch() }, "late-watched": func(c *exportCase) { c.lateBatch("-client") },
 		"late-unfenced": func(c *exportCase) { c.lateBatch("-client", "-multi") }, "supervised": (*exportCase).supervisedWithoutClient,
-		"late-room": (*exportCase).finishedWhileMakingRoom, "demoted": (*exportCase).takenOverByAFollower,
+		"late-room":  (*exportCase).finishedWhileMakingRoom,
+		"first-room": (*exportCase).finishedWhileFirstRunMakesRoom, "demoted": (*exportCase).takenOverByAFollower,
 		"outrun": (*exportCase).finishedByAnother, "signals": (*exportCase).signalsDuringFinish, "select": (*exportCase).selectDenied,
 		"promoted": (*exportCase).replicaPromoted, "sentinel": (*exportCase).replacedBySentinel, "sharded": (*exportCase).shardedProxy,
 		"hostnames": (*exportCase).announcedHostnames, "certificate": (*exportCase).clientCertificate, "hosted": (*exportCase).hostedRefusals,
@@ -309,6 +310,26 @@ func (c *exportCase) finishedWhileMakingRoom() {
 	mustDo(c.T, c.target, "SET order paid")
 	release()
 	older.expect(0, "has taken over")
+	cluster.AnswersWith(c.T, c.target, "paid", "GET", "order")
+}
+
+// finishedWhileFirstRunMakesRoom is finishedWhileMakingRoom for a target that is too full for an owner key, and has none after the finish either.
+func (c *exportCase) finishedWhileFirstRunMakesRoom() {
+	mustDo(c.T, c.target, "SETRANGE surplus 9000000 x", "CONFIG SET maxmemory 5mb")
+	var refused atomic.Bool
+	relay, held, release := c.holdOnce(func(cmd redcon.Command) bool {
+		if string(cmd.Args[0]) == "SET" && string(cmd.Args[1]) == "__atoll_export__:owner" {
+			refused.Store(true)
+		}
+		return refused.Load() && string(cmd.Args[0]) == "SCAN"
+	})
+	older := startExport(c.T, c.server, c.name, "--to", "redis://"+relay, "--replace")
+	cluster.WaitFor(c.T, held.Load)
+	mustDo(c.T, c.target, "CONFIG SET maxmemory 0")
+	c.export("--replace", "--finish").expect(0, "Nothing is missing")
+	mustDo(c.T, c.target, "SET order paid")
+	release()
+	<-older.done
 	cluster.AnswersWith(c.T, c.target, "paid", "GET", "order")
 }
 

@@ -62,7 +62,7 @@ func (t *target) makeRoom(ctx context.Context) error {
 				if err != nil || len(outdated) == 0 {
 					return err
 				}
-				if err := t.failIfOwnerChanged(ctx, admitted); err != nil {
+				if err := t.failIfSuperseded(ctx, admitted, source); err != nil {
 					return err
 				}
 				return t.deleteOutdated(ctx, n, to, outdated)
@@ -75,11 +75,22 @@ func (t *target) makeRoom(ctx context.Context) error {
 	return nil
 }
 
-// failIfOwnerChanged stops a long scan once another run has begun. That run may finish, and the keys are then the application's.
-func (t *target) failIfOwnerChanged(ctx context.Context, admitted owner) error {
+// failIfSuperseded stops a long scan once another run has begun. That run may finish, and the keys are then the application's.
+// A finished run leaves no owner key, so if there was none before, only the read-only namespace shows that it has run.
+func (t *target) failIfSuperseded(ctx context.Context, admitted owner, before sourceStatus) error {
 	now, err := t.readOwner(ctx)
-	if err == nil && now != admitted {
+	if err != nil {
+		return err
+	}
+	if now != admitted {
 		return ErrSuperseded
+	}
+	if admitted.Run != 0 || before.readOnly {
+		return nil
+	}
+	source, err := t.readSource(ctx)
+	if err == nil && source.readOnly {
+		return errLooksFinished
 	}
 	return err
 }
