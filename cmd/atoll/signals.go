@@ -13,8 +13,8 @@ import (
 )
 
 // untilSignal returns a context that is cancelled by the first SIGINT or SIGTERM. A second signal kills the process at
-// once, apart from cli.DelayExit. That is safe because every acknowledged write is in the log. Restoring the default handler would not be
-// enough, since a shell makes its background processes ignore SIGINT.
+// once, unless the command has called cli.DelayExit. That is safe because every acknowledged write is in the log. Restoring
+// the default handler would not be enough, since a shell makes its background processes ignore SIGINT.
 func untilSignal(stderr io.Writer) context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	ctx, awaitDelays := cli.WithExitDelays(ctx)

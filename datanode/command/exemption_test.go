@@ -106,7 +106,7 @@ func TestKeyBrowserIsExemptForAdmins(t *testing.T) {
 	}
 	b.do("GET", "k")
 	if code := list(&atollpb.AccessRequest{SignedIn: true, Tenant: true}); code != adminapi.CodeTooMuch {
-		t.Errorf("a tenant who has signed in gets %q", code)
+		t.Errorf("a signed-in tenant gets %q", code)
 	}
 	b.token = b.bench.Session(t, commandtest.AWriteSecret).Grant().TokenID
 	if code := list(&atollpb.AccessRequest{}); code != adminapi.CodeTooMuch {

@@ -29,8 +29,8 @@ const (
 // plan is what an export has found out before its first write.
 type plan struct {
 	own        bool // The target holds an unfinished run of this export.
-	overwrites bool // It doesn't, and has keys.
-	finished   bool // It doesn't, has keys, and the namespace is read-only: the export may have finished.
+	overwrites bool // The target has keys, and no unfinished run of this export.
+	finished   bool // The target has such keys, and the namespace is read-only, so the export may have finished.
 	// keys lists the keys that wouldn't arrive unchanged, as far as they have been read. types has the types of those that were read.
 	keys  importer.Report
 	types [keytype.End]bool
