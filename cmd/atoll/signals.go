@@ -12,6 +12,9 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 )
 
+// lastLineWait is how long a second signal waits for stderr, whose reader may be stuck.
+const lastLineWait = time.Second
+
 // untilSignal returns a context that is cancelled by the first SIGINT or SIGTERM. A second signal kills the process at
 // once, unless the command has called cli.DelayExit. That is safe because every acknowledged write is in the log. Restoring
 // the default handler would not be enough, since a shell makes its background processes ignore SIGINT.
@@ -25,6 +28,7 @@ func untilSignal(stderr io.Writer) context.Context {
 		cancel()
 		s := <-signals
 		awaitDelays()
+		time.AfterFunc(lastLineWait, func() { end(s.(syscall.Signal)) })
 		fmt.Fprintf(stderr, "atoll: received a second signal (%v): exiting immediately\n", s)
 		end(s.(syscall.Signal))
 	}()

@@ -28,6 +28,7 @@ type Kernel interface {
 	BootID() string
 	Uptime() time.Duration
 	Notify(c chan<- os.Signal, s os.Signal) (stop func())
+	TraceLog(text []byte)
 	Exit(code int)
 }
 
@@ -54,6 +55,10 @@ func (m Machine) Uptime() time.Duration { return m.host().Uptime() }
 // Notify sends the signal s to c without blocking, until stop is called.
 func (m Machine) Notify(c chan<- os.Signal, s os.Signal) (stop func()) { return m.host().Notify(c, s) }
 
+// TraceLog is a tracepoint for what the process is about to write to stderr. A simulation uses it as a breakpoint, and may hold the
+// caller there. On the real machine it does nothing.
+func (m Machine) TraceLog(text []byte) { m.host().TraceLog(text) }
+
 // Exit ends the process without running deferred functions. It doesn't return.
 func (m Machine) Exit(code int) { m.host().Exit(code) }
 
@@ -72,5 +77,7 @@ func (realHost) Notify(c chan<- os.Signal, s os.Signal) (stop func()) {
 	signal.Notify(c, s)
 	return func() { signal.Stop(c) }
 }
+
+func (realHost) TraceLog([]byte) {}
 
 func (realHost) Exit(code int) { os.Exit(code) }

@@ -29,8 +29,10 @@ type Command struct {
 	program  string                // If empty, the program is built from this repository.
 	computer *machinetest.Computer // If nil, a simulated command runs on the clients' computer.
 	launch   func(*exec.Cmd) error // See Process.Launch.
+	trace    io.Writer             // If it is not nil, it gets each line that a simulated command logs, before the line is queued for Stderr.
 	process  *machinetest.Process
 	outputMu sync.Mutex // Stdout and Stderr may be the same writer.
+	traceMu  sync.Mutex // It is separate, so that a breakpoint doesn't hold back the lines before it.
 }
 
 // NewCommand prepares a command without starting it.
@@ -68,22 +70,26 @@ func (c *Command) startSimulated() error {
 		c.Stdin = strings.NewReader("")
 	}
 	c.process = c.computer.NewProcess()
+	c.process.Trace = output{c.process, &c.traceMu, c.trace}
+	stdout := output{c.process, &c.outputMu, c.Stdout}
+	stderr := c.process.LogOutput(output{c.process, &c.outputMu, c.Stderr})
 	c.process.Start(func(ctx context.Context) int {
-		return simulated.main(ctx, c.process.Machine(), c.Args, c.Env, c.Stdin, output{c, c.Stdout}, output{c, c.Stderr})
+		return simulated.main(ctx, c.process.Machine(), c.Args, c.Env, c.Stdin, stdout, stderr)
 	})
 	return nil
 }
 
-// output is a simulated command's stdout or stderr. It drops what the goroutines of an ended process write.
+// output is a simulated command's stdout, stderr or trace. It drops what the goroutines of an ended process write.
 type output struct {
-	command *Command
+	process *machinetest.Process
+	mu      *sync.Mutex
 	to      io.Writer
 }
 
 func (o output) Write(b []byte) (int, error) {
-	o.command.outputMu.Lock()
-	defer o.command.outputMu.Unlock()
-	if o.to == nil || o.command.process.Ended() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.to == nil || o.process.Ended() {
 		return len(b), nil
 	}
 	return o.to.Write(b)
@@ -95,7 +101,9 @@ func (c *Command) Wait() error {
 		return c.Real.Wait()
 	}
 	code := c.process.Wait()
-	c.outputMu.Lock() // A last write may be in progress.
+	c.traceMu.Lock() // A last write may be in progress.
+	defer c.traceMu.Unlock()
+	c.outputMu.Lock()
 	defer c.outputMu.Unlock()
 	if code != 0 {
 		return exitError(code)

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"errors"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -40,7 +39,7 @@ type Process struct {
 	Program                         string // The path of the atoll binary. If empty, it is built from this repository.
 
 	Computer *machinetest.Computer // The node's own simulated computer, or nil for a real process.
-	OnLog    func(line string)     // Gets each line that a simulated node logs. The node waits for it.
+	OnLog    func(line string)     // Gets each line that a simulated node logs, even if Computer.Log is broken. The node waits for it.
 
 	Env []string // Further variables of the node, as NAME=value.
 
@@ -123,15 +122,12 @@ func (p *Process) Start() {
 		p.T.Fatal(err)
 	}
 	p.LogFiles = append(p.LogFiles, name)
-	var out io.Writer = log
-	if simulated != nil {
-		out = io.MultiWriter(log, mergedLogWriter{p.Computer.Name, p.OnLog})
-	}
 	cmd := &Command{
-		Args: append(args, p.Args...), Env: Environ("ATOLL_JOIN_TOKEN=" + p.JoinToken), Stdout: out, Stderr: out,
+		Args: append(args, p.Args...), Env: Environ("ATOLL_JOIN_TOKEN=" + p.JoinToken), Stdout: log, Stderr: log,
 		t: p.T, program: p.Program, computer: p.Computer, launch: p.Launch,
 	}
 	if simulated != nil {
+		cmd.trace = mergedLogWriter{p.Computer.Name, p.OnLog}
 		cmd.Env = append(cmd.Env, "ATOLL_LOOP_BUDGET="+simulated.drawLoopBudget(p).String())
 	}
 	cmd.Env = append(cmd.Env, p.Env...)
@@ -272,7 +268,7 @@ func (p *Process) Restart() {
 	p.WaitReady()
 }
 
-// Log returns what the process has written since its last start.
+// Log returns what the process has written since its last start. A node writes each line a moment after it has logged it.
 func (p *Process) Log() string {
 	if len(p.LogFiles) == 0 {
 		return ""

@@ -19,6 +19,10 @@ type Computer struct {
 	// network or the disk, and timers still fire meanwhile.
 	Processor Part
 
+	// Log is whatever reads the stderr of the computer's processes (see Process.LogOutput). If it fails, writes return EIO. If it
+	// refuses, they return EPIPE, as from a closed pipe.
+	Log Part
+
 	network *Network
 
 	mu        sync.Mutex

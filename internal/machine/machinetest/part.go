@@ -17,7 +17,7 @@ const (
 	Slow
 )
 
-// Part is something that can be broken: a computer's processor, one function of its disk, or a link.
+// Part is something that can be broken: a computer's processor or log output, one function of its disk, or a link.
 // The zero value works.
 type Part struct {
 	onSet func() // If it is not nil, Set calls it without mu.

@@ -2,6 +2,7 @@ package machinetest
 
 import (
 	"context"
+	"io"
 	"maps"
 	"os"
 	"slices"
@@ -28,6 +29,8 @@ const (
 // Goroutines can't be killed, so the end of a process isolates them instead. Its sockets and files are closed, and a goroutine that
 // uses the disk afterwards blocks forever. The program's context is then canceled, so that its timers stop using the processor.
 type Process struct {
+	Trace io.Writer // If it is set before Start, it gets the text of each call of TraceLog, on the caller's goroutine.
+
 	computer *Computer
 	bootID   string
 	bootTime time.Time

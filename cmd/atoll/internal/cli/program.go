@@ -25,10 +25,12 @@ import (
 // Execute runs one command line against the command tree, and returns the process's exit code. An error is printed as
 // one line on stderr.
 func Execute(ctx context.Context, m machine.Machine, tree func(*Program) *cobra.Command, args, environ []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	p := &Program{Machine: m, Environ: environ, Stdin: stdin, Stdout: stdout, Stderr: EscapeWriter{stderr}}
+	p := &Program{Machine: m, Environ: environ, Stdin: stdin, Stdout: stdout, stderr: &errorOutput{machine: m, direct: stderr}}
+	defer p.stderr.close()
+	p.Stderr = EscapeWriter{p.stderr}
 	if f, ok := stderr.(*os.File); ok && IsTerminal(f) {
 		p.screen = &screen{file: f}
-		p.Stderr = EscapeWriter{p.screen}
+		p.stderr.direct = p.screen
 	}
 	root := tree(p)
 	root.SetArgs(args)
@@ -46,7 +48,8 @@ type Program struct {
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
 	Changes        Changes
-	screen         *screen // nil unless stderr is a terminal
+	stderr         *errorOutput // What Stderr writes to.
+	screen         *screen      // nil unless stderr is a terminal
 }
 
 // LoadConfig returns the configuration of a command of this program.

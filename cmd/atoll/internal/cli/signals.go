@@ -18,11 +18,18 @@ func UntilHangup(ctx context.Context, m machine.Machine) (context.Context, conte
 	if !m.IsReal() { // A simulated process has no terminal and no pipes.
 		return context.WithCancel(ctx)
 	}
-	signal.Ignore(syscall.SIGPIPE)
+	ignoreClosedPipes(m)
 	if signal.Ignored(syscall.SIGHUP) {
 		return context.WithCancel(ctx)
 	}
 	return signal.NotifyContext(ctx, syscall.SIGHUP)
+}
+
+// ignoreClosedPipes makes a write to a closed stdout or stderr return an error. It would otherwise kill the process.
+func ignoreClosedPipes(m machine.Machine) {
+	if m.IsReal() {
+		signal.Ignore(syscall.SIGPIPE)
+	}
 }
 
 // exitDelayMax bounds how long DelayExit keeps a second signal from ending the process.

@@ -3,8 +3,6 @@ package server
 import (
 	"context"
 	"errors"
-	"io"
-	"log/slog"
 	"syscall"
 
 	"github.com/coreos/go-systemd/v22/daemon"
@@ -54,7 +52,8 @@ func nodeCommand(p *cli.Program, use, short string, keys []string, meta, data bo
 		if !meta && len(c.List("join")) == 0 {
 			return errors.New("--join (ATOLL_JOIN): a data node needs the cluster address of a metadata node")
 		}
-		n := &node{program: p, config: c, log: newLog(c, p.Stderr)}
+		n := &node{program: p, config: c}
+		n.openLog()
 		for _, name := range c.UnknownVars {
 			n.log.Warn("there is no such variable: see docs/reference/configuration.md", "name", name)
 		}
@@ -82,23 +81,6 @@ func restrictUmask(m machine.Machine) {
 	if m.IsReal() {
 		syscall.Umask(0o077)
 	}
-}
-
-// newLog returns the command's log, which begins with the warnings about the config file.
-func newLog(c *config.Config, w io.Writer) *slog.Logger {
-	var level slog.Level
-	if err := level.UnmarshalText([]byte(c.Text("log-level"))); err != nil {
-		panic(err) // The configuration table allows only slog's level names.
-	}
-	options := &slog.HandlerOptions{Level: level}
-	log := slog.New(slog.NewTextHandler(w, options))
-	if c.Text("log-format") == "json" {
-		log = slog.New(slog.NewJSONHandler(w, options))
-	}
-	for _, warning := range c.FileWarnings {
-		log.Warn("the config file is not read as it was typed: see docs/reference/files.md", "problem", warning)
-	}
-	return log
 }
 
 // notify reports the process's state to a supervisor that has set NOTIFY_SOCKET, as systemd does with Type=notify.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/cmd/atoll/internal/logqueue"
 	"github.com/atolldb/atoll/datanode"
 	"github.com/atolldb/atoll/metadata"
 	"github.com/atolldb/atoll/rpc/metric"
@@ -28,12 +29,13 @@ const scrapesMax = 4
 
 // newRegistry returns a registry with the metrics of the process, its certificates and its nodes. meta and data may be
 // nil.
-func newRegistry(certs func() certificates, meta *metadata.Node, data *datanode.Node, namespaces int) (*prometheus.Registry, error) {
+func newRegistry(log *logqueue.Queue, certs func() certificates, meta *metadata.Node, data *datanode.Node, namespaces int) (*prometheus.Registry, error) {
 	list := []prometheus.Collector{
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 		metric.New([]string{"version", "goversion"}, func(emit func(bool, ...string)) { emit(true, cli.Version, runtime.Version()) },
 			metric.Of("atoll_build_info", "Always 1. The labels give the version of the program.", metric.Bool)),
+		logMetrics(log),
 		certificateMetrics(certs),
 	}
 	if meta != nil {
@@ -73,7 +75,7 @@ func (n *node) listenMetrics(ctx context.Context) (net.Listener, error) {
 
 // serveMetrics answers /metrics until the context ends.
 func (n *node) serveMetrics(ctx context.Context) error {
-	r, err := newRegistry(n.certificates, n.meta, n.data, int(n.config.Int("metrics-namespaces")))
+	r, err := newRegistry(n.logQueue, n.certificates, n.meta, n.data, int(n.config.Int("metrics-namespaces")))
 	if err != nil {
 		return errors.Join(err, n.lis.metrics.Close())
 	}

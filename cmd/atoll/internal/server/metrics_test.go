@@ -68,7 +68,7 @@ label of their own: see ` + "`metrics-namespaces`" + ` in [Configuration](config
 		meta  *metadata.Node
 		data  *datanode.Node
 	}{{"Every process", nil, nil}, {"With a metadata node", new(metadata.Node), nil}, {"With a data node", nil, new(datanode.Node)}} {
-		r, err := newRegistry(func() certificates { return nil }, part.meta, part.data, 1)
+		r, err := newRegistry(nil, func() certificates { return nil }, part.meta, part.data, 1)
 		if err != nil {
 			t.Fatal(err)
 		}

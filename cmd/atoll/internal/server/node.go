@@ -24,6 +24,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/cmd/atoll/internal/datadir"
+	"github.com/atolldb/atoll/cmd/atoll/internal/logqueue"
 	"github.com/atolldb/atoll/datanode"
 	"github.com/atolldb/atoll/metadata"
 	"github.com/atolldb/atoll/rpc"
@@ -44,7 +45,8 @@ type node struct {
 	data    *datanode.Node
 	stop    context.CancelFunc // Makes run return.
 
-	container int64 // The memory limit of the process's cgroups, or 0 if there is none.
+	logQueue  *logqueue.Queue // Stands between log and stderr.
+	container int64           // The memory limit of the process's cgroups, or 0 if there is none.
 
 	opened     atomic.Bool    // open has succeeded, so the probes may use the other fields.
 	stopping   atomic.Bool    // The shutdown has begun.
@@ -196,12 +198,6 @@ func (n *node) openMetadataNode(ctx context.Context) error {
 	}
 	n.meta.Register(n.grpc)
 	return nil
-}
-
-// fatal exits without closing or flushing anything. It is called when continuing could lose or corrupt data.
-func (n *node) fatal(err error) {
-	n.log.Error("exiting, because the state of the disk is unknown", "err", err)
-	n.config.Machine.Exit(1)
 }
 
 // run serves until the context ends or a component fails. The data node is stopped first, since its shutdown still
