@@ -45,7 +45,7 @@ func MatchEntry(ctx context.Context, s *store.Store, index uint64, sum uint32) a
 	return atollpb.Known_KNOWN_SAME
 }
 
-// ServeEdits runs on the primary, whose store is s. It streams the keys that have changed after a given entry. The
+// ServeEdits streams the keys that the log of s has changed after a given entry. The
 // calling node uses them to find out which of its lost writes can still be written back.
 func ServeEdits(s *store.Store, r *atollpb.EditsRequest, stream grpc.ServerStreamingServer[atollpb.EditsResponse]) error {
 	known := MatchEntry(stream.Context(), s, r.GetAfterIndex(), r.GetAfterSum())
@@ -113,25 +113,26 @@ func eachEntry(ctx context.Context, s *store.Store, after, last uint64, visit fu
 	return nil
 }
 
-// primaryClient is a client of a group's primary.
-type primaryClient struct {
+// logClient is a client of a node whose log is compared with this node's.
+type logClient struct {
 	m       *Manager
 	client  atollpb.ReplicationClient
-	primary string
+	node    string
+	anyRole bool // Otherwise the node answers only while it is the primary.
 }
 
 // dialPrimary returns a client of the current primary, which may be this node.
-func (m *Manager) dialPrimary() (*primaryClient, error) {
+func (m *Manager) dialPrimary() (*logClient, error) {
 	primary, client, err := m.cfg.Primary()
-	return &primaryClient{m, client, primary}, err
+	return &logClient{m: m, client: client, node: primary}, err
 }
 
-// changedKeysSince opens a stream of the keys that the primary has changed after the given entry. It also returns whether the
-// primary's log has that entry. With probe set, the primary only says whether it has the entry.
-func (e *primaryClient) changedKeysSince(ctx context.Context, at Position, probe bool) (grpc.ServerStreamingClient[atollpb.EditsResponse], atollpb.Known, error) {
+// changedKeysSince opens a stream of the keys that the node's log has changed after the given entry. It also returns whether
+// that log has the entry. With probe set, the node only says whether it has the entry.
+func (e *logClient) changedKeysSince(ctx context.Context, at Position, probe bool) (grpc.ServerStreamingClient[atollpb.EditsResponse], atollpb.Known, error) {
 	stream, err := e.client.Edits(ctx, &atollpb.EditsRequest{
-		ClusterId: e.m.cfg.ClusterID(), NodeId: e.m.cfg.NodeID, ToNodeId: e.primary, WireVersion: rpc.WireVersion,
-		AfterIndex: at.Index, AfterSum: at.Sum, Probe: probe,
+		ClusterId: e.m.cfg.ClusterID(), NodeId: e.m.cfg.NodeID, ToNodeId: e.node, WireVersion: rpc.WireVersion,
+		AfterIndex: at.Index, AfterSum: at.Sum, Probe: probe, AnyRole: e.anyRole,
 	})
 	if err != nil {
 		return nil, 0, err
@@ -140,9 +141,26 @@ func (e *primaryClient) changedKeysSince(ctx context.Context, at Position, probe
 	return stream, first.GetKnown(), err
 }
 
-// findFork finds the last entry that the log of s shares with the primary's log, by binary search. ok is false if the
-// entry can't be determined, because it is no longer in both logs or the primary runs an earlier release.
-func (e *primaryClient) findFork(ctx context.Context, s *store.Store) (at Position, ok bool, err error) {
+// has reports whether the node's log has an entry.
+func (e *logClient) has(ctx context.Context, at Position) (bool, error) {
+	ctx, cancel := context.WithCancel(ctx) // Closes the stream.
+	defer cancel()
+	_, known, err := e.changedKeysSince(ctx, at, true)
+	return known == atollpb.Known_KNOWN_SAME, err
+}
+
+// positionIn returns the position of an entry in the log of s, if the log has it.
+func positionIn(ctx context.Context, s *store.Store, index uint64) (at Position, ok bool) {
+	sum := EntryChecksum(ctx, s, index)
+	if sum == nil {
+		return at, false
+	}
+	return Position{Index: index, Sum: *sum}, true
+}
+
+// findFork finds the last entry that the log of s shares with the node's log, by binary search. ok is false if the
+// entry can't be determined, because it is no longer in both logs or the node runs an earlier release.
+func (e *logClient) findFork(ctx context.Context, s *store.Store) (at Position, ok bool, err error) {
 	ctx, cancel := context.WithCancel(ctx) // Closes the probe streams.
 	defer cancel()
 	st := s.Log().State()

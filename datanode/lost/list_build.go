@@ -181,7 +181,7 @@ func (m *Manager) preserveAsList(ctx context.Context, s *store.Store, suffix, re
 	if err != nil {
 		return false, err
 	}
-	fork, ok, err := e.findFork(ctx, s)
+	fork, ok, err := m.findForkInGroup(ctx, e, s)
 	if err != nil || !ok {
 		return false, err
 	}

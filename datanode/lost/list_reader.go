@@ -1,7 +1,6 @@
 package lost
 
 import (
-	"bytes"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -23,7 +22,7 @@ type State uint8
 const (
 	Unchanged State = 0 // No client has changed the key, so it can be written back.
 	Changed   State = 1
-	Unknown   State = 2 // The primary's log no longer reaches back far enough to tell, or the namespace has moved.
+	Unknown   State = 2 // No log of the group reaches back far enough to tell, or the namespace has moved.
 	Restored  State = 3 // The cluster has the listed value again.
 	// No client was told of the write's success, so it is not lost. Changes of the key are not tracked.
 	Unacknowledged State = 4
@@ -48,6 +47,8 @@ type List struct {
 	index  []byte
 	states []byte
 	file   vfs.File
+
+	unverified bool // No log continues at Seen, so State and Count treat the Unchanged keys as Unknown. It is not stored.
 }
 
 // Read returns the summary of the list in dir, without opening its other files.
@@ -120,13 +121,25 @@ func (l *List) Len() int { return len(l.index) / indexEntry }
 func (l *List) Hash(i int) uint64 { return binary.LittleEndian.Uint64(l.index[i*indexEntry+8:]) }
 
 // State returns the state of key i.
-func (l *List) State(i int) State { return State(l.states[i]) }
+func (l *List) State(i int) State {
+	if l.unverified && State(l.states[i]) == Unchanged {
+		return Unknown
+	}
+	return State(l.states[i])
+}
 
 // SetState changes the state of key i in memory. Save persists it.
 func (l *List) SetState(i int, s State) { l.states[i] = byte(s) }
 
 // Count returns the number of keys in state s.
-func (l *List) Count(s State) int { return bytes.Count(l.states, []byte{byte(s)}) }
+func (l *List) Count(s State) (count int) {
+	for i := range l.states {
+		if l.State(i) == s {
+			count++
+		}
+	}
+	return count
+}
 
 // MarkUnchangedKeys sets each Unchanged key to state s if the predicate accepts the key's hash.
 func (l *List) MarkUnchangedKeys(s State, in func(hash uint64) bool) {

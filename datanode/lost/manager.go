@@ -28,7 +28,7 @@ type Config struct {
 	Store func() *store.Store
 	// Primary returns the node id of the group's primary and a client of it.
 	Primary func() (nodeID string, client atollpb.ReplicationClient, err error)
-	// Conn returns a shared connection to a cluster address. It is used to reach the primaries of other groups.
+	// Conn returns a shared connection to a cluster address. It is used to reach the group's other nodes, and the primaries of other groups.
 	Conn func(address string) (grpc.ClientConnInterface, error)
 	// Saves owns the directory in which the lists of lost writes and the snapshots are stored.
 	Saves *save.Manager
@@ -59,6 +59,8 @@ type Manager struct {
 	undone    undoneSplits
 	tidied    time.Time // When RunMaintenance last did its work. Only RunMaintenance uses it.
 
+	preservedEnd atomic.Pointer[string] // The end of the log that PreserveDivergedData has last dealt with, as namePrefix formats it.
+
 	counting sync.Mutex // Keeps an older count from replacing a newer one, and guards listing.
 	diverged atomic.Int64
 	listing  string // The name of the snapshot from which a list is being built. DivergedSaves doesn't count it.
@@ -71,6 +73,7 @@ type lists struct {
 	keys, unacknowledged atomic.Int64         // The sums of counts.
 	// The moved namespaces whose listed keys have been marked as Unknown. It is guarded by mu.
 	markedMoved map[listedNamespace]bool
+	snapshotEnd Position // The last entry of the last full sync that this process has begun. It is guarded by mu.
 
 	// When the primary was last asked which listed keys have changed, and the end offset of this node's log at that
 	// time. Only RunMaintenance uses these fields.

@@ -1,15 +1,16 @@
 package lost
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"io"
 	"slices"
 	"time"
 
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/atollpb"
-	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // refreshEvery is the longest interval at which a node asks the primary which keys of its lost writes have changed
@@ -82,13 +83,7 @@ func (m *Manager) markChangedKeysIfDue(now time.Time) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		for _, name := range m.cfg.Saves.ListByPrefix(lostPrefix) {
-			list, err := m.openAndRefreshList(ctx, name)
-			if err == nil {
-				err = list.Close()
-			}
-			if err != nil && ctx.Err() == nil {
-				m.cfg.Logger.Warn("can't find out yet which lost writes the cluster has changed since", "list", name, "err", err)
-			}
+			_ = m.refreshList(ctx, name) // It has logged the error, and the next check tries again.
 		}
 		return nil
 	}, func(error) {})
@@ -111,60 +106,122 @@ func (m *Manager) openAndRefreshList(ctx context.Context, name string) (*List, e
 	return list, nil
 }
 
-// markChangedKeys marks the keys that the cluster has changed since the list's last refresh. If the primary's log can't tell,
-// the Unchanged keys become Unknown.
-func (m *Manager) markChangedKeys(ctx context.Context, list *List) error {
-	e, err := m.dialPrimary()
-	if err != nil {
-		return err
+// PrepareFullSync brings the lists up to the last entry of a snapshot that this node is about to download. Its new log will lack the
+// earlier entries, and so may the log of every later primary. It fails only if the primary can't be reached, because a list must not
+// keep the node from syncing.
+func (m *Manager) PrepareFullSync(ctx context.Context, header *atollpb.SnapshotHeader) error {
+	names := m.cfg.Saves.ListByPrefix(lostPrefix)
+	if len(names) == 0 {
+		return nil
 	}
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithTimeout(ctx, preserveMax)
 	defer cancel()
-	// Another failover may have lost the entry list.Seen. In that case, start again from the entry at which this node's
-	// log diverged.
-	for _, from := range [...]Position{list.Seen, list.About.Fork} {
-		stream, known, err := e.changedKeysSince(ctx, from, false)
-		switch {
-		case err != nil:
-			return fmt.Errorf("the request to the primary for the keys changed after entry %d failed: %w", from.Index, err)
-		case known == atollpb.Known_KNOWN_SAME:
-			return markChanged(list, stream)
+	l := &m.lists
+	for !l.mu.TryLock() { // A change of this node's role must not wait for a call to a former primary.
+		if !retry.Sleep(ctx, listedPoll) {
+			return ctx.Err()
 		}
 	}
-	list.MarkUnchangedKeys(Unknown, func(uint64) bool { return true })
-	return nil
-}
-
-// markChanged reads the primary's stream of changed keys, marks those that are in the list, and advances list.Seen.
-func markChanged(list *List, stream grpc.ServerStreamingClient[atollpb.EditsResponse]) error {
-	ours := list.UnchangedHashes()
-	changed := make(map[uint64]bool)
-	var databases []*atollpb.EditedDatabase
-	seen := list.Seen
-	for {
-		r, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if err != nil {
-			return fmt.Errorf("receive the changed keys from the primary: %w", err)
-		}
-		for _, h := range r.GetKeys() {
-			if _, ok := slices.BinarySearch(ours, h); ok {
-				changed[h] = true
-			}
-		}
-		databases = append(databases, r.GetDatabases()...)
-		seen = Position{Index: r.GetToIndex(), Sum: r.GetToSum()}
-	}
-	list.MarkUnchangedKeys(Changed, func(h uint64) bool { return changed[h] })
-	if len(databases) > 0 {
-		if err := markDatabases(list, databases); err != nil {
+	defer l.mu.Unlock()
+	l.snapshotEnd = Position{Index: header.GetToIndex(), Sum: header.GetToSum()}
+	for _, name := range names {
+		if err := m.refreshList(ctx, name); status.Code(err) == codes.Unavailable {
 			return err
 		}
 	}
-	list.Seen = seen
 	return nil
+}
+
+// refreshList marks the keys of a list that the cluster has changed up to now, and logs a failure. The caller holds m.lists.mu.
+func (m *Manager) refreshList(ctx context.Context, name string) error {
+	list, err := m.openAndRefreshList(ctx, name)
+	if err == nil {
+		err = list.Close()
+	}
+	if err != nil && !errors.Is(ctx.Err(), context.Canceled) {
+		m.cfg.Logger.Warn("can't find out yet which lost writes the cluster has changed since", "list", name, "err", err)
+	}
+	return err
+}
+
+// markChangedKeys marks the keys that the cluster has changed since the list's last refresh. If no log can tell, the Unchanged keys
+// count as Unknown, but only until the list is closed: a node that has the missing entries may come back.
+func (m *Manager) markChangedKeys(ctx context.Context, list *List) error {
+	primary, err := m.dialPrimary()
+	if err != nil {
+		return err
+	}
+	wanted := list.UnchangedHashes()
+	ranges, err := m.changesAfter(ctx, primary, list.Seen, wanted)
+	if err == nil && ranges == nil && list.Seen != list.About.Fork {
+		ranges, err = m.changesAfterLostSeen(ctx, primary, list, wanted)
+	}
+	if err != nil {
+		return err
+	}
+	if ranges == nil {
+		list.unverified = true
+		return nil
+	}
+	for _, c := range ranges {
+		if err := markChanged(list, c); err != nil {
+			return err
+		}
+	}
+	list.Seen, err = m.nextSeen(ctx, primary, list, ranges[len(ranges)-1].end)
+	return err
+}
+
+// changesAfterLostSeen is changesAfter for a list whose entry Seen another failover may have lost. It starts from the last entry before
+// it that the group has kept, if this node's log shows which that is, and otherwise from the list's own fork.
+func (m *Manager) changesAfterLostSeen(ctx context.Context, primary *logClient, list *List, wanted []uint64) ([]changes, error) {
+	from := list.About.Fork
+	if s := m.cfg.Store(); s != nil && MatchEntry(ctx, s, list.Seen.Index, list.Seen.Sum) == atollpb.Known_KNOWN_SAME {
+		fork, ok, err := m.findForkInGroup(ctx, primary, s)
+		if err != nil {
+			return nil, err
+		}
+		if ok && from.Index < fork.Index && fork.Index < list.Seen.Index {
+			from = fork
+		}
+	}
+	return m.changesAfter(ctx, primary, from, wanted)
+}
+
+// nextSeen returns the entry at which the next refresh starts, after one that has read up to end. It prefers an earlier entry that this
+// node's log has, or will have after its full sync. That log can then stand in for the primary's, and shows where to go on if a
+// failover loses the entry.
+func (m *Manager) nextSeen(ctx context.Context, primary *logClient, list *List, end Position) (Position, error) {
+	candidates := []Position{m.lists.snapshotEnd}
+	if s := m.cfg.Store(); s != nil {
+		if applied, ok := positionIn(ctx, s, min(s.Applied().Index, s.Log().Committed(), end.Index)); ok {
+			candidates = append(candidates, applied)
+		}
+	}
+	slices.SortFunc(candidates, func(a, b Position) int { return cmp.Compare(b.Index, a.Index) })
+	for _, at := range candidates {
+		if at == end {
+			break
+		}
+		if at.Index <= list.About.Fork.Index || at.Index > end.Index {
+			continue
+		}
+		kept, err := primary.has(ctx, at)
+		if kept || err != nil {
+			return at, err
+		}
+	}
+	return end, nil
+}
+
+// markChanged marks the listed keys that are among the changes.
+func markChanged(list *List, c changes) error {
+	changed := c.keys
+	list.MarkUnchangedKeys(Changed, func(h uint64) bool { return changed[h] })
+	if len(c.databases) == 0 {
+		return nil
+	}
+	return markDatabases(list, c.databases)
 }
 
 // markDatabases marks the listed keys of flushed or swapped databases as Changed.

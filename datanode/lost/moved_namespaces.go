@@ -118,11 +118,11 @@ func wasPlacedBy(p *atollpb.Placement, move uint64) bool {
 }
 
 // dialOwner returns a client of the primary that serves a shard, which may be in another group.
-func (m *Manager) dialOwner(v *tenant.View, shard uint64) (*primaryClient, error) {
+func (m *Manager) dialOwner(v *tenant.View, shard uint64) (*logClient, error) {
 	own, err := m.dialPrimary()
 	s, n := v.Shard(placement.ShardID(shard))
 	g := v.Group(s.Owner())
-	if g == nil || n == nil || err == nil && g.GetPrimary() == own.primary {
+	if g == nil || n == nil || err == nil && g.GetPrimary() == own.node {
 		return own, err
 	}
 	primary := v.Node(g.GetPrimary())
@@ -133,5 +133,5 @@ func (m *Manager) dialOwner(v *tenant.View, shard uint64) (*primaryClient, error
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", primary.GetId(), err)
 	}
-	return &primaryClient{m, atollpb.NewReplicationClient(conn), primary.GetId()}, nil
+	return &logClient{m: m, client: atollpb.NewReplicationClient(conn), node: primary.GetId()}, nil
 }

@@ -42,6 +42,12 @@ func (m *Manager) HandleOperatorRequest(ctx context.Context, r *atollpb.LostRequ
 	if err := m.awaitView(ctx, r.GetRevision()); err != nil {
 		return nil, err
 	}
+	writes := r.GetOp() == atollpb.LostOp_LOST_OP_RESTORE || r.GetOp() == atollpb.LostOp_LOST_OP_COPY
+	if writes && r.GetAfter() == "" {
+		if err := m.awaitListed(ctx); err != nil {
+			return nil, status.Error(codes.Unavailable, err.Error())
+		}
+	}
 	l := &m.lists
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -62,6 +68,9 @@ func (m *Manager) HandleOperatorRequest(ctx context.Context, r *atollpb.LostRequ
 		err = w.walk(slices.DeleteFunc(names, m.hasReusedID))
 	default:
 		return nil, status.Error(codes.InvalidArgument, "the requested operation is unknown")
+	}
+	if writes {
+		w.out.Lists = append(w.out.Lists, m.describeUnlistedSaves(w.out.Lists)...)
 	}
 	m.recountKeys()
 	if err != nil {
@@ -176,9 +185,11 @@ func (w *listWalk) walk(names []string) error {
 // walkList processes the keys of one list, starting at position from. If done is true, an earlier response has covered
 // the keys, and the list is only described.
 func (w *listWalk) walkList(name string, from int, done bool) (err error) {
+	began := w.m.cfg.Now()
 	if w.list, err = w.m.openAndRefreshList(w.ctx, name); err != nil {
 		return err
 	}
+	w.deadline = w.deadline.Add(w.m.cfg.Now().Sub(began)) // Otherwise a slow refresh would leave every response empty.
 	defer func() { err = errors.Join(err, w.list.Close()) }()
 	for i := from; !done && w.out.GetNext() == "" && i < w.list.Len(); i++ {
 		if w.responseFull() {
@@ -314,13 +325,13 @@ func (w *listWalk) writeKeys(batch []int) error {
 	if err != nil {
 		return err
 	}
-	r.ToNodeId = e.primary
+	r.ToNodeId = e.node
 	got, err := e.client.PutBack(w.ctx, r)
 	if err != nil {
-		return fmt.Errorf("restore lost writes on primary %s: %w", e.primary, err)
+		return fmt.Errorf("restore lost writes on primary %s: %w", e.node, err)
 	}
 	if len(got.GetResults()) != len(batch) {
-		return fmt.Errorf("restore lost writes: primary %s returned %d results for %d keys", e.primary, len(got.GetResults()), len(batch))
+		return fmt.Errorf("restore lost writes: primary %s returned %d results for %d keys", e.node, len(got.GetResults()), len(batch))
 	}
 	return w.recordResults(batch, got)
 }
@@ -344,7 +355,7 @@ func (w *listWalk) recordResults(batch []int, got *atollpb.PutBackResponse) erro
 			} else if w.list.State(i) == Unchanged && got.GetKnown() == atollpb.Known_KNOWN_SAME {
 				w.list.SetState(i, Changed)
 			} else if w.list.State(i) == Unchanged {
-				w.list.SetState(i, Unknown)
+				w.list.unverified = true // The primary has changed since the refresh.
 			}
 		}
 		k, err := w.list.Key(i, false)
@@ -367,7 +378,7 @@ func (w *listWalk) unknownReason(k Key) string {
 	if hasMoved(w.view, &w.list.About, k.Namespace) {
 		return errMoved.Error()
 	}
-	return "the primary's log no longer shows whether the key has changed since the failover: use --into to copy the lost value into another namespace for comparison, or --overwrite to replace the current value"
+	return "no node that answers has the log that shows whether the key has changed since the failover: start the group's other nodes and repeat the command, or use --into to copy the lost value into another namespace for comparison, or --overwrite to replace the current value"
 }
 
 // countWritten adds a successfully written key to the response's total and to the count of its destination namespace.

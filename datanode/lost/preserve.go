@@ -32,6 +32,14 @@ const (
 // entries that the cluster may not have. s may also be the store of an unfinished full sync. If the former primary is
 // gone, that store may have the only copy of the last entries.
 func (m *Manager) PreserveDivergedData(ctx context.Context, s *store.Store, d *atollpb.FollowDecision) error {
+	err := m.preserve(ctx, s, d)
+	if err == nil && s != nil {
+		m.preservedEnd.Store(new(namePrefix(s, "")))
+	}
+	return err
+}
+
+func (m *Manager) preserve(ctx context.Context, s *store.Store, d *atollpb.FollowDecision) error {
 	cut := d.GetAction() == atollpb.FollowAction_FOLLOW_ACTION_CUT
 	if s == nil || !cut && !d.GetDiverged() && !d.GetUnproven() {
 		return nil

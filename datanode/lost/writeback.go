@@ -30,6 +30,9 @@ func (m *Manager) WriteBack(ctx context.Context, s *store.Store, r *atollpb.PutB
 		if s.CopyState(v.GetNamespaceId()).CheckWritable() == nil {
 			result, refused = m.cfg.Values.Write(ctx, v, func() (bool, error) { return seen.changed(ctx, v) })
 		}
+		if seen.unknown && out.GetKnown() == atollpb.Known_KNOWN_SAME { // Retention has just removed the entries.
+			out.Known = atollpb.Known_KNOWN_GONE
+		}
 		out.Results = append(out.Results, result)
 		if refused != "" {
 			out.Refusals[uint32(i)] = refused
@@ -91,6 +94,7 @@ func (n *changeTracker) changed(ctx context.Context, v *atollpb.LostValue) (bool
 		return true
 	})
 	if errors.Is(err, replog.ErrGone) {
+		n.unknown = true
 		return true, nil
 	}
 	key, db := editsOf(v)

@@ -109,13 +109,22 @@ func logOf(h *atollpb.SinkHello) group.Log {
 	return l
 }
 
-// knownLog extends a log's list of epochs with the older epochs that the group's metadata records.
+// knownLog extends a log's list of epochs with the older epochs that the group's metadata records. The metadata also has the start of the
+// log's first epoch. After a full sync the log begins later than that, and would hide that a follower's previous epoch went on too long.
 func knownLog(l group.Log, g *atollpb.Group) group.Log {
 	if g.GetHistoryId() != l.History || len(l.Epochs) == 0 {
 		return l
 	}
-	before := group.StartsOf(g.GetEpochs())
-	before = slices.DeleteFunc(before, func(e group.EpochStart) bool { return e.Epoch >= l.Epochs[0].Epoch })
-	l.Epochs = append(before, l.Epochs...)
+	epochs := slices.Clone(l.Epochs)
+	var before []group.EpochStart
+	for _, start := range group.StartsOf(g.GetEpochs()) {
+		switch {
+		case start.Epoch < epochs[0].Epoch:
+			before = append(before, start)
+		case start.Epoch == epochs[0].Epoch:
+			epochs[0].Index = min(epochs[0].Index, start.Index)
+		}
+	}
+	l.Epochs = append(before, epochs...)
 	return l
 }

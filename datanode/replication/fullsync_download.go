@@ -251,6 +251,11 @@ func (t *download) run(stream grpc.ServerStreamingClient[atollpb.SnapshotFrame])
 		switch k := frame.GetKind().(type) {
 		case *atollpb.SnapshotFrame_Header:
 			err = t.handleHeader(k.Header)
+			if err == nil {
+				t.silence.Stop()
+				err = t.f.m.lost.PrepareFullSync(stream.Context(), k.Header)
+				t.silence.Reset(fetchSilence)
+			}
 		case *atollpb.SnapshotFrame_View:
 			err = t.f.m.installView(&t.views, k.View)
 		case *atollpb.SnapshotFrame_Chunk:

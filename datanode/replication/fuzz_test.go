@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"context"
 	"errors"
 	"io"
 	"log/slog"
@@ -23,6 +24,8 @@ type wire struct {
 	grpc.ClientStream
 	b []byte
 }
+
+func (w *wire) Context() context.Context { return context.Background() }
 
 func (w *wire) Recv() (*atollpb.SnapshotFrame, error) {
 	if len(w.b) < 2 {

@@ -4,11 +4,14 @@ import (
 	"context"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/recipient"
 	"github.com/atolldb/atoll/datanode/lost"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // stagedMax is how long a new primary may spend on saving the data of a full sync that it had begun as a replica.
@@ -35,14 +38,28 @@ func (m *Member) HandleLostWrites(ctx context.Context, r *atollpb.LostRequest) (
 	return m.lost.HandleOperatorRequest(ctx, r)
 }
 
-// StreamChangedKeys streams the keys that this primary has changed after a given entry. The calling node uses them to find out
+// StreamChangedKeys streams the keys that this node's log has changed after a given entry. The calling node uses them to find out
 // which of its writes that a failover has lost can still be written back.
 func (m *Member) StreamChangedKeys(r *atollpb.EditsRequest, stream grpc.ServerStreamingServer[atollpb.EditsResponse]) error {
-	s, err := m.PrimaryStore(stream.Context(), r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
+	s, err := m.storeForEdits(stream.Context(), r)
 	if err != nil {
 		return err
 	}
 	return lost.ServeEdits(s, r, stream)
+}
+
+func (m *Member) storeForEdits(ctx context.Context, r *atollpb.EditsRequest) (*store.Store, error) {
+	if !r.GetAnyRole() {
+		return m.PrimaryStore(ctx, r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
+	}
+	if err := recipient.Of(r).Check(m.cfg.ClusterID(), m.cfg.NodeID); err != nil {
+		return nil, err
+	}
+	s := m.current.Load()
+	if s == nil {
+		return nil, status.Error(codes.Unavailable, "this node has no data yet")
+	}
+	return s, nil
 }
 
 // RestoreLostWrites applies, on this primary, writes that a failover has lost and that the calling node has preserved.

@@ -22,6 +22,7 @@ func TestMain(m *testing.M) {
 			"TestFailbackKeepsRevocations/data_nodes",
 			"TestFailbackOfLostRecords/purge",
 			"TestFailbackStopsOverAnyLink/meta-data",
+			"TestLostRestoreAfterFailback/one_server_switch",
 			"TestNarrowedAccessWhileCutOff/commands",
 			"TestPromotion/separate_cut",
 			"TestPromotionAfterACrash/west-meta-1_made_the_plan",

@@ -3435,6 +3435,7 @@ type EditsRequest struct {
 	AfterIndex    uint64                 `protobuf:"varint,5,opt,name=after_index,json=afterIndex,proto3" json:"after_index,omitempty"`
 	AfterSum      uint32                 `protobuf:"fixed32,6,opt,name=after_sum,json=afterSum,proto3" json:"after_sum,omitempty"` // CRC-32C of the body of that entry
 	Probe         bool                   `protobuf:"varint,7,opt,name=probe,proto3" json:"probe,omitempty"`                        // asks only for EditsResponse.known
+	AnyRole       bool                   `protobuf:"varint,8,opt,name=any_role,json=anyRole,proto3" json:"any_role,omitempty"`     // a replica answers too, from its own log; one of an earlier release refuses
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3514,6 +3515,13 @@ func (x *EditsRequest) GetAfterSum() uint32 {
 func (x *EditsRequest) GetProbe() bool {
 	if x != nil {
 		return x.Probe
+	}
+	return false
+}
+
+func (x *EditsRequest) GetAnyRole() bool {
+	if x != nil {
+		return x.AnyRole
 	}
 	return false
 }
@@ -6600,7 +6608,7 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"to_node_id\x18\x03 \x01(\tR\btoNodeId\x12!\n" +
 	"\fwire_version\x18\x04 \x01(\rR\vwireVersion\x126\n" +
 	"\bmessages\x18\x05 \x03(\v2\x1a.atoll.v1.PublishedMessageR\bmessages\"\x11\n" +
-	"\x0fPublishResponse\"\xdb\x01\n" +
+	"\x0fPublishResponse\"\xf6\x01\n" +
 	"\fEditsRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -6611,7 +6619,8 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\vafter_index\x18\x05 \x01(\x04R\n" +
 	"afterIndex\x12\x1b\n" +
 	"\tafter_sum\x18\x06 \x01(\aR\bafterSum\x12\x14\n" +
-	"\x05probe\x18\a \x01(\bR\x05probe\"\xb4\x01\n" +
+	"\x05probe\x18\a \x01(\bR\x05probe\x12\x19\n" +
+	"\bany_role\x18\b \x01(\bR\aanyRole\"\xb4\x01\n" +
 	"\rEditsResponse\x12%\n" +
 	"\x05known\x18\x01 \x01(\x0e2\x0f.atoll.v1.KnownR\x05known\x12\x12\n" +
 	"\x04keys\x18\x02 \x03(\x06R\x04keys\x126\n" +

@@ -102,7 +102,7 @@ func lostShow(p *cli.Program) *cobra.Command {
 Each key is listed once, with the time of its last lost write. STATE says what happened to the key since the failover:
   unchanged   no client has modified it, so lost restore writes it back
   changed     a client has modified it
-  unknown     the primary's log no longer reaches back to the failover, or the namespace has moved between groups
+  unknown     no log of the group reaches back to the failover, or the namespace has moved between groups
   restored    it was written back
 
 A replicated or durable write that a failover dropped has the state unacknowledged. No client was told of its success,
@@ -184,7 +184,10 @@ func lostRestore(p *cli.Program) *cobra.Command {
 			restored, left = restored+page.Restored, append(left, page.Keys...)
 			if in.After = page.Next; in.After == "" {
 				a.warnIncompleteLostWrites(page)
-				return a.printRestoredLostWrites(in.Into, restored, left)
+				if err := a.printRestoredLostWrites(in.Into, restored, left); err != nil {
+					return err
+				}
+				return a.checkAllListed(ctx, page.Lists)
 			}
 		}
 	})
@@ -197,7 +200,8 @@ With --into, all lost values of one namespace, including those of changed keys, 
 namespace, so that the tenant can compare and merge them. The tenant's own namespace is not modified.
 
 The exit code is 5 if a key was rejected: by a limit, because its value was not retained, because its state is unknown,
-as after a move of the namespace, or because the destination has a different value for it.`
+as after a move of the namespace, or because the destination has a different value for it. It is also 5 if some of the
+node's lost writes are only in a save.`
 	c.Flags().StringVar(&in.Into, "into", "", "copy the values into this existing namespace instead; needs --namespace")
 	c.Flags().StringVar(&in.Namespace, "namespace", "", "only keys of this namespace")
 	c.Flags().BoolVar(&in.Overwrite, "overwrite", false, "also overwrite keys that have changed since the failover; their current values are lost")
@@ -219,6 +223,19 @@ func (a *adminCall) printRestoredLostWrites(into string, restored uint64, left [
 	if err == nil && slices.ContainsFunc(left, lostRefused) {
 		return fmt.Errorf("%w: some keys were refused; the list says why", cli.ErrIncomplete)
 	}
+	return err
+}
+
+// checkAllListed fails if some of a node's lost writes are only in a save. If the node has none at all, it names the nodes that do.
+func (a *adminCall) checkAllListed(ctx context.Context, lists []adminapi.LostList) error {
+	if slices.ContainsFunc(lists, func(l adminapi.LostList) bool { return l.Save != "" }) {
+		return fmt.Errorf("%w: some of the node's lost writes are only in a save", cli.ErrIncomplete)
+	}
+	if len(lists) > 0 {
+		return nil
+	}
+	fmt.Fprintln(a.Stderr, "atoll: this node has no lost writes")
+	_, err := callWithTimeout(ctx, a, func(ctx context.Context) (struct{}, error) { return struct{}{}, a.warnLostWrites(ctx) })
 	return err
 }
 
