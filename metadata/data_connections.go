@@ -13,8 +13,9 @@ import (
 	"github.com/atolldb/atoll/rpc"
 )
 
-// redialTimeout limits how long a request waits for a node that was unreachable before, and is silent now.
-const redialTimeout = 500 * time.Millisecond
+// redialTimeout limits how long a request waits for a node that was unreachable before, and is silent now. It covers a new connection
+// to another region.
+const redialTimeout = 2 * time.Second
 
 // dataConnections connects the admin API to data nodes.
 type dataConnections struct {

@@ -26,7 +26,7 @@ import (
 )
 
 const (
-	voterHealthWait = time.Second // well below the timeout of a scrape
+	voterHealthWait = 2 * time.Second // Enough for a new connection to another region, and well below the timeout of a scrape.
 	// Namespaces whose usage is fetched in one request. It bounds the size of the leader's response.
 	usesPerRequest = 1000
 )
@@ -42,7 +42,7 @@ func (n *Node) diagnose(ctx context.Context, state *raftfsm.State) (adminapi.Dia
 
 // runDiagnosis gathers the input of the diagnosis and runs it. It works whichever release the leader runs.
 func (n *Node) runDiagnosis(ctx context.Context, state *raftfsm.State) (_ []adminapi.ClusterProblem, err error) {
-	in := diagnosis.Input{State: state, Voters: n.voterHealth(ctx), Groups: map[uint32]*control.GroupState{}, TimeoutScale: n.config.TimeoutScale}
+	in := diagnosis.Input{State: state, Voters: n.voterHealth(ctx), TimeoutScale: n.config.TimeoutScale}
 	in.Replicated = func(group uint32) iter.Seq[*atollpb.Namespace] {
 		return n.control.NameIndex().Search(nameindex.ReplicatedIn(group), "").Namespaces
 	}
@@ -52,13 +52,29 @@ func (n *Node) runDiagnosis(ctx context.Context, state *raftfsm.State) (_ []admi
 	if in.Reports, err = n.reportsWithUsage(ctx, state); err != nil {
 		return nil, err
 	}
-	for g := range state.Groups() {
-		if known, err := n.control.Group(ctx, g.Id); err == nil { // the diagnosis reports a missing group state itself
-			in.Groups[g.Id] = known
-		}
-	}
+	in.Groups = n.groupStates(ctx, state)
 	in.Now = time.Now()
 	return diagnosis.Find(in), nil
+}
+
+// groupStates asks the leader, which may be in another region, about all groups at once. The diagnosis reports those that are missing.
+func (n *Node) groupStates(ctx context.Context, state *raftfsm.State) map[uint32]*control.GroupState {
+	states := map[uint32]*control.GroupState{}
+	var mu sync.Mutex
+	var calls sync.WaitGroup
+	for g := range state.Groups() {
+		calls.Go(func() {
+			known, err := n.control.Group(ctx, g.Id)
+			if err != nil {
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			states[g.Id] = known
+		})
+	}
+	calls.Wait()
+	return states
 }
 
 // reportsWithUsage returns the data nodes' reports, with usage figures for the namespaces that the diagnosis checks.

@@ -23,6 +23,7 @@ func TestMain(m *testing.M) {
 			"TestFailbackOfLostRecords/purge",
 			"TestFailbackStopsOverAnyLink/meta-data",
 			"TestLostRestoreAfterFailback/one_server_switch",
+			"TestLongLink/one_server_400ms",
 			"TestNarrowedAccessWhileCutOff/commands",
 			"TestPromotion/separate_cut",
 			"TestPromotionAfterACrash/west-meta-1_made_the_plan",

@@ -33,15 +33,19 @@ func simulatePromotion(t *testing.T, name string, shape cluster.Shape, body func
 			shape.Prepare = func(p *cluster.Process) { p.OnLog = b.onLog }
 			b.Regions = cluster.StartRegions(t, shape)
 			b.Delay(80 * time.Millisecond)
-			for i, g := range b.Groups {
-				name := fmt.Sprint("tenant", g.ID)
-				b.tokens = append(b.tokens, g.CreateNamespace(name))
-				b.run(g.Meta, "ns update "+name+" --durability replicated", 0)
-				b.set(i, "first", b.West.Groups[i]...)
-			}
+			b.createTenants()
 			body(b)
 		})
 	})
+}
+
+func (b *promotionBed) createTenants() {
+	for i, g := range b.Groups {
+		name := fmt.Sprint("tenant", g.ID)
+		b.tokens = append(b.tokens, g.CreateNamespace(name))
+		b.run(g.Meta, "ns update "+name+" --durability replicated", 0)
+		b.set(i, "first", b.West.Groups[i]...)
+	}
 }
 
 // at calls act when some node next logs a text. That node waits for it.

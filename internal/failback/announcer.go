@@ -18,8 +18,8 @@ import (
 const (
 	announceEvery   = 500 * time.Millisecond
 	announceTimeout = 2 * time.Second
-	// askTimeout is all that a broken link may add to the restart of a region.
-	askTimeout = time.Second
+	// askTimeout is all that a broken link may add to the restart of a region. It covers a new connection over a long link.
+	askTimeout = 2 * time.Second
 )
 
 // Knowledge is what a node knows about the cluster. It is zero if the node has no metadata.

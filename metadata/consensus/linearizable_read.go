@@ -84,11 +84,12 @@ func (n *Node) localReadIndex() (uint64, error) {
 }
 
 // verifyLeaderForRead returns nil if a majority of the voters still follows this leader. Raft's own check is cheaper, but it counts the
-// heartbeats of non-voters too, so a deposed leader that reaches a standby region would pass it.
+// heartbeats of non-voters too, so a deposed leader that reaches a standby region would pass it. It also counts those that distantTransport
+// has answered.
 func (n *Node) verifyLeaderForRead(term uint64) error {
-	if !n.hasNonVoters() {
+	if !n.spansRegions() {
 		err := n.awaitRaft(n.raft.VerifyLeader)
-		if err != nil || !n.hasNonVoters() { // The first one may have been added meanwhile.
+		if err != nil || !n.spansRegions() { // A standby may have been added meanwhile.
 			return err
 		}
 	}

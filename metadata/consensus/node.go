@@ -249,6 +249,7 @@ func (n *Node) startBackgroundTasks() {
 	n.wg.Go(n.watchLogFile)
 	n.wg.Go(func() { n.monitorDisk(ctx) })
 	n.wg.Go(func() { n.runWithdrawal(ctx) })
+	n.wg.Go(func() { n.runConnectionWarmer(ctx) })
 	n.wg.Go(func() {
 		if err := n.watchForClone(ctx); err != nil {
 			n.stream.setDisconnected(true)
@@ -260,7 +261,8 @@ func (n *Node) startBackgroundTasks() {
 // startRaft starts Raft. If the timeouts are lengthened by TimeoutScale, the only voter of a cluster starts an election
 // at once. It has no other leader to wait for, and each start would otherwise take seconds.
 func (n *Node) startRaft(rc *raft.Config, stable raft.StableStore, snapshots raft.SnapshotStore) error {
-	transport := nonVoterTransport{n.guardBranch(retryingTransport{pinnedTransport{n.transport}}, stable, snapshots)}
+	guarded := n.guardBranch(retryingTransport{pinnedTransport{n.transport}}, stable, snapshots)
+	transport := &distantTransport{nonVoterTransport: nonVoterTransport{guarded}}
 	instance, err := raft.NewRaft(rc, n.adaptor, n.logs, stable, snapshots, transport)
 	if err != nil {
 		return err

@@ -15,8 +15,7 @@ type nonVoterTransport struct{ *branchTransport }
 // AppendEntries implements raft.Transport.
 func (t nonVoterTransport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, r *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) error {
 	err := t.branchTransport.AppendEntries(id, addr, r, response)
-	isHeartbeat := r.PrevLogEntry == 0 && len(r.Entries) == 0
-	if err == nil || isHeartbeat {
+	if err == nil || isHeartbeat(r) {
 		return err
 	}
 	for t.node.leadsSilentNonVoter(string(id), r.Term) {

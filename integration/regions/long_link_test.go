@@ -1,0 +1,95 @@
+package regions
+
+import (
+	"flag"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
+)
+
+var roundTripFlag = flag.Duration("link.round-trip", 0, "run TestLongLink with only this round trip between the regions")
+
+// checkStatus allows for groups of one node.
+const checkStatus = "status --check --ignore min_insync_low"
+
+// layouts has a cluster of each kind, with one metadata node and with three.
+var layouts = map[string]cluster.Shape{
+	"one server":    {Groups: []int{1}, Servers: true},
+	"three servers": {Groups: []int{3}, Metas: 3, Servers: true},
+	"small":         {Groups: []int{2}},
+	"two groups":    {Groups: []int{2, 2}, Metas: 3},
+}
+
+// TestLongLink runs the manual's drill. No command is repeated, and no step may cost an election or a failover.
+func TestLongLink(t *testing.T) {
+	roundTrips := []time.Duration{280 * time.Millisecond, 400 * time.Millisecond}
+	if *roundTripFlag > 0 {
+		roundTrips = []time.Duration{*roundTripFlag}
+	}
+	for layout, shape := range layouts {
+		for _, roundTrip := range roundTrips {
+			t.Run(fmt.Sprint(layout, " ", roundTrip), func(t *testing.T) {
+				simulation.Run(t, func(t *testing.T) { drillOverLongLink(t, shape, roundTrip) })
+			})
+		}
+	}
+}
+
+func drillOverLongLink(t *testing.T, shape cluster.Shape, roundTrip time.Duration) {
+	regions := cluster.StartEast(t, shape)
+	regions.Delay(roundTrip)
+	regions.West.Start()
+	regions.West.WaitReady()
+	b := &promotionBed{Regions: regions}
+	b.createTenants()
+	east, west := b.East.Metas[0], b.West.Metas[0]
+	west.AwaitOutput("", strings.Fields(checkStatus)...)
+
+	switchBed{regions, t}.switchThereAndBack()
+	for _, line := range []string{"failed to contact quorum", "Election timeout reached", "the switchover was aborted"} {
+		if count := b.countLines(append(b.East.All(), b.West.All()...), line); count > 0 {
+			t.Errorf("the nodes have logged %q %d times", line, count)
+		}
+	}
+
+	b.East.Kill()
+	time.Sleep(3 * time.Second)
+	b.run(west, "region promote --dry-run", 0)
+	b.run(west, promoteCommand, 0, "all groups take writes")
+	b.East.Start()
+	for group := range b.Groups {
+		b.requireWrites(b.West, group, "first")
+	}
+	b.East.WaitReady()
+	east.AwaitOutput("", strings.Fields(checkStatus)...)
+	if count := b.countLines(b.East.Data(), "a full sync is needed"); count > len(b.East.Data())-len(b.Groups) {
+		t.Error("the east took writes after its restart, and needed a full sync")
+	}
+	b.run(east, "region switch east", 0)
+	for group := range b.Groups {
+		b.requireWrites(b.East, group, "first")
+	}
+	b.run(east, checkStatus, 0)
+	b.run(west, checkStatus, 0)
+}
+
+// switchThereAndBack switches twice, while clients write through both regions.
+func (b switchBed) switchThereAndBack() {
+	var stops []func() time.Duration
+	for i, g := range b.Groups {
+		stops = append(stops, b.countUp(b.East.Groups[i][0], g.ID, "async"), b.countUp(b.West.Groups[i][0], g.ID, "replicated"))
+	}
+	for _, target := range []*cluster.Region{b.West, b.East} {
+		began := time.Now()
+		mustSwitch(b.Metas[0], target.Name)
+		b.t.Logf("the switch to the %s took %v", target.Name, time.Since(began))
+		b.requireActive(target)
+	}
+	for _, stop := range stops {
+		b.t.Logf("a writer's longest pause: %v", stop())
+	}
+}
