@@ -105,6 +105,7 @@ type Member struct {
 	legacyNoted   legacyNote // The known content of legacyFile. Only Run's goroutine uses it.
 	purged        purgedView // Only Run's goroutine uses it.
 	unpurged      bool       // Whether the purge of a deleted namespace must be retried. Only Run's goroutine uses it.
+	wasFenced     bool       // Whether this process has paused for a promotion of its region. Only Run's goroutine uses it.
 	votes         voteStore
 	leader        atomic.Pointer[leaderState] // Nil unless this node is the primary of a group with an in-sync set.
 	roleMu        sync.Mutex                  // Held while a leaderState is being ended.

@@ -60,9 +60,21 @@ func (m *Member) mayLead(r group.Record) bool {
 		if m.isLegacyPrimaryOf(s, r) {
 			return true
 		}
-		begun = hasEpoch(s, r.Epoch)
+		begun = m.mayHaveLed(s, r)
 	}
 	return m.votes.sinceStart().MayTakeEpoch(r, begun)
+}
+
+// mayHaveLed reports whether an earlier process of this node may have begun the record's epoch. That the log lacks the epoch proves nothing,
+// because an older disk may be from just before it.
+func (m *Member) mayHaveLed(s *store.Store, r group.Record) bool {
+	if hasEpoch(s, r.Epoch) {
+		return true
+	}
+	if m.wasFenced && r.Epoch == m.placement().Group.GetMinDataRevision() { // A promotion has just chosen this very log.
+		return false
+	}
+	return s.Log().EpochSummary().History == r.History // No election could choose a log of another history.
 }
 
 // requestElection ends an epoch that an earlier process of this node was chosen for. The metadata leader then compares the members' logs.

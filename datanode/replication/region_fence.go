@@ -26,6 +26,7 @@ func (m *Member) Reconcile(ctx context.Context) error {
 
 // pauseForPromotion stops following and leading. The node still serves reads, as it does when it is cut off.
 func (m *Member) pauseForPromotion() error {
+	m.wasFenced = true
 	led := m.leader.Load()
 	m.stopFollowing()
 	m.stepDown()

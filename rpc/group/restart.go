@@ -22,7 +22,8 @@ func (p Process) IsVerified(epoch uint64) bool {
 }
 
 // MayTakeEpoch reports whether the process may act as the primary that r names. Otherwise it must end the epoch, so that other members
-// vouch for its log. If it continued with an older log, it would use indexes twice. begun says whether its log has the epoch.
+// vouch for its log. If it continued with an older log, it would use indexes twice. begun says whether an earlier process may
+// have begun the epoch.
 func (p Process) MayTakeEpoch(r Record, begun bool) bool {
 	switch {
 	case len(r.Nodes) == 1: // No other node could vouch.
