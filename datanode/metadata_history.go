@@ -53,6 +53,11 @@ type historyServer struct {
 
 // Inspect describes the node's view and its data.
 func (s historyServer) Inspect(r *atollpb.InspectRequest, stream grpc.ServerStreamingServer[atollpb.InspectResponse]) error {
+	if r.GetAwaitWrite() {
+		if err := s.n.rehearseFence(stream.Context()); err != nil {
+			return err
+		}
+	}
 	fenced := s.n.views.Frozen()
 	data := s.n.heldData(r)
 	v := s.n.views.Current()

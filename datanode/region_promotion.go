@@ -2,12 +2,14 @@ package datanode
 
 import (
 	"context"
+	"errors"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/atolldb/atoll/datanode/internal/move"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/stall"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
 )
@@ -34,6 +36,17 @@ func (s historyServer) Fence(ctx context.Context, r *atollpb.DataFence) (*atollp
 	}
 	s.n.cfg.Log.Warn("fenced for the region's promotion", "coordinator", r.Ballot.Node, "revision", s.n.views.Revision())
 	return &atollpb.DataFenceResponse{}, nil
+}
+
+// rehearseFence does what Fence needs of the disk and of the replication, without stopping anything.
+func (n *Node) rehearseFence(ctx context.Context) error {
+	if err := errors.Join(stall.CheckWrite(n.cfg.Machine, n.cfg.Dir), n.member.Reconcile(ctx)); err != nil {
+		return err
+	}
+	if data := n.member.Store(); data != nil {
+		return data.SyncLog()
+	}
+	return nil
 }
 
 // candidacy describes a store to the coordinator of a promotion.

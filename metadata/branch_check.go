@@ -3,6 +3,7 @@ package metadata
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"sync/atomic"
 
@@ -10,9 +11,11 @@ import (
 	"github.com/atolldb/atoll/internal/lineage/gate"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/internal/lostchange"
+	"github.com/atolldb/atoll/metadata/internal/promotion"
 	"github.com/atolldb/atoll/metadata/internal/succession"
 	"github.com/atolldb/atoll/metadata/internal/witness"
 	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // branchCheck connects a node's gate to its witness service. Raft needs the gate's dial options before the service can exist.
@@ -50,19 +53,53 @@ type committedSource struct{ *consensus.Node }
 // State implements watch.Source.
 func (s committedSource) State() *raftfsm.State { return s.Committed() }
 
-// explainingConsensus tells the callers of a witness's admin API why it has no leader. Its reads include the revocations that this
-// node had before a promotion.
+// historyServer implements atollpb.MetadataHistoryServer.
+type historyServer struct {
+	witness.Server
+	promotions *promotion.Coordinator
+}
+
+// Recover carries out a recovery that another metadata node has forwarded.
+func (s historyServer) Recover(ctx context.Context, r *atollpb.RecoverRequest) (*atollpb.RecoverResponse, error) {
+	if r.WithoutLeader {
+		return s.promotions.RecoverForwarded(ctx, r)
+	}
+	return s.Server.Recover(ctx, r)
+}
+
+// explainingConsensus tells the callers of the admin API if older disks are the reason why it has no leader. Its reads include the
+// revocations that this node had before a promotion.
 type explainingConsensus struct {
 	*consensus.Node
 	lostChanges *lostchange.Service
+	promotions  *promotion.Coordinator
 }
 
 // Read implements admin.Consensus.
 func (c explainingConsensus) Read(ctx context.Context) (*raftfsm.State, error) {
-	_, _, hasLeader := c.Leader()
-	if rival := c.Rival(); rival != "" && !hasLeader {
-		return nil, &raftfsm.Error{Code: raftfsm.CodePrecondition, Message: fmt.Sprintf(
-			"this node has metadata that node %s lacks, and doesn't follow it: run atoll status and atoll meta recover against that node", rival)}
+	if err := c.checkNotOutdated(); err != nil {
+		return nil, err
 	}
-	return c.lostChanges.Read(ctx)
+	state, err := c.lostChanges.Read(ctx)
+	if errors.Is(err, consensus.ErrNoLeader) { // The reason may have been found meanwhile.
+		return nil, cmp.Or(c.checkNotOutdated(), err)
+	}
+	return state, err
+}
+
+// checkNotOutdated returns an error whose message is the problem, a colon, and the action.
+func (c explainingConsensus) checkNotOutdated() error {
+	_, _, hasLeader := c.Leader()
+	rival := c.Rival()
+	if rival == "" || hasLeader {
+		return c.promotions.CheckNoRollback()
+	}
+	action := "run atoll meta recover against that node"
+	for _, node := range c.Committed().Cluster().GetMetadataNodes() {
+		if node.Id == rival && node.HttpAddr != "" {
+			action = "run atoll meta recover --admin-addr " + node.HttpAddr
+		}
+	}
+	return &raftfsm.Error{Code: raftfsm.CodePrecondition, Field: lineage.OutdatedField, Message: fmt.Sprintf(
+		"this node has metadata that node %s lacks, and doesn't follow it: start all nodes, and %s", rival, action)}
 }

@@ -109,6 +109,7 @@ type Node struct {
 
 	succession  *succession.Service
 	lostChanges *lostchange.Service
+	promotions  *promotion.Coordinator
 }
 
 // Open opens the directory and starts Raft. It fails with consensus.ErrForeign on a directory of another
@@ -158,16 +159,16 @@ func Open(_ context.Context, c Config) (*Node, error) {
 	n.lostChanges = lostchange.New(raft, &branches.gate, c.Log)
 	witnesses := witness.New(raft, n.control, c.TimeoutScale, c.Log)
 	branches.connect(witnesses, n.succession)
-	coordinator := &promotion.Coordinator{Node: raft, Control: n.control, Succession: n.succession, Region: c.Region, TimeoutScale: c.TimeoutScale, Log: c.Log}
+	n.promotions = &promotion.Coordinator{Node: raft, Control: n.control, Succession: n.succession, Region: c.Region, TimeoutScale: c.TimeoutScale, Log: c.Log}
 	switches := regionswitch.Observer{Node: raft, Control: n.control, Scale: c.TimeoutScale}
 	handler, err := admin.New(admin.Config{
-		Consensus: explainingConsensus{raft, n.lostChanges}, Control: n.control, HTTPAddr: c.HTTPAddr, Hosts: c.HTTPHosts, Version: c.Version, Now: time.Now, Log: c.Log,
+		Consensus: explainingConsensus{raft, n.lostChanges, n.promotions}, Control: n.control, HTTPAddr: c.HTTPAddr, Hosts: c.HTTPHosts, Version: c.Version, Now: time.Now, Log: c.Log,
 		DeleteGrace: c.DeleteGrace, SecretBytesMin: c.SecretBytesMin, Metrics: n.metrics, Diagnose: n.diagnose,
 		TimeoutScale: c.TimeoutScale, Recover: witnesses.Recover, VoterPrograms: n.voterPrograms, UsageSeries: n.control.UsageSeries,
 		History: n.control.UsageHistory, ByPressure: n.control.NamespacesByPressure, ByLoad: n.control.NamespacesByLoad, Names: n.control.NameIndex(),
 		ClientURL: c.ClientURL, OwnClientURL: c.OwnClientURL, SignIn: provider, Issuers: issuers, ConsoleURL: c.ConsoleURL,
 		ShardLoads: n.control.ShardLoads, PlanPromotion: n.control.PlanPromotion, CheckSwitch: switches.Check, DescribeSwitch: switches.Describe,
-		PromoteRegion: coordinator.Promote, LocalState: coordinator.LocalState,
+		PromoteRegion: n.promotions.Promote, LocalState: n.promotions.LocalState, Rollbacks: n.promotions,
 		DataConn: newDataConnections(raft.Peers(), config.DialOptions, c.TimeoutScale).get,
 	})
 	if err != nil {
@@ -190,7 +191,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 // Register adds the node's gRPC services to a server that doesn't serve yet.
 func (n *Node) Register(s grpc.ServiceRegistrar) {
 	guarded := n.branches.gate.Guard(s)
-	atollpb.RegisterMetadataHistoryServer(guarded, witness.Server{Service: n.branches.witnesses.Load()})
+	atollpb.RegisterMetadataHistoryServer(guarded, historyServer{witness.Server{Service: n.branches.witnesses.Load()}, n.promotions})
 	atollpb.RegisterSuccessionServer(guarded, succession.Server{Node: n.consensus})
 	atollpb.RegisterConsensusServer(guarded, &consensusService{node: n})
 	atollpb.RegisterMetadataServer(guarded, &metadataService{node: n})
@@ -223,6 +224,7 @@ func (n *Node) Run(ctx context.Context) error {
 	wg.Go(func() { n.succession.Run(ctx) })
 	wg.Go(func() { regionswitch.Run(ctx, n.consensus, n.control, n.config.Log) })
 	wg.Go(func() { n.lostChanges.Run(ctx) })
+	wg.Go(func() { n.promotions.Run(ctx) })
 	wg.Go(func() { n.endStaleSignIns(ctx) })
 	wg.Go(func() { n.control.Run(ctx) })
 	wg.Go(func() { n.branches.witnesses.Load().Run(ctx) })

@@ -12,15 +12,11 @@ import (
 	"github.com/atolldb/atoll/rpc/audit"
 )
 
-const (
-	// witnessesMax bounds the witnesses that the cluster's record lists.
-	witnessesMax = 64
-	// fieldHistory is the Error.Field of a command that is refused because there are witnesses.
-	fieldHistory = "metadata_history"
-)
+// witnessesMax bounds the witnesses that the cluster's record lists.
+const witnessesMax = 64
 
 // IsOutdated reports whether the command was refused because some node has metadata that the service lacks.
-func (e *Error) IsOutdated() bool { return e.Field == fieldHistory }
+func (e *Error) IsOutdated() bool { return e.Field == lineage.OutdatedField }
 
 // extendLineage begins a segment if the transaction is the first change of a Raft term, or a restore. entry is the
 // encoded proposal. The cluster's record keeps its revision, because commands compare that to detect concurrent changes.
@@ -82,7 +78,7 @@ func (r reader) checkNotOutdated(p Proposal) *Error {
 			return nil
 		}
 	}
-	return refuse(CodePrecondition, fieldHistory,
+	return refuse(CodePrecondition, lineage.OutdatedField,
 		"the metadata service refuses changes, because a node has newer metadata than it: see atoll status, and atoll meta recover")
 }
 

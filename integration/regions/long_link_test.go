@@ -57,7 +57,6 @@ func drillOverLongLink(t *testing.T, shape cluster.Shape, roundTrip time.Duratio
 	}
 
 	b.East.Kill()
-	time.Sleep(3 * time.Second)
 	b.run(west, "region promote --dry-run", 0)
 	b.run(west, promoteCommand, 0, "all groups take writes")
 	b.East.Start()

@@ -25,6 +25,8 @@ const (
 	Format = 5
 	// SegmentsMax is the number of segments that the metadata retains.
 	SegmentsMax = 1024
+	// OutdatedField is the field or location of an error whose cause is that some node has metadata that the service lacks.
+	OutdatedField = "metadata_history"
 	// briefSegments is the number of segments that accompany a call.
 	briefSegments = 16
 )

@@ -2,6 +2,7 @@ package stall
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 
@@ -13,6 +14,21 @@ const ProbeFile = "disk-probe.tmp"
 
 // probeWrites is the number of writes for each fsync. As in a log, slow writes then weigh more than a slow fsync.
 const probeWrites = 4
+
+// CheckWrite creates, fsyncs and removes a small file in dir. It blocks while the disk hangs.
+func CheckWrite(m machine.Machine, dir string) error {
+	path := filepath.Join(dir, ProbeFile)
+	file, err := m.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = file.WriteAt([]byte{1}, 0)
+	if err == nil {
+		err = file.Sync()
+	}
+	_ = m.Remove(path) // A concurrent probe may have removed it.
+	return errors.Join(err, file.Close())
+}
 
 // ProbeDisk writes, fsyncs and reads a small file in dir about once a second, until ctx ends and the disk has answered.
 //

@@ -95,6 +95,8 @@ type Config struct {
 	// PromoteRegion and LocalState are those of promotion.Coordinator; nil: such requests are refused.
 	PromoteRegion func(context.Context, promotion.Request) (adminapi.RegionPromotion, error)
 	LocalState    func() (*raftfsm.State, error)
+	// Rollbacks recovers a service whose voters have older disks, and elect no leader; nil: such requests wait for a leader.
+	Rollbacks *promotion.Coordinator
 	// History, ByPressure, ByLoad and Names are those of control.Controller. Nil: histories are empty, the orders by pressure
 	// and load are that of the names, and the API builds its own index.
 	History    func(ctx context.Context, namespaceID uint64) ([]*atollpb.UsagePoint, error)

@@ -18,7 +18,7 @@ import (
 func (a *api) registerMetadataNodes(h huma.API) {
 	register(h, http.MethodDelete, "/v1/metadata-nodes/{id}", "remove-metadata-node", "Remove a stopped metadata node", a.removeMetadataNode)
 	register(h, http.MethodPost, "/v1/metadata-nodes/transfer", "transfer-leadership", "Transfer the leadership to another metadata node", a.transferLeadership)
-	register(h, http.MethodPost, "/v1/metadata-nodes/recover", "recover-metadata", "Continue from the newest metadata that any node has", a.recoverMetadata)
+	register(h, http.MethodPost, recoverMetadataPath, "recover-metadata", "Continue from the newest metadata that any node has", a.recoverMetadata)
 }
 
 type removeMetadataNodeInput struct {
@@ -54,6 +54,8 @@ func (a *api) transferLeadership(ctx context.Context, in *transferInput) (*reply
 	return &reply[adminapi.Change]{adminapi.Change{Revision: state.Revision()}}, nil
 }
 
+const recoverMetadataPath = "/v1/metadata-nodes/recover"
+
 type recoverMetadataInput struct {
 	Body adminapi.RecoverMetadata
 }
@@ -63,18 +65,8 @@ func (a *api) recoverMetadata(ctx context.Context, in *recoverMetadataInput) (*r
 		return nil, a.toProblem(&raftfsm.Error{Code: raftfsm.CodePrecondition, Message: "this node can't recover the metadata"})
 	}
 	c := callerOf(ctx)
-	var err error
-	if len(lineage.Witnesses(c.state.Cluster())) > 0 { // The service refuses audit records too. The recovered state has one.
-		_, err = a.checkTokenAgain(ctx)
-	} else {
-		_, err = a.auditRequest(ctx, "request-recovery", onCluster(ctx, "from", cmp.Or(in.Body.From, "any")))
-	}
-	if err != nil {
-		return nil, err
-	}
-	out, err := a.Recover(ctx, &atollpb.RecoverRequest{
-		From: in.Body.From, AcceptLoss: in.Body.AcceptLoss, DryRun: in.Body.DryRun, Actor: c.tokenID, Source: c.source,
-	})
+	request := &atollpb.RecoverRequest{From: in.Body.From, AcceptLoss: in.Body.AcceptLoss, DryRun: in.Body.DryRun, Actor: c.tokenID, Source: c.source}
+	out, err := a.runRecovery(ctx, c, request)
 	if err != nil {
 		return nil, a.writeErrorToProblem(err)
 	}
@@ -84,4 +76,20 @@ func (a *api) recoverMetadata(ctx context.Context, in *recoverMetadataInput) (*r
 	return &reply[adminapi.MetadataRecovery]{adminapi.MetadataRecovery{
 		From: out.From, FromRevision: out.FromRevision, Revision: out.Revision, Notes: out.Notes, Losses: out.Losses, Absent: out.Absent,
 	}}, nil
+}
+
+func (a *api) runRecovery(ctx context.Context, c caller, r *atollpb.RecoverRequest) (*atollpb.RecoverResponse, error) {
+	if a.hasRollback() { // The new history begins with the audit record.
+		return a.Rollbacks.Recover(ctx, r, func(recovered *raftfsm.State) error { return a.authorizePromotion(c, recovered) })
+	}
+	var err error
+	if len(lineage.Witnesses(c.state.Cluster())) > 0 { // The service refuses audit records too. The recovered state has one.
+		_, err = a.checkTokenAgain(ctx)
+	} else {
+		_, err = a.auditRequest(ctx, "request-recovery", onCluster(ctx, "from", cmp.Or(r.From, "any")))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return a.Recover(ctx, r)
 }

@@ -19,14 +19,20 @@ func (a *api) registerRegionPromotion(h huma.API) {
 	register(h, http.MethodPost, promoteRegionPath, "promote-region", "Make this node's region active after the loss of the active one", a.promoteRegion)
 }
 
-// stateForAuthentication returns the state in which a request's token is checked. A region's promotion can't wait for a leader. It checks
-// the token again in the newest metadata that it finds.
+// stateForAuthentication returns the state in which a request's token is checked. A region's promotion can't wait for a leader, and neither
+// can the recovery of voters that elect none. Both check the token again in the newest metadata that they find.
 func (a *api) stateForAuthentication(r *http.Request) (*raftfsm.State, error) {
 	if r.URL.Path == promoteRegionPath && a.LocalState != nil {
 		return a.LocalState()
 	}
-	return a.Consensus.Read(r.Context())
+	state, err := a.Consensus.Read(r.Context())
+	if err != nil && r.URL.Path == recoverMetadataPath && a.hasRollback() {
+		return a.LocalState()
+	}
+	return state, err
 }
+
+func (a *api) hasRollback() bool { return a.Rollbacks != nil && a.Rollbacks.CheckNoRollback() != nil }
 
 type promoteRegionInput struct {
 	Body adminapi.PromoteRegion

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/atolldb/atoll/internal/lineage"
+	"github.com/atolldb/atoll/internal/stall"
 	"github.com/atolldb/atoll/metadata/internal/fence"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -128,6 +129,14 @@ func (n *Node) writeIn(subdir string, write func(dir string) error) error {
 			return err
 		}
 	}
+}
+
+// CheckWrite returns nil once the node has written to its disk as it does for a fence. It blocks while the disk hangs.
+func (n *Node) CheckWrite() error {
+	if err := n.health.fault(); err != nil {
+		return err
+	}
+	return n.writeIn(".", func(dir string) error { return stall.CheckWrite(n.config.Machine, dir) })
 }
 
 // writeBackup stores a state in a subdirectory, in the format of a metadata backup.

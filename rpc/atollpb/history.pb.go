@@ -24,9 +24,12 @@ const (
 )
 
 type InspectRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	View          bool                   `protobuf:"varint,1,opt,name=view,proto3" json:"view,omitempty"`           // also send the node's metadata, as a full view
-	Candidacy     bool                   `protobuf:"varint,2,opt,name=candidacy,proto3" json:"candidacy,omitempty"` // also send HeldData.candidacy
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	View      bool                   `protobuf:"varint,1,opt,name=view,proto3" json:"view,omitempty"`           // also send the node's metadata, as a full view
+	Candidacy bool                   `protobuf:"varint,2,opt,name=candidacy,proto3" json:"candidacy,omitempty"` // also send HeldData.candidacy
+	// Since release 0.5.0, as is the next: answer only after a test write to the node's disk.
+	AwaitWrite    bool `protobuf:"varint,3,opt,name=await_write,json=awaitWrite,proto3" json:"await_write,omitempty"`
+	AwaitCommit   bool `protobuf:"varint,4,opt,name=await_commit,json=awaitCommit,proto3" json:"await_commit,omitempty"` // of a metadata node: answer only after the service has committed a command
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -71,6 +74,20 @@ func (x *InspectRequest) GetView() bool {
 func (x *InspectRequest) GetCandidacy() bool {
 	if x != nil {
 		return x.Candidacy
+	}
+	return false
+}
+
+func (x *InspectRequest) GetAwaitWrite() bool {
+	if x != nil {
+		return x.AwaitWrite
+	}
+	return false
+}
+
+func (x *InspectRequest) GetAwaitCommit() bool {
+	if x != nil {
+		return x.AwaitCommit
 	}
 	return false
 }
@@ -418,6 +435,7 @@ type RecoverRequest struct {
 	DryRun        bool                   `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	Actor         string                 `protobuf:"bytes,4,opt,name=actor,proto3" json:"actor,omitempty"` // for the audit log, as is the next
 	Source        string                 `protobuf:"bytes,5,opt,name=source,proto3" json:"source,omitempty"`
+	WithoutLeader bool                   `protobuf:"varint,6,opt,name=without_leader,json=withoutLeader,proto3" json:"without_leader,omitempty"` // since release 0.5.0: the voters have older disks, and the callee is one of them
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -485,6 +503,13 @@ func (x *RecoverRequest) GetSource() string {
 		return x.Source
 	}
 	return ""
+}
+
+func (x *RecoverRequest) GetWithoutLeader() bool {
+	if x != nil {
+		return x.WithoutLeader
+	}
+	return false
 }
 
 type RecoverResponse struct {
@@ -583,10 +608,13 @@ var File_atoll_v1_history_proto protoreflect.FileDescriptor
 
 const file_atoll_v1_history_proto_rawDesc = "" +
 	"\n" +
-	"\x16atoll/v1/history.proto\x12\batoll.v1\x1a\x17atoll/v1/metadata.proto\x1a\x19atoll/v1/succession.proto\x1a\x14atoll/v1/types.proto\"B\n" +
+	"\x16atoll/v1/history.proto\x12\batoll.v1\x1a\x17atoll/v1/metadata.proto\x1a\x19atoll/v1/succession.proto\x1a\x14atoll/v1/types.proto\"\x86\x01\n" +
 	"\x0eInspectRequest\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\bR\x04view\x12\x1c\n" +
-	"\tcandidacy\x18\x02 \x01(\bR\tcandidacy\"\xaa\x01\n" +
+	"\tcandidacy\x18\x02 \x01(\bR\tcandidacy\x12\x1f\n" +
+	"\vawait_write\x18\x03 \x01(\bR\n" +
+	"awaitWrite\x12!\n" +
+	"\fawait_commit\x18\x04 \x01(\bR\vawaitCommit\"\xaa\x01\n" +
 	"\x0fInspectResponse\x12,\n" +
 	"\x05claim\x18\x01 \x01(\v2\x16.atoll.v1.HistoryClaimR\x05claim\x12&\n" +
 	"\x04data\x18\x02 \x01(\v2\x12.atoll.v1.HeldDataR\x04data\x12)\n" +
@@ -613,14 +641,15 @@ const file_atoll_v1_history_proto_rawDesc = "" +
 	"\x06log_id\x18\x02 \x01(\tR\x05logId\x121\n" +
 	"\x06ballot\x18\x03 \x01(\v2\x19.atoll.v1.PromotionBallotR\x06ballot\x12\x1a\n" +
 	"\breleased\x18\x04 \x01(\bR\breleased\"\x13\n" +
-	"\x11DataFenceResponse\"\x8c\x01\n" +
+	"\x11DataFenceResponse\"\xb3\x01\n" +
 	"\x0eRecoverRequest\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\tR\x04from\x12\x1f\n" +
 	"\vaccept_loss\x18\x02 \x01(\bR\n" +
 	"acceptLoss\x12\x17\n" +
 	"\adry_run\x18\x03 \x01(\bR\x06dryRun\x12\x14\n" +
 	"\x05actor\x18\x04 \x01(\tR\x05actor\x12\x16\n" +
-	"\x06source\x18\x05 \x01(\tR\x06source\"\xc6\x01\n" +
+	"\x06source\x18\x05 \x01(\tR\x06source\x12%\n" +
+	"\x0ewithout_leader\x18\x06 \x01(\bR\rwithoutLeader\"\xc6\x01\n" +
 	"\x0fRecoverResponse\x12\x18\n" +
 	"\arefused\x18\x01 \x01(\tR\arefused\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12#\n" +

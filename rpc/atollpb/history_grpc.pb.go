@@ -182,7 +182,7 @@ const (
 // MetadataHistory is the same for the metadata nodes.
 type MetadataHistoryClient interface {
 	Inspect(ctx context.Context, in *InspectRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[InspectResponse], error)
-	// Recover asks the leader to continue from one branch.
+	// Recover asks the leader, or a voter without one, to continue from one branch.
 	Recover(ctx context.Context, in *RecoverRequest, opts ...grpc.CallOption) (*RecoverResponse, error)
 }
 
@@ -230,7 +230,7 @@ func (c *metadataHistoryClient) Recover(ctx context.Context, in *RecoverRequest,
 // MetadataHistory is the same for the metadata nodes.
 type MetadataHistoryServer interface {
 	Inspect(*InspectRequest, grpc.ServerStreamingServer[InspectResponse]) error
-	// Recover asks the leader to continue from one branch.
+	// Recover asks the leader, or a voter without one, to continue from one branch.
 	Recover(context.Context, *RecoverRequest) (*RecoverResponse, error)
 	mustEmbedUnimplementedMetadataHistoryServer()
 }

@@ -63,6 +63,7 @@ func Find(in Input) []adminapi.ClusterProblem {
 		return f.found
 	}
 	f.checkRegions()
+	f.checkActiveRegion()
 	f.checkVoters()
 	f.checkAuthority()
 	f.checkUpgrade()

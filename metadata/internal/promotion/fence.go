@@ -18,7 +18,7 @@ import (
 // fenceTimeout is how long a data node may take to stop and to fsync its log, before the timeout scale is applied.
 const fenceTimeout = 5 * time.Second
 
-// fenceDataNodes fences the region's data nodes that have answered the survey. It fails if any of them fails, because the promotion
+// fenceDataNodes fences the data nodes that take part. It fails if any of them fails, because the promotion
 // would then lose more than a dry run has shown.
 func (c *Coordinator) fenceDataNodes(ctx context.Context, found *survey) error {
 	if err := c.sendFence(ctx, found.dataNodes(), found.fence()); err != nil {

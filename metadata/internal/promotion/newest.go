@@ -82,15 +82,24 @@ func (c *Coordinator) fetchNewest(ctx context.Context, s *survey) (err error) {
 		s.view, err = witness.ViewOf(s.attempt.State)
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.TimeoutScale.Scale(fetchTimeout))
-	defer cancel()
-	answer, err := c.inspect(ctx, source, &atollpb.InspectRequest{View: true})
+	answer, err := c.fetchView(ctx, source)
 	if err != nil {
-		return refusef("%v has the newest metadata, but has not sent it (%v): repeat the command; to go on without that node, stop it first", source, err)
+		return err
 	}
 	s.from = source.id
 	s.view = answer.Frame
 	return nil
+}
+
+// fetchView asks the node that has the newest metadata for its view.
+func (c *Coordinator) fetchView(ctx context.Context, source *node) (*atollpb.InspectResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.TimeoutScale.Scale(fetchTimeout))
+	defer cancel()
+	answer, err := c.inspect(ctx, source, &atollpb.InspectRequest{View: true})
+	if err != nil {
+		return nil, refusef("%v has the newest metadata, but has not sent it (%v): repeat the command; to go on without that node, stop it first", source, err)
+	}
+	return answer, nil
 }
 
 // dropsTail reports whether the salvaged Raft log has all of the view's changes, and later ones.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/atolldb/atoll/internal/lineage"
 	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/region"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -112,21 +113,27 @@ func (p *plan) activateRegion() {
 	if switching := cluster.Regions.Switching; switching != nil {
 		p.notef("the unfinished switch to region %s is ended", switching.Target)
 	}
+	if p.found.rolledBack {
+		p.notef("region %s had started from older disks, so the nodes of all regions were compared", region.Voting(cluster))
+	}
 	cluster.Regions.Active = p.found.region
 	cluster.Regions.Switching = nil
 }
 
 func (p *plan) reportNodes() {
+	if slices.ContainsFunc(p.found.nodes, func(n *node) bool { return n.cannotCommit }) {
+		p.notef("the other region answers, but can't commit a change: it stops when it hears of the promotion")
+	}
 	for _, id := range p.found.attempt.Absent {
 		p.notef("metadata node %s doesn't answer, and follows when it is back", id)
 	}
 	for _, n := range p.found.nodes {
-		isOwn := n.region == p.found.region
+		takesPart := p.found.takesPart(n)
 		switch {
 		case n.metadata:
-		case isOwn && n.answer == nil:
+		case takesPart && n.answer == nil:
 			p.lossf("%v doesn't answer, and may have newer writes or metadata: atoll status lists them when it is back", n)
-		case !isOwn && n.answer.GetData().GetLeading():
+		case !takesPart && n.answer.GetData().GetLeading():
 			p.notef("%v of region %s is still a primary, and stops when it hears of the promotion", n, n.region)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// settleGroup gives a group a primary in the promoted region, or leaves it waiting for an operator.
+// settleGroup gives a group a primary among the nodes that take part, or leaves it waiting for an operator.
 func (p *plan) settleGroup(g *atollpb.Group) {
 	if g.Primary == "" { // It has no nodes.
 		return
@@ -25,7 +25,8 @@ func (p *plan) settleGroup(g *atollpb.Group) {
 	}
 	if candidates := p.candidates(g, record); len(candidates) > 0 {
 		primary := p.choosePrimary(record, candidates)
-		record = record.PromoteStandby(primary.promise(), p.revision)
+		p.reportLongerLog(g, record, primary)
+		record = record.PromoteStandby(primary.promise(), p.revision).MarkStandbys(isStandby, p.revision)
 		p.copies[g.Id] = primary.candidacy().Copies
 		p.groups = append(p.groups, &atollpb.PromotedGroup{Id: g.Id, ReachedMs: primary.candidacy().ReachedMs})
 	} else {
@@ -35,6 +36,17 @@ func (p *plan) settleGroup(g *atollpb.Group) {
 	g.Promotion = nil
 	g.MinDataRevision = p.revision // A node serves again only once it has the new epoch, and so none of the lost writes.
 	g.ModifiedRevision = p.revision
+}
+
+// reportLongerLog names a node that takes no part, although it answers and has more of a group's log than the new primary.
+func (p *plan) reportLongerLog(g *atollpb.Group, record group.Record, primary *node) {
+	for _, registered := range record.Nodes {
+		n := findDataNode(p.found.nodes, registered.Node)
+		if n != nil && !p.found.takesPart(n) && n.hasLongerLog(primary) {
+			p.notef("%v of region %s has newer writes of group %d than node %s: atoll lost list shows them after the failback", n, n.region, g.Id, primary.id)
+			return
+		}
+	}
 }
 
 // recordOf returns a group's record. After a restore of the metadata, a group has none until its primary registers.
@@ -54,7 +66,7 @@ func (p *plan) recordOf(g *atollpb.Group) group.Record {
 	return record
 }
 
-// candidates returns the region's nodes whose logs a group can continue with. A node amid a full sync takes part with its former data.
+// candidates returns the nodes whose logs a group can continue with. A node amid a full sync takes part with its former data.
 func (p *plan) candidates(g *atollpb.Group, record group.Record) (list []*node) {
 	answering := p.found.dataNodes()
 	for _, registered := range record.Nodes {
@@ -100,20 +112,28 @@ func (p *plan) choosePrimary(record group.Record, candidates []*node) *node {
 	return chosen
 }
 
-// mostCurrent prefers, among equal logs, a node that the operator hasn't kept from leading.
+// mostCurrent prefers, among equal logs, a node of the promoted region that the operator hasn't kept from leading.
 func mostCurrent(record group.Record, candidates []*node) *node {
-	var preferred, others []group.Promise
+	var preferred, others, standbys []group.Promise
 	for _, registered := range record.Nodes {
 		n := findDataNode(candidates, registered.Node)
 		switch {
 		case n == nil:
+		case registered.Standby:
+			standbys = append(standbys, n.promise())
 		case registered.Follows || registered.Draining:
 			others = append(others, n.promise())
 		default:
 			preferred = append(preferred, n.promise())
 		}
 	}
-	return findDataNode(candidates, group.MostCurrent(append(preferred, others...)).Member.Node)
+	return findDataNode(candidates, group.MostCurrent(slices.Concat(preferred, others, standbys)).Member.Node)
+}
+
+// hasLongerLog reports whether the node's log has the same history as another's, and is more current.
+func (n *node) hasLongerLog(other *node) bool {
+	own, theirs := n.promise(), other.promise()
+	return own.Log.History == theirs.Log.History && group.MostCurrent([]group.Promise{theirs, own}).Member.Node != other.id
 }
 
 func (n *node) candidacy() *atollpb.Candidacy { return n.answer.GetData().GetCandidacy() }

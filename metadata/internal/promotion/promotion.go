@@ -4,7 +4,7 @@
 // a token whose revocation was confirmed. And the other region may only be cut off, and return while the plan is being made. So the
 // coordinator, which is the metadata node that the operator has called, takes these steps:
 //
-//  1. It asks all nodes what they have, and makes a trial plan. Dry runs end here, and so does every foreseeable refusal.
+//  1. It asks all nodes what they have and whether they work, and makes a trial plan. Dry runs end here, and so does every foreseeable refusal.
 //  2. It fences a majority of the region's metadata nodes (package succession).
 //  3. It fences the region's data nodes that answer. They confirm no more metadata, and their logs stop growing.
 //  4. It asks the nodes again, and plans from the newest metadata and from each group's most current log.
@@ -16,6 +16,8 @@
 //
 // No transaction is torn, because it takes effect with one log entry, and a group continues with one node's whole log, as in a failover.
 // No entry needs a view that nobody has, because a replica stores the view before it appends the entry.
+//
+// The same steps recover an active region whose older disks keep it from electing a leader (see rollback.go).
 package promotion
 
 import (
@@ -24,6 +26,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/atolldb/atoll/internal/lineage"
@@ -49,6 +52,7 @@ type Coordinator struct {
 	Log          *slog.Logger
 
 	promoting sync.Mutex
+	rollback  atomic.Pointer[rollback] // Nil unless Run has found one.
 }
 
 // Request is an operator's request.
@@ -86,33 +90,43 @@ func (c *Coordinator) Promote(ctx context.Context, r Request) (adminapi.RegionPr
 		return none, err
 	}
 	r.Region = own
-	if !r.DryRun {
-		if !c.promoting.TryLock() {
-			return none, refusef("another promotion of region %s is in progress on this node", own)
-		}
-		defer c.promoting.Unlock()
-	}
-	found, err := c.survey(ctx, own)
+	out, _, err := c.run(ctx, r, func(*survey) error { return nil })
 	if errors.Is(err, errActive) {
 		return c.reportEarlier(ctx, own)
 	}
+	return out, err
+}
+
+// run takes all steps, or only the first in a dry run. check may refuse the result of the survey.
+func (c *Coordinator) run(ctx context.Context, r Request, check func(*survey) error) (adminapi.RegionPromotion, *survey, error) {
+	var none adminapi.RegionPromotion
+	if !r.DryRun {
+		if !c.promoting.TryLock() {
+			return none, nil, refusef("another promotion of region %s is in progress on this node", r.Region)
+		}
+		defer c.promoting.Unlock()
+	}
+	found, err := c.survey(ctx, r.Region)
 	if err != nil {
-		return none, err
+		return none, nil, err
 	}
 	trial, err := found.promotedState(r)
+	if err == nil {
+		err = check(found)
+	}
 	if err != nil {
-		return none, err
+		return none, nil, err
 	}
 	if r.DryRun {
-		return reportDryRun(trial, found), nil
+		return reportDryRun(trial, found), found, nil
 	}
-	c.Log.Info("region promotion: surveyed the nodes", "region", own, "actor", r.Actor)
+	c.Log.Info("region promotion: surveyed the nodes", "region", r.Region, "actor", r.Actor)
 	if err := c.beginHistory(ctx, r, found); err != nil {
-		return none, err
+		return none, nil, err
 	}
 	out := c.awaitGroups(ctx, found.dataNodes())
-	c.Log.Info("region promotion: finished", "region", own)
-	return out, nil
+	c.Log.Info("region promotion: finished", "region", r.Region)
+	return out, found, nil
 }
 
 func checkRequest(local *raftfsm.State, own string, r adminapi.PromoteRegion) error {
@@ -134,7 +148,7 @@ func (c *Coordinator) beginHistory(ctx context.Context, r Request, found *survey
 	if refusal != "" && !found.hasFences() {
 		return refusef("%s", refusal)
 	}
-	attempt, err := c.Succession.Prepare(ctx)
+	attempt, err := c.Succession.Prepare(ctx, found.donors()...)
 	if err != nil {
 		return explain(err)
 	}

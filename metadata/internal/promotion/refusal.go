@@ -9,38 +9,48 @@ import (
 	"github.com/atolldb/atoll/internal/region"
 )
 
-// refusal returns why the other region doesn't count as gone, or "".
-//
-// A region answers if this one follows its leader, or if a majority of its metadata nodes can be reached, since they may be about to elect
-// one. Fewer survivors don't block a promotion, because they can't carry out a switch. During a switch, both of its regions count.
+// refusal returns why the promotion can't begin, or "".
 func (s *survey) refusal() string {
-	advice := fmt.Sprintf("use atoll region switch %s, which loses nothing; if that region is beyond repair, stop its metadata nodes first", s.region)
-	cluster := s.view.Cluster
-	for _, other := range []string{region.Active(cluster), cluster.GetRegions().GetSwitching().GetTarget()} {
-		if answering := s.answeringMajority(other); other != s.region && answering != nil {
-			return fmt.Sprintf("region %s still answers (metadata nodes: %s): %s", other, strings.Join(answering, ", "), advice)
-		}
-	}
-	for _, n := range s.nodes {
-		if n.metadata && n.id == s.attempt.Leader && n.region != s.region {
-			return fmt.Sprintf("region %s still answers (node %s is the metadata leader): %s", n.region, n.id, advice)
-		}
+	if working := s.workingRegion(); working != "" {
+		return fmt.Sprintf("%s: use atoll region switch %s, which loses nothing; if that region is beyond repair, stop its metadata nodes first", working, s.region)
 	}
 	if !slices.ContainsFunc(s.dataNodes(), func(n *node) bool { return n.answer.Data != nil }) {
 		return fmt.Sprintf("no data node of region %s answers and has data: start them first", s.region)
 	}
+	for _, n := range s.dataNodes() {
+		if n.writeErr != nil { // It may have the newest data, so only the operator may leave it out.
+			return describeWriteErr(n) + ": repair it, or stop it to go on without it"
+		}
+	}
 	return ""
 }
 
-// answeringMajority returns a region's metadata nodes that have answered with some metadata, or nil if they are no majority.
-func (s *survey) answeringMajority(name string) (answering []string) {
-	count := 0
+// workingRegion returns why the other region doesn't count as gone, or "".
+//
+// A region works if this one follows its leader, or if a majority of its metadata nodes can be reached, since they may be about to elect
+// one. But nodes that have failed to commit don't count, and neither do fewer survivors, because they can't carry out a switch. During a
+// switch, both of its regions count. Voters with older disks can't elect a leader.
+func (s *survey) workingRegion() string {
 	for _, n := range s.nodes {
-		if !n.metadata || n.region != name {
-			continue
+		if n.metadata && n.id == s.attempt.Leader && n.region != s.region && !n.cannotCommit {
+			return fmt.Sprintf("region %s still answers (node %s is the metadata leader)", n.region, n.id)
 		}
+	}
+	cluster := s.view.Cluster
+	for _, other := range []string{region.Active(cluster), cluster.GetRegions().GetSwitching().GetTarget()} {
+		if working := s.workingMajority(other); other != s.region && working != nil && !s.rolledBack {
+			return fmt.Sprintf("region %s still answers (metadata nodes: %s)", other, strings.Join(working, ", "))
+		}
+	}
+	return ""
+}
+
+// workingMajority returns a region's metadata nodes that have some metadata and may be able to commit, or nil if they are no majority.
+func (s *survey) workingMajority(name string) (answering []string) {
+	count := 0
+	for _, n := range s.metadataNodes(name) {
 		count++
-		if n.answer.GetClaim() != nil {
+		if n.answer.GetClaim() != nil && !n.cannotCommit {
 			answering = append(answering, n.id)
 		}
 	}

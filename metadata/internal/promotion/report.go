@@ -22,8 +22,8 @@ const (
 	pollEvery     = 100 * time.Millisecond
 )
 
-// report describes the promotion that a state records, with the problems that waiting won't solve. nodes are the region's data nodes
-// that answer.
+// report describes the promotion that a state records, with the problems that waiting won't solve. nodes are the data nodes
+// that take part.
 func report(state *raftfsm.State, nodes []*node) adminapi.RegionPromotion {
 	stored := state.Cluster().GetRegions().GetPromotion()
 	out := adminapi.RegionPromotion{
@@ -116,7 +116,12 @@ func progress(state *raftfsm.State, nodes []*node, reports []control.Report) (ou
 	for i, described := range out.Groups {
 		g := state.Group(described.ID)
 		record, _ := group.RecordOf(g)
-		if described.Primary == "" || record.IsStandby(g.Primary) {
+		if described.Primary == "" {
+			continue
+		}
+		if record.IsStandby(g.Primary) { // A node of this region takes over once it has caught up.
+			isSuccessor := func(n *node) bool { return !record.IsStandby(n.id) }
+			settled = settled && !slices.ContainsFunc(membersOf(g, nodes), isSuccessor)
 			continue
 		}
 		if problem := pendingProblem(g, nodes, reports); problem != "" {

@@ -32,10 +32,14 @@ var errActive = errors.New("the region is already active")
 // node is a data node or a metadata node. A server is both, under one id.
 type node struct {
 	id, addr, region string
+	httpAddr         string // Only of a metadata node.
 	metadata         bool
 
 	answer *atollpb.InspectResponse // Nil if the node didn't answer.
 	err    error
+
+	writeErr     error // Why a node that has answered can't store a fence.
+	cannotCommit bool  // A metadata node has answered, but its service has committed nothing in time.
 }
 
 func (n *node) String() string {
@@ -48,7 +52,7 @@ func (n *node) String() string {
 // nodesIn returns the nodes that a view lists.
 func nodesIn(view *atollpb.ViewFrame) (list []*node) {
 	for _, n := range view.Cluster.MetadataNodes {
-		list = append(list, &node{id: n.Id, addr: n.ClusterAddr, region: region.Of(view.Cluster, n.Region), metadata: true})
+		list = append(list, &node{id: n.Id, addr: n.ClusterAddr, httpAddr: n.HttpAddr, region: region.Of(view.Cluster, n.Region), metadata: true})
 	}
 	for _, n := range view.Nodes {
 		list = append(list, &node{id: n.Id, addr: n.ClusterAddr, region: region.Of(view.Cluster, n.Region)})
@@ -65,11 +69,34 @@ type survey struct {
 	nodes   []*node            // Those that the view lists.
 
 	committed bool // The view is a node's committed state, and not the result of the salvaged Raft log.
+	// rolledBack means that the active region has older disks. Its data nodes may then lack what the standbys have, so the nodes of all
+	// regions take part.
+	rolledBack bool
 }
 
-// dataNodes returns the region's data nodes that have answered.
+// takesPart reports whether a data node is fenced, and may become a primary, if it answers.
+func (s *survey) takesPart(n *node) bool {
+	return !n.metadata && (n.region == s.region || s.rolledBack)
+}
+
+// dataNodes returns the data nodes that take part, and have answered.
 func (s *survey) dataNodes() []*node {
-	return slices.DeleteFunc(slices.Clone(s.nodes), func(n *node) bool { return n.metadata || n.region != s.region || n.answer == nil })
+	return slices.DeleteFunc(slices.Clone(s.nodes), func(n *node) bool { return !s.takesPart(n) || n.answer == nil })
+}
+
+// metadataNodes returns a region's metadata nodes.
+func (s *survey) metadataNodes(name string) []*node {
+	return slices.DeleteFunc(slices.Clone(s.nodes), func(n *node) bool { return !n.metadata || n.region != name })
+}
+
+// donors returns the addresses of the metadata nodes in other regions whose Raft logs may be continued.
+func (s *survey) donors() (addrs []string) {
+	for _, n := range s.nodes {
+		if s.rolledBack && n.metadata && n.region != s.region && n.answer != nil {
+			addrs = append(addrs, n.addr)
+		}
+	}
+	return addrs
 }
 
 // hasFences reports whether an earlier attempt has left some node fenced.
@@ -89,20 +116,47 @@ func (s *survey) listNodes() (unasked []*node) {
 		}
 		n.answer = known[i].answer
 		n.err = known[i].err
+		n.writeErr = known[i].writeErr
+		n.cannotCommit = known[i].cannotCommit
 	}
 	return unasked
 }
 
-// survey asks all nodes, and changes nothing.
+// survey asks all nodes, and changes nothing. It finds all that a promotion can be refused for, so that a dry run has the same outcome.
 func (c *Coordinator) survey(ctx context.Context, own string) (*survey, error) {
-	attempt, err := c.surveyMetadataNodes(ctx, own)
-	if err != nil {
+	s := &survey{region: own}
+	if err := c.surveyMetadataNodes(ctx, s); err != nil {
 		return nil, err
 	}
-	s := &survey{region: own, attempt: attempt}
+	if s.isActive() && s.attempt.Leader != "" {
+		return nil, errActive
+	}
+	if err := c.inspectListedNodes(ctx, s); err != nil {
+		return nil, err
+	}
+	s.rolledBack = len(c.olderVoters(ctx, s.view.Cluster, s.nodes)) > 0 || s.hasMissedActivation()
+	if err := c.checkProgress(ctx, s); err != nil {
+		return nil, err
+	}
+	// A leader that has just been lost is forgotten by now, and another promotion may have won.
+	if err := c.surveyMetadataNodes(ctx, s); err != nil {
+		return nil, err
+	}
+	if s.rolledBack { // A donor's log has replaced the one that the view was compared with.
+		s.committed = false
+		return s, c.inspectListedNodes(ctx, s)
+	}
+	if s.isActive() {
+		return nil, errActive
+	}
+	return s, nil
+}
+
+// inspectListedNodes finds the newest view, and asks the nodes that it lists.
+func (c *Coordinator) inspectListedNodes(ctx context.Context, s *survey) error {
 	for {
 		if err := c.fetchNewest(ctx, s); err != nil {
-			return nil, err
+			return err
 		}
 		unasked := s.listNodes()
 		if len(unasked) == 0 {
@@ -111,30 +165,41 @@ func (c *Coordinator) survey(ctx context.Context, own string) (*survey, error) {
 		c.inspectAll(ctx, unasked, &atollpb.InspectRequest{Candidacy: true})
 	}
 	for _, n := range s.nodes {
-		if n.region == own && status.Code(n.err) == codes.Unimplemented {
-			return nil, refusef("%v runs an earlier release, or another kind of node has its address %s: upgrade it, or stop it", n, n.addr)
+		if n.region == s.region && status.Code(n.err) == codes.Unimplemented {
+			return refusef("%v runs an earlier release, or another kind of node has its address %s: upgrade it, or stop it", n, n.addr)
 		}
 	}
-	// A leader that has just been lost is forgotten by now, and another promotion may have won.
-	s.attempt, err = c.surveyMetadataNodes(ctx, own)
-	return s, err
+	return nil
 }
 
-func (c *Coordinator) surveyMetadataNodes(ctx context.Context, own string) (*succession.Attempt, error) {
+// surveyMetadataNodes sets s.attempt.
+func (c *Coordinator) surveyMetadataNodes(ctx context.Context, s *survey) error {
 	adopting, cancel := context.WithTimeout(ctx, c.TimeoutScale.Scale(adoptTimeout))
 	defer cancel()
-	attempt, err := c.Succession.Survey(ctx)
+	attempt, err := c.Succession.Survey(ctx, s.donors()...)
 	for errors.Is(err, succession.ErrReplaced) && retry.Sleep(adopting, pollEvery) {
+		s.rolledBack = false // The promotion that has won has dealt with that.
 		attempt, err = c.Succession.Survey(ctx)
 	}
 	if err != nil {
-		return nil, explain(err)
+		return explain(err)
 	}
-	cluster := attempt.State.Cluster()
-	if region.Active(cluster) == own && cluster.GetRegions().GetSwitching() == nil && !attempt.Fenced {
-		return nil, errActive
-	}
-	return attempt, nil
+	s.attempt = attempt
+	return nil
+}
+
+// isActive reports whether the region's own Raft log leaves nothing to promote.
+func (s *survey) isActive() bool {
+	return isOnlyActive(s.attempt.State.Cluster(), s.region) && !s.attempt.Fenced
+}
+
+// hasMissedActivation reports whether the region's Raft log has it as a standby, although newer metadata has made it active.
+func (s *survey) hasMissedActivation() bool {
+	return isOnlyActive(s.view.Cluster, s.region) && region.IsStandby(s.attempt.State.Cluster(), s.region)
+}
+
+func isOnlyActive(cluster *atollpb.ClusterInfo, name string) bool {
+	return region.Active(cluster) == name && cluster.GetRegions().GetSwitching() == nil
 }
 
 // surveyFenced brings a survey up to date after the fences were raised. A node that has joined since counts as absent.

@@ -43,17 +43,24 @@ type Attempt struct {
 	service  *Service
 	logID    string
 	members  []*atollpb.MetadataNode
+	donated  *atollpb.SuccessionVote   // Describes the newest log among the donors; nil if there are none.
 	votes    []*atollpb.SuccessionVote // Of the members that have agreed to the last step.
 	voidable bool                      // A majority has promised without an accepted state, and this attempt has sent none.
 }
 
 // Survey describes what an attempt would start from. It changes nothing.
-func (s *Service) Survey(ctx context.Context) (*Attempt, error) {
+//
+// donors are the addresses of metadata nodes in other regions, whose logs count too although they take no part. They are needed if the
+// members have older disks.
+func (s *Service) Survey(ctx context.Context, donors ...string) (*Attempt, error) {
 	own, err := s.node.Salvaged()
 	if err != nil {
 		return nil, err
 	}
 	a := &Attempt{service: s, logID: lineage.RaftLogID(own.State.Cluster()), members: s.membersIn(own.State)}
+	if err := a.fetchDonated(ctx, donors); err != nil {
+		return nil, err
+	}
 	if err := a.collect(ctx, fence.Describe); err != nil {
 		return nil, err
 	}
@@ -65,12 +72,12 @@ func (s *Service) Survey(ctx context.Context) (*Attempt, error) {
 }
 
 // Prepare fences a majority of the region's metadata nodes for a new attempt. The caller must then call Commit or Abandon.
-func (s *Service) Prepare(ctx context.Context) (*Attempt, error) {
+func (s *Service) Prepare(ctx context.Context, donors ...string) (*Attempt, error) {
 	if !s.preparing.TryLock() {
 		return nil, ErrOutbid
 	}
 	defer s.preparing.Unlock()
-	a, err := s.Survey(ctx)
+	a, err := s.Survey(ctx, donors...)
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +107,7 @@ func (a *Attempt) request(step atollpb.SuccessionStep) *atollpb.SuccessionReques
 
 // collect takes a step on a majority, and fetches their newest states. It starts again if the newest log lists other members.
 func (a *Attempt) collect(ctx context.Context, step atollpb.SuccessionStep) error {
-	var newest *atollpb.SuccessionVote
+	newest := a.donated
 	for {
 		if err := a.poll(ctx, step, nil); err != nil {
 			return err
@@ -121,6 +128,29 @@ func (a *Attempt) collect(ctx context.Context, step atollpb.SuccessionStep) erro
 		}
 		a.members = members
 	}
+}
+
+// fetchDonated makes the attempt start from the newest log among the donors.
+func (a *Attempt) fetchDonated(ctx context.Context, donors []string) error {
+	var from string
+	for addr, vote := range a.service.Describe(ctx, donors) {
+		if vote.LogId == a.logID && (a.donated == nil || compareLogs(vote, a.donated) > 0) {
+			a.donated = vote
+			from = addr
+		}
+	}
+	if a.donated == nil {
+		return nil
+	}
+	_, state, err := a.service.fetch(ctx, from, &atollpb.FetchStateRequest{Kind: atollpb.StateKind_STATE_KIND_SALVAGED, LogId: a.logID})
+	if err != nil {
+		return fmt.Errorf("fetch the metadata of node %s: %w", a.donated.Node, err)
+	}
+	a.State = state
+	a.From = a.donated.Node
+	a.Highest = a.donated.LastIndex
+	a.members = a.service.membersIn(state)
+	return nil
 }
 
 // compareLogs orders logs as a Raft election does. A longer log of an earlier term may lack committed entries. Terms don't count

@@ -158,6 +158,17 @@ func (s *Service) askAll(ctx context.Context, addrs []string, r *atollpb.Success
 	}
 }
 
+// Describe asks metadata nodes about their Raft logs, and returns the answers by address. It leaves out the nodes that don't answer.
+func (s *Service) Describe(ctx context.Context, addrs []string) map[string]*atollpb.SuccessionVote {
+	votes := map[string]*atollpb.SuccessionVote{}
+	for answer := range s.askAll(ctx, addrs, &atollpb.SuccessionRequest{}, nil) {
+		if answer.err == nil {
+			votes[answer.addr] = answer.vote
+		}
+	}
+	return votes
+}
+
 // vouchedFor returns a copy of a claim that a metadata node has believed, marked as a metadata node's. It returns nil for nil.
 func vouchedFor(claim *lineage.Claim) *lineage.Claim {
 	claim = lineage.Brief(claim)

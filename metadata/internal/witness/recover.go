@@ -39,6 +39,9 @@ type Server struct {
 
 // Inspect describes this node's committed state.
 func (s Server) Inspect(r *atollpb.InspectRequest, stream grpc.ServerStreamingServer[atollpb.InspectResponse]) error {
+	if err := s.Service.awaitProgress(stream.Context(), r); err != nil {
+		return err
+	}
 	state := s.Service.node.Committed()
 	if err := stream.Send(&atollpb.InspectResponse{Claim: s.Service.node.ClaimOf(state)}); err != nil {
 		return err

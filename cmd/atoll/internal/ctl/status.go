@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/internal/lineage"
 	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -39,7 +40,10 @@ func StatusCommand(p *cli.Program) *cobra.Command {
 		}
 		s, err := a.readStatus(ctx)
 		if cli.HasCode(err, adminapi.CodeNoLeader) {
-			return errors.Join(err, a.printNoLeader(err))
+			return errors.Join(err, a.printOnlyProblem(a.noLeaderProblem(err)))
+		}
+		if problem, outdated := outdatedProblem(err); outdated {
+			return errors.Join(err, a.printOnlyProblem(problem))
 		}
 		if err != nil {
 			return err
@@ -116,19 +120,34 @@ func onlyProblem(p adminapi.ClusterProblem) adminapi.Diagnosis {
 	return adminapi.Diagnosis{Verdict: p.Severity, Problems: []adminapi.ClusterProblem{p}}
 }
 
-// printNoLeader prints that the metadata service has no leader. The service can't report this problem itself, since it
+// noLeaderProblem says that the metadata service has no leader. The service can't report this problem itself, since it
 // answers no requests without a leader.
-func (a *adminCall) printNoLeader(cause error) error {
+func (a *adminCall) noLeaderProblem(cause error) adminapi.ClusterProblem {
 	problem := adminapi.ClusterProblem{
 		Code: "no_metadata_leader", Severity: adminapi.SeverityCritical,
 		Summary: "the metadata node at " + a.AdminHost() + " has no leader: changes and failovers are impossible, and the state of the data nodes is unknown",
-		Action:  "start a majority of the metadata nodes, and check the network between them; atoll health data --writes checks a data node meanwhile",
+		Action: "start a majority of the metadata nodes, and check the network between them; atoll health data --writes checks a data node meanwhile. " +
+			"If they are lost and there is a standby region, see atoll status there",
 	}
 	if regional := regionalCause(cause); regional != "" {
 		problem.Summary = "the metadata node at " + a.AdminHost() + " " + regional + ": either the other region is down, or the link to it"
-		problem.Action = "run atoll status in the other region, which may still take writes. If that region is lost, " +
-			"atoll region promote --dry-run shows what this one would continue with"
+		problem.Action = "check the link, and see atoll status in the other region, which may still take writes. If that region is lost, " +
+			"run atoll region promote --accept-loss (--dry-run shows what this one would continue with)"
 	}
+	return problem
+}
+
+// outdatedProblem returns the problem of a node that has no leader because of older disks, if err is that node's refusal.
+func outdatedProblem(err error) (problem adminapi.ClusterProblem, outdated bool) {
+	refusal, ok := errors.AsType[*adminapi.Problem](err)
+	if !ok || len(refusal.Errors) == 0 || refusal.Errors[0].Location != lineage.OutdatedField {
+		return problem, false
+	}
+	summary, action, _ := strings.Cut(refusal.Errors[0].Message, ": ")
+	return adminapi.ClusterProblem{Code: "metadata_outdated", Severity: adminapi.SeverityCritical, Summary: summary, Action: action}, true
+}
+
+func (a *adminCall) printOnlyProblem(problem adminapi.ClusterProblem) error {
 	d := onlyProblem(problem)
 	if a.StructuredOutput() {
 		return a.print(d, nil)
