@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -94,7 +95,7 @@ func (c *Coordinator) checkCommit(ctx context.Context, s *survey) {
 	defer cancel()
 	asked := slices.DeleteFunc(slices.Clone(s.nodes), func(n *node) bool { return !n.metadata || n.region == s.region || n.answer == nil })
 	if len(asked) == 0 {
-		c.awaitLossOfLeader(waiting)
+		c.awaitLossOfLeader(waiting, s)
 		return
 	}
 	var calls sync.WaitGroup
@@ -115,11 +116,18 @@ func (c *Coordinator) checkCommit(ctx context.Context, s *survey) {
 	}
 }
 
-// awaitLossOfLeader waits until this node has forgotten a leader that has just died. A leader that is merely unreachable from here goes on
+// awaitLossOfLeader waits until this region has forgotten a leader that has just died. A leader that is merely unreachable from here goes on
 // sending heartbeats.
-func (c *Coordinator) awaitLossOfLeader(ctx context.Context) {
+func (c *Coordinator) awaitLossOfLeader(ctx context.Context, s *survey) {
+	var addrs []string
+	for _, n := range s.metadataNodes(s.region) {
+		if n.answer != nil {
+			addrs = append(addrs, n.addr)
+		}
+	}
 	for range retry.Ticks(ctx, pollEvery) {
-		if _, _, hasLeader := c.Node.Leader(); !hasLeader {
+		votes := slices.Collect(maps.Values(c.Succession.Describe(ctx, addrs)))
+		if !slices.ContainsFunc(votes, func(v *atollpb.SuccessionVote) bool { return v.Leader != "" }) {
 			return
 		}
 	}
