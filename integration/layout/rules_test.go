@@ -63,11 +63,12 @@ var layers = []layer{
 	{"metadata/internal/promotion", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/internal/succession", "metadata/internal/witness"}},
 	{"metadata/admin", []string{"metadata/internal/regionstatus", "metadata/internal/promotion", "metadata/internal/pastname", "metadata/internal/tenantaudit", "raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/internal/history", "metadata/internal/nameindex", "metadata/internal/balance", "metadata/internal/signin", "metadata/internal/pressure"}},
 	{"metadata/internal/branchdiff", []string{"rpc/atollpb"}},
-	{"metadata/internal/lostchange", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/internal/branchdiff", "metadata/internal/witness"}},
+	{"metadata/internal/lockout", []string{"raftfsm", "rpc/atollpb"}},
+	{"metadata/internal/lostchange", []string{"metadata/internal/lockout", "raftfsm", "rpc/...", "metadata/consensus", "metadata/internal/branchdiff", "metadata/internal/witness"}},
 	{"metadata/internal/witness", []string{"metadata/internal/branchdiff", "raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/watch"}},
 	{"metadata/internal/regionswitch", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/internal/suffrage"}},
 	{"metadata/internal/regionstatus", []string{"raftfsm", "rpc/...", "metadata/control"}},
-	{"metadata/internal/diagnosis", []string{"metadata/internal/regionstatus", "raftfsm", "rpc/...", "metadata/control", "metadata/internal/pressure"}},
+	{"metadata/internal/diagnosis", []string{"metadata/internal/lockout", "metadata/internal/regionstatus", "raftfsm", "rpc/...", "metadata/control", "metadata/internal/pressure"}},
 	{"metadata/internal/console", []string{"rpc/adminapi", "rpc/audit", "rpc/atollpb"}}, // only a client of the admin API
 	{"metadata", []string{"raftfsm", "rpc/...", "metadata/..."}},
 

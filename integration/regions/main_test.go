@@ -25,6 +25,7 @@ func TestMain(m *testing.M) {
 			"TestFailbackStopsOverAnyLink/meta-data",
 			"TestFrozenRegion/one_server_frozen",
 			"TestLostRestoreAfterFailback/one_server_switch",
+			"TestLockedOutTenant/one_server_rotated",
 			"TestLongLink/one_server_400ms",
 			"TestOlderDisks/before_a_switch,one_server,all,east",
 			"TestNarrowedAccessWhileCutOff/commands",

@@ -1,13 +1,42 @@
 package diagnosis
 
+import (
+	"github.com/atolldb/atoll/metadata/internal/lockout"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
 // checkLostChanges lists what returning nodes have reported after a promotion.
 func (f *finder) checkLostChanges() {
-	const action = "repeat what you still want, and then run atoll region lost-changes --dismiss"
 	lost := f.State.Cluster().GetRegions().GetLostChanges()
+	others := f.checkLockouts(lost.GetChanges())
+	action := "repeat what you still want, and then run atoll region lost-changes --dismiss"
+	if len(others) < len(lost.GetChanges()) { // A dismissal would hide the lockouts.
+		action = "give the locked-out clients their tokens first"
+	}
 	if lost.GetIncomplete() {
 		f.addProblem(lostChanges, "", "the promotion has lost more changes than can be listed: the logs of the metadata nodes have all", action)
 	}
-	for _, change := range lost.GetChanges() {
+	for _, change := range others {
 		f.addProblem(lostChanges, "", change, action)
 	}
+}
+
+// checkLockouts reports the clients that still lack a token, and returns the other changes.
+func (f *finder) checkLockouts(changes []string) (others []string) {
+	needed := map[lockout.Lockout]int{}
+	for _, change := range changes {
+		l, ok := lockout.Parse(change)
+		namespace := f.State.Namespace(l.NamespaceID)
+		needed[l]++
+		if !ok || namespace.GetState() != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE || needed[l] <= l.Replacements(f.State) {
+			others = append(others, change)
+			continue
+		}
+		action := "run " + l.Command(namespace.Name) + ", and give its secret to the clients; with --secret, it gets the one that they have already"
+		if namespace.Id == f.State.Cluster().GetDefaultNamespaceId() {
+			action += ". If no admin token is left, run atoll token recover on a metadata node's machine"
+		}
+		f.addProblem(lostChanges, "namespace "+namespace.Name, change, action)
+	}
+	return others
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/internal/lineage/lineagetest"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/internal/branchdiff"
+	"github.com/atolldb/atoll/metadata/internal/lockout"
 	"github.com/atolldb/atoll/metadata/internal/witness"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -144,7 +145,7 @@ func TestMerge(t *testing.T) {
 		{"revoked twice", revoke, revoke, gone, ""},
 		{"shortened", expire(soon), expire(late), soon, "expired earlier"},
 		{"extended", expire(late), expire(soon), soon, "for: expires_ms"},
-		{"rotated", &raftfsm.RotateToken{TokenRef: web, Token: newToken("x"), OverlapMs: soon - 1}, nil, soon, "expired earlier|token x of namespace shop was created"},
+		{"rotated", &raftfsm.RotateToken{TokenRef: web, Token: newToken("x"), OverlapMs: soon - 1}, nil, soon, "token x of namespace shop (id 2) is lost|expired earlier|token x of namespace shop was created"},
 		{"narrowed", &raftfsm.UpdateToken{TokenRef: web, SetRules: true, Rules: "+get"}, nil, never, "for: rules"},
 		{"namespace created", &raftfsm.CreateNamespace{Name: "lab"}, nil, never, "under id:12"},
 		{"namespace changed", notify, nil, never, "shop had other values for: notify_events"},
@@ -168,6 +169,49 @@ func TestMerge(t *testing.T) {
 				t.Errorf("listed %q, want %q", west.lost().GetChanges(), parts)
 			}
 		})
+	}
+}
+
+func TestLockouts(t *testing.T) {
+	create := func(id string, role atollpb.Role, rules string) raftfsm.Command {
+		token := newToken(id)
+		token.Role = role
+		token.Rules = rules
+		return &raftfsm.CreateToken{NamespaceID: shopID, Token: token}
+	}
+	writer, reader := create("x", atollpb.Role_ROLE_READ_WRITE, ""), create("r", atollpb.Role_ROLE_READ_ONLY, "-keys ~it's*")
+	rotate := func(from, to string, overlapMs uint64) raftfsm.Command {
+		return &raftfsm.RotateToken{TokenRef: raftfsm.TokenRef{ID: from}, Token: newToken(to), OverlapMs: overlapMs}
+	}
+	const readWrite = "--role read-write"
+	for name, c := range map[string]struct {
+		reports [][]raftfsm.Command // The changes before each report.
+		flags   []string
+	}{
+		"only created":       {[][]raftfsm.Command{{writer}}, nil},
+		"only revoked":       {[][]raftfsm.Command{{revoke}}, nil},
+		"rotated":            {[][]raftfsm.Command{{rotate("web", "x", 0)}}, []string{readWrite}},
+		"rotated twice":      {[][]raftfsm.Command{{rotate("web", "x", soon), rotate("x", "y", soon)}}, []string{readWrite}},
+		"among others":       {[][]raftfsm.Command{{reader, writer, revoke}}, []string{readWrite}},
+		"with another role":  {[][]raftfsm.Command{{reader, revoke}}, []string{`--role read-only --rules '-keys ~it'\''s*'`}},
+		"revocation is late": {[][]raftfsm.Command{{writer}, {revoke}}, []string{readWrite}},
+		"creation is late":   {[][]raftfsm.Command{{revoke}, {writer}}, []string{readWrite}},
+	} {
+		east, west := fork(t)
+		east.do(&raftfsm.BeginTerm{})
+		for _, commands := range c.reports {
+			east.do(commands...)
+			west.merge(east)
+		}
+		var flags []string
+		for _, change := range west.lost().GetChanges() {
+			if found, ok := lockout.Parse(change); ok && found.NamespaceID == shopID {
+				flags = append(flags, found.Flags)
+			}
+		}
+		if !slices.Equal(flags, c.flags) {
+			t.Errorf("%s: the lockouts need %q, want %q", name, flags, c.flags)
+		}
 	}
 }
 

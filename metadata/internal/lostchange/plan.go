@@ -38,6 +38,7 @@ func newPlan(branches branchdiff.Branches, reported uint64) *plan {
 	p.compareGroups()
 	p.compareNamespaces()
 	p.compareTokens()
+	p.describeLockouts()
 	p.people = p.recent.RevokedPeople()
 	return p
 }

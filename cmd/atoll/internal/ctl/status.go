@@ -45,6 +45,9 @@ func StatusCommand(p *cli.Program) *cobra.Command {
 		if problem, outdated := outdatedProblem(err); outdated {
 			return errors.Join(err, a.printOnlyProblem(problem))
 		}
+		if cli.HasCode(err, adminapi.CodeUnauthorized) {
+			return fmt.Errorf("%w; if no admin token is left, as when a region's promotion has lost its rotation, run atoll token recover on a metadata node's machine", err)
+		}
 		if err != nil {
 			return err
 		}

@@ -1,0 +1,83 @@
+// Package lockout describes clients that a region's promotion has left without a token.
+//
+// If a token was replaced while the standby was cut off, the failback repeats the end of the old token (guarantee P3). It can't bring back
+// the successor, because the nodes that report it are not trusted to grant access. So an operator must create another.
+//
+// A lockout is stored as a line of the lost changes. Package lostchange writes it, and package diagnosis reads it to give the command.
+package lockout
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// Lockout names the token that a namespace's clients need.
+type Lockout struct {
+	NamespaceID uint64
+	Flags       string // Those of atoll token create that give a token the access of the lost one.
+}
+
+// Describe returns the line for a lost token. namespace is its namespace's name.
+func Describe(lost *atollpb.Token, namespace string) string {
+	needed := Lockout{NamespaceID: lost.NamespaceId, Flags: flagsOf(lost)}
+	return fmt.Sprintf("token %s of namespace %s (id %d) is lost, and what it has replaced is revoked or expires, so its clients are locked out until: %s",
+		lost.Id, namespace, lost.NamespaceId, needed.Command(namespace))
+}
+
+var line = regexp.MustCompile(`^in region \S+, token \S+ of namespace \S+ \(id (\d+)\) is lost, .* locked out until: atoll token create \S+ (--role .*)$`)
+
+// Parse returns the lockout that a lost change describes, if it describes one.
+func Parse(change string) (l Lockout, ok bool) {
+	match := line.FindStringSubmatch(change)
+	if match == nil {
+		return l, false
+	}
+	id, err := strconv.ParseUint(match[1], 10, 64)
+	return Lockout{NamespaceID: id, Flags: match[2]}, err == nil
+}
+
+// Command returns the command that ends the lockout.
+func (l Lockout) Command(namespace string) string {
+	return "atoll token create " + namespace + " " + l.Flags
+}
+
+// Replacements counts the tokens with the needed access that were created since the promotion.
+func (l Lockout) Replacements(state *raftfsm.State) (count int) {
+	promotedAt := state.Cluster().GetRegions().GetPromotion().GetRevision()
+	for token := range state.Tokens(l.NamespaceID) {
+		if cmp.Or(token.FirstRevision, token.ModifiedRevision) > promotedAt && flagsOf(token) == l.Flags {
+			count++
+		}
+	}
+	return count
+}
+
+func flagsOf(token *atollpb.Token) string {
+	role := strings.TrimPrefix(token.Role.String(), "ROLE_")
+	flags := "--role " + strings.ReplaceAll(strings.ToLower(role), "_", "-")
+	if token.Exempt {
+		flags += " --exempt"
+	}
+	if token.User != "" {
+		flags += " --user " + shellWord(token.User)
+	}
+	if token.Rules != "" {
+		flags += " --rules " + shellWord(token.Rules)
+	}
+	return flags
+}
+
+var plainWord = regexp.MustCompile(`^[\w+@.:-]+$`)
+
+func shellWord(text string) string {
+	if plainWord.MatchString(text) {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}
