@@ -11,8 +11,9 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: [] # names of Secrets
 
-# Set it together with a new image. `helm rollback` then works until you run `atoll upgrade finish`. It may stay set.
-upgradeHold: false
+# Set it to true together with a new image. `helm rollback` then works until you run `atoll upgrade finish`. null keeps the last
+# choice. false ends the hold, and so finishes a held upgrade for good: don't leave that in a values file.
+upgradeHold: null
 
 fullnameOverride: ""
 clusterDomain: cluster.local

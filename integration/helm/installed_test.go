@@ -1,12 +1,6 @@
 package helm
 
 import (
-	"encoding/json"
-	"fmt"
-	"net/http"
-	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -16,43 +10,9 @@ import (
 // renderOver renders the chart against a mock API server that holds the installed objects, for the templates' lookups.
 func renderOver(t *testing.T, installed objects, values ...string) (string, error) {
 	t.Helper()
-	resource := func(kind string) string {
-		return fmt.Sprintf(`{"name": "%ss", "kind": %q, "namespaced": true}`, strings.ToLower(kind), kind)
-	}
-	group := func(name string) string {
-		return fmt.Sprintf(`{"name": %q, "versions": [{"groupVersion": "%[1]s/v1", "version": "v1"}]}`, name)
-	}
-	replies := map[string]string{
-		"/version":        `{"major": "1", "minor": "37", "gitVersion": "v1.37.0"}`,
-		"/api":            `{"versions": ["v1"]}`,
-		"/apis":           `{"groups": [` + group("apps") + "," + group("policy") + `]}`,
-		"/api/v1":         `{"groupVersion": "v1", "resources": [` + resource("Secret") + "," + resource("Service") + "," + resource("ConfigMap") + `]}`,
-		"/apis/apps/v1":   `{"groupVersion": "apps/v1", "resources": [` + resource("StatefulSet") + `]}`,
-		"/apis/policy/v1": `{"groupVersion": "policy/v1", "resources": [` + resource("PodDisruptionBudget") + `]}`,
-	}
-	for _, o := range installed {
-		kind, prefix := o.GetObjectKind().GroupVersionKind(), "/apis/"
-		if kind.Group == "" {
-			prefix = "/api/"
-		}
-		body, err := json.Marshal(o)
-		check(t, err)
-		replies[fmt.Sprintf("%s%s/namespaces/%s/%ss/%s", prefix, kind.GroupVersion(), namespace, strings.ToLower(kind.Kind), o.GetName())] = string(body)
-	}
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if reply, ok := replies[r.URL.Path]; ok {
-			w.Header().Set("Content-Type", "application/json")
-			fmt.Fprint(w, reply)
-		} else {
-			http.NotFound(w, r)
-		}
-	}))
-	defer server.Close()
-	dir := t.TempDir()
-	kubeconfig := filepath.Join(dir, "kubeconfig")
-	check(t, os.WriteFile(kubeconfig, fmt.Appendf(nil,
-		"{current-context: a, contexts: [{name: a, context: {cluster: a}}], clusters: [{name: a, cluster: {server: %q}}]}", server.URL), 0o600))
-	return helm(t, []string{"template", "atoll", chart, "--kubeconfig", kubeconfig, "--dry-run=server", "--disable-openapi-validation", "--take-ownership"}, values...)
+	server := startAPIServer(t)
+	server.apply(installed)
+	return server.helm([]string{"template", "atoll", chart, "--dry-run=server", "--disable-openapi-validation", "--take-ownership"}, values...)
 }
 
 // upgrade returns what an upgrade of the installed objects renders.

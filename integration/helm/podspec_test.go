@@ -30,6 +30,7 @@ var implementedFields = anyOf(
 	`POD.containers.(name|image|args|ports.name|ports.containerPort|resources.limits.memory|volumeMounts.(name|mountPath|readOnly))=.*`,
 	`POD.containers.securityContext.(allowPrivilegeEscalation=false|readOnlyRootFilesystem=true|capabilities.drop="ALL")`,
 	`POD.containers.env.(name|value|valueFrom.secretKeyRef.(name|key))=.*`,
+	`POD.containers.env.valueFrom.configMapKeyRef.((name|key)=.*|optional=true)`,
 	`POD.containers.env.valueFrom.(fieldRef.fieldPath="metadata.(name|labels\[.*)"|resourceFieldRef.(resource="limits.memory"|divisor="1"))`,
 	`POD.containers.(livenessProbe|readinessProbe).(httpGet.path|httpGet.port|periodSeconds|timeoutSeconds|failureThreshold)=.*`,
 	`POD.containers.lifecycle.preStop.exec.command=.*`,
@@ -184,6 +185,10 @@ func (o objects) command(t *testing.T, pod *corev1.Pod) (args []string, env map[
 			env[v.Name] = pod.Labels[strings.TrimSuffix(strings.TrimPrefix(from.FieldRef.FieldPath, "metadata.labels['"), "']")]
 		case from.ResourceFieldRef != nil:
 			env[v.Name] = fmt.Sprint(container.Resources.Limits.Memory().Value())
+		case from.ConfigMapKeyRef != nil:
+			if value, ok := o.optionalValue(t, from.ConfigMapKeyRef); ok {
+				env[v.Name] = value
+			}
 		default:
 			env[v.Name] = o.secretValue(t, from.SecretKeyRef.Name, from.SecretKeyRef.Key)
 		}
@@ -192,6 +197,20 @@ func (o objects) command(t *testing.T, pod *corev1.Pod) (args []string, env map[
 		args = append(args, expand(t, arg, env))
 	}
 	return args, env
+}
+
+// optionalValue returns a key of a ConfigMap that need not exist.
+func (o objects) optionalValue(t *testing.T, key *corev1.ConfigMapKeySelector) (value string, ok bool) {
+	t.Helper()
+	if key.Optional == nil || !*key.Optional {
+		t.Fatalf("the ConfigMap %s is not optional", key.Name)
+	}
+	for _, configMap := range all[*corev1.ConfigMap](o) {
+		if configMap.Name == key.Name {
+			value, ok = configMap.Data[key.Key]
+		}
+	}
+	return value, ok
 }
 
 func (o objects) secretValue(t *testing.T, name, key string) string {

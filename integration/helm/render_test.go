@@ -101,11 +101,16 @@ func render(t *testing.T, release string, values ...string) objects {
 	return rendered
 }
 
-// decode fails on unknown kinds, on unknown and duplicate fields, and on values of the wrong type.
-func decode(manifest string) (objects, error) {
+func newScheme() (*runtime.Scheme, error) {
 	scheme := runtime.NewScheme()
 	builder := runtime.NewSchemeBuilder(corev1.AddToScheme, appsv1.AddToScheme, batchv1.AddToScheme, policyv1.AddToScheme, monitoringv1.AddToScheme)
-	if err := builder.AddToScheme(scheme); err != nil {
+	return scheme, builder.AddToScheme(scheme)
+}
+
+// decode fails on unknown kinds, on unknown and duplicate fields, and on values of the wrong type.
+func decode(manifest string) (objects, error) {
+	scheme, err := newScheme()
+	if err != nil {
 		return nil, err
 	}
 	decoder := serializer.NewCodecFactory(scheme, serializer.EnableStrict).UniversalDeserializer()

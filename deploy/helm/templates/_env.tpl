@@ -16,8 +16,13 @@
 - {name: ATOLL_CLUSTER_ADDR, value: ":7379"}
 - {name: ATOLL_PROBE_ADDR, value: ":9380"}
 - {name: ATOLL_SHUTDOWN_DELAY, value: {{ int $values.shutdown.delaySeconds }}s}
-{{- if $values.upgradeHold }}
+{{- $hold := include "atoll.hold" .root }}
+{{- if eq $hold "true" }}
 - {name: ATOLL_UPGRADE_HOLD, value: "true"}
+{{- else if not $hold }}
+{{- /* There may be a hold that lookup can't see, as under `helm template`, or one by the time of a rollback to this revision. */}}
+- name: ATOLL_UPGRADE_HOLD
+  valueFrom: {configMapKeyRef: {name: {{ include "atoll.holdName" .root }}, key: hold, optional: true}}
 {{- end }}
 {{- $metrics := or $values.metrics.enabled $values.metrics.serviceMonitor }}
 {{- $plaintext := or $metrics (and (ne .role "meta") (not $values.clients.tlsSecret)) (and (ne .role "data") (not $values.api.tlsSecret)) }}

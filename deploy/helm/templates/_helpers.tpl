@@ -20,6 +20,37 @@ characters: a StatefulSet's name may have 52, and a pod's name is its node id. A
 {{ .Values.existingSecret | default (include "atoll.fullname" .) }}
 {{- end }}
 
+{{- define "atoll.holdName" -}}
+{{ include "atoll.fullname" . }}-upgrade-hold
+{{- end }}
+
+{{/*
+Whether upgrades are held: true, false, or empty if neither the values nor the cluster tell. Dropping a hold raises the format
+version for good, so only `upgradeHold: false` does that. Earlier charts kept the hold only in the StatefulSets.
+*/}}
+{{- define "atoll.hold" -}}
+{{- if kindIs "bool" .Values.upgradeHold }}
+{{- .Values.upgradeHold }}
+{{- else }}
+{{- $held := eq "true" (dig "data" "hold" "" (lookup "v1" "ConfigMap" .Release.Namespace (include "atoll.holdName" .))) }}
+{{- $sets := list "meta" "server" }}
+{{- range .Values.groups }}
+{{- $sets = append $sets (print "group" (int .id)) }}
+{{- end }}
+{{- range $sets }}
+{{- $set := lookup "apps/v1" "StatefulSet" $.Release.Namespace (print (include "atoll.fullname" $) "-" .) }}
+{{- range dig "spec" "template" "spec" "containers" list $set }}
+{{- range .env }}
+{{- if and (eq .name "ATOLL_UPGRADE_HOLD") (has (.value | default "" | trim | lower) (list "true" "t" "1")) }}
+{{- $held = true }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- if $held }}true{{ end }}
+{{- end }}
+{{- end }}
+
 {{/* Selects the pods of all nodes, and not those of hooks. */}}
 {{- define "atoll.selector" -}}
 app.kubernetes.io/name: atoll
