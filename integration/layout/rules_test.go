@@ -33,6 +33,7 @@ type layer struct {
 var layers = []layer{
 	{"internal/follow", []string{"datanode/importer", "datanode/importer/scan"}},
 	{"internal/placement/...", []string{"rpc/..."}},
+	{"internal/audittext", []string{"rpc/audit"}},
 	{"internal/failback", []string{"rpc/atollpb"}},
 	{"internal/lineage/...", []string{"rpc/..."}},
 	{"internal/region/...", []string{"rpc/..."}},

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/atolldb/atoll/internal/audittext"
 	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/audit"
@@ -47,6 +48,9 @@ func listAudit(r *request) error {
 		page.AuditList, page.Err = r.api.AuditPage(r.Context(), page.Filter)
 	}
 	slices.Reverse(page.Records)
+	for i := range page.Records {
+		page.Records[i].Changes = audittext.Changes(page.Records[i].Changes)
+	}
 	if len(page.Records) > recordsPerPage {
 		page.Records = page.Records[:recordsPerPage]
 		page.Older = r.currentURL("before", strconv.FormatUint(page.Records[recordsPerPage-1].Revision, 10))

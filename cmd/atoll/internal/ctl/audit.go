@@ -12,6 +12,7 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/audittext"
 	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/audit"
@@ -44,7 +45,7 @@ func auditList(p *cli.Program) *cobra.Command {
 	c.Long = c.Short + `.
 
 The cluster keeps the last 10,000 records. The exit code is 5 if a filter could have matched records that it no longer has.
-An owner sees the records of its own namespace.`
+An owner sees the records of its own namespace. Only -o json has internal fields, such as revisions and incarnations.`
 	c.Flags().IntVar(&filter.Last, "last", 50, "show only the newest N records, 1 to 10000; 0 shows all")
 	config.SetBounds(c.Flags(), "last", "0", "10000")
 	c.Flags().Uint64Var(&filter.After, "after", 0, "only records after this revision")
@@ -106,12 +107,16 @@ func changesText(r *audit.Record) string {
 		return text
 	}
 	var parts []string
-	for i, c := range r.Changes {
+	changes := audittext.Changes(r.Changes)
+	for i, c := range changes {
 		if i == most {
-			parts = append(parts, fmt.Sprintf("and %d more", uint64(len(r.Changes)-most)+r.Omitted))
+			parts = append(parts, fmt.Sprintf("and %d more", uint64(len(changes)-most)+r.Omitted))
 			break
 		}
 		parts = append(parts, fmt.Sprintf("%s %s %s: %q to %q", c.Record, c.ID, c.Field, c.Before, c.After))
+	}
+	if len(changes) <= most && r.Omitted > 0 {
+		parts = append(parts, fmt.Sprintf("and %d more", r.Omitted))
 	}
 	return strings.Join(parts, "; ")
 }

@@ -27,13 +27,14 @@ func terminalChanges(r *adminapi.LabelledRecord) string {
 	const most = 6
 	var text strings.Builder
 	subject, listed := "", 0
-	for i, c := range r.Changes {
+	changes := audittext.Changes(r.Changes)
+	for i, c := range changes {
 		if c.Field == "id" || c.Field == "created_ms" { // The line already shows the id and the time.
 			continue
 		}
 		if listed++; listed > most {
-			fmt.Fprintf(&text, ", and %d more", uint64(len(r.Changes)-i)+r.Omitted)
-			break
+			fmt.Fprintf(&text, ", and %d more", uint64(len(changes)-i)+r.Omitted)
+			return text.String()
 		}
 		switch next := c.Record + " " + c.ID + ": "; subject {
 		case next:
@@ -54,6 +55,9 @@ func terminalChanges(r *adminapi.LabelledRecord) string {
 		default:
 			text.WriteString(audittext.Value(c.Field, c.Before) + " -> " + audittext.Value(c.Field, c.After))
 		}
+	}
+	if r.Omitted > 0 {
+		fmt.Fprintf(&text, ", and %d more", r.Omitted)
 	}
 	return text.String()
 }
