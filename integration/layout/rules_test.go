@@ -34,6 +34,7 @@ var layers = []layer{
 	{"internal/follow", []string{"datanode/importer", "datanode/importer/scan"}},
 	{"internal/placement/...", []string{"rpc/..."}},
 	{"internal/audittext", []string{"rpc/audit"}},
+	{"internal/nodedrain", []string{"rpc/adminapi"}},
 	{"internal/failback", []string{"rpc/atollpb"}},
 	{"internal/lineage/...", []string{"rpc/..."}},
 	{"internal/region/...", []string{"rpc/..."}},

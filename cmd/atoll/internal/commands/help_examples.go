@@ -59,7 +59,7 @@ func examples() map[string]string {
 		"node list":         "atoll node list",
 		"node show":         "atoll node show data-2",
 		"node update":       "atoll node update data-2 --leads off\natoll node update data-2 --leads on",
-		"node drain":        "atoll node drain data-2\natoll node drain data-2 --undo",
+		"node drain":        "atoll node drain data-2 --dry-run\natoll node drain data-2\natoll node drain data-2 --undo",
 		"node reserve-stop": "atoll node reserve-stop --probe-addr 127.0.0.1:9380 --within 5m",
 		"node remove":       "atoll node remove data-2",
 		"node replace-data": "atoll node replace-data --data-dir /var/lib/atoll",

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/internal/nodedrain"
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -27,23 +28,29 @@ var errNoSuccessor = errors.New("no replica is live and serving")
 // nodeDrain builds the "atoll node drain" command, which prepares a node to be stopped. The node stops being the
 // primary or the metadata leader, and writes no longer wait for its acknowledgement.
 func nodeDrain(p *cli.Program) *cobra.Command {
-	var undo bool
+	var undo, dryRun bool
 	c := adminCommand(p, "drain ID", "Prepare a node to be stopped without stalling writes", cobra.ExactArgs(1), nil,
 		func(ctx context.Context, a *adminCall, args []string) error {
+			if undo && dryRun {
+				return errors.New("--dry-run can't be combined with --undo")
+			}
 			for end := time.Now().Add(drainRetryWindow); ; {
 				d := drain{adminCall: a, id: args[0]}
-				err := d.run(ctx, undo)
+				err := d.run(ctx, undo, dryRun)
 				if !d.mayRetry(err) || time.Now().After(end) || !retry.Sleep(ctx, promotionPoll) {
 					return err
 				}
 			}
 		})
 	c.Flags().BoolVar(&undo, "undo", false, "undo the drain without restarting the node")
+	c.Flags().BoolVar(&dryRun, "dry-run", false, "change nothing, and show what the drain would do, and what stops while the node is down")
 	c.Long = c.Short + `.
 
 If the node is the primary, the best replica takes over, and no acknowledged write is lost. Replicated and durable
 writes stop waiting for the node, unless fewer than --min-insync members would remain. The drain ends when the node
-restarts. If the node is the metadata leader, another metadata node takes over.`
+restarts. If the node is the metadata leader, another metadata node takes over.
+
+The command warns if stopping the node will refuse writes, or end the metadata service's majority.`
 	return c
 }
 
@@ -51,6 +58,7 @@ restarts. If the node is the metadata leader, another metadata node takes over.`
 type drain struct {
 	*adminCall
 	id    string
+	plan  nodedrain.Plan
 	group adminapi.Group // Set only for a data node.
 }
 
@@ -61,45 +69,71 @@ func (d *drain) mayRetry(err error) bool {
 	return errors.Is(err, errNoSuccessor) && d.group.ActiveReplicaCount() > 0
 }
 
-func (d *drain) run(ctx context.Context, undo bool) error {
-	cluster, err := d.client.Cluster(ctx)
-	if err != nil {
-		return err
+func (d *drain) run(ctx context.Context, undo, dryRun bool) (err error) {
+	d.plan, err = nodedrain.Assess(ctx, d.client, d.id)
+	if d.plan.Group != nil {
+		d.group = *d.plan.Group
 	}
-	groups, err := d.client.Groups(ctx)
-	if err != nil {
-		return err
-	}
-	at := slices.IndexFunc(groups.Groups, func(g adminapi.Group) bool { return g.Primary == d.id || slices.Contains(g.Replicas, d.id) })
-	if at < 0 {
-		return d.drainMetadataNode(ctx, cluster, undo)
-	}
-	d.group = groups.Groups[at]
 	switch {
-	case undo && d.hasInSyncSet():
+	case err != nil:
+		return err
+	case dryRun:
+		return d.printDryRun(ctx)
+	case undo && d.plan.HasInSyncSet():
 		return d.updateNode(ctx, d.id, adminapi.UpdateNode{Draining: new(false)})
 	case undo: // Without an in-sync set, a drain leaves no state to undo.
-		return d.print(d.group, groupTable(d.group))
+		return d.printResult(d.plan.Cluster.LeaderID)
 	}
 	if err := d.drainDataNode(ctx); err != nil {
 		return err
 	}
-	if _, err := d.transferLeadership(ctx, cluster); err != nil { // `atoll server` is a metadata node too
+	leader, err := d.transferLeadership(ctx) // `atoll server` is a metadata node too
+	if err != nil {
 		return err
 	}
-	return d.print(d.group, groupTable(d.group))
+	d.printWarnings()
+	return d.printResult(leader)
 }
 
-// hasInSyncSet reports whether the group has an in-sync set, which needs cluster format version 2. The first release of
-// Atoll leaves the Failover field empty.
-func (d *drain) hasInSyncSet() bool {
-	return d.group.Failover != "" && d.group.Failover != adminapi.FailoverUnavailable
+// drainDryRun is what a dry run prints as JSON.
+type drainDryRun struct {
+	Steps    []string `json:"steps"`
+	Warnings []string `json:"warnings,omitempty"`
 }
 
-// drainDataNode switches the primary to another node, and removes this node from the in-sync set. It warns if stopping the
-// node will block writes.
+func (d *drain) printDryRun(ctx context.Context) error {
+	steps, err := d.plan.Steps(ctx, d.client)
+	if err != nil {
+		return fmt.Errorf("node %q can't be drained: %w", d.id, err)
+	}
+	if d.StructuredOutput() {
+		return d.print(drainDryRun{Steps: steps, Warnings: d.plan.Warnings}, nil)
+	}
+	for _, step := range steps {
+		fmt.Fprintln(d.Stdout, cli.Escape(step))
+	}
+	d.printWarnings()
+	fmt.Fprintln(d.Stderr, "atoll: this was a dry run, and nothing was changed")
+	return nil
+}
+
+func (d *drain) printWarnings() {
+	for _, warning := range d.plan.Warnings {
+		fmt.Fprintln(d.Stderr, "atoll: warning:", warning)
+	}
+}
+
+// printResult prints the node's group or, if it holds no data, the metadata leader.
+func (d *drain) printResult(leader string) error {
+	if d.plan.Group != nil {
+		return d.print(d.group, groupTable(d.group))
+	}
+	return d.print(map[string]string{"leader_id": leader}, cli.Row([]string{"LEADER"}, leader))
+}
+
+// drainDataNode switches the primary to another node, and removes this node from the in-sync set.
 func (d *drain) drainDataNode(ctx context.Context) error {
-	if d.group.Primary == d.id {
+	if d.plan.Primary {
 		begun, err := d.beginSwitchover(ctx)
 		if err != nil {
 			return fmt.Errorf("node %q can't be drained: %w", d.id, err)
@@ -108,13 +142,12 @@ func (d *drain) drainDataNode(ctx context.Context) error {
 			return err
 		}
 	}
-	if !d.hasInSyncSet() {
+	if !d.plan.HasInSyncSet() {
 		return nil
 	}
 	out, err := d.client.UpdateNode(ctx, d.id, adminapi.UpdateNode{Draining: new(true)}, cli.WithNewKey())
 	if out.HoldsUp > 0 {
-		fmt.Fprintf(d.Stderr, "atoll: %d namespaces with the durability replicated or durable will refuse writes while %s is down, because fewer than %d members will be in sync. To keep them writable, add a replica, or lower the minimum with atoll group update %d --min-insync N\n",
-			out.HoldsUp, d.id, d.group.MinInSync, d.group.ID)
+		fmt.Fprintf(d.Stderr, "atoll: %d namespaces with the durability replicated or durable will refuse writes while %s is down\n", out.HoldsUp, d.id)
 	}
 	return err
 }
@@ -124,7 +157,7 @@ func (d *drain) drainDataNode(ctx context.Context) error {
 // replica.
 func (d *drain) beginSwitchover(ctx context.Context) (adminapi.PromoteReply, error) {
 	var in adminapi.Promote
-	if !d.hasInSyncSet() {
+	if !d.plan.HasInSyncSet() {
 		list, err := d.client.Nodes(ctx)
 		if err != nil {
 			return adminapi.PromoteReply{}, err
@@ -140,37 +173,11 @@ func (d *drain) beginSwitchover(ctx context.Context) (adminapi.PromoteReply, err
 	return d.client.Promote(ctx, d.group.ID, in, cli.WithNewKey())
 }
 
-// drainMetadataNode drains a node that holds no data, and prints the metadata leader.
-func (d *drain) drainMetadataNode(ctx context.Context, c adminapi.Cluster, undo bool) (err error) {
-	known := slices.ContainsFunc(c.NonVoters, func(v adminapi.Voter) bool { return v.ID == d.id })
-	others := 0
-	for _, v := range c.Voters {
-		if v.ID == d.id {
-			known = true
-		} else if v.Live == nil || *v.Live {
-			others++
-		}
-	}
-	if !known {
-		return fmt.Errorf("node %q was not found: see atoll node list and atoll meta list", d.id)
-	}
-	if !undo {
-		if c.LeaderID, err = d.transferLeadership(ctx, c); err != nil {
-			return err
-		}
-		if others <= len(c.Voters)/2 {
-			fmt.Fprintf(d.Stderr, "atoll: the metadata service has no majority while %s is down: metadata changes and failovers are not possible until it is back\n", d.id)
-		}
-	}
-	t := cli.Row([]string{"LEADER"}, c.LeaderID)
-	return d.print(map[string]string{"leader_id": c.LeaderID}, t)
-}
-
 // transferLeadership moves the metadata leadership away from the node, if it is the leader and has a peer. It returns
 // the resulting leader.
-func (d *drain) transferLeadership(ctx context.Context, c adminapi.Cluster) (string, error) {
-	if c.LeaderID != d.id || len(c.Voters) < 2 {
-		return c.LeaderID, nil
+func (d *drain) transferLeadership(ctx context.Context) (string, error) {
+	if !d.plan.Leader {
+		return d.plan.Cluster.LeaderID, nil
 	}
 	if _, err := d.client.TransferLeadership(ctx, adminapi.Transfer{}); err != nil {
 		return "", fmt.Errorf("node %q is still the metadata leader: %w", d.id, err)
