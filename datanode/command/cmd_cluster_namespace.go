@@ -100,5 +100,5 @@ func namespaceCurrent(c *Ctx) {
 }
 
 func replicaOf(c *Ctx) {
-	nodestatus.ReplicaOf(&c.Ctx, c.handle.View(), c.ex.node.Facts().NodeID, c.handle.Group().GetPrimary())
+	nodestatus.ReplicaOf(&c.Ctx, c.handle.View(), c.handle.Group(), c.ex.node.Facts().NodeID)
 }

@@ -21,6 +21,8 @@ func failoverSpecs() []family.Spec {
 	}}
 }
 
+const errFailoverForce = Error("ERR FAILOVER FORCE is not supported: to promote a replica that lacks some writes, use atoll group promote --accept-loss")
+
 // failoverCommand implements FAILOVER, with the same errors as Redis. Redis replies at once, whereas this command replies when
 // the new primary has taken over.
 func failoverCommand(c *Ctx) {
@@ -29,6 +31,9 @@ func failoverCommand(c *Ctx) {
 		return
 	}
 	options, refusal := parseFailover(c.Args[1:])
+	if refusal == errFailoverForce && c.isOnStandby() {
+		refusal = "ERR FAILOVER FORCE is not supported: " + standby.Advice
+	}
 	call := Switchover{Timeout: options.Timeout, Abort: options.Abort}
 	if refusal == "" && !call.Abort {
 		refusal = c.setSwitchoverTarget(&call, options.Address)
@@ -138,7 +143,17 @@ func parseFailover(options [][]byte) (o failoverOptions, refusal Error) {
 	case force && (o.Address == "" || o.Timeout == 0):
 		return o, "ERR FAILOVER with force option requires both a timeout and target HOST and IP."
 	case force:
-		return o, "ERR FAILOVER FORCE is not supported: to promote a replica that lacks some writes, use atoll group promote --accept-loss"
+		return o, errFailoverForce
 	}
 	return o, ""
+}
+
+func (c *Ctx) isOnStandby() bool {
+	self := c.ex.node.Facts().NodeID
+	handle, err := c.ex.node.Acquire(c.Session.auth.grant.NamespaceID)
+	if err != nil {
+		return false
+	}
+	defer handle.Release()
+	return standby.Is(handle.Group(), self)
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/internal/standby"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -112,6 +113,10 @@ func (c *Ctx) probeWritable(from ForwardOrigin, g *atollpb.Group, self string) {
 		err = errors.New("the primary sent no reply")
 	}
 	c.ex.log.Debug("cannot ask the primary whether it accepts writes", "primary", g.GetPrimary(), "err", err)
+	if standby.Is(g, self) {
+		c.Out.Error(fmt.Sprintf("READONLY the primary %q can't be reached from this replica: %s", g.GetPrimary(), standby.Advice))
+		return
+	}
 	c.Out.Error(fmt.Sprintf("READONLY the primary %q can't be reached from this replica: start it, or promote this node and lose the writes that it hasn't received: "+
 		"atoll group promote %d %s --accept-loss", g.GetPrimary(), g.GetId(), self))
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/internal/standby"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/placement"
 )
@@ -57,6 +58,7 @@ const (
 	errReplyLost          = Error("MAYBE the command may have been executed: its reply exceeds the node's output-max or client-memory limit, the connection ends")
 	errFailingOver        = Error("TRYAGAIN the primary can't be reached from this replica, and no new primary has been chosen yet, nothing was written: see atoll group status")
 	errNoPrimary          = Error("READONLY the primary can't be reached from this replica, nothing was written: start the primary, or promote a replica with atoll group promote")
+	errNoPrimaryOnStandby = Error("READONLY the primary can't be reached from this replica, nothing was written: " + standby.Advice)
 )
 
 // failures maps the errors of the store and the node to the error replies that clients see.

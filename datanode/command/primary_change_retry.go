@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/internal/outage"
 	"github.com/atolldb/atoll/datanode/command/internal/topology"
+	"github.com/atolldb/atoll/datanode/internal/standby"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -84,8 +85,12 @@ func (e *Executor) noteReadRefusalAndMayRetry(s *Session, g *atollpb.Group) bool
 // another node, which doesn't help during a failover. So it is only used if no failover will come, or if this node would not
 // hear of it.
 func (e *Executor) noPrimaryError(g *atollpb.Group) Error {
-	if g.GetRecord().GetFailover() == atollpb.Failover_FAILOVER_ON && e.node.Facts().ViewAge <= topology.QuorumSilence {
+	facts := e.node.Facts()
+	if g.GetRecord().GetFailover() == atollpb.Failover_FAILOVER_ON && facts.ViewAge <= topology.QuorumSilence {
 		return errFailingOver
+	}
+	if standby.Is(g, facts.NodeID) {
+		return errNoPrimaryOnStandby
 	}
 	return errNoPrimary
 }

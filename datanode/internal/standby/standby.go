@@ -19,6 +19,10 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
+// Advice is what a standby's errors say where another replica's would advise "atoll group promote". That command needs the active
+// region's metadata service, and would move only one group.
+const Advice = "this node is in a standby region; see atoll status, and if the active region is lost, atoll region promote --dry-run"
+
 // Is reports whether a node is a standby of the group. A node of a standby region that is still in the in-sync set is an ordinary member.
 func Is(g *atollpb.Group, nodeID string) bool {
 	for _, n := range g.GetRecord().GetNodes() {

@@ -9,6 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/arg"
 	"github.com/atolldb/atoll/datanode/command/internal/substitute"
 	"github.com/atolldb/atoll/datanode/command/internal/topology"
+	"github.com/atolldb/atoll/datanode/internal/standby"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -58,11 +59,15 @@ func WritePrimaryRole(out *family.Reply, f *Facts) {
 }
 
 // ReplicaOf implements REPLICAOF without changing anything. The metadata service assigns a node to its group when the
-// node joins, so the command succeeds only if it names this replica's current primary. self and primary are node ids.
-func ReplicaOf(c *family.Ctx, v *tenant.View, self, primary string) {
+// node joins, so the command succeeds only if it names this replica's current primary. self is this node's id.
+func ReplicaOf(c *family.Ctx, v *tenant.View, group *atollpb.Group, self string) {
 	host, port := string(c.Args[1]), string(c.Args[2])
+	advice := "change the primary with `atoll group promote`"
+	if standby.Is(group, self) {
+		advice = standby.Advice
+	}
 	if strings.EqualFold(host, "no") && strings.EqualFold(port, "one") {
-		c.Out.Error("ERR REPLICAOF NO ONE is not supported: change the primary with `atoll group promote`")
+		c.Out.Error("ERR REPLICAOF NO ONE is not supported: " + advice)
 		return
 	}
 	address := net.JoinHostPort(host, port)
@@ -77,8 +82,8 @@ func ReplicaOf(c *family.Ctx, v *tenant.View, self, primary string) {
 		c.Out.Error("ERR " + arg.Printable([]byte(address), 300) + " is not the client address of a registered node: " + substitute.ForeignPrimary)
 	case target.GetId() == self:
 		c.Out.Error("ERR this node can't be its own replica")
-	case target.GetId() != primary:
-		c.Out.Error("ERR node " + target.GetId() + " is not a primary: change the primary with `atoll group promote`")
+	case target.GetId() != group.GetPrimary():
+		c.Out.Error("ERR node " + target.GetId() + " is not a primary: " + advice)
 	default:
 		c.Out.SimpleString("OK Already connected to specified master")
 	}
