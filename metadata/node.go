@@ -178,7 +178,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 		handler, err = console.New(console.Config{
 			API: handler, URL: c.ConsoleURL, SignIn: provider != nil && provider.OffersSignIn(), Issuers: issuers.NamesForSignIn(), Now: time.Now, Log: c.Log,
 			KnowsHost: func(hostport string) bool { return admin.KnowsHost(hostport, c.HTTPAddr, c.HTTPHosts...) },
-			Secret:    func() []byte { return raft.State().Cluster().GetTokenKey() },
+			Secret:    func() []byte { return tokenKey(raft) },
 		})
 		if err != nil {
 			return nil, errors.Join(err, raft.Close())
@@ -186,6 +186,19 @@ func Open(_ context.Context, c Config) (*Node, error) {
 	}
 	n.http = admin.NewServer(handler, c.Log)
 	return n, nil
+}
+
+// tokenKey returns the cluster's token key, or nil if the node has not joined one. Until a restarted node has a leader, Raft doesn't
+// apply its log.
+func tokenKey(raft *consensus.Node) []byte {
+	if key := raft.Committed().Cluster().GetTokenKey(); key != nil {
+		return key
+	}
+	salvaged, err := raft.Salvaged()
+	if err != nil {
+		return nil
+	}
+	return salvaged.State.Cluster().GetTokenKey()
 }
 
 // Register adds the node's gRPC services to a server that doesn't serve yet.

@@ -35,6 +35,17 @@ type signedIn struct {
 	noRule  func() error                               // explains why no rule matches
 }
 
+// noStateProblem explains why the node has no metadata to check a session with. After a restart, Raft applies the log only once
+// there is a leader.
+func (a *api) noStateProblem() *problem {
+	if a.LocalState != nil {
+		if stored, err := a.LocalState(); err == nil && stored.Cluster() != nil {
+			return a.noLeaderProblem()
+		}
+	}
+	return newProblem(adminapi.CodeUnavailable, "this metadata node has not joined a cluster yet, so the request was not executed")
+}
+
 // personOf checks a bearer token if it is a session or a token of the provider, and otherwise returns nil. It never asks
 // the provider about one of Atoll's tokens, whatever its form.
 func (a *api) personOf(ctx context.Context, bearer string) (*signedIn, error) {
@@ -49,7 +60,7 @@ func (a *api) personOf(ctx context.Context, bearer string) (*signedIn, error) {
 	case len(bearer) > adminapi.BearerBytesMax:
 		return nil, badBearer{fmt.Errorf("the bearer token is %d bytes long: the maximum is %d bytes", len(bearer), adminapi.BearerBytesMax)}
 	case isSession && a.Consensus.State().Cluster() == nil:
-		return nil, newProblem(adminapi.CodeUnavailable, "this metadata node has not joined a cluster yet, so the request was not executed")
+		return nil, a.noStateProblem()
 	case isSession:
 		session, err := a.issuers().Open(bearer, sessionSecret(a.Consensus.State()))
 		if err != nil {

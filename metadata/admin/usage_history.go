@@ -76,6 +76,7 @@ func describeMark(ctx context.Context, mark *atollpb.UsageMark) adminapi.History
 	}
 	out.Group, out.ToGroup = mark.Group, mark.ToGroup
 	out.FromNode, out.ToNode = mark.FromNode, mark.ToNode
+	out.Region = mark.Region
 	if n := callerOf(ctx).state.Namespace(mark.NamespaceId); n != nil && history.Concerns(mark, n) {
 		out.Namespace = n.Name
 	}

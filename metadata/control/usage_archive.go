@@ -202,7 +202,7 @@ func (c *Controller) localUsageSeries(q *atollpb.UsageQuery) *atollpb.UsageSerie
 	case q.DataNode != "":
 		group := state.GroupOfNode(q.DataNode).GetId()
 		series.Points = c.archive.Points(now, history.Subject{Node: q.DataNode}, period, history.Recent{})
-		series.Marks = slices.DeleteFunc(marks, func(m *atollpb.UsageMark) bool { return m.Group != group && m.ToGroup != group })
+		series.Marks = slices.DeleteFunc(marks, func(m *atollpb.UsageMark) bool { return !history.ConcernsGroup(m, group) })
 	default:
 		series.Points = c.archive.Points(now, history.Subject{}, period, history.Recent{})
 		series.Marks = marks

@@ -14,7 +14,7 @@ type History struct {
 	StepMs int64          `json:"step_ms" doc:"length of the interval that one point covers"`
 	Points []HistoryPoint `json:"points" doc:"oldest first; the last may cover an interval that has not ended, and an interval that was not recorded has none"`
 
-	Marks    []HistoryMark `json:"marks,omitempty" doc:"changes of primary, moves and splits, oldest first"`
+	Marks    []HistoryMark `json:"marks,omitempty" doc:"changes of primary, promotions of regions, moves and splits, oldest first"`
 	Warnings []string      `json:"warnings,omitempty" doc:"why the history may be incomplete, or may not last; absent for tenants"`
 }
 
@@ -22,6 +22,7 @@ type History struct {
 const (
 	MarkFailover   = "failover"
 	MarkSwitchover = "switchover"
+	MarkPromotion  = "promotion" // of a standby region
 	MarkMove       = "move"
 	MarkSplit      = "split"
 )
@@ -29,12 +30,13 @@ const (
 // HistoryMark is an event in a History. A tenant gets only its time and its kind.
 type HistoryMark struct {
 	At        time.Time `json:"at"`
-	Kind      string    `json:"kind" doc:"failover, switchover, move or split"`
+	Kind      string    `json:"kind" doc:"failover, switchover, promotion (of a standby region), move or split"`
 	Group     uint32    `json:"group,omitempty" doc:"the group whose primary changed, or the source of a move"`
 	FromNode  string    `json:"from_node,omitempty" doc:"the former primary"`
 	ToNode    string    `json:"to_node,omitempty" doc:"the new primary"`
 	Namespace string    `json:"namespace,omitempty" doc:"the namespace that was moved or split, if it still exists"`
 	ToGroup   uint32    `json:"to_group,omitempty" doc:"the target of a move"`
+	Region    string    `json:"region,omitempty" doc:"the region that was promoted"`
 }
 
 // HistoryPoint is the usage during one interval. That of a namespace or the cluster is summed over all nodes.

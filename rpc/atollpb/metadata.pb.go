@@ -5238,6 +5238,7 @@ type UsageMark struct {
 	ToNode        string                 `protobuf:"bytes,6,opt,name=to_node,json=toNode,proto3" json:"to_node,omitempty"`
 	NamespaceId   uint64                 `protobuf:"varint,7,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"` // of a move or a split
 	ToGroup       uint32                 `protobuf:"varint,8,opt,name=to_group,json=toGroup,proto3" json:"to_group,omitempty"`
+	Region        string                 `protobuf:"bytes,9,opt,name=region,proto3" json:"region,omitempty"` // that was promoted
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5326,6 +5327,13 @@ func (x *UsageMark) GetToGroup() uint32 {
 		return x.ToGroup
 	}
 	return 0
+}
+
+func (x *UsageMark) GetRegion() string {
+	if x != nil {
+		return x.Region
+	}
+	return ""
 }
 
 // UsageFrame is what one process has recorded about one step of the history, while it was the metadata leader.
@@ -6765,7 +6773,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\vUsageSeries\x12,\n" +
 	"\x06points\x18\x01 \x03(\v2\x14.atoll.v1.UsagePointR\x06points\x12)\n" +
 	"\x05marks\x18\x02 \x03(\v2\x13.atoll.v1.UsageMarkR\x05marks\x12\x1a\n" +
-	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\xda\x01\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\xf2\x01\n" +
 	"\tUsageMark\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x12\n" +
@@ -6774,7 +6782,8 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\tfrom_node\x18\x05 \x01(\tR\bfromNode\x12\x17\n" +
 	"\ato_node\x18\x06 \x01(\tR\x06toNode\x12!\n" +
 	"\fnamespace_id\x18\a \x01(\x04R\vnamespaceId\x12\x19\n" +
-	"\bto_group\x18\b \x01(\rR\atoGroup\"\xe2\x01\n" +
+	"\bto_group\x18\b \x01(\rR\atoGroup\x12\x16\n" +
+	"\x06region\x18\t \x01(\tR\x06region\"\xe2\x01\n" +
 	"\n" +
 	"UsageFrame\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x12\x17\n" +

@@ -60,7 +60,7 @@ func (r *request) authorize(operation string) error {
 		return err
 	}
 	r.api = r.client(string(s.Token))
-	caller, err := r.api.Caller(r.Context(), r.Name)
+	caller, err := identify(r.Context(), r.api, r.Name)
 	if err != nil {
 		return err
 	}
@@ -179,6 +179,12 @@ func (r *request) redirect(to string) { http.Redirect(r.w, r.Request, to, http.S
 
 // showErrorPage shows an error in place of the page's content. Without a valid session, it leads to the sign-in page.
 func (r *request) showErrorPage(err error) {
+	if cause := regionalCause(err); cause != "" && r.api != nil && r.Method == http.MethodGet {
+		err = r.showStandby(cause)
+		if err == nil {
+			return
+		}
+	}
 	status := statusOf(err)
 	if status == http.StatusUnauthorized && r.Method != http.MethodPost {
 		r.redirect(r.console.url("sign-in") + query(url.Values{}, "next", r.returnPath()))

@@ -66,7 +66,7 @@ func signIn(r *request) {
 		page.Err = problem(http.StatusUnauthorized, "Enter a token of at most %d bytes.", adminapi.SecretBytesMax)
 	}
 	if page.Err == nil {
-		_, page.Err = r.client(token).Caller(r.Context(), "")
+		page.Err = r.checkToken(token)
 	}
 	if page.Err == nil {
 		page.Err = r.beginSession(token)
@@ -127,7 +127,7 @@ func signOut(r *request) {
 func createLink(r *request) {
 	token := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
 	reply := json.NewEncoder(r.w) // Writing fails only if the client is gone.
-	_, err := r.client(token).Caller(r.Context(), "")
+	err := r.checkToken(token)
 	if err == nil && len(token) > cookieTokenBytesMax {
 		err = problem(http.StatusBadRequest, "the token is longer than the %d bytes that fit into a cookie: use atoll login, or sign in on the console's page", cookieTokenBytesMax)
 	}

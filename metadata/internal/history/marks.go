@@ -21,6 +21,9 @@ const MarksMax = 4000
 // MarksIn returns the marks for a record of the audit log. That log is replicated, so it also has the last acts of a leader that has
 // died. But other records may displace them within hours, so the Archive keeps the marks.
 func MarksIn(record *audit.Record) (marks []*atollpb.UsageMark) {
+	if record.Action == "promote-region" {
+		return []*atollpb.UsageMark{{Kind: adminapi.MarkPromotion, AtMs: record.At.UnixMilli(), Revision: record.Revision, Region: promotedRegion(record)}}
+	}
 	switched := record.Action == "switch-move"
 	for _, change := range record.Changes {
 		var mark *atollpb.UsageMark
@@ -47,6 +50,15 @@ func MarksIn(record *audit.Record) (marks []*atollpb.UsageMark) {
 	return marks
 }
 
+// promotedRegion reads the region's name from the record's first note. The fields that have the name may be unchanged, or be
+// omitted after many notes.
+func promotedRegion(record *audit.Record) (name string) {
+	if len(record.Changes) > 0 {
+		_, _ = fmt.Sscanf(record.Changes[0].After, "region %s", &name) // The mark is useful without a name too.
+	}
+	return name
+}
+
 func number(text string) uint64 {
 	n, _ := strconv.ParseUint(text, 10, 64) // The audit log has an empty text for 0.
 	return n
@@ -54,10 +66,13 @@ func number(text string) uint64 {
 
 func groupID(text string) uint32 { return max(uint32(number(text)), placement.FirstGroup) }
 
-// Concerns reports whether a mark is about a namespace, or about the primary of a group that served it at the time.
+// Concerns reports whether a mark is about a namespace, about the primary of a group that served it at the time, or about all groups.
 func Concerns(mark *atollpb.UsageMark, n *atollpb.Namespace) bool {
 	if mark.AtMs < n.CreatedMs {
 		return false
+	}
+	if mark.Kind == adminapi.MarkPromotion {
+		return true
 	}
 	if mark.NamespaceId != 0 {
 		return mark.NamespaceId == n.Id
@@ -66,6 +81,11 @@ func Concerns(mark *atollpb.UsageMark, n *atollpb.Namespace) bool {
 		group, _ := placement.OwnerAt(s.Placement, mark.AtMs)
 		return group == mark.Group
 	})
+}
+
+// ConcernsGroup reports whether a mark is about a group.
+func ConcernsGroup(mark *atollpb.UsageMark, group uint32) bool {
+	return mark.Kind == adminapi.MarkPromotion || mark.Group == group || mark.ToGroup == group
 }
 
 func compareMarks(a, b *atollpb.UsageMark) int {

@@ -4,7 +4,7 @@
 
 const REFRESH_MS = 5000;
 const SLOW_REFRESH_MS = 60000;
-const REQUEST_MS = 20000;
+const REQUEST_MS = 30000;
 const STEP_MS = 150; // Between the steps of a scan, which keeps it within a tenant's rate of API requests.
 const RETRY_MS = 1000;
 const byId = id => document.getElementById(id);
@@ -44,6 +44,7 @@ if (byId("main").hasAttribute("data-refresh")) {
     const stale = byId("failure") ? "" : ` This page shows the state at ${loadedAt.toLocaleTimeString()}.`;
     try {
       const page = await load(location.href), selection = getSelection();
+      if (!page.getElementById("standby") !== !byId("standby")) return location.reload(); // That page replaces all others.
       // An error page is loaded again as a whole, once the page works or its error has changed.
       if (byId("failure")) return failureOf(page) === failureOf(document) ? say("") : location.reload();
       if (failureOf(page)) return say(failureOf(page) + stale);
