@@ -39,7 +39,7 @@ func (m *Member) FenceEpoch(ctx context.Context, r *atollpb.PromiseRequest) (*at
 		return &atollpb.PromiseResponse{Refused: "this node has no data yet"}, nil
 	}
 	if m.isStalled() {
-		return &atollpb.PromiseResponse{Refused: reasonStalled}, nil
+		return m.refuseWhileStalled(ctx, r.GetEpoch()), nil
 	}
 	if !m.awaitJoin(ctx) {
 		return &atollpb.PromiseResponse{Refused: "this node hasn't reached the metadata service since it started"}, nil
@@ -96,8 +96,8 @@ func (m *Member) stopAcknowledging(epoch uint64) {
 	if r == nil || r.epoch > epoch || r.hasEnded() {
 		return
 	}
-	late := time.AfterFunc(m.cfg.TimeoutScale.Scale(drainMax), r.end) // Writes that still wait by then fail with store.ErrMaybe.
-	r.store.StopWrites(store.Quiesced)                                // Stop waits for the pending writes.
+	late := time.AfterFunc(m.cfg.TimeoutScale.Scale(drainMax), r.endAfterDrain) // Writes that still wait by then fail with store.ErrMaybe.
+	r.store.StopWrites(store.Quiesced)                                        // Stop waits for the pending writes.
 	late.Stop()
 	r.end()
 	r.store.SetCommitWaiter(demotedWaiter{r.store, m.cfg.TimeoutScale})

@@ -42,6 +42,8 @@ type leaderState struct {
 	stop  context.CancelFunc
 	// unconfirmed means that the epoch was resumed from a stored view in which this node was alone, and which may be outdated.
 	unconfirmed bool
+	resign      chan struct{} // Signals resignOnRequest.
+	resigned    chan struct{} // Closed once resignOnRequest has stopped the writes, or the term has ended otherwise.
 
 	mu sync.Mutex
 	p  group.Primary
@@ -51,6 +53,7 @@ type leaderState struct {
 	lastDurable    uint64   // Index of the last `durable` entry.
 	lag            lag.Tracker
 	ended          bool
+	revoked        bool             // The lease no longer counts.
 	changed        broadcast.Signal // Wakes the waiting replies.
 
 	// Copies of the state in p, for reading without the lock. opensAt is when this primary may begin to answer, and
@@ -65,6 +68,8 @@ type leaderState struct {
 
 func newLeaderState(m *Member, s *store.Store, p group.Primary) *leaderState {
 	r := &leaderState{m: m, store: s, self: p.Self, epoch: p.Epoch, stop: func() {}, clock: m.votes.clock, began: m.votes.clock(), p: p, lastAck: make(map[group.Member]time.Duration)}
+	r.resign = make(chan struct{}, 1)
+	r.resigned = make(chan struct{})
 	r.lag.Scale = m.cfg.TimeoutScale
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -95,7 +100,11 @@ func (r *leaderState) recomputeCommitIndex() {
 	r.tooFew.Store(len(r.p.Known.InSync) < r.p.Known.MinInSync)
 	r.acceptsWrites.Store(r.p.HasWriteQuorum())
 	r.opensAt.Store(int64(r.p.Opens))
-	r.leaseEnd.Store(int64(r.p.LeaseEnd()))
+	if r.revoked {
+		r.leaseEnd.Store(0)
+	} else {
+		r.leaseEnd.Store(int64(r.p.LeaseEnd()))
+	}
 	r.changed.Wake()
 }
 
@@ -190,7 +199,7 @@ func (r *leaderState) updateRecord(record group.Record) error {
 	if next.Known.Revision == r.p.Known.Revision {
 		return nil
 	}
-	if err := r.m.writeLeaderState(next.PersistentState()); err != nil {
+	if err := r.persist(next); err != nil {
 		return err
 	}
 	r.p = next
@@ -299,7 +308,7 @@ func (r *leaderState) markSilentReplicas() error {
 	}
 	next := r.p.NoteEarlierLeasesExpired(now)
 	if next.Settled != r.p.Settled {
-		if err := r.m.writeLeaderState(next.PersistentState()); err != nil {
+		if err := r.persist(next); err != nil {
 			return err
 		}
 	}
@@ -315,7 +324,7 @@ func (r *leaderState) nextInSyncChange() (group.Change, bool) {
 	defer r.mu.Unlock()
 	next, change, ask := r.p.NextInSyncChange()
 	if !slices.Equal(next.Asked, r.p.Asked) {
-		if err := r.m.writeLeaderState(next.PersistentState()); err != nil {
+		if err := r.persist(next); err != nil {
 			r.m.cfg.Logger.Error("can't persist the primary's state", "err", err)
 			return change, false
 		}

@@ -174,6 +174,7 @@ func (m *Member) startServingAsPrimary(ctx context.Context, r *leaderState) {
 	m.differences.reset()
 	m.setState(atollpb.NodeState_NODE_STATE_SERVING, "")
 	m.background.Go(func() { r.run(ctx) })
+	m.background.Go(func() { m.resignOnRequest(ctx, r) })
 }
 
 // stopLeading ends this node's term as the primary, if it is the primary. It first fails the replies that wait for

@@ -109,12 +109,14 @@ func (fc *failoverController) fencePrimaryFirst(ctx context.Context, r group.Rec
 		return
 	}
 	timeout := fc.scale.Scale(promiseTimeout)
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	stopping, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	stopped, err := fc.requestPromise(ctx, r.Primary.Node, &atollpb.PromiseRequest{Epoch: r.Epoch})
-	if err != nil {
+	stopped, err := fc.requestPromise(stopping, r.Primary.Node, &atollpb.PromiseRequest{Epoch: r.Epoch})
+	if err != nil && stopped.Log.History == "" { // A primary whose disk has stalled refuses, but has stopped.
 		return
 	}
+	ctx, cancel = context.WithTimeout(ctx, timeout)
+	defer cancel()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for _, m := range r.InSync {
@@ -175,7 +177,8 @@ func (fc *failoverController) hasPromised(m group.Member) bool {
 	return slices.ContainsFunc(fc.watch.Promises, func(p group.Promise) bool { return p.Member == m })
 }
 
-// requestPromise asks a node to promise that it accepts no more entries of an epoch, and records the reply in fc.watch.
+// requestPromise asks a node to promise that it accepts no more entries of an epoch, and records the reply in fc.watch. After a
+// refusal, the result has only the node's log, if the node has described it.
 func (fc *failoverController) requestPromise(ctx context.Context, id string, r *atollpb.PromiseRequest) (p group.Promise, err error) {
 	fc.mu.Lock()
 	var l *nodeConn
@@ -192,18 +195,16 @@ func (fc *failoverController) requestPromise(ctx context.Context, id string, r *
 	r.ClusterId, r.ToNodeId, r.GroupId = fc.cluster, id, fc.id
 	answer, err := atollpb.NewReplicationClient(l).Promise(ctx, r)
 	fc.recordRefusal(id, answer.GetRefused())
+	log := group.Log{History: answer.GetHistoryId(), Epochs: group.StartsOf(answer.GetEpochs()), Last: answer.GetLastIndex()}
 	switch {
 	case err != nil:
 		return p, err
 	case answer.Epoch == 0:
-		return p, errors.New(answer.Refused)
+		return group.Promise{Log: log}, errors.New(answer.Refused)
 	case answer.Member.GetNode() != id:
 		return p, fmt.Errorf("node %q answered at the address of node %q", answer.Member.GetNode(), id)
 	}
-	p = group.Promise{
-		Member: group.MemberOf(answer.Member), Epoch: answer.Epoch, Opened: answer.Opened, Restarted: answer.Restarted,
-		Log: group.Log{History: answer.HistoryId, Epochs: group.StartsOf(answer.Epochs), Last: answer.LastIndex},
-	}
+	p = group.Promise{Member: group.MemberOf(answer.Member), Epoch: answer.Epoch, Opened: answer.Opened, Restarted: answer.Restarted, Log: log}
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	if len(fc.watch.Promises) == 0 {
