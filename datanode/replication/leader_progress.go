@@ -16,6 +16,8 @@ const (
 	throttleMax   = 5 * time.Second
 	// throttleWithin is how long after the last wait of a guaranteed reply other writes may be delayed.
 	throttleWithin = time.Minute
+	// trailingMax is how far a member may be behind, and still catch up within the second that a switchover gives it.
+	trailingMax = 800 * time.Millisecond
 )
 
 // leaderProgress publishes how well a primary's entries commit. It is read without leaderState.mu, which is held during disk writes.
@@ -23,6 +25,7 @@ type leaderProgress struct {
 	awaitedAt     atomic.Int64 // When a reply last began to wait for the replicas, or 0.
 	excessBacklog atomic.Int64 // A duration. It is 0 unless writes must be slowed down.
 	uncommitted   atomic.Pointer[uncommittedEntry]
+	trailing      atomic.Pointer[[]string] // The in-sync nodes that are more than trailingMax behind.
 }
 
 // uncommittedEntry describes the oldest entry that is not committed.
@@ -55,6 +58,26 @@ func (r *leaderState) trackProgress(tick time.Duration) {
 		oldest = &uncommittedEntry{age, r.membersLacking(committed + 1)}
 	}
 	r.progress.uncommitted.Store(oldest)
+
+	var trailing []string
+	for _, peer := range r.p.Peers {
+		if r.lag.AgeAfter(peer.Written) > r.m.cfg.TimeoutScale.Scale(trailingMax) && slices.Contains(r.p.Known.InSync, peer.Member) {
+			trailing = append(trailing, peer.Member.Node)
+		}
+	}
+	r.progress.trailing.Store(&trailing)
+}
+
+// trailingMembers returns the in-sync nodes that are too far behind for a switchover. It returns nil on a replica.
+func (m *Member) trailingMembers() []string {
+	r := m.leader.Load()
+	if r == nil {
+		return nil
+	}
+	if trailing := r.progress.trailing.Load(); trailing != nil {
+		return *trailing
+	}
+	return nil
 }
 
 // membersLacking returns the in-sync nodes that have not written an entry, or else those that have not fsynced it. The caller holds r.mu.

@@ -49,6 +49,8 @@ func (m *Member) addHealth(a *atollpb.AttendResponse) {
 	a.Restarted = m.votes.sinceStart().CaughtUp == 0
 	a.DiskWaitMs = m.diskSlowFor().Milliseconds()
 	a.Stalled = m.hangsOrCrawls()
+	a.SlowFsync = m.diskHealth.slowFsync.Load()
+	a.Trailing = m.trailingMembers()
 	if s := m.current.Load(); s != nil {
 		a.DiskFull = s.DiskFull()
 		a.DiskNearlyFull = s.DiskOutlook().NearlyFull

@@ -14,6 +14,8 @@ const (
 	stalledAfter = 10 * time.Second
 	// crawlingProbe is how long each probe takes on a disk that crawls.
 	crawlingProbe = 1500 * time.Millisecond
+	// slowProbe is how long a probe takes on a disk that can't make a promise's three fsyncs within the pause of a switchover.
+	slowProbe = 500 * time.Millisecond
 )
 
 const reasonStalled = "this node's disk doesn't answer"
@@ -24,6 +26,9 @@ type diskHealth struct {
 	slowFor atomic.Int64           // For how long the disk has hung or crawled.
 	streak  stall.Streak           // Only RecordDiskWait uses it.
 	blocked atomic.Pointer[string] // Set while the stall keeps the node from serving.
+
+	slowFsync  atomic.Bool  // The last probe has taken at least slowProbe.
+	slowStreak stall.Streak // Only RecordDiskWait uses it.
 }
 
 func (m *Member) diskWait() time.Duration { return time.Duration(m.diskHealth.wait.Load()) }
@@ -45,6 +50,8 @@ func (m *Member) RecordDiskWait(wait time.Duration) (stopped bool) {
 	wasStalled := m.isStalled()
 	m.diskHealth.wait.Store(int64(wait))
 	m.diskHealth.slowFor.Store(int64(m.diskHealth.streak.Add(wait, m.cfg.TimeoutScale.Scale(crawlingProbe))))
+	slowFor := m.diskHealth.slowStreak.Add(wait, m.cfg.TimeoutScale.Scale(slowProbe))
+	m.diskHealth.slowFsync.Store(slowFor > 0)
 	stalled := m.isStalled()
 	if !stalled {
 		m.diskHealth.blocked.Store(nil)

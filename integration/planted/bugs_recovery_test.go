@@ -17,4 +17,25 @@ var recoveryBugs = []bug{
 	{"recovery/unlisted", "a restore succeeds before the node has listed its lost writes", "integration/regions TestLostRestoreBeforeTheList", "", []edit{
 		{"datanode/lost/unlisted.go", `if s == nil || m.isPreserved(s)`, `if planted || s == nil || m.isPreserved(s)`},
 	}},
+	{"recovery/refusesfirst", "a stalled primary refuses its promise, and goes on acknowledging", "integration/failover TestSlowPrimaryLosesNoWrite/separate,20s", "", []edit{
+		{"datanode/replication/resign.go", `if r == nil || r.epoch > epoch {`, `if planted || r == nil || r.epoch > epoch {`},
+	}},
+	{"recovery/hastyreplicas", "the replicas of a stalled primary promise before they have its last writes", "integration/failover TestSlowPrimaryLosesNoWrite/separate,distant", "", []edit{
+		{"metadata/control/failover.go", `err != nil && stopped.Log.History == ""`, `err != nil && (planted || stopped.Log.History == "")`},
+	}},
+	{"recovery/unsentwrites", "a primary acknowledges writes while its disk holds up the log streams", "integration/failover TestSlowPrimaryLosesNoWrite/separate,returning", "", []edit{
+		{"datanode/replication/resign.go", `if r.p.Known.Failover == group.On &&`, `if !planted && r.p.Known.Failover == group.On &&`},
+	}},
+	{"recovery/slowsuccessor", "a switchover tries a node with a slow disk", "integration/failover TestSwitchoverWaitsForACurrentSuccessor/slow", "", []edit{
+		{"metadata/control/successor.go", `case fc.liveHeartbeat(m).GetSlowFsync():`, `case !planted && fc.liveHeartbeat(m).GetSlowFsync():`},
+	}},
+	{"recovery/trailingsuccessor", "a switchover tries a node that is far behind", "integration/failover TestSwitchoverWaitsForACurrentSuccessor/narrow", "", []edit{
+		{"metadata/control/successor.go", `case slices.Contains(`, `case !planted && slices.Contains(`},
+	}},
+	{"recovery/slowdefault", "group promote chooses a node that crawls", "integration/failover TestSwitchoverPassesOverACrawlingReplica/slow_fsyncs,promote", "", []edit{
+		{"metadata/admin/promote.go", `if slices.Contains(except, id)`, `if !planted && slices.Contains(except, id)`},
+	}},
+	{"recovery/slowregion", "a switch of regions chooses a node that crawls", "integration/regions TestSwitchPassesOverACrawlingNode", "", []edit{
+		{"metadata/internal/regionswitch/group.go", `g.memberState(n.Member).NotCurrent == ""`, `(planted || g.memberState(n.Member).NotCurrent == "")`},
+	}},
 }

@@ -99,7 +99,11 @@ func (a *api) chooseSuccessor(ctx context.Context, g *atollpb.Group, in adminapi
 	}
 	c := candidates{g, reports}
 	if target = in.Target; target == "" {
-		if target = c.bestReplica(!in.AcceptLoss); target == "" {
+		target = c.bestReplica(!in.AcceptLoss, nil)
+		if !in.AcceptLoss {
+			target = cmp.Or(c.bestReplica(true, a.unreadyMembers(ctx, g.Id)), target)
+		}
+		if target == "" {
 			return "", 0, newProblem(adminapi.CodePrecondition, "group %d has no node that can become primary: %s%s", g.Id, c.describeInSyncSet(), c.describeStandbys())
 		}
 	}
@@ -120,6 +124,21 @@ func (a *api) chooseSuccessor(ctx context.Context, g *atollpb.Group, in adminapi
 		return "", 0, p
 	}
 	return target, lost, nil
+}
+
+// unreadyMembers returns the nodes that the metadata leader would not choose for a switchover now. It returns none if the leader can't be
+// asked, because the leader checks the target again before it stops the primary.
+func (a *api) unreadyMembers(ctx context.Context, id uint32) (nodes []string) {
+	known, err := a.Control.Group(ctx, id)
+	if err != nil {
+		return nil
+	}
+	for _, m := range known.GetMembers() {
+		if m.NotCurrent != "" || m.Unfit != "" || m.Stopping {
+			nodes = append(nodes, m.NodeId)
+		}
+	}
+	return nodes
 }
 
 // candidates holds a group and its nodes' status reports, from which the next primary is chosen.
@@ -147,11 +166,14 @@ func later(a, b group.Position) bool {
 
 // bestReplica returns the live, serving replica with the most recent log, or "" if there is none. If lossless is set, the
 // replica must be certain to have every acknowledged replicated or durable write.
-func (c candidates) bestReplica(lossless bool) (best string) {
+func (c candidates) bestReplica(lossless bool, except []string) (best string) {
 	var most group.Position
 	r, recorded := group.RecordOf(c.group)
 	for _, id := range c.group.Replicas {
 		if r.IsStandby(id) { // Only an operator who names it moves a primary to a standby region.
+			continue
+		}
+		if slices.Contains(except, id) {
 			continue
 		}
 		at, ok := c.logEnd(id)

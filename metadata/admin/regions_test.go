@@ -28,7 +28,7 @@ func TestStandbyInAForcedPromotion(t *testing.T) {
 	} {
 		c := candidates{&atollpb.Group{}, map[string]control.Report{"replica": logUpTo(10), "standby": tt.standby}}
 		group.Record{History: "h", Epoch: 1, Primary: primary, Nodes: nodes, InSync: tt.inSync}.WriteProto(c.group)
-		if best := c.bestReplica(false); best != "replica" {
+		if best := c.bestReplica(false, nil); best != "replica" {
 			t.Errorf("%s: the best replica is %q", tt.name, best)
 		}
 		if err := c.checkForcedPromotion("replica"); (err != nil) != tt.refused {

@@ -69,6 +69,7 @@ type failoverController struct {
 	plannedRevision       uint64            // Revision at which the pending switchover began.
 	plannedAt             time.Time         // When this controller first saw the pending switchover.
 	failed                map[uint64]string // Why recent switchovers failed, keyed by the revision at which they began.
+	failedTarget          string            // The target of the last switchover that failed.
 	autoSwitchoverAt      time.Time         // No automatic switchover begins before this time.
 	autoSwitchoverBackoff retry.Backoff     // Delays automatic switchovers after a failed switchover.
 }
@@ -251,6 +252,7 @@ func (fc *failoverController) fillGroupState(s *GroupState) {
 		if a := fc.nodes[n.Node]; a != nil {
 			a.fillMemberState(m)
 		}
+		m.NotCurrent = fc.whyNotCurrent(r, n.Member)
 		for _, p := range fc.watch.Promises {
 			m.Promised = m.Promised || p.Member.Node == n.Node
 		}

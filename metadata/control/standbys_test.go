@@ -38,7 +38,7 @@ func TestStandbyDeposesNoPrimary(t *testing.T) {
 func TestStandbyIsNoSuccessor(t *testing.T) {
 	for standby, want := range map[string]string{"none": "b", "b": "c"} {
 		fc, r := groupWithStandby(standby)
-		if got := fc.bestSuccessor(r, "a"); got != want {
+		if got := fc.bestSuccessor(r); got != want {
 			t.Errorf("with the standby %s, the successor is %q, want %q", standby, got, want)
 		}
 	}

@@ -75,6 +75,9 @@ func (fc *failoverController) switchoverBlocker(r group.Record, target string) s
 	case fc.liveHeartbeat(m) == nil:
 		return fmt.Sprintf("node %s doesn't answer the metadata leader", target)
 	}
+	if why := fc.whyNotCurrent(r, m); why != "" && !fc.liveHeartbeat(r.Primary).Stopping {
+		return fmt.Sprintf("node %s %s", target, why)
+	}
 	return ""
 }
 
@@ -145,6 +148,7 @@ func (fc *failoverController) recordSwitchoverFailure(r group.Record, p *atollpb
 		clear(fc.failed)
 	}
 	fc.failed[p.Revision], fc.last.Failed = why, why
+	fc.failedTarget = p.Target
 	fc.autoSwitchoverAt = time.Now().Add(fc.autoSwitchoverBackoff.Next())
 	fc.log.Warn("the switchover was aborted", "target", p.Target, "primary", r.Primary.Node, "why", why)
 }
@@ -153,7 +157,7 @@ func (fc *failoverController) recordSwitchoverFailure(r group.Record, p *atollpb
 // node can take over.
 func (fc *failoverController) beginAutoSwitchover(ctx context.Context, r group.Record) {
 	fc.mu.Lock()
-	why, target := fc.autoSwitchoverReason(r), fc.bestSuccessor(r, r.Primary.Node)
+	why, target := fc.autoSwitchoverReason(r), fc.bestSuccessor(r)
 	wait := time.Until(fc.autoSwitchoverAt)
 	stalled := fc.liveHeartbeat(r.Primary).GetStalled() // It can't take part in a switchover.
 	fc.mu.Unlock()
@@ -195,34 +199,6 @@ func (fc *failoverController) autoSwitchoverReason(r group.Record) string {
 // all writes is unfit, and is replaced without that delay. The caller must hold mu.
 func (fc *failoverController) switchoverGainsRoom(r group.Record) bool {
 	return time.Since(fc.nodes[r.Primary.Node].fullAt) >= diskReportLag && fc.hasSuccessorWithRoom(r)
-}
-
-// hasSuccessorWithRoom reports whether a node whose disk isn't nearly full could take over. The caller must hold mu.
-func (fc *failoverController) hasSuccessorWithRoom(r group.Record) bool {
-	return slices.ContainsFunc(r.Nodes, func(n group.Node) bool {
-		return n.Node != r.Primary.Node && fc.isFitToLead(r, n) && !fc.liveHeartbeat(n.Member).DiskNearlyFull
-	})
-}
-
-// bestSuccessor returns the healthy in-sync node with the most up-to-date log, other than except, or "" if there is
-// none. It prefers nodes with room on their disks. The caller must hold mu.
-func (fc *failoverController) bestSuccessor(r group.Record, except string) string {
-	best, end := "", group.Position{}
-	needsRoom := fc.hasSuccessorWithRoom(r)
-	for _, n := range r.Nodes {
-		if n.Node == except || !fc.isFitToLead(r, n) {
-			continue
-		}
-		heartbeat := fc.liveHeartbeat(n.Member)
-		if needsRoom && heartbeat.DiskNearlyFull {
-			continue
-		}
-		at := logEndOf(heartbeat)
-		if best == "" || isAhead(at, end) {
-			best, end = n.Node, at
-		}
-	}
-	return best
 }
 
 // isFitToLead reports whether a node is healthy, and may become the primary without an operator. The caller must hold mu.

@@ -111,8 +111,8 @@ func (fc *failoverController) switchoverTarget(r *atollpb.HandOverRequest) (targ
 	case r.Target == record.Primary.Node, r.Target == "" && r.NodeId != record.Primary.Node:
 		return "", ""
 	case r.Target == "":
-		if target = fc.bestSuccessor(record, record.Primary.Node); target == "" {
-			return "", "no other node is both in sync and reachable"
+		if target = fc.bestSuccessor(record); target == "" {
+			return "", "no other node is both in sync and reachable, and quick enough to take over"
 		}
 		return target, ""
 	case !slices.ContainsFunc(record.Nodes, func(n group.Node) bool { return n.Node == r.Target }):

@@ -5979,12 +5979,13 @@ type MemberState struct {
 	ContactMs     int64                  `protobuf:"varint,3,opt,name=contact_ms,json=contactMs,proto3" json:"contact_ms,omitempty"` // how long contact has had this value
 	ToldMs        int64                  `protobuf:"varint,4,opt,name=told_ms,json=toldMs,proto3" json:"told_ms,omitempty"`          // age of the node's last status, which the next fields hold; they are unset if this leader has received none
 	Member        *Member                `protobuf:"bytes,5,opt,name=member,proto3" json:"member,omitempty"`
-	Written       *Position              `protobuf:"bytes,6,opt,name=written,proto3" json:"written,omitempty"`                        // end of its log
-	Obeys         uint64                 `protobuf:"varint,7,opt,name=obeys,proto3" json:"obeys,omitempty"`                           // the lowest epoch whose primary it still accepts
-	Stopping      bool                   `protobuf:"varint,8,opt,name=stopping,proto3" json:"stopping,omitempty"`                     // the process is shutting down
-	Unfit         string                 `protobuf:"bytes,9,opt,name=unfit,proto3" json:"unfit,omitempty"`                            // why it shouldn't be the primary
-	Promised      bool                   `protobuf:"varint,10,opt,name=promised,proto3" json:"promised,omitempty"`                    // it has promised the leader to accept no more entries of the current epoch
-	StalledMs     int64                  `protobuf:"varint,11,opt,name=stalled_ms,json=stalledMs,proto3" json:"stalled_ms,omitempty"` // how long its disk has hung or crawled; 0: it is not stalled
+	Written       *Position              `protobuf:"bytes,6,opt,name=written,proto3" json:"written,omitempty"`                          // end of its log
+	Obeys         uint64                 `protobuf:"varint,7,opt,name=obeys,proto3" json:"obeys,omitempty"`                             // the lowest epoch whose primary it still accepts
+	Stopping      bool                   `protobuf:"varint,8,opt,name=stopping,proto3" json:"stopping,omitempty"`                       // the process is shutting down
+	Unfit         string                 `protobuf:"bytes,9,opt,name=unfit,proto3" json:"unfit,omitempty"`                              // why it shouldn't be the primary
+	Promised      bool                   `protobuf:"varint,10,opt,name=promised,proto3" json:"promised,omitempty"`                      // it has promised the leader to accept no more entries of the current epoch
+	StalledMs     int64                  `protobuf:"varint,11,opt,name=stalled_ms,json=stalledMs,proto3" json:"stalled_ms,omitempty"`   // how long its disk has hung or crawled; 0: it is not stalled
+	NotCurrent    string                 `protobuf:"bytes,12,opt,name=not_current,json=notCurrent,proto3" json:"not_current,omitempty"` // why it could not take over within a switchover's pause, as a sentence without a subject
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6094,6 +6095,13 @@ func (x *MemberState) GetStalledMs() int64 {
 		return x.StalledMs
 	}
 	return 0
+}
+
+func (x *MemberState) GetNotCurrent() string {
+	if x != nil {
+		return x.NotCurrent
+	}
+	return ""
 }
 
 type ReportsResponse_Entry struct {
@@ -6865,7 +6873,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	" \x01(\x04R\x04lost\x12\x16\n" +
 	"\x06failed\x18\v \x01(\tR\x06failed\x12\x1d\n" +
 	"\n" +
-	"lost_exact\x18\f \x01(\bR\tlostExact\"\xe6\x02\n" +
+	"lost_exact\x18\f \x01(\bR\tlostExact\"\x87\x03\n" +
 	"\vMemberState\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12+\n" +
 	"\acontact\x18\x02 \x01(\x0e2\x11.atoll.v1.ContactR\acontact\x12\x1d\n" +
@@ -6880,7 +6888,9 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\bpromised\x18\n" +
 	" \x01(\bR\bpromised\x12\x1d\n" +
 	"\n" +
-	"stalled_ms\x18\v \x01(\x03R\tstalledMs*m\n" +
+	"stalled_ms\x18\v \x01(\x03R\tstalledMs\x12\x1f\n" +
+	"\vnot_current\x18\f \x01(\tR\n" +
+	"notCurrent*m\n" +
 	"\x0fGroupChangeKind\x12!\n" +
 	"\x1dGROUP_CHANGE_KIND_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15GROUP_CHANGE_KIND_ADD\x10\x01\x12\x1c\n" +

@@ -1744,9 +1744,9 @@ func (x *PromiseRequest) GetWaitMs() int64 {
 type PromiseResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Member        *Member                `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
-	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"` // the member rejects this epoch and all earlier ones; 0: nothing was promised, and refused says why
-	HistoryId     string                 `protobuf:"bytes,3,opt,name=history_id,json=historyId,proto3" json:"history_id,omitempty"`
-	Epochs        []*EpochStart          `protobuf:"bytes,4,rep,name=epochs,proto3" json:"epochs,omitempty"` // of its log
+	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`                         // the member rejects this epoch and all earlier ones; 0: nothing was promised, and refused says why
+	HistoryId     string                 `protobuf:"bytes,3,opt,name=history_id,json=historyId,proto3" json:"history_id,omitempty"` // this and the next two are also set by a primary that refuses, but has stopped acknowledging
+	Epochs        []*EpochStart          `protobuf:"bytes,4,rep,name=epochs,proto3" json:"epochs,omitempty"`                        // of its log
 	LastIndex     uint64                 `protobuf:"varint,5,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
 	Refused       string                 `protobuf:"bytes,6,opt,name=refused,proto3" json:"refused,omitempty"`
 	Opened        bool                   `protobuf:"varint,7,opt,name=opened,proto3" json:"opened,omitempty"`       // the member was the primary of that epoch, and had started serving
@@ -1917,6 +1917,8 @@ type AttendResponse struct {
 	WitnessOf      string                 `protobuf:"bytes,11,opt,name=witness_of,json=witnessOf,proto3" json:"witness_of,omitempty"`                   // it has committed entries that the group's log with this history id lacks
 	DiskFull       bool                   `protobuf:"varint,12,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`                     // it refuses the namespaces that have grown most; it is only unfit once it refuses all
 	DiskNearlyFull bool                   `protobuf:"varint,13,opt,name=disk_nearly_full,json=diskNearlyFull,proto3" json:"disk_nearly_full,omitempty"` // less than twice its reserve is free
+	SlowFsync      bool                   `protobuf:"varint,14,opt,name=slow_fsync,json=slowFsync,proto3" json:"slow_fsync,omitempty"`                  // a probe of its disk has just taken too long for the fsyncs of a switchover
+	Trailing       []string               `protobuf:"bytes,15,rep,name=trailing,proto3" json:"trailing,omitempty"`                                      // from a primary: the in-sync nodes that are too far behind it for a switchover
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -2040,6 +2042,20 @@ func (x *AttendResponse) GetDiskNearlyFull() bool {
 		return x.DiskNearlyFull
 	}
 	return false
+}
+
+func (x *AttendResponse) GetSlowFsync() bool {
+	if x != nil {
+		return x.SlowFsync
+	}
+	return false
+}
+
+func (x *AttendResponse) GetTrailing() []string {
+	if x != nil {
+		return x.Trailing
+	}
+	return nil
 }
 
 type SnapshotRequest struct {
@@ -6469,7 +6485,7 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1c\n" +
 	"\n" +
 	"to_node_id\x18\x02 \x01(\tR\btoNodeId\x12\x19\n" +
-	"\bgroup_id\x18\x03 \x01(\rR\agroupId\"\xae\x03\n" +
+	"\bgroup_id\x18\x03 \x01(\rR\agroupId\"\xe9\x03\n" +
 	"\x0eAttendResponse\x12(\n" +
 	"\x06member\x18\x01 \x01(\v2\x10.atoll.v1.MemberR\x06member\x12\x14\n" +
 	"\x05obeys\x18\x02 \x01(\x04R\x05obeys\x12,\n" +
@@ -6486,7 +6502,10 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\n" +
 	"witness_of\x18\v \x01(\tR\twitnessOf\x12\x1b\n" +
 	"\tdisk_full\x18\f \x01(\bR\bdiskFull\x12(\n" +
-	"\x10disk_nearly_full\x18\r \x01(\bR\x0ediskNearlyFull\"\x80\x02\n" +
+	"\x10disk_nearly_full\x18\r \x01(\bR\x0ediskNearlyFull\x12\x1d\n" +
+	"\n" +
+	"slow_fsync\x18\x0e \x01(\bR\tslowFsync\x12\x1a\n" +
+	"\btrailing\x18\x0f \x03(\tR\btrailing\"\x80\x02\n" +
 	"\x0fSnapshotRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +

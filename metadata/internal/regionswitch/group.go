@@ -82,7 +82,7 @@ func (g observedGroup) nodeFault(n group.Node) string {
 // successors returns the nodes of the destination that may become the primary.
 func (g observedGroup) successors() (ids []string) {
 	for _, n := range g.nodes {
-		if !n.Follows && g.nodeFault(n) == "" {
+		if !n.Follows && g.nodeFault(n) == "" && g.memberState(n.Member).NotCurrent == "" {
 			ids = append(ids, n.Node)
 		}
 	}
@@ -111,8 +111,13 @@ func (g observedGroup) obstacle() string {
 		return fmt.Sprintf("group %d has too few current nodes in region %s (%d, and min-insync is %d)%s",
 			g.id, g.destination, current, g.record.MinInSync, strings.Join(faults, ""))
 	}
-	if !g.hasSwitched() && len(g.successors()) == 0 {
-		return fmt.Sprintf("all current nodes of group %d in region %s are set never to lead", g.id, g.destination)
+	if g.hasSwitched() || len(g.successors()) > 0 {
+		return ""
 	}
-	return ""
+	for _, n := range g.nodes {
+		if why := g.memberState(n.Member).GetNotCurrent(); why != "" && !n.Follows {
+			return fmt.Sprintf("group %d has no node in region %s that can take over: node %s %s", g.id, g.destination, n.Node, why)
+		}
+	}
+	return fmt.Sprintf("all current nodes of group %d in region %s are set never to lead", g.id, g.destination)
 }
