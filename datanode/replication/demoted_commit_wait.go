@@ -18,7 +18,7 @@ type demotedWaiter struct {
 
 // mayHaveAppliedUncommitted reports whether this node has led an epoch, or prepared to, and s has applied no entry of a later
 // one. A replica applies an entry of a later epoch only once it is committed, and with it all earlier entries. A full sync
-// can also install uncommitted entries, which this function doesn't detect.
+// can also install uncommitted entries, which Member.uncommitted covers.
 func (m *Member) mayHaveAppliedUncommitted(s *store.Store) (bool, error) {
 	_, vote, _, _ := m.votes.state()
 	if vote.Source.Node == m.cfg.NodeID {

@@ -7,6 +7,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
+	"github.com/atolldb/atoll/rpc/group"
 )
 
 // A node must not report itself as serving while it answers LOADING.
@@ -17,11 +18,12 @@ func TestStatusWhileFullSyncIsUncommitted(t *testing.T) {
 		eventually(t, "the replica", nodes[1].ready)
 		var st Status
 		eventually(t, "a look between two heartbeats", func() bool {
-			b.blocked.Store(&b.uncommitted) // As installStaged does if the sync's last entries are not yet committed.
+			mark := newUncommittedSync(1, 1)
+			b.uncommitted.Store(mark) // As installStaged does if the sync's last entries are not yet committed.
 			st = b.Status()
-			return b.BlockedReason() == &b.uncommitted
+			return b.BlockedReason() == &mark.reason
 		})
-		if st.State != atollpb.NodeState_NODE_STATE_LOADING || st.Note != b.uncommitted {
+		if st.State != atollpb.NodeState_NODE_STATE_LOADING || st.Note != group.NoteUncommittedSync {
 			t.Errorf("the state of a node that answers LOADING is %v, %q", st.State, st.Note)
 		}
 		eventually(t, "the replica to serve again", nodes[1].ready) // The next heartbeat unblocks it.

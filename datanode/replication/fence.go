@@ -97,7 +97,7 @@ func (m *Member) stopAcknowledging(epoch uint64) {
 		return
 	}
 	late := time.AfterFunc(m.cfg.TimeoutScale.Scale(drainMax), r.endAfterDrain) // Writes that still wait by then fail with store.ErrMaybe.
-	r.store.StopWrites(store.Quiesced)                                        // Stop waits for the pending writes.
+	r.store.StopWrites(store.Quiesced)                                          // Stop waits for the pending writes.
 	late.Stop()
 	r.end()
 	r.store.SetCommitWaiter(demotedWaiter{r.store, m.cfg.TimeoutScale})

@@ -244,12 +244,12 @@ func (in *receiver) handleComparison(h *atollpb.SourceHeartbeat) {
 
 func (in *receiver) advanceCommit(commit uint64) {
 	in.store.Log().Commit(commit)
+	if in.store == in.f.m.current.Load() {
+		in.f.m.clearUncommitted(commit)
+	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.sourceCommit = max(in.sourceCommit, commit)
-	if in.f.m.blocked.Load() == &in.f.m.uncommitted && in.sourceCommit >= in.store.Applied().Index {
-		in.f.m.blocked.CompareAndSwap(&in.f.m.uncommitted, nil)
-	}
 	close(in.changed)
 	in.changed = make(chan struct{})
 }

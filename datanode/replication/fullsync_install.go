@@ -53,17 +53,23 @@ func (f *follower) installStaged(ctx context.Context, committed uint64) error {
 	if err := errors.Join(s.Log().Sync(), s.Log().SyncStoredCommitIndex()); err != nil {
 		return localError(err)
 	}
+	var mark *uncommittedSync
+	if committed < s.Applied().Index {
+		mark = newUncommittedSync(n, s.Applied().Index)
+	}
+	if err := f.m.storeUncommitted(n, mark); err != nil {
+		return spaceOrLocal(err)
+	}
 	if err := f.m.setCurrentStoreDir(n); err != nil {
 		return err
 	}
-	why := (*string)(nil)
-	if committed < s.Applied().Index {
-		why = &f.m.uncommitted
-		f.m.blocked.Store(why)
+	if mark != nil { // Each store is blocked for as long as it is current.
+		f.m.uncommitted.Store(mark)
 	}
 	old, oldNumber := f.m.current.Swap(s), f.m.number
 	f.m.number, f.staged, f.installed = n, nil, s
-	f.m.blocked.Store(why)
+	f.m.uncommitted.Store(mark)
+	f.m.blocked.Store(nil)
 	f.m.differences.reset()
 	f.m.updateStatus(func(st *Status) {
 		st.State, st.Note, st.Syncing = atollpb.NodeState_NODE_STATE_SERVING, "", false

@@ -109,6 +109,7 @@ func (m *Member) legacyStayPrimary(ctx context.Context, s *store.Store, g *atoll
 	// A restarted node may have acknowledged entries that it hasn't applied yet, if the group had a record before the
 	// metadata was restored. It must not answer reads without them.
 	if s.Role() != store.Replica || s.Applied().Index >= s.Log().State().Last {
+		m.clearUncommitted(s.Applied().Index) // Without an in-sync set, the primary's whole log is committed.
 		m.blocked.Store(nil)
 	}
 	p := g.GetPromotion()
@@ -124,6 +125,7 @@ func (m *Member) legacyStayPrimary(ctx context.Context, s *store.Store, g *atoll
 		if err := m.applyRemainingEntries(ctx, s); err != nil {
 			return err
 		}
+		m.clearUncommitted(s.Applied().Index)
 		m.blocked.Store(nil)
 		if err := m.dropUnfinishedSyncs(ctx); err != nil { // The previous process may have exited before this step.
 			return err

@@ -97,10 +97,11 @@ type Member struct {
 	current atomic.Pointer[store.Store]
 	number  uint64 // The number of the current store's directory. Only Run's goroutine and the follower use it.
 	blocked atomic.Pointer[string]
-	// starting and uncommitted are reasons for not serving data. blocked can point to them, and they are recognized by
-	// their address. starting applies until the primary or the view has settled this node's role.
+	// uncommitted is set after a full sync, until its last entries are committed. It blocks the node whatever its role does to blocked.
+	uncommitted atomic.Pointer[uncommittedSync]
+	// starting is the reason for not serving data until the primary or the view has settled this node's role. blocked can point to it,
+	// and it is recognized by its address.
 	starting      string
-	uncommitted   string     // Applies after a full sync, until its last entries are committed.
 	expelledBlock *string    // The reason that stopServing stored in blocked. Only Run's goroutine uses it.
 	legacyNoted   legacyNote // The known content of legacyFile. Only Run's goroutine uses it.
 	purged        purgedView // Only Run's goroutine uses it.
@@ -153,7 +154,7 @@ type Status struct {
 
 // NewMember returns a Member. Call Open and then Run to start it.
 func NewMember(c Config) *Member {
-	m := &Member{cfg: c, disk: generation.Dir{FS: c.FS, Root: c.Dir}, starting: "this node's role in its group is not known yet", uncommitted: "the group has not yet committed the last entries received in the full sync"}
+	m := &Member{cfg: c, disk: generation.Dir{FS: c.FS, Root: c.Dir}, starting: "this node's role in its group is not known yet"}
 	began := time.Now()
 	// The clock starts at 1, because 0 means "never".
 	m.votes.disk, m.votes.clock = m.disk, func() time.Duration { return time.Since(began) + 1 }
@@ -189,7 +190,11 @@ func (m *Member) Store() *store.Store { return m.current.Load() }
 
 // BlockedReason returns the reason why the node must not serve its data, or nil if it may.
 func (m *Member) BlockedReason() *string {
-	return cmp.Or(m.diskHealth.blocked.Load(), m.blocked.Load())
+	why := cmp.Or(m.diskHealth.blocked.Load(), m.blocked.Load())
+	if mark := m.uncommitted.Load(); why == nil && mark != nil {
+		return &mark.reason
+	}
+	return why
 }
 
 // PrimarySilent reports whether the given primary has sent nothing on its open stream for a while, as happens when it hangs or
@@ -254,7 +259,7 @@ func (m *Member) Open() error {
 	m.number = n
 	m.blocked.Store(&m.starting)
 	m.current.Store(s)
-	if err := errors.Join(m.legacyClearBootID(s), m.votes.open(&m.cfg, s.Log().State().Torn)); err != nil {
+	if err := errors.Join(m.loadUncommitted(s), m.legacyClearBootID(s), m.votes.open(&m.cfg, s.Log().State().Torn)); err != nil {
 		return err
 	}
 	uncommitted, err := m.mayHaveAppliedUncommitted(s)

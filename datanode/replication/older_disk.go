@@ -151,7 +151,7 @@ func (m *Member) lastCommitted(s *store.Store) (uint64, error) {
 	}
 	log := s.Log().State()
 	committed := min(log.Committed, log.Last)
-	if uncommitted || m.blocked.Load() == &m.uncommitted {
+	if uncommitted || m.uncommitted.Load() != nil {
 		return committed, nil
 	}
 	// After a restart, the log knows only the commit index in its last entry. A replica applies committed entries only.

@@ -169,7 +169,8 @@ func (m *Member) startServingAsPrimary(ctx context.Context, r *leaderState) {
 	if !r.unconfirmed {
 		m.votes.recordCaughtUp(r.epoch)
 	}
-	m.blocked.Store(nil) // Before promote wakes the calls that wait for it.
+	m.clearUncommitted(r.store.Applied().Index) // The commit waiter hides those entries now.
+	m.blocked.Store(nil)                        // Before promote wakes the calls that wait for it.
 	m.source.promote(r.store)
 	m.differences.reset()
 	m.setState(atollpb.NodeState_NODE_STATE_SERVING, "")

@@ -74,7 +74,8 @@ func Verify(ctx context.Context, c VerifyConfig) (store.Verified, error) {
 		return store.Verified{}, nil
 	}
 	for _, name := range inside {
-		if !store.Owns(name) && strings.TrimSuffix(name, ".tmp") != manifestFile {
+		plain := strings.TrimSuffix(name, ".tmp")
+		if !store.Owns(name) && plain != manifestFile && plain != uncommittedFile {
 			say(c.FS.PathJoin(dir, name), "unexpected file or directory", false)
 		}
 	}

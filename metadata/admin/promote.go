@@ -177,7 +177,8 @@ func (c candidates) bestReplica(lossless bool, except []string) (best string) {
 			continue
 		}
 		at, ok := c.logEnd(id)
-		if !ok || !c.isLive(id) || c.reports[id].State != atollpb.NodeState_NODE_STATE_SERVING || c.reports[id].Syncing {
+		usable := c.reports[id].GetState() == atollpb.NodeState_NODE_STATE_SERVING || !lossless && c.reports[id].GetNote() == group.NoteUncommittedSync
+		if !ok || !c.isLive(id) || !usable || c.reports[id].Syncing {
 			continue
 		}
 		if i := slices.IndexFunc(r.Nodes, func(n group.Node) bool { return n.Node == id }); recorded && i >= 0 &&

@@ -34,6 +34,7 @@ import (
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/group"
 )
 
 const (
@@ -342,7 +343,7 @@ func promotable(cluster *atollpb.ClusterInfo, group *atollpb.Group, reports []Re
 	// No node of a halted group serves.
 	case acceptLoss && group.Record.GetWitness() != "" && t.Written.GetHistoryId() == group.HistoryId:
 		return nil
-	case t.State != atollpb.NodeState_NODE_STATE_SERVING:
+	case t.State != atollpb.NodeState_NODE_STATE_SERVING && !(acceptLoss && awaitsCommit(t)):
 		return refuse("node %q is not serving yet: it can't be promoted", target)
 	case t.Written.GetHistoryId() != group.HistoryId:
 		return refuse("node %q holds data from another replication history than its group's: it can't be promoted", target)
@@ -355,6 +356,9 @@ func promotable(cluster *atollpb.ClusterInfo, group *atollpb.Group, reports []Re
 	}
 	return nil
 }
+
+// awaitsCommit reports whether a node would serve if a primary committed the last entries of its full sync.
+func awaitsCommit(r Report) bool { return r.GetNote() == group.NoteUncommittedSync }
 
 // replicaAhead returns the id of a live, serving replica that has more of the group's log than t, or "" if there is
 // none.

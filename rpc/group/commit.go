@@ -62,3 +62,7 @@ func (p Primary) HasWriteQuorum() bool {
 	}
 	return answer >= p.Known.MinInSync
 }
+
+// NoteUncommittedSync is the note in the reports of a node that answers LOADING only because its full sync has brought entries that aren't
+// committed yet. Its data is complete, so it can become the primary.
+const NoteUncommittedSync = "the group has not yet committed the last entries received in the full sync"
