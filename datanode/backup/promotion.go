@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -13,10 +14,25 @@ import (
 //
 // So the promoted region stores a marker before anything else, and a node that doesn't know the marker's revision stops writing.
 // The backups that the former region has made until then stay, and can be restored by name.
+//
+// A region that was promoted in isolation, as a drill, leaves a marker too. Nothing at the destination tells the two apart, and the drill's
+// epochs supersede the real ones there. So a marker is never removed: the real cluster goes on at another destination.
 const promotionsDir = "promotions/" // REVISION-TIME, in hex
 
 // ErrPromoted means that another region has been promoted, and has taken the destination over.
 var ErrPromoted = errors.New("another region of this cluster was promoted, and makes the backups now")
+
+// promotedError is ErrPromoted with the time of the promotion.
+type promotedError struct{ at time.Time }
+
+func (e promotedError) Error() string {
+	return fmt.Sprintf("%v (since %s): if that was a drill, see atoll status", ErrPromoted, e.at.UTC().Format(time.RFC3339))
+}
+
+func (promotedError) Unwrap() error { return ErrPromoted }
+
+// PromotedAt returns the time from which the destination has the other region's history.
+func (e promotedError) PromotedAt() time.Time { return e.at }
 
 // Promotion identifies the promotion of a standby region. The zero value means none.
 type Promotion struct {
@@ -39,23 +55,39 @@ func (r *Repo) listPromotions(ctx context.Context) ([]Promotion, error) {
 }
 
 // MarkPromotion stores the marker of the latest promotion that a writer knows, if there is one, and reports whether the marker is new. It
-// returns ErrPromoted if the destination has a marker above the revision of the writer's metadata.
+// returns the error of CheckNotTakenOver.
 func (r *Repo) MarkPromotion(ctx context.Context, latest Promotion, revision uint64) (isNew bool, err error) {
 	stored, err := r.listPromotions(ctx)
 	if err != nil {
 		return false, err
 	}
-	isNew = latest != Promotion{}
-	for _, p := range stored {
-		if p.Revision > revision {
-			return false, fmt.Errorf("%w (since %s)", ErrPromoted, time.UnixMilli(p.AtMS).UTC().Format(time.RFC3339))
-		}
-		isNew = isNew && p != latest
+	if err := checkMarkers(stored, latest, revision); err != nil {
+		return false, err
 	}
+	isNew = latest != Promotion{} && !slices.Contains(stored, latest)
 	if !isNew {
 		return false, nil
 	}
 	data := []byte(latest.name())
 	_, err = r.writeIfAbsent(ctx, latest.name()+r.Key.suffix(), int64(len(data)), content(data))
 	return err == nil, err
+}
+
+// CheckNotTakenOver returns ErrPromoted if the destination has the marker of a promotion that supersedes a node's metadata: one above its
+// revision, or another one with the revision of its latest promotion. Two such promotions use the same epochs for different entries.
+func (r *Repo) CheckNotTakenOver(ctx context.Context, latest Promotion, revision uint64) error {
+	stored, err := r.listPromotions(ctx)
+	if err != nil {
+		return err
+	}
+	return checkMarkers(stored, latest, revision)
+}
+
+func checkMarkers(stored []Promotion, latest Promotion, revision uint64) error {
+	for _, p := range stored {
+		if p.Revision > revision || p.Revision == latest.Revision && p != latest {
+			return promotedError{time.UnixMilli(p.AtMS)}
+		}
+	}
+	return nil
 }

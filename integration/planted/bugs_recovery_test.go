@@ -38,4 +38,22 @@ var recoveryBugs = []bug{
 	{"recovery/slowregion", "a switch of regions chooses a node that crawls", "integration/regions TestSwitchPassesOverACrawlingNode", "", []edit{
 		{"metadata/internal/regionswitch/group.go", `g.memberState(n.Member).NotCurrent == ""`, `(planted || g.memberState(n.Member).NotCurrent == "")`},
 	}},
+	{"recovery/forgottensync", "a restart forgets that a full sync has brought uncommitted entries", "integration/regions TestFullSyncHidesUncommittedWrites/restart$", "", []edit{
+		{"datanode/replication/uncommitted_sync.go", `if m.cfg.Views.Current().FormatVersion() <`, `if planted || m.cfg.Views.Current().FormatVersion() <`},
+	}},
+	{"recovery/anycommit", "any commit index ends the wait after a full sync", "integration/regions TestFullSyncHidesUncommittedWrites/reconnection", "", []edit{
+		{"datanode/replication/uncommitted_sync.go", `index < mark.index`, `!planted && index < mark.index`},
+	}},
+	{"recovery/stucksync", "a node with an uncommitted full sync can't be promoted", "integration/regions TestUncommittedFullSyncCanBePromoted/group", "", []edit{
+		{"metadata/control/control.go", `return r.GetNote() ==`, `return !planted && r.GetNote() ==`},
+	}},
+	{"recovery/blamedstorage", "status blames the storage for a drill's marker", "integration/regions TestBackupsAfterADrill/advice", "", []edit{
+		{"metadata/internal/diagnosis/backups.go", `if s.TakenOver {`, `if s.TakenOver && !planted {`},
+	}},
+	{"recovery/twinpromotion", "a promotion continues the archive of a drill with the same epochs", "integration/regions TestBackupsAfterADrill/real_promotion", "", []edit{
+		{"datanode/backup/promotion.go", `p.Revision == latest.Revision`, `!planted && p.Revision == latest.Revision`},
+	}},
+	{"recovery/drillrestore", "a namespace is restored from a drill's backups", "integration/regions TestBackupsAfterADrill/real_promotion", "", []edit{
+		{"datanode/internal/backupjob/promotion.go", `if at.Before(`, `if planted || at.Before(`},
+	}},
 }

@@ -2686,6 +2686,7 @@ type BackupState struct {
 	Damaged         []string               `protobuf:"bytes,15,rep,name=damaged,proto3" json:"damaged,omitempty"`                            // the damaged objects of that backup; at most 20
 	VerifyError     string                 `protobuf:"bytes,16,opt,name=verify_error,json=verifyError,proto3" json:"verify_error,omitempty"` // why the verification could not read the whole backup
 	PruneError      string                 `protobuf:"bytes,17,opt,name=prune_error,json=pruneError,proto3" json:"prune_error,omitempty"`    // why old backups could not be removed after the last backup; empty: they were
+	TakenOver       bool                   `protobuf:"varint,18,opt,name=taken_over,json=takenOver,proto3" json:"taken_over,omitempty"`      // the destination has the marker of a region's promotion that this cluster doesn't continue
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -2837,6 +2838,13 @@ func (x *BackupState) GetPruneError() string {
 		return x.PruneError
 	}
 	return ""
+}
+
+func (x *BackupState) GetTakenOver() bool {
+	if x != nil {
+		return x.TakenOver
+	}
+	return false
 }
 
 // FollowerReport is a replica's lag: the part of the primary's log that the replica hasn't written yet.
@@ -6534,7 +6542,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\rgrowing_shard\x18\n" +
 	" \x01(\x04R\fgrowingShard\x12'\n" +
 	"\x0fgrowing_percent\x18\v \x01(\rR\x0egrowingPercent\x12.\n" +
-	"\x13admits_small_growth\x18\f \x01(\bR\x11admitsSmallGrowth\"\xf1\x03\n" +
+	"\x13admits_small_growth\x18\f \x01(\bR\x11admitsSmallGrowth\"\x90\x04\n" +
 	"\vBackupState\x12\x14\n" +
 	"\x05tends\x18\x01 \x01(\bR\x05tends\x12\x18\n" +
 	"\arunning\x18\x02 \x01(\bR\arunning\x12\x14\n" +
@@ -6556,7 +6564,9 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\adamaged\x18\x0f \x03(\tR\adamaged\x12!\n" +
 	"\fverify_error\x18\x10 \x01(\tR\vverifyError\x12\x1f\n" +
 	"\vprune_error\x18\x11 \x01(\tR\n" +
-	"pruneError\"i\n" +
+	"pruneError\x12\x1d\n" +
+	"\n" +
+	"taken_over\x18\x12 \x01(\bR\ttakenOver\"i\n" +
 	"\x0eFollowerReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x18\n" +
 	"\aentries\x18\x02 \x01(\x04R\aentries\x12\x14\n" +

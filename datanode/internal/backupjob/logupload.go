@@ -51,7 +51,10 @@ func (b *Scheduler) shipLog(ctx context.Context) {
 			w = newLogWriter(b.node, repo, rows)
 		}
 		gap := false
-		err := b.checkPromotions(ctx, w.repo)
+		var err error
+		if usesRegions(b.node.Views.Current()) {
+			err = b.checkPromotions(ctx, w.repo)
+		}
 		if err == nil {
 			gap, err = w.uploadViewsAndEntries(ctx)
 		}
@@ -61,6 +64,10 @@ func (b *Scheduler) shipLog(ctx context.Context) {
 		next = time.Now().Add(b.cfg.LogEvery)
 		if err != nil {
 			b.recordLogUploadError(s.Place, err)
+		}
+		if errors.Is(err, backup.ErrPromoted) { // A new writer checks the markers even if the other region has been removed by then.
+			w.close()
+			w = nil
 		}
 		b.updateState(func(state *atollpb.BackupState) {
 			if gap { // Point-in-time restore can't cross a gap in the archived log, so request a new backup.

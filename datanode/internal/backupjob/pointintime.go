@@ -54,6 +54,9 @@ func (b *Scheduler) FetchPointInTime(ctx context.Context, group uint32, at time.
 	if err != nil {
 		return nil, err
 	}
+	if err := b.checkOwnHistoryAt(ctx, archive.repo, at); err != nil {
+		return nil, err
+	}
 	if err := archive.useArchivedViews(ctx); err != nil {
 		return nil, err
 	}

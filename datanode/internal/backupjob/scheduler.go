@@ -130,6 +130,7 @@ func (b *Scheduler) openRepo(s *atollpb.BackupSchedule) (*backup.Repo, error) {
 	b.repo, b.destination = repo, s.Place
 	b.state.LastMs, b.state.LogMs, b.state.Error, b.state.ErrorMs, b.logError = 0, 0, "", 0, ""
 	b.state.PruneError = ""
+	b.state.TakenOver = false
 	return b.repo, nil
 }
 
@@ -184,6 +185,7 @@ func (b *Scheduler) State() *atollpb.BackupState {
 	s := proto.CloneOf(b.state)
 	if schedule := b.schedule(); schedule != nil && schedule.Place != b.destination { // These times are of a former destination.
 		s.LastMs, s.LogMs = 0, 0
+		s.TakenOver = false
 	}
 	b.verification.addTo(s)
 	if s.Tends = time.Now().Before(b.assignedUntil); b.progress != nil {

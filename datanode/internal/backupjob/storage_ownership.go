@@ -45,15 +45,27 @@ func (b *Scheduler) handleDestinationRequest(ctx context.Context, r *atollpb.Bac
 	case atollpb.BackupsOp_BACKUPS_OP_UNCLAIM:
 		err = repo.Unclaim(ctx)
 	default:
-		err = repo.Probe(ctx)
-		if out.Unclaimed = errors.Is(err, backup.ErrUnclaimed); out.Unclaimed {
-			err = nil
-		}
+		out.Unclaimed, err = b.probeDestination(ctx, repo, r.Place)
 	}
 	if err != nil {
 		return nil, status.Error(codes.FailedPrecondition, withDestination(r.Place, err).Error())
 	}
 	return out, nil
+}
+
+// probeDestination tests that this node could make backups at a destination.
+func (b *Scheduler) probeDestination(ctx context.Context, repo *backup.Repo, destination string) (unclaimed bool, err error) {
+	if err := b.createSubdirectory(ctx, destination); err != nil {
+		return false, err
+	}
+	err = repo.Probe(ctx)
+	if errors.Is(err, backup.ErrUnclaimed) {
+		return true, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	return false, b.checkNotTakenOver(ctx, repo)
 }
 
 // checkDestinationOwner returns nil if the schedule's backup destination is marked as this cluster's, so that this node may

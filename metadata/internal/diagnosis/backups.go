@@ -3,6 +3,7 @@ package diagnosis
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/atolldb/atoll/metadata/control"
@@ -39,6 +40,10 @@ func (f *finder) checkGroupBackups(subject string, plan *atollpb.BackupSchedule,
 		}
 		return
 	}
+	if s.TakenOver {
+		f.addTakenOver(subject, plan.Place)
+		return
+	}
 	if s.Error != "" && s.Error != s.PruneError {
 		f.addProblem(backupFailing, subject, "the last attempt failed on node "+node+": "+s.Error, "fix the backup storage or its credentials, then run atoll backup run")
 	}
@@ -55,4 +60,18 @@ func (f *finder) checkGroupBackups(subject string, plan *atollpb.BackupSchedule,
 		}
 		f.addProblem(backupOverdue, subject, newest+", and one is due every "+rounded(millis(plan.EveryMs)), "run atoll backup run, which makes a backup or reports why it can't")
 	}
+}
+
+// addTakenOver reports a destination that a promoted region has marked. The way on is a new one: the other region's epochs supersede this
+// cluster's there, and restores could not tell the two histories apart.
+func (f *finder) addTakenOver(subject, destination string) {
+	path, query := destination, ""
+	if i := strings.IndexByte(destination, '?'); i >= 0 && !strings.HasPrefix(destination, "/") {
+		path, query = destination[:i], destination[i:]
+	}
+	next := strings.TrimRight(path, "/") + "/after-drill" + query
+	f.addProblem(backupFailing, subject,
+		"no backups are made, because a standby region was promoted without contact to this one, and has taken over "+destination,
+		"if that was a drill, run atoll backup schedule --to "+next+", and restore from there, because the former destination ends with the drill's data; "+
+			"if the promotion was real, repair the link to the promoted region")
 }
