@@ -6,7 +6,7 @@ cd "$(dirname "$0")/.."
 packages=(redis-server redis-tools python3-redis python3-celery python3-rq python3-django-redis
   python3-django-cacheops python3-channels-redis python3-flask-limiter php-cli php-redis php-illuminate-queue php-illuminate-redis
   php-illuminate-cache php-predis libredis-perl ruby-sidekiq nodejs node-redis protobuf-compiler curl jq openssl gcc libc6-dev systemd dpkg iproute2 util-linux
-  prometheus prometheus-redis-exporter chromium-headless-shell haproxy qemu-user nftables e2fsprogs mount)
+  prometheus prometheus-redis-exporter chromium-headless-shell haproxy qemu-user nftables e2fsprogs mount strace)
 export ATOLL_REQUIRE=redis-server,redis-cli,redis-benchmark,python3-redis,python3-celery,python3-rq,python3-django-redis,python3-django-cacheops,python3-channels-redis,python3-flask-limiter,php-redis,php-predis,libredis-perl,php-illuminate-queue,sidekiq,node-redis,protoc,curl,jq,openssl,ss,systemd-analyze,dpkg-deb,prometheus,promtool,prometheus-redis-exporter,chromium-headless-shell,haproxy,qemu-user,released-program,namespaces,/dev/shm
 
 # Random tests draw the same numbers in every CI run. Runs by hand draw new ones.
