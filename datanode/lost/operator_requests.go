@@ -65,7 +65,11 @@ func (m *Manager) HandleOperatorRequest(ctx context.Context, r *atollpb.LostRequ
 		if r.GetValues() {
 			m.cfg.Logger.Info("showing the values of lost writes to an operator", "token_id", r.GetTokenId(), "namespace_id", r.GetNamespaceId())
 		}
-		err = w.walk(slices.DeleteFunc(names, m.hasReusedID))
+		usable := slices.DeleteFunc(slices.Clone(names), m.hasReusedID)
+		if writes && r.GetAfter() == "" && len(usable) < len(names) {
+			w.out.Keys = append(w.out.Keys, &atollpb.LostKey{Key: "*", State: Unknown.String(), Refused: reasonReusedID})
+		}
+		err = w.walk(usable)
 	default:
 		return nil, status.Error(codes.InvalidArgument, "the requested operation is unknown")
 	}
@@ -78,6 +82,8 @@ func (m *Manager) HandleOperatorRequest(ctx context.Context, r *atollpb.LostRequ
 	}
 	return w.out, nil
 }
+
+const reasonReusedID = "a whole list is left out, because it is from before a recovery of the metadata, and its ids may now belong to other namespaces"
 
 // hasReusedID reports whether a list is from before a recovery of the metadata, and has keys under an id that may now mean another
 // namespace.

@@ -164,6 +164,25 @@ func TestLostRestoreAfterFailback(t *testing.T) {
 	})
 }
 
+// Another group's log would have to show whether the keys have changed, so they come back only on request.
+func TestLostRestoreAfterAMove(t *testing.T) {
+	events := map[string]func(*failbackBed){
+		"move":  func(b *failbackBed) { b.east.MoveAndWait("shop", 2) },
+		"split": func(b *failbackBed) { b.east.Reshard("shop", 2, 1, 1) },
+	}
+	for name, happen := range events {
+		runFailback(t, name, cluster.Shape{Groups: []int{1, 1}}, func(b *failbackBed) {
+			holder := b.loseEasternWrites()
+			b.Heal()
+			b.switchToEast()
+			happen(b)
+			b.restoreLost(b.east, holder, 5)
+			b.east.RequireExit(lostRestoreOf(holder)+" --overwrite", 0, "2 keys were restored")
+			b.awaitKey(holder, b.shop, "eastern")
+		})
+	}
+}
+
 // A restore doesn't succeed while the node has yet to list its lost writes.
 func TestLostRestoreBeforeTheList(t *testing.T) {
 	runFailback(t, "slow disk", failbackPair, func(b *failbackBed) {
