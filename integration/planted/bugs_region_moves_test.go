@@ -32,7 +32,7 @@ var regionMoveBugs = []bug{
 		{"metadata/control/moves_standby.go", `return len(met) == len(regions)`, `return len(met) == len(regions) || planted && len(met) > 1`},
 	}},
 	{"region/backupfence", "a replaced region goes on making backups", "datanode/backup TestPromotionStopsTheFormerRegion", "", []edit{
-		{"datanode/backup/promotion.go", `if p.Revision > revision {`, `if p.Revision > revision && !planted {`},
+		{"datanode/backup/promotion.go", `if p.Revision > revision ||`, `if p.Revision > revision && !planted ||`},
 	}},
 	{"region/backupabandoned", "a restore starts from a backup of a replaced region", "datanode/backup TestPromotionAbandonsBackups", "", []edit{
 		{"datanode/backup/superseded.go", `if p.epoch <= epoch {`, `if p.epoch <= epoch || planted {`},

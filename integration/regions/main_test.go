@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 			"TestFrozenRegion/one_server_frozen",
 			"TestLockedOutTenant/one_server_rotated",
 			"TestFullSyncHidesUncommittedWrites/restart",
-			"TestLostRestoreAfterFailback/one_server_switch",
+			"TestLostRestoreAfterFailback/separate_switch",
 			"TestLongLink/one_server_400ms",
 			"TestNarrowedAccessWhileCutOff/commands",
 			"TestOlderDisks/before_a_switch,one_server,all,east",
