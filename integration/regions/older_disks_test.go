@@ -191,6 +191,17 @@ func TestTwoStandbys(t *testing.T) {
 			b.requireNewest(region)
 		})
 	}
+	simulateOlderDisks(t, "recovery of servers", layouts["one server"], func(b *olderDisksBed) {
+		b.makeTwoStandbys(b.West.All())
+		b.run(b.West.Metas[0], "meta recover", 5, "group 1 continues with a standby's data")
+		b.requireWrites(b.West, 0, "newest")
+	})
+	simulateOlderDisks(t, "long link", layouts["small"], func(b *olderDisksBed) {
+		b.Delay(400 * time.Millisecond)
+		b.makeTwoStandbys(b.West.All())
+		b.run(b.East.Metas[0], awaitAdvice(b.East.Metas[0], "metadata_outdated"), 5)
+		b.requireWrites(b.West, 0, "newest")
+	})
 	simulateOlderDisks(t, "each region has a newer group", cluster.Shape{Groups: []int{1, 1}}, func(b *olderDisksBed) {
 		b.copyDisks(slices.Concat(b.West.Metas, b.West.Groups[0]))
 		mustSwitch(b.Metas[0], "west")

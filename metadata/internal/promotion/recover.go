@@ -94,7 +94,7 @@ func (s *survey) describeRecovery(out adminapi.RegionPromotion, dryRun bool) *at
 // hasInSyncLog reports whether no node has more of a group's log than its in-sync set.
 func (s *survey) hasInSyncLog(id uint32) bool {
 	g := s.view.Groups[slices.IndexFunc(s.view.Groups, func(g *atollpb.Group) bool { return g.Id == id })]
-	members := membersOf(g, s.nodes)
+	members := membersOf(g, s.dataNodes())
 	return slices.ContainsFunc(members, func(n *node) bool {
 		isLonger := func(other *node) bool { return other.hasLongerLog(n) }
 		return slices.Contains(g.InSync, n.id) && !slices.ContainsFunc(members, isLonger)
