@@ -52,10 +52,15 @@ func TestRegions(t *testing.T) {
 }
 
 func newRegionsBed(t *testing.T) *regionsBed {
+	return newRegionsBedWith(t, cluster.Shape{Groups: []int{2, 2}, Metas: 3}, 80*time.Millisecond)
+}
+
+// newRegionsBedWith starts the east of another shape, whose Prepare runs after a node has got its host.
+func newRegionsBedWith(t *testing.T, shape cluster.Shape, roundTrip time.Duration) *regionsBed {
 	createBridge(t)
 	hosts := map[string]*host{"east": newHost(t, 1), "west": newHost(t, 2)}
-	b := &regionsBed{bed: bed{t: t}, link: newDistantLink(t, hosts["east"], hosts["west"], 80*time.Millisecond)}
-	b.shape = cluster.Shape{Groups: []int{2, 2}, Metas: 3, Prepare: func(p *cluster.Process) {
+	b := &regionsBed{bed: bed{t: t}, link: newDistantLink(t, hosts["east"], hosts["west"], roundTrip), shape: shape}
+	b.shape.Prepare = func(p *cluster.Process) {
 		const loopback = "127.0.0.1"
 		h := hosts[cluster.FlagValue(p.Args, "--region")]
 		p.SetFlag("--join", strings.ReplaceAll(cluster.FlagValue(p.Args, "--join"), loopback, hosts["east"].ip))
@@ -69,7 +74,10 @@ func newRegionsBed(t *testing.T) *regionsBed {
 		p.Args = append(p.Args, "--allow-plaintext")
 		p.Launch = h.launch
 		b.data = append(b.data, &node{Process: p, id: cluster.FlagValue(p.Args, "--node-id")})
-	}}
+		if shape.Prepare != nil {
+			shape.Prepare(p)
+		}
+	}
 	b.Regions = cluster.StartEast(t, b.shape)
 	return b
 }

@@ -85,6 +85,14 @@ func TestPartlyFrozenRegion(t *testing.T) {
 		}
 		b.run(b.Metas[0], "status --check --ignore metadata_node_down", 0)
 	})
+	simulatePromotion(t, "one follower is asked", promotionLarge, func(b *promotionBed) {
+		b.awaitOutput(b.Metas[0], "meta transfer meta-2", "")
+		for _, p := range b.Metas[1:] {
+			b.West.Metas[0].LinkTo(p).Set(machinetest.Hangs)
+		}
+		defer freeze("frozen", b.Metas[1])()
+		b.run(b.West.Metas[0], promoteCommand, 1, "region east still answers")
+	})
 	simulatePromotion(t, "slow disks", promotionSmall, func(b *promotionBed) {
 		b.Metas[0].Computer.Disk.Syncs.Set(machinetest.Slow)
 		b.run(b.West.Metas[0], promoteCommand, 1, "region east still answers")

@@ -3,6 +3,7 @@ package regions
 import (
 	"flag"
 	"fmt"
+	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -30,7 +31,10 @@ func TestLongLink(t *testing.T) {
 	if *roundTripFlag > 0 {
 		roundTrips = []time.Duration{*roundTripFlag}
 	}
-	for layout, shape := range layouts {
+	shapes := maps.Clone(layouts)
+	// The manual's first server has shorter timeouts, because it expects to stay alone.
+	shapes["first server"] = cluster.Shape{Groups: []int{1}, Servers: true, Prepare: (*cluster.Process).Undeclare}
+	for layout, shape := range shapes {
 		for _, roundTrip := range roundTrips {
 			t.Run(fmt.Sprint(layout, " ", roundTrip), func(t *testing.T) {
 				simulation.Run(t, func(t *testing.T) { drillOverLongLink(t, shape, roundTrip) })
@@ -48,6 +52,9 @@ func drillOverLongLink(t *testing.T, shape cluster.Shape, roundTrip time.Duratio
 	b.createTenants()
 	east, west := b.East.Metas[0], b.West.Metas[0]
 	west.AwaitOutput("", strings.Fields(checkStatus)...)
+	for group := range b.Groups {
+		b.requireWrites(b.West, group, "first") // The standby hands these sessions off.
+	}
 
 	switchBed{regions, t}.switchThereAndBack()
 	for _, line := range []string{"failed to contact quorum", "Election timeout reached", "the switchover was aborted"} {
@@ -91,4 +98,21 @@ func (b switchBed) switchThereAndBack() {
 	for _, stop := range stops {
 		b.t.Logf("a writer's longest pause: %v", stop())
 	}
+}
+
+// The link breaks while each region has one vote.
+func TestDistantLeaseEnds(t *testing.T) {
+	simulatePromotion(t, "cut", layouts["one server"], func(b *promotionBed) {
+		cut := make(chan struct{})
+		b.at(switchMoments["transfer"], func() {
+			b.Cut()
+			close(cut)
+		})
+		b.run(b.Metas[0], "region switch west --no-wait", 0)
+		<-cut
+		time.Sleep(4 * time.Second)
+		if b.countLines(b.East.Metas, "failed to contact quorum") == 0 {
+			b.T.Error("the leader hasn't stepped down")
+		}
+	})
 }

@@ -30,7 +30,7 @@ func TestMain(m *testing.M) {
 			"TestLockedOutTenant/one_server_rotated",
 			"TestFullSyncHidesUncommittedWrites/restart",
 			"TestLostRestoreAfterFailback/separate_switch",
-			"TestLongLink/one_server_400ms",
+			"TestLongLink/first_server_400ms",
 			"TestNarrowedAccessWhileCutOff/commands",
 			"TestOlderDisks/before_a_switch,one_server,all,east",
 			"TestPromotion/separate_cut",

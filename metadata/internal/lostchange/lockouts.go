@@ -26,7 +26,9 @@ func (p *plan) describeLockouts() {
 		}
 	}
 	namespaces := branchdiff.ByID(p.all.Winner.Namespaces, (*atollpb.Namespace).GetId)
-	isShared := func(token *atollpb.Token) bool { return token.NamespaceId <= p.all.Fork && isActive(namespaces[token.NamespaceId]) }
+	isShared := func(token *atollpb.Token) bool {
+		return token.NamespaceId <= p.all.Fork && isActive(namespaces[token.NamespaceId])
+	}
 	var lines []string
 	describe := func(token *atollpb.Token) {
 		hasOther[token.NamespaceId] = true

@@ -1,0 +1,16 @@
+package cluster
+
+import "slices"
+
+// Undeclare makes a node of a Declared cluster with one metadata node start as in the manual. The first node then founds the cluster
+// without peers, and the others join with invitations.
+func (p *Process) Undeclare() {
+	flags := []string{"--cluster-secret", "--bootstrap-expect"}
+	if FlagValue(p.Args, "--node-id") == "meta-1" {
+		flags = append(flags, "--join")
+	}
+	for _, flag := range flags {
+		i := slices.Index(p.Args, flag)
+		p.Args = slices.Delete(p.Args, i, i+2)
+	}
+}
