@@ -27,6 +27,7 @@ func TestServerLifecycle(t *testing.T) {
 	if err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("the admin token's file: %v, %v", info, err)
 	}
+	s.WaitLog("atoll runs")
 	if log := s.Log(); !strings.Contains(log, filepath.Join(s.Dir, "admin-token")) || strings.Contains(log, s.AdminToken()) {
 		t.Errorf("the log names the token's file, and never the token:\n%s", log)
 	}

@@ -90,7 +90,11 @@ func TestLogReader(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			journals := map[*cluster.Process]*journal{}
-			c := cluster.Start(t, cluster.Shape{Groups: []int{2}, Prepare: func(p *cluster.Process) { journals[p] = newJournal(t, p) }})
+			c := cluster.Start(t, cluster.Shape{Groups: []int{2}, Prepare: func(p *cluster.Process) {
+				journals[p] = newJournal(t, p)
+				p.Env = append(p.Env, "GRPC_GO_LOG_SEVERITY_LEVEL=info") // gRPC has a logger of its own.
+			}})
+			c.Metas[0].WaitLog("part=grpc")
 			token := c.Metas[0].CreateReplicated("shop")
 			primary := c.Groups[0].Nodes[c.Groups[0].AwaitInSync()]
 			for _, j := range journals {
