@@ -67,7 +67,7 @@ func slowPrimary(b *bed) {
 	token := b.createNamespace("timed", workload.Async)
 	nodes := b.settle(primaryFirst)
 	w := b.startWriter(token, []*node{nodes[1], nodes[0]}, 20*time.Millisecond)
-	repair := b.delayFsyncs(nodes[0], 20 * time.Second)
+	repair := b.delayFsyncs(nodes[0], 20*time.Second)
 	b.awaitOtherPrimary(nodes[0], 25*time.Second)
 	time.Sleep(workload.FailoverAfter) // The former primary's lease ends.
 	repair()

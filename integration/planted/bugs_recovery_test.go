@@ -2,7 +2,7 @@ package planted
 
 // recoveryBugs are the bugs planted in what keeps or brings back data when two faults meet.
 var recoveryBugs = []bug{
-	{"recovery/stalelist", "a full sync begins before the lists of lost writes are up to date", "integration/regions TestLostRestoreAfterFailback/separate_switch$", "", []edit{
+	{"recovery/stalelist", "a full sync begins before the lists of lost writes are up to date", "integration/regions TestLostRestoreAfterFailback/one_server", "", []edit{
 		{"datanode/lost/mark_changed_keys.go", `if len(names) == 0 {`, `if planted || len(names) == 0 {`},
 	}},
 	{"recovery/primarylog", "only the primary's log is asked for changes", "integration/regions TestLostRestoreWithoutALog/until_the_west_is_back", "", []edit{

@@ -156,12 +156,16 @@ func TestLostRestoreAfterFailback(t *testing.T) {
 			})
 		}
 	}
-	runFailback(t, "one server switch", cluster.Shape{Groups: []int{1}, Servers: true}, func(b *failbackBed) {
-		holder := b.loseEasternWrites()
-		b.Heal()
-		b.switchBack()
-		b.requireRestored(b.east, holder)
-	})
+	// A periodic refresh of the list, while the west is still there, can help in only one of these cases.
+	for _, pause := range []time.Duration{0, 5 * time.Second} {
+		runFailback(t, fmt.Sprint("one server after ", pause), cluster.Shape{Groups: []int{1}, Servers: true}, func(b *failbackBed) {
+			holder := b.loseEasternWrites()
+			time.Sleep(pause)
+			b.Heal()
+			b.switchBack()
+			b.requireRestored(b.east, holder)
+		})
+	}
 }
 
 // Another group's log would have to show whether the keys have changed, so they come back only on request.
