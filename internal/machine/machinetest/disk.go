@@ -1,6 +1,7 @@
 package machinetest
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"os"
@@ -12,7 +13,7 @@ import (
 )
 
 const (
-	// syncTime is the duration of an fsync on a healthy disk. Other operations take no time.
+	// syncTime is the default duration of an fsync on a healthy disk. Other operations take no time.
 	syncTime = time.Millisecond
 
 	// errorTime is the duration of an operation that fails. Pebble retries a failed flush at once, which would otherwise stop the clock.
@@ -29,6 +30,13 @@ const (
 type Disk struct {
 	// A part that fails returns EIO. Writes and fsyncs are refused with EROFS, and reads with EACCES.
 	Reads, Writes, Syncs Part
+
+	// SyncTime replaces syncTime if it is not 0. Set it before the first process starts.
+	SyncTime time.Duration
+
+	// OnWrite sees each write to a machine.File, if it is not nil. Set it before the first process starts. It may return a function,
+	// which is called when an fsync or a power cut has decided how many of the bytes are durable. Neither may use the disk.
+	OnWrite func(name string, data []byte) (settled func(durableBytes int))
 
 	usedBytes atomic.Uint64
 	cache     pageCache
@@ -69,7 +77,7 @@ func (d *Disk) admit(kind machine.AccessKind) error {
 		return syscall.ENOSPC
 	}
 	if kind&machine.Syncs != 0 {
-		time.Sleep(syncTime)
+		time.Sleep(cmp.Or(d.SyncTime, syncTime))
 	}
 	return nil
 }

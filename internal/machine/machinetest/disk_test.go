@@ -79,6 +79,8 @@ func TestDiskFaults(t *testing.T) {
 				r.takes(time.Minute, func() { r.must(c.use()) })
 				c.part.Set(Slow)
 				r.takes(slowDiskDelay, func() { r.must(c.use()) })
+				c.part.Set(Crawls)
+				r.takes(crawlDelay, func() { r.must(c.use()) })
 				c.part.Set(Refuses)
 				r.fails(c.use(), c.refusal)
 				c.part.Set(Fails)
@@ -127,6 +129,24 @@ func TestFilesAfterACrash(t *testing.T) {
 			}
 			equal(r, len(seen), 2)
 			equal(r, seen["olde"] && seen["older"], true)
+		},
+		"OnWrite learns what is durable": func(r *rig) {
+			var durable string
+			r.computer.Disk.OnWrite = func(_ string, data []byte) func(int) {
+				text := string(data)
+				return func(durableBytes int) { durable += text[:durableBytes] }
+			}
+			for seed := range uint64(20) {
+				durable = ""
+				f, name := r.create(os.O_RDWR)
+				r.write(f, "e")
+				r.must(f.Sync())
+				r.write(f, "st")
+				equal(r, durable, "olde")
+				r.cutPower(seed)
+				r.startServer()
+				equal(r, durable, r.contents(name))
+			}
 		},
 		"a power cut keeps a prefix of the unsynced writes": func(r *rig) {
 			seen := map[string]bool{}

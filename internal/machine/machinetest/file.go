@@ -50,7 +50,7 @@ func (f *file) Write(b []byte) (int, error) {
 		if err != nil {
 			return 0, err
 		}
-		return f.cache().write(f.real, b, end-int64(len(b)))
+		return f.write(b, end-int64(len(b)))
 	})
 }
 
@@ -59,7 +59,15 @@ func (f *file) WriteAt(b []byte, offset int64) (int, error) {
 	if info, err := f.real.Stat(); err == nil && offset+int64(len(b)) > info.Size() {
 		kind |= machine.Allocates
 	}
-	return accessForResult(f, kind, func() (int, error) { return f.cache().write(f.real, b, offset) })
+	return accessForResult(f, kind, func() (int, error) { return f.write(b, offset) })
+}
+
+func (f *file) write(b []byte, offset int64) (int, error) {
+	var settled func(durableBytes int)
+	if onWrite := f.process.computer.Disk.OnWrite; onWrite != nil {
+		settled = onWrite(f.real.Name(), b)
+	}
+	return f.cache().write(f.real, b, offset, settled)
 }
 
 func (f *file) Seek(offset int64, whence int) (int64, error) {

@@ -34,6 +34,20 @@ type unsyncedWrite struct {
 	offset, length int64
 	oldSize        int64
 	oldBytes       []byte // What was at offset. It is shorter than length if the write extended the file.
+
+	settled func(durableBytes int) // See Disk.OnWrite. It may be nil.
+}
+
+func (w unsyncedWrite) settle(durableBytes int64) {
+	if w.settled != nil {
+		w.settled(int(durableBytes))
+	}
+}
+
+func settleAsDurable(writes []unsyncedWrite) {
+	for _, w := range writes {
+		w.settle(w.length)
+	}
 }
 
 func inodeAndSize(f *os.File) (inode uint64, size int64, err error) {
@@ -44,14 +58,14 @@ func inodeAndSize(f *os.File) (inode uint64, size int64, err error) {
 	return info.Sys().(*syscall.Stat_t).Ino, info.Size(), nil
 }
 
-func (c *pageCache) write(f *os.File, b []byte, offset int64) (int, error) {
+func (c *pageCache) write(f *os.File, b []byte, offset int64, settled func(durableBytes int)) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	inode, size, err := inodeAndSize(f)
 	if err != nil || len(b) == 0 {
 		return 0, err
 	}
-	w := unsyncedWrite{sequence: c.lastSequence.Add(1), offset: offset, length: int64(len(b)), oldSize: size}
+	w := unsyncedWrite{sequence: c.lastSequence.Add(1), offset: offset, length: int64(len(b)), oldSize: size, settled: settled}
 	w.oldBytes = make([]byte, max(0, min(w.length, size-offset)))
 	if _, err := f.ReadAt(w.oldBytes, offset); err != nil {
 		return 0, err
@@ -91,16 +105,22 @@ func (c *pageCache) syncThrough(f *os.File, sequence uint64) error {
 	if err != nil || dirty == nil {
 		return err
 	}
-	dirty.writes = slices.DeleteFunc(dirty.writes, func(w unsyncedWrite) bool { return w.sequence <= sequence })
-	if len(dirty.writes) > 0 {
+	later := slices.IndexFunc(dirty.writes, func(w unsyncedWrite) bool { return w.sequence > sequence })
+	if later >= 0 {
+		settleAsDurable(dirty.writes[:later])
+		dirty.writes = slices.Delete(dirty.writes, 0, later)
 		return nil
 	}
+	settleAsDurable(dirty.writes)
 	delete(c.dirty, inode)
 	return dirty.file.Close()
 }
 
 func (c *pageCache) syncAll() error {
-	return c.drain(func(*dirtyFile) error { return nil })
+	return c.drain(func(dirty *dirtyFile) error {
+		settleAsDurable(dirty.writes)
+		return nil
+	})
 }
 
 // lose cuts each file's unsynced writes off at a random byte. Half of the files lose all of them.
@@ -112,6 +132,7 @@ func (c *pageCache) lose(random *rand.Rand) error {
 			torn = random.IntN(len(dirty.writes))
 			keptBytes = random.Int64N(dirty.writes[torn].length + 1)
 		}
+		settleAsDurable(dirty.writes[:torn])
 		var err error
 		for _, w := range slices.Backward(dirty.writes[torn+1:]) {
 			err = errors.Join(err, w.undo(dirty.file, 0))
@@ -135,6 +156,7 @@ func (c *pageCache) drain(f func(*dirtyFile) error) error {
 
 // undo takes back all of the write but its first keptBytes.
 func (w unsyncedWrite) undo(f *os.File, keptBytes int64) error {
+	w.settle(keptBytes)
 	if keptBytes < int64(len(w.oldBytes)) {
 		if _, err := f.WriteAt(w.oldBytes[keptBytes:], w.offset+keptBytes); err != nil {
 			return err

@@ -15,7 +15,11 @@ const (
 	Refuses
 	Hangs // Operations wait until the manner changes, and then go on.
 	Slow
+	Crawls // Each operation takes crawlDelay, or ends when the manner changes. A link can't crawl.
 )
+
+// crawlDelay is longer than the time in which a node notices a stalled disk.
+const crawlDelay = 20 * time.Second
 
 // Part is something that can be broken: a computer's processor or log output, one function of its disk, or a link.
 // The zero value works.
@@ -69,16 +73,22 @@ func (p *Part) state() (Manner, <-chan struct{}) {
 	return p.manner, p.changed
 }
 
-// await blocks while the part hangs, and for slowDelay if it is slow. It returns the manner in which the operation then happens.
-// It gives up when canceled is closed.
+// await blocks while the part hangs or crawls, and for slowDelay if it is slow. It returns the manner in which the operation then
+// happens. It gives up when canceled is closed.
 func (p *Part) await(slowDelay time.Duration, canceled <-chan struct{}) Manner {
 	if p.current() == Slow {
 		time.Sleep(slowDelay)
 	}
 	manner, changed := p.state()
-	for manner == Hangs {
+	for manner == Hangs || manner == Crawls {
+		var done <-chan time.Time
+		if manner == Crawls {
+			done = time.After(crawlDelay)
+		}
 		select {
 		case <-changed:
+		case <-done:
+			return manner
 		case <-canceled:
 			return manner
 		}
