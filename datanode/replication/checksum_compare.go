@@ -43,6 +43,7 @@ const DiffersMessage = "this replica's data differs from the primary's at the sa
 
 // comparison is the primary's request and result for one key range.
 type comparison struct {
+	store   *store.Store // The index of the request refers to its log.
 	request *atollpb.Comparison
 	done    chan struct{} // Closed once result is set. result stays nil if the rows couldn't be read.
 	result  *atollpb.Compared
@@ -131,7 +132,7 @@ func (c *comparer) startComparison(ctx context.Context, s *store.Store) (*store.
 		id := c.m.source.comparisons.Add(1)
 		var now *comparison
 		snapshot, err := s.NewChecksumSnapshot(c.namespace, func(index uint64) bool {
-			now = &comparison{done: make(chan struct{}), began: time.Now(), request: &atollpb.Comparison{
+			now = &comparison{store: s, done: make(chan struct{}), began: time.Now(), request: &atollpb.Comparison{
 				Index: index, From: c.from, Rows: max(1, c.size/comparedRow), Bytes: c.size, NamespaceId: c.namespace, Id: id,
 			}}
 			c.m.source.comparing.Store(now) // Publish first, so that a sender that reads a later entry sees the request.
@@ -171,6 +172,9 @@ func (f *sender) sendComparison(m *Member) error {
 	at := c.request.GetIndex()
 	switch {
 	case f.comparison == c:
+	case c.store != f.store: // It is from before a full sync, and this log has other entries at its index.
+		f.follower.compared.Store(c)
+		return nil
 	case at > f.next-1: // The stream has not reached the request's index yet.
 		return nil
 	case at < f.next-1: // The stream began after the request's index.

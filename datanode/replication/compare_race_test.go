@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
@@ -118,6 +119,25 @@ func TestWithdrawnComparison(t *testing.T) {
 		})
 		if what := b.member.Divergence(); what != "" {
 			t.Errorf("equal copies: %s", what)
+		}
+	})
+}
+
+// A former primary keeps its last comparison through a full sync. When it leads again, the new log reaches that index with other entries.
+func TestComparisonOfAReplacedStore(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		_, a, b := newLegacyPair(t)
+		eventually(t, "the replica", func() bool { return b.equal(a) })
+		stale := &comparison{
+			store: &store.Store{}, done: make(chan struct{}), began: time.Now(), result: &atollpb.Compared{Id: 1, Sum: 1, Rows: 1},
+			request: &atollpb.Comparison{Id: 1, Index: a.member.Store().Applied().Index + 1, Rows: 1, Bytes: 1},
+		}
+		close(stale.done)
+		a.member.source.comparing.Store(stale)
+		a.put(100, 101)
+		eventually(t, "the comparison to be passed", a.allCompared)
+		if stale.sent.Load() {
+			t.Error("the replica was asked to compare its rows with those of another log")
 		}
 	})
 }
