@@ -55,6 +55,7 @@ type PointInTime struct {
 	targetMS int64        // The target time, in Unix milliseconds.
 	read     LogReader    // Reads the log that continues the save.
 	end      *logEnd      // The end of the node's own log. If nil, Open sets it.
+	passed   bool         // The node is a replica that has applied an entry after the target time.
 	store    *store.Store // Nil until Open.
 
 	reachedMS int64 // The time of the last entry that Open has replayed, in Unix milliseconds.

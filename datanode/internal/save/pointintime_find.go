@@ -31,6 +31,7 @@ func (m *Manager) FindPointInTime(ctx context.Context, at time.Time) (*PointInTi
 	}
 	if s.Role() != store.Primary { // A replica may lag.
 		p.end = unknownLogEnd()
+		p.passed = hasAppliedAfter(s, p.targetMS)
 	}
 	if at.After(m.cfg.Now()) {
 		return nil, fmt.Errorf("%w: it is in the future", ErrNotRestorable)
@@ -68,6 +69,16 @@ func (m *Manager) FindPointInTime(ctx context.Context, at time.Time) (*PointInTi
 		}
 	}
 	return nil, errors.Join(fmt.Errorf("%w: this node has no scheduled save yet from which its log can be replayed to that time", ErrNotRestorable), p.Close())
+}
+
+// hasAppliedAfter reports whether a store's last applied entry is known to be later than a time.
+func hasAppliedAfter(s *store.Store, ms int64) bool {
+	r, err := s.Log().NewReader(s.Applied().Index)
+	if err != nil { // The log begins after a full sync's last entry.
+		return false
+	}
+	body, err := r.Next()
+	return err == nil && replog.BodyTimeMS(body) > ms
 }
 
 // checkFollowsGroup fails unless the node has applied the start of its group's present epoch. Until then, even its current log may have
@@ -158,7 +169,7 @@ func (p *PointInTime) useCandidate(ctx context.Context, c *candidate, all []cand
 		return p.useReplacedLog(ctx, c.generation, all)
 	}
 	if *p.end == *unknownLogEnd() { // A later epoch shows that the log passes the target time, without reading it.
-		return starts[len(starts)-1].TimeMS > p.targetMS, nil
+		return p.passed || starts[len(starts)-1].TimeMS > p.targetMS, nil
 	}
 	return true, nil
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -338,4 +339,32 @@ func compareStates(t *testing.T, at int64, got, want modelState) {
 		}
 	}
 	t.FailNow()
+}
+
+// A replica may lag, so it offers a point in time only if it has applied a later entry. That entry may be of the same epoch.
+func TestPointInTimeOnAReplica(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		k, a := newScheduledFixture(t, vfs.NewMem())
+		k.InstallNextView(&atollpb.Group{Id: 1, HistoryId: "h", Epoch: 1})
+		must(t, a.stepUntilIdle())
+		k.Fill(0, 10)
+		want := k.Store.Applied().Index
+		time.Sleep(time.Second)
+		between := k.Now()
+		time.Sleep(time.Second)
+		k.Fill(10, 20)
+		time.Sleep(time.Second)
+		k.Store.StopWrites(store.Replica)
+		if _, err := k.m.FindPointInTime(t.Context(), k.Now()); !errors.Is(err, ErrNotRestorable) {
+			t.Errorf("after the last entry: %v", err)
+		}
+		p, err := k.m.FindPointInTime(t.Context(), between)
+		must(t, err)
+		s, err := p.Open(t.Context(), 0, func(uint64) {})
+		must(t, err)
+		if got := s.Applied().Index; got != want {
+			t.Errorf("the restore ends at entry %d, want %d", got, want)
+		}
+		must(t, p.Close())
+	})
 }

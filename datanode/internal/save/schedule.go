@@ -247,7 +247,9 @@ func (a *scheduler) startSave(s *store.Store, now time.Time) error {
 	}
 	making, err := a.m.beginPreemptible(s, dir)
 	if err != nil {
-		a.notBefore = now.Add(scheduleRetry)
+		if !errors.Is(err, errNotServing) { // After a full sync, the time until the first save can't be restored from this node.
+			a.notBefore = now.Add(scheduleRetry)
+		}
 		return errors.Join(ignorePreempted(err), a.prune(a.m.cfg.ScheduleRetain))
 	}
 	a.running, a.early = making, false

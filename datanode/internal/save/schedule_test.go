@@ -390,3 +390,17 @@ func TestScheduledSavesAfterTheClockIsCorrected(t *testing.T) {
 		}
 	})
 }
+
+// Until its first save, a node can restore nothing that follows a full sync. So it doesn't wait long once it serves.
+func TestFirstSaveFollowsAtOnce(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		k, a := newScheduledFixture(t, vfs.NewMem())
+		k.blocked = true
+		must(t, a.stepUntilIdle())
+		k.blocked = false
+		must(t, a.stepUntilIdle())
+		if saves := countSaves(k.scheduledSaves(k.FS)); saves != 1 {
+			t.Errorf("the node has %d saves", saves)
+		}
+	})
+}

@@ -100,11 +100,11 @@ func ReadString(s *store.Store, e store.Edit, _ int) (store.Type, []byte, int64,
 }
 
 // InstallNextView installs a view of the next revision.
-func (k *Node) InstallNextView() {
+func (k *Node) InstallNextView(groups ...*atollpb.Group) {
 	k.T.Helper()
 	var a tenant.Assembler
 	c, err := a.Add(&atollpb.ViewFrame{
-		Full: true, Last: true, Revision: k.revision.Add(1),
+		Full: true, Last: true, Revision: k.revision.Add(1), Groups: groups,
 		Cluster:    &atollpb.ClusterInfo{ClusterId: "c", MetadataHistoryId: "m", TokenKey: make([]byte, 32), DefaultNamespaceId: 1},
 		Namespaces: []*atollpb.Namespace{{Id: 1, Name: "__namespace", State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE}},
 	})
