@@ -12,12 +12,15 @@ import (
 
 	"github.com/atolldb/atoll/metadata/internal/history"
 	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 const (
 	// archiveFormat is the format version from which the usage history is stored and exchanged.
 	archiveFormat = 5
+	// promotionMarkFormat is the format version from which it has the promotions of regions.
+	promotionMarkFormat = 6
 	// fetchDelay is the time from the end of a step until a node asks its peers for it. The leader records the step meanwhile.
 	fetchDelay = 2 * time.Second
 	// fetchWait bounds the fetches of one step, and fetchBytesMax each of their responses.
@@ -115,6 +118,9 @@ func (c *Controller) collectMarks(state *raftfsm.State) {
 	batch := &atollpb.UsageBatch{}
 	for record := range state.Audit(c.archive.audited.Load()) {
 		batch.Marks = append(batch.Marks, history.MarksIn(record)...)
+	}
+	if state.Format() < promotionMarkFormat {
+		batch.Marks = slices.DeleteFunc(batch.Marks, func(m *atollpb.UsageMark) bool { return m.Kind == adminapi.MarkPromotion })
 	}
 	c.archive.Merge(time.Now(), batch)
 	c.archive.audited.Store(state.Revision())
