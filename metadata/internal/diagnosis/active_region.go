@@ -68,17 +68,11 @@ func (f *finder) checkGroupDisks(g *atollpb.Group) {
 	if !ok || !isStalled(g.Primary) {
 		return
 	}
-	successor := ""
-	for _, n := range record.Nodes {
-		switch {
-		case isStalled(n.Node) || f.isDown(n.Node):
-		case !n.Standby:
-			return
-		case successor == "" || f.reports[n.Node].GetWritten().GetIndex() > f.reports[successor].GetWritten().GetIndex():
-			successor = n.Node
-		}
+	couldTakeOver := func(n group.Node) bool { return !n.Standby && !isStalled(n.Node) && !f.isDown(n.Node) }
+	if slices.ContainsFunc(record.Nodes, couldTakeOver) {
+		return
 	}
-	if successor != "" {
+	if successor := f.newestNode(g, record); successor != "" {
 		f.addProblem(diskStalled, fmt.Sprint("group ", g.Id), "takes no writes, because none of its nodes in the active region has a working disk",
 			fmt.Sprintf("check their volumes: the group recovers by itself with them. If those disks are lost, run atoll group promote %d %s --accept-loss --insist, "+
 				"which continues on that standby without the writes that have not reached it", g.Id, successor))

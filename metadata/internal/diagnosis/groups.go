@@ -83,11 +83,8 @@ func (f *finder) checkPrimary(subject string, g *atollpb.Group) bool {
 				"The other side's data is kept in a save", g.Id, g.Record.Witness, g.Primary))
 	case f.Groups[g.Id].GetForcible() == g.Primary && f.State.Format() < rpc.FormatOlderDisks: // The primary can't be promoted yet.
 		f.addProblem(noPrimary, subject, "has no primary that answers: "+f.Groups[g.Id].Stuck, "start these nodes; to continue without them, remove them with atoll node remove")
-	case f.Groups[g.Id].GetForcible() != "":
-		f.addProblem(noPrimary, subject, "has no primary that answers: "+f.Groups[g.Id].Stuck,
-			fmt.Sprintf("start these nodes; to continue without them, run atoll group promote %d %s --accept-loss --insist", g.Id, f.Groups[g.Id].Forcible))
-	case f.Groups[g.Id].GetStuck() != "":
-		f.addProblem(noPrimary, subject, "has no primary that answers: "+f.Groups[g.Id].Stuck, "start these nodes; if their disks are lost, run atoll group promote --accept-loss")
+	case f.Groups[g.Id].GetForcible() != "" || f.Groups[g.Id].GetStuck() != "":
+		f.addProblem(noPrimary, subject, "has no primary that answers: "+f.Groups[g.Id].Stuck, f.adviseStuckGroup(g, record))
 	case f.State.Node(g.Primary) == nil || f.isDown(g.Primary):
 		f.addProblem(noPrimary, subject, "its primary, node "+g.Primary+", is down or cut off", wait)
 	case !f.hasReported(g.Primary): // checkNode reports this case
