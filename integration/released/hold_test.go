@@ -23,7 +23,7 @@ func TestHoldOfARestoredServer(t *testing.T) {
 func holdRestoredServer(t *testing.T, r release) {
 	cluster.TolerateStalls(t)
 	dir := t.TempDir()
-	cluster.Must(t, unpack(r.file("save.tgz"), dir))
+	cluster.Must(t, cluster.Unpack(r.file("save.tgz"), dir))
 	p := cluster.NewProcess(t, "server", "--from", filepath.Join(dir, "save"), "--node-id", "only")
 	p.Env = []string{holdVariable}
 	p.Restart()
@@ -37,7 +37,7 @@ func holdRestoredServer(t *testing.T, r release) {
 // writeHeld makes the data directory of a server that was upgraded to the release under a hold, and then killed.
 func writeHeld(t *testing.T, r release, old, out string) {
 	dir := filepath.Join(out, "held")
-	cluster.Must(t, unpack(releaseOf(r.format-1).file("stopped.tgz"), dir))
+	cluster.Must(t, cluster.Unpack(releaseOf(r.format-1).file("stopped.tgz"), dir))
 	p := startHolding(t, old, dir)
 	mustDo(p, indexedNamespace, "HSET", "item:held", "colour", "red", "price", 7.5)
 	fillExpiringSeries(t, p)

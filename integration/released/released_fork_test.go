@@ -14,7 +14,7 @@ func TestRestoreAfterAReleasedFailback(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
 	dir := t.TempDir()
-	cluster.Must(t, unpack(releaseOf(5).file("regions.tgz"), dir))
+	cluster.Must(t, cluster.Unpack(releaseOf(5).file("regions.tgz"), dir))
 	east, west := startRegions(t, "", dir)
 	// Only the west has the log of that time. The primary asks it only in format version 6, and it answers only after it has applied
 	// the current epoch.

@@ -1,17 +1,12 @@
 package released
 
 import (
-	"archive/tar"
-	"bytes"
-	"compress/gzip"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -83,7 +78,7 @@ func checkReleasedData(t *testing.T, r release) {
 			}
 			t.Parallel()
 			dir := t.TempDir()
-			cluster.Must(t, unpack(r.file(form.name+".tgz"), dir))
+			cluster.Must(t, cluster.Unpack(r.file(form.name+".tgz"), dir))
 			want := strings.Split(strings.TrimSpace(cluster.ReadText(filepath.Join(dir, contentsFile))), "\n")
 			got := form.open(t, r, "", dir)
 			if len(want) < 10 {
@@ -415,36 +410,4 @@ func (r *keyReader) line(what, text string) {
 		text = fmt.Sprintf("%d bytes, SHA-256 %x", len(text), sha256.Sum256([]byte(text)))
 	}
 	r.lines = append(r.lines, fmt.Sprintf("%s %s %q", r.at, what, text))
-}
-
-// unpack writes the files of an archive into a directory.
-func unpack(name, dir string) error {
-	data, err := os.ReadFile(name)
-	if err != nil {
-		return err
-	}
-	z, err := gzip.NewReader(bytes.NewReader(data))
-	if err != nil {
-		return err
-	}
-	for r := tar.NewReader(z); ; {
-		h, err := r.Next()
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		path := filepath.Join(dir, filepath.FromSlash(h.Name))
-		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-			return err
-		}
-		content, err := io.ReadAll(r)
-		if err != nil {
-			return err
-		}
-		if err := os.WriteFile(path, content, 0o600); err != nil {
-			return err
-		}
-	}
 }

@@ -18,7 +18,7 @@ func TestScriptsDuringHold(t *testing.T) {
 	cluster.TolerateStalls(t)
 	const source, sha = "return 1", "e0e1f9fabfc9d4800c877a703b823ac0578ff8db"
 	dir := t.TempDir()
-	cluster.Must(t, unpack(releases[len(releases)-1].file("save.tgz"), dir))
+	cluster.Must(t, cluster.Unpack(releases[len(releases)-1].file("save.tgz"), dir))
 	p := cluster.NewProcess(t, "server", "--from", filepath.Join(dir, "save"), "--node-id", "only")
 	p.Env = []string{holdVariable}
 	p.Restart()
