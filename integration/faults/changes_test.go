@@ -4,7 +4,10 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/workload"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -12,16 +15,35 @@ import (
 type change struct {
 	name    string
 	steps   []step
-	request func(*episodeRun, context.Context, *adminapi.Client) error
+	request func(*episodeRun) error
+
+	needsBackups bool
 }
 
 var (
-	noChange     = change{name: "no change"}
-	switchover   = change{"switchover", []step{fenced, promoted}, (*episodeRun).switchOver}
-	leaderChange = change{"transfer of the metadata leadership", []step{elected}, (*episodeRun).transferLeadership}
-	move         = change{"move", moveSteps, (*episodeRun).move}
-	split        = change{"split", moveSteps, (*episodeRun).split}
+	noChange      = change{name: "no change"}
+	switchover    = change{name: "switchover", steps: []step{fenced, promoted}, request: viaAPI((*episodeRun).switchOver)}
+	leaderChange  = change{name: "transfer of the metadata leadership", steps: []step{elected}, request: viaAPI((*episodeRun).transferLeadership)}
+	move          = change{name: "move", steps: moveSteps, request: viaAPI((*episodeRun).move)}
+	split         = change{name: "split", steps: moveSteps, request: viaAPI((*episodeRun).split)}
+	regionSwitch  = change{name: "region switch", steps: switchSteps, request: (*episodeRun).switchRegion}
+	drill         = change{name: "drill", request: (*episodeRun).rehearsePromotion, needsBackups: true}
+	save          = change{name: "save", steps: []step{{"saved", []string{"made a save"}}}, request: (*episodeRun).save}
+	upgradeFinish = change{name: "end of the upgrade", request: (*episodeRun).finishUpgrade}
+	export        = change{name: "export", request: (*episodeRun).export}
+	restoreCopy   = change{name: "restore", steps: restoreSteps, request: (*episodeRun).restoreAmidFaults}
+	backup        = change{name: "backup", steps: backupSteps, request: (*episodeRun).backUp, needsBackups: true}
+
+	restoreSteps = []step{{"restoring", []string{"restore began"}}, {"restored", []string{"restore done"}}}
+	backupSteps  = []step{{"backing-up", []string{"a backup was asked for"}}, {"backed-up", []string{"made a backup"}}}
 )
+
+// viaAPI sends a request to whichever metadata node accepts it.
+func viaAPI(send func(*episodeRun, context.Context, *adminapi.Client) error) func(*episodeRun) error {
+	return func(r *episodeRun) error {
+		return r.bed.admin.Try(context.Background(), func(ctx context.Context, client *adminapi.Client) error { return send(r, ctx, client) })
+	}
+}
 
 func otherGroup(group uint32) uint32 { return 3 - group }
 
@@ -82,6 +104,50 @@ func (r *episodeRun) cancel(ctx context.Context, client *adminapi.Client) (err e
 		_, err = client.CancelReshard(ctx, r.tenant.String())
 	} else {
 		_, err = client.CancelMove(ctx, r.tenant.String(), adminapi.WithShard(r.shard().ID))
+	}
+	return err
+}
+
+func (r *episodeRun) switchRegion() error {
+	return r.bed.runCommand("region", "switch", r.bed.nodesOf(standbyRegion, 0, nil, nil)[0].region)
+}
+
+func (r *episodeRun) backUp() error { return r.bed.runCommand("backup", "run") }
+
+// save asks any node of the group, because each makes its own saves.
+func (r *episodeRun) save() error {
+	nodes := r.bed.nodesOf(wholeGroup, r.shard().Group, nil, nil)
+	ctx, cancel := context.WithTimeout(context.Background(), requestBound)
+	defer cancel()
+	_, err := pick(newRandom(r.seed), nodes).Do(ctx, cluster.DeclaredAdminToken, "SAVE")
+	return err
+}
+
+// rehearsePromotion promotes the standby in isolation, and then wipes it. No client uses it meanwhile, but it reaches the backups.
+func (r *episodeRun) rehearsePromotion() error {
+	b := r.bed
+	if err := r.pauseOperator(); err != nil {
+		return err
+	}
+	standbys := b.nodesOf(standbyRegion, 0, nil, nil)
+	b.load.SetEndpoints(allEndpoints(b.nodesOf(activeRegion, 0, nil, nil)))
+	defer b.load.SetEndpoints(allEndpoints(b.nodes))
+	time.Sleep(leadIn) // Requests that are under way end.
+	for _, n := range standbys {
+		n.isolated.Store(true)
+	}
+	b.regions.Cut()
+	time.Sleep(workload.FailoverAfter)
+	_, err := standbys[0].run("region", "promote", "--accept-loss")
+	time.Sleep(3 * archiveEvery)
+	var starts []func()
+	for _, n := range standbys {
+		starts = append(starts, n.holdDown(n.wipe))
+		n.isolated.Store(false)
+	}
+	b.regions.Heal()
+	for _, start := range starts {
+		start()
 	}
 	return err
 }

@@ -27,11 +27,11 @@ const (
 	agreementWait = 10 * time.Second
 )
 
-// blackouts cut the power of a whole group, which only durable writes survive.
-const blackouts pattern = "*,group|all,power"
-
 // rollbacks give a node the files that it had at the start of the episode.
 const rollbacks pattern = "*,*,files,older*"
+
+// abortedMax is the number of switchovers that faults may interrupt in one episode.
+const abortedMax = 2
 
 // episodeRun is one run of an episode.
 //
@@ -40,29 +40,37 @@ const rollbacks pattern = "*,*,files,older*"
 // and shards that earlier ones have left.
 type episodeRun struct {
 	episode
-	bed          *testbed
-	monitor      *monitor
-	shardsBefore []adminapi.Shard
-	actors       sync.WaitGroup // The change, the faults and their bursts.
-	exposuresMu  sync.Mutex
-	stopOperator func() error
+	bed             *testbed
+	monitor         *monitor
+	shardsBefore    []adminapi.Shard
+	actors          sync.WaitGroup // The change, the faults and their bursts.
+	stopOperator    func() error
+	disturbed       time.Time     // When the change and the faults could begin.
+	requested       chan struct{} // It is closed when the request of the change has returned, or the episode has no change.
+	outlasted       chan struct{} // It is closed when the episode has no prolonged fault, or none any more.
+	faultEvents     atomic.Int32  // The number of times that a fault has begun or ended.
+	noticed         atomic.Bool   // Something has used a broken part.
+	made            []madeCopy    // By the episode's change.
+	upgradeFinished bool          // By the episode's change.
 
-	olderVoterAt time.Time   // The earliest time at which a metadata node may have started from older files, or zero.
-	voterFaulted atomic.Bool // Another fault has hit a metadata node or its links.
-	recovering   atomic.Bool // It is set from the start of `meta recover` until the cluster is healthy.
+	losses
+	responder
 }
 
 // play runs an episode, and returns what the checks have found.
 func (b *testbed) play(e episode) []finding {
 	cluster.Logf("episode: %v", e)
-	r := &episodeRun{episode: e, bed: b}
+	r := &episodeRun{episode: e, bed: b, requested: make(chan struct{}), outlasted: make(chan struct{})}
 	r.prepare()
 	stopSupervisors := r.startSupervisors()
 	defer stopSupervisors()
 	recovered := r.perform()
-	if replaced := b.lastReplacement(); len(e.faults) > 0 && replaced.After(r.monitor.began) { // A plain switchover may lose nothing.
-		r.permitLoss(workload.Replicated, replaced.Add(workload.FailoverAfter))
+	b.periods = append(b.periods, r.period())
+	r.checkPromises()
+	if aborted := b.abortedSwitchovers(); aborted > abortedMax && !r.has("*,*,*,flaps") {
+		b.findings.addf(pauses, "%d switchovers were begun and aborted", aborted)
 	}
+	b.exposures = append(b.exposures, r.permittedLosses()...)
 	for _, tenant := range b.load.Tenants {
 		b.findings.addViolations(tenant.Check(directEndpoints(b.nodes), b.exposures, agreementWait))
 	}
@@ -71,19 +79,26 @@ func (b *testbed) play(e episode) []finding {
 			b.findings.addViolations(mirror.Check(directEndpoints(b.nodes)[0], agreementWait))
 		}
 		b.findings.addViolations(b.operator.Check(agreementWait))
+		r.checkFormat()
 	}
-	return b.findings.take()
+	found := b.findings.take()
+	if len(found) == 0 {
+		r.useRecoveryTools()
+	}
+	return append(found, b.findings.take()...)
 }
 
 // prepare gives the cluster the roles, data and copies that the faults need.
 func (r *episodeRun) prepare() {
 	b := r.bed
-	b.clearBreakpoints()
+	cluster.Must(b.t, b.refreshRoles())
+	b.beginEpisode()
 	b.operator.Replaced.Clear()
 	for _, n := range b.nodes {
 		n.older.Store(false)
+		n.lostFiles.Store(false)
 	}
-	b.logsIntact.Store(!r.has(losesFiles))
+	b.logsIntact.Store(!r.has(losesFiles) && !r.mayNeedOperator())
 	if r.churn {
 		cluster.Must(b.t, workload.Within(recoveryBound, r.writeChurn))
 	}
@@ -104,8 +119,13 @@ func (r *episodeRun) prepare() {
 	var err error
 	r.shardsBefore, err = r.shards()
 	cluster.Must(b.t, err)
-	r.monitor = &monitor{bed: b, began: time.Now(), multipleFaults: len(r.faults) > 1 || r.has(severalVictims)}
-	r.monitor.idleOperator = r.has(needsIdleOperator)
+	harmful := episode{faults: r.harmful()}
+	r.monitor = &monitor{bed: b, began: time.Now()}
+	r.monitor.multipleFaults = len(harmful.faults) > 1 || harmful.has(severalVictims) || harmful.has(wholeRegions)
+	r.monitor.awaitsOperator.Store(r.losesRegionFiles())
+	if r.change.name == regionSwitch.name { // Writes wait for both regions, and the switch waits for every node.
+		r.monitor.multipleFaults = len(harmful.faults) > 0
+	}
 }
 
 func (r *episodeRun) startSupervisors() (stop func()) {
@@ -128,10 +148,14 @@ func (r *episodeRun) perform() (recovered bool) {
 	time.Sleep(leadIn)
 	r.burst()
 	time.Sleep(stepPause)
+	r.disturbed = time.Now()
 	r.startActors()
 	r.actors.Wait()
+	if r.mustBeHit && !r.noticed.Load() {
+		b.findings.addf(ineffective, "nothing has used the broken parts")
+	}
 
-	err := r.awaitRecovery()
+	err := r.recover()
 	if err == nil {
 		err = b.load.DoEach(recoveryBound)
 	}
@@ -145,10 +169,12 @@ func (r *episodeRun) perform() (recovered bool) {
 	return err == nil
 }
 
+// startOperator starts the changes of namespaces and tokens.
 func (r *episodeRun) startOperator() {
 	var err error
+	r.monitor.idleOperator.Store(r.has(needsIdleOperator))
 	stop := inBackground(func(ctx context.Context) {
-		if !r.monitor.idleOperator {
+		if !r.has(needsIdleOperator) {
 			err = r.bed.operator.Run(ctx)
 		}
 	})
@@ -158,19 +184,31 @@ func (r *episodeRun) startOperator() {
 	}
 }
 
+// pauseOperator ends those changes until the cluster has recovered, because a recovery forgets their idempotency keys.
+func (r *episodeRun) pauseOperator() error {
+	r.operatorPaused = true
+	r.monitor.idleOperator.Store(true)
+	r.bed.operator.Abandon()
+	return r.stopOperator()
+}
+
 func (r *episodeRun) startActors() {
+	if !r.has(prolongedFaults) {
+		close(r.outlasted)
+	}
 	for _, f := range r.faults {
-		r.at(f.step, func(bool) {
+		r.at(f.step, f.skip, func(bool) {
 			time.Sleep(f.delay)
 			r.strike(f)
 		})
 	}
 	if r.change.request == nil {
+		close(r.requested)
 		return
 	}
 	undisturbed := len(r.faults) == 0 && r.cancelAt == nil
 	for _, s := range r.change.steps {
-		r.at(&s, func(reached bool) {
+		r.at(&s, 0, func(reached bool) {
 			r.burst()
 			// The source of a split may see the switch in its view before it can log it.
 			optional := r.change.name == split.name && s.name == "switched"
@@ -180,22 +218,38 @@ func (r *episodeRun) startActors() {
 		})
 	}
 	if r.churn {
-		r.at(&catchingUp, func(bool) { cluster.Logf("flushed a database during the copy; error: %v", r.writeChurn()) })
+		r.at(&catchingUp, 0, func(bool) { cluster.Logf("flushed a database during the copy; error: %v", r.writeChurn()) })
 	}
 	if r.cancelAt != nil {
-		r.at(r.cancelAt, func(bool) { r.request("cancellation", (*episodeRun).cancel) })
+		r.at(r.cancelAt, 0, func(bool) { cluster.Logf("requested the cancellation; error: %v", viaAPI((*episodeRun).cancel)(r)) })
 	}
-	r.actors.Go(func() { r.request(r.change.name, r.change.request) })
+	r.actors.Go(func() {
+		err := r.change.request(r)
+		close(r.requested)
+		cluster.Logf("requested the %s; error: %v", r.change.name, err)
+		if err != nil && undisturbed { // A fault is a good reason to refuse a change.
+			r.bed.findings.addf(recovery, "the %s has failed without a fault: %v", r.change.name, err)
+		}
+	})
 }
 
-// at calls act in the background when a node reaches the step, or after stepWait. Without a step it calls act at once.
-func (r *episodeRun) at(s *step, act func(reached bool)) {
+// at calls act in the background when a node reaches the step, or stepWait after the end of what should have caused the step.
+// Without a step it calls act at once.
+func (r *episodeRun) at(s *step, skip int, act func(reached bool)) {
 	if s == nil {
 		r.actors.Go(func() { act(true) })
 		return
 	}
-	reached := r.bed.breakAt(*s)
+	reached := r.bed.breakAt(*s, skip)
 	r.actors.Go(func() {
+		cause := r.requested
+		if s.followsOperator() {
+			cause = r.outlasted
+		}
+		select {
+		case <-reached:
+		case <-cause:
+		}
 		select {
 		case <-reached:
 			act(true)
@@ -203,12 +257,6 @@ func (r *episodeRun) at(s *step, act func(reached bool)) {
 			act(false)
 		}
 	})
-}
-
-// request only logs an error, because a fault is a good reason to refuse a change.
-func (r *episodeRun) request(name string, send func(*episodeRun, context.Context, *adminapi.Client) error) {
-	err := r.bed.admin.Try(context.Background(), func(ctx context.Context, client *adminapi.Client) error { return send(r, ctx, client) })
-	cluster.Logf("requested the %s; error: %v", name, err)
 }
 
 // burst sends requests in the background. With several groups they all go to the tenant that moves.
@@ -248,85 +296,4 @@ func (r *episodeRun) probeLeases(ctx context.Context) {
 		writer := workload.Endpoint{Node: primary.id, Addr: primary.RESPAddr}
 		b.load.WriteThenRead(b.load.Tenants[workload.Async], writer, directEndpoints(b.nodes))
 	}
-}
-
-// strike begins a fault on the nodes that have its role now. Several victims return one by one, in a random order.
-func (r *episodeRun) strike(f fault) {
-	random := newRandom(f.seed)
-	group := r.shard().Group
-	if f.onTarget {
-		group = otherGroup(group)
-	}
-	victims := r.bed.nodesOf(f.role, group, nil, random)
-	if len(victims) == 0 {
-		r.bed.findings.addf(ineffective, "no node has the role %s", f.role)
-	}
-	for _, victim := range victims {
-		in := &injection{bed: r.bed, victim: victim, group: group, random: newRandom(random.Uint64())}
-		in.mayBeUnreachable = r.has("*,*,process|disk-*|fsync|from-all|all-links|metadata-links") || r.has("*,lead*,to-*")
-		length := f.length
-		if len(victims) > 1 {
-			length += between(random, time.Millisecond, 2*workload.FailoverAfter)
-		}
-		r.actors.Go(func() { r.inject(f.cell, in, length) })
-	}
-	r.burst()
-}
-
-// inject does a cell's harm to one node, waits, and repairs it.
-func (r *episodeRun) inject(c cell, in *injection, length time.Duration) {
-	cluster.Logf("fault on %s: %v", in.victim.id, c)
-	primary, _ := r.bed.primaryAndLeader(in.victim.group)
-	if !c.harm.link {
-		in.victim.harmed.Store(true)
-	}
-	isVoter := in.victim.Kind != "data"
-	if isVoter && !rollbacks.matches(c) {
-		r.voterFaulted.Store(true)
-	}
-	r.monitor.faulty.Add(1)
-	defer r.monitor.faulty.Add(-1)
-	if !c.harm.answers {
-		in.victim.disabled.Add(1)
-		defer in.victim.disabled.Add(-1)
-	}
-	deadline := time.Now().Add(lastingMax)
-	repair := c.harm.inflict(in)
-	var pressure []func(context.Context)
-	if needsBulkWrites.matches(c) {
-		pressure = append(pressure, r.bed.writeBulk)
-	}
-	if needsColdReads.matches(c) {
-		pressure = append(pressure, in.readCold)
-	}
-	stopPressure := inBackground(pressure...)
-
-	time.Sleep(length)
-	if c.duration == lasting && !r.monitor.multipleFaults {
-		for !r.monitor.calm.Load() && time.Now().Before(deadline) {
-			time.Sleep(monitorEvery)
-		}
-	}
-	cluster.Logf("repairing %s: %v", in.victim.id, c)
-	if isVoter && rollbacks.matches(c) {
-		r.olderVoterAt = time.Now()
-	}
-	repair()
-	r.actors.Go(stopPressure)
-	if blackouts.matches(c) {
-		r.permitLoss(workload.Durable, time.Now())
-	} else if in.victim == primary {
-		r.permitLoss(c.harm.survives, time.Now())
-	}
-	r.burst()
-	if r.mustBeHit && in.unnoticed() {
-		r.bed.findings.addf(ineffective, "nothing has used the broken part of %s", in.victim.id)
-	}
-}
-
-// permitLoss records that guarantee P4 lets the episode's writes below a durability be lost, up to a time.
-func (r *episodeRun) permitLoss(survives workload.Durability, until time.Time) {
-	r.exposuresMu.Lock()
-	defer r.exposuresMu.Unlock()
-	r.bed.exposures = append(r.bed.exposures, workload.Exposure{From: r.monitor.began, To: until, Survives: survives})
 }

@@ -50,6 +50,10 @@ var (
 		"nodes,group,other-group,fails,brief",
 		"servers,replica,to-leading-primary,slow,brief",
 		"servers,all,power,cut,brief",
+		"single,active-region,other-region,hangs,prolonged",
+		"single,standby-region,fsync,crawls,lasting",
+		"nodes,standby,process,fails,brief",
+		"nodes,standby-meta,log,hangs,brief",
 	}
 )
 
@@ -60,10 +64,17 @@ func selectCells(all []cell, patterns ...pattern) (cells []cell) {
 	return cells
 }
 
+// longCells returns the cells of the long tier. Those with two regions cost several times more, so a seed chooses a part of them.
+func longCells(all []cell, seed uint64) []cell {
+	const sampledOneIn = 6
+	random := newRandom(seed)
+	return slices.DeleteFunc(slices.Clone(all), func(c cell) bool { return c.needsTwoRegions() && !oneIn(random, sampledOneIn) })
+}
+
 // TestCells gives each cell a cluster of its own. If all cells run, it also fails at each known failure that has not occurred.
 func TestCells(t *testing.T) {
 	all := allCells()
-	cells := all
+	cells := longCells(all, *firstSeed)
 	switch {
 	case *chosenCells != "":
 		cells = selectCells(all, pattern(*chosenCells))
@@ -187,7 +198,7 @@ func (y tally) report(t *testing.T, complete bool) {
 func TestTables(t *testing.T) {
 	all := allCells()
 	t.Logf("%d cells", len(all))
-	patterns := slices.Concat(quickCells, mediumCells, []pattern{needsBulkWrites, needsColdReads})
+	patterns := slices.Concat(quickCells, mediumCells, mayBeProlonged, []pattern{needsBulkWrites, needsColdReads, losesNothing})
 	for _, k := range knownFailures {
 		patterns = append(patterns, k.cells)
 	}
@@ -197,10 +208,13 @@ func TestTables(t *testing.T) {
 		}
 	}
 	for _, theme := range themes {
-		usable := theme.usable(all)
+		var usable []cell
+		for _, l := range theme.layouts {
+			usable = append(usable, theme.usable(all, l)...)
+		}
 		for _, choice := range slices.Concat(theme.sequences...) {
 			for _, p := range choice.patterns {
-				if !slices.ContainsFunc(usable, p.matches) {
+				if len(choice.cells(p, usable)) == 0 {
 					t.Errorf("%s matches no cell of the theme %s", p, theme.name)
 				}
 			}

@@ -21,20 +21,26 @@ const (
 	access           = safety + check(workload.Access)
 	agreement        = safety + check(workload.Agreement)
 	redundancy       = safety + "redundancy" // An in-sync set is smaller than min-insync, or a new member lacks entries.
+	durability       = safety + "durability" // The disks had fewer copies of a write than a reply has promised.
+	restore          = safety + check(workload.Restore)
 
 	stall      check = "progress/stall"      // Writes don't succeed within writeBound.
 	unanswered check = "progress/unanswered" // A request doesn't end within requestBound.
 	recovery   check = "progress/recovery"   // The cluster isn't healthy within recoveryBound.
 	exit       check = "progress/exit"       // A node without a fault has exited.
+	pauses     check = "progress/pauses"     // Switchovers that can't succeed keep pausing the writes.
 
 	honesty check = "honesty"
+	advice  check = "advice" // Doing what status says doesn't bring the cluster back.
 
 	// ineffective is a failure of the test itself: a fault or a change has done nothing.
 	ineffective check = "ineffective"
 )
 
 // transient reports whether a violation leaves nothing behind that later episodes would find again.
-func (c check) transient() bool { return slices.Contains([]check{stall, unanswered, exit, honesty}, c) }
+func (c check) transient() bool {
+	return slices.Contains([]check{stall, unanswered, exit, pauses, honesty}, c)
+}
 
 type finding struct {
 	check check

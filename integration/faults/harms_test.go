@@ -60,14 +60,47 @@ func breakPart(p part, state machinetest.Manner) inflict {
 		if in.broken == nil { // A flapping link stays the same when the roles change.
 			in.broken = append([]*machinetest.Part{}, p.find(in)...) // Not nil, so that unnoticed reports an empty list.
 		}
-		in.set(state)
-		return func() { in.set(machinetest.Works) }
+		for _, p := range in.broken {
+			in.bed.broken.add(p, in, state)
+		}
+		return func() {
+			for _, p := range in.broken {
+				in.bed.broken.remove(p, in)
+			}
+		}
 	}
 }
 
-func (in *injection) set(state machinetest.Manner) {
-	for _, p := range in.broken {
-		p.Set(state)
+// brokenParts lets several faults break one part. The latest of them decides its manner.
+type brokenParts struct {
+	mu     sync.Mutex
+	faults map[*machinetest.Part][]breakage
+}
+
+type breakage struct {
+	by     *injection
+	manner machinetest.Manner
+}
+
+func (b *brokenParts) add(p *machinetest.Part, by *injection, manner machinetest.Manner) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.faults == nil {
+		b.faults = map[*machinetest.Part][]breakage{}
+	}
+	b.faults[p] = append(b.faults[p], breakage{by, manner})
+	p.Set(manner)
+}
+
+func (b *brokenParts) remove(p *machinetest.Part, by *injection) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	left := slices.DeleteFunc(b.faults[p], func(other breakage) bool { return other.by == by })
+	b.faults[p] = left
+	if len(left) == 0 {
+		p.Set(machinetest.Works)
+	} else {
+		p.Set(left[len(left)-1].manner)
 	}
 }
 
@@ -109,7 +142,7 @@ func shutDown(in *injection) func() { return in.victim.holdDown(in.victim.termin
 
 func cutPower(in *injection) func() { return in.victim.holdDown(in.victim.CutPower) }
 
-func wipe(in *injection) func() { return in.victim.holdDown(in.victim.Wipe) }
+func wipe(in *injection) func() { return in.victim.holdDown(in.victim.wipe) }
 
 func rollBack(in *injection) func() {
 	return in.victim.holdDown(in.victim.Kill, in.victim.restoreFiles)
@@ -146,6 +179,9 @@ func startClone(in *injection) func() {
 			in.bed.operator.Replaced.Store(original.id, true)
 		}
 	}
+	clone.region = original.region
+	clone.disk.watch(clone)
+	in.bed.clone = clone
 	original.CopyFiles(clone.Dir)
 	clone.Start()
 	in.bed.load.SetEndpoints(allEndpoints(append([]*node{clone}, in.bed.nodes...)))

@@ -16,6 +16,8 @@ const (
 	writeBound    = 25 * time.Second // Between two successful writes of a tenant, or changes of the metadata.
 	requestBound  = 35 * time.Second // For any answer from a node whose process and disk work.
 	honestyBound  = 15 * time.Second // Without a successful write, until status names a problem.
+	operatorBound = 90 * time.Second // From the operator's first look at status until writes succeed.
+	contactBound  = 10 * time.Second // From the repair of a link until a region that was replaced has stopped.
 	recoveryBound = 60 * time.Second // From the last repair until the cluster is healthy.
 )
 
@@ -29,19 +31,21 @@ const (
 type monitor struct {
 	bed      *testbed
 	began    time.Time
-	faulty   atomic.Int32 // The number of injections in progress.
+	faulty   atomic.Int32 // The number of injections in progress, without the harmless ones.
 	calm     atomic.Bool  // No client has waited for longer than calmWithin.
 	draining atomic.Bool  // The clients send no new requests.
 
 	// multipleFaults is set if the episode has several faults or victims. Writes then need not succeed until all faults have ended.
 	multipleFaults bool
-	idleOperator   bool
+	idleOperator   atomic.Bool
+	// awaitsOperator is set while writes may fail after the last repair, because only an operator can choose among the disks.
+	awaitsOperator atomic.Bool
 }
 
 // longestStall returns the source of writes that has gone without a success for the longest time, counted from since at the earliest.
 func (m *monitor) longestStall(since time.Time) (workload.Progress, time.Duration) {
 	sources := m.bed.load.Progress()
-	if !m.idleOperator {
+	if !m.idleOperator.Load() {
 		sources = append(sources, m.bed.operator.Progress())
 	}
 	worst := slices.MinFunc(sources, func(a, b workload.Progress) int { return a.LastSuccess.Compare(b.LastSuccess) })
@@ -56,7 +60,7 @@ func (m *monitor) checkProgress(ctx context.Context) {
 	promisedSince := m.began
 	ableSince := map[string]time.Time{} // By node.
 	for retry.Sleep(ctx, monitorEvery) {
-		if m.multipleFaults && m.faulty.Load() > 0 {
+		if m.multipleFaults && m.faulty.Load() > 0 || m.awaitsOperator.Load() {
 			promisedSince = time.Now()
 		}
 		source, longest := m.longestStall(promisedSince)
@@ -91,7 +95,7 @@ func (m *monitor) checkHonesty(ctx context.Context) {
 			diagnosis, err = client.Problems(ctx)
 			return err
 		})
-		if err != nil || len(acuteProblems(diagnosis)) > 0 {
+		if err != nil || len(m.bed.acuteProblems(diagnosis)) > 0 {
 			lastNamed = time.Now()
 		}
 		if source, stalled := m.longestStall(lastNamed); stalled > honestyBound {

@@ -2,6 +2,7 @@ package faults
 
 import (
 	"context"
+	"fmt"
 	"strconv"
 	"strings"
 	"sync"
@@ -24,15 +25,66 @@ type node struct {
 	*cluster.Process
 	id         string
 	group      uint32 // 0 if it has no data.
+	region     string // It is empty if the cluster has only one.
 	olderFiles string // A copy of its directory from the start of the episode, if a fault needs one.
+	disk       diskRecord
 
-	harmed   atomic.Bool  // It has been a victim in this episode.
-	older    atomic.Bool  // Its files were rolled back in this episode.
-	disabled atomic.Int32 // The number of faults that excuse it from answering.
+	harmed    atomic.Bool  // It has been a victim in this episode.
+	older     atomic.Bool  // Its files were rolled back in this episode.
+	lostFiles atomic.Bool  // They were rolled back or wiped in this episode.
+	disabled  atomic.Int32 // The number of faults that excuse it from answering.
+	faults    atomic.Int32 // The number of faults on it or its links that can keep it from working with the others.
+	repaired  atomic.Int64 // When one of those has last begun or ended, in Unix nanoseconds.
+	isolated  atomic.Bool  // It is part of a drill, and not of the cluster.
 
 	mu    sync.Mutex // Serializes starts, stops and changes of the files.
 	holds int        // The number of faults that keep it from starting.
 }
+
+// hasWorkedSince reports whether no fault has hit the node or its links since a time.
+func (n *node) hasWorkedSince(t time.Time) bool {
+	return n.faults.Load() == 0 && n.repaired.Load() <= t.UnixNano()
+}
+
+// cli runs an operator's command against a metadata node.
+func (n *node) cli(args ...string) (stdout, stderr string, code int) {
+	command := n.Command(args...)
+	command.Env = append(command.Env, "ATOLL_TOKEN="+cluster.DeclaredAdminToken)
+	var out, errs strings.Builder
+	command.Stdout = &out
+	command.Stderr = &errs
+	code = cluster.ExitCode(command.Run())
+	return out.String(), errs.String(), code
+}
+
+// run is cli for a command that changes something. It logs the outcome, and returns an error unless the exit code is 0.
+func (n *node) run(args ...string) (stdout string, err error) {
+	cluster.Logf("running on %s: atoll %s", n.id, strings.Join(args, " "))
+	stdout, stderr, code := n.cli(args...)
+	cluster.Logf("atoll %s has exited with %d:\n%s%s", strings.Join(args, " "), code, stdout, stderr)
+	if code != 0 {
+		return stdout, &commandError{args: args, code: code, stderr: stderr}
+	}
+	return stdout, nil
+}
+
+// exitIncomplete is the exit code of a command that has taken effect, and has reported that something is missing.
+const exitIncomplete = 5
+
+type commandError struct {
+	args   []string
+	code   int
+	stderr string
+}
+
+func (e *commandError) Error() string {
+	return fmt.Sprintf("atoll %s has exited with %d: %s", strings.Join(e.args, " "), e.code, e.stderr)
+}
+
+func (e *commandError) ExitCode() int { return e.code }
+
+// tookEffect reports whether a command has succeeded, or has at least done what it could.
+func tookEffect(err error) bool { return err == nil || cluster.ExitCode(err) == exitIncomplete }
 
 // supervise restarts the node whenever it has exited by itself, until ctx ends.
 func (n *node) supervise(ctx context.Context, findings *findings) {
@@ -93,6 +145,15 @@ func (n *node) metric(ctx context.Context, name string) (int64, error) {
 func (n *node) restoreFiles() {
 	n.older.Store(true)
 	n.RestoreFiles(n.olderFiles)
+	n.lostFiles.Store(true)
+	n.disk.erase()
+}
+
+// wipe ends the process, and leaves an empty disk.
+func (n *node) wipe() {
+	n.Wipe()
+	n.lostFiles.Store(true)
+	n.disk.erase()
 }
 
 // directEndpoints returns the ordinary port of each node that has data.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/replication"
+	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // step is a point in a protocol at which a fault can strike. A node reaches it when it logs one of the messages.
@@ -16,6 +17,14 @@ type step struct {
 	name     string
 	messages []string
 }
+
+// followsOperator reports whether the step comes only when an operator has dealt with a prolonged fault.
+func (s step) followsOperator() bool {
+	return slices.ContainsFunc(slices.Concat([]step{paged}, promotionSteps, failbackSteps), func(other step) bool { return other.name == s.name })
+}
+
+// someLine stands for all the steps that have no name: every line that a node logs is one. A fault draws how many lines to skip.
+var someLine = step{"some-line", []string{""}}
 
 func (s step) loggedIn(line string) bool {
 	return slices.ContainsFunc(s.messages, func(message string) bool { return strings.Contains(line, message) })
@@ -46,6 +55,28 @@ var (
 		{"switched", []string{"a namespace has moved to this group", "a shard has been split"}},
 		{"dropped", []string{"dropped a stale copy of a namespace"}},
 	}
+
+	switchEnded = step{"region-switched", []string{"the region switch has ended"}}
+	switchSteps = []step{{"region-switching", []string{"switching regions"}}, fenced, promoted, elected, switchEnded}
+
+	// paged is a step of the test itself: the operator is about to run `atoll status`.
+	paged          = step{"paged", []string{pagedMessage}}
+	promotionSteps = []step{
+		{"surveyed", []string{"region promotion: surveyed the nodes"}},
+		{"metadata-fenced", []string{"region promotion: fenced the metadata nodes"}},
+		{"data-fenced", []string{"region promotion: fenced the data nodes"}},
+		{"planned", []string{"region promotion: made the plan"}},
+		{"new-history", []string{"region promotion: began the new history"}},
+	}
+
+	fullSyncNeeded = step{"full-sync", []string{"a full sync is needed"}}
+	snapshotCopied = step{"snapshot-copied", []string{"received the snapshot files"}}
+	failbackSteps  = []step{
+		{"loss-reported", []string{"reported the metadata that a promotion has abandoned"}},
+		fullSyncNeeded,
+		snapshotCopied,
+		{"writes-kept", []string{"this node has writes that the cluster lost"}},
+	}
 )
 
 // stepPause is how long a node is held at a breakpoint, so that faults and requests arrive before its next step.
@@ -53,6 +84,7 @@ const stepPause = 20 * time.Millisecond
 
 type breakpoint struct {
 	step    step
+	skip    int // How often the step is still passed without a stop.
 	reached chan struct{}
 }
 
@@ -60,6 +92,7 @@ type breakpoint struct {
 type observer struct {
 	nodes    []*node
 	findings findings
+	active   string // The region that was active when the episode began.
 
 	// logsIntact is set during an episode in which no node loses log entries that it has written.
 	logsIntact atomic.Bool
@@ -69,11 +102,18 @@ type observer struct {
 	primaries    map[uint32]*node // By group.
 	replacedLast time.Time        // When any group last got another primary.
 	breakpoints  []breakpoint
+	aborted      int // The number of switchovers that were aborted in this episode.
 }
 
 func (o *observer) onLog(n *node, line string) {
 	if strings.Contains(line, replication.DiffersMessage) {
 		o.findings.addf(agreement, "%s: %s", n.id, line)
+	}
+	if n.isolated.Load() {
+		return
+	}
+	if snapshotCopied.loggedIn(line) {
+		n.disk.noteFullSync()
 	}
 	o.trackRoles(n, line)
 	o.checkAddition(n, line)
@@ -88,25 +128,46 @@ func (o *observer) trackRoles(n *node, line string) {
 	if elected.loggedIn(line) {
 		o.leader = n
 	}
+	if strings.Contains(line, "the switchover was aborted") {
+		o.aborted++
+	}
 	if promoted.loggedIn(line) && o.primaries[n.group] != n {
 		o.primaries[n.group] = n
 		o.replacedLast = time.Now()
 	}
 }
 
-// breakAt returns a channel that is closed when any node next reaches the step.
-func (o *observer) breakAt(s step) <-chan struct{} {
+// breakAt returns a channel that is closed when any node reaches the step, after it has been passed skip times.
+func (o *observer) breakAt(s step, skip int) <-chan struct{} {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	reached := make(chan struct{})
-	o.breakpoints = append(o.breakpoints, breakpoint{s, reached})
+	o.breakpoints = append(o.breakpoints, breakpoint{s, skip, reached})
 	return reached
 }
 
-func (o *observer) clearBreakpoints() {
+func (o *observer) beginEpisode() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.breakpoints = nil
+	o.aborted = 0
+	o.active = o.leader.region
+}
+
+// resetRoles corrects the roles, because a region that was cut off may have been the last to log a new primary.
+func (o *observer) resetRoles(leader string, groups []adminapi.Group) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.leader = o.node(leader)
+	for _, g := range groups {
+		o.primaries[g.ID] = o.node(g.Primary)
+	}
+}
+
+func (o *observer) abortedSwitchovers() int {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.aborted
 }
 
 func (o *observer) hitBreakpoints(line string) (hit bool) {
@@ -115,6 +176,9 @@ func (o *observer) hitBreakpoints(line string) (hit bool) {
 	var remaining []breakpoint
 	for _, b := range o.breakpoints {
 		if b.step.loggedIn(line) {
+			b.skip--
+		}
+		if b.skip < 0 {
 			close(b.reached)
 			hit = true
 		} else {
@@ -147,9 +211,15 @@ func (o *observer) node(id string) *node {
 	return nil
 }
 
-// nodesOf returns the nodes of a plural role, or one random node of a single role. It leaves out except, which may be nil.
+// nodesOf returns the nodes of a plural role, or one random node of a single role. It leaves out except, which is the near end of a link
+// or nil.
 func (o *observer) nodesOf(r role, group uint32, except *node, random *rand.Rand) []*node {
-	found := slices.DeleteFunc(slices.Clone(o.nodes), func(n *node) bool { return n == except || !o.hasRole(n, r, group) })
+	found := slices.DeleteFunc(slices.Clone(o.nodes), func(n *node) bool {
+		if r == distantNodes {
+			return n.region == except.region
+		}
+		return n == except || !o.hasRole(n, r, group)
+	})
 	if slices.Contains(singleRoles, r) && len(found) > 1 {
 		return []*node{pick(random, found)}
 	}
@@ -162,17 +232,25 @@ func (o *observer) hasRole(n *node, r role, group uint32) bool {
 	case primary, leadingPrimary:
 		return n == primaryNode
 	case replica, bothReplicas:
-		return n.group == group && n != primaryNode && n != leaderNode
+		return o.hasRole(n, wholeGroup, group) && n != primaryNode && n != leaderNode
 	case leader:
 		return n == leaderNode
 	case follower:
-		return n.Kind != "data" && n != leaderNode
+		return o.hasRole(n, wholeMetadata, group) && n != leaderNode
+	case standby:
+		return n.group == group && n.region != primaryNode.region
+	case standbyMeta:
+		return n.Kind != "data" && n.region != leaderNode.region
 	case wholeGroup:
-		return n.group == group
+		return n.group == group && n.region == primaryNode.region
 	case foreignNodes:
 		return n.group == otherGroup(group)
 	case wholeMetadata:
-		return n.Kind != "data"
+		return n.Kind != "data" && n.region == leaderNode.region
+	case activeRegion:
+		return n.region == o.active
+	case standbyRegion:
+		return n.region != o.active
 	}
 	return true
 }

@@ -10,7 +10,7 @@ import (
 
 // checkRedundancy watches the in-sync sets. A set that is too small loses nothing until a further fault, so clients rarely notice it.
 func (r *episodeRun) checkRedundancy(ctx context.Context) {
-	if r.has("*,*,files,wiped") { // A member without its disk leaves the set in any case.
+	if r.has("*,*,files,wiped") || r.change.name == drill.name { // A member without its disk leaves the set in any case.
 		return
 	}
 	for retry.Sleep(ctx, monitorEvery) {

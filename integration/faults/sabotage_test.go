@@ -57,11 +57,11 @@ func tamper(in *injection) func() {
 	defer primary.mu.Unlock()
 	primary.Kill()
 	return func() {
-		cluster.WaitFor(t, func() bool { // The operator is done with its first namespace once it has created the second.
-			_, err := in.bed.admin.Clients[0].Namespace(t.Context(), in.bed.operator.Prefix+"1")
+		cluster.WaitFor(t, func() bool { // The operator is done with a namespace once it has created the next.
+			_, err := in.bed.admin.Clients[0].Namespace(t.Context(), in.bed.operator.Prefix+"2")
 			return err == nil
 		})
-		_, err := in.bed.admin.Clients[0].DeleteNamespace(t.Context(), in.bed.operator.Prefix+"0")
+		_, err := in.bed.admin.Clients[0].DeleteNamespace(t.Context(), in.bed.operator.Prefix+"1")
 		cluster.Must(t, err)
 	}
 }

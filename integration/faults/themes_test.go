@@ -1,41 +1,76 @@
 package faults
 
-import "time"
+import (
+	"slices"
+	"strings"
+	"time"
+)
 
 // theme is a kind of random schedule. Successive seeds take the themes in rotation.
 type theme struct {
-	name      string
-	layout    layout
-	groups    int
-	episodes  int
-	changes   []change
-	sequences []sequence
+	name       string
+	layouts    []layout // A schedule draws one.
+	twoRegions bool
+	held       bool
+	groups     int
+	episodes   int
+	changes    []change
+	sequences  []sequence
 }
 
 var themes = []theme{
 	{
-		name: "servers", layout: servers, groups: 1, episodes: 3, sequences: generalSequences,
+		name: "servers", layouts: []layout{servers}, groups: 1, episodes: 3, sequences: generalSequences,
 		changes: []change{noChange, noChange, noChange, switchover, leaderChange},
 	},
 	{
-		name: "failovers", layout: separateNodes, groups: 1, episodes: 3, sequences: generalSequences,
+		name: "failovers", layouts: []layout{separateNodes}, groups: 1, episodes: 3, sequences: generalSequences,
 		changes: []change{noChange, noChange, noChange, switchover},
 	},
 	{
-		name: "moves", layout: separateNodes, groups: 2, episodes: 2, sequences: moveSequences,
+		name: "moves", layouts: []layout{separateNodes}, groups: 2, episodes: 2, sequences: moveSequences,
 		changes: []change{move},
 	},
 	{
-		name: "splits", layout: separateNodes, groups: 2, episodes: 2, sequences: moveSequences,
+		name: "splits", layouts: []layout{separateNodes}, groups: 2, episodes: 2, sequences: moveSequences,
 		changes: []change{split, split, split, move},
 	},
 	{
-		name: "leases", layout: separateNodes, groups: 1, episodes: 3, sequences: leaseSequences,
+		name: "leases", layouts: []layout{separateNodes}, groups: 1, episodes: 3, sequences: leaseSequences,
 		changes: []change{noChange},
 	},
 	{
-		name: "members", layout: separateNodes, groups: 1, episodes: 3, sequences: memberSequences,
+		name: "members", layouts: []layout{separateNodes}, groups: 1, episodes: 3, sequences: memberSequences,
 		changes: []change{noChange},
+	},
+	{
+		name: "pairs", layouts: []layout{separateNodes, servers}, groups: 1, episodes: 2, sequences: pairSequences,
+		changes: []change{noChange},
+	},
+	{
+		name: "tools", layouts: []layout{separateNodes, servers}, groups: 1, episodes: 3, sequences: generalSequences,
+		changes: []change{save, backup, restoreCopy, export},
+	},
+	{
+		name: "standbys", layouts: layouts, twoRegions: true, groups: 1, episodes: 2, sequences: standbySequences,
+		changes: []change{noChange, noChange, switchover, backup, restoreCopy, drill},
+	},
+	{
+		name: "switches", layouts: layouts, twoRegions: true, groups: 1, episodes: 2, sequences: switchSequences,
+		changes: []change{regionSwitch},
+	},
+	{
+		name: "promotions", layouts: layouts, twoRegions: true, groups: 1, episodes: 2, sequences: promotionSequences,
+		changes: []change{noChange, noChange, noChange, regionSwitch, export},
+	},
+	{
+		name: "distant-moves", layouts: []layout{separateNodes}, twoRegions: true, groups: 2, episodes: 2, sequences: distantMoveSequences,
+		changes: []change{move, split, regionSwitch},
+	},
+	{
+		name: "upgrades", layouts: []layout{servers, singleServer}, twoRegions: true, held: true, groups: 1, episodes: 2,
+		sequences: []sequence{{anyFault}, {lag, crash}, {standbyFault}, {regionFault}, {regionLoss}},
+		changes:   []change{noChange, regionSwitch, upgradeFinish, upgradeFinish},
 	},
 }
 
@@ -48,13 +83,28 @@ type sequence []faultChoice
 type faultChoice struct {
 	patterns []pattern     // A draw takes one of them, and then one of its cells.
 	steps    []step        // The fault strikes at one of them. Without any, it follows the previous fault.
-	shortest time.Duration // If it is not 0, a brief fault lasts at least this long.
+	delay    time.Duration // It is added to the time that was drawn.
+	shortest time.Duration // If it is not 0, the fault lasts at least this long.
+}
+
+// cells returns the cells that one of the choice's patterns stands for. A prolonged fault costs a lot of time, so a pattern must ask for it.
+func (faultChoice) cells(p pattern, usable []cell) []cell {
+	cells := p.filter(usable)
+	if strings.HasSuffix(string(p), string(prolonged)) {
+		return cells
+	}
+	return slices.DeleteFunc(cells, func(c cell) bool { return c.duration == prolonged })
 }
 
 func oneOf(patterns ...pattern) faultChoice { return faultChoice{patterns: patterns} }
 
 func (c faultChoice) at(steps ...step) faultChoice {
 	c.steps = steps
+	return c
+}
+
+func (c faultChoice) after(d time.Duration) faultChoice {
+	c.delay = d
 	return c
 }
 
@@ -127,5 +177,56 @@ var (
 		{oneOf("*,primary,group-links,hangs,lasting"), crash},
 		{oneOf("*,replicas,process,fails|hangs"), powerCut},
 		{oneOf("*,group|replica,fsync,hangs").forAtLeast(time.Second), powerCut},
+	}
+)
+
+// Some promises matter only after a second fault, and some remedies only fail beside one.
+var (
+	blackout      = oneOf("*,group|all,power,cut,brief")
+	absentPrimary = oneOf("*,primary,process,fails,prolonged")
+	pairSequences = []sequence{
+		{blackout, absentPrimary},
+		{lag, blackout, absentPrimary},
+		{oneOf("*,group|replica,fsync,hangs|slow,brief").forAtLeast(time.Second), blackout, absentPrimary},
+		{oneOf("*,replicas,process|power,fails|cut,brief"), absentPrimary},
+		{laggingReplica, oneOf("*,replica,process|power,fails|cut,brief"), absentPrimary},
+		{oneOf("*,replicas|primary,process,fails,prolonged"), anyFault},
+		{oneOf("*,leader|all,log,*,lasting"), crash},
+		{oneOf("*,replica,to-*primary|disk-write,slow,lasting").forAtLeast(lastingMax), oneOf("*,*primary,disk,full,lasting").forAtLeast(writeBound)},
+		{oneOf("*,*primary,fsync|disk-write,crawls"), oneOf("*,*,log")},
+	}
+)
+
+// No client of the active region may notice what happens to a standby. A whole region can fail like a node.
+var (
+	standbyFault     = oneOf("*,standby*", "*,standby*,process|disk*|fsync|power|files", "*,*,other-region")
+	regionFault      = oneOf("*,*-region", "*,*-region,process|fsync|power|other-region", "*,*-region,files")
+	standbySequences = []sequence{
+		{standbyFault}, {regionFault}, {standbyFault, anyFault}, {standbyFault, lag, crash}, {regionFault, anyFault},
+		{standbyFault, oneOf("*,group,process,fails,prolonged")},
+	}
+	switchSequences = []sequence{
+		{}, {anyFault}, {anyFault}, {standbyFault}, {regionFault}, {lag, crash},
+		{oneOf("*,active-region,other-region,hangs|fails")},
+		{oneOf("*,*-region,files,older*").at(switchEnded).after(3 * time.Second)},
+	}
+)
+
+// A promotion meets logs and views that end at different times, and faults during its own steps and during the failback.
+var (
+	regionLoss = oneOf(
+		"*,active-region,*,*,prolonged",
+		"*,active-region,process|power|other-region,fails|cut|hangs,prolonged",
+	)
+	heldBack           = oneOf("*,standby|standby-meta,other-region,hangs,lasting", "*,standby*,to-primary|to-metadata,hangs|slow,lasting")
+	standbyNodeFault   = oneOf("*,standby|standby-meta,process|power|fsync|disk-write|all-links,fails|cut|hangs")
+	promotionSequences = []sequence{
+		{regionLoss}, {heldBack, regionLoss},
+		{regionLoss, standbyNodeFault.at(promotionSteps...)},
+		{regionLoss, oneOf("*,standby*,process|disk-write|fsync,hangs,lasting").at(paged)},
+		{regionLoss, oneOf("*,standby|standby-meta|*primary|leader,process|power|fsync|all-links,fails|cut|hangs").at(failbackSteps...)},
+	}
+	distantMoveSequences = []sequence{
+		{regionLoss}, {heldBack, regionLoss}, {standbyFault}, {regionFault}, {lag, crash},
 	}
 )

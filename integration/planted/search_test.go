@@ -17,7 +17,8 @@ var (
 	searchFrom  = flag.Int("planted.from", 1, "the first seed that TestSearchSeeds tries")
 )
 
-// TestSearchSeeds prints rows for catchingSeeds. It searches for the bugs that have no row there.
+// TestSearchSeeds prints rows for catchingSeeds. It searches for the bugs that -planted.only selects, or else for those of failovers, moves
+// and splits that have no seed.
 //
 // Trying each seed on each bug would take hours. So each seed runs once with all remaining bugs on, and a failure is narrowed down to one
 // bug by bisection. A failure that needs several bugs, or doesn't repeat, is logged and passed over.
@@ -28,11 +29,11 @@ func TestSearchSeeds(t *testing.T) {
 	var bugs []bug
 	var remaining []string
 	for _, b := range plantedBugs {
-		if !b.concernsSchedules() {
+		if !b.concernsSchedules() && (*plantedOnly == "" || !b.isSelected()) {
 			continue
 		}
 		hasSeed := catchingSeeds[b.name] != 0 || strings.HasPrefix(b.tests, schedule)
-		if !hasSeed && b.isSelected() {
+		if b.isSelected() && (!hasSeed || *plantedOnly != "") {
 			remaining = append(remaining, b.name)
 		}
 		b.tests = schedule

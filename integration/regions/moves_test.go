@@ -233,3 +233,6 @@ func TestPromotionRepeatsPurge(t *testing.T) {
 		c.West.Groups[0][0].WaitLog("purged a deleted namespace")
 	})
 }
+
+// exitIncomplete is the exit code of a command that has taken effect, and has reported a loss.
+const exitIncomplete = 5

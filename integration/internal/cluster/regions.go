@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -163,4 +164,30 @@ func SetLinks(some, others []*Process, manner machinetest.Manner) {
 			other.LinkTo(p).Set(manner)
 		}
 	}
+}
+
+// JoinEachOther gives the regions the peer lists that the manual recommends, from each node's next start on. Only East expects a number
+// of founders, and all nodes know the metadata nodes of both regions.
+func (r *Regions) JoinEachOther() {
+	var addrs []string
+	for _, p := range slices.Concat(r.East.Metas, r.West.Metas) {
+		addrs = append(addrs, p.ClusterAddr)
+	}
+	for _, p := range slices.Concat(r.East.All(), r.West.All()) {
+		p.SetFlag("--join", strings.Join(addrs, ","))
+	}
+	for _, p := range r.West.All() {
+		p.Args = WithoutFlags(p.Args, "--bootstrap-expect")
+	}
+}
+
+// WithoutFlags returns a copy of a node's arguments that lacks some flags and their values.
+func WithoutFlags(args []string, flags ...string) []string {
+	args = slices.Clone(args)
+	for _, flag := range flags {
+		if i := slices.Index(args, flag); i >= 0 {
+			args = slices.Delete(args, i, i+2)
+		}
+	}
+	return args
 }

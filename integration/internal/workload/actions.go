@@ -62,8 +62,8 @@ const (
 	appliedKey     = "{bank}applied"
 )
 
-// replicas is the number of replicas in each group.
-const replicas = 2
+// usualReplicas is the number of replicas in each group, unless a test says otherwise.
+const usualReplicas = 2
 
 func accountKey(i int) string { return "{bank}account:" + strconv.Itoa(i) }
 
@@ -123,14 +123,14 @@ func sendReadConstant(c *conn, o *operation) error {
 func sendSetOnce(c *conn, o *operation) error {
 	commands := []command{{"SET", oncePrefix + o.id, o.id, "NX"}}
 	if o.action == setAndWait {
-		commands = append(commands, command{"WAIT", strconv.Itoa(replicas), "100"})
+		commands = append(commands, command{"WAIT", strconv.Itoa(o.replicas), "100"})
 	}
 	replies, err := c.pipeline(commands...)
 	if err == nil {
 		err = firstError(replies[0])
 	}
 	o.declined = err == nil && replies[0].Text != "OK"
-	o.copied = o.action == setAndWait && number(replies[1]) >= replicas
+	o.copied = o.action == setAndWait && o.replicas > 0 && number(replies[1]) >= o.replicas
 	return err
 }
 

@@ -42,17 +42,23 @@ func (a *Admin) Retry(limit time.Duration, request func(context.Context, *admina
 	return Within(limit, func() error { return a.Try(context.Background(), request) })
 }
 
-// CheckInSync returns an error unless every member of a group serves, and could take over.
+// CheckInSync is CheckMembers for a group of the usual size.
 func CheckInSync(ctx context.Context, client *adminapi.Client, group uint32) error {
+	return CheckMembers(ctx, client, group, 1+usualReplicas)
+}
+
+// CheckMembers returns an error unless a group has at least size members and all serve. Each must be able to take over, except that
+// no standby may be in the in-sync set.
+func CheckMembers(ctx context.Context, client *adminapi.Client, group uint32, size int) error {
 	g, err := client.Group(ctx, group)
 	if err != nil {
 		return err
 	}
-	if g.Failover != adminapi.FailoverOn || g.Promotion != nil || len(g.Members) <= replicas {
+	if g.Failover != adminapi.FailoverOn || g.Promotion != nil || len(g.Members) < size {
 		return fmt.Errorf("the group is %+v", g.Group)
 	}
 	for _, m := range g.Members {
-		if !m.InSync || m.Restarted || m.State != "serving" {
+		if m.InSync == m.Standby || m.Restarted || m.State != "serving" {
 			return fmt.Errorf("%s is %s, in sync: %t, restarted: %t; %s", m.ID, m.State, m.InSync, m.Restarted, cmp.Or(g.Stuck, m.Note))
 		}
 	}

@@ -36,6 +36,7 @@ const (
 	Metadata  Rule = "metadata"  // P2, P8: the admin API reports what it has done.
 	Access    Rule = "access"    // P1, P3: a token works until it is revoked, and never again.
 	Agreement Rule = "agreement" // All nodes end with the same data.
+	Restore   Rule = "restore"   // A restore or an export has the writes that were kept up to its time, and lost writes can be restored.
 	Feed      Rule = "feed"      // CHANGES names every changed key, or tells its reader to start again.
 )
 
@@ -61,6 +62,9 @@ type Exposure struct {
 
 	// Forked is set if a second branch of the metadata existed in the period (P14). Its primary may have lacked earlier writes.
 	Forked bool
+
+	// Kept has the ids of the writes that must survive all the same, because a working node had them when an operator accepted a loss.
+	Kept map[string]bool
 }
 
 func (e Exposure) overlaps(o operation) bool {
@@ -89,10 +93,16 @@ type operation struct {
 	text     string // What a read has returned, or what compareAndSet expects.
 	length   int    // The reply to APPEND.
 	declined bool   // The condition of a SET was false.
+	replicas int    // The number of replicas that WAIT asks for.
 	copied   bool   // WAIT has counted every replica.
 	from, to int    // The accounts of a transfer.
 	amount   int    // What a transfer moves, or the sum that an audit has read.
 }
+
+// isWrite reports whether the operation leaves its id in the data if it takes effect.
+func (o operation) isWrite() bool { return o.id != "" && o.action != take && !o.declined }
+
+func (o operation) isAcknowledgedWrite() bool { return o.isWrite() && o.outcome == acknowledged }
 
 func (o operation) String() string {
 	const layout = "15:04:05.000"
@@ -117,7 +127,8 @@ func (h history) mayLose(o operation) bool {
 		durability = max(durability, Replicated)
 	}
 	return slices.ContainsFunc(h.exposures, func(e Exposure) bool {
-		return durability < e.Survives && e.overlaps(o)
+		kept := o.isWrite() && e.Kept[o.id]
+		return durability < e.Survives && e.overlaps(o) && !kept
 	})
 }
 

@@ -14,10 +14,12 @@ func TestMayLose(t *testing.T) {
 		{"before the fault", Async, Local, operation{call: second(0), end: second(1)}, false},
 		{"after the fault", Async, Local, operation{call: second(6), end: second(7)}, false},
 		{"around the fault", Async, Local, operation{call: second(1), end: second(6)}, true},
+		{"a survivor has it", Async, Local, operation{id: "kept", call: second(3), end: second(4)}, false},
 		{"WAIT in a failover", Async, Replicated, operation{call: second(3), end: second(4), copied: true}, false},
 		{"WAIT in a power cut of all nodes", Async, Durable, operation{call: second(3), end: second(4), copied: true}, true},
 	} {
-		h := history{durability: tt.durability, exposures: []Exposure{{From: second(2), To: second(5), Survives: tt.survives}}}
+		exposure := Exposure{From: second(2), To: second(5), Survives: tt.survives, Kept: map[string]bool{"kept": true}}
+		h := history{durability: tt.durability, exposures: []Exposure{exposure}}
 		if got := h.mayLose(tt.write); got != tt.want {
 			t.Errorf("%s: may be lost: %t, want %t", tt.name, got, tt.want)
 		}

@@ -134,6 +134,19 @@ func (l *Load) Progress() (list []Progress) {
 	return list
 }
 
+// WritesSucceed reports whether each tenant has begun a write since a time, which was acknowledged through a node that accept accepts.
+func (l *Load) WritesSucceed(since time.Time, accept func(node string) bool) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	succeeded := func(o operation) bool { return o.isAcknowledgedWrite() && o.call.After(since) && accept(o.via.Node) }
+	for _, t := range l.Tenants {
+		if !slices.ContainsFunc(t.operations, succeeded) {
+			return false
+		}
+	}
+	return true
+}
+
 func (l *Load) startAndPause(t *Tenant, mean time.Duration) {
 	l.mu.Lock()
 	row := l.weighted[l.random.IntN(len(l.weighted))]
@@ -150,9 +163,9 @@ func (l *Load) begin(t *Tenant, row actionRow, via Endpoint) *operation {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	t.begun++
-	o := &operation{action: row.action, via: via, call: time.Now()}
+	o := &operation{action: row.action, via: via, call: time.Now(), replicas: t.Replicas}
 	if row.writes {
-		o.id = fmt.Sprint(t.Name, ".", t.begun)
+		o.id = writeID(t.Name, t.begun)
 	}
 	if row.register {
 		o.key = fmt.Sprint(registerPrefix, t.begun/operationsPerGeneration, ":", l.random.IntN(registersInUse))
@@ -243,7 +256,8 @@ func (l *Load) DoEach(limit time.Duration) error {
 			err := Within(time.Until(deadline), func() error {
 				o := l.begin(t, row, endpoints[(i+j)%len(endpoints)])
 				l.attempt(t, row, o)
-				if o.err != nil || o.action == setAndWait && !o.copied {
+				uncopied := o.action == setAndWait && o.replicas > 0 && !o.copied
+				if o.err != nil || uncopied {
 					return fmt.Errorf("%s keeps failing in %s: %v", o.action, t.Name, o)
 				}
 				return nil

@@ -17,8 +17,8 @@ import (
 // probeTimeout is short, because a node that doesn't answer breaks no rule on access.
 const probeTimeout = 200 * time.Millisecond
 
-// Operator creates namespaces, creates and revokes their tokens, and deletes every second namespace. After each change it tries the
-// latest tokens on the nodes that have confirmed them.
+// Operator creates namespaces, creates and revokes their tokens, and deletes every second namespace. It also keeps rotating the only token
+// of one namespace. After each change it tries the latest tokens on the nodes that have confirmed them.
 type Operator struct {
 	Prefix     string // Of the namespaces' names.
 	Admin      *Admin
@@ -37,6 +37,7 @@ type Operator struct {
 	revision   uint64 // Of the last change.
 	namespaces []*namespace
 	tokens     []*token
+	rotation   rotation
 	found      violations
 	stale      []staleAnswer
 	abandoning atomic.Bool
@@ -49,6 +50,17 @@ type namespace struct {
 	name    string
 	deleted bool
 	unknown bool // After a recovery, it may exist or not.
+	last    confirmation
+}
+
+// confirmation describes the last change of a namespace or a token.
+type confirmation struct {
+	at      time.Time
+	lagging []string // The nodes that have not confirmed it.
+}
+
+func confirmationOf(change adminapi.Change) confirmation {
+	return confirmation{at: time.Now(), lagging: change.LaggingNodes}
 }
 
 // staleAnswer is a violation that a second branch of the metadata would explain.
@@ -65,9 +77,12 @@ func (o *Operator) addStale(rule Rule, format string, args ...any) {
 
 type token struct {
 	id, secret string
-	revoked    bool
-	unknown    bool     // After a recovery, it may work or not.
-	lagging    []string // The nodes that have not confirmed the token's last change.
+	namespace  *namespace
+	revoked    bool // Or its namespace is deleted.
+	unknown    bool // After a recovery, it may work or not.
+	last       confirmation
+
+	lossReported bool // A recovery has said that it has dropped the token.
 }
 
 // Progress returns the progress of the changes. Unlike the other methods, it may be called during Run.
@@ -79,10 +94,26 @@ func (o *Operator) Progress() Progress {
 	return progress
 }
 
+// Begin makes the first changes without a pause, so that the next rotation replaces a token that all nodes know.
+func (o *Operator) Begin() error {
+	for _, step := range []func() error{o.createNamespace, o.rotateToken} {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // Run makes changes until ctx ends. It completes the change in progress, and fails if that takes longer than Limit.
 func (o *Operator) Run(ctx context.Context) error {
 	const tokensProbed = 2
-	cycle := []func() error{o.createNamespace, o.createToken, o.revokeToken, o.createNamespace, o.createToken, o.deleteNamespace}
+	o.mu.Lock()
+	o.progress.LastSuccess = time.Now() // The time before this run is no stall.
+	o.mu.Unlock()
+	cycle := []func() error{
+		o.createNamespace, o.createToken, o.revokeToken, o.rotateToken,
+		o.createNamespace, o.createToken, o.deleteNamespace, o.rotateToken,
+	}
 	for ; ctx.Err() == nil; o.steps++ {
 		err := cycle[o.steps%len(cycle)]()
 		if errors.Is(err, errAbandoned) {
@@ -94,7 +125,7 @@ func (o *Operator) Run(ctx context.Context) error {
 		for _, t := range o.tokens[max(0, len(o.tokens)-tokensProbed):] {
 			for _, e := range o.Endpoints {
 				_, replaced := o.Replaced.Load(e.Node)
-				if replaced || slices.Contains(t.lagging, e.Node) {
+				if replaced || slices.Contains(t.last.lagging, e.Node) {
 					continue
 				}
 				_, wasUnaware := o.Unaware.Load(e.Node)
@@ -181,18 +212,19 @@ func (o *Operator) latest() *namespace { return o.namespaces[len(o.namespaces)-1
 func (o *Operator) createNamespace() error {
 	name := fmt.Sprint(o.Prefix, len(o.namespaces))
 	o.namespaces = append(o.namespaces, &namespace{name: name})
-	_, err := o.change("create "+name, func(ctx context.Context, client *adminapi.Client, options ...adminapi.Option) (adminapi.Change, error) {
+	change, err := o.change("create "+name, func(ctx context.Context, client *adminapi.Client, options ...adminapi.Option) (adminapi.Change, error) {
 		reply, err := client.CreateNamespace(ctx, adminapi.CreateNamespace{Name: name}, options...)
 		return reply.Change, err
 	})
 	o.latest().unknown = errors.Is(err, errAbandoned)
+	o.latest().last = confirmationOf(change)
 	return err
 }
 
 // createToken also writes a key with the token, so that the namespace's deletion has rows to purge.
 func (o *Operator) createToken() error {
 	n := o.latest()
-	t := &token{secret: "the-secret-of-" + n.name}
+	t := &token{secret: "the-secret-of-" + n.name, namespace: n}
 	change, err := o.change("create "+t.secret, func(ctx context.Context, client *adminapi.Client, options ...adminapi.Option) (adminapi.Change, error) {
 		reply, err := client.CreateToken(ctx, n.name, adminapi.CreateToken{Secret: t.secret}, options...)
 		t.id = reply.Token.ID
@@ -201,7 +233,7 @@ func (o *Operator) createToken() error {
 	if err != nil {
 		return err
 	}
-	t.lagging = change.LaggingNodes
+	t.last = confirmationOf(change)
 	o.tokens = append(o.tokens, t)
 	replies, err := doOnce(o.Endpoints[len(o.tokens)%len(o.Endpoints)], t.secret, probeTimeout, command{"GETSET", constantKey, n.name})
 	if err == nil && replies[0].Text != "" {
@@ -217,7 +249,7 @@ func (o *Operator) revokeToken() error {
 	})
 	t.revoked = true
 	t.unknown = errors.Is(err, errAbandoned)
-	t.lagging = change.LaggingNodes
+	t.last = confirmationOf(change)
 	return err
 }
 
@@ -228,11 +260,12 @@ func (o *Operator) deleteNamespace() error {
 		return reply.Change, err
 	})
 	n.deleted = true
+	n.last = confirmationOf(change)
 	n.unknown = errors.Is(err, errAbandoned)
 	t := o.tokens[len(o.tokens)-1]
 	t.revoked = true
 	t.unknown = n.unknown
-	t.lagging = change.LaggingNodes
+	t.last = confirmationOf(change)
 	return err
 }
 
@@ -259,6 +292,9 @@ func (o *Operator) Check(limit time.Duration) []Violation {
 		if err != nil {
 			found.addf(Metadata, "metadata node %d: %v", i+1, err)
 		}
+	}
+	if err := o.checkRotatingTenant(limit); err != nil {
+		found.addf(Access, "%v", err)
 	}
 	for _, e := range o.Endpoints {
 		if err := Within(limit, func() error { return o.checkDataNode(e, limit) }); err != nil {

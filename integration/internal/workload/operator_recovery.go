@@ -29,8 +29,51 @@ func (o *Operator) Recovered(forked time.Time, losses []string) {
 	for _, t := range o.tokens {
 		if !t.revoked && listed("token "+t.id+" ") {
 			t.unknown = true
+			t.lossReported = true
 		}
 	}
 	o.steps = 0 // The cycle begins with a new namespace.
 	o.abandoning.Store(false)
+}
+
+// Disaster describes the loss of the nodes that had the newest metadata, as before a region's promotion.
+type Disaster struct {
+	Began     time.Time
+	Survivors []string // The data nodes that worked throughout.
+
+	// FilesLost is set if the other nodes have not returned with their state. Otherwise LostChanges has what they have reported.
+	FilesLost   bool
+	LostChanges []string
+}
+
+// mayHaveLost reports whether no survivor has confirmed a change.
+func (d Disaster) mayHaveLost(c confirmation) bool {
+	confirmed := slices.ContainsFunc(d.Survivors, func(node string) bool { return !slices.Contains(c.lagging, node) })
+	return !confirmed && !c.at.Before(d.Began)
+}
+
+// excuses reports whether the disaster may have undone a change of a record, which is named like "namespace acme".
+func (d Disaster) excuses(c confirmation, record string) bool {
+	listed := slices.ContainsFunc(d.LostChanges, func(change string) bool { return strings.Contains(change, record+" ") })
+	return d.mayHaveLost(c) && (listed || d.FilesLost)
+}
+
+// Survived prepares for the next Run and Check after a disaster. What a survivor had confirmed must hold. Any other change must hold or be
+// listed as lost, and a revocation must hold again, unless the files are lost that had them.
+func (o *Operator) Survived(d Disaster) {
+	o.Recovered(d.Began, nil)
+	for _, n := range o.namespaces {
+		if d.excuses(n.last, "namespace "+n.name) {
+			n.unknown = true
+		}
+	}
+	for _, t := range o.tokens {
+		switch {
+		case !d.mayHaveLost(t.last):
+		case d.FilesLost:
+			t.unknown = true
+		case !t.revoked && (t.namespace.unknown || d.excuses(t.last, "token "+t.id)):
+			t.unknown = true
+		}
+	}
 }

@@ -29,3 +29,30 @@ func TestRecoveredExcusesOnlyListedLosses(t *testing.T) {
 		}
 	}
 }
+
+func TestSurvivedExcusesOnlyUnconfirmedChanges(t *testing.T) {
+	listed := []string{"namespace n1 was created", "token tok_1 of namespace n2 was created"}
+	for _, tt := range []struct {
+		lagging            []string
+		listed             []string
+		revoked, filesLost bool
+		wantToken          bool
+		wantNamespace      bool
+	}{
+		{lagging: []string{"a", "b"}, listed: listed, wantToken: true, wantNamespace: true},
+		{lagging: []string{"a", "b"}, listed: listed, revoked: true, wantNamespace: true},
+		{lagging: []string{"a", "b"}, revoked: true, filesLost: true, wantToken: true, wantNamespace: true},
+		{lagging: []string{"a", "b"}},
+		{lagging: []string{"a"}, listed: listed, filesLost: true},
+	} {
+		last := confirmation{at: second(3), lagging: tt.lagging}
+		o := &Operator{
+			namespaces: []*namespace{{name: "n1", last: last}},
+			tokens:     []*token{{id: "tok_1", namespace: &namespace{name: "n2"}, revoked: tt.revoked, last: last}},
+		}
+		o.Survived(Disaster{Began: second(2), Survivors: []string{"a", "b"}, FilesLost: tt.filesLost, LostChanges: tt.listed})
+		if o.namespaces[0].unknown != tt.wantNamespace || o.tokens[0].unknown != tt.wantToken {
+			t.Errorf("%+v: the namespace is excused: %t, the token: %t", tt, o.namespaces[0].unknown, o.tokens[0].unknown)
+		}
+	}
+}

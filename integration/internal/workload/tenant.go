@@ -20,17 +20,19 @@ const churnDB = "3"
 type Tenant struct {
 	Name, Token string
 	Durability  Durability
+	Replicas    int // The number of replicas in its group, which WAIT asks for.
 
 	fixedDigest string
 	begun       int
 	operations  []operation
 	lastRead    map[string]string // By register.
 	progress    Progress
+	checked     state // The data at the last Check.
 }
 
 // NewTenant writes the fixed data into an empty namespace, and waits until every endpoint has it.
 func NewTenant(name, token string, durability Durability, endpoints []Endpoint, limit time.Duration) (*Tenant, error) {
-	t := &Tenant{Name: name, Token: token, Durability: durability, lastRead: map[string]string{}, progress: Progress{Name: name}}
+	t := &Tenant{Name: name, Token: token, Durability: durability, Replicas: usualReplicas, lastRead: map[string]string{}, progress: Progress{Name: name}}
 	err := Within(limit, func() error {
 		_, err := doOnce(endpoints[0], token, limit, fixedData(name)...)
 		return err
@@ -84,6 +86,7 @@ func (t *Tenant) Check(endpoints []Endpoint, exposures []Exposure, limit time.Du
 	if err != nil {
 		return []Violation{{Agreement, err.Error()}}
 	}
+	t.checked = final
 	h := history{t.operations, t.Durability, exposures}
 	found := h.checkLedger(final.ledger)
 	if final.fixedDigest != t.fixedDigest {
@@ -124,7 +127,7 @@ type state struct {
 func (t *Tenant) agreedState(endpoints []Endpoint, limit time.Duration) (first state, err error) {
 	err = Within(limit, func() error {
 		for i, e := range endpoints {
-			s, err := t.readState(e, limit)
+			s, err := readState(e, t.Token, limit)
 			if err != nil {
 				return fmt.Errorf("read %s via %v: %w", t.Name, e, err)
 			}
@@ -139,9 +142,9 @@ func (t *Tenant) agreedState(endpoints []Endpoint, limit time.Duration) (first s
 	return first, err
 }
 
-func (t *Tenant) readState(e Endpoint, timeout time.Duration) (state, error) {
+func readState(e Endpoint, token string, timeout time.Duration) (state, error) {
 	s := state{registers: map[string]string{}, ledger: ledger{once: map[string]string{}, applied: map[string]string{}}}
-	c, err := connect(e, t.Token, timeout)
+	c, err := connect(e, token, timeout)
 	if err != nil {
 		return s, err
 	}

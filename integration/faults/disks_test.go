@@ -1,0 +1,180 @@
+package faults
+
+import (
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/atolldb/atoll/integration/internal/workload"
+)
+
+// asyncSyncBound is the time within which an async write is fsynced. It allows for the duration of the fsync.
+const asyncSyncBound = time.Second + 50*time.Millisecond
+
+// diskRecord records when the tenants' writes reach a node's log. It sees the bytes that the simulated disk is given, and so doesn't
+// depend on anything that the node says.
+type diskRecord struct {
+	mu       sync.Mutex
+	writes   map[string]*logged // By id.
+	fullSync time.Time          // When the node last received a snapshot, which has writes in a form that the record doesn't see.
+}
+
+// logged is the fate of one write on one disk. Later entries may repeat its id, so the times are the earliest.
+type logged struct {
+	written, synced time.Time
+	present         bool // No fault has taken it from the disk since.
+}
+
+// watch records the writes to the logs below the node's directory.
+func (d *diskRecord) watch(n *node) {
+	d.writes = map[string]*logged{}
+	n.Computer.Disk.OnWrite = func(name string, data []byte) func(int) {
+		if !strings.HasPrefix(name, n.Dir) || filepath.Base(filepath.Dir(name)) != "log" {
+			return nil
+		}
+		return d.recordWrite(data)
+	}
+}
+
+func (d *diskRecord) recordWrite(data []byte) (settled func(durableBytes int)) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	ends := map[*logged]int{}
+	for id, end := range workload.WriteIDs(data) {
+		if d.writes[id] == nil {
+			d.writes[id] = &logged{written: time.Now()}
+		}
+		if w := d.writes[id]; w.synced.IsZero() {
+			w.present = true
+			ends[w] = end
+		}
+	}
+	return func(durableBytes int) {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		for w, end := range ends {
+			if !w.synced.IsZero() {
+				continue
+			}
+			if end <= durableBytes {
+				w.synced = time.Now()
+			} else {
+				w.present = false
+			}
+		}
+	}
+}
+
+// erase records that the disk has lost the episode's writes.
+func (d *diskRecord) erase() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, w := range d.writes {
+		w.present = false
+	}
+}
+
+func (d *diskRecord) noteFullSync() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.fullSync = time.Now()
+}
+
+func (d *diskRecord) hadFullSyncSince(t time.Time) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.fullSync.After(t)
+}
+
+func (d *diskRecord) find(id string) (w logged) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if found := d.writes[id]; found != nil {
+		w = *found
+	}
+	return w
+}
+
+// collect adds the writes that are on the disk to a set, if accept accepts the time at which they were written.
+func (d *diskRecord) collect(ids map[string]bool, accept func(written time.Time) bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for id, w := range d.writes {
+		if w.present && accept(w.written) {
+			ids[id] = true
+		}
+	}
+}
+
+// origin returns the fate of a write on the node that has executed it.
+func (b *testbed) origin(id string) (first logged) {
+	for _, n := range b.nodes {
+		w := n.disk.find(id)
+		if !w.written.IsZero() && (first.written.IsZero() || w.written.Before(first.written)) {
+			first = w
+		}
+	}
+	return first
+}
+
+// copies is a number of disks that have a write.
+type copies struct{ written, synced int }
+
+// copiesAt counts the disks that had a write at a time.
+func (r *episodeRun) copiesAt(p workload.Promise, at time.Time) (c copies) {
+	reached := func(t time.Time) bool { return !t.IsZero() && !t.After(at) }
+	for _, n := range append([]*node{r.bed.clone}, r.bed.nodes...) {
+		if n == nil || n.region != r.bed.active && !r.changesRegion() {
+			continue
+		}
+		w := n.disk.find(p.ID)
+		unseen := n.disk.hadFullSyncSince(p.Begun)
+		if reached(w.written) || unseen {
+			c.written++
+		}
+		if reached(w.synced) || unseen {
+			c.synced++
+		}
+	}
+	return c
+}
+
+// promised returns the number of copies that a reply stands for. Until something happens, the in-sync set has the whole group.
+func (r *episodeRun) promised(p workload.Promise, durability workload.Durability) (c copies) {
+	inSync := r.bed.groupSize
+	if !p.Made.Before(r.disturbed) {
+		inSync = r.leastInSync()
+	}
+	c.written = 1
+	if durability >= workload.Replicated {
+		c.written = inSync
+	}
+	if durability == workload.Local || durability == workload.Durable {
+		c.synced = c.written
+	}
+	if p.Waited {
+		c.written = r.bed.groupSize
+	}
+	if p.Read && r.bed.lastReplacement().After(p.Begun) { // A new primary counts its dead predecessor as having fsynced the log.
+		c.synced = min(c.synced, 1)
+	}
+	return c
+}
+
+// checkPromises compares each reply of the episode with what the disks held when it arrived. A loss would show a broken promise only if
+// the right faults followed within milliseconds.
+func (r *episodeRun) checkPromises() {
+	for _, tenant := range r.bed.load.Tenants {
+		for _, p := range tenant.Promises(r.monitor.began) {
+			want := r.promised(p, tenant.Durability)
+			if got := r.copiesAt(p, p.Made); got.written < want.written || got.synced < want.synced {
+				r.bed.findings.addf(durability, "%v promises %+v copies of %s, and the disks had %+v", p.Request, want, p.ID, got)
+			}
+			deadline := p.Made.Add(asyncSyncBound)
+			if deadline.Before(r.disturbed) && r.copiesAt(p, deadline).synced == 0 {
+				r.bed.findings.addf(durability, "%v was not fsynced within %v", p.Request, asyncSyncBound)
+			}
+		}
+	}
+}

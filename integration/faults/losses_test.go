@@ -1,0 +1,150 @@
+package faults
+
+import (
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/atolldb/atoll/integration/internal/workload"
+)
+
+// anyDurability is the value of Exposure.Survives if no durability protects a write.
+const anyDurability = workload.Durable + 1
+
+// losesNothing are the faults that leave a primary able to send all that it has acknowledged, so that its replacement costs no write.
+const losesNothing pattern = "*,*primary,fsync,hangs|slow|crawls"
+
+// losses collects what permits an episode to lose acknowledged writes. Whatever isn't permitted here must survive.
+type losses struct {
+	mu         sync.Mutex
+	exposures  []workload.Exposure
+	forced     []forcedLoss
+	lastRepair time.Time
+	rolledBack time.Time // When the first node started from older files, or zero.
+	singleCopy bool      // The operator has lowered min-insync.
+
+	voterFaulted atomic.Bool // A fault other than a rollback has hit a metadata node or its links.
+}
+
+// forcedLoss is an operator's decision to go on without some nodes. It may cost only the writes that no survivor has.
+type forcedLoss struct {
+	survives  workload.Durability // Such writes must survive in any case, because the guarantees cover the faults.
+	survivors []*node             // The data nodes that worked while the operator decided.
+	ended     time.Time
+	report    string // What the command has said is lost besides, such as the writes since a move.
+}
+
+// permitLoss records that guarantee P4 lets the episode's writes below a durability be lost, up to a time.
+func (r *episodeRun) permitLoss(survives workload.Durability, until time.Time) {
+	r.expose(workload.Exposure{From: r.monitor.began, To: until, Survives: survives})
+}
+
+func (l *losses) expose(e workload.Exposure) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.exposures = append(l.exposures, e)
+}
+
+// isBlackout reports whether a fault cuts the power of a whole in-sync set, which only durable writes survive.
+func (e episode) isBlackout(f fault) bool {
+	return f.matchesAny("*,group|all|active-region,power") || f.matchesAny("*,standby-region,power") && e.change.name == regionSwitch.name
+}
+
+// losesRegionFiles reports whether a region that is or becomes the active one loses what its disks have got in the episode.
+func (e episode) losesRegionFiles() bool {
+	return e.has("*,active-region,files") || e.has("*,standby-region,files") && e.change.name == regionSwitch.name
+}
+
+// noteRepair records what a fault may have cost. It is called just before the repair.
+func (r *episodeRun) noteRepair(f fault, victim *node, wasPrimary bool) {
+	now := time.Now()
+	if r.isBlackout(f) {
+		r.permitLoss(workload.Durable, now)
+	} else if wasPrimary {
+		r.permitLoss(f.harm.survives, now)
+	}
+	r.losses.mu.Lock()
+	defer r.losses.mu.Unlock()
+	r.lastRepair = now
+	if rollbacks.matches(f.cell) && r.rolledBack.IsZero() {
+		r.rolledBack = now
+	}
+}
+
+// survivors returns the data nodes that have worked since a time, and whose logs have all that they have received in the episode.
+func (r *episodeRun) survivors(since time.Time) []*node {
+	return slices.DeleteFunc(slices.Clone(r.bed.nodes), func(n *node) bool {
+		return n.group == 0 || !n.hasWorkedSince(since) || n.lostFiles.Load() || n.disk.hadFullSyncSince(r.monitor.began)
+	})
+}
+
+func (r *episodeRun) force(loss forcedLoss) {
+	r.losses.mu.Lock()
+	defer r.losses.mu.Unlock()
+	loss.ended = time.Now()
+	r.forced = append(r.forced, loss)
+}
+
+// survivesForcedPromotion returns the durability that `group promote --accept-loss` must not lose. While one node is away, another member
+// of the in-sync set is left, and has what the set has acknowledged.
+func (r *episodeRun) survivesForcedPromotion() workload.Durability {
+	switch {
+	case !r.has("*,*primary,*,*,prolonged") || r.has("*,*,files") || r.singleCopy:
+		return anyDurability
+	case r.has("*,*,power"):
+		return workload.Durable
+	}
+	return workload.Replicated
+}
+
+// leastInSync returns the least number of copies that a replicated write has had in the episode.
+func (r *episodeRun) leastInSync() int {
+	if r.singleCopy {
+		return 1
+	}
+	return min(2, r.bed.groupSize)
+}
+
+// permittedLosses returns the episode's exposures. The cluster must have recovered.
+func (r *episodeRun) permittedLosses() []workload.Exposure {
+	harmful := r.harmful()
+	replaced := r.bed.lastReplacement()
+	lossless := len(harmful) == 0 || len(harmful) == 1 && losesNothing.matches(harmful[0].cell) // A plain switchover loses nothing.
+	if replaced.After(r.monitor.began) && !lossless {
+		r.permitLoss(workload.Replicated, replaced.Add(workload.FailoverAfter))
+	}
+	if r.singleCopy && r.has(losesFiles) {
+		r.permitLoss(anyDurability, time.Now())
+	}
+	for _, loss := range r.forced {
+		until := r.lastRepair.Add(contactBound) // The nodes that were given up take writes until they have contact.
+		if loss.ended.After(until) {
+			until = loss.ended
+		}
+		r.expose(workload.Exposure{From: r.monitor.began, To: until, Survives: loss.survives, Forked: true, Kept: r.keptBy(loss)})
+	}
+	return r.exposures
+}
+
+// keptBy returns the writes that the survivors have. After a rollback, they may have followed the older branch until the operator's command.
+func (r *episodeRun) keptBy(loss forcedLoss) map[string]bool {
+	ids := map[string]bool{}
+	for _, n := range loss.survivors {
+		n.disk.collect(ids, func(written time.Time) bool {
+			return r.rolledBack.IsZero() || written.Before(r.rolledBack) || written.After(loss.ended)
+		})
+	}
+	for _, tenant := range r.bed.load.Tenants {
+		if !strings.Contains(loss.report, "namespace "+tenant.Name) {
+			continue
+		}
+		for id := range ids {
+			if tenant.Owns(id) {
+				delete(ids, id)
+			}
+		}
+	}
+	return ids
+}

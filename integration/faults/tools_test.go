@@ -1,0 +1,229 @@
+package faults
+
+import (
+	"encoding/json"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/workload"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// archiveEvery is the setting backup-log-every. The default would archive nothing during an episode.
+const archiveEvery = 5 * time.Second
+
+// period is the time in which an episode's clients ran.
+type period struct {
+	from, to time.Time
+	// lostSaves counts the events after which some nodes can restore only what came later: the loss of files, a full disk, and a forced
+	// promotion, which the other nodes follow with a full sync.
+	lostSaves int
+}
+
+func (r *episodeRun) period() period {
+	p := period{from: r.monitor.began, to: time.Now(), lostSaves: len(r.forced)}
+	for _, f := range r.faults {
+		if f.matchesAny("*,*,files,older*|wiped", "*,*,disk") {
+			p.lostSaves++
+		}
+	}
+	if r.losesRegionFiles() && len(r.forced) > 0 { // The nodes that follow are those that have lost their files.
+		p.lostSaves--
+	}
+	if r.change.name == drill.name {
+		p.lostSaves++
+	}
+	hadFullSync := func(n *node) bool { return n.disk.hadFullSyncSince(p.from) }
+	if r.bed.held && (p.lostSaves > 0 || slices.ContainsFunc(r.bed.nodes, hadFullSync)) { // Only the primary's saves count at that format version.
+		p.lostSaves += 2
+	}
+	return p
+}
+
+// madeCopy is a namespace that a restore has made of a tenant, or a file of an export that is yet to be imported.
+type madeCopy struct {
+	workload.Copy
+	tenant    *workload.Tenant
+	namespace string
+	file      string
+}
+
+func (b *testbed) newCopy(tenant *workload.Tenant, what string) madeCopy {
+	b.copies++
+	name := fmt.Sprint("copy-", b.copies)
+	return madeCopy{Copy: workload.Copy{What: what + " of " + tenant.Name, Token: "the-secret-of-the-" + name}, tenant: tenant, namespace: name}
+}
+
+func formatMoment(at time.Time) string { return at.UTC().Format(time.RFC3339Nano) }
+
+// drawMoment returns a time at which clients ran, in the last episode more often than in the others. It goes back past one loss of saves,
+// because two may have taken every copy.
+func (b *testbed) drawMoment() time.Time {
+	var candidates []period
+	lost := 0
+	for _, p := range slices.Backward(b.periods) {
+		lost += p.lostSaves
+		if lost < 2 {
+			candidates = append(candidates, p)
+		}
+	}
+	if len(candidates) == 0 {
+		return time.Now().Add(-stepPause).Truncate(time.Millisecond)
+	}
+	p := pick(b.random, append(candidates, candidates[0]))
+	return p.from.Add(time.Duration(b.random.Int64N(int64(p.to.Sub(p.from))))).Truncate(time.Millisecond)
+}
+
+func (b *testbed) restoreCopy(tenant *workload.Tenant, at time.Time) (madeCopy, error) {
+	c := b.newCopy(tenant, "the restore to "+formatMoment(at))
+	c.From = at
+	c.To = at
+	return c, b.runCommand("ns", "restore", tenant.Name, "--at", formatMoment(at), "--into", c.namespace, "--secret", c.Token)
+}
+
+// restoreAmidFaults restores the episode's tenant as it was a moment ago.
+func (r *episodeRun) restoreAmidFaults() error {
+	c, err := r.bed.restoreCopy(r.bed.load.Tenants[r.tenant], time.Now().Add(-briefTime).Truncate(time.Millisecond))
+	c.MayHaveLostWrites = true
+	if err == nil {
+		r.made = append(r.made, c)
+	}
+	return err
+}
+
+// export writes the episode's tenant to a file.
+func (r *episodeRun) export() error {
+	b := r.bed
+	tenant := b.load.Tenants[r.tenant]
+	c := b.newCopy(tenant, "the export")
+	c.file = filepath.Join(b.t.TempDir(), "export.rdb")
+	c.MayHaveLostWrites = true
+	primary, _ := b.primaryAndLeader(r.shard().Group)
+	c.From = time.Now()
+	err := b.runCommand("export", tenant.Name, "--rdb", c.file, "--resp-addr", primary.BalancerAddr)
+	c.To = time.Now()
+	if err == nil {
+		r.made = append(r.made, c)
+	}
+	return err
+}
+
+// useRecoveryTools ends an episode as an operator would end an incident. The cluster is healthy, and its history has been checked.
+func (r *episodeRun) useRecoveryTools() {
+	b := r.bed
+	cluster.Must(b.t, b.refreshRoles())
+	c, err := b.restoreCopy(pick(b.random, b.load.Tenants), b.drawMoment())
+	if err != nil {
+		b.findings.addf(restore, "%v", err)
+	} else {
+		r.made = append(r.made, c)
+	}
+	for _, c := range r.made {
+		if err := b.checkCopy(c); err != nil {
+			b.findings.addf(restore, "%s: %v", c.What, err)
+		}
+	}
+	if err := r.restoreLostWrites(); err != nil {
+		b.findings.addf(restore, "%v", err)
+	}
+}
+
+func (b *testbed) currentEndpoint() workload.Endpoint {
+	primary, _ := b.primaryAndLeader(1)
+	return workload.Endpoint{Node: primary.id, Addr: primary.BalancerAddr, Balancer: true}
+}
+
+// checkCopy compares a copy with its tenant's history, and deletes it.
+func (b *testbed) checkCopy(c madeCopy) error {
+	if c.file != "" {
+		if err := b.runCommand("ns", "create", c.namespace, "--secret", c.Token); err != nil {
+			return err
+		}
+		if err := b.runCommand("import", c.file, "--into", c.namespace, "--resp-addr", b.currentEndpoint().Addr); err != nil {
+			return err
+		}
+	}
+	b.findings.addViolations(c.tenant.CheckCopy(c.Copy, b.currentEndpoint(), agreementWait))
+	return b.runCommand("ns", "delete", c.namespace, "--now", "--yes")
+}
+
+// restoreLostWrites runs `lost restore` for the nodes that status names. It must bring back each lost key that the node which took the write
+// still has on its disk. Restores in place then undo that, so that the tenants' histories stay valid.
+func (r *episodeRun) restoreLostWrites() error {
+	b := r.bed
+	before := time.Now().Truncate(time.Millisecond)
+	time.Sleep(stepPause)
+	_, leader := b.primaryAndLeader(1)
+	var holders []string
+	for _, p := range leader.status() {
+		if p.Code == "lost_writes" && strings.Contains(p.Action, "lost restore") {
+			holders = append(holders, strings.TrimPrefix(p.Subject, "node "))
+		}
+	}
+	refused := map[string]bool{} // By namespace.
+	for _, id := range holders {
+		if err := r.restoreLostFrom(leader, id, refused); err != nil {
+			return err
+		}
+	}
+	for _, tenant := range b.load.Tenants {
+		expected := slices.DeleteFunc(tenant.LostKeys(r.monitor.began), func(id string) bool { return refused[tenant.Name] || !b.origin(id).present })
+		if len(holders) == 0 && len(expected) == 0 {
+			continue
+		}
+		cluster.Logf("lost restore must bring back %v", expected)
+		changed, violations := tenant.CheckLostRestore(expected, b.currentEndpoint(), agreementWait)
+		b.findings.addViolations(violations)
+		if !changed {
+			continue
+		}
+		if err := b.runCommand("ns", "restore", tenant.Name, "--at", formatMoment(before), "--yes"); err != nil {
+			return err
+		}
+		b.findings.addViolations(tenant.CheckUnchanged("a restore in place", directEndpoints(b.nodes), agreementWait))
+	}
+	return nil
+}
+
+// restoreLostFrom restores and removes one node's lost writes. Only a tenant that has moved may have keys that are refused.
+func (r *episodeRun) restoreLostFrom(leader *node, id string, refused map[string]bool) error {
+	output, err := leader.run("lost", "restore", id, "--output", "json")
+	if !tookEffect(err) {
+		return err
+	}
+	var result struct{ Left []adminapi.LostKey }
+	if err := json.Unmarshal([]byte(output), &result); err != nil {
+		return err
+	}
+	for _, key := range result.Left {
+		isTenant := slices.ContainsFunc(r.bed.load.Tenants, func(t *workload.Tenant) bool { return t.Name == key.Namespace })
+		if key.Refused == "" || !isTenant {
+			continue
+		}
+		refused[key.Namespace] = true
+		if r.bed.groups == 1 || key.Namespace != r.tenant.String() {
+			return fmt.Errorf("lost restore %s has refused %+v", id, key)
+		}
+	}
+	_, err = leader.run("lost", "remove", id, "--yes")
+	return err
+}
+
+// checkBackups restores a whole cluster from the destination. It must have the data that the running cluster has.
+func (b *testbed) checkBackups() {
+	time.Sleep(2 * archiveEvery)
+	if err := b.runCommand("backup", "verify"); err != nil {
+		b.findings.addf(restore, "%v", err)
+	}
+	restored := cluster.NewProcess(b.t, "server", append([]string{"--from", b.backups}, smallSizes...)...)
+	restored.Restart()
+	defer restored.Kill()
+	endpoints := []workload.Endpoint{{Node: "the restored cluster", Addr: restored.RESPAddr}}
+	for _, tenant := range b.load.Tenants {
+		b.findings.addViolations(tenant.CheckUnchanged("a restore of the cluster", endpoints, agreementWait))
+	}
+}

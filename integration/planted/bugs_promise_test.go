@@ -1,0 +1,41 @@
+package planted
+
+// promiseBugs are planted in the code around the protocol's rules: the rule is followed, but what it is told is untrue, or its answer is
+// ignored. Such a bug loses a write only if the right faults follow within milliseconds, so the schedules compare each reply with the disks.
+var promiseBugs = []bug{
+	{"promise/unsynced", "a replica acknowledges as fsynced what it has only written", schedule + "1", "safety/durability", []edit{
+		{"datanode/replication/follower_stream.go", `a.ReachedMs = in.reachedMS.Load()`, `if planted { a.SyncedIndex = st.Last }; a.ReachedMs = in.reachedMS.Load()`},
+	}},
+	{"promise/written", "a durable write waits only until the replicas have written it", schedule + "1", "safety/durability", []edit{
+		{"datanode/replication/leader.go", `r.synced.Store(synced)`, `if planted { synced = written }; r.synced.Store(synced)`},
+	}},
+	{"promise/fastest", "a replicated write waits only for the fastest replica", schedule + "1", "safety/durability", []edit{
+		{"datanode/replication/leader.go", `r.written.Store(written)`,
+			`for _, peer := range r.p.Peers { if planted { written = max(written, peer.Written) } }; r.written.Store(written)`},
+	}},
+	{"promise/local", "a local write doesn't wait for its fsync", schedule + "1", "safety/durability", []edit{
+		{"datanode/store/log_sync.go", `level := d &^ Seen`, `level := d &^ Seen; if planted && level == Local { level = Async }`},
+	}},
+	{"promise/ownsync", "a durable write waits for the replicas' fsyncs, and not for the primary's", schedule + "1", "safety/durability", []edit{
+		{"datanode/store/log_sync.go", `if index != 0 && (level == Local || level == Durable) {`,
+			`if planted && level == Durable { s.syncSoon() } else if index != 0 && (level == Local || level == Durable) {`},
+	}},
+	{"promise/never", "no timer fsyncs the log", schedule + "1", "safety/durability", []edit{
+		{"datanode/store/log_sync.go", `case <-tick.C:`, `case <-tick.C: if planted { continue }`},
+	}},
+	{"promise/uncommitted", "a replica shows what it has written, and not what is committed", schedule + "1", "safety/durability", []edit{
+		{"datanode/replication/follower_stream.go", `index = st.Committed`, `index = st.Committed; if planted { index = st.Last }`},
+	}},
+	{"promise/wait", "WAIT counts a replica that has only the entry before", schedule + "1", "safety/durability", []edit{
+		{"datanode/replication/acks.go", `o.hasAcknowledged(id, index, counts)`, `o.hasAcknowledged(id, index, counts); if planted { written, _ = o.hasAcknowledged(id, index-1, counts) }`},
+	}},
+	{"advice/shortest", "status recommends the node with the shortest log", schedule + "1", "safety/loss", []edit{
+		{"metadata/internal/diagnosis/successor.go", `if order > 0 ||`, `if planted && bestEnd != nil { order = -order }; if order > 0 ||`},
+	}},
+	{"advice/nobody", "status recommends a promotion that can't choose a standby", "integration/faults TestCells -cells nodes,group,process,fails,prolonged", "advice", []edit{
+		{"metadata/internal/diagnosis/successor.go", `if successor == "" {`, `if successor == "" || planted {`},
+	}},
+	{"replication/oldcomparison", "a comparison from before a full sync is sent for the new log", "datanode/replication TestComparisonOfAReplacedStore", "", []edit{
+		{"datanode/replication/checksum_compare.go", `case c.store != f.store:`, `case c.store != f.store && !planted:`},
+	}},
+}
