@@ -35,6 +35,12 @@ var promiseBugs = []bug{
 	{"advice/nobody", "status recommends a promotion that can't choose a standby", "integration/faults TestCells -cells nodes,group,process,fails,prolonged", "advice", []edit{
 		{"metadata/internal/diagnosis/successor.go", `if successor == "" {`, `if successor == "" || planted {`},
 	}},
+	{"advice/uncommittable", "status recommends a change that a frozen region can't commit", schedule + "102", "advice", []edit{
+		{"metadata/internal/diagnosis/active_region.go", `if f.stalledRegion == "" {`, `if f.stalledRegion == "" || planted {`},
+	}},
+	{"restore/sameepoch", "a replica offers no time of the present epoch", "datanode/internal/save TestPointInTimeOnAReplica", "", []edit{
+		{"datanode/internal/save/pointintime_find.go", `p.passed = hasAppliedAfter(s, p.targetMS)`, `p.passed = !planted && hasAppliedAfter(s, p.targetMS)`},
+	}},
 	{"replication/oldcomparison", "a comparison from before a full sync is sent for the new log", "datanode/replication TestComparisonOfAReplacedStore", "", []edit{
 		{"datanode/replication/checksum_compare.go", `case c.store != f.store:`, `case c.store != f.store && !planted:`},
 	}},

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/internal/region"
+	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
 )
@@ -45,11 +46,25 @@ func (f *finder) checkVoterDisks() (stalled bool) {
 		return false
 	}
 	successor := f.metadataNode(f.Voters[i].ID)
+	f.stalledRegion = stalledRegion
 	f.addProblem(diskStalled, "region "+stalledRegion,
 		"can't commit a change, a failover or a switch, because the disks of these metadata nodes don't work: "+strings.Join(faulty, ", "),
 		fmt.Sprintf("check their volumes: the region recovers by itself with them. If the region is lost, run atoll region promote --accept-loss --admin-addr %s, "+
 			"which makes region %s active without the writes that have not reached it", successor.GetHttpAddr(), regionOf(successor.GetId())))
 	return true
+}
+
+// deferToStalledRegion replaces the actions that need a change of the metadata while none can be committed. Such a command would only time
+// out, and might take effect when the disks are back.
+func (f *finder) deferToStalledRegion() {
+	if f.stalledRegion == "" {
+		return
+	}
+	for i, p := range f.found {
+		if p.Severity == adminapi.SeverityCritical && p.Code != diskStalled.Code {
+			f.found[i].Action = "first see the problem disk_stalled of region " + f.stalledRegion
+		}
+	}
 }
 
 func (f *finder) metadataNode(id string) *atollpb.MetadataNode {

@@ -84,6 +84,7 @@ func Find(in Input) []adminapi.ClusterProblem {
 	f.checkMoves()
 	f.checkMoveDelays()
 	f.foldStandbyProblems()
+	f.deferToStalledRegion()
 
 	order := map[string]int{}
 	for i, k := range Kinds() {
@@ -119,7 +120,9 @@ type finder struct {
 	Input
 	reports  map[string]control.Report // by node
 	standbys standbyStatus
-	found    []adminapi.ClusterProblem
+
+	stalledRegion string // The active region, if the disks of its metadata nodes keep it from committing.
+	found         []adminapi.ClusterProblem
 }
 
 func (f *finder) addProblem(k Kind, subject, summary, action string) {
