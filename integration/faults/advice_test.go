@@ -11,6 +11,7 @@ import (
 type situation struct {
 	givenUp    bool // Some nodes won't be back in time, or have lost their disks.
 	regionLost bool // They are the whole active region.
+	drilled    bool // The standby was promoted as a drill.
 }
 
 // conditions are the phrases with which advice leaves a decision to the operator. Any other clause that begins with "if" doesn't apply.
@@ -20,6 +21,7 @@ var conditions = []struct {
 }{
 	{regexp.MustCompile(`region is (lost|gone)`), func(s situation) bool { return s.regionLost }},
 	{regexp.MustCompile(`without them|disks are lost|or accept fewer|or promote|to reverse it`), func(s situation) bool { return s.givenUp }},
+	{regexp.MustCompile(`was a drill`), func(s situation) bool { return s.drilled }},
 	{regexp.MustCompile(`(?i)^(only )?if `), func(situation) bool { return false }},
 }
 

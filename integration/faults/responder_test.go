@@ -112,7 +112,8 @@ func (r *episodeRun) recover() error {
 
 func (r *episodeRun) awaitHealthWithOperator() error {
 	b := r.bed
-	s := situation{givenUp: r.has("*,*-region,files,wiped"), regionLost: r.has("*,*-region,files,wiped")}
+	wiped := r.losesRegionFiles() && r.has("*,*-region,files,wiped")
+	s := situation{givenUp: wiped, regionLost: wiped, drilled: r.change.name == drill.name}
 	wanted := func(p adminapi.ClusterProblem) bool {
 		isAcute := len(b.acuteProblems(adminapi.Diagnosis{Problems: []adminapi.ClusterProblem{p}})) > 0
 		return isAcute && (r.mayNeedOperator() || strings.HasPrefix(p.Code, "backup_")) // A failed backup is retried only much later.

@@ -35,7 +35,7 @@ type testbed struct {
 	groups    uint32
 	groupSize int
 	regions   *cluster.Regions // It is nil if the cluster has only one.
-	backups   string           // The destination, or empty if there is no schedule.
+	backups   bool             // They are scheduled.
 
 	held            bool // The cluster has begun with a held upgrade.
 	finishRequested bool // An episode has run `upgrade finish`, with or without success.
@@ -55,7 +55,7 @@ type testbed struct {
 
 // startTestbed starts the cluster of a schedule, with a tenant of each durability.
 func startTestbed(t *testing.T, s schedule) *testbed {
-	b := &testbed{t: t, random: newRandom(s.seed), groups: uint32(s.groups), groupSize: s.groupSize(), held: s.held, admin: &workload.Admin{}}
+	b := &testbed{t: t, random: newRandom(s.seed), groups: uint32(s.groups), groupSize: s.groupSize(), backups: s.backups, held: s.held, admin: &workload.Admin{}}
 	b.primaries = map[uint32]*node{}
 	c := b.startCluster(s)
 	for _, n := range b.metadataNodes() {
@@ -78,8 +78,7 @@ func startTestbed(t *testing.T, s schedule) *testbed {
 	}
 	cluster.Must(t, b.operator.Begin())
 	if s.backups {
-		b.backups = t.TempDir()
-		cluster.Must(t, b.runCommand("backup", "schedule", "--to", b.backups, "--every", "24h"))
+		cluster.Must(t, b.runCommand("backup", "schedule", "--to", t.TempDir(), "--every", "24h"))
 		cluster.Must(t, b.runCommand("backup", "run"))
 	}
 	cluster.Must(t, b.awaitHealth())
@@ -234,7 +233,7 @@ func (b *testbed) checkStores() {
 			b.findings.addf(agreement, "%v", err)
 		}
 	}
-	if b.backups != "" && b.groups == 1 {
+	if b.backups && b.groups == 1 {
 		b.checkBackups()
 	}
 	for _, n := range b.nodes {

@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"path/filepath"
@@ -116,7 +117,11 @@ func (r *episodeRun) export() error {
 func (r *episodeRun) useRecoveryTools() {
 	b := r.bed
 	cluster.Must(b.t, b.refreshRoles())
-	c, err := b.restoreCopy(pick(b.random, b.load.Tenants), b.drawMoment())
+	tenant := pick(b.random, b.load.Tenants)
+	c, err := b.restoreCopy(tenant, b.drawMoment())
+	if b.groups > 1 && strings.Contains(fmt.Sprint(err), "choose a time a few seconds earlier or later") { // It was within the switch of a move.
+		c, err = b.restoreCopy(tenant, time.Now().Add(-stepPause).Truncate(time.Millisecond))
+	}
 	if err != nil {
 		b.findings.addf(restore, "%v", err)
 	} else {
@@ -219,7 +224,15 @@ func (b *testbed) checkBackups() {
 	if err := b.runCommand("backup", "verify"); err != nil {
 		b.findings.addf(restore, "%v", err)
 	}
-	restored := cluster.NewProcess(b.t, "server", append([]string{"--from", b.backups}, smallSizes...)...)
+	var destination string // It may have changed after a drill.
+	cluster.Must(b.t, b.admin.Retry(recoveryBound, func(ctx context.Context, client *adminapi.Client) error {
+		backups, err := client.Backups(ctx)
+		if err == nil {
+			destination = backups.Schedule.Place
+		}
+		return err
+	}))
+	restored := cluster.NewProcess(b.t, "server", append([]string{"--from", destination}, smallSizes...)...)
 	restored.Restart()
 	defer restored.Kill()
 	endpoints := []workload.Endpoint{{Node: "the restored cluster", Addr: restored.RESPAddr}}
