@@ -173,6 +173,23 @@ func TestOlderDisks(t *testing.T) {
 	}
 }
 
+// The standby has older disks, and the active region has lost only its metadata node.
+func TestPromotionNamesNewerData(t *testing.T) {
+	simulateOlderDisks(t, "older standby", layouts["small"], func(b *olderDisksBed) {
+		b.copyDisks(b.West.All())
+		b.change(b.East)
+		b.Metas[0].Kill()
+		for _, p := range b.West.Data() {
+			for _, source := range b.East.Data() {
+				p.LinkTo(source).Set(machinetest.Hangs)
+			}
+		}
+		b.putBack(b.West)
+		b.West.Metas[0].AwaitOutput("west-data-", "region", "promote", "--dry-run")
+		b.run(b.West.Metas[0], "region promote --dry-run", 0, "of region east has newer writes of group 1")
+	})
+}
+
 // makeTwoStandbys puts back disks from before a switch, so that both regions take themselves for standbys.
 func (b *olderDisksBed) makeTwoStandbys(older []*cluster.Process) {
 	b.copyDisks(older)

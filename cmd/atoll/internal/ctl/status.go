@@ -135,7 +135,7 @@ func (a *adminCall) noLeaderProblem(cause error) adminapi.ClusterProblem {
 	if regional := regionalCause(cause); regional != "" {
 		problem.Summary = "the metadata node at " + a.AdminHost() + " " + regional + ": either the other region is down, or the link to it"
 		problem.Action = "check the link, and see atoll status in the other region, which may still take writes. If that region is lost, " +
-			"run atoll region promote --accept-loss (--dry-run shows what this one would continue with)"
+			"atoll region promote --dry-run shows what this one would continue with, and you can run atoll region promote --accept-loss"
 	}
 	return problem
 }
