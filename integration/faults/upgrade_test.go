@@ -42,7 +42,7 @@ func (b *testbed) holdUpgrade(n *node) {
 
 func (r *episodeRun) finishUpgrade() error {
 	r.bed.finishRequested = true
-	err := r.bed.runCommand("upgrade", "finish", "--yes")
+	err := r.bed.runCommand("upgrade", "finish")
 	r.upgradeFinished = err == nil
 	return err
 }
