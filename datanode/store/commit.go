@@ -315,7 +315,7 @@ func (s *Store) writeCommitGroup(group []*Tx, epoch uint64) (err error) {
 	st := s.applied.Load()
 	*e = replog.Entry{
 		Kind: group[0].entry.kind, Subject: group[0].entry.subject, Epoch: epoch, Index: st.Index + 1,
-		CommitIndex: s.log.CommitIndexGivenLast(st.Index), TimeMS: group[0].clock, Versions: s.versions.Load(), Deltas: c.deltas[:0],
+		CommitIndex: s.log.CommitIndexGivenLast(st.Index), Versions: s.versions.Load(), Deltas: c.deltas[:0],
 	}
 	count, size, durable := uint32(0), entryMax, false
 	for _, tx := range group {
@@ -323,6 +323,7 @@ func (s *Store) writeCommitGroup(group []*Tx, epoch uint64) (err error) {
 		count += tx.entry.count
 		size += len(tx.entry.records)
 		e.MinRevision = max(e.MinRevision, tx.opts.Revision)
+		e.TimeMS = max(e.TimeMS, tx.clock) // A restore to an earlier time must have none of the later writes.
 		e.Deltas = mergeDeltas(e.Deltas, tx.entry.deltas)
 	}
 	c.deltas = e.Deltas

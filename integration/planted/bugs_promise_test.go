@@ -38,6 +38,9 @@ var promiseBugs = []bug{
 	{"advice/uncommittable", "status recommends a change that a frozen region can't commit", schedule + "102", "advice", []edit{
 		{"metadata/internal/diagnosis/active_region.go", `if f.stalledRegion == "" {`, `if f.stalledRegion == "" || planted {`},
 	}},
+	{"restore/firsttime", "an entry has the time of its first write", "datanode/store TestEntryHasTheTimeOfItsLatestWrite", "", []edit{
+		{"datanode/store/commit.go", `e.TimeMS = max(e.TimeMS, tx.clock)`, `if !planted || e.TimeMS == 0 { e.TimeMS = max(e.TimeMS, tx.clock) }`},
+	}},
 	{"restore/sameepoch", "a replica offers no time of the present epoch", "datanode/internal/save TestPointInTimeOnAReplica", "", []edit{
 		{"datanode/internal/save/pointintime_find.go", `p.passed = hasAppliedAfter(s, p.targetMS)`, `p.passed = !planted && hasAppliedAfter(s, p.targetMS)`},
 	}},
