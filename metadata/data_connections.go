@@ -9,34 +9,54 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/connectivity"
 
+	"github.com/atolldb/atoll/internal/region"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/rpc"
 )
 
-// redialTimeout limits how long a request waits for a node that was unreachable before, and is silent now. It covers a new connection
-// to another region.
-const redialTimeout = 2 * time.Second
+// The limits of how long a request waits for a node that was unreachable before, and is silent now.
+const (
+	redialTimeout        = 500 * time.Millisecond
+	distantRedialTimeout = 2 * time.Second // For a node of another region. A new connection takes three round trips.
+)
 
 // dataConnections connects the admin API to data nodes.
 type dataConnections struct {
-	shared  *consensus.Peers
-	options []grpc.DialOption // For the connections of single calls.
+	node    *consensus.Node
+	region  string            // As this node is configured.
+	options []grpc.DialOption // Those with which the node's peers are dialed.
+	scale   rpc.TimeoutScale
 }
 
-// newDataConnections takes the options with which shared dials.
-func newDataConnections(shared *consensus.Peers, options []grpc.DialOption, scale rpc.TimeoutScale) dataConnections {
-	timeout := scale.Scale(redialTimeout)
-	params := grpc.ConnectParams{MinConnectTimeout: timeout, Backoff: backoff.DefaultConfig}
-	params.Backoff.BaseDelay = timeout // gRPC allows an attempt the longer of the two times.
-	return dataConnections{shared: shared, options: append(slices.Clip(options), grpc.WithConnectParams(params))}
-}
-
-func (d dataConnections) get(addr string) (grpc.ClientConnInterface, error) {
-	conn, err := d.shared.Conn(addr)
+func (d *dataConnections) get(addr string) (grpc.ClientConnInterface, error) {
+	conn, err := d.node.Peers().Conn(addr)
 	if err != nil {
 		return nil, err
 	}
-	return dataConn{ClientConn: conn, addr: addr, options: d.options}, nil
+	return dataConn{ClientConn: conn, addr: addr, owner: d}, nil
+}
+
+// redialOptions returns the options for the connection of a single call.
+func (d *dataConnections) redialOptions(addr string) []grpc.DialOption {
+	timeout := d.scale.Scale(redialTimeout)
+	if d.isDistant(addr) {
+		timeout = d.scale.Scale(distantRedialTimeout)
+	}
+	params := grpc.ConnectParams{MinConnectTimeout: timeout, Backoff: backoff.DefaultConfig}
+	params.Backoff.BaseDelay = timeout // gRPC allows an attempt the longer of the two times.
+	return append(slices.Clip(d.options), grpc.WithConnectParams(params))
+}
+
+// isDistant reports whether an address is that of a data node in another region.
+func (d *dataConnections) isDistant(addr string) bool {
+	state := d.node.State()
+	cluster := state.Cluster()
+	for n := range state.Nodes() {
+		if n.ClusterAddr == addr && region.Of(cluster, n.Region) != region.Of(cluster, d.region) {
+			return true
+		}
+	}
+	return false
 }
 
 // dataConn is a shared connection whose unary calls don't fail because of an earlier attempt to connect.
@@ -46,8 +66,8 @@ func (d dataConnections) get(addr string) (grpc.ClientConnInterface, error) {
 // delay the requests to a node whose port refuses connections.
 type dataConn struct {
 	*grpc.ClientConn
-	addr    string
-	options []grpc.DialOption
+	addr  string
+	owner *dataConnections
 }
 
 // Invoke uses a connection of its own while the shared one is in a backoff.
@@ -55,7 +75,7 @@ func (c dataConn) Invoke(ctx context.Context, method string, request, reply any,
 	if c.GetState() != connectivity.TransientFailure {
 		return c.ClientConn.Invoke(ctx, method, request, reply, options...)
 	}
-	own := consensus.NewPeers(c.options...)
+	own := consensus.NewPeers(c.owner.redialOptions(c.addr)...)
 	defer own.Close()
 	conn, err := own.Conn(c.addr)
 	if err != nil {

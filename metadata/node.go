@@ -169,7 +169,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 		ClientURL: c.ClientURL, OwnClientURL: c.OwnClientURL, SignIn: provider, Issuers: issuers, ConsoleURL: c.ConsoleURL,
 		ShardLoads: n.control.ShardLoads, PlanPromotion: n.control.PlanPromotion, CheckSwitch: switches.Check, DescribeSwitch: switches.Describe,
 		PromoteRegion: n.promotions.Promote, LocalState: n.promotions.LocalState, Rollbacks: n.promotions,
-		DataConn: newDataConnections(raft.Peers(), config.DialOptions, c.TimeoutScale).get,
+		DataConn: (&dataConnections{node: raft, region: c.Region, options: config.DialOptions, scale: c.TimeoutScale}).get,
 	})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("make the admin API: %w", err), raft.Close())

@@ -10,6 +10,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
+	"github.com/atolldb/atoll/internal/machine/machinetest"
 )
 
 var roundTripFlag = flag.Duration("link.round-trip", 0, "run TestLongLink with only this round trip between the regions")
@@ -114,5 +115,20 @@ func TestDistantLeaseEnds(t *testing.T) {
 		if b.countLines(b.East.Metas, "failed to contact quorum") == 0 {
 			b.T.Error("the leader hasn't stepped down")
 		}
+	})
+}
+
+// A request reaches a node of the other region as soon as the link is back, while the shared connection is still in a backoff.
+func TestRequestsReachADistantNode(t *testing.T) {
+	simulatePromotion(t, "400ms", layouts["small"], func(b *promotionBed) {
+		b.Delay(400 * time.Millisecond)
+		node := b.West.Data()[0]
+		link := b.Metas[0].LinkTo(node)
+		show := "lost show " + cluster.FlagValue(node.Args, "--node-id")
+		link.Set(machinetest.Fails)
+		time.Sleep(time.Second)
+		b.run(b.Metas[0], show, 1)
+		link.Set(machinetest.Works)
+		b.run(b.Metas[0], show, 0)
 	})
 }
