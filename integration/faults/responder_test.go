@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -181,24 +182,29 @@ func (n *node) status() []adminapi.ClusterProblem {
 	return d.Problems
 }
 
-// followStatus asks the next metadata node that works, and follows the first advice that has a command for the situation.
+// followStatus asks all metadata nodes that work, and follows the first advice that has a command for the situation. Each call begins with
+// another node's answer, because a node may refuse the command that it recommends.
 func (r *episodeRun) followStatus(s situation, wanted func(adminapi.ClusterProblem) bool) (problems []adminapi.ClusterProblem, acted bool) {
 	nodes := slices.DeleteFunc(r.bed.metadataNodes(), func(n *node) bool { return n.faults.Load() > 0 })
-	if len(nodes) == 0 {
-		return nil, false
+	answers := make([][]adminapi.ClusterProblem, len(nodes))
+	var asking sync.WaitGroup
+	for i, n := range nodes {
+		asking.Go(func() { answers[i] = n.status() })
 	}
+	asking.Wait()
 	r.asked++
-	n := nodes[r.asked%len(nodes)]
-	problems = n.status()
-	for _, p := range problems {
-		commands := commandsIn(p.Action, s)
-		if wanted(p) && len(commands) > 0 {
-			cluster.Logf("status on %s says: %s: %s; %s", n.id, p.Code, p.Summary, p.Action)
-			r.follow(n, commands[0], s)
-			return problems, true
+	for i := range nodes {
+		at := (r.asked + i) % len(nodes)
+		for _, p := range answers[at] {
+			commands := commandsIn(p.Action, s)
+			if wanted(p) && len(commands) > 0 {
+				cluster.Logf("status on %s says: %s: %s; %s", nodes[at].id, p.Code, p.Summary, p.Action)
+				r.follow(nodes[at], commands[0], s)
+				return answers[at], true
+			}
 		}
 	}
-	return problems, false
+	return slices.Concat(answers...), false
 }
 
 // follow runs a command, and then those that its output leads to.
