@@ -160,3 +160,13 @@ func (s pastDataServer) RestoreParts(stream atollpb.PastData_RestorePartsServer)
 	}
 	return s.n.restores.ServeParts(store, r, stream)
 }
+
+// lostWritesServer is the gRPC service with which the nodes of a group compare their lost writes.
+type lostWritesServer struct {
+	atollpb.UnimplementedLostWritesServer
+	n *Node
+}
+
+func (s lostWritesServer) FindLost(ctx context.Context, r *atollpb.FindLostRequest) (*atollpb.FindLostResponse, error) {
+	return s.n.member.FindLostWrites(ctx, r)
+}

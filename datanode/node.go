@@ -265,6 +265,7 @@ func (n *Node) Register(s grpc.ServiceRegistrar) {
 	atollpb.RegisterArrivalsServer(s, move.ArrivalsServer{Worker: n.moves})
 	atollpb.RegisterScriptsServer(s, scriptsync.Server{Syncer: n.scripts})
 	atollpb.RegisterPastDataServer(s, pastDataServer{n: n})
+	atollpb.RegisterLostWritesServer(s, lostWritesServer{n: n})
 	atollpb.RegisterTenantDataServer(s, tenantDataServer{n: n})
 }
 

@@ -117,6 +117,7 @@ func eachEntry(ctx context.Context, s *store.Store, after, last uint64, visit fu
 type logClient struct {
 	m       *Manager
 	client  atollpb.ReplicationClient
+	lists   atollpb.LostWritesClient // Only dialMembers sets it.
 	node    string
 	anyRole bool // Otherwise the node answers only while it is the primary.
 }

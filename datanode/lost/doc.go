@@ -15,6 +15,7 @@
 // node's, list_build.go builds a list, mark_changed_keys.go marks the keys that the cluster has changed since, and
 // operator_requests.go answers the operator. changed_keys_stream.go and writeback.go hold the primary's side.
 // member_logs.go reads the entries that the primary's log lacks, and unlisted.go covers lost writes that are in no list.
+// other_holders.go keeps an older lost value from winning over a later one on another node.
 // moved_namespaces.go deals with namespaces that leave or enter the group, and shards.go with sharded ones.
 // undone_splits.go lists the writes that are lost when the promotion of a region undoes a split.
 package lost

@@ -156,7 +156,7 @@ func (m *Manager) dialMembers(except []string) (members []*logClient) {
 		if err != nil { // Like a node that doesn't answer.
 			continue
 		}
-		members = append(members, &logClient{m: m, client: atollpb.NewReplicationClient(conn), node: id, anyRole: true})
+		members = append(members, &logClient{m: m, client: atollpb.NewReplicationClient(conn), lists: atollpb.NewLostWritesClient(conn), node: id, anyRole: true})
 	}
 	return members
 }

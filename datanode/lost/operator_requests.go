@@ -48,6 +48,14 @@ func (m *Manager) HandleOperatorRequest(ctx context.Context, r *atollpb.LostRequ
 			return nil, status.Error(codes.Unavailable, err.Error())
 		}
 	}
+	var holders []*logClient
+	var err error
+	if r.GetOp() == atollpb.LostOp_LOST_OP_RESTORE {
+		holders, err = m.otherHolders(ctx)
+		if err != nil {
+			return nil, status.Error(codes.Unavailable, err.Error())
+		}
+	}
 	l := &m.lists
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -55,9 +63,8 @@ func (m *Manager) HandleOperatorRequest(ctx context.Context, r *atollpb.LostRequ
 	slices.SortFunc(names, m.compareNewestFirst)
 	w := &listWalk{
 		m: m, ctx: ctx, view: m.cfg.Views.Current(), request: r, out: &atollpb.LostResponse{}, deadline: m.cfg.Now().Add(pageTimeMax),
-		newer: map[uint64]bool{}, batch: map[uint32][]int{},
+		newer: map[uint64]bool{}, holders: holders, batch: map[uint32][]int{},
 	}
-	var err error
 	switch r.GetOp() {
 	case atollpb.LostOp_LOST_OP_REMOVE:
 		err = m.removeLists(names, r)
@@ -148,6 +155,7 @@ type listWalk struct {
 	size     int // The approximate size of out.Keys in bytes.
 	deadline time.Time
 	newer    map[uint64]bool // The hashes of the keys in all lists that are newer than the current one.
+	holders  []*logClient    // The group's other nodes that have lists. Only a restore in place asks them.
 
 	list  *List
 	batch map[uint32][]int // Positions in list of the keys for the next write-back requests, by the group that gets them.
@@ -312,6 +320,14 @@ func (w *listWalk) writeBatch() error {
 
 // writeKeys sends keys whose destinations are in one group to that group's primary.
 func (w *listWalk) writeKeys(batch []int) error {
+	held, err := w.compareWithHolders(batch)
+	if err != nil {
+		return err
+	}
+	batch, err = w.leaveToLaterHolders(batch, held)
+	if err != nil || len(batch) == 0 {
+		return err
+	}
 	r := &atollpb.PutBackRequest{
 		ClusterId: w.m.cfg.ClusterID(), NodeId: w.m.cfg.NodeID, WireVersion: rpc.WireVersion, AfterIndex: w.list.Seen.Index, AfterSum: w.list.Seen.Sum,
 		Revision: w.view.Revision(),
@@ -339,11 +355,11 @@ func (w *listWalk) writeKeys(batch []int) error {
 	if len(got.GetResults()) != len(batch) {
 		return fmt.Errorf("restore lost writes: primary %s returned %d results for %d keys", e.node, len(got.GetResults()), len(batch))
 	}
-	return w.recordResults(batch, got)
+	return w.recordResults(batch, got, held)
 }
 
 // recordResults updates the keys' states from the primary's results, and reports the keys that were not written.
-func (w *listWalk) recordResults(batch []int, got *atollpb.PutBackResponse) error {
+func (w *listWalk) recordResults(batch []int, got *atollpb.PutBackResponse, held heldElsewhere) error {
 	for at, result := range got.GetResults() {
 		i, refused := batch[at], got.GetRefusals()[uint32(at)]
 		switch result {
@@ -370,6 +386,9 @@ func (w *listWalk) recordResults(batch []int, got *atollpb.PutBackResponse) erro
 		}
 		if refused == "" && w.list.State(i) == Unknown {
 			refused = w.unknownReason(k)
+		}
+		if node := held.olderRestored[i]; node != "" && refused == "" && w.list.State(i) == Changed {
+			refused = reasonOlderRestored(node)
 		}
 		w.addKeyToResponse(i, k, refused)
 	}

@@ -38,6 +38,11 @@ func (m *Member) HandleLostWrites(ctx context.Context, r *atollpb.LostRequest) (
 	return m.lost.HandleOperatorRequest(ctx, r)
 }
 
+// FindLostWrites tells another node of the group which lost writes of some keys this node has preserved.
+func (m *Member) FindLostWrites(ctx context.Context, r *atollpb.FindLostRequest) (*atollpb.FindLostResponse, error) {
+	return m.lost.Find(ctx, r)
+}
+
 // StreamChangedKeys streams the keys that this node's log has changed after a given entry. The calling node uses them to find out
 // which of its writes that a failover has lost can still be written back.
 func (m *Member) StreamChangedKeys(r *atollpb.EditsRequest, stream grpc.ServerStreamingServer[atollpb.EditsResponse]) error {

@@ -17,6 +17,9 @@ var recoveryBugs = []bug{
 	{"recovery/unlisted", "a restore succeeds before the node has listed its lost writes", "integration/regions TestLostRestoreBeforeTheList", "", []edit{
 		{"datanode/lost/unlisted.go", `if s == nil || m.isPreserved(s)`, `if planted || s == nil || m.isPreserved(s)`},
 	}},
+	{"recovery/olderwins", "a restore writes a key back although another node has a later lost write", "integration/regions TestLostRestoreOfSeveralNodes/newest_last", "", []edit{
+		{"datanode/lost/other_holders.go", `if !held.later[i] {`, `if planted || !held.later[i] {`},
+	}},
 	{"recovery/refusesfirst", "a stalled primary refuses its promise, and goes on acknowledging", "integration/failover TestSlowPrimaryLosesNoWrite/separate,20s", "", []edit{
 		{"datanode/replication/resign.go", `if r == nil || r.epoch > epoch {`, `if planted || r == nil || r.epoch > epoch {`},
 	}},

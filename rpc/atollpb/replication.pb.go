@@ -3671,6 +3671,219 @@ func (x *EditedDatabase) GetDb() uint32 {
 	return 0
 }
 
+type FindLostRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	NodeId        string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	ToNodeId      string                 `protobuf:"bytes,3,opt,name=to_node_id,json=toNodeId,proto3" json:"to_node_id,omitempty"`
+	WireVersion   uint32                 `protobuf:"varint,4,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"` // must equal rpc.WireVersion
+	Keys          []uint64               `protobuf:"fixed64,5,rep,packed,name=keys,proto3" json:"keys,omitempty"`                          // hashes, as in EditsResponse
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FindLostRequest) Reset() {
+	*x = FindLostRequest{}
+	mi := &file_atoll_v1_replication_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FindLostRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FindLostRequest) ProtoMessage() {}
+
+func (x *FindLostRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_replication_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FindLostRequest.ProtoReflect.Descriptor instead.
+func (*FindLostRequest) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *FindLostRequest) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *FindLostRequest) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *FindLostRequest) GetToNodeId() string {
+	if x != nil {
+		return x.ToNodeId
+	}
+	return ""
+}
+
+func (x *FindLostRequest) GetWireVersion() uint32 {
+	if x != nil {
+		return x.WireVersion
+	}
+	return 0
+}
+
+func (x *FindLostRequest) GetKeys() []uint64 {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+type FindLostResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	HasLists      bool                   `protobuf:"varint,1,opt,name=has_lists,json=hasLists,proto3" json:"has_lists,omitempty"`
+	Rejoining     bool                   `protobuf:"varint,2,opt,name=rejoining,proto3" json:"rejoining,omitempty"` // the node has yet to list its lost writes; only for a request without keys
+	Writes        []*FoundLostWrite      `protobuf:"bytes,3,rep,name=writes,proto3" json:"writes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FindLostResponse) Reset() {
+	*x = FindLostResponse{}
+	mi := &file_atoll_v1_replication_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FindLostResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FindLostResponse) ProtoMessage() {}
+
+func (x *FindLostResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_replication_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FindLostResponse.ProtoReflect.Descriptor instead.
+func (*FindLostResponse) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *FindLostResponse) GetHasLists() bool {
+	if x != nil {
+		return x.HasLists
+	}
+	return false
+}
+
+func (x *FindLostResponse) GetRejoining() bool {
+	if x != nil {
+		return x.Rejoining
+	}
+	return false
+}
+
+func (x *FindLostResponse) GetWrites() []*FoundLostWrite {
+	if x != nil {
+		return x.Writes
+	}
+	return nil
+}
+
+// FoundLostWrite is the last write of a key in one list of lost writes.
+type FoundLostWrite struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Key            uint64                 `protobuf:"fixed64,1,opt,name=key,proto3" json:"key,omitempty"`
+	Index          uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`                 // of its log entry
+	TimeMs         int64                  `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // Unix milliseconds
+	Restored       bool                   `protobuf:"varint,4,opt,name=restored,proto3" json:"restored,omitempty"`
+	Unacknowledged bool                   `protobuf:"varint,5,opt,name=unacknowledged,proto3" json:"unacknowledged,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *FoundLostWrite) Reset() {
+	*x = FoundLostWrite{}
+	mi := &file_atoll_v1_replication_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FoundLostWrite) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FoundLostWrite) ProtoMessage() {}
+
+func (x *FoundLostWrite) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_replication_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FoundLostWrite.ProtoReflect.Descriptor instead.
+func (*FoundLostWrite) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *FoundLostWrite) GetKey() uint64 {
+	if x != nil {
+		return x.Key
+	}
+	return 0
+}
+
+func (x *FoundLostWrite) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *FoundLostWrite) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+func (x *FoundLostWrite) GetRestored() bool {
+	if x != nil {
+		return x.Restored
+	}
+	return false
+}
+
+func (x *FoundLostWrite) GetUnacknowledged() bool {
+	if x != nil {
+		return x.Unacknowledged
+	}
+	return false
+}
+
 type PutBackRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -3687,7 +3900,7 @@ type PutBackRequest struct {
 
 func (x *PutBackRequest) Reset() {
 	*x = PutBackRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[36]
+	mi := &file_atoll_v1_replication_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3699,7 +3912,7 @@ func (x *PutBackRequest) String() string {
 func (*PutBackRequest) ProtoMessage() {}
 
 func (x *PutBackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[36]
+	mi := &file_atoll_v1_replication_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3712,7 +3925,7 @@ func (x *PutBackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBackRequest.ProtoReflect.Descriptor instead.
 func (*PutBackRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{36}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *PutBackRequest) GetClusterId() string {
@@ -3789,7 +4002,7 @@ type LostValue struct {
 
 func (x *LostValue) Reset() {
 	*x = LostValue{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[37]
+	mi := &file_atoll_v1_replication_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3801,7 +4014,7 @@ func (x *LostValue) String() string {
 func (*LostValue) ProtoMessage() {}
 
 func (x *LostValue) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[37]
+	mi := &file_atoll_v1_replication_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3814,7 +4027,7 @@ func (x *LostValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostValue.ProtoReflect.Descriptor instead.
 func (*LostValue) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{37}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *LostValue) GetNamespaceId() uint64 {
@@ -3898,7 +4111,7 @@ type PutBackResponse struct {
 
 func (x *PutBackResponse) Reset() {
 	*x = PutBackResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[38]
+	mi := &file_atoll_v1_replication_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3910,7 +4123,7 @@ func (x *PutBackResponse) String() string {
 func (*PutBackResponse) ProtoMessage() {}
 
 func (x *PutBackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[38]
+	mi := &file_atoll_v1_replication_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3923,7 +4136,7 @@ func (x *PutBackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBackResponse.ProtoReflect.Descriptor instead.
 func (*PutBackResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{38}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *PutBackResponse) GetResults() []PutBackResult {
@@ -3965,7 +4178,7 @@ type UnflushRequest struct {
 
 func (x *UnflushRequest) Reset() {
 	*x = UnflushRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[39]
+	mi := &file_atoll_v1_replication_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3977,7 +4190,7 @@ func (x *UnflushRequest) String() string {
 func (*UnflushRequest) ProtoMessage() {}
 
 func (x *UnflushRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[39]
+	mi := &file_atoll_v1_replication_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3990,7 +4203,7 @@ func (x *UnflushRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnflushRequest.ProtoReflect.Descriptor instead.
 func (*UnflushRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{39}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *UnflushRequest) GetClusterId() string {
@@ -4067,7 +4280,7 @@ type UnflushResponse struct {
 
 func (x *UnflushResponse) Reset() {
 	*x = UnflushResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[40]
+	mi := &file_atoll_v1_replication_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4079,7 +4292,7 @@ func (x *UnflushResponse) String() string {
 func (*UnflushResponse) ProtoMessage() {}
 
 func (x *UnflushResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[40]
+	mi := &file_atoll_v1_replication_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4092,7 +4305,7 @@ func (x *UnflushResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnflushResponse.ProtoReflect.Descriptor instead.
 func (*UnflushResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{40}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *UnflushResponse) GetFlushed() []*Flushed {
@@ -4131,7 +4344,7 @@ type Flushed struct {
 
 func (x *Flushed) Reset() {
 	*x = Flushed{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[41]
+	mi := &file_atoll_v1_replication_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4143,7 +4356,7 @@ func (x *Flushed) String() string {
 func (*Flushed) ProtoMessage() {}
 
 func (x *Flushed) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[41]
+	mi := &file_atoll_v1_replication_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4156,7 +4369,7 @@ func (x *Flushed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Flushed.ProtoReflect.Descriptor instead.
 func (*Flushed) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{41}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Flushed) GetFlush() uint64 {
@@ -4212,7 +4425,7 @@ type FlushedDatabase struct {
 
 func (x *FlushedDatabase) Reset() {
 	*x = FlushedDatabase{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[42]
+	mi := &file_atoll_v1_replication_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4224,7 +4437,7 @@ func (x *FlushedDatabase) String() string {
 func (*FlushedDatabase) ProtoMessage() {}
 
 func (x *FlushedDatabase) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[42]
+	mi := &file_atoll_v1_replication_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4237,7 +4450,7 @@ func (x *FlushedDatabase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlushedDatabase.ProtoReflect.Descriptor instead.
 func (*FlushedDatabase) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{42}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *FlushedDatabase) GetDb() uint32 {
@@ -4281,7 +4494,7 @@ type LostRequest struct {
 
 func (x *LostRequest) Reset() {
 	*x = LostRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[43]
+	mi := &file_atoll_v1_replication_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4293,7 +4506,7 @@ func (x *LostRequest) String() string {
 func (*LostRequest) ProtoMessage() {}
 
 func (x *LostRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[43]
+	mi := &file_atoll_v1_replication_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4306,7 +4519,7 @@ func (x *LostRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostRequest.ProtoReflect.Descriptor instead.
 func (*LostRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{43}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *LostRequest) GetClusterId() string {
@@ -4407,7 +4620,7 @@ type LostResponse struct {
 
 func (x *LostResponse) Reset() {
 	*x = LostResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[44]
+	mi := &file_atoll_v1_replication_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4419,7 +4632,7 @@ func (x *LostResponse) String() string {
 func (*LostResponse) ProtoMessage() {}
 
 func (x *LostResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[44]
+	mi := &file_atoll_v1_replication_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4432,7 +4645,7 @@ func (x *LostResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostResponse.ProtoReflect.Descriptor instead.
 func (*LostResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{44}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *LostResponse) GetLists() []*LostList {
@@ -4497,7 +4710,7 @@ type LostList struct {
 
 func (x *LostList) Reset() {
 	*x = LostList{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[45]
+	mi := &file_atoll_v1_replication_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4509,7 +4722,7 @@ func (x *LostList) String() string {
 func (*LostList) ProtoMessage() {}
 
 func (x *LostList) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[45]
+	mi := &file_atoll_v1_replication_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4522,7 +4735,7 @@ func (x *LostList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostList.ProtoReflect.Descriptor instead.
 func (*LostList) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{45}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *LostList) GetName() string {
@@ -4612,7 +4825,7 @@ type LostCount struct {
 
 func (x *LostCount) Reset() {
 	*x = LostCount{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[46]
+	mi := &file_atoll_v1_replication_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4624,7 +4837,7 @@ func (x *LostCount) String() string {
 func (*LostCount) ProtoMessage() {}
 
 func (x *LostCount) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[46]
+	mi := &file_atoll_v1_replication_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4637,7 +4850,7 @@ func (x *LostCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostCount.ProtoReflect.Descriptor instead.
 func (*LostCount) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{46}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *LostCount) GetNamespaceId() uint64 {
@@ -4672,7 +4885,7 @@ type LostKey struct {
 
 func (x *LostKey) Reset() {
 	*x = LostKey{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[47]
+	mi := &file_atoll_v1_replication_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4684,7 +4897,7 @@ func (x *LostKey) String() string {
 func (*LostKey) ProtoMessage() {}
 
 func (x *LostKey) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[47]
+	mi := &file_atoll_v1_replication_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4697,7 +4910,7 @@ func (x *LostKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostKey.ProtoReflect.Descriptor instead.
 func (*LostKey) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{47}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *LostKey) GetNamespaceId() uint64 {
@@ -4782,7 +4995,7 @@ type Restored struct {
 
 func (x *Restored) Reset() {
 	*x = Restored{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[48]
+	mi := &file_atoll_v1_replication_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4794,7 +5007,7 @@ func (x *Restored) String() string {
 func (*Restored) ProtoMessage() {}
 
 func (x *Restored) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[48]
+	mi := &file_atoll_v1_replication_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4807,7 +5020,7 @@ func (x *Restored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restored.ProtoReflect.Descriptor instead.
 func (*Restored) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{48}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Restored) GetSource() string {
@@ -4867,7 +5080,7 @@ type RestoreRequest struct {
 
 func (x *RestoreRequest) Reset() {
 	*x = RestoreRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[49]
+	mi := &file_atoll_v1_replication_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4879,7 +5092,7 @@ func (x *RestoreRequest) String() string {
 func (*RestoreRequest) ProtoMessage() {}
 
 func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[49]
+	mi := &file_atoll_v1_replication_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4892,7 +5105,7 @@ func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRequest.ProtoReflect.Descriptor instead.
 func (*RestoreRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{49}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RestoreRequest) GetClusterId() string {
@@ -5071,7 +5284,7 @@ type RestoreSource struct {
 
 func (x *RestoreSource) Reset() {
 	*x = RestoreSource{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[50]
+	mi := &file_atoll_v1_replication_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5083,7 +5296,7 @@ func (x *RestoreSource) String() string {
 func (*RestoreSource) ProtoMessage() {}
 
 func (x *RestoreSource) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[50]
+	mi := &file_atoll_v1_replication_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5096,7 +5309,7 @@ func (x *RestoreSource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSource.ProtoReflect.Descriptor instead.
 func (*RestoreSource) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{50}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RestoreSource) GetShard() uint64 {
@@ -5153,7 +5366,7 @@ type PartFrame struct {
 
 func (x *PartFrame) Reset() {
 	*x = PartFrame{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[51]
+	mi := &file_atoll_v1_replication_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5165,7 +5378,7 @@ func (x *PartFrame) String() string {
 func (*PartFrame) ProtoMessage() {}
 
 func (x *PartFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[51]
+	mi := &file_atoll_v1_replication_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5178,7 +5391,7 @@ func (x *PartFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartFrame.ProtoReflect.Descriptor instead.
 func (*PartFrame) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{51}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *PartFrame) GetProgress() *RestoreResponse {
@@ -5214,7 +5427,7 @@ type PastFrame struct {
 
 func (x *PastFrame) Reset() {
 	*x = PastFrame{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[52]
+	mi := &file_atoll_v1_replication_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5226,7 +5439,7 @@ func (x *PastFrame) String() string {
 func (*PastFrame) ProtoMessage() {}
 
 func (x *PastFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[52]
+	mi := &file_atoll_v1_replication_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5239,7 +5452,7 @@ func (x *PastFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastFrame.ProtoReflect.Descriptor instead.
 func (*PastFrame) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{52}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *PastFrame) GetProgress() *RestoreResponse {
@@ -5276,7 +5489,7 @@ type PastHeader struct {
 
 func (x *PastHeader) Reset() {
 	*x = PastHeader{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[53]
+	mi := &file_atoll_v1_replication_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5288,7 +5501,7 @@ func (x *PastHeader) String() string {
 func (*PastHeader) ProtoMessage() {}
 
 func (x *PastHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[53]
+	mi := &file_atoll_v1_replication_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5301,7 +5514,7 @@ func (x *PastHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastHeader.ProtoReflect.Descriptor instead.
 func (*PastHeader) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{53}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *PastHeader) GetNamespaceId() uint64 {
@@ -5351,7 +5564,7 @@ type PastRow struct {
 
 func (x *PastRow) Reset() {
 	*x = PastRow{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[54]
+	mi := &file_atoll_v1_replication_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5363,7 +5576,7 @@ func (x *PastRow) String() string {
 func (*PastRow) ProtoMessage() {}
 
 func (x *PastRow) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[54]
+	mi := &file_atoll_v1_replication_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5376,7 +5589,7 @@ func (x *PastRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastRow.ProtoReflect.Descriptor instead.
 func (*PastRow) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{54}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *PastRow) GetDb() uint32 {
@@ -5411,7 +5624,7 @@ type PastFunction struct {
 
 func (x *PastFunction) Reset() {
 	*x = PastFunction{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[55]
+	mi := &file_atoll_v1_replication_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5423,7 +5636,7 @@ func (x *PastFunction) String() string {
 func (*PastFunction) ProtoMessage() {}
 
 func (x *PastFunction) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[55]
+	mi := &file_atoll_v1_replication_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5436,7 +5649,7 @@ func (x *PastFunction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastFunction.ProtoReflect.Descriptor instead.
 func (*PastFunction) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{55}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *PastFunction) GetName() []byte {
@@ -5480,7 +5693,7 @@ type RestoreResponse struct {
 
 func (x *RestoreResponse) Reset() {
 	*x = RestoreResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[56]
+	mi := &file_atoll_v1_replication_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5492,7 +5705,7 @@ func (x *RestoreResponse) String() string {
 func (*RestoreResponse) ProtoMessage() {}
 
 func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[56]
+	mi := &file_atoll_v1_replication_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5505,7 +5718,7 @@ func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreResponse.ProtoReflect.Descriptor instead.
 func (*RestoreResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{56}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *RestoreResponse) GetId() string {
@@ -5650,7 +5863,7 @@ type BackupsRequest struct {
 
 func (x *BackupsRequest) Reset() {
 	*x = BackupsRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[57]
+	mi := &file_atoll_v1_replication_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5662,7 +5875,7 @@ func (x *BackupsRequest) String() string {
 func (*BackupsRequest) ProtoMessage() {}
 
 func (x *BackupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[57]
+	mi := &file_atoll_v1_replication_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5675,7 +5888,7 @@ func (x *BackupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupsRequest.ProtoReflect.Descriptor instead.
 func (*BackupsRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{57}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *BackupsRequest) GetClusterId() string {
@@ -5750,7 +5963,7 @@ type BackupsResponse struct {
 
 func (x *BackupsResponse) Reset() {
 	*x = BackupsResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[58]
+	mi := &file_atoll_v1_replication_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5762,7 +5975,7 @@ func (x *BackupsResponse) String() string {
 func (*BackupsResponse) ProtoMessage() {}
 
 func (x *BackupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[58]
+	mi := &file_atoll_v1_replication_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5775,7 +5988,7 @@ func (x *BackupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupsResponse.ProtoReflect.Descriptor instead.
 func (*BackupsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{58}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *BackupsResponse) GetState() *BackupState {
@@ -5845,7 +6058,7 @@ type BackupProgress struct {
 
 func (x *BackupProgress) Reset() {
 	*x = BackupProgress{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[59]
+	mi := &file_atoll_v1_replication_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5857,7 +6070,7 @@ func (x *BackupProgress) String() string {
 func (*BackupProgress) ProtoMessage() {}
 
 func (x *BackupProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[59]
+	mi := &file_atoll_v1_replication_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5870,7 +6083,7 @@ func (x *BackupProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupProgress.ProtoReflect.Descriptor instead.
 func (*BackupProgress) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{59}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *BackupProgress) GetDone() uint64 {
@@ -5907,7 +6120,7 @@ type StoredBackup struct {
 
 func (x *StoredBackup) Reset() {
 	*x = StoredBackup{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[60]
+	mi := &file_atoll_v1_replication_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5919,7 +6132,7 @@ func (x *StoredBackup) String() string {
 func (*StoredBackup) ProtoMessage() {}
 
 func (x *StoredBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[60]
+	mi := &file_atoll_v1_replication_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5932,7 +6145,7 @@ func (x *StoredBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredBackup.ProtoReflect.Descriptor instead.
 func (*StoredBackup) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{60}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *StoredBackup) GetName() string {
@@ -6018,7 +6231,7 @@ type StoredLog struct {
 
 func (x *StoredLog) Reset() {
 	*x = StoredLog{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[61]
+	mi := &file_atoll_v1_replication_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6030,7 +6243,7 @@ func (x *StoredLog) String() string {
 func (*StoredLog) ProtoMessage() {}
 
 func (x *StoredLog) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[61]
+	mi := &file_atoll_v1_replication_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6043,7 +6256,7 @@ func (x *StoredLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredLog.ProtoReflect.Descriptor instead.
 func (*StoredLog) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{61}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *StoredLog) GetFirst() uint64 {
@@ -6091,7 +6304,7 @@ type MoveHello struct {
 
 func (x *MoveHello) Reset() {
 	*x = MoveHello{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[62]
+	mi := &file_atoll_v1_replication_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6103,7 +6316,7 @@ func (x *MoveHello) String() string {
 func (*MoveHello) ProtoMessage() {}
 
 func (x *MoveHello) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[62]
+	mi := &file_atoll_v1_replication_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6116,7 +6329,7 @@ func (x *MoveHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveHello.ProtoReflect.Descriptor instead.
 func (*MoveHello) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{62}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *MoveHello) GetClusterId() string {
@@ -6192,7 +6405,7 @@ type MoveFrame struct {
 
 func (x *MoveFrame) Reset() {
 	*x = MoveFrame{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[63]
+	mi := &file_atoll_v1_replication_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6204,7 +6417,7 @@ func (x *MoveFrame) String() string {
 func (*MoveFrame) ProtoMessage() {}
 
 func (x *MoveFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[63]
+	mi := &file_atoll_v1_replication_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6217,7 +6430,7 @@ func (x *MoveFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveFrame.ProtoReflect.Descriptor instead.
 func (*MoveFrame) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{63}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *MoveFrame) GetKind() isMoveFrame_Kind {
@@ -6307,7 +6520,7 @@ type MoveAck struct {
 
 func (x *MoveAck) Reset() {
 	*x = MoveAck{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[64]
+	mi := &file_atoll_v1_replication_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6319,7 +6532,7 @@ func (x *MoveAck) String() string {
 func (*MoveAck) ProtoMessage() {}
 
 func (x *MoveAck) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[64]
+	mi := &file_atoll_v1_replication_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6332,7 +6545,7 @@ func (x *MoveAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveAck.ProtoReflect.Descriptor instead.
 func (*MoveAck) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{64}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *MoveAck) GetBatchesWritten() uint64 {
@@ -6648,7 +6861,25 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x06to_sum\x18\x05 \x01(\aR\x05toSum\"C\n" +
 	"\x0eEditedDatabase\x12!\n" +
 	"\fnamespace_id\x18\x01 \x01(\x04R\vnamespaceId\x12\x0e\n" +
-	"\x02db\x18\x02 \x01(\rR\x02db\"\x8c\x02\n" +
+	"\x02db\x18\x02 \x01(\rR\x02db\"\x9e\x01\n" +
+	"\x0fFindLostRequest\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
+	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x1c\n" +
+	"\n" +
+	"to_node_id\x18\x03 \x01(\tR\btoNodeId\x12!\n" +
+	"\fwire_version\x18\x04 \x01(\rR\vwireVersion\x12\x12\n" +
+	"\x04keys\x18\x05 \x03(\x06R\x04keys\"\x7f\n" +
+	"\x10FindLostResponse\x12\x1b\n" +
+	"\thas_lists\x18\x01 \x01(\bR\bhasLists\x12\x1c\n" +
+	"\trejoining\x18\x02 \x01(\bR\trejoining\x120\n" +
+	"\x06writes\x18\x03 \x03(\v2\x18.atoll.v1.FoundLostWriteR\x06writes\"\x95\x01\n" +
+	"\x0eFoundLostWrite\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x06R\x03key\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x17\n" +
+	"\atime_ms\x18\x03 \x01(\x03R\x06timeMs\x12\x1a\n" +
+	"\brestored\x18\x04 \x01(\bR\brestored\x12&\n" +
+	"\x0eunacknowledged\x18\x05 \x01(\bR\x0eunacknowledged\"\x8c\x02\n" +
 	"\x0ePutBackRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -6971,7 +7202,10 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x04Lost\x12\x15.atoll.v1.LostRequest\x1a\x16.atoll.v1.LostResponse\x12>\n" +
 	"\aUnflush\x12\x18.atoll.v1.UnflushRequest\x1a\x19.atoll.v1.UnflushResponse\x12>\n" +
 	"\aRestore\x12\x18.atoll.v1.RestoreRequest\x1a\x19.atoll.v1.RestoreResponse\x12>\n" +
-	"\aBackups\x12\x18.atoll.v1.BackupsRequest\x1a\x19.atoll.v1.BackupsResponse2>\n" +
+	"\aBackups\x12\x18.atoll.v1.BackupsRequest\x1a\x19.atoll.v1.BackupsResponse2O\n" +
+	"\n" +
+	"LostWrites\x12A\n" +
+	"\bFindLost\x12\x19.atoll.v1.FindLostRequest\x1a\x1a.atoll.v1.FindLostResponse2>\n" +
 	"\bTransfer\x122\n" +
 	"\x04Move\x12\x13.atoll.v1.MoveFrame\x1a\x11.atoll.v1.MoveAck(\x010\x012\x8a\x01\n" +
 	"\bPastData\x12;\n" +
@@ -6991,7 +7225,7 @@ func file_atoll_v1_replication_proto_rawDescGZIP() []byte {
 }
 
 var file_atoll_v1_replication_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_atoll_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 66)
+var file_atoll_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
 var file_atoll_v1_replication_proto_goTypes = []any{
 	(FollowAction)(0),        // 0: atoll.v1.FollowAction
 	(SessionUnblock)(0),      // 1: atoll.v1.SessionUnblock
@@ -7037,56 +7271,59 @@ var file_atoll_v1_replication_proto_goTypes = []any{
 	(*EditsRequest)(nil),     // 41: atoll.v1.EditsRequest
 	(*EditsResponse)(nil),    // 42: atoll.v1.EditsResponse
 	(*EditedDatabase)(nil),   // 43: atoll.v1.EditedDatabase
-	(*PutBackRequest)(nil),   // 44: atoll.v1.PutBackRequest
-	(*LostValue)(nil),        // 45: atoll.v1.LostValue
-	(*PutBackResponse)(nil),  // 46: atoll.v1.PutBackResponse
-	(*UnflushRequest)(nil),   // 47: atoll.v1.UnflushRequest
-	(*UnflushResponse)(nil),  // 48: atoll.v1.UnflushResponse
-	(*Flushed)(nil),          // 49: atoll.v1.Flushed
-	(*FlushedDatabase)(nil),  // 50: atoll.v1.FlushedDatabase
-	(*LostRequest)(nil),      // 51: atoll.v1.LostRequest
-	(*LostResponse)(nil),     // 52: atoll.v1.LostResponse
-	(*LostList)(nil),         // 53: atoll.v1.LostList
-	(*LostCount)(nil),        // 54: atoll.v1.LostCount
-	(*LostKey)(nil),          // 55: atoll.v1.LostKey
-	(*Restored)(nil),         // 56: atoll.v1.Restored
-	(*RestoreRequest)(nil),   // 57: atoll.v1.RestoreRequest
-	(*RestoreSource)(nil),    // 58: atoll.v1.RestoreSource
-	(*PartFrame)(nil),        // 59: atoll.v1.PartFrame
-	(*PastFrame)(nil),        // 60: atoll.v1.PastFrame
-	(*PastHeader)(nil),       // 61: atoll.v1.PastHeader
-	(*PastRow)(nil),          // 62: atoll.v1.PastRow
-	(*PastFunction)(nil),     // 63: atoll.v1.PastFunction
-	(*RestoreResponse)(nil),  // 64: atoll.v1.RestoreResponse
-	(*BackupsRequest)(nil),   // 65: atoll.v1.BackupsRequest
-	(*BackupsResponse)(nil),  // 66: atoll.v1.BackupsResponse
-	(*BackupProgress)(nil),   // 67: atoll.v1.BackupProgress
-	(*StoredBackup)(nil),     // 68: atoll.v1.StoredBackup
-	(*StoredLog)(nil),        // 69: atoll.v1.StoredLog
-	(*MoveHello)(nil),        // 70: atoll.v1.MoveHello
-	(*MoveFrame)(nil),        // 71: atoll.v1.MoveFrame
-	(*MoveAck)(nil),          // 72: atoll.v1.MoveAck
-	nil,                      // 73: atoll.v1.PutBackResponse.RefusalsEntry
-	(*Position)(nil),         // 74: atoll.v1.Position
-	(*Member)(nil),           // 75: atoll.v1.Member
-	(*EpochStart)(nil),       // 76: atoll.v1.EpochStart
-	(*Group)(nil),            // 77: atoll.v1.Group
-	(*ViewFrame)(nil),        // 78: atoll.v1.ViewFrame
-	(*HistoryClaim)(nil),     // 79: atoll.v1.HistoryClaim
-	(*Namespace)(nil),        // 80: atoll.v1.Namespace
-	(*BackupState)(nil),      // 81: atoll.v1.BackupState
+	(*FindLostRequest)(nil),  // 44: atoll.v1.FindLostRequest
+	(*FindLostResponse)(nil), // 45: atoll.v1.FindLostResponse
+	(*FoundLostWrite)(nil),   // 46: atoll.v1.FoundLostWrite
+	(*PutBackRequest)(nil),   // 47: atoll.v1.PutBackRequest
+	(*LostValue)(nil),        // 48: atoll.v1.LostValue
+	(*PutBackResponse)(nil),  // 49: atoll.v1.PutBackResponse
+	(*UnflushRequest)(nil),   // 50: atoll.v1.UnflushRequest
+	(*UnflushResponse)(nil),  // 51: atoll.v1.UnflushResponse
+	(*Flushed)(nil),          // 52: atoll.v1.Flushed
+	(*FlushedDatabase)(nil),  // 53: atoll.v1.FlushedDatabase
+	(*LostRequest)(nil),      // 54: atoll.v1.LostRequest
+	(*LostResponse)(nil),     // 55: atoll.v1.LostResponse
+	(*LostList)(nil),         // 56: atoll.v1.LostList
+	(*LostCount)(nil),        // 57: atoll.v1.LostCount
+	(*LostKey)(nil),          // 58: atoll.v1.LostKey
+	(*Restored)(nil),         // 59: atoll.v1.Restored
+	(*RestoreRequest)(nil),   // 60: atoll.v1.RestoreRequest
+	(*RestoreSource)(nil),    // 61: atoll.v1.RestoreSource
+	(*PartFrame)(nil),        // 62: atoll.v1.PartFrame
+	(*PastFrame)(nil),        // 63: atoll.v1.PastFrame
+	(*PastHeader)(nil),       // 64: atoll.v1.PastHeader
+	(*PastRow)(nil),          // 65: atoll.v1.PastRow
+	(*PastFunction)(nil),     // 66: atoll.v1.PastFunction
+	(*RestoreResponse)(nil),  // 67: atoll.v1.RestoreResponse
+	(*BackupsRequest)(nil),   // 68: atoll.v1.BackupsRequest
+	(*BackupsResponse)(nil),  // 69: atoll.v1.BackupsResponse
+	(*BackupProgress)(nil),   // 70: atoll.v1.BackupProgress
+	(*StoredBackup)(nil),     // 71: atoll.v1.StoredBackup
+	(*StoredLog)(nil),        // 72: atoll.v1.StoredLog
+	(*MoveHello)(nil),        // 73: atoll.v1.MoveHello
+	(*MoveFrame)(nil),        // 74: atoll.v1.MoveFrame
+	(*MoveAck)(nil),          // 75: atoll.v1.MoveAck
+	nil,                      // 76: atoll.v1.PutBackResponse.RefusalsEntry
+	(*Position)(nil),         // 77: atoll.v1.Position
+	(*Member)(nil),           // 78: atoll.v1.Member
+	(*EpochStart)(nil),       // 79: atoll.v1.EpochStart
+	(*Group)(nil),            // 80: atoll.v1.Group
+	(*ViewFrame)(nil),        // 81: atoll.v1.ViewFrame
+	(*HistoryClaim)(nil),     // 82: atoll.v1.HistoryClaim
+	(*Namespace)(nil),        // 83: atoll.v1.Namespace
+	(*BackupState)(nil),      // 84: atoll.v1.BackupState
 }
 var file_atoll_v1_replication_proto_depIdxs = []int32{
-	74, // 0: atoll.v1.SinkHello.written:type_name -> atoll.v1.Position
-	75, // 1: atoll.v1.SinkHello.member:type_name -> atoll.v1.Member
-	76, // 2: atoll.v1.SinkHello.epochs:type_name -> atoll.v1.EpochStart
+	77, // 0: atoll.v1.SinkHello.written:type_name -> atoll.v1.Position
+	78, // 1: atoll.v1.SinkHello.member:type_name -> atoll.v1.Member
+	79, // 2: atoll.v1.SinkHello.epochs:type_name -> atoll.v1.EpochStart
 	10, // 3: atoll.v1.SinkAck.barriers:type_name -> atoll.v1.ReadBarrier
 	8,  // 4: atoll.v1.SinkMessage.hello:type_name -> atoll.v1.SinkHello
 	9,  // 5: atoll.v1.SinkMessage.ack:type_name -> atoll.v1.SinkAck
 	0,  // 6: atoll.v1.FollowDecision.action:type_name -> atoll.v1.FollowAction
-	75, // 7: atoll.v1.FollowDecision.source:type_name -> atoll.v1.Member
+	78, // 7: atoll.v1.FollowDecision.source:type_name -> atoll.v1.Member
 	10, // 8: atoll.v1.FollowDecision.barriers:type_name -> atoll.v1.ReadBarrier
-	77, // 9: atoll.v1.FollowDecision.group:type_name -> atoll.v1.Group
+	80, // 9: atoll.v1.FollowDecision.group:type_name -> atoll.v1.Group
 	17, // 10: atoll.v1.SourceHeartbeat.compare:type_name -> atoll.v1.Comparison
 	18, // 11: atoll.v1.SourceHeartbeat.compared:type_name -> atoll.v1.Compared
 	16, // 12: atoll.v1.SourceHeartbeat.roster:type_name -> atoll.v1.RosterEntry
@@ -7095,17 +7332,17 @@ var file_atoll_v1_replication_proto_depIdxs = []int32{
 	12, // 15: atoll.v1.SourceMessage.decision:type_name -> atoll.v1.FollowDecision
 	13, // 16: atoll.v1.SourceMessage.log:type_name -> atoll.v1.LogChunk
 	14, // 17: atoll.v1.SourceMessage.heartbeat:type_name -> atoll.v1.SourceHeartbeat
-	78, // 18: atoll.v1.SourceMessage.view:type_name -> atoll.v1.ViewFrame
-	79, // 19: atoll.v1.SourceMessage.claim:type_name -> atoll.v1.HistoryClaim
-	74, // 20: atoll.v1.PromiseRequest.reach:type_name -> atoll.v1.Position
-	75, // 21: atoll.v1.PromiseResponse.member:type_name -> atoll.v1.Member
-	76, // 22: atoll.v1.PromiseResponse.epochs:type_name -> atoll.v1.EpochStart
-	75, // 23: atoll.v1.AttendResponse.member:type_name -> atoll.v1.Member
-	74, // 24: atoll.v1.AttendResponse.written:type_name -> atoll.v1.Position
-	74, // 25: atoll.v1.SnapshotHeader.from:type_name -> atoll.v1.Position
+	81, // 18: atoll.v1.SourceMessage.view:type_name -> atoll.v1.ViewFrame
+	82, // 19: atoll.v1.SourceMessage.claim:type_name -> atoll.v1.HistoryClaim
+	77, // 20: atoll.v1.PromiseRequest.reach:type_name -> atoll.v1.Position
+	78, // 21: atoll.v1.PromiseResponse.member:type_name -> atoll.v1.Member
+	79, // 22: atoll.v1.PromiseResponse.epochs:type_name -> atoll.v1.EpochStart
+	78, // 23: atoll.v1.AttendResponse.member:type_name -> atoll.v1.Member
+	77, // 24: atoll.v1.AttendResponse.written:type_name -> atoll.v1.Position
+	77, // 25: atoll.v1.SnapshotHeader.from:type_name -> atoll.v1.Position
 	25, // 26: atoll.v1.SnapshotHeader.files:type_name -> atoll.v1.SnapshotFile
 	26, // 27: atoll.v1.SnapshotFrame.header:type_name -> atoll.v1.SnapshotHeader
-	78, // 28: atoll.v1.SnapshotFrame.view:type_name -> atoll.v1.ViewFrame
+	81, // 28: atoll.v1.SnapshotFrame.view:type_name -> atoll.v1.ViewFrame
 	27, // 29: atoll.v1.SnapshotFrame.chunk:type_name -> atoll.v1.FileChunk
 	28, // 30: atoll.v1.SnapshotFrame.end:type_name -> atoll.v1.SnapshotEnd
 	31, // 31: atoll.v1.ForwardRequest.client:type_name -> atoll.v1.ForwardClient
@@ -7119,73 +7356,76 @@ var file_atoll_v1_replication_proto_depIdxs = []int32{
 	38, // 39: atoll.v1.PublishRequest.messages:type_name -> atoll.v1.PublishedMessage
 	2,  // 40: atoll.v1.EditsResponse.known:type_name -> atoll.v1.Known
 	43, // 41: atoll.v1.EditsResponse.databases:type_name -> atoll.v1.EditedDatabase
-	45, // 42: atoll.v1.PutBackRequest.keys:type_name -> atoll.v1.LostValue
-	3,  // 43: atoll.v1.PutBackResponse.results:type_name -> atoll.v1.PutBackResult
-	73, // 44: atoll.v1.PutBackResponse.refusals:type_name -> atoll.v1.PutBackResponse.RefusalsEntry
-	2,  // 45: atoll.v1.PutBackResponse.known:type_name -> atoll.v1.Known
-	49, // 46: atoll.v1.UnflushResponse.flushed:type_name -> atoll.v1.Flushed
-	50, // 47: atoll.v1.Flushed.databases:type_name -> atoll.v1.FlushedDatabase
-	4,  // 48: atoll.v1.LostRequest.op:type_name -> atoll.v1.LostOp
-	53, // 49: atoll.v1.LostResponse.lists:type_name -> atoll.v1.LostList
-	55, // 50: atoll.v1.LostResponse.keys:type_name -> atoll.v1.LostKey
-	54, // 51: atoll.v1.LostResponse.written_back:type_name -> atoll.v1.LostCount
-	54, // 52: atoll.v1.LostList.namespaces:type_name -> atoll.v1.LostCount
-	5,  // 53: atoll.v1.RestoreRequest.op:type_name -> atoll.v1.RestoreOp
-	58, // 54: atoll.v1.RestoreRequest.sources:type_name -> atoll.v1.RestoreSource
-	58, // 55: atoll.v1.RestoreRequest.part:type_name -> atoll.v1.RestoreSource
-	80, // 56: atoll.v1.RestoreRequest.purged_source:type_name -> atoll.v1.Namespace
-	64, // 57: atoll.v1.PartFrame.progress:type_name -> atoll.v1.RestoreResponse
-	64, // 58: atoll.v1.PastFrame.progress:type_name -> atoll.v1.RestoreResponse
-	61, // 59: atoll.v1.PastFrame.header:type_name -> atoll.v1.PastHeader
-	62, // 60: atoll.v1.PastFrame.rows:type_name -> atoll.v1.PastRow
-	63, // 61: atoll.v1.PastHeader.functions:type_name -> atoll.v1.PastFunction
-	6,  // 62: atoll.v1.RestoreResponse.state:type_name -> atoll.v1.RestoreState
-	64, // 63: atoll.v1.RestoreResponse.of_owners:type_name -> atoll.v1.RestoreResponse
-	80, // 64: atoll.v1.RestoreResponse.source_record:type_name -> atoll.v1.Namespace
-	7,  // 65: atoll.v1.BackupsRequest.op:type_name -> atoll.v1.BackupsOp
-	81, // 66: atoll.v1.BackupsResponse.state:type_name -> atoll.v1.BackupState
-	68, // 67: atoll.v1.BackupsResponse.backups:type_name -> atoll.v1.StoredBackup
-	69, // 68: atoll.v1.BackupsResponse.log:type_name -> atoll.v1.StoredLog
-	67, // 69: atoll.v1.BackupsResponse.run:type_name -> atoll.v1.BackupProgress
-	67, // 70: atoll.v1.BackupsResponse.verify:type_name -> atoll.v1.BackupProgress
-	70, // 71: atoll.v1.MoveFrame.hello:type_name -> atoll.v1.MoveHello
-	11, // 72: atoll.v1.Replication.Follow:input_type -> atoll.v1.SinkMessage
-	24, // 73: atoll.v1.Replication.Snapshot:input_type -> atoll.v1.SnapshotRequest
-	30, // 74: atoll.v1.Replication.Forward:input_type -> atoll.v1.ForwardRequest
-	20, // 75: atoll.v1.Replication.Promise:input_type -> atoll.v1.PromiseRequest
-	22, // 76: atoll.v1.Replication.Attend:input_type -> atoll.v1.AttendRequest
-	35, // 77: atoll.v1.Replication.Session:input_type -> atoll.v1.SessionRequest
-	39, // 78: atoll.v1.Replication.Publish:input_type -> atoll.v1.PublishRequest
-	41, // 79: atoll.v1.Replication.Edits:input_type -> atoll.v1.EditsRequest
-	44, // 80: atoll.v1.Replication.PutBack:input_type -> atoll.v1.PutBackRequest
-	51, // 81: atoll.v1.Replication.Lost:input_type -> atoll.v1.LostRequest
-	47, // 82: atoll.v1.Replication.Unflush:input_type -> atoll.v1.UnflushRequest
-	57, // 83: atoll.v1.Replication.Restore:input_type -> atoll.v1.RestoreRequest
-	65, // 84: atoll.v1.Replication.Backups:input_type -> atoll.v1.BackupsRequest
-	71, // 85: atoll.v1.Transfer.Move:input_type -> atoll.v1.MoveFrame
-	57, // 86: atoll.v1.PastData.ReadPast:input_type -> atoll.v1.RestoreRequest
-	57, // 87: atoll.v1.PastData.RestoreParts:input_type -> atoll.v1.RestoreRequest
-	19, // 88: atoll.v1.Replication.Follow:output_type -> atoll.v1.SourceMessage
-	29, // 89: atoll.v1.Replication.Snapshot:output_type -> atoll.v1.SnapshotFrame
-	37, // 90: atoll.v1.Replication.Forward:output_type -> atoll.v1.ForwardResponse
-	21, // 91: atoll.v1.Replication.Promise:output_type -> atoll.v1.PromiseResponse
-	23, // 92: atoll.v1.Replication.Attend:output_type -> atoll.v1.AttendResponse
-	36, // 93: atoll.v1.Replication.Session:output_type -> atoll.v1.SessionResponse
-	40, // 94: atoll.v1.Replication.Publish:output_type -> atoll.v1.PublishResponse
-	42, // 95: atoll.v1.Replication.Edits:output_type -> atoll.v1.EditsResponse
-	46, // 96: atoll.v1.Replication.PutBack:output_type -> atoll.v1.PutBackResponse
-	52, // 97: atoll.v1.Replication.Lost:output_type -> atoll.v1.LostResponse
-	48, // 98: atoll.v1.Replication.Unflush:output_type -> atoll.v1.UnflushResponse
-	64, // 99: atoll.v1.Replication.Restore:output_type -> atoll.v1.RestoreResponse
-	66, // 100: atoll.v1.Replication.Backups:output_type -> atoll.v1.BackupsResponse
-	72, // 101: atoll.v1.Transfer.Move:output_type -> atoll.v1.MoveAck
-	60, // 102: atoll.v1.PastData.ReadPast:output_type -> atoll.v1.PastFrame
-	59, // 103: atoll.v1.PastData.RestoreParts:output_type -> atoll.v1.PartFrame
-	88, // [88:104] is the sub-list for method output_type
-	72, // [72:88] is the sub-list for method input_type
-	72, // [72:72] is the sub-list for extension type_name
-	72, // [72:72] is the sub-list for extension extendee
-	0,  // [0:72] is the sub-list for field type_name
+	46, // 42: atoll.v1.FindLostResponse.writes:type_name -> atoll.v1.FoundLostWrite
+	48, // 43: atoll.v1.PutBackRequest.keys:type_name -> atoll.v1.LostValue
+	3,  // 44: atoll.v1.PutBackResponse.results:type_name -> atoll.v1.PutBackResult
+	76, // 45: atoll.v1.PutBackResponse.refusals:type_name -> atoll.v1.PutBackResponse.RefusalsEntry
+	2,  // 46: atoll.v1.PutBackResponse.known:type_name -> atoll.v1.Known
+	52, // 47: atoll.v1.UnflushResponse.flushed:type_name -> atoll.v1.Flushed
+	53, // 48: atoll.v1.Flushed.databases:type_name -> atoll.v1.FlushedDatabase
+	4,  // 49: atoll.v1.LostRequest.op:type_name -> atoll.v1.LostOp
+	56, // 50: atoll.v1.LostResponse.lists:type_name -> atoll.v1.LostList
+	58, // 51: atoll.v1.LostResponse.keys:type_name -> atoll.v1.LostKey
+	57, // 52: atoll.v1.LostResponse.written_back:type_name -> atoll.v1.LostCount
+	57, // 53: atoll.v1.LostList.namespaces:type_name -> atoll.v1.LostCount
+	5,  // 54: atoll.v1.RestoreRequest.op:type_name -> atoll.v1.RestoreOp
+	61, // 55: atoll.v1.RestoreRequest.sources:type_name -> atoll.v1.RestoreSource
+	61, // 56: atoll.v1.RestoreRequest.part:type_name -> atoll.v1.RestoreSource
+	83, // 57: atoll.v1.RestoreRequest.purged_source:type_name -> atoll.v1.Namespace
+	67, // 58: atoll.v1.PartFrame.progress:type_name -> atoll.v1.RestoreResponse
+	67, // 59: atoll.v1.PastFrame.progress:type_name -> atoll.v1.RestoreResponse
+	64, // 60: atoll.v1.PastFrame.header:type_name -> atoll.v1.PastHeader
+	65, // 61: atoll.v1.PastFrame.rows:type_name -> atoll.v1.PastRow
+	66, // 62: atoll.v1.PastHeader.functions:type_name -> atoll.v1.PastFunction
+	6,  // 63: atoll.v1.RestoreResponse.state:type_name -> atoll.v1.RestoreState
+	67, // 64: atoll.v1.RestoreResponse.of_owners:type_name -> atoll.v1.RestoreResponse
+	83, // 65: atoll.v1.RestoreResponse.source_record:type_name -> atoll.v1.Namespace
+	7,  // 66: atoll.v1.BackupsRequest.op:type_name -> atoll.v1.BackupsOp
+	84, // 67: atoll.v1.BackupsResponse.state:type_name -> atoll.v1.BackupState
+	71, // 68: atoll.v1.BackupsResponse.backups:type_name -> atoll.v1.StoredBackup
+	72, // 69: atoll.v1.BackupsResponse.log:type_name -> atoll.v1.StoredLog
+	70, // 70: atoll.v1.BackupsResponse.run:type_name -> atoll.v1.BackupProgress
+	70, // 71: atoll.v1.BackupsResponse.verify:type_name -> atoll.v1.BackupProgress
+	73, // 72: atoll.v1.MoveFrame.hello:type_name -> atoll.v1.MoveHello
+	11, // 73: atoll.v1.Replication.Follow:input_type -> atoll.v1.SinkMessage
+	24, // 74: atoll.v1.Replication.Snapshot:input_type -> atoll.v1.SnapshotRequest
+	30, // 75: atoll.v1.Replication.Forward:input_type -> atoll.v1.ForwardRequest
+	20, // 76: atoll.v1.Replication.Promise:input_type -> atoll.v1.PromiseRequest
+	22, // 77: atoll.v1.Replication.Attend:input_type -> atoll.v1.AttendRequest
+	35, // 78: atoll.v1.Replication.Session:input_type -> atoll.v1.SessionRequest
+	39, // 79: atoll.v1.Replication.Publish:input_type -> atoll.v1.PublishRequest
+	41, // 80: atoll.v1.Replication.Edits:input_type -> atoll.v1.EditsRequest
+	47, // 81: atoll.v1.Replication.PutBack:input_type -> atoll.v1.PutBackRequest
+	54, // 82: atoll.v1.Replication.Lost:input_type -> atoll.v1.LostRequest
+	50, // 83: atoll.v1.Replication.Unflush:input_type -> atoll.v1.UnflushRequest
+	60, // 84: atoll.v1.Replication.Restore:input_type -> atoll.v1.RestoreRequest
+	68, // 85: atoll.v1.Replication.Backups:input_type -> atoll.v1.BackupsRequest
+	44, // 86: atoll.v1.LostWrites.FindLost:input_type -> atoll.v1.FindLostRequest
+	74, // 87: atoll.v1.Transfer.Move:input_type -> atoll.v1.MoveFrame
+	60, // 88: atoll.v1.PastData.ReadPast:input_type -> atoll.v1.RestoreRequest
+	60, // 89: atoll.v1.PastData.RestoreParts:input_type -> atoll.v1.RestoreRequest
+	19, // 90: atoll.v1.Replication.Follow:output_type -> atoll.v1.SourceMessage
+	29, // 91: atoll.v1.Replication.Snapshot:output_type -> atoll.v1.SnapshotFrame
+	37, // 92: atoll.v1.Replication.Forward:output_type -> atoll.v1.ForwardResponse
+	21, // 93: atoll.v1.Replication.Promise:output_type -> atoll.v1.PromiseResponse
+	23, // 94: atoll.v1.Replication.Attend:output_type -> atoll.v1.AttendResponse
+	36, // 95: atoll.v1.Replication.Session:output_type -> atoll.v1.SessionResponse
+	40, // 96: atoll.v1.Replication.Publish:output_type -> atoll.v1.PublishResponse
+	42, // 97: atoll.v1.Replication.Edits:output_type -> atoll.v1.EditsResponse
+	49, // 98: atoll.v1.Replication.PutBack:output_type -> atoll.v1.PutBackResponse
+	55, // 99: atoll.v1.Replication.Lost:output_type -> atoll.v1.LostResponse
+	51, // 100: atoll.v1.Replication.Unflush:output_type -> atoll.v1.UnflushResponse
+	67, // 101: atoll.v1.Replication.Restore:output_type -> atoll.v1.RestoreResponse
+	69, // 102: atoll.v1.Replication.Backups:output_type -> atoll.v1.BackupsResponse
+	45, // 103: atoll.v1.LostWrites.FindLost:output_type -> atoll.v1.FindLostResponse
+	75, // 104: atoll.v1.Transfer.Move:output_type -> atoll.v1.MoveAck
+	63, // 105: atoll.v1.PastData.ReadPast:output_type -> atoll.v1.PastFrame
+	62, // 106: atoll.v1.PastData.RestoreParts:output_type -> atoll.v1.PartFrame
+	90, // [90:107] is the sub-list for method output_type
+	73, // [73:90] is the sub-list for method input_type
+	73, // [73:73] is the sub-list for extension type_name
+	73, // [73:73] is the sub-list for extension extendee
+	0,  // [0:73] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_replication_proto_init() }
@@ -7214,7 +7454,7 @@ func file_atoll_v1_replication_proto_init() {
 		(*SnapshotFrame_Chunk)(nil),
 		(*SnapshotFrame_End)(nil),
 	}
-	file_atoll_v1_replication_proto_msgTypes[63].OneofWrappers = []any{
+	file_atoll_v1_replication_proto_msgTypes[66].OneofWrappers = []any{
 		(*MoveFrame_Hello)(nil),
 		(*MoveFrame_Batch)(nil),
 		(*MoveFrame_Sync)(nil),
@@ -7226,9 +7466,9 @@ func file_atoll_v1_replication_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_replication_proto_rawDesc), len(file_atoll_v1_replication_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   66,
+			NumMessages:   69,
 			NumExtensions: 0,
-			NumServices:   3,
+			NumServices:   4,
 		},
 		GoTypes:           file_atoll_v1_replication_proto_goTypes,
 		DependencyIndexes: file_atoll_v1_replication_proto_depIdxs,

@@ -594,6 +594,114 @@ var Replication_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
+	LostWrites_FindLost_FullMethodName = "/atoll.v1.LostWrites/FindLost"
+)
+
+// LostWritesClient is the client API for LostWrites service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// LostWrites is the service with which the data nodes of a group compare their lost writes. Since format version 6.
+type LostWritesClient interface {
+	// FindLost returns the node's lost writes of some keys. Another node calls it before it writes its own back.
+	FindLost(ctx context.Context, in *FindLostRequest, opts ...grpc.CallOption) (*FindLostResponse, error)
+}
+
+type lostWritesClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewLostWritesClient(cc grpc.ClientConnInterface) LostWritesClient {
+	return &lostWritesClient{cc}
+}
+
+func (c *lostWritesClient) FindLost(ctx context.Context, in *FindLostRequest, opts ...grpc.CallOption) (*FindLostResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FindLostResponse)
+	err := c.cc.Invoke(ctx, LostWrites_FindLost_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// LostWritesServer is the server API for LostWrites service.
+// All implementations must embed UnimplementedLostWritesServer
+// for forward compatibility.
+//
+// LostWrites is the service with which the data nodes of a group compare their lost writes. Since format version 6.
+type LostWritesServer interface {
+	// FindLost returns the node's lost writes of some keys. Another node calls it before it writes its own back.
+	FindLost(context.Context, *FindLostRequest) (*FindLostResponse, error)
+	mustEmbedUnimplementedLostWritesServer()
+}
+
+// UnimplementedLostWritesServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedLostWritesServer struct{}
+
+func (UnimplementedLostWritesServer) FindLost(context.Context, *FindLostRequest) (*FindLostResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method FindLost not implemented")
+}
+func (UnimplementedLostWritesServer) mustEmbedUnimplementedLostWritesServer() {}
+func (UnimplementedLostWritesServer) testEmbeddedByValue()                    {}
+
+// UnsafeLostWritesServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to LostWritesServer will
+// result in compilation errors.
+type UnsafeLostWritesServer interface {
+	mustEmbedUnimplementedLostWritesServer()
+}
+
+func RegisterLostWritesServer(s grpc.ServiceRegistrar, srv LostWritesServer) {
+	// If the following call panics, it indicates UnimplementedLostWritesServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&LostWrites_ServiceDesc, srv)
+}
+
+func _LostWrites_FindLost_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FindLostRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LostWritesServer).FindLost(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: LostWrites_FindLost_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LostWritesServer).FindLost(ctx, req.(*FindLostRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// LostWrites_ServiceDesc is the grpc.ServiceDesc for LostWrites service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var LostWrites_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "atoll.v1.LostWrites",
+	HandlerType: (*LostWritesServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "FindLost",
+			Handler:    _LostWrites_FindLost_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "atoll/v1/replication.proto",
+}
+
+const (
 	Transfer_Move_FullMethodName = "/atoll.v1.Transfer/Move"
 )
 

@@ -231,6 +231,7 @@ func TestCalls(t *testing.T) {
 func TestEveryMethodHasItsRoles(t *testing.T) {
 	for _, service := range []grpc.ServiceDesc{
 		atollpb.Consensus_ServiceDesc, atollpb.Metadata_ServiceDesc, atollpb.Replication_ServiceDesc, atollpb.Enrolment_ServiceDesc, atollpb.MetaSnapshot_ServiceDesc,
+		atollpb.LostWrites_ServiceDesc,
 		atollpb.MoveControl_ServiceDesc, atollpb.Arrivals_ServiceDesc, atollpb.Transfer_ServiceDesc, atollpb.PastData_ServiceDesc, atollpb.Recovery_ServiceDesc, atollpb.TenantData_ServiceDesc,
 		atollpb.DataHistory_ServiceDesc, atollpb.MetadataHistory_ServiceDesc, atollpb.DataFailback_ServiceDesc, atollpb.MetadataFailback_ServiceDesc, atollpb.Succession_ServiceDesc,
 		atollpb.Scripts_ServiceDesc,

@@ -33,7 +33,7 @@ func mayCall(method string) (roles []Role, open, ok bool) {
 		atollpb.Replication_Follow_FullMethodName, atollpb.Replication_Snapshot_FullMethodName,
 		atollpb.Replication_Forward_FullMethodName, atollpb.Replication_Session_FullMethodName, atollpb.Replication_Publish_FullMethodName,
 		atollpb.Replication_Edits_FullMethodName, atollpb.Replication_PutBack_FullMethodName, atollpb.PastData_ReadPast_FullMethodName, atollpb.Transfer_Move_FullMethodName,
-		atollpb.Scripts_List_FullMethodName, atollpb.Scripts_Fetch_FullMethodName, atollpb.Scripts_Flush_FullMethodName,
+		atollpb.LostWrites_FindLost_FullMethodName, atollpb.Scripts_List_FullMethodName, atollpb.Scripts_Fetch_FullMethodName, atollpb.Scripts_Flush_FullMethodName,
 		atollpb.PastData_RestoreParts_FullMethodName, atollpb.MetadataFailback_ReportBranch_FullMethodName:
 		return []Role{Data}, false, true
 	case atollpb.Consensus_Propose_FullMethodName, atollpb.Consensus_ReadIndex_FullMethodName,
@@ -53,7 +53,8 @@ func servedBy(method string) Role {
 	if strings.HasPrefix(method, "/"+atollpb.DataHistory_ServiceDesc.ServiceName+"/") || method == atollpb.DataFailback_Announce_FullMethodName {
 		return Data
 	}
-	if method == atollpb.Arrivals_Confirm_FullMethodName || strings.HasPrefix(method, "/"+atollpb.Scripts_ServiceDesc.ServiceName+"/") {
+	if method == atollpb.Arrivals_Confirm_FullMethodName || method == atollpb.LostWrites_FindLost_FullMethodName ||
+		strings.HasPrefix(method, "/"+atollpb.Scripts_ServiceDesc.ServiceName+"/") {
 		return Data
 	}
 	if strings.HasPrefix(method, "/"+atollpb.Replication_ServiceDesc.ServiceName+"/") || method == atollpb.Transfer_Move_FullMethodName ||

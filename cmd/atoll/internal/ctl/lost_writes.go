@@ -187,6 +187,9 @@ func lostRestore(p *cli.Program) *cobra.Command {
 				if err := a.printRestoredLostWrites(in.Into, restored, left); err != nil {
 					return err
 				}
+				if in.Into == "" && len(left) > 0 {
+					a.noteOtherHolders(ctx, args[0])
+				}
 				return a.checkAllListed(ctx, page.Lists)
 			}
 		}
@@ -196,12 +199,15 @@ func lostRestore(p *cli.Program) *cobra.Command {
 They are sent to the primary as ordinary writes, subject to the namespace's limits. Keys that clients have changed
 since the failover are skipped and listed. It is safe to repeat the command, also after an interruption.
 
+A key is also skipped if another running node of the group has a later lost write of it. So start all nodes first, and
+then run the command for each node that has lost writes, in any order.
+
 With --into, all lost values of one namespace, including those of changed keys, are copied into another existing
 namespace, so that the tenant can compare and merge them. The tenant's own namespace is not modified.
 
 The exit code is 5 if a key was rejected: by a limit, because its value was not retained, because its state is unknown,
 as after a move of the namespace, or because the destination has a different value for it. It is also 5 if some of the
-node's lost writes are only in a save.`
+node's lost writes are only in a save, or if another node has already restored an older value of a key.`
 	c.Flags().StringVar(&in.Into, "into", "", "copy the values into this existing namespace instead; needs --namespace")
 	c.Flags().StringVar(&in.Namespace, "namespace", "", "only keys of this namespace")
 	c.Flags().BoolVar(&in.Overwrite, "overwrite", false, "also overwrite keys that have changed since the failover; their current values are lost")
@@ -224,6 +230,19 @@ func (a *adminCall) printRestoredLostWrites(into string, restored uint64, left [
 		return fmt.Errorf("%w: some keys were refused; the list says why", cli.ErrIncomplete)
 	}
 	return err
+}
+
+// noteOtherHolders names the other nodes that may have later lost writes of the keys that a restore has left.
+func (a *adminCall) noteOtherHolders(ctx context.Context, restored string) {
+	nodes, err := callWithTimeout(ctx, a, a.client.Nodes)
+	if err != nil { // The restore is done, and atoll status names them too.
+		return
+	}
+	for _, n := range nodes.Nodes {
+		if n.ID != restored && reportOf(n).LostKeys > 0 {
+			fmt.Fprintf(a.Stderr, "atoll: %s holds lost writes too, which may be later ones: if you haven't yet, run atoll lost restore %s\n", n.ID, n.ID)
+		}
+	}
 }
 
 // checkAllListed fails if some of a node's lost writes are only in a save. If the node has none at all, it names the nodes that do.
