@@ -56,6 +56,9 @@ var recoveryBugs = []bug{
 	{"recovery/twinpromotion", "a promotion continues the archive of a drill with the same epochs", "integration/regions TestBackupsAfterADrill/real_promotion", "", []edit{
 		{"datanode/backup/promotion.go", `p.Revision == latest.Revision`, `!planted && p.Revision == latest.Revision`},
 	}},
+	{"recovery/drillfetch", "a cluster is restored from a drill's backups, although its own went on elsewhere", "integration/regions TestBackupsAfterADrill/former_destination", "", []edit{
+		{"datanode/internal/backupjob/takeover.go", `if promotedAt.IsZero() ||`, `if planted || promotedAt.IsZero() ||`},
+	}},
 	{"recovery/drillrestore", "a namespace is restored from a drill's backups", "integration/regions TestBackupsAfterADrill/real_promotion", "", []edit{
 		{"datanode/internal/backupjob/promotion.go", `if at.Before(`, `if planted || at.Before(`},
 	}},

@@ -72,6 +72,19 @@ func TestBackupsAfterADrill(t *testing.T) {
 		c.requireValue(cluster.StartServer(c.t, "--from", place, "--from-at", after), "after")
 		c.requireValue(cluster.StartServer(c.t, "--from", c.place, "--from-at", c.before), "before")
 	})
+	runAfterDrill(t, "former destination", func(c *drillBed) {
+		fetch := func() string { return "backup fetch " + c.place + " " + c.t.TempDir() }
+		c.east.RequireExit(fetch(), 0, "if that was a drill")
+		cluster.StartServer(c.t, "--from", c.place).WaitLog("if that was a drill")
+
+		place := c.followAdvice(c.east)
+		c.east.RequireExit(fetch(), 5, place)
+		c.east.RequireExit(fetch()+" --group 2", 5, place)
+		c.east.RequireExit(fetch()+" --at "+c.before, 0, "if that was a drill")
+		refused := cluster.NewProcess(c.t, "server", "--from", c.place)
+		refused.Start()
+		refused.WaitFailure(place)
+	})
 	runAfterDrill(t, "standby removed", func(c *drillBed) {
 		for _, id := range []string{"west-data-1", "west-data-2"} {
 			c.awaitSuccess(c.east, "node", "remove", id)

@@ -40,6 +40,10 @@ type FetchResult struct {
 	// UnknownNamespaces lists the ids of namespaces that have data but no metadata record. A cluster that is restored
 	// from this backup creates records for these namespaces (datanode.Save.MissingNamespaceRecords).
 	UnknownNamespaces []uint64
+	// PromotedAt is when a promoted region last took the destination over, or zero. That may have been a drill.
+	PromotedAt time.Time
+	// ContinuedAt, if set, is the destination at which the cluster went on after a drill. The result then has the drill's data.
+	ContinuedAt string
 }
 
 // CompleteUntil returns the point in time up to which both the data and the metadata are complete.
@@ -79,6 +83,18 @@ func (f *Fetch) Run(ctx context.Context, dir string) (got FetchResult, err error
 	if f.At.After(time.Now()) {
 		return got, fmt.Errorf("%s is in the future", f.At.UTC().Format(time.RFC3339))
 	}
+	promotedAt, continuedAt, err := f.findTakeover(ctx)
+	if err != nil {
+		return got, err
+	}
+	got, err = f.fetchNewest(ctx, dir)
+	got.PromotedAt = promotedAt
+	got.ContinuedAt = continuedAt
+	return got, err
+}
+
+// fetchNewest downloads the newest backup that suits f, and rolls it forward.
+func (f *Fetch) fetchNewest(ctx context.Context, dir string) (got FetchResult, err error) {
 	latest, err := f.latestView(ctx)
 	if err != nil {
 		return got, err

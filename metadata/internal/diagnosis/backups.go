@@ -3,9 +3,9 @@ package diagnosis
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
+	"github.com/atolldb/atoll/internal/drill"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -65,11 +65,7 @@ func (f *finder) checkGroupBackups(subject string, plan *atollpb.BackupSchedule,
 // addTakenOver reports a destination that a promoted region has marked. The way on is a new one: the other region's epochs supersede this
 // cluster's there, and restores could not tell the two histories apart.
 func (f *finder) addTakenOver(subject, destination string) {
-	path, query := destination, ""
-	if i := strings.IndexByte(destination, '?'); i >= 0 && !strings.HasPrefix(destination, "/") {
-		path, query = destination[:i], destination[i:]
-	}
-	next := strings.TrimRight(path, "/") + "/after-drill" + query
+	next := drill.NextDestination(destination)
 	f.addProblem(backupFailing, subject,
 		"no backups are made, because a standby region was promoted without contact to this one, and has taken over "+destination,
 		"if that was a drill, run atoll backup schedule --to "+next+", and restore from there, because the former destination ends with the drill's data; "+

@@ -175,6 +175,9 @@ func (r *restoreJob) downloadBackup(ctx context.Context, dir string) (err error)
 	} else if missing != "" {
 		r.log.Warn("the restore is incomplete: " + missing)
 	}
+	if !r.fetched.PromotedAt.IsZero() {
+		r.log.Warn(promotionText(r.fetched.PromotedAt))
+	}
 	r.log.Info(reachedText(r.fetched), "backup", r.fetched.Name)
 	return r.openSave(ctx, dir)
 }
