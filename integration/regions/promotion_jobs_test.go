@@ -31,11 +31,17 @@ func TestWritesOfAnUndoneSplitAreKept(t *testing.T) {
 
 				c.Heal()
 				c.East.Start()
-				for _, holder := range []*cluster.Process{c.West.Groups[arrived-1][0], c.East.Groups[behind-1][0]} {
+				returned := c.East.Groups[behind-1][0]
+				for _, holder := range []*cluster.Process{c.West.Groups[arrived-1][0], returned} {
 					id := cluster.FlagValue(holder.Args, "--node-id")
 					c.awaitOutput(c.west, "mover", "lost", "show", id)
 					c.awaitOutput(c.west, "may have changed", "lost", "restore", id, "--namespace", "mover")
-					c.succeed(c.west, "lost", "restore", id, "--namespace", "mover", "--overwrite")
+					overwrite := lostRestoreOf(holder) + " --namespace mover --overwrite"
+					if holder == returned { // Its child arrived after the fork, so it keeps a save too.
+						c.west.RequireExit(overwrite, 5, "only in a save")
+					} else {
+						c.west.RequireExit(overwrite, 0, "keys were restored")
+					}
 				}
 				c.requireValue(c.West.Groups[0][0], "undone")
 			})
