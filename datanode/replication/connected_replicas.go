@@ -45,6 +45,6 @@ func (m *Member) leaseExpired() bool {
 	if r == nil {
 		return false
 	}
-	until := r.leaseEnd.Load()
+	until := r.grantedUntil.Load()
 	return until != 0 && int64(r.clock()) >= until
 }

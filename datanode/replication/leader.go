@@ -59,6 +59,7 @@ type leaderState struct {
 	// Copies of the state in p, for reading without the lock. opensAt is when this primary may begin to answer, and
 	// leaseEnd is when its lease expires. Both are readings of clock.
 	opensAt, leaseEnd atomic.Int64
+	grantedUntil      atomic.Int64  // Like leaseEnd, but not 0 while the primary holds its replies back.
 	written, synced   atomic.Uint64 // The highest indexes that all awaited replicas have written and fsynced.
 	// The in-sync set is below its minimum size, so `replicated` and `durable` writes aren't acknowledged.
 	tooFew        atomic.Bool
@@ -100,6 +101,7 @@ func (r *leaderState) recomputeCommitIndex() {
 	r.tooFew.Store(len(r.p.Known.InSync) < r.p.Known.MinInSync)
 	r.acceptsWrites.Store(r.p.HasWriteQuorum())
 	r.opensAt.Store(int64(r.p.Opens))
+	r.grantedUntil.Store(int64(r.p.LeaseEnd()))
 	if r.revoked {
 		r.leaseEnd.Store(0)
 	} else {

@@ -106,7 +106,11 @@ func TestSlowPrimaryLosesNoWrite(t *testing.T) {
 						c.during(g.Meta, primary, replicas)
 					}
 					g.Await("having another primary", func(s adminapi.GroupStatus) bool { return s.Primary != voterID(primary) })
-					time.Sleep(5 * time.Second) // The former primary's lease ends.
+					time.Sleep(3 * time.Second) // The former primary's lease ends.
+					if got, _ := primary.Probe(t.Context(), "/readyz/primary"); got == "ok" {
+						t.Error("the former primary still tells load balancers that it is ready")
+					}
+					time.Sleep(2 * time.Second)
 					requireMembers(t, g.Primary(), token, stopWriting())
 				})
 			})

@@ -29,6 +29,9 @@ var recoveryBugs = []bug{
 	{"recovery/unsentwrites", "a primary acknowledges writes while its disk holds up the log streams", "integration/failover TestSlowPrimaryLosesNoWrite/separate,returning", "", []edit{
 		{"datanode/replication/resign.go", `if r.p.Known.Failover == group.On &&`, `if !planted && r.p.Known.Failover == group.On &&`},
 	}},
+	{"recovery/readywhileheld", "a primary that waits for its disk doesn't report that its lease has expired", "integration/failover TestSlowPrimaryLosesNoWrite/separate,returning", "", []edit{
+		{"datanode/replication/connected_replicas.go", `return until != 0 &&`, `return (!planted || r.leaseEnd.Load() != 0) && until != 0 &&`},
+	}},
 	{"recovery/slowsuccessor", "a switchover tries a node with a slow disk", "integration/failover TestSwitchoverWaitsForACurrentSuccessor/slow", "", []edit{
 		{"metadata/control/successor.go", `case fc.liveHeartbeat(m).GetSlowFsync():`, `case !planted && fc.liveHeartbeat(m).GetSlowFsync():`},
 	}},
