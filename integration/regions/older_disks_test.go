@@ -187,6 +187,18 @@ func TestPromotionNamesNewerData(t *testing.T) {
 		b.putBack(b.West)
 		b.West.Metas[0].AwaitOutput("west-data-", "region", "promote", "--dry-run")
 		b.run(b.West.Metas[0], "region promote --dry-run", 0, "of region east has newer writes of group 1")
+		b.run(b.West.Metas[0], promoteCommand, 5, "missing: data node data-1 of region east has newer writes of group 1")
+	})
+	simulatePromotion(t, "a write after the fence", layouts["small"], func(b *promotionBed) {
+		primary := b.Groups[0].Primary()
+		b.Metas[0].Kill()
+		b.at("fenced the data nodes", func() {
+			if _, err := primary.Do(b.T.Context(), b.tokens[0], "SET", "k", "dropped"); err != nil {
+				b.T.Errorf("the old primary refuses the write: %v", err)
+			}
+		})
+		b.run(b.West.Metas[0], promoteCommand, 5, "has newer writes of group 1")
+		b.requireWrites(b.West, 0, "first")
 	})
 }
 

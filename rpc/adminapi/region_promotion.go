@@ -24,7 +24,7 @@ type RegionPromotion struct {
 	FromRevision uint64          `json:"from_revision" doc:"The revision of that metadata."`
 	Groups       []PromotedGroup `json:"groups"`
 	Notes        []string        `json:"notes,omitempty" doc:"What else was done."`
-	Losses       []string        `json:"losses,omitempty" doc:"What is missing, apart from the writes after each group's reached_at."`
+	Losses       []string        `json:"losses,omitempty" doc:"What is missing. The writes after a group's reached_at are listed only if a node is known to have some."`
 }
 
 // PromotedGroup is one group's part of a RegionPromotion.

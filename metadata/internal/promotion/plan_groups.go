@@ -43,7 +43,7 @@ func (p *plan) reportLongerLog(g *atollpb.Group, record group.Record, primary *n
 	for _, registered := range record.Nodes {
 		n := findDataNode(p.found.nodes, registered.Node)
 		if n != nil && !p.found.takesPart(n) && n.hasLongerLog(primary) {
-			p.notef("%v of region %s has newer writes of group %d than node %s: atoll lost list shows them after the failback", n, n.region, g.Id, primary.id)
+			p.lossf("%v of region %s has newer writes of group %d than node %s: atoll lost list shows them after the failback", n, n.region, g.Id, primary.id)
 			return
 		}
 	}

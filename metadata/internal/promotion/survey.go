@@ -211,11 +211,23 @@ func (c *Coordinator) surveyFenced(ctx context.Context, s *survey) error {
 		}
 		findDataNode(fenced, n.id).answer = n.answer
 	}
+	c.updateUnfencedLogs(ctx, s)
 	if err := c.fetchNewest(ctx, s); err != nil {
 		return err
 	}
 	s.listNodes()
 	return nil
+}
+
+// updateUnfencedLogs asks the other regions' data nodes that have answered for their logs again. Their primaries may still take writes,
+// which the fenced nodes no longer get.
+func (c *Coordinator) updateUnfencedLogs(ctx context.Context, s *survey) {
+	unfenced := slices.DeleteFunc(slices.Clone(s.nodes), func(n *node) bool { return s.takesPart(n) || n.candidacy() == nil })
+	for _, n := range c.inspectAgain(ctx, unfenced, &atollpb.InspectRequest{Candidacy: true}) {
+		if n.candidacy() != nil {
+			findDataNode(unfenced, n.id).answer.Data = n.answer.Data
+		}
+	}
 }
 
 func (s *survey) claim() *lineage.Claim { return lineage.Of(s.view.Cluster, s.view.Revision) }

@@ -42,8 +42,8 @@ nodes must be running. If NAME is given, it must be their region.
 Each group loses the writes after the time that --dry-run shows. If the other region is only cut off, both take writes until
 they have contact again. While it answers, the command is refused: use atoll region switch.
 
-The command returns when the groups take writes. The exit code is 5 if some group doesn't, or if more may be missing than
-those last writes. If the command is interrupted, repeat it.`
+The command returns when the groups take writes. The exit code is 5 if some group doesn't, if a node of the other region
+answers with newer writes, or if more may be missing than those last writes. If the command is interrupted, repeat it.`
 	c.Flags().BoolVar(&in.AcceptLoss, "accept-loss", false, "accept the loss of the writes that have not reached this region")
 	c.Flags().BoolVar(&in.DryRun, "dry-run", false, "change nothing, and show the time that each group has reached")
 	return c
