@@ -22,6 +22,8 @@ type Recovery struct {
 	GraceUntilMs int64    // Deleted namespaces can be undeleted at least until this time, in Unix milliseconds.
 	// Promotion means that the view names a new active region, whose metadata nodes begin a new Raft log with the result.
 	Promotion bool
+	// KeepsRegion means that a promotion only recovers the region that is active already. It is audited as a recovery.
+	KeepsRegion bool
 
 	// For the audit log.
 	TimeMs        int64
@@ -63,7 +65,8 @@ func (s *State) Recover(r Recovery) *State {
 	t.endTemporaryTokens()
 	t.extendGracePeriods(r.GraceUntilMs)
 	t.cancelAllMoves("the metadata was recovered from another node")
-	audits := t.appendAuditRecord(s.audits, &Proposal{Command: recoverMetadata{promotion: r.Promotion}, TimeMs: r.TimeMs, Actor: r.Actor, Source: r.Source})
+	command := recoverMetadata{promotion: r.Promotion && !r.KeepsRegion}
+	audits := t.appendAuditRecord(s.audits, &Proposal{Command: command, TimeMs: r.TimeMs, Actor: r.Actor, Source: r.Source})
 	return &State{reader: t.commit(), revision: r.Revision, applied: r.Revision, audits: audits, revoked: t.revoked, counts: t.counts}
 }
 

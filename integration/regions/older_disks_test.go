@@ -218,12 +218,16 @@ func TestTwoStandbys(t *testing.T) {
 			awaitAdvice(region.Metas[0], "metadata_outdated")
 			b.run(region.Metas[0], promoteCommand, 0, "older disks")
 			b.requireNewest(region)
+			b.run(region.Metas[0], "audit list", 0, "promote-region")
 		})
 	}
 	simulateOlderDisks(t, "recovery of servers", layouts["one server"], func(b *olderDisksBed) {
 		b.makeTwoStandbys(b.West.All())
 		b.run(b.West.Metas[0], "meta recover", 5, "group 1 continues with a standby's data")
 		b.requireWrites(b.West, 0, "newest")
+		if audit := b.West.Metas[0].MustCLI("audit", "list"); !strings.Contains(audit, "recover-metadata") || strings.Contains(audit, "promote-region") {
+			b.T.Errorf("the recovery is not audited as one:\n%s", audit)
+		}
 	})
 	simulateOlderDisks(t, "long link", layouts["small"], func(b *olderDisksBed) {
 		b.Delay(400 * time.Millisecond)

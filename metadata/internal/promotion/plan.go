@@ -190,7 +190,7 @@ func (p *plan) state(r Request) *raftfsm.State {
 	salvaged := p.found.attempt.State
 	fork, _ := lineage.ForkRevision(p.found.claim(), salvaged.Claim())
 	return salvaged.Recover(raftfsm.Recovery{
-		View: p.view, ForkRevision: fork, Revision: p.revision, HistoryID: p.historyID, Promotion: true,
+		View: p.view, ForkRevision: fork, Revision: p.revision, HistoryID: p.historyID, Promotion: true, KeepsRegion: r.recovery,
 		GraceUntilMs: p.now.Add(graceMin).UnixMilli(), TimeMs: p.now.UnixMilli(), Actor: r.Actor, Source: r.Source, Notes: p.lines(),
 	})
 }

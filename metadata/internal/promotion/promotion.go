@@ -61,6 +61,8 @@ type Request struct {
 	Actor, Source string // For the audit log.
 	// Authorize returns an error unless the caller's credential is still valid in the promoted state.
 	Authorize func(promoted *raftfsm.State) error
+
+	recovery bool // The operator has asked to recover the active region.
 }
 
 func refusef(format string, args ...any) error {

@@ -36,7 +36,7 @@ func (c *Coordinator) Recover(ctx context.Context, r *atollpb.RecoverRequest, au
 	if region.Of(local.Cluster(), c.Region) != found.region {
 		return c.forwardRecovery(ctx, found, r, authorize)
 	}
-	request := Request{Actor: r.Actor, Source: r.Source, Authorize: authorize}
+	request := Request{Actor: r.Actor, Source: r.Source, Authorize: authorize, recovery: true}
 	request.Region = found.region
 	request.DryRun = r.DryRun
 	out, surveyed, err := c.run(ctx, request, func(s *survey) error { return s.checkRecovery(r.AcceptLoss) })
