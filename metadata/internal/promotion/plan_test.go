@@ -82,6 +82,14 @@ func TestChoiceOfPrimary(t *testing.T) {
 	}
 }
 
+// The outcome of a recovery is read from the running service, where a group may have been added meanwhile.
+func TestRecoveryWithANewGroup(t *testing.T) {
+	out := adminapi.RegionPromotion{Groups: []adminapi.PromotedGroup{{ID: 2, Primary: "new"}}}
+	if losses := westSurvey().describeRecovery(out, false).Losses; len(losses) > 0 {
+		t.Errorf("the losses are %q", losses)
+	}
+}
+
 func TestNewestMetadata(t *testing.T) {
 	for _, c := range []struct{ log, views, want string }{
 		{"a1-20", "a1-19,a1-20", ""},

@@ -93,7 +93,11 @@ func (s *survey) describeRecovery(out adminapi.RegionPromotion, dryRun bool) *at
 
 // hasInSyncLog reports whether no node has more of a group's log than its in-sync set.
 func (s *survey) hasInSyncLog(id uint32) bool {
-	g := s.view.Groups[slices.IndexFunc(s.view.Groups, func(g *atollpb.Group) bool { return g.Id == id })]
+	i := slices.IndexFunc(s.view.Groups, func(g *atollpb.Group) bool { return g.Id == id })
+	if i < 0 { // The group was added after the recovery.
+		return true
+	}
+	g := s.view.Groups[i]
 	members := membersOf(g, s.dataNodes())
 	return slices.ContainsFunc(members, func(n *node) bool {
 		isLonger := func(other *node) bool { return other.hasLongerLog(n) }
