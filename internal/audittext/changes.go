@@ -3,6 +3,7 @@ package audittext
 import (
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/atolldb/atoll/rpc/audit"
@@ -20,14 +21,16 @@ type list struct {
 	separate bool
 	// replaced means that the list belongs to an event, so that its former content is unrelated.
 	replaced bool
+	// pairs means that the elements are users' keys and values, which are readable as they are stored.
+	pairs bool
 }
 
 // lists has a row for each list in the audit log, by the last parts of "record.field".
 var lists = map[string]list{
-	"labels":           {element: label, separate: true},
-	"namespace_labels": {element: label, separate: true},
-	"selector":         {element: label, separate: true},
-	"claims":           {element: label, separate: true},
+	"labels":           {element: label, separate: true, pairs: true},
+	"namespace_labels": {element: label, separate: true, pairs: true},
+	"selector":         {element: label, separate: true, pairs: true},
+	"claims":           {element: label, separate: true, pairs: true},
 
 	"metadata_nodes":       {element: metadataNode, separate: true},
 	"verifying_issuers":    {element: firstValue, separate: true},
@@ -88,6 +91,32 @@ func Changes(stored []audit.FieldChange) []audit.FieldChange {
 		return internal
 	}
 	return shown
+}
+
+// ForScripts returns a stored change as output to a pipe has it. That output is released, so it keeps every field and every readable value.
+// Only the lists of sentences and of the cluster's own records are decoded.
+func ForScripts(change audit.FieldChange) audit.FieldChange {
+	format, isList := listOf(change)
+	if !isList || format.pairs || !strings.ContainsAny(change.Before+change.After, `=\`) {
+		return change
+	}
+	change.Before = format.summarize(change.Before)
+	change.After = format.summarize(change.After)
+	return change
+}
+
+// summarize is like join, and gives the length of a list whose elements are not shown.
+func (l list) summarize(stored string) string {
+	if l.element != nil || stored == "" {
+		return l.join(stored)
+	}
+	if cut := cutSuffix.FindStringSubmatch(stored); cut != nil {
+		return cut[1] + " bytes"
+	}
+	if count := len(split(stored)); count > 1 {
+		return strconv.Itoa(count) + " entries"
+	}
+	return "1 entry"
 }
 
 func listOf(change audit.FieldChange) (format list, isList bool) {

@@ -45,7 +45,7 @@ func auditList(p *cli.Program) *cobra.Command {
 	c.Long = c.Short + `.
 
 The cluster keeps the last 10,000 records. The exit code is 5 if a filter could have matched records that it no longer has.
-An owner sees the records of its own namespace. Only -o json has internal fields, such as revisions and incarnations.`
+An owner sees the records of its own namespace. On a terminal, internal fields such as revisions are left out.`
 	c.Flags().IntVar(&filter.Last, "last", 50, "show only the newest N records, 1 to 10000; 0 shows all")
 	config.SetBounds(c.Flags(), "last", "0", "10000")
 	c.Flags().Uint64Var(&filter.After, "after", 0, "only records after this revision")
@@ -107,15 +107,15 @@ func changesText(r *audit.Record) string {
 		return text
 	}
 	var parts []string
-	changes := audittext.Changes(r.Changes)
-	for i, c := range changes {
+	for i, stored := range r.Changes {
 		if i == most {
-			parts = append(parts, fmt.Sprintf("and %d more", uint64(len(changes)-most)+r.Omitted))
+			parts = append(parts, fmt.Sprintf("and %d more", uint64(len(r.Changes)-most)+r.Omitted))
 			break
 		}
+		c := audittext.ForScripts(stored)
 		parts = append(parts, fmt.Sprintf("%s %s %s: %q to %q", c.Record, c.ID, c.Field, c.Before, c.After))
 	}
-	if len(changes) <= most && r.Omitted > 0 {
+	if len(r.Changes) <= most && r.Omitted > 0 {
 		parts = append(parts, fmt.Sprintf("and %d more", r.Omitted))
 	}
 	return strings.Join(parts, "; ")

@@ -107,3 +107,23 @@ func TestAuditOfDataAccess(t *testing.T) {
 		t.Errorf("%q and %q, want %q", piped, terminal, want)
 	}
 }
+
+// Scripts read this output, so it keeps the fields and the values of release 0.4.0. Only lists that nobody could read are decoded.
+func TestAuditListInAPipe(t *testing.T) {
+	for _, c := range []struct{ record, field, before, after, want string }{
+		{"namespace", "labels", "env=prod", `env=prod team=a\ b`, `"env=prod" to "env=prod team=a\\ b"`},
+		{"node", "incarnation", "1a", "2b", `"1a" to "2b"`},
+		{"group", "min_data_revision", "", "7", `"" to "7"`},
+		{"group", "replicas", "a b", "b", `"a b" to "b"`},
+		{"node_key", "roles", "", "node_role_data", `"" to "node_role_data"`},
+		{"group", "epochs", "1=1", "1=1 7=20", `"1 entry" to "2 entries"`},
+		{"cluster", "regions.lost_changes.changes", "", `in\ region\ east one\ more`, `"" to "in region east; one more"`},
+	} {
+		changes := []audit.FieldChange{{Record: c.record, ID: "1", Field: c.field, Before: c.before, After: c.after}, {Record: "token", ID: "t", Field: "label", After: "x"}}
+		a := newAPI(t, answerJSON(adminapi.AuditList{Revision: 9, Records: []audit.Record{{Revision: 9, Changes: changes}}}))
+		want := c.record + " 1 " + c.field + ": " + c.want + `; token t label: "" to "x"`
+		if stdout, _, _ := a.cli("", "audit", "list"); !strings.Contains(stdout, want) {
+			t.Errorf("got %s, want %s", stdout, want)
+		}
+	}
+}
