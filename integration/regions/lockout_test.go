@@ -69,6 +69,24 @@ func (b *failbackBed) endLockout() {
 	b.west.CommandSucceeds(strings.Fields(checkStatus)...)
 }
 
+// A rotation passes the expiry on, so the advice must not give the tenant a token without one.
+func TestLockoutKeepsTheExpiry(t *testing.T) {
+	simulateLockout(t, "rotated", layouts["one server"], func(b *failbackBed) {
+		b.run(b.east, "token update shop "+b.leakedID+" --expires 2h")
+		b.loseChanges("token rotate shop ID --wait 0s --secret " + successorSecret)
+		time.Sleep(10 * time.Second)
+		b.run(b.west, awaitAdvice(b.west, "lost_changes"))
+		tokens, err := b.west.Admin().Tokens(b.T.Context(), "shop")
+		cluster.Must(b.T, err)
+		newest := slices.MaxFunc(tokens, func(a, b adminapi.Token) int { return a.CreatedAt.Compare(b.CreatedAt) })
+		if newest.ExpiresAt == nil || time.Until(*newest.ExpiresAt) < time.Hour || time.Until(*newest.ExpiresAt) > 2*time.Hour {
+			b.T.Errorf("the new token expires at %v", newest.ExpiresAt)
+		}
+		b.run(b.west, awaitAdvice(b.west, "lost_changes"))
+		b.west.CommandSucceeds(strings.Fields(checkStatus)...)
+	})
+}
+
 func TestLockedOutAdmin(t *testing.T) {
 	simulateLockout(t, "rotated", layouts["one server"], func(b *failbackBed) {
 		tokens, err := b.east.Admin().Tokens(b.T.Context(), "default")

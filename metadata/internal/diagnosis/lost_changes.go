@@ -27,12 +27,17 @@ func (f *finder) checkLockouts(changes []string) (others []string) {
 	for _, change := range changes {
 		l, ok := lockout.Parse(change)
 		namespace := f.State.Namespace(l.NamespaceID)
-		needed[l]++
-		if !ok || namespace.GetState() != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE || needed[l] <= l.Replacements(f.State) {
+		if !ok || l.HasExpired(f.Now) || namespace.GetState() != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
 			others = append(others, change)
 			continue
 		}
-		action := "run " + l.Command(namespace.Name) + ", and give its secret to the clients; with --secret, it gets the one that they have already"
+		access := lockout.Lockout{NamespaceID: l.NamespaceID, Flags: l.Flags} // A replacement counts whatever its expiry.
+		needed[access]++
+		if needed[access] <= l.Replacements(f.State) {
+			others = append(others, change)
+			continue
+		}
+		action := "run " + l.Command(namespace.Name, f.Now) + ", and give its secret to the clients; with --secret, it gets the one that they have already"
 		if namespace.Id == f.State.Cluster().GetDefaultNamespaceId() {
 			action += ". If no admin token is left, run atoll token recover on a metadata node's machine"
 		}

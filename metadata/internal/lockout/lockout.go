@@ -12,7 +12,9 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"time"
 
+	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -20,17 +22,21 @@ import (
 // Lockout names the token that a namespace's clients need.
 type Lockout struct {
 	NamespaceID uint64
-	Flags       string // Those of atoll token create that give a token the access of the lost one.
+	Flags       string    // Those of atoll token create that give a token the access of the lost one.
+	ExpiresAt   time.Time // When the lost token was to expire; zero is never.
 }
 
 // Describe returns the line for a lost token. namespace is its namespace's name.
 func Describe(lost *atollpb.Token, namespace string) string {
-	needed := Lockout{NamespaceID: lost.NamespaceId, Flags: flagsOf(lost)}
-	return fmt.Sprintf("token %s of namespace %s (id %d) is lost, and what it has replaced is revoked or expires, so its clients are locked out until: %s",
-		lost.Id, namespace, lost.NamespaceId, needed.Command(namespace))
+	expiry := ""
+	if lost.ExpiresMs != 0 {
+		expiry = ", valid until " + time.UnixMilli(lost.ExpiresMs).UTC().Format(time.RFC3339) + ","
+	}
+	return fmt.Sprintf("token %s of namespace %s (id %d)%s is lost, and what it has replaced is revoked or expires, so its clients are locked out until: %s",
+		lost.Id, namespace, lost.NamespaceId, expiry, createCommand(namespace, flagsOf(lost)))
 }
 
-var line = regexp.MustCompile(`^in region \S+, token \S+ of namespace \S+ \(id (\d+)\) is lost, .* locked out until: atoll token create \S+ (--role .*)$`)
+var line = regexp.MustCompile(`^in region \S+, token \S+ of namespace \S+ \(id (\d+)\)(?:, valid until (\S+),)? is lost, .* locked out until: atoll token create \S+ (--role .*)$`)
 
 // Parse returns the lockout that a lost change describes, if it describes one.
 func Parse(change string) (l Lockout, ok bool) {
@@ -39,12 +45,32 @@ func Parse(change string) (l Lockout, ok bool) {
 		return l, false
 	}
 	id, err := strconv.ParseUint(match[1], 10, 64)
-	return Lockout{NamespaceID: id, Flags: match[2]}, err == nil
+	if err != nil {
+		return l, false
+	}
+	l = Lockout{NamespaceID: id, Flags: match[3]}
+	if match[2] != "" {
+		l.ExpiresAt, err = time.Parse(time.RFC3339, match[2])
+	}
+	return l, err == nil
 }
 
-// Command returns the command that ends the lockout.
-func (l Lockout) Command(namespace string) string {
-	return "atoll token create " + namespace + " " + l.Flags
+// HasExpired reports whether the lost token would no longer work either.
+func (l Lockout) HasExpired(now time.Time) bool {
+	return !l.ExpiresAt.IsZero() && l.ExpiresAt.Sub(now) < time.Second
+}
+
+// Command returns the command that ends the lockout, with a token that expires when the lost one would. That must not have expired.
+func (l Lockout) Command(namespace string, now time.Time) string {
+	command := createCommand(namespace, l.Flags)
+	if !l.ExpiresAt.IsZero() {
+		command += " --ttl " + units.FormatDuration(l.ExpiresAt.Sub(now).Truncate(time.Second))
+	}
+	return command
+}
+
+func createCommand(namespace, flags string) string {
+	return "atoll token create " + namespace + " " + flags
 }
 
 // Replacements counts the tokens with the needed access that were created since the promotion.
