@@ -36,7 +36,8 @@ func Describe(lost *atollpb.Token, namespace string) string {
 		lost.Id, namespace, lost.NamespaceId, expiry, createCommand(namespace, flagsOf(lost)))
 }
 
-var line = regexp.MustCompile(`^in region \S+, token \S+ of namespace \S+ \(id (\d+)\)(?:, valid until (\S+),)? is lost, .* locked out until: atoll token create \S+ (--role .*)$`)
+// line doesn't match a line that was cut for its length. That ends with a parenthesis, and lacks some of the rules.
+var line = regexp.MustCompile(`^in region \S+, token \S+ of namespace \S+ \(id (\d+)\)(?:, valid until (\S+),)? is lost, .* locked out until: atoll token create \S+ (--role .*[^)])$`)
 
 // Parse returns the lockout that a lost change describes, if it describes one.
 func Parse(change string) (l Lockout, ok bool) {

@@ -194,6 +194,7 @@ func TestLockouts(t *testing.T) {
 		"rotated twice":      {[][]raftfsm.Command{{rotate("web", "x", soon), rotate("x", "y", soon)}}, []string{readWrite}},
 		"among others":       {[][]raftfsm.Command{{reader, writer, revoke}}, []string{readWrite}},
 		"with another role":  {[][]raftfsm.Command{{reader, revoke}}, []string{`--role read-only --rules '-keys ~it'\''s*'`}},
+		"the line is cut":    {[][]raftfsm.Command{{create("x", atollpb.Role_ROLE_READ_WRITE, strings.Repeat("~key ", 300)), revoke}}, nil},
 		"revocation is late": {[][]raftfsm.Command{{writer}, {revoke}}, []string{readWrite}},
 		"creation is late":   {[][]raftfsm.Command{{revoke}, {writer}}, []string{readWrite}},
 	} {
