@@ -61,6 +61,9 @@ func (n *node) cli(args ...string) (stdout, stderr string, code int) {
 func (n *node) run(args ...string) (stdout string, err error) {
 	cluster.Logf("running on %s: atoll %s", n.id, strings.Join(args, " "))
 	stdout, stderr, code := n.cli(args...)
+	if strings.Contains(stderr, "connection reset by peer") { // An idle connection learns of its peer's reboot only when it is used.
+		stdout, stderr, code = n.cli(args...)
+	}
 	cluster.Logf("atoll %s has exited with %d:\n%s%s", strings.Join(args, " "), code, stdout, stderr)
 	if code != 0 {
 		return stdout, &commandError{args: args, code: code, stderr: stderr}

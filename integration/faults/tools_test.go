@@ -17,7 +17,7 @@ import (
 // archiveEvery is the setting backup-log-every. The default would archive nothing during an episode.
 const archiveEvery = 5 * time.Second
 
-// period is the time in which an episode's clients ran.
+// period is the time of an episode's faults and recovery. Each node has made its first save by then.
 type period struct {
 	from, to time.Time
 	// lostSaves counts the events after which some nodes can restore only what came later: the loss of files, a full disk, and a forced
@@ -26,7 +26,7 @@ type period struct {
 }
 
 func (r *episodeRun) period() period {
-	p := period{from: r.monitor.began, to: time.Now(), lostSaves: len(r.forced)}
+	p := period{from: r.disturbed, to: time.Now(), lostSaves: len(r.forced)}
 	for _, f := range r.faults {
 		if f.matchesAny("*,*,files,older*|wiped", "*,*,disk") {
 			p.lostSaves++
