@@ -33,10 +33,10 @@ func TestOlderVoters(t *testing.T) {
 			cluster.MetadataNodes = append(cluster.MetadataNodes, &atollpb.MetadataNode{Id: id, ClusterAddr: id, Region: name})
 		}
 		logs := map[string]*atollpb.SuccessionVote{}
-		for _, id := range strings.Fields(c.current) {
+		for id := range strings.FieldsSeq(c.current) {
 			logs[id] = &atollpb.SuccessionVote{Node: id, LogId: "log", LastIndex: revision}
 		}
-		for _, id := range strings.Fields(c.older) {
+		for id := range strings.FieldsSeq(c.older) {
 			logs[id] = &atollpb.SuccessionVote{Node: id, LogId: "log", LastIndex: revision - 1}
 		}
 		if c.change != nil {
