@@ -13,6 +13,8 @@ const (
 	timeShare = 4
 	// idleCreditMax is the longest idle time whose share later steps may still use.
 	idleCreditMax = 200 * time.Millisecond
+	// pauseMax bounds the pause after one step, which may have waited for a stalled disk.
+	pauseMax = 1500 * time.Millisecond
 )
 
 // scheduler runs the steps of all readers one at a time. It admits one call of each namespace, so namespaces take turns however
@@ -77,7 +79,8 @@ func (s *scheduler) step(ctx context.Context, work func() error) error {
 		s.readyAt = began.Add(-idleCreditMax)
 	}
 	err := work()
-	s.readyAt = s.readyAt.Add(timeShare * time.Since(began))
+	took := time.Since(began)
+	s.readyAt = s.readyAt.Add(took + min((timeShare-1)*took, pauseMax))
 	return err
 }
 

@@ -46,3 +46,19 @@ func TestSchedulerSharesTime(t *testing.T) {
 		}
 	})
 }
+
+// A step that has waited for a stalled disk doesn't stop all feeds for several times as long afterwards.
+func TestSchedulerResumesAfterAStall(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		s := newScheduler()
+		_ = s.step(t.Context(), func() error {
+			time.Sleep(time.Minute)
+			return nil
+		})
+		began := time.Now()
+		_ = s.step(t.Context(), func() error { return nil })
+		if waited := time.Since(began); waited < time.Second || waited > 2*time.Second {
+			t.Errorf("the next step has waited for %v, want 1 to 2 s", waited)
+		}
+	})
+}
