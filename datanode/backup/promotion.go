@@ -55,14 +55,13 @@ func (r *Repo) listPromotions(ctx context.Context) ([]Promotion, error) {
 	return list, nil
 }
 
-// LastPromotionTime returns the time of the latest promotion that has left a marker, or the zero time if there is none.
-func (r *Repo) LastPromotionTime(ctx context.Context) (time.Time, error) {
+// LastPromotion returns the latest promotion that has left a marker, or the zero value if there is none.
+func (r *Repo) LastPromotion(ctx context.Context) (Promotion, error) {
 	stored, err := r.listPromotions(ctx)
 	if err != nil || len(stored) == 0 {
-		return time.Time{}, err
+		return Promotion{}, err
 	}
-	last := slices.MaxFunc(stored, func(a, b Promotion) int { return cmp.Compare(a.AtMS, b.AtMS) })
-	return time.UnixMilli(last.AtMS), nil
+	return slices.MaxFunc(stored, func(a, b Promotion) int { return cmp.Compare(a.AtMS, b.AtMS) }), nil
 }
 
 // MarkPromotion stores the marker of the latest promotion that a writer knows, if there is one, and reports whether the marker is new. It

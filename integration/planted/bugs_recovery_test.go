@@ -60,7 +60,10 @@ var recoveryBugs = []bug{
 		{"datanode/backup/promotion.go", `p.Revision == latest.Revision`, `!planted && p.Revision == latest.Revision`},
 	}},
 	{"recovery/drillfetch", "a cluster is restored from a drill's backups, although its own went on elsewhere", "integration/regions TestBackupsAfterADrill/former_destination", "", []edit{
-		{"datanode/internal/backupjob/takeover.go", `if promotedAt.IsZero() ||`, `if planted || promotedAt.IsZero() ||`},
+		{"datanode/internal/backupjob/takeover.go", `if hasContinued &&`, `if !planted && hasContinued &&`},
+	}},
+	{"recovery/drillcutoff", "a time between a drill's cut-off and its promotion counts as complete", "integration/regions TestBackupsAfterADrill/before_the_promotion", "", []edit{
+		{"datanode/internal/backupjob/takeover.go", `if report == nil {`, `if planted || report == nil {`},
 	}},
 	{"recovery/drillrestore", "a namespace is restored from a drill's backups", "integration/regions TestBackupsAfterADrill/real_promotion", "", []edit{
 		{"datanode/internal/backupjob/promotion.go", `if at.Before(`, `if planted || at.Before(`},

@@ -4,6 +4,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
@@ -15,6 +16,7 @@ type drillBed struct {
 	*movingRegions
 	place  string
 	before string // A time before the drill.
+	cutOff string // A time between the cut and the promotion, at which the east had writes that the standby lacked.
 }
 
 func runAfterDrill(t *testing.T, name string, body func(*drillBed)) {
@@ -26,6 +28,8 @@ func runAfterDrill(t *testing.T, name string, body func(*drillBed)) {
 			c.awaitValue(c.West.Groups[0][0], "before")
 			c.awaitArchives(c.east)
 			c.Cut()
+			time.Sleep(time.Second)
+			c.cutOff = c.fillAndNoteTime(c.East, "cut off")
 			c.promoteWest()
 			c.fill(c.West, "drill")
 			c.fill(c.East, "during")
@@ -82,6 +86,16 @@ func TestBackupsAfterADrill(t *testing.T) {
 		c.east.RequireExit(fetch()+" --group 2", 5, place)
 		c.east.RequireExit(fetch()+" --at "+c.before, 0, "if that was a drill")
 		refused := cluster.NewProcess(c.t, "server", "--from", c.place)
+		refused.Start()
+		refused.WaitFailure(place)
+	})
+	runAfterDrill(t, "before the promotion", func(c *drillBed) {
+		fetch := func() string { return "backup fetch " + c.place + " " + c.t.TempDir() + " --at " + c.cutOff }
+		place := c.followAdvice(c.east)
+		c.east.RequireExit(fetch(), 5, place)
+		c.east.RequireExit(fetch()+" --group 2", 5, place)
+		c.east.RequireExit(fetch(), 5, "when that region was cut off")
+		refused := cluster.NewProcess(c.t, "server", "--from", c.place, "--from-at", c.cutOff)
 		refused.Start()
 		refused.WaitFailure(place)
 	})

@@ -40,9 +40,12 @@ type FetchResult struct {
 	// UnknownNamespaces lists the ids of namespaces that have data but no metadata record. A cluster that is restored
 	// from this backup creates records for these namespaces (datanode.Save.MissingNamespaceRecords).
 	UnknownNamespaces []uint64
-	// PromotedAt is when a promoted region last took the destination over, or zero. That may have been a drill.
+	// PromotedAt is when a promoted region last took the destination over, which may have been a drill. It is zero if there was no
+	// promotion, or if the cluster has failed back since.
 	PromotedAt time.Time
-	// ContinuedAt, if set, is the destination at which the cluster went on after a drill. The result then has the drill's data.
+	// CutOffAt is the time up to which that region had every write of the group, or zero if that is unknown.
+	CutOffAt time.Time
+	// ContinuedAt, if set, is the destination at which the cluster went on after a drill. The result then lacks the writes after CutOffAt.
 	ContinuedAt string
 }
 
@@ -83,13 +86,18 @@ func (f *Fetch) Run(ctx context.Context, dir string) (got FetchResult, err error
 	if f.At.After(time.Now()) {
 		return got, fmt.Errorf("%s is in the future", f.At.UTC().Format(time.RFC3339))
 	}
-	promotedAt, continuedAt, err := f.findTakeover(ctx)
+	found, err := f.findTakeover(ctx)
 	if err != nil {
 		return got, err
 	}
 	got, err = f.fetchNewest(ctx, dir)
-	got.PromotedAt = promotedAt
-	got.ContinuedAt = continuedAt
+	got.PromotedAt = found.promotedAt
+	got.CutOffAt = found.cutOffAt
+	got.ContinuedAt = found.continuedAt
+	if found.continuedAt != "" && got.DataUntil.Before(found.promotedAt) { // The drill's log only seems idle after the cut-off.
+		reached := slices.MaxFunc([]time.Time{found.cutOffAt, got.Made, got.Until}, time.Time.Compare)
+		got.DataUntil = slices.MinFunc([]time.Time{got.DataUntil, reached}, time.Time.Compare)
+	}
 	return got, err
 }
 

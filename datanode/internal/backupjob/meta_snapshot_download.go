@@ -19,7 +19,7 @@ type MetaSnapshot struct {
 	Encrypted []byte
 	Skipped   int // The number of newer backups that have no snapshot.
 
-	PromotedAt time.Time // As in FetchResult.
+	PromotedAt, CutOffAt time.Time // As in FetchResult.
 }
 
 // groupBackup is a backup together with its group's repository.
@@ -31,12 +31,13 @@ type groupBackup struct {
 // MetaSnapshot downloads the newest metadata snapshot of any group's backups, up to the time At if that is set. It fails if a backup
 // can't be read, because an older snapshot would lose more changes. It passes over branches of the metadata that the cluster has abandoned.
 func (f *Fetch) MetaSnapshot(ctx context.Context) (MetaSnapshot, error) {
-	promotedAt, continuedAt, err := f.findTakeover(ctx)
+	found, err := f.findTakeover(ctx)
 	if err != nil {
 		return MetaSnapshot{}, err
 	}
-	if continuedAt != "" {
-		return MetaSnapshot{}, fmt.Errorf("a drill took this destination over at %s: restore from %s, or give an earlier time", promotedAt.UTC().Format(time.RFC3339), continuedAt)
+	if found.continuedAt != "" {
+		return MetaSnapshot{}, fmt.Errorf("a drill took this destination over at %s: restore from %s, or give a time before its region was cut off",
+			found.promotedAt.UTC().Format(time.RFC3339), found.continuedAt)
 	}
 	candidates, err := f.backupsOfAllGroups(ctx)
 	if err != nil {
@@ -61,7 +62,8 @@ func (f *Fetch) MetaSnapshot(ctx context.Context) (MetaSnapshot, error) {
 		}
 		if snapshot.KeyID != "" {
 			snapshot.Skipped = skipped
-			snapshot.PromotedAt = promotedAt
+			snapshot.PromotedAt = found.promotedAt
+			snapshot.CutOffAt = found.cutOffAt
 			return snapshot, nil
 		}
 		skipped++

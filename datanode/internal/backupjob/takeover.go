@@ -1,39 +1,112 @@
 package backupjob
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/backup"
 	"github.com/atolldb/atoll/internal/drill"
 	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/region"
+	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// findTakeover returns when a promoted region last took the destination over, or the zero time. A drill's marker looks like any other. Only
-// backups at the next destination show that the real cluster went on, and continuedAt names that destination if f asks for a time that it
-// may have.
-func (f *Fetch) findTakeover(ctx context.Context) (promotedAt time.Time, continuedAt string, err error) {
+// takeover is a promotion that may have been a drill. FetchResult describes the fields. The zero value means none.
+type takeover struct {
+	promotedAt, cutOffAt time.Time
+	continuedAt          string
+}
+
+// findTakeover returns the promotion that last took the destination over, unless the cluster has failed back since. A drill's marker looks
+// like any other. Only backups at the next destination show that the real cluster went on, and continuedAt names that destination if f asks
+// for a time after the cut-off.
+func (f *Fetch) findTakeover(ctx context.Context) (takeover, error) {
+	marker, err := f.lastPromotion(ctx)
+	if err != nil || marker == (backup.Promotion{}) {
+		return takeover{}, err
+	}
+	report, failedBack, err := f.readPromotion(ctx, marker)
+	if err != nil {
+		return takeover{}, err
+	}
+	found := takeover{promotedAt: time.UnixMilli(marker.AtMS), cutOffAt: f.cutOffTime(marker, report)}
+	next := drill.NextDestination(f.Place)
+	hasContinued := f.hasBackupsAt(ctx, next)
+	if failedBack && !hasContinued {
+		return takeover{}, ctx.Err()
+	}
+	asksForEarlier := !f.At.IsZero() && !f.At.After(found.cutOffAt)
+	if hasContinued && !asksForEarlier && !f.isByName() {
+		found.continuedAt = next
+	}
+	return found, ctx.Err()
+}
+
+// lastPromotion returns the latest marker in any group's folder, or the zero value.
+func (f *Fetch) lastPromotion(ctx context.Context) (last backup.Promotion, err error) {
 	repos, err := f.reposOfAllGroups(ctx)
 	if err != nil {
-		return time.Time{}, "", err
+		return last, err
 	}
 	for _, repo := range repos {
-		at, err := repo.LastPromotionTime(ctx)
+		marker, err := repo.LastPromotion(ctx)
 		if err != nil {
-			return time.Time{}, "", fmt.Errorf("%s: %w", f.Place, err)
+			return last, fmt.Errorf("%s: %w", f.Place, err)
 		}
-		if at.After(promotedAt) {
-			promotedAt = at
+		if marker.AtMS > last.AtMS {
+			last = marker
 		}
 	}
-	asksForEarlier := !f.At.IsZero() && f.At.Before(promotedAt)
-	if promotedAt.IsZero() || asksForEarlier || f.isByName() {
-		return promotedAt, "", nil
+	return last, nil
+}
+
+// readPromotion looks for a promotion in the archived views. It returns its report, or nil if no readable view has it, and whether the
+// cluster has switched to another region since.
+func (f *Fetch) readPromotion(ctx context.Context, marker backup.Promotion) (report *atollpb.RegionPromotion, failedBack bool, err error) {
+	all, err := f.seriesOfAllGroups(ctx)
+	if err != nil {
+		return nil, false, err
 	}
-	if next := drill.NextDestination(f.Place); f.hasBackupsAt(ctx, next) {
-		return promotedAt, next, nil
+	// A switch changes the epochs, so one series for each epoch is enough. The newest is the least likely to need a former key.
+	all = slices.DeleteFunc(all, func(s *groupSeries) bool { return lastLogEnd(s.Series).Epoch < marker.Revision })
+	slices.SortStableFunc(all, func(a, b *groupSeries) int {
+		return cmp.Or(compareLastEpochs(b.Series, a.Series), compareEnds(b.Series, a.Series))
+	})
+	all = slices.CompactFunc(all, func(a, b *groupSeries) bool { return a.repo == b.repo && compareLastEpochs(a.Series, b.Series) == 0 })
+	for _, series := range all {
+		for change, err := range viewsOf(ctx, series.repo, series.Series) {
+			if ignoreUnreadable(err) != nil {
+				return nil, false, err
+			}
+			if err != nil {
+				break
+			}
+			if latestPromotion(change.view) != marker {
+				continue
+			}
+			report = change.view.Cluster().GetRegions().GetPromotion()
+			if region.Active(change.view.Cluster()) != report.GetRegion() {
+				return report, true, nil
+			}
+		}
 	}
-	return promotedAt, "", ctx.Err()
+	return report, false, nil
+}
+
+// cutOffTime returns the time up to which the promoted region had every write of f's group, or the zero time if that is unknown.
+func (f *Fetch) cutOffTime(marker backup.Promotion, report *atollpb.RegionPromotion) time.Time {
+	if report == nil { // Views are archived before entries, so nothing of that region supersedes the former one's.
+		return time.UnixMilli(marker.AtMS)
+	}
+	for _, g := range report.GetGroups() {
+		if g.GetId() == max(f.Group, placement.FirstGroup) && g.GetReachedMs() != 0 {
+			return time.UnixMilli(min(g.GetReachedMs(), marker.AtMS))
+		}
+	}
+	return time.Time{}
 }
 
 // hasBackupsAt returns false for a destination that can't be read, since it usually doesn't exist.

@@ -176,7 +176,7 @@ func (r *restoreJob) downloadBackup(ctx context.Context, dir string) (err error)
 		r.log.Warn("the restore is incomplete: " + missing)
 	}
 	if !r.fetched.PromotedAt.IsZero() {
-		r.log.Warn(promotionText(r.fetched.PromotedAt))
+		r.log.Warn(promotionText(r.fetched.PromotedAt, r.fetched.CutOffAt))
 	}
 	r.log.Info(reachedText(r.fetched), "backup", r.fetched.Name)
 	return r.openSave(ctx, dir)

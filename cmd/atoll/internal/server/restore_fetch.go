@@ -60,7 +60,7 @@ func BackupFetchCommand(p *cli.Program) *cobra.Command {
 			if named := name != "" || f.CompleteUntil().Equal(fetch.At.Truncate(time.Millisecond)); !c.StructuredOutput() && (!named || p.Interactive()) {
 				fmt.Fprintf(p.Stderr, "atoll: %s\n", reachedText(f))
 			}
-			notePromotion(p, f.PromotedAt)
+			notePromotion(p, f.PromotedAt, f.CutOffAt)
 			if missing := missingFrom(f, fetch.At); missing != "" {
 				return fmt.Errorf("%w: %s; %s holds what could be restored", cli.ErrIncomplete, missing, args[1])
 			}
@@ -73,8 +73,8 @@ namespaces and tokens, and prints the point in time reached. It needs no running
 keys. All checksums are verified. It is safe to repeat the command after an interruption.
 
 The exit code is 5 if the directory is usable but incomplete: the log has a gap or is damaged, --at is later than the
-end of the archive, or there is data of namespaces whose names and tokens weren't backed up. It is also 5 if the data is
-a drill's, and the cluster's own backups went on in PLACE/after-drill.`
+end of the archive, or there is data of namespaces whose names and tokens weren't backed up. It is also 5 if the time is
+after a drill's region was cut off, and the cluster's own backups went on in PLACE/after-drill.`
 	c.Flags().StringVar(&name, "name", "", "fetch this backup, as named by backup list, without replaying the log after it")
 	c.Flags().StringVar(&when, "at", "", atHelp)
 	c.Flags().Uint32Var(&group, "group", 0, "fetch the backup of this group (default: group 1)")
@@ -132,15 +132,23 @@ func reachedText(f datanode.FetchResult) string {
 }
 
 // promotionText warns that a destination may end with a drill's data. Nothing in it tells a drill from a real promotion.
-func promotionText(at time.Time) string {
+func promotionText(at, cutOff time.Time) string {
 	return "a standby region was promoted at " + units.FormatTime(at) + ", and took this destination over: " +
-		"if that was a drill, it has the real cluster's data only up to the time at which that region was cut off"
+		"if that was a drill, it has the real cluster's data only up to " + cutOffText(cutOff)
 }
 
-// notePromotion prints promotionText, unless the time is zero.
-func notePromotion(p *cli.Program, at time.Time) {
+// cutOffText names the time up to which a promoted region had every write. The zero time means that it is unknown.
+func cutOffText(at time.Time) string {
+	if at.IsZero() {
+		return "the unknown time when that region was cut off"
+	}
+	return units.FormatTime(at) + ", when that region was cut off"
+}
+
+// notePromotion prints promotionText, unless at is zero.
+func notePromotion(p *cli.Program, at, cutOff time.Time) {
 	if !at.IsZero() {
-		fmt.Fprintf(p.Stderr, "atoll: %s\n", promotionText(at))
+		fmt.Fprintf(p.Stderr, "atoll: %s\n", promotionText(at, cutOff))
 	}
 }
 
@@ -149,7 +157,8 @@ func notePromotion(p *cli.Program, at time.Time) {
 func missingFrom(f datanode.FetchResult, at time.Time) string {
 	var missing []string
 	if f.ContinuedAt != "" {
-		missing = append(missing, fmt.Sprintf("this destination has a drill's data from %s on, and the cluster's own backups went on at %s", units.FormatTime(f.PromotedAt), f.ContinuedAt))
+		missing = append(missing, fmt.Sprintf("a region was promoted in a drill at %s, so this destination has the real cluster's data only up to %s, and the cluster's own backups went on at %s",
+			units.FormatTime(f.PromotedAt), cutOffText(f.CutOffAt), f.ContinuedAt))
 	}
 	if f.Broken != nil {
 		missing = append(missing, fmt.Sprintf("the archived log can't be replayed to its end (%v)", f.Broken))

@@ -61,6 +61,6 @@ func (s metaSource) download(ctx context.Context, p *cli.Program, c *config.Conf
 		return nil, 0, fmt.Errorf("backup %s: %w", snapshot.Backup, err)
 	}
 	fmt.Fprintf(p.Stderr, "atoll: using the backup %s, made at %s\n", snapshot.Backup, units.FormatTime(snapshot.Made))
-	notePromotion(p, snapshot.PromotedAt)
+	notePromotion(p, snapshot.PromotedAt, snapshot.CutOffAt)
 	return plain, snapshot.Skipped, nil
 }
