@@ -45,7 +45,7 @@ const (
 // part is one stored object with a range of log entries. All fields but cold come from the object's name.
 type part struct {
 	first, last uint64 // indexes
-	before      uint64 // The epoch of the entry before first, or of first itself if the part continues no other part.
+	before      uint64 // The epoch of the entry before first, or of first itself if that is unknown.
 	epoch       uint64 // of the last entry
 	sum         uint64 // CRC-32C of the last entry's body
 	from, to    int64  // Unix milliseconds of the first entry and the last
@@ -226,7 +226,7 @@ type Shipper struct {
 	log     *replog.Log
 	applied func() uint64
 	pin     *replog.Pin
-	next    part // The next part to upload. Only first and before are set; before is 0 if there is no predecessor.
+	next    part // The next part to upload. Only first and before are set; before is 0 if it is unknown.
 	began   bool
 }
 
@@ -291,6 +291,7 @@ func (s *Shipper) seekToResumePoint(ctx context.Context) (gap, waits bool, err e
 	s.next = part{}
 	if len(parts) > 0 {
 		after = st.First - 1
+		s.next.before = s.epochAt(after) // Another node may yet upload the entries up to there.
 	} else if newest.Index > 0 {
 		// No log is archived yet, so start at the newest backup. Include that backup's last entry, so that a restore
 		// can check that this log continues the backup.
@@ -319,6 +320,16 @@ func (s *Shipper) seekToResumePoint(ctx context.Context) (gap, waits bool, err e
 	}
 	s.next.first = after + 1
 	return !found || forked, false, nil
+}
+
+// epochAt returns the epoch of an entry, or 0 if the log doesn't know it.
+func (s *Shipper) epochAt(index uint64) uint64 {
+	for _, start := range slices.Backward(s.log.EpochSummary().Epochs) {
+		if start.Index <= index {
+			return start.Epoch
+		}
+	}
+	return 0
 }
 
 // uploadPart uploads one part, with entries up to at most limit.

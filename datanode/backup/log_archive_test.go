@@ -148,3 +148,22 @@ func TestLogOfADirectoryThatWasPutBack(t *testing.T) {
 		t.Errorf("the entries are of the lives %s", names)
 	}
 }
+
+// A node whose log begins with its own epoch, after a full sync, uploads before the former primary has uploaded its last entries.
+func TestLateUploadFillsTheGap(t *testing.T) {
+	r := newRepo(t, t.TempDir(), "")
+	a, b := newLog(t, replog.Start{History: "h"}), newLog(t, replog.Start{History: "h", Epoch: 1, Index: 14})
+	former, next := r.NewShipper(a, func() uint64 { return a.State().Last }), r.NewShipper(b, func() uint64 { return b.State().Last })
+	defer former.Close()
+	defer next.Close()
+	step(t, former, true)
+	add(t, a, 1, 10)
+	step(t, former, false)
+	add(t, a, 1, 14)
+	add(t, b, 2, 16)
+	step(t, next, true)
+	step(t, former, false)
+	if got, err := stored(t, r, 10); err != nil || !slices.Equal(got, []uint64{1, 1, 1, 1, 2, 2}) {
+		t.Errorf("the entries have the epochs %v, %v", got, err)
+	}
+}

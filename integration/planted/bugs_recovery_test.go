@@ -65,6 +65,12 @@ var recoveryBugs = []bug{
 	{"recovery/drillcutoff", "a time between a drill's cut-off and its promotion counts as complete", "integration/regions TestBackupsAfterADrill/before_the_promotion", "", []edit{
 		{"datanode/internal/backupjob/takeover.go", `if report == nil {`, `if planted || report == nil {`},
 	}},
+	{"recovery/lateupload", "a node waits with its upload although the primary has changed", "integration/regions TestSwitchBackLeavesNoGap/west_off", "", []edit{
+		{"datanode/internal/backupjob/logupload.go", `&& !w.hasNewEpoch()`, `&& (planted || !w.hasNewEpoch())`},
+	}},
+	{"recovery/idlegap", "a gap after an idle time fails a restore to that time", "integration/regions TestTimeBeforeAGapIsRestorable/idle", "", []edit{
+		{"datanode/internal/backupjob/download.go", `|| wasIdle {`, `|| !planted && wasIdle {`},
+	}},
 	{"recovery/drillrestore", "a namespace is restored from a drill's backups", "integration/regions TestBackupsAfterADrill/real_promotion", "", []edit{
 		{"datanode/internal/backupjob/promotion.go", `if at.Before(`, `if planted || at.Before(`},
 	}},

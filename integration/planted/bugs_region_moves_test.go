@@ -38,7 +38,7 @@ var regionMoveBugs = []bug{
 		{"datanode/backup/superseded.go", `if p.epoch <= epoch {`, `if p.epoch <= epoch || planted {`},
 	}},
 	{"region/restorefork", "a restore replays abandoned entries", "integration/regions TestRestoreAfterFork", "", []edit{
-		{"datanode/internal/save/kept_entries.go", `if index <= saveIndex ||`, `if planted || index <= saveIndex ||`},
+		{"datanode/internal/save/kept_entries.go", `if index > saveIndex &&`, `if !planted && index > saveIndex &&`},
 	}},
 	{"region/restoreactive", "a restored service is in a standby region", "raftfsm TestRestoreChoosesTheActiveRegion", "", []edit{
 		{"raftfsm/regions_restore.go", `regions.Active = name`, `if !planted { regions.Active = name }`},

@@ -249,15 +249,17 @@ func (f *Fetch) downloadAndRollForward(ctx context.Context, archive *keptArchive
 		if err != nil {
 			return nil, time.Time{}, err
 		}
-		if r.Beyond {
-			log.broken = nil
-		}
 		search := viewSearch{repo: repo, latest: archive.latest, view: r.View, knownMS: r.Made.UnixMilli(), need: r.MinRevision, atMS: dataUntil(r, slices.Concat(before, series), toMS)}
 		if err := search.run(ctx, series); err != nil {
 			return nil, time.Time{}, err
 		}
 		if err := f.checkOtherGroupArchives(ctx, &search, toMS); err != nil {
 			return nil, time.Time{}, err
+		}
+		// A replaced primary may report an idle log while its successor writes, so the epoch must be that of the target time.
+		wasIdle := search.atMS == toMS && search.view.Group(archive.groupID).GetEpoch() == r.Epoch
+		if r.Beyond || wasIdle {
+			log.broken = nil
 		}
 		got.Until, got.DataUntil, got.MetadataUntil = r.Last, time.UnixMilli(search.atMS), time.UnixMilli(search.knownMS)
 		got.Broken = cmp.Or(doubt, log.broken, search.broken, missingTail(r, before, search.atMS, toMS), archive.rolledBackTail(r, series), archive.rolledBackView(search.view))
