@@ -287,6 +287,9 @@ func (w *listWalk) queueWriteBack(i int, k Key) error {
 	case w.newer[w.list.Hash(i)], w.lostAgainAfterSplit(k): // Only a key's latest lost write is restored or copied.
 		w.addKeyToResponse(i, k, "")
 		return nil
+	case !w.copiesToOtherNamespace() && w.namespaceWasLost(k):
+		w.addKeyToResponse(i, k, w.lostNamespaceReason(k))
+		return nil
 	case k.What == Emptied:
 		w.addKeyToResponse(i, k, "the lost write emptied the database or swapped it with another one, and can't be written back: repeat that operation manually if you still want it")
 		return nil

@@ -3,6 +3,7 @@ package lost
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/store"
@@ -87,6 +88,17 @@ func (w *listWalk) destination(k Key) placement.Shard {
 		return n.ShardOfSlot(hashslot.Of(k.Name))
 	}
 	return placement.RootShard(id, nil) // The primary refuses it.
+}
+
+// namespaceWasLost reports whether a promotion has lost the creation of a key's namespace.
+func (w *listWalk) namespaceWasLost(k Key) bool {
+	id := w.list.About.namespaceOf(w.view, k.Namespace)
+	return w.view.Namespace(id) == nil && failback.WasAbandoned(w.view.Cluster(), id)
+}
+
+func (w *listWalk) lostNamespaceReason(k Key) string {
+	return fmt.Sprintf("a promotion has lost the creation of the namespace: create a namespace NAME, and run atoll lost restore %s --namespace id:%d --into NAME",
+		w.m.cfg.NodeID, w.list.About.namespaceOf(w.view, k.Namespace))
 }
 
 // lostAgainAfterSplit reports whether a newer list has the key under a shard that has replaced its own.

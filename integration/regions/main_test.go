@@ -31,6 +31,7 @@ func TestMain(m *testing.M) {
 			"TestFullSyncHidesUncommittedWrites/restart",
 			"TestLongLink/first_server_400ms",
 			"TestLostRestoreAfterFailback/one_server_after_5s",
+			"TestLostRestoreOfALostNamespace",
 			"TestLostRestoreOfSeveralNodes/newest_last",
 			"TestNarrowedAccessWhileCutOff/commands",
 			"TestOlderDisks/before_a_switch,one_server,all,east",
