@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/internal/refusal"
 	"github.com/atolldb/atoll/datanode/internal/standby"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/placement"
@@ -52,6 +53,7 @@ const (
 	errDiskFull           = Error("MISCONF the disk is full, writes are refused")
 	errLost               = Error("MISCONF the node's data directory was removed or replaced, writes are refused")
 	errPurged             = Error("ERR the data of this namespace was permanently deleted, nothing was written: delete the namespace and create it again")
+	errRolledBack         = Error("LOADING this node's disk may be an older copy, nothing was executed: see atoll status")
 	errClosed             = Error("LOADING the node is closing or replacing its data store, nothing was written")
 	errSaving             = Error("ERR Background save already in progress")
 	errReplyLarge         = Error("LIMIT reply: the reply exceeds the node's output-max or client-memory limit, the connection ends")
@@ -66,6 +68,7 @@ var failures = []struct {
 	err  error
 	text Error
 }{
+	{refusal.ErrRolledBack, errRolledBack}, // It comes wrapped together with ErrLoading.
 	{ErrLoading, errLoading},
 	{store.ErrNotPrimary, errPromotion}, // Only a node that its view names as the primary tries to commit.
 	{store.ErrQuiesced, errPromotion},

@@ -101,21 +101,21 @@ type Member struct {
 	uncommitted atomic.Pointer[uncommittedSync]
 	// starting is the reason for not serving data until the primary or the view has settled this node's role. blocked can point to it,
 	// and it is recognized by its address.
-	starting      string
-	expelledBlock *string    // The reason that stopServing stored in blocked. Only Run's goroutine uses it.
-	legacyNoted   legacyNote // The known content of legacyFile. Only Run's goroutine uses it.
-	purged        purgedView // Only Run's goroutine uses it.
-	unpurged      bool       // Whether the purge of a deleted namespace must be retried. Only Run's goroutine uses it.
-	wasFenced     bool       // Whether this process has paused for a promotion of its region. Only Run's goroutine uses it.
-	votes         voteStore
-	leader        atomic.Pointer[leaderState] // Nil unless this node is the primary of a group with an in-sync set.
-	roleMu        sync.Mutex                  // Held while a leaderState is being ended.
-	stopping      context.Context             // Canceled by announceStop when the process is about to shut down.
-	announceStop  context.CancelFunc
-	stopReserved  atomic.Bool // The process may be stopped at any moment. Unlike stopping, this starts no switchover.
-	source        *source
-	pacing        pacing
-	follow        *follower
+	starting     string
+	roundBlock   *string    // The reason in blocked, if each round of Run decides it anew. Only Run's goroutine uses it.
+	legacyNoted  legacyNote // The known content of legacyFile. Only Run's goroutine uses it.
+	purged       purgedView // Only Run's goroutine uses it.
+	unpurged     bool       // Whether the purge of a deleted namespace must be retried. Only Run's goroutine uses it.
+	wasFenced    bool       // Whether this process has paused for a promotion of its region. Only Run's goroutine uses it.
+	votes        voteStore
+	leader       atomic.Pointer[leaderState] // Nil unless this node is the primary of a group with an in-sync set.
+	roleMu       sync.Mutex                  // Held while a leaderState is being ended.
+	stopping     context.Context             // Canceled by announceStop when the process is about to shut down.
+	announceStop context.CancelFunc
+	stopReserved atomic.Bool // The process may be stopped at any moment. Unlike stopping, this starts no switchover.
+	source       *source
+	pacing       pacing
+	follow       *follower
 	// The node id of a primary that is connected but has been silent for silentAfter, or nil.
 	silent atomic.Pointer[string]
 	// The primary and its connected replicas, as of the primary's last heartbeat.
@@ -404,9 +404,9 @@ func (m *Member) reconcileRole(ctx context.Context) error {
 			return err
 		}
 		return nil
-	case m.expelledBlock != nil: // The node was expelled or its group was halted, and that has ended.
-		m.blocked.CompareAndSwap(m.expelledBlock, &m.starting)
-		m.expelledBlock = nil
+	case m.roundBlock != nil: // An expulsion or a halt has ended, or blockIfRolledBack must look again.
+		m.blocked.CompareAndSwap(m.roundBlock, &m.starting)
+		m.roundBlock = nil
 	}
 	if frozen {
 		return m.pauseForPromotion()
@@ -457,7 +457,7 @@ func (m *Member) stopServing(why string) {
 	m.stopFollowing()
 	m.stepDown()
 	m.blocked.Store(&why) // The follower may have cleared blocked before it stopped.
-	m.expelledBlock = &why
+	m.roundBlock = &why
 	m.updateStatus(func(s *Status) { s.State, s.Note, s.Quiesced = atollpb.NodeState_NODE_STATE_LOADING, why, 0 })
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/refusal"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
@@ -75,6 +76,20 @@ func (m *Member) mayHaveLed(s *store.Store, r group.Record) bool {
 		return false
 	}
 	return s.Log().EpochSummary().History == r.History // No election could choose a log of another history.
+}
+
+// blockIfRolledBack stops serving until the next round of Run, if the log lacks an epoch that an earlier process of this node may have led.
+// Clients would take the answers for a primary's, although all of that epoch's writes are missing.
+func (m *Member) blockIfRolledBack(r group.Record) (blocked bool) {
+	s := m.current.Load()
+	if s == nil || r.Primary.Node != m.cfg.NodeID || hasEpoch(s, r.Epoch) || m.mayLead(r) {
+		return false
+	}
+	why := new(refusal.ErrRolledBack.Error())
+	if m.blocked.CompareAndSwap(&m.starting, why) || m.blocked.CompareAndSwap(nil, why) { // Any other reason must outlast this one.
+		m.roundBlock = why
+	}
+	return true
 }
 
 // requestElection ends an epoch that an earlier process of this node was chosen for. The metadata leader then compares the members' logs.

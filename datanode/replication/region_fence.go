@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/group"
 )
 
 const reasonRegionFenced = "has stopped replicating for the promotion of its region: if atoll region promote was interrupted, repeat it"
@@ -30,8 +31,10 @@ func (m *Member) pauseForPromotion() error {
 	led := m.leader.Load()
 	m.stopFollowing()
 	m.stepDown()
+	r, ok := group.RecordOf(m.placement().Group)
+	rolledBack := ok && m.blockIfRolledBack(r)
 	state := atollpb.NodeState_NODE_STATE_LOADING
-	if m.current.Load() != nil {
+	if m.current.Load() != nil && !rolledBack {
 		m.blocked.CompareAndSwap(&m.starting, nil)
 		state = atollpb.NodeState_NODE_STATE_SERVING
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/diskfile"
 	"github.com/atolldb/atoll/datanode/internal/generation"
+	"github.com/atolldb/atoll/datanode/internal/refusal"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -55,10 +56,14 @@ const reasonNoPrimary = "the group is about to choose a primary"
 
 // serveWithoutPrimary serves the node's data, if it has any, as a replica that has no primary.
 //
-// The exception is a restarted node that is certain to lead again, because it is the only member of the in-sync set. Its
+// One exception is in blockIfRolledBack. The other is a restarted node that is certain to lead again, because it is the only member of the in-sync set. Its
 // clients expect a primary's answers, so it goes on answering LOADING while its log has entries that aren't applied.
 // Those may be acknowledged writes.
 func (m *Member) serveWithoutPrimary(r group.Record) {
+	if m.blockIfRolledBack(r) {
+		m.setState(atollpb.NodeState_NODE_STATE_LOADING, refusal.ErrRolledBack.Error())
+		return
+	}
 	s := m.current.Load()
 	loading := s == nil
 	if !loading && m.blocked.Load() == &m.starting && len(r.InSync) == 1 && r.InSync[0].Node == m.cfg.NodeID {

@@ -147,7 +147,7 @@ var layers = []layer{
 	{"datanode/importer/scan", []string{"datanode/importer/internal/commandkeys", "datanode/importer/internal/seriesinfo", "datanode/internal/timeseries/...", "datanode/importer", "datanode/internal/library", "datanode/rdb", "datanode/datatype"}},
 	{"datanode/importer/kvrocks", []string{"datanode/importer", "datanode/importer/scan"}},
 	{"datanode/replication", []string{
-		"datanode/internal/standby", "datanode/internal/lag", "datanode/internal/readbarrier", "rpc/...", "datanode/internal/recipient", "datanode/lost", "datanode/internal/save", "datanode/internal/generation", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile",
+		"datanode/internal/refusal", "datanode/internal/standby", "datanode/internal/lag", "datanode/internal/readbarrier", "rpc/...", "datanode/internal/recipient", "datanode/lost", "datanode/internal/save", "datanode/internal/generation", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile",
 	}},
 	{"datanode/backup", []string{"rpc/atomicfile", "rpc/place", "datanode/replog"}},
 	// Command families have no access to sessions, store handles or other tenants.

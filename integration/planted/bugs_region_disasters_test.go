@@ -50,6 +50,9 @@ var regionDisasterBugs = []bug{
 	{"disaster/epochtwice", "an older disk begins an epoch that its node has led", "integration/regions TestOlderDisks/before_a_switch,one_server,all,east", "", []edit{
 		{"datanode/replication/older_disk.go", `return s.Log().EpochSummary().History == r.History`, `return !planted && s.Log().EpochSummary().History == r.History`},
 	}},
+	{"disaster/olderprimary", "a primary serves a disk from before its epoch", "integration/regions TestRolledBackPrimaryServesNothing/one_server", "", []edit{
+		{"datanode/replication/older_disk.go", `if s == nil || r.Primary.Node != m.cfg.NodeID ||`, `if planted || s == nil || r.Primary.Node != m.cfg.NodeID ||`},
+	}},
 	{"disaster/needlesselection", "a promoted primary that has restarted before waits for an election", "integration/regions TestPromotion/separate_restarted", "", []edit{
 		{"datanode/replication/older_disk.go", `if m.wasFenced &&`, `if !planted && m.wasFenced &&`},
 	}},

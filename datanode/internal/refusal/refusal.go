@@ -1,6 +1,11 @@
 // Package refusal defines the error with which a namespace refuses a write that the node makes for an operator. The
-// executor returns it, and a restore decides by it whether to continue.
+// executor returns it, and a restore decides by it whether to continue. It also has the reason for not serving that the executor passes on to clients.
 package refusal
+
+import "errors"
+
+// ErrRolledBack is why a primary serves nothing while its log lacks the group's current epoch.
+var ErrRolledBack = errors.New("this node is its group's primary, but its disk may be an older copy: see atoll status")
 
 // Error is a refused write of one key.
 type Error struct {
