@@ -155,9 +155,9 @@ func (b Branches) RemovedRules() []*atollpb.SignInRule {
 	})
 }
 
-// DifferentSettings returns the names of the cluster's settings that differ. Either branch may have changed them.
+// DifferentSettings describes the cluster's settings that differ. Either branch may have changed them.
 func (b Branches) DifferentSettings() []string {
-	return DifferentFields(settingsOf(b.Winner.Cluster), settingsOf(b.Loser.Cluster))
+	return DescribeFields(settingsOf(b.Winner.Cluster), settingsOf(b.Loser.Cluster))
 }
 
 func settingsOf(c *atollpb.ClusterInfo) *atollpb.ClusterInfo {

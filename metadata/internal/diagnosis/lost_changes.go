@@ -11,7 +11,7 @@ func (f *finder) checkLostChanges() {
 	others := f.checkLockouts(lost.GetChanges())
 	action := "repeat what you still want, and then run atoll region lost-changes --dismiss"
 	if len(others) < len(lost.GetChanges()) { // A dismissal would hide the lockouts.
-		action = "give the locked-out clients their tokens first"
+		action = "repeat this change if you still want it, but dismiss the list only when the locked-out clients have new tokens"
 	}
 	if lost.GetIncomplete() {
 		f.addProblem(lostChanges, "", "the promotion has lost more changes than can be listed: the logs of the metadata nodes have all", action)
@@ -27,14 +27,18 @@ func (f *finder) checkLockouts(changes []string) (others []string) {
 	for _, change := range changes {
 		l, ok := lockout.Parse(change)
 		namespace := f.State.Namespace(l.NamespaceID)
-		if !ok || l.HasExpired(f.Now) || namespace.GetState() != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
+		if !ok {
 			others = append(others, change)
+			continue
+		}
+		if l.HasExpired(f.Now) || namespace.GetState() != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
+			others = append(others, lockout.Loss(change)+", and would no longer work anyway")
 			continue
 		}
 		access := lockout.Lockout{NamespaceID: l.NamespaceID, Flags: l.Flags} // A replacement counts whatever its expiry.
 		needed[access]++
 		if needed[access] <= l.Replacements(f.State) {
-			others = append(others, change)
+			others = append(others, lockout.Loss(change)+", and has been replaced by a new one")
 			continue
 		}
 		action := "run " + l.Command(namespace.Name, f.Now) + ", and give its secret to the clients; with --secret, it gets the one that they have already"

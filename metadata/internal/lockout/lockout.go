@@ -56,6 +56,12 @@ func Parse(change string) (l Lockout, ok bool) {
 	return l, err == nil
 }
 
+// Loss returns the part of a lockout's line that stays true when the lockout has ended.
+func Loss(change string) string {
+	token, _, _ := strings.Cut(change, " is lost, ")
+	return token + " is lost"
+}
+
 // HasExpired reports whether the lost token would no longer work either.
 func (l Lockout) HasExpired(now time.Time) bool {
 	return !l.ExpiresAt.IsZero() && l.ExpiresAt.Sub(now) < time.Second

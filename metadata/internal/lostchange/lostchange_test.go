@@ -148,11 +148,11 @@ func TestMerge(t *testing.T) {
 		{"rotated", &raftfsm.RotateToken{TokenRef: web, Token: newToken("x"), OverlapMs: soon - 1}, nil, soon, "token x of namespace shop (id 2) is lost|expired earlier|token x of namespace shop was created"},
 		{"narrowed", &raftfsm.UpdateToken{TokenRef: web, SetRules: true, Rules: "+get"}, nil, never, "for: rules"},
 		{"namespace created", &raftfsm.CreateNamespace{Name: "lab"}, nil, never, "under id:12"},
-		{"namespace changed", notify, nil, never, "shop had other values for: notify_events"},
+		{"namespace changed", notify, nil, never, `shop had other values for: notify_events (was "AKE", is "")`},
 		{"namespace changed twice", notify, notify, never, ""},
 		{"namespace deleted", &raftfsm.DeleteNamespace{ID: shopID}, nil, gone, "shop was deleted|was revoked"},
 		{"rule removed", &raftfsm.RemoveSignInRule{Name: "ops"}, nil, never, "rule ops was removed"},
-		{"setting", &raftfsm.UpdateCluster{DefaultDurability: atollpb.Durability_DURABILITY_LOCAL}, nil, never, "for: default_durability"},
+		{"setting", &raftfsm.UpdateCluster{DefaultDurability: atollpb.Durability_DURABILITY_LOCAL}, nil, never, "for: default_durability (was local, is "},
 		{"group created", &raftfsm.CreateGroup{}, &raftfsm.CreateGroup{}, never, "group 2 was created"},
 		{"person", &raftfsm.RevokePerson{Name: "eve"}, nil, never, "eve was revoked; it is revoked again"},
 	} {

@@ -67,7 +67,7 @@ func (p *plan) compareRules() {
 			p.describe("sign-in rule %s was set; it doesn't exist now", rule.Loser.Name)
 			continue
 		}
-		p.describeFields("sign-in rule "+rule.Loser.Name, branchdiff.DifferentFields(rule.Winner, rule.Loser, "modified_revision"))
+		p.describeFields("sign-in rule "+rule.Loser.Name, branchdiff.DescribeFields(rule.Winner, rule.Loser, "modified_revision"))
 	}
 }
 
@@ -152,7 +152,7 @@ func (p *plan) compareNamespaces() {
 
 // differentNamespaceSettings ignores the progress of moves and splits, but not their results.
 func differentNamespaceSettings(a, b *atollpb.Namespace) []string {
-	fields := branchdiff.DifferentFields(a, b, "modified_revision", "modified_ms", "placement", "shards", "reshard")
+	fields := branchdiff.DescribeFields(a, b, "modified_revision", "modified_ms", "placement", "shards", "reshard")
 	selector := func(n *atollpb.Namespace) *atollpb.Placement {
 		return &atollpb.Placement{Selector: n.Placement.GetSelector()}
 	}
@@ -181,7 +181,7 @@ func (p *plan) compareTokens() {
 			p.describe("%s expired earlier; it has that expiry again", name(token.Loser))
 			ignored = append(ignored, "expires_ms")
 		}
-		p.describeFields(name(token.Loser), branchdiff.DifferentFields(token.Winner, token.Loser, ignored...))
+		p.describeFields(name(token.Loser), branchdiff.DescribeFields(token.Winner, token.Loser, ignored...))
 	}
 	for _, token := range p.all.RevokedTokens(nil) {
 		p.tokens = append(p.tokens, raftfsm.TokenEnd{ID: token.Id})
