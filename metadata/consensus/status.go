@@ -45,7 +45,13 @@ type Status struct {
 	Voters      []Voter
 	DiskFull    bool  // while this node leads, it refuses non-essential changes
 	Err         error // the error that has stopped the node, or the fault of its disk
+
+	// A restarted node has no state until a leader tells it what is committed, unless it has a snapshot.
+	wasInitialised bool
+	isStandby      bool
 }
+
+var errStandbyCutOff = fmt.Errorf("%w: this node is a standby, and has no contact with the active region: see atoll status", ErrNoLeader)
 
 // Ready returns nil when the node can serve: initialised, with a leader, not stopped.
 func (s Status) Ready() error {
@@ -54,10 +60,14 @@ func (s Status) Ready() error {
 		return s.Err
 	case s.Role == RoleShutdown:
 		return ErrStopped
-	case !s.Initialised:
+	case !s.Initialised && !s.wasInitialised:
 		return errors.New("the cluster is not initialised")
+	case s.LeaderID == "" && s.isStandby:
+		return errStandbyCutOff
 	case s.LeaderID == "":
 		return ErrNoLeader
+	case !s.Initialised:
+		return errors.New("this node has restarted, and is still applying its Raft log")
 	case s.CatchingUp:
 		return errors.New("the metadata leader is still applying its Raft log")
 	}
@@ -84,6 +94,11 @@ func (n *Node) Status() Status {
 		LeaderID: id, LeaderAddr: addr,
 		LastLogIndex: n.raft.LastIndex(), CommitIndex: n.raft.CommitIndex(),
 		AppliedIndex: state.AppliedIndex(), Revision: state.Revision(), DiskFull: n.store.reserve.full.Load(), Err: n.stopError(),
+	}
+	if cluster := n.Committed().Cluster(); cluster != nil {
+		self := metadataNode(cluster, s.NodeID)
+		s.wasInitialised = true
+		s.isStandby = self != nil && region.IsStandby(cluster, self.Region)
 	}
 	if s.Err == nil {
 		s.Err = n.health.fault()
