@@ -26,6 +26,10 @@ func regionPromote(p *cli.Program) *cobra.Command {
 		if errors.Is(err, adminapi.ErrMaybe) && !in.DryRun {
 			fmt.Fprintln(p.Stderr, "atoll: the promotion was interrupted: to finish it, repeat the command against any metadata node of the region")
 		}
+		if cli.HasCode(err, adminapi.CodeUnauthorized) {
+			return fmt.Errorf("%w; if a rotation has not reached this region, give the former admin token. "+
+				"After the promotion, atoll token recover on a metadata node's machine creates a new one", a.addAdvice(err))
+		}
 		if err != nil {
 			return a.addAdvice(err)
 		}

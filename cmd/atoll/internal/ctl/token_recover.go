@@ -58,7 +58,7 @@ func tokenRecover(p *cli.Program) *cobra.Command {
 					return err
 				}
 			}
-			next := "the lost token is still valid: find it with atoll token list __namespace, and revoke it"
+			next := "no token was revoked: if atoll token list __namespace shows a lost one, revoke it"
 			if has, err := c.Machine.ReadFile(file); err == nil && bytes.Equal(has, had) {
 				next = "no token was made: the token in the file is still valid"
 			}
