@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/atolldb/atoll/internal/region"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -104,7 +105,8 @@ func (a *api) chooseSuccessor(ctx context.Context, g *atollpb.Group, in adminapi
 			target = cmp.Or(c.bestReplica(true, a.unreadyMembers(ctx, g.Id)), target)
 		}
 		if target == "" {
-			return "", 0, newProblem(adminapi.CodePrecondition, "group %d has no node that can become primary: %s%s", g.Id, c.describeInSyncSet(), c.describeStandbys())
+			return "", 0, newProblem(adminapi.CodePrecondition, "group %d has no node that can become primary: %s%s", g.Id, c.describeInSyncSet(),
+				c.describeStandbys(callerOf(ctx).state, in.AcceptLoss))
 		}
 	}
 	if target == g.Primary || !slices.Contains(g.Replicas, target) {
@@ -315,10 +317,15 @@ func (c candidates) describeInSyncSet() string {
 }
 
 // describeStandbys returns the end of an error message for a group that has only standbys to promote, or "" if it has none.
-func (c candidates) describeStandbys() string {
+func (c candidates) describeStandbys(state *raftfsm.State, acceptLoss bool) string {
 	standbys := standbysOf(c.group)
 	if len(standbys) == 0 {
 		return ""
+	}
+	onlyStandbys := len(standbys) == len(c.group.Replicas)
+	name := region.Of(state.Cluster(), state.Node(standbys[0]).GetRegion())
+	if onlyStandbys && !acceptLoss && c.isLive(c.group.Primary) {
+		return "; its other nodes are standbys, so use atoll region switch " + name + ", which loses nothing"
 	}
 	return "; a standby (" + strings.Join(standbys, ", ") + ") is promoted only by name, with --accept-loss"
 }

@@ -42,8 +42,11 @@ func (f *finder) checkGroup(g *atollpb.Group) {
 		f.addProblem(minInSyncLow, subject, "min-insync is 1, so a replicated or durable write can be acknowledged with a single copy",
 			fmt.Sprintf("atoll group update %d --min-insync 2", g.Id))
 	case replicated != "":
-		f.addProblem(minInSyncLow, subject, "only the primary is in sync, so the writes of "+replicated+" are acknowledged with a single copy",
-			"add a data node (atoll node invite), or wait until a replica has caught up")
+		action := "add a data node (atoll node invite), or wait until a replica has caught up"
+		if r.ActiveNodeCount() == 1 && len(r.Nodes) > 1 && !r.IsStandby(g.Primary) {
+			action = "add a data node in the active region (atoll node invite), because standbys never count"
+		}
+		f.addProblem(minInSyncLow, subject, "only the primary is in sync, so the writes of "+replicated+" are acknowledged with a single copy", action)
 	}
 	switch {
 	case r.ActiveNodeCount() < 2:

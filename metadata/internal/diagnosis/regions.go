@@ -50,8 +50,12 @@ func (f *finder) checkRegions() {
 		if r.LagMs != nil {
 			summary += ", and it may lack the writes of the last " + rounded(millis(*r.LagMs))
 		}
-		f.addProblem(standbyUnreachable, "region "+r.Name, summary,
-			"check the link between the regions, and that its nodes run: they catch up by themselves. If the region is permanently gone, run atoll node remove and atoll meta remove")
+		action := "check the link between the regions, and that its nodes run: they catch up by themselves. "
+		if promotion := f.State.Cluster().GetRegions().GetPromotion(); promotion != nil && promotion.Region != r.Name {
+			action += "They may hold the only copy of the writes that the promotion lost. "
+		}
+		action += "If the region is permanently gone, run atoll node remove and atoll meta remove"
+		f.addProblem(standbyUnreachable, "region "+r.Name, summary, action)
 	}
 	if f.isSwitchingRegions() {
 		f.checkRegionSwitch(target)
