@@ -126,7 +126,7 @@ func (r *episodeRun) save() error {
 // rehearsePromotion promotes the standby in isolation, and then wipes it. No client uses it meanwhile, but it reaches the backups.
 func (r *episodeRun) rehearsePromotion() error {
 	b := r.bed
-	if err := r.pauseOperator(); err != nil {
+	if err := r.pauseAdminLoad(); err != nil {
 		return err
 	}
 	standbys := b.nodesOf(standbyRegion, 0, nil, nil)

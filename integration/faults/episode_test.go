@@ -44,7 +44,7 @@ type episodeRun struct {
 	monitor         *monitor
 	shardsBefore    []adminapi.Shard
 	actors          sync.WaitGroup // The change, the faults and their bursts.
-	stopOperator    func() error
+	stopAdminLoad   func() error
 	disturbed       time.Time     // When the change and the faults could begin.
 	requested       chan struct{} // It is closed when the request of the change has returned, or the episode has no change.
 	outlasted       chan struct{} // It is closed when the episode has no prolonged fault, or none any more.
@@ -144,7 +144,7 @@ func (r *episodeRun) perform() (recovered bool) {
 	defer stopMonitor()
 	defer b.load.Close() // It waits for the last requests, while the monitor still watches them.
 	stopClients := inBackground(func(ctx context.Context) { b.load.Run(ctx, requestPause) }, r.probeLeases, r.runMirrors)
-	r.startOperator()
+	r.startAdminLoad()
 	time.Sleep(leadIn)
 	r.burst()
 	time.Sleep(stepPause)
@@ -161,35 +161,35 @@ func (r *episodeRun) perform() (recovered bool) {
 	}
 	r.monitor.draining.Store(true)
 	stopClients()
-	operatorErr := r.stopOperator()
-	err = cmp.Or(err, operatorErr)
+	adminLoadErr := r.stopAdminLoad()
+	err = cmp.Or(err, adminLoadErr)
 	if err != nil {
 		b.findings.addf(recovery, "%v", err)
 	}
 	return err == nil
 }
 
-// startOperator starts the changes of namespaces and tokens.
-func (r *episodeRun) startOperator() {
+// startAdminLoad starts the changes of namespaces and tokens.
+func (r *episodeRun) startAdminLoad() {
 	var err error
-	r.monitor.idleOperator.Store(r.has(needsIdleOperator))
+	r.monitor.idleAdminLoad.Store(r.has(needsIdleAdminLoad))
 	stop := inBackground(func(ctx context.Context) {
-		if !r.has(needsIdleOperator) {
+		if !r.has(needsIdleAdminLoad) {
 			err = r.bed.operator.Run(ctx)
 		}
 	})
-	r.stopOperator = func() error {
+	r.stopAdminLoad = func() error {
 		stop()
 		return err
 	}
 }
 
-// pauseOperator ends those changes until the cluster has recovered, because a recovery forgets their idempotency keys.
-func (r *episodeRun) pauseOperator() error {
-	r.operatorPaused = true
-	r.monitor.idleOperator.Store(true)
+// pauseAdminLoad ends those changes until the cluster has recovered, because a recovery forgets their idempotency keys.
+func (r *episodeRun) pauseAdminLoad() error {
+	r.adminLoadPaused = true
+	r.monitor.idleAdminLoad.Store(true)
 	r.bed.operator.Abandon()
-	return r.stopOperator()
+	return r.stopAdminLoad()
 }
 
 func (r *episodeRun) startActors() {

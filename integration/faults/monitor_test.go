@@ -37,7 +37,7 @@ type monitor struct {
 
 	// multipleFaults is set if the episode has several faults or victims. Writes then need not succeed until all faults have ended.
 	multipleFaults bool
-	idleOperator   atomic.Bool
+	idleAdminLoad  atomic.Bool
 	// awaitsOperator is set while writes may fail after the last repair, because only an operator can choose among the disks.
 	awaitsOperator atomic.Bool
 }
@@ -45,7 +45,7 @@ type monitor struct {
 // longestStall returns the source of writes that has gone without a success for the longest time, counted from since at the earliest.
 func (m *monitor) longestStall(since time.Time) (workload.Progress, time.Duration) {
 	sources := m.bed.load.Progress()
-	if !m.idleOperator.Load() {
+	if !m.idleAdminLoad.Load() {
 		sources = append(sources, m.bed.operator.Progress())
 	}
 	worst := slices.MinFunc(sources, func(a, b workload.Progress) int { return a.LastSuccess.Compare(b.LastSuccess) })

@@ -17,9 +17,9 @@ const (
 	needsColdReads  pattern = "*,*,disk-read"
 )
 
-// needsIdleOperator are the faults that changes of the metadata would hide. A replica that can't fsync a new view stops acknowledging,
+// needsIdleAdminLoad are the faults that changes of the metadata would hide. A replica that can't fsync a new view stops acknowledging,
 // and so leaves the in-sync set like a dead one.
-const needsIdleOperator pattern = "nodes,replica,fsync,hangs,lasting"
+const needsIdleAdminLoad pattern = "nodes,replica,fsync,hangs,lasting"
 
 const (
 	bulkValueBytes = 100_000

@@ -42,7 +42,7 @@ func (r *episodeRun) execute(n *node, command []string) error {
 		_, err := n.run(command...)
 		return err
 	}
-	if err := r.pauseOperator(); err != nil {
+	if err := r.pauseAdminLoad(); err != nil {
 		r.bed.findings.addf(recovery, "%v", err)
 	}
 	r.recovering.Store(true)

@@ -26,19 +26,21 @@ const (
 	statusEvery = 2 * time.Second
 	// patience is how long the operator waits for nodes that are starting.
 	patience = 10 * time.Second
+	// probeBound is how long a token is tried on a node that doesn't answer.
+	probeBound = time.Second
 	// commandsMax is the number of commands after the last repair that may each restart recoveryBound.
 	commandsMax = 6
 )
 
 // responder is what the operator on call has done in an episode. Only one goroutine at a time acts as that operator.
 type responder struct {
-	asked          int         // The number of times that it has run status.
-	firstAttempt   time.Time   // When it first tried a command that accepts a loss.
-	interrupted    *attempt    // The last remedy that has failed amid a fault, unless a later one has succeeded.
-	recovering     atomic.Bool // It is set from the first remedy on.
-	promoted       bool        // It has promoted a region.
-	metadataLosses []string    // What `meta recover` has reported.
-	operatorPaused bool
+	asked           int         // The number of times that it has run status.
+	firstAttempt    time.Time   // When it first tried a command that accepts a loss.
+	interrupted     *attempt    // The last remedy that has failed amid a fault, unless a later one has succeeded.
+	recovering      atomic.Bool // It is set from the first remedy on.
+	promoted        bool        // It has promoted a region.
+	metadataLosses  []string    // What `meta recover` has reported.
+	adminLoadPaused bool
 }
 
 // mayNeedOperator reports whether the guarantees let the cluster wait for an operator. In any other episode it must recover by itself.
@@ -67,7 +69,7 @@ func (r *episodeRun) outlast(f fault) {
 	if restored() {
 		return
 	}
-	if err := r.pauseOperator(); err != nil {
+	if err := r.pauseAdminLoad(); err != nil {
 		b.findings.addf(recovery, "%v", err)
 	}
 	cluster.Logf(pagedMessage)
@@ -84,6 +86,11 @@ func (r *episodeRun) outlast(f fault) {
 		}
 		problems, _ = r.followStatus(s, isCritical)
 	}
+	if r.promoted {
+		for _, e := range directEndpoints(r.survivors(r.firstAttempt)) {
+			b.findings.addViolations(b.operator.CheckSurvivor(e, probeBound))
+		}
+	}
 }
 
 // recover waits until the cluster is healthy after the last repair, and deals with what a recovery has left.
@@ -99,9 +106,9 @@ func (r *episodeRun) recover() error {
 			return err
 		}
 	}
-	if r.operatorPaused {
+	if r.adminLoadPaused {
 		b.operator.Recovered(cmp.Or(r.rolledBack, time.Now()), r.metadataLosses)
-		r.startOperator()
+		r.startAdminLoad()
 	}
 	if r.promoted && r.switchBack {
 		if err := r.switchRegionBack(); err != nil {
@@ -135,7 +142,7 @@ func (r *episodeRun) awaitHealthWithOperator() error {
 // reviewDisaster tells the checks what the loss of a region may have cost, and does what status says about the lost changes.
 func (r *episodeRun) reviewDisaster() error {
 	b := r.bed
-	if err := cmp.Or(r.pauseOperator(), b.refreshRoles()); err != nil {
+	if err := cmp.Or(r.pauseAdminLoad(), b.refreshRoles()); err != nil {
 		return err
 	}
 	if len(r.forced) == 0 { // The cluster has gone on by itself, or has needed only `meta recover`.

@@ -108,7 +108,11 @@ func TestSchedulesCoverBugs(t *testing.T) {
 		}
 	}
 	for _, b := range plantedBugs {
-		if !b.concernsSchedules() || strings.HasPrefix(b.tests, schedule) {
+		if strings.HasPrefix(b.tests, schedule) {
+			continue
+		}
+		if !b.concernsSchedules() { // It may have a seed all the same.
+			delete(listed, b.name)
 			continue
 		}
 		if listed[b.name] != 1 {

@@ -13,8 +13,9 @@ import (
 )
 
 var (
-	searchSeeds = flag.Int("planted.search", 0, "the number of seeds that TestSearchSeeds tries")
-	searchFrom  = flag.Int("planted.from", 1, "the first seed that TestSearchSeeds tries")
+	searchSeeds  = flag.Int("planted.search", 0, "the number of seeds that TestSearchSeeds tries")
+	searchFrom   = flag.Int("planted.from", 1, "the first seed that TestSearchSeeds tries")
+	searchThemes = flag.String("planted.themes", "", "a regular expression for the themes whose seeds TestSearchSeeds tries, such as moves|splits")
 )
 
 // TestSearchSeeds prints rows for catchingSeeds. It searches for the bugs that -planted.only selects, or else for those of failovers, moves
@@ -87,7 +88,8 @@ func (s seedTrial) bisect(bugs []string) string {
 
 // fails reports whether a check fails with the given bugs on.
 func (s seedTrial) fails(bugs ...string) bool {
-	cmd := exec.CommandContext(s.t.Context(), filepath.Join(s.dir, "faults.test"), "-test.run=^TestSchedules$", "-seeds=1", fmt.Sprint("-seed=", s.seed))
+	run := "-test.run=^TestSchedules$/(" + *searchThemes + ")"
+	cmd := exec.CommandContext(s.t.Context(), filepath.Join(s.dir, "faults.test"), run, "-seeds=1", fmt.Sprint("-seed=", s.seed))
 	cmd.Env = append(os.Environ(), switchEnv+"="+strings.Join(bugs, " "), "TMPDIR="+s.dir)
 	cmd.Dir = filepath.Join(root, "integration/faults")
 	out, err := cmd.CombinedOutput()

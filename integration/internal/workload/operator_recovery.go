@@ -77,3 +77,25 @@ func (o *Operator) Survived(d Disaster) {
 		}
 	}
 }
+
+// CheckSurvivor requires that a node of a promoted region acts on every token's last change that it had confirmed (P3). Call it before the
+// former region returns, because that repeats its revocations.
+func (o *Operator) CheckSurvivor(e Endpoint, limit time.Duration) (found []Violation) {
+	for _, t := range o.tokens {
+		if slices.Contains(t.last.lagging, e.Node) {
+			continue
+		}
+		var err error
+		_ = Within(limit, func() error { // A wrong answer is final, and no answer breaks no rule on access.
+			err = t.probe(e, limit)
+			if errors.Is(err, errWrongAccess) {
+				return nil
+			}
+			return err
+		})
+		if errors.Is(err, errWrongAccess) {
+			found = append(found, Violation{Access, "after the promotion: " + err.Error()})
+		}
+	}
+	return found
+}
