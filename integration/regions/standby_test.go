@@ -234,7 +234,7 @@ func TestStandbyRemembersReachedTime(t *testing.T) {
 		cluster.Must(t, err)
 		reached := plan.Groups[0].ReachedAt
 		if reached == nil || reached.After(lostAt) || lostAt.Sub(*reached) > time.Second {
-			t.Errorf("the standby has reached %v, and the primary was lost at %v", reached, lostAt)
+			t.Errorf("the standby has reached %v, and the primary was lost at %v: %+v", reached, lostAt, plan)
 		}
 	})
 }

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/atolldb/atoll/internal/lineage"
@@ -160,6 +162,14 @@ func (s *Service) inspect(ctx context.Context, at address, withView bool) (*hold
 
 // Inspect asks a data node or a metadata node what it has, and merges the parts of its answer.
 func Inspect(ctx context.Context, conn grpc.ClientConnInterface, id string, isMetadataNode bool, r *atollpb.InspectRequest) (*atollpb.InspectResponse, error) {
+	answer, err := inspectOnce(ctx, conn, id, isMetadataNode, r)
+	if status.Code(err) == codes.Unavailable { // An idle connection learns of its peer's reboot only when it is used.
+		return inspectOnce(ctx, conn, id, isMetadataNode, r)
+	}
+	return answer, err
+}
+
+func inspectOnce(ctx context.Context, conn grpc.ClientConnInterface, id string, isMetadataNode bool, r *atollpb.InspectRequest) (*atollpb.InspectResponse, error) {
 	call := atollpb.NewDataHistoryClient(conn).Inspect
 	if isMetadataNode {
 		call = atollpb.NewMetadataHistoryClient(conn).Inspect
