@@ -71,7 +71,7 @@ func TestDroppedLogLinesAreReported(t *testing.T) {
 			}
 		}
 		p.Restart()
-		p.WaitLog("this is a new cluster")
+		p.WaitLog("made a scheduled save") // This is the last line of a new cluster, so no other is dropped below.
 		p.WantMetric(metrics, "atoll_logging_dropped_lines_total 0")
 		p.Computer.Log.Set(machinetest.Fails)
 		for range 3 {
