@@ -7,9 +7,11 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/machine/machinetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 func TestSwitchPassesOverACrawlingNode(t *testing.T) {
+	sizetest.LongOnly(t)
 	runFailback(t, "one of two", failbackPair, func(b *failbackBed) {
 		b.West.Data()[0].Computer.Disk.Syncs.Set(machinetest.Slow)
 		time.Sleep(5 * time.Second) // A probe shows it.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // archivedFailback is a cluster that archives its log once a minute, and whose west has been promoted while the east is down.
@@ -48,6 +49,7 @@ func (b *archivedFailback) fetchOutput() string {
 }
 
 func TestFailbackEndsTheWarningOfADrill(t *testing.T) {
+	sizetest.LongOnly(t)
 	for name, shape := range map[string]cluster.Shape{
 		"servers":  {Groups: []int{1}, Servers: true},
 		"separate": {Groups: []int{1}},

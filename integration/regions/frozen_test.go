@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/machine/machinetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // diskFaults are the ways in which a disk stops its writes, while its node keeps running.
@@ -76,6 +77,7 @@ func TestFrozenRegion(t *testing.T) {
 
 // A region that can commit is not promoted, however many of its disks hang.
 func TestPartlyFrozenRegion(t *testing.T) {
+	sizetest.LongOnly(t)
 	simulatePromotion(t, "the leader", promotionLarge, func(b *promotionBed) {
 		b.awaitOutput(b.Metas[0], "meta transfer meta-2", "")
 		defer freeze("frozen", b.Metas[1])()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -71,6 +72,7 @@ func (b *failbackBed) endLockout() {
 
 // A rotation passes the expiry on, so the advice must not give the tenant a token without one.
 func TestLockoutKeepsTheExpiry(t *testing.T) {
+	sizetest.LongOnly(t)
 	simulateLockout(t, "rotated", layouts["one server"], func(b *failbackBed) {
 		b.run(b.east, "token update shop "+b.leakedID+" --expires 2h")
 		b.loseChanges("token rotate shop ID --wait 0s --secret " + successorSecret)
@@ -88,6 +90,7 @@ func TestLockoutKeepsTheExpiry(t *testing.T) {
 }
 
 func TestLockedOutAdmin(t *testing.T) {
+	sizetest.LongOnly(t)
 	simulateLockout(t, "rotated", layouts["one server"], func(b *failbackBed) {
 		tokens, err := b.east.Admin().Tokens(b.T.Context(), "default")
 		cluster.Must(b.T, err)

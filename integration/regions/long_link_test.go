@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/machine/machinetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 var roundTripFlag = flag.Duration("link.round-trip", 0, "run TestLongLink with only this round trip between the regions")
@@ -103,6 +104,7 @@ func (b switchBed) switchThereAndBack() {
 
 // The link breaks while each region has one vote.
 func TestDistantLeaseEnds(t *testing.T) {
+	sizetest.LongOnly(t)
 	simulatePromotion(t, "cut", layouts["one server"], func(b *promotionBed) {
 		cut := make(chan struct{})
 		b.at(switchMoments["transfer"], func() {
@@ -120,6 +122,7 @@ func TestDistantLeaseEnds(t *testing.T) {
 
 // A request reaches a node of the other region as soon as the link is back, while the shared connection is still in a backoff.
 func TestRequestsReachADistantNode(t *testing.T) {
+	sizetest.LongOnly(t)
 	simulatePromotion(t, "400ms", layouts["small"], func(b *promotionBed) {
 		b.Delay(400 * time.Millisecond)
 		node := b.West.Data()[0]

@@ -10,6 +10,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/machine/machinetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // loseEasternWrites promotes the west while the east takes the writes "eastern" and "contested". The west deletes the second key again, so
@@ -170,6 +171,7 @@ func TestLostRestoreAfterFailback(t *testing.T) {
 
 // Another group's log would have to show whether the keys have changed, so they come back only on request.
 func TestLostRestoreAfterAMove(t *testing.T) {
+	sizetest.LongOnly(t)
 	events := map[string]func(*failbackBed){
 		"move":  func(b *failbackBed) { b.east.MoveAndWait("shop", 2) },
 		"split": func(b *failbackBed) { b.east.Reshard("shop", 2, 1, 1) },
@@ -189,6 +191,7 @@ func TestLostRestoreAfterAMove(t *testing.T) {
 
 // A restore doesn't succeed while the node has yet to list its lost writes.
 func TestLostRestoreBeforeTheList(t *testing.T) {
+	sizetest.LongOnly(t)
 	runFailback(t, "slow disk", failbackPair, func(b *failbackBed) {
 		holder := b.loseEasternWrites()
 		holder.Computer.Disk.Syncs.Set(machinetest.Slow)
@@ -199,6 +202,7 @@ func TestLostRestoreBeforeTheList(t *testing.T) {
 
 // If no log reaches back to the loss, the restore says what it has left out.
 func TestLostRestoreWithoutALog(t *testing.T) {
+	sizetest.LongOnly(t)
 	runFailback(t, "only a save", cluster.Shape{Groups: []int{3}}, func(b *failbackBed) {
 		holder := b.loseEasternWrites()
 		holder.Kill()

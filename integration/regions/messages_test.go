@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -23,6 +24,7 @@ func requireProblem(p *cluster.Process, code, summary, action string) {
 }
 
 func TestMessagesOfLostChanges(t *testing.T) {
+	sizetest.LongOnly(t)
 	simulateLockout(t, "one server", layouts["one server"], func(b *failbackBed) {
 		b.run(b.east, "ns create late")
 		time.Sleep(2 * time.Second)
@@ -39,6 +41,7 @@ func TestMessagesOfLostChanges(t *testing.T) {
 }
 
 func TestMessagesOfARestartedStandby(t *testing.T) {
+	sizetest.LongOnly(t)
 	simulateLockout(t, "one server", layouts["one server"], func(b *failbackBed) {
 		b.East.Kill()
 		b.West.Kill()
@@ -52,6 +55,7 @@ func TestMessagesOfARestartedStandby(t *testing.T) {
 }
 
 func TestMessagesOfALostAdminRotation(t *testing.T) {
+	sizetest.LongOnly(t)
 	simulateLockout(t, "one server", layouts["one server"], func(b *failbackBed) {
 		tokens, err := b.east.Admin().Tokens(b.T.Context(), "default")
 		cluster.Must(b.T, err)
@@ -72,6 +76,7 @@ func TestMessagesOfALostAdminRotation(t *testing.T) {
 }
 
 func TestMessagesWithOneActiveServer(t *testing.T) {
+	sizetest.LongOnly(t)
 	simulateLockout(t, "one server", layouts["one server"], func(b *failbackBed) {
 		b.run(b.east, "ns update shop --durability replicated")
 		requireProblem(b.east, "min_insync_low", "", "standbys never count")

@@ -10,6 +10,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/machine/machinetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 const (
@@ -175,6 +176,7 @@ func TestOlderDisks(t *testing.T) {
 
 // The standby has older disks, and the active region has lost only its metadata node.
 func TestPromotionNamesNewerData(t *testing.T) {
+	sizetest.LongOnly(t)
 	simulateOlderDisks(t, "older standby", layouts["small"], func(b *olderDisksBed) {
 		b.copyDisks(b.West.All())
 		b.change(b.East)
@@ -211,6 +213,7 @@ func (b *olderDisksBed) makeTwoStandbys(older []*cluster.Process) {
 }
 
 func TestTwoStandbys(t *testing.T) {
+	sizetest.LongOnly(t)
 	for _, name := range []string{"east", "west"} {
 		simulateOlderDisks(t, "promotion of the "+name, layouts["one server"], func(b *olderDisksBed) {
 			region := map[string]*cluster.Region{"east": b.East, "west": b.West}[name]

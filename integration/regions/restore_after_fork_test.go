@@ -308,7 +308,7 @@ func TestNewestBackupAfterPromotion(t *testing.T) {
 		}
 		b.requireKeys(cluster.StartServer(t, "--from", b.place, "--backup-key", backupKey), b.token, forkMoment{"the end", "c"})
 		dir := filepath.Join(t.TempDir(), "fetched")
-		operator.MustCLI("backup", "fetch", b.place, dir, "--backup-key", backupKey, "--name", abandoned)
+		operator.CommandNotes("took this destination over", "backup", "fetch", b.place, dir, "--backup-key", backupKey, "--name", abandoned)
 		b.requireKeys(cluster.StartServer(t, "--from", dir), b.token, forkMoment{abandoned, "lost"})
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 func (b *archivedFailback) requireAt(at, command, want string) {
@@ -15,6 +16,7 @@ func (b *archivedFailback) requireAt(at, command, want string) {
 }
 
 func TestSwitchBackLeavesNoGap(t *testing.T) {
+	sizetest.LongOnly(t)
 	for _, c := range []struct {
 		name                 string
 		servers, writes, off bool // writes: after the east's full sync. off: the west is lost soon after the switch.
@@ -49,6 +51,7 @@ func TestSwitchBackLeavesNoGap(t *testing.T) {
 }
 
 func TestTimeBeforeAGapIsRestorable(t *testing.T) {
+	sizetest.LongOnly(t)
 	shape := cluster.Shape{Groups: []int{1}, Servers: true}
 	// Each case has a gap right after the last entry before the time.
 	runArchivedFailback(t, "promotion", shape, func(b *archivedFailback) {

@@ -9,6 +9,7 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/machine/machinetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -85,6 +86,7 @@ func TestFullSyncHidesUncommittedWrites(t *testing.T) {
 
 // If the other nodes are gone for good, an operator can still go on from that copy.
 func TestUncommittedFullSyncCanBePromoted(t *testing.T) {
+	sizetest.LongOnly(t)
 	runUncommittedSync(t, "group", func(b *uncommittedBed) {
 		b.restartAlone()
 		b.east.RetryUntil("promoting the node", func(context.Context) error {
