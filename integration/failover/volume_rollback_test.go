@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
@@ -40,9 +41,12 @@ func TestVolumeRolledBack(t *testing.T) {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(data, e.Name())))
 		}
 		cluster.Must(t, errors.Join(err, os.CopyFS(data, os.DirFS(before))))
-		a.Restart()
-		if _, err := a.Do(t.Context(), "", "SET", "early", "x"); err == nil {
-			t.Error("the primary has accepted a write before its replica is back")
+		a.Start()
+		a.WaitLog("fenced an epoch")
+		for _, command := range [][]any{{"SET", "early", "x"}, {"GET", "common0"}} {
+			if _, err := a.Do(t.Context(), "", command...); !strings.Contains(fmt.Sprint(err), "may be an older copy") {
+				t.Errorf("before the replica is back, %v gets the error %v", command, err)
+			}
 		}
 		b.Start()
 		a.AwaitReply("", "GET lost49", "x")
