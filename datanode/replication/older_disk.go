@@ -81,6 +81,9 @@ func (m *Member) mayHaveLed(s *store.Store, r group.Record) bool {
 // blockIfRolledBack stops serving until the next round of Run, if the log lacks an epoch that an earlier process of this node may have led.
 // Clients would take the answers for a primary's, although all of that epoch's writes are missing.
 func (m *Member) blockIfRolledBack(r group.Record) (blocked bool) {
+	if r.IsOrphan() { // No node has led its epoch.
+		return false
+	}
 	s := m.current.Load()
 	if s == nil || r.Primary.Node != m.cfg.NodeID || hasEpoch(s, r.Epoch) || m.mayLead(r) {
 		return false

@@ -56,8 +56,8 @@ const reasonNoPrimary = "the group is about to choose a primary"
 
 // serveWithoutPrimary serves the node's data, if it has any, as a replica that has no primary.
 //
-// One exception is in blockIfRolledBack. The other is a restarted node that is certain to lead again, because it is the only member of the in-sync set. Its
-// clients expect a primary's answers, so it goes on answering LOADING while its log has entries that aren't applied.
+// One exception is in blockIfRolledBack. The other is a restarted node that is certain to lead again, because it is the only member of the
+// in-sync set. Its clients expect a primary's answers, so it goes on answering LOADING while its log has entries that aren't applied.
 // Those may be acknowledged writes.
 func (m *Member) serveWithoutPrimary(r group.Record) {
 	if m.blockIfRolledBack(r) {
