@@ -54,7 +54,7 @@ func (o *Operator) rotateToken() error {
 	return nil
 }
 
-// checkRotatingTenant requires that the tenant isn't locked out. After a recovery, whoever follows `atoll status` has given it a token.
+// checkRotatingTenant requires that the tenant isn't locked out. After a recovery, the advice of `atoll status` must have given it a token.
 func (o *Operator) checkRotatingTenant(limit time.Duration) error {
 	current := o.rotation.current
 	if current == nil || current.namespace.unknown || current.lossReported {

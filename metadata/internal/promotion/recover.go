@@ -71,7 +71,7 @@ func (s *survey) absentNodes() (names []string) {
 	return names
 }
 
-// describeRecovery words the outcome of the promotion for the caller of a recovery, who has accepted no loss.
+// describeRecovery turns the result of the promotion into that of a recovery. Its caller has not accepted any loss.
 func (s *survey) describeRecovery(out adminapi.RegionPromotion, dryRun bool) *atollpb.RecoverResponse {
 	response := &atollpb.RecoverResponse{
 		From: out.From, FromRevision: out.FromRevision, Revision: out.Revision, Notes: out.Notes, Losses: slices.Clone(out.Losses), Absent: s.absentNodes(),
