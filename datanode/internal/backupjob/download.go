@@ -257,7 +257,7 @@ func (f *Fetch) downloadAndRollForward(ctx context.Context, archive *keptArchive
 			return nil, time.Time{}, err
 		}
 		// A replaced primary may report an idle log while its successor writes, so the epoch must be that of the target time.
-		wasIdle := search.atMS == toMS && search.view.Group(archive.groupID).GetEpoch() == r.Epoch
+		wasIdle := search.atMS == toMS && search.hadEpoch(archive.groupID, r.Epoch)
 		if r.Beyond || wasIdle {
 			log.broken = nil
 		}

@@ -35,6 +35,24 @@ type viewSearch struct {
 	knownMS int64 // The view has every change up to this time, which is at most atMS.
 	later   bool  // The data required a view that may have changes from after atMS, so knownMS can no longer advance.
 	broken  error // Why an object couldn't be read, if that ended the search early.
+
+	// unordered is the newest view that may be from before or after atMS, or nil. The search passes over such a view if only its
+	// groups and nodes differ.
+	unordered *tenant.View
+}
+
+// hadEpoch reports whether a group is known to have been in an epoch at the target time, provided that the search is done.
+func (s *viewSearch) hadEpoch(groupID uint32, epoch uint64) bool {
+	if s.unordered != nil && s.unordered.Group(groupID).GetEpoch() > epoch {
+		return false
+	}
+	return s.view.Group(groupID).GetEpoch() == epoch
+}
+
+func (s *viewSearch) noteUnordered(v *tenant.View) {
+	if s.unordered == nil || v.Revision() > s.unordered.Revision() {
+		s.unordered = v
+	}
 }
 
 func (s *viewSearch) done() bool {
@@ -136,6 +154,7 @@ func (s *viewSearch) considerChange(step tenant.Step, v *tenant.View) bool {
 	if s.done() {
 		return false
 	}
+	s.noteUnordered(v)
 	same := v.SameTenants(s.view)
 	if s.view.Revision() < s.need {
 		s.view, s.later = v, s.later || !same

@@ -73,6 +73,9 @@ func (s *viewSearch) searchOtherGroupArchives(ctx context.Context, f *Fetch, own
 		}
 		if other.view.Revision() > s.view.Revision() {
 			s.view, s.knownMS = other.view, max(s.knownMS, other.knownMS)
+			if other.unordered != nil {
+				s.noteUnordered(other.unordered)
+			}
 		}
 	}
 	return nil
