@@ -80,11 +80,16 @@ func TestBackupsAfterADrill(t *testing.T) {
 		fetch := func() string { return "backup fetch " + c.place + " " + c.t.TempDir() }
 		c.east.RequireExit(fetch(), 0, "if that was a drill")
 		cluster.StartServer(c.t, "--from", c.place).WaitLog("if that was a drill")
+		dryRun := "backup restore --dry-run " + c.place
+		c.east.RequireExit(dryRun, 0, "if that was a drill")
 
 		place := c.followAdvice(c.east)
 		c.east.RequireExit(fetch(), 5, place)
 		c.east.RequireExit(fetch()+" --group 2", 5, place)
 		c.east.RequireExit(fetch()+" --at "+c.before, 0, "if that was a drill")
+		c.east.RequireExit(dryRun, 5, place)
+		c.east.RequireExit(dryRun+" --accept-loss", 0, place)
+		c.east.RequireExit(dryRun+" --at "+c.before, 0, "if that was a drill")
 		refused := cluster.NewProcess(c.t, "server", "--from", c.place)
 		refused.Start()
 		refused.WaitFailure(place)

@@ -86,16 +86,16 @@ func (f *Fetch) Run(ctx context.Context, dir string) (got FetchResult, err error
 	if f.At.After(time.Now()) {
 		return got, fmt.Errorf("%s is in the future", f.At.UTC().Format(time.RFC3339))
 	}
-	found, err := f.findTakeover(ctx)
+	found, err := f.FindTakeover(ctx)
 	if err != nil {
 		return got, err
 	}
 	got, err = f.fetchNewest(ctx, dir)
-	got.PromotedAt = found.promotedAt
-	got.CutOffAt = found.cutOffAt
-	got.ContinuedAt = found.continuedAt
-	if found.continuedAt != "" && got.DataUntil.Before(found.promotedAt) { // The drill's log only seems idle after the cut-off.
-		reached := slices.MaxFunc([]time.Time{found.cutOffAt, got.Made, got.Until}, time.Time.Compare)
+	got.PromotedAt = found.PromotedAt
+	got.CutOffAt = found.CutOffAt
+	got.ContinuedAt = found.ContinuedAt
+	if found.ContinuedAt != "" && got.DataUntil.Before(found.PromotedAt) { // The drill's log only seems idle after the cut-off.
+		reached := slices.MaxFunc([]time.Time{found.CutOffAt, got.Made, got.Until}, time.Time.Compare)
 		got.DataUntil = slices.MinFunc([]time.Time{got.DataUntil, reached}, time.Time.Compare)
 	}
 	return got, err

@@ -31,13 +31,13 @@ type groupBackup struct {
 // MetaSnapshot downloads the newest metadata snapshot of any group's backups, up to the time At if that is set. It fails if a backup
 // can't be read, because an older snapshot would lose more changes. It passes over branches of the metadata that the cluster has abandoned.
 func (f *Fetch) MetaSnapshot(ctx context.Context) (MetaSnapshot, error) {
-	found, err := f.findTakeover(ctx)
+	found, err := f.FindTakeover(ctx)
 	if err != nil {
 		return MetaSnapshot{}, err
 	}
-	if found.continuedAt != "" {
+	if found.ContinuedAt != "" {
 		return MetaSnapshot{}, fmt.Errorf("a drill took this destination over at %s: restore from %s, or give a time before its region was cut off",
-			found.promotedAt.UTC().Format(time.RFC3339), found.continuedAt)
+			found.PromotedAt.UTC().Format(time.RFC3339), found.ContinuedAt)
 	}
 	candidates, err := f.backupsOfAllGroups(ctx)
 	if err != nil {
@@ -62,8 +62,8 @@ func (f *Fetch) MetaSnapshot(ctx context.Context) (MetaSnapshot, error) {
 		}
 		if snapshot.KeyID != "" {
 			snapshot.Skipped = skipped
-			snapshot.PromotedAt = found.promotedAt
-			snapshot.CutOffAt = found.cutOffAt
+			snapshot.PromotedAt = found.PromotedAt
+			snapshot.CutOffAt = found.CutOffAt
 			return snapshot, nil
 		}
 		skipped++

@@ -14,33 +14,33 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// takeover is a promotion that may have been a drill. FetchResult describes the fields. The zero value means none.
-type takeover struct {
-	promotedAt, cutOffAt time.Time
-	continuedAt          string
+// Takeover is a promotion that may have been a drill. FetchResult describes the fields. The zero value means none.
+type Takeover struct {
+	PromotedAt, CutOffAt time.Time
+	ContinuedAt          string
 }
 
-// findTakeover returns the promotion that last took the destination over, unless the cluster has failed back since. A drill's marker looks
-// like any other. Only backups at the next destination show that the real cluster went on, and continuedAt names that destination if f asks
+// FindTakeover returns the promotion that last took the destination over, unless the cluster has failed back since. A drill's marker looks
+// like any other. Only backups at the next destination show that the real cluster went on, and ContinuedAt names that destination if f asks
 // for a time after the cut-off.
-func (f *Fetch) findTakeover(ctx context.Context) (takeover, error) {
+func (f *Fetch) FindTakeover(ctx context.Context) (Takeover, error) {
 	marker, err := f.lastPromotion(ctx)
 	if err != nil || marker == (backup.Promotion{}) {
-		return takeover{}, err
+		return Takeover{}, err
 	}
 	report, failedBack, err := f.readPromotion(ctx, marker)
 	if err != nil {
-		return takeover{}, err
+		return Takeover{}, err
 	}
-	found := takeover{promotedAt: time.UnixMilli(marker.AtMS), cutOffAt: f.cutOffTime(marker, report)}
+	found := Takeover{PromotedAt: time.UnixMilli(marker.AtMS), CutOffAt: f.cutOffTime(marker, report)}
 	next := drill.NextDestination(f.Place)
 	hasContinued := f.hasBackupsAt(ctx, next)
 	if failedBack && !hasContinued {
-		return takeover{}, ctx.Err()
+		return Takeover{}, ctx.Err()
 	}
-	asksForEarlier := !f.At.IsZero() && !f.At.After(found.cutOffAt)
+	asksForEarlier := !f.At.IsZero() && !f.At.After(found.CutOffAt)
 	if hasContinued && !asksForEarlier && !f.isByName() {
-		found.continuedAt = next
+		found.ContinuedAt = next
 	}
 	return found, ctx.Err()
 }

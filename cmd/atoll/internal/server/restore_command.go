@@ -27,7 +27,7 @@ func BackupRestoreCommand(p *cli.Program) *cobra.Command {
 		storageKeys("data-dir", "node-id", "region", "log-level", "log-format"),
 		func(ctx context.Context, c *config.Config, args []string) (err error) {
 			if dryRun {
-				return printPlan(ctx, p, c, args[0], when)
+				return printPlan(ctx, p, c, args[0], when, acceptLoss)
 			}
 			if metaDir == "" {
 				return errors.New("--meta-dir is missing: give the data directory of the metadata node; to run the metadata node and the data node in one process, use atoll server --from")

@@ -137,6 +137,12 @@ func promotionText(at, cutOff time.Time) string {
 		"if that was a drill, it has the real cluster's data only up to " + cutOffText(cutOff)
 }
 
+// drillText says what a destination lacks after a drill has taken it over.
+func drillText(promotedAt, cutOff time.Time, continuedAt string) string {
+	return fmt.Sprintf("a region was promoted in a drill at %s, so this destination has the real cluster's data only up to %s, and the cluster's own backups went on at %s",
+		units.FormatTime(promotedAt), cutOffText(cutOff), continuedAt)
+}
+
 // cutOffText names the time up to which a promoted region had every write. The zero time means that it is unknown.
 func cutOffText(at time.Time) string {
 	if at.IsZero() {
@@ -157,8 +163,7 @@ func notePromotion(p *cli.Program, at, cutOff time.Time) {
 func missingFrom(f datanode.FetchResult, at time.Time) string {
 	var missing []string
 	if f.ContinuedAt != "" {
-		missing = append(missing, fmt.Sprintf("a region was promoted in a drill at %s, so this destination has the real cluster's data only up to %s, and the cluster's own backups went on at %s",
-			units.FormatTime(f.PromotedAt), cutOffText(f.CutOffAt), f.ContinuedAt))
+		missing = append(missing, drillText(f.PromotedAt, f.CutOffAt, f.ContinuedAt))
 	}
 	if f.Broken != nil {
 		missing = append(missing, fmt.Sprintf("the archived log can't be replayed to its end (%v)", f.Broken))

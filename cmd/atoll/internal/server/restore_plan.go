@@ -88,7 +88,7 @@ func missingFromPlan(plan datanode.RestorePlan) error {
 }
 
 // printPlan implements "atoll backup restore --dry-run".
-func printPlan(ctx context.Context, p *cli.Program, c *config.Config, source, when string) error {
+func printPlan(ctx context.Context, p *cli.Program, c *config.Config, source, when string, acceptLoss bool) error {
 	fetch, err := newFetch(c, source, when)
 	if err != nil {
 		return err
@@ -103,17 +103,39 @@ func printPlan(ctx context.Context, p *cli.Program, c *config.Config, source, wh
 	if len(plan.Groups) == 0 {
 		return errors.New("--dry-run: the path contains the backups of only one group: give the cluster's backup destination")
 	}
+	return errors.Join(printPlanTables(p, c, plan), checkDrill(ctx, p, fetch, acceptLoss), missingFromPlan(plan))
+}
+
+// checkDrill warns and fails as a restore does if a promoted region has taken the destination over.
+func checkDrill(ctx context.Context, p *cli.Program, fetch *datanode.Fetch, acceptLoss bool) error {
+	found, err := fetch.FindTakeover(ctx)
+	if err != nil {
+		return err
+	}
+	if found.ContinuedAt == "" {
+		notePromotion(p, found.PromotedAt, found.CutOffAt)
+		return nil
+	}
+	missing := drillText(found.PromotedAt, found.CutOffAt, found.ContinuedAt)
+	if !acceptLoss {
+		return fmt.Errorf("%w: %s; the restore would be refused without --accept-loss", cli.ErrIncomplete, missing)
+	}
+	fmt.Fprintf(p.Stderr, "atoll: the restore would be incomplete: %s\n", missing)
+	return nil
+}
+
+func printPlanTables(p *cli.Program, c *config.Config, plan datanode.RestorePlan) error {
 	t := &cli.Table{Header: []string{"GROUP", "NODES", "NAMESPACES", "BACKUP", "UNTIL", "STEP"}}
 	for _, g := range plan.Groups {
 		t.Add(g.Group, g.Nodes, g.Namespaces, g.Backup, g.Until, groupStep(g))
 	}
 	if err := p.Print(c, plan, t); err != nil || c.StructuredOutput() || len(plan.Moves) == 0 {
-		return errors.Join(err, missingFromPlan(plan))
+		return err
 	}
 	t = &cli.Table{Header: []string{"NAMESPACE", "FROM", "TO", "EXPECTED"}}
 	for _, m := range plan.Moves {
 		t.Add(shardName(m.Namespace, m.Shard), m.From, m.To, servedBy(m))
 	}
 	fmt.Fprintln(p.Stdout)
-	return errors.Join(p.Print(c, nil, t), missingFromPlan(plan))
+	return p.Print(c, nil, t)
 }
