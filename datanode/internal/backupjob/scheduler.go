@@ -208,6 +208,11 @@ type backupLoop struct {
 	backoff         retry.Backoff
 	next            time.Time // Before this time, only a request starts a backup.
 	failedRecipient string    // The metadata key of the last attempt, if only its snapshot failed.
+
+	// failed is set while a failed attempt is reported. It may only have been a check of the destination, so the next good one ends that.
+	// After a requested backup has failed, the destination must also have a newer backup.
+	failed          bool
+	requestFailedAt time.Time
 }
 
 // makeBackups makes a backup whenever one is due or requested, until ctx ends.
@@ -247,18 +252,35 @@ func (b *Scheduler) pollBackups(ctx context.Context, loop *backupLoop) {
 		return
 	case errors.Is(err, errNoMetaSnapshot): // The backoff must not delay the next backup of the data.
 		loop.failedRecipient = s.MetaRecipient
+		loop.failed = false
 		b.reportFailure(s.Place, "the backup is incomplete", err)
 		loop.next = time.Now().Add(min(untilDue, loop.backoff.Next()))
 	case err != nil:
 		loop.failedRecipient = ""
+		loop.failed = true
+		if asked {
+			loop.requestFailedAt = time.Now()
+		}
 		b.reportFailure(s.Place, "the backup failed", err)
 		loop.next = time.Now().Add(loop.backoff.Next())
 	default:
+		if loop.failed && !made.Before(loop.requestFailedAt) {
+			loop.failed = false
+			b.updateState(clearBackupError)
+		}
 		loop.failedRecipient = ""
 		loop.backoff.Reset()
 		loop.next = time.Now().Add(min(untilDue, time.Minute))
 	}
 	b.updateState(func(*atollpb.BackupState) { b.requestsServed = requests })
+}
+
+// clearBackupError ends the report of a failed attempt. A failure to prune stays until the next backup prunes again.
+func clearBackupError(s *atollpb.BackupState) {
+	if s.Error != s.PruneError {
+		s.Error = ""
+		s.ErrorMs = 0
+	}
 }
 
 // preempted reports whether the backup's local snapshot had to give way to another snapshot, such as a BGSAVE. The

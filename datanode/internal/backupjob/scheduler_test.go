@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -145,6 +146,43 @@ func TestLogErrorOutlastsBackup(t *testing.T) {
 	b.updateState(func(s *atollpb.BackupState) { s.LogMs = b.logErrorMs + 1 })
 	if got := b.State().GetError(); got != "" {
 		t.Errorf("after the log was stored the error is %q", got)
+	}
+}
+
+// The destination is checked every minute. A failed check must not be reported until the next backup, which may be a day away.
+func TestFailedCheckEndsWithTheNextGoodOne(t *testing.T) {
+	for name, requested := range map[string]bool{"a check": false, "a requested backup": true} {
+		t.Run(name, func(t *testing.T) {
+			b := newScheduler(t)
+			s, _ := scheduleBackups(t, b)
+			b.assignedUntil = time.Now().Add(time.Hour)
+			b.logSchedule = s
+			loop := new(backupLoop)
+			poll := func() (failure string) {
+				loop.next = time.Time{}
+				b.pollBackups(t.Context(), loop)
+				return b.State().GetError()
+			}
+			if failure := poll(); failure != "" {
+				t.Fatal(failure)
+			}
+
+			away := s.Place + "-away"
+			must(t, os.Rename(s.Place, away))
+			if requested {
+				b.requests++
+			}
+			for range 2 {
+				if poll() == "" {
+					t.Fatal("a missing destination is not reported")
+				}
+			}
+			must(t, os.RemoveAll(s.Place))
+			must(t, os.Rename(away, s.Place))
+			if failure := poll(); requested != (failure != "") {
+				t.Errorf("with the destination back, the error is %q", failure)
+			}
+		})
 	}
 }
 
