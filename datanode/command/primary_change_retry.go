@@ -36,6 +36,10 @@ const (
 	retryBackoffMax = 500 * time.Millisecond
 )
 
+// retryGapMax is the longest time between two refusals of a command that has only been retried. After a longer one, it has been blocked on
+// its keys in between.
+const retryGapMax = 2 * (retryBackoffMax + promotionWait)
+
 // isPrimaryChange reports whether err means that a batch was refused because of a switchover or failover.
 func isPrimaryChange(err error) bool {
 	return errors.Is(err, store.ErrQuiesced) || errors.Is(err, store.ErrNotPrimary) || errors.Is(err, store.ErrPrimaryUnconfirmed) ||
@@ -64,9 +68,14 @@ func (e *Executor) noteRefusalAndMayRetry(s *Session, g *atollpb.Group) bool {
 		return true
 	}
 	now, r := e.env.Clock(), &s.request
-	r.refusedBy = outage.TermOf(g)
-	since := e.outage.RecordRefusal(r.refusedBy, now, e.limits.HoldTimeout)
-	if !r.blockedSince.IsZero() { // A blocked command may have outlasted earlier outages, and only this one counts.
+	term := outage.TermOf(g)
+	refusedAgain := term == r.refusedBy && now.Sub(r.refusedAt) < retryGapMax
+	r.refusedBy = term
+	r.refusedAt = now
+	since := e.outage.RecordRefusal(term, now, e.limits.HoldTimeout)
+	// A blocked command may have outlasted earlier outages, and only this one counts. But any answer to another client ends an outage, so
+	// a command that is only being retried keeps its own time.
+	if !r.blockedSince.IsZero() && !refusedAgain {
 		r.since = since
 	}
 	_, givesUp := e.waitLimitReached(s, waitPrimary, max(now.Sub(since), r.waited(now)))
