@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"github.com/atolldb/atoll/datanode/command"
-	"github.com/atolldb/atoll/datanode/internal/refusal"
 	"github.com/atolldb/atoll/datanode/replication"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -38,8 +37,8 @@ func (n *Node) Acquire(_ uint64) (command.StoreHandle, error) {
 		case s == nil:
 			return nil, fmt.Errorf("%w: %s", command.ErrLoading, n.member.Status().Note)
 		}
-		if why := n.member.BlockedReason(); why != nil {
-			return nil, blockedError(*why)
+		if err := n.member.BlockedError(); err != nil {
+			return nil, fmt.Errorf("%w: %w", command.ErrLoading, err)
 		}
 		in := s.Enter()
 		if in == nil {
@@ -61,13 +60,6 @@ func (n *Node) Acquire(_ uint64) (command.StoreHandle, error) {
 		}
 		return handle, nil
 	}
-}
-
-func blockedError(reason string) error {
-	if reason == refusal.ErrRolledBack.Error() { // Waiting doesn't end it, so clients are told.
-		return fmt.Errorf("%w: %w", command.ErrLoading, refusal.ErrRolledBack)
-	}
-	return fmt.Errorf("%w: %s", command.ErrLoading, reason)
 }
 
 func (n *Node) storeHandleFor(s *store.Store, in *store.ReaderEpoch, v *tenant.View) *storeHandle {

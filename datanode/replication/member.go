@@ -14,6 +14,7 @@ import (
 	"github.com/atolldb/atoll/datanode/diskfile"
 	"github.com/atolldb/atoll/datanode/internal/generation"
 	"github.com/atolldb/atoll/datanode/internal/readbarrier"
+	"github.com/atolldb/atoll/datanode/internal/refusal"
 	"github.com/atolldb/atoll/datanode/internal/save"
 	"github.com/atolldb/atoll/datanode/internal/standby"
 	"github.com/atolldb/atoll/datanode/lost"
@@ -102,6 +103,7 @@ type Member struct {
 	// starting is the reason for not serving data until the primary or the view has settled this node's role. blocked can point to it,
 	// and it is recognized by its address.
 	starting     string
+	rolledBack   string     // The reason of blockIfRolledBack, which is also recognized by its address.
 	roundBlock   *string    // The reason in blocked, if each round of Run decides it anew. Only Run's goroutine uses it.
 	legacyNoted  legacyNote // The known content of legacyFile. Only Run's goroutine uses it.
 	purged       purgedView // Only Run's goroutine uses it.
@@ -155,6 +157,7 @@ type Status struct {
 // NewMember returns a Member. Call Open and then Run to start it.
 func NewMember(c Config) *Member {
 	m := &Member{cfg: c, disk: generation.Dir{FS: c.FS, Root: c.Dir}, starting: "this node's role in its group is not known yet"}
+	m.rolledBack = refusal.ErrRolledBack.Error()
 	began := time.Now()
 	// The clock starts at 1, because 0 means "never".
 	m.votes.disk, m.votes.clock = m.disk, func() time.Duration { return time.Since(began) + 1 }
@@ -195,6 +198,18 @@ func (m *Member) BlockedReason() *string {
 		return &mark.reason
 	}
 	return why
+}
+
+// BlockedError is BlockedReason as an error. It is refusal.ErrRolledBack if the node is a primary whose disk may be an older copy.
+func (m *Member) BlockedError() error {
+	switch why := m.BlockedReason(); why {
+	case nil:
+		return nil
+	case &m.rolledBack:
+		return refusal.ErrRolledBack
+	default:
+		return errors.New(*why)
+	}
 }
 
 // PrimarySilent reports whether the given primary has sent nothing on its open stream for a while, as happens when it hangs or

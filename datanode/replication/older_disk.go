@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/internal/refusal"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
@@ -88,7 +87,7 @@ func (m *Member) blockIfRolledBack(r group.Record) (blocked bool) {
 	if s == nil || r.Primary.Node != m.cfg.NodeID || hasEpoch(s, r.Epoch) || m.mayLead(r) {
 		return false
 	}
-	why := new(refusal.ErrRolledBack.Error())
+	why := &m.rolledBack
 	if m.blocked.CompareAndSwap(&m.starting, why) || m.blocked.CompareAndSwap(nil, why) { // Any other reason must outlast this one.
 		m.roundBlock = why
 	}

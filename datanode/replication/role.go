@@ -8,7 +8,6 @@ import (
 
 	"github.com/atolldb/atoll/datanode/diskfile"
 	"github.com/atolldb/atoll/datanode/internal/generation"
-	"github.com/atolldb/atoll/datanode/internal/refusal"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -61,7 +60,7 @@ const reasonNoPrimary = "the group is about to choose a primary"
 // Those may be acknowledged writes.
 func (m *Member) serveWithoutPrimary(r group.Record) {
 	if m.blockIfRolledBack(r) {
-		m.setState(atollpb.NodeState_NODE_STATE_LOADING, refusal.ErrRolledBack.Error())
+		m.setState(atollpb.NodeState_NODE_STATE_LOADING, m.rolledBack)
 		return
 	}
 	s := m.current.Load()

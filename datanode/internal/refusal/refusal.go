@@ -1,5 +1,6 @@
 // Package refusal defines the error with which a namespace refuses a write that the node makes for an operator. The
-// executor returns it, and a restore decides by it whether to continue. It also has the reason for not serving that the executor passes on to clients.
+// executor returns it, and a restore decides by it whether to continue. The package also has ErrRolledBack, which replication returns
+// and the executor turns into a reply.
 package refusal
 
 import "errors"
