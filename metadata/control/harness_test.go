@@ -56,6 +56,7 @@ type fake struct {
 	stalled  bool
 	diskFull bool
 	unfit    string
+	trailing []string
 	unheard  int           // number of replies to requests for promises that will be lost
 	short    bool          // its log never reaches the primary's end
 	delay    time.Duration // before it answers a request for a promise
@@ -267,7 +268,7 @@ func (n *fake) Attend(_ *atollpb.AttendRequest, stream grpc.ServerStreamingServe
 		end := n.log.End()
 		heartbeat := &atollpb.AttendResponse{
 			Member: n.member.Proto(), Obeys: n.vote.Promised, Stopping: n.stopping, Stalled: n.stalled,
-			DiskFull: n.diskFull, DiskNearlyFull: n.diskFull, Unfit: n.unfit,
+			DiskFull: n.diskFull, DiskNearlyFull: n.diskFull, Unfit: n.unfit, Trailing: n.trailing,
 			Written: &atollpb.Position{HistoryId: end.History, Epoch: end.Epoch, Index: end.Index},
 		}
 		n.mu.Unlock()

@@ -25,6 +25,8 @@ type liveness struct {
 	slowAt  time.Time // When a heartbeat last reported a slow disk.
 	fullAt  time.Time // When the heartbeats last began to report a full disk.
 
+	probationEnd time.Time // See probationTime.
+
 	promiseRefusal string // The reason why the node refused the last request for a promise, or "".
 
 	conn *nodeConn // The connection of the stream, or nil while there is no stream.
@@ -163,6 +165,14 @@ func (fc *failoverController) heartbeatReceived(id string, l *nodeConn, heartbea
 	}
 	if heartbeat.DiskFull && !before.GetDiskFull() {
 		a.fullAt = time.Now()
+	}
+	if heartbeat.SlowFsync && fc.isOnProbation(id) {
+		fc.beginProbation(id)
+	}
+	for _, trailing := range heartbeat.Trailing {
+		if fc.isOnProbation(trailing) {
+			fc.beginProbation(trailing)
+		}
 	}
 	a.last, a.lastAt, a.conn = heartbeat, time.Now(), l
 	if changed {

@@ -2,6 +2,7 @@ package control
 
 import (
 	"slices"
+	"time"
 
 	"github.com/atolldb/atoll/rpc/group"
 )
@@ -10,14 +11,37 @@ import (
 // member of the in-sync set can be too slow for that, as the set never shrinks below min-insync. Each attempt would then pause the clients
 // for nothing, so the heartbeats must show that the successor is current.
 
+// probationTime is how long a node must stay current after it has missed a switchover's deadline. A slow replica catches up whenever the
+// writes pause, so one good heartbeat says little.
+const probationTime = 5 * time.Second
+
+// beginProbation begins a node's probation, or restarts it. The caller must hold mu.
+func (fc *failoverController) beginProbation(id string) {
+	if a := fc.nodes[id]; a != nil {
+		a.probationEnd = time.Now().Add(fc.scale.Scale(probationTime))
+	}
+}
+
+// isOnProbation reports whether a node has missed a switchover's deadline, and has not been current for probationTime since. The caller
+// must hold mu.
+func (fc *failoverController) isOnProbation(id string) bool {
+	a := fc.nodes[id]
+	return a != nil && time.Now().Before(a.probationEnd)
+}
+
 // whyNotCurrent returns why a member could not take over within a switchover's pause, as a sentence without a subject, or "". The caller
 // must hold mu.
 func (fc *failoverController) whyNotCurrent(r group.Record, m group.Member) string {
+	primary := fc.liveHeartbeat(r.Primary)
 	switch {
 	case fc.liveHeartbeat(m).GetSlowFsync():
 		return "has a disk that is too slow for a switchover"
-	case slices.Contains(fc.liveHeartbeat(r.Primary).GetTrailing(), m.Node):
+	case primary.GetUnfit() != "" && !primary.GetDiskFull(): // A primary that can't read its log leaves every replica behind.
+		return ""
+	case slices.Contains(primary.GetTrailing(), m.Node):
 		return "is too far behind the primary for a switchover"
+	case fc.isOnProbation(m.Node):
+		return "has failed to catch up in a switchover, and has not yet stayed current for long enough"
 	}
 	return ""
 }

@@ -104,6 +104,9 @@ func (fc *failoverController) switchOver(ctx context.Context, r group.Record, p 
 	why := fmt.Sprintf("node %s didn't catch up with the primary's log within %v", p.Target, timeout)
 	if err != nil {
 		why += ": " + err.Error()
+		fc.mu.Lock()
+		fc.beginProbation(p.Target)
+		fc.mu.Unlock()
 	}
 	fc.recordSwitchoverFailure(r, p, why)
 	return fc.proposePrimary(ctx, r.Epoch, "")
