@@ -4,6 +4,8 @@
 // the successor, because the nodes that report it are not trusted to grant access. So an operator must create another.
 //
 // A lockout is stored as a line of the lost changes. Package lostchange writes it, and package diagnosis reads it to give the command.
+// Format version 5 stores these lines and nothing else, so a line also serves a cluster whose upgrade is held, and is dismissed like any
+// other. Its wording is therefore a stored format: Parse must keep reading what Describe has once written.
 package lockout
 
 import (
@@ -36,8 +38,9 @@ func Describe(lost *atollpb.Token, namespace string) string {
 		lost.Id, namespace, lost.NamespaceId, expiry, createCommand(namespace, flagsOf(lost)))
 }
 
-// line doesn't match a line that was cut for its length. That ends with a parenthesis, and lacks some of the rules.
-var line = regexp.MustCompile(`^in region \S+, token \S+ of namespace \S+ \(id (\d+)\)(?:, valid until (\S+),)? is lost, .* locked out until: atoll token create \S+ (--role .*[^)])$`)
+// line matches the result of Describe after the region that package lostchange puts before every change.
+// It doesn't match a line that was cut for its length. That ends with a parenthesis, and lacks some of the rules.
+var line = regexp.MustCompile(`^in region \S+, token \S+ of namespace \S+ \(id (\d+)\)(?:, valid until (\S+),)? is lost, .*? locked out until: atoll token create \S+ (--role .*[^)])$`)
 
 // Parse returns the lockout that a lost change describes, if it describes one.
 func Parse(change string) (l Lockout, ok bool) {
