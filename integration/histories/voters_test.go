@@ -221,7 +221,7 @@ func TestOlderDiskCommitsADiscardedEntry(t *testing.T) {
 		b.start("meta-1")
 		b.Metas[0].WaitLog("atoll runs")
 		b.requireExit("meta recover", 1, "it is unknown which", "the running service has revision")
-		b.requireExit("meta recover --dry-run --from-node service", 0, "namespace lost0 ")
+		b.requireExit("meta recover --dry-run --from-node service", 0, "namespace lost0 ", "exit with 5")
 		b.requireExit("meta recover --from-node meta-1", 5, "namespace other0 ", "of namespace common0 is dropped")
 		f := &fork{testbed: b, lost: lost}
 		f.checkRecovered([]string{"revoked", "other0"})

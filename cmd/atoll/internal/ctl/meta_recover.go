@@ -36,9 +36,13 @@ func metaRecover(p *cli.Program) *cobra.Command {
 		if err := a.print(out, cli.Row([]string{"FROM", "ITS REVISION", "NEW REVISION"}, out.From, out.FromRevision, out.Revision)); err != nil {
 			return err
 		}
-		if in.DryRun {
+		isIncomplete := len(out.Losses)+len(out.Absent) > 0
+		switch {
+		case in.DryRun && isIncomplete: // The dry run itself has left nothing out, and scripts rely on its exit code 0.
+			fmt.Fprintln(p.Stderr, "atoll: this was a dry run, and nothing was changed; the recovery would be incomplete, and exit with 5: see the lines above")
+		case in.DryRun:
 			fmt.Fprintln(p.Stderr, "atoll: this was a dry run, and nothing was changed")
-		} else if len(out.Losses)+len(out.Absent) > 0 {
+		case isIncomplete:
 			return fmt.Errorf("the metadata is recovered, but %w: see the lines above", cli.ErrIncomplete)
 		}
 		return nil
