@@ -39,7 +39,7 @@ var (
 	commandText = regexp.MustCompile(`\batoll ([^,;()]*)`)
 	// proseWords end a command that has no punctuation after it.
 	proseWords = strings.Fields("and or then again afterwards shows lists checks in on there to with which first")
-	// readingWords are in the commands that only show something.
+	// readingWords mark the read-only commands.
 	readingWords = strings.Fields("status list show health")
 	placeholder  = regexp.MustCompile(`^[A-Z]+$`)
 )
@@ -52,7 +52,8 @@ func commandsIn(text string, s situation) (commands [][]string) {
 		}
 		for _, match := range commandText.FindAllStringSubmatch(strings.ReplaceAll(clause, " atoll ", ", atoll "), -1) {
 			words := strings.Fields(strings.TrimRight(match[1], ".: "))
-			if end := slices.IndexFunc(words, func(word string) bool { return slices.Contains(proseWords, word) }); end >= 0 {
+			end := slices.IndexFunc(words, func(word string) bool { return slices.Contains(proseWords, word) })
+			if end >= 0 {
 				words = words[:end]
 			}
 			onlyReads := slices.ContainsFunc(words, func(word string) bool { return slices.Contains(readingWords, word) })

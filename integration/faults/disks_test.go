@@ -2,11 +2,14 @@ package faults
 
 import (
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/workload"
+	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // asyncSyncBound is the time within which an async write is fsynced. It allows for the duration of the fsync.
@@ -15,12 +18,12 @@ const asyncSyncBound = time.Second + 50*time.Millisecond
 // diskRecord records when the tenants' writes reach a node's log. It sees the bytes that the simulated disk is given, and so doesn't
 // depend on anything that the node says.
 type diskRecord struct {
-	mu       sync.Mutex
-	writes   map[string]*logged // By id.
-	fullSync time.Time          // When the node last received a snapshot, which has writes in a form that the record doesn't see.
+	mu        sync.Mutex
+	writes    map[string]*logged // By id.
+	fullSyncs []time.Time        // When the node has received a snapshot, which has writes in a form that the record doesn't see.
 }
 
-// logged is the fate of one write on one disk. Later entries may repeat its id, so the times are the earliest.
+// logged says when one write has reached one disk. Later entries may repeat its id, so the times are the earliest.
 type logged struct {
 	written, synced time.Time
 	present         bool // No fault has taken it from the disk since.
@@ -78,13 +81,13 @@ func (d *diskRecord) erase() {
 func (d *diskRecord) noteFullSync() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.fullSync = time.Now()
+	d.fullSyncs = append(d.fullSyncs, time.Now())
 }
 
-func (d *diskRecord) hadFullSyncSince(t time.Time) bool {
+func (d *diskRecord) hadFullSyncBetween(from, to time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.fullSync.After(t)
+	return slices.ContainsFunc(d.fullSyncs, func(t time.Time) bool { return t.After(from) && !t.After(to) })
 }
 
 func (d *diskRecord) find(id string) (w logged) {
@@ -96,7 +99,7 @@ func (d *diskRecord) find(id string) (w logged) {
 	return w
 }
 
-// collect adds the writes that are on the disk to a set, if accept accepts the time at which they were written.
+// collect adds the writes that are on the disk to a set. The filter accept gets the time at which each was written.
 func (d *diskRecord) collect(ids map[string]bool, accept func(written time.Time) bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -107,7 +110,7 @@ func (d *diskRecord) collect(ids map[string]bool, accept func(written time.Time)
 	}
 }
 
-// origin returns the fate of a write on the node that has executed it.
+// origin returns the record of a write on the node that has executed it.
 func (b *testbed) origin(id string) (first logged) {
 	for _, n := range b.nodes {
 		w := n.disk.find(id)
@@ -129,7 +132,7 @@ func (r *episodeRun) copiesAt(p workload.Promise, at time.Time) (c copies) {
 			continue
 		}
 		w := n.disk.find(p.ID)
-		unseen := n.disk.hadFullSyncSince(p.Begun)
+		unseen := n.disk.hadFullSyncBetween(p.Begun, at)
 		if reached(w.written) || unseen {
 			c.written++
 		}
@@ -140,12 +143,8 @@ func (r *episodeRun) copiesAt(p workload.Promise, at time.Time) (c copies) {
 	return c
 }
 
-// promised returns the number of copies that a reply stands for. Until something happens, the in-sync set has the whole group.
-func (r *episodeRun) promised(p workload.Promise, durability workload.Durability) (c copies) {
-	inSync := r.bed.groupSize
-	if !p.Made.Before(r.disturbed) {
-		inSync = r.leastInSync()
-	}
+// promised returns the number of copies that a reply stands for.
+func (r *episodeRun) promised(p workload.Promise, durability workload.Durability, inSync int) (c copies) {
 	c.written = 1
 	if durability >= workload.Replicated {
 		c.written = inSync
@@ -156,18 +155,41 @@ func (r *episodeRun) promised(p workload.Promise, durability workload.Durability
 	if p.Waited {
 		c.written = r.bed.groupSize
 	}
-	if p.Read && r.bed.lastReplacement().After(p.Begun) { // A new primary counts its dead predecessor as having fsynced the log.
+	if p.Read && r.bed.hadReplacementBetween(p.Begun, p.Made) { // A new primary counts its dead predecessor as having fsynced the log.
 		c.synced = min(c.synced, 1)
+	}
+	if p.Read && inSync < r.bed.groupSize && r.mayLeavePrimaryAlone() {
+		c = copies{written: 1, synced: min(c.synced, 1)}
 	}
 	return c
 }
 
+// mayLeavePrimaryAlone reports whether a replica may be wiped while the other is away. An in-sync set of one commits its whole log.
+func (e episode) mayLeavePrimaryAlone() bool {
+	if !e.has("*,*,files,wiped") {
+		return false
+	}
+	return e.losesRegionFiles() || len(e.harmful()) > 1
+}
+
+// keptInSyncSets reports whether every in-sync set has had its whole group throughout the episode. The cluster must have recovered.
+func (r *episodeRun) keptInSyncSets() bool {
+	cluster.Must(r.bed.t, r.bed.refreshRoles())
+	return slices.EqualFunc(r.groupsBefore, r.bed.knownGroups(), func(before, after adminapi.Group) bool {
+		return len(before.InSync) == r.bed.groupSize && before.ModifiedRevision == after.ModifiedRevision
+	})
+}
+
 // checkPromises compares each reply of the episode with what the disks held when it arrived. A loss would show a broken promise only if
 // the right faults followed within milliseconds.
-func (r *episodeRun) checkPromises() {
+func (r *episodeRun) checkPromises(keptInSyncSets bool) {
 	for _, tenant := range r.bed.load.Tenants {
 		for _, p := range tenant.Promises(r.monitor.began) {
-			want := r.promised(p, tenant.Durability)
+			inSync := r.leastInSync()
+			if keptInSyncSets || p.Made.Before(r.disturbed) {
+				inSync = r.bed.groupSize
+			}
+			want := r.promised(p, tenant.Durability, inSync)
 			if got := r.copiesAt(p, p.Made); got.written < want.written || got.synced < want.synced {
 				r.bed.findings.addf(durability, "%v promises %+v copies of %s, and the disks had %+v", p.Request, want, p.ID, got)
 			}

@@ -42,6 +42,7 @@ type episodeRun struct {
 	episode
 	bed             *testbed
 	monitor         *monitor
+	groupsBefore    []adminapi.Group
 	shardsBefore    []adminapi.Shard
 	actors          sync.WaitGroup // The change, the faults and their bursts.
 	stopAdminLoad   func() error
@@ -65,12 +66,17 @@ func (b *testbed) play(e episode) []finding {
 	stopSupervisors := r.startSupervisors()
 	defer stopSupervisors()
 	recovered := r.perform()
-	b.periods = append(b.periods, r.period())
-	r.checkPromises()
-	if aborted := b.abortedSwitchovers(); aborted > abortedMax && !r.has("*,*,*,flaps") {
+	exposures := r.permittedLosses()
+	b.exposures = append(b.exposures, exposures...)
+	b.periods = append(b.periods, r.period(exposures))
+	if r.promoted {
+		b.promotions++
+	}
+	r.checkPromises(recovered && r.keptInSyncSets())
+	aborted := b.abortedSwitchovers()
+	if aborted > abortedMax && !r.has("*,*,*,flaps") {
 		b.findings.addf(pauses, "%d switchovers were begun and aborted", aborted)
 	}
-	b.exposures = append(b.exposures, r.permittedLosses()...)
 	for _, tenant := range b.load.Tenants {
 		b.findings.addViolations(tenant.Check(directEndpoints(b.nodes), b.exposures, agreementWait))
 	}
@@ -116,6 +122,8 @@ func (r *episodeRun) prepare() {
 			n.CopyFiles(n.olderFiles)
 		}
 	}
+	cluster.Must(b.t, b.refreshRoles())
+	r.groupsBefore = b.knownGroups()
 	var err error
 	r.shardsBefore, err = r.shards()
 	cluster.Must(b.t, err)
@@ -184,7 +192,7 @@ func (r *episodeRun) startAdminLoad() {
 	}
 }
 
-// pauseAdminLoad ends those changes until the cluster has recovered, because a recovery forgets their idempotency keys.
+// pauseAdminLoad stops the changes of namespaces and tokens until the cluster has recovered, because a recovery forgets their idempotency keys.
 func (r *episodeRun) pauseAdminLoad() error {
 	r.adminLoadPaused = true
 	r.monitor.idleAdminLoad.Store(true)

@@ -100,11 +100,22 @@ func TestCells(t *testing.T) {
 
 // TestChanges requires that each change reaches all its steps, and loses nothing, if there is no fault. In schedules a change may fail.
 func TestChanges(t *testing.T) {
-	s := schedule{seed: *firstSeed, layout: separateNodes, groups: 2}
-	for i, c := range []change{move, split, switchover, leaderChange} {
-		s.episodes = append(s.episodes, episode{seed: uint64(i), change: c})
+	tally := newTally(t)
+	run := func(t *testing.T, s schedule, changes ...change) {
+		s.seed = *firstSeed
+		for i, c := range changes {
+			s.episodes = append(s.episodes, episode{seed: uint64(i), change: c})
+		}
+		simulate(t, s, tally, "-run "+t.Name())
 	}
-	simulate(t, s, newTally(t), "-run TestChanges")
+	t.Run("groups", func(t *testing.T) {
+		run(t, schedule{layout: separateNodes, groups: 2}, move, split, switchover, leaderChange)
+	})
+	t.Run("tools", func(t *testing.T) {
+		sizetest.MediumOrLong(t)
+		s := schedule{layout: singleServer, groups: 1, twoRegions: true, backups: true, held: true}
+		run(t, s, upgradeFinish, save, backup, restoreCopy, export, regionSwitch)
+	})
 }
 
 // TestSchedules runs one random schedule for each seed.

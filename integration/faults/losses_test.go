@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"sync"
@@ -36,6 +37,12 @@ type forcedLoss struct {
 	report    string // What the command has said is lost besides, such as the writes since a move.
 }
 
+// affects reports whether the command has said that a namespace loses more, because a move or a split had not reached the survivors.
+func (l forcedLoss) affects(namespace string) bool {
+	subject := "namespace " + namespace
+	return strings.Contains(l.report, subject+" returns to ") || strings.Contains(l.report, subject+" is not served")
+}
+
 // permitLoss records that guarantee P4 lets the episode's writes below a durability be lost, up to a time.
 func (r *episodeRun) permitLoss(survives workload.Durability, until time.Time) {
 	r.expose(workload.Exposure{From: r.monitor.began, To: until, Survives: survives})
@@ -58,10 +65,10 @@ func (e episode) losesRegionFiles() bool {
 }
 
 // noteRepair records what a fault may have cost. It is called just before the repair.
-func (r *episodeRun) noteRepair(f fault, victim *node, wasPrimary bool) {
+func (r *episodeRun) noteRepair(f fault, wasPrimary bool) {
 	now := time.Now()
 	if r.isBlackout(f) {
-		r.permitLoss(workload.Durable, now)
+		r.expose(workload.Exposure{From: r.monitor.began, To: now, Survives: workload.Durable, Standbys: r.otherRegion(f)})
 	} else if wasPrimary {
 		r.permitLoss(f.harm.survives, now)
 	}
@@ -73,10 +80,30 @@ func (r *episodeRun) noteRepair(f fault, victim *node, wasPrimary bool) {
 	}
 }
 
-// survivors returns the data nodes that have worked since a time, and whose logs have all that they have received in the episode.
+// forkedAt returns the earliest time at which a second branch of the metadata can have begun.
+func (r *episodeRun) forkedAt() time.Time {
+	r.losses.mu.Lock()
+	defer r.losses.mu.Unlock()
+	return cmp.Or(r.rolledBack, r.monitor.began)
+}
+
+// otherRegion returns the ids of the nodes in the region that a blackout spares.
+func (r *episodeRun) otherRegion(f fault) (ids []string) {
+	spared := standbyRegion
+	if f.role == standbyRegion {
+		spared = activeRegion
+	}
+	for _, n := range r.bed.nodesOf(spared, 0, nil, nil) {
+		ids = append(ids, n.id)
+	}
+	return ids
+}
+
+// survivors returns the data nodes that have worked since a time, and whose logs then had all that they had received in the episode. A later
+// full sync doesn't disqualify a node, because that is how a wrong recovery would replace the newest data.
 func (r *episodeRun) survivors(since time.Time) []*node {
 	return slices.DeleteFunc(slices.Clone(r.bed.nodes), func(n *node) bool {
-		return n.group == 0 || !n.hasWorkedSince(since) || n.lostFiles.Load() || n.disk.hadFullSyncSince(r.monitor.began)
+		return n.group == 0 || !n.hasWorkedSince(since) || n.lostFiles.Load() || n.disk.hadFullSyncBetween(r.monitor.began, since)
 	})
 }
 
@@ -125,6 +152,12 @@ func (r *episodeRun) permittedLosses() []workload.Exposure {
 		}
 		r.expose(workload.Exposure{From: r.monitor.began, To: until, Survives: loss.survives, Forked: true, Kept: r.keptBy(loss)})
 	}
+	now := time.Now()
+	for i, e := range r.exposures {
+		if e.To.After(now) { // The next episode must not inherit the permission.
+			r.exposures[i].To = now
+		}
+	}
 	return r.exposures
 }
 
@@ -137,7 +170,7 @@ func (r *episodeRun) keptBy(loss forcedLoss) map[string]bool {
 		})
 	}
 	for _, tenant := range r.bed.load.Tenants {
-		if !strings.Contains(loss.report, "namespace "+tenant.Name) {
+		if !loss.affects(tenant.Name) {
 			continue
 		}
 		for id := range ids {

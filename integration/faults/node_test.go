@@ -29,13 +29,13 @@ type node struct {
 	olderFiles string // A copy of its directory from the start of the episode, if a fault needs one.
 	disk       diskRecord
 
-	harmed    atomic.Bool  // It has been a victim in this episode.
-	older     atomic.Bool  // Its files were rolled back in this episode.
-	lostFiles atomic.Bool  // They were rolled back or wiped in this episode.
-	disabled  atomic.Int32 // The number of faults that excuse it from answering.
-	faults    atomic.Int32 // The number of faults on it or its links that can keep it from working with the others.
-	repaired  atomic.Int64 // When one of those has last begun or ended, in Unix nanoseconds.
-	isolated  atomic.Bool  // It is part of a drill, and not of the cluster.
+	harmed         atomic.Bool  // It has been a victim in this episode.
+	older          atomic.Bool  // Its files were rolled back in this episode.
+	lostFiles      atomic.Bool  // They were rolled back or wiped in this episode.
+	disabled       atomic.Int32 // The number of faults that excuse it from answering.
+	faults         atomic.Int32 // The number of faults on it or its links that can keep it from working with the others.
+	lastFaultEvent atomic.Int64 // When such a fault has last begun or ended, in Unix nanoseconds.
+	isolated       atomic.Bool  // It is part of a drill, and not of the cluster.
 
 	mu    sync.Mutex // Serializes starts, stops and changes of the files.
 	holds int        // The number of faults that keep it from starting.
@@ -43,7 +43,7 @@ type node struct {
 
 // hasWorkedSince reports whether no fault has hit the node or its links since a time.
 func (n *node) hasWorkedSince(t time.Time) bool {
-	return n.faults.Load() == 0 && n.repaired.Load() <= t.UnixNano()
+	return n.faults.Load() == 0 && n.lastFaultEvent.Load() <= t.UnixNano()
 }
 
 // cli runs an operator's command against a metadata node.

@@ -100,7 +100,8 @@ type observer struct {
 	mu           sync.Mutex
 	leader       *node
 	primaries    map[uint32]*node // By group.
-	replacedLast time.Time        // When any group last got another primary.
+	groups       []adminapi.Group // As the last resetRoles has found them.
+	replacements []time.Time      // When any group got another primary.
 	breakpoints  []breakpoint
 	aborted      int // The number of switchovers that were aborted in this episode.
 }
@@ -133,7 +134,7 @@ func (o *observer) trackRoles(n *node, line string) {
 	}
 	if promoted.loggedIn(line) && o.primaries[n.group] != n {
 		o.primaries[n.group] = n
-		o.replacedLast = time.Now()
+		o.replacements = append(o.replacements, time.Now())
 	}
 }
 
@@ -159,6 +160,7 @@ func (o *observer) resetRoles(leader string, groups []adminapi.Group) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.leader = o.node(leader)
+	o.groups = groups
 	for _, g := range groups {
 		o.primaries[g.ID] = o.node(g.Primary)
 	}
@@ -192,7 +194,22 @@ func (o *observer) hitBreakpoints(line string) (hit bool) {
 func (o *observer) lastReplacement() time.Time {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.replacedLast
+	if len(o.replacements) == 0 {
+		return time.Time{}
+	}
+	return o.replacements[len(o.replacements)-1]
+}
+
+func (o *observer) hadReplacementBetween(from, to time.Time) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return slices.ContainsFunc(o.replacements, func(at time.Time) bool { return at.After(from) && !at.After(to) })
+}
+
+func (o *observer) knownGroups() []adminapi.Group {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.groups
 }
 
 func (o *observer) primaryAndLeader(group uint32) (primary, leader *node) {

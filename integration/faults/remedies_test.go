@@ -15,10 +15,10 @@ import (
 // otherBranch finds the node whose branch the service lacks, in the refusal of `meta recover` that leaves the choice to the operator.
 var otherBranch = regexp.MustCompile(`it is unknown which .* node (\S+) has revision`)
 
-// remedy is a command that may cost something. Any other command must lose nothing.
+// remedy is a command that may lose writes or metadata. Any other command must lose nothing.
 type remedy struct {
 	words []string // The command has all of them.
-	// account tells the checks what the command may have cost. It gets the node that was asked, and the output as JSON.
+	// account tells the checks what the command may have lost. It gets the node that was asked, and the output as JSON.
 	account func(r *episodeRun, asked *node, began time.Time, output []byte) error
 }
 
@@ -101,10 +101,9 @@ func (r *episodeRun) accountForMetadataRecovery(_ *node, began time.Time, output
 	err := json.Unmarshal(output, &result)
 	r.bed.recoveries++
 	r.metadataLosses = append(r.metadataLosses, result.Losses...)
-	forked := workload.Exposure{From: r.rolledBack, To: time.Now(), Forked: true}
-	r.expose(forked)
+	r.expose(workload.Exposure{From: r.forkedAt(), To: time.Now(), Forked: true})
 	if namesLostWrites(result.Losses) {
-		r.expose(workload.Exposure{From: r.rolledBack, To: time.Now(), Survives: anyDurability})
+		r.expose(workload.Exposure{From: r.forkedAt(), To: time.Now(), Survives: anyDurability})
 	} else if namesLostWrites(result.Notes) { // The note is about writes during the recovery.
 		r.expose(workload.Exposure{From: began, To: time.Now(), Survives: anyDurability})
 	}

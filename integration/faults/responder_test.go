@@ -101,19 +101,25 @@ func (r *episodeRun) recover() error {
 	}
 	r.monitor.awaitsOperator.Store(false)
 	r.accountForInterruption()
-	if r.promoted || r.losesRegionFiles() {
+	hadDisaster := r.promoted || r.losesRegionFiles()
+	if hadDisaster {
 		if err := r.reviewDisaster(); err != nil {
 			return err
 		}
 	}
 	if r.adminLoadPaused {
 		b.operator.Recovered(cmp.Or(r.rolledBack, time.Now()), r.metadataLosses)
+	}
+	if hadDisaster {
+		if err := b.operator.CheckRotatingTenant(agreementWait); err != nil {
+			b.findings.addf(access, "%v", err)
+		}
+	}
+	if r.adminLoadPaused {
 		r.startAdminLoad()
 	}
 	if r.promoted && r.switchBack {
-		if err := r.switchRegionBack(); err != nil {
-			return err
-		}
+		return r.switchRegionBack()
 	}
 	return nil
 }
@@ -129,7 +135,8 @@ func (r *episodeRun) awaitHealthWithOperator() error {
 	err := b.admin.Retry(patience, b.checkHealth)
 	deadline := time.Now().Add(recoveryBound - patience)
 	for commands := 0; err != nil && time.Now().Before(deadline); {
-		if _, acted := r.followStatus(s, wanted); acted && commands < commandsMax {
+		_, acted := r.followStatus(s, wanted)
+		if acted && commands < commandsMax {
 			commands++
 			deadline = time.Now().Add(recoveryBound)
 		}
@@ -142,7 +149,10 @@ func (r *episodeRun) awaitHealthWithOperator() error {
 // reviewDisaster tells the checks what the loss of a region may have cost, and does what status says about the lost changes.
 func (r *episodeRun) reviewDisaster() error {
 	b := r.bed
-	if err := cmp.Or(r.pauseAdminLoad(), b.refreshRoles()); err != nil {
+	if err := r.pauseAdminLoad(); err != nil {
+		return err
+	}
+	if err := b.refreshRoles(); err != nil {
 		return err
 	}
 	if len(r.forced) == 0 { // The cluster has gone on by itself, or has needed only `meta recover`.

@@ -128,7 +128,7 @@ func (e episode) changesRegion() bool {
 
 // isHarmless reports whether no client of the active region may notice a fault.
 func (e episode) isHarmless(f fault) bool {
-	return logFaults.matches(f.cell) || standbys.matches(f.cell) && !e.changesRegion()
+	return logFaults.matches(f.cell) || f.matchesAny(standbys, "*,active-region,other-region") && !e.changesRegion()
 }
 
 // harmful returns the faults that aren't harmless.

@@ -2,6 +2,7 @@ package faults
 
 import (
 	"context"
+	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -45,6 +46,17 @@ func (r *episodeRun) strike(f fault) {
 		})
 	}
 	r.burst()
+	inflicted.Wait()
+	r.probeUncommitted(group, random)
+}
+
+// probeUncommitted reads a write that a fault may keep from committing. Random requests rarely do, since their clients wait for writes too.
+func (r *episodeRun) probeUncommitted(group uint32, random *rand.Rand) {
+	b := r.bed
+	tenant := b.load.Tenants[pick(random, []workload.Durability{workload.Replicated, workload.Durable})]
+	primary, _ := b.primaryAndLeader(group)
+	writer := workload.Endpoint{Node: primary.id, Addr: primary.RESPAddr}
+	b.load.ReadDuringWrite(tenant, writer, directEndpoints(b.nodes), stepPause)
 }
 
 // awaitEnd waits for as long as a fault lasts.
@@ -80,7 +92,7 @@ func (r *episodeRun) inject(f fault, in *injection, wait func()) {
 
 	wait()
 	cluster.Logf("repairing %s: %v", victim.id, f.cell)
-	r.noteRepair(f, victim, victim == primary)
+	r.noteRepair(f, victim == primary)
 	repair()
 	r.actors.Go(stopPressure)
 	r.burst()
@@ -108,7 +120,7 @@ func (r *episodeRun) trackFault(f fault, victim *node) (end func()) {
 			n.disabled.Add(change)
 		}
 		if !logFaults.matches(f.cell) {
-			victim.repaired.Store(time.Now().UnixNano())
+			victim.lastFaultEvent.Store(time.Now().UnixNano())
 			victim.faults.Add(change)
 		}
 	}

@@ -49,6 +49,7 @@ type testbed struct {
 	broken    brokenParts
 	periods   []period // When the clients of each episode ran.
 
+	promotions int // The number of episodes that have promoted a region.
 	copies     int // The number of namespaces that restores and imports have made.
 	recoveries int // The number of times that an episode has run `meta recover`.
 }
@@ -211,6 +212,20 @@ func (b *testbed) placeLeader(onPrimary bool) error {
 	})
 }
 
+// endExtendedGrace purges the deleted namespaces that a promotion or a recovery keeps for another day. Their keys are stored, and not served.
+func endExtendedGrace(ctx context.Context, client *adminapi.Client) error {
+	deleted, err := client.DeletedNamespaces(ctx)
+	for _, n := range deleted {
+		if n.PurgeAt == nil || time.Until(*n.PurgeAt) < time.Hour {
+			continue
+		}
+		if _, err := client.PurgeNamespace(ctx, n.ID); err != nil {
+			return err
+		}
+	}
+	return err
+}
+
 // checkLeftovers compares the keys that each node stores with those that it serves.
 func (b *testbed) checkLeftovers(ctx context.Context, client *adminapi.Client) error {
 	list, err := client.Nodes(ctx)
@@ -229,6 +244,7 @@ func (b *testbed) checkLeftovers(ctx context.Context, client *adminapi.Client) e
 // checkStores checks the backups, that moves have left nothing behind, and that each store's counters agree with its rows. It kills the nodes.
 func (b *testbed) checkStores() {
 	if b.groups > 1 {
+		cluster.Must(b.t, b.admin.Retry(recoveryBound, endExtendedGrace))
 		if err := b.admin.Retry(recoveryBound, b.checkLeftovers); err != nil {
 			b.findings.addf(agreement, "%v", err)
 		}

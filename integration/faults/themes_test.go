@@ -184,6 +184,8 @@ var (
 var (
 	blackout      = oneOf("*,group|all,power,cut,brief")
 	absentPrimary = oneOf("*,primary,process,fails,prolonged")
+	slowReplica   = oneOf("*,replica,to-*primary|disk-write|fsync,slow,lasting").forAtLeast(lastingMax)
+	fullPrimary   = oneOf("*,*primary,disk,in-reserve,lasting").forAtLeast(lastingMax)
 	pairSequences = []sequence{
 		{blackout, absentPrimary},
 		{lag, blackout, absentPrimary},
@@ -191,8 +193,10 @@ var (
 		{oneOf("*,replicas,process|power,fails|cut,brief"), absentPrimary},
 		{laggingReplica, oneOf("*,replica,process|power,fails|cut,brief"), absentPrimary},
 		{oneOf("*,replicas|primary,process,fails,prolonged"), anyFault},
-		{oneOf("*,leader|all,log,*,lasting"), crash},
-		{oneOf("*,replica,to-*primary|disk-write,slow,lasting").forAtLeast(lastingMax), oneOf("*,*primary,disk,full,lasting").forAtLeast(writeBound)},
+		{oneOf("*,leader|all,log,hangs,lasting"), oneOf("*,*primary,process|power,fails|cut")},
+		{slowReplica, oneOf("*,*primary,disk,full|in-reserve,lasting").forAtLeast(lastingMax)},
+		{oneOf("nodes,replica,process,fails,lasting").forAtLeast(lastingMax), slowReplica, fullPrimary},
+		{oneOf("*,replica,to-*primary,fails,lasting").forAtLeast(lastingMin), blackout.after(2 * time.Second), absentPrimary},
 		{oneOf("*,*primary,fsync|disk-write,crawls"), oneOf("*,*,log")},
 	}
 )

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -17,16 +18,25 @@ import (
 // archiveEvery is the setting backup-log-every. The default would archive nothing during an episode.
 const archiveEvery = 5 * time.Second
 
+// firstSaveWithin is how soon after a full sync a node has made a save.
+const firstSaveWithin = 2 * time.Second
+
 // period is the time of an episode's faults and recovery. Each node has made its first save by then.
 type period struct {
 	from, to time.Time
 	// lostSaves counts the events after which some nodes can restore only what came later: the loss of files, a full disk, and a forced
 	// promotion, which the other nodes follow with a full sync.
 	lostSaves int
+
+	moved     *workload.Tenant // The tenant that the episode has tried to move or split, or nil.
+	exposures []workload.Exposure
 }
 
-func (r *episodeRun) period() period {
-	p := period{from: r.disturbed, to: time.Now(), lostSaves: len(r.forced)}
+func (r *episodeRun) period(exposures []workload.Exposure) period {
+	p := period{from: r.disturbed, to: time.Now(), lostSaves: len(r.forced), exposures: exposures}
+	if r.change.name == move.name || r.change.name == split.name {
+		p.moved = r.bed.load.Tenants[r.tenant]
+	}
 	for _, f := range r.faults {
 		if f.matchesAny("*,*,files,older*|wiped", "*,*,disk") {
 			p.lostSaves++
@@ -38,8 +48,16 @@ func (r *episodeRun) period() period {
 	if r.change.name == drill.name {
 		p.lostSaves++
 	}
-	hadFullSync := func(n *node) bool { return n.disk.hadFullSyncSince(p.from) }
-	if r.bed.held && (p.lostSaves > 0 || slices.ContainsFunc(r.bed.nodes, hadFullSync)) { // Only the primary's saves count at that format version.
+	fullSyncs := 0
+	for _, n := range r.bed.nodes {
+		if n.disk.hadFullSyncBetween(p.from, p.to) {
+			fullSyncs++
+		}
+	}
+	if r.has("*,*primary,disk") && fullSyncs >= 2 { // The primary has dropped the log that both replicas needed.
+		p.lostSaves++
+	}
+	if r.bed.held && (p.lostSaves > 0 || fullSyncs > 0) { // Only the primary's saves count at that format version.
 		p.lostSaves += 2
 	}
 	return p
@@ -61,9 +79,19 @@ func (b *testbed) newCopy(tenant *workload.Tenant, what string) madeCopy {
 
 func formatMoment(at time.Time) string { return at.UTC().Format(time.RFC3339Nano) }
 
+// presentMoment returns a time that any node with a new save can restore. A replica offers only times before its last entry.
+func (b *testbed) presentMoment(tenant *workload.Tenant) time.Time {
+	time.Sleep(firstSaveWithin)
+	at := time.Now().Truncate(time.Millisecond)
+	time.Sleep(stepPause)
+	cluster.Must(b.t, workload.Within(recoveryBound, func() error { return tenant.Churn(b.currentEndpoint(), requestBound) }))
+	time.Sleep(briefTime)
+	return at
+}
+
 // drawMoment returns a time at which clients ran, in the last episode more often than in the others. It goes back past one loss of saves,
 // because two may have taken every copy.
-func (b *testbed) drawMoment() time.Time {
+func (b *testbed) drawMoment(tenant *workload.Tenant) time.Time {
 	var candidates []period
 	lost := 0
 	for _, p := range slices.Backward(b.periods) {
@@ -73,7 +101,7 @@ func (b *testbed) drawMoment() time.Time {
 		}
 	}
 	if len(candidates) == 0 {
-		return time.Now().Add(-stepPause).Truncate(time.Millisecond)
+		return b.presentMoment(tenant)
 	}
 	p := pick(b.random, append(candidates, candidates[0]))
 	return p.from.Add(time.Duration(b.random.Int64N(int64(p.to.Sub(p.from))))).Truncate(time.Millisecond)
@@ -83,8 +111,21 @@ func (b *testbed) restoreCopy(tenant *workload.Tenant, at time.Time) (madeCopy, 
 	c := b.newCopy(tenant, "the restore to "+formatMoment(at))
 	c.From = at
 	c.To = at
-	return c, b.runCommand("ns", "restore", tenant.Name, "--at", formatMoment(at), "--into", c.namespace, "--secret", c.Token)
+	for _, p := range b.periods {
+		if p.moved == tenant && tenant.Durability < workload.Replicated && !at.Before(p.from) && at.Before(p.to) {
+			c.FormerGroupExposures = p.exposures
+		}
+	}
+	command := []string{"ns", "restore", tenant.Name, "--at", formatMoment(at), "--into", c.namespace, "--secret", c.Token}
+	err := b.runCommand(command...)
+	if advice := sourceAdvice.FindStringSubmatch(fmt.Sprint(err)); advice != nil && b.recoveries+b.promotions > 0 {
+		err = b.runCommand(append(command, "--source-id", advice[1])...)
+	}
+	return c, err
 }
+
+// sourceAdvice is the refusal of a restore after a recovery or a promotion, which loses the history of names.
+var sourceAdvice = regexp.MustCompile(`give its id with --source-id; namespace (\d+) `)
 
 // restoreAmidFaults restores the episode's tenant as it was a moment ago.
 func (r *episodeRun) restoreAmidFaults() error {
@@ -118,7 +159,7 @@ func (r *episodeRun) useRecoveryTools() {
 	b := r.bed
 	cluster.Must(b.t, b.refreshRoles())
 	tenant := pick(b.random, b.load.Tenants)
-	c, err := b.restoreCopy(tenant, b.drawMoment())
+	c, err := b.restoreCopy(tenant, b.drawMoment(tenant))
 	if b.groups > 1 && strings.Contains(fmt.Sprint(err), "choose a time a few seconds earlier or later") { // It was within the switch of a move.
 		c, err = b.restoreCopy(tenant, time.Now().Add(-stepPause).Truncate(time.Millisecond))
 	}
@@ -169,14 +210,16 @@ func (r *episodeRun) restoreLostWrites() error {
 			holders = append(holders, strings.TrimPrefix(p.Subject, "node "))
 		}
 	}
-	refused := map[string]bool{} // By namespace.
+	var copied []string
 	for _, id := range holders {
-		if err := r.restoreLostFrom(leader, id, refused); err != nil {
+		ids, err := r.restoreLostFrom(leader, id)
+		if err != nil {
 			return err
 		}
+		copied = append(copied, ids...)
 	}
 	for _, tenant := range b.load.Tenants {
-		expected := slices.DeleteFunc(tenant.LostKeys(r.monitor.began), func(id string) bool { return refused[tenant.Name] || !b.origin(id).present })
+		expected := slices.DeleteFunc(tenant.LostKeys(r.monitor.began), func(id string) bool { return slices.Contains(copied, id) || !b.origin(id).present })
 		if len(holders) == 0 && len(expected) == 0 {
 			continue
 		}
@@ -194,28 +237,52 @@ func (r *episodeRun) restoreLostWrites() error {
 	return nil
 }
 
-// restoreLostFrom restores and removes one node's lost writes. Only a tenant that has moved may have keys that are refused.
-func (r *episodeRun) restoreLostFrom(leader *node, id string, refused map[string]bool) error {
+// restoreLostFrom restores and removes one node's lost writes. Only a tenant that has moved may have keys that are refused. They are copied
+// into another namespace, as the refusal advises, and the result has the ids of the writes that have arrived there.
+func (r *episodeRun) restoreLostFrom(leader *node, id string) (copied []string, _ error) {
 	output, err := leader.run("lost", "restore", id, "--output", "json")
 	if !tookEffect(err) {
-		return err
+		return nil, err
 	}
 	var result struct{ Left []adminapi.LostKey }
 	if err := json.Unmarshal([]byte(output), &result); err != nil {
-		return err
+		return nil, err
 	}
+	needsCopy := false
 	for _, key := range result.Left {
 		isTenant := slices.ContainsFunc(r.bed.load.Tenants, func(t *workload.Tenant) bool { return t.Name == key.Namespace })
 		if key.Refused == "" || !isTenant {
 			continue
 		}
-		refused[key.Namespace] = true
 		if r.bed.groups == 1 || key.Namespace != r.tenant.String() {
-			return fmt.Errorf("lost restore %s has refused %+v", id, key)
+			return nil, fmt.Errorf("lost restore %s has refused %+v", id, key)
+		}
+		needsCopy = true
+	}
+	if needsCopy {
+		copied, err = r.bed.copyLostWrites(id, r.bed.load.Tenants[r.tenant])
+		if err != nil {
+			return nil, err
 		}
 	}
-	_, err = leader.run("lost", "remove", id, "--yes")
-	return err
+	return copied, r.bed.runCommand("lost", "remove", id, "--yes")
+}
+
+// copyLostWrites copies a tenant's lost writes from a node into a new namespace, and returns the ids of those that have a key of their own.
+func (b *testbed) copyLostWrites(nodeID string, tenant *workload.Tenant) ([]string, error) {
+	c := b.newCopy(tenant, "the lost writes")
+	if err := b.runCommand("ns", "create", c.namespace, "--secret", c.Token); err != nil {
+		return nil, err
+	}
+	err := b.runCommand("lost", "restore", nodeID, "--namespace", tenant.Name, "--into", c.namespace)
+	if !tookEffect(err) {
+		return nil, err
+	}
+	ids, err := workload.ReadOwnKeys(b.currentEndpoint(), c.Token, agreementWait)
+	if err != nil {
+		return nil, err
+	}
+	return ids, b.runCommand("ns", "delete", c.namespace, "--now", "--yes")
 }
 
 // checkBackups restores a whole cluster from the destination. It must have the data that the running cluster has.

@@ -1,7 +1,5 @@
 package cluster
 
-import "slices"
-
 // Undeclare makes a node of a Declared cluster with one metadata node start as in the manual. The first node then founds the cluster
 // without peers, and the others join with invitations.
 func (p *Process) Undeclare() {
@@ -9,8 +7,5 @@ func (p *Process) Undeclare() {
 	if FlagValue(p.Args, "--node-id") == "meta-1" {
 		flags = append(flags, "--join")
 	}
-	for _, flag := range flags {
-		i := slices.Index(p.Args, flag)
-		p.Args = slices.Delete(p.Args, i, i+2)
-	}
+	p.Args = WithoutFlags(p.Args, flags...)
 }

@@ -21,6 +21,10 @@ type Copy struct {
 
 	// MayHaveLostWrites is set if the copy was made while a write could still be lost.
 	MayHaveLostWrites bool
+
+	// FormerGroupExposures is set if the copy may come from a group that the tenant has left. That group may have lost writes that the move
+	// has kept.
+	FormerGroupExposures []Exposure
 }
 
 // has reports whether a write has taken effect in the data.
@@ -41,7 +45,7 @@ func (t *Tenant) CheckCopy(c Copy, e Endpoint, limit time.Duration) []Violation 
 	if err != nil {
 		return []Violation{{Restore, fmt.Sprintf("read %s: %v", c.What, err)}}
 	}
-	found := history{operations: t.operations}.checkCopy(c, copied, t.checked)
+	found := history{operations: t.operations, durability: t.Durability, exposures: c.FormerGroupExposures}.checkCopy(c, copied, t.checked)
 	if copied.fixedDigest != t.fixedDigest {
 		found.addf(Restore, "%s has the fixed data %s instead of %s", c.What, copied.fixedDigest, t.fixedDigest)
 	}
@@ -56,7 +60,7 @@ func (h history) checkCopy(c Copy, copied, kept state) (found violations) {
 		before := o.outcome == acknowledged && o.end.Before(c.From.Add(-logPrecision))
 		after := o.call.After(c.To.Add(logPrecision))
 		switch {
-		case before && kept.has(o) && !copied.has(o):
+		case before && kept.has(o) && !copied.has(o) && !h.mayLose(o):
 			found.addf(Restore, "%s lacks %v", c.What, o)
 		case after && copied.has(o):
 			found.addf(Restore, "%s has the later write %v", c.What, o)
@@ -81,8 +85,27 @@ func (t *Tenant) LostKeys(since time.Time) (ids []string) {
 	return ids
 }
 
-// CheckLostRestore requires that the tenant has the given ones of LostKeys again, and that no kept write is gone. It also reports whether
-// the data has changed at all.
+// ReadOwnKeys returns the ids of the writes with a key of their own that a namespace has. It may have any part of a tenant's data.
+func ReadOwnKeys(e Endpoint, token string, limit time.Duration) (ids []string, _ error) {
+	s := state{registers: map[string]string{}, ledger: ledger{once: map[string]string{}}}
+	err := Within(limit, func() error {
+		c, err := connect(e, token, limit)
+		if err != nil {
+			return err
+		}
+		defer c.close()
+		return s.readStrings(c)
+	})
+	for id, value := range s.once {
+		if value == id {
+			ids = append(ids, id)
+		}
+	}
+	return ids, err
+}
+
+// CheckLostRestore requires that the writes with the given ids, which are from LostKeys, are back, and that no kept write is gone. It also
+// reports whether the data has changed at all.
 func (t *Tenant) CheckLostRestore(ids []string, e Endpoint, limit time.Duration) (changed bool, _ []Violation) {
 	var found violations
 	now, err := t.agreedState([]Endpoint{e}, limit)

@@ -65,6 +65,9 @@ type Exposure struct {
 
 	// Kept has the ids of the writes that must survive all the same, because a working node had them when an operator accepted a loss.
 	Kept map[string]bool
+
+	// Standbys are the nodes that may have the lost writes, and show them until they follow the new primary.
+	Standbys []string
 }
 
 func (e Exposure) overlaps(o operation) bool {
@@ -129,6 +132,13 @@ func (h history) mayLose(o operation) bool {
 	return slices.ContainsFunc(h.exposures, func(e Exposure) bool {
 		kept := o.isWrite() && e.Kept[o.id]
 		return durability < e.Survives && e.overlaps(o) && !kept
+	})
+}
+
+// mayLingerOn reports whether a node may still show a write after it was lost.
+func (h history) mayLingerOn(node string, write operation) bool {
+	return slices.ContainsFunc(h.exposures, func(e Exposure) bool {
+		return h.durability < e.Survives && e.overlaps(write) && slices.Contains(e.Standbys, node)
 	})
 }
 

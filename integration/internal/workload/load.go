@@ -84,16 +84,29 @@ func (l *Load) WriteThenRead(t *Tenant, writer Endpoint, readers []Endpoint) {
 	l.requests.Go(func() {
 		write := l.begin(t, rowOf(appendWord), writer)
 		l.attempt(t, rowOf(appendWord), write)
-		if write.err != nil {
-			return
-		}
-		for _, reader := range readers {
-			time.Sleep(time.Microsecond) // Requests that end and begin at the same instant count as concurrent.
-			read := l.begin(t, rowOf(readLocal), reader)
-			read.key = write.key
-			l.requests.Go(func() { l.attempt(t, rowOf(readLocal), read) })
+		if write.err == nil {
+			l.startReads(t, write.key, readers)
 		}
 	})
+}
+
+// ReadDuringWrite starts a write to a register. After a delay, it reads the register through each of the readers, whether or not the write
+// has ended.
+func (l *Load) ReadDuringWrite(t *Tenant, writer Endpoint, readers []Endpoint, delay time.Duration) {
+	write := l.begin(t, rowOf(appendWord), writer)
+	key := write.key
+	l.requests.Go(func() { l.attempt(t, rowOf(appendWord), write) })
+	time.Sleep(delay)
+	l.startReads(t, key, readers)
+}
+
+func (l *Load) startReads(t *Tenant, register string, readers []Endpoint) {
+	for _, reader := range readers {
+		time.Sleep(time.Microsecond) // Requests that end and begin at the same instant count as concurrent.
+		read := l.begin(t, rowOf(readLocal), reader)
+		read.key = register
+		l.requests.Go(func() { l.attempt(t, rowOf(readLocal), read) })
+	}
 }
 
 // Close waits for the pending requests, and closes all connections. The methods that start requests must have returned.
@@ -134,7 +147,7 @@ func (l *Load) Progress() (list []Progress) {
 	return list
 }
 
-// WritesSucceed reports whether each tenant has begun a write since a time, which was acknowledged through a node that accept accepts.
+// WritesSucceed reports whether each tenant has an acknowledged write that began after since. Only nodes that pass the filter accept count.
 func (l *Load) WritesSucceed(since time.Time, accept func(node string) bool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

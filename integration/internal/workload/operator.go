@@ -293,7 +293,7 @@ func (o *Operator) Check(limit time.Duration) []Violation {
 			found.addf(Metadata, "metadata node %d: %v", i+1, err)
 		}
 	}
-	if err := o.checkRotatingTenant(limit); err != nil {
+	if err := o.CheckRotatingTenant(limit); err != nil {
 		found.addf(Access, "%v", err)
 	}
 	for _, e := range o.Endpoints {

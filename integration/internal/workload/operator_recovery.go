@@ -59,7 +59,7 @@ func (d Disaster) excuses(c confirmation, record string) bool {
 }
 
 // Survived prepares for the next Run and Check after a disaster. What a survivor had confirmed must hold. Any other change must hold or be
-// listed as lost, and a revocation must hold again, unless the files are lost that had them.
+// listed as lost, and a revocation must hold again, unless the only files that had it are lost.
 func (o *Operator) Survived(d Disaster) {
 	o.Recovered(d.Began, nil)
 	for _, n := range o.namespaces {

@@ -54,8 +54,9 @@ func (o *Operator) rotateToken() error {
 	return nil
 }
 
-// checkRotatingTenant requires that the tenant isn't locked out. After a recovery, the advice of `atoll status` must have given it a token.
-func (o *Operator) checkRotatingTenant(limit time.Duration) error {
+// CheckRotatingTenant requires that the tenant isn't locked out. After a recovery, the advice of `atoll status` must have given it a token.
+// Call it before the next Run then, because Run creates a token too.
+func (o *Operator) CheckRotatingTenant(limit time.Duration) error {
 	current := o.rotation.current
 	if current == nil || current.namespace.unknown || current.lossReported {
 		return nil

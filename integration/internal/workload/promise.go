@@ -58,7 +58,8 @@ func (t *Tenant) Promises(since time.Time) (promises []Promise) {
 	for _, o := range t.operations {
 		p := Promise{ID: o.id, Made: o.end, Waited: o.copied, Request: o}
 		p.Read = o.action == readCurrent || o.action == readLocal
-		if read := words(o.text); p.Read && len(read) > 0 && t.Durability >= Replicated {
+		read := words(o.text)
+		if p.Read && len(read) > 0 && t.Durability >= Replicated {
 			p.ID = read[len(read)-1]
 		} else if !o.isAcknowledgedWrite() {
 			continue

@@ -148,8 +148,10 @@ func (r *register) locateRead(o operation) position {
 			r.found.addf(Integrity, "%v has read %s where nobody wrote it", o, id)
 		}
 	}
-	// A former primary serves local reads from its own data until it has rejoined.
-	mayDiverge := o.action == readLocal && r.durability < Replicated
+	// A former primary serves local reads from its own data until it has rejoined. So does a standby that has writes which a power cut of
+	// the whole in-sync set has lost.
+	mustBeGone := func(id string) bool { return !r.mayLingerOn(o.via.Node, r.writes[id]) }
+	mayDiverge := o.action == readLocal && (r.durability < Replicated || !slices.ContainsFunc(rest, mustBeGone))
 	if len(rest) > 0 && !r.mayLose(o) && !mayDiverge {
 		r.found.addf(Loss, "%v has read %v, which was lost", o, rest)
 	}

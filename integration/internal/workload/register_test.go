@@ -77,6 +77,29 @@ func TestRegister(t *testing.T) {
 	}
 }
 
+// A standby may still show a write that a power cut has lost. It may never show one that had to survive.
+func TestLocalReadAfterAPowerCut(t *testing.T) {
+	write := operation{action: appendWord, id: "a", outcome: unknown}
+	for _, tt := range []struct {
+		durability Durability
+		reader     action
+		node       string
+		violates   bool
+	}{
+		{Replicated, readLocal, "standby", false},
+		{Replicated, readLocal, "replica", true},
+		{Replicated, readCurrent, "standby", true},
+		{Durable, readLocal, "standby", true},
+	} {
+		h := sequence(write, operation{action: tt.reader, via: Endpoint{Node: tt.node}, text: "a;"})
+		h.durability = tt.durability
+		h.exposures = []Exposure{{To: h.operations[0].end, Survives: Durable, Standbys: []string{"standby"}}}
+		if found := h.checkRegister("", ""); tt.violates != (len(found) > 0) {
+			t.Errorf("%+v: found %v", tt, found)
+		}
+	}
+}
+
 // In each history, a discarded branch may have served the second and third operations.
 func TestRegisterAcrossAFork(t *testing.T) {
 	add := func(id string, length int) operation { return operation{action: appendWord, id: id, length: length} }
