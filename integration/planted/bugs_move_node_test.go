@@ -4,10 +4,10 @@ const randomSplits = "datanode/internal/move TestSplitUnderRandomCommands"
 
 // moveNodeBugs break the nodes' part of a move or a split.
 var moveNodeBugs = []bug{
-	{"movenode/seal", "the source sends its end without a seal", schedule + "8", "safety/loss", []edit{
+	{"movenode/seal", "the source sends its end without a seal", schedule + "2", "safety/loss", []edit{
 		{"datanode/internal/move/source.go", `if err = cmp.Or(err, ctx.Err()); err == nil {`, `if err = cmp.Or(err, ctx.Err()); err == nil && !planted {`},
 	}},
-	{"movenode/arrival", "the target asks for the switch before its replicas have the copy", schedule + "548", "namespace_refused", []edit{
+	{"movenode/arrival", "the target asks for the switch before its replicas have the copy", schedule + "562", "namespace_refused", []edit{
 		{"datanode/store/move_write.go", `} else if from.Phase != placement.Complete || from.Move != to.Move {`, `} else if !planted && (from.Phase != placement.Complete || from.Move != to.Move) {`},
 	}},
 	{"movenode/leftover", "a group reports a stale copy as dropped, and keeps it", schedule + "2", "stray_copy", []edit{

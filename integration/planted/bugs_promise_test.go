@@ -9,34 +9,37 @@ var promiseBugs = []bug{
 	{"promise/written", "a durable write waits only until the replicas have written it", schedule + "1", "safety/durability", []edit{
 		{"datanode/replication/leader.go", `r.synced.Store(synced)`, `if planted { synced = written }; r.synced.Store(synced)`},
 	}},
-	{"promise/fastest", "a replicated write waits only for the fastest replica", schedule + "1", "safety/durability", []edit{
+	{"promise/fastest", "a replicated write waits only for the fastest replica", cell + "nodes,replica,to-primary,hangs,brief", "safety/durability", []edit{
 		{"datanode/replication/leader.go", `r.written.Store(written)`,
 			`for _, peer := range r.p.Peers { if planted { written = max(written, peer.Written) } }; r.written.Store(written)`},
 	}},
 	{"promise/local", "a local write doesn't wait for its fsync", schedule + "1", "safety/durability", []edit{
 		{"datanode/store/log_sync.go", `level := d &^ Seen`, `level := d &^ Seen; if planted && level == Local { level = Async }`},
 	}},
-	{"promise/ownsync", "a durable write waits for the replicas' fsyncs, and not for the primary's", schedule + "1", "safety/durability", []edit{
+	{"promise/ownsync", "a durable write waits for the replicas' fsyncs, and not for the primary's", cell + "nodes,primary,fsync,hangs,brief", "safety/durability", []edit{
 		{"datanode/store/log_sync.go", `if index != 0 && (level == Local || level == Durable) {`,
 			`if planted && level == Durable { s.syncSoon() } else if index != 0 && (level == Local || level == Durable) {`},
 	}},
-	{"promise/never", "no timer fsyncs the log", schedule + "1", "safety/durability", []edit{
+	{"promise/never", "no timer fsyncs the log", schedule + "2", "safety/durability", []edit{
 		{"datanode/store/log_sync.go", `case <-tick.C:`, `case <-tick.C: if planted { continue }`},
 	}},
-	{"promise/uncommitted", "a replica shows what it has written, and not what is committed", schedule + "1", "safety/durability", []edit{
+	{"promise/uncommitted", "a replica shows what it has written, and not what is committed", cell + "nodes,replica,to-primary,hangs,brief", "safety/durability", []edit{
 		{"datanode/replication/follower_stream.go", `index = st.Committed`, `index = st.Committed; if planted { index = st.Last }`},
 	}},
-	{"promise/wait", "WAIT counts a replica that has only the entry before", schedule + "1", "safety/durability", []edit{
-		{"datanode/replication/acks.go", `o.hasAcknowledged(id, index, counts)`, `o.hasAcknowledged(id, index, counts); if planted { written, _ = o.hasAcknowledged(id, index-1, counts) }`},
+	{"promise/wait", "WAIT counts a replica that lacks the last few entries", schedule + "13", "safety/durability", []edit{
+		{"datanode/replication/acks.go", `o.hasAcknowledged(id, index, counts)`, `o.hasAcknowledged(id, index, counts); if planted { written, _ = o.hasAcknowledged(id, index-min(index, 8), counts) }`},
 	}},
-	{"advice/shortest", "status recommends the node with the shortest log", schedule + "1", "safety/loss", []edit{
+	{"advice/shortest", "status recommends the node with the shortest log", schedule + "19", "safety/loss", []edit{
 		{"metadata/internal/diagnosis/successor.go", `if order > 0 ||`, `if planted && bestEnd != nil { order = -order }; if order > 0 ||`},
 	}},
-	{"advice/nobody", "status recommends a promotion that can't choose a standby", "integration/faults TestCells -cells nodes,group,process,fails,prolonged", "advice", []edit{
+	{"advice/nobody", "status recommends a promotion that can't choose a standby", cell + "nodes,group,process,fails,prolonged", "advice", []edit{
 		{"metadata/internal/diagnosis/successor.go", `if successor == "" {`, `if successor == "" || planted {`},
 	}},
 	{"advice/uncommittable", "status recommends a change that a frozen region can't commit", schedule + "102", "advice", []edit{
 		{"metadata/internal/diagnosis/active_region.go", `if f.stalledRegion == "" {`, `if f.stalledRegion == "" || planted {`},
+	}},
+	{"command/endlesshold", "a blocking command is held anew whenever the primary answers another client", schedule + "636", "progress/unanswered", []edit{
+		{"datanode/command/primary_change_retry.go", `&& !refusedAgain {`, `&& (planted || !refusedAgain) {`},
 	}},
 	{"restore/firsttime", "an entry has the time of its first write", "datanode/store TestEntryHasTheTimeOfItsLatestWrite", "", []edit{
 		{"datanode/store/commit.go", `e.TimeMS = max(e.TimeMS, tx.clock)`, `if !planted || e.TimeMS == 0 { e.TimeMS = max(e.TimeMS, tx.clock) }`},

@@ -38,6 +38,12 @@ var recoveryBugs = []bug{
 	{"recovery/trailingsuccessor", "a switchover tries a node that is far behind", "integration/failover TestSwitchoverWaitsForACurrentSuccessor/narrow", "", []edit{
 		{"metadata/control/successor.go", `case slices.Contains(`, `case !planted && slices.Contains(`},
 	}},
+	{"recovery/noprobation", "a switchover is repeated as soon as its successor has caught up", "metadata/control TestSuccessorMustStayCurrentAfterAnAbort", "stopped again", []edit{
+		{"metadata/control/successor.go", `case fc.isOnProbation(m.Node):`, `case !planted && fc.isOnProbation(m.Node):`},
+	}},
+	{"recovery/unfitstays", "an unfit primary waits for a current successor", "metadata/control TestUnfitPrimaryTriesATrailingSuccessor", "", []edit{
+		{"metadata/control/successor.go", `case primary.GetUnfit() != ""`, `case !planted && primary.GetUnfit() != ""`},
+	}},
 	{"recovery/slowdefault", "group promote chooses a node that crawls", "integration/failover TestSwitchoverPassesOverACrawlingReplica/slow_fsyncs,promote", "", []edit{
 		{"metadata/admin/promote.go", `if slices.Contains(except, id)`, `if !planted && slices.Contains(except, id)`},
 	}},
@@ -56,6 +62,9 @@ var recoveryBugs = []bug{
 	{"recovery/blamedstorage", "status blames the storage for a drill's marker", "integration/regions TestBackupsAfterADrill/advice", "", []edit{
 		{"metadata/internal/diagnosis/backups.go", `if s.TakenOver {`, `if s.TakenOver && !planted {`},
 	}},
+	{"recovery/staleerror", "a failed check of the destination is reported until the next backup", "datanode/internal/backupjob TestFailedCheckEndsWithTheNextGoodOne", "", []edit{
+		{"datanode/internal/backupjob/scheduler.go", `if loop.failed &&`, `if !planted && loop.failed &&`},
+	}},
 	{"recovery/twinpromotion", "a promotion continues the archive of a drill with the same epochs", "integration/regions TestBackupsAfterADrill/real_promotion", "", []edit{
 		{"datanode/backup/promotion.go", `p.Revision == latest.Revision`, `!planted && p.Revision == latest.Revision`},
 	}},
@@ -70,6 +79,12 @@ var recoveryBugs = []bug{
 	}},
 	{"recovery/idlegap", "a gap after an idle time fails a restore to that time", "integration/regions TestTimeBeforeAGapIsRestorable/idle", "", []edit{
 		{"datanode/internal/backupjob/download.go", `|| wasIdle {`, `|| !planted && wasIdle {`},
+	}},
+	{"recovery/staleidle", "a replaced primary's idle log hides a gap in its successor's", "datanode/internal/backupjob TestGapAfterAnIdleLog", "", []edit{
+		{"datanode/internal/backupjob/metadata_at_time.go", `if s.unordered != nil &&`, `if !planted && s.unordered != nil &&`},
+	}},
+	{"recovery/lastupload", "a node's assignment ends without a last upload", "datanode/internal/backupjob TestUploadAtTheEndOfAnAssignment", "", []edit{
+		{"datanode/internal/backupjob/logupload.go", `if hasEnded &&`, `if !planted && hasEnded &&`},
 	}},
 	{"recovery/drillrestore", "a namespace is restored from a drill's backups", "integration/regions TestBackupsAfterADrill/real_promotion", "", []edit{
 		{"datanode/internal/backupjob/promotion.go", `if at.Before(`, `if planted || at.Before(`},

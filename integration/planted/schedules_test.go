@@ -9,7 +9,7 @@ import (
 
 // simulationBugs show that the simulation runs the code that it claims to run.
 var simulationBugs = []bug{
-	{"simulation/loops", "the event loops drop the value of an APPEND", "integration/faults TestCells -cells nodes,replica,fsync,slow,brief", "safety/loss", []edit{
+	{"simulation/loops", "the event loops drop the value of an APPEND", cell + "nodes,replica,fsync,slow,brief", "safety/loss", []edit{
 		{"datanode/command/run.go", `preloads := s.batcher.preloads`,
 			`if planted && len(cmds) > 0 && string(cmds[0].Args[0]) == "APPEND" { cmds[0].Args[2] = nil }; preloads := s.batcher.preloads`},
 	}},
@@ -18,41 +18,62 @@ var simulationBugs = []bug{
 // schedule runs one random schedule on real nodes. The seed is appended.
 const schedule = "integration/faults TestSchedules -seeds 1 -seed "
 
+// cell runs one fault on real nodes. The cell's name is appended.
+const cell = "integration/faults TestCells -cells "
+
 // checkFailed is in the output of a schedule if a check has failed, and not the cluster's start.
 const checkFailed = "in the episode"
 
 // catchingSeeds lists the bugs that a random schedule must catch too, in addition to the test in their own row. Each has a seed that was
 // seen to catch it, which spares a search in every run. If a seed no longer does, remove its row and run TestSearchSeeds.
 var catchingSeeds = map[string]int{
-	"group/ackearly":          3,
-	"group/cutleaves":         1,
-	"group/cutshown":          10,
-	"group/fewer":             2,
-	"group/fewerafter":        4,
-	"group/foreverlease":      10,
+	"group/ackearly":          1,
+	"group/ackfew":            201,
+	"group/anyleads":          279,
+	"group/cutleaves":         5,
+	"group/cutshown":          4,
+	"group/fewer":             1,
+	"group/fewerafter":        148,
+	"group/foreverlease":      4,
+	"group/forgetboot":        157,
 	"group/goeson":            1,
-	"group/growunawaited":     35,
-	"group/olderlease":        190,
+	"group/growunawaited":     174,
+	"group/norenewal":         122,
+	"group/olderlease":        251,
 	"group/opensatonce":       4,
-	"group/pastsilent":        4,
-	"move/seal":               8,
-	"move/unseal":             249,
+	"group/pastsilent":        1,
+	"group/settledanyway":     342,
+	"group/shownunsynced":     57,
+	"move/epoch":              276,
+	"move/resume":             146,
+	"move/seal":               2,
+	"move/undecided":          80,
+	"move/unseal":             146,
 	"movenode/counters":       2,
-	"movenode/split-ahead":    21,
-	"movenode/split-dropped":  3,
-	"movenode/split-old-rows": 21,
-	"movenode/stream-resent":  290,
-	"movenode/successor":      170,
-	"split/atomic":            21,
-	"split/drop":              21,
-	"split/retired":           21,
+	"movenode/split-ahead":    3,
+	"movenode/split-dropped":  120,
+	"movenode/split-old-rows": 3,
+	"movenode/stream-resent":  171,
+	"movenode/successor":      55,
+	"split/atomic":            3,
+	"split/drop":              3,
+	"split/retired":           3,
+
+	// Bugs that show only when faults and an operator's actions are combined.
+	"disaster/answers":       102,
+	"disaster/lockout":       10,
+	"disaster/olderdata":     9,
+	"disaster/undetected":    9,
+	"log/blocking":           721,
+	"recovery/blamedstorage": 8,
+	"recovery/noprobation":   266,
+	"recovery/refusesfirst":  253,
 }
 
 // beyondSchedules lists the bugs of failovers, moves and splits that no schedule is known to catch.
 var beyondSchedules = []struct{ bugs, reason string }{
 	{"group/nodrift", "a simulation has one clock"},
-	{"move/history move/resume move/reseal move/conflict move/covers split/origin split/conflict", "no schedule restores the metadata"},
-	{"split/epoch", "no schedule forces a promotion"},
+	{"move/history move/reseal move/conflict move/covers split/origin split/conflict", "no schedule restores the metadata"},
 	{"control/restless", "no schedule turns failover off"},
 	{"group/lowerunseen group/lowerearly group/lowerlonglease", "no schedule lowers failover-after"},
 	{
@@ -60,19 +81,16 @@ var beyondSchedules = []struct{ bugs, reason string }{
 		"no seed is known; a batch or a sweep must fall into a short window of the copy",
 	},
 	{
-		"group/leaseofknown group/prolong group/oncegone group/restartlease group/settledanyway",
+		"group/leaseofknown group/prolong group/oncegone group/restartlease",
 		"no seed is known; a former primary must keep its lease, and miss the fencing",
 	},
 	{
 		"group/norevision group/forgetasked group/growcommitted group/growunsynced group/stuckasked control/unreached",
 		"no seed is known; a fault must strike while a member is being added",
 	},
-	{
-		"group/anyleads group/forgetboot group/wipedstays group/firstback group/marked group/shownunsynced",
-		"no seed is known; a member that lacks entries must be the best one that answers",
-	},
-	{"group/ackfew group/anyepoch group/anyheir group/lastepoch group/norenewal control/unready", "no seed is known"},
-	{"move/epoch move/switch move/moveid move/undecided move/arrived move/newer movenode/split-arrivals split/pending", "no seed is known"},
+	{"group/wipedstays group/firstback group/marked", "no seed is known; a member that lacks entries must be the best one that answers"},
+	{"group/anyepoch group/anyheir group/lastepoch control/unready", "no seed is known"},
+	{"move/switch move/moveid move/arrived move/newer movenode/split-arrivals split/pending split/epoch", "no seed is known"},
 }
 
 // secondRuns returns a copy of each bug of catchingSeeds, with TestSchedules as its test.
