@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // TestVolumeRolledBack rolls the primary's volume back in place, so that boot id, device and inode stay the same. The
@@ -52,5 +53,27 @@ func TestVolumeRolledBack(t *testing.T) {
 		a.AwaitReply("", "GET lost49", "x")
 		fill("new")
 		b.RequireReplies("", "EXISTS common0 lost0 new49", "3")
+	})
+}
+
+// A restarted replica can't take over without force while its primary is down. The attempt must end, and say why.
+func TestPromotionOfARestartedReplicaEnds(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	t.Parallel()
+	simulation.Run(t, func(t *testing.T) {
+		g := cluster.StartGroup(t, 2)
+		g.AwaitInSync()
+		g.Update(adminapi.UpdateGroup{Failover: new(false), MinInSync: 2})
+		primary, replica := g.Nodes[0], g.Nodes[1]
+		replica.Kill()
+		primary.Kill()
+		replica.Start()
+		g.Meta.AwaitOutput(g.IDs[1], "group", "promote", g.IDs[1], "--dry-run")
+		g.Meta.CommandFails("must confirm that its disk is not an older copy", "group", "promote", g.IDs[1])
+		if fences := strings.Count(replica.Log(), "fenced an epoch"); fences != 1 {
+			t.Errorf("the replica was asked for %d promises", fences)
+		}
+		g.Meta.RequireExit("group promote --accept-loss", 0, "lost writes")
+		replica.AwaitReply("", "SET a b", "OK")
 	})
 }

@@ -46,7 +46,13 @@ func (fc *failoverController) stepSwitchover(ctx context.Context, r group.Record
 	case why == "":
 		return true, !fc.switchOver(ctx, r, p)
 	case replaces:
-		return true, !fc.replaceGonePrimary(ctx, r, p)
+		if fc.replaceGonePrimary(ctx, r, p) {
+			return true, false
+		}
+		if time.Since(since) < fc.promotionMax {
+			return true, true
+		}
+		why = fmt.Sprintf("the process of node %s is gone, but no node could take over", r.Primary.Node)
 	case unknown: // Wait for first contact: the previous leader may already have stopped the primary for this switchover.
 		return true, true
 	case time.Since(since) < fc.promotionMax:
@@ -120,9 +126,11 @@ func (fc *failoverController) replaceGonePrimary(ctx context.Context, r group.Re
 	fc.recordFailoverStart(r, Planned, reason)
 	wait, cancel := context.WithTimeout(ctx, fc.scale.Scale(promiseTimeout))
 	defer cancel()
-	if _, err := fc.requestPromise(wait, p.Target, &atollpb.PromiseRequest{Epoch: r.Epoch}); err != nil {
-		fc.log.Debug("no promise", "node_id", p.Target, "epoch", r.Epoch, "err", err)
-		return false
+	if !fc.hasPromised(memberOf(r, p.Target)) {
+		if _, err := fc.requestPromise(wait, p.Target, &atollpb.PromiseRequest{Epoch: r.Epoch}); err != nil {
+			fc.log.Debug("no promise", "node_id", p.Target, "epoch", r.Epoch, "err", err)
+			return false
+		}
 	}
 	return fc.failOver(ctx, r, Planned, reason)
 }

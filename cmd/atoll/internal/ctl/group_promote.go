@@ -155,13 +155,23 @@ func (a *adminCall) awaitPromotion(ctx context.Context, begun adminapi.PromoteRe
 		}
 	}
 	if g.Primary != target {
-		why := ""
-		if s, err := a.client.Group(ctx, g.ID); err == nil && s.LastFailover != nil && s.LastFailover.Failed != "" {
-			why = ", since " + s.LastFailover.Failed
-		}
-		return g, fmt.Errorf("the promotion of %s was given up%s: %s is still the primary, and nothing is lost", target, why, g.Primary)
+		return g, fmt.Errorf("the promotion of %s was given up%s: %s is still the primary, and nothing is lost", target, a.whyGivenUp(ctx, g.ID), g.Primary)
 	}
 	return g, nil
+}
+
+// whyGivenUp returns a clause with the reason why a group's promotion has failed, or "" if that is unknown.
+func (a *adminCall) whyGivenUp(ctx context.Context, group uint32) string {
+	s, err := a.client.Group(ctx, group)
+	switch {
+	case err != nil:
+		return ""
+	case s.Stuck != "":
+		return " (" + s.Stuck + ")"
+	case s.LastFailover != nil && s.LastFailover.Failed != "":
+		return ", since " + s.LastFailover.Failed
+	}
+	return ""
 }
 
 // isTransient reports whether an error means only that the metadata service is unavailable or busy.
