@@ -267,7 +267,10 @@ func (o *restoreJob) rebuildStore(ctx context.Context) (*store.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	return rows, o.checkSource(rows)
+	if err := o.checkSource(rows); err != nil {
+		return nil, err
+	}
+	return rows, o.checkMove(rows)
 }
 
 // recoverTx is deferred by functions that use transactions. Those fail by panicking, and there is no executor here to

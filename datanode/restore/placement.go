@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/save"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/placement"
@@ -192,6 +193,19 @@ func (o *restoreJob) checkSource(rows *store.Store) error {
 		reason = "the namespace's move history no longer covers that time; find its group in the audit log (switch-move), and repeat the command with --group"
 	}
 	return fmt.Errorf("group %d wasn't serving namespace %s %s: %s", group, o.request.GetSource(), o.describeTime(), reason)
+}
+
+// checkMove fails if rows may lack writes that the source's later move or split has kept.
+func (o *restoreJob) checkMove(rows *store.Store) error {
+	shard, n := o.view.Shard(o.source)
+	if n == nil {
+		shard, _ = placement.FindShard(o.request.GetPurgedSource(), o.source)
+	}
+	err := o.pointInTime.ReplayEnd().CheckMove(shard, o.sourceGroup(), rows.Shard(o.source).CopyState())
+	if err != nil {
+		return refuseOwner(codes.OutOfRange, "%v: %v", save.ErrNotRestorable, err)
+	}
+	return nil
 }
 
 // describeTime describes the requested time.

@@ -66,9 +66,8 @@ func (b *testbed) play(e episode) []finding {
 	stopSupervisors := r.startSupervisors()
 	defer stopSupervisors()
 	recovered := r.perform()
-	exposures := r.permittedLosses()
-	b.exposures = append(b.exposures, exposures...)
-	b.periods = append(b.periods, r.period(exposures))
+	b.exposures = append(b.exposures, r.permittedLosses()...)
+	b.periods = append(b.periods, r.period())
 	if r.promoted {
 		b.promotions++
 	}

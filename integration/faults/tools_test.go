@@ -27,16 +27,10 @@ type period struct {
 	// lostSaves counts the events after which some nodes can restore only what came later: the loss of files, a full disk, and a forced
 	// promotion, which the other nodes follow with a full sync.
 	lostSaves int
-
-	moved     *workload.Tenant // The tenant that the episode has tried to move or split, or nil.
-	exposures []workload.Exposure
 }
 
-func (r *episodeRun) period(exposures []workload.Exposure) period {
-	p := period{from: r.disturbed, to: time.Now(), lostSaves: len(r.forced), exposures: exposures}
-	if r.change.name == move.name || r.change.name == split.name {
-		p.moved = r.bed.load.Tenants[r.tenant]
-	}
+func (r *episodeRun) period() period {
+	p := period{from: r.disturbed, to: time.Now(), lostSaves: len(r.forced)}
 	for _, f := range r.faults {
 		if f.matchesAny("*,*,files,older*|wiped", "*,*,disk") {
 			p.lostSaves++
@@ -111,11 +105,6 @@ func (b *testbed) restoreCopy(tenant *workload.Tenant, at time.Time) (madeCopy, 
 	c := b.newCopy(tenant, "the restore to "+formatMoment(at))
 	c.From = at
 	c.To = at
-	for _, p := range b.periods {
-		if p.moved == tenant && tenant.Durability < workload.Replicated && !at.Before(p.from) && at.Before(p.to) {
-			c.FormerGroupExposures = p.exposures
-		}
-	}
 	command := []string{"ns", "restore", tenant.Name, "--at", formatMoment(at), "--into", c.namespace, "--secret", c.Token}
 	err := b.runCommand(command...)
 	if advice := sourceAdvice.FindStringSubmatch(fmt.Sprint(err)); advice != nil && b.recoveries+b.promotions > 0 {
@@ -126,6 +115,9 @@ func (b *testbed) restoreCopy(tenant *workload.Tenant, at time.Time) (madeCopy, 
 
 // sourceAdvice is the refusal of a restore after a recovery or a promotion, which loses the history of names.
 var sourceAdvice = regexp.MustCompile(`give its id with --source-id; namespace (\d+) `)
+
+// switchRefusal is the refusal of a time within the switch of a move or split, or just before a switch whose source has then lost its last writes.
+var switchRefusal = regexp.MustCompile(`choose a time a few seconds earlier or later|the last writes before a move or split`)
 
 // restoreAmidFaults restores the episode's tenant as it was a moment ago.
 func (r *episodeRun) restoreAmidFaults() error {
@@ -160,7 +152,7 @@ func (r *episodeRun) useRecoveryTools() {
 	cluster.Must(b.t, b.refreshRoles())
 	tenant := pick(b.random, b.load.Tenants)
 	c, err := b.restoreCopy(tenant, b.drawMoment(tenant))
-	if b.groups > 1 && strings.Contains(fmt.Sprint(err), "choose a time a few seconds earlier or later") { // It was within the switch of a move.
+	if b.groups > 1 && switchRefusal.MatchString(fmt.Sprint(err)) {
 		c, err = b.restoreCopy(tenant, time.Now().Add(-stepPause).Truncate(time.Millisecond))
 	}
 	if err != nil {

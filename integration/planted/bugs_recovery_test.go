@@ -83,6 +83,12 @@ var recoveryBugs = []bug{
 	{"recovery/staleidle", "a replaced primary's idle log hides a gap in its successor's", "datanode/internal/backupjob TestGapAfterAnIdleLog", "", []edit{
 		{"datanode/internal/backupjob/metadata_at_time.go", `if s.unordered != nil &&`, `if !planted && s.unordered != nil &&`},
 	}},
+	{"recovery/losttail", "a restore lacks writes that a move has kept and its source has lost", "integration/recovery TestRestoreBeforeALostSeal", "", []edit{
+		{"datanode/internal/save/replay_end.go", `if !lost {`, `if planted || !lost {`},
+	}},
+	{"recovery/endlesspromotion", "a promotion that can't replace a dead primary never ends", "integration/failover TestPromotionOfARestartedReplicaEnds", "", []edit{
+		{"metadata/control/switchover.go", `if time.Since(since) < fc.promotionMax {`, `if planted || time.Since(since) < fc.promotionMax {`},
+	}},
 	{"recovery/lastupload", "a node's assignment ends without a last upload", "datanode/internal/backupjob TestUploadAtTheEndOfAnAssignment", "", []edit{
 		{"datanode/internal/backupjob/logupload.go", `if hasEnded &&`, `if !planted && hasEnded &&`},
 	}},

@@ -13,6 +13,7 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/dataset"
 	"github.com/atolldb/atoll/integration/internal/simulation"
+	"github.com/atolldb/atoll/internal/machine/machinetest"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -88,6 +89,66 @@ func TestRestoreAfterMove(t *testing.T) {
 		c.tokens["then"] = "the-secret-of-then"
 		c.meta.CreateToken("then", c.tokens["then"])
 		c.expectWords("then", "MGET a b", "second second")
+	})
+}
+
+// failOverAfter cuts the first group's replica off from its primary while work runs, and then promotes it without force.
+func (c *recoveryCluster) failOverAfter(work func()) {
+	c.Helper()
+	g := c.groups[0]
+	at := slices.Index(g.Nodes, g.Primary())
+	primary, replica := g.Nodes[at], g.Nodes[1-at]
+	c.awaitReplica(g, replica)
+	cluster.SetLinks([]*cluster.Process{primary}, []*cluster.Process{replica}, machinetest.Refuses)
+	work()
+	primary.Kill()
+	c.succeed("group", "promote", g.IDs[1-at])
+	cluster.SetLinks([]*cluster.Process{primary}, []*cluster.Process{replica}, machinetest.Works)
+	primary.Start()
+	c.awaitReplica(g, primary)
+}
+
+// A move copies writes that only its source's primary has. If that node is then lost, the former group's log lacks writes that the namespace has.
+func TestRestoreBeforeALostSeal(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	simulation.Run(t, func(t *testing.T) {
+		c := startRecoveryCluster(t, 2, 2)
+		for _, g := range c.groups {
+			g.Update(adminapi.UpdateGroup{MinInSync: 2}) // A replica that is cut off then stays in the in-sync set.
+		}
+		place := t.TempDir()
+		c.succeed("backup", "schedule", "--to", place, "--every", "24h")
+		c.succeed("backup", "run")
+		write := func(value string) (at string) {
+			dataset.Apply(t, c.client("acme"), [][]string{{"SET", "a", value}})
+			at = restorePoint()
+			awaitArchives(c.meta, 2)
+			return at
+		}
+		var inEarlierFailover, beforeSeal string
+		write("first")
+		c.failOverAfter(func() { inEarlierFailover = write("lost") })
+		replicated := write("replicated")
+		c.failOverAfter(func() {
+			beforeSeal = write("kept by the move")
+			c.move()
+		})
+		c.expectWords("acme", "GET a", "kept by the move")
+		awaitArchives(c.meta, 2)
+
+		const refusal = "the last writes before a move or split"
+		for at, want := range map[string]string{inEarlierFailover: "first", replicated: "replicated"} {
+			c.succeed("ns", "restore", "acme", "--at", at)
+			c.expectWords("acme", "GET a", want)
+			c.succeed("backup", "fetch", place, t.TempDir(), "--at", at)
+		}
+		c.meta.CommandFails(refusal, "ns", "restore", "acme", "--at", beforeSeal)
+		c.meta.RequireExit(fmt.Sprint("backup fetch ", place, " ", t.TempDir(), " --at ", beforeSeal), 5, refusal)
+		for _, node := range c.groups[0].Nodes {
+			node.Kill()
+		}
+		c.meta.CommandFails(refusal, "ns", "restore", "acme", "--at", beforeSeal)
 	})
 }
 

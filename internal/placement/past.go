@@ -21,6 +21,31 @@ func OwnerAt(p *atollpb.Placement, atMs int64) (group uint32, placedBy uint64) {
 	return Owner(p), p.GetPlacedBy()
 }
 
+// LostTail reports whether a group's log may lack writes from before a time that a move or split has kept. It also returns the time of that
+// switch. Times are in Unix milliseconds. c is the group's copy at that time, and the time lies between a log entry of epoch and one of nextEpoch.
+//
+// Only the source's primary fsyncs the seal and the entries before it. So a failover after the switch can lose them in the source, although
+// the target has them. The ids of epochs and of attempts are both revisions, and a new epoch aborts an open attempt. An attempt between
+// the two epochs has therefore sealed the copy before the second one, and if the copy has no seal, the end of the log is lost.
+func LostTail(p *atollpb.Placement, group uint32, c Copy, atMs int64, epoch, nextEpoch uint64) (switchedMs int64, lost bool) {
+	if c.CheckWritable() != nil {
+		return 0, false
+	}
+	all := owners(p)
+	i := slices.IndexFunc(all, func(o *atollpb.PastOwner) bool { return o.Group == group && o.PlacedBy == c.Move })
+	if i < 0 || all[i].UntilMs <= atMs {
+		return 0, false
+	}
+	attempt := p.GetRetiredBy()
+	if i+1 < len(all) {
+		attempt = all[i+1].PlacedBy
+	}
+	if attempt == p.GetPlacedBy() && p.GetAssignment() != nil { // An assignment copies nothing.
+		return 0, false
+	}
+	return all[i].UntilMs, epoch < attempt && attempt < nextEpoch
+}
+
 // ShardsAt returns the shards that served a namespace at a time in Unix milliseconds, in the order of their slots. The time
 // 0 means now. It descends from the first shards, so the result has each slot once, even if the leader's clock has stepped back.
 func ShardsAt(n *atollpb.Namespace, atMs int64) (shards []Shard) {

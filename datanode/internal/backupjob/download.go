@@ -262,7 +262,8 @@ func (f *Fetch) downloadAndRollForward(ctx context.Context, archive *keptArchive
 			log.broken = nil
 		}
 		got.Until, got.DataUntil, got.MetadataUntil = r.Last, time.UnixMilli(search.atMS), time.UnixMilli(search.knownMS)
-		got.Broken = cmp.Or(doubt, log.broken, search.broken, missingTail(r, before, search.atMS, toMS), archive.rolledBackTail(r, series), archive.rolledBackView(search.view))
+		got.Broken = cmp.Or(doubt, log.broken, search.broken, missingTail(r, before, search.atMS, toMS), archive.rolledBackTail(r, series), archive.rolledBackView(search.view),
+			archive.checkMoves(r))
 		got.UnknownNamespaces = slices.DeleteFunc(r.Namespaces, func(id uint64) bool {
 			_, n := search.view.Shard(placement.ShardID(id))
 			return n != nil

@@ -27,7 +27,7 @@ func (r LogReader) UntilFork(kept *timeline.Timeline, saveIndex uint64, targetMS
 			return nil
 		})
 		if errors.Is(err, replog.ErrGone) && next > saveIndex && kept.PromotedAfter(next, targetMS) {
-			return errAfterTarget
+			return nextEntryError{epoch: kept.EpochAt(next)}
 		}
 		return err
 	}

@@ -59,6 +59,7 @@ type PointInTime struct {
 	store    *store.Store // Nil until Open.
 
 	reachedMS int64 // The time of the last entry that Open has replayed, in Unix milliseconds.
+	replayEnd ReplayEnd
 }
 
 // logEnd identifies the node's last applied entry, as read after the target time of a restore. If a replay ends without
@@ -133,6 +134,9 @@ func (p *PointInTime) ReplayProgress() (done, total uint64) {
 	return uint64(max(p.reachedMS-from, 0)), uint64(max(p.targetMS-from, 0))
 }
 
+// ReplayEnd returns where Open has stopped replaying the log.
+func (p *PointInTime) ReplayEnd() ReplayEnd { return p.replayEnd }
+
 // checkpointCurrentStore writes a checkpoint of the node's current store to dir, with the log entries needed to open it.
 func (m *Manager) checkpointCurrentStore(ctx context.Context, dir string) error {
 	s, err := m.storeToSave()
@@ -175,16 +179,15 @@ func (p *PointInTime) replayLog(ctx context.Context, namespace uint64, progress 
 		}
 		p.end = logEndOf(s)
 	}
-	epoch := p.save.man.Epoch
 	p.reachedMS = p.save.man.MadeMs
-	err = p.read.replay(ctx, p.save.man, p.targetMS, func(e *replog.Entry) error {
+	p.replayEnd, err = p.read.replay(ctx, p.save.man, p.targetMS, func(e *replog.Entry) error {
 		if e.Index%progressEvery == 0 {
 			progress(e.Index - from)
 		}
-		epoch, p.reachedMS = e.Epoch, e.TimeMS
+		p.reachedMS = e.TimeMS
 		return a.apply(ctx, e)
 	})
-	if err == nil && (epoch < p.end.epoch || a.last < p.end.index) {
+	if err == nil && (p.replayEnd.epoch < p.end.epoch || a.last < p.end.index) {
 		return fmt.Errorf("%w: the log ends earlier, at %s, and later entries are missing or not stored yet", ErrNotRestorable, time.UnixMilli(p.reachedMS).UTC().Format(time.RFC3339))
 	}
 	if errors.Is(err, replog.ErrGone) {

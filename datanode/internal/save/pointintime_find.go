@@ -193,7 +193,7 @@ func (p *PointInTime) useReplacedLog(ctx context.Context, generation uint64, all
 		}
 		p.read = p.read.through(last)
 	}
-	err = p.read.replay(ctx, man, p.targetMS, func(*replog.Entry) error { return nil })
+	_, err = p.read.replay(ctx, man, p.targetMS, func(*replog.Entry) error { return nil })
 	if errors.Is(err, replog.ErrGone) {
 		return false, nil
 	}

@@ -14,6 +14,12 @@ const clockSkewMax = time.Minute
 // errAfterTarget stops a read of the log at an entry that is later than the target time.
 var errAfterTarget = errors.New("the entry is later than the target time")
 
+// nextEntryError is errAfterTarget with the epoch of the first entry that a replay has left out.
+type nextEntryError struct{ epoch uint64 }
+
+func (nextEntryError) Error() string { return errAfterTarget.Error() }
+func (nextEntryError) Unwrap() error { return errAfterTarget }
+
 func ignoreAfterTarget(err error) error {
 	if errors.Is(err, errAfterTarget) {
 		return nil
@@ -23,7 +29,7 @@ func ignoreAfterTarget(err error) error {
 
 // replay calls take for the entries after a save, up to the target time ms in Unix milliseconds. Every point-in-time
 // restore uses it, whether from the node's own log or from a backup. It returns errAfterTarget if the log continues
-// past the target time. It returns nil if the log ends first: the caller must then know from elsewhere that no entry is
+// past the target time. The error is nil if the log ends first: the caller must then know from elsewhere that no entry is
 // missing, or report the time of the last entry in place of the target time.
 //
 // The simple rule is to stop at the first entry that is later than the target time. But entries carry the time of their
@@ -39,28 +45,34 @@ func ignoreAfterTarget(err error) error {
 //     have been ahead.
 //
 // If one primary's clock passed the target time twice, the replay stops at the first occurrence.
-func (r LogReader) replay(ctx context.Context, save *manifest, ms int64, take func(e *replog.Entry) error) error {
+func (r LogReader) replay(ctx context.Context, save *manifest, ms int64, take func(e *replog.Entry) error) (ReplayEnd, error) {
 	var e replog.Entry
-	after, afterMS := save.To, save.MadeMs
+	after := save.To
+	end := ReplayEnd{targetMS: ms, lastMS: save.MadeMs, epoch: save.Epoch}
 	for epochStart := uint64(0); ; {
 		err := r(ctx, after, func(body []byte) error {
 			if err := e.Decode(body); err != nil {
 				return err
 			}
 			if e.Index > epochStart && e.TimeMS > ms {
-				return errAfterTarget
+				return nextEntryError{epoch: e.Epoch}
 			}
-			after, afterMS = e.Index, e.TimeMS
+			after = e.Index
+			end.lastMS = e.TimeMS
+			end.epoch = e.Epoch
 			return take(&e)
 		})
-		if !errors.Is(err, errAfterTarget) {
-			return err
+		next, ok := errors.AsType[nextEntryError](err)
+		if !ok {
+			return end, err
 		}
-		if epochStart, err = r.epochBegunBetween(ctx, after, afterMS-clockSkewMax.Milliseconds(), ms); err != nil {
-			return err
+		epochStart, err = r.epochBegunBetween(ctx, after, end.lastMS-clockSkewMax.Milliseconds(), ms)
+		if err != nil {
+			return end, err
 		}
 		if epochStart == 0 {
-			return errAfterTarget
+			end.nextEpoch = next.epoch
+			return end, errAfterTarget
 		}
 	}
 }

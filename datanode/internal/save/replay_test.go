@@ -56,7 +56,7 @@ func TestReplayWithClocksThatDiffer(t *testing.T) {
 		{"one clock was set back", timedLog([]int64{9000, 9010, 9030, 9015}), 9020, 2, true},
 	} {
 		last := uint64(1)
-		err := c.log.replay(t.Context(), &manifest{To: 1, MadeMs: 9000_000}, c.at*1000, func(e *replog.Entry) error {
+		_, err := c.log.replay(t.Context(), &manifest{To: 1, MadeMs: 9000_000}, c.at*1000, func(e *replog.Entry) error {
 			last = e.Index
 			return nil
 		})

@@ -80,6 +80,9 @@ type Replayed struct {
 	Beyond     bool         // Whether the log continues past the target time.
 	Namespaces []uint64     // The ids of the shards that have data, ascending. A split's child is listed as its namespace.
 	Purged     []uint64     // The ids of the namespaces in View whose data was permanently deleted.
+
+	End    ReplayEnd
+	Copies map[placement.ShardID]placement.Copy // Of the shards that a move has touched.
 }
 
 // ErrForked means that the archived log has a different entry at the save's last index. Either a failover lost the save's
@@ -188,7 +191,7 @@ func (r *Replayed) rollForward(ctx context.Context, o store.Options, read LogRea
 	if err != nil {
 		return err
 	}
-	err = read.replay(ctx, man, toMS, func(e *replog.Entry) error {
+	r.End, err = read.replay(ctx, man, toMS, func(e *replog.Entry) error {
 		r.Last = time.UnixMilli(e.TimeMS)
 		return a.apply(ctx, e)
 	})
@@ -204,6 +207,10 @@ func (r *Replayed) rollForward(ctx context.Context, o store.Options, read LogRea
 	}
 	slices.Sort(r.Namespaces)
 	r.Namespaces = slices.Compact(r.Namespaces)
+	r.Copies = make(map[placement.ShardID]placement.Copy)
+	for _, id := range rows.MovedNamespaces() {
+		r.Copies[placement.ShardID(id)] = rows.CopyState(id)
+	}
 	for n := range r.View.AllNamespaces() {
 		// Only the deletion of a namespace purges shards. A split's parent is dropped.
 		if slices.ContainsFunc(n.AllShards(), func(s placement.Shard) bool { return rows.WasPurged(uint64(s.ID)) }) {

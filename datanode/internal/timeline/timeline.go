@@ -95,14 +95,14 @@ func (t *Timeline) Status(epoch, index uint64) Status {
 	if epoch > t.epochs[len(t.epochs)-1].Epoch && mayBeLater {
 		return Unknown
 	}
-	if epoch != t.epochAt(index) {
+	if epoch != t.EpochAt(index) {
 		return Abandoned
 	}
 	return Kept
 }
 
-// epochAt returns the epoch of the kept entry at an index, or the first known epoch for an earlier index.
-func (t *Timeline) epochAt(index uint64) uint64 {
+// EpochAt returns the epoch of the kept entry at an index, or the first known epoch for an earlier index. The timeline must not be empty.
+func (t *Timeline) EpochAt(index uint64) uint64 {
 	for _, start := range slices.Backward(t.epochs) {
 		if start.Index <= index {
 			return start.Epoch

@@ -21,10 +21,6 @@ type Copy struct {
 
 	// MayHaveLostWrites is set if the copy was made while a write could still be lost.
 	MayHaveLostWrites bool
-
-	// FormerGroupExposures is set if the copy may come from a group that the tenant has left. That group may have lost writes that the move
-	// has kept.
-	FormerGroupExposures []Exposure
 }
 
 // has reports whether a write has taken effect in the data.
@@ -45,7 +41,7 @@ func (t *Tenant) CheckCopy(c Copy, e Endpoint, limit time.Duration) []Violation 
 	if err != nil {
 		return []Violation{{Restore, fmt.Sprintf("read %s: %v", c.What, err)}}
 	}
-	found := history{operations: t.operations, durability: t.Durability, exposures: c.FormerGroupExposures}.checkCopy(c, copied, t.checked)
+	found := history{operations: t.operations}.checkCopy(c, copied, t.checked)
 	if copied.fixedDigest != t.fixedDigest {
 		found.addf(Restore, "%s has the fixed data %s instead of %s", c.What, copied.fixedDigest, t.fixedDigest)
 	}
@@ -60,7 +56,7 @@ func (h history) checkCopy(c Copy, copied, kept state) (found violations) {
 		before := o.outcome == acknowledged && o.end.Before(c.From.Add(-logPrecision))
 		after := o.call.After(c.To.Add(logPrecision))
 		switch {
-		case before && kept.has(o) && !copied.has(o) && !h.mayLose(o):
+		case before && kept.has(o) && !copied.has(o):
 			found.addf(Restore, "%s lacks %v", c.What, o)
 		case after && copied.has(o):
 			found.addf(Restore, "%s has the later write %v", c.What, o)
