@@ -99,7 +99,7 @@ func (s *Session) cancelAttemptStop(reason stopReason) bool {
 type requestState struct {
 	since     time.Time   // When the request was first refused or redirected.
 	refusedBy outage.Term // The primary that refused the last attempt.
-	refusedAt time.Time
+	retriedAt time.Time   // When the last wait for a primary ended.
 	backoff   retry.Backoff
 	mayBlock  bool  // The request is a command such as BLPOP. It is set before each wait.
 	held      bool  // The request has had to wait for a move.

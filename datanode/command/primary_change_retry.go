@@ -36,9 +36,8 @@ const (
 	retryBackoffMax = 500 * time.Millisecond
 )
 
-// retryGapMax is the longest time between two refusals of a command that has only been retried. After a longer one, it has been blocked on
-// its keys in between.
-const retryGapMax = 2 * (retryBackoffMax + promotionWait)
+// refusalTimeMax is how long it takes at most until a retry is refused. A command that takes longer has been blocked on its keys.
+const refusalTimeMax = 2 * promotionWait
 
 // isPrimaryChange reports whether err means that a batch was refused because of a switchover or failover.
 func isPrimaryChange(err error) bool {
@@ -69,9 +68,8 @@ func (e *Executor) noteRefusalAndMayRetry(s *Session, g *atollpb.Group) bool {
 	}
 	now, r := e.env.Clock(), &s.request
 	term := outage.TermOf(g)
-	refusedAgain := term == r.refusedBy && now.Sub(r.refusedAt) < retryGapMax
+	refusedAgain := term == r.refusedBy && now.Sub(r.retriedAt) < e.limits.TimeoutScale.Scale(refusalTimeMax)
 	r.refusedBy = term
-	r.refusedAt = now
 	since := e.outage.RecordRefusal(term, now, e.limits.HoldTimeout)
 	// A blocked command may have outlasted earlier outages, and only this one counts. But any answer to another client ends an outage, so
 	// a command that is only being retried keeps its own time.
@@ -150,6 +148,7 @@ func (e *Executor) awaitPrimary(ctx context.Context, s *Session) {
 		}
 		return err
 	})
+	r.retriedAt = e.env.Clock()
 }
 
 // canRetry reports whether a refused command may be retried now. again is the end of the backoff. The returned channel
