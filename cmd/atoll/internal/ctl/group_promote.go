@@ -155,23 +155,22 @@ func (a *adminCall) awaitPromotion(ctx context.Context, begun adminapi.PromoteRe
 		}
 	}
 	if g.Primary != target {
-		return g, fmt.Errorf("the promotion of %s was given up%s: %s is still the primary, and nothing is lost", target, a.whyGivenUp(ctx, g.ID), g.Primary)
+		return g, a.givenUpError(ctx, g, target)
 	}
 	return g, nil
 }
 
-// whyGivenUp returns a clause with the reason why a group's promotion has failed, or "" if that is unknown.
-func (a *adminCall) whyGivenUp(ctx context.Context, group uint32) string {
-	s, err := a.client.Group(ctx, group)
-	switch {
-	case err != nil:
-		return ""
-	case s.Stuck != "":
-		return " (" + s.Stuck + ")"
-	case s.LastFailover != nil && s.LastFailover.Failed != "":
-		return ", since " + s.LastFailover.Failed
+// givenUpError describes a promotion that has ended without its target as the primary.
+func (a *adminCall) givenUpError(ctx context.Context, g adminapi.Group, target string) error {
+	status, _ := a.client.Group(ctx, g.ID) // The status only adds the reasons.
+	why := ""
+	if status.LastFailover != nil && status.LastFailover.Failed != "" {
+		why = ", since " + status.LastFailover.Failed
 	}
-	return ""
+	if status.Stuck != "" {
+		return fmt.Errorf("the promotion of %s was given up%s\nthe group still waits for a primary: %s", target, why, status.Stuck)
+	}
+	return fmt.Errorf("the promotion of %s was given up%s: %s is still the primary, and nothing is lost", target, why, g.Primary)
 }
 
 // isTransient reports whether an error means only that the metadata service is unavailable or busy.
