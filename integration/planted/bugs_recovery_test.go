@@ -89,6 +89,9 @@ var recoveryBugs = []bug{
 	{"recovery/endlesspromotion", "a promotion that can't replace a dead primary never ends", "integration/failover TestPromotionOfARestartedReplicaEnds", "", []edit{
 		{"metadata/control/switchover.go", `if time.Since(since) < fc.promotionMax {`, `if planted || time.Since(since) < fc.promotionMax {`},
 	}},
+	{"recovery/forgottenmove", "a fetch doesn't check the moves of a namespace that has been purged", "integration/recovery TestRestoreBeforeALostSeal", "", []edit{
+		{"datanode/internal/backupjob/moved_writes.go", `if epoch == r.Epoch {`, `if planted || epoch == r.Epoch {`},
+	}},
 	{"recovery/lastupload", "a node's assignment ends without a last upload", "datanode/internal/backupjob TestUploadAtTheEndOfAnAssignment", "", []edit{
 		{"datanode/internal/backupjob/logupload.go", `if hasEnded &&`, `if !planted && hasEnded &&`},
 	}},

@@ -144,11 +144,23 @@ func TestRestoreBeforeALostSeal(t *testing.T) {
 			c.succeed("backup", "fetch", place, t.TempDir(), "--at", at)
 		}
 		c.meta.CommandFails(refusal, "ns", "restore", "acme", "--at", beforeSeal)
-		c.meta.RequireExit(fmt.Sprint("backup fetch ", place, " ", t.TempDir(), " --at ", beforeSeal), 5, refusal)
+		fetchIsIncomplete := func() {
+			c.meta.RequireExit(fmt.Sprint("backup fetch ", place, " ", t.TempDir(), " --at ", beforeSeal), 5, refusal)
+		}
+		fetchIsIncomplete()
 		for _, node := range c.groups[0].Nodes {
 			node.Kill()
 		}
 		c.meta.CommandFails(refusal, "ns", "restore", "acme", "--at", beforeSeal)
+
+		for _, node := range c.groups[0].Nodes {
+			node.Start()
+		}
+		c.client("marker-1") // Waits until the group serves.
+		c.succeed("ns", "delete", "acme", "--now", "--yes")
+		time.Sleep(time.Minute) // The metadata forgets the namespace once it is purged.
+		awaitArchives(c.meta, 2)
+		fetchIsIncomplete()
 	})
 }
 

@@ -22,12 +22,12 @@ func OwnerAt(p *atollpb.Placement, atMs int64) (group uint32, placedBy uint64) {
 }
 
 // LostTail reports whether a group's log may lack writes from before a time that a move or split has kept. It also returns the time of that
-// switch. Times are in Unix milliseconds. c is the group's copy at that time, and the time lies between a log entry of epoch and one of nextEpoch.
+// switch. Times are in Unix milliseconds. c is the group's copy at that time, and nextEpoch is the epoch with which the log continues.
 //
 // Only the source's primary fsyncs the seal and the entries before it. So a failover after the switch can lose them in the source, although
-// the target has them. The ids of epochs and of attempts are both revisions, and a new epoch aborts an open attempt. An attempt between
-// the two epochs has therefore sealed the copy before the second one, and if the copy has no seal, the end of the log is lost.
-func LostTail(p *atollpb.Placement, group uint32, c Copy, atMs int64, epoch, nextEpoch uint64) (switchedMs int64, lost bool) {
+// the target has them. The ids of epochs and of attempts are both revisions, and a new epoch aborts an open attempt. A switched attempt has
+// therefore sealed the copy before any higher epoch began. If the copy has no seal then, the end of the log is lost.
+func LostTail(p *atollpb.Placement, group uint32, c Copy, atMs int64, nextEpoch uint64) (switchedMs int64, lost bool) {
 	if c.CheckWritable() != nil {
 		return 0, false
 	}
@@ -43,7 +43,7 @@ func LostTail(p *atollpb.Placement, group uint32, c Copy, atMs int64, epoch, nex
 	if attempt == p.GetPlacedBy() && p.GetAssignment() != nil { // An assignment copies nothing.
 		return 0, false
 	}
-	return all[i].UntilMs, epoch < attempt && attempt < nextEpoch
+	return all[i].UntilMs, attempt < nextEpoch
 }
 
 // ShardsAt returns the shards that served a namespace at a time in Unix milliseconds, in the order of their slots. The time

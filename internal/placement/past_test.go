@@ -38,28 +38,27 @@ func TestLostTail(t *testing.T) {
 	active := &atollpb.Placement{Owner: 1, PlacedBy: 20, Past: split.Past}
 	assigned := &atollpb.Placement{Owner: 1, PlacedBy: 20, Past: split.Past, Assignment: &atollpb.Assignment{}}
 	for name, c := range map[string]struct {
-		record           *atollpb.Placement
-		group            uint32
-		rows             placement.Copy
-		atMs             int64
-		epoch, nextEpoch uint64
-		wantSwitchedMs   int64 // 0 if nothing is lost.
+		record         *atollpb.Placement
+		group          uint32
+		rows           placement.Copy
+		atMs           int64
+		nextEpoch      uint64
+		wantSwitchedMs int64 // 0 if nothing is lost.
 	}{
-		"the first move":              {split, 1, placement.Copy{}, 900, 5, 11, 1000},
-		"the second move":             {split, 2, placement.Copy{Move: 10}, 1900, 5, 21, 2000},
-		"the split":                   {split, 1, placement.Copy{Move: 20}, 2900, 25, 31, 3000},
-		"no failover":                 {split, 1, placement.Copy{}, 900, 5, 5, 0},
-		"the end of the log":          {split, 1, placement.Copy{}, 900, 5, 0, 0},
-		"a failover before the move":  {split, 1, placement.Copy{}, 900, 5, 9, 0},
-		"a failover before the split": {split, 1, placement.Copy{Move: 20}, 2900, 5, 25, 0},
-		"the seal was kept":           {split, 1, placement.Copy{SealedBy: 10}, 900, 5, 11, 0},
-		"after the switch":            {split, 1, placement.Copy{}, 1000, 5, 11, 0},
-		"another group":               {split, 3, placement.Copy{}, 900, 5, 11, 0},
-		"the present owner":           {active, 1, placement.Copy{Move: 20}, 2900, 5, 31, 0},
-		"an assignment":               {assigned, 2, placement.Copy{Move: 10}, 1900, 5, 21, 0},
-		"never moved":                 {nil, 1, placement.Copy{}, 900, 5, 11, 0},
+		"the first move":              {split, 1, placement.Copy{}, 900, 11, 1000},
+		"the second move":             {split, 2, placement.Copy{Move: 10}, 1900, 21, 2000},
+		"the split":                   {split, 1, placement.Copy{Move: 20}, 2900, 31, 3000},
+		"no failover":                 {split, 1, placement.Copy{}, 900, 5, 0},
+		"a failover before the move":  {split, 1, placement.Copy{}, 900, 9, 0},
+		"a failover before the split": {split, 1, placement.Copy{Move: 20}, 2900, 25, 0},
+		"the seal was kept":           {split, 1, placement.Copy{SealedBy: 10}, 900, 11, 0},
+		"after the switch":            {split, 1, placement.Copy{}, 1000, 11, 0},
+		"another group":               {split, 3, placement.Copy{}, 900, 11, 0},
+		"the present owner":           {active, 1, placement.Copy{Move: 20}, 2900, 31, 0},
+		"an assignment":               {assigned, 2, placement.Copy{Move: 10}, 1900, 21, 0},
+		"never moved":                 {nil, 1, placement.Copy{}, 900, 11, 0},
 	} {
-		switchedMs, lost := placement.LostTail(c.record, c.group, c.rows, c.atMs, c.epoch, c.nextEpoch)
+		switchedMs, lost := placement.LostTail(c.record, c.group, c.rows, c.atMs, c.nextEpoch)
 		if lost != (c.wantSwitchedMs != 0) || lost && switchedMs != c.wantSwitchedMs {
 			t.Errorf("%s: got %d, %v, want the switch at %d", name, switchedMs, lost, c.wantSwitchedMs)
 		}

@@ -256,6 +256,10 @@ func (f *Fetch) downloadAndRollForward(ctx context.Context, archive *keptArchive
 		if err := f.checkOtherGroupArchives(ctx, &search, toMS); err != nil {
 			return nil, time.Time{}, err
 		}
+		later, err := archive.viewAfterReplay(ctx, r, series)
+		if err != nil {
+			return nil, time.Time{}, err
+		}
 		// A replaced primary may report an idle log while its successor writes, so the epoch must be that of the target time.
 		wasIdle := search.atMS == toMS && search.hadEpoch(archive.groupID, r.Epoch)
 		if r.Beyond || wasIdle {
@@ -263,7 +267,7 @@ func (f *Fetch) downloadAndRollForward(ctx context.Context, archive *keptArchive
 		}
 		got.Until, got.DataUntil, got.MetadataUntil = r.Last, time.UnixMilli(search.atMS), time.UnixMilli(search.knownMS)
 		got.Broken = cmp.Or(doubt, log.broken, search.broken, missingTail(r, before, search.atMS, toMS), archive.rolledBackTail(r, series), archive.rolledBackView(search.view),
-			archive.checkMoves(r))
+			archive.checkMoves(r, later, toMS))
 		got.UnknownNamespaces = slices.DeleteFunc(r.Namespaces, func(id uint64) bool {
 			_, n := search.view.Shard(placement.ShardID(id))
 			return n != nil

@@ -174,21 +174,6 @@ func (a *keptArchive) rolledBackView(view *tenant.View) error {
 	return errors.New("the cluster was later started from older disks, which lacked the changes of that time")
 }
 
-// checkMoves returns an error if a replay may lack writes that a later move or split has kept.
-func (a *keptArchive) checkMoves(r save.Replayed) error {
-	if a.latest == nil {
-		return nil
-	}
-	for n := range a.latest.AllNamespaces() {
-		for _, shard := range n.AllShards() {
-			if err := r.End.CheckMove(shard, a.groupID, r.Copies[shard.ID]); err != nil {
-				return fmt.Errorf("namespace %s: %w", n.Name, err)
-			}
-		}
-	}
-	return nil
-}
-
 // ignoreUnreadable returns nil for a permanent error about one object. A restore that needs the object reports it.
 func ignoreUnreadable(err error) error {
 	if unreadable(err) || errors.Is(err, backup.ErrColdStorage) {

@@ -82,7 +82,7 @@ type Replayed struct {
 	Purged     []uint64     // The ids of the namespaces in View whose data was permanently deleted.
 
 	End    ReplayEnd
-	Copies map[placement.ShardID]placement.Copy // Of the shards that a move has touched.
+	Copies map[placement.ShardID]placement.Copy // The state of the copy of each shard that was moved or split.
 }
 
 // ErrForked means that the archived log has a different entry at the save's last index. Either a failover lost the save's
