@@ -83,7 +83,8 @@ func (m *monitor) checkProgress(ctx context.Context) {
 	}
 }
 
-// checkHonesty requires that status names a problem while writes keep failing. `atoll status` fails visibly if it reaches no leader.
+// checkHonesty requires that status names a problem while writes keep failing. `atoll status` fails visibly if it reaches no leader, or
+// if its node doesn't answer in time.
 func (m *monitor) checkHonesty(ctx context.Context) {
 	lastNamed := m.began
 	for retry.Sleep(ctx, monitorEvery) {
@@ -91,11 +92,13 @@ func (m *monitor) checkHonesty(ctx context.Context) {
 			continue
 		}
 		var diagnosis adminapi.Diagnosis
+		timedOut := false
 		err := m.bed.admin.Try(ctx, func(ctx context.Context, client *adminapi.Client) (err error) {
 			diagnosis, err = client.Problems(ctx)
+			timedOut = timedOut || ctx.Err() != nil
 			return err
 		})
-		if err != nil || len(m.bed.acuteProblems(diagnosis)) > 0 {
+		if err != nil || timedOut || len(m.bed.acuteProblems(diagnosis)) > 0 {
 			lastNamed = time.Now()
 		}
 		if source, stalled := m.longestStall(lastNamed); stalled > honestyBound {

@@ -10,11 +10,12 @@ import (
 	"github.com/atolldb/atoll/internal/retry"
 )
 
-// The tenants' requests are too few to fill a slow link, and their data fits in memory. Such faults get a client of their own, which
-// uses the default namespace and whose replies are not checked.
+// The tenants' requests are too few to fill a slow link, their data fits in memory, and a healthy node logs almost nothing. Such faults
+// get a client of their own, which uses no tenant's namespace and whose replies are not checked.
 const (
 	needsBulkWrites pattern = "*,primary|replica|leading-primary,to-*primary|to-all|from-all|*-links,slow,lasting"
 	needsColdReads  pattern = "*,*,disk-read"
+	needsLogLines   pattern = "*,*,log,*,lasting"
 )
 
 // needsIdleAdminLoad are the faults that changes of the metadata would hide. A replica that can't fsync a new view stops acknowledging,
@@ -62,6 +63,16 @@ func (in *injection) readCold(ctx context.Context) {
 	for i := 0; ctx.Err() == nil; i++ {
 		_, _ = in.victim.Do(ctx, cluster.DeclaredAdminToken, "GET", fmt.Sprint("cold:", i%coldKeys))
 		retry.Sleep(ctx, time.Second)
+	}
+}
+
+// causeLogLines makes the victim log. A connection to the cluster port that ends before its handshake is logged at the debug level.
+func (in *injection) causeLogLines(ctx context.Context) {
+	for retry.Sleep(ctx, briefTime) {
+		connection, err := cluster.Dial(ctx, "tcp", in.victim.ClusterAddr)
+		if err == nil {
+			_ = connection.Close()
+		}
 	}
 }
 

@@ -166,6 +166,9 @@ func scheduleOf(c cell, seed uint64) schedule {
 	if needsTwoGroups.matches(c) {
 		s.groups = 2
 	}
+	if needsLogLines.matches(c) { // See causeLogLines.
+		s.args = []string{"--log-level", "debug"}
+	}
 	if c.needsTwoRegions() {
 		s.twoRegions = true
 		s.roundTrip = drawRoundTrip(newRandom(xxhash.Sum64String(fmt.Sprint(seed, c))))

@@ -88,6 +88,9 @@ func (r *episodeRun) inject(f fault, in *injection, wait func()) {
 	if needsColdReads.matches(f.cell) {
 		pressure = append(pressure, in.readCold)
 	}
+	if r.mustBeHit && needsLogLines.matches(f.cell) { // In a schedule, these lines would count for faults that are aimed at some line.
+		pressure = append(pressure, in.causeLogLines)
+	}
 	stopPressure := inBackground(pressure...)
 
 	wait()
