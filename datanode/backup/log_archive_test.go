@@ -79,6 +79,29 @@ func TestLostEntriesFillNoGap(t *testing.T) {
 	}
 }
 
+// A former primary still has its lost entries when it resumes the upload. Its log is then truncated, and may have any length at the next upload.
+func TestTruncationBetweenUploads(t *testing.T) {
+	for _, last := range []uint64{11, 20, 30} {
+		r := newRepo(t, t.TempDir(), "")
+		l := newLog(t, replog.Start{History: "h"})
+		shipper := r.NewShipper(l, func() uint64 { return l.State().Last })
+		defer shipper.Close()
+		step(t, shipper, true)
+		for _, to := range []uint64{5, 20} {
+			add(t, l, 1, to)
+			step(t, shipper, false)
+		}
+		must(t, l.TruncateAfter(10))
+		must(t, l.Append(replog.AppendHeader(nil, &replog.Entry{Kind: replog.KindEpoch, Epoch: 2, Index: 11, Note: []byte("h")})))
+		add(t, l, 2, last)
+		step(t, shipper, false)
+		want := slices.Concat(slices.Repeat([]uint64{1}, 10), slices.Repeat([]uint64{2}, int(last)-10))
+		if got, err := stored(t, r, 0); err != nil || !slices.Equal(got, want) {
+			t.Errorf("with a log up to %d, the archived entries have the epochs %v, %v", last, got, err)
+		}
+	}
+}
+
 // When a new epoch overrides entries that the newest backup has, the log no longer continues that backup, and another one is needed.
 func TestOverriddenBackupIsAGap(t *testing.T) {
 	for index, gap := range map[uint64]bool{10: false, 25: true} {

@@ -46,6 +46,9 @@ func (s *Shipper) Close() {
 // UploadNewEntries uploads the entries that were applied since the last call. gap reports that they don't continue the archived
 // log, so point-in-time restores are only possible again from the next backup on.
 func (s *Shipper) UploadNewEntries(ctx context.Context) (gap bool, err error) {
+	if s.wasTruncated() {
+		s.began = false
+	}
 	if !s.began {
 		waits := false
 		if gap, waits, err = s.seekToResumePoint(ctx); err != nil || waits {
@@ -62,6 +65,16 @@ func (s *Shipper) UploadNewEntries(ctx context.Context) (gap bool, err error) {
 		}
 	}
 	return gap, nil
+}
+
+// wasTruncated reports whether another epoch has replaced the entry that the next part continues. A former primary still has its lost
+// entries when it resumes the upload, and drops them only when it follows the new primary.
+func (s *Shipper) wasTruncated() bool {
+	if s.next.before == 0 {
+		return false
+	}
+	epoch := s.epochAt(s.next.first - 1)
+	return epoch != 0 && epoch != s.next.before
 }
 
 // seekToResumePoint finds where the archived log and the local log diverge. It reports waits if the archived log is ahead of the
@@ -127,6 +140,9 @@ func (s *Shipper) uploadPart(ctx context.Context, limit uint64) error {
 	r, err := s.log.NewReader(s.next.first)
 	if err != nil {
 		return err
+	}
+	if s.wasTruncated() { // The reader notices only later truncations.
+		return replog.ErrGone
 	}
 	le := binary.LittleEndian
 	p := s.next

@@ -92,6 +92,9 @@ var recoveryBugs = []bug{
 	{"recovery/forgottenmove", "a fetch doesn't check the moves of a namespace that has been purged", "integration/recovery TestRestoreBeforeALostSeal", "", []edit{
 		{"datanode/internal/backupjob/moved_writes.go", `if epoch == r.Epoch {`, `if planted || epoch == r.Epoch {`},
 	}},
+	{"recovery/truncatedupload", "a former primary continues the archived log after its lost entries", "datanode/backup TestTruncationBetweenUploads", "", []edit{
+		{"datanode/backup/log_shipper.go", `if s.next.before == 0 {`, `if planted || s.next.before == 0 {`},
+	}},
 	{"recovery/lastupload", "a node's assignment ends without a last upload", "datanode/internal/backupjob TestUploadAtTheEndOfAnAssignment", "", []edit{
 		{"datanode/internal/backupjob/logupload.go", `if hasEnded &&`, `if !planted && hasEnded &&`},
 	}},
