@@ -162,7 +162,10 @@ func (a *adminCall) awaitPromotion(ctx context.Context, begun adminapi.PromoteRe
 
 // givenUpError describes a promotion that has ended without its target as the primary.
 func (a *adminCall) givenUpError(ctx context.Context, g adminapi.Group, target string) error {
-	status, _ := a.client.Group(ctx, g.ID) // The status only adds the reasons.
+	status, err := a.client.Group(ctx, g.ID)
+	if err != nil {
+		return fmt.Errorf("the promotion of %s was given up: see atoll group status", target)
+	}
 	why := ""
 	if status.LastFailover != nil && status.LastFailover.Failed != "" {
 		why = ", since " + status.LastFailover.Failed
