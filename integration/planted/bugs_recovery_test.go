@@ -90,7 +90,7 @@ var recoveryBugs = []bug{
 		{"metadata/control/switchover.go", `if time.Since(since) < fc.promotionMax {`, `if planted || time.Since(since) < fc.promotionMax {`},
 	}},
 	{"recovery/forgottenmove", "a fetch doesn't check the moves of a namespace that has been purged", "integration/recovery TestRestoreBeforeALostSeal", "", []edit{
-		{"datanode/internal/backupjob/moved_writes.go", `if epoch == r.Epoch {`, `if planted || epoch == r.Epoch {`},
+		{"datanode/internal/backupjob/moved_writes.go", `if lastLogEnd(series).Epoch < epoch {`, `if planted || lastLogEnd(series).Epoch < epoch {`},
 	}},
 	{"recovery/truncatedupload", "a former primary continues the archived log after its lost entries", "datanode/backup TestTruncationBetweenUploads", "", []edit{
 		{"datanode/backup/log_shipper.go", `if s.next.before == 0 {`, `if planted || s.next.before == 0 {`},

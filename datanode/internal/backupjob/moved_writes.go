@@ -11,13 +11,10 @@ import (
 	"github.com/atolldb/atoll/datanode/tenant"
 )
 
-// viewAfterReplay returns a view that has every move whose seal a replay can lack, or nil if none is known. If a failover follows the
-// replay, that is the first view of the new epoch, because the latest one may have forgotten the namespace.
+// viewAfterReplay returns a view that records the moves and splits that had finished before the epoch with which the log continues after a
+// replay, or nil if none is known. It prefers the first view of that epoch, because the latest one may have forgotten a purged namespace.
 func (a *keptArchive) viewAfterReplay(ctx context.Context, r save.Replayed, list []backup.Series) (*tenant.View, error) {
 	epoch := r.End.LastKnownEpoch()
-	if epoch == r.Epoch {
-		return a.latest, nil
-	}
 	for _, series := range list {
 		if lastLogEnd(series).Epoch < epoch {
 			continue
