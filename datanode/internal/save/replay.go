@@ -3,6 +3,7 @@ package save
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
@@ -53,6 +54,9 @@ func (r LogReader) replay(ctx context.Context, save *manifest, ms int64, take fu
 		err := r(ctx, after, func(body []byte) error {
 			if err := e.Decode(body); err != nil {
 				return err
+			}
+			if e.Epoch != end.epoch && e.Kind != replog.KindEpoch { // Earlier releases could archive lost entries in place of an epoch's start.
+				return fmt.Errorf("%w: before entry %d, it has writes that were lost at a change of primary", replog.ErrGone, e.Index)
 			}
 			if e.Index > epochStart && e.TimeMS > ms {
 				return nextEntryError{epoch: e.Epoch}

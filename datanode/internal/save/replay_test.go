@@ -56,13 +56,30 @@ func TestReplayWithClocksThatDiffer(t *testing.T) {
 		{"one clock was set back", timedLog([]int64{9000, 9010, 9030, 9015}), 9020, 2, true},
 	} {
 		last := uint64(1)
-		_, err := c.log.replay(t.Context(), &manifest{To: 1, MadeMs: 9000_000}, c.at*1000, func(e *replog.Entry) error {
+		_, err := c.log.replay(t.Context(), &manifest{To: 1, Epoch: 1, MadeMs: 9000_000}, c.at*1000, func(e *replog.Entry) error {
 			last = e.Index
 			return nil
 		})
 		if last != c.last || errors.Is(err, errAfterTarget) != c.beyond || ignoreAfterTarget(err) != nil {
 			t.Errorf("%s: replayed up to entry %d, want %d: %v", c.name, last, c.last, err)
 		}
+	}
+}
+
+// Earlier releases could archive lost entries in place of the first entries of the next epoch.
+func TestReplayRefusesAnEpochWithoutItsStart(t *testing.T) {
+	var log LogReader = func(_ context.Context, _ uint64, take func([]byte) error) error {
+		for i, epoch := range []uint64{1, 1, 2} {
+			e := replog.Entry{Kind: replog.KindData, Epoch: epoch, Index: uint64(i + 2), TimeMS: int64(i)}
+			if err := take(replog.AppendHeader(nil, &e)[replog.RecordHeader:]); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	_, err := log.replay(t.Context(), &manifest{To: 1, Epoch: 1}, 100, func(*replog.Entry) error { return nil })
+	if !errors.Is(err, replog.ErrGone) {
+		t.Errorf("the replay ends with %v, want a gap", err)
 	}
 }
 
