@@ -68,7 +68,7 @@ func (e episode) losesRegionFiles() bool {
 func (r *episodeRun) noteRepair(f fault, wasPrimary bool) {
 	now := time.Now()
 	if r.isBlackout(f) {
-		r.expose(workload.Exposure{From: r.monitor.began, To: now, Survives: workload.Durable, Standbys: r.otherRegion(f)})
+		r.expose(workload.Exposure{From: r.monitor.began, To: now, Survives: workload.Durable, Holders: r.otherRegion(f)})
 	} else if wasPrimary {
 		r.permitLoss(f.harm.survives, now)
 	}
@@ -150,7 +150,9 @@ func (r *episodeRun) permittedLosses() []workload.Exposure {
 		if loss.ended.After(until) {
 			until = loss.ended
 		}
-		r.expose(workload.Exposure{From: r.monitor.began, To: until, Survives: loss.survives, Forked: true, Kept: r.keptBy(loss)})
+		r.expose(workload.Exposure{
+			From: r.monitor.began, To: until, Survives: loss.survives, Forked: true, Kept: r.keptBy(loss), Holders: r.syncedSince(loss.ended),
+		})
 	}
 	now := time.Now()
 	for i, e := range r.exposures {
@@ -159,6 +161,16 @@ func (r *episodeRun) permittedLosses() []workload.Exposure {
 		}
 	}
 	return r.exposures
+}
+
+// syncedSince returns the ids of the nodes that have taken a full sync since a time.
+func (r *episodeRun) syncedSince(since time.Time) (ids []string) {
+	for _, n := range r.bed.nodes {
+		if n.disk.hadFullSyncBetween(since, time.Now()) {
+			ids = append(ids, n.id)
+		}
+	}
+	return ids
 }
 
 // keptBy returns the writes that the survivors have. After a rollback, they may have followed the older branch until the operator's command.

@@ -66,8 +66,8 @@ type Exposure struct {
 	// Kept has the ids of the writes that must survive all the same, because a working node had them when an operator accepted a loss.
 	Kept map[string]bool
 
-	// Standbys are the nodes that may have the lost writes, and show them until they follow the new primary.
-	Standbys []string
+	// Holders are the nodes that may have the lost writes, and show them in local reads until they follow the new primary.
+	Holders []string
 }
 
 func (e Exposure) overlaps(o operation) bool {
@@ -138,7 +138,7 @@ func (h history) mayLose(o operation) bool {
 // mayLingerOn reports whether a node may still show a write after it was lost.
 func (h history) mayLingerOn(node string, write operation) bool {
 	return slices.ContainsFunc(h.exposures, func(e Exposure) bool {
-		return h.durability < e.Survives && e.overlaps(write) && slices.Contains(e.Standbys, node)
+		return h.durability < e.Survives && e.overlaps(write) && slices.Contains(e.Holders, node)
 	})
 }
 

@@ -93,7 +93,7 @@ func TestLocalReadAfterAPowerCut(t *testing.T) {
 	} {
 		h := sequence(write, operation{action: tt.reader, via: Endpoint{Node: tt.node}, text: "a;"})
 		h.durability = tt.durability
-		h.exposures = []Exposure{{To: h.operations[0].end, Survives: Durable, Standbys: []string{"standby"}}}
+		h.exposures = []Exposure{{To: h.operations[0].end, Survives: Durable, Holders: []string{"standby"}}}
 		if found := h.checkRegister("", ""); tt.violates != (len(found) > 0) {
 			t.Errorf("%+v: found %v", tt, found)
 		}
