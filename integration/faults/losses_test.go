@@ -2,6 +2,8 @@ package faults
 
 import (
 	"cmp"
+	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -41,6 +43,13 @@ type forcedLoss struct {
 func (l forcedLoss) affects(namespace string) bool {
 	subject := "namespace " + namespace
 	return strings.Contains(l.report, subject+" returns to ") || strings.Contains(l.report, subject+" is not served")
+}
+
+// discardsCopy reports whether the command has said that a namespace's move is cancelled, and the group is not the one in which it stays. That
+// group's log may have writes that the source's survivors lack, but only as part of an incomplete copy.
+func (l forcedLoss) discardsCopy(namespace string, group uint32) bool {
+	stays := "namespace " + namespace + " stays in group "
+	return strings.Contains(l.report, stays) && !strings.Contains(l.report, fmt.Sprint(stays, group, ":"))
 }
 
 // permitLoss records that guarantee P4 lets the episode's writes below a durability be lost, up to a time.
@@ -175,21 +184,18 @@ func (r *episodeRun) syncedSince(since time.Time) (ids []string) {
 
 // keptBy returns the writes that the survivors have. After a rollback, they may have followed the older branch until the operator's command.
 func (r *episodeRun) keptBy(loss forcedLoss) map[string]bool {
-	ids := map[string]bool{}
+	kept := map[string]bool{}
 	for _, n := range loss.survivors {
+		ids := map[string]bool{}
 		n.disk.collect(ids, func(written time.Time) bool {
 			return r.rolledBack.IsZero() || written.Before(r.rolledBack) || written.After(loss.ended)
 		})
-	}
-	for _, tenant := range r.bed.load.Tenants {
-		if !loss.affects(tenant.Name) {
-			continue
-		}
-		for id := range ids {
-			if tenant.Owns(id) {
-				delete(ids, id)
+		for _, tenant := range r.bed.load.Tenants {
+			if loss.affects(tenant.Name) || loss.discardsCopy(tenant.Name, n.group) {
+				maps.DeleteFunc(ids, func(id string, _ bool) bool { return tenant.Owns(id) })
 			}
 		}
+		maps.Copy(kept, ids)
 	}
-	return ids
+	return kept
 }
