@@ -23,7 +23,7 @@ import (
 //   - The list is built from the save, fsynced, and renamed to its final name. Then the save is removed, because it
 //     would otherwise retain a copy of all data.
 //   - The save stays if the list is incomplete: for functions, for values above valueMax, for more than listKeysMax
-//     keys, for a namespace that arrived after the fork, and if the fork is unknown.
+//     keys, for a namespace that arrived after the fork or whose id may now mean another, and if the fork is unknown.
 //   - Only then is the log truncated or the full sync started. After a crash in between, the directory names tell the
 //     next process which steps are done.
 //
@@ -52,7 +52,6 @@ type tail struct {
 	lastChange map[keyID]uint64 // The index of the last entry that changed each key.
 	truncated  bool             // Whether the list will be incomplete.
 	moves      tailMoves
-	reusedID   bool // Whether it has keys under an id that may now mean another namespace.
 }
 
 // readDivergedTail reads the log of s after fork, the last entry shared with the primary, and finds the last change of each key.
@@ -66,8 +65,8 @@ func (m *Manager) readDivergedTail(ctx context.Context, s *store.Store, fork Pos
 	applied := s.Applied().Index
 	err = eachEdit(ctx, s, t.fork.Index, t.last, func(e *replog.Entry, _ uint32, edit store.Edit) bool {
 		if e.MinRevision < began && m.cfg.Views.WasReused(edit.Namespace) {
-			t.reusedID = true
-			return false
+			t.truncated = true // Only a save has the metadata that names this key's namespace.
+			return true
 		}
 		if edit.Namespace == 0 || e.Index < t.moves.deletedAt[edit.Namespace] {
 			return true
@@ -189,9 +188,6 @@ func (m *Manager) preserveAsList(ctx context.Context, s *store.Store, suffix, re
 	t, err := m.readDivergedTail(ctx, s, fork)
 	if err != nil || len(t.lastChange) == 0 && t.truncated {
 		return false, err
-	}
-	if t.reusedID { // Only a save has the metadata that names these keys' namespace.
-		return false, nil
 	}
 	if len(t.lastChange) == 0 {
 		m.cfg.Logger.Info("nothing is lost: the entries that the primary lacks changed no key", "after", t.fork.Index, "last_index", t.last)
