@@ -109,7 +109,9 @@ func (s *Shipper) seekToResumePoint(ctx context.Context) (gap, waits bool, err e
 			return false, false, err
 		}
 		if sum != nil && uint64(*sum) == p.sum {
-			after, found, s.next.before = p.last, true, p.epoch
+			after = p.last
+			found = true
+			s.next.before = p.epoch
 			break
 		}
 		if p.last < st.First {
@@ -157,9 +159,13 @@ func (s *Shipper) uploadPart(ctx context.Context, limit uint64) error {
 			return err
 		}
 		if i == p.first {
-			p.from, p.before = e.TimeMS, cmp.Or(p.before, e.Epoch)
+			p.from = e.TimeMS
+			p.before = cmp.Or(p.before, e.Epoch)
 		}
-		p.last, p.epoch, p.to, p.sum = e.Index, e.Epoch, e.TimeMS, uint64(replog.Checksum(body))
+		p.last = e.Index
+		p.epoch = e.Epoch
+		p.to = e.TimeMS
+		p.sum = uint64(replog.Checksum(body))
 		data = le.AppendUint32(data, uint32(len(body)))
 		data = le.AppendUint32(data, uint32(p.sum))
 		data = append(data, body...)
