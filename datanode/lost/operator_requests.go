@@ -48,10 +48,10 @@ func (m *Manager) HandleOperatorRequest(ctx context.Context, r *atollpb.LostRequ
 			return nil, status.Error(codes.Unavailable, err.Error())
 		}
 	}
-	var holders []*logClient
+	var holders otherHolders
 	var err error
 	if r.GetOp() == atollpb.LostOp_LOST_OP_RESTORE {
-		holders, err = m.otherHolders(ctx)
+		holders, err = m.findOtherHolders(ctx)
 		if err != nil {
 			return nil, status.Error(codes.Unavailable, err.Error())
 		}
@@ -155,7 +155,7 @@ type listWalk struct {
 	size     int // The approximate size of out.Keys in bytes.
 	deadline time.Time
 	newer    map[uint64]bool // The hashes of the keys in all lists that are newer than the current one.
-	holders  []*logClient    // The group's other nodes that have lists. Only a restore in place asks them.
+	holders  otherHolders    // Only a restore in place asks the other nodes.
 
 	list  *List
 	batch map[uint32][]int // Positions in list of the keys for the next write-back requests, by the group that gets them.
@@ -390,8 +390,8 @@ func (w *listWalk) recordResults(batch []int, got *atollpb.PutBackResponse, held
 		if refused == "" && w.list.State(i) == Unknown {
 			refused = w.unknownReason(k)
 		}
-		if node := held.olderRestored[i]; node != "" && refused == "" && w.list.State(i) == Changed {
-			refused = reasonOlderRestored(node)
+		if refused == "" && w.list.State(i) == Changed {
+			refused = w.changedReason(i, held)
 		}
 		w.addKeyToResponse(i, k, refused)
 	}

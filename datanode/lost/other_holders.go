@@ -9,6 +9,8 @@ import (
 	"sync"
 
 	"github.com/atolldb/atoll/datanode/internal/recipient"
+	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/region"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/grpc/codes"
@@ -20,16 +22,25 @@ import (
 // therefore asks the others about each batch of keys, and leaves a key to the node that has its latest lost write.
 //
 // A node that doesn't answer is done without, because it may be gone for good. If it comes back, its own restore reports the keys for
-// which an older value was written back, for as long as the other node keeps its list.
+// which an older value was written back, for as long as the other node keeps its list. If it is in this node's region, it has probably lost
+// the same writes, and may have restored its part of them. The restore then reports each changed key. Nodes of other regions don't have
+// this effect, or a lost region would make every restore incomplete.
 
 // formatFind is the first cluster format version with the call FindLost.
 const formatFind = 6
 
-// otherHolders returns clients of the group's other nodes that have lists. It fails if one of them is about to build a list.
-func (m *Manager) otherHolders(ctx context.Context) ([]*logClient, error) {
+// otherHolders is what a node knows about the lists of its group's other nodes.
+type otherHolders struct {
+	withLists   []*logClient
+	unreachable []string // The ids of the nodes in this node's region that didn't answer.
+}
+
+// findOtherHolders asks the group's other nodes whether they have lists. It fails if one of them is about to build a list.
+func (m *Manager) findOtherHolders(ctx context.Context) (otherHolders, error) {
+	var holders otherHolders
 	view := m.cfg.Views.Current()
 	if view == nil || view.FormatVersion() < formatFind || len(m.cfg.Saves.ListByPrefix(lostPrefix)) == 0 {
-		return nil, nil
+		return holders, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, memberWait)
 	defer cancel()
@@ -41,18 +52,24 @@ func (m *Manager) otherHolders(ctx context.Context) ([]*logClient, error) {
 		calls.Go(func() { answers[i], failures[i] = member.find(ctx, nil) })
 	}
 	calls.Wait()
-	var holders []*logClient
 	for i, member := range members {
 		switch {
 		case failures[i] != nil:
 			m.cfg.Logger.Warn("restoring lost writes without asking a node whether it has later ones", "peer", member.node, "err", failures[i])
+			if regionOf(view, member.node) == regionOf(view, m.cfg.NodeID) {
+				holders.unreachable = append(holders.unreachable, member.node)
+			}
 		case answers[i].GetRejoining():
-			return nil, fmt.Errorf("node %s is still rejoining the group, and may have later lost writes: wait for it, or stop it", member.node)
+			return holders, fmt.Errorf("node %s is still rejoining the group, and may have later lost writes: wait for it, or stop it", member.node)
 		case answers[i].GetHasLists():
-			holders = append(holders, member)
+			holders.withLists = append(holders.withLists, member)
 		}
 	}
 	return holders, nil
+}
+
+func regionOf(view *tenant.View, node string) string {
+	return region.Of(view.Cluster(), view.Node(node).GetRegion())
 }
 
 // find returns the node's lost writes of the keys with the given hashes.
@@ -124,7 +141,7 @@ func (w *listWalk) compareWithHolders(batch []int) (heldElsewhere, error) {
 		positions[w.list.Hash(i)] = i
 		hashes = append(hashes, w.list.Hash(i))
 	}
-	for _, holder := range w.holders {
+	for _, holder := range w.holders.withLists {
 		answer, err := holder.find(w.ctx, hashes)
 		if err != nil {
 			return held, fmt.Errorf("ask node %s for its lost writes of the same keys: %w", holder.node, err)
@@ -164,7 +181,15 @@ func (w *listWalk) leaveToLaterHolders(batch []int, held heldElsewhere) (rest []
 	return rest, nil
 }
 
-func reasonOlderRestored(node string) string {
-	return "node " + node + " has restored an older lost value of this key, and a client may have changed it too: " +
-		"use --into to copy the lost value into another namespace for comparison, or --overwrite to replace the current value"
+// changedReason returns the reason to report the changed key i as refused. It is empty if only a client can have made the change.
+func (w *listWalk) changedReason(i int, held heldElsewhere) string {
+	const advice = "use --into to copy the lost value into another namespace for comparison, or --overwrite to replace the current value"
+	if node := held.olderRestored[i]; node != "" {
+		return "node " + node + " has restored an older lost value of this key, and a client may have changed it too: " + advice
+	}
+	if len(w.holders.unreachable) > 0 {
+		return "node " + w.holders.unreachable[0] + " doesn't answer, and may have restored an older lost value of this key: " +
+			"repeat the command when that node is back or removed, or " + advice
+	}
+	return ""
 }

@@ -90,4 +90,15 @@ func TestLostRestoreOfSeveralNodes(t *testing.T) {
 		b.west.RequireExit(lostRestoreOf(primary)+" --overwrite", 0, "1 keys were restored")
 		b.West.Data()[0].AwaitValue(b.shop, "twice", "newer")
 	})
+	runFailback(t, "older holders unreachable", shape, func(b *failbackBed) {
+		primary := b.loseTwoValues(2)
+		b.healAround(primary)
+		b.awaitHolders(3)
+		cluster.SetLinks([]*cluster.Process{primary}, b.easternPeers(primary), machinetest.Fails)
+		b.restoreLost(b.west, b.East.Data()[0], 0)
+		b.West.Data()[0].AwaitValue(b.shop, "twice", "older")
+		if output := b.restoreLost(b.west, primary, 5); !strings.Contains(output, "may have restored an older lost value") {
+			b.T.Errorf("lost restore says:\n%s", output)
+		}
+	})
 }
