@@ -23,8 +23,9 @@ type PlannedGroup struct {
 	Group      uint32    `json:"group"`
 	Nodes      []string  `json:"nodes"`
 	Namespaces int       `json:"namespaces"`
-	Backup     string    `json:"backup,omitempty"` // Empty if the destination has no backup of the group.
-	Until      time.Time `json:"until,omitzero"`   // The point in time that the group is expected to reach.
+	Backup     string    `json:"backup,omitempty"`  // Empty if the destination has no backup of the group.
+	Until      time.Time `json:"until,omitzero"`    // The point in time that the group is expected to reach.
+	HasGap     bool      `json:"has_gap,omitempty"` // Whether a gap in the archived log ends the group's restore at Until.
 }
 
 // PlannedMove is a shard that was moving at the end of the backups, or whose move or split is missing from a group's backup.
@@ -71,7 +72,7 @@ func PlanRestore(ctx context.Context, f *Fetch) (RestorePlan, error) {
 		nodes := slices.DeleteFunc(append([]string{g.Primary}, g.Replicas...), func(id string) bool { return id == "" })
 		slices.Sort(nodes)
 		a := s.Archives[g.Id]
-		plan.Groups = append(plan.Groups, PlannedGroup{Group: g.Id, Nodes: nodes, Namespaces: owned[g.Id], Backup: a.Backup, Until: a.Until})
+		plan.Groups = append(plan.Groups, PlannedGroup{Group: g.Id, Nodes: nodes, Namespaces: owned[g.Id], Backup: a.Backup, Until: a.Until, HasGap: a.HasGap})
 	}
 	slices.SortFunc(plan.Groups, func(a, b PlannedGroup) int { return cmp.Compare(a.Group, b.Group) })
 	return plan, nil

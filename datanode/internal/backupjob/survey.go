@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/backup"
+	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/placement"
 )
@@ -23,6 +25,7 @@ type Survey struct {
 type Archive struct {
 	Backup string
 	Until  time.Time // The point in time that the restore reaches, unless objects are damaged or the log has forked.
+	HasGap bool      // Whether a gap in the archived log ends the restore early.
 }
 
 // Plan lists what Run would restore for each group, without downloading any data.
@@ -85,11 +88,16 @@ func (f *Fetch) planGroup(ctx context.Context, group uint32, latest *tenant.View
 	if err != nil {
 		return Archive{}, err
 	}
-	last, untilMS := b.Index, b.Made.UnixMilli()
+	last := b.Index
+	untilMS := b.Made.UnixMilli()
 	series, err := repo.ListMetadataSeries(ctx, untilMS)
+	if err != nil {
+		return Archive{}, err
+	}
 	for _, s := range spans {
 		if s.First <= b.Index+1 && s.Last > b.Index {
-			last, untilMS = s.Last, max(untilMS, s.ToMS)
+			last = s.Last
+			untilMS = max(untilMS, s.ToMS)
 		}
 	}
 	for _, s := range series { // The group may have been idle after its last entry.
@@ -99,5 +107,9 @@ func (f *Fetch) planGroup(ctx context.Context, group uint32, latest *tenant.View
 			}
 		}
 	}
-	return Archive{Backup: b.Name, Until: time.UnixMilli(min(untilMS, toMS)).UTC()}, err
+	hasGap := slices.ContainsFunc(spans, func(s replog.Span) bool { return s.First > last+1 })
+	if hasGap && archive.kept.PromotedAfter(last+1, toMS) { // The missing entries are later than the requested time.
+		untilMS = toMS
+	}
+	return Archive{Backup: b.Name, Until: time.UnixMilli(min(untilMS, toMS)).UTC(), HasGap: hasGap && untilMS < toMS}, nil
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
@@ -103,7 +104,24 @@ func printPlan(ctx context.Context, p *cli.Program, c *config.Config, source, wh
 	if len(plan.Groups) == 0 {
 		return errors.New("--dry-run: the path contains the backups of only one group: give the cluster's backup destination")
 	}
-	return errors.Join(printPlanTables(p, c, plan), checkDrill(ctx, p, fetch, acceptLoss), missingFromPlan(plan))
+	return errors.Join(printPlanTables(p, c, plan), checkDrill(ctx, p, fetch, acceptLoss), checkArchivedLogs(p, plan, fetch.At, acceptLoss), missingFromPlan(plan))
+}
+
+// checkArchivedLogs fails as a restore does if a group's archived log has a gap, or ends before the requested time, which may be zero.
+func checkArchivedLogs(p *cli.Program, plan datanode.RestorePlan, at time.Time, acceptLoss bool) error {
+	var missing []string
+	for _, g := range plan.Groups {
+		switch {
+		case g.HasGap:
+			missing = append(missing, fmt.Sprintf("the archived log of group %d has a gap after %s", g.Group, units.FormatTime(g.Until)))
+		case g.Backup != "" && g.Until.Before(at.Truncate(time.Millisecond)):
+			missing = append(missing, fmt.Sprintf("the archived log of group %d has writes only up to %s", g.Group, units.FormatTime(g.Until)))
+		}
+	}
+	if len(missing) == 0 {
+		return nil
+	}
+	return reportExpectedLoss(p, strings.Join(missing, "; "), acceptLoss)
 }
 
 // checkDrill warns and fails as a restore does if a promoted region has taken the destination over.
@@ -116,7 +134,11 @@ func checkDrill(ctx context.Context, p *cli.Program, fetch *datanode.Fetch, acce
 		notePromotion(p, found.PromotedAt, found.CutOffAt)
 		return nil
 	}
-	missing := drillText(found.PromotedAt, found.CutOffAt, found.ContinuedAt)
+	return reportExpectedLoss(p, drillText(found.PromotedAt, found.CutOffAt, found.ContinuedAt), acceptLoss)
+}
+
+// reportExpectedLoss returns cli.ErrIncomplete for what a restore would lack, or only prints it if the loss is accepted.
+func reportExpectedLoss(p *cli.Program, missing string, acceptLoss bool) error {
 	if !acceptLoss {
 		return fmt.Errorf("%w: %s; the restore would be refused without --accept-loss", cli.ErrIncomplete, missing)
 	}
