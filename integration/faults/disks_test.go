@@ -21,6 +21,7 @@ type diskRecord struct {
 	mu        sync.Mutex
 	writes    map[string]*logged // By id.
 	fullSyncs []time.Time        // When the node has received a snapshot, which has writes in a form that the record doesn't see.
+	installed time.Time          // When the last snapshot has replaced the node's data.
 }
 
 // logged says when one write has reached one disk. Later entries may repeat its id, so the times are the earliest.
@@ -82,6 +83,18 @@ func (d *diskRecord) noteFullSync() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.fullSyncs = append(d.fullSyncs, time.Now())
+}
+
+func (d *diskRecord) noteInstall() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.installed = time.Now()
+}
+
+func (d *diskRecord) lastInstall() time.Time {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.installed
 }
 
 func (d *diskRecord) hadFullSyncBetween(from, to time.Time) bool {

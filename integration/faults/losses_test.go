@@ -96,16 +96,17 @@ func (r *episodeRun) forkedAt() time.Time {
 	return cmp.Or(r.rolledBack, r.monitor.began)
 }
 
-// otherRegion returns the ids of the nodes in the region that a blackout spares.
-func (r *episodeRun) otherRegion(f fault) (ids []string) {
+// otherRegion returns the nodes in the region that a blackout spares, in the form of Exposure.Holders.
+func (r *episodeRun) otherRegion(f fault) map[string]time.Time {
 	spared := standbyRegion
 	if f.role == standbyRegion {
 		spared = activeRegion
 	}
+	holders := map[string]time.Time{}
 	for _, n := range r.bed.nodesOf(spared, 0, nil, nil) {
-		ids = append(ids, n.id)
+		holders[n.id] = time.Time{}
 	}
-	return ids
+	return holders
 }
 
 // survivors returns the data nodes that have worked since a time, and whose logs then had all that they had received in the episode. A later
@@ -172,14 +173,15 @@ func (r *episodeRun) permittedLosses() []workload.Exposure {
 	return r.exposures
 }
 
-// syncedSince returns the ids of the nodes that have taken a full sync since a time.
-func (r *episodeRun) syncedSince(since time.Time) (ids []string) {
+// syncedSince returns the nodes that have taken a full sync since a time, each with the end of its last one.
+func (r *episodeRun) syncedSince(since time.Time) map[string]time.Time {
+	synced := map[string]time.Time{}
 	for _, n := range r.bed.nodes {
-		if n.disk.hadFullSyncBetween(since, time.Now()) {
-			ids = append(ids, n.id)
+		if last := n.disk.lastInstall(); last.After(since) {
+			synced[n.id] = last
 		}
 	}
-	return ids
+	return synced
 }
 
 // keptBy returns the writes that the survivors have. After a rollback, they may have followed the older branch until the operator's command.

@@ -116,6 +116,9 @@ func (o *observer) onLog(n *node, line string) {
 	if snapshotCopied.loggedIn(line) {
 		n.disk.noteFullSync()
 	}
+	if strings.Contains(line, "the full sync is done") {
+		n.disk.noteInstall()
+	}
 	o.trackRoles(n, line)
 	o.checkAddition(n, line)
 	if o.hitBreakpoints(line) {

@@ -66,8 +66,9 @@ type Exposure struct {
 	// Kept has the ids of the writes that must survive all the same, because a working node had them when an operator accepted a loss.
 	Kept map[string]bool
 
-	// Holders are the nodes that may have the lost writes, and show them in local reads until they follow the new primary.
-	Holders []string
+	// Holders are the nodes that may have the lost writes, and show them in local reads until they follow the new primary. Each has the
+	// time by which its copy was replaced, or the zero time if that is unknown.
+	Holders map[string]time.Time
 }
 
 func (e Exposure) overlaps(o operation) bool {
@@ -135,10 +136,14 @@ func (h history) mayLose(o operation) bool {
 	})
 }
 
-// mayLingerOn reports whether a node may still show a write after it was lost.
-func (h history) mayLingerOn(node string, write operation) bool {
+// mayLingerFor reports whether the node that served a read may still have shown a write after it was lost.
+func (h history) mayLingerFor(read, write operation) bool {
 	return slices.ContainsFunc(h.exposures, func(e Exposure) bool {
-		return h.durability < e.Survives && e.overlaps(write) && slices.Contains(e.Holders, node)
+		replaced, isHolder := e.Holders[read.via.Node]
+		if !isHolder || !replaced.IsZero() && read.call.After(replaced) {
+			return false
+		}
+		return h.durability < e.Survives && e.overlaps(write)
 	})
 }
 

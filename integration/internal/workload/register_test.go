@@ -88,12 +88,16 @@ func TestLocalReadAfterAPowerCut(t *testing.T) {
 	}{
 		{Replicated, readLocal, "standby", false},
 		{Replicated, readLocal, "replica", true},
+		{Replicated, readLocal, "synced before the read", true},
+		{Replicated, readLocal, "synced during the read", false},
 		{Replicated, readCurrent, "standby", true},
 		{Durable, readLocal, "standby", true},
 	} {
 		h := sequence(write, operation{action: tt.reader, via: Endpoint{Node: tt.node}, text: "a;"})
 		h.durability = tt.durability
-		h.exposures = []Exposure{{To: h.operations[0].end, Survives: Durable, Holders: []string{"standby"}}}
+		read := h.operations[1]
+		holders := map[string]time.Time{"standby": {}, "synced before the read": read.call.Add(-1), "synced during the read": read.end}
+		h.exposures = []Exposure{{To: h.operations[0].end, Survives: Durable, Holders: holders}}
 		if found := h.checkRegister("", ""); tt.violates != (len(found) > 0) {
 			t.Errorf("%+v: found %v", tt, found)
 		}
