@@ -22,9 +22,10 @@ import (
 // therefore asks the others about each batch of keys, and leaves a key to the node that has its latest lost write.
 //
 // A node that doesn't answer is done without, because it may be gone for good. If it comes back, its own restore reports the keys for
-// which an older value was written back, for as long as the other node keeps its list. If it is in this node's region, it has probably lost
-// the same writes, and may have restored its part of them. The restore then reports each changed key. Nodes of other regions don't have
-// this effect, or a lost region would make every restore incomplete.
+// which an older value was written back, for as long as the other node keeps its list.
+//
+// A silent node in this node's region may have restored the same keys, so each changed key is then reported as refused. Silent nodes of
+// other regions are ignored, because a lost region would make every restore incomplete.
 
 // formatFind is the first cluster format version with the call FindLost.
 const formatFind = 6
@@ -181,15 +182,16 @@ func (w *listWalk) leaveToLaterHolders(batch []int, held heldElsewhere) (rest []
 	return rest, nil
 }
 
-// changedReason returns the reason to report the changed key i as refused. It is empty if only a client can have made the change.
+// changedReason returns the reason to report the changed key i as refused. It is empty if no other node is known or suspected to have
+// restored the key.
 func (w *listWalk) changedReason(i int, held heldElsewhere) string {
-	const advice = "use --into to copy the lost value into another namespace for comparison, or --overwrite to replace the current value"
 	if node := held.olderRestored[i]; node != "" {
-		return "node " + node + " has restored an older lost value of this key, and a client may have changed it too: " + advice
+		return "node " + node + " has restored an older lost value of this key, and a client may have changed it too: " +
+			"use --into to copy the lost value into another namespace for comparison, or --overwrite to replace the current value"
 	}
 	if len(w.holders.unreachable) > 0 {
-		return "node " + w.holders.unreachable[0] + " doesn't answer, and may have restored an older lost value of this key: " +
-			"repeat the command when that node is back or removed, or " + advice
+		return "node " + w.holders.unreachable[0] + " doesn't answer, and may have restored an older or a later lost value of this key: " +
+			"repeat the command when that node is back, or use --into to copy the lost value into another namespace for comparison"
 	}
 	return ""
 }

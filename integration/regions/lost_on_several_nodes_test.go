@@ -97,7 +97,7 @@ func TestLostRestoreOfSeveralNodes(t *testing.T) {
 		cluster.SetLinks([]*cluster.Process{primary}, b.easternPeers(primary), machinetest.Fails)
 		b.restoreLost(b.west, b.East.Data()[0], 0)
 		b.West.Data()[0].AwaitValue(b.shop, "twice", "older")
-		if output := b.restoreLost(b.west, primary, 5); !strings.Contains(output, "may have restored an older lost value") {
+		if output := b.restoreLost(b.west, primary, 5); !strings.Contains(output, "may have restored an older or a later lost value") {
 			b.T.Errorf("lost restore says:\n%s", output)
 		}
 	})
