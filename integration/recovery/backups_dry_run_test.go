@@ -12,13 +12,13 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// withoutSecondLastLogPart returns a copy of a destination with a gap in the archived log of the group in the given folder.
-func withoutSecondLastLogPart(t *testing.T, place, folder string) string {
+// withoutLogPart returns a copy of a destination without one part of the archived log in a group's folder. The last part has fromEnd 1.
+func withoutLogPart(t *testing.T, place, folder string, fromEnd int) string {
 	dir := t.TempDir()
 	cluster.Must(t, os.CopyFS(dir, os.DirFS(place)))
 	parts, err := filepath.Glob(filepath.Join(dir, folder, "log", "*"))
 	cluster.Must(t, err)
-	cluster.Must(t, os.Remove(parts[len(parts)-2]))
+	cluster.Must(t, os.Remove(parts[len(parts)-fromEnd]))
 	return dir
 }
 
@@ -41,8 +41,10 @@ func TestDryRunAgreesWithFetch(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		afterEnd := at()
-		firstGap := withoutSecondLastLogPart(t, whole, "")
-		secondGap := withoutSecondLastLogPart(t, whole, "groups/2")
+		firstGap := withoutLogPart(t, whole, "", 2)
+		secondGap := withoutLogPart(t, whole, "groups/2", 2)
+		time.Sleep(10 * time.Minute) // A shorter lead of the metadata over the log is normal.
+		withoutEnd := withoutLogPart(t, c.archivedBy(2), "", 1)
 
 		for _, tt := range []struct {
 			arguments, group string
@@ -57,7 +59,8 @@ func TestDryRunAgreesWithFetch(t *testing.T) {
 			{firstGap + beforeWrite[2], "1", 5, "group 1 has a gap"},
 			{secondGap, "2", 5, "group 2 has a gap"},
 			{secondGap + beforeWrite[0], "2", 0, ""},
-			{secondGap + beforeWrite[1], "2", 5, "group 2 has a gap"},
+			{secondGap + beforeWrite[1], "2", 5, "--from-accept-loss"},
+			{withoutEnd, "1", 5, "group 1 has a gap"},
 		} {
 			place, when, _ := strings.Cut(tt.arguments, " ")
 			c.meta.RequireExit("backup fetch "+place+" "+t.TempDir()+" --group "+tt.group+" "+when, tt.code, "")

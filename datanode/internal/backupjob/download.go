@@ -266,7 +266,7 @@ func (f *Fetch) downloadAndRollForward(ctx context.Context, archive *keptArchive
 			log.broken = nil
 		}
 		got.Until, got.DataUntil, got.MetadataUntil = r.Last, time.UnixMilli(search.atMS), time.UnixMilli(search.knownMS)
-		got.Broken = cmp.Or(doubt, log.broken, search.broken, missingTail(r, before, search.atMS, toMS), archive.rolledBackTail(r, series), archive.rolledBackView(search.view),
+		got.Broken = cmp.Or(doubt, log.broken, search.broken, missingTail(r.Index, before, search.atMS, toMS), archive.rolledBackTail(r, series), archive.rolledBackView(search.view),
 			archive.checkMoves(r, later, toMS))
 		got.UnknownNamespaces = slices.DeleteFunc(r.Namespaces, func(id uint64) bool {
 			_, n := search.view.Shard(placement.ShardID(id))
@@ -342,17 +342,17 @@ func dataUntil(r save.Replayed, series []backup.Series, toMS int64) int64 {
 }
 
 // missingTail returns an error if the archived metadata shows that the cluster kept writing long after endMS, where the
-// archived log ends. Then the log's last objects were deleted, or their upload kept failing. The metadata is normally a
-// little ahead, because each upload stores the metadata before the log.
-func missingTail(r save.Replayed, series []backup.Series, endMS, toMS int64) error {
+// archived log ends with the entry last. Then its last objects were deleted, or their upload kept failing. The metadata is
+// normally a little ahead, because each upload stores the metadata before the log.
+func missingTail(last uint64, series []backup.Series, endMS, toMS int64) error {
 	const leadMax = 10 * time.Minute
 	if endMS >= toMS {
 		return nil
 	}
 	for _, s := range series {
 		for _, end := range s.LogEnds {
-			if end.Index > r.Index && end.AtMS-endMS > leadMax.Milliseconds() {
-				return fmt.Errorf("entries %d to %d, written at or before %s, are missing from the archived log", r.Index+1, end.Index, time.UnixMilli(end.AtMS).UTC().Format(time.RFC3339))
+			if end.Index > last && end.AtMS-endMS > leadMax.Milliseconds() {
+				return fmt.Errorf("entries %d to %d, written at or before %s, are missing from the archived log", last+1, end.Index, time.UnixMilli(end.AtMS).UTC().Format(time.RFC3339))
 			}
 		}
 	}

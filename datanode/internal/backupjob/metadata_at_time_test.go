@@ -5,8 +5,6 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/backup"
-	"github.com/atolldb/atoll/datanode/internal/save"
-	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -99,7 +97,7 @@ func TestMissingTail(t *testing.T) {
 		"it was idle for an hour":        {backup.LogEnd{Index: 10, AtMS: hour}, math.MaxInt64, false},
 		"the point in time was reached":  {backup.LogEnd{Index: 20, AtMS: hour}, 1000, false},
 	} {
-		err := missingTail(save.Replayed{Applied: store.Applied{Index: 10}}, []backup.Series{{LogEnds: []backup.LogEnd{c.end}}}, 1000, c.toMS)
+		err := missingTail(10, []backup.Series{{LogEnds: []backup.LogEnd{c.end}}}, 1000, c.toMS)
 		if (err != nil) != c.missing {
 			t.Errorf("%s: %v", name, err)
 		}

@@ -65,7 +65,7 @@ func (f *Fetch) Plan(ctx context.Context) (s Survey, err error) {
 		if g.HistoryId == "" {
 			continue
 		}
-		if a, err := f.planGroup(ctx, g.Id, latest, search.atMS); err == nil {
+		if a, err := f.planGroup(ctx, g.Id, &search); err == nil {
 			s.Archives[g.Id] = a
 		} else if !errors.Is(err, backup.ErrNotFound) {
 			return s, fmt.Errorf("group %d: %w", g.Id, err)
@@ -74,42 +74,55 @@ func (f *Fetch) Plan(ctx context.Context) (s Survey, err error) {
 	return s, nil
 }
 
-func (f *Fetch) planGroup(ctx context.Context, group uint32, latest *tenant.View, toMS int64) (Archive, error) {
-	archive, err := f.openArchive(ctx, group, latest)
+// planGroup predicts downloadAndRollForward from the names of the archived objects. search has found the view of the target time.
+func (f *Fetch) planGroup(ctx context.Context, group uint32, search *viewSearch) (Archive, error) {
+	toMS := search.atMS
+	archive, err := f.openArchive(ctx, group, search.latest)
 	if err != nil {
 		return Archive{}, err
 	}
-	repo := archive.repo
 	b, err := f.findBackup(ctx, archive)
 	if err != nil {
 		return Archive{}, err
 	}
-	spans, err := repo.LogSpans(ctx)
+	// The metadata is listed first, so that it only describes entries that the spans have, even if the cluster is still uploading.
+	series, err := archive.repo.ListMetadataSeries(ctx, b.Made.UnixMilli())
+	if err != nil {
+		return Archive{}, err
+	}
+	spans, err := archive.repo.LogSpans(ctx)
 	if err != nil {
 		return Archive{}, err
 	}
 	last := b.Index
 	untilMS := b.Made.UnixMilli()
-	series, err := repo.ListMetadataSeries(ctx, untilMS)
-	if err != nil {
-		return Archive{}, err
-	}
 	for _, s := range spans {
 		if s.First <= b.Index+1 && s.Last > b.Index {
 			last = s.Last
 			untilMS = max(untilMS, s.ToMS)
 		}
 	}
+	hasLaterSpan := slices.ContainsFunc(spans, func(s replog.Span) bool { return s.First > last+1 })
+	lastSeen := last // The last index at which a replay can meet a promoted region's first entry, or the gap in its place.
+	if hasLaterSpan {
+		lastSeen++
+	}
+	isRestLater := untilMS > toMS // Whether all entries that a replay leaves out are known to be later than the target time.
+	if archive.kept.PromotedAfterWithin(b.Index+1, lastSeen, toMS) {
+		isRestLater = true
+		untilMS = toMS
+	}
 	for _, s := range series { // The group may have been idle after its last entry.
 		for _, end := range s.LogEnds {
-			if end.Index == last {
-				untilMS = max(untilMS, end.AtMS)
+			if end.Index != last {
+				continue
+			}
+			untilMS = max(untilMS, end.AtMS)
+			if end.AtMS >= toMS && search.hadEpoch(group, end.Epoch) {
+				isRestLater = true
 			}
 		}
 	}
-	hasGap := slices.ContainsFunc(spans, func(s replog.Span) bool { return s.First > last+1 })
-	if hasGap && archive.kept.PromotedAfter(last+1, toMS) { // The missing entries are later than the requested time.
-		untilMS = toMS
-	}
-	return Archive{Backup: b.Name, Until: time.UnixMilli(min(untilMS, toMS)).UTC(), HasGap: hasGap && untilMS < toMS}, nil
+	hasGap := hasLaterSpan && !isRestLater || missingTail(last, series, untilMS, toMS) != nil
+	return Archive{Backup: b.Name, Until: time.UnixMilli(min(untilMS, toMS)).UTC(), HasGap: hasGap}, nil
 }

@@ -126,3 +126,10 @@ func (t *Timeline) PromotedAfter(index uint64, ms int64) bool {
 	}
 	return false
 }
+
+// PromotedAfterWithin reports whether PromotedAfter holds for any index from first to last.
+func (t *Timeline) PromotedAfterWithin(first, last uint64, ms int64) bool {
+	return slices.ContainsFunc(t.epochs, func(s group.EpochStart) bool {
+		return first <= s.Index && s.Index <= last && t.PromotedAfter(s.Index, ms)
+	})
+}

@@ -63,6 +63,9 @@ func TestPromotedAfter(t *testing.T) {
 	timeline := timelineOf("a1-10 M50-60", 3, 1, 5, 100, 50, 200, 55, 300)
 	for _, index := range []uint64{1, 100, 199, 200, 201, 300} {
 		for _, ms := range []int64{promotedMS - 1, promotedMS} {
+			if got := timeline.PromotedAfterWithin(index, index+50, ms); got != (index >= 150 && index <= 200 && ms < promotedMS) {
+				t.Errorf("PromotedAfterWithin(%d, %d, %d) = %t", index, index+50, ms, got)
+			}
 			if got := timeline.PromotedAfter(index, ms); got != (index == 200 && ms < promotedMS) {
 				t.Errorf("entry %d at the time %d: %t", index, ms, got)
 			}

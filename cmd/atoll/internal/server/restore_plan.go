@@ -107,21 +107,26 @@ func printPlan(ctx context.Context, p *cli.Program, c *config.Config, source, wh
 	return errors.Join(printPlanTables(p, c, plan), checkDrill(ctx, p, fetch, acceptLoss), checkArchivedLogs(p, plan, fetch.At, acceptLoss), missingFromPlan(plan))
 }
 
-// checkArchivedLogs fails as a restore does if a group's archived log has a gap, or ends before the requested time, which may be zero.
+// checkArchivedLogs fails as a group's restore does if its archived log has a gap, or ends before the requested time, which may be zero.
 func checkArchivedLogs(p *cli.Program, plan datanode.RestorePlan, at time.Time, acceptLoss bool) error {
-	var missing []string
+	var failures []error
 	for _, g := range plan.Groups {
+		var missing string
 		switch {
 		case g.HasGap:
-			missing = append(missing, fmt.Sprintf("the archived log of group %d has a gap after %s", g.Group, units.FormatTime(g.Until)))
+			missing = fmt.Sprintf("the archived log of group %d has a gap after %s", g.Group, units.FormatTime(g.Until))
 		case g.Backup != "" && g.Until.Before(at.Truncate(time.Millisecond)):
-			missing = append(missing, fmt.Sprintf("the archived log of group %d has writes only up to %s", g.Group, units.FormatTime(g.Until)))
+			missing = fmt.Sprintf("the archived log of group %d has writes only up to %s", g.Group, units.FormatTime(g.Until))
+		default:
+			continue
 		}
+		flag := "--accept-loss"
+		if g.Group != placement.FirstGroup {
+			flag = "--from-accept-loss on the group's data nodes"
+		}
+		failures = append(failures, reportExpectedLoss(p, missing, flag, acceptLoss))
 	}
-	if len(missing) == 0 {
-		return nil
-	}
-	return reportExpectedLoss(p, strings.Join(missing, "; "), acceptLoss)
+	return errors.Join(failures...)
 }
 
 // checkDrill warns and fails as a restore does if a promoted region has taken the destination over.
@@ -134,15 +139,15 @@ func checkDrill(ctx context.Context, p *cli.Program, fetch *datanode.Fetch, acce
 		notePromotion(p, found.PromotedAt, found.CutOffAt)
 		return nil
 	}
-	return reportExpectedLoss(p, drillText(found.PromotedAt, found.CutOffAt, found.ContinuedAt), acceptLoss)
+	return reportExpectedLoss(p, drillText(found.PromotedAt, found.CutOffAt, found.ContinuedAt), "--accept-loss", acceptLoss)
 }
 
 // reportExpectedLoss returns cli.ErrIncomplete for what a restore would lack, or only prints it if the loss is accepted.
-func reportExpectedLoss(p *cli.Program, missing string, acceptLoss bool) error {
+func reportExpectedLoss(p *cli.Program, missing, flag string, acceptLoss bool) error {
 	if !acceptLoss {
-		return fmt.Errorf("%w: %s; the restore would be refused without --accept-loss", cli.ErrIncomplete, missing)
+		return fmt.Errorf("%w: %s; the restore would be refused without %s", cli.ErrIncomplete, missing, flag)
 	}
-	fmt.Fprintf(p.Stderr, "atoll: the restore would be incomplete: %s\n", missing)
+	fmt.Fprintf(p.Stderr, "atoll: the restore would be incomplete, and needs %s: %s\n", flag, missing)
 	return nil
 }
 
