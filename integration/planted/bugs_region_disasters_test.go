@@ -2,6 +2,9 @@ package planted
 
 // regionDisasterBugs break the recovery of a region that meets a long link, a hanging disk or an older one.
 var regionDisasterBugs = []bug{
+	{"disaster/endlessbarrier", "a new leader that can't commit never answers", "metadata/consensus TestReadsEndWhileTheBarrierIsPending", "", []edit{
+		{"metadata/consensus/ready_term.go", `barrier, err := n.joinBarrier()`, `if planted { ctx = context.WithoutCancel(ctx) }; barrier, err := n.joinBarrier()`},
+	}},
 	{"disaster/shortlease", "a distant voter must answer within Raft's own lease", "integration/regions TestLongLink/first_server_400ms", "", []edit{
 		{"metadata/consensus/distant_peers.go", `if !isHeartbeat(r) ||`, `if planted || !isHeartbeat(r) ||`},
 	}},

@@ -209,7 +209,7 @@ func (n *Node) addVoter(ctx context.Context, r *atollpb.AddVoterRequest) error {
 	}
 	n.voterMu.Lock()
 	defer n.voterMu.Unlock()
-	if _, err := n.awaitReadyTerm(); err != nil {
+	if _, err := n.awaitReadyTerm(ctx); err != nil {
 		return err
 	}
 	if err := n.checkJoiningVoter(ctx, r); err != nil {

@@ -81,7 +81,7 @@ func (n *Node) reconcile(ctx context.Context) error {
 		}
 	}
 	if n.raft.State() == raft.Leader {
-		if _, err := n.awaitReadyTerm(); err != nil {
+		if _, err := n.awaitReadyTerm(ctx); err != nil {
 			return err
 		}
 		if n.fsm.State().Cluster() == nil {

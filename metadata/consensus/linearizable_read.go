@@ -52,7 +52,7 @@ func (n *Node) readIndex(ctx context.Context) (uint64, error) {
 		return 0, err
 	}
 	if n.raft.State() == raft.Leader {
-		return n.localReadIndex()
+		return n.localReadIndex(ctx)
 	}
 	leader, err := n.leaderClient()
 	if err != nil {
@@ -65,8 +65,8 @@ func (n *Node) readIndex(ctx context.Context) (uint64, error) {
 	return response.Index, nil
 }
 
-func (n *Node) localReadIndex() (uint64, error) {
-	term, err := n.awaitReadyTerm()
+func (n *Node) localReadIndex(ctx context.Context) (uint64, error) {
+	term, err := n.awaitReadyTerm(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -148,49 +148,15 @@ func (n *Node) lastCommandIndex(index uint64) (uint64, error) {
 	return index, nil
 }
 
-// awaitReadyTerm returns the term of this node's leadership once every entry of earlier terms has been applied.
-func (n *Node) awaitReadyTerm() (uint64, error) {
-	if term, ok := n.ReadyLeaderTerm(); ok {
-		return term, nil
-	}
-	if err := n.checkNotWithdrawn(); err != nil {
-		return 0, err
-	}
-	n.readyMu.Lock()
-	defer n.readyMu.Unlock()
-	if term, ok := n.ReadyLeaderTerm(); ok {
-		return term, nil
-	}
-	term := n.raft.CurrentTerm()
-	if err := n.awaitRaft(func() raft.Future { return n.raft.Barrier(enqueueWait) }); err != nil {
-		return 0, err
-	}
-	if n.raft.CurrentTerm() != term || n.raft.State() != raft.Leader {
-		return 0, errNotHere
-	}
-	n.readyTerm.Store(term)
-	return term, nil
-}
-
-// ReadyLeaderTerm returns the current term, and reports whether this node is the leader and has applied all entries of earlier
-// terms.
-func (n *Node) ReadyLeaderTerm() (uint64, bool) {
-	term := n.readyTerm.Load()
-	if term == 0 || n.isWithdrawn() {
-		return term, false
-	}
-	return term, n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term
-}
-
 // HandleReadIndex implements the Consensus.ReadIndex RPC, by which a follower gets the index for a linearizable read.
-func (n *Node) HandleReadIndex(_ context.Context, r *atollpb.ReadIndexRequest) (*atollpb.ReadIndexResponse, error) {
+func (n *Node) HandleReadIndex(ctx context.Context, r *atollpb.ReadIndexRequest) (*atollpb.ReadIndexResponse, error) {
 	if r.ClusterId != n.ClusterID() {
 		return nil, status.Error(codes.InvalidArgument, ErrForeign.Error())
 	}
 	if n.raft.State() != raft.Leader || n.stopError() != nil {
 		return nil, status.Error(codes.FailedPrecondition, errNotHere.Error())
 	}
-	index, err := n.localReadIndex()
+	index, err := n.localReadIndex(ctx)
 	if err != nil {
 		return nil, status.Error(codes.FailedPrecondition, err.Error())
 	}

@@ -52,7 +52,8 @@ type Node struct {
 	identityMu sync.Mutex
 	identity   identity // guarded by identityMu once the node has started
 
-	readyMu   sync.Mutex
+	barrierMu sync.Mutex
+	barrier   *termBarrier  // nil unless a barrier is pending
 	readyTerm atomic.Uint64 // the last term in which this node, as leader, applied all earlier entries
 
 	voterMu sync.Mutex // serialises changes to the set of voters

@@ -384,7 +384,7 @@ func TestReadWaitsForWhatIsCommitted(t *testing.T) {
 		for r.raft.CommitIndex() <= first && time.Now().Before(deadline) {
 			time.Sleep(time.Millisecond)
 		}
-		index, err := r.localReadIndex()
+		index, err := r.localReadIndex(t.Context())
 		r.adaptor.mu.Unlock()
 		if e := last.Error(); e != nil || err != nil || index != last.Index() {
 			t.Fatalf("read at %d, the last committed command is at %d: %v", index, last.Index(), errors.Join(err, e))
@@ -511,7 +511,7 @@ func TestReadsEndWithTheNode(t *testing.T) {
 				readers.Go(func() {
 					started.Done()
 					for {
-						if _, err := n.localReadIndex(); err != nil {
+						if _, err := n.localReadIndex(t.Context()); err != nil {
 							return
 						}
 					}

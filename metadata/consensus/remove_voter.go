@@ -85,7 +85,7 @@ func (n *Node) HandleChangeVoters(ctx context.Context, r *atollpb.ChangeVotersRe
 func (n *Node) changeVotersLocally(ctx context.Context, r *atollpb.ChangeVotersRequest) error {
 	n.voterMu.Lock()
 	defer n.voterMu.Unlock()
-	if _, err := n.awaitReadyTerm(); err != nil {
+	if _, err := n.awaitReadyTerm(ctx); err != nil {
 		return fmt.Errorf("%w: %w", ErrNoLeader, err)
 	}
 	switch r.Op {

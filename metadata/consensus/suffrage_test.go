@@ -37,7 +37,7 @@ func TestNonVoterConfirmsNoLeader(t *testing.T) {
 			t.Error("one of two voters may stop")
 		}
 		stopVoter()
-		if _, err := leader.localReadIndex(); err == nil {
+		if _, err := leader.localReadIndex(t.Context()); err == nil {
 			t.Error("the leader serves a read without a quorum")
 		}
 		if leader.VerifyLeader(t.Context(), leader.raft.CurrentTerm()) == nil {
