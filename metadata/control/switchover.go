@@ -96,6 +96,9 @@ func (fc *failoverController) switchOver(ctx context.Context, r group.Record, p 
 	wait, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	stopped, err := fc.requestPromise(wait, r.Primary.Node, &atollpb.PromiseRequest{Epoch: r.Epoch})
+	if ctx.Err() != nil { // The promotion stays pending for the next metadata leader.
+		return false
+	}
 	// The primary may have stopped despite the error. Its next heartbeat then shows that, and it gets a new epoch.
 	if err != nil {
 		fc.abortSwitchover(ctx, r, p, fmt.Sprintf("the primary, node %s, did not confirm that it has stopped accepting writes: %v", r.Primary.Node, err))
@@ -106,6 +109,9 @@ func (fc *failoverController) switchOver(ctx context.Context, r group.Record, p 
 	_, err = fc.requestPromise(late, p.Target, promiseAfter(r, stopped.Log, timeout))
 	if err == nil && fc.proposePrimary(ctx, r.Epoch, p.Target) {
 		return true
+	}
+	if ctx.Err() != nil {
+		return false
 	}
 	why := fmt.Sprintf("node %s didn't catch up with the primary's log within %v", p.Target, timeout)
 	if err != nil {
