@@ -3,6 +3,7 @@ package faults
 import (
 	"context"
 	"regexp"
+	"strconv"
 
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -26,7 +27,7 @@ func (r *episodeRun) checkRedundancy(ctx context.Context) {
 	}
 }
 
-var addedMember = regexp.MustCompile(`changed the in-sync set.* node_id=(\S+) change=GROUP_CHANGE_KIND_ADD`)
+var addedMember = regexp.MustCompile(`changed the in-sync set.* node_id=(\S+) change=GROUP_CHANGE_KIND_ADD revision=(\d+)`)
 
 // checkAddition requires that a member has every committed entry when the primary logs its addition to the in-sync set. Clients would
 // notice a gap only after the loss of both other nodes. The primary can't remove the member until this call returns.
@@ -41,9 +42,21 @@ func (o *observer) checkAddition(primary *node, line string) {
 	if err != nil {
 		return // A fault may have stopped either node.
 	}
-	written, err := o.node(match[1]).metric(ctx, "atoll_replication_written_index")
+	member := o.node(match[1])
+	written, err := member.metric(ctx, "atoll_replication_written_index")
 	current, _ := o.primaryAndLeader(primary.group) // A successor may have made the member truncate its log.
-	if err == nil && written < committed && current == primary {
-		o.findings.addf(redundancy, "%s is in sync with %d entries, but %s has committed %d", match[1], written, primary.id, committed)
+	if err != nil || written >= committed || current != primary {
+		return
 	}
+	if member.region != primary.region && primary.hasViewAfter(ctx, match[2]) { // The end of a region switch may have removed the member.
+		return
+	}
+	o.findings.addf(redundancy, "%s is in sync with %d entries, but %s has committed %d", member.id, written, primary.id, committed)
+}
+
+// hasViewAfter reports whether the node's view is newer than a revision.
+func (n *node) hasViewAfter(ctx context.Context, revision string) bool {
+	logged, parseErr := strconv.ParseInt(revision, 10, 64)
+	current, err := n.metric(ctx, "atoll_view_revision")
+	return parseErr == nil && err == nil && current > logged
 }
