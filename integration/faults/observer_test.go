@@ -71,6 +71,7 @@ var (
 
 	fullSyncNeeded = step{"full-sync", []string{"a full sync is needed"}}
 	snapshotCopied = step{"snapshot-copied", []string{"received the snapshot files"}}
+	fullSyncDone   = step{"full-sync-done", []string{"the full sync is done"}}
 	failbackSteps  = []step{
 		{"loss-reported", []string{"reported the metadata that a promotion has abandoned"}},
 		fullSyncNeeded,
@@ -116,7 +117,7 @@ func (o *observer) onLog(n *node, line string) {
 	if snapshotCopied.loggedIn(line) {
 		n.disk.noteFullSync()
 	}
-	if strings.Contains(line, "the full sync is done") {
+	if fullSyncDone.loggedIn(line) {
 		n.disk.noteInstall()
 	}
 	o.trackRoles(n, line)

@@ -277,7 +277,8 @@ func (b *testbed) copyLostWrites(nodeID string, tenant *workload.Tenant) ([]stri
 	return ids, b.runCommand("ns", "delete", c.namespace, "--now", "--yes")
 }
 
-// checkBackups restores a whole cluster from the destination. It must have the data that the running cluster has.
+// checkBackups restores a whole cluster from the destination. The dry run must pass, and the result must have the data that the
+// running cluster has.
 func (b *testbed) checkBackups() {
 	time.Sleep(2 * archiveEvery)
 	if err := b.runCommand("backup", "verify"); err != nil {
@@ -291,6 +292,9 @@ func (b *testbed) checkBackups() {
 		}
 		return err
 	}))
+	if err := b.runCommand("backup", "restore", "--dry-run", destination); err != nil {
+		b.findings.addf(restore, "%v", err)
+	}
 	restored := cluster.NewProcess(b.t, "server", append([]string{"--from", destination}, smallSizes...)...)
 	restored.Restart()
 	defer restored.Kill()
