@@ -214,7 +214,7 @@ func (r *episodeRun) followStatus(s situation, wanted func(adminapi.ClusterProbl
 		at := (r.asked + i) % len(nodes)
 		for _, p := range answers[at] {
 			commands := commandsIn(p.Action, s)
-			if wanted(p) && len(commands) > 0 {
+			if wanted(p) && len(commands) > 0 && !nodes[at].hasWithdrawn(p, commands[0]) {
 				cluster.Logf("status on %s says: %s: %s; %s", nodes[at].id, p.Code, p.Summary, p.Action)
 				r.follow(nodes[at], commands[0], s)
 				return answers[at], true
@@ -222,6 +222,16 @@ func (r *episodeRun) followStatus(s situation, wanted func(adminapi.ClusterProbl
 		}
 	}
 	return slices.Concat(answers...), false
+}
+
+// hasWithdrawn reports whether status no longer lists a problem whose command is incomplete. The replacement of a wiped metadata node
+// leaves a moment without that node, and the answer from that moment may have waited for a slower node's.
+func (n *node) hasWithdrawn(p adminapi.ClusterProblem, command []string) bool {
+	if !slices.ContainsFunc(command, placeholder.MatchString) {
+		return false
+	}
+	time.Sleep(statusEvery)
+	return !slices.ContainsFunc(n.status(), func(later adminapi.ClusterProblem) bool { return later.Code == p.Code })
 }
 
 // follow runs a command, and then those that its output leads to.
