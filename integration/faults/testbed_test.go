@@ -14,6 +14,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/workload"
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
@@ -207,9 +208,21 @@ func (b *testbed) placeLeader(onPrimary bool) error {
 		if onPrimary {
 			transfer.Target = primary.id
 		}
-		_, err := client.TransferLeadership(ctx, transfer)
-		return cmp.Or(err, fmt.Errorf("the metadata leader was still %s", leader.id))
+		if _, err := client.TransferLeadership(ctx, transfer); err != nil {
+			return err
+		}
+		b.awaitOtherLeader(ctx, leader) // A transfer returns before the election ends, and a second one would undo it.
+		return fmt.Errorf("the metadata leader was still %s", leader.id)
 	})
+}
+
+func (b *testbed) awaitOtherLeader(ctx context.Context, former *node) {
+	for {
+		_, leader := b.primaryAndLeader(1)
+		if leader != former || !retry.Sleep(ctx, time.Millisecond) {
+			return
+		}
+	}
 }
 
 // endExtendedGrace purges the deleted namespaces that a promotion or a recovery keeps for another day. Their keys are stored, and not served.
