@@ -200,6 +200,7 @@ func TestPromotionFence(t *testing.T) {
 		b.West.Data()[0].CutPower()
 		b.West.Start()
 		b.run(b.Metas[0], "ns create late --wait 10s", 0, "not yet applied by west-data-1, west-data-2")
+		b.run(b.West.Metas[1], "status", 1, "node west-meta-1 has begun to promote its region", "run atoll region promote --accept-loss again")
 		b.run(b.West.Metas[1], promoteCommand, 1, "still answers", "was undone")
 		b.set(0, "third", b.West.Data()...)
 		b.West.WaitReady()

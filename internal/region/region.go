@@ -18,6 +18,9 @@ const (
 	Format = 5
 	// Default is the name of the first region, until one of its nodes is configured with another.
 	Default = "default"
+	// FencedField is the location in the admin API's refusal by a node that is fenced for an unfinished promotion. The message is the id of
+	// the node that has begun the promotion.
+	FencedField = "promotion"
 )
 
 // Of returns the region of a node that is configured with the given name, which may be empty.

@@ -124,7 +124,7 @@ func (a *api) toProblem(err error) *problem {
 	case errors.Is(err, consensus.ErrNoRoom):
 		return newProblem(adminapi.CodeUnavailable, "the disk of the metadata service is full, so the request was not executed")
 	case errors.As(err, &fenced):
-		return newProblem(adminapi.CodeNoLeader, "%v, so the request was not executed", fenced)
+		return fencedProblem(fenced)
 	case errors.As(err, &disk):
 		return newProblem(adminapi.CodeNoLeader, "%v, so the request was not executed", disk)
 	case errors.Is(err, consensus.ErrNoLeader):

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/internal/region"
+	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/internal/regionstatus"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -80,6 +81,15 @@ func (a *api) noLeaderProblem() *problem {
 	}
 	p := newProblem(adminapi.CodeNoLeader, "this metadata node %s, so the request was not executed", cause)
 	p.Errors = []adminapi.ProblemField{{Message: cause, Location: adminapi.LocationRegion}}
+	return p
+}
+
+// fencedProblem returns the error of a node that a promotion has taken out of its Raft log.
+func fencedProblem(fenced *consensus.FencedError) *problem {
+	p := newProblem(adminapi.CodeNoLeader, "%v, so the request was not executed", fenced)
+	if fenced.Coordinator != "" {
+		p.Errors = []adminapi.ProblemField{{Message: fenced.Coordinator, Location: region.FencedField}}
+	}
 	return p
 }
 

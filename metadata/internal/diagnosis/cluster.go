@@ -25,7 +25,8 @@ func (f *finder) checkVoters() {
 		restart := "start it or, if it is running, check its network and the volume of its --data-dir: " +
 			"changes and failovers need a majority of the metadata nodes. If it is permanently gone, run atoll meta remove " + v.ID
 		if v.NonVoter {
-			restart = "start it, or check its network: a promotion needs a majority of its region's metadata nodes. If it is permanently gone, run atoll meta remove " + v.ID
+			restart = "start it or, if it is running, check its network and see atoll status there: " +
+				"a promotion needs a majority of its region's metadata nodes. If it is permanently gone, run atoll meta remove " + v.ID
 		}
 		switch {
 		case v.Silent > 0:

@@ -73,13 +73,16 @@ func lagText(ms *int64) string {
 }
 
 // regionalCause returns why a metadata node has no leader, if that may be the loss of another region, and otherwise "".
-func regionalCause(err error) string {
+func regionalCause(err error) string { return noLeaderField(err, adminapi.LocationRegion) }
+
+// noLeaderField returns the message at a location in the refusal of a metadata node that has no leader, or "" if there is none.
+func noLeaderField(err error, location string) string {
 	refusal, ok := errors.AsType[*adminapi.Problem](err)
 	if !ok || refusal.Code() != adminapi.CodeNoLeader {
 		return ""
 	}
 	for _, field := range refusal.Errors {
-		if field.Location == adminapi.LocationRegion {
+		if field.Location == location {
 			return field.Message
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/internal/lineage"
 	"github.com/atolldb/atoll/internal/units"
+	"github.com/atolldb/atoll/internal/region"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -136,6 +137,10 @@ func (a *adminCall) noLeaderProblem(cause error) adminapi.ClusterProblem {
 		problem.Summary = "the metadata node at " + a.AdminHost() + " " + regional + ": either the other region is down, or the link to it"
 		problem.Action = "check the link, and see atoll status in the other region, which may still take writes. If that region is lost, " +
 			"atoll region promote --dry-run shows what this one would continue with, and you can run atoll region promote --accept-loss"
+	}
+	if coordinator := noLeaderField(cause, region.FencedField); coordinator != "" {
+		problem.Summary = "the metadata node at " + a.AdminHost() + " has no leader, because node " + coordinator + " has begun to promote its region"
+		problem.Action = "wait for that promotion. If it was interrupted, run atoll region promote --accept-loss again"
 	}
 	return problem
 }
