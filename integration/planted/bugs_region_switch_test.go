@@ -6,7 +6,7 @@ var regionSwitchBugs = []bug{
 		{"metadata/consensus/confirm_leader.go", `servers := n.raftVoters()`, `servers := n.raftVoters(); if planted { servers = n.raftServers() }`},
 	}},
 	{"region/standbyread", "a non-voter's heartbeat confirms the leader for a read", "metadata/consensus TestNonVoterConfirmsNoLeader", "", []edit{
-		{"metadata/consensus/linearizable_read.go", `if !n.spansRegions() {`, `if planted { return n.awaitRaft(n.raft.VerifyLeader) }; if !n.spansRegions() {`},
+		{"metadata/consensus/linearizable_read.go", `if !n.spansRegions() {`, `if planted { return n.awaitRaft(context.Background(), n.raft.VerifyLeader) }; if !n.spansRegions() {`},
 	}},
 	{"region/standbyvotes", "a standby's metadata node joins as a voter", "metadata/consensus TestAbsentNonVotersStopNothing", "", []edit{
 		{"metadata/consensus/add_voter.go", `if n.joinsAsVoter(r) {`, `if planted || n.joinsAsVoter(r) {`},

@@ -236,7 +236,10 @@ func (n *Node) addVoter(ctx context.Context, r *atollpb.AddVoterRequest) error {
 	if n.joinsAsVoter(r) {
 		add = n.raft.AddVoter
 	}
-	if err := add(raft.ServerID(r.NodeId), raft.ServerAddress(r.ClusterAddr), 0, voterWait).Error(); err != nil {
+	err = n.awaitRaft(ctx, func() raft.Future {
+		return add(raft.ServerID(r.NodeId), raft.ServerAddress(r.ClusterAddr), 0, voterWait)
+	})
+	if err != nil {
 		return fmt.Errorf("add voter: %w", err)
 	}
 	n.log.Info("metadata node added", "node_id", r.NodeId, "addr", r.ClusterAddr)

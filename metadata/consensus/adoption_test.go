@@ -86,7 +86,9 @@ func TestCallEndsAfterRaftIsRetired(t *testing.T) {
 		r.Supersede(promoted.Claim())
 		r.retireRaft()
 		result := make(chan error, 1)
-		go func() { result <- r.awaitRaft(func() raft.Future { return unansweredFuture{t.Context().Done()} }) }()
+		go func() {
+			result <- r.awaitRaft(t.Context(), func() raft.Future { return unansweredFuture{t.Context().Done()} })
+		}()
 		r.until("the end of the call", func() bool { return len(result) > 0 })
 		if err := <-result; !errors.Is(err, errNotHere) {
 			t.Errorf("the call has ended with %v", err)

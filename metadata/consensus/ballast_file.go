@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"context"
 	"math/rand/v2"
 	"os"
 	"sync/atomic"
@@ -81,7 +82,7 @@ func (n *Node) runDiskReserve() {
 			triedTransfer = true
 			n.log.Error("the disk of the metadata is full: changes are refused until it has room again", "dir", n.config.Dir)
 			if len(n.raftVoters()) > 1 {
-				if err := n.awaitRaft(n.raft.LeadershipTransfer); err != nil {
+				if err := n.awaitRaft(context.Background(), n.raft.LeadershipTransfer); err != nil {
 					n.log.Warn("the leadership was not transferred", "err", err)
 				}
 			}

@@ -88,7 +88,7 @@ func (n *Node) localReadIndex(ctx context.Context) (uint64, error) {
 // has answered.
 func (n *Node) verifyLeaderForRead(term uint64) error {
 	if !n.spansRegions() {
-		err := n.awaitRaft(n.raft.VerifyLeader)
+		err := n.awaitRaft(context.Background(), n.raft.VerifyLeader)
 		if err != nil || !n.spansRegions() { // A standby may have been added meanwhile.
 			return err
 		}
@@ -98,11 +98,12 @@ func (n *Node) verifyLeaderForRead(term uint64) error {
 	return n.VerifyLeader(ctx, term)
 }
 
-// awaitRaft calls ask and waits for its future. It returns ErrStopped once Close has begun or the node has failed.
+// awaitRaft calls ask and waits for its future. It returns ErrStopped once Close has begun or the node has failed, and ErrIndeterminate
+// if ctx ends first.
 //
 // While the disk is faulty, Raft may be waiting for it. awaitRaft then gives up soon, and makes only one call at a time, so that
 // abandoned calls don't pile up.
-func (n *Node) awaitRaft(ask func() raft.Future) error {
+func (n *Node) awaitRaft(ctx context.Context, ask func() raft.Future) error {
 	if err := n.checkDisk(); err != nil && n.awaited.Load() > 0 {
 		return err
 	}
@@ -121,6 +122,8 @@ func (n *Node) awaitRaft(ask func() raft.Future) error {
 		select {
 		case err := <-answered:
 			return err
+		case <-ctx.Done():
+			return fmt.Errorf("%w: %w", ErrIndeterminate, ctx.Err())
 		case <-n.failed: // Raft may never resolve the future
 			return n.stopError()
 		case <-time.After(stall.Tick):

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -64,7 +65,7 @@ func (n *Node) watchLogFile() {
 			n.log.Warn("the metadata node's files are back; it takes changes again")
 		}
 		if gone = err != nil; gone && n.raft.State() == raft.Leader && len(n.raftVoters()) > 1 {
-			if err := n.awaitRaft(n.raft.LeadershipTransfer); err != nil {
+			if err := n.awaitRaft(context.Background(), n.raft.LeadershipTransfer); err != nil {
 				n.log.Warn("the leadership was not transferred", "err", err)
 			}
 		}

@@ -625,7 +625,7 @@ func TestFutureThatIsNeverResolved(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		n := &Node{log: slog.New(slog.DiscardHandler), failed: make(chan struct{}), closing: make(chan struct{})}
 		f, answered := make(silentFuture), make(chan error, 1)
-		go func() { answered <- n.awaitRaft(func() raft.Future { return f }) }()
+		go func() { answered <- n.awaitRaft(t.Context(), func() raft.Future { return f }) }()
 		n.fail(errors.New("disk"))
 		select {
 		case err := <-answered:

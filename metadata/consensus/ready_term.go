@@ -63,7 +63,7 @@ func (n *Node) commitBarrier() (term uint64, err error) {
 		return term, nil
 	}
 	term = n.raft.CurrentTerm()
-	if err := n.awaitRaft(func() raft.Future { return n.raft.Barrier(enqueueWait) }); err != nil {
+	if err := n.awaitRaft(context.Background(), func() raft.Future { return n.raft.Barrier(enqueueWait) }); err != nil {
 		return 0, err
 	}
 	if n.raft.CurrentTerm() != term || n.raft.State() != raft.Leader {

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/atolldb/atoll/raftfsm"
 )
 
@@ -41,6 +43,23 @@ func TestReadsEndWhileTheBarrierIsPending(t *testing.T) {
 		release()
 		if _, err := r.Read(t.Context()); err != nil {
 			t.Errorf("after the barrier: %v", err)
+		}
+	})
+}
+
+// A change of the voters, too, may stay uncommitted for any length of time.
+func TestRaftCallEndsAtItsDeadline(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T) {
+		r := run(t, testConfig(t, t.TempDir()))
+		r.ready()
+		pending, answer := context.WithTimeout(t.Context(), time.Minute)
+		defer answer()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		err := r.awaitRaft(ctx, func() raft.Future { return unansweredFuture{pending.Done()} })
+		if !errors.Is(err, ErrIndeterminate) || pending.Err() != nil {
+			t.Errorf("the call returns %v, and has waited for Raft: %t", err, pending.Err() != nil)
 		}
 	})
 }

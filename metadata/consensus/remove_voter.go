@@ -133,7 +133,8 @@ func (n *Node) removeVoter(ctx context.Context, id string, o ProposeOptions) err
 			return voterRefusal(raftfsm.CodePrecondition,
 				"of the %d metadata nodes that would be left, only %d answer, which is not a majority: start the others first", len(others), live)
 		}
-		if err := n.raft.RemoveServer(target.ID, 0, voterWait).Error(); err != nil {
+		err := n.awaitRaft(ctx, func() raft.Future { return n.raft.RemoveServer(target.ID, 0, voterWait) })
+		if err != nil {
 			return fmt.Errorf("remove voter: %w", err)
 		}
 		n.log.Info("metadata node removed", "node_id", id, "addr", string(target.Address))

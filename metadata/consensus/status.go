@@ -200,6 +200,8 @@ func (n *Node) Silent(ctx context.Context) (map[string]time.Duration, error) {
 	if err != nil {
 		return nil, err
 	}
+	ctx, cancel := withCallWait(ctx)
+	defer cancel()
 	response, err := leader.ReadIndex(ctx, &atollpb.ReadIndexRequest{ClusterId: n.ClusterID(), Contacts: true})
 	if err == nil && !response.Contacts {
 		err = errors.New("the leader runs an earlier release that doesn't report unresponsive metadata nodes")

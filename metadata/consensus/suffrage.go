@@ -81,13 +81,13 @@ func (n *Node) changeSuffrage(ctx context.Context) (changed bool, err error) {
 		return false, nil
 	case suffrage.Promote:
 		n.log.Info("making a metadata node a voter", "node_id", id)
-		err = n.awaitRaft(func() raft.Future { return n.raft.AddVoter(server, addr, 0, voterWait) })
+		err = n.awaitRaft(ctx, func() raft.Future { return n.raft.AddVoter(server, addr, 0, voterWait) })
 	case suffrage.TransferLeadership:
 		n.log.Info("transferring the leadership to another region", "node_id", id, "region", voting)
-		err = n.awaitRaft(func() raft.Future { return n.raft.LeadershipTransferToServer(server, addr) })
+		err = n.awaitRaft(ctx, func() raft.Future { return n.raft.LeadershipTransferToServer(server, addr) })
 	case suffrage.Demote:
 		n.log.Info("making a metadata node a non-voter", "node_id", id)
-		err = n.awaitRaft(func() raft.Future { return n.raft.DemoteVoter(server, 0, voterWait) })
+		err = n.awaitRaft(ctx, func() raft.Future { return n.raft.DemoteVoter(server, 0, voterWait) })
 	}
 	if err != nil {
 		return false, fmt.Errorf("move the votes to region %s, at node %q: %w", voting, id, err)
