@@ -113,9 +113,9 @@ func (fc *failoverController) switchOver(ctx context.Context, r group.Record, p 
 	if ctx.Err() != nil {
 		return false
 	}
-	why := fmt.Sprintf("node %s didn't catch up with the primary's log within %v", p.Target, timeout)
+	why := fmt.Sprintf("node %s has caught up, but its promotion was not confirmed", p.Target)
 	if err != nil {
-		why += ": " + err.Error()
+		why = fmt.Sprintf("node %s didn't catch up with the primary's log within %v: %v", p.Target, timeout, err)
 		fc.mu.Lock()
 		fc.beginProbation(p.Target)
 		fc.mu.Unlock()
