@@ -104,7 +104,8 @@ type observer struct {
 	groups       []adminapi.Group // As the last resetRoles has found them.
 	replacements []time.Time      // When any group got another primary.
 	breakpoints  []breakpoint
-	aborted      int // The number of switchovers that were aborted in this episode.
+	aborted      int       // The number of switchovers that were aborted in this episode.
+	switchEnding time.Time // When a region switch has last logged its final step.
 }
 
 func (o *observer) onLog(n *node, line string) {
@@ -135,6 +136,9 @@ func (o *observer) trackRoles(n *node, line string) {
 	}
 	if strings.Contains(line, "the switchover was aborted") {
 		o.aborted++
+	}
+	if strings.Contains(line, "step=finish") || strings.Contains(line, "the region switch has ended") {
+		o.switchEnding = time.Now()
 	}
 	if promoted.loggedIn(line) && o.primaries[n.group] != n {
 		o.primaries[n.group] = n

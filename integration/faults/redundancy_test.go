@@ -3,7 +3,7 @@ package faults
 import (
 	"context"
 	"regexp"
-	"strconv"
+	"time"
 
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -27,7 +27,7 @@ func (r *episodeRun) checkRedundancy(ctx context.Context) {
 	}
 }
 
-var addedMember = regexp.MustCompile(`changed the in-sync set.* node_id=(\S+) change=GROUP_CHANGE_KIND_ADD revision=(\d+)`)
+var addedMember = regexp.MustCompile(`changed the in-sync set.* node_id=(\S+) change=GROUP_CHANGE_KIND_ADD`)
 
 // checkAddition requires that a member has every committed entry when the primary logs its addition to the in-sync set. Clients would
 // notice a gap only after the loss of both other nodes. The primary can't remove the member until this call returns.
@@ -48,15 +48,16 @@ func (o *observer) checkAddition(primary *node, line string) {
 	if err != nil || written >= committed || current != primary {
 		return
 	}
-	if member.region != primary.region && primary.hasViewAfter(ctx, match[2]) { // The end of a region switch may have removed the member.
+	if member.region != primary.region && o.isEndingSwitch() { // That step removes the other region's members.
 		return
 	}
 	o.findings.addf(redundancy, "%s is in sync with %d entries, but %s has committed %d", member.id, written, primary.id, committed)
 }
 
-// hasViewAfter reports whether the node's view is newer than a revision.
-func (n *node) hasViewAfter(ctx context.Context, revision string) bool {
-	logged, parseErr := strconv.ParseInt(revision, 10, 64)
-	current, err := n.metric(ctx, "atoll_view_revision")
-	return parseErr == nil && err == nil && current > logged
+// isEndingSwitch reports whether a region switch has taken its last step while a request to the metadata service may have been under way.
+func (o *observer) isEndingSwitch() bool {
+	const requestMax = 2 * time.Second
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return time.Since(o.switchEnding) < requestMax
 }

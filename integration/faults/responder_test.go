@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -214,7 +215,7 @@ func (r *episodeRun) followStatus(s situation, wanted func(adminapi.ClusterProbl
 		at := (r.asked + i) % len(nodes)
 		for _, p := range answers[at] {
 			commands := commandsIn(p.Action, s)
-			if wanted(p) && len(commands) > 0 && !nodes[at].hasWithdrawn(p, commands[0]) {
+			if wanted(p) && len(commands) > 0 && !nodes[at].noLongerAdvises(p, commands[0]) {
 				cluster.Logf("status on %s says: %s: %s; %s", nodes[at].id, p.Code, p.Summary, p.Action)
 				r.follow(nodes[at], commands[0], s)
 				return answers[at], true
@@ -224,14 +225,15 @@ func (r *episodeRun) followStatus(s situation, wanted func(adminapi.ClusterProbl
 	return slices.Concat(answers...), false
 }
 
-// hasWithdrawn reports whether status no longer lists a problem whose command is incomplete. The replacement of a wiped metadata node
+// noLongerAdvises reports whether status no longer lists a problem whose command is incomplete. The replacement of a wiped metadata node
 // leaves a moment without that node, and the answer from that moment may have waited for a slower node's.
-func (n *node) hasWithdrawn(p adminapi.ClusterProblem, command []string) bool {
+func (n *node) noLongerAdvises(p adminapi.ClusterProblem, command []string) bool {
 	if !slices.ContainsFunc(command, placeholder.MatchString) {
 		return false
 	}
 	time.Sleep(statusEvery)
-	return !slices.ContainsFunc(n.status(), func(later adminapi.ClusterProblem) bool { return later.Code == p.Code })
+	stdout, _, code := n.cli("status", "--output", "json")
+	return code == 0 && !strings.Contains(stdout, strconv.Quote(p.Code))
 }
 
 // follow runs a command, and then those that its output leads to.

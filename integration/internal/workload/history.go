@@ -140,7 +140,10 @@ func (h history) mayLose(o operation) bool {
 func (h history) mayLingerFor(read, write operation) bool {
 	return slices.ContainsFunc(h.exposures, func(e Exposure) bool {
 		replaced, isHolder := e.Holders[read.via.Node]
-		if !isHolder || !replaced.IsZero() && read.call.After(replaced) {
+		if !isHolder {
+			return false
+		}
+		if !replaced.IsZero() && read.call.After(replaced) {
 			return false
 		}
 		return h.durability < e.Survives && e.overlaps(write)
