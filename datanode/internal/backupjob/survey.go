@@ -103,8 +103,8 @@ func (f *Fetch) planGroup(ctx context.Context, group uint32, search *viewSearch)
 		}
 	}
 	hasLaterSpan := slices.ContainsFunc(spans, func(s replog.Span) bool { return s.First > last+1 })
-	lastSeen := last // The last index at which a replay can meet a promoted region's first entry, or the gap in its place.
-	if hasLaterSpan {
+	lastSeen := last
+	if hasLaterSpan { // A promoted region's first entry may be the first missing one, so include that index.
 		lastSeen++
 	}
 	isRestLater := untilMS > toMS // Whether all entries that a replay leaves out are known to be later than the target time.
@@ -123,6 +123,7 @@ func (f *Fetch) planGroup(ctx context.Context, group uint32, search *viewSearch)
 			}
 		}
 	}
-	hasGap := hasLaterSpan && !isRestLater || missingTail(last, series, untilMS, toMS) != nil
-	return Archive{Backup: b.Name, Until: time.UnixMilli(min(untilMS, toMS)).UTC(), HasGap: hasGap}, nil
+	lacksMiddle := hasLaterSpan && !isRestLater
+	lacksEnd := missingTail(last, series, untilMS, toMS) != nil
+	return Archive{Backup: b.Name, Until: time.UnixMilli(min(untilMS, toMS)).UTC(), HasGap: lacksMiddle || lacksEnd}, nil
 }

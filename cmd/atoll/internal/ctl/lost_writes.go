@@ -207,8 +207,8 @@ namespace, so that the tenant can compare and merge them. The tenant's own names
 
 The exit code is 5 if a key was rejected: by a limit, because its value was not retained, because its state is unknown,
 as after a move of the namespace, or because the destination has a different value for it. It is also 5 if some of the
-node's lost writes are only in a save, or if another node has restored an older value of a key, or may have and doesn't
-answer.`
+node's lost writes are only in a save, if another node has already restored an older value of a key, or if a key has
+changed while one of the group's other nodes in the same region doesn't answer.`
 	c.Flags().StringVar(&in.Into, "into", "", "copy the values into this existing namespace instead; needs --namespace")
 	c.Flags().StringVar(&in.Namespace, "namespace", "", "only keys of this namespace")
 	c.Flags().BoolVar(&in.Overwrite, "overwrite", false, "also overwrite keys that have changed since the failover; their current values are lost")

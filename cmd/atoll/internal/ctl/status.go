@@ -14,8 +14,8 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/internal/lineage"
-	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/internal/region"
+	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
