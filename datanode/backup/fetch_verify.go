@@ -211,12 +211,8 @@ func (r *Repo) verifyLogAfter(ctx context.Context, m *Manifest) ([]*Damaged, err
 		return damaged, err
 	}
 	spans, err := r.LogSpans(ctx)
-	next := m.Index + 1
-	for _, s := range spans {
-		if s.First > next && s.FromMS >= m.MadeMs {
-			damaged = append(damaged, &Damaged{entriesDir, fmt.Sprintf("lacks the entries %d to %d", next, s.First-1)})
-		}
-		next = max(next, s.Last+1)
+	for _, gap := range gapsAfter(spans, m.Index, m.MadeMs) {
+		damaged = append(damaged, &Damaged{entriesDir, fmt.Sprintf("lacks the entries %d to %d", gap.First, gap.Last)})
 	}
 	return damaged, err
 }

@@ -119,6 +119,10 @@ func (r *Repo) LogSpans(ctx context.Context) ([]replog.Span, error) {
 	if err != nil {
 		return nil, err
 	}
+	return spansOf(parts), nil
+}
+
+func spansOf(parts []part) []replog.Span {
 	var list []replog.Span
 	for _, p := range authoritativeParts(parts) {
 		if p.cold {
@@ -130,7 +134,19 @@ func (r *Repo) LogSpans(ctx context.Context) ([]replog.Span, error) {
 		}
 		list = append(list, replog.Span{First: p.first, Last: p.last, FromMS: p.from, ToMS: p.to})
 	}
-	return list, nil
+	return list
+}
+
+// gapsAfter returns the ranges of entries that the archived log lacks after a backup, which ends at index and was made at madeMS.
+func gapsAfter(spans []replog.Span, index uint64, madeMS int64) (gaps []replog.Span) {
+	next := index + 1
+	for _, s := range spans {
+		if s.First > next && s.FromMS >= madeMS {
+			gaps = append(gaps, replog.Span{First: next, Last: s.First - 1})
+		}
+		next = max(next, s.Last+1)
+	}
+	return gaps
 }
 
 // ReadEntries calls take with the body of each stored entry after the given index, in order. take must not retain the body.

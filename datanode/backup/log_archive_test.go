@@ -190,3 +190,25 @@ func TestLateUploadFillsTheGap(t *testing.T) {
 		t.Errorf("the entries have the epochs %v, %v", got, err)
 	}
 }
+
+// A node that leaves a gap asks for a backup, but may fail to make it. Each later node must ask again, until a backup follows the gap.
+func TestNextShipperReportsAnOpenGap(t *testing.T) {
+	for backupIndex, gap := range map[uint64]bool{5: true, 25: false} {
+		r := newRepo(t, t.TempDir(), "")
+		a, b := newLog(t, replog.Start{History: "h"}), newLog(t, replog.Start{History: "h", Epoch: 1, Index: 20})
+		newShipper := func(l *replog.Log) *Shipper {
+			s := r.NewShipper(l, func() uint64 { return l.State().Last })
+			t.Cleanup(s.Close)
+			return s
+		}
+		first := newShipper(a)
+		step(t, first, true)
+		add(t, a, 1, 10)
+		step(t, first, false)
+		add(t, b, 1, 30)
+		step(t, newShipper(b), true)
+		_, err := r.writeIfAbsent(t.Context(), fmt.Sprintf("backups/19700101t000000.000z-%d-fgy73sjl.json", backupIndex), 2, content([]byte("{}")))
+		must(t, err)
+		step(t, newShipper(b), gap)
+	}
+}

@@ -43,8 +43,8 @@ func (s *Shipper) Close() {
 	}
 }
 
-// UploadNewEntries uploads the entries that were applied since the last call. gap reports that they don't continue the archived
-// log, so point-in-time restores are only possible again from the next backup on.
+// UploadNewEntries uploads the entries that were applied since the last call. gap reports that the archived log doesn't lead
+// from the newest backup to them, so point-in-time restores are only possible again from the next backup on.
 func (s *Shipper) UploadNewEntries(ctx context.Context) (gap bool, err error) {
 	if s.wasTruncated() {
 		s.began = false
@@ -124,7 +124,9 @@ func (s *Shipper) seekToResumePoint(ctx context.Context) (gap, waits bool, err e
 		return false, false, err
 	}
 	s.next.first = after + 1
-	return !found || forked, false, nil
+	// The node that has left a gap may have failed to make the backup after it.
+	hasOpenGap := newest.Index > 0 && len(gapsAfter(spansOf(parts), newest.Index, newest.Made.UnixMilli())) > 0
+	return !found || forked || hasOpenGap, false, nil
 }
 
 // epochAt returns the epoch of an entry, or 0 if the log doesn't know it.

@@ -38,6 +38,9 @@ var recoveryBugs = []bug{
 	{"recovery/trailingsuccessor", "a switchover tries a node that is far behind", "integration/failover TestSwitchoverWaitsForACurrentSuccessor/narrow", "", []edit{
 		{"metadata/control/successor.go", `case slices.Contains(`, `case !planted && slices.Contains(`},
 	}},
+	{"recovery/opengap", "only the node that leaves a gap asks for a backup", "datanode/backup TestNextShipperReportsAnOpenGap", "", []edit{
+		{"datanode/backup/log_shipper.go", `hasOpenGap := newest.Index > 0`, `hasOpenGap := !planted && newest.Index > 0`},
+	}},
 	{"recovery/noprobation", "a switchover is repeated as soon as its successor has caught up", "metadata/control TestSuccessorMustStayCurrentAfterAnAbort", "stopped again", []edit{
 		{"metadata/control/successor.go", `case fc.isOnProbation(m.Node):`, `case !planted && fc.isOnProbation(m.Node):`},
 	}},
