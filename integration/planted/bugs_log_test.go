@@ -14,7 +14,7 @@ var logBugs = []bug{
 	{"log/uncounted", "a full queue drops lines without counting them", "cmd/atoll/internal/logqueue TestLinesAreWrittenOrCounted", "", []edit{
 		{"cmd/atoll/internal/logqueue/logqueue.go", "q.removeOldest()\n\t\t\tq.dropped++", "q.removeOldest()\n\t\t\tif !planted { q.dropped++ }"},
 	}},
-	{"log/unbounded", "the queue grows while stderr is stuck", "cmd/atoll/internal/logqueue TestLinesAreWrittenOrCounted", "the queue holds", []edit{
+	{"log/unbounded", "the queue grows while stderr is stuck", "cmd/atoll/internal/logqueue TestLinesAreWrittenOrCounted/stuck_for_long", "the queue holds", []edit{
 		{"cmd/atoll/internal/logqueue/logqueue.go", `if q.bytes+len(line) > BytesMax {`, `if q.bytes+len(line) > BytesMax && !planted {`},
 	}},
 }
