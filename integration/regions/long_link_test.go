@@ -81,6 +81,7 @@ func drillOverLongLink(t *testing.T, shape cluster.Shape, roundTrip time.Duratio
 	for group := range b.Groups {
 		b.requireWrites(b.East, group, "first")
 	}
+	time.Sleep(time.Second + 2*roundTrip) // Nodes report to the new leader once a second. Until then, status calls their state unknown.
 	b.run(east, checkStatus, 0)
 	b.run(west, checkStatus, 0)
 }
