@@ -66,7 +66,6 @@ var catchingSeeds = map[string]int{
 	"disaster/undetected":    9,
 	"log/blocking":           721,
 	"recovery/blamedstorage": 8,
-	"recovery/noprobation":   266,
 	"recovery/refusesfirst":  253,
 }
 
