@@ -104,11 +104,12 @@ func (m *Manager) saveIfMissing(ctx context.Context, s *store.Store, name string
 	if err := m.cfg.Saves.SaveWithUnappliedLog(ctx, s, name); err != nil {
 		return false, err
 	}
-	m.recountSavesAndKeys()
+	m.Recount()
 	return true, nil
 }
 
-func (m *Manager) recountSavesAndKeys() {
+// Recount updates the numbers of lost keys and diverged saves from the disk.
+func (m *Manager) Recount() {
 	m.counting.Lock()
 	defer m.counting.Unlock()
 	names := m.cfg.Saves.ListByPrefix(divergedPrefix)
@@ -122,7 +123,7 @@ func (m *Manager) setListSource(name string) {
 	m.counting.Lock()
 	m.listing = name
 	m.counting.Unlock()
-	m.recountSavesAndKeys()
+	m.Recount()
 }
 
 // dropPrecautionSaves removes the snapshots that were only taken as a precaution before a full sync (prefix "replaced-"), and
@@ -172,7 +173,7 @@ func (m *Manager) RunMaintenance(now time.Time, short bool) {
 		return
 	}
 	m.tidied = now
-	m.recountSavesAndKeys()
+	m.Recount()
 	m.markChangedKeysIfDue(now)
 	for _, name := range m.cfg.Saves.ListByPrefix(replacedPrefix) {
 		info, err := m.cfg.FS.Stat(m.cfg.Saves.Path(name))

@@ -86,7 +86,7 @@ func TestIncompleteListCountsAsLost(t *testing.T) {
 		must(t, err)
 		found.truncated = truncated
 		must(t, k.m.preserveTail(t.Context(), k.Store, found, "1", "for the test"))
-		k.m.recountSavesAndKeys()
+		k.m.Recount()
 		if got := (keyCounts{int64(k.m.KeyCount()), int64(k.m.UnacknowledgedKeys())}); got != want {
 			t.Errorf("truncated %t: %+v, want %+v", truncated, got, want)
 		}

@@ -108,7 +108,7 @@ func (b *undoneBuilder) preserve(ctx context.Context, name string) error {
 	if err != nil || about.Keys == 0 {
 		return err
 	}
-	b.manager.recountSavesAndKeys()
+	b.manager.Recount()
 	cfg.Logger.Warn("this node has writes that the cluster lost; they are preserved: see atoll lost list", "keys", about.Keys,
 		"without_value", b.valueless, "namespaces", b.manager.formatKeyCounts(about), "dir", path, "reason", undoneReason)
 	return diskfile.SyncDir(cfg.FS, cfg.FS.PathDir(path))

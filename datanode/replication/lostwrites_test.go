@@ -179,6 +179,21 @@ func TestLostWrites(t *testing.T) {
 	})
 }
 
+// A restarted node's first report must have its lost keys, or status says that nothing was lost.
+func TestLostKeysAreCountedAtTheStart(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		_, a, b := failedOver(t)
+		a.start()
+		a.installView()
+		eventually(t, "the old primary to follow", func() bool { return a.ready() && a.equal(b) })
+		a.stop()
+		a.start()
+		if got := a.member.LostKeys(); got != 22 {
+			t.Errorf("%d lost keys, want 22", got)
+		}
+	})
+}
+
 // A key that a node has lost twice ends with the value that was lost last, also when the operator overwrites after a plain restore.
 func TestLostWritesOverwriteInOrder(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {

@@ -249,6 +249,7 @@ func (m *Member) Open() error {
 	if err := m.saves.Recover(); err != nil {
 		return fmt.Errorf("recover the saves: %w", err)
 	}
+	m.lost.Recount() // The node's first report must not say that it holds no lost writes.
 	if err := m.standbyFile.Load(&m.standbys); err != nil {
 		m.cfg.Logger.Warn("the stored progress of the standbys is unusable, so an absent one may need a full sync", "err", err)
 	}
