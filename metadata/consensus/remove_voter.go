@@ -134,8 +134,8 @@ func (n *Node) removeVoter(ctx context.Context, id string, o ProposeOptions) err
 				"of the %d metadata nodes that would be left, only %d answer, which is not a majority: start the others first", len(others), live)
 		}
 		err := n.awaitRaft(ctx, func() raft.Future { return n.raft.RemoveServer(target.ID, 0, voterWait) })
-		if err != nil {
-			return fmt.Errorf("remove voter: %w", err)
+		if err != nil { // Raft may still commit the removal, also after a fault of this node's disk.
+			return fmt.Errorf("%w: remove voter: %w", ErrIndeterminate, err)
 		}
 		n.log.Info("metadata node removed", "node_id", id, "addr", string(target.Address))
 		if err := n.removeFromNodeList(ctx, id, o); err != nil {

@@ -2,8 +2,10 @@ package consensus
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -45,6 +47,26 @@ func TestNonVoterConfirmsNoLeader(t *testing.T) {
 		}
 		if err := standby.SafeToStop(t.Context()); err != nil {
 			t.Errorf("a non-voter may not stop: %v", err)
+		}
+	})
+}
+
+// A removal that Raft has accepted takes effect once the disk works again, so its error must not say that nothing was changed.
+func TestRemovalOnAHangingDiskIsIndeterminate(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T) {
+		leader, _ := runVoter(t, voterConfig(t, "east1"))
+		leader.ready()
+		_, stop := addMember(t, leader, "west1", "west")
+		stop()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		leader.store.mu.Lock() // Appends hang.
+		err := leader.RemoveVoter(ctx, "west1", ProposeOptions{})
+		leader.store.mu.Unlock()
+		leader.until("the removal", func() bool { return !leader.hasNonVoters() })
+		if !errors.Is(err, ErrIndeterminate) || ctx.Err() != nil {
+			t.Errorf("the removal has returned %v, and its context %v", err, ctx.Err())
 		}
 	})
 }
