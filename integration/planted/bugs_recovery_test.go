@@ -41,6 +41,15 @@ var recoveryBugs = []bug{
 	{"recovery/opengap", "only the node that leaves a gap asks for a backup", "datanode/backup TestNextShipperReportsAnOpenGap", "", []edit{
 		{"datanode/backup/log_shipper.go", `hasOpenGap := newest.Index > 0`, `hasOpenGap := !planted && newest.Index > 0`},
 	}},
+	{"recovery/dryrungap", "a restore's dry run ignores a gap", "integration/recovery TestDryRunAgreesWithFetch", "", []edit{
+		{"datanode/internal/backupjob/survey.go", `lacksMiddle := hasLaterSpan`, `lacksMiddle := !planted && hasLaterSpan`},
+	}},
+	{"recovery/silentholder", "lost restore takes a silent node's restore for a client's change", "integration/regions TestLostRestoreOfSeveralNodes/older_holders_unreachable", "", []edit{
+		{"datanode/lost/other_holders.go", `if len(w.holders.unreachable) > 0 {`, `if !planted && len(w.holders.unreachable) > 0 {`},
+	}},
+	{"recovery/latecount", "a restarted node first reports no lost writes", "datanode/replication TestLostKeysAreCountedAtTheStart", "", []edit{
+		{"datanode/replication/member.go", `m.lost.Recount()`, `if !planted { m.lost.Recount() }`},
+	}},
 	{"recovery/noprobation", "a switchover is repeated as soon as its successor has caught up", "metadata/control TestSuccessorMustStayCurrentAfterAnAbort", "stopped again", []edit{
 		{"metadata/control/successor.go", `case fc.isOnProbation(m.Node):`, `case !planted && fc.isOnProbation(m.Node):`},
 	}},

@@ -5,6 +5,12 @@ var regionDisasterBugs = []bug{
 	{"disaster/endlessbarrier", "a new leader that can't commit never answers", "metadata/consensus TestReadsEndWhileTheBarrierIsPending", "", []edit{
 		{"metadata/consensus/ready_term.go", `barrier, err := n.joinBarrier()`, `if planted { ctx = context.WithoutCancel(ctx) }; barrier, err := n.joinBarrier()`},
 	}},
+	{"disaster/endlesscall", "a change of the voters waits beyond its deadline", "metadata/consensus TestRaftCallEndsAtItsDeadline", "", []edit{
+		{"metadata/consensus/linearizable_read.go", `instance := n.raft.Load()`, `if planted { ctx = context.WithoutCancel(ctx) }; instance := n.raft.Load()`},
+	}},
+	{"disaster/unfinished", "status doesn't name an interrupted promotion", "integration/regions TestPromotionFence", "", []edit{
+		{"metadata/admin/regions.go", `if fenced.Coordinator != "" {`, `if !planted && fenced.Coordinator != "" {`},
+	}},
 	{"disaster/shortlease", "a distant voter must answer within Raft's own lease", "integration/regions TestLongLink/first_server_400ms", "", []edit{
 		{"metadata/consensus/distant_peers.go", `if !isHeartbeat(r) ||`, `if planted || !isHeartbeat(r) ||`},
 	}},
