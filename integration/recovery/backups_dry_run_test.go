@@ -22,7 +22,7 @@ func withoutLogPart(t *testing.T, place, folder string, fromEnd int) string {
 	return dir
 }
 
-// A restore's dry run exits with 5 if the download of any group would.
+// A restore's dry run exits with 5 if a gap or the end of any group's archived log would make its download incomplete.
 func TestDryRunAgreesWithFetch(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
