@@ -1,8 +1,11 @@
 // Package fairshare has the rule for a full pool that tenants share: the largest holder yields.
 //
 // Refusing whoever asks next would let the first tenants keep a pool for as long as they like. Fixed shares would leave most of
-// it unused. With this rule a tenant may use what nobody else needs, and always gets back an equal share. Each pool decides what
-// yielding means, such as closing a connection or evicting a cache entry.
+// it unused. With this rule a tenant may use what nobody else needs, and always gets back an equal share.
+//
+// Work that holds one of a bounded number of slots takes it from a Pool, and kinds.go has the table of all of them. Memory, caches
+// and connections have their own accounting, and nothing waits for them. They use Largest to choose the holder that yields, and
+// decide what yielding means, such as closing a connection or evicting a cache entry.
 package fairshare
 
 import "iter"
