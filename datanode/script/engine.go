@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/script/lua"
+	"github.com/atolldb/atoll/internal/fairshare"
 )
 
 // Host is the server as a script sees it, with the permissions of the script's client.
@@ -55,17 +56,17 @@ type Execution struct {
 // other clients' commands. Any other runs on its own connection's goroutine. About every 10 µs the interpreter pauses
 // to check three things:
 //
-//   - Time. A script that runs for more than one time slice is "long", and needs a semaphore slot for each further
+//   - Time. A script that runs for more than one time slice is "long", and needs a slot for each further
 //     slice. There is one slot fewer than processors, so one processor always stays free for other work. The kernel may
-//     run two of Go's processors on one CPU, so a long script also yields several times per slice. Turns shares the
-//     slots fairly between namespaces.
+//     run two of Go's processors on one CPU, so a long script also yields several times per slice. Namespaces share the
+//     slots equally.
 //   - Memory. All memory that the server holds for the script is charged to the script's namespace.
 //   - The Host, which may want the script to end.
 type Engine struct {
-	heapMax     int           // The limit on one script's Lua values, in bytes.
-	held        atomic.Int64  // The bytes reserved for the Lua values of all running scripts.
-	slots       chan struct{} // A semaphore for long scripts.
-	sharedQueue Turns         // The queue for executions that don't have one.
+	heapMax     int                     // The limit on one script's Lua values, in bytes.
+	held        atomic.Int64            // The bytes reserved for the Lua values of all running scripts.
+	slots       *fairshare.Pool[*Turns] // For long scripts.
+	sharedQueue Turns                   // The queue for executions that don't have one.
 	yield       func()
 	states      sync.Pool // of *state
 	since       time.Time
@@ -81,7 +82,9 @@ const (
 // NewEngine returns an engine that limits the Lua values of one script to 1 MiB plus a quarter of bytes. Scripts call
 // yield to let other goroutines run.
 func NewEngine(bytes int, yield func()) *Engine {
-	return &Engine{heapMax: heapMin + bytes/heapPart, yield: yield, slots: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)-1)), since: time.Now()}
+	slots := fairshare.NewPool[*Turns](fairshare.ScriptSlices)
+	slots.Resize(max(1, runtime.GOMAXPROCS(0)-1))
+	return &Engine{heapMax: heapMin + bytes/heapPart, yield: yield, slots: slots, since: time.Now()}
 }
 
 // Run executes a script and writes its reply, which may be an error that the script raised. If Run returns an error,

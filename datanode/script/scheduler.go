@@ -1,40 +1,34 @@
 package script
 
 import (
-	"sync"
+	"context"
 	"sync/atomic"
 	"time"
+
+	"github.com/atolldb/atoll/internal/fairshare"
 )
 
-// Turns is the queue in which the long-running scripts of one namespace wait for CPU time. The zero value is ready to
-// use.
-//
-// A long-running script needs a slot of the engine's semaphore. Slots are granted in order of arrival, so a namespace
-// with many connections would get most of them. To prevent that, a script first acquires its namespace's semaphore,
-// which has the same size. This limits how many scripts of one namespace can be in the engine's queue.
+// Turns identifies a namespace, by its address, in the queue in which long-running scripts wait for CPU time. The zero value is
+// ready to use. Namespaces get equal shares of the time slices, however many scripts each runs.
 type Turns struct {
-	once  sync.Once
-	slots chan struct{}
+	_ byte // Values without a size may share an address.
 }
 
 // slotHoldMax bounds how long a script can hold a CPU slot. The limit is only reached if one of the script's commands
 // blocks. It prevents a deadlock: the command may be waiting for another script, which in turn is waiting for the slot.
 const slotHoldMax = 5 * slice
 
-// slot is a long-running script's permission to use a processor. It holds one unit of the engine's semaphore and one of
-// the namespace's.
+// slot is a long-running script's permission to use a processor.
 type slot struct {
 	engine *Engine
-	held   atomic.Pointer[Turns] // It is nil while the script holds no slot.
-	expiry *time.Timer           // Releases the slot after slotHoldMax.
+	held   atomic.Pointer[fairshare.Slot[*Turns]] // It is nil while the script holds no slot.
+	expiry *time.Timer                            // Releases the slot after slotHoldMax.
 }
 
 // acquire waits for a slot.
 func (t *slot) acquire(namespace *Turns) {
-	namespace.once.Do(func() { namespace.slots = make(chan struct{}, cap(t.engine.slots)) })
-	namespace.slots <- struct{}{}
-	t.engine.slots <- struct{}{}
-	t.held.Store(namespace)
+	granted, _ := t.engine.slots.Acquire(context.Background(), namespace) // This pool refuses no request.
+	t.held.Store(granted)
 	if t.expiry == nil {
 		t.expiry = time.AfterFunc(slotHoldMax, t.releaseIfHeld)
 	} else {
@@ -52,8 +46,7 @@ func (t *slot) release() {
 
 // releaseIfHeld may be called by the script and by its timer at the same time.
 func (t *slot) releaseIfHeld() {
-	if namespace := t.held.Swap(nil); namespace != nil {
-		<-t.engine.slots
-		<-namespace.slots
+	if granted := t.held.Swap(nil); granted != nil {
+		granted.Release()
 	}
 }

@@ -53,7 +53,7 @@ type contest struct {
 
 func newContest(t *testing.T) *contest {
 	c := &contest{t: t, engine: NewEngine(memoryTest, runtime.Gosched)}
-	c.engine.slots = make(chan struct{}, 1)
+	c.engine.slots.Resize(1)
 	t.Cleanup(func() {
 		c.stop.Store(true)
 		c.wg.Wait()
