@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/internal/hotkeys"
@@ -24,16 +25,12 @@ func (h hotKeysRequest) serve(ctx context.Context) ([]byte, *apiProblem) {
 			return nil, p
 		}
 	}
-	stop, err := h.ex.stats.hotKeys.Start(h.r.GetNamespaceId(), h.r.GetTenant())
-	if err != nil {
+	duration := min(time.Duration(h.r.GetDurationMs())*time.Millisecond, adminapi.HotKeysDurationMax)
+	counter, err := h.ex.stats.hotKeys.Watch(ctx, h.r.GetNamespaceId(), h.r.GetTenant(), duration)
+	if errors.Is(err, hotkeys.ErrBusy) {
 		return nil, &apiProblem{adminapi.CodeTooMuch, err.Error()}
 	}
-	select {
-	case <-time.After(min(time.Duration(h.r.GetDurationMs())*time.Millisecond, adminapi.HotKeysDurationMax)):
-	case <-ctx.Done():
-	}
-	counter := stop()
-	if ctx.Err() != nil {
+	if err != nil {
 		return nil, unavailable("the count was interrupted")
 	}
 	view := h.currentView()

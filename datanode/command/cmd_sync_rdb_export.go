@@ -54,7 +54,7 @@ func replconf(c *Ctx) {
 		case is(name, "rdb-indexes"):
 			options.NoIndexes = is(value, "no")
 		case is(name, "ack"): // REPLCONF ACK has no reply.
-			if c.ex.exports.Links.PingDue(c.Session.ID) {
+			if c.ex.exportLinks.PingDue(c.Session.ID) {
 				c.Out.Raw([]byte(rdbexport.Ping))
 			}
 			return
@@ -82,22 +82,26 @@ func (c *Ctx) export(partial bool) {
 	}
 	namespace := s.auth.grant.NamespaceID
 	link := &rdbexport.Link{Replica: rdbexport.ReplicaOf(namespace, s.Peer.Remote, s.replconf, partial)}
-	if err := c.ex.exports.Links.Admit(link.Replica); err != nil && !s.auth.view.Namespace(namespace).ReadOnly {
+	if err := c.ex.exportLinks.Admit(link.Replica); err != nil && !s.auth.view.Namespace(namespace).ReadOnly {
 		c.Fail(err)
 		return
 	}
-	end, err := c.ex.exports.Begin(namespace)
+	s.flushBeforeWait() // It may block, which must not happen while the export holds a slot that the pool can't end.
+	slot, err := c.ex.exports.Request(namespace)
 	if err != nil {
-		c.Fail(err)
+		c.Fail(rdbexport.ErrRunning)
 		return
 	}
-	defer end()
+	defer slot.Release()
 	s.place.export.Store(c.planned.cmd)
 	defer func() {
 		if link.Close == nil || !link.Replica.Known() { // A replica must not follow a move, since only this node watches its link.
 			s.place.export.Store(nil)
 		}
 	}()
+	if !slot.Granted() && !c.awaitExportSlot(slot) {
+		return
+	}
 	tx := new(store.Tx)
 	if err := c.beginSnapshot(tx, namespace, link); err != nil {
 		c.Fail(err)
@@ -108,7 +112,7 @@ func (c *Ctx) export(partial bool) {
 		c.Fail(err)
 		return
 	}
-	x := &rdbexport.Export{Snapshot: tx, Client: c.newRDBExportClient(tx), Options: s.replconf, PSync: partial, RedisVersion: redisVersion, Time: c.Env.Clock()}
+	x := &rdbexport.Export{Snapshot: tx, Client: c.newRDBExportClient(tx, slot), Options: s.replconf, PSync: partial, RedisVersion: redisVersion, Time: c.Env.Clock()}
 	log, done := c.ex.log.With("session", s.ID, "remote_addr", s.Peer.Remote, "namespace_id", namespace), false
 	defer func() {
 		// Close the connection, even after a panic. The client would read an error reply as part of the file.
@@ -121,11 +125,45 @@ func (c *Ctx) export(partial bool) {
 	s.ns.execution.Begin(c.ex.elapsed())
 	defer func() { s.ns.execution.End(c.ex.elapsed()) }()
 	s.ns.state.usage.MarkForReport()
-	if err = x.Run(); err == nil {
+	if err = c.runExport(x, slot); err == nil {
 		done = true
 		c.watchLink(link)
 		log.Info("exported a namespace", "keys", x.KeyCount(), "bytes", x.Bytes(), "took", c.Env.Clock().Sub(x.Time))
 	}
+}
+
+// awaitExportSlot waits for the export's turn, and reports whether it has come. If not, the command has its reply, or its client has gone.
+func (c *Ctx) awaitExportSlot(slot *rdbexport.Slot) (granted bool) {
+	s := c.Session
+	keepAlive := func() error {
+		if s.activity.unsentBytes.Load() > 0 { // The flush might block.
+			return nil
+		}
+		c.Out.Raw([]byte(rdbexport.KeepAlive))
+		return s.output.flush()
+	}
+	err := c.ex.wait(c.ctx, s, waitExport, 0, func(ctx context.Context) error { return rdbexport.AwaitTurn(ctx, slot, keepAlive) })
+	s.push.PauseDelivery() // The wait has resumed it, and a message must not interrupt the file.
+	if errors.Is(err, errShutdown) {
+		c.Fail(waitRules[waitExport].refusal(err))
+	} else if err != nil {
+		s.conn.drop = true
+	}
+	return err == nil && !s.conn.drop
+}
+
+// runExport sends the file, and lets the pool end the export meanwhile. That closes the connection, which also interrupts a blocked write.
+func (c *Ctx) runExport(x *rdbexport.Export, slot *rdbexport.Slot) error {
+	ended, end := context.WithCancel(context.Background())
+	defer end()
+	defer context.AfterFunc(ended, c.Session.Close)()
+	slot.AllowEnd(end)
+	defer slot.ForbidEnd()
+	err := x.Run()
+	if err != nil && slot.Ended() {
+		return rdbexport.ErrYielded
+	}
+	return err
 }
 
 // watchLink has the session's connection closed once the file that it has received is outdated.
@@ -143,7 +181,7 @@ func (c *Ctx) watchLink(link *rdbexport.Link) {
 		waits := link.Replica.Known() || last == "sync" || last == "replconf"
 		return waits && sessions.find(s.ID) == s
 	}
-	c.ex.exports.Links.Watch(link)
+	c.ex.exportLinks.Watch(link)
 }
 
 // beginSnapshot begins a read-only transaction on a snapshot of the namespace, which holds no locks. It tells link
@@ -174,13 +212,17 @@ func (c *Ctx) beginSnapshot(tx *store.Tx, namespace uint64, link *rdbexport.Link
 }
 
 // newRDBExportClient returns the session's connection for an export of the snapshot tx.
-func (c *Ctx) newRDBExportClient(tx *store.Tx) rdbexport.Client {
+func (c *Ctx) newRDBExportClient(tx *store.Tx, slot *rdbexport.Slot) rdbexport.Client {
 	s := c.Session
 	execution := s.ns.execution
-	// An export's time counts as execution time, except between a call of pause and that of its result.
+	// An export's time counts as execution time, except between a call of pause and that of its result. It is stalled then.
 	pause := func() (resume func()) {
 		execution.End(c.ex.elapsed())
-		return func() { execution.Begin(c.ex.elapsed()) }
+		slot.BeginStall()
+		return func() {
+			slot.EndStall()
+			execution.Begin(c.ex.elapsed())
+		}
 	}
 	var turnEnds time.Duration
 	return rdbexport.Client{
@@ -212,6 +254,7 @@ func (c *Ctx) newRDBExportClient(tx *store.Tx) rdbexport.Client {
 			}
 			return context.Cause(c.ctx)
 		},
+		Wrote: slot.AddBytes,
 		Clock: c.Env.Clock,
 		Sleep: func(d time.Duration) {
 			defer pause()()

@@ -13,6 +13,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/config"
 	"github.com/atolldb/atoll/datanode/command/internal/eviction"
 	"github.com/atolldb/atoll/datanode/command/internal/exectime"
+	"github.com/atolldb/atoll/datanode/command/internal/hotkeys"
 	"github.com/atolldb/atoll/datanode/command/internal/outage"
 	"github.com/atolldb/atoll/datanode/command/internal/pause"
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
@@ -24,6 +25,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/scriptsync"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/fairshare"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/guess"
 )
@@ -46,7 +48,8 @@ type Executor struct {
 	beforeRouting     []precheck
 	afterRouting      []precheck
 	guard             *guess.Guard
-	exports           rdbexport.Limiter
+	exports           *fairshare.Pool[uint64] // By namespace id.
+	exportLinks       rdbexport.Links
 	changes           *changefeed.Feed
 	stats             nodeStats
 	tunables          config.Tunables
@@ -121,6 +124,8 @@ func NewExecutor(c Config) *Executor {
 	e.beforeRouting, e.afterRouting = prechecks()
 	e.guard = guess.NewGuard()
 	e.changes = changefeed.New()
+	e.exports = fairshare.NewPool[uint64](fairshare.Exports)
+	e.stats.hotKeys = hotkeys.NewRegistry()
 	e.routes.open = c.OpenRoute
 	e.nodeID = sync.OnceValue(func() string { return c.Node.Facts().NodeID })
 	e.groupID = c.GroupID

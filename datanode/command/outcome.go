@@ -57,6 +57,7 @@ const (
 	waitPrimaryCall // The command is blocked on the primary (forward_session.go).
 	waitForwarded   // The primary's limit on execution time may delay the forwarded commands (execution_time.go).
 	waitNextEpoch   // The epoch has ended before the write was confirmed (primary_change_unconfirmed_writes.go).
+	waitExport      // SYNC or PSYNC waits for a slot in the node's pool of exports (cmd_sync_rdb_export.go).
 	waitLog         // CHANGES waits for a commit, or for its turn to read the log (cmd_changes.go).
 	waitChanges     // CHANGES READ has the option BLOCK (cmd_changes.go).
 

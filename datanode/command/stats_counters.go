@@ -70,7 +70,7 @@ type nodeStats struct {
 	slow       slowlog.Logs
 	denials    permission.Log
 	latency    latency.Monitor
-	hotKeys    hotkeys.Registry
+	hotKeys    *hotkeys.Registry
 	flushes    *flushaudit.Recorder
 
 	authFailures atomic.Uint64

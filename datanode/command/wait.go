@@ -80,6 +80,7 @@ var waitRules = [stopReasons]waitRule{
 	waitPrimaryCall: {flags: closeAtEOF | listed | unblockable},
 	waitForwarded:   {flags: brief | listed | holdsReplies},
 	waitShard:       {flags: listed}, // The Router limits its retries, and a routed session its own waits.
+	waitExport:      {atShutdown: errClosingSoon, flags: notBegun | closeAtEOF | listed},
 	waitNextEpoch:   {timeout: (*Executor).HoldTimeout, afterTimeout: errMaybe, atShutdown: errMaybe, flags: holdsReplies | listed},
 	waitLog:         {flags: brief}, // Package changefeed limits this wait.
 	waitChanges:     {flags: closeAtEOF | listed | unblockable},

@@ -158,6 +158,10 @@ var waitCases = map[string]struct {
 		prepare: func(t *testing.T, w *waitScene) { beginPausedBackfill(t, w.b, w.s) },
 		line:    countAll, timeout: timedReply{5 * time.Second, "-TRYAGAIN the index"}, shutdown: timedReply{0, "-TRYAGAIN the index"}, disconnect: checkInterval,
 	},
+	"export": {
+		prepare: func(t *testing.T, w *waitScene) { time.AfterFunc(3*time.Second, w.b.Executor.FillExports(t)) },
+		line:    "SYNC", timeout: timedReply{3 * time.Second, "$"}, shutdown: timedReply{0, "-TRYAGAIN "},
+	},
 	"keys": {
 		prepare: func(*testing.T, *waitScene) {},
 		line:    "BLPOP l 7", timeout: timedReply{7 * time.Second, "*-1"},
@@ -324,6 +328,9 @@ func testWait(t *testing.T, name, end string) {
 	got, took := string(w.s.Out.Bytes()), time.Since(began)
 	if _, drop := w.s.Closing(); drop || end == "disconnect" && (name == "replicas" || name == "forwarded" || name == "shard" || c.written) { // Nobody reads the reply.
 		got = ""
+	}
+	if name == "export" && len(sent) > 0 { // It sends its reply itself.
+		got = <-sent
 	}
 	if name == "promotion" && end == "timeout" { // The replica's retries have a random backoff.
 		took = max(took, want.after)

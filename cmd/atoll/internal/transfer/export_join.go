@@ -72,6 +72,9 @@ func (j *rdbJoiner) requestFile(ctx context.Context, c *importer.Conn) (io.Reade
 func sendSync(ctx context.Context, c *importer.Conn) (line string, err error) {
 	read := func(int) (_ any, err error) {
 		line, err = c.ReadLine()
+		for line == "" && err == nil { // The node sends empty lines while the export waits for its turn.
+			line, err = c.ReadLine()
+		}
 		if refusal, refused := strings.CutPrefix(line, "-"); refused && err == nil {
 			return nil, importer.ReplyError(refusal)
 		}

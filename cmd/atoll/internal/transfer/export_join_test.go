@@ -25,8 +25,8 @@ func TestNoIndexesFromReleaseWithoutSearch(t *testing.T) {
 				return
 			case strings.Contains(line, "rdb-indexes"):
 				reply = "-ERR Unrecognized REPLCONF option: rdb-indexes\r\n"
-			case line == "[SYNC]":
-				reply = "$EOF:mark\r\nREDIS0010"
+			case line == "[SYNC]": // The export has had to wait.
+				reply = "\n\n$EOF:mark\r\nREDIS0010"
 			}
 			_, _ = io.WriteString(server, reply)
 		}

@@ -1,13 +1,17 @@
 package hotkeys
 
 import (
+	"errors"
 	"fmt"
 	"hash/maphash"
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/internal/fairshare"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
@@ -73,27 +77,51 @@ func TestLongNamesAreCutAndToldApart(t *testing.T) {
 	}
 }
 
+// watchAll starts requests of a minute, and returns the channel of their results.
+func watchAll(t *testing.T, r *Registry, namespaces, each int, byTenant bool) <-chan error {
+	results := make(chan error, namespaces*each)
+	for i := range namespaces * each {
+		go func() {
+			_, err := r.Watch(t.Context(), uint64(i/each), byTenant, time.Minute)
+			results <- err
+		}()
+		bubbletest.Wait()
+	}
+	return results
+}
+
 func TestRequestsAreBounded(t *testing.T) {
-	var r Registry
-	var stops []func() *Counter
-	for _, byTenant := range []bool{true, false} {
-		for i := range uint64(200) {
-			if stop, err := r.Start(i/10, byTenant); err == nil {
-				stops = append(stops, stop)
-			}
+	bubbletest.Run(t, func(t *testing.T) {
+		r, limits := NewRegistry(), fairshare.HotKeys.Limits()
+		watchAll(t, r, 20, 10, true)
+		watchAll(t, r, 20, 10, false)
+		started := 0
+		for namespace := range uint64(20) {
+			started += len(r.For(namespace))
 		}
-	}
-	if len(stops) != 2*nodeRequestsMax || len(r.For(0)) != 2*namespaceRequestsMax {
-		t.Errorf("%d requests have started, %d of them for one namespace", len(stops), len(r.For(0)))
-	}
-	script := r.For(0).NewPending()
-	for _, stop := range stops {
-		stop()
-	}
-	script.Flush() // A script may outlast its requests.
-	if r.byNamespace.Load() != nil {
-		t.Error("the node still counts")
-	}
+		if started != 2*limits.Slots || len(r.For(0)) != 2*limits.HolderRequestsMax {
+			t.Errorf("%d requests have started, %d of them for one namespace", started, len(r.For(0)))
+		}
+		script := r.For(0).NewPending()
+		time.Sleep(2 * time.Minute)
+		script.Flush() // A script may outlast its requests.
+		if r.byNamespace.Load() != nil {
+			t.Error("the node still counts")
+		}
+	})
+}
+
+func TestLargestNamespaceYields(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		r := NewRegistry()
+		earlier := watchAll(t, r, 8, 4, true)
+		if _, err := r.Watch(t.Context(), 100, true, time.Second); err != nil {
+			t.Errorf("the newcomer: %v", err)
+		}
+		if len(earlier) != 1 || !errors.Is(<-earlier, ErrBusy) {
+			t.Error("exactly one request must yield, with ErrBusy")
+		}
+	})
 }
 
 func BenchmarkCount(b *testing.B) {
@@ -104,8 +132,8 @@ func BenchmarkCount(b *testing.B) {
 			for i := range keys {
 				calls = append(calls, [][]byte{nil, fmt.Append(nil, "user:", i)})
 			}
-			var r Registry
-			stop, _ := r.Start(1, true)
+			r := NewRegistry()
+			stop := r.start(1)
 			defer stop()
 			for i := 0; b.Loop(); i++ {
 				r.For(1).Count(get, 0, calls[i%keys])

@@ -1,27 +1,29 @@
 package hotkeys
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"hash/maphash"
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/internal/fairshare"
+	"github.com/atolldb/atoll/internal/retry"
 )
 
-// The limits on concurrent requests. They apply separately to tenants and to admins, so that tenants can't lock admins out.
-const (
-	namespaceRequestsMax = 4
-	nodeRequestsMax      = 32
-)
-
-// ErrBusy means that a limit on concurrent requests has been reached.
+// ErrBusy means that a request got no slot, or had to yield it.
 var ErrBusy = errors.New("too many requests for hot keys are in progress (at most 4 for a namespace, and 32 on a data node): try again later")
 
-// Registry holds a node's requests for hot keys. The zero value is ready.
+// Registry holds a node's requests for hot keys.
 type Registry struct {
 	byNamespace atomic.Pointer[map[uint64]Requests] // An immutable index of all, or nil if that is empty.
+
+	// Tenants and admins have separate pools, so that tenants can't make admins wait. The holders are namespace ids.
+	tenantSlots, adminSlots *fairshare.Pool[uint64]
 
 	mu   sync.Mutex
 	all  Requests
@@ -33,11 +35,15 @@ type Requests []*request
 
 type request struct {
 	namespace uint64
-	byTenant  bool
 	seed      maphash.Seed
 
 	mu      sync.Mutex
 	counter *Counter // Nil once the request has ended.
+}
+
+// NewRegistry returns a Registry without requests.
+func NewRegistry() *Registry {
+	return &Registry{tenantSlots: fairshare.NewPool[uint64](fairshare.HotKeys), adminSlots: fairshare.NewPool[uint64](fairshare.HotKeys)}
 }
 
 // For returns the requests for a namespace, or nil.
@@ -49,23 +55,44 @@ func (r *Registry) For(namespace uint64) Requests {
 	return (*index)[namespace]
 }
 
-// Start begins to count a namespace's keys. The caller must call stop once, and then owns the Counter. The error is ErrBusy.
-func (r *Registry) Start(namespace uint64, byTenant bool) (stop func() *Counter, err error) {
+// Watch counts a namespace's keys for the duration d, once it has a slot. The error is ErrBusy or that of ctx.
+func (r *Registry) Watch(ctx context.Context, namespace uint64, byTenant bool, d time.Duration) (*Counter, error) {
+	pool := r.adminSlots
+	if byTenant {
+		pool = r.tenantSlots
+	}
+	slot, err := pool.Acquire(ctx, namespace)
+	if err != nil {
+		return nil, cmp.Or(ctx.Err(), ErrBusy)
+	}
+	defer slot.Release()
+	counting, end := context.WithCancel(ctx)
+	defer end()
+	slot.AllowEnd(end)
+
+	stop := r.start(namespace)
+	complete := retry.Sleep(counting, d)
+	counter := stop()
+	if !complete {
+		return nil, cmp.Or(ctx.Err(), ErrBusy)
+	}
+	return counter, nil
+}
+
+// start begins to count a namespace's keys. The caller must call stop once, and then owns the Counter.
+func (r *Registry) start(namespace uint64) (stop func() *Counter) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.all.madeBy(byTenant) >= nodeRequestsMax || r.For(namespace).madeBy(byTenant) >= namespaceRequestsMax {
-		return nil, ErrBusy
-	}
 	if len(r.all) == 0 {
 		r.seed = maphash.MakeSeed()
 	}
-	added := &request{namespace: namespace, byTenant: byTenant, seed: r.seed, counter: newCounter(r.seed)}
+	added := &request{namespace: namespace, seed: r.seed, counter: newCounter(r.seed)}
 	r.all = append(r.all, added)
 	r.publish()
 	return func() *Counter {
 		r.remove(added)
 		return added.end()
-	}, nil
+	}
 }
 
 func (r *Registry) remove(ended *request) {
@@ -94,15 +121,6 @@ func (r *request) end() *Counter {
 	counter := r.counter
 	r.counter = nil
 	return counter
-}
-
-func (rs Requests) madeBy(tenant bool) (count int) {
-	for _, r := range rs {
-		if r.byTenant == tenant {
-			count++
-		}
-	}
-	return count
 }
 
 func (rs Requests) update(change func(*Counter)) {

@@ -21,6 +21,7 @@ type Client struct {
 	Unsent  func() int64             // Returns how many queued bytes have not left the node yet.
 	Limited func(now time.Time) bool // Reports whether the namespace's output rate or execution time is used up. It may block.
 	Err     func() error             // Returns an error once the export must end.
+	Wrote   func(bytes int)          // Records progress, also while the file is only being measured.
 	Clock   func() time.Time
 	Sleep   func(time.Duration)
 }
@@ -51,6 +52,7 @@ func (s sender) Write(b []byte) (int, error) {
 		rest = rest[len(part):]
 		if e.err = e.Client.Send(part); e.err == nil {
 			e.bytes += len(part)
+			e.Client.Wrote(len(part))
 			e.err = e.Client.waitUntilWritable()
 		}
 	}
@@ -68,6 +70,7 @@ type counter struct {
 
 func (c *counter) Write(b []byte) (int, error) {
 	c.bytes += len(b)
+	c.export.Client.Wrote(len(b))
 	if c.export.err == nil {
 		c.export.err = c.export.Client.waitUntilWritable()
 	}

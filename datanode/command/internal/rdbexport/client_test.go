@@ -28,6 +28,7 @@ func TestSenderWaitsForTheClient(t *testing.T) {
 			},
 			Limited: func(time.Time) bool { return elapsed < tt.limited },
 			Err:     func() error { return nil },
+			Wrote:   func(int) {},
 			Clock:   func() time.Time { return time.Unix(0, 0).Add(elapsed) },
 			Sleep:   func(d time.Duration) { elapsed += d },
 		}}

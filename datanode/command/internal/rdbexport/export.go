@@ -1,5 +1,5 @@
 // Package rdbexport sends a snapshot of a namespace to a client as an RDB file, framed as Redis frames it in its reply to
-// SYNC or PSYNC. It sends no faster than the client reads, and limits how many exports a node runs at once.
+// SYNC or PSYNC. It sends no faster than the client reads.
 package rdbexport
 
 import (

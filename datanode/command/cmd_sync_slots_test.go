@@ -1,0 +1,121 @@
+package command_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/bubbletest"
+)
+
+// exportClient is a client that reads the reply to SYNC at a fixed rate.
+type exportClient struct {
+	done     chan struct{}
+	received strings.Builder
+	closed   bool
+}
+
+// complete waits for the export's end, and reports whether the client has got the whole file with its end marker.
+func (c *exportClient) complete() bool {
+	<-c.done
+	head, file, _ := strings.Cut(strings.TrimLeft(c.received.String(), "\n"), "\r\n")
+	mark, marked := strings.CutPrefix(head, "$EOF:")
+	return marked && strings.HasSuffix(file, mark)
+}
+
+// newExportingNode returns a node with five tenants, whose secrets are exportSecret(0) to exportSecret(4). The last has no keys.
+func newExportingNode(t *testing.T, mebibytes int) *commandtest.Bench {
+	b, view := commandtest.New(t), commandtest.FullView(101)
+	for i := range 5 {
+		id, name := uint64(100+i), fmt.Sprint("tenant", i)
+		view.Namespaces = append(view.Namespaces, &atollpb.Namespace{
+			Id: id, Name: name, State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE, Durability: atollpb.Durability_DURABILITY_ASYNC,
+		})
+		view.Tokens = append(view.Tokens, commandtest.Token(name, id, exportSecret(i), atollpb.Role_ROLE_READ_WRITE))
+	}
+	b.InstallView(t, view)
+	value := make([]byte, 64<<10)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(value)
+	for i := range 4 {
+		s := b.Session(t, exportSecret(i))
+		for key := range 16 * mebibytes {
+			b.Do(t, s, "SET", fmt.Sprint(key), string(value))
+		}
+	}
+	return b
+}
+
+func exportSecret(tenant int) string { return fmt.Sprint("export-secret-", tenant) }
+
+func startExport(t *testing.T, b *commandtest.Bench, tenant, bytesPerSecond int) *exportClient {
+	c, closed := &exportClient{done: make(chan struct{})}, make(chan struct{})
+	s := b.Registry.Open(command.Peer{}, 0, time.Now(), func() { close(closed) })
+	expect(t, b, s, "AUTH "+exportSecret(tenant), "+OK", "REPLCONF capa eof rdb-only 1", "+OK")
+	s.Out.Reset(0)
+	read := func() error {
+		select {
+		case <-time.After(time.Duration(s.Out.Len()) * time.Second / time.Duration(bytesPerSecond)):
+		case <-closed:
+			c.closed = true
+			return net.ErrClosed
+		}
+		c.received.Write(s.Out.Bytes())
+		s.Out.Reset(0)
+		return nil
+	}
+	go func() {
+		defer close(c.done)
+		defer b.Registry.Remove(s)
+		_ = b.Executor.Execute(t.Context(), s, pipelineOf("SYNC"), read)
+		_ = read()
+	}()
+	bubbletest.Wait()
+	return c
+}
+
+func TestCrawlingExportYields(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		b := newExportingNode(t, 4)
+		var earlier []*exportClient
+		for tenant, rate := range []int{600_000, 100_000, 100_000, 600_000} {
+			earlier = append(earlier, startExport(t, b, tenant, rate))
+		}
+		began := time.Now()
+		newcomer := startExport(t, b, 4, 1<<30)
+		if !newcomer.complete() || time.Since(began) > 6*time.Second || newcomer.received.String()[0] != '$' {
+			t.Errorf("after %v, the newcomer got %.100q", time.Since(began), newcomer.received.String())
+		}
+		for tenant, c := range earlier {
+			yields := tenant == 2 // It is the newer of the slowest two.
+			if c.complete() == yields || c.closed != yields {
+				t.Errorf("tenant %d: the file is complete: %t, the connection is closed: %t", tenant, c.complete(), c.closed)
+			}
+		}
+	})
+}
+
+func TestExportWaitsForItsTurn(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		b := newExportingNode(t, 10)
+		var earlier []*exportClient
+		for tenant := range 4 {
+			earlier = append(earlier, startExport(t, b, tenant, 1_200_000))
+		}
+		newcomer := startExport(t, b, 4, 1<<30)
+		expect(t, b, b.Session(t, exportSecret(4)), "SYNC", "-ERR an export of this namespace is already running")
+		if !newcomer.complete() || !strings.HasPrefix(newcomer.received.String(), "\n\n\n$EOF:") {
+			t.Errorf("the newcomer got %.100q", newcomer.received.String())
+		}
+		for tenant, c := range earlier {
+			if !c.complete() {
+				t.Errorf("tenant %d has made progress, but lost its export", tenant)
+			}
+		}
+	})
+}
