@@ -21,11 +21,10 @@ type Listener struct {
 	net.Listener
 	max int
 
-	mu          sync.Mutex
-	open        int
-	idle        list.List      // Of *conn, the longest idle first.
-	byTenant    map[uint64]int // Open connections by the tenant of their latest request.
-	tenantHolds int            // Holds for tenants' requests.
+	mu       sync.Mutex
+	open     int
+	idle     list.List      // Of *conn, the longest idle first.
+	byTenant map[uint64]int // Open connections by the tenant of their latest request.
 }
 
 // conn is a connection of a Listener, whose mutex guards the fields.
@@ -137,6 +136,15 @@ func ConnContext(ctx context.Context, nc net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, nc)
 }
 
+// Max returns the limit of the Listener through which an HTTP request has come. limited is false if there is none.
+func Max(ctx context.Context) (connections int, limited bool) {
+	c, limited := ctx.Value(connKey{}).(*conn)
+	if !limited {
+		return 0, false
+	}
+	return c.listener.max, true
+}
+
 // Sender describes who has sent a request.
 type Sender struct {
 	Tenant     uint64 // The id of the sender's namespace, or 0 if the sender is no tenant.
@@ -146,24 +154,23 @@ type Sender struct {
 // Hold keeps the connection of an HTTP request from being displaced until release is called. A tenant with too many
 // connections loses its own idle ones.
 //
-// The request must be refused if ok is false: its connection has been displaced, or too many are held. Tenants together
-// may hold half of the listener's connections. Hold does nothing for a request that didn't come through a Listener.
+// The request must be refused if ok is false: its connection has been displaced, or too many are held. The caller must
+// bound the requests of tenants, for which it can use Max. Hold does nothing for a request that didn't come through a Listener.
 func Hold(ctx context.Context, from Sender) (release func(), ok bool) {
 	c, limited := ctx.Value(connKey{}).(*conn)
 	if !limited {
 		return func() {}, true
 	}
-	l, tenant, tenantHold := c.listener, from.Tenant, int(min(from.Tenant, 1))
+	l, tenant := c.listener, from.Tenant
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !c.counted || tenant != 0 && l.tenantHolds >= (l.max+1)/2 {
+	if !c.counted {
 		return nil, false
 	}
 	if held := l.open - l.idle.Len(); !from.Privileged && c.holds == 0 && held >= l.max-l.max/8 {
 		return nil, false
 	}
 	c.holds++
-	l.tenantHolds += tenantHold
 	l.idle.Remove(c.entry)
 	l.assignToTenant(c, tenant)
 	if l.byTenant[tenant] > min(tenantConnsMax, l.max/4) {
@@ -172,7 +179,6 @@ func Hold(ctx context.Context, from Sender) (release func(), ok bool) {
 	return func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.tenantHolds -= tenantHold
 		if c.holds--; c.holds == 0 && c.counted {
 			c.entry = l.idle.PushBack(c)
 		}

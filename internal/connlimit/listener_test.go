@@ -112,8 +112,8 @@ func TestClosedAndExemptConnectionsMakeRoom(t *testing.T) {
 	release()
 	p.dial(3)
 	p.wantOpen(0, 3, 4)
-	if l := p.limited; len(l.byTenant) != 0 || l.tenantHolds != 0 {
-		t.Errorf("the tenant still has connections %v and %d holds", l.byTenant, l.tenantHolds)
+	if l := p.limited; len(l.byTenant) != 0 {
+		t.Errorf("the tenant still has connections %v", l.byTenant)
 	}
 }
 
@@ -125,18 +125,6 @@ func TestTenantDisplacesOnlyItsOwnConnections(t *testing.T) {
 		p.hold(p.dial(1), 7)()
 	}
 	p.wantOpen(0, 1, 20, 21)
-}
-
-func TestTenantsLeaveRoomForOperators(t *testing.T) {
-	p := newPort(t, 4)
-	p.hold(p.dial(1), 1)
-	release := p.hold(p.dial(1), 2)
-	if _, ok := p.tryHold(p.dial(1), 3); ok {
-		t.Error("tenants hold more than half of the connections")
-	}
-	p.hold(p.dial(1), 0)
-	release()
-	p.hold(2, 3)
 }
 
 func TestLastEighthIsForPrivilegedSenders(t *testing.T) {

@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/atolldb/atoll/internal/connlimit"
+	"github.com/atolldb/atoll/internal/fairshare"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/metadata/internal/nameindex"
@@ -121,7 +122,7 @@ type api struct {
 	Config
 	lookups chan struct{} // Semaphore that limits how many tokens this node checks with the Raft leader at once.
 	streams streamSlots
-	access  accessSlots
+	access  *fairshare.Pool[slotOwner] // The requests for namespaces' data.
 	guesses *guess.Guard
 	tenants tenantLimiter
 	audited recentAccesses
@@ -148,6 +149,8 @@ func New(c Config) (http.Handler, error) {
 	c.Names = cmp.Or(c.Names, nameindex.New(c.Consensus))
 	c.SecretBytesMin = cmp.Or(c.SecretBytesMin, adminapi.SecretBytesMin)
 	a := &api{Config: c, lookups: make(chan struct{}, lookupsMax), guesses: guess.NewGuard()}
+	a.tenants.slots = fairshare.NewPool[uint64](fairshare.APIRequests)
+	a.access = fairshare.NewPool[slotOwner](fairshare.DataRequests)
 
 	mux := http.NewServeMux()
 	a.registerAll(mux)

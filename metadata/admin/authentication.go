@@ -34,7 +34,7 @@ type caller struct {
 	body      []byte
 	digest    raftfsm.Digest // Hash of the request, which detects the reuse of an Idempotency-Key for another request.
 	dryRun    *raftfsm.State // in a dry run, the state that the change would produce; otherwise nil
-	slot      *tenantLoad    // counts the request against its tenant's limits; nil for other callers
+	slot      *requestSlot   // counts the request against its tenant's limits; nil for other callers
 	unhold    func()         // lets new connections displace the request's connection again; nil before authentication
 	limitKey  uint64         // what the limits on tenants count the request under: a namespace's id, or a person's key; 0 if it isn't limited
 
@@ -97,6 +97,7 @@ func (a *api) authMiddleware(mux *http.ServeMux) http.Handler {
 			writeProblem(w, newProblem(adminapi.CodeNotFound, "the API has no endpoint at %s", r.URL.Path))
 			return
 		}
+		var slot *requestSlot
 		signingIn := isSignInStep(r.URL.Path)
 		if signingIn || secured(r.URL.Path) {
 			read := a.authenticateAndReadBody
@@ -110,12 +111,13 @@ func (a *api) authMiddleware(mux *http.ServeMux) http.Handler {
 				return
 			}
 			r = r.WithContext(context.WithValue(r.Context(), callerKey{}, c))
+			slot = c.slot
 		}
 		if _, pattern := mux.Handler(r); pattern == "" {
 			unmatched(mux, w, r)
 			return
 		}
-		mux.ServeHTTP(w, r)
+		serveInSlot(mux, w, r, slot)
 	})
 }
 
@@ -130,7 +132,7 @@ func (a *api) authenticateAndReadBody(w http.ResponseWriter, r *http.Request) (c
 	if err != nil {
 		return c, a.toProblem(err)
 	}
-	body, p := takeBody(w, r, adminapi.BodyBytesMax)
+	body, p := takeBodyInSlot(w, r, c.slot)
 	if p != nil {
 		return c, p
 	}
@@ -248,7 +250,7 @@ func (a *api) authenticate(r *http.Request) (c caller, err error) {
 		return c, noTokenProblem()
 	}
 	if err = a.identify(&c, a.Consensus.State(), secret); err == nil {
-		if c.slot, err = a.tenants.admit(c.limitKey, a.Now()); err != nil {
+		if c.slot, err = a.tenants.admit(r.Context(), c.limitKey, a.Now); err != nil {
 			return c, err
 		}
 	} else {
@@ -272,7 +274,7 @@ func (a *api) authenticate(r *http.Request) (c caller, err error) {
 		return c, err
 	}
 	if c.slot == nil { // The local state may not have had the token.
-		if c.slot, err = a.tenants.admit(c.limitKey, a.Now()); err != nil {
+		if c.slot, err = a.tenants.admit(r.Context(), c.limitKey, a.Now); err != nil {
 			return c, err
 		}
 	}
@@ -283,7 +285,7 @@ func (a *api) authenticate(r *http.Request) (c caller, err error) {
 	sender := connlimit.Sender{Privileged: c.role == atollpb.Role_ROLE_ADMIN, Tenant: c.limitKey}
 	var held bool
 	if c.unhold, held = connlimit.Hold(r.Context(), sender); !held {
-		return c, newProblem(adminapi.CodeTooMuch, "the server is busy, so the request was not executed: retry in a second")
+		return c, busyProblem()
 	}
 	return c, nil
 }

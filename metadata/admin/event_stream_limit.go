@@ -1,6 +1,11 @@
 package admin
 
-import "sync"
+import (
+	"maps"
+	"sync"
+
+	"github.com/atolldb/atoll/internal/fairshare"
+)
 
 // streamSlots divides a metadata node's event stream slots fairly among tokens. A token may take any number of free
 // slots. Once all are taken, a token with fewer streams evicts the newest stream of the token with the most, so no
@@ -21,14 +26,8 @@ func (p *streamSlots) acquire(token string) *streamSlot {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.count >= streamsMax {
-		most := token
-		for other, list := range p.taken {
-			if len(list) > len(p.taken[most]) {
-				most = other
-			}
-		}
-		list := p.taken[most]
-		if len(list) <= len(p.taken[token])+1 { // otherwise two tokens would evict each other forever
+		list, found := fairshare.LargestAbove(len(p.taken[token])+1, maps.Values(p.taken), func(list []*streamSlot) int { return len(list) })
+		if !found {
 			return nil
 		}
 		newest := list[len(list)-1]

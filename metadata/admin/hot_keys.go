@@ -41,14 +41,16 @@ func (a *api) listHotKeys(ctx context.Context, in *hotKeysInput) (*reply[adminap
 	if callerOf(ctx).state.Format() < hotKeysFormat {
 		return nil, a.explainUpgradePending(ctx, newProblem(adminapi.CodeUpgradePending, "hot keys are not available until the cluster's upgrade is finished"))
 	}
-	release, err := a.admitAccess(ctx, n, auditReadKeys)
+	slot, err := a.admitAccess(ctx, n, auditReadKeys)
 	if err != nil {
 		return nil, err
 	}
-	defer release()
+	defer slot.Release()
+	counting, cancel := yieldingContext(ctx, slot)
+	defer cancel()
 
 	asked := nodesServing(callerOf(ctx).state, n)
-	out, p := mergeHotKeys(a.askForHotKeys(ctx, asked, n.Id, in.DurationMs))
+	out, p := mergeHotKeys(a.askForHotKeys(counting, asked, n.Id, in.DurationMs))
 	if p != nil {
 		return nil, p
 	}

@@ -216,7 +216,7 @@ func (a *api) endSignIn(ctx context.Context, in *endSignInInput) (*reply[adminap
 	if session.SessionID == "" {
 		return &reply[adminapi.EndedSignIn]{}, nil
 	}
-	slot, err := a.tenants.admit(limitKeyOf(session.Person), a.Now())
+	slot, err := a.tenants.admit(ctx, limitKeyOf(session.Person), a.Now)
 	if err != nil {
 		return nil, a.toProblem(err)
 	}

@@ -3,8 +3,8 @@ package admin
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"strconv"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/atolldb/atoll/internal/fairshare"
 	"github.com/atolldb/atoll/internal/lineage"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/raftfsm"
@@ -20,55 +21,13 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-const (
-	accessWait = 8 * time.Second // how long a request for a namespace's data waits for the data node
-	// The number of such requests that this node executes at once: in total, and for one namespace. Above
-	// dataRequestsBusy a namespace gets only busyRequestsMax, so that a few slow namespaces can't lock out the others.
-	dataRequestsMax      = 256
-	namespaceRequestsMax = 8
-	dataRequestsBusy     = 64
-	busyRequestsMax      = 2
-)
-
-// accessSlots counts the requests for namespaces' data that are in progress.
-type accessSlots struct {
-	mu      sync.Mutex
-	total   int
-	byOwner map[slotOwner]int
-}
+// accessWait is how long a request for a namespace's data waits for the data node.
+const accessWait = 8 * time.Second
 
 // slotOwner separates a tenant's requests from those of admins, so that the tenant can't lock them out.
 type slotOwner struct {
 	namespace uint64
 	isTenant  bool
-}
-
-// hasSlot reports whether one more request may start, given the requests in progress in total and of the same owner.
-func hasSlot(total, own, ownMax int) bool {
-	return total < dataRequestsMax && own < ownMax && (total < dataRequestsBusy || own < busyRequestsMax)
-}
-
-func (s *accessSlots) acquire(owner slotOwner) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !hasSlot(s.total, s.byOwner[owner], namespaceRequestsMax) {
-		return false
-	}
-	if s.byOwner == nil {
-		s.byOwner = map[slotOwner]int{}
-	}
-	s.total++
-	s.byOwner[owner]++
-	return true
-}
-
-func (s *accessSlots) release(owner slotOwner) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.total--
-	if s.byOwner[owner]--; s.byOwner[owner] == 0 {
-		delete(s.byOwner, owner)
-	}
 }
 
 // access sends a request to the primary of a namespace's group, and returns the result. Unless audit is empty, it first
@@ -85,11 +44,16 @@ func access[T any](ctx context.Context, a *api, name, audit string, r *atollpb.A
 	if option := format4Option(r); option != "" && state.Format() < 4 {
 		return nil, newProblem(adminapi.CodeUpgradePending, "%s is not available until every node is upgraded", option)
 	}
-	release, err := a.admitAccess(ctx, n, audit)
+	slot, err := a.admitAccess(ctx, n, audit)
 	if err != nil {
 		return nil, err
 	}
-	defer release()
+	defer slot.Release()
+	if !r.MayWrite {
+		var cancel func()
+		ctx, cancel = yieldingContext(ctx, slot)
+		defer cancel()
+	}
 	result, p := a.sendToShards(ctx, state, n, r)
 	if p != nil && p.Code() == adminapi.CodeUnavailable { // Nothing has happened, and the namespace may have a new primary.
 		if now, err := a.Consensus.Read(ctx); err == nil {
@@ -108,23 +72,25 @@ func access[T any](ctx context.Context, a *api, name, audit string, r *atollpb.A
 	return &out, nil
 }
 
-// admitAccess takes a slot for a request for a namespace's data, and records the access unless audit is empty.
-func (a *api) admitAccess(ctx context.Context, n *atollpb.Namespace, audit string) (release func(), err error) {
+// admitAccess takes a slot for a request for a namespace's data, and records the access unless audit is empty. The caller must
+// release the slot.
+func (a *api) admitAccess(ctx context.Context, n *atollpb.Namespace, audit string) (*fairshare.Slot[slotOwner], error) {
 	if len(lineage.Witnesses(callerOf(ctx).state.Cluster())) > 0 {
 		return nil, newProblem(adminapi.CodeUnavailable, "the metadata service is outdated, so the request was not executed: see atoll status")
 	}
-	owner := slotOwner{n.Id, callerOf(ctx).isTenant()}
-	if !a.access.acquire(owner) {
+	slot, err := a.access.Acquire(ctx, slotOwner{n.Id, callerOf(ctx).isTenant()})
+	if err != nil {
+		limits := fairshare.DataRequests.Limits()
 		return nil, newProblem(adminapi.CodeTooMuch, "too many requests for data are in progress (at most %d for a namespace, and %d in total), so this request was not executed: try again later",
-			namespaceRequestsMax, dataRequestsMax)
+			limits.HolderRequestsMax, limits.Slots)
 	}
 	if audit != "" {
 		if err := a.auditDataAccess(ctx, n, audit); err != nil {
-			a.access.release(owner)
+			slot.Release()
 			return nil, err
 		}
 	}
-	return func() { a.access.release(owner) }, nil
+	return slot, nil
 }
 
 // sendToPrimary completes the request, sends it to the node that state names as a shard's primary, and returns the
@@ -163,6 +129,8 @@ func (a *api) sendToNode(ctx context.Context, state *raftfsm.State, to *atollpb.
 		return nil, newProblem(adminapi.CodeUnavailable, "%s is starting, or is being replaced, so the request was not executed: try again", node)
 	case sentTo.Addr != nil && r.MayWrite && r.Op != atollpb.AccessOp_ACCESS_OP_LIST_COMMANDS:
 		return nil, newProblem(adminapi.CodeIndeterminate, "%s did not answer: the change may or may not have been applied; check the data before you retry", node)
+	case errors.Is(context.Cause(ctx), errYielded):
+		return nil, busyProblem()
 	}
 	a.Log.Debug("ask a data node for a namespace's data", "node", to.Id, "err", err)
 	return nil, newProblem(adminapi.CodeUnavailable, "%s is down or not answering, so the request was not executed", node)

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/atolldb/atoll/internal/fairshare"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -167,12 +168,14 @@ func TestConcurrentAccessIsBounded(t *testing.T) {
 			}
 		}
 
-		var slots accessSlots
+		slots := fairshare.NewPool[slotOwner](fairshare.DataRequests)
 		admitted := map[int]int{} // The number of namespaces by their number of requests.
 		for namespace := range uint64(200) {
 			n := 0
-			for slots.acquire(slotOwner{namespace: namespace}) {
-				n++
+			for ; ; n++ {
+				if _, err := slots.Acquire(withoutWaiting(), slotOwner{namespace: namespace}); err != nil {
+					break
+				}
 			}
 			admitted[n]++
 		}
@@ -181,6 +184,8 @@ func TestConcurrentAccessIsBounded(t *testing.T) {
 		}
 	})
 }
+
+const namespaceRequestsMax = 8
 
 func TestBusyTenantLeavesSlotsForAdmins(t *testing.T) {
 	simulate(t, func(t *testing.T) {

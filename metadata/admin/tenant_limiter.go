@@ -1,12 +1,16 @@
 package admin
 
 import (
+	"context"
+	"errors"
 	"maps"
 	"sync"
 	"time"
 
 	"golang.org/x/time/rate"
 
+	"github.com/atolldb/atoll/internal/connlimit"
+	"github.com/atolldb/atoll/internal/fairshare"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -15,8 +19,7 @@ import (
 const (
 	tenantRequestsPerSecond = 50
 	tenantBurst             = 200
-	tenantInFlightMax       = 16     // requests of one tenant; hasSlot also limits those of all tenants
-	tenantsTrackedMax       = 10_000 // tenants that have a request in flight or a bucket that is not full
+	tenantsTrackedMax       = 10_000 // tenants that have a bucket that is not full
 	tenantSweepEvery        = time.Second
 	// Each change displaces an old record of the audit log, so an owner's changes have a much lower rate.
 	ownerChangeEvery = time.Minute
@@ -24,24 +27,24 @@ const (
 )
 
 // tenantLimiter keeps tenants from overloading the metadata service (P9), where every request costs a linearizable
-// read. Viewers, operators and admins are not limited, so tenants can't use up their share. The zero value is ready.
+// read. Viewers, operators and admins are not limited, so tenants can't use up their share.
 type tenantLimiter struct {
-	mu       sync.Mutex
-	loads    map[uint64]*tenantLoad // by caller.limitKey
-	inFlight int
-	swept    time.Time
+	slots *fairshare.Pool[uint64] // The requests in progress, by caller.limitKey.
+
+	mu    sync.Mutex
+	loads map[uint64]*tenantLoad // by caller.limitKey
+	swept time.Time
 }
 
 // tenantLoad is the load of one namespace or person. The limiter's mutex guards it.
 type tenantLoad struct {
-	bucket   *rate.Limiter
-	changes  *rate.Limiter
-	inFlight int
+	bucket  *rate.Limiter
+	changes *rate.Limiter
 }
 
-// admit counts a request against the limits of a caller's limitKey, and returns the argument for release. It returns
-// nil for the key 0, which is not limited, and a too_much problem if a limit is reached.
-func (l *tenantLimiter) admit(key uint64, now time.Time) (*tenantLoad, error) {
+// admit counts a request against the limits of a caller's limitKey, and returns its slot, which the caller must release. It waits if
+// tenants hold all slots. It returns nil for the key 0, which is not limited, and a too_much problem if a limit is reached.
+func (l *tenantLimiter) admit(ctx context.Context, key uint64, now func() time.Time) (*requestSlot, error) {
 	if key == 0 {
 		return nil, nil
 	}
@@ -49,25 +52,37 @@ func (l *tenantLimiter) admit(key uint64, now time.Time) (*tenantLoad, error) {
 	if key&personBit != 0 {
 		who = "a person"
 	}
+	limits := fairshare.APIRequests.Limits()
+	if connections, limited := connlimit.Max(ctx); limited { // Tenants leave half of the port's connections to other callers.
+		l.slots.Resize(min(limits.Slots, (connections+1)/2))
+	}
+	slot, err := l.slots.Acquire(ctx, key)
+	if errors.Is(err, fairshare.ErrHolderLimit) {
+		return nil, newProblem(adminapi.CodeTooMuch, "%s may have at most %d API requests in progress, so this request was not executed: retry in a second", who, limits.HolderRequestsMax)
+	}
+	if err != nil {
+		return nil, busyProblem()
+	}
+	if p := l.countRequest(key, who, now()); p != nil {
+		slot.Release()
+		return nil, p
+	}
+	return slot, nil
+}
+
+// countRequest counts a request against the rate of a key. who describes the key's owner for the problem.
+func (l *tenantLimiter) countRequest(key uint64, who string, now time.Time) *problem {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	load := l.loadOf(key, now)
 	if load == nil {
-		return nil, newProblem(adminapi.CodeTooMuch, "the server is busy, so the request was not executed: retry in a second")
-	}
-	if load.inFlight >= tenantInFlightMax {
-		return nil, newProblem(adminapi.CodeTooMuch, "%s may have at most %d API requests in progress, so this request was not executed: retry in a second", who, tenantInFlightMax)
-	}
-	if !hasSlot(l.inFlight, load.inFlight, tenantInFlightMax) {
-		return nil, newProblem(adminapi.CodeTooMuch, "the server is busy, so the request was not executed: retry in a second")
+		return busyProblem()
 	}
 	if !load.bucket.AllowN(now, 1) {
-		return nil, newProblem(adminapi.CodeTooMuch, "%s may make at most %d API requests a second, in bursts of up to %d, so this request was not executed: retry in a second",
+		return newProblem(adminapi.CodeTooMuch, "%s may make at most %d API requests a second, in bursts of up to %d, so this request was not executed: retry in a second",
 			who, tenantRequestsPerSecond, tenantBurst)
 	}
-	load.inFlight++
-	l.inFlight++
-	return load, nil
+	return nil
 }
 
 // allowChange counts a change against the rate that a namespace's owners share, whether they are tokens or people.
@@ -87,18 +102,14 @@ func (l *tenantLimiter) loadOf(key uint64, now time.Time) *tenantLoad {
 	return l.loads[key]
 }
 
-// release ends a request that admit has counted. It does nothing if load is nil.
-func (l *tenantLimiter) release(load *tenantLoad) {
-	if load == nil {
-		return
+// release ends a request that admit has counted. It does nothing if slot is nil.
+func (l *tenantLimiter) release(slot *requestSlot) {
+	if slot != nil {
+		slot.Release()
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	load.inFlight--
-	l.inFlight--
 }
 
-// sweep forgets idle tenants whose buckets are full. A new entry is in the same state, so no tenant gains by that.
+// sweep forgets the tenants whose buckets are full. A new entry is in the same state, so no tenant gains by that.
 func (l *tenantLimiter) sweep(now time.Time) {
 	if l.loads == nil {
 		l.loads = map[uint64]*tenantLoad{}
@@ -108,6 +119,6 @@ func (l *tenantLimiter) sweep(now time.Time) {
 	}
 	l.swept = now
 	maps.DeleteFunc(l.loads, func(_ uint64, load *tenantLoad) bool {
-		return load.inFlight == 0 && load.bucket.TokensAt(now) >= tenantBurst && load.changes.TokensAt(now) >= ownerChangeBurst
+		return load.bucket.TokensAt(now) >= tenantBurst && load.changes.TokensAt(now) >= ownerChangeBurst
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/internal/fairshare"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/raftfsm"
@@ -127,12 +128,24 @@ func TestP9TenantRequestsInFlight(t *testing.T) {
 	})
 }
 
+const tenantInFlightMax = 16
+
+func newTenantLimiter() *tenantLimiter {
+	return &tenantLimiter{slots: fairshare.NewPool[uint64](fairshare.APIRequests)}
+}
+
+// withoutWaiting returns a context with which a request gets a slot only if one is free.
+func withoutWaiting() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
+}
+
 func TestP9ManyTenants(t *testing.T) {
 	sizetest.MediumOrLong(t)
-	var l tenantLimiter
-	now := time.Now()
-	admit := func(id int) (*tenantLoad, error) {
-		return l.admit(uint64(id)+1, now)
+	l, now := newTenantLimiter(), time.Now()
+	admit := func(id int) (*requestSlot, error) {
+		return l.admit(withoutWaiting(), uint64(id)+1, func() time.Time { return now })
 	}
 	// admitted sends a request of each of 100,000 tenants, and counts those that pass.
 	admitted := func(every time.Duration, release bool) (n int) {
@@ -158,20 +171,19 @@ func TestP9ManyTenants(t *testing.T) {
 	if n := admitted(0, true); n != tenantsTrackedMax {
 		t.Errorf("%d requests passed in one instant", n)
 	}
-	if n := admitted(time.Millisecond, false); n != dataRequestsMax {
+	if n := admitted(time.Millisecond, false); n != fairshare.APIRequests.Limits().Slots {
 		t.Errorf("%d requests are in flight", n)
 	}
-	if _, err := l.admit(0, now); err != nil {
+	if _, err := l.admit(t.Context(), 0, time.Now); err != nil {
 		t.Errorf("a viewer: %v", err)
 	}
 }
 
 func TestP9SlowTenantsLeaveSlots(t *testing.T) {
-	var l tenantLimiter
-	now := time.Now()
+	l := newTenantLimiter()
 	for id := range uint64(50) {
 		for i := range tenantInFlightMax {
-			if _, err := l.admit(id+1, now); err != nil && i == 0 {
+			if _, err := l.admit(withoutWaiting(), id+1, time.Now); err != nil && i == 0 {
 				t.Fatalf("tenant %d gets no slot: %v", id, err)
 			}
 		}
