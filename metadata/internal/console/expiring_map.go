@@ -1,18 +1,33 @@
 package console
 
 import (
+	"crypto/sha256"
+	"maps"
+	"slices"
 	"sync"
 	"time"
+
+	"github.com/atolldb/atoll/internal/fairshare"
 )
 
 // expiringMax bounds the entries of an expiringMap.
 const expiringMax = 10_000
 
-// expiringMap is a map whose entries expire. When it is full, a new entry replaces the oldest. The zero value is empty.
+// expiringMap is a map whose entries expire. When it is full, a new entry replaces the oldest of the owner that has the most, so one
+// tenant can't push out the entries of others. The zero value is empty.
 type expiringMap[T any] struct {
 	mu      sync.Mutex
 	entries map[string]expiringEntry[T]
-	order   []string // The keys, oldest first, including those that were removed early.
+	order   []ownedKey         // The keys, oldest first, including those that were removed early.
+	counts  map[entryOwner]int // The number of each owner's keys in order.
+}
+
+// entryOwner is the hash of the token, or of the token's id, for which an entry was added.
+type entryOwner [sha256.Size]byte
+
+type ownedKey struct {
+	key   string
+	owner entryOwner
 }
 
 type expiringEntry[T any] struct {
@@ -20,17 +35,37 @@ type expiringEntry[T any] struct {
 	expires time.Time
 }
 
-func (m *expiringMap[T]) put(key string, value T, now, expires time.Time) {
+// put adds an entry on behalf of a token.
+func (m *expiringMap[T]) put(token, key string, value T, now, expires time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for len(m.order) >= expiringMax || len(m.order) > 0 && !now.Before(m.entries[m.order[0]].expires) {
-		delete(m.entries, m.order[0])
+	for len(m.order) > 0 && !now.Before(m.entries[m.order[0].key].expires) {
+		m.forget(m.order[0])
 		m.order = m.order[1:]
+	}
+	if len(m.order) >= expiringMax {
+		largest, _ := fairshare.Largest(maps.Keys(m.counts), func(owner entryOwner) int { return m.counts[owner] })
+		oldest := slices.IndexFunc(m.order, func(k ownedKey) bool { return k.owner == largest })
+		m.forget(m.order[oldest])
+		m.order = slices.Delete(m.order, oldest, oldest+1)
 	}
 	if m.entries == nil {
 		m.entries = map[string]expiringEntry[T]{}
+		m.counts = map[entryOwner]int{}
 	}
-	m.entries[key], m.order = expiringEntry[T]{value, expires}, append(m.order, key)
+	owner := sha256.Sum256([]byte(token))
+	m.entries[key] = expiringEntry[T]{value, expires}
+	m.order = append(m.order, ownedKey{key, owner})
+	m.counts[owner]++
+}
+
+// forget removes an entry from everything but order.
+func (m *expiringMap[T]) forget(k ownedKey) {
+	delete(m.entries, k.key)
+	m.counts[k.owner]--
+	if m.counts[k.owner] == 0 {
+		delete(m.counts, k.owner)
+	}
 }
 
 // get returns the value of a key that has not expired, and removes the key if asked.

@@ -6,12 +6,24 @@ import (
 	"time"
 )
 
+func TestLargestOwnerLosesEntries(t *testing.T) {
+	var m expiringMap[bool]
+	now := time.Now()
+	m.put("small", "signed out", true, now, now.Add(time.Hour))
+	for i := range expiringMax {
+		m.put("large", strconv.Itoa(i), true, now, now.Add(time.Hour))
+	}
+	if _, ok := m.get("signed out", now, false); !ok {
+		t.Error("one token has pushed out the entry of another")
+	}
+}
+
 func TestExpiringMapIsBounded(t *testing.T) {
 	var m expiringMap[int]
 	now := time.Now()
 	expires := now.Add(time.Minute)
 	for i := range 2 * expiringMax {
-		m.put(strconv.Itoa(i), i, now, expires)
+		m.put("token", strconv.Itoa(i), i, now, expires)
 	}
 	_, hasOlder := m.get(strconv.Itoa(expiringMax-1), now, false)
 	oldest, ok := m.get(strconv.Itoa(expiringMax), now, false)
@@ -21,7 +33,7 @@ func TestExpiringMapIsBounded(t *testing.T) {
 	if _, ok := m.get(strconv.Itoa(expiringMax), expires, false); ok {
 		t.Error("an entry is returned at the time of its expiry")
 	}
-	if m.put("new", 0, expires, expires.Add(time.Minute)); len(m.entries) != 1 || len(m.order) != 1 {
+	if m.put("token", "new", 0, expires, expires.Add(time.Minute)); len(m.entries) != 1 || len(m.order) != 1 {
 		t.Errorf("expired entries remain: %d entries and %d keys", len(m.entries), len(m.order))
 	}
 }

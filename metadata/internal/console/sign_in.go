@@ -101,7 +101,7 @@ func signOut(r *request) {
 	var ended adminapi.EndedSignIn
 	var endErr error
 	if s, err := r.session(); err == nil {
-		r.console.signedOut.put(s.ID, true, r.console.config.Now(), s.Expires)
+		r.console.signedOut.put(string(s.Token), s.ID, true, r.console.config.Now(), s.Expires)
 		if token := string(s.Token); strings.HasPrefix(token, adminapi.SessionPrefix) {
 			ended, endErr = r.client("").EndSignIn(r.Context(), adminapi.EndSignIn{Token: token})
 		}
@@ -146,7 +146,7 @@ func createLink(r *request) {
 	if external := r.console.external; external.Host != "" {
 		link.URL = external.Scheme + "://" + external.Host + r.console.url("sign-in") + "?code=" + code
 	}
-	r.console.links.put(code, token, now, link.ExpiresAt)
+	r.console.links.put(token, code, token, now, link.ExpiresAt)
 	r.w.Header().Set("Content-Type", "application/json")
 	_ = reply.Encode(link)
 }
