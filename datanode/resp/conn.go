@@ -318,8 +318,10 @@ func (c *conn) unregister() {
 	c.stopReadingAhead() // A panic may have skipped the end of a wait.
 	c.chargeReadAhead(-c.ahead.held.Load())
 	s.mu.Lock()
-	if delete(s.conns, c); c.routed {
+	delete(s.conns, c)
+	if c.routed {
 		s.routed--
+		s.routedSlots.remove(c)
 	}
 	if c.stream == nil && 0 < c.pipelines && c.pipelines <= s.Limits.ParkDelay {
 		s.shortLived.recordShortLived()

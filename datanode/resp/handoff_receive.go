@@ -42,8 +42,14 @@ func (s *Server) receiveHandoff(ctx context.Context, in handoff.Inbound) {
 			return errMaxClients
 		}
 		in.OnInput(c.onStreamInput)
-		if err := s.Executor.ResumeAfterHandoff(c.session, v, state); err != nil || !c.session.Authenticated() {
+		if err := s.Executor.ResumeAfterHandoff(c.session, v, state); err != nil {
 			return err
+		}
+		if c.routed {
+			return c.claimRoutedSlot()
+		}
+		if !c.session.Authenticated() {
+			return nil
 		}
 		return c.claimSlot(c.session.Grant().NamespaceID)
 	})
@@ -57,18 +63,10 @@ func (s *Server) receiveHandoff(ctx context.Context, in handoff.Inbound) {
 	}
 }
 
-// routedPerClient times MaxClients limits the routed sessions. They have a limit of their own, because one tenant's clients may have
-// a routed session each on their own node, and would otherwise take the connections that are left for other tenants.
-const routedPerClient = 2
-
-// registerRouted is like register, for a routed session.
+// registerRouted is like register, for a routed session. claimRoutedSlot applies the limit.
 func (s *Server) registerRouted(in handoff.Inbound, peer command.Peer) *conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if int64(s.routed) >= routedPerClient*s.Executor.ConnLimits().MaxClients.Load() {
-		s.Sessions.CountRejected()
-		return nil
-	}
 	s.routed++
 	s.wg.Add(1)
 	c := s.newConn(in.Stream, peer, 0, func(c *conn) { c.stream, c.routed = in.Stream, true })
