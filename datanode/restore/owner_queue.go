@@ -27,9 +27,11 @@ import (
 // The queue is in memory. Like a running restore, it is lost when the primary changes or restarts.
 
 const (
-	ownerQueueMax   = 16 // Restores that are queued or running.
-	ownerEntriesMax = 64 // Those, and the ones that have ended.
-	stepQueued      = "wait for other restores"
+	// ownerQueueMax limits the restores that are queued or running. It only keeps their list within one message. A namespace has one
+	// at most, so no tenant can yield, and a newcomer must find room to wait for its turn.
+	ownerQueueMax = 1024
+	ownerEndedMax = 64 // The restores that are remembered after they have ended.
+	stepQueued    = "wait for other restores"
 	// Each restore opens a second store. A full one also leaves the replaced data on the disk, outside the namespace's limits.
 	ownerRestoreEvery = time.Hour
 	ownerRestoreBurst = 5
@@ -100,20 +102,29 @@ func (q *ownerQueue) checkRoom(namespace uint64, now time.Time) error {
 		return refuseOwner(codes.Aborted, "a restore of this namespace is already queued or running: wait for it to finish, or stop it")
 	case e != nil && e.allowance.TokensAt(now) < 1:
 		return refuseOwner(codes.Aborted, "an owner may restore a namespace %d times in a row, and then once an hour: try again later, or ask an operator", ownerRestoreBurst)
-	case len(slices.DeleteFunc(slices.Clone(q.entries), (*ownerRestore).ended)) >= ownerQueueMax:
+	case len(q.entries)-q.endedCount() >= ownerQueueMax:
 		return refuseOwner(codes.Aborted, "the queue of restores is full (at most %d): try again later", ownerQueueMax)
 	}
 	return nil
 }
 
-// add appends an entry. It forgets the namespace's previous restore, and the oldest that has ended if there are too many.
+func (q *ownerQueue) endedCount() (n int) {
+	for _, e := range q.entries {
+		if e.ended() {
+			n++
+		}
+	}
+	return n
+}
+
+// add appends an entry. It forgets the namespace's previous restore, and the oldest that have ended if there are too many.
 func (q *ownerQueue) add(entry *ownerRestore) {
 	entry.allowance = rate.NewLimiter(rate.Every(ownerRestoreEvery), ownerRestoreBurst)
 	if previous := q.latest(entry.request.GetTargetId()); previous != nil {
 		entry.allowance = previous.allowance
 		q.entries = slices.DeleteFunc(q.entries, func(e *ownerRestore) bool { return e == previous })
 	}
-	if len(q.entries) == ownerEntriesMax {
+	for range q.endedCount() - ownerEndedMax {
 		oldest := slices.IndexFunc(q.entries, (*ownerRestore).ended)
 		q.entries = slices.Delete(q.entries, oldest, oldest+1)
 	}

@@ -33,7 +33,7 @@ type queueTest struct {
 	fail     chan error
 }
 
-const queueNamespaces = ownerEntriesMax + 2
+const queueNamespaces = ownerQueueMax + ownerEndedMax + 2
 
 func newQueueTest(t *testing.T) *queueTest {
 	views := tenanttest.OpenViews(t)
@@ -54,10 +54,10 @@ func (q *queueTest) install(change func(*atollpb.ViewFrame)) {
 	q.revision++
 	frame := &atollpb.ViewFrame{
 		Full: true, Last: true, Revision: q.revision, Groups: []*atollpb.Group{{Id: 1, Epoch: 1}},
-		Cluster: &atollpb.ClusterInfo{ClusterId: "c", MetadataHistoryId: "m", TokenKey: make([]byte, 32), DefaultNamespaceId: 1000, FormatVersion: 4},
+		Cluster: &atollpb.ClusterInfo{ClusterId: "c", MetadataHistoryId: "m", TokenKey: make([]byte, 32), DefaultNamespaceId: 10_000, FormatVersion: 4},
 	}
 	for id := range uint64(queueNamespaces) {
-		frame.Tokens = append(frame.Tokens, &atollpb.Token{Id: fmt.Sprint("owner", id+1), NamespaceId: id + 1, Hash: []byte{byte(id)}, Role: atollpb.Role_ROLE_OWNER})
+		frame.Tokens = append(frame.Tokens, &atollpb.Token{Id: fmt.Sprint("owner", id+1), NamespaceId: id + 1, Hash: []byte{byte(id), byte(id >> 8)}, Role: atollpb.Role_ROLE_OWNER})
 		frame.Namespaces = append(frame.Namespaces, &atollpb.Namespace{Id: id + 1, Name: fmt.Sprint("n", id+1), State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE})
 	}
 	change(frame)
@@ -179,7 +179,7 @@ func TestP9OwnersQueueIsBounded(t *testing.T) {
 		q.expectStart(namespace - ownerQueueMax + 1)
 		q.begin(namespace, true)
 	}
-	if all, _ := q.send(atollpb.RestoreOp_RESTORE_OP_SHOW, 0, false, ""); len(all.GetOfOwners()) != ownerEntriesMax {
+	if all, _ := q.send(atollpb.RestoreOp_RESTORE_OP_SHOW, 0, false, ""); len(all.GetOfOwners()) != ownerQueueMax+ownerEndedMax {
 		t.Errorf("%d restores are remembered", len(all.GetOfOwners()))
 	}
 }
