@@ -10,6 +10,7 @@
 package monitor
 
 import (
+	"iter"
 	"sync"
 	"sync/atomic"
 
@@ -27,7 +28,22 @@ const queueBytesMax = 1 << 20
 type Set struct {
 	active atomic.Bool
 	mu     sync.RWMutex
-	grants map[*push.Client]tenant.Grant
+	// byScope keeps the monitors of one namespace from slowing down the commands of others.
+	byScope map[scope]map[*push.Client]tenant.Grant
+	scopeOf map[*push.Client]scope
+}
+
+// scope is whose commands a monitor sees. All admins have the same.
+type scope struct {
+	namespace uint64
+	isAdmin   bool
+}
+
+func scopeFor(g *tenant.Grant) scope {
+	if g.IsAdmin() {
+		return scope{isAdmin: true}
+	}
+	return scope{namespace: g.NamespaceID}
 }
 
 // Active reports whether there is any monitor.
@@ -38,21 +54,54 @@ func (s *Set) Active() bool { return s.active.Load() }
 func (s *Set) Add(c *push.Client, g tenant.Grant) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	n := 0
-	for other, has := range s.grants {
-		if other != c && has.NamespaceID == g.NamespaceID && has.IsAdmin() == g.IsAdmin() {
-			n++
-		}
-	}
-	if n >= ClientsMax {
+	others := s.byScope[scopeFor(&g)]
+	if _, has := others[c]; !has && len(others) >= ClientsMax {
 		return false
 	}
-	if s.grants == nil {
-		s.grants = make(map[*push.Client]tenant.Grant)
-	}
-	s.grants[c] = g
-	s.active.Store(true)
+	s.put(c, g)
 	return true
+}
+
+// put adds a monitor, or changes its permissions. The caller holds s.mu.
+func (s *Set) put(c *push.Client, g tenant.Grant) {
+	s.remove(c)
+	if s.scopeOf == nil {
+		s.byScope = make(map[scope]map[*push.Client]tenant.Grant)
+		s.scopeOf = make(map[*push.Client]scope)
+	}
+	key := scopeFor(&g)
+	if s.byScope[key] == nil {
+		s.byScope[key] = make(map[*push.Client]tenant.Grant)
+	}
+	s.byScope[key][c] = g
+	s.scopeOf[c] = key
+	s.active.Store(true)
+}
+
+// remove undoes put, except for s.active. The caller holds s.mu.
+func (s *Set) remove(c *push.Client) {
+	key, ok := s.scopeOf[c]
+	if !ok {
+		return
+	}
+	delete(s.scopeOf, c)
+	delete(s.byScope[key], c)
+	if len(s.byScope[key]) == 0 {
+		delete(s.byScope, key)
+	}
+}
+
+// watching yields the monitors that may see the commands of a session with the permissions caller. The caller holds s.mu.
+func (s *Set) watching(caller *tenant.Grant) iter.Seq2[*push.Client, tenant.Grant] {
+	return func(yield func(*push.Client, tenant.Grant) bool) {
+		for _, key := range [...]scope{{isAdmin: true}, {namespace: caller.NamespaceID}} {
+			for c, g := range s.byScope[key] {
+				if maySee(&g, caller) && !yield(c, g) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // SetGrant changes the permissions of c, if it is a monitor. When SetGrant returns, all lines that the former
@@ -60,8 +109,8 @@ func (s *Set) Add(c *push.Client, g tenant.Grant) bool {
 func (s *Set) SetGrant(c *push.Client, g tenant.Grant) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if _, ok := s.grants[c]; ok {
-		s.grants[c] = g
+	if _, ok := s.scopeOf[c]; ok {
+		s.put(c, g)
 	}
 }
 
@@ -72,8 +121,8 @@ func (s *Set) Remove(c *push.Client) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.grants, c)
-	s.active.Store(len(s.grants) > 0)
+	s.remove(c)
+	s.active.Store(len(s.scopeOf) > 0)
 }
 
 // HasMonitorFor reports whether any monitor may see the commands of a session with the permissions caller.
@@ -83,10 +132,8 @@ func (s *Set) HasMonitorFor(caller *tenant.Grant) bool {
 	}
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	for _, g := range s.grants {
-		if maySee(&g, caller) {
-			return true
-		}
+	for range s.watching(caller) {
+		return true
 	}
 	return false
 }
@@ -95,9 +142,11 @@ func (s *Set) HasMonitorFor(caller *tenant.Grant) bool {
 func (s *Set) CountVisibleTo(viewer *tenant.Grant) (n int) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	for _, g := range s.grants {
-		if maySee(viewer, &g) {
-			n++
+	for _, grants := range s.byScope {
+		for _, g := range grants {
+			if maySee(viewer, &g) {
+				n++
+			}
 		}
 	}
 	return n
@@ -114,9 +163,8 @@ func (s *Set) Send(l *Line) {
 	defer forms.Release()
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	for c, g := range s.grants {
-		if admin := g.IsAdmin(); maySee(&g, &l.Grant) {
-			c.Send(forms.GetOrEncode(admin, c.Account(), func() []byte { return l.encode(admin) }), queueBytesMax)
-		}
+	for c, g := range s.watching(&l.Grant) {
+		admin := g.IsAdmin()
+		c.Send(forms.GetOrEncode(admin, c.Account(), func() []byte { return l.encode(admin) }), queueBytesMax)
 	}
 }

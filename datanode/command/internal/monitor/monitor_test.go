@@ -53,3 +53,15 @@ func TestVisibility(t *testing.T) {
 		t.Error("a removed monitor is still there")
 	}
 }
+
+// Every command asks whether it has a monitor, so the answer must not depend on the monitors of other namespaces.
+func BenchmarkOtherNamespacesMonitors(b *testing.B) {
+	var s Set
+	for i := range uint64(100 * ClientsMax) {
+		s.Add(newClient(), tenant.Grant{NamespaceID: 2 + i/ClientsMax, Role: atollpb.Role_ROLE_READ_ONLY})
+	}
+	caller := tenant.Grant{NamespaceID: 1, Role: atollpb.Role_ROLE_READ_ONLY}
+	for b.Loop() {
+		s.HasMonitorFor(&caller)
+	}
+}
