@@ -31,6 +31,7 @@ var rules = []struct {
 	{"test names", checkTestNames},
 	{"module", checkModule},
 	{"real clock", checkRealClock},
+	{"semaphores", checkSemaphores},
 }
 
 // readRepository parses the repository once for all tests, which must not change the result.

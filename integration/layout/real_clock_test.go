@@ -17,7 +17,7 @@ const realClockFile = "integration/layout/testdata/real_clock.txt"
 // checkRealClock requires that realClockFile lists exactly the tests that use the real clock. A busy machine can fail such a test.
 func checkRealClock(t *tree) []string {
 	text, _ := fs.ReadFile(t.root, realClockFile) // Without the file, no test is allowed.
-	listed, bad := parseRealClockList(string(text))
+	listed, bad := parseReasonList(realClockFile, string(text))
 	found, helpers := realClockTests(t, listed)
 	for _, test := range slices.Sorted(maps.Keys(found)) {
 		if !listed[test] {
@@ -33,8 +33,8 @@ func checkRealClock(t *tree) []string {
 	return bad
 }
 
-// parseRealClockList returns the tests as "FOLDER NAME".
-func parseRealClockList(text string) (listed map[string]bool, bad []string) {
+// parseReasonList returns the entries of a file such as realClockFile, as "FOLDER NAME".
+func parseReasonList(file, text string) (listed map[string]bool, bad []string) {
 	listed = map[string]bool{}
 	hasReason := false
 	for i, line := range strings.Split(text, "\n") {
@@ -46,7 +46,7 @@ func parseRealClockList(text string) (listed map[string]bool, bad []string) {
 			hasReason = hasReason || len(fields) > 1
 		default:
 			if !hasReason {
-				bad = append(bad, fmt.Sprintf("%s:%d: the paragraph doesn't begin with a reason", realClockFile, i+1))
+				bad = append(bad, fmt.Sprintf("%s:%d: the paragraph doesn't begin with a reason", file, i+1))
 			}
 			for _, name := range fields[1:] {
 				listed[fields[0]+" "+name] = true
