@@ -41,8 +41,10 @@ func TestSchedulerSharesTime(t *testing.T) {
 				t.Errorf("namespace %d has run for %v of %v", namespace, got, total)
 			}
 		}
-		if len(s.queues) > 0 {
-			t.Errorf("%d queues remain", len(s.queues))
+		for namespace := range uint64(len(used)) {
+			if slot, _ := s.calls.Request(namespace); !slot.Granted() {
+				t.Errorf("a call of namespace %d hasn't left", namespace)
+			}
 		}
 	})
 }
