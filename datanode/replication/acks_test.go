@@ -108,3 +108,52 @@ func TestAcksOfAFullSync(t *testing.T) {
 		}
 	})
 }
+
+// A client that waits for more replicas than can answer isn't woken by the acknowledgements of later writes.
+func TestAcksOfOtherEntriesWakeNobody(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		c, a, b := newLegacyPair(t)
+		c.change(func() { c.group.Replicas = []string{"b"} }, a, b)
+		writeAndSync := func(key int) uint64 {
+			a.put(key, key+1)
+			index := a.member.Store().Applied().Index
+			eventually(t, "the replica's fsync", func() bool { return a.member.Acks(index).Synced == 1 })
+			return index
+		}
+		index := writeAndSync(100)
+		changed := a.member.Acks(index).Changed
+		writeAndSync(101)
+		if isClosed(changed) {
+			t.Error("the acknowledgement of a later entry has woken the waiter")
+		}
+		b.stop()
+		eventually(t, "the wake-up after the disconnect", func() bool { return isClosed(changed) })
+	})
+}
+
+func TestAckSignalsWakeOnlyTheirRange(t *testing.T) {
+	var signals ackSignals
+	var changed [8]<-chan struct{}
+	for _, index := range []uint64{5, 1, 7, 3, 2, 6, 0, 4} {
+		changed[index] = signals.next(index)
+	}
+	signals.wakeRange(2, 5)
+	for index := range changed {
+		if want := index > 2 && index <= 5; isClosed(changed[index]) != want {
+			t.Errorf("entry %d: woken is not %t", index, want)
+		}
+	}
+	signals.wakeAll()
+	if !isClosed(changed[0]) || len(signals.byIndex) > 0 {
+		t.Errorf("%d signals remain", len(signals.byIndex))
+	}
+}
+
+func isClosed(ch <-chan struct{}) bool {
+	select {
+	case <-ch:
+		return true
+	default:
+		return false
+	}
+}

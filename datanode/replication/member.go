@@ -397,6 +397,15 @@ func (m *Member) placement() Placement {
 	return Placement{Group: v.Group(m.GroupID()), Nodes: slices.Collect(v.Nodes()), Revision: p.Revision}
 }
 
+// newestGroup returns placement().Group, and allocates nothing.
+func (m *Member) newestGroup() *atollpb.Group {
+	v, joined := m.cfg.Views.Current(), m.cfg.Peers().Group
+	if v == nil || joined.GetModifiedRevision() > v.Revision() {
+		return joined
+	}
+	return v.Group(m.GroupID())
+}
+
 func (p Placement) address(id string) string {
 	for _, n := range p.Nodes {
 		if n.GetId() == id {

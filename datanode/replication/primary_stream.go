@@ -47,7 +47,7 @@ type source struct {
 	making      chan struct{} // A semaphore that is held while a checkpoint is being made.
 	failingBack chan struct{} // A semaphore: see awaitFailbackTurn.
 	closed      bool
-	acked       broadcast.Signal // Wakes the waiters on Acks.Changed.
+	acked       ackSignals
 	promoted    broadcast.Signal // Wakes the calls that wait for this node to become the primary.
 	// ackedByDisk holds the last index that each follower acknowledged on its finished streams. The key identifies the
 	// follower's data directory.
@@ -118,7 +118,7 @@ func (o *source) demote() {
 		o.store = nil
 		clear(o.ackedByDisk) // Another primary may replace the entries at these indexes.
 		o.barriers = nil
-		o.acked.Wake()
+		o.acked.wakeAll()
 	}
 }
 
@@ -310,7 +310,7 @@ func (o *source) addFollower(k *followerState) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.followers[k] = struct{}{}
-	o.acked.Wake()
+	o.acked.wakeAll()
 }
 
 func (o *source) removeFollower(k *followerState) {
@@ -324,7 +324,7 @@ func (o *source) removeFollower(k *followerState) {
 		o.ackedByDisk[k.disk] = max(o.ackedByDisk[k.disk], k.ack.GetWrittenIndex())
 		k.mu.Unlock()
 	}
-	o.acked.Wake()
+	o.acked.wakeAll()
 }
 
 // receiveAcks records the follower's acknowledgements until the stream ends.
@@ -337,17 +337,19 @@ func (k *followerState) receiveAcks(m *Member, stream followStream) {
 		if a := msg.GetAck(); a != nil {
 			r := m.leader.Load()
 			k.mu.Lock()
+			before := k.progress()
 			k.staged = a.GetStaged() || r != nil && a.GetEpoch() == 0
 			k.barriers.confirmed.RaiseAll(a.GetBarriers())
 			k.ack.WrittenIndex, k.ack.SyncedIndex = a.GetWrittenIndex(), a.GetSyncedIndex()
 			k.ack.AppliedIndex, k.ack.ViewRevision = a.GetAppliedIndex(), a.GetViewRevision()
 			k.ack.ReachedMs = a.GetReachedMs()
 			k.ack.Loading, k.ack.Stopping, k.heard = a.GetLoading(), a.GetStopping(), m.cfg.Now()
+			after := k.progress()
 			k.mu.Unlock()
 			if r != nil {
 				r.recordAck(k.member, a)
 			}
-			m.source.notifyAck()
+			m.notifyAck(before, after, a.GetBarriers())
 		}
 	}
 }

@@ -20,7 +20,8 @@ func (m *Member) ReadBarriers() *readbarrier.Set { return &m.barriers }
 // VisibleAcks is like Acks, but counts only the replicas on which no read can miss the writes. If request is set, it sends
 // the other replicas a barrier.
 func (m *Member) VisibleAcks(w readbarrier.Writes, request bool) Acks {
-	return m.countAcks(w.Index, func(k *followerState, index uint64) bool {
+	var every <-chan struct{}
+	acks := m.countAcks(w.Index, func(k *followerState, index uint64) bool {
 		b := &k.barriers
 		applied := k.ack.GetAppliedIndex()
 		if b.queued == nil || applied >= index {
@@ -32,8 +33,16 @@ func (m *Member) VisibleAcks(w readbarrier.Writes, request bool) Acks {
 			b.unsent.Raise(w.Namespace, index)
 			notify(b.queued)
 		}
-		return b.confirmed[w.Namespace] >= index && applied >= min(w.FormerIndex, index)
+		if applied < min(w.FormerIndex, index) { // The count may change before any replica reaches index.
+			every = m.source.acked.every.Next()
+			return false
+		}
+		return b.confirmed[w.Namespace] >= index
 	})
+	if every != nil {
+		acks.Changed = every
+	}
+	return acks
 }
 
 // barriersFor returns the barriers that a follower may have confirmed on an earlier stream, and has not passed yet.
