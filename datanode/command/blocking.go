@@ -55,6 +55,7 @@ func (c *Ctx) Block(on family.On) {
 	switch {
 	case c.waiter != nil:
 		c.waiterNotServed = true
+		c.waiter.EndQuiet()
 		if on.RetryNow {
 			c.waiter.RequestRetry()
 		}
@@ -64,7 +65,7 @@ func (c *Ctx) Block(on family.On) {
 		c.Fail(errReadOnly)
 	case s.block.waiter.Load() != nil && s.block.waiter.Load().Call.shard.ID == s.ns.shard.ID:
 		s.stopAttempt(waitKeys)
-		s.block.waiter.Load().Resume(on.Retry)
+		s.block.waiter.Load().Resume(on.Retry, on.Quiet)
 	default:
 		c.ex.removeWaiter(s)                                    // A retry may have come from a shard that has been split.
 		c.Tx.ChargeWorking(len(on.Keys) * blocking.KeyOverhead) // During the wait, this memory counts as the session's buffers.

@@ -218,6 +218,39 @@ func TestBlockedStreamReadersPollAlone(t *testing.T) {
 	})
 }
 
+// However many readers wait with CLAIM, an empty pending list is checked about 200 times a second. A write restores each reader's timer.
+func TestManyBlockedStreamReadersStayQuiet(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		var calls atomic.Int64
+		specs := command.All()
+		spec := &specs[slices.IndexFunc(specs, func(s family.Spec) bool { return s.Name == "xreadgroup" })]
+		run := spec.Run
+		spec.Run = func(c *family.Ctx) {
+			calls.Add(1)
+			run(c)
+		}
+		b := commandtest.NewWith(t, specs, command.Limits{})
+		w, s := &waiters{t: t, b: b}, b.Session(t, commandtest.AWriteSecret)
+		expect(t, b, s, "XGROUP CREATE idle g 0 MKSTREAM", "+OK", "XADD s 1 f v", "$3", "XGROUP CREATE s g $", "+OK")
+		for range 200 {
+			w.wait(commandtest.AWriteSecret, "XREADGROUP GROUP g c BLOCK 0 CLAIM 0 STREAMS idle >")
+		}
+		reply, reader := make(chan string, 1), b.Session(t, commandtest.AWriteSecret)
+		go func() { reply <- b.Do(t, reader, line("XREADGROUP GROUP g c BLOCK 0 CLAIM 100 STREAMS s >")...) }()
+		time.Sleep(1200 * time.Millisecond)
+		calls.Store(0)
+		time.Sleep(2 * time.Second)
+		if n := calls.Load(); n > 2*201 {
+			t.Errorf("the readers were retried %d times in two seconds", n)
+		}
+		began := time.Now()
+		expect(t, b, s, "XCLAIM s g other 0 1 FORCE JUSTID", "*1")
+		if got := <-reply; !strings.Contains(got, "1-0") || time.Since(began) > 100*time.Millisecond {
+			t.Errorf("got %q after %v", got, time.Since(began))
+		}
+	})
+}
+
 // Beside many pending entries, few XADDs walk past them, and yet the acknowledged entries behind them are removed.
 func TestStreamAddTrimsPastPendingEntriesRarely(t *testing.T) {
 	sizetest.MediumOrLong(t)

@@ -24,6 +24,7 @@ type streamRead struct {
 	claims    bool // XREADGROUP has the option CLAIM, whose argument is minIdle.
 	minIdle   int64
 	nextClaim time.Duration // How long it may take until an entry can be claimed. It is 0 without CLAIM.
+	claimDue  bool          // A pending entry has yet to become idle.
 }
 
 // newEntries represents the id ">", which asks for entries that the group has not delivered yet. It is the largest id,
@@ -44,7 +45,7 @@ func readStreams(c *Ctx, w *dataCall, r *streamRead) {
 	case r.tryReply(c, w):
 	case r.blocks:
 		on := On{Keys: r.keys, Type: store.TypeStream, Timeout: milliseconds(r.blockMS), None: (*Reply).NullArray,
-			Args: r.resolvedArgs(c.Args, at), Gone: r.grouped, Retry: r.nextClaim}
+			Args: r.resolvedArgs(c.Args, at), Gone: r.grouped, Retry: r.nextClaim, Quiet: r.claims && !r.claimDue}
 		if !r.claims { // What a consumer can claim depends on its own arguments.
 			on.Group = string(r.group)
 		}

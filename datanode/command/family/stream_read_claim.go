@@ -57,6 +57,7 @@ func (r *streamRead) claimable(c *Ctx, s *datatype.Stream, g *datatype.Group) []
 	g.EachPending(s.First, s.Last, left == g.Pending, func(id datatype.StreamID, p datatype.Pending) bool {
 		if wait := r.minIdle - p.IdleMS(c.Tx.StartTime()); wait > 0 {
 			r.nextClaim = min(r.nextClaim, milliseconds(wait))
+			r.claimDue = true
 		} else {
 			c.Tx.ChargeWorking(idleEntryBytes)
 			idle = append(idle, idleEntry{id, p})

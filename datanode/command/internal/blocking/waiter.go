@@ -13,6 +13,9 @@ import (
 // KeyOverhead is the approximate memory that a waiter uses per key, in bytes, in addition to the key itself.
 const KeyOverhead = 256
 
+// quietRetryInterval is the shortest average time between two timed retries of a shard's quiet waiters, however many there are.
+const quietRetryInterval = 5 * time.Millisecond
+
 // Waiter is a client that is blocked on keys, for example in BLPOP.
 type Waiter[C any] struct {
 	// Call belongs to the batch that is serving the waiter, and otherwise to the waiter's session.
@@ -37,6 +40,7 @@ type Waiter[C any] struct {
 	skipped         bool         // Another batch could have served the waiter, but found it already answered.
 	cancelRequested bool         // The wait was cancelled while a batch had reserved the waiter. It ends unless that batch serves it.
 	retry           bool         // The waiter must retry its own command, because a batch couldn't serve it.
+	quiet           bool         // On.Quiet of the latest attempt, until one of the keys is written.
 	refusal         family.Error // The error to reply with, for example after CLIENT UNBLOCK ERROR.
 	// onlyDue is set for a retry that only the On.Retry timer has caused. A write clears it if it stops serving a key's
 	// queue at this waiter, because the retry must then go on to serve the waiters behind it.
@@ -62,7 +66,7 @@ const (
 // deadline means no timeout. The caller must pass the waiter to Add.
 func (q *Queues[C]) NewWaiter(call C, db int, on family.On, takes bool, deadline time.Time) *Waiter[C] {
 	w := &Waiter[C]{
-		Call: call, in: q, on: on, takes: takes, deadline: deadline, retryAfter: on.Retry,
+		Call: call, in: q, on: on, takes: takes, deadline: deadline, retryAfter: on.Retry, quiet: on.Quiet,
 		signal: make(chan struct{}, 1), keys: make([]Key, len(on.Keys)), bytes: len(on.Group),
 	}
 	for i, key := range on.Keys {
@@ -108,13 +112,17 @@ func (w *Waiter[C]) State() (State, family.Error) {
 func (w *Waiter[C]) Sleep(ctx context.Context, now time.Time, suspendAfter time.Duration) bool {
 	w.in.mu.Lock()
 	w.stopWatching()
+	retryAfter := w.retryAfter
+	if w.quiet {
+		retryAfter = max(retryAfter, time.Duration(w.in.Len())*quietRetryInterval)
+	}
 	w.in.mu.Unlock()
 	var over, due, suspend <-chan time.Time
 	if !w.deadline.IsZero() {
 		over = time.After(w.deadline.Sub(now))
 	}
-	if w.retryAfter > 0 {
-		due = time.After(w.retryAfter)
+	if retryAfter > 0 {
+		due = time.After(retryAfter)
 	} else if suspendAfter > 0 {
 		suspend = time.After(suspendAfter)
 	}
@@ -124,6 +132,10 @@ func (w *Waiter[C]) Sleep(ctx context.Context, now time.Time, suspendAfter time.
 	for done := ctx.Done(); !w.beginRetryOrCheckDone(); {
 		select {
 		case <-w.signal:
+			if retryAfter > w.retryAfter && !w.isQuiet() {
+				retryAfter = w.retryAfter
+				due = time.After(retryAfter)
+			}
 		case <-over:
 			w.Cancel()
 		case <-due:
@@ -136,6 +148,25 @@ func (w *Waiter[C]) Sleep(ctx context.Context, now time.Time, suspendAfter time.
 		}
 	}
 	return true
+}
+
+func (w *Waiter[C]) isQuiet() bool {
+	w.in.mu.Lock()
+	defer w.in.mu.Unlock()
+	return w.quiet
+}
+
+// EndQuiet is called when a write to one of the keys has not served the waiter. The waiter then retries within On.Retry.
+func (w *Waiter[C]) EndQuiet() {
+	if w.on.Retry == 0 { // Most commands have no timed retries, and need no lock here.
+		return
+	}
+	w.in.mu.Lock()
+	defer w.in.mu.Unlock()
+	if w.quiet {
+		w.quiet = false
+		w.wake()
+	}
 }
 
 // Watch is the form of Sleep that needs no goroutine. If the waiter must go on waiting, Watch returns true, and calls notify once
@@ -203,10 +234,12 @@ func (w *Waiter[C]) requestRetry() {
 
 // Resume lets other batches serve a waiter again after its own retry has found nothing. The caller holds the
 // locks of the waiter's keys.
-func (w *Waiter[C]) Resume(retryAfter time.Duration) {
+func (w *Waiter[C]) Resume(retryAfter time.Duration, quiet bool) {
 	w.in.mu.Lock()
 	defer w.in.mu.Unlock()
-	w.state, w.retryAfter = Waiting, retryAfter
+	w.state = Waiting
+	w.retryAfter = retryAfter
+	w.quiet = quiet
 }
 
 // Unblock ends the wait from another goroutine, with refusal as the error reply. It returns false, and does nothing, if a
