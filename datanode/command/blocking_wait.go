@@ -156,8 +156,9 @@ func (s *Session) keepReplyIfAlreadyServed(answered int) bool {
 }
 
 // UnblockIfNotPrimary unblocks all blocked clients if this node is no longer the primary, because the writes that they wait
-// for now go to another node.
+// for now go to another node. It also wakes the blocked readers of CHANGES that must be admitted again.
 func (e *Executor) UnblockIfNotPrimary() {
+	e.changes.WakeOutdated()
 	if e.blocked.Load() == 0 {
 		e.waitersCheckedAt.Store(int64(e.elapsed()))
 		return

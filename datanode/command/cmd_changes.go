@@ -4,16 +4,18 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/changefeed"
+	"github.com/atolldb/atoll/datanode/command/internal/exectime"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/placement"
 )
 
 // CHANGES names the keys that have changed (package changefeed). It is routed like SYNC: it covers one shard, and the node that
-// serves the session's reads answers it. A blocked call is a series of attempts, and each is admitted anew. So it notices a revoked
-// token, new rules, a move and a new primary as any other command does.
+// serves the session's reads answers it. A blocked call is a series of attempts, and each is admitted anew. It makes another attempt
+// when its shard, token, namespace or group has changed, and so notices a revocation, a move and a new primary as other commands do.
 
 const errChangesInterrupted = Error("TRYAGAIN the call was interrupted before it had read the log")
 
@@ -60,18 +62,19 @@ func changesRead(c *Ctx) {
 		return
 	}
 	state := &c.Session.request
-	reason, left := waitLog, request.Block
+	reason, mayBlock := waitLog, false
 	if request.Block > 0 {
 		reason = waitChanges
-		left -= state.blockedFor(c.Env.Clock())
+		mayBlock = state.blockedFor(c.Env.Clock()) < request.Block
 	}
 	var page *changefeed.Page
 	err = withChangeSource(c, reason, func(ctx context.Context, src *changefeed.Source) (err error) {
 		page, err = c.ex.changes.Read(ctx, src, request.Cursor, request.Count)
-		if err != nil || !page.Idle() || left <= 0 {
+		if err != nil || !page.Idle() || !mayBlock {
 			return err
 		}
-		if err := sleep(ctx, min(left, changefeed.PollInterval), nil, nil); err != nil {
+		left := request.Block - state.blockedFor(c.Env.Clock())
+		if err := c.ex.changes.Await(ctx, src, page, left); err != nil {
 			return err
 		}
 		state.args = slices.Clone(c.Args)
@@ -99,6 +102,7 @@ func withChangeSource(c *Ctx, reason stopReason, use func(context.Context, *chan
 	if err != nil {
 		return err
 	}
+	s.ns.execution.SetLimit(s.ns.restrictions.executionLimit())
 	return c.ex.wait(c.ctx, s, reason, 0, func(ctx context.Context) error {
 		// A write that was admitted before the namespace became read-only may still commit. A reader that stops at the end of the
 		// feed would miss it.
@@ -124,12 +128,57 @@ func changeSource(c *Ctx) (*changefeed.Source, error) {
 	src := &changefeed.Source{
 		Store: data, Applied: applied, Databases: databases, Primary: handle.Primary(), Role: data.Role(), History: handle.Group().GetHistoryId(),
 		Secret: handle.View().Cluster().GetTokenKey(), Namespace: s.auth.grant.NamespaceID, Shard: shard.ID(),
-		PlacedBy: s.place.admission.Placement.GetPlacedBy(), Timeout: c.ex.limits.ApplyTimeout,
+		PlacedBy: s.place.admission.Placement.GetPlacedBy(), Timeout: c.ex.limits.ApplyTimeout, Deadline: time.Now().Add(c.ex.limits.ApplyTimeout),
+		Meter: changesMeter{c}, Outdated: c.ex.admissionOutdated(s, data),
 	}
 	if handle.Newest().Revision() > s.auth.view.Revision() { // The applied entries may be newer than a revocation of the token.
 		return nil, changefeed.ErrStaleSource
 	}
 	return src, placement.Check(s.place.admission, shard.CopyState())
+}
+
+// admissionOutdated returns a function that reports whether the session's current command might no longer be admitted as it was.
+// Any goroutine may call that function. Changes of other namespaces don't count.
+func (e *Executor) admissionOutdated(s *Session, data *store.Store) func() bool {
+	grant, group := s.auth.grant, e.groupID()
+	was := s.auth.view
+	return func() bool {
+		if lacksLease(data) {
+			return true
+		}
+		now := e.view()
+		if now == nil || now == was {
+			return false
+		}
+		if now.Namespace(grant.NamespaceID) != was.Namespace(grant.NamespaceID) || now.Group(group) != was.Group(group) {
+			return true
+		}
+		renewed, valid := now.RenewGrant(grant, e.env.NowMS())
+		return !valid || renewed != grant
+	}
+}
+
+// changesMeter implements changefeed.Meter for a call's session.
+type changesMeter struct{ c *Ctx }
+
+func (m changesMeter) Measure(work func()) {
+	e, s := m.c.ex, m.c.Session
+	began := e.elapsed()
+	work()
+	now := e.elapsed()
+	addExecutionTime(s.ns.execution, s.kind, now-began, now)
+}
+
+func (m changesMeter) AwaitAllowance(ctx context.Context) error {
+	s := m.c.Session
+	if s.kind.has(ignoresExecutionLimit) || s.ns.execution.Admit(nil) == exectime.Admitted {
+		return nil
+	}
+	s.ns.state.countAsDelayed(&s.request)
+	var turn exectime.Turn
+	s.ns.execution.Wait(ctx, nil, &turn)
+	turn.End() // A step holds no turn, because it also waits for the feed's scheduler.
+	return ctx.Err()
 }
 
 // retryChangesOrFail ends an attempt at CHANGES that has no result.

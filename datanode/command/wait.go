@@ -82,7 +82,7 @@ var waitRules = [stopReasons]waitRule{
 	waitShard:       {flags: listed}, // The Router limits its retries, and a routed session its own waits.
 	waitExport:      {atShutdown: errClosingSoon, flags: notBegun | closeAtEOF | listed},
 	waitNextEpoch:   {timeout: (*Executor).HoldTimeout, afterTimeout: errMaybe, atShutdown: errMaybe, flags: holdsReplies | listed},
-	waitLog:         {flags: brief}, // Package changefeed limits this wait.
+	waitLog:         {flags: brief}, // Package changefeed and the debt of execution time limit this wait.
 	waitChanges:     {flags: closeAtEOF | listed | unblockable},
 }
 

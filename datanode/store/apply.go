@@ -27,7 +27,8 @@ type applyState struct {
 	mu    sync.Mutex  // Held while an entry is applied, and while the list of write buffers is replaced.
 	dirty []*keyspace // Keyspaces whose counters changed since the active write buffer was started.
 
-	unmeasuredBytes int // Bytes applied since the last request to measure the free space.
+	unmeasuredBytes int    // Bytes applied since the last request to measure the free space.
+	openedAt        uint64 // The last entry that Pebble had when the store was opened.
 
 	// Scratch space for updating the caches.
 	rows [cachedAtOnce]cachedRow

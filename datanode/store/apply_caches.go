@@ -37,7 +37,7 @@ func (n *Namespace) cacheID(hash uint64, key []byte) rowcache.ID {
 // observeBatchRows updates the store's in-memory state for each row that a log entry writes or deletes. That state includes the
 // caches, the Bloom filter and the mapping of databases to key ranges.
 func (s *Store) observeBatchRows(payload []byte, index uint64, timeMS int64) error {
-	writes := writeDetector{store: s, timeMS: timeMS}
+	writes := writeDetector{store: s, index: index, timeMS: timeMS}
 	rows := s.applier.rows[:0]
 	var ns *Namespace     // The namespace of the last row. Most entries have only one.
 	var indexed *keyspace // The keyspace of the last row of a search index.
@@ -76,6 +76,7 @@ func (s *Store) observeBatchRows(payload []byte, index uint64, timeMS int64) err
 				s.resetBeforeCopyStateChange(k, value)
 			}
 			s.observeSystemRow(k, value, set)
+			writes.observeSystemRow(&k, set)
 		case k.kind == kindKey || k.kind == kindMember:
 			hash, member := xxhash.Sum64(key), k.kind == kindMember
 			s.applier.ids[len(rows)] = ns.cacheID(hash, key)

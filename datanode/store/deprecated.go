@@ -7,6 +7,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/evict"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/internal/placement"
+	"github.com/cockroachdb/pebble/v2/batchrepr"
 )
 
 // Deprecated: Use CommitWaiter.
@@ -470,3 +471,24 @@ func (tx *Tx) DeleteSubs(db DB, key []byte, version uint64, s Sub, from, to []by
 
 // Deprecated: Use SignalModifiedKey.
 func (tx *Tx) Touch(db DB, key []byte) { tx.SignalModifiedKey(db, key) }
+
+// EachWrittenNamespace calls visit at least once for each namespace that may have changes in a log entry. It allocates nothing.
+//
+// Deprecated: Use DatabaseMap.LastChange.
+func EachWrittenNamespace(e *replog.Entry, visit func(namespace uint64)) error {
+	if !mayHaveEdits(e) {
+		return nil
+	}
+	var previous uint64
+	for r := batchrepr.Read(e.Payload); ; {
+		_, key, _, ok, err := r.Next()
+		if err != nil || !ok {
+			return err
+		}
+		id, ok := namespaceOfRow(key)
+		if ok && id != previous {
+			visit(id)
+			previous = id
+		}
+	}
+}

@@ -13,36 +13,21 @@ func mayHaveEdits(e *replog.Entry) bool {
 	return e.Kind == replog.KindData && e.Subject == 0 && len(e.Payload) > batchHeader
 }
 
-// EachWrittenNamespace calls visit at least once for each namespace that may have changes in a log entry. It allocates nothing.
-func EachWrittenNamespace(e *replog.Entry, visit func(namespace uint64)) error {
-	if !mayHaveEdits(e) {
-		return nil
-	}
-	var previous uint64
-	for r := batchrepr.Read(e.Payload); ; {
-		_, key, _, ok, err := r.Next()
-		if err != nil || !ok {
-			return err
-		}
-		id, ok := namespaceOfRow(key)
-		if ok && id != previous {
-			visit(id)
-			previous = id
-		}
-	}
-}
-
 // DatabaseMap is a snapshot of the keyspaces that a namespace's databases point at.
 type DatabaseMap struct {
-	namespace uint64
-	keyspaces [Databases]uint64
+	namespace  uint64
+	keyspaces  [Databases]uint64
+	lastChange uint64
 }
+
+// LastChange returns an index after which no entry has a change of the namespace, up to the entry that the map describes.
+func (m *DatabaseMap) LastChange() uint64 { return m.lastChange }
 
 // DatabaseMap returns the last applied entry, and the namespace's databases as of exactly that entry.
 func (n *Namespace) DatabaseMap() (Applied, DatabaseMap) {
 	n.store.applier.mu.Lock()
 	defer n.store.applier.mu.Unlock()
-	m := DatabaseMap{namespace: n.id}
+	m := DatabaseMap{namespace: n.id, lastChange: n.lastChange()}
 	for i := range m.keyspaces {
 		m.keyspaces[i] = uint64(i)
 		if ks := n.dbs[i].Load(); ks != nil {

@@ -66,6 +66,7 @@ type Namespace struct {
 	cacheGeneration atomic.Uint64
 	// The keyspaces whose changed keys are logged for an IndexKeyCache. Guarded by applyState.mu.
 	loggedKeyspaces []*keyspace
+	marks           changeMarks
 
 	dataVersion atomic.Uint64 // 0 until DataVersion is first called.
 	lastFlushID atomic.Uint64 // The highest id of a FLUSHDB or FLUSHALL that this process has seen.

@@ -21,12 +21,14 @@ func (n *Namespace) advanceDataVersion() {
 }
 
 // writeDetector advances the data versions of the namespaces that one log entry writes to. It follows the rules of
-// Store.EachChange, but allocates nothing.
+// Store.EachChange, but allocates nothing. It also sets their changeMarks, for which the expiry of a key is a change.
 type writeDetector struct {
 	store   *Store
+	index   uint64     // The entry's index.
 	timeMS  int64      // The entry's time.
 	ns      *Namespace // The namespace of the last row. The fields below describe its rows.
 	written bool
+	changed bool
 	// unexpired is the sum of the hashes of the deleted keys, minus those of the expired keys. It is 0 if they are the same keys.
 	unexpired uint64
 }
@@ -36,6 +38,9 @@ func (d *writeDetector) observe(k *rowKey, set bool) *Namespace {
 	if d.ns == nil || d.ns.id != k.ns {
 		d.finish()
 		d.ns = d.store.Namespace(k.ns)
+	}
+	if !d.changed && k.ks != functionsDB {
+		d.changed = k.kind == kindKey || set && isSub(k.kind)
 	}
 	switch {
 	case d.written:
@@ -53,11 +58,25 @@ func (d *writeDetector) observe(k *rowKey, set bool) *Namespace {
 	return d.ns
 }
 
+// observeSystemRow takes one of the node's own rows that the entry sets or deletes.
+func (d *writeDetector) observeSystemRow(k *rowKey, set bool) {
+	if !set || k.kind != sysMapping && k.kind != sysCopy {
+		return
+	}
+	if id, _, ok := decodeNumber(k.rest); ok {
+		d.store.Namespace(id).marks.noteChange(d.index)
+	}
+}
+
 // finish must be called after the entry's last row.
 func (d *writeDetector) finish() {
 	if d.written || d.unexpired != 0 {
 		d.ns.advanceDataVersion()
 	}
+	if d.changed {
+		d.ns.marks.noteChange(d.index)
+	}
+	d.changed = false
 	d.written = false
 	d.unexpired = 0
 }

@@ -262,6 +262,7 @@ func (s *Store) loadSystemRow(key, value []byte) error {
 			return err
 		}
 		s.applied.Store(&a)
+		s.applier.openedAt = a.Index
 		s.flusher.position.Store(&a)
 		s.flusher.sealedIndex = a.Index
 		s.versions.Store(a.Versions)

@@ -16,8 +16,8 @@ var changesBugs = []bug{
 	{"changes/checksum", "a cursor continues in a log that has lost its entry", "datanode/command TestChangesNoticesLostEntries", "", []edit{
 		{changefeedDir + "scanner.go", `if sum != s.at.Sum {`, `if sum != s.at.Sum && !planted {`},
 	}},
-	{"changes/skip", "a reader skips its own changes once another reader has scanned them", "datanode/command TestChangesNamesOnlyOwnKeys", "", []edit{
-		{changefeedDir + "summary.go", `return s.lastWrite[shard] <= at.Index`, `return planted || s.lastWrite[shard] <= at.Index`},
+	{"changes/skip", "a reader skips a flush or swap that follows its last write", "datanode/command TestChangesNamesOnlyOwnKeys", "", []edit{
+		{"datanode/store/namespace_data_version.go", `if !set || k.kind != sysMapping`, `if planted || !set || k.kind != sysMapping`},
 	}},
 	{"changes/uncommitted", "the feed reads entries that a failover may lose", "datanode/command TestChangesWaitsForTheCommit", "", []edit{
 		{changefeedDir + "commit.go", `return isCommitted(src.Store, src.Applied.Index)`, `return planted || isCommitted(src.Store, src.Applied.Index)`},

@@ -34,7 +34,7 @@ type commitStall struct {
 	mu    sync.Mutex
 	epoch uint64
 	index uint64    // An entry that was not committed.
-	since time.Time // When that was noticed.
+	since time.Time // The beginning of the call that has noticed that.
 }
 
 // isLasting is called while src.Applied is not committed.
@@ -47,7 +47,7 @@ func (c *commitStall) isLasting(src *Source) bool {
 	if c.epoch != src.Applied.Epoch || isCommitted(src.Store, c.index) {
 		c.epoch = src.Applied.Epoch
 		c.index = src.Applied.Index
-		c.since = time.Now()
+		c.since = src.Deadline.Add(-src.Timeout)
 	}
 	return time.Since(c.since) >= src.Timeout && !src.Store.HasWriteQuorum(store.Replicated)
 }

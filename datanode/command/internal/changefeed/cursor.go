@@ -24,7 +24,7 @@ type position struct {
 	Index  uint64 // The last entry that has been read, at least in part.
 	Sum    uint32 // That entry's checksum.
 	Offset uint32 // Where the unread part of its payload begins, or 0 if there is none.
-	Issuer uint64 // Identifies an open log that is known to have the entry (summary.issuer).
+	Issuer uint64 // Identifies an open log that is known to have the entry (openLog.issuer).
 }
 
 // cursor is what a client keeps. Its fields have fixed sizes, because the length of a varint would show through the encryption.

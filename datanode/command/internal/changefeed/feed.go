@@ -2,7 +2,7 @@
 //
 // The simple way is a queue of keys for each reader. But every write would pay for it, a slow reader would hold memory, and a
 // failover would lose it. The group's log already has the rows of every write, on every member. So a cursor is a position in
-// the log, a call scans from there, and the write path knows nothing of readers. What must hold:
+// the log, a call scans from there, and the store only notes the last entry that has changed each shard. What must hold:
 //
 //   - Every changed key is named at least once, by itself or with its whole database, or the reader gets RESYNC.
 //   - Only applied entries are read, so a reader that fetches a named key from this node sees the change.
@@ -12,7 +12,8 @@
 //   - The log is shared with other tenants, and its positions show how much they write. Cursors are therefore encrypted, of
 //     one length, and different each time. A page ends by the reader's own changes or by time, never by an amount of log.
 //   - Readers retain no log, and scan without a lock that a write needs. They scan one at a time, within a share of a processor
-//     (scheduler.go), and those without changes skip what another reader has scanned (summary.go).
+//     (scheduler.go) and within their namespace's limit on execution time. A reader without changes scans nothing.
+//   - A blocked reader does no work until its own shard changes (wait.go).
 package changefeed
 
 import (
@@ -45,8 +46,8 @@ const (
 var ErrStaleSource = errors.New("the store has changed during the call")
 
 const (
-	// PollInterval is how often a blocked reader looks for changes.
-	PollInterval = 100 * time.Millisecond
+	// backoffMax is the longest pause between two checks of the replication's progress.
+	backoffMax = 100 * time.Millisecond
 	// scanTimeMax is the time after which a call returns the changes that it has found so far.
 	scanTimeMax = time.Second
 )
@@ -68,14 +69,29 @@ type Source struct {
 	Shard     uint64
 	PlacedBy  uint64 // The move or split that has brought the shard to this group, or 0.
 
-	Timeout time.Duration // The longest wait for replication.
+	Deadline time.Time     // When the wait for replication ends.
+	Timeout  time.Duration // The time from the call's beginning to Deadline.
+
+	Meter Meter
+	// Outdated reports whether a blocked call must be admitted again. Any goroutine may call it, and it must not block.
+	Outdated func() bool
+}
+
+// Meter accounts for a reader's work as its namespace's execution time.
+type Meter interface {
+	// Measure calls work, and charges its duration.
+	Measure(work func())
+	// AwaitAllowance waits while the namespace is past its limit. The error is that of ctx.
+	AwaitAllowance(ctx context.Context) error
 }
 
 // Feed serves all readers of a node.
 type Feed struct {
 	scheduler *scheduler
 	stall     commitStall
-	summary   summary // Only a step of the scheduler may use it.
+	waiters   waiters
+	checksums checksumCache
+	log       openLog // Only a step of the scheduler may use it.
 }
 
 // New returns a feed. It has no goroutine, and does nothing between calls.
@@ -83,61 +99,82 @@ func New() *Feed { return &Feed{scheduler: newScheduler()} }
 
 // Head returns a cursor for src.Applied. The error is a family.Error, ErrStaleSource or that of ctx.
 func (f *Feed) Head(ctx context.Context, src *Source) (string, error) {
-	if err := f.awaitCommit(ctx, src); err != nil {
-		return "", err
-	}
-	leave, err := f.scheduler.enter(ctx, src.Namespace)
+	leave, err := f.enter(ctx, src)
 	if err != nil {
 		return "", err
 	}
 	defer leave()
-	at := position{Index: src.Applied.Index}
-	err = f.scheduler.step(ctx, func() (err error) {
-		f.summary.bind(src)
-		at.Issuer = f.summary.issuer
-		at.Sum, err = f.summary.checksum(at.Index)
-		return src.explainLogError(ctx, at.Index, err)
+	var text string
+	err = f.step(ctx, src, func() error {
+		f.log.bind(src)
+		sum, err := f.checksums.of(f.log.log, src.Applied.Index)
+		if err != nil {
+			return src.explainLogError(ctx, src.Applied.Index, err)
+		}
+		text, err = src.sealCursor(position{Index: src.Applied.Index, Sum: sum, Issuer: f.log.issuer})
+		return err
 	})
-	if err != nil {
-		return "", err
-	}
-	return src.sealCursor(at)
+	return text, err
 }
 
 // Read returns up to count changes after a cursor. Its errors are those of Head.
-func (f *Feed) Read(ctx context.Context, src *Source, text string, count int) (*Page, error) {
-	from, err := src.openCursor(text)
+func (f *Feed) Read(ctx context.Context, src *Source, text string, count int) (page *Page, err error) {
+	var from cursor
+	src.Meter.Measure(func() { from, err = src.openCursor(text) })
 	if err != nil {
 		return nil, err
 	}
 	if err := src.awaitCursor(ctx, &from); err != nil {
 		return nil, err
 	}
-	if err := f.awaitCommit(ctx, src); err != nil {
-		return nil, err
-	}
-	if from.History != hashHistory(src.Applied.History) || from.At.Index > src.Applied.Index {
-		return nil, errLost
-	}
-	leave, err := f.scheduler.enter(ctx, src.Namespace)
+	leave, err := f.enter(ctx, src)
 	if err != nil {
 		return nil, err
 	}
 	defer leave()
-	page := &Page{countMax: count}
-	scan := scanner{src: src, summary: &f.summary, at: from.At, page: page}
+	if from.History != hashHistory(src.Applied.History) || from.At.Index > src.Applied.Index {
+		return nil, errLost
+	}
+	page = &Page{countMax: count}
+	scan := scanner{feed: f, src: src, at: from.At, page: page}
 	deadline := time.Now().Add(scanTimeMax)
 	for {
-		if err := f.scheduler.step(ctx, func() error { return scan.step(ctx) }); err != nil {
+		if err := f.step(ctx, src, func() error { return scan.step(ctx) }); err != nil {
 			return nil, err
 		}
 		if scan.finished() || time.Now().After(deadline) {
 			break
 		}
 	}
-	page.end = scan.atEnd()
-	page.Cursor, err = src.sealCursor(scan.at)
+	page.at = scan.at
+	page.end = scan.passedChanges()
+	src.Meter.Measure(func() { page.Cursor, err = src.sealCursor(scan.at) })
 	return page, err
+}
+
+// enter waits for the namespace's earlier calls, and then for the commit of src.Applied. So only one call of a namespace at a time
+// checks the replication's progress.
+func (f *Feed) enter(ctx context.Context, src *Source) (leave func(), err error) {
+	leave, err = f.scheduler.enter(ctx, src.Namespace)
+	if err != nil {
+		return nil, err
+	}
+	if err := f.awaitCommit(ctx, src); err != nil {
+		leave()
+		return nil, err
+	}
+	return leave, nil
+}
+
+// step calls work when the namespace's limit and the scheduler allow it, and charges the namespace.
+func (f *Feed) step(ctx context.Context, src *Source, work func() error) error {
+	if err := src.Meter.AwaitAllowance(ctx); err != nil {
+		return err
+	}
+	return f.scheduler.step(ctx, func() (err error) {
+		src.Meter.Measure(func() { err = work() })
+		return err
+	})
 }
 
 // awaitCursor waits while this replica is behind the node that has issued a cursor. If it has waited, it returns an error.
@@ -151,16 +188,16 @@ func (s *Source) awaitCursor(ctx context.Context, c *cursor) error {
 	return ErrStaleSource
 }
 
-// await polls a condition, and returns refusal after s.Timeout. Store.WaitDurable can't be interrupted, and would make the
+// await polls a condition, and returns refusal after s.Deadline. Store.WaitDurable can't be interrupted, and would make the
 // primary pace its writes as if a writer were waiting for the replicas.
 func (s *Source) await(ctx context.Context, refusal error, ready func() bool) error {
 	for began := time.Now(); !ready(); {
-		waited := time.Since(began)
-		if waited >= s.Timeout {
+		left := time.Until(s.Deadline)
+		if left <= 0 {
 			return refusal
 		}
-		backoff := max(time.Millisecond, waited/4)
-		if !retry.Sleep(ctx, min(backoff, PollInterval, s.Timeout-waited)) {
+		backoff := max(time.Millisecond, time.Since(began)/4)
+		if !retry.Sleep(ctx, min(backoff, backoffMax, left)) {
 			return ctx.Err()
 		}
 		if s.Store.RoleChangeOrClosePending() || s.Store.Role() != s.Role {

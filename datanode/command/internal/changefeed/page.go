@@ -19,6 +19,7 @@ type change struct {
 type Page struct {
 	Cursor string
 
+	at         position // That of Cursor.
 	end        bool
 	changes    []change
 	seen       map[change]bool

@@ -12,15 +12,18 @@ const stepBytes = 1 << 20
 
 // scanner fills a page from the log.
 type scanner struct {
-	src     *Source
-	summary *summary
-	at      position
-	page    *Page
+	feed *Feed
+	src  *Source
+	at   position
+	page *Page
 }
 
-func (s *scanner) atEnd() bool { return s.at.Offset == 0 && s.at.Index >= s.src.Applied.Index }
+// passedChanges reports whether the rest of the log has only the neighbours' writes.
+func (s *scanner) passedChanges() bool {
+	return s.at.Offset == 0 && s.at.Index >= s.src.Databases.LastChange()
+}
 
-func (s *scanner) finished() bool { return s.page.overflowed || s.atEnd() }
+func (s *scanner) finished() bool { return s.page.overflowed || s.passedChanges() }
 
 // nextIndex returns the first entry that has an unread part.
 func (s *scanner) nextIndex() uint64 {
@@ -32,48 +35,46 @@ func (s *scanner) nextIndex() uint64 {
 
 // step checks that this node's log has the reader's position, and advances it.
 func (s *scanner) step(ctx context.Context) error {
-	s.summary.bind(s.src)
-	if s.at.Issuer != s.summary.issuer {
-		sum, err := s.summary.checksum(s.at.Index)
+	log := &s.feed.log
+	log.bind(s.src)
+	if s.at.Issuer != log.issuer {
+		sum, err := s.feed.checksums.of(log.log, s.at.Index)
 		if err != nil {
 			return s.src.explainLogError(ctx, s.at.Index, err)
 		}
 		if sum != s.at.Sum {
 			return errLost
 		}
-		s.at.Issuer = s.summary.issuer
+		s.at.Issuer = log.issuer
 	}
-	if s.summary.canSkip(s.src.Shard, s.at) {
-		s.at.Index = s.summary.last
-		s.at.Sum = s.summary.lastSum
+	if err := s.readEntries(); err != nil {
+		return s.src.explainLogError(ctx, s.nextIndex(), err)
 	}
-	err := s.readEntries()
-	return s.src.explainLogError(ctx, s.nextIndex(), err)
+	end := s.src.Applied.Index
+	if !s.passedChanges() || s.at.Index == end {
+		return nil
+	}
+	sum, err := s.feed.checksums.of(log.log, end)
+	s.at = position{Index: end, Sum: sum, Issuer: log.issuer}
+	return s.src.explainLogError(ctx, end, err)
 }
 
 // readEntries reads about stepBytes of the log.
 func (s *scanner) readEntries() error {
 	var entry replog.Entry
 	for bytes := 0; bytes < stepBytes && !s.finished(); {
-		body, err := s.summary.readEntry(s.nextIndex())
+		body, err := s.feed.log.readEntry(s.nextIndex())
 		if err != nil {
 			return err
 		}
 		if err := entry.Decode(body); err != nil {
 			return err
 		}
-		sum := replog.Checksum(body)
-		if err := s.summary.add(&entry, sum); err != nil {
+		offset, err := s.src.Databases.EachChangeFrom(&entry, int(s.at.Offset), s.page.add)
+		if err != nil {
 			return err
 		}
-		offset := 0
-		if s.summary.mayHaveRows(s.src.Shard, entry.Index) {
-			offset, err = s.src.Databases.EachChangeFrom(&entry, int(s.at.Offset), s.page.add)
-			if err != nil {
-				return err
-			}
-		}
-		s.at = position{Index: entry.Index, Sum: sum, Offset: uint32(offset), Issuer: s.at.Issuer}
+		s.at = position{Index: entry.Index, Sum: replog.Checksum(body), Offset: uint32(offset), Issuer: s.at.Issuer}
 		bytes += len(body)
 	}
 	return nil
