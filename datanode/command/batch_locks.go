@@ -13,7 +13,11 @@ func (sc *scratch) buildTxOptions(parts []batchPart, handle StoreHandle) store.T
 	r.Work = sc.work
 	r.Flush = parts[0].session.sharedFlush
 	r.Admission = &sc.admission
-	r.Yields = sc.work == nil
+	if sc.work == nil {
+		sc.yielding.StartYielding(sc.ctx.ex.yield)
+		r.Work = &sc.yielding
+		r.Yields = true
+	}
 	for i := range parts {
 		part := &parts[i]
 		db := part.session.DB

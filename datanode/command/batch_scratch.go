@@ -57,6 +57,7 @@ type scratch struct {
 // batchWork is a batch's state for the budget of work (batch_interrupt.go).
 type batchWork struct {
 	work        *work.Budget  // Nil if the requests have no budget.
+	yielding    work.Budget   // Takes its place in the transaction then.
 	ownWork     work.Budget   // What work usually points to.
 	timeSlice   time.Duration // If not zero, the batch ends once its requests have together used this much.
 	currentPart int           // The index of the part whose commands are being called.

@@ -44,3 +44,6 @@ func (e *Executor) HasWait(name string) bool {
 		return w != nil && w.reason == WaitReasons[name]
 	})
 }
+
+// SetYield replaces Config.Yield for commands.
+func (e *Executor) SetYield(yield func()) { e.yield = yield }

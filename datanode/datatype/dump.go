@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/maphash"
 	"slices"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/rdb"
@@ -22,14 +23,19 @@ func AppendDumpSum(dst, dump []byte) []byte {
 	return binary.LittleEndian.AppendUint64(dst, rdb.Sum(0, dump))
 }
 
-// appendFooter appends the version and checksum to the dump in dst[start:].
+// appendFooter appends the version of Redis 7.0 and the checksum to the dump in dst[start:].
 func appendFooter(dst []byte, start int) []byte {
-	version := uint16(rdb.Version)
-	if dst[start] == rdb.TypeHashTTL {
-		version = rdb.VersionTimed
-	}
-	dst = binary.LittleEndian.AppendUint16(dst, version)
+	dst = binary.LittleEndian.AppendUint16(dst, rdb.Version)
 	return AppendDumpSum(dst, dst[start:])
+}
+
+// checksum is rdb.Sum in steps. budget may be nil.
+func checksum(budget *work.Budget, sum uint64, b []byte) uint64 {
+	for step := range slices.Chunk(b, dumpPartBytes) {
+		budget.Spend(work.Compute(len(step)))
+		sum = rdb.Sum(sum, step)
+	}
+	return sum
 }
 
 // Dump is an RDB-encoded value whose content hasn't been validated yet.
@@ -86,9 +92,9 @@ var errDumpTooLarge = fmt.Errorf("%w: a restored value may be at most %d bytes, 
 
 // openFooter verifies a dump's footer. It returns the bytes before the footer, and whether Redis or Valkey wrote the
 // dump. The error is ErrDumpFooter.
-func openFooter(b []byte) ([]byte, rdb.Flavour, error) {
+func openFooter(budget *work.Budget, b []byte) ([]byte, rdb.Flavour, error) {
 	end := len(b) - dumpFooter
-	if end < 0 || binary.LittleEndian.Uint64(b[end+2:]) != rdb.Sum(0, b[:end+2]) {
+	if end < 0 || binary.LittleEndian.Uint64(b[end+2:]) != checksum(budget, 0, b[:end+2]) {
 		return nil, 0, ErrDumpFooter
 	}
 	flavour, ok := rdb.DumpFlavour(int(binary.LittleEndian.Uint16(b[end:])))
@@ -99,8 +105,13 @@ func openFooter(b []byte) ([]byte, rdb.Flavour, error) {
 }
 
 // OpenDump returns ErrDumpFooter if a dump's footer is wrong, and ErrDump if its type is unsupported.
-func OpenDump(b []byte) (Dump, error) {
-	b, flavour, err := openFooter(b)
+func OpenDump(b []byte) (Dump, error) { return openDump(nil, b) }
+
+// OpenDump is like the function OpenDump, and counts the checksum as work of the transaction.
+func (s Space) OpenDump(b []byte) (Dump, error) { return openDump(store.WorkBudget(s.Tx), b) }
+
+func openDump(budget *work.Budget, b []byte) (Dump, error) {
+	b, flavour, err := openFooter(budget, b)
 	if err != nil {
 		return Dump{}, err
 	}
@@ -218,7 +229,7 @@ func (d *Dump) validateAndMeasure(key []byte, now int64) (size dumpSize, err err
 
 // hasDuplicates reports whether a name occurs twice. It only compares names whose hashes collide.
 func (d *Dump) hasDuplicates(seed maphash.Seed, hashes []uint64) bool {
-	slices.Sort(hashes)
+	sortHashes(d.memory.budget(), hashes, 1<<63)
 	twice := map[uint64]bool{}
 	for i := 1; i < len(hashes); i++ {
 		if hashes[i] == hashes[i-1] {
@@ -240,6 +251,29 @@ func (d *Dump) hasDuplicates(seed maphash.Seed, hashes []uint64) bool {
 		seen[string(i.name)] = true
 		return nil
 	}) != nil
+}
+
+// sortHashes sorts hashes that agree in all bits above bit. It partitions them until slices.Sort is a short step.
+func sortHashes(budget *work.Budget, hashes []uint64, bit uint64) {
+	const stepHashes = 4096
+	if len(hashes) <= stepHashes || bit == 0 {
+		budget.Spend(work.ScannedRow * time.Duration(len(hashes)))
+		slices.Sort(hashes)
+		return
+	}
+	low := 0
+	for i, hash := range hashes {
+		if i%stepHashes == 0 {
+			budget.Spend(work.Compute(8 * stepHashes))
+		}
+		hashes[i] = hashes[low]
+		hashes[low] = hash
+		if hash&bit == 0 {
+			low++
+		}
+	}
+	sortHashes(budget, hashes[:low], bit>>1)
+	sortHashes(budget, hashes[low:], bit>>1)
 }
 
 // StoredBytes returns the stored size of the dump's value, or 0 if the dump is malformed.

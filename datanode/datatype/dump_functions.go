@@ -1,8 +1,6 @@
 package datatype
 
 import (
-	"encoding/binary"
-
 	"github.com/atolldb/atoll/datanode/rdb"
 )
 
@@ -11,20 +9,18 @@ import (
 
 // AppendLibraryDump appends a library to a dump of functions.
 func AppendLibraryDump(dst, code []byte) []byte {
-	var scratch []byte
-	return appendDumpString(append(dst, rdb.OpFunction), code, &scratch)
+	w := dumpWriter{b: append(dst, rdb.OpFunction), more: func(int) bool { return true }}
+	w.writeString(code)
+	return w.b
 }
 
 // EndLibraryDump appends the footer to the dump of functions in dst[start:].
-func EndLibraryDump(dst []byte, start int) []byte {
-	dst = binary.LittleEndian.AppendUint16(dst, rdb.Version)
-	return AppendDumpSum(dst, dst[start:])
-}
+func EndLibraryDump(dst []byte, start int) []byte { return appendFooter(dst, start) }
 
 // OpenLibraryDump returns the code of each library in a FUNCTION DUMP payload. The errors are ErrDumpFooter,
 // ErrDumpNoFunction, ErrDumpEarly and ErrDump.
 func OpenLibraryDump(b []byte) (codes [][]byte, err error) {
-	body, _, err := openFooter(b)
+	body, _, err := openFooter(nil, b)
 	r := &dumpReader{Decoder: decoder(body)}
 	for err == nil && len(r.Rest) > 0 {
 		switch r.Uint(1) {
@@ -47,7 +43,7 @@ func OpenLibraryDump(b []byte) (codes [][]byte, err error) {
 // MeasureLibraryDump returns the number of libraries in a FUNCTION DUMP payload, and the total and the largest size of
 // their code in bytes. It decompresses nothing, and stops at the first malformed record.
 func MeasureLibraryDump(b []byte) (count, total, largest int) {
-	body, _, _ := openFooter(b)
+	body, _, _ := openFooter(nil, b)
 	for r := decoder(body); len(r.Rest) > 0 && r.Uint(1) == rdb.OpFunction; count++ {
 		code := r.EncodedString()
 		if r.Err != nil || code.Encoding == rdb.LZF && !code.HasPlausibleSize(MaxStringBytes) {

@@ -79,6 +79,7 @@ func (w *dumpWriter) writeNodes(write func() uint32) {
 		write()
 		return
 	}
-	n := write() // This may reallocate w.b.
-	binary.BigEndian.PutUint32(w.b[at+1:], n)
+	number := len(w.finished)
+	n := write() // This may reallocate or finish w.b.
+	binary.BigEndian.PutUint32(w.part(number)[at+1:], n)
 }

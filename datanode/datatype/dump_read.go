@@ -3,6 +3,7 @@ package datatype
 import (
 	"math"
 
+	"github.com/atolldb/atoll/datanode/internal/lzf"
 	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/datanode/store"
@@ -25,6 +26,7 @@ func (r *dumpReader) readString(buf *[]byte) []byte { return r.decode(r.EncodedS
 
 // decode returns the content of s. It points into the payload if s is stored raw, and into buf otherwise.
 func (r *dumpReader) decode(s rdb.EncodedString, buf *[]byte) []byte {
+	var ok bool
 	switch {
 	case r.Err != nil:
 		return nil
@@ -39,14 +41,15 @@ func (r *dumpReader) decode(s rdb.EncodedString, buf *[]byte) []byte {
 			r.Stop(errDumpTooLarge)
 			return nil
 		}
-		r.memory.budget().Spend(work.Compute(4 * int(s.Size))) // LZF copies byte by byte.
 		if more := int(s.Size) - cap(*buf); more > 0 {
 			r.memory.grow(more)
 			*buf = make([]byte, 0, s.Size)
 		}
+		*buf, ok = lzf.AppendDecompressed(r.memory.budget(), (*buf)[:0], s.Data, int(s.Size))
+	default:
+		*buf, ok = s.AppendTo((*buf)[:0])
 	}
-	var ok bool
-	if *buf, ok = s.AppendTo((*buf)[:0]); !ok {
+	if !ok {
 		r.Fail()
 		return nil
 	}
@@ -70,6 +73,7 @@ func (d *Dump) each(fn func(*dumpItem) error) error {
 	layout := d.form.Layout()
 	var name, value []byte
 	r.Elements(d.form, func(e rdb.Element) error {
+		d.memory.budget().Spend(work.CachedRow)
 		i := dumpItem{name: r.decode(e.Name, &name), value: r.decode(e.Value, &value), score: e.Score}
 		if e.ScoreText != nil {
 			i.score = textScore(e.ScoreText)

@@ -16,23 +16,26 @@ import (
 
 func (w *dumpWriter) writeSortedInts(s Space, key []byte) {
 	ints, _ := s.SortedInts(key)
-	w.b = appendSortedInts(append(w.b, rdb.TypeModule), ints.Len(), ints.Range(0, math.MaxUint64, false), w.more)
+	w.b = append(w.b, rdb.TypeModule)
+	w.writeIntsModule(ints.Len(), ints.Range(0, math.MaxUint64, false))
 }
 
-// appendSortedInts stops early if more, which gets the length so far, returns false.
-func appendSortedInts(b []byte, count int64, ints iter.Seq[uint64], more func(int) bool) []byte {
-	b = rdb.AppendModuleUint(rdb.AppendModuleID(b, keytype.SortedInt.Name(), 0), uint64(count))
+func (w *dumpWriter) writeIntsModule(count int64, ints iter.Seq[uint64]) {
+	w.b = rdb.AppendModuleUint(rdb.AppendModuleID(w.b, keytype.SortedInt.Name(), 0), uint64(count))
 	for n := range ints {
-		if b = rdb.AppendModuleUint(b, n); !more(len(b)) {
+		w.b = rdb.AppendModuleUint(w.b, n)
+		if !w.more(len(w.b)) {
 			break
 		}
 	}
-	return rdb.AppendModuleEnd(b)
+	w.b = rdb.AppendModuleEnd(w.b)
 }
 
 // EncodeSortedInts returns the body of an rdb.TypeModule value that holds ints, which must be in strictly ascending order.
 func EncodeSortedInts(ints []uint64) []byte {
-	return appendSortedInts(nil, int64(len(ints)), slices.Values(ints), func(int) bool { return true })
+	w := dumpWriter{more: func(int) bool { return true }}
+	w.writeIntsModule(int64(len(ints)), slices.Values(ints))
+	return w.b
 }
 
 func (w *dumpWriter) writeSortedIntsAsSet(s Space, key []byte) {

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/atolldb/atoll/datanode/internal/lzf"
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/datanode/store"
 )
@@ -14,20 +16,51 @@ import (
 const (
 	dumpNodeBytes   = 8 << 10 // of a list's node
 	dumpCompressMin = 20
+	// dumpPartBytes is the approximate size of the parts in which a payload is collected. One buffer for all of it would be copied
+	// each time that it grows. Such a copy can't be preempted, and the garbage collector stops all clients while it waits for that.
+	dumpPartBytes = 256 << 10
+	// dumpReportBytes is the growth of a payload after which its length is reported again.
+	dumpReportBytes = 4 << 10
 )
 
 // Dump appends the DUMP payload of the value at key, and reports whether the key exists. It calls more with the current
 // length as it goes, and stops early if more returns false.
 func (s Space) Dump(dst, key []byte, more func(n int) bool) ([]byte, bool) {
+	size, parts, ok := s.DumpInParts(key, func(n int) bool { return more(len(dst) + n) })
+	dst = slices.Grow(dst, size)
+	for _, part := range parts {
+		dst = append(dst, part...)
+	}
+	return dst, ok
+}
+
+// DumpInParts is like Dump, but returns the payload's length and its parts.
+func (s Space) DumpInParts(key []byte, more func(n int) bool) (size int, parts [][]byte, exists bool) {
 	row, ok := s.Row(key)
 	if !ok {
-		return dst, false
+		return 0, nil, false
 	}
 	s.Looks = nil
-	start := len(dst)
-	w := &dumpWriter{b: dst, more: more}
+	w := &dumpWriter{budget: store.WorkBudget(s.Tx)}
+	reportAt := 0
+	w.more = func(n int) bool {
+		n += w.finishedBytes
+		if n < reportAt {
+			return true
+		}
+		if !more(n) {
+			return false
+		}
+		reportAt = n + dumpReportBytes
+		if len(w.b) >= dumpPartBytes {
+			w.finishPart()
+			w.b = make([]byte, 0, dumpPartBytes+dumpPartBytes/16)
+		}
+		return true
+	}
 	operationsOf(row.Type).dump(w, s, key)
-	return appendFooter(w.b, start), true
+	w.finishWithFooter()
+	return w.finishedBytes, w.finished, true
 }
 
 // dumpWriter writes one value.
@@ -35,38 +68,91 @@ type dumpWriter struct {
 	b    []byte
 	pack []byte // The listpack or the string being built.
 	n    int    // Its number of entries.
-	more func(n int) bool
+	// more gets the length of b, and reports whether to continue. It may replace b.
+	more   func(n int) bool
+	budget *work.Budget
+
+	finished      [][]byte // The parts of a DUMP payload that precede b.
+	finishedBytes int
 
 	parts   bool // Set if more drains b, as EncodeRDBValue's callback does.
 	scratch []byte
 }
 
-// appendDumpString appends an RDB string. It uses an integer encoding for integers of up to 32 bits, and LZF if that is
-// shorter, with scratch as the compression buffer.
-func appendDumpString(dst, text []byte, scratch *[]byte) []byte {
-	if v, ok := ParseInt(text); ok && len(text) <= 11 {
-		switch {
-		case v >= -1<<7 && v < 1<<7:
-			return append(dst, 0xc0, byte(v))
-		case v >= -1<<15 && v < 1<<15:
-			return append(dst, 0xc1, byte(v), byte(v>>8))
-		case v >= -1<<31 && v < 1<<31:
-			return append(dst, 0xc2, byte(v), byte(v>>8), byte(v>>16), byte(v>>24))
-		}
-	}
-	if len(text) > dumpCompressMin {
-		packed, ok := rdb.AppendLZF((*scratch)[:0], text, len(text)-4)
-		if *scratch = packed; ok {
-			dst = rdb.AppendLength(append(dst, 0xc3), uint64(len(packed)))
-			dst = rdb.AppendLength(dst, uint64(len(text)))
-			return append(dst, packed...)
-		}
-	}
-	return append(rdb.AppendLength(dst, uint64(len(text))), text...)
+func (w *dumpWriter) finishPart() {
+	w.finished = append(w.finished, w.b)
+	w.finishedBytes += len(w.b)
+	w.b = nil
 }
 
-func (w *dumpWriter) writeString(b []byte) bool {
-	w.b = appendDumpString(w.b, b, &w.scratch)
+// part returns the payload's part with the given number, which may be the unfinished one.
+func (w *dumpWriter) part(number int) []byte {
+	if number < len(w.finished) {
+		return w.finished[number]
+	}
+	return w.b
+}
+
+// finishWithFooter ends a DUMP payload with its version and checksum.
+func (w *dumpWriter) finishWithFooter() {
+	version := uint16(rdb.Version)
+	if w.part(0)[0] == rdb.TypeHashTTL {
+		version = rdb.VersionTimed
+	}
+	w.b = binary.LittleEndian.AppendUint16(w.b, version)
+	var sum uint64
+	for number := range len(w.finished) + 1 {
+		sum = checksum(w.budget, sum, w.part(number))
+	}
+	w.b = binary.LittleEndian.AppendUint64(w.b, sum)
+	w.finishPart()
+}
+
+// writeString writes an RDB string, and reports whether to continue. It uses an integer encoding for integers of up to 32 bits,
+// and LZF if that is shorter.
+func (w *dumpWriter) writeString(text []byte) bool {
+	if v, ok := ParseInt(text); ok && v == int64(int32(v)) {
+		w.b = appendDumpInteger(w.b, v)
+		return w.more(len(w.b))
+	}
+	if len(text) > dumpCompressMin {
+		if len(text) > max(cap(w.scratch), dumpPartBytes) {
+			w.scratch = make([]byte, 0, len(text))
+		}
+		packed, ok := lzf.AppendCompressed(w.budget, w.scratch[:0], text, len(text)-4)
+		w.scratch = packed
+		if ok {
+			w.b = rdb.AppendLength(append(w.b, 0xc3), uint64(len(packed)))
+			w.b = rdb.AppendLength(w.b, uint64(len(text)))
+			return w.writeBytes(packed)
+		}
+	}
+	w.b = rdb.AppendLength(w.b, uint64(len(text)))
+	return w.writeBytes(text)
+}
+
+// appendDumpInteger appends an integer of up to 32 bits as an RDB string.
+func appendDumpInteger(dst []byte, v int64) []byte {
+	switch v {
+	case int64(int8(v)):
+		return append(dst, 0xc0, byte(v))
+	case int64(int16(v)):
+		return append(dst, 0xc1, byte(v), byte(v>>8))
+	}
+	return append(dst, 0xc2, byte(v), byte(v>>8), byte(v>>16), byte(v>>24))
+}
+
+// writeBytes writes b in short steps, and reports whether to continue.
+func (w *dumpWriter) writeBytes(b []byte) bool {
+	const stepBytes = 2 * dumpReportBytes
+	for ; len(b) > stepBytes; b = b[stepBytes:] {
+		w.budget.Spend(work.Copy(stepBytes))
+		w.b = append(w.b, b[:stepBytes]...)
+		if !w.more(len(w.b)) {
+			return false
+		}
+	}
+	w.b = append(w.b, b...)
 	return w.more(len(w.b))
 }
 
@@ -83,7 +169,7 @@ func (w *dumpWriter) writeLongString(tx *store.Tx, size int64, parts iter.Seq[[]
 	}
 	w.b = rdb.AppendLength(w.b, uint64(size))
 	for part := range parts {
-		if w.b = append(w.b, part...); !w.more(len(w.b)) {
+		if !w.writeBytes(part) {
 			return false
 		}
 	}
@@ -115,7 +201,8 @@ func (w *dumpWriter) writeListpack() bool {
 func (w *dumpWriter) writeStringValue(s Space, key []byte) {
 	value, _, _ := s.String(key)
 	s.Tx.ChargeBuffer(len(value))
-	w.b = appendDumpString(append(w.b, rdb.TypeString), value, &w.scratch)
+	w.b = append(w.b, rdb.TypeString)
+	w.writeString(value)
 }
 
 func (w *dumpWriter) writeHash(s Space, key []byte) {
@@ -160,7 +247,8 @@ func (w *dumpWriter) writeSet(s Space, key []byte) {
 		width = intsetWidth(&set)
 	}
 	if width > 0 {
-		w.b = appendDumpString(append(w.b, rdb.TypeSetIntset), intset(&set, width), &w.scratch)
+		w.b = append(w.b, rdb.TypeSetIntset)
+		w.writeString(intset(&set, width))
 		return
 	}
 	w.b = rdb.AppendLength(append(w.b, rdb.TypeSet), uint64(set.Len()))

@@ -84,7 +84,8 @@ var layers = []layer{
 	{"datanode/internal/trim", nil},
 	{"datanode/internal/bufferpool", nil},
 	{"datanode/replog", []string{"datanode/diskfile", "rpc/group"}},
-	{"datanode/rdb", nil},
+	{"datanode/internal/lzf", []string{"datanode/internal/work"}},
+	{"datanode/rdb", []string{"datanode/internal/lzf"}},
 	{"datanode/internal/metaroute", []string{"rpc/..."}},
 	{"datanode/internal/standby", []string{"rpc/...", "datanode/diskfile", "datanode/replog", "datanode/tenant"}},
 	{"datanode/internal/lag", []string{"rpc", "rpc/group"}},
@@ -121,7 +122,7 @@ var layers = []layer{
 	{"datanode/internal/jsonpath", []string{"datanode/internal/jsondoc"}},
 	{"datanode/internal/tdigest", nil},
 	{"datanode/internal/timeseries/...", []string{"datanode/internal/trim", "datanode/internal/timeseries/...", "datanode/rdb", "datanode/store"}},
-	{"datanode/datatype", []string{"datanode/internal/trim", "datanode/internal/work", "datanode/internal/tdigest", "datanode/internal/timeseries/...", "datanode/internal/jsondoc", "datanode/rdb", "datanode/store", "datanode/replog"}},
+	{"datanode/datatype", []string{"datanode/internal/lzf", "datanode/internal/trim", "datanode/internal/work", "datanode/internal/tdigest", "datanode/internal/timeseries/...", "datanode/internal/jsondoc", "datanode/rdb", "datanode/store", "datanode/replog"}},
 	{"datanode/internal/search/exchange", []string{"datanode/internal/search/schema", "datanode/rdb"}},
 	{"datanode/internal/search/...", []string{"datanode/internal/search/...", "datanode/internal/liverows", "datanode/internal/budget", "datanode/internal/jsondoc", "datanode/internal/jsonpath", "datanode/datatype", "datanode/store"}},
 	{"datanode/script/lua/...", []string{"datanode/script/lua/..."}}, // independent of Atoll

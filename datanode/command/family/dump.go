@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -16,17 +17,28 @@ func dumpSpecs() []Spec {
 
 func dumpCommand(c *Ctx, w *dataCall) {
 	w.DumpRules = c.Internal
-	dump, ok := w.Dump(nil, c.Args[1], func(n int) bool {
+	size, parts, ok := w.DumpInParts(c.Args[1], func(n int) bool {
 		w.Tx.ChargeBuffer(n)
-		return c.Out.ensureRoom(n)
+		return c.Out.checkLimit(n)
 	})
-	c.Out.bulkOrNull(dump, ok)
+	if !ok {
+		c.Out.Null()
+		return
+	}
+	c.Out.BulkFromParts(int64(size), func(yield func([]byte) bool) {
+		for _, part := range parts {
+			store.WorkBudget(w.Tx).Spend(work.Compute(len(part))) // The reply's memory is new, so each page faults.
+			if !yield(part) {
+				return
+			}
+		}
+	})
 }
 
 // restoreUnsent estimates, for the quota check, how many bytes RESTORE stores beyond the size of its payload, which may
 // be compressed.
 func restoreUnsent(tx *store.Tx, _ int, args [][]byte) (keys, bytes int64) {
-	d, err := datatype.OpenDump(args[3])
+	d, err := datatype.Space{Tx: tx}.OpenDump(args[3])
 	if err != nil {
 		return 0, 0
 	}
@@ -70,7 +82,7 @@ func (o *restoreOptions) parse(c *Ctx) bool {
 
 // restoreAppend implements RESTORE key 0 payload APPEND, by which an import sends a large time series in pieces.
 func restoreAppend(c *Ctx, w *dataCall) {
-	d, err := datatype.OpenDump(c.Args[3])
+	d, err := w.OpenDump(c.Args[3])
 	if err == nil {
 		err = w.AppendSamples(c.Args[1], d)
 	}
@@ -99,7 +111,7 @@ func restoreCommand(c *Ctx, w *dataCall) {
 	if !ok {
 		return
 	}
-	d, err := datatype.OpenDump(c.Args[3])
+	d, err := w.OpenDump(c.Args[3])
 	if err == nil {
 		err = c.CheckTypeSupported(d.Type())
 	}

@@ -232,6 +232,14 @@ func (r *Reply) checkRoomForBulks(n int64) bool {
 	return !r.over
 }
 
+// checkLimit reports whether n more bytes are within the limit. If not, the Reply overflows. It allocates nothing.
+func (r *Reply) checkLimit(n int) bool {
+	if r.limit > 0 && len(r.buf)+n > r.limit {
+		r.over = true
+	}
+	return !r.over
+}
+
 // OK writes +OK.
 func (r *Reply) OK() { r.SimpleString("OK") }
 

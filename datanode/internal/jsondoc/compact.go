@@ -97,18 +97,28 @@ func Check(text []byte) error {
 
 // parser is a recursive descent parser. Its methods return false after they have set err.
 type parser struct {
-	src     []byte
-	at      int // The number of bytes of src that have been consumed.
-	out     []byte
-	base    int            // Where the document starts in out.
-	members []parsedMember // The members of all objects that are open.
-	spare   []byte         // Room for rewriting an object.
-	work    *Scanner
-	err     error
+	src       []byte
+	at        int // The number of bytes of src that have been consumed.
+	out       []byte
+	base      int            // Where the document starts in out.
+	members   []parsedMember // The members of all objects that are open.
+	spare     []byte         // Room for rewriting an object.
+	work      *Scanner
+	announced int // The value of at when its work was last announced.
+	err       error
 }
 
 // parsedMember locates `"name":value` in the output, relative to the start of the document.
 type parsedMember struct{ name, value, end int32 }
+
+// announceProgress lets a long parse be interrupted, or yield the processor.
+func (p *parser) announceProgress() {
+	const stepBytes = 64 << 10
+	if parsed := p.at - p.announced; parsed >= stepBytes {
+		p.announced = p.at
+		p.work.Work.Spend(work.Compute(4 * parsed))
+	}
+}
 
 // fail reports a problem with the last byte that was consumed.
 func (p *parser) fail(problem string) bool {
@@ -149,6 +159,7 @@ func (p *parser) copyByte() {
 
 // parseValue parses a value that depth arrays and objects enclose.
 func (p *parser) parseValue(depth int) bool {
+	p.announceProgress()
 	if len(p.out)-p.base > BytesMax {
 		p.err = ErrSize
 		return false

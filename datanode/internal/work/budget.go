@@ -10,6 +10,8 @@
 // and an interval costs its estimate or its real duration, whichever is more. Most requests end within their first interval, and
 // never read the clock.
 //
+// A request that runs without a limit announces its work in the same way. Spend then yields the processor at regular intervals.
+//
 // What must hold:
 //
 //   - An interruption is a panic. Spend may be called only where a store.Refusal could be raised too, and not under a mutex that
@@ -55,6 +57,8 @@ const (
 	// A request gets one more interval for this many arguments, and for this many bytes of them.
 	argsPerInterval  = 4
 	bytesPerInterval = 4 << 10
+	// yieldInterval is the estimated work between two yields of a request without a limit.
+	yieldInterval = 250 * time.Microsecond
 )
 
 // Budget counts the work of one request after the other. A nil Budget, and one that isn't started, is unlimited. It is not safe for
@@ -69,6 +73,7 @@ type Budget struct {
 	left       time.Duration // At the start of the current interval.
 	untilCheck time.Duration // The estimated cost that the current interval still has room for.
 	checkedAt  time.Duration // The start of the current interval, or zero for the first.
+	yield      func()        // Nil unless StartYielding has been called.
 }
 
 // Start gives the next request a budget of limit.
@@ -81,6 +86,9 @@ func (b *Budget) Start(limit time.Duration) {
 	b.untilCheck = limit / intervals
 	b.checkedAt = 0
 }
+
+// StartYielding lets the next requests run without a limit, and makes Spend call yield regularly.
+func (b *Budget) StartYielding(yield func()) { *b = Budget{untilCheck: yieldInterval, yield: yield} }
 
 // Stop removes the limit until the next Start.
 func (b *Budget) Stop() { b.Start(0) }
@@ -140,6 +148,10 @@ func (b *Budget) endIntervalOrPanic() {
 // endInterval charges the current interval, and reports whether the request may go on.
 func (b *Budget) endInterval() bool {
 	if b.limit == 0 {
+		if b.yield != nil {
+			b.untilCheck = yieldInterval
+			b.yield()
+		}
 		return true
 	}
 	now := b.Clock()

@@ -140,16 +140,34 @@ func (c *Cursor) fill() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	c.n, c.next = 0, 0
-	if c.bounds.Reverse {
-		b.sorted.descend(c.bounds.To, c.bounds.From, c.addVisibleVersion)
-	} else {
-		b.sorted.ascend(c.bounds.From, c.bounds.To, c.addVisibleVersion)
+	if c.step == stepMax {
+		c.walk(c.prefetchRow)
+		c.n = 0
 	}
+	c.walk(c.addVisibleVersion)
 	for _, at := range c.addrs[:c.n] {
-		prefetch.Line(&c.v.chunks[at&^droppedAddr>>32][uint32(at)])
+		record := c.v.chunks[at&^droppedAddr>>32][uint32(at):]
+		prefetch.Slice(record[:min(len(record), prefetchRecordBytes/2)])
 	}
 	c.more = c.n == c.step
 	c.step = min(16*c.step, stepMax)
+}
+
+// walk calls visit for the remaining rows, until it returns false. The buffer's lock must be held.
+func (c *Cursor) walk(visit func(number uint32) bool) {
+	if c.bounds.Reverse {
+		c.v.b.sorted.descend(c.bounds.To, c.bounds.From, visit)
+	} else {
+		c.v.b.sorted.ascend(c.bounds.From, c.bounds.To, visit)
+	}
+}
+
+// prefetchRow counts a row of the next batch in c.n, and returns false for the last one. The rows of a large set or hash are stored
+// in the order of their arrival, so each would otherwise miss the CPU caches in turn.
+func (c *Cursor) prefetchRow(number uint32) bool {
+	prefetch.Line(&c.v.b.rows[number])
+	c.n++
+	return c.n < c.step
 }
 
 // addVisibleVersion appends to the batch the version of a row that the view sees, if there is one. It returns false if the batch is
