@@ -23,6 +23,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/internal/search/index"
 	"github.com/atolldb/atoll/datanode/internal/viewtrust"
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/membership"
 	"github.com/atolldb/atoll/datanode/relay"
 	"github.com/atolldb/atoll/datanode/replication"
@@ -182,6 +183,12 @@ func (n *Node) storeOptions(dir string) store.Options {
 			if ex := n.hookExecutor.Load(); ex != nil {
 				ex.CountDiskUse(namespace, read, logged)
 			}
+		},
+		Meter: func() work.Meter {
+			if ex := n.hookExecutor.Load(); ex != nil {
+				return ex.WorkMeter()
+			}
+			return nil
 		},
 		Expired: func(namespace uint64, keys, fields int) {
 			if ex := n.hookExecutor.Load(); ex != nil {

@@ -107,13 +107,13 @@ func (e *Executor) commit(sc *scratch, parts []batchPart) (err error) {
 	s := parts[0].session
 	if !sc.crossConnection {
 		hasMessages := len(sc.published) > 0
-		err = e.commitAndPublish(sc, s, s.ns.durability)
+		err = e.commitAndPublish(sc, parts, s.ns.durability)
 		if errors.Is(err, store.ErrMaybe) && !sc.tx.Wrote() && !hasMessages {
 			return errReadUnconfirmed
 		}
 		return err
 	}
-	err = e.commitAndPublish(sc, s, store.Later)
+	err = e.commitAndPublish(sc, parts, store.Later)
 	sc.hadNoWrite = sc.hadNoWrite || sc.tx.LogIndex() == 0
 	if err == nil && s.ns.durability != store.Async {
 		sc.awaitIndex = max(sc.awaitIndex, sc.tx.DependencyIndex())
@@ -123,20 +123,32 @@ func (e *Executor) commit(sc *scratch, parts []batchPart) (err error) {
 
 // commitAndPublish commits, and queues the batch's keyspace events and messages while it still holds the locks. The
 // events of a key are therefore in the order of its writes.
-func (e *Executor) commitAndPublish(sc *scratch, s *Session, durability store.Durability) error {
+func (e *Executor) commitAndPublish(sc *scratch, parts []batchPart, durability store.Durability) error {
+	s := parts[0].session
 	hasMessages := sc.ctx.eventCount() > 0 || len(sc.published) > 0
 	hasEffects := !sc.journal().IsEmpty()
-	if !hasMessages && !hasEffects {
+	hasManyRows := sc.hasManyRows(parts)
+	if !hasMessages && !hasEffects && !hasManyRows {
 		return sc.tx.Commit(durability)
 	}
-	if err := sc.tx.Commit(store.Later); err != nil {
-		return err
+	var err error
+	timer := &sc.timing.afterCalls
+	if hasManyRows {
+		timer.Start(e.elapsed)
+		err = store.CommitTimed(&sc.tx, timer)
+	} else {
+		err = sc.tx.Commit(store.Later)
+		timer.Start(e.elapsed)
 	}
-	if hasEffects {
+	if err == nil && hasEffects {
 		sc.showEffectsUnderLocks()
 	}
-	if hasMessages {
+	if err == nil && hasMessages {
 		e.publishEvents(sc, s)
+	}
+	s.chargeExecution(timer.Stop(), e.elapsed())
+	if err != nil {
+		return err
 	}
 	return sc.tx.WaitDurable(durability)
 }

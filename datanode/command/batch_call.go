@@ -35,7 +35,7 @@ func (sc *scratch) callAndMeasure(parts []batchPart) error {
 	err := e.callBatchCommands(sc, parts)
 	sc.showEffectsBeforeCommit(s, err)
 	now := c.since // The end of the last call that has returned, if calls are timed.
-	if long || err != nil || c.slowThreshold == timingOff {
+	if long || err != nil || c.slowThreshold == timingOff || c.changes != nil {
 		now = e.elapsed()
 	}
 	took, calls := now-sc.timing.began, -sc.timing.slowCalls

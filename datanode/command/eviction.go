@@ -26,6 +26,7 @@ func (e *Executor) newEvictionWorker() *eviction.Worker {
 		Paused:     e.WritesPaused,
 		Durability: func(ns *tenant.Namespace) store.Durability { return durabilities[ns.Durability] },
 		NowMS:      e.env.NowMS,
+		Meter:      e.WorkMeter(),
 		Yield:      e.yield,
 	}, int64(e.limits.EvictionBytes))
 }

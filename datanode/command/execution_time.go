@@ -7,6 +7,8 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/exectime"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
+	"github.com/atolldb/atoll/datanode/internal/work"
+	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/tidwall/redcon"
 )
 
@@ -14,7 +16,8 @@ import (
 //
 // A batch executes from the moment at which it has its locks until its last command has returned. That leaves out every
 // wait of wait.go, the preload, the wait for the locks, and the commit. It counts on the node that runs the batch, for every
-// kind of session, and also if the batch is discarded. So the primary counts a forwarded command, and delays it.
+// kind of session, and also if the batch is discarded. So the primary counts a forwarded command, and delays it. execution_time_outside.go adds the work
+// that follows from the commands.
 
 const (
 	// limitedBatchMax is the execution time after which a pipeline's batch ends if it takes turns. The rest is admitted again.
@@ -37,6 +40,8 @@ type batchTiming struct {
 	// The commands whose latency was recorded by itself, and the sum of their times.
 	slowCalls int
 	slowTime  time.Duration
+
+	afterCalls work.Timer // For the work after the last command that is charged too.
 }
 
 // executionLimit returns the hard limit on execution time in milliseconds per second, or 0 if there is none.
@@ -45,6 +50,13 @@ func (r *restrictions) executionLimit() uint64 {
 		return 0
 	}
 	return r.limits.Execution.Hard
+}
+
+// applyExecutionLimit gives a namespace's meter the limit of view v.
+func (e *Executor) applyExecutionLimit(st *namespaceState, v *tenant.View) {
+	if ns := v.Namespace(st.id); ns != nil {
+		st.execution.SetLimit(st.shardMapOf(ns, e.groupID()).first.restrictions.executionLimit())
+	}
 }
 
 // takesTurns reports whether the session's long requests need a turn, because of a limit or of the namespace's fair share.

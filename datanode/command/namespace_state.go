@@ -225,10 +225,8 @@ func (e *Executor) CloseRevokedSessions(v *tenant.View, namespaces []uint64, now
 		if !ok || (i > 0 && namespaces[i-1] == id) {
 			continue
 		}
-		st.usage.MarkForReport()              // The namespace's limits may have changed.
-		if ns := v.Namespace(id); ns != nil { // A running export doesn't look at new views.
-			st.execution.SetLimit(st.shardMapOf(ns, e.groupID()).first.restrictions.executionLimit())
-		}
+		st.usage.MarkForReport()     // The namespace's limits may have changed.
+		e.applyExecutionLimit(st, v) // A running export doesn't look at new views.
 		for _, s := range st.sessionsWhere(revoked) {
 			e.log.Debug("session ended: its token or namespace is gone, or its rules no longer allow it to listen", "session", s.ID)
 			s.Close()

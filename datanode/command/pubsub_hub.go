@@ -35,14 +35,25 @@ func (e *Executor) Publish(m *Message) int {
 		m.FromPrimary = true
 		e.namespaceState(m.Namespace).hub.RetainForEpoch(epoch)
 	}
-	receivers := e.PublishLocally(m)
+	receivers := e.publishLocally(m)
 	e.node.Publish(m)
 	return receivers
 }
 
-// PublishLocally sends a message to the subscribers on this node only, and returns their number. It is called directly
+// PublishLocally sends a message to the subscribers on this node only, and returns their number. It is called
 // for messages that arrive from other nodes, and passes on those that are meant for a former home primary (pubsub_shards.go).
 func (e *Executor) PublishLocally(m *Message) int {
+	defer e.chargeSince(m.Namespace, e.elapsed())
+	return e.publishLocally(m)
+}
+
+// publishQueued is Publish for a message that has waited for the commit of its write.
+func (e *Executor) publishQueued(m *Message) {
+	defer e.chargeSince(m.Namespace, e.elapsed())
+	e.Publish(m)
+}
+
+func (e *Executor) publishLocally(m *Message) int {
 	if m.Revision != 0 {
 		return e.publishAtHome(m)
 	}

@@ -50,7 +50,8 @@ func (e *Executor) initPushes() {
 	e.sessions.pushed.Init(&e.tunables.Conns.MemoryBytes, clock)
 	e.broker.Init(pubsub.Config{
 		Pushes: &e.sessions.pushed, Clock: clock, RetainFor: e.limits.HoldTimeout, FirstRevision: e.firstRevision.Load, Publish: e.Publish,
-		Memory: func(namespace uint64) *budget.Account { return e.namespaceState(namespace).memory },
+		PublishQueued: e.publishQueued,
+		Memory:        func(namespace uint64) *budget.Account { return e.namespaceState(namespace).memory },
 	})
 	e.sessions.tracked.Init(tracking.Config{
 		Memory: &e.tunables.Conns.MemoryBytes, DeferMax: e.limits.ApplyTimeout,

@@ -200,7 +200,7 @@ func (sc *BatchScratch) runFirstBatch(r *partRange) {
 	}
 	inSet := false
 	first.err = r.callAndMeasure(first.parts)
-	if first.err == nil {
+	if first.err == nil && !r.hasManyRows(first.parts) { // A commit that is charged must be the batch's own.
 		inSet, first.err = prepareForSet(first, roundTxBytesMax)
 	}
 	r.step = stepCommit

@@ -176,7 +176,10 @@ func (n *nodeStats) recordBatch(parts []batchPart, took time.Duration) {
 		n.recordSessionCommands(&parts[i], each)
 	}
 	if requests := n.hotKeys.For(parts[0].session.auth.grant.NamespaceID); requests != nil {
+		s, began := parts[0].session, n.env.elapsedSince(n.started)
 		countHotKeys(requests, parts)
+		now := n.env.elapsedSince(n.started)
+		s.chargeExecution(now-began, now)
 	}
 }
 

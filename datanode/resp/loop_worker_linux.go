@@ -170,9 +170,9 @@ func (w *worker) iterate() {
 		}
 	}
 	w.passBarriers()
-	w.loop.writeReplies(w.pushed, &w.io, now)
-	clear(w.pushed)
-	w.pushed = w.pushed[:0]
+	if len(w.pushed) > 0 {
+		w.writePushes(now)
+	}
 	if len(w.conns) > 0 {
 		w.execute()
 	} else {
@@ -185,6 +185,22 @@ func (w *worker) iterate() {
 	w.conns = w.conns[:0]
 	clear(w.claimed)
 	w.claimed = w.claimed[:0]
+}
+
+// writePushes sends the push messages of the connections that have no commands, and charges their namespaces equal parts of the time
+// for each. If the iteration has served only such connections, all of its time counts. began is its start.
+func (w *worker) writePushes(began time.Time) {
+	since := began
+	if len(w.conns) > 0 {
+		since = time.Now()
+	}
+	w.loop.writeReplies(w.pushed, &w.io, began)
+	each := time.Since(since) / time.Duration(len(w.pushed))
+	for _, r := range w.pushed {
+		w.loop.server.Executor.ChargeDelivery(r.conn.session, each)
+	}
+	clear(w.pushed)
+	w.pushed = w.pushed[:0]
 }
 
 // execute executes the iteration's batches. If that stalls, other workers help, and execute waits for them.

@@ -2,6 +2,12 @@ package resp
 
 import "time"
 
+// Upper estimates of the processor time for one write to a socket, and for each of its bytes.
+const (
+	pushWriteCostMax = 50 * time.Microsecond
+	pushByteCostMax  = 2 * time.Nanosecond
+)
+
 // startPushes starts the goroutine that sends the session's push messages, if the session has a push queue and the
 // goroutine isn't running.
 func (c *conn) startPushes() {
@@ -17,6 +23,13 @@ func (c *conn) startPushes() {
 			}
 		})
 	}
+}
+
+// chargePushWrite charges the namespace for a write of push messages that has just ended. A write may have waited for the client, so it
+// counts for no more than a write of that size can take without waiting.
+func (c *conn) chargePushWrite(began time.Time, bytes int) {
+	longest := pushWriteCostMax + time.Duration(bytes)*pushByteCostMax
+	c.server.Executor.ChargeDelivery(c.session, min(time.Since(began), longest))
 }
 
 // stopPushes stops the goroutine that sends push messages, so that an event loop can take over that job. It returns

@@ -228,6 +228,9 @@ func (c *conn) sendNextQueued(p *command.Pushes) (more bool, err error) {
 	if !more {
 		return false, nil
 	}
+	if next.held == 0 { // Only replies hold a buffer.
+		defer c.chargePushWrite(time.Now(), len(next.b))
+	}
 	if c.routed {
 		err = c.writeToRouter(&next)
 	} else {

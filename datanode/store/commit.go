@@ -147,6 +147,8 @@ func (s *Store) checkWritable(diskFull bool) error {
 
 // commit appends an encoded transaction to the log, and applies it.
 func (s *Store) commit(tx *Tx) error {
+	tx.timer.Pause()
+	defer tx.timer.Resume()
 	throttle(tx)
 	if err := s.checkCommit(tx); err != nil {
 		return err
@@ -343,9 +345,11 @@ func (s *Store) writeCommitGroup(group []*Tx, epoch uint64) (err error) {
 	if err := s.log.Append(buf); err != nil {
 		return s.handleAppendError(err)
 	}
+	applied := timeApply(group, len(buf))
 	if err := s.apply(e, buf, top); err != nil {
 		return s.fatal(err)
 	}
+	applied()
 	e.Payload = nil // Drop the reference to the write buffer's memory, which may be freed before the next entry.
 	for _, tx := range group {
 		tx.index = e.Index

@@ -101,6 +101,7 @@ func (e *Evictor) Evict(sc *EvictScratch, goal Counters) (freed Counters, err er
 	case !n.exclusiveLockFree():
 		return freed, ErrLocked
 	}
+	defer n.startTimer(&sc.tx)()
 	if epoch := n.store.Applied().Epoch; epoch != e.epoch { // Another primary may have written keys in the meantime.
 		e.epoch = epoch
 		e.tracker.InvalidateCandidateQueue()

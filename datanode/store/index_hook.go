@@ -59,6 +59,7 @@ type keyspaceIndexes struct {
 	retryAt time.Time  // When the job may run again after an error. Guarded by job.
 
 	queued       duequeue.Entry[*keyspace] // In indexing.queue.
+	steppedAt    time.Duration             // When it last had its turn. Only indexing.run accesses it.
 	waitingSince time.Duration             // When its steps began to return Waiting, or 0. Only indexing.run accesses it.
 }
 

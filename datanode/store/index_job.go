@@ -7,6 +7,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/store/internal/duequeue"
 	"github.com/atolldb/atoll/datanode/store/internal/listcache"
 	"github.com/atolldb/atoll/datanode/store/internal/slotcache"
@@ -101,7 +102,14 @@ func (x *indexing) round(ctx context.Context, tx *Tx) (largest Backlog) {
 			ks.ns.indexesBehind.CompareAndSwap(ks, nil)
 			continue
 		}
+		endStep, admitted := ks.ns.beginStep(work.Index)
+		if !admitted { // The namespace's keyspace that has waited longest gets the next turn.
+			x.queue.Schedule(&ks.indexes.queued, int64(ks.indexes.steppedAt))
+			continue
+		}
+		ks.indexes.steppedAt = now
 		backlog := x.tryStep(tx, ks)
+		endStep()
 		x.reschedule(ks, backlog, now)
 		largest = max(largest, backlog)
 		x.store.opts.Yield()
@@ -158,6 +166,7 @@ func (x *indexing) step(tx *Tx, ks *keyspace) Backlog {
 	if paused || ks.ns.CopyState().CheckWritable() != nil || !ks.ns.exclusiveLockFree() || time.Now().Before(state.retryAt) {
 		return Waiting
 	}
+	defer ks.ns.startTimer(tx)()
 	backlog, err := s.opts.Indexer.Maintain(&IndexJob{tx, DB{ks, db}})
 	switch {
 	case err == nil:

@@ -114,6 +114,7 @@ type keyspace struct {
 	// The number of expired keys that the background deletion removes per transaction, or 0 for the default, sweepKeys.
 	// Guarded by expiryScan.
 	sweepBatch int
+	sweptAtMS  int64 // When the sweeper last did a step, in Unix milliseconds. Guarded by sweeper.mu.
 	// Tx.LockReleased of the last deletion of expired keys that a script has kept from starting. Guarded by expiryScan.
 	expiryLockFreed <-chan struct{}
 }

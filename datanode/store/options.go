@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/internal/retention"
 	"github.com/cockroachdb/pebble/v2"
@@ -55,6 +56,9 @@ type Options struct {
 	// DiskUsed, if not nil, is told the bytes that a namespace's transactions and preloads have read from sstables because the block
 	// cache lacked them, and the bytes of rows that its transactions have appended to the log. It must not block.
 	DiskUsed func(namespace uint64, read, logged uint64)
+	// Meter, if not nil, returns the meter that is charged for expiry, eviction, the deletion of garbage and the maintenance of indexes.
+	// The result may be nil.
+	Meter func() work.Meter
 	// Swept, if not nil, is called with the expired or evicted keys that were deleted in the background, while their
 	// locks are still held. The keys are only valid during the call.
 	Swept func(Swept)
@@ -111,6 +115,7 @@ type settings struct {
 	Yield              func()
 	Expired            func(namespace uint64, keys, fields int)
 	DiskUsed           func(namespace uint64, read, logged uint64)
+	Meter              func() work.Meter
 	Swept              func(Swept)
 	Listeners          func() (of func(namespace uint64) Listener, done func())
 	Paused             func(namespace uint64) bool
@@ -146,6 +151,7 @@ func settingsOf(o Options) *settings {
 		Yield:              o.Yield,
 		Expired:            o.Expired,
 		DiskUsed:           o.DiskUsed,
+		Meter:              o.Meter,
 		Swept:              o.Swept,
 		Listeners:          o.Listeners,
 		Paused:             o.Paused,

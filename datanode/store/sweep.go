@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/store/internal/duequeue"
 	"github.com/atolldb/atoll/datanode/store/internal/failures"
 	"github.com/atolldb/atoll/internal/placement"
@@ -22,6 +23,7 @@ const (
 	sweepSubRows    = 8192      // A deleted collection with more rows than this is removed with a range deletion.
 	sweepSubBytes   = 256 << 10 // A range deletion is also used if the rows' values total more bytes than this.
 	sweepNameBytes  = 2 << 20   // The same holds for their names, which contain the members of a set.
+	sweepStepRows   = 16384     // After this many rows of deleted collections, the other keyspaces get their turns.
 	sweepRetryDelay = 10 * time.Second
 	// sweepNotifyBudget is the target duration of one call of Options.Swept, which announces deleted keys. No other
 	// expired keys are deleted during that call.
@@ -101,6 +103,13 @@ func (s *Store) sweepDue(tx *Tx, ks *keyspace, now int64) (done int, err error) 
 		ks.scheduleSweep(now)
 		return 0, nil
 	}
+	endStep, admitted := ks.beginSweepStep()
+	if !admitted {
+		ks.scheduleSweep(min(ks.sweptAtMS, now)) // The namespace's keyspace that has waited longest gets the next turn.
+		return 0, nil
+	}
+	defer endStep()
+	ks.sweptAtMS = now
 	done, next, err := s.sweepKeyspace(tx, ks, now)
 	switch {
 	case isCopyRefusal(err):
@@ -117,6 +126,14 @@ func (s *Store) sweepDue(tx *Tx, ks *keyspace, now int64) (done int, err error) 
 	}
 	ks.scheduleSweep(next)
 	return done, nil
+}
+
+// beginSweepStep asks for the namespace's turn. Flushed data needs none, because one short step frees all of it.
+func (ks *keyspace) beginSweepStep() (end func(), admitted bool) {
+	if ks.dropped.Load() || ks.detached.Load() != nil {
+		return func() {}, true
+	}
+	return ks.ns.beginStep(work.Sweep)
 }
 
 // isCopyRefusal reports whether a commit has failed because this group's copy of the namespace takes no writes.
@@ -139,6 +156,7 @@ func (n *Namespace) keyspaces() []*keyspace {
 // sweepKeyspace deletes one batch of a keyspace's expired keys and garbage. It returns the number of items deleted, and
 // the time at which there will be more to delete, in Unix milliseconds.
 func (s *Store) sweepKeyspace(tx *Tx, ks *keyspace, now int64) (done int, next int64, err error) {
+	defer ks.ns.startTimer(tx)()
 	defer s.recoverAsError(&err)
 	next = math.MaxInt64
 	if ks.dropped.Load() {
@@ -276,8 +294,14 @@ func (s *Store) sweepGarbage(tx *Tx, ks *keyspace) (int, error) {
 		}
 		list = append(list, dead{append([]byte(nil), k...), append([]byte(nil), v[w:]...)})
 	}
-	done := 0
+	done, rows := 0, 0
 	for _, d := range list {
+		if rows >= sweepStepRows {
+			if name := d.row[n:]; bytes.Compare(name, rest) < 0 {
+				rest = name
+			}
+			break
+		}
 		version := binary.BigEndian.Uint64(d.row[len(d.row)-8:])
 		// Skip a large value that a running transaction is still writing. If that transaction has just finished, the
 		// value is safe too, because sweepCollection checks that it is still marked as garbage.
@@ -287,7 +311,7 @@ func (s *Store) sweepGarbage(tx *Tx, ks *keyspace) (int, error) {
 			}
 			continue
 		}
-		err := s.withSweepTx(tx, ks, func() { s.sweepCollection(tx, ks, d.row, d.key) })
+		err := s.withSweepTx(tx, ks, func() { rows += s.sweepCollection(tx, ks, d.row, d.key) })
 		switch {
 		case isKeyFailure(err):
 			ks.ns.reportFailure(taskSweep, err)
@@ -302,15 +326,16 @@ func (s *Store) sweepGarbage(tx *Tx, ks *keyspace) (int, error) {
 	return done, nil
 }
 
-func (s *Store) sweepCollection(tx *Tx, ks *keyspace, row, key []byte) {
+// sweepCollection deletes the rows of one value and its garbage marker. It returns the number of rows that it has read.
+func (s *Store) sweepCollection(tx *Tx, ks *keyspace, row, key []byte) (rows int) {
 	if ks.dropped.Load() || ks.detached.Load() != nil {
-		return // FLUSHDB has emptied the database in the meantime, and has already accounted for the keyspace's counters.
+		return 0 // FLUSHDB has emptied the database in the meantime, and has already accounted for the keyspace's counters.
 	}
 	if _, exists := tx.readUncached(&tx.others, row); !exists {
-		return
+		return 0
 	}
 	version := binary.BigEndian.Uint64(row[len(row)-8:])
-	work := yieldBudget{yield: s.opts.Yield}
+	budget := yieldBudget{yield: tx.yieldUntimed}
 	for _, kind := range [...]byte{kindMember, kindScore, kindEntry, kindGroup, kindTime} {
 		prefix := appendSubPrefix(nil, ks.prefix, kind, key, version)
 		n, bytes, tooMany := 0, 0, false
@@ -328,8 +353,9 @@ func (s *Store) sweepCollection(tx *Tx, ks *keyspace, row, key []byte) {
 				tx.remove(appendTagIndexRow(nil, ks.prefix, name, key, version))
 			}
 			tx.remove(k)
-			work.countRowAndYield(len(k) + len(v))
+			budget.countRowAndYield(len(k) + len(v))
 		}
+		rows += n
 		if tooMany {
 			r := span{prefix, prefixEnd(prefix)}
 			if kind == kindGroup { // A range may be deleted ahead of the other rows, but tags must go together with their index rows.
@@ -340,6 +366,7 @@ func (s *Store) sweepCollection(tx *Tx, ks *keyspace, row, key []byte) {
 	}
 	tx.remove(row)
 	tx.counterDelta(ks).Garbage--
+	return rows
 }
 
 // database returns the database that is currently mapped to the keyspace, or false if there is none.

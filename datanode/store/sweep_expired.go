@@ -90,6 +90,7 @@ func (n *Namespace) DeleteExpired(waits func()) (freed Counters, more bool, err 
 		ks.expiryScan.Lock()
 	}
 	defer ks.expiryScan.Unlock()
+	defer n.startTimer(tx)()
 	err = b.run(tx, now)
 	_, ms = n.earliestExpiry()
 	return b.freed, ms <= now, err

@@ -139,6 +139,7 @@ type Tx struct {
 	expired   txExpiry
 	entry     txEntry
 	queue     commitRequest
+	timer     *work.Timer // Set while the work is timed (tx_timer.go). It outlasts End.
 }
 
 type span struct{ from, to []byte }
@@ -164,6 +165,10 @@ func (db DB) Index() int { return db.i }
 // Begin returns false, and starts nothing, if it gives up waiting for a lock (see r.Patient and r.NoWait). It also does so
 // if this node must not serve the namespace under r.Admission. Tx.PlacementError tells the two cases apart.
 func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
+	if tx.timer != nil {
+		tx.timer.Pause()
+		defer tx.timer.Resume()
+	}
 	if n.indexesBehind.Load() != nil && r.Write && r.Admission != nil {
 		if r.NoWait {
 			tx.opts = r
@@ -178,7 +183,7 @@ func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
 			tx.opts = r
 			return false
 		}
-		*tx = Tx{} // Free the buffers of the previous transaction, since thousands of writers may be waiting.
+		*tx = Tx{timer: tx.timer} // Free the buffers of the previous transaction, since thousands of writers may be waiting.
 		r.beforeWait()
 		if paced {
 			n.store.pace.wait(n, r.Bytes, r.Frees)

@@ -144,7 +144,7 @@ func (tx *Tx) scan(own ownWrites, lower, upper []byte, reverse bool) iter.Seq2[[
 				tx.ns.reportFileBytes(v.pebble.it, &v.pebble.counted)
 			}
 			if rows%reportRows == 0 && tx.opts.Yields {
-				tx.store.opts.Yield()
+				tx.yieldUntimed()
 			}
 			if v.spillCount == tx.spill.count {
 				v.next()

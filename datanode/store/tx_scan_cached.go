@@ -77,7 +77,7 @@ func (tx *Tx) scanCached(s *subScan, db DB, key []byte, yield func(name, value [
 	merges := s.hasOwnWrites(tx)
 	for pages := 1; bytes.Compare(s.lower, s.upper) < 0; pages++ {
 		if pages%pagesPerYield == 0 && tx.opts.Yields {
-			tx.store.opts.Yield()
+			tx.yieldUntimed()
 		}
 		tx.opts.Work.Spend(work.CachedRead)
 		page, gap := tx.store.ranges.Find(s.prefix, s.start(), s.reverse)

@@ -38,7 +38,7 @@ func Yield(tx *Tx) {
 		tx.ns.hasLongWork.Store(true)
 	}
 	tx.opts.beforeWait()
-	tx.store.opts.Yield()
+	tx.yieldUntimed()
 }
 
 // WorkBudget returns TxOptions.Work, for work that the store doesn't see.

@@ -176,7 +176,7 @@ var layers = []layer{
 	{"datanode/command/internal/namespacecmd", []string{"rpc/keyevent", "datanode/command/family", "datanode/tenant"}},
 	{"datanode/command/internal/nodestatus", []string{"datanode/internal/standby", "rpc/atollpb", "datanode/command/internal/arg", "datanode/command/internal/substitute", "datanode/command/internal/topology", "datanode/command/family", "datanode/tenant"}},
 	{"datanode/command/internal/sentinel", []string{"rpc/atollpb", "datanode/command/internal/topology", "datanode/command/family", "datanode/tenant"}},
-	{"datanode/command/internal/eviction", []string{"datanode/internal/shardwatch", "rpc/atollpb", "datanode/internal/evict", "datanode/tenant", "datanode/store"}},
+	{"datanode/command/internal/eviction", []string{"datanode/internal/shardwatch", "datanode/internal/work", "rpc/atollpb", "datanode/internal/evict", "datanode/tenant", "datanode/store"}},
 	{"datanode/command/internal/reference", []string{"datanode/command/internal/aggregate", "datanode/command/internal/arg", "datanode/command/family", "datanode/datatype"}},
 	{"datanode/command/internal/browse", []string{"rpc/adminapi", "datanode/internal/timeseries", "datanode/internal/jsondoc", "datanode/datatype", "datanode/store"}},
 	{"datanode/command/internal/config", []string{"rpc", "datanode/internal/budget", "datanode/internal/evict", "rpc/keyevent", "datanode/command/family", "datanode/datatype", "datanode/store"}},
@@ -187,7 +187,7 @@ var layers = []layer{
 	{"datanode/command/internal/latency", []string{"datanode/command/family"}},
 	{"datanode/command/internal/stats", []string{"datanode/command/internal/latency", "datanode/command/family", "datanode/datatype", "datanode/store"}},
 	{"datanode/command/internal/metrics", []string{"datanode/internal/shardwatch", "rpc/metric", "datanode/command/internal/stats", "datanode/command/family", "datanode/tenant", "datanode/store"}},
-	{"datanode/command/internal/exectime", []string{"datanode/command/internal/stats"}},
+	{"datanode/command/internal/exectime", []string{"datanode/command/internal/stats", "datanode/internal/work"}},
 	{"datanode/command/internal/usagereport", []string{"datanode/command/internal/shardrefusal", "rpc/atollpb", "datanode/command/internal/exectime", "datanode/command/internal/stats", "datanode/tenant", "datanode/store"}},
 	{"datanode/command/internal/info", []string{"datanode/internal/standby", "datanode/command/internal/arg", "rpc/atollpb", "datanode/command/internal/stats", "datanode/command/family", "datanode/tenant", "datanode/datatype", "datanode/store"}},
 	// The parts that send out-of-band messages know neither sessions nor the executor.

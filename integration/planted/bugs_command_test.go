@@ -85,11 +85,11 @@ var commandBugs = []bug{
 		{"datanode/command/internal/push/queue.go", `q.held = true`, `q.held = !planted`},
 	}},
 	{"command/tellearly", "events of keys are told before their run is committed", "datanode/command TestFailedBatchPublishesNoEvents", "", []edit{
-		{"datanode/command/batch.go", `if err := sc.tx.Commit(store.Later); err != nil {`, `if planted {
+		{"datanode/command/batch.go", `timer := &sc.timing.afterCalls`, `if planted {
 		e.publishEvents(sc, s)
 		return sc.tx.Commit(durability)
 	}
-	if err := sc.tx.Commit(store.Later); err != nil {`},
+	timer := &sc.timing.afterCalls`},
 	}},
 	{"command/tellunkept", "events of keys are told before the group keeps their write", "datanode/command TestEventsWaitForCommit", "", []edit{
 		{"datanode/command/internal/pubsub/after_commit.go", `if !on.needsReplicas() {`, `if !on.needsReplicas() || planted {`},

@@ -2,10 +2,12 @@ package eviction
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/internal/evict"
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/placement"
@@ -29,6 +31,7 @@ type Node struct {
 	Paused     func(namespace uint64) bool // Reports whether CLIENT PAUSE holds the namespace's writes.
 	Durability func(*tenant.Namespace) store.Durability
 	NowMS      func() int64
+	Meter      work.Meter
 	Yield      func() // Yields the processor between two steps.
 }
 
@@ -186,7 +189,22 @@ func (w *Worker) evictBackgroundBatch(c *Cache) {
 		return
 	}
 	defer c.Unlock()
+	endStep, admitted := w.node.Meter.BeginStep(uint64(c.shard.ID), work.Evict)
+	if !admitted {
+		w.reviewAgain(c)
+		return
+	}
+	defer endStep()
 	if _, needed, err := c.EvictBatch(Usage{}); needed && err == nil {
 		w.enqueue(c)
+	}
+}
+
+// reviewAgain makes the next review queue the cache if it exceeds its limits.
+func (w *Worker) reviewAgain(c *Cache) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !slices.Contains(w.recheck, c.shard.ID) {
+		w.recheck = append(w.recheck, c.shard.ID)
 	}
 }

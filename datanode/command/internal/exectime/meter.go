@@ -1,4 +1,4 @@
-// Package exectime measures the time that a namespace's commands take to execute on a node, and limits it.
+// Package exectime measures the time that a namespace's commands and its other work take to execute on a node, and limits it.
 //
 // The simple way is to add up the durations of batches when they end, and to delay commands while that sum is ahead of the
 // limit. That isn't enough for commands that take long:
@@ -16,7 +16,8 @@
 // higher limit pays it off sooner. Delayed commands and exports wait in one queue. Short commands pass it while there
 // is no debt, and after a new view the commands queue again in any order.
 //
-// Namespaces that compete for the processors also take turns without a limit, as Shares explains.
+// Namespaces that compete for the processors also take turns without a limit, as Shares explains. Background jobs take turns without
+// waiting, as background.go explains.
 package exectime
 
 import (
@@ -25,6 +26,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/internal/histogram"
 )
 
@@ -38,10 +40,11 @@ type Meter struct {
 
 	latencies atomic.Pointer[[histogram.Buckets]atomic.Uint32] // Since the last TakeLatencies; nil if there are none.
 
-	mu      sync.Mutex
-	at      time.Duration // The time up to which the counter and the debt are current.
-	running int           // The batches between Begin and End.
-	share   share
+	mu        sync.Mutex
+	at        time.Duration // The time up to which the counter and the debt are current.
+	running   int           // The batches between Begin and End.
+	share     share
+	stepDueAt [work.Jobs]time.Duration // When each paced job may do its next step.
 	limiter
 }
 
@@ -89,7 +92,7 @@ func (m *Meter) End(now time.Duration) {
 	m.running--
 }
 
-// Add counts a short batch that has ended at now.
+// Add counts a short batch, or work outside a batch, that has ended at now.
 func (m *Meter) Add(took, now time.Duration) {
 	m.Shares.addShort(m, max(took, 0), now)
 	if m.limit.Load() == 0 {

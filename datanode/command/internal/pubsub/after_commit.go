@@ -117,7 +117,7 @@ func (q *delayQueue) publishNext(b *Broker) bool {
 	n := q.waiting[0]
 	q.mu.Unlock()
 	if err := n.on.Store.WaitDurable(n.on.Index, n.on.Level); err == nil {
-		b.cfg.Publish(n.Message)
+		b.cfg.PublishQueued(n.Message)
 	} else {
 		b.Dropped.Add(1)
 	}

@@ -31,6 +31,8 @@ type Config struct {
 	FirstRevision func() uint64
 	// Publish sends a message whose write is committed to its subscribers on all nodes.
 	Publish func(*Message) int
+	// PublishQueued takes the place of Publish in Run, whose time is part of no command.
+	PublishQueued func(*Message)
 	// Memory returns the memory budget of a namespace.
 	Memory func(namespace uint64) *budget.Account
 }
