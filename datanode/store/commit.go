@@ -13,6 +13,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/internal/broadcast"
+	"github.com/atolldb/atoll/internal/fairshare"
 )
 
 const (
@@ -69,7 +70,7 @@ type committer struct {
 	busy        bool
 	closed      bool
 
-	admission    chan struct{} // A semaphore that lets only one large transaction commit at a time.
+	admission    *fairshare.Pool[uint64] // Lets only one large transaction commit at a time.
 	backpressure backpressure
 
 	// Only the current leader accesses the fields below.
@@ -153,8 +154,10 @@ func (s *Store) commit(tx *Tx) error {
 	if err := s.checkCommit(tx); err != nil {
 		return err
 	}
-	if tx.isLarge() && s.admitLargeTx(tx) {
-		defer s.releaseAdmission(tx)
+	if tx.isLarge() {
+		if slot := s.admitLargeTx(tx); slot != nil {
+			defer s.releaseAdmission(tx, slot)
+		}
 	}
 	s.commitInOrder([]*Tx{tx})
 	return tx.queue.err

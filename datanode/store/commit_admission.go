@@ -3,6 +3,8 @@ package store
 import (
 	"slices"
 	"time"
+
+	"github.com/atolldb/atoll/internal/fairshare"
 )
 
 const (
@@ -20,17 +22,15 @@ const (
 // backlogged. Waiting inside the group commit would block all writers, whereas waiting here blocks only the
 // transactions that need the same keys. After admissionWaitMax the transaction proceeds anyway.
 //
-// admitLargeTx reports whether the transaction took the admission slot. If so, the caller must call releaseAdmission after the
-// commit.
-func (s *Store) admitLargeTx(tx *Tx) (taken bool) {
+// The namespaces take turns. admitLargeTx returns the admission slot, or nil if the transaction didn't get it. The caller must pass a
+// slot to releaseAdmission after the commit.
+func (s *Store) admitLargeTx(tx *Tx) *fairshare.Slot[uint64] {
 	tx.yield()
 	tx.queue.blockedOthers = 0 // Reset the value, in case the commit is refused before recordTimeBlockingOthers sets it.
-	select {
-	case s.committer.admission <- struct{}{}:
-		if taken = true; !s.isBacklogged(len(tx.entry.records)) {
-			return true
-		}
-	default:
+
+	slot, _ := s.committer.admission.Request(tx.ns.id) // This pool refuses no request.
+	if slot.Granted() && !s.isBacklogged(len(tx.entry.records)) {
+		return slot
 	}
 	tx.opts.beforeWait()
 	until := time.Now().Add(admissionWaitMax)
@@ -40,29 +40,29 @@ func (s *Store) admitLargeTx(tx *Tx) (taken bool) {
 	tick := time.NewTicker(admissionPoll)
 	defer tick.Stop()
 	late := func() bool { return s.life.stopping.Load() > 0 || s.life.ctx.Err() != nil || !time.Now().Before(until) }
-	for !taken {
+	for !slot.Granted() {
 		select {
-		case s.committer.admission <- struct{}{}:
-			taken = true
+		case <-slot.Ready():
 		case <-tick.C:
 			if late() {
-				return false
+				slot.Release()
+				return nil
 			}
 		}
 	}
 	for s.isBacklogged(len(tx.entry.records)) && !late() {
 		<-tick.C
 	}
-	return true
+	return slot
 }
 
 // releaseAdmission frees the admission slot for the next large transaction. If tx kept other namespaces waiting, the
 // slot is freed only after a cooldown.
-func (s *Store) releaseAdmission(tx *Tx) {
+func (s *Store) releaseAdmission(tx *Tx, slot *fairshare.Slot[uint64]) {
 	if tx.queue.blockedOthers > 0 {
-		time.AfterFunc(min(cooldownFactor*tx.queue.blockedOthers, admissionWaitMax), func() { <-s.committer.admission })
+		time.AfterFunc(min(cooldownFactor*tx.queue.blockedOthers, admissionWaitMax), slot.Release)
 	} else {
-		<-s.committer.admission
+		slot.Release()
 	}
 	tx.yield()
 }

@@ -439,8 +439,8 @@ func (s *Store) TombstoneSpanBytes() (counted, held int64) {
 
 // BlockAdmission makes large transactions wait for admission until release is called.
 func (s *Store) BlockAdmission() (release func()) {
-	s.committer.admission <- struct{}{}
-	return func() { <-s.committer.admission }
+	slot, _ := s.committer.admission.Request(0)
+	return slot.Release
 }
 
 // Skipped returns roughly how many deleted rows the transaction's scans have stepped over.

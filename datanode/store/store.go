@@ -19,6 +19,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
 	"github.com/atolldb/atoll/datanode/store/writebuffer"
 	"github.com/atolldb/atoll/internal/broadcast"
+	"github.com/atolldb/atoll/internal/fairshare"
 	"github.com/cockroachdb/pebble/v2"
 )
 
@@ -125,7 +126,7 @@ func newStore(opts Options) *Store {
 	s.lsm.open = func(fs *logFirstFS) (database, error) { return openDatabase(s, fs, opts.BlockCache, opts.FileCache) }
 	s.sweeper.wake, s.removed.wake = newSignal(), newSignal()
 	s.flusher.wake, s.flusher.done, s.flusher.sem = newSignal(), newSignal(), make(chan struct{}, 1)
-	s.committer.admission = make(chan struct{}, 1)
+	s.committer.admission = fairshare.NewPool[uint64](fairshare.LargeCommits)
 	s.buffers.memory = writebuffer.NewMemory(opts.WriteBufferBytes)
 	s.buffers.memory.NeverOverwritten = isExpiryRow // Rate limiters and sessions move an expiry with each request.
 	s.buffers.list.Store(&writeBuffers{{Buffer: s.buffers.memory.New(0)}})

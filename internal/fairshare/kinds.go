@@ -19,6 +19,8 @@ const (
 	FeedCalls
 	// FeedSteps are the steps in which the change feed reads the log.
 	FeedSteps
+	// LargeCommits is a store's turn to commit a large transaction. Its holders are shards.
+	LargeCommits
 	// APIRequests are tenants' requests to a metadata node.
 	APIRequests
 	// DataRequests are the requests that a metadata node passes on to data nodes, such as those of the key browser.
@@ -57,6 +59,7 @@ func (k Kind) Limits() Limits {
 		ScriptSlices: {Slots: 1},
 		FeedCalls:    {Slots: math.MaxInt, HolderSlotsMax: 1},
 		FeedSteps:    {Slots: 1},
+		LargeCommits: {Slots: 1},
 		// A request that can't be ended waits up to 8 s for a data node. The server allows 15 s until it has read a request's body.
 		APIRequests:  {Slots: 256, HolderRequestsMax: 16, Reserve: true, WaitMax: 10 * time.Second, Window: time.Second, CrawlBytesPerSecond: 64 << 10},
 		DataRequests: {Slots: 256, HolderRequestsMax: 8, Reserve: true, WaitMax: 10 * time.Second, Window: time.Second},

@@ -43,6 +43,9 @@ func (s *Slot[H]) Granted() bool {
 	}
 }
 
+// Ready returns a channel that is closed when a request that has to wait gets its slot. It is nil if the request never had to wait.
+func (s *Slot[H]) Ready() <-chan struct{} { return s.ready }
+
 // Wait blocks until the request has got its slot. The error is ErrFull or that of ctx. The request keeps its place in the queue
 // after an error, so the caller may wait again.
 func (s *Slot[H]) Wait(ctx context.Context) error {
