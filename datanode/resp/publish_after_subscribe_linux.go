@@ -21,9 +21,9 @@ const (
 	// SUBSCRIBE beyond that offset.
 	peekBytes = 16 << 10
 	// barrierIdleSweeps is the number of periodic checks without a PUBLISH after which a namespace's barrier is
-	// removed.
+	// removed. A barrier without connections is removed after one such check.
 	barrierIdleSweeps = 60
-	marksBlock        = 256
+	marksBlock        = 64
 )
 
 // subscribeBarrier makes a PUBLISH wait for the SUBSCRIBEs of its namespace that have reached the server but have not
@@ -50,6 +50,7 @@ const (
 type subscribeBarrier struct {
 	namespace uint64
 	poller    machine.Poller
+	buffers   *sync.Pool // The server's pool of *scanBuffers.
 	used      atomic.Bool
 	unused    int // Consecutive sweeps without a PUBLISH. Only the sweep goroutine uses it.
 
@@ -59,8 +60,20 @@ type subscribeBarrier struct {
 	free    []int32 // Unused keys.
 	streams int     // The number of connections that have a stream in place of a socket.
 	marks   []*[marksBlock]atomic.Bool
-	events  [loopEvents]machine.Event
-	peeked  [peekBytes]byte
+}
+
+// scanBuffers is the scratch space of one search for SUBSCRIBEs. It is pooled, because every namespace that publishes has a barrier.
+type scanBuffers struct {
+	events [loopEvents]machine.Event
+	peeked [peekBytes]byte
+}
+
+// takeScanBuffers returns buffers that the caller must put back into the pool.
+func (b *subscribeBarrier) takeScanBuffers() *scanBuffers {
+	if buffers, ok := b.buffers.Get().(*scanBuffers); ok {
+		return buffers
+	}
+	return new(scanBuffers)
 }
 
 // barrierMember is a connection's state for the subscribeBarrier of its namespace.
@@ -120,7 +133,8 @@ func (s *Server) openBarrier(namespace uint64) (*subscribeBarrier, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &subscribeBarrier{namespace: namespace, poller: poller}
+	b := &subscribeBarrier{namespace: namespace, poller: poller, buffers: &s.scanBuffers}
+	b.used.Store(true) // A sweep must not remove it before its connections are added.
 	if found, there := s.barriers.LoadOrStore(namespace, b); there {
 		poller.Close()
 		return found.(*subscribeBarrier), nil
@@ -152,10 +166,17 @@ func (s *Server) tokenlessNamespace() uint64 {
 // joinBarrier is called when a connection enters a namespace. It moves the connection from its previous barrier, if
 // any, to that namespace's barrier, if any.
 func (c *conn) joinBarrier(namespace uint64) {
-	if b, ok := c.server.barriers.Load(namespace); ok {
-		b.(*subscribeBarrier).add(c)
-	} else {
-		c.leaveBarrier()
+	for {
+		found, ok := c.server.barriers.Load(namespace)
+		if !ok {
+			c.leaveBarrier()
+		} else {
+			found.(*subscribeBarrier).add(c)
+		}
+		// If the barrier was replaced meanwhile, the steps above may have taken the connection out of the new one.
+		if current, _ := c.server.barriers.Load(namespace); current == found {
+			return
+		}
 	}
 }
 
@@ -294,7 +315,12 @@ func (b *subscribeBarrier) wait(ctx context.Context, list []pendingSubscribe, or
 	isDone := func(p pendingSubscribe) bool {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		return p.conn.barrier.rounds.Load()-p.rounds >= 2 || p.conn.exemptFromBarrier(order) || !b.mayHaveUnreadSubscribe(p.conn) && !p.conn.barrier.marked.Load()
+		if p.conn.barrier.rounds.Load()-p.rounds >= 2 || p.conn.exemptFromBarrier(order) {
+			return true
+		}
+		buffers := b.takeScanBuffers()
+		defer b.buffers.Put(buffers)
+		return !buffers.mayHaveUnreadSubscribe(p.conn) && !p.conn.barrier.marked.Load()
 	}
 	for spins := 0; len(list) > 0 && ctx.Err() == nil; spins++ {
 		if spins < barrierSpins {
@@ -325,24 +351,26 @@ func (b *subscribeBarrier) scan(order uint64, peeksMax int) (list []pendingSubsc
 	if b.closed {
 		return nil, true
 	}
+	buffers := b.takeScanBuffers()
+	defer b.buffers.Put(buffers)
 	add := func(c *conn) {
 		if !c.exemptFromBarrier(order) && b.isInNamespace(c) {
 			list = append(list, pendingSubscribe{c, c.barrier.rounds.Load()})
 		}
 	}
 	// If more sockets are ready than fit into events, successive epoll calls return them round-robin.
-	for left := len(b.conns); left > 0; left -= len(b.events) {
-		n := b.poller.TryWait(b.events[:])
+	for left := len(b.conns); left > 0; left -= len(buffers.events) {
+		n := b.poller.TryWait(buffers.events[:])
 		peeksMax -= n
 		if peeksMax < 0 {
 			return nil, false
 		}
-		for _, e := range b.events[:n] {
-			if c := b.conns[e.Key()]; c != nil && b.mayHaveUnreadSubscribe(c) {
+		for _, e := range buffers.events[:n] {
+			if c := b.conns[e.Key()]; c != nil && buffers.mayHaveUnreadSubscribe(c) {
 				add(c)
 			}
 		}
-		if n < len(b.events) {
+		if n < len(buffers.events) {
 			break
 		}
 	}
@@ -351,7 +379,7 @@ func (b *subscribeBarrier) scan(order uint64, peeksMax int) (list []pendingSubsc
 			if peeksMax--; peeksMax < 0 {
 				return nil, false
 			}
-			if b.mayHaveUnreadSubscribe(c) {
+			if buffers.mayHaveUnreadSubscribe(c) {
 				add(c)
 			}
 		}
@@ -377,8 +405,8 @@ func (c *conn) exemptFromBarrier(own uint64) bool {
 	return c.session.Waiting() || since != 0 && time.Now().UnixMilli()-since > aheadWait.Milliseconds() || other != 0 && (own == 0 || own < other)
 }
 
-// mayHaveUnreadSubscribe reports whether a connection's socket or stream may contain a SUBSCRIBE. b.mu must be held.
-func (b *subscribeBarrier) mayHaveUnreadSubscribe(c *conn) (yes bool) {
+// mayHaveUnreadSubscribe reports whether a connection's socket or stream may contain a SUBSCRIBE.
+func (b *scanBuffers) mayHaveUnreadSubscribe(c *conn) (yes bool) {
 	if c.stream != nil {
 		return c.stream.BufferBytes() > 0 && mentionsSubscribe(b.peeked[:c.stream.Peek(b.peeked[:])])
 	}
@@ -399,10 +427,17 @@ func (b *subscribeBarrier) mayHaveUnreadSubscribe(c *conn) (yes bool) {
 func (s *Server) sweepBarriers(all bool) {
 	s.barriers.Range(func(namespace, found any) bool {
 		b := found.(*subscribeBarrier)
-		if b.unused++; b.used.Swap(false) {
+		b.unused++
+		if b.used.Swap(false) {
 			b.unused = 0
 		}
-		if all || b.unused > barrierIdleSweeps {
+		if b.unused == 0 && !all {
+			return true
+		}
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		empty := len(b.free) == len(b.conns)
+		if all || empty || b.unused > barrierIdleSweeps {
 			s.barriers.Delete(namespace)
 			b.close()
 		}
@@ -410,9 +445,8 @@ func (s *Server) sweepBarriers(all bool) {
 	})
 }
 
+// close frees the barrier. b.mu must be held.
 func (b *subscribeBarrier) close() {
-	b.mu.Lock()
-	defer b.mu.Unlock()
 	b.closed = true
 	b.poller.Close()
 	for _, c := range b.conns {

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"testing"
 	"time"
+	"unsafe"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/internal/sizetest"
@@ -161,6 +162,25 @@ func TestBarrierAfterNamespaceChange(t *testing.T) {
 	c.say("AUTH "+commandtest.AWriteSecret+"\r\n", 1)
 	if of() != in {
 		t.Error("it isn't among its namespace's again")
+	}
+}
+
+// A barrier is small, and doesn't keep its descriptor for long after the namespace's last connection has left.
+func TestBarrierWithoutConnectionsIsRemoved(t *testing.T) {
+	if size := unsafe.Sizeof(subscribeBarrier{}); size > 256 {
+		t.Errorf("a barrier takes %d bytes", size)
+	}
+	r := start(t, false, Limits{})
+	stays, leaves := r.as(t, commandtest.AWriteSecret), r.as(t, commandtest.BWriteSecret)
+	stays.say("PUBLISH c m\r\n", 1)
+	leaves.say("PUBLISH c m\r\n", 1)
+	leaves.say("AUTH "+commandtest.AWriteSecret+"\r\n", 1)
+	until(t, "removal of the barrier", func() bool {
+		_, ok := r.server.barriers.Load(uint64(commandtest.BID))
+		return !ok
+	})
+	if _, ok := r.server.barriers.Load(uint64(commandtest.AID)); !ok {
+		t.Error("the barrier of a namespace with connections is gone")
 	}
 }
 

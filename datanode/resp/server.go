@@ -114,6 +114,7 @@ type Server struct {
 	readAhead    atomic.Int64    // The memory of all connections' readAhead, in bytes.
 	parked       atomic.Uint32   // Counts moves of connections to event loops, to pick loops round-robin.
 	barriers     sync.Map        // Maps a namespace id to its *subscribeBarrier.
+	scanBuffers  sync.Pool       // Shared by the barriers.
 	barrierWaits atomic.Uint64   // Number of waits for pending SUBSCRIBEs that have started.
 	commands     context.Context // The context of all commands. It ends up to DrainTimeout after the context of Run.
 
