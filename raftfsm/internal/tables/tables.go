@@ -1,5 +1,5 @@
 // Package tables is an in-memory database of immutable records with ordered indexes. Each index is a copy-on-write
-// B-tree, so a copy of the database takes constant time, and an index takes about 70 bytes for a record.
+// B-tree, so a copy of the database takes constant time, and an index takes about 80 bytes for a record.
 //
 // The names of tables and indexes are constants of the caller. An unknown name or a record of the wrong type panics.
 package tables
@@ -13,7 +13,10 @@ import (
 )
 
 // degree is that of the B-trees. A write copies one node of up to twice as many entries on each level.
-const degree = 8
+//
+// A node that was split has degree-1 entries, and append doubles its capacity. With this degree, the allocator rounds that up to
+// exactly a full node. Most other degrees need a second doubling, which leaves three quarters of a node unused if keys ascend.
+const degree = 10
 
 type tree = btreemap.BTreeMap[string, any]
 
