@@ -97,7 +97,7 @@ func (n *Namespace) observeDroppedKeyspace(number uint64, value []byte, set bool
 	if !set {
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		switch ks := n.spaces[number]; {
+		switch ks := n.spaces.find(number); {
 		case ks == nil:
 		case n.isMapped(ks):
 			ks.detached.Store(nil)
@@ -105,7 +105,7 @@ func (n *Namespace) observeDroppedKeyspace(number uint64, value []byte, set bool
 		default:
 			ks.cancelBackgroundWork()
 			n.store.indexing.endKeyLog(ks)
-			delete(n.spaces, number)
+			n.spaces.remove(number)
 		}
 		return
 	}

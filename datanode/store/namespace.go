@@ -73,8 +73,8 @@ type Namespace struct {
 
 	dbs [Databases]atomic.Pointer[keyspace]
 	mu  sync.Mutex // Guards spaces, imports and durabilityRevision.
-	// spaces holds, by number, every keyspace that was used or has counters, including dropped keyspaces.
-	spaces map[uint64]*keyspace
+	// spaces holds every keyspace that was used or has counters, including dropped keyspaces.
+	spaces keyspaceList
 	// created has bit i set if keyspace i was ever in spaces. Counters, which limited namespaces call for every write,
 	// then needs no lock for the unused databases.
 	created atomic.Uint64
@@ -155,7 +155,7 @@ func (s *Store) Namespace(id uint64) *Namespace {
 	if n := s.namespaces.find(id); n != nil {
 		return n
 	}
-	n := &Namespace{id: id, store: s, spaces: make(map[uint64]*keyspace, 1)}
+	n := &Namespace{id: id, store: s}
 	n.changed.Item = n
 	return s.namespaces.add(n)
 }
@@ -179,12 +179,12 @@ func HashKey(db int, key []byte) uint64 {
 func (n *Namespace) keyspace(number uint64) *keyspace {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	ks := n.spaces[number]
+	ks := n.spaces.find(number)
 	if ks == nil {
 		ks = &keyspace{ns: n, number: number, prefix: keyspacePrefix(n.id, number)}
 		ks.sweep.Item = ks
 		ks.indexes.queued.Item = ks
-		n.spaces[number] = ks
+		n.spaces.insert(ks)
 		n.created.Or(1 << number)
 	}
 	return ks
@@ -198,7 +198,7 @@ func (n *Namespace) findKeyspace(number uint64) *keyspace {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.spaces[number]
+	return n.spaces.find(number)
 }
 
 // database returns the keyspace that holds the rows of database i. That is keyspace i, unless a command such as FLUSHDB

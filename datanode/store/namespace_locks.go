@@ -196,13 +196,17 @@ func (n *Namespace) exclusiveLockFree() bool {
 	return true
 }
 
-// stripeIdleTime is how long, at least, a namespace without transactions keeps its stripes.
-const stripeIdleTime = 10 * time.Second
+const (
+	// stripeIdleTime is how long, at least, a namespace without transactions keeps its stripes.
+	stripeIdleTime = time.Second
+	// costlyIdleChecks is how many times as long it keeps them if their release has a cost.
+	costlyIdleChecks = 10
+)
 
 // stripeSet holds the stripes of an active namespace.
 type stripeSet struct {
-	locks []stripe
-	idle  atomic.Bool // No transaction has begun since releaseIdleStripes last looked.
+	locks      []stripe
+	idleChecks atomic.Int32 // How often releaseIdleStripes has looked since a transaction last began.
 }
 
 // useStripes returns the namespace's stripes, and allocates them if it was idle. The caller holds the gate in either mode.
@@ -211,8 +215,8 @@ func (n *Namespace) useStripes() []stripe {
 	if set == nil {
 		set = n.store.namespaces.allocateStripes(n)
 	}
-	if set.idle.Load() {
-		set.idle.Store(false)
+	if set.idleChecks.Load() != 0 {
+		set.idleChecks.Store(0)
 	}
 	return set.locks
 }
@@ -239,8 +243,14 @@ func (t *namespaceTable) releaseIdleStripes(ctx context.Context) {
 }
 
 func (n *Namespace) releaseStripesIfIdle() (released bool) {
-	wasIdle := n.stripes.Load().idle.Swap(true)
-	if !wasIdle || !n.gate.TryLock() {
+	set := n.stripes.Load()
+	checksMin := int32(1)
+	// It takes busyTxCount transactions to get manyStripes back. And without stripes, all reads wait for an uncommitted write.
+	if len(set.locks) == manyStripes || n.lastWrite.Load() > n.store.log.Committed() {
+		checksMin = costlyIdleChecks
+	}
+	checks := set.idleChecks.Add(1)
+	if checks <= checksMin || !n.gate.TryLock() {
 		return false
 	}
 	defer n.gate.Unlock()

@@ -29,7 +29,7 @@ func (n *Namespace) forgetData() {
 		ks.cancelBackgroundWork()
 		n.store.indexing.endKeyLog(ks)
 	}
-	clear(n.spaces)
+	n.spaces = nil
 	clear(n.imports)
 	n.setImporting(false)
 	n.mu.Unlock()

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -150,7 +149,7 @@ func isStoreRefusal(err error) bool {
 func (n *Namespace) keyspaces() []*keyspace {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return slices.AppendSeq(make([]*keyspace, 0, len(n.spaces)), maps.Values(n.spaces))
+	return slices.Clone(n.spaces)
 }
 
 // sweepKeyspace deletes one batch of a keyspace's expired keys and garbage. It returns the number of items deleted, and
