@@ -272,9 +272,9 @@ func (c *Controller) reportingNodes(state *raftfsm.State, now time.Time) (nodes 
 }
 
 // scoreNamespaces adds the nodes' reports to empty scores, and puts these into the ranking. Leases need mu too, so it is held only
-// to copy one node's pointers; a stored NamespaceUse never changes. The caller must hold ranker.mu.
+// to copy one node's references; a storedUse never changes. The caller must hold ranker.mu.
 func (c *Controller) scoreNamespaces(scores map[uint64]*pressure.Score) {
-	var uses []*atollpb.NamespaceUse
+	var uses []storedUse
 	for _, node := range c.ranker.nodes {
 		uses = uses[:0]
 		c.mu.Lock()
@@ -289,7 +289,8 @@ func (c *Controller) scoreNamespaces(scores map[uint64]*pressure.Score) {
 		}
 		c.mu.Unlock()
 		clockMs := last.report.GetTimeMs() + time.Since(last.at).Milliseconds()
-		for _, use := range uses {
+		for _, stored := range uses {
+			use := stored.load()
 			if s := scores[use.GetNamespaceId()]; s != nil && use != nil {
 				s.Add(pressure.Use{NamespaceUse: use, Live: node.live, PrimaryOf: node.primaryOf, ClockMs: clockMs})
 			}

@@ -17,11 +17,45 @@ const sweepMin = 1024
 // nodeUsage accumulates the per-namespace and per-token usage statistics from one node's reports. Entries for unknown
 // namespaces and tokens are dropped, so its size is bounded by the metadata.
 type nodeUsage struct {
-	tokens     map[string]*atollpb.TokenUse
-	namespaces map[uint64]*atollpb.NamespaceUse
+	tokens     map[string]*tokenUsage
+	namespaces map[uint64]storedUse
 	since      time.Time // When the first of these reports arrived.
 	sweepAt    int       // Number of entries at which the next sweep runs.
 	activityAt int64     // The time_ms of the last report whose activity was added to the history.
+}
+
+// tokenUsage is a TokenUse without its ID, in a fifth of the memory.
+type tokenUsage struct {
+	lastUsedMs  int64
+	connections uint32
+}
+
+// storedUse is an immutable NamespaceUse. That of an idle namespace is rarely read or replaced, so it is kept in its wire form, which
+// takes a tenth of the memory. The zero value holds none.
+type storedUse struct {
+	message *atollpb.NamespaceUse
+	encoded []byte
+}
+
+func storeUse(use *atollpb.NamespaceUse) storedUse {
+	if use.Connections > 0 || use.CommandsPerSecond > 0 || use.ExecutionNsPerSecond > 0 {
+		return storedUse{message: use}
+	}
+	encoded, err := proto.Marshal(use)
+	if err != nil {
+		return storedUse{message: use}
+	}
+	return storedUse{encoded: encoded}
+}
+
+// load returns the use, which the caller must not change, or nil if there is none.
+func (s storedUse) load() *atollpb.NamespaceUse {
+	if s.encoded == nil {
+		return s.message
+	}
+	use := new(atollpb.NamespaceUse)
+	_ = proto.Unmarshal(s.encoded, use) // storeUse has encoded it.
+	return use
 }
 
 // forNamespace returns the usage of a namespace, or nil if the node has not reported any. u may be nil.
@@ -29,7 +63,7 @@ func (u *nodeUsage) forNamespace(id uint64) *atollpb.NamespaceUse {
 	if u == nil {
 		return nil
 	}
-	return u.namespaces[id]
+	return u.namespaces[id].load()
 }
 
 // accumulateUsage moves the usage statistics out of a report into the node's accumulated statistics, which it returns. The
@@ -40,7 +74,7 @@ func (c *Controller) accumulateUsage(state *raftfsm.State, r *atollpb.NodeReport
 	// A node sends a report again, to another metadata node, if it gets no answer. Its activity must count only once.
 	counts := r.ActivityMs != 0 && (u == nil || u.activityAt != r.TimeMs)
 	if u == nil || r.UsesBegin || last.report.Incarnation != r.Incarnation {
-		u = &nodeUsage{tokens: map[string]*atollpb.TokenUse{}, namespaces: map[uint64]*atollpb.NamespaceUse{}, since: now, sweepAt: sweepMin}
+		u = &nodeUsage{tokens: map[string]*tokenUsage{}, namespaces: map[uint64]storedUse{}, since: now, sweepAt: sweepMin}
 	}
 	if counts {
 		u.activityAt = r.TimeMs
@@ -50,8 +84,11 @@ func (c *Controller) accumulateUsage(state *raftfsm.State, r *atollpb.NodeReport
 	}
 	// This runs under mu, so the state is consulted only for entries that are new or have changed.
 	for _, use := range r.TokenUses {
-		if u.tokens[use.TokenId] != nil || state.Token(use.TokenId) != nil {
-			u.tokens[use.TokenId] = use
+		usage := tokenUsage{use.LastUsedMs, use.Connections}
+		if old := u.tokens[use.TokenId]; old != nil {
+			*old = usage
+		} else if token := state.Token(use.TokenId); token != nil {
+			u.tokens[token.Id] = new(usage) // The key shares its bytes with the state.
 		}
 	}
 	var group *atollpb.Group
@@ -59,7 +96,7 @@ func (c *Controller) accumulateUsage(state *raftfsm.State, r *atollpb.NodeReport
 		group = state.GroupOfNode(r.NodeId)
 	}
 	for _, use := range r.NamespaceUses {
-		old := u.namespaces[use.NamespaceId]
+		old := u.forNamespace(use.NamespaceId)
 		if old == nil && state.Namespace(use.NamespaceId) == nil {
 			continue
 		}
@@ -74,7 +111,7 @@ func (c *Controller) accumulateUsage(state *raftfsm.State, r *atollpb.NodeReport
 			c.shardRates.add(use.Shards, time.Duration(r.ActivityMs)*time.Millisecond, now)
 		}
 		use.Activity = nil
-		u.namespaces[use.NamespaceId] = use
+		u.namespaces[use.NamespaceId] = storeUse(use)
 	}
 	r.TokenUses, r.NamespaceUses, r.UsesBegin = nil, nil, false
 	manyPurged := len(u.namespaces) > sweepMin+state.NamespaceRecordCount()*5/4
@@ -97,8 +134,8 @@ func sameUse(a, b *atollpb.NamespaceUse) bool {
 
 // pruneDeleted removes the entries of namespaces and tokens that no longer exist.
 func (u *nodeUsage) pruneDeleted(state *raftfsm.State) {
-	maps.DeleteFunc(u.tokens, func(id string, _ *atollpb.TokenUse) bool { return state.Token(id) == nil })
-	maps.DeleteFunc(u.namespaces, func(id uint64, _ *atollpb.NamespaceUse) bool { return state.Namespace(id) == nil })
+	maps.DeleteFunc(u.tokens, func(id string, _ *tokenUsage) bool { return state.Token(id) == nil })
+	maps.DeleteFunc(u.namespaces, func(id uint64, _ storedUse) bool { return state.Namespace(id) == nil })
 	u.sweepAt = max(sweepMin, 2*(len(u.tokens)+len(u.namespaces)))
 }
 
@@ -114,7 +151,7 @@ func (u *nodeUsage) reportWithUsage(report *atollpb.NodeReport, state *raftfsm.S
 	}
 	report = proto.CloneOf(report)
 	for _, id := range ids {
-		if use := u.namespaces[id]; use != nil {
+		if use := u.forNamespace(id); use != nil {
 			report.NamespaceUses = append(report.NamespaceUses, use)
 		}
 	}
@@ -122,7 +159,8 @@ func (u *nodeUsage) reportWithUsage(report *atollpb.NodeReport, state *raftfsm.S
 		return report
 	}
 	for token := range state.Tokens(r.NamespaceId) {
-		if use := u.tokens[token.Id]; use != nil {
+		if usage := u.tokens[token.Id]; usage != nil {
+			use := &atollpb.TokenUse{TokenId: token.Id, LastUsedMs: usage.lastUsedMs, Connections: usage.connections}
 			report.TokenUses = append(report.TokenUses, use)
 		}
 	}

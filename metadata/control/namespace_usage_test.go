@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -49,5 +51,21 @@ func TestUsesOfWhatIsGoneAreForgotten(t *testing.T) {
 	c.reports["n"] = receivedReport{report: &atollpb.NodeReport{NodeId: "n", Incarnation: "wiped"}, uses: take([]string{"kept"}, false)}
 	if u := take(nil, false); len(u.tokens) != 0 {
 		t.Error("uses of another disk are kept")
+	}
+}
+
+func TestOnlyIdleUsesAreEncoded(t *testing.T) {
+	for _, c := range []struct {
+		use     *atollpb.NamespaceUse
+		encoded bool
+	}{
+		{&atollpb.NamespaceUse{NamespaceId: 7, Keys: 3, OverSoft: []string{"keys"}, Shards: []*atollpb.ShardUse{{ShardId: 8, Keys: 3}}}, true},
+		{&atollpb.NamespaceUse{NamespaceId: 7, Connections: 1}, false},
+		{&atollpb.NamespaceUse{NamespaceId: 7, CommandsPerSecond: 1}, false},
+	} {
+		stored := storeUse(c.use)
+		if encoded := stored.message == nil; encoded != c.encoded || !proto.Equal(stored.load(), c.use) {
+			t.Errorf("%v is loaded as %v, and encoded is %t", c.use, stored.load(), encoded)
+		}
 	}
 }
