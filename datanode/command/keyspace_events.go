@@ -51,7 +51,7 @@ func (c *Ctx) setKeyspaceEvents(events keyevent.Classes) bool {
 
 // notifyGate lets one session of a namespace at a time change notify-keyspace-events through this node.
 type notifyGate struct {
-	busy    chan struct{}    // A semaphore with one slot.
+	busy    lazySemaphore
 	changes atomic.Uint64    // The number of successful changes.
 	last    keyevent.Classes // The value of the last one. It is guarded by busy.
 }
@@ -65,8 +65,8 @@ func (c *Ctx) changeKeyspaceEvents(events keyevent.Classes) bool {
 	defer cancel()
 	c.ctx = ctx
 	select {
-	case gate.busy <- struct{}{}:
-		defer func() { <-gate.busy }()
+	case gate.busy.slot() <- struct{}{}:
+		defer gate.busy.release()
 	case <-ctx.Done():
 		c.Fail(errMetadataUnreachable)
 		return false

@@ -47,7 +47,7 @@ type namespaceState struct {
 	mapVersion    atomic.Uint64 // The last shardMap.version that handleNamespaceMove has seen.
 
 	routeVersion    atomic.Uint64 // The last route.MapVersion that invalidateIfRoutesChanged has seen.
-	routedExclusive chan struct{} // Holds a value while a session flushes all shards, or changes their functions.
+	routedExclusive lazySemaphore // Held while a session flushes all shards, or changes their functions.
 
 	apiOwnRequests   atomic.Int64 // The tenant's own requests of the admin API that are in progress.
 	apiOtherRequests atomic.Int64 // Such requests of other callers.
@@ -63,6 +63,20 @@ type namespaceState struct {
 	// drained is a read-only record of the namespace whose earlier writes are known to have ended (cmd_changes.go).
 	drained atomic.Pointer[tenant.Namespace]
 }
+
+// lazySemaphore is a semaphore with one slot. Its channel is allocated on first use, because most namespaces never need it.
+type lazySemaphore struct{ channel atomic.Pointer[chan struct{}] }
+
+// slot returns the channel, to which a caller sends to acquire the semaphore.
+func (s *lazySemaphore) slot() chan<- struct{} {
+	if s.channel.Load() == nil {
+		channel := make(chan struct{}, 1)
+		s.channel.CompareAndSwap(nil, &channel)
+	}
+	return *s.channel.Load()
+}
+
+func (s *lazySemaphore) release() { <-*s.channel.Load() }
 
 // namespaceMember records the namespace in which a session counts as a connection.
 type namespaceMember struct {
@@ -86,9 +100,8 @@ func (e *Executor) newNamespaceState(id uint64, code *compiledCode) *namespaceSt
 	if code == nil {
 		code = e.newCompiledCode(id)
 	}
-	made := &namespaceState{id: id, compiledCode: code, routedExclusive: make(chan struct{}, 1)}
+	made := &namespaceState{id: id, compiledCode: code}
 	made.execution = exectime.Meter{Counters: &made.counters, Clock: e.elapsed, Processors: e.stats.processors, Shares: &e.shares}
-	made.notify.busy = make(chan struct{}, 1)
 	made.hub.Init(&e.broker)
 	made.tracking.Init(&e.sessions.tracked, id, made.hub.Account(), func(bytes int) { e.countPushBytes(made, bytes) })
 	e.stats.initUsage(made)
@@ -185,6 +198,9 @@ func (s *Session) leaveNamespace() {
 // removeSession removes a session from the namespace and from its token's connection count. The caller holds st.mu.
 func (st *namespaceState) removeSession(s *Session, as membership) {
 	delete(st.sessions, s)
+	if len(st.sessions) == 0 { // A map doesn't shrink.
+		st.sessions = nil
+	}
 	if as.admin {
 		st.admins--
 	}

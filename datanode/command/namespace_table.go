@@ -46,7 +46,8 @@ type packedNamespace struct {
 }
 
 const (
-	// idleChecksMin is how many consecutive calls of deactivateIdle must find a namespace idle.
+	// idleChecksMin is how many consecutive calls of deactivateIdle must find a namespace idle. Its last usage reports may be
+	// built meanwhile.
 	idleChecksMin = 3
 	// notActive is the value of namespaceActivity.idleChecks in a state that is inactive or was replaced by a packedNamespace.
 	notActive = -1
@@ -69,6 +70,14 @@ func (a *namespaceActivity) touch() bool {
 			return true
 		}
 	}
+}
+
+// countIdleCheck returns the number of checks since the last touch, up to idleChecksMin. The state must be active.
+func (a *namespaceActivity) countIdleCheck() int32 {
+	if a.idleChecks.Load() >= idleChecksMin {
+		return idleChecksMin
+	}
+	return a.idleChecks.Add(1)
 }
 
 func (t *namespaceTable) init(e *Executor) {
@@ -184,7 +193,9 @@ func (t *namespaceTable) deactivateIdle() {
 	for _, st := range t.activeStates() {
 		if st.isBusy(now) {
 			st.activity.touch()
-		} else if st.activity.idleChecks.Add(1) >= idleChecksMin {
+			continue
+		}
+		if st.activity.countIdleCheck() >= idleChecksMin && !st.usage.AwaitsReport() {
 			t.deactivate(st, now)
 		}
 	}
@@ -194,7 +205,7 @@ func (t *namespaceTable) deactivate(st *namespaceState, now int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	// A session that pins the state after isBusy also touches it, and then either the swap or its touch fails.
-	if st.isBusy(now) || !st.activity.idleChecks.CompareAndSwap(idleChecksMin, notActive) {
+	if st.isBusy(now) || st.usage.AwaitsReport() || !st.activity.idleChecks.CompareAndSwap(idleChecksMin, notActive) {
 		st.activity.touch()
 		return
 	}
@@ -232,7 +243,6 @@ func (t *namespaceTable) forget(st *namespaceState) {
 func (st *namespaceState) isBusy(now int64) bool {
 	switch {
 	case st.activity.pins.Load() > 0, st.proxies.Load() > 0, st.exemptProxies.Load() > 0:
-	case st.usage.AwaitsReport():
 	case st.hub.IsRetaining(), !st.hub.Unused():
 	case st.rates.InDebt(now), !st.execution.IsRested():
 	case st.search.HasCursors():

@@ -50,8 +50,17 @@ func (u *uses) collect() (tokens, namespaces int) {
 	return len(ts), len(ns)
 }
 
-// addNamespaces creates n namespaces, each with one token, one session and one key. Namespace 1000+i has the token "t<i>".
+// addNamespaces creates n namespaces, each with one token, one session and one key.
 func (u *uses) addNamespaces(n int) {
+	u.t.Helper()
+	u.addEmptyNamespaces(n)
+	for i := range n {
+		expect(u.t, u.b, u.b.Session(u.t, fmt.Sprint("secret", i)), "SET k v", "+OK")
+	}
+}
+
+// addEmptyNamespaces creates n namespaces. Namespace 1000+i has the token "t<i>", with the secret "secret<i>".
+func (u *uses) addEmptyNamespaces(n int) {
 	t, b := u.t, u.b
 	t.Helper()
 	v := b.Node.Views.Current()
@@ -62,9 +71,6 @@ func (u *uses) addNamespaces(n int) {
 		f.Tokens = append(f.Tokens, commandtest.Token(fmt.Sprint("t", i), id, fmt.Sprint("secret", i), atollpb.Role_ROLE_READ_WRITE))
 	}
 	b.InstallView(t, f)
-	for i := range n {
-		expect(t, b, b.Session(t, fmt.Sprint("secret", i)), "SET k v", "+OK")
-	}
 }
 
 func TestUsageReportsChanges(t *testing.T) {

@@ -22,17 +22,25 @@ type familyTimes struct {
 
 // recordFamilyLatency counts n commands of a family. took is their total time.
 func (ns *Namespace) recordFamilyLatency(family, n int, took time.Duration) {
-	f := ns.families[family].Load()
-	if f == nil {
-		ns.families[family].CompareAndSwap(nil, new(familyTimes))
-		f = ns.families[family].Load()
-	}
+	f := loadOrCreate(&ns.families[family])
 	each, i := took/time.Duration(n), 0
 	for i < len(durationBounds) && each > durationBounds[i] {
 		i++
 	}
 	f.buckets[i].Add(uint64(n))
 	f.nanos.Add(uint64(max(0, took)))
+}
+
+// Calls returns the number of commands in the duration histograms of all families.
+func (ns *Namespace) Calls() (n uint64) {
+	for i := range ns.families {
+		if f := ns.families[i].Load(); f != nil {
+			for k := range f.buckets {
+				n += f.buckets[k].Load()
+			}
+		}
+	}
+	return n
 }
 
 // Durations is a snapshot of the duration histogram of a command family.
@@ -67,7 +75,14 @@ type Totals struct {
 
 // Totals returns the namespace's totals, which Reset doesn't change.
 func (ns *Namespace) Totals() *Totals {
-	t := &Totals{Counts: ns.snapshot()}
+	t := new(Totals)
+	ns.readTotals(t)
+	return t
+}
+
+// readTotals stores the namespace's totals in t, which must be zero.
+func (ns *Namespace) readTotals(t *Totals) {
+	t.Counts = ns.snapshot()
 	for i := range ns.families {
 		if f := ns.families[i].Load(); f != nil {
 			for k := range f.buckets {
@@ -76,7 +91,6 @@ func (ns *Namespace) Totals() *Totals {
 			t.Families[i].Nanos = f.nanos.Load()
 		}
 	}
-	return t
 }
 
 // Add adds o to t.

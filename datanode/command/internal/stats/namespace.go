@@ -2,6 +2,7 @@ package stats
 
 import (
 	"sync/atomic"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/datatype"
@@ -12,10 +13,22 @@ import (
 type Namespace struct {
 	counters  [counterCount]atomic.Uint64
 	families  [FamiliesMax]atomic.Pointer[familyTimes] // Indexed by CommandID.Family; nil before the first call.
-	errors    [family.ErrorCodesMax]atomic.Uint64      // Error replies, by code.
+	errors    atomic.Pointer[errorCounters]            // Nil before the first error reply.
 	byCommand atomic.Pointer[byCommand]                // Nil if the namespace has no counters per command.
 	base      atomic.Pointer[Counts]                   // The counts at the last Reset.
-	rateMeter
+	rates     atomic.Pointer[rateMeter]                // Nil before the first call of Rates.
+}
+
+// errorCounters counts error replies, by the index of their code.
+type errorCounters [family.ErrorCodesMax]atomic.Uint64
+
+// loadOrCreate returns the value that p points to, and allocates it on first use. p must never be cleared.
+func loadOrCreate[T any](p *atomic.Pointer[T]) *T {
+	if value := p.Load(); value != nil {
+		return value
+	}
+	p.CompareAndSwap(nil, new(T))
+	return p.Load()
 }
 
 // Add adds n to a counter.
@@ -49,7 +62,7 @@ func (ns *Namespace) CountEvicted(keys []store.SweptKey) {
 func (ns *Namespace) CountErrors(byCode *[family.ErrorCodesMax]uint32) {
 	for i, n := range byCode {
 		if n > 0 {
-			ns.errors[i].Add(uint64(n))
+			loadOrCreate(&ns.errors)[i].Add(uint64(n))
 		}
 	}
 }
@@ -59,14 +72,21 @@ func (ns *Namespace) snapshot() (c Counts) {
 	for i := range ns.counters {
 		c.Of[i] = ns.counters[i].Load()
 	}
-	for i := range ns.errors {
-		c.Errors[i] = ns.errors[i].Load()
+	if errors := ns.errors.Load(); errors != nil {
+		for i := range errors {
+			c.Errors[i] = errors[i].Load()
+		}
 	}
 	return c
 }
 
 // Counts implements View.
 func (ns *Namespace) Counts() Counts { return ns.snapshot().since(ns.base.Load()) }
+
+// Rates implements View.
+func (ns *Namespace) Rates(now time.Duration, c *Counts) Rates {
+	return loadOrCreate(&ns.rates).Rates(now, c)
+}
 
 // Command implements View.
 func (ns *Namespace) Command(index int) *Command {

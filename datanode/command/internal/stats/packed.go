@@ -58,7 +58,9 @@ func (ns *Namespace) Restore(t *Totals) {
 		ns.counters[i].Store(n)
 	}
 	for i, n := range t.Errors {
-		ns.errors[i].Store(n)
+		if n > 0 {
+			loadOrCreate(&ns.errors)[i].Store(n)
+		}
 	}
 	for i, durations := range t.Families {
 		if durations == (Durations{}) {
@@ -78,9 +80,10 @@ func (n *Node) Pack(ns *Namespace, remove func()) Packed {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	remove()
-	totals := ns.Totals()
-	n.packed.Add(totals)
-	return pack(totals)
+	n.scratch = Totals{}
+	ns.readTotals(&n.scratch)
+	n.packed.Add(&n.scratch)
+	return pack(&n.scratch)
 }
 
 // Unpack undoes Pack. It restores the counts in ns, and then calls insert, which must add ns to the sequence that was given to NewNode.

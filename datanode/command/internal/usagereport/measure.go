@@ -76,9 +76,10 @@ func (n *Namespace) totalWork() work {
 func (n *Namespace) measureLoad(use *atollpb.NamespaceUse, elapsed time.Duration) {
 	t, delaying := &n.reported, n.Execution.Update()
 	all := n.totalWork()
-	latest := interval{elapsed, all.minus(t.measured), n.Execution.TakeLatencies()}
+	latest := interval{elapsed, all.minus(t.measured), latenciesOf(n.Execution.TakeLatencies())}
 	t.measured = all
-	t.latencies.Add(latest.latencies)
+	t.latencies.add(latest.latencies)
+	t.working = delaying || !latest.isIdle()
 	t.window.add(&latest, delaying)
 	t.window.setLoad(use)
 	heavy := uint64(0)

@@ -8,10 +8,8 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/exectime"
 	"github.com/atolldb/atoll/datanode/command/internal/shardrefusal"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
-	"github.com/atolldb/atoll/internal/histogram"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
-	"google.golang.org/protobuf/proto"
 )
 
 // Queue holds the namespaces with activity since the last report. The zero value is ready for use.
@@ -82,41 +80,10 @@ type lastReport struct {
 	logged            map[string]time.Time // The time of the last warning, by the limit's name.
 	activity          activityCounts       // The counters when the namespace was last put into a report.
 	at                int64                // When that was, in Unix milliseconds.
-	latencies         histogram.Counts     // Those that were measured since then.
+	latencies         latencies            // Those that were measured since then.
 	measured          work                 // The counters when they were last added to the window.
 	window            window
+	working           bool // The namespace has done or awaited work between its last two measurements.
+	overSoft          bool // It exceeded a soft limit when it was last checked.
 	packed            bool // A Packed has replaced the Namespace, so late marks are ignored.
-}
-
-// activityCounts holds the counters from which the metadata leader builds a namespace's history.
-type activityCounts struct {
-	commands, hits, misses, limited, evicted uint64
-	work
-}
-
-// activity counts commands by the duration histograms, because those have a forwarded command on only one node.
-func (n *Namespace) activity() activityCounts {
-	t := n.Counters.Totals()
-	a := activityCounts{hits: t.Of[stats.Hits], misses: t.Of[stats.Misses], limited: t.Of[stats.Limited], evicted: t.Of[stats.EvictedKeys], work: n.reported.measured}
-	for i := range t.Families {
-		a.commands += t.Families[i].Calls()
-	}
-	return a
-}
-
-// buildEntry returns the use as it goes into a report: with the activity since the namespace's last report, given the
-// current counters. The use that is remembered has no activity, so that the rotation doesn't repeat any.
-func (r *lastReport) buildEntry(use *atollpb.NamespaceUse, a activityCounts, now time.Time) *atollpb.NamespaceUse {
-	last, latencies := r.activity, r.latencies
-	r.use, r.activity, r.at, r.latencies = use, a, now.UnixMilli(), nil
-	if a == last && latencies == nil {
-		return use
-	}
-	use = proto.CloneOf(use)
-	use.Activity = &atollpb.NamespaceActivity{
-		Commands: a.commands - last.commands, ExecutionNs: a.nanos - last.nanos,
-		Hits: a.hits - last.hits, Misses: a.misses - last.misses, Limited: a.limited - last.limited,
-		DiskReadBytes: a.diskRead - last.diskRead, LoggedBytes: a.logged - last.logged, EvictedKeys: a.evicted - last.evicted, Latencies: latencies,
-	}
-	return use
 }

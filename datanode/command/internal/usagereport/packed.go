@@ -15,8 +15,9 @@ type Packed struct {
 }
 
 type packedToken struct {
-	id     string
-	lastMS int64
+	id      string
+	lastMS  int64
+	changed bool // Its usage had not been reported when it was packed.
 }
 
 // AwaitsReport reports whether the namespace has activity or load that the next report must check.
@@ -25,7 +26,7 @@ func (n *Namespace) AwaitsReport() bool { return n.marked.Load() }
 // CanPack reports whether a Packed can stand for the namespace, once it awaits no report. Like Pack, it may only be called from
 // Node.AfterReport.
 func (n *Namespace) CanPack() bool {
-	return len(n.reported.use.GetOverSoft()) == 0 && n.Refused.Total(&n.Queue.Clock) == 0
+	return !n.reported.overSoft && len(n.reported.use.GetOverSoft()) == 0 && n.Refused.Total(&n.Queue.Clock) == 0
 }
 
 // Pack returns the packed form of a namespace without sessions.
@@ -34,7 +35,7 @@ func (n *Namespace) Pack() Packed {
 	p := Packed{limited: n.reported.limited}
 	n.WithTokens(func(ts *Tokens) {
 		for id, t := range ts.byID {
-			p.tokens = append(p.tokens, packedToken{id, t.lastMS})
+			p.tokens = append(p.tokens, packedToken{id, t.lastMS, t.hasChanged()})
 		}
 	})
 	if n.Unshardable.Total(&n.Queue.Clock) > 0 {
@@ -44,7 +45,7 @@ func (n *Namespace) Pack() Packed {
 	return p
 }
 
-// Unpack restores a new Namespace, whose Counters are already restored. All that they have counted was reported before.
+// Unpack restores a new Namespace, whose Counters are already restored. All that they have counted was reported before, or is in the backlog.
 func (n *Namespace) Unpack(p *Packed) {
 	n.reported = lastReport{
 		commands: n.Counters.Load(stats.Commands), in: n.Counters.Load(stats.InBytes), out: n.Counters.Load(stats.OutBytes),
@@ -54,7 +55,11 @@ func (n *Namespace) Unpack(p *Packed) {
 	n.WithTokens(func(ts *Tokens) {
 		ts.byID = make(map[string]*tokenUse, len(p.tokens))
 		for _, t := range p.tokens {
-			ts.byID[t.id] = &tokenUse{lastMS: t.lastMS, reportedMS: t.lastMS}
+			use := &tokenUse{lastMS: t.lastMS}
+			if !t.changed {
+				use.reportedMS = t.lastMS
+			}
+			ts.byID[t.id] = use
 		}
 	})
 	if p.unshardable != nil {

@@ -6,12 +6,10 @@ package usagereport
 import (
 	"cmp"
 	"log/slog"
-	"slices"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
-	"github.com/atolldb/atoll/internal/shardcheck"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/protobuf/proto"
 )
@@ -19,9 +17,10 @@ import (
 const (
 	// usesMax is the maximum number of tokens, and of namespaces, in one report.
 	usesMax = 1000
-	// finalUsesMax is how many more may be those of namespaces that have become idle. Until it is reported, such a namespace keeps
-	// its state, and is measured for each report.
+	// finalUsesMax is how many more may be those of namespaces that have become idle.
 	finalUsesMax = 4000
+	// shardsPerUse is the number of shards that count as one more namespace towards finalUsesMax.
+	shardsPerUse = 8
 	// usageEvery is the minimum interval between two reports, and thus the shortest period over which rates are
 	// measured.
 	usageEvery = 900 * time.Millisecond
@@ -41,12 +40,14 @@ type Reporter struct {
 	GroupID func() uint32 // Returns the node's group. If it is nil, the group owns every namespace.
 
 	node       Node
-	began      time.Time     // The start of the time that the first report covers.
-	at         time.Time     // The time of the last report.
-	covered    time.Duration // See CoveredDuration.
-	cursor     uint64        // The ID of the last namespace that the rotation has reached.
-	catchingUp bool          // The rotation uses catchUpStep until it has covered all namespaces.
-	sent       []*Namespace
+	began      time.Time       // The start of the time that the first report covers.
+	at         time.Time       // The time of the last report.
+	covered    time.Duration   // See CoveredDuration.
+	cursor     uint64          // The ID of the last namespace that the rotation has reached.
+	catchingUp bool            // The rotation uses catchUpStep until it has covered all namespaces.
+	sent       []*Namespace    // The namespaces in the last report, apart from the rotation.
+	sentPacked map[uint64]bool // Likewise, the IDs of the packed ones.
+	backlog    backlog
 	view       *tenant.View // That of the last report.
 	load       nodeLoad
 }
@@ -80,51 +81,15 @@ func (r *Reporter) Collect(v *tenant.View, data *store.Store, now time.Time) (to
 	r.node.Queue.Clock.Advance(now.Sub(r.began), r.epoch(v))
 	defer r.node.AfterReport()
 	r.markChangedRecords(v)
-	marks := slices.DeleteFunc(r.node.Queue.take(), func(st *Namespace) bool { return st.reported.packed })
 	r.sent = nil
-	if len(marks) > changedUsesMax { // Not all may fit, so the heavy ones go first, and then those that have waited longest.
-		slices.SortStableFunc(marks, func(a, b *Namespace) int {
-			return cmp.Or(cmp.Compare(b.HeavyNanos(), a.HeavyNanos()), cmp.Compare(a.reported.at, b.reported.at))
-		})
-	}
-	limit := changedUsesMax
-	var loaded []*atollpb.NamespaceUse
-	for _, st := range marks {
-		st.marked.Store(false) // Clear the mark first, so that later activity marks the namespace again.
-		ns := v.Namespace(st.ID)
-		if (ns == nil || ns.Deleted()) && st.Connections() == 0 { // The ID of a deleted namespace is never reused.
-			st.Forget()
-			continue
-		}
-		use := r.measure(st, ns, data, elapsed, now)
-		if v.FormatVersion() >= shardcheck.FormatVersion {
-			use.ShardRefusals = st.Refused.Latest(&st.Queue.Clock, now)
-		}
-		// Check an active namespace again, to report when its rates drop.
-		again := use.CommandsPerSecond+use.InBytesPerSecond+use.OutBytesPerSecond > 0 || len(st.reported.window.intervals) > 0
-		if use.ExecutionNsPerSecond > 0 {
-			loaded = append(loaded, use)
-		}
-		if !again && use.Connections == 0 && len(use.Shards) == 0 {
-			limit = min(limit+1, changedUsesMax+finalUsesMax)
-		}
-		if counted := st.activity(); counted != st.reported.activity || !sameUse(use, st.reported.use) {
-			if len(namespaces) < limit {
-				namespaces = append(namespaces, st.reported.buildEntry(use, counted, now))
-				r.sent = append(r.sent, st)
-			} else {
-				again = true
-			}
-		}
-		all := false
-		if tokens, all = st.appendTokenUsage(v, tokens, false, limit); !all || again {
-			st.MarkForReport()
-		}
-	}
-	r.load.update(now, r.node.Process(), loaded, func(u *atollpb.NamespaceUse) bool {
+	r.sentPacked = nil
+	p := &report{view: v, data: data, now: now, elapsed: elapsed}
+	r.addMarked(p)
+	r.addBacklog(p)
+	r.load.update(now, r.node.Process(), p.loaded, func(u *atollpb.NamespaceUse) bool {
 		return u.NamespaceId != v.Cluster().GetDefaultNamespaceId() || u.Keys > 0 // Admins and health checks are in the default namespace.
 	})
-	return r.appendNextInRotation(v, data, tokens, namespaces)
+	return r.appendNextInRotation(v, data, p.tokens, p.namespaces)
 }
 
 // markChangedRecords marks the used namespaces that were deleted, or may have new limits, since the last report.
@@ -181,7 +146,7 @@ func (r *Reporter) appendNextInRotation(v *tenant.View, data *store.Store, token
 					st.MarkForReport()
 				}
 			}
-		} else if keys, bytes, _ := r.sizes(ns, data); keys > 0 || bytes > 0 || packed != nil {
+		} else if keys, bytes, _ := r.sizes(ns, data); (keys > 0 || bytes > 0 || packed != nil) && !r.sentPacked[ns.ID] {
 			if exceedsSoftSize(ns, keys, bytes) {
 				r.node.Open(ns.ID).MarkForReport() // The next report lists and logs the limit.
 			}
@@ -201,8 +166,16 @@ func (r *Reporter) appendNextInRotation(v *tenant.View, data *store.Store, token
 func (r *Reporter) ResendAll() {
 	r.catchingUp, r.cursor = true, 0
 	for _, st := range r.sent {
+		if st.reported.packed {
+			r.backlog.add(st.ID, unreported{})
+			continue
+		}
 		st.reported.use = nil
 		st.MarkForReport()
 	}
+	for id := range r.sentPacked {
+		r.backlog.add(id, unreported{})
+	}
 	r.sent = nil
+	r.sentPacked = nil
 }

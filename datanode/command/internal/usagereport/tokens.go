@@ -18,6 +18,10 @@ type tokenUse struct {
 	reportedConnections uint32
 }
 
+func (t *tokenUse) hasChanged() bool {
+	return t.lastMS != t.reportedMS || t.connections != t.reportedConnections
+}
+
 // AddSession counts a session that uses a token, and was last active at lastMS. It ignores the empty ID.
 func (ts *Tokens) AddSession(id string, lastMS int64) {
 	if id == "" {
@@ -59,7 +63,7 @@ func (n *Namespace) appendTokenUsage(v *tenant.View, uses []*atollpb.TokenUse, a
 			case t.connections == 0 && v.Token(id) == nil:
 				delete(ts.byID, id)
 				continue
-			case !all && t.lastMS == t.reportedMS && t.connections == t.reportedConnections:
+			case !all && !t.hasChanged():
 				continue
 			case len(uses) >= limit:
 				return

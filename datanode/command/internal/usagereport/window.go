@@ -33,14 +33,15 @@ func (w work) minus(o work) work {
 type interval struct {
 	length time.Duration
 	work
-	latencies histogram.Counts
+	latencies latencies
 }
 
 func (i *interval) isIdle() bool { return i.work == work{} && len(i.latencies) == 0 }
 
 func (i *interval) add(o *interval) {
-	i.length, i.work = i.length+o.length, i.plus(o.work)
-	i.latencies.Add(o.latencies)
+	i.length += o.length
+	i.work = i.plus(o.work)
+	i.latencies.add(o.latencies)
 }
 
 // window holds a namespace's work during the last loadSpan, or since it became active if that is later. The zero value is that of an
@@ -74,15 +75,23 @@ func (w *window) add(latest *interval, delaying bool) {
 
 // setLoad sets the figures of a namespace's load in use.
 func (w *window) setLoad(use *atollpb.NamespaceUse) {
-	var sum interval
-	for i := range w.intervals {
-		sum.add(&w.intervals[i])
+	var sum work
+	var length time.Duration
+	counts := histogram.Counts{}
+	for _, i := range w.intervals {
+		sum = sum.plus(i.work)
+		length += i.length
+		i.latencies.addTo(counts)
 	}
-	if len(sum.latencies) > 0 {
-		w.meanNs, w.p99Ns = uint64(sum.latencies.Mean(time.Duration(sum.nanos))), uint64(sum.latencies.P99())
+	if len(counts) > 0 {
+		w.meanNs = uint64(counts.Mean(time.Duration(sum.nanos)))
+		w.p99Ns = uint64(counts.P99())
 	}
-	use.ExecutionNsPerSecond, use.LatencyMeanNs, use.LatencyP99Ns = perSecond(sum.nanos, sum.length), w.meanNs, w.p99Ns
-	use.DiskReadBytesPerSecond, use.LoggedBytesPerSecond = perSecond(sum.diskRead, sum.length), perSecond(sum.logged, sum.length)
+	use.ExecutionNsPerSecond = perSecond(sum.nanos, length)
+	use.DiskReadBytesPerSecond = perSecond(sum.diskRead, length)
+	use.LoggedBytesPerSecond = perSecond(sum.logged, length)
+	use.LatencyMeanNs = w.meanNs
+	use.LatencyP99Ns = w.p99Ns
 }
 
 // sameLoad reports whether a change of a namespace's load needs no report. The figures change every second until the window is
