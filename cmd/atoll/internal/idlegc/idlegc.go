@@ -1,9 +1,13 @@
-// Package idlegc controls the garbage collector of an idle process that has many objects, as a node with many namespaces has.
+// Package idlegc controls the garbage collector of a process that has many objects, as a node with many namespaces has.
 //
 // Go's runtime suits such a process badly. It marks all objects every two minutes, however little garbage there is, and it keeps
 // about twice the live heap from the kernel. So while the process allocates little, this package turns the runtime's collections off.
 // It collects, and returns the free memory, whenever the allocations add up to a quarter of the live heap. A memory limit bounds the
 // heap until the next check notices that the process is busy again.
+//
+// Such a process also peaks when many namespaces are used at once: their short-lived state raises the live heap, and the runtime lets
+// the heap grow to twice that. So a busy process gets less room for garbage while its live heap is larger than a minute ago. That costs
+// a few more collections, and nothing once the heap has been at its size for a minute.
 package idlegc
 
 import (
@@ -27,6 +31,8 @@ const (
 	restChecks = 60
 	// limitFactor is the memory limit of an idle process, as a multiple of its live heap.
 	limitFactor = 4
+	// defaultPercent is the runtime's value of GOGC.
+	defaultPercent = 100
 )
 
 // heap holds the runtime's figures, in bytes.
@@ -57,6 +63,8 @@ type controller struct {
 	quietChecks   int
 	restChecks    int       // The checks that are left of the pause after a collection.
 	usual         *settings // The runtime's settings, while the controller has replaced them.
+	percent       int       // The value of GOGC that it has set then.
+	growth        growth
 }
 
 type settings struct {
@@ -77,21 +85,45 @@ func (c *controller) check(now heap) {
 	quiet := now.allocated-c.lastAllocated <= idleBytesMax
 	c.lastAllocated = now.allocated
 	c.restChecks = max(c.restChecks-1, 0)
-	if !quiet || min(now.scanned, now.live) < scannedBytesMin {
+	c.growth.record(now.live)
+	large := min(now.scanned, now.live) >= scannedBytesMin
+	if quiet && large {
+		c.quietChecks++
+	} else {
 		c.quietChecks = 0
-		c.restoreSettings()
-		return
 	}
-	c.quietChecks++
-	if c.quietChecks < idleChecks {
-		return
-	}
-	if c.usual == nil {
-		percent := debug.SetGCPercent(-1)
-		if percent < 0 { // Another node in this process controls the collector.
-			return
+	switch percent := c.growth.percent(now.live); {
+	case c.quietChecks >= idleChecks:
+		c.collectWhileIdle(now)
+	case large && percent < defaultPercent:
+		if c.setPercent(percent) {
+			debug.SetMemoryLimit(c.usual.limit)
 		}
-		c.usual = &settings{percent: percent, limit: debug.SetMemoryLimit(-1)}
+	default:
+		c.restoreSettings()
+	}
+}
+
+// setPercent replaces the runtime's value of GOGC. It returns false if another node in this process controls the collector.
+func (c *controller) setPercent(percent int) (ok bool) {
+	if c.usual != nil && c.percent == percent {
+		return true
+	}
+	previous := debug.SetGCPercent(percent)
+	if c.usual == nil {
+		if previous < defaultPercent {
+			debug.SetGCPercent(previous)
+			return false
+		}
+		c.usual = &settings{percent: previous, limit: debug.SetMemoryLimit(-1)}
+	}
+	c.percent = percent
+	return true
+}
+
+func (c *controller) collectWhileIdle(now heap) {
+	if !c.setPercent(-1) {
+		return
 	}
 	debug.SetMemoryLimit(min(c.usual.limit, int64(max(limitFactor*now.live, now.mapped+now.live))))
 	garbage := now.allocated - c.collectedAt

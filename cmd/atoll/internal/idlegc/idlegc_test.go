@@ -18,6 +18,9 @@ func TestCollectionsFollowAllocations(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(usual.percent))
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(usual.limit))
 	var c controller
+	for range c.growth.live {
+		c.growth.record(1000 * mib)
+	}
 	now := readHeap()
 	for _, step := range []struct {
 		name                   string
@@ -44,6 +47,41 @@ func TestCollectionsFollowAllocations(t *testing.T) {
 		}
 		if got, after := readRuntime(); got != step.want || after-before != step.collections {
 			t.Errorf("%s: got %+v and %d collections, want %+v and %d", step.name, got, after-before, step.want, step.collections)
+		}
+	}
+}
+
+func TestGrowingHeapGetsLessRoom(t *testing.T) {
+	const mib = 1 << 20
+	usual := settings{defaultPercent, 3000 * mib}
+	defer debug.SetGCPercent(debug.SetGCPercent(usual.percent))
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(usual.limit))
+	var c controller
+	now := readHeap()
+	for _, step := range []struct {
+		name                string
+		checks              int
+		liveMiB, scannedMiB uint64
+		percent             int
+	}{
+		{"caches fill", 1, 400, 50, 100},
+		{"settled", 2 * settleChecks, 400, 400, 100},
+		{"a little growth", 1, 500, 500, 60},
+		{"more growth", 1, 600, 600, 33},
+		{"the least room in bytes", 1, 640, 640, 30},
+		{"the least room in percent", 1, 1000, 1000, percentMin},
+		{"back", 1, 400, 400, 100},
+		{"the same again", settleChecks - 5, 1000, 1000, percentMin},
+		{"a minute after the first time", 4, 1000, 1000, 100},
+	} {
+		now.live = step.liveMiB * mib
+		now.scanned = step.scannedMiB * mib
+		for range step.checks {
+			now.allocated += 100 * mib
+			c.check(now)
+		}
+		if got, _ := readRuntime(); got != (settings{step.percent, usual.limit}) {
+			t.Errorf("%s: got %+v, want %d percent", step.name, got, step.percent)
 		}
 	}
 }
