@@ -133,11 +133,12 @@ func connectNeighbour(t *testing.T, server *cluster.Process) *cluster.RawClient 
 }
 
 // testSpeedIdleTenants measures what -speed.namespaces idle namespaces cost a server and a replica, after each was used once.
+// The peak is the highest resident memory since the start of the process.
 func testSpeedIdleTenants(t *testing.T) {
 	const settle, span = 45 * time.Second, 30 * time.Second
 	server := cluster.StartServer(t)
 	neighbour := connectNeighbour(t, server)
-	w := table(t, fmt.Sprint(*speedNamespaces, " idle namespaces\t% of a core\tresident MiB\tprocessor seconds since the start"))
+	w := table(t, fmt.Sprint(*speedNamespaces, " idle namespaces\t% of a core\tresident MiB\tpeak MiB\tprocessor seconds since the start"))
 	measure := func(label string, p *cluster.Process, step func()) {
 		began, before := time.Now(), usedSeconds(t, p)
 		for time.Since(began) < span {
@@ -145,7 +146,7 @@ func testSpeedIdleTenants(t *testing.T) {
 			time.Sleep(20 * time.Millisecond) // not for ordering: this paces the neighbour
 		}
 		share := 100 * (usedSeconds(t, p) - before) / time.Since(began).Seconds()
-		fmt.Fprintf(w, "%s\t%.1f\t%.0f\t%.1f\n", label, share, residentMiB(t, p), before)
+		fmt.Fprintf(w, "%s\t%.1f\t%.0f\t%.0f\t%.1f\n", label, share, residentMiB(t, p), memoryMiB(t, p, "VmHWM:"), before)
 	}
 	rest := func() {}
 	expire := func() { mustDo(t, neighbour, fmt.Sprintf("SET %d v PX 100", time.Now().UnixNano())) }
