@@ -8,7 +8,8 @@ import (
 )
 
 // Work outside a namespace's commands counts as its execution time too: background jobs, the delivery of push messages, and the
-// commit of commands that write many rows. TestConservation of integration/speed finds work that isn't charged.
+// parsing and the commit of commands with many arguments or rows. TestConservation of integration/speed finds work that isn't
+// charged.
 
 // ordinaryRowsMax is the number of rows for each command of a batch up to which the commit isn't charged.
 const ordinaryRowsMax = 128
@@ -44,8 +45,9 @@ func (e *Executor) chargeNamespace(id uint64, took time.Duration) {
 	}
 }
 
-// ChargeDelivery counts the time that it took to send push messages to a session's client. Any goroutine may call it.
-func (e *Executor) ChargeDelivery(s *Session, took time.Duration) {
+// ChargeConnection counts the time that a session's connection has taken to send push messages, or to parse a command with many
+// arguments. Any goroutine may call it.
+func (e *Executor) ChargeConnection(s *Session, took time.Duration) {
 	if grant := s.info.sharedGrant(); !grant.Exempt {
 		e.chargeNamespace(grant.NamespaceID, took)
 	}

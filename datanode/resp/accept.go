@@ -138,6 +138,7 @@ func (s *Server) newConn(socket net.Conn, peer command.Peer, id int64, setUp fun
 	c.out.writer.init(s.sockets, c.raw)
 	c.reader = NewReader(c, s.Limits.Reader)
 	c.reader.grown, c.reader.yield = c.reportMemory, s.Yield
+	c.reader.charge = c.charge
 	c.newSession(id, peer)
 	s.conns[c] = struct{}{}
 	if !c.trusted && !c.routed && !peer.Provisional {

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"time"
 	"unsafe"
 
 	"github.com/atolldb/atoll/datanode/internal/bufferpool"
@@ -56,6 +57,8 @@ const (
 	// arguments, so that ordinary pipelines fit into those slots.
 	keepArgs  = 4096
 	batchArgs = 2048
+	// Parsing is timed for a command with more than ordinaryArgsMax arguments, and for an inline one that is long enough to have them.
+	ordinaryArgsMax = 128
 )
 
 func (l *ReaderLimits) setDefaults() {
@@ -80,8 +83,9 @@ type Reader struct {
 	recent int  // Bytes that the last oversized buffer held, up to wideBytes/growMost. It is 0 after an idle period.
 	frugal bool // Memory is scarce, so the buffer grows only for a command that doesn't fit.
 	err    error
-	grown  func() error // Called before each read and each large allocation. An error stops the Reader.
-	yield  func()       // Called between the pieces of a long copy.
+	grown  func() error        // Called before each read and each large allocation. An error stops the Reader.
+	yield  func()              // Called between the pieces of a long copy.
+	charge func(time.Duration) // If it isn't nil, it gets the time for parsing commands with many arguments.
 
 	// The state of the partly parsed command. Offsets are relative to start, so that the data can be moved.
 	pos   int   // The next byte to parse.
@@ -310,7 +314,22 @@ func (r *Reader) parse(trusted bool) (whole bool, err error) {
 		}
 		r.args = n
 	}
+	if r.args+len(r.marks)/2 > ordinaryArgsMax {
+		return r.parseManyArguments(trusted)
+	}
 	return r.parseMultibulk(trusted)
+}
+
+// parseManyArguments is parseMultibulk for a command whose parsing costs far more than that of a SET of the same size.
+func (r *Reader) parseManyArguments(trusted bool) (whole bool, err error) {
+	defer r.chargeSince(time.Now())
+	return r.parseMultibulk(trusted)
+}
+
+func (r *Reader) chargeSince(began time.Time) {
+	if r.charge != nil {
+		r.charge(time.Since(began))
+	}
 }
 
 // parseMultibulk parses the remaining arguments of the current command.
@@ -423,6 +442,9 @@ func (r *Reader) parseInline(trusted bool) (whole bool, err error) {
 	line := bytes.TrimSuffix(b[:end], []byte{'\r'})
 	if isProxyHeader(line) {
 		return false, errProxyHeader
+	}
+	if len(line) > 2*ordinaryArgsMax {
+		defer r.chargeSince(time.Now())
 	}
 	var ok bool
 	if r.marks, ok = splitInline(line, r.marks[:0]); !ok {

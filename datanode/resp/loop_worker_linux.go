@@ -197,7 +197,7 @@ func (w *worker) writePushes(began time.Time) {
 	w.loop.writeReplies(w.pushed, &w.io, began)
 	each := time.Since(since) / time.Duration(len(w.pushed))
 	for _, r := range w.pushed {
-		w.loop.server.Executor.ChargeDelivery(r.conn.session, each)
+		r.conn.charge(each)
 	}
 	clear(w.pushed)
 	w.pushed = w.pushed[:0]

@@ -29,8 +29,11 @@ func (c *conn) startPushes() {
 // counts for no more than a write of that size can take without waiting.
 func (c *conn) chargePushWrite(began time.Time, bytes int) {
 	longest := pushWriteCostMax + time.Duration(bytes)*pushByteCostMax
-	c.server.Executor.ChargeDelivery(c.session, min(time.Since(began), longest))
+	c.charge(min(time.Since(began), longest))
 }
+
+// charge adds work of the connection to its namespace's execution time.
+func (c *conn) charge(took time.Duration) { c.server.Executor.ChargeConnection(c.session, took) }
 
 // stopPushes stops the goroutine that sends push messages, so that an event loop can take over that job. It returns
 // false if a write is in progress.
