@@ -15,7 +15,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [full, seeds, planted, outages, moves, exports, oracle, errors, memory, upgrade, package, release, compose, pods, fuzz, race, race_clusters]
+        stage: [full, seeds, planted, outages, moves, exports, oracle, errors, memory, conservation, upgrade, package, release, compose, pods, fuzz, race, race_clusters]
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     container:

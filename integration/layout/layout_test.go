@@ -31,6 +31,7 @@ var rules = []struct {
 	{"test names", checkTestNames},
 	{"module", checkModule},
 	{"real clock", checkRealClock},
+	{"background work", checkBackgroundWork},
 	{"semaphores", checkSemaphores},
 }
 

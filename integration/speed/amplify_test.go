@@ -160,6 +160,12 @@ func refusesMemory(errs string) bool {
 	return slices.ContainsFunc([]string{"LIMIT memory", "LIMIT reply", "LIMIT client-memory", "too large", "exceeds the memory limit"}, func(s string) bool { return strings.Contains(errs, s) })
 }
 
+// isInvalidCall reports whether errs says that a command had the wrong arguments or the wrong key.
+func isInvalidCall(errs string) bool {
+	return slices.ContainsFunc([]string{"syntax error", "wrong number", "WRONGTYPE", "ERR value is", "NOGROUP", "not valid", "Invalid stream ID",
+		"Syntax error", "Bad arguments", "Unknown argument"}, func(s string) bool { return strings.Contains(errs, s) })
+}
+
 // stored returns the tenant's MEMORY STATS, as a fingerprint of its data.
 func (n *cappedNode) stored(t *testing.T) string {
 	stats, err := n.tenant.Do(t.Context(), "MEMORY", "STATS").Result()
@@ -303,9 +309,7 @@ func (n *cappedNode) amplify(t *testing.T, words []string, spec family.Spec, val
 	var crowded []amplifyCase
 	for i, c := range cases {
 		errs := n.try(t, c.name, setup, c.request, 1)
-		invalid := func(s string) bool { return strings.Contains(errs, s) }
-		if i == 0 && slices.ContainsFunc([]string{"syntax error", "wrong number", "WRONGTYPE", "ERR value is", "NOGROUP", "not valid", "Invalid stream ID",
-			"Syntax error", "Bad arguments", "Unknown argument"}, invalid) {
+		if i == 0 && isInvalidCall(errs) {
 			t.Errorf("%q is no valid call, so it tests nothing: %s", call(1), errs)
 		}
 		if refusesMemory(errs) {

@@ -32,7 +32,7 @@ const (
 	ExpiredFields
 	// EvictedKeys counts keys that were deleted to make room.
 	EvictedKeys
-	// ExecutionNanos counts the time that commands took to execute on this node. Package exectime adds to it.
+	// ExecutionNanos counts the time that commands and their other work took to execute on this node. Package exectime adds to it.
 	ExecutionNanos
 	// DiskReadBytes counts the bytes that were read from sstables because the caches lacked them.
 	DiskReadBytes
@@ -65,7 +65,7 @@ func Metrics() []Metric {
 		{ExpiredKeys, "atoll_namespace_expired_keys_total", "Keys deleted or replaced because they expired. Counted on the primary."},
 		{ExpiredFields, "atoll_namespace_expired_fields_total", "Hash fields deleted because they expired. Counted on the primary."},
 		{EvictedKeys, "atoll_namespace_evicted_keys_total", "Keys deleted by the namespace's eviction policy. Counted on the primary."},
-		{ExecutionNanos, "atoll_namespace_execution_seconds_total", "Time spent executing the namespace's commands on this node, without waits for locks, commits and limits."},
+		{ExecutionNanos, "atoll_namespace_execution_seconds_total", "Time spent executing the namespace's commands and its background work on this node, without waits for locks, commits and limits."},
 		{DiskReadBytes, "atoll_namespace_disk_read_bytes_total", "Bytes read from data files for the namespace because the node's caches lacked them. Compactions don't count."},
 		{LoggedBytes, "atoll_namespace_logged_bytes_total", "Bytes of the namespace's writes that were appended to the log. Counted on the primary."},
 	}
