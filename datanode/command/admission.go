@@ -53,6 +53,9 @@ func (e *Executor) admit(s *Session, handle StoreHandle, cmds []redcon.Command) 
 	if s.kind.has(servesRouter) && part.plan[0].kind == kindRouted {
 		return part.plan[:1]
 	}
+	if e.isLongPubSub(s, &part.plan[0], cmds[0].Args) {
+		s.request.long = true
+	}
 	n := e.countRunnableOrDelay(s, handle, part.plan, cmds)
 	if n > 0 {
 		part.plan = part.plan[:n]

@@ -143,12 +143,16 @@ func (e *Executor) commitAndPublish(sc *scratch, parts []batchPart, durability s
 	if err == nil && hasEffects {
 		sc.showEffectsUnderLocks()
 	}
-	if err == nil && hasMessages {
+	costly := sc.hasCostlyMessages()
+	if err == nil && hasMessages && !costly {
 		e.publishEvents(sc, s)
 	}
 	s.chargeExecution(timer.Stop(), e.elapsed())
 	if err != nil {
 		return err
+	}
+	if costly {
+		e.publishInTurn(sc, s)
 	}
 	return sc.tx.WaitDurable(durability)
 }
@@ -191,6 +195,7 @@ func (e *Executor) beginBatch(sc *scratch, parts []batchPart, handle StoreHandle
 		part.caching = part.session.tracking.Caching
 	}
 	sc.margin = marginUndecided
+	sc.messages = messageCost{}
 	sc.ctx = Ctx{Env: e.env, ex: e, handle: handle, scratch: sc, crossConnection: sc.crossConnection}
 	isPipeline := len(parts[0].plan) > 1 && !parts[0].isMulti
 	sc.ctx.shared = sc.crossConnection || len(parts) > 1 || isPipeline

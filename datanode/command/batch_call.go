@@ -27,7 +27,7 @@ func (sc *scratch) callAndMeasure(parts []batchPart) error {
 	if !c.crossConnection && s.takesTurns() {
 		sc.timing.endBy = c.since + limitedBatchMax
 	}
-	long := sc.work == nil && !s.kind.has(ignoresExecutionLimit) && usesData(parts[0].plan)
+	long := sc.work == nil && !s.kind.has(ignoresExecutionLimit) && (usesData(parts[0].plan) || parts[0].isMulti)
 	if long {
 		execution.Begin(c.since)
 		st.usage.MarkForReport()
@@ -73,13 +73,14 @@ func (e *Executor) callBatchCommands(sc *scratch, parts []batchPart) (err error)
 		}
 		sc.currentPart = i
 		part := &parts[i]
-		began := sc.ctx.since
+		began := sc.ctx.since + sc.messages.total
 		more, err := e.callSessionCommands(sc, part, e.limits.RunBytes-replyBytes, len(parts) > 1 || part.isMulti && sc.crossConnection)
 		if err != nil {
 			sc.noteDiscardedScripts(part.session, part.plan[:part.done], !sc.ctx.shared)
 			return part.splitIfSharedTransaction(sc, err)
 		}
-		part.session.batcher.heavy = sc.ctx.since-began > heavyCommandTime*time.Duration(max(part.done, 1))
+		took := sc.ctx.since + sc.messages.total - began
+		part.session.batcher.heavy = took > heavyCommandTime*time.Duration(max(part.done, 1))
 		replyBytes += part.session.Out.Len() - part.replyStart
 		if !more {
 			break
@@ -195,6 +196,9 @@ func (sc *scratch) batchIsFull(part *batchPart, room int) bool {
 		return true
 	}
 	if sc.ctx.Tx != nil && sc.tx.SizeExceeds(sc.ctx.ex.limits.RunBytes) {
+		return true
+	}
+	if sc.work == nil && sc.messages.total > limitedBatchMax {
 		return true
 	}
 	return sc.batchTimeIsUp() || sc.timeSliceIsUp() || sc.journal().IsHalfFull()

@@ -51,6 +51,7 @@ type scratch struct {
 	effects         batchEffects
 	cursors         searchcmd.Journal
 	published       []pubsub.Pending // The messages of the batch's transactions and scripts. They are delivered after the commit.
+	messages        messageCost
 	batchWork
 }
 

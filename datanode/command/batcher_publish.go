@@ -2,7 +2,6 @@ package command
 
 import (
 	"context"
-	"time"
 
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 )
@@ -11,7 +10,7 @@ import (
 //
 // The messages of a transaction or a script are delivered after the commit, so these requests share batches like any other. A plain
 // PUBLISH joins no batch, because it delivers at once, and a batch may be executed again. Its cost is known in advance, so it is
-// never interrupted.
+// never interrupted (pubsub_cost.go).
 
 // isPlainPublish reports whether the planned command is PUBLISH or a variant, outside a transaction.
 func (p *planned) isPlainPublish() bool {
@@ -52,21 +51,14 @@ func (b *Batcher) planNextPublish(sc *scratch, part *batchPart) bool {
 
 // affordsPublish reports whether the messages of a PUBLISH can be delivered within a request's budget.
 func (e *Executor) affordsPublish(sc *scratch, s *Session, args [][]byte) bool {
-	var cost time.Duration
-	for _, payload := range args[2:] {
-		cost += sc.deliveryCost(&s.ns.state.hub, args[1], payload)
-	}
+	sc.announceWaitIfBusy(&s.ns.state.hub)
+	cost := publishCost(&s.ns.state.hub, args)
 	if cost > e.requestBudget() {
 		return false
 	}
 	sc.work.Used += cost
+	s.batcher.heavy = cost > heavyCommandTime
 	return true
-}
-
-// deliveryCost estimates the time that the delivery of a message takes.
-func (sc *scratch) deliveryCost(hub *pubsub.Hub, channel, payload []byte) time.Duration {
-	sc.announceWaitIfBusy(hub)
-	return time.Duration(hub.DeliveryCost(channel, payload)) * time.Microsecond
 }
 
 // announceWaitIfBusy tells an event loop if the batch is about to wait for another goroutine's delivery.

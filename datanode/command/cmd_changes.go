@@ -8,7 +8,6 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/changefeed"
-	"github.com/atolldb/atoll/datanode/command/internal/exectime"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/placement"
 )
@@ -171,13 +170,10 @@ func (m changesMeter) Measure(work func()) {
 
 func (m changesMeter) AwaitAllowance(ctx context.Context) error {
 	s := m.c.Session
-	if s.kind.has(ignoresExecutionLimit) || s.ns.execution.Admit(nil) == exectime.Admitted {
+	if s.kind.has(ignoresExecutionLimit) || !awaitAllowance(ctx, s.ns.execution) {
 		return nil
 	}
 	s.ns.state.countAsDelayed(&s.request)
-	var turn exectime.Turn
-	s.ns.execution.Wait(ctx, nil, &turn)
-	turn.End() // A step holds no turn, because it also waits for the feed's scheduler.
 	return ctx.Err()
 }
 

@@ -8,10 +8,14 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/aggregate"
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/work"
 )
 
 // Each namespace has its own channels and patterns. A message is delivered to the subscribers on this node and, on a
 // best-effort basis, to those on the group's other nodes. Messages are not written to the log.
+
+// messagesPerYield is the number of messages after which a long MPUBLISH yields the processor.
+const messagesPerYield = 16
 
 const errShardInMulti = Error("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client")
 
@@ -42,10 +46,10 @@ func pubsubSpecs() []family.Spec {
 			Flags: publishes, Keys: family.At("1 not_key"), Since: "7.0.0", Summary: "Sends a message to a shard channel's subscribers.", Run: onSession(publish)},
 		{Name: "pubsub", Arity: -2, Traits: family.TraitAnyGroup | family.TraitAPI,
 			Since: "2.8.0", Summary: "Subcommands that inspect subscriptions.", Subs: []family.Spec{
-				{Name: "channels", Arity: -2, Flags: inspects, Since: "2.8.0", Summary: "Lists the channels that have subscribers.", Run: onSession(listChannels(pubsub.Channel))},
+				{Name: "channels", Arity: -2, Kind: family.KindListChannels, Flags: inspects, Since: "2.8.0", Summary: "Lists the channels that have subscribers.", Run: onSession(listChannels(pubsub.Channel))},
 				{Name: "numsub", Arity: -2, Flags: inspects, Since: "2.8.0", Summary: "Counts the subscribers of channels.", Run: onSession(countSubscribers(pubsub.Channel))},
 				{Name: "numpat", Arity: 2, Flags: inspects, Since: "2.8.0", Summary: "Counts the patterns that have subscribers.", Run: onSession(countPatterns)},
-				{Name: "shardchannels", Arity: -2, Flags: inspects, Since: "7.0.0", Summary: "Lists the shard channels that have subscribers.", Run: onSession(listChannels(pubsub.Shard))},
+				{Name: "shardchannels", Arity: -2, Kind: family.KindListShardChannels, Flags: inspects, Since: "7.0.0", Summary: "Lists the shard channels that have subscribers.", Run: onSession(listChannels(pubsub.Shard))},
 				{Name: "shardnumsub", Arity: -2, Flags: inspects, Since: "7.0.0", Summary: "Counts the subscribers of shard channels.", Run: onSession(countSubscribers(pubsub.Shard))},
 				family.Help("6.2.0"),
 			}},
@@ -162,7 +166,10 @@ func publish(c *Ctx) {
 		return
 	}
 	receivers := 0
-	for _, payload := range c.Args[2:] {
+	for i, payload := range c.Args[2:] {
+		if i%messagesPerYield == messagesPerYield-1 && c.Session.request.long {
+			c.ex.yield()
+		}
 		receivers += publishMessage(c, &Message{Namespace: c.Session.auth.grant.NamespaceID, Channel: c.Args[1], Payload: payload, Shard: c.Spec.Kind == family.KindShardPublish})
 	}
 	c.Out.Int(int64(receivers))
@@ -173,9 +180,9 @@ func publish(c *Ctx) {
 
 func publishMessage(c *Ctx, m *Message) (receivers int) {
 	if t := &c.Session.multi; t.running {
-		if budget := c.scratch.work; budget.Limited() {
-			budget.Spend(c.scratch.deliveryCost(&c.Session.ns.state.hub, m.Channel, m.Payload))
-		}
+		hub := &c.Session.ns.state.hub
+		c.scratch.announceWaitIfBusy(hub)
+		c.scratch.spendOnMessage(hub.DeliveryCost(m.Channel, m.Payload))
 		if c.Session.script.running { // MULTI's arguments outlive the commit, but a script's arguments must be copied.
 			c.Tx.ChargeUntilEnd(m.Size())
 			m = m.Clone()
@@ -247,9 +254,16 @@ func listChannels(kind pubsub.Kind) func(*Ctx) {
 			c.FailUnknownSubcommand("PUBSUB")
 			return
 		}
+		if c.scratch != nil {
+			c.scratch.work.Spend(listingCost(&c.Session.ns.state.hub, kind, c.Args))
+		}
 		names := c.subscribers().TopicNames(kind)
 		if len(c.Args) == 3 { // Match outside the hub's lock, so that a slow pattern delays no PUBLISH.
 			m := datatype.NewPattern(c.Args[2])
+			if c.scratch == nil || c.scratch.work == nil {
+				m.Work = new(work.Budget)
+				m.Work.StartYielding(c.ex.yield)
+			}
 			names = slices.DeleteFunc(names, func(name string) bool { return !m.Match([]byte(name)) })
 			if m.Tired {
 				c.Fail(family.ErrPattern)

@@ -23,10 +23,15 @@ func (e *Executor) executeStandalone(ctx context.Context, s *Session, handle Sto
 		handle.Release()
 		c.handle = nil
 	}
-	if p.kind == kindRefused {
+	long := s.request.long && p.kind == kindStandalone && p.flags&family.FlagPubSub != 0
+	switch {
+	case p.kind == kindRefused:
 		s.replyRefusal(p)
-	} else {
-		e.stats.startTiming(&c)
+	case long:
+		end := e.beginLongWork(s)
+		e.invokeRecovering(sc, &c, p, cmds[0].Args)
+		end()
+	default:
 		e.invokeRecovering(sc, &c, p, cmds[0].Args)
 	}
 	s.resetClientCaching(p.cmd)
@@ -42,12 +47,17 @@ func (e *Executor) executeStandalone(ctx context.Context, s *Session, handle Sto
 	e.failWaitIfWritesLost(s, p, part.replyStart)
 	p.end = s.Out.Len()
 	now := e.elapsed()
-	measureStandalone(s.ns.execution, s.kind, p, now-began, now)
+	if long {
+		s.ns.execution.Observe(now-began, 1)
+	} else {
+		measureStandalone(s.ns.execution, s.kind, p, now-began, now)
+	}
 	e.stats.recordSessionCommands(&part, now-began)
 }
 
 // invokeRecovering invokes a command that has no transaction, and turns a panic into an error reply.
 func (e *Executor) invokeRecovering(sc *scratch, c *Ctx, p *planned, args [][]byte) {
+	e.stats.startTiming(c)
 	start := c.Out.Len()
 	defer func() {
 		if r := recover(); r != nil {

@@ -81,7 +81,9 @@ type sessionTurn struct {
 // endTurn is called when the commands of one session's batch have returned.
 func (sc *scratch) endTurn(part *batchPart, took time.Duration) {
 	turn := &part.session.turn
-	turn.EndWithReplies(part.session.Out.Len() - part.replyStart)
+	if sc.ctx.Tx == nil || !sc.hasCostlyMessages() { // Otherwise publishInTurn ends it.
+		turn.EndWithReplies(part.session.Out.Len() - part.replyStart)
+	}
 	turn.cutShort = part.done < len(part.plan) && sc.batchTimeIsUp()
 	turn.diskBound = nil
 	if sc.ctx.Tx == nil || len(part.plan) == 0 {

@@ -44,6 +44,9 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) (refus
 	if c.Tx != nil { // The index rows count towards the command's time, and towards the transaction's size and growth.
 		store.UpdateIndexes(c.Tx)
 	}
+	if c.Events != nil {
+		sc.spendOnEvents(c)
+	}
 	p.failed = c.Out.TakeErrorFlag()
 	if p.failed {
 		refusal = c.Out.TakeRefusal()

@@ -102,12 +102,17 @@ func (c *Ctx) sendKeyspaceEventsSetting(events keyevent.Classes, same bool) bool
 
 // publishEvents publishes a batch's keyspace events, and the messages of its transaction or script.
 func (e *Executor) publishEvents(sc *scratch, s *Session) {
-	if len(sc.published) > 0 {
+	if sc.messages.total > 0 {
 		sc.announceWaitIfBusy(&s.ns.state.hub)
 	}
 	w := pubsub.Write{Namespace: s.auth.grant.NamespaceID, Classes: s.ns.notify}
 	if sc.ctx.Tx != nil {
 		w.Index, w.Commit = sc.tx.LogIndex(), pubsub.CommitPoint{Store: sc.ctx.handle.Store(), Index: sc.tx.DependencyIndex(), Level: s.ns.durability}
+	}
+	if sc.hasCostlyMessages() {
+		each := sc.messages.total / time.Duration(max(sc.ctx.eventCount()+len(sc.published), 1))
+		sc.yielding.StartYielding(e.yield)
+		w.Progress = func() { sc.yielding.Spend(each) }
 	}
 	e.broker.PublishBatch(&w, sc.ctx.Events, sc.published)
 }

@@ -42,15 +42,13 @@ func (e *Executor) Publish(m *Message) int {
 
 // PublishLocally sends a message to the subscribers on this node only, and returns their number. It is called
 // for messages that arrive from other nodes, and passes on those that are meant for a former home primary (pubsub_shards.go).
+// A relayed message whose delivery is costly is retained and delivered later, and the result is then 0.
 func (e *Executor) PublishLocally(m *Message) int {
+	if st, ok := e.stats.namespaces.find(m.Namespace); ok && m.Relayed && e.broker.TakeRelayed(&st.hub, m) {
+		return 0
+	}
 	defer e.chargeSince(m.Namespace, e.elapsed())
 	return e.publishLocally(m)
-}
-
-// publishQueued is Publish for a message that has waited for the commit of its write.
-func (e *Executor) publishQueued(m *Message) {
-	defer e.chargeSince(m.Namespace, e.elapsed())
-	e.Publish(m)
 }
 
 func (e *Executor) publishLocally(m *Message) int {
@@ -72,7 +70,7 @@ func (e *Executor) deliver(st *namespaceState, m *Message) int {
 	return receivers
 }
 
-// RunPublishQueue publishes queued messages as the group commits their writes. It runs until ctx ends.
+// RunPublishQueue publishes the messages that wait for the commits of their writes, and costly ones from other nodes. It runs until ctx ends.
 func (e *Executor) RunPublishQueue(ctx context.Context) { e.broker.Run(ctx) }
 
 // countPushBytes counts the bytes of out-of-band messages as output of the namespace, and charges them to its rate limit.

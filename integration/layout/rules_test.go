@@ -195,7 +195,7 @@ var layers = []layer{
 	{"datanode/command/internal/redact", nil},
 	{"datanode/command/internal/monitor", []string{"datanode/command/internal/push", "datanode/command/internal/redact", "datanode/tenant"}},
 	{"datanode/command/internal/pubsub", []string{
-		"rpc/...", "datanode/command/internal/push", "datanode/command/family", "datanode/internal/budget", "datanode/tenant", "datanode/datatype", "datanode/store",
+		"datanode/internal/work", "rpc/...", "datanode/command/internal/push", "datanode/command/family", "datanode/internal/budget", "datanode/tenant", "datanode/datatype", "datanode/store",
 	}},
 	{"datanode/command/internal/tracking", []string{"rpc/atollpb", "datanode/command/internal/aggregate", "datanode/command/internal/arg", "datanode/command/internal/push", "datanode/command/family", "datanode/datatype", "datanode/store"}},
 	{"datanode/command/internal/route", []string{

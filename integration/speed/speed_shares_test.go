@@ -30,6 +30,31 @@ func heavyRequests() []struct{ name, commands string } {
 		{"script that sorts", "EVAL_RO redis.call('SORT_RO',KEYS[1],'ALPHA','LIMIT',0,1) 1 z"},
 		{"search", "FT.SEARCH index word* LIMIT 0 1 TIMEOUT 0"},
 		{"aggregation", "FT.AGGREGATE index * GROUPBY 1 @n LIMIT 0 1 TIMEOUT 0"},
+		{"DUMP", "DUMP z"},
+		{"PUBLISH", "PUBLISH news.sport m"},
+		{"PUBLISH in a transaction", "MULTI|PUBLISH news.sport m|EXEC"},
+		{"PUBLISH in a script", "EVAL redis.call('PUBLISH','news.sport','m') 0"},
+		{"keyspace event", "SET OWN v"},
+		{"PUBSUB CHANNELS", "PUBSUB CHANNELS *x*"},
+	}
+}
+
+// subscribeToManyTopics gives a namespace 20,000 patterns and as many channels, which match none of the requests.
+func subscribeToManyTopics(t *testing.T, c *cluster.RawClient) {
+	const topics = 20_000
+	expectReply(t, c, "CONFIG", "SET", "notify-keyspace-events", "K$")
+	replies := bufio.NewReader(c.Conn)
+	for command, format := range map[string]string{"PSUBSCRIBE": "*.topic%d.*", "SUBSCRIBE": "channel%d"} {
+		request := []string{command}
+		for i := range topics {
+			request = append(request, fmt.Sprintf(format, i))
+		}
+		if _, err := c.Conn.Write(encodeCommands(request)); err != nil {
+			t.Fatal(err)
+		}
+		if err := skipReplies(replies, topics); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
 
@@ -50,6 +75,8 @@ func testSpeedShares(t *testing.T) {
 	large, small := p.CreateNamespace("large"), p.CreateNamespace("small")
 	loadHeavyData(t, dialTenant(t, p, large))
 	loadHeavyData(t, dialTenant(t, p, small))
+	subscribeToManyTopics(t, dialTenant(t, p, large))
+	subscribeToManyTopics(t, dialTenant(t, p, small))
 	w := table(t, "request\t16 connections alone, per second\t16 connections\t1 connection\tits share (goal: 0.40)")
 	for _, request := range heavyRequests() {
 		t.Run(request.name, func(t *testing.T) {
@@ -98,7 +125,7 @@ func repeatRequest(t *testing.T, c *cluster.RawClient, commands string, rounds *
 	})
 }
 
-// skipReplies reads n replies, whose strings must have no line breaks. It returns the first error reply.
+// skipReplies reads n replies. It returns the first error reply.
 func skipReplies(r *bufio.Reader, n int) error {
 	for ; n > 0; n-- {
 		line, err := r.ReadSlice('\n')
@@ -112,7 +139,8 @@ func skipReplies(r *bufio.Reader, n int) error {
 			elements, _ := strconv.Atoi(string(line[1 : len(line)-2]))
 			n += max(elements, 0)
 		case line[0] == '$' && line[1] != '-':
-			if _, err := r.ReadSlice('\n'); err != nil {
+			length, _ := strconv.Atoi(string(line[1 : len(line)-2]))
+			if _, err := r.Discard(length + len("\r\n")); err != nil {
 				return err
 			}
 		}

@@ -46,6 +46,9 @@ const (
 	KindSort // The call's patterns name further keys.
 	KindImportEnd
 	KindChanges // CHANGES HEAD and CHANGES READ.
+
+	KindListChannels
+	KindListShardChannels
 )
 
 // Traits are a command's exceptions from the executor's general rules. Unlike Flags, they never depend on the arguments, and

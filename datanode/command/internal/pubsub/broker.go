@@ -10,10 +10,12 @@
 //   - Delivery never waits for a client (package push), and matching one message against patterns takes bounded time.
 //   - After Unsubscribe has returned, no message is queued for that subscription.
 //   - A message that announces a write is not published before the write is committed (after_commit.go).
+//   - A queued message waits only for the messages of its own namespace (queue.go).
 //   - A subscriber that comes from another node gets all the messages that it has missed, or is refused (retained.go).
 package pubsub
 
 import (
+	"context"
 	"sync/atomic"
 	"time"
 
@@ -21,7 +23,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/budget"
 )
 
-// Config holds the dependencies and settings of a Broker. Its functions must not block.
+// Config holds the dependencies and settings of a Broker. Its functions must not block, except for PublishQueued.
 type Config struct {
 	Pushes *push.Node
 	Clock  func() time.Time
@@ -31,16 +33,18 @@ type Config struct {
 	FirstRevision func() uint64
 	// Publish sends a message whose write is committed to its subscribers on all nodes.
 	Publish func(*Message) int
-	// PublishQueued takes the place of Publish in Run, whose time is part of no command.
-	PublishQueued func(*Message)
+	// PublishQueued delivers a message in Run, whose time is part of no command. It may wait for the namespace's limit.
+	PublishQueued func(context.Context, *Message)
+	// Yield gives up the processor during long work.
+	Yield func()
 	// Memory returns the memory budget of a namespace.
 	Memory func(namespace uint64) *budget.Account
 }
 
 // Broker holds what the hubs of a node share. Any goroutine may call its methods.
 type Broker struct {
-	cfg     Config
-	delayed [2]delayQueue // One for replicated writes, and one for durable writes.
+	cfg    Config
+	queues queues
 
 	Published atomic.Uint64 // Messages published on this node. The publisher counts them.
 	Delivered atomic.Uint64 // Copies delivered to this node's clients.
@@ -51,7 +55,5 @@ type Broker struct {
 // Init must be called before the broker is used.
 func (b *Broker) Init(cfg Config) {
 	b.cfg = cfg
-	for i := range b.delayed {
-		b.delayed[i].ready = make(chan struct{}, 1)
-	}
+	b.queues.ready = make(chan struct{}, 1)
 }

@@ -29,18 +29,21 @@ func (k Kind) protocolWord(word string) string { return [kinds]string{"", "p", "
 // The lock order is retainedMessages.mu, Hub.order, topic.mu, and the lock of a push.Queue. Hub.mu is never held
 // together with one of the last three.
 type Hub struct {
-	broker      *Broker
-	account     push.Account
-	live        atomic.Int64 // The number of subscriptions.
-	subscribers atomic.Int64 // The number of connections with at least one subscription.
+	broker               *Broker
+	account              push.Account
+	live                 atomic.Int64 // The number of subscriptions.
+	subscribers          atomic.Int64 // The number of connections with at least one subscription.
+	patternSubscriptions atomic.Int64
 	// order is held while a message is queued for its subscribers, so that all subscribers on this node receive
 	// messages in the same order.
 	order  sync.Mutex
 	mu     sync.RWMutex
 	topics [kinds]map[string]*topic
-	// patternBytes is the total length of all patterns.
-	patternBytes int
-	retained     retainedMessages
+	// The total lengths of all patterns and of all other topics' names, and the sum of backtrackBytes for the patterns.
+	patternBytes   int
+	channelBytes   int
+	backtrackBytes int
+	retained       retainedMessages
 }
 
 // Init must be called before the hub is used.
@@ -100,11 +103,19 @@ func (h *Hub) find(kind Kind, name []byte, create bool) *topic {
 		}
 		t = &topic{name: string(name)}
 		h.topics[kind][t.name] = t
-		if kind == Pattern {
-			h.patternBytes += len(t.name)
-		}
+		h.countName(kind, t.name, 1)
 	}
 	return t
+}
+
+// countName updates the sums when a topic is added (n is 1) or removed (n is -1). The caller holds h.mu.
+func (h *Hub) countName(kind Kind, name string, n int) {
+	if kind != Pattern {
+		h.channelBytes += n * len(name)
+		return
+	}
+	h.patternBytes += n * len(name)
+	h.backtrackBytes += n * backtrackBytes(name)
 }
 
 // removeTopic removes a topic whose last subscriber has left, unless a new topic has already replaced it.
@@ -115,9 +126,7 @@ func (h *Hub) removeTopic(kind Kind, t *topic) {
 		return
 	}
 	delete(h.topics[kind], t.name)
-	if kind == Pattern {
-		h.patternBytes -= len(t.name)
-	}
+	h.countName(kind, t.name, -1)
 	if len(h.topics[kind]) == 0 {
 		h.topics[kind] = nil // Free the map's memory.
 	}
@@ -182,7 +191,12 @@ func (h *Hub) matchingTopics(m *Message) (exact *topic, patterns []*topic, compl
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	steps := matchStepsMax
+	yieldAt := steps - yieldSteps
 	for name, t := range h.topics[Pattern] {
+		if steps < yieldAt {
+			h.broker.cfg.Yield()
+			yieldAt = steps - yieldSteps
+		}
 		match, complete := datatype.Glob([]byte(name), m.Channel, &steps)
 		if !complete {
 			return exact, patterns, false
@@ -207,19 +221,6 @@ func (h *Hub) Busy() bool {
 	}
 	h.mu.RUnlock()
 	return false
-}
-
-// DeliveryCost estimates the time that Deliver takes, roughly in microseconds. It matches no patterns.
-func (h *Hub) DeliveryCost(channel, payload []byte) int {
-	const stepsPerUnit, receiversPerUnit, bytesPerUnit = 256, 8, 4 << 10
-	h.mu.RLock()
-	patterns, steps := len(h.topics[Pattern]), h.patternBytes*(len(channel)+1)
-	h.mu.RUnlock()
-	receivers := h.SubscriptionCount()
-	if patterns == 0 && receivers > receiversPerUnit {
-		receivers = max(h.TopicSubscriberCount(Channel, channel), h.TopicSubscriberCount(Shard, channel))
-	}
-	return 1 + steps/stepsPerUnit + receivers/receiversPerUnit + (1+patterns)*len(payload)/bytesPerUnit
 }
 
 // ReceiverCount returns the number of subscriptions that m currently matches.

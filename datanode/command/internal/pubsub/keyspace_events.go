@@ -15,6 +15,14 @@ type Write struct {
 	Classes   keyevent.Classes // The namespace's notify-keyspace-events setting.
 	Index     uint64           // The write's log entry.
 	Commit    CommitPoint
+	// Progress, unless it is nil, is called before each event and each other message.
+	Progress func()
+}
+
+func (w *Write) reportProgress() {
+	if w.Progress != nil {
+		w.Progress()
+	}
 }
 
 // Pending is a message that a transaction or script has published, and that waits for the end of its batch.
@@ -28,12 +36,15 @@ type Pending struct {
 func (b *Broker) PublishBatch(w *Write, events *datatype.Events, messages []Pending) {
 	for i := 0; events != nil && i < events.Len(); i++ {
 		for ; len(messages) > 0 && messages[0].After <= i; messages = messages[1:] {
+			w.reportProgress()
 			b.publishAfterCommit(w.Commit, messages[0].Message)
 		}
 		db, key, name := events.At(i)
+		w.reportProgress()
 		b.publishEvent(w, db, key, name)
 	}
 	for _, m := range messages {
+		w.reportProgress()
 		b.publishAfterCommit(w.Commit, m.Message)
 	}
 }
@@ -79,7 +90,10 @@ const channelPrefixMax = len("__keyspace@15__:")
 // eventChannel returns the prefix of a notification channel, such as "__keyspace@0__:". more is the number of bytes
 // that the caller will append.
 func eventChannel(kind string, db, more int) []byte {
-	b := make([]byte, 0, channelPrefixMax+more)
+	return appendEventPrefix(make([]byte, 0, channelPrefixMax+more), kind, db)
+}
+
+func appendEventPrefix(b []byte, kind string, db int) []byte {
 	b = append(append(b, "__"...), kind...)
 	return append(strconv.AppendInt(append(b, '@'), int64(db), 10), "__:"...)
 }

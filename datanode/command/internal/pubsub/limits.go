@@ -10,6 +10,8 @@ const (
 	// which the namespace's subscriptions are locked. The unit is pattern bytes compared. A pathological pattern costs
 	// its length times the channel's length. 10,000 ordinary patterns use a tenth of the limit.
 	matchStepsMax = 4 << 20
+	// yieldSteps is the work of matching between two yields. It exceeds the budget of a request on an event loop.
+	yieldSteps = 64 << 10
 	// patternBytesMax is the maximum total length of a namespace's distinct patterns on one node.
 	patternBytesMax = 1 << 20
 	// subscriptionsMax is how many subscriptions a session may have.

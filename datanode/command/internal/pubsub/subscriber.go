@@ -123,6 +123,9 @@ func (s *Subscriber) Subscribe(h *Hub, kind Kind, name []byte) bool {
 		s.subs.placedBy = s.conn.PlacementRevision()
 	}
 	s.counts[kind].Add(1)
+	if kind == Pattern {
+		h.patternSubscriptions.Add(1)
+	}
 	return true
 }
 
@@ -146,6 +149,9 @@ func (s *Subscriber) Unsubscribe(kind Kind, name []byte) bool {
 		h.removeTopic(kind, sub.topic)
 	}
 	h.live.Add(-1)
+	if kind == Pattern {
+		h.patternSubscriptions.Add(-1)
+	}
 	s.subs.bytes -= len(name) + subscriptionOverhead
 	if s.counts[kind].Add(-1); !s.Subscribed() {
 		h.subscribers.Add(-1)
