@@ -64,6 +64,10 @@ func (b *batch) commitAndUnlock() {
 		b.err = e.commit(sc, b.parts)
 	}
 	sc.endBatch(b.parts[0].session.ns.state, b.err)
+	if took := sc.timing.uncharged; took > 0 {
+		sc.timing.uncharged = 0
+		b.parts[0].session.chargeExecution(took, e.elapsed())
+	}
 	if b.data && b.err != nil && sc.deferUnconfirmed(b.parts, b.handle, b.err) {
 		b.err = nil
 	}
@@ -134,7 +138,8 @@ func (e *Executor) commitAndPublish(sc *scratch, parts []batchPart, durability s
 	var err error
 	timer := &sc.timing.afterCalls
 	if hasManyRows {
-		timer.Start(e.elapsed)
+		began := time.Now()
+		timer.Start(func() time.Duration { return time.Since(began) }) // Other transactions' goroutines read this clock too.
 		err = store.CommitTimed(&sc.tx, timer)
 	} else {
 		err = sc.tx.Commit(store.Later)
@@ -147,7 +152,7 @@ func (e *Executor) commitAndPublish(sc *scratch, parts []batchPart, durability s
 	if err == nil && hasMessages && !costly {
 		e.publishEvents(sc, s)
 	}
-	s.chargeExecution(timer.Stop(), e.elapsed())
+	sc.timing.uncharged = timer.Stop()
 	if err != nil {
 		return err
 	}

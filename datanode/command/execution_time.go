@@ -41,7 +41,8 @@ type batchTiming struct {
 	slowCalls int
 	slowTime  time.Duration
 
-	afterCalls work.Timer // For the work after the last command that is charged too.
+	afterCalls work.Timer    // For the work after the last command that is charged too.
+	uncharged  time.Duration // The result of afterCalls. It is charged once the locks are released.
 }
 
 // executionLimit returns the hard limit on execution time in milliseconds per second, or 0 if there is none.
