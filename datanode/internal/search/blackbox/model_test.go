@@ -20,6 +20,7 @@ func TestQueriesMatchScan(t *testing.T) {
 	t.Parallel()
 	n := newNode(t, 50)
 	n.CreateIndexes()
+	n.sync()
 	for step := range sizetest.Pick(t, 300, 2000) {
 		var writes [][]string
 		for range 1 + n.Rand.IntN(12) {
