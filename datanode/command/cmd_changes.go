@@ -84,7 +84,7 @@ func changesRead(c *Ctx) {
 	case by != nil && by.refusal != noRefusal:
 		c.Fail(by.refusal)
 	case page != nil && (by != nil || errors.Is(err, errShutdown)), err == nil:
-		page.Reply(c.Out)
+		changesMeter{c}.Measure(func() { page.Reply(c.Out) })
 	case by != nil:
 		c.Fail(errChangesInterrupted)
 	default:

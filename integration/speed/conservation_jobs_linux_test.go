@@ -368,11 +368,12 @@ func prepareHotKeys(t *testing.T, m *meteredTenant) func() {
 	}
 }
 
+// prepareKeyBrowser makes each request expensive. What a request costs in gRPC isn't charged, like the network's part of a GET.
 func prepareKeyBrowser(t *testing.T, m *meteredTenant) func() {
-	expectReply(t, m.control, repeatInScript(5*jobKeys, "redis.call('SET', i, 'v')")...)
+	expectReply(t, m.control, repeatInScript(2*jobKeys, "redis.call('SET', '"+longName+"' .. i, 'v')")...)
 	api, err := cluster.NewAdminClient(m.node.meta.HTTPAddr, m.token)
 	cluster.Must(t, err)
 	return func() {
-		cluster.BrowseKeys(t, api, m.name, adminapi.KeyQuery{Pattern: "*x"})
+		cluster.BrowseKeys(t, api, m.name, adminapi.KeyQuery{Pattern: "*[xz]*"})
 	}
 }
