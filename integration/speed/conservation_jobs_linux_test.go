@@ -250,7 +250,7 @@ func prepareChangeFeed(t *testing.T, m *meteredTenant) func() {
 	}
 	return func() {
 		for page := []string{head, "0"}; page[1] == "0"; {
-			page = c.call(t, "CHANGES", "READ", page[0], "COUNT", "1000") // A cursor may begin with "-", like an error.
+			page = c.call(t, "CHANGES", "READ", page[0], "COUNT", "10000") // A cursor may begin with "-", like an error.
 			if len(page) < 2 {
 				t.Fatal(page)
 			}
