@@ -42,6 +42,7 @@ func heavyRequests() []struct{ name, commands string } {
 // subscribeToManyTopics gives a namespace 20,000 patterns and as many channels, which match none of the requests.
 func subscribeToManyTopics(t *testing.T, c *cluster.RawClient) {
 	const topics = 20_000
+	t.Cleanup(func() { c.Close() }) // The garbage collector would otherwise close the connection.
 	expectReply(t, c, "CONFIG", "SET", "notify-keyspace-events", "K$")
 	replies := bufio.NewReader(c.Conn)
 	for command, format := range map[string]string{"PSUBSCRIBE": "*.topic%d.*", "SUBSCRIBE": "channel%d"} {
