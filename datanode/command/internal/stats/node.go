@@ -19,7 +19,7 @@ type Node struct {
 	mu      sync.Mutex
 	deleted Counts // The sum of the counts of deleted namespaces.
 	packed  Totals // The sum of the packed namespaces.
-	scratch Totals // A buffer for Pack, which may be called for all namespaces within seconds.
+	scratch Totals // A buffer for Pack and Unpack, which may be called for all namespaces within seconds.
 }
 
 // NewNode returns the counters of a node whose command table has that many commands. namespaces yields the counters of

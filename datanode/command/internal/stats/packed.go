@@ -39,6 +39,12 @@ func pack(t *Totals) Packed {
 // Totals returns the unpacked totals.
 func (p Packed) Totals() *Totals {
 	t := new(Totals)
+	p.readTotals(t)
+	return t
+}
+
+// readTotals stores the unpacked totals in t, which must be zero.
+func (p Packed) readTotals(t *Totals) {
 	t.numbers(func(position uint64, number *uint64) {
 		if next, width := binary.Uvarint(p); width > 0 && next == position {
 			value, valueWidth := binary.Uvarint(p[width:])
@@ -46,7 +52,6 @@ func (p Packed) Totals() *Totals {
 			p = p[width+valueWidth:]
 		}
 	})
-	return t
 }
 
 // CanPack reports whether the namespace's Totals are all that it has counted.
@@ -88,11 +93,12 @@ func (n *Node) Pack(ns *Namespace, remove func()) Packed {
 
 // Unpack undoes Pack. It restores the counts in ns, and then calls insert, which must add ns to the sequence that was given to NewNode.
 func (n *Node) Unpack(p Packed, ns *Namespace, insert func()) {
-	totals := p.Totals()
-	ns.Restore(totals)
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.packed.Subtract(totals)
+	n.scratch = Totals{}
+	p.readTotals(&n.scratch)
+	ns.Restore(&n.scratch)
+	n.packed.Subtract(&n.scratch)
 	insert()
 }
 
