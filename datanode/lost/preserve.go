@@ -166,9 +166,9 @@ func (m *Manager) MakeRoomForFullSync(need uint64) (free uint64, enough bool) {
 
 // RunMaintenance does the periodic work, at most every tidyEvery. It recounts the lists of lost writes and the snapshots, which
 // an operator may have removed. When due, it asks the primary which listed keys have changed. It removes the expired
-// precautionary snapshots from earlier full syncs. If short is set, the disk is full, and it removes those snapshots
-// regardless of age.
-func (m *Manager) RunMaintenance(now time.Time, short bool) {
+// precautionary snapshots from earlier full syncs. The second parameter, which says that the disk is full, is ignored:
+// such a snapshot may be the only copy of some writes.
+func (m *Manager) RunMaintenance(now time.Time, _ bool) {
 	if now.Sub(m.tidied) < tidyEvery {
 		return
 	}
@@ -181,7 +181,7 @@ func (m *Manager) RunMaintenance(now time.Time, short bool) {
 			continue
 		}
 		age := m.cfg.Options(m.cfg.Dir).Retention.Trusted(now, replacedMaxAge).Sub(info.ModTime())
-		if !short && age < replacedMaxAge || m.cfg.Saves.ClaimDir() != nil {
+		if age < replacedMaxAge || m.cfg.Saves.ClaimDir() != nil {
 			continue
 		}
 		err = m.cfg.Saves.Remove(name)
@@ -190,7 +190,7 @@ func (m *Manager) RunMaintenance(now time.Time, short bool) {
 			m.cfg.Logger.Error("remove the data that was kept before a full sync", "err", err)
 			continue
 		}
-		m.cfg.Logger.Info("removed the data that was kept before a full sync", "dir", m.cfg.Saves.Path(name), "disk_short", short)
+		m.cfg.Logger.Info("removed the data that was kept before a full sync", "dir", m.cfg.Saves.Path(name))
 	}
 }
 

@@ -29,7 +29,7 @@ func TestReplacedDataSurvivesAClockJump(t *testing.T) {
 	}
 	for _, want := range []int{1, 0} {
 		now = now.Add(2 * replacedMaxAge)
-		k.m.RunMaintenance(now, false)
+		k.m.RunMaintenance(now, true) // A full disk is no reason either.
 		if left := k.m.cfg.Saves.ListByPrefix(replacedPrefix); len(left) != want {
 			t.Errorf("the saves are %v, want %d", left, want)
 		}
