@@ -1,6 +1,7 @@
 package tenant
 
 import (
+	"math"
 	"math/rand/v2"
 
 	"github.com/atolldb/atoll/datanode/diskfile"
@@ -8,22 +9,48 @@ import (
 
 // The reserve file is a ballast file: it only occupies disk space. It is deleted to make room when a view can't be
 // written because the disk is full. Without a reserve, any metadata change on a full disk would stop the process and
-// keep it from restarting.
+// keep it from restarting. A node that starts on a full disk also gives up half of the file, because its store writes a new
+// MANIFEST when it opens.
 const (
 	reserveName     = "view.spare"
 	reserveExtra    = 256 << 10 // Space for the change itself.
 	reserveWriteMin = 4 << 10   // A smaller write isn't worth retrying.
+	// A MANIFEST lists all sstables, so the file grows by 1/reserveDataShare of their size, up to reserveDataMax.
+	reserveDataShare = 512
+	reserveDataMax   = 128 << 20
 )
 
 // ballastTargetBytes returns the space needed to rewrite view.base, the file with the full view. The new file may be as large
 // as the current view.base and view.log together, plus the new change.
-func (s *Views) ballastTargetBytes() int64 { return 2*max(s.baseBytes, logBytesMin) + reserveExtra }
+func (s *Views) ballastTargetBytes() int64 {
+	return min(2*max(s.baseBytes, logBytesMin)+reserveExtra+s.storeReserve, s.reserveMax)
+}
 
 // ReserveDiskSpace creates a ballast file that reserves disk space for future views, and keeps the file filled from then on.
-func (s *Views) ReserveDiskSpace() {
+// Call it before the store is opened.
+func (s *Views) ReserveDiskSpace() { s.ReserveDiskSpaceFor(0) }
+
+// ReserveDiskSpaceFor is like ReserveDiskSpace, and adds the space that a store of the given size needs to open. Call it
+// periodically, so that the file grows again when the disk has room.
+func (s *Views) ReserveDiskSpaceFor(storeBytes uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.reserves = true; s.log != nil {
+	s.storeReserve = int64(min(storeBytes/reserveDataShare, reserveDataMax))
+	path := s.fs.PathJoin(s.dir, reserveName)
+	s.reserved = 0
+	if info, err := s.fs.Stat(path); err == nil {
+		s.reserved = info.Size()
+	}
+	half := int64(math.MaxInt64)
+	if usage, err := diskfile.Usage(s.fs, s.dir); err == nil {
+		half = (int64(usage.AvailBytes) + s.reserved) / 2
+	}
+	s.reserveMax = max(s.reserveMax, half)
+	if !s.reserves && s.reserved > half && s.fs.Remove(path) == nil { // A vfs.File can't be truncated.
+		s.reserved = 0
+	}
+	s.reserves = true
+	if s.log != nil {
 		s.growBallastFile()
 	}
 }

@@ -92,3 +92,37 @@ func TestViewsOnAFullDisk(t *testing.T) {
 		t.Errorf("the spare holds %d bytes where there is room again, want %d", s.reserved, s.ballastTargetBytes())
 	}
 }
+
+// reportingFS is a quotaFS that tells its free space.
+type reportingFS struct{ *quotaFS }
+
+func (r reportingFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	return vfs.DiskUsage{AvailBytes: uint64(max(r.room-r.used(), 0)), TotalBytes: uint64(r.room)}, nil
+}
+
+// A start on a full disk leaves half of the ballast file's space to the store. The file grows again once there is room.
+func TestStartOnAFullDiskFreesSpace(t *testing.T) {
+	const storeBytes = 1 << 30
+	disk := reportingFS{&quotaFS{FS: vfs.NewMem(), t: t, room: 1 << 30}}
+	s := open(t, disk)
+	install(t, s, full(t, 10))
+	s.ReserveDiskSpaceFor(storeBytes)
+	whole := s.reserved
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+
+	disk.room = disk.used()
+	s = open(t, disk)
+	s.ReserveDiskSpace()
+	install(t, s, nth(t, 1))
+	s.ReserveDiskSpaceFor(storeBytes)
+	if free := disk.room - disk.used(); free < whole/4 || s.reserved < whole/4 {
+		t.Errorf("of a ballast file of %d bytes, %d are free and %d are reserved", whole, free, s.reserved)
+	}
+	disk.room = 1 << 30
+	s.ReserveDiskSpaceFor(storeBytes)
+	if s.reserved < whole {
+		t.Errorf("with room again, the file has %d of %d bytes", s.reserved, whole)
+	}
+}

@@ -41,6 +41,8 @@ type Views struct {
 	baseBytes    int64
 	reserves     bool      // Whether ReserveDiskSpace was called.
 	reserved     int64     // The known size of the reserve file, in bytes.
+	reserveMax   int64     // The limit on that size: half of the most space that it and the disk have had free together.
+	storeReserve int64     // The part of the file that is meant for the store.
 	ring         []*Change // Recent consecutive deltas, ending at the current view.
 	ringItems    int
 	history      history
