@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strconv"
@@ -252,7 +253,7 @@ func (c *Ctx) newRDBExportClient(tx *store.Tx, slot *rdbexport.Slot) rdbexport.C
 			if tx.StoreClosing() || s.conn.closed.Load() || s.conn.hurried.Load() {
 				return errExportOver
 			}
-			return context.Cause(c.ctx)
+			return cmp.Or(context.Cause(tx.SnapshotContext()), context.Cause(c.ctx))
 		},
 		Wrote: slot.AddBytes,
 		Clock: c.Env.Clock,
@@ -268,7 +269,7 @@ func (c *Ctx) newRDBExportClient(tx *store.Tx, slot *rdbexport.Slot) rdbexport.C
 func (c *Ctx) queueExport(tx *store.Tx) bool {
 	w := c.Session.conn.beginWait(c.ctx, proceed)
 	var turn exectime.Turn
-	c.Session.ns.execution.Wait(w.ctx, tx.StoreDone(), &turn)
+	c.Session.ns.execution.Wait(w.ctx, tx.SnapshotContext().Done(), &turn)
 	defer turn.End() // An export holds no turn while it runs, because it also waits for its client.
 	_ = c.Session.conn.endWait(w, nil)
 	return turn.Held()

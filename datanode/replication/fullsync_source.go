@@ -65,7 +65,7 @@ func (o *source) runMaintenance(ctx context.Context) {
 	for range retry.Ticks(ctx, time.Second) {
 		now := o.m.cfg.Now()
 		s := o.m.current.Load()
-		short := s != nil && s.DiskFull()
+		short := s != nil && s.DiskFull() && !s.DiskOutlook().FullEarly
 		nearlyFull := s != nil && s.DiskOutlook().NearlyFull
 		o.m.lost.RunMaintenance(now, short)
 		var list []*checkpoint

@@ -89,7 +89,7 @@ func (s *Store) apply(e *replog.Entry, rec []byte, in *writeBuffer) error {
 func (s *Store) applyDelta(d *replog.Delta, index uint64) {
 	ks := s.Namespace(d.Namespace).keyspace(d.Keyspace)
 	ks.indexes.lastWrite.Store(index)
-	s.disk.growth.Add(d.Namespace, d.Bytes)
+	s.disk.growth.Add(ks.ns.tenant(), d.Bytes)
 	if d.Garbage < 0 {
 		s.removed.swept.Store(true)
 	}

@@ -127,7 +127,7 @@ func (s *Store) CheckWritable() error { return s.checkWritable(s.disk.full.Load(
 
 // CheckWritable is like Store.CheckWritable, but a full disk only counts if it refuses this namespace.
 func (n *Namespace) CheckWritable() error {
-	return n.store.checkWritable(n.store.disk.refusesGrowth(n.id, 0))
+	return n.store.checkWritable(n.store.disk.refusesGrowth(n, 0))
 }
 
 func (s *Store) checkWritable(diskFull bool) error {

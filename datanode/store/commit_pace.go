@@ -95,20 +95,25 @@ func (p *writePace) mustWait(n *Namespace, opts *TxOptions) bool {
 	if opts.background || opts.unpaced {
 		return false
 	}
-	if !opts.Frees && n.store.disk.refusesGrowth(n.id, int64(opts.Bytes)) { // It is about to be refused.
+	if expectsRefusal(n, opts.Bytes, opts.Frees) {
 		return false
 	}
-	return p.MustWait(n.id)
+	return p.MustWait(n.tenant())
+}
+
+// expectsRefusal reports whether a full disk will probably refuse a write, which then shouldn't wait first. Only the commit shows
+// whether a write shrinks its namespace, and is admitted after all, so the previous write serves as the forecast.
+func expectsRefusal(n *Namespace, bytes int, frees bool) bool {
+	return !frees && n.store.disk.refusesGrowth(n, int64(bytes)) && !n.lastWriteShrank.Load()
 }
 
 // wait delays a transaction that holds no locks yet. It charges the bytes in advance, so that the waiting writers begin one by one.
 func (p *writePace) wait(n *Namespace, bytes int, frees bool) {
 	began := time.Now()
 	limit, cause := p.Limit()
-	ticket := p.Charge(n.id, bytes)
+	ticket := p.Charge(n.tenant(), bytes)
 	for !p.Wait(ticket, paceStep) {
-		refused := !frees && n.store.disk.refusesGrowth(n.id, int64(bytes))
-		if refused || n.store.RoleChangeOrClosePending() {
+		if expectsRefusal(n, bytes, frees) || n.store.RoleChangeOrClosePending() {
 			break
 		}
 	}
@@ -123,7 +128,7 @@ func (p *writePace) wait(n *Namespace, bytes int, frees bool) {
 // settle charges the bytes that a transaction has appended to the log, less what it has paid in advance.
 func (p *writePace) settle(tx *Tx, bytes int) {
 	if p.Active() {
-		p.Charge(tx.ns.id, bytes-tx.queue.prepaidBytes)
+		p.Charge(tx.ns.tenant(), bytes-tx.queue.prepaidBytes)
 	}
 	tx.queue.prepaidBytes = 0
 }

@@ -15,6 +15,10 @@ const diskFullAttempts = 100
 // replayCanceler cancels the log replay in Open if the disk has no room for the sstables that the replay flushes.
 // Without it Open would hang, because a flush retries forever and the replay waits for the flush.
 type replayCanceler struct {
+	// defersFlushes is set during a replay for whose flushes the disk may have no room. The replay then fills all write buffers
+	// first. They held the same rows before the restart, so the store can open without writing an sstable.
+	defersFlushes bool
+
 	mu     sync.Mutex
 	cancel context.CancelCauseFunc // Nil unless a replay is running.
 	full   int                     // Number of attempts that failed because the disk was full.
@@ -55,6 +59,7 @@ func (s *Store) trimLogBeforeReplay() error {
 	// The replay's flushes size their sstables by these.
 	s.disk.free.Store(u.AvailBytes)
 	s.disk.reserveBytes.Store(s.opts.ReserveBytes)
+	s.lsm.replay.defersFlushes = u.AvailBytes < uint64(WriteBuffers*s.opts.WriteBufferBytes)
 	if u.AvailBytes >= lowSpaceFactor*s.opts.ReserveBytes {
 		return nil
 	}

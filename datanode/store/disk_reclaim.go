@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"slices"
@@ -59,6 +60,13 @@ func (d *reclaimQueue) add(r *removal) {
 		}
 	}
 	d.ranges = append(d.ranges, r)
+}
+
+// isQueued reports whether the queue has a range that begins at the key from.
+func (d *reclaimQueue) isQueued(from []byte) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.ContainsFunc(d.ranges, func(r *removal) bool { return bytes.Equal(r.from, from) })
 }
 
 // queueNamespaceReclaim queues the key range of a deleted namespace, so that its disk space is freed. It is called when the

@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -16,42 +14,6 @@ import (
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
-
-const smallDiskBytes = 16 << 20
-
-// smallDisk is a file system whose files take space. Creating a file fails if none is left.
-type smallDisk struct {
-	vfs.FS
-	overflowed atomic.Bool
-}
-
-func (d *smallDisk) usedBytes(dir string) (sum uint64) {
-	names, _ := d.List(dir)
-	for _, name := range names {
-		path := d.PathJoin(dir, name)
-		info, err := d.Stat(path)
-		switch {
-		case err != nil: // The file was just removed.
-		case info.IsDir():
-			sum += d.usedBytes(path)
-		default:
-			sum += uint64(info.Size())
-		}
-	}
-	return sum
-}
-
-func (d *smallDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	return vfs.DiskUsage{AvailBytes: smallDiskBytes - min(d.usedBytes("data"), smallDiskBytes), TotalBytes: smallDiskBytes}, nil
-}
-
-func (d *smallDisk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	if d.usedBytes("data") >= smallDiskBytes {
-		d.overflowed.Store(true)
-		return nil, syscall.ENOSPC
-	}
-	return d.FS.Create(name, category)
-}
 
 // fillDisk writes until the store has refused the tenant for some time, and returns the keys.
 func fillDisk(t *testing.T, s *store.Store, name func(int) string) (keys []string) {

@@ -15,12 +15,13 @@ import (
 
 // The store reacts to a filling disk in stages, which are multiples of the reserve:
 //
-//	2     Space is low. Whatever is only retained is deleted, and compactions free the space of deleted rows.
-//	1     The disk is full. The namespaces that have grown most can't add data, and heavy writers are slowed down.
-//	1/2   No namespace can add data.
+//	2     Space is low. Optional data is deleted (disk_holders.go), and compactions free the space of deleted rows.
+//	1     The disk is full. The tenants that have grown most can't add data (disk_admission.go), and heavy writers are slowed down.
+//	1/2   No tenant can add data.
 //	3/8   No expiry can be added, since that takes a row in an index.
 //	1/4   Deletions and a replica's entries stop too, because they also grow the log, and Pebble needs room to compact.
 const (
+	shortFactor       = 3 // Below this, the store tracks which sstables are held (disk_held.go).
 	lowSpaceFactor    = 2
 	sharedFloorShare  = 2
 	newExpiryFloor    = 3.0 / 8
@@ -31,7 +32,7 @@ const (
 	// spaceFactor is the number of copies of an entry's data that may be on disk at once: in the log, in an sstable,
 	// and in the output of a compaction of that sstable.
 	spaceFactor = 3
-	// On a full disk, a namespace is refused once its growth reaches 1/growthShare of the space that is left for all.
+	// On a full disk, a tenant is refused once its growth reaches 1/growthShare of the space that is left for all.
 	growthShare = 8
 	// A larger store has larger compactions. Its reserve is therefore at least 1/tablesShare of its sstables, up to grownReserveMax.
 	tablesShare     = 64
@@ -44,7 +45,7 @@ const (
 	settleShare = 16
 	// A replica, move or backup that is far behind has pinGrace to catch up on a full disk. Then the log is no longer kept for it.
 	pinGrace = 30 * time.Second
-	// A namespace is named as a cause once it has grown by 1/namedShare of the reserve.
+	// A tenant is named as a cause once it has grown by 1/namedShare of the reserve.
 	namedShare = 32
 	// measureBytes is the amount of applied data after which the free space is measured ahead of time.
 	measureBytes = 4 << 20
@@ -60,16 +61,19 @@ type diskSpace struct {
 	// expected is the free space once the running compactions have ended and unneeded log segments are deleted.
 	expected  atomic.Uint64
 	low       atomic.Bool  // free is below lowSpaceFactor times the reserve.
-	full      atomic.Bool  // expected is below the reserve.
+	full      atomic.Bool  // expected, less owedBytes, is below the reserve.
 	allowance atomic.Int64 // While full is set: the log bytes that may still be written before the next measurement.
-	growthMax atomic.Int64 // While full is set: the growth at which a namespace can't add data.
+	growthMax atomic.Int64 // While full is set: the growth at which a tenant can't add data.
 
-	fullAt      time.Time // When expected was last below the reserve. Guarded by mu.
-	roomAt      time.Time // When full was last unset. Guarded by mu.
-	growth      diskshare.Growth
-	trend       diskshare.Trend // Guarded by mu.
-	outlook     atomic.Pointer[diskuse.Outlook]
-	earlyExpiry earlyExpiry
+	fullAt  time.Time // When expected was last below the reserve. Guarded by mu.
+	roomAt  time.Time // When full was last unset. Guarded by mu.
+	growth  diskshare.Growth
+	trend   diskshare.Trend // Guarded by mu.
+	outlook atomic.Pointer[diskuse.Outlook]
+
+	held     heldTables
+	readers  snapshotReaders
+	optional optionalHolders
 
 	stepTurn       chan struct{} // A semaphore for the one step that may count on the free space.
 	noStepLoggedAt time.Time     // Guarded by stepTurn.
@@ -79,6 +83,7 @@ type diskSpace struct {
 func (s *Store) spaceLoop(ctx context.Context) {
 	tick := time.NewTicker(spaceCheckTime)
 	defer tick.Stop()
+	var holdersCheckedAt time.Time
 	for {
 		select {
 		case <-ctx.Done():
@@ -87,6 +92,11 @@ func (s *Store) spaceLoop(ctx context.Context) {
 			s.checkSpace()
 		case <-s.disk.wake:
 			s.measureSpace()
+			// What a snapshot holds grows by a whole compaction at once.
+			if snapshots, _ := s.snapshotParts(); len(snapshots) > 0 || time.Since(holdersCheckedAt) >= holderCheckTime {
+				holdersCheckedAt = time.Now()
+				s.endOptionalHoldersIfLow()
+			}
 		}
 	}
 }
@@ -96,15 +106,17 @@ func (s *Store) checkSpace() {
 	if s.checkDirs() != nil {
 		return
 	}
+	if s.disk.isShort() {
+		s.refreshHeldTables()
+	} else {
+		s.disk.held.tree.Store(nil)
+	}
 	s.measureSpace()
+	s.endOptionalHoldersIfLow()
 	d := &s.disk
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	lacking := excess(lowSpaceFactor*d.reserveBytes.Load(), d.expected.Load())
-	if lacking > 0 && s.Role() == Primary {
-		s.expireDetachedForSpace(int64(lacking))
-	}
-	if !d.full.Load() { // Otherwise a refused namespace would get more and more of the reserve.
+	if !d.full.Load() { // Otherwise a refused tenant would get more and more of the reserve.
 		d.growth.Fade(time.Now())
 	}
 	pinnedMax := uint64(0)
@@ -141,16 +153,17 @@ func (s *Store) measureSpace() {
 	d.reserveBytes.Store(reserve)
 	d.free.Store(free)
 	d.expected.Store(expected)
+	d.readers.zombieBytes.Store(metrics.Table.Local.ZombieSize)
 	d.low.Store(free < lowSpaceFactor*reserve)
 	d.allowance.Store(int64(excess(free, reserve/reserveFloorShare) / spaceFactor))
 	d.growthMax.Store(int64(excess(expected, reserve/sharedFloorShare) / growthShare))
 	s.updateOutlook(metrics)
 
-	full := d.isFull(expected, reserve)
+	full := d.isFull(excess(expected, d.owedBytes()), reserve)
 	if !d.full.Load() {
 		d.roomAt = time.Now()
 		if full {
-			d.growth.ExcuseModestGrowth()
+			d.growth.BeginShortage()
 		}
 	}
 	if d.full.Swap(full) != full {
@@ -164,6 +177,9 @@ func (s *Store) measureSpace() {
 	s.pace.observeSpace(min(expected, free+reserve/reserveFloorShare), reserve)
 	s.pace.observeTables(metrics, d.outlook.Load().NearlyFull)
 }
+
+// isShort reports whether less than shortFactor times the reserve is free.
+func (d *diskSpace) isShort() bool { return d.free.Load() < shortFactor*d.reserveBytes.Load() }
 
 // isFull decides the next value of d.full. The caller holds d.mu.
 func (d *diskSpace) isFull(free, reserve uint64) bool {
@@ -189,16 +205,17 @@ func (s *Store) updateOutlook(metrics *pebble.Metrics) {
 		RoomBytes:  excess(d.free.Load()+s.log.Bytes(), reserve),
 		NearlyFull: d.expected.Load() < lowSpaceFactor*reserve,
 	}
+	outlook.FullEarly = d.owedBytes() > 0 && d.expected.Load() >= reserve
 	outlook.BytesPerSecond, outlook.Lasted = d.trend.Observe(sample)
-	shard, grown, all := d.growth.Fastest()
+	tenant, grown, all := d.growth.Fastest()
 	if grown > int64(reserve/namedShare) {
-		outlook.Shard = shard
+		outlook.Shard = tenant
 		outlook.ShardPercent = uint32(100 * grown / all)
 	}
 	d.outlook.Store(&outlook)
 }
 
-// DiskOutlook returns how fast the disk fills, and because of which namespace.
+// DiskOutlook returns how fast the disk fills, and because of which tenant.
 func (s *Store) DiskOutlook() diskuse.Outlook {
 	outlook := *s.disk.outlook.Load()
 	outlook.RefusesAll = s.disk.growthMax.Load() == 0
@@ -209,36 +226,6 @@ func (s *Store) DiskOutlook() diskuse.Outlook {
 // because a flush needs its space before the log can give any back.
 func (d *diskSpace) bufferBytes(configured int) int {
 	return int(min(uint64(configured), max(d.free.Load()/bufferFreeShare, d.reserveBytes.Load()/bufferFreeShare, bufferBytesMin)))
-}
-
-// refusesGrowth reports whether the disk is too full for a namespace to add this many bytes.
-func (d *diskSpace) refusesGrowth(namespace uint64, bytes int64) bool {
-	return d.full.Load() && d.growth.Of(namespace)+bytes >= d.growthMax.Load()
-}
-
-// admit reports whether the disk has room for an encoded transaction.
-func (d *diskSpace) admit(tx *Tx) bool {
-	if !d.full.Load() {
-		return true
-	}
-	var growth, expiries int64
-	for _, delta := range tx.entry.deltas {
-		growth += delta.Bytes
-		expiries += delta.Expires + delta.Timed
-	}
-	size := len(tx.entry.records)
-	refused := false
-	switch {
-	case growth < 0:
-	case tx.opts.Frees:
-		addsRows := growth > 0 || expiries > 0
-		refused = addsRows && float64(d.expected.Load()) < newExpiryFloor*float64(d.reserveBytes.Load())
-	case tx.opts.anyCopy: // A move must not take the reserve from the namespaces that are here.
-		refused = true
-	default:
-		refused = d.refusesGrowth(tx.ns.id, max(growth, int64(size), int64(tx.opts.Bytes)))
-	}
-	return !refused && d.takeAllowance(size)
 }
 
 // takeAllowance reports whether the given number of bytes may be appended to the log. While the disk is full, it deducts them from

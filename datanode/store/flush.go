@@ -66,6 +66,9 @@ func (s *Store) sealWriteBufferLocked() {
 func (s *Store) sealIfFullLocked() {
 	buffers := s.buffers.load()
 	limit := s.disk.bufferBytes(s.opts.WriteBufferBytes)
+	if s.lsm.replay.defersFlushes {
+		limit = s.opts.WriteBufferBytes
+	}
 	if len(buffers) > sealedMax { // Another sealed buffer would block all writers.
 		s.pace.observeBuffer(buffers[0].Size(), limit)
 		limit = s.opts.WriteBufferBytes + s.opts.WriteBufferBytes/overflowShare
@@ -212,7 +215,7 @@ func (f *flusher) unlock() { <-f.sem }
 // awaitL0Room blocks while L0 has too many sublevels. Pebble itself applies no backpressure to ingestion, however far
 // its compactions are behind. An offline store doesn't wait, because it never compacts.
 func (s *Store) awaitL0Room(ctx context.Context) error {
-	for !s.lsm.offline && l0Full(s.db.Metrics()) {
+	for !s.lsm.offline && l0Full(s.db.Metrics()) && !s.disk.held.guard.L0IsStuck() {
 		// Closing a snapshot makes Pebble check whether it should start a compaction. Nothing else would trigger that
 		// check after the pause that follows a failed compaction.
 		if err := s.db.NewSnapshot().Close(); err != nil {
@@ -238,8 +241,11 @@ func (s *Store) flushAll(ctx context.Context) error {
 // awaitBufferRoom blocks until the write buffers have room for another entry. On a replica the caller must hold no lock
 // that readers need, or they would be blocked too.
 func (s *Store) awaitBufferRoom(ctx context.Context) error {
-	if s.life.ctx == nil {
-		return s.flushSealed(ctx) // Open is replaying the log, and flushLoop isn't running yet.
+	if s.life.ctx == nil { // Open is replaying the log, and flushLoop isn't running yet.
+		if s.lsm.replay.defersFlushes && s.buffers.hasRoom() {
+			return nil
+		}
+		return s.flushSealed(ctx)
 	}
 	for !s.buffers.hasRoom() {
 		select {

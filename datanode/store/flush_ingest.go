@@ -172,12 +172,12 @@ func (t *tableWriter) openTable() error {
 	t.s.flusher.tablesWritten++
 	path := fs.PathJoin(fs.dir, fmt.Sprintf("temporary.%06d%s", t.s.flusher.tablesWritten, newTableSuffix))
 	// Bypass logFirstFS.Create, whose pause after a failure is meant for Pebble's own retries.
-	f, err := fs.wrapTable(fs.FS.Create(path, vfs.WriteCategoryUnspecified))
+	f, err := fs.FS.Create(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
 	}
 	t.paths = append(t.paths, path)
-	f = vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: t.writeBackBytes})
+	f = vfs.NewSyncingFile(fs.wrapTable(f, path), vfs.SyncingFileOptions{BytesPerSync: t.writeBackBytes})
 	t.current = t.s.db.NewTableWriter(f)
 	return nil
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync/atomic"
 	"time"
 )
 
@@ -230,10 +229,13 @@ func (tx *Tx) newFlushDBID() uint64 {
 // keyspacesDetachedByFlushDB returns the keyspaces that the namespace retains so that a FLUSHDB or FLUSHALL can be undone. It
 // leaves out keyspaces whose grace period was ended early.
 func (n *Namespace) keyspacesDetachedByFlushDB() []*keyspace {
-	return slices.DeleteFunc(n.keyspaces(), func(ks *keyspace) bool {
-		a := ks.detached.Load()
-		return a == nil || a.flushID == 0 || ks.detachedUntilMS.Load() == 0
-	})
+	return slices.DeleteFunc(n.keyspaces(), func(ks *keyspace) bool { return !ks.isUndoData() })
+}
+
+// isUndoData reports whether the keyspace is retained so that a FLUSHDB or FLUSHALL can be undone.
+func (ks *keyspace) isUndoData() bool {
+	a := ks.detached.Load()
+	return a != nil && a.flushID != 0 && ks.detachedUntilMS.Load() != 0
 }
 
 func byAge(a, b *keyspace) int { return cmp.Compare(a.detachedAt(), b.detachedAt()) }
@@ -278,44 +280,6 @@ func (ks *keyspace) endRetention() {
 	ks.detachedUntilMS.Store(0)
 	ks.scheduleSweep(0)
 	ks.ns.store.sweeper.trigger()
-}
-
-// earlyExpiry tracks how much of the data retained after FLUSHDB or FLUSHALL was recently given up for lack of disk
-// space. Pebble frees that space only later. Counting it here avoids giving up more data than necessary.
-type earlyExpiry struct {
-	bytes atomic.Int64
-	at    atomic.Int64 // When bytes last grew, in Unix milliseconds.
-}
-
-// expireDetachedForSpace frees disk space by giving up the data that is retained for undoing FLUSHDB or FLUSHALL,
-// oldest first. lacking is the number of bytes to free. Pebble releases the space some time later.
-func (s *Store) expireDetachedForSpace(lacking int64) {
-	if s.namespaces.totalSize().detachedBytes == 0 {
-		return
-	}
-	now := s.opts.Now().UnixMilli()
-	if now-s.disk.earlyExpiry.at.Load() > sweepRetryDelay.Milliseconds() {
-		s.disk.earlyExpiry.bytes.Store(0)
-	}
-	var list []*keyspace
-	for n := range s.allNamespaces {
-		list = append(list, n.keyspacesDetachedByFlushDB()...)
-	}
-	slices.SortFunc(list, byAge)
-	for _, ks := range list {
-		if s.disk.earlyExpiry.bytes.Load() >= lacking {
-			return
-		}
-		size, a := ks.bytes.Load(), ks.detached.Load()
-		if a == nil || size == 0 { // The keyspace was reattached or dropped after it was listed, or would free nothing.
-			continue
-		}
-		s.disk.earlyExpiry.bytes.Add(size)
-		s.disk.earlyExpiry.at.Store(now)
-		ks.endRetention()
-		s.opts.Logger.Warn("disk space is low; deleting data retained after FLUSHDB or FLUSHALL before its grace period ends", "namespace_id", ks.ns.id,
-			"database", a.db, "flushed_at", time.UnixMilli(a.since).UTC(), "bytes", size)
-	}
 }
 
 // AttachKeyspaces replaces the contents of databases with retained data: the data that a FLUSHDB or FLUSHALL removed, or that a

@@ -207,7 +207,7 @@ func TestAdoptedWhileDiskIsShort(t *testing.T) {
 	}), nil))
 	s = storetest.OpenWith(t, o)
 	for _, key := range []string{"older", "newer"} {
-		exclusive(t, s, tenant, puts(0, key))
+		write(t, s, tenant, func(tx *store.Tx) { tx.Put(tx.DB(0), []byte(key), str(strings.Repeat("v", 20<<10))) }) // Less would be spared.
 		exclusive(t, s, tenant, flushAll)
 	}
 	disk.short.Store(true)

@@ -26,6 +26,7 @@ const (
 // Namespace is the in-memory state of one tenant in a store: its locks, its keyspaces and their counters.
 type Namespace struct {
 	id                 uint64
+	tenantID           atomic.Uint64 // 0 until Options.TenantOf knows the shard.
 	store              *Store
 	gate               sync.RWMutex              // Held exclusively by a transaction that needs the whole namespace, and shared by all others.
 	stripes            atomic.Pointer[stripeSet] // Nil while the namespace is idle. It is replaced only under the exclusive gate.
@@ -45,6 +46,7 @@ type Namespace struct {
 	hugeSlot            semaphore    // For the one transaction that may hold the most memory.
 	queueTurn           semaphore    // For the one writer that may wait for room in the commit queue.
 	purged              atomic.Bool  // The namespace was permanently deleted, so all further writes fail.
+	lastWriteShrank     atomic.Bool  // On a full disk, the last write that might have added data was admitted because it didn't.
 	changed             changelist.Entry[*Namespace]
 	counted             namespaceSize // Its part of the store's totals.
 	preloadWaste        preloadWaste

@@ -21,7 +21,7 @@ func (n *Namespace) forgetData() {
 	n.mu.Lock()
 	for _, ks := range n.spaces {
 		ks.keys.Store(0)
-		n.store.disk.growth.Add(n.id, -ks.bytes.Swap(0))
+		n.store.disk.growth.Add(n.tenant(), -ks.bytes.Swap(0))
 		ks.expires.Store(0)
 		ks.timed.Store(0)
 		ks.garbage.Store(0)

@@ -59,6 +59,9 @@ type Options struct {
 	// Meter, if not nil, returns the meter that is charged for expiry, eviction, the deletion of garbage and the maintenance of indexes.
 	// The result may be nil.
 	Meter func() work.Meter
+	// TenantOf, if not nil, returns the id of the tenant that a shard belongs to, or 0 if that isn't known yet. It must not block.
+	// Without it, each shard counts as a tenant when the disk is full.
+	TenantOf func(shard uint64) uint64
 	// Swept, if not nil, is called with the expired or evicted keys that were deleted in the background, while their
 	// locks are still held. The keys are only valid during the call.
 	Swept func(Swept)
@@ -116,6 +119,7 @@ type settings struct {
 	Expired            func(namespace uint64, keys, fields int)
 	DiskUsed           func(namespace uint64, read, logged uint64)
 	Meter              func() work.Meter
+	TenantOf           func(shard uint64) uint64
 	Swept              func(Swept)
 	Listeners          func() (of func(namespace uint64) Listener, done func())
 	Paused             func(namespace uint64) bool
@@ -152,6 +156,7 @@ func settingsOf(o Options) *settings {
 		Expired:            o.Expired,
 		DiskUsed:           o.DiskUsed,
 		Meter:              o.Meter,
+		TenantOf:           o.TenantOf,
 		Swept:              o.Swept,
 		Listeners:          o.Listeners,
 		Paused:             o.Paused,

@@ -1,11 +1,13 @@
 package store
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"sync/atomic"
 
 	"github.com/atolldb/atoll/datanode/internal/yield"
+	"github.com/atolldb/atoll/datanode/store/internal/compaction"
 	"github.com/atolldb/atoll/datanode/store/internal/pebblecheck"
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -15,6 +17,14 @@ const (
 	memTableBytes   = 64 << 10
 	sublevelsMax    = 22 // At this many L0 sublevels, flushes wait for compactions.
 	errorLogSeconds = 10 // Minimum time between two log messages about background errors.
+)
+
+// The MANIFEST records the first and last key of every new sstable, so long keys make it grow fast. It is rewritten at
+// 1/manifestShare of the disk reserve, within these bounds. The upper one is Pebble's default.
+const (
+	manifestShare    = 32
+	manifestBytesMin = 64 << 10
+	manifestBytesMax = 128 << 20
 )
 
 // blockBytes is the size of an sstable's data blocks before compression. A point read that misses the caches reads one block.
@@ -45,6 +55,7 @@ func (s *Store) newLogFirstFS() *logFirstFS {
 		FS: s.opts.FS, dir: s.opts.FS.PathJoin(s.opts.Dir, pebbleDir), fatal: func(err error) { _ = s.fatal(err) },
 		yield:  yield.Throttle(s.opts.Yield, yieldSkipRatio),
 		reader: s.reads.files,
+		guard:  &s.disk.held.guard,
 		// Retrying a compaction is futile if the data is corrupt or the directory is gone.
 		permanentFailure: func() bool {
 			return (s.FirstCorruption() != nil || s.CheckFilesPresent() != nil) && !s.life.closing.Load()
@@ -98,11 +109,20 @@ func openDatabase(s *Store, fs *logFirstFS, blocks *pebble.Cache, files *pebble.
 	o.Experimental.SpanPolicyFunc = func([]byte) (pebble.SpanPolicy, []byte, error) {
 		return pebble.SpanPolicy{DisableValueSeparationBySuffix: true}, nil, nil
 	}
-	o.EventListener = &pebble.EventListener{BackgroundError: func(err error) {
-		s.onBackgroundError(err)
-		fs.pause.Store(true)
-	}, DataCorruption: s.onCorruption}
-	o.EventListener.CompactionEnd = func(pebble.CompactionInfo) { s.disk.wake.notify() }
+	o.EventListener = &pebble.EventListener{
+		BackgroundError: func(err error) {
+			s.onBackgroundError(err)
+			fs.pause.Store(true)
+		},
+		DataCorruption:  s.onCorruption,
+		CompactionBegin: fs.guard.Begin,
+		TableCreated:    fs.guard.TableCreated,
+		CompactionEnd: func(info pebble.CompactionInfo) {
+			fs.guard.End(info)
+			s.disk.readers.countReplaced(info)
+			s.disk.wake.notify()
+		},
+	}
 	for i := range o.Levels {
 		o.Levels[i].BlockSize = blockBytes
 		o.Levels[i].FilterPolicy = bloomPolicy
@@ -112,7 +132,10 @@ func openDatabase(s *Store, fs *logFirstFS, blocks *pebble.Cache, files *pebble.
 	// than 8 MiB would not fit into the default disk reserve. A store with a small reserve and small write buffers gets smaller sstables.
 	size := int64(8 << 20)
 	if s.opts.ReserveBytes > 0 {
-		size = min(size, max(int64(s.opts.ReserveBytes/32), int64(s.opts.WriteBufferBytes)))
+		size = min(size, max(int64(s.opts.ReserveBytes/32), int64(s.opts.WriteBufferBytes/8)))
+	}
+	if s.opts.ReserveBytes > 0 {
+		o.MaxManifestFileSize = min(max(int64(s.opts.ReserveBytes/manifestShare), manifestBytesMin), manifestBytesMax)
 	}
 	o.TargetFileSizes = [...]int64{size / 4, size, size, 2 * size, 4 * size, 8 * size, 16 * size}
 	o.EnsureDefaults()
@@ -128,6 +151,10 @@ func openDatabase(s *Store, fs *logFirstFS, blocks *pebble.Cache, files *pebble.
 // onBackgroundError reports the failure of a flush or compaction that will be retried. It logs at most one message every
 // errorLogSeconds.
 func (s *Store) onBackgroundError(err error) {
+	if errors.Is(err, compaction.ErrHeld) {
+		s.logSkippedCompaction()
+		return
+	}
 	s.lsm.replay.cancelIfDiskStaysFull(err)
 	if now, last := s.opts.Now().Unix(), s.lsm.lastErrorLog.Load(); now-last >= errorLogSeconds && s.lsm.lastErrorLog.CompareAndSwap(last, now) {
 		s.opts.Logger.Error("flush or compaction failed; retrying", "err", err.Error())

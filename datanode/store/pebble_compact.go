@@ -3,6 +3,7 @@ package store
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math"
@@ -114,18 +115,36 @@ func (s *Store) compactBestStep(ctx context.Context, wanted func(compaction.Step
 		return false, ctx.Err()
 	}
 	s.measureSpace()
-	levels, err := s.db.SSTables()
+	tree, err := s.listTablesForStep()
 	if err != nil {
 		return false, err
 	}
-	step, found := s.disk.chooseStep(compaction.NewTree(levels), wanted, s.opts.Logger)
+	s.disk.forgetStoppedSteps()
+	affordable := func(step compaction.Step) bool { return wanted(step) && s.disk.affordsStep(step) }
+	step, found := s.disk.chooseStep(tree, affordable, s.opts.Logger)
 	if !found {
 		return false, nil
 	}
-	if err := s.compactKey(ctx, step.Key); err != nil {
+	err = s.compactKey(ctx, step.Key)
+	if errors.Is(err, compaction.ErrHeld) {
+		s.disk.recordStoppedStep(step)
+	} else if err != nil {
 		return false, fmt.Errorf("compact sstables: %w", err)
 	}
 	return true, nil
+}
+
+// listTablesForStep skips the search for held sstables, which takes a system call for each, unless it is likely to find some.
+// The guard stops a step in any case.
+func (s *Store) listTablesForStep() (compaction.Tree, error) {
+	if s.disk.held.bytes() > 0 {
+		return s.listTables()
+	}
+	levels, err := s.db.SSTables()
+	if err != nil {
+		return compaction.Tree{}, err
+	}
+	return compaction.NewTree(levels), nil
 }
 
 // chooseStep prefers the steps during which deletions still have room. The caller holds d.stepTurn.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/datanode/store/internal/compaction"
 	"github.com/atolldb/atoll/datanode/store/internal/diskread"
 	"github.com/atolldb/atoll/datanode/store/internal/pebblecheck"
 	"github.com/atolldb/atoll/internal/retry"
@@ -34,6 +35,7 @@ type logFirstFS struct {
 	fatal  func(error)
 	yield  func()
 	reader *diskread.Reader
+	guard  *compaction.Guard
 
 	dir      string                     // Pebble's directory. Checkpoints are written to other directories.
 	manifest *pebblecheck.ManifestSyncs // Set before Pebble is opened.
@@ -74,8 +76,8 @@ func (f *logFirstFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, err
 	if number, ok := pebblecheck.ManifestNumber(f.PathBase(name)); ok && err == nil && f.PathDir(name) == f.dir {
 		return &manifestFile{logFirstFile{File: file, fs: f}, number, 0}, nil
 	}
-	if strings.HasSuffix(name, ".sst") && f.PathDir(name) == f.dir {
-		return f.wrapTable(file, err)
+	if err == nil && strings.HasSuffix(name, ".sst") && f.PathDir(name) == f.dir {
+		return f.wrapTable(file, name), nil
 	}
 	return f.wrap(file, err)
 }
@@ -167,11 +169,8 @@ func (f *logFirstFS) wrap(file vfs.File, err error) (vfs.File, error) {
 	return &logFirstFile{File: file, fs: f}, nil
 }
 
-func (f *logFirstFS) wrapTable(file vfs.File, err error) (vfs.File, error) {
-	if err != nil {
-		return nil, err
-	}
-	return &tableFile{logFirstFile: logFirstFile{File: file, fs: f}}, nil
+func (f *logFirstFS) wrapTable(file vfs.File, path string) vfs.File {
+	return &tableFile{logFirstFile: logFirstFile{File: file, fs: f}, output: f.guard.NewOutput(path)}
 }
 
 // syncLogThen fsyncs the log and then calls sync. A failure of either is fatal.

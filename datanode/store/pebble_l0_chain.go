@@ -3,9 +3,11 @@ package store
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
+	"github.com/atolldb/atoll/datanode/store/internal/compaction"
 	"github.com/cockroachdb/pebble/v2"
 )
 
@@ -50,7 +52,8 @@ func (s *Store) compactL0Chain(ctx context.Context) error {
 	if err != nil || len(levels[0]) == 0 {
 		return err
 	}
-	if err := s.compactKey(ctx, longestL0Chain(levels[0])); err != nil {
+	err = s.compactKey(ctx, longestL0Chain(levels[0]))
+	if err != nil && !errors.Is(err, compaction.ErrHeld) {
 		return fmt.Errorf("compact level 0: %w", err)
 	}
 	return nil

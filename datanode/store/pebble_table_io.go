@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 
+	"github.com/atolldb/atoll/datanode/store/internal/compaction"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -16,6 +17,7 @@ const (
 // tableFile is a new sstable. Its writes are buffered, and its fsyncs don't wait for the log.
 type tableFile struct {
 	logFirstFile
+	output  *compaction.Output
 	pending []byte
 	err     error // The first failed write.
 }
@@ -37,6 +39,9 @@ func (f *tableFile) Write(p []byte) (int, error) {
 }
 
 func (f *tableFile) writePending() {
+	if len(f.pending) > 0 && f.err == nil {
+		f.err = f.output.Admit(len(f.pending))
+	}
 	if len(f.pending) > 0 && f.err == nil {
 		_, f.err = f.logFirstFile.Write(f.pending)
 	}

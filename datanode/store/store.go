@@ -142,8 +142,11 @@ func newStore(opts Options) *Store {
 	s.applied.Store(&Applied{})
 	s.flusher.position.Store(&Applied{})
 	s.disk.free.Store(math.MaxInt64)
+	s.disk.expected.Store(math.MaxInt64)
 	s.disk.wake = newSignal()
 	s.disk.stepTurn = make(chan struct{}, 1)
+	s.disk.held.guard.IsHeld = s.isHeld
+	s.disk.held.guard.SpareBytes = s.disk.spareBytes
 	s.retention.wake = newSignal()
 	s.pace.init(opts.WriteBufferBytes)
 	return s
@@ -224,7 +227,9 @@ func (s *Store) openFiles(what openOptions) (err error) {
 		}
 		fs.log.Store(s.log)
 	}
-	if err := s.replay(what.replayAll); err != nil || s.applied.Load().Index == 0 {
+	err = s.replay(what.replayAll)
+	s.lsm.replay.defersFlushes = false
+	if err != nil || s.applied.Load().Index == 0 {
 		return err
 	}
 	// Compactions were disabled during the open. This flush only serves to make Pebble notice that they are allowed

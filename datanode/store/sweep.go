@@ -181,7 +181,7 @@ func (s *Store) sweepKeyspace(tx *Tx, ks *keyspace, now int64) (done int, next i
 		if ks.ns.IsImporting() { // Keys don't expire during an import from another server. The import's end schedules a new pass.
 			return done, next, nil
 		}
-		if s.opts.Paused != nil && s.opts.Paused(ks.ns.id) {
+		if s.opts.Paused != nil && s.opts.Paused(ks.ns.id) || s.disk.pausesExpiry(ks.ns) {
 			return done, min(next, now+sweepEvery.Milliseconds()), nil
 		}
 		n, due, err := s.sweepExpired(tx, ks, now)

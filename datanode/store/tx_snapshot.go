@@ -1,6 +1,7 @@
 package store
 
 import (
+	"context"
 	"iter"
 
 	"github.com/atolldb/atoll/datanode/store/fence"
@@ -13,6 +14,7 @@ type txSnapshot struct {
 	*snapshot
 	counters [Databases]Counters
 	index    uint64
+	reader   *snapshotReader // Nil in a query's snapshot, which lives within a command.
 }
 
 // BeginSnapshot begins a snapshot transaction: a read-only transaction that sees the namespace at one point in time, however
@@ -20,7 +22,7 @@ type txSnapshot struct {
 //
 // The snapshot pins the current write buffers in memory, and keeps sstables on disk that compactions have replaced. The
 // caller must therefore limit the number and duration of snapshot transactions. It must also end them soon after
-// Tx.StoreClosing reports that the store is closing. The error is ErrClosed or an I/O error.
+// Tx.SnapshotContext ends. The error is ErrClosed or an I/O error.
 func (n *Namespace) BeginSnapshot(tx *Tx) error {
 	s := n.store
 	if !s.life.tryHoldOpen() {
@@ -34,7 +36,7 @@ func (n *Namespace) BeginSnapshot(tx *Tx) error {
 		return err
 	}
 	tx.store, tx.ns, tx.opts = s, n, TxOptions{}
-	tx.snapshot = &txSnapshot{snapshot: v, index: s.applied.Load().Index}
+	tx.snapshot = &txSnapshot{snapshot: v, index: s.applied.Load().Index, reader: s.disk.readers.add(s.life.ctx, n.tenant())}
 	tx.purged, tx.durability, tx.clock = n.purged.Load(), Durability(n.durability.Load()), s.opts.Now().UnixMilli()
 	tx.now, tx.isImport = tx.clock, false
 	for i := range Databases {
@@ -44,6 +46,10 @@ func (n *Namespace) BeginSnapshot(tx *Tx) error {
 	}
 	return nil
 }
+
+// SnapshotContext returns a context that ends when a snapshot transaction must end: because the store is closing, or because the
+// disk needs the space that the snapshot holds.
+func (tx *Tx) SnapshotContext() context.Context { return tx.snapshot.reader.ctx }
 
 // StoreClosing reports whether the store is closing. Close waits for all snapshot transactions to end.
 func (tx *Tx) StoreClosing() bool { return tx.store.life.ctx.Err() != nil }
@@ -165,6 +171,7 @@ func (tx *Tx) rankIndex(prefix []byte, rows int64) *fence.Index {
 func (tx *Tx) closeSnapshot() {
 	if tx.snapshot != nil {
 		tx.snapshot.close()
+		tx.store.removeReader(tx.snapshot.reader)
 		tx.snapshot = nil
 		tx.store.life.users.Done()
 	}

@@ -1,4 +1,4 @@
-// Package diskshare tracks how much each namespace has grown lately, to tell the one that fills a disk from its neighbours.
+// Package diskshare tracks how much each tenant has grown lately, to tell the one that fills a disk from its neighbours.
 package diskshare
 
 import (
@@ -10,65 +10,98 @@ const (
 	// Growth loses 1/fadeShare in each fadeInterval, which halves it in about ten minutes.
 	fadeShare    = 16
 	fadeInterval = time.Minute
-	// Growth below forgetBytes is forgotten when it fades, so that idle namespaces cost nothing.
+	// Growth below forgetBytes is forgotten when it fades, so that idle tenants cost nothing.
 	forgetBytes = 16 << 10
-	// Growth below 1/modestShare of the fastest namespace's is modest.
+	// Growth below 1/modestShare of the fastest tenant's is modest.
 	modestShare = 4
 )
 
-// Growth is the recent net growth of the namespaces, in bytes of keys and values. The zero value is ready for concurrent use.
+// Growth is the recent net growth of the tenants, in bytes of keys and values. The zero value is ready for concurrent use.
 type Growth struct {
 	mu      sync.Mutex
 	bytes   map[uint64]int64
 	excused map[uint64]int64
-	sum     int64  // Of bytes.
-	net     int64  // Of all changes so far. It doesn't fade.
-	fastest uint64 // After this namespace has shrunk, another one may lead until that one writes or growth fades.
+	spent   map[uint64]int64 // What Spend has counted, by tenant.
+	spentIn map[uint64]int64 // The same, by shard.
+	sum     int64            // Of bytes.
+	net     int64            // Of all changes so far. It doesn't fade.
+	fastest uint64           // After this tenant has shrunk, another one may lead until that one writes or growth fades.
 	fadedAt time.Time
 }
 
-// Add records a change of a namespace's size. Growth doesn't fall below zero.
-func (g *Growth) Add(namespace uint64, bytes int64) {
+// Add records a change of a tenant's size. Growth doesn't fall below zero.
+func (g *Growth) Add(tenant uint64, bytes int64) {
 	if bytes == 0 {
 		return
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.net += bytes
-	g.add(namespace, bytes)
+	g.add(tenant, bytes)
 }
 
-func (g *Growth) add(namespace uint64, bytes int64) {
+func (g *Growth) add(tenant uint64, bytes int64) {
 	if g.bytes == nil {
 		g.bytes = make(map[uint64]int64)
 	}
-	before := g.bytes[namespace]
+	before := g.bytes[tenant]
 	after := max(before+bytes, 0)
-	g.bytes[namespace] = after
+	g.bytes[tenant] = after
 	g.sum += after - before
-	if namespace != g.fastest && after > g.bytes[g.fastest] {
-		g.fastest = namespace
+	if tenant != g.fastest && after > g.bytes[g.fastest] {
+		g.fastest = tenant
 	}
 }
 
-// ExcuseModestGrowth is called when the disk becomes full. For the namespaces that have grown far less than the fastest one,
-// only further growth counts.
-func (g *Growth) ExcuseModestGrowth() {
+// BeginShortage is called when the disk becomes full. For the tenants that have grown far less than the fastest one,
+// only further growth counts. Nobody has spent anything yet.
+func (g *Growth) BeginShortage() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	g.spent = nil
+	g.spentIn = nil
 	g.excused = make(map[uint64]int64)
-	for namespace, bytes := range g.bytes {
+	for tenant, bytes := range g.bytes {
 		if bytes < g.bytes[g.fastest]/modestShare {
-			g.excused[namespace] = bytes
+			g.excused[tenant] = bytes
 		}
 	}
 }
 
-// Of returns a namespace's growth, without the part that is excused.
-func (g *Growth) Of(namespace uint64) int64 {
+// Spend records disk space that a write to a full disk takes or frees, apart from what Add records. The sums don't fall below zero.
+func (g *Growth) Spend(tenant, shard uint64, bytes int64) {
+	if bytes == 0 {
+		return
+	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return max(g.bytes[namespace]-g.excused[namespace], 0)
+	if g.spent == nil {
+		g.spent = make(map[uint64]int64)
+		g.spentIn = make(map[uint64]int64)
+	}
+	g.spent[tenant] = max(g.spent[tenant]+bytes, 0)
+	g.spentIn[shard] = max(g.spentIn[shard]+bytes, 0)
+}
+
+// Spent returns what a tenant has spent since the disk became full.
+func (g *Growth) Spent(tenant uint64) int64 {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.spent[tenant]
+}
+
+// SpentIn returns the part of Spent that belongs to one shard.
+func (g *Growth) SpentIn(shard uint64) int64 {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.spentIn[shard]
+}
+
+// Of returns a tenant's growth, with what it has spent, and without the part that is excused.
+func (g *Growth) Of(tenant uint64) int64 {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return max(g.bytes[tenant]-g.excused[tenant], 0) + g.spent[tenant]
 }
 
 // Net returns the sum of all changes so far.
@@ -78,8 +111,8 @@ func (g *Growth) Net() int64 {
 	return g.net
 }
 
-// Fastest returns the namespace that has grown most, its growth, and the growth of all namespaces.
-func (g *Growth) Fastest() (namespace uint64, bytes, allBytes int64) {
+// Fastest returns the tenant that has grown most, its growth, and the growth of all tenants.
+func (g *Growth) Fastest() (tenant uint64, bytes, allBytes int64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.fastest, g.bytes[g.fastest], g.sum
@@ -96,10 +129,12 @@ func (g *Growth) Fade(now time.Time) {
 	old := g.bytes
 	g.bytes = nil
 	g.excused = nil
+	g.spent = nil
+	g.spentIn = nil
 	g.sum = 0
-	for namespace, bytes := range old {
+	for tenant, bytes := range old {
 		if bytes >= forgetBytes {
-			g.add(namespace, bytes-bytes/fadeShare)
+			g.add(tenant, bytes-bytes/fadeShare)
 		}
 	}
 }
