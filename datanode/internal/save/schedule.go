@@ -27,8 +27,8 @@ import (
 //	autosaves/GENERATION/fork.json        where that log has forked from the group's, if it has
 //
 // A new generation gets a save at once. When the disk runs low on space, the saves and their log are removed, oldest
-// first. This happens before the store shortens the log that it retains for replicas, and long before the store refuses
-// writes.
+// first, unless a tenant holds more optional data than they do. This happens before the store shortens the log that it retains
+// for replicas, and long before the store refuses writes.
 const (
 	scheduledDir    = "autosaves"
 	scheduledLogDir = "log"
@@ -186,6 +186,9 @@ func (a *scheduler) tick() error {
 	}
 	if a.m.LowOnSpace() {
 		a.notBefore = now.Add(lowSpaceWait)
+		if a.endLargerHolders(list) {
+			return a.linkNewSegments()
+		}
 		return a.freeSpace(list)
 	}
 	if removed, err := a.limitSize(list, now); err != nil || removed {
@@ -356,7 +359,14 @@ func (a *scheduler) updateRestoreWindow() {
 
 // LowOnSpace reports whether the disk is too full for scheduled and temporary saves. It is false if the file system
 // can't tell.
-func (m *Manager) LowOnSpace() bool {
+func (m *Manager) LowOnSpace() bool { return m.lackingBytes() > 0 }
+
+// lackingBytes returns how much more space must be free for LowOnSpace to be false.
+func (m *Manager) lackingBytes() uint64 {
 	u, err := diskfile.Usage(m.cfg.FS, m.cfg.Dir)
-	return err == nil && u.AvailBytes < max(lowSpaceReserves*m.cfg.Options(m.cfg.Dir).ReserveBytes, u.TotalBytes/lowSpaceShare)
+	if err != nil {
+		return 0
+	}
+	wanted := max(lowSpaceReserves*m.cfg.Options(m.cfg.Dir).ReserveBytes, u.TotalBytes/lowSpaceShare)
+	return wanted - min(wanted, u.AvailBytes)
 }

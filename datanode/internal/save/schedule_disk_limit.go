@@ -59,6 +59,20 @@ func (a *scheduler) limitSize(list []ScheduledSet, now time.Time) (removed bool,
 	return false, nil
 }
 
+// endLargerHolders ends the tenants' undo data and snapshots that take more space than the scheduled saves and the log, which
+// serve all tenants. It reports whether that is about to free enough. Once the store is low on space too, there is no time to wait.
+func (a *scheduler) endLargerHolders(list []ScheduledSet) (enough bool) {
+	s := a.m.cfg.Store()
+	if s == nil || s.DiskLow() || countSaves(list) == 0 {
+		return false
+	}
+	taken, err := a.bytesUsed(list)
+	if err != nil { // Removing the saves reports it, if it lasts.
+		return false
+	}
+	return s.EndHoldersAbove(uint64(taken)+s.Log().Bytes(), a.m.lackingBytes())
+}
+
 func countSaves(list []ScheduledSet) (n int) {
 	for _, g := range list {
 		n += len(g.Saves)

@@ -12,6 +12,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/save/savetest"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/atolldb/atoll/rpc/seedtest"
@@ -110,6 +111,46 @@ func TestScheduledSaveIsPreempted(t *testing.T) {
 			t.Errorf("there is %v", list)
 		}
 	})
+}
+
+// A tenant's undo data yields before the scheduled saves, which serve all tenants, if it is larger than they are.
+func TestLargerHolderYieldsFirst(t *testing.T) {
+	const flushingTenant = 77
+	for name, c := range map[string]struct{ valueBytes, saves, flushes int }{"larger": {4 << 20, 1, 0}, "smaller": {10, 0, 1}} {
+		t.Run(name, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				disk := storetest.NewSizedDisk(vfs.NewMem(), 1<<40)
+				k, a := newScheduledFixture(t, disk)
+				o := storetest.Options(t, disk, "other")
+				o.SegmentBytes, o.RetainBytes = 4<<10, 1
+				o.FlushGrace = func() time.Duration { return time.Hour }
+				s := storetest.OpenWith(t, o)
+				k.Fill(0, 100)
+				must(t, a.stepUntilIdle())
+				for _, change := range []func(*store.Tx){
+					func(tx *store.Tx) {
+						tx.Put(tx.DB(0), []byte("k"), store.Row{Type: store.TypeString, Data: make([]byte, c.valueBytes)})
+					},
+					(*store.Tx).FlushAll,
+				} {
+					var tx store.Tx
+					s.Namespace(flushingTenant).Begin(&tx, store.TxOptions{Exclusive: true})
+					change(&tx)
+					must(t, tx.Commit(store.Async))
+					tx.End()
+				}
+				time.Sleep(5 * time.Second) // The log is flushed and deleted.
+				k.m.cfg.Store = func() *store.Store { return s }
+				disk.FreeBytes.Store(1<<40/lowSpaceShare - 1)
+				must(t, a.stepUntilIdle())
+				time.Sleep(5 * time.Second)
+				saves := countSaves(k.scheduledSaves(k.FS))
+				if flushes := len(s.Namespace(flushingTenant).UndoableFlushDBs()); saves != c.saves || flushes != c.flushes {
+					t.Errorf("%d saves and %d flushes are left, want %d and %d", saves, flushes, c.saves, c.flushes)
+				}
+			})
+		})
+	}
 }
 
 // fakeUsageDisk reports the free space that the test chooses.
