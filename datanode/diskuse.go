@@ -7,7 +7,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/diskuse"
 	"github.com/atolldb/atoll/datanode/internal/machinefs"
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/metric"
@@ -48,31 +48,53 @@ func (d *diskReading) report(s *store.Store) *atollpb.DiskUse {
 func (n *Node) measureDisk(ctx context.Context) {
 	for failing := false; ; {
 		began := time.Now()
-		use, err := readDiskUse(ctx, n.cfg.Machine, n.cfg.Dir)
+		low := n.member.LowOnSpace()
+		use, err := n.readDiskUse(ctx, low)
 		if err != nil && !failing && ctx.Err() == nil {
 			n.cfg.Log.Warn("can't measure disk use", "err", err)
 		}
 		failing = err != nil
-		n.disk.Store(&diskReading{use, n.member.LowOnSpace()})
+		n.disk.Store(&diskReading{use, low})
+		n.views.ReserveDiskSpaceFor(use.GetDataBytes())
 		if !retry.Sleep(ctx, min(max(diskPauseFactor*time.Since(began), diskPauseMin), diskPauseMax)) {
 			return
 		}
 	}
 }
 
-func readDiskUse(ctx context.Context, m machine.Machine, dir string) (*atollpb.DiskUse, error) {
-	used, err := diskuse.Measure(ctx, m, dir)
+// readDiskUse measures the node's directory. If space is low, it also lists the largest holders.
+func (n *Node) readDiskUse(ctx context.Context, low bool) (*atollpb.DiskUse, error) {
+	used, err := diskuse.Measure(ctx, n.cfg.Machine, n.cfg.Dir)
 	if err != nil {
 		return nil, err
 	}
-	volume, err := machinefs.New(m).GetDiskUsage(dir)
+	volume, err := machinefs.New(n.cfg.Machine).GetDiskUsage(n.cfg.Dir)
 	if err != nil {
 		return nil, err
 	}
-	return &atollpb.DiskUse{
+	use := &atollpb.DiskUse{
 		DataBytes: used[diskuse.Data], LogBytes: used[diskuse.Log], LostWritesBytes: used[diskuse.LostWrites], SavesBytes: used[diskuse.Saves],
 		OtherBytes: used[diskuse.Other], FreeBytes: volume.AvailBytes, CapacityBytes: volume.TotalBytes,
-	}, nil
+	}
+	if s := n.member.Store(); s != nil && (low || s.DiskLow()) {
+		for _, h := range diskuse.LargestHolders(s.DiskHolders(), used) {
+			use.Holders = append(use.Holders, &atollpb.DiskHolder{Kind: string(h.Kind), NamespaceId: h.Tenant, Bytes: h.Bytes})
+		}
+	}
+	return use, nil
+}
+
+// tenantOf returns the id of the namespace that a shard belongs to, or 0 if the view doesn't know it.
+func (n *Node) tenantOf(shard uint64) uint64 {
+	v := n.views.Current()
+	if v == nil {
+		return 0
+	}
+	_, namespace := v.Shard(placement.ShardID(shard))
+	if namespace == nil {
+		return 0
+	}
+	return namespace.ID
 }
 
 func (n *Node) diskMetrics() []prometheus.Collector {

@@ -179,6 +179,7 @@ func (n *Node) storeOptions(dir string) store.Options {
 				n.retention.Observe(t)
 			}
 		},
+		TenantOf: n.tenantOf,
 		DiskUsed: func(namespace, read, logged uint64) {
 			if ex := n.hookExecutor.Load(); ex != nil {
 				ex.CountDiskUse(namespace, read, logged)

@@ -2545,9 +2545,10 @@ type DiskUse struct {
 	CapacityBytes     uint64                 `protobuf:"varint,7,opt,name=capacity_bytes,json=capacityBytes,proto3" json:"capacity_bytes,omitempty"`
 	FullInMs          int64                  `protobuf:"varint,8,opt,name=full_in_ms,json=fullInMs,proto3" json:"full_in_ms,omitempty"`                             // until the first writes are refused, at the current rate; 0: the data doesn't grow
 	GrowingMs         int64                  `protobuf:"varint,9,opt,name=growing_ms,json=growingMs,proto3" json:"growing_ms,omitempty"`                            // for how long the data has been growing
-	GrowingShard      uint64                 `protobuf:"varint,10,opt,name=growing_shard,json=growingShard,proto3" json:"growing_shard,omitempty"`                  // the shard that has grown most lately; 0: none has grown much
+	GrowingShard      uint64                 `protobuf:"varint,10,opt,name=growing_shard,json=growingShard,proto3" json:"growing_shard,omitempty"`                  // a shard of the namespace that has grown most lately; 0: none has grown much
 	GrowingPercent    uint32                 `protobuf:"varint,11,opt,name=growing_percent,json=growingPercent,proto3" json:"growing_percent,omitempty"`            // its part of all growth
 	AdmitsSmallGrowth bool                   `protobuf:"varint,12,opt,name=admits_small_growth,json=admitsSmallGrowth,proto3" json:"admits_small_growth,omitempty"` // even if the disk is full, the namespaces that have hardly grown can add data
+	Holders           []*DiskHolder          `protobuf:"bytes,13,rep,name=holders,proto3" json:"holders,omitempty"`                                                 // the largest few, and only while space is low
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -2666,6 +2667,74 @@ func (x *DiskUse) GetAdmitsSmallGrowth() bool {
 	return false
 }
 
+func (x *DiskUse) GetHolders() []*DiskHolder {
+	if x != nil {
+		return x.Holders
+	}
+	return nil
+}
+
+// DiskHolder is something that keeps disk space from being freed.
+type DiskHolder struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`                                   // keys, undo_data, snapshot, saves or log
+	NamespaceId   uint64                 `protobuf:"varint,2,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"` // 0: it belongs to the node
+	Bytes         uint64                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiskHolder) Reset() {
+	*x = DiskHolder{}
+	mi := &file_atoll_v1_metadata_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiskHolder) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiskHolder) ProtoMessage() {}
+
+func (x *DiskHolder) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_metadata_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiskHolder.ProtoReflect.Descriptor instead.
+func (*DiskHolder) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *DiskHolder) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *DiskHolder) GetNamespaceId() uint64 {
+	if x != nil {
+		return x.NamespaceId
+	}
+	return 0
+}
+
+func (x *DiskHolder) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
 // BackupState is a node's status of the backups that it makes.
 type BackupState struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
@@ -2693,7 +2762,7 @@ type BackupState struct {
 
 func (x *BackupState) Reset() {
 	*x = BackupState{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[21]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2705,7 +2774,7 @@ func (x *BackupState) String() string {
 func (*BackupState) ProtoMessage() {}
 
 func (x *BackupState) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[21]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2718,7 +2787,7 @@ func (x *BackupState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupState.ProtoReflect.Descriptor instead.
 func (*BackupState) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{21}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *BackupState) GetTends() bool {
@@ -2860,7 +2929,7 @@ type FollowerReport struct {
 
 func (x *FollowerReport) Reset() {
 	*x = FollowerReport{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[22]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2872,7 +2941,7 @@ func (x *FollowerReport) String() string {
 func (*FollowerReport) ProtoMessage() {}
 
 func (x *FollowerReport) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[22]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2885,7 +2954,7 @@ func (x *FollowerReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowerReport.ProtoReflect.Descriptor instead.
 func (*FollowerReport) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{22}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *FollowerReport) GetNodeId() string {
@@ -2929,7 +2998,7 @@ type StandbyReport struct {
 
 func (x *StandbyReport) Reset() {
 	*x = StandbyReport{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[23]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2941,7 +3010,7 @@ func (x *StandbyReport) String() string {
 func (*StandbyReport) ProtoMessage() {}
 
 func (x *StandbyReport) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[23]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2954,7 +3023,7 @@ func (x *StandbyReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyReport.ProtoReflect.Descriptor instead.
 func (*StandbyReport) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{23}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *StandbyReport) GetNodeId() string {
@@ -2997,7 +3066,7 @@ type TokenUse struct {
 
 func (x *TokenUse) Reset() {
 	*x = TokenUse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[24]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3009,7 +3078,7 @@ func (x *TokenUse) String() string {
 func (*TokenUse) ProtoMessage() {}
 
 func (x *TokenUse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[24]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3022,7 +3091,7 @@ func (x *TokenUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
 func (*TokenUse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{24}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *TokenUse) GetTokenId() string {
@@ -3082,7 +3151,7 @@ type NamespaceUse struct {
 
 func (x *NamespaceUse) Reset() {
 	*x = NamespaceUse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[25]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3094,7 +3163,7 @@ func (x *NamespaceUse) String() string {
 func (*NamespaceUse) ProtoMessage() {}
 
 func (x *NamespaceUse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[25]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3107,7 +3176,7 @@ func (x *NamespaceUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceUse.ProtoReflect.Descriptor instead.
 func (*NamespaceUse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{25}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *NamespaceUse) GetNamespaceId() uint64 {
@@ -3276,7 +3345,7 @@ type ShardRefusal struct {
 
 func (x *ShardRefusal) Reset() {
 	*x = ShardRefusal{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3288,7 +3357,7 @@ func (x *ShardRefusal) String() string {
 func (*ShardRefusal) ProtoMessage() {}
 
 func (x *ShardRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3301,7 +3370,7 @@ func (x *ShardRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardRefusal.ProtoReflect.Descriptor instead.
 func (*ShardRefusal) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{26}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ShardRefusal) GetCommand() string {
@@ -3340,7 +3409,7 @@ type ShardUse struct {
 
 func (x *ShardUse) Reset() {
 	*x = ShardUse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3352,7 +3421,7 @@ func (x *ShardUse) String() string {
 func (*ShardUse) ProtoMessage() {}
 
 func (x *ShardUse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3365,7 +3434,7 @@ func (x *ShardUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardUse.ProtoReflect.Descriptor instead.
 func (*ShardUse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{27}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ShardUse) GetShardId() uint64 {
@@ -3428,7 +3497,7 @@ type NamespaceActivity struct {
 
 func (x *NamespaceActivity) Reset() {
 	*x = NamespaceActivity{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3440,7 +3509,7 @@ func (x *NamespaceActivity) String() string {
 func (*NamespaceActivity) ProtoMessage() {}
 
 func (x *NamespaceActivity) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3453,7 +3522,7 @@ func (x *NamespaceActivity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceActivity.ProtoReflect.Descriptor instead.
 func (*NamespaceActivity) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{28}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *NamespaceActivity) GetCommands() uint64 {
@@ -3530,7 +3599,7 @@ type ReportRequest struct {
 
 func (x *ReportRequest) Reset() {
 	*x = ReportRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3542,7 +3611,7 @@ func (x *ReportRequest) String() string {
 func (*ReportRequest) ProtoMessage() {}
 
 func (x *ReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3555,7 +3624,7 @@ func (x *ReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRequest.ProtoReflect.Descriptor instead.
 func (*ReportRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{29}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ReportRequest) GetClusterId() string {
@@ -3589,7 +3658,7 @@ type ReportResponse struct {
 
 func (x *ReportResponse) Reset() {
 	*x = ReportResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3601,7 +3670,7 @@ func (x *ReportResponse) String() string {
 func (*ReportResponse) ProtoMessage() {}
 
 func (x *ReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3614,7 +3683,7 @@ func (x *ReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportResponse.ProtoReflect.Descriptor instead.
 func (*ReportResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{30}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ReportResponse) GetRevision() uint64 {
@@ -3641,7 +3710,7 @@ type Liveness struct {
 
 func (x *Liveness) Reset() {
 	*x = Liveness{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3653,7 +3722,7 @@ func (x *Liveness) String() string {
 func (*Liveness) ProtoMessage() {}
 
 func (x *Liveness) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3666,7 +3735,7 @@ func (x *Liveness) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Liveness.ProtoReflect.Descriptor instead.
 func (*Liveness) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{31}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Liveness) GetDown() []string {
@@ -3692,7 +3761,7 @@ type BeginEpochRequest struct {
 
 func (x *BeginEpochRequest) Reset() {
 	*x = BeginEpochRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3704,7 +3773,7 @@ func (x *BeginEpochRequest) String() string {
 func (*BeginEpochRequest) ProtoMessage() {}
 
 func (x *BeginEpochRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3717,7 +3786,7 @@ func (x *BeginEpochRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginEpochRequest.ProtoReflect.Descriptor instead.
 func (*BeginEpochRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{32}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *BeginEpochRequest) GetClusterId() string {
@@ -3785,7 +3854,7 @@ type BeginEpochResponse struct {
 
 func (x *BeginEpochResponse) Reset() {
 	*x = BeginEpochResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3797,7 +3866,7 @@ func (x *BeginEpochResponse) String() string {
 func (*BeginEpochResponse) ProtoMessage() {}
 
 func (x *BeginEpochResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3810,7 +3879,7 @@ func (x *BeginEpochResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginEpochResponse.ProtoReflect.Descriptor instead.
 func (*BeginEpochResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{33}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *BeginEpochResponse) GetRevision() uint64 {
@@ -3841,7 +3910,7 @@ type NamespacesRequest struct {
 
 func (x *NamespacesRequest) Reset() {
 	*x = NamespacesRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3853,7 +3922,7 @@ func (x *NamespacesRequest) String() string {
 func (*NamespacesRequest) ProtoMessage() {}
 
 func (x *NamespacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3866,7 +3935,7 @@ func (x *NamespacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespacesRequest.ProtoReflect.Descriptor instead.
 func (*NamespacesRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{34}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *NamespacesRequest) GetClusterId() string {
@@ -3967,7 +4036,7 @@ type Flushes struct {
 
 func (x *Flushes) Reset() {
 	*x = Flushes{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3979,7 +4048,7 @@ func (x *Flushes) String() string {
 func (*Flushes) ProtoMessage() {}
 
 func (x *Flushes) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3992,7 +4061,7 @@ func (x *Flushes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Flushes.ProtoReflect.Descriptor instead.
 func (*Flushes) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{35}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Flushes) GetNamespaceId() uint64 {
@@ -4041,7 +4110,7 @@ type WrittenBack struct {
 
 func (x *WrittenBack) Reset() {
 	*x = WrittenBack{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4053,7 +4122,7 @@ func (x *WrittenBack) String() string {
 func (*WrittenBack) ProtoMessage() {}
 
 func (x *WrittenBack) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4066,7 +4135,7 @@ func (x *WrittenBack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WrittenBack.ProtoReflect.Descriptor instead.
 func (*WrittenBack) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{36}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *WrittenBack) GetCount() uint64 {
@@ -4093,7 +4162,7 @@ type DataAccess struct {
 
 func (x *DataAccess) Reset() {
 	*x = DataAccess{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4105,7 +4174,7 @@ func (x *DataAccess) String() string {
 func (*DataAccess) ProtoMessage() {}
 
 func (x *DataAccess) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4118,7 +4187,7 @@ func (x *DataAccess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataAccess.ProtoReflect.Descriptor instead.
 func (*DataAccess) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{37}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *DataAccess) GetAccess() string {
@@ -4140,7 +4209,7 @@ type NamespacesResponse struct {
 
 func (x *NamespacesResponse) Reset() {
 	*x = NamespacesResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4152,7 +4221,7 @@ func (x *NamespacesResponse) String() string {
 func (*NamespacesResponse) ProtoMessage() {}
 
 func (x *NamespacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4165,7 +4234,7 @@ func (x *NamespacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespacesResponse.ProtoReflect.Descriptor instead.
 func (*NamespacesResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{38}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *NamespacesResponse) GetResult() NamespacesResult {
@@ -4206,7 +4275,7 @@ type ProposeRequest struct {
 
 func (x *ProposeRequest) Reset() {
 	*x = ProposeRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4218,7 +4287,7 @@ func (x *ProposeRequest) String() string {
 func (*ProposeRequest) ProtoMessage() {}
 
 func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4231,7 +4300,7 @@ func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeRequest.ProtoReflect.Descriptor instead.
 func (*ProposeRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{39}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ProposeRequest) GetClusterId() string {
@@ -4258,7 +4327,7 @@ type ProposeResponse struct {
 
 func (x *ProposeResponse) Reset() {
 	*x = ProposeResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4270,7 +4339,7 @@ func (x *ProposeResponse) String() string {
 func (*ProposeResponse) ProtoMessage() {}
 
 func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4283,7 +4352,7 @@ func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeResponse.ProtoReflect.Descriptor instead.
 func (*ProposeResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{40}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ProposeResponse) GetRevision() uint64 {
@@ -4314,7 +4383,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4326,7 +4395,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4339,7 +4408,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{41}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ReadIndexRequest) GetClusterId() string {
@@ -4390,7 +4459,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4402,7 +4471,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4415,7 +4484,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{42}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ReadIndexResponse) GetIndex() uint64 {
@@ -4471,7 +4540,7 @@ type AddVoterRequest struct {
 
 func (x *AddVoterRequest) Reset() {
 	*x = AddVoterRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[43]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4483,7 +4552,7 @@ func (x *AddVoterRequest) String() string {
 func (*AddVoterRequest) ProtoMessage() {}
 
 func (x *AddVoterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[43]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4496,7 +4565,7 @@ func (x *AddVoterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddVoterRequest.ProtoReflect.Descriptor instead.
 func (*AddVoterRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{43}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *AddVoterRequest) GetClusterId() string {
@@ -4579,7 +4648,7 @@ type AddVoterResponse struct {
 
 func (x *AddVoterResponse) Reset() {
 	*x = AddVoterResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[44]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4591,7 +4660,7 @@ func (x *AddVoterResponse) String() string {
 func (*AddVoterResponse) ProtoMessage() {}
 
 func (x *AddVoterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[44]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4604,7 +4673,7 @@ func (x *AddVoterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddVoterResponse.ProtoReflect.Descriptor instead.
 func (*AddVoterResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{44}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AddVoterResponse) GetClusterId() string {
@@ -4634,7 +4703,7 @@ type ChangeVotersRequest struct {
 
 func (x *ChangeVotersRequest) Reset() {
 	*x = ChangeVotersRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4646,7 +4715,7 @@ func (x *ChangeVotersRequest) String() string {
 func (*ChangeVotersRequest) ProtoMessage() {}
 
 func (x *ChangeVotersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4659,7 +4728,7 @@ func (x *ChangeVotersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeVotersRequest.ProtoReflect.Descriptor instead.
 func (*ChangeVotersRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{45}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ChangeVotersRequest) GetClusterId() string {
@@ -4705,7 +4774,7 @@ type ChangeVotersResponse struct {
 
 func (x *ChangeVotersResponse) Reset() {
 	*x = ChangeVotersResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4717,7 +4786,7 @@ func (x *ChangeVotersResponse) String() string {
 func (*ChangeVotersResponse) ProtoMessage() {}
 
 func (x *ChangeVotersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4730,7 +4799,7 @@ func (x *ChangeVotersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeVotersResponse.ProtoReflect.Descriptor instead.
 func (*ChangeVotersResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{46}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{47}
 }
 
 type ReportsRequest struct {
@@ -4751,7 +4820,7 @@ type ReportsRequest struct {
 
 func (x *ReportsRequest) Reset() {
 	*x = ReportsRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[47]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4763,7 +4832,7 @@ func (x *ReportsRequest) String() string {
 func (*ReportsRequest) ProtoMessage() {}
 
 func (x *ReportsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[47]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4776,7 +4845,7 @@ func (x *ReportsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsRequest.ProtoReflect.Descriptor instead.
 func (*ReportsRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{47}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ReportsRequest) GetClusterId() string {
@@ -4855,7 +4924,7 @@ type ShardLoad struct {
 
 func (x *ShardLoad) Reset() {
 	*x = ShardLoad{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[48]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4867,7 +4936,7 @@ func (x *ShardLoad) String() string {
 func (*ShardLoad) ProtoMessage() {}
 
 func (x *ShardLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[48]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4880,7 +4949,7 @@ func (x *ShardLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardLoad.ProtoReflect.Descriptor instead.
 func (*ShardLoad) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{48}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ShardLoad) GetShardId() uint64 {
@@ -4924,7 +4993,7 @@ type PressureQuery struct {
 
 func (x *PressureQuery) Reset() {
 	*x = PressureQuery{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4936,7 +5005,7 @@ func (x *PressureQuery) String() string {
 func (*PressureQuery) ProtoMessage() {}
 
 func (x *PressureQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4949,7 +5018,7 @@ func (x *PressureQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PressureQuery.ProtoReflect.Descriptor instead.
 func (*PressureQuery) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{49}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *PressureQuery) GetSearch() string {
@@ -5002,7 +5071,7 @@ type UsagePoint struct {
 
 func (x *UsagePoint) Reset() {
 	*x = UsagePoint{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5014,7 +5083,7 @@ func (x *UsagePoint) String() string {
 func (*UsagePoint) ProtoMessage() {}
 
 func (x *UsagePoint) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5027,7 +5096,7 @@ func (x *UsagePoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsagePoint.ProtoReflect.Descriptor instead.
 func (*UsagePoint) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{50}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *UsagePoint) GetAtMs() int64 {
@@ -5126,7 +5195,7 @@ type UsageQuery struct {
 
 func (x *UsageQuery) Reset() {
 	*x = UsageQuery{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[51]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5138,7 +5207,7 @@ func (x *UsageQuery) String() string {
 func (*UsageQuery) ProtoMessage() {}
 
 func (x *UsageQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[51]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5151,7 +5220,7 @@ func (x *UsageQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageQuery.ProtoReflect.Descriptor instead.
 func (*UsageQuery) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{51}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *UsageQuery) GetNamespaceId() uint64 {
@@ -5186,7 +5255,7 @@ type UsageSeries struct {
 
 func (x *UsageSeries) Reset() {
 	*x = UsageSeries{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[52]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5198,7 +5267,7 @@ func (x *UsageSeries) String() string {
 func (*UsageSeries) ProtoMessage() {}
 
 func (x *UsageSeries) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[52]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5211,7 +5280,7 @@ func (x *UsageSeries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageSeries.ProtoReflect.Descriptor instead.
 func (*UsageSeries) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{52}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *UsageSeries) GetPoints() []*UsagePoint {
@@ -5253,7 +5322,7 @@ type UsageMark struct {
 
 func (x *UsageMark) Reset() {
 	*x = UsageMark{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[53]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5265,7 +5334,7 @@ func (x *UsageMark) String() string {
 func (*UsageMark) ProtoMessage() {}
 
 func (x *UsageMark) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[53]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5278,7 +5347,7 @@ func (x *UsageMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageMark.ProtoReflect.Descriptor instead.
 func (*UsageMark) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{53}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *UsageMark) GetAtMs() int64 {
@@ -5358,7 +5427,7 @@ type UsageFrame struct {
 
 func (x *UsageFrame) Reset() {
 	*x = UsageFrame{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[54]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5370,7 +5439,7 @@ func (x *UsageFrame) String() string {
 func (*UsageFrame) ProtoMessage() {}
 
 func (x *UsageFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[54]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5383,7 +5452,7 @@ func (x *UsageFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageFrame.ProtoReflect.Descriptor instead.
 func (*UsageFrame) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{54}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *UsageFrame) GetAtMs() int64 {
@@ -5432,7 +5501,7 @@ type UsageInventory struct {
 
 func (x *UsageInventory) Reset() {
 	*x = UsageInventory{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[55]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5444,7 +5513,7 @@ func (x *UsageInventory) String() string {
 func (*UsageInventory) ProtoMessage() {}
 
 func (x *UsageInventory) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[55]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5457,7 +5526,7 @@ func (x *UsageInventory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageInventory.ProtoReflect.Descriptor instead.
 func (*UsageInventory) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{55}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *UsageInventory) GetFrames() []*UsageFrame {
@@ -5486,7 +5555,7 @@ type UsageBatch struct {
 
 func (x *UsageBatch) Reset() {
 	*x = UsageBatch{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[56]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5498,7 +5567,7 @@ func (x *UsageBatch) String() string {
 func (*UsageBatch) ProtoMessage() {}
 
 func (x *UsageBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[56]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5511,7 +5580,7 @@ func (x *UsageBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageBatch.ProtoReflect.Descriptor instead.
 func (*UsageBatch) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{56}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *UsageBatch) GetFrames() []*UsageFrame {
@@ -5550,7 +5619,7 @@ type ReportsResponse struct {
 
 func (x *ReportsResponse) Reset() {
 	*x = ReportsResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[57]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5562,7 +5631,7 @@ func (x *ReportsResponse) String() string {
 func (*ReportsResponse) ProtoMessage() {}
 
 func (x *ReportsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[57]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5575,7 +5644,7 @@ func (x *ReportsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsResponse.ProtoReflect.Descriptor instead.
 func (*ReportsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{57}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ReportsResponse) GetEntries() []*ReportsResponse_Entry {
@@ -5639,7 +5708,7 @@ type FormatOf struct {
 
 func (x *FormatOf) Reset() {
 	*x = FormatOf{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[58]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5651,7 +5720,7 @@ func (x *FormatOf) String() string {
 func (*FormatOf) ProtoMessage() {}
 
 func (x *FormatOf) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[58]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5664,7 +5733,7 @@ func (x *FormatOf) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormatOf.ProtoReflect.Descriptor instead.
 func (*FormatOf) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{58}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *FormatOf) GetNodeId() string {
@@ -5701,7 +5770,7 @@ type FollowsRequest struct {
 
 func (x *FollowsRequest) Reset() {
 	*x = FollowsRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[59]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5713,7 +5782,7 @@ func (x *FollowsRequest) String() string {
 func (*FollowsRequest) ProtoMessage() {}
 
 func (x *FollowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[59]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5726,7 +5795,7 @@ func (x *FollowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowsRequest.ProtoReflect.Descriptor instead.
 func (*FollowsRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{59}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *FollowsRequest) GetClusterId() string {
@@ -5780,7 +5849,7 @@ type FollowsResponse struct {
 
 func (x *FollowsResponse) Reset() {
 	*x = FollowsResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[60]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5792,7 +5861,7 @@ func (x *FollowsResponse) String() string {
 func (*FollowsResponse) ProtoMessage() {}
 
 func (x *FollowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[60]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5805,7 +5874,7 @@ func (x *FollowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowsResponse.ProtoReflect.Descriptor instead.
 func (*FollowsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{60}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *FollowsResponse) GetFollows() bool {
@@ -5860,7 +5929,7 @@ type GroupRequest struct {
 
 func (x *GroupRequest) Reset() {
 	*x = GroupRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[61]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5872,7 +5941,7 @@ func (x *GroupRequest) String() string {
 func (*GroupRequest) ProtoMessage() {}
 
 func (x *GroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[61]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5885,7 +5954,7 @@ func (x *GroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRequest.ProtoReflect.Descriptor instead.
 func (*GroupRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{61}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *GroupRequest) GetClusterId() string {
@@ -5917,7 +5986,7 @@ type GroupState struct {
 
 func (x *GroupState) Reset() {
 	*x = GroupState{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[62]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5929,7 +5998,7 @@ func (x *GroupState) String() string {
 func (*GroupState) ProtoMessage() {}
 
 func (x *GroupState) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[62]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5942,7 +6011,7 @@ func (x *GroupState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupState.ProtoReflect.Descriptor instead.
 func (*GroupState) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{62}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *GroupState) GetGroupId() uint32 {
@@ -6000,7 +6069,7 @@ type MemberState struct {
 
 func (x *MemberState) Reset() {
 	*x = MemberState{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[63]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6012,7 +6081,7 @@ func (x *MemberState) String() string {
 func (*MemberState) ProtoMessage() {}
 
 func (x *MemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[63]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6025,7 +6094,7 @@ func (x *MemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberState.ProtoReflect.Descriptor instead.
 func (*MemberState) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{63}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *MemberState) GetNodeId() string {
@@ -6122,7 +6191,7 @@ type ReportsResponse_Entry struct {
 
 func (x *ReportsResponse_Entry) Reset() {
 	*x = ReportsResponse_Entry{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[68]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6134,7 +6203,7 @@ func (x *ReportsResponse_Entry) String() string {
 func (*ReportsResponse_Entry) ProtoMessage() {}
 
 func (x *ReportsResponse_Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[68]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6147,7 +6216,7 @@ func (x *ReportsResponse_Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsResponse_Entry.ProtoReflect.Descriptor instead.
 func (*ReportsResponse_Entry) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{57, 0}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{58, 0}
 }
 
 func (x *ReportsResponse_Entry) GetReport() *NodeReport {
@@ -6184,7 +6253,7 @@ type GroupState_Failover struct {
 
 func (x *GroupState_Failover) Reset() {
 	*x = GroupState_Failover{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[69]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6196,7 +6265,7 @@ func (x *GroupState_Failover) String() string {
 func (*GroupState_Failover) ProtoMessage() {}
 
 func (x *GroupState_Failover) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[69]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6209,7 +6278,7 @@ func (x *GroupState_Failover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupState_Failover.ProtoReflect.Descriptor instead.
 func (*GroupState_Failover) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{62, 0}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{63, 0}
 }
 
 func (x *GroupState_Failover) GetCause() string {
@@ -6522,7 +6591,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x04port\x18\x01 \x01(\tR\x04port\x12\"\n" +
 	"\rnot_before_ms\x18\x02 \x01(\x03R\vnotBeforeMs\x12 \n" +
 	"\fnot_after_ms\x18\x03 \x01(\x03R\n" +
-	"notAfterMs\"\xb4\x03\n" +
+	"notAfterMs\"\xe4\x03\n" +
 	"\aDiskUse\x12\x1d\n" +
 	"\n" +
 	"data_bytes\x18\x01 \x01(\x04R\tdataBytes\x12\x1b\n" +
@@ -6542,7 +6611,13 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\rgrowing_shard\x18\n" +
 	" \x01(\x04R\fgrowingShard\x12'\n" +
 	"\x0fgrowing_percent\x18\v \x01(\rR\x0egrowingPercent\x12.\n" +
-	"\x13admits_small_growth\x18\f \x01(\bR\x11admitsSmallGrowth\"\x90\x04\n" +
+	"\x13admits_small_growth\x18\f \x01(\bR\x11admitsSmallGrowth\x12.\n" +
+	"\aholders\x18\r \x03(\v2\x14.atoll.v1.DiskHolderR\aholders\"Y\n" +
+	"\n" +
+	"DiskHolder\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12!\n" +
+	"\fnamespace_id\x18\x02 \x01(\x04R\vnamespaceId\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"\x90\x04\n" +
 	"\vBackupState\x12\x14\n" +
 	"\x05tends\x18\x01 \x01(\bR\x05tends\x12\x18\n" +
 	"\arunning\x18\x02 \x01(\bR\arunning\x12\x14\n" +
@@ -6983,7 +7058,7 @@ func file_atoll_v1_metadata_proto_rawDescGZIP() []byte {
 }
 
 var file_atoll_v1_metadata_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_atoll_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 70)
+var file_atoll_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
 var file_atoll_v1_metadata_proto_goTypes = []any{
 	(GroupChangeKind)(0),          // 0: atoll.v1.GroupChangeKind
 	(MoveChange)(0),               // 1: atoll.v1.MoveChange
@@ -7014,171 +7089,173 @@ var file_atoll_v1_metadata_proto_goTypes = []any{
 	(*MetadataHealth)(nil),        // 26: atoll.v1.MetadataHealth
 	(*CertificateLife)(nil),       // 27: atoll.v1.CertificateLife
 	(*DiskUse)(nil),               // 28: atoll.v1.DiskUse
-	(*BackupState)(nil),           // 29: atoll.v1.BackupState
-	(*FollowerReport)(nil),        // 30: atoll.v1.FollowerReport
-	(*StandbyReport)(nil),         // 31: atoll.v1.StandbyReport
-	(*TokenUse)(nil),              // 32: atoll.v1.TokenUse
-	(*NamespaceUse)(nil),          // 33: atoll.v1.NamespaceUse
-	(*ShardRefusal)(nil),          // 34: atoll.v1.ShardRefusal
-	(*ShardUse)(nil),              // 35: atoll.v1.ShardUse
-	(*NamespaceActivity)(nil),     // 36: atoll.v1.NamespaceActivity
-	(*ReportRequest)(nil),         // 37: atoll.v1.ReportRequest
-	(*ReportResponse)(nil),        // 38: atoll.v1.ReportResponse
-	(*Liveness)(nil),              // 39: atoll.v1.Liveness
-	(*BeginEpochRequest)(nil),     // 40: atoll.v1.BeginEpochRequest
-	(*BeginEpochResponse)(nil),    // 41: atoll.v1.BeginEpochResponse
-	(*NamespacesRequest)(nil),     // 42: atoll.v1.NamespacesRequest
-	(*Flushes)(nil),               // 43: atoll.v1.Flushes
-	(*WrittenBack)(nil),           // 44: atoll.v1.WrittenBack
-	(*DataAccess)(nil),            // 45: atoll.v1.DataAccess
-	(*NamespacesResponse)(nil),    // 46: atoll.v1.NamespacesResponse
-	(*ProposeRequest)(nil),        // 47: atoll.v1.ProposeRequest
-	(*ProposeResponse)(nil),       // 48: atoll.v1.ProposeResponse
-	(*ReadIndexRequest)(nil),      // 49: atoll.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),     // 50: atoll.v1.ReadIndexResponse
-	(*AddVoterRequest)(nil),       // 51: atoll.v1.AddVoterRequest
-	(*AddVoterResponse)(nil),      // 52: atoll.v1.AddVoterResponse
-	(*ChangeVotersRequest)(nil),   // 53: atoll.v1.ChangeVotersRequest
-	(*ChangeVotersResponse)(nil),  // 54: atoll.v1.ChangeVotersResponse
-	(*ReportsRequest)(nil),        // 55: atoll.v1.ReportsRequest
-	(*ShardLoad)(nil),             // 56: atoll.v1.ShardLoad
-	(*PressureQuery)(nil),         // 57: atoll.v1.PressureQuery
-	(*UsagePoint)(nil),            // 58: atoll.v1.UsagePoint
-	(*UsageQuery)(nil),            // 59: atoll.v1.UsageQuery
-	(*UsageSeries)(nil),           // 60: atoll.v1.UsageSeries
-	(*UsageMark)(nil),             // 61: atoll.v1.UsageMark
-	(*UsageFrame)(nil),            // 62: atoll.v1.UsageFrame
-	(*UsageInventory)(nil),        // 63: atoll.v1.UsageInventory
-	(*UsageBatch)(nil),            // 64: atoll.v1.UsageBatch
-	(*ReportsResponse)(nil),       // 65: atoll.v1.ReportsResponse
-	(*FormatOf)(nil),              // 66: atoll.v1.FormatOf
-	(*FollowsRequest)(nil),        // 67: atoll.v1.FollowsRequest
-	(*FollowsResponse)(nil),       // 68: atoll.v1.FollowsResponse
-	(*GroupRequest)(nil),          // 69: atoll.v1.GroupRequest
-	(*GroupState)(nil),            // 70: atoll.v1.GroupState
-	(*MemberState)(nil),           // 71: atoll.v1.MemberState
-	nil,                           // 72: atoll.v1.DataHealth.ImportIdleMsEntry
-	nil,                           // 73: atoll.v1.NamespaceActivity.LatenciesEntry
-	nil,                           // 74: atoll.v1.ReadIndexResponse.SilentMsEntry
-	nil,                           // 75: atoll.v1.UsageFrame.PointsEntry
-	(*ReportsResponse_Entry)(nil), // 76: atoll.v1.ReportsResponse.Entry
-	(*GroupState_Failover)(nil),   // 77: atoll.v1.GroupState.Failover
-	(*Member)(nil),                // 78: atoll.v1.Member
-	(*Group)(nil),                 // 79: atoll.v1.Group
-	(*Node)(nil),                  // 80: atoll.v1.Node
-	(*MetadataNode)(nil),          // 81: atoll.v1.MetadataNode
-	(*ClusterInfo)(nil),           // 82: atoll.v1.ClusterInfo
-	(*Namespace)(nil),             // 83: atoll.v1.Namespace
-	(*Token)(nil),                 // 84: atoll.v1.Token
-	(*Position)(nil),              // 85: atoll.v1.Position
-	(*Label)(nil),                 // 86: atoll.v1.Label
-	(NodeRole)(0),                 // 87: atoll.v1.NodeRole
+	(*DiskHolder)(nil),            // 29: atoll.v1.DiskHolder
+	(*BackupState)(nil),           // 30: atoll.v1.BackupState
+	(*FollowerReport)(nil),        // 31: atoll.v1.FollowerReport
+	(*StandbyReport)(nil),         // 32: atoll.v1.StandbyReport
+	(*TokenUse)(nil),              // 33: atoll.v1.TokenUse
+	(*NamespaceUse)(nil),          // 34: atoll.v1.NamespaceUse
+	(*ShardRefusal)(nil),          // 35: atoll.v1.ShardRefusal
+	(*ShardUse)(nil),              // 36: atoll.v1.ShardUse
+	(*NamespaceActivity)(nil),     // 37: atoll.v1.NamespaceActivity
+	(*ReportRequest)(nil),         // 38: atoll.v1.ReportRequest
+	(*ReportResponse)(nil),        // 39: atoll.v1.ReportResponse
+	(*Liveness)(nil),              // 40: atoll.v1.Liveness
+	(*BeginEpochRequest)(nil),     // 41: atoll.v1.BeginEpochRequest
+	(*BeginEpochResponse)(nil),    // 42: atoll.v1.BeginEpochResponse
+	(*NamespacesRequest)(nil),     // 43: atoll.v1.NamespacesRequest
+	(*Flushes)(nil),               // 44: atoll.v1.Flushes
+	(*WrittenBack)(nil),           // 45: atoll.v1.WrittenBack
+	(*DataAccess)(nil),            // 46: atoll.v1.DataAccess
+	(*NamespacesResponse)(nil),    // 47: atoll.v1.NamespacesResponse
+	(*ProposeRequest)(nil),        // 48: atoll.v1.ProposeRequest
+	(*ProposeResponse)(nil),       // 49: atoll.v1.ProposeResponse
+	(*ReadIndexRequest)(nil),      // 50: atoll.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),     // 51: atoll.v1.ReadIndexResponse
+	(*AddVoterRequest)(nil),       // 52: atoll.v1.AddVoterRequest
+	(*AddVoterResponse)(nil),      // 53: atoll.v1.AddVoterResponse
+	(*ChangeVotersRequest)(nil),   // 54: atoll.v1.ChangeVotersRequest
+	(*ChangeVotersResponse)(nil),  // 55: atoll.v1.ChangeVotersResponse
+	(*ReportsRequest)(nil),        // 56: atoll.v1.ReportsRequest
+	(*ShardLoad)(nil),             // 57: atoll.v1.ShardLoad
+	(*PressureQuery)(nil),         // 58: atoll.v1.PressureQuery
+	(*UsagePoint)(nil),            // 59: atoll.v1.UsagePoint
+	(*UsageQuery)(nil),            // 60: atoll.v1.UsageQuery
+	(*UsageSeries)(nil),           // 61: atoll.v1.UsageSeries
+	(*UsageMark)(nil),             // 62: atoll.v1.UsageMark
+	(*UsageFrame)(nil),            // 63: atoll.v1.UsageFrame
+	(*UsageInventory)(nil),        // 64: atoll.v1.UsageInventory
+	(*UsageBatch)(nil),            // 65: atoll.v1.UsageBatch
+	(*ReportsResponse)(nil),       // 66: atoll.v1.ReportsResponse
+	(*FormatOf)(nil),              // 67: atoll.v1.FormatOf
+	(*FollowsRequest)(nil),        // 68: atoll.v1.FollowsRequest
+	(*FollowsResponse)(nil),       // 69: atoll.v1.FollowsResponse
+	(*GroupRequest)(nil),          // 70: atoll.v1.GroupRequest
+	(*GroupState)(nil),            // 71: atoll.v1.GroupState
+	(*MemberState)(nil),           // 72: atoll.v1.MemberState
+	nil,                           // 73: atoll.v1.DataHealth.ImportIdleMsEntry
+	nil,                           // 74: atoll.v1.NamespaceActivity.LatenciesEntry
+	nil,                           // 75: atoll.v1.ReadIndexResponse.SilentMsEntry
+	nil,                           // 76: atoll.v1.UsageFrame.PointsEntry
+	(*ReportsResponse_Entry)(nil), // 77: atoll.v1.ReportsResponse.Entry
+	(*GroupState_Failover)(nil),   // 78: atoll.v1.GroupState.Failover
+	(*Member)(nil),                // 79: atoll.v1.Member
+	(*Group)(nil),                 // 80: atoll.v1.Group
+	(*Node)(nil),                  // 81: atoll.v1.Node
+	(*MetadataNode)(nil),          // 82: atoll.v1.MetadataNode
+	(*ClusterInfo)(nil),           // 83: atoll.v1.ClusterInfo
+	(*Namespace)(nil),             // 84: atoll.v1.Namespace
+	(*Token)(nil),                 // 85: atoll.v1.Token
+	(*Position)(nil),              // 86: atoll.v1.Position
+	(*Label)(nil),                 // 87: atoll.v1.Label
+	(NodeRole)(0),                 // 88: atoll.v1.NodeRole
 }
 var file_atoll_v1_metadata_proto_depIdxs = []int32{
-	78, // 0: atoll.v1.LeaseRequest.primary:type_name -> atoll.v1.Member
-	78, // 1: atoll.v1.ChangeGroupRequest.primary:type_name -> atoll.v1.Member
+	79, // 0: atoll.v1.LeaseRequest.primary:type_name -> atoll.v1.Member
+	79, // 1: atoll.v1.ChangeGroupRequest.primary:type_name -> atoll.v1.Member
 	0,  // 2: atoll.v1.ChangeGroupRequest.kind:type_name -> atoll.v1.GroupChangeKind
-	78, // 3: atoll.v1.ChangeGroupRequest.member:type_name -> atoll.v1.Member
+	79, // 3: atoll.v1.ChangeGroupRequest.member:type_name -> atoll.v1.Member
 	1,  // 4: atoll.v1.ChangeMoveRequest.change:type_name -> atoll.v1.MoveChange
-	79, // 5: atoll.v1.JoinResponse.group:type_name -> atoll.v1.Group
-	80, // 6: atoll.v1.JoinResponse.nodes:type_name -> atoll.v1.Node
-	81, // 7: atoll.v1.JoinResponse.metadata_nodes:type_name -> atoll.v1.MetadataNode
-	82, // 8: atoll.v1.ViewFrame.cluster:type_name -> atoll.v1.ClusterInfo
-	83, // 9: atoll.v1.ViewFrame.namespaces:type_name -> atoll.v1.Namespace
-	84, // 10: atoll.v1.ViewFrame.tokens:type_name -> atoll.v1.Token
-	80, // 11: atoll.v1.ViewFrame.nodes:type_name -> atoll.v1.Node
-	79, // 12: atoll.v1.ViewFrame.groups:type_name -> atoll.v1.Group
+	80, // 5: atoll.v1.JoinResponse.group:type_name -> atoll.v1.Group
+	81, // 6: atoll.v1.JoinResponse.nodes:type_name -> atoll.v1.Node
+	82, // 7: atoll.v1.JoinResponse.metadata_nodes:type_name -> atoll.v1.MetadataNode
+	83, // 8: atoll.v1.ViewFrame.cluster:type_name -> atoll.v1.ClusterInfo
+	84, // 9: atoll.v1.ViewFrame.namespaces:type_name -> atoll.v1.Namespace
+	85, // 10: atoll.v1.ViewFrame.tokens:type_name -> atoll.v1.Token
+	81, // 11: atoll.v1.ViewFrame.nodes:type_name -> atoll.v1.Node
+	80, // 12: atoll.v1.ViewFrame.groups:type_name -> atoll.v1.Group
 	2,  // 13: atoll.v1.NodeReport.state:type_name -> atoll.v1.NodeState
-	85, // 14: atoll.v1.NodeReport.written:type_name -> atoll.v1.Position
-	32, // 15: atoll.v1.NodeReport.token_uses:type_name -> atoll.v1.TokenUse
-	33, // 16: atoll.v1.NodeReport.namespace_uses:type_name -> atoll.v1.NamespaceUse
-	30, // 17: atoll.v1.NodeReport.followers:type_name -> atoll.v1.FollowerReport
-	31, // 18: atoll.v1.NodeReport.standbys:type_name -> atoll.v1.StandbyReport
-	29, // 19: atoll.v1.NodeReport.backup:type_name -> atoll.v1.BackupState
+	86, // 14: atoll.v1.NodeReport.written:type_name -> atoll.v1.Position
+	33, // 15: atoll.v1.NodeReport.token_uses:type_name -> atoll.v1.TokenUse
+	34, // 16: atoll.v1.NodeReport.namespace_uses:type_name -> atoll.v1.NamespaceUse
+	31, // 17: atoll.v1.NodeReport.followers:type_name -> atoll.v1.FollowerReport
+	32, // 18: atoll.v1.NodeReport.standbys:type_name -> atoll.v1.StandbyReport
+	30, // 19: atoll.v1.NodeReport.backup:type_name -> atoll.v1.BackupState
 	24, // 20: atoll.v1.NodeReport.health:type_name -> atoll.v1.DataHealth
 	28, // 21: atoll.v1.NodeReport.disk:type_name -> atoll.v1.DiskUse
 	22, // 22: atoll.v1.NodeReport.moves:type_name -> atoll.v1.MoveProgress
 	23, // 23: atoll.v1.NodeReport.stray_copies:type_name -> atoll.v1.CopyReport
 	21, // 24: atoll.v1.NodeReport.load:type_name -> atoll.v1.NodeLoad
-	33, // 25: atoll.v1.NodeLoad.busiest:type_name -> atoll.v1.NamespaceUse
+	34, // 25: atoll.v1.NodeLoad.busiest:type_name -> atoll.v1.NamespaceUse
 	3,  // 26: atoll.v1.MoveProgress.phase:type_name -> atoll.v1.MovePhase
-	72, // 27: atoll.v1.DataHealth.import_idle_ms:type_name -> atoll.v1.DataHealth.ImportIdleMsEntry
+	73, // 27: atoll.v1.DataHealth.import_idle_ms:type_name -> atoll.v1.DataHealth.ImportIdleMsEntry
 	27, // 28: atoll.v1.DataHealth.certificates:type_name -> atoll.v1.CertificateLife
 	25, // 29: atoll.v1.DataHealth.housekeeping_failures:type_name -> atoll.v1.HousekeepingFailure
 	27, // 30: atoll.v1.MetadataHealth.certificates:type_name -> atoll.v1.CertificateLife
-	36, // 31: atoll.v1.NamespaceUse.activity:type_name -> atoll.v1.NamespaceActivity
-	35, // 32: atoll.v1.NamespaceUse.shards:type_name -> atoll.v1.ShardUse
-	34, // 33: atoll.v1.NamespaceUse.shard_refusals:type_name -> atoll.v1.ShardRefusal
-	73, // 34: atoll.v1.NamespaceActivity.latencies:type_name -> atoll.v1.NamespaceActivity.LatenciesEntry
-	20, // 35: atoll.v1.ReportRequest.report:type_name -> atoll.v1.NodeReport
-	39, // 36: atoll.v1.ReportResponse.liveness:type_name -> atoll.v1.Liveness
-	4,  // 37: atoll.v1.NamespacesRequest.op:type_name -> atoll.v1.NamespacesOp
-	43, // 38: atoll.v1.NamespacesRequest.flushes:type_name -> atoll.v1.Flushes
-	5,  // 39: atoll.v1.NamespacesResponse.result:type_name -> atoll.v1.NamespacesResult
-	66, // 40: atoll.v1.ReadIndexResponse.behind:type_name -> atoll.v1.FormatOf
-	74, // 41: atoll.v1.ReadIndexResponse.silent_ms:type_name -> atoll.v1.ReadIndexResponse.SilentMsEntry
-	6,  // 42: atoll.v1.ChangeVotersRequest.op:type_name -> atoll.v1.VotersOp
-	59, // 43: atoll.v1.ReportsRequest.usage:type_name -> atoll.v1.UsageQuery
-	63, // 44: atoll.v1.ReportsRequest.usage_inventory:type_name -> atoll.v1.UsageInventory
-	57, // 45: atoll.v1.ReportsRequest.pressure:type_name -> atoll.v1.PressureQuery
-	86, // 46: atoll.v1.PressureQuery.labels:type_name -> atoll.v1.Label
-	36, // 47: atoll.v1.UsagePoint.activity:type_name -> atoll.v1.NamespaceActivity
-	58, // 48: atoll.v1.UsageSeries.points:type_name -> atoll.v1.UsagePoint
-	61, // 49: atoll.v1.UsageSeries.marks:type_name -> atoll.v1.UsageMark
-	75, // 50: atoll.v1.UsageFrame.points:type_name -> atoll.v1.UsageFrame.PointsEntry
-	62, // 51: atoll.v1.UsageInventory.frames:type_name -> atoll.v1.UsageFrame
-	62, // 52: atoll.v1.UsageBatch.frames:type_name -> atoll.v1.UsageFrame
-	61, // 53: atoll.v1.UsageBatch.marks:type_name -> atoll.v1.UsageMark
-	76, // 54: atoll.v1.ReportsResponse.entries:type_name -> atoll.v1.ReportsResponse.Entry
-	60, // 55: atoll.v1.ReportsResponse.usage:type_name -> atoll.v1.UsageSeries
-	64, // 56: atoll.v1.ReportsResponse.usage_batch:type_name -> atoll.v1.UsageBatch
-	58, // 57: atoll.v1.ReportsResponse.history:type_name -> atoll.v1.UsagePoint
-	56, // 58: atoll.v1.ReportsResponse.loads:type_name -> atoll.v1.ShardLoad
-	87, // 59: atoll.v1.FormatOf.role:type_name -> atoll.v1.NodeRole
-	26, // 60: atoll.v1.FollowsResponse.health:type_name -> atoll.v1.MetadataHealth
-	71, // 61: atoll.v1.GroupState.members:type_name -> atoll.v1.MemberState
-	77, // 62: atoll.v1.GroupState.last:type_name -> atoll.v1.GroupState.Failover
-	7,  // 63: atoll.v1.MemberState.contact:type_name -> atoll.v1.Contact
-	78, // 64: atoll.v1.MemberState.member:type_name -> atoll.v1.Member
-	85, // 65: atoll.v1.MemberState.written:type_name -> atoll.v1.Position
-	20, // 66: atoll.v1.ReportsResponse.Entry.report:type_name -> atoll.v1.NodeReport
-	8,  // 67: atoll.v1.Metadata.Join:input_type -> atoll.v1.JoinRequest
-	18, // 68: atoll.v1.Metadata.Watch:input_type -> atoll.v1.WatchRequest
-	37, // 69: atoll.v1.Metadata.Report:input_type -> atoll.v1.ReportRequest
-	40, // 70: atoll.v1.Metadata.BeginEpoch:input_type -> atoll.v1.BeginEpochRequest
-	9,  // 71: atoll.v1.Metadata.Lease:input_type -> atoll.v1.LeaseRequest
-	11, // 72: atoll.v1.Metadata.ChangeGroup:input_type -> atoll.v1.ChangeGroupRequest
-	15, // 73: atoll.v1.Metadata.HandOver:input_type -> atoll.v1.HandOverRequest
-	42, // 74: atoll.v1.Metadata.Namespaces:input_type -> atoll.v1.NamespacesRequest
-	13, // 75: atoll.v1.MoveControl.ChangeMove:input_type -> atoll.v1.ChangeMoveRequest
-	47, // 76: atoll.v1.Consensus.Propose:input_type -> atoll.v1.ProposeRequest
-	49, // 77: atoll.v1.Consensus.ReadIndex:input_type -> atoll.v1.ReadIndexRequest
-	51, // 78: atoll.v1.Consensus.AddVoter:input_type -> atoll.v1.AddVoterRequest
-	55, // 79: atoll.v1.Consensus.Reports:input_type -> atoll.v1.ReportsRequest
-	53, // 80: atoll.v1.Consensus.ChangeVoters:input_type -> atoll.v1.ChangeVotersRequest
-	67, // 81: atoll.v1.Consensus.Follows:input_type -> atoll.v1.FollowsRequest
-	69, // 82: atoll.v1.Consensus.Group:input_type -> atoll.v1.GroupRequest
-	17, // 83: atoll.v1.Metadata.Join:output_type -> atoll.v1.JoinResponse
-	19, // 84: atoll.v1.Metadata.Watch:output_type -> atoll.v1.ViewFrame
-	38, // 85: atoll.v1.Metadata.Report:output_type -> atoll.v1.ReportResponse
-	41, // 86: atoll.v1.Metadata.BeginEpoch:output_type -> atoll.v1.BeginEpochResponse
-	10, // 87: atoll.v1.Metadata.Lease:output_type -> atoll.v1.LeaseResponse
-	12, // 88: atoll.v1.Metadata.ChangeGroup:output_type -> atoll.v1.ChangeGroupResponse
-	16, // 89: atoll.v1.Metadata.HandOver:output_type -> atoll.v1.HandOverResponse
-	46, // 90: atoll.v1.Metadata.Namespaces:output_type -> atoll.v1.NamespacesResponse
-	14, // 91: atoll.v1.MoveControl.ChangeMove:output_type -> atoll.v1.ChangeMoveResponse
-	48, // 92: atoll.v1.Consensus.Propose:output_type -> atoll.v1.ProposeResponse
-	50, // 93: atoll.v1.Consensus.ReadIndex:output_type -> atoll.v1.ReadIndexResponse
-	52, // 94: atoll.v1.Consensus.AddVoter:output_type -> atoll.v1.AddVoterResponse
-	65, // 95: atoll.v1.Consensus.Reports:output_type -> atoll.v1.ReportsResponse
-	54, // 96: atoll.v1.Consensus.ChangeVoters:output_type -> atoll.v1.ChangeVotersResponse
-	68, // 97: atoll.v1.Consensus.Follows:output_type -> atoll.v1.FollowsResponse
-	70, // 98: atoll.v1.Consensus.Group:output_type -> atoll.v1.GroupState
-	83, // [83:99] is the sub-list for method output_type
-	67, // [67:83] is the sub-list for method input_type
-	67, // [67:67] is the sub-list for extension type_name
-	67, // [67:67] is the sub-list for extension extendee
-	0,  // [0:67] is the sub-list for field type_name
+	29, // 31: atoll.v1.DiskUse.holders:type_name -> atoll.v1.DiskHolder
+	37, // 32: atoll.v1.NamespaceUse.activity:type_name -> atoll.v1.NamespaceActivity
+	36, // 33: atoll.v1.NamespaceUse.shards:type_name -> atoll.v1.ShardUse
+	35, // 34: atoll.v1.NamespaceUse.shard_refusals:type_name -> atoll.v1.ShardRefusal
+	74, // 35: atoll.v1.NamespaceActivity.latencies:type_name -> atoll.v1.NamespaceActivity.LatenciesEntry
+	20, // 36: atoll.v1.ReportRequest.report:type_name -> atoll.v1.NodeReport
+	40, // 37: atoll.v1.ReportResponse.liveness:type_name -> atoll.v1.Liveness
+	4,  // 38: atoll.v1.NamespacesRequest.op:type_name -> atoll.v1.NamespacesOp
+	44, // 39: atoll.v1.NamespacesRequest.flushes:type_name -> atoll.v1.Flushes
+	5,  // 40: atoll.v1.NamespacesResponse.result:type_name -> atoll.v1.NamespacesResult
+	67, // 41: atoll.v1.ReadIndexResponse.behind:type_name -> atoll.v1.FormatOf
+	75, // 42: atoll.v1.ReadIndexResponse.silent_ms:type_name -> atoll.v1.ReadIndexResponse.SilentMsEntry
+	6,  // 43: atoll.v1.ChangeVotersRequest.op:type_name -> atoll.v1.VotersOp
+	60, // 44: atoll.v1.ReportsRequest.usage:type_name -> atoll.v1.UsageQuery
+	64, // 45: atoll.v1.ReportsRequest.usage_inventory:type_name -> atoll.v1.UsageInventory
+	58, // 46: atoll.v1.ReportsRequest.pressure:type_name -> atoll.v1.PressureQuery
+	87, // 47: atoll.v1.PressureQuery.labels:type_name -> atoll.v1.Label
+	37, // 48: atoll.v1.UsagePoint.activity:type_name -> atoll.v1.NamespaceActivity
+	59, // 49: atoll.v1.UsageSeries.points:type_name -> atoll.v1.UsagePoint
+	62, // 50: atoll.v1.UsageSeries.marks:type_name -> atoll.v1.UsageMark
+	76, // 51: atoll.v1.UsageFrame.points:type_name -> atoll.v1.UsageFrame.PointsEntry
+	63, // 52: atoll.v1.UsageInventory.frames:type_name -> atoll.v1.UsageFrame
+	63, // 53: atoll.v1.UsageBatch.frames:type_name -> atoll.v1.UsageFrame
+	62, // 54: atoll.v1.UsageBatch.marks:type_name -> atoll.v1.UsageMark
+	77, // 55: atoll.v1.ReportsResponse.entries:type_name -> atoll.v1.ReportsResponse.Entry
+	61, // 56: atoll.v1.ReportsResponse.usage:type_name -> atoll.v1.UsageSeries
+	65, // 57: atoll.v1.ReportsResponse.usage_batch:type_name -> atoll.v1.UsageBatch
+	59, // 58: atoll.v1.ReportsResponse.history:type_name -> atoll.v1.UsagePoint
+	57, // 59: atoll.v1.ReportsResponse.loads:type_name -> atoll.v1.ShardLoad
+	88, // 60: atoll.v1.FormatOf.role:type_name -> atoll.v1.NodeRole
+	26, // 61: atoll.v1.FollowsResponse.health:type_name -> atoll.v1.MetadataHealth
+	72, // 62: atoll.v1.GroupState.members:type_name -> atoll.v1.MemberState
+	78, // 63: atoll.v1.GroupState.last:type_name -> atoll.v1.GroupState.Failover
+	7,  // 64: atoll.v1.MemberState.contact:type_name -> atoll.v1.Contact
+	79, // 65: atoll.v1.MemberState.member:type_name -> atoll.v1.Member
+	86, // 66: atoll.v1.MemberState.written:type_name -> atoll.v1.Position
+	20, // 67: atoll.v1.ReportsResponse.Entry.report:type_name -> atoll.v1.NodeReport
+	8,  // 68: atoll.v1.Metadata.Join:input_type -> atoll.v1.JoinRequest
+	18, // 69: atoll.v1.Metadata.Watch:input_type -> atoll.v1.WatchRequest
+	38, // 70: atoll.v1.Metadata.Report:input_type -> atoll.v1.ReportRequest
+	41, // 71: atoll.v1.Metadata.BeginEpoch:input_type -> atoll.v1.BeginEpochRequest
+	9,  // 72: atoll.v1.Metadata.Lease:input_type -> atoll.v1.LeaseRequest
+	11, // 73: atoll.v1.Metadata.ChangeGroup:input_type -> atoll.v1.ChangeGroupRequest
+	15, // 74: atoll.v1.Metadata.HandOver:input_type -> atoll.v1.HandOverRequest
+	43, // 75: atoll.v1.Metadata.Namespaces:input_type -> atoll.v1.NamespacesRequest
+	13, // 76: atoll.v1.MoveControl.ChangeMove:input_type -> atoll.v1.ChangeMoveRequest
+	48, // 77: atoll.v1.Consensus.Propose:input_type -> atoll.v1.ProposeRequest
+	50, // 78: atoll.v1.Consensus.ReadIndex:input_type -> atoll.v1.ReadIndexRequest
+	52, // 79: atoll.v1.Consensus.AddVoter:input_type -> atoll.v1.AddVoterRequest
+	56, // 80: atoll.v1.Consensus.Reports:input_type -> atoll.v1.ReportsRequest
+	54, // 81: atoll.v1.Consensus.ChangeVoters:input_type -> atoll.v1.ChangeVotersRequest
+	68, // 82: atoll.v1.Consensus.Follows:input_type -> atoll.v1.FollowsRequest
+	70, // 83: atoll.v1.Consensus.Group:input_type -> atoll.v1.GroupRequest
+	17, // 84: atoll.v1.Metadata.Join:output_type -> atoll.v1.JoinResponse
+	19, // 85: atoll.v1.Metadata.Watch:output_type -> atoll.v1.ViewFrame
+	39, // 86: atoll.v1.Metadata.Report:output_type -> atoll.v1.ReportResponse
+	42, // 87: atoll.v1.Metadata.BeginEpoch:output_type -> atoll.v1.BeginEpochResponse
+	10, // 88: atoll.v1.Metadata.Lease:output_type -> atoll.v1.LeaseResponse
+	12, // 89: atoll.v1.Metadata.ChangeGroup:output_type -> atoll.v1.ChangeGroupResponse
+	16, // 90: atoll.v1.Metadata.HandOver:output_type -> atoll.v1.HandOverResponse
+	47, // 91: atoll.v1.Metadata.Namespaces:output_type -> atoll.v1.NamespacesResponse
+	14, // 92: atoll.v1.MoveControl.ChangeMove:output_type -> atoll.v1.ChangeMoveResponse
+	49, // 93: atoll.v1.Consensus.Propose:output_type -> atoll.v1.ProposeResponse
+	51, // 94: atoll.v1.Consensus.ReadIndex:output_type -> atoll.v1.ReadIndexResponse
+	53, // 95: atoll.v1.Consensus.AddVoter:output_type -> atoll.v1.AddVoterResponse
+	66, // 96: atoll.v1.Consensus.Reports:output_type -> atoll.v1.ReportsResponse
+	55, // 97: atoll.v1.Consensus.ChangeVoters:output_type -> atoll.v1.ChangeVotersResponse
+	69, // 98: atoll.v1.Consensus.Follows:output_type -> atoll.v1.FollowsResponse
+	71, // 99: atoll.v1.Consensus.Group:output_type -> atoll.v1.GroupState
+	84, // [84:100] is the sub-list for method output_type
+	68, // [68:84] is the sub-list for method input_type
+	68, // [68:68] is the sub-list for extension type_name
+	68, // [68:68] is the sub-list for extension extendee
+	0,  // [0:68] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_metadata_proto_init() }
@@ -7188,14 +7265,14 @@ func file_atoll_v1_metadata_proto_init() {
 	}
 	file_atoll_v1_enrolment_proto_init()
 	file_atoll_v1_types_proto_init()
-	file_atoll_v1_metadata_proto_msgTypes[23].OneofWrappers = []any{}
+	file_atoll_v1_metadata_proto_msgTypes[24].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_metadata_proto_rawDesc), len(file_atoll_v1_metadata_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   70,
+			NumMessages:   71,
 			NumExtensions: 0,
 			NumServices:   3,
 		},

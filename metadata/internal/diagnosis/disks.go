@@ -2,10 +2,13 @@ package diagnosis
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // Growth is a problem if it would fill the disk within forecastFactor times the time that it has lasted, up to forecastMax.
@@ -42,5 +45,35 @@ func (f *finder) checkDisk(subject string, r control.Report) {
 		summary += fmt.Sprintf("; namespace %q has caused %d%% of the recent growth", tenant.Name, r.Disk.GrowingPercent)
 		action += "; atoll ns update --limit bytes=SIZE limits a namespace"
 	}
+	if holders := f.describeHolders(r.Disk.GetHolders()); holders != "" {
+		summary += "; most space is held by " + holders
+	}
 	f.addProblem(kind, subject, summary, action)
+}
+
+// describeHolders lists what keeps a node's disk space from being freed.
+func (f *finder) describeHolders(holders []*atollpb.DiskHolder) string {
+	var parts []string
+	for _, h := range holders {
+		name := describeHolderKind(h.Kind)
+		if tenant := f.State.Namespace(h.NamespaceId); tenant != nil {
+			name += fmt.Sprintf(" of namespace %q", tenant.Name)
+		}
+		parts = append(parts, fmt.Sprintf("%s (%s)", name, units.RoundSize(h.Bytes)))
+	}
+	return strings.Join(parts, ", ")
+}
+
+func describeHolderKind(kind string) string {
+	switch kind {
+	case "keys":
+		return "the keys"
+	case "undo_data":
+		return "the flushed data"
+	case "snapshot":
+		return "an export"
+	case "log":
+		return "the log"
+	}
+	return kind
 }
