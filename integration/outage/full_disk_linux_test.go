@@ -3,7 +3,9 @@ package outage
 import (
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
 	"fmt"
+	mathrand "math/rand/v2"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -27,7 +29,7 @@ const (
 )
 
 // removal is a way to store items and to remove a tenth of them. In its commands, $i is the item's number, $h a hash of it,
-// $d its last digit, and $v a random value.
+// $k a long name, $d its last digit, and $v a random value. $w is a slightly shorter value, and $x one for a long name.
 type removal struct {
 	name     string
 	add      string
@@ -62,10 +64,16 @@ func itemCommand(template string, item int) (args []any) {
 			args = append(args, fmt.Sprintf("%09d", item))
 		case "$h":
 			args = append(args, fmt.Sprintf("%08x", uint32(item)*2654435761))
+		case "$k":
+			name := make([]byte, itemBytes/2)
+			_, _ = mathrand.NewChaCha8(sha256.Sum256(strconv.AppendInt(nil, int64(item), 10))).Read(name) // It never fails.
+			args = append(args, name)
 		case "$v":
-			value := make([]byte, itemBytes)
-			rand.Read(value)
-			args = append(args, value)
+			args = append(args, randomValue(itemBytes))
+		case "$w":
+			args = append(args, randomValue(itemBytes-1))
+		case "$x":
+			args = append(args, randomValue(itemBytes/2))
 		default:
 			args = append(args, strings.Replace(word, "$d", strconv.Itoa(item%10), 1))
 		}
@@ -73,29 +81,46 @@ func itemCommand(template string, item int) (args []any) {
 	return args
 }
 
+func randomValue(bytes int) []byte {
+	value := make([]byte, bytes)
+	rand.Read(value)
+	return value
+}
+
 // TestFullDisk fills a real file system through a server with default settings.
 func TestFullDisk(t *testing.T) {
+	needOneVolume(t)
+	for _, r := range removals() {
+		t.Run(r.name, func(t *testing.T) {
+			onOneVolume(t, "2G", nil, func(b *bed, server *node) { r.run(b, server, workload.Async) })
+		})
+	}
+}
+
+func needOneVolume(t *testing.T) {
 	if !*outages {
 		t.Skip("-outages runs it")
 	}
 	cluster.NeedProgram(t, "ip")
 	needVolumes(t)
-	for _, r := range removals() {
-		t.Run(r.name, func(t *testing.T) {
-			if !sandbox.Enter(t, func() string { return programtest.Path(t) }) {
-				return
-			}
-			mustRun(t, "ip", "link", "set", "lo", "up")
-			dir := newVolume(t).dir
-			server := &node{Process: cluster.NewProcess(t, "server")}
-			server.Dir = filepath.Join(dir, "server")
-			server.TokenDir = server.Dir
-			server.Start()
-			server.WaitReady()
-			b := &bed{t: t, layout: servers, metas: []*node{server}}
-			r.run(b, server, workload.Async)
-		})
+}
+
+// onOneVolume runs a test in a sandbox, with one server that has a volume of its own.
+func onOneVolume(t *testing.T, size string, flags []string, test func(b *bed, server *node)) {
+	if !sandbox.Enter(t, func() string { return programtest.Path(t) }) {
+		return
 	}
+	mustRun(t, "ip", "link", "set", "lo", "up")
+	volume := newVolumeOf(t, size)
+	server := &node{Process: cluster.NewProcess(t, "server"), id: "server", volume: volume}
+	server.Dir = filepath.Join(volume.dir, "server")
+	server.TokenDir = server.Dir
+	server.Args = append(server.Args, flags...)
+	server.Start()
+	server.WaitReady()
+	b := &bed{t: t, layout: servers, metas: []*node{server}}
+	defer b.copyLogs()
+	test(b, server)
 }
 
 // fullDisks fills the equal disks of a group. That is no reason for a switchover.
@@ -115,6 +140,7 @@ type filler struct {
 	bed         *bed
 	most, tenth *redis.Client
 	items       int // The number of the next item.
+	saved       int // The items before this number are in a save, so removing them frees nothing.
 }
 
 // addItems sends one pipeline, and reports whether all of it was accepted.
@@ -153,9 +179,10 @@ func (f *filler) removeTenth() {
 		f.bed.metas[0].MustCLI("ns", "delete", "tenth", "--now", "--yes")
 	default:
 		pipeline := f.tenth.Pipeline()
-		for item := 0; item < f.items; item += 10 {
+		step := (f.items - f.saved) / (f.items / 10)
+		for item := f.saved; item < f.items; item += step {
 			pipeline.Do(ctx, itemCommand(f.each, item)...)
-			if pipeline.Len() == pipelineItems || item+10 >= f.items {
+			if pipeline.Len() == pipelineItems || item+step >= f.items {
 				_, err := pipeline.Exec(ctx)
 				f.bed.must(err)
 			}
@@ -172,15 +199,7 @@ func (r removal) run(b *bed, primary *node, durability workload.Durability) {
 	}
 	stopNeighbour := b.startNeighbour(primary.client(b.createNamespace("neighbour", durability)))
 	defer stopNeighbour()
-	for accepted := time.Now(); time.Since(accepted) < 5*time.Second; {
-		if f.addItems() {
-			accepted = time.Now()
-		}
-	}
-	b.logf("the disk is full with %d MiB", f.items*itemBytes>>20)
-	b.awaitProblem(primary, func(p adminapi.ClusterProblem) bool {
-		return p.Code == "disk_full" && strings.Contains(p.Summary, `"filler"`)
-	})
+	f.fill(primary)
 
 	f.removeTenth()
 	removed := time.Now()
@@ -190,12 +209,29 @@ func (r removal) run(b *bed, primary *node, durability workload.Durability) {
 		primary.killAndStart()
 		primary.WaitReady()
 	}
-	// A few accepted writes would prove little, so half of the removed data must fit again.
+	f.writeAgain(removed)
+}
+
+// fill adds items until the filler has been refused for some seconds, and returns what status says about that.
+func (f *filler) fill(primary *node) adminapi.ClusterProblem {
+	for accepted := time.Now(); time.Since(accepted) < 5*time.Second; {
+		if f.addItems() {
+			accepted = time.Now()
+		}
+	}
+	f.bed.logf("the disk is full with %d MiB", f.items*itemBytes>>20)
+	return f.bed.awaitProblem(primary, func(p adminapi.ClusterProblem) bool {
+		return p.Code == "disk_full" && strings.Contains(p.Summary, `namespace "filler" has caused`)
+	})
+}
+
+// writeAgain checks the recovery after removeTenth. A few accepted writes would prove little, so half of the removed data must fit.
+func (f *filler) writeAgain(removed time.Time) {
 	want := f.items + f.items/20
 	for f.items < want && time.Since(removed) <= recoveryBound {
 		f.addItems()
 	}
-	b.checkBound("half of that is written again", time.Since(removed), recoveryBound)
+	f.bed.checkBound("half of that is written again", time.Since(removed), recoveryBound)
 }
 
 // startNeighbour writes small keys, of which none may fail.

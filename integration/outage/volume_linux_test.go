@@ -42,9 +42,11 @@ func needVolumes(t *testing.T) {
 	cluster.Need(t, "loop-devices", unix.Access("/dev/loop-control", unix.W_OK))
 }
 
-func newVolume(t *testing.T) *volume {
+func newVolume(t *testing.T) *volume { return newVolumeOf(t, "2G") }
+
+func newVolumeOf(t *testing.T, size string) *volume {
 	v := &volume{t: t, image: filepath.Join(t.TempDir(), "image"), dir: t.TempDir()}
-	mustRun(t, "mkfs.ext4", "-q", v.image, "2G") // The file is sparse.
+	mustRun(t, "mkfs.ext4", "-q", v.image, size) // The file is sparse.
 	mustRun(t, "mount", "-o", "loop", v.image, v.dir)
 	t.Cleanup(func() { cluster.Must(t, unix.Unmount(v.dir, unix.MNT_DETACH)) })
 	return v
