@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/internal/retry"
 )
 
@@ -231,22 +232,25 @@ func (t *namespaceTable) allocateStripes(n *Namespace) *stripeSet {
 }
 
 // releaseIdleStripes frees the stripes of idle namespaces until ctx ends.
-func (t *namespaceTable) releaseIdleStripes(ctx context.Context) {
+func (t *namespaceTable) releaseIdleStripes(ctx context.Context, log *replog.Log) {
 	var active []*Namespace
 	for range retry.Ticks(ctx, stripeIdleTime) {
 		t.mu.Lock()
 		added := t.withStripes
 		t.withStripes = nil
 		t.mu.Unlock()
-		active = slices.DeleteFunc(append(active, added...), (*Namespace).releaseStripesIfIdle)
+		active = append(active, added...)
+		committed := log.Committed() // It takes the log's mutex, which writers need.
+		active = slices.DeleteFunc(active, func(n *Namespace) bool { return n.releaseStripesIfIdle(committed) })
 	}
 }
 
-func (n *Namespace) releaseStripesIfIdle() (released bool) {
+// releaseStripesIfIdle counts one idle check. committed is the log's committed index; a stale one only delays the release.
+func (n *Namespace) releaseStripesIfIdle(committed uint64) (released bool) {
 	set := n.stripes.Load()
 	checksMin := int32(1)
 	// It takes busyTxCount transactions to get manyStripes back. And without stripes, all reads wait for an uncommitted write.
-	if len(set.locks) == manyStripes || n.lastWrite.Load() > n.store.log.Committed() {
+	if len(set.locks) == manyStripes || n.lastWrite.Load() > committed {
 		checksMin = costlyIdleChecks
 	}
 	checks := set.idleChecks.Add(1)

@@ -184,7 +184,7 @@ func open(opts Options, what openOptions) (*Store, error) {
 	s.life.workers.Go(func() { s.sweepLoop(ctx) })
 	s.life.workers.Go(func() { s.indexing.run(ctx) })
 	s.life.workers.Go(func() { s.returnIdleMemory(ctx) })
-	s.life.workers.Go(func() { s.namespaces.releaseIdleStripes(ctx) })
+	s.life.workers.Go(func() { s.namespaces.releaseIdleStripes(ctx, s.log) })
 	s.life.workers.Go(func() { s.reclaimLoop(ctx) })
 	s.life.workers.Go(func() { s.idleReclaimLoop(ctx) })
 	s.life.workers.Go(func() { s.filterLoop(ctx) })
