@@ -30,15 +30,17 @@ type tokenUsage struct {
 	connections uint32
 }
 
-// storedUse is an immutable NamespaceUse. That of an idle namespace is rarely read or replaced, so it is kept in its wire form, which
-// takes a tenth of the memory. The zero value holds none.
+// storedUse is an immutable NamespaceUse. That of an idle namespace without shards is rarely read or replaced, so it is kept in its wire
+// form, which takes a tenth of the memory. The zero value holds none.
 type storedUse struct {
 	message *atollpb.NamespaceUse
 	encoded []byte
 }
 
 func storeUse(use *atollpb.NamespaceUse) storedUse {
-	if use.Connections > 0 || use.CommandsPerSecond > 0 || use.ExecutionNsPerSecond > 0 {
+	active := use.Connections > 0 || use.CommandsPerSecond > 0 || use.ExecutionNsPerSecond > 0
+	// The uses of all sharded namespaces are read together under Controller.mu, which leases need too.
+	if active || len(use.Shards) > 0 {
 		return storedUse{message: use}
 	}
 	encoded, err := proto.Marshal(use)

@@ -59,7 +59,8 @@ func TestOnlyIdleUsesAreEncoded(t *testing.T) {
 		use     *atollpb.NamespaceUse
 		encoded bool
 	}{
-		{&atollpb.NamespaceUse{NamespaceId: 7, Keys: 3, OverSoft: []string{"keys"}, Shards: []*atollpb.ShardUse{{ShardId: 8, Keys: 3}}}, true},
+		{&atollpb.NamespaceUse{NamespaceId: 7, Keys: 3, OverSoft: []string{"keys"}}, true},
+		{&atollpb.NamespaceUse{NamespaceId: 7, Keys: 3, Shards: []*atollpb.ShardUse{{ShardId: 8, Keys: 3}}}, false},
 		{&atollpb.NamespaceUse{NamespaceId: 7, Connections: 1}, false},
 		{&atollpb.NamespaceUse{NamespaceId: 7, CommandsPerSecond: 1}, false},
 	} {
