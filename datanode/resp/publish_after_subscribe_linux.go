@@ -21,9 +21,12 @@ const (
 	// SUBSCRIBE beyond that offset.
 	peekBytes = 16 << 10
 	// barrierIdleSweeps is the number of periodic checks without a PUBLISH after which a namespace's barrier is
-	// removed. A barrier without connections is removed after one such check.
+	// removed.
 	barrierIdleSweeps = 60
-	marksBlock        = 64
+	// emptyBarriersMax is how many barriers without connections are kept that long. Any others are removed after one such check,
+	// because each holds a descriptor. Keeping some spares a publisher that reconnects the listing of all the node's connections.
+	emptyBarriersMax = 512
+	marksBlock       = 64
 )
 
 // subscribeBarrier makes a PUBLISH wait for the SUBSCRIBEs of its namespace that have reached the server but have not
@@ -425,6 +428,7 @@ func (b *scanBuffers) mayHaveUnreadSubscribe(c *conn) (yes bool) {
 
 // sweepBarriers removes the barriers of namespaces that have stopped publishing, or all barriers if all is set.
 func (s *Server) sweepBarriers(all bool) {
+	emptyBarriers := 0
 	s.barriers.Range(func(namespace, found any) bool {
 		b := found.(*subscribeBarrier)
 		b.unused++
@@ -437,7 +441,11 @@ func (s *Server) sweepBarriers(all bool) {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		empty := len(b.free) == len(b.conns)
-		if all || empty || b.unused > barrierIdleSweeps {
+		if empty {
+			emptyBarriers++
+		}
+		surplus := empty && emptyBarriers > emptyBarriersMax
+		if all || surplus || b.unused > barrierIdleSweeps {
 			s.barriers.Delete(namespace)
 			b.close()
 		}

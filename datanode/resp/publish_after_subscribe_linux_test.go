@@ -165,22 +165,35 @@ func TestBarrierAfterNamespaceChange(t *testing.T) {
 	}
 }
 
-// A barrier is small, and doesn't keep its descriptor for long after the namespace's last connection has left.
-func TestBarrierWithoutConnectionsIsRemoved(t *testing.T) {
+// A publisher that reconnects finds its barrier again, but many namespaces without connections don't each hold a descriptor.
+func TestFewEmptyBarriersAreKept(t *testing.T) {
 	if size := unsafe.Sizeof(subscribeBarrier{}); size > 256 {
 		t.Errorf("a barrier takes %d bytes", size)
 	}
-	r := start(t, false, Limits{})
-	stays, leaves := r.as(t, commandtest.AWriteSecret), r.as(t, commandtest.BWriteSecret)
-	stays.say("PUBLISH c m\r\n", 1)
-	leaves.say("PUBLISH c m\r\n", 1)
-	leaves.say("AUTH "+commandtest.AWriteSecret+"\r\n", 1)
-	until(t, "removal of the barrier", func() bool {
-		_, ok := r.server.barriers.Load(uint64(commandtest.BID))
-		return !ok
-	})
-	if _, ok := r.server.barriers.Load(uint64(commandtest.AID)); !ok {
-		t.Error("the barrier of a namespace with connections is gone")
+	s := &Server{sockets: start(t, false, Limits{}).server.sockets} // It doesn't run, so only the test sweeps.
+	defer s.sweepBarriers(true)
+	for _, step := range []struct{ open, sweeps, want int }{
+		{open: 1, sweeps: barrierIdleSweeps, want: 1},
+		{open: emptyBarriersMax + 10, sweeps: 2, want: emptyBarriersMax},
+		{sweeps: barrierIdleSweeps, want: 0},
+	} {
+		for namespace := range uint64(step.open) {
+			b, err := s.openBarrier(namespace)
+			if err != nil {
+				t.Fatal(err)
+			}
+			b.used.Store(true)
+		}
+		for range step.sweeps {
+			s.sweepBarriers(false)
+		}
+		left := 0
+		for range s.barriers.Range {
+			left++
+		}
+		if left != step.want {
+			t.Errorf("%+v: %d barriers are left", step, left)
+		}
 	}
 }
 
