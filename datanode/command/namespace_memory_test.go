@@ -23,11 +23,11 @@ func heapBytes() (live, allocated int) {
 
 // writeOnceInEach writes a key in the namespaces first to last-1 of addEmptyNamespaces, and leaves them without sessions.
 func (u *uses) writeOnceInEach(first, last int) {
-	s := u.b.Session(u.t, commandtest.AWriteSecret)
+	s := u.b.Session(u.t, commandtest.BWriteSecret)
 	for i := first; i < last; i++ {
 		expect(u.t, u.b, s, fmt.Sprint("AUTH secret", i), "+OK", "SET k v", "+OK")
 	}
-	expect(u.t, u.b, s, "AUTH "+commandtest.AWriteSecret, "+OK")
+	expect(u.t, u.b, s, "AUTH "+commandtest.BWriteSecret, "+OK")
 }
 
 // nextReport takes a report one second after the previous one.
@@ -109,11 +109,20 @@ func testNamespacesArePackedBeforeTheirFinalReport(t *testing.T) {
 			}
 		}
 	}
+	// Namespace A is packed too, although its last report has a warning.
+	bound(t, u.b, &atollpb.Limits{CommandsPerSecond: &atollpb.Limit{Soft: 1}})
+	report()
+	u.visit("SET k v", "+OK", "SET k v", "+OK")
+	report()
+	if a := u.spaces[commandtest.AID]; len(a.GetOverSoft()) == 0 {
+		t.Fatalf("over a soft limit, the report has %v", a)
+	}
 	u.writeOnceInEach(0, n)
+	u.visit("SET k v", "+OK", "SET k v", "+OK")
 	for range 3 {
 		report()
 	}
-	if states := u.b.Executor.NamespaceStates(); states > 1 { // The session is in namespace A.
+	if states := u.b.Executor.NamespaceStates(); states > 1 { // The session is in namespace B.
 		t.Errorf("%d of %d namespaces still have their states", states, n)
 	}
 	if len(u.spaces) >= n-usedAgain {
@@ -122,6 +131,9 @@ func testNamespacesArePackedBeforeTheirFinalReport(t *testing.T) {
 	u.writeOnceInEach(n-usedAgain, n)
 	for range 20 {
 		report()
+	}
+	if a := u.spaces[commandtest.AID]; len(a.GetOverSoft()) > 0 {
+		t.Errorf("the warning remains in %v", a)
 	}
 	for i := range n {
 		id, visits := uint64(1000+i), uint64(1)

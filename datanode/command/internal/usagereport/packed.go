@@ -26,7 +26,7 @@ func (n *Namespace) AwaitsReport() bool { return n.marked.Load() }
 // CanPack reports whether a Packed can stand for the namespace, once it awaits no report. Like Pack, it may only be called from
 // Node.AfterReport.
 func (n *Namespace) CanPack() bool {
-	return !n.reported.overSoft && len(n.reported.use.GetOverSoft()) == 0 && n.Refused.Total(&n.Queue.Clock) == 0
+	return !n.reported.overSoft && n.Refused.Total(&n.Queue.Clock) == 0
 }
 
 // Pack returns the packed form of a namespace without sessions.
