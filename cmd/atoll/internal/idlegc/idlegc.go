@@ -6,14 +6,15 @@
 // heap until the next check notices that the process is busy again.
 //
 // Such a process also peaks when many namespaces are used at once: their short-lived state raises the live heap, and the runtime lets
-// the heap grow to twice that. So a busy process gets less room for garbage while its live heap is larger than a minute ago. That costs
-// a few more collections, and nothing once the heap has been at its size for a minute.
+// the heap grow to twice that. So a busy process gets less room for garbage while its live heap is larger than at any time between
+// an hour and a minute ago. That costs up to four times as many collections, until a minute after the heap has stopped growing.
 package idlegc
 
 import (
 	"context"
 	"runtime/debug"
 	"runtime/metrics"
+	"sync"
 	"time"
 
 	"github.com/atolldb/atoll/internal/retry"
@@ -56,6 +57,10 @@ func readHeap() heap {
 		mapped:    samples[3].Value.Uint64() - samples[4].Value.Uint64(),
 	}
 }
+
+// settingsMu is held while a controller takes over the runtime's settings or restores them. It is global because they are: several
+// nodes may run in one process, and GOGC can't be compared and swapped.
+var settingsMu sync.Mutex
 
 type controller struct {
 	lastAllocated uint64
@@ -109,6 +114,8 @@ func (c *controller) setPercent(percent int) (ok bool) {
 	if c.usual != nil && c.percent == percent {
 		return true
 	}
+	settingsMu.Lock()
+	defer settingsMu.Unlock()
 	previous := debug.SetGCPercent(percent)
 	if c.usual == nil {
 		if previous < defaultPercent {
@@ -135,9 +142,12 @@ func (c *controller) collectWhileIdle(now heap) {
 }
 
 func (c *controller) restoreSettings() {
-	if c.usual != nil {
-		debug.SetGCPercent(c.usual.percent)
-		debug.SetMemoryLimit(c.usual.limit)
-		c.usual = nil
+	if c.usual == nil {
+		return
 	}
+	settingsMu.Lock()
+	defer settingsMu.Unlock()
+	debug.SetGCPercent(c.usual.percent)
+	debug.SetMemoryLimit(c.usual.limit)
+	c.usual = nil
 }

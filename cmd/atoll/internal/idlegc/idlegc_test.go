@@ -1,8 +1,10 @@
 package idlegc
 
 import (
+	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"sync"
 	"testing"
 )
 
@@ -73,6 +75,10 @@ func TestGrowingHeapGetsLessRoom(t *testing.T) {
 		{"back", 1, 400, 400, 100},
 		{"the same again", settleChecks - 5, 1000, 1000, percentMin},
 		{"a minute after the first time", 4, 1000, 1000, 100},
+		{"five minutes without the burst", 5 * settleChecks, 400, 400, 100},
+		{"the burst again", 1, 1000, 1000, 100},
+		{"an hour without the burst", 60 * settleChecks, 400, 400, 100},
+		{"the burst is new again", 1, 1000, 1000, percentMin},
 	} {
 		now.live = step.liveMiB * mib
 		now.scanned = step.scannedMiB * mib
@@ -83,5 +89,26 @@ func TestGrowingHeapGetsLessRoom(t *testing.T) {
 		if got, _ := readRuntime(); got != (settings{step.percent, usual.limit}) {
 			t.Errorf("%s: got %+v, want %d percent", step.name, got, step.percent)
 		}
+	}
+}
+
+func TestTwoNodesRestoreTheSettings(t *testing.T) {
+	usual := settings{defaultPercent, 3000 << 20}
+	defer debug.SetGCPercent(debug.SetGCPercent(usual.percent))
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(usual.limit))
+	var nodes sync.WaitGroup
+	for range 2 {
+		nodes.Go(func() {
+			var c controller
+			for range 50_000 {
+				c.setPercent(-1)
+				runtime.Gosched()
+				c.restoreSettings()
+			}
+		})
+	}
+	nodes.Wait()
+	if got, _ := readRuntime(); got != usual {
+		t.Errorf("got %+v, want %+v", got, usual)
 	}
 }
