@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
+	"github.com/atolldb/atoll/datanode/internal/semaphore"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/placement"
@@ -51,7 +52,7 @@ func (c *Ctx) setKeyspaceEvents(events keyevent.Classes) bool {
 
 // notifyGate lets one session of a namespace at a time change notify-keyspace-events through this node.
 type notifyGate struct {
-	busy    lazySemaphore
+	busy    semaphore.Lazy
 	changes atomic.Uint64    // The number of successful changes.
 	last    keyevent.Classes // The value of the last one. It is guarded by busy.
 }
@@ -65,8 +66,8 @@ func (c *Ctx) changeKeyspaceEvents(events keyevent.Classes) bool {
 	defer cancel()
 	c.ctx = ctx
 	select {
-	case gate.busy.slot() <- struct{}{}:
-		defer gate.busy.release()
+	case gate.busy.Slot() <- struct{}{}:
+		defer gate.busy.Release()
 	case <-ctx.Done():
 		c.Fail(errMetadataUnreachable)
 		return false

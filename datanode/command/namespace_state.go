@@ -16,6 +16,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/command/internal/tracking"
 	"github.com/atolldb/atoll/datanode/command/internal/usagereport"
+	"github.com/atolldb/atoll/datanode/internal/semaphore"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/atolldb/atoll/datanode/tenant"
 )
@@ -46,8 +47,8 @@ type namespaceState struct {
 	tracking      tracking.Namespace
 	mapVersion    atomic.Uint64 // The last shardMap.version that handleNamespaceMove has seen.
 
-	routeVersion    atomic.Uint64 // The last route.MapVersion that invalidateIfRoutesChanged has seen.
-	routedExclusive lazySemaphore // Held while a session flushes all shards, or changes their functions.
+	routeVersion    atomic.Uint64  // The last route.MapVersion that invalidateIfRoutesChanged has seen.
+	routedExclusive semaphore.Lazy // Held while a session flushes all shards, or changes their functions.
 
 	apiOwnRequests   atomic.Int64 // The tenant's own requests of the admin API that are in progress.
 	apiOtherRequests atomic.Int64 // Such requests of other callers.
@@ -63,20 +64,6 @@ type namespaceState struct {
 	// drained is a read-only record of the namespace whose earlier writes are known to have ended (cmd_changes.go).
 	drained atomic.Pointer[tenant.Namespace]
 }
-
-// lazySemaphore is a semaphore with one slot. Its channel is allocated on first use, because most namespaces never need it.
-type lazySemaphore struct{ channel atomic.Pointer[chan struct{}] }
-
-// slot returns the channel, to which a caller sends to acquire the semaphore.
-func (s *lazySemaphore) slot() chan<- struct{} {
-	if s.channel.Load() == nil {
-		channel := make(chan struct{}, 1)
-		s.channel.CompareAndSwap(nil, &channel)
-	}
-	return *s.channel.Load()
-}
-
-func (s *lazySemaphore) release() { <-*s.channel.Load() }
 
 // namespaceMember records the namespace in which a session counts as a connection.
 type namespaceMember struct {

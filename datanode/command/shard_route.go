@@ -76,7 +76,7 @@ func (c *routeClient) execute(ctx context.Context, handle StoreHandle, cmds []re
 		if !c.awaitExclusiveTurn(ctx) {
 			return c.refuse(first, errClosingSoon)
 		}
-		defer s.ns.state.routedExclusive.release()
+		defer s.ns.state.routedExclusive.Release()
 	}
 	c.addRequests(cmds, plan, queued)
 	s.conn.awaitsShards.Store(!first.mayBlock(cmds[0].Args))
@@ -179,7 +179,7 @@ func (c *routeClient) newFlush(data *store.Store) *store.SharedFlush {
 func (c *routeClient) awaitExclusiveTurn(ctx context.Context) bool {
 	return c.Wait(ctx, false, func(ctx context.Context) error {
 		select {
-		case c.s.ns.state.routedExclusive.slot() <- struct{}{}:
+		case c.s.ns.state.routedExclusive.Slot() <- struct{}{}:
 			return nil
 		case <-ctx.Done():
 			return ctx.Err()

@@ -51,8 +51,8 @@ func (b *backpressure) mustWait() bool { return b.queued.Load() >= queueBytesMax
 // reserve waits until there is room for a transaction whose commands have this many bytes. The queue always drains, also
 // while the store closes.
 func (b *backpressure) reserve(ns *Namespace, bytes int) reservation {
-	ns.queueTurn.slots(oneSlot) <- struct{}{}
-	defer ns.queueTurn.release()
+	ns.queueTurn.Slot() <- struct{}{}
+	defer ns.queueTurn.Release()
 	b.turn <- struct{}{}
 	defer func() { <-b.turn }()
 	for b.queued.Load()+b.reserved.Load() >= queueBytesMax {

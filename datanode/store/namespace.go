@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/atolldb/atoll/datanode/internal/evict"
+	"github.com/atolldb/atoll/datanode/internal/semaphore"
 	"github.com/atolldb/atoll/datanode/store/internal/changelist"
 	"github.com/atolldb/atoll/datanode/store/internal/duequeue"
 	"github.com/atolldb/atoll/internal/placement"
@@ -39,14 +40,14 @@ type Namespace struct {
 	durabilityPublished atomic.Uint32
 	durabilityRevision  uint64 // The metadata revision that durability comes from. Guarded by mu.
 	txCount             atomic.Int32
-	scripts             atomic.Int32 // Number of script transactions that hold or wait for locks.
-	applierWaiting      atomic.Int32 // Nonzero while a replica waits for locks in this namespace to apply an entry.
-	heavySlots          semaphore    // For transactions of at least HeavyBytes.
-	largeSlots          semaphore    // For transactions that hold at least arena.LargeBytes of rows.
-	hugeSlot            semaphore    // For the one transaction that may hold the most memory.
-	queueTurn           semaphore    // For the one writer that may wait for room in the commit queue.
-	purged              atomic.Bool  // The namespace was permanently deleted, so all further writes fail.
-	lastWriteShrank     atomic.Bool  // On a full disk, the last write that might have added data was admitted because it didn't.
+	scripts             atomic.Int32   // Number of script transactions that hold or wait for locks.
+	applierWaiting      atomic.Int32   // Nonzero while a replica waits for locks in this namespace to apply an entry.
+	heavySlots          semaphore.Lazy // For transactions of at least HeavyBytes.
+	largeSlots          semaphore.Lazy // For transactions that hold at least arena.LargeBytes of rows.
+	hugeSlot            semaphore.Lazy // For the one transaction that may hold the most memory.
+	queueTurn           semaphore.Lazy // For the one writer that may wait for room in the commit queue.
+	purged              atomic.Bool    // The namespace was permanently deleted, so all further writes fail.
+	lastWriteShrank     atomic.Bool    // On a full disk, the last write that might have added data was admitted because it didn't.
 	changed             changelist.Entry[*Namespace]
 	counted             namespaceSize // Its part of the store's totals.
 	preloadWaste        preloadWaste

@@ -263,19 +263,3 @@ func (n *Namespace) releaseStripesIfIdle(committed uint64) (released bool) {
 	n.txCount.Store(0)
 	return true
 }
-
-// semaphore is a channel that is allocated on first use, because most namespaces never need theirs.
-type semaphore struct{ channel atomic.Pointer[chan struct{}] }
-
-// slots returns the channel, to which a caller sends to acquire a slot.
-func (s *semaphore) slots(size func() int) chan struct{} {
-	if s.channel.Load() == nil {
-		channel := make(chan struct{}, size())
-		s.channel.CompareAndSwap(nil, &channel)
-	}
-	return *s.channel.Load()
-}
-
-func (s *semaphore) release() { <-*s.channel.Load() }
-
-func oneSlot() int { return 1 }

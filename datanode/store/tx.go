@@ -85,7 +85,7 @@ func (r *TxOptions) beforeWait() {
 }
 
 // acquireSlot takes a slot of a semaphore. If it has to block, it calls Waits first.
-func (r *TxOptions) acquireSlot(slots chan struct{}) {
+func (r *TxOptions) acquireSlot(slots chan<- struct{}) {
 	select {
 	case slots <- struct{}{}:
 	default:
@@ -193,7 +193,7 @@ func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
 	}
 	tx.store, tx.ns, tx.opts = n.store, n, r
 	if r.Bytes >= HeavyBytes {
-		tx.opts.acquireSlot(n.heavySlots.slots(heavyTxMax)) // Wait for the slot before taking any lock.
+		tx.opts.acquireSlot(n.heavySlots.Slots(heavyTxMax)) // Wait for the slot before taking any lock.
 		tx.mem.heavy = true
 	}
 	if !n.lock(&tx.opts) {

@@ -111,11 +111,11 @@ func (tx *Tx) chargeMemory(n int) {
 	}
 	huge := all >= tx.store.opts.hugeTxThresholdBytes()
 	if !tx.mem.large && (size >= arena.LargeBytes || huge) {
-		tx.opts.acquireSlot(tx.ns.largeSlots.slots(largeTxMax))
+		tx.opts.acquireSlot(tx.ns.largeSlots.Slots(largeTxMax))
 		tx.mem.large = true
 	}
 	if !tx.mem.huge && huge {
-		tx.opts.acquireSlot(tx.ns.hugeSlot.slots(oneSlot))
+		tx.opts.acquireSlot(tx.ns.hugeSlot.Slot())
 		tx.mem.huge = true
 	}
 	if err := tx.mem.meter.GrowToNotifying(all, tx.opts.Waits); err != nil && tx.mem.mayAbort() {
@@ -193,15 +193,15 @@ func (m *txMemory) release(ns *Namespace) {
 	m.meter.Reset(nil)
 	m.working, m.retained = 0, 0
 	if m.heavy {
-		ns.heavySlots.release()
+		ns.heavySlots.Release()
 		m.heavy = false
 	}
 	if m.large {
-		ns.largeSlots.release()
+		ns.largeSlots.Release()
 		m.large = false
 	}
 	if m.huge {
-		ns.hugeSlot.release()
+		ns.hugeSlot.Release()
 		m.huge = false
 	}
 }

@@ -16,17 +16,17 @@ import (
 // semaphoresFile lists the semaphores and bounded tables of the servers that aren't a fairshare.Pool. It has the format of realClockFile.
 const semaphoresFile = "integration/layout/testdata/semaphores.txt"
 
-// withoutTenants are the folders of the operator's tools, and that of the pool itself.
+// withoutTenants are the folders of the operator's tools, and those of the pool and the semaphore themselves.
 var withoutTenants = []string{
 	"cmd/atoll/internal/ctl", "cmd/atoll/internal/transfer", "datanode/importer/...", "datanode/internal/exporter", "internal/follow",
-	"cmd/atoll/loadgen", "internal/fairshare", "integration/...",
+	"cmd/atoll/loadgen", "internal/fairshare", "datanode/internal/semaphore", "integration/...",
 }
 
 // checkSemaphores requires that semaphoresFile lists exactly the private semaphores. One that tenants share lets the first few keep
 // all others out. The rule goes by syntax, and finds these:
 //
 //   - A channel of empty structs with room for several, or with a send that blocks.
-//   - A use of package semaphore.
+//   - A use of semaphore.NewWeighted, or a field of type semaphore.Lazy.
 //   - A field that is compared with a bound whose name ends in "Max", and that is also decremented or deleted from.
 func checkSemaphores(t *tree) []string {
 	text, _ := fs.ReadFile(t.root, semaphoresFile) // Without the file, none is allowed.
@@ -76,7 +76,11 @@ func semaphoreName(n ast.Node, stack []ast.Node) string {
 	switch n := n.(type) {
 	case *ast.SendStmt:
 		if types.ExprString(n.Value) == "struct{}{}" && !isPolled(n, stack) {
-			return lastName(n.Chan)
+			return channelName(n.Chan)
+		}
+	case *ast.Ident:
+		if field, ok := stack[len(stack)-1].(*ast.Field); ok && types.ExprString(field.Type) == "semaphore.Lazy" {
+			return n.Name
 		}
 	case *ast.CallExpr:
 		called := types.ExprString(n.Fun)
@@ -86,6 +90,18 @@ func semaphoreName(n ast.Node, stack []ast.Node) string {
 		}
 	}
 	return ""
+}
+
+// channelName returns f for a channel x.f.method(), because the name of the method would cover all its callers. Otherwise it is lastName.
+func channelName(e ast.Expr) string {
+	if call, ok := e.(*ast.CallExpr); ok {
+		if method, ok := call.Fun.(*ast.SelectorExpr); ok {
+			if field, ok := method.X.(*ast.SelectorExpr); ok {
+				return field.Sel.Name
+			}
+		}
+	}
+	return lastName(e)
 }
 
 // isPolled reports whether a send is a case of a select with a default, as the send of a wake-up signal is.
@@ -178,6 +194,8 @@ func TestSemaphoreRule(t *testing.T) {
 		{"field of a literal", "_ = limiter{slots: make(chan struct{}, slotsMax)}", "", "datanode/a slots is"},
 		{"lock", "l.turn <- struct{}{}", "", "datanode/a turn is"},
 		{"lock with a context", "select { case l.turn <- struct{}{}: case <-ctx.Done(): }", "", "datanode/a turn is"},
+		{"channel of a field", "l.turn.Slot() <- struct{}{}", "", "datanode/a turn is"},
+		{"lazy semaphore", "type limiter struct { turn semaphore.Lazy }", "", "datanode/a turn is"},
 		{"signal", "l.wake = make(chan struct{}, 1); select { case l.wake <- struct{}{}: default: }", "", ""},
 		{"library", "slots := semaphore.NewWeighted(4)", "", "datanode/a slots is"},
 		{"counter", "if l.open >= openMax { return }; l.open--", "", "datanode/a open is"},
