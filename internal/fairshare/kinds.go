@@ -19,7 +19,7 @@ const (
 	FeedCalls
 	// FeedSteps are the steps in which the change feed reads the log.
 	FeedSteps
-	// LargeCommits is a store's turn to commit a large transaction. Its holders are shards.
+	// LargeCommits is a store's turn to commit a large transaction.
 	LargeCommits
 	// APIRequests are tenants' requests to a metadata node.
 	APIRequests
@@ -36,9 +36,6 @@ type Limits struct {
 	HolderSlotsMax int
 	// HolderRequestsMax is the most slots that one holder has or waits for. Its further requests are refused. 0 is no limit.
 	HolderRequestsMax int
-	// Reserve keeps three quarters of the slots for holders with at most reserveRequestsMax requests. Only many holders together can
-	// then make a newcomer wait.
-	Reserve bool
 	// WaitMax is how long a request waits for a slot. With 0 it waits until its context ends.
 	WaitMax time.Duration
 	// Window is how long the pool observes its slots before it ends one. With 0 it ends none, which suits work that is always short.
@@ -46,9 +43,6 @@ type Limits struct {
 	// CrawlBytesPerSecond is the rate below which a slot crawls, if it is also stalled for most of a window.
 	CrawlBytesPerSecond int
 }
-
-// reserveRequestsMax is the most requests that a holder may have once only reserved slots are left.
-const reserveRequestsMax = 2
 
 // Limits returns the kind's row in the table of pools.
 func (k Kind) Limits() Limits {
@@ -61,7 +55,7 @@ func (k Kind) Limits() Limits {
 		FeedSteps:    {Slots: 1},
 		LargeCommits: {Slots: 1},
 		// A request that can't be ended waits up to 8 s for a data node. The server allows 15 s until it has read a request's body.
-		APIRequests:  {Slots: 256, HolderRequestsMax: 16, Reserve: true, WaitMax: 10 * time.Second, Window: time.Second, CrawlBytesPerSecond: 64 << 10},
-		DataRequests: {Slots: 256, HolderRequestsMax: 8, Reserve: true, WaitMax: 10 * time.Second, Window: time.Second},
+		APIRequests:  {Slots: 256, HolderRequestsMax: 16, WaitMax: 10 * time.Second, Window: time.Second, CrawlBytesPerSecond: 64 << 10},
+		DataRequests: {Slots: 256, HolderRequestsMax: 8, WaitMax: 10 * time.Second, Window: time.Second},
 	}[k]
 }

@@ -12,7 +12,7 @@ import (
 var (
 	// ErrHolderLimit means that the holder already has Limits.HolderRequestsMax requests.
 	ErrHolderLimit = errors.New("the holder has its maximum number of slots")
-	// ErrFull means that the free slots are reserved for smaller holders, or that none has become free within Limits.WaitMax.
+	// ErrFull means that no slot has become free within Limits.WaitMax.
 	ErrFull = errors.New("no slot is free")
 )
 
@@ -76,7 +76,7 @@ func (p *Pool[H]) Acquire(ctx context.Context, key H) (*Slot[H], error) {
 }
 
 // Request is the first half of Acquire, and never blocks. It takes a free slot, or else a place in the queue. The caller must
-// release either, and may begin its work once Slot.Wait has returned nil. The error is ErrHolderLimit or ErrFull.
+// release either, and may begin its work once Slot.Wait has returned nil. The error is ErrHolderLimit.
 func (p *Pool[H]) Request(key H) (*Slot[H], error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -84,8 +84,8 @@ func (p *Pool[H]) Request(key H) (*Slot[H], error) {
 	if h == nil {
 		h = &holder[H]{key: key}
 		p.holders[key] = h
-	} else if err := p.checkFurtherRequest(h); err != nil {
-		return nil, err
+	} else if len(h.slots)+h.waiting.Len() == p.limits.HolderRequestsMax {
+		return nil, ErrHolderLimit
 	}
 	slot := &Slot[H]{pool: p, holder: h}
 	if p.held < p.limits.Slots && !p.hasSlotsMax(h) {
@@ -104,19 +104,6 @@ func (p *Pool[H]) Request(key H) (*Slot[H], error) {
 		p.openWindow()
 	}
 	return slot, nil
-}
-
-// checkFurtherRequest returns an error if a holder that already has a request may not make another.
-func (p *Pool[H]) checkFurtherRequest(h *holder[H]) error {
-	requests := len(h.slots) + h.waiting.Len()
-	if requests == p.limits.HolderRequestsMax {
-		return ErrHolderLimit
-	}
-	unreserved := max(p.limits.Slots/4, min(p.limits.HolderRequestsMax, p.limits.Slots))
-	if p.limits.Reserve && p.held >= unreserved && requests >= reserveRequestsMax {
-		return ErrFull
-	}
-	return nil
 }
 
 func (p *Pool[H]) hasSlotsMax(h *holder[H]) bool {

@@ -255,3 +255,33 @@ func TestAbandonedRequestLeavesNothing(t *testing.T) {
 		}
 	})
 }
+
+func TestFreeSlotsAreNeverRefused(t *testing.T) {
+	forEachKind(t, func(s *scene) {
+		each := max(1, s.limits.HolderRequestsMax)
+		for i := range s.limits.Slots {
+			if !s.request(i / each).Granted() {
+				s.Fatalf("request %d waits", i)
+			}
+		}
+	})
+}
+
+func TestEndedWorkThatReleasesLate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &scene{T: t, pool: NewPool[int](Exports), limits: Exports.Limits()}
+		s.fill(1)
+		for _, slot := range s.slots {
+			slot.BeginStall()
+			slot.AllowEnd(func() {})
+		}
+		defer s.request(newcomer).Release()
+		s.observe(3, 0)
+		s.wantEnded(3)
+		called := false
+		s.slots[3].AllowEnd(func() { called = true })
+		if !called {
+			t.Error("the next step of the ended work may run")
+		}
+	})
+}

@@ -76,13 +76,16 @@ func (s *Slot[H]) Release() {
 	}
 }
 
-// AllowEnd lets the pool end the slot's work by calling end, after which the work must soon release the slot. The pool calls end at
-// most once, and never after Release or ForbidEnd has returned. It holds its mutex during the call, so end must neither block nor
-// use the pool.
+// AllowEnd lets the pool end the slot's work by calling end, after which the work must soon release the slot. end replaces any earlier
+// function, and is called at once if the work has already been ended. The pool calls end at most once, and never after Release or
+// ForbidEnd has returned. It holds its mutex during the call, so end must neither block nor use the pool.
 func (s *Slot[H]) AllowEnd(end func()) {
 	s.pool.mu.Lock()
 	defer s.pool.mu.Unlock()
 	s.end = end
+	if end != nil && s.ended && !s.released {
+		end()
+	}
 }
 
 // ForbidEnd undoes AllowEnd, for a step that must not be interrupted.

@@ -54,6 +54,7 @@ func (p *Pool[H]) closeWindow() {
 }
 
 // claims returns, for each waiting request, how many slots its holder has before that request is served. The smallest come first.
+// It leaves out the requests that will get the slots of work which has already been ended.
 func (p *Pool[H]) claims() []int {
 	var claims []int
 	for e := p.queue.Front(); e != nil; e = e.Next() {
@@ -63,7 +64,11 @@ func (p *Pool[H]) claims() []int {
 		}
 	}
 	slices.Sort(claims)
-	return claims
+	ended := 0
+	for _, h := range p.holders {
+		ended += h.ended
+	}
+	return claims[min(ended, len(claims)):]
 }
 
 // candidate is a slot whose work may be ended.

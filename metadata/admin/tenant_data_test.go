@@ -179,7 +179,7 @@ func TestConcurrentAccessIsBounded(t *testing.T) {
 			}
 			admitted[n]++
 		}
-		if admitted[8] != 8 || admitted[2] != 96 || admitted[0] != 96 {
+		if admitted[8] != 32 || admitted[0] != 168 {
 			t.Errorf("admitted %v", admitted)
 		}
 	})

@@ -179,13 +179,17 @@ func TestP9ManyTenants(t *testing.T) {
 	}
 }
 
-func TestP9SlowTenantsLeaveSlots(t *testing.T) {
-	l := newTenantLimiter()
-	for id := range uint64(50) {
-		for i := range tenantInFlightMax {
-			if _, err := l.admit(withoutWaiting(), id+1, time.Now); err != nil && i == 0 {
-				t.Fatalf("tenant %d gets no slot: %v", id, err)
+func TestP9SlowTenantsYieldSlots(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := newTenantLimiter()
+		for id := range uint64(20) { // The first 16 tenants fill the pool.
+			for i := range tenantInFlightMax / (1 + id/16) {
+				slot, err := l.admit(t.Context(), id+1, time.Now)
+				if err != nil {
+					t.Fatalf("request %d of tenant %d gets no slot: %v", i, id, err)
+				}
+				slot.AllowEnd(func() { go slot.Release() })
 			}
 		}
-	}
+	})
 }
