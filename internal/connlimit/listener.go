@@ -12,6 +12,9 @@ import (
 // less.
 const tenantConnsMax = 64
 
+// tenantWaitersMax is the most connections that HoldWaiting holds for one tenant, so that a few tenants don't use up its share.
+const tenantWaitersMax = 4
+
 // Listener bounds the open connections of a net.Listener.
 //
 // A listener that merely stopped accepting at its limit would let anyone lock out all others with idle connections. So
@@ -25,6 +28,9 @@ type Listener struct {
 	open     int
 	idle     list.List      // Of *conn, the longest idle first.
 	byTenant map[uint64]int // Open connections by the tenant of their latest request.
+
+	waiters         int // The holds of HoldWaiting.
+	waitersByTenant map[uint64]int
 }
 
 // conn is a connection of a Listener, whose mutex guards the fields.
@@ -39,7 +45,7 @@ type conn struct {
 
 // Listen returns a listener that has at most max connections of l open.
 func Listen(l net.Listener, max int) *Listener {
-	return &Listener{Listener: l, max: max, byTenant: map[uint64]int{}}
+	return &Listener{Listener: l, max: max, byTenant: map[uint64]int{}, waitersByTenant: map[uint64]int{}}
 }
 
 // Accept implements net.Listener.
@@ -161,26 +167,70 @@ func Hold(ctx context.Context, from Sender) (release func(), ok bool) {
 	if !limited {
 		return func() {}, true
 	}
-	l, tenant := c.listener, from.Tenant
+	l := c.listener
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !c.counted {
+	if !l.hold(c, from) {
 		return nil, false
-	}
-	if held := l.open - l.idle.Len(); !from.Privileged && c.holds == 0 && held >= l.max-l.max/8 {
-		return nil, false
-	}
-	c.holds++
-	l.idle.Remove(c.entry)
-	l.assignToTenant(c, tenant)
-	if l.byTenant[tenant] > min(tenantConnsMax, l.max/4) {
-		l.closeLongestIdle(func(other *conn) bool { return other.tenant == tenant })
 	}
 	return func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if c.holds--; c.holds == 0 && c.counted {
-			c.entry = l.idle.PushBack(c)
-		}
+		l.release(c)
 	}, true
+}
+
+// HoldWaiting is like Hold, for a tenant's request that waits for its turn. Such requests hold at most a quarter of the connections.
+// Beyond that, or beyond tenantWaitersMax, the request may still wait, but its connection can be displaced.
+func HoldWaiting(ctx context.Context, tenant uint64) (release func()) {
+	c, limited := ctx.Value(connKey{}).(*conn)
+	if !limited {
+		return func() {}
+	}
+	l := c.listener
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.waiters >= l.max/4 || l.waitersByTenant[tenant] >= tenantWaitersMax {
+		return func() {}
+	}
+	if !l.hold(c, Sender{Tenant: tenant}) {
+		return func() {}
+	}
+	l.waiters++
+	l.waitersByTenant[tenant]++
+	return func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.waiters--
+		l.waitersByTenant[tenant]--
+		if l.waitersByTenant[tenant] == 0 {
+			delete(l.waitersByTenant, tenant)
+		}
+		l.release(c)
+	}
+}
+
+// hold adds a hold to c, and reports whether it could. The caller holds the mutex.
+func (l *Listener) hold(c *conn, from Sender) (ok bool) {
+	if !c.counted {
+		return false
+	}
+	if held := l.open - l.idle.Len(); !from.Privileged && c.holds == 0 && held >= l.max-l.max/8 {
+		return false
+	}
+	c.holds++
+	l.idle.Remove(c.entry)
+	l.assignToTenant(c, from.Tenant)
+	if l.byTenant[from.Tenant] > min(tenantConnsMax, l.max/4) {
+		l.closeLongestIdle(func(other *conn) bool { return other.tenant == from.Tenant })
+	}
+	return true
+}
+
+// release undoes hold. The caller holds the mutex.
+func (l *Listener) release(c *conn) {
+	c.holds--
+	if c.holds == 0 && c.counted {
+		c.entry = l.idle.PushBack(c)
+	}
 }

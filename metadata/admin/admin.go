@@ -245,7 +245,15 @@ func stopping(ctx context.Context) <-chan struct{} {
 
 // register adds an operation with its method, path, id and one-line summary.
 func register[I, O any](h huma.API, method, path, id, summary string, f func(context.Context, *I) (*O, error)) {
-	huma.Register(h, operation(method, path, id, summary), f)
+	registerOperation(h, operation(method, path, id, summary), f)
+}
+
+// registerOperation is huma.Register for a handler whose request may have to yield its slot.
+func registerOperation[I, O any](h huma.API, op huma.Operation, f func(context.Context, *I) (*O, error)) {
+	huma.Register(h, op, func(ctx context.Context, in *I) (*O, error) {
+		out, err := f(ctx, in)
+		return out, explainYield(ctx, err)
+	})
 }
 
 // operation returns an operation's definition, with the security scheme, middleware and error responses that follow

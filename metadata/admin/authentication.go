@@ -249,24 +249,17 @@ func (a *api) authenticate(r *http.Request) (c caller, err error) {
 	if c.person == nil && len(secret) > adminapi.SecretBytesMax {
 		return c, noTokenProblem()
 	}
+	var state *raftfsm.State
 	if err = a.identify(&c, a.Consensus.State(), secret); err == nil {
 		if c.slot, err = a.tenants.admit(r.Context(), c.limitKey, a.Now); err != nil {
 			return c, err
 		}
-	} else {
+		state, err = a.stateForAuthentication(r)
+	} else if s := a.Consensus.Status(); s.Role != consensus.RoleLeader || s.CatchingUp {
 		// A follower may not have the token, its new expiry or a person's rule yet, so it must check with the leader. A leader
 		// that has applied its log can reject the caller at once.
-		if s := a.Consensus.Status(); s.Role == consensus.RoleLeader && !s.CatchingUp {
-			return c, err
-		}
-		select {
-		case a.lookups <- struct{}{}:
-			defer func() { <-a.lookups }()
-		default:
-			return c, consensus.ErrTooMuch
-		}
+		state, err = a.stateForUnknownToken(r)
 	}
-	state, err := a.stateForAuthentication(r)
 	if err != nil {
 		return c, err
 	}
@@ -288,6 +281,17 @@ func (a *api) authenticate(r *http.Request) (c caller, err error) {
 		return c, busyProblem()
 	}
 	return c, nil
+}
+
+// stateForUnknownToken is stateForAuthentication within the limit of lookupsMax.
+func (a *api) stateForUnknownToken(r *http.Request) (*raftfsm.State, error) {
+	select {
+	case a.lookups <- struct{}{}:
+		defer func() { <-a.lookups }()
+		return a.stateForAuthentication(r)
+	default:
+		return nil, consensus.ErrTooMuch
+	}
 }
 
 func noTokenProblem() *problem {

@@ -58,7 +58,7 @@ func (a *api) registerStream(h huma.API, path, id, summary string, next func(uin
 		Description: "an endless stream of events; each event's data has one of these schemas",
 		Content:     map[string]*huma.MediaType{"text/event-stream": {Schema: data}},
 	}}
-	huma.Register(h, op, func(ctx context.Context, in *streamInput) (*huma.StreamResponse, error) {
+	registerOperation(h, op, func(ctx context.Context, in *streamInput) (*huma.StreamResponse, error) {
 		after := in.After
 		if in.LastEventID != "" {
 			var err error

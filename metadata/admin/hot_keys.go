@@ -51,6 +51,9 @@ func (a *api) listHotKeys(ctx context.Context, in *hotKeysInput) (*reply[adminap
 
 	asked := nodesServing(callerOf(ctx).state, n)
 	out, p := mergeHotKeys(a.askForHotKeys(counting, asked, n.Id, in.DurationMs))
+	if err := counting.Err(); err != nil { // The nodes that are missing are not at fault.
+		return nil, explainYield(counting, a.toProblem(err))
+	}
 	if p != nil {
 		return nil, p
 	}

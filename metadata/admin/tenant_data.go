@@ -52,7 +52,7 @@ func registerAccess[I, O any](h huma.API, method, path, id, summary string, f fu
 	if method != http.MethodGet {
 		op.Middlewares = append(op.Middlewares, refuseIdempotencyKey)
 	}
-	huma.Register(h, op, f)
+	registerOperation(h, op, f)
 }
 
 // refuseIdempotencyKey rejects the header, because data nodes don't remember requests: a retry would run again.

@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"strconv"
 	"time"
 
@@ -63,7 +62,7 @@ func access[T any](ctx context.Context, a *api, name, audit string, r *atollpb.A
 		}
 	}
 	if p != nil {
-		return nil, p
+		return nil, explainYield(ctx, p)
 	}
 	var out reply[T]
 	if err := json.Unmarshal(result, &out.Body); err != nil {
@@ -129,8 +128,6 @@ func (a *api) sendToNode(ctx context.Context, state *raftfsm.State, to *atollpb.
 		return nil, newProblem(adminapi.CodeUnavailable, "%s is starting, or is being replaced, so the request was not executed: try again", node)
 	case sentTo.Addr != nil && r.MayWrite && r.Op != atollpb.AccessOp_ACCESS_OP_LIST_COMMANDS:
 		return nil, newProblem(adminapi.CodeIndeterminate, "%s did not answer: the change may or may not have been applied; check the data before you retry", node)
-	case errors.Is(context.Cause(ctx), errYielded):
-		return nil, busyProblem()
 	}
 	a.Log.Debug("ask a data node for a namespace's data", "node", to.Id, "err", err)
 	return nil, newProblem(adminapi.CodeUnavailable, "%s is down or not answering, so the request was not executed", node)

@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"sync"
 	"time"
@@ -56,11 +55,15 @@ func (l *tenantLimiter) admit(ctx context.Context, key uint64, now func() time.T
 	if connections, limited := connlimit.Max(ctx); limited { // Tenants leave half of the port's connections to other callers.
 		l.slots.Resize(min(limits.Slots, (connections+1)/2))
 	}
-	slot, err := l.slots.Acquire(ctx, key)
-	if errors.Is(err, fairshare.ErrHolderLimit) {
+	slot, err := l.slots.Request(key)
+	if err != nil {
 		return nil, newProblem(adminapi.CodeTooMuch, "%s may have at most %d API requests in progress, so this request was not executed: retry in a second", who, limits.HolderRequestsMax)
 	}
-	if err != nil {
+	if !slot.Granted() {
+		defer connlimit.HoldWaiting(ctx, key)()
+	}
+	if err := slot.Wait(ctx); err != nil {
+		slot.Release()
 		return nil, busyProblem()
 	}
 	if p := l.countRequest(key, who, now()); p != nil {

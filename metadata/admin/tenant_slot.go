@@ -19,6 +19,9 @@ import (
 // responseChunkBytes is how much of a response is written between two reports of progress.
 const responseChunkBytes = 16 << 10
 
+// endedResponseWait is how long the response of an ended request may still take. It lets the error response through.
+const endedResponseWait = 250 * time.Millisecond
+
 // errYielded is the cause of a context that was canceled to free its request's slot.
 var errYielded = errors.New("the request has yielded its slot")
 
@@ -34,6 +37,14 @@ func yieldingContext[H comparable](ctx context.Context, slot *fairshare.Slot[H])
 	ctx, cancelWith := context.WithCancelCause(ctx)
 	slot.AllowEnd(func() { cancelWith(errYielded) })
 	return ctx, func() { cancelWith(nil) }
+}
+
+// explainYield replaces the error of work whose context was canceled to free its slot, whichever step has noticed that.
+func explainYield(ctx context.Context, err error) error {
+	if err != nil && errors.Is(context.Cause(ctx), errYielded) {
+		return busyProblem()
+	}
+	return err
 }
 
 // takeBodyInSlot is takeBody for a request that may have a slot.
@@ -71,24 +82,37 @@ func serveInSlot(h http.Handler, w http.ResponseWriter, r *http.Request, slot *r
 		h.ServeHTTP(w, r)
 		return
 	}
+	response := &meteredResponse{ResponseWriter: w, slot: slot, cancel: func() {}}
 	if r.Method == http.MethodGet {
 		ctx, cancel := yieldingContext(r.Context(), slot)
 		defer cancel()
 		r = r.WithContext(ctx)
+		response.cancel = cancel
 	}
-	h.ServeHTTP(meteredResponse{w, slot}, r)
+	h.ServeHTTP(response, r)
 }
 
 type meteredResponse struct {
 	http.ResponseWriter
-	slot *requestSlot
+	slot   *requestSlot
+	cancel func() // Ends the handler of a GET, which may wait between two writes.
+	begun  bool
 }
 
 // Unwrap is for http.ResponseController.
-func (m meteredResponse) Unwrap() http.ResponseWriter { return m.ResponseWriter }
+func (m *meteredResponse) Unwrap() http.ResponseWriter { return m.ResponseWriter }
 
-func (m meteredResponse) Write(b []byte) (written int, err error) {
-	m.slot.AllowEnd(func() { _ = http.NewResponseController(m).SetWriteDeadline(time.Unix(1, 0)) }) // As in takeBodyInSlot.
+// end makes a request yield whose response has begun.
+func (m *meteredResponse) end() {
+	m.cancel()
+	_ = http.NewResponseController(m).SetWriteDeadline(time.Now().Add(endedResponseWait)) // As in takeBodyInSlot.
+}
+
+func (m *meteredResponse) Write(b []byte) (written int, err error) {
+	if !m.begun {
+		m.begun = true
+		m.slot.AllowEnd(m.end)
+	}
 	m.slot.BeginStall()
 	defer m.slot.EndStall()
 	for written < len(b) && err == nil {

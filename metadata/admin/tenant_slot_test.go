@@ -8,8 +8,12 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"testing"
 	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+	"github.com/danielgtaylor/huma/v2/adapters/humago"
 
 	"github.com/atolldb/atoll/internal/connlimit"
 	"github.com/atolldb/atoll/internal/fairshare"
@@ -51,15 +55,20 @@ func statusWithin(conn net.Conn, d time.Duration) int {
 	return response.StatusCode
 }
 
+// fillSmallPort takes all slots of a small port with requests whose bodies never arrive.
+func fillSmallPort(t *testing.T, w *world, addr string) (slow []net.Conn) {
+	for i := range smallPortTenantSlots {
+		name := fmt.Sprint("slow", i)
+		slow = append(slow, sendHeaders(t, addr, "POST /v1/namespaces/"+name+"/commands", w.addToken(name, atollpb.Role_ROLE_READ_ONLY), 100))
+	}
+	return slow
+}
+
 func TestSlowBodyYieldsToNewcomer(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		w := newWorld(t)
 		addr := serveOnSmallPort(t, w.handler)
-		var slow []net.Conn
-		for i := range smallPortTenantSlots {
-			name := fmt.Sprint("slow", i)
-			slow = append(slow, sendHeaders(t, addr, "POST /v1/namespaces/"+name+"/commands", w.addToken(name, atollpb.Role_ROLE_READ_ONLY), 100))
-		}
+		slow := fillSmallPort(t, w, addr)
 		newcomer := sendHeaders(t, addr, "GET /v1/caller", w.addToken("newcomer", atollpb.Role_ROLE_READ_ONLY), 0)
 		if got := statusWithin(sendHeaders(t, addr, "GET /v1/caller", w.addToken("default", atollpb.Role_ROLE_VIEWER), 0), time.Millisecond); got != 200 {
 			t.Errorf("a viewer gets %d", got)
@@ -81,6 +90,14 @@ func TestSlowBodyYieldsToNewcomer(t *testing.T) {
 func TestWhichRequestsYield(t *testing.T) {
 	wait := func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
 	respond := func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(make([]byte, 16<<20)) }
+	respondLate := func(w http.ResponseWriter, r *http.Request) {
+		wait(w, r)
+		respond(w, r)
+	}
+	stream := func(w http.ResponseWriter, r *http.Request) {
+		_, _ = w.Write([]byte("first"))
+		wait(w, r)
+	}
 	for _, tt := range []struct {
 		name, line string
 		handler    http.HandlerFunc
@@ -88,6 +105,8 @@ func TestWhichRequestsYield(t *testing.T) {
 		yields     bool
 	}{
 		{"a read of the largest holder", "GET /", wait, 2, true},
+		{"a read that responds after its end", "GET /", respondLate, 2, true},
+		{"a read that waits between two writes", "GET /", stream, 2, true},
 		{"a read among equal holders", "GET /", wait, 1, false},
 		{"a change of the largest holder", "POST /", wait, 2, false},
 		{"an unread response among equal holders", "POST /", respond, 1, true},
@@ -112,4 +131,77 @@ func TestWhichRequestsYield(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestWaitersKeepAQuarterOfThePort(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		w := newWorld(t)
+		addr := serveOnSmallPort(t, w.handler)
+		fillSmallPort(t, w, addr)
+		var waiters []net.Conn
+		for i := range 3 {
+			waiters = append(waiters, sendHeaders(t, addr, "GET /v1/caller", w.addToken(fmt.Sprint("waiter", i), atollpb.Role_ROLE_READ_ONLY), 0))
+		}
+		for range 2 * smallPortTenantSlots {
+			if got := statusWithin(sendHeaders(t, addr, "GET /v1/caller", adminSecret, 0), time.Millisecond); got != 200 {
+				t.Fatalf("an admin gets %d", got)
+			}
+		}
+		for i, want := range []int{200, 200, 0} {
+			if got := statusWithin(waiters[i], 5*time.Second); got != want {
+				t.Errorf("waiter %d gets %d, want %d", i, got, want)
+			}
+		}
+	})
+}
+
+func TestWaiterHoldsNoLookup(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.role = "follower"
+		w.behind = w.fsm.State()
+		a := &api{Config: Config{Consensus: w, Now: time.Now}, lookups: make(chan struct{}, 1)}
+		a.tenants.slots = fairshare.NewPool[uint64](fairshare.APIRequests)
+		a.tenants.slots.Resize(0)
+		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/v1/caller", nil)
+		r.Header.Set("Authorization", "Bearer "+w.addToken("acme", atollpb.Role_ROLE_READ_ONLY))
+		done := make(chan error)
+		go func() {
+			_, err := a.authenticate(r)
+			done <- err
+		}()
+		bubbletest.Wait()
+		if len(a.lookups) > 0 {
+			t.Error("the waiting request keeps other unknown tokens from being checked")
+		}
+		a.tenants.slots.Resize(1)
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestEndedReadFailsWithTooMuch(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		mux := http.NewServeMux()
+		register(humago.New(mux, huma.DefaultConfig("", "")), http.MethodGet, "/wait", "wait", "", func(ctx context.Context, _ *struct{}) (*struct{}, error) {
+			<-ctx.Done()
+			return nil, new(api).toProblem(ctx.Err())
+		})
+		pool := fairshare.NewPool[uint64](fairshare.APIRequests)
+		pool.Resize(2)
+		addr := serveOnSmallPort(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			slot, _ := pool.Acquire(r.Context(), 1)
+			defer slot.Release()
+			serveInSlot(mux, w, r, slot)
+		}))
+		sendHeaders(t, addr, "GET /wait", "", 0)
+		newest := sendHeaders(t, addr, "GET /wait", "", 0)
+		if _, err := pool.Acquire(t.Context(), 2); err != nil {
+			t.Fatal(err)
+		}
+		if got := statusWithin(newest, time.Second); got != http.StatusTooManyRequests {
+			t.Errorf("the ended request gets %d", got)
+		}
+	})
 }
