@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
@@ -20,6 +21,8 @@ import (
 // its capabilities, is supported as far as these tools need it. A replica is disconnected once its file is outdated.
 
 var errExportOver = errors.New("the connection or the store was closed")
+
+const errExportEnded = Error("ERR the node has ended the export before its first byte; try again later")
 
 func exportSpecs() []family.Spec {
 	const flags = family.FlagAdmin | family.FlagNoScript
@@ -87,6 +90,13 @@ func (c *Ctx) export(partial bool) {
 		c.Fail(err)
 		return
 	}
+	// From here on, narrower rules and a move find the export, also while it waits.
+	earlier := s.place.export.Swap(c.planned.cmd)
+	defer func() {
+		if link.Close == nil || !link.Replica.Known() { // A replica must not follow a move, since only this node watches its link.
+			s.place.export.Store(earlier)
+		}
+	}()
 	s.flushBeforeWait() // It may block, which must not happen while the export holds a slot that the pool can't end.
 	slot, err := c.ex.exports.Request(namespace)
 	if err != nil {
@@ -94,13 +104,13 @@ func (c *Ctx) export(partial bool) {
 		return
 	}
 	defer slot.Release()
-	s.place.export.Store(c.planned.cmd)
-	defer func() {
-		if link.Close == nil || !link.Replica.Known() { // A replica must not follow a move, since only this node watches its link.
-			s.place.export.Store(nil)
-		}
-	}()
 	if !slot.Granted() && !c.awaitExportSlot(slot) {
+		return
+	}
+	// The token may have changed during a wait. So may the placement, which beginSnapshot checks.
+	if view := c.ex.view(); view != nil && !s.CredentialsValid(view, c.Env.NowMS()) {
+		c.Fail(errRevoked)
+		s.conn.closing = true
 		return
 	}
 	tx := new(store.Tx)
@@ -114,23 +124,20 @@ func (c *Ctx) export(partial bool) {
 		return
 	}
 	x := &rdbexport.Export{Snapshot: tx, Client: c.newRDBExportClient(tx, slot), Options: s.replconf, PSync: partial, RedisVersion: redisVersion, Time: c.Env.Clock()}
-	log, done := c.ex.log.With("session", s.ID, "remote_addr", s.Peer.Remote, "namespace_id", namespace), false
-	defer func() {
-		// Close the connection, even after a panic. The client would read an error reply as part of the file.
-		if x.Bytes() > 0 && !done {
-			s.conn.drop = true
-			log.Warn("an export has ended early", "bytes", x.Bytes(), "err", err)
-		}
-	}()
+	log := c.ex.log.With("session", s.ID, "remote_addr", s.Peer.Remote, "namespace_id", namespace)
 	s.ns.execution.SetLimit(s.ns.restrictions.executionLimit())
 	s.ns.execution.Begin(c.ex.elapsed())
 	defer func() { s.ns.execution.End(c.ex.elapsed()) }()
 	s.ns.state.usage.MarkForReport()
-	if err = c.runExport(x, slot); err == nil {
-		done = true
-		c.watchLink(link)
-		log.Info("exported a namespace", "keys", x.KeyCount(), "bytes", x.Bytes(), "took", c.Env.Clock().Sub(x.Time))
+	if err := c.runExport(x, slot); err != nil {
+		log.Warn("an export has ended early", "bytes", x.Bytes(), "err", err)
+		if !s.conn.drop {
+			c.Fail(errExportEnded)
+		}
+		return
 	}
+	c.watchLink(link)
+	log.Info("exported a namespace", "keys", x.KeyCount(), "bytes", x.Bytes(), "took", c.Env.Clock().Sub(x.Time))
 }
 
 // awaitExportSlot waits for the export's turn, and reports whether it has come. If not, the command has its reply, or its client has gone.
@@ -144,7 +151,6 @@ func (c *Ctx) awaitExportSlot(slot *rdbexport.Slot) (granted bool) {
 		return s.output.flush()
 	}
 	err := c.ex.wait(c.ctx, s, waitExport, 0, func(ctx context.Context) error { return rdbexport.AwaitTurn(ctx, slot, keepAlive) })
-	s.push.PauseDelivery() // The wait has resumed it, and a message must not interrupt the file.
 	if errors.Is(err, errShutdown) {
 		c.Fail(waitRules[waitExport].refusal(err))
 	} else if err != nil {
@@ -153,19 +159,51 @@ func (c *Ctx) awaitExportSlot(slot *rdbexport.Slot) (granted bool) {
 	return err == nil && !s.conn.drop
 }
 
-// runExport sends the file, and lets the pool end the export meanwhile. That closes the connection, which also interrupts a blocked write.
+// runExport sends the file, and lets the pool end the export meanwhile. If the export fails after its first byte, even by a panic, the
+// connection is dropped, because the client would read an error reply as part of the file.
 func (c *Ctx) runExport(x *rdbexport.Export, slot *rdbexport.Slot) error {
-	ended, end := context.WithCancel(context.Background())
-	defer end()
-	defer context.AfterFunc(ended, c.Session.Close)()
-	slot.AllowEnd(end)
+	s := c.Session
+	s.output.sendsFile = true
+	defer func() { s.output.sendsFile = false }()
+	s.push.PauseDelivery() // A flush or a wait may have resumed it.
+
+	ctx, cancel := context.WithCancelCause(c.ctx)
+	defer cancel(nil)
+	c.ctx = ctx // It ends the waits of x.Client.
+	var begun atomic.Bool
+	send := x.Client.Send
+	x.Client.Send = func(part []byte) error {
+		begun.Store(true)
+		if err := context.Cause(ctx); err != nil {
+			return err
+		}
+		return send(part)
+	}
+	defer context.AfterFunc(ctx, func() {
+		if begun.Load() && errors.Is(context.Cause(ctx), rdbexport.ErrYielded) {
+			s.Close() // Nothing else interrupts a blocked write.
+		}
+	})()
+	slot.AllowEnd(func() { cancel(rdbexport.ErrYielded) })
 	defer slot.ForbidEnd()
+
+	complete := false
+	defer func() {
+		if begun.Load() && !complete {
+			s.conn.drop = true
+		}
+	}()
 	err := x.Run()
+	complete = err == nil
 	if err != nil && slot.Ended() {
 		return rdbexport.ErrYielded
 	}
 	return err
 }
+
+// SendsFile reports whether the session is in the middle of an export. A flush must then not resume the delivery of messages, which
+// would land inside the file. Only the goroutine that executes the session's commands may call it.
+func (s *Session) SendsFile() bool { return s.output.sendsFile }
 
 // watchLink has the session's connection closed once the file that it has received is outdated.
 func (c *Ctx) watchLink(link *rdbexport.Link) {

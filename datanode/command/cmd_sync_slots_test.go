@@ -119,3 +119,50 @@ func TestExportWaitsForItsTurn(t *testing.T) {
 		}
 	})
 }
+
+// The node closes the sessions whose credentials a new view makes invalid. An export must be among them from its start, and must not
+// depend on that check having run.
+func TestExportEndsIfTokenChangesDuringWait(t *testing.T) {
+	for name, change := range map[string]func(*atollpb.ViewFrame){
+		"revoked": func(*atollpb.ViewFrame) {},
+		"narrowed": func(f *atollpb.ViewFrame) {
+			f.Tokens = append(f.Tokens, appToken("t-app", commandtest.AID, appSecret, "-sync"))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				b := commandtest.New(t)
+				setRules(t, b, "-get")
+				s, release := b.Session(t, appSecret), b.Executor.FillExports(t)
+				time.AfterFunc(time.Second, func() {
+					f := commandtest.FullView(b.Node.Views.Current().Revision() + 1)
+					change(f)
+					if s.CredentialsValid(b.InstallView(t, f), 0) {
+						t.Error("the node would not close the session")
+					}
+					release()
+				})
+				expect(t, b, s, "SYNC", "-NOAUTH")
+			})
+		})
+	}
+}
+
+func TestExportEndedBeforeFirstByteGetsError(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		b := commandtest.New(t)
+		s := b.Session(t, commandtest.AWriteSecret)
+		bound(t, b, &atollpb.Limits{OutBytesPerSecond: hard(10)})
+		expect(t, b, s, "SETRANGE k 100000 v", ":100001")
+		release, reply := b.Executor.FillExports(t), make(chan string)
+		go func() { reply <- b.Do(t, s, "SYNC") }()
+		bubbletest.Wait()
+		expect(t, b, b.Session(t, commandtest.AWriteSecret), "GET k", "$100001") // The debt stalls the export while it measures its file.
+		release()
+		defer b.Executor.FillExports(t)()
+		got := <-reply
+		if closing, _ := s.Closing(); closing || !strings.HasPrefix(got, "-ERR the node has ended the export") {
+			t.Errorf("the reply is %.100q, and the connection closes: %t", got, closing)
+		}
+	})
+}

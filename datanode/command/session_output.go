@@ -15,6 +15,7 @@ type outputState struct {
 	// bytes in Out.
 	flushed    int
 	overflowed bool // A reply was too large, and that has not been logged yet.
+	sendsFile  bool // See Session.SendsFile.
 }
 
 // replySettings is the state of CLIENT REPLY.

@@ -160,7 +160,8 @@ func (c *conn) writeOrQueueReplies() (unsent bool, err error) {
 	if out.Len() > 0 || left {
 		c.enqueue(out)
 	}
-	if closing, _ := c.session.Closing(); !closing { // No push message may follow a closing session's last reply.
+	// No push message may follow a closing session's last reply, or interrupt an export.
+	if closing, _ := c.session.Closing(); !closing && !c.session.SendsFile() {
 		if p := c.session.PushQueue(); p != nil {
 			p.ResumeDelivery()
 		}
