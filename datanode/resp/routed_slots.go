@@ -2,6 +2,7 @@ package resp
 
 import (
 	"maps"
+	"time"
 
 	"github.com/atolldb/atoll/internal/fairshare"
 )
@@ -13,55 +14,54 @@ const routedPerClient = 2
 // routedSlots holds the routed sessions that have been admitted. At their limit, the namespace with the most yields its idlest, as it
 // does at MaxClients. Server.mu guards it.
 type routedSlots struct {
-	byNamespace map[uint64]map[*conn]struct{}
 	namespaceOf map[*conn]uint64
+	counts      connCounts // As of the last refusal.
 }
 
 // add admits a session of the namespace. The caller must close the displaced connection, if there is one.
-func (r *routedSlots) add(c *conn, namespace uint64, limit int) (displaced *conn, ok bool) {
+func (r *routedSlots) add(c *conn, namespace uint64, limit int, now time.Time) (displaced *conn, ok bool) {
 	if len(r.namespaceOf) >= limit {
-		displaced = r.connToDisplace(namespace)
+		displaced = r.connToDisplace(namespace, now)
 		if displaced == nil {
 			return nil, false
 		}
 		r.remove(displaced)
 	}
 	if r.namespaceOf == nil {
-		r.byNamespace = make(map[uint64]map[*conn]struct{})
 		r.namespaceOf = make(map[*conn]uint64)
 	}
-	if r.byNamespace[namespace] == nil {
-		r.byNamespace[namespace] = make(map[*conn]struct{})
-	}
-	r.byNamespace[namespace][c] = struct{}{}
 	r.namespaceOf[c] = namespace
 	return displaced, true
 }
 
 // connToDisplace returns the connection that must yield to a new one of the given namespace, or nil.
-func (r *routedSlots) connToDisplace(namespace uint64) (idlest *conn) {
-	wanted := len(r.byNamespace[namespace]) + 1
-	largest, _ := fairshare.LargestAbove(wanted, maps.Values(r.byNamespace), func(conns map[*conn]struct{}) int { return len(conns) })
-	for c := range largest {
-		if idlest == nil || c.isIdlerThan(idlest) {
-			idlest = c
+func (r *routedSlots) connToDisplace(namespace uint64, now time.Time) *conn {
+	if now.Before(r.counts.expires) && r.counts.refuses(namespace) {
+		return nil
+	}
+	r.counts = connCounts{}
+	counts := make(map[uint64]int)
+	idlest := make(map[uint64]*conn)
+	for c, id := range r.namespaceOf {
+		if _, spared := c.session.NamespaceID(); spared {
+			continue
+		}
+		counts[id]++
+		if other := idlest[id]; other == nil || c.isIdlerThan(other) {
+			idlest[id] = c
 		}
 	}
-	return idlest
+	largest, _ := fairshare.Largest(maps.Keys(counts), func(id uint64) int { return counts[id] })
+	current := connCounts{byNamespace: counts, highest: counts[largest], expires: now.Add(connCountsLifetime)}
+	if current.refuses(namespace) {
+		r.counts = current
+		return nil
+	}
+	return idlest[largest]
 }
 
 // remove frees the slot of c, if it has one.
-func (r *routedSlots) remove(c *conn) {
-	namespace, held := r.namespaceOf[c]
-	if !held {
-		return
-	}
-	delete(r.namespaceOf, c)
-	delete(r.byNamespace[namespace], c)
-	if len(r.byNamespace[namespace]) == 0 {
-		delete(r.byNamespace, namespace)
-	}
-}
+func (r *routedSlots) remove(c *conn) { delete(r.namespaceOf, c) }
 
 // claimRoutedSlot admits a routed session once its namespace is known, or returns errMaxClients.
 func (c *conn) claimRoutedSlot() error {
@@ -69,7 +69,7 @@ func (c *conn) claimRoutedSlot() error {
 	namespace, _ := c.session.NamespaceID()
 	limit := routedPerClient * int(s.Executor.ConnLimits().MaxClients.Load())
 	s.mu.Lock()
-	displaced, ok := s.routedSlots.add(c, namespace, limit)
+	displaced, ok := s.routedSlots.add(c, namespace, limit, time.Now())
 	s.mu.Unlock()
 	if !ok {
 		c.countRejected()
