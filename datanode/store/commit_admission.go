@@ -22,13 +22,13 @@ const (
 // backlogged. Waiting inside the group commit would block all writers, whereas waiting here blocks only the
 // transactions that need the same keys. After admissionWaitMax the transaction proceeds anyway.
 //
-// The namespaces take turns. admitLargeTx returns the admission slot, or nil if the transaction didn't get it. The caller must pass a
+// The tenants take turns. admitLargeTx returns the admission slot, or nil if the transaction didn't get it. The caller must pass a
 // slot to releaseAdmission after the commit.
 func (s *Store) admitLargeTx(tx *Tx) *fairshare.Slot[uint64] {
 	tx.yield()
 	tx.queue.blockedOthers = 0 // Reset the value, in case the commit is refused before recordTimeBlockingOthers sets it.
 
-	slot, _ := s.committer.admission.Request(tx.ns.id) // This pool refuses no request.
+	slot, _ := s.committer.admission.Request(tx.ns.tenant()) // This pool refuses no request.
 	if slot.Granted() && !s.isBacklogged(len(tx.entry.records)) {
 		return slot
 	}

@@ -187,19 +187,21 @@ func TestHeavyTxLimit(t *testing.T) {
 	})
 }
 
-// A namespace gets no more large commits by having more writers.
+// A namespace gets no more large commits by having more writers or more shards.
 func TestNamespacesShareLargeCommits(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		o := storetest.Options(t, &slowDisk{FS: vfs.NewMem(), large: 10 * time.Millisecond}, "data")
 		o.SegmentBytes, o.WriteBufferBytes = 1<<30, 64<<20
-		s := storetest.OpenWith(t, o)
 		const loud, quiet = 8, 9
+		tenantOf := func(shard uint64) uint64 { return max(shard, loud) }
+		o.TenantOf = tenantOf
+		s := storetest.OpenWith(t, o)
 		var commits [quiet + 1]atomic.Int32
 		var writers sync.WaitGroup
 		end := time.Now().Add(time.Second)
-		for writer, ns := range []uint64{loud, loud, loud, loud, loud, loud, loud, quiet} {
+		for writer, ns := range []uint64{2, 3, 4, 5, loud, loud, loud, quiet} {
 			writers.Go(func() {
-				for tx := new(store.Tx); time.Now().Before(end); commits[ns].Add(1) {
+				for tx := new(store.Tx); time.Now().Before(end); commits[tenantOf(ns)].Add(1) {
 					key := []byte{byte(writer)}
 					s.Namespace(ns).Begin(tx, store.TxOptions{Write: true, Hashes: []uint64{store.HashKey(0, key)}})
 					tx.Put(tx.DB(0), key, str(strings.Repeat("v", 100<<10)))
