@@ -114,7 +114,7 @@ func (f *form) submittedAt(r *request) time.Time {
 	at, ok := r.console.submissions.get(string(sum[:]), now, false)
 	if !ok {
 		at = now
-		r.console.submissions.put(r.Caller.Token.ID, string(sum[:]), at, now, now.Add(retriesWithin))
+		r.console.submissions.put(tenantOf(*r.Caller), r.Caller.Token.ID, string(sum[:]), at, now, now.Add(retriesWithin))
 	}
 	return at
 }

@@ -31,6 +31,7 @@ type session struct {
 	ID      string
 	Token   []byte
 	Expires time.Time
+	Tenant  tenantKey
 }
 
 // notice tells the user what a change has done. A cookie carries it to the page that follows the change.
@@ -109,8 +110,8 @@ func (r *request) session() (session, error) {
 	return s, nil
 }
 
-func (r *request) beginSession(token string) error {
-	return setCookie(r, sessionCookie, session{rand.Text(), []byte(token), r.console.config.Now().Add(sessionLife)}, sessionLife)
+func (r *request) beginSession(tenant tenantKey, token string) error {
+	return setCookie(r, sessionCookie, session{rand.Text(), []byte(token), r.console.config.Now().Add(sessionLife), tenant}, sessionLife)
 }
 
 // takeNotice returns the notice that the previous page has left, if any, and deletes it.

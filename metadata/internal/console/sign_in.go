@@ -65,11 +65,12 @@ func signIn(r *request) {
 	} else if token == "" || len(token) > adminapi.SecretBytesMax {
 		page.Err = problem(http.StatusUnauthorized, "Enter a token of at most %d bytes.", adminapi.SecretBytesMax)
 	}
+	var tenant tenantKey
 	if page.Err == nil {
-		page.Err = r.checkToken(token)
+		tenant, page.Err = r.checkToken(token)
 	}
 	if page.Err == nil {
-		page.Err = r.beginSession(token)
+		page.Err = r.beginSession(tenant, token)
 	}
 	if page.Err != nil {
 		r.showSignInPage(statusOf(page.Err), page)
@@ -101,7 +102,7 @@ func signOut(r *request) {
 	var ended adminapi.EndedSignIn
 	var endErr error
 	if s, err := r.session(); err == nil {
-		r.console.signedOut.put(string(s.Token), s.ID, true, r.console.config.Now(), s.Expires)
+		r.console.signedOut.put(s.Tenant, string(s.Token), s.ID, true, r.console.config.Now(), s.Expires)
 		if token := string(s.Token); strings.HasPrefix(token, adminapi.SessionPrefix) {
 			ended, endErr = r.client("").EndSignIn(r.Context(), adminapi.EndSignIn{Token: token})
 		}
@@ -127,7 +128,7 @@ func signOut(r *request) {
 func createLink(r *request) {
 	token := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
 	reply := json.NewEncoder(r.w) // Writing fails only if the client is gone.
-	err := r.checkToken(token)
+	tenant, err := r.checkToken(token)
 	if err == nil && len(token) > cookieTokenBytesMax {
 		err = problem(http.StatusBadRequest, "the token is longer than the %d bytes that fit into a cookie: use atoll login, or sign in on the console's page", cookieTokenBytesMax)
 	}
@@ -146,7 +147,7 @@ func createLink(r *request) {
 	if external := r.console.external; external.Host != "" {
 		link.URL = external.Scheme + "://" + external.Host + r.console.url("sign-in") + "?code=" + code
 	}
-	r.console.links.put(token, code, token, now, link.ExpiresAt)
+	r.console.links.put(tenant, token, code, token, now, link.ExpiresAt)
 	r.w.Header().Set("Content-Type", "application/json")
 	_ = reply.Encode(link)
 }

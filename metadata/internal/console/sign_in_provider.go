@@ -93,7 +93,7 @@ func finishProviderSignIn(r *request) {
 		session, err = r.client("").FinishSignIn(r.Context(), adminapi.FinishSignIn{Code: code, RedirectURI: a.RedirectURI, Verifier: a.Verifier})
 	}
 	if err == nil {
-		err = r.beginSession(session.Token)
+		err = r.beginSession(tenantOfPerson(session.Name), session.Token)
 	}
 	if err != nil {
 		r.showSignInPage(statusOf(err), signInPage{Next: string(a.Next), Err: err})

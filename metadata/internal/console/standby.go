@@ -49,23 +49,23 @@ func dryRunPromotion(ctx context.Context, api *adminapi.Client) (adminapi.Region
 	return api.PromoteRegion(ctx, adminapi.PromoteRegion{DryRun: true})
 }
 
-// checkToken returns nil if a token may sign in.
-func (r *request) checkToken(token string) error {
+// checkToken returns a token's tenant, or an error if the token may not sign in.
+func (r *request) checkToken(token string) (tenantKey, error) {
 	api := r.client(token)
-	_, err := identify(r.Context(), api, "")
+	caller, err := identify(r.Context(), api, "")
 	cause := regionalCause(err)
 	if cause == "" {
-		return err
+		return tenantOf(caller), err
 	}
 	_, err = dryRunPromotion(r.Context(), api)
 	refusal, refused := errors.AsType[*adminapi.Problem](err)
 	switch {
 	case refused && refusal.Code() == adminapi.CodePrecondition: // The token is valid, and the page will say what is missing.
-		return nil
+		return 0, nil
 	case statusOf(err) == http.StatusForbidden:
-		return problem(http.StatusServiceUnavailable, "This metadata node %s. Only an admin token can sign in meanwhile.", cause)
+		return 0, problem(http.StatusServiceUnavailable, "This metadata node %s. Only an admin token can sign in meanwhile.", cause)
 	}
-	return err
+	return 0, err
 }
 
 // showStandby shows what a promotion of this region would continue with. It fails if the user's token is not valid.
