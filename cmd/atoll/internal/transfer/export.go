@@ -182,7 +182,7 @@ func (e *export) writeFile(ctx context.Context, name string) (done exportResult,
 
 // writeTo writes the export to out. It joins the files of all shards, and ends the result only if it has them all.
 func (e *export) writeTo(ctx context.Context, out io.Writer) (done exportResult, err error) {
-	file, total := &rdbJoiner{out: out, noIndexes: e.noIndexes}, 0
+	file, total := &rdbJoiner{out: out, stderr: e.Stderr, noIndexes: e.noIndexes}, 0
 	shards, err := importer.ListShards(ctx, e.dial)
 	if err == nil {
 		err = importer.VisitShards(ctx, shards, func(s importer.Shard, c *importer.Conn) error {

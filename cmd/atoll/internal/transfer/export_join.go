@@ -20,6 +20,7 @@ const (
 // rdbJoiner writes one RDB file with the records of the files that it gets by SYNC. A file may select a database more than once.
 type rdbJoiner struct {
 	out       io.Writer
+	stderr    io.Writer
 	version   int // The first file can raise it.
 	noIndexes bool
 
@@ -43,7 +44,7 @@ func (j *rdbJoiner) requestFile(ctx context.Context, c *importer.Conn) (io.Reade
 	if _, err := c.Do(ctx, options...); err != nil {
 		return nil, err
 	}
-	line, err := sendSync(ctx, c)
+	line, err := sendSync(ctx, c, j.stderr)
 	if err != nil {
 		return nil, err
 	}
@@ -69,10 +70,13 @@ func (j *rdbJoiner) requestFile(ctx context.Context, c *importer.Conn) (io.Reade
 }
 
 // sendSync sends SYNC, and returns the line that precedes the file.
-func sendSync(ctx context.Context, c *importer.Conn) (line string, err error) {
+func sendSync(ctx context.Context, c *importer.Conn, stderr io.Writer) (line string, err error) {
 	read := func(int) (_ any, err error) {
 		line, err = c.ReadLine()
-		for line == "" && err == nil { // The node sends empty lines while the export waits for its turn.
+		if line == "" && err == nil { // The node sends empty lines while the export waits for its turn.
+			fmt.Fprintln(stderr, "The node is busy with other exports, so this one waits for its turn.")
+		}
+		for line == "" && err == nil {
 			line, err = c.ReadLine()
 		}
 		if refusal, refused := strings.CutPrefix(line, "-"); refused && err == nil {

@@ -31,8 +31,12 @@ func TestNoIndexesFromReleaseWithoutSearch(t *testing.T) {
 			_, _ = io.WriteString(server, reply)
 		}
 	})
-	j := &rdbJoiner{out: io.Discard, noIndexes: true}
+	var stderr strings.Builder
+	j := &rdbJoiner{out: io.Discard, stderr: &stderr, noIndexes: true}
 	if _, err := j.requestFile(t.Context(), importer.NewConn(client)); err != nil {
 		t.Error(err)
+	}
+	if strings.Count(stderr.String(), "waits for its turn") != 1 {
+		t.Errorf("the wait was reported as %q", stderr.String())
 	}
 }
