@@ -12,22 +12,23 @@ import (
 
 // worker is a goroutine that runs iterations of a loop, together with the buffers that it reuses.
 type worker struct {
-	loop       *loop
-	batcher    *command.Batcher
-	scratch    command.BatchScratch
-	events     [loopEvents]machine.Event
-	claimed    []*conn
-	tenants    []*loopTenant // The namespaces of the connections that this worker serves. Guarded by the loop's mutex.
-	oneTenant  bool          // The loop serves a single namespace.
-	replies    []reply
-	publishers []*conn // The elements of conns that must pass the subscribe barrier.
-	pushed     []reply // The connections that have no commands in this iteration, but push messages.
-	io         ioBatch
-	conns      []*conn // The connections whose commands were added to batcher, in that order.
-	commands   int     // Number of commands that were added to batcher.
-	alarm      *time.Timer
-	alarmShort bool // The alarm was shortened to stallAfter.
-	stalls     func()
+	loop        *loop
+	batcher     *command.Batcher
+	scratch     command.BatchScratch
+	events      [loopEvents]machine.Event
+	claimed     []*conn
+	tenants     []*loopTenant // The namespaces of the connections that this worker serves. Guarded by the loop's mutex.
+	oneTenant   bool          // The loop serves a single namespace.
+	replies     []reply
+	publishers  []*conn // The elements of conns that must pass the subscribe barrier.
+	pushed      []reply // The connections that have no commands in this iteration, but push messages.
+	pushedBytes []int   // The size of the messages of each element of pushed.
+	io          ioBatch
+	conns       []*conn // The connections whose commands were added to batcher, in that order.
+	commands    int     // Number of commands that were added to batcher.
+	alarm       *time.Timer
+	alarmShort  bool // The alarm was shortened to stallAfter.
+	stalls      func()
 
 	mu      sync.Mutex
 	open    bool    // Other workers may help to execute batcher. mu guards this field and the next.
@@ -148,9 +149,9 @@ func (w *worker) takeOverBatches(stuck *worker) {
 // iterate is one iteration of the event loop. It reads from the worker's ready connections, executes their commands,
 // and sends the replies.
 func (w *worker) iterate() {
+	ready := w.batcher.Begin() // Another worker would wait for the store too, so the stall timer starts afterwards.
 	now := time.Now()
 	w.loop.lastIteration.Store(int64(now.Sub(w.loop.server.started)))
-	ready := w.batcher.Begin() // Another worker would wait for the store too, so the stall timer starts afterwards.
 	w.armStallTimer()
 	w.commands = 0
 	read := 0 // Number of connections that have been read.
@@ -188,16 +189,20 @@ func (w *worker) iterate() {
 }
 
 // writePushes sends the push messages of the connections that have no commands, and charges their namespaces equal parts of the time
-// for each. If the iteration has served only such connections, all of its time counts. began is its start.
+// for each, up to longestPushWrite. If the iteration has claimed only such connections, all of its time counts. began is its start.
 func (w *worker) writePushes(began time.Time) {
 	since := began
-	if len(w.conns) > 0 {
+	if len(w.pushed) < len(w.claimed) {
 		since = time.Now()
+	}
+	w.pushedBytes = w.pushedBytes[:0]
+	for _, r := range w.pushed {
+		w.pushedBytes = append(w.pushedBytes, r.conn.session.Out.Len())
 	}
 	w.loop.writeReplies(w.pushed, &w.io, began)
 	each := time.Since(since) / time.Duration(len(w.pushed))
-	for _, r := range w.pushed {
-		r.conn.charge(each)
+	for i, r := range w.pushed {
+		r.conn.charge(min(each, longestPushWrite(w.pushedBytes[i])))
 	}
 	clear(w.pushed)
 	w.pushed = w.pushed[:0]

@@ -163,3 +163,23 @@ func TestStopWithPaused(t *testing.T) {
 		t.Errorf("answered %q", got)
 	}
 }
+
+// An iteration that has stalled for an hour costs a subscriber no more than the write of its message can take.
+func TestStallIsNotChargedToSubscribers(t *testing.T) {
+	r := start(t, false, Limits{})
+	subscriber, publisher := r.as(t, commandtest.AReadSecret), r.Session(t, commandtest.AWriteSecret)
+	subscriber.say("SUBSCRIBE c\r\n", 6)
+	r.parked(t, 1)
+	c := r.held(t)[0]
+	r.Do(t, publisher, "PUBLISH", "c", "m")
+	w := newWorker(c.loop)
+	w.claimed = []*conn{c}
+	w.collectPushes(c)
+	w.writePushes(time.Now().Add(-time.Hour))
+	subscriber.say("", 7)
+	_, rest, _ := strings.Cut(r.Do(t, publisher, "INFO", "namespace"), "namespace_execution_usec:")
+	usec, _, _ := strings.Cut(rest, "\r")
+	if charged, err := time.ParseDuration(usec + "us"); err != nil || charged >= time.Hour {
+		t.Errorf("%v are charged, and the error is %v", charged, err)
+	}
+}

@@ -28,8 +28,12 @@ func (c *conn) startPushes() {
 // chargePushWrite charges the namespace for a write of push messages that has just ended. A write may have waited for the client, so it
 // counts for no more than a write of that size can take without waiting.
 func (c *conn) chargePushWrite(began time.Time, bytes int) {
-	longest := pushWriteCostMax + time.Duration(bytes)*pushByteCostMax
-	c.charge(min(time.Since(began), longest))
+	c.charge(min(time.Since(began), longestPushWrite(bytes)))
+}
+
+// longestPushWrite returns the time that a write of push messages can take without waiting.
+func longestPushWrite(bytes int) time.Duration {
+	return pushWriteCostMax + time.Duration(bytes)*pushByteCostMax
 }
 
 // charge adds work of the connection to its namespace's execution time.
