@@ -57,7 +57,7 @@ const (
 	// arguments, so that ordinary pipelines fit into those slots.
 	keepArgs  = 4096
 	batchArgs = 2048
-	// Parsing is timed for a command with more than ordinaryArgsMax arguments, and for an inline one that is long enough to have them.
+	// Parsing is charged for a command with more than ordinaryArgsMax arguments.
 	ordinaryArgsMax = 128
 )
 
@@ -443,11 +443,16 @@ func (r *Reader) parseInline(trusted bool) (whole bool, err error) {
 	if isProxyHeader(line) {
 		return false, errProxyHeader
 	}
-	if len(line) > 2*ordinaryArgsMax {
-		defer r.chargeSince(time.Now())
+	var began time.Time
+	if len(line) > 2*ordinaryArgsMax { // A shorter line can't have that many arguments.
+		began = time.Now()
 	}
 	var ok bool
-	if r.marks, ok = splitInline(line, r.marks[:0]); !ok {
+	r.marks, ok = splitInline(line, r.marks[:0])
+	if len(r.marks) > 2*ordinaryArgsMax {
+		defer r.chargeSince(began)
+	}
+	if !ok {
 		return false, errQuotes
 	}
 	if !trusted && len(r.marks) > 2*anonymousArgs {

@@ -12,7 +12,9 @@ func TestOnlyManyArgumentsAreCharged(t *testing.T) {
 	for input, want := range map[string]bool{
 		strings.Repeat(multibulk(ordinaryArgsMax), 3):    false,
 		multibulk(ordinaryArgsMax + 1):                   true,
-		"GET k\r\n":                                      false,
+		"SET k " + strings.Repeat("v", 1000) + "\r\n":    false,
+		strings.Repeat("key ", ordinaryArgsMax) + "\r\n": false,
+		"GET k\r\n": false,
 		strings.Repeat("k ", ordinaryArgsMax+1) + "\r\n": true,
 	} {
 		charged := false
