@@ -96,6 +96,17 @@ func TestBlockedStreamReadersIgnoreDeletedReleases(t *testing.T) {
 	})
 }
 
+// A reader that waits with CLAIM notices that its stream has expired, although nobody writes.
+func TestBlockedStreamReaderNoticesExpiry(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		w, s := newWaiters(t)
+		expect(t, w.b, s, "XGROUP CREATE s g 0 MKSTREAM", "+OK")
+		w.wait(commandtest.AWriteSecret, "XREADGROUP GROUP g a BLOCK 60000 CLAIM 100 STREAMS s >")
+		expect(t, w.b, s, "EXPIRE s 5", ":1")
+		w.answered(0, "-NOGROUP No such key 's' or consumer group 'g' in XREADGROUP with GROUP option\r\n")
+	})
+}
+
 func TestForwardedStreamReaderClaims(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		primary, replica := newReplicaAndPrimary(t)
@@ -191,7 +202,7 @@ func TestStreamClaimScanIsBounded(t *testing.T) {
 	expect(t, b, s, read, "*-1", "XACK s g 1", ":1", read, claimReply([3]int64{3, 500, 1}))
 }
 
-// Readers that wait with CLAIM check an empty pending list ten times a second. Such a check doesn't retry the other readers.
+// After a write, each reader that waits with CLAIM checks the pending list once. Such a check doesn't retry the other readers.
 func TestBlockedStreamReadersPollAlone(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		const readers = 10
@@ -206,19 +217,19 @@ func TestBlockedStreamReadersPollAlone(t *testing.T) {
 		w := &waiters{t: t, b: commandtest.NewWith(t, specs, command.Limits{})}
 		s := w.b.Session(t, commandtest.AWriteSecret)
 		expect(t, w.b, s, "XGROUP CREATE s g 0 MKSTREAM", "+OK")
-		for range readers {
-			w.wait(commandtest.AWriteSecret, "XREADGROUP GROUP g c BLOCK 0 CLAIM 0 STREAMS s >")
-			time.Sleep(time.Millisecond) // The readers' timers don't coincide.
+		for i := range readers { // The readers' timers don't coincide.
+			w.wait(commandtest.AWriteSecret, fmt.Sprintf("XREADGROUP GROUP g c BLOCK 0 CLAIM %d STREAMS s >", 100+i))
 		}
+		expect(t, w.b, s, "XGROUP CREATECONSUMER s g other", ":1")
 		calls.Store(0)
 		time.Sleep(time.Second)
-		if n := calls.Load(); n != 10*readers {
+		if n := calls.Load(); n != readers {
 			t.Errorf("%d readers were retried %d times in a second", readers, n)
 		}
 	})
 }
 
-// However many readers wait with CLAIM, an empty pending list is checked about 200 times a second. A write restores each reader's timer.
+// Readers that wait with CLAIM don't check an empty pending list. A write starts their timers.
 func TestManyBlockedStreamReadersStayQuiet(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		var calls atomic.Int64
@@ -240,7 +251,7 @@ func TestManyBlockedStreamReadersStayQuiet(t *testing.T) {
 		time.Sleep(1200 * time.Millisecond)
 		calls.Store(0)
 		time.Sleep(2 * time.Second)
-		if n := calls.Load(); n > 2*201 {
+		if n := calls.Load(); n > 0 {
 			t.Errorf("the readers were retried %d times in two seconds", n)
 		}
 		began := time.Now()

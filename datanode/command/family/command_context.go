@@ -102,7 +102,7 @@ type On struct {
 	// Retry, unless zero, is the time after which the command is retried although none of its keys was written. Only
 	// the client's own attempts set it, not those inside another client's batch.
 	Retry time.Duration
-	// Quiet means that a retry is expected to find nothing until one of the keys is written. Until then, Retry is only a minimum.
+	// Quiet means that a retry can find nothing until one of the keys is written. Retry, which must be set, counts from that write.
 	Quiet bool
 	// RetryNow is set by an attempt inside another client's batch that would take too long. The client then retries in its own batch.
 	RetryNow bool

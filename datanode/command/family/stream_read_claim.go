@@ -15,7 +15,7 @@ const (
 	// claimScanMax is the number of pending entries that one XREADGROUP examines, shared equally among its keys. Entries
 	// further on are claimed once those before them are acknowledged.
 	claimScanMax = 100_000
-	// claimPollMS is the shortest interval at which a blocked XREADGROUP checks a pending list that was empty.
+	// claimPollMS is the shortest time from a write until a blocked XREADGROUP checks a pending list that had nothing to wait for.
 	claimPollMS = 100
 	// idleEntryBytes is the memory of an idleEntry, with the spare capacity of its slice.
 	idleEntryBytes = 64

@@ -13,9 +13,6 @@ import (
 // KeyOverhead is the approximate memory that a waiter uses per key, in bytes, in addition to the key itself.
 const KeyOverhead = 256
 
-// quietRetryInterval is the shortest average time between two timed retries of a shard's quiet waiters, however many there are.
-const quietRetryInterval = 5 * time.Millisecond
-
 // Waiter is a client that is blocked on keys, for example in BLPOP.
 type Waiter[C any] struct {
 	// Call belongs to the batch that is serving the waiter, and otherwise to the waiter's session.
@@ -112,18 +109,17 @@ func (w *Waiter[C]) State() (State, family.Error) {
 func (w *Waiter[C]) Sleep(ctx context.Context, now time.Time, suspendAfter time.Duration) bool {
 	w.in.mu.Lock()
 	w.stopWatching()
-	retryAfter := w.retryAfter
-	if w.quiet {
-		retryAfter = max(retryAfter, time.Duration(w.in.Len())*quietRetryInterval)
-	}
+	retryAfter, quiet := w.retryAfter, w.quiet
 	w.in.mu.Unlock()
 	var over, due, suspend <-chan time.Time
 	if !w.deadline.IsZero() {
 		over = time.After(w.deadline.Sub(now))
 	}
-	if retryAfter > 0 {
+	switch {
+	case quiet: // EndQuiet starts the timer.
+	case retryAfter > 0:
 		due = time.After(retryAfter)
-	} else if suspendAfter > 0 {
+	case suspendAfter > 0:
 		suspend = time.After(suspendAfter)
 	}
 	if ctx.Err() != nil {
@@ -132,8 +128,8 @@ func (w *Waiter[C]) Sleep(ctx context.Context, now time.Time, suspendAfter time.
 	for done := ctx.Done(); !w.beginRetryOrCheckDone(); {
 		select {
 		case <-w.signal:
-			if retryAfter > w.retryAfter && !w.isQuiet() {
-				retryAfter = w.retryAfter
+			if quiet && !w.isQuiet() {
+				quiet = false
 				due = time.After(retryAfter)
 			}
 		case <-over:
