@@ -33,8 +33,12 @@ func (m workMeter) BeginStep(shard uint64, job work.Job) (end func(), admitted b
 	return st.execution.BeginStep(job)
 }
 
-func (m workMeter) Charge(shard uint64, took time.Duration) {
-	m.ex.chargeNamespace(tenantOf(m.ex.view(), shard), took)
+func (m workMeter) Charge(shard uint64, job work.Job, took time.Duration) {
+	e := m.ex
+	if st, ok := e.stats.namespaces.find(tenantOf(e.view(), shard)); ok {
+		st.execution.AddStep(job, took, e.elapsed())
+		st.usage.MarkForReport()
+	}
 }
 
 // chargeNamespace counts work that has just ended, and that no session has done.
@@ -75,5 +79,5 @@ func (sc *scratch) hasManyRows(parts []batchPart) bool {
 	for i := range parts {
 		calls += parts[i].done
 	}
-	return rows > ordinaryRowsMax*calls
+	return rows > ordinaryRowsMax*calls && store.HasWrites(&sc.tx)
 }

@@ -1,6 +1,8 @@
 package command_test
 
 import (
+	"strconv"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -46,7 +48,7 @@ func TestDeletionsGoOnInDebt(t *testing.T) {
 				c.change(ns)
 			})
 			expect(t, b, b.Session(t, commandtest.AWriteSecret), "EXISTS k", ":0")
-			b.Executor.WorkMeter().Charge(commandtest.AID, time.Minute)
+			b.Executor.WorkMeter().Charge(commandtest.AID, work.Index, time.Minute)
 			runEviction(t, b)
 
 			time.Sleep(10 * time.Second)
@@ -63,5 +65,39 @@ func TestDeletionsGoOnInDebt(t *testing.T) {
 				t.Errorf("%s: %v are charged, want %v", name, got, want)
 			}
 		})
+	}
+}
+
+// stayInDebt charges namespace A, which has a limit of a tenth, as if long commands were queueing. It is out of debt for a few
+// milliseconds every ten seconds.
+func stayInDebt(t *testing.T, b *commandtest.Bench) {
+	s := b.Session(t, commandtest.AWriteSecret)
+	expect(t, b, s, "EXISTS k", ":0") // This gives the meter its limit.
+	b.Executor.ChargeConnection(s, time.Second)
+	var commands sync.WaitGroup
+	t.Cleanup(commands.Wait)
+	commands.Go(func() {
+		for t.Context().Err() == nil {
+			b.Do(t, s, "EXISTS", "k")
+			time.Sleep(time.Millisecond)
+			b.Executor.ChargeConnection(s, time.Second)
+		}
+	})
+}
+
+// The executor's clock stands still, so only the timer of a large commit can charge anything.
+func TestOnlyLargeWritesAreChargedForTheirCommit(t *testing.T) {
+	b := commandtest.New(t)
+	b.Env.Elapsed = func() time.Duration { return 0 }
+	s := b.Session(t, commandtest.AWriteSecret)
+	keys := make([]string, 10_000)
+	for i := range keys {
+		keys[i] = strconv.Itoa(i)
+	}
+	for _, name := range []string{"EXISTS", "MSET"} {
+		b.Do(t, s, line(name, keys...)...)
+		if charged := namespaceFigure(t, b, "namespace_execution_usec"); (charged > 0) != (name == "MSET") {
+			t.Errorf("%s is charged %d µs", name, charged)
+		}
 	}
 }

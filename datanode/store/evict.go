@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/atolldb/atoll/datanode/internal/evict"
+	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/cespare/xxhash/v2"
 )
 
@@ -101,7 +102,7 @@ func (e *Evictor) Evict(sc *EvictScratch, goal Counters) (freed Counters, err er
 	case !n.exclusiveLockFree():
 		return freed, ErrLocked
 	}
-	defer n.startTimer(&sc.tx)()
+	defer n.startTimer(&sc.tx, work.Evict)()
 	if epoch := n.store.Applied().Epoch; epoch != e.epoch { // Another primary may have written keys in the meantime.
 		e.epoch = epoch
 		e.tracker.InvalidateCandidateQueue()

@@ -166,7 +166,7 @@ func (x *indexing) step(tx *Tx, ks *keyspace) Backlog {
 	if paused || ks.ns.CopyState().CheckWritable() != nil || !ks.ns.exclusiveLockFree() || time.Now().Before(state.retryAt) {
 		return Waiting
 	}
-	defer ks.ns.startTimer(tx)()
+	defer ks.ns.startTimer(tx, work.Index)()
 	backlog, err := s.opts.Indexer.Maintain(&IndexJob{tx, DB{ks, db}})
 	switch {
 	case err == nil:

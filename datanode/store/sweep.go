@@ -155,7 +155,7 @@ func (n *Namespace) keyspaces() []*keyspace {
 // sweepKeyspace deletes one batch of a keyspace's expired keys and garbage. It returns the number of items deleted, and
 // the time at which there will be more to delete, in Unix milliseconds.
 func (s *Store) sweepKeyspace(tx *Tx, ks *keyspace, now int64) (done int, next int64, err error) {
-	defer ks.ns.startTimer(tx)()
+	defer ks.ns.startTimer(tx, work.Sweep)()
 	defer s.recoverAsError(&err)
 	next = math.MaxInt64
 	if ks.dropped.Load() {

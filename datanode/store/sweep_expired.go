@@ -7,6 +7,8 @@ import (
 	"math"
 	"sync/atomic"
 	"time"
+
+	"github.com/atolldb/atoll/datanode/internal/work"
 )
 
 // Expired keys count towards a namespace's quota, and take disk space, until they are deleted. One background goroutine
@@ -90,7 +92,7 @@ func (n *Namespace) DeleteExpired(waits func()) (freed Counters, more bool, err 
 		ks.expiryScan.Lock()
 	}
 	defer ks.expiryScan.Unlock()
-	defer n.startTimer(tx)()
+	defer n.startTimer(tx, work.Sweep)()
 	err = b.run(tx, now)
 	_, ms = n.earliestExpiry()
 	return b.freed, ms <= now, err

@@ -29,7 +29,7 @@ func (n *Namespace) beginStep(job work.Job) (end func(), admitted bool) {
 }
 
 // startTimer times the caller's work, which may use tx for several transactions. charge ends that, and charges the namespace.
-func (n *Namespace) startTimer(tx *Tx) (charge func()) {
+func (n *Namespace) startTimer(tx *Tx, job work.Job) (charge func()) {
 	meter := n.store.meter()
 	if meter == nil {
 		return func() {}
@@ -40,7 +40,7 @@ func (n *Namespace) startTimer(tx *Tx) (charge func()) {
 	tx.timer = timer
 	return func() {
 		tx.timer = nil
-		meter.Charge(n.id, timer.Stop())
+		meter.Charge(n.id, job, timer.Stop())
 	}
 }
 
@@ -71,6 +71,9 @@ func timeApply(group []*Tx, entryBytes int) (done func()) {
 
 // RowCount returns the number of keys that a transaction has used, and of other rows that it has yet to commit.
 func RowCount(tx *Tx) int { return len(tx.keys.rows) + len(tx.others.rows) }
+
+// HasWrites reports whether a transaction has anything to commit.
+func HasWrites(tx *Tx) bool { return tx.hasWrites() }
 
 // CommitTimed is Commit(Later) for a caller whose running timer must leave out the commit's waits.
 func CommitTimed(tx *Tx, timer *work.Timer) error {

@@ -25,7 +25,7 @@ func (m *countingMeter) BeginStep(shard uint64, _ work.Job) (end func(), admitte
 	return func() { m.turns.Add(-1) }, m.turns.Load() > 0
 }
 
-func (m *countingMeter) Charge(shard uint64, took time.Duration) {
+func (m *countingMeter) Charge(shard uint64, _ work.Job, took time.Duration) {
 	if shard == tenant {
 		m.charged.Add(int64(took))
 	}

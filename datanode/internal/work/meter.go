@@ -19,8 +19,9 @@ type Meter interface {
 	// BeginStep reports whether it is the turn of the shard's namespace. If so, the job does one step and then calls end.
 	// Otherwise it serves other namespaces, and asks again within a second.
 	BeginStep(shard uint64, job Job) (end func(), admitted bool)
-	// Charge adds to the execution time of the shard's namespace. A client may have done the work in place of a job.
-	Charge(shard uint64, took time.Duration)
+	// Charge adds a job's work to the execution time of the shard's namespace. A step is paced by what is charged before its end.
+	// A client may have done the work in place of the job.
+	Charge(shard uint64, job Job, took time.Duration)
 }
 
 // Timer measures how long a piece of work takes, without its waits. Other namespaces may have caused those. The zero value is

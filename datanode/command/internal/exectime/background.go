@@ -23,7 +23,7 @@ const (
 	stepDelayMax = 10 * time.Second
 )
 
-// BeginStep is work.Meter.BeginStep for the meter's namespace. It doesn't count the step's time.
+// BeginStep is work.Meter.BeginStep for the meter's namespace. The job counts the step's time with AddStep.
 func (m *Meter) BeginStep(job work.Job) (end func(), admitted bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -35,7 +35,16 @@ func (m *Meter) BeginStep(job work.Job) (end func(), admitted bool) {
 	if began < m.stepDueAt[job] {
 		return nil, false
 	}
+	m.stepTime[job] = 0
 	return func() { m.endPacedStep(job, began) }, true
+}
+
+// AddStep is Add for the work of a job.
+func (m *Meter) AddStep(job work.Job, took, now time.Duration) {
+	m.Add(took, now)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.stepTime[job] += max(took, 0)
 }
 
 // hasSpareTime reports whether a step would delay none of the namespace's commands, and stay within its share. The caller holds m.mu.
@@ -43,12 +52,13 @@ func (m *Meter) hasSpareTime() bool {
 	return m.debt <= -m.allowance(burst)/2 && m.untilShareHasTurn() == 0
 }
 
-// endPacedStep sets the time of the job's next step. A job asks only now and then, so it may catch up on one burst.
+// endPacedStep sets the time of the job's next step. It leaves out the step's waits, which other namespaces may have caused. A job asks
+// only now and then, so it may catch up on one burst.
 func (m *Meter) endPacedStep(job work.Job, began time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := m.Clock()
-	period := (now - began) * pacedShare
+	period := m.stepTime[job] * pacedShare
 	if limit := m.limit.Load(); limit != 0 && limit < 1000 {
 		period = period * 1000 / time.Duration(limit)
 	}

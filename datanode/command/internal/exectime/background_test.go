@@ -40,7 +40,7 @@ func TestPaceOfJobs(t *testing.T) {
 					if end, admitted := m.BeginStep(job); admitted {
 						now += time.Millisecond
 						used[job] += time.Millisecond
-						m.Add(time.Millisecond, now)
+						m.AddStep(job, time.Millisecond, now)
 						end()
 					}
 				}
@@ -67,6 +67,7 @@ func TestLongStepDelaysJobBriefly(t *testing.T) {
 	m.Add(time.Hour, now)
 	end, _ := m.BeginStep(work.Sweep)
 	now += time.Minute
+	m.AddStep(work.Sweep, time.Minute, now)
 	end()
 	if _, admitted := m.BeginStep(work.Sweep); admitted {
 		t.Error("the next step follows at once")
@@ -74,5 +75,22 @@ func TestLongStepDelaysJobBriefly(t *testing.T) {
 	now += stepDelayMax
 	if _, admitted := m.BeginStep(work.Sweep); !admitted {
 		t.Errorf("there is no step after %v", stepDelayMax)
+	}
+}
+
+// A step that has waited for other namespaces' commits is followed by a pause for its own work only.
+func TestWaitsOfAStepDontDelayTheJob(t *testing.T) {
+	var now time.Duration
+	m := &Meter{Counters: new(stats.Namespace), Clock: func() time.Duration { return now }, Processors: 2}
+	m.SetLimit(100)
+	m.Add(time.Hour, now)
+	for step := range 10 {
+		end, admitted := m.BeginStep(work.Sweep)
+		if !admitted {
+			t.Fatalf("step %d is delayed", step)
+		}
+		now += 100 * time.Millisecond
+		m.AddStep(work.Sweep, time.Millisecond, now)
+		end()
 	}
 }

@@ -45,6 +45,7 @@ type Meter struct {
 	running   int           // The batches between Begin and End.
 	share     share
 	stepDueAt [work.Jobs]time.Duration // When each paced job may do its next step.
+	stepTime  [work.Jobs]time.Duration // The time charged for each job since its last paced step began.
 	limiter
 }
 
