@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/changefeed"
+	"github.com/atolldb/atoll/datanode/command/internal/exectime"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/placement"
 )
@@ -84,7 +85,8 @@ func changesRead(c *Ctx) {
 	case by != nil && by.refusal != noRefusal:
 		c.Fail(by.refusal)
 	case page != nil && (by != nil || errors.Is(err, errShutdown)), err == nil:
-		changesMeter{c}.Measure(func() { page.Reply(c.Out) })
+		meter := changesMeter{c: c}
+		meter.Measure(func() { page.Reply(c.Out) })
 	case by != nil:
 		c.Fail(errChangesInterrupted)
 	default:
@@ -128,7 +130,7 @@ func changeSource(c *Ctx) (*changefeed.Source, error) {
 		Store: data, Applied: applied, Databases: databases, Primary: handle.Primary(), Role: data.Role(), History: handle.Group().GetHistoryId(),
 		Secret: handle.View().Cluster().GetTokenKey(), Namespace: s.auth.grant.NamespaceID, Shard: shard.ID(),
 		PlacedBy: s.place.admission.Placement.GetPlacedBy(), Timeout: c.ex.limits.ApplyTimeout, Deadline: time.Now().Add(c.ex.limits.ApplyTimeout),
-		Meter: changesMeter{c}, Outdated: c.ex.admissionOutdated(s, data),
+		Meter: &changesMeter{c: c}, Outdated: c.ex.admissionOutdated(s, data),
 	}
 	if handle.Newest().Revision() > s.auth.view.Revision() { // The applied entries may be newer than a revocation of the token.
 		return nil, changefeed.ErrStaleSource
@@ -158,19 +160,23 @@ func (e *Executor) admissionOutdated(s *Session, data *store.Store) func() bool 
 }
 
 // changesMeter implements changefeed.Meter for a call's session.
-type changesMeter struct{ c *Ctx }
+type changesMeter struct {
+	c      *Ctx
+	credit exectime.Credit
+}
 
-func (m changesMeter) Measure(work func()) {
+func (m *changesMeter) Measure(work func()) {
 	e, s := m.c.ex, m.c.Session
 	began := e.elapsed()
 	work()
 	now := e.elapsed()
 	addExecutionTime(s.ns.execution, s.kind, now-began, now)
+	m.credit.Spend(now - began)
 }
 
-func (m changesMeter) AwaitAllowance(ctx context.Context) error {
+func (m *changesMeter) AwaitAllowance(ctx context.Context) error {
 	s := m.c.Session
-	if s.kind.has(ignoresExecutionLimit) || !awaitAllowance(ctx, s.ns.execution) {
+	if s.kind.has(ignoresExecutionLimit) || !m.credit.Await(ctx, s.ns.execution) {
 		return nil
 	}
 	s.ns.state.countAsDelayed(&s.request)

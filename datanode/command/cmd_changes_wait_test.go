@@ -131,3 +131,25 @@ func TestChangesChargesItsScans(t *testing.T) {
 		}
 	})
 }
+
+// The namespace's commands keep it in debt for ten seconds at a time. One call still scans 20 MiB, after one or two waits.
+func TestChangesGoesOnAfterAWait(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		o := storetest.Options(t, vfs.NewMem(), "data")
+		o.RetainBytes = 64 << 20
+		b := commandtest.NewOver(t, storetest.OpenWith(t, o))
+		countClockReads(b, time.Millisecond)
+		r, neighbour := newFeedReader(t, b, commandtest.AReadSecret), b.Session(t, commandtest.BWriteSecret)
+		for range 20 {
+			b.Do(t, neighbour, "SET", "k", strings.Repeat("v", 1<<20))
+		}
+		expect(t, b, b.Session(t, commandtest.AWriteSecret), "SET own v", "+OK")
+		limitExecution(t, b, 100)
+		stayInDebt(t, b)
+		began := time.Now()
+		names, _ := r.take(r.send())
+		if took := time.Since(began); !slices.Equal(names, []string{"0:own"}) || took > 25*time.Second {
+			t.Errorf("the reader got %q after %v", names, took)
+		}
+	})
+}

@@ -106,28 +106,23 @@ func listingCost(hub *pubsub.Hub, kind pubsub.Kind, args [][]byte) time.Duration
 	return hub.ListingCost(kind, pattern)
 }
 
-// publishQueued delivers a message from the queue of its namespace. The sender of a message from another node isn't subject to this
-// node's limit on execution time, so the message waits for that limit instead.
-func (e *Executor) publishQueued(ctx context.Context, m *Message) {
-	if !m.Relayed {
-		defer e.chargeSince(m.Namespace, e.elapsed())
-		e.Publish(m)
-		return
+// newQueuePublisher returns the function that delivers the messages of one queue. The sender of a message from another node isn't
+// subject to this node's limit on execution time, so the message waits for that limit instead.
+func (e *Executor) newQueuePublisher() func(context.Context, *Message) {
+	var credit exectime.Credit
+	return func(ctx context.Context, m *Message) {
+		if !m.Relayed {
+			defer e.chargeSince(m.Namespace, e.elapsed())
+			e.Publish(m)
+			return
+		}
+		if st, ok := e.stats.namespaces.find(m.Namespace); ok {
+			credit.Await(ctx, &st.execution)
+		}
+		began := e.elapsed()
+		e.publishLocally(m)
+		took := e.elapsed() - began
+		credit.Spend(took)
+		e.chargeNamespace(m.Namespace, took)
 	}
-	if st, ok := e.stats.namespaces.find(m.Namespace); ok {
-		awaitAllowance(ctx, &st.execution)
-	}
-	defer e.chargeSince(m.Namespace, e.elapsed())
-	e.publishLocally(m)
-}
-
-// awaitAllowance waits until the namespace's debt of execution time is paid or ctx ends, and reports whether it had to wait.
-func awaitAllowance(ctx context.Context, execution *exectime.Meter) (waited bool) {
-	if execution.Admit(nil) == exectime.Admitted {
-		return false
-	}
-	var turn exectime.Turn
-	execution.Wait(ctx, nil, &turn)
-	turn.End()
-	return true
 }

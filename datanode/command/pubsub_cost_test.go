@@ -137,3 +137,29 @@ func TestCostlyRelayedMessagesDelayOnlyTheirNamespace(t *testing.T) {
 		}
 	})
 }
+
+// The namespace's commands keep it in debt for ten seconds at a time. One wait then pays for many messages, but not for all.
+func TestRelayedMessagesGoOnAfterAWait(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		b := commandtest.New(t)
+		ctx, cancel := context.WithCancel(t.Context())
+		var queue sync.WaitGroup
+		defer queue.Wait()
+		defer cancel()
+		queue.Go(func() { b.Executor.RunPublishQueue(ctx) })
+		limitExecution(t, b, 100)
+		subscribeToCostlyTopics(t, b)
+		own := b.Session(t, commandtest.AReadSecret)
+		b.Do(t, own, "SUBSCRIBE", costlyChannel)
+		b.Executor.SetYield(func() { time.Sleep(time.Millisecond) })
+		stayInDebt(t, b)
+		const messages = 200
+		for range messages {
+			b.Executor.PublishLocally(&command.Message{Namespace: commandtest.AID, Channel: []byte(costlyChannel), Payload: []byte("text"), Relayed: true})
+		}
+		time.Sleep(15 * time.Second)
+		if got := strings.Count(pushed(own), "text"); got < 10 || got == messages {
+			t.Errorf("after one wait, the subscriber has got %d of %d messages", got, messages)
+		}
+	})
+}

@@ -50,7 +50,7 @@ func (e *Executor) initPushes() {
 	e.sessions.pushed.Init(&e.tunables.Conns.MemoryBytes, clock)
 	e.broker.Init(pubsub.Config{
 		Pushes: &e.sessions.pushed, Clock: clock, RetainFor: e.limits.HoldTimeout, FirstRevision: e.firstRevision.Load, Publish: e.Publish,
-		PublishQueued: e.publishQueued, Yield: func() { e.yield() },
+		NewQueuePublisher: e.newQueuePublisher, Yield: func() { e.yield() },
 		Memory: func(namespace uint64) *budget.Account { return e.namespaceState(namespace).memory },
 	})
 	e.sessions.tracked.Init(tracking.Config{

@@ -48,7 +48,8 @@ var ErrStaleSource = errors.New("the store has changed during the call")
 const (
 	// backoffMax is the longest pause between two checks of the replication's progress.
 	backoffMax = 100 * time.Millisecond
-	// scanTimeMax is the time after which a call returns the changes that it has found so far.
+	// scanTimeMax is the time after which a call returns the changes that it has found so far. Waits for the namespace's
+	// limit don't count.
 	scanTimeMax = time.Second
 )
 
@@ -81,7 +82,8 @@ type Source struct {
 type Meter interface {
 	// Measure calls work, and charges its duration.
 	Measure(work func())
-	// AwaitAllowance waits while the namespace is past its limit. The error is that of ctx.
+	// AwaitAllowance waits while the namespace is past its limit, unless an earlier wait of the call pays for another step.
+	// The error is that of ctx.
 	AwaitAllowance(ctx context.Context) error
 }
 
@@ -104,6 +106,9 @@ func (f *Feed) Head(ctx context.Context, src *Source) (string, error) {
 		return "", err
 	}
 	defer leave()
+	if err := src.Meter.AwaitAllowance(ctx); err != nil {
+		return "", err
+	}
 	var text string
 	err = f.step(ctx, src, func() error {
 		f.log.bind(src)
@@ -139,6 +144,11 @@ func (f *Feed) Read(ctx context.Context, src *Source, text string, count int) (p
 	scan := scanner{feed: f, src: src, at: from.At, page: page}
 	deadline := time.Now().Add(scanTimeMax)
 	for {
+		waitBegan := time.Now()
+		if err := src.Meter.AwaitAllowance(ctx); err != nil {
+			return nil, err
+		}
+		deadline = deadline.Add(time.Since(waitBegan))
 		if err := f.step(ctx, src, func() error { return scan.step(ctx) }); err != nil {
 			return nil, err
 		}
@@ -166,11 +176,8 @@ func (f *Feed) enter(ctx context.Context, src *Source) (leave func(), err error)
 	return leave, nil
 }
 
-// step calls work when the namespace's limit and the scheduler allow it, and charges the namespace.
+// step calls work when the scheduler allows it, and charges the namespace.
 func (f *Feed) step(ctx context.Context, src *Source, work func() error) error {
-	if err := src.Meter.AwaitAllowance(ctx); err != nil {
-		return err
-	}
 	return f.scheduler.step(ctx, func() (err error) {
 		src.Meter.Measure(func() { err = work() })
 		return err

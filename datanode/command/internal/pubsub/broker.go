@@ -23,7 +23,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/budget"
 )
 
-// Config holds the dependencies and settings of a Broker. Its functions must not block, except for PublishQueued.
+// Config holds the dependencies and settings of a Broker. Its functions must not block.
 type Config struct {
 	Pushes *push.Node
 	Clock  func() time.Time
@@ -33,8 +33,9 @@ type Config struct {
 	FirstRevision func() uint64
 	// Publish sends a message whose write is committed to its subscribers on all nodes.
 	Publish func(*Message) int
-	// PublishQueued delivers a message in Run, whose time is part of no command. It may wait for the namespace's limit.
-	PublishQueued func(context.Context, *Message)
+	// NewQueuePublisher returns a function that delivers the messages of one queue in Run, whose time is part of no command. That
+	// function may wait for the namespace's limit.
+	NewQueuePublisher func() func(context.Context, *Message)
 	// Yield gives up the processor during long work.
 	Yield func()
 	// Memory returns the memory budget of a namespace.

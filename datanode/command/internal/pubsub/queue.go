@@ -129,6 +129,7 @@ func (b *Broker) Run(ctx context.Context) {
 func (b *Broker) drain(ctx context.Context, q *queue) {
 	var steps work.Budget
 	steps.StartYielding(b.cfg.Yield)
+	publish := b.cfg.NewQueuePublisher()
 	for more := true; more && ctx.Err() == nil; more = b.removeFirst(q) {
 		b.queues.mu.Lock()
 		first := q.waiting[0]
@@ -137,7 +138,7 @@ func (b *Broker) drain(ctx context.Context, q *queue) {
 			b.Dropped.Add(1)
 			continue
 		}
-		b.cfg.PublishQueued(ctx, first.Message)
+		publish(ctx, first.Message)
 		steps.Spend(relayedCostMax)
 	}
 }
