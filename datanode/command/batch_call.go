@@ -198,7 +198,7 @@ func (sc *scratch) batchIsFull(part *batchPart, room int) bool {
 	if sc.ctx.Tx != nil && sc.tx.SizeExceeds(sc.ctx.ex.limits.RunBytes) {
 		return true
 	}
-	if sc.work == nil && sc.messages.total > limitedBatchMax {
+	if sc.messagesFillBatch() {
 		return true
 	}
 	return sc.batchTimeIsUp() || sc.timeSliceIsUp() || sc.journal().IsHalfFull()

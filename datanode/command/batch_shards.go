@@ -109,6 +109,10 @@ func (b *batch) runOnShards(began time.Duration) {
 	e.beginBatch(sc, b.parts, b.handle)
 	done := m.divide() && m.lock() && m.call() && m.commit()
 	m.discard()
+	if done && !sc.crossConnection && sc.hasCostlyMessages() {
+		part := &b.parts[0]
+		part.session.turn.EndWithReplies(part.session.Out.Len() - part.replyStart)
+	}
 	sc.ctx = Ctx{}
 	switch {
 	case done:
@@ -185,6 +189,7 @@ func (m *multiShardBatch) batchOf(shard *activeShard) *shardBatch {
 	sb.calls = 0
 	// As in an event loop, the commit doesn't wait until the writes are durable.
 	sb.own.crossConnection = true
+	sb.own.oneOfShards = true
 	sb.own.onWait = m.sc.onWait
 	sb.own.awaitIndex = 0
 	sb.own.diskReads = 0
@@ -253,7 +258,9 @@ func (m *multiShardBatch) callSegments() (err error) {
 		sc.ctx.slowThreshold = outer.ctx.slowThreshold
 		sc.ctx.since = outer.ctx.since
 		sc.timing = outer.timing
+		messagesBefore := sc.messages.total
 		more, err := m.ex.callSessionCommands(sc, part, replyRoom, true)
+		outer.messages.total += sc.messages.total - messagesBefore
 		outer.ctx.since = sc.ctx.since
 		outer.timing = sc.timing
 		seg.of.done += part.done
@@ -264,6 +271,9 @@ func (m *multiShardBatch) callSegments() (err error) {
 			return err
 		}
 		if sc.tx.HasLargeValue() || sb.writes && sc.tx.SizeExceeds(shardTxBytesMax) {
+			return nil
+		}
+		if outer.messagesFillBatch() {
 			return nil
 		}
 	}

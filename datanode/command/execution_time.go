@@ -82,7 +82,8 @@ type sessionTurn struct {
 // endTurn is called when the commands of one session's batch have returned.
 func (sc *scratch) endTurn(part *batchPart, took time.Duration) {
 	turn := &part.session.turn
-	if sc.ctx.Tx == nil || !sc.hasCostlyMessages() { // Otherwise publishInTurn ends it.
+	commits := sc.ctx.Tx != nil || sc.multiShard != nil
+	if !commits || !sc.hasCostlyMessages() { // Otherwise the turn ends once the messages are published.
 		turn.EndWithReplies(part.session.Out.Len() - part.replyStart)
 	}
 	turn.cutShort = part.done < len(part.plan) && sc.batchTimeIsUp()

@@ -94,3 +94,9 @@ func (e *Executor) SetRequestBudget(budget func() time.Duration) { e.requestBudg
 
 // SetProcessors replaces the number of processors. No namespace may have been used yet.
 func (e *Executor) SetProcessors(n int) { e.stats.processors = n }
+
+// HubIsBusy is pubsub.Hub.Busy for a namespace that has a state.
+func (e *Executor) HubIsBusy(namespace uint64) bool {
+	st, _ := e.stats.namespaces.find(namespace)
+	return st.hub.Busy()
+}

@@ -36,6 +36,9 @@ func (sc *scratch) spendOnMessage(cost time.Duration) {
 // spendOnEvents announces the cost of the keyspace events that the batch has recorded since the last call.
 func (sc *scratch) spendOnEvents(c *Ctx) {
 	ns := &c.Session.ns
+	if sc.messages.events < c.Events.Len() && ns.state.hub.SubscriptionCount() > 0 { // The estimate takes the hub's locks.
+		sc.announceWaitIfBusy(&ns.state.hub)
+	}
 	for ; sc.messages.events < c.Events.Len(); sc.messages.events++ {
 		db, key, name := c.Events.At(sc.messages.events)
 		sc.spendOnMessage(ns.state.hub.EventCost(ns.notify, db, key, name))
@@ -47,16 +50,34 @@ func (sc *scratch) hasCostlyMessages() bool {
 	return sc.work == nil && sc.messages.total >= costlyMessages
 }
 
-// publishInTurn is publishEvents for a batch with costly messages, which has kept its turn.
+// messagesFillBatch reports whether a batch without a budget must end, because its messages take a whole turn.
+func (sc *scratch) messagesFillBatch() bool {
+	return sc.work == nil && sc.messages.total > limitedBatchMax
+}
+
+// publishInTurn is publishEvents for a batch with costly messages, which has kept its turn. A batch over several shards ends that
+// turn itself, after the last of them.
 func (e *Executor) publishInTurn(sc *scratch, s *Session) {
-	defer e.beginLongWork(s)()
+	if !sc.oneOfShards {
+		defer s.turn.End()
+	}
+	defer e.countLongWork(s)()
 	e.publishEvents(sc, s)
 }
 
-// beginLongWork counts work outside a batch's commands as a long batch of the session's namespace, until end is called. end also
-// ends the session's turn.
+// beginLongWork is countLongWork for work that ends the session's turn.
 func (e *Executor) beginLongWork(s *Session) (end func()) {
-	execution, kind, start := s.ns.execution, s.kind, s.Out.Len()
+	start := s.Out.Len()
+	endCount := e.countLongWork(s)
+	return func() {
+		endCount()
+		s.turn.EndWithReplies(s.Out.Len() - start)
+	}
+}
+
+// countLongWork counts work outside a batch's commands as a long batch of the session's namespace, until end is called.
+func (e *Executor) countLongWork(s *Session) (end func()) {
+	execution, kind := s.ns.execution, s.kind
 	began := e.elapsed()
 	if kind.has(ignoresExecutionLimit) {
 		return func() {
@@ -66,10 +87,7 @@ func (e *Executor) beginLongWork(s *Session) (end func()) {
 	}
 	execution.Begin(began)
 	s.ns.state.usage.MarkForReport()
-	return func() {
-		execution.End(e.elapsed())
-		s.turn.EndWithReplies(s.Out.Len() - start)
-	}
+	return func() { execution.End(e.elapsed()) }
 }
 
 // isLongPubSub reports whether a planned command is a standalone one of pub/sub that exceeds a request's budget.

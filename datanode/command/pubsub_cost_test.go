@@ -3,6 +3,7 @@ package command_test
 import (
 	"context"
 	"fmt"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -50,29 +51,48 @@ func TestCostlyPubSubTakesTurns(t *testing.T) {
 					a.NotifyEvents = "K$"
 					a.Limits = &atollpb.Limits{ExecutionMsPerSecond: hard(1000)}
 				})
-				subscribeToCostlyTopics(t, b)
-				var running, yields, overlaps atomic.Int64
-				b.Executor.SetYield(func() {
-					yields.Add(1)
-					if running.Add(1) > 1 {
-						overlaps.Add(1)
-					}
-					time.Sleep(time.Millisecond)
-					running.Add(-1)
-				})
-				var clients sync.WaitGroup
-				for i := range 2 {
-					s := b.Session(t, commandtest.AWriteSecret)
-					lines := words(strings.Split(strings.ReplaceAll(request, "KEY", fmt.Sprint(costlyChannel, i)), "|")...)
-					clients.Go(func() { b.Pipeline(t, s, lines...) })
-				}
-				clients.Wait()
-				charged := namespaceFigure(t, b, "namespace_execution_usec")
-				if yields.Load() == 0 || overlaps.Load() > 0 || charged != 1000*int(yields.Load()) {
-					t.Errorf("%d of %d steps of 1 ms have overlapped, and %d µs are charged", overlaps.Load(), yields.Load(), charged)
-				}
+				checkTurns(t, b, request)
 			})
 		})
+	}
+}
+
+// A batch over several shards keeps its turn until the last of them has published its events.
+func TestCostlyEventsOfShardsTakeTurns(t *testing.T) {
+	for _, request := range []string{"SET {a}# v|SET {b}KEY v", "SET {b}# v|SET {a}KEY v"} {
+		bubbletest.Run(t, func(t *testing.T) {
+			b := commandtest.New(t)
+			b.InstallShards(t, func(a *atollpb.Namespace) {
+				a.NotifyEvents = "K$"
+				a.Limits = &atollpb.Limits{ExecutionMsPerSecond: hard(1000)}
+			}, 1, 1, 1, 1)
+			checkTurns(t, b, request)
+		})
+	}
+}
+
+// checkTurns sends a request on two connections at once. Each replaces KEY by a costly key of its own, and # by its number.
+func checkTurns(t *testing.T, b *commandtest.Bench, request string) {
+	subscribeToCostlyTopics(t, b)
+	var running, yields, overlaps atomic.Int64
+	b.Executor.SetYield(func() {
+		yields.Add(1)
+		if running.Add(1) > 1 {
+			overlaps.Add(1)
+		}
+		time.Sleep(time.Millisecond)
+		running.Add(-1)
+	})
+	var clients sync.WaitGroup
+	for i := range 2 {
+		s := b.Session(t, commandtest.AWriteSecret)
+		own := strings.NewReplacer("KEY", fmt.Sprint(costlyChannel, i), "#", fmt.Sprint(i)).Replace(request)
+		clients.Go(func() { b.Pipeline(t, s, words(strings.Split(own, "|")...)...) })
+	}
+	clients.Wait()
+	charged := namespaceFigure(t, b, "namespace_execution_usec")
+	if yields.Load() == 0 || overlaps.Load() > 0 || charged != 1000*int(yields.Load()) {
+		t.Errorf("%d of %d steps of 1 ms have overlapped, and %d µs are charged", overlaps.Load(), yields.Load(), charged)
 	}
 }
 
@@ -80,25 +100,63 @@ func TestCostlyPubSubTakesTurns(t *testing.T) {
 func TestCostlyEventsLeaveTheEventLoop(t *testing.T) {
 	b := commandtest.New(t)
 	notify(t, b, "KE$")
-	s := b.Session(t, commandtest.AWriteSecret)
-	answeredInLoop := func() (answered bool) {
-		batcher := b.Executor.NewBatcher()
-		if !batcher.Begin() || !added(batcher, s, pipelineOf("SET "+costlyChannel+" v")) {
-			t.Fatal("SET doesn't join a batch")
-		}
-		batcher.Execute(new(command.BatchScratch), nil, func(r command.BatchResult) { answered = r.Replies[0] == 1 })
-		batcher.End()
-		s.Out.Reset(0)
-		return answered
-	}
 	listener(t, b, commandtest.AReadSecret)
-	if !answeredInLoop() {
+	if !answersSetInLoop(t, b, costlyChannel, nil) {
 		t.Error("a cheap event has left the event loop")
 	}
 	subscribeToCostlyTopics(t, b)
-	if answeredInLoop() {
+	if answersSetInLoop(t, b, costlyChannel, nil) {
 		t.Error("a costly event was published on the event loop")
 	}
+}
+
+// answersSetInLoop reports whether an event loop answers a SET of the key. onWait is that of Batcher.Execute.
+func answersSetInLoop(t *testing.T, b *commandtest.Bench, key string, onWait func()) (answered bool) {
+	batcher := b.Executor.NewBatcher()
+	s := b.Session(t, commandtest.AWriteSecret)
+	if !batcher.Begin() || !added(batcher, s, pipelineOf("SET "+key+" v")) {
+		t.Fatal("SET doesn't join a batch")
+	}
+	defer batcher.End()
+	batcher.Execute(new(command.BatchScratch), onWait, func(r command.BatchResult) { answered = r.Replies[0] == 1 })
+	return answered
+}
+
+// The subscribers of a pattern make only those events costly that match it.
+func TestOnlyMatchingPatternsMakeEventsCostly(t *testing.T) {
+	b := commandtest.New(t)
+	notify(t, b, "KE$")
+	for range 2000 {
+		b.Do(t, b.Session(t, commandtest.AReadSecret), "PSUBSCRIBE", "__keyspace@*__:heard*")
+	}
+	if !answersSetInLoop(t, b, "other", nil) {
+		t.Error("an event without receivers has left the event loop")
+	}
+	if answersSetInLoop(t, b, "heard", nil) {
+		t.Error("an event with many receivers was published on the event loop")
+	}
+}
+
+// A new subscription that waits for a long match blocks the hub. A write tells its event loop before it waits too.
+func TestEventsAnnounceTheWaitForTheHub(t *testing.T) {
+	b := commandtest.New(t)
+	notify(t, b, "K$")
+	subscribeToCostlyTopics(t, b)
+	publisher, subscriber := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AReadSecret)
+	matching, announced := make(chan struct{}), make(chan struct{})
+	b.Executor.SetYield(sync.OnceFunc(func() {
+		close(matching)
+		<-announced
+	}))
+	var clients sync.WaitGroup
+	defer clients.Wait()
+	clients.Go(func() { b.Do(t, publisher, "PUBLISH", costlyChannel, "m") })
+	<-matching
+	clients.Go(func() { b.Do(t, subscriber, "SUBSCRIBE", "new") })
+	for !b.Executor.HubIsBusy(commandtest.AID) {
+		runtime.Gosched()
+	}
+	answersSetInLoop(t, b, "k", sync.OnceFunc(func() { close(announced) })) // Without the announcement, it never returns.
 }
 
 // Costly messages from another node don't hold up the stream that all namespaces share. They stay in order, and wait for the limit.

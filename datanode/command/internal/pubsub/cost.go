@@ -4,6 +4,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/internal/work"
 	"github.com/atolldb/atoll/rpc/keyevent"
 )
@@ -16,6 +17,9 @@ const (
 	receiverCost = 250 * time.Nanosecond // Queueing a message for a subscriber, and waking its connection.
 	// fewSubscriptions is the number up to which an estimate doesn't look up the channel.
 	fewSubscriptions = 8
+	// An estimate matches the channel against up to fewPatterns distinct patterns, if that can take no more than fewSteps.
+	fewPatterns = 8
+	fewSteps    = 8 << 10
 )
 
 // backtrackBytes returns the most bytes of a pattern that are compared with each byte of a name, beyond one pass over the pattern.
@@ -27,7 +31,7 @@ func backtrackBytes(pattern string) int {
 	return len(pattern) - star
 }
 
-// DeliveryCost estimates the time that Deliver takes in the worst case. It matches no patterns.
+// DeliveryCost estimates the time that Deliver takes in the worst case.
 func (h *Hub) DeliveryCost(channel, payload []byte) time.Duration {
 	receivers := h.SubscriptionCount()
 	if receivers == 0 {
@@ -39,10 +43,38 @@ func (h *Hub) DeliveryCost(channel, payload []byte) time.Duration {
 	h.mu.RUnlock()
 	if receivers > fewSubscriptions {
 		receivers = max(h.TopicSubscriberCount(Channel, channel), h.TopicSubscriberCount(Shard, channel))
-		receivers += int(h.patternSubscriptions.Load())
+		receivers += h.patternReceivers(channel, steps)
 	}
 	matching := time.Duration(patterns)*topicCost + time.Duration(steps)*stepCost
 	return messageCost + matching + time.Duration(receivers)*receiverCost + work.Copy(2*(1+patterns)*len(payload))
+}
+
+// patternReceivers returns the number of pattern subscriptions that match a channel, or of all if matching is costly. stepsMax is the
+// most that matching can take.
+func (h *Hub) patternReceivers(channel []byte, stepsMax int) (receivers int) {
+	all := int(h.patternSubscriptions.Load())
+	if all <= fewSubscriptions || stepsMax > fewSteps {
+		return all
+	}
+	topics := make([]*topic, 0, fewPatterns)
+	h.mu.RLock()
+	if len(h.topics[Pattern]) <= fewPatterns {
+		for _, t := range h.topics[Pattern] {
+			topics = append(topics, t)
+		}
+	}
+	h.mu.RUnlock()
+	if len(topics) == 0 {
+		return all
+	}
+	steps := fewSteps
+	for _, t := range topics {
+		match, complete := datatype.Glob([]byte(t.name), channel, &steps)
+		if match || !complete {
+			receivers += t.count()
+		}
+	}
+	return receivers
 }
 
 // EventCost is DeliveryCost for the messages of a keyspace event. It is 0 in a hub without subscriptions.
