@@ -79,7 +79,7 @@ func (m *meteredTenant) checkCommand(t *testing.T, spec family.Spec, words []str
 	cluster.Must(t, err)
 	args = slices.Concat(words, args)
 	setup := conservationFixture(t, words[0], spec.Group)
-	m.weigh(t, callAllowance*conservationCalls*m.node.smallGet, func() func() {
+	m.weigh(t, callAllowance, func() func() {
 		for _, request := range append([][]string{{"FLUSHALL"}}, setup...) {
 			expectReply(t, m.control, request...)
 		}

@@ -55,6 +55,17 @@ func conservationJobs() []conservationJob {
 	}
 }
 
+// fixedCosts returns the exceptions among the jobs: what each request may leave uncharged, as a multiple of a small GET's processor time.
+// None of it grows with the request's work.
+func fixedCosts() map[string]int {
+	return map[string]int{
+		// CHANGES READ is a command that leaves the event loop, so it has the allowance of every command.
+		"change feed": callAllowance,
+		// Receiving and answering a gRPC call is the counterpart of a GET's network time. No plain GETs are subtracted for it.
+		"key browser": 8,
+	}
+}
+
 // primaryJobs are measured on a primary whose writes wait for a replica.
 func primaryJobs() []conservationJob {
 	return []conservationJob{{"messages that wait for a replica", prepareUnheardEvents}}
@@ -70,7 +81,7 @@ func (n *meteredNode) checkJobs(t *testing.T, jobs []conservationJob) {
 		t.Run(job.name, func(t *testing.T) {
 			m := n.newTenant(t)
 			defer m.replaceListeners(nil)
-			b := m.weigh(t, 0, func() func() {
+			b := m.weigh(t, fixedCosts()[job.name], func() func() {
 				expectReply(t, m.control, "FLUSHALL")
 				return job.prepare(t, m)
 			})
@@ -250,7 +261,7 @@ func prepareChangeFeed(t *testing.T, m *meteredTenant) func() {
 	}
 	return func() {
 		for page := []string{head, "0"}; page[1] == "0"; {
-			page = c.call(t, "CHANGES", "READ", page[0], "COUNT", "10000") // A cursor may begin with "-", like an error.
+			page = c.call(t, "CHANGES", "READ", page[0]) // A cursor may begin with "-", like an error.
 			if len(page) < 2 {
 				t.Fatal(page)
 			}
@@ -368,12 +379,12 @@ func prepareHotKeys(t *testing.T, m *meteredTenant) func() {
 	}
 }
 
-// prepareKeyBrowser makes each request expensive. What a request costs in gRPC isn't charged, like the network's part of a GET.
 func prepareKeyBrowser(t *testing.T, m *meteredTenant) func() {
-	expectReply(t, m.control, repeatInScript(2*jobKeys, "redis.call('SET', '"+longName+"' .. i, 'v')")...)
+	expectReply(t, m.control, repeatInScript(5*jobKeys, "redis.call('SET', i, 'v')")...)
 	api, err := cluster.NewAdminClient(m.node.meta.HTTPAddr, m.token)
 	cluster.Must(t, err)
 	return func() {
-		cluster.BrowseKeys(t, api, m.name, adminapi.KeyQuery{Pattern: "*[xz]*"})
+		_, pages := cluster.BrowseKeys(t, api, m.name, adminapi.KeyQuery{Pattern: "*x"})
+		m.traffic.apiRequests += pages
 	}
 }

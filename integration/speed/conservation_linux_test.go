@@ -25,6 +25,7 @@ import (
 // A row makes one tenant cause some load on a data node, which is a process of its own. The test reads that process' processor time and
 // the tenant's execution time before and after. It does the same for as many plain GETs or SETs with as many bytes, because execution
 // time leaves out what those cost for the network and the log. Of the time that the row adds to theirs, chargedMin must be charged.
+// The tenant must not be charged far more than all that the row takes, and another tenant with idle connections next to nothing.
 //
 // Other processes disturb both figures, and only upwards. They evict the node's caches, and execution time is elapsed time, so it
 // includes the time for which the node is preempted. That would hide work that isn't charged. So the node gets the highest priority
@@ -38,6 +39,10 @@ const (
 	// that the node was preempted.
 	roundsMin, roundsMax = 3, 10
 	chargedMax           = 1.3
+	// overchargedFactor bounds the charge as a multiple of the row's whole processor time. It leaves room for preemption.
+	overchargedFactor = 2
+	// bystanderMax bounds what an idle tenant is charged during a row. It covers the variation of the INFO calls that read the figure.
+	bystanderMax = 50 * time.Microsecond
 	// A write with a larger reply is compared with a SET that returns the old value.
 	largeReplyBytes = 32 << 10
 )
@@ -79,6 +84,7 @@ type meteredNode struct {
 	durability string           // Of all its tenants.
 	tenants    int
 	plain      *meteredTenant // It sends the plain GETs and SETs.
+	bystander  *meteredTenant // It has an idle subscriber and an idle connection.
 	idleRate   float64        // The processor time that the node uses in a unit of time without load.
 	smallGet   time.Duration  // The processor time of one call.
 }
@@ -93,22 +99,29 @@ type meteredTenant struct {
 }
 
 // traffic counts requests, and the bytes that they have sent, received and logged.
-type traffic struct{ calls, sent, received, logged int }
+type traffic struct {
+	calls, sent, received, logged int
+	apiRequests                   int // Requests of the admin API, which have no plain counterpart.
+}
 
 // cost is what some load has taken, and what was charged for it.
 type cost struct {
 	processor, charged time.Duration
 	idle               time.Duration // What the node would have taken meanwhile without load. It is not part of processor.
+	bystander          time.Duration // What the bystander was charged meanwhile.
 }
 
 func (c cost) min(other cost) cost {
-	return cost{min(c.processor, other.processor), min(c.charged, other.charged), min(c.idle, other.idle)}
+	return cost{min(c.processor, other.processor), min(c.charged, other.charged), min(c.idle, other.idle), min(c.bystander, other.bystander)}
 }
 
 func newMeteredNode(t *testing.T, c *cluster.Cluster, data *cluster.Process, durability string) *meteredNode {
 	n := &meteredNode{meta: c.Metas[0], data: data, primary: c.Groups[0].Primary(), durability: durability}
 	n.raisePriority(t)
 	n.plain = n.newTenant(t)
+	n.bystander = n.newTenant(t)
+	expectReply(t, n.bystander.dial(t).RawClient, "PSUBSCRIBE", "*")
+	expectReply(t, n.bystander.dial(t).RawClient, "PING")
 	n.calibrate(t)
 	return n
 }
@@ -228,6 +241,9 @@ func (m *meteredTenant) measure(t *testing.T, load func()) cost {
 	n.processorTime(t) // The work of the setup must have been charged.
 	logged := m.info(t, "namespace_logged_bytes")
 	charged := m.info(t, "namespace_execution_usec")
+	first := n.bystander.info(t, "namespace_execution_usec")
+	bystander := n.bystander.info(t, "namespace_execution_usec")
+	ownInfo := bystander - first // Each reading includes the INFO before it.
 	m.traffic = traffic{}
 	processor := n.processorTime(t)
 	began := time.Now()
@@ -236,7 +252,8 @@ func (m *meteredTenant) measure(t *testing.T, load func()) cost {
 	idle := time.Duration(n.idleRate * float64(time.Since(began)))
 	charged = m.info(t, "namespace_execution_usec") - charged
 	m.traffic.logged = m.info(t, "namespace_logged_bytes") - logged
-	return cost{processor - idle, time.Duration(charged) * time.Microsecond, idle}
+	bystander = n.bystander.info(t, "namespace_execution_usec") - bystander - ownInfo
+	return cost{processor - idle, time.Duration(charged) * time.Microsecond, idle, time.Duration(bystander) * time.Microsecond}
 }
 
 // measurePlain returns the cost of GETs or SETs with the given traffic.
@@ -277,6 +294,7 @@ func (n *meteredNode) calibrate(t *testing.T) {
 
 // balance compares the cost of a row with that of plain commands.
 type balance struct {
+	whole     cost // That of the row, before the plain commands are subtracted.
 	added     cost
 	allowance time.Duration
 }
@@ -289,32 +307,49 @@ func (b balance) inflated() bool {
 	return float64(b.added.charged-b.allowance) > chargedMax*float64(b.added.processor)
 }
 
+func (b balance) overcharged() bool {
+	return b.whole.charged-b.allowance > overchargedFactor*b.whole.processor
+}
+
+// isClear reports whether further rounds are needless.
+func (b balance) isClear() bool {
+	return b.conserved() && !b.inflated() && !b.overcharged() && b.whole.bystander <= bystanderMax
+}
+
 func (b balance) String() string {
 	return fmt.Sprintf("it adds %d µs, and %d µs are charged (%.0f%%), with an allowance of %d µs", b.added.processor.Microseconds(),
 		b.added.charged.Microseconds(), 100*float64(b.added.charged)/float64(b.added.processor), b.allowance.Microseconds())
 }
 
-// weigh measures a row. prepare sets up one round, and returns its load. Besides allowance, the row may leave as much uncharged as the
-// idle node takes meanwhile, because that is only known roughly.
-func (m *meteredTenant) weigh(t *testing.T, allowance time.Duration, prepare func() (load func())) (b balance) {
+// weigh measures a row. prepare sets up one round, and returns its load. Each request may leave the time of getsPerRequest small GETs
+// uncharged. The row may also leave what the idle node takes meanwhile, because that is only known roughly.
+func (m *meteredTenant) weigh(t *testing.T, getsPerRequest int, prepare func() (load func())) (b balance) {
 	n := m.node
-	own := cost{math.MaxInt64, math.MaxInt64, math.MaxInt64}
+	own := cost{math.MaxInt64, math.MaxInt64, math.MaxInt64, math.MaxInt64}
 	plain := own
-	for round := 0; round < roundsMin || round < roundsMax && (!b.conserved() || b.inflated()); round++ {
+	for round := 0; round < roundsMin || round < roundsMax && !b.isClear(); round++ {
 		own = own.min(m.measure(t, prepare()))
 		plain = plain.min(n.measurePlain(t, m.traffic))
 		b.added = cost{processor: own.processor - plain.processor, charged: own.charged - plain.charged}
-		b.allowance = allowance + own.idle
+		b.whole = own
+		requests := m.traffic.calls + m.traffic.apiRequests
+		b.allowance = time.Duration(requests*getsPerRequest)*n.smallGet + own.idle
 	}
 	return b
 }
 
-// require fails the test unless the row's time is charged.
+// require fails the test unless the row's time is charged, and to its own tenant.
 func (b balance) require(t *testing.T) {
 	t.Helper()
-	if b.conserved() {
-		t.Log(b)
-	} else {
+	switch {
+	case !b.conserved():
 		t.Errorf("too little is charged: %v", b)
+	case b.overcharged():
+		t.Errorf("too much is charged: %v for %v of processor time", b.whole.charged, b.whole.processor)
+	default:
+		t.Log(b)
+	}
+	if b.whole.bystander > bystanderMax {
+		t.Errorf("an idle tenant is charged %v", b.whole.bystander)
 	}
 }
