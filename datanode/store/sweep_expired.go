@@ -92,7 +92,7 @@ func (n *Namespace) DeleteExpired(waits func()) (freed Counters, more bool, err 
 		ks.expiryScan.Lock()
 	}
 	defer ks.expiryScan.Unlock()
-	defer n.startTimer(tx, work.Sweep)()
+	defer n.startTimer(tx, work.Evict)() // The evictor is the only job that calls this.
 	err = b.run(tx, now)
 	_, ms = n.earliestExpiry()
 	return b.freed, ms <= now, err

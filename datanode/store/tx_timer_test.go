@@ -14,7 +14,7 @@ import (
 )
 
 // countingMeter gives the tenant as many turns as the test has granted, and all other namespaces any number.
-type countingMeter struct{ turns, charged atomic.Int64 }
+type countingMeter struct{ turns, charged, lastJob atomic.Int64 }
 
 func (m *countingMeter) install(o *store.Options) { o.Meter = func() work.Meter { return m } }
 
@@ -25,9 +25,10 @@ func (m *countingMeter) BeginStep(shard uint64, _ work.Job) (end func(), admitte
 	return func() { m.turns.Add(-1) }, m.turns.Load() > 0
 }
 
-func (m *countingMeter) Charge(shard uint64, _ work.Job, took time.Duration) {
+func (m *countingMeter) Charge(shard uint64, job work.Job, took time.Duration) {
 	if shard == tenant {
 		m.charged.Add(int64(took))
+		m.lastJob.Store(int64(job))
 	}
 }
 
@@ -141,6 +142,20 @@ func TestWaitsOfAStepAreNotCharged(t *testing.T) {
 		time.Sleep(time.Minute)
 		if got := time.Duration(meter.charged.Load()); got != time.Millisecond {
 			t.Errorf("the step is charged as %v", got)
+		}
+	})
+}
+
+// A step of the evictor deletes expired keys first, and is paced only by what is charged to its own job.
+func TestDeleteExpiredIsChargedAsEviction(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		var meter countingMeter
+		s, _ := onFakeDisk(t, meter.install)
+		writeExpired(t, s, tenant, 0, 1)
+		time.Sleep(time.Second)
+		freed, _, err := s.Namespace(tenant).DeleteExpired(nil)
+		if job := work.Job(meter.lastJob.Load()); err != nil || freed.Keys != 1 || job != work.Evict {
+			t.Errorf("%d keys are charged to job %d, and the error is %v", freed.Keys, job, err)
 		}
 	})
 }
