@@ -366,9 +366,6 @@ func (r *Reader) setInputError(err error) {
 	r.dec.Err = err
 }
 
-// stringMax bounds a string, as Redis does.
-const stringMax = 512 << 20
-
 // readString reads a string into buf.
 func (r *Reader) readString(buf *[]byte) []byte { return r.decode(r.dec.EncodedString(), buf) }
 
