@@ -20,6 +20,7 @@ type tableFile struct {
 	output  *compaction.Output
 	pending []byte
 	err     error // The first failed write.
+	closed  bool
 }
 
 // Write implements vfs.File.
@@ -57,14 +58,19 @@ func (f *tableFile) SyncData() error { return f.writeAndSync(f.File.SyncData) }
 func (f *tableFile) writeAndSync(sync func() error) error {
 	f.writePending()
 	if f.err != nil { // Unlike a failed fsync, this isn't fatal.
-		return f.err
+		// Pebble doesn't close a file after a failed Sync. It would keep its space after its removal.
+		return f.Close()
 	}
 	return f.fs.checkSync(sync())
 }
 
 // Close implements vfs.File.
 func (f *tableFile) Close() error {
+	if f.closed {
+		return f.err
+	}
 	f.writePending()
+	f.closed = true
 	return errors.Join(f.err, f.File.Close())
 }
 
