@@ -36,23 +36,28 @@ func (s *Views) ReserveDiskSpaceFor(storeBytes uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.storeReserve = int64(min(storeBytes/reserveDataShare, reserveDataMax))
-	path := s.fs.PathJoin(s.dir, reserveName)
-	s.reserved = 0
-	if info, err := s.fs.Stat(path); err == nil {
-		s.reserved = info.Size()
-	}
+	s.reserved = s.ballastFileBytes()
 	half := int64(math.MaxInt64)
 	if usage, err := diskfile.Usage(s.fs, s.dir); err == nil {
 		half = (int64(usage.AvailBytes) + s.reserved) / 2
 	}
 	s.reserveMax = max(s.reserveMax, half)
-	if !s.reserves && s.reserved > half && s.fs.Remove(path) == nil { // A vfs.File can't be truncated.
+	if !s.reserves && s.reserved > s.reserveMax && s.fs.Remove(s.fs.PathJoin(s.dir, reserveName)) == nil { // A vfs.File can't be truncated.
 		s.reserved = 0
 	}
 	s.reserves = true
 	if s.log != nil {
 		s.growBallastFile()
 	}
+}
+
+// ballastFileBytes returns the size of the ballast file, or 0 if it is missing.
+func (s *Views) ballastFileBytes() int64 {
+	info, err := s.fs.Stat(s.fs.PathJoin(s.dir, reserveName))
+	if err != nil {
+		return 0
+	}
+	return info.Size()
 }
 
 // growBallastFile grows the ballast file to its target size, or as far as the disk allows. Errors are ignored, because the
@@ -75,7 +80,7 @@ func (s *Views) growBallastFile() {
 	random := rand.NewChaCha8([32]byte{})
 	for b := make([]byte, 768<<10); s.reserved < s.ballastTargetBytes(); {
 		_, _ = random.Read(b) // This never fails.
-		n, err := f.WriteAt(b, s.reserved)
+		n, err := f.WriteAt(b[:min(int64(len(b)), s.ballastTargetBytes()-s.reserved)], s.reserved)
 		if s.reserved += int64(n); err == nil {
 			continue
 		}

@@ -79,6 +79,7 @@ func OpenViewsOn(m machine.Machine, fsys vfs.FS, dir string) (*Views, error) {
 		return nil, fmt.Errorf("read %s: %w", abandonedDir, err)
 	}
 	s.abandoned.Store(abandoned)
+	s.reserveMax = s.ballastFileBytes() / 2 // If the file is deleted now, ext4 may count its space as reserved for root, and not as free.
 	err = s.startLog(v, dirty) // Start a new log, so that nothing is appended after a torn record.
 	if err != nil && s.deleteBallastIfDiskFull(err) {
 		err = s.startLog(v, dirty)
