@@ -67,7 +67,7 @@ func (o *source) runMaintenance(ctx context.Context) {
 		s := o.m.current.Load()
 		short := s != nil && s.DiskFull() && !s.DiskOutlook().FullEarly
 		nearlyFull := s != nil && s.DiskOutlook().NearlyFull
-		o.m.lost.RunMaintenance(now, short)
+		o.m.lost.RunMaintenance(now, false)
 		var list []*checkpoint
 		o.mu.Lock()
 		for id, c := range o.checkpoints {

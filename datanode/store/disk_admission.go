@@ -1,18 +1,18 @@
 package store
 
+import "slices"
+
 // On a full disk, the store refuses by tenant, since a tenant with many shards would otherwise get many shares of the reserve.
 //
-// A write that deletes, shrinks or sets an expiry is exempt from the limit on growth, because it is how a refused tenant makes room.
-// But it can take space too: an expiry adds a row to an index, and a row that a save holds stays beside its tombstone. The
-// counters show neither. These bytes are therefore counted as spent, and have a limit of their own.
+// A write that adds no data is exempt from the limit on growth, and is only paced. But it can take space too: an expiry adds a row
+// to an index, and a row that a save holds stays beside its successor. The counters show neither. These bytes are therefore counted
+// as spent, and have a limit of their own. That is a multiple of the limit on growth, so it shrinks with the space that is left.
 const (
-	// Exempt writes may spend exemptFactor times the limit on growth, within these parts of the reserve.
-	exemptFactor   = 2
-	exemptMinShare = 64
-	exemptMaxShare = 12
-	// The sweeper leaves a tenant's expired keys in place once the tenant has spent 1/sweepShare of the reserve. That is more
-	// than clients can spend, so that it can delete the keys to which they have given an expiry.
-	sweepShare = 8
+	exemptFactor = 2
+	// Deletions get more, because they are how a tenant that has spent its allowance makes room.
+	deletionFactor = 8
+	// 1/spendingMinShare of the reserve may always be spent.
+	spendingMinShare = 64
 )
 
 // tenant returns the id of the tenant that the shard belongs to. While that is unknown, it returns the shard's id.
@@ -36,16 +36,16 @@ func (d *diskSpace) refusesGrowth(n *Namespace, bytes int64) bool {
 	return d.full.Load() && d.growth.Of(n.tenant())+bytes >= d.growthMax.Load()
 }
 
-// refusesSpending reports whether a shard's tenant has no allowance left for an exempt write that takes this many bytes.
-func (d *diskSpace) refusesSpending(n *Namespace, bytes int64) bool {
-	reserve := int64(d.reserveBytes.Load())
-	limit := min(max(exemptFactor*d.growthMax.Load(), reserve/exemptMinShare), reserve/exemptMaxShare)
+// refusesSpending reports whether an exempt write that takes this many bytes exceeds the allowance of a shard's tenant.
+func (d *diskSpace) refusesSpending(n *Namespace, bytes, factor int64) bool {
+	limit := max(factor*d.growthMax.Load(), int64(d.reserveBytes.Load()/spendingMinShare))
 	return bytes > 0 && d.growth.Spent(n.tenant())+bytes > limit
 }
 
-// pausesExpiry reports whether deleting a shard's expired keys has taken more space than it has freed, and too much of it.
-func (d *diskSpace) pausesExpiry(n *Namespace) bool {
-	return d.full.Load() && d.growth.Spent(n.tenant()) > int64(d.reserveBytes.Load()/sweepShare)
+// pausesSweep reports whether the tombstones for a keyspace's expired keys and garbage would take too much space, because a save
+// holds their rows.
+func (d *diskSpace) pausesSweep(ks *keyspace) bool {
+	return d.full.Load() && d.refusesSpending(ks.ns, 1, deletionFactor) && d.held.overlaps(ks.prefix)
 }
 
 // admit reports whether the disk has room for an encoded transaction.
@@ -60,14 +60,18 @@ func (d *diskSpace) admit(tx *Tx) bool {
 	}
 	size := int64(len(tx.entry.records))
 	cost := d.lastingCost(tx, growth)
-	exempt := growth < 0 || tx.opts.Frees
+	onlyOverwrites := growth == 0 && !tx.opts.anyCopy && d.growthMax.Load() > 0
+	exempt := growth < 0 || tx.opts.Frees || onlyOverwrites
 	addsRows := growth > 0 || growth == 0 && expiries > 0
 	refused := false
 	switch {
 	case exempt && addsRows && float64(d.expected.Load()) < newExpiryFloor*float64(d.reserveBytes.Load()):
 		refused = true
+	case exempt && tx.opts.unpaced: // The sweeper pauses by itself, since a refusal would stop it for all tenants.
+	case exempt && -growth >= size/2: // It mostly deletes.
+		refused = d.refusesSpending(tx.ns, cost, deletionFactor)
 	case exempt:
-		refused = !tx.opts.unpaced && d.refusesSpending(tx.ns, cost)
+		refused = d.refusesSpending(tx.ns, cost, exemptFactor)
 	case tx.opts.anyCopy: // A move must not take the reserve from the tenants that are here.
 		refused = true
 	default:
@@ -84,18 +88,37 @@ func (d *diskSpace) admit(tx *Tx) bool {
 	return true
 }
 
-// lastingCost estimates the space that a transaction still takes after all compactions. It is negative if space is freed.
+// lastingCost estimates the space that a transaction may still take after all compactions. It is negative if space is freed.
 func (d *diskSpace) lastingCost(tx *Tx, growth int64) int64 {
 	if tx.opts.Exclusive && !anyDirty(&tx.keys) { // FLUSHDB, a purge and the like write only a few system rows.
 		return min(growth, 0)
 	}
-	net := growth + expiryIndexGrowth(tx)
-	held := d.held.share(namespacePrefix(tx.ns.id))
-	// A save can't hold much more than the shard has, however often a small shard overwrites its rows.
-	if held == 0 || d.growth.SpentIn(tx.ns.id) >= tx.ns.Counters().Bytes {
-		return net
+	if d.held.overlaps(namespacePrefix(tx.ns.id)) && mayReplaceSavedRows(tx) {
+		return int64(unbufferedBytes(tx))
 	}
-	return int64((1-held)*float64(net) + held*float64(len(tx.entry.records)))
+	return growth + expiryIndexGrowth(tx)
+}
+
+// mayReplaceSavedRows is false once a shard's clients have spent as much as the shard has, as a small shard soon does. The sweeper
+// deletes rows that the shard's size no longer includes.
+func mayReplaceSavedRows(tx *Tx) bool {
+	return tx.opts.unpaced || tx.store.disk.growth.SpentIn(tx.ns.id) < tx.ns.Counters().Bytes
+}
+
+// unbufferedBytes returns the size of a transaction's rows that are in no write buffer yet. The others replace a row that no save has.
+func unbufferedBytes(tx *Tx) (bytes int) {
+	buffers := tx.store.buffers.pinAll()
+	defer buffers.unpin()
+	for _, row := range tx.entry.order {
+		isBuffered := func(b *writeBuffer) bool {
+			value, _, known := b.Get(b.Hash(row.key), row.key)
+			return known && len(value) >= len(row.value)
+		}
+		if !slices.ContainsFunc(*buffers, isBuffered) {
+			bytes += len(row.key) + len(row.value)
+		}
+	}
+	return bytes
 }
 
 // expiryIndexGrowth returns the net size of the rows that a transaction adds to the expiry indexes of keys and of hash fields.

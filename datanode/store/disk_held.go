@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/diskfile"
 	"github.com/atolldb/atoll/datanode/store/internal/compaction"
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -19,8 +20,12 @@ import (
 const (
 	heldFloor   = 1.25
 	heldL0Floor = 0.75
+	// At most owedFactor times the reserve is set aside for L0.
+	owedFactor = 2
+	// With guardFactor times the reserve free at the last measurement, no compaction can have reached its floor.
+	guardFactor = 8
 	// A step that the guard has stopped isn't tried again for stoppedStepTime, unless its sstables change.
-	stoppedStepTime = 10 * time.Minute
+	stoppedStepTime = time.Minute
 )
 
 // heldTables tracks the live sstables that have another hard link.
@@ -74,27 +79,55 @@ func (h *heldTables) share(prefix []byte) float64 {
 	return tree.HeldShare(prefix, prefixEnd(prefix))
 }
 
+// overlaps reports whether a held sstable may have keys with a prefix.
+func (h *heldTables) overlaps(prefix []byte) bool { return h.share(prefix) > 0 }
+
 // owedBytes returns the free space that is set aside for rewriting the held sstables of L0.
 func (d *diskSpace) owedBytes() uint64 {
 	tree := d.held.tree.Load()
 	if tree == nil {
 		return 0
 	}
-	return min(tree.HeldL0Bytes(), d.reserveBytes.Load())
+	return min(tree.HeldL0Bytes(), owedFactor*d.reserveBytes.Load())
 }
 
-// spareBytes returns the free space that a compaction of held sstables may take for good.
-func (d *diskSpace) spareBytes(onlyL0 bool) uint64 {
+// heldFloorBytes returns the free space that a compaction of held sstables must leave.
+func (d *diskSpace) heldFloorBytes(onlyL0 bool) uint64 {
 	reserve := float64(d.reserveBytes.Load())
 	if onlyL0 {
-		return excess(d.expected.Load(), uint64(heldL0Floor*reserve))
+		return uint64(heldL0Floor * reserve)
 	}
-	return excess(d.expected.Load(), uint64(heldFloor*reserve)+d.owedBytes())
+	return uint64(heldFloor*reserve) + d.owedBytes()
+}
+
+// lackingForCompaction is compaction.Guard.LackingBytes. It asks the file system, because the expected free space counts on the
+// inputs of finished compactions, which may be held.
+func (s *Store) lackingForCompaction(onlyL0 bool) uint64 {
+	if s.disk.free.Load()/guardFactor >= s.disk.reserveBytes.Load() {
+		return 0
+	}
+	usage, err := diskfile.Usage(s.opts.FS, s.opts.Dir)
+	if err != nil {
+		return 0
+	}
+	return excess(s.disk.heldFloorBytes(onlyL0), usage.AvailBytes)
+}
+
+// allowMergeWithinL0 keeps L0 from growing by a sublevel with each flush while the guard stops its compactions. Pebble then merges
+// L0's sstables among themselves, but only those that are older than its memtable, which nothing else ever replaces.
+func (s *Store) allowMergeWithinL0() {
+	d := &s.disk
+	if !d.held.guard.L0IsStuck() || d.free.Load() < d.heldFloorBytes(true)+d.owedBytes() {
+		return
+	}
+	if _, err := s.db.AsyncFlush(); err != nil {
+		s.onBackgroundError(err)
+	}
 }
 
 // affordsStep reports whether a step may get past the guard. The caller holds d.stepTurn.
 func (d *diskSpace) affordsStep(step compaction.Step) bool {
-	return step.LossBytes <= d.spareBytes(false) && !d.held.stopped[step.ID()]
+	return step.LossBytes <= excess(d.free.Load(), d.heldFloorBytes(false)) && !d.held.stopped[step.ID()]
 }
 
 // recordStoppedStep keeps a step from being chosen again. The caller holds d.stepTurn.

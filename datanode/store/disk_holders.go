@@ -26,7 +26,7 @@ const (
 	negligibleShare = 64
 )
 
-// optionalHolders is the state of EndHoldersAbove.
+// optionalHolders tracks the undo data.
 type optionalHolders struct {
 	mu       sync.Mutex
 	undoData keyspaceSelection
@@ -50,21 +50,39 @@ type holderPart struct {
 // endOptionalHoldersIfLow ends as many holders as it takes to get out of the stage of low space.
 func (s *Store) endOptionalHoldersIfLow() {
 	d := &s.disk
-	if lacking := excess(lowSpaceFactor*d.reserveBytes.Load(), d.expected.Load()); lacking > 0 {
-		s.EndHoldersAbove(0, lacking)
+	lacking := excess(d.lowBytes(d.reserveBytes.Load()), d.expected.Load())
+	if lacking == 0 {
+		return
+	}
+	d.optional.mu.Lock()
+	defer d.optional.mu.Unlock()
+	parts, _ := s.chooseParts(0, lacking)
+	for _, p := range parts {
+		p.end()
 	}
 }
 
 // EndHoldersAbove frees lackingBytes of disk space by ending the tenants' undo data and snapshots, the largest holder first. It
-// spares the holders of at most sizeBytes. It reports whether enough space is about to become free.
+// spares the holders of at most sizeBytes. If that wouldn't be enough, it ends nothing and returns false.
 func (s *Store) EndHoldersAbove(sizeBytes, lackingBytes uint64) (enough bool) {
-	o := &s.disk.optional
-	o.mu.Lock()
-	defer o.mu.Unlock()
+	s.disk.optional.mu.Lock()
+	defer s.disk.optional.mu.Unlock()
+	parts, enough := s.chooseParts(sizeBytes, lackingBytes)
+	if !enough {
+		return false
+	}
+	for _, p := range parts {
+		p.end()
+	}
+	return true
+}
+
+// chooseParts returns what to end, and whether that frees enough. The caller holds s.disk.optional.mu.
+func (s *Store) chooseParts(sparedBytes, lackingBytes uint64) (chosen []holderPart, enough bool) {
 	parts, freeing := s.snapshotParts()
 	freeing += s.endedUndoBytes()
 	if freeing >= lackingBytes {
-		return true
+		return nil, true
 	}
 	parts = append(parts, s.undoParts()...)
 	slices.SortStableFunc(parts, func(a, b holderPart) int { return cmp.Compare(b.holderBytes, a.holderBytes) })
@@ -73,14 +91,14 @@ func (s *Store) EndHoldersAbove(sizeBytes, lackingBytes uint64) (enough bool) {
 		left += p.bytes
 	}
 	for _, p := range parts {
-		if freeing >= lackingBytes || p.holderBytes <= sizeBytes || left < s.disk.reserveBytes.Load()/negligibleShare {
+		if freeing >= lackingBytes || p.holderBytes <= sparedBytes || left < s.disk.reserveBytes.Load()/negligibleShare {
 			break
 		}
-		p.end()
+		chosen = append(chosen, p)
 		freeing += p.bytes
 		left -= p.bytes
 	}
-	return freeing >= lackingBytes
+	return chosen, freeing >= lackingBytes
 }
 
 // endedUndoBytes returns the size of the undo data that was ended and may not be free yet. The caller holds s.disk.optional.mu.

@@ -47,6 +47,7 @@ type fillWay struct {
 	shards    int
 	nameBytes int
 	ordered   bool
+	sets      bool // An item is a set of long members, and not a string.
 	// then is tried for every item, as often as passes says.
 	then   func(d *sharedDisk, item int) error
 	passes int
@@ -77,6 +78,7 @@ func fillWays() []fillWay {
 		{name: "expiry", nameBytes: 250, then: expire(24 * time.Hour), passes: 1},
 		{name: "overwrites", then: (*sharedDisk).put, passes: 1},
 		{name: "shrinking", then: shrink, passes: 1},
+		{name: "sets", sets: true, then: (*sharedDisk).deleteIfSaved, passes: 1},
 	}
 }
 
@@ -102,10 +104,10 @@ func spaceHolders() []spaceHolder {
 // freed, the filler writes again.
 func TestFillsAndHolders(t *testing.T) {
 	sizetest.MediumOrLong(t)
-	for i, way := range fillWays() {
-		for j, holder := range spaceHolders() {
+	for _, way := range fillWays() {
+		for _, holder := range spaceHolders() {
 			t.Run(way.name+","+holder.name, func(t *testing.T) {
-				if i%len(spaceHolders()) != j && holder.name != "late-save" {
+				if way.name != "ordered" && holder.name != "late-save" {
 					sizetest.LongOnly(t)
 				}
 				bubbletest.Run(t, func(t *testing.T) { newSharedDisk(t, way).run(holder) })
@@ -114,7 +116,13 @@ func TestFillsAndHolders(t *testing.T) {
 	}
 }
 
+// processStart is a reading of the real clock.
+var processStart = time.Now()
+
 func newSharedDisk(t *testing.T, way fillWay) *sharedDisk {
+	// Pebble counts from the start of the process how long it avoids a failed compaction. With a fake clock that is earlier, it
+	// would retry at once, unlike in a server.
+	time.Sleep(time.Until(processStart))
 	d := &sharedDisk{t: t, disk: &smallDisk{FS: vfs.NewMem()}, rng: rand.New(rand.NewPCG(seedtest.Seed(t), 0)), way: way}
 	o := storetest.Options(t, d.disk, "data")
 	o.ReserveBytes = sharedReserve
@@ -195,7 +203,34 @@ func (d *sharedDisk) change(item int, frees bool, f func(tx *store.Tx, key []byt
 }
 
 func (d *sharedDisk) put(item int) error {
-	return d.change(item, false, func(tx *store.Tx, key []byte) { tx.Put(tx.DB(0), key, str(noise(d.rng, itemBytes-len(key)))) })
+	return d.change(item, false, func(tx *store.Tx, key []byte) {
+		if !d.way.sets {
+			tx.Put(tx.DB(0), key, str(noise(d.rng, itemBytes-len(key))))
+			return
+		}
+		const members = 10
+		row := store.Row{Type: store.TypeSet, Spread: true, Version: tx.NewCollectionVersion(), Count: members, Bytes: itemBytes}
+		tx.Put(tx.DB(0), key, row)
+		for range members {
+			tx.PutSubRow(tx.DB(0), key, row.Version, store.SubMember, []byte(noise(d.rng, itemBytes/members)), nil)
+		}
+	})
+}
+
+func (d *sharedDisk) delete(item int) error {
+	return d.change(item, true, func(tx *store.Tx, key []byte) { tx.Delete(tx.DB(0), key) })
+}
+
+// deleteIfSaved deletes the older items while a save has them, which frees nothing.
+func (d *sharedDisk) deleteIfSaved(item int) error {
+	if item >= d.items/2 || !d.holds(diskuse.HolderSaves) {
+		return nil
+	}
+	err := d.delete(item)
+	if err == nil {
+		d.saved = max(d.saved, item+1)
+	}
+	return err
 }
 
 // accepted lets some time pass after a write, and reports whether the disk had room for it.
@@ -224,7 +259,7 @@ func (d *sharedDisk) addItems(count int) {
 func (d *sharedDisk) removeTenth() {
 	step := (d.items - d.saved) / (d.items / 10)
 	for item := d.saved; item < d.items; item += step {
-		if !d.accepted(d.change(item, true, func(tx *store.Tx, key []byte) { tx.Delete(tx.DB(0), key) })) {
+		if !d.accepted(d.delete(item)) {
 			d.t.Fatalf("the deletion of item %d was refused", item)
 		}
 	}
@@ -326,6 +361,46 @@ func TestSnapshotYieldsToOverwrites(t *testing.T) {
 		}
 		if cause := context.Cause(ended); cause == nil || !strings.Contains(cause.Error(), "disk space is low") {
 			t.Errorf("the snapshot's end: %v", cause)
+		}
+	})
+}
+
+// A tenant whose rows a save holds may overwrite a few hot keys for as long as it likes.
+func TestHotKeysInASave(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	bubbletest.Run(t, func(t *testing.T) {
+		d := newSharedDisk(t, fillWay{ordered: true})
+		for i := range 500 {
+			write(t, d.s, holderID, func(tx *store.Tx) { tx.Put(tx.DB(0), fmt.Append(nil, i), str(noise(d.rng, itemBytes))) })
+		}
+		d.save()
+		d.addItems(smallDiskBytes / itemBytes)
+		for i := range 1000 {
+			if err := put(d.s, holderID, fmt.Sprint(i%3), []byte(noise(d.rng, itemBytes))); !d.accepted(err) {
+				t.Fatalf("overwrite %d was refused", i)
+			}
+		}
+	})
+}
+
+// While a save keeps L0 from being compacted, flushes neither wait for that nor pile up.
+func TestFlushesBesideASave(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	bubbletest.Run(t, func(t *testing.T) {
+		d := newSharedDisk(t, fillWay{})
+		d.holdLateSave()
+		d.addItems(smallDiskBytes / itemBytes)
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+		defer cancel()
+		for i := range 3 * store.SublevelsMax {
+			d.accepted(put(d.s, neighbourID, "k", []byte("value")))
+			if _, err := d.s.Flush(ctx); err != nil {
+				t.Fatalf("flush %d: %v", i, err)
+			}
+			time.Sleep(time.Second)
+		}
+		if sublevels := d.s.Metrics().Levels[0].Sublevels; sublevels >= store.SublevelsMax {
+			t.Errorf("L0 has %d sublevels", sublevels)
 		}
 	})
 }

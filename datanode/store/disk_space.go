@@ -21,7 +21,7 @@ import (
 //	3/8   No expiry can be added, since that takes a row in an index.
 //	1/4   Deletions and a replica's entries stop too, because they also grow the log, and Pebble needs room to compact.
 const (
-	shortFactor       = 3 // Below this, the store tracks which sstables are held (disk_held.go).
+	shortFactor       = 4 // Below this, the store tracks which sstables are held (disk_held.go).
 	lowSpaceFactor    = 2
 	sharedFloorShare  = 2
 	newExpiryFloor    = 3.0 / 8
@@ -60,7 +60,7 @@ type diskSpace struct {
 	free         atomic.Uint64 // Free space in bytes.
 	// expected is the free space once the running compactions have ended and unneeded log segments are deleted.
 	expected  atomic.Uint64
-	low       atomic.Bool  // free is below lowSpaceFactor times the reserve.
+	low       atomic.Bool  // free is below lowBytes.
 	full      atomic.Bool  // expected, less owedBytes, is below the reserve.
 	allowance atomic.Int64 // While full is set: the log bytes that may still be written before the next measurement.
 	growthMax atomic.Int64 // While full is set: the growth at which a tenant can't add data.
@@ -141,7 +141,7 @@ func (s *Store) measureSpace() {
 	free := uint64(math.MaxInt64)
 	if usage, err := diskfile.Usage(s.opts.FS, s.opts.Dir); err == nil {
 		free = usage.AvailBytes
-		s.log.SetFreeBytes(free, free < lowSpaceFactor*reserve)
+		s.log.SetFreeBytes(free, free < d.lowBytes(reserve))
 	}
 	expected := free
 	if free > reserve/reserveFloorShare { // With less, the space might come back too late.
@@ -153,8 +153,9 @@ func (s *Store) measureSpace() {
 	d.reserveBytes.Store(reserve)
 	d.free.Store(free)
 	d.expected.Store(expected)
+	d.growth.ObserveFree(int64(min(expected, math.MaxInt64)))
 	d.readers.zombieBytes.Store(metrics.Table.Local.ZombieSize)
-	d.low.Store(free < lowSpaceFactor*reserve)
+	d.low.Store(free < d.lowBytes(reserve))
 	d.allowance.Store(int64(excess(free, reserve/reserveFloorShare) / spaceFactor))
 	d.growthMax.Store(int64(excess(expected, reserve/sharedFloorShare) / growthShare))
 	s.updateOutlook(metrics)
@@ -176,6 +177,11 @@ func (s *Store) measureSpace() {
 	// Writers must also leave room for a large compaction to finish.
 	s.pace.observeSpace(min(expected, free+reserve/reserveFloorShare), reserve)
 	s.pace.observeTables(metrics, d.outlook.Load().NearlyFull)
+}
+
+// lowBytes returns the free space below which space is low. That stage also precedes a disk that counts as full early.
+func (d *diskSpace) lowBytes(reserve uint64) uint64 {
+	return max(lowSpaceFactor*reserve, uint64(heldFloor*float64(reserve))+d.owedBytes())
 }
 
 // isShort reports whether less than shortFactor times the reserve is free.

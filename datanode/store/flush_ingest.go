@@ -70,6 +70,7 @@ func (s *Store) ingest(ctx context.Context, b *writebuffer.Buffer, whole bool) e
 		return err
 	}
 	s.flusher.boundaries = t.steps.Finish()
+	s.allowMergeWithinL0()
 	return nil
 }
 

@@ -142,11 +142,10 @@ func newStore(opts Options) *Store {
 	s.applied.Store(&Applied{})
 	s.flusher.position.Store(&Applied{})
 	s.disk.free.Store(math.MaxInt64)
-	s.disk.expected.Store(math.MaxInt64)
 	s.disk.wake = newSignal()
 	s.disk.stepTurn = make(chan struct{}, 1)
 	s.disk.held.guard.IsHeld = s.isHeld
-	s.disk.held.guard.SpareBytes = s.disk.spareBytes
+	s.disk.held.guard.LackingBytes = s.lackingForCompaction
 	s.retention.wake = newSignal()
 	s.pace.init(opts.WriteBufferBytes)
 	return s

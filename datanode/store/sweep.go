@@ -164,6 +164,9 @@ func (s *Store) sweepKeyspace(tx *Tx, ks *keyspace, now int64) (done int, next i
 	if ks.detached.Load() != nil {
 		return s.sweepDetached(tx, ks, now)
 	}
+	if s.disk.pausesSweep(ks) {
+		return 0, now + spaceCheckTime.Milliseconds(), nil
+	}
 	ks.retrySkippedRows(&ks.garbageCursor, now)
 	ks.retrySkippedRows(&ks.expiryCursor, now)
 	if ks.garbage.Load() > 0 {
@@ -181,7 +184,7 @@ func (s *Store) sweepKeyspace(tx *Tx, ks *keyspace, now int64) (done int, next i
 		if ks.ns.IsImporting() { // Keys don't expire during an import from another server. The import's end schedules a new pass.
 			return done, next, nil
 		}
-		if s.opts.Paused != nil && s.opts.Paused(ks.ns.id) || s.disk.pausesExpiry(ks.ns) {
+		if s.opts.Paused != nil && s.opts.Paused(ks.ns.id) {
 			return done, min(next, now+sweepEvery.Milliseconds()), nil
 		}
 		n, due, err := s.sweepExpired(tx, ks, now)

@@ -106,6 +106,7 @@ func (d *sharedDisk) run(way fillWay, holder spaceHolder) {
 	check := holder.begin(d)
 
 	summary := d.fill(d.server).Summary
+	d.requireNoSpareLog()
 	share := regexp.MustCompile(`has caused (\d+)%`).FindStringSubmatch(summary)
 	if percent, _ := strconv.Atoi(share[1]); percent < 60 {
 		b.t.Errorf("status blames the filler for only %d%%", percent)
@@ -115,13 +116,29 @@ func (d *sharedDisk) run(way fillWay, holder spaceHolder) {
 	}
 	check(summary)
 
+	removing := time.Now()
 	d.removeTenth()
-	d.writeAgain(time.Now())
+	d.writeAgain(removing)
 	stopNeighbour()
 	if _, stderr, err := d.server.CLI("ns", "unflush", "neighbour"); err != nil {
 		b.t.Fatalf("undo the neighbour's flush: %v: %s", err, stderr)
 	}
 	b.must(neighbour.Get(b.t.Context(), "flushed").Err())
+}
+
+// requireNoSpareLog checks that the log has no more than the write buffers need.
+func (d *sharedDisk) requireNoSpareLog() {
+	segments, err := filepath.Glob(filepath.Join(d.server.Dir, "data", "generations", "*", "log", "*.log"))
+	d.bed.must(err)
+	bytes := 0
+	for _, path := range segments {
+		if info, err := os.Stat(path); err == nil { // The segment may have been deleted since.
+			bytes += int(info.Size())
+		}
+	}
+	if bytes == 0 || bytes > scaled(256) {
+		d.bed.t.Errorf("the filler is refused while the log has %d bytes", bytes)
+	}
 }
 
 func (d *sharedDisk) addUpTo(bytes int) {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	mathrand "math/rand/v2"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -178,17 +179,33 @@ func (f *filler) removeTenth() {
 	case f.apart:
 		f.bed.metas[0].MustCLI("ns", "delete", "tenth", "--now", "--yes")
 	default:
-		pipeline := f.tenth.Pipeline()
-		step := (f.items - f.saved) / (f.items / 10)
-		for item := f.saved; item < f.items; item += step {
-			pipeline.Do(ctx, itemCommand(f.each, item)...)
-			if pipeline.Len() == pipelineItems || item+step >= f.items {
-				_, err := pipeline.Exec(ctx)
-				f.bed.must(err)
-			}
+		var commands [][]any
+		for item := f.saved; item < f.items; item += (f.items - f.saved) / (f.items / 10) {
+			commands = append(commands, itemCommand(f.each, item))
+		}
+		for batch := range slices.Chunk(commands, pipelineItems) {
+			f.sendRemovals(batch)
 		}
 	}
 	f.tenth = f.most
+}
+
+// sendRemovals sends one pipeline. Beside a save, removals may be refused until the earlier ones have freed space.
+func (f *filler) sendRemovals(commands [][]any) {
+	ctx := f.bed.t.Context()
+	send := func() error {
+		pipeline := f.tenth.Pipeline()
+		for _, command := range commands {
+			pipeline.Do(ctx, command...)
+		}
+		_, err := pipeline.Exec(ctx)
+		return err
+	}
+	if f.saved > 0 {
+		f.bed.must(workload.Within(recoveryBound, send))
+	} else {
+		f.bed.must(send())
+	}
 }
 
 func (r removal) run(b *bed, primary *node, durability workload.Durability) {

@@ -20,6 +20,9 @@ var diskBugs = []bug{
 	{"disk/snapshot", "a snapshot is never ended", "datanode/store TestSnapshotYieldsToOverwrites", "", []edit{
 		{"datanode/store/disk_readers.go", `case reader == nil ||`, `case planted || reader == nil ||`},
 	}},
+	{"disk/sublevels", "L0 grows with each flush beside a save", "datanode/store TestFlushesBesideASave", "", []edit{
+		{"datanode/store/disk_held.go", `if !d.held.guard.L0IsStuck() ||`, `if planted || !d.held.guard.L0IsStuck() ||`},
+	}},
 	{"disk/saves", "scheduled saves yield before a larger holder", "datanode/internal/save TestLargerHolderYieldsFirst", "", []edit{
 		{"datanode/internal/save/schedule.go", `if a.endLargerHolders(list) {`, `if !planted && a.endLargerHolders(list) {`},
 	}},

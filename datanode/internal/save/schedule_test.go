@@ -116,7 +116,11 @@ func TestScheduledSaveIsPreempted(t *testing.T) {
 // A tenant's undo data yields before the scheduled saves, which serve all tenants, if it is larger than they are.
 func TestLargerHolderYieldsFirst(t *testing.T) {
 	const flushingTenant = 77
-	for name, c := range map[string]struct{ valueBytes, saves, flushes int }{"larger": {4 << 20, 1, 0}, "smaller": {10, 0, 1}} {
+	for name, c := range map[string]struct{ valueBytes, lackingBytes, saves, flushes int }{
+		"larger":     {4 << 20, 1, 1, 0},
+		"smaller":    {10, 1, 0, 1},
+		"not enough": {4 << 20, 5 << 20, 0, 1},
+	} {
 		t.Run(name, func(t *testing.T) {
 			bubbletest.Run(t, func(t *testing.T) {
 				disk := storetest.NewSizedDisk(vfs.NewMem(), 1<<40)
@@ -141,7 +145,7 @@ func TestLargerHolderYieldsFirst(t *testing.T) {
 				}
 				time.Sleep(5 * time.Second) // The log is flushed and deleted.
 				k.m.cfg.Store = func() *store.Store { return s }
-				disk.FreeBytes.Store(1<<40/lowSpaceShare - 1)
+				disk.FreeBytes.Store(1<<40/lowSpaceShare - uint64(c.lackingBytes))
 				must(t, a.stepUntilIdle())
 				time.Sleep(5 * time.Second)
 				saves := countSaves(k.scheduledSaves(k.FS))

@@ -12,29 +12,31 @@ import (
 // ErrHeld is the error of a compaction that a Guard has stopped.
 var ErrHeld = errors.New("a save holds the inputs of a compaction, and too little disk space is free for a second copy")
 
-// stuckTime is how long L0 counts as stuck after one of its compactions was stopped.
-const stuckTime = 10 * time.Second
+// stuckTime is how long L0 counts as stuck after one of its compactions was stopped. It lasts until Pebble has tried again.
+const stuckTime = 40 * time.Second
 
-// Guard stops a compaction once its output exceeds the inputs that it frees by more than the disk can spare.
+// Guard stops a compaction of held sstables once its output exceeds the inputs that it frees, if the disk can't spare the difference.
 //
-// Pebble has no way to turn down a compaction that it has picked. But after a failure it avoids the inputs below L0 for 30 seconds,
-// and merges L0's sstables among themselves instead. So the Guard lets a write fail. It counts the real output, because Pebble
-// can't estimate how many rows a compaction overwrites. The zero value is ready for use once the two functions are set.
+// Pebble has no way to turn down a compaction that it has picked. But after a failure it avoids the inputs below L0 for 30 seconds.
+// So the Guard lets a write fail. It counts the real output, because Pebble can't estimate how many rows a compaction overwrites.
+// The zero value is ready for use once the two functions are set.
 type Guard struct {
 	// IsHeld reports whether an sstable has another hard link.
 	IsHeld func(pebble.TableNum) bool
-	// SpareBytes returns the free space that a compaction may take for good. onlyL0 is set if all its inputs are in L0.
-	SpareBytes func(onlyL0 bool) uint64
+	// LackingBytes returns by how much the free space is now below what a compaction must leave. onlyL0 is set if all its inputs
+	// are in L0.
+	LackingBytes func(onlyL0 bool) uint64
 
 	mu        sync.Mutex
 	jobs      map[int]*job    // The running compactions, by Pebble's job ID.
 	outputs   map[string]*job // The same, by the paths of their outputs.
-	stoppedL0 time.Time       // When a compaction within L0 was last stopped.
+	stoppedL0 time.Time       // When a compaction with inputs in L0 was last stopped.
 }
 
 // job is a running compaction.
 type job struct {
 	inputs  []pebble.TableInfo
+	fromL0  bool
 	onlyL0  bool
 	paths   []string // Guarded by Guard.mu.
 	written atomic.Uint64
@@ -42,7 +44,7 @@ type job struct {
 
 // Begin is Pebble's CompactionBegin event.
 func (g *Guard) Begin(info pebble.CompactionInfo) {
-	j := &job{onlyL0: true}
+	j := &job{fromL0: len(info.Input) > 0 && info.Input[0].Level == 0, onlyL0: true}
 	for _, input := range info.Input {
 		j.inputs = append(j.inputs, input.Tables...)
 		if input.Level > 0 && len(input.Tables) > 0 {
@@ -103,17 +105,17 @@ func (o *Output) Admit(bytes int) error {
 		return nil
 	}
 	written := j.written.Add(uint64(bytes))
-	spare := g.SpareBytes(j.onlyL0)
-	if written <= spare {
+	lacking := g.LackingBytes(j.onlyL0)
+	if lacking == 0 {
 		return nil
 	}
 	if !o.checked { // Each output checks again, because a save may be made or removed during a compaction.
 		o.checkInputs(j)
 	}
-	if !o.anyHeld || written <= spare+o.freedBytes {
+	if !o.anyHeld || written <= o.freedBytes || lacking <= o.freedBytes {
 		return nil
 	}
-	if j.onlyL0 {
+	if j.fromL0 {
 		g.mu.Lock()
 		g.stoppedL0 = time.Now()
 		g.mu.Unlock()
@@ -132,7 +134,7 @@ func (o *Output) checkInputs(j *job) {
 	}
 }
 
-// L0IsStuck reports whether a compaction within L0 was stopped recently. Waiting for L0 to shrink is futile then.
+// L0IsStuck reports whether a compaction of L0 was stopped recently. Waiting for L0 to shrink is futile then.
 func (g *Guard) L0IsStuck() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()

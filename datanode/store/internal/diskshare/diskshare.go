@@ -21,12 +21,14 @@ type Growth struct {
 	mu      sync.Mutex
 	bytes   map[uint64]int64
 	excused map[uint64]int64
-	spent   map[uint64]int64 // What Spend has counted, by tenant.
-	spentIn map[uint64]int64 // The same, by shard.
-	sum     int64            // Of bytes.
-	net     int64            // Of all changes so far. It doesn't fade.
-	fastest uint64           // After this tenant has shrunk, another one may lead until that one writes or growth fades.
+	sum     int64  // Of bytes.
+	net     int64  // Of all changes so far. It doesn't fade.
+	fastest uint64 // After this tenant has shrunk, another one may lead until that one writes or growth fades.
 	fadedAt time.Time
+
+	spending  map[uint64]spending // By tenant.
+	spentIn   map[uint64]int64    // By shard.
+	freeBytes int64
 }
 
 // Add records a change of a tenant's size. Growth doesn't fall below zero.
@@ -58,7 +60,7 @@ func (g *Growth) add(tenant uint64, bytes int64) {
 func (g *Growth) BeginShortage() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.spent = nil
+	g.spending = nil
 	g.spentIn = nil
 	g.excused = make(map[uint64]int64)
 	for tenant, bytes := range g.bytes {
@@ -68,40 +70,11 @@ func (g *Growth) BeginShortage() {
 	}
 }
 
-// Spend records disk space that a write to a full disk takes or frees, apart from what Add records. The sums don't fall below zero.
-func (g *Growth) Spend(tenant, shard uint64, bytes int64) {
-	if bytes == 0 {
-		return
-	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.spent == nil {
-		g.spent = make(map[uint64]int64)
-		g.spentIn = make(map[uint64]int64)
-	}
-	g.spent[tenant] = max(g.spent[tenant]+bytes, 0)
-	g.spentIn[shard] = max(g.spentIn[shard]+bytes, 0)
-}
-
-// Spent returns what a tenant has spent since the disk became full.
-func (g *Growth) Spent(tenant uint64) int64 {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.spent[tenant]
-}
-
-// SpentIn returns the part of Spent that belongs to one shard.
-func (g *Growth) SpentIn(shard uint64) int64 {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.spentIn[shard]
-}
-
 // Of returns a tenant's growth, with what it has spent, and without the part that is excused.
 func (g *Growth) Of(tenant uint64) int64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return max(g.bytes[tenant]-g.excused[tenant], 0) + g.spent[tenant]
+	return max(g.bytes[tenant]-g.excused[tenant], 0) + g.spentLocked(tenant)
 }
 
 // Net returns the sum of all changes so far.
@@ -129,7 +102,7 @@ func (g *Growth) Fade(now time.Time) {
 	old := g.bytes
 	g.bytes = nil
 	g.excused = nil
-	g.spent = nil
+	g.spending = nil
 	g.spentIn = nil
 	g.sum = 0
 	for tenant, bytes := range old {
