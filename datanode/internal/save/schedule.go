@@ -33,7 +33,9 @@ const (
 	scheduledDir    = "autosaves"
 	scheduledLogDir = "log"
 
-	scheduleTick  = time.Second
+	scheduleTick = time.Second
+	// fillingTick replaces scheduleTick while the saves may soon have to go. A fast writer can fill the rest within a second.
+	fillingTick   = 100 * time.Millisecond
 	scheduleRetry = 10 * time.Second
 	// lowSpaceWait delays the next save after the disk was low on space, because a new save would likely fill the disk
 	// again.
@@ -136,13 +138,22 @@ type scheduler struct {
 func (m *Manager) RunSchedule(ctx context.Context) {
 	a := &scheduler{m: m}
 	a.removeLeftovers()
-	for range retry.Ticks(ctx, scheduleTick) {
+	for retry.Sleep(ctx, a.tickInterval()) {
 		err := a.tick()
 		if err != nil && !a.failing {
 			a.m.cfg.Logger.Warn("can't make or keep scheduled saves; retrying", "err", err)
 		}
 		a.failing = err != nil
 	}
+}
+
+// tickInterval returns the time until the next tick.
+func (a *scheduler) tickInterval() time.Duration {
+	holdsSpace := a.linked != nil || a.running != nil
+	if free, wanted := a.m.freeAndWantedBytes(); holdsSpace && free/2 < wanted {
+		return fillingTick
+	}
+	return scheduleTick
 }
 
 // removeLeftovers removes the temporary directories that a killed process left behind.
@@ -363,10 +374,15 @@ func (m *Manager) LowOnSpace() bool { return m.lackingBytes() > 0 }
 
 // lackingBytes returns how much more space must be free for LowOnSpace to be false.
 func (m *Manager) lackingBytes() uint64 {
+	free, wanted := m.freeAndWantedBytes()
+	return wanted - min(wanted, free)
+}
+
+// freeAndWantedBytes returns the free space, and the value below which it is low. Both are 0 if the file system can't tell.
+func (m *Manager) freeAndWantedBytes() (free, wanted uint64) {
 	u, err := diskfile.Usage(m.cfg.FS, m.cfg.Dir)
 	if err != nil {
-		return 0
+		return 0, 0
 	}
-	wanted := max(lowSpaceReserves*m.cfg.Options(m.cfg.Dir).ReserveBytes, u.TotalBytes/lowSpaceShare)
-	return wanted - min(wanted, u.AvailBytes)
+	return u.AvailBytes, max(lowSpaceReserves*m.cfg.Options(m.cfg.Dir).ReserveBytes, u.TotalBytes/lowSpaceShare)
 }

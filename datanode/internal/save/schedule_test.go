@@ -157,6 +157,25 @@ func TestLargerHolderYieldsFirst(t *testing.T) {
 	}
 }
 
+// The scheduled saves go before a fast writer can use up the space that is left.
+func TestScheduledSavesYieldPromptly(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		const lowBytes = 1 << 40 / lowSpaceShare
+		disk := storetest.NewSizedDisk(vfs.NewMem(), 1<<40)
+		disk.FreeBytes.Store(lowBytes + 1)
+		k, _ := newScheduledFixture(t, disk)
+		k.Fill(0, 100)
+		go k.m.RunSchedule(t.Context())
+		time.Sleep(5*scheduleTick + time.Millisecond)
+		before := countSaves(k.scheduledSaves(k.FS))
+		disk.FreeBytes.Store(lowBytes - 1)
+		time.Sleep(scheduleTick / 4)
+		if after := countSaves(k.scheduledSaves(k.FS)); before != 1 || after != 0 {
+			t.Errorf("there were %d saves before space was low, and %d soon afterwards", before, after)
+		}
+	})
+}
+
 // fakeUsageDisk reports the free space that the test chooses.
 type fakeUsageDisk struct {
 	vfs.FS
