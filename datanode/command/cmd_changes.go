@@ -183,6 +183,8 @@ func (m *changesMeter) AwaitAllowance(ctx context.Context) error {
 	return ctx.Err()
 }
 
+func (m *changesMeter) HasCredit() bool { return m.credit.IsLeft() }
+
 // retryChangesOrFail ends an attempt at CHANGES that has no result.
 func retryChangesOrFail(c *Ctx, err error) {
 	s := c.Session

@@ -153,3 +153,29 @@ func TestChangesGoesOnAfterAWait(t *testing.T) {
 		}
 	})
 }
+
+// A scan that needs several waits returns after each, so that a client with a timeout still advances.
+func TestChangesReturnsBetweenWaits(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		o := storetest.Options(t, vfs.NewMem(), "data")
+		o.RetainBytes = 64 << 20
+		b := commandtest.NewOver(t, storetest.OpenWith(t, o))
+		countClockReads(b, 50*time.Millisecond)
+		r, neighbour := newFeedReader(t, b, commandtest.AReadSecret), b.Session(t, commandtest.BWriteSecret)
+		for range 20 {
+			b.Do(t, neighbour, "SET", "k", strings.Repeat("v", 1<<20))
+		}
+		expect(t, b, b.Session(t, commandtest.AWriteSecret), "SET own v", "+OK")
+		limitExecution(t, b, 100)
+		stayInDebt(t, b)
+		for calls := 1; calls <= 20; calls++ {
+			if names, _ := r.take(r.send()); len(names) > 0 {
+				if calls == 1 {
+					t.Error("one call has scanned everything")
+				}
+				return
+			}
+		}
+		t.Error("the reader doesn't advance")
+	})
+}

@@ -48,8 +48,8 @@ var ErrStaleSource = errors.New("the store has changed during the call")
 const (
 	// backoffMax is the longest pause between two checks of the replication's progress.
 	backoffMax = 100 * time.Millisecond
-	// scanTimeMax is the time after which a call returns the changes that it has found so far. Waits for the namespace's
-	// limit don't count.
+	// scanTimeMax is the time after which a call returns the changes that it has found so far. If it has waited for the
+	// namespace's limit, it first takes the steps that this wait pays for.
 	scanTimeMax = time.Second
 )
 
@@ -85,6 +85,8 @@ type Meter interface {
 	// AwaitAllowance waits while the namespace is past its limit, unless an earlier wait of the call pays for another step.
 	// The error is that of ctx.
 	AwaitAllowance(ctx context.Context) error
+	// HasCredit reports whether an earlier wait pays for another step.
+	HasCredit() bool
 }
 
 // Feed serves all readers of a node.
@@ -144,15 +146,13 @@ func (f *Feed) Read(ctx context.Context, src *Source, text string, count int) (p
 	scan := scanner{feed: f, src: src, at: from.At, page: page}
 	deadline := time.Now().Add(scanTimeMax)
 	for {
-		waitBegan := time.Now()
 		if err := src.Meter.AwaitAllowance(ctx); err != nil {
 			return nil, err
 		}
-		deadline = deadline.Add(time.Since(waitBegan))
 		if err := f.step(ctx, src, func() error { return scan.step(ctx) }); err != nil {
 			return nil, err
 		}
-		if scan.finished() || time.Now().After(deadline) {
+		if scan.finished() || time.Now().After(deadline) && !src.Meter.HasCredit() {
 			break
 		}
 	}

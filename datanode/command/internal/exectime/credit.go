@@ -12,7 +12,7 @@ type Credit struct{ left time.Duration }
 
 // Await returns when the next step may run, or ctx ends. It reports whether it had to wait.
 func (c *Credit) Await(ctx context.Context, m *Meter) (waited bool) {
-	if c.left > 0 || m.Admit(nil) == Admitted {
+	if c.IsLeft() || m.Admit(nil) == Admitted {
 		return false
 	}
 	began := m.Clock()
@@ -22,6 +22,9 @@ func (c *Credit) Await(ctx context.Context, m *Meter) (waited bool) {
 	c.left = m.ShareOfWait(m.Clock() - began)
 	return true
 }
+
+// IsLeft reports whether the last wait pays for another step.
+func (c *Credit) IsLeft() bool { return c.left > 0 }
 
 // Spend counts a step's execution time against the credit. The caller also adds that time to the meter.
 func (c *Credit) Spend(took time.Duration) { c.left -= took }
