@@ -1,12 +1,17 @@
 package store
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/atolldb/atoll/datanode/store/internal/diskshare"
+)
 
 // On a full disk, the store refuses by tenant, since a tenant with many shards would otherwise get many shares of the reserve.
 //
-// A write that adds no data is exempt from the limit on growth, and is only paced. But it can take space too: an expiry adds a row
-// to an index, and a row that a save holds stays beside its successor. The counters show neither. These bytes are therefore counted
-// as spent, and have a limit of their own. That is a multiple of the limit on growth, so it shrinks with the space that is left.
+// A write that adds no data is exempt from the limit on growth: a deletion always, and an overwrite while any tenant may still grow.
+// But it can take space too: an expiry adds a row to an index, and a row that a save holds stays beside its successor. The counters
+// show neither. These bytes are therefore counted as spent, and have a limit of their own. That is a multiple of the limit on
+// growth, so it shrinks with the space that is left.
 const (
 	exemptFactor = 2
 	// Deletions get more, because they are how a tenant that has spent its allowance makes room.
@@ -60,23 +65,24 @@ func (d *diskSpace) admit(tx *Tx) bool {
 	}
 	size := int64(len(tx.entry.records))
 	cost := d.lastingCost(tx, growth)
-	onlyOverwrites := growth == 0 && !tx.opts.anyCopy && d.growthMax.Load() > 0
+	onlyOverwrites := growth == 0 && !tx.opts.spillStep && !tx.opts.anyCopy && d.growthMax.Load() > 0
 	exempt := growth < 0 || tx.opts.Frees || onlyOverwrites
 	addsRows := growth > 0 || growth == 0 && expiries > 0
 	refused := false
 	switch {
 	case exempt && addsRows && float64(d.expected.Load()) < newExpiryFloor*float64(d.reserveBytes.Load()):
 		refused = true
-	case exempt && tx.opts.unpaced: // The sweeper pauses by itself, since a refusal would stop it for all tenants.
+	// Expiry pauses by itself, since a refusal would stop the sweeper for all tenants. Eviction stops with the writes that need it.
+	case exempt && tx.opts.unpaced:
 	case exempt && -growth >= size/2: // It mostly deletes.
-		refused = d.refusesSpending(tx.ns, cost, deletionFactor)
+		refused = d.refusesSpending(tx.ns, cost.SpentBytes, deletionFactor)
 	case exempt:
-		refused = d.refusesSpending(tx.ns, cost, exemptFactor)
+		refused = d.refusesSpending(tx.ns, cost.SpentBytes, exemptFactor)
 	case tx.opts.anyCopy: // A move must not take the reserve from the tenants that are here.
 		refused = true
 	default:
 		refused = d.refusesGrowth(tx.ns, max(growth, size, int64(tx.opts.Bytes)))
-		cost -= growth // The applier counts that part.
+		cost.SpentBytes -= growth // The applier counts that part.
 	}
 	if !tx.opts.Frees {
 		tx.ns.lastWriteShrank.Store(exempt && !refused)
@@ -88,15 +94,22 @@ func (d *diskSpace) admit(tx *Tx) bool {
 	return true
 }
 
-// lastingCost estimates the space that a transaction may still take after all compactions. It is negative if space is freed.
-func (d *diskSpace) lastingCost(tx *Tx, growth int64) int64 {
+// lastingCost estimates the space that a transaction may still take after all compactions.
+func (d *diskSpace) lastingCost(tx *Tx, growth int64) diskshare.Cost {
 	if tx.opts.Exclusive && !anyDirty(&tx.keys) { // FLUSHDB, a purge and the like write only a few system rows.
-		return min(growth, 0)
+		return diskshare.Cost{SpentBytes: min(growth, 0)}
 	}
-	if d.held.overlaps(namespacePrefix(tx.ns.id)) && mayReplaceSavedRows(tx) {
-		return int64(unbufferedBytes(tx))
+	if tx.opts.spillStep && !tx.opts.Frees { // The counters show these rows only if the last step succeeds.
+		return diskshare.Cost{SpentBytes: int64(len(tx.entry.records))}
 	}
-	return growth + expiryIndexGrowth(tx)
+	if !d.held.overlaps(namespacePrefix(tx.ns.id)) || !mayReplaceSavedRows(tx) {
+		return diskshare.Cost{SpentBytes: growth + expiryIndexGrowth(tx)}
+	}
+	cost := diskshare.Cost{SpentBytes: int64(unbufferedBytes(tx))}
+	if cost.SpentBytes > 0 {
+		cost.KeptBytes = max(-growth, 0)
+	}
+	return cost
 }
 
 // mayReplaceSavedRows is false once a shard's clients have spent as much as the shard has, as a small shard soon does. The sweeper

@@ -16,7 +16,7 @@ import (
 //
 //   - A compaction stops if it would leave less than heldFloor times the reserve (compaction.Guard).
 //   - Pebble can't leave L0 alone. The disk therefore counts as full early, so that L0's held sstables can still be rewritten.
-//   - On a full disk, a write to held rows counts as growth, because the old rows stay (disk_admission.go).
+//   - On a full disk, a write to held rows is charged to its tenant, because the old rows stay (disk_admission.go).
 const (
 	heldFloor   = 1.25
 	heldL0Floor = 0.75
@@ -114,7 +114,8 @@ func (s *Store) lackingForCompaction(onlyL0 bool) uint64 {
 }
 
 // allowMergeWithinL0 keeps L0 from growing by a sublevel with each flush while the guard stops its compactions. Pebble then merges
-// L0's sstables among themselves, but only those that are older than its memtable, which nothing else ever replaces.
+// L0's sstables among themselves, but only those that are older than its memtable. The store only ingests, so that memtable stays
+// until an empty flush replaces it.
 func (s *Store) allowMergeWithinL0() {
 	d := &s.disk
 	if !d.held.guard.L0IsStuck() || d.free.Load() < d.heldFloorBytes(true)+d.owedBytes() {

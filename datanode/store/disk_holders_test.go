@@ -383,6 +383,79 @@ func TestHotKeysInASave(t *testing.T) {
 	})
 }
 
+// Some writes take space without adding to the counters. On a full disk, they must not use up the room of the small neighbour.
+func TestHiddenGrowth(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	const savedItems = 1000
+	name := func(item int) []byte { return fmt.Appendf(nil, "%05d", item) }
+	for title, change := range map[string]func(d *sharedDisk, tx *store.Tx, item int){
+		"a queue of saved keys": func(d *sharedDisk, tx *store.Tx, item int) {
+			tx.Delete(tx.DB(0), name(item))
+			tx.Put(tx.DB(0), name(savedItems+item), str(noise(d.rng, itemBytes)))
+		},
+		"saved keys deleted in turn with new ones": func(d *sharedDisk, tx *store.Tx, item int) {
+			if item%2 == 0 {
+				tx.Delete(tx.DB(0), name(item))
+				tx.Delete(tx.DB(0), name(item+1))
+			} else {
+				tx.Put(tx.DB(0), name(savedItems+item), str(noise(d.rng, 2*itemBytes)))
+			}
+		},
+		"values that are committed in steps": func(d *sharedDisk, tx *store.Tx, item int) {
+			const members = 500
+			if item%100 != 0 {
+				return
+			}
+			key := name(savedItems + item)
+			row := store.Row{Type: store.TypeSet, Spread: true, Version: tx.NewCollectionVersion(), Count: members, Bytes: members * itemBytes}
+			for range members {
+				tx.PutSubRow(tx.DB(0), key, row.Version, store.SubMember, []byte(noise(d.rng, 20)), []byte(noise(d.rng, itemBytes)))
+			}
+			tx.Put(tx.DB(0), key, row)
+		},
+	} {
+		t.Run(title, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				d := newSharedDisk(t, fillWay{ordered: true})
+				for item := range savedItems {
+					write(t, d.s, holderID, func(tx *store.Tx) { tx.Put(tx.DB(0), name(item), str(noise(d.rng, itemBytes))) })
+				}
+				d.save()
+				d.addItems(smallDiskBytes / itemBytes)
+				defer d.startNeighbour()()
+				for item := range savedItems {
+					d.accepted(d.tryForHolder(func(tx *store.Tx) { change(d, tx, item) }))
+					time.Sleep(20 * time.Millisecond)
+					if d.s.DiskOutlook().RefusesAll {
+						t.Fatalf("after %d writes, no tenant can add data", item+1)
+					}
+				}
+				if err := put(d.s, neighbourID, "large", []byte(noise(d.rng, sharedReserve/64))); err != nil {
+					t.Errorf("no room is left for the neighbour: %v", err)
+				}
+			})
+		})
+	}
+}
+
+// tryForHolder runs a transaction that may be refused before its commit.
+func (d *sharedDisk) tryForHolder(change func(*store.Tx)) (err error) {
+	var tx store.Tx
+	d.s.Namespace(holderID).Begin(&tx, store.TxOptions{Write: true, Exclusive: true})
+	defer tx.End()
+	defer func() {
+		switch failure := recover().(type) {
+		case nil:
+		case store.Refusal:
+			err = failure.Err
+		default:
+			panic(failure)
+		}
+	}()
+	change(&tx)
+	return tx.Commit(store.Async)
+}
+
 // While a save keeps L0 from being compacted, flushes neither wait for that nor pile up.
 func TestFlushesBesideASave(t *testing.T) {
 	sizetest.MediumOrLong(t)

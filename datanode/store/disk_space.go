@@ -20,6 +20,8 @@ import (
 //	1/2   No tenant can add data.
 //	3/8   No expiry can be added, since that takes a row in an index.
 //	1/4   Deletions and a replica's entries stop too, because they also grow the log, and Pebble needs room to compact.
+//
+// Beside a save, the first two stages may begin earlier (lowBytes, owedBytes).
 const (
 	shortFactor       = 4 // Below this, the store tracks which sstables are held (disk_held.go).
 	lowSpaceFactor    = 2

@@ -62,8 +62,8 @@ func (tx *Tx) CountersMayIncludeExpired() bool {
 }
 
 // DeleteExpired deletes one batch of expired keys and hash fields, and returns by how much the counters have fallen. more
-// reports whether another call may delete more. It does nothing while an import or a pause suspends expiry. waits is as
-// in TxOptions. The caller must have called Store.Enter, and must hold no locks. The error is ErrLocked or one of Commit.
+// reports whether another call may delete more. It does nothing while an import, a pause or a full disk suspends expiry.
+// waits is as in TxOptions. The caller must have called Store.Enter, and must hold no locks. The error is ErrLocked or one of Commit.
 func (n *Namespace) DeleteExpired(waits func()) (freed Counters, more bool, err error) {
 	s := n.store
 	if ks := n.keyspaceWithDroppedIndex(); ks != nil {
@@ -74,7 +74,7 @@ func (n *Namespace) DeleteExpired(waits func()) (freed Counters, more bool, err 
 	}
 	ks, ms := n.earliestExpiry()
 	now := s.opts.Now().UnixMilli()
-	if ms > now || n.IsImporting() || s.opts.Paused != nil && s.opts.Paused(n.id) {
+	if ms > now || n.IsImporting() || s.opts.Paused != nil && s.opts.Paused(n.id) || s.disk.pausesSweep(ks) {
 		return freed, false, nil
 	}
 	if err := n.CopyState().CheckWritable(); err != nil {

@@ -261,6 +261,7 @@ func (tx *Tx) beginSpillStep() *Tx {
 	s.store, s.ns, s.clock, s.now, s.entry.kind = tx.store, tx.ns, tx.clock, tx.now, replog.KindData
 	s.opts = TxOptions{Write: true, Revision: tx.opts.Revision, Frees: tx.opts.Frees, Bytes: tx.opts.Bytes, Waits: tx.opts.Waits, Admission: tx.opts.Admission}
 	s.opts.unpaced = tx.opts.unpaced
+	s.opts.spillStep = true
 	s.timer = tx.timer
 	s.entry.reset()
 	return s

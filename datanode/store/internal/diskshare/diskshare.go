@@ -70,11 +70,11 @@ func (g *Growth) BeginShortage() {
 	}
 }
 
-// Of returns a tenant's growth, with what it has spent, and without the part that is excused.
+// Of returns a tenant's growth, with its costs, and without the part that is excused.
 func (g *Growth) Of(tenant uint64) int64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return max(g.bytes[tenant]-g.excused[tenant], 0) + g.spentLocked(tenant)
+	return max(g.bytes[tenant]-g.excused[tenant], 0) + g.costOf(tenant)
 }
 
 // Net returns the sum of all changes so far.

@@ -50,7 +50,7 @@ func TestTrend(t *testing.T) {
 func TestSpendingIsBoundedByTheLoss(t *testing.T) {
 	var g Growth
 	g.ObserveFree(1000)
-	g.Spend(1, 10, 300)
+	g.Spend(1, 10, Cost{SpentBytes: 300})
 	for _, c := range []struct{ free, want int64 }{{1000, 0}, {900, 100}, {500, 300}, {1200, 0}} {
 		g.ObserveFree(c.free)
 		if got := g.Spent(1); got != c.want || g.Of(1) != c.want || g.Spent(2) != 0 {
