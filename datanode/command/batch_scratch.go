@@ -52,7 +52,7 @@ type scratch struct {
 	cursors         searchcmd.Journal
 	published       []pubsub.Pending // The messages of the batch's transactions and scripts. They are delivered after the commit.
 	messages        messageCost
-	oneOfShards     bool // The scratch belongs to a shardBatch.
+	inShardBatch    bool // The scratch belongs to a shardBatch.
 	batchWork
 }
 

@@ -189,7 +189,7 @@ func (m *multiShardBatch) batchOf(shard *activeShard) *shardBatch {
 	sb.calls = 0
 	// As in an event loop, the commit doesn't wait until the writes are durable.
 	sb.own.crossConnection = true
-	sb.own.oneOfShards = true
+	sb.own.inShardBatch = true
 	sb.own.onWait = m.sc.onWait
 	sb.own.awaitIndex = 0
 	sb.own.diskReads = 0

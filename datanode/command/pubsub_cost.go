@@ -58,7 +58,7 @@ func (sc *scratch) messagesFillBatch() bool {
 // publishInTurn is publishEvents for a batch with costly messages, which has kept its turn. A batch over several shards ends that
 // turn itself, after the last of them.
 func (e *Executor) publishInTurn(sc *scratch, s *Session) {
-	if !sc.oneOfShards {
+	if !sc.inShardBatch {
 		defer s.turn.End()
 	}
 	defer e.countLongWork(s)()

@@ -79,7 +79,9 @@ func OpenViewsOn(m machine.Machine, fsys vfs.FS, dir string) (*Views, error) {
 		return nil, fmt.Errorf("read %s: %w", abandonedDir, err)
 	}
 	s.abandoned.Store(abandoned)
-	s.reserveMax = s.ballastFileBytes() / 2 // If the file is deleted now, ext4 may count its space as reserved for root, and not as free.
+	// If the file is deleted now, ext4 may count its space as reserved for root, and not as free.
+	s.reserveMax = s.ballastFileBytes() / 2
+
 	err = s.startLog(v, dirty) // Start a new log, so that nothing is appended after a torn record.
 	if err != nil && s.deleteBallastIfDiskFull(err) {
 		err = s.startLog(v, dirty)

@@ -102,7 +102,7 @@ type meteredResponse struct {
 // Unwrap is for http.ResponseController.
 func (m *meteredResponse) Unwrap() http.ResponseWriter { return m.ResponseWriter }
 
-// end makes a request yield whose response has begun.
+// end interrupts a request whose response has begun.
 func (m *meteredResponse) end() {
 	m.cancel()
 	_ = http.NewResponseController(m).SetWriteDeadline(time.Now().Add(endedResponseWait)) // As in takeBodyInSlot.
