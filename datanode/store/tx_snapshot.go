@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"iter"
 
@@ -36,7 +37,8 @@ func (n *Namespace) BeginSnapshot(tx *Tx) error {
 		return err
 	}
 	tx.store, tx.ns, tx.opts = s, n, TxOptions{}
-	tx.snapshot = &txSnapshot{snapshot: v, index: s.applied.Load().Index, reader: s.disk.readers.add(s.life.ctx, n.tenant())}
+	lifetime := cmp.Or(s.life.ctx, context.Background()) // A store that is being opened or verified has no context.
+	tx.snapshot = &txSnapshot{snapshot: v, index: s.applied.Load().Index, reader: s.disk.readers.add(lifetime, n.tenant())}
 	tx.purged, tx.durability, tx.clock = n.purged.Load(), Durability(n.durability.Load()), s.opts.Now().UnixMilli()
 	tx.now, tx.isImport = tx.clock, false
 	for i := range Databases {
