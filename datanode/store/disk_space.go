@@ -171,7 +171,7 @@ func (s *Store) measureSpace() {
 	}
 	if d.full.Swap(full) != full {
 		s.opts.Logger.Warn("free disk space changed", "writes_refused", full, "available_bytes", free, "reserve_bytes", reserve,
-			"growing_namespace_id", d.outlook.Load().Shard)
+			"about_to_be_freed_bytes", expected-free, "set_aside_for_saves_bytes", d.owedBytes(), "growing_namespace_id", d.outlook.Load().Shard)
 	}
 	if d.low.Load() {
 		s.retention.wake.notify()

@@ -2677,7 +2677,7 @@ func (x *DiskUse) GetHolders() []*DiskHolder {
 // DiskHolder is something that keeps disk space from being freed.
 type DiskHolder struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`                                   // keys, undo_data, snapshot, saves or log
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`                                   // keys, undo_data, snapshot, saves, log or garbage
 	NamespaceId   uint64                 `protobuf:"varint,2,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"` // 0: it belongs to the node
 	Bytes         uint64                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -12,3 +12,11 @@ func TestLargestHolders(t *testing.T) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
+
+// Right after a large tenant's data was deleted, a small one must not be named as the largest holder.
+func TestGarbageIsNamed(t *testing.T) {
+	got := LargestHolders([]Holder{{HolderKeys, 1, 10}}, Bytes{Data: 1000, Log: 20})
+	if want := []Holder{{HolderGarbage, 0, 990}}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}

@@ -2,6 +2,7 @@ package diagnosis
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -48,6 +49,9 @@ func (f *finder) checkDisk(subject string, r control.Report) {
 	if holders := f.describeHolders(r.Disk.GetHolders()); holders != "" {
 		summary += "; most space is held by " + holders
 	}
+	if slices.ContainsFunc(r.Disk.GetHolders(), func(h *atollpb.DiskHolder) bool { return h.Kind == "saves" }) {
+		action += "; the saves in data/saves also hold files that the table counts as data, and make the disk count as full earlier"
+	}
 	f.addProblem(kind, subject, summary, action)
 }
 
@@ -74,6 +78,8 @@ func describeHolderKind(kind string) string {
 		return "an export"
 	case "log":
 		return "the log"
+	case "garbage":
+		return "deleted data that awaits compaction"
 	}
 	return kind
 }

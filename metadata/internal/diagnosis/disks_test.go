@@ -18,7 +18,8 @@ func TestFullDiskNamesTheHolders(t *testing.T) {
 		{Kind: "from_a_later_release", Bytes: 100 << 20},
 	}}
 	const want = `; most space is held by saves (600MiB), the flushed data of namespace "shop" (420MiB), from_a_later_release (100MiB)`
-	if problems := Find(c.Input); len(problems) != 1 || !strings.HasSuffix(problems[0].Summary, want) {
+	problems := Find(c.Input)
+	if len(problems) != 1 || !strings.HasSuffix(problems[0].Summary, want) || !strings.Contains(problems[0].Action, "data/saves") {
 		t.Errorf("the problems are %+v", problems)
 	}
 }
