@@ -99,7 +99,7 @@ func (d *diskSpace) lastingCost(tx *Tx, growth int64) diskshare.Cost {
 	if tx.opts.Exclusive && !anyDirty(&tx.keys) { // FLUSHDB, a purge and the like write only a few system rows.
 		return diskshare.Cost{SpentBytes: min(growth, 0)}
 	}
-	if tx.opts.spillStep && !tx.opts.Frees { // The counters show these rows only if the last step succeeds.
+	if tx.opts.spillStep { // The counters show these rows only if the last step succeeds, and never for a RENAME.
 		return diskshare.Cost{SpentBytes: int64(len(tx.entry.records))}
 	}
 	if !d.held.overlaps(namespacePrefix(tx.ns.id)) || !mayReplaceSavedRows(tx) {

@@ -388,31 +388,36 @@ func TestHiddenGrowth(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	const savedItems = 1000
 	name := func(item int) []byte { return fmt.Appendf(nil, "%05d", item) }
-	for title, change := range map[string]func(d *sharedDisk, tx *store.Tx, item int){
-		"a queue of saved keys": func(d *sharedDisk, tx *store.Tx, item int) {
+	largeValue := func(d *sharedDisk, tx *store.Tx, item int) {
+		const members = 500
+		if item%100 != 0 {
+			return
+		}
+		key := name(savedItems + item)
+		row := store.Row{Type: store.TypeSet, Spread: true, Version: tx.NewCollectionVersion(), Count: members, Bytes: members * itemBytes}
+		for range members {
+			tx.PutSubRow(tx.DB(0), key, row.Version, store.SubMember, []byte(noise(d.rng, 20)), []byte(noise(d.rng, itemBytes)))
+		}
+		tx.Put(tx.DB(0), key, row)
+	}
+	for title, c := range map[string]struct {
+		frees  bool
+		change func(d *sharedDisk, tx *store.Tx, item int)
+	}{
+		"a queue of saved keys": {change: func(d *sharedDisk, tx *store.Tx, item int) {
 			tx.Delete(tx.DB(0), name(item))
 			tx.Put(tx.DB(0), name(savedItems+item), str(noise(d.rng, itemBytes)))
-		},
-		"saved keys deleted in turn with new ones": func(d *sharedDisk, tx *store.Tx, item int) {
+		}},
+		"saved keys deleted in turn with new ones": {change: func(d *sharedDisk, tx *store.Tx, item int) {
 			if item%2 == 0 {
 				tx.Delete(tx.DB(0), name(item))
 				tx.Delete(tx.DB(0), name(item+1))
 			} else {
 				tx.Put(tx.DB(0), name(savedItems+item), str(noise(d.rng, 2*itemBytes)))
 			}
-		},
-		"values that are committed in steps": func(d *sharedDisk, tx *store.Tx, item int) {
-			const members = 500
-			if item%100 != 0 {
-				return
-			}
-			key := name(savedItems + item)
-			row := store.Row{Type: store.TypeSet, Spread: true, Version: tx.NewCollectionVersion(), Count: members, Bytes: members * itemBytes}
-			for range members {
-				tx.PutSubRow(tx.DB(0), key, row.Version, store.SubMember, []byte(noise(d.rng, 20)), []byte(noise(d.rng, itemBytes)))
-			}
-			tx.Put(tx.DB(0), key, row)
-		},
+		}},
+		"values that are committed in steps": {change: largeValue},
+		"the same for RENAME":                {change: largeValue, frees: true},
 	} {
 		t.Run(title, func(t *testing.T) {
 			bubbletest.Run(t, func(t *testing.T) {
@@ -424,7 +429,7 @@ func TestHiddenGrowth(t *testing.T) {
 				d.addItems(smallDiskBytes / itemBytes)
 				defer d.startNeighbour()()
 				for item := range savedItems {
-					d.accepted(d.tryForHolder(func(tx *store.Tx) { change(d, tx, item) }))
+					d.accepted(d.tryForHolder(c.frees, func(tx *store.Tx) { c.change(d, tx, item) }))
 					time.Sleep(20 * time.Millisecond)
 					if d.s.DiskOutlook().RefusesAll {
 						t.Fatalf("after %d writes, no tenant can add data", item+1)
@@ -439,9 +444,9 @@ func TestHiddenGrowth(t *testing.T) {
 }
 
 // tryForHolder runs a transaction that may be refused before its commit.
-func (d *sharedDisk) tryForHolder(change func(*store.Tx)) (err error) {
+func (d *sharedDisk) tryForHolder(frees bool, change func(*store.Tx)) (err error) {
 	var tx store.Tx
-	d.s.Namespace(holderID).Begin(&tx, store.TxOptions{Write: true, Exclusive: true})
+	d.s.Namespace(holderID).Begin(&tx, store.TxOptions{Write: true, Exclusive: true, Frees: frees})
 	defer tx.End()
 	defer func() {
 		switch failure := recover().(type) {

@@ -154,6 +154,7 @@ func (tx *Tx) spillRows(least int) {
 		panic(Refusal{ErrQuiesced})
 	}
 	s := tx.beginSpillStep()
+	s.opts.spillStep = true
 	spills := func(p *txRow) bool {
 		return p.versionSlot > 0 && tx.spill.versions[p.versionSlot-1].pendingBytes >= least
 	}
@@ -261,7 +262,6 @@ func (tx *Tx) beginSpillStep() *Tx {
 	s.store, s.ns, s.clock, s.now, s.entry.kind = tx.store, tx.ns, tx.clock, tx.now, replog.KindData
 	s.opts = TxOptions{Write: true, Revision: tx.opts.Revision, Frees: tx.opts.Frees, Bytes: tx.opts.Bytes, Waits: tx.opts.Waits, Admission: tx.opts.Admission}
 	s.opts.unpaced = tx.opts.unpaced
-	s.opts.spillStep = true
 	s.timer = tx.timer
 	s.entry.reset()
 	return s
