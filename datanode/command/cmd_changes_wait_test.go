@@ -132,20 +132,27 @@ func TestChangesChargesItsScans(t *testing.T) {
 	})
 }
 
+// newReaderInDebt returns a reader whose namespace stays past its limit. Its one change follows 20 MiB of a neighbour's writes.
+// Each reading of the clock counts as step.
+func newReaderInDebt(t *testing.T, step time.Duration) *feedReader {
+	o := storetest.Options(t, vfs.NewMem(), "data")
+	o.RetainBytes = 64 << 20
+	b := commandtest.NewOver(t, storetest.OpenWith(t, o))
+	countClockReads(b, step)
+	r, neighbour := newFeedReader(t, b, commandtest.AReadSecret), b.Session(t, commandtest.BWriteSecret)
+	for range 20 {
+		b.Do(t, neighbour, "SET", "k", strings.Repeat("v", 1<<20))
+	}
+	expect(t, b, b.Session(t, commandtest.AWriteSecret), "SET own v", "+OK")
+	limitExecution(t, b, 100)
+	stayInDebt(t, b)
+	return r
+}
+
 // The namespace's commands keep it in debt for ten seconds at a time. One call still scans 20 MiB, after one or two waits.
 func TestChangesGoesOnAfterAWait(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		o := storetest.Options(t, vfs.NewMem(), "data")
-		o.RetainBytes = 64 << 20
-		b := commandtest.NewOver(t, storetest.OpenWith(t, o))
-		countClockReads(b, time.Millisecond)
-		r, neighbour := newFeedReader(t, b, commandtest.AReadSecret), b.Session(t, commandtest.BWriteSecret)
-		for range 20 {
-			b.Do(t, neighbour, "SET", "k", strings.Repeat("v", 1<<20))
-		}
-		expect(t, b, b.Session(t, commandtest.AWriteSecret), "SET own v", "+OK")
-		limitExecution(t, b, 100)
-		stayInDebt(t, b)
+		r := newReaderInDebt(t, time.Millisecond)
 		began := time.Now()
 		names, _ := r.take(r.send())
 		if took := time.Since(began); !slices.Equal(names, []string{"0:own"}) || took > 25*time.Second {
@@ -157,17 +164,7 @@ func TestChangesGoesOnAfterAWait(t *testing.T) {
 // A scan that needs several waits returns after each, so that a client with a timeout still advances.
 func TestChangesReturnsBetweenWaits(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		o := storetest.Options(t, vfs.NewMem(), "data")
-		o.RetainBytes = 64 << 20
-		b := commandtest.NewOver(t, storetest.OpenWith(t, o))
-		countClockReads(b, 50*time.Millisecond)
-		r, neighbour := newFeedReader(t, b, commandtest.AReadSecret), b.Session(t, commandtest.BWriteSecret)
-		for range 20 {
-			b.Do(t, neighbour, "SET", "k", strings.Repeat("v", 1<<20))
-		}
-		expect(t, b, b.Session(t, commandtest.AWriteSecret), "SET own v", "+OK")
-		limitExecution(t, b, 100)
-		stayInDebt(t, b)
+		r := newReaderInDebt(t, 50*time.Millisecond)
 		for calls := 1; calls <= 20; calls++ {
 			if names, _ := r.take(r.send()); len(names) > 0 {
 				if calls == 1 {
