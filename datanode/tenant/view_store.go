@@ -79,7 +79,8 @@ func OpenViewsOn(m machine.Machine, fsys vfs.FS, dir string) (*Views, error) {
 		return nil, fmt.Errorf("read %s: %w", abandonedDir, err)
 	}
 	s.abandoned.Store(abandoned)
-	// If the file is deleted now, ext4 may count its space as reserved for root, and not as free.
+	// The ballast file may always grow back to half its size. If it is deleted below, the free space may not show that much,
+	// because ext4 can count it as reserved for root.
 	s.reserveMax = s.ballastFileBytes() / 2
 
 	err = s.startLog(v, dirty) // Start a new log, so that nothing is appended after a torn record.
