@@ -47,8 +47,8 @@ type Result struct {
 	Latency  Histogram     // from writing a pipeline to its last reply, or a job or message to its arrival at a consumer
 	Gap      time.Duration // the longest time in which no reply came
 	CPU      time.Duration // CPU time of the server's process; 0 if unknown
-	Errors   int64         // error replies
-	Error    string        // the first error reply
+	Errors   int64         // error replies, and replies to WAIT with too few replicas
+	Error    string        // the first of them
 	Lost     int64         // jobs and messages that the server accepted and did not deliver
 	// Mismatch says that the jobs or messages that arrived are not those that were sent, as when some are delivered twice.
 	Mismatch bool

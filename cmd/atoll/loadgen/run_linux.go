@@ -141,6 +141,7 @@ func (r *run) handleReply(c *conn, reply []byte) error {
 	if c.waiting == 0 {
 		return r.consume(c, reply)
 	}
+	r.checkWait(c, reply)
 	if c.hasNextTrip() {
 		c.saveReply(reply)
 	}
@@ -179,9 +180,15 @@ func (r *run) countError(reply []byte) {
 	if reply[0] != '-' {
 		return
 	}
-	if r.result.Errors++; r.result.Error == "" {
-		line, _, _ := bytes.Cut(reply[1:], []byte("\r\n"))
-		r.result.Error = string(line)
+	line, _, _ := bytes.Cut(reply[1:], []byte("\r\n"))
+	r.addError(string(line))
+}
+
+// addError counts an error, and keeps the text of the first.
+func (r *run) addError(text string) {
+	r.result.Errors++
+	if r.result.Error == "" {
+		r.result.Error = text
 	}
 }
 

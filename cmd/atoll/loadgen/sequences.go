@@ -42,6 +42,10 @@ func sequenceWorkloads() []Workload {
 		{Name: "watch", sequence: &sequence{
 			Template: Template{Text: "WATCH <prefix>key:<key> | GET <prefix>key:<key> | MULTI; SET <prefix>key:<key> <value>; EXEC"},
 		}},
+		{Name: "set-wait", sequence: &sequence{
+			replicasMin: 2,
+			Template:    Template{Text: "SET <prefix>key:<key> <value>; WAIT 2 0"},
+		}},
 		{Name: "connect", sequence: &sequence{reconnect: true, Template: Template{Text: "GET <prefix>key:<key>"}}},
 	}
 }

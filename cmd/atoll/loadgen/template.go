@@ -46,6 +46,9 @@ type sequence struct {
 	unless    string // A command that precedes prepare, which is skipped if the reply is 1.
 	reconnect bool   // Each operation has a new connection.
 
+	// replicasMin is positive if each round trip ends with WAIT. A reply with fewer replicas counts as an error.
+	replicasMin int
+
 	trips []roundTrip // The parsed Text.
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -72,6 +73,23 @@ func (c *conn) saveReply(reply []byte) {
 	laterOperations := (c.waiting - 1) / len(c.tenant.sequence.trips[c.trip])
 	op := &c.active[len(c.active)-1-laterOperations]
 	op.reply = append(op.reply[:0], reply...)
+}
+
+// checkWait counts an error if the reply belongs to WAIT and reports too few replicas. c.waiting must still include the reply.
+func (r *run) checkWait(c *conn, reply []byte) {
+	sequence := c.tenant.sequence
+	if sequence == nil || sequence.replicasMin == 0 {
+		return
+	}
+	endsOperation := (c.waiting-1)%len(sequence.trips[c.trip]) == 0
+	if !endsOperation || reply[0] == '-' { // countError has counted an error reply.
+		return
+	}
+	answer := strings.TrimPrefix(strings.TrimSpace(string(reply)), ":")
+	replicas, err := strconv.Atoi(answer)
+	if err != nil || replicas < sequence.replicasMin {
+		r.addError(fmt.Sprintf("WAIT answered %.40q instead of at least %d replicas", answer, sequence.replicasMin))
+	}
 }
 
 // reconnect replaces the connection's socket. It doesn't wait for TCP's handshake, during which writes fail with EAGAIN.

@@ -3,6 +3,7 @@ package loadgen
 import (
 	"fmt"
 	"net"
+	"slices"
 	"sync/atomic"
 	"testing"
 )
@@ -57,5 +58,41 @@ func TestConnectOpensAConnectionPerOperation(t *testing.T) {
 	mustRun(t, &Load{Addr: addr, Token: "secret", Conns: 2, Pipeline: 1, Requests: operations, Workload: named(t, "connect", 1)})
 	if listener.accepts.Load() < operations || len(only(got(), "AUTH")) < operations || len(only(got(), "GET")) != operations {
 		t.Errorf("%d connections sent %v", listener.accepts.Load(), got())
+	}
+}
+
+// The fake server answers a SET only together with the WAIT that follows it, so the load ends only if both are one round trip.
+func TestSetWait(t *testing.T) {
+	const operations = 12
+	for _, test := range []struct {
+		reply  string
+		errors int64
+		text   string
+	}{
+		{":2", 0, ""},
+		{":3", 0, ""},
+		{":1", operations, `WAIT answered "1" instead of at least 2 replicas`},
+		{"+OK", operations, `WAIT answered "+OK" instead of at least 2 replicas`},
+		{"-ERR no", operations, "ERR no"},
+	} {
+		for _, pipeline := range []int{1, 3} {
+			addr, got := serve(t, false, func(args []string) string {
+				if args[0] == "SET" {
+					return "+O"
+				}
+				if args[0] == "WAIT" {
+					return "K\r\n" + test.reply + "\r\n"
+				}
+				return "+OK\r\n"
+			})
+			r := mustRun(t, &Load{Addr: addr, Conns: 1, Pipeline: pipeline, Requests: operations, Workload: named(t, "set-wait", 1)})
+			if r.Requests != operations || r.Errors != test.errors || r.Error != test.text {
+				t.Errorf("%s, pipeline %d: %d operations, and %d errors: %s", test.reply, pipeline, r.Requests, r.Errors, r.Error)
+			}
+			commands := got()
+			if len(commands) != 2*operations || commands[0][1] != "key:000000000000" || !slices.Equal(commands[1], []string{"WAIT", "2", "0"}) {
+				t.Errorf("the commands are %q", commands)
+			}
+		}
 	}
 }

@@ -119,7 +119,10 @@ transaction, a consumed job or a delivered message as one command. A job or mess
 consumer. An error reply, or a job or message that is lost or arrives twice, fails the benchmark.
 
 The workloads session, delayed-jobs, feed, sliding-window, job-scripts, task-results, watch and connect count a sequence
-of round trips as one command. sidekiq and celery send what those libraries do, and count jobs.`
+of round trips as one command. sidekiq and celery send what those libraries do, and count jobs.
+
+set-wait counts SET and WAIT 2 0 in one write as one command. It waits until the server has two replicas, and an answer
+of fewer fails the benchmark.`
 	f.register(c.Flags())
 	return c
 }
