@@ -135,7 +135,7 @@ func (s *Server) newConn(socket net.Conn, peer command.Peer, id int64, setUp fun
 	}
 	c.out.progress = make(chan struct{}, 1)
 	c.in.init(s.sockets, c.raw, &c.barrier)
-	c.out.writer.init(s.sockets, c.raw)
+	c.out.writer.Init(s.sockets, c.raw)
 	c.reader = NewReader(c, s.Limits.Reader)
 	c.reader.grown, c.reader.yield = c.reportMemory, s.Yield
 	c.reader.charge = c.charge

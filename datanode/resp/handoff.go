@@ -13,6 +13,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/internal/handoff"
 	"github.com/atolldb/atoll/datanode/internal/multiplex"
+	"github.com/atolldb/atoll/internal/nonblock"
 )
 
 // The proxy's end of a handoff.
@@ -188,10 +189,10 @@ func (c *conn) copyReplies(link *handoff.Link) error {
 	}
 	c.out.blockedSince.Store(0)
 	if c.tls == nil {
-		var direct nonblockingWriter
-		direct.init(c.server.sockets, c.raw)
+		var direct nonblock.Writer
+		direct.Init(c.server.sockets, c.raw)
 		link.SetDirectReceiver(func(b []byte) int {
-			n, _ := direct.tryWrite(b) // The write below gets the same error.
+			n, _ := direct.TryWrite(b) // The write below gets the same error.
 			return n
 		})
 		defer link.SetDirectReceiver(nil)

@@ -144,7 +144,7 @@ func (c *conn) toGoPoller() error {
 		c.nc = nc
 	}
 	c.in.init(sockets, nc, &c.barrier)
-	c.out.writer.init(sockets, nc)
+	c.out.writer.Init(sockets, nc)
 	if c.ended {
 		_ = nc.Close()
 	}

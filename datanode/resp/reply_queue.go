@@ -1,15 +1,12 @@
 package resp
 
 import (
-	"errors"
-	"net"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/nonblock"
 )
 
 const (
@@ -39,8 +36,8 @@ const (
 //   - A goroutine holds writeMu from before it picks the next piece or message until it has written it.
 //   - Push messages are released under mu, in the same critical section that queues the replies before them.
 type sender struct {
-	writeMu sync.Mutex        // Held while writing to the socket. It is locked before mu.
-	writer  nonblockingWriter // Guarded by writeMu.
+	writeMu sync.Mutex      // Held while writing to the socket. It is locked before mu.
+	writer  nonblock.Writer // Guarded by writeMu.
 
 	mu      sync.Mutex // Guards the next four fields.
 	pieces  []piece    // The queue, oldest first.
@@ -63,52 +60,6 @@ type sender struct {
 type piece struct {
 	b    []byte
 	held int // Size of the underlying buffer, which is what the memory account counts.
-}
-
-// nonblockingWriter writes to a socket without waiting. Its fields hold the arguments and results of the callback, so
-// that a write doesn't allocate a closure.
-type nonblockingWriter struct {
-	sockets machine.Sockets
-	raw     syscall.RawConn // Nil if the connection is not a socket.
-	do      func(fd uintptr) bool
-	b       []byte
-	n       int
-	err     error
-}
-
-// init points the writer at a connection.
-func (w *nonblockingWriter) init(sockets machine.Sockets, nc net.Conn) {
-	w.sockets = sockets
-	w.raw = sockets.RawConn(nc)
-	if w.do == nil {
-		w.do = w.write
-	}
-}
-
-func (w *nonblockingWriter) write(fd uintptr) bool {
-	for {
-		w.n, w.err = w.sockets.Write(int(fd), w.b)
-		if !errors.Is(w.err, syscall.EINTR) {
-			return true
-		}
-	}
-}
-
-// tryWrite writes as much of b as the socket accepts without blocking.
-func (w *nonblockingWriter) tryWrite(b []byte) (n int, err error) {
-	if w.raw == nil || len(b) == 0 {
-		return 0, nil
-	}
-	w.b = b
-	err = w.raw.Write(w.do)
-	w.b = nil
-	switch {
-	case err != nil:
-		return 0, err
-	case errors.Is(w.err, syscall.EAGAIN):
-		return 0, nil
-	}
-	return max(w.n, 0), w.err
 }
 
 // flush sends the session's buffered replies, and queues what the socket doesn't accept. It blocks only if too much is
@@ -177,7 +128,7 @@ func (c *conn) tryWrite(b []byte) (n int, err error) {
 	case c.tls != nil:
 		return c.tls.tryWrite(c.nc, b)
 	}
-	return c.out.writer.tryWrite(b)
+	return c.out.writer.TryWrite(b)
 }
 
 // enqueue queues the buffered replies, and starts the goroutine that sends the queue if necessary. c.out.mu must be

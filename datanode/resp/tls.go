@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/nonblock"
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
 
@@ -35,7 +36,7 @@ type tlsTransport struct {
 	mu          sync.Mutex // Guards writes. crypto/tls also writes from within Read.
 	nonblocking bool       // Write must not block, and appends what the socket refuses to rest.
 	rest        []byte
-	writer      nonblockingWriter
+	writer      nonblock.Writer
 
 	in socketReader
 
@@ -51,7 +52,7 @@ var ciphertextBuffers = sync.Pool{New: func() any { return new([recordBytes]byte
 // attach points the transport at a socket, which a goroutine serves.
 func (t *tlsTransport) attach(sockets machine.Sockets, socket net.Conn, barrier *barrierMember) {
 	t.Conn, t.parked = socket, false
-	t.writer.init(sockets, socket)
+	t.writer.Init(sockets, socket)
 	t.in.init(sockets, socket, barrier)
 }
 
@@ -86,7 +87,7 @@ func (t *tlsTransport) Write(b []byte) (int, error) {
 	n := 0
 	if len(t.rest) == 0 && !t.parked {
 		var err error
-		if n, err = t.writer.tryWrite(b); err != nil {
+		if n, err = t.writer.TryWrite(b); err != nil {
 			return n, err
 		}
 	}

@@ -114,6 +114,9 @@ func (c *conn) Close() error {
 	return c.Conn.Close()
 }
 
+// NetConn returns the socket.
+func (c *conn) NetConn() net.Conn { return c.Conn }
+
 // CloseWrite shuts down the sending side. net/http does that before it closes a connection with unread input, so that
 // the client still gets the response.
 func (c *conn) CloseWrite() error {
