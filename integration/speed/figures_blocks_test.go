@@ -54,8 +54,12 @@ func (p publisher) machine() string {
 		p.Versions[atollName], p.Date, p.Cores, p.Processor)
 }
 
+// peers names the peers' versions, and the origin of the sections that were measured again. It is one line, because the README's are counted.
 func (p publisher) peers() string {
-	return fmt.Sprintf("The peers are Redis %s, Valkey %s and Kvrocks %s.\n", p.Versions[redisName], p.Versions[valkeyName], p.Versions[kvrocksName])
+	sentences := []string{
+		fmt.Sprintf("The peers are Redis %s, Valkey %s and Kvrocks %s.", p.Versions[redisName], p.Versions[valkeyName], p.Versions[kvrocksName]),
+	}
+	return strings.Join(append(sentences, p.renewalSentences()...), " ") + "\n"
 }
 
 // headline returns the README's table.

@@ -1,7 +1,6 @@
 package speed
 
 import (
-	"encoding/json"
 	"flag"
 	"os"
 	"regexp"
@@ -37,10 +36,7 @@ func TestPublishedFigures(t *testing.T) {
 
 // readPublished reads the data file. It must be from a whole run, by the method that the pages describe.
 func readPublished(t *testing.T) *figures {
-	text, err := os.ReadFile(publishedFile)
-	cluster.Must(t, err)
-	var f figures
-	cluster.Must(t, json.Unmarshal(text, &f))
+	f := readFigures(t, publishedFile)
 	for requirement, met := range map[string]bool{
 		"no failure":                f.Passed,
 		"-speed.run 1s":             f.Run == time.Second,
@@ -60,7 +56,7 @@ func readPublished(t *testing.T) *figures {
 	if t.Failed() {
 		t.FailNow()
 	}
-	return &f
+	return f
 }
 
 // replaceBlocks returns a page with new text in its generated blocks. A block follows a comment with its name, and ends at an empty line.

@@ -19,20 +19,27 @@ const publishedFile = "testdata/figures.json"
 
 var speedResults = flag.String("speed.results", "", "the file that TestFigures writes; "+publishedFile+" has the published figures")
 
-// figures is the data file of one run of TestFigures.
-type figures struct {
+// origin says when, where and with which programs figures were measured.
+type origin struct {
 	Date      string            `json:"date"`
 	Processor string            `json:"processor"`
 	Cores     int               `json:"cores"`
 	Versions  map[string]string `json:"versions"` // By product.
-	Run       time.Duration     `json:"run_ns"`
-	Rounds    int               `json:"rounds"`
-	Keys      int               `json:"cached_keys"`
-	MemoryMiB int               `json:"container_mib"`
-	IdleConns int               `json:"idle_connections"`
-	Commands  string            `json:"table_commands"`
-	Sizes     string            `json:"table_sizes"`
-	Passed    bool              `json:"passed"`
+}
+
+// figures is the data file of one run of TestFigures, and of the sections that were measured again later.
+type figures struct {
+	origin
+	Renewed map[string]origin `json:"renewed,omitempty"` // By section.
+
+	Run       time.Duration `json:"run_ns"`
+	Rounds    int           `json:"rounds"`
+	Keys      int           `json:"cached_keys"`
+	MemoryMiB int           `json:"container_mib"`
+	IdleConns int           `json:"idle_connections"`
+	Commands  string        `json:"table_commands"`
+	Sizes     string        `json:"table_sizes"`
+	Passed    bool          `json:"passed"`
 
 	Rates rates               `json:"rates"`
 	Table []tableLine         `json:"table"` // Sorted by ratio.
@@ -51,6 +58,10 @@ const (
 // TestFigures measures everything that the generated tables and charts show. It asserts no speed. README.md has the command.
 func TestFigures(t *testing.T) {
 	needSpeed(t)
+	if *speedRenew != "" {
+		renewFigures(t)
+		return
+	}
 	f := &figures{Rates: rates{}}
 	if *speedResults != "" {
 		f.describeRun(t)
@@ -59,11 +70,7 @@ func TestFigures(t *testing.T) {
 	t.Run("table", func(t *testing.T) { f.Table = measureTable(t) })
 	t.Run("disk", func(t *testing.T) { measureDisk(t, f.Rates) })
 	for _, section := range sections() {
-		t.Run(section.name, func(t *testing.T) {
-			for _, load := range section.loads {
-				t.Run(load.name, func(t *testing.T) { load.measure(t, f.Rates) })
-			}
-		})
+		t.Run(section.name, func(t *testing.T) { section.measure(t, f.Rates) })
 	}
 	t.Run("idle", func(t *testing.T) { f.Idle = measureIdle(t) })
 	t.Run("fair", func(t *testing.T) { f.Fair = measureFair(t) })
@@ -71,6 +78,20 @@ func TestFigures(t *testing.T) {
 		f.Passed = !t.Failed()
 		f.save(t)
 	}
+}
+
+func (s section) measure(t *testing.T, results rates) {
+	for _, load := range s.loads {
+		t.Run(load.name, func(t *testing.T) { load.measure(t, results) })
+	}
+}
+
+func readFigures(t *testing.T, path string) *figures {
+	text, err := os.ReadFile(path)
+	cluster.Must(t, err)
+	var f figures
+	cluster.Must(t, json.Unmarshal(text, &f))
+	return &f
 }
 
 func (f *figures) save(t *testing.T) {
@@ -81,24 +102,12 @@ func (f *figures) save(t *testing.T) {
 
 // describeRun records the machine, the programs and the flags. It fails at once if a peer is missing.
 func (f *figures) describeRun(t *testing.T) {
-	if *speedBeside+*speedProgram+*speedAddr+os.Getenv("ATOLL_PROGRAM") != "" {
-		t.Fatal("-speed.results describes this commit, so it excludes -speed.beside, -speed.program, -speed.addr and ATOLL_PROGRAM")
-	}
 	if *speedKvrocks == "" {
 		t.Fatal("-speed.results needs -speed.kvrocks")
 	}
-	f.Date = time.Now().UTC().Format(time.DateOnly)
-	f.Processor = findInOutput(t, `Model name: *(.+)`, "lscpu")
-	f.Cores = runtime.NumCPU()
-	f.Versions = map[string]string{
-		atollName:   findInOutput(t, `(.+)`, "git", "describe", "--always", "--dirty"),
-		redisName:   findInOutput(t, `Redis server v=(\S+)`, *speedRedis, "--version"),
-		valkeyName:  findInOutput(t, `Valkey server v=(\S+)`, *speedValkey, "--version"),
-		kvrocksName: findInOutput(t, `kvrocks (?:version )?(.+)`, *speedKvrocks, "--version"),
-	}
-	if strings.HasSuffix(f.Versions[atollName], "-dirty") {
-		t.Fatal("-speed.results names the measured commit: commit the changes first")
-	}
+	f.origin = currentOrigin(t)
+	f.Versions[valkeyName] = findInOutput(t, `Valkey server v=(\S+)`, *speedValkey, "--version")
+	f.Versions[kvrocksName] = findInOutput(t, `kvrocks (?:version )?(.+)`, *speedKvrocks, "--version")
 	f.Commands = *speedCommands
 	f.Sizes = *speedSizes
 	f.Run = *speedRun
@@ -106,6 +115,26 @@ func (f *figures) describeRun(t *testing.T) {
 	f.Keys = *speedBenchKeys
 	f.MemoryMiB = *speedMemory
 	f.IdleConns = *speedIdleConns
+}
+
+// currentOrigin describes this machine, the checked-out commit and Redis. It fails if anything but that commit would be measured.
+func currentOrigin(t *testing.T) origin {
+	if *speedBeside+*speedProgram+*speedAddr+os.Getenv("ATOLL_PROGRAM") != "" {
+		t.Fatal("-speed.results describes this commit, so it excludes -speed.beside, -speed.program, -speed.addr and ATOLL_PROGRAM")
+	}
+	commit := findInOutput(t, `(.+)`, "git", "describe", "--always", "--dirty")
+	if strings.HasSuffix(commit, "-dirty") {
+		t.Fatal("-speed.results names the measured commit: commit the changes first")
+	}
+	return origin{
+		Date:      time.Now().UTC().Format(time.DateOnly),
+		Processor: findInOutput(t, `Model name: *(.+)`, "lscpu"),
+		Cores:     runtime.NumCPU(),
+		Versions: map[string]string{
+			atollName: commit,
+			redisName: findInOutput(t, `Redis server v=(\S+)`, *speedRedis, "--version"),
+		},
+	}
 }
 
 // findInOutput runs a program, and returns the text that the pattern's first group matches.
