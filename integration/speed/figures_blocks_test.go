@@ -120,9 +120,9 @@ func (p publisher) groupTable() string {
 
 func (p publisher) latencyTable() string {
 	table := newMarkdownTable("durability", "median in ms", "p99 in ms")
-	for _, server := range latencyLoad().persistent {
-		result := p.result("latency/set", server.name)
-		table.addRow("`"+server.name+"`", fmt.Sprintf("%.2f", result.P50/1000), fmt.Sprintf("%.2f", result.P99/1000))
+	for _, durability := range durabilities() {
+		result := p.result("latency/set", durability)
+		table.addRow("`"+durability+"`", fmt.Sprintf("%.2f", result.P50/1000), fmt.Sprintf("%.2f", result.P99/1000))
 	}
 	return table.String()
 }

@@ -15,13 +15,16 @@ func sections() []section {
 	return []section{
 		{"commands", commandLoads()},
 		{"applications", applicationLoads()},
-		{"group", groupLoads()},
+		{"group", append(groupLoads(), waitLoad())},
 		{"append-only", appendOnlyLoads()},
 		{"latency", []load{latencyLoad()}},
 	}
 }
 
-const applicationKeys = 100_000
+const (
+	applicationKeys = 100_000
+	latencyKeys     = 1000
+)
 
 // loadFlags returns flags of `atoll bench`. Its defaults are 50 connections and values of 100 bytes.
 func loadFlags(workload string, keys int, more ...string) []string {
@@ -157,13 +160,41 @@ func appendOnlyLoads() []load {
 	}
 }
 
-// latencyLoad has one connection write to a group of three nodes, at each durability.
+// The names of the servers that `replicated` is compared with, besides a Redis that doesn't wait.
+const (
+	waitingRedisName = "Redis-wait"
+	forwardedName    = "forwarded"
+)
+
+// waitContenders returns a Redis whose clients wait for both replicas, and a group whose clients write through a replica's own port.
+func waitContenders() []contender {
+	return []contender{
+		{waitingRedisName, redisName, setup{group: true, appendFsync: "everysec", wait: true}},
+		{forwardedName, atollName, setup{group: true, namespaces: 1, durability: "replicated", forwarded: true}},
+	}
+}
+
+// waitLoad has 50 connections send SETs that wait for two replicas.
+func waitLoad() load {
+	direct := contender{"replicated", atollName, setup{group: true, namespaces: 1, durability: "replicated"}}
+	return load{
+		name:       "set",
+		flags:      loadFlags("set", applicationKeys),
+		runs:       sustainedRuns,
+		persistent: append([]contender{direct}, waitContenders()...),
+	}
+}
+
+func durabilities() []string { return []string{"async", "local", "replicated", "durable"} }
+
+// latencyLoad has one connection write to a group of three nodes at each durability, and then to the waitContenders.
 func latencyLoad() load {
-	l := load{name: "set", flags: loadFlags("set", 1000, "--connections", "1"), runs: shortRuns}
-	for _, durability := range []string{"async", "local", "replicated", "durable"} {
+	l := load{name: "set", flags: loadFlags("set", latencyKeys, "--connections", "1"), runs: shortRuns}
+	for _, durability := range durabilities() {
 		group := setup{group: true, namespaces: 1, durability: durability}
 		l.persistent = append(l.persistent, contender{durability, atollName, group})
 	}
+	l.persistent = append(l.persistent, waitContenders()...)
 	return l
 }
 

@@ -64,8 +64,12 @@ func (l load) measure(t *testing.T, results rates) {
 		before = append(before, l.fillAndSend(t, server, shortRuns))
 	}
 	sustain := func(name string, server contender, atollProgram string) {
+		sent := l
+		if server.setup.wait {
+			sent = l.withWait()
+		}
 		var result benchResult
-		t.Run(name, func(t *testing.T) { result = l.fillAndSend(t, server.start(t, atollProgram), l.runs) })
+		t.Run(name, func(t *testing.T) { result = sent.fillAndSend(t, server.start(t, atollProgram), l.runs) })
 		if result.Commands > 0 { // The subtest may have failed, or not have been selected.
 			results.record(t, name, result)
 		}
@@ -80,6 +84,13 @@ func (l load) measure(t *testing.T, results rates) {
 		after := l.send(t, servers[i], shortRuns, "--fill=false", "--warm=false", "--seed", "1")
 		results.record(t, peer.name, meanResult(before[i], after))
 	}
+}
+
+// withWait returns a load of SETs with WAIT 2 0 after each of them.
+func (l load) withWait() load {
+	l.flags = slices.Clone(l.flags)
+	l.flags[slices.Index(l.flags, "set")] = "set-wait"
+	return l
 }
 
 func (l load) fillAndSend(t *testing.T, server endpoint, runs int) benchResult {

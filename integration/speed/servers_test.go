@@ -35,10 +35,12 @@ type setup struct {
 	namespaces int    // With 0, clients use the default namespace without a token.
 	durability string // The default is async.
 	balancer   bool   // Clients connect to a replica's listener for balancers.
+	forwarded  bool   // Clients connect to a replica's own port.
 
 	// These fields apply only to Redis and Valkey.
 	appendFsync string // If it is empty, there is no append-only file.
 	password    bool   // New connections must authenticate.
+	wait        bool   // Clients follow each SET with WAIT 2 0.
 }
 
 // endpoint says how clients reach a server. Only addr is always set.
@@ -68,41 +70,59 @@ func (s setup) startAtoll(t *testing.T, program string, args ...string) (*cluste
 		e.tlsAddr = porttest.Addr(t)
 		args = append(args, "--resp-tls-addr", e.tlsAddr, "--resp-tls-cert", cert.file, "--resp-tls-key", cert.keyFile)
 	}
-	prepare := func(kind string, args ...string) *cluster.Process {
-		p := cluster.NewProcess(t, kind, args...)
-		p.Program = program
-		return p
-	}
 	var p *cluster.Process
 	if s.group {
-		g := &cluster.Group{T: t, ID: 1, Meta: prepare("meta")}
-		g.Meta.Restart()
-		for range 3 {
-			n := prepare("data", append([]string{"--join", g.Meta.ClusterAddr}, args...)...)
-			n.HTTPAddr, n.TokenDir = g.Meta.HTTPAddr, g.Meta.TokenDir
-			if s.balancer {
-				n.BalancerAddr = porttest.Addr(t)
-				n.Args = append(n.Args, "--balancer-addr", n.BalancerAddr)
-			}
-			n.Restart()
-			g.Nodes, g.IDs = append(g.Nodes, n), append(g.IDs, g.Meta.AwaitNodeID(n))
-		}
+		g := s.startGroup(t, program, args...)
 		primary := g.AwaitInSync()
 		p = g.Nodes[primary]
-		if s.balancer {
-			e.addr = g.Nodes[(primary+1)%len(g.Nodes)].BalancerAddr
-		}
+		e.addr = s.entryAddr(p, g.Nodes[(primary+1)%len(g.Nodes)])
 	} else {
-		p = prepare("server", args...)
+		p = newProcess(t, program, "server", args...)
 		p.Restart()
-	}
-	if !s.balancer {
 		e.addr = p.RESPAddr
 	}
 	if s.namespaces > 0 {
 		e.tokensFile = createTokensFile(t, p, s.namespaces, cmp.Or(s.durability, "async"))
 	}
 	return p, e
+}
+
+// entryAddr returns the address at which clients enter a group.
+func (s setup) entryAddr(primary, replica *cluster.Process) string {
+	switch {
+	case s.balancer:
+		return replica.BalancerAddr
+	case s.forwarded:
+		return replica.RESPAddr
+	default:
+		return primary.RESPAddr
+	}
+}
+
+// startGroup starts a metadata node and three data nodes. It doesn't wait until they are in sync.
+func (s setup) startGroup(t *testing.T, program string, args ...string) *cluster.Group {
+	g := &cluster.Group{T: t, ID: 1, Meta: newProcess(t, program, "meta")}
+	g.Meta.Restart()
+	for range 3 {
+		n := newProcess(t, program, "data", append([]string{"--join", g.Meta.ClusterAddr}, args...)...)
+		n.HTTPAddr = g.Meta.HTTPAddr
+		n.TokenDir = g.Meta.TokenDir
+		if s.balancer {
+			n.BalancerAddr = porttest.Addr(t)
+			n.Args = append(n.Args, "--balancer-addr", n.BalancerAddr)
+		}
+		n.Restart()
+		g.Nodes = append(g.Nodes, n)
+		g.IDs = append(g.IDs, g.Meta.AwaitNodeID(n))
+	}
+	return g
+}
+
+// newProcess prepares a node of a program, or of this build if program is empty.
+func newProcess(t *testing.T, program, kind string, args ...string) *cluster.Process {
+	p := cluster.NewProcess(t, kind, args...)
+	p.Program = program
+	return p
 }
 
 // createTokensFile creates namespaces, and returns a file of their tokens.
