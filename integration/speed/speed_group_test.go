@@ -18,6 +18,7 @@ import (
 func testSpeedGroup(t *testing.T) {
 	t.Run("replicas", testSpeedReplicas)
 	t.Run("durability", testSpeedDurability)
+	t.Run("replicated", testSpeedReplicated)
 	t.Run("failover", testSpeedFailover)
 	t.Run("wait", testSpeedWait)
 }
