@@ -1,0 +1,202 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// sender is the primary's end of one log stream.
+type sender struct {
+	stream      followStream
+	store       *store.Store
+	follower    *followerState
+	pin         *replog.Pin
+	next        uint64
+	view        uint64 // The revision of the last view that was sent.
+	buf         []byte
+	comparison  *comparison // The last comparison whose request was sent.
+	sentAt      time.Time   // When the last chunk was sent.
+	beatAt      time.Time   // When the last periodic heartbeat was sent.
+	sentCommit  uint64      // The last commit index that was sent.
+	lastBarrier uint64      // The highest index of a read barrier that was sent.
+}
+
+func (m *Member) streamLog(ctx context.Context, f *sender) error {
+	r, err := f.store.Log().NewReader(f.next)
+	if err != nil {
+		return status.Errorf(codes.FailedPrecondition, "read the log: %v", err)
+	}
+	f.updateStandby(m)
+	beat := time.NewTicker(heartbeatEvery)
+	defer beat.Stop()
+	for {
+		barriers := f.follower.takeUnsentBarriers() // Their entries are in the log by now, and so are sent first.
+		if err := m.sendRemainingEntries(ctx, f, r); err != nil {
+			return err
+		}
+		if err := f.sendBarriers(m, barriers); err != nil {
+			return err
+		}
+		grown := f.store.Log().Appended(f.next - 1)
+		// Log chunks carry the commit index. If no chunk follows within commitLate, a heartbeat carries it.
+		var late <-chan time.Time
+		committed := f.store.Log().CommitAdvanced(f.sentCommit)
+		select {
+		case <-committed:
+			committed, late = nil, time.After(commitLate)
+		default:
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-f.follower.demoted:
+			return errDemoted
+		case <-grown:
+			m.pacing.collectEntries(ctx, f)
+		case <-f.follower.barriers.queued:
+		case <-committed:
+		case <-late:
+			if err := f.sendHeartbeat(m, &atollpb.SourceHeartbeat{}); err != nil {
+				return err
+			}
+		case <-beat.C:
+			if limit := m.cfg.TimeoutScale.Scale(silenceMax); f.follower.sinceLastHeard(m.cfg.Now()) > limit {
+				return status.Errorf(codes.DeadlineExceeded, "the follower has not responded for %s", limit)
+			}
+			if err := f.sendViewAndHeartbeat(m); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// sendRemainingEntries sends all entries from f.next to the end of the log.
+func (m *Member) sendRemainingEntries(ctx context.Context, f *sender, r *replog.Reader) error {
+	for {
+		select {
+		case <-f.follower.demoted:
+			return errDemoted
+		default:
+		}
+		eof := false
+		for len(f.buf) < chunkMax {
+			body, err := r.Next()
+			if err == nil || errors.Is(err, io.EOF) {
+				// Check for a checksum request after Next, so that the request is sent before any later entry.
+				if err := f.sendComparison(m); err != nil {
+					return err
+				}
+			}
+			if errors.Is(err, io.EOF) {
+				eof = true
+				break
+			}
+			if err != nil {
+				f.store.RecoverFromUnreadableEntry(ctx, f.next, err)
+				return status.Errorf(codes.FailedPrecondition, "read the log: %v", err)
+			}
+			if err := f.sendView(m, replog.BodyMinRevision(body)); err != nil {
+				return err
+			}
+			f.buf = appendWire(f.buf, body)
+			f.next++
+		}
+		if err := f.sendLog(m); err != nil {
+			return err
+		}
+		f.pin.Advance(min(f.next-1, f.acked()))
+		if eof {
+			return nil
+		}
+		// A standby behind a narrow link may not reach the end for a long time, and still needs views and its lag.
+		if f.follower.standby.Load() && time.Since(f.beatAt) >= heartbeatEvery {
+			if err := f.sendViewAndHeartbeat(m); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+func (f *sender) acked() uint64 {
+	f.follower.mu.Lock()
+	defer f.follower.mu.Unlock()
+	return f.follower.ack.GetWrittenIndex()
+}
+
+func (f *sender) sendLog(m *Member) error {
+	if len(f.buf) == 0 {
+		return nil
+	}
+	asked, awaited := m.beginLeaseRequest()
+	st := f.store.Log().State()
+	f.sentCommit = st.Committed
+	for data := f.buf; len(data) > 0; {
+		n := min(len(data), chunkMax)
+		chunk := &atollpb.LogChunk{Data: data[:n], CommitIndex: st.Committed, LastIndex: st.Last, Asked: asked, Sync: awaited}
+		if err := f.stream.Send(&atollpb.SourceMessage{Kind: &atollpb.SourceMessage_Log{Log: chunk}}); err != nil {
+			return err
+		}
+		data = data[n:]
+	}
+	f.sentAt = time.Now()
+	f.buf = f.buf[:0]
+	if cap(f.buf) > 4*chunkMax {
+		f.buf = nil
+	}
+	return nil
+}
+
+// sendView sends this node's view if the follower's is older than revision need. A follower that can't reach the
+// metadata service can thus still apply the entries that need the view.
+func (f *sender) sendView(m *Member, need uint64) error {
+	have := max(f.view, f.follower.viewRevision())
+	if need <= have {
+		return nil
+	}
+	if err := f.sendLog(m); err != nil { // Send the buffered entries first, to keep the stream in order.
+		return err
+	}
+	for _, c := range m.cfg.Views.ChangesSince(have) {
+		for frame := range c.Frames() {
+			if err := f.stream.Send(&atollpb.SourceMessage{Kind: &atollpb.SourceMessage_View{View: frame}}); err != nil {
+				return err
+			}
+		}
+		f.view = c.Revision
+	}
+	if f.view < need {
+		return fmt.Errorf("the entry needs metadata revision %d, but this node has revision %d", need, f.view)
+	}
+	return nil
+}
+
+// sendViewAndHeartbeat sends a heartbeat, which lists the primary and its connected replicas. It first sends the current view if
+// the follower lacks it, because the follower may be cut off from the metadata service.
+func (f *sender) sendViewAndHeartbeat(m *Member) error {
+	if err := f.sendView(m, m.cfg.Views.Revision()); err != nil {
+		return err
+	}
+	f.beatAt = time.Now()
+	f.updateStandby(m)
+	h := &atollpb.SourceHeartbeat{Roster: m.Roster()}
+	m.addProgress(h)
+	return f.sendHeartbeat(m, h)
+}
+
+func (f *sender) sendHeartbeat(m *Member, h *atollpb.SourceHeartbeat) error {
+	h.Asked, _ = m.beginLeaseRequest()
+	st := f.store.Log().State()
+	f.sentCommit = st.Committed
+	h.CommitIndex, h.LastIndex, h.Epoch = st.Committed, st.Last, f.store.Applied().Epoch
+	h.ViewRevision = m.cfg.Views.Revision()
+	return f.stream.Send(&atollpb.SourceMessage{Kind: &atollpb.SourceMessage_Heartbeat{Heartbeat: h}})
+}
