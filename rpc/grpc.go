@@ -4,6 +4,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/experimental"
 	"google.golang.org/grpc/mem"
+
+	"github.com/atolldb/atoll/internal/grpcerror"
 )
 
 // Dial returns a gRPC client for another node's cluster address (host:port). The client connects on first use and
@@ -11,9 +13,12 @@ import (
 // nodes must not depend on a proxy to reach each other. The messages of its errors are simplified by PlainText.
 func Dial(addr string, options ...grpc.DialOption) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///"+addr, append([]grpc.DialOption{
-		grpc.WithNoProxy(), grpc.WithChainUnaryInterceptor(plainUnary), grpc.WithChainStreamInterceptor(plainStreams),
+		grpc.WithNoProxy(), grpc.WithChainUnaryInterceptor(grpcerror.PlainUnary), grpc.WithChainStreamInterceptor(grpcerror.PlainStreams),
 	}, options...)...)
 }
+
+// PlainText removes gRPC's wording from the text of an error, and leaves the cause.
+func PlainText(text string) string { return grpcerror.PlainText(text) }
 
 // MessageBytesMax limits a gRPC message to or from a data node. It fits the largest forwarded command (1 GiB) plus
 // overhead. Metadata nodes keep gRPC's default of 4 MiB.
