@@ -31,10 +31,11 @@ const (
 	PartRaft
 	PartHandoff
 	PartBootstrap
+	PartDirect
 )
 
-// Mux splits the connections of one listener, so that one port carries Raft, gRPC, session handoffs and bootstrap
-// requests. A connection that doesn't identify its protocol within five seconds is closed.
+// Mux splits the connections of one listener, so that one port carries Raft, gRPC, direct streams, session handoffs
+// and bootstrap requests. A connection that doesn't identify its protocol within five seconds is closed.
 type Mux struct {
 	which    func(context.Context, net.Conn) (net.Conn, Part, error)
 	listener net.Listener
@@ -56,7 +57,7 @@ func Split(l net.Listener) *Mux { return SplitBy(l, byFirstByte) }
 func SplitBy(l net.Listener, which func(context.Context, net.Conn) (net.Conn, Part, error)) *Mux {
 	ctx, cancel := context.WithCancel(context.Background())
 	m := &Mux{which: which, listener: l, parts: map[Part]*muxListener{}, cancel: cancel, pending: make(chan struct{}, muxPendingMax)}
-	for _, part := range []Part{PartGRPC, PartRaft, PartHandoff, PartBootstrap} {
+	for _, part := range []Part{PartGRPC, PartRaft, PartHandoff, PartBootstrap, PartDirect} {
 		m.parts[part] = newMuxListener(l.Addr())
 	}
 	m.wg.Go(func() { m.accept(ctx) })
@@ -71,6 +72,9 @@ func (m *Mux) RaftListener() net.Listener { return m.parts[PartRaft] }
 
 // HandoffListener returns the listener for the sessions that other data nodes hand off. Closing it leaves the others open.
 func (m *Mux) HandoffListener() net.Listener { return m.parts[PartHandoff] }
+
+// DirectListener returns the listener for the gRPC streams that have a connection of their own. Closing it leaves the others open.
+func (m *Mux) DirectListener() net.Listener { return m.parts[PartDirect] }
 
 // BootstrapListener returns the listener for nodes that have authenticated with the cluster secret.
 func (m *Mux) BootstrapListener() net.Listener { return m.parts[PartBootstrap] }

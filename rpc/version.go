@@ -37,4 +37,6 @@ const (
 	FormatMoveResume = 4
 	// FormatOlderDisks lets a group record elections among restarted members, and stop when one of them has lost committed entries.
 	FormatOlderDisks = 5
+	// FormatDirectLog lets a replica receive the log on a connection of its own.
+	FormatDirectLog = 6
 )

@@ -12,7 +12,9 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
+	"github.com/atolldb/atoll/internal/directrpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -82,6 +84,9 @@ func (a Access) Options() []grpc.ServerOption {
 	return []grpc.ServerOption{grpc.ChainUnaryInterceptor(a.unary), grpc.ChainStreamInterceptor(a.stream)}
 }
 
+// StreamInterceptor returns the interceptor for streams, for a server that takes no options.
+func (a Access) StreamInterceptor() grpc.StreamServerInterceptor { return a.stream }
+
 func (a Access) unary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	p := PeerOf(ctx)
 	err := a.authorize(ctx, p, info.FullMethod)
@@ -139,6 +144,14 @@ func (s *checkedStream) SendMsg(m any) error {
 		return err
 	}
 	return s.ServerStream.SendMsg(m)
+}
+
+// TrySendMsg implements directrpc.TrySender. It leaves the periodic check to SendMsg and RecvMsg, because that may block.
+func (s *checkedStream) TrySendMsg(m proto.Message) bool {
+	if time.Now().UnixNano() >= s.next.Load() {
+		return false
+	}
+	return directrpc.TrySend(s.ServerStream, m)
 }
 
 // recheck is called for every message, and repeats the authorization check at most once per recheckEvery.

@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
+	"github.com/atolldb/atoll/internal/nonblock"
 	"github.com/atolldb/atoll/rpc"
 )
 
@@ -23,6 +24,7 @@ const (
 	protoRaft      = "atoll-raft"
 	protoHandoff   = "atoll-handoff"
 	protoBootstrap = "atoll-bootstrap"
+	protoDirect    = "atoll-direct"
 
 	// identityWait limits how long a handshake waits for this process to get its first certificate. A new cluster
 	// issues it within a second.
@@ -68,7 +70,7 @@ func (i *Identity) serverConfig(hello *tls.ClientHelloInfo) (*tls.Config, error)
 		return nil, err
 	}
 	return &tls.Config{
-		MinVersion: tls.VersionTLS13, NextProtos: []string{protoGRPC, protoRaft, protoHandoff}, SessionTicketsDisabled: true,
+		MinVersion: tls.VersionTLS13, NextProtos: []string{protoGRPC, protoRaft, protoHandoff, protoDirect}, SessionTicketsDisabled: true,
 		Certificates: []tls.Certificate{m.tls}, ClientAuth: tls.RequestClientCert,
 		VerifyConnection: func(s tls.ConnectionState) error {
 			if len(s.PeerCertificates) == 0 {
@@ -133,7 +135,7 @@ func (i *Identity) AcceptFuncWithOptions(o AcceptOptions) func(context.Context, 
 		return i.serverConfig(hello)
 	}}
 	return func(ctx context.Context, raw net.Conn) (net.Conn, rpc.Part, error) {
-		conn := tls.Server(raw, config)
+		conn := tls.Server(nonblock.Wrap(i.machine.Sockets(), raw), config)
 		err := conn.HandshakeContext(ctx) // the caller has set a deadline
 		if err == nil {
 			var routed net.Conn
@@ -166,6 +168,9 @@ func (i *Identity) routeConn(conn *tls.Conn) (net.Conn, rpc.Part, error) {
 	case protoHandoff:
 		routed, err := i.checkHandoffConn(conn)
 		return routed, rpc.PartHandoff, err
+	case protoDirect:
+		routed, err := i.newDirectConn(conn)
+		return routed, rpc.PartDirect, err
 	case protoRaft:
 		p, err := i.verifyPeer(s.PeerCertificates)
 		if err == nil && !p.Has(Meta) {

@@ -20,6 +20,9 @@ func (g *Gate) DialOptions() []grpc.DialOption {
 	return []grpc.DialOption{grpc.WithChainUnaryInterceptor(g.invoke), grpc.WithChainStreamInterceptor(g.openStream)}
 }
 
+// StreamInterceptor returns the interceptor for streams, for a client that takes no options.
+func (g *Gate) StreamInterceptor() grpc.StreamClientInterceptor { return g.openStream }
+
 func withClaim(ctx context.Context, own *lineage.Claim) context.Context {
 	forwarded, _ := ctx.Value(forwardedClaim{}).(*lineage.Claim)
 	md, _ := metadata.FromOutgoingContext(ctx)

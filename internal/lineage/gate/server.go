@@ -7,7 +7,9 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/proto"
 
+	"github.com/atolldb/atoll/internal/directrpc"
 	"github.com/atolldb/atoll/internal/lineage"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/mtls"
@@ -148,4 +150,14 @@ func (s *serverStream) SendMsg(m any) error {
 		s.sent = own
 	}
 	return s.ServerStream.SendMsg(m)
+}
+
+// TrySendMsg implements directrpc.TrySender. It leaves a message to SendMsg unless the peer has been admitted with the current claim, and
+// has been told that claim. It must not run concurrently with SendMsg.
+func (s *serverStream) TrySendMsg(m proto.Message) bool {
+	own := s.gate.Own()
+	if own != s.checked.Load() || own != s.sent {
+		return false
+	}
+	return directrpc.TrySend(s.ServerStream, m)
 }
