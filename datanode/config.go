@@ -52,6 +52,8 @@ type Config struct {
 	BalancerListener, BalancerTLSListener net.Listener
 	// HandoffListener is the part of the cluster port on which other nodes hand off their clients (rpc.Mux).
 	HandoffListener net.Listener
+	// DirectLog says that the cluster ports of the data nodes serve rpc.PartDirect, on which a replica then receives the log.
+	DirectLog bool
 	// OpenHere treats clients of RESPListener that are on the same host as loopback clients, whatever address the
 	// listener is bound to. Loopback clients may use the default namespace without a token, unless the cluster requires
 	// tokens.

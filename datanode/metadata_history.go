@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/membership"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/directrpc"
 	"github.com/atolldb/atoll/internal/lineage/gate"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -25,6 +26,16 @@ func (n *Node) openGate() {
 	n.gate = &gate.Gate{Own: n.trust.Claim, Observe: n.trust.Observe}
 	n.conns = membership.NewConns(n.cfg.Identity)
 	n.conns.AddOptions(n.gate.DialOptions()...)
+}
+
+// directConnFunc returns replication.Config.DirectConn. Its streams pass the gate too.
+func (n *Node) directConnFunc() func(address string) grpc.ClientConnInterface {
+	if !n.cfg.DirectLog || n.cfg.Identity == nil {
+		return nil
+	}
+	return func(address string) grpc.ClientConnInterface {
+		return directrpc.Client{Addr: address, Dial: n.cfg.Identity.DialDirect, Interceptor: n.gate.StreamInterceptor(), TimeoutScale: n.cfg.TimeoutScale}
+	}
 }
 
 // checkHistory returns the reason why data that needs the revision minRevision must not be served with a view, or nil. g is

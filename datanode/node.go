@@ -152,7 +152,7 @@ func (n *Node) openViewAndStore() error {
 		ClusterAddr: n.cfg.ClusterAddr, ClusterID: n.identity.ClusterID, SentinelAddr: n.cfg.sentinelAddr(),
 		BootID: bootID(n.cfg.Machine, n.cfg.Dir), HadData: n.identity.HasData(), Views: n.views, Options: n.storeOptions,
 		Peers: n.joinedGroup, NoteData: n.identity.RecordHasData, BeginEpoch: n.beginEpoch, Lease: n.requestLease, TimeoutScale: n.cfg.TimeoutScale,
-		ChangeGroup: n.changeInSyncSet, Conn: n.conns.Get, Joined: n.joined,
+		ChangeGroup: n.changeInSyncSet, Conn: n.conns.Get, DirectConn: n.directConnFunc(), Replicated: n.sendReplicated, Joined: n.joined,
 		BytesPerSecond: n.cfg.SyncRateBytes, SnapshotIdle: n.cfg.SnapshotIdle, ComparePerSecond: n.cfg.CompareRateBytes, SavesKept: n.cfg.SavesKept, Now: time.Now, Logger: n.cfg.Log,
 		AutoSavesEvery: n.cfg.AutoSavesEvery, AutoSavesKept: n.cfg.AutoSavesKept, Lost: n.lostWriteCallbacks(),
 	})
@@ -231,6 +231,13 @@ func (n *Node) storeOptions(dir string) store.Options {
 		Indexer:    index.Indexer{HasRoom: func(ns *store.Namespace) bool { return command.HasRoomForBackfill(n.views.Current(), ns) }},
 		Yield:      n.yield,
 		WriteDelay: func(bytes int) time.Duration { return n.member.WriteDelay(bytes) },
+	}
+}
+
+// sendReplicated implements replication.Config.Replicated.
+func (n *Node) sendReplicated() {
+	if server := n.hookServer.Load(); server != nil {
+		server.SendReplicated()
 	}
 }
 

@@ -68,7 +68,7 @@ func (s *Session) FailUnconfirmedReplies(n int, err error) bool {
 }
 
 // Wait waits until the entry is as durable as the replies require, and releases the store handle. The caller must
-// call either Wait or Abandon, exactly once.
+// call either Wait or Abandon, exactly once, unless TryFinish has succeeded.
 func (u *PendingCommit) Wait() error {
 	defer u.handle.Release()
 	err := u.handle.Store().WaitDurable(u.index, u.level)
@@ -77,6 +77,24 @@ func (u *PendingCommit) Wait() error {
 	}
 	u.recordResult(err)
 	return err
+}
+
+// AwaitsOnlyReplicas reports whether the replies wait for replicas, and for no fsync.
+func (u *PendingCommit) AwaitsOnlyReplicas() bool { return u.level&^store.Seen == store.Replicated }
+
+// TryFinish is Wait for an entry that is already durable. If it returns false, it has had no effect.
+func (u *PendingCommit) TryFinish() bool {
+	if !mayReply(u.handle.Store(), u.index, u.level, u.needsLease) {
+		return false
+	}
+	u.recordResult(nil)
+	u.handle.Release()
+	return true
+}
+
+// mayReply reports whether replies with the given fields of a PendingCommit may be sent now.
+func mayReply(st *store.Store, index uint64, level store.Durability, needsLease bool) bool {
+	return st.IsDurable(index, level) && (!needsLease || st.IsDurable(0, store.Async))
 }
 
 // Abandon releases the store handle without waiting. Call it instead of Wait if the replies won't be sent.

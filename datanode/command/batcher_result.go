@@ -102,7 +102,7 @@ func (b *Batcher) pendingCommit(r *partRange) *PendingCommit {
 	if g.kind == groupAnswered || g.kind == groupPublishes {
 		return nil
 	}
-	if st.IsDurable(r.awaitIndex, level) && (!needsLease || st.IsDurable(0, store.Async)) {
+	if mayReply(st, r.awaitIndex, level, needsLease) {
 		return nil
 	}
 	return &PendingCommit{handle: b.retainHandle(), index: r.awaitIndex, level: level, needsLease: needsLease, ex: b.ex}

@@ -47,6 +47,7 @@ type cluster struct {
 	metadata string            // History id of the metadata service. Empty means "m".
 	records  *fakeMetadata     // nil for a legacy group.
 	disks    map[string]string // Overrides incarnations by node id. "" means a removed node. The default is the node's id.
+	format   uint64            // The cluster's format version. 0 means 1.
 	noEpochs atomic.Bool       // Makes beginEpoch refuse.
 }
 
@@ -72,6 +73,10 @@ type node struct {
 	follows  atomic.Int64 // Number of Follow streams that the node has served.
 	lost     *lost.Values
 	syncRate int64 // Config.BytesPerSecond
+
+	sentDirectly atomic.Int64 // Number of chunks that the node's committer has sent.
+	directConns  atomic.Int64 // Calls of Config.DirectConn.
+	replicated   atomic.Int64 // Calls of Config.Replicated.
 }
 
 // testGroup is deliberately not the first group's id, to check that a member uses the group that it is configured for.
@@ -98,7 +103,7 @@ func (c *cluster) frame() *atollpb.ViewFrame {
 	defer c.mu.Unlock()
 	fr := &atollpb.ViewFrame{
 		Full: true, Last: true, Revision: c.revision, Namespaces: c.spaces, Groups: []*atollpb.Group{c.group},
-		Cluster: &atollpb.ClusterInfo{ClusterId: "c", MetadataHistoryId: cmp.Or(c.metadata, "m"), TokenKey: make([]byte, 32), DefaultNamespaceId: 1},
+		Cluster: &atollpb.ClusterInfo{ClusterId: "c", MetadataHistoryId: cmp.Or(c.metadata, "m"), TokenKey: make([]byte, 32), DefaultNamespaceId: 1, FormatVersion: c.format},
 	}
 	for id := range c.nodes {
 		disk, changed := c.disks[id]
@@ -172,6 +177,7 @@ func (n *node) start() {
 			return nil
 		},
 		BeginEpoch: n.c.beginEpoch, Lease: n.c.lease, ChangeGroup: n.c.changeGroup,
+		DirectConn: n.directConn, Replicated: func() { n.replicated.Add(1) },
 		Conn: n.conn, SnapshotIdle: time.Minute, SavesKept: 100, BytesPerSecond: n.syncRate, Lost: n.lost, Now: time.Now, Logger: log,
 	})
 	opened := n.member.Open()
@@ -243,6 +249,16 @@ func (n *node) conn(addr string) (grpc.ClientConnInterface, error) {
 	return c, err
 }
 
+// directConn implements Config.DirectConn, with the shared connection.
+func (n *node) directConn(addr string) grpc.ClientConnInterface {
+	n.directConns.Add(1)
+	conn, err := n.conn(addr)
+	if err != nil {
+		n.c.t.Error(err)
+	}
+	return conn
+}
+
 // beginEpoch implements Config.BeginEpoch, as the metadata service does.
 func (c *cluster) beginEpoch(_ context.Context, r *atollpb.BeginEpochRequest) error {
 	c.mu.Lock()
@@ -282,27 +298,32 @@ type service struct {
 
 func (s *service) Follow(st grpc.BidiStreamingServer[atollpb.SinkMessage, atollpb.SourceMessage]) error {
 	s.n.follows.Add(1)
-	return s.member.ServeFollower(&spoiling{st, s.n})
+	return s.member.ServeFollower(&grpc.GenericServerStream[atollpb.SinkMessage, atollpb.SourceMessage]{ServerStream: &spoiling{st, s.n}})
 }
 
 func (s *service) Snapshot(r *atollpb.SnapshotRequest, st grpc.ServerStreamingServer[atollpb.SnapshotFrame]) error {
 	return s.member.ServeSnapshot(r, &faulty{st, s.n})
 }
 
-// spoiling passes the data of a log stream through node.spoil.
+// spoiling passes the data of a log stream through node.spoil. Like a direct stream, it lets the committer send.
 type spoiling struct {
-	grpc.BidiStreamingServer[atollpb.SinkMessage, atollpb.SourceMessage]
+	grpc.ServerStream
 	n *node
 }
 
-func (s *spoiling) Send(m *atollpb.SourceMessage) error {
+func (s *spoiling) TrySendMsg(m proto.Message) bool {
+	s.n.sentDirectly.Add(1)
+	return s.SendMsg(m) == nil
+}
+
+func (s *spoiling) SendMsg(m any) error {
 	s.n.c.mu.Lock()
 	spoil := s.n.spoil
 	s.n.c.mu.Unlock()
 	if spoil != nil {
-		spoil(m.GetLog().GetData())
+		spoil(m.(*atollpb.SourceMessage).GetLog().GetData())
 	}
-	return s.BidiStreamingServer.Send(m)
+	return s.ServerStream.SendMsg(m)
 }
 
 // faulty breaks a snapshot stream when node.cut returns an error.

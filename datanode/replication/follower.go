@@ -33,6 +33,7 @@ type follower struct {
 
 	staged *staging // The full sync in progress, or nil.
 
+	direct bool         // The log stream has a connection of its own.
 	epoch  uint64       // The epoch of the primary.
 	source group.Member // The primary's identity. It is zero if the primary doesn't track an in-sync set.
 
@@ -231,7 +232,7 @@ func (f *follower) runStream(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := client.Follow(ctx)
+	stream, err := f.openLogStream(ctx, client)
 	if err != nil {
 		return fmt.Errorf("follow: %w", err)
 	}
@@ -247,6 +248,21 @@ func (f *follower) runStream(ctx context.Context) error {
 		return err
 	}
 	return f.applyCatchUpDecision(ctx, cancel, client, stream, s, msg.GetDecision())
+}
+
+// openLogStream opens the stream of the log: on a direct connection if the cluster has them, and otherwise on the shared one.
+func (f *follower) openLogStream(ctx context.Context, shared atollpb.ReplicationClient) (sourceStream, error) {
+	f.direct = f.m.hasDirectLog()
+	if !f.direct {
+		return shared.Follow(ctx)
+	}
+	return atollpb.NewReplicationClient(f.m.cfg.DirectConn(f.primaryAddress())).Follow(ctx)
+}
+
+// hasDirectLog reports whether every node of the cluster serves its log on direct connections.
+func (m *Member) hasDirectLog() bool {
+	v := m.cfg.Views.Current()
+	return m.cfg.DirectConn != nil && v != nil && v.FormatVersion() >= rpc.FormatDirectLog
 }
 
 func (f *follower) buildHello(ctx context.Context, s *store.Store) *atollpb.SinkHello {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,15 +16,18 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// receiver is the replica's end of one log stream. One goroutine appends the entries to the log. Another, the applier,
-// applies them once they are committed and this node has the metadata view that they need.
+// receiver is the replica's end of one log stream. One goroutine appends the entries to the log, and acknowledges them. Another, the
+// applier, applies them once they are committed and this node has the metadata view that they need.
 type receiver struct {
 	f      *follower
 	stream sourceStream
 	store  *store.Store
+	// primaryEnd is the last index of the primary's log when the stream began.
+	primaryEnd uint64
+	ackMu      sync.Mutex // Held while an acknowledgement is made and sent, so that none overtakes a newer one.
 
 	mu           sync.Mutex
-	changed      chan struct{} // Closed and replaced after each log chunk and heartbeat, to wake the applier.
+	changed      chan struct{} // Signals the applier after each message.
 	needs        []viewNeed    // The entries that need a newer view than all entries before them, in log order.
 	highest      uint64        // The highest view revision that a received entry needs.
 	epoch        uint64        // The primary's epoch, or 0 if the primary doesn't track an in-sync set.
@@ -44,7 +48,7 @@ type viewNeed struct{ index, revision uint64 }
 
 // receive runs a receiver and its goroutines until the stream ends.
 func (f *follower) receive(ctx context.Context, cancel context.CancelFunc, stream sourceStream, s *store.Store, d *atollpb.FollowDecision) error {
-	in := &receiver{f: f, stream: stream, store: s, changed: make(chan struct{}), syncs: make(chan struct{}, 1)}
+	in := &receiver{f: f, stream: stream, store: s, primaryEnd: d.GetLastIndex(), changed: make(chan struct{}, 1), syncs: make(chan struct{}, 1)}
 	if d.GetSource() != nil {
 		in.epoch = d.GetEpoch()
 		in.grantLease(d.GetAsked())
@@ -63,7 +67,7 @@ func (f *follower) receive(ctx context.Context, cancel context.CancelFunc, strea
 	})
 	wg.Go(func() {
 		defer cancel()
-		errAck = in.acknowledge(ctx, acks, d.GetLastIndex())
+		errAck = in.acknowledgeChanges(ctx, acks)
 	})
 	wg.Go(func() { in.sync(ctx, acks) })
 	var comparing sync.WaitGroup // The checksum goroutine must outlive the applying goroutine, so that it closes every snapshot.
@@ -73,7 +77,7 @@ func (f *follower) receive(ctx context.Context, cancel context.CancelFunc, strea
 		stop()
 		comparing.Wait()
 	}()
-	errRecv := in.receiveMessages(cancel, acks)
+	errRecv := in.receiveMessages(cancel)
 	cancel()
 	wg.Wait()
 	for _, err := range [...]error{errApply, errRecv, errAck} {
@@ -86,7 +90,7 @@ func (f *follower) receive(ctx context.Context, cancel context.CancelFunc, strea
 
 // receiveMessages handles the primary's messages until the stream ends. It never waits for entries to be applied,
 // because an entry may need a view that comes later in the stream.
-func (in *receiver) receiveMessages(cancel context.CancelFunc, acks chan<- struct{}) error {
+func (in *receiver) receiveMessages(cancel context.CancelFunc) error {
 	var u recordDecoder
 	var views tenant.Assembler
 	scale := in.f.m.cfg.TimeoutScale
@@ -125,6 +129,9 @@ func (in *receiver) receiveMessages(cancel context.CancelFunc, acks chan<- struc
 			if in.store.FirstCorruption() != nil && in.store == in.f.m.current.Load() {
 				return errAgain // The next stream replaces the damaged store by a full sync.
 			}
+			if !in.f.direct && in.f.m.hasDirectLog() {
+				return errAgain // The cluster's format version has been raised.
+			}
 		case *atollpb.SourceMessage_View:
 			err = in.f.m.installView(&views, k.View)
 		default:
@@ -133,7 +140,11 @@ func (in *receiver) receiveMessages(cancel context.CancelFunc, acks chan<- struc
 		if err != nil {
 			return err
 		}
-		notify(acks)
+		// If the stream has ended, Recv returns the primary's last messages, and then the reason.
+		if err := in.acknowledge(); err != nil && !errors.Is(err, io.EOF) {
+			return err
+		}
+		notify(in.changed) // A client may be waiting for the acknowledgement, so the applier comes second.
 	}
 }
 
@@ -250,13 +261,11 @@ func (in *receiver) advanceCommit(commit uint64) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.sourceCommit = max(in.sourceCommit, commit)
-	close(in.changed)
-	in.changed = make(chan struct{})
 }
 
 // applyLimit returns the highest index that may be applied: the entries up to it are committed, are in this node's log, and
 // need no newer view than this node has. wait is the view revision that blocks the next entry, or 0.
-func (in *receiver) applyLimit() (index, wait uint64, changed <-chan struct{}) {
+func (in *receiver) applyLimit() (index, wait uint64) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	st := in.store.Log().State()
@@ -275,9 +284,9 @@ func (in *receiver) applyLimit() (index, wait uint64, changed <-chan struct{}) {
 		in.needs = in.needs[1:]
 	}
 	if len(in.needs) > 0 && in.needs[0].index <= index {
-		return in.needs[0].index - 1, in.needs[0].revision, in.changed
+		return in.needs[0].index - 1, in.needs[0].revision
 	}
-	return index, 0, in.changed
+	return index, 0
 }
 
 // apply applies the entries in order, each only after this node's view has reached the entry's minimum revision
@@ -293,7 +302,7 @@ func (in *receiver) apply(ctx context.Context, acks chan<- struct{}) error {
 			in.f.m.barriers.Lift(in.store.Applied().Index)
 		}
 		in.snapshotIfRequested()
-		index, wait, changed := in.applyLimit()
+		index, wait := in.applyLimit()
 		if index > in.store.Applied().Index {
 			if err := in.store.ApplyTo(ctx, r, index); errors.Is(err, store.ErrDiskFull) {
 				return err // Not fatal: the next stream retries.
@@ -317,36 +326,20 @@ func (in *receiver) apply(ctx context.Context, acks chan<- struct{}) error {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-changed:
+		case <-in.changed:
 		case <-viewChanged:
 		}
 	}
 }
 
-// acknowledge sends this node's progress to the primary, after every change and at least every heartbeatEvery. primaryEnd is the
-// last index of the primary's log when the stream began.
-func (in *receiver) acknowledge(ctx context.Context, acks <-chan struct{}, primaryEnd uint64) error {
+// acknowledgeChanges acknowledges what changes between the primary's messages, at least every heartbeatEvery.
+func (in *receiver) acknowledgeChanges(ctx context.Context, acks <-chan struct{}) error {
 	beat := time.NewTicker(heartbeatEvery)
 	defer beat.Stop()
 	for {
 		changed := in.f.m.cfg.Views.Changed()
-		st := in.store.Log().State()
-		a := &atollpb.SinkAck{Asked: in.leaseGranted.Load(), WrittenIndex: st.Last, SyncedIndex: st.SyncedIndex, AppliedIndex: in.store.Applied().Index}
-		// Entries of an unfinished full sync don't count for commits, because a restart may discard them.
-		a.Staged = in.store != in.f.m.current.Load()
-		if !a.Staged {
-			if st.Last >= primaryEnd {
-				in.f.m.votes.recordCaughtUp(in.epoch)
-			}
-			a.Epoch = in.epoch
-			a.Barriers = in.confirmBarriers()
-		}
-		a.Loading = in.f.m.Store() == nil || in.f.m.BlockedReason() != nil
-		a.ReachedMs = in.reachedMS.Load()
-		a.Stopping = in.f.m.isStopping()
-		a.ViewRevision = in.f.m.cfg.Views.Revision()
-		if err := in.stream.Send(&atollpb.SinkMessage{Kind: &atollpb.SinkMessage_Ack{Ack: a}}); err != nil {
-			return fmt.Errorf("acknowledge: %w", err)
+		if err := in.acknowledge(); err != nil {
+			return err
 		}
 		select {
 		case <-ctx.Done():
@@ -356,4 +349,29 @@ func (in *receiver) acknowledge(ctx context.Context, acks <-chan struct{}, prima
 		case <-beat.C:
 		}
 	}
+}
+
+// acknowledge sends this node's progress to the primary.
+func (in *receiver) acknowledge() error {
+	in.ackMu.Lock()
+	defer in.ackMu.Unlock()
+	st := in.store.Log().State()
+	a := &atollpb.SinkAck{Asked: in.leaseGranted.Load(), WrittenIndex: st.Last, SyncedIndex: st.SyncedIndex, AppliedIndex: in.store.Applied().Index}
+	// Entries of an unfinished full sync don't count for commits, because a restart may discard them.
+	a.Staged = in.store != in.f.m.current.Load()
+	if !a.Staged {
+		if st.Last >= in.primaryEnd {
+			in.f.m.votes.recordCaughtUp(in.epoch)
+		}
+		a.Epoch = in.epoch
+		a.Barriers = in.confirmBarriers()
+	}
+	a.Loading = in.f.m.Store() == nil || in.f.m.BlockedReason() != nil
+	a.ReachedMs = in.reachedMS.Load()
+	a.Stopping = in.f.m.isStopping()
+	a.ViewRevision = in.f.m.cfg.Views.Revision()
+	if err := in.stream.Send(&atollpb.SinkMessage{Kind: &atollpb.SinkMessage_Ack{Ack: a}}); err != nil {
+		return fmt.Errorf("acknowledge: %w", err)
+	}
+	return nil
 }

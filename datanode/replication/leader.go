@@ -52,7 +52,7 @@ type leaderState struct {
 	pendingDurable []uint64 // Indexes of `durable` entries that some member has yet to fsync, ascending.
 	lastDurable    uint64   // Index of the last `durable` entry.
 	lag            lag.Tracker
-	ended          bool
+	ended          atomic.Bool      // Set under mu.
 	revoked        bool             // The lease no longer counts.
 	changed        broadcast.Signal // Wakes the waiting replies.
 
@@ -64,6 +64,7 @@ type leaderState struct {
 	// The in-sync set is below its minimum size, so `replicated` and `durable` writes aren't acknowledged.
 	tooFew        atomic.Bool
 	acceptsWrites atomic.Bool
+	needsSync     atomic.Bool // A reply, or the addition of a member, waits for the replicas' fsync.
 	progress      leaderProgress
 }
 
@@ -100,6 +101,7 @@ func (r *leaderState) recomputeCommitIndex() {
 	r.synced.Store(synced)
 	r.tooFew.Store(len(r.p.Known.InSync) < r.p.Known.MinInSync)
 	r.acceptsWrites.Store(r.p.HasWriteQuorum())
+	r.needsSync.Store(len(r.pendingDurable) > 0 || len(r.p.Asked) > 0)
 	r.opensAt.Store(int64(r.p.Opens))
 	r.grantedUntil.Store(int64(r.p.LeaseEnd()))
 	if r.revoked {
@@ -123,6 +125,7 @@ func (r *leaderState) Appending(index uint64) {
 	defer r.mu.Unlock()
 	r.pendingDurable = append(r.pendingDurable, index)
 	r.lastDurable = index
+	r.needsSync.Store(true)
 }
 
 // Kept implements store.CommitWaiter. It reports whether a reply that depends on the entry at index may be sent now.
@@ -158,14 +161,13 @@ func (r *leaderState) Keep(index uint64, d store.Durability) error {
 		return nil
 	}
 	if d&^store.Seen >= store.Replicated {
-		r.progress.awaitedAt.Store(int64(r.clock()))
-		r.m.pacing.noteAwaited()
+		r.noteAwaited()
 	}
 	over := time.NewTimer(r.m.cfg.TimeoutScale.Scale(commitWaitMax))
 	defer over.Stop()
 	for {
 		r.mu.Lock()
-		changed, ended := r.changed.Next(), r.ended
+		changed, ended := r.changed.Next(), r.ended.Load()
 		r.mu.Unlock()
 		switch {
 		case r.Kept(index, d):
@@ -181,16 +183,25 @@ func (r *leaderState) Keep(index uint64, d store.Durability) error {
 	}
 }
 
-// recordAck records a follower's acknowledgement, unless it belongs to another epoch.
-func (r *leaderState) recordAck(m group.Member, a *atollpb.SinkAck) {
+// noteAwaited records that a reply waits for the replicas.
+func (r *leaderState) noteAwaited() {
+	r.progress.awaitedAt.Store(int64(r.clock()))
+	r.m.pacing.noteAwaited()
+}
+
+// recordAck records a follower's acknowledgement, unless it belongs to another epoch. advanced reports whether all awaited
+// replicas have written more of the log than before.
+func (r *leaderState) recordAck(m group.Member, a *atollpb.SinkAck) (advanced bool) {
 	if a.GetEpoch() != r.epoch || m == (group.Member{}) {
-		return
+		return false
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.lastAck[m] = r.clock()
 	r.p = r.p.RecordAck(m, a.GetWrittenIndex(), a.GetSyncedIndex(), time.Duration(a.GetAsked()))
+	before := r.written.Load()
 	r.recomputeCommitIndex()
+	return r.written.Load() > before
 }
 
 // updateRecord installs a newer revision of the group's record, which holds the in-sync set of this epoch.
@@ -214,10 +225,8 @@ func (r *leaderState) updateRecord(record group.Record) error {
 func (r *leaderState) end() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.stop(); r.ended {
-		return
-	}
-	r.ended = true
+	r.stop()
+	r.ended.Store(true)
 	r.changed.Wake()
 }
 
@@ -225,7 +234,7 @@ func (r *leaderState) end() {
 func (r *leaderState) hasEnded() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.ended
+	return r.ended.Load()
 }
 
 // run renews the lease and requests changes of the in-sync set from the metadata service, until ctx ends.
@@ -333,7 +342,7 @@ func (r *leaderState) nextInSyncChange() (group.Change, bool) {
 	}
 	r.p = next
 	r.recomputeCommitIndex()
-	return change, ask && !r.ended
+	return change, ask && !r.ended.Load()
 }
 
 func (r *leaderState) renewLease(ctx context.Context, known uint64) {
@@ -389,11 +398,21 @@ func (m *Member) beginLeaseRequest() (asked int64, awaited bool) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.ended {
+	if r.ended.Load() {
 		return 0, false
 	}
 	r.recomputeCommitIndex()
-	return int64(r.clock()), len(r.pendingDurable) > 0 || len(r.p.Asked) > 0
+	return int64(r.clock()), r.needsSync.Load()
+}
+
+// tryBeginLeaseRequest is like beginLeaseRequest, but takes no lock, and leaves the commit index as it is.
+func (m *Member) tryBeginLeaseRequest() (asked int64, awaited, leads bool) {
+	r := m.leader.Load()
+	if r == nil {
+		return 0, false, false
+	}
+	asked = int64(r.clock()) // Read the clock first, so that no request is from after the end.
+	return asked, r.needsSync.Load(), !r.ended.Load()
 }
 
 // hasBegunServing reports whether this node is the primary of the epoch and may have begun to answer clients in it.

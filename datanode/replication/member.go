@@ -28,7 +28,8 @@ import (
 	"google.golang.org/grpc"
 )
 
-// Config configures a Member. Every field except Lost, Joined, TimeoutScale, and one of GroupID and JoinedGroup must be set.
+// Config configures a Member. Every field except Lost, Joined, DirectConn, Replicated, TimeoutScale, and one of GroupID and
+// JoinedGroup must be set.
 type Config struct {
 	FS          vfs.FS
 	Dir         string        // The data directory, with generations/, checkpoints/, saves/ and CURRENT.
@@ -59,6 +60,10 @@ type Config struct {
 	ChangeGroup func(ctx context.Context, r *atollpb.ChangeGroupRequest) (*atollpb.ChangeGroupResponse, error)
 	// Conn returns a shared connection to a cluster address. The Member doesn't close it.
 	Conn func(address string) (grpc.ClientConnInterface, error)
+	// DirectConn returns a client that gives each stream a connection of its own. The log uses it from format version 6 on.
+	DirectConn func(address string) grpc.ClientConnInterface
+	// Replicated is called when a replica's acknowledgement may have ended the wait of `replicated` replies. It must not block.
+	Replicated func()
 	// SentinelAddr is the address of this node's Sentinel port for clients, or "" if it has none.
 	SentinelAddr string
 	// BytesPerSecond limits the rate at which each snapshot is sent; 0 means no limit.

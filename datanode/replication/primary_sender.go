@@ -5,21 +5,28 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
 
-// sender is the primary's end of one log stream.
+// sender is the primary's end of one log stream. Its goroutine shares the stream with the committer (primary_direct_send.go).
 type sender struct {
-	stream      followStream
-	store       *store.Store
-	follower    *followerState
-	pin         *replog.Pin
+	stream    followStream
+	transport grpc.ServerStream // The stream without its types.
+	store     *store.Store
+	follower  *followerState
+	pin       *replog.Pin
+	appended  chan struct{} // Signals an entry that the committer has not sent.
+
+	mu          sync.Mutex // Held while sending, and guards the fields below.
+	reader      *replog.Reader
 	next        uint64
 	view        uint64 // The revision of the last view that was sent.
 	buf         []byte
@@ -28,59 +35,102 @@ type sender struct {
 	beatAt      time.Time   // When the last periodic heartbeat was sent.
 	sentCommit  uint64      // The last commit index that was sent.
 	lastBarrier uint64      // The highest index of a read barrier that was sent.
+	failed      bool        // Sending has failed, perhaps in the middle of an entry.
 }
 
-func (m *Member) streamLog(ctx context.Context, f *sender) error {
-	r, err := f.store.Log().NewReader(f.next)
+func newSender(stream followStream, s *store.Store, k *followerState, pin *replog.Pin, next uint64) (*sender, error) {
+	reader, err := s.Log().NewReader(next)
 	if err != nil {
-		return status.Errorf(codes.FailedPrecondition, "read the log: %v", err)
+		return nil, status.Errorf(codes.FailedPrecondition, "read the log: %v", err)
 	}
+	f := &sender{stream: stream, store: s, follower: k, pin: pin, appended: make(chan struct{}, 1), reader: reader, next: next}
+	if typed, ok := stream.(*grpc.GenericServerStream[atollpb.SinkMessage, atollpb.SourceMessage]); ok {
+		f.transport = typed.ServerStream
+	}
+	return f, nil
+}
+
+// streamLog sends what the committer doesn't, until the stream fails or this node is demoted.
+func (m *Member) streamLog(ctx context.Context, f *sender) error {
 	f.updateStandby(m)
+	defer m.source.addSender(f)()
 	beat := time.NewTicker(heartbeatEvery)
 	defer beat.Stop()
+	late := time.NewTimer(commitLate)
+	defer late.Stop()
 	for {
-		barriers := f.follower.takeUnsentBarriers() // Their entries are in the log by now, and so are sent first.
-		if err := m.sendRemainingEntries(ctx, f, r); err != nil {
+		var sentCommit uint64
+		err := f.withStream(func() error {
+			defer func() { sentCommit = f.sentCommit }()
+			return m.sendPending(ctx, f)
+		})
+		if err != nil {
 			return err
 		}
-		if err := f.sendBarriers(m, barriers); err != nil {
-			return err
-		}
-		grown := f.store.Log().Appended(f.next - 1)
 		// Log chunks carry the commit index. If no chunk follows within commitLate, a heartbeat carries it.
-		var late <-chan time.Time
-		committed := f.store.Log().CommitAdvanced(f.sentCommit)
+		committed := f.store.Log().CommitAdvanced(sentCommit)
 		select {
 		case <-committed:
-			committed, late = nil, time.After(commitLate)
+			committed = nil
+			late.Reset(commitLate)
 		default:
+			late.Stop()
 		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-f.follower.demoted:
 			return errDemoted
-		case <-grown:
+		case <-f.appended:
 			m.pacing.collectEntries(ctx, f)
 		case <-f.follower.barriers.queued:
 		case <-committed:
-		case <-late:
-			if err := f.sendHeartbeat(m, &atollpb.SourceHeartbeat{}); err != nil {
-				return err
-			}
+		case <-late.C:
+			err = f.withStream(func() error { return f.sendCommitIndex(m, sentCommit) })
 		case <-beat.C:
 			if limit := m.cfg.TimeoutScale.Scale(silenceMax); f.follower.sinceLastHeard(m.cfg.Now()) > limit {
 				return status.Errorf(codes.DeadlineExceeded, "the follower has not responded for %s", limit)
 			}
-			if err := f.sendViewAndHeartbeat(m); err != nil {
-				return err
-			}
+			err = f.withStream(func() error { return f.sendViewAndHeartbeat(m) })
+		}
+		if err != nil {
+			return err
 		}
 	}
 }
 
+// withStream calls send, and keeps the committer off the stream meanwhile. If send fails, that lasts.
+func (f *sender) withStream(send func() error) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	err := send()
+	f.failed = err != nil
+	return err
+}
+
+// sendPending sends the entries and read barriers that the follower lacks.
+func (m *Member) sendPending(ctx context.Context, f *sender) error {
+	select {
+	case <-f.appended:
+	default:
+	}
+	barriers := f.follower.takeUnsentBarriers() // Their entries are in the log by now, and so are sent first.
+	if err := m.sendRemainingEntries(ctx, f); err != nil {
+		return err
+	}
+	return f.sendBarriers(m, barriers)
+}
+
+// sendCommitIndex sends the commit index, unless a chunk has carried one beyond outdated.
+func (f *sender) sendCommitIndex(m *Member, outdated uint64) error {
+	if f.sentCommit > outdated {
+		return nil
+	}
+	return f.sendHeartbeat(m, &atollpb.SourceHeartbeat{})
+}
+
 // sendRemainingEntries sends all entries from f.next to the end of the log.
-func (m *Member) sendRemainingEntries(ctx context.Context, f *sender, r *replog.Reader) error {
+func (m *Member) sendRemainingEntries(ctx context.Context, f *sender) error {
 	for {
 		select {
 		case <-f.follower.demoted:
@@ -89,7 +139,7 @@ func (m *Member) sendRemainingEntries(ctx context.Context, f *sender, r *replog.
 		}
 		eof := false
 		for len(f.buf) < chunkMax {
-			body, err := r.Next()
+			body, err := f.reader.Next()
 			if err == nil || errors.Is(err, io.EOF) {
 				// Check for a checksum request after Next, so that the request is sent before any later entry.
 				if err := f.sendComparison(m); err != nil {

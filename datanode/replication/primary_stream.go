@@ -36,6 +36,8 @@ const (
 type source struct {
 	m     *Member
 	syncs decisionCounts
+	// senders lists the log streams for the committer, or is nil if there is none. It is replaced under mu.
+	senders atomic.Pointer[[]*sender]
 
 	mu          sync.Mutex
 	store       *store.Store  // Nil unless this node is the primary.
@@ -103,6 +105,7 @@ func (o *source) promote(s *store.Store) {
 		return
 	}
 	o.store, o.demoted = s, make(chan struct{})
+	s.SetAppendListener(o.entryAppended)
 	o.m.barriers.Lift(s.Applied().Index)
 	o.promoted.Wake()
 }
@@ -241,7 +244,11 @@ func (m *Member) ServeFollower(stream followStream) error {
 		defer cancel()
 		k.receiveAcks(m, stream)
 	}()
-	return m.streamLog(ctx, &sender{stream: stream, store: s, follower: k, pin: pin, next: after + 1})
+	f, err := newSender(stream, s, k, pin, after+1)
+	if err != nil {
+		return err
+	}
+	return m.streamLog(ctx, f)
 }
 
 // logFollower logs that a follower has connected, with a rate limit per follower.
@@ -344,8 +351,8 @@ func (k *followerState) receiveAcks(m *Member, stream followStream) {
 			k.ack.Loading, k.ack.Stopping, k.heard = a.GetLoading(), a.GetStopping(), m.cfg.Now()
 			after := k.progress()
 			k.mu.Unlock()
-			if r != nil {
-				r.recordAck(k.member, a)
+			if r != nil && r.recordAck(k.member, a) && m.cfg.Replicated != nil {
+				m.cfg.Replicated()
 			}
 			m.notifyAck(before, after, a.GetBarriers())
 		}

@@ -45,7 +45,10 @@ func (m *Member) BeginForwarding() (end func()) {
 
 // collectEntries delays the sender's next chunk if the stream is busy and nobody waits for it.
 func (p *pacing) collectEntries(ctx context.Context, f *sender) {
-	if f.acked() >= f.next-1 {
+	f.mu.Lock()
+	sent, sentAt := f.next-1, f.sentAt
+	f.mu.Unlock()
+	if f.acked() >= sent {
 		return
 	}
 	interval := chunkInterval
@@ -54,7 +57,7 @@ func (p *pacing) collectEntries(ctx context.Context, f *sender) {
 	} else if p.isAwaited() {
 		return
 	}
-	left := interval - time.Since(f.sentAt)
+	left := interval - time.Since(sentAt)
 	if left <= 0 {
 		return
 	}

@@ -61,6 +61,12 @@ func (r *Reader) Next() ([]byte, error) {
 	return rec[RecordHeader:], nil
 }
 
+// Skip advances past the next entry, whose body the caller already has. It reads nothing.
+func (r *Reader) Skip(body []byte) {
+	r.next++
+	r.off += RecordHeader + uint64(len(body)) // If the entry is not in r.seg, Next finds its position anew.
+}
+
 // recordSize returns the size of the record at r.off, including its header. end is the end offset of the segment.
 func (r *Reader) recordSize(end uint64) (uint64, error) {
 	head, err := r.peek(RecordHeader, end)

@@ -46,7 +46,7 @@ const (
 //   - A connection whose command is blocked on keys is released, and its waiter wakes it (loop.releaseBlocked).
 //   - A connection whose commands need rows from the disk stays claimed while the store preloads them, and is then
 //     requeued. The same holds while it awaits the replies of other shards.
-//   - Replies that must wait for an fsync or for replicas go to a commitWaiter.
+//   - Replies that must wait for an fsync or for replicas go to a commitWaiter or the ackQueue.
 //   - If an iteration stalls anyway, a timer starts another worker. The new worker executes the batches that the
 //     stalled worker has not started, and then polls. The loop's admission bounds how many namespaces can stall in a batch.
 //
@@ -80,6 +80,7 @@ type loop struct {
 	standIn       *worker   // The extra worker that Server.Yield has started, or nil.
 	workers       sync.WaitGroup
 	commitWaiters [command.Levels]commitWaiter // Indexed by durability level.
+	acks          ackQueue
 }
 
 // newLoops starts the server's event loops. It returns nil if they can't be created.

@@ -25,6 +25,9 @@ func closeLoops([]*loop) {}
 // Yield lets other goroutines run.
 func (*Server) Yield() { runtime.Gosched() }
 
+// SendReplicated does nothing, because each connection's goroutine waits for its own replies.
+func (*Server) SendReplicated() {}
+
 func (c *conn) moveToEventLoop() bool { return false }
 
 func (*loop) postEvent(*conn) {}

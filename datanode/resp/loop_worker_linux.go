@@ -246,7 +246,7 @@ func (w *worker) executeUnstartedBatches(of *worker) {
 			w.loop.waitAtBarriers(atBarrier)
 		}
 		if r.Unsettled != nil {
-			w.loop.commitWaiters[r.Unsettled.DurabilityLevel()].sendAfterCommit(w.loop, w.replies, r.Unsettled)
+			w.loop.sendAfterCommit(w.replies, r.Unsettled)
 		} else {
 			w.loop.writeReplies(w.replies, &w.io, now)
 		}

@@ -1,6 +1,10 @@
 package store
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"github.com/atolldb/atoll/datanode/replog"
+)
 
 // CommitWaiter tells a primary's store when its replication group has committed a log entry.
 //
@@ -29,6 +33,25 @@ type commitWaiters struct {
 	next    atomic.Pointer[CommitWaiter] // Replaces current when the store becomes a primary.
 	// inherited is the index of an earlier primary's last entry that was applied before it was committed, or 0.
 	inherited atomic.Uint64
+	appended  atomic.Pointer[AppendListener]
+}
+
+// AppendListener is told of each entry that a primary has appended to its log, in order. awaited says that a reply will wait for
+// replicas to have the entry. The listener must not block, because all commits wait for it. It must not keep body.
+type AppendListener func(body []byte, awaited bool)
+
+// SetAppendListener sets the store's only AppendListener.
+func (s *Store) SetAppendListener(listener AppendListener) { s.waiter.appended.Store(&listener) }
+
+// appendAsPrimary appends a record to the log, and tells the AppendListener.
+func (s *Store) appendAsPrimary(rec []byte, awaited bool) error {
+	if err := s.log.Append(rec); err != nil {
+		return err
+	}
+	if listener := s.waiter.appended.Load(); listener != nil {
+		(*listener)(rec[replog.RecordHeader:], awaited)
+	}
+	return nil
 }
 
 // SetCommitWaiter sets the CommitWaiter that replies wait for, with immediate effect.

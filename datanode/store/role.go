@@ -53,7 +53,7 @@ func (s *Store) BeginEpoch(epoch uint64, history string, revision uint64) error 
 	if err := new(replog.Entry).Decode(rec[replog.RecordHeader:]); err != nil {
 		return fmt.Errorf("begin epoch: %w", err)
 	}
-	if err := s.log.Append(rec); err != nil {
+	if err := s.appendAsPrimary(rec, false); err != nil {
 		return s.handleAppendError(err)
 	}
 	if err := s.log.Sync(); err != nil {

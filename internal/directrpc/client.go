@@ -48,7 +48,11 @@ func (c Client) open(ctx context.Context, _ *grpc.StreamDesc, _ *grpc.ClientConn
 	defer cancel()
 	conn, err := c.Dial(dialing, c.Addr)
 	if err != nil {
-		return nil, status.Errorf(codes.Unavailable, "connect to %s: %v", c.Addr, err)
+		code := codes.Unavailable
+		if refusal, isStatus := status.FromError(err); isStatus {
+			code = refusal.Code()
+		}
+		return nil, status.Errorf(code, "connect to %s: %v", c.Addr, err)
 	}
 	s := &clientStream{link: newLink(ctx, conn.(*Conn), c.TimeoutScale)}
 	md, _ := metadata.FromOutgoingContext(ctx)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"net"
 
 	"github.com/atolldb/atoll/internal/directrpc"
@@ -31,7 +30,7 @@ func (i *Identity) newDirectConn(conn *tls.Conn) (*directrpc.Conn, error) {
 func (i *Identity) DialDirect(ctx context.Context, addr string) (net.Conn, error) {
 	config, err := i.clientConfig(ctx, protoDirect, func(p Peer) error {
 		if !p.Has(Data) {
-			return fmt.Errorf("node %q doesn't have the role %s", p.NodeID, RoleWord(Data))
+			return errWrongServer(p, Data)
 		}
 		return nil
 	})

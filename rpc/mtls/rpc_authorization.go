@@ -278,9 +278,13 @@ func (serverRole) GetRequestMetadata(ctx context.Context, _ ...string) (map[stri
 		return nil, status.Error(codes.Unauthenticated, "the server on this connection was not authenticated with a certificate")
 	}
 	if want := servedBy(r.Method); !info.peer.Has(want) {
-		return nil, status.Errorf(codes.Unimplemented, "node %q doesn't have the role %s", info.peer.NodeID, RoleWord(want))
+		return nil, errWrongServer(info.peer, want)
 	}
 	return nil, nil
+}
+
+func errWrongServer(server Peer, want Role) error {
+	return status.Errorf(codes.Unimplemented, "node %q doesn't have the role %s", server.NodeID, RoleWord(want))
 }
 
 // RequireTransportSecurity implements credentials.PerRPCCredentials.

@@ -14,12 +14,14 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/atolldb/atoll/internal/connlimit"
+	"github.com/atolldb/atoll/internal/directrpc"
 	"github.com/atolldb/atoll/metadata"
 	"github.com/atolldb/atoll/rpc"
+	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/mtls"
 )
 
-// setUpClusterPort sets up mutual TLS on the cluster port, and the gRPC server with its access control.
+// setUpClusterPort sets up mutual TLS on the cluster port, and the servers for gRPC with their access control.
 func (n *node) setUpClusterPort(data bool) {
 	secret := n.secret
 	if !slices.Contains(n.roles, mtls.Meta) { // Only metadata nodes answer bootstrap requests.
@@ -47,6 +49,10 @@ func (n *node) setUpClusterPort(data bool) {
 	}
 	options := append(serverOptions(data), grpc.Creds(n.identity.ServerCredentials()))
 	n.grpc = grpc.NewServer(append(options, access.Options()...)...)
+	n.direct = &directrpc.Server{
+		Methods:     []string{atollpb.Replication_Follow_FullMethodName},
+		Interceptor: access.StreamInterceptor(), TimeoutScale: rpc.TimeoutScale(n.config.Int("timeout-scale")),
+	}
 }
 
 // isOtherNodesHost reports whether the cluster knows a host name, with this node's cluster port, as the address of another

@@ -33,7 +33,7 @@ func (n *node) openDataNode(ctx context.Context, meta bool) error {
 		Zone:         n.config.Text("zone"),
 		Region:       n.config.Text("region"),
 		RESPListener: n.lis.resp, RESPTLSListener: n.lis.respTLS, RESPSocket: n.lis.respSocket, SentinelListener: n.lis.sentinel, OpenHere: slices.Contains(c.Exposed, "resp-addr"), Join: join, Identity: n.identity,
-		Group: uint32(c.Int("group")), DiscardData: c.Bool("discard-data"), BeginEmpty: c.Bool("begin-empty"), KeepJoining: meta,
+		Group: uint32(c.Int("group")), DiscardData: c.Bool("discard-data"), BeginEmpty: c.Bool("begin-empty"), KeepJoining: meta, DirectLog: true,
 		BalancerListener: n.lis.balancer, BalancerTLSListener: n.lis.balancerTLS, HandoffListener: n.mux.HandoffListener(), TrustedProxies: c.List("trusted-proxies"),
 		BlockCacheBytes: c.Int("block-cache"), RowCacheBytes: int(c.Int("row-cache")), WriteBufferBytes: int(c.Int("write-buffer")), RunsBytes: int(config.CommandMemory(c)),
 		EvictionBytes: int(config.EvictionMemory(c)), DirectReadsAbove: directReadsAbove(c, n.availableMemory()), AvailableMemoryBytes: n.availableMemory(),
@@ -75,6 +75,7 @@ func (n *node) openDataNode(ctx context.Context, meta bool) error {
 		return err
 	}
 	n.data.Register(n.grpc)
+	n.data.Register(n.direct)
 	return nil
 }
 

@@ -26,6 +26,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/datadir"
 	"github.com/atolldb/atoll/cmd/atoll/internal/logqueue"
 	"github.com/atolldb/atoll/datanode"
+	"github.com/atolldb/atoll/internal/directrpc"
 	"github.com/atolldb/atoll/metadata"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/mtls"
@@ -41,6 +42,7 @@ type node struct {
 	lis     listeners
 	mux     *rpc.Mux
 	grpc    *grpc.Server
+	direct  *directrpc.Server
 	meta    *metadata.Node
 	data    *datanode.Node
 	stop    context.CancelFunc // Makes run return.
@@ -224,6 +226,7 @@ func (n *node) run(ctx context.Context) error {
 		scraped = n.startTask(cancel, "serve metrics", func() error { return n.serveMetrics(metaCtx) })
 	}
 	served := n.startTask(cancel, "serve the cluster port", func() error { return n.grpc.Serve(n.mux.GRPCListener()) })
+	streamed := n.startTask(cancel, "serve direct streams", func() error { n.direct.Run(metaCtx, n.mux.DirectListener()); return nil })
 	enrolled := n.startTask(cancel, "join the cluster", func() error { return n.enrollAndVerifyCluster(ctx) })
 	reloaded := n.startTask(cancel, "reload certificates", func() error { n.runCertificateReloader(metaCtx); return nil })
 	metaDone, dataDone := closed(), closed()
@@ -256,7 +259,7 @@ func (n *node) run(ctx context.Context) error {
 	err := <-dataDone
 	n.transferLeadership(metaCtx, metaDone)
 	stopMeta()
-	err = errors.Join(<-enrolled, <-reloaded, err, <-metaDone, <-profiled, <-scraped)
+	err = errors.Join(<-enrolled, <-reloaded, err, <-metaDone, <-profiled, <-scraped, <-streamed)
 	n.grpc.Stop()
 	return errors.Join(err, <-served)
 }
