@@ -35,7 +35,7 @@ var layers = []layer{
 	{"internal/placement/...", []string{"rpc/..."}},
 	{"internal/audittext", []string{"rpc/audit"}},
 	{"internal/nodedrain", []string{"rpc/adminapi"}},
-	{"internal/directrpc", []string{"rpc", "rpc/atollpb", "rpc/bubbletest"}},
+	{"internal/directrpc", []string{"rpc/..."}},
 	{"internal/failback", []string{"rpc/atollpb"}},
 	{"internal/lineage/...", []string{"rpc/..."}},
 	{"internal/region/...", []string{"rpc/..."}},
