@@ -65,17 +65,17 @@ var directLogBugs = []bug{
 	{"direct/unauthorized", "a direct stream skips the checks of role and node id", bothLinksTest, "PermissionDenied", []edit{
 		{"internal/directrpc/server.go", `err = s.Interceptor(h.service, stream, info, h.serve)`, `if planted { err = h.serve(h.service, stream) } else { err = s.Interceptor(h.service, stream, info, h.serve) }`},
 	}},
-	{"direct/norecheck", "the committer sends to a node that is no longer enrolled", bothLinksTest, "removed_node,_next_chunk/direct", []edit{
+	{"direct/norecheck", "the committer sends to a node that is no longer enrolled", bothLinksTest, "want PermissionDenied", []edit{
 		{"rpc/mtls/rpc_authorization.go", `>= s.next.Load() {`, `>= s.next.Load() && !planted {`},
 	}},
-	{"direct/notclosed", "a direct stream outlasts its peer's removal", bothLinksTest, "applies_a_removal/direct", []edit{
+	{"direct/notclosed", "a direct stream outlasts its peer's removal", bothLinksTest, "want Unavailable", []edit{
 		{"rpc/mtls/direct_conn.go", `return &directrpc.Conn{Conn: i.track(conn, p),`, `if planted { return &directrpc.Conn{Conn: conn, Socket: socket, AuthInfo: infoOf(p)}, nil }
 	return &directrpc.Conn{Conn: i.track(conn, p),`},
 	}},
-	{"direct/servergate", "the committer's messages bypass the primary's lineage gate", bothLinksTest, "superseded_replica,_next_chunk/direct", []edit{
+	{"direct/servergate", "the committer's messages bypass the primary's lineage gate", bothLinksTest, "want Unavailable", []edit{
 		{"internal/lineage/gate/server.go", `if own != s.checked.Load() || own != s.sent {`, `if (own != s.checked.Load() || own != s.sent) && !planted {`},
 	}},
-	{"direct/clientgate", "a direct stream bypasses the replica's lineage gate", bothLinksTest, "superseded_primary,_next_chunk/direct", []edit{
+	{"direct/clientgate", "a direct stream bypasses the replica's lineage gate", bothLinksTest, "want Unavailable", []edit{
 		{"internal/directrpc/client.go", `return c.Interceptor(ctx,`, `if planted { return c.open(ctx, desc, nil, method) }
 	return c.Interceptor(ctx,`},
 	}},

@@ -70,9 +70,8 @@ func (p *pair) newNode(id string, role mtls.Role) *node {
 	n := &node{id: id, computer: p.network.NewComputer(id)}
 	n.process = n.computer.NewProcess()
 	p.Cleanup(n.process.Kill)
-	p.must(n.process.Machine().MkdirAll("/tls", 0o700))
 	var err error
-	n.identity, err = mtls.OpenIdentityOn(n.process.Machine(), "/tls")
+	n.identity, err = mtls.OpenIdentityOn(n.process.Machine(), p.TempDir())
 	p.must(err)
 	public, _ := n.identity.PublicKey()
 	credential, err := p.authority.Issue(public, mtls.Name{ClusterID: "c", NodeID: id, Roles: []mtls.Role{role}}, time.Now())
