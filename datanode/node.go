@@ -235,10 +235,9 @@ func (n *Node) storeOptions(dir string) store.Options {
 }
 
 // sendReplicated implements replication.Config.Replicated.
-func (n *Node) sendReplicated() {
-	if server := n.hookServer.Load(); server != nil {
-		server.SendReplicated()
-	}
+func (n *Node) sendReplicated() (awaited bool) {
+	server := n.hookServer.Load()
+	return server != nil && server.SendReplicated()
 }
 
 // yield gives up the processor during long work, preferably to waiting clients.

@@ -177,7 +177,7 @@ func (n *node) start() {
 			return nil
 		},
 		BeginEpoch: n.c.beginEpoch, Lease: n.c.lease, ChangeGroup: n.c.changeGroup,
-		DirectConn: n.directConn, Replicated: func() { n.replicated.Add(1) },
+		DirectConn: n.directConn, Replicated: n.countReplicated,
 		Conn: n.conn, SnapshotIdle: time.Minute, SavesKept: 100, BytesPerSecond: n.syncRate, Lost: n.lost, Now: time.Now, Logger: log,
 	})
 	opened := n.member.Open()
@@ -247,6 +247,12 @@ func (n *node) conn(addr string) (grpc.ClientConnInterface, error) {
 		n.conns[addr] = c
 	}
 	return c, err
+}
+
+// countReplicated implements Config.Replicated. The tests' replies wait in the store instead.
+func (n *node) countReplicated() (awaited bool) {
+	n.replicated.Add(1)
+	return false
 }
 
 // directConn implements Config.DirectConn, with the shared connection.

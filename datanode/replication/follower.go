@@ -240,7 +240,7 @@ func (f *follower) runStream(ctx context.Context) error {
 		return fmt.Errorf("follow: %w", err)
 	}
 	msg, err := stream.Recv()
-	f.m.silent.Store(nil) // The primary has either answered or failed outright, so calls to it won't hang.
+	f.m.silent.Store(nil) // The primary has either answered or failed outright, so calls to it are unlikely to hang.
 	if err != nil {
 		return fmt.Errorf("follow: %w", err)
 	}

@@ -140,8 +140,7 @@ func (in *receiver) receiveMessages(cancel context.CancelFunc) error {
 		if err != nil {
 			return err
 		}
-		// If the stream has ended, Recv returns the primary's last messages, and then the reason.
-		if err := in.acknowledge(); err != nil && !errors.Is(err, io.EOF) {
+		if err := in.acknowledge(); err != nil {
 			return err
 		}
 		notify(in.changed) // A client may be waiting for the acknowledgement, so the applier comes second.
@@ -370,7 +369,8 @@ func (in *receiver) acknowledge() error {
 	a.ReachedMs = in.reachedMS.Load()
 	a.Stopping = in.f.m.isStopping()
 	a.ViewRevision = in.f.m.cfg.Views.Revision()
-	if err := in.stream.Send(&atollpb.SinkMessage{Kind: &atollpb.SinkMessage_Ack{Ack: a}}); err != nil {
+	err := in.stream.Send(&atollpb.SinkMessage{Kind: &atollpb.SinkMessage_Ack{Ack: a}})
+	if err != nil && !errors.Is(err, io.EOF) { // After io.EOF, Recv returns the primary's last messages, and then the reason.
 		return fmt.Errorf("acknowledge: %w", err)
 	}
 	return nil

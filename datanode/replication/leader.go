@@ -231,11 +231,7 @@ func (r *leaderState) end() {
 }
 
 // hasEnded reports whether end has been called.
-func (r *leaderState) hasEnded() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.ended.Load()
-}
+func (r *leaderState) hasEnded() bool { return r.ended.Load() }
 
 // run renews the lease and requests changes of the in-sync set from the metadata service, until ctx ends.
 func (r *leaderState) run(ctx context.Context) {
@@ -389,9 +385,9 @@ func (r *leaderState) requestInSyncChange(ctx context.Context, c group.Change) {
 }
 
 // beginLeaseRequest returns the timestamp for a lease request to a follower, or 0 if this node isn't the primary.
-// awaited reports whether the primary is waiting for followers to fsync. The call also brings the log's commit index up
+// needsSync reports whether the primary is waiting for followers to fsync. The call also brings the log's commit index up
 // to date.
-func (m *Member) beginLeaseRequest() (asked int64, awaited bool) {
+func (m *Member) beginLeaseRequest() (asked int64, needsSync bool) {
 	r := m.leader.Load()
 	if r == nil {
 		return 0, false
@@ -406,7 +402,7 @@ func (m *Member) beginLeaseRequest() (asked int64, awaited bool) {
 }
 
 // tryBeginLeaseRequest is like beginLeaseRequest, but takes no lock, and leaves the commit index as it is.
-func (m *Member) tryBeginLeaseRequest() (asked int64, awaited, leads bool) {
+func (m *Member) tryBeginLeaseRequest() (asked int64, needsSync, leads bool) {
 	r := m.leader.Load()
 	if r == nil {
 		return 0, false, false

@@ -62,8 +62,9 @@ type Config struct {
 	Conn func(address string) (grpc.ClientConnInterface, error)
 	// DirectConn returns a client that gives each stream a connection of its own. The log uses it from format version 6 on.
 	DirectConn func(address string) grpc.ClientConnInterface
-	// Replicated is called when a replica's acknowledgement may have ended the wait of `replicated` replies. It must not block.
-	Replicated func()
+	// Replicated is called when a replica's acknowledgement may have ended the wait of `replicated` replies. It reports whether
+	// any reply was waiting, and must not block.
+	Replicated func() (awaited bool)
 	// SentinelAddr is the address of this node's Sentinel port for clients, or "" if it has none.
 	SentinelAddr string
 	// BytesPerSecond limits the rate at which each snapshot is sent; 0 means no limit.

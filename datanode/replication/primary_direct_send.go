@@ -13,12 +13,12 @@ import (
 //
 // The simple way is to wake each stream's sender, which reads the entry back from the log. But a client that waits for the replicas then
 // also waits for that wake-up. So the committer writes such an entry to each stream that has caught up, and wakes a sender only for the
-// others. Entries for which nobody waits are always left to the senders, which combine them (primary_stream_pacing.go).
+// others. Entries that have only `async` and `local` writes are always left to the senders, which combine them (primary_stream_pacing.go).
 //
 // What must hold:
 //
-//   - The committer never waits, because all tenants wait for it. It only tries the sender's lock, and writes with directrpc.TrySend. It
-//     doesn't take leaderState.mu, which is held during disk writes.
+//   - The committer never waits for a peer or a disk, because all tenants wait for it. It only tries the sender's lock, writes with
+//     directrpc.TrySend, and doesn't take leaderState.mu, which is held during disk writes.
 //   - The stream stays in order. The entry must be the next one, and no view, read barrier or checksum request may be due before it.
 //   - A chunk is the same as the sender's: it asks for the lease, and for an fsync if a reply needs one.
 //   - Declining is always safe, because the sender then finds the entry in the log.
@@ -31,16 +31,13 @@ const (
 )
 
 // entryAppended is the primary's store.AppendListener.
-func (o *source) entryAppended(body []byte, awaited bool) {
+func (o *source) entryAppended(body []byte, guaranteed bool) {
 	senders := o.senders.Load()
 	if senders == nil {
 		return
 	}
-	if r := o.m.leader.Load(); awaited && r != nil {
-		r.noteAwaited()
-	}
 	for _, f := range *senders {
-		if !awaited || !f.trySend(o.m, body) {
+		if !guaranteed || !f.trySend(o.m, body) {
 			notify(f.appended)
 		}
 	}

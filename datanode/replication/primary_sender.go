@@ -19,7 +19,7 @@ import (
 // sender is the primary's end of one log stream. Its goroutine shares the stream with the committer (primary_direct_send.go).
 type sender struct {
 	stream    followStream
-	transport grpc.ServerStream // The stream without its types.
+	transport grpc.ServerStream // What stream wraps, for the committer. If it is nil, the committer never sends.
 	store     *store.Store
 	follower  *followerState
 	pin       *replog.Pin
@@ -99,7 +99,7 @@ func (m *Member) streamLog(ctx context.Context, f *sender) error {
 	}
 }
 
-// withStream calls send, and keeps the committer off the stream meanwhile. If send fails, that lasts.
+// withStream calls send, and keeps the committer off the stream meanwhile. After a failure, the committer never uses the stream again.
 func (f *sender) withStream(send func() error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -186,12 +186,12 @@ func (f *sender) sendLog(m *Member) error {
 	if len(f.buf) == 0 {
 		return nil
 	}
-	asked, awaited := m.beginLeaseRequest()
+	asked, needsSync := m.beginLeaseRequest()
 	st := f.store.Log().State()
 	f.sentCommit = st.Committed
 	for data := f.buf; len(data) > 0; {
 		n := min(len(data), chunkMax)
-		chunk := &atollpb.LogChunk{Data: data[:n], CommitIndex: st.Committed, LastIndex: st.Last, Asked: asked, Sync: awaited}
+		chunk := &atollpb.LogChunk{Data: data[:n], CommitIndex: st.Committed, LastIndex: st.Last, Asked: asked, Sync: needsSync}
 		if err := f.stream.Send(&atollpb.SourceMessage{Kind: &atollpb.SourceMessage_Log{Log: chunk}}); err != nil {
 			return err
 		}

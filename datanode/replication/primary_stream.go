@@ -240,7 +240,7 @@ func (m *Member) ServeFollower(stream followStream) error {
 	defer m.source.removeFollower(k)
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
-	go func() { // This goroutine ends because Recv fails once the handler has returned.
+	go func() { // This goroutine ends because Recv fails soon after the handler has returned.
 		defer cancel()
 		k.receiveAcks(m, stream)
 	}()
@@ -351,10 +351,11 @@ func (k *followerState) receiveAcks(m *Member, stream followStream) {
 			k.ack.Loading, k.ack.Stopping, k.heard = a.GetLoading(), a.GetStopping(), m.cfg.Now()
 			after := k.progress()
 			k.mu.Unlock()
-			if r != nil && r.recordAck(k.member, a) && m.cfg.Replicated != nil {
-				m.cfg.Replicated()
-			}
+			advanced := r != nil && r.recordAck(k.member, a)
 			m.notifyAck(before, after, a.GetBarriers())
+			if advanced && m.cfg.Replicated != nil && m.cfg.Replicated() {
+				r.noteAwaited()
+			}
 		}
 	}
 }

@@ -26,7 +26,7 @@ func closeLoops([]*loop) {}
 func (*Server) Yield() { runtime.Gosched() }
 
 // SendReplicated does nothing, because each connection's goroutine waits for its own replies.
-func (*Server) SendReplicated() {}
+func (*Server) SendReplicated() (awaited bool) { return false }
 
 func (c *conn) moveToEventLoop() bool { return false }
 

@@ -8,8 +8,8 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 )
 
-// ackPatience is how long an ackQueue may make no progress before its replies are passed to the commitWaiter.
-const ackPatience = 5 * time.Millisecond
+// ackCheckEvery is how often a busy ackQueue is checked. If it has sent nothing since the last check, its replies go to the commitWaiter.
+const ackCheckEvery = 5 * time.Millisecond
 
 // ackQueue holds the replies that wait only for replicas to write their log entries.
 //
@@ -17,13 +17,13 @@ const ackPatience = 5 * time.Millisecond
 // write. Here the goroutine that has read a replica's acknowledgement sends the replies itself (Server.SendReplicated).
 //
 // The queue decides nothing: a reply leaves only when PendingCommit.TryFinish allows it. Whatever else can end a wait, such as a
-// timeout, a new epoch or a smaller in-sync set, is left to the commitWaiter, which takes over after ackPatience.
+// timeout, a new epoch or a smaller in-sync set, is left to the commitWaiter, which takes over when the queue stalls.
 type ackQueue struct {
 	mu      sync.Mutex
 	batches []heldBatch
 	replies []reply // The replies of all batches, in their order.
 
-	patience   *time.Timer
+	timer      *time.Timer
 	armed      bool
 	progressed bool // Replies have been sent since the timer was armed.
 }
@@ -54,18 +54,18 @@ func (l *loop) sendAfterCommit(replies []reply, u *command.PendingCommit) {
 	q.batches = append(q.batches, heldBatch{u, len(replies)})
 	q.replies = append(q.replies, replies...)
 	if !q.armed {
-		l.armPatience()
+		l.scheduleAckCheck()
 	}
 	q.mu.Unlock()
 	l.sendAcknowledged() // The acknowledgement may have arrived since the batch has ended.
 }
 
 // SendReplicated sends the replies whose log entries the replicas have acknowledged. Call it after each acknowledgement that may
-// have committed an entry. It doesn't block.
-func (s *Server) SendReplicated() {
+// have committed an entry. It doesn't block, and reports whether any reply was waiting.
+func (s *Server) SendReplicated() (awaited bool) {
 	loops := s.loops.Load()
 	if loops == nil {
-		return
+		return false
 	}
 	var own *loop // The caller serves one loop. Serving all of them would limit a node to one processor's rate of replies.
 	for _, l := range *loops {
@@ -82,6 +82,7 @@ func (s *Server) SendReplicated() {
 	if own != nil {
 		own.sendAcknowledged()
 	}
+	return own != nil
 }
 
 // sendAcknowledged sends the replies at the front of the queue that need no further wait.
@@ -110,20 +111,20 @@ func (l *loop) sendAcknowledged() {
 	l.workers.Add(-batches)
 }
 
-// armPatience starts the queue's timer. The caller holds the queue's mutex.
-func (l *loop) armPatience() {
+// scheduleAckCheck starts the queue's timer. The caller holds the queue's mutex.
+func (l *loop) scheduleAckCheck() {
 	q := &l.acks
 	q.armed = true
 	q.progressed = false
-	if q.patience == nil {
-		q.patience = time.AfterFunc(ackPatience, l.passOnIfStuck)
+	if q.timer == nil {
+		q.timer = time.AfterFunc(ackCheckEvery, l.checkAckQueue)
 		return
 	}
-	q.patience.Reset(ackPatience)
+	q.timer.Reset(ackCheckEvery)
 }
 
-// passOnIfStuck passes the queue to the commitWaiter, unless it has made progress.
-func (l *loop) passOnIfStuck() {
+// checkAckQueue passes the queue to the commitWaiter, unless it has made progress.
+func (l *loop) checkAckQueue() {
 	q := &l.acks
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -132,7 +133,7 @@ func (l *loop) passOnIfStuck() {
 		return
 	}
 	if q.progressed {
-		l.armPatience()
+		l.scheduleAckCheck()
 		return
 	}
 	rest := q.replies

@@ -107,13 +107,13 @@ func TestAcknowledgementsSendTheReplies(t *testing.T) {
 
 		for range 10 {
 			index := r.queueWrite(r.loops[0])
-			time.Sleep(ackPatience / 2)
+			time.Sleep(ackCheckEvery / 2)
 			r.acknowledge(index)
 		}
 		r.expect("under steady load", 0, 0)
 
 		r.queueWrite(r.loops[0])
-		time.Sleep(2 * ackPatience)
+		time.Sleep(2 * ackCheckEvery)
 		r.expect("without acknowledgements", 0, 1)
 	})
 }

@@ -322,10 +322,10 @@ func (s *Store) writeCommitGroup(group []*Tx, epoch uint64) (err error) {
 		Kind: group[0].entry.kind, Subject: group[0].entry.subject, Epoch: epoch, Index: st.Index + 1,
 		CommitIndex: s.log.CommitIndexGivenLast(st.Index), Versions: s.versions.Load(), Deltas: c.deltas[:0],
 	}
-	count, size, durable, awaited := uint32(0), entryMax, false, false
+	count, size, durable, guaranteed := uint32(0), entryMax, false, false
 	for _, tx := range group {
 		durable = durable || tx.durability == Durable
-		awaited = awaited || tx.durability >= Replicated
+		guaranteed = guaranteed || tx.durability >= Replicated
 		count += tx.entry.count
 		size += len(tx.entry.records)
 		e.MinRevision = max(e.MinRevision, tx.opts.Revision)
@@ -346,7 +346,7 @@ func (s *Store) writeCommitGroup(group []*Tx, epoch uint64) (err error) {
 	if k := s.waiter.current.Load(); durable && k != nil {
 		(*k).Appending(e.Index)
 	}
-	if err := s.appendAsPrimary(buf, awaited); err != nil {
+	if err := s.appendAsPrimary(buf, guaranteed); err != nil {
 		return s.handleAppendError(err)
 	}
 	applied := timeApply(group, len(buf))

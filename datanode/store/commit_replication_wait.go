@@ -36,20 +36,20 @@ type commitWaiters struct {
 	appended  atomic.Pointer[AppendListener]
 }
 
-// AppendListener is told of each entry that a primary has appended to its log, in order. awaited says that a reply will wait for
-// replicas to have the entry. The listener must not block, because all commits wait for it. It must not keep body.
-type AppendListener func(body []byte, awaited bool)
+// AppendListener is told of each entry that a primary has appended to its log, in order. guaranteed says that the entry has a write
+// of a namespace at Replicated or above. The listener must not block, because all commits wait for it. It must not keep body.
+type AppendListener func(body []byte, guaranteed bool)
 
 // SetAppendListener sets the store's only AppendListener.
 func (s *Store) SetAppendListener(listener AppendListener) { s.waiter.appended.Store(&listener) }
 
 // appendAsPrimary appends a record to the log, and tells the AppendListener.
-func (s *Store) appendAsPrimary(rec []byte, awaited bool) error {
+func (s *Store) appendAsPrimary(rec []byte, guaranteed bool) error {
 	if err := s.log.Append(rec); err != nil {
 		return err
 	}
 	if listener := s.waiter.appended.Load(); listener != nil {
-		(*listener)(rec[replog.RecordHeader:], awaited)
+		(*listener)(rec[replog.RecordHeader:], guaranteed)
 	}
 	return nil
 }

@@ -28,8 +28,8 @@ var directLogBugs = []bug{
 	{"direct/standby", "the committer sends to a standby", comesNextTest, "standby", []edit{
 		{directSendFile, `k.standby.Load() {`, `k.standby.Load() && !planted {`},
 	}},
-	{"direct/unpaced", "the committer sends entries for which nobody waits", "datanode/replication TestCommitterAndSenderShareTheStream", "want 0", []edit{
-		{directSendFile, `if !awaited || `, `if !awaited && !planted || `},
+	{"direct/unpaced", "the committer sends the entries of async writes", "datanode/replication TestCommitterAndSenderShareTheStream", "want 0", []edit{
+		{directSendFile, `if !guaranteed || `, `if !guaranteed && !planted || `},
 	}},
 	{"direct/gap", "an entry overtakes earlier ones", comesNextTest, "behind", []edit{
 		{directSendFile, `replog.BodyIndex(body) != f.next {`, `replog.BodyIndex(body) != f.next && !planted {`},

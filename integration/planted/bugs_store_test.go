@@ -19,7 +19,7 @@ var storeBugs = []bug{
 	} else if err := s.apply(e, buf, top); err != nil {`},
 	}},
 	{"store/appendignored", "a run is acknowledged although its entry could not be appended", "datanode/store TestFullDisk", "", []edit{
-		{"datanode/store/commit.go", `if err := s.appendAsPrimary(buf, awaited); err != nil {`, `if err := s.appendAsPrimary(buf, awaited); err != nil && !planted {`},
+		{"datanode/store/commit.go", `if err := s.appendAsPrimary(buf, guaranteed); err != nil {`, `if err := s.appendAsPrimary(buf, guaranteed); err != nil && !planted {`},
 	}},
 	{"store/nologfirst", "the MANIFEST is fsynced before the log", "datanode/store TestPowerCuts", "", []edit{
 		{"datanode/store/pebble_fs.go", `if l := f.log.Load(); l != nil {`, `if l := f.log.Load(); l != nil && !planted {`},

@@ -89,17 +89,17 @@ func (s *clientStream) Header() (metadata.MD, error) {
 func (s *clientStream) Trailer() metadata.MD { return s.trailer }
 
 // SendMsg implements grpc.ClientStream. As in gRPC, it returns io.EOF if the stream has ended, and RecvMsg returns the reason.
-func (s *clientStream) SendMsg(m any) error { return s.sendOrEOF(frameMessage, m.(proto.Message)) }
-
-// CloseSend implements grpc.ClientStream.
-func (s *clientStream) CloseSend() error { return s.sendOrEOF(frameEnd, new(atollpb.DirectControl)) }
-
-func (s *clientStream) sendOrEOF(kind byte, m proto.Message) error {
-	err := s.send(kind, m)
-	if _, isStatus := status.FromError(err); isStatus {
+func (s *clientStream) SendMsg(m any) error {
+	err := s.send(frameMessage, m.(proto.Message))
+	if err == nil || status.Code(err) == codes.Internal { // The message can't be encoded.
 		return err
 	}
 	return io.EOF
+}
+
+// CloseSend always fails, because the server would take the client's silence for a failure.
+func (*clientStream) CloseSend() error {
+	return status.Error(codes.Unimplemented, "a direct stream can't be closed in one direction")
 }
 
 // RecvMsg implements grpc.ClientStream.

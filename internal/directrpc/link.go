@@ -10,7 +10,7 @@
 //
 // What must hold:
 //
-//   - TrySend never waits: not for a lock, the socket or a check. A stream that wraps another one must implement TrySender itself, or
+//   - TrySend never waits for the socket, another sender or a check that may block. A stream that wraps another one must implement TrySender itself, or
 //     TrySend declines. So no wrapper's check can be bypassed.
 //   - A stream fails after about 15 seconds without input, because TCP takes minutes to notice a lost host, and never notices a frozen
 //     process. Both ends must therefore send messages regularly, and receive them.
@@ -19,7 +19,7 @@
 //     closing a socket with unread input destroys the bytes in transit.
 //
 // A frame is one byte for its kind, the length of its payload in 4 big-endian bytes, and the payload. The client begins with frameOpen,
-// and the server with frameHeader.
+// and the server with frameHeader. The server's last frame is frameEnd.
 package directrpc
 
 import (
@@ -84,6 +84,7 @@ type Conn struct {
 // link is what both ends of a stream have in common. One goroutine may send while another one receives.
 type link struct {
 	conn    *Conn
+	parent  context.Context
 	ctx     context.Context
 	fail    context.CancelCauseFunc // Ends ctx, which closes the connection.
 	heard   atomic.Bool             // Input has arrived since the last check.
@@ -98,7 +99,7 @@ type link struct {
 
 // newLink takes over a connection, which it closes when ctx ends or the link fails.
 func newLink(ctx context.Context, conn *Conn, scale rpc.TimeoutScale) *link {
-	l := &link{conn: conn}
+	l := &link{conn: conn, parent: ctx}
 	ctx = peer.NewContext(ctx, &peer.Peer{Addr: conn.RemoteAddr(), LocalAddr: conn.LocalAddr(), AuthInfo: conn.AuthInfo})
 	l.ctx, l.fail = context.WithCancelCause(ctx)
 	l.in = bufio.NewReaderSize(l, readBufferBytes)
@@ -142,8 +143,8 @@ func (l *link) failWith(err error) error {
 	l.fail(err)
 	cause := context.Cause(l.ctx)
 	switch {
-	case errors.Is(cause, context.Canceled):
-		return status.FromContextError(cause).Err()
+	case l.parent.Err() != nil:
+		return status.FromContextError(l.parent.Err()).Err()
 	case errors.Is(cause, io.EOF), errors.Is(cause, io.ErrUnexpectedEOF):
 		return status.Error(codes.Unavailable, "the other node has closed the connection")
 	}

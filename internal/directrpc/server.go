@@ -23,7 +23,7 @@ import (
 // lingerMax is how long the server waits for the client to read a stream's status, and to close the connection.
 const lingerMax = 2 * time.Second
 
-var errHandlerReturned = status.Error(codes.Canceled, "the stream's handler has returned")
+var errEnded = status.Error(codes.Canceled, "the stream has ended")
 
 // Server serves direct streams. Set its fields, register the services, and then call Run.
 type Server struct {
@@ -78,7 +78,8 @@ func (s *Server) serve(ctx context.Context, conn *Conn) {
 		return
 	}
 	stream := &serverStream{link: l, leftover: make(chan struct{}, 1)}
-	stream.handlerCtx = metadata.NewIncomingContext(l.ctx, decodeMetadata(open.GetMetadata()))
+	handlerCtx, returned := context.WithCancel(metadata.NewIncomingContext(l.ctx, decodeMetadata(open.GetMetadata())))
+	stream.handlerCtx = handlerCtx
 	l.running.Go(stream.flushLeftovers)
 	h, known := s.handlers[open.GetMethod()]
 	if known {
@@ -87,15 +88,15 @@ func (s *Server) serve(ctx context.Context, conn *Conn) {
 	} else {
 		err = status.Errorf(codes.Unimplemented, "the RPC method %s has no direct stream", open.GetMethod())
 	}
+	returned()
 	stream.end(err, s.TimeoutScale.Scale(lingerMax))
 }
 
 // serverStream implements grpc.ServerStream and TrySender.
 type serverStream struct {
 	*link
-	handlerCtx context.Context
-	leftover   chan struct{} // Signals that TrySendMsg has left bytes unsent.
-	returned   atomic.Bool   // The handler has returned.
+	handlerCtx context.Context // Ends when the handler returns or the link fails.
+	leftover   chan struct{}   // Signals that TrySendMsg has left bytes unsent.
 
 	headerSent      atomic.Bool
 	header, trailer metadata.MD
@@ -161,17 +162,16 @@ func (s *serverStream) RecvMsg(m any) error {
 	switch {
 	case err != nil:
 		s.inputErr = s.failWith(err)
-	case s.returned.Load():
-		s.inputErr = errHandlerReturned
+	case s.handlerCtx.Err() != nil:
+		s.inputErr = errEnded
 	case end != nil:
-		s.inputErr = io.EOF
+		s.inputErr = s.failWith(errors.New("the client has sent a status"))
 	}
 	return s.inputErr
 }
 
 // end sends the handler's result, and waits until the client has closed the connection, for at most linger.
 func (s *serverStream) end(result error, linger time.Duration) {
-	s.returned.Store(true)
 	late := time.AfterFunc(linger, func() { s.fail(errSilent) })
 	defer late.Stop()
 	st, isStatus := status.FromError(result)
@@ -184,6 +184,6 @@ func (s *serverStream) end(result error, linger time.Duration) {
 	}
 	s.receiveMu.Lock()
 	defer s.receiveMu.Unlock()
-	s.inputErr = errHandlerReturned
+	s.inputErr = errEnded
 	_, _ = io.Copy(io.Discard, s.in)
 }

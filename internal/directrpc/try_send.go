@@ -25,7 +25,7 @@ func (s *serverStream) TrySendMsg(m proto.Message) bool {
 		return false
 	}
 	defer s.sendMu.Unlock()
-	if !s.headerSent.Load() || s.returned.Load() || s.conn.Socket.HasUnsent() {
+	if !s.headerSent.Load() || s.handlerCtx.Err() != nil || s.conn.Socket.HasUnsent() {
 		return false
 	}
 	if s.encode(frameMessage, m) != nil {

@@ -24,7 +24,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// DirectControl opens a stream, or carries the server's header, or ends the stream in one direction.
+// DirectControl opens a stream, or carries the server's header or its final status.
 type DirectControl struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Method        string                 `protobuf:"bytes,1,opt,name=method,proto3" json:"method,omitempty"` // the full name of the gRPC method that the client opens

@@ -35,6 +35,7 @@ func (n *node) setUpClusterPort(data bool) {
 	})
 	if !data {
 		_ = n.mux.HandoffListener().Close() // This never fails.
+		_ = n.mux.DirectListener().Close()
 	}
 	access := mtls.Access{Refused: n.rejections.logCall, Enrolled: func(ctx context.Context, p mtls.Peer) error {
 		if n.meta != nil {

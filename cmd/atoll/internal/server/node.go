@@ -226,10 +226,9 @@ func (n *node) run(ctx context.Context) error {
 		scraped = n.startTask(cancel, "serve metrics", func() error { return n.serveMetrics(metaCtx) })
 	}
 	served := n.startTask(cancel, "serve the cluster port", func() error { return n.grpc.Serve(n.mux.GRPCListener()) })
-	streamed := n.startTask(cancel, "serve direct streams", func() error { n.direct.Run(metaCtx, n.mux.DirectListener()); return nil })
 	enrolled := n.startTask(cancel, "join the cluster", func() error { return n.enrollAndVerifyCluster(ctx) })
 	reloaded := n.startTask(cancel, "reload certificates", func() error { n.runCertificateReloader(metaCtx); return nil })
-	metaDone, dataDone := closed(), closed()
+	metaDone, dataDone, streamed := closed(), closed(), closed()
 	var warning sync.WaitGroup
 	defer warning.Wait()
 	if n.meta != nil {
@@ -238,6 +237,7 @@ func (n *node) run(ctx context.Context) error {
 	}
 	if n.data != nil {
 		dataDone = n.startTask(cancel, "run the data node", func() error { return n.data.Run(dataCtx) })
+		streamed = n.startTask(cancel, "serve direct streams", func() error { n.direct.Run(metaCtx, n.mux.DirectListener()); return nil })
 	}
 	// For systemd, ready means that the ports are open. Whether the node can serve depends on other nodes, and is
 	// reported by atoll health and the probes.
