@@ -224,5 +224,5 @@ func (c *conn) transferInLoop(call uintptr, b []byte) (int, error) {
 	case call == syscall.SYS_READ:
 		return c.stream.TryRead(b)
 	}
-	return c.stream.TryWrite(b)
+	return c.stream.TryQueue(b) // writeReplies flushes it.
 }

@@ -95,6 +95,11 @@ func (l *loop) writeReplies(replies []reply, s *ioBatch, now time.Time) {
 		}
 		s.clear()
 	}
+	for _, r := range replies { // The first call sends the replies of all streams from the same node.
+		if stream := r.conn.stream; stream != nil {
+			stream.Flush()
+		}
+	}
 }
 
 // mayWriteRepliesOrClose reports whether the connection's replies should be written. If not, it closes the connection.

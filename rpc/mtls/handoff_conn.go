@@ -6,14 +6,26 @@ import (
 	"errors"
 	"fmt"
 	"net"
+
+	"github.com/atolldb/atoll/internal/nonblock"
 )
 
 // HandoffConn is a TLS connection between two data nodes that carries the sessions that one hands off to the other.
 type HandoffConn struct {
 	net.Conn
-	Peer Peer
-	tls  *tls.Conn
+	Peer   Peer
+	tls    *tls.Conn
+	socket *nonblock.Conn
 }
+
+// StopBlocking makes all later writes return at once. What the socket doesn't accept is kept until the next Flush.
+func (c *HandoffConn) StopBlocking() { c.socket.StopBlocking() }
+
+// HasUnsent reports whether Flush has anything to write.
+func (c *HandoffConn) HasUnsent() bool { return c.socket.HasUnsent() }
+
+// Flush waits until the socket has accepted all written bytes.
+func (c *HandoffConn) Flush() error { return c.socket.Flush() }
 
 // CloseWrite tells the peer that nothing more is sent.
 func (c *HandoffConn) CloseWrite() error { return c.tls.CloseWrite() }
@@ -37,7 +49,7 @@ func (i *Identity) checkHandoffConn(conn *tls.Conn) (net.Conn, error) {
 	case s.NegotiatedProtocol != protoHandoff:
 		return nil, errors.New("the peer didn't negotiate the handoff protocol")
 	}
-	return &HandoffConn{Conn: i.track(conn, p), Peer: p, tls: conn}, nil
+	return &HandoffConn{Conn: i.track(conn, p), Peer: p, tls: conn, socket: conn.NetConn().(*nonblock.Conn)}, nil
 }
 
 // DialHandoff connects to the handoff part of a data node's cluster port. The result is a *HandoffConn.
@@ -50,7 +62,7 @@ func (i *Identity) DialHandoff(ctx context.Context, addr string) (net.Conn, erro
 	if err != nil {
 		return nil, fmt.Errorf("dial handoff: %w", err)
 	}
-	secured := tls.Client(socket, config)
+	secured := tls.Client(nonblock.Wrap(i.machine.Sockets(), socket), config)
 	var conn net.Conn
 	if err = secured.HandshakeContext(ctx); err == nil {
 		conn, err = i.checkHandoffConn(secured)

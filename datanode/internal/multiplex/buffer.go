@@ -38,6 +38,16 @@ func (q *buffer) front() []byte {
 	return q.chunks[0][q.start:min(len(chunk{}), q.start+q.size)]
 }
 
+// peek is like read, but leaves the bytes in the queue.
+func (q *buffer) peek(b []byte) int {
+	b = b[:min(len(b), q.size)]
+	n := copy(b, q.front())
+	for i := 1; n < len(b); i++ {
+		n += copy(b[n:], q.chunks[i][:])
+	}
+	return n
+}
+
 func (q *buffer) read(b []byte) (n int) {
 	for n < len(b) && q.size > 0 {
 		more := copy(b[n:], q.front())

@@ -12,6 +12,8 @@
 //   - Memory is bounded and visible. A stream without unread bytes has no buffer, Stream.BufferBytes reports the buffer of the
 //     others, and writers wait while the connection's queue is full.
 //   - Only the end that has dialed opens streams.
+//   - One goroutine at a time writes to the connection, and only the writing goroutine ever waits for it. An event loop writes the
+//     frames of its iteration itself if the socket has room (Stream.Flush), because waking that goroutine costs more than the write.
 //   - Both ends send a frame at least once per heartbeat. An end that hears nothing for heartbeatsMissedMax heartbeats
 //     closes the connection, because TCP takes minutes to notice a lost host, and never notices a frozen process.
 //
@@ -26,7 +28,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -55,6 +56,7 @@ const (
 	shortWriteBytes = 4 << 10
 	readBufferBytes = 64 << 10
 	// With less than gatherBytes queued, the writing goroutine first lets the other runnable goroutines add their frames.
+	// Stream.Flush leaves more than that to the writing goroutine.
 	gatherBytes = 16 << 10
 
 	heartbeatsMissedMax = 5
@@ -72,18 +74,30 @@ type Config struct {
 	Held *atomic.Int64
 }
 
+// nonblockingConn is a connection whose writes needn't wait, such as an mtls.HandoffConn.
+type nonblockingConn interface {
+	// StopBlocking makes Write keep what the socket doesn't accept at once, until the next Flush.
+	StopBlocking()
+	HasUnsent() bool
+	Flush() error
+}
+
 // Conn is one end of a connection. It is safe for concurrent use.
 type Conn struct {
-	cfg    Config
-	nc     net.Conn
-	queued chan struct{} // Wakes the writing goroutine.
-	done   chan struct{} // Closed when err is set.
-	heard  atomic.Bool   // A frame has arrived since the last heartbeat.
+	cfg         Config
+	nc          net.Conn
+	nonblocking nonblockingConn // The same as nc, or nil.
+	queued      chan struct{}   // Wakes the writing goroutine.
+	done        chan struct{}   // Closed when err is set.
+	heard       atomic.Bool     // A frame has arrived since the last heartbeat.
 
 	mu       sync.Mutex // Guards the fields below, and those of all streams.
 	streams  map[uint64]*Stream
 	lastID   uint64
 	queue    []byte        // Frames to write.
+	taken    []byte        // The frames that are being written. The buffer then becomes the next queue.
+	writing  bool          // A goroutine is writing taken.
+	woken    bool          // The writing goroutine has been signaled, and hasn't looked at the queue yet.
 	room     chan struct{} // Closed when the queue has been taken. Nil if no stream waits for that.
 	stopping bool
 	err      error
@@ -91,7 +105,12 @@ type Conn struct {
 
 // New returns a Conn that owns nc. Closing nc must not block. The caller must call Run.
 func New(nc net.Conn, cfg Config) *Conn {
-	return &Conn{cfg: cfg, nc: nc, queued: make(chan struct{}, 1), done: make(chan struct{}), streams: make(map[uint64]*Stream)}
+	c := &Conn{cfg: cfg, nc: nc, queued: make(chan struct{}, 1), done: make(chan struct{}), streams: make(map[uint64]*Stream)}
+	if nonblocking, ok := nc.(nonblockingConn); ok {
+		nonblocking.StopBlocking()
+		c.nonblocking = nonblocking
+	}
+	return c
 }
 
 // Run transfers frames until the connection ends, and returns the reason. That is io.EOF if either end has called
@@ -122,7 +141,7 @@ func (c *Conn) Shutdown() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.stopping = true
-	signal(c.queued)
+	c.wakeWriter()
 }
 
 // Open opens a stream. It doesn't wait for the peer.
@@ -133,7 +152,7 @@ func (c *Conn) Open() (*Stream, error) {
 		return nil, c.err
 	}
 	c.lastID++
-	c.enqueue(frameOpen, c.lastID, 0, nil)
+	c.enqueue(frameOpen, c.lastID, 0)
 	return c.newStream(c.lastID), nil
 }
 
@@ -158,54 +177,6 @@ func (c *Conn) fail(err error) {
 	}
 }
 
-// enqueue queues a frame. c.mu must be held.
-func (c *Conn) enqueue(kind byte, id uint64, length int, payload []byte) {
-	if len(c.queue) == 0 {
-		signal(c.queued)
-	}
-	c.queue = binary.BigEndian.AppendUint64(append(c.queue, kind), id)
-	c.queue = append(binary.BigEndian.AppendUint32(c.queue, uint32(length)), payload...)
-}
-
-func signal(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
-}
-
-func (c *Conn) writeFrames() error {
-	var frames []byte
-	for {
-		select {
-		case <-c.queued:
-		case <-c.done:
-			return nil
-		}
-		c.mu.Lock()
-		if len(c.queue) < gatherBytes {
-			c.mu.Unlock()
-			runtime.Gosched()
-			c.mu.Lock()
-		}
-		frames, c.queue = c.queue, frames[:0]
-		if c.room != nil {
-			close(c.room)
-			c.room = nil
-		}
-		stopping := c.stopping
-		c.mu.Unlock()
-		if _, err := c.nc.Write(frames); err != nil {
-			return err
-		}
-		if half, ok := c.nc.(interface{ CloseWrite() error }); stopping && ok {
-			return half.CloseWrite()
-		} else if stopping {
-			return io.EOF
-		}
-	}
-}
-
 // sendHeartbeats counts ticks instead of comparing times, so that a pause of this process isn't blamed on the peer.
 func (c *Conn) sendHeartbeats() {
 	tick := time.NewTicker(c.cfg.Heartbeat)
@@ -224,7 +195,7 @@ func (c *Conn) sendHeartbeats() {
 			return
 		}
 		c.mu.Lock()
-		c.enqueue(frameHeartbeat, 0, 0, nil)
+		c.enqueue(frameHeartbeat, 0, 0)
 		wasStopping = c.stopping
 		c.mu.Unlock()
 	}

@@ -69,7 +69,7 @@ func (s *Stream) Interrupt() {
 	s.conn.mu.Lock()
 	defer s.conn.mu.Unlock()
 	if s.writeErr == nil {
-		s.conn.enqueue(frameInterrupt, s.id, 0, nil)
+		s.conn.enqueue(frameInterrupt, s.id, 0)
 	}
 }
 
@@ -110,7 +110,7 @@ func (s *Stream) receive(payload []byte) error {
 // grantCredit lets the peer send n more bytes. The connection's mutex must be held.
 func (s *Stream) grantCredit(n int) {
 	if s.consumed += n; s.consumed >= windowBytes/4 && s.readErr == nil {
-		s.conn.enqueue(frameCredit, s.id, s.consumed, nil)
+		s.conn.enqueue(frameCredit, s.id, s.consumed)
 		s.consumed = 0
 	}
 }
@@ -138,11 +138,11 @@ func (s *Stream) disconnect(err error) {
 	signal(s.writable)
 }
 
-// Peek copies some of the unread input to b, and returns its length. The input stays unread.
+// Peek copies as much of the unread input as fits to b, and returns its length. The input stays unread.
 func (s *Stream) Peek(b []byte) int {
 	s.conn.mu.Lock()
 	defer s.conn.mu.Unlock()
-	return copy(b, s.in.front())
+	return s.in.peek(b)
 }
 
 // TryRead is Read without waiting. If there is no input yet, it returns ErrEmpty.
@@ -202,14 +202,49 @@ func (s *Stream) TryWrite(b []byte) (int, error) {
 	return s.tryWrite(b)
 }
 
-func (s *Stream) tryWrite(b []byte) (n int, err error) {
-	limit := queueBytesMax
-	if len(b) <= shortWriteBytes {
-		limit *= 2
+// TryQueue is like TryWrite, but the bytes may stay in the connection's queue until the caller calls Flush.
+func (s *Stream) TryQueue(b []byte) (int, error) {
+	s.conn.mu.Lock()
+	defer s.conn.mu.Unlock()
+	return s.tryQueue(b)
+}
+
+// TryQueueAll is like TryQueue, but takes all of b or nothing. It reports which.
+func (s *Stream) TryQueueAll(b []byte) (queued bool) {
+	s.conn.mu.Lock()
+	defer s.conn.mu.Unlock()
+	framed := len(b) + len(b)/payloadBytesMax*headerBytes
+	if s.writeErr != nil || len(b) > s.credit || len(s.conn.queue)+framed > queueLimitFor(b) {
+		return false
 	}
+	_, _ = s.tryQueue(b)
+	return true
+}
+
+// Flush sends what all streams of the connection have queued. It doesn't wait, and may be called after Close.
+func (s *Stream) Flush() { s.conn.flush() }
+
+// queueLimitFor returns the size of the connection's queue at which a write of b must wait.
+func queueLimitFor(b []byte) int {
+	if len(b) <= shortWriteBytes {
+		return 2 * queueBytesMax
+	}
+	return queueBytesMax
+}
+
+func (s *Stream) tryWrite(b []byte) (int, error) {
+	n, err := s.tryQueue(b)
+	if n > 0 {
+		s.conn.wakeWriter()
+	}
+	return n, err
+}
+
+func (s *Stream) tryQueue(b []byte) (n int, err error) {
+	limit := queueLimitFor(b)
 	for n < len(b) && s.writeErr == nil && s.credit > 0 && len(s.conn.queue) < limit {
 		size := min(len(b)-n, s.credit, payloadBytesMax)
-		s.conn.enqueue(frameData, s.id, size, b[n:n+size])
+		s.conn.queue = appendFrame(s.conn.queue, frameData, s.id, size, b[n:n+size])
 		n, s.credit = n+size, s.credit-size
 	}
 	return n, s.writeErr
@@ -246,7 +281,7 @@ func (s *Stream) WriteMark() error {
 	s.conn.mu.Lock()
 	defer s.conn.mu.Unlock()
 	if s.writeErr == nil {
-		s.conn.enqueue(frameMark, s.id, 0, nil)
+		s.conn.enqueue(frameMark, s.id, 0)
 	}
 	return s.writeErr
 }
@@ -258,7 +293,7 @@ func (s *Stream) CloseWrite() error {
 	if s.writeErr != nil {
 		return s.writeErr
 	}
-	s.conn.enqueue(frameEnd, s.id, 0, nil)
+	s.conn.enqueue(frameEnd, s.id, 0)
 	s.writeErr = net.ErrClosed
 	signal(s.writable)
 	return nil
@@ -270,7 +305,7 @@ func (s *Stream) Close() error {
 	s.conn.mu.Lock()
 	defer s.conn.mu.Unlock()
 	if s.conn.streams[s.id] != nil {
-		s.conn.enqueue(frameClose, s.id, 0, nil)
+		s.conn.enqueue(frameClose, s.id, 0)
 	}
 	s.in, s.markAt, s.readErr = buffer{}, -1, net.ErrClosed
 	s.reportBufferSize()
