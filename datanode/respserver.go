@@ -14,6 +14,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/multiplex"
 	"github.com/atolldb/atoll/datanode/internal/proxyproto"
 	"github.com/atolldb/atoll/datanode/internal/scriptsync"
+	"github.com/atolldb/atoll/datanode/internal/writestream"
 	"github.com/atolldb/atoll/datanode/relay"
 	"github.com/atolldb/atoll/datanode/resp"
 	"github.com/atolldb/atoll/datanode/store"
@@ -51,12 +52,19 @@ func (n *Node) buildServer() error {
 	n.scripts = scriptsync.New(scriptsync.Config{
 		NodeID: n.cfg.NodeID, GroupID: n.member.GroupID, Views: n.views, Conn: n.conns.Get, TimeoutScale: n.cfg.TimeoutScale, Log: n.cfg.Log,
 	})
+	var openWriteStream command.OpenWriteStream
+	if n.cfg.HandoffListener != nil { // The other nodes are taken to have such a listener if this one has.
+		openWriteStream = func(ctx context.Context, from command.ForwardOrigin) (*writestream.Stream, error) {
+			return n.forwardClient.OpenWriteStream(ctx, from)
+		}
+	}
 	ex := command.NewExecutor(command.Config{
 		Node: n, GroupID: n.member.GroupID, Sessions: sessions, Specs: command.All(), Env: env, Limits: limits, Version: n.cfg.Version, Shutdown: n.cfg.Shutdown,
 		Yield: n.yield, Log: n.cfg.Log, LeadingEpoch: n.leadingEpoch, VisibleAcks: n.visibleAcks, ReadBarriers: n.member.ReadBarriers(),
 		OpenRoute: func(ctx context.Context, v *tenant.View, node string, session *atollpb.HandoffSession) (*multiplex.Stream, error) {
 			return n.server.Handoffs.OpenRoute(ctx, v, node, session)
 		}, View: n.views.Current, Zone: n.cfg.Zone, ScriptSync: n.scripts,
+		OpenWriteStream: openWriteStream, NoteForwarding: func() { n.member.BeginForwarding()() },
 	})
 	n.relay = relay.New(relay.Config{
 		JoinedGroup: n.groupID, NodeID: n.cfg.NodeID, ClusterID: n.identity.ClusterID, Views: n.views, Conn: n.conns.Get,
@@ -64,18 +72,18 @@ func (n *Node) buildServer() error {
 	})
 	n.executor = ex
 	n.hookExecutor.Store(ex)
+	handoffs := handoff.New(handoff.Config{
+		Gate:   n.gate,
+		NodeID: n.cfg.NodeID, Views: n.views, Identity: n.cfg.Identity, Enrolled: n.CheckEnrolled, HoldTimeout: ex.HoldTimeout(), TimeoutScale: n.cfg.TimeoutScale, Log: n.cfg.Log,
+	})
 	forwarding := forward.Config{
 		NodeID: n.cfg.NodeID, GroupID: n.groupID, ClusterID: n.identity.ClusterID, Views: n.views,
-		TimeoutScale: n.cfg.TimeoutScale, Conn: n.conns.Get, Silent: n.member.PrimarySilent,
+		TimeoutScale: n.cfg.TimeoutScale, Conn: n.conns.Get, OpenStream: handoffs.OpenWriteStream, Silent: n.member.PrimarySilent,
 	}
 	n.forwardClient, n.forwardServer = forward.NewClient(forwarding), forward.NewServer(forwarding, ex)
 	n.server = resp.NewServer(resp.Config{
 		Machine: n.cfg.Machine, Listeners: listeners, Executor: ex, Sessions: sessions, Views: n.views, Limits: serverLimits, Log: n.cfg.Log, OpenHere: n.cfg.OpenHere,
-		TrustedProxies: proxies,
-		Handoffs: handoff.New(handoff.Config{
-			Gate:   n.gate,
-			NodeID: n.cfg.NodeID, Views: n.views, Identity: n.cfg.Identity, Enrolled: n.CheckEnrolled, HoldTimeout: ex.HoldTimeout(), TimeoutScale: n.cfg.TimeoutScale, Log: n.cfg.Log,
-		}),
+		TrustedProxies: proxies, Handoffs: handoffs,
 	})
 	n.hookServer.Store(n.server)
 	return nil

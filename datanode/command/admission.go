@@ -47,8 +47,11 @@ func (e *Executor) admit(s *Session, handle StoreHandle, cmds []redcon.Command) 
 	s.push.DrainAndPause(s.Out) // Messages that have already arrived go before the replies.
 	part := &s.scratch.get().parts[0]
 	part.plan = e.plan(part.plan[:0], &s.scratch.get().candidate, s, handle, cmds, e.limits.RunCommands)
-	if s.kind.has(onlyWrites) && !e.admitForwardedWrite(s, handle, &part.plan[0]) {
-		return nil
+	if s.kind.has(onlyWrites) {
+		if !e.admitForwardedWrite(s, handle, &part.plan[0]) {
+			return nil
+		}
+		part.plan = part.plan[:s.countForwardable(part.plan)]
 	}
 	if s.kind.has(servesRouter) && part.plan[0].kind == kindRouted {
 		return part.plan[:1]

@@ -102,6 +102,7 @@ func (b *batch) finish(took time.Duration) {
 	}
 	e.showEffects(sc)
 	e.stats.recordBatch(parts, took)
+	b.recordInFrames()
 }
 
 // commit commits the batch's transaction and waits until it is durable. A batch that several connections share doesn't

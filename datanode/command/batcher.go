@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/internal/writestream"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/tidwall/redcon"
 )
@@ -60,9 +61,10 @@ type Batcher struct {
 	candidate candidate
 	preloader preloader
 	prefetch  store.KeyPrefetch
-	queueing  scratch      // For the commands that Offer executes itself.
-	groups    []batchGroup // The groups of this iteration. Elements beyond the length are retained for reuse.
-	added     int          // Number of sessions added in this iteration.
+	queueing  scratch               // For the commands that Offer executes itself.
+	groups    []batchGroup          // The groups of this iteration. Elements beyond the length are retained for reuse.
+	added     int                   // Number of sessions added in this iteration.
+	forwarded []*writestream.Stream // The streams with calls that wait for flushForwarded.
 	next      atomic.Int32
 
 	mu     sync.Mutex
@@ -151,7 +153,7 @@ const (
 	// Blocked means that the first command waits for keys. The caller offers the commands again after a call of
 	// Session.Suspension.Wake, or passes them to Executor.Execute.
 	Blocked
-	// Routed means that the commands have been sent to other shards. The caller must call Batcher.AwaitShards next.
+	// Routed means that the commands have been sent to other shards, or to the primary. The caller must call Batcher.AwaitShards next.
 	Routed
 	// Deferred means that DeferWrites is set. The commands must be offered again later.
 	Deferred
@@ -215,6 +217,9 @@ func (b *Batcher) addPlanned(part *batchPart, offered []redcon.Command, kind gro
 			s.batcher.writes = append(s.batcher.writes, part.plan[i].flags&family.FlagWrite != 0)
 		}
 	}
+	if s.streamed != nil {
+		b.ex.beginFrame(s)
+	}
 	s.batcher.replyStart = s.Out.Len()
 	part.offered = offered
 	part.cmds = part.cmds[:len(part.plan)]
@@ -262,6 +267,8 @@ func (b *Batcher) mayShareBatch(s *Session) bool {
 		return false
 	case s.kind.has(servesRouter) && s.needsRoutedAdmission(b.handle):
 		return false
+	case s.streamed != nil && !s.streamed.mayShareBatch(b.handle):
+		return false
 	case !b.ex.renewGrant(s, b.handle.View(), b.nowMS) || !s.auth.grant.Valid() || s.mayBeOnWrongNode(b.handle):
 		return false
 	case s.conn.ending() || s.conn.closed.Load():
@@ -293,6 +300,7 @@ func (b *Batcher) nextPart(i int) *batchPart {
 // SortBatches sorts the iteration's batches so that those with fewer commands run first, and prefetches their keys. Among equals, reads
 // come before writes, so that fewer rounds need a log append. Call it before Execute.
 func (b *Batcher) SortBatches() {
+	b.flushForwarded() // The primary works while the batches run.
 	if len(b.groups) > 1 {
 		slices.SortStableFunc(b.groups, func(x, y batchGroup) int { return cmp.Or(x.commands-y.commands, int(x.kind)-int(y.kind)) })
 	}
@@ -303,6 +311,7 @@ func (b *Batcher) SortBatches() {
 
 // End ends the iteration and releases its store handle. All calls of Execute must have returned.
 func (b *Batcher) End() {
+	b.flushForwarded()
 	if b.shared != nil {
 		b.shared.Release()
 	} else {

@@ -64,6 +64,7 @@ func (s *Session) FailUnconfirmedReplies(n int, err error) bool {
 			s.Out.Error(string(errReadUnconfirmed))
 		}
 	}
+	s.updateFrame()
 	return true
 }
 

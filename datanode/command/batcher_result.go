@@ -58,6 +58,9 @@ func (sc *BatchScratch) addSession(part *batchPart) {
 	rest := part.offered[part.answered:]
 	to := &sc.result
 	sc.batcher.ex.logOverflowed(s)
+	if s.streamed != nil {
+		s.endFrame(part.answered, nil)
+	}
 	s.activity.commands.Add(-uint64(len(rest))) // Unanswered commands are counted when they run.
 	if s.block.waiter.Load() != nil {
 		s.stopAttempt(waitKeys) // A failure of the batch may have set another outcome.
@@ -83,7 +86,7 @@ const waitingReplyBytesMax = 16 << 10
 
 // mayAnswerTogether reports whether the session's buffered replies may wait for those of the rest of its pipeline.
 func (b *Batcher) mayAnswerTogether(s *Session, rest []redcon.Command) bool {
-	if len(rest) == 0 || s.PushQueue() != nil || s.Out.Len() > waitingReplyBytesMax {
+	if len(rest) == 0 || s.PushQueue() != nil || s.streamed != nil || s.Out.Len() > waitingReplyBytesMax {
 		return false
 	}
 	next := find(b.ex.table.byName, rest[0].Args[0])

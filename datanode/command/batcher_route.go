@@ -34,7 +34,13 @@ func (part *batchPart) mayRouteInLoop() bool {
 
 // AwaitShards calls done when replies have arrived for a session for which Offer has returned Routed, possibly before it returns.
 // done must not block. The caller offers the commands again in a later iteration.
-func (b *Batcher) AwaitShards(s *Session, done func()) { s.route.router.Notify(done) }
+func (b *Batcher) AwaitShards(s *Session, done func()) {
+	if s.outcome.reason == waitForwarded {
+		s.writeStream.stream.Notify(done)
+		return
+	}
+	s.route.router.Notify(done)
+}
 
 // startRouted implements Offer for a part for which mayRouteInLoop is true.
 func (b *Batcher) startRouted(part *batchPart) Verdict {

@@ -246,6 +246,7 @@ func (w *infoWriter) node() {
 	w.WriteField("handoffs_sent", h.sent.Load())
 	w.WriteField("handoffs_received", h.received.Load())
 	w.WriteField("handoffs_failed", h.failed.Load())
+	w.WriteField("write_streams_received", h.writeStreams.Load())
 }
 
 func (w *infoWriter) namespace() {

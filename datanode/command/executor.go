@@ -69,6 +69,8 @@ type Executor struct {
 	waitersCheckedAt  atomic.Int64  // The elapsed time at which UnblockIfNotPrimary last found the node serving, or nobody blocked.
 	firstRevision     atomic.Uint64 // The revision of the first view that HandleNamespaceMoves has seen.
 	routes            nodeRoutes
+	openWriteStream   OpenWriteStream
+	noteForwarding    func()
 	outage            outage.Tracker
 	broker            pubsub.Broker
 	forwardedSessions forwardedSessions
@@ -99,6 +101,11 @@ type Config struct {
 	Log      *slog.Logger
 	// OpenRoute may be nil. Commands that need several shards, or another group's, are then refused.
 	OpenRoute OpenRoute
+	// OpenWriteStream may be nil. A replica then forwards all writes with Node.Forward.
+	OpenWriteStream OpenWriteStream
+	// NoteForwarding is called before each batch of a write stream, because the replica's next reads wait for the log. It must not
+	// block, and may be nil.
+	NoteForwarding func()
 	// LeadingEpoch returns the epoch in which this node's store is the primary, or 0 if it is a replica. It must not block,
 	// and may be nil.
 	LeadingEpoch func() uint64
@@ -127,6 +134,11 @@ func NewExecutor(c Config) *Executor {
 	e.exports = fairshare.NewPool[uint64](fairshare.Exports)
 	e.stats.hotKeys = hotkeys.NewRegistry()
 	e.routes.open = c.OpenRoute
+	e.openWriteStream = c.OpenWriteStream
+	e.noteForwarding = c.NoteForwarding
+	if e.noteForwarding == nil {
+		e.noteForwarding = func() {}
+	}
 	e.nodeID = sync.OnceValue(func() string { return c.Node.Facts().NodeID })
 	e.groupID = c.GroupID
 	if e.groupID == nil {

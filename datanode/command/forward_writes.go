@@ -22,6 +22,7 @@ const (
 	refusedNotArrived    = "the namespace's data has not arrived on the primary"
 	refusedPaused        = "the primary's clients are paused"
 	refusedAbandoned     = "the replica has stopped waiting"
+	refusedPeer          = "the primary doesn't accept writes from this replica"
 )
 
 // errReadBroke is the reply to a forwarded command that only reads, if the primary's reply never arrived.
@@ -43,33 +44,57 @@ func (r *ForwardReply) isPermanentRefusal() bool {
 // forward sends the planned writes to the primary, up to the first one that the namespace's limits refuse. It returns
 // the number of commands answered. The remaining commands have had no effect, and the caller tries them again.
 func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Command) int {
-	plan := s.scratch.get().parts[0].plan
+	f := e.beginForward(s, s.scratch.get().parts[0].plan, cmds)
+	if f == nil {
+		return 1
+	}
+	return f.callAndFinish(ctx)
+}
+
+// beginForward prepares the leading commands for the primary. If the first is refused, it writes that reply and returns nil. Otherwise
+// the caller must finish the batch.
+func (e *Executor) beginForward(s *Session, plan []planned, cmds []redcon.Command) *forwardedBatch {
 	if s.ns.restrictions != nil {
 		var refusal Error
 		cmds, refusal = e.checkLimitsBeforeForward(s, plan, cmds)
 		if len(cmds) == 0 {
 			s.Out.Error(string(refusal))
 			e.stats.countRejected(s, plan[0].cmd, 1)
-			return 1
+			return nil
 		}
 	}
-	sources := newScriptSources(s)
-	defer sources.release()
-	calls, refused := sources.rewriteAllEvalSHA(plan, cmds)
-	cmds = cmds[:len(calls)]
-	if len(cmds) == 0 {
+	f := &forwardedBatch{ex: e, s: s, sources: newScriptSources(s), began: e.env.Clock(), start: s.Out.Len(), group: s.group()}
+	var refused error
+	f.calls, refused = f.sources.rewriteAllEvalSHA(plan, cmds)
+	if len(f.calls) == 0 {
+		f.sources.release()
 		s.Out.Error(ErrorText(refused))
 		e.stats.countRejected(s, plan[0].cmd, 1)
-		return 1
+		return nil
 	}
-	f := &forwardedBatch{ex: e, s: s, cmds: cmds, plan: plan[:len(cmds)], began: e.env.Clock(), start: s.Out.Len(), group: s.group()}
-	from := s.forwardOrigin()
-	f.tracked = e.beginTrackedCall(s, f.plan, cmds)
-	from.Client = e.forwardedClientInfo(s, f.tracked)
-	from.SilenceMax = e.limits.ForwardTimeout
-	call, done := s.conn.withTimeout(ctx, noDeadline)
-	err := e.callDelayable(call, s, func(ctx context.Context) error { return e.node.Forward(ctx, from, calls, f.handleReply) })
+	f.cmds = cmds[:len(f.calls)]
+	f.plan = plan[:len(f.calls)]
+	f.tracked = e.beginTrackedCall(s, f.plan, f.cmds)
+	f.from = s.forwardOrigin()
+	f.from.Client = e.forwardedClientInfo(s, f.tracked)
+	f.from.SilenceMax = e.limits.ForwardTimeout
+	return f
+}
+
+// callAndFinish waits for the primary's replies, and returns the number of commands answered.
+func (f *forwardedBatch) callAndFinish(ctx context.Context) int {
+	call, done := f.s.conn.withTimeout(ctx, noDeadline)
+	err := f.ex.callDelayable(call, f.s, f.callPrimary)
 	done()
+	return f.finish(ctx, err)
+}
+
+// finish decides what becomes of the unanswered commands after a call that has ended with err, and returns the number of commands
+// answered. It only waits for a tracking client.
+func (f *forwardedBatch) finish(ctx context.Context, err error) int {
+	e, s := f.ex, f.s
+	cmds, calls := f.cmds, f.calls
+	f.sources.release()
 	took := f.duration(e.env.Clock())
 	rest := len(f.refused)
 	if rest > 0 && f.refused[0].isPermanentRefusal() {
@@ -98,7 +123,7 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 	}
 	if e.sessions.monitors.Active() {
 		for i := range cmds {
-			e.feedMonitors(s, plan[i].cmd, cmds[i].Args)
+			e.feedMonitors(s, f.plan[i].cmd, cmds[i].Args)
 		}
 	}
 	e.stats.recordSessionCommands(&batchPart{session: s, cmds: cmds, plan: f.plan, replyStart: f.start, done: len(cmds)}, took/time.Duration(len(cmds)))
@@ -145,6 +170,9 @@ type forwardedBatch struct {
 	group    *atollpb.Group
 	cmds     []redcon.Command
 	plan     []planned
+	from     ForwardOrigin
+	calls    [][][]byte // The arguments of cmds, as they are sent.
+	sources  scriptSources
 	tracked  *trackedCall
 	took     time.Duration // The sum of the execution times that the primary has reported.
 	timed    int           // The number of commands that took includes.
@@ -171,6 +199,12 @@ func (f *forwardedBatch) handleReply(r ForwardReply) {
 		return
 	}
 	f.writeRefusals()
+	f.addReply(r)
+}
+
+// addReply passes the reply of the next command to the client.
+func (f *forwardedBatch) addReply(r ForwardReply) {
+	p := &f.plan[f.answered]
 	f.answered++
 	f.s.Out.TakeErrorFlag()
 	f.s.Out.RawReply(r.RESP)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"math"
 	"sync"
 	"time"
@@ -16,8 +17,8 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// A replica forwards its clients' writes to the primary. This file has the primary's side, which executes each write in
-// a pooled session with the rights of the client's token.
+// A replica forwards its clients' writes to the primary. This file has the primary's side of Node.Forward, which executes
+// each write in a pooled session with the rights of the client's token. Write streams (forward_stream_primary.go) share its refusals.
 
 // Forwarder executes the writes that replicas forward to the primary. It is safe for concurrent use.
 type Forwarder struct {
@@ -93,27 +94,57 @@ func (f *Forwarder) execute(ctx context.Context, s *Session, from ForwardOrigin,
 func (e *Executor) executeForwarded(ctx context.Context, s *Session, args [][]byte) (refusal ForwardReply, ok bool) {
 	for cmds := []redcon.Command{{Args: args}}; ; {
 		_ = e.Execute(ctx, s, cmds, func() error { return nil }) // It only returns the callback's error.
-		reason := s.outcome.reason
-		s.stopAttempt(proceed)
-		switch {
-		case s.revoked():
+		if s.revoked() {
+			s.stopAttempt(proceed)
 			return errorReply(errRevoked), false
-		case reason == waitSeal:
-			return ForwardReply{Refused: refusedMoving, Args: s.request.args}, false
-		case reason == waitArrival:
-			return ForwardReply{Refused: refusedNotArrived, Args: s.request.args}, false
-		case reason != waitPrimary:
+		}
+		if !s.outcome.reason.leavesWaitToReplica() {
+			s.stopAttempt(proceed)
 			return ForwardReply{}, true
-		case e.awaitPromotion(ctx, s) != nil:
-			return ForwardReply{Refused: refusedPrimaryChange, Args: s.request.args}, false
+		}
+		if refused := e.refuseOrAwaitPromotion(ctx, s); refused != "" {
+			return ForwardReply{Refused: refused, Args: s.request.args}, false
 		}
 	}
 }
 
-// admitForwardedWrite reports whether a pooled session may execute the planned command. If not, it ends the session.
+// refuseOrAwaitPromotion handles an outcome that leaves the wait to the replica. It returns the reason for refusing the command, or ""
+// if the command may be tried again because this node has begun to accept writes.
+func (e *Executor) refuseOrAwaitPromotion(ctx context.Context, s *Session) (refused string) {
+	reason := s.outcome.reason
+	s.stopAttempt(proceed)
+	if reason == waitSeal {
+		return refusedMoving
+	}
+	if reason == waitArrival {
+		return refusedNotArrived
+	}
+	switch err := e.awaitPromotion(ctx, s); {
+	case errors.Is(err, ErrLoading):
+		return refusedLoading
+	case err != nil:
+		return refusedPrimaryChange
+	}
+	return ""
+}
+
+// isForwardable reports whether a session with the property onlyWrites may execute the planned command.
+func (p *planned) isForwardable() bool {
+	if p.kind == kindData {
+		return p.cmd.Flags&(family.FlagWrite|family.FlagScript) != 0
+	}
+	return p.kind != kindStandalone && p.kind != kindPlain
+}
+
+// admitForwardedWrite reports whether a session with the property onlyWrites may execute the planned command. If not, it ends the
+// session.
 func (e *Executor) admitForwardedWrite(s *Session, handle StoreHandle, p *planned) bool {
+	if s.streamed != nil {
+		s.forwarded.refused = s.streamed.refusal()
+	}
 	switch {
-	case p.kind == kindStandalone || p.kind == kindPlain || p.kind == kindData && p.cmd.Flags&(family.FlagWrite|family.FlagScript) == 0:
+	case s.forwarded.refused != "":
+	case !p.isForwardable():
 		s.forwarded.refused = refusedNotWrite
 	case e.pauses.Any() && e.pauses.Applies(s.auth.scopeID(), e.env.NowMS()):
 		s.forwarded.refused = refusedPaused
@@ -182,13 +213,8 @@ func (s *Session) adoptClientState(client *atollpb.ForwardClient) {
 	s.info.setName(client.GetName())
 	s.noTouch.Store(client.GetNoTouch())
 	s.writes.formerIndex = client.GetFormerNamespaceIndex()
-	if limit := int(min(client.GetReplyBytesMax(), math.MaxInt)); limit != s.output.bytesMax {
-		proto := s.Out.Proto()
-		s.Out.ChargeTo(nil)
-		s.Out, s.output.bytesMax = family.NewReply(limit), limit
-		s.Out.SetProto(proto)
-		s.Out.ChargeTo(s.MemoryAccount())
-	}
+	s.output.bytesMax = int(min(client.GetReplyBytesMax(), math.MaxInt/2))
+	s.Out.SetLimit(s.output.bytesMax)
 	s.scratch.get().changes.Report = tracking.NewReport(client)
 }
 
@@ -205,10 +231,13 @@ func (s *Session) takeReply() []byte {
 	case s.Out.Len() > largeReply:
 		return s.Out.Take()
 	case s.conn.closing: // The reply is the error for an oversized reply. Remove its claim that the connection ends.
-		return bytes.Replace(s.Out.Bytes(), []byte(", the connection ends"), nil, 1)
+		return bytes.Replace(s.Out.Bytes(), []byte(connectionEnds), nil, 1)
 	}
 	return append([]byte(nil), s.Out.Bytes()...)
 }
+
+// connectionEnds is the end of the errors after which a node closes the connection.
+const connectionEnds = ", the connection ends"
 
 // largeReply is the size, in bytes, above which a reply's buffer doesn't come from a pool.
 const largeReply = 256 << 10

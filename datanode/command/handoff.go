@@ -60,6 +60,7 @@ func (h *handoffState) proxied() bool { return h.proxyToken != "" }
 type handoffStats struct {
 	proxies                atomic.Int64 // Open connections whose session another node serves.
 	sent, received, failed atomic.Uint64
+	writeStreams           atomic.Uint64 // Write streams that replicas have opened to this node.
 	held                   atomic.Uint64 // Times that a session began to wait for a move.
 	closed                 atomic.Uint64 // Connections that were closed because they couldn't follow their namespace.
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // outcome says why the last attempt at a session's commands has stopped, and so what Execute does next. The command at
-// which it has stopped has no reply. It has had no effect either, except that after waitShard it has been sent.
+// which it has stopped has no reply. It has had no effect either, except that after waitShard or waitForwarded it has been sent.
 type outcome struct {
 	reason stopReason
 	// until ends a wait that admission has asked for, as Executor.wait describes. waited is the part of the wait's timeout
@@ -49,13 +49,13 @@ const (
 	waitKeys        // The command is blocked on keys (blocking_wait.go).
 	waitBackfill    // The query's index is still being built (search.go).
 	waitShard       // The command has been routed to other shards, or will be again (shard_route.go).
+	waitForwarded   // An event loop has forwarded the command (batcher_forward.go), or the primary may delay it (execution_time.go).
 
 	// The remaining waits are never an outcome.
 
 	waitPromotion   // A forwarded command has reached a primary that accepts no writes yet (primary_change_retry.go).
 	waitReplicas    // WAIT or WAITAOF counts acknowledgements (cmd_wait.go).
 	waitPrimaryCall // The command is blocked on the primary (forward_session.go).
-	waitForwarded   // The primary's limit on execution time may delay the forwarded commands (execution_time.go).
 	waitNextEpoch   // The epoch has ended before the write was confirmed (primary_change_unconfirmed_writes.go).
 	waitExport      // SYNC or PSYNC waits for a slot in the node's pool of exports (cmd_sync_rdb_export.go).
 	waitLog         // CHANGES waits for a commit, or for its turn to read the log (cmd_changes.go).

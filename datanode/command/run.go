@@ -24,9 +24,9 @@ import (
 //  5. Outcome. The loop gets a BatchResult (batcher_result.go), and sends the replies once the log entry is as durable as the
 //     namespace requires. If a request has no reply, its session's outcome says why (outcome.go).
 //
-// A request also stays on the loop while it waits for keys, for a preload or for other shards. The exception is one that must wait for
-// anything else, or has used up its budget (batch_interrupt.go). Offer refuses it, and Executor.Execute takes it through the same
-// steps on a goroutine (run_goroutine.go).
+// A request also stays on the loop while it waits for keys, for a preload, for other shards or for the primary. The exception is one
+// that must wait for anything else, or has used up its budget (batch_interrupt.go). Offer refuses it, and Executor.Execute takes it
+// through the same steps on a goroutine (run_goroutine.go).
 //
 // What must hold:
 //
@@ -50,7 +50,13 @@ func (b *Batcher) Offer(s *Session, cmds []redcon.Command) Verdict {
 	if s.outcome.reason == waitShard {
 		return b.pollRouted(s, cmds)
 	}
-	if !b.mayShareBatch(s) {
+	if s.outcome.reason == waitForwarded {
+		return b.pollForwarded(s, cmds)
+	}
+	if s.streamed != nil {
+		cmds = s.takeCallHeader(cmds)
+	}
+	if len(cmds) == 0 || !b.mayShareBatch(s) {
 		return Refused
 	}
 	part := b.nextPart(len(b.groups)) // The plan decides the group, so the part begins in an unused one.
@@ -71,6 +77,12 @@ func (b *Batcher) offerPart(part *batchPart, cmds []redcon.Command, preloads int
 	s := part.session
 	if !b.planAndAdmit(part, &b.candidate, cmds) {
 		return Refused
+	}
+	if s.kind.has(onlyWrites) && s.countForwardable(part.plan) < len(part.plan) {
+		return Refused
+	}
+	if b.mayForwardInLoop(part) {
+		return b.startForwarded(part)
 	}
 	if part.mayRouteInLoop() {
 		return b.startRouted(part)

@@ -15,6 +15,13 @@ import (
 // Execute runs the commands of one pipeline in order and writes their replies to s.Out. It calls flush between two
 // batches if many bytes are buffered, and returns flush's error. It may leave a blocked command in s.Suspension.
 func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Command, flush func() error) error {
+	if s.streamed != nil {
+		return e.executeStreamed(ctx, s, cmds, flush)
+	}
+	return e.executePipeline(ctx, s, cmds, flush)
+}
+
+func (e *Executor) executePipeline(ctx context.Context, s *Session, cmds []redcon.Command, flush func() error) error {
 	all := len(cmds)
 	s.beginPipeline(all, flush)
 	defer e.endPipeline(s)
@@ -56,6 +63,8 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 			e.backOffDuringMove(ctx, s, last.reason)
 		case waitShard:
 			answered = s.route.client.finish(ctx)
+		case waitForwarded:
+			answered = s.finishPendingForward(func(f *forwardedBatch) int { return f.callAndFinish(ctx) })
 		case waitRoom:
 			e.evictUntilFits(ctx, s)
 		case waitOwnWrite:
@@ -72,6 +81,9 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 		}
 		e.finishAttempt(ctx, s, cmds, answered)
 		cmds = cmds[answered:]
+		if s.streamed != nil && answered > 0 {
+			e.sendFrame(s, answered)
+		}
 		if len(cmds) > 0 && s.Out.Len() > e.limits.RunBytes/16 {
 			if err := flush(); err != nil {
 				return err

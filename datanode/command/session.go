@@ -57,7 +57,9 @@ type Session struct {
 	writes      sessionWrites
 	unconfirmed *unconfirmedBatch   // Nil unless the last batch's replies wait for the next epoch.
 	primary     primarySessionState // On a replica, the client's session on the primary.
+	writeStream clientStream        // On a replica, the stream for the client's other writes.
 	forwarded   forwardedState      // On the primary, for the client of a replica.
+	streamed    *streamedState      // On the primary, if the session serves a write stream. Otherwise nil.
 
 	// Groups.
 	place       placeState
@@ -200,6 +202,9 @@ func (s *Session) Touch(now time.Time) { s.activity.lastActiveMS.Store(now.UnixM
 func (s *Session) CredentialsValid(v *tenant.View, nowMS int64) bool {
 	g := s.info.sharedGrant()
 	if !g.Valid() || s.routeTarget.servesAPI() {
+		return true
+	}
+	if s.streamed != nil { // Its next batch checks the token. Closing it now would leave the outcome of a write unknown.
 		return true
 	}
 	g, ok := v.RenewGrant(g, nowMS)

@@ -14,6 +14,8 @@ const (
 	sessionForwarded
 	// sessionForwardedWrite executes a single write of a replica's client (forward_writes_primary.go).
 	sessionForwardedWrite
+	// sessionWriteStream executes the writes of a replica's client, and is served like a connection (forward_stream_primary.go).
+	sessionWriteStream
 	// sessionRouted executes commands on this node's shards for another session (shard_route_target.go).
 	sessionRouted
 )
@@ -55,6 +57,7 @@ var sessionKinds = [...]sessionProperties{
 	sessionClient:         servesClient | usesRouter | countsTowardsUsage | waitsForKeys,
 	sessionForwarded:      servesReplica | secondSession | resumesElsewhere | waitsForKeys,
 	sessionForwardedWrite: servesReplica | secondSession | onlyWrites,
+	sessionWriteStream:    servesReplica | secondSession | onlyWrites,
 	sessionRouted:         servesRouter | secondSession | resumesElsewhere | waitsForKeys,
 }
 

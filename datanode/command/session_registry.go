@@ -65,16 +65,22 @@ func (r *Registry) Remove(s *Session) {
 	s.pubsub.Reset()
 	s.tracking.Reset()
 	s.route.reset()
+	s.writeStream.close()
 	s.leaveNamespace()
 	s.member.unpin()
 	s.discardMulti()
 	r.monitors.Remove(&s.push)
+	r.unlist(s)
+	s.push.Close()
+}
+
+// unlist makes a session invisible to INFO and the CLIENT commands.
+func (r *Registry) unlist(s *Session) {
 	r.mu.Lock()
+	defer r.mu.Unlock()
 	if r.sessions[s.ID] == s { // A session that was handed off may have come back under its ID.
 		delete(r.sessions, s.ID)
 	}
-	r.mu.Unlock()
-	s.push.Close()
 }
 
 // PushQueueBytes returns the size of all sessions' queued out-of-band messages, in bytes.

@@ -55,8 +55,8 @@ func (e *Executor) routeClientOf(s *Session) *routeClient {
 	return r.client
 }
 
-// AwaitsShards reports whether the session has sent non-blocking commands to other shards that are not answered yet. The client must then not
-// be told that nothing was executed. Any goroutine may call it.
+// AwaitsShards reports whether the session has sent non-blocking commands to other shards, or from an event loop to the primary, that are
+// not answered yet. The client must then not be told that nothing was executed. Any goroutine may call it.
 func (s *Session) AwaitsShards() bool { return s.conn.awaitsShards.Load() }
 
 // Open lets only one caller at a time try a group that has been unreachable for HoldTimeout. Otherwise the commands for that group

@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/internal/handoff"
+	"github.com/atolldb/atoll/datanode/internal/writestream"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -33,8 +34,14 @@ func (s *Server) receiveHandoff(ctx context.Context, in handoff.Inbound) {
 			return errors.New("the node is stopping")
 		}
 		peer := command.Peer{Remote: state.GetRemoteAddr(), Local: state.GetLocalAddr(), TLS: state.GetTls()}
+		if state.GetForwarded() != nil {
+			peer.Provisional = true // It never counts as a connection.
+			c = s.registerRouted(in, peer)
+			return c.acceptWriteStream(in, v, state)
+		}
 		if state.GetRouted() != nil {
 			c = s.registerRouted(in, peer)
+			in.OnInterrupt(c.session.InterruptRouted)
 		} else {
 			c = s.register(in.Stream, peer, state.GetClientId(), func(c *conn) { c.stream, c.balanced = in.Stream, state.GetBalanced() })
 		}
@@ -63,15 +70,27 @@ func (s *Server) receiveHandoff(ctx context.Context, in handoff.Inbound) {
 	}
 }
 
-// registerRouted is like register, for a routed session. claimRoutedSlot applies the limit.
+// registerRouted is like register, for a routed session or a write stream. claimRoutedSlot applies the limit.
 func (s *Server) registerRouted(in handoff.Inbound, peer command.Peer) *conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.routed++
 	s.wg.Add(1)
-	c := s.newConn(in.Stream, peer, 0, func(c *conn) { c.stream, c.routed = in.Stream, true })
-	in.OnInterrupt(c.session.InterruptRouted)
-	return c
+	return s.newConn(in.Stream, peer, 0, func(c *conn) { c.stream, c.routed = in.Stream, true })
+}
+
+// acceptWriteStream makes the connection execute the writes of a replica's client. It shares the limit of routed sessions.
+func (c *conn) acceptWriteStream(in handoff.Inbound, v *tenant.View, state *atollpb.HandoffSession) error {
+	in.OnInput(c.onStreamInput)
+	if err := c.server.Executor.AcceptWriteStream(c.session, v, state, in.Peer.Check); err != nil {
+		return err
+	}
+	if !c.tryClaimRoutedSlot() {
+		return writestream.ErrNoSlot
+	}
+	// The replica has given up the commands that are still waiting or unread.
+	context.AfterFunc(in.InputContext(), c.session.Close)
+	return nil
 }
 
 // onStreamInput does for a stream what an epoll event does for a socket.

@@ -29,11 +29,12 @@ var copiedFields = map[proto.Message]map[string]string{
 	new(atollpb.HandoffSession): {
 		"AUTH": "token_id token_hash", "revocation": "proxy_token_id", "SELECT": "db", "protocol": "protocol", "name": "name",
 		"client settings": "lib_name lib_version reply_mode capa_redirect no_touch", "WATCH": "watch_lost",
-		neverChanges: "remote_addr local_addr client_id balanced tls routed",
+		neverChanges: "remote_addr local_addr client_id balanced tls routed forwarded",
 		onlyMoves:    "blocked_ns multi queued subscriptions writes routed_writes pinned_shard scripts",
 	},
-	new(atollpb.RouteOrigin):   {neverChanges: "same_node any_role", oneRequest: "api subscribers"},
-	new(atollpb.RouteAPIGrant): {oneRequest: "namespace_id role signed_in"},
+	new(atollpb.ForwardedWrites): {"namespace": "namespace_id"},
+	new(atollpb.RouteOrigin):     {neverChanges: "same_node any_role", oneRequest: "api subscribers"},
+	new(atollpb.RouteAPIGrant):   {oneRequest: "namespace_id role signed_in"},
 	new(atollpb.RouteSettings): {
 		"SELECT": "db", "protocol": "protocol", "name": "name", "client settings": "no_touch", "tracking": "tracking caching",
 		"rules": "min_revision", "WATCH": "unwatch", oneRequest: "shard flush_number flush_slots blocked_ns",

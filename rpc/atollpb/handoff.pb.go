@@ -195,6 +195,7 @@ type HandoffSession struct {
 	RoutedWrites  map[uint32]uint64     `protobuf:"bytes,24,rep,name=routed_writes,json=routedWrites,proto3" json:"routed_writes,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // for WAIT: the groups that the session has sent writes to, and their epochs then
 	PinnedShard   uint64                `protobuf:"varint,25,opt,name=pinned_shard,json=pinnedShard,proto3" json:"pinned_shard,omitempty"`                                                                               // since format version 4; the shard that the client has chosen with NAMESPACE PIN
 	Scripts       *HandoffScripts       `protobuf:"bytes,26,opt,name=scripts,proto3" json:"scripts,omitempty"`                                                                                                           // since format version 6; if absent, the session may have left scripts behind
+	Forwarded     *ForwardedWrites      `protobuf:"bytes,27,opt,name=forwarded,proto3" json:"forwarded,omitempty"`                                                                                                       // since format version 6; set if the stream starts a write stream
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -411,6 +412,59 @@ func (x *HandoffSession) GetScripts() *HandoffScripts {
 	return nil
 }
 
+func (x *HandoffSession) GetForwarded() *ForwardedWrites {
+	if x != nil {
+		return x.Forwarded
+	}
+	return nil
+}
+
+// ForwardedWrites starts a write stream, on which a replica forwards the writes of one client. Only the token's id and the client's
+// address of the HandoffSession apply. See package datanode/internal/writestream.
+type ForwardedWrites struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NamespaceId   uint64                 `protobuf:"varint,1,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForwardedWrites) Reset() {
+	*x = ForwardedWrites{}
+	mi := &file_atoll_v1_handoff_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForwardedWrites) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForwardedWrites) ProtoMessage() {}
+
+func (x *ForwardedWrites) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_handoff_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForwardedWrites.ProtoReflect.Descriptor instead.
+func (*ForwardedWrites) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ForwardedWrites) GetNamespaceId() uint64 {
+	if x != nil {
+		return x.NamespaceId
+	}
+	return 0
+}
+
 // HandoffWrites are the log positions from which WAIT learns whether a failover has lost a session's writes.
 type HandoffWrites struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -423,7 +477,7 @@ type HandoffWrites struct {
 
 func (x *HandoffWrites) Reset() {
 	*x = HandoffWrites{}
-	mi := &file_atoll_v1_handoff_proto_msgTypes[2]
+	mi := &file_atoll_v1_handoff_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -435,7 +489,7 @@ func (x *HandoffWrites) String() string {
 func (*HandoffWrites) ProtoMessage() {}
 
 func (x *HandoffWrites) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_handoff_proto_msgTypes[2]
+	mi := &file_atoll_v1_handoff_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -448,7 +502,7 @@ func (x *HandoffWrites) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandoffWrites.ProtoReflect.Descriptor instead.
 func (*HandoffWrites) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{2}
+	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *HandoffWrites) GetLast() *Position {
@@ -486,7 +540,7 @@ type HandoffSubscriptions struct {
 
 func (x *HandoffSubscriptions) Reset() {
 	*x = HandoffSubscriptions{}
-	mi := &file_atoll_v1_handoff_proto_msgTypes[3]
+	mi := &file_atoll_v1_handoff_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -498,7 +552,7 @@ func (x *HandoffSubscriptions) String() string {
 func (*HandoffSubscriptions) ProtoMessage() {}
 
 func (x *HandoffSubscriptions) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_handoff_proto_msgTypes[3]
+	mi := &file_atoll_v1_handoff_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -511,7 +565,7 @@ func (x *HandoffSubscriptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandoffSubscriptions.ProtoReflect.Descriptor instead.
 func (*HandoffSubscriptions) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{3}
+	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *HandoffSubscriptions) GetChannels() [][]byte {
@@ -554,13 +608,14 @@ type HandoffResponse struct {
 	Refused        string                 `protobuf:"bytes,1,opt,name=refused,proto3" json:"refused,omitempty"`                                      // why the receiver doesn't take the session; empty if it does
 	ClientError    string                 `protobuf:"bytes,2,opt,name=client_error,json=clientError,proto3" json:"client_error,omitempty"`           // if set, a retry is useless, and the client gets this error reply
 	FollowsPrimary bool                   `protobuf:"varint,3,opt,name=follows_primary,json=followsPrimary,proto3" json:"follows_primary,omitempty"` // the receiver returns a balanced session when it stops being the primary
+	Claim          *HistoryClaim          `protobuf:"bytes,4,opt,name=claim,proto3" json:"claim,omitempty"`                                          // only for a write stream; of the receiver's view
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *HandoffResponse) Reset() {
 	*x = HandoffResponse{}
-	mi := &file_atoll_v1_handoff_proto_msgTypes[4]
+	mi := &file_atoll_v1_handoff_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -572,7 +627,7 @@ func (x *HandoffResponse) String() string {
 func (*HandoffResponse) ProtoMessage() {}
 
 func (x *HandoffResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_handoff_proto_msgTypes[4]
+	mi := &file_atoll_v1_handoff_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -585,7 +640,7 @@ func (x *HandoffResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandoffResponse.ProtoReflect.Descriptor instead.
 func (*HandoffResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{4}
+	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *HandoffResponse) GetRefused() string {
@@ -609,6 +664,13 @@ func (x *HandoffResponse) GetFollowsPrimary() bool {
 	return false
 }
 
+func (x *HandoffResponse) GetClaim() *HistoryClaim {
+	if x != nil {
+		return x.Claim
+	}
+	return nil
+}
+
 // RouteOrigin starts a routed session, which executes commands on the receiver's shards for a session that stays with the sender.
 // Only the token, the addresses and the name of the HandoffSession apply. See package datanode/command/internal/route.
 type RouteOrigin struct {
@@ -624,7 +686,7 @@ type RouteOrigin struct {
 
 func (x *RouteOrigin) Reset() {
 	*x = RouteOrigin{}
-	mi := &file_atoll_v1_handoff_proto_msgTypes[5]
+	mi := &file_atoll_v1_handoff_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -636,7 +698,7 @@ func (x *RouteOrigin) String() string {
 func (*RouteOrigin) ProtoMessage() {}
 
 func (x *RouteOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_handoff_proto_msgTypes[5]
+	mi := &file_atoll_v1_handoff_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -649,7 +711,7 @@ func (x *RouteOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouteOrigin.ProtoReflect.Descriptor instead.
 func (*RouteOrigin) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{5}
+	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RouteOrigin) GetSameNode() bool {
@@ -691,7 +753,7 @@ type SubscriberQuery struct {
 
 func (x *SubscriberQuery) Reset() {
 	*x = SubscriberQuery{}
-	mi := &file_atoll_v1_handoff_proto_msgTypes[6]
+	mi := &file_atoll_v1_handoff_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -703,7 +765,7 @@ func (x *SubscriberQuery) String() string {
 func (*SubscriberQuery) ProtoMessage() {}
 
 func (x *SubscriberQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_handoff_proto_msgTypes[6]
+	mi := &file_atoll_v1_handoff_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -716,7 +778,7 @@ func (x *SubscriberQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubscriberQuery.ProtoReflect.Descriptor instead.
 func (*SubscriberQuery) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{6}
+	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SubscriberQuery) GetChannel() []byte {
@@ -744,7 +806,7 @@ type SubscriberReport struct {
 
 func (x *SubscriberReport) Reset() {
 	*x = SubscriberReport{}
-	mi := &file_atoll_v1_handoff_proto_msgTypes[7]
+	mi := &file_atoll_v1_handoff_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -756,7 +818,7 @@ func (x *SubscriberReport) String() string {
 func (*SubscriberReport) ProtoMessage() {}
 
 func (x *SubscriberReport) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_handoff_proto_msgTypes[7]
+	mi := &file_atoll_v1_handoff_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -769,7 +831,7 @@ func (x *SubscriberReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubscriberReport.ProtoReflect.Descriptor instead.
 func (*SubscriberReport) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{7}
+	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SubscriberReport) GetComplete() bool {
@@ -804,7 +866,7 @@ type SubscriberTopic struct {
 
 func (x *SubscriberTopic) Reset() {
 	*x = SubscriberTopic{}
-	mi := &file_atoll_v1_handoff_proto_msgTypes[8]
+	mi := &file_atoll_v1_handoff_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -816,7 +878,7 @@ func (x *SubscriberTopic) String() string {
 func (*SubscriberTopic) ProtoMessage() {}
 
 func (x *SubscriberTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_handoff_proto_msgTypes[8]
+	mi := &file_atoll_v1_handoff_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -829,7 +891,7 @@ func (x *SubscriberTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubscriberTopic.ProtoReflect.Descriptor instead.
 func (*SubscriberTopic) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{8}
+	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SubscriberTopic) GetKind() uint32 {
@@ -864,7 +926,7 @@ type RouteAPIGrant struct {
 
 func (x *RouteAPIGrant) Reset() {
 	*x = RouteAPIGrant{}
-	mi := &file_atoll_v1_handoff_proto_msgTypes[9]
+	mi := &file_atoll_v1_handoff_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -876,7 +938,7 @@ func (x *RouteAPIGrant) String() string {
 func (*RouteAPIGrant) ProtoMessage() {}
 
 func (x *RouteAPIGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_handoff_proto_msgTypes[9]
+	mi := &file_atoll_v1_handoff_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -889,7 +951,7 @@ func (x *RouteAPIGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouteAPIGrant.ProtoReflect.Descriptor instead.
 func (*RouteAPIGrant) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{9}
+	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RouteAPIGrant) GetNamespaceId() uint64 {
@@ -934,7 +996,7 @@ type RouteSettings struct {
 
 func (x *RouteSettings) Reset() {
 	*x = RouteSettings{}
-	mi := &file_atoll_v1_handoff_proto_msgTypes[10]
+	mi := &file_atoll_v1_handoff_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -946,7 +1008,7 @@ func (x *RouteSettings) String() string {
 func (*RouteSettings) ProtoMessage() {}
 
 func (x *RouteSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_handoff_proto_msgTypes[10]
+	mi := &file_atoll_v1_handoff_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -959,7 +1021,7 @@ func (x *RouteSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouteSettings.ProtoReflect.Descriptor instead.
 func (*RouteSettings) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{10}
+	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RouteSettings) GetDb() uint32 {
@@ -1060,7 +1122,7 @@ type RouteTracking struct {
 
 func (x *RouteTracking) Reset() {
 	*x = RouteTracking{}
-	mi := &file_atoll_v1_handoff_proto_msgTypes[11]
+	mi := &file_atoll_v1_handoff_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1072,7 +1134,7 @@ func (x *RouteTracking) String() string {
 func (*RouteTracking) ProtoMessage() {}
 
 func (x *RouteTracking) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_handoff_proto_msgTypes[11]
+	mi := &file_atoll_v1_handoff_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1085,7 +1147,7 @@ func (x *RouteTracking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouteTracking.ProtoReflect.Descriptor instead.
 func (*RouteTracking) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{11}
+	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RouteTracking) GetBroadcast() bool {
@@ -1137,7 +1199,7 @@ type RouteNotice struct {
 
 func (x *RouteNotice) Reset() {
 	*x = RouteNotice{}
-	mi := &file_atoll_v1_handoff_proto_msgTypes[12]
+	mi := &file_atoll_v1_handoff_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1149,7 +1211,7 @@ func (x *RouteNotice) String() string {
 func (*RouteNotice) ProtoMessage() {}
 
 func (x *RouteNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_handoff_proto_msgTypes[12]
+	mi := &file_atoll_v1_handoff_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1162,7 +1224,7 @@ func (x *RouteNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouteNotice.ProtoReflect.Descriptor instead.
 func (*RouteNotice) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{12}
+	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RouteNotice) GetRefused() bool {
@@ -1213,7 +1275,7 @@ const file_atoll_v1_handoff_proto_rawDesc = "" +
 	"to_node_id\x18\x03 \x01(\tR\btoNodeId\x12!\n" +
 	"\fmin_revision\x18\x04 \x01(\x04R\vminRevision\x122\n" +
 	"\asession\x18\x05 \x01(\v2\x18.atoll.v1.HandoffSessionR\asession\x12,\n" +
-	"\x05claim\x18\x06 \x01(\v2\x16.atoll.v1.HistoryClaimR\x05claim\"\xe9\a\n" +
+	"\x05claim\x18\x06 \x01(\v2\x16.atoll.v1.HistoryClaimR\x05claim\"\xa2\b\n" +
 	"\x0eHandoffSession\x12\x19\n" +
 	"\btoken_id\x18\x01 \x01(\tR\atokenId\x12\x1d\n" +
 	"\n" +
@@ -1248,10 +1310,13 @@ const file_atoll_v1_handoff_proto_rawDesc = "" +
 	"\x06routed\x18\x17 \x01(\v2\x15.atoll.v1.RouteOriginR\x06routed\x12O\n" +
 	"\rrouted_writes\x18\x18 \x03(\v2*.atoll.v1.HandoffSession.RoutedWritesEntryR\froutedWrites\x12!\n" +
 	"\fpinned_shard\x18\x19 \x01(\x04R\vpinnedShard\x122\n" +
-	"\ascripts\x18\x1a \x01(\v2\x18.atoll.v1.HandoffScriptsR\ascripts\x1a?\n" +
+	"\ascripts\x18\x1a \x01(\v2\x18.atoll.v1.HandoffScriptsR\ascripts\x127\n" +
+	"\tforwarded\x18\x1b \x01(\v2\x19.atoll.v1.ForwardedWritesR\tforwarded\x1a?\n" +
 	"\x11RoutedWritesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x8f\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"4\n" +
+	"\x0fForwardedWrites\x12!\n" +
+	"\fnamespace_id\x18\x01 \x01(\x04R\vnamespaceId\"\x8f\x01\n" +
 	"\rHandoffWrites\x12&\n" +
 	"\x04last\x18\x01 \x01(\v2\x12.atoll.v1.PositionR\x04last\x129\n" +
 	"\x0eprevious_epoch\x18\x02 \x01(\v2\x12.atoll.v1.PositionR\rpreviousEpoch\x12\x1b\n" +
@@ -1261,11 +1326,12 @@ const file_atoll_v1_handoff_proto_rawDesc = "" +
 	"\bpatterns\x18\x02 \x03(\fR\bpatterns\x12%\n" +
 	"\x0eshard_channels\x18\x03 \x03(\fR\rshardChannels\x12\x1b\n" +
 	"\tplaced_by\x18\x04 \x01(\x04R\bplacedBy\x12\x14\n" +
-	"\x05epoch\x18\x05 \x01(\x04R\x05epoch\"w\n" +
+	"\x05epoch\x18\x05 \x01(\x04R\x05epoch\"\xa5\x01\n" +
 	"\x0fHandoffResponse\x12\x18\n" +
 	"\arefused\x18\x01 \x01(\tR\arefused\x12!\n" +
 	"\fclient_error\x18\x02 \x01(\tR\vclientError\x12'\n" +
-	"\x0ffollows_primary\x18\x03 \x01(\bR\x0efollowsPrimary\"\xad\x01\n" +
+	"\x0ffollows_primary\x18\x03 \x01(\bR\x0efollowsPrimary\x12,\n" +
+	"\x05claim\x18\x04 \x01(\v2\x16.atoll.v1.HistoryClaimR\x05claim\"\xad\x01\n" +
 	"\vRouteOrigin\x12\x1b\n" +
 	"\tsame_node\x18\x01 \x01(\bR\bsameNode\x12\x19\n" +
 	"\bany_role\x18\x02 \x01(\bR\aanyRole\x12)\n" +
@@ -1335,49 +1401,52 @@ func file_atoll_v1_handoff_proto_rawDescGZIP() []byte {
 }
 
 var file_atoll_v1_handoff_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_atoll_v1_handoff_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_atoll_v1_handoff_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_atoll_v1_handoff_proto_goTypes = []any{
 	(HandoffMulti)(0),            // 0: atoll.v1.HandoffMulti
 	(*HandoffRequest)(nil),       // 1: atoll.v1.HandoffRequest
 	(*HandoffSession)(nil),       // 2: atoll.v1.HandoffSession
-	(*HandoffWrites)(nil),        // 3: atoll.v1.HandoffWrites
-	(*HandoffSubscriptions)(nil), // 4: atoll.v1.HandoffSubscriptions
-	(*HandoffResponse)(nil),      // 5: atoll.v1.HandoffResponse
-	(*RouteOrigin)(nil),          // 6: atoll.v1.RouteOrigin
-	(*SubscriberQuery)(nil),      // 7: atoll.v1.SubscriberQuery
-	(*SubscriberReport)(nil),     // 8: atoll.v1.SubscriberReport
-	(*SubscriberTopic)(nil),      // 9: atoll.v1.SubscriberTopic
-	(*RouteAPIGrant)(nil),        // 10: atoll.v1.RouteAPIGrant
-	(*RouteSettings)(nil),        // 11: atoll.v1.RouteSettings
-	(*RouteTracking)(nil),        // 12: atoll.v1.RouteTracking
-	(*RouteNotice)(nil),          // 13: atoll.v1.RouteNotice
-	nil,                          // 14: atoll.v1.HandoffSession.RoutedWritesEntry
-	(*HistoryClaim)(nil),         // 15: atoll.v1.HistoryClaim
-	(*HandoffScripts)(nil),       // 16: atoll.v1.HandoffScripts
-	(*Position)(nil),             // 17: atoll.v1.Position
-	(Role)(0),                    // 18: atoll.v1.Role
+	(*ForwardedWrites)(nil),      // 3: atoll.v1.ForwardedWrites
+	(*HandoffWrites)(nil),        // 4: atoll.v1.HandoffWrites
+	(*HandoffSubscriptions)(nil), // 5: atoll.v1.HandoffSubscriptions
+	(*HandoffResponse)(nil),      // 6: atoll.v1.HandoffResponse
+	(*RouteOrigin)(nil),          // 7: atoll.v1.RouteOrigin
+	(*SubscriberQuery)(nil),      // 8: atoll.v1.SubscriberQuery
+	(*SubscriberReport)(nil),     // 9: atoll.v1.SubscriberReport
+	(*SubscriberTopic)(nil),      // 10: atoll.v1.SubscriberTopic
+	(*RouteAPIGrant)(nil),        // 11: atoll.v1.RouteAPIGrant
+	(*RouteSettings)(nil),        // 12: atoll.v1.RouteSettings
+	(*RouteTracking)(nil),        // 13: atoll.v1.RouteTracking
+	(*RouteNotice)(nil),          // 14: atoll.v1.RouteNotice
+	nil,                          // 15: atoll.v1.HandoffSession.RoutedWritesEntry
+	(*HistoryClaim)(nil),         // 16: atoll.v1.HistoryClaim
+	(*HandoffScripts)(nil),       // 17: atoll.v1.HandoffScripts
+	(*Position)(nil),             // 18: atoll.v1.Position
+	(Role)(0),                    // 19: atoll.v1.Role
 }
 var file_atoll_v1_handoff_proto_depIdxs = []int32{
 	2,  // 0: atoll.v1.HandoffRequest.session:type_name -> atoll.v1.HandoffSession
-	15, // 1: atoll.v1.HandoffRequest.claim:type_name -> atoll.v1.HistoryClaim
+	16, // 1: atoll.v1.HandoffRequest.claim:type_name -> atoll.v1.HistoryClaim
 	0,  // 2: atoll.v1.HandoffSession.multi:type_name -> atoll.v1.HandoffMulti
-	4,  // 3: atoll.v1.HandoffSession.subscriptions:type_name -> atoll.v1.HandoffSubscriptions
-	3,  // 4: atoll.v1.HandoffSession.writes:type_name -> atoll.v1.HandoffWrites
-	6,  // 5: atoll.v1.HandoffSession.routed:type_name -> atoll.v1.RouteOrigin
-	14, // 6: atoll.v1.HandoffSession.routed_writes:type_name -> atoll.v1.HandoffSession.RoutedWritesEntry
-	16, // 7: atoll.v1.HandoffSession.scripts:type_name -> atoll.v1.HandoffScripts
-	17, // 8: atoll.v1.HandoffWrites.last:type_name -> atoll.v1.Position
-	17, // 9: atoll.v1.HandoffWrites.previous_epoch:type_name -> atoll.v1.Position
-	10, // 10: atoll.v1.RouteOrigin.api:type_name -> atoll.v1.RouteAPIGrant
-	7,  // 11: atoll.v1.RouteOrigin.subscribers:type_name -> atoll.v1.SubscriberQuery
-	9,  // 12: atoll.v1.SubscriberReport.topics:type_name -> atoll.v1.SubscriberTopic
-	18, // 13: atoll.v1.RouteAPIGrant.role:type_name -> atoll.v1.Role
-	12, // 14: atoll.v1.RouteSettings.tracking:type_name -> atoll.v1.RouteTracking
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	5,  // 3: atoll.v1.HandoffSession.subscriptions:type_name -> atoll.v1.HandoffSubscriptions
+	4,  // 4: atoll.v1.HandoffSession.writes:type_name -> atoll.v1.HandoffWrites
+	7,  // 5: atoll.v1.HandoffSession.routed:type_name -> atoll.v1.RouteOrigin
+	15, // 6: atoll.v1.HandoffSession.routed_writes:type_name -> atoll.v1.HandoffSession.RoutedWritesEntry
+	17, // 7: atoll.v1.HandoffSession.scripts:type_name -> atoll.v1.HandoffScripts
+	3,  // 8: atoll.v1.HandoffSession.forwarded:type_name -> atoll.v1.ForwardedWrites
+	18, // 9: atoll.v1.HandoffWrites.last:type_name -> atoll.v1.Position
+	18, // 10: atoll.v1.HandoffWrites.previous_epoch:type_name -> atoll.v1.Position
+	16, // 11: atoll.v1.HandoffResponse.claim:type_name -> atoll.v1.HistoryClaim
+	11, // 12: atoll.v1.RouteOrigin.api:type_name -> atoll.v1.RouteAPIGrant
+	8,  // 13: atoll.v1.RouteOrigin.subscribers:type_name -> atoll.v1.SubscriberQuery
+	10, // 14: atoll.v1.SubscriberReport.topics:type_name -> atoll.v1.SubscriberTopic
+	19, // 15: atoll.v1.RouteAPIGrant.role:type_name -> atoll.v1.Role
+	13, // 16: atoll.v1.RouteSettings.tracking:type_name -> atoll.v1.RouteTracking
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_handoff_proto_init() }
@@ -1387,14 +1456,14 @@ func file_atoll_v1_handoff_proto_init() {
 	}
 	file_atoll_v1_scripts_proto_init()
 	file_atoll_v1_types_proto_init()
-	file_atoll_v1_handoff_proto_msgTypes[10].OneofWrappers = []any{}
+	file_atoll_v1_handoff_proto_msgTypes[11].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_handoff_proto_rawDesc), len(file_atoll_v1_handoff_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

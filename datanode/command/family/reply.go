@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"iter"
 	"math"
+	"slices"
 	"strconv"
 	"sync"
 
@@ -64,6 +65,16 @@ func firstRoom(limit int) int {
 		return min(limit, replyRoom)
 	}
 	return replyRoom
+}
+
+// SetLimit changes the limit that NewReply has set. The buffered bytes must be within it.
+func (r *Reply) SetLimit(limit int) {
+	r.limit = limit
+	if r.room <= replyRoom {
+		r.room = firstRoom(limit)
+	} else if limit > 0 {
+		r.room = min(r.room, limit)
+	}
 }
 
 // OnGrow registers ask, which is called before the buffer grows substantially. During the call, BufferBytes returns the new
@@ -183,6 +194,16 @@ func (r *Reply) ensureRoom(n int) bool {
 
 // Reserve makes room for n more bytes that the caller is collecting elsewhere, and reports whether they fit.
 func (r *Reply) Reserve(n int) bool { return r.ensureRoom(n) }
+
+// Spare returns the n bytes behind the buffered ones, or nil if the Reply overflows. The caller may fill them, and then append them
+// in order with Raw, which needs no more memory.
+func (r *Reply) Spare(n int) []byte {
+	if !r.ensureRoom(n) {
+		return nil
+	}
+	r.buf = slices.Grow(r.buf, n)
+	return r.buf[len(r.buf):][:n]
+}
 
 // extend makes room for n more payload bytes.
 func (r *Reply) extend(n int) bool {

@@ -9,6 +9,8 @@ import (
 	"sync"
 
 	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/internal/handoff"
+	"github.com/atolldb/atoll/datanode/internal/multiplex"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -27,6 +29,8 @@ type Config struct {
 
 	// Conn returns a connection to the node with a cluster address. Only a Client uses it.
 	Conn func(address string) (grpc.ClientConnInterface, error)
+	// OpenStream starts a write stream, as handoff.Service.OpenWriteStream does. Only a Client uses it.
+	OpenStream func(ctx context.Context, v *tenant.View, nodeID string, session *atollpb.HandoffSession) (*multiplex.Stream, *handoff.Peer, error)
 	// Silent reports whether replication has not heard from a primary for a while. Only a Client uses it.
 	Silent func(nodeID string) bool
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -26,6 +27,7 @@ type tenure struct {
 // target is the primary to which a call is sent.
 type target struct {
 	atollpb.ReplicationClient
+	view  *tenant.View // The view that names it.
 	id    string
 	epoch uint64
 	ended context.Context // Canceled shortly after another node has become the primary.
@@ -58,7 +60,7 @@ func (c *Client) currentPrimary() (target, error) {
 	if err != nil {
 		return target{}, fmt.Errorf("%w: %w", command.ErrNotForwarded, err)
 	}
-	return target{atollpb.NewReplicationClient(conn), primary.GetId(), g.GetEpoch(), t.ended, &t.alive}, nil
+	return target{atollpb.NewReplicationClient(conn), v, primary.GetId(), g.GetEpoch(), t.ended, &t.alive}, nil
 }
 
 // cancelAfter cancels the calls to a former primary after its last replies have had time to arrive. t may be nil.

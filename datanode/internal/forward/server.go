@@ -29,6 +29,9 @@ func NewServer(c Config, executor *command.Executor) *Server {
 // than the replica's timeout for a probe.
 const viewWait = 2 * time.Second
 
+// refusedViewBehind is the reason for refusing a command when that wait has timed out.
+const refusedViewBehind = "the primary has not received the newest metadata yet"
+
 // catchUpToReplicaView waits until this primary's view has reached the revision of the replica's view. That may never
 // happen while the primary is cut off from the metadata service. On timeout it returns the reason to refuse the
 // command.
@@ -39,7 +42,7 @@ func (s *Server) catchUpToReplicaView(ctx context.Context, revision uint64) (ref
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.TimeoutScale.Scale(viewWait))
 	defer cancel()
 	if _, err := s.cfg.Views.Wait(ctx, revision); err != nil {
-		return "the primary has not received the newest metadata yet"
+		return refusedViewBehind
 	}
 	return ""
 }

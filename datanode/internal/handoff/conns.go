@@ -25,8 +25,8 @@ type dialedConn struct {
 	err   error
 }
 
-// openStream opens a stream to a node. Sessions that arrive together share one attempt to connect.
-func (s *Service) openStream(ctx context.Context, v *tenant.View, nodeID string) (*multiplex.Stream, error) {
+// openStream opens a stream to a node, and returns it with its connection. Sessions that arrive together share one attempt to connect.
+func (s *Service) openStream(ctx context.Context, v *tenant.View, nodeID string) (*multiplex.Stream, net.Conn, error) {
 	s.mu.Lock()
 	d, found := s.dialed[nodeID]
 	if !found {
@@ -51,16 +51,17 @@ func (s *Service) openStream(ctx context.Context, v *tenant.View, nodeID string)
 	select {
 	case <-d.ready:
 	case <-ctx.Done():
-		return nil, ctx.Err()
+		return nil, nil, ctx.Err()
 	}
 	if d.err != nil {
-		return nil, d.err
+		return nil, nil, d.err
 	}
 	if err := s.checkPeer(ctx, d.nc); err != nil {
 		d.conn.Shutdown()
-		return nil, err
+		return nil, nil, err
 	}
-	return d.conn.Open()
+	stream, err := d.conn.Open()
+	return stream, d.nc, err
 }
 
 func (s *Service) dial(ctx context.Context, v *tenant.View, nodeID string) (net.Conn, error) {
@@ -95,7 +96,8 @@ func (s *Service) checkPeer(ctx context.Context, nc net.Conn) error {
 
 // Serve takes a connection that another node has opened, and calls accept for each of its streams. Neither may block.
 func (s *Service) Serve(nc net.Conn, accept func(Inbound)) {
-	_, _ = s.startConn(nc, func(stream *multiplex.Stream) { accept(Inbound{stream, nc}) }, func() {}) // It only fails after Close.
+	inbound := func(stream *multiplex.Stream) { accept(Inbound{stream, &Peer{service: s, conn: nc}}) }
+	_, _ = s.startConn(nc, inbound, func() {}) // It only fails after Close.
 }
 
 // ServeOwn is like Serve, for the streams that this node opens to itself. They don't use the network.

@@ -28,8 +28,8 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/internal/multiplex"
 	"github.com/atolldb/atoll/datanode/internal/recipient"
+	"github.com/atolldb/atoll/datanode/internal/writestream"
 	"github.com/atolldb/atoll/datanode/tenant"
-	"github.com/atolldb/atoll/internal/lineage"
 	"github.com/atolldb/atoll/internal/lineage/gate"
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc"
@@ -48,8 +48,12 @@ const (
 	backoffMax = 500 * time.Millisecond
 )
 
-// ErrHere means that a session needs no handoff any more, because this node has become the primary that it follows.
-var ErrHere = errors.New("no handoff is needed: this node has become the primary")
+var (
+	// ErrHere means that a session needs no handoff any more, because this node has become the primary that it follows.
+	ErrHere = errors.New("no handoff is needed: this node has become the primary")
+	// ErrViewBehind means that the receiver has waited in vain for a view that is as new as the sender's.
+	ErrViewBehind = errors.New("the receiver's copy of the metadata is older than the sender's")
+)
 
 // Config configures a Service.
 type Config struct {
@@ -148,32 +152,53 @@ func (s *Service) OpenRoute(ctx context.Context, v *tenant.View, nodeID string, 
 	return s.trySend(ctx, v, nodeID, session, new(atollpb.HandoffResponse))
 }
 
+// OpenWriteStream makes one attempt to start a write stream to a node. The caller must check the peer before it acts on a reply.
+// A failure doesn't count towards Unreachable, because replication reports on the links within a group.
+func (s *Service) OpenWriteStream(ctx context.Context, v *tenant.View, nodeID string, session *atollpb.HandoffSession) (*multiplex.Stream, *Peer, error) {
+	var response atollpb.HandoffResponse
+	stream, conn, err := s.request(ctx, v, nodeID, session, &response)
+	if err != nil {
+		return nil, nil, err
+	}
+	peer := &Peer{service: s, conn: conn, claim: response.GetClaim(), dialed: true}
+	if err := errors.Join(checkClaimant(conn, peer.claim), peer.Check()); err != nil {
+		_ = stream.Close()
+		return nil, nil, fmt.Errorf("forward to node %s: %w", nodeID, err)
+	}
+	return stream, peer, nil
+}
+
 // trySend makes one attempt to hand a session to a node.
 func (s *Service) trySend(ctx context.Context, v *tenant.View, nodeID string, session *atollpb.HandoffSession, response *atollpb.HandoffResponse) (*multiplex.Stream, error) {
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.TimeoutScale.Scale(attemptTimeout))
-	defer cancel()
-	stream, err := s.openStream(ctx, v, nodeID)
-	if err != nil {
-		s.recordAttempt(nodeID, err)
-		return nil, fmt.Errorf("connect to node %s: %w", nodeID, err)
-	}
-	request := &atollpb.HandoffRequest{
-		WireVersion: rpc.WireVersion, ClusterId: v.Cluster().GetClusterId(), ToNodeId: nodeID, MinRevision: v.Revision(), Session: session,
-	}
-	if s.cfg.Gate != nil {
-		request.Claim = lineage.Brief(s.cfg.Gate.Own())
-	}
-	err = within(ctx, stream, func() error { return exchange(stream, request, response) })
+	stream, _, err := s.request(ctx, v, nodeID, session, response)
 	if response.GetRefused() != "" { // The link works.
 		s.recordAttempt(nodeID, nil)
 	} else {
 		s.recordAttempt(nodeID, err)
 	}
+	return stream, err
+}
+
+// request opens a stream for a session, and returns it with its connection if the node accepts the session.
+func (s *Service) request(
+	ctx context.Context, v *tenant.View, nodeID string, session *atollpb.HandoffSession, response *atollpb.HandoffResponse,
+) (*multiplex.Stream, net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.TimeoutScale.Scale(attemptTimeout))
+	defer cancel()
+	stream, conn, err := s.openStream(ctx, v, nodeID)
+	if err != nil {
+		return nil, nil, fmt.Errorf("connect to node %s: %w", nodeID, err)
+	}
+	request := &atollpb.HandoffRequest{
+		WireVersion: rpc.WireVersion, ClusterId: v.Cluster().GetClusterId(), ToNodeId: nodeID, MinRevision: v.Revision(), Session: session,
+		Claim: s.ownClaim(),
+	}
+	err = within(ctx, stream, func() error { return exchange(stream, request, response) })
 	if err != nil {
 		_ = stream.Close()
-		return nil, fmt.Errorf("hand off to node %s: %w", nodeID, err)
+		return nil, nil, fmt.Errorf("hand off to node %s: %w", nodeID, err)
 	}
-	return stream, nil
+	return stream, conn, nil
 }
 
 // exchange sends a request, and returns nil if the receiver accepts it.
@@ -186,6 +211,10 @@ func exchange(stream io.ReadWriter, request *atollpb.HandoffRequest, response *a
 		return err
 	case response.GetClientError() != "":
 		return command.Error(response.GetClientError())
+	case response.GetRefused() == ErrViewBehind.Error():
+		return ErrViewBehind
+	case response.GetRefused() == writestream.ErrNoSlot.Error():
+		return writestream.ErrNoSlot
 	case response.GetRefused() != "":
 		return errors.New(response.GetRefused())
 	}
@@ -195,7 +224,7 @@ func exchange(stream io.ReadWriter, request *atollpb.HandoffRequest, response *a
 // Inbound is a stream on which another node hands off a session.
 type Inbound struct {
 	*multiplex.Stream
-	conn net.Conn // The connection that carries the stream.
+	Peer *Peer // The sender. It may be checked once Receive has called take.
 }
 
 // awaitView waits for a view of the given revision. It gives up early enough for the refusal to reach the sender, which would
@@ -203,7 +232,11 @@ type Inbound struct {
 func (s *Service) awaitView(ctx context.Context, revision uint64) (*tenant.View, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.TimeoutScale.Scale(attemptTimeout)/2)
 	defer cancel()
-	return s.cfg.Views.Wait(ctx, revision)
+	v, err := s.cfg.Views.Wait(ctx, revision)
+	if err != nil {
+		return nil, ErrViewBehind
+	}
+	return v, nil
 }
 
 // Receive reads the request on a stream that another node has opened, and passes the session to take, together with
@@ -213,15 +246,16 @@ func (s *Service) Receive(ctx context.Context, in Inbound, take func(*tenant.Vie
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.TimeoutScale.Scale(attemptTimeout))
 	defer cancel()
 	return within(ctx, in, func() error {
-		if err := s.checkPeer(ctx, in.conn); err != nil {
+		if err := s.checkPeer(ctx, in.Peer.conn); err != nil {
 			return err
 		}
 		var request atollpb.HandoffRequest
 		if err := readMessage(in, &request); err != nil {
 			return err
 		}
-		if request.GetClaim().GetVoter() {
-			return errors.New("the request describes the metadata of a metadata node")
+		in.Peer.claim = request.GetClaim()
+		if err := checkClaimant(in.Peer.conn, in.Peer.claim); err != nil {
+			return err
 		}
 		v, err := s.awaitView(ctx, request.GetMinRevision())
 		if s.cfg.Gate != nil {
@@ -230,13 +264,17 @@ func (s *Service) Receive(ctx context.Context, in Inbound, take func(*tenant.Vie
 		if err == nil {
 			err = recipient.Of(&request).Check(v.Cluster().GetClusterId(), s.cfg.NodeID)
 		}
-		if err == nil && request.GetSession().GetProxyTokenId() == "" && request.GetSession().GetRouted() == nil {
+		session := request.GetSession()
+		if err == nil && session.GetProxyTokenId() == "" && session.GetRouted() == nil && session.GetForwarded() == nil {
 			err = errors.New("the request has no proxy_token_id")
 		}
 		if err == nil {
-			err = take(v, request.GetSession())
+			err = take(v, session)
 		}
 		response := atollpb.HandoffResponse{FollowsPrimary: true}
+		if session.GetForwarded() != nil {
+			response.Claim = s.ownClaim()
+		}
 		if err != nil {
 			final, _ := errors.AsType[command.Error](err)
 			response.Refused, response.ClientError = err.Error(), string(final)

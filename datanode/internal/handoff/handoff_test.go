@@ -49,7 +49,7 @@ func TestReceive(t *testing.T) {
 		{"other version", func(r *atollpb.HandoffRequest) { r.WireVersion++ }, "wire_version", false},
 		{"other cluster", func(r *atollpb.HandoffRequest) { r.ClusterId = "other" }, "cluster_id", false},
 		{"other node", func(r *atollpb.HandoffRequest) { r.ToNodeId = "other" }, "to_node_id", false},
-		{"view that never comes", func(r *atollpb.HandoffRequest) { r.MinRevision++ }, "deadline exceeded", false},
+		{"view that never comes", func(r *atollpb.HandoffRequest) { r.MinRevision++ }, ErrViewBehind.Error(), false},
 		{"oversized", func(r *atollpb.HandoffRequest) { r.Session.Name = strings.Repeat("n", messageBytesMax) }, " ", false},
 		{"no proxy token", func(r *atollpb.HandoffRequest) { r.Session.ProxyTokenId = "" }, "proxy_token_id", false},
 		{"unknown database", func(r *atollpb.HandoffRequest) { r.Session.Db = 16 }, "malformed", false},

@@ -41,6 +41,9 @@ func (g *Gate) Admit(ctx context.Context, peer *lineage.Claim) error {
 	return g.admit(ctx, "", peer)
 }
 
+// AdmitAnswer returns a gRPC status error unless the node may act on an answer from a peer.
+func (g *Gate) AdmitAnswer(peer *lineage.Claim) error { return g.checkAnswer("", peer) }
+
 func (g *Gate) admit(ctx context.Context, method string, peer *lineage.Claim) error {
 	relation := g.compare(peer)
 	if crossesBranches(method) {
