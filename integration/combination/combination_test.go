@@ -151,6 +151,7 @@ func (r *run) play() {
 	for _, c := range r.cells {
 		r.startClients(c)
 	}
+	r.checkWriteStreams()
 	r.readyToBegin.Wait()
 	end := r.condition.begin(r)
 	markBegun()
@@ -177,6 +178,16 @@ func (r *run) play() {
 		if strings.Contains(node.Log(), "panic") {
 			r.t.Errorf("the node %s has logged a panic", node.RESPAddr)
 		}
+	}
+}
+
+// checkWriteStreams checks that the plain writes which have reached a replica's own port were forwarded on write streams.
+func (r *run) checkWriteStreams() {
+	forwards := func(c *cell) bool {
+		return c.route.name == "replica" && slices.Contains([]string{"command", "pipeline", "script", "function"}, c.form.name)
+	}
+	if slices.ContainsFunc(r.cells, forwards) && cluster.InfoNumber(r.t, r.site.primary, r.site.home.Meta.AdminToken(), "write_streams_received") == 0 {
+		r.t.Error("the replica has opened no write stream")
 	}
 }
 

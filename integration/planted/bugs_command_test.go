@@ -34,10 +34,10 @@ var commandBugs = []bug{
 	}},
 	{"command/sendlate", "a refused write is sent again though one behind it was executed", "datanode/command TestForwardedWritesAreRetried", "", []edit{
 		{"datanode/command/forward_writes.go", `f.writeRefusals()
-	f.answered++`, `if !planted {
+	f.addReply(r)`, `if !planted {
 		f.writeRefusals()
 	}
-	f.answered++`},
+	f.addReply(r)`},
 	}},
 	{"command/lostwatch", "what a visit has watched is forgotten when it breaks off", "datanode/command TestBrokenForwardedSessions", "", []edit{
 		{"datanode/command/forward_session.go", `s.primary.lost = s.primary.watches > 0`, `s.primary.lost = s.primary.watches > 0 && !planted`},

@@ -137,6 +137,44 @@ func TestWritesSurviveANewEpoch(t *testing.T) {
 	})
 }
 
+// TestUnconfirmedForwardedWrites lets the primary's event loop replace the replies to forwarded writes, which a paused member hasn't
+// acknowledged. The client must get each error once, and later replies must belong to their commands.
+func TestUnconfirmedForwardedWrites(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	t.Parallel()
+	simulation.Run(t, func(t *testing.T) {
+		g := cluster.StartGroup(t, 3)
+		at := g.AwaitInSync()
+		token := g.Meta.CreateReplicated("tenant")
+		g.Update(adminapi.UpdateGroup{MinInSync: 3})
+		g.AwaitInSync()
+		direct := cluster.OpenSession(t, g.Nodes[at], token)
+		forwarded, single := cluster.OpenSession(t, g.Nodes[(at+1)%3], token), cluster.OpenSession(t, g.Nodes[(at+1)%3], token)
+		for range 70 { // After this many commands event loops serve the connections.
+			direct.Expect("SET a 0", "OK")
+			forwarded.Expect("SET b 0", "OK")
+			single.Expect("SET c 0", "OK")
+		}
+		paused := g.Nodes[(at+2)%3]
+		paused.Signal(syscall.SIGSTOP)
+		direct.SendInline("INCR a\r\n")
+		forwarded.SendInline("INCR b\r\nINCR b\r\n")
+		single.SendInline("INCR c\r\n")
+		maybe := direct.Next()
+		if !strings.HasPrefix(maybe, "-MAYBE ") {
+			t.Fatalf("the primary's own client got %q", maybe)
+		}
+		forwarded.RequireNext(maybe, maybe)
+		single.RequireNext(maybe)
+		paused.Signal(syscall.SIGCONT)
+		direct.Await("SET a 0", "OK")
+		forwarded.Expect("INCR b", "3")
+		if n := cluster.InfoNumber(t, g.Nodes[at], g.Meta.AdminToken(), "write_streams_received"); n == 0 {
+			t.Error("the replica has opened no write stream")
+		}
+	})
+}
+
 // TestLargeForwardedRepliesAreNotLost checks that a write is refused if the replica has no room for its reply, and that
 // a pipeline of large replies needs room for only one.
 func TestLargeForwardedRepliesAreNotLost(t *testing.T) {
