@@ -45,6 +45,9 @@ type Trigger int
 const (
 	EdgeTriggered  Trigger = iota // Once for each arrival of input or a hangup.
 	LevelTriggered                // As long as a read would not block. Sockets that don't fit into one result take turns.
+	// EdgeTriggeredParking is EdgeTriggered with a Wait that parks the goroutine in Go's own poller, instead of blocking its thread.
+	// The thread then runs the goroutines that the caller has woken. In return, events can wake an idle thread while the caller is busy.
+	EdgeTriggeredParking
 )
 
 // WakeKey is the key of the event that Poller.Wake causes.

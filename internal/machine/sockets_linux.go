@@ -2,6 +2,7 @@ package machine
 
 import (
 	"fmt"
+	"os"
 	"syscall"
 	"time"
 	"unsafe"
@@ -58,7 +59,48 @@ func (realSockets) NewPoller(trigger Trigger) (Poller, error) {
 		p.Close()
 		return nil, fmt.Errorf("poll eventfd: %w", err)
 	}
+	if trigger == EdgeTriggeredParking {
+		return newParkingEpoll(p)
+	}
 	return p, nil
+}
+
+// parkingEpoll is an epoll that is itself registered with Go's poller.
+type parkingEpoll struct {
+	*epoll
+	file *os.File // It owns epoll.fd.
+	raw  syscall.RawConn
+}
+
+// newParkingEpoll takes over p, and closes it if it fails.
+func newParkingEpoll(p *epoll) (Poller, error) {
+	if err := syscall.SetNonblock(p.fd, true); err != nil { // os.NewFile registers only such descriptors.
+		p.Close()
+		return nil, fmt.Errorf("make epoll non-blocking: %w", err)
+	}
+	parking := &parkingEpoll{epoll: p, file: os.NewFile(uintptr(p.fd), "epoll")}
+	err := parking.file.SetReadDeadline(time.Time{}) // This fails if Go's poller has refused the descriptor.
+	if err == nil {
+		parking.raw, err = parking.file.SyscallConn()
+	}
+	if err != nil {
+		parking.Close()
+		return nil, fmt.Errorf("register epoll with Go's poller: %w", err)
+	}
+	return parking, nil
+}
+
+func (p *parkingEpoll) Wait(events []Event) (n int) {
+	_ = p.raw.Read(func(uintptr) bool { // This fails only after Close.
+		n = p.TryWait(events)
+		return n > 0
+	})
+	return n
+}
+
+func (p *parkingEpoll) Close() {
+	_ = p.file.Close()
+	_ = syscall.Close(p.wakeFD)
 }
 
 func (p *epoll) Add(fd int, key int32) error {

@@ -60,25 +60,28 @@ func (p *polled) gets(call func(int, []byte) (int, error), want string, wantErr 
 	equal(p.rig, string(b[:max(n, 0)]), want)
 }
 
+func testEdges(p *polled) {
+	for _, text := range []string{"a", "b"} {
+		p.hasEvents(0)
+		p.write(p.client, text)
+		p.awaitEvent(testKey, false)
+		p.poller.Wake()
+		p.awaitEvent(machine.WakeKey, false)
+	}
+	p.gets(p.sockets.Read, "ab", nil)
+	p.gets(p.sockets.Read, "", syscall.EAGAIN)
+	equal(p.rig, p.sockets.PeerClosed(p.fd), false)
+	p.must(p.client.Close())
+	p.awaitEvent(testKey, true)
+	equal(p.rig, p.sockets.PeerClosed(p.fd), true)
+	p.gets(p.sockets.Read, "", nil)
+	p.must(p.sockets.Close(p.fd))
+}
+
 func TestPollers(t *testing.T) {
 	cases{
-		"edges": withPoller(machine.EdgeTriggered, func(p *polled) {
-			for _, text := range []string{"a", "b"} {
-				p.hasEvents(0)
-				p.write(p.client, text)
-				p.awaitEvent(testKey, false)
-				p.poller.Wake()
-				p.awaitEvent(machine.WakeKey, false)
-			}
-			p.gets(p.sockets.Read, "ab", nil)
-			p.gets(p.sockets.Read, "", syscall.EAGAIN)
-			equal(p.rig, p.sockets.PeerClosed(p.fd), false)
-			p.must(p.client.Close())
-			p.awaitEvent(testKey, true)
-			equal(p.rig, p.sockets.PeerClosed(p.fd), true)
-			p.gets(p.sockets.Read, "", nil)
-			p.must(p.sockets.Close(p.fd))
-		}),
+		"edges":          withPoller(machine.EdgeTriggered, testEdges),
+		"edges, parking": withPoller(machine.EdgeTriggeredParking, testEdges),
 		"levels, also after a change of descriptor": withPoller(machine.LevelTriggered, func(p *polled) {
 			equal(p.rig, p.sockets.HasUnreadInput(p.fd), false)
 			p.write(p.client, "a")
