@@ -90,6 +90,7 @@ type Conn struct {
 	queued      chan struct{}   // Wakes the writing goroutine.
 	done        chan struct{}   // Closed when err is set.
 	heard       atomic.Bool     // A frame has arrived since the last heartbeat.
+	afterBatch  []func()        // To be called before the next read. Only the reading goroutine uses it.
 
 	mu       sync.Mutex // Guards the fields below, and those of all streams.
 	streams  map[uint64]*Stream
@@ -201,8 +202,21 @@ func (c *Conn) sendHeartbeats() {
 	}
 }
 
+// socketReader reads from the connection, after it has called the functions of Stream.AfterInputBatch.
+type socketReader struct{ conn *Conn }
+
+func (r socketReader) Read(b []byte) (int, error) {
+	c := r.conn
+	for _, f := range c.afterBatch {
+		f()
+	}
+	clear(c.afterBatch)
+	c.afterBatch = c.afterBatch[:0]
+	return c.nc.Read(b)
+}
+
 func (c *Conn) readFrames() error {
-	r := bufio.NewReaderSize(c.nc, readBufferBytes)
+	r := bufio.NewReaderSize(socketReader{c}, readBufferBytes)
 	for {
 		header, err := r.Peek(headerBytes)
 		if err != nil {
@@ -254,6 +268,9 @@ func (c *Conn) deliver(kind byte, id uint64, length int, payload []byte) (err er
 		return nil
 	}
 	notify := s.notify
+	if s.afterBatch != nil {
+		c.afterBatch = append(c.afterBatch, s.afterBatch)
+	}
 	switch kind {
 	case frameInterrupt:
 		notify = s.interrupt

@@ -29,17 +29,18 @@ type Stream struct {
 	held               atomic.Int64
 
 	// The connection's mutex guards the other fields.
-	in        buffer
-	markAt    int   // The number of buffered bytes before the mark, or -1.
-	consumed  int   // Bytes that were read since the last credit frame.
-	waiting   bool  // Read waits for input.
-	readErr   error // Returned once the buffer is empty.
-	deadline  time.Time
-	credit    int // Bytes that may still be sent.
-	writeErr  error
-	notify    func()
-	interrupt func()
-	sink      func([]byte) int
+	in         buffer
+	markAt     int   // The number of buffered bytes before the mark, or -1.
+	consumed   int   // Bytes that were read since the last credit frame.
+	waiting    bool  // Read waits for input.
+	readErr    error // Returned once the buffer is empty.
+	deadline   time.Time
+	credit     int // Bytes that may still be sent.
+	writeErr   error
+	notify     func()
+	afterBatch func()
+	interrupt  func()
+	sink       func([]byte) int
 }
 
 // newStream registers a stream. c.mu must be held.
@@ -55,6 +56,14 @@ func (s *Stream) OnInput(notify func()) {
 	s.conn.mu.Lock()
 	defer s.conn.mu.Unlock()
 	s.notify = notify
+}
+
+// AfterInputBatch sets a function that is called for each of the stream's frames, once all frames that have arrived with it are
+// delivered. It can finish the work that the functions of OnInput have collected for many streams. It must not block.
+func (s *Stream) AfterInputBatch(f func()) {
+	s.conn.mu.Lock()
+	defer s.conn.mu.Unlock()
+	s.afterBatch = f
 }
 
 // OnInterrupt sets a function that is called when the peer has called Interrupt. It must not block.
