@@ -52,6 +52,8 @@ type conn struct {
 	provisionalEntry *list.Element
 	provisional      atomic.Bool
 	rejected         sync.Once
+	// wakeLender wakes a proxy's goroutine that has lent its input to a proxyLoop. It is nil for other connections. mu guards it.
+	wakeLender chan struct{}
 
 	// The state of a connection that is parked, which means served by an event loop.
 	loop            *loop
@@ -343,7 +345,7 @@ func (c *conn) requestClose() {
 	defer c.mu.Unlock()
 	c.ended = true
 	if link := c.link.Load(); link != nil {
-		link.Close()
+		link.Close() // This comes first, because closing the socket waits until no proxyLoop uses it.
 	}
 	if c.fd > 0 {
 		c.shutdownInLoop()
@@ -364,6 +366,15 @@ func (c *conn) wake() {
 		return
 	}
 	_ = c.raw.SetReadDeadline(time.Unix(1, 0))
+	signal(c.wakeLender)
+}
+
+// signal wakes the receiver of a channel that has room for one element. It does nothing if ch is nil.
+func signal(ch chan<- struct{}) {
+	select {
+	case ch <- struct{}{}:
+	default:
+	}
 }
 
 // wakeInLoop is like wake, but does nothing if the connection has a goroutine. That goroutine's wait has its own signal.

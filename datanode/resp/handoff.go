@@ -30,6 +30,8 @@ import (
 //     command.
 //   - If the other node returns the session, the proxy stops copying input and ends the stream. The input that comes
 //     back precedes what is still in the client's socket, so every byte is executed once, and in order.
+//
+// Without TLS, the two goroutines sleep most of the time, and a proxyLoop copies whatever needs no waiting.
 
 const (
 	// proxyBytes is the size of each of a proxy's two buffers.
@@ -102,13 +104,25 @@ func (c *conn) closed() bool {
 	return c.ended
 }
 
+// loopCopier lets a proxyLoop copy one direction of a proxy, and returns when the direction's goroutine must take the next step. The
+// caller must write rest, which the loop has read and not written, and then handle err like the error of its own read. Both may be nil.
+type loopCopier func() (rest []byte, err error)
+
+// copyNothing is the loopCopier of a proxy that has no loop.
+func copyNothing() ([]byte, error) { return nil, nil }
+
 // proxy copies bytes between the client and the link, until the other node has closed the link or returned the session,
 // or the client is gone.
 func (c *conn) proxy(link *handoff.Link, h *command.Handoff) (returned bool) {
+	var loop *proxyLoop
+	if c.tls == nil { // crypto/tls writes from within a read, and either direction may then wait for the other.
+		loop = c.server.proxyLoops.pick(c.server)
+	}
 	var replies sync.WaitGroup
 	var replied atomic.Bool
 	replies.Go(func() {
-		if returned = errors.Is(c.copyReplies(link), multiplex.ErrMark); !returned {
+		returned = errors.Is(c.copyReplies(link, loop), multiplex.ErrMark)
+		if !returned {
 			link.Close()
 		}
 		replied.Store(true)
@@ -120,7 +134,7 @@ func (c *conn) proxy(link *handoff.Link, h *command.Handoff) (returned bool) {
 	out.Reset(nil)  // A failed flush leaves bytes in the buffer, which copyInput reuses.
 	err := c.server.chargeConn(c, 2*proxyBytes, false)
 	if err == nil {
-		err = c.copyInput(link, out.AvailableBuffer()[:proxyBytes], &replied)
+		err = c.copyInput(link, loop, out.AvailableBuffer()[:proxyBytes], &replied)
 	}
 	if err != nil {
 		c.requestClose()
@@ -153,11 +167,23 @@ func (c *conn) writeUnexecuted(w *bufio.Writer, h *command.Handoff) {
 
 // copyInput copies the client's input to the link. It returns nil at the end of the input, when the last reply was sent,
 // or when the server stops. An error means that the client's connection is broken.
-func (c *conn) copyInput(link *handoff.Link, buf []byte, replied *atomic.Bool) error {
+func (c *conn) copyInput(link *handoff.Link, loop *proxyLoop, buf []byte, replied *atomic.Bool) error {
+	copyInLoop := loop.inputCopier(c, link, buf)
+	mayLend := true
 	for !replied.Load() && !c.server.draining.Load() {
-		n, err := c.Read(buf)
-		if n > 0 {
-			_, _ = link.Write(buf[:n]) // If the link has failed, input is discarded while the client reads the last replies.
+		var input []byte
+		var err error
+		if mayLend && len(c.ahead.chunks) == 0 { // Input that was read ahead precedes what the socket holds.
+			input, err = copyInLoop()
+			mayLend = false
+		} else {
+			var n int
+			n, err = c.Read(buf)
+			input = buf[:n]
+			mayLend = n < len(buf) // A bulk transfer gains nothing from batches.
+		}
+		if len(input) > 0 {
+			_, _ = link.Write(input) // If the link has failed, input is discarded while the client reads the last replies.
 		}
 		switch {
 		case errors.Is(err, io.EOF):
@@ -183,12 +209,12 @@ func (c *conn) awaitOutputSent() bool {
 
 // copyReplies sends the replies that are still queued on this node, and then copies those of the other node. It returns
 // the error that has ended the copy.
-func (c *conn) copyReplies(link *handoff.Link) error {
+func (c *conn) copyReplies(link *handoff.Link, loop *proxyLoop) error {
 	if !c.awaitOutputSent() {
 		return errEvicted
 	}
 	c.out.blockedSince.Store(0)
-	if c.tls == nil {
+	if c.tls == nil && loop == nil {
 		var direct nonblock.Writer
 		direct.Init(c.server.sockets, c.raw)
 		link.SetDirectReceiver(func(b []byte) int {
@@ -198,18 +224,31 @@ func (c *conn) copyReplies(link *handoff.Link) error {
 		defer link.SetDirectReceiver(nil)
 	}
 	buf := make([]byte, proxyBytes)
+	copyInLoop := loop.replyCopier(c, link, buf)
 	for {
-		n, err := link.Read(buf)
-		if err != nil {
+		replies, readErr := copyInLoop()
+		if len(replies) == 0 && readErr == nil {
+			var n int
+			n, readErr = link.Read(buf)
+			replies = buf[:n]
+		}
+		if err := c.writeProxied(replies); err != nil {
 			return err
 		}
-		c.out.writeMu.Lock()
-		err = c.write(buf[:n])
-		c.out.writeMu.Unlock()
-		if err != nil {
-			return err
+		if readErr != nil {
+			return readErr
 		}
 	}
+}
+
+// writeProxied writes the other node's replies, and blocks as long as necessary.
+func (c *conn) writeProxied(replies []byte) error {
+	if len(replies) == 0 {
+		return nil
+	}
+	c.out.writeMu.Lock()
+	defer c.out.writeMu.Unlock()
+	return c.write(replies)
 }
 
 // resumeReturnedSession continues a session that the other node has returned. That needs a new conn, because c's session has ended. It

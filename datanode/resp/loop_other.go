@@ -7,6 +7,8 @@ import (
 	"errors"
 	"runtime"
 	"time"
+
+	"github.com/atolldb/atoll/datanode/internal/handoff"
 )
 
 // Without epoll there are no event loops, and every connection has its own goroutine.
@@ -14,6 +16,8 @@ type (
 	loop          struct{}
 	loopTenant    struct{}
 	barrierMember struct{}
+	proxyLoop     struct{}
+	proxyLoops    struct{}
 )
 
 const hasLoops = false
@@ -21,6 +25,14 @@ const hasLoops = false
 func newLoops(*Server) []*loop { return nil }
 
 func closeLoops([]*loop) {}
+
+func (*proxyLoops) pick(*Server) *proxyLoop { return nil }
+
+func (*proxyLoops) close() {}
+
+func (*proxyLoop) inputCopier(*conn, *handoff.Link, []byte) loopCopier { return copyNothing }
+
+func (*proxyLoop) replyCopier(*conn, *handoff.Link, []byte) loopCopier { return copyNothing }
 
 // Yield lets other goroutines run.
 func (*Server) Yield() { runtime.Gosched() }

@@ -109,6 +109,7 @@ type Server struct {
 	loops        atomic.Pointer[[]*loop] // The event loops. Nil until the first connection moves to a loop.
 	raised       atomic.Bool             // GOMAXPROCS was raised for the loops.
 	startLoops   sync.Once
+	proxyLoops   proxyLoops
 	started      time.Time
 	yieldThread  func()          // schedYield, throttled because the kernel may give the CPU to another program for milliseconds.
 	readAhead    atomic.Int64    // The memory of all connections' readAhead, in bytes.
@@ -192,6 +193,7 @@ func (s *Server) Run(ctx context.Context) error {
 		s.Handoffs.Close()
 	}
 	s.sweepBarriers(true)
+	s.proxyLoops.close()
 	if loops := s.loops.Load(); loops != nil {
 		closeLoops(*loops)
 	}

@@ -23,7 +23,7 @@ type Link struct {
 	*multiplex.Stream
 	service *Service
 	grant   tenant.Grant
-	checked *tenant.View // The view in which Write last found grant valid.
+	checked *tenant.View // The view in which a write last found grant valid.
 	// pinned is set if the session must follow the primary, but the other node runs an earlier release and would keep it
 	// after a switchover. It is the group as of the handoff, and the link is closed when that has another primary.
 	pinned *atollpb.Group
@@ -55,14 +55,46 @@ func (l *Link) ReadReturnedSession(ctx context.Context) (*tenant.View, *atollpb.
 // Write sends the client's bytes. Once this node has applied the revocation of the session's token, it closes the link
 // instead, even if the other node doesn't know of the revocation yet (guarantee P3).
 func (l *Link) Write(b []byte) (int, error) {
-	if v := l.service.cfg.Views.Current(); v != l.checked {
-		if l.isTokenRevoked(v) || l.hasPinnedPrimaryChanged(v) {
-			l.Close()
-			return 0, errRevoked
-		}
-		l.checked = v
+	if err := l.closeIfRevoked(); err != nil {
+		return 0, err
 	}
 	return l.Stream.Write(b)
+}
+
+// TryQueue is like Write, but takes only as much of b as it can without waiting, and leaves the sending to Flush. The two
+// must not be called concurrently.
+func (l *Link) TryQueue(b []byte) (int, error) {
+	if err := l.closeIfRevoked(); err != nil {
+		return 0, err
+	}
+	return l.Stream.TryQueue(b)
+}
+
+// ReadArrived reads without waiting, until b is full or nothing more has arrived. It may return both bytes and the error that follows them.
+func (l *Link) ReadArrived(b []byte) (n int, err error) {
+	for n < len(b) && err == nil {
+		var more int
+		more, err = l.TryRead(b[n:])
+		n += more
+	}
+	if errors.Is(err, multiplex.ErrEmpty) {
+		return n, nil
+	}
+	return n, err
+}
+
+// closeIfRevoked closes the link and returns errRevoked, unless the current view lets the session continue.
+func (l *Link) closeIfRevoked() error {
+	v := l.service.cfg.Views.Current()
+	if v == l.checked {
+		return nil
+	}
+	if l.isTokenRevoked(v) || l.hasPinnedPrimaryChanged(v) {
+		l.Close()
+		return errRevoked
+	}
+	l.checked = v
+	return nil
 }
 
 // isTokenRevoked ignores the token's expiry. The other node enforces that, and knows if the client has renewed its token.
