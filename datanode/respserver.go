@@ -64,7 +64,7 @@ func (n *Node) buildServer() error {
 		OpenRoute: func(ctx context.Context, v *tenant.View, node string, session *atollpb.HandoffSession) (*multiplex.Stream, error) {
 			return n.server.Handoffs.OpenRoute(ctx, v, node, session)
 		}, View: n.views.Current, Zone: n.cfg.Zone, ScriptSync: n.scripts,
-		OpenWriteStream: openWriteStream, NoteForwarding: func() { n.member.BeginForwarding()() },
+		OpenWriteStream: openWriteStream, NoteForwarding: n.member.NoteForwarding,
 	})
 	n.relay = relay.New(relay.Config{
 		JoinedGroup: n.groupID, NodeID: n.cfg.NodeID, ClusterID: n.identity.ClusterID, Views: n.views, Conn: n.conns.Get,

@@ -23,16 +23,22 @@ const (
 
 // pacing knows whether clients wait for the log streams.
 type pacing struct {
-	awaitedAt  atomic.Pointer[time.Time]
+	awaitedAt  atomic.Int64 // In Unix nanoseconds, or 0.
 	forwarding atomic.Int64 // The number of streams on which replicas forward commands.
 }
 
-func (p *pacing) noteAwaited() { p.awaitedAt.Store(new(time.Now())) }
+func (p *pacing) noteAwaited() { p.awaitedAt.Store(time.Now().UnixNano()) }
 
 func (p *pacing) isAwaited() bool {
-	at := p.awaitedAt.Load()
-	return p.forwarding.Load() > 0 || at != nil && time.Since(*at) < unpacedFor
+	if p.forwarding.Load() > 0 {
+		return true
+	}
+	since := time.Since(time.Unix(0, p.awaitedAt.Load()))
+	return since.Abs() < unpacedFor // The wall clock may have been set back.
 }
+
+// NoteForwarding records that a replica has just forwarded commands. Its client's next read waits for the log stream.
+func (m *Member) NoteForwarding() { m.pacing.noteAwaited() }
 
 // BeginForwarding records that a replica forwards commands until end is called. Its client's next read waits for the log stream.
 func (m *Member) BeginForwarding() (end func()) {
