@@ -121,6 +121,9 @@ func (s *Server) closeEvicted(evicted []eviction, own *conn) {
 	for _, e := range evicted {
 		switch {
 		case e.conn == own:
+		case e.conn.writeStream:
+			// An error would make the replica send its unanswered writes again (P8). Only the stream's goroutine knows whether it may.
+			e.conn.session.Close()
 		case e.conn.busy.Load() && e.conn.session.AwaitsShards():
 			// Its own routed session may have caused the eviction. It can allocate nothing more, and gets the time to say so.
 			time.AfterFunc(evictedRoutingWait, e.conn.session.Close)

@@ -45,7 +45,9 @@ type conn struct {
 	reader   *Reader
 	trusted  bool // The client is local, and may use the default namespace without a token if the cluster allows that.
 	balanced bool // The client has connected through a balancer.
-	routed   bool // The session executes commands on this node's shards for another session.
+	// routed is set if the session executes commands for another session: it is a routed session, or serves a write stream.
+	routed      bool
+	writeStream bool // The session serves a write stream.
 	// anonymousEntry is the connection's element in Server.anonymous, if it was added there.
 	anonymousEntry *list.Element
 	// provisionalEntry is its element in Server.provisional, if it was added there. provisional is set until it has claimed a slot.
@@ -275,7 +277,8 @@ func (c *conn) parkIfQuiet() {
 	}
 }
 
-// endPipeline sends the replies of a pipeline, and reports whether the connection stays open.
+// endPipeline sends the replies of a pipeline, and reports whether the connection stays open. busy stays set unless the replies are
+// written or queued, because an evictor's error would otherwise take their place.
 func (c *conn) endPipeline() bool {
 	closing, drop := c.session.Closing()
 	if drop {
@@ -284,21 +287,23 @@ func (c *conn) endPipeline() bool {
 	}
 	if closing { // The session also closes if its last reply exceeded the memory limit and was replaced by an error.
 		_, err := c.writeOrQueueReplies()
-		c.busy.Store(false)
 		if err == nil {
+			c.busy.Store(false)
 			c.freeIfEvicted()
 			c.hangUp()
 		}
 		return false
 	}
 	if err := c.reportMemory(); err != nil { // The connection was evicted. Its commands were executed, so it still gets their replies.
-		c.busy.Store(false)
 		c.closeWithError(err)
 		return false
 	}
 	unsent, err := c.flushNoWait()
+	if err != nil {
+		return false
+	}
 	c.busy.Store(false)
-	return err == nil && (!unsent || c.awaitQueueSpace() == nil)
+	return !unsent || c.awaitQueueSpace() == nil
 }
 
 // close closes and unregisters a connection that the calling goroutine serves.
@@ -324,6 +329,9 @@ func (c *conn) unregister() {
 	if c.routed {
 		s.routed--
 		s.routedSlots.remove(c)
+	}
+	if c.writeStream {
+		s.writeStreams--
 	}
 	if c.stream == nil && 0 < c.pipelines && c.pipelines <= s.Limits.ParkDelay {
 		s.shortLived.recordShortLived()

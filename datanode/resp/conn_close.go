@@ -30,6 +30,7 @@ func (c *conn) closeWithError(err error) {
 		}
 		rest := c.reader.freeBuffers()
 		if _, err := c.writeOrQueueReplies(); err == nil {
+			c.busy.Store(false)
 			c.freeIfEvicted()
 			c.hangUpMidCommand(rest)
 		}

@@ -295,6 +295,24 @@ func TestEvictionErrorNeverReplacesPendingReply(t *testing.T) {
 	}
 }
 
+// The same holds if the connection's goroutine notices the eviction before it has sent the reply.
+func TestEvictorWaitsForLastReplies(t *testing.T) {
+	r := start(t, false, Limits{})
+	served := &conn{server: r.server, session: r.Session(t, commandtest.AWriteSecret), reader: NewReader(nil, r.server.Limits.Reader)}
+	served.out.broken = true // There is no socket.
+	served.out.writeMu.Lock()
+	defer served.out.writeMu.Unlock()
+	served.busy.Store(true)
+	served.mem.evicted.Store(true)
+	served.session.Out.OK()
+	if served.endPipeline() {
+		t.Fatal("an evicted connection stays open")
+	}
+	if !served.busy.Load() {
+		t.Error("the evictor may send its error, although the reply has not been sent")
+	}
+}
+
 // An evicted client may keep sending for a minute. Its connection is no longer accounted, so it must hold no memory.
 func TestEvictedConnectionsFreeMemory(t *testing.T) {
 	const bound, size = 8 << 20, 1 << 20

@@ -35,8 +35,10 @@ func (s *Server) receiveHandoff(ctx context.Context, in handoff.Inbound) {
 		}
 		peer := command.Peer{Remote: state.GetRemoteAddr(), Local: state.GetLocalAddr(), TLS: state.GetTls()}
 		if state.GetForwarded() != nil {
-			peer.Provisional = true // It never counts as a connection.
-			c = s.registerRouted(in, peer)
+			c = s.registerWriteStream(in, peer)
+			if c == nil {
+				return writestream.ErrNoSlot
+			}
 			return c.acceptWriteStream(in, v, state)
 		}
 		if state.GetRouted() != nil {
@@ -70,7 +72,7 @@ func (s *Server) receiveHandoff(ctx context.Context, in handoff.Inbound) {
 	}
 }
 
-// registerRouted is like register, for a routed session or a write stream. claimRoutedSlot applies the limit.
+// registerRouted is like register, for a routed session. claimRoutedSlot applies the limit.
 func (s *Server) registerRouted(in handoff.Inbound, peer command.Peer) *conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -79,14 +81,33 @@ func (s *Server) registerRouted(in handoff.Inbound, peer command.Peer) *conn {
 	return s.newConn(in.Stream, peer, 0, func(c *conn) { c.stream, c.routed = in.Stream, true })
 }
 
-// acceptWriteStream makes the connection execute the writes of a replica's client. It shares the limit of routed sessions.
+// writeStreamsPerClient times MaxClients limits the write streams. They take no slot of a routed session, which has no other way to
+// its shard. Nor do they displace each other, because a replica can forward writes without a stream.
+const writeStreamsPerClient = 2
+
+// registerWriteStream is like register, for a write stream. It returns nil at their limit.
+func (s *Server) registerWriteStream(in handoff.Inbound, peer command.Peer) *conn {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.writeStreams >= writeStreamsPerClient*int(s.Executor.ConnLimits().MaxClients.Load()) {
+		return nil
+	}
+	s.writeStreams++
+	s.routed++
+	s.wg.Add(1)
+	peer.Provisional = true // It never counts as a connection.
+	return s.newConn(in.Stream, peer, 0, func(c *conn) {
+		c.stream = in.Stream
+		c.routed = true
+		c.writeStream = true
+	})
+}
+
+// acceptWriteStream makes the connection execute the writes of a replica's client.
 func (c *conn) acceptWriteStream(in handoff.Inbound, v *tenant.View, state *atollpb.HandoffSession) error {
 	in.OnInput(c.onStreamInput)
 	if err := c.server.Executor.AcceptWriteStream(c.session, v, state, in.Peer.Check); err != nil {
 		return err
-	}
-	if !c.tryClaimRoutedSlot() {
-		return writestream.ErrNoSlot
 	}
 	// The replica has given up the commands that are still waiting or unread.
 	context.AfterFunc(in.InputContext(), c.session.Close)

@@ -7,7 +7,7 @@ import (
 	"github.com/atolldb/atoll/internal/fairshare"
 )
 
-// routedPerClient times MaxClients limits the routed sessions and write streams. They have a limit of their own, because one tenant's clients may have
+// routedPerClient times MaxClients limits the routed sessions. They have a limit of their own, because one tenant's clients may have
 // a routed session each on their own node, and would otherwise take the connections that are left for other tenants.
 const routedPerClient = 2
 
@@ -65,24 +65,19 @@ func (r *routedSlots) remove(c *conn) { delete(r.namespaceOf, c) }
 
 // claimRoutedSlot admits a routed session once its namespace is known, or returns errMaxClients.
 func (c *conn) claimRoutedSlot() error {
-	if !c.tryClaimRoutedSlot() {
-		c.countRejected()
-		return errMaxClients
-	}
-	return nil
-}
-
-// tryClaimRoutedSlot admits a routed session or a write stream, and reports whether there was room.
-func (c *conn) tryClaimRoutedSlot() bool {
 	s := c.server
 	namespace, _ := c.session.NamespaceID()
 	limit := routedPerClient * int(s.Executor.ConnLimits().MaxClients.Load())
 	s.mu.Lock()
 	displaced, ok := s.routedSlots.add(c, namespace, limit, time.Now())
 	s.mu.Unlock()
+	if !ok {
+		c.countRejected()
+		return errMaxClients
+	}
 	if displaced != nil {
 		displaced.countRejected()
 		displaced.session.Close()
 	}
-	return ok
+	return nil
 }

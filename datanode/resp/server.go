@@ -91,14 +91,15 @@ type Config struct {
 // Server accepts client connections and has the Executor run their commands.
 type Server struct {
 	Config
-	sockets     machine.Sockets
-	memory      memoryAccount
-	mu          sync.Mutex
-	conns       map[*conn]struct{}
-	routed      int // The number of conns with routed sessions.
-	routedSlots routedSlots
-	shortLived  shortLivedPredictor // Guarded by mu.
-	draining    atomic.Bool
+	sockets      machine.Sockets
+	memory       memoryAccount
+	mu           sync.Mutex
+	conns        map[*conn]struct{}
+	routed       int // The number of conns with routed sessions or write streams.
+	writeStreams int // The number of conns with write streams.
+	routedSlots  routedSlots
+	shortLived   shortLivedPredictor // Guarded by mu.
+	draining     atomic.Bool
 	// anonymous lists the connections that may still have to authenticate, oldest first. At MaxClients, the oldest is
 	// closed to make room.
 	anonymous    list.List
