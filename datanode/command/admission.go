@@ -63,6 +63,9 @@ func (e *Executor) admit(s *Session, handle StoreHandle, cmds []redcon.Command) 
 	if n > 0 {
 		part.plan = part.plan[:n]
 	}
+	if n > 0 && s.streamed != nil && s.refuseIfWaitInterrupted(&part.plan[0]) {
+		return nil
+	}
 	return part.plan[:n]
 }
 

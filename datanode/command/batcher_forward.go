@@ -18,7 +18,7 @@ func (b *Batcher) mayForwardInLoop(part *batchPart) bool {
 	if part.plan[0].kind != kindForward || b.handle.Primary() {
 		return false
 	}
-	return s.PushQueue() == nil && s.tracking.Mode() == nil && s.writeStream.isReadyFor(s)
+	return s.PushQueue() == nil && s.tracking.Mode() == nil && s.writeStream.isReady()
 }
 
 // startForwarded implements Offer for a part for which mayForwardInLoop is true.

@@ -32,8 +32,8 @@ func (part *batchPart) mayRouteInLoop() bool {
 	return true
 }
 
-// AwaitShards calls done when replies have arrived for a session for which Offer has returned Routed, possibly before it returns.
-// done must not block. The caller offers the commands again in a later iteration.
+// AwaitShards calls done when other shards or the primary have replied to a session for which Offer has returned Routed, possibly
+// before it returns. done must not block. The caller offers the commands again in a later iteration.
 func (b *Batcher) AwaitShards(s *Session, done func()) {
 	if s.outcome.reason == waitForwarded {
 		s.writeStream.stream.Notify(done)

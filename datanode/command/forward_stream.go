@@ -19,18 +19,13 @@ type OpenWriteStream func(ctx context.Context, from ForwardOrigin) (*writestream
 
 // clientStream is a client's write stream on a replica.
 type clientStream struct {
-	stream    *writestream.Stream // Nil until the first write.
-	namespace uint64
-	token     string
+	stream *writestream.Stream // Nil until the first write with the session's current token.
 	// pending is the batch that an event loop has begun to forward. It is set while the session's outcome is waitForwarded.
 	pending *forwardedBatch
 }
 
-// isReadyFor reports whether the session's next writes can be sent without opening a stream.
-func (c *clientStream) isReadyFor(s *Session) bool {
-	g := &s.auth.grant
-	return c.stream != nil && c.namespace == g.NamespaceID && c.token == g.TokenID && c.stream.Ready()
-}
+// isReady reports whether the session's next writes can be sent without opening a stream.
+func (c *clientStream) isReady() bool { return c.stream != nil && c.stream.Ready() }
 
 // close closes the stream, if there is one, and gives up the pending batch.
 func (c *clientStream) close() {
@@ -53,13 +48,13 @@ func (f *forwardedBatch) callPrimary(ctx context.Context) error {
 	if e.openWriteStream == nil || f.s.ns.format < writestream.Format {
 		return e.node.Forward(ctx, f.from, f.calls, f.handleReply)
 	}
-	if c.stream != nil && c.stream.Sent() || c.isReadyFor(f.s) {
+	if c.stream != nil && c.stream.Sent() || c.isReady() {
 		err := f.callOnStream(ctx)
 		ended, ok := errors.AsType[*writestream.Ended](err)
 		if !ok || ended.Refused != "" || f.answered > 0 {
 			return f.handleStreamError(err)
 		}
-		// The primary has ended an idle session, for example because its token is gone. The next opening tells why.
+		// The primary has ended the session without executing a command, for example because the token is gone. The next opening tells why.
 	}
 	c.close()
 	stream, err := e.openWriteStream(ctx, f.from)
@@ -73,7 +68,7 @@ func (f *forwardedBatch) callPrimary(ctx context.Context) error {
 	if err != nil {
 		return f.handleStreamError(err)
 	}
-	*c = clientStream{stream: stream, namespace: f.from.NamespaceID, token: f.from.TokenID}
+	c.stream = stream
 	return f.handleStreamError(f.callOnStream(ctx))
 }
 

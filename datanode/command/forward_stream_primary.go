@@ -83,6 +83,17 @@ func (t *streamedState) refusal() string {
 	return BatchRefusal(t.client, t.callBytes)
 }
 
+// refuseIfWaitInterrupted ends a write stream if this node's shutdown has interrupted the wait of its next command, and reports whether
+// it has. The replica then holds the write for the next primary. errClosingSoon would be untrue, as the client's connection stays open.
+func (s *Session) refuseIfWaitInterrupted(p *planned) bool {
+	if Error(p.refusal) != errClosingSoon && s.room.refusal != errClosingSoon {
+		return false
+	}
+	s.forwarded.refused = refusedPrimaryChange
+	s.conn.drop = true
+	return true
+}
+
 // mayShareBatch is the part of Batcher.mayShareBatch for write streams.
 func (t *streamedState) mayShareBatch(handle StoreHandle) bool {
 	return handle.Primary() && !t.reportsKeys() && t.refusal() == ""
@@ -110,7 +121,7 @@ func (e *Executor) beginFrame(s *Session) {
 	}
 	var header [writestream.HeaderBytes]byte
 	s.Out.Raw(header[:])
-	s.output.flushed = s.Out.Len()
+	s.output.flushed = s.Out.Len() // The header is no reply that a wait must send first. This spares a pipeline's later frames an attempt.
 	if s.streamed.reportsKeys() {
 		s.scratch.get().changes.Report = tracking.NewReport(s.streamed.client)
 	}
@@ -196,7 +207,7 @@ func (e *Executor) executeStreamed(ctx context.Context, s *Session, cmds []redco
 		cmds = cmds[t.answered:]
 		refused := s.forwarded.refused
 		if refused != "" {
-			s.conn.drop = false // admitForwardedWrite has set it.
+			s.conn.drop = false // Admission has set it.
 		} else if len(cmds) > 0 && !s.conn.ending() {
 			refused = e.refuseOrAwaitPromotion(ctx, s)
 		}

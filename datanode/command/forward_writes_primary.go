@@ -196,20 +196,24 @@ func errorReply(err error) ForwardReply {
 	return ForwardReply{RESP: redcon.AppendError(nil, ErrorText(err)), Outcome: new(atollpb.ForwardOutcome)}
 }
 
-// forwardedState is the state of a session in which the primary executes commands for a client of a replica. Such a
-// session has no connection, so its memory is charged to the namespace instead.
+// forwardedState is the state of a session in which the primary executes commands for a client of a replica. Unless it
+// serves a write stream, such a session has no connection, so its memory is charged to the namespace instead.
 type forwardedState struct {
 	took       time.Duration // The execution time of the last command, excluding waits.
 	memory     budget.Meter  // Charged for arguments, the MULTI queue and watched keys.
 	scriptCost ScriptCost    // The cost of the last command's scripts, to be sent to the replica.
 	epoch      uint64        // The epoch in which a forwarded write was executed.
-	refused    string        // Why admitForwardedWrite has ended the session.
+	refused    string        // Why admission has ended the session.
 }
 
 // adoptClientState copies the client's address, name, settings and tracking requests into the session for the next
 // command. client is nil if the replica runs an earlier release.
 func (s *Session) adoptClientState(client *atollpb.ForwardClient) {
-	s.Peer.Remote, s.forwarded.took, s.forwarded.scriptCost = client.GetAddr(), 0, ScriptCost{}
+	if s.streamed == nil { // A write stream has had its address since the opening, and other goroutines read it.
+		s.Peer.Remote = client.GetAddr()
+	}
+	s.forwarded.took = 0
+	s.forwarded.scriptCost = ScriptCost{}
 	s.info.setName(client.GetName())
 	s.noTouch.Store(client.GetNoTouch())
 	s.writes.formerIndex = client.GetFormerNamespaceIndex()

@@ -129,6 +129,7 @@ type Peer struct {
 	// supervisor's health check is an example.
 	SameHost bool
 	// Provisional is true if the client has arrived at a full node. It counts as a connection only at CountAccepted.
+	// It is also true for a write stream, which never counts.
 	Provisional bool
 }
 

@@ -132,6 +132,9 @@ func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 	} else if g.TokenID != s.auth.grant.TokenID {
 		s.endRemoteSessions()
 	}
+	if entered || g.TokenID != s.auth.grant.TokenID {
+		s.writeStream.close() // It keeps the token that has opened it.
+	}
 	if g.Rules != s.auth.grant.Rules {
 		s.route.rulesRevision = v.Revision()
 	}
@@ -201,6 +204,7 @@ func (s *Session) deauthenticate(now time.Time) {
 	s.pubsub.Reset()
 	s.tracking.Reset()
 	s.route.reset()
+	s.writeStream.close()
 	s.leaveNamespace()
 	s.member.unpin()
 	s.info.mu.Lock()

@@ -44,7 +44,8 @@ func ParseCallHeader(args [][]byte) (*Settings, error) {
 
 // callHeader returns the header of a call that changes the settings.
 func callHeader(s Settings) [][]byte {
-	encoded, _ := proto.Marshal(&atollpb.ForwardRequest{Db: uint32(s.DB), Protocol: uint32(s.Proto), Client: s.Client}) // The primary refuses invalid strings.
+	// Only a string that isn't UTF-8 can fail. The primary then can't parse the header, and breaks the stream.
+	encoded, _ := proto.Marshal(&atollpb.ForwardRequest{Db: uint32(s.DB), Protocol: uint32(s.Proto), Client: s.Client})
 	return [][]byte{[]byte(callCommand), encoded}
 }
 
