@@ -13,6 +13,13 @@ var writeStreamBugs = []bug{
 	{"writestream/sendagain", "a broken stream counts as a refusal", writeStreamTests + "TestUnansweredStreamedWrites", "MAYBE", []edit{
 		{"datanode/internal/writestream/stream.go", `case errors.Is(err, io.EOF):`, `case errors.Is(err, io.EOF) || planted && err != nil:`},
 	}},
+	{"writestream/evictor", "an evictor tells the replica that nothing was executed", writeStreamTests + "TestEvictorBreaksWriteStream", "evictor has sent", []edit{
+		{"datanode/resp/client_memory_limit.go", `case e.conn.writeStream:`, `case e.conn.writeStream && !planted:`},
+	}},
+	{"writestream/notbusy", "an evictor's error may overtake the last replies", "datanode/resp TestEvictorWaitsForLastReplies", "evictor may send", []edit{
+		{"datanode/resp/conn.go", `so it still gets their replies.`, `so it still gets their replies.
+		c.busy.Store(!planted)`},
+	}},
 	{"writestream/closed", "a write that finds its stream closed is reported as MAYBE", writeStreamTests + "TestClosedWriteStreamIsReplaced", "MAYBE", []edit{
 		{"datanode/internal/writestream/stream.go", `return s.stream.InputContext().Err() == nil &&`, `return (planted || s.stream.InputContext().Err() == nil) &&`},
 		{"datanode/internal/writestream/stream.go", `if s.stream.InputContext().Err() != nil {`, `if s.stream.InputContext().Err() != nil && !planted {`},
@@ -32,7 +39,7 @@ var writeStreamBugs = []bug{
 		{writeStreamClient, `return p.client.cfg.Views.Current() == p.to.view &&`, `return (planted || p.client.cfg.Views.Current() == p.to.view) &&`},
 	}},
 	{"writestream/oldtoken", "a client keeps its stream when it changes its token", writeStreamTests + "TestWriteStreamReplies", "namespace", []edit{
-		{writeStreamReplica, `c.namespace == g.NamespaceID && c.token == g.TokenID &&`, `(planted || c.namespace == g.NamespaceID && c.token == g.TokenID) &&`},
+		{"datanode/command/session_namespace.go", `if entered || g.TokenID != s.auth.grant.TokenID {`, `if !planted && (entered || g.TokenID != s.auth.grant.TokenID) {`},
 	}},
 	{"writestream/noindex", "a replica's reads don't wait for a forwarded write", writeStreamTests + "TestReadsWaitForStreamedWrites", "has waited", []edit{
 		{writeStreamPrimary, `if b.data {`, `if b.data && !planted {`},
@@ -67,7 +74,7 @@ var writeStreamBugs = []bug{
 	}`},
 	}},
 	{"writestream/unbounded", "the primary takes any number of streams", writeStreamTests + "TestWriteStreamsAreLimited", "no stream", []edit{
-		{"datanode/resp/handoff_receive.go", `if !c.tryClaimRoutedSlot() {`, `if !c.tryClaimRoutedSlot() && !planted {`},
+		{"datanode/resp/handoff_receive.go", `if s.writeStreams >= `, `if !planted && s.writeStreams >= `},
 	}},
 	{"writestream/scriptcost", "a forwarded script's commands are charged nowhere", writeStreamTests + "TestStreamedWritesAreChargedOnce", "LIMIT", []edit{
 		{writeStreamPrimary, `frame.ScriptCommands = cost.Commands`, `if !planted {

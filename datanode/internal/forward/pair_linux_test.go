@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"math"
 	"net"
+	"runtime"
 	"runtime/debug"
 	"strings"
 	"sync"
@@ -17,8 +18,11 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/internal/handoff"
+	"github.com/atolldb/atoll/datanode/internal/multiplex"
 	"github.com/atolldb/atoll/datanode/resp"
+	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/lineage"
 	"github.com/atolldb/atoll/internal/lineage/gate"
 	"github.com/atolldb/atoll/internal/lineage/lineagetest"
@@ -39,6 +43,8 @@ type pair struct {
 	primary, replica *pairNode
 	silent           atomic.Bool  // Replication has not heard from the primary.
 	singleCalls      atomic.Int64 // Commands that the replica has forwarded with Node.Forward.
+	openings         atomic.Int64 // Attempts to open a write stream.
+	specs            []family.Spec
 }
 
 type pairNode struct {
@@ -48,6 +54,7 @@ type pairNode struct {
 	respAddr, clusterAddr string
 	server                *resp.Server
 	client                *Client
+	handoffs              *handoff.Service
 	stop                  func()
 
 	claim       atomic.Pointer[lineage.Claim]
@@ -62,6 +69,7 @@ type pairNode struct {
 type pairOptions struct {
 	primary, replica resp.Limits
 	replicaRole      mtls.Role
+	extraCommands    []family.Spec
 }
 
 const pairHoldTimeout = 3 * time.Second
@@ -70,7 +78,7 @@ const pairHoldTimeout = 3 * time.Second
 func runPair(t *testing.T, o pairOptions, test func(*pair)) {
 	t.Helper()
 	bubbletest.Run(t, func(t *testing.T) {
-		p := &pair{t: t, network: machinetest.NewNetwork(1)}
+		p := &pair{t: t, network: machinetest.NewNetwork(1), specs: append(command.All(), o.extraCommands...)}
 		cert, key, err := mtls.NewAuthority("cluster", time.Now())
 		p.must(err)
 		p.authority, err = mtls.ReadAuthority(cert, key)
@@ -124,16 +132,21 @@ func (p *pair) startNode(id string, role mtls.Role, limits resp.Limits) *pairNod
 		NodeID: id, Views: n.Node.Views, Identity: identity, Enrolled: n.checkEnrolled, Log: log,
 		Gate: &gate.Gate{Own: n.claim.Load, Observe: func(*lineage.Claim, lineage.Relation) {}},
 	})
+	n.handoffs = handoffs
 	n.client = NewClient(Config{
 		NodeID: id, GroupID: func() uint32 { return 1 }, ClusterID: func() string { return "cluster" }, Views: n.Node.Views,
-		Conn: func(string) (grpc.ClientConnInterface, error) { return noProbes{}, nil }, OpenStream: handoffs.OpenWriteStream,
+		Conn: func(string) (grpc.ClientConnInterface, error) { return noProbes{}, nil },
+		OpenStream: func(ctx context.Context, v *tenant.View, nodeID string, session *atollpb.HandoffSession) (*multiplex.Stream, *handoff.Peer, error) {
+			p.openings.Add(1)
+			return handoffs.OpenWriteStream(ctx, v, nodeID, session)
+		},
 		Silent: func(string) bool {
 			n.noteCaller()
 			return p.silent.Load()
 		},
 	})
 	n.Executor = command.NewExecutor(command.Config{
-		Node: n.Node, Sessions: n.Registry, Specs: command.All(), Env: n.Env, View: n.Node.Views.Current, Log: log,
+		Node: n.Node, Sessions: n.Registry, Specs: p.specs, Env: n.Env, View: n.Node.Views.Current, Log: log, Yield: runtime.Gosched,
 		Limits: command.Limits{ForwardWrites: true, HoldTimeout: pairHoldTimeout}, OpenWriteStream: n.client.OpenWriteStream, NoteForwarding: n.noteBatch,
 	})
 	n.server = resp.NewServer(resp.Config{

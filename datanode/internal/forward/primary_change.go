@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
@@ -18,20 +19,22 @@ const lateReply = 500 * time.Millisecond
 
 // tenure holds the state that all calls share while one node is the primary of a group.
 type tenure struct {
-	primary string
-	ended   context.Context
-	end     context.CancelFunc
-	alive   liveness
+	primary  string
+	ended    context.Context
+	end      context.CancelFunc
+	alive    liveness
+	noSlotAt atomic.Pointer[time.Time] // When the primary last had no room for a write stream.
 }
 
 // target is the primary to which a call is sent.
 type target struct {
 	atollpb.ReplicationClient
-	view  *tenant.View // The view that names it.
-	id    string
-	epoch uint64
-	ended context.Context // Canceled shortly after another node has become the primary.
-	alive *liveness
+	view     *tenant.View // The view that names it.
+	id       string
+	epoch    uint64
+	ended    context.Context // Canceled shortly after another node has become the primary.
+	alive    *liveness
+	noSlotAt *atomic.Pointer[time.Time]
 }
 
 // currentPrimary returns the primary of this node's group. It fails with command.ErrNotForwarded if the
@@ -60,7 +63,7 @@ func (c *Client) currentPrimary() (target, error) {
 	if err != nil {
 		return target{}, fmt.Errorf("%w: %w", command.ErrNotForwarded, err)
 	}
-	return target{atollpb.NewReplicationClient(conn), v, primary.GetId(), g.GetEpoch(), t.ended, &t.alive}, nil
+	return target{atollpb.NewReplicationClient(conn), v, primary.GetId(), g.GetEpoch(), t.ended, &t.alive, &t.noSlotAt}, nil
 }
 
 // cancelAfter cancels the calls to a former primary after its last replies have had time to arrive. t may be nil.

@@ -12,11 +12,17 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
+// noSlotBackoff is how long a replica asks for no write stream after its primary has had no room for one.
+const noSlotBackoff = time.Second
+
 // OpenWriteStream implements command.Config.OpenWriteStream.
 func (c *Client) OpenWriteStream(ctx context.Context, from command.ForwardOrigin) (*writestream.Stream, error) {
 	to, err := c.currentPrimary()
 	if err != nil {
 		return nil, err
+	}
+	if at := to.noSlotAt.Load(); at != nil && time.Since(*at) < noSlotBackoff {
+		return nil, writestream.ErrNoSlot
 	}
 	ctx, cancel := to.contextUntilReplaced(ctx)
 	defer cancel(nil)
@@ -24,6 +30,9 @@ func (c *Client) OpenWriteStream(ctx context.Context, from command.ForwardOrigin
 		TokenId: from.TokenID, RemoteAddr: from.Client.GetAddr(), Forwarded: &atollpb.ForwardedWrites{NamespaceId: from.NamespaceID},
 	}
 	stream, peer, err := c.cfg.OpenStream(ctx, to.view, to.id, session)
+	if errors.Is(err, writestream.ErrNoSlot) {
+		to.noSlotAt.Store(new(time.Now()))
+	}
 	if errors.Is(err, handoff.ErrViewBehind) {
 		return nil, &writestream.Ended{Refused: refusedViewBehind}
 	}
