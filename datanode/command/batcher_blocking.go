@@ -104,6 +104,7 @@ func (e *Executor) withdrawBlocked(parts []batchPart) {
 	for i := range parts {
 		if w := parts[i].session.block.waiter.Load(); w != nil {
 			w.RequestRetry()
+			parts[i].done = 1                           // The command may have been interrupted after it has blocked.
 			e.stats.recordSessionCommands(&parts[i], 0) // A retry isn't counted.
 			parts[i].withdraw()
 		}
