@@ -56,6 +56,8 @@ type conn struct {
 	rejected         sync.Once
 	// wakeLender wakes a proxy's goroutine that has lent its input to a proxyLoop. It is nil for other connections. mu guards it.
 	wakeLender chan struct{}
+	// successor has taken over the socket of a proxy whose session has returned. mu guards it.
+	successor *conn
 
 	// The state of a connection that is parked, which means served by an event loop.
 	loop            *loop
@@ -352,6 +354,10 @@ func (c *conn) requestClose() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.ended = true
+	if c.successor != nil { // It may have lent the socket to a proxyLoop, for a link of its own.
+		c.successor.requestClose()
+		return
+	}
 	if link := c.link.Load(); link != nil {
 		link.Close() // This comes first, because closing the socket waits until no proxyLoop uses it.
 	}

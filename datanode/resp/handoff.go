@@ -297,6 +297,9 @@ func (s *Server) replaceProxyConn(c *conn) *conn {
 		}
 	})
 	s.mu.Unlock()
+	c.mu.Lock()
+	c.successor = next
+	c.mu.Unlock()
 	c.unregister()
 	return next
 }

@@ -6,13 +6,15 @@ import (
 	"slices"
 	"sync"
 	"syscall"
+	"time"
 
+	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/internal/handoff"
 	"github.com/atolldb/atoll/internal/machine"
 )
 
 // proxyLoop copies the bytes of many proxies (handoff.go). Its goroutine copies their input. Their replies are copied by the goroutine
-// that reads them from the other node. Neither passes bytes to another goroutine, because the wakeup would cost more than the copy.
+// that reads them from the other node. Neither normally passes bytes to another goroutine, because the wakeup would cost more than the copy.
 //
 // A proxy's own goroutines pay for a wakeup, two reads and a write with every command of a client that doesn't pipeline. So each
 // of them lends its direction to a loop, which reads or writes all ready sockets in batches. The goroutine sleeps until the loop
@@ -44,17 +46,21 @@ type proxyLoops struct {
 	next  int // The index of the next proxy's loop.
 }
 
-// pick returns the loop for a new proxy, or nil if it can't be started.
+// pick returns the loop for a new proxy, or nil if none can be started.
 func (p *proxyLoops) pick(s *Server) *proxyLoop {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.next == len(p.loops) {
 		l, err := startProxyLoop(s)
-		if err != nil {
-			s.Log.Debug("a proxy is served without an event loop", "err", err)
-			return nil
+		if err == nil {
+			p.loops = append(p.loops, l)
+		} else {
+			s.Log.Debug("an event loop for proxies can't be started", "err", err)
+			p.next = 0
 		}
-		p.loops = append(p.loops, l)
+	}
+	if len(p.loops) == 0 {
+		return nil
 	}
 	l := p.loops[p.next]
 	p.next = (p.next + 1) % s.Limits.Threads
@@ -93,10 +99,11 @@ func startProxyLoop(s *Server) (*proxyLoop, error) {
 
 // direction is the input or the replies of a proxy, which its goroutine can lend to a loop.
 type direction struct {
-	link   *handoff.Link
-	socket syscall.RawConn
-	buf    []byte
-	wake   chan struct{} // Makes the goroutine take the direction back.
+	session *command.Session
+	link    *handoff.Link
+	socket  syscall.RawConn
+	buf     []byte
+	wake    chan struct{} // Makes the goroutine take the direction back.
 
 	// The mutex of the loop's batch guards the other fields.
 	lent bool
@@ -105,8 +112,8 @@ type direction struct {
 	err  error  // The error that ends the direction after rest.
 }
 
-// lender is the half of a proxyLoop that serves one kind of direction.
-type lender interface {
+// borrower is the half of a proxyLoop that serves one kind of direction.
+type borrower interface {
 	// lend starts copying, and reports whether that has worked.
 	lend(d *direction, fd int) bool
 	// takeBack returns when the loop no longer uses the direction.
@@ -122,7 +129,7 @@ func (l *proxyLoop) inputCopier(c *conn, link *handoff.Link, buf []byte) loopCop
 	c.mu.Lock()
 	c.wakeLender = d.wake
 	c.mu.Unlock()
-	return func() ([]byte, error) { return d.copyIn(&l.input) }
+	return func() ([]byte, error) { return d.lendTo(&l.input) }
 }
 
 // replyCopier returns the loopCopier for the replies to c. l may be nil.
@@ -131,9 +138,9 @@ func (l *proxyLoop) replyCopier(c *conn, link *handoff.Link, buf []byte) loopCop
 	if d == nil {
 		return copyNothing
 	}
-	link.AfterInputBatch(l.replies.flush) // This comes first, so that every post has its flush.
+	link.AfterInputBatch(l.replies.flush) // This comes first, so that the replies of every post are flushed.
 	link.OnInput(func() { l.replies.post(d) })
-	return func() ([]byte, error) { return d.copyIn(&l.replies) }
+	return func() ([]byte, error) { return d.lendTo(&l.replies) }
 }
 
 // newDirection returns nil if there is no loop, or if the loop can't use the client's connection.
@@ -142,11 +149,11 @@ func (l *proxyLoop) newDirection(c *conn, link *handoff.Link, buf []byte) *direc
 	if l == nil || socket == nil {
 		return nil
 	}
-	return &direction{link: link, socket: socket, buf: buf, wake: make(chan struct{}, 1)}
+	return &direction{session: c.session, link: link, socket: socket, buf: buf, wake: make(chan struct{}, 1)}
 }
 
-// copyIn implements loopCopier.
-func (d *direction) copyIn(loop lender) (rest []byte, err error) {
+// lendTo implements loopCopier.
+func (d *direction) lendTo(loop borrower) (rest []byte, err error) {
 	ended := d.link.InputContext()
 	if ended.Err() != nil {
 		return nil, nil
@@ -206,9 +213,16 @@ func (b *proxyBatch) add(d *direction, bytes []byte) {
 
 // transfer makes the collected transfers, and passes each result to handle. call is SYS_READ or SYS_WRITE.
 func (b *proxyBatch) transfer(call uintptr, handle func(*direction, socketIO)) {
+	if len(b.list) == 0 {
+		return
+	}
 	b.batcher.transfer(b.machine, call, b.list)
+	now := time.Now()
 	for i, t := range b.list {
 		t.n = max(t.n, 0)
+		if t.n > 0 {
+			b.of[i].session.Touch(now)
+		}
 		handle(b.of[i], t)
 	}
 	clear(b.list)
@@ -325,7 +339,8 @@ func (w *replyWriter) takeBack(d *direction) {
 	d.lent = false
 }
 
-// post adds a direction to the next batch. The caller must call flush before it waits.
+// post adds a direction to the next batch. The caller must call flush before it waits, unless the link has failed. That
+// wakes the direction's goroutine anyway.
 func (w *replyWriter) post(d *direction) {
 	w.batch.mu.Lock()
 	defer w.batch.mu.Unlock()

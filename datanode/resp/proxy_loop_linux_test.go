@@ -164,7 +164,14 @@ func numbered(size int) string {
 	return b.String()[:size]
 }
 
-// Only a proxy's own goroutines record activity, so a session without any has been served by the loop.
+// copiedByGoroutines returns counts of the input and the replies that only the proxy's own goroutines advance.
+func (p *proxied) copiedByGoroutines() [2]int {
+	bubbletest.Wait()
+	p.conn.out.mu.Lock()
+	defer p.conn.out.mu.Unlock()
+	return [2]int{p.conn.readSince, p.conn.out.sent}
+}
+
 func TestProxyLoopCopies(t *testing.T) {
 	simulateProxies(t, func(connect func() *proxied) {
 		p := connect().start()
@@ -172,12 +179,12 @@ func TestProxyLoopCopies(t *testing.T) {
 			p.send(p.client, bulk)
 			p.expect(p.owner, bulk)
 			p.roundTrip()
-			before := p.conn.session.LastActive()
+			before := p.copiedByGoroutines()
 			for range 5 {
 				settle()
 				p.roundTrip()
 			}
-			if !p.conn.session.LastActive().Equal(before) {
+			if p.copiedByGoroutines() != before {
 				t.Errorf("after %d bytes of bulk input, the goroutines have copied short commands", len(bulk))
 			}
 		}
@@ -285,7 +292,7 @@ func TestProxyLoopLeavesBulkReplies(t *testing.T) {
 		var w replyWriter
 		w.batch.open(bulk.server)
 		for _, p := range []*proxied{bulk, short} {
-			p.conn.withFD(func(fd int) { w.post(&direction{link: p.link, buf: make([]byte, proxyBytes), lent: true, fd: fd}) })
+			p.conn.withFD(func(fd int) { w.post(&direction{session: p.conn.session, link: p.link, buf: make([]byte, proxyBytes), lent: true, fd: fd}) })
 		}
 		w.flush()
 		short.expect(short.client, "+OK\r\n")
@@ -412,4 +419,33 @@ func TestProxyLoopOnRealSockets(t *testing.T) {
 			<-running
 		})
 	}
+}
+
+// At max-clients, the connection that has been idle longest must go.
+func TestProxyLoopCountsAsActivity(t *testing.T) {
+	simulateProxies(t, func(connect func() *proxied) {
+		busy := connect().start()
+		busy.roundTrip()
+		settle()
+		idle := connect().start()
+		idle.roundTrip()
+		settle()
+		busy.roundTrip()
+		if !idle.conn.isIdlerThan(busy.conn) {
+			busy.t.Error("a proxy with traffic counts as idle")
+		}
+	})
+}
+
+// A goroutine may still hold a proxy whose session has returned. Closing a real socket would wait for the successor's loan.
+func TestClosingAReplacedProxyEndsItsSuccessor(t *testing.T) {
+	simulateProxies(t, func(connect func() *proxied) {
+		p := connect()
+		next := p.server.replaceProxyConn(p.conn)
+		defer next.close()
+		p.conn.requestClose()
+		if !next.closed() {
+			p.t.Error("the successor goes on")
+		}
+	})
 }

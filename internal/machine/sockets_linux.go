@@ -32,8 +32,8 @@ func (e *Event) HungUp() bool {
 	return e.epoll.Events&(syscall.EPOLLRDHUP|syscall.EPOLLHUP|syscall.EPOLLERR) != 0
 }
 
-// epoll is the real Poller. It isn't registered with Go's poller, which would wake a thread for every event, even while the
-// event loop is busy.
+// epoll is the real Poller. Unless it is part of a parkingEpoll, it isn't registered with Go's poller, which would wake a thread for
+// every event, even while the event loop is busy.
 type epoll struct {
 	fd     int
 	wakeFD int    // An eventfd in the epoll set, or -1 if the poller is level-triggered.

@@ -61,7 +61,7 @@ func (l *Link) Write(b []byte) (int, error) {
 	return l.Stream.Write(b)
 }
 
-// TryQueue is like Write, but takes only as much of b as it can without waiting, and leaves the sending to Flush. The two
+// TryQueue is like Write, but takes only as much of b as it can without waiting, and leaves the sending to Flush. TryQueue and Write
 // must not be called concurrently.
 func (l *Link) TryQueue(b []byte) (int, error) {
 	if err := l.closeIfRevoked(); err != nil {
