@@ -96,6 +96,7 @@ func (b *batch) finish(took time.Duration) {
 		}
 		e.failBatch(sc, parts, b.err)
 	} else if b.data && sc.tx.LogIndex() > 0 {
+		e.outage.End()
 		for i := range parts {
 			parts[i].session.recordWrite(position.In(b.handle.Store(), sc.tx.LogIndex()))
 		}

@@ -3,6 +3,7 @@ package command_test
 import (
 	"errors"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -118,6 +119,34 @@ func TestRetryEnds(t *testing.T) {
 		}
 		h.old.Node.Data.ResumeAsPrimary()
 		expect(t, h.old, s, "SET k w", "+OK", "EXISTS gone", ":0")
+	})
+}
+
+// pausedLease is a group whose primary has no lease while paused is set, as while it stores a change of the in-sync set.
+type pausedLease struct {
+	complete
+	paused *atomic.Bool
+}
+
+func (l pausedLease) Kept(uint64, store.Durability) bool { return !l.paused.Load() }
+
+// Short pauses of one primary don't add up to an outage, however closely they follow each other.
+func TestSuccessOnThePrimaryEndsAnOutage(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		h := hold(t)
+		s := h.old.Session(t, commandtest.AWriteSecret)
+		var paused atomic.Bool
+		h.old.Node.Data.SetCommitWaiter(pausedLease{paused: &paused})
+		for pause := range 5 {
+			paused.Store(true)
+			reply := h.say(s, words("SET k v")...)
+			time.Sleep(100 * time.Millisecond)
+			paused.Store(false)
+			if got := reply(); got != "+OK\r\n" {
+				t.Fatalf("pause %d: %q", pause, got)
+			}
+			time.Sleep(5 * time.Second)
+		}
 	})
 }
 
