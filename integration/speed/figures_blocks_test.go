@@ -29,6 +29,7 @@ func (p publisher) pages() map[string]map[string]string {
 			"applications": p.ratesTable("applications", applicationLoads(), redisName, valkeyName),
 			"idle":         p.idleTable(),
 			"group":        p.groupTable(),
+			"wait":         p.waitTable(),
 			"append-only":  p.ratesTable("append-only", appendOnlyLoads(), redisName),
 			"latency":      p.latencyTable(),
 			"disk":         p.ratesTable("disk", diskLoads(), kvrocksName),
@@ -114,6 +115,24 @@ func (p publisher) groupTable() string {
 			cells = append(cells, fmt.Sprintf("%s (%s)", formatRate(p.result(path, server).Rate), p.ratio(path, server, redisName)))
 		}
 		table.addRow(cells...)
+	}
+	return table.String()
+}
+
+// waitTable compares SETs that wait for two replicas: the latency of one connection, and the rate of 50.
+func (p publisher) waitTable() string {
+	table := newMarkdownTable("`SET`", "one connection, median in ms", "50 connections, per second")
+	for _, row := range []struct{ server, label string }{
+		{waitingRedisName, "Redis with `WAIT 2`"},
+		{"replicated", "`replicated`"},
+		{forwardedName, "`replicated`, through a replica's own port"},
+	} {
+		latency := fmt.Sprintf("%.2f", p.result("latency/set", row.server).P50/1000)
+		rate := formatRate(p.result("group/set", row.server).Rate)
+		if row.server != waitingRedisName {
+			rate += " (" + p.ratio("group/set", row.server, waitingRedisName) + ")"
+		}
+		table.addRow(row.label, latency, rate)
 	}
 	return table.String()
 }
