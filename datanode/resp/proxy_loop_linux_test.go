@@ -292,7 +292,9 @@ func TestProxyLoopLeavesBulkReplies(t *testing.T) {
 		var w replyWriter
 		w.batch.open(bulk.server)
 		for _, p := range []*proxied{bulk, short} {
-			p.conn.withFD(func(fd int) { w.post(&direction{session: p.conn.session, link: p.link, buf: make([]byte, proxyBytes), lent: true, fd: fd}) })
+			p.conn.withFD(func(fd int) {
+				w.post(&direction{session: p.conn.session, link: p.link, buf: make([]byte, proxyBytes), lent: true, fd: fd})
+			})
 		}
 		w.flush()
 		short.expect(short.client, "+OK\r\n")
