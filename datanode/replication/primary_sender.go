@@ -61,8 +61,9 @@ func (m *Member) streamLog(ctx context.Context, f *sender) error {
 	for {
 		var sentCommit uint64
 		err := f.withStream(func() error {
-			defer func() { sentCommit = f.sentCommit }()
-			return m.sendPending(ctx, f)
+			err := m.sendPending(ctx, f)
+			sentCommit = f.sentCommit
+			return err
 		})
 		if err != nil {
 			return err
@@ -246,7 +247,9 @@ func (f *sender) sendHeartbeat(m *Member, h *atollpb.SourceHeartbeat) error {
 	h.Asked, _ = m.beginLeaseRequest()
 	st := f.store.Log().State()
 	f.sentCommit = st.Committed
-	h.CommitIndex, h.LastIndex, h.Epoch = st.Committed, st.Last, f.store.Applied().Epoch
+	h.CommitIndex = st.Committed
+	h.LastIndex = st.Last
+	h.Epoch = f.store.Applied().Epoch
 	h.ViewRevision = m.cfg.Views.Revision()
 	return f.stream.Send(&atollpb.SourceMessage{Kind: &atollpb.SourceMessage_Heartbeat{Heartbeat: h}})
 }
