@@ -78,7 +78,7 @@ func (n *Node) buildServer() error {
 	})
 	forwarding := forward.Config{
 		NodeID: n.cfg.NodeID, GroupID: n.groupID, ClusterID: n.identity.ClusterID, Views: n.views,
-		TimeoutScale: n.cfg.TimeoutScale, Conn: n.conns.Get, OpenStream: handoffs.OpenWriteStream, Silent: n.member.PrimarySilent,
+		TimeoutScale: n.cfg.TimeoutScale, Conn: n.conns.Get, Dial: n.conns.Dial, OpenStream: handoffs.OpenWriteStream, Silent: n.member.PrimarySilent,
 	}
 	n.forwardClient, n.forwardServer = forward.NewClient(forwarding), forward.NewServer(forwarding, ex)
 	n.server = resp.NewServer(resp.Config{

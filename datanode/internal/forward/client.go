@@ -29,6 +29,8 @@ type Config struct {
 
 	// Conn returns a connection to the node with a cluster address. Only a Client uses it.
 	Conn func(address string) (grpc.ClientConnInterface, error)
+	// Dial returns an unshared connection, which the caller closes. Only a Client uses it.
+	Dial func(address string) (*grpc.ClientConn, error)
 	// OpenStream starts a write stream, as handoff.Service.OpenWriteStream does. Only a Client uses it.
 	OpenStream func(ctx context.Context, v *tenant.View, nodeID string, session *atollpb.HandoffSession) (*multiplex.Stream, *handoff.Peer, error)
 	// Silent reports whether replication has not heard from a primary for a while. Only a Client uses it.
@@ -56,7 +58,7 @@ func (c *Client) Forward(ctx context.Context, session command.ForwardOrigin, cal
 	ctx, cancel := to.contextUntilReplaced(ctx)
 	defer cancel(nil)
 	defer c.watchPrimary(&to, session.SilenceMax, cancel)()
-	stream, err := to.Forward(ctx)
+	stream, err := c.openForward(ctx, &to, session.Probe)
 	if err != nil {
 		return fmt.Errorf("%w: %w", command.ErrNotForwarded, err)
 	}
@@ -79,6 +81,24 @@ func (c *Client) Forward(ctx context.Context, session command.ForwardOrigin, cal
 		reply(command.ForwardReply{RESP: r.GetReply(), Index: r.GetIndex(), Epoch: cmp.Or(r.GetEpoch(), to.epoch), Refused: r.GetRefused(), Outcome: r.GetOutcome()})
 	}
 	return <-sent
+}
+
+// openForward opens a stream to the primary. The caller must cancel ctx when it is done with the stream.
+//
+// After a failed attempt to connect, the shared connection fails every call until its backoff ends. Write streams and the log use
+// other connections, and may already reach a primary that has restarted. A probe must not report that primary as unreachable, so it
+// uses a connection of its own in that case. Writes are retried by their caller instead.
+func (c *Client) openForward(ctx context.Context, to *target, probe bool) (atollpb.Replication_ForwardClient, error) {
+	stream, err := to.Forward(ctx)
+	if !probe || status.Code(err) != codes.Unavailable {
+		return stream, err
+	}
+	conn, err := c.cfg.Dial(to.view.Node(to.id).GetClusterAddr())
+	if err != nil {
+		return nil, err
+	}
+	context.AfterFunc(ctx, func() { _ = conn.Close() }) // Only a second Close fails.
+	return atollpb.NewReplicationClient(conn).Forward(ctx)
 }
 
 // sendCalls sends the commands and leaves the stream open. The primary takes the end of the stream to mean that the

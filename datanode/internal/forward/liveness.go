@@ -101,7 +101,7 @@ func (c *Client) awaitUnresponsive(ctx context.Context, to *target, interval tim
 func (c *Client) probe(ctx context.Context, to *target, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	stream, err := to.Forward(ctx)
+	stream, err := c.openForward(ctx, to, true)
 	if err != nil {
 		return
 	}

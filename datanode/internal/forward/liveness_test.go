@@ -1,6 +1,7 @@
 package forward
 
 import (
+	"context"
 	"errors"
 	"sync/atomic"
 	"testing"
@@ -10,6 +11,8 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/grpctest"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // stalling is a fake primary that answers a limited number of probes, and no other request.
@@ -59,5 +62,38 @@ func TestCallsLastWhileThePrimaryAnswers(t *testing.T) {
 				t.Fatalf("%s ended with %d probes to go: %v", what, primary.probes.Load(), err)
 			}
 		}
+	}
+}
+
+// inBackoff is a connection that waits before its next attempt to connect.
+type inBackoff struct{ grpc.ClientConnInterface }
+
+func (inBackoff) NewStream(context.Context, *grpc.StreamDesc, string, ...grpc.CallOption) (grpc.ClientStream, error) {
+	return nil, status.Error(codes.Unavailable, "connection refused")
+}
+
+// Both kinds of probe reach a primary that has restarted, although the shared connection has not reconnected yet.
+func TestProbesDuringABackoff(t *testing.T) {
+	primary := new(stalling)
+	primary.probes.Store(2)
+	c := newClient(t)
+	c.cfg.Conn = func(string) (grpc.ClientConnInterface, error) { return inBackoff{}, nil }
+	c.setPrimary(t, 3, "primary", grpctest.Serve(t, &atollpb.Replication_ServiceDesc, primary))
+	calls := [][][]byte{{}}
+
+	to, err := c.currentPrimary()
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.probe(t.Context(), &to, time.Minute)
+	if answers := to.alive.answers.Load(); answers != 1 {
+		t.Errorf("the probe for a slow call got %d answers, want 1", answers)
+	}
+	if err := c.Forward(t.Context(), command.ForwardOrigin{Proto: 2, Probe: true}, calls, func(command.ForwardReply) {}); err != nil {
+		t.Errorf("the probe of WRITABLE: %v", err)
+	}
+	err = c.Forward(t.Context(), command.ForwardOrigin{Proto: 2}, calls, func(command.ForwardReply) {})
+	if !errors.Is(err, command.ErrNotForwarded) {
+		t.Errorf("a write ended with %v, want %v", err, command.ErrNotForwarded)
 	}
 }

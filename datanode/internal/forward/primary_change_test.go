@@ -51,7 +51,7 @@ func newClient(t *testing.T) *Client {
 	})
 	return NewClient(Config{
 		NodeID: "n1", GroupID: func() uint32 { return 1 }, ClusterID: func() string { return "c" }, Views: views,
-		Conn: conns.Get, Silent: func(string) bool { return false },
+		Conn: conns.Get, Dial: conns.Dial, Silent: func(string) bool { return false },
 	})
 }
 
