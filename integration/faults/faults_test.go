@@ -209,7 +209,7 @@ func (y tally) report(t *testing.T, complete bool) {
 func TestTables(t *testing.T) {
 	all := allCells()
 	t.Logf("%d cells", len(all))
-	patterns := slices.Concat(quickCells, mediumCells, mayBeProlonged, []pattern{needsBulkWrites, needsColdReads, needsLogLines, losesNothing})
+	patterns := slices.Concat(quickCells, mediumCells, mayBeProlonged, []pattern{needsBulkWrites, needsColdReads, needsLogLines, losesNothing, erasesLog})
 	for _, k := range knownFailures {
 		patterns = append(patterns, k.cells)
 	}

@@ -19,6 +19,9 @@ const anyDurability = workload.Durable + 1
 // losesNothing are the faults that leave a primary able to send all that it has acknowledged, so that its replacement costs no write.
 const losesNothing pattern = "*,*primary,fsync,hangs|slow|crawls"
 
+// erasesLog are the faults that take log entries from a node even if it has fsynced them.
+const erasesLog pattern = "*,*,files,older*|wiped"
+
 // losses collects what permits an episode to lose acknowledged writes. Whatever isn't permitted here must survive.
 type losses struct {
 	mu         sync.Mutex
@@ -87,6 +90,15 @@ func (r *episodeRun) noteRepair(f fault, wasPrimary bool) {
 	if rollbacks.matches(f.cell) && r.rolledBack.IsZero() {
 		r.rolledBack = now
 	}
+}
+
+// noteErasedEpoch records that a primary's fault may have erased the epoch that began at the given time. That matters only if another fault
+// of the episode may have cost writes at the start of the epoch.
+func (r *episodeRun) noteErasedEpoch(f fault, began time.Time) {
+	if !erasesLog.matches(f.cell) || !began.After(r.monitor.began) || len(r.harmful()) < 2 {
+		return
+	}
+	r.expose(workload.Exposure{From: began, To: time.Now(), Survives: workload.Replicated, Erased: true})
 }
 
 // forkedAt returns the earliest time at which a second branch of the metadata can have begun.

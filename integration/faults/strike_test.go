@@ -79,6 +79,7 @@ func (r *episodeRun) inject(f fault, in *injection, wait func()) {
 	victim := in.victim
 	cluster.Logf("fault on %s: %v", victim.id, f.cell)
 	primary, _ := r.bed.primaryAndLeader(victim.group)
+	replaced := r.bed.lastReplacement()
 	defer r.trackFault(f, victim)()
 	repair := f.harm.inflict(in)
 	var pressure []func(context.Context)
@@ -96,6 +97,9 @@ func (r *episodeRun) inject(f fault, in *injection, wait func()) {
 	wait()
 	cluster.Logf("repairing %s: %v", victim.id, f.cell)
 	r.noteRepair(f, victim == primary)
+	if victim == primary {
+		r.noteErasedEpoch(f, replaced)
+	}
 	repair()
 	r.actors.Go(stopPressure)
 	r.burst()

@@ -63,6 +63,10 @@ type Exposure struct {
 	// Forked is set if a second branch of the metadata existed in the period (P14). Its primary may have lacked earlier writes.
 	Forked bool
 
+	// Erased is set if the period is the epoch of a primary that replaced another one and then lost its files. If no copy of that epoch is
+	// left, the former primary has the newest log again, and the writes that its replacement had cost come back.
+	Erased bool
+
 	// Kept has the ids of the writes that must survive all the same, because a working node had them when an operator accepted a loss.
 	Kept map[string]bool
 
@@ -152,5 +156,10 @@ func (h history) mayLingerFor(read, write operation) bool {
 
 // mayBeOnLostBranch reports whether a branch that was discarded later may have served an operation.
 func (h history) mayBeOnLostBranch(o operation) bool {
-	return slices.ContainsFunc(h.exposures, func(e Exposure) bool { return e.Forked && e.overlaps(o) })
+	return slices.ContainsFunc(h.exposures, func(e Exposure) bool {
+		if !e.overlaps(o) {
+			return false
+		}
+		return e.Forked || e.Erased && h.durability < e.Survives
+	})
 }

@@ -136,3 +136,28 @@ func TestRegisterAcrossAFork(t *testing.T) {
 		}
 	}
 }
+
+// A failover loses the write a, and the new primary serves the next two operations. Then its epoch is erased, and a comes back.
+func TestRegisterAcrossAnErasedEpoch(t *testing.T) {
+	a := operation{action: appendWord, id: "a", length: 2}
+	b := operation{action: appendWord, id: "b", length: 2}
+	stale := operation{action: readCurrent}
+	for _, tt := range []struct {
+		name       string
+		history    history
+		durability Durability
+		erased     bool
+		violates   bool
+	}{
+		{"in the erased epoch", sequence(a, stale, b), Async, true, false},
+		{"after the erased epoch", sequence(a, stale, b, stale), Async, true, true},
+		{"in an epoch that is not erased", sequence(a, stale, b), Async, false, true},
+		{"at a durability that no failover loses", sequence(a, stale), Replicated, true, true},
+	} {
+		tt.history.durability = tt.durability
+		tt.history.exposures = []Exposure{{From: second(2), To: second(5), Survives: Replicated, Erased: tt.erased}}
+		if found := tt.history.checkRegister("", "a;"); tt.violates != (len(found) > 0) {
+			t.Errorf("%s: found %v", tt.name, found)
+		}
+	}
+}
