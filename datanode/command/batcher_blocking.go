@@ -102,11 +102,14 @@ func (c *blockedCall) servedInEpochOf(handle StoreHandle) bool {
 // another batch may be serving them by now. But they may have missed elements that the failed batch had taken, so they retry.
 func (e *Executor) withdrawBlocked(parts []batchPart) {
 	for i := range parts {
-		if w := parts[i].session.block.waiter.Load(); w != nil {
-			w.RequestRetry()
-			parts[i].done = 1                           // The command may have been interrupted after it has blocked.
-			e.stats.recordSessionCommands(&parts[i], 0) // A retry isn't counted.
-			parts[i].withdraw()
+		part := &parts[i]
+		w := part.session.block.waiter.Load()
+		if w == nil || !part.hasCommandsLeft() { // An earlier attempt of the batch may have withdrawn the part.
+			continue
 		}
+		w.RequestRetry()
+		part.done = 1                          // The command may have been interrupted after it has blocked.
+		e.stats.recordSessionCommands(part, 0) // A retry isn't counted.
+		part.withdraw()
 	}
 }

@@ -5,10 +5,12 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -94,6 +96,26 @@ func TestBlockedInAFailedBatch(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 	expect(t, b, s, "RPUSH l b", ":1", "LLEN l", ":1")
+}
+
+// TestBlockedInABatchThatFailsTwice: a request is interrupted, and the rerun of the requests before it can't be committed.
+func TestBlockedInABatchThatFailsTwice(t *testing.T) {
+	b := withCommand(t, "long", func(c *family.Ctx) { store.WorkBudget(c.Tx).Require(time.Second) })
+	blocked := newLoopClient(t, b, commandtest.AWriteSecret, "BLPOP l 0")
+	writer := newLoopClient(t, b, commandtest.AWriteSecret, "SET k v")
+	long := newLoopClient(t, b, commandtest.AWriteSecret, "LONG k")
+	b.Node.Data.StopWrites(store.Quiesced)
+	iterate(t, b.Executor.NewBatcher(), blocked, writer, long)
+	for i, c := range []*loopClient{blocked, writer, long} {
+		if _, drop := c.Closing(); drop {
+			t.Errorf("client %d has lost its connection", i)
+		}
+	}
+	b.Node.Data.ResumeAsPrimary()
+	expect(t, b, b.Session(t, commandtest.AWriteSecret), "RPUSH l a", ":1")
+	if got := blocked.finishAlone(t, b); got != keyed("l", "a") {
+		t.Errorf("got %q", got)
+	}
 }
 
 // TestServedReplyWaitsForTheCommit: if the push isn't confirmed, the connection closes, because a retry could take a second element.
