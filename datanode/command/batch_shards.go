@@ -347,6 +347,9 @@ func (m *multiShardBatch) answer() {
 		unconfirmed = m.waitDurable(written, awaited)
 	}
 	m.err = cmp.Or(m.err, unconfirmed)
+	if written > 0 && m.err == nil {
+		m.ex.outage.End()
+	}
 	for i := range m.parts {
 		if written > 0 {
 			m.parts[i].session.recordWrite(position.In(st, written))

@@ -132,17 +132,25 @@ func (l pausedLease) Kept(uint64, store.Durability) bool { return !l.paused.Load
 
 // Short pauses of one primary don't add up to an outage, however closely they follow each other.
 func TestSuccessOnThePrimaryEndsAnOutage(t *testing.T) {
+	t.Run("one shard", func(t *testing.T) { testSuccessEndsAnOutage(t, false) })
+	t.Run("four shards", func(t *testing.T) { testSuccessEndsAnOutage(t, true) })
+}
+
+func testSuccessEndsAnOutage(t *testing.T, sharded bool) {
 	bubbletest.Run(t, func(t *testing.T) {
 		h := hold(t)
+		if sharded {
+			h.old.InstallShards(t, nil, 1, 1, 1, 1)
+		}
 		s := h.old.Session(t, commandtest.AWriteSecret)
 		var paused atomic.Bool
 		h.old.Node.Data.SetCommitWaiter(pausedLease{paused: &paused})
 		for pause := range 5 {
 			paused.Store(true)
-			reply := h.say(s, words("SET k v")...)
+			reply := h.say(s, words("SET a v", "SET b v")...)
 			time.Sleep(100 * time.Millisecond)
 			paused.Store(false)
-			if got := reply(); got != "+OK\r\n" {
+			if got := reply(); got != "+OK\r\n+OK\r\n" {
 				t.Fatalf("pause %d: %q", pause, got)
 			}
 			time.Sleep(5 * time.Second)
