@@ -89,8 +89,7 @@ func (s *Session) refuseIfWaitInterrupted(p *planned) bool {
 	if Error(p.refusal) != errClosingSoon && s.room.refusal != errClosingSoon {
 		return false
 	}
-	s.forwarded.refused = refusedPrimaryChange
-	s.conn.drop = true
+	s.refuseForwarded(refusedPrimaryChange)
 	return true
 }
 

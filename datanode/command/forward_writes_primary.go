@@ -136,24 +136,36 @@ func (p *planned) isForwardable() bool {
 	return p.kind != kindStandalone && p.kind != kindPlain
 }
 
-// admitForwardedWrite reports whether a session with the property onlyWrites may execute the planned command. If not, it ends the
-// session.
+// admitForwardedWrite reports whether a session with the property onlyWrites may execute the planned command. If not, it refuses
+// the command.
 func (e *Executor) admitForwardedWrite(s *Session, handle StoreHandle, p *planned) bool {
+	var reason string
 	if s.streamed != nil {
-		s.forwarded.refused = s.streamed.refusal()
+		reason = s.streamed.refusal()
 	}
 	switch {
-	case s.forwarded.refused != "":
+	case reason != "":
 	case !p.isForwardable():
-		s.forwarded.refused = refusedNotWrite
+		reason = refusedNotWrite
 	case e.pauses.Any() && e.pauses.Applies(s.auth.scopeID(), e.env.NowMS()):
-		s.forwarded.refused = refusedPaused
+		reason = refusedPaused
 	default:
 		s.forwarded.epoch = handle.Store().Applied().Epoch
 		return true
 	}
-	s.conn.drop = true
+	s.refuseForwarded(reason)
 	return false
+}
+
+// refuseForwarded ends the session with a refusal, which tells the replica that the next command has had no effect. A command that has
+// already committed a step fails with MAYBE instead.
+func (s *Session) refuseForwarded(reason string) {
+	if s.request.steps.Deleted > 0 {
+		s.stopAttempt(abandonSteps)
+		return
+	}
+	s.forwarded.refused = reason
+	s.conn.drop = true
 }
 
 // authenticate gives a pooled session the rights of the client's token, and charges the arguments to the namespace's

@@ -88,6 +88,19 @@ func TestInterruptedDropIndex(t *testing.T) {
 	}
 }
 
+// A refusal would tell the replica that nothing was executed.
+func TestForwardedDropIndexIsNotRefusedAfterAStep(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	b, _ := withManyDocs(t)
+	pauser := b.Session(t, commandtest.AWriteSecret)
+	afterFirstStep(b, func() { expect(t, b, pauser, "CLIENT PAUSE 60000 WRITE", "+OK") })
+	from := command.ForwardOrigin{NamespaceID: commandtest.AID, TokenID: "t-a-rw", Proto: 2}
+	got := command.NewForwarder(b.Executor).Execute(from, [][]byte{[]byte("FT.DROPINDEX"), []byte("docs"), []byte("DD")})
+	if got.Refused != "" || !strings.HasPrefix(string(got.RESP), "-MAYBE only some") {
+		t.Errorf("got %q, and the refusal %q", got.RESP, got.Refused)
+	}
+}
+
 func TestDropIndexStopsAtAFailedCommit(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	b, s := withManyDocs(t)
