@@ -180,8 +180,9 @@ func (c *conn) closeIfPushLost() bool {
 func (w *worker) addToBatches(c *conn, cmds []redcon.Command, ready, admitted bool) {
 	c.busy.Store(true)
 	if c.mem.evicted.Load() {
-		c.busy.Store(false)
-		if c.session.Out.Len() == 0 { // Otherwise the client would take the error for the reply to an executed command.
+		// Otherwise the client would take the error for the reply to an executed command. busy then keeps the evictor from sending it too.
+		if c.session.Out.Len() == 0 {
+			c.busy.Store(false)
 			c.trySendError(errMemory)
 		}
 		// The connection was evicted to free memory. Its buffers may no longer be counted, so it must not execute
