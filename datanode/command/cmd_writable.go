@@ -88,7 +88,7 @@ func checkStoreWritable(handle StoreHandle, namespace uint64) error {
 	return nil
 }
 
-// probeWritable asks the primary whether it accepts writes, over the same path that a forwarded write takes.
+// probeWritable asks the primary whether it accepts writes.
 func (c *Ctx) probeWritable(from ForwardOrigin, g *atollpb.Group, self string) {
 	ctx, done := c.Session.conn.withTimeout(c.ctx, c.ex.limits.ForwardTimeout)
 	defer done()
