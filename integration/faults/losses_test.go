@@ -92,8 +92,8 @@ func (r *episodeRun) noteRepair(f fault, wasPrimary bool) {
 	}
 }
 
-// noteErasedEpoch records that a primary's fault may have erased the epoch that began at the given time. That matters only if another fault
-// of the episode may have cost writes at the start of the epoch.
+// noteErasedEpoch records that a primary's fault may have erased the epoch that began at the given time. It is called once the primary is down.
+// The epoch matters only if another fault of the episode may have cost writes at its start.
 func (r *episodeRun) noteErasedEpoch(f fault, began time.Time) {
 	if !erasesLog.matches(f.cell) || !began.After(r.monitor.began) || len(r.harmful()) < 2 {
 		return

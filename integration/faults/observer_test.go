@@ -102,7 +102,7 @@ type observer struct {
 	leader       *node
 	primaries    map[uint32]*node // By group.
 	groups       []adminapi.Group // As the last resetRoles has found them.
-	replacements []time.Time      // When any group got another primary.
+	replacements []replacement
 	breakpoints  []breakpoint
 	aborted      int       // The number of switchovers that were aborted in this episode.
 	switchEnding time.Time // When a region switch has last logged its final step.
@@ -142,7 +142,7 @@ func (o *observer) trackRoles(n *node, line string) {
 	}
 	if promoted.loggedIn(line) && o.primaries[n.group] != n {
 		o.primaries[n.group] = n
-		o.replacements = append(o.replacements, time.Now())
+		o.replacements = append(o.replacements, replacement{n.group, time.Now()})
 	}
 }
 
@@ -199,19 +199,37 @@ func (o *observer) hitBreakpoints(line string) (hit bool) {
 	return hit
 }
 
+// replacement is the moment at which a group got another primary.
+type replacement struct {
+	group uint32
+	at    time.Time
+}
+
 func (o *observer) lastReplacement() time.Time {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if len(o.replacements) == 0 {
 		return time.Time{}
 	}
-	return o.replacements[len(o.replacements)-1]
+	return o.replacements[len(o.replacements)-1].at
+}
+
+// primarySince returns when a group got its current primary.
+func (o *observer) primarySince(group uint32) time.Time {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, r := range slices.Backward(o.replacements) {
+		if r.group == group {
+			return r.at
+		}
+	}
+	return time.Time{}
 }
 
 func (o *observer) hadReplacementBetween(from, to time.Time) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return slices.ContainsFunc(o.replacements, func(at time.Time) bool { return at.After(from) && !at.After(to) })
+	return slices.ContainsFunc(o.replacements, func(r replacement) bool { return r.at.After(from) && !r.at.After(to) })
 }
 
 func (o *observer) knownGroups() []adminapi.Group {

@@ -79,9 +79,12 @@ func (r *episodeRun) inject(f fault, in *injection, wait func()) {
 	victim := in.victim
 	cluster.Logf("fault on %s: %v", victim.id, f.cell)
 	primary, _ := r.bed.primaryAndLeader(victim.group)
-	replaced := r.bed.lastReplacement()
+	primarySince := r.bed.primarySince(victim.group)
 	defer r.trackFault(f, victim)()
 	repair := f.harm.inflict(in)
+	if victim == primary {
+		r.noteErasedEpoch(f, primarySince)
+	}
 	var pressure []func(context.Context)
 	if needsBulkWrites.matches(f.cell) {
 		pressure = append(pressure, r.bed.writeBulk)
@@ -97,9 +100,6 @@ func (r *episodeRun) inject(f fault, in *injection, wait func()) {
 	wait()
 	cluster.Logf("repairing %s: %v", victim.id, f.cell)
 	r.noteRepair(f, victim == primary)
-	if victim == primary {
-		r.noteErasedEpoch(f, replaced)
-	}
 	repair()
 	r.actors.Go(stopPressure)
 	r.burst()

@@ -64,7 +64,7 @@ type Exposure struct {
 	Forked bool
 
 	// Erased is set if the period is the epoch of a primary that replaced another one and then lost its files. If no copy of that epoch is
-	// left, the former primary has the newest log again, and the writes that its replacement had cost come back.
+	// left, the former primary has the newest log again, and the writes that were lost in the failover reappear.
 	Erased bool
 
 	// Kept has the ids of the writes that must survive all the same, because a working node had them when an operator accepted a loss.
