@@ -180,7 +180,7 @@ func (c *conn) closeIfPushLost() bool {
 func (w *worker) addToBatches(c *conn, cmds []redcon.Command, ready, admitted bool) {
 	c.busy.Store(true)
 	if c.mem.evicted.Load() {
-		// Otherwise the client would take the error for the reply to an executed command. busy then keeps the evictor from sending it too.
+		// With replies unsent, the client would take the error for one of them. busy stays set then, so the evictor sends none either.
 		if c.session.Out.Len() == 0 {
 			c.busy.Store(false)
 			c.trySendError(errMemory)
