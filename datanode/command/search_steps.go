@@ -14,7 +14,7 @@ import (
 //   - Any error reply begins with MAYBE.
 //   - The command doesn't continue on another node, where its name could stand for another index by then.
 
-const errStepsInterrupted = Error("the namespace's primary is changing")
+const errStepsInterrupted = Error("a change of the primary, a pause or a shutdown has interrupted the command; repeat it")
 
 func (h *searchHost) Steps() *searchcmd.Steps {
 	if h.Session.multi.running || h.Scripted {
