@@ -70,6 +70,7 @@ type pairOptions struct {
 	primary, replica resp.Limits
 	replicaRole      mtls.Role
 	extraCommands    []family.Spec
+	newPrimary       func(testing.TB) *commandtest.Bench // The default is commandtest.New.
 }
 
 const pairHoldTimeout = 3 * time.Second
@@ -86,8 +87,11 @@ func runPair(t *testing.T, o pairOptions, test func(*pair)) {
 		if o.replicaRole == 0 {
 			o.replicaRole = mtls.Data
 		}
-		p.primary = p.startNode(commandtest.NodeID, mtls.Data, o.primary)
-		p.replica = p.startNode("replica", o.replicaRole, o.replica)
+		if o.newPrimary == nil {
+			o.newPrimary = commandtest.New
+		}
+		p.primary = p.startNode(o.newPrimary(t), commandtest.NodeID, mtls.Data, o.primary)
+		p.replica = p.startNode(commandtest.New(t), "replica", o.replicaRole, o.replica)
 		p.replica.Node.SetReplica(true)
 		forwarder := command.NewForwarder(p.primary.Executor)
 		p.replica.Node.OnForward = func(from command.ForwardOrigin, calls [][][]byte, reply func(command.ForwardReply)) error {
@@ -116,9 +120,9 @@ func (noProbes) NewStream(context.Context, *grpc.StreamDesc, string, ...grpc.Cal
 	return nil, errors.ErrUnsupported
 }
 
-func (p *pair) startNode(id string, role mtls.Role, limits resp.Limits) *pairNode {
+func (p *pair) startNode(bench *commandtest.Bench, id string, role mtls.Role, limits resp.Limits) *pairNode {
 	t, log := p.t, slog.New(slog.DiscardHandler)
-	n := &pairNode{Bench: commandtest.New(t), id: id, process: p.network.NewComputer(id).NewProcess()}
+	n := &pairNode{Bench: bench, id: id, process: p.network.NewComputer(id).NewProcess()}
 	n.setLineage("a1-10")
 	identity := p.newIdentity(n, role)
 	clients, err := n.process.Listen(t.Context(), "tcp", "127.0.0.1:0")
