@@ -27,7 +27,7 @@ var promiseBugs = []bug{
 		{"datanode/replication/follower_stream.go", `index = st.Committed`, `index = st.Committed; if planted { index = st.Last }`},
 	}},
 	{"promise/wait", "WAIT counts a replica that lacks the last few entries", schedule + "13", "safety/durability", []edit{
-		{"datanode/replication/acks.go", `o.hasAcknowledged(id, index, counts)`, `o.hasAcknowledged(id, index, counts); if planted { written, _ = o.hasAcknowledged(id, index-min(index, 8), counts) }`},
+		{"datanode/replication/acks.go", `o.hasAcknowledged(id, index, counts)`, `o.hasAcknowledged(id, index, counts); if planted { written, _, _ = o.hasAcknowledged(id, index-min(index, 8), counts) }`},
 	}},
 	{"advice/shortest", "status recommends the node with the shortest log", schedule + "19", "safety/loss", []edit{
 		{"metadata/internal/diagnosis/successor.go", `if order > 0 ||`, `if planted && bestEnd != nil { order = -order }; if order > 0 ||`},
