@@ -234,8 +234,22 @@ func TestPlantedBugs(t *testing.T) {
 	t.Logf("planted bugs, the test that caught each, and how long that took:\n%s", table.String())
 }
 
-// buildPlanted builds the program and the tests of every package that a bug names, all with all bugs.
-func buildPlanted(t *testing.T, dir string, bugs []bug) {
+// TestBugsCompile fails when the code of a bug no longer fits the declarations that it uses.
+func TestBugsCompile(t *testing.T) {
+	if !*planted {
+		t.Skip("needs -planted: it compiles most packages again")
+	}
+	args := []string{"build", "-overlay", writeOverlay(t, t.TempDir(), plantedBugs)}
+	for _, b := range plantedBugs {
+		for _, e := range b.edits {
+			args = append(args, root+"/"+path.Dir(e.file))
+		}
+	}
+	runGo(t, args...)
+}
+
+// writeOverlay writes the files with the bugs to dir, and returns the argument for the go command's -overlay.
+func writeOverlay(t *testing.T, dir string, bugs []bug) string {
 	t.Helper()
 	files, faults := plant(os.DirFS(root), bugs)
 	if len(faults) > 0 {
@@ -260,16 +274,27 @@ func buildPlanted(t *testing.T, dir string, bugs []bug) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	return overlay
+}
+
+// buildPlanted builds the program and the tests of every package that a bug names, all with all bugs.
+func buildPlanted(t *testing.T, dir string, bugs []bug) {
+	t.Helper()
+	overlay := writeOverlay(t, dir, bugs)
 	tests := []string{"test", "-c", "-vet=off", "-tags", simtest.BuildTag, "-ldflags", simtest.LinkerFlag, "-overlay", overlay, "-o", dir + "/"}
 	for _, b := range slices.Concat(bugs, secondRuns(bugs)) {
 		if folder, _, _ := b.command(); !slices.Contains(tests, root+"/"+folder) {
 			tests = append(tests, root+"/"+folder)
 		}
 	}
-	for _, args := range [][]string{tests, {"build", "-overlay", overlay, "-o", filepath.Join(dir, "atoll"), root + "/cmd/atoll"}} {
-		if out, err := exec.CommandContext(t.Context(), "go", args...).CombinedOutput(); err != nil {
-			t.Fatalf("build with the planted bugs: %v\n%s", err, out)
-		}
+	runGo(t, tests...)
+	runGo(t, "build", "-overlay", overlay, "-o", filepath.Join(dir, "atoll"), root+"/cmd/atoll")
+}
+
+func runGo(t *testing.T, args ...string) {
+	t.Helper()
+	if out, err := exec.CommandContext(t.Context(), "go", args...).CombinedOutput(); err != nil {
+		t.Fatalf("build with the planted bugs: %v\n%s", err, out)
 	}
 }
 
