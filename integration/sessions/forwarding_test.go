@@ -155,6 +155,10 @@ func TestUnconfirmedForwardedWrites(t *testing.T) {
 			forwarded.Expect("SET b 0", "OK")
 			single.Expect("SET c 0", "OK")
 		}
+		streams := cluster.InfoNumber(t, g.Nodes[at], g.Meta.AdminToken(), "write_streams_received")
+		if streams == 0 {
+			t.Fatal("the replica has opened no write stream")
+		}
 		paused := g.Nodes[(at+2)%3]
 		paused.Signal(syscall.SIGSTOP)
 		direct.SendInline("INCR a\r\n")
@@ -169,8 +173,10 @@ func TestUnconfirmedForwardedWrites(t *testing.T) {
 		paused.Signal(syscall.SIGCONT)
 		direct.Await("SET a 0", "OK")
 		forwarded.Expect("INCR b", "3")
-		if n := cluster.InfoNumber(t, g.Nodes[at], g.Meta.AdminToken(), "write_streams_received"); n == 0 {
-			t.Error("the replica has opened no write stream")
+		single.Expect("INCR c", "2")
+		// A broken stream gives the same error, so the errors alone don't show that the frames were valid.
+		if n := cluster.InfoNumber(t, g.Nodes[at], g.Meta.AdminToken(), "write_streams_received"); n != streams {
+			t.Errorf("the replica has replaced %v of its %v write streams", n-streams, streams)
 		}
 	})
 }
