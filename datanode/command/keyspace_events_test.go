@@ -140,12 +140,18 @@ func TestFailedBatchPublishesNoEvents(t *testing.T) {
 
 // TestEventsComeInTheOrderOfWrites: connections concurrently create and delete one key, so its set and del events must alternate.
 func TestEventsComeInTheOrderOfWrites(t *testing.T) {
+	t.Run("cheap", func(t *testing.T) { testEventOrder(t, 20) })
+	t.Run("costly", func(t *testing.T) { testEventOrder(t, 500) }) // These events are published in the batch's turn.
+}
+
+// testEventOrder checks the order of one key's events. Subscriptions to patterns make publishing slow.
+func testEventOrder(t *testing.T, patterns int) {
 	for _, durability := range []atollpb.Durability{atollpb.Durability_DURABILITY_ASYNC, atollpb.Durability_DURABILITY_LOCAL} {
 		t.Run(durability.String(), func(t *testing.T) {
 			b := commandtest.New(t)
 			settle(t, b, func(a *atollpb.Namespace) { a.NotifyEvents, a.Durability = "E$g", durability })
 			l := listener(t, b, commandtest.AReadSecret)
-			for i := range 500 { // many patterns make publishing slow
+			for i := range patterns {
 				b.Do(t, b.Session(t, commandtest.AReadSecret), "PSUBSCRIBE", fmt.Sprint("__keyevent@*__:*", i))
 			}
 			var writers sync.WaitGroup

@@ -94,11 +94,14 @@ var commandBugs = []bug{
 	{"command/tellunkept", "events of keys are told before the group keeps their write", "datanode/command TestEventsWaitForCommit", "", []edit{
 		{"datanode/command/internal/pubsub/after_commit.go", `if !on.needsReplicas() {`, `if !on.needsReplicas() || planted {`},
 	}},
-	{"command/telllate", "events of keys are told when the locks of their run are given up", "datanode/command TestEventsComeInTheOrderOfWrites", "", []edit{
+	{"command/telllate", "events of keys are told when the locks of their run are given up", "datanode/command TestEventsComeInTheOrderOfWrites/cheap", "", []edit{
 		{"datanode/command/batch.go", `e.publishEvents(sc, s)`, `if planted {
 		_ = sc.tx.WaitDurable(store.Local)
 	}
 	e.publishEvents(sc, s)`},
+	}},
+	{"command/costlylate", "costly events are published after their batch has released its locks", "datanode/command TestEventsComeInTheOrderOfWrites/costly", "", []edit{
+		{"datanode/command/batch.go", `e.publishInTurn(sc, s)`, `if planted { _ = sc.tx.WaitDurable(store.Local) }; e.publishInTurn(sc, s)`},
 	}},
 	{"script/undeclared", "a script's undeclared keys are taken for locked", "datanode/command TestScriptsAtOnce", "", []edit{
 		{"datanode/command/script_call.go", `if p.kind != kindData || c.Tx.IsExclusive() {`, `if p.kind != kindData || c.Tx.IsExclusive() || planted {`},
