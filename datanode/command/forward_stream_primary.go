@@ -83,8 +83,8 @@ func (t *streamedState) refusal() string {
 	return BatchRefusal(t.client, t.callBytes)
 }
 
-// refuseIfWaitInterrupted ends a write stream if this node's shutdown has interrupted the wait of its next command, and reports whether
-// it has. The replica then holds the write for the next primary. errClosingSoon would be untrue, as the client's connection stays open.
+// refuseIfWaitInterrupted refuses a write stream's next command if this node's shutdown has interrupted its wait, and reports whether
+// it has. errClosingSoon would be untrue, as the client's connection stays open.
 func (s *Session) refuseIfWaitInterrupted(p *planned) bool {
 	if Error(p.refusal) != errClosingSoon && s.room.refusal != errClosingSoon {
 		return false

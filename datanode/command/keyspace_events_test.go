@@ -141,7 +141,7 @@ func TestFailedBatchPublishesNoEvents(t *testing.T) {
 // TestEventsComeInTheOrderOfWrites: connections concurrently create and delete one key, so its set and del events must alternate.
 func TestEventsComeInTheOrderOfWrites(t *testing.T) {
 	t.Run("cheap", func(t *testing.T) { testEventOrder(t, 20) })
-	t.Run("costly", func(t *testing.T) { testEventOrder(t, 500) }) // These events are published in the batch's turn.
+	t.Run("costly", func(t *testing.T) { testEventOrder(t, 500) }) // These events exceed costlyMessages.
 }
 
 // testEventOrder checks the order of one key's events. Subscriptions to patterns make publishing slow.

@@ -180,7 +180,8 @@ func (c *conn) closeIfPushLost() bool {
 func (w *worker) addToBatches(c *conn, cmds []redcon.Command, ready, admitted bool) {
 	c.busy.Store(true)
 	if c.mem.evicted.Load() {
-		// With replies unsent, the client would take the error for one of them. busy stays set then, so the evictor sends none either.
+		// If replies are unsent, the client would take the error for one of them. In that case busy stays set, so that the
+		// evictor doesn't send the error either.
 		if c.session.Out.Len() == 0 {
 			c.busy.Store(false)
 			c.trySendError(errMemory)

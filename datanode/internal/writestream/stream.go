@@ -17,7 +17,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// ErrNoSlot means that the primary has as many write streams as it may have. The replica recognizes it by its text.
+// ErrNoSlot means that the primary has as many write streams as it may have. The replica recognizes it by its text,
+// which therefore must not change.
 var ErrNoSlot = errors.New("the primary has too many sessions of other nodes' clients")
 
 // Ended is the error of a call whose unanswered commands have certainly had no effect. The primary's session has ended.
