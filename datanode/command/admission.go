@@ -87,8 +87,7 @@ func (e *Executor) admitSession(s *Session, handle StoreHandle, args [][]byte) b
 	s.auth.inProgress = !s.auth.grant.Valid() && e.table.isAuthCommand(args)
 	switch {
 	case !e.renewGrant(s, handle.View(), e.env.NowMS()):
-		s.Out.Error(string(errRevoked))
-		s.conn.closing = true
+		s.refuseRevoked()
 	case s.conn.closing: // The session can't follow a move or a new primary.
 	case s.auth.grant.NamespaceID != namespace: // A client without a token has entered the default namespace, and needs its handle.
 		s.stopAttempt(replan)
@@ -96,6 +95,17 @@ func (e *Executor) admitSession(s *Session, handle StoreHandle, args [][]byte) b
 		return e.applySessionRoute(s, e.routeSession(s, handle, args))
 	}
 	return false
+}
+
+// refuseRevoked ends a session whose token is no longer valid. A command that may have committed a step fails with MAYBE instead, and
+// the next command ends the session.
+func (s *Session) refuseRevoked() {
+	if s.request.mayHaveCommittedStep() {
+		s.stopAttempt(abandonSteps)
+		return
+	}
+	s.Out.Error(string(errRevoked))
+	s.conn.closing = true
 }
 
 // applySessionRoute acts on the result of routeSession.

@@ -160,7 +160,7 @@ func (e *Executor) admitForwardedWrite(s *Session, handle StoreHandle, p *planne
 // refuseForwarded ends the session with a refusal, which tells the replica that the next command has had no effect. A command that has
 // already committed a step fails with MAYBE instead.
 func (s *Session) refuseForwarded(reason string) {
-	if s.request.steps.Deleted > 0 {
+	if s.request.mayHaveCommittedStep() {
 		s.stopAttempt(abandonSteps)
 		return
 	}

@@ -141,7 +141,7 @@ func (e *Executor) attemptBatch(ctx context.Context, s *Session, cmds []redcon.C
 	if err != nil {
 		return e.refuseWhileLoading(s, cmds, err)
 	}
-	if s.request.steps.Deleted > 0 && !handle.Primary() {
+	if s.request.mayHaveCommittedStep() && !handle.Primary() {
 		handle.Release()
 		s.stopAttempt(abandonSteps)
 		return 0

@@ -88,16 +88,39 @@ func TestInterruptedDropIndex(t *testing.T) {
 	}
 }
 
+func revokeWriteToken(t *testing.T, b *commandtest.Bench) {
+	revision := b.Node.Views.Revision()
+	b.InstallView(t, &atollpb.ViewFrame{FromRevision: revision, Revision: revision + 1, Last: true, RemovedTokens: []string{"t-a-rw"}})
+}
+
+func TestDropIndexStopsWhenItsTokenIsRevoked(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	b, s := withManyDocs(t)
+	afterFirstStep(b, func() { revokeWriteToken(t, b) })
+	expect(t, b, s, "FT.DROPINDEX docs DD", "-MAYBE only some", "DBSIZE", "-NOAUTH ")
+	if b.Node.Data.Usage(commandtest.AID).Keys == 0 {
+		t.Error("the command has continued with a revoked token")
+	}
+}
+
 // A refusal would tell the replica that nothing was executed.
 func TestForwardedDropIndexIsNotRefusedAfterAStep(t *testing.T) {
 	sizetest.MediumOrLong(t)
-	b, _ := withManyDocs(t)
-	pauser := b.Session(t, commandtest.AWriteSecret)
-	afterFirstStep(b, func() { expect(t, b, pauser, "CLIENT PAUSE 60000 WRITE", "+OK") })
-	from := command.ForwardOrigin{NamespaceID: commandtest.AID, TokenID: "t-a-rw", Proto: 2}
-	got := command.NewForwarder(b.Executor).Execute(from, [][]byte{[]byte("FT.DROPINDEX"), []byte("docs"), []byte("DD")})
-	if got.Refused != "" || !strings.HasPrefix(string(got.RESP), "-MAYBE only some") {
-		t.Errorf("got %q, and the refusal %q", got.RESP, got.Refused)
+	for name, interrupt := range map[string]func(*testing.T, *commandtest.Bench){
+		"pause": func(t *testing.T, b *commandtest.Bench) {
+			expect(t, b, b.Session(t, commandtest.AWriteSecret), "CLIENT PAUSE 60000 WRITE", "+OK")
+		},
+		"revoked token": revokeWriteToken,
+	} {
+		t.Run(name, func(t *testing.T) {
+			b, _ := withManyDocs(t)
+			afterFirstStep(b, func() { interrupt(t, b) })
+			from := command.ForwardOrigin{NamespaceID: commandtest.AID, TokenID: "t-a-rw", Proto: 2}
+			got := command.NewForwarder(b.Executor).Execute(from, [][]byte{[]byte("FT.DROPINDEX"), []byte("docs"), []byte("DD")})
+			if got.Refused != "" || !strings.HasPrefix(string(got.RESP), "-MAYBE only some") {
+				t.Errorf("got %q, and the refusal %q", got.RESP, got.Refused)
+			}
+		})
 	}
 }
 

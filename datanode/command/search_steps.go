@@ -14,7 +14,7 @@ import (
 //   - Any error reply begins with MAYBE.
 //   - The command doesn't continue on another node, where its name could stand for another index by then.
 
-const errStepsInterrupted = Error("a change of the primary, a pause or a shutdown has interrupted the command; repeat it")
+const errStepsInterrupted = Error("the command was interrupted, for example by a change of the primary; repeat it")
 
 func (h *searchHost) Steps() *searchcmd.Steps {
 	if h.Session.multi.running || h.Scripted {
@@ -34,9 +34,11 @@ func (h *searchHost) EndStep() {
 	h.Session.stopAttempt(nextStep)
 }
 
+func (r *requestState) mayHaveCommittedStep() bool { return r.steps.Deleted > 0 }
+
 // markPartialFailure turns the error reply at start into MAYBE, if earlier steps of its command may have been committed.
 func (r *requestState) markPartialFailure(out *family.Reply, start int) {
-	if r.steps.Deleted == 0 || start >= out.Len() || out.Bytes()[start] != '-' {
+	if !r.mayHaveCommittedStep() || start >= out.Len() || out.Bytes()[start] != '-' {
 		return
 	}
 	end := out.Len()
@@ -46,7 +48,7 @@ func (r *requestState) markPartialFailure(out *family.Reply, start int) {
 
 // interruptsSteps reports whether an outcome could take a command that has begun its steps to another node.
 func (r *requestState) interruptsSteps(reason stopReason) bool {
-	return r.steps.Deleted > 0 && (reason == handOff || reason.leavesWaitToReplica())
+	return r.mayHaveCommittedStep() && (reason == handOff || reason.leavesWaitToReplica())
 }
 
 // answerInterruptedSteps ends such a command.

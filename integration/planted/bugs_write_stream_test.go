@@ -86,6 +86,12 @@ var writeStreamBugs = []bug{
 		s.endFrame(`, `if s.streamed != nil && !planted {
 		s.endFrame(`},
 	}},
+	{"writestream/refusedstep", "a command that has committed a step is refused as not executed", writeStreamTests + "TestStreamedCommandIsNotRefusedAfterAStep", "nothing was written", []edit{
+		{"datanode/command/forward_writes_primary.go", `if s.request.mayHaveCommittedStep() {`, `if s.request.mayHaveCommittedStep() && !planted {`},
+	}},
+	{"writestream/revokedstep", "a revoked token hides that a command has committed a step", writeStreamTests + "TestStreamedCommandIsNotRefusedAfterAStep", "NOAUTH", []edit{
+		{"datanode/command/admission.go", `if s.request.mayHaveCommittedStep() {`, `if s.request.mayHaveCommittedStep() && !planted {`},
+	}},
 	{"writestream/nokeys", "the primary doesn't report the keys of a tracking client", "integration/sessions TestTrackingOfForwardedCommands", "", []edit{
 		{writeStreamPrimary, `return t.client.GetReportReads() || t.client.GetReportWrites()`, `return !planted && (t.client.GetReportReads() || t.client.GetReportWrites())`},
 	}},

@@ -28,6 +28,10 @@ const (
 
 func unchanged(*atollpb.ViewFrame) {}
 
+func revokeWriteToken(f *atollpb.ViewFrame) {
+	f.Tokens = slices.DeleteFunc(f.Tokens, func(t *atollpb.Token) bool { return t.Id == "t-a-rw" })
+}
+
 func bulk(size int) string { return fmt.Sprintf("$%d\r\n%s", size, strings.Repeat("v", size)) }
 
 // setCommand returns a SET of a value of the given size, in RESP and without its last line break.
@@ -86,9 +90,6 @@ func TestReadsWaitForStreamedWrites(t *testing.T) {
 
 // TestWriteStreamRefusals checks that a write has no effect, and that the client is told so, however old the stream is.
 func TestWriteStreamRefusals(t *testing.T) {
-	revoke := func(f *atollpb.ViewFrame) {
-		f.Tokens = slices.DeleteFunc(f.Tokens, func(t *atollpb.Token) bool { return t.Id == "t-a-rw" })
-	}
 	for _, c := range []struct {
 		name  string
 		begin func(*pair)
@@ -103,7 +104,7 @@ func TestWriteStreamRefusals(t *testing.T) {
 				f.Namespaces[1].Placement = &atollpb.Placement{Owner: 2}
 			}, p.primary)
 		}, "-TRYAGAIN the namespace is being moved"},
-		{"token revoked on the primary", func(p *pair) { p.changeViews(revoke, p.primary) }, "-NOAUTH "},
+		{"token revoked on the primary", func(p *pair) { p.changeViews(revokeWriteToken, p.primary) }, "-NOAUTH "},
 		{"primary with an older view", func(p *pair) { p.changeViews(unchanged, p.replica) }, "-TRYAGAIN the primary has not received the newest metadata yet"},
 		{"silent primary", func(p *pair) { p.silent.Store(true) }, noPrimary},
 		{"stopped primary", func(p *pair) { p.primary.stop() }, noPrimary},

@@ -23,6 +23,11 @@ func TestStreamedCommandIsNotRefusedAfterAStep(t *testing.T) {
 			p.primary.Do(p.t, p.primary.Session(p.t, commandtest.AWriteSecret), "CLIENT", "PAUSE", "60000", "WRITE")
 		},
 		"not the primary": func(p *pair) { p.primary.Node.SetReplica(true) },
+		"removed replica": func(p *pair) {
+			p.primary.peerRemoved.Store(true)
+			p.changeViews(unchanged, p.primary)
+		},
+		"revoked token": func(p *pair) { p.changeViews(revokeWriteToken, p.primary) },
 	} {
 		var afterFirstStep atomic.Pointer[func()]
 		newPrimary := func(t testing.TB) *commandtest.Bench {
