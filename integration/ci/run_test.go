@@ -68,12 +68,13 @@ func TestRunReportsFailures(t *testing.T) {
 		{"vet", "go vet*", ""},
 		{"vet", "go fix*", ""},
 		{"vet", "", "go fix*"},
+		{"vet", "go test*TestBugsCompile*", ""},
 		{"lint", "go install*", ""},
 		{"lint", "golangci-lint*simulation*", ""},
 		{"quick", runtests, ""},
 		{"test", "medium " + runtests, ""},
 		{"race", runtests + "*./integration/faults*-race", ""},
-		{"chart", "go test*", ""},
+		{"chart", "go test* ./...", ""},
 		{"format vet test chart", "@(gofmt|go vet|medium go|go test)*", ""},
 	} {
 		out, status := runWithStubs(t, tt.fail, tt.printing)
