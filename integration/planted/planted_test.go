@@ -239,13 +239,20 @@ func TestBugsCompile(t *testing.T) {
 	if !*planted {
 		t.Skip("needs -planted: it compiles most packages again")
 	}
-	args := []string{"build", "-overlay", writeOverlay(t, t.TempDir(), plantedBugs)}
+	overlay := writeOverlay(t, t.TempDir(), plantedBugs)
+	packages := []string{"build", "-overlay", overlay}
+	tests := []string{"test", "-vet=off", "-run", "^$", "-overlay", overlay} // go build leaves out test files.
 	for _, b := range plantedBugs {
 		for _, e := range b.edits {
-			args = append(args, root+"/"+path.Dir(e.file))
+			folder := root + "/" + path.Dir(e.file)
+			packages = append(packages, folder)
+			if strings.HasSuffix(e.file, "_test.go") {
+				tests = append(tests, folder)
+			}
 		}
 	}
-	runGo(t, args...)
+	runGo(t, packages...)
+	runGo(t, tests...)
 }
 
 // writeOverlay writes the files with the bugs to dir, and returns the argument for the go command's -overlay.
