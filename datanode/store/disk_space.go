@@ -179,6 +179,7 @@ func (s *Store) measureSpace() {
 	// Writers must also leave room for a large compaction to finish.
 	s.pace.observeSpace(min(expected, free+reserve/reserveFloorShare), reserve)
 	s.pace.observeTables(metrics, d.outlook.Load().NearlyFull)
+	s.updateCompactionLimits(int(metrics.Levels[0].Sublevels))
 }
 
 // lowBytes returns the free space below which space is low. That stage also precedes a disk that counts as full early.

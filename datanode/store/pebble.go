@@ -48,6 +48,7 @@ type pebbleState struct {
 
 	lastErrorLog atomic.Int64 // When onBackgroundError last logged, in Unix seconds.
 	replay       replayCanceler
+	compactions  compactionLimits
 }
 
 func (s *Store) newLogFirstFS() *logFirstFS {
@@ -159,17 +160,4 @@ func (s *Store) onBackgroundError(err error) {
 	if now, last := s.opts.Now().Unix(), s.lsm.lastErrorLog.Load(); now-last >= errorLogSeconds && s.lsm.lastErrorLog.CompareAndSwap(last, now) {
 		s.opts.Logger.Error("flush or compaction failed; retrying", "err", err.Error())
 	}
-}
-
-// compactionConcurrency returns the range for Pebble's number of concurrent compactions. It allows none while Pebble is
-// opening: pebble.Open waits for the compactions that it starts, so a restart or a full sync would have to wait for a
-// rewrite of L0.
-func (s *Store) compactionConcurrency() (low, high int) {
-	if !s.lsm.opened.Load() {
-		return 0, 1 // The upper bound can't be 0, because Pebble divides by it.
-	}
-	if s.disk.low.Load() { // Two compactions might not fit.
-		return 1, 1
-	}
-	return 1, 2
 }

@@ -124,6 +124,7 @@ func newStore(opts Options) *Store {
 	}
 	s := &Store{opts: *settingsOf(opts), syncWake: newSignal()}
 	s.lsm.open = func(fs *logFirstFS) (database, error) { return openDatabase(s, fs, opts.BlockCache, opts.FileCache) }
+	s.lsm.compactions.init()
 	s.sweeper.wake, s.removed.wake = newSignal(), newSignal()
 	s.flusher.wake, s.flusher.done, s.flusher.sem = newSignal(), newSignal(), make(chan struct{}, 1)
 	s.committer.admission = fairshare.NewPool[uint64](fairshare.LargeCommits)
