@@ -17,7 +17,7 @@ import (
 // collectors read their values at scrape time, which may be any time between Open and Close.
 func (n *Node) Metrics(namespaces int) []prometheus.Collector {
 	return slices.Concat(
-		[]prometheus.Collector{n.stateMetrics(), n.storeMetrics(), n.importMetrics(), n.restoreMetrics()},
+		[]prometheus.Collector{n.stateMetrics(), n.storeMetrics(), n.stageMetrics(), n.importMetrics(), n.restoreMetrics()},
 		n.diskMetrics(),
 		relay.Metrics(func() *relay.Relay { return n.relay }),
 		replication.Metrics(func() *replication.Member { return n.member }),
@@ -55,6 +55,23 @@ func (n *Node) restoreMetrics() prometheus.Collector {
 				}
 				return float64(t.UnixMilli()) / 1000
 			}))
+}
+
+// stageMetrics exports one series for each stage of a write that is serial for all tenants.
+func (n *Node) stageMetrics() prometheus.Collector {
+	return metric.New([]string{"stage"}, func(emit func(time.Duration, ...string)) {
+		s := n.member.Store()
+		if s == nil {
+			return
+		}
+		if stats, ok := s.ReadStats(); ok {
+			emit(stats.CommitTime, "commit")
+			emit(stats.ApplyTime, "apply")
+			emit(stats.FlushTime, "flush")
+		}
+	}, metric.Of("atoll_store_busy_seconds_total", "Elapsed time in the stages of a write that are serial for all tenants: commit on a primary, "+
+		"apply on a replica, and flush. The rate is the stage's busy share, and near 1 more cores don't help. Waits for another stage, for "+
+		"compactions, replicas, readers and fsyncs of the log don't count.", time.Duration.Seconds))
 }
 
 func (n *Node) storeMetrics() prometheus.Collector {

@@ -141,14 +141,16 @@ func (c *namespaceLocks) lock() {
 }
 
 // lock takes all collected locks. If a wait in one namespace is long, lock releases the locks that it holds in other
-// namespaces, and takes them again afterwards. This way one tenant's long read doesn't block other tenants.
-func (c *entryLocks) lock() {
+// namespaces, and takes them again afterwards. This way one tenant's long read doesn't block other tenants. The caller's running clock
+// leaves out the waits.
+func (c *entryLocks) lock(clock *busyClock) {
 	timeout := lockWaitInitial
 	for held := 0; held < len(c.list); held++ {
 		next := c.list[held]
 		var late *time.Timer
 		var released chan struct{}
 		next.opts.Waits = func() {
+			clock.stop()
 			if held == 0 || late != nil {
 				return
 			}
@@ -167,6 +169,7 @@ func (c *entryLocks) lock() {
 			c.list[0], c.list[held] = next, c.list[0]
 			held = 0
 		}
+		clock.start()
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 type replicaState struct {
 	mu    sync.Mutex // Also held by role changes and Close. Lock it before lifecycle.gate.
 	locks entryLocks // Locks of the entry that is being applied.
+	clock busyClock  // Runs during ApplyTo, except while it waits for a flush or for readers.
 }
 
 // AppendFromPrimary adds an entry from the primary to a replica's log, without applying it. The caller must have checked that the
@@ -78,6 +79,8 @@ func (s *Store) AppendFromPrimary(rec []byte) error {
 func (s *Store) ApplyTo(ctx context.Context, r *replog.Reader, index uint64) error {
 	s.replica.mu.Lock()
 	defer s.replica.mu.Unlock()
+	s.replica.clock.start()
+	defer s.replica.clock.stop()
 	if err := s.log.PersistCommitIndex(index); errors.Is(err, replog.ErrFull) {
 		// While Open replays the log (s.life.ctx is nil), failing to record index is harmless. It was read from the
 		// log's own files, so the next Open will find it again.
@@ -88,12 +91,13 @@ func (s *Store) ApplyTo(ctx context.Context, r *replog.Reader, index uint64) err
 		return s.fatal(err)
 	}
 	for s.applied.Load().Index < index {
-		if err := s.awaitBufferRoom(ctx); err != nil {
+		if err := s.awaitBufferRoom(ctx, &s.replica.clock); err != nil {
 			return err
 		}
 		if err := s.applyNext(r); err != nil {
 			return err
 		}
+		s.replica.clock.lap()
 	}
 	return nil
 }
@@ -143,7 +147,9 @@ func (s *Store) applyNext(r *replog.Reader) error {
 	case e.Kind != replog.KindData:
 		in.Leave()
 		in = nil
+		s.replica.clock.stop()
 		s.life.gate.Lock()
+		s.replica.clock.start()
 		defer s.life.gate.Unlock()
 		clear(s.replica.locks.invisible) // This entry's rows aren't examined, and may reveal values that were hidden.
 		if s.life.closed {
@@ -152,7 +158,9 @@ func (s *Store) applyNext(r *replog.Reader) error {
 	default:
 		if e.MinRevision > st.MinRevision {
 			in.Leave()
+			s.replica.clock.stop()
 			s.life.gate.awaitReaders()
+			s.replica.clock.start()
 			if in = s.Enter(); in == nil {
 				return ErrClosed
 			}
@@ -161,7 +169,7 @@ func (s *Store) applyNext(r *replog.Reader) error {
 			s.replica.locks.reset()
 			return fmt.Errorf("apply entry %d: %w", e.Index, err)
 		}
-		s.replica.locks.lock()
+		s.replica.locks.lock(&s.replica.clock)
 		defer s.replica.locks.unlock()
 		if err := s.notifyReplicaListeners(e.Payload); err != nil {
 			return fmt.Errorf("apply entry %d: %w", e.Index, err)

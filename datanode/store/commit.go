@@ -77,6 +77,8 @@ type committer struct {
 	entry         replog.Entry
 	deltas        []replog.Delta
 	unsyncedBytes int // Bytes appended to the log since the committer last requested an fsync.
+	// clock keeps running while the next leader is being woken, because no other transaction can commit then.
+	clock busyClock
 }
 
 // commitRequest is a transaction's state in the commit queue.
@@ -246,6 +248,7 @@ func (s *Store) leadCommitGroup(self *Tx) {
 	epoch := c.epoch
 	c.mu.Unlock()
 
+	c.clock.start()
 	if !s.buffers.hasRoom() {
 		self.opts.beforeWait()
 	}
@@ -263,7 +266,9 @@ func (c *committer) finishGroup(self *Tx, group []*Tx, err error, took time.Dura
 	var next *Tx
 	if len(c.queue) > 0 {
 		next = c.queue[0]
+		c.clock.lap()
 	} else {
+		c.clock.stop()
 		c.busy = false
 		c.idle.Broadcast()
 	}
@@ -314,8 +319,8 @@ func (s *Store) writeCommitGroup(group []*Tx, epoch uint64) (err error) {
 	if s.health.failed.Load() {
 		return ErrClosed
 	}
-	_ = s.awaitBufferRoom(s.life.ctx) // This fails only if the store is closing. A commit that has started still completes then.
 	c := &s.committer
+	_ = s.awaitBufferRoom(s.life.ctx, &c.clock) // This fails only if the store is closing. A commit that has started still completes then.
 	e := &c.entry
 	st := s.applied.Load()
 	*e = replog.Entry{

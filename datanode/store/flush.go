@@ -32,6 +32,7 @@ type flusher struct {
 	sealedIndex   uint64                      // The last entry that is flushed or queued for a flush. Guarded by applyState.mu.
 	tablesWritten int                         // Numbers the temporary sstables. Guarded by sem.
 	boundaries    [][]byte                    // From the last flush's compaction.Splitter. Guarded by sem.
+	clock         busyClock                   // Runs while sstables are written and ingested. Guarded by sem.
 
 	splitSmall    atomic.Bool  // While it is set, even a small write buffer is split into several sstables.
 	lastFsyncWait atomic.Int64 // When a caller last waited for an fsync of the log, in Unix seconds.
@@ -164,7 +165,9 @@ func (s *Store) flushBuffer(ctx context.Context, l *writeBuffer) error {
 		if err := s.awaitL0Room(ctx); err != nil {
 			return err
 		}
+		s.flusher.clock.start()
 		err := s.ingest(ctx, l.Buffer, whole)
+		s.flusher.clock.stop()
 		if err == nil || s.health.failed.Load() {
 			return err
 		}
@@ -239,14 +242,21 @@ func (s *Store) flushAll(ctx context.Context) error {
 }
 
 // awaitBufferRoom blocks until the write buffers have room for another entry. On a replica the caller must hold no lock
-// that readers need, or they would be blocked too.
-func (s *Store) awaitBufferRoom(ctx context.Context) error {
+// that readers need, or they would be blocked too. The caller's running clock leaves out the wait.
+func (s *Store) awaitBufferRoom(ctx context.Context, clock *busyClock) error {
 	if s.life.ctx == nil { // Open is replaying the log, and flushLoop isn't running yet.
 		if s.lsm.replay.defersFlushes && s.buffers.hasRoom() {
 			return nil
 		}
+		clock.stop()
+		defer clock.start()
 		return s.flushSealed(ctx)
 	}
+	if s.buffers.hasRoom() {
+		return nil
+	}
+	clock.stop()
+	defer clock.start()
 	for !s.buffers.hasRoom() {
 		select {
 		case <-s.flusher.done:

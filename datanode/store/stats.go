@@ -21,6 +21,12 @@ type Stats struct {
 	DiskFull         bool
 	Damaged          bool
 	Lost             bool
+
+	// The total times for which the stages that are serial for all tenants were busy. None includes waits for another of these
+	// stages, for compactions or for replicas.
+	CommitTime time.Duration // The commit leader. It doesn't wait for fsyncs.
+	ApplyTime  time.Duration // A replica's applier, without its waits for readers.
+	FlushTime  time.Duration // Flushes, including their waits for the disk.
 }
 
 // ReadStats returns the store's current Stats, or false if the store is closed. It blocks no transaction.
@@ -36,6 +42,9 @@ func (s *Store) ReadStats() (r Stats, ok bool) {
 		r.WriteBufferBytes += l.Size()
 	}
 	r.PacedTime = time.Duration(s.pace.waited.Load())
+	r.CommitTime = s.committer.clock.total()
+	r.ApplyTime = s.replica.clock.total()
+	r.FlushTime = s.flusher.clock.total()
 	r.DiskReads = s.reads.files.DiskWaits()
 	r.RowHits, r.RowMisses, r.RowBytes = s.rowCache.Stats()
 	return r, true

@@ -140,6 +140,9 @@ func newStore(opts Options) *Store {
 	s.ranges = rangecache.New(int(opts.BlockCache.MaxSize()/4), opts.BlockCache.Reserve)
 	s.committer.backpressure.init()
 	s.committer.idle.L = &s.committer.mu
+	s.committer.clock.now = opts.Now
+	s.replica.clock.now = opts.Now
+	s.flusher.clock.now = opts.Now
 	s.applied.Store(&Applied{})
 	s.flusher.position.Store(&Applied{})
 	s.disk.free.Store(math.MaxInt64)

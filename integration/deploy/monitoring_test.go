@@ -186,13 +186,23 @@ func TestDocumentedMetricsExist(t *testing.T) {
 	if used < 50 {
 		t.Errorf("only %d uses of metrics were found", used)
 	}
+	m.checkBusyStages()
+}
+
+// checkBusyStages checks that the primary has spent time on commits and on the flush of its save, and the replica on applying.
+func (m *monitored) checkBusyStages() {
+	const series, positive = `atoll_store_busy_seconds_total\{stage="%s"\} %s`, `.*[1-9].*`
+	m.server.WantMetric(m.addrs[0], fmt.Sprintf(series, "commit", positive))
+	m.server.WantMetric(m.addrs[0], fmt.Sprintf(series, "flush", positive))
+	m.replica.WantMetric(m.addrs[1], fmt.Sprintf(series, "commit", "0"))
+	m.replica.WantMetric(m.addrs[1], fmt.Sprintf(series, "apply", positive))
 }
 
 func TestDashboardCoversOperations(t *testing.T) {
 	all := strings.Join(readPanels(t), "\n")
 	for _, name := range []string{
 		"atoll_problems", "atoll_group_in_sync_members", "atoll_group_failovers_total", "atoll_backup_age_seconds", "atoll_disk_used_bytes",
-		"atoll_group_free_bytes", "atoll_control_moves", "atoll_handoff_failed_total", "atoll_region_lag_seconds",
+		"atoll_group_free_bytes", "atoll_control_moves", "atoll_handoff_failed_total", "atoll_region_lag_seconds", "atoll_store_busy_seconds_total",
 	} {
 		if !strings.Contains(all, name) {
 			t.Errorf("no panel shows %s", name)

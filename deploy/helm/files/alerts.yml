@@ -342,6 +342,15 @@ groups:
           summary: 'an fsync of the log of {{ $labels.instance }} takes {{ $value }} s'
           action: 'The disk is slow or shared. Writes of durability local wait for it.'
           runbook_url: https://github.com/atolldb/atoll/blob/main/docs/reference/alerts.md#atollslowfsync
+      - alert: AtollWritesNearCeiling
+        expr: 'rate(atoll_store_busy_seconds_total[5m]) > 0.8'
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'the {{ $labels.stage }} stage of {{ $labels.instance }}, which all writes pass one after another, is busy {{ $value | humanizePercentage }} of the time'
+          action: 'Unless the node is short of processors or its disk is slow, a larger machine won''t help: add a group, and move or split the namespaces that write most. atoll top --once --sort logged shows them.'
+          runbook_url: https://github.com/atolldb/atoll/blob/main/docs/reference/alerts.md#atollwritesnearceiling
       - alert: AtollCompactionsBehind
         expr: 'atoll_pebble_l0_sublevels > 16'
         for: 10m

@@ -153,3 +153,14 @@ tests:
         eval_time: 5m
         exp_samples:
           - {labels: 'ALERTS{alertname="AtollStandbyBehind",alertstate="firing",region="west",severity="warning"}', value: 1}
+  - name: the commit leader is busy nine tenths of the time, the flush half, and an applier catches up for ten minutes
+    interval: 1m
+    input_series:
+      - {series: 'atoll_store_busy_seconds_total{instance="data-1:9379",stage="commit"}', values: '0+54x45'}
+      - {series: 'atoll_store_busy_seconds_total{instance="data-1:9379",stage="flush"}', values: '0+30x45'}
+      - {series: 'atoll_store_busy_seconds_total{instance="data-2:9379",stage="apply"}', values: '0x29 0+60x10 600x5'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="AtollWritesNearCeiling",alertstate="firing"}'
+        eval_time: 40m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="AtollWritesNearCeiling",alertstate="firing",instance="data-1:9379",severity="warning",stage="commit"}', value: 1}
