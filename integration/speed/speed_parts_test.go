@@ -62,7 +62,7 @@ func TestProfiledFunctionsExist(t *testing.T) {
 	}
 	program, err := os.ReadFile(programtest.Path(t))
 	cluster.Must(t, err)
-	for _, p := range slices.Concat(timeParts(), jobs) {
+	for _, p := range slices.Concat(timeParts(), jobs, stageParts(primaryStages()), stageParts(replicaStages())) {
 		for _, f := range p.functions {
 			symbol := f
 			if !strings.HasSuffix(f, ".") {

@@ -54,6 +54,7 @@ func TestSpeed(t *testing.T) {
 	t.Run("bullmq", testSpeedBullMQ)
 	t.Run("parts", testSpeedParts)
 	t.Run("tails", testSpeedTails)
+	t.Run("cores", testSpeedCores)
 	t.Run("disk", testSpeedDisk)
 	t.Run("sustained", testSpeedSustained)
 	t.Run("collections", testSpeedCollections)
