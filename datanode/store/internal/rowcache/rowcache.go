@@ -53,6 +53,7 @@ const (
 	rowAbsent                 // The row is known not to exist.
 	rowNeedsValue             // The metadata is useless without the value, so evicting the value frees the slot.
 	rowInline                 // The value is stored in the slot.
+	rowIndexed                // An index follows the value in its record, which is then never overwritten (indexed.go).
 )
 
 // Meta is the metadata of a row: what an overwrite or a deletion needs to update the counters and the expiry index.
@@ -73,7 +74,9 @@ type slot struct {
 	record uint32 // The address of the value's record in the slabs, or 0 if there is none.
 	bytes  uint32
 	flags  uint16
-	small  uint16 // The length of the inline value in word.
+	// small is the length of the inline value with rowInline, and that of the index with rowIndexed. Otherwise it counts the
+	// reads of the record, up to readsBeforeIndex.
+	small uint16
 }
 
 // id returns the ID of the slot's row, with only the bits that the table uses.
@@ -137,6 +140,7 @@ func New(values, slots int) *Cache {
 		}
 		s.slabs.limit = max((values-slots/slotBytes*tagBytes)/n/slabBytes, 2)
 		s.slabs.slabs = make([]*[slabBytes]byte, s.slabs.limit)
+		s.slabs.lent = make([]bool, s.slabs.limit)
 		if trade := (slotsBytes(s.limit) + slabBytes - 1) / slabBytes; s.slabs.limit-trade >= max(trade, 2) {
 			s.tradableSlabs = trade
 		}
@@ -207,11 +211,20 @@ type Result struct {
 	Value  []byte
 	Exists bool
 	Hit    bool
-	Seq    uint64
+	// Lent means that Value points into the cache, and must not be modified. Its spare capacity holds its index.
+	Lent bool
+	// WantsIndex means that the value has no index, and is read often enough for one to pay.
+	WantsIndex bool
+	Seq        uint64
 }
 
 // Get looks up a row, and on a hit copies its value into the arena. A hit may also say that the row doesn't exist.
 func (c *Cache) Get(n ID, key []byte, into *arena.Arena) Result {
+	return c.GetOrBorrow(n, key, into, false)
+}
+
+// GetOrBorrow is like Get. If borrow is set, it returns a value that has an index without copying it.
+func (c *Cache) GetOrBorrow(n ID, key []byte, into *arena.Arena, borrow bool) Result {
 	s := c.lock(n)
 	defer s.mu.Unlock()
 	e := s.table.find(n)
@@ -229,7 +242,10 @@ func (c *Cache) Get(n ID, key []byte, into *arena.Arena) Result {
 		if k, v := s.slabs.read(e.record); bytes.Equal(k, key) {
 			e.flags |= rowUsed | rowHot
 			s.hits++
-			return Result{Value: into.Copy(v), Exists: true, Hit: true}
+			if borrow && e.flags&rowIndexed != 0 {
+				return Result{Value: s.slabs.lend(e.record, int(e.small)), Exists: true, Hit: true, Lent: true}
+			}
+			return Result{Value: into.Copy(v), Exists: true, Hit: true, WantsIndex: e.countRead()}
 		}
 	}
 	s.misses++
@@ -287,8 +303,11 @@ func (c *Cache) Fill(n ID, key []byte, f Read) {
 }
 
 // set stores a row's metadata in its slot. It leaves the record of an existing row in place, so the caller must
-// overwrite or drop the record if the value has changed.
+// overwrite or drop the record if the value has changed. A record with an index is always dropped.
 func (e *slot) set(m Meta, k Kind) {
+	if e.flags&rowIndexed != 0 {
+		e.record = 0
+	}
 	e.flags &= rowUsed | rowNew | rowHot
 	switch {
 	case !m.Exists:
@@ -373,9 +392,10 @@ func (s *shard) store(e *slot, key, value []byte, m Meta) {
 		e.flags |= rowInline
 		return
 	}
+	e.small = 0
 	if e.record == 0 || !s.slabs.overwrite(e.record, key, value) {
 		e.record = 0 // Clear the address first, because append may compact a slab and move other records there.
-		e.record = s.slabs.append(e, key, value, s)
+		e.record = s.slabs.append(e, key, value, nil, s)
 	}
 	if e.record == 0 {
 		s.dropValue(e)
@@ -386,7 +406,7 @@ func (s *shard) store(e *slot, key, value []byte, m Meta) {
 // whole slot.
 func (s *shard) dropValue(e *slot) {
 	e.record = 0
-	e.flags &^= rowHot
+	e.flags &^= rowHot | rowIndexed
 	if e.flags&rowNeedsValue != 0 {
 		s.free(e)
 	}
