@@ -94,6 +94,29 @@ func (d *diskSpace) admit(tx *Tx) bool {
 	return true
 }
 
+// HasDiskRoom reports whether the disk is likely to admit the transaction after it has written this many more bytes of rows.
+func HasDiskRoom(tx *Tx, bytes int64) bool {
+	d := &tx.store.disk
+	if !d.full.Load() {
+		reserve := d.reserveBytes.Load()
+		firstAllowance := reserve / sharedFloorShare / growthShare
+		return uint64(bytes) <= excess(d.expected.Load(), reserve+d.owedBytes())+firstAllowance
+	}
+	bytes += bytes/2 + int64(tx.Size()) // The allowance shrinks while the rows are written.
+	if tx.opts.Frees {
+		return d.growthMax.Load() > 0 && !d.refusesSpending(tx.ns, bytes, exemptFactor)
+	}
+	return !d.refusesGrowth(tx.ns, bytes)
+}
+
+// RequireDiskRoom panics with a Refusal if a new value of this many bytes would be committed in steps, and the disk lacks the room
+// for all of them. The first steps would otherwise use up the tenant's allowance for nothing.
+func RequireDiskRoom(tx *Tx, bytes int64) {
+	if bytes >= 2*int64(tx.store.spillStepBytes()) && !HasDiskRoom(tx, bytes) {
+		panic(Refusal{ErrDiskFull})
+	}
+}
+
 // lastingCost estimates the space that a transaction may still take after all compactions.
 func (d *diskSpace) lastingCost(tx *Tx, growth int64) diskshare.Cost {
 	if tx.opts.Exclusive && !anyDirty(&tx.keys) { // FLUSHDB, a purge and the like write only a few system rows.

@@ -399,8 +399,10 @@ func (tx *Tx) Read(db DB, key []byte, r *Row) bool {
 	if !p.exists {
 		return false
 	}
-	tx.opts.Work.Spend(work.Copy(len(p.value)))
-	r.mustDecode(p.value)
+	if p.cached != borrowed {
+		tx.opts.Work.Spend(work.Copy(len(p.value)))
+	}
+	r.mustDecode(slices.Clip(p.value))
 	tx.notifyIfExpired(db, key, r)
 	if r.expired(tx.now) {
 		*r = Row{}

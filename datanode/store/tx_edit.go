@@ -56,8 +56,12 @@ func (tx *Tx) ReuseReplacedValues() {
 	if tx.replaced != nil {
 		tx.spare, tx.replaced = tx.replaced, nil
 	}
+	if len(tx.keys.packedReads) >= packedReadsRetained {
+		tx.keys.unloadPackedReads()
+	}
 	if tx.keys.compactionDue() {
 		tx.spare = nil
+		tx.keys.unloadPackedReads() // A compaction would copy the borrowed rows.
 		tx.keys.compact(tx.opts.Work)
 	}
 	if tx.others.compactionDue() {

@@ -59,6 +59,7 @@ func (tx *Tx) setKeyRow(p *txRow, value []byte, quiet bool) {
 		tx.growth.addRowDelta(p, -1)
 	}
 	p.value, p.exists, p.loaded, p.dirty, p.quiet, p.reusable = value, value != nil, true, true, quiet, false
+	p.cached = notCached
 	if tx.growth.active {
 		tx.growth.addRowDelta(p, 1)
 	}

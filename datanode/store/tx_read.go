@@ -18,6 +18,7 @@ type txReader struct {
 	spans map[string]*tombstoneSpans
 	ranks map[string]*fence.Index
 
+	renaming      bool // The key row that is being read is about to be deleted, so it isn't worth caching.
 	countSkipped  bool // The next scan counts the tombstones that Pebble skips before every row, not only the first.
 	skipped       int  // Deleted rows that scans have skipped.
 	writesScanned int  // Rows of the write set that were examined other than by their key. Tests bound this work.
@@ -106,7 +107,7 @@ func (tx *Tx) readKeyRow(p *txRow, userKey int) {
 		return
 	}
 	name := tx.ns.cacheID(p.hash, p.key)
-	found := tx.store.rowCache.Get(name, p.key, &tx.keys.Arena)
+	found := tx.store.rowCache.GetOrBorrow(name, p.key, &tx.keys.Arena, len(tx.keys.packedReads) < borrowedRowsMax)
 	tx.reserveRowMemory(0)
 	if p.value, p.exists = found.Value, found.Exists; !found.Hit && !tx.store.filter.definitelyAbsent(p.hash, false) {
 		p.value, p.exists = tx.readUncached(&tx.keys, p.key)
@@ -116,8 +117,11 @@ func (tx *Tx) readKeyRow(p *txRow, userKey int) {
 		var r Row
 		r.mustDecode(p.value)
 		p.old, kind = metaOf(userKey, p.value, &r)
+		if r.Type != TypeString {
+			tx.keys.notePackedRead(p, &r, &found)
+		}
 	}
-	if !found.Hit {
+	if !found.Hit && !tx.reader.renaming {
 		tx.store.rowCache.Fill(name, p.key, rowcache.Read{
 			Value: p.value, Meta: p.old, Kind: kind, ForWrite: tx.opts.Write, MetaOnly: tx.mem.peeking, Seq: found.Seq,
 		})

@@ -28,7 +28,9 @@ func (s *rowSet) unloadLast(p *txRow) {
 	var r Row
 	r.mustDecode(p.value)
 	if !r.Spread {
-		s.FreeLast(p.value)
-		p.value, p.loaded = nil, false
+		if p.cached != borrowed {
+			s.FreeLast(p.value)
+		}
+		p.unload()
 	}
 }

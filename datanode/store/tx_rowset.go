@@ -17,6 +17,8 @@ type rowSet struct {
 	order writeOrder
 	arena.Arena
 	compaction arenaCompaction
+	// packedReads has the indexes of the rows with large packed collections that were read and not yet unloaded (tx_packed.go).
+	packedReads []int32
 }
 
 // txRow is a row that a transaction has read or written.
@@ -33,6 +35,7 @@ type txRow struct {
 	indexed  bool        // The set's ordered index reflects the row.
 	reusable bool        // The transaction owns the memory of value, up to its capacity, and may overwrite it (tx_edit.go).
 	search   searchState // For the main row of a Redis key, whether the search indexes reflect it.
+	cached   cachedState // For the main row of a Redis key, whether value is borrowed from the row cache.
 	// versionSlot is set if the row is part of a large value that this transaction created, and may therefore be
 	// committed early. It is that value's index in txSpill.versions plus 1, or else 0.
 	versionSlot uint16
@@ -55,9 +58,10 @@ const (
 func (s *rowSet) reset() {
 	s.Reset()
 	s.compaction = arenaCompaction{}
+	s.packedReads = s.packedReads[:0]
 	s.order.reset()
 	if cap(s.rows) > rowsMax {
-		s.rows, s.table = nil, nil
+		s.rows, s.table, s.packedReads = nil, nil, nil
 	}
 	if len(s.rows) >= smallSet {
 		clear(s.table)
