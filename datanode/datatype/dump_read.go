@@ -72,9 +72,10 @@ func (d *Dump) each(fn func(*dumpItem) error) error {
 	r := d.newReader()
 	layout := d.form.Layout()
 	var name, value []byte
+	var i dumpItem // It escapes to the heap, so all items share it.
 	r.Elements(d.form, func(e rdb.Element) error {
 		d.memory.budget().Spend(work.CachedRow)
-		i := dumpItem{name: r.decode(e.Name, &name), value: r.decode(e.Value, &value), score: e.Score}
+		i = dumpItem{name: r.decode(e.Name, &name), value: r.decode(e.Value, &value), score: e.Score}
 		if e.ScoreText != nil {
 			i.score = textScore(e.ScoreText)
 		}
@@ -117,9 +118,10 @@ func (d *Dump) eachPacked(layout rdb.Layout, blob []byte, fn func(*dumpItem) err
 	default:
 		parts.openZiplist()
 	}
+	var i dumpItem
 	for parts.more() {
 		d.memory.budget().Spend(work.CachedRow)
-		i := dumpItem{name: parts.next(&parts.first)}
+		i = dumpItem{name: parts.next(&parts.first)}
 		switch d.kind {
 		case store.TypeHash:
 			i.value = parts.next(&parts.second)

@@ -19,6 +19,8 @@ const (
 	// dumpPartBytes is the approximate size of the parts in which a payload is collected. One buffer for all of it would be copied
 	// each time that it grows. Such a copy can't be preempted, and the garbage collector stops all clients while it waits for that.
 	dumpPartBytes = 256 << 10
+	// dumpFirstBytesMax bounds the buffer that is allocated for a payload before its size is known.
+	dumpFirstBytesMax = 32 << 10
 	// dumpReportBytes is the growth of a payload after which its length is reported again.
 	dumpReportBytes = 4 << 10
 )
@@ -42,6 +44,7 @@ func (s Space) DumpInParts(key []byte, more func(n int) bool) (size int, parts [
 	}
 	s.Looks = nil
 	w := &dumpWriter{budget: store.WorkBudget(s.Tx)}
+	w.b = make([]byte, 0, min(DiskBytes(nil, &row), dumpFirstBytesMax))
 	reportAt := 0
 	w.more = func(n int) bool {
 		n += w.finishedBytes
