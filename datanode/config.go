@@ -142,6 +142,7 @@ func (c *Config) applyDefaults() error {
 	orDefault(&c.AutoSavesKept, Defaults.AutoSavesKept)
 	orDefault(&c.Backup.LogEvery, time.Minute)
 	orDefault(&c.Packed, datatype.DefaultLimits)
+	orDefault(&c.Packed.WholeFactor, datatype.DefaultLimits.WholeFactor)
 	c.Backup.Machine = c.Machine
 	switch {
 	case c.Dir == "", c.NodeID == "", c.RESPAddr == "", c.ClusterAddr == "", c.RESPListener == nil && c.RESPTLSListener == nil && c.RESPSocket == nil, c.Log == nil, c.Fatal == nil:

@@ -25,6 +25,8 @@ type command struct {
 	route  *route.Rule // Nil unless the command may span shards.
 	needs  permission.Needs
 	slots  slotspan.Rule
+
+	editsCollection bool // See the function editsCollection.
 }
 
 // Table finds commands by name. It is immutable.
@@ -81,7 +83,7 @@ func (t *Table) add(s family.Spec, into map[string]*command, prefix string) *com
 	if s.Name == "help" && s.Run == nil {
 		s.Run = onSession(help)
 	}
-	c := &command{Spec: s, full: prefix + s.Name, order: len(t.list), family: group}
+	c := &command{Spec: s, full: prefix + s.Name, order: len(t.list), family: group, editsCollection: editsCollection(&s)}
 	c.access = accessOf(c)
 	c.needs = permission.NeedsOf(&c.Spec, c.full)
 	c.slots = slotspan.RuleOf(&c.Spec, c.full)

@@ -99,6 +99,10 @@ func (c *Ctx) bindSession(s *Session) {
 	c.Bounded, c.Longest, c.Format = s.ns.restrictions != nil, s.ns.restrictions.valueBytesMax(), s.ns.format
 	c.Internal, c.AllSlots = s.kind.has(servesOperator), !s.ns.sharded
 	c.Exempt = s.isExempt()
+	c.Quota = nil
+	if r := s.ns.restrictions; r != nil && r.limits.Bytes.Hard != 0 {
+		c.Quota = (*optionalGrowth)(c)
+	}
 }
 
 // Fail writes err as the command's only reply. ErrorText determines the text.

@@ -329,6 +329,9 @@ func (sc *scratch) estimateGrowth(db int, cmd *command, args [][]byte) (keys, by
 		made, more := cmd.Unsent(&sc.tx, db, args)
 		keys, bytes = keys+made, bytes+more
 	}
+	if cmd.editsCollection {
+		bytes += sc.spreadGrowth(db, cmd, args)
+	}
 	return keys, bytes
 }
 

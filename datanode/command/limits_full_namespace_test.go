@@ -40,7 +40,8 @@ var grows = map[string]string{
 // TestNothingGrowsInAFullNamespace calls every write command in a namespace that is over its hard limits.
 func TestNothingGrowsInAFullNamespace(t *testing.T) {
 	sizetest.MediumOrLong(t)
-	for name, limits := range map[string]*atollpb.Limits{"bytes": {Bytes: hard(1)}, "value bytes": {ValueBytes: hard(1000)}} {
+	const largePacked = "bytes, with large packed values"
+	for name, limits := range map[string]*atollpb.Limits{"bytes": {Bytes: hard(1)}, largePacked: {Bytes: hard(1)}, "value bytes": {ValueBytes: hard(1000)}} {
 		t.Run(name, func(t *testing.T) {
 			b := commandtest.NewFrozen(t)
 			s := b.Session(t, commandtest.AWriteSecret)
@@ -48,7 +49,7 @@ func TestNothingGrowsInAFullNamespace(t *testing.T) {
 			call := func(command string, line []string) {
 				before := b.Node.Data.Usage(commandtest.AID).Bytes
 				got := b.Do(t, s, line...)
-				if more := b.Node.Data.Usage(commandtest.AID).Bytes - before; more > 1000 || name == "bytes" && more > 0 && (more > 100 || grows[command] == "") {
+				if more := b.Node.Data.Usage(commandtest.AID).Bytes - before; more > 1000 || limits.Bytes != nil && more > 0 && (more > 100 || grows[command] == "") {
 					t.Errorf("%.100q answered %.100q, and added %d bytes", line, got, more)
 				}
 			}
@@ -57,6 +58,11 @@ func TestNothingGrowsInAFullNamespace(t *testing.T) {
 				fill(t, b, s, "v")
 				expect(t, b, s, "SADD k:set a b", ":2", "SADD k:set2 c", ":1", "XADD k:stream 1-1 f v", "$", "XADD k:stream 2-1 f v", "$", "XGROUP CREATE k:stream g 0", "+OK",
 					"XREADGROUP GROUP g c COUNT 1 STREAMS k:stream >", "*1")
+				if name == largePacked {
+					for _, w := range wholeTypeTable {
+						expect(t, b, s, w.fillLine("k:"+w.name, 0, 400), ":", "EXPIRE k:"+w.name+" 5000", ":1")
+					}
+				}
 				bound(t, b, limits)
 			}
 			for _, line := range growthLines {

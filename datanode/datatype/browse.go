@@ -22,7 +22,7 @@ type Item struct {
 }
 
 // Browse calls visit for the items of the value at key until it returns false. t is the value's type, which must have
-// columns (see keytype.Info). after is nil, or the position of the item after which to begin. A value that isn't spread
+// columns (see keytype.Info). after is nil, or the position of the item after which to begin. A small packed value
 // may ignore it. Browse returns false if after is malformed.
 func (s Space) Browse(key []byte, t store.Type, after []byte, visit func(Item) bool) (valid bool) {
 	return operationsOf(t).browse(s, key, after, visit)
@@ -40,7 +40,7 @@ func (s Space) browseHash(key, after []byte, visit func(Item) bool) bool {
 		item.ExpireMS, item.Expired = expireMS, expireMS != 0 && expireMS <= s.Tx.Now()
 		return visit(item)
 	}
-	if h.IsMultiRow() {
+	if h.IsLarge() {
 		h.EachIncludingExpired(after, visitField)
 	} else {
 		h.EachWithExpiry(visitField)
@@ -52,7 +52,7 @@ func (s Space) browseSet(key, after []byte, visit func(Item) bool) bool {
 	set, err := s.Set(key)
 	check(err)
 	member := func(name []byte) bool { return visit(Item{Name: name, Position: name}) }
-	if set.IsMultiRow() {
+	if set.IsLarge() {
 		set.EachAfter(after, member)
 	} else {
 		set.Each(member)
@@ -65,7 +65,7 @@ func (s Space) browseZSet(key, after []byte, visit func(Item) bool) bool {
 	z, err := s.ZSet(key)
 	check(err)
 	span := z.FullSpan()
-	if after != nil && z.IsMultiRow() {
+	if after != nil && z.IsLarge() {
 		if len(after) < 8 {
 			return false
 		}

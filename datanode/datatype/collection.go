@@ -20,6 +20,8 @@ type Space struct {
 	DB     store.DB
 	Limits *Limits // If it is nil, every modified collection gets one row per element.
 	Buf    *Buffers
+	// Quota is asked before a value is converted to a form that takes more space, if that is optional. Nil means no limit.
+	Quota Quota
 	// Longest is the maximum length in bytes to which a string may grow. 0 means MaxStringBytes.
 	Longest int64
 	// Format is the cluster's format version. It must be set to create or change a Bloom filter.
@@ -42,6 +44,10 @@ type Lookups struct{ Hits, Misses uint64 }
 func (s Space) Row(key []byte) (row store.Row, ok bool) {
 	ok = s.Tx.Read(s.DB, key, &row)
 	s.countLookup(key, ok)
+	if s.Buf != nil && s.Limits.IsLargePacked(&row) { // With an index, later commands needn't copy the row.
+		c := collection{Space: s, key: key, row: row, packed: row.Data}
+		c.loadCachedIndex()
+	}
 	return row, ok
 }
 
@@ -60,21 +66,26 @@ func (s *Space) countLookup(key []byte, here bool) {
 // Buffers is scratch memory that consecutive commands reuse. The zero value is ready to use. Values that this package
 // returns may point into it until the next modification through the same Space.
 type Buffers struct {
-	dump      []byte  // A value in RDB encoding.
-	edit      []byte  // a packed form that is being changed, or a new string
-	part      []byte  // of a string that is being changed
-	name      []byte  // a sub row's name
-	member    []byte  // The name of a member's row.
-	from      []byte  // where a range of sub rows starts
-	to        []byte  // where it ends
-	time      []byte  // The name of an expiry row of a hash.
-	index     []int32 // where the elements of a packed list or sorted set start, or sizes of elements
+	dump      []byte   // A value in RDB encoding.
+	edit      []byte   // a packed form that is being changed, or a new string
+	part      []byte   // A piece of a string that is being changed, or a draft that is being finished.
+	name      []byte   // a sub row's name
+	member    []byte   // The name of a member's row.
+	from      []byte   // where a range of sub rows starts
+	to        []byte   // where it ends
+	time      []byte   // The name of an expiry row of a hash.
+	index     []int32  // where the elements of a packed list or sorted set start, or sizes of elements
+	codes     []uint64 // Hash codes, while a packedIndex is built.
+	draft     draft
 	popSample popSample
 	group     Group // The first consumer group that was opened since Trim, if group.s is set.
 }
 
 // keepBytes is the most that a buffer keeps from one command to the next.
 const keepBytes = 64 << 10
+
+// keepElements is the like for the buffers that have an entry for each element of a packed value.
+const keepElements = 8 << 10
 
 // Trim ends a command's use of the buffers, and frees those that have grown beyond keepBytes.
 func (b *Buffers) Trim() {
@@ -89,6 +100,12 @@ func (b *Buffers) Trim() {
 	if cap(b.index) > keepBytes {
 		b.index = nil
 	}
+	if cap(b.codes) > keepElements {
+		b.codes = nil
+	}
+	if cap(b.draft.elements) > keepElements {
+		b.draft = draft{}
+	}
 }
 
 // collection is the state that all types except strings share. A small collection is "packed": all elements are in the
@@ -100,6 +117,12 @@ type collection struct {
 	packed   []byte // the whole packed form, when not spread
 	editable bool   // packed lies in Buf.edit and may be changed
 	changed  bool   // the key row has to be written
+
+	largePacked bool        // The value is large packed and unchanged (packed_whole.go).
+	drafting    bool        // packed is a draft.
+	index       packedIndex // Set only with largePacked.
+	walks       int         // The lookups of members that have walked the packed value.
+	editWeight  int         // What the edits of the packed value would have cost as rows, in bytes.
 }
 
 // emptyPacked is the single-row encoding of a collection without elements.
@@ -120,6 +143,10 @@ func (c *collection) open(s *Space, key []byte, t store.Type) error {
 		c.packed = c.row.Data
 	}
 	c.Space, c.key = *s, key
+	if s.Limits.IsLargePacked(&c.row) {
+		c.largePacked = true
+		c.loadCachedIndex()
+	}
 	return nil
 }
 
@@ -146,10 +173,9 @@ func (c *collection) Len() int64 {
 	return int64(n)
 }
 
-// fitsOneRow reports whether count elements with an encoded size of size bytes may be stored in a single row.
+// fitsOneRow reports whether count elements with an encoded size of size bytes are within the type's Limit.
 func (c *collection) fitsOneRow(count, size int) bool {
-	l := c.Limits.forType(c.row.Type)
-	return count <= min(l.Members, packedCountMax) && size <= l.Bytes
+	return c.Limits.forType(c.row.Type).allows(count, size)
 }
 
 // IsMultiRow reports whether the elements have rows of their own.
@@ -168,11 +194,25 @@ func (c *collection) beginEdit() {
 	if !c.editable {
 		c.Buf.edit = append(c.Buf.edit[:0], c.packed...)
 		c.packed, c.editable = c.Buf.edit, true
+		c.forgetIndex()
 	}
+}
+
+// forgetIndex is called when the collection's elements are no longer those that were read.
+func (c *collection) forgetIndex() {
+	c.largePacked = false
+	c.index = packedIndex{}
 }
 
 // endEdit records p as the collection's encoded elements, after a change that may have reallocated them.
 func (c *collection) endEdit(p []byte) { c.packed, c.Buf.edit = p, p }
+
+// cut removes count elements, which lie in c.packed[from:to], from a packed collection.
+func (c *collection) cut(from, to, count int) {
+	c.beginEdit()
+	c.countEdit(count, to-from)
+	c.endEdit(cutPacked(c.packed, from, to, count))
+}
 
 // Save writes the key's row if the collection has changed. If no element is left, Save deletes the key and returns
 // true.
@@ -185,7 +225,9 @@ func (c *collection) Save() (gone bool) {
 		return true
 	}
 	if !c.row.Spread {
+		c.finishDraft()
 		c.row.Data = c.packed
+		c.spreadAfterSmallEdit()
 	}
 	c.put(c.key, c.row)
 	return false
@@ -247,5 +289,6 @@ func (c *collection) shouldRewrite(rows, bytes uint64) bool {
 func (c *collection) startMultiRow() {
 	c.row.Spread, c.row.Data = true, nil
 	c.row.Version, c.row.Count, c.row.Bytes = c.Tx.NewCollectionVersion(), 0, 0
+	c.forgetIndex()
 	c.changed = true
 }

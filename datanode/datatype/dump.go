@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/maphash"
+	"math/bits"
 	"slices"
 	"time"
 
@@ -253,24 +254,23 @@ func (d *Dump) hasDuplicates(seed maphash.Seed, hashes []uint64) bool {
 	}) != nil
 }
 
-// sortHashes sorts hashes that agree in all bits above bit. It partitions them until slices.Sort is a short step.
+// sortHashes sorts hashes that agree in all bits above bit. Partitioning by one bit has no unpredictable branch, so it is
+// faster than slices.Sort for all but the shortest slices.
 func sortHashes(budget *work.Budget, hashes []uint64, bit uint64) {
-	const stepHashes = 4096
-	if len(hashes) <= stepHashes || bit == 0 {
-		budget.Spend(work.ScannedRow * time.Duration(len(hashes)))
+	const stepHashes, fewHashes = 4096, 8
+	if len(hashes) <= fewHashes || bit == 0 {
+		budget.Spend(work.CachedRow * time.Duration(len(hashes)))
 		slices.Sort(hashes)
 		return
 	}
 	low := 0
 	for i, hash := range hashes {
 		if i%stepHashes == 0 {
-			budget.Spend(work.Compute(8 * stepHashes))
+			budget.Spend(work.Compute(4 * min(len(hashes)-i, stepHashes)))
 		}
 		hashes[i] = hashes[low]
 		hashes[low] = hash
-		if hash&bit == 0 {
-			low++
-		}
+		low += 1 - bits.OnesCount64(hash&bit)
 	}
 	sortHashes(budget, hashes[:low], bit>>1)
 	sortHashes(budget, hashes[low:], bit>>1)
@@ -297,7 +297,7 @@ func (s Space) Restore(key []byte, d Dump, expireMS int64) error {
 }
 
 // itemWriter writes the unexpired items of a validated dump to c, whose key doesn't exist, and saves the value.
-type itemWriter func(d *Dump, c collection, size dumpSize) error
+type itemWriter func(d *Dump, c collection) error
 
 // restoreItems returns the restore operation of a type that Redis has without modules.
 func restoreItems(write itemWriter) func(Space, []byte, *Dump, int64) error {
@@ -332,7 +332,7 @@ func (s Space) restoreWith(write itemWriter, key []byte, d *Dump, expireMS int64
 	c := collection{Space: s, key: key, row: store.Row{Type: d.kind, ExpireMS: expireMS}, packed: emptyPacked[:]}
 	if gone {
 		s.notifyBeforeWrite(s.DB, key, true)
-	} else if err = write(d, c, size); err != nil {
+	} else if err = write(d, c); err != nil {
 		return err
 	}
 	s.Notify("restore", key)
@@ -364,23 +364,14 @@ func restoreModule(prepare func(s Space, key []byte, d *Dump, expireMS int64) (w
 	}
 }
 
-// sizedFor spreads a new set, hash or sorted set if a dump's members won't fit into its key row. They are then added
-// without a lookup, because the dump has no duplicates. Lists and streams choose their layout as they grow.
-func sizedFor(c collection, size dumpSize) collection {
-	if !c.fitsOneRow(size.items, packedHeader+size.bytes) {
-		c.startMultiRow()
-	}
-	return c
-}
-
-func (d *Dump) restoreString(c collection, _ dumpSize) error {
+func (d *Dump) restoreString(c collection) error {
 	return d.each(func(i *dumpItem) error {
 		c.SetString(c.key, i.name, c.row.ExpireMS)
 		return nil
 	})
 }
 
-func (d *Dump) restoreList(c collection, _ dumpSize) error {
+func (d *Dump) restoreList(c collection) error {
 	l := List{c}
 	err := d.each(func(i *dumpItem) error {
 		l.Push(false, i.name)
@@ -390,8 +381,8 @@ func (d *Dump) restoreList(c collection, _ dumpSize) error {
 	return err
 }
 
-func (d *Dump) restoreSet(c collection, size dumpSize) error {
-	set := Set{sizedFor(c, size)}
+func (d *Dump) restoreSet(c collection) error {
+	set := Set{c}
 	err := d.each(func(i *dumpItem) error {
 		if !i.expired(set.Tx.Now()) {
 			set.AddNew(i.name)
@@ -402,8 +393,8 @@ func (d *Dump) restoreSet(c collection, size dumpSize) error {
 	return err
 }
 
-func (d *Dump) restoreZSet(c collection, size dumpSize) error {
-	z := ZSet{sizedFor(c, size)}
+func (d *Dump) restoreZSet(c collection) error {
+	z := ZSet{c}
 	err := d.each(func(i *dumpItem) error {
 		z.AddNew(i.name, i.score)
 		return nil
@@ -412,29 +403,23 @@ func (d *Dump) restoreZSet(c collection, size dumpSize) error {
 	return err
 }
 
-func (d *Dump) restoreStream(c collection, _ dumpSize) error {
+func (d *Dump) restoreStream(c collection) error {
 	st := Stream{collection: c}
 	_, err := d.readStream(len(c.key), &st)
 	st.Save()
 	return err
 }
 
-func (d *Dump) restoreHash(c collection, size dumpSize) error {
-	h := Hash{collection: sizedFor(c, size)}
-	spread := h.IsMultiRow()
+func (d *Dump) restoreHash(c collection) error {
+	h := Hash{collection: c}
 	err := d.each(func(i *dumpItem) error {
-		switch {
-		case i.expired(h.Tx.Now()):
+		if i.expired(h.Tx.Now()) {
 			return nil
-		case spread:
-			h.putSubRow(store.SubMember, h.rowName(i.name), i.value, 0)
-			h.row.Count++
-		default:
-			h.Set(i.name, i.value)
 		}
+		h.addNew(i.name, i.value)
 		switch {
 		case i.ms == 0:
-		case spread:
+		case h.row.Spread:
 			h.addExpiryRows(i.name, i.ms)
 		default:
 			h.setExpiry(i.name, i.ms)

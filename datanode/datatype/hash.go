@@ -48,6 +48,9 @@ func (h *Hash) Get(field []byte) ([]byte, bool) {
 		}
 		return value, ok
 	}
+	if h.usesTable() {
+		return h.findInTable(field)
+	}
 	w := walkPairs(h.packed, h.timed)
 	if w.find(field) {
 		return w.data, true
@@ -55,6 +58,9 @@ func (h *Hash) Get(field []byte) ([]byte, bool) {
 	check(w.err)
 	return nil, false
 }
+
+// usesTable is like collection.usesTable. The tables can't read expiries.
+func (h *Hash) usesTable() bool { return !h.timed && h.collection.usesTable() }
 
 // Set sets a field's value, clears its expiry, and reports whether the field is new.
 func (h *Hash) Set(field, value []byte) bool {
@@ -74,16 +80,39 @@ func (h *Hash) SetKeepTTL(field, value []byte) {
 }
 
 // put is like Set, but keeps the field's expiry.
-func (h *Hash) put(field, value []byte) bool {
+func (h *Hash) put(field, value []byte) (created bool) {
 	if h.row.Spread {
 		return h.setFieldRow(field, value)
 	}
 	h.beginEdit()
-	p, created, err := putPair(h.packed, h.timed, field, value)
-	check(err)
-	h.endEdit(p)
+	h.countEdit(1, len(field)+len(value))
+	if h.usesTable() {
+		created = h.putInDraft(field, value)
+	} else {
+		p, isNew, err := putPair(h.packed, h.timed, field, value)
+		check(err)
+		h.endEdit(p)
+		created = isNew
+	}
 	h.convertIfLarge()
 	return created
+}
+
+// addNew adds a field that isn't there, without an expiry.
+func (h *Hash) addNew(field, value []byte) {
+	if !h.timed {
+		h.makeRoomFor(field, value)
+	}
+	switch {
+	case h.row.Spread:
+		h.row.Count++
+		h.changed = true
+		h.putSubRow(store.SubMember, h.rowName(field), value, 0)
+	case h.timed:
+		h.put(field, value)
+	default:
+		h.addPacked(field, value)
+	}
 }
 
 func (h *Hash) setFieldRow(field, value []byte) bool {
@@ -99,9 +128,15 @@ func (h *Hash) setFieldRow(field, value []byte) bool {
 
 // convertIfLarge converts a hash from a single row to one row per field, if it has outgrown the limits for a single row.
 func (h *Hash) convertIfLarge() {
-	if h.fitsOneRow(countPacked(h.packed), len(h.packed)) {
-		return
+	switch {
+	case !h.timed:
+		h.spreadIfTooLarge()
+	case !h.fitsOneRow(countPacked(h.packed), len(h.packed)):
+		h.convertToRows()
 	}
+}
+
+func (h *Hash) convertToRows() {
 	h.startMultiRow()
 	w := walkPairs(h.packed, h.timed)
 	for w.next() {
@@ -119,10 +154,16 @@ func (h *Hash) Delete(field []byte) bool {
 	if h.row.Spread {
 		return h.deleteFieldRow(field, h.storedExpiry(field))
 	}
-	if _, ok := h.Get(field); !ok {
+	value, ok := h.Get(field)
+	if !ok {
 		return false
 	}
 	h.beginEdit()
+	h.countEdit(1, len(field)+len(value))
+	if h.drafting {
+		h.removeFromDraft(field)
+		return true
+	}
 	p, _, err := cutPair(h.packed, h.timed, field)
 	check(err)
 	h.endEdit(p)
@@ -180,14 +221,15 @@ func (h *Hash) setKeepTTLIfLive(there bool, field, value []byte) {
 	}
 }
 
-// Each calls fn for every field until fn returns false. A small hash, stored in one row, is visited in insertion order.
-// A large one is ordered by the hash codes of the field names. The slices are only valid during the call, and fn must
+// Each calls fn for every field until fn returns false. A packed hash is visited in insertion order.
+// A spread one is ordered by the hash codes of the field names. The slices are only valid during the call, and fn must
 // not modify the hash.
 func (h *Hash) Each(fn func(field, value []byte) bool) {
 	if h.row.Spread {
 		h.EachAfter(nil, fn)
 		return
 	}
+	h.finishDraft()
 	w := walkPairs(h.packed, h.timed)
 	for w.next() {
 		if !fn(w.field, w.data) {
@@ -197,8 +239,8 @@ func (h *Hash) Each(fn func(field, value []byte) bool) {
 	check(w.err)
 }
 
-// EachAfter is like Each, but starts after the field last, which needn't exist any more. A nil last means all fields.
-// The hash must have one row per field.
+// EachAfter is like Each for a spread hash, but starts after the field last, which needn't exist any more. A nil last means all
+// fields. IsLarge must be true.
 func (h *Hash) EachAfter(last []byte, fn func(field, value []byte) bool) {
 	if h.hasExpired {
 		h.eachWithExpiryAfter(last, func(field, value []byte, _ int64) bool { return fn(field, value) })

@@ -97,6 +97,10 @@ func (h *Hash) FieldExpiry(field []byte) (ms int64, ok bool) {
 		}
 		return ms, true
 	}
+	if !h.timed {
+		_, ok = h.Get(field)
+		return 0, ok
+	}
 	w := walkPairs(h.packed, h.timed)
 	if w.find(field) {
 		return w.ms, true
@@ -156,6 +160,8 @@ func (h *Hash) setPackedExpiry(field []byte, ms int64) {
 		if ms == 0 {
 			return
 		}
+		h.finishDraft()
+		h.forgetIndex()
 		p, err := repack(h.packed, false, true, 0)
 		check(err)
 		h.endEdit(p)
@@ -275,6 +281,7 @@ func (h *Hash) EachWithExpiry(fn func(field, value []byte, ms int64) bool) {
 		h.eachWithExpiryAfter(nil, fn)
 		return
 	}
+	h.finishDraft()
 	w := walkPairs(h.packed, h.timed)
 	for w.next() {
 		if !fn(w.field, w.data, w.ms) {
@@ -300,6 +307,10 @@ func (h *Hash) EachIncludingExpired(last []byte, fn func(field, value []byte, ms
 
 // eachIncludingExpiredFrom is like EachIncludingExpired, but starts at the row name from.
 func (h *Hash) eachIncludingExpiredFrom(from []byte, fn func(field, value []byte, ms int64) bool) {
+	if h.largePacked {
+		h.eachIndexedRow(from, func(name, value []byte) bool { return fn(h.memberFromRowName(name), value, 0) })
+		return
+	}
 	next, stop := iter.Pull2(h.Tx.SubRows(h.DB, h.key, h.row.Version, store.SubTime,
 		store.Bounds{From: append([]byte{store.TimeOf}, from...), To: []byte{store.TimeAt}}))
 	defer stop()

@@ -44,8 +44,7 @@ func (s Space) Expire(key []byte, at int64, when Condition) bool {
 	if at == row.ExpireMS {
 		s.Tx.SignalModifiedKey(s.DB, key)
 	} else {
-		row.ExpireMS = at
-		s.Tx.Put(s.DB, key, row)
+		s.putWithExpiry(key, row, at)
 	}
 	s.Notify("expire", key)
 	return true
@@ -57,8 +56,7 @@ func (s Space) Persist(key []byte) bool {
 	if !ok || row.ExpireMS == 0 {
 		return false
 	}
-	row.ExpireMS = 0
-	s.Tx.Put(s.DB, key, row)
+	s.putWithExpiry(key, row, 0)
 	s.Notify("persist", key)
 	return true
 }
@@ -87,6 +85,18 @@ func (s Space) Copy(from []byte, db store.DB, to []byte) bool {
 	return s.copyKey(from, db, to, forCopy)
 }
 
+// subRowOverhead is the approximate size of a sub row in the log, in addition to its key's name, its own name and its value.
+const subRowOverhead = 20
+
+// subRowDiskBytes estimates the disk space that writing the sub rows of a value takes under a key.
+func subRowDiskBytes(key []byte, row *store.Row) int64 {
+	rows := row.Count + 2*row.Timed
+	if row.Type == store.TypeZSet {
+		rows += row.Count
+	}
+	return DiskBytes(key, row) + int64(rows)*int64(len(key)+subRowOverhead)
+}
+
 // copyReason says why a value's rows are copied, which matters to a value that refers to other keys.
 type copyReason uint8
 
@@ -110,11 +120,24 @@ func (s Space) relink(from []byte, row store.Row, db store.DB, to []byte, reason
 }
 
 func (s Space) copyKey(from []byte, db store.DB, to []byte, reason copyReason) bool {
-	row, ok := s.Tx.Get(s.DB, from)
+	var row store.Row
+	var ok bool
+	if reason == forCopy {
+		row, ok = s.Tx.Get(s.DB, from)
+	} else {
+		row, ok = store.GetForRename(s.Tx, s.DB, from)
+	}
 	if !ok {
 		return false
 	}
+	if !row.Spread && reason != forCopy {
+		s.notifyBeforeWrite(db, to, true)
+		store.PutRenamed(s.Tx, s.DB, from, db, to)
+		return true
+	}
 	if row.Spread {
+		// A rename needs the room too, because the old rows are deleted only afterwards.
+		store.RequireDiskRoom(s.Tx, subRowDiskBytes(to, &row)+CopyPadding(&row, to))
 		row = operationsOf(row.Type).copy(s, from, row, db, to)
 		row = s.relink(from, row, db, to, reason)
 	}
@@ -224,10 +247,16 @@ func subsOf(t store.Type) []store.Sub {
 // embeddedMax is the longest string that Redis calls "embstr".
 const embeddedMax = 44
 
-// Encoding returns the reply of OBJECT ENCODING: the Redis encoding that is closest to how the value is stored.
-func Encoding(row store.Row) string {
+// Encoding is Limits.Encoding for DefaultLimits.
+func Encoding(row store.Row) string { return DefaultLimits.Encoding(row) }
+
+// Encoding returns the reply of OBJECT ENCODING: the Redis encoding that is closest to how the value behaves.
+func (l *Limits) Encoding(row store.Row) string {
 	if checkType(row.Type) != nil {
 		return "unknown"
+	}
+	if l.IsLargePacked(&row) {
+		row = store.Row{Type: row.Type, Spread: true}
 	}
 	return operationsOf(row.Type).encoding(row)
 }

@@ -78,6 +78,11 @@ func (l *List) element(name []byte) []byte {
 // seek returns an iterator at position i of a list that is stored in one row. i must be in range.
 func (l *List) seek(i int64) items {
 	w := walkItems(l.packed)
+	if l.hasIndex() {
+		w.at = l.index.offset(int(i))
+		w.left -= int(i)
+		i = 0
+	}
 	for w.next() {
 		if i == 0 {
 			return w
@@ -158,9 +163,14 @@ func (l *List) eachRow(index uint64, from, n int64, reverse bool, fn func(i int6
 	return true
 }
 
-// eachReverse iterates backwards over a range of a list that is stored in one row. It first finds the elements' offsets in
-// a forward pass.
+// eachReverse iterates backwards over a range of a list that is stored in one row. Without an index, it first finds the elements'
+// offsets in a forward pass.
 func (l *List) eachReverse(from, n int64, fn func(i int64, value []byte) bool) {
+	if l.hasIndex() {
+		for i := from + n - 1; i >= from && fn(i, l.memberAt(l.index.offset(int(i)))); i-- {
+		}
+		return
+	}
 	index := l.Buf.index[:0]
 	w := walkItems(l.packed)
 	for w.next() {
@@ -190,13 +200,14 @@ func (l *List) beginEdit() {
 
 // fitsOneRowAfter reports whether the list still fits one row after it grows by that many elements and bytes.
 func (l *List) fitsOneRowAfter(elements, bytes int) bool {
-	return !l.row.Spread && l.fitsOneRow(int(l.Len())+elements, len(l.packed)+bytes)
+	return !l.row.Spread && l.fitsWhole(int(l.Len())+elements, len(l.packed)+bytes)
 }
 
 // Push adds values one by one at the front of the list if front is set, and otherwise at the back.
 func (l *List) Push(front bool, values ...[]byte) {
-	if l.fitsOneRowAfter(len(values), itemsSize(values)) {
+	if size := itemsSize(values); l.fitsOneRowAfter(len(values), size) {
 		l.beginEdit()
+		l.countEdit(len(values), size)
 		at := len(l.packed)
 		if front {
 			at = packedHeader
@@ -259,7 +270,7 @@ func (l *List) Pop(front bool) ([]byte, bool) {
 		w.data = l.Buf.from
 	}
 	l.beginEdit()
-	l.endEdit(cutPacked(l.packed, w.start, w.at, 1))
+	l.cut(w.start, w.at, 1)
 	return w.data, true
 }
 
@@ -321,6 +332,7 @@ func (l *List) Set(index int64, value []byte) bool {
 		w := l.seek(i)
 		if l.fitsOneRowAfter(0, chunkSize(len(value))-(w.at-w.start)) {
 			l.beginEdit()
+			l.countEdit(1, len(value))
 			l.endEdit(setItem(l.packed, w.start, w.at, value))
 			return true
 		}

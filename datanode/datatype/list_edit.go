@@ -25,8 +25,8 @@ func (l *List) Trim(from, n int64) {
 		start := l.seek(from).start
 		end := l.seek(from + n - 1).at
 		l.beginEdit()
-		l.endEdit(cutPacked(l.packed, end, len(l.packed), int(size-from-n)))
-		l.endEdit(cutPacked(l.packed, packedHeader, start, int(from)))
+		l.cut(end, len(l.packed), int(size-from-n))
+		l.cut(packedHeader, start, int(from))
 	case n*rewriteShare < gone || l.shouldRewrite(uint64(gone), uint64(gone)*(l.row.Bytes/l.row.Count)):
 		l.rewrite(0, func(old *List, keep func(i int64, value []byte) bool) { old.Each(from, n, false, keep) })
 	default:
@@ -65,6 +65,7 @@ func (l *List) clear() {
 		return
 	}
 	l.packed, l.editable = emptyPacked[:], false
+	l.forgetIndex()
 }
 
 // removeFromEnd removes n elements from the front or the back. At least one element must remain.
@@ -96,6 +97,7 @@ func (l *List) Insert(pivot, value []byte, behind bool) bool {
 			start = l.seek(at).start
 		}
 		l.beginEdit()
+		l.countEdit(1, len(value)+searchWeight*int(l.Len()))
 		l.endEdit(putItems(l.packed, start, false, value))
 		return true
 	}
@@ -202,6 +204,7 @@ func (l *List) removePacked(value []byte, reverse bool, limit int64) int64 {
 		skip = max(n-limit, 0)
 	}
 	l.beginEdit()
+	l.countEdit(int(min(n, limit)), int(min(n, limit))*len(value)+searchWeight*int(l.Len()))
 	l.endEdit(cutItems(l.packed, value, skip, limit))
 	return min(n, limit)
 }

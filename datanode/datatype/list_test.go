@@ -236,7 +236,7 @@ func checkList(t *rapid.T, l *datatype.List, model []string) {
 // A change in the middle of a long list moves only the shorter side. A trim leaves the remaining elements in place or moves them. A push
 // or a pop touches one element's row, whatever the length of the list.
 func TestListCosts(t *testing.T) {
-	b := &bench{store: storetest.Open(t), limits: datatype.DefaultLimits}
+	b := &bench{store: storetest.Open(t), limits: datatype.LimitsOf(128, 2<<10)} // The list is spread from the start.
 	key := []byte("list")
 	const n = 1000
 	b.write(t, func(s datatype.Space) {

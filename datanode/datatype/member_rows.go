@@ -74,9 +74,15 @@ func (c *collection) boundAfterMember(member []byte) []byte {
 	return append(c.rowName(member), 0)
 }
 
-// memberRows yields the members' rows, starting at the row name from.
+// memberRows yields the members' rows, starting at the row name from. For a large packed value, these are the rows that it would have.
 func (c *collection) memberRows(from []byte) iter.Seq2[[]byte, []byte] {
-	return c.Tx.SubRows(c.DB, c.key, c.row.Version, store.SubMember, store.Bounds{From: from})
+	return func(yield func(name, value []byte) bool) {
+		if c.largePacked {
+			c.eachIndexedRow(from, yield)
+			return
+		}
+		c.Tx.SubRows(c.DB, c.key, c.row.Version, store.SubMember, store.Bounds{From: from})(yield)
+	}
 }
 
 // randomSteps bounds how many members a random pick skips after it seeks to a random hash code. Without skipping, a
@@ -84,9 +90,12 @@ func (c *collection) memberRows(from []byte) iter.Seq2[[]byte, []byte] {
 // by 100%. Skipping averages over 8 gaps, which reduces the variation to about a third.
 const randomSteps = 8
 
-// RandomMember returns a copy of a random member or field name, using one seek. The collection must have one row per
-// element, and must not be empty.
+// RandomMember returns a copy of a random member or field name, using one seek. IsLarge must be true, and the collection must
+// not be empty.
 func (c *collection) RandomMember(random func(int64) int64) []byte {
+	if c.largePacked {
+		return append([]byte{}, c.memberAt(c.offsetOf(int(random(c.Len()))))...)
+	}
 	from := binary.BigEndian.AppendUint32(nil, uint32(random(1<<32)))
 	for member := range c.sampleFrom(from, random(min(randomSteps, int64(c.row.Count))), 1) {
 		return append([]byte{}, member...)

@@ -29,6 +29,9 @@ const (
 type Limits struct {
 	Hash, List, Set, ZSet Limit
 	String                StringLimit // If it is zero, DefaultLimits.String applies.
+	// WholeFactor says how many times its Limit's size a collection may have while it is only written as a whole (packed_whole.go).
+	// With 0, the Limit always applies.
+	WholeFactor int
 }
 
 // StringLimit decides when a string is split into pieces.
@@ -57,6 +60,7 @@ func LimitsOf(members, bytes int) Limits {
 var DefaultLimits = func() Limits {
 	l := LimitsOf(128, 2<<10)
 	l.String = StringLimit{defaultString, 1 << 20, defaultPiece}
+	l.WholeFactor = defaultWholeFactor
 	return l
 }()
 
@@ -118,6 +122,35 @@ func readChunk(p []byte, at int) (chunk []byte, next int, err error) {
 func appendChunk(dst, chunk []byte) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(chunk)))
 	return append(dst, chunk...)
+}
+
+// readElement decodes the element at an offset of a packed list, set, sorted set, or hash without expiries. value is what the
+// member's row would hold. end is the offset of the next element.
+func readElement(p []byte, t store.Type, at int) (member, value []byte, end int) {
+	if t == store.TypeZSet {
+		if len(p)-at < scoreSize {
+			check(errCorrupt)
+		}
+		value = p[at : at+scoreSize : at+scoreSize]
+		at += scoreSize
+	}
+	member, end, err := readChunk(p, at)
+	if t == store.TypeHash && err == nil {
+		value, end, err = readChunk(p, end)
+	}
+	check(err)
+	return member, value, end
+}
+
+// appendElement is the inverse of readElement.
+func appendElement(dst []byte, t store.Type, member, value []byte) []byte {
+	switch t {
+	case store.TypeZSet:
+		return appendChunk(append(dst, value...), member)
+	case store.TypeHash:
+		return appendChunk(appendChunk(dst, member), value)
+	}
+	return appendChunk(dst, member)
 }
 
 func chunkSize(n int) int { return uvarintSize(uint64(n)) + n }

@@ -2,7 +2,7 @@ package datatype
 
 import "encoding/binary"
 
-// The members of a spread collection are ordered by their hash codes, so the cursor of HSCAN, SSCAN and ZSCAN is simply
+// The members of a large collection are ordered by their hash codes, so the cursor of HSCAN, SSCAN and ZSCAN is simply
 // the hash code of the next member. It depends on nothing but that member, and is valid on every node and at any time.
 // A step never ends between two members with the same code. A member that exists during the whole scan is therefore
 // returned exactly once, and the code of the next member is never 0, which is the cursor of the start and of the end.
@@ -41,7 +41,7 @@ func (c *collection) boundAtCursor(cursor uint32) []byte {
 // Scan examines about count fields from a cursor on, calls fn for those that haven't expired, and returns the next
 // cursor. count must be positive. A small hash is returned in one call. The result is 0 if fn returns false.
 func (h *Hash) Scan(cursor uint32, count int64, fn func(field, value []byte) bool) (next uint32) {
-	if !h.row.Spread || cursor == 0 && h.fitsListpack() {
+	if !h.IsLarge() || cursor == 0 && h.fitsListpack() {
 		h.Each(fn)
 		return 0
 	}
@@ -62,7 +62,7 @@ func (h *Hash) Scan(cursor uint32, count int64, fn func(field, value []byte) boo
 
 // Scan is like Hash.Scan. A small set is returned in the order of InSetOrder.
 func (s *Set) Scan(cursor uint32, count int64, fn func(member []byte) bool) (next uint32) {
-	if !s.row.Spread || cursor == 0 && s.fitsCompactEncoding() {
+	if !s.IsLarge() || cursor == 0 && s.fitsCompactEncoding() {
 		InSetOrder(s.Each, fn)
 		return 0
 	}
@@ -77,7 +77,7 @@ func (s *Set) Scan(cursor uint32, count int64, fn func(member []byte) bool) (nex
 
 // Scan is like Hash.Scan. A small sorted set is returned in the order of its scores.
 func (z *ZSet) Scan(cursor uint32, count int64, fn func(member []byte, score float64) bool) (next uint32) {
-	if !z.row.Spread || cursor == 0 && z.fitsListpack() {
+	if !z.IsLarge() || cursor == 0 && z.fitsListpack() {
 		z.Walk(z.FullSpan(), false, 0, -1, fn)
 		return 0
 	}

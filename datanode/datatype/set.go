@@ -22,6 +22,10 @@ func (s *Set) Has(member []byte) bool {
 		_, ok := s.memberSize(member)
 		return ok
 	}
+	if s.usesTable() {
+		_, ok := s.findInTable(member)
+		return ok
+	}
 	w := walkItems(s.packed)
 	return s.find(&w, member)
 }
@@ -48,19 +52,14 @@ func (s *Set) Add(member []byte) bool {
 
 // AddNew adds a member that must not be in the set yet.
 func (s *Set) AddNew(member []byte) {
-	if !s.row.Spread && !s.fitsOneRow(countPacked(s.packed)+1, len(s.packed)+chunkSize(len(member))) {
-		s.convertToRows()
-	}
+	s.makeRoomFor(member, nil)
 	if s.row.Spread {
 		s.row.Count++
 		s.changed = true
 		s.putSubRow(store.SubMember, s.rowName(member), nil, 0)
 		return
 	}
-	s.beginEdit()
-	p := appendChunk(s.packed, member)
-	setPackedCount(p, countPacked(p)+1)
-	s.endEdit(p)
+	s.addPacked(member, nil)
 }
 
 // convertToRows converts the set from a single row to one row per member.
@@ -84,23 +83,26 @@ func (s *Set) Delete(member []byte) bool {
 		}
 		return ok
 	}
+	if s.usesTable() {
+		return s.removeByTable(member)
+	}
 	w := walkItems(s.packed)
 	ok := s.find(&w, member)
 	if ok {
-		s.beginEdit()
-		s.endEdit(cutPacked(s.packed, w.start, w.at, 1))
+		s.cut(w.start, w.at, 1)
 	}
 	return ok
 }
 
-// Each calls fn for every member until fn returns false. A small set, stored in one row, is visited in insertion order.
-// A large one is ordered by the members' hash codes. The slice is only valid during the call, and fn must not modify
+// Each calls fn for every member until fn returns false. A packed set is visited in insertion order.
+// A spread one is ordered by the members' hash codes. The slice is only valid during the call, and fn must not modify
 // the set.
 func (s *Set) Each(fn func(member []byte) bool) {
 	if s.row.Spread {
 		s.EachAfter(nil, fn)
 		return
 	}
+	s.finishDraft()
 	w := walkItems(s.packed)
 	for w.next() {
 		if !fn(w.data) {
@@ -110,8 +112,8 @@ func (s *Set) Each(fn func(member []byte) bool) {
 	check(w.err)
 }
 
-// EachAfter is like Each, but starts after the member last, which needn't exist any more. A nil last means all
-// members. The set must have one row per member.
+// EachAfter is like Each for a spread set, but starts after the member last, which needn't exist any more. A nil last means all
+// members. IsLarge must be true.
 func (s *Set) EachAfter(last []byte, fn func(member []byte) bool) {
 	for name := range s.memberRows(s.boundAfterMember(last)) {
 		if !fn(s.memberFromRowName(name)) {

@@ -2,6 +2,7 @@ package datatype
 
 import (
 	"bytes"
+	"slices"
 	"unsafe"
 
 	"github.com/atolldb/atoll/datanode/internal/work"
@@ -13,7 +14,7 @@ const joinRatio = 8
 
 // Join iterates over the first of several sets or sorted sets, and finds each member in the others.
 //
-// The rows of all large collections are ordered by their members' hash codes. So a source that isn't much larger than the first is
+// The rows of all large collections are ordered by their members' hash codes. So a spread source that isn't much larger than the first is
 // scanned in step with it. In the others, each member is looked up.
 type Join struct {
 	sources []Members
@@ -26,13 +27,14 @@ type Join struct {
 func NewJoin(sources []Members) Join {
 	j := Join{sources: sources}
 	first := sources[0].of
-	if !first.row.Spread {
+	isScanned := func(s Members) bool { return s.of.row.Spread && s.of.Len() <= joinRatio*first.Len() }
+	if !first.IsLarge() || !slices.ContainsFunc(sources[1:], isScanned) {
 		return j
 	}
 	first.Tx.ChargeWorking(len(sources) * int(unsafe.Sizeof(mergeCursor{})))
 	j.cursors = make([]mergeCursor, len(sources))
 	for i := 1; i < len(sources); i++ {
-		if of := sources[i].of; of.row.Spread && of.Len() <= joinRatio*first.Len() {
+		if of := sources[i].of; isScanned(sources[i]) {
 			j.cursors[i] = mergeCursor{of: of, room: of.mergeRoom(len(sources))}
 		}
 	}
@@ -42,7 +44,7 @@ func NewJoin(sources []Members) Join {
 // Each calls fn for each member of the first source, until fn returns false. It may be called only once.
 func (j *Join) Each(fn func(member []byte, score float64) bool) {
 	first := j.sources[0].of
-	if !first.row.Spread {
+	if !first.row.Spread && j.cursors == nil {
 		first.eachPacked(func(member []byte, score float64) bool {
 			j.member = member
 			return fn(member, score)
@@ -64,7 +66,10 @@ func (j *Join) Find(source int) (score float64, found bool) {
 		return j.cursors[source].seek(j.name)
 	}
 	s := &j.sources[source]
-	if !s.of.row.Spread {
+	switch {
+	case s.of.hasIndex():
+		store.WorkBudget(s.of.Tx).Spend(work.CachedRow)
+	case !s.of.row.Spread:
 		store.WorkBudget(s.of.Tx).Spend(work.Compute(len(s.of.packed)))
 	}
 	if s.zset != nil {

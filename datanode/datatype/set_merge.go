@@ -86,7 +86,7 @@ func (c *mergeCursor) next() bool {
 			return false
 		}
 		c.names, c.read, c.at = c.names[:0], c.read[:0], 0
-		if c.of.row.Spread {
+		if c.of.IsLarge() {
 			c.readRows()
 		} else {
 			c.readPacked()

@@ -19,7 +19,7 @@ type operations struct {
 	// browse yields the items of the value that follow a position. See Space.Browse.
 	browse func(s Space, key, after []byte, visit func(Item) bool) (valid bool)
 
-	// copy writes the sub rows of a copy of a spread value, and returns the key row to store for it.
+	// copy writes any sub rows of a copy of a spread value, and returns the key row to store for it.
 	copy        func(s Space, from []byte, row store.Row, db store.DB, to []byte) store.Row
 	copyPadding func(row store.Row, to []byte) int64 // See CopyPadding. The value is spread.
 	// relink adapts the references between other keys and a value that was just copied to the key to, and returns its key row.
@@ -46,28 +46,28 @@ var typeTable = [keytype.End]operations{
 	},
 	keytype.Hash: {
 		check: checkHash, encoding: hashEncoding, items: collectionItems, browse: Space.browseHash,
-		copy: Space.copyRows, copyPadding: noPadding,
+		copy: Space.copyCollection, copyPadding: noPadding,
 		dump: (*dumpWriter).writeHash, export: (*dumpWriter).writeHash,
 		restore: restoreItems((*Dump).restoreHash), size: (*Dump).totalItemBytes,
 		needsSplit: (*Dump).isBodyLarge, split: splitItems("HSET"), preview: (*preview).addPairs,
 	},
 	keytype.ZSet: {
 		check: checkScores, encoding: spreadEncoding("skiplist"), items: collectionItems, browse: Space.browseZSet,
-		copy: Space.copyRows, copyPadding: noPadding,
+		copy: Space.copyCollection, copyPadding: noPadding,
 		dump: (*dumpWriter).writeZSet, export: (*dumpWriter).writeZSet,
 		restore: restoreItems((*Dump).restoreZSet), size: (*Dump).totalItemBytes,
 		needsSplit: (*Dump).isBodyLarge, split: splitItems("ZADD"), preview: (*preview).addPairs,
 	},
 	keytype.List: {
 		check: checkItems, encoding: spreadEncoding("quicklist"), items: collectionItems, browse: Space.browseList,
-		copy: Space.copyRows, copyPadding: noPadding,
+		copy: Space.copyCollection, copyPadding: noPadding,
 		dump: (*dumpWriter).writeList, export: (*dumpWriter).writeList,
 		restore: restoreItems((*Dump).restoreList), size: (*Dump).totalItemBytes,
 		needsSplit: (*Dump).isBodyLarge, split: splitItems("RPUSH"), preview: (*preview).addElements,
 	},
 	keytype.Set: {
 		check: checkItems, encoding: setEncoding, items: collectionItems, browse: Space.browseSet,
-		copy: Space.copyRows, copyPadding: noPadding,
+		copy: Space.copyCollection, copyPadding: noPadding,
 		dump: (*dumpWriter).writeSet, export: (*dumpWriter).writeSet,
 		restore: restoreItems((*Dump).restoreSet), size: (*Dump).totalItemBytes,
 		needsSplit: (*Dump).isBodyLarge, split: splitItems("SADD"), preview: (*preview).addElements,

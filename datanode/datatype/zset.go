@@ -20,17 +20,21 @@ func (s Space) NewZSet(key []byte) ZSet { return ZSet{s.newCollection(key, store
 
 // Score returns a member's score.
 func (z *ZSet) Score(member []byte) (float64, bool) {
-	if z.row.Spread {
-		v, ok := z.getSubRow(store.SubMember, z.rowName(member))
-		if !ok {
-			return 0, false
-		}
-		score, err := decodeScore(v)
-		check(err)
-		return score, true
+	var value []byte
+	var ok bool
+	switch {
+	case z.row.Spread:
+		value, ok = z.getSubRow(store.SubMember, z.rowName(member))
+	case z.usesTable():
+		value, ok = z.findInTable(member)
+	default:
+		w, ok := z.find(member)
+		return w.score, ok
 	}
-	w, ok := z.find(member)
-	return w.score, ok
+	if !ok {
+		return 0, false
+	}
+	return z.scoreInRow(value), true
 }
 
 // find searches a single-row sorted set for member, and returns an iterator positioned on it.
@@ -51,27 +55,46 @@ func (z *ZSet) Set(member []byte, score float64) bool {
 	if z.row.Spread {
 		return z.setMemberRows(member, score)
 	}
+	if z.usesTable() {
+		return z.setByTable(member, score)
+	}
 	w, ok := z.find(member)
 	if ok && w.score == score {
 		return false
 	}
 	z.beginEdit()
+	z.countEdit(1, len(member)+scoreSize)
 	if ok {
 		z.endEdit(cutPacked(z.packed, w.start, w.at, 1))
 	}
 	p, err := putScore(z.packed, member, score)
 	check(err)
 	z.endEdit(p)
-	if !z.fitsOneRow(countPacked(p), len(p)) {
-		z.convertToRows()
-	}
+	z.spreadIfTooLarge()
 	return !ok
+}
+
+// setByTable is Set for a packed value for which usesTable is true.
+func (z *ZSet) setByTable(member []byte, score float64) (created bool) {
+	var encoded [scoreSize]byte
+	value := appendScore(encoded[:0], score)
+	if old, found := z.findInTable(member); found && string(old) == string(value) {
+		return false
+	}
+	z.countEdit(1, len(member)+scoreSize)
+	z.beginDraft()
+	created = z.putInDraft(member, value)
+	z.spreadIfTooLarge()
+	return created
 }
 
 // AddNew is Set for a member that isn't there.
 func (z *ZSet) AddNew(member []byte, score float64) {
+	var encoded [scoreSize]byte
+	value := appendScore(encoded[:0], score)
+	z.makeRoomFor(member, value)
 	if !z.row.Spread {
-		z.Set(member, score)
+		z.addPacked(member, value)
 		return
 	}
 	z.row.Count++
@@ -131,10 +154,12 @@ func (z *ZSet) Delete(member []byte) bool {
 		}
 		return ok
 	}
+	if z.usesTable() {
+		return z.removeByTable(member)
+	}
 	w, ok := z.find(member)
 	if ok {
-		z.beginEdit()
-		z.endEdit(cutPacked(z.packed, w.start, w.at, 1))
+		z.cut(w.start, w.at, 1)
 	}
 	return ok
 }
@@ -154,13 +179,18 @@ func (z *ZSet) Rank(member []byte, reverse bool) (int64, bool) {
 		return 0, false
 	}
 	var rank int64
-	if !z.row.Spread {
+	switch {
+	case z.row.Spread:
+		rank = z.rankIndex().CountBelow(z.scoreRowName(score, member))
+	case z.hasIndex():
+		offset, _, _ := z.findIndexed(member)
+		rank = int64(z.index.position(offset))
+	default:
+		z.finishDraft()
 		w := walkScores(z.packed)
 		for w.next() && string(w.member) != string(member) {
 			rank++
 		}
-	} else {
-		rank = z.rankIndex().CountBelow(z.scoreRowName(score, member))
 	}
 	if reverse {
 		rank = z.Len() - 1 - rank

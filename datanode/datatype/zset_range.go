@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"iter"
 	"math"
+	"sort"
 
 	"github.com/atolldb/atoll/datanode/store"
 )
@@ -11,7 +12,7 @@ import (
 // Span is a contiguous range of a sorted set's members. It is valid until the set is modified, or another Span is made
 // through the same Space.
 type Span struct {
-	from, to int          // single-row set: positions [from, to) in Buf.index
+	from, to int          // single-row set: positions [from, to)
 	bounds   store.Bounds // large set: the range of rows
 	none     bool         // the span is empty
 	all      bool         // every member
@@ -21,22 +22,37 @@ func (z *ZSet) scoreRows(b store.Bounds) iter.Seq2[[]byte, []byte] {
 	return z.Tx.SubRows(z.DB, z.key, z.row.Version, store.SubScore, b)
 }
 
-// buildOffsetIndex fills Buf.index with the offset of each element of a single-row set, followed by the end offset. It
+// buildOffsetIndex fills Buf.index with the offset of each element of a single-row set, unless the set has a packedIndex. It
 // returns the number of elements.
 func (z *ZSet) buildOffsetIndex() int {
+	if z.hasIndex() {
+		return z.index.count
+	}
+	z.finishDraft()
 	index := z.Buf.index[:0]
 	w := walkScores(z.packed)
 	for w.next() {
 		index = append(index, int32(w.start))
 	}
 	check(w.err)
-	z.Buf.index = append(index, int32(len(z.packed)))
+	z.Buf.index = index
 	return len(index)
 }
 
-// element returns the packed element at a position of the index.
+// elementOffset returns where the packed element at a position starts, which may be the end. buildOffsetIndex must precede it.
+func (z *ZSet) elementOffset(i int) int {
+	switch {
+	case i == countPacked(z.packed):
+		return len(z.packed)
+	case z.hasIndex():
+		return z.index.offset(i)
+	}
+	return int(z.Buf.index[i])
+}
+
+// element returns the packed element at a position. buildOffsetIndex must precede it.
 func (z *ZSet) element(i int) (member []byte, score float64) {
-	at := int(z.Buf.index[i])
+	at := z.elementOffset(i)
 	score, err := decodeScore(z.packed[at : at+scoreSize])
 	check(err)
 	member, _, err = readChunk(z.packed, at+scoreSize)
@@ -81,25 +97,23 @@ func (z *ZSet) SpanByScore(r ScoreRange) Span {
 		return Span{bounds: b}
 	}
 	n := z.buildOffsetIndex()
-	from, to := 0, n
-	for from < n {
-		if _, score := z.element(from); !r.belowMin(score) {
-			break
-		}
-		from++
-	}
-	for to > from {
-		if _, score := z.element(to - 1); !r.aboveMax(score) {
-			break
-		}
-		to--
-	}
-	return Span{from: from, to: to}
+	from := z.search(n, func(_ []byte, score float64) bool { return !r.belowMin(score) })
+	to := z.search(n, func(_ []byte, score float64) bool { return r.aboveMax(score) })
+	return Span{from: from, to: max(from, to)}
 }
 
-// SpanAfter returns the span of the members that sort after the given score and member, which needn't exist any more. The
-// set must have separate rows for its members.
+// search returns the first of the n positions of a packed set from which isPast is true, or n.
+func (z *ZSet) search(n int, isPast func(member []byte, score float64) bool) int {
+	return sort.Search(n, func(i int) bool { return isPast(z.element(i)) })
+}
+
+// SpanAfter returns the span of the members that sort after the given score and member, which needn't exist any more.
 func (z *ZSet) SpanAfter(score float64, member []byte) Span {
+	if !z.row.Spread {
+		n := z.buildOffsetIndex()
+		from := z.search(n, func(m []byte, s float64) bool { return s > score || s == score && string(m) > string(member) })
+		return Span{from: from, to: n}
+	}
 	return Span{bounds: store.Bounds{From: append(append(appendScore(nil, score), member...), 0)}}
 }
 
@@ -131,6 +145,12 @@ func (z *ZSet) SpanByLex(r LexRange) Span {
 		return z.multiRowSpanByLex(r)
 	}
 	n := z.buildOffsetIndex()
+	if z.largePacked {
+		_, lowest := z.element(0)
+		from := z.search(n, func(member []byte, score float64) bool { return score > lowest || !r.belowMin(member) })
+		to := z.search(n, func(member []byte, score float64) bool { return score > lowest || r.aboveMax(member) })
+		return Span{from: from, to: max(from, to)}
+	}
 	from := 0
 	for from < n {
 		if member, _ := z.element(from); !r.belowMin(member) {
@@ -355,8 +375,7 @@ func (z *ZSet) DeleteSpan(s Span, reverse bool, limit int64) int64 {
 	if n == 0 {
 		return 0
 	}
-	z.beginEdit()
-	z.endEdit(cutPacked(z.packed, int(z.Buf.index[s.from]), int(z.Buf.index[s.to]), n))
+	z.cut(z.elementOffset(s.from), z.elementOffset(s.to), n)
 	return int64(n)
 }
 

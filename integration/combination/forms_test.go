@@ -42,6 +42,7 @@ func forms() []form {
 		{name: "read MULTI", needsConnection: true, send: readTransaction},
 		{name: "followed write", writes: true, needsConnection: true, send: followedWrite, rules: " %R~* +changes +namespace|shards +namespace|pin"},
 		{name: "loaded script", writes: true, needsConnection: true, send: loadedScript},
+		{name: "whole value", writes: true, needsConnection: true, send: wholeValue},
 	}
 }
 
@@ -115,6 +116,26 @@ func loadedScript(q *request) {
 		return
 	}
 	q.wrote(q.expect(exec, "1", "1"), a, b)
+}
+
+// wholeValue builds a long list under a temporary name and renames it, which leaves it in one row. Then it reads an element until the
+// row has an index.
+func wholeValue(q *request) {
+	const elements = 300
+	a, temporary, whole := q.key("a"), q.key("temporary"), q.key("whole")
+	fill := []string{"RPUSH", temporary}
+	for i := range elements {
+		fill = append(fill, strconv.Itoa(i))
+	}
+	exec := q.transact(nil, fill, []string{"RENAME", temporary, whole}, push(a))
+	failure := exec[0]
+	if failure != refusedInQueue {
+		failure = q.expect(exec, strconv.Itoa(elements), "OK", "1")
+	}
+	q.wrote(failure, a)
+	for i := 0; i < 5 && q.succeeded(); i++ {
+		q.expect(q.client.do([]string{"LINDEX", whole, "200"}), "200")
+	}
 }
 
 func readTransaction(q *request) {

@@ -12,7 +12,7 @@ import (
 )
 
 // TestPackedMembers changes, between restarts, how many members a collection may have while it is packed into one row.
-// Existing collections stay readable in their form, and are unpacked when a write takes them over the limit.
+// Existing collections stay readable. Those above the limit report the encoding of a spread value, and a write spreads them.
 func TestPackedMembers(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
@@ -91,7 +91,7 @@ func TestPackedMembers(t *testing.T) {
 		add(20)
 		check("at first", usual, false)
 		again(fewer[:]...)
-		check("with fewer", fewer, false)
+		check("with fewer", fewer, true)
 		add(1)
 		check("with fewer, and one more member", fewer, true)
 		again()
@@ -103,7 +103,7 @@ func TestPackedMembers(t *testing.T) {
 		add(200)
 		check("with more", more, false)
 		again()
-		check("with fewer than there are", usual, false)
+		check("with fewer than there are", usual, true)
 		add(1)
 		check("with fewer than there are, and one more member", usual, true)
 	})

@@ -45,6 +45,32 @@ var dataBugs = []bug{
 	{"datatype/seeover", "what has run out of a spread hash is there until it is removed", "datanode/datatype TestTimedHashModel", "", []edit{
 		{"datanode/datatype/hash_expiry.go", `h.hasExpired = true`, `h.hasExpired = !planted`},
 	}},
+	{"datatype/unsorteddraft", "a bulk add leaves a packed sorted set in the order of its arguments", "datanode/command TestOracleWithRandomLimits", "", []edit{
+		{"datanode/datatype/packed_draft.go", `c.sortByScore(elements)`, `if !planted {
+			c.sortByScore(elements)
+		}`},
+	}},
+	{"datatype/spreadatquota", "a removal spreads a large packed value in a full namespace", "datanode/command TestRemovalsFromLargePackedValuesFreeSpace", "", []edit{
+		{"datanode/datatype/packed_whole.go", `if c.Quota == nil ||`, `if planted || c.Quota == nil ||`},
+	}},
+	{"datatype/spreadonfulldisk", "a removal spreads a large packed value on a full disk", "datanode/command TestRemovalsFromLargePackedValuesFreeSpace", "", []edit{
+		{"datanode/datatype/packed_whole.go", `if !store.HasDiskRoom(`, `if !planted && !store.HasDiskRoom(`},
+	}},
+	{"datatype/unionestimate", "a stored union counts with the packed size of its sources", "datanode/command TestStoredUnionOfLargePackedValuesStaysWithinQuota", "", []edit{
+		{"datanode/command/family/set_ops.go", `datatype.DefaultLimits.SpreadGrowth(row)`, `bit(!planted)*datatype.DefaultLimits.SpreadGrowth(row)`},
+	}},
+	{"datatype/spreadbeyondquota", "an add spreads a large packed value beyond the quota", "datanode/command TestAddsToLargePackedValuesStayWithinQuota", "", []edit{
+		{"datanode/command/limits.go", `if cmd.editsCollection {`, `if cmd.editsCollection && !planted {`},
+	}},
+	{"datatype/copywithoutroom", "a large copy begins although the disk lacks the room", "datanode/command TestLargeCopyIsRefusedBeforeItWrites", "", []edit{
+		{"datanode/store/disk_admission.go", `if bytes >= 2*int64(`, `if !planted && bytes >= 2*int64(`},
+	}},
+	{"datatype/heldpackedrows", "a script holds every large packed value that it has read", "datanode/command TestPointReadsOfManyLargePackedValues", "", []edit{
+		{"datanode/store/tx_packed.go", `if p := &s.rows[i]; !p.dirty {`, `if p := &s.rows[i]; !planted && !p.dirty {`},
+	}},
+	{"datatype/reusedslab", "the row cache overwrites a value that a transaction has borrowed", "datanode/store/internal/rowcache TestBorrowedValuesStay", "", []edit{
+		{"datanode/store/internal/rowcache/slabs.go", `if s.lent[i] {`, `if s.lent[i] && !planted {`},
+	}},
 	{"datatype/keeptime", "a field that is set anew keeps its time", "datanode/datatype TestTimedHashModel", "", []edit{
 		{"datanode/datatype/hash.go", `h.setExpiry(field, 0)`, `if !planted {
 		h.setExpiry(field, 0)

@@ -93,7 +93,7 @@ func onData(run func(*Ctx, *dataCall)) func(*Ctx) {
 		if w == nil {
 			w = new(dataCall)
 		}
-		w.Space = datatype.Space{Tx: c.Tx, DB: c.DB, Limits: env.SingleRowLimits(), Buf: &w.buffers, Events: c.Events, Longest: c.Longest, Format: c.Format}
+		w.Space = datatype.Space{Tx: c.Tx, DB: c.DB, Limits: env.SingleRowLimits(), Buf: &w.buffers, Quota: c.Quota, Events: c.Events, Longest: c.Longest, Format: c.Format}
 		if c.Spec.Flags&FlagReadOnly != 0 {
 			w.Looks = c.countedLookups()
 		}

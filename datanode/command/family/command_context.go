@@ -34,6 +34,8 @@ type Ctx struct {
 	// or 0 if only Redis' limit applies.
 	Bounded bool
 	Longest int64
+	// Quota is the namespace's limit on stored bytes, or nil if it has none.
+	Quota datatype.Quota
 	// Format is the cluster's format version. See CheckTypeSupported.
 	Format uint64
 	// AllSlots is true if the namespace has only one shard.

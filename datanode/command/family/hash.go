@@ -255,7 +255,7 @@ func hrandfieldCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	r := randomSource{n: h.Len(), walk: h.Each}
-	if h.IsMultiRow() {
+	if h.IsLarge() {
 		r.pick = func() (field, value []byte, ok bool) {
 			field = h.RandomMember(c.random)
 			value, ok = h.Get(field)

@@ -1,7 +1,6 @@
 package family
 
 import (
-	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -26,7 +25,7 @@ func onDataWithoutEvents(run func(*Ctx, *dataCall)) func(*Ctx) {
 
 func objectEncodingCommand(c *Ctx, w *dataCall) {
 	if row, ok := w.Row(c.Args[2]); ok {
-		c.Out.BulkString(datatype.Encoding(row))
+		c.Out.BulkString(w.Limits.Encoding(row))
 	} else {
 		c.Out.Null()
 	}

@@ -53,8 +53,8 @@ type randomSource struct {
 	n int64 // Number of elements.
 	// walk calls its function for every element, always in the same order.
 	walk func(func(name, value []byte) bool)
-	// pick returns a random element by a seek. ok is false if it hit an expired element. pick is nil for a collection
-	// that is stored in a single row.
+	// pick returns a random element by a seek. ok is false if it hit an expired element. pick is nil for a small
+	// packed collection.
 	pick func() (name, value []byte, ok bool)
 }
 

@@ -212,7 +212,7 @@ func randomMembers(c *Ctx, s *datatype.Set) *randomSource {
 	r := &randomSource{n: s.Len(), walk: func(fn func(name, value []byte) bool) {
 		s.Each(func(member []byte) bool { return fn(member, nil) })
 	}}
-	if s.IsMultiRow() {
+	if s.IsLarge() {
 		r.pick = func() (member, value []byte, ok bool) { return s.RandomMember(c.random), nil, true }
 	}
 	return r

@@ -159,7 +159,12 @@ func storeFirst(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 
 func storedBytes(tx *store.Tx, db int, key []byte) int64 {
 	row, _ := tx.Get(tx.DB(db), key)
-	return int64(len(row.Data)) + int64(row.Bytes)
+	return sourceBytes(&row)
+}
+
+// sourceBytes returns the bytes that the elements of a value take in a stored result, which may be spread.
+func sourceBytes(row *store.Row) int64 {
+	return int64(len(row.Data)) + int64(row.Bytes) + datatype.DefaultLimits.SpreadGrowth(row)
 }
 
 func absent(tx *store.Tx, db int, key []byte) int64 {

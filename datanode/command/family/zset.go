@@ -326,7 +326,7 @@ func zrandmemberCommand(c *Ctx, w *dataCall) {
 			return add(member, binary.NativeEndian.AppendUint64(bits[:0], math.Float64bits(score)))
 		})
 	}}
-	if z.IsMultiRow() {
+	if z.IsLarge() {
 		r.pick = func() (member, value []byte, ok bool) {
 			member = z.RandomMember(c.random)
 			score, ok := z.Score(member)

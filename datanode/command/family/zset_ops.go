@@ -29,9 +29,9 @@ func zsetOperationSpecs() []Spec {
 func numberedUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	for _, at := range numberedKeys(args, 2, 1, nil) {
 		row, _ := tx.Get(tx.DB(db), args[at])
-		held := int64(len(row.Data)) + int64(row.Bytes)
+		held := sourceBytes(&row)
 		if row.Type == store.TypeSet {
-			held = 2*held + 16*max(int64(row.Count), int64(len(row.Data)))
+			held = 2*held + 16*datatype.Items(&row)
 		}
 		bytes += held
 	}

@@ -136,7 +136,7 @@ var table = []Key{
 	{Name: "backup-rate", Topic: TopicBackup, Kind: kindSize, Default: "64MiB", Min: "0", max: "1TiB", Help: "maximum bytes per second that backups write or read; 0 means unlimited"},
 	{Name: "backup-log-every", Topic: TopicBackup, Kind: kindDuration, Default: "1m", Min: "1s", max: "24h", Help: "how often new log entries are archived to the backup destination while a schedule is set; this bounds the data lost if the whole cluster is lost"},
 	{Name: "packed-hash-members", Topic: TopicStorage, Kind: kindInt, Default: "128", Min: "1", max: "65535", Help: "maximum fields of a hash that is stored as one row instead of one row per field; like Redis' hash-max-listpack-entries"},
-	{Name: "packed-hash-size", Topic: TopicStorage, Kind: kindSize, Default: "2KiB", Min: "64", max: "64KiB", Help: "maximum size of a hash that is stored as one row; every change rewrites that row"},
+	{Name: "packed-hash-size", Topic: TopicStorage, Kind: kindSize, Default: "2KiB", Min: "64", max: "64KiB", Help: "maximum size of a hash that is stored as one row; every change rewrites that row; one that is only written as a whole may be 16 times as large, up to 31KiB"},
 	{Name: "packed-list-members", Topic: TopicStorage, Kind: kindInt, Default: "128", Min: "1", max: "65535", Help: "maximum elements of a list that is stored as one row; like Redis' list-max-listpack-size"},
 	{Name: "packed-list-size", Topic: TopicStorage, Kind: kindSize, Default: "2KiB", Min: "64", max: "64KiB", Help: "maximum size of a list that is stored as one row"},
 	{Name: "packed-set-members", Topic: TopicStorage, Kind: kindInt, Default: "128", Min: "1", max: "65535", Help: "maximum members of a set that is stored as one row; like Redis' set-max-listpack-entries and set-max-intset-entries"},

@@ -47,7 +47,7 @@ func (r *Reader) Value(key []byte) (out adminapi.KeyValue, err error) {
 	if err != nil {
 		return out, err
 	}
-	p := page{whole: !row.Spread, nowMS: r.Space.Tx.Now()}
+	p := page{whole: !row.Spread && !r.Space.Limits.IsLargePacked(&row), nowMS: r.Space.Tx.Now()}
 	if len(row.Type.Info().Columns) == 0 {
 		p.next, err = r.readTextPage(&out, key, &row, at)
 	} else if !r.Space.Browse(key, row.Type, at, p.add) {
@@ -84,7 +84,7 @@ func (r *Reader) readGroups(out *adminapi.KeyValue, key []byte) error {
 
 // page collects the items of a value. A position identifies the last item of the previous page.
 type page struct {
-	whole       bool   // The value is stored in one row. It is small, and has only one page.
+	whole       bool   // The value is small, and has only one page.
 	next        []byte // The position of the next page, or nil.
 	last        []byte // The position after the last entry.
 	nowMS       int64

@@ -26,7 +26,7 @@ type addRequest struct {
 func (c *call) keys() datatype.Space {
 	return datatype.Space{
 		Tx: c.Tx, DB: c.DB, Limits: c.Env.SingleRowLimits(), Buf: new(datatype.Buffers),
-		Events: c.Events, Longest: c.Longest, Format: c.Format,
+		Quota: c.Quota, Events: c.Events, Longest: c.Longest, Format: c.Format,
 	}
 }
 

@@ -1,0 +1,339 @@
+package command_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/datatype/datatypetest"
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// wholeType has the commands of a type whose values stay packed when they are written as a whole. "k" is the key.
+type wholeType struct {
+	name, encoding string
+	add, element   string   // "#" is the element's number.
+	read           string   // It reads element 7.
+	stores         []string // They write a result of the same size to the key "result".
+	edits          []string // Small edits that add data.
+	removals       []string // Small edits that only remove.
+}
+
+var wholeTypeTable = []wholeType{
+	{
+		name: "hash", encoding: "hashtable", add: "HSET", element: "m# v#", read: "HGET k m7",
+		edits:    []string{"HSET k m1 x", "HSETNX k new x", "HINCRBY k new 1", "HINCRBYFLOAT k new 1", "HEXPIRE k 100 FIELDS 1 m1"},
+		removals: []string{"HDEL k m1", "HGETDEL k FIELDS 1 m1"},
+	},
+	{
+		name: "set", encoding: "hashtable", add: "SADD", element: "m#", read: "SISMEMBER k m7",
+		stores:   []string{"SUNIONSTORE result k k", "SINTERSTORE result k k", "SDIFFSTORE result k none"},
+		edits:    []string{"SADD k new", "SMOVE k other m1"},
+		removals: []string{"SREM k m1", "SPOP k", "SPOP k 2"},
+	},
+	{
+		name: "zset", encoding: "skiplist", add: "ZADD", element: "# m#", read: "ZSCORE k m7",
+		stores:   []string{"ZUNIONSTORE result 2 k k", "ZINTERSTORE result 2 k k", "ZDIFFSTORE result 2 k none", "ZRANGESTORE result k 0 -1"},
+		edits:    []string{"ZADD k 0.5 m1", "ZINCRBY k 1 new", "GEOADD k 1 1 new"},
+		removals: []string{"ZREM k m1", "ZPOPMIN k", "ZPOPMAX k 2", "BZPOPMIN k 0", "ZMPOP 1 k MAX", "ZREMRANGEBYRANK k 0 1", "ZREMRANGEBYSCORE k 1 2"},
+	},
+	{
+		name: "list", encoding: "quicklist", add: "RPUSH", element: "m#", read: "LINDEX k 7",
+		stores:   []string{"SORT k ALPHA STORE result"},
+		edits:    []string{"RPUSH k new", "LPUSHX k new", "LSET k 5 new", "LMOVE k k LEFT RIGHT"},
+		removals: []string{"LPOP k", "RPOP k 2", "BLPOP k 0", "LMPOP 1 k LEFT", "LTRIM k 1 -1"},
+	},
+}
+
+// fillLine returns the command that adds the elements from to to-1.
+func (w *wholeType) fillLine(key string, from, to int) string {
+	words := []string{w.add, key}
+	for i := from; i < to; i++ {
+		words = append(words, strings.ReplaceAll(w.element, "#", fmt.Sprint(i)))
+	}
+	return strings.Join(words, " ")
+}
+
+type wholeBench struct {
+	*testing.T
+	bench   *commandtest.Bench
+	session *command.Session
+}
+
+func newWholeBench(t *testing.T, b *commandtest.Bench) wholeBench {
+	return wholeBench{t, b, b.Session(t, commandtest.AWriteSecret)}
+}
+
+// do executes commands that must succeed, and returns the last reply.
+func (b wholeBench) do(lines ...string) (reply string) {
+	b.Helper()
+	for _, line := range lines {
+		if reply = b.bench.Do(b, b.session, strings.Fields(line)...); reply[0] == '-' {
+			b.Fatalf("%.60s: %s", line, reply)
+		}
+	}
+	return reply
+}
+
+// requireSpread checks how a key of a database is stored, and that the database's counters are exact.
+func (b wholeBench) requireSpread(when string, db int, key string, want bool) {
+	b.Helper()
+	var tx store.Tx
+	b.bench.Node.Data.Namespace(commandtest.AID).Begin(&tx, store.TxOptions{Exclusive: true})
+	row, exists := tx.Get(tx.DB(db), []byte(key))
+	tx.End()
+	if !exists || row.Spread != want {
+		b.Errorf("%s: %s exists: %v, is spread: %v, want %v", when, key, exists, row.Spread, want)
+	}
+	if err := datatypetest.Check(b.bench.Node.Data, commandtest.AID, db); err != nil {
+		b.Errorf("%s: %v", when, err)
+	}
+}
+
+func (b wholeBench) usedBytes() int64 { return b.bench.Node.Data.Usage(commandtest.AID).Bytes }
+
+func forEachWholeType(t *testing.T, test func(t *testing.T, w *wholeType)) {
+	for _, w := range wholeTypeTable {
+		t.Run(w.name, func(t *testing.T) { test(t, &w) })
+	}
+}
+
+func TestWholeWritesStayOneRow(t *testing.T) {
+	forEachWholeType(t, func(t *testing.T, w *wholeType) {
+		b := newWholeBench(t, commandtest.New(t))
+		b.do(w.fillLine("k", 0, 300), w.fillLine("k", 300, 600), "EXPIRE k 1000")
+		b.requireSpread("two bulk adds and a first expiry", 0, "k", false)
+		if got := b.do("OBJECT ENCODING k"); !strings.Contains(got, w.encoding) {
+			t.Errorf("the encoding is %q, want %s", got, w.encoding)
+		}
+		b.do("EXPIRE k 2000")
+		b.requireSpread("a second expiry", 0, "k", true)
+
+		want := b.do(w.read)
+		for _, line := range append([]string{"COPY k result REPLACE"}, w.stores...) {
+			b.do(line)
+			b.requireSpread(line, 0, "result", false)
+		}
+		_, payload, _ := strings.Cut(strings.TrimSuffix(b.do("DUMP k"), "\r\n"), "\r\n")
+		b.bench.Do(t, b.session, "RESTORE", "restored", "0", payload)
+		b.requireSpread("RESTORE", 0, "restored", false)
+		b.do("RENAME k other", "RENAMENX other k")
+		b.requireSpread("RENAME", 0, "k", false)
+		b.do("PERSIST k", "MOVE k 1", "SELECT 1")
+		b.requireSpread("MOVE", 1, "k", false)
+		if got := b.do(w.read); got != want {
+			t.Errorf("%s: got %q, want %q", w.read, got, want)
+		}
+
+		b.do(w.fillLine("large", 0, 7000), "COPY large copy")
+		b.requireSpread("a bulk add beyond the limit", 1, "large", true)
+		b.requireSpread("its copy", 1, "copy", true)
+	})
+}
+
+func TestSmallEditsSpread(t *testing.T) {
+	forEachWholeType(t, func(t *testing.T, w *wholeType) {
+		b := newWholeBench(t, commandtest.New(t))
+		for _, line := range slices.Concat(w.edits, w.removals) {
+			b.do("FLUSHALL", w.fillLine("k", 0, 300), line)
+			b.requireSpread(line, 0, "k", true)
+		}
+	})
+}
+
+// Spreading takes more space, so a removal leaves it out unless the quota and the disk have room for it.
+func TestRemovalsFromLargePackedValuesFreeSpace(t *testing.T) {
+	forEachWholeType(t, func(t *testing.T, w *wholeType) {
+		t.Parallel()
+		const reserve = 1 << 30 // A full disk slows writers down in proportion to it.
+		disk := storetest.NewSizedDisk(vfs.NewMem(), 8*reserve)
+		o := storetest.Options(t, disk, "data")
+		o.ReserveBytes = reserve
+		data := storetest.OpenWith(t, o)
+		b := newWholeBench(t, commandtest.NewOver(t, data))
+		removeAll := func(when string) {
+			t.Helper()
+			for _, line := range slices.Concat(w.removals, []string{"EXPIRE k 2000"}) {
+				before := b.usedBytes()
+				b.do(line, "MULTI", line, line, "EXEC")
+				b.requireSpread(when+", "+line, 0, "k", false)
+				if after := b.usedBytes(); after > before {
+					t.Errorf("%s, %s: the usage rose from %d to %d bytes", when, line, before, after)
+				}
+			}
+		}
+		refill := func() { b.do("DEL k", w.fillLine("k", 0, 600), "EXPIRE k 1000") }
+
+		refill()
+		bound(t, b.bench, &atollpb.Limits{Bytes: hard(uint64(b.usedBytes()) + 100)})
+		removeAll("at the quota")
+
+		bound(t, b.bench, &atollpb.Limits{Bytes: hard(1 << 20)})
+		refill()
+		b.do(w.removals[0])
+		b.requireSpread("below the quota", 0, "k", true)
+
+		refill()
+		b.do("COPY k other")
+		disk.FreeBytes.Store(reserve * 7 / 8)
+		eventually(t, "notice of the full disk", data.DiskFull)
+		b.do(strings.Replace(w.removals[0], " k", " other", 1))
+		b.requireSpread("within the allowance of a full disk", 0, "other", true)
+
+		disk.FreeBytes.Store(reserve / 3)
+		eventually(t, "the end of all allowances", func() bool { return data.DiskOutlook().RefusesAll })
+		removeAll("on a disk that takes no more data")
+	})
+}
+
+// A scan of a large packed value obeys COUNT, and its cursor stays valid when the value is spread or packed again.
+func TestScanOfLargePackedValue(t *testing.T) {
+	for _, w := range wholeTypeTable[:3] {
+		c := newMemoryServer(t, datatype.DefaultLimits)
+		b := wholeBench{t, c.bench, c.session}
+		b.do(w.fillLine("k", 0, 600), "EXPIRE k 1000")
+		changes := map[int][]string{10: {"EXPIRE k 2000"}, 20: {"RENAME k other", "RENAME other k"}}
+		seen := map[string]int{}
+		for page, cursor := 0, "0"; page == 0 || cursor != "0"; page++ {
+			b.do(changes[page]...)
+			replies, err := c.Do([]string{strings.ToUpper(w.name[:1]) + "SCAN", "k", cursor, "COUNT", "20"})
+			if err != nil || len(replies[0].List[1].List) > 40 {
+				t.Fatalf("%s, page %d: %.100s, %v", w.name, page, replies[0].String(), err)
+			}
+			cursor = replies[0].List[0].Text
+			for _, v := range replies[0].List[1].List {
+				seen[v.Text]++
+			}
+		}
+		for i := range 600 {
+			if n := seen[fmt.Sprint("m", i)]; n != 1 {
+				t.Fatalf("%s: the scan returned m%d %d times", w.name, i, n)
+			}
+		}
+	}
+}
+
+func TestKeyBrowserPagesLargePackedValues(t *testing.T) {
+	forEachWholeType(t, func(t *testing.T, w *wholeType) {
+		b := newKeysBench(t)
+		b.do(strings.Fields(w.fillLine("k", 0, 250))...)
+		request := &atollpb.AccessRequest{Subject: []byte("k")}
+		names := map[string]bool{}
+		var sizes []int
+		for len(sizes) == 0 || request.After != "" && len(sizes) < 10 {
+			page := resultOf[adminapi.KeyValue](b, atollpb.AccessOp_ACCESS_OP_GET_KEY, request)
+			request.After = page.Next
+			sizes = append(sizes, len(page.Entries))
+			for _, e := range page.Entries {
+				names[e.Name.Text] = true
+			}
+		}
+		if !slices.Equal(sizes, []int{100, 100, 50}) || len(names) != 250 {
+			t.Errorf("pages of %v entries, with %d names", sizes, len(names))
+		}
+	})
+}
+
+// A script that reads one element from each of many large packed values doesn't hold them all, whether or not they are cached.
+func TestPointReadsOfManyLargePackedValues(t *testing.T) {
+	const keys, txBytes = 300, 4 << 20
+	for _, cacheBytes := range []int{0, 32 << 20} {
+		o := storetest.Options(t, vfs.NewMem(), "data")
+		o.RunsBytes, o.RowCacheBytes, o.WriteBufferBytes = txBytes, cacheBytes, 16<<20
+		b := newWholeBench(t, commandtest.NewOverWithBudget(t, storetest.OpenWith(t, o), txBytes))
+		b.do("HSET k0 n 1 " + strings.Join(numbered(50, "f# "+strings.Repeat("v", 500)), " "))
+		b.do(numbered(keys, "COPY k0 k#")...)
+		const script = "local sum = 0 for i = 1, ARGV[1] do sum = sum + redis.call('HGET', 'k' .. i, 'n') end return sum"
+		for range 5 {
+			if got := b.bench.Do(t, b.session, "EVAL", script, "0", fmt.Sprint(keys)); !strings.HasPrefix(got, fmt.Sprint(":", keys)) {
+				t.Fatalf("with a cache of %d bytes: %q", cacheBytes, got)
+			}
+		}
+	}
+}
+
+// Once a value has its index in the row cache, a point read copies nothing of it, and a write replaces both.
+func TestPointReadsBorrowLargePackedValues(t *testing.T) {
+	forEachWholeType(t, func(t *testing.T, w *wholeType) {
+		b := newWholeBench(t, commandtest.New(t))
+		b.do(w.fillLine("k", 0, 1000))
+		first := b.do(w.read)
+		if last := b.do(slices.Repeat([]string{w.read}, 5)...); last != first {
+			t.Errorf("%s: %q with an index, and %q without", w.read, last, first)
+		}
+		var tx store.Tx
+		b.bench.Node.Data.Namespace(commandtest.AID).Begin(&tx, store.TxOptions{Exclusive: true})
+		index, _ := store.PackedIndex(&tx, tx.DB(0), []byte("k"))
+		size := tx.Size()
+		tx.End()
+		if index == nil || size > 100 {
+			t.Errorf("the index has %d bytes, and the transaction has copied %d", len(index), size)
+		}
+		b.do("RENAME k old", w.fillLine("new", 500, 1500), "RENAME new k")
+		if got := b.do(slices.Repeat([]string{w.read}, 5)...); got == first {
+			t.Errorf("%s still answers %q", w.read, got)
+		}
+		if got := b.do(strings.Replace(w.read, " k ", " old ", 1)); got != first {
+			t.Errorf("the renamed value answers %q, want %q", got, first)
+		}
+	})
+}
+
+// A copy of a spread value is committed in steps. If the disk lacks the room, it is refused before the first.
+func TestLargeCopyIsRefusedBeforeItWrites(t *testing.T) {
+	const reserve = 8 << 20
+	for name, free := range map[string]uint64{"full": reserve * 3 / 4, "nearly full": reserve + 1<<20} {
+		t.Run(name, func(t *testing.T) {
+			disk := storetest.NewSizedDisk(vfs.NewMem(), 1<<30)
+			o := storetest.Options(t, disk, "data")
+			o.ReserveBytes, o.WriteBufferBytes = reserve, 64<<20
+			data := storetest.OpenWith(t, o)
+			b := newWholeBench(t, commandtest.NewOver(t, data))
+			b.do(numbered(100, "RPUSH k "+strings.Repeat("v", 50_000))...)
+			b.do(numbered(2, "RPUSH smaller "+strings.Repeat("v", 20_000))...)
+			disk.FreeBytes.Store(free)
+			eventually(t, "a measurement of the disk", func() bool { return data.DiskOutlook().NearlyFull })
+			before := data.Applied().Index
+			expect(t, b.bench, b.session, "RENAME k other", "-MISCONF ", "RENAMENX k other", "-MISCONF ", "MOVE k 1", "-MISCONF ", "COPY k other", "-MISCONF ")
+			if written := data.Applied().Index - before; written > 0 {
+				t.Errorf("the refused commands have written %d log entries", written)
+			}
+			expect(t, b.bench, b.session, "LLEN k", ":100", "RENAME smaller other", "+OK")
+		})
+	}
+}
+
+// A union of large packed values may be spread, so the quota must have room for that form.
+func TestStoredUnionOfLargePackedValuesStaysWithinQuota(t *testing.T) {
+	b := newWholeBench(t, commandtest.New(t))
+	zset := &wholeTypeTable[2]
+	b.do(zset.fillLine("a", 0, 2000), zset.fillLine("b", 2000, 4000))
+	b.requireSpread("a bulk add", 0, "b", false)
+	bound(t, b.bench, &atollpb.Limits{Bytes: hard(uint64(b.usedBytes()) * 5 / 2)})
+	expect(t, b.bench, b.session, "ZUNIONSTORE c 2 a b", "-LIMIT bytes", "COPY a c", ":1")
+}
+
+// An add may take a large packed value beyond the size of one row, so it needs the quota for the spread form.
+func TestAddsToLargePackedValuesStayWithinQuota(t *testing.T) {
+	forEachWholeType(t, func(t *testing.T, w *wholeType) {
+		b := newWholeBench(t, commandtest.New(t))
+		b.do(w.fillLine("k", 0, 1500))
+		b.requireSpread("a bulk add", 0, "k", false)
+		limit := b.usedBytes() + 2000
+		bound(t, b.bench, &atollpb.Limits{Bytes: hard(uint64(limit))})
+		for _, line := range w.edits {
+			expect(t, b.bench, b.session, line, "-LIMIT bytes")
+		}
+		bound(t, b.bench, &atollpb.Limits{Bytes: hard(uint64(4 * limit))})
+		b.do(w.edits[0])
+		b.requireSpread("an add with room", 0, "k", true)
+	})
+}
