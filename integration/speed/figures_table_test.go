@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -63,7 +62,7 @@ func measureTable(t *testing.T) []tableLine {
 				for _, server := range servers {
 					value.create(t, server)
 				}
-				result := alternate(t, servers, value.workload(t, row.step), *speedRun/10)
+				result := alternate(t, servers, loadgen.Load{Workload: value.workload(t, row.step), Duration: *speedRun / 10})
 				lines = append(lines, tableLine{Command: row.command, Step: row.step, Size: size, comparison: result})
 			})
 		}
@@ -258,12 +257,12 @@ func deleteKeys(t *testing.T, server *redis.Client, pattern string) {
 	}
 }
 
-// runWorkload runs a load without pipelining. An error reply fails the test.
+// runWorkload runs a load, by default without pipelining. An error reply fails the test.
 func runWorkload(t *testing.T, server *redis.Client, load loadgen.Load) *loadgen.Result {
 	t.Helper()
 	load.Addr = server.Options().Addr
 	load.Token = server.Options().Password
-	load.Pipeline = 1
+	load.Pipeline = max(load.Pipeline, 1)
 	result, err := load.Run(t.Context())
 	cluster.Must(t, err)
 	if result.Errors > 0 {
@@ -285,17 +284,19 @@ func (c comparison) cells() string {
 	return fmt.Sprintf("%.3f\t%.0f\t%.0f\t%.1f\t%.1f", c.Ratio, c.Rate[0], c.Rate[1], c.CPU[0], c.CPU[1])
 }
 
-// alternate measures a workload on both servers. Each first gets a step per connection that is not counted.
-func alternate(t *testing.T, servers [2]*redis.Client, workload loadgen.Workload, duration time.Duration) (c comparison) {
+// alternate measures a load's workload on both servers, in rounds of its duration. Each first gets a step per connection that is not counted.
+func alternate(t *testing.T, servers [2]*redis.Client, load loadgen.Load) (c comparison) {
+	load.Conns = templateConns
 	for _, server := range servers {
-		runWorkload(t, server, loadgen.Load{Conns: templateConns, Requests: templateConns, Workload: workload})
+		runWorkload(t, server, loadgen.Load{Conns: templateConns, Requests: templateConns, Workload: load.Workload})
 	}
 	var rates, cpus [2][]float64
 	var ratios []float64
 	for round := range *speedRounds {
 		for i := range servers {
 			side := (i + round) % len(servers)
-			result := runWorkload(t, servers[side], loadgen.Load{Conns: templateConns, Duration: duration, Workload: workload, Seed: uint64(round + 1)})
+			load.Seed = uint64(round + 1)
+			result := runWorkload(t, servers[side], load)
 			rates[side] = append(rates[side], result.Rate())
 			cpus[side] = append(cpus[side], microseconds(result.CPU)/float64(result.Requests))
 		}

@@ -49,7 +49,7 @@ func testSpeedBullMQ(t *testing.T) {
 	for _, server := range servers {
 		deleteKeys(t, server, bullPrefix+"*")
 	}
-	result := alternate(t, servers, workload, *speedRun)
+	result := alternate(t, servers, loadgen.Load{Workload: workload, Duration: *speedRun})
 	for _, server := range servers { // The scripts report failures as negative numbers, not as errors.
 		unfinished, err := server.Exists(t.Context(), bullPrefix+"wait", bullPrefix+"active").Result()
 		cluster.Must(t, err)

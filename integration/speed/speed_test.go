@@ -64,6 +64,7 @@ func TestSpeed(t *testing.T) {
 	t.Run("large index", testSpeedLargeIndex)
 	t.Run("timeseries", testSpeedTimeSeries)
 	t.Run("edits", testSpeedEdits)
+	t.Run("whole", testSpeedWhole)
 	t.Run("large", testSpeedLarge)
 	t.Run("rules", testSpeedRules)
 	t.Run("growth", testSpeedGrowth)
