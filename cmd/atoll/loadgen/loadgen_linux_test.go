@@ -244,7 +244,7 @@ func TestWorkloads(t *testing.T) {
 			}
 		}
 		want := map[string]int{"hset": collections, "zadd": collections, "hset-one": 1, "zadd-one": 1, "ping": 0,
-			"lpush": 1, "rpush": 1, "lpop": 1, "rpop": 1, "lrange-100": 1, "lrange-600": 1, "xadd": 1, "sadd": 1, "spop": 1, "zpopmin": 1,
+			"lpush": 1, "rpush": 1, "lpop": 1, "rpop": 1, "lrange-100": 1, "lrange-600": 1, "xadd": 1, "sadd": 1, "spop": 1, "zpopmin": 1, "setbit": 1,
 			"set-new": 2000, "script-incr": 1, "script-20": 1} // The script's SHA-1.
 		n, special := want[name]
 		if !special {

@@ -48,6 +48,9 @@ const (
 	msetKeys         = 10
 	mgetKeys         = 16
 	zipfWritePercent = 5
+	recordFields     = 10
+	recordsInARow    = 20
+	bitcountOneIn    = 100
 )
 
 // workloads returns the table of all workloads.
@@ -102,6 +105,7 @@ func commandWorkloads() []Workload {
 			b = w.appendKey(appendHead(b, 4, "HSET"), "onehash:", 0)
 			return appendBulk(appendNumbered(b, "field:", r.intN(w.Keys)), w.nextValue())
 		}},
+		{Name: "hash-records", make: hashRecords},
 		{Name: "zadd", make: func(w *Workload, b []byte, r *random) []byte {
 			b = w.appendKey(appendHead(b, 4, "ZADD"), "zset:", r.intN(collections))
 			return appendNumbered(appendScore(b, r.intN(1_000_000)), "member:", r.intN(members))
@@ -148,6 +152,7 @@ func commandWorkloads() []Workload {
 		{Name: "bf-add", make: func(w *Workload, b []byte, r *random) []byte {
 			return appendNumbered(w.appendKey(appendHead(b, 3, "BF.ADD"), "bloom:", r.intN(w.Keys)), "item:", r.intN(1<<31-1))
 		}},
+		{Name: "setbit", make: setBit},
 		{Name: "mset", make: func(w *Workload, b []byte, r *random) []byte {
 			b = appendHead(b, 1+2*msetKeys, "MSET")
 			for range msetKeys {
@@ -199,6 +204,37 @@ func set(w *Workload, b []byte, r *random) []byte {
 
 func get(w *Workload, b []byte, r *random) []byte {
 	return w.appendKey(appendHead(b, 2, "GET"), "key:", r.intN(w.Keys))
+}
+
+// hashRecords appends an HSET or an HMGET of all fields of a hash. The two commands take turns, each for recordsInARow hashes.
+func hashRecords(w *Workload, b []byte, r *random) []byte {
+	writes := w.next/recordsInARow%2 == 0
+	w.next++
+	if writes {
+		b = appendHead(b, 2+2*recordFields, "HSET")
+	} else {
+		b = appendHead(b, 2+recordFields, "HMGET")
+	}
+	b = w.appendKey(b, "record:", r.intN(w.Keys))
+	field := []byte("field0")
+	for range recordFields {
+		b = appendBulk(b, field)
+		field[len(field)-1]++
+		if writes {
+			b = appendBulk(b, w.nextValue())
+		}
+	}
+	return b
+}
+
+// setBit appends a SETBIT for a single bitmap with a bit for each key, or sometimes a BITCOUNT. It sets and clears bits equally often,
+// or a long run would soon change nothing.
+func setBit(w *Workload, b []byte, r *random) []byte {
+	if r.intN(bitcountOneIn) == 0 {
+		return w.appendName(appendHead(b, 2, "BITCOUNT"), "onebitmap")
+	}
+	b = w.appendName(appendHead(b, 4, "SETBIT"), "onebitmap")
+	return appendScore(appendScore(b, r.intN(w.Keys)), r.intN(2))
 }
 
 // addOne appends a SADD command for the single set that the set workloads share.
