@@ -52,13 +52,10 @@ func (tx *Tx) Expired(r *Row) bool { return r.expired(tx.now) }
 // transactions may write concurrently. All scans of the transaction then see the store as it was at its first scan.
 func (tx *Tx) Keys(db DB, b KeyBounds) iter.Seq2[[]byte, Row] {
 	return func(yield func(key []byte, r Row) bool) {
-		prefix := append(append([]byte(nil), db.ks.prefix...), kindKey)
-		n := len(prefix)
-		lower := append(prefix[:n:n], b.Prefix...)
-		upper := prefixEnd(lower)
-		if from := append(prefix[:n:n], b.From...); bytes.Compare(from, lower) > 0 {
-			lower = from
-		}
+		n := len(db.ks.prefix) + 1
+		tx.key = appendKeyRow(tx.key[:0], db.ks.prefix, b.Prefix)
+		upper := prefixEnd(tx.key)
+		lower := slices.Concat(tx.key[:n], maxKey(b.From, b.Prefix))
 		if bytes.Compare(lower, upper) >= 0 {
 			return
 		}
