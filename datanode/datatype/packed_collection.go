@@ -257,12 +257,33 @@ func (w *pairs) next() bool {
 
 // find advances to field, and reports whether it is there.
 func (w *pairs) find(field []byte) bool {
-	for w.next() {
+	for w.skipOthers(field); w.next(); w.skipOthers(field) {
 		if string(w.field) == string(field) {
 			return true
 		}
 	}
 	return false
+}
+
+// skipOthers passes the following elements that certainly aren't field, several times as fast as next. It leaves expiries, lengths of
+// more than one byte and corrupt data to next.
+func (w *pairs) skipOthers(field []byte) {
+	if w.timed || len(field) == 0 {
+		return
+	}
+	p, at, left := w.p, w.at, w.left
+	for ; left > 0 && at < len(p); left-- {
+		fieldLen := int(p[at])
+		valueAt := at + 1 + fieldLen
+		if fieldLen >= 0x80 || valueAt >= len(p) || p[valueAt] >= 0x80 {
+			break
+		}
+		if fieldLen == len(field) && p[valueAt-1] == field[fieldLen-1] && p[at+1] == field[0] {
+			break
+		}
+		at = valueAt + 1 + int(p[valueAt])
+	}
+	w.at, w.left = at, left
 }
 
 // scores walks a packed sorted set from front to back without allocating.
