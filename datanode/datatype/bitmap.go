@@ -125,14 +125,20 @@ func countBits(value []byte, start, end int64) int64 {
 		return n
 	}
 	b := value[start>>3 : end>>3+1]
+	for ; len(b) >= 64; b = b[64:] { // One word at a time, the loop would cost more than the counting.
+		n += int64(countWord(b[0:]) + countWord(b[8:]) + countWord(b[16:]) + countWord(b[24:]))
+		n += int64(countWord(b[32:]) + countWord(b[40:]) + countWord(b[48:]) + countWord(b[56:]))
+	}
 	for ; len(b) >= 8; b = b[8:] {
-		n += int64(bits.OnesCount64(binary.LittleEndian.Uint64(b)))
+		n += int64(countWord(b))
 	}
 	for _, v := range b {
 		n += int64(bits.OnesCount8(v))
 	}
 	return n
 }
+
+func countWord(b []byte) int { return bits.OnesCount64(binary.LittleEndian.Uint64(b)) }
 
 // FindBit returns the first offset from start to end, inclusive, that holds bit, or -1. start and end must be within
 // the string at key. row is the key's row, which the caller has read.
@@ -152,7 +158,12 @@ func findBit(value []byte, bit byte, start, end int64) int64 {
 	if bit == 0 {
 		skip = 0xff
 	}
+	skipWord := uint64(skip) * 0x0101010101010101
 	for start <= end {
+		if start&7 == 0 && end-start >= 63 && binary.LittleEndian.Uint64(value[start>>3:]) == skipWord {
+			start += 64
+			continue
+		}
 		if start&7 == 0 && end-start >= 7 && value[start>>3] == skip {
 			start += 8
 			continue

@@ -40,7 +40,7 @@ func Padding(key []byte, row *store.Row, length, fields int64) int64 {
 }
 
 // StringParts yields the bytes [from, to) of the string at key in order, up to its end. row is its key row. Each slice is
-// only valid for one iteration.
+// only valid for one iteration, and only until the transaction's next write.
 func (s Space) StringParts(key []byte, row *store.Row, from, to int64) iter.Seq[[]byte] {
 	return func(yield func(part []byte) bool) {
 		to = min(to, StringLen(row))
@@ -62,6 +62,9 @@ func (s Space) StringParts(key []byte, row *store.Row, from, to int64) iter.Seq[
 				}
 			}
 		} else {
+			if first, from = s.yieldBufferedPieces(key, row, first, from, to, yield); from < 0 {
+				return
+			}
 			b := store.Bounds{From: binary.BigEndian.AppendUint64(nil, uint64(first)), To: binary.BigEndian.AppendUint64(nil, uint64(end))}
 			for name, piece := range s.Tx.SubRows(s.DB, key, row.Version, store.SubMember, b) {
 				if len(name) != indexSize || int64(len(piece)) > size {
@@ -74,6 +77,24 @@ func (s Space) StringParts(key []byte, row *store.Row, from, to int64) iter.Seq[
 		}
 		yieldZeros(from, to, yield)
 	}
+}
+
+// yieldBufferedPieces yields the bytes [from, to) of a string, beginning with piece first, as long as the pieces are in a write buffer. It
+// returns the next piece, and the offset as yieldPiece does. All pieces of a bitmap that keeps changing are there, and an iterator would
+// also step over the old copy of each piece in every recent sstable.
+func (s *Space) yieldBufferedPieces(key []byte, row *store.Row, first, from, to int64, yield func([]byte) bool) (next, reached int64) {
+	for next = first; from >= 0 && next<<row.Piece < to; next++ {
+		piece, ok := s.Tx.PeekSubRow(s.DB, key, row.Version, store.SubMember, s.pieceName(next))
+		if !ok {
+			break
+		}
+		if len(piece) > 1<<row.Piece {
+			check(errCorrupt)
+		}
+		store.WorkBudget(s.Tx).Spend(work.Copy(len(piece)))
+		from = yieldPiece(piece, next<<row.Piece, from, to, yield)
+	}
+	return next, from
 }
 
 // yieldPiece yields the zeros between from and a piece that starts at offset at, and then the piece's bytes in [from,

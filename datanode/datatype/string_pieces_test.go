@@ -197,3 +197,68 @@ func TestLongStringIsNoHLL(t *testing.T) {
 		}
 	})
 }
+
+// A long range is read from the write buffer as far as its pieces are there, and from Pebble after that.
+func TestPiecesInTheWriteBuffer(t *testing.T) {
+	const pieces, pieceBytes = 20, 4 << 10
+	b := &bench{store: storetest.Open(t), limits: datatype.DefaultLimits}
+	key, model := []byte("bitmap"), make([]byte, pieces*pieceBytes)
+	change := func(from, to int, fill byte) {
+		copy(model[from:to], bytes.Repeat([]byte{fill}, to-from))
+		b.write(t, func(s datatype.Space) {
+			if _, err := s.SetRange(key, int64(from), model[from:to]); err != nil {
+				t.Fatal(err)
+			}
+		})
+	}
+	verify := func() {
+		b.store.Namespace(namespace).Begin(&b.tx, store.TxOptions{Hashes: []uint64{store.HashKey(0, key)}})
+		defer b.tx.End()
+		s := b.space()
+		row, _, _ := s.StringRow(key)
+		for _, from := range []int{0, 100, 3*pieceBytes + 7} {
+			var got []byte
+			for part := range s.StringParts(key, &row, int64(from), int64(len(model)-1)) {
+				got = append(got, part...)
+			}
+			if !bytes.Equal(got, model[from:len(model)-1]) {
+				t.Errorf("the bytes from %d differ", from)
+			}
+		}
+	}
+	change(len(model)-1, len(model), 1)
+	change(0, pieceBytes+10, 2) // A short piece, and then missing ones.
+	verify()
+	change(0, len(model), 3)
+	verify()
+	if _, err := b.store.Flush(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	verify()
+	change(0, 5*pieceBytes, 4)
+	change(7*pieceBytes, 8*pieceBytes, 5)
+	verify()
+}
+
+// Counting and searching step over whole words, which must not hide a bit at any offset.
+func TestSingleBitInLongStrings(t *testing.T) {
+	const length = 150
+	var s datatype.Space
+	for offset := range int64(8 * length) {
+		for bit, others := range []byte{0xff, 0} {
+			row := store.Row{Data: bytes.Repeat([]byte{others}, length)}
+			row.Data[offset/8] ^= 0x80 >> (offset % 8)
+			start := offset % 11 * offset / 11
+			wantCount := []int64{8*length - start - 1, 1}[bit]
+			if n := s.CountBits(nil, &row, start, 8*length-1); n != wantCount {
+				t.Fatalf("with a single %d at %d, %d bits are set from %d, want %d", bit, offset, n, start, wantCount)
+			}
+			if at := s.FindBit(nil, &row, byte(bit), start, 8*length-1); at != offset {
+				t.Fatalf("the %d at %d is found at %d", bit, offset, at)
+			}
+			if at := s.FindBit(nil, &row, byte(bit), start, offset-1); offset > start && at != -1 {
+				t.Fatalf("the %d at %d is found at %d, in a range that ends before it", bit, offset, at)
+			}
+		}
+	}
+}

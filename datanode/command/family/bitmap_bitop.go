@@ -1,6 +1,8 @@
 package family
 
 import (
+	"crypto/subtle"
+	"encoding/binary"
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/datatype"
@@ -30,19 +32,24 @@ func (op bitOperation) comparesFirstWithOthers() bool { return op >= bitDiff }
 // merge combines a part of a source into the result. repeated is only for bitOne, and collects the bits that have been
 // set more than once. Both slices begin at the part's offset.
 func (op bitOperation) merge(result, repeated, part []byte) {
+	words := binary.NativeEndian
 	switch op {
 	case bitAnd, bitAndOr:
+		for ; len(part) >= 8; result, part = result[8:], part[8:] {
+			words.PutUint64(result, words.Uint64(result)&words.Uint64(part))
+		}
 		for i, b := range part {
 			result[i] &= b
 		}
 	case bitOr, bitNot: // NOT inverts the result at the end.
+		for ; len(part) >= 8; result, part = result[8:], part[8:] {
+			words.PutUint64(result, words.Uint64(result)|words.Uint64(part))
+		}
 		for i, b := range part {
 			result[i] |= b
 		}
 	case bitXor:
-		for i, b := range part {
-			result[i] ^= b
-		}
+		subtle.XORBytes(result, result[:len(part)], part)
 	case bitDiff:
 		for i, b := range part {
 			result[i] = b &^ result[i]
