@@ -1,6 +1,7 @@
 package command
 
 import (
+	"sync"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
@@ -44,11 +45,32 @@ func (part *batchPart) withdraw() {
 	part.finalErr = nil
 }
 
+// longPlans holds the memory of plans that are too large for each of a Batcher's parts to retain one.
+var longPlans sync.Pool // Of *[]planned.
+
+// longPlanMax is the capacity of the largest plan in longPlans. Shorter pipelines could keep a larger one in use forever.
+const longPlanMax = 8 * retainCommands
+
 // reset empties a part for reuse. It keeps the memory of the plan unless that is large.
 func (part *batchPart) reset() {
 	*part = batchPart{plan: part.plan[:0]}
-	if cap(part.plan) > retainCommands {
-		part.plan = nil
+	if cap(part.plan) <= retainCommands {
+		return
+	}
+	if cap(part.plan) <= longPlanMax {
+		longPlans.Put(new(part.plan))
+	}
+	part.plan = nil
+}
+
+// reservePlan gives an empty part the memory of an earlier long plan, if it may need that for the given number of commands. Append
+// doubles a plan's capacity, so it can exceed retainCommands with half as many.
+func (part *batchPart) reservePlan(commands int) {
+	if commands <= max(cap(part.plan), retainCommands/2) {
+		return
+	}
+	if plan, ok := longPlans.Get().(*[]planned); ok {
+		part.plan = *plan
 	}
 }
 

@@ -72,6 +72,7 @@ func (b *Batcher) planTransaction(part *batchPart) bool {
 	part.cmds = t.cmds
 	part.isMulti = true
 	t.running = true // Otherwise the commands would be planned for queueing.
+	part.reservePlan(len(t.cmds))
 	part.plan = b.ex.plan(part.plan[:0], &b.candidate, s, b.handle, t.cmds, len(t.cmds))
 	t.running = false
 	for i := range part.plan {

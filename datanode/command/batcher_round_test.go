@@ -287,3 +287,31 @@ func TestIterationsReuseTheirMemory(t *testing.T) {
 		t.Errorf("an iteration with %d sessions has %.0f allocations", len(sessions), allocations)
 	}
 }
+
+// A pipeline that is too long for a part to retain its plan doesn't grow a new plan in each iteration.
+func TestLongPipelinesReuseTheirPlans(t *testing.T) {
+	if race.Enabled {
+		t.Skip("the race detector makes sync.Pool drop items")
+	}
+	b := commandtest.New(t)
+	j, scratch := b.Executor.NewBatcher(), new(command.BatchScratch)
+	s := b.Session(t, commandtest.AWriteSecret)
+	allocations := func(commands int) float64 {
+		pipeline := pipelineOf(slices.Repeat([]string{"GET k"}, commands)...)
+		return testing.AllocsPerRun(50, func() {
+			j.Begin()
+			s.Out.Reset(1 << 20)
+			if !added(j, s, pipeline) {
+				t.Fatal("the commands don't join")
+			}
+			j.Execute(scratch, nil, func(command.BatchResult) {})
+			j.End()
+		})
+	}
+	short := allocations(16)
+	for _, commands := range []int{20, 40, 100} {
+		if n := allocations(commands); n > short+2 {
+			t.Errorf("a pipeline of %d commands has %.0f allocations, and one of 16 has %.0f", commands, n, short)
+		}
+	}
+}

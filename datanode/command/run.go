@@ -116,6 +116,7 @@ func (b *Batcher) planAndAdmit(part *batchPart, c *candidate, cmds []redcon.Comm
 		return false
 	}
 	part.cmds = cmds
+	part.reservePlan(len(cmds))
 	part.plan = b.ex.plan(part.plan[:0], c, s, b.handle, cmds, len(cmds))
 	if b.ex.countRunnableOrDelay(s, b.handle, part.plan, cmds) < len(part.plan) {
 		s.stopAttempt(proceed) // Executor.Execute admits the commands again.
