@@ -184,9 +184,11 @@ func (b *Buffer) putPendingRows(n int) {
 	}
 	var numbers [addAtOnce]uint32 // The index plus 1 of the row that each key probably overwrites, or 0.
 	for i, v := range slots[:n] {
-		if uint32(v>>32) == b.next[i].hash {
-			numbers[i] = uint32(v)
+		hash := b.next[i].hash
+		for slot := hash + 1; v != 0 && uint32(v>>32) != hash; slot++ { // In a full table, many keys aren't in their first slot.
+			v = b.slots[slot&mask]
 		}
+		numbers[i] = uint32(v)
 	}
 	var addrs [addAtOnce]uint64
 	for i, number := range numbers[:n] {
