@@ -61,16 +61,15 @@ func (tx *Tx) Keys(db DB, b KeyBounds) iter.Seq2[[]byte, Row] {
 		}
 		own := tx.openWriteCursor(&tx.keys)
 		defer own.close()
-		rows := tx.scan(own, lower, upper, false)
-		if b.Loose {
-			rows = tx.scanKeyRows(own, lower, upper)
-		}
-		for k, v := range rows {
+		visit := func(k, v []byte) bool {
 			var r Row
 			r.mustDecode(v)
-			if (b.Expired || !r.expired(tx.now)) && !yield(k[n:], r) {
-				break
-			}
+			return !b.Expired && r.expired(tx.now) || yield(k[n:], r)
+		}
+		if b.Loose { // With the iterator in a variable, the callers' variables would escape to the heap.
+			tx.scanKeyRows(own, lower, upper)(visit)
+		} else {
+			tx.scan(own, lower, upper, false)(visit)
 		}
 	}
 }

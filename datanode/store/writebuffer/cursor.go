@@ -150,7 +150,7 @@ func (c *Cursor) fill() {
 		prefetch.Slice(record[:min(len(record), prefetchRecordBytes/2)])
 	}
 	c.more = c.n == c.step
-	c.step = min(16*c.step, stepMax)
+	c.step = min(4*c.step, stepMax)
 }
 
 // walk calls visit for the remaining rows, until it returns false. The buffer's lock must be held.
