@@ -111,6 +111,7 @@ var layers = []layer{
 	{"datanode/store/internal/listcache", []string{"datanode/store/internal/loan"}},
 	{"datanode/store/internal/rangecache", []string{"datanode/store/internal/loan"}},
 	{"datanode/store/internal/diskread", nil},
+	{"datanode/store/internal/blockmap", []string{"datanode/store/internal/loan"}},
 	{"datanode/store/internal/compaction", nil},
 	{"datanode/store/internal/diskshare", nil},
 	{"datanode/store/internal/pacer", nil},
