@@ -297,6 +297,15 @@ func (s *Store) FilterDeniesMember(ns uint64, db int, key []byte, version uint64
 // TuneReads adapts the way of reading, which the store otherwise does every few seconds.
 func (s *Store) TuneReads() { s.tuneReadMode() }
 
+// ForgetReads empties the table of preloaded rows, and forgets that recent reads have found no row.
+func (s *Store) ForgetReads() {
+	s.reads.bottom.absentShare.Store(0)
+	s.reads.preloaded.mu.Lock()
+	defer s.reads.preloaded.mu.Unlock()
+	clear(s.reads.preloaded.newer)
+	clear(s.reads.preloaded.older)
+}
+
 // TakePreloads removes the next n rows from the loaders' queues, and returns the names of their queues. Their Preloads never end.
 func (s *Store) TakePreloads(n int) (queues []string) {
 	s.reads.pool.mu.Lock()

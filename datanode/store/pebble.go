@@ -56,6 +56,7 @@ func (s *Store) newLogFirstFS() *logFirstFS {
 		FS: s.opts.FS, dir: s.opts.FS.PathJoin(s.opts.Dir, pebbleDir), fatal: func(err error) { _ = s.fatal(err) },
 		yield:  yield.Throttle(s.opts.Yield, yieldSkipRatio),
 		reader: s.reads.files,
+		blocks: s.reads.mapped.blocks,
 		guard:  &s.disk.held.guard,
 		// Retrying a compaction is futile if the data is corrupt or the directory is gone.
 		permanentFailure: func() bool {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/datanode/store/internal/blockmap"
 	"github.com/atolldb/atoll/datanode/store/internal/compaction"
 	"github.com/atolldb/atoll/datanode/store/internal/diskread"
 	"github.com/atolldb/atoll/datanode/store/internal/pebblecheck"
@@ -35,6 +36,7 @@ type logFirstFS struct {
 	fatal  func(error)
 	yield  func()
 	reader *diskread.Reader
+	blocks *blockmap.Map
 	guard  *compaction.Guard
 
 	dir      string                     // Pebble's directory. Checkpoints are written to other directories.
@@ -132,7 +134,10 @@ func (f *logFirstFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error)
 	case err != nil:
 		return nil, err
 	case slices.Contains(opts, vfs.RandomReadsOption):
-		return f.reader.Wrap(file), nil
+		file = f.reader.Wrap(file)
+		if number, ok := tableNumber(f.PathBase(name)); ok && f.PathDir(name) == f.dir {
+			file = f.blocks.Share(number, file)
+		}
 	case slices.Contains(opts, vfs.SequentialReadsOption):
 		return &yieldingReader{File: &readAheadFile{File: file}, yield: f.yield}, nil
 	}

@@ -25,6 +25,7 @@ type pebbleReads struct {
 	pool      loaderPool
 	preloaded preloadedRows
 	bottom    bottomFilters
+	mapped    mappedReads
 }
 
 // readStart is the state at the beginning of a read of Pebble.
@@ -191,8 +192,12 @@ func (b *bottomFilters) recordRead(key []byte, exists bool) {
 
 // tuneReadMode adapts the read mode and the use of filters to the size of the data.
 func (s *Store) tuneReadMode() {
-	limit := s.opts.DirectReadsAbove
-	s.reads.files.SetDirect(limit > 0 && s.db.Metrics().Total().TablesSize > limit)
+	if limit := s.opts.DirectReadsAbove; limit > 0 {
+		size := s.db.Metrics().Total().TablesSize
+		s.reads.files.SetDirect(size > limit)
+		s.reads.mapped.enabled.Store(size > limit && suitsBlockMap(size, s.opts.BlockCache.MaxSize()))
+	}
+	s.reads.mapped.refreshIfUsed()
 	share := int64(shareScale) // Never use the bottom level's filters while the key filter does their job.
 	if s.filter.current.Load() == nil {
 		total := s.TotalCounters()

@@ -210,11 +210,15 @@ func (c *chunkReader) preloadRow(key []byte) (size int) {
 		c.recordLookup(s.reads.waitedForDiskSince(began))
 		s.reads.preloaded.put(key, row)
 	}()
-	c.points.read(c.ns, key, c.shared, func(value []byte) {
-		if size, row.state = len(value), rowSkipped; size <= preloadValueMax {
+	found := func(value []byte) {
+		size, row.state = len(value), rowSkipped
+		if size <= preloadValueMax {
 			row.value, row.state = bytes.Clone(value), rowPresent
 		}
-	})
+	}
+	if c.shared || !c.ns.readMapped(key, c.flushes, found) {
+		c.points.read(c.ns, key, c.shared, found)
+	}
 	return size
 }
 

@@ -136,6 +136,7 @@ func newStore(opts Options) *Store {
 	s.filter.limit, s.filter.rowsMin, s.filter.full = int64(opts.RowCacheBytes/16), filterRowsMin, newSignal()
 	s.reads.files = diskread.New(opts.FS, opts.Now, opts.Logger)
 	s.reads.pool.init()
+	s.reads.mapped.init(s)
 	s.indexing.init(s)
 	s.ranges = rangecache.New(int(opts.BlockCache.MaxSize()/4), opts.BlockCache.Reserve)
 	s.committer.backpressure.init()
@@ -193,6 +194,7 @@ func open(opts Options, what openOptions) (*Store, error) {
 	s.life.workers.Go(func() { s.filterLoop(ctx) })
 	s.life.workers.Go(func() { s.rowCache.Prefault(ctx, s.opts.Yield) })
 	s.life.workers.Go(func() { s.tuneReadsLoop(ctx) })
+	s.life.workers.Go(func() { s.blockMapLoop(ctx) })
 	return s, nil
 }
 
