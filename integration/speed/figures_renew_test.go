@@ -9,13 +9,15 @@ import (
 	"testing"
 )
 
-var speedRenew = flag.String("speed.renew", "", "the sections that TestFigures measures again in the file of -speed.results: group, latency, or both with a comma")
+var speedRenew = flag.String("speed.renew", "", "the sections that TestFigures measures again in the file of -speed.results: table, commands, group or latency, separated by commas")
 
-// renewableSections returns what the pages call each section that can be measured by itself. Redis is the only peer of these sections.
+// renewableSections returns what the pages call each section that can be measured by itself. None of them needs Kvrocks.
 func renewableSections() map[string]string {
 	return map[string]string{
-		"group":   "rates",
-		"latency": "latencies",
+		"commands": "cached data",
+		"group":    "a group's rates",
+		"latency":  "a group's latencies",
+		"table":    "all commands",
 	}
 }
 
@@ -35,6 +37,20 @@ func renewFigures(t *testing.T) {
 		t.Fatalf("%s was measured with -speed.run %v: use the same", *speedResults, f.Run)
 	}
 	from := currentOrigin(t)
+	if slices.Contains(names, "commands") && valkeyVersion(t) != f.Versions[valkeyName] {
+		t.Fatalf("%s was measured with Valkey %s: use the same", *speedResults, f.Versions[valkeyName])
+	}
+	if slices.Contains(names, "table") {
+		if f.Commands != *speedCommands || f.Sizes != *speedSizes || f.Rounds > *speedRounds {
+			t.Fatalf("%s was measured with -speed.commands %s -speed.sizes %s -speed.rounds %d: use the same", *speedResults, f.Commands, f.Sizes, f.Rounds)
+		}
+		lines := len(f.Table)
+		t.Run("table", func(t *testing.T) { f.Table = measureTable(t) })
+		if len(f.Table) < lines {
+			t.Fatalf("%d of %d lines were measured, and only whole sections are renewed", len(f.Table), lines)
+		}
+		f.recordRenewal("table", from)
+	}
 	for _, section := range sections() {
 		if !slices.Contains(names, section.name) {
 			continue
@@ -62,11 +78,15 @@ func (f *figures) renew(s section, results rates, from origin) error {
 	}
 	maps.DeleteFunc(f.Rates, func(path string, _ benchResult) bool { return strings.HasPrefix(path, s.name+"/") })
 	maps.Copy(f.Rates, results)
+	f.recordRenewal(s.name, from)
+	return nil
+}
+
+func (f *figures) recordRenewal(section string, from origin) {
 	if f.Renewed == nil {
 		f.Renewed = map[string]origin{}
 	}
-	f.Renewed[s.name] = from
-	return nil
+	f.Renewed[section] = from
 }
 
 // renewalSentences returns a sentence for each later run, which names the figures that are from it.
@@ -79,7 +99,7 @@ func (f *figures) renewalSentences() (sentences []string) {
 		subjects[run] = append(subjects[run], renewableSections()[name])
 	}
 	for _, run := range slices.Sorted(maps.Keys(subjects)) {
-		sentences = append(sentences, fmt.Sprintf("The %s of three nodes are from a later run: %s.", strings.Join(subjects[run], " and "), run))
+		sentences = append(sentences, fmt.Sprintf("A later run measured %s: %s.", strings.Join(subjects[run], " and "), run))
 	}
 	return sentences
 }
@@ -103,7 +123,7 @@ func TestRenewal(t *testing.T) {
 	}
 
 	f.Renewed["latency"] = from
-	const sentence = "The rates and latencies of three nodes are from a later run: commit abc, on 2027-02-03, on 4 cores (P), beside Redis 7.0."
+	const sentence = "A later run measured a group's rates and a group's latencies: commit abc, on 2027-02-03, on 4 cores (P), beside Redis 7.0."
 	if got := f.renewalSentences(); !slices.Equal(got, []string{sentence}) {
 		t.Errorf("one run is described as %q", got)
 	}

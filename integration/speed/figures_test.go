@@ -106,7 +106,7 @@ func (f *figures) describeRun(t *testing.T) {
 		t.Fatal("-speed.results needs -speed.kvrocks")
 	}
 	f.origin = currentOrigin(t)
-	f.Versions[valkeyName] = findInOutput(t, `Valkey server v=(\S+)`, *speedValkey, "--version")
+	f.Versions[valkeyName] = valkeyVersion(t)
 	f.Versions[kvrocksName] = findInOutput(t, `kvrocks (?:version )?(.+)`, *speedKvrocks, "--version")
 	f.Commands = *speedCommands
 	f.Sizes = *speedSizes
@@ -115,6 +115,10 @@ func (f *figures) describeRun(t *testing.T) {
 	f.Keys = *speedBenchKeys
 	f.MemoryMiB = *speedMemory
 	f.IdleConns = *speedIdleConns
+}
+
+func valkeyVersion(t *testing.T) string {
+	return findInOutput(t, `Valkey server v=(\S+)`, *speedValkey, "--version")
 }
 
 // currentOrigin describes this machine, the checked-out commit and Redis. It fails if anything but that commit would be measured.
