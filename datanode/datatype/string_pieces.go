@@ -84,6 +84,10 @@ func (s Space) StringParts(key []byte, row *store.Row, from, to int64) iter.Seq[
 // also step over the old copy of each piece in every recent sstable.
 func (s *Space) yieldBufferedPieces(key []byte, row *store.Row, first, from, to int64, yield func([]byte) bool) (next, reached int64) {
 	for next = first; from >= 0 && next<<row.Piece < to; next++ {
+		// Yield any zeros before the piece first, because a consumer that writes would invalidate the piece.
+		if from = yieldZeros(from, next<<row.Piece, yield); from < 0 {
+			break
+		}
 		piece, ok := s.Tx.PeekSubRow(s.DB, key, row.Version, store.SubMember, s.pieceName(next))
 		if !ok {
 			break
