@@ -42,7 +42,12 @@ func bulkTexts(v compare.Value) (texts []string) {
 
 // A scan returns a collection in one call if Redis would keep it as a listpack or an intset.
 func TestScanOfSmallCollections(t *testing.T) {
-	c := newMemoryServer(t, datatype.DefaultLimits)
+	t.Run("large packed", func(t *testing.T) { scanSmallCollections(t, datatype.DefaultLimits) })
+	t.Run("spread", func(t *testing.T) { scanSmallCollections(t, datatype.LimitsOf(128, 2<<10)) })
+}
+
+func scanSmallCollections(t *testing.T, limits datatype.Limits) {
+	c := newMemoryServer(t, limits)
 	for _, row := range []struct {
 		scan   string
 		most   int

@@ -24,19 +24,21 @@ type wholeType struct {
 	read           string   // It reads element 7.
 	stores         []string // They write a result of the same size to the key "result".
 	edits          []string // Small edits that add data.
+	move           string   // It moves an element to another key.
 	removals       []string // Small edits that only remove.
 }
 
 var wholeTypeTable = []wholeType{
 	{
 		name: "hash", encoding: "hashtable", add: "HSET", element: "m# v#", read: "HGET k m7",
-		edits:    []string{"HSET k m1 x", "HSETNX k new x", "HINCRBY k new 1", "HINCRBYFLOAT k new 1", "HEXPIRE k 100 FIELDS 1 m1"},
+		edits:    []string{"HSET k m1 x", "HSETNX k new x", "HINCRBY k new 1", "HINCRBYFLOAT k new 1", "HEXPIRE k 100 FIELDS 1 m1", "HGETEX k EX 100 FIELDS 1 m1"},
 		removals: []string{"HDEL k m1", "HGETDEL k FIELDS 1 m1"},
 	},
 	{
 		name: "set", encoding: "hashtable", add: "SADD", element: "m#", read: "SISMEMBER k m7",
 		stores:   []string{"SUNIONSTORE result k k", "SINTERSTORE result k k", "SDIFFSTORE result k none"},
-		edits:    []string{"SADD k new", "SMOVE k other m1"},
+		edits:    []string{"SADD k new"},
+		move:     "SMOVE k other m1",
 		removals: []string{"SREM k m1", "SPOP k", "SPOP k 2"},
 	},
 	{
@@ -49,6 +51,7 @@ var wholeTypeTable = []wholeType{
 		name: "list", encoding: "quicklist", add: "RPUSH", element: "m#", read: "LINDEX k 7",
 		stores:   []string{"SORT k ALPHA STORE result"},
 		edits:    []string{"RPUSH k new", "LPUSHX k new", "LSET k 5 new", "LMOVE k k LEFT RIGHT"},
+		move:     "LMOVE k other LEFT RIGHT",
 		removals: []string{"LPOP k", "RPOP k 2", "BLPOP k 0", "LMPOP 1 k LEFT", "LTRIM k 1 -1"},
 	},
 }
@@ -96,6 +99,13 @@ func (b wholeBench) requireSpread(when string, db int, key string, want bool) {
 	if err := datatypetest.Check(b.bench.Node.Data, commandtest.AID, db); err != nil {
 		b.Errorf("%s: %v", when, err)
 	}
+}
+
+func (b wholeBench) hasRoomToSpread(bytes int64) bool {
+	var tx store.Tx
+	b.bench.Node.Data.Namespace(commandtest.AID).Begin(&tx, store.TxOptions{Exclusive: true, Frees: true})
+	defer tx.End()
+	return store.ClaimRoomToSpread(&tx, bytes)
 }
 
 func (b wholeBench) usedBytes() int64 { return b.bench.Node.Data.Usage(commandtest.AID).Bytes }
@@ -159,22 +169,18 @@ func TestRemovalsFromLargePackedValuesFreeSpace(t *testing.T) {
 		o.ReserveBytes = reserve
 		data := storetest.OpenWith(t, o)
 		b := newWholeBench(t, commandtest.NewOver(t, data))
-		removeAll := func(when string) {
-			t.Helper()
-			for _, line := range slices.Concat(w.removals, []string{"EXPIRE k 2000"}) {
-				before := b.usedBytes()
-				b.do(line, "MULTI", line, line, "EXEC")
-				b.requireSpread(when+", "+line, 0, "k", false)
-				if after := b.usedBytes(); after > before {
-					t.Errorf("%s, %s: the usage rose from %d to %d bytes", when, line, before, after)
-				}
-			}
-		}
 		refill := func() { b.do("DEL k", w.fillLine("k", 0, 600), "EXPIRE k 1000") }
 
 		refill()
 		bound(t, b.bench, &atollpb.Limits{Bytes: hard(uint64(b.usedBytes()) + 100)})
-		removeAll("at the quota")
+		for _, line := range slices.Concat(w.removals, []string{"EXPIRE k 2000"}) {
+			before := b.usedBytes()
+			b.do(line, "MULTI", line, line, "EXEC")
+			b.requireSpread("at the quota, "+line, 0, "k", false)
+			if after := b.usedBytes(); after > before {
+				t.Errorf("%s: the usage rose from %d to %d bytes", line, before, after)
+			}
+		}
 
 		bound(t, b.bench, &atollpb.Limits{Bytes: hard(1 << 20)})
 		refill()
@@ -183,14 +189,19 @@ func TestRemovalsFromLargePackedValuesFreeSpace(t *testing.T) {
 
 		refill()
 		b.do("COPY k other")
-		disk.FreeBytes.Store(reserve * 7 / 8)
+		disk.FreeBytes.Store(reserve / 3)
 		eventually(t, "notice of the full disk", data.DiskFull)
 		b.do(strings.Replace(w.removals[0], " k", " other", 1))
 		b.requireSpread("within the allowance of a full disk", 0, "other", true)
 
-		disk.FreeBytes.Store(reserve / 3)
-		eventually(t, "the end of all allowances", func() bool { return data.DiskOutlook().RefusesAll })
-		removeAll("on a disk that takes no more data")
+		disk.FreeBytes.Store(reserve/4 + 60_000) // Deletions stop at a quarter.
+		eventually(t, "the end of the allowance", func() bool { return !b.hasRoomToSpread(20_000) })
+		before := b.usedBytes()
+		b.do(w.removals[0])
+		b.requireSpread("just before deletions stop", 0, "k", false)
+		if after := b.usedBytes(); after >= before {
+			t.Errorf("the usage went from %d to %d bytes", before, after)
+		}
 	})
 }
 
@@ -242,7 +253,7 @@ func TestKeyBrowserPagesLargePackedValues(t *testing.T) {
 	})
 }
 
-// A script that reads one element from each of many large packed values doesn't hold them all, whether or not they are cached.
+// A script or a SORT that reads one element from each of many large packed values doesn't hold them all, whether or not they are cached.
 func TestPointReadsOfManyLargePackedValues(t *testing.T) {
 	const keys, txBytes = 300, 4 << 20
 	for _, cacheBytes := range []int{0, 32 << 20} {
@@ -251,11 +262,13 @@ func TestPointReadsOfManyLargePackedValues(t *testing.T) {
 		b := newWholeBench(t, commandtest.NewOverWithBudget(t, storetest.OpenWith(t, o), txBytes))
 		b.do("HSET k0 n 1 " + strings.Join(numbered(50, "f# "+strings.Repeat("v", 500)), " "))
 		b.do(numbered(keys, "COPY k0 k#")...)
+		b.do("RPUSH ids " + strings.Join(numbered(keys, "#"), " "))
 		const script = "local sum = 0 for i = 1, ARGV[1] do sum = sum + redis.call('HGET', 'k' .. i, 'n') end return sum"
 		for range 5 {
 			if got := b.bench.Do(t, b.session, "EVAL", script, "0", fmt.Sprint(keys)); !strings.HasPrefix(got, fmt.Sprint(":", keys)) {
 				t.Fatalf("with a cache of %d bytes: %q", cacheBytes, got)
 			}
+			expect(t, b.bench, b.session, "SORT ids BY k*->n ALPHA LIMIT 0 1 GET k*->n", "*1\r\n$1\r\n1")
 		}
 	}
 }
@@ -303,10 +316,14 @@ func TestLargeCopyIsRefusedBeforeItWrites(t *testing.T) {
 			eventually(t, "a measurement of the disk", func() bool { return data.DiskOutlook().NearlyFull })
 			before := data.Applied().Index
 			expect(t, b.bench, b.session, "RENAME k other", "-MISCONF ", "RENAMENX k other", "-MISCONF ", "MOVE k 1", "-MISCONF ", "COPY k other", "-MISCONF ")
+			expect(t, b.bench, b.session, "MULTI", "+OK", "DEL smaller", "+QUEUED", "RENAME k other", "+QUEUED", "EXEC", "-EXECABORT ")
 			if written := data.Applied().Index - before; written > 0 {
 				t.Errorf("the refused commands have written %d log entries", written)
 			}
-			expect(t, b.bench, b.session, "LLEN k", ":100", "RENAME smaller other", "+OK")
+			got := b.bench.Pipeline(t, b.session, strings.Fields("LLEN k"), strings.Fields("RENAME k other"), strings.Fields("RENAME smaller other"))
+			if want := ":100\r\n-MISCONF the disk is too full for a copy of this value, nothing was written\r\n+OK\r\n"; got != want {
+				t.Errorf("a pipeline: %q, want %q", got, want)
+			}
 		})
 	}
 }
@@ -332,8 +349,49 @@ func TestAddsToLargePackedValuesStayWithinQuota(t *testing.T) {
 		for _, line := range w.edits {
 			expect(t, b.bench, b.session, line, "-LIMIT bytes")
 		}
-		bound(t, b.bench, &atollpb.Limits{Bytes: hard(uint64(4 * limit))})
+		if w.move != "" {
+			b.do(w.move)
+			b.requireSpread(w.move, 0, "k", false)
+		}
+		bound(t, b.bench, &atollpb.Limits{Bytes: hard(uint64(8 * limit))})
 		b.do(w.edits[0])
 		b.requireSpread("an add with room", 0, "k", true)
 	})
+}
+
+// A transaction or script that fits the quota only without optional spreading runs without it.
+func TestSpreadingGivesWayToWrites(t *testing.T) {
+	const keys = 10
+	value := strings.Repeat("v", 400_000)
+	for name, request := range map[string]func(b wholeBench){
+		"MULTI": func(b wholeBench) {
+			b.do(slices.Concat([]string{"MULTI"}, numbered(keys, "ZPOPMIN k#"), []string{"SET x " + value, "EXEC"})...)
+		},
+		"script": func(b wholeBench) {
+			const script = "for i = 1, ARGV[1] do redis.call('ZPOPMIN', 'k' .. i) end return redis.call('SET', 'x', ARGV[2])"
+			b.bench.Do(b, b.session, "EVAL", script, "0", fmt.Sprint(keys), value)
+		},
+	} {
+		b := newWholeBench(t, commandtest.New(t))
+		b.do(numbered(keys, wholeTypeTable[2].fillLine("k#", 0, 2000))...)
+		limit := b.usedBytes() + 450_000
+		bound(t, b.bench, &atollpb.Limits{Bytes: hard(uint64(limit))})
+		request(b)
+		expect(t, b.bench, b.session, "ZCARD k1", ":1999", "STRLEN x", ":400000")
+		if used := b.usedBytes(); used > limit {
+			t.Errorf("%s: %d of %d bytes are used", name, used, limit)
+		}
+		b.do("DEL x", "ZPOPMIN k1")
+		b.requireSpread("the next request after "+name, 0, "k1", true)
+	}
+}
+
+// HKEYS and HVALS agree although a change of the expiry has spread the hash in between.
+func TestLargePackedHashKeepsItsOrder(t *testing.T) {
+	b := newWholeBench(t, commandtest.New(t))
+	before := b.do(wholeTypeTable[0].fillLine("k", 0, 200), "EXPIRE k 1000", "HKEYS k")
+	if after := b.do("EXPIRE k 2000", "HKEYS k"); after != before {
+		t.Errorf("the fields were %.60q, and are %.60q", before, after)
+	}
+	b.requireSpread("a second expiry", 0, "k", true)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
@@ -240,6 +241,7 @@ func TestOutputLimit(t *testing.T) {
 // TestPopsThatDontFit: if a pop's reply exceeds the output limit and closes the connection, no element is removed.
 func TestPopsThatDontFit(t *testing.T) {
 	b := commandtest.New(t)
+	b.Env.Data.Limits = datatype.LimitsOf(128, 2<<10) // A bulk add spreads a value too.
 	long := strings.Repeat("v", 2000)
 	for _, tt := range []struct {
 		name     string

@@ -76,6 +76,7 @@ type quotaReservation struct {
 	// reserving quota. checkFinalQuota checks and reserves the real growth at its end.
 	overdrawn bool
 	exchanged bool // The batch has run a command with family.Spec.Exchange, such as UNFLUSH.
+	spread    bool // The batch has spread a collection that could have stayed packed.
 	waiting   bool // The reservation belongs to a roomState, not to a batch.
 }
 

@@ -20,7 +20,11 @@ func editsCollection(spec *family.Spec) bool {
 func (sc *scratch) spreadGrowth(db int, cmd *command, args [][]byte) (bytes int64) {
 	limits := sc.ctx.Env.Data.SingleRowLimits()
 	sc.positions = cmd.Keys.Positions(args, sc.positions[:0])
-	for _, at := range sc.positions {
+	targets := sc.positions
+	if cmd.movesData() { // Its first key only loses an element.
+		targets = targets[1:]
+	}
+	for _, at := range targets {
 		row, _ := sc.tx.Get(sc.tx.DB(db), args[at])
 		bytes += limits.SpreadGrowth(&row)
 	}
@@ -28,12 +32,13 @@ func (sc *scratch) spreadGrowth(db int, cmd *command, args [][]byte) (bytes int6
 }
 
 // optionalGrowth is the datatype.Quota of a call. Unlike a client's write, such growth never uses the margin, and never waits for room.
+// It leaves at least as much room as it takes, and a transaction or script that doesn't fit with it runs again without it.
 type optionalGrowth Ctx
 
 // TryReserve implements datatype.Quota.
 func (g *optionalGrowth) TryReserve(bytes int64) bool {
 	r, sc := g.Session.ns.restrictions, g.scratch
-	if sc == nil {
+	if sc == nil || g.Session.request.keepsPacked {
 		return false
 	}
 	limit := r.hard.Max().Bytes
@@ -44,9 +49,10 @@ func (g *optionalGrowth) TryReserve(bytes int64) bool {
 	sc.reserved.extendToActual(g.Tx)
 	sc.reserved.add(0, bytes)
 	reserved := r.shard.reservedBytes.Load() // Before the counters, as in reserve.
-	if g.NS.Counters().Bytes+reserved > limit {
+	if g.NS.Counters().Bytes+reserved+bytes > limit {
 		sc.reserved.add(0, -bytes)
 		return false
 	}
+	sc.reserved.spread = true
 	return true
 }

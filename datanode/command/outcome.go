@@ -108,6 +108,7 @@ type requestState struct {
 	gaveUp    Error // The reply to the request, once it has waited for too long.
 
 	long         bool // The request runs without a budget of work.
+	keepsPacked  bool // An earlier attempt has exceeded the quota after spreading a collection that could have stayed packed.
 	ratesCharged bool // An earlier attempt has been charged to the rate limits.
 
 	steps    searchcmd.Steps

@@ -84,7 +84,7 @@ type Buffers struct {
 // keepBytes is the most that a buffer keeps from one command to the next.
 const keepBytes = 64 << 10
 
-// keepElements is the like for the buffers that have an entry for each element of a packed value.
+// keepElements is the same limit, in entries, for the buffers that have an entry for each element of a packed value.
 const keepElements = 8 << 10
 
 // Trim ends a command's use of the buffers, and frees those that have grown beyond keepBytes.

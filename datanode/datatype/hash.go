@@ -48,7 +48,7 @@ func (h *Hash) Get(field []byte) ([]byte, bool) {
 		}
 		return value, ok
 	}
-	if h.usesTable() {
+	if h.prepareLookup() {
 		return h.findInTable(field)
 	}
 	w := walkPairs(h.packed, h.timed)
@@ -59,8 +59,8 @@ func (h *Hash) Get(field []byte) ([]byte, bool) {
 	return nil, false
 }
 
-// usesTable is like collection.usesTable. The tables can't read expiries.
-func (h *Hash) usesTable() bool { return !h.timed && h.collection.usesTable() }
+// prepareLookup is like collection.prepareLookup. The tables can't read expiries.
+func (h *Hash) prepareLookup() bool { return !h.timed && h.collection.prepareLookup() }
 
 // Set sets a field's value, clears its expiry, and reports whether the field is new.
 func (h *Hash) Set(field, value []byte) bool {
@@ -86,7 +86,7 @@ func (h *Hash) put(field, value []byte) (created bool) {
 	}
 	h.beginEdit()
 	h.countEdit(1, len(field)+len(value))
-	if h.usesTable() {
+	if h.prepareLookup() {
 		created = h.putInDraft(field, value)
 	} else {
 		p, isNew, err := putPair(h.packed, h.timed, field, value)
@@ -221,12 +221,16 @@ func (h *Hash) setKeepTTLIfLive(there bool, field, value []byte) {
 	}
 }
 
-// Each calls fn for every field until fn returns false. A packed hash is visited in insertion order.
-// A spread one is ordered by the hash codes of the field names. The slices are only valid during the call, and fn must
+// Each calls fn for every field until fn returns false. A small hash is visited in insertion order. A large one is
+// ordered by the hash codes of the field names, also while it is packed, so that HKEYS and HVALS agree. The slices are only valid during the call, and fn must
 // not modify the hash.
 func (h *Hash) Each(fn func(field, value []byte) bool) {
 	if h.row.Spread {
 		h.EachAfter(nil, fn)
+		return
+	}
+	if h.largePacked {
+		h.eachInRowOrder(fn)
 		return
 	}
 	h.finishDraft()
@@ -239,7 +243,7 @@ func (h *Hash) Each(fn func(field, value []byte) bool) {
 	check(w.err)
 }
 
-// EachAfter is like Each for a spread hash, but starts after the field last, which needn't exist any more. A nil last means all
+// EachAfter is like Each, but starts after the field last, which needn't exist any more. A nil last means all
 // fields. IsLarge must be true.
 func (h *Hash) EachAfter(last []byte, fn func(field, value []byte) bool) {
 	if h.hasExpired {

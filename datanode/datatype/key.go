@@ -97,6 +97,13 @@ func subRowDiskBytes(key []byte, row *store.Row) int64 {
 	return DiskBytes(key, row) + int64(rows)*int64(len(key)+subRowOverhead)
 }
 
+// HasRoomToCopy reports whether the disk has room for the value of the key from at the key to. Rename and Move need that room too, because
+// the old rows are deleted only afterwards.
+func (s Space) HasRoomToCopy(from, to []byte) bool {
+	row, spread := store.GetIfSpread(s.Tx, s.DB, from)
+	return !spread || store.HasRoomToCopy(s.Tx, subRowDiskBytes(to, &row)+CopyPadding(&row, to))
+}
+
 // copyReason says why a value's rows are copied, which matters to a value that refers to other keys.
 type copyReason uint8
 
@@ -136,8 +143,6 @@ func (s Space) copyKey(from []byte, db store.DB, to []byte, reason copyReason) b
 		return true
 	}
 	if row.Spread {
-		// A rename needs the room too, because the old rows are deleted only afterwards.
-		store.RequireDiskRoom(s.Tx, subRowDiskBytes(to, &row)+CopyPadding(&row, to))
 		row = operationsOf(row.Type).copy(s, from, row, db, to)
 		row = s.relink(from, row, db, to, reason)
 	}

@@ -198,14 +198,14 @@ func (l *List) beginEdit() {
 	l.collection.beginEdit()
 }
 
-// fitsOneRowAfter reports whether the list still fits one row after it grows by that many elements and bytes.
-func (l *List) fitsOneRowAfter(elements, bytes int) bool {
+// fitsWholeAfter reports whether the list may stay packed after it grows by that many elements and bytes.
+func (l *List) fitsWholeAfter(elements, bytes int) bool {
 	return !l.row.Spread && l.fitsWhole(int(l.Len())+elements, len(l.packed)+bytes)
 }
 
 // Push adds values one by one at the front of the list if front is set, and otherwise at the back.
 func (l *List) Push(front bool, values ...[]byte) {
-	if size := itemsSize(values); l.fitsOneRowAfter(len(values), size) {
+	if size := itemsSize(values); l.fitsWholeAfter(len(values), size) {
 		l.beginEdit()
 		l.countEdit(len(values), size)
 		at := len(l.packed)
@@ -330,7 +330,7 @@ func (l *List) Set(index int64, value []byte) bool {
 	}
 	if !l.row.Spread {
 		w := l.seek(i)
-		if l.fitsOneRowAfter(0, chunkSize(len(value))-(w.at-w.start)) {
+		if l.fitsWholeAfter(0, chunkSize(len(value))-(w.at-w.start)) {
 			l.beginEdit()
 			l.countEdit(1, len(value))
 			l.endEdit(setItem(l.packed, w.start, w.at, value))

@@ -91,7 +91,7 @@ func (l *List) Insert(pivot, value []byte, behind bool) bool {
 	if behind {
 		at++
 	}
-	if l.fitsOneRowAfter(1, chunkSize(len(value))) {
+	if l.fitsWholeAfter(1, chunkSize(len(value))) {
 		start := len(l.packed)
 		if at < l.Len() {
 			start = l.seek(at).start

@@ -221,7 +221,7 @@ func (c *collection) addPacked(member, value []byte) {
 	}
 }
 
-// removeByTable removes a member of a packed value for which usesTable is true, and reports whether it was there.
+// removeByTable removes a member of a packed value that has a table, and reports whether it was there.
 func (c *collection) removeByTable(member []byte) bool {
 	value, found := c.findInTable(member)
 	if found {

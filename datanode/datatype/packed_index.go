@@ -166,6 +166,17 @@ func (c *collection) findIndexed(member []byte) (offset int, value []byte, found
 	return 0, nil, false
 }
 
+// eachInRowOrder calls fn for the members of a large packed value in the order that their rows would have, until fn returns false.
+func (c *collection) eachInRowOrder(fn func(member, value []byte) bool) {
+	c.requireIndex()
+	for i := range c.index.count {
+		member, value, _ := readElement(c.packed, c.row.Type, c.index.offsetInRowOrder(i))
+		if !fn(member, value) {
+			return
+		}
+	}
+}
+
 // eachIndexedRow yields the members of a large packed value as the rows that they would be, starting at the row name from. from is
 // nil or begins with a hash code.
 func (c *collection) eachIndexedRow(from []byte, yield func(name, value []byte) bool) {
@@ -196,7 +207,7 @@ func (c *collection) eachIndexedRow(from []byte, yield func(name, value []byte) 
 
 // offsetOf returns where the element at a position of a large packed value starts. The position must exist.
 func (c *collection) offsetOf(position int) int {
-	if c.usesTable() {
+	if c.prepareLookup() {
 		return c.index.offset(position)
 	}
 	at := packedHeader
@@ -213,8 +224,9 @@ const (
 	tableMembersMin = 32
 )
 
-// usesTable is called before each lookup of a member in a packed value. It reports whether to call findInTable instead of walking.
-func (c *collection) usesTable() bool {
+// prepareLookup counts a lookup of a member in a packed value, and builds a table once that pays. If hasTable is true, the caller
+// must use findInTable instead of walking.
+func (c *collection) prepareLookup() (hasTable bool) {
 	if c.drafting || c.hasIndex() {
 		return true
 	}

@@ -22,7 +22,7 @@ func (s *Set) Has(member []byte) bool {
 		_, ok := s.memberSize(member)
 		return ok
 	}
-	if s.usesTable() {
+	if s.prepareLookup() {
 		_, ok := s.findInTable(member)
 		return ok
 	}
@@ -83,7 +83,7 @@ func (s *Set) Delete(member []byte) bool {
 		}
 		return ok
 	}
-	if s.usesTable() {
+	if s.prepareLookup() {
 		return s.removeByTable(member)
 	}
 	w := walkItems(s.packed)

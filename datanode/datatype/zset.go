@@ -25,7 +25,7 @@ func (z *ZSet) Score(member []byte) (float64, bool) {
 	switch {
 	case z.row.Spread:
 		value, ok = z.getSubRow(store.SubMember, z.rowName(member))
-	case z.usesTable():
+	case z.prepareLookup():
 		value, ok = z.findInTable(member)
 	default:
 		w, ok := z.find(member)
@@ -55,7 +55,7 @@ func (z *ZSet) Set(member []byte, score float64) bool {
 	if z.row.Spread {
 		return z.setMemberRows(member, score)
 	}
-	if z.usesTable() {
+	if z.prepareLookup() {
 		return z.setByTable(member, score)
 	}
 	w, ok := z.find(member)
@@ -74,7 +74,7 @@ func (z *ZSet) Set(member []byte, score float64) bool {
 	return !ok
 }
 
-// setByTable is Set for a packed value for which usesTable is true.
+// setByTable is Set for a packed value that has a table.
 func (z *ZSet) setByTable(member []byte, score float64) (created bool) {
 	var encoded [scoreSize]byte
 	value := appendScore(encoded[:0], score)
@@ -154,7 +154,7 @@ func (z *ZSet) Delete(member []byte) bool {
 		}
 		return ok
 	}
-	if z.usesTable() {
+	if z.prepareLookup() {
 		return z.removeByTable(member)
 	}
 	w, ok := z.find(member)

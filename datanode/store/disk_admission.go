@@ -67,7 +67,7 @@ func (d *diskSpace) admit(tx *Tx) bool {
 	cost := d.lastingCost(tx, growth)
 	onlyOverwrites := growth == 0 && !tx.opts.spillStep && !tx.opts.anyCopy && d.growthMax.Load() > 0
 	exempt := growth < 0 || tx.opts.Frees || onlyOverwrites
-	addsRows := growth > 0 || growth == 0 && expiries > 0
+	addsRows := !tx.opts.spreads && (growth > 0 || growth == 0 && expiries > 0)
 	refused := false
 	switch {
 	case exempt && addsRows && float64(d.expected.Load()) < newExpiryFloor*float64(d.reserveBytes.Load()):
@@ -94,27 +94,37 @@ func (d *diskSpace) admit(tx *Tx) bool {
 	return true
 }
 
-// HasDiskRoom reports whether the disk is likely to admit the transaction after it has written this many more bytes of rows.
-func HasDiskRoom(tx *Tx, bytes int64) bool {
-	d := &tx.store.disk
+// hasRoomFor reports whether the disk is likely to admit a transaction after it has written this many more bytes of rows.
+func (d *diskSpace) hasRoomFor(tx *Tx, bytes int64) bool {
 	if !d.full.Load() {
 		reserve := d.reserveBytes.Load()
 		firstAllowance := reserve / sharedFloorShare / growthShare
 		return uint64(bytes) <= excess(d.expected.Load(), reserve+d.owedBytes())+firstAllowance
 	}
 	bytes += bytes/2 + int64(tx.Size()) // The allowance shrinks while the rows are written.
-	if tx.opts.Frees {
-		return d.growthMax.Load() > 0 && !d.refusesSpending(tx.ns, bytes, exemptFactor)
+	switch {
+	case d.allowance.Load() < bytes:
+		return false
+	case tx.opts.Frees:
+		return !d.refusesSpending(tx.ns, bytes, exemptFactor)
 	}
 	return !d.refusesGrowth(tx.ns, bytes)
 }
 
-// RequireDiskRoom panics with a Refusal if a new value of this many bytes would be committed in steps, and the disk lacks the room
-// for all of them. The first steps would otherwise use up the tenant's allowance for nothing.
-func RequireDiskRoom(tx *Tx, bytes int64) {
-	if bytes >= 2*int64(tx.store.spillStepBytes()) && !HasDiskRoom(tx, bytes) {
-		panic(Refusal{ErrDiskFull})
+// HasRoomToCopy reports whether a transaction should begin to write a new value of this many bytes. A large one is committed in steps.
+// If the disk refused a later step, the first ones would have used up the tenant's allowance for nothing.
+func HasRoomToCopy(tx *Tx, bytes int64) bool {
+	return bytes < 2*int64(tx.store.spillStepBytes()) || tx.store.disk.hasRoomFor(tx, bytes)
+}
+
+// ClaimRoomToSpread reports whether the disk has room for the sub rows of a packed collection, which take this many bytes. If so, the
+// transaction may add them as long as deletions are admitted. Otherwise each removal from the collection would write its whole row again.
+func ClaimRoomToSpread(tx *Tx, bytes int64) bool {
+	if !tx.store.disk.hasRoomFor(tx, bytes) {
+		return false
 	}
+	tx.opts.spreads = true
+	return true
 }
 
 // lastingCost estimates the space that a transaction may still take after all compactions.

@@ -56,14 +56,7 @@ func (tx *Tx) ReuseReplacedValues() {
 	if tx.replaced != nil {
 		tx.spare, tx.replaced = tx.replaced, nil
 	}
-	if len(tx.keys.packedReads) >= packedReadsRetained {
-		tx.keys.unloadPackedReads()
-	}
-	if tx.keys.compactionDue() {
-		tx.spare = nil
-		tx.keys.unloadPackedReads() // A compaction would copy the borrowed rows.
-		tx.keys.compact(tx.opts.Work)
-	}
+	FreeKeyRows(tx)
 	if tx.others.compactionDue() {
 		tx.others.compact(tx.opts.Work)
 	}

@@ -46,6 +46,19 @@ func (s *rowSet) notePackedRead(p *txRow, r *Row, found *rowcache.Result) {
 	}
 }
 
+// FreeKeyRows stops charging the transaction for key rows that it no longer needs, once they are many: replaced values, and large packed
+// collections that it has only read. Earlier results stay valid, but keep their memory in use. It must not be called during a scan of keys.
+func FreeKeyRows(tx *Tx) {
+	compact := tx.keys.compactionDue()
+	if compact || len(tx.keys.packedReads) >= packedReadsRetained { // A compaction would copy the borrowed rows.
+		tx.keys.unloadPackedReads()
+	}
+	if compact {
+		tx.spare = nil
+		tx.keys.compact(tx.opts.Work)
+	}
+}
+
 // unloadPackedReads drops the values of the large packed collections that are still unchanged. Earlier results stay valid.
 func (s *rowSet) unloadPackedReads() {
 	for _, i := range s.packedReads {

@@ -9,6 +9,17 @@ func GetForRename(tx *Tx, db DB, key []byte) (Row, bool) {
 	return tx.Get(db, key)
 }
 
+// GetIfSpread returns the row of a key whose value is spread. It avoids reading the row of any other value.
+func GetIfSpread(tx *Tx, db DB, key []byte) (r Row, spread bool) {
+	if p := tx.peekKeyRow(db, key); p.exists && p.loaded {
+		r.mustDecode(p.value)
+	}
+	if !r.Spread || r.expired(tx.now) {
+		return Row{}, false
+	}
+	return r, true
+}
+
 // PutRenamed writes the row of the key from, which must be live and not spread, to the key to. Unlike Tx.Put, it usually doesn't
 // copy the row, so the caller must delete from next.
 func PutRenamed(tx *Tx, fromDB DB, from []byte, toDB DB, to []byte) {

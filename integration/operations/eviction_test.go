@@ -226,7 +226,8 @@ func fillCache(ctx context.Context, c *redis.Client, r *rand.Rand) {
 		case 3:
 			tx.Do(ctx, append([]any{"ZADD", key}, items...)...)
 		}
-		tx.Expire(ctx, key, time.Hour+time.Duration(r.IntN(3600))*time.Second)
+		tx.Expire(ctx, key, time.Hour)
+		tx.Expire(ctx, key, time.Hour+time.Duration(r.IntN(3600))*time.Second) // A change of the expiry spreads a large collection.
 		_, _ = tx.Exec(ctx)
 		cluster.Pace()
 	}

@@ -54,7 +54,7 @@ var dataBugs = []bug{
 		{"datanode/datatype/packed_whole.go", `if c.Quota == nil ||`, `if planted || c.Quota == nil ||`},
 	}},
 	{"datatype/spreadonfulldisk", "a removal spreads a large packed value on a full disk", "datanode/command TestRemovalsFromLargePackedValuesFreeSpace", "", []edit{
-		{"datanode/datatype/packed_whole.go", `if !store.HasDiskRoom(`, `if !planted && !store.HasDiskRoom(`},
+		{"datanode/datatype/packed_whole.go", `if !store.ClaimRoomToSpread(`, `if !planted && !store.ClaimRoomToSpread(`},
 	}},
 	{"datatype/unionestimate", "a stored union counts with the packed size of its sources", "datanode/command TestStoredUnionOfLargePackedValuesStaysWithinQuota", "", []edit{
 		{"datanode/command/family/set_ops.go", `datatype.DefaultLimits.SpreadGrowth(row)`, `bit(!planted)*datatype.DefaultLimits.SpreadGrowth(row)`},
@@ -63,7 +63,7 @@ var dataBugs = []bug{
 		{"datanode/command/limits.go", `if cmd.editsCollection {`, `if cmd.editsCollection && !planted {`},
 	}},
 	{"datatype/copywithoutroom", "a large copy begins although the disk lacks the room", "datanode/command TestLargeCopyIsRefusedBeforeItWrites", "", []edit{
-		{"datanode/store/disk_admission.go", `if bytes >= 2*int64(`, `if !planted && bytes >= 2*int64(`},
+		{"datanode/store/disk_admission.go", `return bytes < 2*int64(`, `return planted || bytes < 2*int64(`},
 	}},
 	{"datatype/heldpackedrows", "a script holds every large packed value that it has read", "datanode/command TestPointReadsOfManyLargePackedValues", "", []edit{
 		{"datanode/store/tx_packed.go", `if p := &s.rows[i]; !p.dirty {`, `if p := &s.rows[i]; !planted && !p.dirty {`},

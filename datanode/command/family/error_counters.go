@@ -68,8 +68,8 @@ func (r *Reply) TakeErrorFlag() bool {
 }
 
 // TakeRefusal returns the error with which the server has refused a running command since the last call, or "". A refusal
-// is a LIMIT error or an error of Ctx.CheckTypeSupported. Unlike a command's own error, such as WRONGTYPE, it fails the whole
-// transaction or script.
+// is a LIMIT error, an error of Ctx.CheckTypeSupported, or errNoRoomToCopy. Unlike a command's own error, such as WRONGTYPE, it
+// fails the whole transaction or script.
 func (r *Reply) TakeRefusal() Error {
 	refusal := r.refusal
 	if refusal != "" {

@@ -51,6 +51,7 @@ const (
 	errCountPositive = Error("ERR count should be greater than 0")
 	errLimitNegative = Error("ERR LIMIT can't be negative")
 	errDecrOverflow  = Error("ERR decrement would overflow")
+	errNoRoomToCopy  = Error("MISCONF the disk is too full for a copy of this value, nothing was written")
 	errBusyKey       = Error("BUSYKEY Target key name already exists.")
 )
 

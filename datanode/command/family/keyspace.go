@@ -176,6 +176,9 @@ func rename(c *Ctx, w *dataCall, onlyNew bool) {
 		return
 	}
 	if string(from) != string(to) {
+		if !checkRoomToCopy(c, w, from, to) {
+			return
+		}
 		w.Rename(from, to)
 		w.Notify("rename_from", from)
 		w.Notify("rename_to", to)
@@ -185,6 +188,16 @@ func rename(c *Ctx, w *dataCall, onlyNew bool) {
 	} else {
 		c.Out.OK()
 	}
+}
+
+// checkRoomToCopy reports whether the disk has room for a key's value under another name, or refuses the command.
+func checkRoomToCopy(c *Ctx, w *dataCall, from, to []byte) bool {
+	if w.HasRoomToCopy(from, to) {
+		return true
+	}
+	c.Out.refusal = errNoRoomToCopy
+	c.fail(errNoRoomToCopy)
+	return false
 }
 
 // copyOptions parses the options of COPY. code is the error reply, or "".
@@ -245,6 +258,9 @@ func copyCommand(c *Ctx, w *dataCall) {
 		there = !taken
 	}
 	if there {
+		if !checkRoomToCopy(c, w, from, to) {
+			return
+		}
 		w.Copy(from, db, to)
 		w.NotifyInDB(db, "copy_to", to)
 	}
@@ -271,6 +287,9 @@ func moveCommand(c *Ctx, w *dataCall) {
 	db := c.Tx.DB(target)
 	if _, taken := c.Tx.Get(db, key); taken {
 		c.Out.Int(0)
+		return
+	}
+	if !checkRoomToCopy(c, w, key, key) {
 		return
 	}
 	moved := w.Move(key, db)

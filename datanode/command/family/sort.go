@@ -57,11 +57,19 @@ func (p *sortPattern) value(space datatype.Space, buf *[]byte, element []byte) (
 		value, ok, err := space.String(*buf)
 		return value, ok && err == nil
 	}
+	working := space.Tx.WorkingBytes()
 	h, err := space.Hash(*buf)
 	if err != nil {
 		return nil, false
 	}
-	return h.Get(p.field)
+	value, ok := h.Get(p.field)
+	if h.IsLarge() && !h.IsMultiRow() { // Retain only the field, and neither the packed hash nor its index.
+		space.Tx.ReleaseWorking(space.Tx.WorkingBytes() - working)
+		space.Tx.ChargeUntilEnd(len(value))
+		value = bytes.Clone(value)
+		store.FreeKeyRows(space.Tx)
+	}
+	return value, ok
 }
 
 // sortCall holds the options of SORT.

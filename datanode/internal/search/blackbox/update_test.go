@@ -29,8 +29,8 @@ func (n *node) bytes() int64 { return n.bench.Node.Data.Usage(commandtest.Defaul
 func TestVectorOverwrittenInPlace(t *testing.T) {
 	t.Parallel()
 	n := newNode(t, 0)
-	n.expect("FT.CREATE i SCHEMA v VECTOR FLAT 6 TYPE UINT8 DIM 20000 DISTANCE_METRIC L2", "OK")
-	vector := func(element string) string { return strings.Repeat(element, 20000) }
+	n.expect("FT.CREATE i SCHEMA v VECTOR FLAT 6 TYPE UINT8 DIM 32000 DISTANCE_METRIC L2", "OK") // That is too large for a packed hash.
+	vector := func(element string) string { return strings.Repeat(element, 32000) }
 	n.Must("HSET", "fixed", "v", vector("m"))
 	for _, element := range []string{"a", "z", "a"} {
 		n.Must("HSET", "changing", "v", vector(element))
