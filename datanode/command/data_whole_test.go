@@ -105,7 +105,7 @@ func (b wholeBench) hasRoomToSpread(bytes int64) bool {
 	var tx store.Tx
 	b.bench.Node.Data.Namespace(commandtest.AID).Begin(&tx, store.TxOptions{Exclusive: true, Frees: true})
 	defer tx.End()
-	return store.ClaimRoomToSpread(&tx, bytes)
+	return store.HasRoomToSpread(&tx, bytes)
 }
 
 func (b wholeBench) usedBytes() int64 { return b.bench.Node.Data.Usage(commandtest.AID).Bytes }
@@ -188,11 +188,12 @@ func TestRemovalsFromLargePackedValuesFreeSpace(t *testing.T) {
 		b.requireSpread("below the quota", 0, "k", true)
 
 		refill()
-		b.do("COPY k other")
+		b.do("COPY k other", "SET lasting v")
 		disk.FreeBytes.Store(reserve / 3)
 		eventually(t, "notice of the full disk", data.DiskFull)
 		b.do(strings.Replace(w.removals[0], " k", " other", 1))
 		b.requireSpread("within the allowance of a full disk", 0, "other", true)
+		expect(t, b.bench, b.session, "MULTI", "+OK", w.removals[0], "+QUEUED", "EXPIRE lasting 100", "+QUEUED", "EXEC", "-EXECABORT ")
 
 		disk.FreeBytes.Store(reserve/4 + 60_000) // Deletions stop at a quarter.
 		eventually(t, "the end of the allowance", func() bool { return !b.hasRoomToSpread(20_000) })
@@ -361,27 +362,27 @@ func TestAddsToLargePackedValuesStayWithinQuota(t *testing.T) {
 
 // A transaction or script that fits the quota only without optional spreading runs without it.
 func TestSpreadingGivesWayToWrites(t *testing.T) {
-	const keys = 10
-	value := strings.Repeat("v", 400_000)
+	const keys = 50
+	value := strings.Repeat("v", 3_900_000)
 	for name, request := range map[string]func(b wholeBench){
 		"MULTI": func(b wholeBench) {
-			b.do(slices.Concat([]string{"MULTI"}, numbered(keys, "ZPOPMIN k#"), []string{"SET x " + value, "EXEC"})...)
+			b.do(slices.Concat([]string{"MULTI"}, numbered(keys, "LPOP k#"), []string{"SET x " + value, "EXEC"})...)
 		},
 		"script": func(b wholeBench) {
-			const script = "for i = 1, ARGV[1] do redis.call('ZPOPMIN', 'k' .. i) end return redis.call('SET', 'x', ARGV[2])"
+			const script = "for i = 1, ARGV[1] do redis.call('LPOP', 'k' .. i) end return redis.call('SET', 'x', ARGV[2])"
 			b.bench.Do(b, b.session, "EVAL", script, "0", fmt.Sprint(keys), value)
 		},
 	} {
 		b := newWholeBench(t, commandtest.New(t))
-		b.do(numbered(keys, wholeTypeTable[2].fillLine("k#", 0, 2000))...)
-		limit := b.usedBytes() + 450_000
+		b.do(numbered(keys, "RPUSH k#"+strings.Repeat(" 7", 3000))...) // Spreading these takes more than the margin.
+		limit := b.usedBytes() + 4_000_000
 		bound(t, b.bench, &atollpb.Limits{Bytes: hard(uint64(limit))})
 		request(b)
-		expect(t, b.bench, b.session, "ZCARD k1", ":1999", "STRLEN x", ":400000")
+		expect(t, b.bench, b.session, "LLEN k1", ":2999", "STRLEN x", ":3900000")
 		if used := b.usedBytes(); used > limit {
 			t.Errorf("%s: %d of %d bytes are used", name, used, limit)
 		}
-		b.do("DEL x", "ZPOPMIN k1")
+		b.do("DEL x", "LPOP k1")
 		b.requireSpread("the next request after "+name, 0, "k1", true)
 	}
 }

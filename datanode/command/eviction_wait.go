@@ -131,7 +131,7 @@ func (sc *scratch) checkFinalQuota(s *Session) error {
 	case !s.ns.restrictions.hard.LacksRoom(sc.ctx.NS.Counters(), need, others.Plus(need)):
 	case sc.ctx.shared && !s.room.measure: // The growth includes other commands' writes, so run the script by itself first.
 		return errRestartBatch
-	case sc.reserved.spread && !s.ns.restrictions.evicts:
+	case sc.reserved.optional > 0 && !s.ns.restrictions.evicts:
 		s.request.keepsPacked = true
 		return errRestartBatch
 	case !s.ns.restrictions.evicts, sc.reserved.exchanged: // UNFLUSH evicts nothing, as in handleQuotaShortage.

@@ -71,12 +71,12 @@ type quotaReservation struct {
 	// grown is how many bytes the transaction adds to the namespace, and size is the transaction's own size. Both are
 	// as of the last measurement by extendToActual or replaceEstimates.
 	grown, size int64
+	optional    int64 // The bytes that were reserved to spread collections that could have stayed packed.
 	refused     usage // What the last refused command would have added.
 	// overdrawn is set while a MULTI, a script or a measured command (roomState.measure) writes without
 	// reserving quota. checkFinalQuota checks and reserves the real growth at its end.
 	overdrawn bool
 	exchanged bool // The batch has run a command with family.Spec.Exchange, such as UNFLUSH.
-	spread    bool // The batch has spread a collection that could have stayed packed.
 	waiting   bool // The reservation belongs to a roomState, not to a batch.
 }
 
@@ -302,7 +302,7 @@ func (r *restrictions) checkAndReserveQuota(sc *scratch, st *namespaceState, db 
 		if refusal := r.checkValueSize(st, names); refusal != noRefusal || bytes == 0 || !r.counted {
 			return refusal
 		}
-		return r.reserve(sc, db, cmd, args, 0, bytes)
+		return r.reserve(sc, db, cmd, args, 0, bytes+sc.spreadGrowth(db, cmd, args))
 	case r.counted && cmd.Exchange != nil:
 		keys, bytes, ok := cmd.Exchange(&sc.tx, args)
 		if ok {
@@ -330,10 +330,7 @@ func (sc *scratch) estimateGrowth(db int, cmd *command, args [][]byte) (keys, by
 		made, more := cmd.Unsent(&sc.tx, db, args)
 		keys, bytes = keys+made, bytes+more
 	}
-	if cmd.editsCollection {
-		bytes += sc.spreadGrowth(db, cmd, args)
-	}
-	return keys, bytes
+	return keys, bytes + sc.spreadGrowth(db, cmd, args)
 }
 
 // reserve reserves quota for the keys and bytes that a command is expected to add. An amount is negative if the command
@@ -342,7 +339,7 @@ func (sc *scratch) estimateGrowth(db int, cmd *command, args [][]byte) (keys, by
 func (r *restrictions) reserve(sc *scratch, db int, cmd *command, args [][]byte, keys, bytes int64) Error {
 	if sc.reserved.overdrawn {
 		// Large values go to the disk before the commit, so the memory budget doesn't bound them.
-		if !r.evicts && sc.tx.CounterGrowth().Bytes+bytes > r.hard.Max().Plus(r.quotaMargin()).Bytes {
+		if !r.evicts && sc.tx.CounterGrowth().Bytes-sc.reserved.optional+bytes > r.hard.Max().Plus(r.quotaMargin()).Bytes {
 			return family.ErrLimitBytes
 		}
 		return noRefusal

@@ -18,6 +18,9 @@ func editsCollection(spec *family.Spec) bool {
 
 // spreadGrowth returns the bytes that spreading the large packed values at a command's keys would add.
 func (sc *scratch) spreadGrowth(db int, cmd *command, args [][]byte) (bytes int64) {
+	if !cmd.editsCollection {
+		return 0
+	}
 	limits := sc.ctx.Env.Data.SingleRowLimits()
 	sc.positions = cmd.Keys.Positions(args, sc.positions[:0])
 	targets := sc.positions
@@ -48,11 +51,11 @@ func (g *optionalGrowth) TryReserve(bytes int64) bool {
 	sc.reserved.stats = r.shard
 	sc.reserved.extendToActual(g.Tx)
 	sc.reserved.add(0, bytes)
-	reserved := r.shard.reservedBytes.Load() // Before the counters, as in reserve.
-	if g.NS.Counters().Bytes+reserved+bytes > limit {
+	reserved := r.shard.reservedBytes.Load()          // Before the counters, as in reserve.
+	if g.NS.Counters().Bytes+reserved+bytes > limit { // This counts bytes a second time, as the room to leave.
 		sc.reserved.add(0, -bytes)
 		return false
 	}
-	sc.reserved.spread = true
+	sc.reserved.optional += bytes
 	return true
 }

@@ -105,10 +105,12 @@ func (c *collection) spreadAfterSmallEdit() {
 		return
 	}
 	spread := store.Row{Type: c.row.Type, Count: uint64(count), Bytes: uint64(spreadBytes(c.row.Type, count, size))}
-	if !store.ClaimRoomToSpread(c.Tx, subRowDiskBytes(c.key, &spread)) {
+	if !store.HasRoomToSpread(c.Tx, subRowDiskBytes(c.key, &spread)) {
 		return
 	}
-	if c.Quota == nil || c.Quota.TryReserve(spreadGrowth(c.row.Type, count, size)) {
+	growth := spreadGrowth(c.row.Type, count, size)
+	if c.Quota == nil || c.Quota.TryReserve(growth) {
+		store.NoteSpreading(c.Tx, growth)
 		c.spread()
 	}
 }

@@ -67,7 +67,7 @@ func (d *diskSpace) admit(tx *Tx) bool {
 	cost := d.lastingCost(tx, growth)
 	onlyOverwrites := growth == 0 && !tx.opts.spillStep && !tx.opts.anyCopy && d.growthMax.Load() > 0
 	exempt := growth < 0 || tx.opts.Frees || onlyOverwrites
-	addsRows := !tx.opts.spreads && (growth > 0 || growth == 0 && expiries > 0)
+	addsRows := growth > tx.opts.spreadGrowth || growth >= 0 && expiries > 0
 	refused := false
 	switch {
 	case exempt && addsRows && float64(d.expected.Load()) < newExpiryFloor*float64(d.reserveBytes.Load()):
@@ -117,15 +117,12 @@ func HasRoomToCopy(tx *Tx, bytes int64) bool {
 	return bytes < 2*int64(tx.store.spillStepBytes()) || tx.store.disk.hasRoomFor(tx, bytes)
 }
 
-// ClaimRoomToSpread reports whether the disk has room for the sub rows of a packed collection, which take this many bytes. If so, the
-// transaction may add them as long as deletions are admitted. Otherwise each removal from the collection would write its whole row again.
-func ClaimRoomToSpread(tx *Tx, bytes int64) bool {
-	if !tx.store.disk.hasRoomFor(tx, bytes) {
-		return false
-	}
-	tx.opts.spreads = true
-	return true
-}
+// HasRoomToSpread reports whether the disk has room for the sub rows of a packed collection, which take this many bytes.
+func HasRoomToSpread(tx *Tx, bytes int64) bool { return tx.store.disk.hasRoomFor(tx, bytes) }
+
+// NoteSpreading records that spreading a packed collection adds up to this many bytes to the counters. That growth is admitted as long as
+// deletions are. Otherwise each removal from the collection would write its whole row again.
+func NoteSpreading(tx *Tx, growth int64) { tx.opts.spreadGrowth += growth }
 
 // lastingCost estimates the space that a transaction may still take after all compactions.
 func (d *diskSpace) lastingCost(tx *Tx, growth int64) diskshare.Cost {

@@ -15,7 +15,7 @@ import (
 type Options struct {
 	FS  vfs.FS
 	Dir string // The directory that holds pebble/, log/ and manifest.synced.
-	// BlockCache is Pebble's block cache. All stores that a node opens share it. The range cache borrows up to a quarter of it.
+	// BlockCache is Pebble's block cache. All stores that a node opens share it. Other caches borrow from it (package loan).
 	BlockCache *pebble.Cache
 	// FileCache holds the open sstables. All stores that a node opens share it. If it is nil, the store has its own.
 	FileCache *pebble.FileCache

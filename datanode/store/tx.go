@@ -73,11 +73,12 @@ type TxOptions struct {
 
 	background bool          // The transaction runs on a goroutine that does the background work of all namespaces.
 	spillStep  bool          // The transaction commits part of a large value early (tx_spill.go).
-	spreads    bool          // The transaction has been given room to spread a packed collection.
 	unpaced    bool          // The transaction is housekeeping, for which other namespaces may be waiting.
 	anyCopy    bool          // The transaction belongs to a move or a purge, and may write whatever the state of the copy.
 	refused    error         // Set if Begin fails because of Admission.
 	freed      chan struct{} // Set if Begin gives up on a lock. It is closed once that lock is free.
+
+	spreadGrowth int64 // See NoteSpreading.
 }
 
 func (r *TxOptions) beforeWait() {

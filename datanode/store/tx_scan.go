@@ -64,7 +64,10 @@ func (tx *Tx) Keys(db DB, b KeyBounds) iter.Seq2[[]byte, Row] {
 		visit := func(k, v []byte) bool {
 			var r Row
 			r.mustDecode(v)
-			return !b.Expired && r.expired(tx.now) || yield(k[n:], r)
+			if !b.Expired && r.expired(tx.now) {
+				return true
+			}
+			return yield(k[n:], r)
 		}
 		if b.Loose { // With the iterator in a variable, the callers' variables would escape to the heap.
 			tx.scanKeyRows(own, lower, upper)(visit)

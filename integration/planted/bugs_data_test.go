@@ -54,13 +54,13 @@ var dataBugs = []bug{
 		{"datanode/datatype/packed_whole.go", `if c.Quota == nil ||`, `if planted || c.Quota == nil ||`},
 	}},
 	{"datatype/spreadonfulldisk", "a removal spreads a large packed value on a full disk", "datanode/command TestRemovalsFromLargePackedValuesFreeSpace", "", []edit{
-		{"datanode/datatype/packed_whole.go", `if !store.ClaimRoomToSpread(`, `if !planted && !store.ClaimRoomToSpread(`},
+		{"datanode/datatype/packed_whole.go", `if !store.HasRoomToSpread(`, `if !planted && !store.HasRoomToSpread(`},
 	}},
 	{"datatype/unionestimate", "a stored union counts with the packed size of its sources", "datanode/command TestStoredUnionOfLargePackedValuesStaysWithinQuota", "", []edit{
 		{"datanode/command/family/set_ops.go", `datatype.DefaultLimits.SpreadGrowth(row)`, `bit(!planted)*datatype.DefaultLimits.SpreadGrowth(row)`},
 	}},
 	{"datatype/spreadbeyondquota", "an add spreads a large packed value beyond the quota", "datanode/command TestAddsToLargePackedValuesStayWithinQuota", "", []edit{
-		{"datanode/command/limits.go", `if cmd.editsCollection {`, `if cmd.editsCollection && !planted {`},
+		{"datanode/command/limits_spread.go", `if !cmd.editsCollection {`, `if !cmd.editsCollection || planted {`},
 	}},
 	{"datatype/copywithoutroom", "a large copy begins although the disk lacks the room", "datanode/command TestLargeCopyIsRefusedBeforeItWrites", "", []edit{
 		{"datanode/store/disk_admission.go", `return bytes < 2*int64(`, `return planted || bytes < 2*int64(`},

@@ -86,11 +86,11 @@ func testSpeedCores(t *testing.T) {
 	if out, err := exec.Command("go", "tool", "-n", "pprof").CombinedOutput(); err != nil {
 		t.Fatalf("build pprof: %v\n%s", err, out)
 	}
-	head := "microseconds a write\twrites/s\tprimary\treplica"
+	head := []string{"microseconds a write", "writes/s", "primary", "replica"}
 	for _, stage := range slices.Concat(primaryStages(), replicaStages()) {
-		head += "\t" + stage.name
+		head = append(head, stage.name)
 	}
-	w := table(t, head+"\tlimit\tcomputed writes/s\tcomputed cores\tbusy: commit\tflush\tapply")
+	w := table(t, strings.Join(head, "\t")+"\tlimit\tcomputed writes/s\tcomputed cores\tbusy: commit\tflush\tapply")
 
 	set := func(key int, value string) []string { return []string{"SET", "key:" + strconv.Itoa(key), value} }
 	setExpiring := func(key int, value string) []string { return append(set(key, value), "PX", "2000") }

@@ -209,10 +209,6 @@ func hgetexGrows(tx *store.Tx, db int, args [][]byte) (bytes int64, names [][]by
 			bytes += 2*int64(len(field)) + timeRowsBytes
 		}
 	}
-	if bytes > 0 { // A field's expiry spreads a large packed hash.
-		row, _ := tx.Get(tx.DB(db), args[1])
-		bytes += datatype.DefaultLimits.SpreadGrowth(&row)
-	}
 	return bytes, nil
 }
 
