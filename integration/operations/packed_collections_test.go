@@ -88,7 +88,8 @@ func TestPackedMembers(t *testing.T) {
 		}
 		usual, fewer, more := [4]int{128, 128, 128, 128}, [4]int{3, 4, 5, 6}, [4]int{200, 201, 202, 203}
 
-		add(20)
+		// With only a few members, one more would count as a bulk edit, which leaves the value packed.
+		add(100)
 		check("at first", usual, false)
 		again(fewer[:]...)
 		check("with fewer", fewer, true)
