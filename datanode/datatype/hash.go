@@ -222,8 +222,8 @@ func (h *Hash) setKeepTTLIfLive(there bool, field, value []byte) {
 }
 
 // Each calls fn for every field until fn returns false. A small hash is visited in insertion order. A large one is
-// ordered by the hash codes of the field names, also while it is packed, so that HKEYS and HVALS agree. The slices are only valid during the call, and fn must
-// not modify the hash.
+// ordered by the hash codes of the field names, also while it is packed, so that HKEYS and HVALS agree. The slices are
+// only valid during the call, and fn must not modify the hash.
 func (h *Hash) Each(fn func(field, value []byte) bool) {
 	if h.row.Spread {
 		h.EachAfter(nil, fn)

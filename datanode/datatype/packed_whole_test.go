@@ -77,16 +77,18 @@ func TestRepeatedFieldInBulkEdit(t *testing.T) {
 		}
 		h.Save()
 		h, _ = s.Hash([]byte("k"))
-		var i int
+		var got, want []string
 		h.Each(func(field, value []byte) bool {
-			if string(field) != fmt.Sprint(i) || len(value) != (1800+i)%101 {
-				t.Fatalf("field %d is %q, with %d bytes", i, field, len(value))
-			}
-			i++
+			got = append(got, fmt.Sprintf("%s has %d bytes", field, len(value)))
 			return true
 		})
-		if i != 200 || h.IsMultiRow() {
-			t.Errorf("%d fields; spread: %v", i, h.IsMultiRow())
+		for i := range 200 {
+			want = append(want, fmt.Sprintf("%d has %d bytes", i, (1800+i)%101))
+		}
+		slices.Sort(got)
+		slices.Sort(want)
+		if !slices.Equal(got, want) || h.IsMultiRow() {
+			t.Errorf("spread: %v; fields: %q", h.IsMultiRow(), got)
 		}
 	})
 }
