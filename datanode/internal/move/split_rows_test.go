@@ -85,7 +85,7 @@ func newStoreSplit(t *testing.T, rng *rand.Rand, children int) *storeSplit {
 }
 
 // splitCommands has the commands for each type. K stands for a key, N for a number, and V for a value. What follows a |
-// is repeated, at times so often that the value is spilled.
+// is repeated, at times so often that the value is spread and spilled.
 var splitCommands = [][]string{
 	{"SET K V", "SET K V PX N", "SETRANGE K 100000 V", "MSET | K V"},
 	{"HSET K | N V", "HDEL K | N", "HPEXPIRE K N FIELDS 3 N N N", "HSETEX K PX N FIELDS 1 N V"},
@@ -114,7 +114,7 @@ func (s *storeSplit) randomCommand() []string {
 		line = s.pick("DEL K", "PEXPIRE K N", "RENAME K K", "COPY K K DB 2 REPLACE", "SELECT 0", "SELECT 1", "SELECT 2")
 	}
 	head, tail, _ := strings.Cut(line, "|")
-	words := strings.Fields(head + strings.Repeat(tail, []int{1, 10, 600}[s.rng.IntN(3)]))
+	words := strings.Fields(head + strings.Repeat(tail, []int{1, 10, 300, 1200}[s.rng.IntN(4)]))
 	for i, word := range words {
 		switch word {
 		case "K":
@@ -148,6 +148,21 @@ func (s *storeSplit) flushShared() {
 	defer tx.End()
 	tx.FlushDB(tx.DB(s.rng.IntN(4)))
 	must(s.t, tx.Commit(store.Async))
+}
+
+// sweepLargeDatabase has the sweeper delete a database in several ranges. Each begins at one child's key, and covers those of others.
+func (s *storeSplit) sweepLargeDatabase() {
+	mset := []string{"MSET"}
+	for i := range 3000 {
+		mset = append(mset, fmt.Sprintf("{tag%d}", 1000+i), "v")
+	}
+	for _, words := range [][]string{{"SELECT", "4"}, mset, {"FLUSHDB"}, {"SELECT", "0"}} {
+		if reply := s.bench.Do(s.t, s.session, words...); reply[0] != '+' {
+			s.t.Fatalf("%s: %s", words[0], reply)
+		}
+	}
+	s.nowMS.Add(2000)
+	s.stores[0].Sweep(s.t.Context(), new(store.Tx))
 }
 
 // write writes a batch to the children, and reports whether there was one.
@@ -186,6 +201,7 @@ func (s *storeSplit) copyUnderCommands() {
 }
 
 func (s *storeSplit) finish() {
+	s.sweepLargeDatabase()
 	s.flushShared()
 	s.runCommands(50)
 	must(s.t, s.stores[0].SetCopyState(parentID, 0, placement.Copy{}, placement.Copy{SealedBy: splitID}))
