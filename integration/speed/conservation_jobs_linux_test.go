@@ -144,9 +144,9 @@ func expiring(statement string) func(*testing.T, *meteredTenant) func() {
 }
 
 func prepareGarbage(t *testing.T, m *meteredTenant) func() {
-	const sets = 40
+	const sets, members = 10, 8000 // Too many members for one row, which would leave no garbage.
 	for set := range sets {
-		expectReply(t, m.control, numbered(2000, "SADD", strconv.Itoa(set))...)
+		expectReply(t, m.control, numbered(members, "SADD", strconv.Itoa(set))...)
 	}
 	return func() {
 		expectReply(t, m.control, numbered(sets, "DEL")...)

@@ -8,6 +8,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -58,6 +59,15 @@ func TestConservation(t *testing.T) {
 	args := []string{"--flush-grace", "0", "--auto-saves-every", "0s"}
 	t.Run("commands", func(t *testing.T) {
 		c := cluster.Start(t, cluster.Shape{Groups: []int{1}, Args: args})
+		newMeteredNode(t, c, c.Groups[0].Primary(), "async").checkCommands(t)
+	})
+	t.Run("commands on spread values", func(t *testing.T) {
+		// By default, most collections of the fixtures stay one row, because they are written as a whole.
+		spreading := slices.Clone(args)
+		for _, kind := range []string{"hash", "list", "set", "zset"} {
+			spreading = append(spreading, "--packed-"+kind+"-members", "1")
+		}
+		c := cluster.Start(t, cluster.Shape{Groups: []int{1}, Args: spreading})
 		newMeteredNode(t, c, c.Groups[0].Primary(), "async").checkCommands(t)
 	})
 	t.Run("jobs", func(t *testing.T) {
