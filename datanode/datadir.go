@@ -8,7 +8,7 @@ import (
 	"syscall"
 
 	"github.com/atolldb/atoll/datanode/replication"
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/host/machine"
 	"github.com/atolldb/atoll/rpc/atomicfile"
 )
 

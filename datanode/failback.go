@@ -3,8 +3,8 @@ package datanode
 import (
 	"context"
 
-	"github.com/atolldb/atoll/datanode/internal/adoption"
-	"github.com/atolldb/atoll/internal/failback"
+	"github.com/atolldb/atoll/datanode/internal/region/adoption"
+	"github.com/atolldb/atoll/internal/cluster/failback"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 

@@ -6,12 +6,12 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/atolldb/atoll/datanode/internal/viewtrust"
+	"github.com/atolldb/atoll/datanode/internal/recovery/viewtrust"
 	"github.com/atolldb/atoll/datanode/membership"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
-	"github.com/atolldb/atoll/internal/directrpc"
-	"github.com/atolldb/atoll/internal/lineage/gate"
+	"github.com/atolldb/atoll/internal/cluster/lineage/gate"
+	"github.com/atolldb/atoll/internal/network/directrpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 

@@ -3,7 +3,7 @@ package datanode
 import (
 	"time"
 
-	"github.com/atolldb/atoll/datanode/internal/move"
+	"github.com/atolldb/atoll/datanode/internal/shard/move"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 

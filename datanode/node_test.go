@@ -16,7 +16,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/membership"
 	"github.com/atolldb/atoll/datanode/tenant/tenanttest"
-	"github.com/atolldb/atoll/internal/maintest"
+	"github.com/atolldb/atoll/internal/testkit/maintest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/grpctest"
 	"github.com/atolldb/atoll/rpc/porttest"

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/atolldb/atoll/internal/stall"
+	"github.com/atolldb/atoll/internal/host/stall"
 )
 
 // watchDisk tells the member how long the disk takes to answer, until ctx ends. When the member stops serving for that reason, it closes

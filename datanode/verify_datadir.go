@@ -9,17 +9,17 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/datanode/internal/offline"
-	"github.com/atolldb/atoll/datanode/internal/regionfence"
+	"github.com/atolldb/atoll/datanode/internal/recovery/offline"
+	"github.com/atolldb/atoll/datanode/internal/region/regionfence"
 	"github.com/atolldb/atoll/datanode/membership"
 	"github.com/atolldb/atoll/datanode/replication"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
-	"github.com/atolldb/atoll/internal/machine"
-	"github.com/atolldb/atoll/internal/placement"
-	"github.com/atolldb/atoll/internal/retention"
-	"github.com/atolldb/atoll/internal/stall"
+	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/cluster/retention"
+	"github.com/atolldb/atoll/internal/host/machine"
+	"github.com/atolldb/atoll/internal/host/stall"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/webtest"
+	"github.com/atolldb/atoll/internal/testkit/webtest"
 	"github.com/atolldb/atoll/metadata/internal/hosttest"
 )
 

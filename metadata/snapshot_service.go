@@ -6,7 +6,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/atolldb/atoll/internal/metakey"
+	"github.com/atolldb/atoll/internal/cluster/metakey"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )

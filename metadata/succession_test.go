@@ -7,10 +7,10 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/atolldb/atoll/internal/lineage"
+	"github.com/atolldb/atoll/internal/cluster/lineage"
 	"github.com/atolldb/atoll/metadata/consensus"
-	"github.com/atolldb/atoll/metadata/internal/fence"
-	"github.com/atolldb/atoll/metadata/internal/succession"
+	"github.com/atolldb/atoll/metadata/internal/region/succession"
+	"github.com/atolldb/atoll/metadata/internal/voting/fence"
 	"github.com/atolldb/atoll/metadata/watch"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"

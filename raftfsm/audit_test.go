@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/audit"
 )

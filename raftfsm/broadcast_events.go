@@ -3,7 +3,7 @@ package raftfsm
 import (
 	"slices"
 
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 )
 
 // keepEventBroadcast must be called when the cluster's format version has changed from formerFormat. Before

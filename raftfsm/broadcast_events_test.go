@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 )
 
 // Both ways to a later format version keep the delivery of keyspace events for the namespaces that already have shards.

@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/atolldb/atoll/internal/broadcast"
+	"github.com/atolldb/atoll/internal/base/broadcast"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 

@@ -3,8 +3,8 @@ package raftfsm
 import (
 	"slices"
 
-	"github.com/atolldb/atoll/internal/hashslot"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/redis/hashslot"
 )
 
 func locations(f *fields, all *[]placement.Location) {

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/raftfsm/internal/tables"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )

@@ -1,7 +1,7 @@
 package raftfsm
 
 import (
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 

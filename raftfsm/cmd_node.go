@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/atolldb/atoll/internal/failback"
+	"github.com/atolldb/atoll/internal/cluster/failback"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/atolldb/atoll/internal/region"
+	"github.com/atolldb/atoll/internal/cluster/region"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/audit"
 	grouprules "github.com/atolldb/atoll/rpc/group"

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/region"
+	"github.com/atolldb/atoll/internal/cluster/region"
 	grouprules "github.com/atolldb/atoll/rpc/group"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 

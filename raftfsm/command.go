@@ -9,7 +9,7 @@ import (
 	"reflect"
 	"strings"
 
-	"github.com/atolldb/atoll/internal/lineage"
+	"github.com/atolldb/atoll/internal/cluster/lineage"
 	"github.com/atolldb/atoll/rpc"
 )
 

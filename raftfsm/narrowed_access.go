@@ -3,7 +3,7 @@ package raftfsm
 import (
 	"slices"
 
-	"github.com/atolldb/atoll/internal/acl"
+	"github.com/atolldb/atoll/internal/access/acl"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 

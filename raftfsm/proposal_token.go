@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/atolldb/atoll/internal/person"
+	"github.com/atolldb/atoll/internal/access/person"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/region"
+	"github.com/atolldb/atoll/internal/cluster/region"
 	grouprules "github.com/atolldb/atoll/rpc/group"
 )
 

@@ -3,7 +3,7 @@ package raftfsm
 import (
 	"cmp"
 
-	"github.com/atolldb/atoll/internal/person"
+	"github.com/atolldb/atoll/internal/access/person"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 

@@ -3,8 +3,8 @@ package raftfsm
 import (
 	"encoding/binary"
 
-	"github.com/atolldb/atoll/internal/exportwatch"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/access/exportwatch"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/raftfsm/internal/tables"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/audit"

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 

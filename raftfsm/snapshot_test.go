@@ -13,7 +13,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc"
 	grouprules "github.com/atolldb/atoll/rpc/group"
 )

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/atolldb/atoll/internal/person"
+	"github.com/atolldb/atoll/internal/access/person"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/audit"
 	"google.golang.org/protobuf/proto"

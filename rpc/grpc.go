@@ -5,7 +5,7 @@ import (
 	"google.golang.org/grpc/experimental"
 	"google.golang.org/grpc/mem"
 
-	"github.com/atolldb/atoll/internal/grpcerror"
+	"github.com/atolldb/atoll/internal/base/grpcerror"
 )
 
 // Dial returns a gRPC client for another node's cluster address (host:port). The client connects on first use and

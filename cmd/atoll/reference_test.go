@@ -12,7 +12,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/commands"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
-	"github.com/atolldb/atoll/internal/goldentest"
+	"github.com/atolldb/atoll/internal/testkit/goldentest"
 )
 
 const referenceFile = "../../docs/reference/configuration.md"

@@ -20,8 +20,8 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
-	"github.com/atolldb/atoll/internal/maintest"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/maintest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/johannesboyne/gofakes3"

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/base/retry"
 )
 
 // A backup destination (a directory or bucket) belongs to the cluster whose ID is in ownerObject. That

@@ -12,7 +12,7 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/atolldb/atoll/internal/metakey"
+	"github.com/atolldb/atoll/internal/cluster/metakey"
 )
 
 // ErrKey is returned for encrypted objects if the key is missing or wrong.

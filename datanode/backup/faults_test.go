@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 

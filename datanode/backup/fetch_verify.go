@@ -15,8 +15,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/atolldb/atoll/internal/machine"
-	"github.com/atolldb/atoll/internal/volume"
+	"github.com/atolldb/atoll/internal/host/machine"
+	"github.com/atolldb/atoll/internal/host/volume"
 	"github.com/atolldb/atoll/rpc/atomicfile"
 )
 

@@ -12,9 +12,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/atolldb/atoll/internal/machine"
-	"github.com/atolldb/atoll/internal/retention"
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/base/retry"
+	"github.com/atolldb/atoll/internal/cluster/retention"
+	"github.com/atolldb/atoll/internal/host/machine"
 	"golang.org/x/time/rate"
 )
 

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/internal/retention"
+	"github.com/atolldb/atoll/internal/cluster/retention"
 )
 
 func TestClockJumpDeletesNoUnreferencedObject(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/host/machine"
 	"github.com/atolldb/atoll/rpc/atomicfile"
 )
 

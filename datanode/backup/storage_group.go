@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 )
 
 // groupsDir holds one folder for each group but the first, named by the group's ID.

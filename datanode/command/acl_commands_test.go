@@ -7,14 +7,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atolldb/atoll/datanode/command/internal/clustercmd"
-	"github.com/atolldb/atoll/datanode/command/internal/reference"
-	"github.com/atolldb/atoll/internal/goldentest"
+	"github.com/atolldb/atoll/datanode/command/internal/handler/reference"
+	"github.com/atolldb/atoll/datanode/command/internal/shard/clustercmd"
+	"github.com/atolldb/atoll/internal/testkit/goldentest"
 )
 
 // TestACLCommandList checks that the list of commands in package acl matches the command table.
 func TestACLCommandList(t *testing.T) {
-	const file, update = "../../internal/acl/commands.go", "go test ./datanode/command -run TestACLCommandList -update"
+	const file, update = "../../internal/access/acl/commands.go", "go test ./datanode/command -run TestACLCommandList -update"
 	table := NewTable(All())
 	byName := map[string]*command{}
 	for _, cmd := range table.list {

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/command/internal/hotkeys"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/hotkeys"
 	"github.com/atolldb/atoll/datanode/tenant"
-	"github.com/atolldb/atoll/internal/acl"
+	"github.com/atolldb/atoll/internal/access/acl"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )

@@ -1,6 +1,6 @@
 package command
 
-import "github.com/atolldb/atoll/datanode/command/internal/arg"
+import "github.com/atolldb/atoll/datanode/command/internal/wire/arg"
 
 // is reports whether b equals word, ignoring case.
 func is(b []byte, word string) bool {

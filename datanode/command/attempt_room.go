@@ -1,6 +1,6 @@
 package command
 
-import "github.com/atolldb/atoll/datanode/internal/attempt"
+import "github.com/atolldb/atoll/datanode/internal/limit/attempt"
 
 // A script whose writes don't fit is discarded even if it runs alone (eviction_wait.go). In a full cache, an outcome that adds data
 // would become too rare, because the next attempt reads the clock again. The script's History therefore remembers the room that it has

@@ -3,7 +3,7 @@ package command
 import (
 	"cmp"
 
-	"github.com/atolldb/atoll/datanode/command/internal/position"
+	"github.com/atolldb/atoll/datanode/command/internal/failover/position"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/command/internal/position"
-	"github.com/atolldb/atoll/datanode/internal/evict"
+	"github.com/atolldb/atoll/datanode/command/internal/failover/position"
+	"github.com/atolldb/atoll/datanode/internal/storage/evict"
 	"github.com/atolldb/atoll/datanode/store"
 )
 

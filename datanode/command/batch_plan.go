@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/route"
+	"github.com/atolldb/atoll/datanode/command/internal/shard/route"
 	"github.com/tidwall/redcon"
 )
 

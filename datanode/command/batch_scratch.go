@@ -5,15 +5,15 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/atolldb/atoll/datanode/command/internal/blocking"
-	"github.com/atolldb/atoll/datanode/command/internal/eviction"
-	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
-	"github.com/atolldb/atoll/datanode/command/internal/searchcmd"
-	"github.com/atolldb/atoll/datanode/command/internal/tracking"
+	"github.com/atolldb/atoll/datanode/command/internal/admission/eviction"
+	"github.com/atolldb/atoll/datanode/command/internal/handler/searchcmd"
+	"github.com/atolldb/atoll/datanode/command/internal/notify/blocking"
+	"github.com/atolldb/atoll/datanode/command/internal/notify/pubsub"
+	"github.com/atolldb/atoll/datanode/command/internal/notify/tracking"
 	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/datanode/internal/work"
+	"github.com/atolldb/atoll/datanode/internal/limit/work"
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 )
 
 // scratch holds the working state of a batch. It is reused from batch to batch, so that a command allocates nothing.

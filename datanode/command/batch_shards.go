@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/position"
-	"github.com/atolldb/atoll/datanode/internal/work"
+	"github.com/atolldb/atoll/datanode/command/internal/failover/position"
+	"github.com/atolldb/atoll/datanode/internal/limit/work"
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 )
 
 // Batches over several shards.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/command/internal/blocking"
-	"github.com/atolldb/atoll/datanode/command/internal/position"
+	"github.com/atolldb/atoll/datanode/command/internal/failover/position"
+	"github.com/atolldb/atoll/datanode/command/internal/notify/blocking"
 	"github.com/tidwall/redcon"
 )
 

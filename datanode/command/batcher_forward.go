@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/atolldb/atoll/datanode/internal/writestream"
+	"github.com/atolldb/atoll/datanode/internal/peer/writestream"
 	"github.com/tidwall/redcon"
 )
 

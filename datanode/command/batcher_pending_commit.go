@@ -5,7 +5,7 @@ import (
 	"errors"
 	"sync/atomic"
 
-	"github.com/atolldb/atoll/datanode/command/internal/position"
+	"github.com/atolldb/atoll/datanode/command/internal/failover/position"
 	"github.com/atolldb/atoll/datanode/store"
 )
 

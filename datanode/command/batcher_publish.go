@@ -3,7 +3,7 @@ package command
 import (
 	"context"
 
-	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
+	"github.com/atolldb/atoll/datanode/command/internal/notify/pubsub"
 )
 
 // PUBLISH on an event loop.

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/route"
+	"github.com/atolldb/atoll/datanode/command/internal/shard/route"
 	"github.com/tidwall/redcon"
 )
 

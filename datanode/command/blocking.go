@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/blocking"
-	"github.com/atolldb/atoll/datanode/command/internal/permission"
-	"github.com/atolldb/atoll/datanode/command/internal/position"
+	"github.com/atolldb/atoll/datanode/command/internal/admission/permission"
+	"github.com/atolldb/atoll/datanode/command/internal/failover/position"
+	"github.com/atolldb/atoll/datanode/command/internal/notify/blocking"
 	"github.com/atolldb/atoll/datanode/store"
 )
 

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/command/internal/blocking"
+	"github.com/atolldb/atoll/datanode/command/internal/notify/blocking"
 	"github.com/atolldb/atoll/datanode/store"
 )
 

@@ -2,9 +2,9 @@ package command
 
 import (
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/acluser"
-	"github.com/atolldb/atoll/datanode/command/internal/permission"
-	"github.com/atolldb/atoll/datanode/command/internal/reference"
+	"github.com/atolldb/atoll/datanode/command/internal/admission/permission"
+	"github.com/atolldb/atoll/datanode/command/internal/handler/acluser"
+	"github.com/atolldb/atoll/datanode/command/internal/handler/reference"
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 

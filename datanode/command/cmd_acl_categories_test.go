@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/internal/keytype"
+	"github.com/atolldb/atoll/internal/redis/keytype"
 )
 
 // ACL CAT lists the categories of Redis 8, in its order, except those of the types that Atoll doesn't have.

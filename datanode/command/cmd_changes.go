@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/changefeed"
-	"github.com/atolldb/atoll/datanode/command/internal/exectime"
+	"github.com/atolldb/atoll/datanode/command/internal/handler/changefeed"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/exectime"
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 )
 
 // CHANGES names the keys that have changed (package changefeed). It is routed like SYNC: it covers one shard, and the node that

@@ -14,8 +14,8 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/internal/keytype/keytypetest"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/redis/keytype/keytypetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // feedAudit compares the feed with the differences between dumps of the whole namespace.

@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/acluser"
-	"github.com/atolldb/atoll/datanode/command/internal/clientfilter"
-	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
+	"github.com/atolldb/atoll/datanode/command/internal/handler/acluser"
+	"github.com/atolldb/atoll/datanode/command/internal/handler/clientfilter"
+	"github.com/atolldb/atoll/datanode/command/internal/notify/pubsub"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/tenant"
 )

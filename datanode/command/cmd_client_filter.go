@@ -1,7 +1,7 @@
 package command
 
 import (
-	"github.com/atolldb/atoll/datanode/command/internal/clientfilter"
+	"github.com/atolldb/atoll/datanode/command/internal/handler/clientfilter"
 	"github.com/atolldb/atoll/datanode/tenant"
 )
 

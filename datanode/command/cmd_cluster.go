@@ -5,9 +5,9 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/clustercmd"
-	"github.com/atolldb/atoll/datanode/command/internal/slotmap"
-	"github.com/atolldb/atoll/datanode/command/internal/topology"
+	"github.com/atolldb/atoll/datanode/command/internal/failover/topology"
+	"github.com/atolldb/atoll/datanode/command/internal/shard/clustercmd"
+	"github.com/atolldb/atoll/datanode/command/internal/shard/slotmap"
 )
 
 // CLUSTER describes each group that owns shards of the session's namespace as one shard of a Redis Cluster. Package clustercmd

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/namespacecmd"
-	"github.com/atolldb/atoll/datanode/command/internal/nodestatus"
+	"github.com/atolldb/atoll/datanode/command/internal/failover/nodestatus"
+	"github.com/atolldb/atoll/datanode/command/internal/handler/namespacecmd"
 )
 
 const (

@@ -4,8 +4,8 @@ import (
 	"math"
 	"net"
 
-	"github.com/atolldb/atoll/datanode/command/internal/aggregate"
-	"github.com/atolldb/atoll/datanode/command/internal/config"
+	"github.com/atolldb/atoll/datanode/command/internal/handler/config"
+	"github.com/atolldb/atoll/datanode/command/internal/wire/aggregate"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 

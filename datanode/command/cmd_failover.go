@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/topology"
+	"github.com/atolldb/atoll/datanode/command/internal/failover/topology"
 	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/datanode/internal/standby"
+	"github.com/atolldb/atoll/datanode/internal/region/standby"
 )
 
 func failoverSpecs() []family.Spec {

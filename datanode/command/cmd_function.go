@@ -2,9 +2,9 @@ package command
 
 import (
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/functions"
-	"github.com/atolldb/atoll/datanode/command/internal/permission"
-	"github.com/atolldb/atoll/datanode/internal/budget"
+	"github.com/atolldb/atoll/datanode/command/internal/admission/permission"
+	"github.com/atolldb/atoll/datanode/command/internal/handler/functions"
+	"github.com/atolldb/atoll/datanode/internal/limit/budget"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/atolldb/atoll/datanode/store"
 )

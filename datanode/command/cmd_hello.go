@@ -3,7 +3,7 @@ package command
 import (
 	"strconv"
 
-	"github.com/atolldb/atoll/datanode/command/internal/aggregate"
+	"github.com/atolldb/atoll/datanode/command/internal/wire/aggregate"
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 

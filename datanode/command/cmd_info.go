@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/atolldb/atoll/datanode/command/internal/info"
-	"github.com/atolldb/atoll/datanode/command/internal/nodestatus"
-	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
-	"github.com/atolldb/atoll/datanode/command/internal/topology"
+	"github.com/atolldb/atoll/datanode/command/internal/failover/nodestatus"
+	"github.com/atolldb/atoll/datanode/command/internal/failover/topology"
+	"github.com/atolldb/atoll/datanode/command/internal/notify/pubsub"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/info"
 	"github.com/atolldb/atoll/datanode/store"
 )
 

@@ -2,7 +2,7 @@ package command
 
 import (
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/latency"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/latency"
 )
 
 func latencySpec() family.Spec {

@@ -4,7 +4,7 @@ import (
 	"runtime/debug"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/info"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/info"
 )
 
 func memorySpec() family.Spec {

@@ -4,7 +4,7 @@ import (
 	"strconv"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/reference"
+	"github.com/atolldb/atoll/datanode/command/internal/handler/reference"
 )
 
 func moduleSpec() family.Spec {

@@ -4,8 +4,8 @@ import (
 	"strconv"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/monitor"
-	"github.com/atolldb/atoll/datanode/internal/attempt"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/monitor"
+	"github.com/atolldb/atoll/datanode/internal/limit/attempt"
 )
 
 // monitorCommand implements MONITOR. The session then receives the commands of its namespace or, if it is an admin's, of

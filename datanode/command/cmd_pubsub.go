@@ -5,10 +5,10 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/aggregate"
-	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
+	"github.com/atolldb/atoll/datanode/command/internal/notify/pubsub"
+	"github.com/atolldb/atoll/datanode/command/internal/wire/aggregate"
 	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/datanode/internal/work"
+	"github.com/atolldb/atoll/datanode/internal/limit/work"
 )
 
 // Each namespace has its own channels and patterns. A message is delivered to the subscribers on this node and, on a

@@ -5,10 +5,10 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/aggregate"
-	"github.com/atolldb/atoll/datanode/command/internal/nodestatus"
-	"github.com/atolldb/atoll/datanode/command/internal/slotmap"
-	"github.com/atolldb/atoll/datanode/command/internal/topology"
+	"github.com/atolldb/atoll/datanode/command/internal/failover/nodestatus"
+	"github.com/atolldb/atoll/datanode/command/internal/failover/topology"
+	"github.com/atolldb/atoll/datanode/command/internal/shard/slotmap"
+	"github.com/atolldb/atoll/datanode/command/internal/wire/aggregate"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
 )

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/substitute"
+	"github.com/atolldb/atoll/datanode/command/internal/handler/substitute"
 )
 
 func processSpecs() []family.Spec {

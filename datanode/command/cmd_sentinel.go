@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/sentinel"
-	"github.com/atolldb/atoll/datanode/command/internal/topology"
+	"github.com/atolldb/atoll/datanode/command/internal/failover/sentinel"
+	"github.com/atolldb/atoll/datanode/command/internal/failover/topology"
 )
 
 // Redis Sentinel is a separate process that knows which server is the primary and performs failovers. Many clients ask

@@ -2,8 +2,8 @@ package command
 
 import (
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/redact"
-	"github.com/atolldb/atoll/datanode/command/internal/slowlog"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/slowlog"
+	"github.com/atolldb/atoll/datanode/command/internal/wire/redact"
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 

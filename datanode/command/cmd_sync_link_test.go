@@ -12,7 +12,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
-	"github.com/atolldb/atoll/internal/sampletest"
+	"github.com/atolldb/atoll/internal/testkit/sampletest"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 

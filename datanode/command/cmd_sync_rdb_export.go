@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/exectime"
-	"github.com/atolldb/atoll/datanode/command/internal/rdbexport"
+	"github.com/atolldb/atoll/datanode/command/internal/handler/rdbexport"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/exectime"
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 )
 
 // In Redis, SYNC and PSYNC start replication: the primary sends all its data as an RDB file, followed by a stream of

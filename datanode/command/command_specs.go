@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/reference"
-	"github.com/atolldb/atoll/datanode/command/internal/searchcmd"
+	"github.com/atolldb/atoll/datanode/command/internal/handler/reference"
+	"github.com/atolldb/atoll/datanode/command/internal/handler/searchcmd"
 )
 
 // All returns the specs of all commands, in the order in which COMMAND lists them. Add new groups of commands here.

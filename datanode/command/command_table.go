@@ -7,11 +7,11 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/permission"
-	"github.com/atolldb/atoll/datanode/command/internal/reference"
-	"github.com/atolldb/atoll/datanode/command/internal/route"
-	"github.com/atolldb/atoll/datanode/command/internal/slotspan"
-	"github.com/atolldb/atoll/datanode/command/internal/stats"
+	"github.com/atolldb/atoll/datanode/command/internal/admission/permission"
+	"github.com/atolldb/atoll/datanode/command/internal/handler/reference"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/stats"
+	"github.com/atolldb/atoll/datanode/command/internal/shard/route"
+	"github.com/atolldb/atoll/datanode/command/internal/shard/slotspan"
 )
 
 // command is an entry of the command table: a spec, and the data that the executor derives from it.

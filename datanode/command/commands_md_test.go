@@ -9,7 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/internal/goldentest"
+	"github.com/atolldb/atoll/internal/testkit/goldentest"
 )
 
 const referenceFile = "../../docs/reference/commands.md"

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
-	"github.com/atolldb/atoll/internal/keytype/keytypetest"
+	"github.com/atolldb/atoll/internal/redis/keytype/keytypetest"
 )
 
 // No value of a type is created while the cluster may have nodes that can't read it.

@@ -4,10 +4,10 @@ import (
 	"errors"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/internal/refusal"
-	"github.com/atolldb/atoll/datanode/internal/standby"
+	"github.com/atolldb/atoll/datanode/internal/limit/refusal"
+	"github.com/atolldb/atoll/datanode/internal/region/standby"
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 )
 
 var (

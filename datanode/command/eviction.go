@@ -4,11 +4,11 @@ import (
 	"context"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/eviction"
-	"github.com/atolldb/atoll/datanode/internal/evict"
+	"github.com/atolldb/atoll/datanode/command/internal/admission/eviction"
+	"github.com/atolldb/atoll/datanode/internal/storage/evict"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 )
 
 // This file connects batches to package eviction, whose comment gives the overview. eviction_wait.go has the path of a

@@ -3,7 +3,7 @@ package command
 import (
 	"time"
 
-	"github.com/atolldb/atoll/datanode/internal/work"
+	"github.com/atolldb/atoll/datanode/internal/limit/work"
 	"github.com/atolldb/atoll/datanode/store"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // Once expired keys have been waiting for a second, writers delete more of them than they add.

@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/blocking"
-	"github.com/atolldb/atoll/datanode/command/internal/stats"
+	"github.com/atolldb/atoll/datanode/command/internal/notify/blocking"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/stats"
 	"github.com/atolldb/atoll/datanode/script"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 )
 
 // NamespaceStates returns the number of namespaces for which the executor has counters.

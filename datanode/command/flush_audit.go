@@ -2,7 +2,7 @@ package command
 
 import (
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/flushaudit"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/flushaudit"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 

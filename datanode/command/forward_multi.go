@@ -4,7 +4,7 @@ import (
 	"math"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/internal/respclient"
+	"github.com/atolldb/atoll/internal/redis/respclient"
 )
 
 // runsOnPrimary reports whether the primary executes this command when a replica forwards a transaction. The primary

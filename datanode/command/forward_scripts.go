@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/arg"
-	"github.com/atolldb/atoll/datanode/internal/budget"
+	"github.com/atolldb/atoll/datanode/command/internal/wire/arg"
+	"github.com/atolldb/atoll/datanode/internal/limit/budget"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/tidwall/redcon"
 )

@@ -9,8 +9,8 @@ import (
 	"sync"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/blocking"
-	"github.com/atolldb/atoll/datanode/command/internal/position"
+	"github.com/atolldb/atoll/datanode/command/internal/failover/position"
+	"github.com/atolldb/atoll/datanode/command/internal/notify/blocking"
 )
 
 // ForwardedSession is the session in which the primary executes commands for one client of a replica. It works like any

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/atolldb/atoll/datanode/internal/writestream"
+	"github.com/atolldb/atoll/datanode/internal/peer/writestream"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/tidwall/redcon"
 )

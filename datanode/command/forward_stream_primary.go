@@ -5,8 +5,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/atolldb/atoll/datanode/command/internal/tracking"
-	"github.com/atolldb/atoll/datanode/internal/writestream"
+	"github.com/atolldb/atoll/datanode/command/internal/notify/tracking"
+	"github.com/atolldb/atoll/datanode/internal/peer/writestream"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/tidwall/redcon"

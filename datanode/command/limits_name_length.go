@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/reference"
+	"github.com/atolldb/atoll/datanode/command/internal/handler/reference"
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // TestOversizedReplyStopsReading asks for replies of 10 MB or more on a connection with an output limit of 100 KB. The connection must be

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/eviction"
+	"github.com/atolldb/atoll/datanode/command/internal/admission/eviction"
 )
 
 // A large packed collection takes more space once it is spread (datatype/packed_whole.go). A command that adds to it may have to spread

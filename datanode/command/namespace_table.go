@@ -6,11 +6,11 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/atolldb/atoll/datanode/command/internal/position"
-	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
-	"github.com/atolldb/atoll/datanode/command/internal/route"
-	"github.com/atolldb/atoll/datanode/command/internal/stats"
-	"github.com/atolldb/atoll/datanode/command/internal/usagereport"
+	"github.com/atolldb/atoll/datanode/command/internal/failover/position"
+	"github.com/atolldb/atoll/datanode/command/internal/notify/pubsub"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/stats"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/usagereport"
+	"github.com/atolldb/atoll/datanode/command/internal/shard/route"
 )
 
 // namespaceTable holds the state of the namespaces that were used on this node.

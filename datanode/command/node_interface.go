@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/command/internal/info"
-	"github.com/atolldb/atoll/datanode/command/internal/namespacecmd"
-	"github.com/atolldb/atoll/datanode/command/internal/nodestatus"
+	"github.com/atolldb/atoll/datanode/command/internal/failover/nodestatus"
+	"github.com/atolldb/atoll/datanode/command/internal/handler/namespacecmd"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/info"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"

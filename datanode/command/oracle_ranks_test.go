@@ -8,7 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // TestOracleRanks compares ranks, counts and ranges with redis-server while members are added, rescored and removed. Its sorted sets have

@@ -5,11 +5,11 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/info"
-	"github.com/atolldb/atoll/datanode/command/internal/outage"
-	"github.com/atolldb/atoll/datanode/command/internal/searchcmd"
+	"github.com/atolldb/atoll/datanode/command/internal/failover/outage"
+	"github.com/atolldb/atoll/datanode/command/internal/handler/searchcmd"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/info"
 	"github.com/atolldb/atoll/datanode/tenant"
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/base/retry"
 )
 
 // outcome says why the last attempt at a session's commands has stopped, and so what Execute does next. The command at

@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
-	"github.com/atolldb/atoll/datanode/command/internal/slotspan"
-	"github.com/atolldb/atoll/datanode/command/internal/topology"
-	"github.com/atolldb/atoll/datanode/internal/scriptsync"
+	"github.com/atolldb/atoll/datanode/command/internal/failover/topology"
+	"github.com/atolldb/atoll/datanode/command/internal/notify/pubsub"
+	"github.com/atolldb/atoll/datanode/command/internal/shard/slotspan"
+	"github.com/atolldb/atoll/datanode/internal/scripting/scriptsync"
 	"github.com/atolldb/atoll/datanode/tenant"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 )
 
 // Namespaces of other groups, and namespaces that move.

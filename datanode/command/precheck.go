@@ -4,9 +4,9 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/permission"
-	"github.com/atolldb/atoll/datanode/command/internal/searchcmd"
-	"github.com/atolldb/atoll/datanode/command/internal/substitute"
+	"github.com/atolldb/atoll/datanode/command/internal/admission/permission"
+	"github.com/atolldb/atoll/datanode/command/internal/handler/searchcmd"
+	"github.com/atolldb/atoll/datanode/command/internal/handler/substitute"
 	"github.com/atolldb/atoll/datanode/store"
 )
 

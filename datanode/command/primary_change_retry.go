@@ -5,9 +5,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/command/internal/outage"
-	"github.com/atolldb/atoll/datanode/command/internal/topology"
-	"github.com/atolldb/atoll/datanode/internal/standby"
+	"github.com/atolldb/atoll/datanode/command/internal/failover/outage"
+	"github.com/atolldb/atoll/datanode/command/internal/failover/topology"
+	"github.com/atolldb/atoll/datanode/internal/region/standby"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/atolldb/atoll/datanode/command/internal/position"
+	"github.com/atolldb/atoll/datanode/command/internal/failover/position"
 	"github.com/atolldb/atoll/datanode/store"
 )
 

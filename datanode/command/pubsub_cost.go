@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/exectime"
-	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
+	"github.com/atolldb/atoll/datanode/command/internal/notify/pubsub"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/exectime"
 )
 
 // The cost of a message depends on the namespace's patterns and subscribers, and not on the request that publishes it. A delivery can't

@@ -4,8 +4,8 @@ import (
 	"context"
 	"sync/atomic"
 
-	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
-	"github.com/atolldb/atoll/datanode/command/internal/stats"
+	"github.com/atolldb/atoll/datanode/command/internal/notify/pubsub"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/stats"
 )
 
 // Message is a pub/sub message in a namespace.

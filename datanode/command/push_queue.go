@@ -3,11 +3,11 @@ package command
 import (
 	"time"
 
-	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
-	"github.com/atolldb/atoll/datanode/command/internal/push"
-	"github.com/atolldb/atoll/datanode/command/internal/tracking"
-	"github.com/atolldb/atoll/datanode/internal/budget"
-	"github.com/atolldb/atoll/internal/acl"
+	"github.com/atolldb/atoll/datanode/command/internal/notify/pubsub"
+	"github.com/atolldb/atoll/datanode/command/internal/notify/push"
+	"github.com/atolldb/atoll/datanode/command/internal/notify/tracking"
+	"github.com/atolldb/atoll/datanode/internal/limit/budget"
+	"github.com/atolldb/atoll/internal/access/acl"
 )
 
 // Pushes is a session's queue of out-of-band messages: pub/sub messages, invalidations and MONITOR lines.

@@ -2,10 +2,10 @@ package command
 
 import (
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/changefeed"
-	"github.com/atolldb/atoll/datanode/command/internal/info"
-	"github.com/atolldb/atoll/datanode/command/internal/slotspan"
-	"github.com/atolldb/atoll/internal/hashslot"
+	"github.com/atolldb/atoll/datanode/command/internal/handler/changefeed"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/info"
+	"github.com/atolldb/atoll/datanode/command/internal/shard/slotspan"
+	"github.com/atolldb/atoll/internal/redis/hashslot"
 )
 
 // Choosing a request's shard.

@@ -1,8 +1,8 @@
 package command
 
 import (
-	"github.com/atolldb/atoll/datanode/command/internal/searchcmd"
-	"github.com/atolldb/atoll/datanode/internal/budget"
+	"github.com/atolldb/atoll/datanode/command/internal/handler/searchcmd"
+	"github.com/atolldb/atoll/datanode/internal/limit/budget"
 	"github.com/atolldb/atoll/datanode/script"
 )
 

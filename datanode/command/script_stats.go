@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/command/internal/stats"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/stats"
 )
 
 // scriptStats accumulates the statistics of the commands that a batch's scripts call. The node's counters are shared by all

@@ -7,14 +7,14 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/permission"
-	"github.com/atolldb/atoll/datanode/command/internal/searchcmd"
+	"github.com/atolldb/atoll/datanode/command/internal/admission/permission"
+	"github.com/atolldb/atoll/datanode/command/internal/handler/searchcmd"
 	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/internal/search/index"
 	"github.com/atolldb/atoll/datanode/internal/search/settings"
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/internal/acl"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/access/acl"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 )
 
 // The executor's side of the search commands.

@@ -2,7 +2,7 @@ package command
 
 import (
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/searchcmd"
+	"github.com/atolldb/atoll/datanode/command/internal/handler/searchcmd"
 	"github.com/atolldb/atoll/datanode/internal/search"
 )
 

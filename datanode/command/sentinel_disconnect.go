@@ -3,7 +3,7 @@ package command
 import (
 	"time"
 
-	"github.com/atolldb/atoll/datanode/command/internal/sentinel"
+	"github.com/atolldb/atoll/datanode/command/internal/failover/sentinel"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 )

@@ -5,10 +5,10 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/info"
-	"github.com/atolldb/atoll/datanode/command/internal/permission"
-	"github.com/atolldb/atoll/datanode/command/internal/sentinel"
-	"github.com/atolldb/atoll/datanode/command/internal/topology"
+	"github.com/atolldb/atoll/datanode/command/internal/admission/permission"
+	"github.com/atolldb/atoll/datanode/command/internal/failover/sentinel"
+	"github.com/atolldb/atoll/datanode/command/internal/failover/topology"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/info"
 )
 
 // The Sentinel port.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"github.com/atolldb/atoll/datanode/command/internal/position"
-	"github.com/atolldb/atoll/datanode/internal/readbarrier"
+	"github.com/atolldb/atoll/datanode/command/internal/failover/position"
+	"github.com/atolldb/atoll/datanode/internal/replica/readbarrier"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 

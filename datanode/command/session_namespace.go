@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/exectime"
-	"github.com/atolldb/atoll/datanode/command/internal/stats"
-	"github.com/atolldb/atoll/datanode/command/internal/tracking"
+	"github.com/atolldb/atoll/datanode/command/internal/notify/tracking"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/exectime"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/stats"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/monitor"
-	"github.com/atolldb/atoll/datanode/command/internal/push"
-	"github.com/atolldb/atoll/datanode/command/internal/tracking"
+	"github.com/atolldb/atoll/datanode/command/internal/notify/push"
+	"github.com/atolldb/atoll/datanode/command/internal/notify/tracking"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/monitor"
 )
 
 // Registry holds the sessions of a node.

@@ -2,8 +2,8 @@ package command
 
 import (
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/shardrefusal"
-	"github.com/atolldb/atoll/datanode/command/internal/slotspan"
+	"github.com/atolldb/atoll/datanode/command/internal/shard/shardrefusal"
+	"github.com/atolldb/atoll/datanode/command/internal/shard/slotspan"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

@@ -14,8 +14,8 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
-	"github.com/atolldb/atoll/datanode/command/internal/route"
-	"github.com/atolldb/atoll/datanode/internal/multiplex"
+	"github.com/atolldb/atoll/datanode/command/internal/shard/route"
+	"github.com/atolldb/atoll/datanode/internal/peer/multiplex"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"

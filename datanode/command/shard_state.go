@@ -8,12 +8,12 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/atolldb/atoll/datanode/command/internal/blocking"
-	"github.com/atolldb/atoll/datanode/command/internal/eviction"
-	"github.com/atolldb/atoll/datanode/command/internal/usagereport"
+	"github.com/atolldb/atoll/datanode/command/internal/admission/eviction"
+	"github.com/atolldb/atoll/datanode/command/internal/notify/blocking"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/usagereport"
 	"github.com/atolldb/atoll/datanode/tenant"
-	"github.com/atolldb/atoll/internal/hashslot"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/redis/hashslot"
 )
 
 // shardState is the state that all batches of one shard share on this node.

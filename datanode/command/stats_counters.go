@@ -5,14 +5,14 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/command/internal/config"
-	"github.com/atolldb/atoll/datanode/command/internal/flushaudit"
-	"github.com/atolldb/atoll/datanode/command/internal/hotkeys"
-	"github.com/atolldb/atoll/datanode/command/internal/latency"
-	"github.com/atolldb/atoll/datanode/command/internal/permission"
-	"github.com/atolldb/atoll/datanode/command/internal/slowlog"
-	"github.com/atolldb/atoll/datanode/command/internal/stats"
-	"github.com/atolldb/atoll/datanode/command/internal/usagereport"
+	"github.com/atolldb/atoll/datanode/command/internal/admission/permission"
+	"github.com/atolldb/atoll/datanode/command/internal/handler/config"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/flushaudit"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/hotkeys"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/latency"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/slowlog"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/stats"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/usagereport"
 )
 
 // The slow logs may take 1/slowLogShare as much as the memory budget, so that they fit into a small node.

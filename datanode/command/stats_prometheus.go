@@ -1,8 +1,8 @@
 package command
 
 import (
-	"github.com/atolldb/atoll/datanode/command/internal/metrics"
-	"github.com/atolldb/atoll/datanode/command/internal/stats"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/metrics"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/stats"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/metric"

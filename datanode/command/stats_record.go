@@ -4,10 +4,10 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/config"
-	"github.com/atolldb/atoll/datanode/command/internal/slowlog"
-	"github.com/atolldb/atoll/datanode/command/internal/stats"
-	"github.com/atolldb/atoll/datanode/internal/attempt"
+	"github.com/atolldb/atoll/datanode/command/internal/handler/config"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/slowlog"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/stats"
+	"github.com/atolldb/atoll/datanode/internal/limit/attempt"
 	"github.com/tidwall/redcon"
 )
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/stats"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/stats"
 )
 
 // BenchmarkAccount measures the cost of all command counters for a pipeline of 16 commands, which are either all the same or alternate.

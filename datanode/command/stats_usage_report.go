@@ -1,9 +1,9 @@
 package command
 
 import (
-	"github.com/atolldb/atoll/datanode/command/internal/info"
-	"github.com/atolldb/atoll/datanode/command/internal/usagereport"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/info"
+	"github.com/atolldb/atoll/datanode/command/internal/observe/usagereport"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 )
 
 // Usage builds this node's reports on the usage of tokens and namespaces. It is not safe for concurrent use.

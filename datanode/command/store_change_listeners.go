@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 )
 
 // StoreListeners is a callback for store.Options. It lets blocked clients and client-side caching learn of changes that no

@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/tracking"
+	"github.com/atolldb/atoll/datanode/command/internal/notify/tracking"
 )
 
 // This file connects batches to client-side caching. Package tracking explains what clients rely on, and what must hold.

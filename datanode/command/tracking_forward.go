@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/tracking"
+	"github.com/atolldb/atoll/datanode/command/internal/notify/tracking"
 	"github.com/tidwall/redcon"
 )
 

@@ -6,8 +6,8 @@ import (
 	"unsafe"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
-	"github.com/atolldb/atoll/datanode/command/internal/slotspan"
+	"github.com/atolldb/atoll/datanode/command/internal/notify/pubsub"
+	"github.com/atolldb/atoll/datanode/command/internal/shard/slotspan"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/tidwall/redcon"

@@ -1,8 +1,8 @@
 package command
 
 import (
-	"github.com/atolldb/atoll/datanode/command/internal/rdbexport"
-	"github.com/atolldb/atoll/datanode/command/internal/tracking"
+	"github.com/atolldb/atoll/datanode/command/internal/handler/rdbexport"
+	"github.com/atolldb/atoll/datanode/command/internal/notify/tracking"
 )
 
 // A transaction that fails, or is executed again, must leave its session as EXEC has found it.

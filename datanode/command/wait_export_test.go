@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/fairshare"
+	"github.com/atolldb/atoll/internal/base/fairshare"
 )
 
 // WaitReasons names the reasons to wait. WaitRules is the number of rows that they have in the table.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/atolldb/atoll/datanode/internal/jsondoc"
+	"github.com/atolldb/atoll/datanode/internal/value/jsondoc"
 	"github.com/atolldb/atoll/datanode/rdb"
 )
 

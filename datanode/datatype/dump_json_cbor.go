@@ -4,7 +4,7 @@ import (
 	"math"
 	"strconv"
 
-	"github.com/atolldb/atoll/datanode/internal/jsondoc"
+	"github.com/atolldb/atoll/datanode/internal/value/jsondoc"
 	"github.com/atolldb/atoll/datanode/rdb"
 )
 

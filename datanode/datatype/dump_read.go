@@ -3,8 +3,8 @@ package datatype
 import (
 	"math"
 
-	"github.com/atolldb/atoll/datanode/internal/lzf"
-	"github.com/atolldb/atoll/datanode/internal/work"
+	"github.com/atolldb/atoll/datanode/internal/limit/work"
+	"github.com/atolldb/atoll/datanode/internal/value/lzf"
 	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/datanode/store"
 )

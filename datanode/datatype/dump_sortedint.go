@@ -8,7 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/internal/keytype"
+	"github.com/atolldb/atoll/internal/redis/keytype"
 )
 
 // Redis has no sorted integers. DUMP writes them like a module's value, which only Atoll reads: their number, and then

@@ -6,9 +6,9 @@ import (
 	"math/bits"
 	"slices"
 
-	"github.com/atolldb/atoll/datanode/internal/tdigest"
+	"github.com/atolldb/atoll/datanode/internal/value/tdigest"
 	"github.com/atolldb/atoll/datanode/rdb"
-	"github.com/atolldb/atoll/internal/keytype"
+	"github.com/atolldb/atoll/internal/redis/keytype"
 )
 
 // RedisBloom compresses a t-digest before it writes these fields:

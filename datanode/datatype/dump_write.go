@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/atolldb/atoll/datanode/internal/lzf"
-	"github.com/atolldb/atoll/datanode/internal/work"
+	"github.com/atolldb/atoll/datanode/internal/limit/work"
+	"github.com/atolldb/atoll/datanode/internal/value/lzf"
 	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/datanode/store"
 )

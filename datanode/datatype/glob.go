@@ -3,8 +3,8 @@ package datatype
 import (
 	"bytes"
 
-	"github.com/atolldb/atoll/datanode/internal/work"
-	"github.com/atolldb/atoll/internal/glob"
+	"github.com/atolldb/atoll/datanode/internal/limit/work"
+	"github.com/atolldb/atoll/internal/redis/glob"
 )
 
 // Glob reports whether s matches pattern by Redis' rules: '*', '?', '[a-z]', '[^x]', and '\' to escape a character. It

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/internal/keytype"
+	"github.com/atolldb/atoll/internal/redis/keytype"
 )
 
 // ExpireMSMax is the latest expiry that is accepted, in Unix milliseconds.

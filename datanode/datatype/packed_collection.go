@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/internal/keytype"
+	"github.com/atolldb/atoll/internal/redis/keytype"
 )
 
 // A small collection is "packed": all its elements are encoded in the key's row.

@@ -9,7 +9,7 @@ import (
 	"strconv"
 
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/internal/keytype"
+	"github.com/atolldb/atoll/internal/redis/keytype"
 )
 
 // SortedIntBytes is the stored size of one of the sorted integers.

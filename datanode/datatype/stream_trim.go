@@ -1,7 +1,7 @@
 package datatype
 
 import (
-	"github.com/atolldb/atoll/datanode/internal/trim"
+	"github.com/atolldb/atoll/datanode/internal/storage/trim"
 	"github.com/atolldb/atoll/datanode/store"
 )
 

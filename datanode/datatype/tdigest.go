@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/atolldb/atoll/datanode/internal/tdigest"
+	"github.com/atolldb/atoll/datanode/internal/value/tdigest"
 	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/internal/keytype"
+	"github.com/atolldb/atoll/internal/redis/keytype"
 )
 
 // The encoded centroids of a t-digest form a byte array, which only grows at its end until the next compression. Its

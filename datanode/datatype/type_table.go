@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/internal/keytype"
+	"github.com/atolldb/atoll/internal/redis/keytype"
 )
 
 // operations is what the code that handles keys of any type needs from one type. No field may be nil, except browse for

@@ -3,7 +3,7 @@ package datatype
 import (
 	"fmt"
 
-	"github.com/atolldb/atoll/datanode/internal/jsondoc"
+	"github.com/atolldb/atoll/datanode/internal/value/jsondoc"
 	"github.com/atolldb/atoll/datanode/store"
 )
 

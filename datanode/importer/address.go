@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/atolldb/atoll/internal/machine"
-	"github.com/atolldb/atoll/internal/secrettext"
+	"github.com/atolldb/atoll/internal/access/secrettext"
+	"github.com/atolldb/atoll/internal/host/machine"
 )
 
 // Address is a server's client address, and the credentials to use there.

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/atolldb/atoll/internal/respclient"
+	"github.com/atolldb/atoll/internal/redis/respclient"
 	"github.com/tidwall/redcon"
 )
 

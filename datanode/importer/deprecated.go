@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/atolldb/atoll/internal/keytype"
+	"github.com/atolldb/atoll/internal/redis/keytype"
 )
 
 // Deprecated: Use SetIdleTimeout.

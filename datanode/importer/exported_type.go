@@ -3,7 +3,7 @@ package importer
 import (
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/rdb"
-	"github.com/atolldb/atoll/internal/keytype"
+	"github.com/atolldb/atoll/internal/redis/keytype"
 )
 
 // exportedType gives sorted integers their type back, which an export of Atoll has written as sets. See rdb.Writer.MarkType.

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/atolldb/atoll/datanode/rdb"
-	"github.com/atolldb/atoll/internal/keytype"
+	"github.com/atolldb/atoll/internal/redis/keytype"
 )
 
 // File imports a server's files: an RDB file, append-only files, or a directory with either. Files may be compressed

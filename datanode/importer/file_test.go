@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
-	"github.com/atolldb/atoll/internal/respclient"
+	"github.com/atolldb/atoll/internal/redis/respclient"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 

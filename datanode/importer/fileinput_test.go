@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/internal/respclient"
+	"github.com/atolldb/atoll/internal/redis/respclient"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/klauspost/compress/zstd"
 )

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/base/retry"
 )
 
 // quiet is how long the source must have written nothing for an import to be complete.

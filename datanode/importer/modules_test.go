@@ -12,8 +12,8 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/rdb"
-	"github.com/atolldb/atoll/internal/keytype/keytypetest"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/redis/keytype/keytypetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // recordOf returns a key of a node as the record of an RDB file.

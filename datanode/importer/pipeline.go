@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/base/retry"
 )
 
 // Waiting for a rate limit.

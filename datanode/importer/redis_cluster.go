@@ -13,8 +13,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/atolldb/atoll/internal/hashslot"
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/base/retry"
+	"github.com/atolldb/atoll/internal/redis/hashslot"
 )
 
 // A Redis Cluster is imported from all its shards concurrently. Each shard is treated as a separate server with its own

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/internal/respclient"
+	"github.com/atolldb/atoll/internal/redis/respclient"
 )
 
 // handleRefusal handles the node's refusal of item i of the oldest batch. It returns nil if the import continues without that

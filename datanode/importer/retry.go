@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/rdb"
-	"github.com/atolldb/atoll/internal/respclient"
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/base/retry"
+	"github.com/atolldb/atoll/internal/redis/respclient"
 )
 
 // Patience is how long a server may be silent or unreachable before the import fails.

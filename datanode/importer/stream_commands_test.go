@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
-	"github.com/atolldb/atoll/internal/respclient"
+	"github.com/atolldb/atoll/internal/redis/respclient"
 )
 
 // The stream commands that Redis 8 replicates are applied or reported, also in the forms that no client may send.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/importer/internal/commandkeys"
-	"github.com/atolldb/atoll/internal/hashslot"
+	"github.com/atolldb/atoll/internal/redis/hashslot"
 )
 
 // Target is one namespace that data is imported into. It is not safe for concurrent use.

@@ -8,8 +8,8 @@ import (
 	"strconv"
 
 	"github.com/atolldb/atoll/datanode/importer/internal/commandkeys"
-	"github.com/atolldb/atoll/internal/hashslot"
-	"github.com/atolldb/atoll/internal/respclient"
+	"github.com/atolldb/atoll/internal/redis/hashslot"
+	"github.com/atolldb/atoll/internal/redis/respclient"
 )
 
 // Shard is one shard of a namespace. A namespace that isn't sharded has one, with all slots.

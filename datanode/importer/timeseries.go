@@ -9,7 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/importer/internal/seriesinfo"
 	"github.com/atolldb/atoll/datanode/internal/timeseries/rdbformat"
 	"github.com/atolldb/atoll/datanode/rdb"
-	"github.com/atolldb/atoll/internal/hashslot"
+	"github.com/atolldb/atoll/internal/redis/hashslot"
 )
 
 // The texts in the import's report about time series.

@@ -16,11 +16,11 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/datatype/datatypetest"
 	"github.com/atolldb/atoll/datanode/importer/internal/seriesinfo"
-	"github.com/atolldb/atoll/datanode/internal/tdigest"
 	"github.com/atolldb/atoll/datanode/internal/timeseries"
 	"github.com/atolldb/atoll/datanode/internal/timeseries/aggregate"
 	"github.com/atolldb/atoll/datanode/internal/timeseries/chunk"
 	"github.com/atolldb/atoll/datanode/internal/timeseries/rdbformat"
+	"github.com/atolldb/atoll/datanode/internal/value/tdigest"
 	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/internal/timeseries"
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/base/retry"
 )
 
 // Difference is a key or a function library that isn't the same at the source and in a namespace.

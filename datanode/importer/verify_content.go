@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/internal/timeseries"
-	"github.com/atolldb/atoll/internal/keytype"
+	"github.com/atolldb/atoll/internal/redis/keytype"
 )
 
 // content is a fingerprint of a key's value. DUMP payloads can't be compared, because their encodings differ between

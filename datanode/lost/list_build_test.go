@@ -5,7 +5,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant/tenanttest"
-	"github.com/atolldb/atoll/internal/lineage/lineagetest"
+	"github.com/atolldb/atoll/internal/cluster/lineage/lineagetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )

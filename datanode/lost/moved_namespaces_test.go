@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/tenant/tenanttest"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"google.golang.org/protobuf/proto"

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/atolldb/atoll/datanode/internal/recipient"
+	"github.com/atolldb/atoll/datanode/internal/peer/recipient"
 	"github.com/atolldb/atoll/datanode/tenant"
-	"github.com/atolldb/atoll/internal/region"
+	"github.com/atolldb/atoll/internal/cluster/region"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/grpc/codes"

@@ -7,7 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/internal/retention"
+	"github.com/atolldb/atoll/internal/cluster/retention"
 )
 
 func TestReplacedDataSurvivesAClockJump(t *testing.T) {

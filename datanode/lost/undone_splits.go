@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/diskfile"
-	"github.com/atolldb/atoll/datanode/internal/job"
+	"github.com/atolldb/atoll/datanode/internal/limit/job"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 )
 
 // A region's promotion undoes a split if one of its children has not arrived. The writes to the other children are then lost, although

@@ -3,7 +3,7 @@ package lost
 import (
 	"testing"
 
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/internal/metaroute"
+	"github.com/atolldb/atoll/datanode/internal/peer/metaroute"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/grpc"

@@ -3,7 +3,7 @@ package rdb
 import (
 	"strings"
 
-	"github.com/atolldb/atoll/internal/keytype"
+	"github.com/atolldb/atoll/internal/redis/keytype"
 )
 
 // auxTypePrefix and a type's name make the name of an AUX field, whose value is the name of the next key.

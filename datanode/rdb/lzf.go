@@ -1,6 +1,6 @@
 package rdb
 
-import "github.com/atolldb/atoll/datanode/internal/lzf"
+import "github.com/atolldb/atoll/datanode/internal/value/lzf"
 
 // LZFGrowth is the most output bytes of a decompression per input byte.
 const LZFGrowth = lzf.Growth

@@ -6,7 +6,7 @@ import (
 	"math"
 	"strings"
 
-	"github.com/atolldb/atoll/internal/keytype"
+	"github.com/atolldb/atoll/internal/redis/keytype"
 )
 
 // A module's value consists of a ModuleID, a sequence of items, and an end mark. Each item starts with an opcode that

@@ -1,6 +1,6 @@
 package rdb
 
-import "github.com/atolldb/atoll/internal/keytype"
+import "github.com/atolldb/atoll/internal/redis/keytype"
 
 // Type is the type byte that precedes a value and selects its encoding (RDB_TYPE_* in Redis' rdb.h). From 22 on, Redis
 // and Valkey give different meanings to the same byte, so Valkey's own types are offset here. See TypeOf.

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/atolldb/atoll/datanode/internal/standby"
-	"github.com/atolldb/atoll/internal/broadcast"
+	"github.com/atolldb/atoll/datanode/internal/region/standby"
+	"github.com/atolldb/atoll/internal/base/broadcast"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 

@@ -15,6 +15,6 @@
 //   - legacy_primary.go leads a group that has no in-sync set and no automatic failover, as in clusters of format
 //     version 1.
 //
-// Saves (snapshots) are in datanode/internal/save, writes lost in a failover in datanode/lost, and the directory layout
-// in datanode/internal/generation. DESIGN.md gives the invariants.
+// Saves (snapshots) are in datanode/internal/recovery/save, writes lost in a failover in datanode/lost, and the directory layout
+// in datanode/internal/recovery/generation. DESIGN.md gives the invariants.
 package replication

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/internal/generation"
-	"github.com/atolldb/atoll/datanode/internal/save"
-	"github.com/atolldb/atoll/datanode/internal/save/savetest"
+	"github.com/atolldb/atoll/datanode/internal/recovery/generation"
+	"github.com/atolldb/atoll/datanode/internal/recovery/save"
+	"github.com/atolldb/atoll/datanode/internal/recovery/save/savetest"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"

@@ -8,8 +8,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/atolldb/atoll/datanode/internal/save/savetest"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/datanode/internal/recovery/save/savetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )

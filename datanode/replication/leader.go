@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/internal/lag"
+	"github.com/atolldb/atoll/datanode/internal/replica/lag"
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/internal/broadcast"
+	"github.com/atolldb/atoll/internal/base/broadcast"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
 )

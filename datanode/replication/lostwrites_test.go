@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/internal/generation"
-	"github.com/atolldb/atoll/datanode/internal/save/savetest"
+	"github.com/atolldb/atoll/datanode/internal/recovery/generation"
+	"github.com/atolldb/atoll/datanode/internal/recovery/save/savetest"
 	"github.com/atolldb/atoll/datanode/lost"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc"

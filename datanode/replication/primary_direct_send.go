@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
-	"github.com/atolldb/atoll/internal/directrpc"
+	"github.com/atolldb/atoll/internal/network/directrpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/atolldb/atoll/datanode/internal/standby"
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/datanode/internal/region/standby"
+	"github.com/atolldb/atoll/internal/base/retry"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/internal/standby"
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/datanode/internal/region/standby"
+	"github.com/atolldb/atoll/internal/base/retry"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
 )

@@ -1,7 +1,7 @@
 package replication
 
 import (
-	"github.com/atolldb/atoll/datanode/internal/readbarrier"
+	"github.com/atolldb/atoll/datanode/internal/replica/readbarrier"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )

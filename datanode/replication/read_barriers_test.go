@@ -3,7 +3,7 @@ package replication
 import (
 	"testing"
 
-	"github.com/atolldb/atoll/datanode/internal/readbarrier"
+	"github.com/atolldb/atoll/datanode/internal/replica/readbarrier"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"

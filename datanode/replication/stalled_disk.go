@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/atolldb/atoll/internal/stall"
+	"github.com/atolldb/atoll/internal/host/stall"
 	"github.com/atolldb/atoll/rpc/group"
 )
 

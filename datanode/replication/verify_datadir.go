@@ -9,9 +9,9 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/diskfile"
-	"github.com/atolldb/atoll/datanode/internal/generation"
-	"github.com/atolldb/atoll/datanode/internal/save"
-	"github.com/atolldb/atoll/datanode/internal/standby"
+	"github.com/atolldb/atoll/datanode/internal/recovery/generation"
+	"github.com/atolldb/atoll/datanode/internal/recovery/save"
+	"github.com/atolldb/atoll/datanode/internal/region/standby"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/cockroachdb/pebble/v2/vfs"

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/diskfile"
-	"github.com/atolldb/atoll/datanode/internal/standby"
+	"github.com/atolldb/atoll/datanode/internal/region/standby"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/cockroachdb/pebble/v2/vfs"

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/diskfile"
-	"github.com/atolldb/atoll/datanode/internal/generation"
+	"github.com/atolldb/atoll/datanode/internal/recovery/generation"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/internal/broadcast"
+	"github.com/atolldb/atoll/internal/base/broadcast"
 	"github.com/atolldb/atoll/rpc/group"
 )
 

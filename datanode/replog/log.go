@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/diskfile"
-	"github.com/atolldb/atoll/internal/retention"
+	"github.com/atolldb/atoll/internal/cluster/retention"
 	"github.com/atolldb/atoll/rpc/group"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )

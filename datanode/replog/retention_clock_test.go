@@ -7,7 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/atolldb/atoll/internal/retention"
+	"github.com/atolldb/atoll/internal/cluster/retention"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 

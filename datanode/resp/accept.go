@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
-	"github.com/atolldb/atoll/datanode/internal/handoff"
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/datanode/internal/forwarding/handoff"
+	"github.com/atolldb/atoll/internal/base/retry"
 )
 
 const (

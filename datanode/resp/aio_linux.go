@@ -9,8 +9,8 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/atolldb/atoll/internal/aio"
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/host/aio"
+	"github.com/atolldb/atoll/internal/host/machine"
 	"golang.org/x/sys/unix"
 )
 

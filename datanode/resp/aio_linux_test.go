@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/host/machine"
 	"golang.org/x/sys/unix"
 )
 

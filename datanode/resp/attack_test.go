@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // attack runs the tests of this file at the size of real attacks: gigabytes, thousands of connections, and minutes.

@@ -14,7 +14,7 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/atolldb/atoll/datanode/internal/bufferpool"
+	"github.com/atolldb/atoll/datanode/internal/limit/bufferpool"
 	"github.com/tidwall/redcon"
 )
 

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
-	"github.com/atolldb/atoll/datanode/internal/handoff"
-	"github.com/atolldb/atoll/datanode/internal/multiplex"
+	"github.com/atolldb/atoll/datanode/internal/forwarding/handoff"
+	"github.com/atolldb/atoll/datanode/internal/peer/multiplex"
 	"github.com/tidwall/redcon"
 )
 

@@ -6,7 +6,7 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/base/retry"
 )
 
 // processorsEvery is the interval at which GOMAXPROCS is adjusted.

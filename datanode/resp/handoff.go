@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
-	"github.com/atolldb/atoll/datanode/internal/handoff"
-	"github.com/atolldb/atoll/datanode/internal/multiplex"
-	"github.com/atolldb/atoll/internal/nonblock"
+	"github.com/atolldb/atoll/datanode/internal/forwarding/handoff"
+	"github.com/atolldb/atoll/datanode/internal/peer/multiplex"
+	"github.com/atolldb/atoll/internal/network/nonblock"
 )
 
 // The proxy's end of a handoff.

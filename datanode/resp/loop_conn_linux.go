@@ -5,7 +5,7 @@ import (
 	"io"
 	"syscall"
 
-	"github.com/atolldb/atoll/datanode/internal/multiplex"
+	"github.com/atolldb/atoll/datanode/internal/peer/multiplex"
 	"github.com/tidwall/redcon"
 )
 

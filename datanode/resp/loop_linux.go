@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/host/machine"
 )
 
 const (

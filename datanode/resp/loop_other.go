@@ -8,7 +8,7 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/internal/handoff"
+	"github.com/atolldb/atoll/datanode/internal/forwarding/handoff"
 )
 
 // Without epoll there are no event loops, and every connection has its own goroutine.

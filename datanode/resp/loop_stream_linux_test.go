@@ -11,7 +11,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
-	"github.com/atolldb/atoll/datanode/internal/multiplex"
+	"github.com/atolldb/atoll/datanode/internal/peer/multiplex"
 )
 
 // openStream returns both ends of a stream such as a handoff uses.

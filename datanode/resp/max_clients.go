@@ -4,7 +4,7 @@ import (
 	"maps"
 	"time"
 
-	"github.com/atolldb/atoll/internal/fairshare"
+	"github.com/atolldb/atoll/internal/base/fairshare"
 )
 
 // Connections at MaxClients.

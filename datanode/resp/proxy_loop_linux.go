@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
-	"github.com/atolldb/atoll/datanode/internal/handoff"
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/datanode/internal/forwarding/handoff"
+	"github.com/atolldb/atoll/internal/host/machine"
 )
 
 // proxyLoop copies the bytes of many proxies (handoff.go). Its goroutine copies their input. Their replies are copied by the goroutine

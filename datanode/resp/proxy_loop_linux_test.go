@@ -14,10 +14,10 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
-	"github.com/atolldb/atoll/datanode/internal/handoff"
-	"github.com/atolldb/atoll/datanode/internal/multiplex"
+	"github.com/atolldb/atoll/datanode/internal/forwarding/handoff"
+	"github.com/atolldb/atoll/datanode/internal/peer/multiplex"
 	"github.com/atolldb/atoll/datanode/tenant"
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/host/machine"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )

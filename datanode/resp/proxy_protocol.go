@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
-	"github.com/atolldb/atoll/datanode/internal/proxyproto"
+	"github.com/atolldb/atoll/datanode/internal/peer/proxyproto"
 )
 
 // Connections from load balancers that use the PROXY protocol. They have nothing to do with the proxies of handoff.go.

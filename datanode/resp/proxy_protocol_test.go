@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
-	"github.com/atolldb/atoll/datanode/internal/proxyproto"
+	"github.com/atolldb/atoll/datanode/internal/peer/proxyproto"
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
 

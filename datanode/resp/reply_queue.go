@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
-	"github.com/atolldb/atoll/internal/nonblock"
+	"github.com/atolldb/atoll/internal/network/nonblock"
 )
 
 const (

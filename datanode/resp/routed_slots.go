@@ -4,7 +4,7 @@ import (
 	"maps"
 	"time"
 
-	"github.com/atolldb/atoll/internal/fairshare"
+	"github.com/atolldb/atoll/internal/base/fairshare"
 )
 
 // routedPerClient times MaxClients limits the routed sessions. They have a limit of their own, because one tenant's clients may have

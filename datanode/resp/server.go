@@ -15,11 +15,11 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
-	"github.com/atolldb/atoll/datanode/internal/handoff"
-	"github.com/atolldb/atoll/datanode/internal/proxyproto"
-	"github.com/atolldb/atoll/datanode/internal/yield"
+	"github.com/atolldb/atoll/datanode/internal/forwarding/handoff"
+	"github.com/atolldb/atoll/datanode/internal/limit/yield"
+	"github.com/atolldb/atoll/datanode/internal/peer/proxyproto"
 	"github.com/atolldb/atoll/datanode/tenant"
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/host/machine"
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
 

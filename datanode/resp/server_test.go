@@ -14,7 +14,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
-	"github.com/atolldb/atoll/internal/maintest"
+	"github.com/atolldb/atoll/internal/testkit/maintest"
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
 

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
-	"github.com/atolldb/atoll/datanode/internal/proxyproto"
-	"github.com/atolldb/atoll/internal/machine/machinetest"
+	"github.com/atolldb/atoll/datanode/internal/peer/proxyproto"
+	"github.com/atolldb/atoll/internal/host/machine/machinetest"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )

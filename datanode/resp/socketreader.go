@@ -6,7 +6,7 @@ import (
 	"net"
 	"syscall"
 
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/host/machine"
 )
 
 // socketReader reads from a socket. Right before each read system call, it flags the connection as possibly holding a

@@ -8,8 +8,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/atolldb/atoll/internal/machine"
-	"github.com/atolldb/atoll/internal/nonblock"
+	"github.com/atolldb/atoll/internal/host/machine"
+	"github.com/atolldb/atoll/internal/network/nonblock"
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
 

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/tenant"
-	"github.com/atolldb/atoll/internal/lineage/lineagetest"
+	"github.com/atolldb/atoll/internal/cluster/lineage/lineagetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 

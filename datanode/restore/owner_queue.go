@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/internal/job"
+	"github.com/atolldb/atoll/datanode/internal/limit/job"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"

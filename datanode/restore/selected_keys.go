@@ -10,7 +10,7 @@ import (
 	"math"
 
 	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/datanode/internal/refusal"
+	"github.com/atolldb/atoll/datanode/internal/limit/refusal"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/internal/budget"
-	"github.com/atolldb/atoll/datanode/internal/scriptcopy"
+	"github.com/atolldb/atoll/datanode/internal/limit/budget"
+	"github.com/atolldb/atoll/datanode/internal/peer/scriptcopy"
 )
 
 const (

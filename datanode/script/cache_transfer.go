@@ -3,7 +3,7 @@ package script
 import (
 	"iter"
 
-	"github.com/atolldb/atoll/datanode/internal/scriptcopy"
+	"github.com/atolldb/atoll/datanode/internal/peer/scriptcopy"
 )
 
 // The methods with which a cache is merged into the same namespace's cache on another node.

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/internal/budget"
-	"github.com/atolldb/atoll/datanode/internal/scriptcopy"
+	"github.com/atolldb/atoll/datanode/internal/limit/budget"
+	"github.com/atolldb/atoll/datanode/internal/peer/scriptcopy"
 )
 
 // mergeCache copies what from has gained since known, and returns the number of scripts sent.

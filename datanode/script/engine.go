@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/internal/attempt"
-	"github.com/atolldb/atoll/datanode/internal/budget"
-	"github.com/atolldb/atoll/datanode/internal/work"
+	"github.com/atolldb/atoll/datanode/internal/limit/attempt"
+	"github.com/atolldb/atoll/datanode/internal/limit/budget"
+	"github.com/atolldb/atoll/datanode/internal/limit/work"
 	"github.com/atolldb/atoll/datanode/script/lua"
-	"github.com/atolldb/atoll/internal/fairshare"
+	"github.com/atolldb/atoll/internal/base/fairshare"
 )
 
 // Host is the server as a script sees it, with the permissions of the script's client.

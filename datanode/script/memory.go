@@ -2,8 +2,8 @@ package script
 
 import (
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/internal/budget"
-	"github.com/atolldb/atoll/datanode/internal/work"
+	"github.com/atolldb/atoll/datanode/internal/limit/budget"
+	"github.com/atolldb/atoll/datanode/internal/limit/work"
 )
 
 // Memory accounting for scripts.

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/internal/work"
+	"github.com/atolldb/atoll/datanode/internal/limit/work"
 	"github.com/atolldb/atoll/datanode/script/lua"
 )
 

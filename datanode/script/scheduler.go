@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/atolldb/atoll/internal/fairshare"
+	"github.com/atolldb/atoll/internal/base/fairshare"
 )
 
 // Turns identifies a namespace, by its address, in the queue in which long-running scripts wait for CPU time. The zero value is

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/internal/attempt"
+	"github.com/atolldb/atoll/datanode/internal/limit/attempt"
 )
 
 // SHA is the SHA-1 of a script's text, by which clients call it.

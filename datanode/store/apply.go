@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/atolldb/atoll/datanode/replog"
-	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
+	"github.com/atolldb/atoll/datanode/store/internal/cache/rowcache"
 	"github.com/cockroachdb/pebble/v2"
 )
 

@@ -5,8 +5,8 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/datanode/store/internal/cache/rowcache"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/batchrepr"

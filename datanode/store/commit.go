@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
-	"github.com/atolldb/atoll/internal/broadcast"
-	"github.com/atolldb/atoll/internal/fairshare"
+	"github.com/atolldb/atoll/internal/base/broadcast"
+	"github.com/atolldb/atoll/internal/base/fairshare"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/store/internal/pacer"
+	"github.com/atolldb/atoll/datanode/store/internal/disk/pacer"
 	"github.com/cockroachdb/pebble/v2"
 )
 

@@ -4,9 +4,9 @@ import (
 	"context"
 	"iter"
 
-	"github.com/atolldb/atoll/datanode/internal/evict"
+	"github.com/atolldb/atoll/datanode/internal/storage/evict"
 	"github.com/atolldb/atoll/datanode/replog"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/cockroachdb/pebble/v2/batchrepr"
 )
 

@@ -3,7 +3,7 @@ package store
 import (
 	"slices"
 
-	"github.com/atolldb/atoll/datanode/store/internal/diskshare"
+	"github.com/atolldb/atoll/datanode/store/internal/disk/diskshare"
 )
 
 // On a full disk, the store refuses by tenant, since a tenant with many shards would otherwise get many shares of the reserve.

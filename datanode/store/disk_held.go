@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/diskfile"
-	"github.com/atolldb/atoll/datanode/store/internal/compaction"
+	"github.com/atolldb/atoll/datanode/store/internal/disk/compaction"
 	"github.com/cockroachdb/pebble/v2"
 )
 

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/internal/diskuse"
+	"github.com/atolldb/atoll/datanode/internal/storage/diskuse"
 )
 
 // Tenants hold two kinds of disk space that they can do without: the data that is retained for undoing FLUSHDB, and the replaced

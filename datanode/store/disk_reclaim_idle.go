@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/base/retry"
 )
 
 const (

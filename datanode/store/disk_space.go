@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/diskfile"
-	"github.com/atolldb/atoll/datanode/internal/diskuse"
-	"github.com/atolldb/atoll/datanode/store/internal/diskshare"
+	"github.com/atolldb/atoll/datanode/internal/storage/diskuse"
+	"github.com/atolldb/atoll/datanode/store/internal/disk/diskshare"
 	"github.com/cockroachdb/pebble/v2"
 )
 

@@ -3,7 +3,7 @@ package store
 import (
 	"errors"
 
-	"github.com/atolldb/atoll/datanode/store/internal/pebblecheck"
+	"github.com/atolldb/atoll/datanode/store/internal/disk/pebblecheck"
 )
 
 var (

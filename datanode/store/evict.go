@@ -7,8 +7,8 @@ import (
 	"math"
 	"sync/atomic"
 
-	"github.com/atolldb/atoll/datanode/internal/evict"
-	"github.com/atolldb/atoll/datanode/internal/work"
+	"github.com/atolldb/atoll/datanode/internal/limit/work"
+	"github.com/atolldb/atoll/datanode/internal/storage/evict"
 	"github.com/cespare/xxhash/v2"
 )
 

@@ -3,7 +3,7 @@ package store
 import (
 	"maps"
 
-	"github.com/atolldb/atoll/datanode/internal/evict"
+	"github.com/atolldb/atoll/datanode/internal/storage/evict"
 )
 
 // failedVictims maps the hashes of the keys that an Evictor couldn't delete to the time of their retry, in Unix milliseconds.

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"weak"
 
-	"github.com/atolldb/atoll/datanode/store/internal/rangecache"
+	"github.com/atolldb/atoll/datanode/store/internal/cache/rangecache"
 	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2"
 )

@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/sampletest"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sampletest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/diskfile"
 	"github.com/atolldb/atoll/datanode/replog"
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/base/retry"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/atolldb/atoll/datanode/store/internal/compaction"
+	"github.com/atolldb/atoll/datanode/store/internal/disk/compaction"
 	"github.com/atolldb/atoll/datanode/store/writebuffer"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/atolldb/atoll/internal/keytype"
+	"github.com/atolldb/atoll/internal/redis/keytype"
 )
 
 // Type identifies the Redis data type of a value. The store only looks at a type's layout, so it needs no change for a

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/atolldb/atoll/datanode/internal/work"
+	"github.com/atolldb/atoll/datanode/internal/limit/work"
 )
 
 // Parsed definitions take many times their stored size, and any tenant can define indexes. So the catalogs of all databases share

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/store/internal/duequeue"
-	"github.com/atolldb/atoll/datanode/store/internal/slotcache"
+	"github.com/atolldb/atoll/datanode/store/internal/background/duequeue"
+	"github.com/atolldb/atoll/datanode/store/internal/cache/slotcache"
 )
 
 // Indexer connects the search indexes to the store.

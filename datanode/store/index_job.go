@@ -7,11 +7,11 @@ import (
 	"errors"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/internal/work"
-	"github.com/atolldb/atoll/datanode/store/internal/duequeue"
-	"github.com/atolldb/atoll/datanode/store/internal/listcache"
-	"github.com/atolldb/atoll/datanode/store/internal/slotcache"
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/datanode/internal/limit/work"
+	"github.com/atolldb/atoll/datanode/store/internal/background/duequeue"
+	"github.com/atolldb/atoll/datanode/store/internal/cache/listcache"
+	"github.com/atolldb/atoll/datanode/store/internal/cache/slotcache"
+	"github.com/atolldb/atoll/internal/base/retry"
 )
 
 // Backlog says how much background work a database's indexes have left.

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/atolldb/atoll/datanode/store/internal/listcache"
+	"github.com/atolldb/atoll/datanode/store/internal/cache/listcache"
 )
 
 // IndexKeyCache caches a value that queries derive from the keys that a database's indexes cover, such as the set of expired

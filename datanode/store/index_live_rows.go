@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/internal/liverows"
-	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
+	"github.com/atolldb/atoll/datanode/internal/storage/liverows"
+	"github.com/atolldb/atoll/datanode/store/internal/txn/writeindex"
 )
 
 // Scans of index rows among tombstones.

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"sync/atomic"
 
-	"github.com/atolldb/atoll/datanode/internal/budget"
+	"github.com/atolldb/atoll/datanode/internal/limit/budget"
 )
 
 // PendingPrefix begins the names of the index rows that mark a key whose update the Indexer has left to its job. The store watches

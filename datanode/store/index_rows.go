@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/internal/liverows"
+	"github.com/atolldb/atoll/datanode/internal/storage/liverows"
 )
 
 // NoRow is the old size of an index row that doesn't exist yet.

@@ -4,10 +4,10 @@ import (
 	"bytes"
 	"sync"
 
-	"github.com/atolldb/atoll/datanode/internal/liverows"
-	"github.com/atolldb/atoll/datanode/store/internal/listcache"
-	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
-	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
+	"github.com/atolldb/atoll/datanode/internal/storage/liverows"
+	"github.com/atolldb/atoll/datanode/store/internal/cache/listcache"
+	"github.com/atolldb/atoll/datanode/store/internal/cache/rowcache"
+	"github.com/atolldb/atoll/datanode/store/internal/txn/writeindex"
 )
 
 // indexSnapshot is the point in time that all queries of one transaction read. A query can't lock the keys that it will find.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/store/prefetch"
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/base/retry"
 	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2"
 )

@@ -3,7 +3,7 @@ package store
 import (
 	"slices"
 
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 )
 
 // SharedFlush identifies a flush of several shards, or a restore or an undo that replaces their databases. Each shard

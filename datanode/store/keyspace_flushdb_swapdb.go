@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/replog"
-	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
+	"github.com/atolldb/atoll/datanode/store/internal/txn/writeindex"
 )
 
 // FlushDB empties a database in constant time, by pointing it at a new, empty keyspace (a range of row keys). The old

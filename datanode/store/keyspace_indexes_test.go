@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atolldb/atoll/datanode/internal/evict"
 	searchindex "github.com/atolldb/atoll/datanode/internal/search/index"
+	"github.com/atolldb/atoll/datanode/internal/storage/evict"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/cockroachdb/pebble/v2/vfs"

@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/replog"
-	"github.com/atolldb/atoll/datanode/store/internal/arena"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/datanode/store/internal/txn/arena"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/batchrepr"
 )

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/atolldb/atoll/datanode/replog"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/cockroachdb/pebble/v2/batchrepr"
 )
 

@@ -5,11 +5,11 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/atolldb/atoll/datanode/internal/evict"
-	"github.com/atolldb/atoll/datanode/internal/semaphore"
-	"github.com/atolldb/atoll/datanode/store/internal/changelist"
-	"github.com/atolldb/atoll/datanode/store/internal/duequeue"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/datanode/internal/limit/semaphore"
+	"github.com/atolldb/atoll/datanode/internal/storage/evict"
+	"github.com/atolldb/atoll/datanode/store/internal/background/changelist"
+	"github.com/atolldb/atoll/datanode/store/internal/background/duequeue"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/cespare/xxhash/v2"
 )
 

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/atolldb/atoll/internal/hashslot"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/redis/hashslot"
 )
 
 // A namespace that a move has touched has a sysCopy row, which holds a placement.Copy: a version byte, the phase, Move

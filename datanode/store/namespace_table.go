@@ -4,7 +4,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/atolldb/atoll/datanode/store/internal/changelist"
+	"github.com/atolldb/atoll/datanode/store/internal/background/changelist"
 )
 
 // namespaceTable holds the in-memory state of a store's namespaces. Most of them are idle, so no periodic work may visit them all.

@@ -4,9 +4,9 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/internal/work"
+	"github.com/atolldb/atoll/datanode/internal/limit/work"
 	"github.com/atolldb/atoll/datanode/replog"
-	"github.com/atolldb/atoll/internal/retention"
+	"github.com/atolldb/atoll/internal/cluster/retention"
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )

@@ -6,9 +6,9 @@ import (
 	"math"
 	"sync/atomic"
 
-	"github.com/atolldb/atoll/datanode/internal/yield"
-	"github.com/atolldb/atoll/datanode/store/internal/compaction"
-	"github.com/atolldb/atoll/datanode/store/internal/pebblecheck"
+	"github.com/atolldb/atoll/datanode/internal/limit/yield"
+	"github.com/atolldb/atoll/datanode/store/internal/disk/compaction"
+	"github.com/atolldb/atoll/datanode/store/internal/disk/pebblecheck"
 	"github.com/cockroachdb/pebble/v2"
 )
 

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/store/internal/blockmap"
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/datanode/store/internal/cache/blockmap"
+	"github.com/atolldb/atoll/internal/base/retry"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 

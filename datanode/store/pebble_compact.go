@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/store/internal/compaction"
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/datanode/store/internal/disk/compaction"
+	"github.com/atolldb/atoll/internal/base/retry"
 	"github.com/cockroachdb/pebble/v2"
 )
 

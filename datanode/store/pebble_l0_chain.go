@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/atolldb/atoll/datanode/store/internal/compaction"
+	"github.com/atolldb/atoll/datanode/store/internal/disk/compaction"
 	"github.com/cockroachdb/pebble/v2"
 )
 

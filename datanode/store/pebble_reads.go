@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/store/internal/diskread"
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/datanode/store/internal/disk/diskread"
+	"github.com/atolldb/atoll/internal/base/retry"
 	"github.com/cockroachdb/pebble/v2"
 )
 

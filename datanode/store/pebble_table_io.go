@@ -3,7 +3,7 @@ package store
 import (
 	"errors"
 
-	"github.com/atolldb/atoll/datanode/store/internal/compaction"
+	"github.com/atolldb/atoll/datanode/store/internal/disk/compaction"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 

@@ -5,7 +5,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/atolldb/atoll/datanode/store/internal/compaction"
+	"github.com/atolldb/atoll/datanode/store/internal/disk/compaction"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 

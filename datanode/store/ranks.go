@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/store/fence"
-	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
+	"github.com/atolldb/atoll/datanode/store/internal/txn/writeindex"
 )
 
 // Ranks answers rank and count queries over the score rows of a sorted set, or the expiry rows of a hash's fields,

@@ -11,7 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
-	"github.com/atolldb/atoll/internal/retention"
+	"github.com/atolldb/atoll/internal/cluster/retention"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 

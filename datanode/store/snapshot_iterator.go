@@ -5,8 +5,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/atolldb/atoll/datanode/store/internal/rangecache"
-	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
+	"github.com/atolldb/atoll/datanode/store/internal/cache/rangecache"
+	"github.com/atolldb/atoll/datanode/store/internal/txn/writeindex"
 	"github.com/atolldb/atoll/datanode/store/writebuffer"
 	"github.com/cockroachdb/pebble/v2"
 )

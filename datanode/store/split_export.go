@@ -8,8 +8,8 @@ import (
 	"sort"
 
 	"github.com/atolldb/atoll/datanode/replog"
-	"github.com/atolldb/atoll/internal/hashslot"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/redis/hashslot"
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/batchrepr"
 )

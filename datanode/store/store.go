@@ -13,13 +13,13 @@ import (
 
 	"github.com/atolldb/atoll/datanode/diskfile"
 	"github.com/atolldb/atoll/datanode/replog"
-	"github.com/atolldb/atoll/datanode/store/internal/diskread"
-	"github.com/atolldb/atoll/datanode/store/internal/pebblecheck"
-	"github.com/atolldb/atoll/datanode/store/internal/rangecache"
-	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
+	"github.com/atolldb/atoll/datanode/store/internal/cache/rangecache"
+	"github.com/atolldb/atoll/datanode/store/internal/cache/rowcache"
+	"github.com/atolldb/atoll/datanode/store/internal/disk/diskread"
+	"github.com/atolldb/atoll/datanode/store/internal/disk/pebblecheck"
 	"github.com/atolldb/atoll/datanode/store/writebuffer"
-	"github.com/atolldb/atoll/internal/broadcast"
-	"github.com/atolldb/atoll/internal/fairshare"
+	"github.com/atolldb/atoll/internal/base/broadcast"
+	"github.com/atolldb/atoll/internal/base/fairshare"
 	"github.com/cockroachdb/pebble/v2"
 )
 

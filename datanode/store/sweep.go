@@ -10,10 +10,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/internal/work"
-	"github.com/atolldb/atoll/datanode/store/internal/duequeue"
-	"github.com/atolldb/atoll/datanode/store/internal/failures"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/datanode/internal/limit/work"
+	"github.com/atolldb/atoll/datanode/store/internal/background/duequeue"
+	"github.com/atolldb/atoll/datanode/store/internal/background/failures"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 )
 
 const (

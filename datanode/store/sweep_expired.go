@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/internal/work"
+	"github.com/atolldb/atoll/datanode/internal/limit/work"
 )
 
 // Expired keys count towards a namespace's quota, and take disk space, until they are deleted. One background goroutine

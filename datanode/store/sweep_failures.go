@@ -3,7 +3,7 @@ package store
 import (
 	"errors"
 
-	"github.com/atolldb/atoll/datanode/store/internal/failures"
+	"github.com/atolldb/atoll/datanode/store/internal/background/failures"
 )
 
 // The sweeper and the evictor take their keys in order, so one key that can't be deleted would keep all later ones. They skip such a

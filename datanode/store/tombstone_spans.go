@@ -7,7 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
+	"github.com/atolldb/atoll/datanode/store/internal/txn/writeindex"
 )
 
 // tombstoneCache remembers the key ranges (spans) within a large collection that hold only tombstones, so that later

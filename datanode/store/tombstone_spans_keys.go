@@ -8,7 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
+	"github.com/atolldb/atoll/datanode/store/internal/txn/writeindex"
 )
 
 // keyTombstoneCache remembers the ranges (spans) of Redis keys that hold only tombstones. Pebble keeps tombstones until

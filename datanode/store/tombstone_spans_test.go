@@ -9,7 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 

@@ -4,13 +4,13 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"github.com/atolldb/atoll/datanode/internal/budget"
-	"github.com/atolldb/atoll/datanode/internal/trim"
-	"github.com/atolldb/atoll/datanode/internal/work"
+	"github.com/atolldb/atoll/datanode/internal/limit/budget"
+	"github.com/atolldb/atoll/datanode/internal/limit/work"
+	"github.com/atolldb/atoll/datanode/internal/storage/trim"
 	"github.com/atolldb/atoll/datanode/replog"
-	"github.com/atolldb/atoll/datanode/store/internal/arena"
-	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/datanode/store/internal/cache/rowcache"
+	"github.com/atolldb/atoll/datanode/store/internal/txn/arena"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/cespare/xxhash/v2"
 )
 

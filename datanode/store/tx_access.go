@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/atolldb/atoll/datanode/internal/evict"
+	"github.com/atolldb/atoll/datanode/internal/storage/evict"
 )
 
 // txAccess reports the keys that commands access to the tracker of a namespace with an eviction policy. The tracker

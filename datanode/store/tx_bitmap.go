@@ -3,7 +3,7 @@ package store
 import (
 	"encoding/binary"
 
-	"github.com/atolldb/atoll/datanode/internal/work"
+	"github.com/atolldb/atoll/datanode/internal/limit/work"
 	"github.com/cespare/xxhash/v2"
 )
 

@@ -3,8 +3,8 @@ package store
 import (
 	"bytes"
 
-	"github.com/atolldb/atoll/datanode/internal/work"
-	"github.com/atolldb/atoll/datanode/store/internal/arena"
+	"github.com/atolldb/atoll/datanode/internal/limit/work"
+	"github.com/atolldb/atoll/datanode/store/internal/txn/arena"
 )
 
 // An arena frees nothing before its transaction ends. A script that rewrites one document, or reads and writes one large field,

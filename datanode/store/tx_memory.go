@@ -6,12 +6,12 @@ import (
 	"runtime"
 	"unsafe"
 
-	"github.com/atolldb/atoll/datanode/internal/budget"
-	"github.com/atolldb/atoll/datanode/internal/work"
+	"github.com/atolldb/atoll/datanode/internal/limit/budget"
+	"github.com/atolldb/atoll/datanode/internal/limit/work"
 	"github.com/atolldb/atoll/datanode/replog"
-	"github.com/atolldb/atoll/datanode/store/internal/arena"
-	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
-	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
+	"github.com/atolldb/atoll/datanode/store/internal/cache/rowcache"
+	"github.com/atolldb/atoll/datanode/store/internal/txn/arena"
+	"github.com/atolldb/atoll/datanode/store/internal/txn/writeindex"
 )
 
 // largeTxMax returns how many large transactions may run at once in one namespace. A transaction is large if it holds

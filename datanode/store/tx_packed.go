@@ -1,8 +1,8 @@
 package store
 
 import (
-	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
-	"github.com/atolldb/atoll/internal/keytype"
+	"github.com/atolldb/atoll/datanode/store/internal/cache/rowcache"
+	"github.com/atolldb/atoll/internal/redis/keytype"
 )
 
 // A packed collection may take tens of kilobytes, of which a command often needs one member. Such a row differs from others in two ways:

@@ -3,7 +3,7 @@ package store
 import (
 	"slices"
 
-	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
+	"github.com/atolldb/atoll/datanode/store/internal/cache/rowcache"
 	"github.com/atolldb/atoll/datanode/store/prefetch"
 	"github.com/cespare/xxhash/v2"
 )

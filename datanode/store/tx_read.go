@@ -1,10 +1,10 @@
 package store
 
 import (
-	"github.com/atolldb/atoll/datanode/internal/work"
+	"github.com/atolldb/atoll/datanode/internal/limit/work"
 	"github.com/atolldb/atoll/datanode/store/fence"
-	"github.com/atolldb/atoll/datanode/store/internal/arena"
-	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
+	"github.com/atolldb/atoll/datanode/store/internal/cache/rowcache"
+	"github.com/atolldb/atoll/datanode/store/internal/txn/arena"
 	"github.com/cespare/xxhash/v2"
 )
 

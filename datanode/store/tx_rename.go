@@ -1,6 +1,6 @@
 package store
 
-import "github.com/atolldb/atoll/datanode/internal/work"
+import "github.com/atolldb/atoll/datanode/internal/limit/work"
 
 // GetForRename is like Tx.Get for a key that the caller then deletes.
 func GetForRename(tx *Tx, db DB, key []byte) (Row, bool) {

@@ -5,8 +5,8 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/atolldb/atoll/datanode/internal/work"
-	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
+	"github.com/atolldb/atoll/datanode/internal/limit/work"
+	"github.com/atolldb/atoll/datanode/store/internal/txn/writeindex"
 	"github.com/atolldb/atoll/datanode/store/writebuffer"
 )
 

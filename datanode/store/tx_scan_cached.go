@@ -6,9 +6,9 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/atolldb/atoll/datanode/internal/work"
-	"github.com/atolldb/atoll/datanode/store/internal/rangecache"
-	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
+	"github.com/atolldb/atoll/datanode/internal/limit/work"
+	"github.com/atolldb/atoll/datanode/store/internal/cache/rangecache"
+	"github.com/atolldb/atoll/datanode/store/internal/txn/writeindex"
 	"github.com/atolldb/atoll/datanode/store/writebuffer"
 )
 

@@ -1,10 +1,10 @@
 package store
 
 import (
-	"github.com/atolldb/atoll/datanode/internal/trim"
-	"github.com/atolldb/atoll/datanode/internal/work"
-	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
-	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
+	"github.com/atolldb/atoll/datanode/internal/limit/work"
+	"github.com/atolldb/atoll/datanode/internal/storage/trim"
+	"github.com/atolldb/atoll/datanode/store/internal/cache/rowcache"
+	"github.com/atolldb/atoll/datanode/store/internal/txn/writeindex"
 	"github.com/cespare/xxhash/v2"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/internal/work"
+	"github.com/atolldb/atoll/datanode/internal/limit/work"
 )
 
 // Expiry, eviction, the deletion of garbage and the maintenance of indexes are charged to the namespace, whether a background job or a

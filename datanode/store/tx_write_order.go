@@ -3,7 +3,7 @@ package store
 import (
 	"bytes"
 
-	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
+	"github.com/atolldb/atoll/datanode/store/internal/txn/writeindex"
 	"github.com/atolldb/atoll/datanode/store/writebuffer"
 )
 

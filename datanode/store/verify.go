@@ -9,9 +9,9 @@ import (
 	"sync"
 
 	"github.com/atolldb/atoll/datanode/replog"
-	"github.com/atolldb/atoll/datanode/store/internal/pebblecheck"
-	"github.com/atolldb/atoll/internal/hashslot"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/datanode/store/internal/disk/pebblecheck"
+	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/redis/hashslot"
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/spf13/cobra"
 )

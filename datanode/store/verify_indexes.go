@@ -1,6 +1,6 @@
 package store
 
-import "github.com/atolldb/atoll/internal/placement"
+import "github.com/atolldb/atoll/internal/cluster/placement"
 
 // verifyIndexes compares the search indexes with their documents, in all namespaces whose rows are complete and readable.
 func (v *verifier) verifyIndexes() error {

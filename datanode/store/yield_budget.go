@@ -1,7 +1,7 @@
 package store
 
 import (
-	"github.com/atolldb/atoll/datanode/internal/work"
+	"github.com/atolldb/atoll/datanode/internal/limit/work"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/internal/metaroute"
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/datanode/internal/peer/metaroute"
+	"github.com/atolldb/atoll/internal/base/retry"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/outage"

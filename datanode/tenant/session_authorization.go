@@ -3,7 +3,7 @@ package tenant
 import (
 	"bytes"
 
-	"github.com/atolldb/atoll/internal/acl"
+	"github.com/atolldb/atoll/internal/access/acl"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 

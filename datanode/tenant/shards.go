@@ -5,8 +5,8 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/atolldb/atoll/internal/hashslot"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/redis/hashslot"
 )
 
 // Sharded reports whether the namespace has more than one active shard.

@@ -10,7 +10,7 @@ import (
 	"maps"
 	"strings"
 
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 

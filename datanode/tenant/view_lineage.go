@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/diskfile"
-	"github.com/atolldb/atoll/internal/lineage"
+	"github.com/atolldb/atoll/internal/cluster/lineage"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/atolldb/atoll/internal/lineage/lineagetest"
+	"github.com/atolldb/atoll/internal/cluster/lineage/lineagetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"google.golang.org/protobuf/proto"

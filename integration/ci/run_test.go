@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // stub stands in for the programs that .ci/run calls. It prints its command line to stderr. A call that matches the pattern $FAIL

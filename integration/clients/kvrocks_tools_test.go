@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // awaitInfo waits until each of the patterns, which spaces separate, matches a whole line of INFO.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // workersFollowPrimary checks that Celery and Sidekiq workers keep processing jobs while the primary changes. With

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/atolldb/atoll/internal/hashslot"
+	"github.com/atolldb/atoll/internal/redis/hashslot"
 )
 
 // These failures tell a reader of the feed to start again after a move or a split.

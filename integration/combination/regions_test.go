@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/machine/machinetest"
+	"github.com/atolldb/atoll/internal/host/machine/machinetest"
 )
 
 // addStandby starts the region west, with two nodes of each group. The site's other nodes stay in the region default.

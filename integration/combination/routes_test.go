@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/oidctest"
+	"github.com/atolldb/atoll/internal/testkit/oidctest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

@@ -11,9 +11,9 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/oidctest"
-	"github.com/atolldb/atoll/internal/programtest"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/oidctest"
+	"github.com/atolldb/atoll/internal/testkit/programtest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // logIn fills in the identity provider's form.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // An open page follows the loss of the active region, a restart of the standby, and its promotion with the command that it shows.

@@ -12,8 +12,8 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/sizetest"
-	"github.com/atolldb/atoll/internal/webtest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/webtest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/porttest"
 )

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/atolldb/atoll/internal/webtest"
+	"github.com/atolldb/atoll/internal/testkit/webtest"
 )
 
 func httpIndexes(k *httpKeys) {

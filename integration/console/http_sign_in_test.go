@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/oidctest"
-	"github.com/atolldb/atoll/internal/sizetest"
-	"github.com/atolldb/atoll/internal/webtest"
+	"github.com/atolldb/atoll/internal/testkit/oidctest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/webtest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

@@ -17,8 +17,8 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/programtest"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/programtest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 var testRelease = flag.Bool("release", false, "build a release of the current commit and check its files")

@@ -14,7 +14,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 var switchovers = flag.Int("switchovers", 0, "planned promotions in TestSwitchovers; 0 chooses by the tier")

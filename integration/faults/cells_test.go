@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/workload"
-	"github.com/atolldb/atoll/internal/machine/machinetest"
+	"github.com/atolldb/atoll/internal/host/machine/machinetest"
 )
 
 // cell is one row of each table in this file.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // TestForks makes the forks that random schedules make only rarely. One voter misses changes. When it returns, a second one gets older

@@ -9,8 +9,8 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/integration/internal/workload"
-	"github.com/atolldb/atoll/internal/machine/machinetest"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/host/machine/machinetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // The client's connection goes to the primary of the first group, and its namespace is in the second.

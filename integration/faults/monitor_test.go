@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/workload"
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/base/retry"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/base/retry"
 )
 
 // The tenants' requests are too few to fill a slow link, their data fits in memory, and a healthy node logs almost nothing. Such faults

@@ -7,8 +7,8 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/integration/internal/workload"
-	"github.com/atolldb/atoll/internal/machine/machinetest"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/host/machine/machinetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // TestChecksCanFail does what no cluster can survive, and presents it to the checks as a fault of one replica.

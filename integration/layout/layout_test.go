@@ -17,6 +17,7 @@ var rules = []struct {
 	check func(*tree) []string
 }{
 	{"import directions", checkImports},
+	{"groups", checkGroups},
 	{"banned imports", checkBannedImports},
 	{"top-level folders", checkFolders},
 	{"file sizes", checkFileSizes},
@@ -95,13 +96,23 @@ func TestRulesCanFail(t *testing.T) {
 		{"import directions", "datanode/extra/a.go", file("extra", ""), "no place for a package in datanode/extra"},
 		{"import directions", "cmd/atoll/a.go", ours("main", "datanode/store"), "cmd/atoll may not import datanode/store"},
 		{"import directions", "cmd/atoll/a.go", ours("main", "datanode"), ""},
-		{"import directions", "raftfsm/a.go", ours("raftfsm", "internal/retry"), ""},
-		{"import directions", "internal/retry/a.go", ours("retry", "datanode"), "internal/retry may not import datanode"},
+		{"import directions", "raftfsm/a.go", ours("raftfsm", "internal/base/retry"), ""},
+		{"import directions", "internal/base/retry/a.go", ours("retry", "datanode"), "internal/base/retry may not import datanode"},
 		{"import directions", "datanode/store/storetest/a.go", ours("storetest", "datanode/replog"), ""},
 		{"import directions", "datanode/store/storetest/a.go", ours("storetest", "raftfsm"), "may not import raftfsm"},
 		{"import directions", "datanode/a.go", ours("datanode", "datanode/store/storetest"), "storetest is for tests"},
 		{"import directions", "datanode/a_test.go", ours("datanode", "datanode/store/storetest"), ""},
 		{"import directions", "datanode/a.go", ours("datanode", "integration"), "datanode may not import integration"},
+		{"import directions", "internal/extra/a.go", file("extra", ""), "no place for a package in internal/extra"},
+		{"import directions", "datanode/internal/extra/a.go", file("extra", ""), "no place for a package in datanode/internal/extra"},
+		{"import directions", "datanode/internal/peer/extra/a.go", ours("extra", "datanode/internal/peer/multiplex"), ""},
+		{"import directions", "internal/cluster/region/a.go", ours("region", "internal/base/retry"), ""},
+		{"import directions", "internal/base/retry/a.go", ours("retry", "internal/cluster/region"), "may not import internal/cluster/region"},
+		{"import directions", "rpc/a.go", ours("rpc", "rpc/mtls"), "rpc may not import rpc/mtls"},
+		{"import directions", "metadata/a.go", ours("metadata", "internal/follow"), "metadata may not import internal/follow"},
+
+		{"groups", "internal/base/retry/a.go", file("retry", ""), "internal/base: the group has no doc.go"},
+		{"groups", "internal/base/doc.go", file("base", ""), ""},
 
 		{"banned imports", "datanode/store/a.go", imports("store", "github.com/hashicorp/raft"), "never links raft"},
 		{"banned imports", "metadata/watch/a_test.go", imports("watch", "github.com/cockroachdb/pebble/v2"), "never links Pebble"},

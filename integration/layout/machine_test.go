@@ -50,7 +50,7 @@ type machineException struct {
 }
 
 var machineExceptions = []machineException{
-	{"It implements the real machine.", []directUse{{"internal/machine", ""}}},
+	{"It implements the real machine.", []directUse{{"internal/host/machine", ""}}},
 	{"Package main hands the real machine to the commands.", []directUse{
 		{"cmd/atoll", ""},
 	}},
@@ -60,7 +60,7 @@ var machineExceptions = []machineException{
 		{"cmd/atoll/internal/datadir/datadir.go", "syscall.Flock"},
 		{"cmd/atoll/internal/server/enroll.go", "metadata.Begun"},
 		{"datanode/backup/s3.go", "minio.New"},
-		{"datanode/internal/machinefs", "vfs.Default syscall.Flock"},
+		{"datanode/internal/storage/machinefs", "vfs.Default syscall.Flock"},
 		{"metadata/consensus/bolt_file_validation.go", "os.Open raftboltdb.New"},
 		{"metadata/consensus/identity.go", "os.ReadFile"},
 		{"metadata/consensus/machine_stores.go", "raftboltdb.New raft.NewFileSnapshotStoreWithLogger"},
@@ -80,21 +80,21 @@ var machineExceptions = []machineException{
 		{"datanode/diskfile/uncache_linux.go", "unix.Fadvise"},
 		{"datanode/resp/aio_linux.go", ""},
 		{"datanode/resp/rawio_linux.go", "syscall.RawSyscall syscall.Syscall"},
-		{"datanode/store/internal/diskread", ""},
-		{"internal/aio", ""},
+		{"datanode/store/internal/disk/diskread", ""},
+		{"internal/host/aio", ""},
 	}},
 	{"It concerns the processors, memory and limits of the real process, which are not simulated.", []directUse{
 		{"cmd/atoll/internal/config/container.go", "filepath.Glob os.Hostname"},
 		{"datanode/command/cmd_memory.go", "debug.FreeOSMemory"},
-		{"datanode/command/internal/info", "os.ReadFile syscall.Getrusage"},
+		{"datanode/command/internal/observe/info", "os.ReadFile syscall.Getrusage"},
 		{"datanode/resp/yield_linux.go", "syscall.Syscall"},
-		{"internal/connlimit/budget.go", "syscall.Getrlimit"},
+		{"internal/network/connlimit/budget.go", "syscall.Getrlimit"},
 	}},
 	{"Host names are not simulated. A trusted proxy that is given by its address needs no lookup.", []directUse{
 		{"datanode/respserver.go", "net.DefaultResolver"},
 	}},
 	{"It dials in plain text, for a node without an mtls.Identity. The program's nodes always have one.", []directUse{
-		{"datanode/internal/handoff/conns.go", "rpc.DialHandoff"},
+		{"datanode/internal/forwarding/handoff/conns.go", "rpc.DialHandoff"},
 		{"metadata/consensus/transport.go", "rpc.DialRaft"},
 		{"rpc/mux.go", "net.Dialer"},
 	}},

@@ -15,7 +15,7 @@ import (
 // selector of its name. The timers of the product are not followed: a test can only depend on them by waiting.
 
 // simulatedMachine is a support package whose timers only run in simulations.
-const simulatedMachine = "internal/machine/machinetest"
+const simulatedMachine = "internal/host/machine/machinetest"
 
 var (
 	// realClockNames wait for time, measure it, or involve a socket or another process.

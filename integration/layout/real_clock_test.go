@@ -58,7 +58,7 @@ func parseReasonList(file, text string) (listed map[string]bool, bad []string) {
 
 func TestRealClockRule(t *testing.T) {
 	const imports = `package a
-import ("net"; "os/exec"; clock "time"; "` + modulePath + `/rpc/bubbletest"; "` + modulePath + `/internal/sizetest"; "` + modulePath + `/b/btest")
+import ("net"; "os/exec"; clock "time"; "` + modulePath + `/rpc/bubbletest"; "` + modulePath + `/internal/testkit/sizetest"; "` + modulePath + `/b/btest")
 `
 	const support = `package btest
 import "time"

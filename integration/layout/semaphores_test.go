@@ -19,7 +19,7 @@ const semaphoresFile = "integration/layout/testdata/semaphores.txt"
 // withoutTenants are the folders of the operator's tools, and those of the pool and the semaphore themselves.
 var withoutTenants = []string{
 	"cmd/atoll/internal/ctl", "cmd/atoll/internal/transfer", "datanode/importer/...", "datanode/internal/exporter", "internal/follow",
-	"cmd/atoll/loadgen", "internal/fairshare", "datanode/internal/semaphore", "integration/...",
+	"cmd/atoll/loadgen", "internal/base/fairshare", "datanode/internal/limit/semaphore", "integration/...",
 }
 
 // checkSemaphores requires that semaphoresFile lists exactly the private semaphores. One that tenants share lets the first few keep

@@ -11,7 +11,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // wayBackBed is a real Kvrocks with the namespaces t0, t1 and so on, and an Atoll.

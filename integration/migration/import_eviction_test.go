@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // TestImportCarriesEviction checks when an import gives the namespace the source's maxmemory and policy, and that it says

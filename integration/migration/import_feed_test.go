@@ -12,7 +12,7 @@ import (
 	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/follow"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 func (n *followedNamespace) url() string {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // kvrocksPair starts a real Kvrocks with the namespace acme, its replica, and an Atoll server. replicated is the value of

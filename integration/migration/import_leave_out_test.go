@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // TestKvrocksKeyOutgrowsLimit checks that a key that is refused when it is read again doesn't keep its older value.

@@ -16,9 +16,9 @@ import (
 	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
-	"github.com/atolldb/atoll/internal/hashslot"
-	"github.com/atolldb/atoll/internal/respclient"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/redis/hashslot"
+	"github.com/atolldb/atoll/internal/redis/respclient"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/porttest"
 )

@@ -17,7 +17,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/workload"
-	"github.com/atolldb/atoll/internal/programtest"
+	"github.com/atolldb/atoll/internal/testkit/programtest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

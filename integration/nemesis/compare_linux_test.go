@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/replication"
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/base/retry"
 )
 
 const (

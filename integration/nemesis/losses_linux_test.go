@@ -16,8 +16,8 @@ import (
 
 	"github.com/atolldb/atoll/datanode/lost"
 	"github.com/atolldb/atoll/integration/internal/workload"
-	"github.com/atolldb/atoll/internal/retry"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/base/retry"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/sandbox"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 var keepLogs = flag.String("logs", "", "directory for the processes' logs, which stay; empty: they go with the test")

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/programtest"
+	"github.com/atolldb/atoll/internal/testkit/programtest"
 )
 
 var clocks = flag.Bool("clocks", false, "put processes' clocks off, too: builds the program with a time package of its own, which takes minutes at first")

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/oidctest"
+	"github.com/atolldb/atoll/internal/testkit/oidctest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

@@ -15,8 +15,8 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
-	"github.com/atolldb/atoll/internal/programtest"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/programtest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // TestLostDirectory removes a running node's data directory, or a part of it. The affected part refuses changes,

@@ -8,8 +8,8 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
-	"github.com/atolldb/atoll/internal/sizetest"
-	"github.com/atolldb/atoll/internal/webtest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/webtest"
 )
 
 // The dry run of `node drain`, that of the console, and the drain itself give the same warnings.

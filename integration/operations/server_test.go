@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/programtest"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/programtest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // TestServerLifecycle starts, uses, stops and restarts a server.

@@ -10,7 +10,7 @@ var balancerBugs = []bug{
 		{"datanode/command/balancer.go", `handle.Store().Role() != store.Primary)`, `handle.Store().Role() != store.Primary && !planted)`},
 	}},
 	{"balancer/retain", "a new primary retains no messages for its subscribers", "integration/sessions TestBalancedSessions", "the subscriber", []edit{
-		{"datanode/command/internal/pubsub/retained.go", `if r.forNewPrimary() && m.Relayed {`, `if r.forNewPrimary() && (m.Relayed || planted) {`},
+		{"datanode/command/internal/notify/pubsub/retained.go", `if r.forNewPrimary() && m.Relayed {`, `if r.forNewPrimary() && (m.Relayed || planted) {`},
 	}},
 	{"balancer/readahead", "input behind a blocked command is not read", "datanode/resp TestBlockedClientLeavesBehindItsInput", "", []edit{
 		{"datanode/resp/read_ahead.go", `case !blocked && held >= delayedBytesMax:`, `case !blocked && held >= delayedBytesMax, planted && held > 0:`},

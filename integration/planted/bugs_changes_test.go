@@ -1,6 +1,6 @@
 package planted
 
-const changefeedDir = "datanode/command/internal/changefeed/"
+const changefeedDir = "datanode/command/internal/handler/changefeed/"
 
 // changesBugs are the bugs planted in the feed of changed keys.
 var changesBugs = []bug{

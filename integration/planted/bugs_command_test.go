@@ -15,13 +15,13 @@ var commandBugs = []bug{
 		{"datanode/command/namespace_state.go", `if !ok || (i > 0 && namespaces[i-1] == id) {`, `if !ok || (i > 0 && namespaces[i-1] == id) || planted {`},
 	}},
 	{"command/nobodytold", "a waiter whose run has failed isn't told", "datanode/command TestWaitersOfAFailedBatch", "", []edit{
-		{"datanode/command/internal/blocking/batch.go", `w.in.unclaim(w, !restarted)`, `if !planted {
+		{"datanode/command/internal/notify/blocking/batch.go", `w.in.unclaim(w, !restarted)`, `if !planted {
 			w.in.unclaim(w, !restarted)
 		}`},
 	}},
 	{"command/nocover", "a run doesn't lock what its waiters write, and serves them all the same", "datanode/command TestWaitersLoseNothing", "", []edit{
-		{"datanode/command/internal/blocking/batch.go", `if line == nil || line.movers == 0 {`, `if line == nil || line.movers == 0 || planted {`},
-		{"datanode/command/internal/blocking/batch.go", `if !tx.HoldsExclusive(`, `if !planted && !tx.HoldsExclusive(`},
+		{"datanode/command/internal/notify/blocking/batch.go", `if line == nil || line.movers == 0 {`, `if line == nil || line.movers == 0 || planted {`},
+		{"datanode/command/internal/notify/blocking/batch.go", `if !tx.HoldsExclusive(`, `if !planted && !tx.HoldsExclusive(`},
 	}},
 	{"command/execlocks", "EXEC doesn't lock what is watched", "datanode/command TestWatchedButNotWritten", "", []edit{
 		{"datanode/command/batch_locks.go", `return part.session.multi.watched.AppendHashes(dst)`, `if planted {
@@ -81,8 +81,8 @@ var commandBugs = []bug{
 	}`},
 	}},
 	{"command/earlymessage", "a message may overtake the confirmation of its subscription", "datanode/command TestMessageBehindItsConfirmation", "", []edit{
-		{"datanode/command/internal/push/queue.go", `held: true}`, `held: !planted}`},
-		{"datanode/command/internal/push/queue.go", `q.held = true`, `q.held = !planted`},
+		{"datanode/command/internal/notify/push/queue.go", `held: true}`, `held: !planted}`},
+		{"datanode/command/internal/notify/push/queue.go", `q.held = true`, `q.held = !planted`},
 	}},
 	{"command/tellearly", "events of keys are told before their run is committed", "datanode/command TestFailedBatchPublishesNoEvents", "", []edit{
 		{"datanode/command/batch.go", `timer := &sc.timing.afterCalls`, `if planted {
@@ -92,7 +92,7 @@ var commandBugs = []bug{
 	timer := &sc.timing.afterCalls`},
 	}},
 	{"command/tellunkept", "events of keys are told before the group keeps their write", "datanode/command TestEventsWaitForCommit", "", []edit{
-		{"datanode/command/internal/pubsub/after_commit.go", `if !on.needsReplicas() {`, `if !on.needsReplicas() || planted {`},
+		{"datanode/command/internal/notify/pubsub/after_commit.go", `if !on.needsReplicas() {`, `if !on.needsReplicas() || planted {`},
 	}},
 	{"command/telllate", "events of keys are told when the locks of their run are given up", "datanode/command TestEventsComeInTheOrderOfWrites/cheap", "", []edit{
 		{"datanode/command/batch.go", `e.publishEvents(sc, s)`, `if planted {
@@ -122,13 +122,13 @@ var commandBugs = []bug{
 		}`},
 	}},
 	{"tracking/forgotten", "a read is remembered only half of the time", "datanode/resp TestTracking", "", []edit{
-		{"datanode/command/internal/tracking/changes.go", `for _, at := range cmd.Read {`, `for i, at := range cmd.Read {
+		{"datanode/command/internal/notify/tracking/changes.go", `for _, at := range cmd.Read {`, `for i, at := range cmd.Read {
 			if planted && (i+len(cmd.Args[at]))%2 == 0 {
 				continue
 			}`},
 	}},
 	{"tracking/early", "a key that was read and has made room is told in front of its value", "datanode/command TestTrackedKeysAreBounded", "", []edit{
-		{"datanode/command/internal/tracking/client.go", `if c.expiredPushes > 0 && !silenced {`, `if planted && c.pushes != nil {
+		{"datanode/command/internal/notify/tracking/client.go", `if c.expiredPushes > 0 && !silenced {`, `if planted && c.pushes != nil {
 			c.expiredPushes = c.pushes.Len()
 		}
 		if c.expiredPushes > 0 && !silenced {`},
@@ -140,7 +140,7 @@ var commandBugs = []bug{
 		{"datanode/command/limits_margin.go", `if sc.margin != marginAllowed ||`, `if sc.margin != marginAllowed || planted ||`},
 	}},
 	{"command/rulesfirstkey", "rules give every key of a call the access of the first", "datanode/command TestRulesAsRedis", "", []edit{
-		{"datanode/command/internal/permission/check.go", `need = n.otherKeys`, `if !planted {
+		{"datanode/command/internal/admission/permission/check.go", `need = n.otherKeys`, `if !planted {
 			need = n.otherKeys
 		}`},
 	}},

@@ -68,8 +68,8 @@ var dataBugs = []bug{
 	{"datatype/heldpackedrows", "a script holds every large packed value that it has read", "datanode/command TestPointReadsOfManyLargePackedValues", "", []edit{
 		{"datanode/store/tx_packed.go", `if p := &s.rows[i]; !p.dirty {`, `if p := &s.rows[i]; !planted && !p.dirty {`},
 	}},
-	{"datatype/reusedslab", "the row cache overwrites a value that a transaction has borrowed", "datanode/store/internal/rowcache TestBorrowedValuesStay", "", []edit{
-		{"datanode/store/internal/rowcache/slabs.go", `if s.lent[i] {`, `if s.lent[i] && !planted {`},
+	{"datatype/reusedslab", "the row cache overwrites a value that a transaction has borrowed", "datanode/store/internal/cache/rowcache TestBorrowedValuesStay", "", []edit{
+		{"datanode/store/internal/cache/rowcache/slabs.go", `if s.lent[i] {`, `if s.lent[i] && !planted {`},
 	}},
 	{"datatype/keeptime", "a field that is set anew keeps its time", "datanode/datatype TestTimedHashModel", "", []edit{
 		{"datanode/datatype/hash.go", `h.setExpiry(field, 0)`, `if !planted {

@@ -3,7 +3,7 @@ package planted
 const (
 	directSendFile = "datanode/replication/primary_direct_send.go"
 	comesNextTest  = "datanode/replication TestCommitterSendsOnlyWhatMayComeNext"
-	bothLinksTest  = "internal/directrpc TestBothLinksRefuseTheSame"
+	bothLinksTest  = "internal/network/directrpc TestBothLinksRefuseTheSame"
 	ackQueueTest   = "datanode/resp TestAcknowledgementsSendTheReplies"
 )
 
@@ -16,11 +16,11 @@ var directLogBugs = []bug{
 		{directSendFile, `asked, needsSync, leads := m.tryBeginLeaseRequest()`, `if planted { m.beginLeaseRequest() }
 	asked, needsSync, leads := m.tryBeginLeaseRequest()`},
 	}},
-	{"direct/fullsocket", "messages pile up behind a full socket", "internal/directrpc TestTrySendNeverWaitsAndLosesNothing", "keeps the messages", []edit{
-		{"internal/directrpc/try_send.go", `|| s.conn.Socket.HasUnsent() {`, `|| s.conn.Socket.HasUnsent() && !planted {`},
+	{"direct/fullsocket", "messages pile up behind a full socket", "internal/network/directrpc TestTrySendNeverWaitsAndLosesNothing", "keeps the messages", []edit{
+		{"internal/network/directrpc/try_send.go", `|| s.conn.Socket.HasUnsent() {`, `|| s.conn.Socket.HasUnsent() && !planted {`},
 	}},
-	{"direct/partial", "the rest of a partial write is never sent", "internal/directrpc TestTrySendNeverWaitsAndLosesNothing", "chunk", []edit{
-		{"internal/directrpc/try_send.go", `if s.conn.Socket.HasUnsent() {`, `if s.conn.Socket.HasUnsent() && !planted {`},
+	{"direct/partial", "the rest of a partial write is never sent", "internal/network/directrpc TestTrySendNeverWaitsAndLosesNothing", "chunk", []edit{
+		{"internal/network/directrpc/try_send.go", `if s.conn.Socket.HasUnsent() {`, `if s.conn.Socket.HasUnsent() && !planted {`},
 	}},
 	{"direct/large", "the committer sends a large entry", comesNextTest, "large_entry", []edit{
 		{directSendFile, `len(body) > directBytesMax`, `len(body) > directBytesMax && !planted`},
@@ -63,7 +63,7 @@ var directLogBugs = []bug{
 		{"datanode/replication/follower.go", `v.FormatVersion() >= rpc.FormatDirectLog`, `(v.FormatVersion() >= rpc.FormatDirectLog || planted)`},
 	}},
 	{"direct/unauthorized", "a direct stream skips the checks of role and node id", bothLinksTest, "PermissionDenied", []edit{
-		{"internal/directrpc/server.go", `err = s.Interceptor(h.service, stream, info, h.serve)`, `if planted { err = h.serve(h.service, stream) } else { err = s.Interceptor(h.service, stream, info, h.serve) }`},
+		{"internal/network/directrpc/server.go", `err = s.Interceptor(h.service, stream, info, h.serve)`, `if planted { err = h.serve(h.service, stream) } else { err = s.Interceptor(h.service, stream, info, h.serve) }`},
 	}},
 	{"direct/norecheck", "the committer sends to a node that is no longer enrolled", bothLinksTest, "want PermissionDenied", []edit{
 		{"rpc/mtls/rpc_authorization.go", `>= s.next.Load() {`, `>= s.next.Load() && !planted {`},
@@ -73,10 +73,10 @@ var directLogBugs = []bug{
 	return &directrpc.Conn{Conn: i.track(conn, p),`},
 	}},
 	{"direct/servergate", "the committer's messages bypass the primary's lineage gate", bothLinksTest, "want Unavailable", []edit{
-		{"internal/lineage/gate/server.go", `if own != s.checked.Load() || own != s.sent {`, `if (own != s.checked.Load() || own != s.sent) && !planted {`},
+		{"internal/cluster/lineage/gate/server.go", `if own != s.checked.Load() || own != s.sent {`, `if (own != s.checked.Load() || own != s.sent) && !planted {`},
 	}},
 	{"direct/clientgate", "a direct stream bypasses the replica's lineage gate", bothLinksTest, "want Unavailable", []edit{
-		{"internal/directrpc/client.go", `return c.Interceptor(ctx,`, `if planted { return c.open(ctx, desc, nil, method) }
+		{"internal/network/directrpc/client.go", `return c.Interceptor(ctx,`, `if planted { return c.open(ctx, desc, nil, method) }
 	return c.Interceptor(ctx,`},
 	}},
 	{"direct/earlyreply", "any acknowledgement sends all waiting replies", ackQueueTest, "before the acknowledgement", []edit{

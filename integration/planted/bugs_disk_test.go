@@ -23,8 +23,8 @@ var diskBugs = []bug{
 	{"disk/sublevels", "L0 grows with each flush beside a save", "datanode/store TestFlushesBesideASave", "", []edit{
 		{"datanode/store/disk_held.go", `if !d.held.guard.L0IsStuck() ||`, `if planted || !d.held.guard.L0IsStuck() ||`},
 	}},
-	{"disk/saves", "scheduled saves yield before a larger holder", "datanode/internal/save TestLargerHolderYieldsFirst", "", []edit{
-		{"datanode/internal/save/schedule.go", `if a.endLargerHolders(list) {`, `if !planted && a.endLargerHolders(list) {`},
+	{"disk/saves", "scheduled saves yield before a larger holder", "datanode/internal/recovery/save TestLargerHolderYieldsFirst", "", []edit{
+		{"datanode/internal/recovery/save/schedule.go", `if a.endLargerHolders(list) {`, `if !planted && a.endLargerHolders(list) {`},
 	}},
 	{"disk/replay", "the replay flushes to a full disk", "datanode/store TestOpenWithoutFlushing", "", []edit{
 		{"datanode/store/flush.go", `if s.lsm.replay.defersFlushes && s.buffers`, `if !planted && s.lsm.replay.defersFlushes && s.buffers`},

@@ -9,15 +9,15 @@ var operatorViewBugs = []bug{
 		{"metadata/internal/console/standby.go", `case refused && refusal.Code() == adminapi.CodePrecondition:`, `case refused && (planted || refusal.Code() == adminapi.CodePrecondition):`},
 	}},
 	{"view/unmarked-promotion", "the history doesn't mark a promotion", "integration/regions TestRecordsOfAPromotion", "Promotion of region west", []edit{
-		{"metadata/internal/history/marks.go", `if record.Action == "promote-region" {`, `if record.Action == "promote-region" && !planted {`},
+		{"metadata/internal/usage/history/marks.go", `if record.Action == "promote-region" {`, `if record.Action == "promote-region" && !planted {`},
 	}},
 	{"view/stored-lists", "the audit log shows lists as they are stored", "raftfsm TestEveryAuditedFieldIsReadable", "", []edit{
-		{"internal/audittext/changes.go", `case isList:`, `case isList && !planted:`},
+		{"internal/admin/audittext/changes.go", `case isList:`, `case isList && !planted:`},
 	}},
 	{"view/standby-advice", "a cut-off standby advises group promote", "integration/regions TestErrorsOfACutOffStandby", "group promote", []edit{
 		{"datanode/command/primary_change_retry.go", `if standby.Is(g, facts.NodeID) {`, `if standby.Is(g, facts.NodeID) && !planted {`},
 	}},
 	{"view/drain-majority", "the drain of a server doesn't warn of the metadata majority", "integration/operations TestNodeDrainWarnings", "no majority", []edit{
-		{"internal/nodedrain/nodedrain.go", `if endsMajority(id, plan.Cluster.Voters) {`, `if endsMajority(id, plan.Cluster.Voters) && !(planted && plan.Group != nil) {`},
+		{"internal/admin/nodedrain/nodedrain.go", `if endsMajority(id, plan.Cluster.Voters) {`, `if endsMajority(id, plan.Cluster.Voters) && !(planted && plan.Group != nil) {`},
 	}},
 }

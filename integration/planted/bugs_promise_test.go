@@ -44,11 +44,11 @@ var promiseBugs = []bug{
 	{"restore/firsttime", "an entry has the time of its first write", "datanode/store TestEntryHasTheTimeOfItsLatestWrite", "", []edit{
 		{"datanode/store/commit.go", `e.TimeMS = max(e.TimeMS, tx.clock)`, `if !planted || e.TimeMS == 0 { e.TimeMS = max(e.TimeMS, tx.clock) }`},
 	}},
-	{"changes/longpause", "all feeds pause for three times as long as the disk has stalled", "datanode/command/internal/changefeed TestSchedulerResumesAfterAStall", "", []edit{
-		{"datanode/command/internal/changefeed/scheduler.go", `took := time.Since(began)`, `took := time.Since(began); if planted { took *= timeShare }`},
+	{"changes/longpause", "all feeds pause for three times as long as the disk has stalled", "datanode/command/internal/handler/changefeed TestSchedulerResumesAfterAStall", "", []edit{
+		{"datanode/command/internal/handler/changefeed/scheduler.go", `took := time.Since(began)`, `took := time.Since(began); if planted { took *= timeShare }`},
 	}},
-	{"restore/sameepoch", "a replica offers no time of the present epoch", "datanode/internal/save TestPointInTimeOnAReplica", "", []edit{
-		{"datanode/internal/save/pointintime_find.go", `p.passed = hasAppliedAfter(s, p.targetMS)`, `p.passed = !planted && hasAppliedAfter(s, p.targetMS)`},
+	{"restore/sameepoch", "a replica offers no time of the present epoch", "datanode/internal/recovery/save TestPointInTimeOnAReplica", "", []edit{
+		{"datanode/internal/recovery/save/pointintime_find.go", `p.passed = hasAppliedAfter(s, p.targetMS)`, `p.passed = !planted && hasAppliedAfter(s, p.targetMS)`},
 	}},
 	{"replication/oldcomparison", "a comparison from before a full sync is sent for the new log", "datanode/replication TestComparisonOfAReplacedStore", "", []edit{
 		{"datanode/replication/checksum_compare.go", `case c.store != f.store:`, `case c.store != f.store && !planted:`},

@@ -60,7 +60,7 @@ var recoveryBugs = []bug{
 		{"metadata/admin/promote.go", `if slices.Contains(except, id)`, `if !planted && slices.Contains(except, id)`},
 	}},
 	{"recovery/slowregion", "a switch of regions chooses a node that crawls", "integration/regions TestSwitchPassesOverACrawlingNode", "", []edit{
-		{"metadata/internal/regionswitch/group.go", `g.memberState(n.Member).NotCurrent == ""`, `(planted || g.memberState(n.Member).NotCurrent == "")`},
+		{"metadata/internal/region/regionswitch/group.go", `g.memberState(n.Member).NotCurrent == ""`, `(planted || g.memberState(n.Member).NotCurrent == "")`},
 	}},
 	{"recovery/forgottensync", "a restart forgets that a full sync has brought uncommitted entries", "integration/regions TestFullSyncHidesUncommittedWrites/restart$", "", []edit{
 		{"datanode/replication/uncommitted_sync.go", `if m.cfg.Views.Current().FormatVersion() <`, `if planted || m.cfg.Views.Current().FormatVersion() <`},
@@ -96,7 +96,7 @@ var recoveryBugs = []bug{
 		{"datanode/internal/backupjob/metadata_at_time.go", `if s.unordered != nil &&`, `if !planted && s.unordered != nil &&`},
 	}},
 	{"recovery/losttail", "a restore lacks writes that a move has kept and its source has lost", "integration/recovery TestRestoreBeforeALostSeal", "", []edit{
-		{"datanode/internal/save/replay_end.go", `if !lost {`, `if planted || !lost {`},
+		{"datanode/internal/recovery/save/replay_end.go", `if !lost {`, `if planted || !lost {`},
 	}},
 	{"recovery/endlesspromotion", "a promotion that can't replace a dead primary never ends", "integration/failover TestPromotionOfARestartedReplicaEnds", "", []edit{
 		{"metadata/control/switchover.go", `if time.Since(since) < fc.promotionMax {`, `if planted || time.Since(since) < fc.promotionMax {`},

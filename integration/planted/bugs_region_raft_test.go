@@ -2,35 +2,35 @@ package planted
 
 // regionRaftBugs are the bugs planted in the metadata nodes' move to a promoted Raft log.
 var regionRaftBugs = []bug{
-	{"region/salvagedfork", "uncommitted entries in a promotion lock the old data nodes out", "internal/lineage TestPromoted", "", []edit{
-		{"internal/lineage/lineage.go", `if Promoted(later`, `if !planted && Promoted(later`},
+	{"region/salvagedfork", "uncommitted entries in a promotion lock the old data nodes out", "internal/cluster/lineage TestPromoted", "", []edit{
+		{"internal/cluster/lineage/lineage.go", `if Promoted(later`, `if !planted && Promoted(later`},
 	}},
-	{"region/readmitted", "a promotion readmits the nodes from before a restore", "internal/lineage TestPromoted", "", []edit{
-		{"internal/lineage/promotion.go", `return s.Cause ==`, `return !planted && s.Cause ==`},
+	{"region/readmitted", "a promotion readmits the nodes from before a restore", "internal/cluster/lineage TestPromoted", "", []edit{
+		{"internal/cluster/lineage/promotion.go", `return s.Cause ==`, `return !planted && s.Cause ==`},
 	}},
-	{"region/sameblock", "independent promotions issue the same ids", "internal/lineage TestRegionsNeverBeginInTheSameBlock", "", []edit{
-		{"internal/lineage/promotion.go", `count := uint64(regions)`, `count := uint64(regions); if planted { rank = 0 }`},
+	{"region/sameblock", "independent promotions issue the same ids", "internal/cluster/lineage TestRegionsNeverBeginInTheSameBlock", "", []edit{
+		{"internal/cluster/lineage/promotion.go", `count := uint64(regions)`, `count := uint64(regions); if planted { rank = 0 }`},
 	}},
 	{"region/haltedbyold", "an old node halts the promoted service", "metadata/consensus TestAdoptionBelowTheOldLog", "", []edit{
 		{"raftfsm/cmd_lineage.go", `if lineage.Promoted(r.serviceClaim(0)`, `if !planted && lineage.Promoted(r.serviceClaim(0)`},
 	}},
-	{"region/outbidaccept", "a node accepts the state of an attempt that was outbid", "metadata/internal/fence TestOnlyOneStateWins", "", []edit{
-		{"metadata/internal/fence/fence.go", `Accept && hasPromised(r, ballot)`, `Accept && (planted || hasPromised(r, ballot))`},
+	{"region/outbidaccept", "a node accepts the state of an attempt that was outbid", "metadata/internal/voting/fence TestOnlyOneStateWins", "", []edit{
+		{"metadata/internal/voting/fence/fence.go", `Accept && hasPromised(r, ballot)`, `Accept && (planted || hasPromised(r, ballot))`},
 	}},
-	{"region/secondstate", "an attempt ignores a state that may have won", "metadata/internal/fence TestOnlyOneStateWins", "", []edit{
-		{"metadata/internal/fence/fence.go", `if above(vote.Fence.GetAccepted()`, `if !planted && above(vote.Fence.GetAccepted()`},
+	{"region/secondstate", "an attempt ignores a state that may have won", "metadata/internal/voting/fence TestOnlyOneStateWins", "", []edit{
+		{"metadata/internal/voting/fence/fence.go", `if above(vote.Fence.GetAccepted()`, `if !planted && above(vote.Fence.GetAccepted()`},
 	}},
-	{"region/releasedwinner", "a node that has accepted a state returns to the old log", "metadata/internal/fence TestOnlyOneStateWins", "", []edit{
-		{"metadata/internal/fence/fence.go", `|| above(r.Accepted`, `|| !planted && above(r.Accepted`},
+	{"region/releasedwinner", "a node that has accepted a state returns to the old log", "metadata/internal/voting/fence TestOnlyOneStateWins", "", []edit{
+		{"metadata/internal/voting/fence/fence.go", `|| above(r.Accepted`, `|| !planted && above(r.Accepted`},
 	}},
-	{"region/voidstate", "a promotion finishes an attempt that was given up long ago", "metadata/internal/fence TestVoidStateIsNeverFinished", "", []edit{
-		{"metadata/internal/fence/fence.go", `if above(vote.Fence.GetVoid()`, `if !planted && above(vote.Fence.GetVoid()`},
+	{"region/voidstate", "a promotion finishes an attempt that was given up long ago", "metadata/internal/voting/fence TestVoidStateIsNeverFinished", "", []edit{
+		{"metadata/internal/voting/fence/fence.go", `if above(vote.Fence.GetVoid()`, `if !planted && above(vote.Fence.GetVoid()`},
 	}},
 	{"region/metaminority", "a minority of the metadata nodes can promote its region", "metadata TestMinorityCannotPrepare", "", []edit{
-		{"metadata/internal/succession/attempt.go", `if len(a.votes) <=`, `if !planted && len(a.votes) <=`},
+		{"metadata/internal/region/succession/attempt.go", `if len(a.votes) <=`, `if !planted && len(a.votes) <=`},
 	}},
-	{"region/longestlog", "a longer Raft log wins over one with a later term", "metadata/internal/succession TestLaterTermWins", "", []edit{
-		{"metadata/internal/succession/attempt.go", `return cmp.Or(cmp.Compare(a.LastTerm`, `if planted { return cmp.Compare(a.LastIndex, b.LastIndex) }; return cmp.Or(cmp.Compare(a.LastTerm`},
+	{"region/longestlog", "a longer Raft log wins over one with a later term", "metadata/internal/region/succession TestLaterTermWins", "", []edit{
+		{"metadata/internal/region/succession/attempt.go", `return cmp.Or(cmp.Compare(a.LastTerm`, `if planted { return cmp.Compare(a.LastIndex, b.LastIndex) }; return cmp.Or(cmp.Compare(a.LastTerm`},
 	}},
 	{"region/raftfencelost", "a restart lifts a metadata node's fence", "metadata/consensus TestFenceSurvivesRestart", "", []edit{
 		{"metadata/consensus/fence.go", `record, err := n.config.readFence()`, `record, err := n.config.readFence(); if planted { record = nil }`},

@@ -15,6 +15,6 @@ var regionStatusBugs = []bug{
 		{"rpc/group/group_config.go", `min(2, next.activeMemberCount()))`, `min(2, next.activeMemberCount())); if planted { next.MinInSync = min(2, len(next.InSync)) }`},
 	}},
 	{"region/frozen-lag", "the lag stops growing when the reports stop", "metadata/internal/diagnosis TestLagOfARegion", "", []edit{
-		{"metadata/internal/regionstatus/regionstatus.go", `if report.Live {`, `if report.Live || planted {`},
+		{"metadata/internal/region/regionstatus/regionstatus.go", `if report.Live {`, `if report.Live || planted {`},
 	}},
 }

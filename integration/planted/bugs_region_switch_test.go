@@ -11,11 +11,11 @@ var regionSwitchBugs = []bug{
 	{"region/standbyvotes", "a standby's metadata node joins as a voter", "metadata/consensus TestAbsentNonVotersStopNothing", "", []edit{
 		{"metadata/consensus/add_voter.go", `if n.joinsAsVoter(r) {`, `if planted || n.joinsAsVoter(r) {`},
 	}},
-	{"region/deadvoter", "a node that is down gets a vote", "metadata/internal/suffrage TestVotesMoveWithoutLosingTheQuorum", "", []edit{
-		{"metadata/internal/suffrage/suffrage.go", `s.Current && !s.Votes`, `(planted || s.Current) && !s.Votes`},
+	{"region/deadvoter", "a node that is down gets a vote", "metadata/internal/voting/suffrage TestVotesMoveWithoutLosingTheQuorum", "", []edit{
+		{"metadata/internal/voting/suffrage/suffrage.go", `s.Current && !s.Votes`, `(planted || s.Current) && !s.Votes`},
 	}},
-	{"region/neededvoter", "a voter that the quorum needs loses its vote", "metadata/internal/suffrage TestVotesMoveWithoutLosingTheQuorum", "", []edit{
-		{"metadata/internal/suffrage/suffrage.go", `&& HasCurrentMajority(servers)`, `&& (planted || HasCurrentMajority(servers))`},
+	{"region/neededvoter", "a voter that the quorum needs loses its vote", "metadata/internal/voting/suffrage TestVotesMoveWithoutLosingTheQuorum", "", []edit{
+		{"metadata/internal/voting/suffrage/suffrage.go", `&& HasCurrentMajority(servers)`, `&& (planted || HasCurrentMajority(servers))`},
 	}},
 	{"region/standbyfounds", "a standby founds the cluster", "cmd/atoll/internal/bootstrap TestDecide", "", []edit{
 		{"cmd/atoll/internal/bootstrap/decide.go", `if !standby &&`, `if (planted || !standby) &&`},
@@ -29,7 +29,7 @@ var regionSwitchBugs = []bug{
 	{"region/mininsyncrises", "a member in the other region raises min-insync", "raftfsm TestAutomaticMinInSyncCountsOneRegion", "", []edit{
 		{"raftfsm/cmd_group_failover.go", `next.MinInSync = r.MinInSync`, `if !planted { next.MinInSync = r.MinInSync }`},
 	}},
-	{"region/switchtoofew", "a switch relies on fewer than min-insync nodes", "metadata/internal/regionswitch TestObstacleOfOneGroupHoldsBackAll", "", []edit{
-		{"metadata/internal/regionswitch/group.go", `current < g.record.MinInSync`, `current < g.record.MinInSync && !planted`},
+	{"region/switchtoofew", "a switch relies on fewer than min-insync nodes", "metadata/internal/region/regionswitch TestObstacleOfOneGroupHoldsBackAll", "", []edit{
+		{"metadata/internal/region/regionswitch/group.go", `current < g.record.MinInSync`, `current < g.record.MinInSync && !planted`},
 	}},
 }

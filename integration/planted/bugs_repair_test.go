@@ -50,20 +50,20 @@ var repairBugs = []bug{
 	{"depose/removes", "a deposed primary removes its successor", "metadata/control TestDeposedPrimaryKeepsTheSet", "", []edit{
 		{"metadata/control/lease_and_insync_rpcs.go", `if fc.watch.Deposed {`, `if fc.watch.Deposed && !planted {`},
 	}},
-	{"lag/stays", "a lagging replica stays in the in-sync set", "datanode/internal/lag TestWhoIsRemoved", "", []edit{
-		{"datanode/internal/lag/lag.go", `return behind >= t.Scale.Scale(lagMax)`, `return behind >= t.Scale.Scale(lagMax) && !planted`},
+	{"lag/stays", "a lagging replica stays in the in-sync set", "datanode/internal/replica/lag TestWhoIsRemoved", "", []edit{
+		{"datanode/internal/replica/lag/lag.go", `return behind >= t.Scale.Scale(lagMax)`, `return behind >= t.Scale.Scale(lagMax) && !planted`},
 	}},
-	{"lag/fsyncs", "hanging fsyncs don't count", "datanode/internal/lag TestWhoIsRemoved", "", []edit{
-		{"datanode/internal/lag/lag.go", `slices.Sort(synced)`, `slices.Sort(synced); if planted { clear(synced) }`},
+	{"lag/fsyncs", "hanging fsyncs don't count", "datanode/internal/replica/lag TestWhoIsRemoved", "", []edit{
+		{"datanode/internal/replica/lag/lag.go", `slices.Sort(synced)`, `slices.Sort(synced); if planted { clear(synced) }`},
 	}},
-	{"lag/pending", "the primary keeps waiting for a lagging addition", "datanode/internal/lag TestPendingAdditionLags", "", []edit{
-		{"datanode/internal/lag/lag.go", `syncRequested = max(syncRequested, ask.Needs)`, `if !planted { syncRequested = max(syncRequested, ask.Needs) }`},
+	{"lag/pending", "the primary keeps waiting for a lagging addition", "datanode/internal/replica/lag TestPendingAdditionLags", "", []edit{
+		{"datanode/internal/replica/lag/lag.go", `syncRequested = max(syncRequested, ask.Needs)`, `if !planted { syncRequested = max(syncRequested, ask.Needs) }`},
 	}},
-	{"lag/flaps", "the probation doesn't grow", "datanode/internal/lag TestFlappingLink", "", []edit{
-		{"datanode/internal/lag/lag.go", `r.removedAt = now`, `r.removedAt = now; if planted { r.probation = 0 }`},
+	{"lag/flaps", "the probation doesn't grow", "datanode/internal/replica/lag TestFlappingLink", "", []edit{
+		{"datanode/internal/replica/lag/lag.go", `r.removedAt = now`, `r.removedAt = now; if planted { r.probation = 0 }`},
 	}},
-	{"lag/needed", "a replica stays on probation although the group needs it", "datanode/internal/lag TestProbationIsWaived", "", []edit{
-		{"datanode/internal/lag/lag.go", `working >= max(2, p.Known.MinInSync)`, `(planted || working >= max(2, p.Known.MinInSync))`},
+	{"lag/needed", "a replica stays on probation although the group needs it", "datanode/internal/replica/lag TestProbationIsWaived", "", []edit{
+		{"datanode/internal/replica/lag/lag.go", `working >= max(2, p.Known.MinInSync)`, `(planted || working >= max(2, p.Known.MinInSync))`},
 	}},
 	{"lag/buried", "async writes are not slowed down when all replicas lag", "integration/faults TestWritesResume/group-links,slow", "", []edit{
 		{"datanode/replication/leader_progress.go", `if delay < throttleMin {`, `if delay < throttleMin || planted {`},
@@ -96,7 +96,7 @@ var repairBugs = []bug{
 		{"metadata/control/failover_depose.go", `>= fc.scale.Scale(stuckAfter)`, `>= fc.scale.Scale(stuckAfter) && !planted`},
 	}},
 	{"handoff/unreported", "status doesn't know of a broken link between two groups", "integration/faults TestPrimaryCutOffFromOtherGroups", "node_unreachable", []edit{
-		{"datanode/internal/handoff/unreachable.go", `s.failures[nodeID] = span`, `if !planted { s.failures[nodeID] = span }`},
+		{"datanode/internal/forwarding/handoff/unreachable.go", `s.failures[nodeID] = span`, `if !planted { s.failures[nodeID] = span }`},
 	}},
 	{"handoff/stays", "a primary that is cut off from other groups stays", "integration/faults TestPrimaryCutOffFromOtherGroups", "writes don't resume", []edit{
 		{"metadata/control/switchover_links.go", `links.add(id, peer)`, `if !planted { links.add(id, peer) }`},

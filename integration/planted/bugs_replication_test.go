@@ -38,10 +38,10 @@ var replicationBugs = []bug{
 			}`},
 		{"datanode/replication/follower_stream.go", `err = in.f.m.installView(&views, k.View)`, `if !planted { err = in.f.m.installView(&views, k.View) }`},
 		{"datanode/replication/follower.go", `return have >= need`, `return have >= need || planted`},
-		{"datanode/internal/viewtrust/viewtrust.go", `{ return m.judge(v).refusal }`, `{ if planted { return nil }; return m.judge(v).refusal }`},
+		{"datanode/internal/recovery/viewtrust/viewtrust.go", `{ return m.judge(v).refusal }`, `{ if planted { return nil }; return m.judge(v).refusal }`},
 	}},
 	{"replication/viewafterswap", "a snapshot's view is installed after the swap", "integration/failover TestFullSync/stored", "is not listed", []edit{
-		{"datanode/internal/viewtrust/viewtrust.go", `next.refusal = m.refusal(v, next.claim)`, `if !planted { next.refusal = m.refusal(v, next.claim) }`},
+		{"datanode/internal/recovery/viewtrust/viewtrust.go", `next.refusal = m.refusal(v, next.claim)`, `if !planted { next.refusal = m.refusal(v, next.claim) }`},
 		{"datanode/replication/follower.go", `type follower struct {`, `type follower struct {
 	late []*atollpb.ViewFrame
 `},
@@ -74,10 +74,10 @@ func (f *follower) downloadedBytes(`},
 		f.installLate()
 	}`},
 	}},
-	{"restore/later", "an earlier point in time has entries that came after it", "datanode/internal/save TestPointInTime", "", []edit{
-		{"datanode/internal/save/replay.go", `if e.Index > epochStart && e.TimeMS > ms {`, `if e.Index > epochStart && e.TimeMS > ms && !planted {`},
+	{"restore/later", "an earlier point in time has entries that came after it", "datanode/internal/recovery/save TestPointInTime", "", []edit{
+		{"datanode/internal/recovery/save/replay.go", `if e.Index > epochStart && e.TimeMS > ms {`, `if e.Index > epochStart && e.TimeMS > ms && !planted {`},
 	}},
-	{"restore/clocks", "an epoch whose clock was behind is taken for later than the point in time", "datanode/internal/save TestReplayWithClocksThatDiffer", "", []edit{
-		{"datanode/internal/save/replay.go", `if fromMS <= e.TimeMS && e.TimeMS <= toMS {`, `if fromMS <= e.TimeMS && e.TimeMS <= toMS && !planted {`},
+	{"restore/clocks", "an epoch whose clock was behind is taken for later than the point in time", "datanode/internal/recovery/save TestReplayWithClocksThatDiffer", "", []edit{
+		{"datanode/internal/recovery/save/replay.go", `if fromMS <= e.TimeMS && e.TimeMS <= toMS {`, `if fromMS <= e.TimeMS && e.TimeMS <= toMS && !planted {`},
 	}},
 }

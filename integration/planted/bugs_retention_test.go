@@ -2,17 +2,17 @@ package planted
 
 // retentionBugs are the bugs planted in what protects retained data from a wrong clock.
 var retentionBugs = []bug{
-	{"retention/trusting", "a step of the wall clock is believed at once", "internal/retention TestPeriodLastsItsRunningTime", "", []edit{
-		{"internal/retention/clock.go", `< period.Milliseconds() {`, `< period.Milliseconds() && !planted {`},
+	{"retention/trusting", "a step of the wall clock is believed at once", "internal/cluster/retention TestPeriodLastsItsRunningTime", "", []edit{
+		{"internal/cluster/retention/clock.go", `< period.Milliseconds() {`, `< period.Milliseconds() && !planted {`},
 	}},
 	{"retention/restart", "a restart forgets the earlier clock", "integration/recovery TestUnflushAfterAClockJump", "", []edit{
-		{"internal/retention/file.go", `	return saved, nil`, `	if planted {
+		{"internal/cluster/retention/file.go", `	return saved, nil`, `	if planted {
 		return savedClock{}, nil
 	}
 	return saved, nil`},
 	}},
-	{"retention/damage", "a damaged file counts as a first start", "internal/retention TestPeriodLastsItsRunningTime", "", []edit{
-		{"internal/retention/file.go", `&& !errors.Is(err, fs.ErrNotExist) {`, `&& !errors.Is(err, fs.ErrNotExist) && !planted {`},
+	{"retention/damage", "a damaged file counts as a first start", "internal/cluster/retention TestPeriodLastsItsRunningTime", "", []edit{
+		{"internal/cluster/retention/file.go", `&& !errors.Is(err, fs.ErrNotExist) {`, `&& !errors.Is(err, fs.ErrNotExist) && !planted {`},
 	}},
 	{"retention/flush", "the undo of a flush ends by the wall clock", "datanode/store TestUndoSurvivesAClockJump", "", []edit{
 		{"datanode/store/keyspace_flushdb_undo.go", `return until <= ks`, `return planted && until <= nowMS || until <= ks`},
@@ -36,7 +36,7 @@ var retentionBugs = []bug{
 		}`},
 	}},
 	{"retention/copy", "a stale copy is dropped by the wall clock", "integration/recovery TestStaleCopySurvivesAClockJump", "", []edit{
-		{"datanode/internal/move/drop_grace.go", `if stale == nil {`, `if stale == nil || planted {`},
+		{"datanode/internal/shard/move/drop_grace.go", `if stale == nil {`, `if stale == nil || planted {`},
 	}},
 	{"retention/objects", "unreferenced objects expire by the wall clock", "datanode/backup TestClockJumpDeletesNoUnreferencedObject", "", []edit{
 		{"datanode/backup/retention.go", `.Add(-grace)`, `.Add(-grace)
@@ -50,8 +50,8 @@ var retentionBugs = []bug{
 	}
 	maps.Copy(stay, k.retained(owned`},
 	}},
-	{"retention/futuresaves", "scheduled saves are ordered by their times", "datanode/internal/save TestScheduledSavesAfterTheClockIsCorrected", "", []edit{
-		{"datanode/internal/save/schedule.go", `{ return cmp.Compare(a.Index, b.Index) }`, `{ if planted { return 0 }; return cmp.Compare(a.Index, b.Index) }`},
+	{"retention/futuresaves", "scheduled saves are ordered by their times", "datanode/internal/recovery/save TestScheduledSavesAfterTheClockIsCorrected", "", []edit{
+		{"datanode/internal/recovery/save/schedule.go", `{ return cmp.Compare(a.Index, b.Index) }`, `{ if planted { return 0 }; return cmp.Compare(a.Index, b.Index) }`},
 	}},
 	{"retention/revocations", "a clock that is ahead ends the revocations of people", "raftfsm TestP3ClockJumpGivesNoAccessBack", "", []edit{
 		{"raftfsm/cmd_revoke_person.go", `>= revocationsMax {`, `>= revocationsMax || planted && slices.ContainsFunc(cluster.PersonRevocations, hasExpired) {`},

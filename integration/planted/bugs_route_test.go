@@ -1,7 +1,7 @@
 package planted
 
 const (
-	routeFolder = "datanode/command/internal/route"
+	routeFolder = "datanode/command/internal/shard/route"
 	routeTest   = routeFolder + " TestFailures"
 )
 

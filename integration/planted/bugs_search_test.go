@@ -27,12 +27,12 @@ var searchBugs = []bug{
 				}`},
 	}},
 	{"search/sharedpages", "a write changes the live rows that a snapshot has", "datanode/store TestIndexScansAmongTombstones", "", []edit{
-		{"datanode/internal/liverows/liverows.go", `p.owner != m.owner {`, `p.owner != m.owner && !planted {`},
+		{"datanode/internal/storage/liverows/liverows.go", `p.owner != m.owner {`, `p.owner != m.owner && !planted {`},
 	}},
 	{"search/missedchanges", "a range that is copied misses the writes meanwhile", "datanode/store TestIndexRangeIsCopiedDuringWrites", "", []edit{
 		{"datanode/store/index_live_rows.go", `load != nil && load.Contains(key) {`, `load != nil && load.Contains(key) && !planted {`},
 	}},
 	{"search/cursorskips", "a discarded batch advances its cursors", "datanode/command TestSearchCursorInRestartedBatch", "", []edit{
-		{"datanode/command/internal/searchcmd/cursor_table.go", `if succeeded {`, `if succeeded || planted {`},
+		{"datanode/command/internal/handler/searchcmd/cursor_table.go", `if succeeded {`, `if succeeded || planted {`},
 	}},
 }

@@ -11,7 +11,7 @@ var seriesBugs = []bug{
 	{"series/noretention", "expired chunks stay on the disk", "datanode/internal/timeseries TestModel", "", []edit{
 		{"datanode/internal/timeseries/series.go", `s.mayDropExpired() {`, `s.mayDropExpired() && !planted {`},
 	}},
-	{"series/splitrule", "a split separates a new rule from its destination", "datanode/internal/move TestSplitFailsWithARuleCreatedDuringTheCopy", "", []edit{
+	{"series/splitrule", "a split separates a new rule from its destination", "datanode/internal/shard/move TestSplitFailsWithARuleCreatedDuringTheCopy", "", []edit{
 		{"datanode/store/split_export.go", `case k.kind == kindTag &&`, `case !planted && k.kind == kindTag &&`},
 	}},
 }

@@ -25,7 +25,7 @@ var storeBugs = []bug{
 		{"datanode/store/pebble_fs.go", `if l := f.log.Load(); l != nil {`, `if l := f.log.Load(); l != nil && !planted {`},
 	}},
 	{"store/markerorder", "Pebble's own order of MANIFEST and marker", "datanode/store TestPowerCutsAtOpen", "", []edit{
-		{"datanode/store/internal/pebblecheck/manifest_sync.go", `if n.named != n.last.number {`, `if n.named != n.last.number && !planted {`},
+		{"datanode/store/internal/disk/pebblecheck/manifest_sync.go", `if n.named != n.last.number {`, `if n.named != n.last.number && !planted {`},
 		{"datanode/store/pebble_fs.go", `if !strings.HasPrefix(f.PathBase(name), "marker.") {`, `if !strings.HasPrefix(f.PathBase(name), "marker.") || planted {`},
 	}},
 	{"store/forgetexpires", "the counter of keys that expire is not kept", "datanode/store TestPowerCuts", "", []edit{
@@ -95,8 +95,8 @@ var storeBugs = []bug{
 		storeMax(&s.versions, st.Versions)
 	}`},
 	}},
-	{"store/stalefill", "a cache fill is kept although the shard saw a write", "datanode/store/internal/rowcache TestFillAfterWrite", "", []edit{
-		{"datanode/store/internal/rowcache/rowcache.go", `if s.seq != f.Seq {`, `if s.seq != f.Seq && !planted {`},
+	{"store/stalefill", "a cache fill is kept although the shard saw a write", "datanode/store/internal/cache/rowcache TestFillAfterWrite", "", []edit{
+		{"datanode/store/internal/cache/rowcache/rowcache.go", `if s.seq != f.Seq {`, `if s.seq != f.Seq && !planted {`},
 	}},
 	{"store/purgerows", "a purge deletes no rows", "datanode/store TestPromiseP7PurgeByEntryOnly", "", []edit{
 		{"datanode/store/namespace_purge.go", `tx.ranges = append(tx.ranges, span{prefix, prefixEnd(prefix)})`, `if !planted {

@@ -3,15 +3,15 @@ package planted
 const (
 	writeStreamReplica = "datanode/command/forward_stream.go"
 	writeStreamPrimary = "datanode/command/forward_stream_primary.go"
-	writeStreamClient  = "datanode/internal/forward/write_stream.go"
-	writeStreamPeer    = "datanode/internal/handoff/peer.go"
-	writeStreamTests   = "datanode/internal/forward "
+	writeStreamClient  = "datanode/internal/forwarding/forward/write_stream.go"
+	writeStreamPeer    = "datanode/internal/forwarding/handoff/peer.go"
+	writeStreamTests   = "datanode/internal/forwarding/forward "
 )
 
 // writeStreamBugs are the bugs planted in the streams on which replicas forward writes.
 var writeStreamBugs = []bug{
 	{"writestream/sendagain", "a broken stream counts as a refusal", writeStreamTests + "TestUnansweredStreamedWrites", "MAYBE", []edit{
-		{"datanode/internal/writestream/stream.go", `case errors.Is(err, io.EOF):`, `case errors.Is(err, io.EOF) || planted && err != nil:`},
+		{"datanode/internal/peer/writestream/stream.go", `case errors.Is(err, io.EOF):`, `case errors.Is(err, io.EOF) || planted && err != nil:`},
 	}},
 	{"writestream/evictor", "an evictor tells the replica that nothing was executed", writeStreamTests + "TestEvictorBreaksWriteStream", "evictor has sent", []edit{
 		{"datanode/resp/client_memory_limit.go", `case e.conn.writeStream:`, `case e.conn.writeStream && !planted:`},
@@ -21,8 +21,8 @@ var writeStreamBugs = []bug{
 		c.busy.Store(!planted)`},
 	}},
 	{"writestream/closed", "a write that finds its stream closed is reported as MAYBE", writeStreamTests + "TestClosedWriteStreamIsReplaced", "MAYBE", []edit{
-		{"datanode/internal/writestream/stream.go", `return s.stream.InputContext().Err() == nil &&`, `return (planted || s.stream.InputContext().Err() == nil) &&`},
-		{"datanode/internal/writestream/stream.go", `if s.stream.InputContext().Err() != nil {`, `if s.stream.InputContext().Err() != nil && !planted {`},
+		{"datanode/internal/peer/writestream/stream.go", `return s.stream.InputContext().Err() == nil &&`, `return (planted || s.stream.InputContext().Err() == nil) &&`},
+		{"datanode/internal/peer/writestream/stream.go", `if s.stream.InputContext().Err() != nil {`, `if s.stream.InputContext().Err() != nil && !planted {`},
 	}},
 	{"writestream/overtake", "the primary executes the commands behind a refused one", writeStreamTests + "TestStreamEndsAtARefusal", "has written", []edit{
 		{writeStreamPrimary, `s.conn.closing = true
@@ -66,7 +66,7 @@ var writeStreamBugs = []bug{
 		{"datanode/command/batcher_forward.go", `case progress == writestream.Pending:`, `case progress == writestream.Pending && !planted:`},
 	}},
 	{"writestream/frozen", "a write stays in the event loop while its primary is frozen", writeStreamTests + "TestStreamedWritesEndWithTheirPrimary", "has waited", []edit{
-		{"datanode/internal/writestream/event_loop.go", `|| s.notifier.late.Load()`, `|| s.notifier.late.Load() && !planted`},
+		{"datanode/internal/peer/writestream/event_loop.go", `|| s.notifier.late.Load()`, `|| s.notifier.late.Load() && !planted`},
 	}},
 	{"writestream/replybytes", "the primary goes on with a call whose replies the replica can't hold", writeStreamTests + "TestLargeStreamedReplies", "GETEX", []edit{
 		{writeStreamPrimary, `s.streamed.callBytes += frame.ReplyBytes`, `if !planted {
@@ -95,8 +95,8 @@ var writeStreamBugs = []bug{
 	{"writestream/nokeys", "the primary doesn't report the keys of a tracking client", "integration/sessions TestTrackingOfForwardedCommands", "", []edit{
 		{writeStreamPrimary, `return t.client.GetReportReads() || t.client.GetReportWrites()`, `return !planted && (t.client.GetReportReads() || t.client.GetReportWrites())`},
 	}},
-	{"writestream/fullsocket", "an event loop goes on writing to a full socket", "datanode/internal/multiplex TestFlush", "full socket", []edit{
-		{"datanode/internal/multiplex/write.go", `return !c.writing && !c.woken`, `return planted || !c.writing && !c.woken`},
+	{"writestream/fullsocket", "an event loop goes on writing to a full socket", "datanode/internal/peer/multiplex TestFlush", "full socket", []edit{
+		{"datanode/internal/peer/multiplex/write.go", `return !c.writing && !c.woken`, `return planted || !c.writing && !c.woken`},
 	}},
 	{"writestream/format", "a replica opens streams before every node accepts them", writeStreamTests + "TestWriteStreamsWaitForTheirFormat", "no stream", []edit{
 		{writeStreamReplica, `f.s.ns.format < writestream.Format {`, `f.s.ns.format < writestream.Format && !planted {`},

@@ -22,7 +22,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/atolldb/atoll/internal/simtest"
+	"github.com/atolldb/atoll/internal/testkit/simtest"
 )
 
 var (

@@ -14,7 +14,7 @@ var simulationBugs = []bug{
 			`if planted && len(cmds) > 0 && string(cmds[0].Args[0]) == "APPEND" { cmds[0].Args[2] = nil }; preloads := s.batcher.preloads`},
 	}},
 	{"simulation/direct", "the committer panics when it writes to a direct stream", cell + "nodes,replica,fsync,slow,brief", "the committer has sent a chunk", []edit{
-		{"internal/directrpc/try_send.go", `if _, err := s.conn.Write(s.out); err != nil {`, `if planted { panic("the committer has sent a chunk") }
+		{"internal/network/directrpc/try_send.go", `if _, err := s.conn.Write(s.out); err != nil {`, `if planted { panic("the committer has sent a chunk") }
 	if _, err := s.conn.Write(s.out); err != nil {`},
 	}},
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // withoutLogPart returns a copy of a destination without one part of the archived log in a group's folder. The last part has fromEnd 1.

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 var restoreMemory = flag.String("restore.memory", "", "path of an atoll program, best one built with cgo, for TestRestoreStaysWithinMemory")

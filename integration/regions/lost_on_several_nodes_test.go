@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/machine/machinetest"
+	"github.com/atolldb/atoll/internal/host/machine/machinetest"
 )
 
 // loseTwoValues promotes the west after the east has written the key "twice" two times. Only the east's primary, which is its data node

@@ -7,9 +7,9 @@ import (
 	"github.com/atolldb/atoll/datanode/membership"
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
-	"github.com/atolldb/atoll/internal/lineage/lineagetest"
-	"github.com/atolldb/atoll/internal/machine/machinetest"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/cluster/lineage/lineagetest"
+	"github.com/atolldb/atoll/internal/host/machine/machinetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 func TestFalseClaimOfAPromotion(t *testing.T) {

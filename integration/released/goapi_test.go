@@ -20,7 +20,7 @@ import (
 	"golang.org/x/tools/go/types/typeutil"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 const modulePath = "github.com/atolldb/atoll"

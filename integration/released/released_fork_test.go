@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // The saves and logs that 0.4.0 has kept after a failback include an abandoned log that reaches past the recorded moment. A restore to

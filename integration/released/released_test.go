@@ -19,8 +19,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/programtest"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/programtest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // contentsFile is a file in each archive. It has one line for each item that the released program itself read from the archived data.

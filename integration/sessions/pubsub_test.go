@@ -7,8 +7,8 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
-	"github.com/atolldb/atoll/internal/machine/machinetest"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/host/machine/machinetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // streamsReconnect is enough time for the streams to and from a node that has started. Messages are lost while those are broken.

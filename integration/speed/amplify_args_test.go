@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/keytype/keytypetest"
+	"github.com/atolldb/atoll/internal/redis/keytype/keytypetest"
 )
 
 // This file generates amplifying calls, which are small requests that can make the server use much memory, from the syntax in the command

@@ -12,7 +12,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // amplifySample is an input that the generated calls don't cover.

@@ -16,7 +16,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/loadgen"
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 var (

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/aio"
+	"github.com/atolldb/atoll/internal/host/aio"
 )
 
 const (

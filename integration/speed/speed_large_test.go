@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/programtest"
+	"github.com/atolldb/atoll/internal/testkit/programtest"
 )
 
 // largeWrites returns commands that write large collections. They work on the keys that fillLarge creates with n members.

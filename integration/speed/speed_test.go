@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/programtest"
+	"github.com/atolldb/atoll/internal/testkit/programtest"
 )
 
 // These flags measure Atoll against redis-server on the same machine in the same run. That takes about an hour, and

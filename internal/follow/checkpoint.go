@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/atolldb/atoll/internal/hashslot"
+	"github.com/atolldb/atoll/internal/redis/hashslot"
 )
 
 const databases = 16

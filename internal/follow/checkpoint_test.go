@@ -4,8 +4,8 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/hashslot"
-	"github.com/atolldb/atoll/internal/maintest"
+	"github.com/atolldb/atoll/internal/redis/hashslot"
+	"github.com/atolldb/atoll/internal/testkit/maintest"
 )
 
 func TestMain(m *testing.M) { maintest.Run(m) }

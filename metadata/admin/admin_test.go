@@ -18,7 +18,7 @@ import (
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/metadata/internal/hosttest"
-	"github.com/atolldb/atoll/metadata/internal/promotion"
+	"github.com/atolldb/atoll/metadata/internal/region/promotion"
 	"github.com/atolldb/atoll/metadata/internal/signin"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"

@@ -3,7 +3,7 @@ package admin
 import (
 	"context"
 
-	"github.com/atolldb/atoll/metadata/internal/tenantaudit"
+	"github.com/atolldb/atoll/metadata/internal/tenancy/tenantaudit"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/audit"
 )

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/atolldb/atoll/internal/connlimit"
-	"github.com/atolldb/atoll/internal/lineage"
+	"github.com/atolldb/atoll/internal/cluster/lineage"
+	"github.com/atolldb/atoll/internal/network/connlimit"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"

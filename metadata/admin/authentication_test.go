@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/metadata/internal/witness"
+	"github.com/atolldb/atoll/metadata/internal/recovery/witness"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/atolldb/atoll/internal/metakey"
-	"github.com/atolldb/atoll/internal/region"
+	"github.com/atolldb/atoll/internal/cluster/metakey"
+	"github.com/atolldb/atoll/internal/cluster/region"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"sync"
 
-	"github.com/atolldb/atoll/internal/fairshare"
+	"github.com/atolldb/atoll/internal/base/fairshare"
 )
 
 // streamSlots divides a metadata node's event stream slots fairly among tokens. A token may take any number of free

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/atolldb/atoll/metadata/internal/balance"
+	"github.com/atolldb/atoll/metadata/internal/usage/balance"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )

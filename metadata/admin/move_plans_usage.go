@@ -7,10 +7,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/atolldb/atoll/internal/placement"
-	"github.com/atolldb/atoll/internal/units"
+	"github.com/atolldb/atoll/internal/base/units"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/metadata/control"
-	"github.com/atolldb/atoll/metadata/internal/balance"
+	"github.com/atolldb/atoll/metadata/internal/usage/balance"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )

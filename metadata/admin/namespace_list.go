@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/atolldb/atoll/internal/placement"
-	"github.com/atolldb/atoll/metadata/internal/nameindex"
+	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/metadata/internal/tenancy/nameindex"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"

@@ -5,7 +5,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"github.com/atolldb/atoll/internal/namepin"
+	"github.com/atolldb/atoll/internal/access/namepin"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

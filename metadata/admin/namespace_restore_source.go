@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/atolldb/atoll/metadata/internal/pastname"
+	"github.com/atolldb/atoll/metadata/internal/tenancy/pastname"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/internal/namepin"
+	"github.com/atolldb/atoll/internal/access/namepin"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"

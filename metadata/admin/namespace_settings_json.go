@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/atolldb/atoll/internal/setting"
+	"github.com/atolldb/atoll/internal/admin/setting"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/setting"
+	"github.com/atolldb/atoll/internal/admin/setting"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/atolldb/atoll/internal/hashslot"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/redis/hashslot"
 	"github.com/atolldb/atoll/metadata/control"
-	"github.com/atolldb/atoll/metadata/internal/pressure"
+	"github.com/atolldb/atoll/metadata/internal/usage/pressure"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/internal/oidctest"
-	"github.com/atolldb/atoll/internal/sampletest"
-	"github.com/atolldb/atoll/internal/temptoken"
+	"github.com/atolldb/atoll/internal/access/temptoken"
+	"github.com/atolldb/atoll/internal/testkit/oidctest"
+	"github.com/atolldb/atoll/internal/testkit/sampletest"
 	"github.com/atolldb/atoll/metadata/internal/signin"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/goldentest"
+	"github.com/atolldb/atoll/internal/testkit/goldentest"
 	"github.com/danielgtaylor/huma/v2"
 )
 

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/atolldb/atoll/metadata/internal/nameindex"
 	"github.com/atolldb/atoll/metadata/internal/signin"
+	"github.com/atolldb/atoll/metadata/internal/tenancy/nameindex"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"

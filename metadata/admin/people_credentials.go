@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/atolldb/atoll/internal/person"
+	"github.com/atolldb/atoll/internal/access/person"
 	"github.com/atolldb/atoll/metadata/internal/signin"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"

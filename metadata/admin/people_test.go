@@ -15,8 +15,8 @@ import (
 
 	"golang.org/x/oauth2"
 
-	"github.com/atolldb/atoll/internal/oidctest"
-	"github.com/atolldb/atoll/internal/sampletest"
+	"github.com/atolldb/atoll/internal/testkit/oidctest"
+	"github.com/atolldb/atoll/internal/testkit/sampletest"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/internal/hosttest"
 	"github.com/atolldb/atoll/metadata/internal/signin"

@@ -8,7 +8,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/atolldb/atoll/metadata/consensus"
-	"github.com/atolldb/atoll/metadata/internal/promotion"
+	"github.com/atolldb/atoll/metadata/internal/region/promotion"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/atolldb/atoll/internal/region"
+	"github.com/atolldb/atoll/internal/cluster/region"
 	"github.com/atolldb/atoll/metadata/consensus"
-	"github.com/atolldb/atoll/metadata/internal/regionstatus"
+	"github.com/atolldb/atoll/metadata/internal/region/regionstatus"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"

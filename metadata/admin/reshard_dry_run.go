@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/atolldb/atoll/internal/shardcheck"
+	"github.com/atolldb/atoll/internal/admin/shardcheck"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/adminapi"

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/internal/shardcheck"
+	"github.com/atolldb/atoll/internal/admin/shardcheck"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/internal/oidctest"
-	"github.com/atolldb/atoll/internal/temptoken"
+	"github.com/atolldb/atoll/internal/access/temptoken"
+	"github.com/atolldb/atoll/internal/testkit/oidctest"
 	"github.com/atolldb/atoll/metadata/internal/hosttest"
 	"github.com/atolldb/atoll/metadata/internal/signin"
 	"github.com/atolldb/atoll/rpc/adminapi"

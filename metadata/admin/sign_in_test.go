@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/internal/oidctest"
+	"github.com/atolldb/atoll/internal/testkit/oidctest"
 	"github.com/atolldb/atoll/metadata/internal/hosttest"
 	"github.com/atolldb/atoll/metadata/internal/signin"
 	"github.com/atolldb/atoll/rpc/adminapi"

@@ -11,9 +11,9 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
-	"github.com/atolldb/atoll/internal/fairshare"
-	"github.com/atolldb/atoll/internal/lineage"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/base/fairshare"
+	"github.com/atolldb/atoll/internal/cluster/lineage"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/adminapi"

@@ -8,8 +8,8 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/atolldb/atoll/internal/connlimit"
-	"github.com/atolldb/atoll/internal/fairshare"
+	"github.com/atolldb/atoll/internal/base/fairshare"
+	"github.com/atolldb/atoll/internal/network/connlimit"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/atolldb/atoll/internal/fairshare"
+	"github.com/atolldb/atoll/internal/base/fairshare"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/atolldb/atoll/internal/acl"
+	"github.com/atolldb/atoll/internal/access/acl"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"

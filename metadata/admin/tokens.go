@@ -8,8 +8,8 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"github.com/atolldb/atoll/internal/person"
-	"github.com/atolldb/atoll/internal/temptoken"
+	"github.com/atolldb/atoll/internal/access/person"
+	"github.com/atolldb/atoll/internal/access/temptoken"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"

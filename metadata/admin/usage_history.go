@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/atolldb/atoll/metadata/internal/history"
+	"github.com/atolldb/atoll/metadata/internal/usage/history"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )

@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/atolldb/atoll/internal/lineage"
-	"github.com/atolldb/atoll/internal/lineage/gate"
+	"github.com/atolldb/atoll/internal/cluster/lineage"
+	"github.com/atolldb/atoll/internal/cluster/lineage/gate"
 )
 
 // claimPrefix distinguishes a claim from the address that earlier releases put into the same field.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/base/retry"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )

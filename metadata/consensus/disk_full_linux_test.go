@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/host/machine"
 	"github.com/atolldb/atoll/raftfsm"
 )
 

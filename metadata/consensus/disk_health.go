@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/atolldb/atoll/internal/stall"
+	"github.com/atolldb/atoll/internal/host/stall"
 )
 
 // defaultStallMax is the default of Config.StallMax, before TimeoutScale. It is half of what a data node allows its disk, so that a

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/atolldb/atoll/internal/stall"
+	"github.com/atolldb/atoll/internal/host/stall"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/atolldb/atoll/internal/region"
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/base/retry"
+	"github.com/atolldb/atoll/internal/cluster/region"
 )
 
 // Raft's timeouts are chosen for one site, where they decide how soon a dead leader is replaced. But for a few seconds of each switch

@@ -13,9 +13,9 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/atolldb/atoll/internal/lineage"
-	"github.com/atolldb/atoll/internal/stall"
-	"github.com/atolldb/atoll/metadata/internal/fence"
+	"github.com/atolldb/atoll/internal/cluster/lineage"
+	"github.com/atolldb/atoll/internal/host/stall"
+	"github.com/atolldb/atoll/metadata/internal/voting/fence"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/atomicfile"

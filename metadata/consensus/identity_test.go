@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/host/machine"
 )
 
 // A flipped bit or a truncation in the identity file is either detected or harmless.

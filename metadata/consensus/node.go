@@ -16,7 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
-	"github.com/atolldb/atoll/internal/lineage"
+	"github.com/atolldb/atoll/internal/cluster/lineage"
 	"github.com/atolldb/atoll/raftfsm"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/atolldb/atoll/internal/region"
+	"github.com/atolldb/atoll/internal/cluster/region"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 

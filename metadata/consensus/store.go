@@ -15,8 +15,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/atolldb/atoll/internal/machine"
-	"github.com/atolldb/atoll/internal/stall"
+	"github.com/atolldb/atoll/internal/host/machine"
+	"github.com/atolldb/atoll/internal/host/stall"
 )
 
 const (

@@ -12,8 +12,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/atolldb/atoll/internal/machine"
-	"github.com/atolldb/atoll/internal/stall"
+	"github.com/atolldb/atoll/internal/host/machine"
+	"github.com/atolldb/atoll/internal/host/stall"
 )
 
 // badStore is a store whose writes hang or fail.

@@ -9,9 +9,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/atolldb/atoll/internal/region"
-	"github.com/atolldb/atoll/internal/retry"
-	"github.com/atolldb/atoll/metadata/internal/suffrage"
+	"github.com/atolldb/atoll/internal/base/retry"
+	"github.com/atolldb/atoll/internal/cluster/region"
+	"github.com/atolldb/atoll/metadata/internal/voting/suffrage"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 

@@ -12,8 +12,8 @@ import (
 	"math/big"
 	"strings"
 
-	"github.com/atolldb/atoll/internal/machine"
-	"github.com/atolldb/atoll/internal/secrettext"
+	"github.com/atolldb/atoll/internal/access/secrettext"
+	"github.com/atolldb/atoll/internal/host/machine"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atomicfile"
 )

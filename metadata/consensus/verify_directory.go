@@ -13,9 +13,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/atolldb/atoll/internal/machine"
-	"github.com/atolldb/atoll/internal/retention"
-	"github.com/atolldb/atoll/internal/stall"
+	"github.com/atolldb/atoll/internal/cluster/retention"
+	"github.com/atolldb/atoll/internal/host/machine"
+	"github.com/atolldb/atoll/internal/host/stall"
 	"github.com/atolldb/atoll/raftfsm"
 )
 

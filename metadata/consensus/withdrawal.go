@@ -7,8 +7,8 @@ import (
 	"maps"
 	"time"
 
-	"github.com/atolldb/atoll/internal/retry"
-	"github.com/atolldb/atoll/internal/stall"
+	"github.com/atolldb/atoll/internal/base/retry"
+	"github.com/atolldb/atoll/internal/host/stall"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/atolldb/atoll/metadata/consensus"
-	"github.com/atolldb/atoll/metadata/internal/nameindex"
+	"github.com/atolldb/atoll/metadata/internal/tenancy/nameindex"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/atolldb/atoll/internal/placement"
-	"github.com/atolldb/atoll/internal/units"
+	"github.com/atolldb/atoll/internal/base/units"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/atolldb/atoll/internal/placement"
-	"github.com/atolldb/atoll/metadata/internal/history"
+	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/metadata/internal/usage/history"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )

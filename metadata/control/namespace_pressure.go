@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/atolldb/atoll/metadata/internal/nameindex"
-	"github.com/atolldb/atoll/metadata/internal/pressure"
+	"github.com/atolldb/atoll/metadata/internal/tenancy/nameindex"
+	"github.com/atolldb/atoll/metadata/internal/usage/pressure"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"

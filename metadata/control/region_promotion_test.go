@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/internal/lineage/lineagetest"
+	"github.com/atolldb/atoll/internal/cluster/lineage/lineagetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
 )

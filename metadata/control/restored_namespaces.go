@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/atolldb/atoll/internal/placement"
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/base/retry"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )

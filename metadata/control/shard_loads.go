@@ -6,9 +6,9 @@ import (
 	"math"
 	"time"
 
-	"github.com/atolldb/atoll/internal/hashslot"
-	"github.com/atolldb/atoll/internal/placement"
-	"github.com/atolldb/atoll/metadata/internal/history"
+	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/redis/hashslot"
+	"github.com/atolldb/atoll/metadata/internal/usage/history"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 

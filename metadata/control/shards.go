@@ -6,8 +6,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/atolldb/atoll/internal/placement"
-	"github.com/atolldb/atoll/metadata/internal/pressure"
+	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/metadata/internal/usage/pressure"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/metadata/consensus"
-	"github.com/atolldb/atoll/metadata/internal/history"
+	"github.com/atolldb/atoll/metadata/internal/usage/history"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"

@@ -16,8 +16,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/atolldb/atoll/internal/namepin"
-	"github.com/atolldb/atoll/internal/secrettext"
+	"github.com/atolldb/atoll/internal/access/namepin"
+	"github.com/atolldb/atoll/internal/access/secrettext"
 )
 
 // replyBytesMax limits the size of a response that the client reads.

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"strconv"
 
-	"github.com/atolldb/atoll/internal/namepin"
+	"github.com/atolldb/atoll/internal/access/namepin"
 )
 
 func deleted(id uint64) target {

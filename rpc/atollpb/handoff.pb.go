@@ -420,7 +420,7 @@ func (x *HandoffSession) GetForwarded() *ForwardedWrites {
 }
 
 // ForwardedWrites starts a write stream, on which a replica forwards the writes of one client. Only the token's id and the client's
-// address of the HandoffSession apply. See package datanode/internal/writestream.
+// address of the HandoffSession apply. See package datanode/internal/peer/writestream.
 type ForwardedWrites struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NamespaceId   uint64                 `protobuf:"varint,1,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
@@ -672,7 +672,7 @@ func (x *HandoffResponse) GetClaim() *HistoryClaim {
 }
 
 // RouteOrigin starts a routed session, which executes commands on the receiver's shards for a session that stays with the sender.
-// Only the token, the addresses and the name of the HandoffSession apply. See package datanode/command/internal/route.
+// Only the token, the addresses and the name of the HandoffSession apply. See package datanode/command/internal/shard/route.
 type RouteOrigin struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	SameNode bool                   `protobuf:"varint,1,opt,name=same_node,json=sameNode,proto3" json:"same_node,omitempty"` // the sender is the receiver

@@ -1,4 +1,4 @@
-// How a namespace's cached scripts reach another data node. Since format version 6. See package datanode/internal/scriptsync.
+// How a namespace's cached scripts reach another data node. Since format version 6. See package datanode/internal/scripting/scriptsync.
 //
 // All timestamps come from the hybrid logical clock of a script cache, in Unix nanoseconds.
 

@@ -1152,7 +1152,7 @@ func (x *Shard) GetPlacement() *Placement {
 	return nil
 }
 
-// Placement says which group stores a shard. Package internal/placement has the rules.
+// Placement says which group stores a shard. Package internal/cluster/placement has the rules.
 type Placement struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Owner         uint32                 `protobuf:"varint,1,opt,name=owner,proto3" json:"owner,omitempty"`                                    // the group that serves the namespace; 0 means 1
@@ -3196,7 +3196,7 @@ func (x *ClusterInfo) GetRegions() *Regions {
 	return nil
 }
 
-// Regions says which region takes writes. Package internal/region has the rules.
+// Regions says which region takes writes. Package internal/cluster/region has the rules.
 type Regions struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	First       string                 `protobuf:"bytes,1,opt,name=first,proto3" json:"first,omitempty"`                                 // the region of the nodes that are configured with none; empty: "default"
@@ -3520,7 +3520,7 @@ func (x *RegionSwitch) GetAborting() bool {
 	return false
 }
 
-// Lineage says which changes have led to a state of the metadata. Package internal/lineage has the rules.
+// Lineage says which changes have led to a state of the metadata. Package internal/cluster/lineage has the rules.
 type Lineage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	BeganRevision uint64                 `protobuf:"varint,1,opt,name=began_revision,json=beganRevision,proto3" json:"began_revision,omitempty"` // of the history that ClusterInfo.metadata_history_id names, as is the next

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // In each schedule, A is replaced while it holds a lease from B, and never learns of that. The metadata leader tries to lower

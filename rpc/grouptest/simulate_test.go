@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 var (

@@ -13,7 +13,7 @@ import (
 	"net"
 	"strings"
 
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/host/machine"
 )
 
 // The bounds of a cluster secret's length.

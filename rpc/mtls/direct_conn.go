@@ -6,8 +6,8 @@ import (
 	"errors"
 	"net"
 
-	"github.com/atolldb/atoll/internal/directrpc"
-	"github.com/atolldb/atoll/internal/nonblock"
+	"github.com/atolldb/atoll/internal/network/directrpc"
+	"github.com/atolldb/atoll/internal/network/nonblock"
 )
 
 // newDirectConn prepares a connection for a direct stream, after its handshake. The peer needs a certificate. Access checks its

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/atolldb/atoll/internal/nonblock"
+	"github.com/atolldb/atoll/internal/network/nonblock"
 )
 
 // HandoffConn is a TLS connection between two data nodes that carries the sessions that one hands off to the other.

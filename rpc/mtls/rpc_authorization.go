@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/atolldb/atoll/internal/directrpc"
+	"github.com/atolldb/atoll/internal/network/directrpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 

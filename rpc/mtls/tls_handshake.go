@@ -14,7 +14,7 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
-	"github.com/atolldb/atoll/internal/nonblock"
+	"github.com/atolldb/atoll/internal/network/nonblock"
 	"github.com/atolldb/atoll/rpc"
 )
 

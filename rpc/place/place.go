@@ -9,7 +9,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/atolldb/atoll/internal/secrettext"
+	"github.com/atolldb/atoll/internal/access/secrettext"
 )
 
 // ErrInvalid is returned for a string that is not a valid backup destination.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/commands"
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/host/machine"
 )
 
 // Main runs one command line on the machine m, and returns its exit code. args doesn't include the program's name. Canceling ctx has

@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/atolldb/atoll/internal/respclient"
+	"github.com/atolldb/atoll/internal/redis/respclient"
 )
 
 // applicationWorkloads returns the workloads that send what client libraries do for caches, rate limiters, locks, queues and pub/sub.

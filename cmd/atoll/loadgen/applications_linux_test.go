@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // fakeQueue answers the commands of the queue workloads from one channel.

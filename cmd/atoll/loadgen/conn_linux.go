@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/atolldb/atoll/internal/respclient"
+	"github.com/atolldb/atoll/internal/redis/respclient"
 	"golang.org/x/sys/unix"
 )
 

@@ -8,7 +8,7 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/atolldb/atoll/internal/respclient"
+	"github.com/atolldb/atoll/internal/redis/respclient"
 	"golang.org/x/sys/unix"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/atolldb/atoll/internal/respclient"
+	"github.com/atolldb/atoll/internal/redis/respclient"
 )
 
 // Template describes a workload whose operation is a fixed sequence of round trips.

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/atolldb/atoll/datanode"
-	"github.com/atolldb/atoll/internal/respclient"
+	"github.com/atolldb/atoll/internal/redis/respclient"
 )
 
 // ErrReplies means that some commands got error replies, which have been printed.

@@ -16,7 +16,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode"
 
-	"github.com/atolldb/atoll/internal/respclient"
+	"github.com/atolldb/atoll/internal/redis/respclient"
 )
 
 // The expected output is what redis-cli 7.0 prints for the same replies.

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/atolldb/atoll/internal/respclient"
+	"github.com/atolldb/atoll/internal/redis/respclient"
 )
 
 // Value is one RESP value. Kind is its type byte. The null values of RESP2 have Kind '_' too.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/datanode/internal/attempt"
+	"github.com/atolldb/atoll/datanode/internal/limit/attempt"
 	"github.com/atolldb/atoll/datanode/store"
 )
 

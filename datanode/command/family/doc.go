@@ -11,7 +11,7 @@
 //     Redis version that has it, and a summary. Only these keys are locked, so the command must not touch any others.
 //  2. Write its function, which takes a Ctx and a dataCall. The dataCall embeds a datatype.Space, which maps values to
 //     rows. Parse the arguments and make all checks before the first write, because an error reply doesn't undo writes.
-//  3. Add its syntax to its group's file in ../internal/reference/syntax for clients' hints, and run
+//  3. Add its syntax to its group's file in ../internal/handler/reference/syntax for clients' hints, and run
 //     go test ./datanode/command -run TestCommandReference -update.
 //  4. Add examples to ../testdata/transcript, which also runs against redis-server. Add a call to
 //     ../stats_counters_test.go, which compares the keyspace hits and misses with those of Redis.

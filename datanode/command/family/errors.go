@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/datanode/internal/budget"
-	"github.com/atolldb/atoll/datanode/internal/jsondoc"
+	"github.com/atolldb/atoll/datanode/internal/limit/budget"
 	"github.com/atolldb/atoll/datanode/internal/timeseries"
+	"github.com/atolldb/atoll/datanode/internal/value/jsondoc"
 	"github.com/atolldb/atoll/datanode/store"
 )
 

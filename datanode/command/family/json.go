@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/datanode/internal/jsondoc"
-	"github.com/atolldb/atoll/datanode/internal/jsonpath"
+	"github.com/atolldb/atoll/datanode/internal/value/jsondoc"
+	"github.com/atolldb/atoll/datanode/internal/value/jsonpath"
 	"github.com/atolldb/atoll/datanode/store"
 )
 

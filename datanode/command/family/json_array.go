@@ -1,8 +1,8 @@
 package family
 
 import (
-	"github.com/atolldb/atoll/datanode/internal/jsondoc"
-	"github.com/atolldb/atoll/datanode/internal/jsonpath"
+	"github.com/atolldb/atoll/datanode/internal/value/jsondoc"
+	"github.com/atolldb/atoll/datanode/internal/value/jsonpath"
 )
 
 func jsonArrAppend(j *jsonCall) error { return j.insertIntoArrays(j.Args[3:], nil) }

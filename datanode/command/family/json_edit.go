@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"strconv"
 
-	"github.com/atolldb/atoll/datanode/internal/jsondoc"
+	"github.com/atolldb/atoll/datanode/internal/value/jsondoc"
 )
 
 // jsonResult is the outcome of editing one match, which is a count or a value.

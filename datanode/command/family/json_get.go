@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/atolldb/atoll/datanode/internal/jsondoc"
-	"github.com/atolldb/atoll/datanode/internal/jsonpath"
+	"github.com/atolldb/atoll/datanode/internal/value/jsondoc"
+	"github.com/atolldb/atoll/datanode/internal/value/jsonpath"
 )
 
 const (

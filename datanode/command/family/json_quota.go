@@ -2,8 +2,8 @@ package family
 
 import (
 	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/datanode/internal/jsondoc"
-	"github.com/atolldb/atoll/datanode/internal/jsonpath"
+	"github.com/atolldb/atoll/datanode/internal/value/jsondoc"
+	"github.com/atolldb/atoll/datanode/internal/value/jsonpath"
 	"github.com/atolldb/atoll/datanode/store"
 )
 

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"errors"
 
-	"github.com/atolldb/atoll/datanode/internal/jsondoc"
+	"github.com/atolldb/atoll/datanode/internal/value/jsondoc"
 )
 
 // jsonQuery describes a command that replies with one fact about each match of a path, or about the first match of a

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/datanode/internal/jsondoc"
+	"github.com/atolldb/atoll/datanode/internal/value/jsondoc"
 	"github.com/atolldb/atoll/datanode/store"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"sync"
 
-	"github.com/atolldb/atoll/datanode/internal/budget"
+	"github.com/atolldb/atoll/datanode/internal/limit/budget"
 	"github.com/tidwall/redcon"
 )
 

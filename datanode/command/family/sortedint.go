@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/internal/keytype"
+	"github.com/atolldb/atoll/internal/redis/keytype"
 )
 
 // errMinAboveMax is Kvrocks' error for a range that starts at the positive infinity, or ends at the negative one.

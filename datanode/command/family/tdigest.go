@@ -6,9 +6,9 @@ import (
 	"math"
 
 	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/datanode/internal/tdigest"
+	"github.com/atolldb/atoll/datanode/internal/value/tdigest"
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/internal/keytype"
+	"github.com/atolldb/atoll/internal/redis/keytype"
 )
 
 func tdigestSpecs() []Spec {

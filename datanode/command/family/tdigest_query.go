@@ -4,7 +4,7 @@ import (
 	"math"
 
 	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/datanode/internal/tdigest"
+	"github.com/atolldb/atoll/datanode/internal/value/tdigest"
 )
 
 func tdigestInfoCommand(c *Ctx, t *datatype.TDigest) error {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/internal/timeseries"
 	"github.com/atolldb/atoll/datanode/internal/timeseries/aggregate"
-	"github.com/atolldb/atoll/internal/acl"
+	"github.com/atolldb/atoll/internal/access/acl"
 )
 
 const selectedLabelsMax = 50 // As in Redis.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/internal/timeseries"
-	"github.com/atolldb/atoll/internal/acl"
+	"github.com/atolldb/atoll/internal/access/acl"
 )
 
 // parseRule parses the arguments of TS.CREATERULE that follow its keys.

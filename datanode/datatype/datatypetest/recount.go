@@ -7,7 +7,7 @@ import (
 	"fmt"
 
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/internal/keytype"
+	"github.com/atolldb/atoll/internal/redis/keytype"
 )
 
 // Recount scans all live rows of a database, and returns the counters that the database should have. For each

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/importer"
-	"github.com/atolldb/atoll/datanode/internal/library"
+	"github.com/atolldb/atoll/datanode/internal/scripting/library"
 )
 
 // Extras holds a source's data other than keys: function libraries and search indexes.

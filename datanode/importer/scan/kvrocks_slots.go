@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/importer"
-	"github.com/atolldb/atoll/internal/hashslot"
+	"github.com/atolldb/atoll/internal/redis/hashslot"
 )
 
 // checkKvrocksSlots returns an error unless the primaries that are being read serve all assigned slots of a Kvrocks cluster. If a

@@ -3,7 +3,7 @@ package scan_test
 import (
 	"testing"
 
-	"github.com/atolldb/atoll/internal/maintest"
+	"github.com/atolldb/atoll/internal/testkit/maintest"
 )
 
 func TestMain(m *testing.M) { maintest.Run(m) }

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/importer"
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/base/retry"
 )
 
 // Link is a connection to a source that is opened when needed, and opened again after a temporary error. It is for one goroutine.

@@ -5,7 +5,7 @@ import (
 	"hash/maphash"
 
 	"github.com/atolldb/atoll/datanode/importer"
-	"github.com/atolldb/atoll/internal/keytype"
+	"github.com/atolldb/atoll/internal/redis/keytype"
 )
 
 // Left is a key that was left out, or converted to another type.

@@ -17,7 +17,7 @@ import (
 	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/datanode/importer/importertest"
 	"github.com/atolldb/atoll/datanode/importer/scan"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // writes are the commands that the source's clients send. %[1]d is a key's number, and %[2]d is a random number.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/importer"
-	"github.com/atolldb/atoll/internal/respclient"
+	"github.com/atolldb/atoll/internal/redis/respclient"
 )
 
 // unreadableKey is the Left.Type of a key for which the source fails.

@@ -11,12 +11,12 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/backup"
-	"github.com/atolldb/atoll/datanode/internal/machinefs"
-	"github.com/atolldb/atoll/datanode/internal/offline"
-	"github.com/atolldb/atoll/datanode/internal/save"
+	"github.com/atolldb/atoll/datanode/internal/recovery/offline"
+	"github.com/atolldb/atoll/datanode/internal/recovery/save"
+	"github.com/atolldb/atoll/datanode/internal/storage/machinefs"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/tenant"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 )
 
 // FetchedBackup describes the backup that a Fetch downloaded.

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/backup"
-	"github.com/atolldb/atoll/datanode/internal/save"
-	"github.com/atolldb/atoll/datanode/internal/timeline"
+	"github.com/atolldb/atoll/datanode/internal/recovery/save"
+	"github.com/atolldb/atoll/datanode/internal/recovery/timeline"
 	"github.com/atolldb/atoll/datanode/tenant"
-	"github.com/atolldb/atoll/internal/lineage"
+	"github.com/atolldb/atoll/internal/cluster/lineage"
 )
 
 // keptArchive is a group's backups and archived log, without what the cluster has abandoned. Every choice of a backup by time, or as the

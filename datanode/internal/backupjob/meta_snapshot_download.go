@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/backup"
-	"github.com/atolldb/atoll/internal/lineage"
+	"github.com/atolldb/atoll/internal/cluster/lineage"
 )
 
 // MetaSnapshot is the snapshot of the metadata in a backup.

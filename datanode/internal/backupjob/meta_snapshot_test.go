@@ -13,8 +13,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/atolldb/atoll/datanode/backup"
-	"github.com/atolldb/atoll/internal/metakey"
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/base/retry"
+	"github.com/atolldb/atoll/internal/cluster/metakey"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 

@@ -5,8 +5,8 @@ import (
 
 	"github.com/atolldb/atoll/datanode/backup"
 	"github.com/atolldb/atoll/datanode/tenant"
-	"github.com/atolldb/atoll/internal/lineage/lineagetest"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/lineage/lineagetest"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 )
 
 func TestBackupTakesNoViewOfAnotherBranch(t *testing.T) {

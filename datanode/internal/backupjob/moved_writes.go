@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"github.com/atolldb/atoll/datanode/backup"
-	"github.com/atolldb/atoll/datanode/internal/save"
-	"github.com/atolldb/atoll/datanode/internal/timeline"
+	"github.com/atolldb/atoll/datanode/internal/recovery/save"
+	"github.com/atolldb/atoll/datanode/internal/recovery/timeline"
 	"github.com/atolldb/atoll/datanode/tenant"
 )
 

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/backup"
-	"github.com/atolldb/atoll/datanode/internal/save"
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/datanode/internal/recovery/save"
+	"github.com/atolldb/atoll/internal/base/retry"
 )
 
 // openArchive returns what the backup destination has of a group. It returns errNoSchedule if there is no destination.

@@ -11,7 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/backup"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/tenant"
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 )
 
 // Survey is what a backup destination has of a whole cluster.

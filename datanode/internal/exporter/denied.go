@@ -4,7 +4,7 @@ import (
 	"cmp"
 
 	"github.com/atolldb/atoll/datanode/rdb"
-	"github.com/atolldb/atoll/internal/keytype"
+	"github.com/atolldb/atoll/internal/redis/keytype"
 )
 
 // avoidDenied chooses between RESTORE and the commands of a type by the target's rights. It leaves a key out if neither is allowed.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/importer/scan"
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/base/retry"
 )
 
 // A supervisor restarts a following run as soon as a finishing run has taken over from it. To keep the target, the finishing run

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/internal/follow"
-	"github.com/atolldb/atoll/internal/hashslot"
+	"github.com/atolldb/atoll/internal/redis/hashslot"
 )
 
 // refusalByClosing stands for the reply to a command that would make the target close the connection.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/atolldb/atoll/datanode/internal/library"
+	"github.com/atolldb/atoll/datanode/internal/scripting/library"
 )
 
 // sharedLibraries coordinates the exports of a Set. Each namespace has its own libraries, but the target has only one set of them.

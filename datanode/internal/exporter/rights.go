@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/importer"
-	"github.com/atolldb/atoll/internal/keytype"
+	"github.com/atolldb/atoll/internal/redis/keytype"
 )
 
 // need says what depends on a command.

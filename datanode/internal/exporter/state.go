@@ -11,7 +11,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/internal/follow"
-	"github.com/atolldb/atoll/internal/hashslot"
+	"github.com/atolldb/atoll/internal/redis/hashslot"
 )
 
 // The export's keys other than the checkpoints. In a cluster, the ledger has a hash tag appended.

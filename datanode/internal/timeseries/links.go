@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/internal/hashslot"
+	"github.com/atolldb/atoll/internal/redis/hashslot"
 )
 
 // ErrChain means that the destination of a rule would get a rule of its own.

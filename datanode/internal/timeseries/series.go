@@ -24,7 +24,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/internal/timeseries/chunk"
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/internal/keytype"
+	"github.com/atolldb/atoll/internal/redis/keytype"
 )
 
 // Error is a refusal that has changed nothing. Its text follows "ERR TSDB: " in a reply, and is Redis' if Redis has one.

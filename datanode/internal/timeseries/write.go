@@ -5,8 +5,8 @@ import (
 	"math"
 	"slices"
 
+	"github.com/atolldb/atoll/datanode/internal/storage/trim"
 	"github.com/atolldb/atoll/datanode/internal/timeseries/chunk"
-	"github.com/atolldb/atoll/datanode/internal/trim"
 	"github.com/atolldb/atoll/datanode/store"
 )
 

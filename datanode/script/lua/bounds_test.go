@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // Programs that would run forever or use all memory are killed at the step or memory limit. A script must not be able to catch that.

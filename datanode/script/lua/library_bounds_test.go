@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // Library calls that take too long or need too much memory are killed at the limits. A call must not allocate memory that was refused.

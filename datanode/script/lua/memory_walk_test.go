@@ -4,7 +4,7 @@ import (
 	"runtime"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // The accounted size of a script's live values must match their real heap usage. Each program returns several MB.

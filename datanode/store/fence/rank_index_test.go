@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/store/fence"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // An Index must count rows like a sorted slice, while rows are added and removed and blocks are split at random keys.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/store/writebuffer"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2"
 )

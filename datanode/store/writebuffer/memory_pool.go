@@ -6,7 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/atolldb/atoll/internal/race"
+	"github.com/atolldb/atoll/internal/host/race"
 )
 
 // Memory recycles memory between the write buffers of one store.

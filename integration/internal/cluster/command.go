@@ -11,8 +11,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/machine/machinetest"
-	"github.com/atolldb/atoll/internal/programtest"
+	"github.com/atolldb/atoll/internal/host/machine/machinetest"
+	"github.com/atolldb/atoll/internal/testkit/programtest"
 )
 
 // Command is one run of the atoll program, as a real process or as a simulated one. It is used like exec.Cmd.

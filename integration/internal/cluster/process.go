@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/internal/machine/machinetest"
-	"github.com/atolldb/atoll/internal/programtest"
+	"github.com/atolldb/atoll/internal/host/machine/machinetest"
+	"github.com/atolldb/atoll/internal/testkit/programtest"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/internal/machine/machinetest"
+	"github.com/atolldb/atoll/internal/host/machine/machinetest"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 

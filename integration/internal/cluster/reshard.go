@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/base/retry"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

@@ -1,7 +1,7 @@
 package cluster
 
 import (
-	"github.com/atolldb/atoll/internal/oidctest"
+	"github.com/atolldb/atoll/internal/testkit/oidctest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

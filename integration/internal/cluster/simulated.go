@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/atolldb/atoll/internal/machine"
-	"github.com/atolldb/atoll/internal/machine/machinetest"
+	"github.com/atolldb/atoll/internal/host/machine"
+	"github.com/atolldb/atoll/internal/host/machine/machinetest"
 )
 
 // MainFunc is the atoll program as a function, which returns the exit code.

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // namedCases records for each case that RecordCase was given whether a subtest has had that name.

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/atolldb/atoll/internal/programtest"
+	"github.com/atolldb/atoll/internal/testkit/programtest"
 )
 
 // runVariable differs in each run. The reference package reads it, so that its result is never cached.

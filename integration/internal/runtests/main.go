@@ -25,7 +25,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/atolldb/atoll/internal/simtest"
+	"github.com/atolldb/atoll/internal/testkit/simtest"
 )
 
 func main() {

@@ -3,7 +3,7 @@ package simulation
 import (
 	"testing"
 
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // RunBoth runs body in simulation. The long tier then also runs it with real processes.

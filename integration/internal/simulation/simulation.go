@@ -7,7 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/atolltest"
 	"github.com/atolldb/atoll/integration/internal/cluster"
-	"github.com/atolldb/atoll/internal/simtest"
+	"github.com/atolldb/atoll/internal/testkit/simtest"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/base/retry"
 )
 
 // mirrorTimeout is short, so that a node that hangs doesn't keep a Mirror from the others.

@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/oidctest"
+	"github.com/atolldb/atoll/internal/testkit/oidctest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

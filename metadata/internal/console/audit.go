@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/atolldb/atoll/internal/audittext"
-	"github.com/atolldb/atoll/internal/units"
+	"github.com/atolldb/atoll/internal/admin/audittext"
+	"github.com/atolldb/atoll/internal/base/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/audit"
 )

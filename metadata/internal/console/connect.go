@@ -3,7 +3,7 @@ package console
 import (
 	"net/http"
 
-	"github.com/atolldb/atoll/internal/clienturl"
+	"github.com/atolldb/atoll/internal/admin/clienturl"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

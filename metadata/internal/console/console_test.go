@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/webtest"
+	"github.com/atolldb/atoll/internal/testkit/webtest"
 	"github.com/atolldb/atoll/metadata/internal/hosttest"
 )
 

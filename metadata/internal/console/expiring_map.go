@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/atolldb/atoll/internal/fairshare"
+	"github.com/atolldb/atoll/internal/base/fairshare"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

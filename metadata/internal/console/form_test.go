@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/internal/webtest"
+	"github.com/atolldb/atoll/internal/testkit/webtest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

@@ -18,8 +18,8 @@ import (
 	"golang.org/x/net/html"
 	"google.golang.org/grpc"
 
-	"github.com/atolldb/atoll/internal/maintest"
-	"github.com/atolldb/atoll/internal/webtest"
+	"github.com/atolldb/atoll/internal/testkit/maintest"
+	"github.com/atolldb/atoll/internal/testkit/webtest"
 	"github.com/atolldb/atoll/metadata/admin"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/control"

@@ -8,9 +8,9 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/atolldb/atoll/internal/hashslot"
-	"github.com/atolldb/atoll/internal/setting"
-	"github.com/atolldb/atoll/internal/units"
+	"github.com/atolldb/atoll/internal/admin/setting"
+	"github.com/atolldb/atoll/internal/base/units"
+	"github.com/atolldb/atoll/internal/redis/hashslot"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

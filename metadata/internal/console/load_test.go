@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/setting"
-	"github.com/atolldb/atoll/internal/webtest"
+	"github.com/atolldb/atoll/internal/admin/setting"
+	"github.com/atolldb/atoll/internal/testkit/webtest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/atolldb/atoll/internal/nodedrain"
+	"github.com/atolldb/atoll/internal/admin/nodedrain"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/atolldb/atoll/internal/keytype"
+	"github.com/atolldb/atoll/internal/redis/keytype"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

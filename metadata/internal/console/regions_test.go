@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/webtest"
+	"github.com/atolldb/atoll/internal/testkit/webtest"
 )
 
 func TestRegionsOnTheOverview(t *testing.T) {

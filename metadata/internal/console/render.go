@@ -14,8 +14,8 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/atolldb/atoll/internal/audittext"
-	"github.com/atolldb/atoll/internal/units"
+	"github.com/atolldb/atoll/internal/admin/audittext"
+	"github.com/atolldb/atoll/internal/base/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

@@ -14,7 +14,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/atolldb/atoll/internal/namepin"
+	"github.com/atolldb/atoll/internal/access/namepin"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

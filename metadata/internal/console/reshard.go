@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/atolldb/atoll/internal/shardcheck"
+	"github.com/atolldb/atoll/internal/admin/shardcheck"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

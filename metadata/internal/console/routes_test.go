@@ -12,9 +12,9 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/oidctest"
-	"github.com/atolldb/atoll/internal/sampletest"
-	"github.com/atolldb/atoll/internal/webtest"
+	"github.com/atolldb/atoll/internal/testkit/oidctest"
+	"github.com/atolldb/atoll/internal/testkit/sampletest"
+	"github.com/atolldb/atoll/internal/testkit/webtest"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )

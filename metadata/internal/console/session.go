@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/atolldb/atoll/internal/seal"
+	"github.com/atolldb/atoll/internal/access/seal"
 )
 
 const (

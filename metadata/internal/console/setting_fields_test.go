@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/setting"
-	"github.com/atolldb/atoll/internal/webtest"
+	"github.com/atolldb/atoll/internal/admin/setting"
+	"github.com/atolldb/atoll/internal/testkit/webtest"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/atolldb/atoll/internal/units"
+	"github.com/atolldb/atoll/internal/base/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

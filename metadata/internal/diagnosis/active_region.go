@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/atolldb/atoll/internal/region"
+	"github.com/atolldb/atoll/internal/cluster/region"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"

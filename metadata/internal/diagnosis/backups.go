@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/atolldb/atoll/internal/drill"
+	"github.com/atolldb/atoll/internal/cluster/drill"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )

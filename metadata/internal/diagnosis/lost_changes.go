@@ -1,7 +1,7 @@
 package diagnosis
 
 import (
-	"github.com/atolldb/atoll/metadata/internal/lockout"
+	"github.com/atolldb/atoll/metadata/internal/region/lockout"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"

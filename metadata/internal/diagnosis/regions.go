@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/atolldb/atoll/metadata/internal/regionstatus"
+	"github.com/atolldb/atoll/metadata/internal/region/regionstatus"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/metadata/control"
-	"github.com/atolldb/atoll/metadata/internal/regionstatus"
+	"github.com/atolldb/atoll/metadata/internal/region/regionstatus"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"

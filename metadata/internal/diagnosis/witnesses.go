@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/atolldb/atoll/internal/lineage"
+	"github.com/atolldb/atoll/internal/cluster/lineage"
 )
 
 // checkWitnesses reports whether some node has metadata that the service lacks.

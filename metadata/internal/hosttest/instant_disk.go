@@ -4,7 +4,7 @@ import (
 	"io/fs"
 	"os"
 
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/host/machine"
 )
 
 // WithInstantDisk is like Machine, but a simulated fsync takes no time. It is for a node that must make

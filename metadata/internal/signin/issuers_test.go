@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/internal/oidctest"
-	"github.com/atolldb/atoll/internal/person"
+	"github.com/atolldb/atoll/internal/access/person"
+	"github.com/atolldb/atoll/internal/testkit/oidctest"
 )
 
 func TestP6NoClaimImitatesAnotherIssuersPerson(t *testing.T) {

@@ -33,7 +33,7 @@ import (
 	"golang.org/x/oauth2"
 	"golang.org/x/time/rate"
 
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/host/machine"
 )
 
 // ErrUnavailable means that the provider could not be asked, or that its answer can't be used. Every other error of

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/atolldb/atoll/internal/seal"
+	"github.com/atolldb/atoll/internal/access/seal"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )

@@ -13,8 +13,8 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
-	"github.com/atolldb/atoll/internal/machine"
-	"github.com/atolldb/atoll/internal/respclient"
+	"github.com/atolldb/atoll/internal/host/machine"
+	"github.com/atolldb/atoll/internal/redis/respclient"
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
 

@@ -17,9 +17,9 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/cmd/atoll/internal/help"
-	"github.com/atolldb/atoll/internal/machine"
-	"github.com/atolldb/atoll/internal/namepin"
-	"github.com/atolldb/atoll/internal/secrettext"
+	"github.com/atolldb/atoll/internal/access/namepin"
+	"github.com/atolldb/atoll/internal/access/secrettext"
+	"github.com/atolldb/atoll/internal/host/machine"
 )
 
 // Execute runs one command line against the command tree, and returns the process's exit code. An error is printed as

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/base/retry"
 	"golang.org/x/term"
 )
 

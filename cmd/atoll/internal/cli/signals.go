@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/host/machine"
 )
 
 // UntilHangup lets the process clean up when its terminal or output pipe is closed, instead of being killed by the

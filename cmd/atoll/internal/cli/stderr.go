@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/logqueue"
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/host/machine"
 )
 
 // exitFlushMax bounds how long the end of a command waits for a slow stderr to take the queued lines.

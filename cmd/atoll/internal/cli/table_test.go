@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/units"
+	"github.com/atolldb/atoll/internal/base/units"
 )
 
 func TestByteSize(t *testing.T) {

@@ -21,8 +21,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/yamlfile"
-	"github.com/atolldb/atoll/internal/machine"
-	"github.com/atolldb/atoll/internal/secrettext"
+	"github.com/atolldb/atoll/internal/access/secrettext"
+	"github.com/atolldb/atoll/internal/host/machine"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/atolldb/atoll/internal/units"
+	"github.com/atolldb/atoll/internal/base/units"
 )
 
 // Hyphenate returns the canonical spelling of a flag or key, with hyphens in place of underscores.

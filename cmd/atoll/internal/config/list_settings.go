@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/atolldb/atoll/internal/units"
+	"github.com/atolldb/atoll/internal/base/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

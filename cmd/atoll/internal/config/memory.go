@@ -5,7 +5,7 @@ import (
 	"sort"
 
 	"github.com/atolldb/atoll/datanode"
-	"github.com/atolldb/atoll/internal/units"
+	"github.com/atolldb/atoll/internal/base/units"
 )
 
 const (

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/atolldb/atoll/internal/clienturl"
-	"github.com/atolldb/atoll/internal/units"
+	"github.com/atolldb/atoll/internal/admin/clienturl"
+	"github.com/atolldb/atoll/internal/base/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/ident"
 )

@@ -12,8 +12,8 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
-	"github.com/atolldb/atoll/internal/audittext"
-	"github.com/atolldb/atoll/internal/units"
+	"github.com/atolldb/atoll/internal/admin/audittext"
+	"github.com/atolldb/atoll/internal/base/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/audit"
 )

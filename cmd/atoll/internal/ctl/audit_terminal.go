@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/atolldb/atoll/internal/audittext"
+	"github.com/atolldb/atoll/internal/admin/audittext"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
-	"github.com/atolldb/atoll/internal/setting"
+	"github.com/atolldb/atoll/internal/admin/setting"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/atolldb/atoll/internal/clienturl"
+	"github.com/atolldb/atoll/internal/admin/clienturl"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

@@ -25,8 +25,8 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/cmd/atoll/prompt"
-	"github.com/atolldb/atoll/internal/machine"
-	"github.com/atolldb/atoll/internal/volume"
+	"github.com/atolldb/atoll/internal/host/machine"
+	"github.com/atolldb/atoll/internal/host/volume"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

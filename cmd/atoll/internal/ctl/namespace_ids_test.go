@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/namepin"
+	"github.com/atolldb/atoll/internal/access/namepin"
 )
 
 // A command's last change names the id that the namespace had in an earlier answer.

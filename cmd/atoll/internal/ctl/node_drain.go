@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
-	"github.com/atolldb/atoll/internal/nodedrain"
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/admin/nodedrain"
+	"github.com/atolldb/atoll/internal/base/retry"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/datadir"
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/host/machine"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

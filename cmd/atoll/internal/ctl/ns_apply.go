@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
-	"github.com/atolldb/atoll/internal/namepin"
-	"github.com/atolldb/atoll/internal/setting"
+	"github.com/atolldb/atoll/internal/access/namepin"
+	"github.com/atolldb/atoll/internal/admin/setting"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
-	"github.com/atolldb/atoll/internal/setting"
+	"github.com/atolldb/atoll/internal/admin/setting"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
-	"github.com/atolldb/atoll/internal/namepin"
-	"github.com/atolldb/atoll/internal/retry"
-	"github.com/atolldb/atoll/internal/units"
+	"github.com/atolldb/atoll/internal/access/namepin"
+	"github.com/atolldb/atoll/internal/base/retry"
+	"github.com/atolldb/atoll/internal/base/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

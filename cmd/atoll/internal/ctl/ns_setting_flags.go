@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
-	"github.com/atolldb/atoll/internal/placement"
-	"github.com/atolldb/atoll/internal/setting"
-	"github.com/atolldb/atoll/internal/units"
+	"github.com/atolldb/atoll/internal/admin/setting"
+	"github.com/atolldb/atoll/internal/base/units"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

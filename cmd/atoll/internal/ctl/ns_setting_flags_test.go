@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/setting"
+	"github.com/atolldb/atoll/internal/admin/setting"
 )
 
 // settingForms is a value of a setting other than its default, in each form that the command line reads or writes.

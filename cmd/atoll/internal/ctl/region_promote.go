@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
-	"github.com/atolldb/atoll/internal/units"
+	"github.com/atolldb/atoll/internal/base/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

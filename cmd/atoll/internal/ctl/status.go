@@ -13,9 +13,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
-	"github.com/atolldb/atoll/internal/lineage"
-	"github.com/atolldb/atoll/internal/region"
-	"github.com/atolldb/atoll/internal/units"
+	"github.com/atolldb/atoll/internal/base/units"
+	"github.com/atolldb/atoll/internal/cluster/lineage"
+	"github.com/atolldb/atoll/internal/cluster/region"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

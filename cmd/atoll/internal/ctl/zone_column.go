@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
-	"github.com/atolldb/atoll/internal/region"
+	"github.com/atolldb/atoll/internal/cluster/region"
 )
 
 // addZoneColumn appends the column ZONE to a table that has one row for each node, unless no node has a zone. Only a terminal shows it.

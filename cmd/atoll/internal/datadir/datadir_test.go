@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/host/machine"
 )
 
 func TestDataDir(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/host/machine"
 	"github.com/atolldb/atoll/rpc/atomicfile"
 )
 

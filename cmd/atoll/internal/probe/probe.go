@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/atolldb/atoll/internal/retry"
-	"github.com/atolldb/atoll/internal/units"
+	"github.com/atolldb/atoll/internal/base/retry"
+	"github.com/atolldb/atoll/internal/base/units"
 	"github.com/atolldb/atoll/rpc/guess"
 )
 

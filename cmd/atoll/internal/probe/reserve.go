@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/base/retry"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
 
-	"github.com/atolldb/atoll/internal/connlimit"
-	"github.com/atolldb/atoll/internal/directrpc"
+	"github.com/atolldb/atoll/internal/network/connlimit"
+	"github.com/atolldb/atoll/internal/network/directrpc"
 	"github.com/atolldb/atoll/metadata"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"

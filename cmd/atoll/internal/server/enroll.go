@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/host/machine"
 	"github.com/atolldb/atoll/metadata"
 	"github.com/atolldb/atoll/rpc/mtls"
 )

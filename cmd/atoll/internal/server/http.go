@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/atolldb/atoll/internal/connlimit"
+	"github.com/atolldb/atoll/internal/network/connlimit"
 )
 
 // httpDrain is how long shutdown waits for running requests for metrics, probes and profiles.

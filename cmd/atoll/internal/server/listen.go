@@ -12,8 +12,8 @@ import (
 	"syscall"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
-	"github.com/atolldb/atoll/internal/connlimit"
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/host/machine"
+	"github.com/atolldb/atoll/internal/network/connlimit"
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
 

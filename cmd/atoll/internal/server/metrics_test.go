@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/atolldb/atoll/datanode"
-	"github.com/atolldb/atoll/internal/goldentest"
+	"github.com/atolldb/atoll/internal/testkit/goldentest"
 	"github.com/atolldb/atoll/metadata"
 	"github.com/atolldb/atoll/rpc/metric"
 )

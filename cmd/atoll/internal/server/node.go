@@ -26,7 +26,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/datadir"
 	"github.com/atolldb/atoll/cmd/atoll/internal/logqueue"
 	"github.com/atolldb/atoll/datanode"
-	"github.com/atolldb/atoll/internal/directrpc"
+	"github.com/atolldb/atoll/internal/network/directrpc"
 	"github.com/atolldb/atoll/metadata"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/mtls"

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/host/machine"
 )
 
 // listenProfiles listens on pprof-addr. It must be a loopback address, since profiles are unauthenticated, reveal what

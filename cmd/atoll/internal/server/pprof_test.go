@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/connlimit"
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/host/machine"
+	"github.com/atolldb/atoll/internal/network/connlimit"
 )
 
 func TestProfiles(t *testing.T) {

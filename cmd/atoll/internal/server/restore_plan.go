@@ -10,8 +10,8 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/datanode"
-	"github.com/atolldb/atoll/internal/placement"
-	"github.com/atolldb/atoll/internal/units"
+	"github.com/atolldb/atoll/internal/base/units"
+	"github.com/atolldb/atoll/internal/cluster/placement"
 )
 
 // logPlan logs how a cluster of several groups comes back, before anything is downloaded. An error doesn't end the

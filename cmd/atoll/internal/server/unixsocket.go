@@ -8,7 +8,7 @@ import (
 	"net"
 	"syscall"
 
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/host/machine"
 )
 
 // listenSocket listens on a unix socket. It replaces a socket left by a dead process, and fails if the socket is in use

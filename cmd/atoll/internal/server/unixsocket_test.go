@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/host/machine"
 )
 
 func TestListenSocket(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/keytype"
+	"github.com/atolldb/atoll/internal/redis/keytype"
 )
 
 func TestExportResultCountsModules(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/datanode/importer"
-	"github.com/atolldb/atoll/internal/exportwatch"
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/access/exportwatch"
+	"github.com/atolldb/atoll/internal/base/retry"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 

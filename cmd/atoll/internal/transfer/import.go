@@ -22,8 +22,8 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/internal/base/units"
 	"github.com/atolldb/atoll/internal/follow"
-	"github.com/atolldb/atoll/internal/units"
 )
 
 // importFlags are the flags of the "atoll import" command.

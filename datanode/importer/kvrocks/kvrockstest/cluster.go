@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/hashslot"
+	"github.com/atolldb/atoll/internal/redis/hashslot"
 )
 
 // StartCluster calls Start for each primary of a new cluster, and divides the slots evenly among them.

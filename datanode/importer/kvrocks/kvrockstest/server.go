@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/host/machine"
 )
 
 // Default is the namespace of clients that log in with the admin password.

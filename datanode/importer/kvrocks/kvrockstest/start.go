@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/importer"
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/host/machine"
 )
 
 // programVariable is the environment variable with the path of a real Kvrocks executable.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/atolldb/atoll/internal/respclient"
+	"github.com/atolldb/atoll/internal/redis/respclient"
 )
 
 // writer writes RESP2 replies. Write errors are reported by the next Flush.

@@ -19,8 +19,8 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/search/query"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
-	"github.com/atolldb/atoll/internal/searchtest"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/searchtest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // backlog is a kind of expired data that the sweeper hasn't deleted.

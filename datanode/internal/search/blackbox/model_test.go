@@ -10,8 +10,8 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/internal/searchtest"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/searchtest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // TestQueriesMatchScan compares queries with a scan, and the rows with a rebuild, after random writes, expiry, changes of whole

@@ -17,7 +17,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
-	"github.com/atolldb/atoll/internal/searchtest"
+	"github.com/atolldb/atoll/internal/testkit/searchtest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 

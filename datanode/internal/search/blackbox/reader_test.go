@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/searchtest"
-	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/internal/testkit/searchtest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // TestCachedListsMatchScan has enough documents, and few enough writes between its queries, that these patch the cached lists and

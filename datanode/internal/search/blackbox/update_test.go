@@ -10,7 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/internal/search/index"
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/internal/sampletest"
+	"github.com/atolldb/atoll/internal/testkit/sampletest"
 )
 
 func (n *node) withRows(f func(store.IndexRows)) {

@@ -7,10 +7,10 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/datanode/internal/jsondoc"
-	"github.com/atolldb/atoll/datanode/internal/jsonpath"
 	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/internal/search/schema"
+	"github.com/atolldb/atoll/datanode/internal/value/jsondoc"
+	"github.com/atolldb/atoll/datanode/internal/value/jsonpath"
 	"github.com/atolldb/atoll/datanode/store"
 )
 

@@ -8,12 +8,12 @@ import (
 	"strconv"
 
 	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/datanode/internal/jsondoc"
 	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/internal/search/analysis"
 	"github.com/atolldb/atoll/datanode/internal/search/document"
 	"github.com/atolldb/atoll/datanode/internal/search/expr"
 	"github.com/atolldb/atoll/datanode/internal/search/schema"
+	"github.com/atolldb/atoll/datanode/internal/value/jsondoc"
 )
 
 // The limits of a document in one index. They keep the transaction that writes or deletes it small enough to commit.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/atolldb/atoll/datanode/internal/liverows"
+	"github.com/atolldb/atoll/datanode/internal/storage/liverows"
 )
 
 const (

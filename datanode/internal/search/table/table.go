@@ -7,8 +7,8 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/atolldb/atoll/datanode/internal/liverows"
 	"github.com/atolldb/atoll/datanode/internal/search"
+	"github.com/atolldb/atoll/datanode/internal/storage/liverows"
 	"github.com/atolldb/atoll/datanode/store"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/internal/race"
+	"github.com/atolldb/atoll/internal/host/race"
 )
 
 // TestFixedWork does what most tests do: it allocates, hashes, sorts, parses, and passes values between goroutines. A change of its

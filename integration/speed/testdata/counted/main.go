@@ -14,7 +14,7 @@ import (
 	"syscall"
 
 	"github.com/atolldb/atoll/cmd/atoll/atolltest"
-	"github.com/atolldb/atoll/internal/machine"
+	"github.com/atolldb/atoll/internal/host/machine"
 )
 
 func main() {

@@ -1,9 +1,0 @@
-package move
-
-import (
-	"testing"
-
-	"github.com/atolldb/atoll/internal/maintest"
-)
-
-func TestMain(m *testing.M) { maintest.Run(m) }
