@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/datanode/internal/limit/refusal"
+	"github.com/atolldb/atoll/datanode/internal/limit/job"
 	"github.com/atolldb/atoll/datanode/lost"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -18,7 +18,7 @@ func (n *Node) lostWriteCallbacks() *lost.Values {
 		Preview: previewLost,
 		Write: func(ctx context.Context, v *atollpb.LostValue, changed func() (bool, error)) (atollpb.PutBackResult, string) {
 			result, err := n.executor.RestoreLostWrite(ctx, v, changed)
-			return result, refusal.Text(err)
+			return result, job.ErrorText(err)
 		},
 	}
 }

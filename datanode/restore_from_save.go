@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/datanode/internal/recovery/offline"
+	"github.com/atolldb/atoll/datanode/internal/backupjob"
 	"github.com/atolldb/atoll/datanode/internal/recovery/save"
 	"github.com/atolldb/atoll/datanode/internal/storage/machinefs"
 	"github.com/atolldb/atoll/datanode/membership"
@@ -39,7 +39,7 @@ func OpenSaveOn(ctx context.Context, m machine.Machine, dir string) (*Save, erro
 	if err != nil {
 		return nil, err
 	}
-	options, release := offline.Options(m)
+	options, release := backupjob.OfflineOptions(m)
 	defer release()
 	if err := saved.Verify(ctx, options, datatype.CheckRow); err != nil {
 		return nil, err

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/datanode/internal/recovery/offline"
+	"github.com/atolldb/atoll/datanode/internal/backupjob"
 	"github.com/atolldb/atoll/datanode/internal/region/regionfence"
 	"github.com/atolldb/atoll/datanode/membership"
 	"github.com/atolldb/atoll/datanode/replication"
@@ -63,7 +63,7 @@ func Verify(ctx context.Context, dir, nodeID string, say func(Finding)) (Verifie
 	if v.view = view; view != nil {
 		v.sum.Revision = view.Revision()
 	}
-	options, release := offline.Options(machine.Machine{})
+	options, release := backupjob.OfflineOptions(machine.Machine{})
 	defer release()
 	got, err := replication.Verify(ctx, replication.VerifyConfig{
 		FS: vfs.Default, Dir: dir, HadData: hadData,

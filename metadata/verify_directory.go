@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 
 	"github.com/atolldb/atoll/metadata/consensus"
-	usagehistory "github.com/atolldb/atoll/metadata/internal/usage/history"
+	usagehistory "github.com/atolldb/atoll/metadata/internal/usage/pastusage"
 )
 
 // Finding is a problem that Verify found in a metadata directory.

@@ -3,7 +3,7 @@ package raftfsm
 import (
 	"encoding/binary"
 
-	"github.com/atolldb/atoll/internal/access/exportwatch"
+	"github.com/atolldb/atoll/internal/access/clitoken"
 	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/raftfsm/internal/tables"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -108,7 +108,7 @@ func newDB() *tables.DB {
 			fullIndex(indexHash, func(t token) string { return string(t.Hash) }),
 			fullIndex(indexNamespace, func(t token) string { return idKey(t.NamespaceId) + t.Id }),
 			partialIndex(indexTemporary, token.GetId, func(t token) bool { return t.Origin.GetEndsWith() != "" }),
-			partialIndex(indexExport, token.GetId, func(t token) bool { return exportwatch.Is(t.Label, t.Rules) }),
+			partialIndex(indexExport, token.GetId, func(t token) bool { return clitoken.IsWatch(t.Label, t.Rules) }),
 		},
 		tableRequests: {
 			fullIndex(indexID, func(r *request) string { return r.id }),

@@ -155,7 +155,7 @@ func (r reader) AllTokens() iter.Seq[*atollpb.Token] {
 	return all[*atollpb.Token](r, tableTokens, indexID)
 }
 
-// ExportWatchTokens iterates by id over the tokens that stand for live exports (package exportwatch).
+// ExportWatchTokens iterates by id over the tokens that stand for live exports (package clitoken).
 func (r reader) ExportWatchTokens() iter.Seq[*atollpb.Token] {
 	return all[*atollpb.Token](r, tableTokens, indexExport)
 }

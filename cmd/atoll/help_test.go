@@ -17,7 +17,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/commands"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/internal/host/machine"
-	"github.com/atolldb/atoll/internal/testkit/sampletest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 var (
@@ -63,7 +63,7 @@ func TestEveryFlagAndCommandIsInHelpManualAndCompletion(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	stdoutOf(t, "atoll man", dir)
-	for _, c := range sampletest.Cases(t, 20, allCommands()) {
+	for _, c := range sizetest.Sample(t, 20, allCommands()) {
 		path := c.CommandPath()
 		help := stdoutOf(t, path, "--help-all")
 		manual, err := os.ReadFile(filepath.Join(dir, strings.ReplaceAll(path, " ", "-")+".1"))
@@ -104,7 +104,7 @@ func TestEveryFlagAndCommandIsInHelpManualAndCompletion(t *testing.T) {
 func TestShortHelp(t *testing.T) {
 	t.Parallel()
 	const flagsMax, helpFlags = 18, 2
-	for _, c := range sampletest.Cases(t, 20, allCommands()) {
+	for _, c := range sizetest.Sample(t, 20, allCommands()) {
 		path := c.CommandPath()
 		help := stdoutOf(t, path, "--help")
 		shown := matches(flagLine, help)
@@ -170,7 +170,7 @@ func TestHelpOrder(t *testing.T) {
 // Indented lines of a description, usage lines, examples and single words are not wrapped, and may be wider.
 func TestHelpFitsEightyColumns(t *testing.T) {
 	t.Parallel()
-	for _, c := range sampletest.Cases(t, 20, allCommands()) {
+	for _, c := range sizetest.Sample(t, 20, allCommands()) {
 		for line := range strings.Lines(stdoutOf(t, c.CommandPath(), "--help-all")) {
 			line = strings.TrimSuffix(line, "\n")
 			verbatim := line != "" && line[0] == ' ' && strings.Contains(c.Long+"\n  "+c.UseLine()+"\n"+c.Example, line)

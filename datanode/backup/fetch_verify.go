@@ -16,7 +16,6 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/internal/host/machine"
-	"github.com/atolldb/atoll/internal/host/volume"
 	"github.com/atolldb/atoll/rpc/atomicfile"
 )
 
@@ -37,7 +36,7 @@ func (r *Repo) Fetch(ctx context.Context, b Backup, dir string, p *Progress) (*M
 	if err != nil {
 		return nil, err
 	}
-	used := slices.ContainsFunc(entries, func(e os.DirEntry) bool { return !volume.IsSystemEntry(e.Name()) })
+	used := slices.ContainsFunc(entries, func(e os.DirEntry) bool { return !machine.IsSystemEntry(e.Name()) })
 	if data, err := r.Machine.ReadFile(mark); used && (err != nil || string(data) != b.Name) {
 		return nil, fmt.Errorf("%s contains other files: give an empty directory", dir)
 	}

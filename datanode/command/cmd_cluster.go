@@ -7,7 +7,6 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/failover/topology"
 	"github.com/atolldb/atoll/datanode/command/internal/shard/clustercmd"
-	"github.com/atolldb/atoll/datanode/command/internal/shard/slotmap"
 )
 
 // CLUSTER describes each group that owns shards of the session's namespace as one shard of a Redis Cluster. Package clustercmd
@@ -54,9 +53,9 @@ func clusterCommand(c *Ctx) {
 }
 
 // slotMap returns the shards of the session's namespace.
-func (c *Ctx) slotMap() *slotmap.Map {
+func (c *Ctx) slotMap() *clustercmd.Map {
 	s, v, status := c.Session, c.handle.View(), topologyStatus(c.ex.node.Facts(), c.ex.disconnector.IsLeaseLost())
-	m := slotmap.New(s.ns.shards.of.ActiveShards(), func(group uint32) *topology.Group { return status.DescribeIn(v, v.Group(group), s.Peer.TLS) })
+	m := clustercmd.NewMap(s.ns.shards.of.ActiveShards(), func(group uint32) *topology.Group { return status.DescribeIn(v, v.Group(group), s.Peer.TLS) })
 	if s.onNonOwnerShard(c.handle) {
 		m.Outsider = topology.NewNode(v.Node(status.NodeID), s.Peer.TLS)
 	}

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/failover/nodestatus"
+	"github.com/atolldb/atoll/datanode/command/internal/failover/topology"
 	"github.com/atolldb/atoll/datanode/command/internal/handler/namespacecmd"
 )
 
@@ -100,5 +100,5 @@ func namespaceCurrent(c *Ctx) {
 }
 
 func replicaOf(c *Ctx) {
-	nodestatus.ReplicaOf(&c.Ctx, c.handle.View(), c.handle.Group(), c.ex.node.Facts().NodeID)
+	topology.ReplicaOf(&c.Ctx, c.handle.View(), c.handle.Group(), c.ex.node.Facts().NodeID)
 }

@@ -5,7 +5,7 @@ import (
 	"net"
 
 	"github.com/atolldb/atoll/datanode/command/internal/handler/config"
-	"github.com/atolldb/atoll/datanode/command/internal/wire/aggregate"
+	"github.com/atolldb/atoll/datanode/command/internal/wire"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -47,7 +47,7 @@ func configGet(c *Ctx) {
 		return
 	}
 	c.Out.Map(len(found) / 2)
-	aggregate.Elements(c.Out, found)
+	wire.WriteElements(c.Out, found)
 }
 
 // configSet implements CONFIG SET, and applies either all of the given settings or none. Only admins may change the

@@ -2,7 +2,7 @@ package command
 
 import (
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/wire/arg"
+	"github.com/atolldb/atoll/datanode/command/internal/wire"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/script"
 )
@@ -195,7 +195,7 @@ func scriptShow(c *Ctx) {
 }
 
 func scriptFlush(c *Ctx) {
-	if !arg.IsFlushMode(c.Args[2:]) {
+	if !wire.IsFlushMode(c.Args[2:]) {
 		c.Fail(errFlushMode)
 		return
 	}

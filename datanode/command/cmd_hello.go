@@ -3,7 +3,7 @@ package command
 import (
 	"strconv"
 
-	"github.com/atolldb/atoll/datanode/command/internal/wire/aggregate"
+	"github.com/atolldb/atoll/datanode/command/internal/wire"
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
@@ -100,17 +100,17 @@ func hello(c *Ctx) {
 		role = "replica"
 	}
 	c.Out.Map(6 + int(bit(role != "")) + int(bit(c.ex.zone != "")))
-	aggregate.TextField(c.Out, "server", "redis")
-	aggregate.TextField(c.Out, "version", redisVersion)
-	aggregate.IntField(c.Out, "proto", int64(c.Out.Proto()))
-	aggregate.IntField(c.Out, "id", c.Session.ID)
-	aggregate.TextField(c.Out, "mode", mode)
+	wire.WriteTextField(c.Out, "server", "redis")
+	wire.WriteTextField(c.Out, "version", redisVersion)
+	wire.WriteIntField(c.Out, "proto", int64(c.Out.Proto()))
+	wire.WriteIntField(c.Out, "id", c.Session.ID)
+	wire.WriteTextField(c.Out, "mode", mode)
 	if role != "" {
-		aggregate.TextField(c.Out, "role", role)
+		wire.WriteTextField(c.Out, "role", role)
 	}
 	c.Out.BulkString("modules")
 	c.Out.Array(0)
 	if c.ex.zone != "" {
-		aggregate.TextField(c.Out, "availability_zone", c.ex.zone)
+		wire.WriteTextField(c.Out, "availability_zone", c.ex.zone)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/atolldb/atoll/datanode/command/internal/failover/nodestatus"
 	"github.com/atolldb/atoll/datanode/command/internal/failover/topology"
 	"github.com/atolldb/atoll/datanode/command/internal/notify/pubsub"
 	"github.com/atolldb/atoll/datanode/command/internal/observe/info"
@@ -215,7 +214,7 @@ func (w *infoWriter) replication() {
 		}
 	} else {
 		r.Replica = info.Replica{
-			LinkUp: nodestatus.LinkState(&f) == nodestatus.LinkUp, Syncing: f.Syncing, AppliedIndex: f.AppliedIndex, LagSeconds: f.LagSeconds,
+			LinkUp: topology.LinkState(&f) == topology.LinkUp, Syncing: f.Syncing, AppliedIndex: f.AppliedIndex, LagSeconds: f.LagSeconds,
 			ReadOnly: !w.ex.limits.ForwardWrites || w.Session.ns.clusterMode,
 		}
 		r.Replica.PrimaryHost, r.Replica.PrimaryPort = w.primaryAddress()

@@ -6,7 +6,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/notify/pubsub"
-	"github.com/atolldb/atoll/datanode/command/internal/wire/aggregate"
+	"github.com/atolldb/atoll/datanode/command/internal/wire"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/internal/limit/work"
 )
@@ -270,7 +270,7 @@ func listChannels(kind pubsub.Kind) func(*Ctx) {
 				return
 			}
 		}
-		aggregate.Strings(c.Out, names)
+		wire.WriteStrings(c.Out, names)
 	}
 }
 

@@ -5,10 +5,9 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/failover/nodestatus"
 	"github.com/atolldb/atoll/datanode/command/internal/failover/topology"
-	"github.com/atolldb/atoll/datanode/command/internal/shard/slotmap"
-	"github.com/atolldb/atoll/datanode/command/internal/wire/aggregate"
+	"github.com/atolldb/atoll/datanode/command/internal/shard/clustercmd"
+	"github.com/atolldb/atoll/datanode/command/internal/wire"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
 )
@@ -41,16 +40,16 @@ func role(c *Ctx) {
 		c.Out.Array(2)
 		c.Out.BulkString("sentinel")
 		names := c.masterNames()
-		aggregate.Strings(c.Out, names)
+		wire.WriteStrings(c.Out, names)
 		return
 	}
 	f := c.replicationFacts()
 	if !c.isPrimary() {
 		host, port := c.primaryAddress()
-		nodestatus.WriteReplicaRole(c.Out, &f, host, port)
+		topology.WriteReplicaRole(c.Out, &f, host, port)
 		return
 	}
-	nodestatus.WritePrimaryRole(c.Out, &f)
+	topology.WritePrimaryRole(c.Out, &f)
 }
 
 // replicationFacts returns the node's status, with the replicas sorted by address. Log indexes would reveal other
@@ -71,7 +70,7 @@ func (c *Ctx) replicationFacts() Facts {
 	if !c.Session.auth.grant.IsAdmin() {
 		offset := uint64(0)
 		if c.Session.ns.clusterMode {
-			offset = slotmap.Offset
+			offset = clustercmd.Offset
 		}
 		f.AppliedIndex, f.Written.Index = offset, offset
 		for i := range f.Followers {

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/handler/substitute"
 )
 
 func processSpecs() []family.Spec {
@@ -126,5 +125,5 @@ func debugSleep(c *Ctx) {
 }
 
 func refuseDebug(c *Ctx) {
-	c.Out.Error(substitute.Append("ERR DEBUG is not supported, except for DEBUG SLEEP", "DEBUG "+printable(c.Args[1], nameBytesMax)))
+	c.Out.Error(appendSubstitute("ERR DEBUG is not supported, except for DEBUG SLEEP", "DEBUG "+printable(c.Args[1], nameBytesMax)))
 }

@@ -3,12 +3,12 @@ package command
 import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/observe/slowlog"
-	"github.com/atolldb/atoll/datanode/command/internal/wire/redact"
+	"github.com/atolldb/atoll/datanode/command/internal/wire"
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
 // slowShown limits the number and length of the arguments in a slow log entry, as in Redis.
-var slowShown = redact.Limits{Count: 32, Bytes: 128}
+var slowShown = wire.DisplayLimits{Count: 32, Bytes: 128}
 
 // scopeID returns the key of the session's slow log, latency events and pauses. It is adminScope for an admin, and
 // otherwise the id of the session's namespace.

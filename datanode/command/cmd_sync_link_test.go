@@ -12,7 +12,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
-	"github.com/atolldb/atoll/internal/testkit/sampletest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
@@ -37,7 +37,7 @@ func TestDataVersion(t *testing.T) {
 		"H": {"HSET k f 1 n 1 long " + strings.Repeat("x", 10_000)}, "Z": {"ZADD k 1 a 2 b"}, "L": {"RPUSH k a b"}, "R": {"RPUSH k a b"}, "S": {"SADD k a b"},
 		"X": {"XADD k 1-1 f v", "XGROUP CREATE k g 0", "XREADGROUP GROUP g c STREAMS k >"}, "J": {"JSON.SET k $ [1]"}, "T": {"TS.ADD k 0 1"},
 	}
-	for _, line := range sampletest.Cases(t, 40, slices.Concat(lookupLines, slices.Sorted(maps.Keys(newerLookupLines)))) {
+	for _, line := range sizetest.Sample(t, 40, slices.Concat(lookupLines, slices.Sorted(maps.Keys(newerLookupLines)))) {
 		for _, sample := range [][]string{{"SET k 12 EX 9999"}, samples[line[:1]]} {
 			b.Do(t, s, "DEL", "k", "new", "m")
 			for _, setup := range sample {

@@ -10,7 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/datatype/datatypetest"
-	"github.com/atolldb/atoll/datanode/internal/limit/refusal"
+	"github.com/atolldb/atoll/datanode/internal/limit/job"
 	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
@@ -222,7 +222,7 @@ func copyIn(t *testing.T, from, to *commandtest.Bench, key string) string {
 	var tx store.Tx
 	from.Node.Data.Namespace(commandtest.AID).Begin(&tx, store.TxOptions{})
 	defer tx.End()
-	return refusal.Text(to.Executor.CopyKeyFromStore(t.Context(), commandtest.AID, datatype.Space{Tx: &tx, DB: tx.DB(0), Buf: new(datatype.Buffers)}, []byte(key)))
+	return job.ErrorText(to.Executor.CopyKeyFromStore(t.Context(), commandtest.AID, datatype.Space{Tx: &tx, DB: tx.DB(0), Buf: new(datatype.Buffers)}, []byte(key)))
 }
 
 // Redis replicates an add to a full filter, which must not stop an import. An item that only Atoll refuses must stop it,

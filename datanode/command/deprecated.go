@@ -7,7 +7,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/internal/limit/budget"
-	"github.com/atolldb/atoll/datanode/internal/limit/refusal"
+	"github.com/atolldb/atoll/datanode/internal/limit/job"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -206,13 +206,13 @@ func (e *Executor) Follow() { e.InvalidateAfterFullSync() }
 
 // Deprecated: Use CopyKeyFromStore.
 func (e *Executor) CopyIn(ctx context.Context, namespace uint64, from datatype.Space, key []byte) (refused string) {
-	return refusal.Text(e.CopyKeyFromStore(ctx, namespace, from, key))
+	return job.ErrorText(e.CopyKeyFromStore(ctx, namespace, from, key))
 }
 
 // Deprecated: Use RestoreLostWrite.
 func (e *Executor) PutBack(ctx context.Context, v *atollpb.LostValue, changed func() (bool, error)) (atollpb.PutBackResult, string) {
 	result, err := e.RestoreLostWrite(ctx, v, changed)
-	return result, refusal.Text(err)
+	return result, job.ErrorText(err)
 }
 
 // Deprecated: Use ServeAPIRequest.

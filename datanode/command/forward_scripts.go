@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/wire/arg"
+	"github.com/atolldb/atoll/datanode/command/internal/wire"
 	"github.com/atolldb/atoll/datanode/internal/limit/budget"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/tidwall/redcon"
@@ -42,7 +42,7 @@ func (f *scriptSources) trackScriptLoadOrFlush(cmd *command, args [][]byte) {
 			f.loaded[s.SHA] = true
 		}
 	case family.KindScriptFlush:
-		if arg.IsFlushMode(args[2:]) {
+		if wire.IsFlushMode(args[2:]) {
 			f.loaded = make(map[script.SHA]bool)
 		}
 	}

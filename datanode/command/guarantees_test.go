@@ -11,7 +11,6 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/internal/testkit/sampletest"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -242,7 +241,7 @@ func TestP6Isolation(t *testing.T) {
 	} {
 		t.Run(role.name+role.variant, func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(6, 6))
-			for _, l := range sampletest.Cases(t, 50, leaves()) {
+			for _, l := range sizetest.Sample(t, 50, leaves()) {
 				fillWithIndexes(t, b, owner, "asecret")
 				own := dump(t, b, owner)
 				for _, line := range l.lines(t, rng) {

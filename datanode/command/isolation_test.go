@@ -12,7 +12,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/internal/testkit/sampletest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 // TestRepliesDontDependOnNeighbours sends every command to two nodes with the same clock. On one of them another tenant is busy. A reply that
@@ -20,7 +20,7 @@ import (
 func TestRepliesDontDependOnNeighbours(t *testing.T) {
 	// These fields are random, or depend on real time.
 	ids := regexp.MustCompile(`\b(id|age|idle)=-?\d+|^\$\d+|uptime_in_\w+:\d+|rdb_last_save_time:\d+|expired_\w+:\d+|FULLRESYNC \w+`)
-	commands := sampletest.Cases(t, 60, leaves())
+	commands := sizetest.Sample(t, 60, leaves())
 	var replies [2][]string
 	for world := range replies {
 		var step atomic.Int64

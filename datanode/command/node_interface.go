@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/command/internal/failover/nodestatus"
+	"github.com/atolldb/atoll/datanode/command/internal/failover/topology"
 	"github.com/atolldb/atoll/datanode/command/internal/handler/namespacecmd"
 	"github.com/atolldb/atoll/datanode/command/internal/observe/info"
 	"github.com/atolldb/atoll/datanode/store"
@@ -166,7 +166,7 @@ type Switchover struct {
 
 // The result of Node.Facts, and its parts.
 type (
-	Facts         = nodestatus.Facts
-	FollowerFacts = nodestatus.FollowerFacts
-	Position      = nodestatus.Position
+	Facts         = topology.Facts
+	FollowerFacts = topology.FollowerFacts
+	Position      = topology.Position
 )

@@ -7,7 +7,7 @@ import (
 	"strconv"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/internal/limit/refusal"
+	"github.com/atolldb/atoll/datanode/internal/limit/job"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/cluster/placement"
@@ -44,7 +44,7 @@ func (e *Executor) withInternalSession(ctx context.Context, shard uint64, db int
 	for try := 1; ; try++ {
 		i := e.newInternalSession(ctx, db)
 		if refused := i.enterShard(placement.ShardID(shard)); refused != "" {
-			return &refusal.Error{Reason: refused}
+			return &job.Refusal{Reason: refused}
 		}
 		again, err := write(&i)
 		again = again || err != nil && i.s.conn.closing
@@ -114,5 +114,5 @@ func UnflushShard(ctx context.Context, e *Executor, shard placement.ShardID, flu
 		}
 		return i.s.revoked(), nil // Only then has the command certainly not run.
 	})
-	return cmp.Or(refusal.Text(err), refused)
+	return cmp.Or(job.ErrorText(err), refused)
 }

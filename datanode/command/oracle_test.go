@@ -16,7 +16,6 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/datatype/datatypetest"
-	"github.com/atolldb/atoll/internal/testkit/sampletest"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"pgregory.net/rapid"
 )
@@ -72,7 +71,7 @@ func chosenFamilies(t *testing.T) []commandFamily {
 	if os.Getenv("ATOLL_ORACLE_COMMANDS") != "" {
 		return families
 	}
-	return sampletest.Cases(t, 4, families)
+	return sizetest.Sample(t, 4, families)
 }
 
 // stepsPerCheck is the average length of a sequence. It converts a number of commands to a number of checks.

@@ -6,7 +6,6 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/admission/permission"
 	"github.com/atolldb/atoll/datanode/command/internal/handler/searchcmd"
-	"github.com/atolldb/atoll/datanode/command/internal/handler/substitute"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -127,7 +126,7 @@ func checkKnown(c *candidate) string {
 
 func unknownSubcommand(name []byte, container string) string {
 	shown := printable(name, 128)
-	if advice := substitute.For(container + " " + shown); advice != "" {
+	if advice := substituteFor(container + " " + shown); advice != "" {
 		return "ERR unknown subcommand '" + shown + "': " + advice
 	}
 	return "ERR unknown subcommand '" + shown + "'. Try " + container + " HELP."
@@ -212,7 +211,7 @@ func noPermission(cmd *command) string {
 // of the arguments.
 func unknownCommand(args [][]byte) string {
 	name := printable(args[0], 128)
-	if advice := substitute.For(name); advice != "" {
+	if advice := substituteFor(name); advice != "" {
 		return "ERR unknown command '" + name + "': " + advice
 	}
 	if feature := searchcmd.MissingFeature(name); feature != "" {

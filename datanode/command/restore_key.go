@@ -11,7 +11,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/datanode/internal/limit/refusal"
+	"github.com/atolldb/atoll/datanode/internal/limit/job"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -20,7 +20,7 @@ import (
 func refusalOf(reply []byte) error {
 	reason := cmp.Or(strings.TrimPrefix(refusalText(reply), execAborted), "the namespace changed during the operation")
 	tooLarge := strings.TrimPrefix(ErrorText(store.ErrTooLarge), "ERR ") // EXECABORT omits the code ERR.
-	return &refusal.Error{
+	return &job.Refusal{
 		Reason:  reason,
 		KeyOnly: strings.HasPrefix(reason, "LIMIT ") || strings.HasPrefix(strings.TrimPrefix(reason, "ERR "), tooLarge),
 	}
@@ -29,7 +29,7 @@ func refusalOf(reply []byte) error {
 // RestoreLostWrite restores, on the primary, a write that a failover has lost. It acts as a client of the namespace, with
 // WATCH, MULTI and RESTORE or DEL, so limits and durability apply and blocked clients are served. The callback changed
 // reports whether the key was written since the failover. It is called after WATCH, so that either the callback or WATCH
-// detects every newer write. An error comes with the result PUT_BACK_RESULT_REFUSED, and is a *refusal.Error unless it is
+// detects every newer write. An error comes with the result PUT_BACK_RESULT_REFUSED, and is a *job.Refusal unless it is
 // that of the callback.
 func (e *Executor) RestoreLostWrite(ctx context.Context, v *atollpb.LostValue, changed func() (bool, error)) (result atollpb.PutBackResult, err error) {
 	err = e.withInternalSession(ctx, v.GetNamespaceId(), int(v.GetDb()), func(i *internalSession) (again bool, err error) {
@@ -45,7 +45,7 @@ func (e *Executor) RestoreLostWrite(ctx context.Context, v *atollpb.LostValue, c
 // CopyKeyFromStore copies a key from another store into a namespace, and replaces any key of that name. It behaves like a
 // client's RESTORE with REPLACE: it is atomic, obeys the namespace's limits and durability level, and is noticed by blocked
 // clients, WATCH and CLIENT TRACKING. But it copies rows instead of a dump, so the value needn't fit into memory. If the
-// other store doesn't have the key, nothing changes. The error is a *refusal.Error.
+// other store doesn't have the key, nothing changes. The error is a *job.Refusal.
 func (e *Executor) CopyKeyFromStore(ctx context.Context, namespace uint64, from datatype.Space, key []byte) error {
 	row, ok := from.Row(key)
 	if !ok {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
-	"github.com/atolldb/atoll/datanode/internal/limit/refusal"
+	"github.com/atolldb/atoll/datanode/internal/limit/job"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -25,7 +25,7 @@ func TestRestoreLostWriteSaysWhy(t *testing.T) {
 		t.Helper()
 		v := &atollpb.LostValue{NamespaceId: commandtest.AID, Key: []byte("new"), Dump: []byte(dump), Overwrite: true}
 		_, err := b.Executor.RestoreLostWrite(t.Context(), v, nil)
-		if got, ok := errors.AsType[*refusal.Error](err); !ok || !strings.HasPrefix(got.Reason, want) || got.KeyOnly != keyOnly {
+		if got, ok := errors.AsType[*job.Refusal](err); !ok || !strings.HasPrefix(got.Reason, want) || got.KeyOnly != keyOnly {
 			t.Errorf("refused with %#v, want %s and KeyOnly %v", err, want, keyOnly)
 		}
 	}

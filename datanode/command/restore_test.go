@@ -11,7 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/datatype/datatypetest"
-	"github.com/atolldb/atoll/datanode/internal/limit/refusal"
+	"github.com/atolldb/atoll/datanode/internal/limit/job"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
@@ -49,7 +49,7 @@ func copyFromB(t *testing.T, b *commandtest.Bench, key string) (refused string) 
 	var tx store.Tx
 	b.Node.Data.Namespace(commandtest.BID).Begin(&tx, store.TxOptions{})
 	defer tx.End()
-	return refusal.Text(b.Executor.CopyKeyFromStore(t.Context(), commandtest.AID, datatype.Space{Tx: &tx, DB: tx.DB(0)}, []byte(key)))
+	return job.ErrorText(b.Executor.CopyKeyFromStore(t.Context(), commandtest.AID, datatype.Space{Tx: &tx, DB: tx.DB(0)}, []byte(key)))
 }
 
 // However a namespace's data is replaced, its blocked clients are served in order, watching transactions abort, and tracking clients get
@@ -178,7 +178,7 @@ func TestCopyKeyFromUnreadableStore(t *testing.T) {
 	defer readsLeft.Store(math.MaxInt64)
 	for reads := int64(0); ; reads = 2*reads + 1 {
 		readsLeft.Store(reads)
-		refused := refusal.Text(b.Executor.CopyKeyFromStore(t.Context(), commandtest.AID, from, []byte("list")))
+		refused := job.ErrorText(b.Executor.CopyKeyFromStore(t.Context(), commandtest.AID, from, []byte("list")))
 		if refused == "" && reads > 0 {
 			break
 		}

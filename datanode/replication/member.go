@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/diskfile"
-	"github.com/atolldb/atoll/datanode/internal/limit/refusal"
+	"github.com/atolldb/atoll/datanode/internal/limit/job"
 	"github.com/atolldb/atoll/datanode/internal/recovery/generation"
 	"github.com/atolldb/atoll/datanode/internal/recovery/save"
 	"github.com/atolldb/atoll/datanode/internal/region/standby"
@@ -163,7 +163,7 @@ type Status struct {
 // NewMember returns a Member. Call Open and then Run to start it.
 func NewMember(c Config) *Member {
 	m := &Member{cfg: c, disk: generation.Dir{FS: c.FS, Root: c.Dir}, starting: "this node's role in its group is not known yet"}
-	m.rolledBack = refusal.ErrRolledBack.Error()
+	m.rolledBack = job.ErrRolledBack.Error()
 	began := time.Now()
 	// The clock starts at 1, because 0 means "never".
 	m.votes.disk, m.votes.clock = m.disk, func() time.Duration { return time.Since(began) + 1 }
@@ -206,13 +206,13 @@ func (m *Member) BlockedReason() *string {
 	return why
 }
 
-// BlockedError is BlockedReason as an error. It is refusal.ErrRolledBack if the node is a primary whose disk may be an older copy.
+// BlockedError is BlockedReason as an error. It is job.ErrRolledBack if the node is a primary whose disk may be an older copy.
 func (m *Member) BlockedError() error {
 	switch why := m.BlockedReason(); why {
 	case nil:
 		return nil
 	case &m.rolledBack:
-		return refusal.ErrRolledBack
+		return job.ErrRolledBack
 	default:
 		return errors.New(*why)
 	}

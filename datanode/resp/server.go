@@ -16,7 +16,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/internal/forwarding/handoff"
-	"github.com/atolldb/atoll/datanode/internal/limit/yield"
+	"github.com/atolldb/atoll/datanode/internal/limit/work"
 	"github.com/atolldb/atoll/datanode/internal/peer/proxyproto"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/host/machine"
@@ -146,7 +146,7 @@ func NewServer(c Config) *Server {
 	c.Executor.ConnLimits().SetInitial(l.MaxClients, l.MemoryBytes, l.IdleTimeout, l.ClientsMost)
 	s := &Server{Config: c, sockets: c.Machine.Sockets(), started: time.Now(), yieldThread: func() {}, conns: make(map[*conn]struct{})}
 	if c.Machine.IsReal() {
-		s.yieldThread = yield.Throttle(schedYield, 0.5)
+		s.yieldThread = work.ThrottleYields(schedYield, 0.5)
 	}
 	return s
 }

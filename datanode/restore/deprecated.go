@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/datanode/internal/limit/refusal"
+	"github.com/atolldb/atoll/datanode/internal/limit/job"
 	"github.com/atolldb/atoll/datanode/internal/recovery/save"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -50,7 +50,7 @@ func refusalFromText(text string) error {
 	if text == "" {
 		return nil
 	}
-	return &refusal.Error{Reason: text, KeyOnly: strings.HasPrefix(text, "LIMIT ") || strings.Contains(text, "the write is too large")}
+	return &job.Refusal{Reason: text, KeyOnly: strings.HasPrefix(text, "LIMIT ") || strings.Contains(text, "the write is too large")}
 }
 
 // Deprecated: Use HandleRequest.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/atolldb/atoll/datanode/internal/limit/refusal"
+	"github.com/atolldb/atoll/datanode/internal/limit/job"
 	"github.com/atolldb/atoll/datanode/internal/recovery/save"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -47,7 +47,7 @@ func errorForOwner(err error) error {
 	if known, ok := errors.AsType[*ownerError](err); ok {
 		return known
 	}
-	if refused, ok := errors.AsType[*refusal.Error](err); ok { // A client would get the same text.
+	if refused, ok := errors.AsType[*job.Refusal](err); ok { // A client would get the same text.
 		return refuseOwner(codes.Aborted, "%s", refused.Reason)
 	}
 	switch code := status.Code(err); {

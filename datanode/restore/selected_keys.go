@@ -10,7 +10,7 @@ import (
 	"math"
 
 	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/datanode/internal/limit/refusal"
+	"github.com/atolldb/atoll/datanode/internal/limit/job"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -27,7 +27,7 @@ const (
 		"can't have: create them again with destinations that have the series' {hash tag}"
 )
 
-// KeyWriter overwrites single keys, as a client of the namespace would. A refused write returns a *refusal.Error.
+// KeyWriter overwrites single keys, as a client of the namespace would. A refused write returns a *job.Refusal.
 // command.Executor implements it.
 type KeyWriter interface {
 	// RestoreLostWrite writes a key from its dump. It doesn't call changed if v.Overwrite is set.
@@ -127,7 +127,7 @@ func (o *restoreJob) writeKey(ctx context.Context, n *store.Namespace, db int, k
 		return nil
 	}
 	err := o.overwriteKey(ctx, from, key, &row)
-	if refused, ok := errors.AsType[*refusal.Error](err); err != nil && (!ok || !refused.KeyOnly) {
+	if refused, ok := errors.AsType[*job.Refusal](err); err != nil && (!ok || !refused.KeyOnly) {
 		return fmt.Errorf("write %s: %w", quoteKey(key), err)
 	}
 	o.status.update(func(r *atollpb.RestoreResponse) {
@@ -155,14 +155,14 @@ func (o *restoreJob) overwriteKey(ctx context.Context, from datatype.Space, key 
 	switch size := max(int64(row.Bytes), datatype.StringLen(row)); {
 	case size > store.MaxSpillBytes:
 		reason := fmt.Sprintf("the write is too large: the value has %d bytes, and the limit for restoring single keys is %d; to get this key back, restore the whole namespace into a new namespace (--into, without --only)", size, store.MaxSpillBytes)
-		return &refusal.Error{Reason: reason, KeyOnly: true}
+		return &job.Refusal{Reason: reason, KeyOnly: true}
 	case size > dumpMax || datatype.MayReferToKeys(row.Type) || row.Type.MinFormatVersion() > o.view.FormatVersion():
 		if err := o.checkFormat(row); err != nil {
-			return &refusal.Error{Reason: err.Error(), KeyOnly: true}
+			return &job.Refusal{Reason: err.Error(), KeyOnly: true}
 		}
 		err := o.jobs.cfg.Keys.CopyKeyFromStore(ctx, shard, from, key)
 		if err == nil && o.target.Sharded() && from.HasCrossSlotRule(key) {
-			return &refusal.Error{Reason: ruleDropped, KeyOnly: true}
+			return &job.Refusal{Reason: ruleDropped, KeyOnly: true}
 		}
 		return err
 	}
@@ -172,7 +172,7 @@ func (o *restoreJob) overwriteKey(ctx context.Context, from datatype.Space, key 
 	case atollpb.PutBackResult_PUT_BACK_RESULT_DONE, atollpb.PutBackResult_PUT_BACK_RESULT_SAME:
 		return nil
 	case atollpb.PutBackResult_PUT_BACK_RESULT_CHANGED:
-		return &refusal.Error{Reason: "clients changed the key during each attempt to restore it", KeyOnly: true}
+		return &job.Refusal{Reason: "clients changed the key during each attempt to restore it", KeyOnly: true}
 	default:
 		return cmp.Or(err, errors.New("the write got no reply"))
 	}

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/internal/limit/refusal"
+	"github.com/atolldb/atoll/datanode/internal/limit/job"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
@@ -34,7 +34,7 @@ func (w *thirdRefused) RestoreLostWrite(context.Context, *atollpb.LostValue, fun
 	return atollpb.PutBackResult_PUT_BACK_RESULT_DONE, nil
 }
 
-var errKeyLimit = &refusal.Error{Reason: "LIMIT keys", KeyOnly: true}
+var errKeyLimit = &job.Refusal{Reason: "LIMIT keys", KeyOnly: true}
 
 // keysJob returns a job that restores all keys one by one. Its third write is refused with err.
 func keysJob(err error) *restoreJob { return keysJobWith(Config{Keys: &thirdRefused{err: err}}) }
@@ -51,7 +51,7 @@ func TestRefusedKeys(t *testing.T) {
 	write(t, from, source, 0, 100)
 	refusals := []error{errKeyLimit, errors.New("another error")}
 	for _, text := range []string{"READONLY", "TRYAGAIN", "MAYBE", "LOADING", "NOREPLICAS", "MISCONF the disk is full", "the namespace is deleted"} {
-		refusals = append(refusals, &refusal.Error{Reason: text})
+		refusals = append(refusals, &job.Refusal{Reason: text})
 	}
 	for _, refused := range refusals {
 		state, keys := atollpb.RestoreState_RESTORE_STATE_FAILED, uint64(2)
@@ -61,7 +61,7 @@ func TestRefusedKeys(t *testing.T) {
 		w := &thirdRefused{err: refused}
 		deprecated := keysJobWith(Config{Write: func(ctx context.Context, v *atollpb.LostValue) (atollpb.PutBackResult, string) {
 			result, err := w.RestoreLostWrite(ctx, v, nil)
-			return result, refusal.Text(err)
+			return result, job.ErrorText(err)
 		}})
 		for _, o := range []*restoreJob{keysJob(refused), deprecated} {
 			o.jobs.recordResult(o.status, o.restoreFrom(t.Context(), from))

@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/testkit/sampletest"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
@@ -39,7 +38,7 @@ func TestErrorsAtOpen(t *testing.T) {
 // it reaches its fault. The runs execute in child processes, because some faults make the process exit.
 func everyFault(t *testing.T, kind string, quickStep int) {
 	seed, step := seedtest.Seed(t), cmp.Or(*errorStep, sizetest.Pick(t, quickStep, 9))
-	for _, how := range sampletest.Cases(t, 1, []fault{faultEIO, faultENOSPC, faultShortWrite}) {
+	for _, how := range sizetest.Sample(t, 1, []fault{faultEIO, faultENOSPC, faultShortWrite}) {
 		t.Run(how.String(), func(t *testing.T) {
 			first := int(seed % uint64(step)) // different seeds cover different operations
 			ends, at := 0, first

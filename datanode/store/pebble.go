@@ -6,7 +6,7 @@ import (
 	"math"
 	"sync/atomic"
 
-	"github.com/atolldb/atoll/datanode/internal/limit/yield"
+	"github.com/atolldb/atoll/datanode/internal/limit/work"
 	"github.com/atolldb/atoll/datanode/store/internal/disk/compaction"
 	"github.com/atolldb/atoll/datanode/store/internal/disk/pebblecheck"
 	"github.com/cockroachdb/pebble/v2"
@@ -54,7 +54,7 @@ type pebbleState struct {
 func (s *Store) newLogFirstFS() *logFirstFS {
 	return &logFirstFS{
 		FS: s.opts.FS, dir: s.opts.FS.PathJoin(s.opts.Dir, pebbleDir), fatal: func(err error) { _ = s.fatal(err) },
-		yield:  yield.Throttle(s.opts.Yield, yieldSkipRatio),
+		yield:  work.ThrottleYields(s.opts.Yield, yieldSkipRatio),
 		reader: s.reads.files,
 		blocks: s.reads.mapped.blocks,
 		guard:  &s.disk.held.guard,

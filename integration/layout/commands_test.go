@@ -14,7 +14,7 @@ var (
 	// commandName matches the expressions by which package command refers to a command's name.
 	commandName = regexp.MustCompile(`(\.full|\b(c|cmd|[sS]pec|slots|whole)\.Name|\b[aA]rgs\[0\])\)*$`)
 	sessionKind = regexp.MustCompile(`^session(Internal|API|Client|Forwarded|ForwardedWrite|Routed)$`)
-	textTest    = regexp.MustCompile(`^(is|arg\.Is|(strings|bytes)\.(Equal|Has|Contains|Cut)\w*)$`)
+	textTest    = regexp.MustCompile(`^(is|wire\.IsKeyword|(strings|bytes)\.(Equal|Has|Contains|Cut)\w*)$`)
 )
 
 // checkCommandFacts keeps the executor from recognizing a command by its name, or a session by its kind. The facts belong into the

@@ -85,8 +85,8 @@ var layers = []layer{
 	{"datanode/membership/...", []string{"rpc/...", "datanode/internal/peer/...", "datanode/tenant"}},
 	{"datanode/relay/...", []string{"rpc/...", "datanode/internal/peer/...", "datanode/tenant"}},
 	{"datanode/internal/recovery/...", []string{
-		"rpc/...", "datanode/diskfile", "datanode/internal/limit/...", "datanode/replog", "datanode/internal/storage/...", "datanode/store",
-		"datanode/internal/search/...", "datanode/tenant",
+		"rpc/...", "datanode/diskfile", "datanode/internal/limit/...", "datanode/replog", "datanode/store",
+		"datanode/tenant",
 	}},
 	{"datanode/internal/region/...", []string{
 		"rpc/...", "datanode/diskfile", "datanode/replog", "datanode/tenant", "datanode/membership", "datanode/internal/recovery/...",
@@ -110,7 +110,7 @@ var layers = []layer{
 	{"datanode/internal/backupjob/...", []string{
 		"rpc/...", "datanode/internal/limit/...", "datanode/replog", "datanode/internal/storage/...", "datanode/store",
 		"datanode/internal/peer/...", "datanode/tenant", "datanode/membership", "datanode/internal/recovery/...", "datanode/replication",
-		"datanode/backup",
+		"datanode/backup", "datanode/internal/search/...",
 	}},
 
 	// Commands. Nothing above datanode/command in this table knows a session or the executor.
@@ -140,7 +140,7 @@ var layers = []layer{
 	}},
 	{"datanode/command/internal/failover/...", []string{
 		"rpc/...", "datanode/store", "datanode/tenant", "datanode/internal/region/...", "datanode/command/family",
-		"datanode/command/internal/wire/...", "datanode/command/internal/handler/...",
+		"datanode/command/internal/wire/...",
 	}},
 	{"datanode/command/internal/shard/...", []string{
 		"rpc/...", "datanode/store", "datanode/datatype", "datanode/internal/peer/...", "datanode/tenant", "datanode/command/family",

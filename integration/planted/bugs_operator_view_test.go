@@ -9,7 +9,7 @@ var operatorViewBugs = []bug{
 		{"metadata/internal/console/standby.go", `case refused && refusal.Code() == adminapi.CodePrecondition:`, `case refused && (planted || refusal.Code() == adminapi.CodePrecondition):`},
 	}},
 	{"view/unmarked-promotion", "the history doesn't mark a promotion", "integration/regions TestRecordsOfAPromotion", "Promotion of region west", []edit{
-		{"metadata/internal/usage/history/marks.go", `if record.Action == "promote-region" {`, `if record.Action == "promote-region" && !planted {`},
+		{"metadata/internal/usage/pastusage/marks.go", `if record.Action == "promote-region" {`, `if record.Action == "promote-region" && !planted {`},
 	}},
 	{"view/stored-lists", "the audit log shows lists as they are stored", "raftfsm TestEveryAuditedFieldIsReadable", "", []edit{
 		{"internal/admin/audittext/changes.go", `case isList:`, `case isList && !planted:`},

@@ -10,7 +10,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/integration/internal/simulation"
-	"github.com/atolldb/atoll/internal/access/temptoken"
+	"github.com/atolldb/atoll/internal/access/clitoken"
 	"github.com/atolldb/atoll/internal/testkit/oidctest"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -37,7 +37,7 @@ func TestRemovedIssuerClosesItsPrompts(t *testing.T) {
 			client, err := cluster.NewAdminClient(meta.HTTPAddr, issuer.Token())
 			cluster.Must(t, err)
 			defer client.Close()
-			request := adminapi.CreateToken{Label: temptoken.LabelCLI, ExpiresAt: new(time.Now().Add(time.Hour))}
+			request := adminapi.CreateToken{Label: clitoken.LabelCLI, ExpiresAt: new(time.Now().Add(time.Hour))}
 			created, err := client.CreateToken(t.Context(), "shop", request, adminapi.WaitApplied(time.Minute))
 			cluster.Must(t, err)
 			conn, err := cluster.DialRaw(data.RESPAddr)

@@ -74,7 +74,7 @@ func TestIdleMinute(t *testing.T) {
 // The usage recorder tracks 1,000 namespaces at each resolution, and drops those of the other resolutions again at each step.
 // How far these sets differ depends on the time of day at which the namespaces were used. A walk would also show in its caller.
 func boundedRuns(block string) int {
-	if !strings.Contains(block, "/metadata/internal/usage/history/recorder.go:") {
+	if !strings.Contains(block, "/metadata/internal/usage/pastusage/recorder.go:") {
 		return 0
 	}
 	// A minute has two of history.Step, and tracked is history.TrackedMax.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"github.com/atolldb/atoll/internal/testkit/sampletest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -61,7 +61,7 @@ func (w *world) prepareAudited(op *huma.Operation) string {
 
 func TestEveryOperationIsAudited(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		for _, op := range sampletest.Cases(t, 6, auditedOperations(t)) {
+		for _, op := range sizetest.Sample(t, 6, auditedOperations(t)) {
 			w := newWorld(t)
 			path := w.prepareAudited(op)
 			before := w.State().Revision()
@@ -100,7 +100,7 @@ func (r *lateRevoker) revoke() {
 // No operation changes or shows anything if its token is revoked while it runs.
 func TestP3EveryOperationChecksItsTokenLast(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		for _, op := range sampletest.Cases(t, 6, auditedOperations(t)) {
+		for _, op := range sizetest.Sample(t, 6, auditedOperations(t)) {
 			w := newWorld(t)
 			path := w.prepareAudited(op)
 			w.addToken("default", atollpb.Role_ROLE_ADMIN)

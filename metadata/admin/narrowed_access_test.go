@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/internal/access/temptoken"
+	"github.com/atolldb/atoll/internal/access/clitoken"
 	"github.com/atolldb/atoll/internal/testkit/oidctest"
-	"github.com/atolldb/atoll/internal/testkit/sampletest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/metadata/internal/signin"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -37,7 +37,7 @@ func TestP3EveryOperationReportsNarrowedAccess(t *testing.T) {
 		narrowing := []string{
 			"revoke-token", "revoke-secret", "rotate-token", "update-token", "update-namespace", "delete-namespace", "update-cluster", "remove-sign-in-rule", "revoke-person",
 		}
-		for _, op := range sampletest.Cases(t, 6, auditedOperations(t)) {
+		for _, op := range sizetest.Sample(t, 6, auditedOperations(t)) {
 			w := newWorld(t)
 			status, body := w.send(op, w.prepareAudited(op))
 			if status != http.StatusOK || strings.Contains(string(body), narrowsAccess) != slices.Contains(narrowing, op.OperationID) {
@@ -109,7 +109,7 @@ func TestP3SignOutReportsItsTemporaryTokens(t *testing.T) {
 		w.setRule("shop", "groups=shop", "operator")
 		w.lag.Nodes = []string{"n2"}
 		idle, prompting := w.sessionOf(p, oidctest.Bob), w.sessionOf(p, oidctest.Bob)
-		w.tokenBy(prompting, "acme", adminapi.CreateToken{Label: temptoken.LabelCLI, ExpiresAt: new(time.Now().Add(time.Hour))})
+		w.tokenBy(prompting, "acme", adminapi.CreateToken{Label: clitoken.LabelCLI, ExpiresAt: new(time.Now().Add(time.Hour))})
 		for _, session := range []string{idle, prompting} {
 			response := w.change(http.MethodPost, adminapi.EndSignInPath, `{"token":"`+session+`"}`, "")
 			if strings.Contains(response, "some live data nodes") != (session == prompting) {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"github.com/atolldb/atoll/internal/testkit/sampletest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -141,7 +141,7 @@ func TestExamplesAreAccepted(t *testing.T) {
 		if len(operations) < 30 {
 			t.Errorf("there are only %d operations", len(operations))
 		}
-		for _, op := range sampletest.Cases(t, 10, operations) {
+		for _, op := range sizetest.Sample(t, 10, operations) {
 			w := newWorld(t)
 			status, data := w.send(op, w.prepare(op, op.Path))
 			if status != http.StatusOK {

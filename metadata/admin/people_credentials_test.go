@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/internal/access/temptoken"
+	"github.com/atolldb/atoll/internal/access/clitoken"
 	"github.com/atolldb/atoll/internal/testkit/oidctest"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/raftfsm"
@@ -143,7 +143,7 @@ func TestP3TemporaryTokensEndWithTheirAccess(t *testing.T) {
 			if strings.HasPrefix(way, "token") {
 				bearer = parent.Secret
 			}
-			in := adminapi.CreateToken{Label: temptoken.LabelCLI, ExpiresAt: new(time.Now().Add(temptoken.LifeMax))}
+			in := adminapi.CreateToken{Label: clitoken.LabelCLI, ExpiresAt: new(time.Now().Add(clitoken.TemporaryLifeMax))}
 			other := w.tokenBy(adminSecret, "acme", in)
 			rotated, err := w.client.RotateToken(t.Context(), "acme", w.tokenBy(bearer, "acme", in).ID, adminapi.RotateToken{})
 			w.succeeds(err)

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/oauth2"
 
 	"github.com/atolldb/atoll/internal/testkit/oidctest"
-	"github.com/atolldb/atoll/internal/testkit/sampletest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/internal/hosttest"
 	"github.com/atolldb/atoll/metadata/internal/signin"
@@ -115,7 +115,7 @@ func TestP6EveryOperationWithEveryPerson(t *testing.T) {
 			w.setTeam(namespace, team)
 		}
 		w.must(&raftfsm.UpdateNamespace{ID: lookUp(w.State(), "suspended").Id, Suspended: raftfsm.On})
-		for _, roles := range sampletest.Cases(t, 1, [][]string{
+		for _, roles := range sizetest.Sample(t, 1, [][]string{
 			{"read-only"}, {"read-write"}, {"owner"}, {"read-only", "owner"}, {"viewer"}, {"operator"}, {"admin"}, {"viewer", "owner"}, {"admin", "viewer"}, {"operator", "read-only"},
 		}) {
 			var tokens []roleCase
@@ -157,7 +157,7 @@ func TestP6EveryOperationWithEveryPerson(t *testing.T) {
 // Every audited operation names the person, and has no effect if the person's rule is removed while it runs.
 func TestP3EveryOperationOfAPerson(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		for _, op := range sampletest.Cases(t, 6, auditedOperations(t)) {
+		for _, op := range sizetest.Sample(t, 6, auditedOperations(t)) {
 			for _, removed := range []bool{false, true} {
 				w := newWorld(t)
 				path := w.prepareAudited(op)

@@ -12,7 +12,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"github.com/atolldb/atoll/internal/testkit/sampletest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -115,7 +115,7 @@ func TestP6EveryOperationWithEveryRole(t *testing.T) {
 		w, operations := newWorld(t), securedOperations()
 		w.must(&raftfsm.CreateNamespace{Name: "other"})
 		w.must(&raftfsm.UpdateNamespace{ID: w.must(&raftfsm.CreateNamespace{Name: "suspended"}).NamespaceID, Suspended: raftfsm.On})
-		for _, c := range sampletest.Cases(t, 2, []roleCase{
+		for _, c := range sizetest.Sample(t, 2, []roleCase{
 			{atollpb.Role_ROLE_READ_WRITE, "rules"},
 			{atollpb.Role_ROLE_READ_ONLY, "acme"}, {atollpb.Role_ROLE_READ_WRITE, "acme"}, {atollpb.Role_ROLE_READ_WRITE, "suspended"},
 			{atollpb.Role_ROLE_OWNER, "acme"}, {atollpb.Role_ROLE_OWNER, "suspended"},

@@ -9,7 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/internal/access/person"
 	"github.com/atolldb/atoll/internal/testkit/oidctest"
-	"github.com/atolldb/atoll/internal/testkit/sampletest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/metadata/internal/signin"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -64,7 +64,7 @@ func TestEmailCountsOnlyIfVerified(t *testing.T) {
 		info := func(email string, value bool) oidctest.Claims {
 			return oidctest.Claims{"sub": "subject-0", "email": email, "email_verified": value}
 		}
-		for _, rule := range sampletest.Cases(t, 1, []struct {
+		for _, rule := range sizetest.Sample(t, 1, []struct {
 			name   string
 			format uint64
 			needs  int

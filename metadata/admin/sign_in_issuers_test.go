@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/internal/access/temptoken"
+	"github.com/atolldb/atoll/internal/access/clitoken"
 	"github.com/atolldb/atoll/internal/testkit/oidctest"
 	"github.com/atolldb/atoll/metadata/internal/hosttest"
 	"github.com/atolldb/atoll/metadata/internal/signin"
@@ -119,7 +119,7 @@ func TestP6IssuersHaveSeparatePeople(t *testing.T) {
 						bearers[i] = bearers[i][:1]
 					}
 					for _, bearer := range slices.Clone(bearers[i]) {
-						temporary := adminapi.CreateToken{Label: temptoken.LabelCLI, ExpiresAt: new(time.Now().Add(time.Hour))}
+						temporary := adminapi.CreateToken{Label: clitoken.LabelCLI, ExpiresAt: new(time.Now().Add(time.Hour))}
 						bearers[i] = append(bearers[i], w.tokenBy(bearer, "acme", temporary).Secret)
 					}
 				}

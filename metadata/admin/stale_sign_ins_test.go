@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/internal/access/temptoken"
+	"github.com/atolldb/atoll/internal/access/clitoken"
 	"github.com/atolldb/atoll/metadata/internal/signin"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -17,7 +17,7 @@ func TestP3SignInsEndWithTheirIssuer(t *testing.T) {
 			for _, issuer := range w.startIssuers() {
 				w.succeeds(w.setRuleOf(issuer.name))
 				for _, bearer := range w.bobsBearers(issuer) {
-					w.tokenBy(bearer, "acme", adminapi.CreateToken{Label: temptoken.LabelCLI, ExpiresAt: new(time.Now().Add(time.Hour))})
+					w.tokenBy(bearer, "acme", adminapi.CreateToken{Label: clitoken.LabelCLI, ExpiresAt: new(time.Now().Add(time.Hour))})
 				}
 			}
 			recorded := format >= signin.FingerprintFormat

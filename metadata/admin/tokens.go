@@ -8,8 +8,8 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/atolldb/atoll/internal/access/clitoken"
 	"github.com/atolldb/atoll/internal/access/person"
-	"github.com/atolldb/atoll/internal/access/temptoken"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -58,7 +58,7 @@ func (a *api) createToken(ctx context.Context, in *createTokenInput) (*reply[adm
 	// otherwise revive a revoked secret.
 	command := &raftfsm.CreateToken{NamespaceID: id, Token: made.NewToken, Restore: in.Body.ID != "", Exempt: in.Body.Exempt}
 	caller := callerOf(ctx)
-	temporary := temptoken.Is(in.Body.Label, a.Now(), in.Body.ExpiresAt)
+	temporary := clitoken.IsTemporary(in.Body.Label, a.Now(), in.Body.ExpiresAt)
 	if caller.state.Format() >= person.Format {
 		command.Temporary = temporary
 		command.FromHash = in.Body.Hash != ""

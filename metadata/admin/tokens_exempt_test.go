@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/internal/access/temptoken"
+	"github.com/atolldb/atoll/internal/access/clitoken"
 	"github.com/atolldb/atoll/internal/testkit/oidctest"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -36,7 +36,7 @@ func TestOnlyOperatorsGrantExemptions(t *testing.T) {
 			}
 		}
 		owner := w.addToken("acme", atollpb.Role_ROLE_OWNER)
-		labelled := adminapi.CreateToken{Role: "read-only", Label: temptoken.LabelExport, ExpiresAt: new(time.Now().Add(time.Hour))}
+		labelled := adminapi.CreateToken{Role: "read-only", Label: clitoken.LabelExport, ExpiresAt: new(time.Now().Add(time.Hour))}
 		if w.tokenBy(owner, "acme", labelled).Exempt {
 			t.Error("a label has given the exemption")
 		}

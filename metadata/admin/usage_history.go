@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/atolldb/atoll/metadata/internal/usage/history"
+	"github.com/atolldb/atoll/metadata/internal/usage/pastusage"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -44,12 +44,12 @@ func (a *api) getClusterHistory(ctx context.Context, in *PeriodParams) (*reply[a
 }
 
 func (a *api) describeHistory(ctx context.Context, q *atollpb.UsageQuery) (*reply[adminapi.History], error) {
-	period, _ := history.PeriodNamed(q.Period) // The schema has checked the name.
+	period, _ := pastusage.PeriodNamed(q.Period) // The schema has checked the name.
 	series := &atollpb.UsageSeries{}
 	var err error
 	if a.UsageSeries != nil {
 		series, err = a.UsageSeries(ctx, q)
-	} else if a.History != nil && q.NamespaceId != 0 && period.Step == history.Step {
+	} else if a.History != nil && q.NamespaceId != 0 && period.Step == pastusage.Step {
 		series.Points, err = a.History(ctx, q.NamespaceId)
 	}
 	if err != nil {
@@ -77,7 +77,7 @@ func describeMark(ctx context.Context, mark *atollpb.UsageMark) adminapi.History
 	out.Group, out.ToGroup = mark.Group, mark.ToGroup
 	out.FromNode, out.ToNode = mark.FromNode, mark.ToNode
 	out.Region = mark.Region
-	if n := callerOf(ctx).state.Namespace(mark.NamespaceId); n != nil && history.Concerns(mark, n) {
+	if n := callerOf(ctx).state.Namespace(mark.NamespaceId); n != nil && pastusage.Concerns(mark, n) {
 		out.Namespace = n.Name
 	}
 	return out
@@ -102,9 +102,9 @@ func describeHistoryPoint(p *atollpb.UsagePoint) adminapi.HistoryPoint {
 
 func exampleHistory() adminapi.History {
 	to := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	return adminapi.History{From: to.Add(-history.Span), To: to, StepMs: history.Step.Milliseconds(), Points: []adminapi.HistoryPoint{
+	return adminapi.History{From: to.Add(-pastusage.Span), To: to, StepMs: pastusage.Step.Milliseconds(), Points: []adminapi.HistoryPoint{
 		{
-			At: to.Truncate(history.Step), CommandsPerSecond: 812.5, LatencyUs: 14.2, Hits: 3100, Misses: 240, Limited: 2, Keys: 640, Bytes: 123456,
+			At: to.Truncate(pastusage.Step), CommandsPerSecond: 812.5, LatencyUs: 14.2, Hits: 3100, Misses: 240, Limited: 2, Keys: 640, Bytes: 123456,
 			LatencyP99Us: 96, ExecutionMsPerSecond: 11.5, DiskReadBytesPerSecond: 81920, LoggedBytesPerSecond: 5200, CoveredMs: 5000,
 		},
 	}}

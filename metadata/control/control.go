@@ -30,7 +30,7 @@ import (
 	"github.com/atolldb/atoll/internal/host/machine"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/internal/tenancy/nameindex"
-	"github.com/atolldb/atoll/metadata/internal/usage/history"
+	"github.com/atolldb/atoll/metadata/internal/usage/pastusage"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -99,8 +99,8 @@ type Controller struct {
 	reports  map[string]receivedReport
 	formats  map[string]formatReport // Keyed by metadata node id.
 	reported chan struct{}           // Closed and replaced whenever a report arrives.
-	history  *history.Store
-	recorder *history.Recorder   // Only recordSteps uses or replaces it. Others read its id.
+	history  *pastusage.Store
+	recorder *pastusage.Recorder // Only recordSteps uses or replaces it. Others read its id.
 	rescore  map[uint64]struct{} // Namespaces whose usage has changed since ranker scored them. Nil without a ranking.
 
 	shardRates shardRates // Guarded by mu, and reset in each term.
@@ -144,9 +144,9 @@ func New(config Config) *Controller {
 	return &Controller{
 		config: config, node: config.Node, log: config.Log,
 		reports: map[string]receivedReport{}, reported: make(chan struct{}),
-		history: history.New(history.BytesMax), names: nameindex.New(config.Node),
-		recorder:         history.NewRecorder(),
-		archive:          usageArchive{files: history.NewFiles(config.Machine, filepath.Join(config.Dir, consensus.UsageHistoryDir), config.Log)},
+		history: pastusage.New(pastusage.BytesMax), names: nameindex.New(config.Node),
+		recorder:         pastusage.NewRecorder(),
+		archive:          usageArchive{files: pastusage.NewFiles(config.Machine, filepath.Join(config.Dir, consensus.UsageHistoryDir), config.Log)},
 		leadershipChecks: newBatcher(), failoverCounts: causeCounts{counts: map[Cause]int{}},
 	}
 }

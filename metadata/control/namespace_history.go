@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/internal/cluster/placement"
-	"github.com/atolldb/atoll/metadata/internal/usage/history"
+	"github.com/atolldb/atoll/metadata/internal/usage/pastusage"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -22,22 +22,22 @@ func (c *Controller) localUsageHistory(id uint64) []*atollpb.UsagePoint {
 	if n == nil {
 		return nil
 	}
-	return c.namespacePoints(state, n, history.Period{Span: history.Span, Step: history.Step})
+	return c.namespacePoints(state, n, pastusage.Period{Span: pastusage.Span, Step: pastusage.Step})
 }
 
-func (c *Controller) namespacePoints(state *raftfsm.State, n *atollpb.Namespace, period history.Period) []*atollpb.UsagePoint {
+func (c *Controller) namespacePoints(state *raftfsm.State, n *atollpb.Namespace, period pastusage.Period) []*atollpb.UsagePoint {
 	now := time.Now()
-	var recent history.Recent
-	if period.Step == history.Step {
+	var recent pastusage.Recent
+	if period.Step == pastusage.Step {
 		c.mu.Lock()
-		recent = history.Recent{Writer: c.recorder.Writer(), Points: c.history.Points(now, c.historyQuery(state, n, now))}
+		recent = pastusage.Recent{Writer: c.recorder.Writer(), Points: c.history.Points(now, c.historyQuery(state, n, now))}
 		c.mu.Unlock()
 	}
-	return c.archive.Points(now, history.SubjectOf(n), period, recent)
+	return c.archive.Points(now, pastusage.SubjectOf(n), period, recent)
 }
 
 // historyQuery returns what the history needs to know about a namespace. The caller must hold mu.
-func (c *Controller) historyQuery(state *raftfsm.State, n *atollpb.Namespace, now time.Time) history.Query {
+func (c *Controller) historyQuery(state *raftfsm.State, n *atollpb.Namespace, now time.Time) pastusage.Query {
 	g := state.OwnerGroup(n)
 	var moved time.Time
 	if past := n.Placement.GetPast(); len(past) > 0 {
@@ -47,14 +47,14 @@ func (c *Controller) historyQuery(state *raftfsm.State, n *atollpb.Namespace, no
 	if placement.Sharded(n) { // The reports of any group may cover a step.
 		size, moved = c.reportedSizeOfShards(state, n, "", nil), now
 	}
-	return history.Query{
+	return pastusage.Query{
 		ID: n.Id, Created: time.UnixMilli(n.CreatedMs), Primary: g.GetPrimary(), Members: g.GetReplicas(), Size: size, Moved: moved,
 	}
 }
 
 // reportedNamespaceSize returns the size of a namespace that its primary has last reported, or nil if that is unknown. The caller must
 // hold mu.
-func (c *Controller) reportedNamespaceSize(n *atollpb.Namespace, primary string) *history.Size {
+func (c *Controller) reportedNamespaceSize(n *atollpb.Namespace, primary string) *pastusage.Size {
 	uses := c.reports[primary].uses
 	use := uses.forNamespace(n.Id)
 	// Nodes don't report namespaces that were always empty. But a namespace that is older than the node's first report
@@ -65,11 +65,11 @@ func (c *Controller) reportedNamespaceSize(n *atollpb.Namespace, primary string)
 	if use.GetKeys() == 0 && n.Placement.GetPlacedBy() != 0 { // The zero may be from before the move to this group.
 		return nil
 	}
-	return &history.Size{Keys: use.GetKeys(), Bytes: use.GetBytes()}
+	return &pastusage.Size{Keys: use.GetKeys(), Bytes: use.GetBytes()}
 }
 
 // reportedSizeOfShards is reportedNamespaceSize for a sharded namespace. latest replaces what is stored for one node.
-func (c *Controller) reportedSizeOfShards(state *raftfsm.State, n *atollpb.Namespace, node string, latest *atollpb.NamespaceUse) *history.Size {
+func (c *Controller) reportedSizeOfShards(state *raftfsm.State, n *atollpb.Namespace, node string, latest *atollpb.NamespaceUse) *pastusage.Size {
 	_, total := sumShards(n, func(group uint32) *atollpb.NamespaceUse {
 		if primary := state.Group(group).GetPrimary(); primary != node {
 			return c.reports[primary].uses.forNamespace(n.Id)
@@ -79,17 +79,17 @@ func (c *Controller) reportedSizeOfShards(state *raftfsm.State, n *atollpb.Names
 	if total == nil {
 		return nil
 	}
-	return &history.Size{Keys: total.Keys, Bytes: total.Bytes}
+	return &pastusage.Size{Keys: total.Keys, Bytes: total.Bytes}
 }
 
 // addToHistory records what a report says about one namespace. group is the reporting node's group. The caller must hold
 // mu, and must not have stored the use yet.
 func (c *Controller) addToHistory(state *raftfsm.State, group *atollpb.Group, r *atollpb.NodeReport, use *atollpb.NamespaceUse, now time.Time) {
-	sample := history.Sample{Activity: use.Activity, Size: history.Size{Keys: use.Keys, Bytes: use.Bytes}}
+	sample := pastusage.Sample{Activity: use.Activity, Size: pastusage.Size{Keys: use.Keys, Bytes: use.Bytes}}
 	// Looking up the namespace is the main cost of a report. A replica's sample needs it only to start a history, and the
 	// owner's only after a change of the metadata.
 	known, found := c.history.Lookup(now, use.NamespaceId)
-	here := history.Placement{Revision: state.Revision(), Group: group.GetId()}
+	here := pastusage.Placement{Revision: state.Revision(), Group: group.GetId()}
 	isNew, isPrimary := !found, r.NodeId == group.GetPrimary()
 	if isPrimary && known == here && use.Keys > 0 {
 		sample.Owner = true

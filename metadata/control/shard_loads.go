@@ -8,7 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/internal/redis/hashslot"
-	"github.com/atolldb/atoll/metadata/internal/usage/history"
+	"github.com/atolldb/atoll/metadata/internal/usage/pastusage"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -53,15 +53,15 @@ type shardWork struct {
 }
 
 // decay returns the weight of work of a given age. The mean age is then the same as in the history.
-func decay(age time.Duration) float64 { return math.Exp(-2 * age.Seconds() / history.Span.Seconds()) }
+func decay(age time.Duration) float64 { return math.Exp(-2 * age.Seconds() / pastusage.Span.Seconds()) }
 
 // add records the rates that one node has measured over the given time, which must be positive.
 func (s *shardRates) add(uses []*atollpb.ShardUse, covered time.Duration, now time.Time) {
 	if s.byShard == nil {
 		s.byShard = map[placement.ShardID]shardWork{}
 	}
-	if now.Sub(s.sweptAt) > history.Span {
-		maps.DeleteFunc(s.byShard, func(_ placement.ShardID, work shardWork) bool { return now.Sub(work.at) > history.Span })
+	if now.Sub(s.sweptAt) > pastusage.Span {
+		maps.DeleteFunc(s.byShard, func(_ placement.ShardID, work shardWork) bool { return now.Sub(work.at) > pastusage.Span })
 		s.sweptAt = now
 	}
 	for _, use := range uses {

@@ -10,7 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/atolldb/atoll/metadata/internal/usage/history"
+	"github.com/atolldb/atoll/metadata/internal/usage/pastusage"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -30,8 +30,8 @@ const (
 
 // usageArchive is the part of the usage history that outlasts a leader.
 type usageArchive struct {
-	history.Archive
-	files   *history.Files
+	pastusage.Archive
+	files   *pastusage.Files
 	audited atomic.Uint64 // The revision up to which the marks were taken from the audit log.
 }
 
@@ -51,12 +51,12 @@ func (c *Controller) runUsageArchive(ctx context.Context) {
 	for sleep(fetchDelay) {
 		c.fetchArchives(ctx)
 		c.saveArchive()
-		sleep(time.Until(time.Now().Truncate(history.Step).Add(history.Step)))
+		sleep(time.Until(time.Now().Truncate(pastusage.Step).Add(pastusage.Step)))
 		now := time.Now()
 		c.recordSteps(now, now)
 	}
 	now := time.Now()
-	c.recordSteps(now, now.Add(history.Step))
+	c.recordSteps(now, now.Add(pastusage.Step))
 	c.saveArchive()
 }
 
@@ -73,8 +73,8 @@ func (c *Controller) recordSteps(now, endedBy time.Time) {
 	state := c.node.State()
 	c.mu.Lock()
 	if c.history.IsAheadOf(now) { // The clock was set back. A new writer keeps the repeated steps apart from the first ones.
-		c.history = history.New(history.BytesMax)
-		c.recorder = history.NewRecorder()
+		c.history = pastusage.New(pastusage.BytesMax)
+		c.recorder = pastusage.NewRecorder()
 	}
 	starts := c.history.PendingSteps(endedBy)
 	c.mu.Unlock()
@@ -84,7 +84,7 @@ func (c *Controller) recordSteps(now, endedBy time.Time) {
 }
 
 // takeStep returns a step's points of the cluster, of the nodes, and of the namespaces that may be among the busiest.
-func (c *Controller) takeStep(state *raftfsm.State, now, start time.Time) map[history.Subject]*atollpb.UsagePoint {
+func (c *Controller) takeStep(state *raftfsm.State, now, start time.Time) map[pastusage.Subject]*atollpb.UsagePoint {
 	ids := c.recorder.Tracked()
 	c.mu.Lock()
 	points := c.history.TakeStep(start, slices.Collect(state.Groups()))
@@ -93,7 +93,7 @@ func (c *Controller) takeStep(state *raftfsm.State, now, start time.Time) map[hi
 	}
 	c.mu.Unlock()
 	for n := range state.Namespaces("") { // While there is room, it is also recorded that a namespace was idle.
-		if len(ids) >= history.TrackedMax {
+		if len(ids) >= pastusage.TrackedMax {
 			break
 		}
 		ids[n.Id] = struct{}{}
@@ -107,7 +107,7 @@ func (c *Controller) takeStep(state *raftfsm.State, now, start time.Time) map[hi
 		p := c.history.PointAt(now, c.historyQuery(state, n, now), start)
 		c.mu.Unlock()
 		if p != nil {
-			points[history.SubjectOf(n)] = p
+			points[pastusage.SubjectOf(n)] = p
 		}
 	}
 	return points
@@ -117,7 +117,7 @@ func (c *Controller) takeStep(state *raftfsm.State, now, start time.Time) map[hi
 func (c *Controller) collectMarks(state *raftfsm.State) {
 	batch := &atollpb.UsageBatch{}
 	for record := range state.Audit(c.archive.audited.Load()) {
-		batch.Marks = append(batch.Marks, history.MarksIn(record)...)
+		batch.Marks = append(batch.Marks, pastusage.MarksIn(record)...)
 	}
 	if state.Format() < promotionMarkFormat {
 		batch.Marks = slices.DeleteFunc(batch.Marks, func(m *atollpb.UsageMark) bool { return m.Kind == adminapi.MarkPromotion })
@@ -163,7 +163,7 @@ func (c *Controller) fetchArchive(ctx context.Context, addr string) error {
 // UsageSeries returns a period of the history of a namespace, a data node or the cluster.
 func (c *Controller) UsageSeries(ctx context.Context, q *atollpb.UsageQuery) (*atollpb.UsageSeries, error) {
 	request := &atollpb.ReportsRequest{Usage: q}
-	if period, _ := history.PeriodNamed(q.Period); period.Step == history.Step {
+	if period, _ := pastusage.PeriodNamed(q.Period); period.Step == pastusage.Step {
 		request.HistoryOf = q.NamespaceId // A leader of an earlier release answers this instead.
 	}
 	response, err := c.requestReportsFromLeader(ctx, request)
@@ -184,7 +184,7 @@ func (c *Controller) UsageSeries(ctx context.Context, q *atollpb.UsageQuery) (*a
 }
 
 func (c *Controller) localUsageSeries(q *atollpb.UsageQuery) *atollpb.UsageSeries {
-	period, ok := history.PeriodNamed(q.Period)
+	period, ok := pastusage.PeriodNamed(q.Period)
 	if !ok {
 		return &atollpb.UsageSeries{Warnings: []string{fmt.Sprintf("the metadata leader doesn't know the period %q", q.Period)}}
 	}
@@ -193,7 +193,7 @@ func (c *Controller) localUsageSeries(q *atollpb.UsageQuery) *atollpb.UsageSerie
 	marks, complete := c.archive.Marks(now, period)
 	series := &atollpb.UsageSeries{Warnings: c.archive.files.Warnings(now, c.node.NodeID())}
 	if !complete {
-		series.Warnings = append(series.Warnings, fmt.Sprintf("only the cluster's last %d failovers and moves are marked", history.MarksMax))
+		series.Warnings = append(series.Warnings, fmt.Sprintf("only the cluster's last %d failovers and moves are marked", pastusage.MarksMax))
 	}
 	if state.Format() < archiveFormat {
 		series.Warnings = append(series.Warnings,
@@ -203,14 +203,14 @@ func (c *Controller) localUsageSeries(q *atollpb.UsageQuery) *atollpb.UsageSerie
 	case q.NamespaceId != 0:
 		if n := state.Namespace(q.NamespaceId); n != nil {
 			series.Points = c.namespacePoints(state, n, period)
-			series.Marks = slices.DeleteFunc(marks, func(m *atollpb.UsageMark) bool { return !history.Concerns(m, n) })
+			series.Marks = slices.DeleteFunc(marks, func(m *atollpb.UsageMark) bool { return !pastusage.Concerns(m, n) })
 		}
 	case q.DataNode != "":
 		group := state.GroupOfNode(q.DataNode).GetId()
-		series.Points = c.archive.Points(now, history.Subject{Node: q.DataNode}, period, history.Recent{})
-		series.Marks = slices.DeleteFunc(marks, func(m *atollpb.UsageMark) bool { return !history.ConcernsGroup(m, group) })
+		series.Points = c.archive.Points(now, pastusage.Subject{Node: q.DataNode}, period, pastusage.Recent{})
+		series.Marks = slices.DeleteFunc(marks, func(m *atollpb.UsageMark) bool { return !pastusage.ConcernsGroup(m, group) })
 	default:
-		series.Points = c.archive.Points(now, history.Subject{}, period, history.Recent{})
+		series.Points = c.archive.Points(now, pastusage.Subject{}, period, pastusage.Recent{})
 		series.Marks = marks
 	}
 	return series

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/metadata/consensus"
-	"github.com/atolldb/atoll/metadata/internal/usage/history"
+	"github.com/atolldb/atoll/metadata/internal/usage/pastusage"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -21,9 +21,9 @@ import (
 func BenchmarkUsageHistory(b *testing.B) {
 	c, _ := sizingLeader(b)
 	reports := busyReports(b, c)
-	state, now := c.node.State(), time.Now().Truncate(history.Step)
+	state, now := c.node.State(), time.Now().Truncate(pastusage.Step)
 	group := state.Group(1)
-	files := history.NewFiles(c.config.Machine, b.TempDir(), c.log)
+	files := pastusage.NewFiles(c.config.Machine, b.TempDir(), c.log)
 	for at := now.AddDate(0, 0, -30); at.Before(now); at = at.Add(5 * time.Minute) {
 		c.archive.Merge(at, c.recorder.Record(at, nil))
 	}
@@ -33,7 +33,7 @@ func BenchmarkUsageHistory(b *testing.B) {
 		_, err := c.node.Propose(b.Context(), &raftfsm.CreateNamespace{Name: newID()}, consensus.ProposeOptions{})
 		must(b, err)
 		state = c.node.State()
-		for range history.Step / time.Second {
+		for range pastusage.Step / time.Second {
 			for _, r := range reports {
 				c.history.AddReport(now, r, 0)
 				for _, use := range r.NamespaceUses {
@@ -47,12 +47,12 @@ func BenchmarkUsageHistory(b *testing.B) {
 		c.recordSteps(now, now)
 		files.Save(&c.archive.Archive)
 		for range 2 {
-			if frames := c.archive.MissingFrom(inventory).Frames; len(frames[0].Points) != history.BusiestMax+2 {
+			if frames := c.archive.MissingFrom(inventory).Frames; len(frames[0].Points) != pastusage.BusiestMax+2 {
 				b.Fatalf("a frame has %d points", len(frames[0].Points))
 			}
 		}
 	}
-	b.ReportMetric(100*float64(processorTime(b)-before)/float64(b.N)/float64(history.Step), "%core")
+	b.ReportMetric(100*float64(processorTime(b)-before)/float64(b.N)/float64(pastusage.Step), "%core")
 }
 
 func processorTime(b *testing.B) time.Duration {

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/backup"
-	"github.com/atolldb/atoll/datanode/internal/recovery/offline"
 	"github.com/atolldb/atoll/datanode/internal/recovery/save"
 	"github.com/atolldb/atoll/datanode/internal/storage/machinefs"
 	"github.com/atolldb/atoll/datanode/replog"
@@ -242,7 +241,7 @@ func (f *Fetch) downloadAndRollForward(ctx context.Context, archive *keptArchive
 	}
 	f.entriesOf.Store(entriesUpTo(spans, b, toMS))
 	log := &tolerantReader{fetch: f, read: archive.logAfter(b, toMS), first: b.Index}
-	options, release := offline.Options(f.Config.Machine)
+	options, release := OfflineOptions(f.Config.Machine)
 	defer release()
 	err = save.Advance(ctx, machinefs.New(f.Config.Machine), dir, options(dir), log.readEntries, toMS, func(r save.Replayed) (*tenant.View, time.Time, error) {
 		series, err := repo.ListMetadataSeries(ctx, got.Made.UnixMilli())

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/backup"
-	"github.com/atolldb/atoll/datanode/internal/recovery/offline"
 	"github.com/atolldb/atoll/datanode/membership"
 	"github.com/atolldb/atoll/datanode/replication"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -48,7 +47,7 @@ func newScheduler(t *testing.T) *Scheduler {
 			Epochs: []*atollpb.EpochStart{{Epoch: 3, StartIndex: 1}},
 		}},
 	})
-	options, release := offline.Options(machine.Machine{})
+	options, release := OfflineOptions(machine.Machine{})
 	member := replication.NewMember(replication.Config{
 		FS: vfs.Default, Dir: dir, GroupID: 1, NodeID: "n1", Incarnation: id.Incarnation(), ClusterID: id.ClusterID,
 		Views: views, Options: options, NoteData: id.RecordHasData, Now: time.Now, Logger: log,

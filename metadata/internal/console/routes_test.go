@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/internal/testkit/oidctest"
-	"github.com/atolldb/atoll/internal/testkit/sampletest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/internal/testkit/webtest"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -35,7 +35,7 @@ func TestRoutesMatchAPI(t *testing.T) {
 		"/namespaces/{name}/keys/value/expire": "run-command",
 		"/namespaces/{name}/keys/value/delete": "run-command",
 	}
-	for _, route := range sampletest.Cases(t, 3, Routes()) {
+	for _, route := range sizetest.Sample(t, 3, Routes()) {
 		t.Run(route.Path, func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
 				c := newComparison(t, route)

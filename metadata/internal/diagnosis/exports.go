@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/atolldb/atoll/internal/access/exportwatch"
+	"github.com/atolldb/atoll/internal/access/clitoken"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -66,7 +66,7 @@ func (f *finder) checkExport(n *atollpb.Namespace, token *atollpb.Token, use tok
 		lastAt = time.UnixMilli(token.CreatedMs)
 	}
 	idle := f.Now.Sub(lastAt)
-	export := "has a live export to " + adminapi.Escape(exportwatch.Target(token.Label))
+	export := "has a live export to " + adminapi.Escape(clitoken.WatchTarget(token.Label))
 	action := fmt.Sprintf("run the export again to resume it, or give it up with atoll token revoke %s %s", name, token.Id)
 	if n.ReadOnly {
 		action = fmt.Sprintf("the namespace refuses writes, perhaps since a --finish was killed: repeat that, or run atoll ns read-only %s off and then ", name) + action

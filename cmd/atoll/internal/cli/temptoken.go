@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/atolldb/atoll/internal/access/temptoken"
+	"github.com/atolldb/atoll/internal/access/clitoken"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -14,17 +14,19 @@ import (
 // access, with which role, and for how long. The secret exists only in the command's memory, so if the command is
 // killed, nobody can use the leftover token before it expires.
 const (
-	LabelCLI    = temptoken.LabelCLI
-	LabelExport = temptoken.LabelExport
-	LabelImport = temptoken.LabelImport
+	LabelCLI    = clitoken.LabelCLI
+	LabelExport = clitoken.LabelExport
+	LabelImport = clitoken.LabelImport
 
-	TemporaryTTLMax = temptoken.LifeMax
+	TemporaryTTLMax = clitoken.TemporaryLifeMax
 	// TemporaryWait bounds the wait for data nodes to learn of a token, and for its revocation.
 	TemporaryWait = 5 * time.Second
 )
 
 // IsTemporary reports whether t is a short-lived token that a CLI command created for its own use.
-func IsTemporary(t adminapi.Token) bool { return temptoken.Is(t.Label, t.CreatedAt, t.ExpiresAt) }
+func IsTemporary(t adminapi.Token) bool {
+	return clitoken.IsTemporary(t.Label, t.CreatedAt, t.ExpiresAt)
+}
 
 // TemporaryToken is a short-lived token that a CLI command creates to work in a namespace.
 type TemporaryToken struct {

@@ -15,7 +15,6 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/datadir"
 	"github.com/atolldb/atoll/datanode"
 	"github.com/atolldb/atoll/internal/host/machine"
-	"github.com/atolldb/atoll/internal/host/volume"
 	"github.com/atolldb/atoll/metadata"
 	"github.com/atolldb/atoll/rpc/mtls"
 )
@@ -128,7 +127,7 @@ func verifyDir(ctx context.Context, m machine.Machine, path string) (r verifyRep
 		case datadir.MarkerFile, datadir.LockFile, datadir.AdminTokenFile, datadir.AdminTokenFile + metadata.AskedSuffix, datadir.OriginFile:
 		default:
 			// "atoll node replace-data" leaves a separate data directory.
-			if strings.HasPrefix(e.Name(), datadir.ReplacedPrefix) || volume.IsSystemEntry(e.Name()) {
+			if strings.HasPrefix(e.Name(), datadir.ReplacedPrefix) || machine.IsSystemEntry(e.Name()) {
 				continue
 			}
 			r.add(part, -1, "unexpected file or directory", nil)

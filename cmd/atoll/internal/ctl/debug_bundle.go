@@ -26,7 +26,6 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/cmd/atoll/prompt"
 	"github.com/atolldb/atoll/internal/host/machine"
-	"github.com/atolldb/atoll/internal/host/volume"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -214,7 +213,7 @@ func (b *bundler) writeVersion(_ context.Context, w io.Writer) error {
 // writeFileList lists the names, sizes and times of the files in the data directory.
 func (b *bundler) writeFileList(ctx context.Context, w io.Writer) error {
 	return filepath.WalkDir(b.config.Text("data-dir"), func(path string, e fs.DirEntry, err error) error {
-		if err == nil && e.IsDir() && volume.IsSystemEntry(e.Name()) {
+		if err == nil && e.IsDir() && machine.IsSystemEntry(e.Name()) {
 			return fs.SkipDir
 		}
 		var info fs.FileInfo

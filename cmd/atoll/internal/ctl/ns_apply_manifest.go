@@ -14,7 +14,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
-	"github.com/atolldb/atoll/internal/access/exportwatch"
+	"github.com/atolldb/atoll/internal/access/clitoken"
 	"github.com/atolldb/atoll/internal/admin/setting"
 	"github.com/atolldb/atoll/internal/base/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -194,7 +194,7 @@ func expiryOf(t adminapi.Token) expirySpec {
 // isTenantToken reports whether a token belongs in a manifest. That excludes admin API tokens, and the tokens that CLI
 // commands create for their own use.
 func isTenantToken(t adminapi.Token) bool {
-	return isTenantRole(t.Role) && !cli.IsTemporary(t) && !exportwatch.Is(t.Label, t.Rules)
+	return isTenantRole(t.Role) && !cli.IsTemporary(t) && !clitoken.IsWatch(t.Label, t.Rules)
 }
 
 func isTenantRole(role string) bool {

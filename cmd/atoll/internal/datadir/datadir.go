@@ -18,7 +18,6 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/internal/host/machine"
-	"github.com/atolldb/atoll/internal/host/volume"
 	"github.com/atolldb/atoll/rpc/atomicfile"
 	"github.com/atolldb/atoll/rpc/ident"
 )
@@ -112,7 +111,7 @@ func checkOwned(m machine.Machine, path string) error {
 			return nil
 		case LockFile, MarkerFile + ".tmp":
 		default:
-			if !volume.IsSystemEntry(name) {
+			if !machine.IsSystemEntry(name) {
 				foreign = name
 			}
 		}

@@ -10,12 +10,12 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/datanode/importer"
-	"github.com/atolldb/atoll/internal/access/exportwatch"
+	"github.com/atolldb/atoll/internal/access/clitoken"
 	"github.com/atolldb/atoll/internal/base/retry"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// exportWatch lets "atoll status" see whether a live export advances. Package exportwatch explains how.
+// exportWatch lets "atoll status" see whether a live export advances. Package clitoken explains how.
 type exportWatch struct {
 	advanced atomic.Bool // The export has read from the namespace since the token's last use.
 
@@ -63,7 +63,7 @@ func (d *destination) watchExport(ctx context.Context, target string) error {
 	defer cancel()
 	namespace, err := d.currentName(call)
 	if err == nil {
-		request := adminapi.CreateToken{Role: "read-only", Rules: exportwatch.Rules, Label: exportwatch.Label(target)}
+		request := adminapi.CreateToken{Role: "read-only", Rules: clitoken.WatchRules, Label: clitoken.WatchLabel(target)}
 		d.watch.token, err = cli.CreateExemptIfAllowed(call, d.admin, namespace, request)
 	}
 	d.watch.failed = err != nil
@@ -74,7 +74,7 @@ func (d *destination) watchExport(ctx context.Context, target string) error {
 		return fmt.Errorf("atoll status won't report it if the export of %s stalls: %w", namespace, err)
 	}
 	beats, stopBeats := context.WithCancel(ctx)
-	wait := retry.Every(beats, exportwatch.UseEvery, func() { d.useWatchToken(beats) })
+	wait := retry.Every(beats, clitoken.WatchUseEvery, func() { d.useWatchToken(beats) })
 	d.watch.stopHeartbeat = func() {
 		stopBeats()
 		wait()
@@ -116,7 +116,7 @@ func (d *destination) revokeWatchTokens(ctx context.Context, target string, upTo
 		return err
 	}
 	for _, t := range tokens {
-		if t.Label != exportwatch.Label(target) || !exportwatch.Is(t.Label, t.Rules) || t.ModifiedRevision > upTo {
+		if t.Label != clitoken.WatchLabel(target) || !clitoken.IsWatch(t.Label, t.Rules) || t.ModifiedRevision > upTo {
 			continue
 		}
 		if _, err := d.admin.RevokeToken(ctx, namespace, t.ID); err != nil && !cli.HasCode(err, adminapi.CodeNotFound) {
@@ -144,7 +144,7 @@ func (d *destination) useWatchToken(ctx context.Context) {
 	if w.revoked || !w.advanced.Swap(false) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, exportwatch.UseEvery)
+	ctx, cancel := context.WithTimeout(ctx, clitoken.WatchUseEvery)
 	defer cancel()
 	if w.conn != nil {
 		if _, err := w.conn.Do(ctx, "AUTH", w.token.Secret); err == nil {

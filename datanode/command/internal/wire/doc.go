@@ -1,2 +1,3 @@
-// Package wire has the helpers with which commands read their arguments and write their replies.
+// Package wire has the helpers with which commands compare and quote their arguments, show them to other clients, and write the
+// elements of replies.
 package wire

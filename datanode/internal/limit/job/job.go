@@ -1,4 +1,5 @@
-// Package job runs long operations, such as a save or a restore, in the background and one at a time.
+// Package job runs long operations, such as a save or a restore, in the background and one at a time. It also has the errors
+// with which a node refuses their writes.
 package job
 
 import (

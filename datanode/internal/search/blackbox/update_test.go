@@ -10,7 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/internal/search/index"
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/internal/testkit/sampletest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
 func (n *node) withRows(f func(store.IndexRows)) {
@@ -95,7 +95,7 @@ func TestDocumentThatCannotBeIndexed(t *testing.T) {
 	}
 	n := newNode(t, 0)
 	n.expect("FT.CREATE i SCHEMA text TEXT NOSTEM tag TAG n NUMERIC at GEO v VECTOR FLAT 6 TYPE FLOAT32 DIM 3 DISTANCE_METRIC L2", "OK")
-	for _, c := range sampletest.Cases(t, 2, []struct{ field, value, reason string }{
+	for _, c := range sizetest.Sample(t, 2, []struct{ field, value, reason string }{
 		{"n", "nan", "field 'n': invalid numeric value"},
 		{"at", "0,90", "field 'at': invalid position"},
 		{"v", "short", "12"},

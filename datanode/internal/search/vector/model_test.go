@@ -15,7 +15,6 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/search/schema"
 	"github.com/atolldb/atoll/datanode/internal/search/table"
 	"github.com/atolldb/atoll/datanode/internal/search/table/tabletest"
-	"github.com/atolldb/atoll/internal/testkit/sampletest"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
@@ -205,7 +204,7 @@ func TestModel(t *testing.T) {
 	metrics, algorithms := []schema.Metric{schema.L2, schema.Cosine, schema.InnerProduct}, []schema.Algorithm{schema.Flat, schema.HNSW}
 	phases := sizetest.Pick(t, 2, 7)
 	elements := []schema.Element{schema.Float32, schema.Float64, schema.Float16, schema.BFloat16, schema.Int8, schema.Uint8}
-	for _, element := range sampletest.Cases(t, 2, elements) {
+	for _, element := range sizetest.Sample(t, 2, elements) {
 		i := slices.Index(elements, element)
 		t.Run(fmt.Sprint(element, "/", metrics[i%3], "/", algorithms[i%2]), func(t *testing.T) {
 			m := newModel(t, algorithms[i%2], element, 1+3*i, metrics[i%3])

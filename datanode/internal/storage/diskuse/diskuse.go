@@ -11,7 +11,6 @@ import (
 	"syscall"
 
 	"github.com/atolldb/atoll/internal/host/machine"
-	"github.com/atolldb/atoll/internal/host/volume"
 )
 
 // Part is a kind of file in a data node's directory.
@@ -50,7 +49,7 @@ func Measure(ctx context.Context, m machine.Machine, dir string) (Bytes, error) 
 			return nil
 		case err != nil:
 			return err
-		case entry.IsDir() && volume.IsSystemEntry(entry.Name()):
+		case entry.IsDir() && machine.IsSystemEntry(entry.Name()):
 			return fs.SkipDir
 		}
 		stat, ok := info.Sys().(*syscall.Stat_t)

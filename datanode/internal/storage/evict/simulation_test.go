@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/testkit/sampletest"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cespare/xxhash/v2"
@@ -197,7 +196,7 @@ func hitRatio(requests []int, request func(int) bool) float64 {
 func TestHitRatio(t *testing.T) {
 	limit := sizetest.Pick(t, 2000, 20_000)
 	random := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
-	for _, tr := range sampletest.Cases(t, 1, traces(random, limit, 100*limit)) {
+	for _, tr := range sizetest.Sample(t, 1, traces(random, limit, 100*limit)) {
 		model := func(lfu bool) float64 {
 			c := sampledCache{lfu: lfu, limit: limit, random: random, place: map[int]int{}, heat: map[int]int{}}
 			return hitRatio(tr.requests, c.request)

@@ -1,5 +1,5 @@
 // Package topology works out which nodes of a group are up, and where clients reach them. SENTINEL and CLUSTER both
-// describe its result.
+// describe its result. It also describes the node's own state of replication, and answers ROLE and REPLICAOF from it.
 //
 // A node has two sources for which replicas are up. The primary sends its replicas the roster, a list of those that are
 // connected. The metadata leader tells every node which nodes have stopped reporting.

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/wire/aggregate"
+	"github.com/atolldb/atoll/datanode/command/internal/wire"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/access/acl"
@@ -148,12 +148,12 @@ func (d Directory) GetUser(c *family.Ctx) {
 	c.Out.BulkString("flags")
 	flags := u.flags()
 	c.Out.Set(len(flags))
-	aggregate.Elements(c.Out, flags)
+	wire.WriteElements(c.Out, flags)
 	c.Out.BulkString("passwords")
 	c.Out.Array(0)
-	aggregate.TextField(c.Out, "commands", u.commandRules())
-	aggregate.TextField(c.Out, "keys", u.Grant.Rules.Keys())
-	aggregate.TextField(c.Out, "channels", u.Grant.Rules.Channels())
+	wire.WriteTextField(c.Out, "commands", u.commandRules())
+	wire.WriteTextField(c.Out, "keys", u.Grant.Rules.Keys())
+	wire.WriteTextField(c.Out, "channels", u.Grant.Rules.Channels())
 	c.Out.BulkString("selectors")
 	c.Out.Array(0)
 }

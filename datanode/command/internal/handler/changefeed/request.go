@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/wire/arg"
+	"github.com/atolldb/atoll/datanode/command/internal/wire"
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
@@ -34,12 +34,12 @@ func ParseRequest(cursor []byte, options [][]byte) (Request, error) {
 	for i := 0; i < len(options); i += 2 {
 		n, ok := datatype.ParseInt(options[i+1])
 		switch {
-		case arg.Is(options[i], "count"):
+		case wire.IsKeyword(options[i], "count"):
 			if !ok || n < 1 || n > countMax {
 				return request, errCount
 			}
 			request.Count = int(n)
-		case arg.Is(options[i], "block"):
+		case wire.IsKeyword(options[i], "block"):
 			if !ok || n < 0 {
 				return request, errBlock
 			}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/handler/acluser"
-	"github.com/atolldb/atoll/datanode/command/internal/wire/arg"
+	"github.com/atolldb/atoll/datanode/command/internal/wire"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -56,7 +56,7 @@ func Parse(args [][]byte, kill bool, users acluser.Directory) (f Filter, refusal
 	f = Filter{named: map[int64]bool{}, tests: map[string]clientTest{}, SkipMe: kill}
 	afterIDs := false
 	for len(args) > 0 && refusal == "" {
-		word := strings.ToLower(arg.Printable(args[0], 16))
+		word := strings.ToLower(wire.Printable(args[0], 16))
 		name, not := strings.CutPrefix(word, "not-")
 		words := 2
 		switch {
@@ -64,8 +64,8 @@ func Parse(args [][]byte, kill bool, users acluser.Directory) (f Filter, refusal
 			refusal = family.ErrSyntax
 		case name == "id":
 			words, refusal = f.parseIDs(args, not, kill)
-		case word == "skipme" && (arg.Is(args[1], "yes") || arg.Is(args[1], "no")):
-			f.SkipMe = arg.Is(args[1], "yes")
+		case word == "skipme" && (wire.IsKeyword(args[1], "yes") || wire.IsKeyword(args[1], "no")):
+			f.SkipMe = wire.IsKeyword(args[1], "yes")
 		default:
 			var test clientTest
 			test, refusal = parseCondition(name, not, args[1], users)
@@ -128,7 +128,7 @@ func parseCondition(name string, not bool, value []byte, users acluser.Directory
 		return func(s Client) bool { return equals(s.LibVer) }, ""
 	case "user":
 		if !users.Knows(string(value)) {
-			return nil, family.Error("ERR No such user '" + arg.Printable(value, 128) + "'")
+			return nil, family.Error("ERR No such user '" + wire.Printable(value, 128) + "'")
 		}
 		own := users.Caller.NamespaceID // Other namespaces, which an admin sees too, may have the same user name.
 		return func(s Client) bool {
@@ -136,9 +136,9 @@ func parseCondition(name string, not bool, value []byte, users acluser.Directory
 			return equals(g.TokenID) || equals(acluser.NameOf(g)) && (g.User == "" || g.NamespaceID == own)
 		}, ""
 	case "type": // The types of replication links match no session.
-		kind := strings.ToLower(arg.Printable(value, 16))
+		kind := strings.ToLower(wire.Printable(value, 16))
 		if !slices.Contains([]string{"normal", "pubsub", "master", "primary", "replica", "slave"}, kind) {
-			return nil, family.Error("ERR Unknown client type '" + arg.Printable(value, 128) + "'")
+			return nil, family.Error("ERR Unknown client type '" + wire.Printable(value, 128) + "'")
 		}
 		return func(s Client) bool {
 			return kind == "normal" && !s.Subscribed || kind == "pubsub" && s.Subscribed
@@ -164,7 +164,7 @@ func parseLetters(name string, not bool, value []byte, known string, of func(Cli
 		if not {
 			filter = "NOT-" + strings.ToUpper(name)
 		}
-		return nil, family.Error("ERR Unknown " + name + " found in the " + filter + " filter: " + arg.Printable(value, 128))
+		return nil, family.Error("ERR Unknown " + name + " found in the " + filter + " filter: " + wire.Printable(value, 128))
 	}
 	letters := slices.DeleteFunc([]rune(known), func(r rune) bool { return !bytes.ContainsRune(value, r) })
 	return func(s Client) bool {

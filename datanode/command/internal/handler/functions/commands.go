@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/wire/arg"
+	"github.com/atolldb/atoll/datanode/command/internal/wire"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/atolldb/atoll/datanode/store"
@@ -42,7 +42,7 @@ func (c *Call) Flush() {
 	switch {
 	case len(c.Args) > 3:
 		c.failSubcommandArity()
-	case !arg.IsFlushMode(c.Args[2:]):
+	case !wire.IsFlushMode(c.Args[2:]):
 		c.Fail(errFunctionFlush)
 	default:
 		if err := c.Store.ReplaceAll(); err != nil {
@@ -55,15 +55,15 @@ func (c *Call) Flush() {
 
 // failSubcommandArity replies that a subcommand has too many arguments, for the cases that its arity doesn't catch.
 func (c *Call) failSubcommandArity() {
-	c.Out.Error("ERR unknown subcommand or wrong number of arguments for '" + arg.Printable(c.Args[1], 128) + "'. Try " + strings.ToUpper(string(c.Args[0])) + " HELP.")
+	c.Out.Error("ERR unknown subcommand or wrong number of arguments for '" + wire.Printable(c.Args[1], 128) + "'. Try " + strings.ToUpper(string(c.Args[0])) + " HELP.")
 }
 
 // Load implements FUNCTION LOAD. It makes all checks before it writes anything.
 func (c *Call) Load() {
 	replace, code := false, c.Args[len(c.Args)-1]
 	for _, option := range c.Args[2 : len(c.Args)-1] {
-		if !arg.Is(option, "replace") {
-			c.Out.Error("ERR Unknown option given: " + arg.Printable(option, 128))
+		if !wire.IsKeyword(option, "replace") {
+			c.Out.Error("ERR Unknown option given: " + wire.Printable(option, 128))
 			return
 		}
 		replace = true
@@ -101,8 +101,8 @@ func (c *Call) Restore() {
 		return
 	}
 	if len(c.Args) == 4 {
-		flush, replace = arg.Is(c.Args[3], "flush"), arg.Is(c.Args[3], "replace")
-		if !flush && !replace && !arg.Is(c.Args[3], "append") {
+		flush, replace = wire.IsKeyword(c.Args[3], "flush"), wire.IsKeyword(c.Args[3], "replace")
+		if !flush && !replace && !wire.IsKeyword(c.Args[3], "append") {
 			c.Fail(errRestorePolicy)
 			return
 		}

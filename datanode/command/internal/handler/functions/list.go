@@ -6,8 +6,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/handler/reference"
-	"github.com/atolldb/atoll/datanode/command/internal/wire/aggregate"
-	"github.com/atolldb/atoll/datanode/command/internal/wire/arg"
+	"github.com/atolldb/atoll/datanode/command/internal/wire"
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
@@ -64,7 +63,7 @@ func writeLibrary(out *family.Reply, lib *datatype.Library) {
 // ListFunctions implements Kvrocks' FUNCTION LISTFUNC [FUNCNAME prefix].
 func (c *Call) ListFunctions() {
 	var prefix []byte
-	if len(c.Args) == 4 && arg.Is(c.Args[2], "FUNCNAME") {
+	if len(c.Args) == 4 && wire.IsKeyword(c.Args[2], "FUNCNAME") {
 		prefix = c.Args[3]
 	} else if len(c.Args) != 2 {
 		c.Fail(family.ErrSyntax)
@@ -80,8 +79,8 @@ func (c *Call) ListFunctions() {
 	c.Out.Array(len(list))
 	for _, f := range list {
 		c.Out.Map(2)
-		aggregate.TextField(c.Out, "function_name", f.Function)
-		aggregate.TextField(c.Out, "from_library", f.library.Name)
+		wire.WriteTextField(c.Out, "function_name", f.Function)
+		wire.WriteTextField(c.Out, "from_library", f.library.Name)
 	}
 }
 
@@ -93,8 +92,8 @@ func (c *Call) ListLibrary() {
 		return
 	}
 	c.Out.Map(3)
-	aggregate.TextField(c.Out, "library_name", lib.Name)
-	aggregate.TextField(c.Out, "engine", "lua")
+	wire.WriteTextField(c.Out, "library_name", lib.Name)
+	wire.WriteTextField(c.Out, "engine", "lua")
 	c.Out.SimpleString("functions")
 	c.Out.Array(len(lib.Functions))
 	for _, f := range lib.Functions {

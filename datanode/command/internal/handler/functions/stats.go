@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/wire/aggregate"
+	"github.com/atolldb/atoll/datanode/command/internal/wire"
 )
 
 // WriteStats writes the reply to FUNCTION STATS. name, args and elapsed describe the running function, unless name is empty.
@@ -13,10 +13,10 @@ func (x *Index) WriteStats(out *family.Reply, name string, args []string, elapse
 	out.BulkString("running_script")
 	if name != "" {
 		out.Map(3)
-		aggregate.TextField(out, "name", name)
+		wire.WriteTextField(out, "name", name)
 		out.BulkString("command")
-		aggregate.Strings(out, args)
-		aggregate.IntField(out, "duration_ms", elapsed.Milliseconds())
+		wire.WriteStrings(out, args)
+		wire.WriteIntField(out, "duration_ms", elapsed.Milliseconds())
 	} else {
 		out.Null()
 	}
@@ -24,6 +24,6 @@ func (x *Index) WriteStats(out *family.Reply, name string, args []string, elapse
 	out.Map(1)
 	out.BulkString("LUA")
 	out.Map(2)
-	aggregate.IntField(out, "libraries_count", int64(x.LibraryCount()))
-	aggregate.IntField(out, "functions_count", int64(x.FunctionCount()))
+	wire.WriteIntField(out, "libraries_count", int64(x.LibraryCount()))
+	wire.WriteIntField(out, "functions_count", int64(x.FunctionCount()))
 }

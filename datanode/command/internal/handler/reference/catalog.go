@@ -6,8 +6,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/wire/aggregate"
-	"github.com/atolldb/atoll/datanode/command/internal/wire/arg"
+	"github.com/atolldb/atoll/datanode/command/internal/wire"
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
@@ -63,14 +62,14 @@ func (t *Catalog) List(c *family.Ctx) {
 	fits := func(Command) bool { return true }
 	switch {
 	case len(c.Args) == 2:
-	case len(c.Args) == 5 && arg.Is(c.Args[2], "filterby") && arg.Is(c.Args[3], "module"):
+	case len(c.Args) == 5 && wire.IsKeyword(c.Args[2], "filterby") && wire.IsKeyword(c.Args[3], "module"):
 		fits = func(cmd Command) bool { return cmd.inModule(string(c.Args[4])) }
-	case len(c.Args) == 5 && arg.Is(c.Args[2], "filterby") && arg.Is(c.Args[3], "aclcat"):
+	case len(c.Args) == 5 && wire.IsKeyword(c.Args[2], "filterby") && wire.IsKeyword(c.Args[3], "aclcat"):
 		want := strings.ToLower(string(c.Args[4]))
 		fits = func(cmd Command) bool {
 			return slices.Contains(CategoriesOf(cmd), want)
 		}
-	case len(c.Args) == 5 && arg.Is(c.Args[2], "filterby") && arg.Is(c.Args[3], "pattern"):
+	case len(c.Args) == 5 && wire.IsKeyword(c.Args[2], "filterby") && wire.IsKeyword(c.Args[3], "pattern"):
 		m = datatype.NewPattern(bytes.ToLower(c.Args[4]))
 		fits = func(cmd Command) bool { return m.Match([]byte(cmd.FullName)) }
 	default:
@@ -87,7 +86,7 @@ func (t *Catalog) List(c *family.Ctx) {
 		c.Fail(family.ErrPattern)
 		return
 	}
-	aggregate.Strings(c.Out, names)
+	wire.WriteStrings(c.Out, names)
 }
 
 // Docs implements COMMAND DOCS.
@@ -113,11 +112,11 @@ func (t *Catalog) ACLCat(c *family.Ctx) {
 	categories := Categories()
 	switch len(c.Args) {
 	case 2:
-		aggregate.Strings(c.Out, categories)
+		wire.WriteStrings(c.Out, categories)
 	case 3:
-		name := strings.ToLower(arg.Printable(c.Args[2], 128))
+		name := strings.ToLower(wire.Printable(c.Args[2], 128))
 		if !slices.Contains(categories, name) {
-			c.Out.Error("ERR Unknown category '" + arg.Printable(c.Args[2], 128) + "'")
+			c.Out.Error("ERR Unknown category '" + wire.Printable(c.Args[2], 128) + "'")
 			return
 		}
 		var found []string
@@ -126,7 +125,7 @@ func (t *Catalog) ACLCat(c *family.Ctx) {
 				found = append(found, cmd.FullName)
 			}
 		}
-		aggregate.Strings(c.Out, found)
+		wire.WriteStrings(c.Out, found)
 	default:
 		c.Out.Error("ERR unknown subcommand or wrong number of arguments for 'CAT'. Try ACL HELP.")
 	}

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/wire/aggregate"
+	"github.com/atolldb/atoll/datanode/command/internal/wire"
 	"github.com/atolldb/atoll/internal/redis/keytype"
 )
 
@@ -31,9 +31,9 @@ func ModuleList(c *family.Ctx) {
 	c.Out.Array(len(names))
 	for _, name := range names {
 		c.Out.Map(4)
-		aggregate.TextField(c.Out, "name", name)
-		aggregate.IntField(c.Out, "ver", ModuleVersion)
-		aggregate.TextField(c.Out, "path", "")
+		wire.WriteTextField(c.Out, "name", name)
+		wire.WriteIntField(c.Out, "ver", ModuleVersion)
+		wire.WriteTextField(c.Out, "path", "")
 		c.Out.BulkString("args")
 		c.Out.Array(0)
 	}

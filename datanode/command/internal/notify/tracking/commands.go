@@ -2,8 +2,7 @@ package tracking
 
 import (
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/wire/aggregate"
-	"github.com/atolldb/atoll/datanode/command/internal/wire/arg"
+	"github.com/atolldb/atoll/datanode/command/internal/wire"
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
@@ -21,7 +20,7 @@ func ParseMode(args [][]byte, mayRedirectTo func(id int64) bool) (mode *Mode, re
 	for i := 0; i < len(args); i++ {
 		more := i+1 < len(args)
 		switch a := args[i]; {
-		case arg.Is(a, "redirect") && more:
+		case wire.IsKeyword(a, "redirect") && more:
 			if mode.Redirect != 0 {
 				return nil, errTrackingTwice
 			}
@@ -34,16 +33,16 @@ func ParseMode(args [][]byte, mayRedirectTo func(id int64) bool) (mode *Mode, re
 				return nil, errTrackingNoTarget
 			}
 			mode.Redirect = id
-		case arg.Is(a, "prefix") && more:
+		case wire.IsKeyword(a, "prefix") && more:
 			i++
 			mode.Prefixes = append(mode.Prefixes, string(args[i]))
-		case arg.Is(a, "bcast"):
+		case wire.IsKeyword(a, "bcast"):
 			mode.Broadcast = true
-		case arg.Is(a, "optin"):
+		case wire.IsKeyword(a, "optin"):
 			mode.OptIn = true
-		case arg.Is(a, "optout"):
+		case wire.IsKeyword(a, "optout"):
 			mode.OptOut = true
-		case arg.Is(a, "noloop"):
+		case wire.IsKeyword(a, "noloop"):
 			mode.NoLoop = true
 		default:
 			return nil, family.ErrSyntax
@@ -73,10 +72,10 @@ func (c *Client) WriteInfo(out *family.Reply) {
 	out.Map(3)
 	out.BulkString("flags")
 	out.Set(len(flags))
-	aggregate.Elements(out, flags)
-	aggregate.IntField(out, "redirect", redirect)
+	wire.WriteElements(out, flags)
+	wire.WriteIntField(out, "redirect", redirect)
 	out.BulkString("prefixes")
-	aggregate.Strings(out, prefixes)
+	wire.WriteStrings(out, prefixes)
 }
 
 // Flags returns the session's CLIENT LIST flags for client-side caching.
@@ -102,11 +101,11 @@ func (c *Client) SetCaching(call *family.Ctx) {
 	switch {
 	case mode == nil:
 		call.Fail(errCachingOff)
-	case arg.Is(call.Args[2], "yes") && !mode.OptIn:
+	case wire.IsKeyword(call.Args[2], "yes") && !mode.OptIn:
 		call.Fail(errCachingYes)
-	case arg.Is(call.Args[2], "no") && !mode.OptOut:
+	case wire.IsKeyword(call.Args[2], "no") && !mode.OptOut:
 		call.Fail(errCachingNo)
-	case !arg.Is(call.Args[2], "yes") && !arg.Is(call.Args[2], "no"):
+	case !wire.IsKeyword(call.Args[2], "yes") && !wire.IsKeyword(call.Args[2], "no"):
 		call.Fail(family.ErrSyntax)
 	default:
 		c.Caching = true

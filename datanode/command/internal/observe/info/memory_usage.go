@@ -2,7 +2,7 @@ package info
 
 import (
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/wire/arg"
+	"github.com/atolldb/atoll/datanode/command/internal/wire"
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
@@ -10,7 +10,7 @@ import (
 // rows, that row has their total size. The SAMPLES option is therefore ignored.
 func MemoryUsage(c *family.Ctx) {
 	for i := 3; i < len(c.Args); i += 2 {
-		if !arg.Is(c.Args[i], "samples") || i+1 == len(c.Args) {
+		if !wire.IsKeyword(c.Args[i], "samples") || i+1 == len(c.Args) {
 			c.Fail(family.ErrSyntax)
 			return
 		}

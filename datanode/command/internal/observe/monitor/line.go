@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/command/internal/wire/redact"
+	"github.com/atolldb/atoll/datanode/command/internal/wire"
 	"github.com/atolldb/atoll/datanode/tenant"
 )
 
@@ -37,7 +37,7 @@ type Line struct {
 // NewLine formats a command. name is the command's full name, such as "config|set". The line keeps no reference to args.
 func NewLine(caller Caller, at time.Time, name string, args [][]byte) *Line {
 	l, n := &Line{Caller: caller, at: at}, 0
-	for a := range (redact.Limits{Count: argsMax, Bytes: argBytesMax}).DisplayArgs(name, args) {
+	for a := range (wire.DisplayLimits{Count: argsMax, Bytes: argBytesMax}).DisplayArgs(name, args) {
 		if len(l.args) > lineBytesMax {
 			l.args = fmt.Appendf(l.args, ` "... (%d more arguments)"`, len(args)-n)
 			break

@@ -1,4 +1,8 @@
-// Package clustercmd implements the subcommands of CLUSTER for a namespace in cluster mode.
+// Package clustercmd implements the subcommands of CLUSTER for a namespace in cluster mode. It describes the namespace as a Redis
+// Cluster, from a list of shards, each with its slots and its nodes.
+//
+// Epochs and offsets are constants, because the real ones would reveal other tenants' activity. There is no cluster
+// bus, so its port is 0.
 package clustercmd
 
 import (
@@ -7,7 +11,6 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/failover/topology"
-	"github.com/atolldb/atoll/datanode/command/internal/shard/slotmap"
 	"github.com/atolldb/atoll/internal/redis/hashslot"
 )
 
@@ -22,7 +25,7 @@ type Request struct {
 	GroupID     uint32
 	NamespaceID uint64
 	Sharded     bool
-	SlotMap     func() *slotmap.Map
+	SlotMap     func() *Map
 }
 
 // subcommand is a subcommand of CLUSTER that works in cluster mode.
@@ -37,11 +40,11 @@ func subcommands() []subcommand {
 		{"keyslot", "key", "Returns the hash slot of a key.", func(c *Request) { c.Out.Int(int64(hashslot.Of(c.Args[2]))) }},
 		{"myid", "", "Returns this node's id.", func(c *Request) { c.Out.BulkString(topology.RunID(c.NodeID)) }},
 		{"myshardid", "", "Returns the shard's id.", shardID},
-		{"nodes", "", "Describes the nodes, one on each line.", describe((*slotmap.Map).WriteNodes)},
+		{"nodes", "", "Describes the nodes, one on each line.", describe((*Map).WriteNodes)},
 		{"replicas", "node-id", "Describes the primary's replicas.", replicas},
-		{"shards", "", "Describes the shard and its nodes.", describe((*slotmap.Map).WriteShards)},
+		{"shards", "", "Describes the shard and its nodes.", describe((*Map).WriteShards)},
 		{"slaves", "node-id", "Old name of CLUSTER REPLICAS.", replicas},
-		{"slots", "", "Returns the range of slots, its primary and the replicas that are up.", describe((*slotmap.Map).WriteSlots)},
+		{"slots", "", "Returns the range of slots, its primary and the replicas that are up.", describe((*Map).WriteSlots)},
 		{"help", "", "Lists the subcommands.", help},
 	}
 }
@@ -110,7 +113,7 @@ func shardID(c *Request) {
 
 // describe returns a subcommand that replies with write. If the primary of this node's group or of all groups is unknown, it replies with an error
 // instead, which makes a client ask another node.
-func describe(write func(*slotmap.Map, *family.Reply)) func(*Request) {
+func describe(write func(*Map, *family.Reply)) func(*Request) {
 	return func(c *Request) {
 		if m := c.SlotMap(); !m.OmitFailedShards(c.GroupID) {
 			c.Fail(ErrDown)
@@ -121,5 +124,5 @@ func describe(write func(*slotmap.Map, *family.Reply)) func(*Request) {
 }
 
 func replicas(c *Request) {
-	describe(func(m *slotmap.Map, out *family.Reply) { m.WriteReplicas(out, string(c.Args[2])) })(c)
+	describe(func(m *Map, out *family.Reply) { m.WriteReplicas(out, string(c.Args[2])) })(c)
 }

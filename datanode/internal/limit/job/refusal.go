@@ -1,0 +1,25 @@
+package job
+
+import "errors"
+
+// ErrRolledBack is why a primary serves nothing while its log lacks the group's current epoch.
+var ErrRolledBack = errors.New("this node is its group's primary, but its disk may be an older copy: see atoll status")
+
+// Refusal is the error with which a namespace refuses a job's write of one key. The executor returns it, and a restore decides by it
+// whether to continue.
+type Refusal struct {
+	Reason string // For the operator. It begins with the error code that a client would get, if there is one.
+	// KeyOnly is set if writes of other keys may still succeed: the cause is a limit of the namespace, the size of the
+	// write, or contention for the key.
+	KeyOnly bool
+}
+
+func (e *Refusal) Error() string { return e.Reason }
+
+// ErrorText returns the message of err, or "" if err is nil.
+func ErrorText(err error) string {
+	if err == nil {
+		return ""
+	}
+	return err.Error()
+}
